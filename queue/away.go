@@ -68,7 +68,7 @@ var streams atomic.Uint64
 // calls wait for a while.
 func NewAway(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.rules = classic{q}
+	q.rules = cfg.Type.rules(q)
 	q.state = fresh(&q.cfg, set)
 	q.away = newAway(q)
 	return q

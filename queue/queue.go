@@ -92,7 +92,7 @@ const DefaultInboxMax = 16 << 20
 // that were there before; any queue leaves there what the cache has no room for.
 func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.rules = classic{q}
+	q.rules = cfg.Type.rules(q)
 	q.state = fresh(&q.cfg, set)
 	q.state.begin()
 	q.use(st)

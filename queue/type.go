@@ -20,6 +20,9 @@ var types = [Types]struct {
 	Quorum:  {name: "quorum", replicated: true, counts: true},
 }
 
+// rules returns the rules of a queue of the type.
+func (t Type) rules(q *Queue) rules { return classic{q} }
+
 // TypeNamed returns the type that x-queue-type calls name; ok is false if there is none.
 func TypeNamed(name string) (t Type, ok bool) {
 	for i := range types {
@@ -36,6 +39,6 @@ func (t Type) String() string { return types[t].name }
 // Module returns the type's name in events, metrics and error texts: that of RabbitMQ's module for it.
 func (t Type) Module() string { return "rabbit_" + types[t].name + "_queue" }
 
-// Replicated reports whether queues of the type have copies without any policy. They are durable, and never
+// Replicated reports whether queues of the type have mirrors without any policy. They are durable, and never
 // exclusive or auto-delete.
 func (t Type) Replicated() bool { return types[t].replicated }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/queue"
 )
 
 // vhostsInView returns the path's vhost, or all vhosts that the user may see if the path has none.
@@ -83,9 +84,6 @@ func (r *request) putVHostFields(e *view.Encoder, v *broker.VHost, more sums) {
 	})
 }
 
-// queueTypes are the valid default queue types of a vhost.
-var queueTypes = []string{"", "undefined", "classic", "quorum"}
-
 // putVHost creates a vhost, or changes the specified properties of an existing one. Older clients use defaultqueuetype
 // for the default queue type, as RabbitMQ did at first.
 func (r *request) putVHost() error {
@@ -105,13 +103,14 @@ func (r *request) putVHost() error {
 	m.Tracing = b.bool("tracing", m.Tracing)
 	m.Protected = b.bool("protected_from_deletion", m.Protected)
 	b.short("name", r.arg("vhost"))
-	switch {
-	case b.err != nil:
+	if b.err != nil {
 		return b.err
-	case !slices.Contains(queueTypes, m.DefaultQueueType):
-		return badRequest("invalid default queue type '%s'", m.DefaultQueueType)
-	case m.DefaultQueueType == "undefined":
+	}
+	if m.DefaultQueueType == "undefined" {
 		m.DefaultQueueType = ""
+	}
+	if _, ok := queue.TypeNamed(m.DefaultQueueType); !ok && m.DefaultQueueType != "" {
+		return badRequest("invalid default queue type '%s'", m.DefaultQueueType)
 	}
 	created, err := r.srv.opt.Broker.PutVHost(r.arg("vhost"), &m, r.user.UserName)
 	if err != nil {

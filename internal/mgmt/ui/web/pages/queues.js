@@ -10,6 +10,9 @@ import { t } from '../text.js';
 const fields = 'name,vhost,type,durable,exclusive,auto_delete,state,messages_ready,messages_unacknowledged,message_bytes,consumers,policy,mirrors_behind,' +
   'message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate';
 
+// queueTypes are the options of a dialog that asks for a type.
+export const queueTypes = () => ['classic', 'quorum'].map(name => [name, t(name)]);
+
 export const queueState = q => ({ running: html`<${State} kind="good">${t('running')}<//>`, syncing: html`<${State} kind="warn">${t('syncing')}<//>`,
   minority: html`<${State} kind="bad">${t('minority')}<//>`, down: html`<${State} kind="bad">${t('down')}<//>` })[q.state] || q.state;
 
@@ -55,7 +58,7 @@ function declare(vhosts) {
     fields: [
       { name: 'name', label: t('Name'), required: true, half: true },
       { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true },
-      { name: 'type', label: t('Type'), type: 'select', options: [['', t('as the vhost has it')], ['classic', t('classic')], ['quorum', t('quorum')]], half: true },
+      { name: 'type', label: t('Type'), type: 'select', options: [['', t('as the vhost has it')], ...queueTypes()], half: true },
       { name: 'durable', label: t('Survives a restart'), type: 'check', value: true, half: true },
       { name: 'ttl', label: t('Messages live for, milliseconds'), type: 'number', half: true },
       { name: 'most', label: t('Messages at most'), type: 'number', half: true },

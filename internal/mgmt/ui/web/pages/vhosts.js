@@ -6,11 +6,12 @@ import { count, rate } from '../format.js';
 import { Badge, Button, Code, Facts, Figures, List, Name, Page, Section, Table, Trouble } from '../parts.js';
 import { to } from '../route.js';
 import { t } from '../text.js';
+import { queueTypes } from './queues.js';
 import { Limits } from './users.js';
 
 const fields = v => [
   { name: 'description', label: t('Description'), value: v?.description || '' },
-  { name: 'default_queue_type', label: t('Type of queues that name none'), type: 'select', value: v?.default_queue_type || 'undefined', options: [['undefined', t('as the settings have it')], ['classic', t('classic')], ['quorum', t('quorum')]], half: true },
+  { name: 'default_queue_type', label: t('Type of queues that name none'), type: 'select', value: v?.default_queue_type || 'undefined', options: [['undefined', t('as the settings have it')], ...queueTypes()], half: true },
   { name: 'tags', label: t('Tags'), value: v?.tags?.join(', ') || '', half: true },
   { name: 'protected_from_deletion', label: t('Protected from deletion'), type: 'check', value: !!v?.protected_from_deletion, half: true },
   { name: 'tracing', label: t('Traced: each message is copied to amq.rabbitmq.trace'), type: 'check', value: !!v?.tracing, half: true },
