@@ -63,7 +63,7 @@ func (a *Arena) Take(n int, budget *Budget) (*Buffer, []byte) {
 		if a.buf != nil {
 			size = min(2*len(a.buf.data), arenaMax)
 		}
-		a.Rest()
+		a.Shrink()
 		a.buf = NewBuffer(size)
 		a.buf.charge(budget)
 	}
@@ -73,14 +73,14 @@ func (a *Arena) Take(n int, budget *Budget) (*Buffer, []byte) {
 	return a.buf, a.buf.data[at:a.used:a.used]
 }
 
-// Rest releases the buffer that is being filled. Call it when nothing taken from the arena is in use any more, or when
+// Shrink releases the buffer that is being filled. Call it when nothing taken from the arena is in use any more, or when
 // no message is expected for a while.
-func (a *Arena) Rest() {
+func (a *Arena) Shrink() {
 	if a.buf != nil {
 		a.buf.Release(1)
 		*a = Arena{}
 	}
 }
 
-// Rests reports whether a holds no memory.
-func (a *Arena) Rests() bool { return a.buf == nil }
+// Empty reports whether a holds no memory.
+func (a *Arena) Empty() bool { return a.buf == nil }

@@ -74,11 +74,11 @@ func TestArena(t *testing.T) {
 				}
 				m.Release(1)
 			}
-			a.Rest()
-			if !a.Rests() || budget.Used() != 0 {
-				t.Errorf("an arena at rest holds memory: %v, %d bytes", !a.Rests(), budget.Used())
+			a.Shrink()
+			if !a.Empty() || budget.Used() != 0 {
+				t.Errorf("an arena at rest holds memory: %v, %d bytes", !a.Empty(), budget.Used())
 			}
-			a.Rest()
+			a.Shrink()
 		})
 	}
 }

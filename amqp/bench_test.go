@@ -64,7 +64,7 @@ func hotPaths(t testing.TB) []hotPath {
 			}
 			sink += len(f.Payload)
 		}
-		r.Rest()
+		r.Shrink()
 	}})
 	return paths
 }

@@ -73,7 +73,7 @@ func (b *Buffer) Release(n int32) {
 	if left < 0 {
 		panic("amqp: a buffer was released more often than retained")
 	}
-	b.rest()
+	b.shrink()
 	if checked {
 		b.spoil()
 	}
@@ -102,13 +102,13 @@ func (b *Buffer) sole() bool { return b.refs.Load() == 1 }
 
 // reset empties b, so that its only holder can fill it again.
 func (b *Buffer) reset() {
-	b.rest()
+	b.shrink()
 	b.used = 0
 }
 
-// rest drops everything but the memory itself. The caller must hold the last reference, and no Message of b may be in
+// shrink drops everything but the memory itself. The caller must hold the last reference, and no Message of b may be in
 // use.
-func (b *Buffer) rest() {
+func (b *Buffer) shrink() {
 	b.discharge()
 	if b.far {
 		b.far, b.first = false, Message{}

@@ -79,7 +79,7 @@ func FuzzFrameReader(f *testing.F) {
 					o.again = AppendFrame(o.again, frame.Type, frame.Channel, frame.Payload)
 				}
 				if i%3 == 2 {
-					r.Rest()
+					r.Shrink()
 				}
 			}
 			return o

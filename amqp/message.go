@@ -202,7 +202,7 @@ func (m *Message) AddBody(part []byte, b *Buffer) {
 func (m *Message) Hide(keys []string) { m.hidden = keys }
 
 // Hidden returns the data that accompanies m to disk and to other nodes but is not sent to clients: the trace name set
-// by Follow, if any, then the HiddenKeys.
+// by SetTrace, if any, then the HiddenKeys.
 func (m *Message) Hidden() []string {
 	m.check()
 	return m.hidden
@@ -219,15 +219,15 @@ func (m *Message) HiddenKeys() []string {
 // followed is the prefix of the hidden key that holds a traced message's name. No binding has such a key.
 const followed = "\x00trace:"
 
-// Follow marks m as traced under the given name, by which its events are recorded. Only m's maker may call it; ""
+// SetTrace marks m as traced under the given name, by which its events are recorded. Only m's maker may call it; ""
 // changes nothing.
-func (m *Message) Follow(id string) {
+func (m *Message) SetTrace(id string) {
 	if id != "" {
 		m.hidden = append([]string{followed + id}, m.HiddenKeys()...)
 	}
 }
 
-// Trace returns the name set by Follow, "" if m is not traced. For nearly all messages that costs one comparison.
+// Trace returns the name set by SetTrace, "" if m is not traced. For nearly all messages that costs one comparison.
 func (m *Message) Trace() string {
 	m.check()
 	if len(m.hidden) == 0 {

@@ -98,8 +98,8 @@ func (r *Reader) Peek(n int) []byte {
 // Skip consumes n bytes that Peek returned.
 func (r *Reader) Skip(n int) { r.r += n }
 
-// Rest returns the buffer to the pool if everything in it was consumed. Call it before waiting for the socket.
-func (r *Reader) Rest() {
+// Shrink returns the buffer to the pool if everything in it was consumed. Call it before waiting for the socket.
+func (r *Reader) Shrink() {
 	if r.buf != nil && r.r == r.w {
 		r.buf.Release(1)
 		r.buf = nil

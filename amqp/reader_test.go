@@ -85,7 +85,7 @@ func TestReaderCutAnywhere(t *testing.T) {
 		var r Reader
 		arrive(t, &r, all[:cut], cut)
 		got := drain(t, &r)
-		r.Rest()
+		r.Shrink()
 		arrive(t, &r, all[cut:], len(all))
 		equalFrames(t, fmt.Sprintf("cut at %d", cut), append(got, drain(t, &r)...), want)
 		if r.Buffered() != 0 {
@@ -128,7 +128,7 @@ func TestReaderRandomPieces(t *testing.T) {
 			stream = arrive(t, &r, stream, 1+rnd.IntN(most))
 			got = append(got, drain(t, &r)...)
 			if rnd.IntN(3) == 0 {
-				r.Rest()
+				r.Shrink()
 			}
 		}
 		equalFrames(t, fmt.Sprintf("seed %d", seed), got, want)
@@ -187,7 +187,7 @@ func TestReaderRetained(t *testing.T) {
 				release(rnd.IntN(len(all)))
 			}
 			if rnd.IntN(4) == 0 {
-				r.Rest()
+				r.Shrink()
 			}
 		}
 		r.Close()
@@ -298,7 +298,7 @@ func TestReaderSizes(t *testing.T) {
 		arrive(t, &r, stream, n)
 		r.r = r.w // treat everything as read
 		seen[len(r.Buffer().Bytes())] = true
-		r.Rest()
+		r.Shrink()
 	}
 	r.Close()
 	for _, size := range bufferSizes {
@@ -314,24 +314,24 @@ func TestReaderSizes(t *testing.T) {
 
 func TestReaderRest(t *testing.T) {
 	var r Reader
-	r.Rest()
+	r.Shrink()
 	frame := AppendHeartbeat(nil)
 	arrive(t, &r, append(frame, 8), 9)
 	b := r.Buffer()
 	drain(t, &r)
-	if r.Rest(); r.Buffer() != b {
-		t.Error("Rest gave back a buffer with the beginning of a frame")
+	if r.Shrink(); r.Buffer() != b {
+		t.Error("Shrink gave back a buffer with the beginning of a frame")
 	}
 	arrive(t, &r, frame[1:], len(frame))
 	if got := drain(t, &r); len(got) != 1 {
-		t.Errorf("%d frames after Rest, want 1", len(got))
+		t.Errorf("%d frames after Shrink, want 1", len(got))
 	}
 	b.Retain(1)
-	if r.Rest(); r.Buffer() != nil {
-		t.Error("Rest keeps an empty buffer")
+	if r.Shrink(); r.Buffer() != nil {
+		t.Error("Shrink keeps an empty buffer")
 	}
 	if n := b.refs.Load(); n != 1 {
-		t.Errorf("after Rest the buffer has %d references, want the one retained", n)
+		t.Errorf("after Shrink the buffer has %d references, want the one retained", n)
 	}
 	b.Release(1)
 	arrive(t, &r, frame, len(frame))

@@ -72,7 +72,7 @@ func (g *Group) HandOver(now time.Duration, to NodeID, out *Effects) {
 		return
 	}
 	l.handing, l.to = true, to
-	out.add(Effect{Do: Rest})
+	out.add(Effect{Do: Pause})
 	if g.committed == g.last {
 		g.askToHandOver(now, out)
 	}

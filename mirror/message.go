@@ -62,7 +62,7 @@ type Action uint8
 const (
 	Send     Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
 	Lead                   // Last, Claimed: serve the queue from the log. Entries up to Claimed may have been delivered
-	Rest                   // append and deliver nothing for now
+	Pause                  // append and deliver nothing for now
 	Resume                 // serve again
 	Follow                 // stop serving: another node leads
 	Commit                 // Last: confirm and deliver the entries up to it

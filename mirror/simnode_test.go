@@ -203,8 +203,8 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 			p.begin(p.g.decision.Epoch)
 		}
 		p.serve = newSimServe(p, e.Claimed)
-	case Rest, Resume:
-		p.serve.resting = e.Do == Rest
+	case Pause, Resume:
+		p.serve.resting = e.Do == Pause
 		p.serve.pump()
 	case Follow:
 		p.serve = nil

@@ -448,13 +448,13 @@ func (l *load) Lost(*Queue, int) {}
 
 func (g *gate) Lost(*Queue, int) {}
 
-func (*load) Active(*Queue)                              {}
-func (*load) Followed(*Queue, *amqp.Message, trace.What) {}
-func (*load) Deleted(*Queue)                             {}
+func (*load) Active(*Queue)                               {}
+func (*load) TraceStep(*Queue, *amqp.Message, trace.What) {}
+func (*load) Deleted(*Queue)                              {}
 
-func (*gate) Active(*Queue)                              {}
-func (*gate) Followed(*Queue, *amqp.Message, trace.What) {}
-func (*gate) Deleted(*Queue)                             {}
+func (*gate) Active(*Queue)                               {}
+func (*gate) TraceStep(*Queue, *amqp.Message, trace.What) {}
+func (*gate) Deleted(*Queue)                              {}
 
 // passing keeps what a queue says of its dead letter.
 type passing struct {

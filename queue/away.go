@@ -149,7 +149,7 @@ func (a *away) finish(now int64, out *effects) {
 		a.remote.Flush()
 	}
 	if a.sent.n == 0 {
-		a.q.state.arena.Rest()
+		a.q.state.arena.Shrink()
 	}
 	if a.sent.bytes > a.q.inboxMax {
 		if a.full == nil {
@@ -355,7 +355,7 @@ func (a *away) release() {
 		c.end(callGone)
 	}
 	a.calls, a.stream, a.open, a.unused, a.remote = nil, 0, false, false, nil
-	a.q.state.arena.Rest()
+	a.q.state.arena.Shrink()
 }
 
 // errDown is the error of calls while no node serves the queue.

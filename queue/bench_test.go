@@ -146,4 +146,4 @@ func (nobody) Lost(*Queue, int) {}
 func (nobody) Active(*Queue)  {}
 func (nobody) Deleted(*Queue) {}
 
-func (nobody) Followed(*Queue, *amqp.Message, trace.What) {}
+func (nobody) TraceStep(*Queue, *amqp.Message, trace.What) {}

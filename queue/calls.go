@@ -330,7 +330,7 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	q.rules.drop()
 	out.gone = s.close()
 	q.shut()
-	q.owner.Followed(q, nil, trace.Deleted)
+	q.owner.TraceStep(q, nil, trace.Deleted)
 	return n, nil
 }
 

@@ -65,7 +65,7 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 		return nil, err
 	}
 	if s.HasDLKey {
-		l.Message.Follow(m.Trace())
+		l.Message.SetTrace(m.Trace())
 	} else {
 		l.Message.Hide(m.Hidden())
 	}

@@ -430,7 +430,7 @@ func (h *delayed) submit() (slow <-chan struct{}) {
 	h.count()
 	if s := &h.q.state; len(h.near) == 0 && s.incoming.len() == 0 {
 		h.near = nil
-		s.arena.Rest()
+		s.arena.Shrink()
 	}
 	if !h.told {
 		return nil

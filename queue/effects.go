@@ -20,8 +20,8 @@ type effects struct {
 	seqs     []uint64    // scratch
 }
 
-// followed tells what has happened to m, if it is one of the few that are followed.
-func (out *effects) followed(m *amqp.Message, what trace.What) {
+// traceStep tells what has happened to m, if it is one of the few that are followed.
+func (out *effects) traceStep(m *amqp.Message, what trace.What) {
 	if len(m.Hidden()) > 0 {
 		out.tell(m, what)
 	}
@@ -30,7 +30,7 @@ func (out *effects) followed(m *amqp.Message, what trace.What) {
 // tell is followed for a message that goes with something hidden.
 func (out *effects) tell(m *amqp.Message, what trace.What) {
 	if m.Trace() != "" {
-		out.queue.owner.Followed(out.queue, m, what)
+		out.queue.owner.TraceStep(out.queue, m, what)
 	}
 }
 

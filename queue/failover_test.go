@@ -487,11 +487,11 @@ func (c *failoverClient) Cancelled(*Consumer) {}
 func (f *failover) DeadLetter(*Queue, *Dropped) {
 	f.t.Error("a message died")
 }
-func (f *failover) Expired(*Queue)                           { f.t.Error("the queue expired") }
-func (f *failover) Lost(_ *Queue, n int)                     { f.t.Errorf("%d messages could not be read", n) }
-func (*failover) Active(*Queue)                              {}
-func (*failover) Followed(*Queue, *amqp.Message, trace.What) {}
-func (*failover) Deleted(*Queue)                             {}
+func (f *failover) Expired(*Queue)                            { f.t.Error("the queue expired") }
+func (f *failover) Lost(_ *Queue, n int)                      { f.t.Errorf("%d messages could not be read", n) }
+func (*failover) Active(*Queue)                               {}
+func (*failover) TraceStep(*Queue, *amqp.Message, trace.What) {}
+func (*failover) Deleted(*Queue)                              {}
 
 // A purge that is under way when another node begins to serve the queue goes on there, for clients of each node.
 func TestPurgeGoesOnElsewhere(t *testing.T) {

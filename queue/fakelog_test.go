@@ -100,7 +100,7 @@ func (l *fakeLog) Settle(from, to uint64) {
 	l.live = slices.DeleteFunc(l.live, func(m store.Message) bool { return m.Seq >= from && m.Seq <= to })
 }
 
-func (l *fakeLog) Note(seq uint64, deliveries uint32) {
+func (l *fakeLog) SetDeliveries(seq uint64, deliveries uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.notes[seq] = deliveries

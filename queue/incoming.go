@@ -137,7 +137,7 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *effects) {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
 		}
 		if !ok {
-			out.followed(c.msg, trace.Refused)
+			out.traceStep(c.msg, trace.Refused)
 		}
 		if !ok || s.halted {
 			c.msg.Release(1) // the log settles it, or keeps it for the next node that serves the queue
@@ -150,7 +150,7 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *effects) {
 
 // enter makes a committed message one of the queue's.
 func (s *state) enter(now int64, it item, out *effects) {
-	out.followed(it.msg, trace.Queued)
+	out.traceStep(it.msg, trace.Queued)
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for it
 	}

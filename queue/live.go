@@ -61,7 +61,7 @@ func (s *state) end() bool {
 	l := s.live
 	if l == nothing || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
 		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.incoming.len() > 0 ||
-		l.retries != nil || l.strays != nil || !l.arena.Rests() {
+		l.retries != nil || l.strays != nil || !l.arena.Empty() {
 		return false
 	}
 	s.gen, s.live = l.unacked.gen, nothing

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Log is where a queue keeps messages on disk: a *store.Queue, or in time a mirrored one. Message, Settle, Note and
+// A Log is where a queue keeps messages on disk: a *store.Queue, or in time a mirrored one. Message, Settle, SetDeliveries and
 // Submit are called by the queue's runner and return at once.
 type Log interface {
 	// Handle sets the handler that learns whether messages are stored.
@@ -20,8 +20,8 @@ type Log interface {
 
 	Message(m *store.Message)
 	Settle(from, to uint64)
-	// Note sets how often a message has come back. While a client has it this may be one more, see state.try.
-	Note(seq uint64, deliveries uint32)
+	// SetDeliveries sets how often a message has come back. While a client has it this may be one more, see state.try.
+	SetDeliveries(seq uint64, deliveries uint32)
 	// Delivered notes that messages up to upTo have been at a client.
 	Delivered(upTo uint64)
 	Submit() (slow <-chan struct{})

@@ -468,8 +468,8 @@ func TestFullCache(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.q.state.depot.cache.Limit = 0
 		s.publish("m1")
-		if st := s.q.Look(); st.InMemory != 0 || !s.q.state.arena.Rests() {
-			t.Errorf("%d messages are in memory, and a buffer: %v", st.InMemory, !s.q.state.arena.Rests())
+		if st := s.q.Look(); st.InMemory != 0 || !s.q.state.arena.Empty() {
+			t.Errorf("%d messages are in memory, and a buffer: %v", st.InMemory, !s.q.state.arena.Empty())
 		}
 		s.consume(0)
 		s.publish("m2")
@@ -643,9 +643,9 @@ func TestPrioritiesOnDisk(t *testing.T) {
 	})
 }
 
-func (*stage) Active(*Queue)                              {}
-func (*stage) Followed(*Queue, *amqp.Message, trace.What) {}
-func (*stage) Deleted(*Queue)                             {}
+func (*stage) Active(*Queue)                               {}
+func (*stage) TraceStep(*Queue, *amqp.Message, trace.What) {}
+func (*stage) Deleted(*Queue)                              {}
 
 // What waits for being delivered again is on disk only, and can go while it is read.
 func TestRetryFromLog(t *testing.T) {

@@ -695,7 +695,7 @@ func (m *model) count(ready []*modelMessage) {
 	if times := m.served.state.times; times != nil && times.n > 2*len(ready)+100 {
 		m.errorf("%d times for %d messages", times.n, len(ready))
 	}
-	if len(ready)+len(m.unacked) == 0 && !m.served.state.arena.Rests() {
+	if len(ready)+len(m.unacked) == 0 && !m.served.state.arena.Empty() {
 		m.errorf("an empty queue holds a buffer")
 	}
 }
@@ -952,6 +952,6 @@ func (m *model) Expired(*Queue) { m.errorf("the queue expires") }
 
 func (m *model) Lost(_ *Queue, n int) { m.errorf("%d messages are lost", n) }
 
-func (*model) Active(*Queue)                              {}
-func (*model) Followed(*Queue, *amqp.Message, trace.What) {}
-func (*model) Deleted(*Queue)                             {}
+func (*model) Active(*Queue)                               {}
+func (*model) TraceStep(*Queue, *amqp.Message, trace.What) {}
+func (*model) Deleted(*Queue)                              {}

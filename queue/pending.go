@@ -64,8 +64,8 @@ func (p *pendingConfirms) answer(upTo uint64, ok bool, out *effects) {
 	p.tidy()
 }
 
-// rest gives memory back when nothing waits.
-func (p *pendingConfirms) rest() {
+// shrink gives memory back when nothing waits.
+func (p *pendingConfirms) shrink() {
 	if len(p.list) == 0 && len(p.due) == 0 {
 		p.list, p.due = nil, nil
 	}

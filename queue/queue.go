@@ -21,9 +21,9 @@ type Owner interface {
 	Deleted(q *Queue)
 	// Active says that something has happened to the queue since Collect was called last.
 	Active(q *Queue)
-	// Followed says what has happened to a message that is followed (amqp.Message.Trace), which is borrowed;
+	// TraceStep says what has happened to a message that is followed (amqp.Message.Trace), which is borrowed;
 	// or, if m is nil, to all that were ready.
-	Followed(q *Queue, m *amqp.Message, what trace.What)
+	TraceStep(q *Queue, m *amqp.Message, what trace.What)
 }
 
 // A Queue is one queue. Its methods may be called by any goroutine.

@@ -81,8 +81,8 @@ func (r *ready) mark(l int) {
 	}
 }
 
-// rest gives memory back when nothing waits and nobody uses the queue.
-func (r *ready) rest() {
+// shrink gives memory back when nothing waits and nobody uses the queue.
+func (r *ready) shrink() {
 	for l := range r.levels {
 		if f := &r.levels[l]; len(f.ring) > fifoFirst {
 			f.ring = nil

@@ -135,7 +135,7 @@ func (classic) glance(*glance)    {} // state has said it all
 
 func (c classic) purge(done func(error)) int {
 	n := c.q.state.purge()
-	c.q.owner.Followed(c.q, nil, trace.Purged)
+	c.q.owner.TraceStep(c.q, nil, trace.Purged)
 	c.q.state.sync(done)
 	return n
 }

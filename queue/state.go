@@ -65,7 +65,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 		s.pump(now, out) // earlier events may have made room for m
 	}
 	if s.set.Overflow != DropHead && s.overflows(m) {
-		out.followed(m, trace.Refused)
+		out.traceStep(m, trace.Refused)
 		if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
 			s.died(MaxLen)
 			out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: MaxLen, settings: *s.set, owned: true})
@@ -82,7 +82,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 		s.receive(it)
 		return coming
 	}
-	out.followed(m, trace.Queued)
+	out.traceStep(m, trace.Queued)
 	result := taken
 	if s.total() == 0 {
 		if c := s.nextConsumer(out); c != nil {
@@ -227,7 +227,7 @@ func (s *state) drop(it item, why Reason, out *effects) {
 		return
 	}
 	s.died(why)
-	out.followed(it.msg, trace.What(why))
+	out.traceStep(it.msg, trace.What(why))
 	if !s.set.DeadLetter {
 		it.msg.Release(1)
 		s.done(&it)
@@ -263,7 +263,7 @@ func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
 	switch v {
 	case acked:
 		s.count().Acked++
-		out.followed(d.msg, trace.Acked)
+		out.traceStep(d.msg, trace.Acked)
 		d.msg.Release(1)
 		s.done(&d.item)
 	case rejected:
@@ -273,7 +273,7 @@ func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
 			s.drop(d.item, DeliveryLimits, out)
 			break
 		}
-		out.followed(d.msg, trace.Requeued)
+		out.traceStep(d.msg, trace.Requeued)
 		s.giveBack(now, d.item, v)
 	case moved:
 		d.msg.Release(1)
@@ -327,7 +327,7 @@ func (s *state) takeBackTries(int64) {
 // noteReturns says to the log how often a message came back.
 func (s *state) noteReturns(it *item, n uint32) {
 	if it.logged {
-		s.shelf.log.Note(it.seq, n)
+		s.shelf.log.SetDeliveries(it.seq, n)
 		s.shelf.appended = true
 	}
 }
@@ -372,12 +372,12 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 		}
 	}
 	if s.ready.n == 0 && s.unacked.n == 0 {
-		s.arena.Rest()
+		s.arena.Shrink()
 		if len(s.members) == 0 {
-			s.ready.rest()
-			s.unacked.rest()
+			s.ready.shrink()
+			s.unacked.shrink()
 			if s.shelf != nil {
-				s.shelf.pending.rest()
+				s.shelf.pending.shrink()
 			}
 			if s.notes != nil && s.disk.n == 0 {
 				s.notes.arrivals = nil
@@ -486,7 +486,7 @@ func (s *state) close() []*Consumer {
 			}
 		}
 	}
-	s.arena.Rest()
+	s.arena.Shrink()
 	s.final = deleted
 	s.members = nil
 	all := s.consumers.all

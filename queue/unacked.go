@@ -64,8 +64,8 @@ func (u *unacked) add(it *item, m *member, c *Consumer) Handle {
 
 const slotsFirst = 8 // slots that a queue keeps when nothing is held
 
-// rest gives memory back when nothing is held and nobody uses the queue.
-func (u *unacked) rest() {
+// shrink gives memory back when nothing is held and nobody uses the queue.
+func (u *unacked) shrink() {
 	if len(u.slots) > slotsFirst {
 		u.slots, u.free = nil, 0
 	}

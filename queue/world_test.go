@@ -367,6 +367,6 @@ func sorted[K cmp.Ordered, V any](m map[K]V) []K {
 
 func (o *fakeOwner) Lost(*Queue, int) {}
 
-func (*fakeOwner) Active(*Queue)                              {}
-func (*fakeOwner) Followed(*Queue, *amqp.Message, trace.What) {}
-func (*fakeOwner) Deleted(*Queue)                             {}
+func (*fakeOwner) Active(*Queue)                               {}
+func (*fakeOwner) TraceStep(*Queue, *amqp.Message, trace.What) {}
+func (*fakeOwner) Deleted(*Queue)                              {}

@@ -28,7 +28,7 @@ type Shovels struct {
 // New creates Shovels and starts them.
 func New(opt Options) *Shovels {
 	s := &Shovels{opt: opt}
-	s.crew = link.NewCrew(link.Options{Log: opt.Log.With("category", "shovel"), Jobs: s.jobs, Mine: opt.Mine, Told: s.tell})
+	s.crew = link.NewCrew(link.Options{Log: opt.Log.With("category", "shovel"), Jobs: s.jobs, Mine: opt.Mine, Changed: s.tell})
 	return s
 }
 

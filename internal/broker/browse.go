@@ -175,7 +175,7 @@ func matchesTopic(pattern, key string) bool {
 
 // A Seen is a message returned by Browse.
 type Seen struct {
-	Taken
+	Fetched
 	ID       ID
 	Position int // from 1
 }
@@ -202,7 +202,7 @@ func (a Access) Browse(ctx context.Context, q *Queue, c *Cursor, f *Filter, n in
 	}
 	end, err = c.search(ctx, q, together, time.Now().Add(searchTime), func(m *queue.Found) bool {
 		if f.picks(m.Message) {
-			list = append(list, Seen{Taken{Message: q.Shown(m), Redelivered: m.Redelivered}, idOf(m), c.Position - 1})
+			list = append(list, Seen{Fetched{Message: q.Shown(m), Redelivered: m.Redelivered}, idOf(m), c.Position - 1})
 			most -= int64(m.Message.Footprint())
 		}
 		return len(list) < n && most > 0
@@ -221,16 +221,16 @@ func (f *Filter) all() bool {
 }
 
 // Peek returns the ready message at a position, from 1, without consuming it. Message is nil if there is none.
-func (a Access) Peek(ctx context.Context, q *Queue, position int) (Taken, error) {
+func (a Access) Peek(ctx context.Context, q *Queue, position int) (Fetched, error) {
 	c, err := NewCursor(q, position)
 	if err != nil {
-		return Taken{}, err
+		return Fetched{}, err
 	}
 	list, _, err := a.Browse(ctx, q, c, &Filter{}, 1, 1)
 	if err != nil || len(list) == 0 {
-		return Taken{}, err
+		return Fetched{}, err
 	}
-	t := list[0].Taken
+	t := list[0].Fetched
 	t.Left = max(0, q.Look().Ready-position)
 	return t, nil
 }

@@ -236,10 +236,10 @@ func (o delayOwner) Lost(_ *queue.Queue, n int) {
 
 func (delayOwner) DeadLetter(*queue.Queue, *queue.Dropped) {
 }
-func (delayOwner) Expired(*queue.Queue)                             {}
-func (delayOwner) Deleted(*queue.Queue)                             {}
-func (delayOwner) Active(*queue.Queue)                              {}
-func (delayOwner) Followed(*queue.Queue, *amqp.Message, trace.What) {}
+func (delayOwner) Expired(*queue.Queue)                              {}
+func (delayOwner) Deleted(*queue.Queue)                              {}
+func (delayOwner) Active(*queue.Queue)                               {}
+func (delayOwner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
 
 // delays reports whether m was published to an x-delayed-message exchange.
 func delays(v *VHost, m *amqp.Message) bool {

@@ -97,8 +97,8 @@ func (b *Broker) Turn(now time.Time, levels *stats.Values) {
 	n.mu.Unlock()
 	n.Add(n.node, &change)
 	n.Active(n.node)
-	n.Note(n.confirmTimes)
-	n.Note(n.syncTimes)
+	n.Sample(n.confirmTimes)
+	n.Sample(n.syncTimes)
 	n.Collector.Turn(now)
 }
 

@@ -15,8 +15,8 @@ const (
 	Rejected             // dead-lettered, or deleted if the queue has no dead-letter exchange
 )
 
-// A Taken is a message returned by Take, Browse or Peek.
-type Taken struct {
+// A Fetched is a message returned by Take, Browse or Peek.
+type Fetched struct {
 	Message     *amqp.Message // the caller must release it
 	Redelivered bool
 	Left        int // number of ready messages behind it
@@ -24,7 +24,7 @@ type Taken struct {
 
 // Take gets up to n messages and settles them. If they exceed the number of bytes in most it returns fewer, but at
 // least one. name is the client's name in the firehose.
-func (a Access) Take(q *Queue, n int, most int64, fate Fate, name string) ([]Taken, error) {
+func (a Access) Take(q *Queue, n int, most int64, fate Fate, name string) ([]Fetched, error) {
 	if err := a.MayBrowse(q); err != nil {
 		return nil, err
 	}
@@ -54,13 +54,13 @@ func (a Access) Take(q *Queue, n int, most int64, fate Fate, name string) ([]Tak
 type taker struct {
 	tap     Tap
 	vhost   *VHost
-	got     []Taken
+	got     []Fetched
 	handles []queue.Handle
 }
 
 func (t *taker) Got(d queue.Delivery, noAck bool, ready int) {
 	d.Message.Retain(1)
-	t.got = append(t.got, Taken{Message: d.Message, Redelivered: d.Redelivered, Left: ready})
+	t.got = append(t.got, Fetched{Message: d.Message, Redelivered: d.Redelivered, Left: ready})
 	if !noAck {
 		t.handles = append(t.handles, d.Handle)
 	}

@@ -414,7 +414,7 @@ func (s *shipment) address(p *parcel) error {
 	if err != nil {
 		return err
 	}
-	p.m.Follow(old.Trace())
+	p.m.SetTrace(old.Trace())
 	if straight != "" {
 		if q, ok := s.VHost.Table().Queue(straight); ok && (q.Value.(*Queue).owner == nil || q.Value.(*Queue).owner == s.Owner) {
 			p.to = []*exchange.Queue{q}

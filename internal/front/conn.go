@@ -177,7 +177,7 @@ func (c *Conn) tryRead(fd uintptr) bool {
 		n, err := syscall.Read(int(fd), c.In.Space())
 		switch {
 		case err == syscall.EAGAIN:
-			c.In.Rest()
+			c.In.Shrink()
 			return false
 		case err == syscall.EINTR:
 			continue

@@ -167,7 +167,7 @@ func TestWaitingForSlowClient(t *testing.T) {
 			if n := len(o.splices); (n == 100) != tt.all || n > RoomStep/size+1 && !tt.all {
 				t.Errorf("the buffers of %d messages of 100 are held", n)
 			}
-			o.rest()
+			o.shrink()
 		})
 	}
 }

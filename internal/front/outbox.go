@@ -172,7 +172,7 @@ func (c *Conn) write() {
 			return
 		}
 		if len(o.Buf) == 0 || o.dead {
-			o.rest()
+			o.shrink()
 			o.writing = false
 			last, waits := o.last, len(o.line.Waiting) > 0
 			o.Unlock()
@@ -231,7 +231,7 @@ func (o *Outbox) end(flush bool) bool {
 	if !o.last {
 		o.dead = true
 		if !o.writing {
-			o.rest()
+			o.shrink()
 		}
 	}
 	return o.last
@@ -272,9 +272,9 @@ func (r *roomTurns) Confirmed(turns []uint64, _ bool) {
 	}
 }
 
-// rest gives the buffers back when nothing waits, and what waits when nothing can be written. The caller is the writer, or
+// shrink gives the buffers back when nothing waits, and what waits when nothing can be written. The caller is the writer, or
 // there is none.
-func (o *Outbox) rest() {
+func (o *Outbox) shrink() {
 	for i := range o.splices {
 		if m := o.splices[i].msg; m != nil {
 			m.Release(1)

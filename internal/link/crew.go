@@ -50,8 +50,8 @@ type Options struct {
 	// Mine reports whether this node runs the link with the given Key: in a cluster each link runs on one node. Call
 	// Changed when its result changes.
 	Mine func(key string) bool
-	// Told is called after each change of a link's state.
-	Told func(l *Link)
+	// Changed is called after each change of a link's state.
+	Changed func(l *Link)
 }
 
 // A Crew runs links according to their definitions, until it is closed.

@@ -109,7 +109,7 @@ func (l *Link) set(edit func(*State)) {
 	edit(&l.state)
 	l.state.Since = time.Now()
 	l.mu.Unlock()
-	l.crew.opt.Told(l)
+	l.crew.opt.Changed(l)
 }
 
 func (l *Link) restart() {

@@ -150,12 +150,12 @@ func (r *request) get() error {
 			t.Message.Release(1)
 		}
 	}()
-	return list(r, view.Source[broker.Taken]{Items: got, Put: func(e *view.Encoder, t broker.Taken) {
+	return list(r, view.Source[broker.Fetched]{Items: got, Put: func(e *view.Encoder, t broker.Fetched) {
 		putMessage(e, t, encoding == "base64", cut)
 	}})
 }
 
-func putMessage(e *view.Encoder, t broker.Taken, encode bool, cut int64) {
+func putMessage(e *view.Encoder, t broker.Fetched, encode bool, cut int64) {
 	m := t.Message
 	e.Int("payload_bytes", int64(m.Size))
 	e.Bool("redelivered", t.Redelivered)

@@ -121,8 +121,8 @@ func (l *leaderships) here(q group) bool {
 	return here
 }
 
-// Rest implements replica.Host.
-func (l *leaderships) Rest(q group, on bool) {
+// Pause implements replica.Host.
+func (l *leaderships) Pause(q group, on bool) {
 	p := l.of(q)
 	p.mu.Lock()
 	one, here := p.serves[q]

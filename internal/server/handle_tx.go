@@ -79,7 +79,7 @@ func (t *tx) drop() {
 	for _, p := range t.publishes {
 		p.Message.Release(1)
 	}
-	t.arena.Rest()
+	t.arena.Shrink()
 	*t = tx{}
 }
 

@@ -11,11 +11,11 @@ type Times struct {
 
 const _ = uint(Fields) - bucketsMax // compile-time check: there is a field for each bucket
 
-// NewTimes returns Times that keep the history of h for the given time. Collector.Note adds to it.
+// NewTimes returns Times that keep the history of h for the given time. Collector.Sample adds to it.
 func NewTimes(h *Histogram, keep time.Duration) *Times { return &Times{h, NewMember(keep, nil)} }
 
-// Note records the present counts of t.
-func (c *Collector) Note(t *Times) {
+// Sample records the present counts of t.
+func (c *Collector) Sample(t *Times) {
 	var v Values
 	for i := range t.counts {
 		v[i] = int64(t.counts[i].Load())

@@ -15,7 +15,7 @@ func TestTimes(t *testing.T) {
 		for _, v := range values {
 			times.Add(v)
 		}
-		c.Note(times)
+		c.Sample(times)
 		at = at.Add(Interval)
 		c.Turn(at)
 	}

@@ -8,7 +8,7 @@
 // is over its limit is moved out to extents, files of the same form that are not freed in order and whose live
 // numbers are kept in the manifest.
 //
-// Who owns what: a queue's runner appends (Message, Settle, Note, Submit) and never waits for the disk. One
+// Who owns what: a queue's runner appends (Message, Settle, SetDeliveries, Submit) and never waits for the disk. One
 // goroutine, the committer, gathers what all queues have submitted, writes it with one write and one sync, and
 // calls the queues back. The janitor frees, moves and merges files and keeps a spare one ready. Readers fetch
 // messages that are no longer in memory. Nothing else touches a file. All files are reached through an FS, so

@@ -68,7 +68,7 @@ const (
 // A Range is the numbers from From to To, both included.
 type Range struct{ From, To uint64 }
 
-// A Queue is the messages of one queue. Message, Settle, Note and Submit are for one goroutine at a time, the queue's
+// A Queue is the messages of one queue. Message, Settle, SetDeliveries and Submit are for one goroutine at a time, the queue's
 // runner; they do no I/O and wait for none. The other methods may be called by any goroutine.
 type Queue struct {
 	// immutable
@@ -277,8 +277,8 @@ func (q *Queue) uncount(from, to uint64) {
 	}
 }
 
-// Note sets how often a live message has come back. It may be less than before.
-func (q *Queue) Note(seq uint64, deliveries uint32) {
+// SetDeliveries sets how often a live message has come back. It may be less than before.
+func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.dropped {
@@ -314,8 +314,8 @@ func (q *Queue) count(seq uint64, deliveries uint32) {
 	q.counts[seq] = deliveries
 }
 
-// Noted calls yield for the live messages that have come back, in any order.
-func (q *Queue) Noted(yield func(seq uint64, deliveries uint32)) {
+// Deliveries calls yield for the live messages that have come back, in any order.
+func (q *Queue) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for seq, n := range q.counts {

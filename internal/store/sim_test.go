@@ -220,7 +220,7 @@ func (s *sim) step() {
 			m.deliveries++
 			m.noted = true
 			q.mu.Unlock()
-			q.q.Note(seq, m.deliveries)
+			q.q.SetDeliveries(seq, m.deliveries)
 			q.q.Submit()
 		}
 	case n < 86:

@@ -15,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/store"
-	follow "github.com/warrenmq/warren/internal/trace"
+	steps "github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -157,7 +157,7 @@ func (n *benchNode) Cease(id mirror.GroupID) {
 		q.Stop()
 	}
 }
-func (n *benchNode) Rest(id mirror.GroupID, on bool) {
+func (n *benchNode) Pause(id mirror.GroupID, on bool) {
 	n.mu.Lock()
 	q := n.queues[id]
 	n.mu.Unlock()
@@ -175,7 +175,7 @@ func (n *benchNode) DeadLetter(*queue.Queue, *queue.Dropped) {
 func (n *benchNode) Lost(_ *queue.Queue, k int)                      { n.b.Errorf("%d messages were lost", k) }
 func (n *benchNode) Expired(*queue.Queue)                            {}
 func (n *benchNode) Active(*queue.Queue)                             {}
-func (*benchNode) Followed(*queue.Queue, *amqp.Message, follow.What) {}
+func (*benchNode) TraceStep(*queue.Queue, *amqp.Message, steps.What) {}
 func (n *benchNode) Deleted(*queue.Queue)                            {}
 
 // queue declares a queue and returns it once it is served and all nodes are in sync.

@@ -76,7 +76,7 @@ func (c *care) look() {
 	}
 	c.mu.Unlock()
 	for p := range wake {
-		p.host(func() { c.r.opt.Host.Rest(p.id, false) })
+		p.host(func() { c.r.opt.Host.Pause(p.id, false) })
 	}
 	for p := range mend {
 		p.post(event{kind: mended})

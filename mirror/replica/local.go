@@ -12,7 +12,7 @@ type base interface {
 	queue.Log
 	Live() []store.Range
 	First(from uint64) (seq uint64, ok bool)
-	Noted(yield func(seq uint64, deliveries uint32))
+	Deliveries(yield func(seq uint64, deliveries uint32))
 	Timed() []store.Timed
 }
 
@@ -158,7 +158,7 @@ func (lo *local) settle(r mirror.Range) {
 func (lo *local) note(list []mirror.Tries) {
 	for _, t := range list {
 		lo.journal.Numbers(mirror.Range{From: t.Entry, To: t.Entry}, func(number, _ uint64) {
-			lo.base.Note(number, t.Count)
+			lo.base.SetDeliveries(number, t.Count)
 			lo.dirty = true
 		})
 	}
@@ -185,7 +185,7 @@ func (lo *local) noteAll(last mirror.Index, list []mirror.Tries) {
 
 // tries returns the tries of the entries up to last.
 func (lo *local) tries(last mirror.Index) (out []mirror.Tries) {
-	lo.base.Noted(func(number uint64, n uint32) {
+	lo.base.Deliveries(func(number uint64, n uint32) {
 		if i, ok := lo.journal.Entry(number); ok && i <= last && n > 0 {
 			out = append(out, mirror.Tries{Entry: i, Count: n})
 		}
@@ -268,9 +268,9 @@ func (lo *local) submit() {
 	if lo.dirty {
 		lo.dirty = false
 		lo.base.Submit()
-		if !lo.arena.Rests() {
+		if !lo.arena.Empty() {
 			if _, some := lo.base.First(1); !some {
-				lo.arena.Rest()
+				lo.arena.Shrink()
 			}
 		}
 	}

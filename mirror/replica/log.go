@@ -64,7 +64,7 @@ type appender interface {
 	Recovered() store.Found
 	Message(m *store.Message)
 	Settle(from, to uint64)
-	Note(seq uint64, deliveries uint32)
+	SetDeliveries(seq uint64, deliveries uint32)
 	Delivered(upTo uint64)
 	Submit() (slow <-chan struct{})
 	Read(from, to uint64, maxBytes int, done func([]store.Message, error))

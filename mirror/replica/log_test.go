@@ -24,7 +24,7 @@ type served struct {
 
 func (o opener) Serve(q mirror.GroupID, st queue.Storage) { o.served <- served{q, st} }
 func (o opener) Cease(mirror.GroupID)                     {}
-func (o opener) Rest(mirror.GroupID, bool)                {}
+func (o opener) Pause(mirror.GroupID, bool)               {}
 func (o opener) Answer(mirror.GroupID)                    {}
 
 // The log passes the suite of every queue.Log, whether the queue is on one node or on several, on disk or in memory.

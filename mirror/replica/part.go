@@ -337,7 +337,7 @@ func (p *part) decided(d *mirror.Decision, w *work) {
 	if p.log != nil && p.log.direct != nil && d.Shared {
 		p.holds, p.later = true, append(p.later, event{kind: decided, decision: d})
 		p.log.direct.ended.Store(true)
-		p.host(func() { p.r.opt.Host.Rest(p.id, false) })
+		p.host(func() { p.r.opt.Host.Pause(p.id, false) })
 		return
 	}
 	if v := d.Policy.Volatile; v != p.local.volatile {
@@ -416,12 +416,12 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.send(e, w)
 	case mirror.Lead:
 		p.lead(e.Last, e.Claimed)
-	case mirror.Rest:
+	case mirror.Pause:
 		p.log.phase.CompareAndSwap(serves, rests)
-		p.host(func() { p.r.opt.Host.Rest(p.id, true) })
+		p.host(func() { p.r.opt.Host.Pause(p.id, true) })
 	case mirror.Resume:
 		p.log.phase.CompareAndSwap(rests, serves)
-		p.host(func() { p.r.opt.Host.Rest(p.id, false) })
+		p.host(func() { p.r.opt.Host.Pause(p.id, false) })
 	case mirror.Follow:
 		p.follow()
 	case mirror.Commit:

@@ -47,8 +47,8 @@ type Host interface {
 	// Cease is called when the leadership has ended, also if Serve was not called. After it the queue's runner must not
 	// use the storage.
 	Cease(q mirror.GroupID)
-	// Rest makes the queue ask again for its storage's mode. With on it returns when the present batch is over.
-	Rest(q mirror.GroupID, on bool)
+	// Pause makes the queue ask again for its storage's mode. With on it returns when the present batch is over.
+	Pause(q mirror.GroupID, on bool)
 	// Answer makes a resting queue confirm the messages that its log has kept, because another node is about to serve
 	// it.
 	Answer(q mirror.GroupID)

@@ -92,8 +92,8 @@ func (s *sharedLog) Settle(from, to uint64) {
 	b.settled = append(b.settled, mirror.Range{From: mirror.Index(from), To: mirror.Index(to)})
 }
 
-// Note sets how often a message has come back.
-func (s *sharedLog) Note(seq uint64, deliveries uint32) {
+// SetDeliveries sets how often a message has come back.
+func (s *sharedLog) SetDeliveries(seq uint64, deliveries uint32) {
 	b := s.next()
 	b.tries = append(b.tries, mirror.Tries{Entry: mirror.Index(seq), Count: deliveries})
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	follow "github.com/warrenmq/warren/internal/trace"
+	steps "github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -198,8 +198,8 @@ func (k *keeper) stop() {
 	}
 }
 
-// Rest implements Host.
-func (k *keeper) Rest(id mirror.GroupID, on bool) {
+// Pause implements Host.
+func (k *keeper) Pause(id mirror.GroupID, on bool) {
 	k.c.mu.Lock()
 	q := k.c.queues[id].serving[k]
 	k.c.mu.Unlock()
@@ -230,7 +230,7 @@ func (k *keeper) Lost(_ *queue.Queue, n int) {
 }
 func (k *keeper) Expired(*queue.Queue)                            {}
 func (k *keeper) Active(*queue.Queue)                             {}
-func (*keeper) Followed(*queue.Queue, *amqp.Message, follow.What) {}
+func (*keeper) TraceStep(*queue.Queue, *amqp.Message, steps.What) {}
 func (k *keeper) Deleted(*queue.Queue)                            {}
 
 // A taker consumes from a queue for one time of leadership.

@@ -102,11 +102,11 @@ func testSettle(r *rig) {
 func testDeliveries(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	early := r.add()
-	r.log.Note(early, 2)
+	r.log.SetDeliveries(early, 2)
 	seqs := r.addMany(50)
 	r.fates.wait(r.last)
-	r.log.Note(seqs[10], 1)
-	r.log.Note(seqs[10], 3)
+	r.log.SetDeliveries(seqs[10], 1)
+	r.log.SetDeliveries(seqs[10], 3)
 	r.submit()
 	want := map[uint64]uint32{early: 2, seqs[10]: 3}
 	for _, m := range r.get(func(done func([]store.Message, error)) { r.log.Read(1, r.last, 1<<20, done) }) {
@@ -189,7 +189,7 @@ func testRestart(r *rig) {
 	seqs := r.addMany(100)
 	r.fates.wait(r.last)
 	r.log.Settle(seqs[10], seqs[19])
-	r.log.Note(seqs[30], 7)
+	r.log.SetDeliveries(seqs[30], 7)
 	r.log.Delivered(seqs[50])
 	r.submit()
 	seqs = append(seqs, r.add()) // when this is durable, so is all that was said before it

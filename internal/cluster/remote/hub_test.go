@@ -81,11 +81,11 @@ type owner struct{ t testing.TB }
 func (o owner) DeadLetter(*queue.Queue, *queue.Dropped) {
 	o.t.Error("a message died")
 }
-func (o owner) Lost(*queue.Queue, int)                         { o.t.Error("messages are lost") }
-func (owner) Expired(*queue.Queue)                             {}
-func (owner) Active(*queue.Queue)                              {}
-func (owner) Followed(*queue.Queue, *amqp.Message, trace.What) {}
-func (owner) Deleted(*queue.Queue)                             {}
+func (o owner) Lost(*queue.Queue, int)                          { o.t.Error("messages are lost") }
+func (owner) Expired(*queue.Queue)                              {}
+func (owner) Active(*queue.Queue)                               {}
+func (owner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
+func (owner) Deleted(*queue.Queue)                              {}
 
 // message makes a message of the given size that says its number.
 func message(number uint32, size int) *amqp.Message {

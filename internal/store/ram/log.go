@@ -152,14 +152,14 @@ func (l *Log) Settle(from, to uint64) {
 	}
 }
 
-// Note sets how often a live message has come back.
-func (l *Log) Note(seq uint64, deliveries uint32) {
+// SetDeliveries sets how often a live message has come back.
+func (l *Log) SetDeliveries(seq uint64, deliveries uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if i := l.from(seq); i < len(l.list) && l.list[i].Seq == seq {
 		l.list[i].Deliveries = deliveries
 	} else if l.files != nil {
-		l.files.Note(seq, deliveries)
+		l.files.SetDeliveries(seq, deliveries)
 	}
 }
 

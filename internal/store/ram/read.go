@@ -124,8 +124,8 @@ func (l *Log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 	}
 }
 
-// Noted calls yield for the live messages that have come back, in any order.
-func (l *Log) Noted(yield func(seq uint64, deliveries uint32)) {
+// Deliveries calls yield for the live messages that have come back, in any order.
+func (l *Log) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i := l.head; i < len(l.list); i++ {
@@ -134,7 +134,7 @@ func (l *Log) Noted(yield func(seq uint64, deliveries uint32)) {
 		}
 	}
 	if l.files != nil {
-		l.files.Noted(yield)
+		l.files.Deliveries(yield)
 	}
 }
 

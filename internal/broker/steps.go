@@ -57,7 +57,7 @@ func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found
 			continue
 		}
 		id := t.NewID()
-		m.Follow(id)
+		m.SetTrace(id)
 		s := routedTo(trace.Published, string(m.Exchange()), string(m.RoutingKey()), found)
 		who.Tap().sign(&s)
 		v.record(id, m, s)
@@ -90,8 +90,8 @@ func (v *VHost) record(id string, m *amqp.Message, s trace.Step) {
 	}
 }
 
-// Followed implements queue.Owner.
-func (v *VHost) Followed(q *queue.Queue, m *amqp.Message, what trace.What) {
+// TraceStep implements queue.Owner.
+func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
 	name := q.Config().Name
 	if m != nil {
 		v.record(m.Trace(), m, trace.Step{What: what, Queue: name})
