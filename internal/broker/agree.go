@@ -11,15 +11,15 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A Cluster is the other nodes, as far as definitions are concerned: internal/cluster/consensus is.
+// A Cluster agrees on changes of definitions with the other nodes. internal/cluster/consensus implements it.
 //
-// A node that is alone changes its definitions at once, and they go to disk. In a cluster the change is an operation: the node
-// that was asked looks at what only it can know (permissions, the connection, its settings), and has the rest agreed. Every
-// node applies it, in the same order, with the code that does it on a node that is alone.
+// A single node executes a change at once and writes its records to disk. In a cluster the node that receives the
+// request checks everything that only it knows (permissions, the connection, its settings) and proposes the change.
+// Every node then applies it, in the same order and with the code of a single node.
 type Cluster interface {
-	// Agree has operations applied by all nodes, with nothing between them, and returns when this node has and no client can
-	// find one that has not. It stops at the first that fails: results are those of the ones before, and err is that failure,
-	// or says why nothing was agreed.
+	// Agree applies encoded changes on all nodes, with no others between them. It returns when this node has applied
+	// them and no client can reach a node that has not. It stops at the first change that fails: results belong to the
+	// ones before it, and err is that failure, or the reason why nothing was agreed.
 	Agree(ops ...[]byte) (results []any, err error)
 	// Self returns this node's number, 0 while it has none.
 	Self() mirror.NodeID
@@ -27,8 +27,8 @@ type Cluster interface {
 	Ready() error
 }
 
-// A Placement decides where queues are, as a part of the operation that is being applied: mirror.Table does, and tells the nodes
-// when the operation is through.
+// A Placement decides which nodes have a queue, as a part of the change that is being applied. mirror.Table implements
+// it, and informs the nodes when the change is complete.
 type Placement = interface {
 	Create(q mirror.GroupID, p *mirror.Policy, near mirror.NodeID)
 	SetPolicy(q mirror.GroupID, p *mirror.Policy)
@@ -38,34 +38,35 @@ type Placement = interface {
 	Named(name string) mirror.NodeID
 }
 
-// An operation is a change of definitions. What do makes of it depends on the operation and on what all nodes have alike, and on
-// nothing else: no clock, no chance, no setting, no connection, no queue's contents. Its results are fields that code leaves out.
-type operation interface {
-	code(*coder)
-	do(*Broker, turn) error
+// A change is one step from one version of the definitions to the next. Its effect must be the same on all nodes, so do
+// may depend only on the change and on agreed state: not on the clock, random numbers, settings, connections or the
+// contents of queues. Its results are fields that code does not encode.
+type change interface {
+	code(*codec)
+	do(*Broker, changeEnv) error
 }
 
-// A turn is the time of one operation.
-type turn struct {
-	by    Owner         // who wants it: elsewhere if he is not connected to this node
-	node  mirror.NodeID // that he is connected to
-	place Placement     // nil on a node that is alone
+// A changeEnv is the environment in which a change is executed.
+type changeEnv struct {
+	by    Owner         // source of the change; an elsewhere if the client is not connected to this node
+	node  mirror.NodeID // node of that client
+	place Placement     // nil on a single node
 }
 
-// elsewhere stands for a client of another node, or for one of this node's former process: it equals no connection. It tells no events and
-// counts nothing, because the node that was asked does.
+// elsewhere is the Owner for a client of another node, or of this node's former process. It equals no connection. Its
+// changes cause no events and are not counted here, because the client's node does that.
 type elsewhere struct {
 	node mirror.NodeID
 	name string // the connection's, where it matters
 }
 
-// quiet reports whether another node tells what o does.
+// quiet reports whether another node publishes the events for o's changes.
 func quiet(o Owner) bool {
 	_, ok := o.(elsewhere)
 	return ok
 }
 
-// consequence is who does what follows from what o has done: the broker, where o is told of.
+// consequence returns the source for the side effects of a change by o: the broker, or o if it is quiet.
 func consequence(o Owner) Owner {
 	if quiet(o) {
 		return o
@@ -74,27 +75,27 @@ func consequence(o Owner) Owner {
 }
 
 const (
-	askPatience = 10 * time.Second      // for a cluster that cannot agree; clients of a queue that no node serves wait as long
-	lookAgain   = 50 * time.Millisecond // whether it can
+	askPatience = 10 * time.Second      // for a cluster without a quorum; as long as for a queue without a leader
+	lookAgain   = 50 * time.Millisecond // interval at which the quorum is checked meanwhile
 )
 
-// shared is what a broker has only in a cluster.
+// shared is the state that a broker has only in a cluster.
 type shared struct {
-	next uint64 // the next queue's number; owned by who applies operations
+	next uint64 // the next queue's number; owned by the goroutine that applies changes
 
 	stopped chan struct{} // closed by Stop
 	tasks   sync.WaitGroup
 
 	mu     sync.Mutex                // guards the fields below
 	begun  bool                      // see Begin
-	token  uint64                    // the last one
-	asking map[uint64]Owner          // who waits for an operation, by token
-	queues map[mirror.GroupID]*Queue // all that there are
+	token  uint64                    // latest token; a token identifies a proposal of this process
+	asking map[uint64]Owner          // sources of pending proposals, by token
+	queues map[mirror.GroupID]*Queue // all queues, by number
 	ending bool                      // no task may begin
 }
 
 func newShared() *shared {
-	return &shared{next: 1, stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()), // apart from those of former processes
+	return &shared{next: 1, stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()), // unlike those of former processes
 		asking: make(map[uint64]Owner), queues: make(map[mirror.GroupID]*Queue)}
 }
 
@@ -120,7 +121,7 @@ func (s *shared) stop() {
 	s.tasks.Wait()
 }
 
-// waits returns who waits for an operation of this process.
+// waits returns the source of a pending proposal of this process.
 func (s *shared) waits(token uint64) (who Owner, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +129,7 @@ func (s *shared) waits(token uint64) (who Owner, ok bool) {
 	return who, ok
 }
 
-// late reports whether nobody waits any more for an operation of this process.
+// late reports whether the source of a proposal of this process has given up waiting for it.
 func (s *shared) late(token uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,7 +137,7 @@ func (s *shared) late(token uint64) bool {
 	return s.begun && !waits
 }
 
-// reach waits for the cluster to be ready, but not for long: another node may be, and clients can go there.
+// reach waits up to askPatience for a quorum. It does not wait longer, because clients may have luck at another node.
 func (s *shared) reach(c Cluster) error {
 	for end := time.Now().Add(askPatience); ; {
 		err := c.Ready()
@@ -170,10 +171,10 @@ func (b *Broker) QueueNumbered(n mirror.GroupID) *Queue {
 	return b.shared.queues[n]
 }
 
-// agree does o for by, on all nodes if there are others, and returns it with its results.
-func agree[O operation](b *Broker, o O, by Owner) (O, error) {
+// agree executes o for the source by, on all nodes if there are others, and returns o with its results.
+func agree[O change](b *Broker, o O, by Owner) (O, error) {
 	if b.shared == nil {
-		return o, o.do(b, turn{by: by})
+		return o, o.do(b, changeEnv{by: by})
 	}
 	done, err := b.ask(by, o)
 	if err != nil {
@@ -182,8 +183,8 @@ func agree[O operation](b *Broker, o O, by Owner) (O, error) {
 	return done[0].(O), nil
 }
 
-// ask has the cluster do operations, up to the first that fails.
-func (b *Broker) ask(by Owner, list ...operation) ([]any, error) {
+// ask proposes changes and waits for their results. The cluster applies them up to the first that fails.
+func (b *Broker) ask(by Owner, list ...change) ([]any, error) {
 	s := b.shared
 	if err := s.reach(b.opt.Cluster); err != nil {
 		return nil, refusal(err)
@@ -206,7 +207,7 @@ func (b *Broker) ask(by Owner, list ...operation) ([]any, error) {
 	return done, asError(err)
 }
 
-// asError is what a client is told when the cluster did not do what he wants. An operation's own refusal is for him as it is.
+// asError converts an error of Cluster.Agree to one for the client. The error of a change is passed on as it is.
 func asError(err error) error {
 	if r, ok := err.(refused); ok {
 		return r.error
@@ -214,27 +215,28 @@ func asError(err error) error {
 	return refusal(err)
 }
 
-// refused is the error of an operation, as opposed to one of the cluster.
+// refused is the error of a change, as opposed to one of the cluster.
 type refused struct{ error }
 
-// version begins each operation. A newer Warren must not propose what an older node of its cluster cannot read.
+// version is the first byte of an encoded change. A node must not propose a version that another node of its cluster
+// cannot read.
 const version = 1
 
-func encode(o operation, token uint64) []byte {
-	c := coder{b: []byte{version, byte(slices.IndexFunc(operations[:], func(k kindOf) bool { return k.is(o) }))}}
+func encode(o change, token uint64) []byte {
+	c := codec{b: []byte{version, byte(slices.IndexFunc(changeKinds[:], func(k changeKind) bool { return k.is(o) }))}}
 	c.number(&token)
 	o.code(&c)
 	return c.b
 }
 
-// decode reads what encode has written. lost is the name of a vhost that it is about and that does not exist.
-func decode(op []byte, vhosts func(string) *VHost) (o operation, token uint64, lost string, err error) {
-	if len(op) < 2 || op[0] != version || int(op[1]) >= len(operations) {
+// decode is the inverse of encode. lost is the name of the change's vhost if that does not exist any more.
+func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost string, err error) {
+	if len(op) < 2 || op[0] != version || int(op[1]) >= len(changeKinds) {
 		return nil, 0, "", errDamaged
 	}
-	c := coder{b: op[2:], reading: true, vhosts: vhosts}
+	c := codec{b: op[2:], reading: true, vhosts: vhosts}
 	c.number(&token)
-	o = operations[op[1]].make()
+	o = changeKinds[op[1]].make()
 	o.code(&c)
 	if c.bad || len(c.b) > 0 {
 		return nil, 0, "", errDamaged
@@ -248,13 +250,15 @@ func (b *Broker) find(vhost string) *VHost {
 	return v
 }
 
-// Agreed is a broker as its cluster sees it: internal/cluster/consensus calls its methods, one at a time, in the same order on all nodes.
+// Agreed is a broker's state machine: internal/cluster/consensus calls its methods, one at a time and in the same order
+// on all nodes.
 type Agreed struct{ b *Broker }
 
-// Agreed returns b's side of the cluster.
+// Agreed returns b's state machine.
 func (b *Broker) Agreed() Agreed { return Agreed{b} }
 
-// Apply does an operation that by's broker has proposed, or Founding has made. The result is an error, or for that broker.
+// Apply executes a change that node by has proposed, or that Founding has made. The result is an error, or the change
+// with its results, for the proposing broker.
 func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (result any) {
 	b := a.b
 	o, token, lost, err := decode(op, b.find)
@@ -268,43 +272,46 @@ func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (resul
 		}
 		return amqp.Errorf(amqp.NotFound, "vhost '%s' is deleted", lost)
 	}
-	t := turn{by: elsewhere{node: by}, node: by, place: p}
+	env := changeEnv{by: elsewhere{node: by}, node: by, place: p}
 	own := by == b.opt.Cluster.Self()
 	if own {
 		if who, waits := b.shared.waits(token); waits {
-			t.by = who
+			env.by = who
 		}
 	}
-	if err := o.do(b, t); err != nil {
+	if err := o.do(b, env); err != nil {
 		return refused{err}
 	}
 	if n, ok := o.(*newQueue); ok && own && n.made != nil && n.cfg.Exclusive && b.shared.late(token) {
-		b.removeLater(n.made) // its connection was told that it did not come to be
+		b.removeLater(n.made) // its client has got an error
 	}
 	return o
 }
 
-// Restarted says that a node's former process is no more, or with Boot 0 that the node is not part of the cluster any more: what
-// belonged to its connections goes, and so do queues that are not durable and were nowhere else.
+// Restarted handles the end of a node's former process or, if Boot is 0, the node's removal from the cluster. It
+// deletes the exclusive queues of that node's connections, and transient queues that only that node had.
 func (a Agreed) Restarted(m mirror.Member, p Placement) {
 	a.gone(m.Node, p)
 	a.b.relocate(p, nil) // a policy may name a node that is new
 }
 
-// Down says that a node serves nobody for now. The same goes as when it is restarted, so that clients can have it elsewhere.
+// Down handles a node that is down for now. It deletes the same queues as Restarted, so that clients can declare them
+// again elsewhere.
 func (a Agreed) Down(n mirror.NodeID, p Placement) { a.gone(n, p) }
 
-// unheard is more queues than can have been declared without the survivor of a cluster hearing of them. It may have messages of theirs.
+// unheard is an upper bound for the queues that may have been declared without the knowledge of a cluster's survivor.
+// The survivor may have messages of these queues.
 const unheard = 1 << 20
 
-// Recovered says that the cluster goes on from one node, which may not know the last queues: none gets a number that they had.
+// Recovered handles the recovery of a cluster from one node. That node may have missed the latest queues, so their
+// numbers are skipped.
 func (a Agreed) Recovered() { a.b.shared.next += unheard }
 
 func (a Agreed) gone(n mirror.NodeID, p Placement) {
-	t := turn{by: elsewhere{node: n}, node: n, place: p}
+	env := changeEnv{by: elsewhere{node: n}, node: n, place: p}
 	for _, q := range a.b.numbered(func(q *Queue) bool { return !q.target.Durable && (q.node() == n || onlyAt(p, q, n)) }) {
 		o := removeQueue{v: q.vhost, queue: q}
-		if err := o.do(a.b, t); err != nil { // it has none
+		if err := o.do(a.b, env); err != nil { // removeQueue never fails
 			panic(fmt.Sprintf("broker: a queue cannot go: %v", err))
 		}
 	}
@@ -320,10 +327,11 @@ func (a Agreed) gone(n mirror.NodeID, p Placement) {
 	}
 }
 
-// comeBack is how long consumers that other nodes have take at most to be known to a queue's new leader.
+// comeBack is the time within which consumers of other nodes register with a queue's new leader.
 const comeBack = 10 * time.Second
 
-// leave deletes auto-delete queues that this node may have taken over, if their last consumers were lost with the node that served them.
+// leave deletes auto-delete queues that this node may have taken over, if their last consumers were lost with the
+// former leader.
 func (b *Broker) leave(queues []*Queue) {
 	select {
 	case <-b.shared.stopped:
@@ -334,7 +342,7 @@ func (b *Broker) leave(queues []*Queue) {
 	}
 }
 
-// onlyAt reports whether no node but n has what is in q.
+// onlyAt reports whether n is the only node with q's messages.
 func onlyAt(p Placement, q *Queue, n mirror.NodeID) bool {
 	d := p.Decision(mirror.GroupID(q.number))
 	if d == nil {
@@ -344,7 +352,7 @@ func onlyAt(p Placement, q *Queue, n mirror.NodeID) bool {
 	return !slices.ContainsFunc(d.InSync, other) && !slices.ContainsFunc(d.Eligible, other)
 }
 
-// numbered returns the queues that which wants, by number: in the same order on all nodes.
+// numbered returns the queues for which which is true, sorted by number, so in the same order on all nodes.
 func (b *Broker) numbered(which func(*Queue) bool) (out []*Queue) {
 	b.shared.mu.Lock()
 	for _, q := range b.shared.queues {

@@ -9,14 +9,14 @@ import (
 	"github.com/warrenmq/warren/internal/meta"
 )
 
-// What a node of a cluster has to do for a queue with two bindings that another one declares, and what a picture of them takes.
+// What a node of a cluster has to do for a queue with two bindings that another one declares, and what a snapshot of them takes.
 func BenchmarkApply(b *testing.B) {
 	w := new(world)
 	w.more.L = &w.mu
 	m := w.member(1)
 	defer func() { m.b.Stop() }()
-	apply := func(o operation) { m.apply(&entryOf{by: 2, ops: [][]byte{encode(o, 1)}}) }
-	apply(&bring{bundle{vhosts: []meta.VHost{{Name: "/"}}}})
+	apply := func(o change) { m.apply(&entryOf{by: 2, ops: [][]byte{encode(o, 1)}}) }
+	apply(&importSnapshot{snapshot{vhosts: []meta.VHost{{Name: "/"}}}})
 	v := m.b.find("/")
 	i := 0
 	for b.Loop() {
@@ -28,7 +28,7 @@ func BenchmarkApply(b *testing.B) {
 		i++
 	}
 	var out bytes.Buffer
-	if err := m.b.picture().write(&out); err != nil {
+	if err := m.b.snapshotWriter().write(&out); err != nil {
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(out.Len())/float64(i), "snapshot-B/op")

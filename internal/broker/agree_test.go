@@ -34,7 +34,7 @@ type world struct {
 	tasks sync.WaitGroup
 }
 
-// An entryOf the log is operations of a node, or what has happened to it.
+// An entryOf the log is changes of a node, or what has happened to it.
 type entryOf struct {
 	by      mirror.NodeID
 	ops     [][]byte
@@ -293,7 +293,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 	return err
 }
 
-// Whatever is changed on whichever nodes at the same time, all nodes come to have the same. So do a node that begins with a picture of
+// Whatever is changed on whichever nodes at the same time, all nodes come to have the same. So do a node that begins with a snapshot of
 // the middle, and one that is restarted and applies the whole log again.
 func TestSameEverywhere(t *testing.T) {
 	for seed := range uint64(3) {
@@ -367,7 +367,7 @@ func TestSameEverywhere(t *testing.T) {
 			apply(again, w.log[len(w.log)/2:])
 			apply(late, w.log[len(w.log)/2:])
 			check("a node that applies the log again", again)
-			check("a node that begins with a picture", late)
+			check("a node that begins with a snapshot", late)
 		})
 	}
 }
@@ -461,7 +461,7 @@ func TestLargeDefinitionsOfCluster(t *testing.T) {
 	w := newWorld(t)
 	large := strings.Repeat("a", meta.MaxRecord)
 	args := amqp.Table{{Name: "a", Value: large}}
-	x := bundle{
+	x := snapshot{
 		vhosts:     []meta.VHost{{Name: "v"}},
 		globals:    []meta.GlobalParameter{{Name: "g", Value: `"` + large + `"`}},
 		parameters: []meta.Parameter{{VHost: "v", Component: "c", Name: "p", Value: `"` + large + `"`}},
@@ -469,7 +469,7 @@ func TestLargeDefinitionsOfCluster(t *testing.T) {
 		queues:     []queueItem{{vhost: "v", spec: QueueSpec{Name: "q", Durable: true, Args: args}}},
 		bindings:   []bindingItem{{"v", exchange.Binding{Source: "x", Destination: "q", Args: args}}},
 	}
-	if err := x.bring(w.nodes[0].b, nil); err != nil {
+	if err := x.propose(w.nodes[0].b, nil); err != nil {
 		t.Errorf("%.200s", err)
 	}
 	w.end()

@@ -4,18 +4,19 @@ import (
 	"github.com/warrenmq/warren/exchange"
 )
 
-// A Batch is changes that a client wants one after the other, without waiting for each: a cluster agrees on all of them at once. On a node
-// that is alone there is none, and the methods of nil do nothing.
+// A Batch collects changes that a client pipelines, so that a cluster agrees on all of them at once. A single node
+// needs none: the methods of a nil Batch return false.
 //
-// A change can be in it if all that speaks against it can be seen now, or when it is made. For any other the methods return false: it is to
-// be made by itself, by the Access's method of the same name, and after those that are in the batch.
+// A change can be added only if every reason to refuse it is visible now, or when it is applied. Otherwise the method
+// returns false, and the caller makes the change separately, after the batch, with the method of Access that has the
+// same name.
 type Batch struct {
 	b    *Broker
 	by   Owner
-	list []operation
+	list []change
 }
 
-// NewBatch returns a batch for a client; nil if the node is alone.
+// NewBatch returns a batch for a client; nil on a single node.
 func (b *Broker) NewBatch() *Batch {
 	if b.shared == nil {
 		return nil
@@ -23,7 +24,7 @@ func (b *Broker) NewBatch() *Batch {
 	return &Batch{b: b}
 }
 
-func (x *Batch) add(a Access, o operation) bool {
+func (x *Batch) add(a Access, o change) bool {
 	x.by = a.actor()
 	x.list = append(x.list, o)
 	return true
@@ -32,7 +33,7 @@ func (x *Batch) add(a Access, o operation) bool {
 // Len returns how many changes are in the batch.
 func (x *Batch) Len() int { return len(x.list) }
 
-// DeclareQueue adds a queue that does not exist and belongs to everybody.
+// DeclareQueue adds the declaration of a new queue that is not exclusive.
 func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
 	if x == nil || s.Exclusive || a.mayDeclareQueue(s) != nil {
 		return false
@@ -47,7 +48,7 @@ func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
 	return err == nil && x.add(a, o)
 }
 
-// DeclareExchange adds an exchange that does not exist.
+// DeclareExchange adds the declaration of a new exchange.
 func (x *Batch) DeclareExchange(a Access, s exchange.Spec) bool {
 	if x == nil || a.mayDeclareExchange(s) != nil {
 		return false
@@ -64,7 +65,7 @@ func (x *Batch) Bind(a Access, b exchange.Binding) bool {
 	return x.mayBind(a, b) && x.add(a, &bind{a.VHost, b})
 }
 
-// Unbind takes away a binding from an exchange that exists.
+// Unbind adds the removal of a binding from an exchange that exists.
 func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
 	return x.mayBind(a, b) && x.add(a, &unbind{a.VHost, b})
 }
@@ -73,12 +74,12 @@ func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 	if x == nil {
 		return false
 	}
-	_, there := a.VHost.Table().Exchange(b.Source) // its type says whether the key matters
+	_, there := a.VHost.Table().Exchange(b.Source) // its type decides whether the key is checked
 	return there && a.mayBind(b) == nil && a.VHost.access(b, a.actor()) == nil
 }
 
-// Agree has everything in the batch made, and empties it. done is how many of the changes were made before one was not. The client who
-// wants that one is to be told err; if it is nil, the change is to be tried by itself.
+// Agree proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
+// that failed. err is the client's error for that one; if it is nil, the caller retries the change separately.
 func (x *Batch) Agree() (done int, err error) {
 	list := x.list
 	x.list = nil

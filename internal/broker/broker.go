@@ -56,7 +56,7 @@ type Broker struct {
 	mu     sync.RWMutex // guards vhosts
 	vhosts map[string]*VHost
 
-	global told[map[string]any] // global parameters; replaced as a whole under mu
+	global observed[map[string]any] // global parameters; replaced as a whole under mu
 }
 
 // New returns a broker without vhosts.

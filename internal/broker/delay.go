@@ -29,12 +29,12 @@ type kept struct {
 }
 
 // keptFor returns the storage for a new exchange. It is zero if the exchange does not delay messages, or if they need
-// not be stored. apart is true for operations from before there were mirrored queues for delayed messages.
-func (v *VHost) keptFor(s *exchange.Spec, t turn, apart bool) (at kept, err error) {
-	if !s.Delays() || !s.Durable && (t.place == nil || apart) {
+// not be stored. apart is true for changes from before there were mirrored queues for delayed messages.
+func (v *VHost) keptFor(s *exchange.Spec, env changeEnv, apart bool) (at kept, err error) {
+	if !s.Delays() || !s.Durable && (env.place == nil || apart) {
 		return at, nil
 	}
-	number, err := t.number(v.broker)
+	number, err := env.number(v.broker)
 	if apart {
 		return kept{apart: number}, err
 	}
@@ -123,7 +123,7 @@ func (v *VHost) letGo(t *exchange.Table, exchanges []string) {
 // mirrorApart replaces the queues of delayed messages that each node stores separately, as in earlier versions, by
 // mirrored queues.
 func (b *Broker) mirrorApart() error {
-	var list []operation
+	var list []change
 	b.eachHeld(func(q *Queue) {
 		if q.number == 0 {
 			list = append(list, &mirrorHeld{v: q.vhost, exchange: q.Config().Name})
@@ -142,12 +142,12 @@ type mirrorHeld struct {
 	exchange string
 }
 
-func (o *mirrorHeld) code(c *coder) {
+func (o *mirrorHeld) code(c *codec) {
 	c.vhost(&o.v)
 	c.string(&o.exchange)
 }
 
-func (o *mirrorHeld) do(b *Broker, t turn) error {
+func (o *mirrorHeld) do(b *Broker, env changeEnv) error {
 	v := o.v
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -155,7 +155,7 @@ func (o *mirrorHeld) do(b *Broker, t turn) error {
 	if x == nil || x.DelayQueue() == nil || heldBy(x).number != 0 {
 		return nil
 	}
-	number, err := t.number(b)
+	number, err := env.number(b)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (o *mirrorHeld) do(b *Broker, t turn) error {
 	*q.held = held{old.held.apart, old.Queue}
 	v.table.Store(v.Table().SetDelayQueue(x.Name, &q.target))
 	v.ids = append(v.ids, old.target.ID)
-	t.placed(q)
+	env.placed(q)
 	return nil
 }
 

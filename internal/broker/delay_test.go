@@ -90,7 +90,7 @@ func testDelayedOfEarlierVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	v := m.b.find("/")
-	// The operation as the earlier version encoded it.
+	// The change as the earlier version encoded it.
 	op := "\x01\x03\x00\x01/\x05later\x11x-delayed-message\x01\x00\x00\x00\x1a\x0ex-delayed-typeS\x00\x00\x00\x06fanout"
 	if _, err := m.Agree([]byte(op)); err != nil {
 		t.Fatal(err)

@@ -10,8 +10,9 @@
 // Changes to durable definitions are written to Definitions under the same lock, just before the table is published,
 // and are safe a moment later. Use Pending and Wait before confirming them. Restore loads them at start.
 //
-// Each change of definitions is an operation. A single node executes it at once; in a Cluster all nodes execute it, in
-// one order.
+// Three words describe definitions on their way. A change is one step, such as a declaration: a single node executes it
+// at once, and in a Cluster all nodes execute it, in one order. A draft is the next version of a vhost while a start or
+// an import builds it. A snapshot is many definitions as one value, which can be encoded.
 //
 // AMQP connections, and the way in which errors reach a client, are the concern of internal/server.
 package broker

@@ -11,29 +11,29 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A draft is the next picture of a vhost, in the making. A start and an import make much of it and publish it whole, or
-// nothing. v.mu is held meanwhile, or nobody else knows v, or it is a plan: that is never published, and has queues' names only.
+// A draft is the next version of a vhost. A start or an import adds many definitions to it, and then publishes it as a
+// whole or discards it. Meanwhile v.mu is held, or v is not visible yet, or the draft is a plan, which is never
+// published and has only the names of its queues.
 //
-// Each method brings one kind of definition into the picture: what is there already is left as it is, but a parameter is
-// replaced.
+// Each method adds one kind of definition. Existing definitions stay as they are, except that parameters are replaced.
 type draft struct {
 	v     *VHost
 	table *exchange.Table
 	rules *rules
 	made  []made
-	bound []*exchange.Binding // that are new
-	added []string            // exchanges that are new
-	ruled bool                // the rules are not the vhost's present ones
+	bound []*exchange.Binding // new bindings
+	added []string            // new exchanges
+	ruled bool                // rules differs from the vhost's current rules
 	fresh bool                // the vhost is new
-	room  *rules              // of an import: whose limits new queues have to keep; nil if it was tried before
+	room  *rules              // limits for the new queues of an import; nil if it was validated before
 
-	fromDisk bool          // what it is made of need not be written again
-	changes  []meta.Change // what is new in it, for the disk
-	plan     *bundle       // takes what is new, if the draft is not to be published but to be agreed on; else nil
-	turn     turn
+	fromDisk bool          // its definitions are on disk already
+	changes  []meta.Change // records to write
+	plan     *snapshot     // collects the new definitions for a proposal; nil if the draft is to be published
+	env      changeEnv
 }
 
-// made is a queue in a draft's table, whose queue.Queue does not exist yet.
+// made is a queue in a draft's table whose queue.Queue does not exist yet.
 type made struct {
 	queue *Queue
 	cfg   queue.Config
@@ -41,14 +41,14 @@ type made struct {
 
 func (v *VHost) draft() *draft { return &draft{v: v, table: v.Table(), rules: v.rules.Load()} }
 
-func (d *draft) note(r meta.Record) {
+func (d *draft) persist(r meta.Record) {
 	if !d.fromDisk && d.plan == nil && d.v.broker.shared == nil {
 		d.changes = append(d.changes, meta.Put(r))
 	}
 }
 
-// fits refuses a definition of an import that is too large to be kept. What a start reads fitted once, and what a cluster has agreed on comes as
-// it is: older versions let it have any size.
+// fits returns an error for a definition of an import that is too large to be stored. Definitions from disk were
+// checked before, and agreed ones must be accepted: older versions had no limit.
 func (d *draft) fits(r meta.Record) error {
 	if d.room == nil {
 		return nil
@@ -58,16 +58,16 @@ func (d *draft) fits(r meta.Record) error {
 
 func fits(r meta.Record) error { return refusal(meta.Put(r).Fits()) }
 
-// about replaces what is known of the vhost besides its name.
+// about replaces the vhost's metadata.
 func (d *draft) about(r meta.VHost) {
 	next := *d.rules
 	next.about = r
 	d.rules, d.ruled = &next, true
-	d.plan.add(func(x *bundle) { x.vhosts = append(x.vhosts, r) })
-	d.note(r)
+	d.plan.add(func(x *snapshot) { x.vhosts = append(x.vhosts, r) })
+	d.persist(r)
 }
 
-// parameter adds or replaces a parameter: a policy or a limit too. It was checked.
+// parameter adds or replaces a valid parameter, which may be a policy or a limit.
 func (d *draft) parameter(r meta.Parameter) error {
 	if d.rules.same(r) {
 		return nil
@@ -80,12 +80,12 @@ func (d *draft) parameter(r meta.Parameter) error {
 		return err
 	}
 	d.rules, d.ruled = next, true
-	d.plan.add(func(x *bundle) { x.parameters = append(x.parameters, r) })
-	d.note(r)
+	d.plan.add(func(x *snapshot) { x.parameters = append(x.parameters, r) })
+	d.persist(r)
 	return nil
 }
 
-// exchange adds an exchange. at is where it keeps what it holds back.
+// exchange adds an exchange. at identifies the queues for its delayed messages.
 func (d *draft) exchange(s exchange.Spec, at kept) error {
 	var next *exchange.Table
 	err := d.fits(d.v.exchangeRecord(&s, at.number))
@@ -99,15 +99,15 @@ func (d *draft) exchange(s exchange.Spec, at kept) error {
 	}
 	if err == nil && next != d.table {
 		d.table, d.added = next, append(d.added, s.Name)
-		d.plan.add(func(x *bundle) { x.exchanges = append(x.exchanges, exchangeItem{vhost: d.v.Name, spec: s}) })
+		d.plan.add(func(x *snapshot) { x.exchanges = append(x.exchanges, exchangeItem{vhost: d.v.Name, spec: s}) })
 		if s.Durable {
-			d.note(d.v.exchangeRecord(&s, at.number))
+			d.persist(d.v.exchangeRecord(&s, at.number))
 		}
 	}
 	return err
 }
 
-// queue adds a queue, which belongs to owner if that is not nil. number is that of a durable one.
+// queue adds a queue, which is exclusive to owner if that is not nil. number identifies a durable queue.
 func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 	if _, ok := d.table.Queue(s.Name); ok {
 		return nil
@@ -135,18 +135,19 @@ func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 	d.made = append(d.made, made{q, cfg})
 	d.table = d.table.AddQueue(&q.target)
 	if s.Durable {
-		d.note(q.record(&cfg))
+		d.persist(q.record(&cfg))
 	}
 	return nil
 }
 
-// bindTogether is how many bindings go into a table at once. More would take more memory, and hardly less time.
+// bindTogether is the number of bindings that are added to a table at once. More would take more memory, and hardly
+// less time.
 const bindTogether = 1 << 16
 
-// bind adds bindings. If one cannot be, it is list[at].
+// bind adds bindings. An error is about list[at].
 func (d *draft) bind(list []exchange.Binding) (at int, err error) {
 	for i := range list {
-		if b := &list[i]; len(b.Args) > 0 || len(b.Source)+len(b.Destination)+len(b.Key) > 1<<10 { // others do fit, and there may be a million
+		if b := &list[i]; len(b.Args) > 0 || len(b.Source)+len(b.Destination)+len(b.Key) > 1<<10 { // others fit
 			if err := d.fits(d.v.bindingRecord(b)); err != nil {
 				return i, err
 			}
@@ -165,13 +166,13 @@ func (d *draft) bind(list []exchange.Binding) (at int, err error) {
 		if d.plan != nil {
 			d.plan.bindings = append(d.plan.bindings, bindingItem{d.v.Name, *b})
 		} else if d.v.broker.shared == nil && lasting(next, b) {
-			d.note(d.v.bindingRecord(b))
+			d.persist(d.v.bindingRecord(b))
 		}
 	}
 	return 0, nil
 }
 
-// publish makes the draft what v is. by is who did it, for the events.
+// publish makes the draft the current version of its vhost. by is the source, for events.
 func (d *draft) publish(by Owner) {
 	v, old := d.v, d.v.Table()
 	v.rules.Store(d.rules)
@@ -207,7 +208,7 @@ func (d *draft) publish(by Owner) {
 	v.broker.Count(stats.QueuesCreated, int64(len(d.made)))
 }
 
-// discard leaves v as it is.
+// discard releases the draft's resources, and leaves the vhost unchanged.
 func (d *draft) discard() {
 	for _, m := range d.made {
 		d.v.ids = append(d.v.ids, m.queue.target.ID)
@@ -219,8 +220,8 @@ func (d *draft) discard() {
 	}
 }
 
-// Restore fills a new broker, its users too, with what the definitions hold. An error says which of them does not fit; the broker is of no
-// use then. Definitions are not submitted again.
+// Restore loads stored definitions, including users, into a new broker, without writing them again. An error names the
+// invalid definition; the broker is unusable then.
 func (b *Broker) Restore(st *meta.State) error {
 	if err := b.load(stored(st), journal{b}); err != nil {
 		return fmt.Errorf("restore %w", err)
@@ -230,7 +231,7 @@ func (b *Broker) Restore(st *meta.State) error {
 }
 
 // load fills a new broker with x.
-func (b *Broker) load(x *bundle, j auth.Journal) error {
+func (b *Broker) load(x *snapshot, j auth.Journal) error {
 	if err := b.Users().Restore(j, x.users...); err != nil {
 		return fmt.Errorf("users and permissions: %w", err)
 	}
@@ -261,11 +262,12 @@ func (b *Broker) load(x *bundle, j auth.Journal) error {
 	return nil
 }
 
-// Begin lets messages go on that were there before the process: it is called once, when all definitions are known. Of those that
-// expired meanwhile, dead letters go to the exchanges and queues that are there now. Messages of queues that no definition names are dropped.
+// Begin starts the queues with the messages from before the start. Call it once, when all definitions are loaded, so
+// that messages that have expired meanwhile find their dead letter exchanges. Messages of queues without a definition
+// are dropped.
 func (b *Broker) Begin() {
 	b.opt.Messages.dropUnknown(b)
-	if b.shared == nil { // else a queue looks at them when it is served
+	if b.shared == nil { // in a cluster a queue starts when this node becomes its leader
 		b.each(func(q *Queue) { q.Start() })
 	}
 	b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Start) })
@@ -273,7 +275,7 @@ func (b *Broker) Begin() {
 		b.shared.mu.Lock()
 		b.shared.begun = true
 		b.shared.mu.Unlock()
-		b.shared.background(b.agreeOnExchanges) // ends when it is done, or cannot be
+		b.shared.background(b.agreeOnExchanges) // ends when it is done, or has failed
 		b.later(b.mirrorApart)
 	}
 }

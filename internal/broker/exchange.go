@@ -37,7 +37,7 @@ func (v *VHost) DeclareExchange(s exchange.Spec, o Owner, may func() error) erro
 	return err
 }
 
-// wantExchange checks whether an exchange may be created, and returns the operation for it. more is the number of other
+// wantExchange checks whether an exchange may be created, and returns the change for it. more is the number of other
 // exchanges about to be created.
 func (v *VHost) wantExchange(s exchange.Spec, may func() error, more int) (*newExchange, error) {
 	err := reserved("exchange", s.Name)
@@ -50,21 +50,21 @@ func (v *VHost) wantExchange(s exchange.Spec, may func() error, more int) (*newE
 	return &newExchange{v: v, spec: s}, err
 }
 
-// newExchange is the operation that creates an exchange.
+// newExchange is the change that creates an exchange.
 type newExchange struct {
 	v     *VHost
 	spec  exchange.Spec
-	apart bool // see coder.exchange
+	apart bool // see codec.exchange
 }
 
-func (o *newExchange) code(c *coder) {
+func (o *newExchange) code(c *codec) {
 	c.vhost(&o.v)
 	c.exchange(&o.spec, &o.apart)
 }
 
-func (o *newExchange) do(b *Broker, t turn) error {
+func (o *newExchange) do(b *Broker, env changeEnv) error {
 	v, s := o.v, o.spec
-	at, err := v.keptFor(&s, t, o.apart)
+	at, err := v.keptFor(&s, env, o.apart)
 	if err != nil {
 		return err
 	}
@@ -88,9 +88,9 @@ func (o *newExchange) do(b *Broker, t turn) error {
 	v.table.Store(next.SetAlternate(s.Name, v.alternate(s.Name)))
 	made, _ := next.Exchange(s.Name)
 	if q := heldBy(made); q != nil {
-		t.placed(q)
+		env.placed(q)
 	}
-	v.tellExchange(made, t.by)
+	v.tellExchange(made, env.by)
 	return nil
 }
 
@@ -103,20 +103,20 @@ func (v *VHost) DeleteExchange(name string, ifUnused bool, o Owner) error {
 	return err
 }
 
-// deleteExchange is the operation that deletes an exchange, if it exists.
+// deleteExchange is the change that deletes an exchange, if it exists.
 type deleteExchange struct {
 	v        *VHost
 	name     string
 	ifUnused bool
 }
 
-func (o *deleteExchange) code(c *coder) {
+func (o *deleteExchange) code(c *codec) {
 	c.vhost(&o.v)
 	c.string(&o.name)
 	c.flags(&o.ifUnused)
 }
 
-func (o *deleteExchange) do(_ *Broker, t turn) error {
+func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	v := o.v
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -132,9 +132,9 @@ func (o *deleteExchange) do(_ *Broker, t turn) error {
 	if err := v.keep(v.lost(v.Table(), removed, gone)); err != nil {
 		return err
 	}
-	v.replace(t, next, gone)
-	v.tellExchangesGone(gone, t.by)
-	v.tellBindings("binding.deleted", removed, t.by)
+	v.replace(env, next, gone)
+	v.tellExchangesGone(gone, env.by)
+	v.tellBindings("binding.deleted", removed, env.by)
 	return nil
 }
 
@@ -150,18 +150,18 @@ func (v *VHost) Bind(b exchange.Binding, o Owner) error {
 	return err
 }
 
-// bind is the operation that adds a binding.
+// bind is the change that adds a binding.
 type bind struct {
 	v       *VHost
 	binding exchange.Binding
 }
 
-func (o *bind) code(c *coder) {
+func (o *bind) code(c *codec) {
 	c.vhost(&o.v)
 	c.binding(&o.binding)
 }
 
-func (o *bind) do(_ *Broker, t turn) error {
+func (o *bind) do(_ *Broker, env changeEnv) error {
 	v, b := o.v, o.binding
 	v.mu.Lock()
 	next, added, err := v.Table().Bind(b)
@@ -172,7 +172,7 @@ func (o *bind) do(_ *Broker, t turn) error {
 		v.table.Store(next)
 	}
 	if err == nil && added {
-		v.tellBindings("binding.created", []exchange.Binding{b}, t.by)
+		v.tellBindings("binding.created", []exchange.Binding{b}, env.by)
 	}
 	v.mu.Unlock()
 	if err == nil && added { // in a cluster each node sends the messages that were published to it
@@ -195,12 +195,12 @@ func (v *VHost) Unbind(b exchange.Binding, o Owner) error {
 	return err
 }
 
-// unbind is the operation that removes a binding, if it exists.
+// unbind is the change that removes a binding, if it exists.
 type unbind bind
 
-func (o *unbind) code(c *coder) { (*bind)(o).code(c) }
+func (o *unbind) code(c *codec) { (*bind)(o).code(c) }
 
-func (o *unbind) do(_ *Broker, t turn) error {
+func (o *unbind) do(_ *Broker, env changeEnv) error {
 	v := o.v
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -208,9 +208,9 @@ func (o *unbind) do(_ *Broker, t turn) error {
 	if err := v.keep(v.lost(v.Table(), removed, gone)); err != nil {
 		return err
 	}
-	v.replace(t, next, gone)
-	v.tellBindings("binding.deleted", removed, t.by)
-	v.tellExchangesGone(gone, consequence(t.by))
+	v.replace(env, next, gone)
+	v.tellBindings("binding.deleted", removed, env.by)
+	v.tellExchangesGone(gone, consequence(env.by))
 	return nil
 }
 

@@ -7,20 +7,20 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A gate holds back that messages are durable until their queue is. A connection that has not declared the queue may publish
-// to it in the moment before its definition is on disk: a crash then would forget both, and the confirm would have lied. (The
-// one that declares it waits for the answer anyway.)
+// A gate delays the confirms of a queue's messages until the queue's definition is on disk. Another connection may
+// publish to the queue before that, and a crash would then lose the queue with a confirmed message. The declaring
+// connection needs no gate: it waits for its answer.
 type gate struct {
 	store.Handler
 	definitions Definitions
 	at          meta.Position
 
 	mu   sync.Mutex // guards late
-	late uint64     // what is held back; a goroutine waits if it is not 0
+	late uint64     // delayed position; a goroutine waits if it is not 0
 }
 
-// gate returns what a queue's log is to speak to in place of h. It is called with the queue's first message: by then the queue's
-// definition is submitted.
+// gate returns the handler for a queue's log: h, or a gate in front of it. It is called at the queue's first message,
+// when the queue's definition has been submitted.
 func (b *Broker) gate(h store.Handler) store.Handler {
 	if at := b.Pending(); at > 0 {
 		return &gate{Handler: h, definitions: b.opt.Definitions, at: at}

@@ -41,10 +41,10 @@ type merger struct {
 	global map[string]any    // nil if unchanged
 	fresh  int               // number of new vhosts
 	agreed bool              // executes a plan that all nodes have agreed on
-	turn   turn
+	env    changeEnv
 
 	changes []meta.Change // changes that belong to no vhost
-	plan    *bundle       // collects new definitions instead of applying them; nil: apply
+	plan    *snapshot     // collects new definitions instead of applying them; nil: apply
 	review  *Review       // collects the differences to existing objects; nil: not wanted
 	strict  bool          // end the import at the first invalid entry
 	leftOut []error       // errors of invalid entries
@@ -67,10 +67,10 @@ func (b *Broker) merge(user string, strict bool, f func(*merger) error) ([]error
 	m := &merger{b: b, by: user, strict: strict}
 	var err error
 	if b.shared == nil {
-		m.turn.by = m.owner()
+		m.env.by = m.owner()
 		err = m.run(f)
 	} else if err = m.try(f); err == nil {
-		err = m.plan.bring(b, m.owner())
+		err = m.plan.propose(b, m.owner())
 	}
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (b *Broker) merge(user string, strict bool, f func(*merger) error) ([]error
 
 // try calls f to prepare a plan, without holding locks. The definitions may change before the plan is executed.
 func (m *merger) try(f func(*merger) error) error {
-	m.plan, m.drafts = new(bundle), make(map[string]*draft)
+	m.plan, m.drafts = new(snapshot), make(map[string]*draft)
 	return m.b.Users().Try(func(users *auth.Draft) error {
 		m.users = users
 		err := f(m)
@@ -99,7 +99,7 @@ func (m *merger) run(f func(*merger) error) error {
 	m.drafts = make(map[string]*draft)
 	defer func() {
 		for _, d := range m.drafts {
-			d.v.following.Unlock()
+			d.v.applying.Unlock()
 		}
 	}()
 	err := b.Users().Together(func(users *auth.Draft) error {
@@ -112,7 +112,7 @@ func (m *merger) run(f func(*merger) error) error {
 			if err != nil {
 				d.discard()
 			} else {
-				d.publish(m.turn.by)
+				d.publish(m.env.by)
 			}
 			d.v.mu.Unlock()
 		}
@@ -122,7 +122,7 @@ func (m *merger) run(f func(*merger) error) error {
 		return err
 	}
 	for _, d := range m.drafts {
-		d.v.follow(m.turn.by)
+		d.v.applyPolicies(m.env.by)
 	}
 	if b.shared != nil {
 		m.place()
@@ -134,9 +134,9 @@ func (m *merger) run(f func(*merger) error) error {
 func (m *merger) place() {
 	for _, name := range slices.Sorted(maps.Keys(m.drafts)) {
 		d := m.drafts[name]
-		place := m.turn.placed
+		place := m.env.placed
 		if d.fromDisk {
-			place = m.turn.brought
+			place = m.env.adopted
 		}
 		for _, name := range d.added {
 			if x, _ := d.table.Exchange(name); x.DelayQueue() != nil {
@@ -147,7 +147,7 @@ func (m *merger) place() {
 			place(d.made[i].queue)
 		}
 		if d.ruled || d.fromDisk {
-			m.b.relocate(m.turn.place, d.v)
+			m.b.relocate(m.env.place, d.v)
 		}
 	}
 }
@@ -206,11 +206,11 @@ func (m *merger) vhost(name string) (*draft, error) {
 // several vhosts is safe, because only imports do, and they run one at a time.
 func (m *merger) hold(v *VHost) *draft {
 	if m.plan == nil {
-		v.following.Lock()
+		v.applying.Lock()
 		v.mu.Lock()
 	}
 	d := v.draft()
-	d.plan, d.turn = m.plan, m.turn
+	d.plan, d.env = m.plan, m.env
 	if !m.agreed {
 		// The limit for queues is the one from before the import. A limit in the document may be lower than the number
 		// of queues, if it was set after they were declared.
@@ -289,7 +289,7 @@ func (m *merger) setGlobal(r meta.GlobalParameter) error {
 		m.global = maps.Clone(*m.b.global.Load())
 	}
 	m.global[r.Name] = value
-	m.plan.add(func(x *bundle) { x.globals = append(x.globals, r) })
+	m.plan.add(func(x *snapshot) { x.globals = append(x.globals, r) })
 	m.changes = append(m.changes, meta.Put(r))
 	return nil
 }
@@ -454,7 +454,7 @@ func (m *merger) contents(doc *definitions.Document) error {
 			}
 			var at kept
 			if m.plan == nil {
-				if at, err = d.v.keptFor(&s, m.turn, false); err != nil {
+				if at, err = d.v.keptFor(&s, m.env, false); err != nil {
 					return err
 				}
 			}
@@ -604,7 +604,7 @@ func (m *merger) queue(d *draft, q *definitions.Queue) error {
 	}
 	var number uint64
 	if q.Durable && m.plan == nil {
-		if number, err = m.turn.number(m.b); err != nil {
+		if number, err = m.env.number(m.b); err != nil {
 			return err
 		}
 	}

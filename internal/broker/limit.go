@@ -48,7 +48,7 @@ func (v *VHost) ClearLimit(name string) error {
 	return err
 }
 
-// setLimit is the operation that sets or removes a limit. The value is valid.
+// setLimit is the change that sets or removes a limit. The value is valid.
 type setLimit struct {
 	v     *VHost
 	name  string
@@ -56,15 +56,15 @@ type setLimit struct {
 	clear bool
 }
 
-func (o *setLimit) code(c *coder) {
+func (o *setLimit) code(c *codec) {
 	c.vhost(&o.v)
 	c.string(&o.name)
 	c.integer(&o.n)
 	c.flags(&o.clear)
 }
 
-func (o *setLimit) do(_ *Broker, t turn) error {
-	return o.v.change(t, func(now *rules) (*rules, []meta.Change, error) {
+func (o *setLimit) do(_ *Broker, env changeEnv) error {
+	return o.v.changeRules(env, func(now *rules) (*rules, []meta.Change, error) {
 		limits := maps.Clone(now.limits)
 		if limits == nil {
 			limits = make(map[string]int64)

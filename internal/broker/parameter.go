@@ -117,18 +117,18 @@ func (b *Broker) DeleteGlobalParameter(name string) (found bool, err error) {
 	return true, err
 }
 
-// setGlobal is the operation that sets or deletes a global parameter.
+// setGlobal is the change that sets or deletes a global parameter.
 type setGlobal struct {
 	name, value string // value is JSON
 	gone        bool
 }
 
-func (o *setGlobal) code(c *coder) {
+func (o *setGlobal) code(c *codec) {
 	c.strings(&o.name, &o.value)
 	c.flags(&o.gone)
 }
 
-func (o *setGlobal) do(b *Broker, _ turn) error {
+func (o *setGlobal) do(b *Broker, _ changeEnv) error {
 	change := meta.Delete(meta.GlobalParameter{Name: o.name})
 	var value any
 	if !o.gone {

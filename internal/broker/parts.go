@@ -6,22 +6,24 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// An import of any size is safe, but while a node of a cluster makes a change it makes no other, and its lease is not renewed. So a large one is
-// agreed on in parts, and each only when all nodes have made the one before: their leases last, and what other clients declare comes in
-// between. That costs the promise that all of it comes or nothing. It was tried before, so that what is wrong with it is known before the first
-// part; what remains is that the cluster breaks down meanwhile, or somebody changes what it is about. Whoever repeats it gets the rest.
+// A node applies one change at a time, and cannot renew its lease meanwhile. So a cluster agrees on a large import in
+// parts, each after all nodes have applied the one before: leases last, and the changes of other clients get in
+// between.
+//
+// The price is that such an import is not atomic. It is validated as a whole before the first part, so it stops halfway
+// only if the cluster fails or somebody changes the same definitions. Repeating it imports the rest.
 
-// How much is in a part: a tenth of a second's work, or a second's on a machine that is very busy.
+// Size of a part: a tenth of a second's work, or a second's on a very busy machine.
 const (
 	partQueues   = 1 << 11
 	partBindings = 1 << 14
 )
 
-// parts cuts x. What others need comes first, and limits after queues: each node refuses a queue that is over a limit that it has, and these are
-// for queues to come.
-func (x *bundle) parts() []*bundle {
+// parts splits x. Definitions that others depend on come first. Limits come after queues: they are meant for later
+// queues, and each node refuses a queue that exceeds its current limit.
+func (x *snapshot) parts() []*snapshot {
 	large := len(x.queues) > partQueues || len(x.bindings) > partBindings
-	first, rest, last := *x, *x, bundle{}
+	first, rest, last := *x, *x, snapshot{}
 	if first.parameters = nil; large {
 		first.queues, first.bindings = nil, nil
 	} else {
@@ -33,7 +35,7 @@ func (x *bundle) parts() []*bundle {
 		case componentLimits:
 			late = len(x.queues) > 0
 		case componentPolicy, componentOperator, componentTrace:
-		default: // a shovel that begins early declares the queues itself, and its messages find no bindings
+		default: // an early shovel would declare the queues itself, and its messages would find no bindings
 			late = large
 		}
 		if late {
@@ -42,15 +44,15 @@ func (x *bundle) parts() []*bundle {
 			first.parameters = append(first.parameters, r)
 		}
 	}
-	var out []*bundle
+	var out []*snapshot
 	if !first.empty() {
 		out = append(out, &first)
 	}
 	for len(rest.queues) > 0 {
-		out = append(out, &bundle{queues: cut(&rest.queues, partQueues)})
+		out = append(out, &snapshot{queues: cut(&rest.queues, partQueues)})
 	}
 	for len(rest.bindings) > 0 {
-		out = append(out, &bundle{bindings: cut(&rest.bindings, partBindings)})
+		out = append(out, &snapshot{bindings: cut(&rest.bindings, partBindings)})
 	}
 	if !last.empty() {
 		out = append(out, &last)
@@ -58,14 +60,14 @@ func (x *bundle) parts() []*bundle {
 	return out
 }
 
-// bring has a cluster add x.
-func (x *bundle) bring(b *Broker, by Owner) error {
+// propose imports x on all nodes of the cluster.
+func (x *snapshot) propose(b *Broker, by Owner) error {
 	if x.empty() {
 		return nil
 	}
 	parts := x.parts()
 	for i, part := range parts {
-		_, err := agree(b, &bring{*part}, by)
+		_, err := agree(b, &importSnapshot{*part}, by)
 		if err == nil {
 			continue
 		}
@@ -77,7 +79,7 @@ func (x *bundle) bring(b *Broker, by Owner) error {
 	return nil
 }
 
-// incomplete says that only some of the parts were made.
+// incomplete adds to err that only some of the parts were imported.
 func incomplete(err error, made, of int) error {
 	note := fmt.Sprintf(" (%d of %d parts are imported: import the same again to get the rest)", made, of)
 	if told, ok := err.(*amqp.Error); ok {

@@ -86,7 +86,7 @@ func TestLargeImport(t *testing.T) {
 
 // Policies come before the queues that they are about, and shovels when all is there that they use.
 func TestPartsInOrder(t *testing.T) {
-	x := &bundle{queues: make([]queueItem, partQueues), bindings: make([]bindingItem, partBindings+1),
+	x := &snapshot{queues: make([]queueItem, partQueues), bindings: make([]bindingItem, partBindings+1),
 		parameters: []meta.Parameter{{Component: "shovel"}, {Component: componentPolicy}, {Component: "federation-upstream"}}}
 	var order []string
 	for _, part := range x.parts() {

@@ -62,12 +62,12 @@ func (v *VHost) EffectiveExchange(name string) *Effective {
 	return v.rules.Load().effective(name, policy.Exchange)
 }
 
-// follow applies the current rules, changed by by, to all queues. The caller holds v.following, so that the latest
-// rules are applied last. It must not hold v.mu, because a queue may block. Queues that are created in the meantime use
-// the new rules from the start.
+// applyPolicies applies the current rules, changed by by, to all queues. The caller holds v.applying, so that the
+// latest rules are applied last. It must not hold v.mu, because a queue may block. Queues that are created in the
+// meantime use the new rules from the start.
 //
 // In a cluster it does not wait for the queues, since one may have to wait for other nodes.
-func (v *VHost) follow(by Owner) {
+func (v *VHost) applyPolicies(by Owner) {
 	r := v.rules.Load()
 	if v.obeyed == r {
 		return
@@ -126,13 +126,13 @@ func (v *VHost) deleteParameter(id parameterID) (found bool, err error) {
 	return o.found, err
 }
 
-// setParameter is the operation that adds or replaces a parameter. The value is valid.
+// setParameter is the change that adds or replaces a parameter. The value is valid.
 type setParameter struct {
 	v *VHost
 	r meta.Parameter
 }
 
-func (o *setParameter) code(c *coder) {
+func (o *setParameter) code(c *codec) {
 	c.vhost(&o.v)
 	c.parameter(&o.r)
 	if c.reading && o.v != nil {
@@ -140,27 +140,27 @@ func (o *setParameter) code(c *coder) {
 	}
 }
 
-func (o *setParameter) do(_ *Broker, t turn) error {
-	return o.v.change(t, func(now *rules) (*rules, []meta.Change, error) {
+func (o *setParameter) do(_ *Broker, env changeEnv) error {
+	return o.v.changeRules(env, func(now *rules) (*rules, []meta.Change, error) {
 		next, err := now.put(o.r)
 		return next, []meta.Change{meta.Put(o.r)}, err
 	})
 }
 
-// dropParameter is the operation that deletes a parameter, if it exists.
+// dropParameter is the change that deletes a parameter, if it exists.
 type dropParameter struct {
 	v     *VHost
 	id    parameterID
 	found bool
 }
 
-func (o *dropParameter) code(c *coder) {
+func (o *dropParameter) code(c *codec) {
 	c.vhost(&o.v)
 	c.strings(&o.id.component, &o.id.name)
 }
 
-func (o *dropParameter) do(_ *Broker, t turn) error {
-	return o.v.change(t, func(now *rules) (*rules, []meta.Change, error) {
+func (o *dropParameter) do(_ *Broker, env changeEnv) error {
+	return o.v.changeRules(env, func(now *rules) (*rules, []meta.Change, error) {
 		if o.found = now.has(o.id); !o.found {
 			return nil, nil, nil
 		}

@@ -11,10 +11,10 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Publishing is a message that a client publishes, by whatever protocol.
+// A Publishing is a message that a client publishes, by any protocol.
 type Publishing struct {
 	Message   *amqp.Message   // complete, and borrowed until the next Flush; Route may replace it
-	Mandatory bool            // the client is told if nobody takes it
+	Mandatory bool            // the client is notified if it is unroutable
 	ReplyTo   string          // name for direct replies to the client, see OpenReply; "" if it takes none
 	From      queue.Publisher // gets an answer from each of Queues; may be nil
 	Number    uint64          // of the message, in these answers
@@ -23,14 +23,14 @@ type Publishing struct {
 
 	Queues []*exchange.Queue // destinations, valid until the next Route
 	keys   []string          // of CC and BCC
-	needed bool              // From is told if the only queue is deleted meanwhile: see queue.PublishNeeded
+	needed bool              // From gets a refusal if the only queue is deleted: see queue.PublishNeeded
 }
 
-// Publish checks permissions and properties of p, finds its queues and collects it for them until the next Flush. It reports
-// whether anybody takes the message. An error is for the client; then nothing has happened.
+// Publish checks the permissions and properties of p, routes it, and collects it for its queues until the next Flush.
+// It reports whether the message has a destination. An error is for the client; then nothing has happened.
 //
 // Route and Send are its halves. None of them allocates memory for a message without headers.
-func (s *Sender) Publish(p *Publishing) (taken bool, err error) {
+func (s *Sender) Publish(p *Publishing) (routed bool, err error) {
 	if err := s.Route(p); err != nil {
 		return false, err
 	}
@@ -69,7 +69,7 @@ func (s *Sender) Route(p *Publishing) error {
 }
 
 // Send collects p for the queues that Route has found, and delivers it to clients as a direct reply.
-func (s *Sender) Send(p *Publishing) (taken bool) {
+func (s *Sender) Send(p *Publishing) (routed bool) {
 	m := p.Message
 	if p.needed {
 		s.Add(p.Queues[0].Value.(*Queue).Queue, queue.PublishNeeded(m, p.From, p.Number))
@@ -82,15 +82,15 @@ func (s *Sender) Send(p *Publishing) (taken bool) {
 	return len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0
 }
 
-// ErrNotTaken says that a queue is full and refused the message. Others may have it.
-var ErrNotTaken = errors.New("a queue is full and refused the message")
+// ErrQueueFull means that a queue is full and has refused the message. Other queues may have accepted it.
+var ErrQueueFull = errors.New("a queue is full and refused the message")
 
-// Publish publishes a message as a client with publisher confirms does, and waits for the confirm. routed says whether it
-// went to a queue; the error is ErrNotTaken if one refused it. name is what the firehose calls the client.
+// Publish publishes a message and waits for its confirm. routed reports whether it has a destination; the error is
+// ErrQueueFull if a queue has refused it. name is the client's name in the firehose.
 //
-// It is for messages now and then, by HTTP; connections have a Sender.
+// It is for occasional messages, by HTTP; connections have a Sender.
 func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name string) (routed bool, err error) {
-	m, w := amqp.Compose(x, key, p, body), taken{done: make(chan struct{})}
+	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
 	defer m.Release(1)
 	s := NewSender(a, Tap{Connection: name, User: a.User.UserName})
 	out := Publishing{Message: m, Mandatory: true, From: &w}
@@ -101,13 +101,13 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 		<-w.done
 	}
 	if w.refused {
-		return false, ErrNotTaken
+		return false, ErrQueueFull
 	}
 	return routed, err
 }
 
-// taken waits for the confirms of one message.
-type taken struct {
+// confirmWaiter waits for the confirms of one message.
+type confirmWaiter struct {
 	mu      sync.Mutex // guards the fields below
 	left    int
 	refused bool // by a queue
@@ -115,7 +115,7 @@ type taken struct {
 }
 
 // Confirmed implements queue.Publisher.
-func (w *taken) Confirmed(_ []uint64, ok bool) {
+func (w *confirmWaiter) Confirmed(_ []uint64, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refused = w.refused || !ok

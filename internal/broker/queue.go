@@ -75,7 +75,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 	}
 }
 
-// wantQueue checks whether a queue may be created, and returns the operation for it. more is the number of other queues
+// wantQueue checks whether a queue may be created, and returns the change for it. more is the number of other queues
 // about to be created.
 func (v *VHost) wantQueue(s QueueSpec, may func() error, more int) (*newQueue, error) {
 	if may != nil {
@@ -114,7 +114,7 @@ func (v *VHost) add(o *newQueue, by Owner) (*Queue, error) {
 // errTaken means that a queue or exchange with the name already exists.
 var errTaken = errors.New("the name is taken")
 
-// newQueue is the operation that creates a queue.
+// newQueue is the change that creates a queue.
 type newQueue struct {
 	v      *VHost
 	cfg    queue.Config
@@ -122,7 +122,7 @@ type newQueue struct {
 	made   *Queue
 }
 
-func (o *newQueue) code(c *coder) {
+func (o *newQueue) code(c *codec) {
 	c.vhost(&o.v)
 	c.queue(&o.cfg)
 	if o.cfg.Exclusive {
@@ -133,12 +133,12 @@ func (o *newQueue) code(c *coder) {
 	}
 }
 
-func (o *newQueue) do(b *Broker, t turn) error {
+func (o *newQueue) do(b *Broker, env changeEnv) error {
 	v, cfg := o.v, &o.cfg
 	var number uint64
-	if cfg.Durable || t.place != nil {
+	if cfg.Durable || env.place != nil {
 		var err error
-		if number, err = t.number(b); err != nil {
+		if number, err = env.number(b); err != nil {
 			return err
 		}
 	}
@@ -152,8 +152,8 @@ func (o *newQueue) do(b *Broker, t turn) error {
 	}
 	var owner Owner
 	if cfg.Exclusive {
-		if owner = t.by; quiet(owner) {
-			owner = elsewhere{t.node, o.client}
+		if owner = env.by; quiet(owner) {
+			owner = elsewhere{env.node, o.client}
 		}
 	}
 	q := v.place(cfg, owner, number)
@@ -167,10 +167,10 @@ func (o *newQueue) do(b *Broker, t turn) error {
 	}
 	q.open(cfg)
 	v.table.Store(v.Table().AddQueue(&q.target))
-	t.placed(q)
-	t.count(b, stats.QueuesDeclared, 1)
-	t.count(b, stats.QueuesCreated, 1)
-	v.tellQueue(cfg, t.by)
+	env.placed(q)
+	env.count(b, stats.QueuesDeclared, 1)
+	env.count(b, stats.QueuesCreated, 1)
+	v.tellQueue(cfg, env.by)
 	o.made = q
 	return nil
 }
@@ -217,7 +217,7 @@ func (q *Queue) open(cfg *queue.Config) {
 	q.policy.Store(by)
 	set, most := settings(cfg.Args, by.Definition), v.broker.opt.InboxMax
 	if v.broker.shared != nil {
-		q.Queue = queue.NewAway(*cfg, set, v, most) // its leader is chosen later, see turn.placed
+		q.Queue = queue.NewAway(*cfg, set, v, most) // its leader is chosen later, see changeEnv.placed
 	} else {
 		q.Queue = queue.New(*cfg, set, v, most, v.storage(q.number))
 	}
@@ -245,15 +245,15 @@ func (v *VHost) remove(q *Queue, o Owner) error {
 	return err
 }
 
-// removeQueue is the operation that removes a queue from the table, if it is still there.
+// removeQueue is the change that removes a queue from the table, if it is still there.
 type removeQueue struct {
 	v     *VHost
 	queue *Queue
 }
 
-func (o *removeQueue) code(c *coder) { c.existing(&o.v, &o.queue) }
+func (o *removeQueue) code(c *codec) { c.existing(&o.v, &o.queue) }
 
-func (o *removeQueue) do(b *Broker, t turn) error {
+func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	v, q := o.v, o.queue
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -270,14 +270,14 @@ func (o *removeQueue) do(b *Broker, t turn) error {
 		changes = append(changes, meta.Delete(meta.Queue{VHost: v.Name, Name: q.target.Name}))
 	}
 	v.keepGone(changes)
-	v.replace(t, next, gone)
+	v.replace(env, next, gone)
 	v.ids = append(v.ids, q.target.ID)
 	q.gone()
-	t.removed(q)
-	t.count(b, stats.QueuesDeleted, 1)
-	v.tellBindings("binding.deleted", removed, consequence(t.by))
-	v.tellExchangesGone(gone, consequence(t.by))
-	v.tellQueueGone(q.Config(), t.by)
+	env.removed(q)
+	env.count(b, stats.QueuesDeleted, 1)
+	v.tellBindings("binding.deleted", removed, consequence(env.by))
+	v.tellExchangesGone(gone, consequence(env.by))
+	v.tellQueueGone(q.Config(), env.by)
 	return nil
 }
 
@@ -315,15 +315,15 @@ func (q *Queue) Consume(c *queue.Consumer, started func()) error {
 	return q.Queue.Consume(c, started)
 }
 
-// useQueue is the operation that records the first consumer of a queue, if the queue still exists.
+// useQueue is the change that records the first consumer of a queue, if the queue still exists.
 type useQueue struct {
 	v     *VHost
 	queue *Queue
 }
 
-func (o *useQueue) code(c *coder) { c.existing(&o.v, &o.queue) }
+func (o *useQueue) code(c *codec) { c.existing(&o.v, &o.queue) }
 
-func (o *useQueue) do(*Broker, turn) error {
+func (o *useQueue) do(*Broker, changeEnv) error {
 	if o.queue != nil {
 		o.queue.used.Store(true)
 	}

@@ -173,11 +173,11 @@ func (r *rules) effective(name string, k policy.Kind) *Effective {
 	return e.(*Effective)
 }
 
-// change replaces v's rules by the result of edit, and submits the changes that edit returns. When it returns, queues
-// and exchanges use the new rules, and the changes are safe.
-func (v *VHost) change(t turn, edit func(*rules) (*rules, []meta.Change, error)) error {
-	v.following.Lock()
-	defer v.following.Unlock()
+// changeRules replaces v's rules by the result of edit, and submits the records that edit returns. When it returns,
+// queues and exchanges use the new rules, and the records are safe.
+func (v *VHost) changeRules(env changeEnv, edit func(*rules) (*rules, []meta.Change, error)) error {
+	v.applying.Lock()
+	defer v.applying.Unlock()
 	v.mu.Lock()
 	next, changes, err := edit(v.rules.Load())
 	if err == nil && next != nil {
@@ -190,9 +190,9 @@ func (v *VHost) change(t turn, edit func(*rules) (*rules, []meta.Change, error))
 	if err != nil || next == nil {
 		return err
 	}
-	v.follow(t.by)
-	if t.place != nil {
-		v.broker.relocate(t.place, v)
+	v.applyPolicies(env.by)
+	if env.place != nil {
+		v.broker.relocate(env.place, v)
 	}
 	return v.broker.Wait(v.broker.Pending())
 }

@@ -53,7 +53,7 @@ type route struct {
 	address  []byte
 	keyOnly  bool // targets holds for every message with this address
 	targets  []*exchange.Queue
-	traces   []*trace.Trace // that may follow the message
+	traces   []*trace.Trace // that may select the message
 }
 
 const (

@@ -9,11 +9,11 @@ import (
 
 // A traffic counts the messages that an exchange received and routed.
 type traffic struct {
-	vhost  *VHost
-	in     atomic.Int64 // messages published to the exchange
-	out    atomic.Int64 // number of queues that they were routed to, in total
-	told   atomic.Bool  // the collector has been notified of changes
-	member *stats.Member
+	vhost    *VHost
+	in       atomic.Int64 // messages published to the exchange
+	out      atomic.Int64 // number of queues that they were routed to, in total
+	reported atomic.Bool  // the collector has been notified of changes
+	member   *stats.Member
 }
 
 // traffics contains the counters for those of a vhost's exchanges that have received messages.
@@ -54,7 +54,7 @@ func (t *traffics) forget(exchanges []string) {
 func (t *traffic) add(in, out int64) {
 	t.in.Add(in)
 	t.out.Add(out)
-	if !t.told.Load() && t.told.CompareAndSwap(false, true) {
+	if !t.reported.Load() && t.reported.CompareAndSwap(false, true) {
 		t.vhost.broker.numbers.Active(t.member)
 	}
 }
@@ -64,7 +64,7 @@ func (t *traffic) values() stats.Values {
 }
 
 func (t *traffic) collect() {
-	t.told.Store(false)
+	t.reported.Store(false)
 	v := t.values()
 	change := t.vhost.broker.numbers.Set(t.member, &v)
 	t.vhost.Sum(&change)

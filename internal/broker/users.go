@@ -27,16 +27,16 @@ func (b *Broker) shareUsers(was, put, gone []auth.Entry) error {
 	return err
 }
 
-// setUsers is the operation that changes users and permissions. It fails if the entries that it replaces have changed.
+// setUsers is the change that changes users and permissions. It fails if the entries that it replaces have changed.
 type setUsers struct{ was, put, gone []auth.Entry }
 
-func (o *setUsers) code(c *coder) {
-	items(c, &o.was, (*coder).entry)
-	items(c, &o.put, (*coder).entry)
-	items(c, &o.gone, (*coder).entry)
+func (o *setUsers) code(c *codec) {
+	items(c, &o.was, (*codec).entry)
+	items(c, &o.put, (*codec).entry)
+	items(c, &o.gone, (*codec).entry)
 }
 
-func (o *setUsers) do(b *Broker, _ turn) error {
+func (o *setUsers) do(b *Broker, _ changeEnv) error {
 	err := b.Users().Together(func(d *auth.Draft) error {
 		was := make(map[string]bool, len(o.was))
 		for _, e := range o.was {

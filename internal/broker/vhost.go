@@ -22,16 +22,16 @@ type VHost struct {
 	Name   string
 	broker *Broker
 
-	table    told[exchange.Table] // changed under mu
-	rules    told[rules]          // changed under mu
+	table    observed[exchange.Table] // changed under mu
+	rules    observed[rules]          // changed under mu
 	history  history
 	traffics traffics
 	patience patience
 	recorder trace.Recorder
 	numbers  *stats.Member
 
-	following sync.Mutex // held while changed rules are applied to queues; locked before mu
-	obeyed    *rules     // rules that the queues use; guarded by following
+	applying sync.Mutex // held while changed rules are applied to queues; locked before mu
+	obeyed   *rules     // rules that the queues use; guarded by applying
 
 	mu      sync.Mutex // held to change table, rules and the fields below; never while waiting for a queue
 	ids     []uint32   // numbers of deleted queues, for reuse
@@ -53,14 +53,14 @@ func newVHost(b *Broker, about meta.VHost) *VHost {
 	return v
 }
 
-// A told pointer calls tell after each Store.
-type told[T any] struct {
+// An observed pointer calls tell after each Store.
+type observed[T any] struct {
 	atomic.Pointer[T]
 	tell func()
 }
 
 // Store stores the pointer, and calls tell.
-func (p *told[T]) Store(to *T) {
+func (p *observed[T]) Store(to *T) {
 	p.Pointer.Store(to)
 	p.tell()
 }
@@ -107,7 +107,7 @@ func (q *Queue) Number() uint64 { return q.number }
 
 // replace publishes the next table, and deletes the data of the exchanges in gone, which are no longer in it. The
 // caller holds v.mu.
-func (v *VHost) replace(t turn, next *exchange.Table, gone []string) {
+func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 	old := v.Table()
 	v.table.Store(next)
 	v.history.forget(gone)
@@ -115,7 +115,7 @@ func (v *VHost) replace(t turn, next *exchange.Table, gone []string) {
 	v.letGo(old, gone)
 	for _, name := range gone {
 		if x, ok := old.Exchange(name); ok && x.DelayQueue() != nil {
-			t.forget(heldBy(x))
+			env.forget(heldBy(x))
 		}
 	}
 }

@@ -105,15 +105,15 @@ func (b *Broker) DeleteVHost(name string) (found bool, err error) {
 	return o.found, err
 }
 
-// deleteVHost is the operation that deletes a vhost, if it exists.
+// deleteVHost is the change that deletes a vhost, if it exists.
 type deleteVHost struct {
 	name  string
 	found bool
 }
 
-func (o *deleteVHost) code(c *coder) { c.string(&o.name) }
+func (o *deleteVHost) code(c *codec) { c.string(&o.name) }
 
-func (o *deleteVHost) do(b *Broker, t turn) error {
+func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	b.defining.Lock()
 	defer b.defining.Unlock()
 	var v *VHost
@@ -143,28 +143,28 @@ func (o *deleteVHost) do(b *Broker, t turn) error {
 	o.found = true
 	b.CloseClients(fmt.Sprintf("vhost '%s' is deleted", o.name), func(c Client) bool { return c.VHost() == o.name })
 	b.opt.Changed()
-	if t.place != nil {
+	if env.place != nil {
 		for _, q := range b.numbered(func(q *Queue) bool { return q.vhost == v }) {
-			t.forget(q)
+			env.forget(q)
 		}
-		b.shared.background(func() { v.end(t) }) // waits until its exchanges and queues are idle
+		b.shared.background(func() { v.end(env) }) // waits until its exchanges and queues are idle
 		return nil
 	}
 	err = b.Wait(b.Pending())
-	v.end(t) // only now: until the deletion is safe, a restart would need the queues and their messages
+	v.end(env) // only now: until the deletion is safe, a restart would need the queues and their messages
 	return err
 }
 
 // end deletes the queues of a deleted vhost.
-func (v *VHost) end(t turn) {
+func (v *VHost) end(env changeEnv) {
 	for q := range v.Table().Queues() {
 		q := q.Value.(*Queue)
 		q.Remove()
-		v.tellQueueGone(q.Config(), consequence(t.by))
+		v.tellQueueGone(q.Config(), consequence(env.by))
 	}
 	v.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Remove) })
 	for x := range v.Table().Exchanges() {
-		v.tellExchangesGone([]string{x.Name}, consequence(t.by))
+		v.tellExchangesGone([]string{x.Name}, consequence(env.by))
 	}
 }
 

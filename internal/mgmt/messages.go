@@ -38,7 +38,7 @@ func (r *request) publish() error {
 	switch {
 	case errors.As(err, &refused):
 		return badRequest("%d %s", refused.Code, refused.ReplyText())
-	case errors.Is(err, broker.ErrNotTaken):
+	case errors.Is(err, broker.ErrQueueFull):
 		return badRequest("rejected Unable to publish message. Check queue limits.")
 	case err != nil:
 		return err

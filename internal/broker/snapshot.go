@@ -9,9 +9,10 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A bundle is definitions that come together: from disk, in an import that a cluster agrees on, or all that a cluster has.
-type bundle struct {
-	next       uint64 // queues' numbers below it are taken
+// A snapshot is a set of definitions as one value: the contents of a single node's disk, the new definitions of an
+// import, or the state of a cluster.
+type snapshot struct {
+	next       uint64 // queue numbers below it are taken
 	users      []auth.Entry
 	vhosts     []meta.VHost
 	globals    []meta.GlobalParameter
@@ -24,14 +25,14 @@ type bundle struct {
 type exchangeItem struct {
 	vhost string
 	spec  exchange.Spec
-	at    kept // nowhere: it gets a place if it needs one
-	apart bool // see coder.exchange
+	at    kept // zero: assigned if necessary
+	apart bool // see codec.exchange
 }
 
 type queueItem struct {
 	vhost  string
 	spec   QueueSpec
-	number uint64 // 0: it gets one if it needs one
+	number uint64 // 0: assigned if necessary
 	owner  elsewhere
 }
 
@@ -40,20 +41,20 @@ type bindingItem struct {
 	binding exchange.Binding
 }
 
-// add calls f with x, if there is one.
-func (x *bundle) add(f func(*bundle)) {
+// add calls f with x, unless x is nil.
+func (x *snapshot) add(f func(*snapshot)) {
 	if x != nil {
 		f(x)
 	}
 }
 
-func (x *bundle) empty() bool {
+func (x *snapshot) empty() bool {
 	return len(x.users)+len(x.vhosts)+len(x.globals)+len(x.parameters)+len(x.exchanges)+len(x.queues)+len(x.bindings) == 0
 }
 
-// stored returns what a node that is alone has kept.
-func stored(st *meta.State) *bundle {
-	x := &bundle{users: userEntries(st), vhosts: st.VHosts, globals: st.GlobalParameters, parameters: st.Parameters,
+// stored returns the definitions from a single node's disk.
+func stored(st *meta.State) *snapshot {
+	x := &snapshot{users: userEntries(st), vhosts: st.VHosts, globals: st.GlobalParameters, parameters: st.Parameters,
 		exchanges: make([]exchangeItem, len(st.Exchanges)), queues: make([]queueItem, len(st.Queues)), bindings: make([]bindingItem, len(st.Bindings))}
 	for i, r := range st.Exchanges {
 		x.exchanges[i] = exchangeItem{vhost: r.VHost, at: kept{number: r.Number}, spec: exchange.Spec{Name: r.Name, Type: r.Type, Durable: true,
@@ -68,8 +69,8 @@ func stored(st *meta.State) *bundle {
 	return x
 }
 
-// contents brings what belongs to vhosts into their drafts, which in returns.
-func (x *bundle) contents(in func(vhost string) (*draft, error)) error {
+// contents adds the definitions that belong to vhosts to their drafts, which in returns.
+func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 	into := func(vhost, what, name string, f func(*draft) error) error {
 		d, err := in(vhost)
 		if err != nil {
@@ -90,7 +91,7 @@ func (x *bundle) contents(in func(vhost string) (*draft, error)) error {
 		err := into(r.vhost, "exchange", r.spec.Name, func(d *draft) (err error) {
 			at := r.at
 			if at == (kept{}) && !d.fromDisk {
-				if at, err = d.v.keptFor(&r.spec, d.turn, r.apart); err != nil {
+				if at, err = d.v.keptFor(&r.spec, d.env, r.apart); err != nil {
 					return err
 				}
 			}
@@ -105,7 +106,7 @@ func (x *bundle) contents(in func(vhost string) (*draft, error)) error {
 		err := into(r.vhost, "queue", r.spec.Name, func(d *draft) (err error) {
 			number := r.number
 			if number == 0 && !d.fromDisk {
-				if number, err = d.turn.number(d.v.broker); err != nil {
+				if number, err = d.env.number(d.v.broker); err != nil {
 					return err
 				}
 			}
@@ -130,7 +131,7 @@ func (x *bundle) contents(in func(vhost string) (*draft, error)) error {
 			return fmt.Errorf("binding to '%s': %w", list[0].Destination, err)
 		}
 		for i := range list {
-			if s, ok := ownExchange(list[i].Source); ok && d.fromDisk { // settings may not want it any more, but there is what is bound to it
+			if s, ok := ownExchange(list[i].Source); ok && d.fromDisk { // disabled in the settings, perhaps, but it has bindings
 				if err := d.exchange(s, kept{}); err != nil {
 					return err
 				}
@@ -144,20 +145,20 @@ func (x *bundle) contents(in func(vhost string) (*draft, error)) error {
 	return nil
 }
 
-func (x *bundle) code(c *coder) {
+func (x *snapshot) code(c *codec) {
 	c.number(&x.next)
-	items(c, &x.users, (*coder).entry)
-	items(c, &x.vhosts, func(c *coder, r *meta.VHost) {
+	items(c, &x.users, (*codec).entry)
+	items(c, &x.vhosts, func(c *codec, r *meta.VHost) {
 		c.strings(&r.Name, &r.Description, &r.DefaultQueueType)
-		items(c, &r.Tags, (*coder).string)
+		items(c, &r.Tags, (*codec).string)
 		c.flags(&r.Tracing, &r.Protected)
 	})
-	items(c, &x.globals, func(c *coder, r *meta.GlobalParameter) { c.strings(&r.Name, &r.Value) })
-	items(c, &x.parameters, func(c *coder, r *meta.Parameter) {
+	items(c, &x.globals, func(c *codec, r *meta.GlobalParameter) { c.strings(&r.Name, &r.Value) })
+	items(c, &x.parameters, func(c *codec, r *meta.Parameter) {
 		c.string(&r.VHost)
 		c.parameter(r)
 	})
-	items(c, &x.exchanges, func(c *coder, r *exchangeItem) {
+	items(c, &x.exchanges, func(c *codec, r *exchangeItem) {
 		c.string(&r.vhost)
 		c.exchange(&r.spec, &r.apart)
 		if r.apart {
@@ -169,7 +170,7 @@ func (x *bundle) code(c *coder) {
 			c.number(&r.at.apart)
 		}
 	})
-	items(c, &x.queues, func(c *coder, r *queueItem) {
+	items(c, &x.queues, func(c *codec, r *queueItem) {
 		c.again(&r.vhost)
 		c.queueSpec(&r.spec)
 		c.number(&r.number)
@@ -180,18 +181,18 @@ func (x *bundle) code(c *coder) {
 			c.string(&r.owner.name)
 		}
 	})
-	items(c, &x.bindings, func(c *coder, r *bindingItem) {
+	items(c, &x.bindings, func(c *codec, r *bindingItem) {
 		c.again(&r.vhost)
 		c.binding(&r.binding)
 	})
 }
 
-// bring adds a bundle to what there is: vhosts, parameters and users replace those of their name, exchanges and queues that exist stay
-// as they are. All of it comes, or nothing.
-type bring struct{ bundle }
+// importSnapshot is the change that merges a snapshot into the definitions, completely or not at all. Vhosts,
+// parameters and users replace those of the same name; existing exchanges and queues stay as they are.
+type importSnapshot struct{ snapshot }
 
-func (o *bring) do(b *Broker, t turn) error {
-	m := &merger{b: b, turn: t, agreed: true}
+func (o *importSnapshot) do(b *Broker, env changeEnv) error {
+	m := &merger{b: b, env: env, agreed: true}
 	b.shared.next = max(b.shared.next, o.next)
 	return m.run(func(m *merger) error {
 		for _, r := range o.vhosts {
@@ -200,7 +201,7 @@ func (o *bring) do(b *Broker, t turn) error {
 				d = m.hold(newVHost(b, r))
 				d.fresh = true
 			}
-			d.fromDisk = o.next > 0 // what a node had is taken as it is, whatever limits say by now
+			d.fromDisk = o.next > 0 // a founding node keeps its queues, whatever the limits are
 			d.about(r)
 		}
 		for _, e := range o.users {

@@ -9,23 +9,23 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A coder writes what an operation is made of, or reads it. Each type says once what it consists of, for both, so that they
-// cannot differ. Strings and lists have their length in front, numbers are of variable length.
+// A codec encodes or decodes a change. Each type lists its fields once, for both directions, so that they cannot
+// differ. Strings and lists are prefixed with their length; numbers are varints.
 //
-// What all nodes have is made of what was read, the asking node's too: so an empty list is a nil one everywhere.
-type coder struct {
-	b       []byte // what was written, or what is left to be read
+// All nodes apply the decoded form, the proposing node too, so an empty list is nil everywhere.
+type codec struct {
+	b       []byte // output, or the remaining input
 	reading bool
-	bad     bool // it ends early, or makes no sense: all that is read later is zero
+	bad     bool // the input is truncated or malformed; later fields decode to zero
 
 	vhosts func(name string) *VHost // for reading
-	lost   string                   // a vhost that is named and does not exist
-	former string                   // what again has read last
+	lost   string                   // name of a vhost that does not exist
+	former string                   // latest string decoded by again
 }
 
-var errDamaged = errors.New("malformed operation, or one of a newer version")
+var errDamaged = errors.New("malformed change, or one of a newer version")
 
-func (c *coder) take(n uint64) []byte {
+func (c *codec) take(n uint64) []byte {
 	if n > uint64(len(c.b)) {
 		c.bad = true
 	}
@@ -37,7 +37,7 @@ func (c *coder) take(n uint64) []byte {
 	return b
 }
 
-func (c *coder) number(n *uint64) {
+func (c *codec) number(n *uint64) {
 	if !c.reading {
 		c.b = binary.AppendUvarint(c.b, *n)
 		return
@@ -53,13 +53,13 @@ func (c *coder) number(n *uint64) {
 	}
 }
 
-func (c *coder) integer(n *int64) {
+func (c *codec) integer(n *int64) {
 	u := uint64(*n)<<1 ^ uint64(*n>>63)
 	c.number(&u)
 	*n = int64(u>>1) ^ -int64(u&1)
 }
 
-func (c *coder) string(s *string) {
+func (c *codec) string(s *string) {
 	n := uint64(len(*s))
 	c.number(&n)
 	if c.reading {
@@ -69,8 +69,8 @@ func (c *coder) string(s *string) {
 	}
 }
 
-// again is string for what most items of a list have alike, so that it is in memory once.
-func (c *coder) again(s *string) {
+// again codes a string that most items of a list share. Repetitions share their memory.
+func (c *codec) again(s *string) {
 	if !c.reading {
 		c.string(s)
 		return
@@ -83,14 +83,14 @@ func (c *coder) again(s *string) {
 	*s = c.former
 }
 
-func (c *coder) strings(list ...*string) {
+func (c *codec) strings(list ...*string) {
 	for _, s := range list {
 		c.string(s)
 	}
 }
 
-// flags are up to eight booleans.
-func (c *coder) flags(list ...*bool) {
+// flags codes up to eight booleans.
+func (c *codec) flags(list ...*bool) {
 	var x uint64
 	for i, f := range list {
 		if *f {
@@ -104,7 +104,7 @@ func (c *coder) flags(list ...*bool) {
 	c.bad = c.bad || x>>len(list) != 0
 }
 
-func (c *coder) table(t *amqp.Table) {
+func (c *codec) table(t *amqp.Table) {
 	if !c.reading {
 		c.b = amqp.AppendTable(c.b, *t)
 		return
@@ -122,8 +122,8 @@ func (c *coder) table(t *amqp.Table) {
 	}
 }
 
-// items are a list of anything. one does one of them, which takes a byte at least.
-func items[T any](c *coder, list *[]T, one func(*coder, *T)) {
+// items codes a list. one codes an item, which must take at least one byte.
+func items[T any](c *codec, list *[]T, one func(*codec, *T)) {
 	n := uint64(len(*list))
 	c.number(&n)
 	if c.reading {
@@ -147,7 +147,7 @@ func items[T any](c *coder, list *[]T, one func(*coder, *T)) {
 	}
 }
 
-func (c *coder) limits(m *map[string]int64) {
+func (c *codec) limits(m *map[string]int64) {
 	type limit struct {
 		name string
 		n    int64
@@ -156,7 +156,7 @@ func (c *coder) limits(m *map[string]int64) {
 	for _, name := range slices.Sorted(maps.Keys(*m)) {
 		list = append(list, limit{name, (*m)[name]})
 	}
-	items(c, &list, func(c *coder, l *limit) { c.string(&l.name); c.integer(&l.n) })
+	items(c, &list, func(c *codec, l *limit) { c.string(&l.name); c.integer(&l.n) })
 	if c.reading {
 		*m = nil
 		for _, l := range list {
@@ -168,8 +168,8 @@ func (c *coder) limits(m *map[string]int64) {
 	}
 }
 
-// vhost names the vhost that an operation is about.
-func (c *coder) vhost(v **VHost) {
+// vhost codes a reference to a vhost.
+func (c *codec) vhost(v **VHost) {
 	name := ""
 	if !c.reading {
 		name = (*v).Name

@@ -7,25 +7,25 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A kindOf is a type of operation.
-type kindOf struct {
-	make func() operation
-	is   func(operation) bool
+// A changeKind is a type of change.
+type changeKind struct {
+	make func() change
+	is   func(change) bool
 }
 
 func kindFor[T any, P interface {
 	*T
-	operation
-}]() kindOf {
-	return kindOf{func() operation { return P(new(T)) }, func(o operation) bool { _, ok := o.(P); return ok }}
+	change
+}]() changeKind {
+	return changeKind{func() change { return P(new(T)) }, func(o change) bool { _, ok := o.(P); return ok }}
 }
 
-// operations are all of them. The place of each is its number: a new one comes at the end.
-var operations []kindOf
+// changeKinds lists all types of change. The index identifies the type in the log, so new ones go to the end.
+var changeKinds []changeKind
 
 func init() {
-	operations = []kindOf{
-		kindFor[bring](),
+	changeKinds = []changeKind{
+		kindFor[importSnapshot](),
 		kindFor[newQueue](),
 		kindFor[removeQueue](),
 		kindFor[newExchange](),
@@ -43,10 +43,11 @@ func init() {
 	}
 }
 
-// What operations have in common.
+// Fields that several changes have.
 
-// exchange is an exchange. apart is whether a version has written it of which each node kept what such an exchange holds back by itself.
-func (c *coder) exchange(s *exchange.Spec, apart *bool) {
+// exchange codes an exchange. apart is true for a delayed exchange of an older version, whose messages each node kept
+// separately.
+func (c *codec) exchange(s *exchange.Spec, apart *bool) {
 	c.strings(&s.Name, &s.Type)
 	mirrored := s.Delays() && !*apart
 	c.flags(&s.Durable, &s.AutoDelete, &s.Internal, &mirrored)
@@ -54,19 +55,19 @@ func (c *coder) exchange(s *exchange.Spec, apart *bool) {
 	c.table(&s.Args)
 }
 
-func (c *coder) binding(b *exchange.Binding) {
+func (c *codec) binding(b *exchange.Binding) {
 	c.strings(&b.Source, &b.Destination, &b.Key)
 	c.flags(&b.ToExchange)
 	c.table(&b.Args)
 }
 
-func (c *coder) queueSpec(s *QueueSpec) {
+func (c *codec) queueSpec(s *QueueSpec) {
 	c.string(&s.Name)
 	c.flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used)
 	c.table(&s.Args)
 }
 
-func (c *coder) queue(cfg *queue.Config) {
+func (c *codec) queue(cfg *queue.Config) {
 	s := QueueSpec{Name: cfg.Name, Durable: cfg.Durable, Exclusive: cfg.Exclusive, AutoDelete: cfg.AutoDelete, Args: cfg.Args}
 	c.queueSpec(&s)
 	if c.reading {
@@ -74,8 +75,8 @@ func (c *coder) queue(cfg *queue.Config) {
 	}
 }
 
-// existing is a queue that there is; nil if it is gone when it is read.
-func (c *coder) existing(v **VHost, q **Queue) {
+// existing codes a reference to a queue. It decodes to nil if the queue no longer exists.
+func (c *codec) existing(v **VHost, q **Queue) {
 	var name string
 	var number uint64
 	if !c.reading {
@@ -91,11 +92,11 @@ func (c *coder) existing(v **VHost, q **Queue) {
 	}
 }
 
-// parameter leaves out the vhost.
-func (c *coder) parameter(r *meta.Parameter) { c.strings(&r.Component, &r.Name, &r.Value) }
+// parameter codes a parameter without its vhost.
+func (c *codec) parameter(r *meta.Parameter) { c.strings(&r.Component, &r.Name, &r.Value) }
 
-// entry is a user or a permission.
-func (c *coder) entry(e *auth.Entry) {
+// entry codes a user or a permission.
+func (c *codec) entry(e *auth.Entry) {
 	var kind uint64
 	switch (*e).(type) {
 	case auth.PermissionEntry:
@@ -110,7 +111,7 @@ func (c *coder) entry(e *auth.Entry) {
 		hashing := uint64(u.Hashing)
 		c.strings(&u.Name, &u.PasswordHash)
 		c.number(&hashing)
-		items(c, &u.Tags, (*coder).string)
+		items(c, &u.Tags, (*codec).string)
 		c.limits(&u.Limits)
 		u.Hashing = auth.Hashing(hashing)
 		*e = u
@@ -128,7 +129,7 @@ func (c *coder) entry(e *auth.Entry) {
 }
 
 func entryText(e auth.Entry) string {
-	var c coder
+	var c codec
 	c.entry(&e)
 	return string(c.b)
 }

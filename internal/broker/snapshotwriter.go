@@ -19,24 +19,25 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A picture is everything that a cluster has agreed on, at one moment. It is made of what never changes, and costs little until it is
-// written: as bundles, each with its length in front, and a length of 0 behind the last.
-type picture struct {
+// A snapshotWriter writes the definitions of a cluster as they were at one moment. It refers to immutable values only,
+// so it is cheap to create and can run beside later changes. Its output is a sequence of snapshots, each prefixed with
+// its length, and ends with a length of 0.
+type snapshotWriter struct {
 	self   mirror.NodeID
-	first  bundle // what belongs to no vhost, and the vhosts themselves
-	vhosts []vhostPicture
+	first  snapshot // the vhosts, and definitions that belong to none
+	vhosts []vhostState
 }
 
-type vhostPicture struct {
+type vhostState struct {
 	table *exchange.Table
 	rules *rules
 }
 
-// bundleItems is how many definitions a bundle of a picture has at most, of each kind.
-const bundleItems = 1 << 12
+// chunkItems is the maximum number of definitions of each kind in one snapshot of the sequence.
+const chunkItems = 1 << 12
 
-func (b *Broker) picture() *picture {
-	p := &picture{self: b.opt.Cluster.Self(), first: bundle{next: b.shared.next, users: b.entries()}}
+func (b *Broker) snapshotWriter() *snapshotWriter {
+	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.shared.next, users: b.entries()}}
 	globals := *b.global.Load()
 	for _, name := range slices.Sorted(maps.Keys(globals)) {
 		p.first.globals = append(p.first.globals, meta.GlobalParameter{Name: name, Value: term.JSON(globals[name])})
@@ -44,7 +45,7 @@ func (b *Broker) picture() *picture {
 	for _, v := range b.VHosts() {
 		r := v.rules.Load()
 		p.first.vhosts = append(p.first.vhosts, r.about)
-		p.vhosts = append(p.vhosts, vhostPicture{v.Table(), r})
+		p.vhosts = append(p.vhosts, vhostState{v.Table(), r})
 	}
 	return p
 }
@@ -63,10 +64,10 @@ func (b *Broker) entries() (out []auth.Entry) {
 	return out
 }
 
-func (p *picture) write(to io.Writer) error {
+func (p *snapshotWriter) write(to io.Writer) error {
 	w := bufio.NewWriterSize(to, 64<<10)
-	put := func(x *bundle) error {
-		var c coder
+	put := func(x *snapshot) error {
+		var c codec
 		x.code(&c)
 		if _, err := w.Write(binary.AppendUvarint(nil, uint64(len(c.b)))); err != nil {
 			return err
@@ -80,12 +81,12 @@ func (p *picture) write(to io.Writer) error {
 	for _, v := range p.vhosts {
 		x := p.contents(v)
 		for !x.empty() {
-			part := bundle{parameters: cut(&x.parameters, bundleItems), exchanges: cut(&x.exchanges, bundleItems)}
+			part := snapshot{parameters: cut(&x.parameters, chunkItems), exchanges: cut(&x.exchanges, chunkItems)}
 			if len(x.exchanges) == 0 {
-				part.queues = cut(&x.queues, bundleItems)
+				part.queues = cut(&x.queues, chunkItems)
 			}
 			if len(x.exchanges)+len(x.queues) == 0 {
-				part.bindings = cut(&x.bindings, bundleItems)
+				part.bindings = cut(&x.bindings, chunkItems)
 			}
 			if err := put(&part); err != nil {
 				return err
@@ -98,7 +99,7 @@ func (p *picture) write(to io.Writer) error {
 	return w.Flush()
 }
 
-// cut takes the first items from a list, most of them at most.
+// cut removes up to most items from the start of list, and returns them.
 func cut[T any](list *[]T, most int) []T {
 	n := min(len(*list), most)
 	part := (*list)[:n]
@@ -106,8 +107,8 @@ func cut[T any](list *[]T, most int) []T {
 	return part
 }
 
-// contents are what is in a vhost, in the same order on all nodes.
-func (p *picture) contents(v vhostPicture) (x bundle) {
+// contents returns the definitions of a vhost, in the same order on all nodes.
+func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 	t, name := v.table, v.table.VHost()
 	x.parameters = v.rules.records()
 	always := exchange.NewTable(name)
@@ -158,13 +159,15 @@ func compareBindings(a, b *exchange.Binding) int {
 	return n
 }
 
-// ErrNotEmpty is returned where a picture cannot be taken in, because there is one already: the application has to start anew.
+// ErrNotEmpty is returned by Agreed.Restore if the broker has definitions already: the application must restart.
 var ErrNotEmpty = errors.New("the node has definitions already")
 
-// Snapshot returns what writes everything as it is now. It may run while operations are applied.
-func (a Agreed) Snapshot() (write func(io.Writer) error, err error) { return a.b.picture().write, nil }
+// Snapshot returns a function that writes the current definitions. It may run while changes are applied.
+func (a Agreed) Snapshot() (write func(io.Writer) error, err error) {
+	return a.b.snapshotWriter().write, nil
+}
 
-// Restore fills a new broker with what Snapshot has written.
+// Restore loads the output of Snapshot into a new broker.
 func (a Agreed) Restore(_ uint64, from io.Reader) error {
 	b := a.b
 	if len(b.VHosts())+len(b.Users().Users())+len(b.GlobalParameters()) > 0 {
@@ -175,7 +178,7 @@ func (a Agreed) Restore(_ uint64, from io.Reader) error {
 		buffered := bufio.NewReader(from)
 		from, r = buffered, buffered
 	}
-	var all bundle
+	var all snapshot
 	for {
 		n, err := binary.ReadUvarint(r)
 		if err != nil {
@@ -188,8 +191,8 @@ func (a Agreed) Restore(_ uint64, from io.Reader) error {
 		if err != nil {
 			return fmt.Errorf("read the definitions: %w", err)
 		}
-		c := coder{b: data, reading: true}
-		var x bundle
+		c := codec{b: data, reading: true}
+		var x snapshot
 		if x.code(&c); c.bad || len(c.b) > 0 || uint64(len(data)) < n {
 			return errDamaged
 		}
@@ -208,7 +211,7 @@ func (a Agreed) Restore(_ uint64, from io.Reader) error {
 	return nil
 }
 
-func (x *bundle) append(y *bundle) {
+func (x *snapshot) append(y *snapshot) {
 	x.next = max(x.next, y.next)
 	x.users = append(x.users, y.users...)
 	x.vhosts = append(x.vhosts, y.vhosts...)
@@ -219,10 +222,10 @@ func (x *bundle) append(y *bundle) {
 	x.bindings = append(x.bindings, y.bindings...)
 }
 
-// Founding returns the operation that makes a cluster of a node that was alone: the first one that is agreed on. st is what the node
-// has on disk, and next a queue's number that was never given, nor any above it. Queues keep their numbers, and so their messages.
+// Founding returns the first change of a cluster, which imports the definitions st of its founding node. No queue
+// number from next on was ever used. Queues keep their numbers, and so their messages.
 func Founding(st *meta.State, next uint64) []byte {
 	x := stored(st)
 	x.next = next
-	return encode(&bring{*x}, 0)
+	return encode(&importSnapshot{*x}, 0)
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/warrenmq/warren/internal/test/script"
 )
 
-// samples are an operation of each kind.
-func samples(v *VHost) []operation {
+// samples are a change of each kind.
+func samples(v *VHost) []change {
 	args := amqp.Table{{Name: "x-max-length", Value: int32(5)}, {Name: "t", Value: amqp.Table{{Name: "a", Value: amqp.Array{true, "s"}}}}}
 	user := auth.User{Name: "u", PasswordHash: "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR", Hashing: auth.SHA256, Tags: []string{"management", ""}, Limits: map[string]int64{"max-channels": -1}}
 	permission := auth.PermissionEntry{User: "u", Vhost: "/", Permission: auth.Permission{Configure: ".*", Read: "^q"}}
 	topic := auth.TopicPermissionEntry{User: "u", Vhost: "/", Exchange: "x", TopicPermission: auth.TopicPermission{Write: "a"}}
-	return []operation{
-		&bring{bundle{
+	return []change{
+		&importSnapshot{snapshot{
 			next: 9, users: []auth.Entry{user, permission, topic}, vhosts: []meta.VHost{{Name: "/", Description: "d", Tags: []string{"t"}, Tracing: true, Protected: true}},
 			globals:    []meta.GlobalParameter{{Name: "g", Value: "1"}},
 			parameters: []meta.Parameter{{VHost: "/", Component: "c", Name: "n", Value: "{}"}},
@@ -44,7 +44,7 @@ func samples(v *VHost) []operation {
 	}
 }
 
-// Operations are in the logs of clusters, and nodes of several versions read them. What was written once must stay readable: a change
+// Changes are in the logs of clusters, and nodes of several versions read them. What was written once must stay readable: a change
 // here needs another version in front.
 func TestOperationFormat(t *testing.T) {
 	b := New(Options{})
@@ -52,7 +52,7 @@ func TestOperationFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	script.Run(t, "testdata/operations.txt", func(s *script.Scenario) {
+	script.Run(t, "testdata/changes.txt", func(s *script.Scenario) {
 		s.Each(func([]string) (out []string) {
 			for _, o := range samples(v) {
 				out = append(out, fmt.Sprintf("%T %q", o, encode(o, 300)))
@@ -69,8 +69,8 @@ func FuzzOperation(f *testing.F) {
 		f.Fatal(err)
 	}
 	v, _ := b.VHost("/")
-	if got := len(samples(v)); got != len(operations) {
-		f.Fatalf("there are samples of %d kinds of operation, and %d kinds", got, len(operations))
+	if got := len(samples(v)); got != len(changeKinds) {
+		f.Fatalf("there are samples of %d kinds of change, and %d kinds", got, len(changeKinds))
 	}
 	for i, o := range samples(v) {
 		op := encode(o, uint64(i))

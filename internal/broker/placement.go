@@ -1,0 +1,128 @@
+package broker
+
+import (
+	"time"
+
+	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// This file assigns queues to nodes while changes are applied, and repeats changes that found no quorum.
+
+// number returns a queue number that was never used. In a cluster all nodes count alike.
+func (env changeEnv) number(b *Broker) (uint64, error) {
+	if env.place == nil {
+		n, err := b.opt.Definitions.Number()
+		return n, refusal(err)
+	}
+	b.shared.next++
+	return b.shared.next - 1, nil
+}
+
+// count adds to a counter of this node, if the change comes from one of its clients.
+func (env changeEnv) count(b *Broker, f stats.Field, n int64) {
+	if !quiet(env.by) {
+		b.Count(f, n)
+	}
+}
+
+// placed chooses the nodes of a new queue.
+func (env changeEnv) placed(q *Queue) {
+	if env.place == nil || q.number == 0 {
+		return
+	}
+	q.vhost.broker.shared.enter(q)
+	env.place.Create(mirror.GroupID(q.number), q.mirrors(env.place.Named), leader(q.Config(), q.rules(), env.node))
+}
+
+// adopted places a queue of the founding node on that node alone, which has its messages. Mirrors are added afterwards
+// and synchronise first, see relocate.
+func (env changeEnv) adopted(q *Queue) {
+	if q.number == 0 {
+		return
+	}
+	q.vhost.broker.shared.enter(q)
+	env.place.Create(mirror.GroupID(q.number), &mirror.Policy{}, env.node)
+}
+
+// forget removes a queue from the placement.
+func (env changeEnv) forget(q *Queue) {
+	if env.place == nil || q.number == 0 {
+		return
+	}
+	q.vhost.broker.shared.leave(q)
+	env.place.Delete(mirror.GroupID(q.number))
+}
+
+// removed ends a queue on all nodes. Its leader has checked the conditions of the deletion before.
+func (env changeEnv) removed(q *Queue) {
+	if env.place != nil {
+		env.forget(q)
+		q.vhost.broker.shared.background(q.Remove) // ends with the queue's current batch
+	}
+}
+
+// node returns the node that an exclusive queue's owner is connected to, 0 if the queue is not exclusive.
+func (q *Queue) node() mirror.NodeID {
+	switch o := q.owner.(type) {
+	case nil:
+		return 0
+	case elsewhere:
+		return o.node
+	}
+	return q.vhost.broker.opt.Cluster.Self()
+}
+
+// askAgain is the delay before the broker repeats a proposal that has failed.
+const askAgain = time.Second
+
+// later calls f in the background, whenever the cluster has a quorum, until it returns nil.
+func (b *Broker) later(f func() error) {
+	b.shared.background(func() { // ends when it is done, or with Stop
+		for {
+			select {
+			case <-b.shared.stopped:
+				return
+			case <-time.After(askAgain):
+			}
+			if b.opt.Cluster.Ready() == nil && f() == nil {
+				return
+			}
+		}
+	})
+}
+
+// Abandon deletes the exclusive queues of a connection that has ended. Without a quorum their definitions are removed
+// later.
+func (b *Broker) Abandon(queues []*Queue) {
+	if b.shared == nil {
+		for _, q := range queues {
+			q.vhost.DeleteQueue(q, false, false, nil)
+		}
+		return
+	}
+	for _, q := range queues {
+		q.Remove()
+	}
+	if b.opt.Cluster.Ready() != nil || b.removeAll(queues) != nil {
+		b.removeLater(queues...)
+	}
+}
+
+// removeAll takes deleted queues out of the tables.
+func (b *Broker) removeAll(queues []*Queue) error {
+	if len(queues) == 0 {
+		return nil
+	}
+	list := make([]change, len(queues))
+	for i, q := range queues {
+		list[i] = &removeQueue{v: q.vhost, queue: q}
+	}
+	_, err := b.ask(nil, list...)
+	return err
+}
+
+// removeLater removes the definitions of deleted queues as soon as the cluster has a quorum.
+func (b *Broker) removeLater(queues ...*Queue) {
+	b.later(func() error { return b.removeAll(queues) })
+}
