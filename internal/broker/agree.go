@@ -95,7 +95,8 @@ type shared struct {
 }
 
 func newShared() *shared {
-	return &shared{next: 1, stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()), // unlike those of former processes
+	// Tokens begin at the time, so that they differ from those of former processes.
+	return &shared{next: 1, stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
 		asking: make(map[uint64]Owner), queues: make(map[mirror.GroupID]*Queue)}
 }
 

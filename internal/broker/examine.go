@@ -55,8 +55,8 @@ func (a Access) accept(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg, replyT
 }
 
 // examine validates the properties of m that the broker acts on, and copies those that routing needs to msg, whose Key,
-// Headers and timestamp are already set. If m has a BCC header, bcc contains its keys. Messages whose Facts are Plain need
-// not be examined.
+// Headers and timestamp are already set. If m has a BCC header, bcc contains its keys. Messages whose Facts are Plain
+// need not be examined.
 func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc []string, err error) {
 	if f.UserID != nil && string(f.UserID) != a.User.UserName && !a.User.HasTag("impersonator") {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", f.UserID,

@@ -43,7 +43,8 @@ func (n *numbers) init(syncTimes *stats.Histogram) {
 	n.confirmTimes = stats.NewTimes(stats.NewHistogram(100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
 		1_000_000, 2_500_000, 5_000_000, 10_000_000), pastOfNode)
 	n.syncTimes = stats.NewTimes(syncTimes, pastOfNode)
-	n.messageSizes = stats.NewHistogram(100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000) // as RabbitMQ
+	// The buckets are those of RabbitMQ.
+	n.messageSizes = stats.NewHistogram(100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
 	n.Turn(time.Now())
 }
 

@@ -67,8 +67,8 @@ func (b *Broker) Reply(name string, m *amqp.Message) bool {
 	return node != 0 && b.opt.Repliers.PassReply(node, m)
 }
 
-// replyTo passes m on to the clients that wait for replies under key or one of the keys of CC and BCC, and reports whether
-// there is one.
+// replyTo passes m on to the clients that wait for replies under key or one of the keys of CC and BCC, and reports
+// whether there is one.
 func (b *Broker) replyTo(m *amqp.Message, key string, more []string) bool {
 	taken := strings.HasPrefix(key, replyPrefix) && b.Reply(key, m)
 	for _, k := range more {

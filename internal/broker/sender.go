@@ -43,8 +43,8 @@ type slot struct {
 	events []queue.Event
 }
 
-// A route is where a message goes that is published to an address: an exchange and a routing key. It is remembered as
-// long as the vhost's table is the same. It does not hold that table: a connection would keep as many old ones as it has
+// A route caches the destinations of an address, which is an exchange and a routing key. It is valid as long as the
+// vhost's table is the same. It does not refer to that table: a connection would retain as many old tables as it has
 // routes, with the queues that were in them.
 type route struct {
 	exchange *exchange.Exchange

@@ -131,7 +131,8 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 			return fmt.Errorf("binding to '%s': %w", list[0].Destination, err)
 		}
 		for i := range list {
-			if s, ok := ownExchange(list[i].Source); ok && d.fromDisk { // disabled in the settings, perhaps, but it has bindings
+			// An exchange of the broker's own stays while it has bindings, even if the settings disable it.
+			if s, ok := ownExchange(list[i].Source); ok && d.fromDisk {
 				if err := d.exchange(s, kept{}); err != nil {
 					return err
 				}
