@@ -91,7 +91,7 @@ func (c *Conn) Begin() error {
 	if secure {
 		tcp = t.NetConn()
 	}
-	if err := c.introduce(tcp); err != nil || !secure {
+	if err := c.applyProxyHeader(tcp); err != nil || !secure {
 		return err
 	}
 	ctx := context.Background()

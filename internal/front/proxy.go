@@ -44,8 +44,8 @@ func (p Proxies) expect(peer net.Addr) bool {
 // maxProxyHeader is the longest header that is read, bytes. The addresses need a hundred; the rest is what proxies add.
 const maxProxyHeader = 16 << 10
 
-// introduce reads the header of a proxy, if one is due, and takes the client's address from it. That comes before TLS.
-func (c *Conn) introduce(tcp net.Conn) error {
+// applyProxyHeader reads the header of a proxy, if one is due, and takes the client's address from it. That comes before TLS.
+func (c *Conn) applyProxyHeader(tcp net.Conn) error {
 	if !c.front.opt.Proxies.expect(c.Remote) {
 		return nil
 	}

@@ -15,16 +15,16 @@ import (
 // returns, and carries out nothing else. If it closed the socket at once, the messages would be lost, and perhaps connection.close-ok as well,
 // since a socket that is closed with bytes unread is reset. RabbitMQ reads on too, but drops everything.
 type behind struct {
-	channels map[amqp.ChannelID]*channel // that were open; one that is closing takes nothing more. Nil: the broker had closed the connection
-	limit    int64                       // of Conn.ReadBytes
-	taken    bool                        // a publish, in the read that brought the close
-	looked   bool                        // answer has looked once
-	seen     int64                       // Conn.ReadBytes then, or when it last looked
-	waits    bool                        // answer is to look again
-	answered bool
-	dropped  int           // methods that were not carried out and would have had an effect
-	first    amqp.MethodID // of those
-	cut      bool          // the client was still sending when time or limit was over
+	channels   map[amqp.ChannelID]*channel // that were open; one that is closing takes nothing more. Nil: the broker had closed the connection
+	limit      int64                       // of Conn.ReadBytes
+	gotPublish bool                        // a publish, in the read that brought the close
+	looked     bool                        // answer has looked once
+	seen       int64                       // Conn.ReadBytes then, or when it last looked
+	waits      bool                        // answer is to look again
+	answered   bool
+	dropped    int           // methods that were not carried out and would have had an effect
+	first      amqp.MethodID // of those
+	cut        bool          // the client was still sending when time or limit was over
 }
 
 const (
@@ -55,12 +55,12 @@ func (b *behind) answer(c *conn) {
 	}
 	pause, n := time.Duration(0), c.ReadBytes()
 	switch {
-	case b.taken || n != b.seen:
+	case b.gotPublish || n != b.seen:
 		pause = behindPause
 	case !b.looked && len(b.channels) > 0 && overtakes(c.properties):
 		pause = firstPause
 	}
-	b.taken, b.looked, b.seen = false, true, n
+	b.gotPublish, b.looked, b.seen = false, true, n
 	if b.waits = pause > 0; b.waits {
 		time.AfterFunc(pause, func() {
 			c.Poke(func() {
@@ -102,7 +102,7 @@ func (b *behind) frame(f amqp.Frame) {
 	switch id {
 	case 0, amqp.IDBasicPublish:
 		if takes {
-			b.taken = true
+			b.gotPublish = true
 			if ch.frame(f) == nil {
 				return
 			}

@@ -83,7 +83,7 @@ func (c *conn) blocked() bool {
 	c.published.Store(true) // before the reason is looked at: from now on a change pokes
 	reason, _ := alarms.Reason()
 	if reason != "" {
-		c.tell(reason)
+		c.notifyBlocked(reason)
 	}
 	return reason != ""
 }
@@ -113,20 +113,20 @@ func (c *conn) alarmChanged() {
 		c.In.PutBack(c.held.frames)
 		c.drop()
 	}
-	c.tell(reason)
+	c.notifyBlocked(reason)
 }
 
-// tell says to a client that takes it that publishers are blocked, or no longer.
-func (c *conn) tell(reason string) {
+// notifyBlocked says to a client that takes it that publishers are blocked, or no longer.
+func (c *conn) notifyBlocked(reason string) {
 	switch {
-	case !c.canBlock || reason == c.told || c.phase != open:
+	case !c.canBlock || reason == c.blockedReason || c.phase != open:
 		return
 	case reason != "":
 		c.send(0, &amqp.ConnectionBlocked{Reason: reason})
 	default:
 		c.send(0, &amqp.ConnectionUnblocked{})
 	}
-	c.told = reason
+	c.blockedReason = reason
 }
 
 // drop forgets what was put aside.

@@ -37,23 +37,23 @@ type conn struct {
 	canBlock   bool          // the client takes connection.blocked
 
 	// owned by the reader
-	sender     *broker.Sender
-	recent     *channel   // the one that the last frame was for
-	partial    []*channel // with content that has begun to arrive
-	unpin      []pinned   // messages to be let go after the next flush
-	publishers []*channel // that have published since the last flush
-	freed      []*channel // whose shared prefetch has had places freed since then, for which queues wait
-	lively     bool       // the last read brought more than a heartbeat
-	exclusive  queueSet
-	promised   promises
-	together   together
-	phase      phase
-	held       *held          // what waits for the end of an alarm; nil if nothing does
-	behind     *behind        // what comes behind the client's connection.close; nil before that
-	told       string         // the reason in the last connection.blocked; "" if it is over
-	faulty     amqp.ChannelID // of the frame that ended the connection
-	introduced bool           // the log knows of it
-	lost       string         // why the client is gone, for the log; "" if all is well
+	sender        *broker.Sender
+	recent        *channel   // the one that the last frame was for
+	partial       []*channel // with content that has begun to arrive
+	unpin         []pinned   // messages to be let go after the next flush
+	publishers    []*channel // that have published since the last flush
+	freed         []*channel // whose shared prefetch has had places freed since then, for which queues wait
+	lively        bool       // the last read brought more than a heartbeat
+	exclusive     queueSet
+	promised      promises
+	together      together
+	phase         phase
+	held          *held          // what waits for the end of an alarm; nil if nothing does
+	behind        *behind        // what comes behind the client's connection.close; nil before that
+	blockedReason string         // the reason in the last connection.blocked; "" if it is over
+	faulty        amqp.ChannelID // of the frame that ended the connection
+	introduced    bool           // the log knows of it
+	lost          string         // why the client is gone, for the log; "" if all is well
 
 	// Out guards the fields below; the reader changes channels, and reads it without the lock.
 
@@ -64,7 +64,7 @@ type conn struct {
 	leaving  bool       // the channels end, one after the other: what one gives back is not for the next
 
 	// atomics
-	noted     atomic.Bool // the collector knows that the numbers have changed
+	reported  atomic.Bool // the collector knows that the numbers have changed
 	published atomic.Bool
 	parked    atomic.Bool // something of the client's waits for the end of an alarm
 }

@@ -110,11 +110,11 @@ func (ch *channel) dropContent() {
 	}
 	ct.msg.Unpin(ct.held)
 	*ct = content{}
-	ch.left()
+	ch.removePartial()
 }
 
-// left takes ch from the list of channels with partial content.
-func (ch *channel) left() {
+// removePartial takes ch from the list of channels with partial content.
+func (ch *channel) removePartial() {
 	p := ch.conn.partial
 	for i := range p {
 		if p[i] == ch {
@@ -129,7 +129,7 @@ func (ch *channel) left() {
 func (ch *channel) complete() error {
 	ct := ch.content
 	ch.content = content{}
-	ch.left()
+	ch.removePartial()
 	if ct.held > 0 {
 		ch.conn.unpin = append(ch.conn.unpin, pinned{ct.msg, ct.held})
 	}

@@ -75,14 +75,14 @@ func (c *conn) Wrote(n int) {
 
 // active has the collector look at the connection, if it does not know yet. What is to be counted has been.
 func (c *conn) active() {
-	if c.numbers != nil && !c.noted.Load() && c.noted.CompareAndSwap(false, true) {
+	if c.numbers != nil && !c.reported.Load() && c.reported.CompareAndSwap(false, true) {
 		c.srv.opt.Broker.Active(c.numbers)
 	}
 }
 
 // Collect implements stats.Source.
 func (c *conn) Collect(to *stats.Collector) {
-	c.noted.Store(false)
+	c.reported.Store(false)
 	type numbers struct {
 		of *stats.Member
 		stats.Values

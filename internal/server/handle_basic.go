@@ -80,7 +80,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 	}}
 	cons.Data = cons
 	if !m.NoAck {
-		cons.Prefetch, cons.timeout = ch.prefetch, ch.patience(m.Arguments)
+		cons.Prefetch, cons.timeout = ch.prefetch, ch.timeoutIndex(m.Arguments)
 	}
 	ch.join(q)
 	return q.Consume(&cons.Consumer, func() {

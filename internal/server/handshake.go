@@ -77,13 +77,13 @@ func (c *conn) begin() bool {
 	}
 	c.name = c.Remote.String() + " -> " + c.Local.String()
 	if err != nil && !front.Gone(err) {
-		c.notThrough(err)
+		c.handshakeFailed(err)
 	}
 	return err == nil
 }
 
-// notThrough notes why the client did not get through its handshake.
-func (c *conn) notThrough(err error) {
+// handshakeFailed notes why the client did not get through its handshake.
+func (c *conn) handshakeFailed(err error) {
 	switch {
 	case c.IsPoked():
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -119,7 +119,7 @@ func (c *conn) protocolHeader() bool {
 		n, err := c.read()
 		if n <= 0 {
 			if !front.Gone(err) || c.In.Peek(1) != nil {
-				c.notThrough(err)
+				c.handshakeFailed(err)
 			}
 			return false
 		}
@@ -146,7 +146,7 @@ func (c *conn) expect() (amqp.Method, error) {
 			c.Out.Flush()
 			n, err := c.read()
 			if n <= 0 {
-				c.notThrough(err)
+				c.handshakeFailed(err)
 				return nil, errHungUp
 			}
 			continue

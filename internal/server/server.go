@@ -73,20 +73,20 @@ func (s *Server) open(fc *front.Conn) *conn {
 // says, and the connection's name. It needs no port, and is otherwise like any other. The caller speaks AMQP there, and
 // closes it.
 func (s *Server) Join(user *auth.Session) (nc net.Conn, name string, err error) {
-	g := guest{Server: s, user: user}
+	g := localClient{Server: s, user: user}
 	nc, err = s.opt.Front.Join(&g)
 	return nc, g.name, err
 }
 
-// A guest is somebody who is logged in before there is a connection.
-type guest struct {
+// A localClient is somebody who is logged in before there is a connection.
+type localClient struct {
 	*Server
 	user *auth.Session
 	name string // of the connection
 }
 
 // Open implements front.Protocol.
-func (g *guest) Open(fc *front.Conn) front.Handler {
+func (g *localClient) Open(fc *front.Conn) front.Handler {
 	c := g.open(fc)
 	g.name = "<" + g.opt.Broker.Node() + "." + strconv.FormatUint(c.ID, 10) + ".0>"
 	c.user, c.name = g.user, g.name

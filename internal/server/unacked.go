@@ -234,9 +234,9 @@ func shorter(a, b time.Duration) time.Duration {
 	return a
 }
 
-// patience returns what unackedDelivery.timeout is for a consumer with these arguments. Like the queue's argument x-consumer-timeout may be
+// timeoutIndex returns what unackedDelivery.timeout is for a consumer with these arguments. Like the queue's argument x-consumer-timeout may be
 // anything; milliseconds have a meaning.
-func (ch *channel) patience(args amqp.Table) uint16 {
+func (ch *channel) timeoutIndex(args amqp.Table) uint16 {
 	v, _ := args.Lookup("x-consumer-timeout")
 	ms, ok := amqp.Int(v)
 	if !ok || ms < 0 || ms > int64(math.MaxInt64/time.Millisecond) {
