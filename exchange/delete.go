@@ -59,11 +59,11 @@ func (e *edit) unbind(bindings []hamtEntry[*Binding]) {
 	list := e.linked(bindings)
 	e.atSources(list, -1)
 	e.atDestinations(list, -1)
-	e.note(bindings)
+	e.recordRemoved(bindings)
 }
 
-// note records removed bindings and their sources, for collapse and for the caller.
-func (e *edit) note(bindings []hamtEntry[*Binding]) {
+// recordRemoved records removed bindings and their sources, for collapse and for the caller.
+func (e *edit) recordRemoved(bindings []hamtEntry[*Binding]) {
 	e.removed = slices.Grow(e.removed, len(bindings))
 	for i := range bindings {
 		b := bindings[i].value
@@ -81,7 +81,7 @@ func (e *edit) delete(x *Exchange) {
 	}
 	e.unbind(slices.DeleteFunc(x.to.list(), itself))
 	from := x.from.list()
-	e.note(from)
+	e.recordRemoved(from)
 	e.atDestinations(e.linked(slices.DeleteFunc(from, itself)), -1)
 	e.exchanges = e.exchanges.without(x.Name)
 	e.ids = e.ids.put(x.id)

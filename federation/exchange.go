@@ -181,17 +181,17 @@ func (x *exchangeLink) leaves(why error, far *link.Conn) bool {
 	}
 	if c, ok := why.(*link.Changed); ok {
 		next := c.Config.(*exchangeConfig)
-		return !next.Up.has(far.URI.Safe, x.VHost) && !x.follows(next, far)
+		return !next.Up.has(far.URI.Safe, x.VHost) && !x.sameBroker(next, far)
 	}
 	return why == link.ErrRemoved
 }
 
-// findTime is the limit for the connection that follows makes.
+// findTime is the limit for the connection that sameBroker makes.
 const findTime = 5 * time.Second
 
-// follows reports whether next leads to the same broker by another address, and so continues with this link's objects
-// there. It returns true if that cannot be determined, as the queue may contain messages.
-func (x *exchangeLink) follows(next *exchangeConfig, far *link.Conn) bool {
+// sameBroker reports whether next leads to the same broker by another address, and so continues with this link's
+// objects there. It returns true if that cannot be determined, as the queue may contain messages.
+func (x *exchangeLink) sameBroker(next *exchangeConfig, far *link.Conn) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), findTime)
 	defer cancel()
 	c, err := x.dial.Open(ctx, next.Up.URIs, x.VHost, connectionName(next.Up.Name, next.Policy))
@@ -252,7 +252,7 @@ func (t *topology) tend(ctx context.Context, l *link.Link) error {
 		var err error
 		select {
 		case <-l.Poked():
-			err = t.follow()
+			err = t.syncBindings()
 		case <-look.C:
 			err = lag.Look(l, t.commands, t.queue)
 		case <-check.C:

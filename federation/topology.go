@@ -49,7 +49,7 @@ func (t *topology) setUp() error {
 	if err := t.commands.QueueBind(t.queue, "", t.internal(t.letter), false, nil); err != nil {
 		return err
 	}
-	if err := t.follow(); err != nil {
+	if err := t.syncBindings(); err != nil {
 		return err
 	}
 	for _, letter := range letters {
@@ -119,8 +119,8 @@ func (t *topology) declareInternal() error {
 	return err
 }
 
-// follow repeats at the upstream the bindings made and removed here since the last call.
-func (t *topology) follow() error {
+// syncBindings repeats at the upstream the bindings made and removed here since the last call.
+func (t *topology) syncBindings() error {
 	var x *exchange.Exchange // a new pointer after each change
 	var bindings iter.Seq[exchange.Binding]
 	if v, err := t.broker.VHost(t.VHost); err == nil {

@@ -121,7 +121,7 @@ var (
 	pids     = regexp.MustCompile(`<rabbit@localhost\.[0-9]+\.[0-9]+\.[0-9]+>`)
 	ports    = regexp.MustCompile(`127\.0\.0\.1(:|\t)[0-9]+`)
 	clusters = regexp.MustCompile(`rabbitmq-cluster-id-[0-9A-Za-z_-]+`)
-	followed = regexp.MustCompile(`\b[0-9a-f]{24}\b`)
+	traceIDs = regexp.MustCompile(`\b[0-9a-f]{24}\b`)
 	moments  = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6}`)
 	later    = regexp.MustCompile(` +\+\d+\.\d{3} ms`)
 	peers    = regexp.MustCompile(`("peer_port":|>\t)[0-9]+([,}\t])`)
@@ -130,7 +130,7 @@ var (
 // stable replaces the parts of an output that differ between runs. Long numbers are replaced first, because they may
 // contain the digits of a port.
 func stable(s string, constant *strings.Replacer) string {
-	s = followed.ReplaceAllString(s, "TRACED")
+	s = traceIDs.ReplaceAllString(s, "TRACED")
 	s = later.ReplaceAllString(moments.ReplaceAllString(s, "MOMENT"), " +LATER ms")
 	s = clusters.ReplaceAllString(s, "rabbitmq-cluster-id-ID")
 	s = pids.ReplaceAllString(s, "<rabbit@localhost.PID>")

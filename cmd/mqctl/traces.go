@@ -142,7 +142,7 @@ func showTraced(c *call) error {
 	steps := objects(m["steps"])
 	for _, s := range steps {
 		after := float64(number(s["at_us"])-number(steps[0]["at_us"])) / 1000
-		p.line("%s  %+12.3f ms  %s", moment(s["at_us"]), after, told(s))
+		p.line("%s  %+12.3f ms  %s", moment(s["at_us"]), after, describeStep(s))
 	}
 	if missing := text(m, "steps_missing"); missing != "0" {
 		p.line("(%s more in between are not kept)", missing)
@@ -151,8 +151,8 @@ func showTraced(c *call) error {
 	return err
 }
 
-// told describes a step in words.
-func told(s object) string {
+// describeStep describes a step in words.
+func describeStep(s object) string {
 	who := cmp.Or(text(s, "user_provided_name"), text(s, "connection")) + ", user " + text(s, "user")
 	to := "no queue"
 	if queues := list(s["queues"]); len(queues) > 0 {

@@ -59,7 +59,7 @@ type Crew struct {
 	opt     Options
 	changed chan struct{} // capacity 1: Jobs must be called again
 	stop    chan struct{}
-	stopped chan struct{} // closed when follow has ended
+	stopped chan struct{} // closed when reconcile has ended
 	tasks   sync.WaitGroup
 
 	mu      sync.Mutex       // guards the fields below
@@ -75,7 +75,7 @@ func NewCrew(opt Options) *Crew {
 	c := &Crew{opt: opt, changed: make(chan struct{}, 1), stop: make(chan struct{}), stopped: make(chan struct{}),
 		links: make(map[string]*Link), leaving: make(map[string]*Link)}
 	c.Changed()
-	go c.follow() // ends when stop is closed
+	go c.reconcile() // ends when stop is closed
 	return c
 }
 
@@ -87,7 +87,7 @@ func (c *Crew) Changed() {
 	}
 }
 
-func (c *Crew) follow() {
+func (c *Crew) reconcile() {
 	defer close(c.stopped)
 	for {
 		select {

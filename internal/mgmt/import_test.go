@@ -55,11 +55,11 @@ func TestImportWithFaults(t *testing.T) {
 	const reasons = `{"refused":2,"reasons":["queues[2]: a number stands where an object belongs","queue 'lost' in vhost 'nowhere': vhost 'nowhere' does not exist"]}`
 	h := start(t, nil)
 	for _, tt := range []struct {
-		path   string
-		status int
-		count  string // number of skipped entries, in the header
-		body   string
-		taken  bool
+		path     string
+		status   int
+		count    string // number of skipped entries, in the header
+		body     string
+		imported bool
 	}{
 		{"/api/definitions?strict=true", 400, "", `{"error":"bad_request","reason":"queues[2]: a number stands where an object belongs"}`, false},
 		{"/api/definitions?dry_run=true", 204, "2", "", false},
@@ -72,7 +72,7 @@ func TestImportWithFaults(t *testing.T) {
 		if a.status != tt.status || a.header.Get("Warren-Left-Out") != tt.count || a.body != tt.body {
 			t.Errorf("%s: %d, %q left out, %s", tt.path, a.status, a.header.Get("Warren-Left-Out"), a.body)
 		}
-		if there := h.do("DELETE", "/api/queues/%2F/q", "").status == http.StatusNoContent; there != tt.taken {
+		if there := h.do("DELETE", "/api/queues/%2F/q", "").status == http.StatusNoContent; there != tt.imported {
 			t.Errorf("%s: that the rest is taken is %t", tt.path, there)
 		}
 	}

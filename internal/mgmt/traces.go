@@ -77,9 +77,9 @@ func (r *request) deleteTrace() error {
 	return r.done()
 }
 
-// followed returns the messages that match q, combined from all nodes, and the nodes that did not answer. For a request
-// from another node it writes the answer itself, and over is true.
-func (r *request) followed(q trace.Query) (all []trace.Message, silent []string, over bool) {
+// findTraced returns the messages that match q, combined from all nodes, and the nodes that did not answer. For a
+// request from another node it writes the answer itself, and over is true.
+func (r *request) findTraced(q trace.Query) (all []trace.Message, silent []string, over bool) {
 	own := r.vhost.Recorder().Find(q)
 	if r.near {
 		if q.ID == "" { // lists do not include payloads, which may be large
@@ -114,7 +114,7 @@ func (r *request) tracedMessages() error {
 	if err != nil {
 		return err
 	}
-	found, silent, over := r.followed(trace.Query{Trace: query.Get("trace"), Value: query.Get("value"), Header: query.Get("header")})
+	found, silent, over := r.findTraced(trace.Query{Trace: query.Get("trace"), Value: query.Get("value"), Header: query.Get("header")})
 	if over {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (r *request) tracedMessages() error {
 		if e.Array("messages") {
 			for _, m := range found[:min(int(count), len(found))] {
 				e.Object("")
-				putFollowed(e, &m)
+				putTraced(e, &m)
 				e.End()
 			}
 			e.End()
@@ -133,7 +133,7 @@ func (r *request) tracedMessages() error {
 }
 
 func (r *request) tracedMessage() error {
-	found, silent, over := r.followed(trace.Query{ID: r.arg("id")})
+	found, silent, over := r.findTraced(trace.Query{ID: r.arg("id")})
 	switch {
 	case over:
 		return nil
@@ -142,7 +142,7 @@ func (r *request) tracedMessage() error {
 	}
 	m := &found[0]
 	return r.object(func(e *view.Encoder) {
-		putFollowed(e, m)
+		putTraced(e, m)
 		e.Strings("silent_nodes", silent)
 		p := m.Properties()
 		putProperties(e, &p)
@@ -161,8 +161,8 @@ func (r *request) tracedMessage() error {
 	})
 }
 
-// putFollowed writes the columns of a message in lists.
-func putFollowed(e *view.Encoder, m *trace.Message) {
+// putTraced writes the columns of a message in lists.
+func putTraced(e *view.Encoder, m *trace.Message) {
 	p := m.Properties()
 	e.String("id", m.ID)
 	e.String("trace", m.Trace)

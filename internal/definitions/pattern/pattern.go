@@ -17,7 +17,7 @@ type Pattern struct{ code uintptr }
 // Compile compiles an expression. The error is an *Error.
 func Compile(source string) (*Pattern, error) {
 	c := take()
-	defer c.rest()
+	defer c.release()
 	code, err := c.compile(source)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func MustCompile(source string) *Pattern {
 // none. Few expressions need that many, and the result is the same on all nodes.
 func (p *Pattern) Match(name string) bool {
 	c := take()
-	defer c.rest()
+	defer c.release()
 	defer runtime.KeepAlive(p)
 	return c.match(p.code, name)
 }

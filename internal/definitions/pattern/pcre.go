@@ -53,8 +53,8 @@ func take() *caller {
 	return c
 }
 
-// rest makes c available to other goroutines.
-func (c *caller) rest() {
+// release makes c available to other goroutines.
+func (c *caller) release() {
 	idle.Lock()
 	defer idle.Unlock()
 	idle.callers = append(idle.callers, c)
@@ -100,6 +100,6 @@ func (c *caller) match(code uintptr, name string) bool {
 
 func free(code uintptr) {
 	c := take()
-	defer c.rest()
+	defer c.release()
 	lib.Xpcre2_code_free_8(c.thread, code)
 }
