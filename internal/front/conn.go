@@ -18,7 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 )
 
-// A Conn is a client's socket. Methods that say nothing else are for its reader.
+// A Conn is a client's socket. Unless stated otherwise, only its reader may call its methods.
 type Conn struct {
 	// immutable
 	front     *Front
@@ -29,15 +29,15 @@ type Conn struct {
 	readFunc  func(fd uintptr) bool
 	writeFunc func()
 
-	ID    uint64    // the front's count of connections
-	Since time.Time // it was accepted
+	ID    uint64    // serial number within the Front
+	Since time.Time // when it was accepted
 
 	// Set by Begin, immutable after.
 
-	Remote, Local net.Addr // as a proxy says, if there is one
+	Remote, Local net.Addr // from the PROXY header, if there is one
 
-	In  amqp.Reader // what was read
-	Out Outbox      // what waits to be written
+	In  amqp.Reader // input that has been read
+	Out Outbox      // output that waits to be written
 
 	n       int // result of the last read
 	readErr error
@@ -46,10 +46,10 @@ type Conn struct {
 	readBytes atomic.Int64
 	reads     atomic.Int64
 	heartbeat atomic.Int64 // time.Duration; 0: none
-	heardAt   atomic.Int64 // Front.awake when the client last said something, or was not listened to
+	heardAt   atomic.Int64 // Front.awake at the last input, or the last time that the reader was busy otherwise
 	reading   atomic.Bool  // the reader waits for the socket
-	closeBy   atomic.Int64 // Unix nanoseconds when the socket is closed if the client has not done so; 0: not closing
-	silent    atomic.Bool  // cut, for it missed its heartbeats
+	closeBy   atomic.Int64 // deadline for the client to close the socket, Unix nanoseconds; 0: not closing
+	silent    atomic.Bool  // closed because of missed heartbeats
 
 	pokes struct {
 		sync.Mutex
@@ -62,7 +62,7 @@ func newConn(f *Front, nc net.Conn, inside bool) *Conn {
 	c := &Conn{front: f, nc: nc, inside: inside, ID: f.accepted.Add(1), Since: time.Now(), Remote: nc.RemoteAddr(), Local: nc.LocalAddr()}
 	c.Out.conn = c
 	c.writeFunc = c.write
-	if sc, ok := nc.(syscall.Conn); ok { // crypto/tls's are none
+	if sc, ok := nc.(syscall.Conn); ok { // a tls.Conn does not implement it
 		c.raw, _ = sc.SyscallConn()
 		c.readFunc = c.tryRead
 	}
@@ -76,8 +76,8 @@ func (c *Conn) serve() {
 	c.handler.Serve()
 }
 
-// Begin reads a proxy's header, if one is due, and makes the TLS handshake. After an error the connection is to End. From
-// here on reads fail with os.ErrDeadlineExceeded when the handshake's time is over, until Ready.
+// Begin reads the PROXY header, if one is expected, and performs the TLS handshake. After an error the caller must End
+// the connection. From Begin until Ready, reads fail with os.ErrDeadlineExceeded once HandshakeTimeout has passed.
 func (c *Conn) Begin() error {
 	o := &c.front.opt
 	if o.HandshakeTimeout > 0 {
@@ -106,8 +106,8 @@ func (c *Conn) Begin() error {
 	return nil
 }
 
-// Ready ends the handshake: reads wait for ever. With a heartbeat the client is cut when it has been silent for twice as
-// long, and beat is written to it when there was no other output for half as long; 0 is none.
+// Ready ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected after twice
+// that time without input, and beat is written to it after half that time without other output.
 func (c *Conn) Ready(heartbeat time.Duration, beat string) {
 	c.Out.beats = beat // the sweeper reads it once there is a heartbeat
 	c.heartbeat.Store(int64(heartbeat))
@@ -118,10 +118,11 @@ func (c *Conn) Ready(heartbeat time.Duration, beat string) {
 	}
 }
 
-// Socket returns the connection as it was accepted: for its own addresses, and to write to while the Outbox is not in use.
+// Socket returns the accepted connection. Use it for the socket's own addresses, and to write while the Outbox is not
+// in use.
 func (c *Conn) Socket() net.Conn { return c.nc }
 
-// TLS returns the state of TLS, nil in the clear. Any goroutine may call it.
+// TLS returns the TLS state, or nil if the connection is not encrypted. Any goroutine may call it.
 func (c *Conn) TLS() *tls.ConnectionState {
 	t, ok := c.nc.(*tls.Conn)
 	if !ok {
@@ -131,7 +132,7 @@ func (c *Conn) TLS() *tls.ConnectionState {
 	return &state
 }
 
-// Peer describes the client for auth.Store.Login, once Begin is done.
+// Peer describes the client for auth.Store.Login. Call it after Begin.
 func (c *Conn) Peer() auth.Peer {
 	p := auth.Peer{TLS: c.TLS()}
 	if a, ok := c.Remote.(*net.TCPAddr); ok {
@@ -141,7 +142,7 @@ func (c *Conn) Peer() auth.Peer {
 	return p
 }
 
-// Read waits for the socket and reads into In once. It returns 0 with os.ErrDeadlineExceeded when the reader was poked.
+// Read waits for input and reads into In once. It returns 0 and os.ErrDeadlineExceeded if the reader was poked.
 func (c *Conn) Read() (int, error) {
 	c.reading.Store(true)
 	n, err := c.read()
@@ -170,8 +171,8 @@ func (c *Conn) read() (int, error) {
 	return c.n, c.readErr
 }
 
-// tryRead reads without waiting. False means that there is nothing to read: then the connection holds no buffer while it
-// waits, unless a frame has begun to arrive.
+// tryRead reads without waiting. It returns false if there is nothing to read. The connection then holds no buffer
+// while it waits, unless part of a frame has arrived.
 func (c *Conn) tryRead(fd uintptr) bool {
 	for {
 		n, err := syscall.Read(int(fd), c.In.Space())
@@ -192,11 +193,11 @@ func (c *Conn) tryRead(fd uintptr) bool {
 	}
 }
 
-// Gone reports whether an error of Begin or Read means that the client closed the socket. Without a byte before, it was a
-// check of the port, as load balancers make them, and no fault.
+// Gone reports whether an error from Begin or Read means that the client closed the socket. If the client had sent
+// nothing, that is not a fault: load balancers check ports in this way.
 func Gone(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
 
-// Poke has the reader call f soon: it interrupts the reader's waiting for the socket. Any goroutine may call it.
+// Poke schedules f to run on the reader, and interrupts the reader's wait for the socket. Any goroutine may call it.
 func (c *Conn) Poke(f func()) {
 	c.pokes.Lock()
 	defer c.pokes.Unlock()
@@ -207,14 +208,14 @@ func (c *Conn) Poke(f func()) {
 	c.nc.SetReadDeadline(time.Unix(1, 0))
 }
 
-// IsPoked reports whether functions of Poke wait for the reader.
+// IsPoked reports whether functions passed to Poke are waiting to run.
 func (c *Conn) IsPoked() bool {
 	c.pokes.Lock()
 	defer c.pokes.Unlock()
 	return len(c.pokes.list) > 0
 }
 
-// Poked calls the functions of Poke.
+// Poked runs the functions passed to Poke, and removes the read deadline.
 func (c *Conn) Poked() {
 	c.pokes.Lock()
 	list := c.pokes.list
@@ -226,7 +227,7 @@ func (c *Conn) Poked() {
 	}
 }
 
-// ReadFor lets reads wait until d is over, or until the reader is poked if it is not already.
+// ReadFor sets the read deadline to d from now, unless a poke is pending. A later poke still interrupts the read.
 func (c *Conn) ReadFor(d time.Duration) {
 	c.pokes.Lock()
 	defer c.pokes.Unlock()
@@ -235,13 +236,13 @@ func (c *Conn) ReadFor(d time.Duration) {
 	}
 }
 
-// CloseIn has the socket closed when d is over, if the client does not do it. Any goroutine may call it.
+// CloseIn schedules the socket to be closed after d, unless the client closes it first. Any goroutine may call it.
 func (c *Conn) CloseIn(d time.Duration) { c.closeBy.Store(time.Now().Add(d).UnixNano()) }
 
-// Closing reports whether CloseIn was called. Any goroutine may ask.
+// Closing reports whether CloseIn was called. Any goroutine may call it.
 func (c *Conn) Closing() bool { return c.closeBy.Load() != 0 }
 
-// End closes the socket, with flush after the output that the writer is at work on. The reader calls it last.
+// End closes the socket. With flush, a running writer finishes its output first. It is the reader's last call.
 func (c *Conn) End(flush bool) {
 	c.pokes.Lock()
 	c.pokes.over = true
@@ -252,24 +253,26 @@ func (c *Conn) End(flush bool) {
 	}
 }
 
-// Stopped is closed when the node waits for no client any more: a reader that waits for something else gives up.
+// Stopped returns a channel that is closed when the node no longer waits for its clients. A reader that is waiting for
+// anything other than its socket must then give up.
 func (c *Conn) Stopped() <-chan struct{} { return c.front.stop }
 
-// WorthSaying reports whether to log what is wrong with the connection, or whether its client's host has said so too often.
+// WorthSaying reports whether the error why should be logged. It is false if the client's host has caused too many
+// recently.
 func (c *Conn) WorthSaying(why string) bool {
 	host, _ := HostPort(c.Remote)
 	return c.front.floods.allow(host, why, c.front.clock.Load())
 }
 
-// ReadBytes returns how much the client has sent.
+// ReadBytes returns the number of bytes read from the client.
 func (c *Conn) ReadBytes() int64 { return c.readBytes.Load() }
 
-// Traffic returns what was read and written so far: bytes, and system calls. Out is locked.
+// Traffic returns the bytes read and written so far, and the numbers of reads and writes. Out must be locked.
 func (c *Conn) Traffic() (read, reads, written, writes int64) {
 	return c.readBytes.Load(), c.reads.Load(), c.Out.bytes, c.Out.writes
 }
 
-// HostPort takes an address apart; one that is not TCP's is all host.
+// HostPort splits an address. An address that is not TCP is returned whole as the host, with port 0.
 func HostPort(a net.Addr) (string, int) {
 	if t, ok := a.(*net.TCPAddr); ok {
 		return t.IP.String(), t.Port

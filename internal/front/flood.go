@@ -9,8 +9,9 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// floods keep the log readable, and the disk from filling up, where a client is refused again and again: of each complaint
-// about a host the first few are logged in a window, then there is one line with the number of the rest.
+// floods limits logging when a client is refused repeatedly, so that the log stays readable and does not fill the disk.
+// In each window the first few occurrences of each error from a host are logged, followed by one line with the number
+// of the rest.
 type floods struct {
 	mu    sync.Mutex // guards the fields below
 	hosts map[string]*flood
@@ -18,20 +19,20 @@ type floods struct {
 
 type flood struct {
 	since  int64          // Unix nanoseconds
-	times  map[string]int // by what was wrong
+	times  map[string]int // lines logged, by error text
 	logged int
-	held   int // back
+	held   int // lines suppressed
 	last   string
 }
 
 const (
 	floodWindow = time.Minute
-	floodSame   = 3    // lines a window about one thing
-	floodAll    = 100  // lines a window about a host
-	floodHosts  = 1000 // that are told apart; the rest is one
+	floodSame   = 3    // lines per window for one error
+	floodAll    = 100  // lines per window for one host
+	floodHosts  = 1000 // hosts tracked separately; the rest share one entry
 )
 
-// allow reports whether something that is wrong with a client on host is to be logged at now, Unix nanoseconds.
+// allow reports whether the error what, of a client on host, should be logged. now is in Unix nanoseconds.
 func (f *floods) allow(host, what string, now int64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -57,7 +58,7 @@ func (f *floods) allow(host, what string, now int64) bool {
 	return true
 }
 
-// sweep ends the windows that are over, and says what was held back in them.
+// sweep ends the windows that have expired, and logs how many lines were suppressed in each.
 func (f *floods) sweep(now int64, log *slog.Logger) {
 	var held []string
 	f.mu.Lock()

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Of what is wrong with a host again and again a few lines are logged; then comes one with the number of the rest.
+// A repeated error from a host is logged a few times, followed by one line with the number of the rest.
 func TestFlood(t *testing.T) {
 	var f floods
 	const tries = 20
@@ -32,7 +32,7 @@ func TestFlood(t *testing.T) {
 	}
 }
 
-// However many hosts complain of however many things, what is remembered and logged of them is bounded.
+// Memory and log output are bounded, however many hosts cause however many errors.
 func TestFloodsAreBounded(t *testing.T) {
 	var f floods
 	logged := 0

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A Protocol is spoken at listeners.
+// A Protocol handles the connections that a listener accepts.
 type Protocol interface {
 	// Open returns the Handler of a connection that was just accepted, before anything is read from it.
 	Open(*Conn) Handler
@@ -18,39 +18,39 @@ type Protocol interface {
 
 // A Handler is a protocol's part of a connection. Only Serve may wait for the client.
 type Handler interface {
-	// Serve is the connection's reader, in a goroutine of its own. It begins with Conn.Begin and ends with Conn.End.
+	// Serve is the connection's reader and has its own goroutine. It calls Conn.Begin first and Conn.End last.
 	Serve()
-	// Due appends output that was put off until the writer asks for it, such as confirms, to Conn.Out, which is locked.
+	// Due appends deferred output, such as confirms, to Conn.Out. The writer calls it with Out locked.
 	Due()
-	// Wrote is called after each write, with its number of bytes.
+	// Wrote is called after each write, with the number of bytes.
 	Wrote(n int)
 	// Sweep checks the protocol's own timeouts. It is called every SweepEvery.
 	Sweep(now time.Time)
-	// Shutdown has the reader tell the client that the node stops, and returns at once.
+	// Shutdown asks the reader to notify the client that the node is stopping. It does not block.
 	Shutdown()
 }
 
-// Options are what a Front is made with. Zeros are not defaults: internal/config has those.
+// Options configure a Front. Zero values are not defaults: internal/config has those.
 type Options struct {
 	Log     *slog.Logger
 	Prepare func(net.Conn) error // sets options of an accepted socket; may be nil
 	Proxies Proxies
 
 	HandshakeTimeout    time.Duration // until Conn.Ready; 0: none
-	TLSHandshakeTimeout time.Duration // of it; 0: none of its own
-	SocketMax           int           // accepted and open at once, logged in or not
-	OutboxMax           int           // bytes waiting to be written to one client before its consumers have to wait
+	TLSHandshakeTimeout time.Duration // part of HandshakeTimeout; 0: no separate limit
+	SocketMax           int           // most sockets open at once, logged in or not
+	OutboxMax           int           // most unwritten bytes for one client before its consumers have to wait
 }
 
 // A Front accepts clients until it is closed.
 type Front struct {
 	opt       Options
-	log       *slog.Logger  // of the category connection
+	log       *slog.Logger  // category "connection"
 	clock     atomic.Int64  // Unix nanoseconds, set every second
 	began     time.Time     // immutable
 	swept     atomic.Int64  // time.Duration from began to the last sweep
-	missed    atomic.Int64  // time.Duration by which sweeps came late: see awake
-	stop      chan struct{} // closed when no client is waited for any more
+	missed    atomic.Int64  // total time.Duration by which sweeps were late: see awake
+	stop      chan struct{} // closed when Close no longer waits for clients
 	floods    floods
 	accepted  atomic.Uint64 // connections so far
 	socketMax atomic.Int64
@@ -63,7 +63,7 @@ type Front struct {
 	closing   bool
 }
 
-// New makes a Front and starts its sweeper, which ends with Close.
+// New creates a Front and starts its sweeper, which runs until Close.
 func New(opt Options) *Front {
 	f := &Front{opt: opt, began: time.Now(), conns: make(map[*Conn]struct{}), stop: make(chan struct{}), gone: make(chan struct{})}
 	f.log = opt.Log.With("category", "connection")
@@ -74,10 +74,10 @@ func New(opt Options) *Front {
 	return f
 }
 
-// SetSocketMax changes how many sockets may be open, for those to come.
+// SetSocketMax changes the limit on open sockets. It affects only new connections.
 func (f *Front) SetSocketMax(most int) { f.socketMax.Store(int64(most)) }
 
-// Serve accepts clients that speak p on l until Close. It returns at once. With a listener of crypto/tls, TLS is used.
+// Serve accepts clients of protocol p on l until Close. It does not block. For TLS, pass a listener from crypto/tls.
 func (f *Front) Serve(l net.Listener, p Protocol) {
 	f.mu.Lock()
 	f.listeners = append(f.listeners, l)
@@ -86,7 +86,7 @@ func (f *Front) Serve(l net.Listener, p Protocol) {
 	go f.accept(l, p) // ends when l is closed
 }
 
-// Suspend stops accepting clients; those that are there stay. Serve accepts others again.
+// Suspend closes all listeners; existing connections stay open. Call Serve to accept clients again.
 func (f *Front) Suspend() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -108,7 +108,7 @@ func (f *Front) accept(l net.Listener, p Protocol) {
 				f.log.Error("failed to accept a connection", "address", l.Addr().String(), "error", err)
 			}
 			select {
-			case <-time.After(100 * time.Millisecond): // out of file descriptors, most likely: do not spin
+			case <-time.After(100 * time.Millisecond): // probably out of file descriptors: do not spin
 			case <-f.stop:
 				return
 			}
@@ -118,7 +118,7 @@ func (f *Front) accept(l net.Listener, p Protocol) {
 	}
 }
 
-// admit starts a connection's reader, unless there are too many. inside says that its client is this process.
+// admit starts the reader of a new connection, unless too many are open. inside is true if the client is this process.
 func (f *Front) admit(nc net.Conn, p Protocol, inside bool) {
 	if f.opt.Prepare != nil {
 		if err := f.opt.Prepare(nc); err != nil {
@@ -153,7 +153,7 @@ func (f *Front) drop(c *Conn) {
 	f.mu.Unlock()
 }
 
-// each calls do with every connection there is.
+// each calls do for every connection.
 func (f *Front) each(do func(*Conn)) {
 	f.mu.Lock()
 	conns := make([]*Conn, 0, len(f.conns))
@@ -166,22 +166,23 @@ func (f *Front) each(do func(*Conn)) {
 	}
 }
 
-// Each calls do with the Handler of every connection there is.
+// Each calls do with the Handler of every connection.
 func (f *Front) Each(do func(Handler)) { f.each(func(c *Conn) { do(c.handler) }) }
 
-// Connections returns how many connections there are.
+// Connections returns the number of open connections.
 func (f *Front) Connections() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.conns)
 }
 
-// cutTimeout is how long connections may take to end once their sockets are closed. Only what waits for a disk that hangs
-// takes longer.
+// cutTimeout is how long connections may take to end after their sockets are closed. Only a connection that waits for a
+// hung disk takes longer.
 const cutTimeout = 10 * time.Second
 
-// Close stops accepting, tells every client that the node closes its connection, and waits for them to go; when ctx ends,
-// those that are left are cut. Those that still wait for the disk cutTimeout later end when it answers.
+// Close stops accepting, notifies every client that the node is closing its connection, and waits for the clients to
+// disconnect. When ctx ends, it closes the remaining sockets. It returns at most cutTimeout later; connections that
+// still wait for the disk then end when the disk responds.
 func (f *Front) Close(ctx context.Context) {
 	f.mu.Lock()
 	f.closing = true

@@ -16,10 +16,10 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// patience bounds what a test waits for. It is reached only by what never happens.
+// patience is the timeout for all waits in tests. Only an event that never happens reaches it.
 const patience = 3 * time.Minute
 
-// An echo is a protocol by which clients get back what they send. Its heartbeat is a line "beat", due in the time that it says.
+// An echo is a protocol that returns the client's input. Its heartbeat is the line "beat", at the given interval.
 type echo time.Duration
 
 // Open implements Protocol.
@@ -28,7 +28,7 @@ func (e echo) Open(c *Conn) Handler { return &echoing{Conn: c, heartbeat: time.D
 type echoing struct {
 	*Conn
 	heartbeat time.Duration
-	bye       bool // the client was told to go
+	bye       bool // the client was notified of the shutdown
 }
 
 // Serve implements Handler.
@@ -84,7 +84,8 @@ func start(t *testing.T) (*Front, func()) {
 	return f, stop
 }
 
-// A client of any protocol is let in, heard, answered and told when the node closes; one that is too many is not let in.
+// A client of any protocol is accepted, read, answered, and notified when the node closes. A client beyond the limit is
+// refused.
 func TestProtocol(t *testing.T) {
 	f, stop := start(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -118,7 +119,7 @@ func TestProtocol(t *testing.T) {
 	}
 }
 
-// A node that was stopped for a while, as with its machine, does not take its clients for silent before they have had their time.
+// After a node or its machine was suspended, its clients still get their full heartbeat timeout.
 func TestHeartbeatsAfterAStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := start(t)
@@ -136,13 +137,14 @@ func TestHeartbeatsAfterAStop(t *testing.T) {
 			now = now.Add(SweepEvery)
 			f.look(now)
 		}
-		if sweeps != 119 { // of the stop one second counts
+		if sweeps != 119 { // one second of the suspension counts
 			t.Errorf("after an hour's stop a silent client is cut by sweep %d, want 119", sweeps)
 		}
 	})
 }
 
-// What waits for a client that is behind holds about as much memory as it says, not the buffers of much else that it came in.
+// The output for a client that is behind retains about as much memory as its size, not the much larger buffers that it
+// arrived in.
 func TestWaitingForSlowClient(t *testing.T) {
 	const size = 5 << 10
 	for _, tt := range []struct {

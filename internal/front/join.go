@@ -7,10 +7,10 @@ import (
 	"syscall"
 )
 
-// Join makes a connection from within the process, at which p is spoken, and returns the client's end, which the caller
-// closes. It needs no port.
+// Join creates an in-process connection with protocol p and returns the client's end, which the caller must close. It
+// needs no port.
 func (f *Front) Join(p Protocol) (net.Conn, error) {
-	syscall.ForkLock.RLock() // no child of ours gets the sockets
+	syscall.ForkLock.RLock() // child processes must not inherit the sockets
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
 		syscall.CloseOnExec(ends[0])
@@ -34,10 +34,10 @@ func (f *Front) Join(p Protocol) (net.Conn, error) {
 	return theirs, nil
 }
 
-// Admit takes in a client at the other end of nc that is this process itself: neither a proxy nor TLS is in between.
+// Admit serves a connection whose client is this process, so neither a PROXY header nor TLS is expected.
 func (f *Front) Admit(nc net.Conn, p Protocol) { f.admit(nc, p, true) }
 
-// socket makes a connection of a file descriptor, which it takes over.
+// socket turns a file descriptor into a connection. It takes ownership of fd.
 func socket(fd int) (net.Conn, error) {
 	f := os.NewFile(uintptr(fd), "")
 	defer f.Close() // the connection has a copy

@@ -6,16 +6,16 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Line holds the queues whose consumers wait for a resource that they share: room in the connection's Outbox, or places
-// in a prefetch. Queues are called in the order in which they came, and each call reserves units of the resource until the
-// queue has answered it. So a queue that is busy, or served by another node, is not overtaken by one that answers faster.
+// A Line holds the queues whose consumers wait for a shared resource: room in the connection's Outbox, or slots in a
+// prefetch. Queues are called in order of arrival, and each call reserves units of the resource until the queue has
+// answered it. So a queue that is busy, or served by another node, is not overtaken by one that answers faster.
 //
 // The Outbox's mutex guards it.
 type Line struct {
 	Waiting  []*queue.Queue
-	Reserved int // units, for all that were called
+	Reserved int // units reserved for all open turns
 	called   []Turn
-	turns    uint64 // so far
+	turns    uint64 // number of turns so far
 }
 
 // A Turn is a call that the queue has not answered.
@@ -32,7 +32,7 @@ func (l *Line) Wait(q *queue.Queue) {
 	}
 }
 
-// Call removes the first queue from the line and reserves units for it. The queue answers by the turn's number.
+// Call removes the first queue from the line and reserves units for it. The queue answers with the turn's number.
 func (l *Line) Call(units int) Turn {
 	l.turns++
 	t := Turn{l.turns, l.Waiting[0], units}
@@ -54,7 +54,7 @@ func (l *Line) Take(q *queue.Queue) bool {
 	return false
 }
 
-// Answered ends turns; units that they have not used are free again.
+// Answered ends the given turns and frees the units that they have not used.
 func (l *Line) Answered(turns []uint64) {
 	l.called = slices.DeleteFunc(l.called, func(t Turn) bool {
 		over := slices.Contains(turns, t.Number)

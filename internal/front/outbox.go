@@ -9,9 +9,10 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// An Outbox holds encoded output that waits to be written to a client. To add some, lock it, call Ready, append to Buf, and
-// Wake the writer. Any goroutine may do so; none holds the lock while it waits. The lock also guards state that has to change
-// in step with the order of the output, such as delivery tags.
+// An Outbox holds encoded output that waits to be written to a client. To add output, lock it, call Ready, append to
+// Buf, and call Wake. Any goroutine may do so, but none may block while it holds the lock. The lock also guards state
+// that has to change in the same order as the output, such as delivery tags. Unless stated otherwise, methods require
+// the lock.
 //
 // Large bodies are not copied into Buf but spliced: see Splices.
 type Outbox struct {
@@ -25,12 +26,12 @@ type Outbox struct {
 	writing bool          // a writer goroutine exists
 	dead    bool          // nothing can be written any more
 	held    bool          // no writer is started: see Hold
-	corked  bool          // the writer leaves what waits: see Cork
+	corked  bool          // the writer takes no more output: see Cork
 	last    bool          // the reader has ended: the writer closes the socket when everything is written
-	line    Line          // for room; a unit is RoomStep
-	drained chan struct{} // made by the reader when it waits for room
+	line    Line          // queues that wait for room; a unit is RoomStep bytes
+	drained chan struct{} // created by the reader when it waits for room
 
-	beats     string // a heartbeat, encoded
+	beats     string // encoded heartbeat
 	lastWrote time.Time
 	bytes     int64 // written
 	writes    int64
@@ -41,35 +42,35 @@ type Outbox struct {
 	iov          net.Buffers
 }
 
-// A splice is a body, or a part of one, that goes into the outbox at an offset of Buf.
+// A splice is a body, or part of one, that is inserted into the output at an offset of Buf.
 type splice struct {
 	at   int
 	data []byte
-	msg  *amqp.Message // whose reference is released when data is written; nil if another part follows
+	msg  *amqp.Message // released when data is written; nil if another part of the body follows
 }
 
 const (
 	spliceMin   = 4 << 10  // bytes
-	spliceLarge = 32 << 10 // bytes from which on a body is spliced in any case
+	spliceLarge = 32 << 10 // bytes; bodies of at least this size are always spliced
 
-	// RoomStep is how many bytes a consumer may be granted at once.
+	// RoomStep is the most bytes that a consumer is granted at once.
 	RoomStep = 64 << 10
 )
 
-// outBuffers are for outboxes that have something to write; an idle connection has none. outBoxes are the pointers that a
-// pool wants, for when they come back.
+// outBuffers are the buffers of outboxes that have something to write; an idle connection has none. outBoxes recycles
+// the pointers that are needed to put a buffer back into the pool.
 var (
 	outBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 16<<10); return &b }}
 	outBoxes   = sync.Pool{New: func() any { return new([]byte) }}
 )
 
-// outBufferMax is the largest buffer that is kept for others, bytes.
+// outBufferMax is the capacity of the largest buffer that is reused, in bytes.
 const outBufferMax = 4 << 20
 
-// Size returns how many bytes wait. o is locked, as for all methods that say nothing else.
+// Size returns the number of bytes not yet written.
 func (o *Outbox) Size() int { return len(o.Buf) + o.spliced + o.flying }
 
-// Limit returns how many bytes may wait before consumers have to. o need not be locked.
+// Limit returns the Size at which consumers have to wait. o need not be locked.
 func (o *Outbox) Limit() int { return o.conn.front.opt.OutboxMax }
 
 // Dead reports whether nothing can be written any more: the client is gone.
@@ -93,22 +94,22 @@ func (o *Outbox) Wake() {
 	}
 }
 
-// Hold leaves output to Flush, with held: during the handshake the reader has nothing else to do, and a writer goroutine for
-// each line would cost more than the line. o is not locked.
+// Hold sets whether writing is left to Flush. During the handshake the reader has nothing else to do, and starting a
+// writer goroutine for each reply would cost more than writing it. o must not be locked.
 func (o *Outbox) Hold(held bool) {
 	o.Lock()
 	o.held = held
 	o.Unlock()
 }
 
-// Cork stops the writer until Uncork: output collects. o is not locked.
+// Cork stops the writer until Uncork, so that output accumulates. o must not be locked.
 func (o *Outbox) Cork() {
 	o.Lock()
 	o.corked = true
 	o.Unlock()
 }
 
-// Uncork lets the writer go on. o is not locked.
+// Uncork resumes writing. o must not be locked.
 func (o *Outbox) Uncork() {
 	o.Lock()
 	o.corked = false
@@ -116,7 +117,8 @@ func (o *Outbox) Uncork() {
 	o.Unlock()
 }
 
-// Flush is the writer in the caller's place, if there is something to write and no writer. o is not locked.
+// Flush writes pending output on the calling goroutine, unless a writer is running. It may block on the socket. o must
+// not be locked.
 func (o *Outbox) Flush() {
 	o.Lock()
 	start := len(o.Buf) > 0 && !o.writing && !o.dead
@@ -130,25 +132,25 @@ func (o *Outbox) Flush() {
 	}
 }
 
-// Splices reports whether m's body is to be spliced: each part by Splice, then Keep. If the client is behind, this is so
-// only for large bodies and those that do not hold much more memory than they need.
+// Splices reports whether m's body should be spliced: call Splice for each part, then Keep. If the client is behind, a
+// body is spliced only if it is large or does not retain much more memory than its own size.
 func (o *Outbox) Splices(m *amqp.Message) bool {
 	return m.Size >= spliceMin && (m.Size >= spliceLarge || o.Size() < RoomStep || m.Fills())
 }
 
-// Splice puts a part of a body behind what is in Buf, without copying it.
+// Splice adds a part of a body after the current contents of Buf, without copying it.
 func (o *Outbox) Splice(part []byte) {
 	o.splices = append(o.splices, splice{at: len(o.Buf), data: part})
 	o.spliced += len(part)
 }
 
-// Keep takes a reference to m, all parts of whose body are spliced, until they are written.
+// Keep retains m until its body is written. Call it after all parts of the body have been spliced.
 func (o *Outbox) Keep(m *amqp.Message) {
 	m.Retain(1)
 	o.splices[len(o.splices)-1].msg = m
 }
 
-// beat sends a heartbeat if nothing was written for as long as idle says. o is not locked.
+// beat sends a heartbeat if nothing has been written for the time idle. o must not be locked.
 func (o *Outbox) beat(now time.Time, idle time.Duration) {
 	o.Lock()
 	defer o.Unlock()
@@ -159,7 +161,7 @@ func (o *Outbox) beat(now time.Time, idle time.Duration) {
 	}
 }
 
-// write is the writer: it writes what waits, in as few system calls as it can, until nothing waits.
+// write is the writer. It writes pending output in as few system calls as possible, until the outbox is empty.
 func (c *Conn) write() {
 	o := &c.Out
 	for {
@@ -222,8 +224,8 @@ func (c *Conn) write() {
 	}
 }
 
-// end stops the outbox, with flush after the output that a writer is at work on. It reports whether that writer will close
-// the socket.
+// end stops the outbox. With flush, a running writer finishes its output first. It reports whether that writer will
+// close the socket.
 func (o *Outbox) end(flush bool) bool {
 	o.Lock()
 	defer o.Unlock()
@@ -237,7 +239,7 @@ func (o *Outbox) end(flush bool) bool {
 	return o.last
 }
 
-// shareRoom calls the queues that wait for room, one after the other, while there is some.
+// shareRoom calls the queues that wait for room, in order, for as long as there is room.
 func (c *Conn) shareRoom() {
 	for {
 		c.Out.Lock()
@@ -250,10 +252,10 @@ func (c *Conn) shareRoom() {
 	}
 }
 
-// roomTurns are the turns of the queues that were called because there is room in the connection's outbox.
+// roomTurns receives the answers of the queues that were called because the connection's outbox has room.
 type roomTurns Conn
 
-// Confirmed implements queue.Publisher: turns are over. If no writer is at work, the next queues are called here.
+// Confirmed implements queue.Publisher: it ends the given turns. If no writer is running, it calls the next queues.
 func (r *roomTurns) Confirmed(turns []uint64, _ bool) {
 	o := &r.Out
 	var next []Turn
@@ -272,8 +274,8 @@ func (r *roomTurns) Confirmed(turns []uint64, _ bool) {
 	}
 }
 
-// shrink gives the buffers back when nothing waits, and what waits when nothing can be written. The caller is the writer, or
-// there is none.
+// shrink returns the buffers to the pool, and drops the pending output of a dead outbox. The caller must be the writer,
+// if there is one.
 func (o *Outbox) shrink() {
 	for i := range o.splices {
 		if m := o.splices[i].msg; m != nil {
@@ -292,7 +294,7 @@ func (o *Outbox) shrink() {
 	o.Buf, o.spare, o.iov = nil, nil, nil
 }
 
-// writeOut writes buf with the splices in their places.
+// writeOut writes buf with the splices inserted at their offsets.
 func (c *Conn) writeOut(buf []byte, splices []splice) error {
 	if len(splices) == 0 {
 		_, err := c.nc.Write(buf)
@@ -312,8 +314,8 @@ func (c *Conn) writeOut(buf []byte, splices []splice) error {
 	return err
 }
 
-// Room returns how many bytes q may deliver now; if none, q is called when its turn has come. It is the answer for
-// queue.Session's Room, if the protocol has no limits of its own.
+// Room returns how many bytes q may deliver now. If the result is 0, q is called when its turn comes. A protocol
+// without limits of its own can return the result from queue.Session's Room.
 func (o *Outbox) Room(q *queue.Queue) int {
 	if o.dead {
 		return 0
@@ -328,7 +330,7 @@ func (o *Outbox) Room(q *queue.Queue) int {
 	return 0
 }
 
-// free returns how many bytes of room are reserved for nobody.
+// free returns the bytes of room that are neither used nor reserved.
 func (o *Outbox) free() int { return o.Limit() - o.Size() - o.line.Reserved*RoomStep }
 
 // next calls the first queue in the line, if there is room for it.
@@ -339,7 +341,8 @@ func (o *Outbox) next() (t Turn, ok bool) {
 	return o.line.Call(1), true
 }
 
-// WaitRoom makes the reader wait while the client does not read what it asked for. o is not locked.
+// WaitRoom blocks the reader if more than twice Limit is pending, until the client has read most of it. o must not be
+// locked.
 func (o *Outbox) WaitRoom() {
 	o.Lock()
 	if o.Size() <= 2*o.Limit() || o.dead {

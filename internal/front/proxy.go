@@ -14,10 +14,11 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// Proxies are the load balancers whose connections begin with a PROXY protocol header, which has the client's address.
+// Proxies describes the load balancers whose connections begin with a PROXY protocol header, which contains the
+// client's address.
 type Proxies struct {
-	Always  bool           // every connection must have one
-	Trusted []netip.Prefix // connections from there may have one
+	Always  bool           // every connection must have a header
+	Trusted []netip.Prefix // connections from these networks may have a header
 }
 
 // expect reports whether a connection from peer may begin with a header.
@@ -41,10 +42,11 @@ func (p Proxies) expect(peer net.Addr) bool {
 	return false
 }
 
-// maxProxyHeader is the longest header that is read, bytes. The addresses need a hundred; the rest is what proxies add.
+// maxProxyHeader is the longest header accepted, in bytes. The addresses need about 100; the rest is for the extensions
+// that proxies add.
 const maxProxyHeader = 16 << 10
 
-// applyProxyHeader reads the header of a proxy, if one is due, and takes the client's address from it. That comes before TLS.
+// applyProxyHeader reads the PROXY header, if one is expected, and sets the addresses from it. The header precedes TLS.
 func (c *Conn) applyProxyHeader(tcp net.Conn) error {
 	if !c.front.opt.Proxies.expect(c.Remote) {
 		return nil
@@ -55,7 +57,7 @@ func (c *Conn) applyProxyHeader(tcp net.Conn) error {
 	}
 	if b == nil {
 		if c.front.opt.Proxies.Always {
-			return errors.New("there is no PROXY protocol header, and proxy_protocol asks for one")
+			return errors.New("missing PROXY protocol header, required by proxy_protocol")
 		}
 		return nil
 	}
@@ -66,11 +68,12 @@ func (c *Conn) applyProxyHeader(tcp net.Conn) error {
 	return err
 }
 
-// takeProxyHeader reads a header off tcp and nothing behind it. It returns nil if the connection does not begin with one.
+// takeProxyHeader reads a header from tcp, and no byte beyond it. It returns nil if the connection does not begin with
+// one.
 func takeProxyHeader(tcp net.Conn) ([]byte, error) {
 	sc, ok := tcp.(syscall.Conn)
 	if !ok {
-		return nil, nil // a pipe of a test
+		return nil, nil // a pipe in a test
 	}
 	raw, err := sc.SyscallConn()
 	if err != nil {
@@ -101,7 +104,7 @@ func takeProxyHeader(tcp net.Conn) ([]byte, error) {
 				continue
 			}
 			if more || size > n {
-				return false // until more has come
+				return false // wait for more input
 			}
 			return true
 		}
@@ -122,8 +125,8 @@ const (
 	proxyWord      = "PROXY "
 )
 
-// proxyHeaderSize returns the length of the header that b begins with, 0 if it begins with none; more says that b is too short
-// to tell.
+// proxyHeaderSize returns the length of the header at the start of b, or 0 if there is none. more is true if b is too
+// short to decide.
 func proxyHeaderSize(b []byte) (size int, more bool, err error) {
 	begins := func(with string) bool { return string(b[:min(len(b), len(with))]) == with[:min(len(b), len(with))] }
 	switch {
@@ -132,7 +135,7 @@ func proxyHeaderSize(b []byte) (size int, more bool, err error) {
 			return end + 1, false, nil
 		}
 		if len(b) >= 107 {
-			return 0, false, errors.New("the PROXY protocol header does not end")
+			return 0, false, errors.New("unterminated PROXY protocol header")
 		}
 		return 0, true, nil
 	case begins(proxySignature):
@@ -141,19 +144,19 @@ func proxyHeaderSize(b []byte) (size int, more bool, err error) {
 		}
 		size = 16 + int(binary.BigEndian.Uint16(b[14:]))
 		if size > maxProxyHeader {
-			return 0, false, fmt.Errorf("the PROXY protocol header has %d bytes, more than %d", size, maxProxyHeader)
+			return 0, false, fmt.Errorf("PROXY protocol header too long: %d bytes, limit %d", size, maxProxyHeader)
 		}
 		return size, false, nil
 	}
 	return 0, false, nil
 }
 
-// parseProxyHeader returns the addresses of the client and of what it connected to, nil if the proxy speaks for itself or
-// does not know.
+// parseProxyHeader returns the client's address and the address that it connected to. Both are nil if the connection is
+// the proxy's own, or if the header has no TCP addresses.
 func parseProxyHeader(b []byte) (remote, local net.Addr, err error) {
 	h, err := proxyproto.Read(bufio.NewReaderSize(bytes.NewReader(b), len(b)))
 	if err != nil {
-		return nil, nil, fmt.Errorf("the PROXY protocol header cannot be read: %w", err)
+		return nil, nil, fmt.Errorf("malformed PROXY protocol header: %w", err)
 	}
 	from, to, ok := h.TCPAddrs()
 	if !ok || h.Command.IsLocal() {

@@ -9,7 +9,7 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// What is taken for a header is all of it and nothing behind it, however little has arrived; and reading it does not panic.
+// The header's size covers the whole header and nothing more, however little has arrived, and parsing does not panic.
 func FuzzProxyHeader(f *testing.F) {
 	for _, tt := range []struct {
 		version  byte
@@ -28,7 +28,7 @@ func FuzzProxyHeader(f *testing.F) {
 		if size > maxProxyHeader || more && (size != 0 || err != nil) {
 			t.Fatalf("%d, %v, %v", size, more, err)
 		}
-		for n := range b { // a beginning never says something else than the whole
+		for n := range b { // a prefix never contradicts the whole
 			s, m, e := proxyHeaderSize(b[:n])
 			if !m && (s != size || (e == nil) != (err == nil)) {
 				t.Fatalf("%d bytes of %q are a header of %d, all are one of %d", n, b, s, size)

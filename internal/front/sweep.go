@@ -2,10 +2,10 @@ package front
 
 import "time"
 
-// SweepEvery is how often heartbeats and timeouts are looked at. Clients count in seconds.
+// SweepEvery is how often heartbeats and timeouts are checked. Clients specify them in whole seconds.
 const SweepEvery = time.Second
 
-// sweep is the clock of all connections: one goroutine, so that an idle connection costs no timer.
+// sweep is the timer of all connections. It is a single goroutine, so that an idle connection needs no timer.
 func (f *Front) sweep() {
 	defer f.tasks.Done()
 	t := time.NewTicker(SweepEvery)
@@ -33,14 +33,14 @@ func (f *Front) look(now time.Time) {
 	f.floods.sweep(now.UnixNano(), f.log)
 }
 
-// sweep sends a heartbeat if one is due, and cuts a client that has fallen silent or should have gone. It reports whether
-// the connection goes on.
+// sweep sends a heartbeat if one is due, and disconnects a client that has missed its heartbeats or its deadline for
+// closing. It reports whether the connection stays open.
 func (c *Conn) sweep(now time.Time) bool {
 	if by := c.closeBy.Load(); by != 0 {
 		if now.UnixNano() <= by {
 			return true
 		}
-		c.nc.Close() // asked to close, the client did not answer
+		c.nc.Close() // the client did not close in time
 		return false
 	}
 	heartbeat := time.Duration(c.heartbeat.Load())
@@ -51,8 +51,8 @@ func (c *Conn) sweep(now time.Time) bool {
 	at := c.front.awake(now)
 	heard := time.Duration(c.heardAt.Load())
 	switch {
-	case !c.reading.Load(), // the front does not listen: what the client says meanwhile waits to be read
-		heard > at+SweepEvery: // the client spoke after a stop that only this sweep has noticed
+	case !c.reading.Load(), // the reader is busy, so the client's input may be waiting in the socket
+		heard > at+SweepEvery: // input arrived after a suspension that only this sweep has noticed
 		c.heardAt.Store(int64(at))
 	case at-heard >= 2*heartbeat:
 		c.silent.Store(true)
@@ -62,23 +62,24 @@ func (c *Conn) sweep(now time.Time) bool {
 	return true
 }
 
-// awake returns the time from the front's start to now, without that for which this process, or its machine, was stopped:
-// what clients said meanwhile has yet to be read.
+// awake returns the time from the Front's start to now, minus the time for which this process or its machine was
+// suspended. That time must not count as silence: input sent during it has not been read yet.
 func (f *Front) awake(now time.Time) time.Duration {
 	return now.Sub(f.began) - time.Duration(f.missed.Load())
 }
 
-// Seconds returns the time of the last sweep as Unix seconds, which costs less than to ask the system. Any goroutine may
-// call it.
+// Seconds returns the time of the last sweep in Unix seconds, which is cheaper than reading the system clock. Any
+// goroutine may call it.
 func (c *Conn) Seconds() uint32 { return uint32(c.front.clock.Load() / int64(time.Second)) }
 
-// Heard notes that the client is alive: it has just said something, or the reader has waited for something else than it.
+// Heard restarts the heartbeat timeout. Call it after input, and after the reader has waited for something other than
+// the client.
 func (c *Conn) Heard() { c.heardAt.Store(int64(c.front.awake(time.Now()))) }
 
-// Silence returns for how long the client has said nothing.
+// Silence returns the time since the client last counted as alive: see Heard.
 func (c *Conn) Silence() time.Duration {
 	return c.front.awake(time.Now()) - time.Duration(c.heardAt.Load())
 }
 
-// Silent reports whether the client was cut because it missed its heartbeats.
+// Silent reports whether the client was disconnected because it missed its heartbeats.
 func (c *Conn) Silent() bool { return c.silent.Load() }
