@@ -9,7 +9,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A publisher waits while there is an alarm, is told so, and goes on when it is over without having sent anything.
+// During an alarm a publisher is blocked and notified. It continues when the alarm ends, without having to send
+// anything.
 func TestBlockedPublisherGoesOn(t *testing.T) {
 	h := start(t, nil)
 	conn := h.dial("guest")
@@ -39,7 +40,7 @@ func TestBlockedPublisherGoesOn(t *testing.T) {
 	}
 }
 
-// An alarm that comes and goes at any moment leaves no publisher behind.
+// No publisher stays blocked, whenever an alarm begins and ends.
 func TestAlarmRaces(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
@@ -67,8 +68,8 @@ func TestAlarmRaces(t *testing.T) {
 	<-stopped
 }
 
-// While publishers are blocked, consumers on other connections go on, and what the alarm is for does not show to a
-// connection that does not publish.
+// While publishers are blocked, consumers on other connections continue, and a connection that does not publish is not
+// notified of the alarm.
 func TestAlarmLetsConsumersGoOn(t *testing.T) {
 	h := start(t, nil)
 	pub, conn := h.channel(), h.dial("guest")
@@ -78,7 +79,7 @@ func TestAlarmLetsConsumersGoOn(t *testing.T) {
 	for range 10 {
 		publish(t, pub, "", q, "m")
 	}
-	must(t, pub.Tx()) // all are there
+	must(t, pub.Tx()) // all publishes have arrived
 	h.broker.Alarms.SetDisk(true)
 	deliveries, err := ch.Consume(q, "", false, false, false, false, nil)
 	must(t, err)
@@ -161,7 +162,7 @@ func TestChannelEndsWhileBlocked(t *testing.T) {
 	})
 }
 
-// partials asks c's reader how many channels have content that has begun to arrive.
+// partials asks c's reader how many channels have incomplete content.
 func partials(c *conn) int {
 	n := make(chan int)
 	c.Poke(func() { n <- len(c.partial) })

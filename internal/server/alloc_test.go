@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A flow is a publisher and a consumer over TCP that allocate nothing themselves: what is published is encoded before,
-// and of what is delivered only the bytes are counted, and the last tag read where acknowledgements need it.
+// A flow is a publisher and a consumer over TCP that allocate nothing themselves. Publishes are encoded in advance.
+// Deliveries are only counted in bytes; the last tag is read if acknowledgements need it.
 type flow struct {
 	t         testing.TB
 	host      *host
@@ -67,7 +67,7 @@ func (f *flow) run(n int) {
 				f.t.Fatal(err)
 			}
 		}
-		for f.confirmed { // until all of the batch are
+		for f.confirmed { // until the whole batch is confirmed
 			frame, err := f.pub.tryFrame()
 			if err != nil || amqp.PeekMethod(frame.Payload) != amqp.IDBasicAck {
 				f.t.Fatal(frame, err)
@@ -98,7 +98,8 @@ func flowName(size int, ack, confirm bool) string {
 	return fmt.Sprintf("%d bytes, ack %v, confirm %v", size, ack, confirm)
 }
 
-// The way of a message from its publisher's socket to its consumer's allocates nothing; what is left is per batch.
+// The path of a message from the publisher's socket to the consumer's allocates nothing; the remaining allocations are
+// per batch.
 func TestMessagesAllocateNothing(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector makes pools forget")
@@ -128,7 +129,7 @@ func BenchmarkMessage(b *testing.B) {
 	}
 }
 
-// BenchmarkTrace is BenchmarkMessage with a trace that follows a part of the messages.
+// BenchmarkTrace is BenchmarkMessage with a trace that records some of the messages.
 func BenchmarkTrace(b *testing.B) {
 	for _, rate := range []float64{0, 0.01, 1} {
 		b.Run(fmt.Sprint(rate), func(b *testing.B) {

@@ -18,14 +18,14 @@ import (
 	"github.com/warrenmq/warren/internal/test/leak"
 )
 
-// An attack is something a client may do to a server. It owns c, and rnd.
+// An attack is a hostile client behaviour. It owns c and rnd.
 type attack struct {
 	name  string
 	times int
 	do    func(rnd *rand.Rand, c *net.TCPConn)
 }
 
-// session is what a well-behaved client writes, from its first byte to a publish.
+// session is the output of a well-behaved client, from its first byte to a publish.
 func session() []byte {
 	r := raw{out: []byte(amqp.ProtocolHeader)}
 	r.send(0, &amqp.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00guest\x00guest", Locale: "en_US"})
@@ -143,7 +143,7 @@ func attacks() []attack {
 			answer(c)
 		}},
 		{"slow handshake", 100, func(rnd *rand.Rand, c *net.TCPConn) {
-			for i := range opened { // until the server has enough of it
+			for i := range opened { // until the server disconnects
 				if _, err := c.Write(opened[i : i+1]); err != nil {
 					return
 				}
@@ -164,18 +164,19 @@ func noise(rnd *rand.Rand, n int) []byte {
 	return b
 }
 
-// Whatever clients do, the server answers new ones throughout, within a second as a rule, and afterwards neither a goroutine
-// nor memory is left of them.
+// During all attacks the server answers new clients, usually within a second, and afterwards no goroutine or memory has
+// leaked.
 //
-// This is the one test that asserts a time: that others do not have to wait is the promise. It is the median's, because a busy
-// machine may stop for a moment; a race detector is many times slower, and gets as many times longer.
+// This is the only test that asserts a duration, because the guarantee is that other clients do not have to wait. It
+// checks the median, because a busy machine may stall for a moment. The limit is scaled up for the race detector, which
+// is many times slower.
 func TestAttacks(t *testing.T) {
 	limit, handshake := time.Second, 3*time.Second
 	if raceEnabled || testing.CoverMode() != "" {
 		limit, handshake = 10*limit, 5*handshake
 	}
 	h := start(t, func(o *options) { o.HandshakeTimeout = handshake })
-	if err := probe(h); err != nil { // also makes what is made once
+	if err := probe(h); err != nil { // also triggers one-time initialisation
 		t.Fatal(err)
 	}
 	settled(t, "the first prober is gone", func() bool { return h.front.Connections() == 0 })
@@ -183,7 +184,7 @@ func TestAttacks(t *testing.T) {
 
 	var attackers sync.WaitGroup
 	for i, a := range attacks() {
-		const at = 4 // a time
+		const at = 4 // attackers at a time
 		for k := range at {
 			attackers.Go(func() {
 				rnd := rand.New(rand.NewPCG(uint64(i), uint64(k)))
@@ -252,7 +253,7 @@ func strike(t *testing.T, h *host, a attack, rnd *rand.Rand) {
 	c.Close()
 }
 
-// probe is a client that wants something: it connects, publishes a message and gets it.
+// probe is a normal client: it connects, publishes a message and gets it.
 func probe(h *host) error {
 	conn, err := client.Dial("amqp://guest:guest@" + h.addr + "/")
 	if err != nil {
@@ -277,9 +278,9 @@ func probe(h *host) error {
 	return nil
 }
 
-// heapBytes returns what is reachable on the heap, with pools emptied.
+// heapBytes returns the size of the reachable heap, with pools emptied.
 func heapBytes() uint64 {
-	for range 3 { // a pool gives up at the second collection what it held at the first
+	for range 3 { // a pool releases its contents only at the second collection
 		runtime.GC()
 	}
 	var m runtime.MemStats

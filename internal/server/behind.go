@@ -9,35 +9,41 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// behind takes what arrives behind a client's connection.close. A library with a buffer for each channel sends the close ahead of messages
-// that its program published earlier, and drops those that it has not sent when the answer comes. So the broker answers when nothing more has
-// come for a while, and reads on until the client closes the socket: it publishes what comes on channels that were open, without confirms or
-// returns, and carries out nothing else. If it closed the socket at once, the messages would be lost, and perhaps connection.close-ok as well,
-// since a socket that is closed with bytes unread is reset. RabbitMQ reads on too, but drops everything.
+// behind handles the input that arrives after a client's connection.close.
+//
+// A library with a buffer for each channel may send the close ahead of messages that its program published earlier, and
+// drops the unsent ones when the answer arrives. So the broker answers only after a pause in the input, and keeps
+// reading until the client closes the socket. It accepts publishes on channels that were open, without confirms or
+// returns, and ignores all other methods. If it closed the socket at once, the messages would be lost, and perhaps
+// connection.close-ok too, because closing a socket with unread input resets it. RabbitMQ also keeps reading, but drops
+// everything.
 type behind struct {
-	channels   map[amqp.ChannelID]*channel // that were open; one that is closing takes nothing more. Nil: the broker had closed the connection
-	limit      int64                       // of Conn.ReadBytes
-	gotPublish bool                        // a publish, in the read that brought the close
-	looked     bool                        // answer has looked once
-	seen       int64                       // Conn.ReadBytes then, or when it last looked
-	waits      bool                        // answer is to look again
+	// channels that were open at the close; nil if the broker had closed the connection. A channel that is closing
+	// accepts no more publishes.
+	channels   map[amqp.ChannelID]*channel
+	limit      int64 // Conn.ReadBytes beyond which the client is disconnected
+	gotPublish bool  // a frame of a publish was accepted since answer last checked
+	looked     bool  // answer has checked at least once
+	seen       int64 // Conn.ReadBytes at the close, or when answer last checked
+	waits      bool  // a timer will call answer again
 	answered   bool
-	dropped    int           // methods that were not carried out and would have had an effect
-	first      amqp.MethodID // of those
-	cut        bool          // the client was still sending when time or limit was over
+	dropped    int           // number of ignored methods that would have had an effect
+	first      amqp.MethodID // first of those methods
+	cut        bool          // the client was still sending at behindTime or behindBytes
 }
 
 const (
-	behindPause = 500 * time.Millisecond // without a byte: then the client has sent everything
-	firstPause  = 200 * time.Millisecond // for the first publish, from a client that is known to send the close first
+	behindPause = 500 * time.Millisecond // time without input after which the client has sent everything
+	firstPause  = 200 * time.Millisecond // wait for the first publish, if the client is known to send the close first
 	behindTime  = 30 * time.Second       // until the broker closes the socket itself, as RabbitMQ does
-	behindBytes = 256 << 20              // that are read at most
+	behindBytes = 256 << 20              // most bytes read after the close
 )
 
-// part begins to end the connection as the client wants it, who is told nothing more but connection.close-ok. See behind for channels.
+// part begins the shutdown that the client has requested. From now on the client gets nothing but connection.close-ok.
+// For channels, see behind.
 func (c *conn) part(channels map[amqp.ChannelID]*channel) {
 	for _, ch := range channels {
-		ch.counts = counts{} // the connection has added them to its own
+		ch.counts = counts{} // already added to the connection's counts
 		if ch.mode == transactional {
 			ch.stop()
 		}
@@ -48,7 +54,7 @@ func (c *conn) part(channels map[amqp.ChannelID]*channel) {
 	c.CloseIn(behindTime)
 }
 
-// answer sends connection.close-ok: at once, unless more publishes may be on the way. Then it waits for a pause.
+// answer sends connection.close-ok. If more publishes may be on the way, it defers that until the input pauses.
 func (b *behind) answer(c *conn) {
 	if b == nil || b.answered || b.waits {
 		return
@@ -75,14 +81,14 @@ func (b *behind) answer(c *conn) {
 	c.send(0, &amqp.ConnectionCloseOk{})
 }
 
-// overtakes reports whether a client's library is known to send connection.close ahead of publishes. It may write the close first and by itself,
-// so that no publish has come when the close is read.
+// overtakes reports whether the client's library is known to send connection.close ahead of publishes. Such a library
+// may write the close separately, so that no publish has arrived yet when the close is read.
 func overtakes(client amqp.Table) bool {
 	product, _ := client.Lookup("product")
 	return product == "amqplib"
 }
 
-// stop has the channel ignore what still comes for it.
+// stop makes the channel ignore all further frames.
 func (ch *channel) stop() {
 	ch.closing = true
 	ch.dropContent()
@@ -106,7 +112,7 @@ func (b *behind) frame(f amqp.Frame) {
 			if ch.frame(f) == nil {
 				return
 			}
-			ch.stop() // the error would have closed it
+			ch.stop() // the error would have closed the channel
 			id = amqp.IDBasicPublish
 		}
 	case amqp.IDChannelClose, amqp.IDChannelOpen, amqp.IDTxSelect:
@@ -131,14 +137,14 @@ func hasEffect(id amqp.MethodID) bool {
 	return id.Class() == amqp.IDExchangeDeclare.Class() || id.Class() == amqp.IDQueueDeclare.Class()
 }
 
-// hurry leaves the client a moment to close the socket: the server stops.
+// hurry gives the client only a second to close the socket, because the server is stopping.
 func (b *behind) hurry(c *conn) {
 	if b != nil {
 		c.CloseIn(time.Second)
 	}
 }
 
-// full reports whether the client has sent more than is read after a close.
+// full reports whether the client has exceeded the limit on input after a close.
 func (b *behind) full(c *conn) bool {
 	if b != nil && c.ReadBytes() > b.limit {
 		b.cut = true
@@ -146,7 +152,7 @@ func (b *behind) full(c *conn) bool {
 	return b != nil && b.cut
 }
 
-// end counts the publishes that were taken, and returns what to log of those that were not; "" if there is nothing to say.
+// end counts the accepted publishes. It returns a log text about the input that was dropped, or "" if there was none.
 func (b *behind) end(c *conn) string {
 	if b == nil {
 		return ""
@@ -163,7 +169,7 @@ func (b *behind) end(c *conn) string {
 		lost = append(lost, fmt.Sprintf("connection.close came before %d methods that were not carried out, the first of them %s", b.dropped, b.first))
 	}
 	if b.cut {
-		lost = append(lost, "the client was still sending long after connection.close, and was cut off")
+		lost = append(lost, "connection dropped: client still sending long after connection.close")
 	}
 	return strings.Join(lost, "; ")
 }

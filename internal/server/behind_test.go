@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// What a client had published when its connection.close overtook it arrives; nothing else is carried out, and nothing is answered.
+// Publishes that connection.close has overtaken still arrive. Other methods are ignored, and nothing is answered.
 func TestPublishesBehindClose(t *testing.T) {
 	publish := func(ch amqp.ChannelID, bodies ...string) func(*raw) {
 		return func(r *raw) {
@@ -39,7 +39,7 @@ func TestPublishesBehindClose(t *testing.T) {
 	const overtook = "connection.close came before "
 	for _, tt := range []struct {
 		name        string
-		first, then func(*raw) // before and behind connection.close
+		first, then func(*raw) // before and after connection.close
 		arrive      []string
 		log         string
 	}{
@@ -95,7 +95,7 @@ func TestPublishesBehindClose(t *testing.T) {
 	}
 }
 
-// Publishes that wait for the end of an alarm when the client closes are lost, and the log says so.
+// Publishes that wait for the end of an alarm when the client closes are lost, and the loss is logged.
 func TestCloseDuringAlarm(t *testing.T) {
 	log := newRecord()
 	h := start(t, func(o *options) { o.Options.Log = log.log.Logger() })
@@ -121,8 +121,8 @@ func TestCloseDuringAlarm(t *testing.T) {
 	}
 }
 
-// A client that goes on writing while its close is answered reads the answer, and all that it wrote arrives, though it is more than the
-// sockets hold.
+// A client that keeps writing while its close is answered still receives the answer, and all its publishes arrive, even
+// if they exceed the socket buffers.
 func TestCloseWhilePublishing(t *testing.T) {
 	cert, err := tls.LoadX509KeyPair("../../testdata/tls/server_cert.pem", "../../testdata/tls/server_key.pem")
 	must(t, err)
@@ -164,7 +164,7 @@ func TestCloseWhilePublishing(t *testing.T) {
 	}
 }
 
-// isOver closes the client's side of the connection and makes sure that the server says nothing more before it does the same.
+// isOver closes the client's side of the connection and checks that the server closes its side without sending more.
 func (r *raw) isOver() {
 	r.t.Helper()
 	if err := r.c.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
@@ -175,7 +175,8 @@ func (r *raw) isOver() {
 	}
 }
 
-// A client that drops what it has not sent when its close is answered gets the answer when it has sent everything. Others do not wait.
+// A client that drops unsent publishes on connection.close-ok gets that answer only after it has sent everything. Other
+// clients get it at once.
 func TestCloseIsAnsweredLast(t *testing.T) {
 	for _, tt := range []struct {
 		name, product string

@@ -7,30 +7,32 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// While there is an alarm nothing is published, but everything else goes on: a consumer that shares its connection, or even its
-// channel, with a publisher gets its acknowledgements through. So a connection is still read, and what a publish and the frames
-// behind it on its channel say is put aside until the alarm is over. RabbitMQ stops reading instead, and with it the consumers.
+// During an alarm nothing is published, but everything else continues: the acknowledgements of a consumer get through
+// even if it shares its connection or channel with a publisher. So the connection is still read, and a publish and the
+// later frames of its channel are held until the alarm ends. RabbitMQ stops reading instead, which stops the consumers
+// too.
 
-// held is what a connection has put aside.
+// held contains the frames that a connection holds back during an alarm.
 type held struct {
-	frames   []byte // whole ones, in their order
+	frames   []byte // complete frames, in order
 	channels []heldChannel
 }
 
 type heldChannel struct {
 	id amqp.ChannelID
-	// strict: something else than publishes waits, which an acknowledgement must not overtake.
+	// strict: a method other than a publish is held, and acknowledgements must not overtake it.
 	strict bool
 }
 
-// heldMax is how much one connection may put aside, heldAll how much all of them may, bytes. A client that goes on publishing
-// though it is told to stop is not read beyond that. It is what may be under way in sockets when the alarm comes.
+// heldMax is the most bytes that one connection may hold, heldAll the most for all connections. Beyond that, a client
+// that keeps publishing although it is blocked is no longer read. The limits allow for the data that may be in transit
+// in sockets when the alarm begins.
 const (
 	heldMax = 4 << 20
 	heldAll = 64 << 20
 )
 
-// takes puts f aside if its channel has something put aside already, unless it can go ahead of that.
+// takes holds f if its channel already has held frames, unless f may overtake them. It reports whether f was held.
 func (h *held) takes(c *conn, f amqp.Frame) bool {
 	for i := range h.channels {
 		ch := &h.channels[i]
@@ -60,7 +62,8 @@ func (h *held) add(c *conn, f amqp.Frame) {
 	c.srv.held.Add(int64(len(h.frames) - before))
 }
 
-// hold puts a publish aside. One that comes after connection.close is refused: nobody would wait for the end of the alarm.
+// hold holds a publish until the alarm ends. A publish after connection.close is refused, because the connection would
+// not wait for the end of the alarm.
 func (c *conn) hold(ch *channel, payload []byte) error {
 	if c.phase != open {
 		return amqp.Errorf(amqp.ResourceError, "publishing is blocked")
@@ -74,13 +77,13 @@ func (c *conn) hold(ch *channel, payload []byte) error {
 	return nil
 }
 
-// blocked reports whether nothing may be published now, and if so tells the client.
+// blocked reports whether publishing is blocked now, and if so notifies the client.
 func (c *conn) blocked() bool {
 	alarms := &c.srv.opt.Broker.Alarms
 	if !alarms.Blocked() {
 		return false
 	}
-	c.published.Store(true) // before the reason is looked at: from now on a change pokes
+	c.published.Store(true) // before reading the reason: from now on a change of alarms pokes the reader
 	reason, _ := alarms.Reason()
 	if reason != "" {
 		c.notifyBlocked(reason)
@@ -88,7 +91,7 @@ func (c *conn) blocked() bool {
 	return reason != ""
 }
 
-// forget drops what a channel that has ended had put aside.
+// forget drops the held frames of a channel that has ended.
 func (h *held) forget(c *conn, id amqp.ChannelID) {
 	for i, ch := range h.channels {
 		if ch.id != id {
@@ -102,8 +105,8 @@ func (h *held) forget(c *conn, id amqp.ChannelID) {
 	}
 }
 
-// alarmChanged is called after an alarm came or went. It asks for the present reason itself: alarms may come and go faster than
-// readers are poked.
+// alarmChanged is called after an alarm has begun or ended. It reads the current reason itself, because alarms may
+// change faster than readers are poked.
 func (c *conn) alarmChanged() {
 	reason, _ := c.srv.opt.Broker.Alarms.Reason()
 	if c.phase != open {
@@ -116,7 +119,8 @@ func (c *conn) alarmChanged() {
 	c.notifyBlocked(reason)
 }
 
-// notifyBlocked says to a client that takes it that publishers are blocked, or no longer.
+// notifyBlocked sends connection.blocked, or connection.unblocked if reason is "". It does so only if the reason has
+// changed and the client supports these methods.
 func (c *conn) notifyBlocked(reason string) {
 	switch {
 	case !c.canBlock || reason == c.blockedReason || c.phase != open:
@@ -129,7 +133,7 @@ func (c *conn) notifyBlocked(reason string) {
 	c.blockedReason = reason
 }
 
-// drop forgets what was put aside.
+// drop discards all held frames.
 func (c *conn) drop() {
 	if c.held != nil {
 		c.srv.held.Add(-int64(len(c.held.frames)))
@@ -138,12 +142,13 @@ func (c *conn) drop() {
 	}
 }
 
-// full reports whether so much is put aside that no more may be read.
+// full reports whether so many bytes are held that reading must stop.
 func (c *conn) full() bool {
 	return c.held != nil && (len(c.held.frames) >= heldMax || c.srv.held.Load() >= heldAll)
 }
 
-// waitUnblocked waits until the alarm may be over, or the reader is wanted for something else.
+// waitUnblocked waits until the alarms change or the node stops, at most for front.SweepEvery, and then runs pending
+// pokes.
 func (c *conn) waitUnblocked() {
 	_, changed := c.srv.opt.Broker.Alarms.Reason()
 	select {

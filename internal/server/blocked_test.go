@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A consumer that publishes on its own channel before each acknowledgement goes on during an alarm: its publishes wait, its
-// acknowledgements do not.
+// A consumer that publishes on its own channel before each acknowledgement continues during an alarm: its publishes
+// wait, its acknowledgements do not.
 func TestBlockedPublisherConsumes(t *testing.T) {
 	h := start(t, nil)
 	watcher := h.channel()
@@ -57,7 +57,7 @@ func TestBlockedPublisherConsumes(t *testing.T) {
 	}
 }
 
-// What waits behind a publish and is no acknowledgement keeps its order.
+// Methods other than acknowledgements keep their order behind a held publish.
 func TestBlockedKeepsOrder(t *testing.T) {
 	h := start(t, nil)
 	q := declare(t, h.channel(), "q", nil)
@@ -74,7 +74,7 @@ func TestBlockedKeepsOrder(t *testing.T) {
 	}
 }
 
-// A client that publishes on and on although it is blocked is not read beyond a limit, and loses nothing.
+// A client that keeps publishing although it is blocked is not read beyond a limit, and loses nothing.
 func TestBlockedFlood(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
@@ -125,7 +125,7 @@ func TestBlockedTransaction(t *testing.T) {
 	r.until(0, &amqp.ConnectionBlocked{})
 	h.broker.Alarms.SetMemory(false)
 	r.until(1, &amqp.TxCommitOk{})
-	r.call(1, &amqp.ChannelClose{}, &amqp.ChannelCloseOk{}) // what is not acknowledged is ready again
+	r.call(1, &amqp.ChannelClose{}, &amqp.ChannelCloseOk{}) // requeues unacknowledged deliveries
 	if first, second := take(t, ch, q), take(t, ch, q); first != "after" || second != "" {
 		t.Errorf("the queue has %q and %q, want only what was published in the transaction", first, second)
 	}

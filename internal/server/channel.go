@@ -19,36 +19,36 @@ type channel struct {
 	conn *conn
 
 	// owned by the reader
-	closing   bool // channel.close was sent; everything but its answer is ignored
+	closing   bool // channel.close was sent; everything but the answer is ignored
 	content   content
-	lastQueue string   // declared last: what an empty name means
-	joined    queueSet // where there may be consumers or unacknowledged deliveries of this channel
+	lastQueue string   // last queue declared; an empty queue name refers to it
+	joined    queueSet // queues that may have consumers or unacknowledged deliveries of this channel
 	tx        *tx
 	publishes uint64   // in confirm mode: the number of the last publish
-	registers []uint32 // of the publishes since the last flush: how many queues each went to
-	published int64    // since the last flush
-	dropped   int64    // of these, for want of a queue
+	registers []uint32 // number of destination queues for each publish since the last flush
+	published int64    // publishes since the last flush
+	dropped   int64    // how many of those were dropped as unroutable
 
-	// changed by the reader under conn.Out; the reader reads them without
+	// changed by the reader with conn.Out locked; the reader may read them without the lock
 	mode     mode
-	prefetch int // of consumers to come; 0: no limit
+	prefetch int // for future consumers; 0: no limit
 
 	// guarded by conn.Out
 	ended     bool
-	tags      amqp.DeliveryTag // the last one given
+	tags      amqp.DeliveryTag // last tag assigned
 	unacked   unacked
 	shared    shared
 	consumers map[string]*consumer // by tag
-	timeouts  []time.Duration      // that consumers have asked for, each once
-	reply     *consumer            // of amq.rabbitmq.reply-to
+	timeouts  []time.Duration      // distinct timeouts that consumers have requested
+	reply     *consumer            // consumer of amq.rabbitmq.reply-to
 	confirms  confirms
 	watch     stopwatch
 	counts    counts
-	held      struct{ publishes, settles int } // by the transaction
+	held      struct{ publishes, settles int } // held by the open transaction
 	numbers   *stats.Member                    // nil until something was counted
 }
 
-// A mode is what a channel was selected for.
+// A mode is the publishing mode of a channel, set by confirm.select or tx.select.
 type mode uint8
 
 const (
@@ -64,7 +64,7 @@ type consumer struct {
 	head  amqp.DeliverHead
 	name  string // the direct reply name
 
-	timeout uint16 // of its deliveries: 1 + a place in channel.timeouts; 0: the queue's
+	timeout uint16 // acknowledgement timeout: 1 + an index into channel.timeouts; 0: the queue's timeout
 }
 
 // become changes the channel's mode.
@@ -78,8 +78,8 @@ func newChannel(c *conn, id amqp.ChannelID) *channel {
 	return &channel{id: id, conn: c}
 }
 
-// frame handles one frame of the channel. An *amqp.Error with a soft code closes the channel, any other error the
-// connection.
+// frame handles one frame of the channel. An *amqp.Error with a soft code closes the channel; any other error closes
+// the connection.
 func (ch *channel) frame(f amqp.Frame) error {
 	if ch.closing {
 		if f.Type == amqp.FrameMethod {
@@ -116,7 +116,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 	if err != nil {
 		return err
 	}
-	ch.conn.flush() // what comes now finds the queues as the client has left them
+	ch.conn.flush() // the method must see the effects of the client's earlier publishes and settlements
 	if x := ch.conn.together.batch; x != nil {
 		if ch.collect(f, m) {
 			return nil
@@ -133,12 +133,14 @@ func (ch *channel) frame(f amqp.Frame) error {
 	return err
 }
 
-// method is the table of contents of the protocol.
+// method dispatches a method to its handler.
 func (ch *channel) method(m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ChannelClose:
 		ch.end()
-		ch.forget() // first: whoever has the answer may open another channel at once, on any connection, though a limit allows only one
+		// Free the channel before answering: a client that has the answer may open another channel at once, on any
+		// connection, even if a limit allows only one.
+		ch.forget()
 		ch.send(&amqp.ChannelCloseOk{})
 		return nil
 	case *amqp.ChannelCloseOk:
@@ -216,11 +218,12 @@ func (ch *channel) answer(noWait bool, m amqp.Method) {
 	}
 }
 
-// answerAhead sends the answer m before the deliveries that effect sets free, for some clients take the next method for their answer. It is
-// written only when the queues know of the effect: another connection that acts on the answer comes after it.
+// answerAhead sends the answer m ahead of the deliveries that effect triggers, because some clients take the next
+// method for their answer. m is written only after the effect has been submitted to the queues, so another connection
+// that acts on the answer is ordered after the effect.
 func (ch *channel) answerAhead(m amqp.Method, effect func()) {
 	c := ch.conn
-	c.flush() // may wait for a disk; what follows does not
+	c.flush() // may wait for the disk; the steps below do not
 	c.Out.Cork()
 	defer c.Out.Uncork()
 	ch.send(m)
@@ -257,8 +260,8 @@ func (ch *channel) forget() {
 	}
 }
 
-// end gives back all that the channel holds: its consumers go, what it has not acknowledged is ready again, a transaction
-// is rolled back. It may be called twice.
+// end releases everything that the channel holds: consumers are cancelled, unacknowledged deliveries are requeued, and
+// an open transaction is rolled back. It may be called twice.
 func (ch *channel) end() {
 	out := &ch.conn.Out
 	out.Lock()
@@ -266,7 +269,7 @@ func (ch *channel) end() {
 		out.Unlock()
 		return
 	}
-	if ch.confirms.due() && !out.Dead() { // what is known to be safe is said before the close
+	if ch.confirms.due() && !out.Dead() { // send the confirms that are due before the close
 		ch.appendConfirms()
 		out.Wake()
 	}
@@ -274,7 +277,7 @@ func (ch *channel) end() {
 	ch.conn.srv.opt.Broker.Count(stats.ChannelsClosed, 1)
 	consumers := ch.consumers
 	ch.consumers = nil
-	reply := ch.reply // it stays, for requests that are still on their way: see behind
+	reply := ch.reply // ch.reply stays set for requests that are still in transit: see behind
 	ch.unacked = unacked{}
 	ch.shared.line = front.Line{}
 	ch.confirms = confirms{}
@@ -300,5 +303,5 @@ func (ch *channel) end() {
 	ch.conn.srv.opt.Broker.TellChannel(ch.conn, int(ch.id), false)
 }
 
-// join remembers that the channel has to leave q.
+// join records that the channel has to leave q when it ends.
 func (ch *channel) join(q *broker.Queue) { ch.joined.add(ch.conn.vhost, ch.conn, q) }

@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// Consumers of every kind come and go, give messages back and lose their connections, with little room in every outbox:
-// each message is acknowledged in the end, and no queue, consumer or publisher is left waiting for a wake-up.
+// Consumers of every kind start and stop, requeue messages and lose their connections, with little room in every
+// outbox. In the end each message is acknowledged, and no queue, consumer or publisher is left waiting for a wake-up.
 func TestNothingIsLost(t *testing.T) {
 	const publishers, each = 3, 1500
 	h := start(t, func(o *options) { o.OutboxMax = 8 << 10 })
@@ -83,8 +83,8 @@ func TestNothingIsLost(t *testing.T) {
 	mu.Unlock()
 }
 
-// consumeForAWhile is one consumer's life: a connection, a prefetch of some kind or none, up to a few hundred deliveries
-// settled in various ways, and an end of some kind.
+// consumeForAWhile is one consumer's life: a connection, a prefetch of some kind or none, up to a few hundred
+// deliveries settled in various ways, and an end of some kind.
 func consumeForAWhile(h *host, rnd *rand.Rand, all chan struct{}, done func(string)) {
 	var socket net.Conn
 	conn, err := client.DialConfig("amqp://guest:guest@"+h.addr+"/", client.Config{Dial: func(_, addr string) (c net.Conn, err error) {
@@ -159,8 +159,8 @@ func (h *host) tryDial() *client.Connection {
 	return conn
 }
 
-// Many clients do anything to the same few queues and exchanges at the same time. The server refuses what it must, in
-// the ways it may, and is whole afterwards.
+// Many clients run random operations on the same few queues and exchanges concurrently. The server returns only
+// permitted errors, and still works afterwards.
 func TestChurn(t *testing.T) {
 	h := start(t, func(o *options) { o.OutboxMax = 8 << 10 })
 	times := 1500

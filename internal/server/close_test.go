@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// A server can be closed while the disk hangs, though a client waits for a declaration to be safe.
+// A server can be closed while the disk hangs, even if a client waits for a declaration to become durable.
 func TestCloseWhileDefinitionsHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, h := behindGate(t, startDeaf)

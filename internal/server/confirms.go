@@ -2,14 +2,16 @@ package server
 
 import "github.com/warrenmq/warren/amqp"
 
-// confirms are the publishes of a channel in confirm mode that are not yet confirmed. They are confirmed in the order in
-// which they were published, so that one basic.ack with multiple set speaks for many.
+// confirms tracks the unconfirmed publishes of a channel in confirm mode. They are confirmed in publish order, so that
+// one basic.ack with multiple set covers many.
 type confirms struct {
-	first  uint64   // number of the publish that window begins with, less one
-	window []uint32 // how many queues still have to answer; refused set if one has refused. A ring, power of two long
+	first uint64 // number of the last publish before the window
+	// window has for each publish the number of queues that have yet to answer, plus the bit refused if one has
+	// refused. It is a ring whose length is a power of two.
+	window []uint32
 	head   int
 	n      int
-	sent   uint64 // the last publish that the client was told of
+	sent   uint64 // number of the last publish whose ack or nack was sent
 	nacks  []uint64
 	listed bool // the channel is in conn.dirty
 }
@@ -32,7 +34,7 @@ func (c *confirms) register(n uint32) {
 	}
 }
 
-// settle notes a queue's answer for the publish numbered seq.
+// settle records a queue's answer for the publish numbered seq.
 func (c *confirms) settle(seq uint64, ok bool) {
 	i := seq - c.first - 1
 	if seq <= c.first || i >= uint64(c.n) {
@@ -48,7 +50,7 @@ func (c *confirms) settle(seq uint64, ok bool) {
 	}
 }
 
-// advance takes the publishes off the window that all queues have answered for.
+// advance removes publishes from the start of the window as long as all their queues have answered.
 func (c *confirms) advance() {
 	for c.n > 0 {
 		left := c.window[c.head]
@@ -69,7 +71,7 @@ func (c *confirms) advance() {
 
 func (c *confirms) due() bool { return c.first > c.sent }
 
-// append encodes all that is due: runs of acks, and nacks between them.
+// append encodes all confirms that are due: one ack for each run of accepted publishes, and nacks between them.
 func (c *confirms) append(b []byte, ch amqp.ChannelID) []byte {
 	for _, tag := range c.nacks {
 		if tag-1 > c.sent {

@@ -19,7 +19,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A conn is one client.
+// A conn is the AMQP 0-9-1 state of one client connection.
 type conn struct {
 	*front.Conn
 	srv *Server // immutable
@@ -33,54 +33,54 @@ type conn struct {
 	heartbeat  time.Duration // 0: none
 	properties amqp.Table
 	numbers    *stats.Member // nil before a vhost is open
-	canCancel  bool          // the client takes basic.cancel
-	canBlock   bool          // the client takes connection.blocked
+	canCancel  bool          // the client accepts basic.cancel
+	canBlock   bool          // the client accepts connection.blocked
 
 	// owned by the reader
 	sender        *broker.Sender
-	recent        *channel   // the one that the last frame was for
-	partial       []*channel // with content that has begun to arrive
-	unpin         []pinned   // messages to be let go after the next flush
-	publishers    []*channel // that have published since the last flush
-	freed         []*channel // whose shared prefetch has had places freed since then, for which queues wait
+	recent        *channel   // channel of the last frame
+	partial       []*channel // channels with incomplete content
+	unpin         []pinned   // messages to unpin after the next flush
+	publishers    []*channel // channels that have published since the last flush
+	freed         []*channel // channels with newly freed slots in the shared prefetch, and waiting queues
 	lively        bool       // the last read brought more than a heartbeat
 	exclusive     queueSet
 	promised      promises
 	together      together
 	phase         phase
-	held          *held          // what waits for the end of an alarm; nil if nothing does
-	behind        *behind        // what comes behind the client's connection.close; nil before that
-	blockedReason string         // the reason in the last connection.blocked; "" if it is over
-	faulty        amqp.ChannelID // of the frame that ended the connection
-	introduced    bool           // the log knows of it
-	lost          string         // why the client is gone, for the log; "" if all is well
+	held          *held          // frames that wait for the end of an alarm; nil if there are none
+	behind        *behind        // handles input after the client's connection.close; nil before that
+	blockedReason string         // reason in the last connection.blocked; "" if unblocked
+	faulty        amqp.ChannelID // channel of the frame that ended the connection
+	introduced    bool           // the "accepting" line has been logged
+	lost          string         // why the connection was lost, for the log; "" if it was not
 
-	// Out guards the fields below; the reader changes channels, and reads it without the lock.
+	// Out guards the fields below. Only the reader changes channels, so it may read that field without the lock.
 
 	channels map[amqp.ChannelID]*channel
-	closed   counts     // of channels that are gone
-	dirty    []*channel // with confirms that are due
-	cancels  []byte     // basic.cancel methods that follow a queue.delete-ok, see holdCancels; nil if none is to come
-	leaving  bool       // the channels end, one after the other: what one gives back is not for the next
+	closed   counts     // counts of the channels that have closed
+	dirty    []*channel // channels with confirms that are due
+	cancels  []byte     // encoded basic.cancel methods, see holdCancels; nil if not holding
+	leaving  bool       // all channels are ending: messages that one requeues must not go to the next
 
 	// atomics
-	reported  atomic.Bool // the collector knows that the numbers have changed
+	reported  atomic.Bool // the collector has been notified that the numbers have changed
 	published atomic.Bool
-	parked    atomic.Bool // something of the client's waits for the end of an alarm
+	parked    atomic.Bool // frames are held until the end of an alarm
 }
 
 type pinned struct {
 	msg  *amqp.Message
-	held int // as Message.Pin counts
+	held int // result of Message.Pin
 }
 
-// A phase is how far a connection's life has come.
+// A phase is a stage in the life of a connection.
 type phase uint8
 
 const (
 	opening phase = iota
 	open
-	closing // connection.close was sent; everything but its answer is ignored
+	closing // connection.close was sent; everything but the answer is ignored
 	parting // the client has sent connection.close: see behind
 	closed
 )
@@ -125,7 +125,7 @@ func (c *conn) Serve() {
 	}
 }
 
-// takeFrames handles the frames that have arrived. An error is the end of the connection.
+// takeFrames handles the frames that have arrived. An error ends the connection.
 func (c *conn) takeFrames() error {
 	for c.phase != closed {
 		f, ok, err := c.In.Next()
@@ -149,7 +149,7 @@ func (c *conn) takeFrames() error {
 	return nil
 }
 
-// flush registers publishes with their confirms, submits what was collected, and lets go of the messages.
+// flush registers publishes in their confirm windows, submits the collected events, and unpins the messages.
 func (c *conn) flush() {
 	for i, ch := range c.publishers {
 		ch.flush()
@@ -167,15 +167,14 @@ func (c *conn) flush() {
 	c.unpin = c.unpin[:0]
 }
 
-// pin holds on to content that has only partly arrived, before its buffer is filled again.
+// pin retains the buffers of incomplete content. It must be called before the read buffer is filled again.
 func (c *conn) pin() {
 	for _, ch := range c.partial {
 		ch.content.held = ch.content.msg.Pin(ch.content.held)
 	}
 }
 
-// fill reads once from the socket, or does what the reader was poked to do. It returns false at the end of the
-// connection.
+// fill reads once from the socket, or runs pending pokes. It returns false at the end of the connection.
 func (c *conn) fill() bool {
 	n, err := c.read()
 	switch {
@@ -199,7 +198,7 @@ func (c *conn) read() (int, error) {
 	return n, err
 }
 
-// poked does what the reader was poked to do.
+// poked runs pending pokes and submits their effects.
 func (c *conn) poked() {
 	c.Poked()
 	c.flush()
@@ -214,7 +213,7 @@ func (c *conn) send(ch amqp.ChannelID, m amqp.Method) {
 	c.Out.Wake()
 }
 
-// fail ends the connection with connection.close. Whatever comes from the client until its answer is ignored.
+// fail ends the connection with connection.close. All input from the client is ignored until it answers.
 func (c *conn) fail(err error) {
 	if c.phase >= closing {
 		return
@@ -231,7 +230,7 @@ func (c *conn) fail(err error) {
 	c.send(0, &amqp.ConnectionClose{ReplyCode: uint16(e.Code), ReplyText: e.ReplyText(), ClassID: e.Method.Class(), MethodID: e.Method.Method()})
 }
 
-// drain waits for the client to close when what it sends is of no interest any more, at most as long as d.
+// drain discards input until the client closes the socket, for at most d.
 func (c *conn) drain(d time.Duration) {
 	c.ReadFor(d)
 	for {
@@ -243,7 +242,7 @@ func (c *conn) drain(d time.Duration) {
 	}
 }
 
-// closeChannels ends all channels, which it returns, and gives up the connection's exclusive queues.
+// closeChannels ends all channels and returns them. It also abandons the connection's exclusive queues.
 func (c *conn) closeChannels() map[amqp.ChannelID]*channel {
 	c.drop()
 	c.flush()
@@ -277,7 +276,7 @@ func (c *conn) closeChannels() map[amqp.ChannelID]*channel {
 	return ended
 }
 
-// dropPartial forgets all content that has only partly arrived.
+// dropPartial discards all incomplete content.
 func (c *conn) dropPartial() {
 	for len(c.partial) > 0 {
 		c.partial[0].dropContent()
@@ -288,7 +287,7 @@ func (c *conn) dropPartial() {
 func (c *conn) end() {
 	c.closeChannels()
 	c.dropPartial()
-	c.End(c.phase == parting) // the writer may not be done with connection.close-ok
+	c.End(c.phase == parting) // the writer may still be writing connection.close-ok
 	c.srv.opt.Broker.CloseClient(c)
 	lost := c.behind.end(c)
 	switch {
@@ -303,11 +302,13 @@ func (c *conn) end() {
 	default:
 		c.logClosed(slog.LevelInfo, "")
 	}
-	c.sender = nil // it knows queues, and exclusive ones know their connection: one that has ended would hold the one before, and so on
+	// The sender refers to queues, and exclusive queues refer to their connection. Without this, each ended connection
+	// could keep the previous one in memory.
+	c.sender = nil
 }
 
 // add collects an event for a queue.
 func (c *conn) add(q *queue.Queue, ev queue.Event) { c.sender.Add(q, ev) }
 
-// access is the user at work in the vhost that the connection has open.
+// access returns the user's access to the connection's vhost.
 func (c *conn) access() broker.Access { return broker.Access{VHost: c.vhost, User: c.user, Owner: c} }

@@ -13,11 +13,11 @@ type content struct {
 	expect    part
 	msg       *amqp.Message
 	mandatory bool
-	held      int // references taken, as Message.Pin counts
-	got       int // bytes of the body
+	held      int // references taken: the result of Message.Pin
+	got       int // body bytes received
 }
 
-// A part is what must come next.
+// A part is the kind of content frame that must come next.
 type part uint8
 
 const (
@@ -26,7 +26,7 @@ const (
 	body
 )
 
-// missing is what RabbitMQ says when something else comes.
+// missing returns RabbitMQ's error text for a frame that arrives instead of p.
 func (p part) missing() string {
 	if p == body {
 		return "expected content body, got non content body frame instead"
@@ -102,7 +102,7 @@ func (ch *channel) body(payload []byte) error {
 	return nil
 }
 
-// dropContent forgets content that will not be completed.
+// dropContent discards content that will not be completed.
 func (ch *channel) dropContent() {
 	ct := &ch.content
 	if ct.expect == none {
@@ -113,7 +113,7 @@ func (ch *channel) dropContent() {
 	ch.removePartial()
 }
 
-// removePartial takes ch from the list of channels with partial content.
+// removePartial removes ch from the list of channels with incomplete content.
 func (ch *channel) removePartial() {
 	p := ch.conn.partial
 	for i := range p {
@@ -125,7 +125,7 @@ func (ch *channel) removePartial() {
 	}
 }
 
-// complete takes a publish all of which is there.
+// complete handles a publish whose content has fully arrived.
 func (ch *channel) complete() error {
 	ct := ch.content
 	ch.content = content{}
@@ -143,7 +143,7 @@ func (ch *channel) complete() error {
 	return err
 }
 
-// route passes a publish to its queues, or in a transaction puts it aside.
+// route passes a publish to its queues or, in a transaction, keeps it for the commit.
 func (ch *channel) route(m *amqp.Message, mandatory bool) error {
 	sender := ch.conn.sender
 	p := broker.Publishing{Message: m, Mandatory: mandatory}
@@ -173,7 +173,7 @@ func (ch *channel) route(m *amqp.Message, mandatory bool) error {
 	return nil
 }
 
-// routed counts a publish. If nobody takes it, it is sent back or dropped.
+// routed counts a publish. An unroutable message is returned if it is mandatory, and dropped otherwise.
 func (ch *channel) routed(p *broker.Publishing, taken bool) {
 	if ch.published == 0 {
 		ch.conn.publishers = append(ch.conn.publishers, ch)
@@ -217,8 +217,8 @@ func (ch *channel) Confirmed(seqs []uint64, ok bool) {
 	ch.confirmed()
 }
 
-// flush counts the publishes since the last flush. In confirm mode it notes how many queues each went to, before these can
-// answer.
+// flush counts the publishes since the last flush. In confirm mode it records how many queues each went to, before
+// those queues can answer.
 func (ch *channel) flush() {
 	out := &ch.conn.Out
 	out.Lock()
@@ -241,7 +241,7 @@ func (ch *channel) flush() {
 	ch.registers = ch.registers[:0]
 }
 
-// confirmed has the writer send what confirms have become due. conn.Out is locked.
+// confirmed wakes the writer if confirms are due. conn.Out is locked.
 func (ch *channel) confirmed() {
 	if ch.confirms.due() {
 		c := ch.conn
@@ -253,7 +253,7 @@ func (ch *channel) confirmed() {
 	}
 }
 
-// Due implements front.Handler: it appends what confirms have become due.
+// Due implements front.Handler: it appends the confirms that are due.
 func (c *conn) Due() {
 	for i, ch := range c.dirty {
 		ch.appendConfirms()
@@ -262,7 +262,7 @@ func (c *conn) Due() {
 	c.dirty = c.dirty[:0]
 }
 
-// appendConfirms encodes the confirms that are due. conn.Out is locked, by the writer.
+// appendConfirms encodes the confirms that are due. conn.Out is locked.
 func (ch *channel) appendConfirms() {
 	ch.confirms.listed = false
 	if ch.ended {

@@ -7,11 +7,12 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// pastOfChannel is how long the past of a channel's numbers is kept.
+// pastOfChannel is how long the history of a channel's statistics is kept.
 const pastOfChannel = 10 * time.Minute
 
-// counts are what went through a channel. They are guarded by its connection's outbox, which whoever delivers, confirms or
-// settles a batch holds anyway; the reader counts publishes by itself and adds them at the end of a batch.
+// counts are the message counters of a channel. They are guarded by the mutex of the connection's outbox, which is held
+// anyway to deliver, confirm or settle a batch. The reader counts publishes separately and adds them at the end of a
+// batch.
 type counts struct {
 	publish, expecting, confirm, returned, dropped              int64
 	deliver, deliverNoAck, redeliver, get, getNoAck, empty, ack int64
@@ -24,13 +25,13 @@ func (n *counts) values() stats.Values {
 	return v
 }
 
-// published returns those that the queues do not have.
+// published returns the counters for publishing, which the queues do not keep.
 func (n *counts) published() stats.Values {
 	return stats.Values{stats.Publish: n.publish, stats.Expecting: n.expecting, stats.Confirm: n.confirm,
 		stats.ReturnUnroutable: n.returned, stats.DropUnroutable: n.dropped}
 }
 
-// add adds those that the queues do not have: a connection needs no others of its former channels.
+// add adds m's counters for publishing. A connection needs no others from its closed channels.
 func (n *counts) add(m *counts) {
 	n.publish += m.publish
 	n.expecting += m.expecting
@@ -41,7 +42,7 @@ func (n *counts) add(m *counts) {
 
 // A stopwatch measures how long a confirm takes, for one publish of a channel at a time.
 type stopwatch struct {
-	seq   uint64 // 0: none is measured
+	seq   uint64 // publish being measured; 0: none
 	since time.Time
 }
 
@@ -51,7 +52,7 @@ func (w *stopwatch) start(seq uint64) {
 	}
 }
 
-// end is told that all publishes up to seq are confirmed.
+// end records the elapsed time if the measured publish is among those up to seq, which are confirmed.
 func (w *stopwatch) end(seq uint64, to *stats.Histogram) {
 	if w.seq != 0 && w.seq <= seq {
 		to.Add(time.Since(w.since).Microseconds())
@@ -59,7 +60,7 @@ func (w *stopwatch) end(seq uint64, to *stats.Histogram) {
 	}
 }
 
-// forgetNumbers drops the past of a channel's numbers, if there is one.
+// forgetNumbers drops the history of a channel's statistics, if there is one.
 func (c *conn) forgetNumbers(past *stats.Member) {
 	if past != nil {
 		c.srv.opt.Broker.Gone(past)
@@ -73,7 +74,7 @@ func (c *conn) Wrote(n int) {
 	}
 }
 
-// active has the collector look at the connection, if it does not know yet. What is to be counted has been.
+// active notifies the collector, unless that is already done. Call it after the counters have been updated.
 func (c *conn) active() {
 	if c.numbers != nil && !c.reported.Load() && c.reported.CompareAndSwap(false, true) {
 		c.srv.opt.Broker.Active(c.numbers)
@@ -125,5 +126,5 @@ func (c *conn) values() stats.Values {
 	return v
 }
 
-// lively reports whether a read or write of n bytes was more than a heartbeat, which is no activity.
+// lively reports whether a read or write of n bytes was more than a heartbeat. Heartbeats do not count as activity.
 func lively(n int) bool { return n > amqp.FrameOverhead }

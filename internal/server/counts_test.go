@@ -20,8 +20,8 @@ func want(t testing.TB, what string, l stats.Look, fields map[stats.Field]int64)
 	}
 }
 
-// What a client does is counted where RabbitMQ counts it, and the totals keep what closed channels, deleted queues and gone
-// connections did.
+// Client activity is counted where RabbitMQ counts it, and the totals still include closed channels, deleted queues and
+// closed connections.
 func TestCounts(t *testing.T) {
 	h := start(t, nil)
 	conn := h.dial("guest")
@@ -73,7 +73,8 @@ func TestCounts(t *testing.T) {
 		return more
 	}
 	want(t, "vhost", v.Numbers(), also(map[stats.Field]int64{stats.Unacked: 2, stats.Consumers: 1, stats.Publishers: 1}))
-	settled(t, "the vhost has read and written as many bytes as its connection", func() bool { // they count a moment after they have left
+	// Bytes are counted a moment after they were written.
+	settled(t, "the vhost has read and written as many bytes as its connection", func() bool {
 		c, vh := h.broker.Clients()[0].Connection().Numbers.Values, v.Numbers().Values
 		return vh[stats.ReadBytes] == c[stats.ReadBytes] && c[stats.ReadBytes] >= 500 && vh[stats.WrittenBytes] == c[stats.WrittenBytes] && c[stats.WrittenBytes] >= 500
 	})

@@ -44,7 +44,7 @@ func TestDelayedMessages(t *testing.T) {
 			t.Errorf("%s was refused", m.body)
 		}
 	}
-	// In which order they come depends on how long publishing took; queue's tests have a clock of their own for that.
+	// Their order depends on how long publishing took. The tests of package queue check it with their own clock.
 	want := map[string]any{"0": nil, "past": int32(-7), "100": int32(-100), "150": int32(-150), "200": int32(-200)}
 	for len(want) > 0 {
 		d := next(t, "a delivery", got)
@@ -57,7 +57,7 @@ func TestDelayedMessages(t *testing.T) {
 			t.Errorf("%q came after %v", d.Body, time.Since(begin))
 		}
 	}
-	nothing(t, "basic.return", returns) // whether a delayed message will find a queue nobody knows
+	nothing(t, "basic.return", returns) // it is not known yet whether a delayed message will find a queue
 }
 
 func TestDelayedRefuses(t *testing.T) {

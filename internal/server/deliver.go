@@ -21,10 +21,10 @@ func (ch *channel) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 	out.Lock()
 	defer out.Unlock()
 	if ch.ended || out.Dead() {
-		return // the queue gets them back when the channel leaves it
+		return // the queue requeues them when the channel leaves it
 	}
 	if cons.queue == nil && ch.reply != cons {
-		return // the client has cancelled it, and takes no more direct replies for it
+		return // the client has cancelled the consumer, and accepts no more direct replies for it
 	}
 	out.Ready()
 	now := c.Seconds()
@@ -105,7 +105,7 @@ func (ch *channel) Room(qc *queue.Consumer) int {
 	}
 	room := out.Room(qc.Queue())
 	if limited {
-		return min(room, 1) // the next message is a question of its own
+		return min(room, 1) // the prefetch must be checked again for the next message
 	}
 	return room
 }
@@ -117,7 +117,8 @@ func (ch *channel) Cancelled(qc *queue.Consumer) {
 	}
 }
 
-// dropConsumer forgets a consumer whose queue is gone, and tells the client. It reports whether the client still had it.
+// dropConsumer removes a consumer whose queue is gone, and notifies the client. It reports whether the consumer was
+// still registered.
 func (ch *channel) dropConsumer(qc *queue.Consumer) bool {
 	c := ch.conn
 	out := &c.Out
@@ -127,7 +128,7 @@ func (ch *channel) dropConsumer(qc *queue.Consumer) bool {
 		return false
 	}
 	if cons := ch.consumers[qc.Tag]; cons == nil || &cons.Consumer != qc {
-		return false // the client has cancelled it meanwhile; the tag may be another's now
+		return false // the client has cancelled it meanwhile, and may have reused the tag
 	}
 	delete(ch.consumers, qc.Tag)
 	m := &amqp.BasicCancel{ConsumerTag: qc.Tag, NoWait: true}
@@ -143,8 +144,8 @@ func (ch *channel) dropConsumer(qc *queue.Consumer) bool {
 	return true
 }
 
-// holdCancels holds back each basic.cancel until sendCancels: a client that deletes a queue it consumes from is answered first, as by
-// RabbitMQ. Libraries take a basic.cancel that comes before queue.delete-ok for a failure of the deletion.
+// holdCancels holds back each basic.cancel until sendCancels, so that a client that deletes a queue it consumes from
+// gets queue.delete-ok first, as with RabbitMQ. Libraries treat an earlier basic.cancel as a failure of the deletion.
 func (c *conn) holdCancels() {
 	c.Out.Lock()
 	defer c.Out.Unlock()
@@ -153,7 +154,8 @@ func (c *conn) holdCancels() {
 	}
 }
 
-// sendCancels sends what holdCancels has held back. If answers still wait for the disk it does nothing, and keepPromises calls it again.
+// sendCancels sends the methods that holdCancels has held back. If answers still wait for the disk, it does nothing,
+// and keepPromises calls it again.
 func (c *conn) sendCancels() {
 	if c.promised.at != 0 {
 		return

@@ -64,7 +64,7 @@ func (r *raw) delivery() *amqp.BasicDeliver {
 	}
 }
 
-// The places of a shared prefetch go round, however they become free.
+// The slots of a shared prefetch rotate among the queues, however they become free.
 func TestSharedPrefetchGoesRound(t *testing.T) {
 	const queues, each = 3, 60
 	for _, c := range []struct {
@@ -118,8 +118,7 @@ func TestSharedPrefetchGoesRound(t *testing.T) {
 	}
 }
 
-// Places that a queue does not need, because its messages went elsewhere or it was deleted, are not kept from the
-// others.
+// Slots that a queue does not need, because its messages went elsewhere or it was deleted, go to the other queues.
 func TestPlaceThatIsNotNeeded(t *testing.T) {
 	h := start(t, nil)
 	r, other := h.raw(), h.raw()
@@ -149,8 +148,8 @@ func TestPlaceThatIsNotNeeded(t *testing.T) {
 	}
 }
 
-// While a channel's shared prefetch is used up its consumers without acknowledgements get nothing either, whichever
-// was there first.
+// While a channel's shared prefetch is used up, its no-ack consumers get nothing either, whichever consumer started
+// first.
 func TestSharedPrefetchHoldsBackNoAck(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		t.Run(fmt.Sprintf("prefetch set late %v", late), func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// frame handles one frame of an open connection. An error ends the connection; faults of a channel are answered here.
+// frame handles one frame of an open connection. An error ends the connection; channel errors are answered here.
 func (c *conn) frame(f amqp.Frame) error {
 	waited := c.together.waits()
 	if waited && (!changesDefinitions(f) || c.channels[f.Channel] == nil) {
@@ -60,7 +60,7 @@ func (c *conn) frame(f amqp.Frame) error {
 	return ch.refuse(f, err)
 }
 
-// refuse ends the channel because f cannot be done, or returns an error that ends the connection.
+// refuse handles the error err that f has caused. It closes the channel, or returns an error that ends the connection.
 func (ch *channel) refuse(f amqp.Frame, err error) error {
 	e, ok := err.(*amqp.Error)
 	if !ok || e.Code.Hard() {
@@ -97,7 +97,9 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 	case *amqp.ConnectionClose:
 		aside := c.held
 		channels := c.closeChannels()
-		c.srv.opt.Broker.CloseClient(c) // first: whoever has the answer may come back at once, though a limit allows only one connection
+		// Unregister before answering: a client that has the answer may reconnect at once, even if a limit allows only
+		// one connection.
+		c.srv.opt.Broker.CloseClient(c)
 		c.part(channels)
 		if aside != nil {
 			c.pin()
@@ -117,7 +119,7 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 	return &amqp.Error{Code: amqp.ChannelError, Text: "unexpected method in connection state running", Method: m.ID()}
 }
 
-// openChannel handles a frame on a channel that is not open: only channel.open will do.
+// openChannel handles a frame on a channel that is not open. Only channel.open is allowed.
 func (c *conn) openChannel(f amqp.Frame) error {
 	var id amqp.MethodID // 0 for content
 	if f.Type == amqp.FrameMethod {

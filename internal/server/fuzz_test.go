@@ -13,7 +13,7 @@ import (
 )
 
 // Whatever a client sends after a valid handshake, the server does not panic, ends the connection when the client does,
-// and no goroutine is left of it.
+// and leaks no goroutine.
 func FuzzConnection(f *testing.F) {
 	whole := session()
 	f.Add(whole[len(opened):])
@@ -52,7 +52,7 @@ func FuzzConnection(f *testing.F) {
 			_, err := io.Copy(io.Discard, c)
 			answered <- err
 		}()
-		c.Write(append(bytes.Clone(opened), data...)) // an error is the server's having hung up
+		c.Write(append(bytes.Clone(opened), data...)) // an error means that the server has disconnected
 		c.(*net.TCPConn).CloseWrite()
 		if err, ok := (<-answered).(net.Error); ok && err.Timeout() {
 			t.Error("the server keeps a connection whose client is gone")

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// queueName returns what a method means by name: the last declared queue if it is empty.
+// queueName resolves the queue name in a method: an empty name means the last queue declared on the channel.
 func (ch *channel) queueName(name string) (string, error) {
 	if name = broker.StripName(name); name != "" {
 		return name, nil
@@ -20,7 +20,7 @@ func (ch *channel) queueName(name string) (string, error) {
 	return ch.lastQueue, nil
 }
 
-// readable returns the queue that a method means by name, if the user may read from it.
+// readable returns the queue that a method names, if the user may read from it.
 func (ch *channel) readable(name string) (*broker.Queue, error) {
 	name, err := ch.queueName(name)
 	if err != nil {
@@ -32,8 +32,9 @@ func (ch *channel) readable(name string) (*broker.Queue, error) {
 	return ch.conn.vhost.Queue(name, ch.conn)
 }
 
-// basicQos sets how many deliveries may be unacknowledged: with global all of the channel's together, else each of the consumers to come. The
-// latter lifts the limit of the former, which is a quirk of RabbitMQ's: who goes over to it would otherwise wait for messages in vain.
+// basicQos limits unacknowledged deliveries: with global for the whole channel, otherwise for each future consumer. The
+// second form also lifts the channel's limit. That is a quirk of RabbitMQ; without it a client that switches to the
+// second form would wait for messages in vain.
 func (ch *channel) basicQos(m *amqp.BasicQos) error {
 	if m.PrefetchSize != 0 {
 		return amqp.Errorf(amqp.NotImplemented, "prefetch_size!=0 (%d)", m.PrefetchSize)
@@ -96,7 +97,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 	})
 }
 
-// newTag returns the tag of a consumer to come: the one that the client wants, or a generated one for "".
+// newTag returns the tag for a new consumer: the requested one, or a generated one if tag is "".
 func (ch *channel) newTag(tag string) (string, error) {
 	if tag == "" {
 		tag = broker.GeneratedName("amq.ctag-")
@@ -118,7 +119,7 @@ func (ch *channel) hasConsumer(tag string) bool {
 	return ch.consumers[tag] != nil || ch.reply != nil && ch.reply.Tag == tag
 }
 
-// consumerCount returns how many consumers the channel has, that for direct replies too.
+// consumerCount returns the number of the channel's consumers, including the one for direct replies.
 func (ch *channel) consumerCount() int {
 	out := &ch.conn.Out
 	out.Lock()
@@ -191,12 +192,12 @@ func (ch *channel) basicGet(m *amqp.BasicGet) error {
 		ch.conn.Out.Unlock()
 		ch.send(&amqp.BasicGetEmpty{})
 	}
-	// A small request may have a large answer: one read can hold many thousands of them.
+	// The answer can be much larger than the request, and one read can contain many thousands of requests.
 	ch.conn.Out.WaitRoom()
 	return err
 }
 
-// recover makes everything that the channel has not acknowledged ready again. What a transaction has acknowledged stays with that.
+// recover requeues all unacknowledged deliveries of the channel, except those settled in the open transaction.
 func (ch *channel) recover(requeue, answer bool) error {
 	if !requeue {
 		return amqp.Errorf(amqp.NotImplemented, "requeue=false")
@@ -209,7 +210,7 @@ func (ch *channel) recover(requeue, answer bool) error {
 	return nil
 }
 
-// giveBack makes all that is not acknowledged ready again.
+// giveBack requeues all unacknowledged deliveries.
 func (ch *channel) giveBack() {
 	out := &ch.conn.Out
 	out.Lock()

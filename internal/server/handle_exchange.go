@@ -52,7 +52,7 @@ func exchangeBinding(destination, source, key string, args amqp.Table) exchange.
 	return exchange.Binding{Source: broker.StripName(source), Destination: broker.StripName(destination), ToExchange: true, Key: key, Args: args}
 }
 
-// binding does what all four methods that bind or unbind have in common.
+// binding is the common part of the four methods that bind or unbind.
 func (ch *channel) binding(b exchange.Binding, noWait bool, ok amqp.Method, do func(exchange.Binding) error) error {
 	lasting := ch.conn.vhost.Lasting(&b)
 	if err := do(b); err != nil {

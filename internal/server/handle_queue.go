@@ -55,7 +55,7 @@ func (ch *channel) declared(durable bool, name string, noWait bool, st queue.Sta
 	ch.promise(durable, noWait, &amqp.QueueDeclareOk{Queue: name, MessageCount: uint32(st.Ready), ConsumerCount: uint32(st.Consumers)})
 }
 
-// declareReply answers for the names of direct replies, of which no queue exists.
+// declareReply answers queue.declare for a direct reply name, which has no real queue.
 func (ch *channel) declareReply(name string, noWait bool) error {
 	if name != broker.ReplyQueue {
 		if !ch.conn.srv.opt.Broker.HasReplier(name) {
@@ -82,7 +82,8 @@ func (ch *channel) queueUnbind(m *amqp.QueueUnbind) error {
 	return ch.binding(b, false, &amqp.QueueUnbindOk{}, ch.conn.access().Unbind)
 }
 
-// queueBinding fills in what an empty queue name, and with it an empty key, stand for.
+// queueBinding returns the binding that a method describes. An empty queue name means the last queue declared; if the
+// key is empty too, it is that queue's name.
 func (ch *channel) queueBinding(q, x, key string, args amqp.Table) (exchange.Binding, error) {
 	name, err := ch.queueName(q)
 	if q == "" && key == "" {
@@ -117,7 +118,7 @@ func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
 	case err == nil:
 		delete(c.exclusive.queues, q)
 		durable = q.Config().Durable
-	case !known || e.Code != amqp.NotFound || q != nil: // deleting what does not exist is fine
+	case !known || e.Code != amqp.NotFound || q != nil: // deleting a missing queue is no error
 		return err
 	}
 	ch.promise(durable, m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})

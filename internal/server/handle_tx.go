@@ -9,9 +9,10 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// tx is what a transactional channel has done since the last commit or rollback. Messages in it hold a reference.
+// tx holds the publishes and settlements of a transactional channel since the last commit or rollback. It has a
+// reference to each of its messages.
 type tx struct {
-	arena     amqp.Arena // the messages lie there
+	arena     amqp.Arena // memory of the messages
 	publishes []broker.Publishing
 	settles   []txSettle
 }
@@ -43,15 +44,15 @@ func (ch *channel) txSelect() error {
 	return nil
 }
 
-// publish keeps a message, which is borrowed and has its route, for the commit.
+// publish keeps a routed message for the commit. The message is borrowed, so it is copied.
 func (t *tx) publish(p broker.Publishing) {
 	buf, room := t.arena.Take(p.Message.Footprint(), nil)
 	p.Message, p.Queues = p.Message.CopyTo(buf, room), slices.Clone(p.Queues)
 	t.publishes = append(t.publishes, p)
 }
 
-// settle keeps an acknowledgement for the commit. The deliveries leave the channel's table, so that a tag cannot be used
-// twice; a rollback puts them back.
+// settle keeps an acknowledgement for the commit. The deliveries leave the channel's table, so that a tag cannot be
+// used twice; a rollback puts them back.
 func (t *tx) settle(ch *channel, id amqp.MethodID, tag uint64, multiple, requeue bool) error {
 	out := &ch.conn.Out
 	out.Lock()
@@ -67,14 +68,14 @@ func (t *tx) settle(ch *channel, id amqp.MethodID, tag uint64, multiple, requeue
 	return nil
 }
 
-// transacted brings up to date what others see of the transaction.
+// transacted updates the transaction's counters, which other goroutines read.
 func (ch *channel) transacted() {
 	ch.conn.Out.Lock()
 	ch.held.publishes, ch.held.settles = len(ch.tx.publishes), len(ch.tx.settles)
 	ch.conn.Out.Unlock()
 }
 
-// drop forgets everything.
+// drop releases the messages and empties the transaction.
 func (t *tx) drop() {
 	for _, p := range t.publishes {
 		p.Message.Release(1)
@@ -97,8 +98,9 @@ func (ch *channel) txRollback() error {
 	return nil
 }
 
-// txCommit makes all that happened since the last commit happen now: returns, then publishes and settlements. The answer comes once the
-// queues have taken the publishes; if there are none, before the deliveries that the settlements make room for.
+// txCommit applies the transaction: first returns, then publishes and settlements. The answer is sent once the queues
+// have accepted the publishes. If no publish goes to a queue, it is sent ahead of the deliveries that the settlements
+// make room for.
 func (ch *channel) txCommit() error {
 	if ch.mode != transactional {
 		return amqp.Errorf(amqp.PreconditionFailed, "channel is not transactional")

@@ -14,10 +14,11 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// silentCloseDelay is how long a client that cannot take a close frame is kept after a refused login.
+// silentCloseDelay is how long the socket stays open after a refused login, if the client does not support
+// connection.close at that point.
 const silentCloseDelay = 3 * time.Second
 
-// handshake takes the connection from accept to open. It returns false if that is not reached.
+// handshake takes the connection from accepted to open. It reports whether that succeeded.
 func (c *conn) handshake() bool {
 	s := c.srv
 	if !c.begin() {
@@ -41,14 +42,14 @@ func (c *conn) handshake() bool {
 		return false
 	}
 	var fault *amqp.Error
-	if errors.As(err, &fault) && fault.Method == amqp.IDConnectionOpen { // of which the client is told
+	if errors.As(err, &fault) && fault.Method == amqp.IDConnectionOpen { // this error is sent to the client
 		c.logRefused("opening", fault.Text)
 		c.refuse(fault)
 		return false
 	}
 	var login *auth.LoginError
 	if !errors.As(err, &login) || login.Reply.Code != amqp.AccessRefused {
-		// RabbitMQ drops a client that cannot shake hands without a word, and clients know it so.
+		// After other handshake errors RabbitMQ closes the socket without a reply, and clients expect that.
 		c.lost = err.Error()
 		if c.user != nil && fault != nil {
 			c.lost = "failed to negotiate connection parameters: " + fault.Text
@@ -64,10 +65,10 @@ func (c *conn) handshake() bool {
 	return false
 }
 
-// heartbeat is a frame that says no more than that the broker is there.
+// heartbeat is an encoded heartbeat frame.
 var heartbeat = string(amqp.AppendHeartbeat(nil))
 
-// begin is what comes before AMQP. It returns false if the client did not get through.
+// begin performs the steps before AMQP: the PROXY header and TLS. It reports whether they succeeded.
 func (c *conn) begin() bool {
 	err := c.Begin()
 	if c.user != nil { // see Join
@@ -82,7 +83,7 @@ func (c *conn) begin() bool {
 	return err == nil
 }
 
-// handshakeFailed notes why the client did not get through its handshake.
+// handshakeFailed records for the log why the handshake failed.
 func (c *conn) handshakeFailed(err error) {
 	switch {
 	case c.IsPoked():
@@ -110,10 +111,11 @@ func (c *conn) refuse(e *amqp.Error) {
 	}
 }
 
-// errHungUp says that the client went away, or took too long.
-var errHungUp = errors.New("the client went away during the handshake")
+// errHungUp means that the client disconnected or timed out.
+var errHungUp = errors.New("client disconnected during the handshake")
 
-// protocolHeader reads the client's first eight bytes and answers any but a version that is spoken here. Spec: 4.2.2.
+// protocolHeader reads the client's first eight bytes. If they name no supported version, it answers with the broker's
+// own header and returns false. Spec: 4.2.2.
 func (c *conn) protocolHeader() bool {
 	for c.In.Peek(8) == nil {
 		n, err := c.read()
@@ -164,9 +166,9 @@ func (c *conn) expect() (amqp.Method, error) {
 	}
 }
 
-// negotiate is start, tune and open. Spec: 2.2.4.
+// negotiate exchanges connection.start, connection.tune and connection.open. Spec: 2.2.4.
 func (c *conn) negotiate() error {
-	mechanisms := "PLAIN" // whatever it says is believed
+	mechanisms := "PLAIN" // for a client that is already logged in; its response is not checked
 	if c.user == nil {
 		mechanisms = c.srv.opt.Users.Mechanisms(c.Peer())
 	}
@@ -226,7 +228,7 @@ func (c *conn) enter(name string) *amqp.Error {
 	}
 	c.vhost = v
 	c.together.batch = c.srv.opt.Broker.NewBatch()
-	c.Out.Lock() // from now on others may look at c
+	c.Out.Lock() // from now on other goroutines may inspect c
 	c.numbers, err = c.srv.opt.Broker.OpenClient(c)
 	c.Out.Unlock()
 	if err != nil {
@@ -241,7 +243,7 @@ func outOfOrder(m amqp.Method, state string) error {
 	return &amqp.Error{Code: amqp.CommandInvalid, Text: "unexpected method in connection state " + state, Method: m.ID()}
 }
 
-// tune settles the limits. The client may lower what is offered.
+// tune negotiates the limits. The client may lower the offered values.
 func (c *conn) tune() error {
 	o := &c.srv.opt
 	channelMax := c.srv.Limits().ChannelMax
@@ -266,7 +268,7 @@ func (c *conn) tune() error {
 	return nil
 }
 
-// within checks a negotiated value as RabbitMQ does: 0 is no limit, which the client may have only if it was offered.
+// within checks a negotiated value as RabbitMQ does: 0 means no limit, and is allowed only if 0 was offered.
 func within(field string, asked, offered, least uint32) error {
 	suffix := ""
 	if asked == 0 {
@@ -283,7 +285,7 @@ func within(field string, asked, offered, least uint32) error {
 	return nil
 }
 
-// properties are what connection.start says of the broker.
+// properties returns the server properties for connection.start.
 func (s *Server) properties() amqp.Table {
 	caps := amqp.Table{}
 	for _, name := range []string{"publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",

@@ -13,7 +13,8 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// The server sends heartbeats to a client that hears nothing else, and cuts one that says nothing. One that answers stays.
+// The server sends heartbeats on an idle connection and disconnects a silent client. A client that answers stays
+// connected.
 func TestHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := startDeaf(t, nil)
@@ -22,7 +23,7 @@ func TestHeartbeats(t *testing.T) {
 		for {
 			f, err := silent.tryFrame()
 			if err != nil {
-				break // cut
+				break // disconnected
 			}
 			if f.Type != amqp.FrameHeartbeat {
 				t.Fatalf("got a frame of type %d", f.Type)
@@ -38,7 +39,7 @@ func TestHeartbeats(t *testing.T) {
 	})
 }
 
-// A client is cut between two and three heartbeats after its last word, whenever that comes.
+// A client is disconnected between two and three heartbeat intervals after its last input, whenever that was.
 func TestSilentClientIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := startDeaf(t, nil)
@@ -60,7 +61,7 @@ func TestSilentClientIsCut(t *testing.T) {
 	})
 }
 
-// pipe connects within the process, where time is synctest's, with a heartbeat in seconds.
+// pipe connects in-process, so that synctest's clock applies. The heartbeat is in seconds.
 func (h *host) pipe(heartbeat uint16) *raw {
 	h.t.Helper()
 	user, err := h.users.Login("PLAIN", []byte("\x00guest\x00guest"), auth.Peer{Addr: netip.MustParseAddr("127.0.0.1")})
@@ -74,8 +75,8 @@ func (h *host) pipe(heartbeat uint16) *raw {
 	return r
 }
 
-// A client that the server does not listen to, because it has not read what it asked for, is not taken for silent: when it
-// has read, it goes on.
+// While the server does not read from a client because its outbox is full, the client does not count as silent. It
+// continues once it has read its output.
 func TestHeartbeatsWhileNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := startDeaf(t, func(o *options) { o.OutboxMax = 4096 })

@@ -18,7 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// patience bounds what a test waits for. It is reached only by what never happens.
+// patience is the timeout for all waits in tests. Only an event that never happens reaches it.
 const patience = 3 * time.Minute
 
 // A host is a server with a broker of its own, the vhost / and the user guest, on a port of its own.
@@ -32,7 +32,7 @@ type host struct {
 	closed sync.Once
 }
 
-// options are what a host is made with.
+// options configure a host.
 type options struct {
 	Options
 	sockets
@@ -40,7 +40,7 @@ type options struct {
 
 type sockets = front.Options
 
-// start makes a host, which is closed with the test. change may adapt the options, which are those of a node's defaults.
+// start creates a host, which is closed with the test. change may adapt the options, which begin as a node's defaults.
 func start(t testing.TB, change func(*options)) *host {
 	t.Helper()
 	h := startDeaf(t, change)
@@ -155,7 +155,7 @@ func next[T any](t testing.TB, what string, c <-chan T) T {
 	panic("unreachable")
 }
 
-// nothing makes sure that c holds nothing. Whatever could come must be there already.
+// nothing checks that c is empty. It does not wait, so any value must have arrived already.
 func nothing[T any](t testing.TB, what string, c <-chan T) {
 	t.Helper()
 	select {
@@ -167,7 +167,7 @@ func nothing[T any](t testing.TB, what string, c <-chan T) {
 	}
 }
 
-// refusedWith checks that err is what the server closed a channel or connection with.
+// refusedWith checks the error with which the server closed a channel or connection.
 func refusedWith(t testing.TB, err error, code amqp.Code, text string) {
 	t.Helper()
 	var e *client.Error

@@ -9,8 +9,8 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// A connection as the management API and the metrics see it. What is read here is immutable, atomic, or guarded by the
-// outbox's mutex: looking at a connection never waits for its reader.
+// This file describes a connection for the management API and the metrics. All fields read here are immutable, atomic,
+// or guarded by the outbox's mutex, so inspecting a connection never waits for its reader.
 
 var protocol = broker.Protocol{Name: "AMQP 0-9-1", Term: "{0,9,1}"}
 
@@ -42,7 +42,7 @@ func (c *conn) Connection() broker.ConnectionInfo {
 	return info
 }
 
-// state names what the connection does in RabbitMQ's words.
+// state returns the connection's state, in RabbitMQ's terms.
 func (c *conn) state() string {
 	switch {
 	case c.Closing():
@@ -50,7 +50,7 @@ func (c *conn) state() string {
 	case c.parked.Load() && c.srv.opt.Broker.Alarms.Blocked():
 		return "blocked"
 	case c.srv.opt.Broker.Alarms.Blocked():
-		return "blocking" // from its next publish on
+		return "blocking" // its next publish will be blocked
 	}
 	return "running"
 }
@@ -78,7 +78,7 @@ func (c *conn) Channels() []broker.ChannelInfo {
 	return all
 }
 
-// describe fills in what the channel knows, and appends its consumers to those before. conn.Out is locked.
+// describe fills in the channel's part of info, and appends the channel's consumers to consumers. conn.Out is locked.
 func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*consumer {
 	info.Number = int(ch.id)
 	info.State = "running"
@@ -103,7 +103,7 @@ func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*
 	return consumers
 }
 
-// consumerInfo describes a consumer, but for the client's address.
+// consumerInfo describes a consumer, except for the client's address.
 func (ch *channel) consumerInfo(c *consumer) broker.ConsumerInfo {
 	q := c.queue.Config()
 	return broker.ConsumerInfo{
@@ -117,7 +117,7 @@ func (ch *channel) consumerInfo(c *consumer) broker.ConsumerInfo {
 func (c *conn) Close(reason string) {
 	c.Poke(func() { c.fail(amqp.Errorf(amqp.ConnectionForced, "%s", reason)) })
 	if !c.Closing() {
-		c.CloseIn(closeTimeout) // a reader that waits for a queue does not hear it
+		c.CloseIn(closeTimeout) // a reader that waits for a queue does not run the poke
 	}
 }
 

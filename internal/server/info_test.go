@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// What the broker shows of a connection is what its client asked for.
+// The broker's description of a connection matches the client's requests.
 func TestClientInfo(t *testing.T) {
 	h := start(t, nil)
 	conn, err := client.DialConfig("amqp://guest:guest@"+h.addr+"/", client.Config{
@@ -87,7 +87,7 @@ func TestClientInfoMeanwhile(t *testing.T) {
 	}
 }
 
-// Close tells the client why, and the connection is not in the list any more.
+// Close sends the reason to the client, and the connection is no longer listed.
 func TestClientClose(t *testing.T) {
 	h := start(t, nil)
 	conn := h.dial("guest")
@@ -125,7 +125,7 @@ func TestActiveConsumer(t *testing.T) {
 	settled(t, "the second is active", func() bool { return active() == "second" }) // cancel-ok does not wait for that
 }
 
-// A queue's capacity is how much of the time a consumer was ready for a message.
+// A queue's capacity is the fraction of time for which a consumer was ready for a message.
 func TestCapacity(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()

@@ -18,7 +18,7 @@ func missing(t *testing.T, conn *client.Connection, queue string) {
 	refusedWith(t, err, amqp.NotFound, "NOT_FOUND - no queue '"+queue+"' in vhost '/'")
 }
 
-// A consumer whose queue is deleted is told so.
+// A consumer is notified when its queue is deleted.
 func TestConsumerCancelNotification(t *testing.T) {
 	h := start(t, nil)
 	ch, other := h.channel(), h.channel()
@@ -33,7 +33,7 @@ func TestConsumerCancelNotification(t *testing.T) {
 	if tag := next(t, "basic.cancel", cancelled); tag != "tag" {
 		t.Errorf("cancelled is %q", tag)
 	}
-	must(t, d.Ack(false)) // of a message that is gone: no fault
+	must(t, d.Ack(false)) // the message is gone, which is no error
 	declare(t, ch, "q", nil)
 	_, err = ch.Consume(q, "tag", false, false, false, false, nil) // the tag is free again
 	must(t, err)
@@ -69,7 +69,7 @@ func TestExclusiveQueue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { refusedWith(t, do(openOn(t, other)), amqp.ResourceLocked, locked) })
 	}
-	must(t, openOn(t, other).QueueUnbind("q", "none", "amq.fanout", nil)) // as everything that is not there
+	must(t, openOn(t, other).QueueUnbind("q", "none", "amq.fanout", nil)) // no error, as for any missing binding
 	refusedWith(t, openOn(t, other).QueueBind("q", "", "none", false, nil), amqp.NotFound, "NOT_FOUND - no exchange 'none' in vhost '/'")
 	publish(t, openOn(t, other), "", "q", "m") // everybody may publish
 	openOn(t, other).Close()                   // by now it has arrived
@@ -81,8 +81,8 @@ func TestExclusiveQueue(t *testing.T) {
 	missing(t, other, "q")
 }
 
-// A connection that is cut, rather than closed, loses its exclusive queues, and its unacknowledged messages are ready
-// again in their old order.
+// A connection that is dropped rather than closed loses its exclusive queues, and its unacknowledged messages are
+// requeued in their original order.
 func TestConnectionLost(t *testing.T) {
 	h := start(t, nil)
 	watcher := h.dial("guest")
@@ -128,7 +128,8 @@ func settled(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// What a client had when its connection goes has come back once, however many of its channels consume from the queue.
+// When a connection ends, its unacknowledged messages are requeued only once, however many of its channels consume from
+// the queue.
 func TestConnectionGivesBackOnce(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
@@ -148,7 +149,7 @@ func TestConnectionGivesBackOnce(t *testing.T) {
 	}
 }
 
-// The end of an auto-delete queue takes the auto-delete exchanges with it that led to it, one after the other.
+// The deletion of an auto-delete queue cascades to the auto-delete exchanges that led to it.
 func TestAutoDeleteChain(t *testing.T) {
 	for name, end := range map[string]func(conn *client.Connection, ch *client.Channel) error{
 		"cancel":     func(_ *client.Connection, ch *client.Channel) error { return ch.Cancel("tag", false) },
@@ -176,7 +177,7 @@ func TestAutoDeleteChain(t *testing.T) {
 	}
 }
 
-// A connection that makes and loses many queues of its own does not remember them all.
+// A connection that creates and loses many exclusive queues does not keep references to them all.
 func TestExclusiveQueuesAreForgotten(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
@@ -202,7 +203,7 @@ func TestExclusiveQueuesAreForgotten(t *testing.T) {
 	})
 }
 
-// timesOut consumes from q, and never acknowledges what comes.
+// timesOut consumes from q and never acknowledges.
 func (r *raw) timesOut(q string, after int) {
 	r.t.Helper()
 	r.call(1, &amqp.BasicConsume{Queue: q}, &amqp.BasicConsumeOk{})
@@ -213,7 +214,7 @@ func (r *raw) timesOut(q string, after int) {
 		"see consumers doc guide to learn more", after))
 }
 
-// A delivery that nobody acknowledges closes its channel, and is ready again.
+// A delivery that is not acknowledged in time closes its channel and is requeued.
 func TestConsumerTimeout(t *testing.T) {
 	h := start(t, func(o *options) { o.ConsumerTimeout = 500 * time.Millisecond })
 	ch, r := h.channel(), h.raw()
@@ -226,7 +227,7 @@ func TestConsumerTimeout(t *testing.T) {
 	}
 }
 
-// A queue may have a time of its own, by argument or policy; the shorter one counts, and 0 is for ever.
+// A queue may have its own timeout, by argument or policy; the shorter one applies, and 0 means no limit.
 func TestConsumerTimeoutOfAQueue(t *testing.T) {
 	h := start(t, func(o *options) { o.ConsumerTimeout = time.Millisecond })
 	v := mustVHost(t, h)
@@ -251,7 +252,7 @@ func TestConsumerTimeoutOfAQueue(t *testing.T) {
 	}
 }
 
-// A consumer may have a time of its own, which goes before the queue's.
+// A consumer may have its own timeout, which overrides the queue's.
 func TestConsumerTimeoutOfAConsumer(t *testing.T) {
 	h := start(t, func(o *options) { o.ConsumerTimeout = time.Millisecond })
 	ch, r := h.channel(), h.raw()
@@ -269,10 +270,10 @@ func TestConsumerTimeoutOfAConsumer(t *testing.T) {
 	if end := r.until(1, &amqp.ChannelClose{}).(*amqp.ChannelClose); !strings.Contains(end.ReplyText, "Timeout value used: 700 ms") {
 		t.Error(end.ReplyText)
 	}
-	r.call(2, &amqp.QueueDeclare{Queue: "soon", Passive: true}, &amqp.QueueDeclareOk{}) // its delivery was there before
+	r.call(2, &amqp.QueueDeclare{Queue: "soon", Passive: true}, &amqp.QueueDeclareOk{}) // its delivery came earlier
 }
 
-// A prefetch that consumers share holds after it was set anew, and after recover and transactions.
+// A shared prefetch still applies after it was set again, and after recover and transactions.
 func TestSharedPrefetch(t *testing.T) {
 	h := start(t, nil)
 	ch, pub := h.channel(), h.channel()
@@ -280,7 +281,7 @@ func TestSharedPrefetch(t *testing.T) {
 	for range 20 {
 		publish(t, pub, "", q, "m")
 	}
-	must(t, pub.Tx()) // all are there
+	must(t, pub.Tx()) // all publishes have arrived
 	must(t, ch.Qos(2, 0, true))
 	var tags []uint64
 	deliveries, err := ch.Consume(q, "", false, false, false, false, nil)
@@ -290,7 +291,7 @@ func TestSharedPrefetch(t *testing.T) {
 		for range n {
 			tags = append(tags, next(t, step, deliveries).DeliveryTag)
 		}
-		must(t, ch.Flow(true)) // a round trip: what would come has come
+		must(t, ch.Flow(true)) // a round trip, after which all deliveries have arrived
 		nothing(t, step, deliveries)
 	}
 	expect("two at first", 2)

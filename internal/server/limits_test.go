@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
-// The node's limits refuse what is one too many, in RabbitMQ's words, and let the next one in when there is room again. They
-// can be changed while clients are connected.
+// The node's limits refuse the first excess request with RabbitMQ's text, and accept the next one when there is room
+// again. They can be changed while clients are connected.
 func TestLimits(t *testing.T) {
 	h := start(t, nil)
 	limits := h.server.Limits()
@@ -54,8 +54,7 @@ func TestLimits(t *testing.T) {
 	refusedWith(t, <-closed, 530, "NOT_ALLOWED - number of channels opened on node 'warren@test' has reached the maximum allowed limit of (2)")
 }
 
-// As in RabbitMQ a limit of 0 allows no connections, while connection.tune says with 0 that there is no limit of
-// channels.
+// As in RabbitMQ, a limit of 0 allows no connections, whereas 0 in connection.tune means no limit on channels.
 func TestLimitsOfNone(t *testing.T) {
 	h := start(t, nil)
 	limits := h.server.Limits()
@@ -80,7 +79,7 @@ func TestLimitsOfNone(t *testing.T) {
 	}
 }
 
-// Whoever has closed a connection or a channel may open the next one at once, though a limit allows only one.
+// A client that has closed a connection or a channel may open the next one at once, even if a limit allows only one.
 func TestComesBack(t *testing.T) {
 	h := start(t, nil)
 	h.broker.SetMaxima(broker.Maxima{Connections: 1})
@@ -100,8 +99,8 @@ func TestComesBack(t *testing.T) {
 	}
 }
 
-// The limits of a vhost and of a user refuse what is one too many, in RabbitMQ's words, and let the next one in when there is
-// room again.
+// The limits of a vhost and of a user refuse the first excess request with RabbitMQ's text, and accept the next one
+// when there is room again.
 func TestLimitsOfVHostsAndUsers(t *testing.T) {
 	h := start(t, nil)
 	v := mustVHost(t, h)
@@ -144,7 +143,7 @@ func TestLimitsOfVHostsAndUsers(t *testing.T) {
 	declare(t, ch, "r", nil)
 }
 
-// Whose user or vhost is deleted is told so.
+// A client is notified when its user or vhost is deleted.
 func TestDeletedUserAndVHost(t *testing.T) {
 	h := start(t, nil)
 	_, err := h.broker.AddVHost("v")

@@ -11,21 +11,21 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// What the log says of a connection is in RabbitMQ's words, measured on 3.13.7: alerts and parsers look for them. Whatever
-// comes from a client passes logging.Clean, so that it cannot begin a line of its own.
+// Log lines about connections use RabbitMQ's wording, as observed in 3.13.7, because alerts and parsers look for it.
+// All text from a client passes through logging.Clean, so that it cannot start a line of its own.
 
-// hungUp is why a connection ended that nobody closed.
+// hungUp is the reason logged when a client disconnects without connection.close.
 const hungUp = "client unexpectedly closed TCP connection"
 
-// pid names a connection where RabbitMQ names a process.
+// pid formats a connection's ID like the Erlang process ID that RabbitMQ logs.
 func pid(id uint64) string { return "<0." + strconv.FormatUint(id, 10) + ".0>" }
 
-// say logs text of a category.
+// say logs text to log, with the connection's attributes.
 func (c *conn) say(level slog.Level, log *slog.Logger, text string) {
 	log.LogAttrs(context.Background(), level, text, slog.String("pid", pid(c.ID)), slog.Any("context", logContext{c}))
 }
 
-// A logContext is what the JSON format shows of a connection besides what the text says.
+// A logContext holds the attributes of a connection that the JSON format shows in addition to the text.
 type logContext struct{ c *conn }
 
 // LogValue implements slog.LogValuer.
@@ -40,8 +40,8 @@ func (l logContext) LogValue() slog.Value {
 	return slog.GroupValue(attrs...)
 }
 
-// called is how lines name the connection: its pid and addresses, the name that the client gave it, and more of what is
-// known of it.
+// called returns the connection's name in log lines: its pid and addresses, the client-provided name, and the details
+// in more.
 func (c *conn) called(more ...string) string {
 	var b strings.Builder
 	b.WriteString(pid(c.ID) + " (" + c.name)
@@ -55,7 +55,7 @@ func (c *conn) called(more ...string) string {
 	return b.String()
 }
 
-// place is what called adds once the client is in a vhost.
+// place returns the vhost and the user as details for called, or nil before the login.
 func (c *conn) place() []string {
 	switch {
 	case c.user == nil:
@@ -72,8 +72,8 @@ func (c *conn) givenName() string {
 	return name
 }
 
-// logAccepted introduces the connection. That waits until it is known whether it is let in: where a client is refused again
-// and again, so that its refusals are not logged, this is not either.
+// logAccepted logs the connection's first line, once. It is deferred until the outcome of the handshake is known: when
+// a client is refused so often that its refusals are suppressed, this line is suppressed too.
 func (c *conn) logAccepted() {
 	if c.introduced {
 		return
@@ -91,7 +91,7 @@ func (c *conn) logOpened() {
 		logging.Clean(c.vhost.Name)+"'")
 }
 
-// logRefused logs why the client is not let in.
+// logRefused logs why the client is refused.
 func (c *conn) logRefused(state, why string) {
 	if !c.WorthSaying(why) {
 		return
@@ -104,7 +104,7 @@ func (c *conn) logRefused(state, why string) {
 	c.say(slog.LevelError, c.srv.log, "Error on AMQP connection "+c.called(more...)+":\n"+logging.Clean(why))
 }
 
-// logClosed is the connection's last line. Why is "" if the client closed it, or was told to.
+// logClosed logs the connection's last line. why is "" after an orderly close by either side.
 func (c *conn) logClosed(level slog.Level, why string) {
 	if !c.introduced && (why == "" || !c.WorthSaying(why)) {
 		return

@@ -16,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// A record collects what a server logs, without times, and with the same numbers for all pids and ports.
+// A record collects a server's log lines, without times, and with all pids and ports replaced by fixed numbers.
 type record struct {
 	log   *logging.Log
 	mu    sync.Mutex
@@ -64,7 +64,7 @@ func (r *record) until(t *testing.T, text string) string {
 	}
 }
 
-// What RabbitMQ 3.13.7 logs of the same clients; its Channel error has a pid of the channel's.
+// The lines match those of RabbitMQ 3.13.7 for the same clients, except that its "Channel error" has the channel's pid.
 func TestLog(t *testing.T) {
 	const (
 		accepting = "[info] <0.1.0> accepting AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1)\n"
@@ -132,7 +132,7 @@ func TestLog(t *testing.T) {
 			t.Errorf("%s:\n%s\nwant\n%s", tt.name, got, tt.want)
 		}
 	}
-	for linger := range 2 { // who only looks leaves no trace; HAProxy resets the connection then
+	for linger := range 2 { // a port check is not logged; HAProxy ends it with a reset
 		c, err := net.Dial("tcp", h.addr)
 		must(t, err)
 		c.(*net.TCPConn).SetLinger(linger)
@@ -144,7 +144,7 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// refused tries to log in as a client that takes the answer, and waits for it.
+// refused tries to log in as a client that supports connection.close at login, and waits for it.
 func (h *host) refused(user, password string) {
 	h.t.Helper()
 	c, err := net.Dial("tcp", h.addr)

@@ -6,5 +6,5 @@ import (
 	"github.com/warrenmq/warren/internal/test/leak"
 )
 
-// Every connection's reader and writer has ended when the tests have, and every server's sweeper.
+// All readers, writers and sweepers must have ended when the tests end.
 func TestMain(m *testing.M) { leak.Main(m) }

@@ -27,7 +27,7 @@ func (h *host) largestOutbox() (largest int) {
 	return largest
 }
 
-// stuck is a client that has little room for what it does not read.
+// stuck is a client with a small receive buffer.
 func (h *host) stuck() *raw {
 	r := h.raw()
 	must(h.t, r.c.(*net.TCPConn).SetReadBuffer(4096))
@@ -35,8 +35,8 @@ func (h *host) stuck() *raw {
 	return r
 }
 
-// A consumer that does not read is given no more than its outbox holds, whatever its queue holds; other consumers of the
-// queue get the rest, and other connections go on.
+// A consumer that does not read gets no more than fits in its outbox, however long its queue is. Other consumers of the
+// queue get the rest, and other connections continue.
 func TestConsumerThatDoesNotRead(t *testing.T) {
 	const outboxMax, size, n = 256 << 10, 1 << 10, 20_000
 	h := start(t, func(o *options) { o.OutboxMax = outboxMax })
@@ -74,7 +74,7 @@ func TestConsumerThatDoesNotRead(t *testing.T) {
 	for range ok.MessageCount {
 		reader.until(1, &amqp.BasicDeliver{})
 	}
-	deaf.c.Close() // what it was given is ready again
+	deaf.c.Close() // its deliveries are requeued
 	for range n - ok.MessageCount {
 		if d := reader.until(1, &amqp.BasicDeliver{}).(*amqp.BasicDeliver); !d.Redelivered {
 			t.Fatal("a message that was given to another client is not marked redelivered")
@@ -82,14 +82,14 @@ func TestConsumerThatDoesNotRead(t *testing.T) {
 	}
 }
 
-// A client that asks and does not read the answers is not read either.
+// The server stops reading from a client that sends requests and does not read the answers.
 func TestRequestsWithoutReading(t *testing.T) {
 	const outboxMax = 64 << 10
 	for _, tt := range []struct {
 		name  string
 		ask   func(r *raw)
 		most  int // bytes in the outbox
-		flood int // bytes that could be written if nobody pushed back
+		flood int // bytes that could be written without backpressure
 	}{
 		{"declare", func(r *raw) { r.send(1, &amqp.QueueDeclare{Queue: "q"}) }, 2*outboxMax + 600<<10, 64 << 20},
 		{"get", func(r *raw) { r.send(1, &amqp.BasicGet{Queue: "q"}) }, 2*outboxMax + 1<<10, 64 << 20},
@@ -109,7 +109,7 @@ func TestRequestsWithoutReading(t *testing.T) {
 			}
 			written := 0
 			for err := error(nil); err == nil; {
-				r.c.SetWriteDeadline(time.Now().Add(time.Second)) // it blocks when it works, which is what is waited for
+				r.c.SetWriteDeadline(time.Now().Add(time.Second)) // the write is expected to block
 				var k int
 				k, err = r.c.Write(r.out)
 				if written += k; written > tt.flood {
@@ -186,7 +186,7 @@ func TestLargeMessage(t *testing.T) {
 	}
 }
 
-// watchHeap measures the heap until the function it returns is called, which returns the most that it held.
+// watchHeap samples the heap until the returned function is called, which returns the peak size.
 func watchHeap() (peak func() uint64) {
 	stop, result := make(chan struct{}), make(chan uint64)
 	go func() {
@@ -209,8 +209,8 @@ func watchHeap() (peak func() uint64) {
 	}
 }
 
-// A connection that has ended is forgotten. An exclusive queue knows its connection, and who publishes knows all queues of that moment: so each
-// could keep the one before.
+// A connection that has ended is garbage collected. An exclusive queue refers to its connection, and a publisher refers
+// to all queues that existed at the time, so each connection could keep the previous one alive.
 func TestEndedConnectionsAreForgotten(t *testing.T) {
 	const n = 50
 	h := start(t, nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// The answer to queue.delete comes before the news that consumers of the same connection are gone, whatever channel they are on.
+// queue.delete-ok precedes the basic.cancel for consumers of the same connection, on any channel.
 func TestDeleteIsAnsweredBeforeCancel(t *testing.T) {
 	for name, consumer := range map[string]amqp.ChannelID{"same channel": 1, "another channel": 2} {
 		t.Run(name, func(t *testing.T) {
@@ -67,7 +67,7 @@ func TestAnswerComesBeforeWhatItSetsFree(t *testing.T) {
 	}
 }
 
-// The answer to basic.recover or tx.commit says that messages are ready again: another connection finds them.
+// The answer to basic.recover or tx.commit implies that messages are requeued: another connection finds them.
 func TestAnswerComesAfterItsEffect(t *testing.T) {
 	for _, c := range []struct {
 		name   string

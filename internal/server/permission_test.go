@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 )
 
-// Each operation that a permission is about is refused with the name of what it needs, and closes only its channel.
+// Each operation that needs a permission is refused with the name of the resource, and closes only its channel.
 func TestPermissions(t *testing.T) {
 	h := start(t, nil)
 	admin := h.channel()
@@ -106,13 +106,13 @@ func publishSync(ch *client.Channel, exchange, key string) error {
 	if err == nil {
 		return nil
 	}
-	if e := <-closed; e != nil { // the client knows that it is closed before it says why
+	if e := <-closed; e != nil { // the library marks the channel closed before it reports the reason
 		return e
 	}
 	return err
 }
 
-// A change of permissions counts at once for channels that are open.
+// A change of permissions applies at once to open channels.
 func TestPermissionsChange(t *testing.T) {
 	h := start(t, nil)
 	all := auth.Permission{Configure: ".*", Write: ".*", Read: ".*"}
@@ -199,7 +199,7 @@ func TestLogin(t *testing.T) {
 			c.Close()
 			t.Errorf("%s: no error", tt.url)
 		} else {
-			t.Log(err) // the client library has words of its own for some
+			t.Log(err) // the client library replaces some error texts
 		}
 	}
 	h.broker.AddVHost("shut")
@@ -224,8 +224,8 @@ func TestUpdateSecret(t *testing.T) {
 	}
 }
 
-// A client that cannot take a close frame is kept for a while after a refused login, but it does not hold up a server that
-// stops, nor does it wait for one that has left.
+// A client that does not support connection.close at login is kept for a while after a refused login. That does not
+// delay a server that stops, and the server does not wait for a client that has left.
 func TestRefusedLoginIsNotWaitedFor(t *testing.T) {
 	h := start(t, nil)
 	for _, leave := range []func(net.Conn){func(c net.Conn) { c.Close() }, func(net.Conn) { h.close() }} {

@@ -11,8 +11,8 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// Policies come, change and go under a queue that is published to and consumed from, and every message is somewhere: what a
-// limit drops is in the dead-letter queue.
+// Policies are added, changed and removed while a queue is published to and consumed from. No message is lost: those
+// that a limit drops are in the dead-letter queue.
 func TestPoliciesLoseNothing(t *testing.T) {
 	h := start(t, nil)
 	v := mustVHost(t, h)
@@ -73,7 +73,7 @@ func TestPoliciesLoseNothing(t *testing.T) {
 	}
 }
 
-// A policy's alternate exchange counts at once, for exchanges that are there and for new ones; an argument goes before it.
+// A policy's alternate exchange applies at once, to existing and new exchanges; an argument overrides it.
 func TestAlternateExchangeByPolicy(t *testing.T) {
 	h := start(t, nil)
 	v := mustVHost(t, h)
@@ -102,7 +102,7 @@ func TestAlternateExchangeByPolicy(t *testing.T) {
 	}
 }
 
-// A vhost may say of which type its queues are.
+// A vhost may set a default queue type.
 func TestDefaultQueueType(t *testing.T) {
 	h := start(t, nil)
 	_, err := h.broker.PutVHost("/", &broker.Metadata{DefaultQueueType: "quorum"}, "")

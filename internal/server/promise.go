@@ -5,19 +5,19 @@ import (
 	"github.com/warrenmq/warren/internal/meta"
 )
 
-// promises are answers that speak of durable definitions and wait until those are safe. The reader goes on with what else it
-// has read as long as that changes definitions too, so that a client that pipelines a thousand declarations waits for a
-// handful of commits. Anything else the client asks for, and the next read, comes after the answers: nobody sees them out of
-// order, and nothing is built on a change that a crash could still undo.
+// promises are answers about durable definitions, held back until those definitions are on disk. The reader continues
+// with the frames that it has read for as long as they also change definitions, so a client that pipelines a thousand
+// declarations waits for only a few commits. Any other request, and the next read, waits for the answers. So answers
+// are never out of order, and nothing depends on a change that a crash could still undo.
 type promises struct {
-	at      meta.Position // to wait for; 0: no answer waits
+	at      meta.Position // position to wait for; 0: no answer waits
 	answers []byte        // encoded
 }
 
-const promisesKept = 512 // bytes of answers that an idle connection keeps memory for
+const promisesKept = 512 // largest buffer for answers that an idle connection keeps, bytes
 
-// promise sends m, if the client wants an answer, once all definitions are safe that were changed so far. Where durable is
-// false there is nothing to wait for but the answers before it.
+// promise sends m, unless noWait is set, once all definitions changed so far are on disk. If durable is false, m waits
+// only for earlier answers.
 func (ch *channel) promise(durable, noWait bool, m amqp.Method) {
 	c := ch.conn
 	if durable {
@@ -39,8 +39,8 @@ func changesDefinitions(f amqp.Frame) bool {
 	return id.Class() == 40 || id.Class() == 50 && id != amqp.IDQueuePurge
 }
 
-// keepPromises waits for the definitions and sends the answers. The error ends the connection: what it has asked for did
-// not come to be, and no answer was sent.
+// keepPromises waits until the definitions are on disk and sends the answers. An error ends the connection: the changes
+// could not be stored, and no answer was sent.
 func (c *conn) keepPromises() error {
 	p := &c.promised
 	if p.at == 0 {

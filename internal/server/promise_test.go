@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/meta"
 )
 
-// A gate is Definitions that are safe when the test says so.
+// A gate is a Definitions whose changes become durable only when the test commits them.
 type gate struct {
 	waits chan meta.Position // gets each position that is waited for and not yet safe
 
@@ -140,7 +140,7 @@ func TestAnswersWaitForTheCommit(t *testing.T) {
 	}
 }
 
-// Somebody who finds a thing that is not yet safe waits too; who has to do with other things does not.
+// A client that finds an object that is not yet durable waits too; clients that use other objects do not.
 func TestOthersWaitForTheCommit(t *testing.T) {
 	g, h := behindGate(t, start)
 	r, other, third := h.raw(), h.raw(), h.raw()
@@ -161,7 +161,7 @@ func TestOthersWaitForTheCommit(t *testing.T) {
 	other.until(1, &amqp.QueueDeclareOk{})
 }
 
-// A refused change is told after the answers to those before it.
+// The error for a refused change comes after the answers to earlier changes.
 func TestErrorAfterPromises(t *testing.T) {
 	g, r := gated(t)
 	r.send(1, &amqp.QueueDeclare{Queue: "q", Durable: true})

@@ -16,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// dialWith connects behind what a proxy says first.
+// dialWith connects and sends a PROXY header first.
 func (h *host) dialWith(header string, login string, secure bool) (*client.Connection, error) {
 	scheme := "amqp"
 	if secure {
@@ -38,7 +38,8 @@ func proxied(version byte, from, to string) string {
 	return b.String()
 }
 
-// What a trusted proxy says of the client is what counts: for its name, and for who may log in from this machine only.
+// The client address from a trusted proxy is used for the connection's name, and for users who may log in only from
+// this machine.
 func TestProxyProtocol(t *testing.T) {
 	here := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	elsewhere := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}

@@ -27,7 +27,7 @@ func TestAlternateExchange(t *testing.T) {
 	if a, b := take(t, ch, direct), take(t, ch, other); a != "known" || b != "unknown" {
 		t.Errorf("got %q and %q", a, b)
 	}
-	nothing(t, "basic.return", returns) // what an alternate exchange takes counts as routed
+	nothing(t, "basic.return", returns) // a message that an alternate exchange takes counts as routed
 }
 
 func TestCarbonCopies(t *testing.T) {
@@ -78,7 +78,8 @@ func TestRecentHistory(t *testing.T) {
 	}
 }
 
-// rpc returns two channels: the server's, which gets what comes to the queue q, and the asker's, which waits for direct replies.
+// rpc returns two channels: the server's, which consumes from the queue q, and the client's, which waits for direct
+// replies.
 func (h *host) rpc() (asker, server *client.Channel, q string, requests, replies <-chan client.Delivery) {
 	h.t.Helper()
 	asker, server = h.channel(), h.channel()
@@ -119,7 +120,8 @@ func TestDirectReplyTo(t *testing.T) {
 	refusedWith(t, err, amqp.NotFound, "NOT_FOUND - no queue '"+name+"' in vhost '/'")
 }
 
-// A reply that is on its way when its consumer is cancelled does not come behind the answer to that: some clients close the channel for it.
+// A reply that is in transit when its consumer is cancelled does not arrive after basic.cancel-ok: some clients would
+// close the channel.
 func TestDirectReplyBehindCancel(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
@@ -208,7 +210,7 @@ func TestReturnBeforeAck(t *testing.T) {
 	}
 }
 
-// A queue that refuses makes it a nack, also if another took the message; each tag is settled once.
+// A refusal by one queue causes a nack, even if another accepted the message. Each tag is settled once.
 func TestConfirmsAndNacks(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
@@ -237,7 +239,8 @@ func TestConfirmsAndNacks(t *testing.T) {
 	}
 }
 
-// A queue is being deleted: it has ended, and messages are still routed to it. They are not confirmed if somebody cares where they are.
+// A queue is being deleted: it has ended, and messages are still routed to it. They are not confirmed if somebody cares
+// where they are.
 func TestPublishWhileQueueIsDeleted(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
@@ -295,7 +298,7 @@ func TestTransactions(t *testing.T) {
 	}
 }
 
-// What a transaction has acknowledged does not come back with what basic.recover returns, neither before the commit nor after it.
+// basic.recover does not requeue deliveries that a transaction has acknowledged, either before or after the commit.
 func TestRecoverInTransaction(t *testing.T) {
 	h := start(t, nil)
 	ch, watcher := h.channel(), h.channel()

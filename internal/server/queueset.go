@@ -2,15 +2,15 @@ package server
 
 import "github.com/warrenmq/warren/internal/broker"
 
-// A queueSet is the queues that a connection or a channel has to do with until it ends. Whenever it has doubled, those
-// that were deleted meanwhile are dropped: a client that makes and loses queues all day long costs no more than those it
-// has.
+// A queueSet holds the queues that a connection or a channel has to release when it ends. Whenever its size has
+// doubled, deleted queues are dropped from it. So a client that keeps creating and losing queues costs memory only in
+// proportion to its existing queues.
 type queueSet struct {
 	queues  map[*broker.Queue]struct{}
-	sweepAt int // size at which deleted queues are looked for
+	sweepAt int // size at which deleted queues are dropped
 }
 
-const queueSetSweep = 64 // the least sweepAt
+const queueSetSweep = 64 // minimum of sweepAt
 
 // add puts q, a queue of v that o may use, into the set.
 func (s *queueSet) add(v *broker.VHost, o broker.Owner, q *broker.Queue) {

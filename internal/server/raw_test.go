@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A raw is a client that speaks frames: for what a client library would not do.
+// A raw is a client that sends single frames, for cases that a client library would not produce.
 type raw struct {
 	t   testing.TB
 	c   net.Conn
@@ -29,7 +29,8 @@ func (h *host) raw() *raw {
 	return r
 }
 
-// connect shakes hands as guest with the limits in tune. It may be called from any goroutine; the result's t is not set.
+// connect shakes hands as guest with the limits in tune. It may be called from any goroutine; the result's t is not
+// set.
 func (h *host) connect(tune amqp.ConnectionTuneOk) (*raw, error) {
 	c, err := net.Dial("tcp", h.addr)
 	if err != nil {
@@ -38,7 +39,7 @@ func (h *host) connect(tune amqp.ConnectionTuneOk) (*raw, error) {
 	return shakeHands(c, tune)
 }
 
-// shakeHands is connect on a connection that is there.
+// shakeHands is connect on an existing connection.
 func shakeHands(c net.Conn, tune amqp.ConnectionTuneOk) (*raw, error) {
 	c.SetDeadline(time.Now().Add(patience))
 	r := &raw{c: c}
@@ -85,7 +86,7 @@ func (r *raw) tryFlush() error {
 	return err
 }
 
-// flush writes what was collected.
+// flush writes the collected frames.
 func (r *raw) flush() {
 	r.t.Helper()
 	if err := r.tryFlush(); err != nil {

@@ -5,7 +5,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// consumeReplies handles basic.consume of amq.rabbitmq.reply-to: answers to this channel's requests come straight to it.
+// consumeReplies handles basic.consume of amq.rabbitmq.reply-to: replies to this channel's requests are delivered
+// directly to it.
 func (ch *channel) consumeReplies(m *amqp.BasicConsume) error {
 	if !m.NoAck {
 		return amqp.Errorf(amqp.PreconditionFailed, "reply consumer cannot acknowledge")
@@ -27,7 +28,7 @@ func (ch *channel) consumeReplies(m *amqp.BasicConsume) error {
 	return nil
 }
 
-// Reply implements broker.Replier: m is an answer for this channel.
+// Reply implements broker.Replier: it delivers the direct reply m on this channel.
 func (ch *channel) Reply(m *amqp.Message) {
 	out := &ch.conn.Out
 	out.Lock()

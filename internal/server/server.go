@@ -13,11 +13,11 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// Options are what a Server is made with. Zeros are not defaults: internal/config has those.
+// Options configure a Server. Zero values are not defaults: internal/config has those.
 type Options struct {
 	Broker *broker.Broker
 	Users  *auth.Store
-	Front  *front.Front // has the clients
+	Front  *front.Front // owns the clients' sockets
 	Log    *slog.Logger
 
 	Product, Version string // as clients see them
@@ -30,24 +30,24 @@ type Options struct {
 	ConsumerTimeout time.Duration // 0: none
 }
 
-// Limits are what clients may have of a node. They can be changed while clients are connected, and count for what is opened
-// later. 0 is no limit.
+// Limits restrict the resources that clients may use on a node. They can be changed while clients are connected, and
+// apply to anything opened afterwards. 0 means no limit.
 type Limits struct {
 	Channels   int    // in all connections
-	ChannelMax uint16 // of a connection, offered in connection.tune
-	Consumers  int    // of a channel
+	ChannelMax uint16 // per connection, offered in connection.tune
+	Consumers  int    // per channel
 }
 
-// A Server speaks AMQP 0-9-1 with the clients that a Front accepts.
+// A Server implements AMQP 0-9-1 for the clients that a Front accepts.
 type Server struct {
 	opt             Options
-	log, channelLog *slog.Logger // of the categories connection and channel
+	log, channelLog *slog.Logger // categories "connection" and "channel"
 	limits          atomic.Pointer[Limits]
 	channels        atomic.Int64 // open in all connections
-	held            atomic.Int64 // bytes that connections have put aside during an alarm
+	held            atomic.Int64 // bytes that connections hold back during an alarm
 }
 
-// New makes a Server.
+// New creates a Server.
 func New(opt Options) *Server {
 	s := &Server{opt: opt}
 	s.log, s.channelLog = opt.Log.With("category", "connection"), opt.Log.With("category", "channel")
@@ -56,10 +56,10 @@ func New(opt Options) *Server {
 	return s
 }
 
-// SetLimits puts other limits in force.
+// SetLimits replaces the limits.
 func (s *Server) SetLimits(l Limits) { s.limits.Store(&l) }
 
-// Limits returns those in force.
+// Limits returns the current limits.
 func (s *Server) Limits() Limits { return *s.limits.Load() }
 
 // Open implements front.Protocol.
@@ -69,16 +69,16 @@ func (s *Server) open(fc *front.Conn) *conn {
 	return &conn{Conn: fc, srv: s, channels: make(map[amqp.ChannelID]*channel)}
 }
 
-// Join makes a connection from within the process and returns the client's end, at which user is logged in whatever it
-// says, and the connection's name. It needs no port, and is otherwise like any other. The caller speaks AMQP there, and
-// closes it.
+// Join creates an in-process connection and returns the client's end and the connection's name. The client is logged in
+// as user, whatever credentials it sends. The connection needs no port, and is otherwise like any other. The caller
+// speaks AMQP on nc and must close it.
 func (s *Server) Join(user *auth.Session) (nc net.Conn, name string, err error) {
 	g := localClient{Server: s, user: user}
 	nc, err = s.opt.Front.Join(&g)
 	return nc, g.name, err
 }
 
-// A localClient is somebody who is logged in before there is a connection.
+// A localClient is an in-process client, which is logged in before its connection exists.
 type localClient struct {
 	*Server
 	user *auth.Session
@@ -93,7 +93,7 @@ func (g *localClient) Open(fc *front.Conn) front.Handler {
 	return c
 }
 
-// each calls do with every connection there is.
+// each calls do for every AMQP 0-9-1 connection.
 func (s *Server) each(do func(*conn)) {
 	s.opt.Front.Each(func(h front.Handler) {
 		if c, ok := h.(*conn); ok {
@@ -102,7 +102,7 @@ func (s *Server) each(do func(*conn)) {
 	})
 }
 
-// alarm tells publishing clients that they are blocked, or no longer. It is called when an alarm comes or goes.
+// alarm notifies publishing clients that they are blocked or unblocked. It is called when an alarm begins or ends.
 func (s *Server) alarm(string) {
 	s.each(func(c *conn) {
 		if c.published.Load() {
@@ -111,7 +111,7 @@ func (s *Server) alarm(string) {
 	})
 }
 
-// shutdown is what clients are told when the node closes their connections.
+// shutdown returns the error that clients receive when the node closes their connections.
 func shutdown() *amqp.Error {
 	return amqp.Errorf(amqp.ConnectionForced, "broker forced connection closure with reason 'shutdown'")
 }

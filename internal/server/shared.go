@@ -7,17 +7,17 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// shared is the prefetch that a channel's consumers have together: basic.qos with global set. While it is used up,
-// consumers that do not acknowledge get nothing either, though they take no place in it.
+// shared is the prefetch that a channel's consumers share: basic.qos with global set. While it is used up, no-ack
+// consumers get nothing either, although they use no slots in it.
 type shared struct {
 	limit int        // 0: none
-	used  int        // deliveries to acknowledge, counted without a limit too: one may come while some are on their way
-	line  front.Line // for places
+	used  int        // unacknowledged deliveries; also counted without a limit, which may be set later
+	line  front.Line // queues that wait for slots
 	freed bool       // the channel is in conn.freed
 }
 
-// admits reports whether q may deliver a message now; if not, q is called when its turn has come. conn.Out is
-// held, as for next and freed.
+// admits reports whether q may deliver a message now; if not, q is called when its turn comes. conn.Out is locked, as
+// for next and freed.
 func (s *shared) admits(q *queue.Queue) bool {
 	if s.limit == 0 || s.used < s.limit && (s.line.Take(q) || s.free() > 0 && len(s.line.Waiting) == 0) {
 		return true
@@ -26,10 +26,10 @@ func (s *shared) admits(q *queue.Queue) bool {
 	return false
 }
 
-// free returns how many places are neither taken nor reserved.
+// free returns the number of slots that are neither used nor reserved.
 func (s *shared) free() int { return s.limit - s.used - s.line.Reserved }
 
-// next calls the first queue in the line and reserves its part of the free places for it, if there are any.
+// next calls the first queue in the line and reserves its share of the free slots, if there are any.
 func (s *shared) next() (t front.Turn, ok bool) {
 	n := len(s.line.Waiting)
 	free := s.free()
@@ -39,11 +39,10 @@ func (s *shared) next() (t front.Turn, ok bool) {
 	case s.limit == 0:
 		return s.line.Call(0), true
 	}
-	return s.line.Call(max(1, (free+rand.IntN(n))/n)), true // at random, who gets one more if it does not come out even
+	return s.line.Call(max(1, (free+rand.IntN(n))/n)), true // round at random if the slots do not divide evenly
 }
 
-// release gives back the place of a delivery in the shared prefetch. The caller is the reader, and conn.Out is
-// held.
+// release frees a delivery's slot in the shared prefetch. The caller is the reader, and conn.Out is locked.
 func (ch *channel) release(d *unackedDelivery) {
 	if !d.got {
 		ch.shared.used--
@@ -51,7 +50,7 @@ func (ch *channel) release(d *unackedDelivery) {
 	}
 }
 
-// freed has the next flush share out the places that are free by now, if queues wait for them. The caller is the
+// freed schedules the free slots to be distributed at the next flush, if queues wait for them. The caller is the
 // reader.
 func (ch *channel) freed() {
 	if s := &ch.shared; len(s.line.Waiting) > 0 && !s.freed {
@@ -60,7 +59,7 @@ func (ch *channel) freed() {
 	}
 }
 
-// sharePlaces calls the queues that wait for places which have become free.
+// sharePlaces calls the queues that wait for slots which have become free.
 func (c *conn) sharePlaces() {
 	if len(c.freed) == 0 {
 		return
@@ -77,10 +76,10 @@ func (c *conn) sharePlaces() {
 	c.freed = c.freed[:0]
 }
 
-// placeTurns are the turns of the queues that were called because places in the channel's prefetch are free.
+// placeTurns receives the answers of the queues that were called because the channel's prefetch has free slots.
 type placeTurns channel
 
-// Confirmed implements queue.Publisher: turns are over. Places that were reserved in vain go to the next queues.
+// Confirmed implements queue.Publisher: it ends the given turns. Unused reserved slots go to the next queues.
 func (p *placeTurns) Confirmed(turns []uint64, _ bool) {
 	ch := (*channel)(p)
 	ch.conn.Out.Lock()
@@ -111,7 +110,7 @@ func (ch *channel) Release(_ *queue.Consumer, places int) {
 	ch.post(next)
 }
 
-// callNext calls all queues that there are places for. conn.Out is locked; the turns are to be posted without it.
+// callNext calls all queues for which there are slots. conn.Out is locked; post the turns after unlocking it.
 func (ch *channel) callNext() (turns []front.Turn) {
 	for t, ok := ch.shared.next(); ok; t, ok = ch.shared.next() {
 		turns = append(turns, t)
@@ -119,7 +118,7 @@ func (ch *channel) callNext() (turns []front.Turn) {
 	return turns
 }
 
-// post tells queues that they were called. The caller may run a queue.
+// post notifies queues of their turns. The caller may be a queue's runner.
 func (ch *channel) post(turns []front.Turn) {
 	for _, t := range turns {
 		t.Queue.Post(queue.Resumed((*placeTurns)(ch), t.Number))

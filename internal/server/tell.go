@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// Events about this connection, for whoever is bound to the event exchange.
+// This file publishes events about a connection to the event exchange.
 
 func (ch *channel) tellConsumer(c *consumer) {
 	if !ch.conn.srv.opt.Broker.Heard() {
@@ -18,7 +18,8 @@ func (ch *channel) tellConsumer(c *consumer) {
 	ch.conn.srv.opt.Broker.TellConsumer(ch.conn, &i)
 }
 
-// tellConsumerGone tells that a consumer went: by the client's cancel, or because its channel or its queue did.
+// tellConsumerGone publishes the end of a consumer. cancelled is true if the client cancelled it, and false if its
+// channel or its queue ended.
 func (ch *channel) tellConsumerGone(c *consumer, cancelled bool) {
 	b := ch.conn.srv.opt.Broker
 	if !b.Heard() {
@@ -32,7 +33,7 @@ func (ch *channel) tellConsumerGone(c *consumer, cancelled bool) {
 	}
 }
 
-// tellLogin tells how a login went. err is Login's.
+// tellLogin publishes the outcome of a login. err is the error from Login.
 func (c *conn) tellLogin(mechanism string, err error) {
 	if !c.srv.opt.Broker.Heard() {
 		return

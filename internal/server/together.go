@@ -8,28 +8,28 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// together is what a client of a cluster has asked for without waiting in between, and what is to be agreed on at once: to agree on a
-// thousand declarations takes hardly longer than on one. Answers are sent when all nodes have what they speak of, in the order of the
-// questions. Anything that cannot be in the batch is handled after it.
+// together collects the changes of definitions that a client of a cluster has pipelined, so that the cluster agrees on
+// them in one round: a thousand declarations take hardly longer than one. Answers are sent in request order, once all
+// nodes have applied the changes. A request that cannot join the batch is handled after it.
 type together struct {
-	batch   *broker.Batch // nil if the node is alone
-	wishes  []wish        // for each change in the batch
+	batch   *broker.Batch // nil on a single node
+	wishes  []wish        // one for each change in the batch
 	answers []byte        // encoded
 }
 
 // A wish is a frame whose change is in the batch.
 type wish struct {
 	f        amqp.Frame // in the reader's buffer
-	last     string     // the channel's lastQueue before it
-	answered int        // the length of answers with its own
+	last     string     // the channel's lastQueue before this frame
+	answered int        // length of together.answers up to and including this frame's answer
 }
 
-// errWaits says that a frame has to wait for the batch.
-var errWaits = errors.New("other changes come first")
+// errWaits means that a frame has to wait for the batch.
+var errWaits = errors.New("waiting for earlier changes")
 
 func (t *together) waits() bool { return len(t.wishes) > 0 }
 
-// collect puts what m asks for into the batch, if it can be there.
+// collect adds the change that m requests to the batch, and reports whether that was possible.
 func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 	t, a, last := &ch.conn.together, ch.conn.access(), ch.lastQueue
 	var ok, noWait bool
@@ -70,8 +70,9 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 	return true
 }
 
-// agree has the cluster agree on the batch and sends the answers. If a change was not made, the frames behind it are handled again. So is
-// next, if there is one, which has waited for the batch. The error ends the connection.
+// agree submits the batch to the cluster and sends the answers. If a change was not made, the frames after it are put
+// back to be handled again. So is next, a frame that has waited for the batch, unless it is nil. An error ends the
+// connection.
 func (c *conn) agree(next *amqp.Frame) error {
 	t := &c.together
 	done, refusal := t.batch.Agree()
@@ -102,7 +103,7 @@ func (c *conn) agree(next *amqp.Frame) error {
 	}
 	if len(again) > 0 {
 		c.flush()
-		c.pin() // the buffer is another one then
+		c.pin() // PutBack replaces the read buffer
 		c.In.PutBack(again)
 	}
 	return nil

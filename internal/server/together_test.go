@@ -21,7 +21,7 @@ type single struct {
 
 	mu     sync.Mutex // guards the fields below, and is held to apply operations
 	table  mirror.Table
-	rounds int // times that something was agreed on
+	rounds int // rounds of agreement
 }
 
 func (s *single) Self() mirror.NodeID                      { return 1 }
@@ -70,7 +70,7 @@ func clustered(t testing.TB) (*host, *single) {
 	}), s
 }
 
-// What a client of a cluster sends at once is answered as on a node that is alone, and leads to the same, whatever fails.
+// Pipelined requests get the same answers and have the same effects in a cluster as on a single node, whichever fails.
 func TestTogether(t *testing.T) {
 	type on struct {
 		ch amqp.ChannelID

@@ -2,7 +2,7 @@ package server
 
 import "github.com/warrenmq/warren/internal/broker"
 
-// Tap implements broker.Tapped, for what is published: the last frame was the channel's.
+// Tap implements broker.Tapped for publishes, which belong to the channel of the last frame.
 func (c *conn) Tap() broker.Tap { return c.recent.Tap() }
 
 // Tap implements broker.Tapped.

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// What the firehose says of a message is what RabbitMQ 3.13.7 says of the same one.
+// The firehose describes a message in the same way as RabbitMQ 3.13.7.
 func TestFirehose(t *testing.T) {
 	h := start(t, nil)
 	trace := func(on bool) {
@@ -96,7 +96,7 @@ func TestFirehose(t *testing.T) {
 	}
 }
 
-// A direct reply comes from no queue, and the firehose does not tell of its delivery.
+// A direct reply comes from no queue, and the firehose does not report its delivery.
 func TestFirehoseAndDirectReplies(t *testing.T) {
 	h := start(t, nil)
 	_, err := h.broker.PutVHost("/", &broker.Metadata{Tracing: true}, "")

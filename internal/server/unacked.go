@@ -10,13 +10,13 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// unacked are a channel's deliveries that wait for an acknowledgement, in a ring in the order of their tags. Tags of
-// deliveries that need none are missing in it: a channel may have any number of those while one delivery waits.
+// unacked holds a channel's unacknowledged deliveries, in a ring ordered by tag. No-ack deliveries are not stored, so
+// the tags may have gaps: a channel may make any number of those while one delivery is outstanding.
 type unacked struct {
-	ring []unackedDelivery // power of two long
+	ring []unackedDelivery // its length is a power of two
 	head int
 	n    int
-	left int // not settled; those that are settled out of turn stay until they are at the head, or their places are needed
+	left int // unsettled entries; those settled out of order stay until they reach the head or space is needed
 }
 
 type unackedDelivery struct {
@@ -24,27 +24,27 @@ type unackedDelivery struct {
 	handle queue.Handle
 	tag    amqp.DeliveryTag
 	at     uint32 // Unix seconds when it was delivered
-	got    bool   // by basic.get: it does not count for prefetch
+	got    bool   // delivered by basic.get, so it does not count towards the prefetch
 
 	timeout uint16 // see consumer
 }
 
 func (u *unacked) at(i int) *unackedDelivery { return &u.ring[(u.head+i)&(len(u.ring)-1)] }
 
-// add notes a delivery; its tag is greater than all before.
+// add records a delivery. Its tag must be greater than all earlier ones.
 func (u *unacked) add(d unackedDelivery) {
 	u.push(d)
 	u.left++
 }
 
-// find returns the place of the delivery tagged tag; ok is false if none waits by that tag.
+// find returns the index of the delivery with the given tag. ok is false if no such delivery is outstanding.
 func (u *unacked) find(tag amqp.DeliveryTag) (i int, ok bool) {
 	if u.n == 0 || tag < u.at(0).tag || tag > u.at(u.n-1).tag {
 		return 0, false
 	}
 	i = u.n
 	if ahead := tag - u.at(0).tag; ahead < amqp.DeliveryTag(u.n) {
-		i = int(ahead) // if no tag is missing before it
+		i = int(ahead) // correct if there is no gap before it
 	}
 	if i == u.n || u.at(i).tag != tag {
 		i = sort.Search(i, func(i int) bool { return u.at(i).tag >= tag })
@@ -68,7 +68,8 @@ func (u *unacked) push(d unackedDelivery) {
 	u.n++
 }
 
-// compact drops those that were settled out of turn: one delivery may wait while any number of later ones come and go.
+// compact drops the entries that were settled out of order. It bounds the ring when one delivery stays outstanding
+// while any number of later ones are settled.
 func (u *unacked) compact() {
 	n := 0
 	for i := range u.n {
@@ -81,7 +82,7 @@ func (u *unacked) compact() {
 	u.n = n
 }
 
-// putBack returns settlements that a rollback undoes to their places.
+// putBack restores the deliveries whose settlements a rollback undoes. list must be sorted by tag.
 func (u *unacked) putBack(list []txSettle) {
 	if len(list) == 0 {
 		return
@@ -103,8 +104,8 @@ func (u *unacked) putBack(list []txSettle) {
 	}
 }
 
-// take removes the delivery tagged tag, or with multiple all up to it, or with tag 0 all, and calls f with each. It
-// returns false if there is none of that tag; then nothing has changed.
+// take removes the delivery with the given tag and calls f with it. With multiple it does so for all deliveries up to
+// tag, or for all of them if tag is 0. If the tag is unknown, it returns false and changes nothing.
 func (u *unacked) take(tag amqp.DeliveryTag, multiple bool, f func(d *unackedDelivery)) bool {
 	last, ok := u.n-1, multiple
 	if tag != 0 {
@@ -155,7 +156,7 @@ func (ch *channel) settle(id amqp.MethodID, tag uint64, multiple, requeue bool) 
 	return nil
 }
 
-// event returns what a settlement means to the queue.
+// event returns the queue event for a settlement.
 func event(id amqp.MethodID, h queue.Handle, requeue bool) queue.Event {
 	switch {
 	case id == amqp.IDBasicAck:
@@ -182,8 +183,8 @@ func (c *conn) Sweep(now time.Time) {
 	}
 }
 
-// overdue returns the channels with a delivery that was not acknowledged for longer than limit, 0 for ever, or than its
-// consumer or its queue says.
+// overdue returns the channels with a delivery that has been unacknowledged for longer than its timeout. limit applies
+// if neither the consumer nor the queue has a timeout; 0 means none.
 func (c *conn) overdue(now time.Time, limit time.Duration) (late []lateChannel) {
 	c.Out.Lock()
 	defer c.Out.Unlock()
@@ -218,7 +219,8 @@ func (c *conn) overdue(now time.Time, limit time.Duration) (late []lateChannel) 
 	return late
 }
 
-// timeout returns how long a delivery from q may stay unacknowledged, 0 for ever. asked is consumer.timeout; otherwise is for queues that do not say.
+// timeout returns how long a delivery from q may stay unacknowledged; 0 means no limit. asked is consumer.timeout.
+// otherwise applies if neither the consumer nor the queue has a timeout.
 func (ch *channel) timeout(asked uint16, q *queue.Queue, otherwise time.Duration) time.Duration {
 	if asked > 0 {
 		return ch.timeouts[asked-1]
@@ -226,7 +228,7 @@ func (ch *channel) timeout(asked uint16, q *queue.Queue, otherwise time.Duration
 	return ch.conn.vhost.ConsumerTimeout(q, otherwise)
 }
 
-// shorter returns the shorter time; 0 is for ever.
+// shorter returns the shorter of two timeouts, where 0 means no limit.
 func shorter(a, b time.Duration) time.Duration {
 	if a == 0 || b > 0 && b < a {
 		return b
@@ -234,8 +236,8 @@ func shorter(a, b time.Duration) time.Duration {
 	return a
 }
 
-// timeoutIndex returns what unackedDelivery.timeout is for a consumer with these arguments. Like the queue's argument x-consumer-timeout may be
-// anything; milliseconds have a meaning.
+// timeoutIndex returns the value of consumer.timeout for a consumer with these arguments. As on a queue,
+// x-consumer-timeout may have any value, but only a valid number of milliseconds has an effect.
 func (ch *channel) timeoutIndex(args amqp.Table) uint16 {
 	v, _ := args.Lookup("x-consumer-timeout")
 	ms, ok := amqp.Int(v)

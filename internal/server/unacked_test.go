@@ -74,7 +74,7 @@ func TestUnackedAgainstModel(t *testing.T) {
 	}
 }
 
-// A delivery that waits long does not make room for all those that need no acknowledgement meanwhile.
+// A delivery that stays outstanding does not make the ring grow with later no-ack deliveries.
 func TestUnackedGap(t *testing.T) {
 	q := queue.New(queue.Config{Name: "q"}, queue.NoSettings(), nil, 0, queue.Storage{})
 	var u unacked
@@ -90,7 +90,7 @@ func TestUnackedGap(t *testing.T) {
 	}
 }
 
-// Nor does it keep a place for each of those that are acknowledged before it.
+// Nor does the ring keep an entry for each later delivery that is acknowledged first.
 func TestUnackedStraggler(t *testing.T) {
 	q := queue.New(queue.Config{Name: "q"}, queue.NoSettings(), nil, 0, queue.Storage{})
 	var u unacked
