@@ -108,7 +108,7 @@ func (b *behind) frame(f amqp.Frame) {
 	switch id {
 	case 0, amqp.IDBasicPublish:
 		if takes {
-			b.gotPublish = true
+			b.gotPublish, ch.conn.recent = true, ch
 			if ch.frame(f) == nil {
 				return
 			}

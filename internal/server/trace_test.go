@@ -7,6 +7,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 )
 
@@ -106,5 +107,30 @@ func TestFirehoseAndDirectReplies(t *testing.T) {
 	publish(t, server, "", next(t, "request", requests).ReplyTo, "answer")
 	if a := next(t, "reply", replies); string(a.Body) != "answer" {
 		t.Errorf("got %q", a.Body)
+	}
+}
+
+// The firehose names the right channel for publishes that connection.close has overtaken.
+func TestFirehoseBehindClose(t *testing.T) {
+	h := start(t, nil)
+	_, err := h.broker.PutVHost("/", &broker.Metadata{Tracing: true}, "")
+	must(t, err)
+	ch := h.channel()
+	traced := declare(t, ch, "", nil)
+	must(t, ch.QueueBind(traced, "publish.#", "amq.rabbitmq.trace", false, nil))
+	records, err := ch.Consume(traced, "", true, false, false, false, nil)
+	must(t, err)
+
+	r := h.raw()
+	r.open(1)
+	r.open(2)
+	r.send(0, &amqp.ConnectionClose{ReplyCode: 200})
+	r.publish(2, "", "q", false, "first")
+	r.publish(1, "", "q", false, "second")
+	r.flush()
+	for _, want := range []int32{2, 1} {
+		if got := next(t, "a record", records).Headers["channel"]; got != want {
+			t.Errorf("published on channel %v, want %d", got, want)
+		}
 	}
 }
