@@ -103,7 +103,7 @@ func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*
 	return consumers
 }
 
-// consumerInfo describes a consumer, except for the client's address.
+// consumerInfo describes a consumer, except for the client's address. The caller is the reader, or has locked conn.Out.
 func (ch *channel) consumerInfo(c *consumer) broker.ConsumerInfo {
 	q := c.queue.Config()
 	return broker.ConsumerInfo{

@@ -9,6 +9,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
@@ -305,4 +306,29 @@ func TestSharedPrefetch(t *testing.T) {
 	expect("two for a higher limit", 2)
 	must(t, ch.Ack(0, true), ch.TxCommit())
 	expect("all four places are free again", 4)
+}
+
+// The event for a consumer whose queue is deleted is made by the queue's runner, while the channel's reader may add
+// consumers with other timeouts. The race detector checks that both use the lock.
+func TestCancelWhileTimeoutsAreAdded(t *testing.T) {
+	h := start(t, nil)
+	ch, other := h.channel(), h.channel()
+	events, idle := declare(t, other, "", nil), declare(t, other, "idle", nil)
+	must(t, other.QueueBind(events, "consumer.deleted", broker.EventExchange, false, nil))
+	timeout := int32(3_600_000)
+	consume := func(q string) {
+		timeout++
+		_, err := ch.Consume(q, "", false, false, false, true, client.Table{"x-consumer-timeout": timeout})
+		must(t, err)
+	}
+	for range 200 {
+		consume(declare(t, ch, "doomed", nil))
+		declare(t, ch, idle, nil) // the consumer exists now
+		_, err := other.QueueDelete("doomed", false, false, true)
+		must(t, err)
+		for range 5 {
+			consume(idle)
+		}
+		declare(t, other, idle, nil) // the queue is gone now
+	}
 }

@@ -25,7 +25,9 @@ func (ch *channel) tellConsumerGone(c *consumer, cancelled bool) {
 	if !b.Heard() {
 		return
 	}
+	ch.conn.Out.Lock() // the caller may be a queue's runner
 	i := ch.consumerInfo(c)
+	ch.conn.Out.Unlock()
 	if cancelled {
 		b.TellConsumerGone(ch.conn, &i)
 	} else {
