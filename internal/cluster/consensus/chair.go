@@ -27,22 +27,22 @@ type reply struct {
 
 // A chair is what a node knows while it leads the group. All commands of its term come from here, one entry after the other.
 type chair struct {
-	g       *Group
-	term    uint64
-	grants  *mirror.Grants
-	up      map[mirror.NodeID]mirror.Member // whose leases are looked after
-	heard   map[mirror.NodeID]time.Duration // when each last renewed its own
-	callers map[mirror.NodeID]caller        // what each said then, or when that was refused
-	away    map[mirror.NodeID]time.Duration // since when those that are down are
-	looked  time.Duration                   // when look was last called
-	asking  []*request                      // renewals that wait until it is sure that this node leads
-	polls   polls
+	g         *Group
+	term      uint64
+	grants    *mirror.Grants
+	up        map[mirror.NodeID]mirror.Member // whose leases are looked after
+	heard     map[mirror.NodeID]time.Duration // when each last renewed its own
+	callers   map[mirror.NodeID]caller        // what each said then, or when that was refused
+	downSince map[mirror.NodeID]time.Duration // since when those that are down are
+	looked    time.Duration                   // when look was last called
+	asking    []*request                      // renewals that wait until it is sure that this node leads
+	polls     polls
 
 	heralds map[cluster.ID]chan struct{}
 }
 
-// sit answers requests while this node leads, and sends them away while it does not.
-func (g *Group) sit() {
+// lead answers requests while this node leads, and sends them away while it does not.
+func (g *Group) lead() {
 	tick := time.NewTicker(lookAround)
 	defer tick.Stop()
 	var c *chair
@@ -57,7 +57,7 @@ func (g *Group) sit() {
 		case <-g.ctx.Done():
 			return
 		case <-tick.C:
-			g.notePlaces()
+			g.updatePlaces()
 			do = func() { c.look() }
 		case r := <-g.requests:
 			asked = g.waiting(r)
@@ -72,12 +72,12 @@ func (g *Group) sit() {
 			do = func() { c.end(m) }
 		}
 		former := c
-		if c = g.take(c); c != former && former != nil {
-			turnAway(former.asking)
+		if c = g.currentChair(c); c != former && former != nil {
+			rejectAll(former.asking)
 			former.asking = nil
 		}
 		if c == nil {
-			turnAway(asked)
+			rejectAll(asked)
 			continue
 		}
 		do()
@@ -99,9 +99,9 @@ func (g *Group) waiting(r *request) []*request {
 	return list
 }
 
-// take returns the chair of this term, or nil if this node does not lead. A new one begins when all that was decided in former
+// currentChair returns the chair of this term, or nil if this node does not lead. A new one begins when all that was decided in former
 // terms is applied here, and takes every lease for renewed just then.
-func (g *Group) take(c *chair) *chair {
+func (g *Group) currentChair(c *chair) *chair {
 	if g.raft.State() != raft.Leader {
 		return nil
 	}
@@ -114,11 +114,11 @@ func (g *Group) take(c *chair) *chair {
 	}
 	t := now()
 	return &chair{g: g, term: term, grants: mirror.NewGrants(t), looked: t, up: map[mirror.NodeID]mirror.Member{},
-		heard: map[mirror.NodeID]time.Duration{}, callers: map[mirror.NodeID]caller{}, away: map[mirror.NodeID]time.Duration{}, heralds: map[cluster.ID]chan struct{}{}, polls: newPolls()}
+		heard: map[mirror.NodeID]time.Duration{}, callers: map[mirror.NodeID]caller{}, downSince: map[mirror.NodeID]time.Duration{}, heralds: map[cluster.ID]chan struct{}{}, polls: newPolls()}
 }
 
-// turnAway answers requests that only a leader can serve.
-func turnAway(list []*request) {
+// rejectAll answers requests that only a leader can serve.
+func rejectAll(list []*request) {
 	for _, r := range list {
 		r.done <- reply{err: errNoLeader}
 	}
@@ -203,7 +203,7 @@ func (c *chair) propose(commands ...Command) {
 
 // renew grants a lease.
 func (c *chair) renew(body []byte) reply {
-	who, told, has, missing, err := parseRenewal(body)
+	who, applied, has, missing, err := parseRenewal(body)
 	if err != nil {
 		return reply{err: cluster.Refused(err.Error())}
 	}
@@ -218,7 +218,7 @@ func (c *chair) renew(body []byte) reply {
 		return reply{err: errDown}
 	}
 	t := now()
-	if c.called(n.Number, told, has, missing, t); c.aside(n.Number, t) {
+	if c.called(n.Number, applied, has, missing, t); c.aside(n.Number, t) {
 		return reply{err: errNoLeader}
 	}
 	if m, _ := s.table.Node(n.Number); !m.Up {
@@ -255,15 +255,15 @@ func (c *chair) look() {
 		switch {
 		case !n.Up:
 			delete(c.up, n.Node)
-			if since, ok := c.away[n.Node]; !ok {
-				c.away[n.Node] = t
+			if since, ok := c.downSince[n.Node]; !ok {
+				c.downSince[n.Node] = t
 			} else if t-since > giveUpAfter && !n.Gone {
 				gone = append(gone, numbers(giveUp, uint64(n.Node)))
 			}
 		case c.up[n.Node] != n.Member: // taken in just now, with the time of a lease to ask for one
 			c.up[n.Node] = n.Member
 			c.grants.Renew(n.Node, t)
-			delete(c.away, n.Node)
+			delete(c.downSince, n.Node)
 		case c.grants.Over(n.Node, t):
 			over = append(over, uint64(n.Node))
 		}

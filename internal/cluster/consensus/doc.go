@@ -8,7 +8,7 @@
 //	propose.go   from a proposal on any node to its result
 //	command.go   what can be decided, as bytes
 //	state.go     the state machine; registry.go: its nodes; snapshot.go: all of it in a file
-//	chair.go     what the group's leader does: entries, leases, failures; votes.go: who votes; care.go: queues without a good leader
+//	chair.go     what the group's leader does: entries, leases, failures; votes.go: who votes; supervise.go: queues without a good leader
 //	polls.go     whether it still is the leader
 //	lease.go     how this node is taken in, and until when it may deliver
 //	calls.go     questions between nodes

@@ -129,7 +129,7 @@ type Group struct {
 	places map[cluster.ID]string // owned by the chair's goroutine, like gone: where other nodes are
 	gone   map[cluster.ID]time.Duration
 
-	awaited map[mirror.NodeID]int // owned by care: nodes that queues without a leader wait for, and how many do
+	awaited map[mirror.NodeID]int // owned by supervise: nodes that queues without a leader wait for, and how many do
 
 	leaseMu sync.Mutex // guards lease and retired
 	lease   mirror.Lease
@@ -151,8 +151,8 @@ func Open(o Options) (*Group, error) {
 	}
 	g.linkPlaces()
 	g.tasks.Go(g.carry) // all end with ctx
-	g.tasks.Go(g.sit)
-	g.tasks.Go(g.care)
+	g.tasks.Go(g.lead)
+	g.tasks.Go(g.supervise)
 	g.tasks.Go(g.live)
 	return g, nil
 }

@@ -54,9 +54,9 @@ func (g *Group) linkPlaces() {
 	}
 }
 
-// notePlaces links with nodes that are new or have moved. Old entries of the log, applied again after a start, have old
+// updatePlaces links with nodes that are new or have moved. Old entries of the log, applied again after a start, have old
 // addresses; so it begins when this start was taken in.
-func (g *Group) notePlaces() {
+func (g *Group) updatePlaces() {
 	if !g.isReady() {
 		return
 	}

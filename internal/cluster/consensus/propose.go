@@ -28,13 +28,13 @@ const (
 type proposal struct {
 	ctx  context.Context
 	body []byte       // packed commands
-	fate atomic.Int32 // waiting, then taken or dropped
+	fate atomic.Int32 // waiting, then claimed or dropped
 	done chan result  // capacity 1
 }
 
 const (
 	waiting int32 = iota
-	taken         // by the carrier: it may be decided from now on
+	claimed       // by the carrier: it may be decided from now on
 	dropped       // by the proposer, who does not wait any more
 )
 
@@ -153,7 +153,7 @@ func (g *Group) bring(number uint64, list *[]*proposal) (o outcome, err error) {
 	b := bundle{from: g.self, number: number}
 	kept := (*list)[:0]
 	for _, p := range *list {
-		if p.fate.CompareAndSwap(waiting, taken) {
+		if p.fate.CompareAndSwap(waiting, claimed) {
 			kept = append(kept, p)
 			b.proposals = append(b.proposals, p.body)
 		}

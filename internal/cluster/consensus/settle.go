@@ -55,7 +55,7 @@ func (g *Group) reach(ctx context.Context, question []byte) error {
 	s := g.state
 	for {
 		s.mu.Lock()
-		if s.told >= index {
+		if s.reported >= index {
 			s.mu.Unlock()
 			return nil
 		}

@@ -88,7 +88,7 @@ func (s *state) Restore(from io.ReadCloser) error {
 	}
 	s.mu.Unlock()
 	s.serves = false // all decisions are told anew, if this process was taken in
-	s.tell(index, nil)
+	s.report(index, nil)
 	s.done(last, index, nil)
 	return nil
 }

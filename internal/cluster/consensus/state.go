@@ -20,12 +20,12 @@ type state struct {
 
 	serves bool // owned by raft's goroutine: this process was taken in, so decisions are told
 
-	mu    sync.RWMutex // guards the fields below; only raft's goroutine changes them, but for moved
-	index uint64       // of the last entry that was applied
-	reg   registry
-	table *mirror.Table
-	told  uint64        // of the last entry that Definitions and Queues know
-	moved chan struct{} // closed when told rises; nil if nobody waits for that
+	mu       sync.RWMutex // guards the fields below; only raft's goroutine changes them, but for moved
+	index    uint64       // of the last entry that was applied
+	reg      registry
+	table    *mirror.Table
+	reported uint64        // of the last entry that Definitions and Queues know
+	moved    chan struct{} // closed when reported rises; nil if nobody waits for that
 }
 
 // A result is what a proposal has led to.
@@ -119,16 +119,16 @@ func (s *state) Apply(l *raft.Log) any {
 			own = append(own, func() { s.done(b.number, l.Index, results) })
 		}
 	}
-	s.tell(l.Index, place.changes)
+	s.report(l.Index, place.changes)
 	for _, f := range own { // the proposer finds everything in place
 		f()
 	}
 	return refused
 }
 
-// tell notes that an entry was applied. Before this process was taken in it has no part in anything: what was decided
+// report notes that an entry was applied. Before this process was taken in it has no part in anything: what was decided
 // until then comes as a whole.
-func (s *state) tell(index uint64, changes []mirror.Change) {
+func (s *state) report(index uint64, changes []mirror.Change) {
 	s.mu.Lock()
 	s.index = index
 	n := s.reg.find(s.self.Node)
@@ -142,7 +142,7 @@ func (s *state) tell(index uint64, changes []mirror.Change) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.told = index
+	s.reported = index
 	if s.moved != nil {
 		close(s.moved)
 		s.moved = nil
@@ -206,18 +206,18 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 		return v, err
 	}
 	s.mu.Lock()
-	changes, follow, err := s.decide(from, c[0], c[1:])
+	changes, after, err := s.decide(from, c[0], c[1:])
 	s.mu.Unlock()
 	place.changes = append(place.changes, changes...)
-	if follow != nil {
-		follow(place)
+	if after != nil {
+		after(place)
 	}
 	return nil, err
 }
 
-// decide does a command that is not Definitions' business. What these have to do about it is returned as follow, for after the
+// decide does a command that is not Definitions' business. What these have to do about it is returned as after, for after the
 // mutex, which the caller holds.
-func (s *state) decide(from cluster.Identity, kind byte, c []byte) (changes []mirror.Change, follow func(Placement), err error) {
+func (s *state) decide(from cluster.Identity, kind byte, c []byte) (changes []mirror.Change, after func(Placement), err error) {
 	var a, b, n uint64
 	switch kind {
 	case boot:
@@ -236,12 +236,12 @@ func (s *state) decide(from cluster.Identity, kind byte, c []byte) (changes []mi
 		}
 		m := node.Member()
 		if starts {
-			follow = func(p Placement) { s.defs.Restarted(m, p) }
+			after = func(p Placement) { s.defs.Restarted(m, p) }
 		}
 		if b == wiped {
 			changes = s.table.Wipe(m.Node)
 		}
-		return append(changes, s.table.Boot(m, node.Role, b == clean)...), follow, nil
+		return append(changes, s.table.Boot(m, node.Role, b == clean)...), after, nil
 	case forget:
 		var id cluster.ID
 		if err := id.UnmarshalText(c); err != nil {

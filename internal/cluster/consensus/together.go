@@ -54,36 +54,36 @@ func (g *Group) renewal() []byte {
 	var missing []uint64
 	ready := now()-g.opened > linkTime
 	g.state.mu.RLock()
-	told := g.state.told
+	applied := g.state.reported
 	for _, n := range g.state.reg.Nodes {
 		if ready && n.Who.Node != g.self.Node && !g.net.Reaches(n.Who.Node) {
 			missing = append(missing, uint64(n.Number))
 		}
 	}
 	g.state.mu.RUnlock()
-	return pack(nil, g.who(), numbers(0, append([]uint64{told, g.raft.LastIndex()}, missing...)...)[1:])
+	return pack(nil, g.who(), numbers(0, append([]uint64{applied, g.raft.LastIndex()}, missing...)...)[1:])
 }
 
-// parseRenewal reads what renewal has written. told is up to where the node has applied the log, has up to where it has written that.
-func parseRenewal(body []byte) (who cluster.Identity, told, has uint64, missing []mirror.NodeID, err error) {
+// parseRenewal reads what renewal has written. applied is up to where the node has applied the log, has up to where it has written that.
+func parseRenewal(body []byte) (who cluster.Identity, applied, has uint64, missing []mirror.NodeID, err error) {
 	items, err := unpack(body)
 	if err != nil || len(items) != 2 {
 		return who, 0, 0, nil, errDamaged
 	}
-	list, err := take(items[1], &told, &has)
+	list, err := take(items[1], &applied, &has)
 	for err == nil && len(list) > 0 {
 		var n uint64
 		list, err = take(list, &n)
 		missing = append(missing, mirror.NodeID(n))
 	}
-	return who, told, has, missing, errors.Join(err, who.UnmarshalText(items[0]))
+	return who, applied, has, missing, errors.Join(err, who.UnmarshalText(items[0]))
 }
 
 // called notes what a node says. The caller holds the state's mutex.
-func (c *chair) called(n mirror.NodeID, told, has uint64, missing []mirror.NodeID, t time.Duration) {
+func (c *chair) called(n mirror.NodeID, applied, has uint64, missing []mirror.NodeID, t time.Duration) {
 	one := c.callers[n]
 	one.at, one.missing = t, missing
-	one.applied.reached(told, c.g.state.index, t)
+	one.applied.reached(applied, c.g.state.index, t)
 	one.written.reached(has, c.g.state.index, t)
 	c.callers[n] = one
 }

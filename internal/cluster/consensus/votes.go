@@ -23,7 +23,7 @@ func (c *chair) vote() {
 		servers := f.Configuration().Servers
 		change := c.nextChange(servers)
 		if change == nil {
-			c.noteOut(servers)
+			c.proposeOut(servers)
 			return
 		}
 		if err := change().Error(); err != nil {
@@ -84,8 +84,8 @@ func (c *chair) nextChange(servers []raft.Server) func() raft.Future {
 	return nil
 }
 
-// noteOut has it decided that nodes that were removed are out of raft's configuration.
-func (c *chair) noteOut(servers []raft.Server) {
+// proposeOut has it decided that nodes that were removed are out of raft's configuration.
+func (c *chair) proposeOut(servers []raft.Server) {
 	var commands []Command
 	c.g.state.mu.RLock()
 	for _, id := range c.g.state.reg.Leaving {

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	giveUpAfter = 10 * time.Minute // away, and others get its mirrors
-	maxOrphans  = 10_000           // queues that are asked about at once
-	maxMoves    = 100              // leaderships that are moved at once, or stay because the queue is in use
-	careTime    = 2 * time.Second  // for one round of questions
-	careAgain   = time.Second      // between two rounds, if the first has changed nothing
+	giveUpAfter    = 10 * time.Minute // away, and others get its mirrors
+	maxOrphans     = 10_000           // queues that are asked about at once
+	maxMoves       = 100              // leaderships that are moved at once, or stay because the queue is in use
+	superviseTime  = 2 * time.Second  // for one round of questions
+	superviseAgain = time.Second      // between two rounds, if the first has changed nothing
 )
 
-// care is the leader's second task: nodes whose processes have ended, queues that nobody may lead without losing messages, and those that are better led elsewhere.
+// supervise is the leader's second task: nodes whose processes have ended, queues that nobody may lead without losing messages, and those that are better led elsewhere.
 // It asks other nodes, so it must not keep the chair waiting.
-func (g *Group) care() {
+func (g *Group) supervise() {
 	tick := time.NewTicker(lookAround)
 	defer tick.Stop()
 	var seen uint64        // the log's index at the last look
@@ -35,23 +35,23 @@ func (g *Group) care() {
 		if g.leader() != g.self.Node {
 			continue
 		}
-		ctx, stop := context.WithTimeout(g.ctx, careTime)
-		g.miss(ctx)
+		ctx, stop := context.WithTimeout(g.ctx, superviseTime)
+		g.findEnded(ctx)
 		g.state.mu.RLock()
 		index := g.state.index
 		g.state.mu.RUnlock()
 		if index != seen || next != 0 && now() >= next {
 			orphans, moves := g.adopt(ctx), g.move(ctx, maxMoves, false)
 			if seen, next = index, 0; orphans+moves > 0 {
-				next = now() + careAgain
+				next = now() + superviseAgain
 			}
 		}
 		stop()
 	}
 }
 
-// miss looks for nodes whose processes have ended: their leases need not run out. One that is frozen or cut off is none of these.
-func (g *Group) miss(ctx context.Context) {
+// findEnded looks for nodes whose processes have ended: their leases need not run out. One that is frozen or cut off is none of these.
+func (g *Group) findEnded(ctx context.Context) {
 	g.state.mu.RLock()
 	up := g.upNodes(true)
 	g.state.mu.RUnlock()
@@ -85,7 +85,7 @@ func (g *Group) adopt(ctx context.Context) int {
 	})
 	up := g.upNodes(false)
 	s.mu.RUnlock()
-	g.tellWaiting(waiting)
+	g.logWaiting(waiting)
 	if len(orphans) == 0 {
 		return 0
 	}
@@ -134,10 +134,10 @@ func (g *Group) adopt(ctx context.Context) int {
 	return len(orphans)
 }
 
-// tellWaiting tells operators which nodes queues wait for, once.
-func (g *Group) tellWaiting(waiting map[mirror.NodeID]int) {
+// logWaiting tells operators which nodes queues wait for, once.
+func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
 	for n, queues := range waiting {
-		if _, told := g.awaited[n]; !told {
+		if _, logged := g.awaited[n]; !logged {
 			g.log.Warn("queues waiting for the only node with all of their messages", "node", g.names([]uint64{uint64(n)}), "queues", queues)
 		}
 	}
