@@ -189,7 +189,7 @@ func (n *Node) release(stopped bool) {
 			n.broker.Stop() // it may want to have things agreed on
 		}
 		m.close()
-		defer m.rested(stopped)
+		defer m.markClean(stopped)
 	}
 	if n.store != nil {
 		if err := n.store.Close(); err != nil {

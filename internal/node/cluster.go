@@ -111,7 +111,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 		return errors.New("this node has definitions of its own, which would be lost if it joined a cluster: 'mqctl join_cluster' deletes them, and so does an empty data folder")
 	}
 	if len(join) > 0 && m.settings.ByPods() {
-		m.succeed(m.ctx, join)
+		m.replaceFormer(m.ctx, join)
 	}
 	if founds {
 		if err := cluster.WriteFile(filepath.Join(m.dir, founderFile), nil); err != nil {
@@ -133,7 +133,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 		m.tasks.Go(m.warn)
 	}
 	if err := m.started(); err != nil {
-		return m.returns(err)
+		return m.podRefusal(err)
 	}
 	if err := m.found(old); err != nil {
 		return err
@@ -361,14 +361,14 @@ func (m *member) seek() {
 	if err != nil {
 		return // or later
 	}
-	if err := m.returns(m.gossip.Join(m.ctx, p.addresses)); err == errForgotten && !m.valid() {
+	if err := m.podRefusal(m.gossip.Join(m.ctx, p.addresses)); err == errForgotten && !m.valid() {
 		m.stop(err)
 	}
 }
 
-// tellLease tells the operator when the node cannot serve because it is cut off, and when it can again. The time of the data folder's lock is
+// reportLease tells the operator when the node cannot serve because it is cut off, and when it can again. The time of the data folder's lock is
 // when it last could, see Remains.
-func (m *member) tellLease() {
+func (m *member) reportLease() {
 	cut := !m.valid()
 	if now := time.Now(); !cut {
 		os.Chtimes(m.node.lock.Name(), now, now) // or a second later
@@ -450,8 +450,8 @@ func (m *member) close() {
 	}
 }
 
-// rested notes that all files are closed in order. stopped says that the node has served before.
-func (m *member) rested(stopped bool) {
+// markClean notes that all files are closed in order. stopped says that the node has served before.
+func (m *member) markClean(stopped bool) {
 	if !stopped && !m.clean {
 		return
 	}

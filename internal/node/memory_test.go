@@ -32,7 +32,7 @@ func TestAvailableMemory(t *testing.T) {
 
 // Memory goes back to the system when a burst of work is over, and not for little.
 func TestRest(t *testing.T) {
-	var r rest
+	var r shrinker
 	for i, tt := range []struct {
 		allocated, live uint64 // since the last look, MiB
 		want            bool

@@ -75,8 +75,8 @@ type Node struct {
 	slow   atomic.Bool                   // writing it takes far too long
 	owners atomic.Pointer[broker.Broker] // of what is in the message log; nil until they are there
 
-	reserved bool // the reserve exists; owned by watch
-	rest     rest // owned by watch
+	reserved bool     // the reserve exists; owned by watch
+	shrinker shrinker // owned by watch
 	broker   *broker.Broker
 	front    *front.Front
 	server   *server.Server
@@ -395,9 +395,9 @@ func (n *Node) watch() {
 			n.broker.Alarms.CheckMemory()
 			n.checkDisk()
 			TuneCollector()
-			n.giveBack()
+			n.shrink()
 			if m := n.member.Load(); m != nil {
-				m.tellLease()
+				m.reportLease()
 			}
 		case now := <-turn.C:
 			n.broker.Turn(now, n.levels())

@@ -17,9 +17,9 @@ import (
 type book struct {
 	names atomic.Pointer[names]
 
-	mu     sync.Mutex                      // guards the fields below, and has calls about links come in order
-	linked map[cluster.ID]cluster.Identity // that are now
-	told   map[cluster.ID]mirror.Member
+	mu       sync.Mutex                      // guards the fields below, and has calls about links come in order
+	linked   map[cluster.ID]cluster.Identity // that are now
+	reported map[cluster.ID]mirror.Member
 }
 
 // names never change; there are new ones when a node comes or goes.
@@ -30,7 +30,7 @@ type names struct {
 }
 
 func newBook() *book {
-	b := &book{linked: map[cluster.ID]cluster.Identity{}, told: map[cluster.ID]mirror.Member{}}
+	b := &book{linked: map[cluster.ID]cluster.Identity{}, reported: map[cluster.ID]mirror.Member{}}
 	b.learn(nil)
 	return b
 }
@@ -67,8 +67,8 @@ func (b *book) linking(f func(mirror.Member)) {
 	defer b.mu.Unlock()
 	for id, who := range b.linked {
 		m := mirror.Member{Node: b.number(id), Boot: who.Start}
-		if _, told := b.told[id]; !told && m.Node != 0 {
-			b.told[id] = m
+		if _, reported := b.reported[id]; !reported && m.Node != 0 {
+			b.reported[id] = m
 			f(m)
 		}
 	}
@@ -98,11 +98,11 @@ func (m *member) Unlinked(who cluster.Identity, why error) {
 	m.hub.Unlinked(who)
 	m.book.mu.Lock()
 	defer m.book.mu.Unlock()
-	if n, told := m.book.told[who.Node]; told {
+	if n, reported := m.book.reported[who.Node]; reported {
 		m.replicas.Unlinked(n.Node)
 	}
 	delete(m.book.linked, who.Node)
-	delete(m.book.told, who.Node)
+	delete(m.book.reported, who.Node)
 }
 
 // Received implements cluster.Handler.

@@ -28,7 +28,7 @@ func (n *Node) Reload() error {
 		n.setLimits(next)
 		n.front.SetSocketMax(next.SocketMax)
 		n.server.SetLimits(clientLimits(next))
-		n.followUsers(was, next)
+		n.updateUsers(was, next)
 	}
 	if err := n.logs.Reopen(); err != nil {
 		n.log.Error("log files not reopened", "error", err)

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// A rest finds the moments at which memory that a burst of work has left behind can go back to the system. By itself the
+// A shrinker finds the moments at which memory that a burst of work has left behind can go back to the system. By itself the
 // collector comes when the heap has grown to a multiple of what is live, or after two minutes, and the process keeps most of
 // what it frees.
-type rest struct {
+type shrinker struct {
 	allocated uint64 // bytes since the process started, at the last look
 	given     uint64 // the same when memory went back last
 	idle      int    // looks since the node had something to do
@@ -25,26 +25,26 @@ const (
 var anyway = []int{3, 4, 60}
 
 // look is to be called once a second. live is what the last collection left.
-func (r *rest) look(allocated, live uint64) (giveBack bool) {
-	quiet := allocated-r.allocated <= quietBytes
-	r.allocated = allocated
+func (s *shrinker) look(allocated, live uint64) (shrink bool) {
+	quiet := allocated-s.allocated <= quietBytes
+	s.allocated = allocated
 	if !quiet {
-		r.idle = 0
+		s.idle = 0
 		return false
 	}
-	r.idle++
-	if !slices.Contains(anyway, r.idle) && allocated-r.given < max(worthBytes, live/8) {
+	s.idle++
+	if !slices.Contains(anyway, s.idle) && allocated-s.given < max(worthBytes, live/8) {
 		return false
 	}
-	r.given = allocated
+	s.given = allocated
 	return true
 }
 
-// giveBack returns memory to the system if the node has nothing else to do.
-func (n *Node) giveBack() {
+// shrink returns memory to the system if the node has nothing else to do.
+func (n *Node) shrink() {
 	samples := [...]metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples[:])
-	if n.rest.look(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
+	if n.shrinker.look(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
 		debug.FreeOSMemory()
 	}
 }

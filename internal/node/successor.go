@@ -16,17 +16,17 @@ import (
 // an operator has to reset such a node.
 var errForgotten = errors.New("the cluster has forgotten this node while it was away: it joins as a new one")
 
-// returns says what a refusal means for a pod.
-func (m *member) returns(err error) error {
+// podRefusal says what a refusal means for a pod.
+func (m *member) podRefusal(err error) error {
 	if m.settings.ByPods() && errors.Is(err, consensus.Removed(m.net.Self().Node)) {
 		return errForgotten
 	}
 	return err
 }
 
-// succeed has the cluster forget the node of this one's name, if that is its pod's. Kubernetes runs no two pods of
+// replaceFormer has the cluster forget the node of this one's name, if that is its pod's. Kubernetes runs no two pods of
 // one name, so that node is gone, and its disk with it. Elsewhere an operator has to say so.
-func (m *member) succeed(ctx context.Context, join []cluster.ID) {
+func (m *member) replaceFormer(ctx context.Context, join []cluster.ID) {
 	patience, stop := context.WithTimeout(ctx, noticeTime)
 	defer stop()
 	for {

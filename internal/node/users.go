@@ -9,10 +9,10 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
-// followUsers brings what has changed of the users in the settings into the broker: who is new gets made, a new password or
+// updateUsers brings what has changed of the users in the settings into the broker: who is new gets made, a new password or
 // other tags count from now on, and so do permissions in all vhosts that fit. Who is no longer in the settings stays as he is,
 // as does what operators have changed meanwhile and the settings have not.
-func (n *Node) followUsers(was, is *config.Config) {
+func (n *Node) updateUsers(was, is *config.Config) {
 	users := n.broker.Users()
 	users.SetLoopbackUsers(is.LoopbackUsers)
 	users.SetCredentials(is.Credentials)
