@@ -58,7 +58,7 @@ func (i Identity) Is(other Identity) bool { return i.Node == other.Node && i.pro
 
 // Succeeds returns nil if i is the same process as former, or a later start of its node. Otherwise the data folder was
 // copied or restored, and the error explains it.
-func (i Identity) Succeeds(former Identity) error { return former.follows(i, false) }
+func (i Identity) Succeeds(former Identity) error { return former.checkSuccessor(i, false) }
 
 // MarshalText and UnmarshalText are for storing the identity of a process.
 func (i Identity) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, i.introduction()), nil }

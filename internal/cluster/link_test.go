@@ -135,8 +135,8 @@ func TestLateBytes(t *testing.T) {
 	}
 }
 
-// TestFollows checks which processes may replace a node that is or was linked.
-func TestFollows(t *testing.T) {
+// TestCheckSuccessor checks which processes may replace a node that is or was linked.
+func TestCheckSuccessor(t *testing.T) {
 	was := Identity{Node: ID{1}, Start: 5, process: ID{5}}
 	for _, tt := range []struct {
 		name  string
@@ -150,7 +150,7 @@ func TestFollows(t *testing.T) {
 		{"a copy started as often", Identity{Node: ID{1}, Start: 5, process: ID{6}}, false, "was copied"},
 		{"an old data folder", Identity{Node: ID{1}, Start: 4, process: ID{4}}, false, "restored or copied"},
 	} {
-		err := was.follows(tt.comes, tt.alive)
+		err := was.checkSuccessor(tt.comes, tt.alive)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %v, want %q", tt.name, err, tt.want)
 		}

@@ -224,7 +224,7 @@ func (n *Net) take(ctx context.Context, who Identity, conn net.Conn) (*link, err
 		n.mu.Lock()
 		p := n.peer(who.Node)
 		old := p.link
-		err := p.last.follows(who, old != nil)
+		err := p.last.checkSuccessor(who, old != nil)
 		if err == nil {
 			err = n.self.meets(who) // SetCluster may have been called since the greeting
 		}

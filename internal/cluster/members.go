@@ -169,7 +169,7 @@ func (g *gossip) NotifyJoin(n *memberlist.Node) {
 	if err == nil {
 		g.n.Link(m.ID, m.Address)
 	}
-	g.note(m, err == nil)
+	g.setAlive(m, err == nil)
 }
 
 func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.NotifyJoin(n) }
@@ -177,10 +177,10 @@ func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.NotifyJoin(n) }
 // NotifyLeave does not end the link: the node may be alive after all, and if it returns it needs a link.
 func (g *gossip) NotifyLeave(n *memberlist.Node) {
 	m, _ := member(n)
-	g.note(m, false)
+	g.setAlive(m, false)
 }
 
-func (g *gossip) note(m Member, alive bool) {
+func (g *gossip) setAlive(m Member, alive bool) {
 	g.mu.Lock()
 	delete(g.alive, m.ID)
 	if alive {

@@ -238,7 +238,7 @@ func (n *Net) admit(what purpose, from Identity) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.peers[from.Node]; p != nil {
-		return p.last.follows(from, p.link != nil)
+		return p.last.checkSuccessor(from, p.link != nil)
 	}
 	return nil
 }

@@ -47,10 +47,10 @@ func (i Identity) meets(other Identity) error {
 	return nil
 }
 
-// follows returns an error if other cannot be a successor of i, the latest linked incarnation of the same node. alive
-// reports whether i still has a link. After a restart it may take a second until the old link breaks. Until then the
-// new process is refused like a copy of the node; afterwards it is accepted.
-func (i Identity) follows(other Identity, alive bool) error {
+// checkSuccessor returns an error if other cannot be a successor of i, the latest linked incarnation of the same node.
+// alive reports whether i still has a link. After a restart it may take a second until the old link breaks. Until then
+// the new process is refused like a copy of the node; afterwards it is accepted.
+func (i Identity) checkSuccessor(other Identity, alive bool) error {
 	switch {
 	case i.Node == ID{} || i.process == other.process:
 		return nil
