@@ -11,28 +11,28 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 )
 
-// Mark is the first byte of the calls between nodes that are this package's. The node's cluster.Handler gives those to Called.
+// Mark is the first byte of this package's calls between nodes. The node's cluster.Handler passes such calls to Called.
 const Mark = 'C'
 
-// What is asked comes after Mark.
+// The kind of a request, in the byte after Mark.
 const (
-	isBundle   byte = iota + 1 // of the leader: have it decided
-	isRenewal                  // of the leader: renew the lease of this process
-	isOut                      // of the leader: does the group do without the vote of this node?
-	isPosition                 // of any node: how much it has of queues
-	isHandOver                 // of any node: let others lead queues
-	isApplied                  // of any node: answer when you have applied the log up to here
-	isBalance                  // of any node: let others lead queues that are not in use
+	isBundle   byte = iota + 1 // to the leader: commit a bundle
+	isRenewal                  // to the leader: renew the lease of this process
+	isOut                      // to the leader: is this node out of raft's configuration?
+	isPosition                 // to any node: report its positions in queues
+	isHandOver                 // to any node: hand a queue over
+	isApplied                  // to any node: answer when the log is applied up to an index
+	isBalance                  // to any node: hand a queue over unless it is in use
 
-	passedOn = 0x80 // a question to the leader that was put to another node first
+	passedOn = 0x80 // flag: another node has forwarded this request to the leader
 )
 
 // The first byte of an answer.
 const (
-	isDone    byte = iota // and what was asked for
-	isAgain               // there is no leader, or another one
-	isDown                // the lease is over: the node must be taken in again
-	isRefused             // and why
+	isDone    byte = iota // followed by the result
+	isAgain               // there is no leader, or the leader has changed
+	isDown                // the lease has expired: the node must be admitted again
+	isRefused             // followed by the reason
 )
 
 var (
@@ -40,7 +40,8 @@ var (
 	errDown     = errors.New("the lease of the node is over")
 )
 
-// leader returns which node leads the group, as far as this one knows. It is not this one while its disk hangs: others may know better by then.
+// leader returns the group's leader as known to this node, or the zero ID. It does not return this node while its disk
+// hangs, because the others may have elected a new leader meanwhile.
 func (g *Group) leader() (id cluster.ID) {
 	_, name := g.raft.LeaderWithID()
 	if id.UnmarshalText([]byte(name)) != nil || id == g.self.Node && g.store.hangs() {
@@ -49,15 +50,16 @@ func (g *Group) leader() (id cluster.ID) {
 	return id
 }
 
-// reachable reports whether there is somebody to ask.
+// reachable reports whether there is a node to send requests to.
 func (g *Group) reachable() bool {
 	return g.leader() != cluster.ID{} || g.joins()
 }
 
-// joins reports whether this node has to ask others for the group, because it has heard nothing of it yet.
+// joins reports whether this node must reach the group through Options.Join, because its own log is still empty.
 func (g *Group) joins() bool { return len(g.options.Join) > 0 && g.raft.LastIndex() == 0 }
 
-// askLeader asks the group's leader, wherever it is. If this node does not know, others may.
+// askLeader sends a request to the group's leader. If the leader is unknown, it tries the other nodes, which forward
+// the request.
 func (g *Group) askLeader(ctx context.Context, what byte, body []byte) (answer []byte, err error) {
 	leader := g.leader()
 	if leader == g.self.Node {
@@ -107,12 +109,12 @@ func (g *Group) ask(ctx context.Context, to cluster.ID, question []byte) ([]byte
 	return nil, errNoLeader
 }
 
-// Called answers other nodes, as cluster.Handler has it.
+// Called answers calls from other nodes; see cluster.Handler.
 func (g *Group) Called(ctx context.Context, _ cluster.ID, body []byte) ([]byte, error) {
 	if len(body) < 2 || body[0] != Mark {
 		return nil, errDamaged
 	}
-	what, body := body[1], bytes.Clone(body[2:]) // it may be in the log when the caller has gone
+	what, body := body[1], bytes.Clone(body[2:]) // the log may keep it after the caller has returned
 	var answer []byte
 	var err error
 	switch leader := g.leader(); {
@@ -123,7 +125,7 @@ func (g *Group) Called(ctx context.Context, _ cluster.ID, body []byte) ([]byte, 
 	case what == isApplied:
 		err = g.reach(ctx, body)
 	case leader == g.self.Node && what&^passedOn == isBundle && !g.isReady():
-		err = errNoLeader // a node that founds a cluster is its first
+		err = errNoLeader // the founder of a cluster must be admitted first
 	case leader == g.self.Node:
 		answer, err = g.answer(ctx, what&^passedOn, body)
 	case leader == cluster.ID{} || what&passedOn != 0:
@@ -143,7 +145,7 @@ func (g *Group) Called(ctx context.Context, _ cluster.ID, body []byte) ([]byte, 
 	return []byte{isAgain}, nil
 }
 
-// answer has this node, which leads, do what is asked.
+// answer handles a request to the leader, which is this node.
 func (g *Group) answer(ctx context.Context, what byte, body []byte) ([]byte, error) {
 	if what == isOut {
 		return nil, g.isOut(body)
@@ -170,7 +172,7 @@ func (g *Group) answer(ctx context.Context, what byte, body []byte) ([]byte, err
 	}
 }
 
-// isReady reports whether this start of the node was taken in.
+// isReady reports whether the admission of this incarnation is settled: it was admitted or refused.
 func (g *Group) isReady() bool {
 	select {
 	case <-g.ready:

@@ -9,46 +9,47 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// lookAround is how often the leader looks for leases that are over and for votes to give.
+// lookAround is how often the leader checks for expired leases and for changes to the voters.
 const lookAround = 200 * time.Millisecond
 
-// A request to the leader waits for its turn.
+// A request is a bundle or a lease renewal that waits for the leader's loop.
 type request struct {
 	what byte
 	body []byte
-	at   time.Duration // when it came
+	at   time.Duration // time of arrival
 	done chan reply    // capacity 1
 }
 
 type reply struct {
-	index uint64 // of the last command of the log
+	index uint64 // index of the last command in the log
 	err   error
 }
 
-// A chair is what a node knows while it leads the group. All commands of its term come from here, one entry after the other.
+// A chair is a node's state while it leads the group, for one term. It appends all commands of that term, one entry at
+// a time.
 type chair struct {
 	g         *Group
 	term      uint64
 	grants    *mirror.Grants
-	up        map[mirror.NodeID]mirror.Member // whose leases are looked after
-	heard     map[mirror.NodeID]time.Duration // when each last renewed its own
-	callers   map[mirror.NodeID]caller        // what each said then, or when that was refused
-	downSince map[mirror.NodeID]time.Duration // since when those that are down are
-	looked    time.Duration                   // when look was last called
-	asking    []*request                      // renewals that wait until it is sure that this node leads
+	up        map[mirror.NodeID]mirror.Member // incarnations whose leases are tracked
+	heard     map[mirror.NodeID]time.Duration // time of each node's last successful renewal
+	callers   map[mirror.NodeID]caller        // each node's last renewal request, granted or not
+	downSince map[mirror.NodeID]time.Duration // for nodes that are down
+	looked    time.Duration                   // time of the last call of look
+	asking    []*request                      // renewals that wait until this node's leadership is confirmed
 	polls     polls
 
 	heralds map[cluster.ID]chan struct{}
 }
 
-// lead answers requests while this node leads, and sends them away while it does not.
+// lead is the leader's loop. It serves requests while this node leads the group, and rejects them otherwise.
 func (g *Group) lead() {
 	tick := time.NewTicker(lookAround)
 	defer tick.Stop()
 	var c *chair
 	for {
 		var asked []*request
-		var do func() // if this node leads
+		var do func() // called only if this node leads
 		var answers chan poll
 		if c != nil {
 			answers = c.polls.answers
@@ -84,7 +85,7 @@ func (g *Group) lead() {
 	}
 }
 
-// waiting returns r and whatever else waits, up to a size.
+// waiting returns r and the other pending requests, up to a size limit.
 func (g *Group) waiting(r *request) []*request {
 	list := []*request{r}
 	for size := len(r.body); size < 4*maxBundle; {
@@ -99,8 +100,8 @@ func (g *Group) waiting(r *request) []*request {
 	return list
 }
 
-// currentChair returns the chair of this term, or nil if this node does not lead. A new one begins when all that was decided in former
-// terms is applied here, and takes every lease for renewed just then.
+// currentChair returns the chair of the current term, or nil if this node does not lead. A new chair starts once all
+// entries of earlier terms are applied here, and treats every lease as renewed at that moment.
 func (g *Group) currentChair(c *chair) *chair {
 	if g.raft.State() != raft.Leader {
 		return nil
@@ -117,15 +118,16 @@ func (g *Group) currentChair(c *chair) *chair {
 		heard: map[mirror.NodeID]time.Duration{}, callers: map[mirror.NodeID]caller{}, downSince: map[mirror.NodeID]time.Duration{}, heralds: map[cluster.ID]chan struct{}{}, polls: newPolls()}
 }
 
-// rejectAll answers requests that only a leader can serve.
+// rejectAll answers requests with errNoLeader.
 func rejectAll(list []*request) {
 	for _, r := range list {
 		r.done <- reply{err: errNoLeader}
 	}
 }
 
-// serve has bundles decided, as one entry. Leases are renewed meanwhile, as if that had been before: where disks or networks are slow, nodes would
-// lose them while they wait. None of what nodes propose takes a queue from a leader that has not asked for it.
+// serve commits bundles as one entry. Meanwhile it keeps renewing leases, as if the renewals had come before the entry:
+// otherwise nodes would lose their leases while they wait for a slow disk or network. This is safe because no proposal
+// of a node takes a queue from a leader that has not asked for that.
 func (c *chair) serve(list []*request) {
 	var bundles []*request
 	var entry []byte
@@ -145,7 +147,7 @@ func (c *chair) serve(list []*request) {
 		err     error
 	}
 	decided := make(chan outcome, 1)
-	go func() { // ends with the decision, or when this node leads no more
+	go func() { // ends with the commit, or when this node loses the leadership
 		refused, err := c.apply(entry)
 		decided <- outcome{refused, err}
 	}()
@@ -170,7 +172,8 @@ func (c *chair) serve(list []*request) {
 	}
 }
 
-// early reports whether a bundle is from a node that wants to join before the one that founds the cluster is in it: that one is the first.
+// early reports whether a bundle comes from a node that tries to join before the cluster's founder is registered. The
+// founder must be the first.
 func (c *chair) early(body []byte) bool {
 	s := c.g.state
 	s.mu.RLock()
@@ -183,7 +186,7 @@ func (c *chair) early(body []byte) bool {
 	return err == nil && !b.from.Is(c.g.self)
 }
 
-// apply has an entry decided. It returns when it is applied here.
+// apply commits an entry, and returns when it is applied on this node.
 func (c *chair) apply(entry []byte) ([]error, error) {
 	f := c.g.raft.Apply(entry, 0)
 	if err := f.Error(); err != nil {
@@ -193,7 +196,7 @@ func (c *chair) apply(entry []byte) ([]error, error) {
 	return f.Response().([]error), nil
 }
 
-// propose has the leader's own commands decided.
+// propose commits the leader's own commands.
 func (c *chair) propose(commands ...Command) {
 	b := bundle{proposals: [][]byte{pack(nil, commands...)}}
 	if _, err := c.apply(pack(nil, b.encode())); err != nil {
@@ -229,7 +232,7 @@ func (c *chair) renew(body []byte) reply {
 	return reply{index: s.index}
 }
 
-// end has others take over from a node whose process has ended.
+// end starts the failover from a node whose process has ended.
 func (c *chair) end(m mirror.Member) {
 	if c.g.isUp(m) {
 		c.g.log.Warn("node down: its queues fail over", "node", c.g.names([]uint64{uint64(m.Node)}))
@@ -237,12 +240,13 @@ func (c *chair) end(m mirror.Member) {
 	}
 }
 
-// look finds the nodes whose leases are over, and those that are away for so long that others should have their mirrors.
+// look marks nodes with expired leases as down, and gives up on nodes that have been down for so long that their
+// mirrors should move. Then it updates the voters.
 func (c *chair) look() {
 	var over []uint64
 	var gone []Command
 	s, t := c.g.state, now()
-	if t-c.looked > mirror.LeaseHeld { // this process has slept, or the machine: so may have all that ask it
+	if t-c.looked > mirror.LeaseHeld { // this process or the machine was suspended, and perhaps all other nodes too
 		c.grants = mirror.NewGrants(t)
 	}
 	c.looked = t
@@ -260,7 +264,7 @@ func (c *chair) look() {
 			} else if t-since > giveUpAfter && !n.Gone {
 				gone = append(gone, numbers(giveUp, uint64(n.Node)))
 			}
-		case c.up[n.Node] != n.Member: // taken in just now, with the time of a lease to ask for one
+		case c.up[n.Node] != n.Member: // just admitted: it has one lease period to request a renewal
 			c.up[n.Node] = n.Member
 			c.grants.Renew(n.Node, t)
 			delete(c.downSince, n.Node)

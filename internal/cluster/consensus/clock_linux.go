@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// now is a clock that goes on while the machine sleeps: a lease must be over when it wakes up.
+// now reads a clock that keeps running during suspend: a lease must have expired when the machine wakes up.
 func now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {

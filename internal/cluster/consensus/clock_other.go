@@ -6,6 +6,6 @@ import "time"
 
 var began = time.Now()
 
-// now stands still on some systems while the machine sleeps. There a node may deliver for a moment after it wakes up what
-// others have delivered meanwhile; Linux is what clusters are made for.
+// now reads a clock that stops during suspend on some systems. There, a node that wakes up may briefly deliver messages
+// that others have delivered meanwhile. Clusters are meant to run on Linux.
 func now() time.Duration { return time.Since(began) }

@@ -17,7 +17,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Every node's proposals are applied once and everywhere in the same order, though leaders stop under way.
+// Every node's proposals are applied once, in the same order everywhere, even if leaders stop meanwhile.
 func TestProposals(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	var writers sync.WaitGroup
@@ -64,7 +64,7 @@ func TestProposals(t *testing.T) {
 	writers.Wait()
 	for _, n := range w.nodes {
 		end := "end of " + n.id.String()
-		w.propose(n, Define([]byte(end))) // and it has all that was decided before
+		w.propose(n, Define([]byte(end))) // afterwards it has all earlier decisions
 		for _, other := range w.nodes {
 			if other.group.Load().Valid() && !slices.Contains(other.defs.all(), end) {
 				t.Errorf("a node that may serve clients does not know what others count on")
@@ -89,7 +89,7 @@ func TestProposals(t *testing.T) {
 	}
 }
 
-// After a stop of all, any two of three go on with what was decided. A minority says that it cannot.
+// After all three nodes have stopped, any two continue with the decided state. A minority returns an error.
 func TestRestart(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.RAM)
 	w.propose(w.nodes[1], Define([]byte("a")), create(7, mirror.All, 2))
@@ -120,7 +120,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-// A node that was away for longer than the log goes back gets a snapshot.
+// A node that was down for longer than the log goes back gets a snapshot.
 func TestSnapshot(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	away := w.nodes[2]
@@ -150,7 +150,7 @@ func TestSnapshot(t *testing.T) {
 	}
 }
 
-// The group remembers which start of a node was the last, when no node does that was there.
+// The group remembers a node's latest incarnation, even when no running process has seen it.
 func TestCopied(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	n := w.nodes[2]
@@ -178,7 +178,7 @@ func TestCopied(t *testing.T) {
 	}
 }
 
-// Others lead the queues of a node that was cut off only when it may not deliver any more; then it comes back.
+// Others take over the queues of a disconnected node only when it may no longer deliver. Later it rejoins.
 func TestLease(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	cut := w.leader()
@@ -191,7 +191,7 @@ func TestLease(t *testing.T) {
 		t.Fatalf("node %d should lead: %+v", number, d)
 	}
 	w.propose(other)
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // nobody refuses connections, as if the process had ended
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // refused connections would show that the process has ended
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +215,8 @@ func TestLease(t *testing.T) {
 	want := []string{"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprint("down ", number), fmt.Sprintf("restarted %d.2", number)}
 	cut.defs.mu.Lock()
 	defer cut.defs.mu.Unlock()
-	got := slices.DeleteFunc(slices.Clone(cut.defs.fates), func(s string) bool { // a disk that hangs for seconds costs others their leases
+	// A disk that hangs for seconds costs other nodes their leases.
+	got := slices.DeleteFunc(slices.Clone(cut.defs.fates), func(s string) bool {
 		return strings.HasPrefix(s, "down") && s != fmt.Sprint("down ", number)
 	})
 	if !slices.Equal(got, want) {
@@ -223,7 +224,7 @@ func TestLease(t *testing.T) {
 	}
 }
 
-// A node that is not taken in hears why.
+// A node that is not admitted gets the reason.
 func TestRefused(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
 	n := &node{t: t, dir: t.TempDir(), name: w.nodes[0].id.String()}
@@ -235,7 +236,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// Of two nodes that reach the third one, but not each other, one serves nothing until they do again.
+// If two nodes reach the third one but not each other, one of them serves nothing until their link is back.
 func TestApart(t *testing.T) {
 	for _, withLeader := range []bool{false, true} {
 		w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
@@ -254,7 +255,8 @@ func TestApart(t *testing.T) {
 		b.net.Unlink(a.id)
 		var aside *node
 		w.until(third, func() bool {
-			if aside = b; g.raft.CurrentTerm() != term && !g.Up(number(a)) { // on a slow machine b may lead the group by now, which comes first
+			// On a slow machine b may lead the group by now, and the leader ranks first.
+			if aside = b; g.raft.CurrentTerm() != term && !g.Up(number(a)) {
 				aside = a
 			}
 			return !g.Up(number(aside))
@@ -270,7 +272,7 @@ func TestApart(t *testing.T) {
 	}
 }
 
-// A node that forgets cannot be the first one, and is told so.
+// A RAM node cannot be the first of a cluster, and gets a refusal.
 func TestFirstNode(t *testing.T) {
 	for role, want := range map[mirror.Role]string{mirror.Disk: "", mirror.RAM: "must be a disk node", mirror.Witness: "must be a disk node"} {
 		var r registry
@@ -280,7 +282,7 @@ func TestFirstNode(t *testing.T) {
 	}
 }
 
-// A disk node becomes a RAM node when other disk nodes have its durable queues, not before: it would forget them.
+// A disk node may become a RAM node only when other disk nodes have its durable queues, because it would lose them.
 func TestChangeOfRole(t *testing.T) {
 	var r registry
 	table := &mirror.Table{}
@@ -310,7 +312,7 @@ func TestChangeOfRole(t *testing.T) {
 	}
 }
 
-// Five vote. Who leaves is replaced, and a node that was removed does not come back.
+// There are five voters. One that leaves is replaced, and a removed node cannot return.
 func TestMembers(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.RAM, mirror.RAM, mirror.RAM, mirror.RAM)
 	witness := w.join(mirror.Witness)
@@ -342,9 +344,9 @@ func TestMembers(t *testing.T) {
 	w.until(w.nodes[0], func() bool { return w.nodes[0].group.Load().Admit(self) != nil })
 }
 
-// hang has a node's disk take no entry until the result is called.
+// hang blocks writes to a node's log until the returned function is called.
 func (n *node) hang(t *testing.T) (goOn func()) {
-	tx, err := n.group.Load().store.db.Begin(true) // whoever else wants to write waits
+	tx, err := n.group.Load().store.db.Begin(true) // blocks all other writers
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -363,7 +365,7 @@ func TestSlowLeader(t *testing.T) {
 	slow := w.leader()
 	other := w.nodes[(slices.Index(w.nodes, slow)+1)%3]
 	goOn := slow.hang(t)
-	w.propose(other, Define([]byte("a"))) // not before the slow one has lost its lease: it has yet to hear of that
+	w.propose(other, Define([]byte("a"))) // returns after the slow node, which has yet to apply it, has lost its lease
 	if slow.group.Load().Valid() {
 		t.Error("a node that does not know what is decided may serve clients")
 	}
@@ -371,7 +373,7 @@ func TestSlowLeader(t *testing.T) {
 	w.until(slow, slow.group.Load().Valid)
 }
 
-// While disks take long to write what is decided, nodes keep their leases.
+// Nodes keep their leases while their disks are slow to write entries.
 func TestLeaseWhileDeciding(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	for {
@@ -391,7 +393,8 @@ func TestLeaseWhileDeciding(t *testing.T) {
 		enough := now() + 2*mirror.LeaseHeld
 		renewed := func(n *node) bool { return time.Duration(n.group.Load().until.Load()) > enough }
 		valid := func(n *node) bool { return n.group.Load().Valid() }
-		// On a slow machine another leader may be wanted, and none can be had without disks; or a disk hangs before it has what was decided.
+		// On a slow machine an election may be due, which needs the disks; or a disk may hang before it has written the
+		// decided entries.
 		kept := func() bool {
 			return leader.group.Load().raft.State() == raft.Leader && valid(w.nodes[0]) && valid(w.nodes[1]) && valid(w.nodes[2])
 		}

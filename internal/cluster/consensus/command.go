@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A Command is one thing to decide, as bytes.
+// A Command is one encoded change for the group to decide.
 type Command []byte
 
 const (
@@ -24,22 +24,24 @@ const (
 	recovery
 )
 
-// What boot says of the process before.
+// The fate of the node's previous process, as given in a boot command.
 const (
 	unclean uint64 = iota // it may have been killed
-	clean                 // it has stopped in order
-	wiped                 // what it had on disk is gone
+	clean                 // it shut down cleanly
+	wiped                 // its data on disk is gone
 )
 
-// Define gives an entry to Definitions. If the result is an error, the rest of the proposal is not done.
+// Define returns a command that passes entry to Definitions. If the result is an error, the rest of the proposal is
+// skipped.
 func Define(entry []byte) Command { return append(Command{define}, entry...) }
 
-// Ask is what a queue's leader wants. There is no answer but a new decision; the leader asks again.
+// Ask returns a command with a request of a queue's leader. The only answer is a new decision; without one the leader
+// asks again.
 func Ask(q mirror.GroupID, r *mirror.Request) Command {
 	return mirror.AppendRequest(numbers(ask, uint64(q)), r)
 }
 
-// Drain makes a node lead no queues, or lets it again.
+// Drain returns a command that bars a node from leading queues, or allows it again.
 func Drain(n mirror.NodeID, on bool) Command {
 	if on {
 		return numbers(drain, uint64(n), 1)
@@ -47,7 +49,7 @@ func Drain(n mirror.NodeID, on bool) Command {
 	return numbers(drain, uint64(n), 0)
 }
 
-// The rest are the group's own.
+// The remaining commands are internal to the group.
 
 func promoteTo(q mirror.GroupID, m mirror.Member) Command {
 	return numbers(promote, uint64(q), uint64(m.Node), uint64(m.Boot))
@@ -63,7 +65,7 @@ func numbers(kind byte, list ...uint64) Command {
 
 var errDamaged = errors.New("malformed command, or one of a newer version")
 
-// take takes as many numbers as list has from the beginning of b.
+// take reads one number from the start of b for each element of list.
 func take(b []byte, list ...*uint64) (rest []byte, err error) {
 	c := amqp.Cursor{Rest: b}
 	for _, n := range list {
@@ -75,8 +77,8 @@ func take(b []byte, list ...*uint64) (rest []byte, err error) {
 	return c.Rest, nil
 }
 
-// pack appends items that unpack finds again. A log entry is packed bundles, a bundle has packed proposals, and a proposal is
-// packed commands.
+// pack appends items with length prefixes, for unpack. A log entry consists of packed bundles, a bundle contains packed
+// proposals, and a proposal consists of packed commands.
 func pack[T ~[]byte](b []byte, items ...T) []byte {
 	for _, i := range items {
 		b = append(binary.AppendUvarint(b, uint64(len(i))), i...)

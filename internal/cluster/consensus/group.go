@@ -19,69 +19,70 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Definitions are the part of the state that this package knows nothing of. Its methods are called one at a time, in the order
-// of the log, and must do the same on every node.
+// Definitions is the part of the state that is opaque to this package. Its methods are called one at a time, in log
+// order, and must behave the same on every node.
 type Definitions interface {
-	// Apply does an entry, which it may keep; by is who proposed it. After a restart entries come again from the last snapshot
-	// on. An error as the result ends the entry's proposal.
+	// Apply applies an entry, which it may keep; by is the proposing node. After a restart the entries since the last
+	// snapshot are applied again. If the result is an error, the rest of the entry's proposal is skipped.
 	Apply(index uint64, by mirror.NodeID, entry []byte, p Placement) (result any)
 
-	// Restarted says that there is a new process of a node, and its former one, if there was any, is no more. With Boot 0 the
-	// node was removed.
+	// Restarted reports that a node has a new process, and that the previous one, if any, has ended. Boot 0 means that
+	// the node was removed.
 	Restarted(n mirror.Member, p Placement)
 
-	// Down says that a node does not serve any more: its lease is over, or it has stopped.
+	// Down reports that a node no longer serves: its lease has expired, or it has stopped.
 	Down(n mirror.NodeID, p Placement)
 
-	// Recovered says that the cluster goes on from one node, which may not have heard of the last entries: what these numbered gets no such
-	// number again. Restarted was called for all other nodes.
+	// Recovered reports that the cluster continues from a single node, which may have missed the last entries. Numbers
+	// that those entries assigned must not be assigned again. Restarted has been called for all other nodes.
 	Recovered()
 
-	// Snapshot returns what writes everything as it is now. Entries go on while that runs.
+	// Snapshot returns a function that writes the current state. Further entries are applied while it runs.
 	Snapshot() (write func(io.Writer) error, err error)
 
-	// Restore takes everything, as it was after the entry at index, in the place of what there is.
+	// Restore replaces the whole state with a snapshot that was made after the entry at index.
 	Restore(index uint64, r io.Reader) error
 }
 
-// A Placement decides where queues are, as a part of the entry that is being applied: as mirror.Table does. It is valid until
-// the call returns.
+// A Placement decides which nodes have a queue, as part of the entry that is being applied; see mirror.Table. It is
+// valid until the call that received it returns.
 type Placement = interface {
 	Create(q mirror.GroupID, p *mirror.Policy, near mirror.NodeID)
 	SetPolicy(q mirror.GroupID, p *mirror.Policy)
 	Delete(q mirror.GroupID)
 	Decision(q mirror.GroupID) *mirror.Decision
 
-	// Named returns the node that operators call so, 0 if there is none.
+	// Named returns the number of the node with the given name, 0 if there is none.
 	Named(name string) mirror.NodeID
 }
 
 // Queues are this node's mirrors.
 type Queues interface {
-	// Decided has what the entry at index has decided, in order: there may be several changes of one queue. With all, these are all the decisions that there are: a queue that is
-	// not among them is gone. The first call comes, with all, when this start of the node was taken in: nothing may be served
-	// before.
+	// Decided reports the decisions of the entry at index, in order; one queue may have several changes. If all is set,
+	// changes lists every existing decision, and a queue that is missing from it is gone. The first call has all set
+	// and comes when this incarnation of the node is admitted. Nothing may be served before it.
 	Decided(index uint64, changes []mirror.Change, all bool)
 
-	// Position returns how much this node has of a queue; false if it has no part in it.
+	// Position returns the position of this node's copy of a queue, or false if it has none.
 	Position(mirror.GroupID) (mirror.Position, bool)
 
-	// HandOver lets a queue that is led here be led by another node. Unless it must be, the queue stays while clients have messages
-	// of it, which would come again.
+	// HandOver transfers the leadership of a queue from this node to another one. Unless must is set, the queue stays
+	// while it has unacknowledged deliveries, because they would be redelivered.
 	HandOver(q mirror.GroupID, to mirror.NodeID, must bool)
 }
 
-// Options are what a Group needs.
+// Options configure a Group.
 type Options struct {
 	Dir     string       // the data folder, which is locked
-	Net     *cluster.Net // its Handler and Options.Admit must pass on to Called and Admit
-	Name    string       // as operators and policies call it: no other node may have the same
-	Address string       // where other nodes find this one
+	Net     *cluster.Net // its Handler and Options.Admit must forward to Called and Admit
+	Name    string       // node name for operators and policies; unique in the cluster
+	Address string       // where other nodes reach this one
 	Role    mirror.Role
-	Clean   bool // the process before this one has stopped in order
-	Wiped   bool // what former processes had on disk is gone
+	Clean   bool // the previous process shut down cleanly
+	Wiped   bool // the data that earlier processes had on disk is gone
 
-	// A node that has no group yet founds one, or joins that of any of these, which must be known to Net.Link.
+	// A node without a group either founds one, or joins the group of any node in Join. Their addresses must have been
+	// passed to Net.Link.
 	Found bool
 	Join  []cluster.ID
 
@@ -90,12 +91,13 @@ type Options struct {
 	Log         *slog.Logger
 }
 
-// How long raft waits for its leader. A node's lease takes longer than that to end, so this is not what a failover waits for.
+// Raft's timeouts for a silent leader. A node's lease takes longer to expire, so they do not determine the failover
+// time.
 const (
 	leaderSilent = 500 * time.Millisecond
 	leaderLease  = 400 * time.Millisecond
 
-	// The others hear of what is decided by herald, with the next entry, or after once or twice this time.
+	// Followers learn of a commit from herald, with the next entry, or after once to twice this time.
 	commitHeard = 50 * time.Millisecond
 )
 
@@ -107,37 +109,37 @@ type Group struct {
 	log       *slog.Logger
 	store     *logStore
 	raft      *raft.Raft
-	streams   *raft.NetworkTransport // what raft's transport rests on
+	streams   *raft.NetworkTransport // underlies transport
 	transport *transport
 	state     *state
-	opened    time.Duration // when this process began
+	opened    time.Duration // start time of this process
 
-	proposals chan *proposal     // to the goroutine that carries them to the leader
-	requests  chan *request      // to the goroutine that answers while this node leads: bundles
-	renewals  chan *request      // to the same: of leases
-	ended     chan mirror.Member // to the same: starts of nodes that have ended
+	proposals chan *proposal     // to carry, which sends them to the leader
+	requests  chan *request      // to lead: bundles
+	renewals  chan *request      // to lead: lease renewals
+	ended     chan mirror.Member // to lead: incarnations of nodes that have ended
 
 	ctx   context.Context // ends with Close
 	stop  context.CancelFunc
 	tasks sync.WaitGroup
 
-	ready   chan struct{} // closed when this start was taken in, or refused
+	ready   chan struct{} // closed when this incarnation is admitted or refused
 	refused error         // immutable when ready is closed
 
-	applied atomic.Pointer[applied] // what the carrier waits for
+	applied atomic.Pointer[applied] // the bundle that carry waits for
 
-	places map[cluster.ID]string // owned by the chair's goroutine, like gone: where other nodes are
+	places map[cluster.ID]string // addresses of the other nodes; owned by lead, like gone
 	gone   map[cluster.ID]time.Duration
 
-	awaited map[mirror.NodeID]int // owned by supervise: nodes that queues without a leader wait for, and how many do
+	awaited map[mirror.NodeID]int // number of leaderless queues that wait for each node; owned by supervise
 
 	leaseMu sync.Mutex // guards lease and retired
 	lease   mirror.Lease
-	retired bool         // the node serves nothing any more
+	retired bool         // the node no longer serves
 	until   atomic.Int64 // lease.Until, or 0
 }
 
-// Open starts the node's part in the group. Started says when it was taken in.
+// Open starts the node's part in the group. Use Started to wait until the node is admitted.
 func Open(o Options) (*Group, error) {
 	g := &Group{
 		options: o, opened: now(), self: o.Net.Self(), net: o.Net, log: o.Log,
@@ -159,7 +161,8 @@ func Open(o Options) (*Group, error) {
 
 const keptSnapshots = 2
 
-// Folder is where a Group keeps its log and snapshots, in the data folder. A node that has it is one of a cluster.
+// Folder is the directory for a Group's log and snapshots, inside the data folder. A node that has it belongs to a
+// cluster.
 const Folder = "consensus"
 
 func (g *Group) openRaft() (err error) {
@@ -203,11 +206,12 @@ func (g *Group) openRaft() (err error) {
 	return nil
 }
 
-// ownID is where in the store a node that has founded or recovered a cluster has the IDs of that: it may be killed before they are in its
-// identity.
+// ownID is the store key for the IDs of a cluster that this node has founded or recovered. They are stored there
+// because the node may be killed before they are saved in its identity.
 var ownID = []byte("founded")
 
-// ownCluster makes the node part of a cluster of its own, if it founds one or has recovered one. known says that it has a group's log already.
+// ownCluster records the cluster's ID in the node's identity, if the node founds a cluster or has recovered one. known
+// means that it already has a raft log.
 func (g *Group) ownCluster(known bool) error {
 	ids, err := g.store.Get(ownID)
 	member := g.self.Cluster != (cluster.ID{})
@@ -235,8 +239,8 @@ func (g *Group) ownCluster(known bool) error {
 	return nil
 }
 
-// Retire says that this node serves nothing any more, so that others take over its queues at once, and not when its lease is
-// over.
+// Retire announces that this node no longer serves, so that others take over its queues at once instead of waiting for
+// its lease to expire.
 func (g *Group) Retire(ctx context.Context) error {
 	g.changeLease(func(*mirror.Lease) { g.retired = true })
 	g.state.mu.RLock()
@@ -253,21 +257,21 @@ func (g *Group) Retire(ctx context.Context) error {
 	return err
 }
 
-// Close ends this node's part. The others notice it when the lease is over, if it was not retired. It must be called before
-// the Net is closed.
+// Close ends this node's part in the group. Without Retire, the others notice when its lease expires. It must be called
+// before the Net is closed.
 func (g *Group) Close() error {
 	g.stop()
 	if g.raft.State() == raft.Leader {
-		g.raft.LeadershipTransfer().Error() // the others choose a leader by themselves, if there is none to take over
+		g.raft.LeadershipTransfer().Error() // if this fails, the others elect a leader by themselves
 	}
 	stopped := g.raft.Shutdown()
-	err := errors.Join(g.streams.Close(), stopped.Error()) // who waits for another node's answer would hold it up
+	err := errors.Join(g.streams.Close(), stopped.Error()) // a pending call to another node would block the shutdown
 	g.tasks.Wait()
 	return errors.Join(err, g.store.Close())
 }
 
-// Started waits until this start of the node was taken in by the group. An error that is a cluster.Refused is final, and says
-// what to do.
+// Started waits until the group has admitted this incarnation of the node. A cluster.Refused error is final, and its
+// text tells the operator what to do.
 func (g *Group) Started(ctx context.Context) error {
 	select {
 	case <-g.ready:
@@ -279,7 +283,7 @@ func (g *Group) Started(ctx context.Context) error {
 	}
 }
 
-// Votes reports whether this node's vote counts, as far as it has heard.
+// Votes reports whether this node is a voter, according to the latest configuration that it has received.
 func (g *Group) Votes() bool {
 	f := g.raft.GetConfiguration()
 	return f.Error() == nil && slices.ContainsFunc(f.Configuration().Servers, func(s raft.Server) bool {
@@ -287,14 +291,15 @@ func (g *Group) Votes() bool {
 	})
 }
 
-// Admit is for cluster.Options: whoever comes must not be older than what the group has recorded of him.
+// Admit is for cluster.Options. It refuses removed nodes, and incarnations older than the one that the group has
+// recorded.
 func (g *Group) Admit(who cluster.Identity) error {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
 	return g.state.reg.admit(who)
 }
 
-// Self returns this node's number and start as the group has recorded them, or zeros before it has.
+// Self returns this node's number and incarnation as recorded by the group, or zeros if they are not recorded yet.
 func (g *Group) Self() mirror.Member {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
@@ -304,7 +309,7 @@ func (g *Group) Self() mirror.Member {
 	return mirror.Member{}
 }
 
-// Registry returns what is recorded of the nodes, by number. It costs less than Nodes.
+// Registry returns the records of all nodes, ordered by number. It is cheaper than Nodes.
 func (g *Group) Registry() []Node {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
@@ -314,12 +319,12 @@ func (g *Group) Registry() []Node {
 // A Status is a node as the group sees it.
 type Status struct {
 	Node
-	Mirrors mirror.Node // Up, Draining, how many queues it leads and has
+	Mirrors mirror.Node // Up, Draining, and the numbers of queues that it leads and has
 	Voter   bool
 	Leader  bool // of the group
 }
 
-// Nodes returns who is in the cluster, by number.
+// Nodes returns the status of all nodes in the cluster, ordered by number.
 func (g *Group) Nodes() []Status {
 	voters := map[raft.ServerID]bool{}
 	if f := g.raft.GetConfiguration(); f.Error() == nil {
@@ -339,7 +344,7 @@ func (g *Group) Nodes() []Status {
 	return all
 }
 
-// names returns how operators call nodes.
+// names returns the names of the nodes with the given numbers.
 func (g *Group) names(numbers []uint64) (names []string) {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
@@ -351,7 +356,7 @@ func (g *Group) names(numbers []uint64) (names []string) {
 	return names
 }
 
-// Decision returns what is decided about a queue, nil if there is none.
+// Decision returns the decision about a queue, nil if there is none.
 func (g *Group) Decision(q mirror.GroupID) *mirror.Decision {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
@@ -368,15 +373,15 @@ func (g *Group) Awaited(q mirror.GroupID) []mirror.NodeID {
 	return nil
 }
 
-// Behind returns how many queues there are of which each node lacks something, for those that do.
+// Behind returns for each node the number of queues of which it lacks messages. Nodes without any are left out.
 func (g *Group) Behind() map[mirror.NodeID]int {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
 	return g.state.table.Behind()
 }
 
-// Alone returns how many queues would lose messages if a node forgot them now, though others that run are about to have them; with away,
-// also if these do not run.
+// Alone returns the number of queues that would lose messages if node n lost its copies now, and that are being copied
+// to other running nodes. With away, nodes that are down count as well.
 func (g *Group) Alone(n mirror.NodeID, away bool) int {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
@@ -391,7 +396,8 @@ func (g *Group) Up(n mirror.NodeID) bool {
 	return m.Up
 }
 
-// HandOver has a queue's leader let another node lead, which must be in sync. It does so as soon as the queue is at rest.
+// HandOver asks a queue's leader to transfer the leadership to another node, which must be in sync. The leader does so
+// as soon as the queue is quiescent.
 func (g *Group) HandOver(ctx context.Context, q mirror.GroupID, to mirror.NodeID) error {
 	var leader cluster.ID
 	g.state.mu.RLock()
@@ -413,10 +419,10 @@ func (g *Group) Forget(ctx context.Context, id cluster.ID) error {
 	return err
 }
 
-// Leave removes this node. It must serve nothing any more, and may be closed when the others do not need its vote: then
-// Leave returns.
+// Leave removes this node, which must no longer serve. It returns when the others no longer need the node's vote; then
+// the Group may be closed.
 func (g *Group) Leave(ctx context.Context) error {
-	// It may be out already, and not have heard of that.
+	// The node may have been removed already without having learned of it.
 	if err := g.Forget(ctx, g.self.Node); err != nil && !errors.Is(err, cluster.Refused(errStranger.Error())) {
 		return err
 	}

@@ -23,7 +23,8 @@ import (
 
 func TestMain(m *testing.M) { leak.Main(m) }
 
-// A list is Definitions that remembers its entries. An entry "no" is refused, and one that create has made places a queue.
+// A list implements Definitions and records its entries. The entry "no" is refused, and an entry from create places a
+// queue.
 type list struct {
 	mu       sync.Mutex
 	entries  []string
@@ -81,7 +82,7 @@ func (l *list) Restore(_ uint64, r io.Reader) error {
 	return json.NewDecoder(r).Decode(&l.entries)
 }
 
-// engine is Queues that has ten entries of every queue it was told of.
+// engine implements Queues. It has ten entries of every queue that was reported to it.
 type engine struct {
 	mu       sync.Mutex
 	queues   map[mirror.GroupID]*mirror.Decision
@@ -113,14 +114,14 @@ func (e *engine) HandOver(q mirror.GroupID, _ mirror.NodeID, _ bool) {
 	e.handOver = append(e.handOver, q)
 }
 
-// A node is one that can be stopped and started again.
+// A node is a test node that can be stopped and started again.
 type node struct {
 	t    *testing.T
 	dir  string
 	role mirror.Role
 	name string // "": its ID
 	id   cluster.ID
-	cut  atomic.Pointer[cluster.ID] // another node that this one does not speak with
+	cut  atomic.Pointer[cluster.ID] // another node that this one refuses
 
 	group atomic.Pointer[Group] // nil while it does not run
 	net   *cluster.Net
@@ -149,7 +150,7 @@ func (n *node) admit(who cluster.Identity) error {
 	return nil
 }
 
-// A world is the nodes of a test. They know where the others are, as by gossip.
+// A world is the nodes of a test. They have each other's addresses, as if by gossip.
 type world struct {
 	t     *testing.T
 	ctx   context.Context
@@ -185,7 +186,7 @@ func (w *world) start(n *node) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	if n.id != self.Node { // otherwise who proposes something may be reading it
+	if n.id != self.Node { // no needless write: a proposer may be reading it
 		n.id = self.Node
 	}
 	n.defs, n.queue = &list{}, &engine{}
@@ -217,7 +218,7 @@ func (w *world) stop(n *node) {
 	}
 }
 
-// until has empty proposals decided on a node until something has come true.
+// until commits empty proposals on a node until a condition holds.
 func (w *world) until(n *node, f func() bool) {
 	w.t.Helper()
 	for !f() {
@@ -236,7 +237,8 @@ func (w *world) propose(n *node, c ...Command) []any {
 	return v
 }
 
-// voters returns how many nodes vote, as far as all have heard of it: the group's leader says so before it is decided.
+// voters returns the number of voters as seen by all nodes. The leader alone would report a change before it is
+// committed.
 func (w *world) voters() int {
 	least := len(w.nodes)
 	for _, n := range w.running() {

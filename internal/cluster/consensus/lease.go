@@ -11,14 +11,14 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Valid reports whether this node may deliver messages and confirm them now. It costs a look at the clock.
+// Valid reports whether this node may deliver and confirm messages now. It costs one reading of the clock.
 func (g *Group) Valid() bool { return now() < time.Duration(g.until.Load()) }
 
-// live has this start of the node taken in, and then keeps its lease.
+// live gets this incarnation of the node admitted, and then keeps renewing its lease.
 func (g *Group) live() {
 	ctx, stop := context.WithCancelCause(g.ctx)
 	defer stop(nil)
-	addresses := slices.Collect(maps.Values(g.places)) // which do not change before this start was taken in
+	addresses := slices.Collect(maps.Values(g.places)) // g.places does not change before the admission
 	for _, id := range g.options.Join {
 		addresses = append(addresses, g.net.Address(id))
 	}
@@ -63,7 +63,7 @@ func (g *Group) boot(ctx context.Context, was uint64) error {
 	return err
 }
 
-// belong notes in the node's identity which cluster it has joined.
+// belong records in the node's identity which cluster it has joined.
 func (g *Group) belong() error {
 	g.state.mu.RLock()
 	id, former := g.state.reg.Cluster, slices.Clone(g.state.reg.Former)
@@ -83,7 +83,7 @@ func (g *Group) renew() {
 	asked := now()
 	answer, err := g.askLeader(ctx, isRenewal, g.renewal())
 	if errors.Is(err, errDown) && !g.isRetired() {
-		// It was only cut off. What it has is as it was, but others may lead its queues by now.
+		// The node was only disconnected. Its data is intact, but others may lead its queues by now.
 		ctx, stop := context.WithTimeout(g.ctx, mirror.LeaseGiven)
 		defer stop()
 		if err := g.boot(ctx, unclean); err != nil {
@@ -117,7 +117,8 @@ func (g *Group) changeLease(f func(*mirror.Lease)) {
 	g.until.Store(int64(g.lease.Until()))
 }
 
-// decided is called by the state machine after each entry: the queues hear of it first, and then it counts for the lease.
+// decided is called by the state machine after each entry. The queues are notified first; only then does the entry
+// count for the lease.
 func (g *Group) decided(index uint64, changes []mirror.Change, all bool) {
 	if len(changes) > 0 || all {
 		g.options.Queues.Decided(index, changes, all)

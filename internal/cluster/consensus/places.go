@@ -13,14 +13,14 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 )
 
-// farewell is how long a node that was removed can still hear that it may go.
+// farewell is how long the link to a removed node is kept, so that the node can learn that it may stop.
 const farewell = 10 * time.Second
 
-// places is where in the store the nodes' addresses are: a node that starts must find the others before it can hear from them
-// what the group has decided.
+// places is the store key for the addresses of the other nodes. A starting node must reach them before it can receive
+// the group's decisions.
 var places = []byte("places")
 
-// Places returns where the other nodes are that the node of a data folder, which must not run, was with.
+// Places returns the addresses of the other nodes, as recorded in a data folder. The folder's node must not be running.
 func Places(dir string) (map[cluster.ID]string, error) {
 	dir = filepath.Join(dir, Folder)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -33,7 +33,7 @@ func Places(dir string) (map[cluster.ID]string, error) {
 	defer s.Close()
 	data, err := s.Get(places)
 	if err != nil {
-		return nil, nil // it has never been with others
+		return nil, nil // the node has never had peers
 	}
 	var found map[cluster.ID]string
 	return found, json.Unmarshal(data, &found)
@@ -42,7 +42,7 @@ func Places(dir string) (map[cluster.ID]string, error) {
 func (g *Group) linkPlaces() {
 	data, err := g.store.Get(places)
 	if err != nil {
-		return // it has never been part of a group
+		return // the node has never been part of a group
 	}
 	if err := json.Unmarshal(data, &g.places); err != nil {
 		g.log.Warn("damaged file of cluster addresses", "error", err)
@@ -54,8 +54,8 @@ func (g *Group) linkPlaces() {
 	}
 }
 
-// updatePlaces links with nodes that are new or have moved. Old entries of the log, applied again after a start, have old
-// addresses; so it begins when this start was taken in.
+// updatePlaces links with nodes that are new or have moved. It does nothing until this incarnation is admitted, because
+// the old log entries that are replayed after a start contain old addresses.
 func (g *Group) updatePlaces() {
 	if !g.isReady() {
 		return
@@ -97,8 +97,8 @@ func (g *Group) updatePlaces() {
 	}
 }
 
-// inquire asks the other nodes, while this one is not taken in, whether they have something against it: if all that answer do,
-// it need not wait. Links do not say why they are refused.
+// inquire asks the other nodes whether they refuse this one, for as long as it is not admitted. If all that answer do,
+// it calls refuse, which ends the wait. It is needed because links do not report why they are refused.
 func (g *Group) inquire(ctx context.Context, addresses []string, refuse context.CancelCauseFunc) {
 	for {
 		select {
@@ -109,7 +109,7 @@ func (g *Group) inquire(ctx context.Context, addresses []string, refuse context.
 		refusal, friends := cluster.Refused(""), 0
 		for _, a := range addresses {
 			_, err := g.net.Ask(ctx, a)
-			if errors.Is(err, cluster.ErrRecovered) { // whoever else was away too
+			if errors.Is(err, cluster.ErrRecovered) { // final, even if nodes that missed the recovery accept this one
 				refuse(err)
 				return
 			}

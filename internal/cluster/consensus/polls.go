@@ -10,22 +10,23 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Leases are granted only while it is sure that no other node leads the group: a deposed leader would keep some alive that its successor takes for
-// over. Raft can tell, but not while it writes to its log, and nodes would lose their leases to a slow disk. So the chair asks the others itself, with
-// raft's heartbeats.
+// Leases are granted only while it is certain that no other node leads the group: a deposed leader would extend leases
+// that its successor regards as expired. Raft can verify leadership, but not while it writes to its log, so nodes would
+// lose their leases to a slow disk. The chair therefore polls the voters itself, with raft's heartbeats.
 
-// sureFor is how much older than a request for a lease the answers of a majority may be. A lease that is granted so is over mirror.LeaseHeld + sureFor
-// after the majority's word, at the latest. A successor, who cannot have begun before that, waits for mirror.LeaseGiven.
+// sureFor is how much older than a renewal request the majority's confirmation may be. The lease then expires at most
+// mirror.LeaseHeld + sureFor after that confirmation. A successor cannot have started before the confirmation, and
+// waits for mirror.LeaseGiven.
 const sureFor = 500 * time.Millisecond
 
-// polls are owned by the chair's goroutine.
+// polls are owned by Group.lead.
 type polls struct {
-	answers chan poll // has room for all that are under way
+	answers chan poll // has room for all polls in flight
 	under   map[cluster.ID]bool
-	newest  map[cluster.ID]time.Duration // when the last poll was sent that a node has answered
+	newest  map[cluster.ID]time.Duration // send time of the last poll that each node has confirmed
 }
 
-// A poll is a node's word that this one leads.
+// A poll is the result of asking a node to confirm that this one leads.
 type poll struct {
 	node cluster.ID
 	sent time.Duration
@@ -38,7 +39,7 @@ func newPolls() polls {
 	return polls{answers: make(chan poll, maxPolls), under: map[cluster.ID]bool{}, newest: map[cluster.ID]time.Duration{}}
 }
 
-// asked notes that a node wants its lease renewed.
+// asked queues a renewal request, and polls the voters if their last confirmation is getting old.
 func (c *chair) asked(r *request) {
 	c.asking = append(c.asking, r)
 	if since := c.grant(); r.at-since > sureFor/2 {
@@ -54,14 +55,15 @@ func (c *chair) answered(p poll) {
 	}
 }
 
-// grant renews the leases for which it is sure enough that this node leads, and returns the time when that was so for sure.
+// grant renews the leases for which the leadership was confirmed recently enough, and returns the time of that
+// confirmation.
 func (c *chair) grant() (since time.Duration) {
 	since = c.sure()
 	c.asking = slices.DeleteFunc(c.asking, func(r *request) bool {
 		switch {
 		case r.at-since <= sureFor:
 			r.done <- c.renew(r.body)
-		case now()-r.at > mirror.LeaseHeld: // nobody waits for it any more
+		case now()-r.at > mirror.LeaseHeld: // the requester has timed out
 			r.done <- reply{err: errNoLeader}
 		default:
 			return false
@@ -71,7 +73,7 @@ func (c *chair) grant() (since time.Duration) {
 	return since
 }
 
-// sure returns the last time at which a majority took this node for the leader.
+// sure returns the latest time at which a majority accepted this node as the leader.
 func (c *chair) sure() time.Duration {
 	var times []time.Duration
 	for _, s := range c.voters() {
@@ -85,10 +87,10 @@ func (c *chair) sure() time.Duration {
 		return 0
 	}
 	slices.Sort(times)
-	return times[(len(times)-1)/2] // of four, three
+	return times[(len(times)-1)/2] // a majority: three of four
 }
 
-// voters returns who votes, by the newest configuration, whether that is decided or not: so does raft.
+// voters returns the voters of the newest configuration, committed or not, which is also the one that raft uses.
 func (c *chair) voters() (list []cluster.ID) {
 	f := c.g.raft.GetConfiguration()
 	if f.Error() != nil {
@@ -103,7 +105,7 @@ func (c *chair) voters() (list []cluster.ID) {
 	return list
 }
 
-// poll asks all voters that have no question to answer yet.
+// poll sends a heartbeat to each voter that has none in flight.
 func (c *chair) poll() {
 	self := []byte(c.g.self.Node.String())
 	heartbeat := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}, Term: c.term}

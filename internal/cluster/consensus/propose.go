@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 )
 
-// Why a proposal was not answered for.
+// Errors of proposals that got no result.
 var (
 	ErrNoMajority = errors.New("no quorum: this node cannot reach a majority of the voters; nothing was changed")
 	ErrUnsure     = errors.New("the cluster did not confirm the change in time; it may still take effect")
@@ -19,8 +19,8 @@ var (
 )
 
 const (
-	again      = 20 * time.Millisecond // before the leader is looked for once more
-	maxBundle  = 4 << 20               // bytes that are proposed at once, if it is more than one proposal
+	again      = 20 * time.Millisecond // pause before the next attempt to reach the leader
+	maxBundle  = 4 << 20               // size in bytes at which a bundle takes no further proposals
 	maxCommand = cluster.MaxFrame / 2
 )
 
@@ -34,14 +34,14 @@ type proposal struct {
 
 const (
 	waiting int32 = iota
-	claimed       // by the carrier: it may be decided from now on
-	dropped       // by the proposer, who does not wait any more
+	claimed       // by bring: from now on it may be decided
+	dropped       // by the proposer, which has stopped waiting
 )
 
-// Propose has commands decided, all at one place in the log, and returns their results when they are applied on every node that
-// may serve clients. Any number of goroutines may call: what waits at the same time costs one entry and one sync. It ends with
-// ctx, which should have a deadline, at the latest. The error is one of those above, or that of the command at which it stopped:
-// what was before that one is done, and has results.
+// Propose commits commands together, in one log entry, and returns their results once they are applied on every node
+// that may serve clients. It is safe for concurrent use: proposals that wait at the same time share one entry and one
+// sync. It returns at the latest when ctx ends, so ctx should have a deadline. The error is one of those above, or that
+// of the first command that failed; the commands before that one are applied and have results.
 func (g *Group) Propose(ctx context.Context, commands ...Command) ([]any, error) {
 	if err := g.Started(ctx); err != nil {
 		return nil, err
@@ -73,19 +73,20 @@ func (g *Group) propose(ctx context.Context, commands ...Command) ([]any, error)
 	return nil, ErrUnsure
 }
 
-// applied is where the carrier hears that its bundle was applied on this node.
+// applied notifies bring that its bundle was applied on this node.
 type applied struct {
 	number uint64
 	got    chan outcome // capacity 1
 }
 
-// An outcome is what a bundle has led to, at which index of the log. Without results a snapshot had it.
+// An outcome is a bundle's results and log index. results is nil if the bundle arrived as part of a snapshot.
 type outcome struct {
 	index   uint64
 	results []result
 }
 
-// carried is called by the state machine. A snapshot says the last number that it has.
+// carried is called by the state machine when a bundle of this process is applied. For a snapshot, number is the last
+// bundle that it includes.
 func (g *Group) carried(number, index uint64, results []result) {
 	if a := g.applied.Load(); a != nil && (a.number == number || results == nil && a.number < number) {
 		select {
@@ -95,7 +96,7 @@ func (g *Group) carried(number, index uint64, results []result) {
 	}
 }
 
-// carry brings what was proposed here to the group's leader, a bundle at a time, until it is applied here.
+// carry sends this node's proposals to the group's leader, one bundle at a time, and waits until each is applied here.
 func (g *Group) carry() {
 	for number := uint64(1); ; number++ {
 		var list []*proposal
@@ -136,13 +137,14 @@ func (g *Group) carry() {
 	}
 }
 
-// defines reports whether clients on other nodes may count on what is proposed as soon as it is answered for.
+// defines reports whether p changes definitions, on which clients of other nodes may rely as soon as p is answered.
 func (p *proposal) defines() bool {
 	commands, _ := unpack(p.body)
 	return slices.ContainsFunc(commands, func(c []byte) bool { return c[0] == define })
 }
 
-// bring returns when a bundle is decided, or nobody waits for it any more. It takes out of list who has given up before.
+// bring sends a bundle, and returns when it is applied here or no proposer waits any more. It removes from list the
+// proposals that were dropped before they were sent.
 func (g *Group) bring(number uint64, list *[]*proposal) (o outcome, err error) {
 	for !g.reachable() {
 		if !waited(*list) || !g.pause() {
@@ -189,10 +191,11 @@ func (g *Group) bring(number uint64, list *[]*proposal) (o outcome, err error) {
 	}
 }
 
-// unanswered is how long a node may take to say that it leads no more.
+// unanswered is how long send still waits for a node's answer after the leader has changed.
 const unanswered = 500 * time.Millisecond
 
-// send returns when the leader has had a bundle decided, or will not: one whose disk hangs may never answer, and another one leads by then.
+// send returns when the leader has committed a bundle, or will not commit it. A leader whose disk hangs may never
+// answer, so send also gives up after a change of leader.
 func (g *Group) send(bundle []byte) error {
 	leader := g.leader()
 	ctx, stop := context.WithCancel(g.ctx)
@@ -221,7 +224,7 @@ func waited(list []*proposal) bool {
 	return slices.ContainsFunc(list, func(p *proposal) bool { return p.ctx.Err() == nil })
 }
 
-// pause reports whether to go on after a moment.
+// pause waits a moment. It returns false if the group is closed.
 func (g *Group) pause() bool {
 	select {
 	case <-g.ctx.Done():

@@ -17,21 +17,22 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// When most voters are gone for good, one survivor can go on alone with all that it has heard of, decided or not: see Recover. It becomes a
-// cluster of its own, with an ID of its own, so that nodes that were not gone after all can never speak with it: neither side changes what the
-// other has. They find out that their cluster went on without them (cluster.ErrRecovered), and join as new nodes.
+// When most voters are gone for good, one survivor can continue alone with its whole log, committed or not: see
+// Recover. It becomes a new cluster with a new ID, so that nodes that were not gone after all can never link with it,
+// and neither side changes the other's data. Such nodes detect that their cluster continued without them
+// (cluster.ErrRecovered), and join as new nodes.
 
-// A Past is all that a node's log says, whether it was decided or not.
+// A Past is the state that results from a node's whole log, including uncommitted entries.
 type Past struct {
 	Self  cluster.ID
 	Nodes []Node // by number
 	Table *mirror.Table
 }
 
-// errNoPast is what a node has that never heard anything of its group.
+// errNoPast is the error for a node that has no record of being in a group.
 var errNoPast = errors.New("this node knows of no cluster: there is nothing to recover")
 
-// ReadPast replays the log of a data folder, whose node must not run, into definitions that hold nothing yet.
+// ReadPast replays the log of a data folder into defs, which must be empty. The folder's node must not be running.
 func ReadPast(dir string, defs Definitions) (*Past, error) {
 	self, store, snapshots, err := openPast(dir)
 	if err != nil {
@@ -90,8 +91,9 @@ func openPast(dir string) (self cluster.Identity, s *logStore, snapshots raft.Sn
 	return self, s, snapshots, err
 }
 
-// Recover makes the node of a data folder, which must not run, the only one of its cluster. The node elects itself at its next start, and all
-// that its log holds counts as decided. Nothing changes before Recover has written everything at once, so it can be called again after a crash.
+// Recover makes the node of a data folder the only member of its cluster. The node must not be running. At its next
+// start it elects itself, and its whole log counts as committed. Recover writes everything in one transaction, so it
+// can be called again after a crash.
 func Recover(dir string) error {
 	self, store, snapshots, err := openPast(dir)
 	if err != nil {
@@ -126,10 +128,10 @@ func Recover(dir string) error {
 	})
 }
 
-// currentTerm is where raft keeps its term in the store.
+// currentTerm is the store key for raft's term.
 var currentTerm = []byte("CurrentTerm")
 
-// end returns the last entry that a node has, and the newest term that it has heard of.
+// end returns the index of a node's last entry, and the newest term that it has seen.
 func end(store *logStore, snapshots raft.SnapshotStore) (index, term uint64, err error) {
 	if index, err = store.LastIndex(); err != nil {
 		return 0, 0, err
@@ -144,7 +146,7 @@ func end(store *logStore, snapshots raft.SnapshotStore) (index, term uint64, err
 	return index, term, err
 }
 
-// pastIDs and parseIDs are the ID of a cluster and those that it had before its recoveries, as the store has them.
+// pastIDs and parseIDs encode and decode, for the store, a cluster's ID and the IDs that it had before its recoveries.
 func pastIDs(id cluster.ID, former []cluster.ID) []byte {
 	b := bytes.Clone(id[:])
 	for _, f := range former {

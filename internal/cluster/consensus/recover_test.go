@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// The last node of three goes on alone with all that its log says, and others join it. Nodes of before are told apart.
+// The last node of three continues alone with its whole log, and others join it. Former members are recognised.
 func TestRecover(t *testing.T) {
 	for _, compact := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot=%v", compact), func(t *testing.T) { testRecover(t, compact) })
@@ -47,7 +47,7 @@ func testRecover(t *testing.T, compact bool) {
 	if got := defs.all(); !slices.Equal(got, want) {
 		t.Errorf("the definitions are %q", got)
 	}
-	for range 2 { // the first one may have been interrupted before anybody heard of it
+	for range 2 { // the first call may have been interrupted before it returned
 		if err := Recover(survivor.dir); err != nil {
 			t.Fatal(err)
 		}
@@ -87,13 +87,13 @@ func testRecover(t *testing.T, compact bool) {
 		t.Errorf("a new node has the definitions %q", got)
 	}
 	w.stop(survivor)
-	w.start(away) // which hears it from any node
+	w.start(away) // any node reports the recovery to it
 	if err := away.group.Load().Started(w.ctx); !errors.Is(err, cluster.ErrRecovered) {
 		t.Errorf("a node of before the recovery hears from a new one: %v", err)
 	}
 }
 
-// A node that never was one of a cluster has nothing to recover.
+// A node that was never in a cluster has nothing to recover.
 func TestRecoverNothing(t *testing.T) {
 	dir := t.TempDir()
 	if err := Recover(dir); err != errNoPast {

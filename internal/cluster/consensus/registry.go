@@ -8,28 +8,28 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A registry is who is in the cluster. Like all of the state it only changes by what the group has decided.
+// A registry lists the nodes of the cluster. Like the rest of the state it changes only by the group's decisions.
 type registry struct {
 	Cluster   cluster.ID
-	Former    []cluster.ID  // what it was before each recovery
-	Next      mirror.NodeID // the last number that was given; none is given twice
+	Former    []cluster.ID  // the cluster's ID before each recovery
+	Next      mirror.NodeID // last number assigned; numbers are never reused
 	Nodes     []Node        // by number
 	Leaving   []cluster.ID  // removed, but raft may still count their votes
-	Forgotten []cluster.ID  // they must not come back with what they had
+	Forgotten []cluster.ID  // removed; they must not return with their old data
 }
 
-// A Node is what is recorded of a node.
+// A Node is the registry's record of a node.
 type Node struct {
 	Number  mirror.NodeID
-	Who     cluster.Identity // the newest start of its process
+	Who     cluster.Identity // newest incarnation
 	Role    mirror.Role
-	Name    string // as operators and policies call it
-	Address string // where others find it; "" if it did not say
+	Name    string // name for operators and policies
+	Address string // where other nodes reach it; "" if it gave none
 
-	Last uint64 // the last bundle of proposals of this process that was applied
+	Last uint64 // number of this incarnation's last applied bundle
 }
 
-// Member returns the node as the mirrors know it.
+// Member returns the node's identity in package mirror.
 func (n *Node) Member() mirror.Member { return mirror.Member{Node: n.Number, Boot: n.Who.Start} }
 
 func (r *registry) find(id cluster.ID) *Node {
@@ -40,7 +40,7 @@ func (r *registry) find(id cluster.ID) *Node {
 	return &r.Nodes[i]
 }
 
-// admit says why a node may not take part, or may not any more.
+// admit returns an error if a node may not take part, or no longer may.
 func (r *registry) admit(who cluster.Identity) error {
 	if slices.Contains(r.Forgotten, who.Node) {
 		return Removed(who.Node)
@@ -51,13 +51,13 @@ func (r *registry) admit(who cluster.Identity) error {
 	return nil
 }
 
-// Removed is the refusal of a node that the cluster has forgotten.
+// Removed returns the refusal for a node that was removed from the cluster.
 func Removed(id cluster.ID) error {
 	return cluster.Refused(fmt.Sprintf("node %s was removed from the cluster: reset it, so that it joins as a new node", id))
 }
 
-// boot takes in a node, or a new start of one, or news about it. A disk node becomes a RAM node only if t says that others have its
-// durable queues.
+// boot registers a new node or a new incarnation, or updates a node's record. A disk node may become a RAM node only
+// if, according to t, other disk nodes have its durable queues.
 func (r *registry) boot(who cluster.Identity, role mirror.Role, name, address string, t *mirror.Table) (*Node, error) {
 	if slices.Contains(r.Leaving, who.Node) {
 		return nil, Removed(who.Node)
@@ -92,12 +92,12 @@ func (r *registry) boot(who cluster.Identity, role mirror.Role, name, address st
 	return n, nil
 }
 
-// disk reports whether there is a disk node beside one.
+// disk reports whether there is a disk node other than beside.
 func (r *registry) disk(beside cluster.ID) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Who.Node != beside && n.Role == mirror.Disk })
 }
 
-// forget removes a node. by is who wants it: a node may go by itself while it lives, others must have stopped.
+// forget removes a node at the request of node by. A running node can only be removed by itself.
 func (r *registry) forget(id, by cluster.ID, t *mirror.Table) (mirror.NodeID, error) {
 	n := r.find(id)
 	if n == nil {
@@ -118,7 +118,7 @@ func (r *registry) forget(id, by cluster.ID, t *mirror.Table) (mirror.NodeID, er
 	return number, nil
 }
 
-// recover has a node go on alone, as a cluster of its own, and returns the nodes that are gone.
+// recover makes a node the only member of a cluster with a new ID, and returns the nodes that it removes.
 func (r *registry) recover(id, cluster cluster.ID) (self mirror.NodeID, gone []mirror.NodeID, err error) {
 	n := r.find(id)
 	if n == nil {
@@ -136,7 +136,7 @@ func (r *registry) recover(id, cluster cluster.ID) (self mirror.NodeID, gone []m
 	return n.Number, gone, nil
 }
 
-// out notes that a node has no vote any more. From now on nobody speaks with it.
+// out records that a removed node has lost its vote. From now on all nodes refuse it.
 func (r *registry) out(id cluster.ID) {
 	if i := slices.Index(r.Leaving, id); i >= 0 {
 		r.Leaving = slices.Delete(r.Leaving, i, i+1)

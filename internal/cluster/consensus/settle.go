@@ -12,9 +12,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// settle returns when every node that may serve clients has applied the log up to index, or nobody in list waits any more. So
-// what a client has declared on one node is there for all others when it hears of it. A node that does not answer is waited for
-// until its lease is over: it may still take messages.
+// settle returns when every node that may serve clients has applied the log up to index, or when no proposer in list
+// waits any more. So a declaration is visible on all nodes by the time its client gets the answer. A silent node is
+// waited for until its lease expires, because it may still accept messages.
 func (g *Group) settle(index uint64, list []*proposal) {
 	g.state.mu.RLock()
 	up := g.upNodes(true)
@@ -46,7 +46,7 @@ func (g *Group) isUp(m mirror.Member) bool {
 	return n.Up && n.Member == m
 }
 
-// reach returns when the entry at an index is applied here.
+// reach returns when this node has applied the log up to the index in question.
 func (g *Group) reach(ctx context.Context, question []byte) error {
 	index, size := binary.Uvarint(question)
 	if size <= 0 {
@@ -73,13 +73,14 @@ func (g *Group) reach(ctx context.Context, question []byte) error {
 }
 
 const (
-	maxHeralds  = 2 // that are under way to a node
+	maxHeralds  = 2 // in flight to one node
 	heraldTries = 5
 	heraldPause = 2 * time.Millisecond
 )
 
-// herald tells the others at once that the entry at index is decided. Raft itself would do so with the next entry, or when none
-// comes for a while, and whoever declares something waits for them all. The message is one of raft's own, without entries.
+// herald notifies the other nodes at once that the entry at index is committed. Raft would do so only with the next
+// entry or after an idle period, and a client that declares something waits for all nodes. The message is raft's
+// AppendEntries, without entries.
 func (c *chair) herald(index uint64) {
 	g := c.g
 	g.state.mu.RLock()
@@ -107,7 +108,7 @@ func (c *chair) herald(index uint64) {
 		g.tasks.Go(func() { // ends with the answer, or with the transport
 			defer func() { <-under }()
 			name := id.String()
-			for range heraldTries { // the entry itself may be under way
+			for range heraldTries { // the entry itself may still be in flight
 				var answer raft.AppendEntriesResponse
 				err := g.streams.AppendEntries(raft.ServerID(name), raft.ServerAddress(name), &message, &answer)
 				if err != nil || answer.Success || answer.Term > c.term || g.ctx.Err() != nil {
@@ -119,7 +120,7 @@ func (c *chair) herald(index uint64) {
 	}
 }
 
-// upNodes returns the nodes that live. The caller holds the state's mutex.
+// upNodes returns the nodes that are up. The caller holds the state's mutex.
 func (g *Group) upNodes(witnesses bool) map[mirror.Member]cluster.ID {
 	up := map[mirror.Member]cluster.ID{}
 	for _, n := range g.state.reg.Nodes {

@@ -13,14 +13,14 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A snapshot is the index of its last entry, the registry as JSON, the table, each with its length in front, and what
-// Definitions writes.
+// A snapshot consists of the index of its last entry, the registry as JSON and the table (both with a length prefix),
+// and the output of Definitions.
 type snapshot struct {
 	head  []byte
 	write func(io.Writer) error
 }
 
-// Snapshot is called between two entries. What Definitions has is written later, while entries go on.
+// Snapshot is called between two entries. The definitions are written later, while further entries are applied.
 func (s *state) Snapshot() (raft.FSMSnapshot, error) {
 	write, err := s.defs.Snapshot()
 	if err != nil {
@@ -53,7 +53,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 
 func (s *snapshot) Release() {}
 
-// Restore takes everything from a snapshot: at the start, or after this node was away for long.
+// Restore replaces the state with a snapshot: at startup, or after a long absence of this node.
 func (s *state) Restore(from io.ReadCloser) error {
 	defer from.Close()
 	r := bufio.NewReaderSize(from, 64<<10)
@@ -87,7 +87,7 @@ func (s *state) Restore(from io.ReadCloser) error {
 		last = n.Last
 	}
 	s.mu.Unlock()
-	s.serves = false // all decisions are told anew, if this process was taken in
+	s.serves = false // so that all decisions are reported again, if this process is admitted
 	s.report(index, nil)
 	s.done(last, index, nil)
 	return nil

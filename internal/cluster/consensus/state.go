@@ -11,35 +11,37 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A state is raft's state machine: what all nodes have alike after the same entry.
+// A state is raft's state machine. It is the same on all nodes after the same entry.
 type state struct {
 	self cluster.Identity // immutable, like the next three
 	defs Definitions
-	has  func(index uint64, changes []mirror.Change, all bool) // called in the log's order, after each entry
-	done func(number uint64, index uint64, results []result)   // a bundle of this process was applied; nil results: by a snapshot
+	has  func(index uint64, changes []mirror.Change, all bool) // called after each entry, in log order
+	// done is called when a bundle of this process was applied; results is nil if that was by a snapshot.
+	done func(number uint64, index uint64, results []result)
 
-	serves bool // owned by raft's goroutine: this process was taken in, so decisions are told
+	serves bool // this process is admitted, so decisions are reported; owned by raft's goroutine
 
-	mu       sync.RWMutex // guards the fields below; only raft's goroutine changes them, but for moved
-	index    uint64       // of the last entry that was applied
+	mu       sync.RWMutex // guards the fields below; only raft's goroutine changes them, except moved
+	index    uint64       // last applied entry
 	reg      registry
 	table    *mirror.Table
-	reported uint64        // of the last entry that Definitions and Queues know
-	moved    chan struct{} // closed when reported rises; nil if nobody waits for that
+	reported uint64        // last entry reported to Definitions and Queues
+	moved    chan struct{} // closed when reported rises; nil if nobody waits
 }
 
-// A result is what a proposal has led to.
+// A result is the outcome of one proposal.
 type result struct {
 	values []any
 	err    error
 }
 
-// errStranger is what a node gets that is not taken in yet.
+// errStranger is the error for a node that is not admitted yet.
 var errStranger = errors.New("the node is not part of the cluster")
 
-// A bundle is what one process proposes at once. It is numbered, so that it is applied once, however often it was sent.
+// A bundle is the proposals that one process sends together. Its number ensures that it is applied only once, however
+// often it is sent.
 type bundle struct {
-	from      cluster.Identity // none: the group's leader
+	from      cluster.Identity // zero for the leader's own commands
 	number    uint64
 	proposals [][]byte
 }
@@ -61,7 +63,7 @@ func parseBundle(data []byte) (b bundle, err error) {
 	return b, b.from.UnmarshalText(items[0])
 }
 
-// A placement is a Placement for the time of one entry.
+// A placement implements Placement for the duration of one entry.
 type placement struct {
 	s       *state
 	changes []mirror.Change
@@ -80,7 +82,7 @@ func (p *placement) Delete(q mirror.GroupID) {
 }
 
 func (p *placement) Decision(q mirror.GroupID) *mirror.Decision {
-	return p.s.table.Decision(q) // by the goroutine that changes it
+	return p.s.table.Decision(q) // no lock: this is the goroutine that changes the table
 }
 
 func (p *placement) Named(name string) mirror.NodeID {
@@ -98,7 +100,8 @@ func (p *placement) change(f func(*mirror.Table) []mirror.Change) {
 	p.changes = append(p.changes, f(p.s.table)...)
 }
 
-// Apply does an entry of the log. It returns for each of its bundles why that was refused as a whole, or nil.
+// Apply applies a log entry. It returns a []error with an element for each bundle: the reason why it was refused as a
+// whole, or nil.
 func (s *state) Apply(l *raft.Log) any {
 	items, err := unpack(l.Data)
 	if err != nil {
@@ -120,14 +123,14 @@ func (s *state) Apply(l *raft.Log) any {
 		}
 	}
 	s.report(l.Index, place.changes)
-	for _, f := range own { // the proposer finds everything in place
+	for _, f := range own { // last, so that the proposer sees all effects of the entry
 		f()
 	}
 	return refused
 }
 
-// report notes that an entry was applied. Before this process was taken in it has no part in anything: what was decided
-// until then comes as a whole.
+// report records that an entry was applied, and passes its changes on. Nothing is passed on until this process is
+// admitted; at that point all existing decisions are reported at once.
 func (s *state) report(index uint64, changes []mirror.Change) {
 	s.mu.Lock()
 	s.index = index
@@ -149,7 +152,7 @@ func (s *state) report(index uint64, changes []mirror.Change) {
 	}
 }
 
-// bundle applies a bundle, unless it was before. Then there are no results.
+// bundle applies a bundle. If the bundle was applied before, it does nothing and returns no results.
 func (s *state) bundle(index uint64, b *bundle, place *placement) ([]result, error) {
 	leader := b.from.Node == cluster.ID{}
 	if !leader {
@@ -169,7 +172,7 @@ func (s *state) bundle(index uint64, b *bundle, place *placement) ([]result, err
 			if err != nil {
 				results[i].err = err
 				if !leader && s.reg.find(b.from.Node) == nil {
-					return nil, err // it does not follow the log, so it has to hear of that by the leader
+					return nil, err // the node does not receive the log, so the leader must return the error
 				}
 				break
 			}
@@ -180,7 +183,7 @@ func (s *state) bundle(index uint64, b *bundle, place *placement) ([]result, err
 	defer s.mu.Unlock()
 	n := s.reg.find(b.from.Node)
 	if !leader && n == nil && len(results) > 0 && results[0].err != nil {
-		return nil, results[0].err // it is not taken in, so it gets no log that would tell
+		return nil, results[0].err // the node is not admitted, so it cannot get the error from the log
 	}
 	if n != nil && n.Who.Is(b.from) {
 		n.Last = b.number
@@ -215,8 +218,8 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 	return nil, err
 }
 
-// decide does a command that is not Definitions' business. What these have to do about it is returned as after, for after the
-// mutex, which the caller holds.
+// decide applies any command other than define. The caller holds the mutex. If Definitions must be notified, the caller
+// does so by calling after, once it has released the mutex.
 func (s *state) decide(from cluster.Identity, kind byte, c []byte) (changes []mirror.Change, after func(Placement), err error) {
 	var a, b, n uint64
 	switch kind {

@@ -20,22 +20,24 @@ var (
 // errNotFound has the text that raft looks for.
 var errNotFound = errors.New("not found")
 
-// A logStore keeps the group's log and votes. Whatever a method has written is on disk when it returns: one sync for all the
+// A logStore keeps the group's log and votes. Each write is on disk when its method returns, with one sync for all
 // entries of a call.
 type logStore struct {
 	db      *bolt.DB
-	began   atomic.Int64 // when the write of entries began that is not done yet; 0: there is none
-	patient atomic.Int64 // for how long it may take a leader
-	hung    atomic.Bool  // it took longer
+	began   atomic.Int64 // start time of the running write of entries; 0 if there is none
+	patient atomic.Int64 // time that a leader is allowed for a write
+	hung    atomic.Bool  // the running write has exceeded that time
 }
 
-// A leader may need so long to write an entry. If all nodes' disks are slower than that, the next one is given more time, or none would ever lead.
+// Bounds of the time that a leader is allowed for writing an entry. The allowance grows after each write that exceeds
+// it: otherwise no node could lead if all disks were slow.
 const (
 	leastPatience = 500 * time.Millisecond
 	mostPatience  = 10 * time.Second
 )
 
-// hangs is asked while the node leads. It reports whether another one had better do that.
+// hangs reports whether the running write takes so long that another node should lead. It is called while this node
+// leads.
 func (s *logStore) hangs() bool {
 	began := s.began.Load()
 	if began == 0 || int64(now())-began < s.patient.Load() {
@@ -57,7 +59,7 @@ func (s *logStore) written() {
 }
 
 func openLogStore(dir string) (*logStore, error) {
-	// Another process cannot have the file: the data folder is locked. The timeout is for a mistake in that.
+	// No other process can have the file open, because the data folder is locked. The timeout is only a safeguard.
 	db, err := bolt.Open(filepath.Join(dir, "log.db"), 0o600, &bolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bolt.FreelistMapType})
 	if err != nil {
 		return nil, fmt.Errorf("open the consensus group's log: %w", err)
@@ -93,7 +95,7 @@ func (s *logStore) end(which func(*bolt.Cursor) (k, v []byte)) (index uint64, er
 	return index, err
 }
 
-// An entry is its term, its type, when it was appended, the length of its extensions, these, and its data.
+// A stored entry consists of term, type, append time, length of the extensions, extensions, and data.
 const entryHeader = 8 + 1 + 8 + 4
 
 func encodeEntry(l *raft.Log) []byte {
@@ -121,7 +123,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 		if at := int64(binary.BigEndian.Uint64(v[9:])); at != 0 {
 			l.AppendedAt = time.Unix(0, at)
 		}
-		rest := append([]byte(nil), v[entryHeader:]...) // v ends with the transaction
+		rest := append([]byte(nil), v[entryHeader:]...) // v is valid only during the transaction
 		extensions := binary.BigEndian.Uint32(v[17:])
 		if extensions > 0 {
 			l.Extensions = rest[:extensions:extensions]

@@ -12,20 +12,21 @@ import (
 )
 
 const (
-	giveUpAfter    = 10 * time.Minute // away, and others get its mirrors
-	maxOrphans     = 10_000           // queues that are asked about at once
-	maxMoves       = 100              // leaderships that are moved at once, or stay because the queue is in use
-	superviseTime  = 2 * time.Second  // for one round of questions
-	superviseAgain = time.Second      // between two rounds, if the first has changed nothing
+	giveUpAfter    = 10 * time.Minute // downtime after which a node's mirrors move to other nodes
+	maxOrphans     = 10_000           // leaderless queues whose positions are requested in one round
+	maxMoves       = 100              // moves attempted in one round, including those of queues in use
+	superviseTime  = 2 * time.Second  // timeout for one round of requests
+	superviseAgain = time.Second      // pause between two rounds, if the first has changed nothing
 )
 
-// supervise is the leader's second task: nodes whose processes have ended, queues that nobody may lead without losing messages, and those that are better led elsewhere.
-// It asks other nodes, so it must not keep the chair waiting.
+// supervise is the leader's second loop. It looks for nodes whose processes have ended, for queues that no node can
+// lead without losing messages, and for queues whose leader should move. It waits for other nodes, so it runs apart
+// from lead.
 func (g *Group) supervise() {
 	tick := time.NewTicker(lookAround)
 	defer tick.Stop()
-	var seen uint64        // the log's index at the last look
-	var next time.Duration // when to look again though nothing was decided since; 0: never
+	var seen uint64        // log index at the last check
+	var next time.Duration // time of the next check if the log does not advance; 0: never
 	for {
 		select {
 		case <-g.ctx.Done():
@@ -50,7 +51,8 @@ func (g *Group) supervise() {
 	}
 }
 
-// findEnded looks for nodes whose processes have ended: their leases need not run out. One that is frozen or cut off is none of these.
+// findEnded looks for nodes whose processes have ended, so that failover need not wait for their leases to expire.
+// Frozen or disconnected nodes do not count as ended.
 func (g *Group) findEnded(ctx context.Context) {
 	g.state.mu.RLock()
 	up := g.upNodes(true)
@@ -67,10 +69,10 @@ func (g *Group) findEnded(ctx context.Context) {
 	}
 }
 
-// adopt gives queues that no node may lead without losing messages to the node that has most of them, and returns how many there were. Those
-// that wait for a node stay as they are.
+// adopt handles queues that no node can lead without losing messages: it promotes the copy that is furthest ahead. It
+// returns the number of such queues. Queues that wait for a particular node are left alone.
 func (g *Group) adopt(ctx context.Context) int {
-	orphans := map[mirror.GroupID][]mirror.Member{} // with those that may lead them
+	orphans := map[mirror.GroupID][]mirror.Member{} // with their candidates for leader
 	waiting := map[mirror.NodeID]int{}
 	s := g.state
 	s.mu.RLock()
@@ -107,7 +109,7 @@ func (g *Group) adopt(ctx context.Context) int {
 		answer, err := g.askNode(ctx, id, isPosition, question)
 		if err != nil {
 			g.log.Warn("node not reporting its copies of leaderless queues", "node", id.String(), "error", err)
-			return len(orphans) // it may have the most: later
+			return len(orphans) // this node may have the best copy: retry later
 		}
 		for len(answer) > 0 {
 			var q, epoch, last uint64
@@ -120,7 +122,8 @@ func (g *Group) adopt(ctx context.Context) int {
 	}
 	var commands []Command
 	for q, candidates := range orphans {
-		if list := said[q]; len(list) > 0 && len(list) == len(candidates) { // else one has just started, and does not know yet what it has
+		// An answer is missing if a candidate has just started and has not read its position yet.
+		if list := said[q]; len(list) > 0 && len(list) == len(candidates) {
 			best := slices.MaxFunc(list, func(a, b position) int { return a.Compare(b.Position) })
 			commands = append(commands, promoteTo(q, best.of))
 			g.log.Warn("unsynchronised mirror promoted: confirmed messages may be lost", "queue", uint64(q), "node", best.of.String())
@@ -134,7 +137,7 @@ func (g *Group) adopt(ctx context.Context) int {
 	return len(orphans)
 }
 
-// logWaiting tells operators which nodes queues wait for, once.
+// logWaiting logs the nodes that queues wait for, each only once.
 func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
 	for n, queues := range waiting {
 		if _, logged := g.awaited[n]; !logged {
@@ -144,10 +147,11 @@ func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
 	g.awaited = waiting
 }
 
-// Rebalance spreads the leaders of queues evenly over the nodes now, though clients may get messages again.
+// Rebalance spreads the leaders of queues evenly over the nodes now, even if that causes redeliveries.
 func (g *Group) Rebalance(ctx context.Context) { g.move(ctx, math.MaxInt, true) }
 
-// move tells leaders of queues to hand them over, and returns how many. With all, queues in use are moved for balance too.
+// move asks the leaders of up to limit queues to hand them over, and returns the number of requests. With all, queues
+// in use are also moved for balance.
 func (g *Group) move(ctx context.Context, limit int, all bool) int {
 	s := g.state
 	s.mu.RLock()
@@ -169,7 +173,7 @@ func (g *Group) move(ctx context.Context, limit int, all bool) int {
 	return len(moves)
 }
 
-// askNode asks any node, this one too.
+// askNode sends a request to any node, including this one.
 func (g *Group) askNode(ctx context.Context, id cluster.ID, what byte, body []byte) ([]byte, error) {
 	switch {
 	case id != g.self.Node:

@@ -10,22 +10,23 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// Two nodes may both reach the group's leader, but not each other. What one of them leads would be out of reach for clients of the other, and
-// a node that hears of the leader by a third one only would keep its lease and never learn what is decided; nor would one whose disk is full.
-// So leases are for nodes that all reach each other, and follow what is decided.
+// Two nodes may both reach the group's leader, but not each other. Queues led by one would then be unreachable for
+// clients of the other. A node that reaches the leader only through a third node would keep its lease without ever
+// receiving the decisions, and so would a node whose disk is full. Leases are therefore granted only to nodes that all
+// reach each other and keep up with the log.
 
-// A caller is what a node said when it last wanted its lease renewed.
+// A caller is the state that a node reported in its last renewal request.
 type caller struct {
 	at      time.Duration
-	missing []mirror.NodeID // it has no link with them
+	missing []mirror.NodeID // nodes that it has no link with
 
 	applied, written progress
 }
 
-// A progress is how a node follows the log.
+// A progress tracks whether a node keeps up with the log.
 type progress struct {
-	lacks uint64        // the last entry that was decided at the time since, which the node had yet to reach; 0: it had all
-	since time.Duration // when it had last reached what it lacked before
+	lacks uint64        // target: last decided entry at the time since; 0 if the node had reached it
+	since time.Duration // time at which the node reached its previous target
 }
 
 func (p *progress) reached(index, decided uint64, t time.Duration) {
@@ -37,19 +38,20 @@ func (p *progress) reached(index, decided uint64, t time.Duration) {
 	}
 }
 
-// late reports whether it makes none.
+// late reports whether the node has failed to reach its target within limit.
 func (p *progress) late(t, limit time.Duration) bool { return p.lacks > 0 && t-p.since > limit }
 
-// A large change takes long to apply, and some nodes are faster than others. To write it takes long only if the disk hangs or is full.
+// Time limits for progress. A large change takes long to apply, and some nodes are faster than others. Writing it takes
+// long only if the disk hangs or is full.
 const (
 	appliesWithin = mirror.LeaseGiven
 	writesWithin  = 500 * time.Millisecond
 )
 
-// linkTime is what a node that starts has for its links.
+// linkTime is how long a starting node has to establish its links before it reports any as missing.
 const linkTime = 2 * mirror.LeaseHeld
 
-// renewal is what a node says to have its lease renewed.
+// renewal encodes this node's request to renew its lease.
 func (g *Group) renewal() []byte {
 	var missing []uint64
 	ready := now()-g.opened > linkTime
@@ -64,7 +66,8 @@ func (g *Group) renewal() []byte {
 	return pack(nil, g.who(), numbers(0, append([]uint64{applied, g.raft.LastIndex()}, missing...)...)[1:])
 }
 
-// parseRenewal reads what renewal has written. applied is up to where the node has applied the log, has up to where it has written that.
+// parseRenewal decodes the output of renewal. applied and has are the last log indexes that the node has applied and
+// written.
 func parseRenewal(body []byte) (who cluster.Identity, applied, has uint64, missing []mirror.NodeID, err error) {
 	items, err := unpack(body)
 	if err != nil || len(items) != 2 {
@@ -79,7 +82,7 @@ func parseRenewal(body []byte) (who cluster.Identity, applied, has uint64, missi
 	return who, applied, has, missing, errors.Join(err, who.UnmarshalText(items[0]))
 }
 
-// called notes what a node says. The caller holds the state's mutex.
+// called records a node's renewal request. The caller holds the state's mutex.
 func (c *chair) called(n mirror.NodeID, applied, has uint64, missing []mirror.NodeID, t time.Duration) {
 	one := c.callers[n]
 	one.at, one.missing = t, missing
@@ -88,8 +91,9 @@ func (c *chair) called(n mirror.NodeID, applied, has uint64, missing []mirror.No
 	c.callers[n] = one
 }
 
-// aside reports whether a node gets no lease because it has not learned for long what was decided, or does not reach one that comes first: the
-// group's leader, then nodes with queues, then witnesses. The caller holds the state's mutex.
+// aside reports whether a node is denied a lease, because it has lagged behind the log for too long or has no link with
+// a node that ranks before it. The order is the group's leader, nodes with queues, witnesses. The caller holds the
+// state's mutex.
 func (c *chair) aside(n mirror.NodeID, t time.Duration) bool {
 	one := c.callers[n]
 	if one.applied.late(t, appliesWithin) || one.written.late(t, writesWithin) {
@@ -122,7 +126,8 @@ func (c *chair) aside(n mirror.NodeID, t time.Duration) bool {
 	return false
 }
 
-// apart reports whether two nodes that live have no link with each other. Both must have said so: one that has died says nothing any more.
+// apart reports whether two live nodes have no link with each other. Both must have reported it recently, which a dead
+// node cannot do.
 func (c *chair) apart(a, b mirror.NodeID, t time.Duration) bool {
 	x, y := c.callers[a], c.callers[b]
 	return t-x.at < mirror.LeaseHeld && t-y.at < mirror.LeaseHeld && slices.Contains(x.missing, b) && slices.Contains(y.missing, a)

@@ -10,15 +10,16 @@ import (
 )
 
 const (
-	absent = time.Minute            // how long a node without a link is waited for at once
-	unwell = 100 * time.Millisecond // before a node that cannot append to its log is asked again
+	absent = time.Minute            // longest wait of one call for a link to a node
+	unwell = 100 * time.Millisecond // pause before retrying a node that cannot append to its log
 )
 
-// A transport is the network for raft, which waits twice as long after each failure, up to 10 seconds: so long would a node that was away, or had a
-// full disk, know nothing when it is well again. So this waits itself, and no longer than it must.
+// A transport is raft's network. Raft doubles its backoff after each failure, up to 10 seconds, and a node that was
+// down or had a full disk would stay behind for that long after it has recovered. So the transport does the waiting
+// itself, and no longer than necessary.
 //
-// A leader whose own disk hangs decides nothing, and raft would let it lead for as long as it can send heartbeats. So it says nothing then, and the others
-// find a new leader.
+// A leader whose own disk hangs commits nothing, yet raft would keep it as long as it can send heartbeats. So the
+// transport sends nothing in that case, and the others elect a new leader.
 type transport struct {
 	*raft.NetworkTransport
 	net   *cluster.Net
@@ -45,7 +46,7 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r *ra
 	return err
 }
 
-// await returns when the node's own log does not hang.
+// await blocks while a write to this node's own log hangs.
 func (t *transport) await() {
 	for t.store.hangs() && t.pause(again) {
 	}
@@ -80,8 +81,8 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	return &pipeline{p, t, answers, close}, nil
 }
 
-// A pipeline is closed after the first refusal. Raft reads no further answer then, and who sends meanwhile would wait for ever for one to be read: the
-// library would never end, nor leave alone a node that was removed.
+// A pipeline closes itself after the first refusal. Raft reads no further answers then, so a concurrent sender would
+// block forever: the library could neither shut down nor stop replicating to a removed node.
 type pipeline struct {
 	raft.AppendPipeline
 	t       *transport
@@ -101,7 +102,7 @@ func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, a *raft.AppendEnt
 	return p.AppendPipeline.AppendEntries(r, a)
 }
 
-// pause reports whether to go on after a moment.
+// pause waits for d. It returns false if the group is closed.
 func (t *transport) pause(d time.Duration) bool {
 	select {
 	case <-t.ctx.Done():

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Who has been refused an entry is not kept waiting when he sends more, though nobody reads the answers any more.
+// A sender whose entry was refused does not block when it sends more, although the answers are no longer read.
 func TestPipelineAfterRefusal(t *testing.T) {
 	open := func() *raft.NetworkTransport {
 		n, err := raft.NewTCPTransport("127.0.0.1:0", nil, 3, time.Minute, io.Discard)

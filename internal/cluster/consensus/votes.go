@@ -9,11 +9,13 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// maxVoters is how many nodes vote. More would make each decision slower, and no node's loss less harmful.
+// maxVoters limits the number of voters. More would slow down every decision without making the loss of a node less
+// harmful.
 const maxVoters = 5
 
-// vote brings raft's configuration to what the group has decided about its nodes, by one change after the other: two voters are worse than
-// one or three. A node gets a vote when it follows the log and holds a lease: one that cannot be reached must not count for the majority.
+// vote brings raft's configuration in line with the registry. It makes the changes in immediate succession, because two
+// voters are worse than one or three. A node becomes a voter only when it receives the log and holds a lease: an
+// unreachable node must not count towards the majority.
 func (c *chair) vote() {
 	for range 2 * maxVoters {
 		f := c.g.raft.GetConfiguration()
@@ -33,7 +35,8 @@ func (c *chair) vote() {
 	}
 }
 
-// nextChange returns the change to make, or nil. Whoever is to vote comes first, and who is to leave last.
+// nextChange returns the next change to raft's configuration, or nil. Additions and promotions come first, removals
+// last.
 func (c *chair) nextChange(servers []raft.Server) func() raft.Future {
 	r, s, t := c.g.raft, c.g.state, now()
 	s.mu.RLock()
@@ -55,7 +58,7 @@ func (c *chair) nextChange(servers []raft.Server) func() raft.Future {
 		switch {
 		case m.Gone:
 			return 3
-		case n.Role == mirror.Witness: // it is there to vote
+		case n.Role == mirror.Witness: // voting is its purpose
 			return 0
 		case votes(name(n)):
 			return 1
@@ -84,7 +87,7 @@ func (c *chair) nextChange(servers []raft.Server) func() raft.Future {
 	return nil
 }
 
-// proposeOut has it decided that nodes that were removed are out of raft's configuration.
+// proposeOut proposes an out command for each removed node that is no longer in raft's configuration.
 func (c *chair) proposeOut(servers []raft.Server) {
 	var commands []Command
 	c.g.state.mu.RLock()
@@ -101,7 +104,8 @@ func (c *chair) proposeOut(servers []raft.Server) {
 
 func has(m map[raft.ServerID]raft.ServerSuffrage, id raft.ServerID) bool { _, ok := m[id]; return ok }
 
-// without lets another node lead first if it is this one's vote that is to go.
+// without returns change, which takes the vote from node id. If that is this node, it returns a transfer of the
+// leadership instead, which must come first.
 func (c *chair) without(id raft.ServerID, change func() raft.Future) func() raft.Future {
 	if id == raft.ServerID(c.g.self.Node.String()) {
 		return c.g.raft.LeadershipTransfer
