@@ -55,11 +55,11 @@ func (m *member) Ready() error {
 func (m *member) ask(q mirror.GroupID, r *mirror.Request) {
 	select {
 	case m.asks <- consensus.Ask(q, r):
-	default: // it asks again
+	default: // dropped: the queue's leader asks again
 	}
 }
 
-// carryAsks brings what mirrors want to the group, all that waits at once.
+// carryAsks proposes the mirrors' requests to the group, all pending ones together.
 func (m *member) carryAsks() {
 	for {
 		var list []consensus.Command
@@ -80,7 +80,8 @@ func (m *member) carryAsks() {
 	}
 }
 
-// agreed is the broker, and what else follows from what happens to nodes.
+// agreed implements consensus.Definitions. It wraps the broker's implementation, and also updates the member when nodes
+// restart or go down.
 type agreed struct {
 	broker.Agreed
 	m *member
@@ -91,7 +92,7 @@ func (d agreed) Restarted(who mirror.Member, p consensus.Placement) {
 	former := m.book.id(who.Node)
 	m.learn()
 	d.Agreed.Restarted(who, p)
-	m.node.definitionsChanged() // this one may have links to run
+	m.node.definitionsChanged() // links may have moved to this node
 	if former != (cluster.ID{}) {
 		m.hub.Gone(former)
 	}
@@ -106,7 +107,7 @@ func (d agreed) Down(n mirror.NodeID, p consensus.Placement) {
 func (d agreed) Restore(index uint64, r io.Reader) error {
 	err := d.Agreed.Restore(index, r)
 	if errors.Is(err, broker.ErrNotEmpty) {
-		d.m.stop(errOutdated) // the snapshot is on disk, and is taken at the next start
+		d.m.stop(errOutdated) // the snapshot is on disk, and is loaded at the next start
 	}
 	return err
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/socket"
 )
 
-// StartApp starts the application, as after a restart of the process: what is durable comes back, all else is gone. The settings
-// that were last read count. It does nothing if the application runs.
+// StartApp starts the application as after a restart of the process: durable state returns, everything else is gone. It
+// uses the settings that were read last. It does nothing if the application is running.
 func (n *Node) StartApp() error {
 	err := n.startApp(context.Background())
 	if err == nil {
@@ -30,7 +30,7 @@ func (n *Node) startApp(ctx context.Context) error {
 	return n.launch(ctx)
 }
 
-// launch starts an application that does not run. n.change is held.
+// launch starts an application that is not running. n.change is held.
 func (n *Node) launch(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -68,8 +68,9 @@ func (n *Node) launch(ctx context.Context) error {
 	return nil
 }
 
-// StopApp tells clients that the broker shuts down, waits for them to go for a while, and closes all ports and files. The process
-// stays, and answers its operator. It does nothing if the application does not run. After an error it is still stopping.
+// StopApp notifies clients of the shutdown, waits a while for them to disconnect, and closes all ports and files. The
+// process keeps running and answers its operator. StopApp does nothing if the application is not running. After an
+// error the application is still stopping.
 func (n *Node) StopApp() error {
 	n.giveUp()
 	return inTime(func() {
@@ -79,11 +80,11 @@ func (n *Node) StopApp() error {
 	})
 }
 
-// stopTimeout is how long the application may take to stop. Its clients get closeTimeout of that, and in a cluster the other nodes
-// handDownTimeout; only a disk that hangs takes longer.
+// stopTimeout is how long the application may take to stop. It includes closeTimeout for clients and, in a cluster,
+// handDownTimeout for the other nodes. Only a disk that hangs takes longer.
 const stopTimeout = 2 * time.Minute
 
-// inTime calls f and waits for it, but not longer than stopTimeout. The error says that f still runs.
+// inTime calls f and waits for it, for at most stopTimeout. An error means that f is still running.
 func inTime(f func()) error {
 	done := make(chan struct{})
 	go func() { // ends with f, or with the process
@@ -120,10 +121,10 @@ func (n *Node) stopApp() {
 	n.log.Info("application stopped")
 }
 
-// restart has the application start again, unless the node is being closed, and does not wait for that.
+// restart restarts the application in the background, unless the node is being closed.
 func (n *Node) restart(why error) { n.background(func() { n.startAgain(why) }) }
 
-// background runs f, which starts the application, unless the node is being closed.
+// background runs f, which starts the application, in a goroutine. It does nothing if the node is being closed.
 func (n *Node) background(f func()) {
 	n.gate.Lock()
 	defer n.gate.Unlock()
@@ -132,8 +133,8 @@ func (n *Node) background(f func()) {
 	}
 }
 
-// startAgain stops the application and starts it, because it cannot go on with what it has. One that its operator has stopped meanwhile
-// stays so.
+// startAgain stops and starts an application that cannot continue with its current state. If the operator has stopped
+// it meanwhile, it stays stopped.
 func (n *Node) startAgain(why error) {
 	n.change.Lock()
 	defer n.change.Unlock()
@@ -145,7 +146,7 @@ func (n *Node) startAgain(why error) {
 	n.relaunch()
 }
 
-// goOn starts an application that was stopped for a while.
+// goOn starts an application that was stopped temporarily.
 func (n *Node) goOn() {
 	n.change.Lock()
 	defer n.change.Unlock()
@@ -154,7 +155,7 @@ func (n *Node) goOn() {
 	}
 }
 
-// relaunch is launch with nobody to tell of a failure, which ends the process; n.change is held.
+// relaunch is launch without a caller to return an error to: a failure ends the process. n.change is held.
 func (n *Node) relaunch() {
 	if err := n.launch(context.Background()); err != nil && err != errClosing && !errors.Is(err, errGivenUp) {
 		n.log.Error("application restart failed", "error", err)
@@ -162,7 +163,7 @@ func (n *Node) relaunch() {
 	}
 }
 
-// errGivenUp ends the start of an application that waits for its cluster.
+// errGivenUp cancels the start of an application that waits for its cluster.
 var errGivenUp = errors.New("the wait for the cluster was given up")
 
 func (n *Node) giveUp() {
@@ -181,12 +182,12 @@ func (n *Node) API() http.Handler {
 	return nil
 }
 
-// release closes the application's files. stopped says that it has served before.
+// release closes the application's files. stopped means that the application was running, as opposed to a failed start.
 func (n *Node) release(stopped bool) {
 	m := n.member.Swap(nil)
 	if m != nil {
 		if !stopped {
-			n.broker.Stop() // it may want to have things agreed on
+			n.broker.Stop() // first, because it may still propose changes
 		}
 		m.close()
 		defer m.markClean(stopped)
@@ -203,7 +204,7 @@ func (n *Node) release(stopped bool) {
 	}
 }
 
-// openDoor lets the operator in, by the socket in the data directory.
+// openDoor opens the operator's socket in the data directory.
 func (n *Node) openDoor() error {
 	l, err := socket.Listen(n.Settings().DataDir)
 	if err != nil {

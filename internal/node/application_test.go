@@ -16,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-// The application is stopped and started by the operator's socket: to clients that is a restart, at the same port.
+// The application is stopped and started through the operator's socket. Clients see a restart, at the same port.
 func TestStopAndStartApp(t *testing.T) {
 	cfg := settings(t)
 	n := start(t, cfg)
@@ -53,7 +53,7 @@ func TestStopAndStartApp(t *testing.T) {
 	if err := op.Get(t.Context(), "/overview", nil); client.Refused(err) != http.StatusServiceUnavailable {
 		t.Errorf("a stopped application's API says %v", err)
 	}
-	n.restart(errOutdated) // that was found out just before
+	n.restart(errOutdated) // as if detected just before the stop
 	if n.restarts.Wait(); n.API() != nil {
 		t.Error("an application that its operator has stopped runs again")
 	}
@@ -84,7 +84,7 @@ func calls(function string) bool {
 	return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte(function))
 }
 
-// Who asks for something that has to wait until the application is stopped does not keep it from that.
+// A request that has to wait until the application is stopped does not prevent the stop.
 func TestStopWhileReloading(t *testing.T) {
 	n := start(t, settings(t))
 	op := operator(t, n)
@@ -101,7 +101,7 @@ func TestStopWhileReloading(t *testing.T) {
 	}
 }
 
-// The management API answers nobody before the node has all that it may be asked for.
+// The management API answers no request before all parts of the node exist.
 func TestManagementComesLast(t *testing.T) {
 	cfg := settings(t)
 	cfg.Management.IP, cfg.Management.Port = "127.0.0.1", "0"
@@ -124,7 +124,7 @@ func TestManagementComesLast(t *testing.T) {
 	}
 }
 
-// What waits for a disk that hangs does not keep the node from stopping.
+// Waiting for a disk that hangs does not prevent the node from stopping.
 func TestStopDoesNotWaitForever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer := make(chan struct{})

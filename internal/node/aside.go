@@ -14,11 +14,12 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 )
 
-// contents are the files and folders of the data folder that make the node what it is. A node without them is a new one.
+// contents are the files and directories in the data folder that hold the node's identity and state. Without them it is
+// a new node.
 var contents = []string{definitionsDir, "messages", consensus.Folder, overflowDir, cluster.IdentityFile, membershipFile, cleanFile, founderFile}
 
-// A removal moves the node's contents to a folder of their own, on which a broker can be started, and makes the node a new one. It is on disk
-// until it is done, since the process may be killed half-way.
+// A removal moves the node's contents to a separate folder, on which a broker can be started, and turns the node into a
+// new one. It is recorded on disk until it is complete, because the process may be killed halfway.
 type removal struct {
 	To   string     `json:"to"`   // folder in the data folder
 	Then membership `json:"then"` // of the new node
@@ -26,12 +27,14 @@ type removal struct {
 
 const removalFile = "removal.json"
 
-// leftBehind reports whether the cluster goes on without a node, which can only join it as a new one.
+// leftBehind reports whether an error means that the cluster has continued without this node, which can only join it as
+// a new node.
 func leftBehind(why error) bool {
 	return errors.Is(why, cluster.ErrRecovered) || errors.Is(why, errForgotten)
 }
 
-// setAside keeps what a node had that was left behind, and lets it join its cluster as a new node.
+// setAside moves the data of a node that was left behind to a separate folder, and prepares the node to join its
+// cluster as a new one.
 func (n *Node) setAside() error {
 	dir := n.Settings().DataDir
 	said, err := readMembership(dir)
@@ -61,7 +64,7 @@ func (n *Node) setAside() error {
 	return nil
 }
 
-// finishRemoval does what is left of a removal, if there is one.
+// finishRemoval completes the pending removal, if there is one.
 func (n *Node) finishRemoval() error {
 	dir := n.Settings().DataDir
 	data, err := os.ReadFile(filepath.Join(dir, removalFile))
@@ -81,7 +84,7 @@ func (n *Node) finishRemoval() error {
 	}
 	for _, name := range contents {
 		if _, err := os.Lstat(filepath.Join(to, name)); err == nil {
-			continue // what is in its place by now is the new node's
+			continue // already moved; a file of this name now belongs to the new node
 		}
 		if err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// A node whose process is killed while it sets its data aside goes on with that, wherever it was, and keeps what is the new node's.
+// A node that is killed while it sets its data aside resumes from any point, and keeps the new node's files.
 func TestSetAsideAgain(t *testing.T) {
 	for done := range len(contents) + 1 {
 		dir := t.TempDir()

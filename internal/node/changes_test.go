@@ -19,13 +19,13 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// runChanges, in the environment, has the test binary change a node's definitions, with its data in that directory, until it is
-// killed.
+// runChanges is an environment variable with a data directory. It makes the test binary change the definitions of a
+// node there until it is killed.
 const runChanges = "WARREN_TEST_CHANGES_DATA"
 
 const changes = 1000
 
-// unnamed returns the settings of a node whose default user has no password: its hash would be another one each time.
+// unnamed returns the settings of a node whose default user has no password, because its hash would differ each time.
 func unnamed(dir string) *config.Config {
 	c := local(dir)
 	c.DefaultPass = ""
@@ -47,8 +47,8 @@ func beChanger(dir string) {
 	select {}
 }
 
-// changeDefinitions makes the change number i, of which there is all or nothing after a crash. Rounds of ten make and remove
-// what belongs together.
+// changeDefinitions makes change number i, which must be atomic across a crash. Each round of ten creates and removes a
+// set of related definitions.
 func changeDefinitions(b *broker.Broker, i int) error {
 	round := i / 10
 	name, old := fmt.Sprintf("v%d", round), fmt.Sprintf("v%d", round-3)
@@ -84,7 +84,7 @@ func changeDefinitions(b *broker.Broker, i int) error {
 	return err
 }
 
-// manyDefinitions are some that belong together; now and then more than fit into one transaction.
+// manyDefinitions returns a set of related definitions, sometimes more than fit into one transaction.
 func manyDefinitions(vhost string, round int) *definitions.Document {
 	n := 20
 	if round%20 == 7 {
@@ -110,8 +110,8 @@ func exported(t *testing.T, b *broker.Broker) string {
 	return string(out)
 }
 
-// Killed at any moment of 1,000 changes of definitions, a node has afterwards all that were done, and of the one that it was
-// at, all or nothing.
+// A node that is killed at any moment during 1,000 changes of definitions keeps all completed changes, and all or
+// nothing of the one in progress.
 func TestKillDuringChanges(t *testing.T) {
 	kills := 2
 	if testing.Short() {
@@ -152,8 +152,8 @@ func TestKillDuringChanges(t *testing.T) {
 	}
 }
 
-// What is bound, deleted and unbound while its vhost goes leaves nothing behind: the node starts again, and the vhost's name can
-// be used anew.
+// Binding, deleting and unbinding while the vhost is being deleted leaves nothing behind: the node starts again, and
+// the vhost's name can be reused.
 func TestVHostDeletedUnderLoad(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := begin(t, local(dir))

@@ -23,32 +23,32 @@ import (
 	"github.com/warrenmq/warren/mirror/replica"
 )
 
-// Times of a node in a cluster.
+// Timeouts and limits of a node in a cluster.
 const (
 	agreeTimeout    = 30 * time.Second // for a change of definitions
-	askTimeout      = time.Second      // for what mirrors want to have decided: they ask again
+	askTimeout      = time.Second      // for the mirrors' requests, which they repeat
 	retireTimeout   = 3 * time.Second  // for the others to take over from a node that stops
-	handDownTimeout = time.Minute      // for the others to get what a RAM node has alone when it stops
-	comeTimeout     = 5 * time.Second  // for one of them that is just starting, or has stalled
+	handDownTimeout = time.Minute      // for the others to copy a stopping RAM node's unreplicated messages
+	comeTimeout     = 5 * time.Second  // for one of those nodes that is just starting, or has stalled
 	handDownEvery   = 20 * time.Millisecond
-	voteTimeout     = 2 * time.Second // for the others to let this node vote
-	meetEvery       = 5 * time.Second // between looks for nodes that gossip has lost
+	voteTimeout     = 2 * time.Second // for this node to become a voter
+	meetEvery       = 5 * time.Second // interval of the search for nodes that gossip has lost
 	foundedEvery    = 50 * time.Millisecond
-	maxAsks         = 1 << 16 // requests of mirrors that may wait
+	maxAsks         = 1 << 16 // limit on pending requests of mirrors
 )
 
-// A member is what a node is besides when it is one of a cluster: it puts together who the others are (cluster), what they decide
-// (consensus), queues that are on several nodes (replica), and those that other nodes serve (remote). A node that is alone has none.
+// A member is the cluster part of a node. It connects the links to other nodes (cluster), the group's decisions
+// (consensus), mirrored queues (replica), and queues served by other nodes (remote). A single node has none.
 type member struct {
 	node     *Node
 	log      *slog.Logger
 	settings *config.Cluster
 	dir      string
 	said     membership
-	clean    bool // the process before this one has stopped in order
+	clean    bool // the previous process shut down cleanly
 	broker   *broker.Broker
 
-	made     chan struct{} // closed when there is all that the handler of net needs
+	made     chan struct{} // closed when everything that net's handler needs exists
 	net      *cluster.Net
 	replicas *replica.Replicas
 	hub      *remote.Hub
@@ -58,8 +58,8 @@ type member struct {
 	queues   leaderships
 	asks     chan consensus.Command
 
-	cut    bool          // it was told that the node has no lease; owned by Node.watch
-	opened chan struct{} // closed when there is a group, or will be none
+	cut    bool          // the loss of the lease has been logged; owned by Node.watch
+	opened chan struct{} // closed when group is set, or never will be
 	group  *consensus.Group
 
 	ctx   context.Context // ends with close, or with errOutdated
@@ -67,10 +67,10 @@ type member struct {
 	tasks sync.WaitGroup
 }
 
-// errOutdated says that the node was away for so long that it has to begin anew with what the others have.
+// errOutdated means that the node was absent for so long that it must restart from the other nodes' state.
 var errOutdated = errors.New("definitions outdated after a long absence: the node restarts and takes those of the others")
 
-// newMember reads what the node is in its cluster. Nothing is open yet.
+// newMember creates a member and reads its membership. It opens nothing yet.
 func (n *Node) newMember() (*member, error) {
 	m := &member{node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}), opened: make(chan struct{}),
 		book: newBook(), asks: make(chan consensus.Command, maxAsks)}
@@ -81,11 +81,11 @@ func (n *Node) newMember() (*member, error) {
 	return m, err
 }
 
-// cleanFile is in the data folder while the node is stopped, if it has stopped in order.
+// cleanFile exists in the data folder while the node is stopped after a clean shutdown.
 const cleanFile = "clean"
 
-// start has the node taken in by its cluster, or founds one. It returns when the broker has all definitions and the node may serve, or
-// when ctx ends.
+// start joins the node's cluster, or founds one. It returns when the broker has all definitions and the node may serve,
+// or when ctx ends.
 func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options) error {
 	defer context.AfterFunc(ctx, func() { m.stop(context.Cause(ctx)) })()
 	m.broker = b
@@ -202,7 +202,7 @@ func (m *member) admit(who cluster.Identity) error {
 
 func (m *member) role() string { return cmp.Or(m.said.Role, m.settings.Role) }
 
-// started waits until the group has taken the node in, and says so while that takes long.
+// started waits until the group has admitted the node, and logs warnings if that takes long.
 func (m *member) started() error {
 	for {
 		ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
@@ -218,8 +218,8 @@ func (m *member) started() error {
 	}
 }
 
-// found gives a cluster that has no definitions yet those of the node that has founded it: what it had when it was alone, or what a
-// new node has. The other nodes wait for that. old is where a node that is alone has them.
+// found gives a new cluster the definitions of its founder: those that it had as a single node, or those of a new node.
+// The other nodes wait for them. old is the directory of a single node's definitions.
 func (m *member) found(old string) error {
 	_, known := m.broker.GlobalParameter(clusterIDName)
 	_, err := os.Stat(old)
@@ -244,7 +244,7 @@ func (m *member) found(old string) error {
 		}
 	}
 	m.awaitVote()
-	for m.Ready() != nil { // settings may bring definitions, which have to be agreed on
+	for m.Ready() != nil { // the settings may add definitions, which need a quorum
 		select {
 		case <-m.ctx.Done():
 			return context.Cause(m.ctx)
@@ -255,7 +255,7 @@ func (m *member) found(old string) error {
 	if err := m.node.begin(!known && !brings); err != nil {
 		return err
 	}
-	if !known { // each node would show its own
+	if !known { // otherwise each node would show its own name
 		if err := m.broker.SetClusterName(m.broker.ClusterName()); err != nil {
 			return err
 		}
@@ -266,14 +266,14 @@ func (m *member) found(old string) error {
 	if !founder {
 		return nil
 	}
-	if err := os.RemoveAll(old); err != nil { // the cluster has them
+	if err := os.RemoveAll(old); err != nil { // the cluster has them now
 		return err
 	}
 	return os.Remove(filepath.Join(m.dir, founderFile))
 }
 
-// awaitVote waits for a while until this node counts for the majority, so that whoever has started three nodes may lose one at once. One of
-// many nodes gets no vote.
+// awaitVote waits until this node is a voter, so that a cluster of three can lose a node right after its start. The
+// wait is limited, because not every node of a large cluster gets a vote.
 func (m *member) awaitVote() {
 	late := time.After(voteTimeout)
 	for !m.group.Votes() {
@@ -287,8 +287,8 @@ func (m *member) awaitVote() {
 	}
 }
 
-// founderFile is in the data folder of the node that founds a cluster until that has its definitions. Its number does not tell: others may
-// be taken in before it.
+// founderFile exists in the founder's data folder until the cluster has its definitions. The node's number does not
+// identify the founder: others may be admitted before it.
 const founderFile = "founder"
 
 func (m *member) bring(old string) error {
@@ -304,7 +304,7 @@ func (m *member) bring(old string) error {
 	return errors.Join(err, s.Close())
 }
 
-// advertise returns the address by which others reach this node, nil if it is to be found out.
+// advertise returns the configured IP address at which others reach this node, nil if it is to be detected.
 func (m *member) advertise() (net.IP, error) {
 	if m.settings.Address == "" {
 		return nil, nil
@@ -316,7 +316,7 @@ func (m *member) advertise() (net.IP, error) {
 	return found[0], nil
 }
 
-// address returns where this node says that it is.
+// address returns the address that this node advertises.
 func (m *member) address() string {
 	for _, one := range m.gossip.All() {
 		if one.ID == m.net.Self().Node {
@@ -326,8 +326,9 @@ func (m *member) address() string {
 	return m.net.Addr().String()
 }
 
-// meet has this node and the others hear of each other: when it is new or has moved, and when gossip has forgotten one that was away for
-// long. While the node is cut off it looks for the others anew, as all of them may have moved.
+// meet keeps this node and the others in each other's gossip. That is needed when the node is new or has moved, and
+// when gossip has dropped a node after a long absence. While the node has no lease it also repeats the discovery,
+// because all other nodes may have moved.
 func (m *member) meet() {
 	tick := time.NewTicker(meetEvery)
 	defer tick.Stop()
@@ -338,8 +339,9 @@ func (m *member) meet() {
 		}
 		for id, address := range m.net.Addresses() {
 			if !alive[id] {
-				err := m.gossip.Join(m.ctx, []string{address})                 // or later
-				if errors.Is(err, cluster.ErrRecovered) && cut && !m.valid() { // a majority that goes on keeps what it has
+				err := m.gossip.Join(m.ctx, []string{address}) // retried in the next round
+				// A node that is still part of a working majority keeps its data.
+				if errors.Is(err, cluster.ErrRecovered) && cut && !m.valid() {
 					m.stop(cluster.ErrRecovered)
 				}
 			}
@@ -355,23 +357,23 @@ func (m *member) meet() {
 	}
 }
 
-// seek meets the nodes that are where the settings say.
+// seek discovers nodes as the settings specify, and joins their gossip.
 func (m *member) seek() {
 	p, err := m.places(m.ctx, new(search))
 	if err != nil {
-		return // or later
+		return // retried in the next round
 	}
 	if err := m.podRefusal(m.gossip.Join(m.ctx, p.addresses)); err == errForgotten && !m.valid() {
 		m.stop(err)
 	}
 }
 
-// reportLease tells the operator when the node cannot serve because it is cut off, and when it can again. The time of the data folder's lock is
-// when it last could, see Remains.
+// reportLease logs when the node loses its lease and cannot serve, and when it regains it. It also keeps the
+// modification time of the data folder's lock at the last time that the node had a lease; see Remains.
 func (m *member) reportLease() {
 	cut := !m.valid()
 	if now := time.Now(); !cut {
-		os.Chtimes(m.node.lock.Name(), now, now) // or a second later
+		os.Chtimes(m.node.lock.Name(), now, now) // a failure is retried a second later
 	}
 	switch {
 	case cut == m.cut:
@@ -384,7 +386,7 @@ func (m *member) reportLease() {
 	m.cut = !m.cut
 }
 
-// retire has others take over what this node serves. Its clients have gone.
+// retire lets other nodes take over this node's queues. Its clients have already disconnected.
 func (m *member) retire() {
 	g := m.running()
 	if g != nil && m.role() == config.RAMNode {
@@ -399,16 +401,16 @@ func (m *member) retire() {
 	}
 }
 
-// handDown waits until others have what this node has alone and will forget.
+// handDown waits until other nodes have copied the messages that only this RAM node has.
 func (m *member) handDown(g *consensus.Group) {
 	began := time.Now()
 	for said := false; ; time.Sleep(handDownEvery) {
 		waited := time.Since(began)
 		n := g.Alone(m.Self(), waited < comeTimeout)
 		switch {
-		case n == 0 || m.ctx.Err() != nil: // or this node knows too little to say
+		case n == 0 || m.ctx.Err() != nil: // or this node's state is too outdated to tell
 			return
-		case waited > handDownTimeout || waited > comeTimeout && !g.Valid(): // a minority gets nothing decided
+		case waited > handDownTimeout || waited > comeTimeout && !g.Valid(): // a minority cannot decide anything
 			m.log.Error("in-memory messages lost: no other node had them", "queues", n)
 			return
 		case !said:
@@ -450,7 +452,8 @@ func (m *member) close() {
 	}
 }
 
-// markClean notes that all files are closed in order. stopped says that the node has served before.
+// markClean records a clean shutdown, after all files are closed. stopped means that the node was running; after a
+// failed start, markClean only puts back a mark that the start has removed but not used.
 func (m *member) markClean(stopped bool) {
 	if !stopped && !m.clean {
 		return

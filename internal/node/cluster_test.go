@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
-// A node that was alone becomes the first of a cluster and keeps what it has. So does one that has to begin anew because it was away for
-// long, without its process ending.
+// A single node becomes the first of a cluster and keeps its data. So does a node that has to restart its application
+// after a long absence, without its process ending.
 func TestFirstOfCluster(t *testing.T) {
 	cfg := local(t.TempDir())
 	publish := func(n *Node, queue string) {
@@ -116,7 +116,7 @@ func two(t *testing.T) []*Node {
 	return nodes
 }
 
-// A node leaves its cluster also if it finds out only then that it was away for long.
+// A node can leave its cluster even if it only then detects that it is outdated.
 func TestOutdatedNodeLeaves(t *testing.T) {
 	nodes := two(t)
 	away := nodes[1]
@@ -145,7 +145,7 @@ func TestOutdatedNodeLeaves(t *testing.T) {
 	}
 }
 
-// A queue of this node that never gets empty and one of another node share a channel's prefetch: both get on.
+// A local queue that is never empty and a queue of another node share a channel's prefetch: both make progress.
 func TestSharedPrefetchAcrossNodes(t *testing.T) {
 	nodes := two(t)
 	const each, most = 100, 1500
@@ -195,7 +195,7 @@ func TestSharedPrefetchAcrossNodes(t *testing.T) {
 	}
 }
 
-// Whoever is asked on one node can answer a channel of another one, and can see there whether it still waits.
+// A client of one node can send a direct reply to a channel of another node, and can check whether that still waits.
 func TestDirectReplyToAnotherNode(t *testing.T) {
 	nodes := two(t)
 	asker, server := dial(t, nodes[0]), dial(t, nodes[1])

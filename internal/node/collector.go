@@ -7,9 +7,10 @@ import (
 	"sync/atomic"
 )
 
-// growth returns by how much the heap may grow until the collector runs, in percent of what is live. A broker's live heap is small
-// while messages flow, and the collector would run all the time; so it gets twice as much again. But it need not look through the bytes
-// of messages: there may be very many of them, and collections cost no more for it. Memory is worth more there.
+// growth returns how much the heap may grow before the next collection, in percent of the live heap. A broker's live
+// heap is small while messages flow, so the collector would run constantly; it is therefore allowed to grow by twice
+// its size. Message bytes get a limited allowance: there may be very many, and they are not scanned, so they do not
+// make collections more expensive. For them it is better to save memory.
 func growth(live, scannable uint64) int {
 	if live == 0 {
 		return growthMost
@@ -21,14 +22,14 @@ func growth(live, scannable uint64) int {
 const (
 	growthMost  = 200 // percent
 	growthLeast = 10
-	growthPlain = 128 << 20 // bytes, on account of memory that the collector need not look through
+	growthPlain = 128 << 20 // limit on the growth allowed for memory that is not scanned, bytes
 )
 
-// collectorSet is what TuneCollector has set last, percent.
+// collectorSet is the percentage that TuneCollector set last.
 var collectorSet atomic.Int64
 
-// TuneCollector has the collector run as seldom as is good for what the heap holds now, unless the operator has set GOGC. It is to be
-// called when the process starts, and from time to time.
+// TuneCollector adapts the garbage collector's target to the current heap, unless the operator has set GOGC. Call it
+// when the process starts, and then periodically.
 func TuneCollector() {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -36,7 +37,7 @@ func TuneCollector() {
 	samples := [...]metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}}
 	metrics.Read(samples[:])
 	percent := int64(growth(samples[0].Value.Uint64(), samples[1].Value.Uint64()))
-	if was := collectorSet.Load(); percent > was+was/8 || percent < was-was/8 { // to set it stops the world for a moment
+	if was := collectorSet.Load(); percent > was+was/8 || percent < was-was/8 { // setting it stops the world briefly
 		collectorSet.Store(percent)
 		debug.SetGCPercent(int(percent))
 	}

@@ -10,7 +10,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 )
 
-// A node starts though a message on disk is damaged, says whose it was, and has all others.
+// A node starts despite a damaged message on disk, logs its queue, and keeps all other messages.
 func TestDamagedMessage(t *testing.T) {
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
@@ -33,7 +33,7 @@ func TestDamagedMessage(t *testing.T) {
 		must(t, err)
 		if i := bytes.Index(data, []byte("second")); i >= 0 {
 			data[i] ^= 1
-			data[4096] ^= 1 // of the block that says how the file ends: its records are read one by one
+			data[4096] ^= 1 // damages the file's footer, so that its records are read one by one
 			must(t, os.WriteFile(name, data, 0o600))
 		}
 	}

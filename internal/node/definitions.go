@@ -11,10 +11,10 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// definitionsDir is where a node that is alone keeps its definitions, in its data folder.
+// definitionsDir is the directory, inside the data folder, for the definitions of a single node.
 const definitionsDir = "definitions"
 
-// restore fills the broker of a node that is alone with the definitions.
+// restore loads a single node's stored definitions into its broker.
 func (n *Node) restore() error {
 	fresh := n.meta.Fresh()
 	if err := n.broker.Restore(n.meta.Load()); err != nil {
@@ -23,8 +23,8 @@ func (n *Node) restore() error {
 	return n.begin(fresh)
 }
 
-// begin imports the definitions that the settings name. What is fresh gets the default user and vhost, in one step, unless there is
-// something to import: if they are missing later that is somebody's will.
+// begin imports the definitions that the settings name. If there are none, a fresh broker gets the default user and
+// vhost, in one step. They are never created again: if they are missing later, they were deleted on purpose.
 func (n *Node) begin(fresh bool) error {
 	if from := n.cfg.Definitions; from.Path != "" || from.Remote {
 		return n.importDefinitions()
@@ -48,10 +48,10 @@ func permission(user, vhost string, p config.Permissions) definitions.Permission
 	return definitions.Permission{User: user, VHost: vhost, Configure: p.Configure, Write: p.Write, Read: p.Read}
 }
 
-// vhostDefaults are what the settings give to a new vhost.
+// vhostDefaults returns the users, operator policies and limits that the settings give to a new vhost.
 func (n *Node) vhostDefaults(name string) *definitions.Document {
 	c, doc := n.Settings(), new(definitions.Document)
-	fits := func(vhosts string) bool { return pattern.MustCompile(vhosts).Match(name) } // as config has checked
+	fits := func(vhosts string) bool { return pattern.MustCompile(vhosts).Match(name) } // validated by config
 	for _, u := range c.DefaultUsers {
 		if fits(u.VhostPattern) {
 			doc.Users = append(doc.Users, definitions.User{Name: u.Name, Password: u.Password, Tags: append(definitions.Words{}, u.Tags...)})
@@ -83,7 +83,8 @@ func (n *Node) vhostDefaults(name string) *definitions.Document {
 	return doc
 }
 
-// stuck is told when no definition can be changed any more. Messages still flow; changes are refused with the same text.
+// stuck is called when definitions can no longer be changed. Messages still flow; changes are refused with the same
+// error.
 func (n *Node) stuck(err error) {
 	n.log.Error("definitions are read-only until a restart", "error", err)
 }

@@ -27,7 +27,7 @@ func local(dir string) *config.Config {
 	return c
 }
 
-// begin starts a node, which is closed with the test if not by stop before.
+// begin starts a node, which is closed at the end of the test unless stop is called before.
 func begin(t *testing.T, cfg *config.Config) (n *Node, stop func()) {
 	t.Helper()
 	n, err := Start(t.Context(), cfg, logging.New())
@@ -61,8 +61,8 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// After a restart messages find their way as before: by exchanges, queues and bindings with arguments, from exchange to
-// exchange, to an alternate exchange. What was transient, exclusive or deleted is gone.
+// After a restart messages are routed as before: by exchanges, queues and bindings with arguments, from exchange to
+// exchange, to an alternate exchange. Transient, exclusive and deleted objects are gone.
 func TestDefinitionsSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := begin(t, local(dir))
@@ -179,7 +179,7 @@ func TestUsersSurviveARestart(t *testing.T) {
 	}
 }
 
-// A node does not start with damaged definitions; it says where they are, and leaves them as they are.
+// A node does not start with damaged definitions. It reports their location and leaves them untouched.
 func TestDamagedDefinitions(t *testing.T) {
 	dir := t.TempDir()
 	_, stop := begin(t, local(dir))

@@ -11,13 +11,13 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// reserveSize is the size of a file that lies in the data directory for a node that has to start on a full disk, bytes: what
-// the definitions and the message log need to come up, so that consumers can make room.
+// reserveSize is the size in bytes of the reserve, a file in the data directory that is deleted if the node has to
+// start on a full disk. It is enough to open the definitions and the message log, so that consumers can make room.
 const reserveSize = 32 << 20
 
 func (n *Node) reserve() string { return filepath.Join(n.cfg.DataDir, "reserve") }
 
-// makeRoom gives the reserve up if the node starts on a full disk.
+// makeRoom deletes the reserve if the node starts on a full disk.
 func (n *Node) makeRoom() error {
 	free, err := freeSpace(n.cfg.DataDir)
 	if err != nil || free >= 2*reserveSize {
@@ -33,8 +33,8 @@ func (n *Node) makeRoom() error {
 	return err
 }
 
-// checkDisk compares what is free on the data directory's disk with the limit, and makes the reserve if there is none and
-// plenty of room.
+// checkDisk compares the free space of the data directory's disk with the limit. It also creates the reserve, if that
+// is missing and there is plenty of room.
 func (n *Node) checkDisk() {
 	free, err := freeSpace(n.cfg.DataDir)
 	if err != nil {

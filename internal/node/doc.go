@@ -1,9 +1,9 @@
-// Package node builds a broker from its configuration: it makes all parts, starts them in order and stops them in the
-// reverse. cmd/warren calls it, and tests that want a whole broker in their process.
+// Package node builds a broker from its configuration: it creates all parts, starts them in order and stops them in
+// reverse. It is used by cmd/warren, and by tests that need a whole broker in their process.
 //
-// A node of a cluster has a member besides: cluster.go has it taken in by the others, formation.go finds them, agree.go and leaderships.go
-// bring what they decide to the broker and its queues, peers.go has what comes over the links; membership.go and operators.go are what
-// operators may change. A node that is alone has nothing of that.
+// A node in a cluster also has a member. cluster.go gets it admitted, formation.go finds the other nodes, agree.go and
+// leaderships.go pass the group's decisions to the broker and its queues, and peers.go handles traffic from the links.
+// membership.go and operators.go implement the operators' commands. A single node uses none of this.
 //
-// The version that clients see is a version of RabbitMQ's, because client libraries switch features on it.
+// The version that clients see is a RabbitMQ version, because client libraries enable features depending on it.
 package node

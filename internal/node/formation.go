@@ -13,8 +13,8 @@ import (
 
 var roles = map[string]mirror.Role{config.DiskNode: mirror.Disk, config.RAMNode: mirror.RAM, config.WitnessNode: mirror.Witness}
 
-// form finds out which cluster a node belongs to that is in none yet: one that it founds, or that of the nodes it returns. It
-// looks until it knows, or ctx ends, or nobody says where to look.
+// form finds the cluster for a node that has none yet: the node either founds one, or joins that of the returned nodes.
+// It searches until it has a result, ctx ends, the node is refused, or the lookup of pods keeps failing.
 func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err error) {
 	if m.net.Self().Cluster != (cluster.ID{}) {
 		return false, nil, nil
@@ -30,7 +30,7 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 			vain = 0
 			founds, join, why = m.look(ctx, p)
 		} else if vain++; m.settings.ByPods() && vain > m.settings.Patience {
-			return false, nil, why // the node does not go on alone: that would be a second cluster
+			return false, nil, why // continuing alone would create a second cluster
 		}
 		if founds || len(join) > 0 {
 			return founds, join, nil
@@ -50,8 +50,8 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 	}
 }
 
-// look asks who is there. Of nodes that all have no cluster yet the founder makes it, and the others wait for that: so there are never
-// two. why says what is waited for.
+// look asks the nodes at p for their clusters. If none has one yet, the founder creates it and the others wait for
+// that, so there are never two. why describes what the node is waiting for.
 func (m *member) look(ctx context.Context, p places) (founds bool, join []cluster.ID, why error) {
 	there := 0
 	for _, a := range p.addresses {
@@ -81,11 +81,11 @@ func (m *member) look(ctx context.Context, p places) (founds bool, join []cluste
 	return founds, nil, why
 }
 
-// warn says which nodes of the settings cannot be in one cluster with this one, which is in one already.
+// warn logs the configured nodes that cannot be in the cluster that this node already belongs to.
 func (m *member) warn() {
 	p, err := m.places(m.ctx, new(search))
 	if err != nil {
-		return // none is needed any more
+		return // a member does not depend on discovery
 	}
 	for _, a := range p.addresses {
 		if _, err := m.net.Ask(m.ctx, a); errors.As(err, new(cluster.Refused)) {

@@ -18,7 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 )
 
-// importedHash is the global parameter that tells what the last start has imported.
+// importedHash is the global parameter with the hash of the files that the last start imported.
 const importedHash = "internal_imported_definitions"
 
 // importDefinitions merges the files that the settings name into the definitions.
@@ -28,7 +28,7 @@ func (n *Node) importDefinitions() error {
 	read := os.ReadFile
 	if from.Remote {
 		u, err := url.Parse(from.URL)
-		if err != nil { // which shows the password that may be in it
+		if err != nil { // not returned, because it would show a password in the URL
 			return errors.New("import definitions: definitions.https.url is not a URL")
 		}
 		names, read = []string{u.Redacted()}, func(string) ([]byte, error) { return n.fetch(u) }
@@ -53,7 +53,7 @@ func (n *Node) importDefinitions() error {
 		return nil
 	}
 	for i, name := range names {
-		if len(files[i]) == 0 { // as a mount leaves it that is yet to be filled; RabbitMQ starts too
+		if len(files[i]) == 0 { // as left by a mount that is not filled yet; RabbitMQ also starts
 			n.log.Warn("empty definitions file", "file", name)
 			continue
 		}
@@ -70,7 +70,7 @@ func (n *Node) importDefinitions() error {
 	return n.broker.SetGlobalParameter(importedHash, sum)
 }
 
-// definitionFiles returns path, or what *.json is in it if it is a directory, by name.
+// definitionFiles returns path or, if it is a directory, the *.json files in it, sorted by name.
 func definitionFiles(path string) ([]string, error) {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
 		return []string{path}, err
@@ -109,7 +109,7 @@ func (n *Node) fetch(from *url.URL) ([]byte, error) {
 	return data, nil
 }
 
-// clientTLS is what a client needs for t.
+// clientTLS returns the client-side TLS configuration for t.
 func clientTLS(t config.TLS) (*tls.Config, error) {
 	c := &tls.Config{InsecureSkipVerify: !t.VerifyPeer}
 	if t.CAFile != "" {

@@ -17,8 +17,8 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// A RabbitMQ's file of definitions makes a new node what that broker was: its users log in with their passwords, and the default
-// user is not made.
+// A definitions file from RabbitMQ gives a new node that broker's definitions: its users log in with their passwords,
+// and the default user is not created.
 func TestStartWithRabbitMQsDefinitions(t *testing.T) {
 	cfg := local(t.TempDir())
 	cfg.Definitions.Path = "../../testdata/definitions/rabbitmq-3.10.8.json"
@@ -43,7 +43,7 @@ func TestStartWithRabbitMQsDefinitions(t *testing.T) {
 		}
 	}
 
-	// What is changed meanwhile is put back at the next start, unless the file is the same and that counts.
+	// Later changes are reverted at the next start, unless the file is unchanged and unchanged files are skipped.
 	change := func() {
 		must(t, n.broker.Users().ChangeUser("alice", func(u *auth.User) { u.Tags = []string{"changed"} }))
 	}
@@ -63,8 +63,8 @@ func TestStartWithRabbitMQsDefinitions(t *testing.T) {
 	}
 }
 
-// Definitions come from a directory, or from a server. A file that cannot be read stops the start, with one line that names it; an entry that cannot
-// be taken does so only if the settings want that.
+// Definitions come from a directory, or from a server. An unreadable file stops the start, with one line that names it.
+// An invalid entry does so only if the settings require that.
 func TestWhereDefinitionsAre(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
@@ -115,7 +115,7 @@ func TestWhereDefinitionsAre(t *testing.T) {
 	}
 }
 
-// A new vhost gets what the settings say: limits, operator policies, users with their permissions.
+// A new vhost gets the configured defaults: limits, operator policies, users with their permissions.
 func TestWhatANewVHostGets(t *testing.T) {
 	cfg := local(t.TempDir())
 	mine := config.Permissions{Configure: "^a", Write: "b", Read: "c"}

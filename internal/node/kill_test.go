@@ -22,7 +22,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// runNode, in the environment, makes the test binary a node with its data in that directory, to be killed.
+// runNode is an environment variable with a data directory. It makes the test binary run a node there, to be killed.
 const runNode = "WARREN_TEST_NODE_DATA"
 
 // beVictim runs a node until the process is killed. It prints where it listens.
@@ -53,7 +53,7 @@ func startVictim(t *testing.T, dir string) *victim {
 	return v
 }
 
-// spawn runs the test binary with a variable that makes it something else, see TestMain, and returns what it prints too.
+// spawn runs the test binary with a variable that selects another role (see TestMain), and also returns its output.
 func spawn(t *testing.T, variable string) (*victim, *bufio.Reader) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -73,7 +73,7 @@ func (v *victim) kill() {
 	}
 }
 
-// A change is one step of a worker: what it asks for, and what it makes of the set of definitions.
+// A change is one step of a worker: a request, and its effect on the set of definitions.
 type change struct {
 	ask  func(ch *client.Channel, noWait bool) error
 	make func(set map[string]bool)
@@ -111,7 +111,7 @@ func script(w, rounds int) (out []change) {
 	return out
 }
 
-// A worker makes its script's changes until the node dies. Those answered for are safe; those sent may be.
+// A worker makes its script's changes until the node dies. Acknowledged changes must survive; sent ones may.
 type worker struct {
 	script         []change
 	answered, sent int
@@ -128,7 +128,7 @@ func (w *worker) run(addr string, rng *rand.Rand, progress func(answered int)) {
 		return
 	}
 	for w.sent < len(w.script) {
-		batch := 1 + rng.IntN(8) // of which only the last is waited for: so all before it are answered for too
+		batch := 1 + rng.IntN(8) // only the last is waited for; its answer covers all before it
 		for b := 0; b < batch && w.sent < len(w.script); b++ {
 			w.sent++
 			last := b == batch-1 || w.sent == len(w.script)
@@ -141,8 +141,8 @@ func (w *worker) run(addr string, rng *rand.Rand, progress func(answered int)) {
 	}
 }
 
-// Killed at any moment, a node has afterwards all that it has answered for; of the rest, in the order in which it was asked
-// for, some changes from the first on, each whole.
+// A node that is killed at any moment keeps all acknowledged changes. Of the rest it keeps a prefix, in request order,
+// and each change whole.
 func TestKill(t *testing.T) {
 	kills := 6
 	if testing.Short() {
@@ -184,11 +184,11 @@ func TestKill(t *testing.T) {
 					found(st, i))
 			}
 		}
-		startVictim(t, dir).kill() // it starts with what is there
+		startVictim(t, dir).kill() // it starts with the remaining data
 	}
 }
 
-// found is what the store holds of worker w.
+// found returns worker w's definitions in the store.
 func found(st *meta.State, w int) map[string]bool {
 	set := map[string]bool{}
 	mine := fmt.Sprint(w, "-")
@@ -205,8 +205,8 @@ func found(st *meta.State, w int) map[string]bool {
 	return set
 }
 
-// explains reports whether set is what the changes make of nothing, from the first to one that was sent, and at least all
-// that were answered for.
+// explains reports whether set results from a prefix of the changes that includes all acknowledged ones and only sent
+// ones.
 func (w *worker) explains(set map[string]bool) bool {
 	now := map[string]bool{}
 	for n := 0; ; n++ {

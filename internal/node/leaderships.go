@@ -10,24 +10,26 @@ import (
 
 type group = mirror.GroupID
 
-// leaderships say to each queue who serves it. They are replica.Host and, in front of the mirrors, consensus.Queues.
+// leaderships notify each queue of the node that serves it. They implement replica.Host, and consensus.Queues on behalf
+// of the mirrors.
 type leaderships struct {
 	m     *member
 	parts [leadershipParts]leaderPart
 }
 
-// leadershipParts is how many parts of the queues have a lock of their own: thousands of them get another leader at the same moment.
+// leadershipParts is the number of shards of the queues, each with its own lock: thousands of queues may change their
+// leader at the same moment.
 const leadershipParts = 64
 
 type leaderPart struct {
-	mu     sync.Mutex // held while a queue is told who serves it, so that the last word is the newest
+	mu     sync.Mutex // held while a queue is notified of its server, so that the newest notice comes last
 	serves map[group]served
 }
 
 // of returns the part that a queue belongs to.
 func (l *leaderships) of(q group) *leaderPart { return &l.parts[q%leadershipParts] }
 
-// served is a queue that this node serves, known here also when its definition is gone.
+// served is a queue that this node serves. It stays reachable here after its definition is deleted.
 type served struct{ *queue.Queue }
 
 // Decided implements consensus.Queues.
@@ -64,7 +66,7 @@ func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) {
 	}
 }
 
-// follow tells a queue that is not served here which node serves it.
+// follow points a queue that is not served here to the node that serves it.
 func (l *leaderships) follow(q group) {
 	p := l.of(q)
 	p.mu.Lock()
@@ -77,7 +79,7 @@ func (l *leaderships) follow(q group) {
 		leader = d.Leader.Node
 	}
 	id := cluster.ID{}
-	if leader != l.m.Self() { // else Serve will come
+	if leader != l.m.Self() { // otherwise Serve will be called
 		id = l.m.book.id(leader)
 	}
 	l.m.hub.Follow(uint64(q), id, l.m.book.name(leader))

@@ -12,14 +12,14 @@ import (
 	"github.com/warrenmq/warren/shovel"
 )
 
-// links are what connects the node with other brokers because definitions ask for it.
+// links are the node's federation links and shovels: its connections to other brokers.
 type links struct {
 	dial       link.Dialer
 	federation *federation.Federation
 	shovels    *shovel.Shovels
 }
 
-// startLinks is called when clients are served: links are clients too.
+// startLinks is called once the node serves clients, because links are clients too.
 func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 	dial := link.Dialer{Near: func(user string) (net.Conn, string, error) { return n.join(users, user) }}
 	l := &links{
@@ -28,17 +28,17 @@ func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 		shovels:    shovel.New(shovel.Options{Broker: n.broker, Dial: dial, Log: n.log, Mine: n.runsLink, Static: static}),
 	}
 	n.links.Store(l)
-	l.changed() // before, nobody heard of it
+	l.changed() // changes before the Store were not passed on
 }
 
-// runsLink reports whether this node runs a link, by its key. A link belongs to one node of a cluster; a node that is alone runs all.
-// When the answer may be another one, definitionsChanged has the links look again.
+// runsLink reports whether this node runs the link with the given key. In a cluster each link belongs to one node; a
+// single node runs all. Whenever the answer may have changed, definitionsChanged makes the links check again.
 func (n *Node) runsLink(key string) bool {
 	m := n.member.Load()
 	return m == nil || m.runs(key)
 }
 
-// servesQueue reports whether this node, and no other one of its cluster, has a queue's messages.
+// servesQueue reports whether this node, rather than another one in its cluster, serves a queue.
 func (n *Node) servesQueue(q *broker.Queue) bool {
 	m := n.member.Load()
 	return m == nil || m.queues.here(group(q.Number()))
@@ -51,7 +51,7 @@ func (n *Node) stopLinks() {
 	}
 }
 
-// definitionsChanged has links follow the definitions. It does not wait.
+// definitionsChanged notifies the links that the definitions have changed. It does not block.
 func (n *Node) definitionsChanged() {
 	if l := n.links.Load(); l != nil {
 		l.changed()
@@ -79,7 +79,7 @@ func (n *Node) FederationLinks() []link.Status {
 	return nil
 }
 
-// allLinks returns how all links and shovels of the node do.
+// allLinks returns the status of all federation links and shovels of the node.
 func (n *Node) allLinks() []link.Status { return append(n.FederationLinks(), n.Shovels()...) }
 
 // RestartFederationLink implements mgmt.Host.
@@ -106,7 +106,7 @@ func (n *Node) CheckLink(ctx context.Context, vhost, component string, value map
 	return federation.Check(ctx, &l.dial, vhost, n.broker.ClusterName(), value)
 }
 
-// staticShovels reads those of the settings.
+// staticShovels parses the shovels in the settings.
 func (n *Node) staticShovels() (out []shovel.Static, err error) {
 	for _, s := range n.cfg.Shovels {
 		st, err := shovel.ParseStatic(s.Name, s.Definition)
@@ -118,7 +118,8 @@ func (n *Node) staticShovels() (out []shovel.Static, err error) {
 	return out, nil
 }
 
-// join connects a link to this node. The node itself may do all, in the name of any user; a user may do what it may.
+// join connects a link to this node, with the permissions of user. Without a user the link acts as the node itself,
+// which has all permissions and may impersonate any user.
 func (n *Node) join(users *auth.Store, user string) (net.Conn, string, error) {
 	session := users.Root(broker.InternalUser)
 	session.Tags = append(session.Tags, "impersonator")

@@ -7,19 +7,19 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// logBacklog is how many entries of the log may wait to be published. Those for which there is no room are missing, and counted.
+// logBacklog is how many log entries may wait to be published. Further ones are dropped and counted.
 const logBacklog = 4096
 
-// entry is an entry of the log on its way to the exchange.
+// entry is a log entry on its way to the exchange.
 type entry struct {
 	level   string
 	at      time.Time
 	text    []byte
-	missing int // before it
+	missing int // number of entries dropped before this one
 }
 
-// publishLog has the log go to the exchange amq.rabbitmq.log too, if the settings say so. Who logs does not publish by himself: he
-// may hold what publishing needs.
+// publishLog also sends the log to the exchange amq.rabbitmq.log, if that is configured. A separate goroutine
+// publishes, because the one that logs may hold locks that publishing needs.
 func (n *Node) publishLog() {
 	cfg := n.cfg.Log
 	if !cfg.Exchange.On {

@@ -10,7 +10,8 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt"
 )
 
-// openManagement makes the management API, and opens its ports unless they are off. Nobody is answered before serveManagement.
+// openManagement creates the management API and opens its ports, unless they are disabled. No request is answered
+// before serveManagement.
 func (n *Node) openManagement(name string, users *auth.Store, before []service) ([]net.Listener, error) {
 	ports, err := n.openServices("management", n.cfg.Management, &n.certificates.management, before, "http", "https")
 	if err != nil {
@@ -20,7 +21,7 @@ func (n *Node) openManagement(name string, users *auth.Store, before []service) 
 	return ports, nil
 }
 
-// serveManagement has the management API answer: it may be asked for all that the node has.
+// serveManagement starts answering management requests. All parts of the node must exist by now.
 func (n *Node) serveManagement(ports []net.Listener) {
 	for _, l := range ports {
 		n.mgmt.Serve(l)
@@ -30,7 +31,7 @@ func (n *Node) serveManagement(ports []net.Listener) {
 	}
 }
 
-// openServices opens the ports of a service that speaks HTTP, in the clear and over TLS, unless they are off. before are those
+// openServices opens the plain and TLS ports of an HTTP service, unless they are disabled. before lists the services
 // that were open before the application was stopped.
 func (n *Node) openServices(key string, cfg config.HTTP, cert *certificate, before []service, plain, secure string) (ports []net.Listener, err error) {
 	for _, p := range []service{{protocol: plain}, {protocol: secure, secure: true}} {
@@ -62,14 +63,14 @@ func (n *Node) openServices(key string, cfg config.HTTP, cert *certificate, befo
 	return ports, nil
 }
 
-// A service is an address at which HTTP is spoken.
+// A service is the address of an HTTP listener.
 type service struct {
-	protocol string // as RabbitMQ calls it
+	protocol string // RabbitMQ's name for it
 	addr     net.Addr
 	secure   bool
 }
 
-// ManagementAddr returns where the management API listens, in the clear if it does, nil if it is off.
+// ManagementAddr returns the address of the management API, preferring plain HTTP. It is nil if the API is disabled.
 func (n *Node) ManagementAddr() net.Addr {
 	for _, s := range n.services {
 		if s.protocol == "http" || s.protocol == "https" {

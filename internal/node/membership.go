@@ -17,11 +17,12 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// A membership is what the operator has said about the node's place in its cluster, beside the settings: it wins over them.
+// A membership holds the effects of the operator's commands on the node's place in its cluster. It overrides the
+// settings.
 type membership struct {
-	Join []string `json:"join,omitempty"` // nodes whose cluster it joins, as cluster.Discover takes them
-	Role string   `json:"role,omitempty"` // as config has it
-	Lost []string `json:"lost,omitempty"` // nodes that are gone for good, by name: to be forgotten
+	Join []string `json:"join,omitempty"` // nodes whose cluster to join, in the format of cluster.Discover
+	Role string   `json:"role,omitempty"` // in the format of config
+	Lost []string `json:"lost,omitempty"` // names of nodes that are gone for good and must be removed
 }
 
 const membershipFile = "membership.json"
@@ -51,7 +52,7 @@ func (m membership) write(dir string) error {
 	return nil
 }
 
-const leaveTimeout = 20 * time.Second // for the other nodes to let this one go
+const leaveTimeout = 20 * time.Second // for the other nodes to remove this one
 
 var errRuns = errors.New("the application runs")
 
@@ -80,8 +81,8 @@ func (n *Node) reset(ctx context.Context, force bool) error {
 	return errors.Join(faults...)
 }
 
-// leave takes the node out of its cluster, if there are others in it. For that it becomes one of them once more, without clients: two nodes
-// decide nothing if one is stopped.
+// leave removes the node from its cluster, if that has other nodes. To do so it rejoins once more, without clients,
+// because a cluster of two cannot decide anything while one node is stopped.
 func (n *Node) leave(ctx context.Context) error {
 	others, err := consensus.Places(n.Settings().DataDir)
 	if err != nil || len(others) == 0 {
@@ -95,12 +96,12 @@ func (n *Node) leave(ctx context.Context) error {
 	case errors.Is(err, context.DeadlineExceeded):
 		return errors.New("no quorum: the node cannot leave its cluster without a majority of the voters")
 	case errors.As(err, new(cluster.Refused)) && !errors.Is(err, cluster.ErrSecret):
-		return nil // the others do not know it any more
+		return nil // the others have already removed it
 	}
 	return err
 }
 
-// tryLeave is leave for a node that is up to date. errOutdated: it is now.
+// tryLeave makes one attempt to leave. errOutdated means that the node had to catch up first; the caller should retry.
 func (n *Node) tryLeave(ctx context.Context) error {
 	ctx, stop := context.WithTimeout(ctx, leaveTimeout)
 	defer stop()
@@ -111,8 +112,8 @@ func (n *Node) tryLeave(ctx context.Context) error {
 	return n.member.Load().group.Leave(ctx)
 }
 
-// expelled reports whether the node at an address does not want to know this one, which it knows: this one is in no cluster with it then.
-// The error says that the secret is another one.
+// expelled reports whether the node at address refuses this node's identity, in which case the two are not in one
+// cluster. An error means that their secrets differ.
 func expelled(ctx context.Context, port *cluster.Net, address string) (bool, error) {
 	_, err := port.Ask(ctx, address)
 	if errors.Is(err, cluster.ErrSecret) {
@@ -121,7 +122,7 @@ func expelled(ctx context.Context, port *cluster.Net, address string) (bool, err
 	return errors.As(err, new(cluster.Refused)), nil
 }
 
-// dialOnly speaks with other nodes while the application is stopped: nobody gets an answer from it.
+// dialOnly returns a Net for outgoing requests while the application is stopped. It serves no requests of other nodes.
 func (n *Node) dialOnly(cfg *config.Config, self cluster.Identity) (*cluster.Net, error) {
 	secured, err := clusterTLS(cfg)
 	if err != nil {
@@ -130,7 +131,7 @@ func (n *Node) dialOnly(cfg *config.Config, self cluster.Identity) (*cluster.Net
 	return cluster.Listen(cluster.Options{Self: self, Secret: cfg.Cluster.Secret, TLS: secured, Listen: ":0", Handler: mute{}, Log: n.log})
 }
 
-// mute is a cluster.Handler that says nothing.
+// mute is a cluster.Handler that ignores all events and fails all calls.
 type mute struct{}
 
 func (mute) Linked(cluster.Identity)                                    {}
@@ -166,8 +167,8 @@ func (n *Node) Join(ctx context.Context, node, kind string) error {
 	return membership{Join: []string{address}, Role: kind}.write(cfg.DataDir)
 }
 
-// mayJoin finds out, as a node that nobody knows, whether the one at an address has a cluster that this one can join. What the node has is
-// deleted only after that.
+// mayJoin checks, under a temporary identity, that the node at address has a cluster that this node can join. The
+// node's data is deleted only after this check.
 func (n *Node) mayJoin(ctx context.Context, cfg *config.Config, node, address string) error {
 	port, err := n.dialOnly(cfg, cluster.Identity{Node: cluster.NewID()})
 	if err != nil {

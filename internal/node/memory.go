@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// setLimits tells the broker how much of everything it may use.
+// setLimits applies the configured resource limits to the broker.
 func (n *Node) setLimits(cfg *config.Config) {
 	total := cfg.TotalMemory
 	if total == 0 {
@@ -35,7 +35,7 @@ func (n *Node) setLimits(cfg *config.Config) {
 	a.SetDiskLimit(disk)
 }
 
-// machineMemory returns the bytes of memory that the machine has, 0 if that is unknown.
+// machineMemory returns the machine's memory in bytes, 0 if it is unknown.
 func machineMemory() int64 {
 	var info syscall.Sysinfo_t
 	if err := syscall.Sysinfo(&info); err != nil {
@@ -44,8 +44,8 @@ func machineMemory() int64 {
 	return int64(info.Totalram) * int64(info.Unit)
 }
 
-// availableMemory returns machine, or what this process's control group or one above it allows if that is less: what a
-// container was given. Files are those of Linux, below root.
+// availableMemory returns the smallest of machine and the memory limits of this process's control group and its
+// ancestors, such as a container's limit. It reads the Linux cgroup files below root.
 func availableMemory(root fs.FS, machine int64) int64 {
 	f, err := root.Open("proc/self/cgroup")
 	if err != nil {
@@ -53,7 +53,7 @@ func availableMemory(root fs.FS, machine int64) int64 {
 	}
 	defer f.Close()
 	least := machine
-	for lines := bufio.NewScanner(f); lines.Scan(); { // "0::/path" of version 2, "7:memory:/path" of version 1
+	for lines := bufio.NewScanner(f); lines.Scan(); { // cgroup v2: "0::/path", v1: "7:memory:/path"
 		fields := strings.SplitN(lines.Text(), ":", 3)
 		if len(fields) != 3 {
 			continue
@@ -65,7 +65,8 @@ func availableMemory(root fs.FS, machine int64) int64 {
 			}
 			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
 		}
-		// In a container the path may be one of the host's, of which only the end is there: then the root of the mount counts.
+		// In a container the path may be the host's, with only its last part mounted. Then the limit at the root of the
+		// mount applies.
 		for dir := strings.Trim(path.Clean(fields[2]), "/"); ; dir = path.Dir(dir) {
 			if limit := readNumber(root, path.Join(mount, dir, file)); limit > 0 && (least == 0 || limit < least) {
 				least = limit
@@ -78,7 +79,7 @@ func availableMemory(root fs.FS, machine int64) int64 {
 	return least
 }
 
-// readNumber returns the number in a file, 0 if there is none: "max" is one.
+// readNumber returns the number in a file, or 0 if the file is missing or holds something else, such as "max".
 func readNumber(root fs.FS, name string) int64 {
 	b, err := fs.ReadFile(root, name)
 	if err != nil {

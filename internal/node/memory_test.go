@@ -30,7 +30,7 @@ func TestAvailableMemory(t *testing.T) {
 	}
 }
 
-// Memory goes back to the system when a burst of work is over, and not for little.
+// Memory goes back to the system when a burst of work is over, but not after small allocations.
 func TestRest(t *testing.T) {
 	var r shrinker
 	for i, tt := range []struct {
@@ -46,7 +46,7 @@ func TestRest(t *testing.T) {
 		{3, 5, false},
 		{0, 5, true}, // it adds up
 		{30, 400, false},
-		{0, 400, false}, // little of so much
+		{0, 400, false}, // little compared with the live heap
 		{30, 400, false},
 		{0, 400, true},
 	} {

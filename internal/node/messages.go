@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// openMessages opens the message log, and returns what it found damaged.
+// openMessages opens the message log, and also returns the damage that it found.
 func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	opt := storeOptions()
 	n.owners.Store(nil)
@@ -28,7 +28,7 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	return broker.NewMessages(s, n.cfg.CacheBytes), report.Damaged, nil
 }
 
-// uniteMessages takes over a message log of an earlier build, see broker.Messages.Unite.
+// uniteMessages converts a message log of an earlier build; see broker.Messages.Unite.
 func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {
 	for {
 		moved, lost := m.Unite()
@@ -53,7 +53,7 @@ func storeOptions() store.Options {
 	return store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}
 }
 
-// damaged is told of records that are lost.
+// damaged logs records that are lost.
 func (n *Node) damaged(d store.Damage) {
 	args := []any{"file", d.File, "bytes", d.Bytes, "error", d.Err}
 	if d.Known {
@@ -65,8 +65,8 @@ func (n *Node) damaged(d store.Damage) {
 	n.log.Error("damaged message log", args...)
 }
 
-// diskAlarm is told when writing begins to fail or to be slow, and when that is over.
-// While it cannot write publishers are blocked: see checkDisk.
+// diskAlarm is called when writes begin to fail or to be slow, and when that is over. Publishers are blocked while the
+// log cannot be written: see checkDisk.
 func (n *Node) diskAlarm(a store.Alarm) {
 	switch a.Kind {
 	case store.AlarmSpace:

@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// openMetrics starts the metrics for Prometheus on their ports, unless they are off.
+// openMetrics starts serving Prometheus metrics, unless their ports are disabled.
 func (n *Node) openMetrics(name string, before []service) error {
 	id, err := clusterID(n.broker)
 	if err != nil {
@@ -44,7 +44,7 @@ func (n *Node) unreachable() (count int) {
 	return count
 }
 
-// openHealth starts the health checks, unless they are off. They answer as long as the process lives.
+// openHealth starts serving health checks, unless they are disabled. They answer for the lifetime of the process.
 func (n *Node) openHealth(cfg config.HTTP) error {
 	if cfg.Addr() == "" {
 		return nil
@@ -59,14 +59,14 @@ func (n *Node) openHealth(cfg config.HTTP) error {
 	return nil
 }
 
-// monitor returns a server whose clients cannot hold a connection for ever by being slow or silent.
+// monitor returns an HTTP server with timeouts, so that slow or silent clients cannot hold a connection forever.
 func (n *Node) monitor(h http.Handler) *http.Server {
 	return &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: time.Minute, WriteTimeout: time.Minute,
 		IdleTimeout: 2 * time.Minute, // longer than Prometheus waits between scrapes
 		ErrorLog:    slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
 }
 
-// Unready says why the node does not serve clients, "" if it does. It implements mgmt.Host.
+// Unready returns the reason why the node does not serve clients, "" if it does. It implements mgmt.Host.
 func (n *Node) Unready() string {
 	alarms := n.alarms.Load()
 	if alarms == nil {
@@ -90,15 +90,15 @@ func (n *Node) closedToClients() bool {
 	return n.suspended
 }
 
-// newSyncTimes returns the histogram for how long syncs of the message log take, microseconds.
+// newSyncTimes returns a histogram for the durations of the message log's syncs, in microseconds.
 func newSyncTimes() *stats.Histogram {
 	return stats.NewHistogram(100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 5_000_000)
 }
 
-// clusterIDName is the global parameter that names the cluster for ever.
+// clusterIDName is the global parameter with the cluster's permanent ID.
 const clusterIDName = "internal_cluster_id"
 
-// clusterID returns it, made if there is none.
+// clusterID returns that ID, and creates it if there is none.
 func clusterID(b *broker.Broker) (string, error) {
 	if id, ok := b.GlobalParameter(clusterIDName); ok {
 		if id, ok := id.(string); ok {

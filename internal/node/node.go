@@ -35,25 +35,25 @@ import (
 	"github.com/warrenmq/warren/mirror/replica"
 )
 
-// CompatibleVersion is the version of RabbitMQ whose behaviour Warren has, as clients read it from the handshake.
+// CompatibleVersion is the RabbitMQ version whose behaviour Warren has. Clients see it in the handshake.
 const CompatibleVersion = "3.13.7"
 
 const (
-	closeTimeout = 10 * time.Second // for clients to go when the node stops
-	alarmEvery   = time.Second      // how often memory is looked at
+	closeTimeout = 10 * time.Second // for clients to disconnect when the node stops
+	alarmEvery   = time.Second      // interval of the memory and disk checks
 )
 
-// A Node is a broker: a process, and the application in it, which can be stopped and started by itself (application.go).
+// A Node is a broker process. The application inside it can be stopped and started separately (application.go).
 type Node struct {
 	now        atomic.Pointer[config.Config]
-	logs       *logging.Log // for those who attach to it or read it
+	logs       *logging.Log // for subscribers and readers of the log
 	log        *slog.Logger
 	lock       *os.File
 	pidFile    string // "" if there is none
 	door       *mgmt.Door
 	change     sync.Mutex                              // held by Reload, StopApp and StartApp
-	closing    atomic.Bool                             // the application does not start any more
-	waits      atomic.Pointer[context.CancelCauseFunc] // ends the wait of an application that starts
+	closing    atomic.Bool                             // the application must not start again
+	waits      atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
 	restarts   sync.WaitGroup                          // see restart
 	ended      chan struct{}                           // closed by end
 	end        func()
@@ -62,18 +62,18 @@ type Node struct {
 	healthAddr net.Addr
 	alarms     atomic.Pointer[broker.Alarms] // nil while the application is stopped
 
-	// The application. Each start makes all of it anew.
+	// The application. Each start creates all of it anew.
 
-	cfg    *config.Config         // as it was at the start
+	cfg    *config.Config         // settings at the time of the start
 	meta   *meta.Store            // nil in a cluster
-	member atomic.Pointer[member] // nil if the node is alone
+	member atomic.Pointer[member] // nil on a single node
 	store  *store.Store
 	wiped  bool                          // there was no message log
-	syncs  *stats.Histogram              // how long its syncs take, microseconds
-	full   atomic.Bool                   // the message log says that it has no room
+	syncs  *stats.Histogram              // durations of the message log's syncs, microseconds
+	full   atomic.Bool                   // the message log has reported that it is out of space
 	failed atomic.Bool                   // the message log cannot be written
-	slow   atomic.Bool                   // writing it takes far too long
-	owners atomic.Pointer[broker.Broker] // of what is in the message log; nil until they are there
+	slow   atomic.Bool                   // writes to the message log are far too slow
+	owners atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
 
 	reserved bool     // the reserve exists; owned by watch
 	shrinker shrinker // owned by watch
@@ -81,7 +81,7 @@ type Node struct {
 	front    *front.Front
 	server   *server.Server
 	mgmt     *mgmt.Server // nil until the node is about to accept clients
-	services []service    // that speak HTTP
+	services []service    // HTTP listeners
 	metrics  *http.Server
 	links    atomic.Pointer[links] // nil while the application does not run
 	ports    []port
@@ -90,21 +90,21 @@ type Node struct {
 	certificates certificates
 	tasks        sync.WaitGroup
 
-	gate      sync.Mutex // guards suspended, and is held to begin a restart
-	suspended bool       // no client is accepted
+	gate      sync.Mutex // guards suspended; also held while a restart is begun
+	suspended bool       // no clients are accepted
 	draining  atomic.Bool
 }
 
-// Start makes a node and has it accept clients. The error says in one line what is in the way: a port that is taken, a
-// data directory that is in use or cannot be written, a setting that cannot be followed. A node of a cluster waits for the others until ctx
-// ends.
+// Start creates a node and starts accepting clients. The error names the obstacle in one line: a port that is taken, a
+// data directory that is in use or not writable, a setting that cannot be applied. A node in a cluster waits for the
+// other nodes until ctx ends.
 func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, error) {
 	n := newNode(cfg, logs)
-	early := cfg.Cluster.Secret != "" // the operator may have to do something about a cluster that does not come
+	early := cfg.Cluster.Secret != "" // the operator may need access while the node waits for its cluster
 	err := n.open(early)
 	if err == nil {
 		if err = n.startApp(ctx); errors.Is(err, errGivenUp) {
-			err = nil // the process stays, for its operator
+			err = nil // the process keeps running for its operator
 		}
 	}
 	if err == nil && !early {
@@ -118,14 +118,15 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 	return n, nil
 }
 
-// announce says that clients and operators can come, in the words that start scripts and tests wait for.
+// announce logs that the node is ready, in the words that start scripts and tests wait for.
 func (n *Node) announce() {
 	if n.api.Load() != nil {
 		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s", len(rabbitmq.Built), strings.Join(rabbitmq.Built, "\n * ")))
 	}
 }
 
-// StartStopped makes a node whose application is stopped, as after StopApp: only its operator, on the same machine, has something to do with it.
+// StartStopped creates a node whose application is stopped, as after StopApp. Only an operator on the same machine can
+// work with it.
 func StartStopped(_ context.Context, cfg *config.Config, logs *logging.Log) (*Node, error) {
 	n := newNode(cfg, logs)
 	if err := n.open(true); err != nil {
@@ -135,7 +136,7 @@ func StartStopped(_ context.Context, cfg *config.Config, logs *logging.Log) (*No
 	return n, nil
 }
 
-// open takes what the process has whether its application runs or not.
+// open acquires the resources that the process holds whether or not its application runs.
 func (n *Node) open(door bool) error {
 	err := n.lockData()
 	if err == nil {
@@ -200,11 +201,11 @@ func (n *Node) start(ctx context.Context) error {
 		MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	})
 	n.ports = ports
-	n.checkDisk() // before the first client comes, or who asks for the free space
+	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
 	n.broker.Turn(time.Now(), n.levels())
-	n.gate.Lock()       // who suspends the listeners finds them all
-	n.api.Store(n.mgmt) // whoever is served can be asked about, and stopped
+	n.gate.Lock()       // so that Suspend finds all listeners
+	n.api.Store(n.mgmt) // before any client is served, so that it can be listed and stopped
 	n.serveManagement(web)
 	n.alarms.Store(&n.broker.Alarms)
 	n.accept(ports)
@@ -216,10 +217,10 @@ func (n *Node) start(ctx context.Context) error {
 	return nil
 }
 
-// overflowDir is where a RAM node has the messages for which there is no room in memory, in its data folder.
+// overflowDir is the directory, inside the data folder, for a RAM node's messages that do not fit into memory.
 const overflowDir = "overflow"
 
-// openBroker makes the broker, with all its definitions and messages, and has it taken in by its cluster if it is to have one.
+// openBroker creates the broker with all its definitions and messages. In a cluster it waits for the node's admission.
 func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) error {
 	cfg := n.cfg
 	n.syncs, n.wiped = newSyncTimes(), false
@@ -242,13 +243,13 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 		err = n.startMember(ctx, opt)
 	}
 	n.owners.Store(n.broker)
-	for _, d := range damage { // not before: now the queues have names
+	for _, d := range damage { // only now do the queues have names
 		n.damaged(d)
 	}
 	return err
 }
 
-// startAlone makes the broker of a node without others.
+// startAlone creates the broker of a single node.
 func (n *Node) startAlone(opt broker.Options) (err error) {
 	if InCluster(n.cfg.DataDir) {
 		return errors.New("this node belongs to a cluster: set warren.cluster_secret as on the other nodes, or reset the node")
@@ -268,7 +269,7 @@ func InCluster(dir string) bool {
 	return err == nil
 }
 
-// startMember makes the broker of a node of a cluster.
+// startMember creates the broker of a node in a cluster.
 func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 	m, err := n.newMember()
 	if err != nil {
@@ -289,7 +290,7 @@ func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 	return m.start(ctx, n.broker, o)
 }
 
-// Addrs returns where the node listens for clients: AMQP first, and in the clear before TLS.
+// Addrs returns the addresses of the client listeners: AMQP first, and plain TCP before TLS.
 func (n *Node) Addrs() (out []net.Addr) {
 	for _, p := range n.ports {
 		out = append(out, p.Addr())
@@ -297,10 +298,11 @@ func (n *Node) Addrs() (out []net.Addr) {
 	return out
 }
 
-// Close stops the application and frees the data directory. If the disk hangs it gives up after a while; then the process is to end.
+// Close stops the application and unlocks the data directory. If the disk hangs it gives up after stopTimeout; the
+// process should then exit.
 func (n *Node) Close() {
 	n.gate.Lock()
-	n.closing.Store(true) // no restart begins any more
+	n.closing.Store(true) // prevents further restarts
 	n.gate.Unlock()
 	n.giveUp()
 	if n.door != nil {
@@ -315,7 +317,7 @@ func (n *Node) Close() {
 		n.restarts.Wait()
 	})
 	if n.health != nil {
-		n.health.Close() // last, so that /readyz says what happens
+		n.health.Close() // last, so that /readyz reports the shutdown
 	}
 	if err != nil { // the data directory stays locked until the process has ended
 		n.log.Error(err.Error())
@@ -325,15 +327,15 @@ func (n *Node) Close() {
 		if n.pidFile != "" {
 			os.Remove(n.pidFile)
 		}
-		n.lock.Close() // the lock goes with it
+		n.lock.Close() // releases the lock
 	}
-	if n.door != nil { // it had started
+	if n.door != nil { // the node had started
 		n.log.Info("stopped")
 	}
 }
 
-// closeDefinitions closes the definitions. Badger goes on trying for ever where it cannot write; but all that was answered for
-// is synced, so a node that stops does not wait for that.
+// closeDefinitions closes the store of definitions, waiting at most closeTimeout. Badger retries forever if it cannot
+// write, but every acknowledged change is already synced, so there is no need to wait for it.
 func (n *Node) closeDefinitions() {
 	done, definitions := make(chan error, 1), n.meta
 	go func() { done <- definitions.Close() }() // ends when Badger does, or with the process
@@ -347,7 +349,7 @@ func (n *Node) closeDefinitions() {
 	}
 }
 
-// lockData makes sure that there is a data directory and that this process is alone in it.
+// lockData creates the data directory if necessary, and locks it against other processes.
 func (n *Node) lockData() error {
 	dir := n.Settings().DataDir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -365,7 +367,7 @@ func (n *Node) lockData() error {
 	return nil
 }
 
-// writePID tells who waits for this process which it is.
+// writePID writes the PID file, if one is configured, for programs that wait for this process.
 func (n *Node) writePID() error {
 	file := n.Settings().PIDFile
 	if file == "" {
@@ -382,7 +384,7 @@ func (n *Node) writePID() error {
 	return nil
 }
 
-// watch raises and clears the alarms of memory and disk, and ends the intervals of the statistics.
+// watch raises and clears the memory and disk alarms, and ends the intervals of the statistics.
 func (n *Node) watch() {
 	defer n.tasks.Done()
 	t := time.NewTicker(alarmEvery)
@@ -411,7 +413,7 @@ func (n *Node) watch() {
 func proxies(cfg *config.Config) front.Proxies {
 	p := front.Proxies{Always: cfg.ProxyProtocol}
 	for _, n := range cfg.ProxyTrusted {
-		p.Trusted = append(p.Trusted, netip.MustParsePrefix(n)) // as config wrote it
+		p.Trusted = append(p.Trusted, netip.MustParsePrefix(n)) // normalised by config
 	}
 	return p
 }

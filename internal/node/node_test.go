@@ -19,7 +19,7 @@ import (
 
 const certs = "../../testdata/tls/"
 
-// settings returns the settings of a node with a port and a data directory of its own. It can be closed and started again there.
+// settings returns the settings of a node with its own port and data directory. It can be closed and restarted there.
 func settings(t *testing.T) *config.Config {
 	cfg := config.Default()
 	cfg.DataDir = t.TempDir()
@@ -79,7 +79,7 @@ func TestStartAndClose(t *testing.T) {
 	}
 }
 
-// What cannot be started is said in one line, and leaves nothing behind.
+// A failed start is reported in one line, and leaves nothing behind.
 func TestStartFaults(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -119,7 +119,7 @@ func TestStartFaults(t *testing.T) {
 			if s := err.Error(); !strings.Contains(s, tt.want) || strings.Contains(s, "\n") {
 				t.Errorf("got %q, want one line with %q", s, tt.want)
 			}
-			// The directory is free, unless it is the other's.
+			// The directory is unlocked, unless it belongs to the other node.
 			if cfg.DataDir != used.DataDir && tt.name != "data directory is a file" {
 				cfg := *cfg
 				cfg.Listeners, cfg.TLSListeners = []config.Listener{{Addr: "127.0.0.1:0"}}, nil
@@ -179,7 +179,7 @@ func TestTLSVersions(t *testing.T) {
 			c.Close()
 		}
 	}
-	// A client in the clear gets no answer that it could take for one.
+	// A client without TLS gets nothing that it could mistake for an answer.
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -214,14 +214,14 @@ func TestTLSExternal(t *testing.T) {
 		c.Close()
 		t.Error("logged in by a certificate that was not shown")
 	}
-	side.Certificates = []tls.Certificate{pair(t, "server")} // whose subject is nobody, and which is not a client's
+	side.Certificates = []tls.Certificate{pair(t, "server")} // names no user, and is not a client certificate
 	if c, err := dial(side); err == nil {
 		c.Close()
 		t.Error("logged in by another's certificate")
 	}
 }
 
-// With verify_peer and fail_if_no_peer_cert a client without a certificate, or with one that is not for clients, is refused.
+// With verify_peer and fail_if_no_peer_cert, a client is refused unless it has a certificate that is meant for clients.
 func TestTLSPeerVerification(t *testing.T) {
 	cfg := secure(t)
 	cfg.TLS.VerifyPeer, cfg.TLS.RequirePeerCert = true, true

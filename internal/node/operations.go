@@ -2,7 +2,8 @@ package node
 
 import "github.com/warrenmq/warren/internal/logging"
 
-// Ended is closed when the operator wants the process to end; whoever started the node then closes it.
+// Ended returns a channel that is closed when the process should end: at the operator's request, or after a failed
+// restart. The caller of Start must then close the node.
 func (n *Node) Ended() <-chan struct{} { return n.ended }
 
 // Name implements mgmt.Application.

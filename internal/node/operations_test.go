@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-// operator returns who may do everything to n.
+// operator returns a client with full access to n.
 func operator(t *testing.T, n *Node) *client.Client {
 	t.Helper()
 	c, err := client.New(client.Options{Dir: n.cfg.DataDir})

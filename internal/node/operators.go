@@ -16,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// What operators do with a cluster that runs: member is mgmt.Cluster.
+// Operators' commands for a running cluster: member implements mgmt.Cluster.
 
 // Cluster implements mgmt.Host.
 func (n *Node) Cluster() mgmt.Cluster {
@@ -28,7 +28,7 @@ func (n *Node) Cluster() mgmt.Cluster {
 
 // Nodes implements mgmt.Cluster.
 func (m *member) Nodes() (out []mgmt.ClusterNode) {
-	valid := m.valid() // else this node does not know what has become of the others
+	valid := m.valid() // without a lease, this node's view of the others may be outdated
 	for _, n := range m.group.Nodes() {
 		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.book.isLinked(n.Who.Node))
 		out = append(out, mgmt.ClusterNode{Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Draining,
@@ -133,7 +133,7 @@ func (m *member) Lacking(q uint64) map[string]int {
 	return m.byName(m.replicas.Lacking(mirror.GroupID(q)))
 }
 
-// byName returns numbers of nodes by what operators call these.
+// byName converts a map's keys from node numbers to node names.
 func (m *member) byName(of map[mirror.NodeID]int) map[string]int {
 	out := make(map[string]int, len(of))
 	for n, v := range of {
@@ -165,12 +165,12 @@ func (m *member) Lead(ctx context.Context, q uint64, name string) error {
 // Rebalance implements mgmt.Cluster.
 func (m *member) Rebalance(ctx context.Context) { m.group.Rebalance(ctx) }
 
-// What members ask each other beside what the consensus group does, in the first byte of a call.
+// Requests between members other than those of the consensus group, identified by the first byte of a call.
 const (
-	askSync   = 'S' // begin to synchronise a queue that is served there: its number follows
-	askNoSync = 's' // or end that
-	askPlace  = 'p' // to forget the node that has the name that follows: the one that asks has it now
-	askReply  = 'r' // whether a channel waits there for direct replies: under the name that follows
+	askSync   = 'S' // start synchronising a queue that the receiver serves; followed by its number
+	askNoSync = 's' // stop synchronising it
+	askPlace  = 'p' // remove the node whose name the sender has taken over; followed by the name
+	askReply  = 'r' // check that a channel waits for direct replies; followed by its name for replies
 )
 
 // Synchronise implements mgmt.Cluster.
@@ -191,7 +191,7 @@ func (m *member) Synchronise(ctx context.Context, q uint64, on bool) error {
 	return err
 }
 
-// answer does what another member asks for.
+// answer handles a request from another member.
 func (m *member) answer(what byte, about string) error {
 	if what == askSync || what == askNoSync {
 		var q mirror.GroupID
@@ -210,8 +210,8 @@ func (m *member) answer(what byte, about string) error {
 	return fmt.Errorf("unknown question %q: a newer version asks it", what)
 }
 
-// runs reports whether something that one node has to do is for this one: of those that serve, each key has its own. When a node comes or
-// goes two may do it for a moment.
+// runs reports whether this node is responsible for a task that only one node should run. Each key is hashed to one of
+// the nodes that serve. When a node comes or goes, two may run the task for a moment.
 func (m *member) runs(key string) bool {
 	var best, most uint64
 	for _, n := range m.group.Nodes() {
@@ -227,7 +227,7 @@ func (m *member) runs(key string) bool {
 	return best == uint64(m.Self())
 }
 
-// drain has the node lead no queues, or lets it again.
+// drain bars the node from leading queues, or allows it again.
 func (m *member) drain(on bool) error {
 	ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
 	defer stop()
@@ -235,7 +235,7 @@ func (m *member) drain(on bool) error {
 	return err
 }
 
-// hostOf returns where a node is that operators call rabbit@host, with a port if they say one.
+// hostOf returns the host of a node name such as rabbit@host, including the port if there is one.
 func hostOf(node string) string {
 	if i := slices.Index([]byte(node), '@'); i >= 0 {
 		return node[i+1:]
@@ -243,7 +243,7 @@ func hostOf(node string) string {
 	return node
 }
 
-// find returns the address of a node as cluster.Discover finds it.
+// find resolves a node name to an address with cluster.Discover.
 func find(ctx context.Context, node string) (string, error) {
 	found, err := cluster.Discover(ctx, net.DefaultResolver, []string{hostOf(node)}, config.ClusterPort)
 	if err != nil {

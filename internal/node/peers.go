@@ -12,21 +12,21 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// The consensus group and mirrors know nodes by their numbers, the network by their IDs. A book says which is which, and keeps
-// the links of which replica has yet to hear because their nodes had no number.
+// A book maps between node numbers, which the consensus group and mirrors use, and node IDs, which the network uses. It
+// also tracks the links that are not yet reported to replica because their nodes had no number.
 type book struct {
 	names atomic.Pointer[names]
 
-	mu       sync.Mutex                      // guards the fields below, and has calls about links come in order
-	linked   map[cluster.ID]cluster.Identity // that are now
+	mu       sync.Mutex                      // guards the fields below, and orders the calls about links
+	linked   map[cluster.ID]cluster.Identity // current links
 	reported map[cluster.ID]mirror.Member
 }
 
-// names never change; there are new ones when a node comes or goes.
+// names are immutable, and are replaced when a node comes or goes.
 type names struct {
 	ids     map[mirror.NodeID]cluster.ID
 	numbers map[cluster.ID]mirror.NodeID
-	texts   map[mirror.NodeID]string // as operators call them
+	texts   map[mirror.NodeID]string // node names for operators
 }
 
 func newBook() *book {
@@ -38,13 +38,13 @@ func newBook() *book {
 // id returns a node's ID, zero if it is not known.
 func (b *book) id(n mirror.NodeID) cluster.ID { return b.names.Load().ids[n] }
 
-// name returns how operators call a node, "" if it is not known.
+// name returns a node's name, "" if it is not known.
 func (b *book) name(n mirror.NodeID) string { return b.names.Load().texts[n] }
 
 // number returns a node's number, 0 if it has none yet.
 func (b *book) number(id cluster.ID) mirror.NodeID { return b.names.Load().numbers[id] }
 
-// learn takes what the group has recorded.
+// learn replaces the names with those from the group's registry.
 func (b *book) learn(nodes []consensus.Node) {
 	n := &names{map[mirror.NodeID]cluster.ID{}, map[cluster.ID]mirror.NodeID{}, map[mirror.NodeID]string{}}
 	for _, one := range nodes {
@@ -61,7 +61,7 @@ func (b *book) isLinked(id cluster.ID) bool {
 	return ok
 }
 
-// linking has f called for the links of nodes that have a number by now, each once.
+// linking calls f once for each link, as soon as its node has a number.
 func (b *book) linking(f func(mirror.Member)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -74,7 +74,7 @@ func (b *book) linking(f func(mirror.Member)) {
 	}
 }
 
-// learn takes what the group has recorded of nodes, and has the mirrors know of links with those that have a number now.
+// learn updates the book from the group's registry, and reports to the mirrors the links whose nodes now have a number.
 func (m *member) learn() {
 	if g := m.running(); g != nil {
 		m.book.learn(g.Registry())
@@ -147,7 +147,7 @@ func (m *member) HasReplier(at mirror.NodeID, name string) bool {
 	return err == nil
 }
 
-// replied has a direct reply from another node. Its channel may be gone.
+// replied delivers a direct reply from another node, unless its channel is gone.
 func (m *member) replied(r *amqp.Message) {
 	if to, ok := m.broker.Replier(string(r.RoutingKey())); ok {
 		to.Reply(r)

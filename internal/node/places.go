@@ -12,21 +12,22 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// Places are where the nodes of a cluster may be, as a node finds them that is in none yet.
+// places are the result of discovery: the addresses at which the nodes of a cluster may be.
 type places struct {
-	addresses []string // each once
-	founder   string   // of the node that makes the cluster if there is none; "" if it is not there yet, or for unsure
+	addresses []string // without duplicates
+	founder   string   // address of the node that founds the cluster if there is none; "" if absent or unsure is set
 	unsure    error
-	least     int // how many must have found each other before
+	least     int // number of nodes that must have found each other before a cluster is founded
 }
 
-// A search for other nodes lasts until there is a cluster.
+// A search is the state of repeated discovery. It lasts until there is a cluster.
 type search struct {
-	last []string // where they may be, as the last look has it
-	same int      // how many looks before it had the same
+	last []string // addresses from the last attempt
+	same int      // number of consecutive attempts before it with the same result
 }
 
-// found notes what a look has found, and returns how many in a row had the same before.
+// found records the result of an attempt, and returns the number of consecutive attempts before it with the same
+// result.
 func (s *search) found(addresses []string) int {
 	if s.same++; !slices.Equal(addresses, s.last) {
 		s.last, s.same = addresses, 0
@@ -34,7 +35,7 @@ func (s *search) found(addresses []string) int {
 	return s.same
 }
 
-// places finds out where other nodes may be: those that the operator has named, and those of the settings.
+// places discovers the addresses of other nodes: those that the operator has named, and those from the settings.
 func (m *member) places(ctx context.Context, s *search) (places, error) {
 	if m.settings.ByPods() {
 		return m.pods(ctx, s)
@@ -47,20 +48,20 @@ func (m *member) places(ctx context.Context, s *search) (places, error) {
 	p, same := places{addresses: found, founder: found[0], least: m.settings.Size}, s.found(found)
 	if m.settings.ByDNS() && inPod() && m.net.Self().Cluster == (cluster.ID{}) {
 		founder, err := cluster.FirstOf(ctx, net.DefaultResolver, found, m.settings.Pods.First)
-		if err == nil || same < m.settings.Patience { // some networks never answer for addresses
+		if err == nil || same < m.settings.Patience { // some networks never answer reverse lookups
 			p.founder, p.unsure = founder, err
 		}
 	}
 	return p, nil
 }
 
-// inPod reports whether the node runs in a pod: Kubernetes tells each where its API server is.
+// inPod reports whether the node runs in a pod: Kubernetes gives each pod the address of its API server.
 func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 
-// pods has Kubernetes say where other nodes are.
+// pods asks Kubernetes for the addresses of the other nodes.
 //
-// More than half of the pods have to be there before one of them makes a cluster. So a pod that has lost its disk
-// finds another one that belongs to the cluster, if that could still go on.
+// More than half of the pods must be present before one of them founds a cluster. So a pod that has lost its disk finds
+// a member of the existing cluster, provided that this still has a majority.
 func (m *member) pods(ctx context.Context, s *search) (p places, err error) {
 	pods, err := m.kubernetes().Pods(ctx)
 	if err != nil {
@@ -74,14 +75,15 @@ func (m *member) pods(ctx context.Context, s *search) (p places, err error) {
 		p.addresses = append(p.addresses, net.JoinHostPort(pod.IP, port))
 	}
 	if len(m.said.Join) > 0 {
-		// They may have moved.
+		// The error is ignored: these nodes may have moved.
 		named, _ := cluster.Discover(ctx, net.DefaultResolver, m.said.Join, config.ClusterPort)
 		p.addresses = append(p.addresses, named...)
 	} else if founder, ok := cluster.Founder(pods, m.settings.Pods.First); ok {
 		p.founder = net.JoinHostPort(founder.IP, port)
 	}
 	p.least = max(m.settings.Size, len(pods))/2 + 1
-	if s.found(p.addresses) >= m.settings.Patience && len(pods) == 1 { // the second may have to wait until this one is ready
+	// The second pod may not be started until this one is ready.
+	if s.found(p.addresses) >= m.settings.Patience && len(pods) == 1 {
 		p.least = 1
 	}
 	return p, nil
@@ -93,7 +95,7 @@ func (m *member) kubernetes() *cluster.Kubernetes {
 		CA: k.CA(), Cert: k.Cert, Key: k.Key, Insecure: k.Insecure}
 }
 
-// missing says who is to make the cluster, and has not.
+// missing returns an error that describes the founder that the node is waiting for.
 func (p *places) missing() error {
 	if p.unsure != nil {
 		return fmt.Errorf("founding node not known yet: %w", p.unsure)

@@ -12,28 +12,28 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 )
 
-// A protocol is what clients speak at some of the node's ports.
+// A protocol is a client protocol with the ports that serve it.
 type protocol struct {
-	name string // as the management API calls its listeners
+	name string // name of its listeners in the management API
 	config.Ports
 	speak func() front.Protocol // not called before the node serves clients
 }
 
-// protocols returns all that the node speaks with clients. AMQP is the first: see Addrs.
+// protocols returns all client protocols of the node. AMQP is the first: see Addrs.
 func (n *Node) protocols() []protocol {
 	return []protocol{
 		{"amqp", n.cfg.Ports, func() front.Protocol { return n.server }},
 	}
 }
 
-// A port is where clients come in.
+// A port is a listener for clients.
 type port struct {
 	net.Listener
 	protocol
 	overTLS bool
 }
 
-// listen opens the ports of the settings, before anybody is accepted.
+// listen opens the configured ports, without accepting clients yet.
 func (n *Node) listen() (out []port, err error) {
 	for _, p := range n.protocols() {
 		for i, l := range slices.Concat(p.Listeners, p.TLSListeners) {
@@ -52,7 +52,7 @@ func (n *Node) listen() (out []port, err error) {
 	return out, nil
 }
 
-// accept has clients accepted at the ports.
+// accept starts accepting clients at the ports.
 func (n *Node) accept(ports []port) {
 	for _, p := range ports {
 		l, kind := p.Listener, "TCP"
@@ -70,7 +70,8 @@ func closeAll[C io.Closer](list []C) {
 	}
 }
 
-// again returns where to listen: at addr, or where that led to before the application was stopped if any port will do.
+// again returns the address to listen on. That is addr, unless its port is 0 and before is set: then it is before, so
+// that the port stays the same when the application restarts.
 func again(addr string, before net.Addr) string {
 	if before != nil && strings.HasSuffix(addr, ":0") {
 		return before.String()

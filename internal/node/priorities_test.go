@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// Builds before this one had a log for each priority of a queue. What such a log has comes in the same order,
-// once, and once more after another restart if nobody took it.
+// Earlier builds had a log for each priority of a queue. The messages of such logs are delivered in the same order,
+// once each, and again after another restart if they were not consumed.
 //
 // The folder in testdata is of commit cc9d76c, in which a queue with x-max-priority 9 and one without got m1 to
 // m7 with the priorities 5, 0, 9, 5, 12, 1 and 0. A client took m3 from the first and held m5 when the broker

@@ -6,7 +6,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 )
 
-// A queue that was purged or deleted is still so when the broker is killed as soon as it has answered.
+// A purge or deletion of a queue survives a kill of the broker right after its answer.
 func TestKillAfterPurge(t *testing.T) {
 	dir := t.TempDir()
 	v := startVictim(t, dir)

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	knockTimeout = 2 * time.Second // for other nodes to show that they live
-	maxNamed     = 100             // queues that the log names one by one
+	knockTimeout = 2 * time.Second // for other nodes to show that they are alive
+	maxNamed     = 100             // limit on the queues that are logged individually
 )
 
 // Remains implements mgmt.Application.
@@ -65,7 +65,8 @@ func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error)
 	return out, consensus.Recover(n.Settings().DataDir)
 }
 
-// lose notes that another node is gone for good, and returns those that are not. The cluster forgets it when this node is back there.
+// lose records that another node is gone for good, and returns the other nodes that are not marked as lost. The lost
+// node is removed from the cluster when this one has rejoined it.
 func (n *Node) lose(left *mgmt.Remains, name string) (needed []string, err error) {
 	dir := n.Settings().DataDir
 	said, err := readMembership(dir)
@@ -89,10 +90,10 @@ func (n *Node) lose(left *mgmt.Remains, name string) (needed []string, err error
 	return needed, said.write(dir)
 }
 
-// noticeTime is how long the others may take to see that a node has died: until then they do not forget it.
+// noticeTime is how long the others may take to notice that a node has died. Until then they refuse to remove it.
 const noticeTime = 15 * time.Second
 
-// forgetLost has the cluster forget the nodes that were said to be lost while this one was not back there.
+// forgetLost removes from the cluster the nodes that the operator declared lost before this one rejoined it.
 func (m *member) forgetLost() error {
 	if len(m.said.Lost) == 0 {
 		return nil
@@ -101,7 +102,7 @@ func (m *member) forgetLost() error {
 	defer stop()
 	for _, name := range m.said.Lost {
 		if _, err := m.named(name); err != nil {
-			continue // it was forgotten, or the cluster was recovered
+			continue // already removed, or the cluster was recovered
 		}
 		err := m.Forget(m.ctx, name)
 		for err != nil && patience.Err() == nil {
@@ -122,7 +123,7 @@ func (m *member) forgetLost() error {
 	return m.said.write(m.dir)
 }
 
-// warnOfLoss has the log say what a recovery costs.
+// warnOfLoss logs the nodes and messages that a recovery loses.
 func (n *Node) warnOfLoss(left *mgmt.Remains) {
 	var gone []string
 	for _, o := range left.Others {
@@ -143,8 +144,9 @@ func (n *Node) warnOfLoss(left *mgmt.Remains) {
 	}
 }
 
-// pause closes the application's files, whether it serves, waits for its cluster or is stopped. A node that can do without a recovery, or would
-// lose messages by it, is left alone. ran says that the application was not stopped: resume has it go on, and does not wait for that.
+// pause closes the application's files, whether it is running, waiting for its cluster or stopped. It fails without
+// touching a node that needs no recovery, or would lose messages by one. ran means that the application was not stopped
+// before; resume then starts it again in the background.
 func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 	m := n.member.Load()
 	if m == nil && n.api.Load() != nil {
@@ -158,7 +160,7 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 			return false, nil, err
 		}
 	}
-	for !n.change.TryLock() { // whoever waits for a cluster holds it
+	for !n.change.TryLock() { // a start that waits for the cluster holds it
 		ran = ran || n.waits.Load() != nil
 		n.giveUp()
 		select {
@@ -177,7 +179,8 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 	}, nil
 }
 
-// keepsLease reports whether the node reaches a majority now: a lease outlives that for a moment.
+// keepsLease reports whether the node reaches a majority now. It watches the lease for a while, because a lease briefly
+// outlasts the loss of the majority.
 func (m *member) keepsLease(ctx context.Context) bool {
 	tick := time.NewTicker(foundedEvery)
 	defer tick.Stop()
@@ -203,7 +206,7 @@ func recoverable(name, kind string) error {
 		"'mqctl stop_app', 'mqctl change_cluster_node_type disc', then recover again", name, why)
 }
 
-// remains reads what the node has, while its files are closed.
+// remains reads the nodes and queues recorded in the data folder. The application's files must be closed.
 func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	cfg := n.Settings()
 	said, err := readMembership(cfg.DataDir)
@@ -241,7 +244,7 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	for _, v := range b.VHosts() {
 		for q := range v.Table().Queues() {
 			known := q.Value.(*broker.Queue)
-			if !known.Config().Durable { // it goes with the restart
+			if !known.Config().Durable { // it does not survive the restart
 				continue
 			}
 			number := known.Number()
@@ -261,10 +264,10 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	return out, nil
 }
 
-// live returns how many messages a mirrored queue's log has.
+// live returns the number of messages in a mirrored queue's log.
 func live(q *store.Queue) int { return q.Len() - len(q.Marks()) }
 
-// others finds out which other nodes of the cluster live.
+// others returns the other nodes of the cluster, and checks which of them are alive.
 func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensus.Node) ([]mgmt.LostNode, error) {
 	lives, err := n.knocker(self.Who.Cluster)
 	if err != nil {
@@ -287,7 +290,7 @@ func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensu
 	return out, nil
 }
 
-// needless fails if the nodes that answer are enough for a majority: then this node has only to reach them.
+// needless fails if this node and those that answer form a majority: then it only has to reach them.
 func (n *Node) needless(left *mgmt.Remains) error {
 	var there []string
 	for _, o := range left.Others {
@@ -301,7 +304,8 @@ func (n *Node) needless(left *mgmt.Remains) error {
 	return n.unless(fmt.Errorf("this node has a majority with those that answer, %s: start it, and look at its log if it does not find them", strings.Join(there, ", ")))
 }
 
-// unless adds to a refusal because of nodes that answer what to do if they are none.
+// unless extends an error about nodes that answer. Without the secret these may be unrelated processes, so it adds
+// advice for that case.
 func (n *Node) unless(err error) error {
 	if n.Settings().Cluster.Secret != "" {
 		return err
@@ -309,7 +313,8 @@ func (n *Node) unless(err error) error {
 	return fmt.Errorf("%w. If something else answers there, set WARREN_CLUSTER_SECRET, so that it can be asked", err)
 }
 
-// A knocker finds out whether nodes live. Without the join secret it takes any process for the node that was there.
+// A knocker checks whether nodes are alive. Without the cluster secret, any process at a node's address counts as that
+// node.
 type knocker struct {
 	port    *cluster.Net // nil without a secret
 	cluster cluster.ID
@@ -348,11 +353,11 @@ func (nobody) Agree(...[]byte) ([]any, error) { return nil, errCutOff }
 func (nobody) Self() mirror.NodeID            { return 0 }
 func (nobody) Ready() error                   { return errCutOff }
 
-// superseded reports whether a node that this one was with says that the cluster was recovered without this one.
+// superseded reports whether any former peer answers that the cluster was recovered without this node.
 func (m *member) superseded(ctx context.Context) bool {
 	places, err := consensus.Places(m.dir)
 	if err != nil {
-		return false // opening the group says why
+		return false // opening the group will report the error
 	}
 	ctx, stop := context.WithTimeout(ctx, knockTimeout)
 	defer stop()

@@ -7,7 +7,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 )
 
-// What a client held when the broker was killed comes again with the redelivered flag; what no client had does not have it.
+// Messages that a client held when the broker was killed return with the redelivered flag; the others do not have it.
 func TestKillMarksRedelivered(t *testing.T) {
 	dir := t.TempDir()
 	v := startVictim(t, dir)
@@ -31,7 +31,7 @@ func TestKillMarksRedelivered(t *testing.T) {
 	for range 6 {
 		<-got
 	}
-	publish(7, 10) // written behind that the first three were delivered
+	publish(7, 10) // written after the record that the first three were delivered
 	v.kill()
 	ch = startVictim(t, dir).channel(t)
 	got, err = ch.Consume("q", "", true, false, false, false, nil)

@@ -7,8 +7,9 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// Reload reads the settings again, and puts in force what can be while clients are connected: certificates, the log's levels,
-// limits, and users. The log says what changed, and what has to wait for the next start. After an error nothing has changed.
+// Reload reads the settings again, and applies those that can change while clients are connected: certificates, log
+// levels, limits, and users. It logs which settings changed, and which have to wait for the next start. After an error
+// nothing has changed.
 func (n *Node) Reload() error {
 	n.change.Lock()
 	defer n.change.Unlock()
@@ -44,10 +45,10 @@ func (n *Node) Reload() error {
 	return nil
 }
 
-// Settings returns what is in force.
+// Settings returns the settings in force.
 func (n *Node) Settings() *config.Config { return n.now.Load() }
 
-// LogWarnings logs what was found when settings were read.
+// LogWarnings logs the warnings from reading the settings.
 func LogWarnings(log *slog.Logger, warnings []config.Warning) {
 	for _, w := range warnings {
 		if w.Known {

@@ -6,25 +6,25 @@ import (
 	"slices"
 )
 
-// A shrinker finds the moments at which memory that a burst of work has left behind can go back to the system. By itself the
-// collector comes when the heap has grown to a multiple of what is live, or after two minutes, and the process keeps most of
-// what it frees.
+// A shrinker decides when to return the memory left over from a burst of work to the system. On its own the collector
+// runs only when the heap has grown to a multiple of the live heap, or after two minutes, and the process keeps most of
+// the freed memory.
 type shrinker struct {
-	allocated uint64 // bytes since the process started, at the last look
-	given     uint64 // the same when memory went back last
-	idle      int    // looks since the node had something to do
+	allocated uint64 // bytes allocated since the process started, as of the last look
+	given     uint64 // value of allocated when memory was last returned
+	idle      int    // number of looks since the node was last busy
 }
 
 const (
-	quietBytes = 1 << 20 // allocated between two looks of a node that has nothing to do, at most: heartbeats of a cluster take half of it
-	worthBytes = 4 << 20 // allocated since memory went back last, for it to be worth a collection
+	quietBytes = 1 << 20 // most that an idle node allocates between two looks; cluster heartbeats take half
+	worthBytes = 4 << 20 // least allocation since memory was last returned that is worth a collection
 )
 
-// anyway are the looks after the end of work at which memory goes back in any case. A collection leaves what a sync.Pool holds to the
-// next one; and what waits in queues may expire, which frees memory though nothing is allocated.
+// anyway lists the looks, counted from the end of work, at which memory is returned in any case. The contents of a
+// sync.Pool survive one collection; and queued messages may expire, which frees memory without any allocation.
 var anyway = []int{3, 4, 60}
 
-// look is to be called once a second. live is what the last collection left.
+// look reports whether to return memory now. Call it once a second. live is the live heap after the last collection.
 func (s *shrinker) look(allocated, live uint64) (shrink bool) {
 	quiet := allocated-s.allocated <= quietBytes
 	s.allocated = allocated
@@ -40,7 +40,7 @@ func (s *shrinker) look(allocated, live uint64) (shrink bool) {
 	return true
 }
 
-// shrink returns memory to the system if the node has nothing else to do.
+// shrink returns memory to the system if the node is idle.
 func (n *Node) shrink() {
 	samples := [...]metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples[:])

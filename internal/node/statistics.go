@@ -12,7 +12,7 @@ func untilTurn(now time.Time) time.Duration {
 	return (stats.TickAt(now) + 1).Time().Sub(now)
 }
 
-// levels measures what the node takes of the machine.
+// levels measures the node's use of the machine's resources.
 func (n *Node) levels() *stats.Values {
 	u := process.Read()
 	r := n.broker.Alarms.Resources()

@@ -12,11 +12,12 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 )
 
-// errForgotten says that the cluster has forgotten a pod that was scaled away, and now is wanted again. Elsewhere
-// an operator has to reset such a node.
+// errForgotten means that the cluster has removed a pod that was scaled down and is now back. Outside Kubernetes an
+// operator has to reset such a node.
 var errForgotten = errors.New("the cluster has forgotten this node while it was away: it joins as a new one")
 
-// podRefusal says what a refusal means for a pod.
+// podRefusal returns errForgotten if err means that this node was removed and it is discovered as a pod. Otherwise it
+// returns err.
 func (m *member) podRefusal(err error) error {
 	if m.settings.ByPods() && errors.Is(err, consensus.Removed(m.net.Self().Node)) {
 		return errForgotten
@@ -24,8 +25,9 @@ func (m *member) podRefusal(err error) error {
 	return err
 }
 
-// replaceFormer has the cluster forget the node of this one's name, if that is its pod's. Kubernetes runs no two pods of
-// one name, so that node is gone, and its disk with it. Elsewhere an operator has to say so.
+// replaceFormer asks the cluster to remove the earlier node with this node's name, if the name is derived from the
+// pod's. Kubernetes never runs two pods of the same name, so that node is gone, and its disk with it. Outside
+// Kubernetes an operator has to remove it.
 func (m *member) replaceFormer(ctx context.Context, join []cluster.ID) {
 	patience, stop := context.WithTimeout(ctx, noticeTime)
 	defer stop()
@@ -50,10 +52,13 @@ func (m *member) askForPlace(ctx context.Context, join []cluster.ID) (why error)
 	}
 	_, host, _ := strings.Cut(m.node.Name(), "@")
 	if host, _, _ = strings.Cut(host, "."); host != pod.Name {
-		return nil // a name that follows from the address, say, may be that of a pod that is down and has another one next
+		// Another name, such as one derived from the address, may belong to a pod that is down and will return with a
+		// different one.
+		return nil
 	}
 	for _, id := range join {
-		if err := m.gossip.Join(ctx, []string{m.net.Address(id)}); err != nil { // either end may have to dial the other
+		// Gossip comes first, because either end may have to dial the other.
+		if err := m.gossip.Join(ctx, []string{m.net.Address(id)}); err != nil {
 			why = errors.Join(why, err)
 			continue
 		}
@@ -84,7 +89,7 @@ func (m *member) ownPod(ctx context.Context) (cluster.Pod, error) {
 	return cluster.Pod{}, errors.New("this pod is not among those of the service yet")
 }
 
-// makeRoom forgets the node that has a name, unless that is the one that asks.
+// makeRoom removes the node with the given name from the cluster, unless it is the requester, who.
 func (m *member) makeRoom(ctx context.Context, name string, who cluster.ID) error {
 	for _, n := range m.group.Registry() {
 		if n.Name != name || n.Who.Node == who {

@@ -9,20 +9,20 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// certificates are what the node's TLS listeners use. Each can be replaced while clients are connected: a handshake takes
-// what counts when it begins.
+// certificates are the TLS configurations of the node's listeners. Each can be replaced while clients are connected: a
+// handshake uses the one that is current when it begins.
 type certificates struct {
 	clients, management, prometheus certificate
 }
 
 type certificate struct{ now atomic.Pointer[tls.Config] }
 
-// config returns what a listener is opened with.
+// config returns the configuration for a listener, which looks up the current one for each handshake.
 func (c *certificate) config() *tls.Config {
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.now.Load(), nil }}
 }
 
-// open reads the files that the settings name. After an error those in use stay.
+// open reads the files that the settings name. After an error the current certificates stay in use.
 func (c *certificates) open(cfg *config.Config) error {
 	uses := []struct {
 		to   *certificate

@@ -9,9 +9,9 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
-// updateUsers brings what has changed of the users in the settings into the broker: who is new gets made, a new password or
-// other tags count from now on, and so do permissions in all vhosts that fit. Who is no longer in the settings stays as he is,
-// as does what operators have changed meanwhile and the settings have not.
+// updateUsers applies changes of the configured users to the broker. It creates new users, and updates passwords, tags,
+// and permissions in all matching vhosts. Users that were removed from the settings stay as they are. Changes by
+// operators also stay, unless the same setting has changed.
 func (n *Node) updateUsers(was, is *config.Config) {
 	users := n.broker.Users()
 	users.SetLoopbackUsers(is.LoopbackUsers)
@@ -40,7 +40,7 @@ func (n *Node) updateUsers(was, is *config.Config) {
 	}
 }
 
-// putUser makes a user, or changes what differs from old in one that exists.
+// putUser creates a user or, if it exists, applies the differences between old and u.
 func (n *Node) putUser(u config.DefaultUser, old *config.DefaultUser) error {
 	users := n.broker.Users()
 	_, exists := users.User(u.Name)
@@ -69,12 +69,12 @@ func (n *Node) putUser(u config.DefaultUser, old *config.DefaultUser) error {
 	})
 }
 
-// permit gives u its permissions in the vhosts that fit, if they differ from old's.
+// permit sets u's permissions in the matching vhosts, if they differ from old's.
 func (n *Node) permit(u config.DefaultUser, old *config.DefaultUser) error {
 	if old != nil && old.Permissions == u.Permissions && old.VhostPattern == u.VhostPattern {
 		return nil
 	}
-	fits := pattern.MustCompile(u.VhostPattern) // as config has checked
+	fits := pattern.MustCompile(u.VhostPattern) // validated by config
 	for _, v := range n.broker.VHosts() {
 		if !fits.Match(v.Name) {
 			continue
