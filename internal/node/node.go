@@ -345,7 +345,7 @@ func (n *Node) closeDefinitions() {
 			n.log.Error("closing the definitions failed", "error", err)
 		}
 	case <-time.After(closeTimeout):
-		n.log.Error("closing the definitions takes too long: the disk cannot be written")
+		n.log.Error("closing the definitions timed out: disk not writable")
 	}
 }
 
@@ -378,7 +378,7 @@ func (n *Node) writePID() error {
 		err = os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("write the process's number: %w", err)
+		return fmt.Errorf("write the PID file: %w", err)
 	}
 	n.pidFile = file
 	return nil

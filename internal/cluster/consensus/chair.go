@@ -275,9 +275,9 @@ func (c *chair) look() {
 	s.mu.RUnlock()
 	if len(over) > 0 {
 		for _, n := range over {
-			why := "a node does not answer any more: others take over its queues"
+			why := "node not responding: its queues fail over"
 			if t-c.callers[mirror.NodeID(n)].at < mirror.LeaseHeld {
-				why = "a node reaches another one no more, or cannot write what is decided: others take over its queues"
+				why = "node cut off from another node or behind the consensus log: its queues fail over"
 			}
 			c.g.log.Warn(why, "node", c.g.names([]uint64{n}))
 		}
