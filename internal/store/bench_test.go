@@ -131,9 +131,9 @@ func BenchmarkBacklog(b *testing.B) {
 			dir := b.TempDir()
 			s := benchOpen(b, dir, bb.opt)
 			qs := make([]*store.Queue, queues)
-			hs := make([]*told, queues)
+			hs := make([]*recorder, queues)
 			for i := range qs {
-				qs[i], hs[i] = s.Queue(uint64(i+1)), newTold()
+				qs[i], hs[i] = s.Queue(uint64(i+1)), newRecorder()
 				qs[i].Handle(hs[i], store.FlushSync)
 			}
 			var before, after runtime.MemStats

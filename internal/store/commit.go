@@ -15,7 +15,7 @@ import "time"
 // Settlements and notes go back to their queues for another try: they are what frees a full disk, and nobody
 // was promised anything of them.
 type commit struct {
-	taken   []taken
+	batches []batch
 	drops   []uint64
 	bytes   int   // upper bound of the records' size
 	records int   // messages to be written
@@ -30,16 +30,16 @@ type commit struct {
 	size   int // bytes of all pieces
 }
 
-// taken is the part of a commit that is of one queue.
-type taken struct {
-	q       *Queue
-	ops     []op // the queue's taken
-	settles []Range
-	notes   []Range
-	syncs   []func(error)
-	last    uint64 // number of the last message, 0 if there is none
-	handler Handler
-	err     error // why its messages are not written
+// A batch is the part of a commit that is of one queue.
+type batch struct {
+	q        *Queue
+	ops      []op // the queue's inFlight
+	settles  []Range
+	recounts []Range
+	syncs    []func(error)
+	last     uint64 // number of the last message, 0 if there is none
+	handler  Handler
+	err      error // why its messages are not written
 }
 
 // run is the committer. It ends when the store closes, once all that was submitted is written.
@@ -117,7 +117,7 @@ func (s *Store) gather(now time.Time, end bool) (held bool) {
 			limit = min(limit, room)
 		}
 	}
-	c.taken = c.taken[:0]
+	c.batches = c.batches[:0]
 	c.bytes, c.records = recordHeader*len(c.drops), 0
 	c.full, c.sync, c.soon = false, false, len(c.drops) > 0
 	c.awaited, c.lost = false, nil
@@ -175,17 +175,17 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	}
 	q.warm(now)
 	held = !last && q.holds(now)
-	if held && q.elided == 0 && len(q.settles) == 0 && len(q.notes) == 0 && len(q.syncs) == 0 {
+	if held && q.elided == 0 && len(q.settles) == 0 && len(q.recounts) == 0 && len(q.syncs) == 0 {
 		return true, false
 	}
-	n := len(c.taken)
-	if n < cap(c.taken) { // the element has slices to use again
-		c.taken = c.taken[:n+1]
+	n := len(c.batches)
+	if n < cap(c.batches) { // the element has slices to use again
+		c.batches = c.batches[:n+1]
 	} else {
-		c.taken = append(c.taken, taken{})
+		c.batches = append(c.batches, batch{})
 	}
-	t := &c.taken[n]
-	*t = taken{q: q, settles: t.settles[:0], notes: t.notes[:0], handler: q.handler}
+	t := &c.batches[n]
+	*t = batch{q: q, settles: t.settles[:0], recounts: t.recounts[:0], handler: q.handler}
 	t.last, q.elided = q.elided, 0
 	if len(q.syncs) > 0 {
 		t.syncs, q.syncs = q.syncs, nil
@@ -200,7 +200,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 }
 
 // takeMessages takes the queue's messages as far as there is room. t.q.mu is held.
-func (c *commit) takeMessages(t *taken, limit int) {
+func (c *commit) takeMessages(t *batch, limit int) {
 	q, n := t.q, 0
 	waiting := q.line.waiting()
 	if len(waiting) > 0 && waiting[0].m.Seq <= q.doomed {
@@ -217,7 +217,7 @@ func (c *commit) takeMessages(t *taken, limit int) {
 		t.last = waiting[n-1].m.Seq
 	}
 	t.ops = q.line.take(n, &q.s.ops)
-	q.taken = t.ops
+	q.inFlight = t.ops
 }
 
 // takes reports whether there is room for one more message, and counts it if it is to be written.
@@ -239,7 +239,7 @@ func (c *commit) takes(o *op, f Flush, limit int) bool {
 
 // takeSettles takes what the queue has settled and noted. That is about messages in this commit or an earlier
 // one, or it would not be there. t.q.mu is held.
-func (c *commit) takeSettles(t *taken) {
+func (c *commit) takeSettles(t *batch) {
 	q := t.q
 	if q.out > 0 && !q.outSaid && len(q.line.waiting()) == 0 { // behind the messages that it speaks of
 		if q.index.count > 0 || len(t.ops) > 0 || len(q.settles) > 0 {
@@ -247,18 +247,18 @@ func (c *commit) takeSettles(t *taken) {
 		}
 		q.outSaid = true
 	}
-	if len(q.settles) == 0 && len(q.notes) == 0 {
+	if len(q.settles) == 0 && len(q.recounts) == 0 {
 		return
 	}
 	t.settles, q.settles = q.settles, t.settles
-	t.notes, q.notes = q.notes, t.notes
+	t.recounts, q.recounts = q.recounts, t.recounts
 	if cap(q.settles) > 64 {
 		q.settles = nil
 	}
-	if cap(q.notes) > 64 {
-		q.notes = nil
+	if cap(q.recounts) > 64 {
+		q.recounts = nil
 	}
-	c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.notes))
+	c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.recounts))
 	c.soon = c.soon || q.flush != FlushNone
 }
 
@@ -272,8 +272,8 @@ func (s *Store) complete() {
 	var bytes int64
 	var elided uint64
 	var parked []*readRequest // and requests to spill
-	for i := range c.taken {
-		t := &c.taken[i]
+	for i := range c.batches {
+		t := &c.batches[i]
 		q := t.q
 		q.mu.Lock()
 		for k := range t.ops {
@@ -294,7 +294,7 @@ func (s *Store) complete() {
 				f.queues++
 			}
 		}
-		q.taken = nil
+		q.inFlight = nil
 		if t.err != nil && t.last != 0 {
 			q.broke(t.err)
 		}
@@ -319,18 +319,18 @@ func (s *Store) complete() {
 	if bytes > 0 {
 		s.unpend(bytes)
 	}
-	for i := range c.taken {
-		for _, done := range c.taken[i].syncs {
+	for i := range c.batches {
+		for _, done := range c.batches[i].syncs {
 			go done(c.lost)
 		}
-		switch t := &c.taken[i]; {
+		switch t := &c.batches[i]; {
 		case t.handler == nil || t.last == 0:
 		case t.err != nil:
 			t.handler.Failed(t.last, t.err)
 		default:
 			t.handler.Durable(t.last)
 		}
-		c.taken[i] = taken{settles: c.taken[i].settles, notes: c.taken[i].notes}
+		c.batches[i] = batch{settles: c.batches[i].settles, recounts: c.batches[i].recounts}
 	}
 	s.requeue(parked)
 }

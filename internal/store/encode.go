@@ -36,8 +36,8 @@ func (c *commit) encode(f *file) {
 		c.buf = appendPairs(c.buf, f.salt, id, typeDrop, nil)
 		note(recordHeader)
 	}
-	for i := range c.taken {
-		t := &c.taken[i]
+	for i := range c.batches {
+		t := &c.batches[i]
 		q := t.q
 		for k := range t.ops {
 			o := &t.ops[k]
@@ -58,7 +58,7 @@ func (c *commit) encode(f *file) {
 				note(0)
 			}
 		}
-		c.pairs(t.q.id, typeNote, t.notes, f.salt, &e, note)
+		c.pairs(t.q.id, typeCounts, t.recounts, f.salt, &e, note)
 		c.pairs(t.q.id, typeSettle, t.settles, f.salt, &e, note)
 	}
 	if len(c.buf) > from {

@@ -34,7 +34,7 @@ func (s *Store) describe(f *file) extentState {
 // look goes through an extent's records.
 func (s *Store) look(f *file) (extentState, error) {
 	st := extentState{id: f.id}
-	var live, out runner
+	var live, out runBuilder
 	var q *Queue
 	err := f.entries(func(e *entry) {
 		if e.typ != typeMessage {
@@ -46,7 +46,7 @@ func (s *Store) look(f *file) (extentState, error) {
 			s.mu.Unlock()
 		}
 		at := uint64(e.off) / recordAlign
-		lives, was, count := q.tell(e.seq, f)
+		lives, was, count := q.status(e.seq, f)
 		live.next(at, lives)
 		out.next(at, was)
 		if lives && count != e.deliveries && e.flags&FlagMark == 0 {
@@ -57,9 +57,9 @@ func (s *Store) look(f *file) (extentState, error) {
 	return st, err
 }
 
-// tell reports whether message seq is live in f and, if so, whether it was at a client and how often it came
+// status reports whether message seq is live in f and, if so, whether it was at a client and how often it came
 // back. q may be nil: it was dropped.
-func (q *Queue) tell(seq uint64, f *file) (lives, out bool, deliveries uint32) {
+func (q *Queue) status(seq uint64, f *file) (lives, out bool, deliveries uint32) {
 	if q == nil {
 		return false, false, 0
 	}
@@ -71,8 +71,8 @@ func (q *Queue) tell(seq uint64, f *file) (lives, out bool, deliveries uint32) {
 	return true, seq <= q.out, q.counts[seq]
 }
 
-// A runner makes runs of what is told one by one.
-type runner struct {
+// A runBuilder makes runs of what is told one by one.
+type runBuilder struct {
 	numbers numbers
 	last    uint64 // where the last run in numbers ends
 	run     Range
@@ -81,7 +81,7 @@ type runner struct {
 
 // next says whether at, which is higher than those before, is to be among the numbers. Runs reach over what is
 // never named.
-func (r *runner) next(at uint64, in bool) {
+func (r *runBuilder) next(at uint64, in bool) {
 	switch {
 	case in && r.open:
 		r.run.To = at
@@ -92,7 +92,7 @@ func (r *runner) next(at uint64, in bool) {
 	}
 }
 
-func (r *runner) end() numbers {
+func (r *runBuilder) end() numbers {
 	if r.open {
 		r.numbers = r.numbers.appendRun(r.last, r.run)
 		r.last, r.open = r.run.To, false

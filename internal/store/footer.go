@@ -74,7 +74,7 @@ func (f *footer) add(e *entry) {
 			tag |= withCount
 			f.b = binary.AppendUvarint(f.b, uint64(e.deliveries))
 		}
-	case typeSettle, typeNote:
+	case typeSettle, typeCounts:
 		f.b = binary.AppendUvarint(f.b, uint64(len(e.pairs)))
 		for _, p := range e.pairs {
 			f.b = binary.AppendUvarint(f.b, p.From)
@@ -136,7 +136,7 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 			if tag&withCount != 0 {
 				e.deliveries = uint32(num())
 			}
-		case typeSettle, typeNote:
+		case typeSettle, typeCounts:
 			n := num()
 			if n > pairsMax {
 				return errFooter

@@ -14,7 +14,7 @@ func TestFooter(t *testing.T) {
 		{typ: typeHole, queue: 9, size: 48},
 		{typ: typeSettle, queue: 7, size: 72, pairs: []Range{{1, 1}, {5, 900}}},
 		{typ: typeMessage, queue: 7, seq: 4, size: 41, priority: 9, flags: 3, deliveries: 12},
-		{typ: typeNote, queue: 1 << 40, size: 56, pairs: []Range{{4, 2}}},
+		{typ: typeCounts, queue: 1 << 40, size: 56, pairs: []Range{{4, 2}}},
 		{typ: typeDrop, queue: 1 << 40, size: 40},
 	}
 	var f footer

@@ -11,7 +11,7 @@ import (
 // FuzzRecovery flips bits of a store at rest. It opens, what it returns is what was stored, and what is gone is
 // reported or lay in a footer's or the manifest's stead, which records or an older manifest stand in for.
 func FuzzRecovery(f *testing.F) {
-	disks := []*storetest.Disk{atRest(f, true), atRest(f, false)}
+	disks := []*storetest.Disk{stoppedDisk(f, true), stoppedDisk(f, false)}
 	f.Add(false, uint32(8192*8), uint32(0), uint32(0))
 	f.Add(true, uint32(1), uint32(4096*8+5), uint32(70000*8))
 	f.Add(true, uint32(9000*8), uint32(40), uint32(524288))
@@ -59,8 +59,8 @@ func FuzzRecovery(f *testing.F) {
 				t.Errorf("queue %d: %d messages are found, and %d are there", id, found.Messages, read)
 			}
 		}
-		if n < atRestLive/2 && len(report.Damaged) == 0 {
-			t.Errorf("%d of %d messages are left, and the report says %+v", n, atRestLive, report)
+		if n < stoppedLive/2 && len(report.Damaged) == 0 {
+			t.Errorf("%d of %d messages are left, and the report says %+v", n, stoppedLive, report)
 		}
 		if err := st.Close(); err != nil {
 			t.Error(err)
@@ -68,10 +68,10 @@ func FuzzRecovery(f *testing.F) {
 	})
 }
 
-const atRestLive = 2 * 100
+const stoppedLive = 2 * 100
 
-// atRest returns the disk of a store with a log and extents, closed or cut off.
-func atRest(tb testing.TB, clean bool) *storetest.Disk {
+// stoppedDisk returns the disk of a store with a log and extents, closed or cut off.
+func stoppedDisk(tb testing.TB, clean bool) *storetest.Disk {
 	d := storetest.New(1)
 	opt := small()
 	opt.LogMax = 128 << 10
@@ -80,7 +80,7 @@ func atRest(tb testing.TB, clean bool) *storetest.Disk {
 		tb.Fatal(err)
 	}
 	for id := uint64(1); id <= 2; id++ {
-		h := newTold()
+		h := newRecorder()
 		q := st.Queue(id)
 		q.Handle(h, store.FlushSync)
 		for seq := uint64(1); seq <= 300; seq++ {

@@ -89,7 +89,7 @@ func (l *line) drop(n int) {
 // coming yields the messages from from to to that are on their way to the disk and not settled, in order. q.mu is held.
 func (q *Queue) coming(from, to uint64) iter.Seq[*op] {
 	return func(yield func(*op) bool) {
-		for _, ops := range [][]op{q.taken, q.line.waiting()} {
+		for _, ops := range [][]op{q.inFlight, q.line.waiting()} {
 			for i := opFrom(ops, from); i < len(ops) && ops[i].m.Seq <= to; i++ {
 				if ops[i].state == opWaiting && !yield(&ops[i]) {
 					return

@@ -11,8 +11,8 @@ type patience struct {
 	upTo  uint64    // messages up to here have been left alone since since
 	since time.Time // when it was held, or what was there then was settled
 
-	rest  time.Duration // pause after a message was left alone in vain; 0: the last one was not
-	until time.Time     // when that is over
+	backoff time.Duration // pause after a message was left alone in vain; 0: the last one was not
+	until   time.Time     // when that is over
 
 	settled int     // messages, since looked
 	rate    float64 // messages settled in a second, lately
@@ -20,8 +20,8 @@ type patience struct {
 }
 
 const (
-	looks   = 4           // how often the committer looks at a queue within the time that a message is left alone
-	restMax = time.Second // the longest patience.rest
+	looks      = 4           // how often the committer looks at a queue within the time that a message is left alone
+	backoffMax = time.Second // the longest patience.backoff
 )
 
 // holds decides whether the committer leaves q's messages alone. q.mu is held.
@@ -35,10 +35,10 @@ func (q *Queue) holds(now time.Time) bool {
 	}
 	waiting := q.line.waiting()
 	if p.held && (len(waiting) == 0 || waiting[0].m.Seq > p.upTo) {
-		p.held, p.rest = false, 0
+		p.held, p.backoff = false, 0
 	}
 	// As many messages as there are take this long to be settled at that rate.
-	here := float64(q.index.count + len(q.taken) + len(waiting))
+	here := float64(q.index.count + len(q.inFlight) + len(waiting))
 	soon := here <= p.rate*limit.Seconds() && q.s.pending.Load() < q.s.opt.PendingMax/4
 	switch {
 	case len(waiting) == 0 || !soon || q.chained || now.Before(p.until):
@@ -47,8 +47,8 @@ func (q *Queue) holds(now time.Time) bool {
 		p.held, p.upTo, p.since = true, q.last, now
 	case now.Sub(p.since) >= limit:
 		p.held = false
-		p.rest = min(max(2*p.rest, looks*limit), restMax)
-		p.until = now.Add(p.rest)
+		p.backoff = min(max(2*p.backoff, looks*limit), backoffMax)
+		p.until = now.Add(p.backoff)
 	}
 	return p.held
 }

@@ -28,13 +28,13 @@ func TestPatience(t *testing.T) {
 			q.Settle(seq, seq)
 			q.Submit()
 		}
-		r.told.durable(seq)
+		r.events.durable(seq)
 		if n := written(); n > 10 {
 			t.Errorf("%d messages of %d were written, though all were settled after 1 ms", n, seq)
 		}
 		before, begin := written(), time.Now()
 		publish()
-		r.told.durable(seq)
+		r.events.durable(seq)
 		if n := written() - before; n != 1 {
 			t.Errorf("%d messages were written, want the one that is not settled", n)
 		}
@@ -46,7 +46,7 @@ func TestPatience(t *testing.T) {
 		}
 		begin = time.Now()
 		publish()
-		r.told.durable(seq)
+		r.events.durable(seq)
 		if took := time.Since(begin); took != 0 {
 			t.Errorf("a message of a queue that only grows was left alone for %v", took)
 		}
@@ -70,7 +70,7 @@ func TestPatienceInVain(t *testing.T) {
 				q.Message(&m)
 				q.Submit()
 				begin := time.Now()
-				r.told.durable(seq)
+				r.events.durable(seq)
 				if time.Since(begin) > 0 {
 					late++
 				}

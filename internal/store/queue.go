@@ -101,10 +101,10 @@ type Queue struct {
 // after that. Store.cool takes it away again.
 type traffic struct {
 	line     line   // submitted or to be
-	taken    []op   // by the commit that is under way
+	inFlight []op   // by the commit that is under way
 	elided   uint64 // highest number that was settled before the committer took it, and not reported yet; 0: none
 	settles  []Range
-	notes    []Range        // seq and deliveries
+	recounts []Range        // seq and deliveries
 	syncs    []func(error)  // see Sync
 	parked   []*readRequest // wait for the commit under way
 	patience patience
@@ -204,8 +204,8 @@ func (q *Queue) Settle(from, to uint64) {
 		freed, q.index.freed = q.index.freed, nil
 		q.account()
 	}
-	for i := opFrom(q.taken, from); i < len(q.taken) && q.taken[i].m.Seq <= to; i++ {
-		if o := &q.taken[i]; o.state == opWaiting {
+	for i := opFrom(q.inFlight, from); i < len(q.inFlight) && q.inFlight[i].m.Seq <= to; i++ {
+		if o := &q.inFlight[i]; o.state == opWaiting {
 			o.state = opDead
 			n++
 		}
@@ -294,8 +294,8 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 		}
 		return
 	}
-	i := opFrom(q.taken, seq)
-	taken := i < len(q.taken) && q.taken[i].m.Seq == seq && q.taken[i].state == opWaiting
+	i := opFrom(q.inFlight, seq)
+	taken := i < len(q.inFlight) && q.inFlight[i].m.Seq == seq && q.inFlight[i].state == opWaiting
 	if !taken {
 		if _, ok := q.index.find(seq); !ok {
 			return
@@ -303,7 +303,7 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 		q.index.touch(seq, seq)
 	}
 	q.stir()
-	q.notes = append(q.notes, Range{seq, uint64(deliveries)})
+	q.recounts = append(q.recounts, Range{seq, uint64(deliveries)})
 	q.count(seq, deliveries)
 }
 
@@ -337,7 +337,7 @@ func (m *Message) cameBack() bool { return m.Deliveries != 0 && m.Flags&FlagMark
 func (q *Queue) Submit() (slow <-chan struct{}) {
 	q.mu.Lock()
 	urgent := (len(q.line.waiting()) > 0 || q.elided > 0) && !q.patience.held
-	add := !q.dirty && !q.dropped && (urgent || len(q.settles) > 0 || len(q.notes) > 0 || q.out > 0 && !q.outSaid)
+	add := !q.dirty && !q.dropped && (urgent || len(q.settles) > 0 || len(q.recounts) > 0 || q.out > 0 && !q.outSaid)
 	q.dirty = q.dirty || add
 	q.mu.Unlock()
 	if add || urgent {
@@ -442,7 +442,7 @@ func (q *Queue) Drop() {
 	q.dropped = true
 	q.stir()
 	waiting, chunks := q.line.waiting(), q.index.chunks[q.index.head:]
-	q.line, q.settles, q.notes, q.counts, q.elided = line{}, nil, nil, nil, 0
+	q.line, q.settles, q.recounts, q.counts, q.elided = line{}, nil, nil, nil, 0
 	q.index = index{}
 	q.account()
 	parked, syncs := q.parked, q.syncs

@@ -201,7 +201,7 @@ func (r *readRequest) find(places []place) (_ []place, out []Message, paged *chu
 		return places, nil, nil, false
 	}
 	for _, w := range r.wanted {
-		if i := opFrom(q.taken, w.From); i < len(q.taken) && q.taken[i].m.Seq <= w.To {
+		if i := opFrom(q.inFlight, w.From); i < len(q.inFlight) && q.inFlight[i].m.Seq <= w.To {
 			q.parked = append(q.parked, r)
 			return places, nil, nil, true
 		}

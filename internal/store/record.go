@@ -29,7 +29,7 @@ const (
 	typeHole    = 0 // in footers only: bytes that hold no record
 	typeMessage = 1
 	typeSettle  = 2
-	typeNote    = 3
+	typeCounts  = 3
 	typeDrop    = 4
 	typeMask    = 0x0f
 
@@ -108,7 +108,7 @@ func (h *header) parse(b []byte, salt uint64) (ok bool) {
 	switch h.typ & typeMask {
 	case typeMessage:
 		return uint64(h.prefix())+uint64(h.address)+uint64(h.props) <= uint64(h.body)
-	case typeSettle, typeNote:
+	case typeSettle, typeCounts:
 		return h.body%16 == 0
 	case typeDrop:
 		return h.body == 0

@@ -418,7 +418,7 @@ func (r *recovery) segment(f *file, last bool) error {
 		switch e.typ {
 		case typeMessage:
 			if e.seq > q.last {
-				if q.follows(e, f, hole) {
+				if q.checkGap(e, f, hole) {
 					behind = append(behind, q)
 				}
 				q.last = e.seq
@@ -436,7 +436,7 @@ func (r *recovery) segment(f *file, last bool) error {
 					q.uncount(p.From, p.To)
 				}
 			}
-		case typeNote:
+		case typeCounts:
 			for _, p := range e.pairs {
 				if _, ok := q.index.find(p.From); ok {
 					q.count(p.From, uint32(p.To))

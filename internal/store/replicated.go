@@ -65,8 +65,8 @@ type gap struct {
 // commits. What lies before was synced, so it is the disk's fault and has cost those messages only.
 func (s *Store) doubtful() int64 { return 2 * int64(s.opt.CommitMax) }
 
-// follows notes whether e, the next message of q, stands behind a part of f that is damaged, which begins at hole.
-func (q *Queue) follows(e *entry, f *file, hole int64) (new bool) {
+// checkGap notes whether e, the next message of q, stands behind a part of f that is damaged, which begins at hole.
+func (q *Queue) checkGap(e *entry, f *file, hole int64) (new bool) {
 	known := q.found != nil && q.found.gap.known
 	switch {
 	case known && q.found.gap.file != f.id && e.flags&FlagMark != 0:

@@ -24,15 +24,15 @@ func newListener() *listener {
 	return t
 }
 
-func (t *listener) note(where *uint64, upTo uint64) {
+func (t *listener) record(where *uint64, upTo uint64) {
 	t.mu.Lock()
 	*where = upTo
 	t.mu.Unlock()
 	t.changed.Broadcast()
 }
 
-func (t *listener) Durable(upTo uint64)         { t.note(&t.durable, upTo) }
-func (t *listener) Failed(upTo uint64, _ error) { t.note(&t.failed, upTo) }
+func (t *listener) Durable(upTo uint64)         { t.record(&t.durable, upTo) }
+func (t *listener) Failed(upTo uint64, _ error) { t.record(&t.failed, upTo) }
 
 func (t *listener) wait(upTo uint64) {
 	t.mu.Lock()

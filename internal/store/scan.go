@@ -88,7 +88,7 @@ func (sc *scanner) run(yield func(*entry), bad func(damage)) (torn []damage) {
 			origin = m.Origin
 			e.head = uint32(h.prefix()) + uint32(len(m.Address)+len(m.Props))
 			e.expires, e.priority, e.flags, e.deliveries = m.Expires, m.Priority, m.Flags, m.Deliveries
-		case typeSettle, typeNote:
+		case typeSettle, typeCounts:
 			ps = pairs(ps[:0], rec[recordHeader:])
 			e.pairs = ps
 		}

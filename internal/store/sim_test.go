@@ -64,20 +64,20 @@ type sim struct {
 
 // simQueue is the model of one queue.
 type simQueue struct {
-	id   uint64
-	q    *store.Queue
-	next uint64
-	out  uint64 // Delivered
-	msgs map[uint64]*simMsg
-	mu   sync.Mutex
-	told *sync.Cond // upTo has changed
-	upTo uint64     // Durable or Failed
+	id      uint64
+	q       *store.Queue
+	next    uint64
+	out     uint64 // Delivered
+	msgs    map[uint64]*simMsg
+	mu      sync.Mutex
+	changed *sync.Cond // upTo has changed
+	upTo    uint64     // Durable or Failed
 }
 
 type simMsg struct {
 	seq        uint64
 	deliveries uint32
-	noted      bool   // deliveries may be behind
+	recounted  bool   // deliveries may be behind
 	settled    bool   // by us
 	before     uint64 // the message submitted after its settlement: when that is durable, so is the settlement
 	maybe      bool   // Failed: it may be there or not
@@ -90,7 +90,7 @@ func (q *simQueue) Durable(upTo uint64) {
 		panic("Durable went back")
 	}
 	q.upTo = upTo
-	q.told.Broadcast()
+	q.changed.Broadcast()
 }
 
 func (q *simQueue) Failed(upTo uint64, err error) {
@@ -102,7 +102,7 @@ func (q *simQueue) Failed(upTo uint64, err error) {
 		}
 	}
 	q.upTo = upTo
-	q.told.Broadcast()
+	q.changed.Broadcast()
 }
 
 // body is what message seq of queue id holds: bytes that tell whose they are.
@@ -179,7 +179,7 @@ func (s *sim) open() *store.Report {
 func (s *sim) addQueue() {
 	s.nextID++
 	q := &simQueue{id: s.nextID, msgs: map[uint64]*simMsg{}, q: s.store.Queue(s.nextID), next: 1}
-	q.told = sync.NewCond(&q.mu)
+	q.changed = sync.NewCond(&q.mu)
 	q.q.Handle(q, store.FlushSync)
 	s.queues = append(s.queues, q)
 }
@@ -218,7 +218,7 @@ func (s *sim) step() {
 			q.mu.Lock()
 			m := q.msgs[seq]
 			m.deliveries++
-			m.noted = true
+			m.recounted = true
 			q.mu.Unlock()
 			q.q.SetDeliveries(seq, m.deliveries)
 			q.q.Submit()
@@ -280,7 +280,7 @@ func (s *sim) wait(q *simQueue) {
 		last = max(last, n)
 	}
 	for q.upTo < last {
-		q.told.Wait()
+		q.changed.Wait()
 	}
 }
 
@@ -367,7 +367,7 @@ func (s *sim) crash(clean bool) *store.Report {
 // recovered compares a queue with the model and returns the model of what it is now.
 func (s *sim) recovered(old *simQueue, upTo uint64, clean bool) *simQueue {
 	q := &simQueue{id: old.id, q: s.store.Queue(old.id), msgs: map[uint64]*simMsg{}, next: old.next}
-	q.told = sync.NewCond(&q.mu)
+	q.changed = sync.NewCond(&q.mu)
 	prev, synced := uint64(0), uint64(0)
 	for seq, m := range old.msgs {
 		if seq <= upTo && !m.settled && !m.maybe {

@@ -22,7 +22,7 @@ func TestDeepIndex(t *testing.T) {
 		q.Message(&store.Message{Seq: seq, Body: []byte("small")})
 		if seq%100 == 0 {
 			q.Submit()
-			r.told.durable(seq)
+			r.events.durable(seq)
 		}
 	}
 	live := numbers(1, count)

@@ -16,8 +16,8 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// A told is a handler that remembers and can be waited for.
-type told struct {
+// A recorder is a handler that remembers and can be waited for.
+type recorder struct {
 	mu     sync.Mutex
 	cond   *sync.Cond
 	upTo   uint64 // Durable
@@ -27,26 +27,26 @@ type told struct {
 	damage []store.Damage
 }
 
-func newTold() *told {
-	h := &told{}
+func newRecorder() *recorder {
+	h := &recorder{}
 	h.cond = sync.NewCond(&h.mu)
 	return h
 }
 
-func (h *told) set(f func()) {
+func (h *recorder) set(f func()) {
 	h.mu.Lock()
 	f()
 	h.mu.Unlock()
 	h.cond.Broadcast()
 }
 
-func (h *told) Durable(upTo uint64)           { h.set(func() { h.upTo = upTo }) }
-func (h *told) Failed(upTo uint64, err error) { h.set(func() { h.failed, h.err = upTo, err }) }
-func (h *told) alarm(a store.Alarm)           { h.set(func() { h.alarms = append(h.alarms, a) }) }
-func (h *told) damaged(d store.Damage)        { h.set(func() { h.damage = append(h.damage, d) }) }
+func (h *recorder) Durable(upTo uint64)           { h.set(func() { h.upTo = upTo }) }
+func (h *recorder) Failed(upTo uint64, err error) { h.set(func() { h.failed, h.err = upTo, err }) }
+func (h *recorder) alarm(a store.Alarm)           { h.set(func() { h.alarms = append(h.alarms, a) }) }
+func (h *recorder) damaged(d store.Damage)        { h.set(func() { h.damage = append(h.damage, d) }) }
 
 // until waits for what is told to make ok true.
-func (h *told) until(ok func() bool) {
+func (h *recorder) until(ok func() bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for !ok() {
@@ -55,7 +55,7 @@ func (h *told) until(ok func() bool) {
 }
 
 // alarmed waits until the alarm is on or off.
-func (h *told) alarmed(kind store.AlarmKind, on bool) {
+func (h *recorder) alarmed(kind store.AlarmKind, on bool) {
 	h.until(func() bool {
 		last := store.Alarm{}
 		for _, a := range h.alarms {
@@ -68,27 +68,27 @@ func (h *told) alarmed(kind store.AlarmKind, on bool) {
 }
 
 // fate waits until it is known what became of message seq, and says so, and up to where messages are durable.
-func (h *told) fate(seq uint64) (upTo uint64, err error) {
+func (h *recorder) fate(seq uint64) (upTo uint64, err error) {
 	h.until(func() bool { return h.upTo >= seq || h.failed >= seq })
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.upTo, h.err
 }
 
-func (h *told) durable(seq uint64) { h.until(func() bool { return h.upTo >= seq }) }
+func (h *recorder) durable(seq uint64) { h.until(func() bool { return h.upTo >= seq }) }
 
 // A rig is a store on a disk of its own, and what it tells.
 type rig struct {
 	*testing.T
-	disk *storetest.Disk
-	opt  store.Options
-	told *told
-	st   *store.Store
+	disk   *storetest.Disk
+	opt    store.Options
+	events *recorder
+	st     *store.Store
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{T: t, disk: storetest.New(1), opt: small(), told: newTold()}
-	r.opt.Alarm, r.opt.Damaged = r.told.alarm, r.told.damaged
+	r := &rig{T: t, disk: storetest.New(1), opt: small(), events: newRecorder()}
+	r.opt.Alarm, r.opt.Damaged = r.events.alarm, r.events.damaged
 	return r
 }
 
@@ -109,10 +109,10 @@ func (r *rig) close() {
 	}
 }
 
-// queue opens a queue whose handler is r.told.
+// queue opens a queue whose handler is r.events.
 func (r *rig) queue(id uint64) *store.Queue {
 	q := r.st.Queue(id)
-	q.Handle(r.told, store.FlushSync)
+	q.Handle(r.events, store.FlushSync)
 	return q
 }
 
@@ -126,7 +126,7 @@ func (r *rig) fill(q *store.Queue, from, to uint64) {
 		}
 	}
 	q.Submit()
-	r.told.durable(to)
+	r.events.durable(to)
 }
 
 // live returns the numbers of q's messages, read back and compared.
@@ -182,7 +182,7 @@ func TestElided(t *testing.T) {
 	}
 	q.Settle(1, 100)
 	q.Submit()
-	r.told.durable(100)
+	r.events.durable(100)
 	r.close()
 	if st := r.st.Stats(); st.Elided != 100 || st.WrittenBytes != 0 || st.PendingBytes != 0 {
 		t.Errorf("elided messages: %+v", st)
@@ -217,9 +217,9 @@ func TestFailedSyncMovesOn(t *testing.T) {
 	r.disk = r.disk.Crash(7)
 	r.disk.Hook(nil)
 	report := r.open()
-	r.told.set(func() {
-		if r.told.err != nil || len(r.told.alarms) > 0 {
-			t.Errorf("told of %v, %v", r.told.err, r.told.alarms)
+	r.events.set(func() {
+		if r.events.err != nil || len(r.events.alarms) > 0 {
+			t.Errorf("told of %v, %v", r.events.err, r.events.alarms)
 		}
 	})
 	r.want(r.queue(1), numbers(1, 40))
@@ -245,12 +245,12 @@ func TestFailedDisk(t *testing.T) {
 	q.Message(&m)
 	q.Settle(5, 6)
 	q.Submit()
-	if _, err := r.told.fate(21); !errors.Is(err, syscall.EIO) {
+	if _, err := r.events.fate(21); !errors.Is(err, syscall.EIO) {
 		t.Errorf("told of %v", err)
 	}
-	r.told.alarmed(store.AlarmFailed, true)
+	r.events.alarmed(store.AlarmFailed, true)
 	r.disk.Hook(nil)
-	r.told.alarmed(store.AlarmFailed, false)
+	r.events.alarmed(store.AlarmFailed, false)
 	r.fill(q, 22, 30)
 	r.close()
 	if c.n != 1 {
@@ -277,18 +277,18 @@ func TestFullDisk(t *testing.T) {
 			q.Message(&m)
 		}
 		q.Submit()
-		stored, err = r.told.fate(last)
+		stored, err = r.events.fate(last)
 	}
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("told of %v", err)
 	}
-	r.told.alarmed(store.AlarmSpace, true)
-	r.told.alarmed(store.AlarmFailed, true)
+	r.events.alarmed(store.AlarmSpace, true)
+	r.events.alarmed(store.AlarmFailed, true)
 	r.want(q, numbers(1, stored))
 	q.Settle(1, stored/2)
 	q.Submit()
-	r.told.alarmed(store.AlarmSpace, false)
-	r.told.alarmed(store.AlarmFailed, false)
+	r.events.alarmed(store.AlarmSpace, false)
+	r.events.alarmed(store.AlarmFailed, false)
 	r.fill(q, last+1, last+20)
 	r.want(q, slices.Concat(numbers(stored/2+1, stored), numbers(last+1, last+20)))
 	r.close()
@@ -308,11 +308,11 @@ func TestLogIsBounded(t *testing.T) {
 			for round := range uint64(40) {
 				for id := range uint64(2) {
 					q := r.st.Queue(id + 1)
-					h := newTold()
+					h := newRecorder()
 					q.Handle(h, store.FlushSync)
 					from := round*40 + 1
 					r2 := *r
-					r2.told = h
+					r2.events = h
 					r2.fill(q, from, from+39)
 					for seq := from; seq < from+40; seq++ {
 						if seq%tt.every == 0 {
@@ -379,7 +379,7 @@ func TestDrop(t *testing.T) {
 	q := r.queue(1)
 	r.fill(q, 1, 2000)
 	q.Drop()
-	h := newTold()
+	h := newRecorder()
 	other := r.st.Queue(2)
 	other.Handle(h, store.FlushSync)
 	for seq := range uint64(200) {
@@ -435,15 +435,15 @@ func TestSlowSync(t *testing.T) {
 	m := message(1, 1)
 	q.Message(&m)
 	q.Submit()
-	r.told.alarmed(store.AlarmSlow, true)
+	r.events.alarmed(store.AlarmSlow, true)
 	for seq := range uint64(30) {
 		m := message(1, seq+2)
 		q.Message(&m)
 		q.Submit()
 	}
 	close(gate)
-	r.told.durable(31)
-	r.told.alarmed(store.AlarmSlow, false)
+	r.events.durable(31)
+	r.events.alarmed(store.AlarmSlow, false)
 	r.close()
 	if st := r.st.Stats(); st.Commits != 2 {
 		t.Errorf("%d commits, want 2", st.Commits)
@@ -472,7 +472,7 @@ func TestPressure(t *testing.T) {
 	}
 	close(gate)
 	<-slow
-	r.told.durable(seq)
+	r.events.durable(seq)
 	r.close()
 }
 
@@ -482,11 +482,11 @@ func TestFlushModes(t *testing.T) {
 		r := newRig(t)
 		r.open()
 		q := r.st.Queue(1)
-		q.Handle(r.told, mode)
+		q.Handle(r.events, mode)
 		m := message(1, 1)
 		q.Message(&m)
 		q.Submit()
-		r.told.durable(1)
+		r.events.durable(1)
 		r.want(q, numbers(1, 1))
 		if mode == store.FlushNone {
 			if n := r.st.Stats().Syncs; n != 0 {
@@ -519,7 +519,7 @@ func TestReadEarlyAndLarge(t *testing.T) {
 	large.Body[299<<10] = 7
 	q.Message(&large)
 	q.Submit()
-	r.told.durable(2)
+	r.events.durable(2)
 	r.close()
 	r.open()
 	q = r.queue(1)
@@ -541,7 +541,7 @@ func TestOrigin(t *testing.T) {
 		from := r.queue(1)
 		r.fill(from, 1, 5)
 		to := r.st.Queue(2)
-		h := newTold()
+		h := newRecorder()
 		to.Handle(h, store.FlushSync)
 		for seq := uint64(1); seq <= 2; seq++ {
 			m := message(2, seq)

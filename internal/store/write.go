@@ -62,15 +62,15 @@ func (s *Store) writeRest() bool {
 func (c *commit) refuse(err error) {
 	c.bytes = recordHeader * len(c.drops)
 	c.records, c.sync = 0, c.awaited
-	for i := range c.taken {
-		t := &c.taken[i]
+	for i := range c.batches {
+		t := &c.batches[i]
 		if t.last != 0 && t.err == nil {
 			t.err = err
 		}
 		for k := range t.ops {
 			t.ops[k].skip = true
 		}
-		c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.notes))
+		c.bytes += pairsBytes(len(t.settles)) + pairsBytes(len(t.recounts))
 	}
 }
 
@@ -78,14 +78,14 @@ func (c *commit) refuse(err error) {
 func (s *Store) putBack() {
 	c := &s.commit
 	var list []*Queue
-	for i := range c.taken {
-		t := &c.taken[i]
-		if len(t.settles) == 0 && len(t.notes) == 0 {
+	for i := range c.batches {
+		t := &c.batches[i]
+		if len(t.settles) == 0 && len(t.recounts) == 0 {
 			continue
 		}
 		t.q.mu.Lock()
 		t.q.settles = append(append([]Range(nil), t.settles...), t.q.settles...)
-		t.q.notes = append(append([]Range(nil), t.notes...), t.q.notes...)
+		t.q.recounts = append(append([]Range(nil), t.recounts...), t.q.recounts...)
 		if !t.q.dirty && !t.q.dropped {
 			t.q.dirty = true
 			list = append(list, t.q)

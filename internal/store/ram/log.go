@@ -14,15 +14,15 @@ type Log struct {
 	s  *Store
 	id uint64
 
-	mu      sync.Mutex // guards the fields below
-	handler store.Handler
-	last    uint64  // the highest number ever seen
-	told    uint64  // the handler knows of those up to here
-	out     uint64  // messages up to here were at a client
-	list    []entry // in memory, by number
-	head    int     // what is before it is settled
-	n       int     // live ones in list
-	dropped bool
+	mu       sync.Mutex // guards the fields below
+	handler  store.Handler
+	last     uint64  // the highest number ever seen
+	reported uint64  // the handler knows of those up to here
+	out      uint64  // messages up to here were at a client
+	list     []entry // in memory, by number
+	head     int     // what is before it is settled
+	n        int     // live ones in list
+	dropped  bool
 
 	files    *store.Queue // nil until it is needed
 	inFiles  uint64       // the last message that went there
@@ -195,10 +195,10 @@ func (l *Log) news() (store.Handler, uint64) {
 	if l.answered < l.inFiles {
 		upTo = max(l.answered, l.before)
 	}
-	if upTo <= l.told {
+	if upTo <= l.reported {
 		return nil, 0
 	}
-	l.told = upTo
+	l.reported = upTo
 	return l.handler, upTo
 }
 
@@ -220,7 +220,7 @@ func (f filer) Durable(upTo uint64) {
 func (f filer) Failed(upTo uint64, err error) {
 	f.l.mu.Lock()
 	kept, before := f.l.news()
-	f.l.answered, f.l.told = upTo, max(f.l.told, upTo)
+	f.l.answered, f.l.reported = upTo, max(f.l.reported, upTo)
 	h := f.l.handler
 	f.l.mu.Unlock()
 	if kept != nil {
