@@ -29,7 +29,7 @@ func (g *Group) raiseClaim(now time.Duration, upTo, known Index, out *Effects) {
 	}
 	for i := range g.lead.peers {
 		p := &g.lead.peers[i]
-		if p.mode == away {
+		if p.mode == disconnected {
 			continue
 		}
 		if p.acked == g.last && p.heard == old {

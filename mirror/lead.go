@@ -86,7 +86,7 @@ func (g *Group) Appended(now time.Duration, b Batch, out *Effects) {
 	}
 	for i := range l.peers {
 		p := &l.peers[i]
-		if p.acked == prev && p.mode != away {
+		if p.acked == prev && p.mode != disconnected {
 			p.since = now
 		}
 		g.ship(p, prev, &b, out)
@@ -125,7 +125,7 @@ func (g *Group) Unlinked(now time.Duration, n NodeID) {
 		if p.acked == g.last {
 			p.since = now
 		}
-		p.mode = away
+		p.mode = disconnected
 	}
 }
 

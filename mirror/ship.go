@@ -18,11 +18,11 @@ type peer struct {
 type mode uint8
 
 const (
-	away     mode = iota // not connected
-	greeted              // has not said yet where its log ends
-	behind               // fed from the log, a batch at a time, and not told of settlements
-	settling             // gets everything as it happens, but has not yet settled the entries that were settled before
-	level                // has done so
+	disconnected mode = iota // not connected
+	greeted                  // has not said yet where its log ends
+	behind                   // fed from the log, a batch at a time, and not told of settlements
+	settling                 // gets everything as it happens, but has not yet settled the entries that were settled before
+	level                    // has done so
 )
 
 // greet begins a new stream.

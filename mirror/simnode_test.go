@@ -83,9 +83,9 @@ type simPart struct {
 	busy    bool
 	tickAt  time.Duration
 
-	known *Decision // the last one
-	told  bool      // a leader has said how far the claims go
-	sure  bool      // this member knows all claims from before the last decision
+	known    *Decision // the last one
+	informed bool      // a leader has said how far the claims go
+	sure     bool      // this member knows all claims from before the last decision
 
 	greeted int   // how many messages there were when the leader's newest stream began
 	there   []int // those of them that the leader had
@@ -147,7 +147,7 @@ func (p *simPart) decided(d *Decision) {
 			p.begin(d.Epoch) // until now it may have been alone
 		}
 		if p.known == nil || d.Version > p.known.Version {
-			p.sure = p.told && p.known != nil && d.Version == p.known.Version+1 &&
+			p.sure = p.informed && p.known != nil && d.Version == p.known.Version+1 &&
 				slices.Contains(p.known.InSync, p.n.member())
 			p.known = d
 		}
@@ -159,7 +159,7 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 	p.step(payload, func(now time.Duration, out *Effects) {
 		if m.Kind == Greet {
 			p.q.dirty = true
-			p.told = p.told || m.Epoch >= p.g.epoch
+			p.informed = p.informed || m.Epoch >= p.g.epoch
 		}
 		p.g.Received(now, from, m, out)
 		if m.Kind == Greet && p.g.epoch == m.Epoch && p.g.stream == m.Stream {
@@ -204,7 +204,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		}
 		p.serve = newSimServe(p, e.Claimed)
 	case Pause, Resume:
-		p.serve.resting = e.Do == Pause
+		p.serve.paused = e.Do == Pause
 		p.serve.pump()
 	case Follow:
 		p.serve = nil
@@ -368,10 +368,10 @@ func (p *simPart) stored(number uint64) {
 
 // A simServe is a queue as its leader runs it: messages that wait to be committed, ready ones, and a consumer.
 type simServe struct {
-	p       *simPart
-	items   []*simItem
-	resting bool
-	out     int // deliveries that are not acknowledged
+	p      *simPart
+	items  []*simItem
+	paused bool
+	out    int // deliveries that are not acknowledged
 
 	claimed, granted Index
 	top              Index // the last entry that was delivered
@@ -395,7 +395,7 @@ func newSimServe(p *simPart, claimed Index) *simServe {
 
 func (s *simServe) publish(id int) {
 	p := s.p
-	if s.resting {
+	if s.paused {
 		return
 	}
 	x := simEntry{p.j.Last() + 1, id}
@@ -451,7 +451,7 @@ func (s *simServe) fail(last Index) {
 // pump delivers what is ready.
 func (s *simServe) pump() {
 	n := s.p.n
-	if s.p.serve != s || s.resting || !n.lease.Valid(n.now()) {
+	if s.p.serve != s || s.paused || !n.lease.Valid(n.now()) {
 		return
 	}
 	for _, it := range s.items {

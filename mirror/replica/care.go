@@ -14,14 +14,14 @@ type care struct {
 	r *Replicas
 
 	mu      sync.Mutex // guards the fields below
-	resting map[*part]bool
+	paused  map[*part]bool
 	sick    map[*part]bool
 	timer   *time.Timer
 	armed   bool
 	stopped bool
 }
 
-// lookEvery is the longest time that a queue rests after the lease is valid again.
+// lookEvery is the longest time that a queue stays paused after the lease is valid again.
 const lookEvery = 50 * time.Millisecond
 
 // mayServe reports whether the node may deliver and confirm. If not, p's queue is woken as soon as it may.
@@ -29,7 +29,7 @@ func (c *care) mayServe(p *part) bool {
 	if c.r.opt.Valid() {
 		return true
 	}
-	c.add(&c.resting, p)
+	c.add(&c.paused, p)
 	return c.r.opt.Valid()
 }
 
@@ -55,7 +55,7 @@ func (c *care) add(to *map[*part]bool, p *part) {
 func (c *care) forget(p *part) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.resting, p)
+	delete(c.paused, p)
 	delete(c.sick, p)
 }
 
@@ -65,12 +65,12 @@ func (c *care) look() {
 	var wake, mend map[*part]bool
 	c.mu.Lock()
 	if valid {
-		wake, c.resting = c.resting, nil
+		wake, c.paused = c.paused, nil
 	}
 	if writes {
 		mend, c.sick = c.sick, nil
 	}
-	c.armed = len(c.resting)+len(c.sick) > 0 && !c.stopped
+	c.armed = len(c.paused)+len(c.sick) > 0 && !c.stopped
 	if c.armed {
 		c.timer.Reset(lookEvery)
 	}

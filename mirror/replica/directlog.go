@@ -15,17 +15,17 @@ type directLog struct {
 	delivered uint64      // last message that the queue has delivered; owned by the queue's runner
 	ended     atomic.Bool // other nodes are about to get a part in the queue
 
-	mu    sync.Mutex // guards the fields below
-	safe  uint64     // last message with a known outcome
-	taken bool       // the part wants to know the outcome of the others
+	mu         sync.Mutex // guards the fields below
+	safe       uint64     // last message with a known outcome
+	redirected bool       // the part wants to know the outcome of the others
 }
 
-// take makes the part learn the outcome of messages in place of the queue, and returns the last message whose outcome
-// the queue knows.
-func (d *directLog) take() (safe uint64) {
+// redirect makes the part learn the outcome of messages in place of the queue, and returns the last message
+// whose outcome the queue knows.
+func (d *directLog) redirect() (safe uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.taken = true
+	d.redirected = true
 	return d.safe
 }
 
@@ -51,10 +51,10 @@ func (d *directLog) Failed(upTo uint64, err error) {
 func (d *directLog) answers(upTo uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.taken {
+	if !d.redirected {
 		d.safe = upTo
 	}
-	return !d.taken
+	return !d.redirected
 }
 
 func (d *directLog) listen(f store.Flush) { d.Handle(d, f) }

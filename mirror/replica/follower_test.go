@@ -17,14 +17,14 @@ import (
 type deep struct {
 	*crowd
 	*simQueue
-	taken [4]atomic.Int64 // bytes that came to each node
+	arrived [4]atomic.Int64 // bytes that came to each node
 }
 
 func inDeep(t *testing.T, f func(*deep)) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &deep{crowd: newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk)}
 		d.simQueue = d.queues[1]
-		d.received = func(to *process, b *amqp.Buffer) { d.taken[to.n.id].Add(int64(len(b.Bytes()))) }
+		d.received = func(to *process, b *amqp.Buffer) { d.arrived[to.n.id].Add(int64(len(b.Bytes()))) }
 		d.opt.Batch = 50
 		d.begin()
 		go d.relink()
@@ -152,10 +152,10 @@ func TestFollowerComesBack(t *testing.T) {
 		d.put(2000)
 		d.nodes[1].stop(false)
 		d.put(100)
-		before := d.taken[2].Load()
+		before := d.arrived[2].Load()
 		d.nodes[1].start()
 		d.until("the node is in sync again", func() bool { return d.inSync(2) })
-		if n := d.taken[2].Load() - before; n > 2<<20 {
+		if n := d.arrived[2].Load() - before; n > 2<<20 {
 			t.Errorf("%d bytes came to a mirror that lacked 400 KB", n)
 		}
 		d.compare(1)

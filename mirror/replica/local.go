@@ -154,8 +154,8 @@ func (lo *local) settle(r mirror.Range) {
 	lo.dirty = true
 }
 
-// note sets the tries of entries.
-func (lo *local) note(list []mirror.Tries) {
+// setTries sets the tries of entries.
+func (lo *local) setTries(list []mirror.Tries) {
 	for _, t := range list {
 		lo.journal.Numbers(mirror.Range{From: t.Entry, To: t.Entry}, func(number, _ uint64) {
 			lo.base.SetDeliveries(number, t.Count)
@@ -164,8 +164,8 @@ func (lo *local) note(list []mirror.Tries) {
 	}
 }
 
-// noteAll replaces the tries of all entries up to last: those that are not in list have none.
-func (lo *local) noteAll(last mirror.Index, list []mirror.Tries) {
+// replaceTries replaces the tries of all entries up to last: those that are not in list have none.
+func (lo *local) replaceTries(last mirror.Index, list []mirror.Tries) {
 	had := map[mirror.Index]uint32{}
 	for _, t := range lo.tries(last) {
 		had[t.Entry] = t.Count
@@ -180,7 +180,7 @@ func (lo *local) noteAll(last mirror.Index, list []mirror.Tries) {
 	for i := range had {
 		news = append(news, mirror.Tries{Entry: i})
 	}
-	lo.note(news)
+	lo.setTries(news)
 }
 
 // tries returns the tries of the entries up to last.

@@ -38,7 +38,7 @@ type log struct {
 	begun mirror.Index // last entry when the leadership began
 	given mirror.Index // last of these entries that may have been delivered
 
-	phase   atomic.Uint32 // serves, rests or over
+	phase   atomic.Uint32 // serves, pauses or over
 	granted atomic.Uint64 // last entry that may be delivered
 
 	// owned by the part's runner
@@ -53,7 +53,7 @@ type log struct {
 // Phases of a log. The queue delivers and appends nothing unless it serves.
 const (
 	serves uint32 = iota
-	rests         // so that another node can lead
+	pauses        // so that another node can lead
 	over          // the leadership has ended
 )
 

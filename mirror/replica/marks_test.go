@@ -112,8 +112,8 @@ func (d *deep) restartAll() {
 // nothing was published meanwhile. Until then it can, and those messages come again, marked.
 func TestConsumedWithoutMirror(t *testing.T) {
 	for _, tt := range []struct {
-		away  time.Duration
-		again bool
+		downtime time.Duration
+		again    bool
 	}{{0, true}, {2 * mirror.LeaseGiven, false}} {
 		inDeep(t, func(d *deep) {
 			d.apply(nil, func(t *mirror.Table) []mirror.Change {
@@ -125,7 +125,7 @@ func TestConsumedWithoutMirror(t *testing.T) {
 			d.nodes[1].stop(false)
 			d.thaw()
 			d.until("all is consumed", d.consumed)
-			time.Sleep(tt.away)
+			time.Sleep(tt.downtime)
 			before := d.counts.again
 			d.nodes[0].stop(false)
 			d.nodes[1].start()
@@ -133,7 +133,7 @@ func TestConsumedWithoutMirror(t *testing.T) {
 			d.crowd.mu.Lock()
 			defer d.crowd.mu.Unlock()
 			if n := d.counts.again - before; n > 0 != tt.again {
-				t.Errorf("the mirror was away for %v, and %d deliveries are made again", tt.away, n)
+				t.Errorf("the mirror was away for %v, and %d deliveries are made again", tt.downtime, n)
 			}
 		})
 	}

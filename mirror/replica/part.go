@@ -157,7 +157,7 @@ func (p *part) call(f func()) bool {
 	return ran
 }
 
-func (p *part) run(guest bool) {
+func (p *part) run(borrowed bool) {
 	w := p.work
 	var used []event
 	for round := 0; ; round++ {
@@ -174,7 +174,7 @@ func (p *part) run(guest bool) {
 			works.Put(w)
 			return
 		}
-		if guest && round == rounds {
+		if borrowed && round == rounds {
 			p.mu.Unlock()
 			go p.run(false) // ends when the inbox is empty
 			return
@@ -417,10 +417,10 @@ func (p *part) do(e *mirror.Effect, w *work) {
 	case mirror.Lead:
 		p.lead(e.Last, e.Claimed)
 	case mirror.Pause:
-		p.log.phase.CompareAndSwap(serves, rests)
+		p.log.phase.CompareAndSwap(serves, pauses)
 		p.host(func() { p.r.opt.Host.Pause(p.id, true) })
 	case mirror.Resume:
-		p.log.phase.CompareAndSwap(rests, serves)
+		p.log.phase.CompareAndSwap(pauses, serves)
 		p.host(func() { p.r.opt.Host.Pause(p.id, false) })
 	case mirror.Follow:
 		p.follow()
@@ -437,13 +437,13 @@ func (p *part) do(e *mirror.Effect, w *work) {
 	case mirror.Truncate:
 		p.local.journal.Truncate(e.Last)
 	case mirror.Done:
-		p.local.note(e.Tries)
+		p.local.setTries(e.Tries)
 		for _, r := range e.Ranges {
 			p.local.settle(r)
 		}
 	case mirror.KeepOnly:
 		p.local.keepOnly(e.Last, e.Ranges)
-		p.local.noteAll(e.Last, e.Tries)
+		p.local.replaceTries(e.Last, e.Tries)
 	case mirror.Forget:
 		p.local.forget()
 	}
@@ -483,7 +483,7 @@ func (p *part) follow() {
 // share completes the hand-over of log: from now on the queue's messages go through the part.
 func (p *part) share(delivered uint64, w *work) {
 	p.local.handle(p)
-	safe := p.log.direct.take()
+	safe := p.log.direct.redirect()
 	p.log.direct = nil
 	if last := p.local.adopt(); last > p.group.Last() {
 		p.group.Appended(p.r.now(), mirror.Batch{Last: last, Of: p.local.journal.Epoch()}, &w.out)
