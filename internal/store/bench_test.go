@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// cpu returns what the process has used of its CPUs so far.
+// cpu returns the CPU time that the process has used so far.
 func cpu() time.Duration {
 	var r syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
@@ -51,8 +51,8 @@ func perMillion(b *testing.B, name string, used time.Duration, n int) {
 	b.ReportMetric(used.Seconds()*1e6/float64(n), name)
 }
 
-// 1 KiB messages with at most 256 of them unconfirmed in all, each settled once it is durable: what a broker's shallow
-// queues ask of the store. -benchtime 1000000x gives figures that compare.
+// The load of a broker's shallow queues: 1 KiB messages, at most 256 unconfirmed in total, each settled once it is
+// durable. Use -benchtime 1000000x for comparable figures.
 func BenchmarkAppend(b *testing.B) {
 	for _, queues := range []int{1, 4, 1000} {
 		b.Run(fmt.Sprintf("queues=%d", queues), func(b *testing.B) {
@@ -117,8 +117,8 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// A backlog of 1 KiB messages is filled without waiting, recovered, and drained; spilled, with nearly all of
-// the index on disk.
+// A backlog of 1 KiB messages is filled without waiting, recovered, and drained. In the spilled variant nearly all of
+// the index is on disk.
 func BenchmarkBacklog(b *testing.B) {
 	for _, bb := range []struct {
 		name   string
@@ -208,8 +208,8 @@ func drain(b *testing.B, q *store.Queue) (n int) {
 	}
 }
 
-// Each of many queues has one old message that nobody wants, while 3 million messages go through another one:
-// what they cost the others, and a restart. -benchtime gives the number of queues.
+// Many queues hold one old message each, while 3 million messages go through another queue. This measures the cost for
+// that queue, and for a restart. -benchtime sets the number of queues.
 func BenchmarkOldMessages(b *testing.B) {
 	dir := b.TempDir()
 	s := benchOpen(b, dir, store.Options{})

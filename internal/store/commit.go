@@ -2,18 +2,18 @@ package store
 
 import "time"
 
-// A commit is what is written and synced at once, for all queues together: while one is under way, the next one
-// gathers, so the busier the disk, the more messages share a sync.
+// A commit is the data of all queues that is written and synced together. While one commit is in progress the next one
+// accumulates, so the busier the disk is, the more messages share a sync.
 //
-// The order of steps is what makes confirms true. gather takes messages, settlements and notes from the queues;
-// write puts them into the current segment with one write and, if a message waits for it, one sync; only then
-// complete enters the messages into the index and tells the queues. A settlement is in the same commit as its
-// message or in a later one, never before.
+// Confirms rely on the order of the steps. gather collects messages, settlements and delivery counts from the queues.
+// write appends them to the active segment with one write and, if a message requires it, one sync. Only then does
+// complete add the messages to the index and notify the queues. A settlement is in the same commit as its message or in
+// a later one, never in an earlier one.
 //
-// A file whose write or sync failed is given up at once, as nobody can know what the kernel kept of it, and the
-// whole commit is written to a new one. If that fails too, the messages fail and their publishers hear of it.
-// Settlements and notes go back to their queues for another try: they are what frees a full disk, and nobody
-// was promised anything of them.
+// A file is abandoned as soon as a write or sync fails, because it is unknown which data the kernel kept. The whole
+// commit is then written to a new file. If that fails too, the messages fail and their publishers are notified.
+// Settlements and delivery counts go back to their queues for a retry: settlements are needed to free a full disk, and
+// neither was promised to be durable.
 type commit struct {
 	batches []batch
 	drops   []uint64
@@ -21,28 +21,28 @@ type commit struct {
 	records int   // messages to be written
 	full    bool  // there is no room for more messages
 	sync    bool  // a message waits for the sync
-	soon    bool  // a sync may follow after FlushInterval
+	soon    bool  // a sync is due within FlushInterval
 	awaited bool  // Queue.Sync was called
-	lost    error // why settlements were not written
+	lost    error // error that kept the settlements from being written
 
 	buf    []byte
 	pieces []piece
 	size   int // bytes of all pieces
 }
 
-// A batch is the part of a commit that is of one queue.
+// A batch is one queue's part of a commit.
 type batch struct {
 	q        *Queue
-	ops      []op // the queue's inFlight
+	ops      []op // same as q.inFlight
 	settles  []Range
 	recounts []Range
 	syncs    []func(error)
 	last     uint64 // number of the last message, 0 if there is none
 	handler  Handler
-	err      error // why its messages are not written
+	err      error // error that keeps the messages from being written
 }
 
-// run is the committer. It ends when the store closes, once all that was submitted is written.
+// run is the committer. It ends when the store closes, after writing everything that was submitted.
 func (s *Store) run() {
 	defer close(s.done)
 	timer := time.NewTimer(time.Hour)
@@ -82,7 +82,7 @@ func (s *Store) run() {
 	}
 }
 
-// schedule returns what the committer has to do, but for what only run knows.
+// schedule returns the committer's pending work, except for the deadlines that run keeps itself.
 func (s *Store) schedule() (plan schedule) {
 	s.mu.Lock()
 	plan.work, plan.urgent, plan.closing = len(s.list) > 0 || len(s.drops) > 0, s.urgent, s.closing
@@ -99,8 +99,8 @@ func (s *Store) schedule() (plan schedule) {
 	return plan
 }
 
-// gather fills the commit from the queues, up to its limit. It reports whether there are messages that it
-// leaves alone; at the end there are none.
+// gather fills the commit from the queues, up to its size limit. It reports whether any messages were held back, see
+// patience. With end set, none are.
 func (s *Store) gather(now time.Time, end bool) (held bool) {
 	c := &s.commit
 	s.mu.Lock()
@@ -112,7 +112,7 @@ func (s *Store) gather(now time.Time, end bool) (held bool) {
 	s.mu.Unlock()
 	limit := s.opt.CommitMax
 	if f := s.active; f != nil {
-		// Use the segment up, unless that would make a tiny commit.
+		// Fill the segment, unless that would make a tiny commit.
 		if room := int(f.room()) - s.reserve(); room > limit/8 {
 			limit = min(limit, room)
 		}
@@ -136,7 +136,7 @@ func (s *Store) gather(now time.Time, end bool) (held bool) {
 		}
 	}
 	s.mu.Lock()
-	// Those left over wait behind those that came meanwhile, so that one queue does not keep others out.
+	// Queues with leftover work go behind those that were added meanwhile, so that no queue starves the others.
 	if len(s.list) > 0 {
 		s.list = append(s.list, kept...)
 	} else {
@@ -148,12 +148,12 @@ func (s *Store) gather(now time.Time, end bool) (held bool) {
 	return held
 }
 
-// room returns how many bytes of records f has room for, with its footer.
+// room returns how many more bytes of records fit into f, leaving space for its footer.
 func (f *file) room() int64 { return f.size - f.off - int64(len(f.footer.b)) - footerSlack }
 
 const footerSlack = 4 << 10
 
-// warm has Store.cool look at q later. The caller is the committer; q.mu is held.
+// warm marks q as active, and registers it with Store.cool. The caller is the committer; q.mu is held.
 func (q *Queue) warm(now time.Time) {
 	q.stir()
 	if s := q.s; !q.listed {
@@ -165,8 +165,8 @@ func (q *Queue) warm(now time.Time) {
 	q.listed, q.used = true, true
 }
 
-// take moves the messages and settlements of q into c. held: some messages are left alone, see patience. more:
-// there was no room for others.
+// take moves the messages and settlements of q into c. held reports that messages were held back, see patience; more
+// reports that some did not fit.
 func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -179,7 +179,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 		return true, false
 	}
 	n := len(c.batches)
-	if n < cap(c.batches) { // the element has slices to use again
+	if n < cap(c.batches) { // reuse the slices of the old element
 		c.batches = c.batches[:n+1]
 	} else {
 		c.batches = append(c.batches, batch{})
@@ -199,7 +199,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	return held, q.dirty && !held
 }
 
-// takeMessages takes the queue's messages as far as there is room. t.q.mu is held.
+// takeMessages moves as many of the queue's messages into t as fit. t.q.mu is held.
 func (c *commit) takeMessages(t *batch, limit int) {
 	q, n := t.q, 0
 	waiting := q.line.waiting()
@@ -220,7 +220,7 @@ func (c *commit) takeMessages(t *batch, limit int) {
 	q.inFlight = t.ops
 }
 
-// takes reports whether there is room for one more message, and counts it if it is to be written.
+// takes reports whether o fits into the commit, and counts it if it has to be written.
 func (c *commit) takes(o *op, f Flush, limit int) bool {
 	if o.skip = o.state != opWaiting; o.skip {
 		return true
@@ -237,11 +237,11 @@ func (c *commit) takes(o *op, f Flush, limit int) bool {
 	return true
 }
 
-// takeSettles takes what the queue has settled and noted. That is about messages in this commit or an earlier
-// one, or it would not be there. t.q.mu is held.
+// takeSettles moves the queue's settlements and delivery counts into t. They always refer to messages in this commit or
+// an earlier one: changes to waiting messages are made in their ops. t.q.mu is held.
 func (c *commit) takeSettles(t *batch) {
 	q := t.q
-	if q.out > 0 && !q.outSaid && len(q.line.waiting()) == 0 { // behind the messages that it speaks of
+	if q.out > 0 && !q.outSaid && len(q.line.waiting()) == 0 { // must come after the messages that it covers
 		if q.index.count > 0 || len(t.ops) > 0 || len(q.settles) > 0 {
 			q.settles = append(q.settles, Range{0, q.out})
 		}
@@ -262,16 +262,16 @@ func (c *commit) takeSettles(t *batch) {
 	c.soon = c.soon || q.flush != FlushNone
 }
 
-// pairsBytes returns what n pairs take in records.
+// pairsBytes returns the size of the records for n pairs.
 func pairsBytes(n int) int { return (n+pairsMax-1)/pairsMax*recordHeader + 16*n }
 
-// complete enters written messages into the index, and answers the queues.
+// complete adds the written messages to the index, and notifies the queues.
 func (s *Store) complete() {
 	c := &s.commit
 	f := s.active
 	var bytes int64
 	var elided uint64
-	var parked []*readRequest // and requests to spill
+	var parked []*readRequest // also holds spill requests
 	for i := range c.batches {
 		t := &c.batches[i]
 		q := t.q

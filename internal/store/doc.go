@@ -1,19 +1,19 @@
 // Package store keeps the messages of all durable queues of a node in one segmented log on disk. The broker opens one
-// Store; each durable queue's runner appends its persistent messages and their settlements to its Queue of it.
+// Store. The runner of each durable queue appends persistent messages and their settlements to its Queue in that Store.
 //
-// The model: a queue numbers its messages (strictly rising); the store keeps, for each live number, where its
-// record lies. Records of all queues follow each other in segments, files of fixed size that are preallocated
-// and used again. A message is live from when it is written until it is settled. The log is freed from its old
-// end only, so that a settlement never goes before the message that it settles; what is still live when the log
-// is over its limit is moved out to extents, files of the same form that are not freed in order and whose live
-// numbers are kept in the manifest.
+// Model: a queue gives its messages strictly increasing sequence numbers. A message is live from its write until it is
+// settled, and an index holds the location of each live message's record. The records of all queues are interleaved in
+// segments: files of a fixed size that are preallocated and reused. The log is freed only from its oldest end, so that
+// a settlement is never removed before its message. When the log exceeds its limit, the oldest live messages are moved
+// out to extents. These files have the same format, but are freed in any order, and the manifest lists their live
+// messages.
 //
-// Who owns what: a queue's runner appends (Message, Settle, SetDeliveries, Submit) and never waits for the disk. One
-// goroutine, the committer, gathers what all queues have submitted, writes it with one write and one sync, and
-// calls the queues back. The janitor frees, moves and merges files and keeps a spare one ready. Readers fetch
-// messages that are no longer in memory. Nothing else touches a file. All files are reached through an FS, so
-// that tests can cut the power.
+// Ownership: a queue's runner appends (Message, Settle, SetDeliveries, Submit) and never waits for the disk. One
+// goroutine, the committer, collects the submissions of all queues, stores them with one write and one sync, and
+// notifies the queues. The janitor frees, moves and merges files, and keeps a spare file ready. Readers fetch messages
+// that are no longer in memory. No other goroutine touches a file. All file access goes through an FS, so that tests
+// can simulate power cuts.
 //
-// A file whose write or sync failed is not written again: what it was to hold is written to a new one. The store knows
-// nothing of AMQP, consumers or mirrors; a message is three strings of bytes to it. docs/storage.md has the formats.
+// After a failed write or sync a file is not written again; the data goes to a new file. The store is independent of
+// AMQP, consumers and mirrors: it treats a message as three byte strings. docs/storage.md describes the formats.
 package store

@@ -2,19 +2,19 @@ package store
 
 import "hash/crc32"
 
-// A piece is a part of the commit's buffer, or a large part of a message that is written from where it lies.
+// A piece is a range of the commit's buffer, or a large part of a message (ext) that is written without a copy.
 type piece struct {
 	from, to int
 	ext      []byte
 }
 
-// largePart is the size from which a part of a message is not copied into the commit's buffer, bytes.
+// largePart is the size in bytes from which a part of a message is not copied into the commit's buffer.
 const largePart = 32 << 10
 
-// encode makes the commit's records for f.
+// encode encodes the commit's records for f, and adds them to its footer.
 func (c *commit) encode(f *file) {
 	c.buf, c.pieces, c.size = c.buf[:0], c.pieces[:0], 0
-	from := 0 // where the part of buf begins that is in no piece yet
+	from := 0 // start of the part of buf that is in no piece yet
 	ext := func(b []byte) {
 		if len(c.buf) > from {
 			c.pieces = append(c.pieces, piece{from: from, to: len(c.buf)})
@@ -68,7 +68,7 @@ func (c *commit) encode(f *file) {
 	f.off = start
 }
 
-// message encodes one message. Large parts of its body are passed to ext and stay where they are.
+// message encodes one message. A body with a large part is passed to ext instead of being copied.
 func (c *commit) message(h *header, m *Message, salt uint64, ext func([]byte)) {
 	at := len(c.buf)
 	c.buf = append(c.buf, zeros[:recordHeader]...)
@@ -105,7 +105,7 @@ func (c *commit) message(h *header, m *Message, salt uint64, ext func([]byte)) {
 
 var zeros [recordHeader]byte
 
-// pairs encodes settlements or notes.
+// pairs encodes settlements or delivery counts.
 func (c *commit) pairs(queue uint64, typ uint8, all []Range, salt uint64, e *entry, note func(int)) {
 	for len(all) > 0 {
 		n := min(len(all), pairsMax)

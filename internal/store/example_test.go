@@ -7,13 +7,13 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A runner is what a queue does with its store.Queue.
+// A runner shows how a queue uses its store.Queue.
 type runner struct{ durable chan uint64 }
 
 // Durable is called by the committer: a real queue leaves an event in its inbox.
 func (r runner) Durable(upTo uint64) { r.durable <- upTo }
 
-// Failed says that the messages up to upTo that are not durable are to be nacked.
+// Failed reports that the messages up to upTo that are not durable must be nacked.
 func (r runner) Failed(upTo uint64, err error) {}
 
 func Example() {

@@ -2,6 +2,6 @@ package store
 
 import "sync"
 
-// SmallPages lets little traffic put parts of an index to disk, for as long as the test's process lives. Stores
-// that earlier tests have left may be reading it, so it is set once.
+// SmallPages makes index pages small, so that little traffic causes a spill. The setting lasts until the process ends.
+// It is written only once, because stores from earlier tests may still be reading it.
 var SmallPages = sync.OnceFunc(func() { pageChunks = 2 })

@@ -2,19 +2,19 @@ package store
 
 import "slices"
 
-// An extentState is what the manifest says of an extent: which of its messages are live, and what a restart
-// must know of them beside their records, because the log that told has been freed. Messages go by where their
-// records lie, in units of recordAlign: runs may reach over records that are no messages.
+// An extentState is the manifest's entry for an extent. It lists the live messages and their delivery state, because
+// the segments that recorded these have been freed. Messages are identified by the offset of their record, in units of
+// recordAlign. A run may span records that are not messages.
 type extentState struct {
 	id     uint64
 	live   numbers
-	out    numbers // those that were at a client
-	counts []Range // where a message lies, and how often it came back
-	all    bool    // nothing is known: what can be read counts as live
+	out    numbers // messages that have been delivered
+	counts []Range // pairs of offset and delivery count
+	all    bool    // the state is unknown: every readable message counts as live
 }
 
-// describe returns f's state. It is made anew only when something in f has changed, so that a million old
-// messages cost nothing while others come and go. The janitor calls it, or a restart.
+// describe returns the state of extent f. It is recomputed only if a message in f has changed, so that a million old
+// messages cost nothing while others come and go. It is called by the janitor and by recovery.
 func (s *Store) describe(f *file) extentState {
 	count := f.count.Load()
 	known := f.state.id == f.id
@@ -28,10 +28,10 @@ func (s *Store) describe(f *file) extentState {
 	case !known:
 		f.state = extentState{id: f.id, all: true}
 	}
-	return f.state // if f cannot be read, what was known of it
+	return f.state // the previous state if f cannot be read
 }
 
-// look goes through an extent's records.
+// look computes the state of an extent from its entries and the queues' indexes.
 func (s *Store) look(f *file) (extentState, error) {
 	st := extentState{id: f.id}
 	var live, out runBuilder
@@ -57,8 +57,8 @@ func (s *Store) look(f *file) (extentState, error) {
 	return st, err
 }
 
-// status reports whether message seq is live in f and, if so, whether it was at a client and how often it came
-// back. q may be nil: it was dropped.
+// status reports whether message seq is live in f and, if so, whether it was delivered and its delivery count. q is nil
+// if the queue was dropped.
 func (q *Queue) status(seq uint64, f *file) (lives, out bool, deliveries uint32) {
 	if q == nil {
 		return false, false, 0
@@ -71,16 +71,16 @@ func (q *Queue) status(seq uint64, f *file) (lives, out bool, deliveries uint32)
 	return true, seq <= q.out, q.counts[seq]
 }
 
-// A runBuilder makes runs of what is told one by one.
+// A runBuilder builds a numbers set from single numbers.
 type runBuilder struct {
 	numbers numbers
-	last    uint64 // where the last run in numbers ends
+	last    uint64 // end of the last run in numbers
 	run     Range
 	open    bool
 }
 
-// next says whether at, which is higher than those before, is to be among the numbers. Runs reach over what is
-// never named.
+// next includes at in the set if in is true, and excludes it otherwise. at must be higher than in earlier calls. Runs
+// span the numbers that are never passed to next.
 func (r *runBuilder) next(at uint64, in bool) {
 	switch {
 	case in && r.open:
@@ -100,7 +100,7 @@ func (r *runBuilder) end() numbers {
 	return r.numbers
 }
 
-// touch says that the manifest is to say something new of the messages from from to to.
+// touch marks the files with messages in [from, to] as changed, so that their manifest entries are recomputed.
 func (x *index) touch(from, to uint64) {
 	for i := x.at(from); i < len(x.chunks) && (x.chunks[i] == nil || x.chunks[i].base <= to); i++ {
 		switch c := x.chunks[i]; {
@@ -115,7 +115,7 @@ func (x *index) touch(from, to uint64) {
 	}
 }
 
-// A cursor answers whether rising numbers are among some, without looking at all of them each time.
+// A cursor tests ascending numbers for membership in a set, in a single pass over the set.
 type cursor struct{ runs []Range }
 
 func newCursor(ns numbers) cursor { return cursor{slices.Collect(ns.runs())} }

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 )
 
-// A file is a segment of the log or an extent. Both have the same form: two blocks that say what it is, then
-// records, then, once it is sealed, a footer. It is made for a use with an id that rises and a salt of its own,
-// which its records carry: what an earlier use left behind is not mistaken for this one's.
+// A file is a segment of the log or an extent. Both have the same layout: two head blocks, the records and, once the
+// file is sealed, a footer. Each use of a file gets a higher id and a new salt. Records carry the salt, so that
+// leftovers of an earlier use are not mistaken for current records.
 type file struct {
 	// immutable during a use
 	f    File
@@ -20,28 +20,28 @@ type file struct {
 	id   uint64
 	salt uint64
 	kind uint8
-	size int64 // allocated
-	// bounds are those of its head.
+	size int64 // allocated bytes
+	// bounds is a copy of fileHead.bounds.
 	bounds []bound
 
 	// owned by the committer, or by the janitor for an extent; not changed once the file is sealed
-	off    int64 // where the next record goes
-	end    int64 // of the records that are written and, where it was asked for, synced
+	off    int64 // offset of the next record
+	end    int64 // end of the records that are written and, if required, synced
 	footer footer
 	sealed bool // the footer is on disk
 	broken bool // a write or sync failed: nothing is written to it again
-	stuck  bool // the janitor could not read it: it stays where it is
-	queues int  // queues with messages in it, about
+	stuck  bool // the janitor could not read it, and leaves it in place
+	queues int  // approximate number of queues with messages in it
 
-	// owned by the janitor, of an extent
+	// for extents only; owned by the janitor
 	state     extentState
-	described int64 // live messages when state was made
+	described int64 // value of count when state was computed
 
-	touched atomic.Bool  // state says something of a message that has changed
-	written atomic.Int64 // end, for readers
+	touched atomic.Bool  // a message's delivery state has changed, so state is out of date
+	written atomic.Int64 // copy of end for other goroutines
 	live    atomic.Int64 // bytes of live messages' records
 	count   atomic.Int64 // live messages
-	pins    atomic.Int64 // readers that are at it
+	pins    atomic.Int64 // readers that are using the file
 }
 
 const (
@@ -49,28 +49,29 @@ const (
 	kindExtent  = 2
 
 	blockSize = 4096
-	dataStart = 2 * blockSize // where the first record lies
+	dataStart = 2 * blockSize // offset of the first record
 )
 
-// fileHead is what blocks 0 and 1 say. Both are written when a use begins, block 1 again when the file is
-// sealed, so that one damaged block does not cost the file.
+// fileHead is the content of blocks 0 and 1. Both are written when a use begins, and block 1 again when the file is
+// sealed. With two copies, one damaged block does not lose the file.
 type fileHead struct {
 	kind       uint8
 	id, salt   uint64
-	end        uint64 // where the records end; 0 if the file is not sealed
-	footerSize uint64 // the footer lies at end
+	end        uint64 // end of the records; 0 if the file is not sealed
+	footerSize uint64 // the footer starts at end
 	footerCRC  uint32
-	// bounds are the ids of earlier segments that were given up, and where their records end: what lies behind
-	// was written again, or refused.
+	// bounds lists earlier segments that were abandoned, each with the end of its valid records. Data beyond that end
+	// was either written again elsewhere, or reported as failed.
 	bounds []bound
 }
 
 type bound struct{ id, end uint64 }
 
-// boundsMax is how many bounds a head has at most; older ones are left out.
+// boundsMax limits the bounds in a head; older ones are omitted.
 const boundsMax = 64
 
-// A head is the magic, the CRC32C of what follows, the kind, five numbers, and the bounds with their count.
+// An encoded head consists of the magic, the CRC32C of the remainder, the kind, five numbers, and the bounds preceded
+// by their count.
 const (
 	headMagic = "WARRENLOG1\r\n\x1a\n\x00\x00"
 	headFixed = 16 + 4 + 4 + 5*8 + 8
@@ -109,7 +110,7 @@ func (h *fileHead) parse(b []byte) (ok bool) {
 	return h.kind == kindSegment || h.kind == kindExtent
 }
 
-// readHead returns what f's first two blocks say: of two uses the later one, of one use what its seal says.
+// readHead reads f's two head blocks and returns the newer valid one: that of the later use, or else the sealed one.
 func readHead(f File) (h fileHead, ok bool, err error) {
 	b := make([]byte, dataStart)
 	n, err := f.ReadAt(b, 0)
@@ -124,7 +125,8 @@ func readHead(f File) (h fileHead, ok bool, err error) {
 	return h, ok, nil
 }
 
-// claim gives f the next id, and makes it the active segment if it is to be one.
+// claim assigns f the next id. If active is set, it also publishes f as the active segment, and returns the bounds for
+// its head.
 func (s *Store) claim(f *file, active bool) (bounds []bound) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,7 +136,7 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 		return nil
 	}
 	s.activeAt.Store(f)
-	log := slices.Concat(s.owed, s.log) // a restart may find the manifest from before some left the log
+	log := slices.Concat(s.owed, s.log) // recovery may find an older manifest, in which owed files are in the log
 	for _, f := range log[max(0, len(log)-boundsMax):] {
 		if !f.sealed {
 			bounds = append(bounds, bound{f.id, uint64(f.end)})
@@ -143,7 +145,7 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 	return bounds
 }
 
-// begin starts a new use of f, which was claimed. The blocks are on disk with the first sync.
+// begin starts a new use of f, after claim. The head blocks become durable with the first sync.
 func (f *file) begin(kind uint8, bounds []bound) error {
 	f.kind, f.salt, f.bounds = kind, rand.Uint64(), bounds
 	f.off, f.end, f.sealed, f.broken, f.queues = dataStart, dataStart, false, false, 0
@@ -161,7 +163,7 @@ func (f *file) begin(kind uint8, bounds []bound) error {
 	return nil
 }
 
-// seal writes the footer and syncs the file. A file that could not be sealed is scanned by the next restart.
+// seal writes the footer and syncs the file. If that fails, the next recovery scans the file.
 func (f *file) seal() error {
 	if f.sealed || f.broken {
 		return nil
@@ -186,7 +188,7 @@ func (f *file) seal() error {
 	return nil
 }
 
-// readFooter returns the footer of a file whose seal is h; an error if there is none, or a damaged one.
+// readFooter returns the footer of the file with head h, or an error if it is missing or damaged.
 func readFooter(f File, h *fileHead) ([]byte, error) {
 	size, err := f.Size()
 	if err != nil {
@@ -205,7 +207,7 @@ func readFooter(f File, h *fileHead) ([]byte, error) {
 	return b, nil
 }
 
-// entries calls yield for each record that is written, from the footer or, if there is none, the records themselves.
+// entries calls yield for each written record. It reads the footer, or scans the records if there is no valid footer.
 func (f *file) entries(yield func(*entry)) error {
 	h, ok, err := readHead(f.f)
 	if err != nil {
@@ -221,7 +223,7 @@ func (f *file) entries(yield func(*entry)) error {
 	return sc.err
 }
 
-// newFile makes a file with room for size bytes. Its name is durable when it returns.
+// newFile creates a file of size bytes. Its directory entry is durable on return.
 func (s *Store) newFile(size int64) (*file, error) {
 	s.mu.Lock()
 	s.lastName++

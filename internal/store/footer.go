@@ -5,12 +5,12 @@ import (
 	"errors"
 )
 
-// An entry is what a record says, without the message's bytes.
+// An entry is the metadata of a record, without the message's data.
 type entry struct {
-	typ        uint8 // typeX without the bits
+	typ        uint8 // type without the has* bits
 	queue, seq uint64
-	off, size  uint32 // where the record lies in its file, size without padding
-	head       uint32 // of a message: bytes before its content, without the header
+	off, size  uint32 // offset in the file, and size without padding
+	head       uint32 // see slot.head; for messages only
 	expires    int64
 	priority   uint8
 	flags      uint8
@@ -18,14 +18,14 @@ type entry struct {
 	pairs      []Range // borrowed
 }
 
-// settlement is what the record of a message with an origin says besides: a settlement that takes no bytes of its own.
+// settlement returns the entry that a message with origin o implies: a settlement of o, with no record of its own.
 func (o Origin) settlement() entry {
 	return entry{typ: typeSettle, queue: o.Queue, pairs: []Range{{o.Seq, o.Seq}}}
 }
 
-// A footer says again, in a few bytes a record, what the records of a file say, in their order: a restart reads it in
-// place of the records. Each entry is a byte of type and bits, then, as the bits tell, the queue, the sequence number,
-// the record's size and the rest, as varints.
+// A footer summarises the records of a file in order, in a few bytes each, so that recovery need not read the records.
+// Each entry starts with a byte of type and flag bits. Varints follow, depending on the bits: the queue, the sequence
+// number, further fields, and the record's size.
 type footer struct {
 	b     []byte
 	queue uint64 // of the last entry
@@ -33,8 +33,8 @@ type footer struct {
 }
 
 const (
-	sameQueue  = 0x08 // the queue is that of the entry before
-	nextSeq    = 0x10 // the message's number follows that of the message before
+	sameQueue  = 0x08 // same queue as in the previous entry
+	nextSeq    = 0x10 // the sequence number is that of the previous message plus one
 	withExpiry = 0x20
 	withMeta   = 0x40 // priority and flags follow
 	withCount  = 0x80 // deliveries follow
@@ -88,9 +88,9 @@ func (f *footer) add(e *entry) {
 	f.b[at] = tag
 }
 
-var errFooter = errors.New("store: the footer makes no sense")
+var errFooter = errors.New("store: malformed footer")
 
-// each calls yield for each entry of the footer b, whose records begin at off.
+// eachFooter calls yield for each entry of the footer b. off is the offset of the first record.
 func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 	var e entry
 	var ps []Range

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What a footer and a manifest say is what was put in.
+// Footers and manifests survive a round trip.
 func TestFooter(t *testing.T) {
 	entries := []entry{
 		{typ: typeMessage, queue: 7, seq: 1, size: 100, head: 20},
@@ -55,7 +55,7 @@ func TestManifest(t *testing.T) {
 	}
 }
 
-// No bytes make the decoders panic or run away.
+// No input makes the decoders panic or run away.
 func FuzzDecode(f *testing.F) {
 	m := manifest{extents: []extentState{{id: 1, live: numbers{1, 2}}}}
 	f.Add(m.encode(nil))

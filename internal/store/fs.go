@@ -8,28 +8,28 @@ import (
 	"path/filepath"
 )
 
-// FS is the disk as the store uses it. Names are paths.
+// FS is the file system that the store uses. Names are paths.
 type FS interface {
 	// MkdirAll makes a directory and its parents, durably.
 	MkdirAll(dir string) error
 	// List returns the base names of the files in dir.
 	List(dir string) ([]string, error)
-	// Open opens a file for reading and writing and makes an empty one if there is none. A new file's name is durable
-	// after SyncDir.
+	// Open opens a file for reading and writing, and creates it if necessary. A new file's name is durable after
+	// SyncDir.
 	Open(name string) (File, error)
 	Remove(name string) error
 	SyncDir(dir string) error
 }
 
-// File is an open file. Its methods may be called at the same time, for different parts.
+// File is an open file. Its methods may be called concurrently for different parts of it.
 type File interface {
-	// ReadAt and WriteAt are those of io.ReaderAt and io.WriterAt.
+	// ReadAt and WriteAt behave as in io.ReaderAt and io.WriterAt.
 	ReadAt(p []byte, off int64) (int, error)
 	WriteAt(p []byte, off int64) (int, error)
-	// Sync makes what was written durable, and as much of the metadata as is needed to read it. After an error
-	// nothing is known of what was written since the Sync before.
+	// Sync makes the written data durable, with the metadata needed to read it. After an error, the state of all data
+	// written since the previous Sync is unknown.
 	Sync() error
-	// Allocate takes disk space for the first size bytes, and makes the file that long if it is shorter.
+	// Allocate reserves disk space for the first size bytes, and extends the file if it is shorter.
 	Allocate(size int64) error
 	Size() (int64, error)
 	Close() error

@@ -5,12 +5,12 @@ import (
 	"syscall"
 )
 
-// Allocate uses fallocate(2): the blocks are the file's, whatever others write.
+// Allocate uses fallocate(2), so the blocks are reserved even if other files fill the disk.
 func (f osFile) Allocate(size int64) error {
 	return f.control("fallocate", func(fd int) error { return syscall.Fallocate(fd, 0, 0, size) })
 }
 
-// Sync uses fdatasync(2), which leaves times alone.
+// Sync uses fdatasync(2), which does not flush timestamps.
 func (f osFile) Sync() error { return f.control("fdatasync", syscall.Fdatasync) }
 
 func (f osFile) control(name string, call func(fd int) error) error {

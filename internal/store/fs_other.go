@@ -2,7 +2,7 @@
 
 package store
 
-// Allocate makes the file size bytes long. Elsewhere than on Linux the blocks are taken when they are written.
+// Allocate extends the file to size bytes. Unlike on Linux, the blocks are only allocated when they are written.
 func (f osFile) Allocate(size int64) error {
 	n, err := f.Size()
 	if err != nil || n >= size {

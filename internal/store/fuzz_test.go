@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// FuzzRecovery flips bits of a store at rest. It opens, what it returns is what was stored, and what is gone is
-// reported or lay in a footer's or the manifest's stead, which records or an older manifest stand in for.
+// FuzzRecovery flips bits in the files of a stopped store. The store must open and return only data that was stored.
+// Any loss must be reported, unless it is in a footer or a manifest, which the records or an older manifest replace.
 func FuzzRecovery(f *testing.F) {
 	disks := []*storetest.Disk{stoppedDisk(f, true), stoppedDisk(f, false)}
 	f.Add(false, uint32(8192*8), uint32(0), uint32(0))
@@ -70,7 +70,7 @@ func FuzzRecovery(f *testing.F) {
 
 const stoppedLive = 2 * 100
 
-// stoppedDisk returns the disk of a store with a log and extents, closed or cut off.
+// stoppedDisk returns the disk of a store with a log and extents, after a clean close or a power cut.
 func stoppedDisk(tb testing.TB, clean bool) *storetest.Disk {
 	d := storetest.New(1)
 	opt := small()
@@ -108,7 +108,7 @@ func stoppedDisk(tb testing.TB, clean bool) *storetest.Disk {
 	return c
 }
 
-// What lies in a folder need not be a store.
+// A directory may hold files that are not a store's.
 func TestStrangeFiles(t *testing.T) {
 	d := storetest.New(1)
 	for _, name := range []string{"data/00000007.log", "data/readme.log", "data/manifest-a"} {

@@ -7,32 +7,33 @@ import (
 	"sync"
 )
 
-// A chunk is up to 64 of a queue's messages in one file, in order of seq: 16 bytes each and 64 for the chunk,
-// so 17 for a message of a deep queue. Or it stands for a page, whose messages' places are on disk.
+// A chunk indexes up to 64 messages of one queue in one file, in order of seq. It takes 16 bytes per message plus 64,
+// which is 17 per message in a deep queue. A chunk without slots is a placeholder for a page, whose locations are on
+// disk.
 type chunk struct {
-	base  uint64 // seq of the first
+	base  uint64 // seq of the first slot
 	live  uint64 // a bit for each slot whose message is not settled
 	file  *file
-	slots []slot // nil if the chunk stands for its page
-	page  *page  // with slots: the page that is being made of them
+	slots []slot // nil if the chunk is a placeholder for page
+	page  *page  // if there are slots: the page that they are being spilled to
 }
 
 type slot struct {
-	delta uint32 // seq less base
+	delta uint32 // seq minus chunk.base
 	off   uint32
-	size  uint32 // of the record without padding
-	head  uint32 // of the record: bytes before its content, without the header
+	size  uint32 // size of the record without padding
+	head  uint32 // bytes between the record's header and the content
 }
 
-// content returns the bytes of the message's content.
+// content returns the size of the message's content.
 func (s *slot) content() int64 { return int64(s.size) - recordHeader - int64(s.head) }
 
 const (
 	chunkMax   = 64
-	chunkSmall = 8 // slots of a chunk of a queue that is not deep
+	chunkSmall = 8 // slots per chunk in a shallow queue
 )
 
-// chunkSizes are the slots that a chunk may have. Very many mirrored queues have one message, a mark.
+// chunkSizes are the possible capacities of a chunk. 1 is for the many mirrored queues that hold only a mark.
 var chunkSizes = [...]int{1, chunkSmall, chunkMax}
 
 var chunkPools [len(chunkSizes)]sync.Pool
@@ -68,25 +69,25 @@ func bitsBelow(n int) uint64 {
 	return 1<<n - 1
 }
 
-// An index knows where a queue's live messages lie. Its chunks are in order of seq and do not overlap.
+// An index holds the locations of a queue's live messages. Its chunks are in order of seq and do not overlap.
 type index struct {
 	chunks []*chunk
-	head   int // chunks before it are gone
-	holes  int // chunks behind it that are nil
+	head   int // position of the first chunk in use
+	holes  int // nil chunks after head
 	count  int
-	bytes  int64 // of records
-	body   int64 // of the messages' content
+	bytes  int64 // total size of the records
+	body   int64 // total size of the messages' content
 	deep   int   // chunks of chunkMax slots
-	fresh  int   // how many of those insert has made since the last spill
-	loads  int   // pages that were loaded since any could go back to disk
+	fresh  int   // chunks that insert has created since the last spill
+	loads  int   // pages loaded since the last full spill
 
-	paged uint64  // the last number in a page
-	freed []*page // not needed any more
-	cut   bool    // the next message begins a chunk
-	mixed bool    // chunks are not in order: a restart reads extents
+	paged uint64  // highest seq that was spilled to a page
+	freed []*page // obsolete pages, to be passed to Store.freed
+	cut   bool    // the next message starts a new chunk
+	mixed bool    // chunks are out of order, while recovery reads the extents
 }
 
-// insert adds a message behind all others. The caller sees to it that seq is higher than theirs.
+// insert appends a message. The caller ensures that seq is higher than all others in the index.
 func (x *index) insert(seq uint64, f *file, off, size, head uint32) {
 	var c *chunk
 	if n := len(x.chunks); n > x.head {
@@ -121,7 +122,7 @@ func (x *index) insert(seq uint64, f *file, off, size, head uint32) {
 	x.body += s.content()
 }
 
-// newChunk returns an empty chunk with room for one of chunkSizes.
+// newChunk returns an empty chunk with capacity size, which is one of chunkSizes.
 func (x *index) newChunk(size int) *chunk {
 	if size == chunkMax {
 		x.deep++
@@ -132,7 +133,7 @@ func (x *index) newChunk(size int) *chunk {
 	return &chunk{slots: make([]slot, 0, size)}
 }
 
-// free gives a chunk back that x made.
+// free returns a chunk from newChunk to its pool.
 func (x *index) free(c *chunk) {
 	size := cap(c.slots)
 	if size == chunkMax {
@@ -146,7 +147,7 @@ func (x *index) free(c *chunk) {
 func (x *index) at(seq uint64) int {
 	lo, hi := x.head, len(x.chunks)
 	if lo < hi && x.chunks[lo] != nil && seq <= x.chunks[lo].last() {
-		return lo // acks mostly come to the oldest
+		return lo // most acks are for the oldest messages
 	}
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
@@ -172,7 +173,8 @@ func (x *index) seek(seq uint64) int {
 	return i
 }
 
-// settle makes the messages in [from, to] dead. It returns how many were live, and whether a file has none left.
+// settle removes the messages in [from, to]. It returns how many were live, and whether a file lost its last live
+// message.
 func (x *index) settle(from, to uint64) (n int, emptied bool) {
 	for i := x.at(from); i < len(x.chunks); i++ {
 		c := x.chunks[i]
@@ -194,8 +196,8 @@ func (x *index) settle(from, to uint64) (n int, emptied bool) {
 	return n, emptied
 }
 
-// kill makes the slots of chunk i dead whose bits are set, and reports whether its file has nothing live left.
-// The caller tidies up.
+// kill removes the slots in mask from chunk i, and reports whether the chunk's file has no live messages left. The
+// caller must call tidy.
 func (x *index) kill(i int, mask uint64) (emptied bool) {
 	c := x.chunks[i]
 	c.unpage()
@@ -222,13 +224,13 @@ func (x *index) kill(i int, mask uint64) (emptied bool) {
 	return emptied
 }
 
-// lose takes n live messages with the given bytes of records off f, and reports whether none is left.
+// lose subtracts n live messages with the given record bytes from f's counts, and reports whether none are left.
 func (f *file) lose(n int, bytes int64) (emptied bool) {
 	f.live.Add(-bytes)
 	return f.count.Add(int64(-n)) == 0
 }
 
-// tidy drops chunks that are gone from both ends, and from between when they are most.
+// tidy removes nil chunks from both ends, and from the middle if they are the majority.
 func (x *index) tidy() {
 	for n := len(x.chunks); n > x.head && x.chunks[n-1] == nil; n-- {
 		x.chunks = x.chunks[:n-1]
@@ -241,7 +243,7 @@ func (x *index) tidy() {
 	switch n := len(x.chunks) - x.head; {
 	case n == 0:
 		if cap(x.chunks) > chunkMax {
-			x.chunks = nil // a queue that was deep once keeps nothing of it
+			x.chunks = nil // do not retain the array of a formerly deep queue
 		}
 		x.chunks, x.head, x.holes = x.chunks[:0], 0, 0
 	case x.holes > 64 && x.holes > n/2:
@@ -255,7 +257,7 @@ func (x *index) tidy() {
 	}
 }
 
-// shrunk returns a small chunk with what is live in c, and frees c.
+// shrunk returns a small chunk with the live slots of c, and frees c.
 func (x *index) shrunk(c *chunk) *chunk {
 	d := x.newChunk(chunkSmall)
 	d.file = c.file
@@ -314,7 +316,7 @@ func (x *index) sum(from, to uint64) (n int, body int64) {
 	return n, body
 }
 
-// fileOf returns the file that seq lies in, nil if it is not live.
+// fileOf returns the file that holds message seq, or nil if it is not live.
 func (x *index) fileOf(seq uint64) *file {
 	i, ok := x.find(seq)
 	switch {

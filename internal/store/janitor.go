@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// tidy is the janitor. It frees what holds nothing live, keeps the log within its limit and a spare file ready. It ends
-// when the store closes.
+// tidy is the janitor. It frees files without live messages, keeps the log within its limit, and keeps a spare file
+// ready. It ends when the store closes.
 func (s *Store) tidy() {
 	defer s.others.Done()
 	retry := time.NewTimer(time.Hour)
@@ -26,13 +26,14 @@ func (s *Store) tidy() {
 	}
 }
 
-// maintain does what there is to do. After an error it is to be called again.
+// maintain does all pending work of the janitor. After an error it must be called again.
 func (s *Store) maintain() error {
 	for {
 		s.mu.Lock()
 		next := plan{log: slices.Clone(s.log), extents: slices.Clone(s.extents), changed: s.stale}
 		s.mu.Unlock()
-		// Not before: a segment that says of a queue that it is dropped may go only when the extents know.
+		// Bury after copying the lists: a segment with a drop record may be freed only when the extents' counts reflect
+		// the drop.
 		if err := s.bury(); err != nil {
 			return err
 		}
@@ -53,7 +54,7 @@ func (s *Store) maintain() error {
 	}
 }
 
-// bury takes dropped queues' messages off their files' counts, and gives the room of pages back.
+// bury subtracts the messages of dropped queues from their files' counts, and releases obsolete pages.
 func (s *Store) bury() error {
 	s.mu.Lock()
 	dead, pages := s.dead, s.pages
@@ -70,7 +71,7 @@ func (s *Store) bury() error {
 	return nil
 }
 
-// A plan is the files as they are to be once the manifest says so.
+// A plan is the set of files that the next manifest will describe.
 type plan struct {
 	log, extents []*file
 	gone         []*file // no longer needed
@@ -78,8 +79,8 @@ type plan struct {
 	changed      bool
 }
 
-// free drops files without live messages: segments from the old end of the log only, so that their settlements outlive
-// the messages settled, and extents anywhere.
+// free drops files without live messages: any extent, but segments only from the oldest end of the log, so that a
+// settlement outlives its message.
 func (p *plan) free() {
 	n := 0
 	for n < len(p.log) && p.log[n].count.Load() == 0 {
@@ -99,7 +100,7 @@ func (p *plan) free() {
 	p.changed = p.changed || len(p.gone) > 0
 }
 
-// logBytes returns what the log takes on disk.
+// logBytes returns the size of the log on disk, including the active segment.
 func (s *Store) logBytes(p *plan) int64 {
 	var n int64
 	for _, f := range p.log {
@@ -111,12 +112,12 @@ func (s *Store) logBytes(p *plan) int64 {
 	return n
 }
 
-// adoptRun is how many live bytes a queue needs on average in a segment that becomes an extent as it is: with less its
-// messages are too far apart to be read in order, and are copied side by side.
+// adoptRun is the average live bytes per queue that a segment needs to become an extent without copying. With less, a
+// queue's messages are too scattered for sequential reads, so they are copied and grouped by queue.
 const adoptRun = 32 << 10
 
-// moveOut takes the oldest segments out of a log that is over its limit. One that is mostly live becomes an
-// extent as it is; of others the live messages are copied to one.
+// moveOut removes the oldest segments while the log exceeds its limit. A segment that is mostly live becomes an extent
+// as it is. From any other, the live messages are copied to a new extent.
 func (s *Store) moveOut(p *plan) error {
 	for len(p.log) > 0 && s.logBytes(p) > s.opt.LogMax {
 		f := p.log[0]
@@ -127,7 +128,7 @@ func (s *Store) moveOut(p *plan) error {
 			made, err := s.copyLive([]*file{f}, hurry)
 			switch {
 			case errors.Is(err, errUnreadable):
-				adopt = true // it stays where it is; what can be read of it can be read
+				adopt = true // keep the file, so that its readable records stay available
 			case err != nil:
 				return err
 			case made != nil:
@@ -148,7 +149,7 @@ func (s *Store) moveOut(p *plan) error {
 	return nil
 }
 
-// merge copies what is live in extents that hold little to one extent.
+// merge copies the live messages of sparse or small extents to one new extent.
 func (s *Store) merge(p *plan) error {
 	var sparse, small []*file
 	for _, f := range p.extents {
@@ -191,17 +192,18 @@ func (s *Store) merge(p *plan) error {
 	return nil
 }
 
-// smallExtents is how many extents of less than that part of a segment make it worth merging them.
+// smallExtents is both the number of small extents that is worth a merge, and their definition: they have less than
+// 1/smallExtents of the segment size.
 const smallExtents = 8
 
-// put makes p what is, here and on disk. If the manifest cannot be written it is here only: what p has no use
-// for stays until one is. To go back would leave segments in the log that are older than some that were copied,
-// and a restart takes what the extents have for older than the log.
+// put writes the manifest for p, and applies p in memory. If the write fails, p is applied anyway, and its obsolete
+// files are kept until a later write succeeds. A rollback would leave segments in the log that are older than some that
+// were copied, but recovery assumes that all extents are older than the log.
 func (s *Store) put(p *plan) error {
 	err := s.manifest.write(s.snapshot(p))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The committer may have added segments behind those of the plan, and nobody else changes the rest.
+	// The committer may have appended segments since the plan was made. Only the janitor changes anything else.
 	for len(s.log) > 0 && p.moved(s.log[0]) {
 		s.log = s.log[1:]
 	}
@@ -213,7 +215,7 @@ func (s *Store) put(p *plan) error {
 	return err
 }
 
-// moved reports whether p takes f out of the log.
+// moved reports whether p removes f from the log.
 func (p *plan) moved(f *file) bool {
 	return slices.Contains(p.gone, f) || slices.Contains(p.extents, f)
 }
@@ -235,7 +237,7 @@ func (s *Store) snapshot(p *plan) *manifest {
 	return m
 }
 
-// recycle keeps files that are not needed any more as spares, or removes them, once no reader is at them.
+// recycle turns obsolete files into spares, or removes them, once no reader is using them.
 func (s *Store) recycle() error {
 	s.mu.Lock()
 	var remove []*file
@@ -260,8 +262,8 @@ func (s *Store) recycle() error {
 	return errors.Join(errs...)
 }
 
-// keepSpare makes a spare file if there is none, so that the committer does not wait for one, and a full disk shows
-// before it is needed.
+// keepSpare creates a spare file if there is none, so that the committer need not wait for one, and a full disk is
+// detected before the space is needed.
 func (s *Store) keepSpare() error {
 	s.mu.Lock()
 	have := len(s.spares) > 0

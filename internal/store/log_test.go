@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/queue/logtest"
 )
 
-// A store's queues do what every queue.Log does.
+// A store's queues pass the tests for every queue.Log.
 func TestLog(t *testing.T) {
 	logtest.Run(t, func(t *testing.T) logtest.Place { return place(t, storetest.New(1)) })
 }

@@ -7,22 +7,23 @@ import (
 	"hash/crc32"
 )
 
-// The manifest says where the log begins and which files are extents, and which of the messages in those are
-// live: their settlements may be in segments that are gone. It is written whole, in turns to two files that are
-// overwritten in place, so that a torn write leaves the one before, and a full disk does not stand in the way.
-// A file that it no longer names is used again only after it is on disk.
+// The manifest records the start of the log, the extents, and the live messages in the extents, whose settlements may
+// have been in segments that are now freed. It is always written completely and in place, alternating between two
+// files: a torn write leaves the previous version intact, and a full disk cannot prevent the write. A file is reused
+// only after a manifest without it is on disk.
 type manifest struct {
-	gen      uint64 // rises with each one written
-	lastID   uint64 // no file's use has a higher id, unless begun later
+	gen      uint64 // incremented with each write
+	lastID   uint64 // highest file id at the time of the write
 	logStart uint64 // segments with a lower id are free
 	extents  []extentState
 }
 
-// A manifest on disk is: magic, CRC32C of what follows, length of the rest, generation; then varints.
+// An encoded manifest consists of the magic, the CRC32C of the remainder, the length of the body, the generation, and a
+// body of varints.
 const (
 	manifestMagic = "WRNMFST2"
 	manifestHead  = 8 + 4 + 4 + 8
-	manifestRoom  = 64 << 10 // bytes that are allocated from the start
+	manifestRoom  = 64 << 10 // preallocated bytes
 )
 
 func (m *manifest) encode(b []byte) []byte {
@@ -81,7 +82,7 @@ func (m *manifest) decode(b []byte) error {
 		b = b[n:]
 		return v
 	}
-	count := func() uint64 { // no more than there are bytes for
+	count := func() uint64 { // a count cannot exceed the remaining bytes
 		n := u()
 		if n > uint64(len(b)) {
 			bad = true
@@ -113,18 +114,18 @@ func (m *manifest) decode(b []byte) error {
 	return nil
 }
 
-// manifestFiles are the two files that hold manifests in turns.
+// manifestFiles are the two files that manifests are written to alternately.
 type manifestFiles struct {
 	files [2]File
-	made  bool // by this process
+	made  bool // created by this process
 	gen   uint64
 	buf   []byte
 }
 
 var manifestNames = [2]string{"manifest-a", "manifest-b"}
 
-// open opens both files, made if there are none, and returns the newer manifest that is sound. found is false
-// if there is none; damaged tells that there should be one.
+// open opens or creates both files, and returns the newest valid manifest. found is false if there is none. damaged
+// reports that a file has data, but no valid manifest.
 func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged bool, err error) {
 	for i, name := range manifestNames {
 		f, err := fs.Open(dir + "/" + name)
@@ -160,7 +161,7 @@ func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged boo
 	return m, found, damaged, fs.SyncDir(dir)
 }
 
-// write makes m the manifest.
+// write writes and syncs m as the next generation.
 func (mf *manifestFiles) write(m *manifest) error {
 	m.gen = mf.gen + 1
 	mf.buf = m.encode(mf.buf)

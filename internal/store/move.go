@@ -15,18 +15,18 @@ type move struct {
 	q    *Queue
 	from *file
 	entry
-	to   uint32 // where its copy lies
+	to   uint32 // offset of the copy
 	lost bool   // its record is damaged
 }
 
-// errUnreadable is inside the errors of a copy whose source cannot be read.
+// errUnreadable is wrapped by the error of a copy whose source cannot be read.
 var errUnreadable = errors.New("store: a file cannot be read")
 
 var errStopped = errors.New("store: closing")
 
-// copyLive copies what is live in the files to a new extent, in order of queue and number, and points the index
-// there. It returns nil if nothing is live. A file that cannot be read keeps its messages, and is stuck. The
-// rate is limited unless in a hurry.
+// copyLive copies the live messages in files to a new extent, sorted by queue and number, and updates the indexes. It
+// returns nil if there are none. An unreadable file keeps its messages and is marked as stuck. The copy is rate-limited
+// unless hurry is set.
 func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 	var moves []move
 	total := int64(0)
@@ -81,19 +81,19 @@ func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 	return to, nil
 }
 
-// extentSize returns how large an extent for n bytes of records is made.
+// extentSize returns the size to allocate for an extent with n bytes of records.
 func extentSize(n int64) int64 {
 	return (dataStart + n + n/16 + footerSlack + blockSize - 1) &^ (blockSize - 1)
 }
 
-// lives reports whether the index has seq live in f.
+// lives reports whether message seq is live and in f.
 func (q *Queue) lives(seq uint64, f *file) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.index.fileOf(seq) == f
 }
 
-// moveBlock is how much is read or written at once, bytes, but for larger records.
+// moveBlock is the size of a read or write in bytes, unless a record is larger.
 const moveBlock = 1 << 20
 
 func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
@@ -106,7 +106,7 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 		to.end += int64(len(out))
 		n := len(out)
 		out = out[:0]
-		if unsynced += n; unsynced >= 8*moveBlock { // so that the committer's syncs do not wait behind much
+		if unsynced += n; unsynced >= 8*moveBlock { // keeps the committer's syncs from waiting behind a lot of data
 			unsynced = 0
 			if err := to.f.Sync(); err != nil {
 				return fmt.Errorf("sync %s: %w", to.name, err)
@@ -117,7 +117,7 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 	to.off = to.end
 	var last *Queue
 	for i := 0; i < len(moves); {
-		// Records that follow each other are read at once.
+		// Read adjacent records together.
 		first := &moves[i]
 		n, size := 1, padded(int(first.size))
 		for i+n < len(moves) && size < moveBlock/4 {
@@ -164,7 +164,7 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 	return flush()
 }
 
-// point makes the index say that the messages lie in to. What is lost is taken out of it, and reported.
+// point updates the indexes with the messages' locations in the extent to. Lost messages are removed and reported.
 func (s *Store) point(to *file, moves []move) {
 	lost := map[*Queue]int{}
 	for i := range moves {
@@ -185,7 +185,7 @@ func (s *Store) point(to *file, moves []move) {
 	}
 }
 
-// lose takes a message out of the index.
+// lose removes a message from the index.
 func (q *Queue) lose(seq uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -194,8 +194,8 @@ func (q *Queue) lose(seq uint64) {
 	}
 }
 
-// point points the chunk of the first move to its messages' new places, and returns how many moves that took
-// care of: none if the places are on disk, where paged stands for them.
+// point updates the chunk of the first move with the new locations, and returns the number of moves handled. If the
+// locations are paged out, it returns 0 and the placeholder to load.
 func (q *Queue) point(to *file, moves []move) (n int, paged *chunk) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -223,7 +223,7 @@ func (q *Queue) point(to *file, moves []move) (n int, paged *chunk) {
 		live += int64(padded(int(m.size)))
 	}
 	if c.live != covered {
-		return n, nil // the file does not list all that it holds, because it is damaged: the chunk stays where it is
+		return n, nil // the damaged file does not list all its messages: leave the chunk unchanged
 	}
 	c.unpage()
 	for k := range c.slots {
@@ -238,11 +238,11 @@ func (q *Queue) point(to *file, moves []move) (n int, paged *chunk) {
 	return n, nil
 }
 
-// A budget limits the janitor's writing.
+// A budget limits the janitor's write rate.
 type budget struct{ until time.Time }
 
-// spend accounts for n bytes at rate bytes a second and waits until they are paid for. The error is that stop
-// was closed.
+// spend waits for the time that n bytes take at rate bytes a second, unless hurry is set. It returns errStopped if stop
+// is closed.
 func (b *budget) spend(n int, rate int64, hurry bool, stop <-chan struct{}) error {
 	now := time.Now()
 	if b.until.Before(now) {

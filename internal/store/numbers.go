@@ -5,11 +5,11 @@ import (
 	"iter"
 )
 
-// numbers are rising message numbers as runs without gaps: for each run two varints, how far it begins behind
-// the end of the one before, and its length less one. A million messages in a row take a few bytes.
+// numbers is a run-length encoded set of ascending numbers. Each run has two varints: the distance from the end of the
+// previous run to its start, and its length minus one. A million consecutive numbers take a few bytes.
 type numbers []byte
 
-// appendRun appends a run that follows one that ends with last, 0 if it is the first.
+// appendRun appends r. last is the end of the previous run, or 0 if there is none.
 func (ns numbers) appendRun(last uint64, r Range) numbers {
 	return binary.AppendUvarint(binary.AppendUvarint(ns, r.From-last), r.To-r.From)
 }
@@ -29,7 +29,7 @@ func (ns numbers) runs() iter.Seq[Range] {
 	}
 }
 
-// sound reports whether ns can be read: it was on disk.
+// sound reports whether ns is well formed. It is for data read from disk.
 func (ns numbers) sound() bool {
 	for len(ns) > 0 {
 		_, n := binary.Uvarint(ns)
@@ -54,7 +54,7 @@ func (ns numbers) holds(seq uint64) bool {
 	return false
 }
 
-// without returns ns without what lies in [from, to], and calls gone for each run that this takes out.
+// without returns ns minus the numbers in [from, to], and calls gone for each removed run.
 func (ns numbers) without(from, to uint64, gone func(Range)) numbers {
 	var left numbers
 	last := uint64(0)

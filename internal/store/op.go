@@ -9,20 +9,20 @@ import (
 type op struct {
 	m     Message
 	state opState
-	size  uint32 // of its record without padding
+	size  uint32 // size of its record without padding
 
-	// owned by the committer once taken
-	skip bool   // it is not written
-	off  uint32 // where its record goes
-	head uint32 // of the record, as in slot
+	// owned by the committer once the op is in a commit
+	skip bool   // do not write it
+	off  uint32 // file offset of its record
+	head uint32 // see slot.head
 }
 
 type opState uint8
 
 const (
 	opWaiting opState = iota
-	opSettled         // before it was taken: need not be written
-	opDead            // after it was taken: is on disk, perhaps
+	opSettled         // settled while waiting: need not be written
+	opDead            // settled during its commit: may be on disk
 )
 
 // opFrom returns the position of the first op with a seq of at least seq.
@@ -42,10 +42,10 @@ func opFrom(ops []op, seq uint64) int {
 	return lo
 }
 
-// A line is the messages of a queue that wait for the committer, in order.
+// A line holds the messages of a queue that wait for the committer, in order.
 type line struct {
 	ops  []op
-	head int // those before are gone: their room is used again
+	head int // first waiting op; the space before it is reused
 }
 
 func (l *line) waiting() []op { return l.ops[l.head:] }
@@ -60,12 +60,12 @@ func (l *line) add(m *Message, size int, pool *opPool) {
 		clear(l.ops[n:])
 		l.ops, l.head = l.ops[:n], 0
 	default:
-		l.ops, l.head = l.waiting(), 0 // append makes a larger array for these alone
+		l.ops, l.head = l.waiting(), 0 // append copies only these to a larger array
 	}
 	l.ops = append(l.ops, op{m: *m, size: uint32(size)})
 }
 
-// take takes out the first n ops: with the array if no others wait, so that an idle queue has none.
+// take removes and returns the first n ops. If no others wait it hands over the array, so that an idle queue has none.
 func (l *line) take(n int, pool *opPool) (ops []op) {
 	if ops = l.waiting(); n == len(ops) {
 		*l = line{}
@@ -78,7 +78,7 @@ func (l *line) take(n int, pool *opPool) (ops []op) {
 	return ops
 }
 
-// drop forgets the first n ops.
+// drop discards the first n ops.
 func (l *line) drop(n int) {
 	clear(l.waiting()[:n])
 	if l.head += n; l.head == len(l.ops) {
@@ -86,7 +86,7 @@ func (l *line) drop(n int) {
 	}
 }
 
-// coming yields the messages from from to to that are on their way to the disk and not settled, in order. q.mu is held.
+// coming yields the unsettled messages in [from, to] that are waiting or in flight, in order. q.mu is held.
 func (q *Queue) coming(from, to uint64) iter.Seq[*op] {
 	return func(yield func(*op) bool) {
 		for _, ops := range [][]op{q.inFlight, q.line.waiting()} {
@@ -99,16 +99,16 @@ func (q *Queue) coming(from, to uint64) iter.Seq[*op] {
 	}
 }
 
-// opPool keeps slices of ops, so that idle queues hold none.
+// opPool recycles slices of ops, so that idle queues need not keep any.
 type opPool struct {
 	mu   sync.Mutex // guards the fields below
 	free [][]op
-	held int // ops that free has room for
+	held int // total capacity of the slices in free
 }
 
 const (
-	opPoolMax = 1 << 15 // ops that are kept in all; 160 bytes each
-	opCapMax  = 1 << 13 // ops of a slice that is kept
+	opPoolMax = 1 << 15 // limit on held; an op has 160 bytes
+	opCapMax  = 1 << 13 // capacity of the largest slice that is kept
 )
 
 func (p *opPool) get() []op {
@@ -124,7 +124,7 @@ func (p *opPool) get() []op {
 	return make([]op, 0, 8)
 }
 
-// drop gives all of them up.
+// drop empties the pool.
 func (p *opPool) drop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

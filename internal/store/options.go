@@ -2,67 +2,67 @@ package store
 
 import "time"
 
-// Options are a store's settings. Zero values stand for the defaults.
+// Options are a store's settings. Zero values select the defaults.
 type Options struct {
 	SegmentSize int64 // bytes of a segment; default 64 MiB. A larger message gets a segment of its own size
-	LogMax      int64 // bytes of segments before what is live in the oldest is moved out; default 1 GiB
-	CommitMax   int   // bytes of one commit, about; default 4 MiB
-	PendingMax  int64 // bytes submitted and not written before Submit asks to slow down; default 32 MiB
-	Spares      int   // files that are kept for use again; default 2, and at least 1
-	IndexMax    int64 // bytes of memory for the index; beyond that parts of it go to disk; default 32 MiB
+	LogMax      int64 // bytes of segments before the oldest live messages are moved out; default 1 GiB
+	CommitMax   int   // approximate limit on the bytes of one commit; default 4 MiB
+	PendingMax  int64 // unwritten bytes above which Submit signals backpressure; default 32 MiB
+	Spares      int   // free files kept for reuse; default 2, and at least 1
+	IndexMax    int64 // bytes of memory for all indexes, above which parts spill to disk; default 32 MiB
 
-	SettleDelay   time.Duration // longest wait of settlements for messages to be written with; default 20 ms
-	Patience      time.Duration // longest wait of messages for being settled instead of written; default 5 ms
-	FlushInterval time.Duration // how long what was written without a sync waits for one; default 1 s
-	ProbeInterval time.Duration // between attempts to write while the disk fails; default 1 s
+	SettleDelay   time.Duration // longest wait of settlements for messages to share a write with; default 20 ms
+	Patience      time.Duration // longest delay of a write in case its messages are settled first; default 5 ms
+	FlushInterval time.Duration // longest time from a write to its sync with FlushInterval; default 1 s
+	ProbeInterval time.Duration // time between attempts to write while the disk fails; default 1 s
 	SlowSync      time.Duration // a sync that takes longer raises AlarmSlow; default 2 s
 
-	MergeBelow float64 // share of live bytes under which an extent is merged with others; default 0.3
-	MoveRate   int64   // bytes a second that the janitor moves at most, but for a log of twice LogMax; default 64 MiB
+	MergeBelow float64 // fraction of live bytes below which an extent is merged with others; default 0.3
+	MoveRate   int64   // janitor's limit in bytes a second, lifted above twice LogMax; default 64 MiB
 	Readers    int     // goroutines that read messages back; default 2
 
-	// NewBuffer makes the buffers that Read answers with, of at least size bytes, with one reference; default:
-	// plain memory.
+	// NewBuffer allocates the buffers for Read. A buffer has at least size bytes, and one reference. The default is
+	// garbage-collected memory.
 	NewBuffer func(size int) Buffer
 	// Alarm is called when the disk's state changes, by one goroutine at a time; it must not block.
 	Alarm func(Alarm)
-	// Synced is called with the time that each sync took; it must not block.
+	// Synced is called with the duration of each sync; it must not block.
 	Synced func(time.Duration)
-	// Damaged is called when records that were live turn out to be lost after Open; it must not block.
+	// Damaged is called when live records are found to be lost after Open; it must not block.
 	Damaged func(Damage)
 }
 
-// A Buffer is memory with a count of references. *amqp.Buffer is one.
+// A Buffer is reference-counted memory, such as an *amqp.Buffer.
 type Buffer interface {
 	Memory
 	Bytes() []byte
 	Retain(n int32)
 }
 
-// AlarmKind is what an Alarm is about.
+// AlarmKind identifies the condition that an Alarm reports.
 type AlarmKind uint8
 
 const (
-	// AlarmFailed: neither the current file nor a new one could be written. Messages fail until a probe succeeds.
+	// AlarmFailed: neither the active file nor a new one could be written. Messages fail until a probe succeeds.
 	AlarmFailed AlarmKind = iota
-	// AlarmSpace: there is no room to preallocate the next file. What is allocated is still used, the end of it for
-	// settlements only.
+	// AlarmSpace: there is no room to preallocate the next file. Space that is already allocated is still used; its
+	// last part is reserved for settlements.
 	AlarmSpace
 	// AlarmSlow: a sync takes longer than Options.SlowSync.
 	AlarmSlow
 	alarmKinds
 )
 
-// String names the kind for logs.
+// String describes the kind for log messages.
 func (k AlarmKind) String() string {
 	return [...]string{"disk failed", "no space for the message log", "disk is slow"}[k]
 }
 
-// An Alarm is the start or the end of a state of the disk.
+// An Alarm reports the start or the end of a disk problem.
 type Alarm struct {
 	Kind AlarmKind
 	On   bool
-	Err  error // why, if On and an error is the reason
+	Err  error // cause, if On is set and an error raised the alarm
 }
 
 func (o Options) withDefaults() Options {

@@ -6,42 +6,42 @@ import (
 	"sort"
 )
 
-// A page is a part of a deep queue's index of which the places are on disk, in the store's scratch file. In
-// memory stays what settling needs: which numbers are live, and how much of which file they take. So a message
-// there costs a tenth of a byte of memory, or two to four where numbers have gaps, and is settled without I/O.
+// A page is a part of a deep queue's index whose locations are on disk, in the store's scratch file. Only the data
+// needed for settling stays in memory: the live numbers, and the bytes that they use in each file. A paged message thus
+// costs a tenth of a byte of memory, or two to four bytes if the numbers have gaps, and is settled without I/O.
 //
-// The page on disk is for speed only: what cannot be read there is found again in the footers of the files.
+// The copy on disk is only an optimisation: an unreadable page is rebuilt from the footers of the files.
 type page struct {
 	live  numbers
-	last  uint64 // no number is higher
+	last  uint64 // upper bound of the numbers in live
 	parts []part // in order of seq
-	body  int64  // bytes of the messages' content, about if some were settled
+	body  int64  // bytes of the messages' content; an estimate once some are settled
 
-	at   int64 // in the scratch file
+	at   int64 // offset in the scratch file
 	size int
 	crc  uint32
 
-	stale bool // its chunks have changed while it was written
+	stale bool // its chunks changed while it was being written
 }
 
-// A part is a page's messages in one file.
+// A part counts the messages of a page that are in one file.
 type part struct {
 	file  *file
 	last  uint64
 	n     int
-	bytes int64 // of records, about if some were settled
+	bytes int64 // size of the records; an estimate once some are settled
 }
 
-// pageChunks is how many chunks go into a page. Tests make it small; nothing else changes it.
+// pageChunks is the number of chunks per page. Only tests change it.
 var pageChunks = 16
 
-// part returns the one that seq lies in.
+// part returns the part that contains seq.
 func (p *page) part(seq uint64) *part {
 	return &p.parts[sort.Search(len(p.parts)-1, func(i int) bool { return p.parts[i].last >= seq })]
 }
 
-// settlePage makes the messages in [from, to] of the page at position i dead. What they took is known on
-// average only; it is set right when the page is loaded or the last of them goes.
+// settlePage removes the messages in [from, to] from the page at position i. Their sizes are estimated from the
+// average. The error is corrected when the page is loaded, or its last message is settled.
 func (x *index) settlePage(i int, from, to uint64) (n int, emptied bool) {
 	p := x.chunks[i].page
 	p.live = p.live.without(from, to, func(r Range) {
@@ -77,7 +77,7 @@ func (p *page) n() (n int) {
 	return n
 }
 
-// pageOf makes a page of chunks that follow each other, and returns what is to be written to disk.
+// pageOf builds a page from consecutive chunks, and appends its encoded locations to buf.
 func pageOf(chunks []*chunk, buf []byte) (*page, []byte) {
 	p := &page{last: chunks[len(chunks)-1].last()}
 	run, last := Range{}, uint64(0)
@@ -117,7 +117,7 @@ func pageOf(chunks []*chunk, buf []byte) (*page, []byte) {
 	return p, buf
 }
 
-// entries calls yield for each message that was live when the page was made. b is sound.
+// entries calls yield for each message that was live when the page was built. b must have passed its checksum.
 func (p *page) entries(b []byte, yield func(placed)) {
 	seq, end := uint64(0), uint32(0)
 	for len(b) > 0 {

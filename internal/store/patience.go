@@ -2,29 +2,29 @@ package store
 
 import "time"
 
-// A patience knows how soon a queue's messages are settled. Where that takes a few milliseconds the committer
-// leaves new ones alone that long: most need not get to the disk then, and their publishers have their confirms
-// without a sync. Without it a consumer that keeps up costs 35 % more CPU for each message of 1 KiB. Its fields
-// are guarded by the queue's mu.
+// A patience tracks how quickly a queue's messages are settled. If that takes only a few milliseconds, the committer
+// holds new messages back for that long. Most of them then never have to be written, and are confirmed without a sync.
+// Without this, a consumer that keeps up costs 35 % more CPU per message of 1 KiB. The fields are guarded by the
+// queue's mu.
 type patience struct {
-	held  bool      // the committer leaves the queue's messages alone, and looks again soon
-	upTo  uint64    // messages up to here have been left alone since since
-	since time.Time // when it was held, or what was there then was settled
+	held  bool      // the committer holds the queue's messages back, and checks again soon
+	upTo  uint64    // last message at the start of the current hold
+	since time.Time // start of the current hold
 
-	backoff time.Duration // pause after a message was left alone in vain; 0: the last one was not
-	until   time.Time     // when that is over
+	backoff time.Duration // time without holds after a hold has timed out; 0: the last one succeeded
+	until   time.Time     // end of the backoff
 
-	settled int     // messages, since looked
-	rate    float64 // messages settled in a second, lately
+	settled int     // messages settled since looked
+	rate    float64 // recent settlements per second
 	looked  time.Time
 }
 
 const (
-	looks      = 4           // how often the committer looks at a queue within the time that a message is left alone
-	backoffMax = time.Second // the longest patience.backoff
+	looks      = 4           // how often the committer checks a queue during one hold
+	backoffMax = time.Second // limit on patience.backoff
 )
 
-// holds decides whether the committer leaves q's messages alone. q.mu is held.
+// holds decides whether the committer holds q's messages back. q.mu is held.
 func (q *Queue) holds(now time.Time) bool {
 	p := &q.patience
 	limit := q.s.opt.Patience
@@ -37,7 +37,7 @@ func (q *Queue) holds(now time.Time) bool {
 	if p.held && (len(waiting) == 0 || waiting[0].m.Seq > p.upTo) {
 		p.held, p.backoff = false, 0
 	}
-	// As many messages as there are take this long to be settled at that rate.
+	// Hold only if all present messages would be settled within the limit at the current rate.
 	here := float64(q.index.count + len(q.inFlight) + len(waiting))
 	soon := here <= p.rate*limit.Seconds() && q.s.pending.Load() < q.s.opt.PendingMax/4
 	switch {
@@ -53,8 +53,7 @@ func (q *Queue) holds(now time.Time) bool {
 	return p.held
 }
 
-// shed drops the messages at the front of the line that are settled, and returns the bytes that their records
-// would have taken. q.mu is held.
+// shed drops the settled messages at the front of the line, and returns the total size of their records. q.mu is held.
 func (q *Queue) shed() (bytes int64) {
 	n, waiting := 0, q.line.waiting()
 	for ; n < len(waiting) && waiting[n].state == opSettled; n++ {

@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// Where messages are settled within a moment they are not written at all; one that is not settled after all is,
-// a moment later.
+// Messages that are settled quickly are never written. One that stays unsettled is written a moment later.
 func TestPatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -54,8 +53,8 @@ func TestPatience(t *testing.T) {
 	})
 }
 
-// A consumer that acknowledges many messages at once, seldom, looks quick for a moment. Few messages are left
-// alone in vain.
+// A consumer that acknowledges in rare, large batches looks fast for a moment. Only a few messages are held back in
+// vain.
 func TestPatienceInVain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -9,127 +9,127 @@ import (
 type Message struct {
 	Seq        uint64
 	Expires    int64  // Unix milliseconds; 0: never
-	Deliveries uint32 // how often it came back
+	Deliveries uint32 // how often it was returned to the queue
 	Priority   uint8
 	Flags      uint8 // FlagTransient, FlagTimed; the other bits are the queue's own
 
-	// Origin is the message that this one takes the place of, if it has moved from another queue. That one must
-	// be on disk. A restart finds this one alone, also if it comes before the other was settled.
+	// Origin is the message that this one replaces, if it was moved from another queue. The origin must be on disk.
+	// Recovery finds only the new message, even after a crash before the origin was settled.
 	Origin Origin
 
 	Address []byte   // at most 65,535 bytes
 	Props   []byte   // at most 16 MiB less one byte
-	Body    []byte   // all of it after Read
-	More    [][]byte // parts of the body behind Body, for Message
+	Body    []byte   // after Read: the whole body
+	More    [][]byte // further parts of the body, only for Queue.Message
 
-	// Memory is where the parts lie; nil if it is not counted. Queue.Message takes over one reference and gives
-	// it up when the message is on disk, or need not get there. After Read it is the caller's to release.
+	// Memory holds the parts; it is nil if they are not reference-counted. Queue.Message takes over one reference, and
+	// releases it when the message is on disk or no longer needs to be written. After Read the caller releases it.
 	Memory Memory
-	// Err is set by Read, and nothing else but Seq, when the record cannot be read or is damaged: this message is lost.
+	// Err is set by Read if the record is unreadable or damaged. The message is lost, and of its data only Seq is set.
 	Err error
 }
 
-// Flags of a message that the store heeds.
+// Message flags that the store interprets.
 const (
-	FlagTransient = 1 << 7 // a restart forgets the message
-	FlagTimed     = 1 << 6 // a restart tells the queue when it expires, see Found
+	FlagTransient = 1 << 7 // recovery discards the message
+	FlagTimed     = 1 << 6 // recovery reports the message's expiry time, see Found
 )
 
-// An Origin names a message of a queue. The zero Origin is none.
+// An Origin identifies a message of a queue. The zero value means no origin.
 type Origin struct{ Queue, Seq uint64 }
 
-// A Memory is memory whose references are counted: an *amqp.Message or an *amqp.Buffer.
+// A Memory is reference-counted memory: an *amqp.Message or an *amqp.Buffer.
 type Memory interface{ Release(n int32) }
 
-// A Handler is told what became of a queue's messages. It is called by the committer, one call at a time, and must not
-// block: every queue waits for it.
+// A Handler receives the outcome of a queue's messages. The committer calls it, one call at a time. It must not block,
+// because all queues would wait.
 type Handler interface {
-	// Durable says that every message appended with a number up to upTo is on disk as the queue's Flush asks, or was
-	// settled, or was reported as failed before. Of what is settled before it is written it may come a little late.
+	// Durable reports that each message up to upTo is on disk as the queue's Flush mode requires, or was settled, or
+	// was reported as failed earlier. For messages settled before their write, the call may be slightly delayed.
 	Durable(upTo uint64)
-	// Failed says that the messages up to upTo that were neither settled nor reported by Durable are not on
-	// disk and will not be. The store has forgotten them.
+	// Failed reports that the messages up to upTo are not on disk and never will be, except for those that were settled
+	// or reported by Durable. The store has discarded them.
 	Failed(upTo uint64, err error)
 }
 
-// Flush says when a queue's messages count as durable.
+// Flush determines when a queue's messages count as durable.
 type Flush uint8
 
 const (
-	// FlushSync is after a sync: they survive a power cut.
+	// FlushSync: after a sync. Messages survive a power cut.
 	FlushSync Flush = iota
-	// FlushInterval is after the write; a sync follows within Options.FlushInterval. They survive a crash of
-	// the process, and a power cut but for the last of them.
+	// FlushInterval: after the write; a sync follows within Options.FlushInterval. Messages survive a crash of the
+	// process, and all but the most recent survive a power cut.
 	FlushInterval
-	// FlushNone is after the write; no sync is made for them. They survive a crash of the process.
+	// FlushNone: after the write, without any sync. Messages survive a crash of the process.
 	FlushNone
 )
 
-// A Range is the numbers from From to To, both included.
+// A Range is the sequence numbers from From to To, inclusive.
 type Range struct{ From, To uint64 }
 
-// A Queue is the messages of one queue. Message, Settle, SetDeliveries and Submit are for one goroutine at a time, the queue's
-// runner; they do no I/O and wait for none. The other methods may be called by any goroutine.
+// A Queue holds the messages of one queue. Message, Settle, SetDeliveries and Submit must be called by one goroutine at
+// a time, the queue's runner; they neither do I/O nor wait for it. The other methods may be called by any goroutine.
 type Queue struct {
 	// immutable
 	s  *Store
 	id uint64
 
-	// guarded by mu, which is held for a copy of a few messages at most
+	// guarded by mu, which is held at most for the time it takes to copy a few messages
 	mu      sync.Mutex
 	handler Handler
 	*traffic
 	index   index
-	last    uint64            // highest number ever seen
-	out     uint64            // highest number that was at a client, see Delivered
-	doomed  uint64            // of a replicated queue: highest number of a message that fails if it is not written yet
-	inFile  uint64            // id of the last segment with messages of it
-	counted int               // of index.deep: what the store knows of
-	counts  map[uint64]uint32 // deliveries of live messages that have any, but for those on their way
-	found   *found            // of a restart; nil if there is nothing that anybody has yet to ask for
+	last    uint64            // highest sequence number ever seen
+	out     uint64            // highest sequence number delivered, see Delivered
+	doomed  uint64            // unwritten messages up to this number fail, see Chain
+	inFile  uint64            // id of the last segment with messages of this queue
+	counted int               // index.deep as last added to Store.indexBytes
+	counts  map[uint64]uint32 // delivery counts of live messages; an unwritten one has its own in its op
+	found   *found            // results of recovery; nil when all have been collected
 
 	flush    Flush
-	outSaid  bool // out is on disk, or on its way there
-	dirty    bool // the committer has it in its list
+	outSaid  bool // out is on disk, or in a commit
+	dirty    bool // the queue is in the committer's list
 	dropped  bool
-	spilling bool // a reader is to look at the index, or does
-	expires  bool // some messages that a restart found may expire
+	spilling bool // a spill of the index is requested or running
+	expires  bool // some recovered messages have an expiry time
 	chained  bool // see Chain
 }
 
-// traffic is the memory that a queue has only while something of it is on its way to the disk, and for a moment
-// after that. Store.cool takes it away again.
+// traffic is the state that a queue needs only while it has data to write, and for a moment afterwards. Store.cool
+// frees it.
 type traffic struct {
-	line     line   // submitted or to be
-	inFlight []op   // by the commit that is under way
-	elided   uint64 // highest number that was settled before the committer took it, and not reported yet; 0: none
+	line     line   // messages that wait for the committer
+	inFlight []op   // messages in the current commit
+	elided   uint64 // highest number settled before its write and not yet reported; 0: none
 	settles  []Range
-	recounts []Range        // seq and deliveries
+	recounts []Range        // changed delivery counts, as pairs of seq and count
 	syncs    []func(error)  // see Sync
-	parked   []*readRequest // wait for the commit under way
+	parked   []*readRequest // reads that wait for the current commit
 	patience patience
-	listed   bool // Store.warm has the queue
-	used     bool // since cool has looked
+	listed   bool // the queue is in Store.warm
+	used     bool // active since the last call of cool
 }
 
-// still is shared by all other queues, and never changed.
+// still is the empty traffic that all idle queues share. It must never be modified.
 var still traffic
 
-// stir makes q ready for something that is to get to the disk. q.mu is held.
+// stir gives q its own traffic struct, which it needs before it can queue anything for writing. q.mu is held.
 func (q *Queue) stir() {
 	if q.traffic == &still {
 		q.traffic = new(traffic)
 	}
 }
 
-// found is what a restart finds of a queue, beside its messages.
+// found holds the results of recovery for a queue, other than its messages.
 type found struct {
-	timed []Timed // until Recovered
-	marks []Mark  // of a replicated queue, until Marks
-	gap   gap     // likewise
+	timed []Timed // kept until Recovered is called
+	marks []Mark  // of a replicated queue; kept until Marks is called
+	gap   gap     // of a replicated queue, see Whole
 }
 
-// atStart returns what a restart has found, to be written to.
+// atStart returns q.found for writing, and allocates it if necessary.
 func (q *Queue) atStart() *found {
 	if q.found == nil {
 		q.found = new(found)
@@ -137,28 +137,28 @@ func (q *Queue) atStart() *found {
 	return q.found
 }
 
-// asked lets go of what nobody will ask for again. q.mu is held.
+// asked frees q.found if nothing in it is needed any more. q.mu is held.
 func (q *Queue) asked() {
 	if f := q.found; f != nil && f.timed == nil && f.marks == nil && !f.gap.known {
 		q.found = nil
 	}
 }
 
-// ID returns the queue's number.
+// ID returns the queue's id.
 func (q *Queue) ID() uint64 { return q.id }
 
-// Origin names the message with the given number, for one in another queue that takes its place.
+// Origin returns the Origin of message seq, for the message that replaces it in another queue.
 func (q *Queue) Origin(seq uint64) Origin { return Origin{q.id, seq} }
 
-// Handle sets the handler for the queue's messages, which may be nil, and how they are flushed.
+// Handle sets the handler for the queue's messages, which may be nil, and the flush mode.
 func (q *Queue) Handle(h Handler, f Flush) {
 	q.mu.Lock()
 	q.handler, q.flush = h, f
 	q.mu.Unlock()
 }
 
-// Message appends a message. Its number must be higher than those of all before; if it is not, or a part is longer than
-// Message says, that is a bug of the caller and panics. The parts must not change until Memory is released.
+// Message appends a message. It panics if the sequence number is not higher than all earlier ones, or if a part exceeds
+// the limit documented in type Message. The parts must not change until Memory is released.
 func (q *Queue) Message(m *Message) {
 	if len(m.Address) > maxAddress || len(m.Props) > maxProps {
 		panic("store: a part of the message is too long")
@@ -187,11 +187,11 @@ func (m *Message) release() {
 	}
 }
 
-// Settle says that the messages from from to to, as far as they are live, are done with. One that is not on
-// disk yet need not get there: its confirm can go out at once.
+// Settle marks the live messages in [from, to] as settled. A message that is not on disk yet no longer needs to be
+// written, and can be confirmed at once.
 func (q *Queue) Settle(from, to uint64) {
 	q.mu.Lock()
-	from, to = max(from, 1), min(to, q.last) // a range from 0 on disk is what Delivered says
+	from, to = max(from, 1), min(to, q.last) // on disk, a range from 0 encodes Delivered
 	if q.dropped || from > to {
 		q.mu.Unlock()
 		return
@@ -239,8 +239,8 @@ func (q *Queue) Settle(from, to uint64) {
 	}
 }
 
-// Delivered says that messages up to upTo have been at a client: a restart tells, so that those that come again
-// can be marked. It is written with the next settlements, or a little later.
+// Delivered records that the messages up to upTo have been delivered. Recovery reports this position, so that they can
+// be marked as redelivered. It is written with the next settlements, or shortly afterwards.
 func (q *Queue) Delivered(upTo uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -277,7 +277,7 @@ func (q *Queue) uncount(from, to uint64) {
 	}
 }
 
-// SetDeliveries sets how often a live message has come back. It may be less than before.
+// SetDeliveries sets the delivery count of a live message. The count may decrease.
 func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -314,7 +314,7 @@ func (q *Queue) count(seq uint64, deliveries uint32) {
 	q.counts[seq] = deliveries
 }
 
-// Deliveries calls yield for the live messages that have come back, in any order.
+// Deliveries calls yield for each live message that has a delivery count, in any order.
 func (q *Queue) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -328,12 +328,11 @@ func (q *Queue) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	}
 }
 
-// cameBack reports whether m came with a count of deliveries.
+// cameBack reports whether m was appended with a delivery count. Marks use the field for something else.
 func (m *Message) cameBack() bool { return m.Deliveries != 0 && m.Flags&FlagMark == 0 }
 
-// Submit hands what was appended to the committer. If the disk has fallen behind it returns a channel that is
-// closed when it has caught up: publishers should wait for that, elsewhere than in the queue's runner.
-// Otherwise it returns nil.
+// Submit hands the appended data to the committer. Normally it returns nil. If the disk has fallen behind, it returns a
+// channel that is closed when the disk has caught up. Publishers should wait for that, but not in the queue's runner.
 func (q *Queue) Submit() (slow <-chan struct{}) {
 	q.mu.Lock()
 	urgent := (len(q.line.waiting()) > 0 || q.elided > 0) && !q.patience.held
@@ -346,9 +345,8 @@ func (q *Queue) Submit() (slow <-chan struct{}) {
 	return q.s.Pressure()
 }
 
-// Sync calls done, on another goroutine, when everything that was settled before would survive a crash of the
-// machine. The error says that the disk could not take it; it is tried again later. It neither waits nor needs
-// Submit.
+// Sync calls done, on another goroutine, once all earlier settlements would survive a crash of the machine. An error
+// means that they could not be written; they are retried later. Sync does not block, and needs no Submit.
 func (q *Queue) Sync(done func(error)) {
 	q.mu.Lock()
 	if q.dropped {
@@ -371,36 +369,36 @@ func (q *Queue) Len() int {
 	return q.index.count
 }
 
-// Bytes returns how much of the disk the queue's live messages take.
+// Bytes returns the disk space used by the queue's live messages.
 func (q *Queue) Bytes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.index.bytes
 }
 
-// Last returns the highest number that the store has seen of this queue. The next message's must be higher.
+// Last returns the highest sequence number that the store has seen for this queue. The next one must be higher.
 func (q *Queue) Last() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.last
 }
 
-// Found is what a restart finds of a queue: its live messages, but for transient ones.
+// Found summarises the recovered messages of a queue: all live ones that are not transient.
 type Found struct {
 	Messages  int
-	Bytes     int64   // of their content
+	Bytes     int64   // size of their content
 	Expires   bool    // some of them may expire
-	Delivered uint64  // those up to here may have been at a client
-	Timed     []Timed // those marked so, in order
+	Delivered uint64  // messages up to this number may have been delivered
+	Timed     []Timed // messages with FlagTimed, in order
 }
 
-// Timed is a message whose time the queue wants to know wherever the message stands.
+// Timed is the expiry time of a message, for a queue that needs it regardless of the message's position.
 type Timed struct {
 	Seq     uint64
 	Expires int64 // Unix milliseconds
 }
 
-// Recovered returns what is there: a queue begins with it, after a restart.
+// Recovered returns the state that a queue starts with after a restart.
 func (q *Queue) Recovered() Found {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -417,8 +415,8 @@ func (q *Queue) Recovered() Found {
 	return all
 }
 
-// Count returns how many messages numbered from from to to are live, on disk or on their way there, and the
-// bytes of their content, which are about right where some are settled among very many.
+// Count returns the number of live messages in [from, to], written or not, and the bytes of their content. The bytes
+// are an estimate for the parts of a deep queue whose index is on disk.
 func (q *Queue) Count(from, to uint64) (n int, bytes int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -430,9 +428,9 @@ func (q *Queue) Count(from, to uint64) (n int, bytes int64) {
 	return n, bytes
 }
 
-// Drop forgets the queue and all its messages. It returns at once; the space is freed in the background. The queue must
-// not be used again, and its number not be given to another one. It may be called instead of the queue's runner once
-// that has stopped.
+// Drop deletes the queue and all its messages. It returns at once; the space is freed in the background. Neither the
+// queue nor its id may be used again. Once the queue's runner has stopped, another goroutine may call Drop in its
+// place.
 func (q *Queue) Drop() {
 	q.mu.Lock()
 	if q.dropped {

@@ -8,17 +8,16 @@ import (
 	"sync"
 )
 
-// ErrDamaged is inside Message.Err of a message whose record a checksum refutes.
+// ErrDamaged is wrapped by Message.Err if the message's record fails its checksum.
 var ErrDamaged = errors.New("the record is damaged")
 
-// ErrClosed is what reads get from a store that is closed.
+// ErrClosed is the error of reads from a closed store.
 var ErrClosed = errors.New("store: closed")
 
-// A readRequest is one call of Read that has not been answered; without done, it asks for a part of q's index
-// to be put to disk.
+// A readRequest is a pending call of Read. If done is nil, it is instead a request to spill q's index.
 type readRequest struct {
 	q      *Queue
-	wanted []Range // rising
+	wanted []Range // ascending
 	max    int
 	done   func([]Message, error)
 }
@@ -58,7 +57,7 @@ func (r *readQueue) next() *readRequest {
 	return req
 }
 
-// close lets readers end once the list is empty.
+// close makes the readers end once the list is empty.
 func (r *readQueue) close() {
 	r.mu.Lock()
 	r.closed = true
@@ -66,16 +65,15 @@ func (r *readQueue) close() {
 	r.mu.Unlock()
 }
 
-// Read fetches the live messages with numbers from from to to, lowest first, until they have maxBytes bytes; at
-// least one if any is live. It returns at once; a reader calls done, which must not block. A number that is
-// left out before the last one returned is not live. The messages' parts lie in buffers of Options.NewBuffer,
-// each message with a reference of its own that done's owner gives up; no other queue's messages share them.
-// The error is that the store is closed.
+// Read fetches the live messages in [from, to] in ascending order, up to maxBytes bytes, but at least one if any is
+// live. It returns at once; a reader goroutine calls done, which must not block. Numbers that are skipped before the
+// last returned message are not live. The messages' parts are in buffers from Options.NewBuffer, which are not shared
+// with other queues. Each message has its own reference, which the caller must release. The only error is ErrClosed.
 func (q *Queue) Read(from, to uint64, maxBytes int, done func([]Message, error)) {
 	q.read([]Range{{from, to}}, maxBytes, done)
 }
 
-// ReadEach is Read for the messages with the numbers in seqs, which rise.
+// ReadEach is like Read, for the messages in seqs, which must be ascending.
 func (q *Queue) ReadEach(seqs []uint64, maxBytes int, done func([]Message, error)) {
 	var wanted []Range
 	for _, seq := range seqs {
@@ -94,10 +92,10 @@ func (q *Queue) read(wanted []Range, maxBytes int, done func([]Message, error)) 
 	}
 }
 
-// lists are *[]Message that were recycled.
+// lists holds recycled *[]Message.
 var lists sync.Pool
 
-// Recycle gives back a list that Read returned, for use by a later Read.
+// Recycle makes a list from Read available for reuse by a later Read.
 func Recycle(list []Message) {
 	if cap(list) > 0 {
 		clear(list)
@@ -114,7 +112,7 @@ func listFor(n int) []Message {
 	return make([]Message, 0, n)
 }
 
-// requeue puts requests back that waited for a commit.
+// requeue passes requests that waited for a commit to the readers again.
 func (s *Store) requeue(reqs []*readRequest) {
 	if len(reqs) > 0 && !s.reads.add(reqs...) {
 		for _, r := range reqs {
@@ -125,7 +123,7 @@ func (s *Store) requeue(reqs []*readRequest) {
 	}
 }
 
-// A place is where a message that is to be read lies.
+// A place is the location of a message to be read.
 type place struct {
 	seq        uint64
 	file       *file
@@ -173,17 +171,17 @@ func (s *Store) reader() {
 	}
 }
 
-// unpin says that a reader is done with f.
+// unpin releases a reader's pin on f.
 func (s *Store) unpin(f *file) {
 	if f.pins.Add(-1) == 0 && f.count.Load() == 0 {
-		s.wakeJanitor() // it may be waiting for us to give the file up
+		s.wakeJanitor() // it may be waiting to recycle the file
 	}
 }
 
-// find looks up what the request asks for. Messages that are on disk come out as places, with a pin each on
-// their files; if none are there, those that wait for the committer are copied; if it is at them, the request
-// is parked until it is through. If the next places are on disk, paged stands for them: they are to be loaded,
-// and the request to be tried again.
+// find looks up the requested messages. Those on disk are returned as places, each with a pin on its file. If there are
+// none, messages that wait for the committer are returned as copies in out; if they are in the current commit, the
+// request is parked until that completes. If the next locations are paged out, paged is their placeholder: the caller
+// must load it and call find again.
 func (r *readRequest) find(places []place) (_ []place, out []Message, paged *chunk, parked bool) {
 	q := r.q
 	q.mu.Lock()
@@ -216,8 +214,8 @@ func (r *readRequest) find(places []place) (_ []place, out []Message, paged *chu
 	return places, out, nil, false
 }
 
-// places appends where the live messages in w lie, with a pin each on their files, as long as there is room for them in
-// bytes; the first fits always. It ends before a page, and returns what stands for it.
+// places appends the locations of the live messages in w, each with a pin on its file, while they fit into *room bytes.
+// The first always fits. It stops at a page, and returns its placeholder.
 func (x *index) places(w Range, room *int, places []place, counts map[uint64]uint32) (_ []place, paged *chunk) {
 	for i := x.at(w.From); i < len(x.chunks); i++ {
 		c := x.chunks[i]
@@ -265,12 +263,12 @@ func (s *Store) copyOf(m *Message) Message {
 }
 
 const (
-	gapMax  = 16 << 10 // bytes between two records that are read together, at most
-	spanMax = 64 << 10 // bytes that are read at once, but for larger records: one message may hold them all
+	gapMax  = 16 << 10 // largest gap between two records that are read together, in bytes
+	spanMax = 64 << 10 // limit on one read, except for a larger record: one message may retain the whole buffer
 )
 
-// together returns how many of places are to be read at once: they lie in one file, in order, close to each
-// other, and the gaps between are no larger than they are.
+// together returns how many of the first places to fetch with one read. They are in one file, in order and close
+// together, and the gaps are no larger in total than the records.
 func together(places []place) int {
 	first := places[0]
 	wanted, end := int64(first.size), int64(first.off)+int64(first.size)
@@ -286,7 +284,7 @@ func together(places []place) int {
 	return len(places)
 }
 
-// fetch reads records that lie together into one buffer and appends their messages to out.
+// fetch reads neighbouring records into one buffer, and appends their messages to out.
 func (s *Store) fetch(queue uint64, places []place, out []Message) []Message {
 	first, last := places[0], places[len(places)-1]
 	start := first.off
@@ -294,7 +292,7 @@ func (s *Store) fetch(queue uint64, places []place, out []Message) []Message {
 	span := buf.Bytes()[:last.off-start+last.size]
 	n, err := first.file.f.ReadAt(span, int64(start))
 	if n < len(span) && len(places) > 1 {
-		// One bad block is not to cost its neighbours.
+		// Read them one by one, so that a bad block does not lose its neighbours.
 		buf.Release(1)
 		for i := range places {
 			out = s.fetch(queue, places[i:i+1], out)

@@ -8,20 +8,21 @@ import (
 // A record is a header of 40 bytes and a body, padded to 8 bytes.
 //
 //	 0  mark     uint32  the low half of the segment's salt
-//	 4  crc      uint32  CRC32C of bytes 8 to 39, begun with the high half of the salt
+//	 4  crc      uint32  CRC32C of bytes 8 to 39, seeded with the high half of the salt
 //	 8  body     uint32  bytes of body
 //	12  bodyCRC  uint32  CRC32C of the body
 //	16  queue    uint64
-//	24  seq      uint64  of the message; of the first entry of a note
-//	32  type     uint8   low half: what it is; high half: hasExpiry, hasDeliveries, hasOrigin
+//	24  seq      uint64  of the message, or the first number of the first pair
+//	32  type     uint8   low half: record type; high half: hasExpiry, hasDeliveries, hasOrigin
 //	33  priority uint8
 //	34  address  uint16  bytes of the body's first part
 //	36  props    uint32  low 24 bits: bytes of its second part; high 8: the queue's flags
 //
-// The header has a checksum of its own, so that a record with a damaged body still says whose it was, and where
-// the next one begins. A message's body is its expiry (int64) and its deliveries (uint32) where the type says
-// so, the address, the properties and the content. A settlement's is pairs of uint64, first and last, or 0 and
-// up to where messages were delivered; a note's pairs of seq and deliveries.
+// The header has its own checksum, so that a record with a damaged body still identifies its queue and the start of the
+// next record. The body of a message consists of the expiry (int64), delivery count (uint32) and origin (two uint64),
+// each only if its bit is set in the type, then the address, the properties and the content. The body of a settlement
+// consists of pairs of uint64: the first and last settled number, or 0 and the highest delivered number. Delivery
+// counts are pairs of seq and count.
 const (
 	recordHeader = 40
 	recordAlign  = 8
@@ -39,7 +40,7 @@ const (
 
 	maxAddress = 1<<16 - 1
 	maxProps   = 1<<24 - 1
-	pairsMax   = 4096 // of one record
+	pairsMax   = 4096 // limit on the pairs in one record
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -53,10 +54,10 @@ type header struct {
 	props         uint32
 }
 
-// size returns the record's bytes without padding.
+// size returns the record's size without padding.
 func (h *header) size() int { return recordHeader + int(h.body) }
 
-// padded returns how many bytes n take with their padding.
+// padded rounds n up to a multiple of recordAlign.
 func padded(n int) int { return (n + recordAlign - 1) &^ (recordAlign - 1) }
 
 // prefix returns how many bytes of a message's body precede its address.
@@ -86,14 +87,14 @@ func (h *header) put(b []byte, salt uint64) {
 	stamp(b, salt)
 }
 
-// stamp makes an encoded header one of the segment with the given salt.
+// stamp sets the mark and checksum of an encoded header for the file with the given salt.
 func stamp(b []byte, salt uint64) {
 	le := binary.LittleEndian
 	le.PutUint32(b, uint32(salt))
 	le.PutUint32(b[4:], crc32.Update(uint32(salt>>32), castagnoli, b[8:recordHeader]))
 }
 
-// parse reads a header; ok is false if it is not one of the segment with the given salt, or makes no sense.
+// parse decodes a header. ok is false if it is invalid, or does not belong to the file with the given salt.
 func (h *header) parse(b []byte, salt uint64) (ok bool) {
 	le := binary.LittleEndian
 	if len(b) < recordHeader || le.Uint32(b) != uint32(salt) ||
@@ -116,7 +117,7 @@ func (h *header) parse(b []byte, salt uint64) (ok bool) {
 	return false
 }
 
-// message takes a message's parts out of its record's body. They are slices of it.
+// message decodes the body of a message record into m. The parts of m are slices of body.
 func (h *header) message(body []byte, m *Message) {
 	le := binary.LittleEndian
 	*m = Message{Seq: h.seq, Priority: h.priority, Flags: h.flags}
@@ -152,7 +153,7 @@ func headerOf(queue uint64, m *Message) header {
 	return h
 }
 
-// appendPrefix appends what precedes the address in the body of m's record.
+// appendPrefix appends the optional fields that precede the address in the body of m's record.
 func (m *Message) appendPrefix(b []byte) []byte {
 	if m.Expires != 0 {
 		b = binary.LittleEndian.AppendUint64(b, uint64(m.Expires))
@@ -167,7 +168,7 @@ func (m *Message) appendPrefix(b []byte) []byte {
 	return b
 }
 
-// payload returns the bytes of m's parts.
+// payload returns the total size of m's parts.
 func (m *Message) payload() int {
 	n := len(m.Address) + len(m.Props) + len(m.Body)
 	for _, p := range m.More {
@@ -176,13 +177,13 @@ func (m *Message) payload() int {
 	return n
 }
 
-// recordSize returns the bytes of m's record without padding.
+// recordSize returns the size of m's record without padding.
 func recordSize(m *Message) int {
 	h := headerOf(0, m)
 	return h.size()
 }
 
-// appendPairs appends a record of pairs: ranges or notes.
+// appendPairs appends a record of pairs: settled ranges or delivery counts.
 func appendPairs(b []byte, salt, queue uint64, typ uint8, pairs []Range) []byte {
 	at := len(b)
 	b = append(b, make([]byte, recordHeader)...)
@@ -201,7 +202,7 @@ func appendPairs(b []byte, salt, queue uint64, typ uint8, pairs []Range) []byte 
 	return b
 }
 
-// pairs reads the body of a record of pairs.
+// pairs decodes the body of a record of pairs, and appends them to dst.
 func pairs(dst []Range, body []byte) []Range {
 	for ; len(body) >= 16; body = body[16:] {
 		dst = append(dst, Range{binary.LittleEndian.Uint64(body), binary.LittleEndian.Uint64(body[8:])})

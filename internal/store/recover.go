@@ -10,33 +10,33 @@ import (
 	"time"
 )
 
-// A Report says what Open found.
+// A Report describes the result of recovery by Open.
 type Report struct {
 	Queues   int
-	Messages int   // live
-	Bytes    int64 // of their records
-	Sealed   int   // files read by their footers
+	Messages int   // live messages
+	Bytes    int64 // size of their records
+	Sealed   int   // files of which only the footer was read
 	Scanned  int   // files read record by record
-	Torn     int   // writes at the end of a file that a crash cut short: nothing of them was promised
-	// ManifestLost says that both manifests are damaged. Messages that were settled long ago may be back.
+	Torn     int   // writes at the end of a file that a crash cut short; none of them was confirmed
+	// ManifestLost reports that both manifests are damaged. Messages that were settled long ago may reappear.
 	ManifestLost bool
 	Damaged      []Damage
 	New          bool // there was no store in dir
 	Took         time.Duration
 }
 
-// Damage is what was lost in one place.
+// Damage describes data that was lost in one place.
 type Damage struct {
 	Queue    uint64
-	Known    bool  // Queue and Messages are known; else Bytes of any queues are lost
-	Messages int   // settlements that are lost count as none: their messages are back
-	Bytes    int64 // of the file that no checksum vouches for
+	Known    bool  // Queue and Messages are valid; otherwise the lost Bytes may belong to any queue
+	Messages int   // lost messages; lost settlements are not counted, and their messages reappear
+	Bytes    int64 // bytes of the file that fail their checksum
 	File     string
 	Err      error
 }
 
-// Open opens the store in dir, or makes an empty one. Damaged records do not keep it from opening; the report
-// says what is lost. An error is that the disk cannot be read or written.
+// Open opens the store in dir, or creates an empty one. Damaged records are not an error: the report lists the losses.
+// An error means that the disk cannot be read or written.
 func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	begin := time.Now()
 	s := &Store{
@@ -61,16 +61,16 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	return s, r.report, nil
 }
 
-// recovery rebuilds the index from the files. It is the reverse of commit, and relies on its order:
+// recovery rebuilds the index from the files. It relies on the order in which commits are written:
 //
-//   - Extents come first. The manifest says which of their messages live.
-//   - Then the log is played again, oldest segment first: a message lives from its record to its settlement. As the log
-//     is freed from its old end only, a settlement cannot be gone while its message is still there.
-//   - A segment that was sealed has a footer and is not read in full. Any other is read record by record; a salt tells
-//     its records from those that the file held when it was used before.
-//   - Damage at the end of the last segment is a write that a crash cut short. Its sync had not returned, so nothing of
-//     it was confirmed. Damage elsewhere is the disk's fault: it costs messages, and is reported.
-//   - What was read may be in the page cache only, so it is synced before it counts as stored.
+//   - Extents are read first. The manifest lists their live messages.
+//   - Then the log is replayed, oldest segment first. A message is live from its record to its settlement. The log is
+//     freed only from its oldest end, so a settlement cannot be gone while its message is still there.
+//   - Of a sealed segment only the footer is read. Any other segment is read record by record; the salt distinguishes
+//     its records from those of an earlier use of the file.
+//   - Damage at the end of the last segment is a write that a crash cut short. Its sync had not returned, so none of it
+//     was confirmed. Damage elsewhere is a disk fault: it loses messages, and is reported.
+//   - Scanned data may exist only in the page cache, so it is synced before it counts as stored.
 type recovery struct {
 	s        *Store
 	report   *Report
@@ -122,7 +122,7 @@ func (r *recovery) run() error {
 	return nil
 }
 
-// openFiles opens all files and finds out what each is.
+// openFiles opens and classifies all files.
 func (r *recovery) openFiles() error {
 	s := r.s
 	names, err := s.fs.List(s.dir)
@@ -163,7 +163,7 @@ func (r *recovery) openFiles() error {
 	return nil
 }
 
-// sort puts f among the extents, the log's segments or those that are not needed.
+// sort classifies f as an extent, a segment of the log, or an obsolete file.
 func (r *recovery) sort(f *file) error {
 	s := r.s
 	h, ok, err := readHead(f.f)
@@ -174,9 +174,9 @@ func (r *recovery) sort(f *file) error {
 		if used, err := hasData(f); err != nil {
 			return err
 		} else if used {
-			err := errors.New("the file does not say what it is")
+			err := errors.New("no valid file header")
 			r.report.Damaged = append(r.report.Damaged, Damage{File: f.name, Bytes: f.size, Err: err})
-			return nil // left alone
+			return nil // leave the file untouched
 		}
 		s.gone = append(s.gone, f)
 		return nil
@@ -199,7 +199,7 @@ func (r *recovery) sort(f *file) error {
 	return nil
 }
 
-// hasData reports whether a file whose blocks do not say what it is was ever used.
+// hasData reports whether a file without a valid head was ever used.
 func hasData(f *file) (bool, error) {
 	b := make([]byte, min(dataStart, f.size))
 	if n, err := f.f.ReadAt(b, 0); n < len(b) {
@@ -213,7 +213,7 @@ func hasData(f *file) (bool, error) {
 	return false, nil
 }
 
-// read calls yield for each record of f, from its footer if it has one, and leaves f sealed if it can.
+// read calls yield for each record of f, from its footer if it has one. It seals an unsealed file if possible.
 func (r *recovery) read(f *file, last bool, yield func(*entry)) error {
 	h := r.heads[f]
 	if h.end != 0 {
@@ -275,7 +275,7 @@ func (r *recovery) damaged(f *file, d damage) {
 	r.report.Damaged = append(ds, x)
 }
 
-// extent takes in an extent's messages, as far as the manifest says that they live.
+// extent indexes the messages of an extent that the manifest lists as live.
 func (r *recovery) extent(f *file) error {
 	all := r.report.ManifestLost || f.state.all
 	live, out := newCursor(f.state.live), newCursor(f.state.out)
@@ -302,14 +302,14 @@ func (r *recovery) extent(f *file) error {
 	return err
 }
 
-// insert puts a message into the index, unless it is one that a restart forgets.
+// insert adds a message to the index, unless it is transient.
 func (r *recovery) insert(q *Queue, f *file, e *entry) {
 	if e.flags&FlagTransient != 0 {
 		return
 	}
 	x := &q.index
 	if n := len(x.chunks); n > x.head && e.seq <= x.chunks[n-1].last() {
-		x.cut, x.mixed = true, true // arrange sees to the order
+		x.cut, x.mixed = true, true // arrange restores the order
 	}
 	x.insert(e.seq, f, e.off, e.size, e.head)
 	if q.inFile != f.id {
@@ -335,7 +335,7 @@ func (r *recovery) insert(q *Queue, f *file, e *entry) {
 	}
 }
 
-// settle makes messages dead. Pages that are settled in part are loaded, so that what the rest takes is known exactly.
+// settle replays a settlement. It first loads pages that are settled only in part, so that the sizes stay exact.
 func (r *recovery) settle(q *Queue, p Range) {
 	x := &q.index
 	for _, end := range [...]uint64{p.From, p.To} {
@@ -349,9 +349,8 @@ func (r *recovery) settle(q *Queue, p Range) {
 	q.account()
 }
 
-// arrange brings chunks that were inserted file by file into order. Where they overlap, because extents were
-// merged, each message is inserted again; one that lies in two files, because one of them could not be given
-// up, is taken from the first.
+// arrange sorts the chunks that were inserted file by file. If they overlap, because extents were merged, all messages
+// are inserted again. A message can be in two files if the source of a copy could not be freed; then the first is used.
 func (r *recovery) arrange(q *Queue) {
 	x := &q.index
 	if at := q.found; at != nil {
@@ -399,11 +398,11 @@ func (r *recovery) arrange(q *Queue) {
 	r.s.spill(q, true)
 }
 
-// segment applies a segment of the log.
+// segment replays a segment of the log.
 func (r *recovery) segment(f *file, last bool) error {
 	s := r.s
 	var q *Queue
-	var hole int64 // where damage begins
+	var hole int64 // offset of the latest damage; 0: none
 	var behind []*Queue
 	err := r.read(f, last, func(e *entry) {
 		if e.typ == typeHole {
@@ -461,7 +460,7 @@ func (r *recovery) segment(f *file, last bool) error {
 	return err
 }
 
-// close closes what Open has opened, after an error.
+// close closes the files that Open has opened, after an error.
 func (r *recovery) close() error {
 	errs := []error{r.s.manifest.close()}
 	for _, f := range r.all {

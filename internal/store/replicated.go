@@ -8,21 +8,21 @@ import (
 	"slices"
 )
 
-// The log of a replicated queue needs more than others. Such a log tells others up to where it has everything,
-// so nothing may be missing between two messages that it has.
+// This file has the additions for replicated queues. Such a queue reports to other nodes up to which number its log is
+// complete, so no message may be missing between two that the log has.
 
-// FlagMark is for messages that say something about the log itself. They have no content; a restart tells of
-// them, see Marks.
+// FlagMark identifies marks: messages without content that hold metadata about the log itself. Recovery reports them,
+// see Marks.
 const FlagMark = 1 << 5
 
-// A Mark is what a message with FlagMark says, in its fields Expires and Deliveries.
+// A Mark is the data of a message with FlagMark. Value is stored in its field Expires, and Count in Deliveries.
 type Mark struct {
 	Seq   uint64
 	Value int64
 	Count uint32
 }
 
-// Marks returns the live marks that a restart found, in order. It is to be called once, before anything is appended.
+// Marks returns the live marks that recovery found, in order. It must be called only once, before anything is appended.
 func (q *Queue) Marks() (out []Mark) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -30,7 +30,7 @@ func (q *Queue) Marks() (out []Mark) {
 	if f == nil {
 		return nil
 	}
-	// A restart reads extents in any order.
+	// Recovery reads the extents in any order.
 	slices.SortFunc(f.marks, func(a, b Mark) int { return cmp.Compare(a.Seq, b.Seq) })
 	for _, m := range f.marks {
 		if _, ok := q.index.find(m.Seq); ok && (len(out) == 0 || out[len(out)-1].Seq < m.Seq) {
@@ -42,8 +42,8 @@ func (q *Queue) Marks() (out []Mark) {
 	return out
 }
 
-// Whole returns up to which number a restart has found all that was appended and not settled. A crash may keep
-// a later part of the last commit and lose an earlier one.
+// Whole returns the sequence number up to which recovery found every unsettled message. It can be lower than Last,
+// because a crash may keep a later part of the last commit and lose an earlier one.
 func (q *Queue) Whole() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -53,24 +53,25 @@ func (q *Queue) Whole() uint64 {
 	return q.last
 }
 
-// A gap is where messages may be missing.
+// A gap is a damaged part of a file in which messages may be missing.
 type gap struct {
 	known  bool
-	before uint64 // the last number before it
-	file   uint64 // id of the file that it is in
+	before uint64 // last sequence number before the gap
+	file   uint64 // id of the file
 	off    int64
 }
 
-// doubtful is how close to the end of a file damage must be to be a write that a crash cut short, bytes: two
-// commits. What lies before was synced, so it is the disk's fault and has cost those messages only.
+// doubtful returns the distance in bytes from the end of a file within which damage may be a torn write: two commits.
+// Earlier data was synced, so damage there is a disk fault that has lost only the affected messages.
 func (s *Store) doubtful() int64 { return 2 * int64(s.opt.CommitMax) }
 
-// checkGap notes whether e, the next message of q, stands behind a part of f that is damaged, which begins at hole.
+// checkGap updates q's gap for e, its next message in f. hole is the offset of damage earlier in f, or 0. It reports
+// whether it has recorded a new gap.
 func (q *Queue) checkGap(e *entry, f *file, hole int64) (new bool) {
 	known := q.found != nil && q.found.gap.known
 	switch {
 	case known && q.found.gap.file != f.id && e.flags&FlagMark != 0:
-		q.found.gap = gap{} // the writer of the mark knew of it
+		q.found.gap = gap{} // the mark was written after a recovery that saw the gap
 	case !known && hole > 0:
 		q.atStart().gap = gap{true, q.last, f.id, hole}
 		return true
@@ -78,39 +79,39 @@ func (q *Queue) checkGap(e *entry, f *file, hole int64) (new bool) {
 	return false
 }
 
-// Chain has everything fail that follows a message that failed, until Mend is called.
+// Chain sets the queue to fail all messages after a failed one, until Mend is called.
 func (q *Queue) Chain() {
 	q.mu.Lock()
 	q.chained = true
 	q.mu.Unlock()
 }
 
-// Mend ends what Chain is for: messages appended from now on are written again. Those before fail, if they were
-// not written.
+// Mend ends a chain of failures: messages appended from now on are written again. Earlier ones that are not written yet
+// still fail.
 func (q *Queue) Mend() {
 	q.mu.Lock()
 	q.doomed = q.last
 	q.mu.Unlock()
 }
 
-// errChained is why messages fail that follow one that did.
+// errChained is the error of messages that fail because an earlier one did.
 var errChained = errors.New("store: a message before this one could not be written")
 
-// broke notes that messages of q have failed with err. q.mu is held.
+// broke starts a chain of failures, if q is chained, after messages have failed with err. q.mu is held.
 func (q *Queue) broke(err error) {
 	if q.chained && err != errChained {
 		q.doomed = math.MaxUint64
 	}
 }
 
-// Fails reports whether the disk cannot be written at the moment, as Options.Alarm said.
+// Fails reports whether AlarmFailed is on: the disk cannot be written at the moment.
 func (s *Store) Fails() bool {
 	s.alarms.mu.Lock()
 	defer s.alarms.mu.Unlock()
 	return s.alarms.on[AlarmFailed]
 }
 
-// Live returns the numbers of the live messages, on disk or on their way there, in order.
+// Live returns the sequence numbers of the live messages, written or not, in order.
 func (q *Queue) Live() (out []Range) {
 	q.each(1, func(r Range) bool {
 		if n := len(out); n > 0 && out[n-1].To+1 == r.From {
@@ -132,7 +133,7 @@ func (q *Queue) First(from uint64) (seq uint64, ok bool) {
 	return seq, ok
 }
 
-// each calls yield for the live numbers from from on, in order, as runs of which some may follow each other.
+// each calls yield for the live numbers starting at from, in order, as ranges. Adjacent ranges are not always merged.
 func (q *Queue) each(from uint64, yield func(Range) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -166,8 +167,7 @@ func (c *chunk) each(from uint64, yield func(Range) bool) bool {
 	return true
 }
 
-// Timed returns when those of the live messages expire that are marked with FlagTimed, in order. As Times it
-// may take long.
+// Timed returns the expiry times of the live messages with FlagTimed, in message order. It is as slow as Times.
 func (q *Queue) Timed() []Timed {
 	return q.times(func(flags uint8) bool { return flags&FlagTimed != 0 })
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// A listener is a handler that remembers.
+// A listener is a handler that records the outcomes.
 type listener struct {
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -50,8 +50,8 @@ func reopen(t *testing.T, disk *storetest.Disk) *store.Store {
 	return s
 }
 
-// The power is cut between a write and its sync. Up to where the store says that a queue is whole, nothing is
-// missing, and that is at least as far as it had said that messages are durable.
+// After a power cut between a write and its sync, no message up to Whole is missing, and Whole covers all messages that
+// were reported as durable.
 func TestWhole(t *testing.T) {
 	gaps := 0
 	each(t, func(t *testing.T, seed uint64) {
@@ -119,7 +119,7 @@ func TestWhole(t *testing.T) {
 	}
 }
 
-// After a failure nothing is stored before Mend, and everything behind it.
+// After a failure no message is stored until Mend is called, and all later ones are.
 func TestChain(t *testing.T) {
 	disk := storetest.New(1)
 	s := reopen(t, disk)

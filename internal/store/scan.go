@@ -7,23 +7,23 @@ import (
 	"io"
 )
 
-// A scanner walks the records of a file that has no footer, or not one to be believed. What no checksum vouches for it
-// reports and steps over: by the record's length if its header is sound, else by looking for the next header.
+// A scanner walks the records of a file without a valid footer. It reports and skips data that fails its checksum: by
+// the record's length if the header is valid, otherwise by searching for the next header.
 type scanner struct {
 	f     File
 	salt  uint64
-	limit int64 // records end here at the latest
-	end   int64 // behind the last record, once run has returned
+	limit int64 // upper bound of the records' end
+	end   int64 // end of the last valid record, set by run
 	err   error // the first read error
 
-	buf []byte // of the file, from at
+	buf []byte // file contents from offset at
 	at  int64
 }
 
-// damage is a part of a file that a checksum refutes.
+// damage is a part of a file that fails its checksum.
 type damage struct {
-	queue, seq uint64 // whose it was, if known
-	known      bool   // the header was sound: it was one record
+	queue, seq uint64 // set if known is true
+	known      bool   // the header was valid, so this is a single record
 	typ        uint8
 	off, size  int64
 }
@@ -47,8 +47,8 @@ func (sc *scanner) view(off int64, n int) []byte {
 	return b[:min(n, len(b))]
 }
 
-// run calls yield for each sound record and bad for each damaged part that a sound record follows, in order; torn then
-// tells of what was damaged behind the last sound record.
+// run calls yield for each valid record, and bad for each damaged part that precedes a valid record, in file order. It
+// returns the damaged parts after the last valid record.
 func (sc *scanner) run(yield func(*entry), bad func(damage)) (torn []damage) {
 	var ps []Range
 	for off := int64(dataStart); off+recordHeader <= sc.limit; {
@@ -107,7 +107,7 @@ func (sc *scanner) run(yield func(*entry), bad func(damage)) (torn []damage) {
 	return torn
 }
 
-// find returns where the next sound header lies at or behind off, -1 if nowhere.
+// find returns the offset of the next valid header at or after off, or -1 if there is none.
 func (sc *scanner) find(off int64) int64 {
 	var mark [4]byte
 	binary.LittleEndian.PutUint32(mark[:], uint32(sc.salt))

@@ -2,25 +2,25 @@ package store
 
 import "time"
 
-// A schedule is what the committer decides by what it does next. Its times are those of what is put off; zero:
-// nothing is.
+// A schedule is the input from which the committer chooses its next task. The times are the deadlines of deferred work;
+// zero means that there is none.
 type schedule struct {
-	work    bool // something waits to be written
-	urgent  bool // somebody waits for that
-	closing bool // the store closes: nothing is put off any more
+	work    bool // there is data to write
+	urgent  bool // a publisher or a Sync call waits for it
+	closing bool // the store is closing: nothing is deferred any more
 
-	settleAt time.Time // write settlements, which wait for company
-	lookAt   time.Time // look again at messages that patience leaves alone
-	syncAt   time.Time // sync what was written without
-	coolAt   time.Time // give memory back, see Store.cool
-	probeAt  time.Time // try a disk that has failed; until then only what is urgent is written, and refused
+	settleAt time.Time // write the settlements that wait for messages to share a commit with
+	lookAt   time.Time // check the messages that patience holds back
+	syncAt   time.Time // sync the data that was written without a sync
+	coolAt   time.Time // release memory, see Store.cool
+	probeAt  time.Time // retry a failed disk; until then only urgent work is handled, by failing it
 }
 
-// A task is what the committer does next.
+// A task is a step of the committer.
 type task uint8
 
 const (
-	taskWait task = iota // until something urgent comes, or until a time
+	taskWait task = iota // sleep until there is urgent work, or until a deadline
 	taskWrite
 	taskSync
 	taskCool
@@ -28,7 +28,7 @@ const (
 	taskFinish
 )
 
-// next returns what is to be done now, and for taskWait until when.
+// next returns the task to run now and, for taskWait, the deadline.
 func (s *schedule) next(now time.Time) (what task, until time.Time) {
 	due := func(at time.Time) bool { return !at.IsZero() && !now.Before(at) }
 	broken := !s.probeAt.IsZero() && now.Before(s.probeAt)
@@ -51,7 +51,7 @@ func (s *schedule) next(now time.Time) (what task, until time.Time) {
 		}
 	}
 	if broken {
-		until = s.probeAt // all else would only fail again
+		until = s.probeAt // any earlier attempt would only fail again
 	}
 	return taskWait, until
 }

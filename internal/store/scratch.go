@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// A scratch is a file for what a restart makes anew: the pages of deep queues' indexes. It is never synced, and
-// its name is taken away as soon as it is open, so that it goes with the process however that ends. Room in it
-// is given in blocks and used again; when nothing is left in it the file is closed.
+// A scratch is the temporary file for the index pages of deep queues, which recovery can rebuild. It is never synced,
+// and is unlinked right after opening, so that it disappears however the process ends. Space is allocated in blocks and
+// reused. The file is closed when it is empty.
 type scratch struct {
 	// immutable
 	fs   FS
@@ -17,18 +17,18 @@ type scratch struct {
 	mu   sync.Mutex // guards the fields below
 	f    File       // nil until it is needed
 	end  int64
-	free [][]int64 // where there is room for so many blocks, less one
-	used int       // pages in it
+	free [][]int64 // free[n-1] has the offsets of free runs of n blocks
+	used int       // number of pages in the file
 }
 
-// pages returns how many are in it.
+// pages returns the number of pages in the file.
 func (s *scratch) pages() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.used
 }
 
-// put writes a page's places.
+// put writes b, the encoded locations of p.
 func (s *scratch) put(p *page, b []byte) error {
 	f, err := s.room(p)
 	if err != nil {
@@ -40,7 +40,7 @@ func (s *scratch) put(p *page, b []byte) error {
 	return nil
 }
 
-// room gives p a place, and returns the file.
+// room allocates space for p, and returns the file, which it opens if necessary.
 func (s *scratch) room(p *page) (File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +70,7 @@ func blocks(p *page) int { return (p.size + blockSize - 1) / blockSize }
 
 var errNoScratch = errors.New("store: the scratch file is closed")
 
-// get reads a page's places. One that was released meanwhile may read as anything.
+// get reads the encoded locations of p. If p is released meanwhile, the result may be garbage.
 func (s *scratch) get(p *page) ([]byte, error) {
 	s.mu.Lock()
 	f := s.f
@@ -85,7 +85,7 @@ func (s *scratch) get(p *page) ([]byte, error) {
 	return b, nil
 }
 
-// release gives the room of pages back.
+// release frees the space of pages.
 func (s *scratch) release(pages ...*page) error {
 	s.mu.Lock()
 	for _, p := range pages {
@@ -104,7 +104,7 @@ func (s *scratch) release(pages ...*page) error {
 	return nil
 }
 
-// close closes the file if nothing is in it.
+// close closes the file if it is empty.
 func (s *scratch) close() error {
 	s.mu.Lock()
 	f := s.f

@@ -23,7 +23,7 @@ var (
 	seed  = flag.Uint64("seed", 0, "run this seed only")
 )
 
-// each runs f for the seeds asked for.
+// each runs f for the requested seeds.
 func each(t *testing.T, f func(t *testing.T, seed uint64)) {
 	if *seed != 0 {
 		f(t, *seed)
@@ -38,7 +38,7 @@ func each(t *testing.T, f func(t *testing.T, seed uint64)) {
 	}
 }
 
-// small are options with which little traffic goes through all that a store does.
+// small returns options with which little traffic exercises every part of the store.
 func small() store.Options {
 	store.SmallPages()
 	return store.Options{
@@ -48,7 +48,7 @@ func small() store.Options {
 	}
 }
 
-// A sim is a store on a disk that is cut off now and then, and a naive model of what it must hold.
+// A sim is a store on a disk with occasional power cuts, and a naive model of its expected contents.
 type sim struct {
 	t      *testing.T
 	seed   uint64
@@ -79,7 +79,7 @@ type simMsg struct {
 	deliveries uint32
 	recounted  bool   // deliveries may be behind
 	settled    bool   // by us
-	before     uint64 // the message submitted after its settlement: when that is durable, so is the settlement
+	before     uint64 // next message submitted after the settlement; once it is durable, so is the settlement
 	maybe      bool   // Failed: it may be there or not
 }
 
@@ -105,7 +105,7 @@ func (q *simQueue) Failed(upTo uint64, err error) {
 	q.changed.Broadcast()
 }
 
-// body is what message seq of queue id holds: bytes that tell whose they are.
+// body returns the content of message seq of queue id, which identifies the message.
 func body(id, seq uint64) []byte {
 	n := int((id*31 + seq*17) % 1500)
 	if (id+seq)%97 == 0 {
@@ -184,7 +184,7 @@ func (s *sim) addQueue() {
 	s.queues = append(s.queues, q)
 }
 
-// transient says which messages a restart is to forget.
+// transient reports whether recovery must discard a message.
 func transient(seq uint64) bool { return seq%50 == 7 }
 
 // step does something at random.
@@ -270,7 +270,7 @@ func (s *sim) settle(q *simQueue, from, to uint64) {
 	}
 }
 
-// wait lets the store get through with what q has submitted.
+// wait waits until the store has processed everything that q has submitted.
 func (s *sim) wait(q *simQueue) {
 	q.q.Submit()
 	q.mu.Lock()
@@ -364,7 +364,7 @@ func (s *sim) crash(clean bool) *store.Report {
 	return report
 }
 
-// recovered compares a queue with the model and returns the model of what it is now.
+// recovered compares a queue with the model, and returns a model of its current state.
 func (s *sim) recovered(old *simQueue, upTo uint64, clean bool) *simQueue {
 	q := &simQueue{id: old.id, q: s.store.Queue(old.id), msgs: map[uint64]*simMsg{}, next: old.next}
 	q.changed = sync.NewCond(&q.mu)
@@ -445,7 +445,7 @@ func (s *sim) all(q *simQueue) iter.Seq[store.Message] {
 	}
 }
 
-// The power is cut at random moments. What was durable is there, in order; what was settled and durably so is not.
+// The power is cut at random moments. Durable messages survive, in order; durably settled ones do not reappear.
 func TestPowerCut(t *testing.T) {
 	each(t, func(t *testing.T, seed uint64) {
 		s := newSim(t, seed)
@@ -487,7 +487,7 @@ func TestFaults(t *testing.T) {
 	})
 }
 
-// The same where it is mostly the manifest that cannot be written, while the log goes on.
+// The same when most failures are writes of the manifest, while the log keeps working.
 func TestManifestFaults(t *testing.T) {
 	each(t, func(t *testing.T, seed uint64) {
 		s := newSim(t, seed)
@@ -504,7 +504,7 @@ func TestManifestFaults(t *testing.T) {
 	})
 }
 
-// failing runs s, twice until the power is cut, on a disk whose operations fail when fails says so.
+// failing runs s until a power cut, twice, on a disk whose operations fail when fails returns true.
 func (s *sim) failing(fails func(storetest.Op) bool) {
 	s.faults = true
 	s.open()

@@ -6,22 +6,22 @@ import (
 	"slices"
 )
 
-// deepBytes is what a large chunk takes.
+// deepBytes is the memory used by a large chunk.
 const deepBytes = 64 + 16*chunkMax
 
-// loadsMax is how many pages of a queue are loaded before it is looked for those that can go back to disk.
+// loadsMax is the number of page loads after which a queue's whole index is checked for parts to spill again.
 const loadsMax = 64
 
-// crowded reports whether a part of q's index may go to disk: all indexes together take too much, and q has
-// more than the two pages at its ends, which stay because they are used next. q.mu is held.
+// crowded reports whether a part of q's index may be spilled: all indexes together exceed their limit, and q has at
+// least a page besides the two at its ends. Those stay in memory, because they are used next. q.mu is held.
 func (q *Queue) crowded() bool {
 	return q.index.deep >= 3*pageChunks && q.s.indexBytes.Load() > q.s.opt.IndexMax
 }
 
-// toSpill reports whether q has grown by enough since it was last spilled. q.mu is held.
+// toSpill reports whether q has grown enough since its last spill to need another one. q.mu is held.
 func (q *Queue) toSpill() bool { return q.index.fresh >= 2*pageChunks && q.crowded() && !q.spilling }
 
-// account tells the store how much memory the index takes. q.mu is held.
+// account updates Store.indexBytes with the memory used by q's index. q.mu is held.
 func (q *Queue) account() {
 	if d := q.index.deep - q.counted; d != 0 {
 		q.s.indexBytes.Add(int64(d) * deepBytes)
@@ -29,8 +29,9 @@ func (q *Queue) account() {
 	}
 }
 
-// spill writes places of q's index to disk while there is reason to: those behind the last page, or with all, any. What
-// cannot be written stays in memory. A reader calls it, or the janitor, or a restart.
+// spill writes pages of q's index to disk for as long as q is crowded. It considers only the chunks after the last
+// page, unless all is set. Chunks that cannot be written stay in memory. It is called by readers, the janitor and
+// recovery.
 func (s *Store) spill(q *Queue, all bool) {
 	var buf []byte
 	for more := true; more; {
@@ -72,8 +73,8 @@ func (s *Store) spill(q *Queue, all bool) {
 	}
 }
 
-// spillable returns chunks that follow each other, to make a page of: the first such ones behind the last page,
-// or with all, behind the head. Those at the ends stay, because they are used next.
+// spillable returns the first run of consecutive chunks that can form a page, or nil. The search starts after the last
+// page, or at the head if all is set. The chunks at both ends are excluded, because they are used next.
 func (x *index) spillable(all bool) []*chunk {
 	if x.mixed {
 		return nil
@@ -84,7 +85,7 @@ func (x *index) spillable(all bool) []*chunk {
 	}
 	n := 0
 	for ; i < len(x.chunks)-pageChunks; i++ {
-		if c := x.chunks[i]; c == nil || c.page != nil { // a page, or about to be one
+		if c := x.chunks[i]; c == nil || c.page != nil { // already a page, or being spilled
 			n = 0
 		} else if n++; n == pageChunks {
 			return slices.Clone(x.chunks[i+1-n : i+1])
@@ -93,7 +94,7 @@ func (x *index) spillable(all bool) []*chunk {
 	return nil
 }
 
-// replace puts p in the place of the chunks that it was made of. It returns false if they have changed.
+// replace replaces the chunks that p was built from with a placeholder. It returns false if they have changed.
 func (x *index) replace(p *page) bool {
 	if p.stale {
 		return false
@@ -116,7 +117,7 @@ func (x *index) replace(p *page) bool {
 	return true
 }
 
-// keep gives up making p.
+// keep cancels the spill of p; its chunks stay in memory.
 func (x *index) keep(p *page) {
 	for _, c := range x.chunks[x.head:] {
 		if c != nil && c.page == p {
@@ -125,7 +126,7 @@ func (x *index) keep(p *page) {
 	}
 }
 
-// unpage stops a page from being made of c, which is about to change.
+// unpage invalidates a running spill of c, which is about to change.
 func (c *chunk) unpage() {
 	if c.page != nil {
 		c.page.stale = true
@@ -133,21 +134,21 @@ func (c *chunk) unpage() {
 	}
 }
 
-// A placed is a message and where its record lies.
+// A placed is the location of a message's record within its file.
 type placed struct {
 	seq             uint64
 	off, size, head uint32
 }
 
-// load brings the places of a page back into memory: c stands for it in q's index. The caller needs them:
-// readers, the janitor, a restart.
+// load reads the locations of a page back into memory; c is its placeholder in q's index. It is called by readers, the
+// janitor and recovery.
 func (s *Store) load(q *Queue, c *chunk) {
 	found := s.places(q, c)
 	q.mu.Lock()
 	i := q.index.seek(c.base)
 	if i == len(q.index.chunks) || q.index.chunks[i] != c {
 		q.mu.Unlock()
-		return // somebody else was first, or all of it is settled
+		return // another goroutine has loaded the page, or all of it is settled
 	}
 	lost := q.index.unfold(i, found)
 	q.account()
@@ -162,7 +163,7 @@ func (s *Store) load(q *Queue, c *chunk) {
 	}
 }
 
-// places reads where the messages of a page lie. Some may be settled.
+// places reads the locations of a page's messages. Some of them may have been settled since.
 func (s *Store) places(q *Queue, c *chunk) (found []placed) {
 	b, err := s.scratch.get(c.page)
 	if err != nil || crc32.Checksum(b, castagnoli) != c.page.crc {
@@ -172,10 +173,10 @@ func (s *Store) places(q *Queue, c *chunk) (found []placed) {
 	return found
 }
 
-// search finds the places of a page that cannot be read, in the files that the messages lie in.
+// search rebuilds the locations of an unreadable page from the files that hold its messages.
 func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 	q.mu.Lock()
-	if q.dropped { // the page is the janitor's by now, see bury
+	if q.dropped { // the janitor owns the page now, see bury
 		q.mu.Unlock()
 		return nil
 	}
@@ -187,7 +188,7 @@ func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 	}
 	q.mu.Unlock()
 	for _, t := range files {
-		// Messages that an error hides are lost, and reported with the rest.
+		// Messages that are missed because of a read error are lost, and reported like any others that are not found.
 		_ = t.file.entries(func(e *entry) {
 			if e.typ == typeMessage && e.queue == q.id && p.live.holds(e.seq) && p.part(e.seq).file == t.file {
 				found = append(found, placed{e.seq, e.off, e.size, e.head})
@@ -199,11 +200,11 @@ func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 	return slices.CompactFunc(found, func(a, b placed) bool { return a.seq == b.seq })
 }
 
-// unfold puts chunks with the places found in place of the page at position i, and returns how many live
-// messages were not found. What is known on average only of what was settled meanwhile is set right.
+// unfold replaces the page at position i with chunks for the locations in found, and returns the number of live
+// messages that are not in found. It also corrects the sizes that settlePage has estimated.
 func (x *index) unfold(i int, found []placed) (lost int) {
 	p := x.chunks[i].page
-	y := index{count: chunkMax} // so that it makes large chunks
+	y := index{count: chunkMax} // makes insert use large chunks
 	for r := range p.live.runs() {
 		for len(found) > 0 && found[0].seq <= r.To {
 			if e := found[0]; e.seq >= r.From {
@@ -213,7 +214,7 @@ func (x *index) unfold(i int, found []placed) (lost int) {
 		}
 	}
 	n, bytes := 0, int64(0)
-	for _, t := range p.parts { // after the new ones are counted, so that no file seems empty
+	for _, t := range p.parts { // after counting the new chunks, so that no file appears empty
 		t.file.lose(t.n, t.bytes)
 		n += t.n
 		bytes += t.bytes
@@ -234,7 +235,7 @@ func (x *index) unfold(i int, found []placed) (lost int) {
 	return n - y.count
 }
 
-// freed leaves pages that are not needed any more to the janitor.
+// freed hands obsolete pages to the janitor.
 func (s *Store) freed(pages ...*page) {
 	s.mu.Lock()
 	s.pages = append(s.pages, pages...)

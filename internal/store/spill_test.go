@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// The places of a deep queue's messages are on disk, but for those at its ends; a restart keeps to that too.
-// They come back as they are needed, and messages can be settled where they are.
+// A deep queue's index is on disk except for both ends, also after a restart. Pages are loaded on demand, and messages
+// can be settled without loading them.
 func TestDeepIndex(t *testing.T) {
 	r := newRig(t)
 	r.opt.SegmentSize, r.opt.LogMax = 1<<20, 4<<20
@@ -26,7 +26,7 @@ func TestDeepIndex(t *testing.T) {
 		}
 	}
 	live := numbers(1, count)
-	until := func(ok func(st store.Stats) bool) { // readers and the janitor are at it
+	until := func(ok func(st store.Stats) bool) { // readers and the janitor work in the background
 		for late := time.Now().Add(5 * time.Minute); !ok(r.st.Stats()); runtime.Gosched() {
 			if time.Now().After(late) {
 				t.Fatalf("%+v live %d", r.st.Stats(), len(live))

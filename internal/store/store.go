@@ -17,11 +17,11 @@ type Store struct {
 	opt Options
 
 	ops       opPool
-	pending   atomic.Int64 // bytes appended and not yet through a commit
+	pending   atomic.Int64 // bytes appended whose commit is not complete
 	wake      chan struct{}
 	janitor   chan struct{} // wakes the janitor
-	done      chan struct{} // the committer has ended
-	stop      chan struct{} // ends the janitor
+	done      chan struct{} // closed when the committer has ended
+	stop      chan struct{} // closed to end the janitor
 	others    sync.WaitGroup
 	alarms    alarms
 	counters  counters
@@ -31,58 +31,58 @@ type Store struct {
 	// guarded by mu, which is held for a few instructions
 	mu       sync.Mutex
 	queues   map[uint64]*Queue
-	list     []*Queue // the committer is to look at them
-	urgent   bool     // one of them has messages
-	drops    []uint64 // queues whose end is to be written
+	list     []*Queue // queues with work for the committer
+	urgent   bool     // a queue in list has messages, or waits for a sync
+	drops    []uint64 // dropped queues whose drop record is not written yet
 	dead     [][]*chunk
-	pages    []*page // not needed any more
+	pages    []*page // obsolete pages, for the janitor to release
 	closing  bool
-	slow     chan struct{} // made when pending is over its limit
+	slow     chan struct{} // created when pending exceeds its limit, see Pressure
 	log      []*file       // sealed or broken segments, oldest first
 	extents  []*file
 	spares   []*file
-	gone     []*file // not needed; become spares or are removed
-	owed     []*file // not needed either, but the manifest on disk speaks of them
-	stale    bool    // the manifest on disk says what was
-	lastName int     // highest number of a file's name
-	lastID   uint64  // highest id of a file's use
+	gone     []*file // obsolete files, to be reused as spares or removed
+	owed     []*file // obsolete files that the manifest on disk still refers to
+	stale    bool    // the manifest on disk is out of date
+	lastName int     // highest number in a file name
+	lastID   uint64  // highest file id; each reuse of a file gets a new one
 
 	reads      readQueue
 	scratch    scratch
-	indexBytes atomic.Int64 // of large chunks
+	indexBytes atomic.Int64 // memory of the large chunks of all indexes
 
 	// owned by the committer
 	active   *file
 	commit   commit
-	failure  error     // since the last write that failed for good
-	probeAt  time.Time // when to try again
-	unsynced bool      // the active file holds what is to be synced by syncAt
+	failure  error     // error of the last attempt to write; nil if it succeeded
+	probeAt  time.Time // time of the next attempt after a failure
+	unsynced bool      // the active file has data that must be synced by syncAt
 	syncAt   time.Time
 	slowSync watchdog
-	activeAt atomic.Pointer[file] // active, for others
-	warm     []*Queue             // those with traffic
-	coolAt   time.Time            // when to look at them again
+	activeAt atomic.Pointer[file] // copy of active for other goroutines
+	warm     []*Queue             // queues that have their own traffic struct
+	coolAt   time.Time            // time of the next call of cool
 
 	// owned by the janitor
 	manifest manifestFiles
 	budget   budget
 }
 
-// Stats is a look at the store.
+// Stats is a snapshot of the store's counters and sizes.
 type Stats struct {
-	Commits      uint64 // writes of the committer
+	Commits      uint64 // writes by the committer
 	Syncs        uint64
-	Messages     uint64 // written; those settled before are not counted
-	WrittenBytes uint64 // of commits
+	Messages     uint64 // messages written, which excludes Elided
+	WrittenBytes uint64 // written by the committer
 	MovedBytes   uint64 // written by the janitor
 	FooterBytes  uint64
 	Elided       uint64 // messages that were settled before they were written
-	DiskBytes    int64  // of all files
-	LiveBytes    int64  // of live messages' records
+	DiskBytes    int64  // size of all files
+	LiveBytes    int64  // size of the records of live messages
 	PendingBytes int64
-	IndexBytes   int64 // of memory that deep queues' indexes take
-	IndexPages   int   // parts of them that are on disk
-	Segments     int   // of the log, the current one included
+	IndexBytes   int64 // memory used by the indexes of deep queues
+	IndexPages   int   // index pages that are on disk
+	Segments     int   // segments in the log, including the active one
 	Extents      int
 	Spares       int
 	LongestSync  time.Duration
@@ -93,7 +93,7 @@ type counters struct {
 	longest                                                   atomic.Int64
 }
 
-// Queue returns the queue with the given number, and makes it if the store has not heard of it.
+// Queue returns the queue with the given id, and creates it if necessary.
 func (s *Store) Queue(id uint64) *Queue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,8 +109,8 @@ func (s *Store) queueLocked(id uint64) *Queue {
 	return q
 }
 
-// Queues yields the numbers of all queues that the store knows, rising: after Open, for the caller to drop
-// those that no definition names.
+// Queues yields the ids of all queues in ascending order. After Open the caller uses it to drop the queues that have no
+// definition.
 func (s *Store) Queues() iter.Seq[uint64] {
 	s.mu.Lock()
 	ids := make([]uint64, 0, len(s.queues))
@@ -138,7 +138,7 @@ func (s *Store) Pressure() <-chan struct{} {
 	return s.slow
 }
 
-// unpend takes n bytes off what is pending.
+// unpend subtracts n from the pending bytes, and ends the backpressure once they are down to half of the limit.
 func (s *Store) unpend(n int64) {
 	if left := s.pending.Add(-n); left > s.opt.PendingMax/2 {
 		return
@@ -151,7 +151,7 @@ func (s *Store) unpend(n int64) {
 	s.mu.Unlock()
 }
 
-// enqueue puts q on the committer's list, if add says so, and wakes the committer if there is reason to.
+// enqueue adds q to the committer's list if add is set, and wakes the committer if necessary.
 func (s *Store) enqueue(q *Queue, add, urgent bool) {
 	s.mu.Lock()
 	wake := len(s.list) == 0 || urgent && !s.urgent
@@ -168,7 +168,7 @@ func (s *Store) enqueue(q *Queue, add, urgent bool) {
 func (s *Store) wakeCommitter() {
 	select {
 	case s.wake <- struct{}{}:
-	default: // it has yet to answer the last one
+	default: // a wake-up is already pending
 	}
 }
 
@@ -179,7 +179,7 @@ func (s *Store) wakeJanitor() {
 	}
 }
 
-// forget takes a dropped queue out and leaves its chunks to the janitor.
+// forget removes a dropped queue, and hands its chunks to the janitor.
 func (s *Store) forget(q *Queue, chunks []*chunk) {
 	s.mu.Lock()
 	delete(s.queues, q.id)
@@ -192,7 +192,7 @@ func (s *Store) forget(q *Queue, chunks []*chunk) {
 	s.wakeJanitor()
 }
 
-// Stats looks at the store.
+// Stats returns the current statistics.
 func (s *Store) Stats() Stats {
 	c := &s.counters
 	st := Stats{
@@ -218,9 +218,9 @@ func (s *Store) Stats() Stats {
 	return st
 }
 
-// Close writes and syncs what was submitted, tells the queues, seals the current segment and ends all
-// goroutines. Nothing may be appended any more. The error is that of the last write or sync; what it means for
-// the messages their handlers have been told.
+// Close writes and syncs everything that was submitted, notifies the queues, seals the active segment and waits for all
+// goroutines to end. Nothing may be appended afterwards. It returns the error of the last write or sync; the outcome of
+// the affected messages has already been reported to their handlers.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() {
 		s.mu.Lock()
@@ -236,11 +236,11 @@ func (s *Store) Close() error {
 	return s.closeErr
 }
 
-// coolEvery is how often the committer looks for queues that are not in use any more.
+// coolEvery is how often the committer checks for idle queues.
 const coolEvery = time.Second
 
-// cool takes traffic away from the queues that have had none since it last looked. When a burst has ended, so
-// does the memory go that it took. The caller is the committer, between two commits.
+// cool frees the traffic struct of each queue that has been idle since the last call, so that the memory used by a
+// burst is released after it. The committer calls it between two commits.
 func (s *Store) cool(now time.Time) {
 	all := len(s.warm)
 	s.warm = slices.DeleteFunc(s.warm, func(q *Queue) bool {
@@ -264,9 +264,9 @@ func (s *Store) cool(now time.Time) {
 	}
 }
 
-// alarms remembers which alarms are on, so that each change is told once, in order.
+// alarms tracks which alarms are on, so that each change is reported once, in order.
 type alarms struct {
-	mu sync.Mutex // guards on, and is held while a change is told
+	mu sync.Mutex // guards on, and is held while a change is reported
 	on [alarmKinds]bool
 }
 
@@ -280,7 +280,7 @@ func (s *Store) alarm(kind AlarmKind, on bool, err error) {
 	}
 }
 
-// closeFiles closes all files at the end.
+// closeFiles closes all files, and returns err joined with any errors from that.
 func (s *Store) closeFiles(err error) error {
 	errs := []error{err, s.manifest.close()}
 	s.mu.Lock()

@@ -16,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// A recorder is a handler that remembers and can be waited for.
+// A recorder is a handler that records outcomes, alarms and damage, so that tests can wait for them.
 type recorder struct {
 	mu     sync.Mutex
 	cond   *sync.Cond
@@ -45,7 +45,7 @@ func (h *recorder) Failed(upTo uint64, err error) { h.set(func() { h.failed, h.e
 func (h *recorder) alarm(a store.Alarm)           { h.set(func() { h.alarms = append(h.alarms, a) }) }
 func (h *recorder) damaged(d store.Damage)        { h.set(func() { h.damage = append(h.damage, d) }) }
 
-// until waits for what is told to make ok true.
+// until waits until ok returns true.
 func (h *recorder) until(ok func() bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -67,7 +67,7 @@ func (h *recorder) alarmed(kind store.AlarmKind, on bool) {
 	})
 }
 
-// fate waits until it is known what became of message seq, and says so, and up to where messages are durable.
+// fate waits for the outcome of message seq. It returns the highest durable number, and the error if seq failed.
 func (h *recorder) fate(seq uint64) (upTo uint64, err error) {
 	h.until(func() bool { return h.upTo >= seq || h.failed >= seq })
 	h.mu.Lock()
@@ -77,7 +77,7 @@ func (h *recorder) fate(seq uint64) (upTo uint64, err error) {
 
 func (h *recorder) durable(seq uint64) { h.until(func() bool { return h.upTo >= seq }) }
 
-// A rig is a store on a disk of its own, and what it tells.
+// A rig is a store on its own disk, with a recorder.
 type rig struct {
 	*testing.T
 	disk   *storetest.Disk
@@ -169,7 +169,7 @@ func (r *rig) want(q *store.Queue, want []uint64) {
 	}
 }
 
-// Messages whose settlement comes before their commit are not written; they are durable all the same.
+// Messages that are settled before their commit are not written, but are still reported as durable.
 func TestElided(t *testing.T) {
 	r := newRig(t)
 	r.open()
@@ -196,7 +196,7 @@ type counter struct{ n int }
 
 func (c *counter) Release(n int32) { c.n += int(n) }
 
-// A failed sync is not repeated on the same file: the commit goes to a new segment, and nobody is told of a failure.
+// A failed sync is not retried on the same file: the commit goes to a new segment, and no failure is reported.
 func TestFailedSyncMovesOn(t *testing.T) {
 	r := newRig(t)
 	r.open()
@@ -227,7 +227,7 @@ func TestFailedSyncMovesOn(t *testing.T) {
 	r.close()
 }
 
-// When a new segment cannot be written either, messages fail, an alarm goes on, and both end by themselves.
+// When a new segment cannot be written either, messages fail and an alarm is raised. Both end when the disk recovers.
 func TestFailedDisk(t *testing.T) {
 	r := newRig(t)
 	r.open()
@@ -261,7 +261,7 @@ func TestFailedDisk(t *testing.T) {
 	r.close()
 }
 
-// A full disk shows as an alarm before messages fail; then they fail and settlements still work; consuming frees space.
+// A full disk raises an alarm before messages fail. Settlements still work after that, so consuming frees space.
 func TestFullDisk(t *testing.T) {
 	r := newRig(t)
 	r.opt.LogMax = 1 << 30
@@ -294,12 +294,12 @@ func TestFullDisk(t *testing.T) {
 	r.close()
 }
 
-// A log over its limit is freed by moving what lives to extents, whichever way; nothing is lost, and nothing
-// comes back.
+// A log over its limit is freed by moving live messages to extents, with or without copying. No message is lost, and no
+// settled one reappears.
 func TestLogIsBounded(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
-		every uint64 // one message in so many stays
+		every uint64 // every nth message stays live
 	}{{"all live", 1}, {"half live", 2}, {"one in 40", 40}} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t)
@@ -329,7 +329,7 @@ func TestLogIsBounded(t *testing.T) {
 					r.want(r.st.Queue(id+1), want[id])
 				}
 				for st := r.st.Stats(); st.Extents == 0 && tt.every > 1 || int64(st.Segments) > r.opt.LogMax/r.opt.SegmentSize+2; st = r.st.Stats() {
-					runtime.Gosched() // the janitor is at it
+					runtime.Gosched() // the janitor is still working
 				}
 				r.close()
 				report := r.open()
@@ -342,7 +342,7 @@ func TestLogIsBounded(t *testing.T) {
 	}
 }
 
-// A damaged record costs its message, and the report says whose it was.
+// A damaged record loses only its message, and the report identifies the queue.
 func TestFlippedBit(t *testing.T) {
 	for _, sealed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("sealed=%v", sealed), func(t *testing.T) {
@@ -372,7 +372,7 @@ func TestFlippedBit(t *testing.T) {
 	}
 }
 
-// Dropping a deep queue takes its messages away for good, and its space.
+// Dropping a deep queue removes its messages permanently, and frees its space.
 func TestDrop(t *testing.T) {
 	r := newRig(t)
 	r.open()
@@ -397,7 +397,7 @@ func TestDrop(t *testing.T) {
 	r.close()
 }
 
-// Nothing is left of a queue that is dropped before the committer has looked at what it settled.
+// Nothing is left of a queue that is dropped before the committer has collected its settlements.
 func TestDropForgets(t *testing.T) {
 	r := newRig(t)
 	r.opt.SettleDelay = 50 * time.Millisecond
@@ -450,7 +450,7 @@ func TestSlowSync(t *testing.T) {
 	}
 }
 
-// Pressure is asked for when the disk falls behind, and ends.
+// Backpressure starts when the disk falls behind, and ends when it has caught up.
 func TestPressure(t *testing.T) {
 	r := newRig(t)
 	r.open()
@@ -507,7 +507,7 @@ func TestFlushModes(t *testing.T) {
 	}
 }
 
-// A message that is not on disk yet can be read, and one that is larger than a segment be stored.
+// A message can be read before it is on disk, and a message larger than a segment can be stored.
 func TestReadEarlyAndLarge(t *testing.T) {
 	r := newRig(t)
 	r.open()
@@ -532,8 +532,8 @@ func TestReadEarlyAndLarge(t *testing.T) {
 	r.close()
 }
 
-// A message that moved to another queue is only there after a restart, though nobody has settled it where it
-// was: whether the restart reads records or footers.
+// After a restart a moved message is only in its new queue, even if it was never settled in the old one. This holds
+// whether recovery reads records or footers.
 func TestOrigin(t *testing.T) {
 	for _, clean := range []bool{false, true} {
 		r := newRig(t)

@@ -6,12 +6,11 @@ import (
 	"slices"
 )
 
-// Times returns when the queue's live messages expire, of those that do, in order. It looks through the files
-// that they lie in: it is for the rare moment when a queue has to know, and for another goroutine than its
-// runner.
+// Times returns the expiry times of the live messages that have one, in message order. It reads the files that hold
+// them, so it should be called rarely, and not by the queue's runner.
 func (q *Queue) Times() []Timed { return q.times(func(uint8) bool { return true }) }
 
-// times returns the times of the messages with such flags.
+// times is Times for the messages whose flags satisfy wanted.
 func (q *Queue) times(wanted func(flags uint8) bool) (out []Timed) {
 	q.look(func(e *entry) {
 		if e.expires != 0 && wanted(e.flags) {
@@ -22,8 +21,8 @@ func (q *Queue) times(wanted func(flags uint8) bool) (out []Timed) {
 	return slices.Compact(out)
 }
 
-// Priorities calls yield for each live message, with the bytes of its content. The order is any, and one may
-// come twice. It takes as long as Times.
+// Priorities calls yield for each live message, with the bytes of its content. The order is unspecified, and a message
+// may be reported twice. It is as slow as Times.
 func (q *Queue) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 	q.look(func(e *entry) {
 		if e.flags&FlagMark == 0 {
@@ -32,7 +31,7 @@ func (q *Queue) Priorities(yield func(seq uint64, priority uint8, bytes int64)) 
 	})
 }
 
-// look calls yield for the live messages as they are recorded, or will be.
+// look calls yield with the entry of each live message, written or not.
 func (q *Queue) look(yield func(e *entry)) {
 	files := map[*file]bool{}
 	var waiting []entry
@@ -66,8 +65,8 @@ func (q *Queue) look(yield func(e *entry)) {
 		yield(&waiting[i])
 	}
 	for f := range files {
-		// Messages that an error hides, or that are being moved, are found when they have come to the queue's
-		// head.
+		// Messages that are missed, because of a read error or because they are being moved, are found when they reach
+		// the head of the queue.
 		_ = f.entries(func(e *entry) {
 			if e.typ == typeMessage && e.queue == q.id && q.lives(e.seq, f) {
 				yield(e)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// write writes the commit, or finds that it cannot: then its messages fail, and the rest waits for a better day.
+// write writes and completes the commit. If the disk fails, the messages fail, and everything else is kept for a retry.
 func (s *Store) write(now time.Time) {
 	c := &s.commit
 	if c.bytes > 0 {
@@ -29,11 +29,11 @@ func (s *Store) write(now time.Time) {
 			s.fail(err, now)
 		}
 	}
-	clear(c.pieces) // parts of large messages
+	clear(c.pieces) // drop the references to large messages
 	s.complete()
 }
 
-// again gives the current file up after a failed write or sync, and writes the commit to a new one.
+// again abandons the active file after a failed write or sync, and writes the commit to a new one.
 func (s *Store) again(first error) error {
 	s.abandon()
 	err := s.tryWrite()
@@ -46,7 +46,7 @@ func (s *Store) again(first error) error {
 	return errors.Join(first, err)
 }
 
-// writeRest writes what refuse has left, if there is a file to write it to.
+// writeRest writes the remainder of the commit after refuse, if there is an active file, and reports success.
 func (s *Store) writeRest() bool {
 	if s.active == nil {
 		return false
@@ -58,7 +58,7 @@ func (s *Store) writeRest() bool {
 	return err == nil
 }
 
-// refuse takes the messages out of the commit.
+// refuse marks the commit's messages as failed with err, so that they are not written.
 func (c *commit) refuse(err error) {
 	c.bytes = recordHeader * len(c.drops)
 	c.records, c.sync = 0, c.awaited
@@ -74,7 +74,7 @@ func (c *commit) refuse(err error) {
 	}
 }
 
-// putBack gives the queues back what they settled and noted, for another try.
+// putBack returns the commit's settlements, delivery counts and drops to their lists, for a retry.
 func (s *Store) putBack() {
 	c := &s.commit
 	var list []*Queue
@@ -98,7 +98,7 @@ func (s *Store) putBack() {
 	s.mu.Unlock()
 }
 
-// abandon gives the current file up. What was written before stays valid, up to end.
+// abandon stops using the active file after an error. Its records up to file.end stay valid.
 func (s *Store) abandon() {
 	f := s.active
 	if f == nil {
@@ -110,7 +110,7 @@ func (s *Store) abandon() {
 	s.retire()
 }
 
-// retire makes the current segment one of the log that nobody writes to.
+// retire moves the active segment to the log's read-only segments.
 func (s *Store) retire() {
 	f := s.active
 	s.active, s.unsynced = nil, false
@@ -121,7 +121,7 @@ func (s *Store) retire() {
 	s.wakeJanitor()
 }
 
-// fail notes the state of the disk after an attempt to write.
+// fail records the result of an attempt to write, and raises or clears the alarm.
 func (s *Store) fail(err error, now time.Time) {
 	s.failure = err
 	if err != nil {
@@ -130,7 +130,7 @@ func (s *Store) fail(err error, now time.Time) {
 	s.alarm(AlarmFailed, err != nil, err)
 }
 
-// probe tries, while the disk fails and nothing waits, whether a commit could be written.
+// probe tests whether a failed disk can take a commit again. It runs when there is nothing to write.
 func (s *Store) probe(now time.Time) {
 	err := s.ready(min(s.opt.CommitMax, int(s.opt.SegmentSize/4)), s.reserve())
 	if err == nil {
@@ -142,13 +142,13 @@ func (s *Store) probe(now time.Time) {
 	s.fail(err, now)
 }
 
-// errNoRoom is inside the errors of a disk that has no room for another segment.
+// errNoRoom is wrapped by the errors that occur when no new segment can be allocated.
 var errNoRoom = errors.New("store: no segment to write to")
 
-// reserve is what messages leave free of a segment for settlements: those are what frees a full disk, bytes.
+// reserve returns the bytes of a segment that only settlements may use, because they are needed to free a full disk.
 func (s *Store) reserve() int { return int(min(256<<10, s.opt.SegmentSize/16)) }
 
-// ready sees to it that the current segment has room for n bytes and leaves reserve.
+// ready ensures that the active segment has room for n plus reserve bytes, and starts a new segment if necessary.
 func (s *Store) ready(n, reserve int) error {
 	old := s.active
 	if old != nil && old.room() >= int64(n+reserve) {
@@ -161,7 +161,7 @@ func (s *Store) ready(n, reserve int) error {
 	if old != nil {
 		s.counters.footers.Add(uint64(len(old.footer.b)))
 		if old.seal() != nil {
-			old.broken = true // the next restart scans it; what waited for a sync had its own
+			old.broken = true // recovery will scan it; data that needed a sync is already synced
 		}
 		s.retire()
 		f.footer.b, old.footer.b = old.footer.b, nil
@@ -171,11 +171,11 @@ func (s *Store) ready(n, reserve int) error {
 	if err := f.begin(kindSegment, bounds); err != nil {
 		return err
 	}
-	s.wakeJanitor() // a spare may be wanted
+	s.wakeJanitor() // to replace the spare file
 	return nil
 }
 
-// nextFile returns a file with room for size bytes in all: a spare one or a new one.
+// nextFile returns a spare or a new file of at least size bytes.
 func (s *Store) nextFile(size int64) (*file, error) {
 	size = max(size, s.opt.SegmentSize)
 	if f := s.spare(size); f != nil {
@@ -186,7 +186,7 @@ func (s *Store) nextFile(size int64) (*file, error) {
 	return f, err
 }
 
-// spare takes a spare file of at least size bytes, nil if there is none.
+// spare removes and returns a spare file of at least size bytes, or nil if there is none.
 func (s *Store) spare(size int64) *file {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,11 +199,11 @@ func (s *Store) spare(size int64) *file {
 	return nil
 }
 
-// writeMax is how much is written at once, bytes. Measured here, one pwrite of 4 MiB costs the kernel three
-// times the CPU of sixteen of 256 KiB.
+// writeMax is the size limit of one write, in bytes. In measurements one pwrite of 4 MiB cost the kernel three times as
+// much CPU as sixteen of 256 KiB.
 const writeMax = 256 << 10
 
-// tryWrite encodes the commit for the current segment, writes it and, if a message waits for that, syncs it.
+// tryWrite encodes the commit for the active segment, writes it, and syncs it if necessary.
 func (s *Store) tryWrite() error {
 	c := &s.commit
 	reserve := 0
@@ -245,7 +245,7 @@ func (s *Store) tryWrite() error {
 	return nil
 }
 
-// sync syncs the current segment.
+// sync syncs the active segment.
 func (s *Store) sync() error {
 	s.slowSync.begin()
 	begin := time.Now()
@@ -266,7 +266,8 @@ func (s *Store) sync() error {
 	return nil
 }
 
-// lateSync syncs what was written without a sync. If that fails the file is given up; nobody waits for what it held.
+// lateSync syncs the data that was written without a sync. If that fails the file is abandoned; no message is waiting
+// for the outcome.
 func (s *Store) lateSync() {
 	if err := s.sync(); err != nil {
 		s.abandon()
@@ -294,10 +295,10 @@ func (w *watchdog) begin() {
 func (w *watchdog) end() {
 	w.running.Store(false)
 	w.timer.Stop()
-	w.alarm(false) // also if this sync was fast: fire may have come late, after that of the one before
+	w.alarm(false) // even after a fast sync: the previous sync's timer may have fired late
 }
 
-// fire may come late, when the sync is over: then it takes back what it says.
+// fire raises the alarm. The timer may fire after the sync has ended; then the alarm is cleared again.
 func (w *watchdog) fire() {
 	w.alarm(true)
 	if !w.running.Load() {
@@ -305,7 +306,7 @@ func (w *watchdog) fire() {
 	}
 }
 
-// finish syncs and seals the current segment, at the end.
+// finish syncs and seals the active segment when the store closes.
 func (s *Store) finish() {
 	if s.active == nil {
 		return

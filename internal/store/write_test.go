@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// An alarm that comes late, when the next sync has begun, does not outlast that.
+// An alarm that fires late, during the next sync, ends with that sync.
 func TestLateAlarm(t *testing.T) {
 	slow := false
 	w := watchdog{limit: time.Hour, alarm: func(on bool) { slow = on }}

@@ -1,8 +1,8 @@
-// Package ram keeps queues' messages in memory, as queue.Log wants it: the log of nodes that are to be fast and
-// may forget, and of copies of queues on such nodes. A crash or a restart forgets everything.
+// Package ram implements queue.Log in memory. It is the log of queues and mirrors on nodes that trade durability for
+// speed: a crash or a restart loses everything.
 //
-// Messages are kept by reference: nothing is copied, neither when they come nor when they are read. When all
-// logs together hold more than a limit, new messages of a queue go to files until what went there is used up:
-// so a queue's messages in files are always newer than those in memory. The files are a store.Store of their
-// own, which is emptied when a node starts and is never synced.
+// Messages are kept by reference, and are copied neither when appended nor when read. When all logs together exceed a
+// memory limit, a queue's new messages go to files, and continue to do so until all its messages in files are settled.
+// A queue's messages in files are therefore always newer than those in memory. The files are a separate store.Store,
+// which is emptied when the node starts; no message waits for a sync.
 package ram

@@ -8,7 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Log is the messages of one queue; it implements queue.Log. As in every log, the queue's runner appends and settles.
+// A Log holds the messages of one queue, and implements queue.Log. As with every log, only the queue's runner appends
+// and settles.
 type Log struct {
 	// immutable
 	s  *Store
@@ -16,18 +17,18 @@ type Log struct {
 
 	mu       sync.Mutex // guards the fields below
 	handler  store.Handler
-	last     uint64  // the highest number ever seen
-	reported uint64  // the handler knows of those up to here
-	out      uint64  // messages up to here were at a client
-	list     []entry // in memory, by number
-	head     int     // what is before it is settled
-	n        int     // live ones in list
+	last     uint64  // highest sequence number ever seen
+	reported uint64  // highest number reported to the handler
+	out      uint64  // highest number delivered
+	list     []entry // messages in memory, in order
+	head     int     // entries before this position are settled
+	n        int     // live entries in list
 	dropped  bool
 
 	files    *store.Queue // nil until it is needed
-	inFiles  uint64       // the last message that went there
-	answered uint64       // what became of those up to here is known
-	before   uint64       // the last message before those of which that is not known: no file can lose it
+	inFiles  uint64       // last message appended to files
+	answered uint64       // highest number whose outcome files has reported
+	before   uint64       // last message before those that wait for files; a disk failure cannot lose it
 }
 
 type entry struct {
@@ -35,7 +36,7 @@ type entry struct {
 	live bool
 }
 
-// entryBytes is what an entry takes beside the message's data, about.
+// entryBytes is the approximate size of an entry without the message's data.
 const entryBytes = 160
 
 func (e *entry) size() int64 { return entryBytes + int64(len(e.Address)+len(e.Props)) + e.content() }
@@ -48,10 +49,10 @@ func (e *entry) content() int64 {
 	return int64(n)
 }
 
-// retainer is a store.Memory of which more references can be had. *amqp.Message is one.
+// retainer is a store.Memory that can add references, such as an *amqp.Message.
 type retainer interface{ Retain(n int32) }
 
-// Handle sets who is told of the messages. Nothing is synced whatever f says.
+// Handle sets the handler for the messages' outcome. f is ignored: messages are never synced.
 func (l *Log) Handle(h store.Handler, f store.Flush) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,11 +66,11 @@ func (l *Log) Last() uint64 {
 	return l.last
 }
 
-// Origin returns nothing: a restart forgets this log, so there is no message whose place another one could take.
+// Origin returns the zero Origin: the log does not survive a restart, so a moved message cannot reappear in it.
 func (l *Log) Origin(uint64) store.Origin { return store.Origin{} }
 
-// Message appends a message, whose number must be higher than those before. The log takes over a reference to
-// its memory.
+// Message appends a message, whose number must be higher than all earlier ones. The log takes over one reference to its
+// memory.
 func (l *Log) Message(m *store.Message) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -111,7 +112,7 @@ func (l *Log) spilt() bool {
 	return l.files != nil && (l.answered < l.inFiles || l.files.Len() > 0)
 }
 
-// drop clears entries without a word to anybody.
+// drop zeroes entries without releasing their memory.
 func (l *Log) drop(list []entry) {
 	for i := range list {
 		list[i] = entry{}
@@ -123,7 +124,7 @@ func (l *Log) from(seq uint64) int {
 	return l.head + sort.Search(len(l.list)-l.head, func(i int) bool { return l.list[l.head+i].Seq >= seq })
 }
 
-// Settle says that the messages from from to to are done with.
+// Settle marks the messages in [from, to] as settled.
 func (l *Log) Settle(from, to uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -143,7 +144,7 @@ func (l *Log) Settle(from, to uint64) {
 	switch {
 	case l.n == 0:
 		l.list, l.head = nil, 0
-	case len(l.list)-l.head > 4*l.n+64: // most of what is between is settled
+	case len(l.list)-l.head > 4*l.n+64: // most entries are settled: compact the list
 		l.list = slices.DeleteFunc(slices.Clone(l.list[l.head:]), func(e entry) bool { return !e.live })
 		l.head = 0
 	}
@@ -152,7 +153,7 @@ func (l *Log) Settle(from, to uint64) {
 	}
 }
 
-// SetDeliveries sets how often a live message has come back.
+// SetDeliveries sets the delivery count of a live message.
 func (l *Log) SetDeliveries(seq uint64, deliveries uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -163,18 +164,18 @@ func (l *Log) SetDeliveries(seq uint64, deliveries uint32) {
 	}
 }
 
-// Delivered says that messages up to upTo have been at a client.
+// Delivered records that the messages up to upTo have been delivered.
 func (l *Log) Delivered(upTo uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.out = max(l.out, upTo)
 }
 
-// Sync calls done: nothing here is to survive a crash.
+// Sync calls done at once, on another goroutine: nothing in this log has to survive a crash.
 func (l *Log) Sync(done func(error)) { go done(nil) }
 
-// Submit answers for what was appended: at once, or when files have it. Then it may return a channel as
-// store.Queue does.
+// Submit reports the appended messages to the handler: those in memory at once, the others when they are written. Like
+// store.Queue.Submit it returns a channel if the disk has fallen behind.
 func (l *Log) Submit() (slow <-chan struct{}) {
 	l.mu.Lock()
 	files := l.files
@@ -189,7 +190,8 @@ func (l *Log) Submit() (slow <-chan struct{}) {
 	return slow
 }
 
-// news returns the handler and up to where it is to be told now; nil if there is nothing new. l.mu is held.
+// news returns the handler and the number to report to it as durable, and records that as reported. The handler is nil
+// if there is nothing new. l.mu is held.
 func (l *Log) news() (store.Handler, uint64) {
 	upTo := l.last
 	if l.answered < l.inFiles {
@@ -202,7 +204,7 @@ func (l *Log) news() (store.Handler, uint64) {
 	return l.handler, upTo
 }
 
-// A filer passes on what files say.
+// A filer is the handler of Log.files. It forwards outcomes to the log's handler.
 type filer struct{ l *Log }
 
 // Durable implements store.Handler.
@@ -231,7 +233,7 @@ func (f filer) Failed(upTo uint64, err error) {
 	}
 }
 
-// Drop forgets the log. It must not be used again, but reads are answered.
+// Drop discards the log. It must not be used afterwards, but reads are still answered.
 func (l *Log) Drop() {
 	l.Settle(0, ^uint64(0))
 	l.mu.Lock()

@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { leak.Main(m) }
 
-// The log does what every queue.Log does, whether all is in memory, nearly nothing, or some.
+// The log passes the tests for every queue.Log, with all, some or hardly any messages in memory.
 func TestLog(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -46,7 +46,7 @@ func open(t *testing.T, disk *storetest.Disk, limit int64) *Store {
 	return s
 }
 
-// Memory keeps to the limit, whichever log uses it, and a store begins with nothing whatever lies in its folder.
+// The memory limit applies to all logs together, and a store starts empty even if its directory has files.
 func TestLimit(t *testing.T) {
 	disk := storetest.New(1)
 	for range 2 {
@@ -75,14 +75,14 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// A disk that fails loses only what was on its way there, not what stays in memory.
+// A disk failure loses only the messages that were being written, not those in memory.
 func TestDiskFails(t *testing.T) {
 	disk := storetest.New(1)
 	s, err := Open(disk, "ram", 1000, options)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer s.Close() // it says again that the disk failed
+	defer s.Close() // returns the disk's error again
 	l := s.Log(1)
 	told := make(fates, 9)
 	l.Handle(told, store.FlushNone)
@@ -103,7 +103,7 @@ type fate struct {
 	failed bool
 }
 
-// fates is a handler that passes on what it is told.
+// fates is a handler that sends the outcomes to a channel.
 type fates chan fate
 
 func (f fates) Durable(upTo uint64)         { f <- fate{upTo, false} }

@@ -6,8 +6,8 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// Read calls done with the live messages from from to to, in order, until they have maxBytes bytes; at least
-// one if any is live. Those in memory are passed on before it returns.
+// Read calls done with the live messages in [from, to], in order, up to maxBytes bytes, but at least one if any is
+// live. For messages in memory, done is called before Read returns.
 func (l *Log) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	l.read(maxBytes, done, func(yield func(*entry) bool) {
 		for i := l.from(from); i < len(l.list) && l.list[i].Seq <= to && yield(&l.list[i]); i++ {
@@ -15,7 +15,7 @@ func (l *Log) Read(from, to uint64, maxBytes int, done func([]store.Message, err
 	}, func(files *store.Queue) { files.Read(from, to, maxBytes, done) })
 }
 
-// ReadEach is Read for the messages with the numbers in seqs, which rise.
+// ReadEach is like Read, for the messages in seqs, which must be ascending.
 func (l *Log) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
 	l.read(maxBytes, done, func(yield func(*entry) bool) {
 		for _, seq := range seqs {
@@ -26,7 +26,7 @@ func (l *Log) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, e
 	}, func(files *store.Queue) { files.ReadEach(seqs, maxBytes, done) })
 }
 
-// read passes on what each finds in memory, or if that is nothing, has the files read.
+// read calls done with the messages that each finds in memory. If there are none, it calls read to search the files.
 func (l *Log) read(maxBytes int, done func([]store.Message, error), each func(yield func(*entry) bool), read func(*store.Queue)) {
 	var out []store.Message
 	l.mu.Lock()
@@ -52,7 +52,7 @@ func (l *Log) read(maxBytes int, done func([]store.Message, error), each func(yi
 	done(out, nil)
 }
 
-// Count returns how many messages from from to to are live, and the bytes of their content.
+// Count returns the number of live messages in [from, to], and the bytes of their content.
 func (l *Log) Count(from, to uint64) (n int, bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,7 +68,7 @@ func (l *Log) Count(from, to uint64) (n int, bytes int64) {
 	return n, bytes
 }
 
-// Bytes returns how much of the disk the log takes: what is in files.
+// Bytes returns the disk space used by the messages in files.
 func (l *Log) Bytes() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +78,7 @@ func (l *Log) Bytes() int64 {
 	return l.files.Bytes()
 }
 
-// Times returns when the live messages expire, of those that do, in order.
+// Times returns the expiry times of the live messages that have one, in message order.
 func (l *Log) Times() []store.Timed { return l.times(0) }
 
 // times returns the times of the messages that have all of flags.
@@ -97,7 +97,7 @@ func (l *Log) times(flags uint8) (out []store.Timed) {
 	return out
 }
 
-// Timed returns the times of those messages that are marked with store.FlagTimed.
+// Timed returns the expiry times of the messages with store.FlagTimed.
 func (l *Log) Timed() []store.Timed { return l.times(store.FlagTimed) }
 
 // Priorities calls yield for each live message, with the bytes of its content.
@@ -124,7 +124,7 @@ func (l *Log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 	}
 }
 
-// Deliveries calls yield for the live messages that have come back, in any order.
+// Deliveries calls yield for each live message that has a delivery count, in any order.
 func (l *Log) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,7 +173,7 @@ func (l *Log) First(from uint64) (seq uint64, ok bool) {
 	return seq, ok
 }
 
-// Recovered returns what is there: nothing, but when a copy of a queue becomes the queue.
+// Recovered returns the state that a queue starts with. It is empty, except when a mirror becomes the leader.
 func (l *Log) Recovered() store.Found {
 	var found store.Found
 	found.Messages, found.Bytes = l.Count(0, l.Last())

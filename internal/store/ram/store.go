@@ -8,15 +8,15 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Store is the logs of one node. Its methods may be called by any goroutine.
+// A Store holds the logs of one node. Its methods may be called by any goroutine.
 type Store struct {
 	limit int64 // bytes of messages in memory before new ones go to files
 	files *store.Store
 	used  atomic.Int64
 }
 
-// Open makes an empty Store. What is over limit bytes goes to files in dir, of which all that are there are
-// removed first; opt is for those.
+// Open creates an empty Store. Messages beyond limit bytes go to files in dir, with the options opt. Open first removes
+// all files in dir.
 func Open(fs store.FS, dir string, limit int64, opt store.Options) (*Store, error) {
 	if err := clear(fs, dir); err != nil {
 		return nil, fmt.Errorf("empty %s: %w", dir, err)
@@ -37,11 +37,11 @@ func clear(fs store.FS, dir string) error {
 	return errors.Join(errs...)
 }
 
-// Log returns a new log. A number is used once.
+// Log returns a new log. Each id may be used only once.
 func (s *Store) Log(id uint64) *Log { return &Log{s: s, id: id} }
 
 // Used returns how many bytes of messages are in memory.
 func (s *Store) Used() int64 { return s.used.Load() }
 
-// Close ends the files.
+// Close closes the files.
 func (s *Store) Close() error { return s.files.Close() }

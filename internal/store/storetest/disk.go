@@ -1,10 +1,10 @@
-// Package storetest has a disk for tests of what must survive: a store.FS in memory that forgets at a power cut what was
-// not synced, and fails, fills up and stalls when told to. Everything it decides comes from a seed.
+// Package storetest provides a disk for durability tests: an in-memory store.FS that loses unsynced data at a simulated
+// power cut, and that fails, fills up or stalls on request. All its random choices derive from a seed.
 //
-// A file's written blocks of 4 KiB are kept beside what is synced. Crash keeps of each unsynced block either the old or
-// the new content, by chance, as a disk does that reorders writes; a new name is kept if its folder was synced. A sync
-// that fails leaves its blocks in doubt as Linux does: they read as written, later syncs report success, and at the power
-// cut they may be gone.
+// A file's unsynced blocks of 4 KiB are kept separately from its synced data. For each unsynced block Crash randomly
+// keeps the old or the new content, like a disk that reorders writes. A new file is certain to survive only if its
+// directory was synced. A failed sync leaves its blocks in doubt, as on Linux: reads return the new data and later
+// syncs succeed, but a power cut may lose the blocks.
 package storetest
 
 import (
@@ -23,10 +23,10 @@ import (
 
 const block = 4096
 
-// ErrInjected is the error of an operation that was told to fail.
+// ErrInjected is the error of an injected failure.
 var ErrInjected = errors.New("storetest: injected error")
 
-// Op is what is about to be done to a file.
+// Op describes a file operation that is about to run.
 type Op struct {
 	Kind string // open, read, write, sync, allocate, syncdir, remove
 	Name string
@@ -46,12 +46,12 @@ type Disk struct {
 type file struct {
 	disk   *Disk
 	name   string
-	synced []byte         // as after a power cut
+	synced []byte         // content that survives a power cut
 	dirty  map[int][]byte // unsynced blocks
-	doubt  map[int][]byte // blocks whose sync failed: read as these, and may be lost
+	doubt  map[int][]byte // blocks whose sync failed: visible to reads, but may be lost
 	size   int64
 	alloc  int64
-	named  bool // its name survives
+	named  bool // its directory entry is durable
 	gone   bool
 }
 
@@ -60,35 +60,36 @@ func New(seed uint64) *Disk {
 	return &Disk{rng: rand.New(rand.NewPCG(seed, 0)), files: map[string]*file{}}
 }
 
-// Hook sets a function that is called before each operation, without a lock, and may make it fail by returning an error,
-// or stall it. A write that fails may have written some of its blocks.
+// Hook sets a function that is called before each operation, with no lock held. It can stall the operation, or fail it
+// by returning an error. A failed write may have written some of its blocks.
 func (d *Disk) Hook(h func(Op) error) {
 	d.mu.Lock()
 	d.hook = h
 	d.mu.Unlock()
 }
 
-// Limit sets how many bytes can be allocated in all; 0: no limit.
+// Limit sets the capacity of the disk in bytes; 0 means no limit.
 func (d *Disk) Limit(bytes int64) {
 	d.mu.Lock()
 	d.capacity = bytes
 	d.mu.Unlock()
 }
 
-// Stop makes every operation fail from now on, as if the power were gone: what still runs does no more harm.
+// Stop makes all further operations fail, as after a power cut, so that goroutines that still run cannot change the
+// disk.
 func (d *Disk) Stop() {
 	d.mu.Lock()
 	d.down = true
 	d.mu.Unlock()
 }
 
-// Crash returns the disk as it is found after a power cut now. d itself is left alone.
+// Crash returns a copy of the disk as it would be after a power cut now. d is not changed.
 func (d *Disk) Crash(seed uint64) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := New(seed)
 	c.capacity = d.capacity
-	for _, name := range slices.Sorted(maps.Keys(d.files)) { // in order, so that the seed decides
+	for _, name := range slices.Sorted(maps.Keys(d.files)) { // sorted, so that the result depends only on the seed
 		f := d.files[name]
 		if !f.named && c.rng.IntN(2) == 0 {
 			continue
@@ -116,7 +117,7 @@ func (d *Disk) Names() []string {
 	return slices.Sorted(maps.Keys(d.files))
 }
 
-// Flip inverts one bit of what a file holds, synced or not.
+// Flip inverts one bit of a file, whether it is synced or not.
 func (d *Disk) Flip(name string, bit int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -147,7 +148,7 @@ func (d *Disk) before(kind, name string) error {
 	return nil
 }
 
-// MkdirAll implements store.FS; folders need not be made.
+// MkdirAll implements store.FS. It does nothing: directories are implicit.
 func (d *Disk) MkdirAll(string) error { return nil }
 
 // List implements store.FS.
@@ -206,7 +207,7 @@ func (d *Disk) SyncDir(dir string) error {
 	return nil
 }
 
-// block returns what reads see of block i.
+// block returns the content of block i as reads see it.
 func (f *file) block(i int) []byte {
 	if b, ok := f.dirty[i]; ok {
 		return b
@@ -221,7 +222,7 @@ func (f *file) block(i int) []byte {
 	return b
 }
 
-// settle makes b what a power cut leaves of block i.
+// settle makes b the durable content of block i.
 func (f *file) settle(i int, b []byte) {
 	if end := (i + 1) * block; len(f.synced) < end {
 		f.synced = append(f.synced, make([]byte, end-len(f.synced))...)
@@ -310,7 +311,7 @@ func (f *file) Sync() error {
 	return err
 }
 
-// grow takes space for size bytes in all.
+// grow extends the file's allocation to size bytes.
 func (f *file) grow(size int64) error {
 	d := f.disk
 	if size <= f.alloc {
@@ -346,7 +347,7 @@ func (f *file) Size() (int64, error) {
 func (f *file) Close() error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
-	if f.gone { // what was written after Remove took space until now
+	if f.gone { // data written after Remove has used space until now
 		f.disk.used -= f.alloc
 		f.alloc = 0
 	}
