@@ -7,7 +7,7 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 )
 
-// run is the applier: it commits what waits, all of it at once, until the store is closed and nothing waits.
+// run is the applier. It commits all waiting calls together, until the store is closed and none are left.
 func (s *Store) run() {
 	defer close(s.done)
 	for range s.wake {
@@ -49,10 +49,11 @@ func (s *Store) run() {
 	}
 }
 
-// keepCalls is how long a slice of calls is worth keeping for the next batch.
+// keepCalls is the largest capacity of a slice of calls that is reused for the next batch.
 const keepCalls = 1 << 12
 
-// fail ends the store: a failed sync leaves nothing that could be believed later. What is on disk shows at the next start.
+// fail stops the store permanently: after a failed sync no later result could be trusted. The next start shows what
+// reached the disk.
 func (s *Store) fail(err error) {
 	err = fmt.Errorf("definitions cannot be changed any more, because writing to %s failed: %w", s.dir, err)
 	s.mu.Lock()
@@ -65,9 +66,9 @@ func (s *Store) fail(err error) {
 	}
 }
 
-// apply makes calls, in their order, durable: in one transaction if they fit, otherwise in several, each call whole in one
-// of them. One that fits in none goes through the journal. What is on disk afterwards depends on the store and the calls
-// alone.
+// apply makes calls durable, in order. It uses one transaction if they fit, and otherwise several, without splitting a
+// call. A call that is too large for any transaction goes through the journal. The result on disk depends only on the
+// store's previous state and the calls.
 func (s *Store) apply(ceiling uint64, calls []call) error {
 	for len(calls) > 0 {
 		n := s.limit.fit(calls)
@@ -85,7 +86,7 @@ func (s *Store) apply(ceiling uint64, calls []call) error {
 				return err
 			}
 		}
-		// The witness is a help in need and no more: without it the commit is as good.
+		// The witness only helps to detect damage: the commit is valid without it.
 		if err := s.witness.set(calls[n-1].at); err != nil {
 			s.opt.Log.Error("the witness of the definitions could not be written", "directory", s.dir, "error", err)
 		}
@@ -110,7 +111,7 @@ func (s *Store) write(at Position, ceiling uint64, changes []Change) error {
 	if err := tx.Commit(); err != nil {
 		return err
 	}
-	// Badger syncs a new log, but not the directory that names it. Where nothing has changed there, this costs nothing.
+	// Badger syncs a new log file, but not its directory. If the directory is unchanged, this sync costs nothing.
 	if err := s.folder.Sync(); err != nil {
 		return fmt.Errorf("sync the directory: %w", err)
 	}

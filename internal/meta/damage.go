@@ -11,14 +11,14 @@ import (
 	"syscall"
 )
 
-// A DamageError refuses a store that is not whole. Nothing of it was used.
+// A DamageError reports a damaged store. None of its contents were used.
 type DamageError struct {
-	Dir    string // of the store
-	Found  string // holds the files as they were before this start touched them; "" if that could not be kept
+	Dir    string // directory of the store
+	Found  string // directory with the files as they were before this start; "" if no copy could be kept
 	Reason string
 }
 
-// Error says what is wrong, where, and what can be done.
+// Error describes the damage, its location and the possible remedies.
 func (e *DamageError) Error() string {
 	s := fmt.Sprintf("the definitions in %s are damaged: %s. Nothing was loaded. Restore that directory from a backup, or move "+
 		"it away to start without definitions", e.Dir, e.Reason)
@@ -28,8 +28,8 @@ func (e *DamageError) Error() string {
 	return s
 }
 
-// blame makes a DamageError of err, unless it is something else: a missing permission, a full disk or a newer format are
-// no damage.
+// blame turns an error of Open into a DamageError, unless it has another cause, such as a missing permission, a full
+// disk or a newer format.
 func (s *Store) blame(err error) error {
 	var newer *NewerError
 	var errno syscall.Errno
@@ -44,13 +44,13 @@ func (s *Store) blame(err error) error {
 	return &DamageError{Dir: s.dir, Found: keepDamaged(s.dir), Reason: oneLine(err.Error())}
 }
 
-// oneLine returns the first line of a text: Badger adds stacks.
+// oneLine returns the first line of text, because Badger appends stack traces to its errors.
 func oneLine(text string) string {
 	text, _, _ = strings.Cut(text, "\n")
 	return strings.TrimRight(text, " .")
 }
 
-// rescue calls f, which calls Badger, and turns its panics, by which it meets some kinds of damage, into errors.
+// rescue calls f and turns a panic into an error, because Badger panics on some kinds of damage.
 func rescue(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -60,16 +60,16 @@ func rescue(f func() error) (err error) {
 	return f()
 }
 
-// Opening a damaged store cuts and deletes what does not fit. So before that, its files are copied aside, and the copy is
-// removed when the store has turned out to be whole. The copy is complete when it has its name.
+// When Badger opens a damaged store, it truncates or deletes the invalid parts. The files are therefore copied first,
+// and the copy is removed once the store has proved intact. The copy is renamed when it is complete.
 const (
-	beforeSuffix  = ".before"  // the copy, while a start looks at the store
-	partSuffix    = ".part"    // the copy, while it is made or removed
-	damagedSuffix = ".damaged" // the copy of a damaged store, for good
+	beforeSuffix  = ".before"  // the copy while Open checks the store
+	partSuffix    = ".part"    // the copy while it is being created or removed
+	damagedSuffix = ".damaged" // the permanent copy of a damaged store
 )
 
-// keepBefore makes the copy: tables, which never change, as links, logs whole; after a clean stop that is next to nothing.
-// One that a start has left that was killed is the true one, and stays.
+// keepBefore creates the copy. Tables never change, so they are hard-linked; logs are copied, and after a clean stop
+// they are nearly empty. If a killed start has left a copy, that one has the original state and is kept.
 func keepBefore(dir string) error {
 	if err := os.RemoveAll(dir + partSuffix); err != nil {
 		return err
@@ -87,7 +87,7 @@ func keepBefore(dir string) error {
 	for _, e := range entries {
 		from, to := filepath.Join(dir, e.Name()), filepath.Join(dir+partSuffix, e.Name())
 		switch {
-		case e.Name() == "DISCARD" || !e.Type().IsRegular(): // statistics of the value log, in which there is nothing
+		case e.Name() == "DISCARD" || !e.Type().IsRegular(): // DISCARD has statistics of the value log, which is empty
 		case filepath.Ext(from) == ".sst":
 			err = os.Link(from, to)
 		default:
@@ -111,7 +111,8 @@ func dropBefore(dir string) error {
 	return os.RemoveAll(dir + partSuffix)
 }
 
-// keepDamaged gives the copy its last name and returns it. An older one, nearer to the damage, stays in its place.
+// keepDamaged makes the copy permanent and returns its path. An older permanent copy is closer to the original damage,
+// so it is kept instead.
 func keepDamaged(dir string) string {
 	damaged := dir + damagedSuffix
 	if _, err := os.Stat(damaged); err == nil {

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// filled makes a store whose files hold records in all places that there are: merged and unmerged tables and, if it is not
-// closed, the log. It returns the folder and what is to be loaded from it.
+// filled creates a store with records in every kind of file: merged tables, unmerged tables and, if it is not closed,
+// the log. It returns the directory and the expected contents.
 func filled(t *testing.T, close bool) (dir string, want *State) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "store")
@@ -28,7 +28,7 @@ func filled(t *testing.T, close bool) (dir string, want *State) {
 		closed(t, s)
 	} else {
 		killed := filepath.Join(t.TempDir(), "killed")
-		copyDir(t, killed, dir) // what kill -9 leaves: the kernel has all that was written
+		copyDir(t, killed, dir) // the state after kill -9: the kernel has all written data
 		closed(t, s)
 		dir = killed
 	}
@@ -59,8 +59,8 @@ func copyDir(t *testing.T, to, from string) {
 	}
 }
 
-// damaged opens a store with a fault and checks the promise: it is loaded whole, or refused with a text that says where it
-// is and what to do, and its files are kept as they were.
+// damaged opens a store with a fault. It checks that the store is either loaded completely, or rejected with a text
+// that gives its location and the remedy, and that its files are preserved.
 func damaged(t *testing.T, dir, fault string, want *State) (refused bool) {
 	t.Helper()
 	original := filepath.Join(t.TempDir(), "original")
@@ -105,7 +105,7 @@ func damaged(t *testing.T, dir, fault string, want *State) (refused bool) {
 	return true
 }
 
-// One flipped bit anywhere, or a file that is cut or gone: the store is refused, or it did not matter.
+// After a flipped bit anywhere, or a truncated or missing file, the store is either rejected or unaffected.
 func TestDamage(t *testing.T) {
 	for _, close := range []bool{true, false} {
 		dir, want := filled(t, close)
@@ -152,7 +152,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// A record whose checksum fits but whose contents do not, a schema of the future, a store without one.
+// Invalid stores: a malformed record with a valid checksum, a newer schema, a missing schema.
 func TestUnreadableRecords(t *testing.T) {
 	key := VHost{Name: "v"}.key(nil)
 	fields := VHost{Name: "v"}.value([]byte{version})
@@ -189,7 +189,7 @@ func TestUnreadableRecords(t *testing.T) {
 	}
 }
 
-// Records of version 1 are read: they had less to say.
+// Records of version 1, which have fewer fields, can be read.
 func TestOldRecords(t *testing.T) {
 	st := new(State)
 	user := appendStrings(append(appendString([]byte{1}, "hash"), 2), []string{"tag"})
@@ -207,7 +207,7 @@ func TestOldRecords(t *testing.T) {
 	}
 }
 
-// The witness counts: a log that is behind it has lost something.
+// A log that is behind the witness has lost commits.
 func TestWitness(t *testing.T) {
 	dir, _ := filled(t, false)
 	logs, _ := filepath.Glob(filepath.Join(dir, "*.mem"))
@@ -222,7 +222,7 @@ func TestWitness(t *testing.T) {
 	}
 }
 
-// A transaction that is missing between others shows, whatever lost it.
+// A transaction that is missing between others is detected, whatever the cause.
 func TestGap(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "store"))
 	commit(t, s, Put(VHost{Name: "v"}))
@@ -236,7 +236,7 @@ func TestGap(t *testing.T) {
 	}
 }
 
-// Whatever the bytes, decoding ends without a panic; and what it takes, it encodes to the same.
+// Decoding never panics, and any accepted input encodes to the same record again.
 func FuzzRecord(f *testing.F) {
 	for _, r := range sample.records() {
 		c := Put(r)

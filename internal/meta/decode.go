@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// State is all definitions, each kind in the order of its vhosts and names.
+// State holds all definitions. Each list is in key order: by vhost and name, or by vhost and hash for bindings.
 type State struct {
 	VHosts           []VHost
 	Users            []User
@@ -69,7 +69,7 @@ func (s *State) add(key, value []byte) error {
 	return nil
 }
 
-// decode reads a record's key and fields of a version. What the readers lack they say themselves.
+// decode decodes a record from its key and its fields in the given version. The caller checks k and v for errors.
 func decode(k, v *reader, version byte) (Record, error) {
 	switch scope := k.Octet(); scope {
 	case scopeUser:
@@ -117,10 +117,10 @@ func decode(k, v *reader, version byte) (Record, error) {
 	}
 }
 
-// A reader walks a key or a value.
+// A reader decodes a key or a value.
 type reader struct {
 	amqp.Cursor
-	why error // why it is Bad; nil: it ends early
+	why error // reason for Bad; nil if the data is truncated
 }
 
 var errShort = errors.New("it ends early")
@@ -162,7 +162,7 @@ func (r *reader) limits() map[string]int64 {
 	return m
 }
 
-// name reads what appendName has written.
+// name decodes a name written by appendName.
 func (r *reader) name() string {
 	var s []byte
 	for !r.Bad {

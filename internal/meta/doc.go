@@ -1,19 +1,20 @@
-// Package meta keeps the definitions: vhosts, users, permissions, exchanges, queues, bindings and parameters that are to survive
-// a restart. They live in a Badger store of their own, in a folder of the data directory.
+// Package meta stores the definitions that must survive a restart: vhosts, users, permissions, exchanges, queues,
+// bindings and parameters. They are kept in a dedicated Badger store in a subdirectory of the data directory.
 //
-// The model: a definition is a Record, a record is one key with one value, and a Change puts or deletes one. Changes are
-// handed over by Submit, which never blocks and gives them a Position; one goroutine, the applier, takes everything that
-// waits, writes it as one transaction with one sync, and so serves many callers at the price of one. Wait returns when a
-// position is safe. The changes of one Submit are there whole or not at all, however many they are and wherever the
-// process is killed. Positions are in the order of Submit, and so are the changes on disk.
+// Model: a definition is a Record, a record is one key with one value, and a Change puts or deletes a record. Submit
+// queues changes without blocking, and assigns them a Position. One goroutine, the applier, writes all waiting changes
+// as one transaction with one sync, so that many callers share the cost. Wait returns when a position is durable. The
+// changes of one Submit are atomic, however many there are and whenever the process is killed. Positions, and the
+// changes on disk, are in the order of the Submit calls.
 //
-// The applier's apply is a state machine's step: what it does depends on the position and the changes alone. A consensus
-// group can stand between Submit and apply; a single node needs none.
+// The applier's apply is a step of a state machine: its effect depends only on the position and the changes. A
+// consensus group can therefore be placed between Submit and apply; a single node needs none.
 //
-// Whoever holds the objects that the records describe (internal/broker, internal/auth) changes them under a lock of his
-// own and submits under the same lock, so that memory and disk see one order. internal/node opens the Store and gives what
-// Load returns to both. The package does not know what a definition means, and keeps no copy of them in memory.
+// The owners of the objects that the records describe (internal/broker, internal/auth) change them under their own
+// lock, and submit under the same lock, so that the order is the same in memory and on disk. internal/node opens the
+// Store and passes the result of Load to both. This package does not interpret definitions, and keeps no copy of them
+// in memory.
 //
-// A store that is damaged is refused as a whole, by a DamageError that says where it is and what can be done: every block
-// and every record has a checksum, and a witness file tells if the store's newest commits are missing.
+// A damaged store is rejected as a whole, with a DamageError that gives its location and the possible remedies. Every
+// block and every record has a checksum, and a witness file detects the loss of the newest commits.
 package meta

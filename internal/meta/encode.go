@@ -11,8 +11,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A key is a kind, names, each ended so that the order of keys is the order of names, and for what belongs to a vhost the
-// vhost comes first: all of a vhost is one prefix.
+// A key consists of a kind and names. Names are terminated in a way that makes keys sort by name. The keys of a vhost's
+// objects start with the vhost, so they all share one prefix.
 //
 //	00 's'                    the schema
 //	00 'p'                    the position, and the ceiling of the queues' numbers
@@ -50,15 +50,15 @@ var (
 	decidedKey  = []byte{scopeStore, 'k'}
 )
 
-// schema is the number of the layout of keys. A store with a greater one is refused.
+// schema is the version of the key layout. A store with a higher one is rejected.
 const schema = 1
 
-// version begins each value: how the fields behind it are encoded. Version 1 had only the name of a vhost, and no limits of
-// a user.
+// version is the first byte of each value, and identifies the encoding of its fields. In version 1 a vhost had only a
+// name, and a user had no limits.
 const version = 2
 
-// A value is version, fields and the checksum of all that and the key. Strings have their length in front as a uvarint,
-// arguments are as on the wire with a length of four bytes.
+// A value consists of the version, the fields, and a checksum of these and the key. Strings are prefixed with their
+// length as a uvarint. Arguments are in wire format, with a length of four bytes.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -70,7 +70,7 @@ func seal(key, value []byte) []byte {
 	return binary.BigEndian.AppendUint32(value, sum)
 }
 
-// unseal returns value without its checksum; ok is false if that does not fit.
+// unseal returns value without its checksum; ok is false if the checksum does not match.
 func unseal(key, value []byte) (_ []byte, ok bool) {
 	n := len(value) - sumBytes
 	if n < 0 {
@@ -80,7 +80,8 @@ func unseal(key, value []byte) (_ []byte, ok bool) {
 	return value[:n], sum == binary.BigEndian.Uint32(value[n:])
 }
 
-// appendName appends s so that no name's encoding begins another's: 00 becomes 00 FF, and 00 01 ends it.
+// appendName appends s in an encoding in which no name is a prefix of another: 00 becomes 00 FF, and 00 01 ends the
+// name.
 func appendName(b []byte, s string) []byte {
 	for i := range len(s) {
 		if b = append(b, s[i]); s[i] == 0 {

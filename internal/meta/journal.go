@@ -7,13 +7,13 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 )
 
-// The journal makes changes that belong together and do not fit into one transaction be there whole or not at all: the
-// bindings of a deleted queue, an import of definitions. They are first written, encoded, as chunks under keys of the
-// journal; then one transaction writes the mark that they are decided; then they are made in as many transactions as it
-// takes, each of which may happen twice; a last transaction removes chunks and mark. A start that finds the mark goes on
-// from there, one that finds only chunks removes them.
+// The journal makes a set of changes atomic when it does not fit into one transaction, such as the bindings of a
+// deleted queue or an import of definitions. First the encoded changes are written as chunks under journal keys. Then
+// one transaction writes a mark, which decides the change. Next the changes are applied in as many transactions as
+// necessary, each of which can safely be repeated. A last transaction removes the chunks and the mark. If Open finds
+// the mark, it applies the changes again; if it finds only chunks, it removes them.
 
-// applyLarge makes one call's changes durable by way of the journal.
+// applyLarge makes one call's changes durable through the journal.
 func (s *Store) applyLarge(ceiling uint64, c call) error {
 	chunks, err := s.writeChunks(c.changes)
 	if err != nil {
@@ -27,7 +27,7 @@ func (s *Store) applyLarge(ceiling uint64, c call) error {
 	return s.make(before, c.at, ceiling, c.changes, chunks)
 }
 
-// make writes decided changes and clears the journal. The position goes from before to at in the last step.
+// make applies decided changes and clears the journal. The position advances from before to at in the last transaction.
 func (s *Store) make(before, at Position, ceiling uint64, changes []Change, chunks int) error {
 	for len(changes) > 0 {
 		n := s.limit.prefix(changes)
@@ -39,7 +39,7 @@ func (s *Store) make(before, at Position, ceiling uint64, changes []Change, chun
 	return s.write(at, ceiling, clearing(chunks, true))
 }
 
-// clearing are the changes that remove the journal.
+// clearing returns the changes that remove the journal.
 func clearing(chunks int, decided bool) []Change {
 	var out []Change
 	if decided {
@@ -55,7 +55,7 @@ func chunkKey(i int) []byte {
 	return binary.BigEndian.AppendUint32(append([]byte(nil), chunkPrefix...), uint32(i))
 }
 
-// writeChunks writes changes to the journal and returns how many chunks they took.
+// writeChunks writes changes to the journal and returns the number of chunks.
 func (s *Store) writeChunks(changes []Change) (chunks int, err error) {
 	var b []byte
 	write := func() error {
@@ -83,7 +83,7 @@ func (s *Store) writeChunks(changes []Change) (chunks int, err error) {
 // chunkSlack is room for a change's lengths and a chunk's checksum.
 const chunkSlack = 32
 
-// readChunks reads back what writeChunks has written.
+// readChunks reads the changes that writeChunks has written.
 func (s *Store) readChunks(chunks int) (changes []Change, err error) {
 	for i := range chunks {
 		key := chunkKey(i)
@@ -115,7 +115,7 @@ func (s *Store) readChunks(chunks int) (changes []Change, err error) {
 	return changes, nil
 }
 
-// finishJournal does at a start what a crash has left undone, and returns the position after it.
+// finishJournal completes or discards a journal that a crash has left, and returns the resulting position.
 func (s *Store) finishJournal(at Position) (Position, error) {
 	var decided bool
 	var target Position
@@ -147,7 +147,7 @@ func (s *Store) finishJournal(at Position) (Position, error) {
 	return at, s.write(at, s.ceiling, clearing(left, false))
 }
 
-// prefix returns how many of changes, at least one, fit into one transaction.
+// prefix returns how many of the first changes fit into one transaction: at least one.
 func (l limits) prefix(changes []Change) int {
 	var bytes int64
 	for i := range changes {

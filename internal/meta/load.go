@@ -30,7 +30,7 @@ func (s *Store) load() (*State, error) {
 func (s *Store) each(prefix []byte, f func(key, value []byte) error) error {
 	return s.db.View(func(tx *badger.Txn) error {
 		opt := badger.DefaultIteratorOptions
-		opt.PrefetchValues = false // they lie beside the keys
+		opt.PrefetchValues = false // values are stored with their keys
 		opt.Prefix = prefix
 		it := tx.NewIterator(opt)
 		defer it.Close()
@@ -45,24 +45,25 @@ func (s *Store) each(prefix []byte, f func(key, value []byte) error) error {
 	})
 }
 
-// schemaChange makes a store's first record. It is written once, so that it goes missing with the store's oldest table.
+// schemaChange returns a store's first record. It is written only once, so its absence reveals the loss of the oldest
+// table.
 func schemaChange() []Change {
 	return []Change{{schemaKey, seal(schemaKey, binary.BigEndian.AppendUint32(nil, schema))}}
 }
 
-// A NewerError refuses a store that a newer Warren has written.
+// A NewerError reports a store that was written by a newer version of Warren.
 type NewerError struct {
 	Dir    string
 	Schema uint32
 }
 
-// Error says so.
+// Error gives the directory and both schema numbers.
 func (e *NewerError) Error() string {
 	return fmt.Sprintf("the definitions in %s were written by a newer Warren: their schema is %d, and this one reads %d", e.Dir,
 		e.Schema, schema)
 }
 
-// checkSchema refuses what cannot be this version's store.
+// checkSchema returns an error if the schema is newer or unreadable, or is missing from a store that has records.
 func (s *Store) checkSchema() error {
 	missing := true
 	err := s.read(schemaKey, func(value []byte) error {

@@ -38,7 +38,7 @@ func closed(t testing.TB, s *Store) {
 	}
 }
 
-// reopened closes s and returns what the next start loads.
+// reopened closes s and returns the state that the next start loads.
 func reopened(t testing.TB, s *Store) (*Store, *State) {
 	t.Helper()
 	closed(t, s)
@@ -52,7 +52,7 @@ var nested = amqp.Table{
 		float32(1.5), 2.5, amqp.Decimal{Scale: 2, Value: 314}, amqp.Timestamp(9), []byte{0, 1}, amqp.Table{{Name: "", Value: ""}}}},
 }
 
-// one of each kind, and names that try the order and the ends of keys
+// one record of each kind, with names that test the order and termination of keys
 var sample = State{
 	VHosts:           []VHost{{Name: ""}, {Name: "\x00"}, {Name: "/", Description: "d", Tags: []string{"a", "b"}, DefaultQueueType: "quorum", Tracing: true}, {Name: "/\x00", Protected: true}, {Name: "//"}},
 	Users:            []User{{Name: "", Tags: nil}, {Name: "u", PasswordHash: "aGFzaA==", Hashing: 2, Tags: []string{"administrator", ""}, Limits: map[string]int64{"a": -1, "b": 1 << 40}}},
@@ -84,7 +84,7 @@ func puts(records []Record) (out []Change) {
 	return out
 }
 
-// What was committed is what the next start loads, in order; what was deleted is not.
+// The next start loads the committed records in order, and not the deleted ones.
 func TestRestart(t *testing.T) {
 	s := open(t, t.TempDir())
 	if !s.Fresh() {
@@ -138,7 +138,7 @@ func TestBindingIdentity(t *testing.T) {
 	closed(t, s)
 }
 
-// Many callers at once: each change is there, in its caller's order, and positions never go back.
+// With many concurrent callers, every change is stored in its caller's order, and positions never decrease.
 func TestConcurrentCommits(t *testing.T) {
 	s := open(t, t.TempDir())
 	const callers, each = 50, 40
@@ -171,7 +171,7 @@ func TestConcurrentCommits(t *testing.T) {
 	closed(t, s)
 }
 
-// Numbers are never given twice, by later starts either, even if more are taken than are reserved at a time.
+// Numbers are never reused, even after a restart, and even if more are requested than are reserved at a time.
 func TestNumbers(t *testing.T) {
 	dir := t.TempDir()
 	seen := map[uint64]bool{}
@@ -188,8 +188,7 @@ func TestNumbers(t *testing.T) {
 	}
 }
 
-// Changes of one call that are too many for a transaction are there after it like any others, and so is what other
-// callers do around it.
+// A call that is too large for one transaction is stored like any other, and so are the calls around it.
 func TestLargeCall(t *testing.T) {
 	s := open(t, t.TempDir())
 	const n = 20_000
@@ -218,7 +217,7 @@ func TestLargeCall(t *testing.T) {
 	closed(t, s)
 }
 
-// A call that the journal has decided is finished by the next start; one that it has not is as if it never was.
+// The next start completes a call that the journal has decided, and discards one that it has not.
 func TestJournalAfterCrash(t *testing.T) {
 	for _, decided := range []bool{true, false} {
 		s := open(t, t.TempDir())
@@ -267,7 +266,7 @@ func TestTidy(t *testing.T) {
 	closed(t, s)
 }
 
-// What cannot be done is refused before anything is handed over.
+// Impossible changes are refused before anything is queued.
 func TestRefusals(t *testing.T) {
 	s := open(t, t.TempDir())
 	var large *TooLargeError
@@ -278,7 +277,7 @@ func TestRefusals(t *testing.T) {
 		t.Errorf("a long name: %v", err)
 	}
 	s.space.free.Store(roomToPut - 1)
-	s.space.looked.Store(math.MaxInt64) // or a slow machine looks again
+	s.space.looked.Store(math.MaxInt64) // or a slow machine would check again
 	if _, err := s.Submit(Put(VHost{Name: "v"})); err == nil || !strings.Contains(err.Error(), "63 MiB left, and 64 MiB are needed") {
 		t.Errorf("a full disk: %v", err)
 	}
@@ -297,7 +296,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A failed commit is told to those that wait, to Options.Failed, and to everybody after.
+// A failed commit is reported to waiting callers, to Options.Failed, and to all later callers.
 func TestFailure(t *testing.T) {
 	failed := make(chan error, 1)
 	s, err := Open(t.TempDir(), Options{Failed: func(err error) { failed <- err }})

@@ -8,11 +8,11 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 )
 
-// progress is what every transaction notes beside its changes.
+// progress is the record that every transaction writes along with its changes.
 type progress struct {
-	at      Position // of the last call that is there
-	ceiling uint64   // queues' numbers below it are reserved
-	writes  uint64   // how many transactions there have been
+	at      Position // position of the last complete call
+	ceiling uint64   // queue numbers below this are reserved
+	writes  uint64   // number of transactions so far
 }
 
 func (p progress) encode() []byte {
@@ -29,10 +29,10 @@ func parseProgress(value []byte) (p progress, err error) {
 	return progress{Position(binary.BigEndian.Uint64(b)), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}, nil
 }
 
-// checkWrites reads the progress and makes sure that no transaction is missing. Badger keeps the older versions of a key
-// until tables are merged, and the newest of what is merged: so those of the position that are left count up without a
-// gap. A gap is what a damaged log leaves that has a whole one behind it. Where the newest are missing, the witness tells,
-// and where the oldest are, the schema is missing too.
+// checkWrites reads the progress record and verifies that no transaction is missing. Badger keeps the old versions of a
+// key until tables are merged, and then the newest of the merged ones, so the remaining versions must have consecutive
+// values of writes. A gap means that a damaged log file precedes an intact one. The loss of the newest transactions is
+// detected by the witness, and that of the oldest by the missing schema.
 func (s *Store) checkWrites() (Position, error) {
 	var last, above progress
 	err := s.db.View(func(tx *badger.Txn) error {

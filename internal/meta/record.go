@@ -2,15 +2,15 @@ package meta
 
 import "github.com/warrenmq/warren/amqp"
 
-// A Record is one definition. The types are VHost, User, Permission, TopicPermission, Exchange, Queue, Binding, Parameter and
-// GlobalParameter.
+// A Record is one definition. The types are VHost, User, Permission, TopicPermission, Exchange, Queue, Binding,
+// Parameter and GlobalParameter.
 type Record interface {
-	key(b []byte) []byte   // appends what identifies the record
-	value(b []byte) []byte // appends the rest, without version and checksum
+	key(b []byte) []byte   // appends the record's identity
+	value(b []byte) []byte // appends the other fields, without version and checksum
 }
 
-// A VHost is a name space of exchanges and queues. DefaultQueueType is "" if a queue without a type is a classic one. While it
-// is Protected it is not deleted.
+// A VHost is a namespace of exchanges and queues. DefaultQueueType is "" if queues without a type are classic queues. A
+// Protected vhost cannot be deleted.
 type VHost struct {
 	Name, Description  string
 	Tags               []string
@@ -18,7 +18,7 @@ type VHost struct {
 	Tracing, Protected bool
 }
 
-// A User is somebody who may log in. Hashing is internal/auth's number of the function that made PasswordHash.
+// A User is an account that may log in. Hashing is internal/auth's number for the hash function of PasswordHash.
 type User struct {
 	Name, PasswordHash string
 	Hashing            uint8
@@ -26,26 +26,26 @@ type User struct {
 	Limits             map[string]int64
 }
 
-// A Parameter is a piece of configuration for a component, in a vhost: a policy, the vhost's limits, a shovel. Value is
-// JSON.
+// A Parameter configures a component in a vhost, such as a policy, the vhost's limits or a shovel. Value is JSON.
 type Parameter struct{ VHost, Component, Name, Value string }
 
-// A GlobalParameter is one that belongs to no vhost. Value is JSON.
+// A GlobalParameter is a parameter that belongs to no vhost. Value is JSON.
 type GlobalParameter struct{ Name, Value string }
 
-// A Permission is what a user may do in a vhost, as regular expressions.
+// A Permission holds a user's rights in a vhost, as regular expressions.
 type Permission struct {
 	VHost, User            string
 	Configure, Write, Read string
 }
 
-// A TopicPermission is which keys a user may use with an exchange, as regular expressions.
+// A TopicPermission holds the routing keys that a user may use with an exchange, as regular expressions.
 type TopicPermission struct {
 	VHost, User, Exchange string
 	Write, Read           string
 }
 
-// An Exchange is a durable exchange that a client declared. Number is as a Queue's if the exchange keeps messages, else 0.
+// An Exchange is a durable exchange that a client declared. If it holds messages it has a Number, like a Queue;
+// otherwise Number is 0.
 type Exchange struct {
 	VHost, Name, Type    string
 	Number               uint64
@@ -53,8 +53,8 @@ type Exchange struct {
 	Args                 amqp.Table
 }
 
-// A Queue is a durable queue. Number is from Store.Number: no other queue has or will have it, not even one of the same
-// name, so that a log can name a queue's messages by it.
+// A Queue is a durable queue. Number comes from Store.Number and is never reused, even for a queue of the same name, so
+// a message log can use it to identify the queue.
 type Queue struct {
 	VHost, Name string
 	Number      uint64
@@ -62,7 +62,7 @@ type Queue struct {
 	Args        amqp.Table
 }
 
-// A Binding leads from a durable exchange to a durable queue, or to a durable exchange. All of it is its identity; the
+// A Binding leads from a durable exchange to a durable queue or exchange. All fields are part of its identity, but the
 // order of Args is not.
 type Binding struct {
 	VHost, Source, Destination string
@@ -71,19 +71,19 @@ type Binding struct {
 	Args                       amqp.Table
 }
 
-// A Change puts a record, in place of one with the same identity if there is one, or deletes it.
+// A Change either puts a record, replacing any with the same identity, or deletes it.
 type Change struct {
 	key   []byte
 	value []byte // nil deletes
 }
 
-// Put returns the change that keeps r.
+// Put returns the change that stores r.
 func Put(r Record) Change {
 	key := r.key(nil)
 	return Change{key, seal(key, r.value([]byte{version}))}
 }
 
-// Fits returns a *TooLargeError if c is too large to be kept.
+// Fits returns a *TooLargeError if c is too large to be stored.
 func (c Change) Fits() error {
 	if len(c.key) > maxKey || len(c.value) > MaxRecord {
 		return &TooLargeError{len(c.key) + len(c.value)}
@@ -91,6 +91,5 @@ func (c Change) Fits() error {
 	return nil
 }
 
-// Delete returns the change that removes the record with r's identity; there need not be one. Nothing else of r is looked
-// at.
+// Delete returns the change that removes the record with r's identity, if it exists. The other fields of r are ignored.
 func Delete(r Record) Change { return Change{key: r.key(nil)} }

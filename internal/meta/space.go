@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// space watches the disk. Badger writes its log through a memory map, and a page of it that finds no room ends the process:
-// so a change is refused while there is still room for a log, its table and a merge of tables.
+// space monitors free disk space. Badger writes its log through a memory map, so a full disk would kill the process.
+// Changes are therefore refused while there is still room for a log, its table and a merge of tables.
 type space struct {
 	dir string
 
-	looked atomic.Int64 // Unix nanoseconds
-	free   atomic.Int64 // bytes, then
+	looked atomic.Int64 // time of the last check, in Unix nanoseconds
+	free   atomic.Int64 // free bytes at that time
 }
 
 const (
-	spaceEvery = 100 * time.Millisecond // how old a look at the disk may be
-	roomToPut  = 64 << 20               // bytes that must be free for a change that puts something
-	roomToDrop = 32 << 20               // and for one that only deletes
-	roomToOpen = 16 << 20               // and for a start, which writes what the last log holds into a table
+	spaceEvery = 100 * time.Millisecond // maximum age of the last check
+	roomToPut  = 64 << 20               // free bytes required for a change that puts a record
+	roomToDrop = 32 << 20               // for a change that only deletes
+	roomToOpen = 16 << 20               // for Open, which turns the last log into a table
 )
 
 // check returns an error if there is too little room on the disk.
@@ -41,7 +41,7 @@ func (s *space) check(puts bool) error {
 	return nil
 }
 
-// room returns an error if fewer than need bytes were free at the last look.
+// room returns an error if fewer than need bytes were free at the last check.
 func (s *space) room(need int64) error {
 	if free := s.free.Load(); free < need {
 		return &noRoomError{fmt.Sprintf("the disk of %s has %d MiB left, and %d MiB are needed", s.dir, free>>20, need>>20)}
@@ -49,13 +49,13 @@ func (s *space) room(need int64) error {
 	return nil
 }
 
-// noRoomError says that the disk is nearly full. It is ENOSPC before its time.
+// noRoomError reports that the disk is nearly full. It wraps ENOSPC, although no write has failed yet.
 type noRoomError struct{ text string }
 
 func (e *noRoomError) Error() string { return e.text }
 func (e *noRoomError) Unwrap() error { return syscall.ENOSPC }
 
-// look asks the system how much room there is. Open does first, so that there is always an answer.
+// look queries the free disk space. Open calls it first, so that free is always set.
 func (s *space) look() error {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(s.dir, &st); err != nil {

@@ -12,47 +12,47 @@ import (
 	badger "github.com/dgraph-io/badger/v4"
 )
 
-// A Position counts what was submitted: the changes of one Submit have one position. It never goes back, not by a restart
-// either.
+// A Position is the sequence number of a Submit call, shared by all its changes. Positions never decrease, even across
+// restarts.
 type Position uint64
 
-// Options are what a Store is opened with. The zero value is useful.
+// Options are a Store's settings. The zero value is valid.
 type Options struct {
 	Log    *slog.Logger    // nil: nothing is logged
-	Failed func(err error) // called once if the store can commit no more, from its own goroutine; may be nil
+	Failed func(err error) // called once, by the applier, if a commit fails and stops the store; may be nil
 }
 
-// A Store is the definitions of one node. Its methods may be called from any goroutine.
+// A Store holds the definitions of one node. Its methods may be called from any goroutine.
 type Store struct {
 	// immutable
 	dir     string
 	opt     Options
 	db      *badger.DB
-	folder  *os.File // dir itself
+	folder  *os.File // dir, opened for syncing
 	witness *witness
 	limit   limits
 	space   space
 	done    chan struct{} // closed when the applier has ended
 	fresh   bool
-	loaded  *State // until Load
+	loaded  *State // kept until Load is called
 
 	submitted, committed atomic.Uint64 // Positions; written under mu
 
 	mu      sync.Mutex // guards the fields below
-	changed sync.Cond  // of mu: committed, ceiling or err
+	changed sync.Cond  // on mu; signals changes of committed, ceiling or err
 	wake    chan struct{}
 	waiting []call
-	next    uint64 // the next queue's number
-	ceiling uint64 // numbers below it are reserved on disk
-	err     error  // why nothing more can be committed
+	next    uint64 // next queue number
+	ceiling uint64 // queue numbers below this are reserved on disk
+	err     error  // error that prevents further commits
 	closing bool
 
 	// owned by the applier
 	spare  []call
-	writes uint64 // how often write has written
+	writes uint64 // number of transactions committed by write
 }
 
-// A call is what one Submit has brought.
+// A call holds the changes of one Submit.
 type call struct {
 	at      Position
 	changes []Change
@@ -61,8 +61,8 @@ type call struct {
 // ErrClosed is returned once the Store is closed.
 var ErrClosed = errors.New("the definitions are closed")
 
-// Open opens the store in dir, or makes a new one there, and starts its applier, which ends with Close. A store that is
-// not whole is refused with a *DamageError.
+// Open opens the store in dir, or creates one, and starts the applier, which runs until Close. If the store is damaged,
+// the error is a *DamageError.
 func Open(dir string, opt Options) (*Store, error) {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
@@ -94,7 +94,7 @@ func Open(dir string, opt Options) (*Store, error) {
 	return s, nil
 }
 
-// open opens and checks everything, and finishes what a crash has left half done.
+// open opens and checks the store, and completes a change that a crash has interrupted.
 func (s *Store) open() error {
 	err := rescue(func() (err error) {
 		if err = checkTables(s.dir); err == nil {
@@ -155,12 +155,12 @@ func (s *Store) open() error {
 	return s.witness.sync()
 }
 
-// Fresh reports whether the store was made by this Open: nothing was ever committed to it.
+// Fresh reports whether the store was new when it was opened: nothing had ever been committed to it.
 func (s *Store) Fresh() bool { return s.fresh }
 
-// Submit hands over changes that belong together, at least one, and returns their position; it does not wait for the
-// disk. The error says that nothing was handed over: the store has failed or is closed, the disk is nearly full, or a
-// record is larger than MaxRecord.
+// Submit queues one or more changes as an atomic unit, and returns their position. It does not wait for the disk. After
+// an error nothing is queued: the store has failed or is closed, the disk is nearly full, or a record is larger than
+// MaxRecord.
 func (s *Store) Submit(changes ...Change) (Position, error) {
 	puts := false
 	for _, c := range changes {
@@ -183,18 +183,18 @@ func (s *Store) Submit(changes ...Change) (Position, error) {
 	return s.submit(changes), nil
 }
 
-// submit leaves changes for the applier. s.mu is held.
+// submit queues changes for the applier. s.mu is held.
 func (s *Store) submit(changes []Change) Position {
 	at := Position(s.submitted.Add(1))
 	s.waiting = append(s.waiting, call{at, changes})
 	select {
 	case s.wake <- struct{}{}:
-	default: // the applier has yet to answer the last wake
+	default: // a wake-up is already pending
 	}
 	return at
 }
 
-// Wait returns when everything up to at is on disk, or the reason why it will not be.
+// Wait blocks until all changes up to at are on disk, or returns the error that prevents this.
 func (s *Store) Wait(at Position) error {
 	if Position(s.committed.Load()) >= at {
 		return nil
@@ -219,7 +219,8 @@ func (s *Store) Commit(changes ...Change) error {
 	return s.Wait(at)
 }
 
-// Ready returns nil if changes can be submitted, otherwise what Submit would return. Deletions need less room on the disk.
+// Ready returns nil if changes can be submitted, and otherwise the error that Submit would return. puts is false if all
+// changes are deletions, which need less free disk space.
 func (s *Store) Ready(puts bool) error {
 	if err := s.space.check(puts); err != nil {
 		return err
@@ -238,11 +239,11 @@ func (s *Store) Submitted() Position { return Position(s.submitted.Load()) }
 // Committed returns the position up to which everything is on disk.
 func (s *Store) Committed() Position { return Position(s.committed.Load()) }
 
-// numbersReserved is how many queue numbers are reserved on disk at a time. Those not used by the next start are skipped.
+// numbersReserved is how many queue numbers are reserved on disk at a time. A restart skips the unused ones.
 const numbersReserved = 1 << 16
 
-// Number returns a number for a queue that was never returned before, by an earlier start either. It waits for the disk
-// only if very many were taken since the last commit.
+// Number returns a queue number that was never returned before, even before a restart. It waits for the disk only if
+// the reserved numbers have run out since the last commit.
 func (s *Store) Number() (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -262,7 +263,7 @@ func (s *Store) Number() (uint64, error) {
 	return s.next - 1, nil
 }
 
-// Close commits what was submitted, and closes the store. The error says what of that has failed.
+// Close commits the submitted changes and closes the store. It returns the errors of both steps.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	if s.closing {

@@ -14,12 +14,12 @@ import (
 	"github.com/dgraph-io/ristretto/v2/z"
 )
 
-// checkTables reads every table that the manifest lists and verifies all checksums in it. Badger would too, but it passes
-// over a table whose checksum does not fit as if it had never been, and panics in a goroutine of its own at other faults.
+// checkTables reads every table in Badger's manifest and verifies all its checksums. Badger's own check is not enough:
+// it ignores a table with a bad checksum, and on other faults it panics in one of its own goroutines.
 func checkTables(dir string) error {
 	f, err := os.Open(filepath.Join(dir, badger.ManifestFilename))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // a new store, or one of which the witness knows more
+		return nil // a new store, or a loss that the witness will detect
 	}
 	if err != nil {
 		return err
@@ -42,8 +42,8 @@ func checkTables(dir string) error {
 	return nil
 }
 
-// checkTable verifies one table. Its file ends with the index, the index's length, the index's checksum and the checksum's
-// length, and Badger ends the process if one of the lengths leads out of the file.
+// checkTable verifies one table. The file ends with the index, its length, its checksum and the checksum's length. Both
+// lengths are checked first, because Badger ends the process if one points outside the file.
 func checkTable(name string) error {
 	mf, err := z.OpenMmapFile(name, os.O_RDONLY, 0)
 	if err != nil {

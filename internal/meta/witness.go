@@ -9,21 +9,21 @@ import (
 	"path/filepath"
 )
 
-// A witness is a small file beside Badger's that says how far the commits have come. Badger takes a record in its log that
-// it cannot read for the end of the log, which is right for the torn end that a crash leaves, and would silently forget
-// everything behind a flipped bit. The witness is written after the commit's sync and is itself not synced: it never says
-// too much, after kill -9 it says exactly what was committed, and after a power cut it lags at most by what the kernel had
-// not written.
+// A witness is a small file next to Badger's files that holds the last committed position. Badger treats an unreadable
+// log record as the end of the log. That is right for a write torn by a crash, but would silently drop everything after
+// a flipped bit. The witness is written after the commit's sync, and is not synced itself. So it is never ahead of the
+// store: after kill -9 it is exact, and after a power cut it lags at most by the writes that the kernel had not
+// flushed.
 type witness struct{ f *os.File }
 
 const (
 	witnessName  = "WITNESS"
 	witnessMagic = "warrenw1"
-	witnessBytes = 8 + 8 + sumBytes // magic, position, checksum: in one sector, which a disk writes whole
+	witnessBytes = 8 + 8 + sumBytes // magic, position, checksum; within one sector, so written atomically
 )
 
-// openWitness opens the file and returns the position in it. There is none in a new store; in any other, its absence is
-// damage, which old says.
+// openWitness opens the file and returns the position in it. old reports that the store has commits; then a missing
+// file is damage.
 func openWitness(dir string, old bool) (_ *witness, at Position, err error) {
 	name := filepath.Join(dir, witnessName)
 	b, err := os.ReadFile(name)
@@ -50,14 +50,14 @@ func openWitness(dir string, old bool) (_ *witness, at Position, err error) {
 	return &witness{f}, at, nil
 }
 
-// set notes that everything up to at is committed.
+// set records that everything up to at is committed.
 func (w *witness) set(at Position) error {
 	b := binary.BigEndian.AppendUint64([]byte(witnessMagic), uint64(at))
 	_, err := w.f.WriteAt(seal(nil, b), 0)
 	return err
 }
 
-// sync brings the file to disk.
+// sync makes the file durable.
 func (w *witness) sync() error { return w.f.Sync() }
 
 func (w *witness) close() error { return w.f.Close() }
