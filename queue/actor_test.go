@@ -309,7 +309,7 @@ func submit(q *Queue, bodies ...string) {
 }
 
 // Who comes by with events and finds others that keep coming is relieved after some rounds.
-func TestGuestIsRelieved(t *testing.T) {
+func TestSubmitterIsRelieved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // where waiting for ever is found out
 		returned := make(chan struct{})
 		rounds := 0

@@ -38,7 +38,7 @@ type away struct {
 	front     uint64 // names the publishers to the other node, see note.Open
 	memory    uint64 // of the stream that was open last, see note.Opened
 	sent      publishes
-	said      uint64 // highest publish whose answer is acknowledged to the other node
+	acked     uint64 // highest publish whose answer is acknowledged to the other node
 	full      chan struct{}
 	consumers map[uint32]*Consumer // by number; nil while there were none
 	calls     []*call              // without an answer
@@ -54,7 +54,7 @@ type away struct {
 }
 
 const (
-	restPatience = 1_000     // milliseconds that answers are waited for when this node stops
+	haltPatience = 1_000     // milliseconds that answers are waited for when this node stops
 	creditMax    = 128 << 10 // bytes that may be on their way to a consumer
 	nextMax      = 64        // deliveries that may be on their way to a consumer whose session has refused one
 	notesMax     = 512       // that are collected before they are said
@@ -138,13 +138,13 @@ func (a *away) finish(now int64, out *effects) {
 	}
 	if a.stream == 0 && a.remote != nil && (waits || a.unused || len(a.q.state.consumers.all) > 0) {
 		a.stream = streams.Add(1)
-		a.say(note.Note{Kind: note.Open, Number: a.front})
+		a.send(note.Note{Kind: note.Open, Number: a.front})
 	}
-	if a.open && a.said != a.sent.first {
-		a.said = a.sent.first
-		a.say(note.Note{Kind: note.Known, Number: a.said})
+	if a.open && a.acked != a.sent.first {
+		a.acked = a.sent.first
+		a.send(note.Note{Kind: note.Known, Number: a.acked})
 	}
-	a.speak()
+	a.flushNotes()
 	if a.remote != nil {
 		a.remote.Flush()
 	}
@@ -160,26 +160,26 @@ func (a *away) finish(now int64, out *effects) {
 }
 
 // say adds a note to those that are sent after the batch, if there is a stream.
-func (a *away) say(n note.Note) {
+func (a *away) send(n note.Note) {
 	if a.stream == 0 {
 		return
 	}
 	w := a.q.work
 	if w.notes = append(w.notes, n); len(w.notes) == notesMax {
-		a.speak()
+		a.flushNotes()
 	}
 }
 
-func (a *away) speak() {
+func (a *away) flushNotes() {
 	w := a.q.work
 	if len(w.notes) > 0 && a.stream != 0 {
 		a.remote.Say(a.stream, w.notes)
 	}
-	a.unsay()
+	a.dropNotes()
 }
 
-// unsay drops the notes that were to be sent.
-func (a *away) unsay() {
+// dropNotes drops the notes that were to be sent.
+func (a *away) dropNotes() {
 	w := a.q.work
 	clear(w.notes)
 	w.notes = w.notes[:0]
@@ -191,8 +191,8 @@ func (a *away) follow(now int64, r Remote) {
 		return
 	}
 	if a.stream != 0 {
-		a.say(note.Note{Kind: note.Close})
-		a.speak()
+		a.send(note.Note{Kind: note.Close})
+		a.flushNotes()
 		a.remote.Flush()
 	}
 	a.lose(now)
@@ -201,11 +201,11 @@ func (a *away) follow(now int64, r Remote) {
 
 // lose ends the stream, and everything that depends on it.
 func (a *away) lose(now int64) {
-	a.unsay()
+	a.dropNotes()
 	for _, c := range a.q.state.consumers.all {
 		c.vacate()
 	}
-	a.stream, a.open, a.said = 0, false, 0
+	a.stream, a.open, a.acked = 0, false, 0
 	a.activate(0)
 	a.q.state.unacked.void()
 	a.calls = slices.DeleteFunc(a.calls, func(c *call) bool {
@@ -233,9 +233,9 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 			a.q.owner.Deleted(a.q)
 			return
 		case note.Taken:
-			a.speak() // the notes to be sent may have the message
+			a.flushNotes() // the notes to be sent may have the message
 			for k := max(n.Number, a.sent.first+1); k <= min(n.Amount, a.sent.first+uint64(a.sent.n)); k++ {
-				a.taken(k, n.Has(note.Yes), out)
+				a.resolve(k, n.Has(note.Yes), out)
 			}
 			a.sent.trim()
 			a.drain()
@@ -303,7 +303,7 @@ func (a *away) tick(now int64, out *effects) {
 	}
 	a.down = true
 	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
-		a.taken(k, false, out)
+		a.resolve(k, false, out)
 	}
 	a.sent.trim()
 	a.drain()
@@ -323,7 +323,7 @@ func (a *away) deadline() int64 {
 	case !a.hurried() || a.down || a.since == 0:
 		return 0
 	case a.q.state.halted:
-		return a.since + restPatience
+		return a.since + haltPatience
 	}
 	return a.since + patience
 }
@@ -331,10 +331,10 @@ func (a *away) deadline() int64 {
 // end closes the queue, which is deleted.
 func (a *away) end(out *effects) {
 	a.passOn(out)
-	a.unsay()
+	a.dropNotes()
 	q := a.q
 	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
-		a.taken(k, !a.sent.at(k).role.mustKnow(), out) // the others are answered for as if they had been consumed
+		a.resolve(k, !a.sent.at(k).role.mustKnow(), out) // the others are answered for as if they had been consumed
 	}
 	a.release()
 	for _, c := range q.state.consumers.all {
@@ -347,7 +347,7 @@ func (a *away) end(out *effects) {
 // release lets go of all that waits. Calls return as those to a deleted queue do.
 func (a *away) release() {
 	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
-		a.taken(k, false, nil)
+		a.resolve(k, false, nil)
 	}
 	a.sent.trim()
 	a.drain()
@@ -441,11 +441,11 @@ func (a *away) put(number uint64, p *publish) {
 	case carried:
 		n.Flags |= note.Stays
 	}
-	a.say(n)
+	a.send(n)
 }
 
 // taken passes on the answer to a publish, if it has none yet; without out nobody is told.
-func (a *away) taken(number uint64, ok bool, out *effects) {
+func (a *away) resolve(number uint64, ok bool, out *effects) {
 	p := a.sent.at(number)
 	if p.msg == nil {
 		return

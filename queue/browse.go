@@ -173,8 +173,8 @@ func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found,
 
 // glimpse has messages of the cold part read, which stay there.
 func (sh *shelf) glimpse(level uint8, c *cold, first, last uint64, maxBytes int) chan glimpse {
-	sh.saySettled()
-	away := maps.Clone(c.away)
+	sh.flushSettled()
+	detached := maps.Clone(c.detached)
 	read := make(chan glimpse, 1)
 	sh.read(level, c, first, last, maxBytes, func(list []store.Message, err error) {
 		g := glimpse{next: last + 1, err: err}
@@ -182,7 +182,7 @@ func (sh *shelf) glimpse(level uint8, c *cold, first, last uint64, maxBytes int)
 			rec := &list[i]
 			g.next = rec.Seq + 1
 			m, err := restored(rec)
-			if _, gone := away[rec.Seq]; gone || err != nil {
+			if _, gone := detached[rec.Seq]; gone || err != nil {
 				if rec.Memory != nil {
 					rec.Memory.Release(1)
 				}
@@ -248,7 +248,7 @@ func (f *fifo) search(seq uint64) int {
 // nth returns the number of the message in the cold part of a level that has n others before it. The log is
 // counted twice as far as that, about.
 func (sh *shelf) nth(level uint8, c *cold, n int) uint64 {
-	sh.saySettled()
+	sh.flushSettled()
 	// The message has n others before it, counted from at on. In the end it is among the next size numbers.
 	at, size := c.first, uint64(n)+1
 	for at+size-1 < c.last {

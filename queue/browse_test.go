@@ -89,7 +89,7 @@ func TestShelfNth(t *testing.T) {
 		priorities := gone>>9 == 1
 		gone &= 1<<9 - 1
 		log := newFakeLog(t)
-		sh, c := &shelf{log: log}, &cold{away: map[uint64]int{}}
+		sh, c := &shelf{log: log}, &cold{detached: map[uint64]int{}}
 		if priorities {
 			sh.levels = levels{}
 		}
@@ -103,7 +103,7 @@ func TestShelfNth(t *testing.T) {
 				sh.levels.put(seq, 3)
 			}
 			if gone>>(seq-1)&1 == 1 {
-				c.away[seq] = 1
+				c.detached[seq] = 1
 			} else {
 				want = append(want, seq)
 			}

@@ -249,7 +249,7 @@ func (s *state) sync(done func(error)) {
 		done(nil)
 		return
 	}
-	s.shelf.saySettled()
+	s.shelf.flushSettled()
 	s.syncLog(s.shelf.log, done)
 }
 

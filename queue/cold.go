@@ -195,11 +195,11 @@ func (s *state) submit(out *effects) (slow <-chan struct{}) {
 	if sh == nil {
 		return nil
 	}
-	sh.saySettled()
+	sh.flushSettled()
 	sh.pending.flush(out)
-	if sh.out > sh.outSaid {
+	if sh.out > sh.outLogged {
 		sh.log.Delivered(sh.out)
-		sh.outSaid, sh.appended = sh.out, true
+		sh.outLogged, sh.appended = sh.out, true
 	}
 	if !sh.appended {
 		return nil
@@ -275,7 +275,7 @@ func (s *state) refill(q *Queue) {
 func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	c, sh := s.ready.levels[level].cold, s.shelf
 	c.reading = r
-	sh.saySettled() // or settled messages would be read
+	sh.flushSettled() // or settled messages would be read
 	done := func(list []store.Message, err error) {
 		if err != nil {
 			return // the node stops
@@ -317,9 +317,9 @@ func (s *state) thaw(now int64, c *cold, list []store.Message, q *Queue) {
 		rec := &list[i]
 		c.first = rec.Seq + 1
 		var it item
-		if _, away := c.away[rec.Seq]; away {
+		if _, detached := c.detached[rec.Seq]; detached {
 			rec.Memory.Release(1)
-		} else if s.taken(c, rec, &it) {
+		} else if s.takeCold(c, rec, &it) {
 			s.enqueue(now, &it)
 		} else {
 			lost++
@@ -333,7 +333,7 @@ func (s *state) thaw(now int64, c *cold, list []store.Message, q *Queue) {
 }
 
 // taken takes a message that was read out of the cold part, and makes it an item. ok is false if it is damaged.
-func (s *state) taken(c *cold, rec *store.Message, it *item) (ok bool) {
+func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 	c.n--
 	if ok = s.itemOf(rec, it); ok {
 		c.bytes -= int64(it.msg.Size)
@@ -414,7 +414,7 @@ func (s *state) recover() {
 			s.tally(uint8(l))
 		}
 	}
-	s.note().arrivals = []arrival{{1, s.lastUsed}} // they are older, but it is not known how much
+	s.openHistory().arrivals = []arrival{{1, s.lastUsed}} // they are older, but it is not known how much
 	if s.set.ExpireAnywhere {
 		for _, t := range found.Timed {
 			s.willExpire(s.lastUsed, &item{seq: t.Seq, expires: t.Expires})

@@ -52,7 +52,7 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 	if p.Flags&amqp.FlagExpiration != 0 {
 		death = append(death, amqp.Field{Name: "original-expiration", Value: p.Expiration})
 	}
-	p.Headers, l.deaths = noteDeath(p.Headers, death)
+	p.Headers, l.deaths = addDeath(p.Headers, death)
 	if s.HasDLKey {
 		l.Key = s.DLKey
 		p.Headers = p.Headers.Without("CC")
@@ -72,8 +72,8 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 	return l, nil
 }
 
-// noteDeath puts death in front of the headers' x-death, or counts it there if the same queue and reason are in it.
-func noteDeath(headers, death amqp.Table) (amqp.Table, amqp.Array) {
+// addDeath puts death in front of the headers' x-death, or counts it there if the same queue and reason are in it.
+func addDeath(headers, death amqp.Table) (amqp.Table, amqp.Array) {
 	text := func(name string) any { v, _ := death.Lookup(name); return v }
 	old, _ := headers.Lookup("x-death")
 	deaths, again := old.(amqp.Array) // one of another type is a client's mistake, and starts over

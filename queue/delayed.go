@@ -23,11 +23,11 @@ type delayed struct {
 	owner DelayedOwner
 
 	// owned by the queue's runner
-	line    timeline
-	near    map[uint64]*amqp.Message // by number, with a reference each
-	counted int64                    // bytes for near that the cache knows of, beside the buffers
-	log     Log                      // nil until it is needed
-	told    bool                     // the log has something to submit
+	line     timeline
+	near     map[uint64]*amqp.Message // by number, with a reference each
+	counted  int64                    // bytes for near that the cache knows of, beside the buffers
+	log      Log                      // nil until it is needed
+	appended bool                     // the log has something to submit
 
 	flying     int             // messages that are not yet safe where they went
 	strays     map[uint64]bool // those that could not be kept there, and are passed on again
@@ -73,7 +73,7 @@ func NewDelayedAway(cfg Config, owner DelayedOwner, inboxMax int) *Queue {
 }
 
 func newDelayed(cfg Config, owner DelayedOwner, inboxMax int) *Queue {
-	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax, told: true}
+	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax, reported: true}
 	q.rules = &delayed{q: q, owner: owner, together: togetherMax}
 	q.state = fresh(&q.cfg, noSettings)
 	return q
@@ -141,7 +141,7 @@ func (h *delayed) cease(now int64) {
 func (h *delayed) letGo() {
 	h.forget()
 	h.count()
-	h.log, h.told, h.flying = nil, false, 0
+	h.log, h.appended, h.flying = nil, false, 0
 	h.haveLanded()
 }
 
@@ -173,18 +173,18 @@ func (h *delayed) haveLanded() {
 // stay there. The caller is the runner, between two batches.
 func (h *delayed) catchUp(now int64) {
 	q := h.q
-	var said []Event
+	var events []Event
 	q.mu.Lock()
 	q.work.inbox = slices.DeleteFunc(q.work.inbox, func(ev Event) bool {
 		is := ev.kind >= kindDurable && ev.kind <= kindStrayed
 		if is {
-			said = append(said, ev)
+			events = append(events, ev)
 		}
 		return is
 	})
 	q.mu.Unlock()
-	for i := range said {
-		h.receive(now, &said[i], &q.work.out)
+	for i := range events {
+		h.receive(now, &events[i], &q.work.out)
 	}
 	h.submit()
 	h.haveLanded()
@@ -312,7 +312,7 @@ func (h *delayed) record(it *item, from *store.Origin) {
 		rec.Origin = *from
 	}
 	h.log.Message(&rec)
-	h.told = true
+	h.appended = true
 }
 
 // stays reports whether nothing is let go now.
@@ -432,10 +432,10 @@ func (h *delayed) submit() (slow <-chan struct{}) {
 		h.near = nil
 		s.arena.Shrink()
 	}
-	if !h.told {
+	if !h.appended {
 		return nil
 	}
-	h.told = false
+	h.appended = false
 	return h.log.Submit()
 }
 
@@ -450,7 +450,7 @@ func (h *delayed) count() {
 // settle settles messages in the log.
 func (h *delayed) settle(from, to uint64) {
 	h.log.Settle(from, to)
-	h.told = true
+	h.appended = true
 }
 
 func (h *delayed) deadline() int64 {

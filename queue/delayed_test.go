@@ -158,7 +158,7 @@ func TestDelayedStray(t *testing.T) {
 }
 
 // A node that stops waits for what is on its way, and what comes then is refused.
-func TestDelayedRests(t *testing.T) {
+func TestDelayedHalts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.passing(false)
@@ -245,7 +245,7 @@ func TestDelayedWaitsForArrivals(t *testing.T) {
 }
 
 // A queue that is deleted while the node stops keeps nobody waiting for what it had let go.
-func TestDelayedDeletedAtRest(t *testing.T) {
+func TestDelayedDeletedWhileHalting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.passing(false)

@@ -23,12 +23,12 @@ type effects struct {
 // traceStep tells what has happened to m, if it is one of the few that are followed.
 func (out *effects) traceStep(m *amqp.Message, what trace.What) {
 	if len(m.Hidden()) > 0 {
-		out.tell(m, what)
+		out.traceHidden(m, what)
 	}
 }
 
 // tell is followed for a message that goes with something hidden.
-func (out *effects) tell(m *amqp.Message, what trace.What) {
+func (out *effects) traceHidden(m *amqp.Message, what trace.What) {
 	if m.Trace() != "" {
 		out.queue.owner.TraceStep(out.queue, m, what)
 	}
@@ -134,7 +134,7 @@ func (out *effects) flush(q *Queue) {
 	}
 	out.gone = nil
 	for _, g := range out.deserted {
-		g.say(note.Note{Kind: note.Gone})
+		g.send(note.Note{Kind: note.Gone})
 		g.flush()
 	}
 	out.deserted = nil

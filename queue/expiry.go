@@ -184,17 +184,17 @@ func (s *state) expired(now int64, c *cold, asked []uint64, list []store.Message
 	lost := 0
 	for i := range list {
 		rec := &list[i]
-		if _, away := c.away[rec.Seq]; away {
+		if _, detached := c.detached[rec.Seq]; detached {
 			rec.Memory.Release(1)
 			continue
 		}
 		var it item
-		if !s.taken(c, rec, &it) {
+		if !s.takeCold(c, rec, &it) {
 			lost++
 			continue
 		}
 		if s.set.DeadLetter {
-			c.goAway(&it)
+			c.detach(&it)
 		}
 		s.drop(it, Expired, &q.work.out)
 	}

@@ -26,12 +26,12 @@ type fakeLog struct {
 	reads   []func()
 	dropped bool
 	settled []store.Range
-	notes   map[uint64]uint32
+	counts  map[uint64]uint32
 	out     uint64
 }
 
 func newFakeLog(t *testing.T) *fakeLog {
-	return &fakeLog{t: t, notes: map[uint64]uint32{}}
+	return &fakeLog{t: t, counts: map[uint64]uint32{}}
 }
 
 func (l *fakeLog) storage() Storage {
@@ -103,7 +103,7 @@ func (l *fakeLog) Settle(from, to uint64) {
 func (l *fakeLog) SetDeliveries(seq uint64, deliveries uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.notes[seq] = deliveries
+	l.counts[seq] = deliveries
 }
 
 func (l *fakeLog) Delivered(upTo uint64) {
@@ -167,7 +167,7 @@ func (l *fakeLog) read(wanted func(uint64) bool, maxBytes int, done func([]store
 			if maxBytes -= size; len(out) > 0 && maxBytes < 0 {
 				break
 			}
-			if n, noted := l.notes[m.Seq]; noted {
+			if n, noted := l.counts[m.Seq]; noted {
 				m.Deliveries = n
 			}
 			out = append(out, readBack(m))

@@ -29,12 +29,12 @@ func (a *away) enlist(c *Consumer) {
 	s := &a.q.state
 	a.name(c)
 	s.enlist(c)
-	a.know(c)
+	a.register(c)
 	a.activate(a.active)
 }
 
 // know has the other node's notes about c find it.
-func (a *away) know(c *Consumer) {
+func (a *away) register(c *Consumer) {
 	if a.consumers == nil {
 		a.consumers = map[uint32]*Consumer{}
 	}
@@ -72,7 +72,7 @@ func (a *away) begin(c *Consumer, number uint64) {
 	if c.Exclusive {
 		n.Flags |= note.Exclusive
 	}
-	a.say(n)
+	a.send(n)
 }
 
 // starve has c looked at when its session resumes the queue.
@@ -137,7 +137,7 @@ func (a *away) invite(c *Consumer) {
 		return
 	}
 	f.allowed = f.moved + creditMax
-	a.say(note.Note{Kind: note.Credit, Consumer: f.number, Amount: f.allowed})
+	a.send(note.Note{Kind: note.Credit, Consumer: f.number, Amount: f.allowed})
 }
 
 // next takes places for a consumer that gets only what is asked for, and asks for as many deliveries when those that
@@ -152,7 +152,7 @@ func (a *away) next(c *Consumer) {
 	}
 	if f.paused && f.places > 0 {
 		f.careful, f.refused, f.paused, f.short, f.next = true, false, false, false, uint64(f.places)
-		a.say(note.Note{Kind: note.Next, Consumer: f.number, Amount: f.next})
+		a.send(note.Note{Kind: note.Next, Consumer: f.number, Amount: f.next})
 	}
 }
 
@@ -169,7 +169,7 @@ func (a *away) deliver(n *note.Note, out *effects) {
 	c := a.consumers[n.Consumer]
 	if c == nil {
 		if n.Number != 0 { // it has left meanwhile
-			a.say(note.Note{Kind: note.Fail, Number: n.Number})
+			a.send(note.Note{Kind: note.Fail, Number: n.Number})
 		}
 		return
 	}
@@ -186,7 +186,7 @@ func (a *away) deliver(n *note.Note, out *effects) {
 			a.starve(c)
 		}
 		if f.refused {
-			a.say(note.Note{Kind: note.Bounce, Number: n.Number})
+			a.send(note.Note{Kind: note.Bounce, Number: n.Number})
 			return
 		}
 		d.Handle = a.q.state.unacked.add(&item{seq: n.Number}, c.member, c)
@@ -225,9 +225,9 @@ func (a *away) settle(h Handle, v verdict) {
 	c := d.consumer
 	switch {
 	case d.seq != 0:
-		a.say(note.Note{Kind: verdictKinds[v], Number: d.seq})
+		a.send(note.Note{Kind: verdictKinds[v], Number: d.seq})
 	case a.open && c != nil && !c.gone: // it is from before the stream
-		a.say(note.Note{Kind: note.Free, Consumer: c.far.number})
+		a.send(note.Note{Kind: note.Free, Consumer: c.far.number})
 	}
 	if c != nil {
 		c.unacked--
@@ -282,7 +282,7 @@ func (a *away) ask(w *question) {
 	if w.withdraws() {
 		n.Kind = note.Sync
 	}
-	a.say(n)
+	a.send(n)
 }
 
 // answered ends a call.
@@ -327,14 +327,14 @@ func (w *question) withdraws() bool {
 }
 
 // withdraw tells the other node what w takes back, and reports whether there was anything to tell.
-func (a *away) withdraw(now int64, w *question) (told bool) {
+func (a *away) withdraw(now int64, w *question) (notified bool) {
 	s := &a.q.state
 	if w.kind == note.Cancel {
 		// It stays a consumer until the other node has answered: what is on its way reaches the client.
-		if told = a.open && a.has(w.consumer); told {
-			a.say(note.Note{Kind: note.Cancel, Consumer: w.consumer.far.number})
+		if notified = a.open && a.has(w.consumer); notified {
+			a.send(note.Note{Kind: note.Cancel, Consumer: w.consumer.far.number})
 		}
-		return told
+		return notified
 	}
 	m := s.members[w.session]
 	if m == nil {
@@ -344,7 +344,7 @@ func (a *away) withdraw(now int64, w *question) (told bool) {
 		w.last = true
 		for _, o := range slices.Clone(s.consumers.all) {
 			if o.member == m {
-				a.say(note.Note{Kind: note.Cancel, Consumer: o.far.number})
+				a.send(note.Note{Kind: note.Cancel, Consumer: o.far.number})
 				a.remove(now, o)
 			}
 		}

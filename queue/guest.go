@@ -23,7 +23,7 @@ type Guest struct {
 	active    uint32      // the single active consumer, as the other node knows it; 0: none of its own
 	getting   uint64      // the call that Got answers
 	used      bool        // it had consumers when its stream ended
-	said      bool        // something is to be flushed
+	unflushed bool        // something is to be flushed
 	asked     []*Consumer // for which Next has come in this batch
 	one       [1]note.Note
 }
@@ -68,7 +68,7 @@ func (g *Guest) Unlinked() { g.q.post(inTurn, g.leave, nil) }
 func (g *Guest) End() {
 	g.q.post(inTurn, func(now int64) {
 		if g.stream != 0 {
-			g.say(note.Note{Kind: note.Ceased}) // should it live after all
+			g.send(note.Note{Kind: note.Ceased}) // should it live after all
 		}
 		g.leave(now)
 		if q := g.q; g.used && q.away == nil && q.cfg.AutoDelete && len(q.state.consumers.all) == 0 {
@@ -79,19 +79,19 @@ func (g *Guest) End() {
 }
 
 // say sends a note to the other node.
-func (g *Guest) say(n note.Note) {
+func (g *Guest) send(n note.Note) {
 	g.one[0] = n
 	g.remote.Say(g.stream, g.one[:])
 	g.one[0] = note.Note{}
-	g.said = true
+	g.unflushed = true
 }
 
-// tellShort names the consumers for which there are fewer messages than were asked for, so that other queues get
+// reportShort names the consumers for which there are fewer messages than were asked for, so that other queues get
 // their places. It is called when consumers and messages have been brought together.
-func (g *Guest) tellShort() {
+func (g *Guest) reportShort() {
 	for i, c := range g.asked {
 		if f := c.far; g.open && f.next > 0 && !f.paused && !c.gone {
-			g.say(note.Note{Kind: note.Paused, Flags: note.Yes, Consumer: f.number})
+			g.send(note.Note{Kind: note.Paused, Flags: note.Yes, Consumer: f.number})
 		}
 		g.asked[i] = nil
 	}
@@ -107,11 +107,11 @@ func (g *Guest) flush() {
 		}
 		if now != g.active {
 			g.active = now
-			g.say(note.Note{Kind: note.Active, Consumer: now})
+			g.send(note.Note{Kind: note.Active, Consumer: now})
 		}
 	}
-	if g.said {
-		g.said = false
+	if g.unflushed {
+		g.unflushed = false
 		g.remote.Flush()
 	}
 }
@@ -123,7 +123,7 @@ func (g *Guest) admit() {
 		g.memory = &memory{guest: g, front: g.front, term: term, number: rand.Uint64() | 2}
 	}
 	g.q.state.guests = append(g.q.state.guests, g)
-	g.say(note.Note{Kind: note.Opened, Number: g.memory.number})
+	g.send(note.Note{Kind: note.Opened, Number: g.memory.number})
 }
 
 // leave ends the stream.
@@ -146,7 +146,7 @@ func (g *Guest) cease(now int64) {
 	if !g.open {
 		return
 	}
-	g.say(note.Note{Kind: note.Ceased})
+	g.send(note.Note{Kind: note.Ceased})
 	g.leave(now)
 }
 
@@ -252,7 +252,7 @@ func (g *Guest) put(now int64, n *note.Note) {
 	q, m := g.q, g.memory
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.fates)) {
 		if n.Number > m.first && m.fates[i] != waits {
-			g.taken(n.Number, n.Number, m.fates[i] == kept)
+			g.sendOutcome(n.Number, n.Number, m.fates[i] == kept)
 		}
 		return
 	}
@@ -304,14 +304,14 @@ func (m *memory) Confirmed(seqs []uint64, ok bool) {
 				m.fates[k-m.first-1] = f
 			}
 		}
-		g.taken(from, to, ok)
+		g.sendOutcome(from, to, ok)
 	}
 }
 
 // Origin implements Mover: where the message was is for the other node to know.
 func (*memory) Origin() *store.Origin { return nil }
 
-func (g *Guest) taken(from, to uint64, ok bool) {
+func (g *Guest) sendOutcome(from, to uint64, ok bool) {
 	if !g.open {
 		return
 	}
@@ -319,7 +319,7 @@ func (g *Guest) taken(from, to uint64, ok bool) {
 	if ok {
 		n.Flags = note.Yes
 	}
-	g.say(n)
+	g.send(n)
 }
 
 func (g *Guest) consume(n *note.Note) {
@@ -343,7 +343,7 @@ func (g *Guest) consume(n *note.Note) {
 	case n.Number != 0:
 		g.reply(n.Number, 0, err)
 	case err != nil:
-		g.say(note.Note{Kind: note.Ended, Consumer: n.Consumer})
+		g.send(note.Note{Kind: note.Ended, Consumer: n.Consumer})
 	}
 }
 
@@ -358,7 +358,7 @@ func (g *Guest) bounced(now int64, h Handle) {
 	if c := d.consumer; c != nil {
 		if f := c.far; !f.paused {
 			f.careful, f.paused, f.next = true, true, 0
-			g.say(note.Note{Kind: note.Paused, Consumer: f.number})
+			g.send(note.Note{Kind: note.Paused, Consumer: f.number})
 		}
 		c.unacked--
 		s.unblock(c)
@@ -375,7 +375,7 @@ func (g *Guest) answer(now int64, n *note.Note) {
 		if len(s.consumers.all) == 0 {
 			a.Flags = note.Yes
 		}
-		g.say(a)
+		g.send(a)
 	case note.Get:
 		g.get(now, g.stream, n.Number, n.Has(note.NoAck))
 	case note.Purge:
@@ -402,7 +402,7 @@ func (g *Guest) answer(now int64, n *note.Note) {
 			s.lastUsed = now
 		}
 		data, _ := json.Marshal(s.stats()) // numbers and texts only
-		g.say(note.Note{Kind: note.Answer, Number: n.Number, More: &note.More{Stats: data}})
+		g.send(note.Note{Kind: note.Answer, Number: n.Number, More: &note.More{Stats: data}})
 	}
 }
 
@@ -412,7 +412,7 @@ func (g *Guest) reply(call uint64, amount int, err error) {
 	if e, ok := err.(*amqp.Error); ok {
 		n.More = &note.More{Code: e.Code, Text: e.Text}
 	}
-	g.say(n)
+	g.send(n)
 }
 
 // get answers a Get, now or when the queue's head is read.
@@ -432,7 +432,7 @@ func (g *Guest) get(now int64, stream, call uint64, noAck bool) {
 			}, nil)
 		}()
 	case !got:
-		g.say(note.Note{Kind: note.Answer, Number: call})
+		g.send(note.Note{Kind: note.Answer, Number: call})
 	}
 }
 
@@ -466,7 +466,7 @@ func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
 		clear(w.notes)
 		w.notes = w.notes[:0]
 	}
-	g.said = true
+	g.unflushed = true
 }
 
 // Got implements Session.
@@ -478,7 +478,7 @@ func (g *Guest) Got(d Delivery, noAck bool, ready int) {
 	if d.Redelivered {
 		n.Flags = note.Redelivered
 	}
-	g.say(n)
+	g.send(n)
 }
 
 // Room implements Session.

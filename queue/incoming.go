@@ -7,14 +7,14 @@ import "github.com/warrenmq/warren/internal/trace"
 // no consumer, for a new leader may not have them. Only a queue that refuses what is too much looks at them
 // before: a refusal cannot wait.
 type incoming struct {
-	list  []arriving
-	head  int
-	taken uint64        // highest number that is committed
-	known uint64        // highest number whose publisher has an answer already, see Queue.Answer
-	bytes int64         // of bodies
-	held  int64         // of memory
-	room  chan struct{} // made when held is over its limit, closed when it is not any more
-	looks looks         // calls that wait for them
+	list    []arriving
+	head    int
+	entered uint64        // highest number that is committed
+	known   uint64        // highest number whose publisher has an answer already, see Queue.Answer
+	bytes   int64         // of bodies
+	held    int64         // of memory
+	room    chan struct{} // made when held is over its limit, closed when it is not any more
+	looks   looks         // calls that wait for them
 }
 
 // looks are calls that are about the queue's messages, by the last message before them. A client that has just
@@ -143,7 +143,7 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *effects) {
 			c.msg.Release(1) // the log settles it, or keeps it for the next node that serves the queue
 			continue
 		}
-		s.incoming.taken = c.seq
+		s.incoming.entered = c.seq
 		s.enter(now, c.item, out)
 	}
 }

@@ -112,7 +112,7 @@ func TestResting(t *testing.T) {
 }
 
 // Who waits for a queue that rests for long is told, and what only takes something back is done.
-func TestRestsForLong(t *testing.T) {
+func TestPausedForLong(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.publish("m1")
 		s.log.commit()
@@ -157,7 +157,7 @@ func TestRestsForLong(t *testing.T) {
 
 // Clients had been told that nobody serves the queue. When this node begins to, and rests at first, they wait
 // once more.
-func TestRestsWhenServed(t *testing.T) {
+func TestPausedWhenServed(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.q.inboxMax = DefaultInboxMax // nobody waits for room
 		s.q.Follow(nil)
@@ -201,7 +201,7 @@ func withDying(t *testing.T, f func(s *stage, mode *atomic.Uint32)) {
 }
 
 // What a client rejects while the queue rests for long is dead-lettered by this queue, when it goes on.
-func TestDiesAtRest(t *testing.T) {
+func TestDiesWhilePaused(t *testing.T) {
 	withDying(t, func(s *stage, mode *atomic.Uint32) {
 		mode.Store(uint32(Resting))
 		s.q.Submit([]Event{Reject(s.sess.all[0].Handle, false)})

@@ -168,8 +168,8 @@ func (q *Queue) cease(now int64) {
 	s.clear()
 	s.incoming = incoming{}
 	s.dirty = false
-	if s.notes != nil {
-		s.notes.arrivals = nil
+	if s.history != nil {
+		s.history.arrivals = nil
 	}
 	for _, g := range slices.Clone(guests) {
 		g.cease(now)
@@ -179,10 +179,10 @@ func (q *Queue) cease(now int64) {
 		s.consumers.leave(c)
 		c.starved, c.blocked, c.room = false, false, 0
 		a.name(c)
-		a.know(c)
+		a.register(c)
 	}
 	a.activate(0)
-	s.noteOpen(now)
+	s.trackOpen(now)
 	q.away = a
 	q.mu.Lock()
 	q.mirrors = false

@@ -71,12 +71,12 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 	if c == nil {
 		return
 	}
-	s.shelf.saySettled()
+	s.shelf.flushSettled()
 	s.shelf.log.Submit() // or Count finds what another loan has just moved
 	for i := range list {
 		f := &list[i]
 		seq := f.Place.Seq
-		if _, away := c.away[seq]; away || !c.holds(seq) || loans[i].Handle != (Handle{}) {
+		if _, detached := c.detached[seq]; detached || !c.holds(seq) || loans[i].Handle != (Handle{}) {
 			continue
 		}
 		if n, _ := s.shelf.log.Count(seq, seq); n == 0 {
@@ -88,7 +88,7 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 			logged: true, level: level,
 		}
 		c.count(&it, it.msg, -1)
-		c.goAway(&it)
+		c.detach(&it)
 		loans[i] = s.loan(it, m)
 	}
 	if s.tally(level); s.ready.levels[level].cold == nil {
@@ -111,7 +111,7 @@ func (s *state) putBack(now int64, it item) {
 		s.restore(now, it)
 		return
 	}
-	delete(c.away, it.seq)
+	delete(c.detached, it.seq)
 	c.count(&it, it.msg, 1)
 	s.tally(it.level)
 	s.willExpire(now, &it)

@@ -53,7 +53,7 @@ func (s *state) begin() {
 		return
 	}
 	s.live = newLive(s.cfg.MaxPriority)
-	s.unacked.gen, s.incoming.taken = s.gen, s.seq
+	s.unacked.gen, s.incoming.entered = s.gen, s.seq
 }
 
 // end gives the memory back that an idle queue does not need, and reports whether s is one.

@@ -529,7 +529,7 @@ func TestRestartDropsTransient(t *testing.T) {
 }
 
 // A stopped queue leaves its messages, answers no letter as arrived, and one that rests drops nothing.
-func TestRestAndStop(t *testing.T) {
+func TestHaltAndStop(t *testing.T) {
 	set := NoSettings()
 	set.DeadLetter, set.DLX = true, "dlx"
 	onStage(t, set, func(s *stage) {
@@ -552,7 +552,7 @@ func TestRestAndStop(t *testing.T) {
 }
 
 // What a queue has asked the disk for goes nowhere if it rests by then.
-func TestRestWhileReading(t *testing.T) {
+func TestHaltWhileReading(t *testing.T) {
 	set := NoSettings()
 	set.ExpireAnywhere, set.DeadLetter, set.DLX = true, true, "dlx"
 	for name, read := range map[string]func(*stage){
@@ -584,7 +584,7 @@ func TestRestWhileReading(t *testing.T) {
 }
 
 // What stays in a queue that rests does not have it look at the clock all the time.
-func TestRestWithExpired(t *testing.T) {
+func TestHaltWithExpired(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish("m1:10")
 		s.q.Halt()

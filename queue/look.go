@@ -26,14 +26,14 @@ var ByIndex = [Reasons]Reason{Rejected, Expired, MaxLen, DeliveryLimits}
 func (r Reason) Index() int { return slices.Index(ByIndex[:], r) }
 
 // note returns the notes to write to.
-func (s *state) note() *notes {
-	if s.notes == nil {
-		s.notes = new(notes)
+func (s *state) openHistory() *history {
+	if s.history == nil {
+		s.history = new(history)
 	}
-	return s.notes
+	return s.history
 }
 
-func (s *state) count() *Counters { return &s.note().counters }
+func (s *state) count() *Counters { return &s.openHistory().counters }
 
 // died counts a message that was dropped or dead-lettered.
 func (s *state) died(why Reason) {
@@ -100,7 +100,7 @@ func (s *state) glance(g *glance) {
 		g.active, g.first = s.consumers.active, s.consumers.all[0]
 		g.Local, g.Hungry = s.consumers.local(s.cfg.SingleActive)
 	}
-	if n := s.notes; n != nil {
+	if n := s.history; n != nil {
 		g.Counters = n.counters
 		g.Open, g.openSince, g.OpenFor = n.openSince != 0, n.openSince, n.openFor
 	} else {
@@ -164,7 +164,7 @@ func (q *Queue) look(collect bool) Stats {
 		q.glance(&g)
 	}
 	if collect {
-		q.told = false
+		q.reported = false
 	}
 	q.mu.Unlock()
 	return g.stats(&q.cfg)
@@ -202,13 +202,13 @@ func (q *Queue) Serves(c *Consumer) bool {
 	return q.state.consumers.active == c
 }
 
-// noteOpen notes after a batch whether a consumer could take a message.
-func (s *state) noteOpen(now int64) {
+// trackOpen notes after a batch whether a consumer could take a message.
+func (s *state) trackOpen(now int64) {
 	open := s.consumers.open(s.cfg.SingleActive)
-	if n := s.notes; n == nil && !open || n != nil && open == (n.openSince != 0) {
+	if n := s.history; n == nil && !open || n != nil && open == (n.openSince != 0) {
 		return
 	}
-	n := s.note()
+	n := s.openHistory()
 	if open {
 		n.openSince = now
 	} else {
@@ -234,23 +234,23 @@ func (s *state) cameIn(before uint64, now int64) {
 		if s.newest() != before {
 			s.arrived(before+1, now)
 		}
-	} else if s.notes != nil {
-		s.notes.arrivals = s.notes.arrivals[:0]
+	} else if s.history != nil {
+		s.history.arrivals = s.history.arrivals[:0]
 	}
 }
 
 // newest returns the number of the last message that was taken in.
 func (s *state) newest() uint64 {
 	if s.disk.committed {
-		return s.incoming.taken
+		return s.incoming.entered
 	}
 	return s.seq
 }
 
 // arrived notes when the messages from seq on came.
 func (s *state) arrived(seq uint64, now int64) {
-	notes := s.note()
-	a := notes.arrivals
+	h := s.openHistory()
+	a := h.arrivals
 	if n := len(a); n > 0 && now-a[n-1].at < arrivalEvery {
 		return
 	}
@@ -261,7 +261,7 @@ func (s *state) arrived(seq uint64, now int64) {
 			a = thin(a, now)
 		}
 	}
-	notes.arrivals = append(a, arrival{seq, now})
+	h.arrivals = append(a, arrival{seq, now})
 }
 
 // thin joins the two neighbours that it makes the least difference for, measured by how long ago they were: the
@@ -296,9 +296,9 @@ func (s *state) head() uint64 {
 
 // oldest returns when the message came that waits longest, 0 if none does.
 func (s *state) oldest() int64 {
-	if s.total() == 0 || s.notes == nil || len(s.notes.arrivals) == 0 {
+	if s.total() == 0 || s.history == nil || len(s.history.arrivals) == 0 {
 		return 0
 	}
-	a := s.notes.arrivals
+	a := s.history.arrivals
 	return a[arrivalOf(a, s.head())].at
 }

@@ -49,7 +49,7 @@ func TestOldest(t *testing.T) {
 		} else if age := now - came[0]; now-got < age || now-got > age+arrivalEvery+age/5 {
 			t.Fatalf("round %d: the oldest message is %d ms old, said to be %d", round, age, now-got)
 		}
-		if n := len(s.notes.arrivals); n > arrivalsMax {
+		if n := len(s.history.arrivals); n > arrivalsMax {
 			t.Fatalf("%d arrivals are kept", n)
 		}
 		now += rnd.Int64N(400)
@@ -86,7 +86,7 @@ func TestLook(t *testing.T) {
 
 // The owner is told once that a queue is active, and again after it has looked.
 func TestActive(t *testing.T) {
-	o := &told{}
+	o := &activeCounter{}
 	q := New(Config{Name: "q"}, NoSettings(), o, DefaultInboxMax, Storage{})
 	touch := func(want int) {
 		t.Helper()
@@ -105,9 +105,9 @@ func TestActive(t *testing.T) {
 	touch(2)
 }
 
-type told struct {
+type activeCounter struct {
 	nobody
 	times int
 }
 
-func (t *told) Active(*Queue) { t.times++ }
+func (t *activeCounter) Active(*Queue) { t.times++ }

@@ -88,11 +88,11 @@ type model struct {
 	mu sync.Mutex // held when a queue calls: there may be two, each with its runner
 
 	// of the operation at hand
-	nth     int             // its number
-	strict  bool            // a single event, so that the order of all it causes is known
-	taken   []*modelMessage // delivered
-	dropped int             // for the length limit
-	expired int
+	nth      int             // its number
+	strict   bool            // a single event, so that the order of all it causes is known
+	received []*modelMessage // delivered
+	dropped  int             // for the length limit
+	expired  int
 
 	kept ledger
 }
@@ -219,7 +219,7 @@ func (m *model) errorf(format string, args ...any) {
 
 func (m *model) step() {
 	m.nth++
-	m.strict, m.taken, m.dropped, m.expired = true, nil, 0, 0
+	m.strict, m.received, m.dropped, m.expired = true, nil, 0, 0
 	full := m.fullness()
 	switch k := m.pick(32); {
 	case k < 8:
@@ -576,7 +576,7 @@ func (m *model) get() {
 	var got bool
 	var err error
 	m.waiting(func() { got, err = m.q.Get(s, noAck) })
-	if err != nil || got != (len(m.taken) == 1) || !got && len(m.ready) > 0 {
+	if err != nil || got != (len(m.received) == 1) || !got && len(m.ready) > 0 {
 		m.errorf("got %v (%v) with %d ready", got, err, len(m.ready))
 	}
 }
@@ -609,11 +609,11 @@ func (m *model) check() {
 	}
 	ready := m.sorted(m.ready)
 	if m.strict && !m.returns() {
-		for i, msg := range m.taken {
+		for i, msg := range m.received {
 			if len(ready) > 0 && m.before(ready[0], msg) && ready[0].back != m.nth {
 				m.errorf("%d was delivered before %d", msg.n, ready[0].n)
 			}
-			for _, earlier := range m.taken[:i] {
+			for _, earlier := range m.received[:i] {
 				if earlier.consumer == msg.consumer && m.before(msg, earlier) && msg.back != m.nth {
 					m.errorf("%d was delivered to one consumer before %d", earlier.n, msg.n)
 				}
@@ -747,14 +747,14 @@ func (m *model) end() {
 	}
 	if m.pick(2) == 0 {
 		for len(m.ready) > 0 && !m.t.Failed() {
-			m.taken = nil
+			m.received = nil
 			want := m.sorted(m.ready)[0]
 			var got bool
 			var err error
 			m.waiting(func() { got, err = m.q.Get(&m.sessions[0], true) })
 			m.settleDown() // what has expired is read, and goes
-			if !got || err != nil || len(m.taken) != 1 || m.taken[0] != want && m.taken[0].back != m.nth {
-				m.errorf("got %v %v %v, want %d", got, err, m.taken, want.n)
+			if !got || err != nil || len(m.received) != 1 || m.received[0] != want && m.received[0].back != m.nth {
+				m.errorf("got %v %v %v, want %d", got, err, m.received, want.n)
 			}
 		}
 	}
@@ -829,7 +829,7 @@ func (m *model) delivered(s *modelSession, c *Consumer, d Delivery, noAck bool) 
 	}
 	m.counted(d.Message, msg)
 	m.ready = slices.Delete(m.ready, i, i+1)
-	m.taken = append(m.taken, msg)
+	m.received = append(m.received, msg)
 	msg.where, msg.consumer, msg.session, msg.handle = gone, c, s, d.Handle
 	if !noAck {
 		msg.where = out

@@ -13,7 +13,7 @@ const patience = 10_000
 
 // park leaves the inbox as it is for now: the queue rests. q.mu is held.
 func (q *Queue) park() {
-	q.phase = resting
+	q.phase = paused
 	q.wakeAt(time.Now().UnixMilli() + patience)
 }
 

@@ -39,7 +39,7 @@ type Queue struct {
 	hopeless bool            // patience with a resting queue has run out: new requests fail at once, see giveUp
 	down     bool            // the same for a queue that no node serves, see away
 	mirrors  bool            // Storage.Mode may have it rest
-	told     bool            // the owner knows that the queue is active
+	reported bool            // the owner knows that the queue is active
 	slow     <-chan struct{} // publishers wait for it while the disk is behind; nil if it is not
 	timer    *time.Timer
 	timerAt  int64 // Unix milliseconds when timer fires, 0 if it is not armed
@@ -63,7 +63,7 @@ type phase uint8
 const (
 	idle    phase = iota // no runner: the next event brings one
 	running              // events wait in the inbox until the runner takes them
-	resting              // no runner: events wait in the inbox, because Storage.Mode says so
+	paused               // no runner: events wait in the inbox, because Storage.Mode says so
 	deleted              // events are refused; their messages are gone with the queue
 	stopped              // events are refused; their messages are not safe anywhere
 )
@@ -142,7 +142,7 @@ func (q *Queue) Config() *Config { return &q.cfg }
 // queue slows its publishers. events is borrowed; the messages in it are too.
 func (q *Queue) Submit(events []Event) {
 	q.mu.Lock()
-	rests := false
+	isPaused := false
 	if q.phase == idle {
 		q.begin()
 		q.mu.Unlock()
@@ -152,7 +152,7 @@ func (q *Queue) Submit(events []Event) {
 			q.waitForDisk(events)
 			return
 		}
-		rests = true
+		isPaused = true
 		q.mu.Lock()
 	}
 	if p := q.phase; p >= deleted {
@@ -169,7 +169,7 @@ func (q *Queue) Submit(events []Event) {
 	}
 	hopeless := q.hopeless
 	q.mu.Unlock()
-	if rests {
+	if isPaused {
 		q.run(true)
 	}
 	if hopeless {
@@ -191,7 +191,7 @@ func (q *Queue) mayGoOn() bool {
 		return false
 	case (mode == Committed) != s.disk.committed:
 		s.disk.committed = mode == Committed
-		s.incoming.taken = s.seq
+		s.incoming.entered = s.seq
 	}
 	s.learnGranted()
 	return true
@@ -253,7 +253,7 @@ func (q *Queue) end() {
 	works.Put(q.work)
 	q.work = nil
 	q.phase = q.state.final
-	q.told = true
+	q.reported = true
 }
 
 // leave puts events in the inbox, with a reference for each message, and reports whether there are messages among them.
@@ -313,7 +313,7 @@ func refuse(events []Event, end phase) {
 const runRounds = 8
 
 // run empties the inbox. The caller is the runner, and ceases to be.
-func (q *Queue) run(guest bool) {
+func (q *Queue) run(submitter bool) {
 	w := q.work
 	var used []Event
 	for round := 0; ; round++ {
@@ -321,7 +321,7 @@ func (q *Queue) run(guest bool) {
 		q.mu.Lock()
 		q.hopeless = q.hopeless && !goOn
 		q.down = q.away != nil && q.away.down
-		news := !q.told
+		news := !q.reported
 		if used != nil {
 			w.spare = used[:0]
 		}
@@ -353,12 +353,12 @@ func (q *Queue) run(guest bool) {
 			q.mu.Unlock()
 			return
 		}
-		if guest && round == runRounds {
+		if submitter && round == runRounds {
 			q.mu.Unlock()
 			go q.run(false) // ends when the inbox is empty
 			return
 		}
-		q.told = true
+		q.reported = true
 		q.glance(&w.seen)
 		batch := w.inbox
 		w.inbox, w.spare = w.spare, nil
@@ -478,9 +478,9 @@ func (q *Queue) shut() {
 func (q *Queue) tick() {
 	q.mu.Lock()
 	q.timerAt = 0
-	rests := q.phase == resting
+	isPaused := q.phase == paused
 	q.mu.Unlock()
-	if rests {
+	if isPaused {
 		q.post(atOnce, q.giveUp, nil)
 		return
 	}

@@ -95,12 +95,12 @@ func (c classic) step(now int64, events []Event, out *effects) {
 	}
 	s.finish(now, q, out)
 	s.cameIn(last, now)
-	s.noteOpen(now)
+	s.trackOpen(now)
 	q.slowBy(s.submit(out))
 	q.slowBy(s.incoming.slow())
 	out.flush(q)
 	for _, g := range s.guests {
-		g.tellShort()
+		g.reportShort()
 		g.flush()
 	}
 }
@@ -124,7 +124,7 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 	case result == pending:
 		s.shelf.pending.add(s.seq, ev.from, ev.seq)
 	default:
-		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, result == taken || ev.role == lettered})
+		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, result == accepted || ev.role == lettered})
 	}
 }
 

@@ -18,8 +18,8 @@ type shelf struct {
 
 	settleFrom, settleTo uint64 // a run of settled messages that the log does not know of yet; none if settleTo is 0
 
-	out, outSaid uint64 // highest number that was delivered after a wait, and the one that the log knows of
-	seen         uint64 // highest number that may have been delivered before a restart
+	out, outLogged uint64 // highest number that was delivered after a wait, and the one that the log knows of
+	seen           uint64 // highest number that may have been delivered before a restart
 }
 
 // done settles message seq in the log, with its neighbours if they follow.
@@ -28,11 +28,11 @@ func (sh *shelf) done(seq uint64) {
 		sh.settleTo = seq
 		return
 	}
-	sh.saySettled()
+	sh.flushSettled()
 	sh.settleFrom, sh.settleTo = seq, seq
 }
 
-func (sh *shelf) saySettled() {
+func (sh *shelf) flushSettled() {
 	if sh.settleTo != 0 {
 		sh.settle(sh.settleFrom, sh.settleTo)
 		sh.settleTo = 0
@@ -68,8 +68,8 @@ type cold struct {
 	// away are messages between the ends that do not belong to the cold part any more, though the log still has them:
 	// their dead letters are on their way. With their sizes. What is settled while something is being read is taken out
 	// after that.
-	away   map[uint64]int
-	landed []uint64
+	detached map[uint64]int
+	landed   []uint64
 }
 
 type extent struct {
@@ -108,23 +108,23 @@ func (c *cold) count(it *item, m *amqp.Message, n int) {
 	c.expires = c.expires || it.expires != 0
 }
 
-// goAway notes that a message between the ends is not of the cold part any more, and is settled later.
-func (c *cold) goAway(it *item) {
-	if c.away == nil {
-		c.away = make(map[uint64]int)
+// detach notes that a message between the ends is not of the cold part any more, and is settled later.
+func (c *cold) detach(it *item) {
+	if c.detached == nil {
+		c.detached = make(map[uint64]int)
 	}
-	c.away[it.seq] = it.msg.Size
+	c.detached[it.seq] = it.msg.Size
 }
 
 // settled notes that message seq, which may be away, is settled.
 func (c *cold) settled(seq uint64) {
-	if c == nil || c.away == nil {
+	if c == nil || c.detached == nil {
 		return
 	}
-	if _, away := c.away[seq]; away && c.reading != nil {
+	if _, detached := c.detached[seq]; detached && c.reading != nil {
 		c.landed = append(c.landed, seq)
 	} else {
-		delete(c.away, seq)
+		delete(c.detached, seq)
 	}
 }
 
@@ -132,7 +132,7 @@ func (c *cold) settled(seq uint64) {
 func (c *cold) unread() {
 	c.reading = nil
 	for _, seq := range c.landed {
-		delete(c.away, seq)
+		delete(c.detached, seq)
 	}
 	c.landed = nil
 }
@@ -156,7 +156,7 @@ func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
 	} else {
 		sh.runs(level, from, to, func(from, to uint64) { n += int(to - from + 1) })
 	}
-	for seq := range c.away {
+	for seq := range c.detached {
 		if seq >= from && seq <= to && !slices.Contains(c.landed, seq) {
 			n--
 		}
@@ -166,7 +166,7 @@ func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
 
 // recount finds out what is left of the cold part of a level when some of it did not get to the disk.
 func (sh *shelf) recount(level uint8, c *cold) {
-	sh.saySettled()
+	sh.flushSettled()
 	c.unread()
 	sh.levels.runs(level, max(c.first, sh.pending.safe+1), c.last, func(from, to uint64) bool {
 		for ; from <= to; from++ {
@@ -181,11 +181,11 @@ func (sh *shelf) recount(level uint8, c *cold) {
 		_, bytes := sh.log.Count(from, to)
 		c.bytes += bytes
 	})
-	for seq, size := range c.away {
+	for seq, size := range c.detached {
 		if there, _ := sh.log.Count(seq, seq); there > 0 {
 			c.bytes -= int64(size)
 		} else {
-			delete(c.away, seq)
+			delete(c.detached, seq)
 		}
 	}
 	c.n = sh.live(level, c, c.first, c.last)
@@ -196,11 +196,11 @@ func (sh *shelf) recount(level uint8, c *cold) {
 
 // purge settles all messages in the cold part of a level.
 func (sh *shelf) purge(level uint8, c *cold) {
-	sh.saySettled()
-	away := slices.Sorted(maps.Keys(c.away))
+	sh.flushSettled()
+	detached := slices.Sorted(maps.Keys(c.detached))
 	sh.runs(level, c.first, c.last, func(from, to uint64) {
-		for ; len(away) > 0 && away[0] <= to; away = away[1:] {
-			if seq := away[0]; seq >= from {
+		for ; len(detached) > 0 && detached[0] <= to; detached = detached[1:] {
+			if seq := detached[0]; seq >= from {
 				if seq > from {
 					sh.settle(from, seq-1)
 				}

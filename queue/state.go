@@ -11,12 +11,12 @@ import (
 // state is a queue's rules: pure, but for the sessions that it asks whether they have room. Times are Unix
 // milliseconds.
 type state struct {
-	cfg    *Config
-	set    *Settings // not changed but replaced; shared by queues that have none
-	notes  *notes    // nil until the queue is used
-	depot  *depot
-	shelf  *shelf   // nil until the queue has used its log
-	guests []*Guest // other nodes that use the queue
+	cfg     *Config
+	set     *Settings // not changed but replaced; shared by queues that have none
+	history *history  // nil until the queue is used
+	depot   *depot
+	shelf   *shelf   // nil until the queue has used its log
+	guests  []*Guest // other nodes that use the queue
 	*live
 
 	seq      uint64
@@ -36,7 +36,7 @@ func fresh(cfg *Config, set Settings) state {
 }
 
 // notes are what a queue knows of its own past.
-type notes struct {
+type history struct {
 	counters Counters
 	arrivals []arrival
 
@@ -51,11 +51,11 @@ func (c *Config) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'"
 type outcome uint8
 
 const (
-	taken   outcome = iota
-	refused         // the queue is full
-	pending         // taken, and to be confirmed when the message is on disk
-	coming          // in the log: it is taken, and confirmed, when it is committed
-	passed          // refused, and the last dead letter
+	accepted outcome = iota
+	refused          // the queue is full
+	pending          // taken, and to be confirmed when the message is on disk
+	coming           // in the log: it is taken, and confirmed, when it is committed
+	passed           // refused, and the last dead letter
 )
 
 // publish takes in a message that is borrowed from the publisher.
@@ -83,7 +83,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 		return coming
 	}
 	out.traceStep(m, trace.Queued)
-	result := taken
+	result := accepted
 	if s.total() == 0 {
 		if c := s.nextConsumer(out); c != nil {
 			if !c.NoAck {
@@ -303,7 +303,7 @@ func (s *state) ended(it *item) bool {
 // the node's process comes back to nobody here, and must not be tried for ever.
 func (s *state) try(it *item) {
 	if s.set.DeliveryLimit >= 0 {
-		s.noteReturns(it, it.deliveries+1)
+		s.setDeliveries(it, it.deliveries+1)
 	}
 }
 
@@ -315,7 +315,7 @@ func (s *state) takeBackTries(int64) {
 	}
 	for i := range s.unacked.slots {
 		if d := &s.unacked.slots[i]; d.used && d.msg != nil {
-			s.noteReturns(&d.item, d.deliveries)
+			s.setDeliveries(&d.item, d.deliveries)
 		}
 	}
 	if sh := s.shelf; sh != nil && sh.appended {
@@ -324,8 +324,8 @@ func (s *state) takeBackTries(int64) {
 	}
 }
 
-// noteReturns says to the log how often a message came back.
-func (s *state) noteReturns(it *item, n uint32) {
+// setDeliveries says to the log how often a message came back.
+func (s *state) setDeliveries(it *item, n uint32) {
 	if it.logged {
 		s.shelf.log.SetDeliveries(it.seq, n)
 		s.shelf.appended = true
@@ -336,7 +336,7 @@ func (s *state) noteReturns(it *item, n uint32) {
 func (s *state) giveBack(now int64, it item, why verdict) {
 	it.deliveries++
 	it.redeliver = true
-	s.noteReturns(&it, it.deliveries)
+	s.setDeliveries(&it, it.deliveries)
 	if wait := s.set.Retry.wait(it.deliveries, why); wait > 0 {
 		s.putOff(now, it, wait)
 		return
@@ -379,8 +379,8 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 			if s.shelf != nil {
 				s.shelf.pending.shrink()
 			}
-			if s.notes != nil && s.disk.n == 0 {
-				s.notes.arrivals = nil
+			if s.history != nil && s.disk.n == 0 {
+				s.history.arrivals = nil
 			}
 		}
 	}

@@ -85,7 +85,7 @@ func (s *state) resend(now int64, q *Queue) {
 // from the runner, or returns false if nobody wants them any more.
 func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []store.Message) bool) {
 	slices.Sort(seqs)
-	s.shelf.saySettled() // or settled messages would be read
+	s.shelf.flushSettled() // or settled messages would be read
 	s.shelf.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
 		if err != nil {
 			return // the node stops

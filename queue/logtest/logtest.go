@@ -56,34 +56,34 @@ type rig struct {
 
 // fates is the handler: it remembers what it is told.
 type fates struct {
-	mu     sync.Mutex
-	told   *sync.Cond
-	upTo   uint64
-	failed bool
+	mu      sync.Mutex
+	changed *sync.Cond
+	upTo    uint64
+	failed  bool
 }
 
 func newFates() *fates {
 	f := &fates{}
-	f.told = sync.NewCond(&f.mu)
+	f.changed = sync.NewCond(&f.mu)
 	return f
 }
 
-func (f *fates) tell(upTo uint64, failed bool) {
+func (f *fates) record(upTo uint64, failed bool) {
 	f.mu.Lock()
 	f.upTo, f.failed = max(f.upTo, upTo), f.failed || failed
 	f.mu.Unlock()
-	f.told.Broadcast()
+	f.changed.Broadcast()
 }
 
-func (f *fates) Durable(upTo uint64)         { f.tell(upTo, false) }
-func (f *fates) Failed(upTo uint64, _ error) { f.tell(upTo, true) }
+func (f *fates) Durable(upTo uint64)         { f.record(upTo, false) }
+func (f *fates) Failed(upTo uint64, _ error) { f.record(upTo, true) }
 
 // wait returns when the log has said of the messages up to upTo what became of them.
 func (f *fates) wait(upTo uint64) (ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for f.upTo < upTo {
-		f.told.Wait()
+		f.changed.Wait()
 	}
 	return !f.failed
 }
