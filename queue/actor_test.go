@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// A load is a queue under the hands of many goroutines, and what they see of it.
+// A load is a queue that many goroutines use at once, with their observations.
 type load struct {
 	t *testing.T
 	q *Queue
@@ -26,7 +26,7 @@ type load struct {
 	kept      ledger
 }
 
-// A route is from one publisher to one session, which sees his messages in order.
+// A route leads from one publisher to one session, which receives that publisher's messages in order.
 type route struct {
 	from uint32
 	to   *loadSession
@@ -49,7 +49,7 @@ func numbered(publisher, n uint32, size int) *amqp.Message {
 	return letter{body: string(body), key: "q", size: size}.message()
 }
 
-// A loadSession acknowledges what it is given in batches of its own goroutine's.
+// A loadSession acknowledges its deliveries in batches, on its own goroutine.
 type loadSession struct {
 	l    *load
 	wake chan struct{} // capacity 1
@@ -117,7 +117,7 @@ func (s *loadSession) settle() {
 	}
 }
 
-// A loadPublisher takes note of its confirms.
+// A loadPublisher records its confirms.
 type loadPublisher struct {
 	t *testing.T
 
@@ -308,9 +308,9 @@ func submit(q *Queue, bodies ...string) {
 	}
 }
 
-// Who comes by with events and finds others that keep coming is relieved after some rounds.
+// A submitter hands the queue to another goroutine after some rounds if events keep arriving.
 func TestSubmitterIsRelieved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // where waiting for ever is found out
+	synctest.Test(t, func(t *testing.T) { // synctest detects deadlocks
 		returned := make(chan struct{})
 		rounds := 0
 		q := full(&gate{func(q *Queue, m *amqp.Message) {
@@ -389,7 +389,7 @@ func TestFullInbox(t *testing.T) {
 	})
 }
 
-// A queue that dead-letters to itself goes on with what it has left for itself.
+// A queue that dead-letters to itself processes the letters that it has posted to its own inbox.
 func TestDeadLetterToItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		left := 1000
@@ -432,7 +432,7 @@ func TestDeadLetterToEachOther(t *testing.T) {
 	})
 }
 
-// Whoever has a queue's answer finds what died before it in the queues that it went to.
+// When a call returns, earlier dead letters are in their destination queues.
 func TestDeadLettersComeBeforeAnswers(t *testing.T) {
 	died, seen := 0, 0
 	q := full(&gate{func(*Queue, *amqp.Message) { died++ }}, 1<<20)
@@ -456,7 +456,7 @@ func (*gate) Active(*Queue)                               {}
 func (*gate) TraceStep(*Queue, *amqp.Message, trace.What) {}
 func (*gate) Deleted(*Queue)                              {}
 
-// passing keeps what a queue says of its dead letter.
+// passing records the dead letter that a queue passes to its owner.
 type passing struct {
 	gate
 	from    *store.Origin
@@ -467,7 +467,7 @@ func (p *passing) DeadLetter(_ *Queue, d *Dropped) {
 	p.from, p.arrived = d.From, d.Arrived
 }
 
-// A died is a message that is on disk where it died until it is safe elsewhere.
+// A died is a dead letter's source, which keeps the message on disk until it is safe elsewhere.
 type died struct {
 	at   store.Origin
 	safe chan bool
@@ -476,7 +476,8 @@ type died struct {
 func (d *died) Origin() *store.Origin         { return &d.at }
 func (d *died) Confirmed(_ []uint64, ok bool) { d.safe <- ok }
 
-// A dead letter that a queue refuses and passes on stays where it died until it is safe where it goes then.
+// If a queue refuses a dead letter and dead-letters it again, the source keeps it until it is safe at the next
+// destination.
 func TestRefusedLetterStaysUntilItIsSafe(t *testing.T) {
 	p, d := &passing{}, &died{store.Origin{Queue: 7, Seq: 9}, make(chan bool, 1)}
 	set := NoSettings()

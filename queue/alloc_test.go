@@ -26,7 +26,7 @@ func TestNoAllocation(t *testing.T) {
 	}
 }
 
-// A lazyLog takes messages and never says that it has stored them.
+// A lazyLog accepts messages and never reports them as stored.
 type lazyLog struct{ Log }
 
 func (lazyLog) Handle(store.Handler, store.Flush) {}
@@ -35,7 +35,7 @@ func (lazyLog) Settle(uint64, uint64)             {}
 func (lazyLog) Delivered(uint64)                  {}
 func (lazyLog) Submit() <-chan struct{}           { return nil }
 
-// The same holds for persistent messages of a durable queue, for what the queue does.
+// The queue does not allocate for persistent messages of a durable queue either.
 func TestNoAllocationWithLog(t *testing.T) {
 	q := New(Config{Name: "q", Durable: true}, NoSettings(), nobody{}, DefaultInboxMax,
 		Storage{Cache: &Cache{Limit: 1 << 20}, Open: func() Log { return lazyLog{} }})

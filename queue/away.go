@@ -9,63 +9,61 @@ import (
 	"github.com/warrenmq/warren/queue/note"
 )
 
-// A Remote carries notes to another node, for one queue. Its methods are called by the queue's runner and never
-// block. What cannot be sent, because there is no link, is dropped: Relinked is called for the queue as soon as
-// there is one.
+// A Remote sends the notes about one queue to another node. Its methods are called by the queue's runner and never
+// block. While there is no link, notes are dropped; Relinked is called for the queue as soon as there is one.
 type Remote interface {
-	// Node is the other node's name, for texts.
+	// Node returns the other node's name, for error texts.
 	Node() string
-	// Say takes notes of a stream, and retains or copies what it needs of their messages. They go out with
-	// Flush at the latest.
+	// Say sends notes of a stream, at the next Flush at the latest. It retains or copies the parts of their messages
+	// that it needs.
 	Say(stream uint64, notes []note.Note)
 	Flush()
 }
 
-// away acts in place of the queue's rules while another node serves it, or nobody. It passes on what this
-// node's sessions and publishers do, and to them what the other node says; there a Guest stands for all of
-// them.
+// away replaces the queue's rules while another node, or no node, serves the queue. It forwards the requests of this
+// node's sessions and publishers to the serving node, where one Guest represents them all, and passes that node's notes
+// back to them.
 //
-// Consumers and unacknowledged deliveries are those of state, so they outlive a change of the node that serves
-// the queue: a delivery keeps its Handle, and counts for its consumer's prefetch until the client settles it,
-// though by then it may mean nothing to anybody else. Publishes are kept until they are answered, and sent
-// again to the node that serves the queue next.
+// Consumers and unacknowledged deliveries are kept in state, so they survive a change of the serving node. A delivery
+// keeps its Handle and counts for its consumer's prefetch until the client settles it, even if the settlement has no
+// other effect by then. Publishes are kept until they are answered, and are sent again to the next serving node.
 type away struct {
 	q      *Queue
 	remote Remote // nil: no node is known to serve the queue
-	stream uint64 // the present one; 0: none
-	since  int64  // Unix milliseconds since when a client waits for the queue; 0: none does
+	stream uint64 // number of the current stream; 0: none
+	since  int64  // Unix milliseconds since when a client has been waiting for the queue; 0: none is
 
-	front     uint64 // names the publishers to the other node, see note.Open
-	memory    uint64 // of the stream that was open last, see note.Opened
+	front     uint64 // identifies this node's publishers to the other node, see note.Open
+	memory    uint64 // number of the Guest's memory in the last open stream, see note.Opened
 	sent      publishes
-	acked     uint64 // highest publish whose answer is acknowledged to the other node
+	acked     uint64 // highest publish whose answer is acknowledged to the other node (note.Known)
 	full      chan struct{}
-	consumers map[uint32]*Consumer // by number; nil while there were none
-	calls     []*call              // without an answer
-	called    uint64               // highest number of a call
-	named     uint32               // highest number of a consumer
-	active    uint32               // the single active consumer, if it is of this node, else 0
+	consumers map[uint32]*Consumer // by number; nil until there is one
+	calls     []*call              // unanswered calls
+	called    uint64               // highest call number
+	named     uint32               // highest consumer number
+	active    uint32               // the single active consumer if it is on this node, else 0
 
-	guests []*Guest // of nodes that believe this one to serve the queue
+	guests []*Guest // guests of nodes that assume that this node serves the queue
 
-	open   bool // the other node has answered the stream
+	open   bool // the other node has answered note.Open
 	down   bool // patience has run out: new requests fail at once
-	unused bool // the last consumer may have left while no node could be told
+	unused bool // the last consumer may have left while no node could be notified
 }
 
 const (
-	haltPatience = 1_000     // milliseconds that answers are waited for when this node stops
-	creditMax    = 128 << 10 // bytes that may be on their way to a consumer
-	nextMax      = 64        // deliveries that may be on their way to a consumer whose session has refused one
-	notesMax     = 512       // that are collected before they are said
-	servedHere   = uint64(1) // in place of a Guest's memory: publishes were taken by this node
+	haltPatience = 1_000     // milliseconds to wait for answers when this node stops
+	creditMax    = 128 << 10 // bytes that may be in flight to a consumer
+	nextMax      = 64        // deliveries that may be in flight to a consumer whose session has refused one
+	notesMax     = 512       // notes that are collected before they are passed to the Remote
+	servedHere   = uint64(1) // stands for a Guest's memory if this node served the queue itself
 )
 
 // streams numbers the streams and the fronts of this process.
 var streams atomic.Uint64
 
-// NewAway makes a queue that no node is known to serve yet: see Serve and Follow. Until then publishes and
-// calls wait for a while.
+// NewAway creates a queue whose serving node is not known yet. Until Serve or Follow is called, publishes and calls
+// wait for a limited time.
 func NewAway(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
 	q.rules = cfg.Type.rules(q)
@@ -78,7 +76,7 @@ func newAway(q *Queue) *away {
 	return &away{q: q, front: streams.Add(1)}
 }
 
-// Relinked says that there is a new link with r's node, or that the old one broke.
+// Relinked reports that there is a new link with r's node, or that the old one broke.
 func (q *Queue) Relinked(r Remote) {
 	q.post(inTurn, func(now int64) {
 		if a := q.away; a != nil && a.remote == r {
@@ -126,7 +124,7 @@ func (a *away) step(now int64, events []Event, out *effects) {
 	out.flush(q)
 }
 
-// finish is called after each batch: what it has for the other node goes out.
+// finish is called after each batch, and sends the batch's notes to the other node.
 func (a *away) finish(now int64, out *effects) {
 	a.passOn(out)
 	waits := a.sent.n > 0 || len(a.calls) > 0
@@ -159,7 +157,7 @@ func (a *away) finish(now int64, out *effects) {
 	}
 }
 
-// say adds a note to those that are sent after the batch, if there is a stream.
+// send adds a note to those that are sent after the batch. Without a stream it drops the note.
 func (a *away) send(n note.Note) {
 	if a.stream == 0 {
 		return
@@ -185,7 +183,7 @@ func (a *away) dropNotes() {
 	w.notes = w.notes[:0]
 }
 
-// follow makes r the node that serves the queue; nil: none does.
+// follow makes r's node the serving node; nil: there is none.
 func (a *away) follow(now int64, r Remote) {
 	if r != nil && r == a.remote {
 		return
@@ -210,7 +208,7 @@ func (a *away) lose(now int64) {
 	a.q.state.unacked.void()
 	a.calls = slices.DeleteFunc(a.calls, func(c *call) bool {
 		if !c.question.withdraws() {
-			return false // it is asked again
+			return false // it is sent again in the next stream
 		}
 		a.withdrawn(now, c, nil)
 		return true
@@ -233,7 +231,7 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 			a.q.owner.Deleted(a.q)
 			return
 		case note.Taken:
-			a.flushNotes() // the notes to be sent may have the message
+			a.flushNotes() // unsent notes may refer to the messages
 			for k := max(n.Number, a.sent.first+1); k <= min(n.Amount, a.sent.first+uint64(a.sent.n)); k++ {
 				a.resolve(k, n.Has(note.Yes), out)
 			}
@@ -266,8 +264,8 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 	a.passOn(out)
 }
 
-// opened says all that still counts to a node that has answered: consumers, publishes without an answer, calls.
-// memory tells whether it is the one that had the publishes before, and knows what became of them.
+// opened sends the current consumers, unanswered publishes and calls to a node that has accepted the stream. If memory
+// is unchanged, that node received the earlier publishes and still has their outcomes.
 func (a *away) opened(now int64, memory uint64, out *effects) {
 	moved := a.memory != 0 && a.memory != memory
 	a.open, a.since, a.down, a.memory = true, 0, false, memory
@@ -296,7 +294,7 @@ func (a *away) opened(now int64, memory uint64, out *effects) {
 	}
 }
 
-// tick fails publishes and calls that have waited too long for a node that serves the queue.
+// tick fails publishes and calls that have waited too long for a serving node.
 func (a *away) tick(now int64, out *effects) {
 	if at := a.deadline(); at == 0 || now < at {
 		return
@@ -314,10 +312,10 @@ func (a *away) tick(now int64, out *effects) {
 	}
 }
 
-// hurried reports whether what waits does so for a limited time: nobody serves the queue, or this node stops.
+// hurried reports whether requests wait for a limited time only: the stream is not open, or this node stops.
 func (a *away) hurried() bool { return !a.open || a.q.state.halted }
 
-// The deadline is the end of patience with the node that serves the queue.
+// deadline returns when waiting requests time out; 0: never.
 func (a *away) deadline() int64 {
 	switch {
 	case !a.hurried() || a.down || a.since == 0:
@@ -328,13 +326,13 @@ func (a *away) deadline() int64 {
 	return a.since + patience
 }
 
-// end closes the queue, which is deleted.
+// end closes the queue after its deletion.
 func (a *away) end(out *effects) {
 	a.passOn(out)
 	a.dropNotes()
 	q := a.q
 	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
-		a.resolve(k, !a.sent.at(k).role.mustKnow(), out) // the others are answered for as if they had been consumed
+		a.resolve(k, !a.sent.at(k).role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
 	}
 	a.release()
 	for _, c := range q.state.consumers.all {
@@ -344,7 +342,7 @@ func (a *away) end(out *effects) {
 	q.shut()
 }
 
-// release lets go of all that waits. Calls return as those to a deleted queue do.
+// release drops all waiting publishes and calls. The calls end as if the queue were deleted.
 func (a *away) release() {
 	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
 		a.resolve(k, false, nil)
@@ -358,7 +356,7 @@ func (a *away) release() {
 	a.q.state.arena.Shrink()
 }
 
-// errDown is the error of calls while no node serves the queue.
+// errDown returns the error for calls while no node serves the queue.
 func (a *away) errDown() *amqp.Error {
 	node, durable := "home node", ""
 	if a.remote != nil {
@@ -370,22 +368,22 @@ func (a *away) errDown() *amqp.Error {
 	return amqp.Errorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, &a.q.cfg)
 }
 
-// A publish is one that the node that serves the queue has not answered.
+// A publish is a message that waits for the serving node's answer.
 type publish struct {
 	msg    *amqp.Message // with a reference; nil once it is answered
 	from   Publisher     // may be nil
 	seq    uint64        // from's number
-	memory uint64        // of the node that it was sent to last, see note.Opened; 0: it was not sent
+	memory uint64        // of the node that it was last sent to, see note.Opened; 0: not sent yet
 	again  bool          // another node may have it
 	role   role
 }
 
-// publishes are those that are not answered, numbered without gaps.
+// publishes holds the unanswered publishes, numbered without gaps.
 type publishes struct {
 	list  []publish
-	head  int    // index of the first that may have no answer
-	n     int    // from head on
-	first uint64 // the number before that of the first
+	head  int    // index of the first entry that may be unanswered
+	n     int    // entries from head on
+	first uint64 // number of the entry at head, minus one
 	bytes int    // of messages
 }
 
@@ -398,7 +396,7 @@ func (p *publishes) add(x publish) (number uint64) {
 	return p.first + uint64(p.n)
 }
 
-// trim forgets the publishes at the beginning that are answered.
+// trim removes answered publishes from the beginning.
 func (p *publishes) trim() {
 	for p.n > 0 && p.list[p.head].msg == nil {
 		p.head++
@@ -414,7 +412,7 @@ func (p *publishes) trim() {
 	}
 }
 
-// publish keeps a message, which is borrowed, until it is answered.
+// publish forwards a borrowed message, and keeps it until it is answered.
 func (a *away) publish(ev *Event, out *effects) {
 	if a.down || a.q.state.halted {
 		if ev.from != nil {
@@ -444,7 +442,7 @@ func (a *away) put(number uint64, p *publish) {
 	a.send(n)
 }
 
-// taken passes on the answer to a publish, if it has none yet; without out nobody is told.
+// resolve ends a publish, unless it is answered already. The publisher is notified unless out is nil.
 func (a *away) resolve(number uint64, ok bool, out *effects) {
 	p := a.sent.at(number)
 	if p.msg == nil {
@@ -458,7 +456,7 @@ func (a *away) resolve(number uint64, ok bool, out *effects) {
 	*p = publish{}
 }
 
-// drain lets publishers go on when there is room for their messages again.
+// drain wakes the waiting publishers when there is room for their messages again.
 func (a *away) drain() {
 	if a.full != nil && a.sent.bytes <= a.q.inboxMax/2 {
 		close(a.full)

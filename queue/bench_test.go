@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// A benchSession takes everything, and acknowledges it if it is to.
+// A benchSession accepts all deliveries, and acknowledges them if required.
 type benchSession struct {
 	q    *Queue
 	acks []Event
@@ -109,7 +109,7 @@ func BenchmarkBacklog(b *testing.B) {
 	}
 }
 
-// What a queue costs that nobody uses: one that was never used, and one that messages went through.
+// The cost of an idle queue: one that was never used, and one that has had messages.
 func BenchmarkIdleQueue(b *testing.B) {
 	for _, used := range []bool{false, true} {
 		b.Run(map[bool]string{false: "new", true: "used"}[used], func(b *testing.B) {
@@ -118,7 +118,7 @@ func BenchmarkIdleQueue(b *testing.B) {
 			queues := make([]*Queue, b.N)
 			var before, after runtime.MemStats
 			runtime.GC()
-			runtime.GC() // what pools hold goes the second time
+			runtime.GC() // pools are emptied by the second collection
 			runtime.ReadMemStats(&before)
 			for i := range queues {
 				cfg := Config{VHost: "/", Name: fmt.Sprintf("queue-%d", i), Durable: true}

@@ -11,27 +11,27 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Place is where a ready message stands. In the same queue no other message has it, but for a queue that is
-// declared anew, and one of which a restart forgets transient messages.
+// A Place is the position of a ready message. It is unique within a queue, but may be reused after the queue is
+// declared anew, or after a restart that drops transient messages.
 type Place struct {
-	Level uint8  // the priority that counts in the queue; higher ones come first
+	Level uint8  // effective priority; higher ones come first
 	Seq   uint64 // in the order of arrival
 }
 
 // Front is before all messages.
 var Front = Place{Level: math.MaxUint8}
 
-// Next is right behind p.
+// Next returns the place right after p.
 func (p Place) Next() Place { return Place{p.Level, p.Seq + 1} }
 
-// Compare puts places in the order in which their messages are delivered.
+// Compare orders places as their messages are delivered.
 func (p Place) Compare(o Place) int {
 	return cmp.Or(cmp.Compare(o.Level, p.Level), cmp.Compare(p.Seq, o.Seq))
 }
 
-// A Found is a ready message, as Browse finds it.
+// A Found is a ready message returned by Browse.
 type Found struct {
-	Message     *amqp.Message // as it was published; with a reference, the caller's
+	Message     *amqp.Message // as it was published; the caller holds a reference
 	Place       Place
 	Redelivered bool
 
@@ -39,8 +39,8 @@ type Found struct {
 	expires    int64
 }
 
-// At returns where the ready message with n others before it stands; ok is false if there are not so many. last
-// is the number of the newest message. The queue has to be served by this node.
+// At returns the place of the ready message that has n others before it; ok is false if there are not that many. last
+// is the number of the newest message. The queue must be served by this node.
 func (q *Queue) At(n int) (p Place, last uint64, ok bool, err error) {
 	err = q.here(func(int64) {
 		last = q.state.newest()
@@ -49,7 +49,7 @@ func (q *Queue) At(n int) (p Place, last uint64, ok bool, err error) {
 	return p, last, ok, err
 }
 
-// here has the runner call f if this node serves the queue.
+// here runs f on the runner and waits for it. It returns an error unless this node serves the queue.
 func (q *Queue) here(f func(now int64)) (err error) {
 	if !q.do(inTurn, func(now int64) {
 		if q.away != nil {
@@ -63,10 +63,10 @@ func (q *Queue) here(f func(now int64)) (err error) {
 	return err
 }
 
-// Browse returns ready messages in the order in which they would be delivered, and changes nothing: those from
-// the place from on, which need not be anybody's, without those that are newer than last. They are n at most,
-// and as many as have maxBytes or just more; none are there if it returns none. It waits for the disk. The
-// queue has to be served by this node.
+// Browse returns ready messages in delivery order, without changing the queue. It starts at the place from, which need
+// not hold a message, and skips messages newer than last. It returns at most n messages, and stops once their size
+// reaches maxBytes. An empty result means that there are no more. Browse waits for the disk. The queue must be served
+// by this node.
 func (q *Queue) Browse(from Place, last uint64, n, maxBytes int) (list []Found, err error) {
 	for len(list) < n && maxBytes > 0 {
 		var some []Found
@@ -97,15 +97,15 @@ func (q *Queue) Browse(from Place, last uint64, n, maxBytes int) (list []Found, 
 	return list, nil
 }
 
-// Forget gives up the references that found messages have.
+// Forget releases the references of found messages.
 func Forget(list []Found) {
 	for i := range list {
 		list[i].Message.Release(1)
 	}
 }
 
-// Shown returns the message as a client would get it: if the queue counts, it says how often it came back. It
-// has a reference of its own.
+// Shown returns the message as a client would receive it: with x-delivery-count if the queue's type counts deliveries.
+// The result has its own reference, which the caller must release.
 func (q *Queue) Shown(f *Found) *amqp.Message {
 	if types[q.cfg.Type].counts {
 		if c := countDelivery(f.Message, f.deliveries); c != nil {
@@ -134,15 +134,15 @@ func (s *state) at(n int) (p Place, ok bool) {
 	return Place{}, false
 }
 
-// A glimpse is what was read of a cold part.
+// A glimpse is the result of browsing a cold part.
 type glimpse struct {
 	list []Found
-	next uint64 // where to go on in this level
+	next uint64 // number at which to continue in this level
 	err  error
 }
 
-// browse finds the next messages: those of one level that are in memory, or else those that read will bring, if
-// any. from follows.
+// browse finds the next messages of one level. If they are in memory, it returns them and advances from past them. If
+// they are cold, it returns a channel for the result of reading them. If there are none, both results are nil.
 func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found, read chan glimpse) {
 	for l := s.ready.below(int(from.Level) + 1); l >= 0; l = s.ready.below(l) {
 		if l < int(from.Level) {
@@ -171,7 +171,7 @@ func (s *state) browse(from *Place, last uint64, n, maxBytes int) (list []Found,
 	return nil, nil
 }
 
-// glimpse has messages of the cold part read, which stay there.
+// glimpse starts reading messages of the cold part, without removing them from it.
 func (sh *shelf) glimpse(level uint8, c *cold, first, last uint64, maxBytes int) chan glimpse {
 	sh.flushSettled()
 	detached := maps.Clone(c.detached)
@@ -196,7 +196,7 @@ func (sh *shelf) glimpse(level uint8, c *cold, first, last uint64, maxBytes int)
 	return read
 }
 
-// returned returns the items from number from on that came back, in order.
+// returned returns the requeued items whose numbers are at least from, in order.
 func (f *fifo) returned(from uint64) (back []item) {
 	for _, it := range f.back {
 		if it.seq >= from {
@@ -225,7 +225,7 @@ func (f *fifo) from(seq uint64, g func(*item) bool) {
 	}
 }
 
-// nth returns the item that is popped after n others. There have to be more than n.
+// nth returns the item that has n others before it. There must be more than n items.
 func (f *fifo) nth(n int) *item {
 	back := f.returned(0)
 	for i := range back {
@@ -245,11 +245,12 @@ func (f *fifo) search(seq uint64) int {
 	return sort.Search(f.n, func(i int) bool { return f.at(i).seq >= seq })
 }
 
-// nth returns the number of the message in the cold part of a level that has n others before it. The log is
-// counted twice as far as that, about.
+// nth returns the number of the message that has n others before it in the cold part of a level. It counts the log up
+// to about twice that distance.
 func (sh *shelf) nth(level uint8, c *cold, n int) uint64 {
 	sh.flushSettled()
-	// The message has n others before it, counted from at on. In the end it is among the next size numbers.
+	// Exponential search, then bisection. The message has n others before it, counted from at. After the first loop it
+	// is among the next size numbers.
 	at, size := c.first, uint64(n)+1
 	for at+size-1 < c.last {
 		k := sh.live(level, c, at, at+size-1)

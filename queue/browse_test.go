@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// Browse shows every message in the order in which they are delivered, wherever it lies, and the queue is as before.
+// Browse returns all messages in delivery order, in memory or on disk, and does not change the queue.
 func TestBrowse(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestBrowse(t *testing.T) {
 	})
 }
 
-// Positions in a fifo are those in which it is emptied, whatever came back.
+// Positions in a fifo match the order of popping, whichever items were requeued.
 func TestFifoNth(t *testing.T) {
 	for back := range 1 << 6 { // a bit for each item that was taken out and came back
 		var f fifo
@@ -83,9 +83,9 @@ func TestFifoNth(t *testing.T) {
 	}
 }
 
-// Numbers that are settled, or on their way elsewhere, do not count.
+// Settled and detached numbers do not count.
 func TestShelfNth(t *testing.T) {
-	for gone := range 1 << 10 { // a bit for each message that is not there any more, and one for whether the queue has priorities
+	for gone := range 1 << 10 { // a bit for each removed message, and one for a queue with priorities
 		priorities := gone>>9 == 1
 		gone &= 1<<9 - 1
 		log := newFakeLog(t)
@@ -117,7 +117,7 @@ func TestShelfNth(t *testing.T) {
 	}
 }
 
-// A lateLog counts what is settled until that is submitted, as the log of a queue with mirrors does.
+// A lateLog counts settled messages until the next Submit, as the log of a queue with mirrors does.
 type lateLog struct {
 	*fakeLog
 	done []store.Range
@@ -133,7 +133,7 @@ func (l *lateLog) Submit() <-chan struct{} {
 	return l.fakeLog.Submit()
 }
 
-// Two who move the same message at once do not both get it.
+// Two concurrent moves of the same message do not both get it.
 func TestLentOnce(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestLentOnce(t *testing.T) {
 	})
 }
 
-// A message that is out when the disk fails to take it does not count for another one, which it took.
+// If a message is out when its write fails, it is not subtracted from the messages that were written.
 func TestLentAndLost(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.log.prompt = true

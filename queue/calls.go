@@ -10,29 +10,29 @@ import (
 type call struct {
 	f        func(now int64)
 	gone     func()      // called in place of f if the queue is deleted or stopped; may be nil
-	done     chan ending // has room for one; nil if nobody waits
-	question *question   // asked while another node serves the queue; nil: f is about this node
+	done     chan ending // capacity 1; nil if the caller does not wait
+	question *question   // replaces f while another node serves the queue; nil: f always runs here
 }
 
-// An ending is how a call ended.
+// An ending is the result of a call.
 type ending uint8
 
 const (
 	callGone      ending = iota // the queue is deleted or stopped
-	callRan                     // f has
-	callAnswered                // the question was: by another node, or because nobody can answer it
-	callPostponed               // the call is to be made again, see question.later
+	callRan                     // f has run
+	callAnswered                // the question was answered by another node, or failed because none can answer
+	callPostponed               // the call has to be repeated, see question.later
 )
 
-// A question is put to the node that serves the queue, in place of a call's function. It has room for the
-// answer.
+// A question is the remote form of a call: it is sent to the serving node instead of running the call's function. It
+// also holds the answer.
 type question struct {
 	kind     note.Kind
 	flags    note.Flags
 	session  Session
 	consumer *Consumer
 	started  func()
-	number   uint64          // names it between the nodes
+	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // closed when earlier publishes are committed; nil: the call need not wait
 
 	last   bool
@@ -41,7 +41,7 @@ type question struct {
 	stats  *Stats
 }
 
-// run does what the call is for.
+// run calls the function and ends the call.
 func (c *call) run(now int64) {
 	c.f(now)
 	c.end(callRan)
@@ -60,7 +60,7 @@ func (c *call) fail(err error) {
 	c.end(callAnswered)
 }
 
-// putsOff reports whether c has to wait until earlier publishes are committed.
+// putsOff reports whether c has to wait until earlier publishes are committed. If so, it ends c as postponed.
 func (s *state) putsOff(c *call) bool {
 	w := c.question
 	if w == nil || w.kind < note.Sync || w.later != nil {
@@ -72,16 +72,16 @@ func (s *state) putsOff(c *call) bool {
 	return w.later != nil
 }
 
-// A turn is when the runner calls a function.
+// A turn selects when the runner calls a function.
 type turn bool
 
 const (
-	inTurn turn = false // after what was submitted before, and not while the queue rests
-	atOnce turn = true  // after the batch under way, also if the queue rests, which then asks Storage.Mode again
+	inTurn turn = false // after the events submitted before, and not while the queue is paused
+	atOnce turn = true  // after the current batch, even if the queue is paused; Storage.Mode is then called again
 )
 
-// do has the runner call f, and waits for it. In turn it returns false, and f is not called, if the queue is
-// deleted or stopped.
+// do runs f on the runner, and waits for it. With inTurn it returns false without calling f if the queue is deleted or
+// stopped.
 func (q *Queue) do(when turn, f func(now int64)) bool {
 	if when == inTurn {
 		return q.call(&call{f: f}) == callRan
@@ -92,8 +92,8 @@ func (q *Queue) do(when turn, f func(now int64)) bool {
 	return true
 }
 
-// post is do for callers that must not wait. In turn gone, which may be nil, is called in place of f if the
-// queue is deleted or stopped.
+// post is like do, but does not wait. With inTurn, gone is called instead of f if the queue is deleted or stopped; gone
+// may be nil.
 func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	if when == inTurn {
 		q.Post(Event{kind: kindCall, call: &call{f: f, gone: gone}})
@@ -108,19 +108,20 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	q.phase = running
 	q.mu.Unlock()
 	if start {
-		go q.run(false) // ends when the inbox is empty, or the queue rests
+		go q.run(false) // ends when the inbox is empty, or the queue pauses
 	}
 }
 
-// last returns when the runner does what the node's end asks for: a queue that may rest cannot wait for its turn.
+// last returns the turn for the steps of a shutdown: atOnce for a queue that may be paused, because its turn might
+// never come.
 func (q *Queue) last() turn {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return turn(q.mirrors)
 }
 
-// ask has the runner call f after what was submitted before, or the node that serves the queue answer w, and
-// waits for it.
+// ask runs f on the runner after the events submitted before, or sends w to the serving node if that is another one. It
+// waits for the result.
 func (q *Queue) ask(w *question, f func(now int64)) ending { return q.call(&call{f: f, question: w}) }
 
 func (q *Queue) call(c *call) ending {
@@ -134,12 +135,12 @@ func (q *Queue) call(c *call) ending {
 	}
 }
 
-// errGone is what calls to a deleted queue get.
+// errGone returns the error for calls to a deleted queue.
 func (q *Queue) errGone() error {
 	return amqp.Errorf(amqp.NotFound, "no %s", &q.cfg)
 }
 
-// Stats looks at the queue as what was submitted before leaves it; ok is false if it is deleted.
+// Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
 func (q *Queue) Stats() (st Stats, ok bool) {
 	w := question{kind: note.Look}
 	ok = q.ask(&w, func(int64) { st = q.state.stats() }) != callGone
@@ -149,8 +150,8 @@ func (q *Queue) Stats() (st Stats, ok bool) {
 	return st, ok
 }
 
-// Touch tells the queue that it was declared again, which x-expires counts as use, and looks at it. ok is false
-// if it is deleted; the error is for the client, and says that nobody serves the queue.
+// Touch is like Stats, and also records a redeclaration, which counts as use for x-expires. ok is false if the queue is
+// deleted. The error is for the client, and means that no node serves the queue.
 func (q *Queue) Touch() (st Stats, ok bool, err error) {
 	w := question{kind: note.Touch}
 	ok = q.ask(&w, func(now int64) {
@@ -163,8 +164,8 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 	return st, ok, w.err
 }
 
-// Consume adds c, once started has run: what started sends to the client precedes the first delivery. The error is for
-// the client.
+// Consume adds c. It calls started before the first delivery, so anything that started sends to the client precedes the
+// deliveries. The error is for the client.
 func (q *Queue) Consume(c *Consumer, started func()) error {
 	c.queue = q
 	w := question{kind: note.Consume, consumer: c, started: started}
@@ -178,22 +179,22 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	return w.err
 }
 
-// Cancel removes c; no delivery to it begins afterwards. last says that it was the queue's last consumer.
+// Cancel removes c; no delivery to it begins afterwards. last reports whether it was the queue's last consumer.
 func (q *Queue) Cancel(c *Consumer) (last bool) {
 	w := question{kind: note.Cancel, consumer: c}
 	q.ask(&w, func(now int64) { w.last = q.state.cancel(now, c) })
 	return w.last
 }
 
-// Leave ends a session's use of the queue: its consumers go, and its unsettled deliveries are ready again. last says
-// that it took away the queue's last consumer.
+// Leave ends a session's use of the queue: it removes the session's consumers and requeues its unsettled deliveries.
+// last reports whether that removed the queue's last consumer.
 func (q *Queue) Leave(sess Session) (last bool) {
 	w := question{kind: note.Close, session: sess}
 	q.ask(&w, func(now int64) { w.last = q.state.leave(now, sess, &q.work.out) })
 	return w.last
 }
 
-// Recover makes all that sess has not settled ready again.
+// Recover requeues all unsettled deliveries of sess.
 func (q *Queue) Recover(sess Session) {
 	q.ask(&question{kind: note.Return, session: sess}, func(now int64) {
 		s := &q.state
@@ -207,7 +208,8 @@ func (q *Queue) Recover(sess Session) {
 	})
 }
 
-// Get passes the first message to sess.Got; it returns false if there is none. With noAck the message is gone.
+// Get passes the first message to sess.Got, or returns false if there is none. With noAck the message is settled at
+// once. Get may wait for the disk or for other nodes.
 func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	for {
 		var later <-chan struct{}
@@ -225,7 +227,7 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	}
 }
 
-// Purge drops the messages that no consumer has and returns how many, when no crash can bring them back.
+// Purge drops the messages that no consumer has, and returns their number. It waits until no crash can bring them back.
 func (q *Queue) Purge() (n int, err error) {
 	for {
 		safe := make(chan error, 1)
@@ -253,7 +255,7 @@ func (s *state) sync(done func(error)) {
 	s.syncLog(s.shelf.log, done)
 }
 
-// syncLog is sync for a queue with another log than that of the shelf.
+// syncLog is like sync, for any log of the queue: a delayed queue has no shelf.
 func (s *state) syncLog(log Log, done func(error)) {
 	synced := func(err error) {
 		if err != nil && err != ErrCeased {
@@ -269,14 +271,14 @@ func (s *state) syncLog(log Log, done func(error)) {
 	}
 }
 
-// Set changes the settings of the running queue. A TTL is for messages to come; a time to expire begins now;
-// all else holds at once, and for messages that are there.
+// Set changes the settings of the running queue. A new TTL applies to future messages only, and a new Expires counts
+// from now. All other settings take effect at once, also for the messages in the queue.
 func (q *Queue) Set(set Settings) { q.do(inTurn, func(now int64) { q.set(now, set) }) }
 
-// SetSoon is Set without waiting. Events that are submitted later come after it.
+// SetSoon is like Set, but does not wait. Events that are submitted later see the new settings.
 func (q *Queue) SetSoon(set Settings) { q.post(inTurn, func(now int64) { q.set(now, set) }, nil) }
 
-// set is Set, for the runner.
+// set implements Set. The caller is the runner.
 func (q *Queue) set(now int64, set Settings) {
 	s := &q.state
 	if set.Expires != s.set.Expires {
@@ -294,12 +296,11 @@ func (q *Queue) set(now int64, set Settings) {
 	s.trim(&q.work.out)
 }
 
-// Resume lets blocked consumers try again: a session calls it when it has room after having had none.
+// Resume retries starved consumers. A session calls it when it has room again.
 func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 
-// Delete ends the queue unless a condition forbids it: then the error is for the client, and nothing has
-// changed. It returns the number of messages that are gone without a consumer having them. The consumers are
-// told through their sessions.
+// Delete deletes the queue, and returns the number of dropped messages that no consumer had. Consumers are notified
+// through their sessions. If a condition is not met, nothing changes, and the error is for the client.
 func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
 	w := question{kind: note.Delete}
 	if ifUnused {
@@ -314,13 +315,13 @@ func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
 	return n + int(w.amount), w.err
 }
 
-// destroy is Delete, for the runner.
+// destroy implements Delete. The caller is the runner.
 func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
 	switch {
 	case ifUnused && len(s.consumers.all) > 0:
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s in use", &q.cfg)
-	case ifEmpty && (s.total()+s.waiting()+s.incoming.len() > 0 || s.strays != nil): // they are confirmed, or will be
+	case ifEmpty && (s.total()+s.waiting()+s.incoming.len() > 0 || s.strays != nil): // all are or will be confirmed
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s not empty", &q.cfg)
 	}
 	n = s.total() + s.waiting()
@@ -334,18 +335,18 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	return n, nil
 }
 
-// Halt stops the queue from taking, delivering or dropping messages: the node stops. Messages on their way to
-// the disk, or as dead letters to another queue, still get their answers.
+// Halt begins the shutdown: the queue no longer accepts, delivers or drops messages. Messages on their way to the disk,
+// and dead letters on their way to another queue, still get their answers.
 func (q *Queue) Halt() {
 	q.do(q.last(), func(now int64) {
 		q.state.takeBackTries(now)
 		q.state.halted = true
 	})
-	q.do(q.last(), func(int64) {}) // the effects of what came before are out
+	q.do(q.last(), func(int64) {}) // waits until the effects of earlier events are flushed
 	q.rules.land()
 }
 
-// Stop ends the queue in memory and leaves its messages on disk: the node stops. Nothing is delivered or
+// Stop completes the shutdown: it ends the queue in memory and leaves its messages on disk. Nothing is delivered or
 // confirmed afterwards.
 func (q *Queue) Stop() {
 	q.do(q.last(), func(int64) {

@@ -2,17 +2,17 @@ package queue
 
 import "math"
 
-// A mirrored queue claims messages before it delivers them: the nodes that may serve it next then know which
-// ones to mark as redelivered. New messages that clients wait for are claimed in the batch that brings them to
-// the log, and may go out as soon as they are committed. For a backlog a consumer waits for the mirrors once,
-// at its beginning; after that the claims run ahead of the deliveries.
+// A mirrored queue claims messages before it delivers them, so that the next serving node can mark them as redelivered.
+// New messages that clients are waiting for are claimed in the batch that appends them to the log, and can be delivered
+// as soon as they are committed. With a backlog, a consumer waits for the mirrors only once, at the beginning; after
+// that the claims run ahead of the deliveries.
 
-// claimAhead is how many messages are claimed ahead: at most so many are marked after a failover though no
-// client had them.
+// claimAhead is how many messages are claimed in advance. After a failover at most that many are marked as redelivered
+// although no client had them.
 const claimAhead = 4096
 
-// mayDeliver reports whether it may go to a client. If not, the queue tries again when it may. A message that
-// is not in the log needs no claim: no other node has it.
+// mayDeliver reports whether an item may be delivered now. If not, the queue tries again when more is granted. A
+// message that is not in the log needs no claim, because no other node has it.
 func (s *state) mayDeliver(it *item) bool {
 	if !s.disk.committed || it.seq <= s.disk.granted || !it.logged {
 		return true
@@ -21,7 +21,7 @@ func (s *state) mayDeliver(it *item) bool {
 	return false
 }
 
-// learnGranted finds out which messages may go to clients.
+// learnGranted updates the highest number that may be delivered.
 func (s *state) learnGranted() {
 	d := &s.disk
 	if !d.committed {
@@ -38,7 +38,7 @@ func (s *state) learnGranted() {
 	d.granted = granted
 }
 
-// claim claims messages if somebody may want them soon.
+// claim claims messages that may be delivered soon.
 func (s *state) claim() {
 	d := &s.disk
 	if !d.committed || s.depot.claim == nil || s.shelf == nil || len(s.consumers.all) == 0 && !d.gets {
@@ -57,12 +57,12 @@ func (s *state) claim() {
 	if upTo := ahead(next, s.seq, d.claimed); upTo > d.claimed {
 		d.claimed = upTo
 		s.depot.claim(upTo)
-		s.shelf.appended = true // there is something to be submitted
+		s.shelf.appended = true // the claim takes effect with the next Submit
 	}
 }
 
-// ahead returns up to where messages should be claimed, when next is delivered next, last is the last one, and
-// those up to claimed are. It does not rise with each message of a backlog.
+// ahead returns the highest number to claim, given the next message to deliver, the last message, and the highest
+// number claimed so far. In a backlog the result rises in large steps, not with each message.
 func ahead(next, last, claimed uint64) uint64 {
 	if claimed >= min(next+claimAhead/2, last) {
 		return claimed

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A client gets what is claimed and granted, and nothing is claimed that nobody may want soon.
+// A client gets only messages that are claimed and granted, and messages are claimed only if they may be needed soon.
 func TestClaims(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -42,7 +42,7 @@ func TestClaims(t *testing.T) {
 		want("m1 m2", 5)
 		grant(5)
 		want("m3 m4 m5", 5)
-		s.publish("m6") // claimed with what brings it to the log
+		s.publish("m6") // claimed in the batch that appends it to the log
 		want("", 6)
 		grant(6)
 		want("m6", 6)
@@ -65,7 +65,7 @@ func TestClaims(t *testing.T) {
 	})
 }
 
-// What a queue had in memory only before it got mirrors waits for none of them.
+// Messages that were in memory only before the queue got mirrors do not wait for the mirrors.
 func TestClaimsOfTransient(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		mode.Store(uint32(Direct))
@@ -79,7 +79,7 @@ func TestClaimsOfTransient(t *testing.T) {
 	})
 }
 
-// Of a long backlog some are claimed ahead of those that a consumer has.
+// In a long backlog the claims run ahead of the deliveries.
 func TestClaimAhead(t *testing.T) {
 	const last = 10 * claimAhead
 	for _, tt := range []struct{ first, claimed, want uint64 }{

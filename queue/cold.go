@@ -9,12 +9,12 @@ import (
 
 // Tests make these small; nothing else changes them.
 var (
-	hotMin    int64 = 64 << 10  // bytes at the head of a queue in use that are kept in memory however full the cache is
-	hotMax    int64 = 4 << 20   // bytes at a queue's head beyond which persistent messages stay on disk in any case
-	loadBytes       = 512 << 10 // read at a time, unless the cache is full
+	hotMin    int64 = 64 << 10  // bytes at the head of a queue in use that stay in memory even if the cache is full
+	hotMax    int64 = 4 << 20   // bytes at a queue's head beyond which persistent messages are on disk only
+	loadBytes       = 512 << 10 // bytes per read, unless the cache is full
 )
 
-const itemOverhead = 192 // bytes that a waiting message takes beside its data, about
+const itemOverhead = 192 // approximate bytes that a waiting message needs besides its data
 
 // A depot is the part of a Storage that a queue keeps.
 type depot struct {
@@ -31,27 +31,27 @@ var nowhere depot
 
 // disk is the state of the messages that are on disk only.
 type disk struct {
-	counted int64 // bytes that the depot's cache knows of
+	counted int64 // bytes of item overhead charged to the cache
 	amount        // of all cold parts together
 
-	committed bool          // the last answer of mode was Committed
+	committed bool          // the current mode is Committed
 	gets      bool          // clients use basic.get
 	barred    bool          // a message waits for its claim
 	claimed   uint64        // highest number that is claimed
 	granted   uint64        // highest number that may be delivered
-	overdue   bool          // a message whose time is up is being read, and the clock need not be looked at before that
-	loaded    chan struct{} // made by a get that waits for the head, closed when it is there
+	overdue   bool          // expired messages are being read; no tick is needed for times until then
+	loaded    chan struct{} // made by a get that waits for the head, closed when it may try again
 }
 
-// total and totalBytes are what is ready, in memory or not.
+// total and totalBytes count all ready messages, in memory and on disk.
 func (s *state) total() int { return s.ready.n + s.disk.n }
 
 func (s *state) totalBytes() int64 { return s.ready.bytes + s.disk.bytes }
 
-// hot returns the memory that the ready messages take, about.
+// hot returns the approximate memory of the ready messages, in bytes.
 func (s *state) hot() int64 { return s.ready.memory + int64(s.ready.n)*itemOverhead }
 
-// adopt returns m, which is borrowed, or a copy of it, with a reference, for a message that stays in memory.
+// adopt returns the borrowed message m, or a copy of it, with a reference that the queue may keep.
 func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s.depot.cache) }
 
 // keeps reports whether m must be in the log before it is confirmed.
@@ -68,7 +68,7 @@ func (s *state) freezes(m *amqp.Message, level uint8) bool {
 	if s.depot.open == nil {
 		return false
 	}
-	// Messages that are in the log anyway cost nothing to leave there; others would have to be written.
+	// Leaving a message on disk is free if it is in the log anyway; others would have to be written.
 	keeps, full := s.keeps(m) || s.disk.committed, s.depot.cache.Full()
 	if full && (keeps && len(s.consumers.all) == 0 || int64(m.Footprint()) > hotMin) {
 		return true
@@ -77,7 +77,7 @@ func (s *state) freezes(m *amqp.Message, level uint8) bool {
 	return l.hot() >= hotMin/int64(len(s.ready.levels)) && (hot >= hotMax && keeps || hot >= hotMin && full)
 }
 
-// openShelf returns the shelf, which is made when it is needed first.
+// openShelf returns the shelf, and creates it on first use.
 func (s *state) openShelf() *shelf {
 	if s.shelf == nil {
 		s.shelf = &shelf{log: s.depot.open()}
@@ -88,17 +88,17 @@ func (s *state) openShelf() *shelf {
 	return s.shelf
 }
 
-// record appends m to the log, which gets the reference that the caller gives up.
+// record appends m to the log, which takes over one of the caller's references.
 func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	sh := s.openShelf()
 	rec := &s.rec
 	*rec = recordOf(m, it.seq, it.expires)
 	rec.Flags |= flags
 	if it.redeliver {
-		rec.Flags |= flagOut // it may have been at a client, though not from here
+		rec.Flags |= flagOut // another node may have delivered it
 	}
 	if !m.Persistent || !s.cfg.Durable {
-		rec.Flags |= store.FlagTransient // it is on disk for want of memory only
+		rec.Flags |= store.FlagTransient // it is on disk only to save memory
 	}
 	if it.expires != 0 && s.set.ExpireAnywhere {
 		rec.Flags |= store.FlagTimed
@@ -113,14 +113,14 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	it.logged = true
 }
 
-// wentOut notes that a message which had to wait is at a client, and not settled yet.
+// wentOut records that a message which had to wait is now delivered and not yet settled.
 func (s *state) wentOut(it *item) {
 	if it.logged {
 		s.shelf.out = max(s.shelf.out, it.seq)
 	}
 }
 
-// done says to the log that a message that was in it is no more.
+// done settles a message in the log, if it is there.
 func (s *state) done(it *item) {
 	if it.logged {
 		s.ready.levels[it.level].cold.settled(it.seq)
@@ -128,7 +128,8 @@ func (s *state) done(it *item) {
 	}
 }
 
-// coldLevel returns in which level's cold part a message is, if it is ready at all; ok is false if it is in none.
+// coldLevel returns the level whose cold part covers message seq; ok is false if none does. It does not check that the
+// message is still ready.
 func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	switch {
 	case s.disk.n == 0:
@@ -141,13 +142,13 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	return level, s.ready.levels[level].cold.holds(seq)
 }
 
-// freeze puts a message that is borrowed at the end of the cold part of its level.
+// freeze writes a borrowed message to the log and appends it to the cold part of its level.
 func (s *state) freeze(now int64, m *amqp.Message, it item) {
 	s.record(s.adopt(m), &it, 0)
 	s.leaveCold(now, m, &it)
 }
 
-// leaveCold makes a message that is in the log the last of the cold part of its level.
+// leaveCold appends a message that is already in the log to the cold part of its level.
 func (s *state) leaveCold(now int64, m *amqp.Message, it *item) {
 	c := s.coldFrom(it.level, it.seq)
 	c.last = it.seq
@@ -159,8 +160,8 @@ func (s *state) leaveCold(now int64, m *amqp.Message, it *item) {
 	s.willExpire(now, it)
 }
 
-// coldFrom returns the cold part of a level, which begins with message first if there was none. The caller puts
-// something in it.
+// coldFrom returns the cold part of a level. If there is none, it creates one that starts at message first, and the
+// caller must add a message to it.
 func (s *state) coldFrom(level uint8, first uint64) *cold {
 	l := &s.ready.levels[level]
 	if l.cold == nil {
@@ -169,8 +170,7 @@ func (s *state) coldFrom(level uint8, first uint64) *cold {
 	return l.cold
 }
 
-// tally brings the queue's sums up to date with the cold part of a level, which has changed. It is forgotten if
-// nothing is left of it.
+// tally updates the queue's totals after a change to the cold part of a level, and removes that part if it is empty.
 func (s *state) tally(level uint8) {
 	l := &s.ready.levels[level]
 	c := l.cold
@@ -182,8 +182,8 @@ func (s *state) tally(level uint8) {
 	s.ready.mark(int(level))
 }
 
-// submit hands over to the log what the batch had for it, and returns what publishers should wait for if the disk has
-// fallen behind.
+// submit submits the batch's changes to the log. If the disk is behind, it returns a channel for publishers to wait
+// for.
 func (s *state) submit(out *effects) (slow <-chan struct{}) {
 	s.claim()
 	d := &s.disk
@@ -208,7 +208,8 @@ func (s *state) submit(out *effects) (slow <-chan struct{}) {
 	return sh.log.Submit()
 }
 
-// durable confirms the publishes whose messages are on disk, or refuses those that did not get there.
+// durable confirms the publishes up to upTo if ok, which means that their messages are on disk. Otherwise it refuses
+// them.
 func (s *state) durable(now int64, upTo uint64, ok bool, out *effects) {
 	s.takeIn(now, upTo, ok, out)
 	sh := s.shelf
@@ -224,7 +225,7 @@ func (s *state) durable(now int64, upTo uint64, ok bool, out *effects) {
 	sh.pending.answer(upTo, ok, out)
 }
 
-// gone confirms all publishes that wait for the disk: the queue is deleted, as if all had been consumed.
+// gone confirms all publishes that wait for the disk. The queue is being deleted, so their messages count as consumed.
 func (s *state) gone(out *effects) {
 	if sh := s.shelf; sh != nil {
 		sh.pending.flush(out)
@@ -237,7 +238,7 @@ func (s *state) gone(out *effects) {
 	})
 }
 
-// wake lets consumers and gets try again that waited for messages from the disk.
+// wake retries the consumers and gets that were waiting for messages from the disk.
 func (s *state) wake() {
 	if s.disk.loaded != nil {
 		close(s.disk.loaded)
@@ -247,9 +248,9 @@ func (s *state) wake() {
 	s.dirty = true
 }
 
-// refill has the beginning of a cold part read, if somebody may want it soon: that of the highest level that
-// has one, unless much is in memory that goes before. While the cache is full it reads little, and for
-// consumers that can take it now.
+// refill starts reading the beginning of a cold part if it may be needed soon. It picks the highest level that has one,
+// unless enough messages in memory come before it. While the cache is full it reads less, and only counts consumers
+// that can take a message now.
 func (s *state) refill(q *Queue) {
 	before, load, wanted := int64(0), loadBytes, len(s.consumers.all) > 0
 	if s.depot.cache.Full() {
@@ -271,7 +272,7 @@ func (s *state) refill(q *Queue) {
 	}
 }
 
-// read has some of the cold part of a level read.
+// read starts an asynchronous read from the cold part of a level.
 func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	c, sh := s.ready.levels[level].cold, s.shelf
 	c.reading = r
@@ -289,7 +290,7 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	}
 }
 
-// haveRead takes messages of a cold part that were read, unless it has changed meanwhile.
+// haveRead applies the result of a read from a cold part, or discards it if that part has changed meanwhile.
 func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, q *Queue) {
 	c := s.ready.levels[level].cold
 	fresh := c != nil && c.reading == r
@@ -332,7 +333,8 @@ func (s *state) thaw(now int64, c *cold, list []store.Message, q *Queue) {
 	q.lost(lost)
 }
 
-// taken takes a message that was read out of the cold part, and makes it an item. ok is false if it is damaged.
+// takeCold removes a message that was read from the cold part, and fills the item from it. ok is false if the record is
+// damaged.
 func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 	c.n--
 	if ok = s.itemOf(rec, it); ok {
@@ -342,8 +344,8 @@ func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 	return ok
 }
 
-// itemOf fills it, which is zero, from a message that was read. ok is false if the record is damaged; then the
-// message is gone.
+// itemOf fills a zero item from a record that was read. If the record is damaged, it settles the message and returns
+// false.
 func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, rec.Deliveries, true
 	it.level = s.ready.level(rec.Priority)
@@ -361,7 +363,7 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	return true
 }
 
-// wasOut reports whether a message that was read may have been at a client.
+// wasOut reports whether a message that was read may have been delivered before.
 func (sh *shelf) wasOut(rec *store.Message) bool {
 	return rec.Deliveries > 0 || rec.Seq <= sh.seen || rec.Flags&flagOut != 0
 }
@@ -373,7 +375,7 @@ func (q *Queue) lost(n int) {
 	}
 }
 
-// release gives up messages that were read.
+// release releases the references of records that were read.
 func release(list []store.Message) {
 	for i := range list {
 		if h := list[i].Memory; h != nil {
@@ -382,7 +384,7 @@ func release(list []store.Message) {
 	}
 }
 
-// recover takes over what the log had at the start: all of it is cold.
+// recover puts all messages that the log had at the start into cold parts.
 func (s *state) recover() {
 	sh := s.openShelf()
 	last := sh.log.Last()
@@ -414,7 +416,7 @@ func (s *state) recover() {
 			s.tally(uint8(l))
 		}
 	}
-	s.openHistory().arrivals = []arrival{{1, s.lastUsed}} // they are older, but it is not known how much
+	s.openHistory().arrivals = []arrival{{1, s.lastUsed}} // their real age is unknown
 	if s.set.ExpireAnywhere {
 		for _, t := range found.Timed {
 			s.willExpire(s.lastUsed, &item{seq: t.Seq, expires: t.Expires})

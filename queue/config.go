@@ -7,20 +7,20 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// Config is how a queue was declared. It does not change.
+// Config is a queue's declaration. It is immutable.
 type Config struct {
 	VHost, Name string
 	Durable     bool
 	AutoDelete  bool
 	Exclusive   bool
 	Type        Type
-	// SingleActive lets one consumer at a time have all deliveries (x-single-active-consumer).
+	// SingleActive sends all deliveries to one consumer at a time (x-single-active-consumer).
 	SingleActive bool
 	MaxPriority  uint8 // x-max-priority; 0: not a priority queue
 	Args         amqp.Table
 }
 
-// Overflow says what happens to a message for which a queue with a length limit has no room.
+// Overflow is the behaviour of a queue when a new message would exceed a length limit.
 type Overflow uint8
 
 // The values of x-overflow.
@@ -30,7 +30,7 @@ const (
 	RejectPublishDLX
 )
 
-// Settings are what arguments and policies make of a queue. They can change while it runs.
+// Settings are the properties of a queue that result from its arguments and policies. They can change while it runs.
 type Settings struct {
 	TTL       time.Duration // of every message; negative: none
 	Expires   time.Duration // of the unused queue; 0: never
@@ -45,30 +45,30 @@ type Settings struct {
 	Flush         store.Flush // when a message counts as being on disk
 	DeliveryLimit int64       // redeliveries of one message; negative: no limit
 	Retry         Retry
-	// ExpireAnywhere lets a message go when its time is up wherever it stands; otherwise it goes, as RabbitMQ does it,
-	// when it has come to the queue's head.
+	// ExpireAnywhere drops an expired message at any position in the queue. Otherwise it is dropped only when it
+	// reaches the head, as in RabbitMQ.
 	ExpireAnywhere bool
 }
 
-// NoSettings are those of a queue without arguments and policies.
+// NoSettings returns the settings of a queue without arguments and policies.
 func NoSettings() Settings {
 	return Settings{TTL: -1, MaxLength: -1, MaxBytes: -1, DeliveryLimit: -1}
 }
 
-// noSettings are shared by all queues that have none: settings are replaced, never changed. It saves an idle queue a tenth of
-// its memory.
+// noSettings is shared by all queues without settings, which saves a tenth of an idle queue's memory. Sharing is safe
+// because settings are replaced, never changed.
 var noSettings = NoSettings()
 
-// keep returns a place for set that stays, one for all that say nothing.
+// keep returns a pointer to a copy of set, or to the shared noSettings if they are equal.
 func (set Settings) keep() *Settings {
 	if set == noSettings {
 		return &noSettings
 	}
-	own := set // else every set would be allocated
+	own := set // returning &set would allocate on every call
 	return &own
 }
 
-// A Reason is why a message was dead-lettered, as x-death spells it.
+// A Reason is the cause of a dead letter, spelled as in x-death.
 type Reason string
 
 // The reasons.

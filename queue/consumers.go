@@ -7,16 +7,16 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// consumers are a queue's consumers and whose turn it is.
+// consumers holds a queue's consumers and the order of their turns.
 type consumers struct {
 	all    []*Consumer // in order of registration
 	groups []*group    // by priority, highest first
 	active *Consumer   // of a queue with a single active consumer
 
-	starved []*Consumer // whose sessions have to resume the queue, in the order in which they were refused
+	starved []*Consumer // consumers that wait for their sessions to resume the queue, in order of refusal
 }
 
-// A group is the consumers of one priority that can take a message, in the order of their turns.
+// A group is the round-robin list of the consumers of one priority that can take a message.
 type group struct {
 	priority    int32
 	first, last *Consumer
@@ -32,7 +32,7 @@ func (cs *consumers) group(priority int32) *group {
 	return cs.groups[i]
 }
 
-// enter puts c at the end of its group's turns, if it can take a message and is not among them.
+// enter appends c to its group's list, unless it is blocked or already there.
 func (cs *consumers) enter(c *Consumer) {
 	if c.ready || c.blocked {
 		return
@@ -47,7 +47,7 @@ func (cs *consumers) enter(c *Consumer) {
 	g.last = c
 }
 
-// leave takes c out of the turns.
+// leave removes c from its group's list.
 func (cs *consumers) leave(c *Consumer) {
 	if !c.ready {
 		return
@@ -68,7 +68,7 @@ func (cs *consumers) leave(c *Consumer) {
 	c.ready, c.next = false, nil
 }
 
-// turn returns the consumer whose turn it is and takes it out of the turns; nil if nobody can take a message.
+// turn removes the next consumer from its group's list and returns it; nil if no consumer can take a message.
 func (cs *consumers) turn(single bool) *Consumer {
 	if single {
 		if c := cs.active; c != nil && c.ready {
@@ -90,7 +90,7 @@ func (cs *consumers) turn(single bool) *Consumer {
 	return nil
 }
 
-// open reports whether somebody can take a message.
+// open reports whether any consumer can take a message.
 func (cs *consumers) open(single bool) bool {
 	if single {
 		return cs.active != nil && cs.active.ready
@@ -118,13 +118,13 @@ func (cs *consumers) local(single bool) (any, hungry bool) {
 	return any, hungry
 }
 
-// starve keeps c, which is out of the turns, from taking any until its session resumes the queue.
+// starve blocks c, which is not in its group's list, until its session resumes the queue.
 func (cs *consumers) starve(c *Consumer) {
 	c.blocked, c.starved = true, true
 	cs.starved = append(cs.starved, c)
 }
 
-// remove takes c out for good: what it still settles does not bring it back.
+// remove removes c for good: its later settlements do not unblock it.
 func (cs *consumers) remove(c *Consumer) {
 	cs.leave(c)
 	c.gone = true
@@ -150,8 +150,8 @@ func (cs *consumers) elect() {
 	}
 }
 
-// nextConsumer returns a consumer that can take a message of the given size now, with a place in its session's prefetch
-// taken if it acknowledges; nil if there is none.
+// nextConsumer returns a consumer that can take a message now; nil if there is none. If the consumer acknowledges, a
+// place in its session's prefetch has been reserved.
 func (s *state) nextConsumer(out *effects) *Consumer {
 	for {
 		c := s.consumers.turn(s.cfg.SingleActive)
@@ -173,7 +173,7 @@ func (s *state) nextConsumer(out *effects) *Consumer {
 	}
 }
 
-// unblock lets c take its turns again if its own prefetch allows it.
+// unblock returns c to its group's list if its own prefetch allows it.
 func (s *state) unblock(c *Consumer) {
 	if c.blocked && !c.starved && !c.gone && (c.Prefetch == 0 || c.unacked < c.Prefetch) {
 		c.blocked = false
@@ -182,8 +182,7 @@ func (s *state) unblock(c *Consumer) {
 	}
 }
 
-// resume lets the consumers for which their sessions had no room or no place try again, in the order in which they were
-// refused.
+// resume retries the starved consumers, in the order in which they were refused.
 func (s *state) resume() {
 	starved := s.consumers.starved
 	for i, c := range starved {
@@ -194,7 +193,7 @@ func (s *state) resume() {
 	s.consumers.starved = starved[:0]
 }
 
-// feed lets a consumer try again alone.
+// feed retries a single starved consumer.
 func (s *state) feed(c *Consumer) {
 	if c.starved {
 		c.starved = false
@@ -214,7 +213,7 @@ func (s *state) consume(c *Consumer) error {
 	return nil
 }
 
-// enlist makes c a consumer that takes no turns yet.
+// enlist registers c as a consumer, without adding it to its group's list.
 func (s *state) enlist(c *Consumer) {
 	c.member = s.member(c.Session)
 	c.member.consumers++
@@ -225,7 +224,8 @@ func (s *state) enlist(c *Consumer) {
 	}
 }
 
-// cancel removes a consumer; what it has not acknowledged stays with its session. last says that none is left.
+// cancel removes a consumer; its unacknowledged deliveries stay with its session. last reports whether no consumer is
+// left.
 func (s *state) cancel(now int64, c *Consumer) (last bool) {
 	if !slices.Contains(s.consumers.all, c) {
 		return false
@@ -238,8 +238,8 @@ func (s *state) cancel(now int64, c *Consumer) (last bool) {
 	return len(s.consumers.all) == 0
 }
 
-// leave ends a session: its consumers go and what it has not settled is ready again. last says that it took away the
-// last consumer.
+// leave ends a session: it removes the session's consumers and requeues its unsettled deliveries. last reports whether
+// that removed the last consumer.
 func (s *state) leave(now int64, sess Session, out *effects) (last bool) {
 	m := s.members[sess]
 	if m == nil {

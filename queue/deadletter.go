@@ -10,31 +10,32 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Dropped is a message that a queue has given up, for its dead-letter exchange.
+// A Dropped is a message that a queue has dropped and passes to its dead-letter exchange.
 type Dropped struct {
 	Message  *amqp.Message // borrowed
 	Reason   Reason
 	Settings *Settings     // of the queue at the time: DLX and DLKey
-	From     *store.Origin // names the message on disk; nil if it is not there
-	Again    bool          // the letter was sent before, and one of its queues could not keep it
+	From     *store.Origin // the message's record on disk; nil if it has none
+	Again    bool          // the letter was sent before, and one of its queues could not store it
 
-	// Arrived is called by any goroutine: with true when the letter is safe in all queues that it goes to, or
-	// goes nowhere; with false if one of them could not keep it. Then it is sent again some time, and the
-	// others get it twice: not before all of them can be expected to keep it. nil: nobody waits.
+	// Arrived may be called by any goroutine: with true when the letter is safe in all its destination queues, or has
+	// none; with false if one of them could not store it. In that case the letter is sent again later, and the other
+	// queues get it twice, so it should not be passed on before all of them are likely to store it. Arrived is nil if
+	// the outcome is not needed.
 	Arrived func(ok bool)
 }
 
 // A Letter is a dead letter: a message as it is to be published to the dead-letter exchange.
 type Letter struct {
 	Message *amqp.Message // holds one reference, the caller's
-	Key     string        // to route by
+	Key     string        // routing key
 	Extra   []string      // further keys: those of the CC header and those of the former BCC header
 	deaths  amqp.Array
 	reason  Reason
 }
 
-// NewLetter makes the dead letter of m, which died in the queue called name: with its death noted in x-death, without
-// its expiration, addressed to s.DLX.
+// NewLetter creates the dead letter of m, which died in the queue called name. The letter records the death in x-death,
+// has no expiration, and is addressed to s.DLX.
 func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.Time) (*Letter, error) {
 	p, err := amqp.ParseProperties(m.Header)
 	if err != nil {
@@ -72,11 +73,12 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 	return l, nil
 }
 
-// addDeath puts death in front of the headers' x-death, or counts it there if the same queue and reason are in it.
+// addDeath puts death at the front of the x-death header. If there is an entry with the same queue and reason, it moves
+// that entry to the front instead and increments its count.
 func addDeath(headers, death amqp.Table) (amqp.Table, amqp.Array) {
 	text := func(name string) any { v, _ := death.Lookup(name); return v }
 	old, _ := headers.Lookup("x-death")
-	deaths, again := old.(amqp.Array) // one of another type is a client's mistake, and starts over
+	deaths, again := old.(amqp.Array) // a value of another type is a client's mistake, and is replaced
 	for _, name := range []string{"reason", "queue", "exchange"} {
 		if !again {
 			headers = headers.With("x-first-death-"+name, text(name))
@@ -100,8 +102,8 @@ func addDeath(headers, death amqp.Table) (amqp.Table, amqp.Array) {
 	return headers, deaths
 }
 
-// grouped returns deaths with one entry for each queue and reason. Old versions of RabbitMQ, whose messages are
-// still about, wrote an entry for each death and no count.
+// grouped returns deaths with one entry for each queue and reason. Old versions of RabbitMQ, whose messages still
+// exist, wrote an entry for each death and no count.
 func grouped(deaths amqp.Array) (out []amqp.Table) {
 	for _, d := range deaths {
 		t, ok := d.(amqp.Table)
@@ -123,12 +125,12 @@ func grouped(deaths amqp.Array) (out []amqp.Table) {
 	return out
 }
 
-// sameDeath reports whether two entries are of one queue and reason.
+// sameDeath reports whether two entries have the same queue and reason.
 func sameDeath(a, b amqp.Table) bool {
 	for _, name := range []string{"queue", "reason"} {
 		x, _ := a.Lookup(name)
 		y, _ := b.Lookup(name)
-		s, isText := x.(string) // values of other types, which only a client can have written, need not be comparable
+		s, isText := x.(string) // a client may have written other types, which need not be comparable
 		if !isText || s != y {
 			return false
 		}
@@ -136,8 +138,8 @@ func sameDeath(a, b amqp.Table) bool {
 	return true
 }
 
-// Cycles reports whether l has been in the queue called name before and has come back to it without anybody having
-// rejected it on the way: then it is dropped rather than going round for ever.
+// Cycles reports whether l has died in the queue called name before, and no client has rejected it since. Such a letter
+// is dropped, or it would circulate forever.
 func (l *Letter) Cycles(name string) bool {
 	if l.reason == Rejected {
 		return false
@@ -157,7 +159,8 @@ func (l *Letter) Cycles(name string) bool {
 	return false
 }
 
-// Keys returns the routing keys in the header called name, CC or BCC: nil unless it is an array of strings.
+// Keys returns the routing keys in the header called name, CC or BCC: the strings in its array, or nil if it is not an
+// array.
 func Keys(headers amqp.Table, name string) []string {
 	v, _ := headers.Lookup(name)
 	a, _ := v.(amqp.Array)
@@ -179,8 +182,8 @@ func KeyArray(keys []string) amqp.Array {
 	return a
 }
 
-// countDelivery returns a copy of m with the header x-delivery-count set to n, with a reference that the caller must
-// release; nil if n is 0, or m's header damaged. Messages of ordinary queues never come here.
+// countDelivery returns a copy of m with the header x-delivery-count set to n. The caller must release the copy. It
+// returns nil if n is 0 or m's header is damaged. It is not called for messages of ordinary queues.
 func countDelivery(m *amqp.Message, n uint32) *amqp.Message {
 	if n == 0 {
 		return nil
@@ -199,17 +202,17 @@ func countDelivery(m *amqp.Message, n uint32) *amqp.Message {
 	return counted
 }
 
-// A Death is where and why a message was dead-lettered last, as its x-death says it.
+// A Death describes where and why a message was last dead-lettered, according to its x-death header.
 type Death struct {
 	Queue    string
 	Reason   Reason
 	Count    int64    // how often it has died there for that reason
-	At       int64    // Unix seconds when it did first
-	Exchange string   // that it had been published to
-	Keys     []string // that it had been published with; one at least
+	At       int64    // time of the first such death, Unix seconds
+	Exchange string   // exchange that it had been published to
+	Keys     []string // routing keys that it had been published with; at least one
 }
 
-// LastDeath reads the first entry of x-death. ok is false if there is none that makes sense.
+// LastDeath parses the first entry of x-death. ok is false if it is missing or malformed.
 func LastDeath(headers amqp.Table) (d Death, ok bool) {
 	v, _ := headers.Lookup("x-death")
 	a, _ := v.(amqp.Array)
@@ -232,7 +235,7 @@ func LastDeath(headers amqp.Table) (d Death, ok bool) {
 	return d, d.Queue != "" && len(d.Keys) > 0
 }
 
-// WithoutDeaths returns headers without what dead-lettering has put there.
+// WithoutDeaths returns a copy of headers without those that dead-lettering adds.
 func WithoutDeaths(headers amqp.Table) amqp.Table {
 	return slices.DeleteFunc(slices.Clone(headers), func(f amqp.Field) bool {
 		return f.Name == "x-death" || strings.HasPrefix(f.Name, "x-first-death-") ||

@@ -9,63 +9,62 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// delayed are the rules of a queue whose messages wait for a time instead of a consumer: those that an
-// x-delayed-message exchange holds back. The queue takes them as any other does, and gives each to its owner
-// when as many milliseconds have gone by as the message's header x-delay says; messages of one time in the
-// order in which they came.
+// delayed implements the rules of a queue whose messages wait for a time instead of a consumer: the messages that an
+// x-delayed-message exchange holds back. The queue accepts them like any other queue, and releases each to its owner
+// after the milliseconds in its x-delay header. Messages with the same due time are released in order of arrival.
 //
-// With a storage all messages of a durable exchange are in the log before they are confirmed, whatever their
-// delivery mode, and stay there until they are safe where they went. In memory there is the timeline, and what
-// is due soon. What has to do with the log, with other nodes and with the end of the queue is in state, as for
-// every queue: so another node may serve it, and others have mirrors.
+// With a storage, all messages of a durable exchange are in the log before they are confirmed, whatever their delivery
+// mode, and stay there until they are safe at their destinations. Only the timeline and the messages that are due soon
+// are in memory. Storage, other nodes and the end of the queue are handled by state, as for every queue, so a delayed
+// queue too can be served by another node and have mirrors.
 type delayed struct {
 	q     *Queue
 	owner DelayedOwner
 
 	// owned by the queue's runner
 	line     timeline
-	near     map[uint64]*amqp.Message // by number, with a reference each
-	counted  int64                    // bytes for near that the cache knows of, beside the buffers
+	near     map[uint64]*amqp.Message // messages in memory, by number, with a reference each
+	counted  int64                    // bytes of overhead for near charged to the cache
 	log      Log                      // nil until it is needed
 	appended bool                     // the log has something to submit
 
-	flying     int             // messages that are not yet safe where they went
-	strays     map[uint64]bool // those that could not be kept there, and are passed on again
-	reading    bool            // from the log
-	together   int             // messages to be read at once next time
-	generation int             // counts purges: a read from before one does not count
+	flying     int             // released messages that are not yet safe at their destinations
+	strays     map[uint64]bool // messages that a destination could not store, to be released again
+	reading    bool            // a read from the log is in progress
+	together   int             // number of messages for the next read
+	generation int             // counts purges, so that the result of an earlier read is discarded
 
-	landed atomic.Pointer[chan struct{}] // made by land, closed when nothing is flying, or nobody cares any more
+	landed atomic.Pointer[chan struct{}] // made by land; closed when flying is 0, or the log is given up
 }
 
-// DelayedOwner is what NewDelayed's queue gives its messages to. Its methods are called by the queue's runner
+// DelayedOwner receives the due messages of a queue made by NewDelayed. Its methods are called by the queue's runner
 // and must not wait for a queue.
 type DelayedOwner interface {
 	Owner
-	// Due passes on m, which is borrowed. from, again and done are the fields From, Again and Arrived of Dropped.
+	// Due routes m, which is borrowed. from, again and done correspond to From, Again and Arrived of Dropped.
 	Due(m *amqp.Message, from *store.Origin, again bool, done func(ok bool))
 }
 
 const (
-	nearMax   = 60_000 // milliseconds: what is due sooner stays in memory, while there is room
-	flyingMax = 4096   // messages that may be on their way at once
+	nearMax   = 60_000 // milliseconds: messages that are due sooner stay in memory, if there is room
+	flyingMax = 4096   // messages that may be in flight at once
 	// togetherMax is how many messages are read at once, unless they are large.
 	togetherMax = 1024
-	retry       = 1000 // milliseconds until a message that could not be kept where it went is passed on again
-	// clockEvery is how often the clock is looked at while anything waits, in milliseconds: a timer does not
-	// notice that the clock was set, or that the machine slept.
+	retry       = 1000 // milliseconds until a message that a destination could not store is released again
+	// clockEvery is the interval, in milliseconds, for checking the clock while messages wait: a timer does not notice
+	// that the clock was set, or that the machine slept.
 	clockEvery = 60_000
 )
 
-// NewDelayed makes a queue that holds messages back, and begins with what its storage has from before. Start
-// sets it going. Nobody can consume from it.
+// NewDelayed creates a queue that delays messages, with those that st already has. Call Start to begin releasing them.
+// The queue cannot be consumed from.
 func NewDelayed(cfg Config, owner DelayedOwner, inboxMax int, st Storage) *Queue {
 	q := newDelayed(cfg, owner, inboxMax)
 	q.use(st)
 	return q
 }
 
-// NewDelayedAway is NewDelayed for a queue that nobody is known to serve yet, see NewAway.
+// NewDelayedAway is like NewDelayed, for a queue whose serving node is not known yet, see NewAway.
 func NewDelayedAway(cfg Config, owner DelayedOwner, inboxMax int) *Queue {
 	q := newDelayed(cfg, owner, inboxMax)
 	q.away = newAway(q)
@@ -98,7 +97,7 @@ func (*delayed) logged() bool { return true } // the runner may be opening the l
 
 func (h *delayed) glance(g *glance) { g.Waiting = h.line.n }
 
-// Messages that are not committed yet are not purged.
+// purge skips messages that are not committed yet.
 func (h *delayed) purge(done func(error)) int {
 	n := h.line.n
 	h.forget()
@@ -115,7 +114,7 @@ func (h *delayed) purge(done func(error)) int {
 	return n
 }
 
-// forget lets go of all that is in memory.
+// forget drops everything that is in memory.
 func (h *delayed) forget() {
 	for _, m := range h.near {
 		m.Release(1)
@@ -137,7 +136,7 @@ func (h *delayed) cease(now int64) {
 	h.letGo()
 }
 
-// letGo ends the use of the log, which is dropped or another node's by now.
+// letGo stops using the log, which has been dropped or handed over to another node.
 func (h *delayed) letGo() {
 	h.forget()
 	h.count()
@@ -145,13 +144,13 @@ func (h *delayed) letGo() {
 	h.haveLanded()
 }
 
-// The log knows of what has landed when land returns: no message comes twice because the node stops, or because
-// another one is to serve the queue. It works also while the queue rests.
+// land returns only after the messages that arrived are settled in the log, so that a shutdown or a change of the
+// serving node causes no duplicates. It also works while the queue is paused.
 func (h *delayed) land() {
 	var landed chan struct{}
 	h.q.do(atOnce, func(now int64) {
 		if l := h.landed.Load(); l != nil {
-			landed = *l // somebody waits already
+			landed = *l // another caller is waiting already
 			return
 		}
 		landed = make(chan struct{})
@@ -161,7 +160,7 @@ func (h *delayed) land() {
 	<-landed
 }
 
-// haveLanded has land return if nothing is flying.
+// haveLanded wakes the callers of land if no message is in flight.
 func (h *delayed) haveLanded() {
 	if landed := h.landed.Load(); landed != nil && h.flying == 0 {
 		close(*landed)
@@ -169,8 +168,8 @@ func (h *delayed) haveLanded() {
 	}
 }
 
-// catchUp applies the events of logs and other queues that are still in the inbox: while the queue rests they
-// stay there. The caller is the runner, between two batches.
+// catchUp applies the events from the log and from other queues that are still in the inbox, where they would stay
+// while the queue is paused. The caller is the runner, between two batches.
 func (h *delayed) catchUp(now int64) {
 	q := h.q
 	var events []Event
@@ -223,7 +222,7 @@ func (h *delayed) step(now int64, events []Event, out *effects) {
 	h.haveLanded()
 }
 
-// receive applies an event of the log, or of a queue that a message went to.
+// receive applies an event from the log, or from a destination of a released message.
 func (h *delayed) receive(now int64, ev *Event, out *effects) {
 	if ev.term != h.q.state.term {
 		return
@@ -246,11 +245,11 @@ func (h *delayed) receive(now int64, ev *Event, out *effects) {
 	}
 }
 
-// A message that is to be kept waits from the moment on at which it is safe.
+// take computes a message's due time. A message that must be durable enters the timeline only when it is committed.
 func (h *delayed) take(now int64, ev *Event, out *effects) {
 	s := &h.q.state
 	s.seq++
-	it := item{seq: s.seq, expires: now + 1} // the present millisecond is not over
+	it := item{seq: s.seq, expires: now + 1} // round up: the current millisecond is not over
 	if f, err := amqp.ParseFacts(ev.msg.Header); err == nil {
 		ms, _ := f.Headers.Delay()
 		it.expires += ms
@@ -271,7 +270,7 @@ func (h *delayed) take(now int64, ev *Event, out *effects) {
 	}
 }
 
-// committed has messages wait that are safe, and refuses those that are not and will not be.
+// committed adds the incoming messages up to upTo to the timeline and confirms them if ok. Otherwise it refuses them.
 func (h *delayed) committed(now int64, upTo uint64, ok bool, out *effects) {
 	s := &h.q.state
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
@@ -286,7 +285,7 @@ func (h *delayed) committed(now int64, upTo uint64, ok bool, out *effects) {
 	}
 }
 
-// enter has a message wait for its time, in memory if that is near.
+// enter adds a message to the timeline, and keeps it in memory if it is due soon.
 func (h *delayed) enter(now int64, it *item) {
 	d := h.q.state.depot
 	switch {
@@ -303,7 +302,7 @@ func (h *delayed) enter(now int64, it *item) {
 	h.line.add(now, due{it.expires, it.seq})
 }
 
-// record gives the log a message, and a reference to it.
+// record appends a message to the log, which takes over one reference.
 func (h *delayed) record(it *item, from *store.Origin) {
 	h.useLog()
 	rec := recordOf(it.msg, it.seq, it.expires)
@@ -315,13 +314,13 @@ func (h *delayed) record(it *item, from *store.Origin) {
 	h.appended = true
 }
 
-// stays reports whether nothing is let go now.
+// stays reports whether no message may be released now.
 func (h *delayed) stays() bool {
 	s := &h.q.state
 	return s.halted || s.closed() || h.landed.Load() != nil || h.reading || h.flying >= flyingMax
 }
 
-// release lets go of what is due, in order, as long as not too much is on its way.
+// release passes on the due messages, in order, until too many are in flight.
 func (h *delayed) release(now int64) {
 	for !h.stays() {
 		d, ok := h.line.peek(now)
@@ -363,7 +362,7 @@ func (h *delayed) pass(seq uint64, m *amqp.Message) {
 	})
 }
 
-// read fetches messages that are due, of which first is the first, and none of which is in memory.
+// read starts reading first and the due messages after it, up to one that is in memory.
 func (h *delayed) read(now int64, first due) {
 	batch := []due{first}
 	for len(batch) < h.together {
@@ -395,8 +394,8 @@ func (h *delayed) read(now int64, first due) {
 	})
 }
 
-// passAll passes on messages that were read, in the order in which they are due, until one was too much to be
-// read with the others. A number that is not among those read is of one that the disk did not take.
+// passAll passes on the messages that were read, in order of their due times, up to the first that did not fit in the
+// read. Any other number that is missing from list belongs to a message that could not be written.
 func (h *delayed) passAll(now int64, batch []due, list []store.Message) {
 	lost := 0
 	h.together = min(2*h.together, togetherMax)
@@ -425,7 +424,7 @@ func (h *delayed) passAll(now int64, batch []due, list []store.Message) {
 	}
 }
 
-// submit hands over to the log what the batch had for it.
+// submit submits the batch's changes to the log.
 func (h *delayed) submit() (slow <-chan struct{}) {
 	h.count()
 	if s := &h.q.state; len(h.near) == 0 && s.incoming.len() == 0 {
@@ -439,7 +438,7 @@ func (h *delayed) submit() (slow <-chan struct{}) {
 	return h.log.Submit()
 }
 
-// count updates the cache's share of what is in memory; the messages' buffers count by themselves.
+// count updates the overhead charged to the cache for near. The messages' buffers are charged separately.
 func (h *delayed) count() {
 	if items := int64(len(h.near)) * itemOverhead; items != h.counted {
 		h.q.state.depot.cache.Add(items - h.counted)

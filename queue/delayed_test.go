@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A waitingRoom is a queue that holds messages back, on a fakeLog, and what comes out of it.
+// A waitingRoom is a delayed queue on a fakeLog, with the messages that it has released.
 type waitingRoom struct {
 	*testing.T
 	nobody
@@ -59,7 +59,7 @@ func (r *waitingRoom) Lost(_ *Queue, n int) {
 	r.lost += n
 }
 
-// passing says whether messages arrive by themselves, or by the functions in done.
+// passing sets whether messages arrive at once, or when the test calls the functions in done.
 func (r *waitingRoom) passing(on bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,7 +85,7 @@ func (r *waitingRoom) publish(pairs ...any) {
 	}
 }
 
-// after lets time go by, which costs none in a bubble, and returns what came out.
+// after advances the bubble's virtual time, and returns the released messages.
 func (r *waitingRoom) after(d time.Duration) string {
 	time.Sleep(d)
 	synctest.Wait()
@@ -142,7 +142,7 @@ func TestDelayedRestarts(t *testing.T) {
 	})
 }
 
-// What a queue could not keep is passed on again, from the disk.
+// A message that its destination could not store is read from disk and released again.
 func TestDelayedStray(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
@@ -157,7 +157,7 @@ func TestDelayedStray(t *testing.T) {
 	})
 }
 
-// A node that stops waits for what is on its way, and what comes then is refused.
+// A node that stops waits for messages in flight, and refuses new ones.
 func TestDelayedHalts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
@@ -200,7 +200,7 @@ func TestDelayedPurge(t *testing.T) {
 	})
 }
 
-// More than may be on its way at once, and than is read at once, with no room in memory: each comes once, in order.
+// With more messages than may be in flight or read at once, and a full cache, each is released once, in order.
 func TestDelayedMany(t *testing.T) {
 	tiny(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -225,7 +225,7 @@ func TestDelayedMany(t *testing.T) {
 	})
 }
 
-// Only so many are on their way at once.
+// The number of messages in flight is limited.
 func TestDelayedWaitsForArrivals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
@@ -244,7 +244,7 @@ func TestDelayedWaitsForArrivals(t *testing.T) {
 	})
 }
 
-// A queue that is deleted while the node stops keeps nobody waiting for what it had let go.
+// If a queue is deleted while the node stops, Halt no longer waits for its released messages.
 func TestDelayedDeletedWhileHalting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
@@ -260,8 +260,8 @@ func TestDelayedDeletedWhileHalting(t *testing.T) {
 	})
 }
 
-// A queue that another node is to serve next waits for what it has let go, and its log knows then: no message
-// comes twice for that.
+// Before another node takes over, the queue waits for its released messages and settles them in the log, so the change
+// causes no duplicates.
 func TestDelayedHandedOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
@@ -311,7 +311,7 @@ func TestDelayedHandedOver(t *testing.T) {
 	})
 }
 
-// A cluster may have this node serve the queue while its owner starts it.
+// A cluster may make this node serve the queue while its owner starts it.
 func TestDelayedStartsWhileServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
@@ -325,7 +325,7 @@ func TestDelayedStartsWhileServed(t *testing.T) {
 	})
 }
 
-// A message that the log could not keep is refused, and does not come.
+// A message that the log could not store is refused, and never released.
 func TestDelayedFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)

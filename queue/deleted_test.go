@@ -7,8 +7,7 @@ import (
 	"testing/synctest"
 )
 
-// What comes when the queue is deleted already is answered for as if it had been consumed, unless its publisher
-// needs to know.
+// A publish to a deleted queue is confirmed as if it had been consumed, unless its role forbids that.
 func TestPublishToDeletedQueue(t *testing.T) {
 	for name, end := range map[string]func(*Queue){
 		"here":        func(q *Queue) { q.Delete(false, false) },
@@ -39,7 +38,7 @@ func TestPublishToDeletedQueue(t *testing.T) {
 	})
 }
 
-// A message that is on its way into the queue keeps it from being deleted as an empty one.
+// An uncommitted message prevents a deletion with if-empty.
 func TestNotEmptyWithIncoming(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, _ *atomic.Uint32) {
 		if err := s.q.Consume(&Consumer{Session: s.sess, Tag: "c", NoAck: true}, func() {}); err != nil {

@@ -1,14 +1,14 @@
-// Package queue is one queue: its messages, its consumers, and the rules by which the ones reach the others.
+// Package queue implements one queue: its messages, its consumers, and the rules for delivering messages to consumers.
 //
-// A Queue is an actor without a goroutine of its own. Events (publishes, settlements, calls) are submitted to
-// it; a goroutine that submits to an idle queue becomes its runner until the events are used up, and all others
-// just leave theirs in the inbox. So an idle queue costs no stack, a busy one no wake-up, and at any time at
-// most one goroutine touches the state, without a lock. The runner does no I/O and never blocks: deliveries,
-// confirms and dead letters are collected as effects and handed over once a batch, to consumers' sessions
-// (deliveries), to publishers (confirms) and to the broker (dead letters, "delete me").
+// A Queue is an actor without a goroutine of its own. Events (publishes, settlements, calls) are submitted to it. A
+// goroutine that submits to an idle queue becomes the queue's runner until no events are left; all other goroutines
+// just leave their events in the inbox. So an idle queue costs no stack, a busy one costs no wake-up, and the state
+// needs no lock, because at most one goroutine uses it at a time. The runner does no I/O and never blocks. It collects
+// the effects of a batch of events and hands them over once per batch: deliveries to the consumers' sessions, confirms
+// to the publishers, and dead letters and requests for deletion to the broker.
 //
-// The rules are in state and are pure: they take the time as an argument, start nothing and do no I/O.
+// The rules are methods of state and are pure: they take the time as an argument, start nothing and do no I/O.
 //
-// internal/broker makes queues and keeps their names; internal/server submits events for its channels and implements
-// Session. This package knows neither exchanges nor connections.
+// internal/broker creates queues and manages their names; internal/server submits events for its channels and
+// implements Session. This package depends on neither exchanges nor connections.
 package queue

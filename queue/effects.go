@@ -7,47 +7,48 @@ import (
 	"github.com/warrenmq/warren/queue/note"
 )
 
-// effects are what a batch of events does outside the queue: deliveries, confirms, dead letters. They are
-// handed over at its end.
+// effects are the outputs of a batch of events: deliveries, confirms and dead letters. They are handed over at the end
+// of the batch.
 type effects struct {
-	queue    *Queue      // whose they are
-	touched  []*Consumer // those with deliveries in their batch
+	queue    *Queue      // their source
+	touched  []*Consumer // consumers with deliveries in their batch
 	confirms []confirm
 	dead     []deadLetter
-	gone     []*Consumer // to be told that the queue is gone
-	deserted []*Guest    // the same
-	expired  bool        // nobody used the queue for as long as x-expires says
+	gone     []*Consumer // consumers to notify of their cancellation
+	deserted []*Guest    // guests to notify of the queue's deletion
+	expired  bool        // the queue has been unused for the time of x-expires
 	seqs     []uint64    // scratch
 }
 
-// traceStep tells what has happened to m, if it is one of the few that are followed.
+// traceStep reports a step of m to the owner, if m is one of the few traced messages.
 func (out *effects) traceStep(m *amqp.Message, what trace.What) {
 	if len(m.Hidden()) > 0 {
 		out.traceHidden(m, what)
 	}
 }
 
-// tell is followed for a message that goes with something hidden.
+// traceHidden is the slow path of traceStep, for a message with hidden data.
 func (out *effects) traceHidden(m *amqp.Message, what trace.What) {
 	if m.Trace() != "" {
 		out.queue.owner.TraceStep(out.queue, m, what)
 	}
 }
 
-// A confirm is the answer to a publish: ok says that the queue has the message, or has done with it, and that
-// no failure which the queue is made for can lose it. So the answer may have to wait. Where it waits depends on
-// how the queue is kept:
+// A confirm is the answer to a publish. ok means that the queue has accepted the message, or already settled it, and
+// that no failure which the queue is meant to survive can lose it. So the answer may have to wait. Where it waits
+// depends on how the queue is stored:
 //
-//   - A message that a restart may forget is answered for in the batch that brings it.
+//   - A message that need not survive a restart is confirmed in the batch that publishes it.
 //   - On one node (Direct) a persistent message is delivered at once, but its publish waits in shelf.pending until the
-//     log says that it is on disk. If it is acknowledged first there is nothing left to lose, and the answer goes out.
-//   - With mirrors (Committed) the message itself waits in state.incoming, until enough nodes have it: a client must
-//     not see what the next leader may not know of. Then the queue takes it in and answers, in one step.
-//   - If another node serves the queue, the publish waits in away.sent, and is sent again if that node changes. There
-//     the Guest's memory gets the answer. It knows which numbers have come, so none is taken twice.
+//     log reports it as durable. If it is acknowledged first there is nothing left to lose, and it is confirmed then.
+//   - With mirrors (Committed) the message itself waits in state.incoming until enough nodes have it: a client must not
+//     see a message that the next leader may lack. Then the queue accepts and confirms it in one step.
+//   - If another node serves the queue, the publish waits in away.sent, and is sent again if that node changes. On the
+//     serving node the Guest's memory receives the answer. It records the numbers of the publishes, so none is accepted
+//     twice.
 //
-// When another node begins to serve the queue, publishes that have no answer yet are sent to that node, marked
-// as perhaps there already: see Queue.Answer and state.unanswered.
+// When another node begins to serve the queue, unanswered publishes are sent to that node, marked as possible
+// duplicates: see Queue.Answer and state.unanswered.
 type confirm struct {
 	to  Publisher
 	seq uint64
@@ -64,15 +65,15 @@ func (out *effects) answer(ev *Event) {
 type deadLetter struct {
 	msg      *amqp.Message
 	reason   Reason
-	settings Settings // at the time
-	owned    bool     // a reference is to be released afterwards
-	logged   bool     // seq is in the log until the letter is where it goes to
+	settings Settings // of the queue when the message died
+	owned    bool     // msg holds a reference, which flushDead releases
+	logged   bool     // message seq stays in the log until the letter is safe at its destination
 	seq      uint64
 	again    bool // the letter was sent before, see strays
 
-	// of a letter that came from another queue, and that this one has refused
+	// for a letter from another queue that this queue has refused
 	from    *store.Origin // the message that it replaces on disk
-	arrived func(ok bool) // called when it is where it goes to, or could not be kept there
+	arrived func(ok bool) // reports whether the next destination has stored it
 }
 
 // flushConsumer hands c's batch to its session, and releases the messages.
@@ -97,14 +98,14 @@ func flushConsumer(c *Consumer) {
 func (out *effects) flushDeliveries() {
 	for i, c := range out.touched {
 		flushConsumer(c)
-		c.room = 0 // by the next batch the session may see it otherwise
+		c.room = 0 // the session's room may change before the next batch
 		out.touched[i] = nil
 	}
 	out.touched = out.touched[:0]
 }
 
-// trimmed returns s without its elements, and without its memory if that is large: one batch in a million expires, or
-// confirms, as much at once.
+// trimmed returns s emptied, or nil if its array is large. A rare batch expires or confirms very many messages, and its
+// memory should not be retained.
 func trimmed[T any](s []T) []T {
 	if cap(s) > 1<<14 {
 		return nil
@@ -112,7 +113,7 @@ func trimmed[T any](s []T) []T {
 	return s[:0]
 }
 
-// empty reports whether nothing waits for flush. While the queue rests something may: what giveUp has let go of.
+// empty reports whether there is nothing to flush. A paused queue may have effects left from giveUp.
 func (out *effects) empty() bool { return len(out.confirms)+len(out.dead)+len(out.gone) == 0 }
 
 func (out *effects) flush(q *Queue) {
@@ -144,7 +145,7 @@ func (out *effects) flush(q *Queue) {
 	}
 }
 
-// flushDead sends the dead letters on their way.
+// flushDead passes the dead letters to the owner.
 func (out *effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]

@@ -5,12 +5,12 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// An Event is something that happens to a queue.
+// An Event is an input to a queue, such as a publish or an acknowledgement. See Submit and Post.
 type Event struct {
 	kind    kind
 	verdict verdict
-	why     uint8  // a message died, as Reason.Index says it
-	term    uint32 // in which it says so
+	why     uint8  // reason for a dead letter, as Reason.Index
+	term    uint32 // state.term when the reported operation began
 	handle  Handle
 
 	msg  *amqp.Message
@@ -19,17 +19,17 @@ type Event struct {
 	call *call
 
 	role  role
-	again bool // the queue may have the message from another node or time; or the dead letter was sent before
+	again bool // the message may be a duplicate after a failover; or the dead letter was sent before
 }
 
-// A role is the meaning of a message to its publisher.
+// A role is the purpose of a publish. It determines which outcomes are confirmed to Event.from.
 type role uint8
 
 const (
-	plain    role = iota // if the queue is deleted before the message comes, from takes it for consumed
-	needed               // from is told false then
-	lettered             // a dead letter: from is told if it is safe or refused, or else that it is lost
-	carried              // moved by an operator, and needed. It stays where it was if the queue refuses it
+	plain    role = iota // confirmed as if consumed if the queue is deleted before the message arrives
+	needed               // refused in that case
+	lettered             // a dead letter: confirmed if it is safe or a limit refuses it; refused only if it is lost
+	carried              // moved by an operator; like needed. The source keeps it if the queue refuses it
 )
 
 type kind uint8
@@ -40,40 +40,42 @@ const (
 	kindResume
 	kindTick
 	kindDurable // messages up to seq are on disk
-	kindFailed  // messages up to seq are not, and will not be
-	kindArrived // the dead letter of message seq is where it goes to
-	kindStrayed // it could not be kept there, or what a queue that holds messages back has let go could not
+	kindFailed  // messages up to seq could not be written
+	kindArrived // the dead letter of message seq is safe at its destination
+	kindStrayed // the destination could not store that letter, or a released delayed message
 	kindLent    // the end of a loan
 	kindCall
 )
 
-// mustKnow reports whether the publisher is told that the queue was deleted before the message came.
+// mustKnow reports whether the publish is refused if the queue is deleted before the message arrives.
 func (r role) mustKnow() bool { return r == needed || r == carried }
 
-// Publish is the event of a message. m is borrowed until Submit returns. If from is not nil it is told the fate of seq.
+// Publish returns the event for a published message. m is borrowed until Submit returns. If from is not nil, it
+// receives the outcome under the number seq.
 func Publish(m *amqp.Message, from Publisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq}
 }
 
-// PublishNeeded is Publish for a message that matters to its publisher if no queue has it: from is told false
-// also if the queue is deleted before the message comes, as any other is told true then.
+// PublishNeeded is like Publish, for a publisher that must find out if no queue got the message. If the queue is
+// deleted before the message arrives, the publish is refused, whereas Publish would confirm it.
 func PublishNeeded(m *amqp.Message, from Publisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: needed}
 }
 
-// PublishLetter is the event of a dead letter. from is told false only if the queue wanted it and could not keep it.
+// PublishLetter returns the event for a dead letter. It is refused only if the queue should have stored the message and
+// could not.
 func PublishLetter(m *amqp.Message, from Mover) Event {
 	return Event{kind: kindPublish, msg: m, from: from, role: lettered}
 }
 
-// PublishMoved is the event of a message that comes from another queue because somebody wants it moved: it is
-// Publish but for what it takes the place of on disk, and that it is no dead letter when the queue refuses it:
-// it is still where it was.
+// PublishMoved returns the event for a message that an operator moves from another queue. It is like PublishNeeded,
+// except that the message replaces its original on disk, and is not dead-lettered if the queue refuses it: the source
+// still has it.
 func PublishMoved(m *amqp.Message, from Carrier, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: carried}
 }
 
-// origin names what the event's message takes the place of on disk; nil if that is nothing.
+// origin returns the record on disk that the event's message replaces; nil if there is none.
 func (ev *Event) origin() *store.Origin {
 	switch ev.role {
 	case lettered:
@@ -86,10 +88,10 @@ func (ev *Event) origin() *store.Origin {
 	return nil
 }
 
-// Ack is the event of an acknowledgement.
+// Ack returns the event for an acknowledgement.
 func Ack(h Handle) Event { return Event{kind: kindSettle, handle: h, verdict: acked} }
 
-// Reject is the event of a basic.reject.
+// Reject returns the event for a basic.reject.
 func Reject(h Handle, requeue bool) Event {
 	if requeue {
 		return Event{kind: kindSettle, handle: h, verdict: failed}
@@ -97,11 +99,12 @@ func Reject(h Handle, requeue bool) Event {
 	return Event{kind: kindSettle, handle: h, verdict: rejected}
 }
 
-// Return is the event of a basic.nack that wants the message delivered again.
+// Return returns the event for a basic.nack with requeue.
 func Return(h Handle) Event { return Event{kind: kindSettle, handle: h, verdict: returned} }
 
-// Resumed is the event of a session having room or places again for consumers that it had refused, see Session. If
-// from is not nil it is told turn when the queue has delivered what it could.
+// Resumed returns the event by which a session reports that it has room or prefetch places again for consumers that it
+// had refused, see Session. If from is not nil, it receives a confirm with the number turn when the queue has delivered
+// all it can.
 func Resumed(from Publisher, turn uint64) Event {
 	return Event{kind: kindResume, from: from, seq: turn}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// expiry returns when m's time is up: the earlier of the queue's and its own, 0 for never.
+// expiry returns when m expires, by the shorter of the queue's TTL and its own; 0: never.
 func (s *state) expiry(now int64, m *amqp.Message) int64 {
 	ttl := m.Expiration
 	if s.set.TTL >= 0 {
@@ -21,7 +21,7 @@ func (s *state) expiry(now int64, m *amqp.Message) int64 {
 	return now + ttl
 }
 
-// expire drops messages whose time is up: those at the head, or wherever they stand if the settings say so.
+// expire drops expired messages: those at the head, and with Settings.ExpireAnywhere those at any position.
 func (s *state) expire(now int64, out *effects) {
 	for p := s.ready.peek(); p != nil && p.expires != 0 && p.expires <= now; p = s.ready.peek() {
 		var it item
@@ -43,10 +43,10 @@ func (s *state) expire(now int64, out *effects) {
 	}
 }
 
-// deadline returns when the queue must look at the clock again, 0 if it need not.
+// deadline returns the time of the next tick; 0 if none is needed.
 func (s *state) deadline() int64 {
 	if s.halted {
-		return 0 // or the timer would fire again and again for what stays
+		return 0 // or the timer would fire repeatedly for expired messages that stay
 	}
 	var at int64
 	sooner := func(t int64) {
@@ -72,18 +72,18 @@ func (s *state) deadline() int64 {
 	return at
 }
 
-// tick does what is due.
+// tick drops expired messages, and checks whether the queue itself has expired.
 func (s *state) tick(now int64, out *effects) {
 	s.expire(now, out)
 	if s.set.Expires > 0 && len(s.consumers.all) == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {
 		out.expired = true
-		s.lastUsed = now // if the queue is still there when the time is up again, the owner is told again
+		s.lastUsed = now // if the queue still exists after another period, the owner is notified again
 	}
 }
 
-// willExpire notes a message that has become ready, and that may expire wherever it stands. An entry may
-// outlive its message: one that is not ready when its time comes is dropped, and a message that comes back gets
-// a new one. When most entries are like that they are cleared out.
+// willExpire adds a message that has become ready to the expiry timeline, if Settings.ExpireAnywhere is set. Entries
+// may become stale: an entry is ignored if its message is not ready when it is due, and a requeued message gets a new
+// one. When most entries are stale the timeline is rebuilt.
 func (s *state) willExpire(now int64, it *item) {
 	if it.expires == 0 || !s.set.ExpireAnywhere {
 		return
@@ -96,7 +96,7 @@ func (s *state) willExpire(now int64, it *item) {
 	s.times.add(now, due{it.expires, it.seq})
 }
 
-// indexTimes makes times anew: of what is in memory, and of what old knows and is on disk.
+// indexTimes rebuilds times from the messages in memory, and from the entries of old whose messages are cold.
 func (s *state) indexTimes(now int64, old *timeline) {
 	s.times, s.disk.overdue = nil, false
 	if !s.set.ExpireAnywhere {
@@ -115,14 +115,14 @@ func (s *state) indexTimes(now int64, old *timeline) {
 	}
 }
 
-// learnTimes finds out when the messages expire that are on disk only, if they are to expire wherever they stand.
+// learnTimes loads the expiry times of the cold messages from the log, if Settings.ExpireAnywhere is set.
 func (s *state) learnTimes(q *Queue) {
 	expires := func(l level) bool { return l.cold != nil && l.cold.expires }
 	if !s.set.ExpireAnywhere || !slices.ContainsFunc(s.ready.levels, expires) {
 		return
 	}
 	log := s.shelf.log
-	go func() { // ends when the log has been looked through
+	go func() { // ends when the log has been scanned
 		times := log.Times()
 		q.post(inTurn, func(now int64) {
 			for _, t := range times {
@@ -135,10 +135,10 @@ func (s *state) learnTimes(q *Queue) {
 	}()
 }
 
-// fetchMax is how many messages are read at once because their time is up.
+// fetchMax is the maximum number of messages that one read requests by number.
 const fetchMax = 4096
 
-// fetch has messages read that are on disk only and whose time is up, to be dropped.
+// fetch starts reading expired cold messages, in order to drop them.
 func (s *state) fetch(now int64, q *Queue) {
 	var level uint8
 	var seqs []uint64
@@ -166,7 +166,7 @@ func (s *state) fetch(now int64, q *Queue) {
 	s.read(level, &read{due: slices.Compact(seqs)}, loadBytes, q)
 }
 
-// stillDue notes again that the time of messages is up, as far as they are on disk only.
+// stillDue puts expired messages back into the timeline, if they are still cold.
 func (s *state) stillDue(now int64, seqs []uint64) {
 	for _, seq := range seqs {
 		if _, cold := s.coldLevel(seq); cold {
@@ -175,9 +175,9 @@ func (s *state) stillDue(now int64, seqs []uint64) {
 	}
 }
 
-// expired drops messages that were read because their time is up, of those that were asked for.
+// expired drops the expired messages in list, which is the result of reading the numbers in asked.
 func (s *state) expired(now int64, c *cold, asked []uint64, list []store.Message, q *Queue) {
-	if len(list) > 0 { // there may have been more than is read at once
+	if len(list) > 0 { // some may not have fitted in this read
 		i, _ := slices.BinarySearch(asked, list[len(list)-1].Seq+1)
 		s.stillDue(now, asked[i:])
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// TestFailover has clients on three nodes use one queue while links break, frames are late, and the queue is
-// served by one node after the other. Nothing that was confirmed may be missing in the end; of all deliveries
-// of a message one at most is not marked as redelivered; those that are not marked come in the order in which
-// they were published; a consumer never has more than its prefetch; and everybody gets an answer.
+// TestFailover runs clients of one queue on three nodes while links break, frames are late, and the serving node
+// changes. It checks that no confirmed message is missing in the end; at most one delivery of a message is not marked
+// as redelivered; unmarked deliveries are in publish order; no consumer exceeds its prefetch; and every request is
+// answered.
 func TestFailover(t *testing.T) {
 	seeds := 60
 	if testing.Short() {
@@ -46,7 +46,7 @@ type mourner struct {
 
 func (m *mourner) Deleted(*Queue) { m.deleted.Add(1) }
 
-// The node that serves a queue and those that use it hear that a client of another one has deleted it.
+// When a client of another node deletes a queue, the serving node and the nodes that use the queue are notified.
 func TestDeletedFromElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := new(mourner)
@@ -78,13 +78,13 @@ type failover struct {
 	log     *fakeLog
 	nodes   [failoverNodes]*Queue
 	lines   [failoverNodes][failoverNodes]*line // from a front to a guest
-	leader  int                                 // who is to serve the queue
+	leader  int                                 // the node that should serve the queue
 	serves  bool
 	mode    Mode                // Direct or Committed
-	lease   *atomic.Bool        // of the present leader: without it the queue rests
-	follow  [failoverNodes]bool // nodes that have yet to hear who that is
+	lease   *atomic.Bool        // of the current leader: without it the queue is paused
+	follow  [failoverNodes]bool // nodes that do not follow the current leader yet
 	calls   sync.WaitGroup
-	returns bool // messages come back for want of a place in a shared prefetch, and are overtaken
+	returns bool // deliveries bounce off a shared prefetch, and may be overtaken
 
 	clients    []*failoverClient
 	publishers []*failoverPublisher
@@ -156,7 +156,7 @@ func (f *failover) pick(n int) int {
 	return f.r.IntN(n)
 }
 
-// consume begins a consumer of c, again if nobody served the queue for too long.
+// consume starts a consumer of c, and retries if no node served the queue for too long.
 func (f *failover) consume(c *failoverClient) {
 	f.mu.Lock()
 	c.c = &Consumer{Session: c, Tag: "c", Prefetch: f.pick(6)}
@@ -169,10 +169,10 @@ func (f *failover) consume(c *failoverClient) {
 	f.mu.Unlock()
 }
 
-// call does what may have to wait.
+// call runs a function that may block.
 func (f *failover) call(do func()) { f.calls.Go(do) }
 
-// lead has another node serve the queue. What the log had not committed is lost.
+// lead makes another node serve the queue. Uncommitted messages are lost.
 func (f *failover) lead() {
 	if f.serves {
 		f.nodes[f.leader].Follow(nil)
@@ -187,7 +187,7 @@ func (f *failover) lead() {
 	}
 }
 
-// serve has the leader serve the queue.
+// serve makes the leader serve the queue.
 func (f *failover) serve() {
 	lease, st := new(atomic.Bool), f.log.again()
 	lease.Store(true)
@@ -242,7 +242,7 @@ func (f *failover) step() {
 	}
 }
 
-// end heals all and lets everything come to rest: the clients acknowledge what they get.
+// end repairs all faults and waits until the queue is idle: the clients acknowledge all deliveries.
 func (f *failover) end() {
 	synctest.Wait()
 	for i := range f.nodes {
@@ -260,7 +260,7 @@ func (f *failover) end() {
 	f.lease.Store(true)
 	f.nodes[f.leader].Wake()
 	for quiet := 0; quiet < 3; quiet++ {
-		time.Sleep(time.Second) // who consumes in vain tries again
+		time.Sleep(time.Second) // failed consumers try again
 		synctest.Wait()
 		for i := range f.nodes {
 			for way := range 2 {
@@ -416,7 +416,7 @@ func (c *failoverClient) use() {
 	f.mu.Unlock()
 }
 
-// forget drops all deliveries. Some may come before the queue hears of it.
+// forget drops all deliveries. More may arrive before the queue is notified.
 func (c *failoverClient) forget() {
 	c.f.mu.Lock()
 	defer c.f.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A fakeLog keeps messages in memory and does what a log does when the test says so: nothing is durable before
-// commit, and nothing is read before answer.
+// A fakeLog keeps messages in memory, under the test's control: nothing is durable before commit, and nothing is read
+// before answer.
 type fakeLog struct {
 	t      *testing.T
 	eager  bool // commits when it is submitted to
@@ -22,7 +22,7 @@ type fakeLog struct {
 	handler store.Handler
 	last    uint64
 	live    []store.Message // by number; on disk or on its way there
-	safe    uint64          // what is live up to here is on disk
+	safe    uint64          // live messages up to this number are on disk
 	reads   []func()
 	dropped bool
 	settled []store.Range
@@ -38,7 +38,7 @@ func (l *fakeLog) storage() Storage {
 	return Storage{Cache: &Cache{Limit: 1 << 20}, Open: func() Log { return l }}
 }
 
-// again returns the storage of a queue that finds what l has.
+// again returns a storage that recovers the messages of l.
 func (l *fakeLog) again() Storage {
 	st := l.storage()
 	st.Recovered = true
@@ -132,7 +132,7 @@ func (l *fakeLog) commit() {
 	}
 }
 
-// fail loses what was not durable.
+// fail loses the messages that were not durable.
 func (l *fakeLog) fail() {
 	l.mu.Lock()
 	l.live = slices.DeleteFunc(l.live, func(m store.Message) bool { return m.Seq > l.safe })

@@ -2,34 +2,34 @@ package queue
 
 import "github.com/warrenmq/warren/amqp"
 
-// An item is a message's place in a queue.
+// An item is a message's entry in a queue.
 type item struct {
 	msg        *amqp.Message // holds one reference
 	seq        uint64        // order of arrival
 	expires    int64         // Unix milliseconds; 0: never
-	deliveries uint32        // how often it was delivered and came back
+	deliveries uint32        // how often it was delivered and requeued
 	redeliver  bool
 	logged     bool  // it is in the log
-	level      uint8 // the priority that counts in the queue
+	level      uint8 // effective priority
 }
 
-// set makes p a copy of it, field by field: to copy the whole at once, a processor has to wait until it has
-// written the fields that were set one by one just before.
+// set copies *it to *p field by field. A copy of the whole struct would stall the processor until the fields that were
+// just set one by one have been stored.
 func (p *item) set(it *item) {
 	p.msg, p.seq, p.expires, p.deliveries = it.msg, it.seq, it.expires, it.deliveries
 	p.redeliver, p.logged, p.level = it.redeliver, it.logged, it.level
 }
 
-// A fifo holds ready items in order of arrival. New ones are appended to a ring; those that come back are kept
-// in a heap by seq, so that each takes its old place again whatever order they come back in.
+// A fifo holds ready items in order of arrival. New items are appended to a ring. Requeued items are kept in a heap by
+// seq, so that each gets its old position whatever the order of requeuing.
 type fifo struct {
-	ring []item // power of two long
+	ring []item // the length is a power of two
 	head int
 	n    int
 	back []item // min-heap by seq
 }
 
-const fifoFirst = 8 // the first size of a ring
+const fifoFirst = 8 // initial size of a ring
 
 func (f *fifo) len() int { return f.n + len(f.back) }
 
@@ -62,7 +62,7 @@ func (f *fifo) peek() *item {
 	return nil
 }
 
-// pop takes out the first item, which is to be there, and copies it to it.
+// pop moves the first item, which must exist, to *it.
 func (f *fifo) pop(it *item) {
 	if len(f.back) > 0 && (f.n == 0 || f.back[0].seq < f.at(0).seq) {
 		*it = f.popBack()
@@ -76,12 +76,12 @@ func (f *fifo) pop(it *item) {
 	f.shrink()
 }
 
-// shrink gives memory back when little of the ring is in use.
+// shrink frees memory when little of the ring is in use.
 func (f *fifo) shrink() {
 	if f.n == 0 {
 		f.head = 0
 		if len(f.ring) > 1024 {
-			f.ring = nil // a queue that was deep once keeps nothing of it
+			f.ring = nil // do not keep the memory of a past backlog
 		}
 	} else if f.n < len(f.ring)/8 && len(f.ring) > 4096 {
 		f.resize(len(f.ring) / 4)
@@ -98,7 +98,7 @@ func (f *fifo) each(g func(*item)) {
 	}
 }
 
-// restore puts an item back in its old place.
+// restore puts an item back at its old position.
 func (f *fifo) restore(it item) {
 	f.back = append(f.back, it)
 	i := len(f.back) - 1
@@ -137,7 +137,7 @@ func (f *fifo) popBack() item {
 	return it
 }
 
-// remove takes out the item with the given seq, wherever it stands.
+// remove removes the item with the given seq, at any position.
 func (f *fifo) remove(seq uint64) (item, bool) {
 	if got := f.take([]uint64{seq}); len(got) > 0 {
 		return got[0], true

@@ -14,7 +14,7 @@ func entry(seq uint64, priority uint8, size int) item {
 	return item{seq: seq, msg: &amqp.Message{Priority: priority, Size: size}}
 }
 
-// What item.set copies is every field: one that is added to item is to be added there too.
+// item.set copies every field: a field that is added to item must be added there too.
 func TestItemIsCopiedWhole(t *testing.T) {
 	it := item{msg: new(amqp.Message), seq: 1, expires: 1, deliveries: 1, redeliver: true, logged: true, level: 1}
 	var p item
@@ -29,7 +29,7 @@ func TestItemIsCopiedWhole(t *testing.T) {
 	}
 }
 
-// A fifo does as a sorted slice does, whatever comes, goes and comes back, deep and shallow.
+// A fifo behaves like a sorted slice under any pushes, pops and requeues, at any depth.
 func TestFifo(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -130,7 +130,7 @@ func TestFifoGivesMemoryBack(t *testing.T) {
 	}
 }
 
-// ready does as a slice sorted by priority and arrival does.
+// ready behaves like a slice sorted by priority and arrival.
 func TestReady(t *testing.T) {
 	for _, maxPriority := range []uint8{0, 1, 9, 63, 64, 255} {
 		r := rand.New(rand.NewPCG(uint64(maxPriority), 1))

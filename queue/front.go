@@ -6,22 +6,23 @@ import (
 	"github.com/warrenmq/warren/queue/note"
 )
 
-// far is what a Consumer has besides if it and its queue are on different nodes: on both of them.
+// far is the additional state of a Consumer whose client and queue are on different nodes. Both nodes have one.
 type far struct {
-	number uint32 // names it between the nodes
+	number uint32 // identifies the consumer between the nodes
 
-	// Bytes of deliveries, counted since the consumer was named in the stream.
+	// Credit: bytes of deliveries allowed and transferred since the consumer's note.Consume in this stream.
 	allowed, moved uint64
 
-	// Whether the session has a place in its shared prefetch is known only when a delivery is there. One that finds
-	// none goes back and those behind it too, until the other node has stopped. From then on the clients' node takes
-	// places first, and asks for as many deliveries. So a queue of another node gets its turn like the others.
+	// At first the clients' node checks the session's shared prefetch only when a delivery arrives. If there is no free
+	// place, that delivery and all later ones are bounced until the serving node has paused. From then on the consumer
+	// is careful: the clients' node reserves places first, and requests that many deliveries. This gives a queue on
+	// another node the same share of the places as local queues.
 	careful bool
-	refused bool   // on the clients' node: what comes now goes back
-	paused  bool   // nothing comes
-	places  int    // on the clients' node: taken for deliveries to come
-	short   bool   // on the clients' node: there were fewer messages than were asked for
-	next    uint64 // deliveries that may come
+	refused bool   // on the clients' node: arriving deliveries are bounced
+	paused  bool   // no deliveries are sent until note.Next
+	places  int    // on the clients' node: places reserved for expected deliveries
+	short   bool   // on the clients' node: the queue had fewer messages than requested
+	next    uint64 // requested deliveries that are still outstanding
 }
 
 // enlist makes c one of the queue's consumers on this node.
@@ -33,7 +34,7 @@ func (a *away) enlist(c *Consumer) {
 	a.activate(a.active)
 }
 
-// know has the other node's notes about c find it.
+// register makes c findable by the number in the other node's notes.
 func (a *away) register(c *Consumer) {
 	if a.consumers == nil {
 		a.consumers = map[uint32]*Consumer{}
@@ -41,7 +42,7 @@ func (a *away) register(c *Consumer) {
 	a.consumers[c.far.number] = c
 }
 
-// activate notes which consumer the other node has made the single active one, 0 if none of this node's.
+// activate records the single active consumer that the other node has chosen; 0 if it is not on this node.
 func (a *away) activate(number uint32) {
 	a.active = number
 	a.q.state.consumers.active = a.consumers[number]
@@ -55,7 +56,7 @@ func (a *away) name(c *Consumer) {
 	}
 }
 
-// begin has the other node deliver to c. number is of the call that waits for it, 0 if none does.
+// begin asks the other node to deliver to c. number identifies the call that waits for the answer; 0 if there is none.
 func (a *away) begin(c *Consumer, number uint64) {
 	f := c.far
 	*f = far{number: f.number}
@@ -75,14 +76,14 @@ func (a *away) begin(c *Consumer, number uint64) {
 	a.send(n)
 }
 
-// starve has c looked at when its session resumes the queue.
+// starve marks c to be retried when its session resumes the queue.
 func (a *away) starve(c *Consumer) {
 	if !c.starved {
 		a.q.state.consumers.starve(c)
 	}
 }
 
-// resume looks at the consumers whose sessions had no room or no place.
+// resume retries the consumers whose sessions had no room or no prefetch place.
 func (a *away) resume() {
 	cs := &a.q.state.consumers
 	starved := cs.starved
@@ -96,7 +97,8 @@ func (a *away) resume() {
 	}
 }
 
-// sharePlaces takes places in turn for consumers that get only what is asked for, so that none has them all.
+// sharePlaces reserves prefetch places round-robin for consumers that request their deliveries, so that no single one
+// gets them all.
 func (a *away) sharePlaces(list []*Consumer) {
 	for more := len(list) > 1; more; {
 		more = false
@@ -109,10 +111,10 @@ func (a *away) sharePlaces(list []*Consumer) {
 	}
 }
 
-// asks reports whether c gets only what is asked for, and may ask for more.
+// asks reports whether c gets deliveries only on request, and may request more.
 func (c *Consumer) asks() bool { return c.far.refused || c.far.careful && !c.far.short }
 
-// placesMax returns how many deliveries may be asked for at a time.
+// placesMax returns how many deliveries may be requested at a time.
 func (c *Consumer) placesMax() int {
 	if c.Prefetch > 0 {
 		return max(1, min(nextMax, c.Prefetch-c.unacked))
@@ -120,7 +122,7 @@ func (c *Consumer) placesMax() int {
 	return nextMax
 }
 
-// invite has the other node know of room for deliveries to c, when much of what it knew of is used up.
+// invite requests more deliveries for c if it needs to, and renews its credit when more than half is used up.
 func (a *away) invite(c *Consumer) {
 	f := c.far
 	if !a.open || !a.has(c) {
@@ -140,8 +142,8 @@ func (a *away) invite(c *Consumer) {
 	a.send(note.Note{Kind: note.Credit, Consumer: f.number, Amount: f.allowed})
 }
 
-// next takes places for a consumer that gets only what is asked for, and asks for as many deliveries when those that
-// it asked for before have come.
+// next reserves prefetch places for a consumer that gets deliveries only on request. Once the earlier request is
+// complete, it requests one delivery for each place.
 func (a *away) next(c *Consumer) {
 	f, most := c.far, c.placesMax()
 	for f.places < most && c.Session.Acquire(c) {
@@ -156,7 +158,7 @@ func (a *away) next(c *Consumer) {
 	}
 }
 
-// vacate gives back the places of deliveries that do not come.
+// vacate releases the places reserved for deliveries that will not arrive.
 func (c *Consumer) vacate() {
 	if f := c.far; f != nil && f.places > 0 {
 		c.Session.Release(c, f.places)
@@ -168,7 +170,7 @@ func (c *Consumer) vacate() {
 func (a *away) deliver(n *note.Note, out *effects) {
 	c := a.consumers[n.Consumer]
 	if c == nil {
-		if n.Number != 0 { // it has left meanwhile
+		if n.Number != 0 { // the consumer has left meanwhile
 			a.send(note.Note{Kind: note.Fail, Number: n.Number})
 		}
 		return
@@ -204,7 +206,7 @@ func (a *away) deliver(n *note.Note, out *effects) {
 	}
 }
 
-// passOn gives sessions what has come for them.
+// passOn hands the collected deliveries to their sessions.
 func (a *away) passOn(out *effects) {
 	for i := range out.touched {
 		c := out.touched[i]
@@ -215,7 +217,7 @@ func (a *away) passOn(out *effects) {
 	out.touched = out.touched[:0]
 }
 
-// settle passes on how a delivery was settled.
+// settle forwards the settlement of a delivery.
 func (a *away) settle(h Handle, v verdict) {
 	s := &a.q.state
 	d, ok := s.unacked.take(h)
@@ -226,7 +228,7 @@ func (a *away) settle(h Handle, v verdict) {
 	switch {
 	case d.seq != 0:
 		a.send(note.Note{Kind: verdictKinds[v], Number: d.seq})
-	case a.open && c != nil && !c.gone: // it is from before the stream
+	case a.open && c != nil && !c.gone: // the delivery is from an earlier stream
 		a.send(note.Note{Kind: note.Free, Consumer: c.far.number})
 	}
 	if c != nil {
@@ -237,7 +239,7 @@ func (a *away) settle(h Handle, v verdict) {
 
 var verdictKinds = [...]note.Kind{acked: note.Ack, rejected: note.Reject, failed: note.Fail, returned: note.Return}
 
-// drop removes a consumer for which there will be nothing any more, and tells its session.
+// drop removes a consumer that will get no more deliveries, and notifies its session.
 func (a *away) drop(now int64, c *Consumer, out *effects) {
 	a.remove(now, c)
 	out.gone = append(out.gone, c)
@@ -272,7 +274,7 @@ func (a *away) call(now int64, c *call) {
 	}
 }
 
-// ask puts a question to the other node.
+// ask sends a question to the other node.
 func (a *away) ask(w *question) {
 	if w.kind == note.Consume {
 		a.begin(w.consumer, w.number)
@@ -321,16 +323,18 @@ func (a *away) answered(now int64, n *note.Note) {
 	c.end(callAnswered)
 }
 
-// withdraws reports whether w takes something back that means nothing without the stream: it never waits for one.
+// withdraws reports whether w cancels consumers or returns deliveries. These end with the stream anyway, so such a call
+// never waits for a stream.
 func (w *question) withdraws() bool {
 	return w != nil && (w.kind == note.Cancel || w.kind == note.Close || w.kind == note.Return)
 }
 
-// withdraw tells the other node what w takes back, and reports whether there was anything to tell.
+// withdraw sends the cancellations and settlements of w to the other node, and reports whether the call has to wait for
+// that node's answer.
 func (a *away) withdraw(now int64, w *question) (notified bool) {
 	s := &a.q.state
 	if w.kind == note.Cancel {
-		// It stays a consumer until the other node has answered: what is on its way reaches the client.
+		// The consumer stays until the other node has answered, so that deliveries in flight reach the client.
 		if notified = a.open && a.has(w.consumer); notified {
 			a.send(note.Note{Kind: note.Cancel, Consumer: w.consumer.far.number})
 		}
@@ -360,7 +364,7 @@ func (a *away) withdraw(now int64, w *question) (notified bool) {
 	return a.open
 }
 
-// withdrawn ends such a call; n is the answer, nil if nobody was asked.
+// withdrawn ends a call that withdraws. n is the answer; nil if there is none.
 func (a *away) withdrawn(now int64, c *call, n *note.Note) {
 	w := c.question
 	if w.kind == note.Cancel && a.has(w.consumer) {

@@ -9,34 +9,34 @@ import (
 	"github.com/warrenmq/warren/queue/note"
 )
 
-// A Guest is all of another node's clients at a queue that this node serves, or is taken to serve: their
-// Session and their Publisher. It lives as long as that node's process. The queue's runner owns it.
+// A Guest represents all clients of another node at a queue that this node serves, or is assumed to serve. It acts as
+// their Session and their Publisher, and lives as long as the other node's process. The queue's runner owns it.
 type Guest struct {
 	q      *Queue
 	remote Remote
 
 	stream    uint64 // 0: none
-	front     uint64 // whose publishes come, see note.Open
-	open      bool   // the queue is served here, and the other node knows
+	front     uint64 // identifies the source of the publishes, see note.Open
+	open      bool   // the queue is served here, and note.Opened was sent
 	memory    *memory
 	consumers map[uint32]*Consumer
-	active    uint32      // the single active consumer, as the other node knows it; 0: none of its own
-	getting   uint64      // the call that Got answers
+	active    uint32      // single active consumer last reported to the other node; 0: none of its own
+	getting   uint64      // number of the call that Got answers
 	used      bool        // it had consumers when its stream ended
-	unflushed bool        // something is to be flushed
-	asked     []*Consumer // for which Next has come in this batch
+	unflushed bool        // notes were sent since the last flush
+	asked     []*Consumer // consumers for which note.Next arrived in this batch
 	one       [1]note.Note
 }
 
-// A memory is a Guest's record of its node's publishes: one that is sent twice, because a link broke, is taken
-// once. A node that did not serve the queue all the time has a new one.
+// A memory is a Guest's record of its node's publishes. It ensures that a publish which is sent again after a broken
+// link is accepted only once. It is replaced if this node has not served the queue continuously.
 type memory struct {
 	guest  *Guest
 	front  uint64
-	term   uint32 // of the queue's, when it was served here
-	number uint64 // its own name
-	first  uint64 // publishes up to this one are answered, and the other node knows how
-	fates  []fate // of those behind it
+	term   uint32 // state.term when the memory was created
+	number uint64 // identifies the memory, see note.Opened
+	first  uint64 // publishes up to this one are answered, and the other node has the answers
+	fates  []fate // outcomes of the publishes after first
 }
 
 type fate uint8
@@ -47,7 +47,7 @@ const (
 	lost
 )
 
-// NewGuest makes the Guest for the node that r leads to.
+// NewGuest creates the Guest for r's node.
 func NewGuest(q *Queue, r Remote) *Guest { return &Guest{q: q, remote: r} }
 
 // Receive applies notes from the other node. done is called when the notes and their messages are no longer
@@ -55,20 +55,21 @@ func NewGuest(q *Queue, r Remote) *Guest { return &Guest{q: q, remote: r} }
 func (g *Guest) Receive(stream uint64, notes []note.Note, done func()) {
 	g.q.post(inTurn, func(now int64) {
 		g.receive(now, stream, notes)
-		g.q.work.out.flushDeliveries() // a message that was passed on at once lies where done wants it back
+		g.q.work.out.flushDeliveries() // messages that were delivered at once use memory that done releases
 		g.flush()
 		done()
 	}, done)
 }
 
-// Unlinked says that the link with the other node broke. What its clients had not acknowledged goes to others.
+// Unlinked reports that the link with the other node broke. Its clients' unacknowledged deliveries are requeued.
 func (g *Guest) Unlinked() { g.q.post(inTurn, g.leave, nil) }
 
-// End says that the other node's process has ended for good. An auto-delete queue that it has used last goes.
+// End reports that the other node's process has ended for good. An auto-delete queue is deleted if that node had its
+// last consumers.
 func (g *Guest) End() {
 	g.q.post(inTurn, func(now int64) {
 		if g.stream != 0 {
-			g.send(note.Note{Kind: note.Ceased}) // should it live after all
+			g.send(note.Note{Kind: note.Ceased}) // in case the node is alive after all
 		}
 		g.leave(now)
 		if q := g.q; g.used && q.away == nil && q.cfg.AutoDelete && len(q.state.consumers.all) == 0 {
@@ -78,7 +79,7 @@ func (g *Guest) End() {
 	}, nil)
 }
 
-// say sends a note to the other node.
+// send sends a note to the other node.
 func (g *Guest) send(n note.Note) {
 	g.one[0] = n
 	g.remote.Say(g.stream, g.one[:])
@@ -86,8 +87,8 @@ func (g *Guest) send(n note.Note) {
 	g.unflushed = true
 }
 
-// reportShort names the consumers for which there are fewer messages than were asked for, so that other queues get
-// their places. It is called when consumers and messages have been brought together.
+// reportShort reports the consumers that got fewer messages than they requested, so that other queues can use their
+// prefetch places. It is called after the batch's deliveries.
 func (g *Guest) reportShort() {
 	for i, c := range g.asked {
 		if f := c.far; g.open && f.next > 0 && !f.paused && !c.gone {
@@ -167,7 +168,7 @@ func (g *Guest) receive(now int64, stream uint64, notes []note.Note) {
 			continue
 		}
 		if stream != g.stream || n.Kind != note.Close && (!g.open || q.state.halted) {
-			continue // the other node sends it again to the next one that serves the queue
+			continue // the other node repeats it to the next serving node
 		}
 		if n.Kind >= note.Sync {
 			if later := q.state.incoming.look(); later != nil {
@@ -185,10 +186,10 @@ func (g *Guest) receive(now int64, stream uint64, notes []note.Note) {
 	}
 }
 
-// answerLater answers a call that has to wait for what was published before.
+// answerLater answers a call once the earlier publishes are committed.
 func (g *Guest) answerLater(later <-chan struct{}, stream uint64, n note.Note) {
 	n.Message, n.More = nil, nil // they are borrowed, and calls have none
-	go func() {                  // ends when that is committed, or the queue is served elsewhere
+	go func() {                  // ends when they are committed, or the queue is served elsewhere
 		<-later
 		g.q.post(inTurn, func(now int64) {
 			if g.open && g.stream == stream {
@@ -247,7 +248,7 @@ func (g *Guest) obey(now int64, n *note.Note) {
 	}
 }
 
-// put takes in a publish, unless it has come before.
+// put handles a publish, unless it is a duplicate.
 func (g *Guest) put(now int64, n *note.Note) {
 	q, m := g.q, g.memory
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.fates)) {
@@ -257,10 +258,10 @@ func (g *Guest) put(now int64, n *note.Note) {
 		return
 	}
 	if len(m.fates) == 0 {
-		m.first = n.Number - 1 // those before it are answered, maybe by others
+		m.first = n.Number - 1 // earlier ones are answered, possibly by other nodes
 	}
 	for m.first+uint64(len(m.fates)) < n.Number-1 {
-		m.fates = append(m.fates, kept) // so are those between
+		m.fates = append(m.fates, kept) // so are those in the gap
 	}
 	m.fates = append(m.fates, waits)
 	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(note.Again)}
@@ -308,7 +309,7 @@ func (m *memory) Confirmed(seqs []uint64, ok bool) {
 	}
 }
 
-// Origin implements Mover: where the message was is for the other node to know.
+// Origin implements Mover. It returns nil, because the original is on the other node.
 func (*memory) Origin() *store.Origin { return nil }
 
 func (g *Guest) sendOutcome(from, to uint64, ok bool) {
@@ -347,7 +348,7 @@ func (g *Guest) consume(n *note.Note) {
 	}
 }
 
-// bounced puts a message that has not reached a client back into its place, and stops its consumer.
+// bounced restores a message that did not reach a client to its old position, and pauses its consumer.
 func (g *Guest) bounced(now int64, h Handle) {
 	s := &g.q.state
 	d, ok := s.unacked.take(h)
@@ -382,7 +383,7 @@ func (g *Guest) answer(now int64, n *note.Note) {
 		stream, call, amount := g.stream, n.Number, 0
 		amount = q.rules.purge(func(err error) {
 			if err == ErrCeased {
-				return // the other node asks the one that serves the queue now
+				return // the other node repeats the call to the new serving node
 			}
 			q.post(inTurn, func(int64) {
 				if g.open && g.stream == stream {
@@ -401,7 +402,7 @@ func (g *Guest) answer(now int64, n *note.Note) {
 		if n.Kind == note.Touch {
 			s.lastUsed = now
 		}
-		data, _ := json.Marshal(s.stats()) // numbers and texts only
+		data, _ := json.Marshal(s.stats()) // cannot fail: only numbers and strings
 		g.send(note.Note{Kind: note.Answer, Number: n.Number, More: &note.More{Stats: data}})
 	}
 }
@@ -441,7 +442,7 @@ func readStats(data []byte) (*Stats, error) {
 	return st, json.Unmarshal(data, st)
 }
 
-// charge is what a delivery counts for the bytes that may be on their way.
+// charge returns the credit that a delivery of m uses, in bytes.
 func charge(m *amqp.Message) uint64 { return uint64(m.Footprint() + deliverOverhead) }
 
 // Deliver implements Session.
@@ -496,8 +497,8 @@ func (g *Guest) Acquire(c *Consumer) bool {
 	return true
 }
 
-// Release implements Session. Places are given back on the clients' node.
+// Release implements Session. It does nothing: places are released on the clients' node.
 func (g *Guest) Release(*Consumer, int) {}
 
-// Cancelled implements Session: the other node learns that the queue is gone.
+// Cancelled implements Session. It does nothing: note.Gone notifies the other node of the deletion.
 func (g *Guest) Cancelled(*Consumer) {}

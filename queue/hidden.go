@@ -1,8 +1,8 @@
 package queue
 
-// packKeys returns an address with the routing keys of a BCC header behind it, each with its length in an
-// octet, as the log keeps them. A key that is longer than a binding key can be reaches nothing and is left out,
-// and so is what would make the whole longer than the log takes.
+// packKeys returns the address followed by the routing keys of a BCC header, each preceded by its length in one octet,
+// as the log stores them. It omits keys that are too long to match any binding key, and keys that would make the result
+// too long for the log.
 func packKeys(address []byte, keys []string) []byte {
 	const longest = 1<<16 - 1
 	b := append([]byte(nil), address...)
@@ -14,7 +14,7 @@ func packKeys(address []byte, keys []string) []byte {
 	return b
 }
 
-// unpackKeys takes apart what packKeys made. The address is a slice of packed.
+// unpackKeys is the reverse of packKeys. The address is a slice of packed.
 func unpackKeys(packed []byte) (address []byte, keys []string) {
 	next := func(at int) int {
 		if at >= len(packed) {
@@ -22,7 +22,7 @@ func unpackKeys(packed []byte) (address []byte, keys []string) {
 		}
 		return min(at+1+int(packed[at]), len(packed))
 	}
-	at := next(next(0)) // behind exchange and routing key
+	at := next(next(0)) // after exchange and routing key
 	address = packed[:at:at]
 	for at < len(packed) {
 		end := next(at)

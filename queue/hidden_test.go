@@ -32,7 +32,7 @@ func TestPackKeys(t *testing.T) {
 	}
 }
 
-// Whatever lies on disk is taken apart without a panic, into parts of it.
+// unpackKeys splits any input into parts of it, without a panic.
 func FuzzUnpackKeys(f *testing.F) {
 	f.Add(packKeys(amqp.AppendAddress(nil, "x", "k"), []string{"a", "b"}))
 	f.Add([]byte{})

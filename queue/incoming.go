@@ -2,27 +2,27 @@ package queue
 
 import "github.com/warrenmq/warren/internal/trace"
 
-// incoming are messages that are in the log and not committed yet, in the order of their numbers. Only when
-// they are does the queue take them in: until then they do not count for a limit, push no other out and reach
-// no consumer, for a new leader may not have them. Only a queue that refuses what is too much looks at them
-// before: a refusal cannot wait.
+// incoming holds the messages that are in the log but not committed yet, in order of their numbers. They enter the
+// queue only when they are committed, because a new leader may not have them. Until then they push no other message out
+// and reach no consumer. They count for a length limit only in a queue that rejects publishes, because a refusal cannot
+// wait.
 type incoming struct {
 	list    []arriving
 	head    int
-	entered uint64        // highest number that is committed
-	known   uint64        // highest number whose publisher has an answer already, see Queue.Answer
-	bytes   int64         // of bodies
-	held    int64         // of memory
-	room    chan struct{} // made when held is over its limit, closed when it is not any more
-	looks   looks         // calls that wait for them
+	entered uint64        // highest committed number that has entered the queue
+	known   uint64        // highest number whose publisher already has an answer, see Queue.Answer
+	bytes   int64         // size of the bodies
+	held    int64         // memory in use, bytes
+	room    chan struct{} // made when held exceeds its limit, closed when it has fallen to half
+	looks   looks         // calls that wait for these messages
 }
 
-// looks are calls that are about the queue's messages, by the last message before them. A client that has just
-// published expects to find its message there, as on a queue that takes them in at once. The channels are
-// closed when the calls may go on.
+// looks holds the channels of waiting calls, keyed by the last message published before the call. Each is closed when
+// its calls may proceed. Calls about the queue's messages wait because a client that has just published expects to find
+// its message, as in a queue without mirrors.
 type looks map[uint64]chan struct{}
 
-// look returns a channel that a call has to wait for; nil if all that was published is committed.
+// look returns a channel that a call has to wait for; nil if all publishes are committed.
 func (in *incoming) look() <-chan struct{} {
 	if in.len() == 0 {
 		return nil
@@ -39,7 +39,7 @@ func (in *incoming) look() <-chan struct{} {
 	return may
 }
 
-// letLook has all calls go on.
+// letLook wakes all waiting calls.
 func (in *incoming) letLook() {
 	for _, may := range in.looks {
 		close(may)
@@ -49,11 +49,11 @@ func (in *incoming) letLook() {
 
 type arriving struct {
 	item
-	from Publisher // nil if nobody wants an answer
+	from Publisher // nil if no confirm is wanted
 	pub  uint64    // the publisher's number
 }
 
-// incomingMax is how many bytes may wait to be committed before publishers do.
+// incomingMax is the size of uncommitted messages, in bytes, beyond which publishers wait.
 const incomingMax = 16 << 20
 
 func (in *incoming) len() int { return len(in.list) - in.head }
@@ -70,7 +70,7 @@ func (in *incoming) answer(from Publisher, pub uint64) {
 	c.from, c.pub = from, pub
 }
 
-// take takes out the first message, which must have a number up to upTo.
+// take removes and returns the first message, if its number is at most upTo.
 func (in *incoming) take(upTo uint64) (c arriving, ok bool) {
 	if in.head == len(in.list) || in.list[in.head].seq > upTo {
 		return c, false
@@ -107,7 +107,7 @@ func (in *incoming) each(f func(*arriving)) {
 	}
 }
 
-// drop releases all messages and answers nobody.
+// drop releases all messages without answering their publishers.
 func (in *incoming) drop() {
 	for c, ok := in.take(^uint64(0)); ok; c, ok = in.take(^uint64(0)) {
 		c.msg.Release(1)
@@ -122,7 +122,7 @@ func (in *incoming) slow() <-chan struct{} {
 	return in.room
 }
 
-// receive gives a message that is borrowed to the log, and has it wait until it is committed.
+// receive appends a borrowed message to the log, and keeps it in incoming until it is committed.
 func (s *state) receive(it item) {
 	it.msg = s.adopt(it.msg)
 	it.msg.Retain(1)
@@ -130,7 +130,8 @@ func (s *state) receive(it item) {
 	s.incoming.add(it)
 }
 
-// takeIn takes in the messages up to upTo, which are committed, or refuses them.
+// takeIn accepts the incoming messages up to upTo if ok, which means that they are committed. Otherwise it refuses
+// them.
 func (s *state) takeIn(now int64, upTo uint64, ok bool, out *effects) {
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
 		if c.from != nil {
@@ -148,7 +149,7 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *effects) {
 	}
 }
 
-// enter makes a committed message one of the queue's.
+// enter adds a committed message to the queue.
 func (s *state) enter(now int64, it item, out *effects) {
 	out.traceStep(it.msg, trace.Queued)
 	if s.dirty {

@@ -56,7 +56,7 @@ func TestCommitted(t *testing.T) {
 	})
 }
 
-// What goes beyond the hot part stays in the log, in order.
+// Messages beyond the hot part stay in the log, in order.
 func TestCommittedCold(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, _ *atomic.Uint32) {
 		s.publish(names(9)...)
@@ -73,7 +73,7 @@ func TestCommittedCold(t *testing.T) {
 	})
 }
 
-// A queue that refuses what is too much counts what is on its way.
+// A queue that rejects publishes over its limit also counts uncommitted messages.
 func TestCommittedRefuses(t *testing.T) {
 	set := NoSettings()
 	set.MaxLength, set.Overflow = 2, RejectPublish
@@ -85,7 +85,7 @@ func TestCommittedRefuses(t *testing.T) {
 	})
 }
 
-// A queue that rests takes and delivers nothing, keeps what comes, and can be stopped.
+// A paused queue accepts and delivers nothing, keeps its events, and can be stopped.
 func TestResting(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.consume(0)
@@ -111,7 +111,7 @@ func TestResting(t *testing.T) {
 	})
 }
 
-// Who waits for a queue that rests for long is told, and what only takes something back is done.
+// Requests to a queue that is paused for long fail, except those that only withdraw something.
 func TestPausedForLong(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.publish("m1")
@@ -155,8 +155,8 @@ func TestPausedForLong(t *testing.T) {
 	})
 }
 
-// Clients had been told that nobody serves the queue. When this node begins to, and rests at first, they wait
-// once more.
+// Requests have failed because no node served the queue. When this node begins to serve it, paused at first, they wait
+// again.
 func TestPausedWhenServed(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.q.inboxMax = DefaultInboxMax // nobody waits for room
@@ -200,7 +200,7 @@ func withDying(t *testing.T, f func(s *stage, mode *atomic.Uint32)) {
 	})
 }
 
-// What a client rejects while the queue rests for long is dead-lettered by this queue, when it goes on.
+// A message that is rejected during a long pause is dead-lettered when the queue continues.
 func TestDiesWhilePaused(t *testing.T) {
 	withDying(t, func(s *stage, mode *atomic.Uint32) {
 		mode.Store(uint32(Resting))
@@ -217,7 +217,7 @@ func TestDiesWhilePaused(t *testing.T) {
 	})
 }
 
-// What is rejected right before the queue is deleted, while somebody else is at it, is dead-lettered.
+// A message that is rejected right before the queue is deleted, while another goroutine runs it, is dead-lettered.
 func TestDiesBeforeDelete(t *testing.T) {
 	withDying(t, func(s *stage, _ *atomic.Uint32) {
 		goOn := make(chan struct{})
@@ -231,7 +231,7 @@ func TestDiesBeforeDelete(t *testing.T) {
 	})
 }
 
-// Who waits for the log when the node is cut off is told too, and does not keep it from stopping.
+// Calls that wait for the log when the node is cut off fail too, and do not keep it from stopping.
 func TestCutOffMeanwhile(t *testing.T) {
 	for _, commit := range []bool{false, true} {
 		onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
@@ -262,7 +262,7 @@ func TestCutOffMeanwhile(t *testing.T) {
 	}
 }
 
-// leave publishes a message and does not wait if the queue has publishers wait.
+// leave publishes a message without waiting, even if the queue is slowing its publishers.
 func (s *stage) leave(body string) {
 	m := letter{body: body, key: "q", size: 1000, persistent: true}.message()
 	go func() {
@@ -271,7 +271,7 @@ func (s *stage) leave(body string) {
 	}()
 }
 
-// A queue gets mirrors while it runs: what it took before that needs no commit.
+// A queue gets mirrors while it runs: messages accepted before that need no commit.
 func TestBecomesMirrored(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		mode.Store(uint32(Direct))
@@ -286,8 +286,8 @@ func TestBecomesMirrored(t *testing.T) {
 	})
 }
 
-// What the log has committed while the queue rests is answered before another node serves the queue, and
-// published only once; so is what the queue takes in if it is to go on here.
+// Messages that the log commits while the queue is paused are confirmed before another node takes over, and published
+// only once. The same holds if the queue continues on this node.
 func TestAnsweredBeforeItMoves(t *testing.T) {
 	for _, moves := range []bool{true, false} {
 		onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {

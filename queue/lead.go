@@ -7,8 +7,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// Serve makes this node the one that serves the queue, with the messages in st. It does not wait: events that
-// are submitted later come after it.
+// Serve makes this node serve the queue, with the messages in st. It does not wait, but takes effect before any event
+// that is submitted later.
 func (q *Queue) Serve(st Storage) {
 	q.post(atOnce, func(now int64) {
 		if q.state.closed() {
@@ -21,8 +21,8 @@ func (q *Queue) Serve(st Storage) {
 	}, nil)
 }
 
-// Follow makes r's node the one that serves the queue; nil: none is known to. When it returns, this node does
-// not serve the queue any more, and its storage is not touched again.
+// Follow makes r's node the serving node; nil: none is known. When it returns, this node no longer serves the queue,
+// and does not use its storage again.
 func (q *Queue) Follow(r Remote) {
 	q.do(atOnce, func(now int64) {
 		if q.state.closed() {
@@ -35,9 +35,9 @@ func (q *Queue) Follow(r Remote) {
 	})
 }
 
-// Answer confirms or refuses publishes whose fate the log has settled while the queue rests. The queue itself
-// takes the messages in when it goes on. It is for a queue that another node is about to serve: what has no
-// answer then is published to that node, which has it already. Only a node whose lease is valid may answer.
+// Answer confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their messages
+// enter the queue only when it continues. Call it before another node takes over the queue: unanswered publishes are
+// sent to that node, and these would be duplicates there. Only a node with a valid lease may call it.
 func (q *Queue) Answer() {
 	q.do(atOnce, func(int64) {
 		if q.away != nil {
@@ -72,8 +72,8 @@ func (s *state) answer(upTo uint64, ok bool, out *effects) {
 	}
 }
 
-// Remove ends the queue on this node, whichever node serves it: its definition is gone. Consumers are told
-// through their sessions.
+// Remove ends the queue on this node because its definition is gone, no matter which node serves it. Consumers are
+// notified through their sessions.
 func (q *Queue) Remove() {
 	q.do(atOnce, func(now int64) {
 		switch {
@@ -87,8 +87,8 @@ func (q *Queue) Remove() {
 	})
 }
 
-// serve puts state in the place of away. What clients have from before counts for their prefetch, and for
-// nothing else. Requests that waited for a node to serve the queue go to the head of the inbox.
+// serve switches the queue from away to its rules. Earlier deliveries still count for their consumers' prefetch, but
+// have no other effect. Requests that were waiting for a serving node go to the head of the inbox.
 func (q *Queue) serve(now int64, st Storage) {
 	s, out, a := &q.state, &q.work.out, q.away
 	moved := a.memory != 0 && a.memory != servedHere
@@ -128,7 +128,7 @@ func (q *Queue) serve(now int64, st Storage) {
 	q.mu.Unlock()
 }
 
-// waiting returns what has no answer, as events that hold the references to their messages.
+// waiting returns the unanswered publishes and calls as events, which take over the references to their messages.
 func (a *away) waiting() (events []Event) {
 	for _, p := range a.sent.list[a.sent.head:] {
 		if p.msg != nil {
@@ -148,13 +148,13 @@ func (a *away) waiting() (events []Event) {
 	return events
 }
 
-// cease puts away in the place of state. The messages stay in the log for the next node that serves the queue;
-// publishes without an answer are kept, and sent to that node.
+// cease switches the queue from its rules to away. The messages stay in the log for the next serving node. Unanswered
+// publishes are kept, and sent to that node.
 func (q *Queue) cease(now int64) {
 	s, out := &q.state, &q.work.out
 	q.rules.cease(now)
 	out.flush(q)  // dead letters still need the log
-	s.submit(out) // which knows what was delivered
+	s.submit(out) // records in the log what was delivered
 	a := newAway(q)
 	a.memory = servedHere
 	s.unanswered(a, out)
@@ -189,7 +189,8 @@ func (q *Queue) cease(now int64) {
 	q.mu.Unlock()
 }
 
-// unanswered gives a the publishes of this node that wait for the log. One whose message only the log has is refused.
+// unanswered moves this node's publishes that wait for the log to a.sent. A publish whose message is no longer in
+// memory is refused.
 func (s *state) unanswered(a *away, out *effects) {
 	type late struct {
 		publish
@@ -208,7 +209,7 @@ func (s *state) unanswered(a *away, out *effects) {
 		all = append(all, late{publish{msg: m, from: to, seq: pub, memory: servedHere, role: r}, seq})
 	}
 	s.incoming.each(func(c *arriving) {
-		if _, guest := c.from.(*memory); !guest && c.seq > s.incoming.known { // a guest's own node says it again
+		if _, guest := c.from.(*memory); !guest && c.seq > s.incoming.known { // a guest's node repeats it itself
 			add(c.msg, c.seq, c.from, c.pub)
 		}
 	})
@@ -223,7 +224,7 @@ func (s *state) unanswered(a *away, out *effects) {
 			}
 		}
 		for _, p := range s.shelf.pending.list[s.shelf.pending.head:] {
-			if _, guest := p.to.(*memory); guest || p.to == nil { // nil: it was settled first, and is answered
+			if _, guest := p.to.(*memory); guest || p.to == nil { // nil: already settled and confirmed
 				continue
 			}
 			if m := messages[p.seq]; m != nil {
@@ -239,7 +240,7 @@ func (s *state) unanswered(a *away, out *effects) {
 	}
 }
 
-// endsWithLeader reports whether c's client wants to know when another node begins to serve the queue.
+// endsWithLeader reports whether c has asked to be cancelled when another node begins to serve the queue.
 func (c *Consumer) endsWithLeader() bool {
 	v, _ := c.Args.Lookup("x-cancel-on-ha-failover")
 	return v == true

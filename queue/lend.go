@@ -6,28 +6,28 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Loan is a message that somebody takes to another queue: it counts as unacknowledged until Moved or Kept
-// says what became of it. If nobody does, the queue has it again after a restart of the node, or when another
-// one serves the queue.
+// A Loan is a message that is being moved to another queue. It counts as unacknowledged until a Moved or Kept event
+// ends the loan. Without either, the message is ready again after a restart of the node or a change of the serving
+// node.
 type Loan struct {
-	Handle Handle        // the zero Handle: the message was not there any more
-	Origin *store.Origin // names it on disk, for the message that replaces it; nil if it is not there
+	Handle Handle        // the zero Handle if the message was no longer there
+	Origin *store.Origin // its record on disk, for the message that replaces it; nil if it has none
 }
 
-// Moved is the event of a loan's message being in another queue, or in several.
+// Moved returns the event that ends a loan whose message is now in one or more other queues.
 func Moved(h Handle) Event { return Event{kind: kindLent, handle: h, verdict: moved} }
 
-// Kept is the event of a loan's message staying: it is ready in its old place, as if it had never been out.
+// Kept returns the event that ends a loan whose message stays. It is ready at its old position, as if never lent.
 func Kept(h Handle) Event { return Event{kind: kindLent, handle: h, verdict: unmoved} }
 
-// Lend takes messages out that Browse has found, one Loan for each: no consumer gets them from now on. They are
-// in order, and their references stay the caller's. The queue has to be served by this node.
+// Lend lends messages that Browse has found, and returns one Loan for each. No consumer gets them while they are lent.
+// list must be in order, and the caller keeps its references. The queue must be served by this node.
 func (q *Queue) Lend(list []Found) (loans []Loan, err error) {
 	err = q.here(func(now int64) { loans = q.state.lend(now, list) })
 	return loans, err
 }
 
-// borrower is the Session that has all loans. It gets no deliveries.
+// borrower is the Session that holds all loans. It gets no deliveries.
 type borrower struct{}
 
 func (borrower) Deliver(*Consumer, []Delivery) {}
@@ -72,7 +72,7 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 		return
 	}
 	s.shelf.flushSettled()
-	s.shelf.log.Submit() // or Count finds what another loan has just moved
+	s.shelf.log.Submit() // or Count would include messages that another loan has just moved
 	for i := range list {
 		f := &list[i]
 		seq := f.Place.Seq
@@ -104,7 +104,7 @@ func (s *state) loan(it item, m *member) Loan {
 	return l
 }
 
-// putBack makes a message ready in its old place, which may be on disk.
+// putBack makes a message ready at its old position, which may be in the cold part.
 func (s *state) putBack(now int64, it item) {
 	c := s.ready.levels[it.level].cold
 	if !it.logged || !c.holds(it.seq) {
@@ -119,8 +119,8 @@ func (s *state) putBack(now int64, it item) {
 	it.msg.Release(1)
 }
 
-// take takes out the items with the given numbers, which rise, as far as they are there: in no order. It costs
-// a shift of the items before or behind them.
+// take removes the items whose numbers are in seqs, which is ascending, and returns them in any order. Missing numbers
+// are ignored. It costs a shift of the items before or after them.
 func (f *fifo) take(seqs []uint64) (out []item) {
 	wanted := func(seq uint64) bool {
 		_, ok := slices.BinarySearch(seqs, seq)
@@ -138,7 +138,7 @@ func (f *fifo) take(seqs []uint64) (out []item) {
 		}
 	}
 	first, end := f.search(seqs[0]), f.search(seqs[len(seqs)-1]+1)
-	to := first // the items that stay move up to here
+	to := first // next position for an item that stays
 	for i := first; i < end; i++ {
 		if it := *f.at(i); wanted(it.seq) {
 			out = append(out, it)

@@ -1,13 +1,14 @@
 package queue
 
-// levels say which level messages are of, by number: all priorities of a queue are in one log, so that they are
-// in one order on all nodes that have it. The road not taken, a log for each priority, would need a group of
-// mirrors for each.
+// levels maps message numbers to priority levels. It is needed because all priorities of a queue share one log, which
+// gives them the same order on all nodes. The alternative, a log for each priority, would need a group of mirrors for
+// each.
 //
-// Only messages in cold parts are here, until they are settled: what is in memory knows its level. Each takes a byte.
+// Only messages that were in a cold part have an entry, of one byte, until they are settled. An item in memory has its
+// own level field.
 type levels map[uint64]*levelPage
 
-// A levelPage has the levels of messages whose numbers follow each other.
+// A levelPage holds the levels of messages with consecutive numbers.
 type levelPage struct {
 	there [levelPageSize / 64]uint64 // a bit for each message
 	of    [levelPageSize]uint8
@@ -17,7 +18,7 @@ const levelPageSize = 512
 
 func (p *levelPage) has(i uint64) bool { return p.there[i/64]&(1<<(i%64)) != 0 }
 
-// put notes the level of a message, and reports whether that is new.
+// put records the level of a message, and reports whether the entry is new.
 func (v levels) put(seq uint64, level uint8) bool {
 	p, i := v[seq/levelPageSize], seq%levelPageSize
 	if p == nil {
@@ -40,7 +41,7 @@ func (v levels) find(seq uint64) (level uint8, ok bool) {
 	return 0, false
 }
 
-// clear forgets the messages from from to to.
+// clear removes the messages in the range [from, to].
 func (v levels) clear(from, to uint64) {
 	for seq := from; seq <= to && len(v) > 0; seq++ {
 		p, i := v[seq/levelPageSize], seq%levelPageSize
@@ -54,10 +55,10 @@ func (v levels) clear(from, to uint64) {
 	}
 }
 
-// runs calls yield for the messages of a level from from to to, in order, as runs, until it returns false. It
-// may clear them.
+// runs calls yield for each run of consecutive messages of a level within [from, to], in order, until yield returns
+// false. yield may clear the messages.
 func (v levels) runs(level uint8, from, to uint64, yield func(from, to uint64) bool) {
-	begun := uint64(0) // of the run, 0 if there is none
+	begun := uint64(0) // start of the current run; 0 if there is none
 	for seq := from; seq <= to; {
 		p, end := v[seq/levelPageSize], min(to, seq|(levelPageSize-1))
 		for ; seq <= end; seq++ {

@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/queue/note"
 )
 
-// A line is the link between a queue on a node that does not serve it and its Guest on one that may. What is
-// said goes through frames as it does between nodes.
+// A line is the link between a queue on a node that does not serve it and its Guest on one that may. Notes are encoded
+// into frames, as between real nodes.
 type line struct {
 	t     *testing.T
 	front *Queue
@@ -35,7 +35,7 @@ type end struct {
 	w    note.Writer
 }
 
-// connect makes the line from front to served, and has front use it.
+// connect creates the line from front to served, and makes front follow it.
 func connect(t *testing.T, front, served *Queue) *line {
 	l := &line{t: t, front: front}
 	for i := range l.ends {
@@ -55,7 +55,7 @@ func (e *end) Say(stream uint64, notes []note.Note) {
 
 func (e *end) Flush() { e.w.Flush() }
 
-// send has a frame arrive in a buffer of its own.
+// send delivers a frame in a buffer of its own.
 func (e *end) send(parts [][]byte, _ []*amqp.Buffer) {
 	l := e.line
 	size := 0
@@ -101,7 +101,7 @@ func (e *end) send(parts [][]byte, _ []*amqp.Buffer) {
 	}
 }
 
-// move has up to n frames arrive in one direction.
+// move delivers up to n frames in one direction.
 func (l *line) move(way, n int) (moved int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +113,7 @@ func (l *line) move(way, n int) (moved int) {
 	return n
 }
 
-// sever loses what is on its way, and both ends hear of it.
+// sever drops the frames in flight, and notifies both ends.
 func (l *line) sever(cut bool) {
 	l.mu.Lock()
 	l.cut = cut

@@ -7,26 +7,26 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// live is the part of a queue's state that means something only while there are messages or somebody uses the
-// queue. A broker may have very many queues of which neither is true: these share one that says so.
+// live is the part of a queue's state that is needed only while the queue has messages or clients. A broker may have
+// very many queues with neither; these share one empty instance.
 type live struct {
 	ready    ready
 	unacked  unacked
-	arena    amqp.Arena // for what waits, and what clients have not settled
+	arena    amqp.Arena // memory of waiting and unsettled messages
 	times    *timeline  // when messages expire, only with Settings.ExpireAnywhere
-	retries  *retries   // nil if no message waits for being ready again
+	retries  *retries   // nil if no message waits for a retry
 	strays   *strays    // nil if no dead letter has to be sent again
 	disk     disk
-	incoming incoming      // wait to be committed
-	rec      store.Message // scratch memory: what a log is being given
-	from     *store.Origin // the message that the one at hand replaces on disk, if it came from another queue
+	incoming incoming      // messages that wait to be committed
+	rec      store.Message // scratch: the record being passed to the log
+	from     *store.Origin // record on disk that the current message replaces, if it came from another queue
 
 	consumers consumers
 	members   map[Session]*member
 
-	dirty  bool // messages and consumers may be waiting for each other: pump
-	redone bool // another node may have delivered the message at hand
-	stays  bool // the message at hand stays where it was if it is refused
+	dirty  bool // deliveries may have become possible: call pump
+	redone bool // another node may have delivered the current message
+	stays  bool // the source of the current message keeps it if it is refused
 
 	one [1]level // the ready messages of a queue without priorities
 }
@@ -47,7 +47,7 @@ func newLive(maxPriority uint8) *live {
 	return l
 }
 
-// begin makes an idle queue ready for events. The caller is the runner, as for end.
+// begin gives an idle queue its own live state. The caller is the runner, as for end.
 func (s *state) begin() {
 	if s.live != nothing {
 		return
@@ -56,7 +56,7 @@ func (s *state) begin() {
 	s.unacked.gen, s.incoming.entered = s.gen, s.seq
 }
 
-// end gives the memory back that an idle queue does not need, and reports whether s is one.
+// end returns the live state to the pool if the queue no longer needs it, and reports whether it did.
 func (s *state) end() bool {
 	l := s.live
 	if l == nothing || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
@@ -65,7 +65,7 @@ func (s *state) end() bool {
 		return false
 	}
 	s.gen, s.live = l.unacked.gen, nothing
-	ring, slots := l.one[0].ring, l.unacked.slots // the next queue's first messages need them
+	ring, slots := l.one[0].ring, l.unacked.slots // kept for the next queue's first messages
 	*l = live{}
 	if len(ring) <= fifoFirst {
 		l.one[0].ring = ring

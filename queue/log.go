@@ -9,100 +9,102 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Log is where a queue keeps messages on disk: a *store.Queue, or in time a mirrored one. Message, Settle, SetDeliveries and
-// Submit are called by the queue's runner and return at once.
+// A Log stores a queue's messages: a *store.Queue on disk, or a log in memory or with mirrors. Message, Settle,
+// SetDeliveries and Submit are called by the queue's runner and return at once.
 type Log interface {
-	// Handle sets the handler that learns whether messages are stored.
+	// Handle sets the handler that is notified whether messages are stored.
 	Handle(h store.Handler, f store.Flush)
-	// Last returns the highest number in use, Recovered what was there at the start.
+	// Last returns the highest sequence number in use; Recovered describes the log's contents at the start.
 	Last() uint64
 	Recovered() store.Found
 
 	Message(m *store.Message)
 	Settle(from, to uint64)
-	// SetDeliveries sets how often a message has come back. While a client has it this may be one more, see state.try.
+	// SetDeliveries sets how often a message was requeued. While a client has the message the count may be one higher,
+	// see state.try.
 	SetDeliveries(seq uint64, deliveries uint32)
-	// Delivered notes that messages up to upTo have been at a client.
+	// Delivered records that messages up to upTo have been delivered to a client.
 	Delivered(upTo uint64)
 	Submit() (slow <-chan struct{})
-	// Sync calls done, on another goroutine, when what was settled before is safe, or cannot be now.
+	// Sync calls done, on another goroutine, when earlier settlements are durable, or with an error if that fails.
 	Sync(done func(error))
 
-	// Read calls done, on another goroutine, with the live messages numbered from from to to, in order, as far
-	// as they fit in maxBytes; at least one if any is live. ReadEach does so with those whose numbers are in
-	// seqs, which rise.
+	// Read calls done, on another goroutine, with the live messages in the range [from, to], in order. It reads as many
+	// as fit in maxBytes, and at least one if any is live. ReadEach does the same for the numbers in seqs, which are
+	// ascending.
 	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
 	ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error))
-	// Count returns how many messages numbered from from to to are live or on their way, and the bytes of their
-	// content.
+	// Count returns the number of messages in the range [from, to] that are live or still being written, and the size
+	// of their content in bytes.
 	Count(from, to uint64) (n int, bytes int64)
-	// Times returns when the live messages expire, of those that do, in order. It may take long, and is not for
-	// the runner.
+	// Times returns the expiry times of the live messages that have one, in order of their numbers. It may be slow, so
+	// the runner must not call it.
 	Times() []store.Timed
-	// Priorities calls yield for each live message, with the bytes of its content, in any order; one may come
-	// twice. It takes as long as Times.
+	// Priorities calls yield for each live message, with the size of its content, in any order; a message may be
+	// reported twice. It is as slow as Times.
 	Priorities(yield func(seq uint64, priority uint8, bytes int64))
-	// Origin names a message for one in another queue that takes its place. It is the zero Origin if a restart
-	// of the node forgets the log.
+	// Origin returns a reference to a message, for a message in another queue that replaces it. It returns the zero
+	// Origin if the log does not survive a restart of the node.
 	Origin(seq uint64) store.Origin
-	// Bytes returns how much of the disk the live messages take.
+	// Bytes returns the disk space used by the live messages.
 	Bytes() int64
 	Drop()
 }
 
 // Flags of a message in the log.
 const (
-	flagHidden = 1 // behind the address is what Message.Hidden returns
-	flagOut    = 2 // it went to a client as soon as it came
+	flagHidden = 1 // the result of Message.Hidden is appended to the address
+	flagOut    = 2 // it was delivered on arrival, or another node may have delivered it
 )
 
-// Storage is where a queue can keep messages. The zero value is nowhere: all is in memory.
+// Storage describes where a queue can store messages. With the zero value all messages stay in memory.
 type Storage struct {
-	// Open opens the queue's log. It is called once, when there is something for the log.
+	// Open opens the queue's log. It is called once, when the log is first needed.
 	Open      func() Log
-	Recovered bool // the log may have messages from before
+	Recovered bool // the log may already have messages
 	Cache     *Cache
-	// Gate returns what the log speaks to in place of the queue's handler; nil: to that.
+	// Gate wraps the queue's handler, and the log reports to the result. If it is nil, the log reports directly.
 	Gate func(store.Handler) store.Handler
-	// Mode is asked by the queue's runner before each batch of events, and must not wait for the queue; nil: Direct.
+	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
+	// Direct.
 	Mode func() Mode
-	// Claim says that clients may be given messages up to upTo soon, and returns up to where they may be by
-	// now; nil: all may. It is for a queue whose Mode is Committed. What is claimed counts from the next Submit
-	// of the log on. When more may go out the log says Durable.
+	// Claim announces that messages up to upTo may be delivered soon, and returns the highest number that may be
+	// delivered now. It is used only while Mode is Committed; if it is nil, all messages may be delivered. A claim
+	// takes effect with the log's next Submit. The log calls Durable when more is granted.
 	Claim func(upTo uint64) (granted uint64)
-	// Sync takes the place of Log.Sync while Mode is Committed; nil: it does not. It calls done when what was
-	// settled before is as safe as a message that is committed: every node that may serve the queue next knows
-	// of it. The error may be ErrCeased. seq is a number that no message has, behind those before.
+	// Sync, if not nil, replaces Log.Sync while Mode is Committed. It calls done when earlier settlements are as safe
+	// as a committed message: every node that may serve the queue next has them. The error may be ErrCeased. seq is
+	// higher than the numbers of all earlier messages, and no message uses it.
 	Sync func(seq uint64, done func(error))
 }
 
-// ErrCeased is why a Storage cannot say what became of something: another node serves the queue by now.
+// ErrCeased means that a Storage cannot report an outcome, because another node serves the queue by now.
 var ErrCeased = errors.New("queue: this node does not serve the queue any more")
 
-// A Mode is how a queue treats what comes.
+// A Mode determines how a queue processes events.
 type Mode uint8
 
 const (
-	// Direct is for a queue that is on one node only: a message counts as soon as it comes, and only its
-	// confirm waits for the log.
+	// Direct is for a queue on a single node: a message enters the queue at once, and only its confirm waits for the
+	// log.
 	Direct Mode = iota
-	// Committed is for a queue that has mirrors: every message goes through the log, and counts when the log
-	// says Durable.
+	// Committed is for a queue with mirrors: every message goes through the log, and enters the queue when the log
+	// calls Durable.
 	Committed
-	// Resting has the events wait in the inbox, until Wake has the queue ask again.
+	// Resting pauses the queue: events wait in the inbox until Wake makes it call Storage.Mode again.
 	Resting
 )
 
-// A Cache bounds the memory that the waiting messages of all queues take together. When it is full, a queue keeps only
-// the messages at its head in memory.
+// A Cache limits the total memory of the waiting messages of all queues. When it is full, a queue keeps only the
+// messages at its head in memory.
 type Cache = amqp.Budget
 
-// find returns the position of message seq in list, which is in order; ok is false if it is not there.
+// find returns the index of message seq in the sorted list; ok is false if it is not there.
 func find(list []store.Message, seq uint64) (i int, ok bool) {
 	return slices.BinarySearchFunc(list, seq, func(m store.Message, seq uint64) int { return cmp.Compare(m.Seq, seq) })
 }
 
-// recordOf returns what the log is to keep of m. It takes over the caller's reference.
+// recordOf returns the log record for m. It takes over the caller's reference.
 func recordOf(m *amqp.Message, seq uint64, expires int64) store.Message {
 	rec := store.Message{Seq: seq, Expires: expires, Priority: m.Priority, Address: m.Address, Props: m.Header,
 		Body: m.Body, More: m.More(), Memory: m}
@@ -113,7 +115,8 @@ func recordOf(m *amqp.Message, seq uint64, expires int64) store.Message {
 	return rec
 }
 
-// restored returns a message that was read from the log, which takes over its reference unless there is an error.
+// restored returns the message of a record that was read from the log. The message takes over the record's reference,
+// unless there is an error.
 func restored(rec *store.Message) (*amqp.Message, error) {
 	if rec.Err != nil {
 		return nil, rec.Err
@@ -132,13 +135,13 @@ func restored(rec *store.Message) (*amqp.Message, error) {
 	return m, err
 }
 
-// handler passes what the log says to the queue's inbox: it is called by the log's committer.
+// handler posts the log's reports to the queue's inbox. It is called by the log's committer.
 type handler struct {
 	q    *Queue
 	term uint32
 }
 
-// handler returns what the log speaks to.
+// handler returns the handler for the queue's log.
 func (q *Queue) handler() store.Handler {
 	h := handler{q, q.state.term}
 	if gate := q.state.depot.gate; gate != nil {

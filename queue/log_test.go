@@ -48,7 +48,7 @@ func newStage(t *testing.T, set Settings, st func(*fakeLog) Storage) *stage {
 	return s
 }
 
-// restart puts a queue in place of s.q that finds what the log has.
+// restart replaces s.q with a queue that recovers the log.
 func (s *stage) restart(cfg Config) {
 	s.q.Stop()
 	s.log.reads = nil
@@ -81,7 +81,7 @@ func (s *stage) consume(prefetch int) *Consumer {
 	return c
 }
 
-// settle answers for the oldest delivery that is not answered.
+// settle settles the oldest unsettled delivery.
 func (s *stage) settle(events func(Handle) Event) {
 	synctest.Wait()
 	d := s.sess.all[0]
@@ -209,7 +209,7 @@ func TestConfirmAfterCommit(t *testing.T) {
 	})
 }
 
-// What a client has acknowledged need not get to the disk before it is confirmed.
+// An acknowledged message is confirmed without waiting for the disk.
 func TestConfirmOnceConsumed(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.consume(0)
@@ -239,7 +239,7 @@ func TestConfirmOnceConsumed(t *testing.T) {
 		s.consume(0)
 		s.publish(names(3)...)
 		s.q.Submit([]Event{Ack(s.sess.all[1].Handle)})
-		s.q.Follow(nil) // the other two wait for whoever serves the queue next
+		s.q.Follow(nil) // the other two wait for the next serving node
 		s.want("without a leader", strings.Join(s.fates, " "), "ack")
 		s.q.Serve(s.log.again())
 		synctest.Wait()
@@ -269,7 +269,7 @@ func TestFailedAppend(t *testing.T) {
 		if n := s.ready(); n != 4 {
 			t.Errorf("%d ready, want 4", n)
 		}
-		s.publish("m5", "m6") // within the limit: what failed takes no room
+		s.publish("m5", "m6") // within the limit: failed messages take no room
 		s.log.commit()
 		s.consume(0)
 		s.want("delivered", s.drain(), strings.Join(names(6), " "))
@@ -279,7 +279,7 @@ func TestFailedAppend(t *testing.T) {
 	})
 }
 
-// A read that began before messages failed brings what the cold part no longer counts.
+// A read that began before a write failed returns messages that the cold part no longer counts.
 func TestFailWhileLoading(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish(names(3)...)
@@ -433,8 +433,8 @@ func TestRestart(t *testing.T) {
 	})
 }
 
-// A message that ends the node that serves the queue is tried as often as the limit says. A node that stops in
-// order counts for nothing.
+// A message that crashes the serving node is tried as often as the delivery limit allows. An orderly stop does not
+// count as an attempt.
 func TestDeliveryLimitAcrossCrashes(t *testing.T) {
 	set := NoSettings()
 	set.DeliveryLimit, set.DeadLetter = 1, true
@@ -477,8 +477,8 @@ func TestFullCache(t *testing.T) {
 	})
 }
 
-// What clients had when the broker crashed comes again and says so, whether it went out at once or had to wait;
-// the rest does not.
+// After a crash, messages that clients had are marked as redelivered, whether they were delivered at once or had to
+// wait. The others are not.
 func TestCrashMarksRedelivered(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.consume(2)
@@ -513,7 +513,7 @@ func TestLimitAndPriorities(t *testing.T) {
 	})
 }
 
-// What could not be kept in memory and is transient goes with a restart.
+// Transient messages that were moved to disk do not survive a restart.
 func TestRestartDropsTransient(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.q.state.depot.cache.Limit = 0
@@ -528,7 +528,7 @@ func TestRestartDropsTransient(t *testing.T) {
 	})
 }
 
-// A stopped queue leaves its messages, answers no letter as arrived, and one that rests drops nothing.
+// A halted queue drops nothing more, but settles dead letters that arrive. A stopped one leaves its messages.
 func TestHaltAndStop(t *testing.T) {
 	set := NoSettings()
 	set.DeadLetter, set.DLX = true, "dlx"
@@ -551,7 +551,7 @@ func TestHaltAndStop(t *testing.T) {
 	})
 }
 
-// What a queue has asked the disk for goes nowhere if it rests by then.
+// The result of a read is not passed on if the queue is halted by then.
 func TestHaltWhileReading(t *testing.T) {
 	set := NoSettings()
 	set.ExpireAnywhere, set.DeadLetter, set.DLX = true, true, "dlx"
@@ -583,7 +583,7 @@ func TestHaltWhileReading(t *testing.T) {
 	}
 }
 
-// What stays in a queue that rests does not have it look at the clock all the time.
+// Expired messages that stay in a halted queue do not keep its timer firing.
 func TestHaltWithExpired(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
 		s.publish("m1:10")
@@ -594,8 +594,8 @@ func TestHaltWithExpired(t *testing.T) {
 	})
 }
 
-// Messages leave the middle of the cold part when their time is up, and are dead letters or nothing; what is
-// read at its beginning meanwhile does not bring them back.
+// Expired messages leave the middle of the cold part, as dead letters or not. A concurrent read of its beginning does
+// not bring them back.
 func TestExpireAnywhere(t *testing.T) {
 	set := NoSettings()
 	set.ExpireAnywhere, set.DeadLetter, set.DLX = true, true, "dlx"
@@ -647,7 +647,7 @@ func (*stage) Active(*Queue)                               {}
 func (*stage) TraceStep(*Queue, *amqp.Message, trace.What) {}
 func (*stage) Deleted(*Queue)                              {}
 
-// What waits for being delivered again is on disk only, and can go while it is read.
+// Messages that wait for a retry are on disk only, and can be removed while they are being read.
 func TestRetryFromLog(t *testing.T) {
 	set := NoSettings()
 	set.Retry = Retry{Returned: true, First: 10 * time.Millisecond}

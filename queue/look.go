@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-// Counters count what went through a queue since it was made.
+// Counters count a queue's operations since its creation.
 type Counters struct {
 	Published, Delivered, DeliveredNoAck, Got, GotNoAck, GotEmpty, Redelivered, Acked uint64
 
 	DiskReads, DiskWrites uint64 // messages that were read from the log, or written to it
 
-	Lettered, Dropped [Reasons]uint64 // messages that died, with a dead-letter exchange and without, by Reason.Index
+	Lettered, Dropped [Reasons]uint64 // dead messages by Reason.Index, with and without a dead-letter exchange
 }
 
-// Reasons is how many reasons there are for a message to die.
+// Reasons is the number of Reason values.
 const Reasons = 4
 
-// ByIndex are the reasons in the order of Index.
+// ByIndex lists the reasons in the order of Index.
 var ByIndex = [Reasons]Reason{Rejected, Expired, MaxLen, DeliveryLimits}
 
 // Index numbers the reasons from 0.
 func (r Reason) Index() int { return slices.Index(ByIndex[:], r) }
 
-// note returns the notes to write to.
+// openHistory returns the history, and creates it on first use.
 func (s *state) openHistory() *history {
 	if s.history == nil {
 		s.history = new(history)
@@ -44,31 +44,31 @@ func (s *state) died(why Reason) {
 	}
 }
 
-// Stats is a look at a queue.
+// Stats is a snapshot of a queue's state.
 type Stats struct {
-	Away                      bool // another node serves the queue: the rest is about this node's clients only
+	Away                      bool // another node serves the queue: other fields cover this node's clients only
 	Ready, Unacked, Consumers int
 	ReadyBytes, UnackedBytes  int64 // of bodies
-	Waiting                   int   // of Unacked: they came back and wait, on disk for the most part, see Retry
+	Waiting                   int   // part of Unacked: messages that wait for a Retry, mostly on disk
 	WaitingBytes              int64
-	InMemory                  int // of Ready: the others are on disk only
+	InMemory                  int // part of Ready; the others are on disk only
 	InMemoryBytes             int64
-	Persistent                int // of Ready and Unacked: those that a restart leaves
+	Persistent                int // part of Ready and Unacked that survives a restart
 	PersistentBytes           int64
 	Counters                  Counters
-	Oldest                    int64         // about when the oldest ready message came, Unix milliseconds; 0: none
+	Oldest                    int64         // rough arrival of the oldest ready message, Unix milliseconds; 0: none
 	Timestamp                 uint64        // timestamp property of the next message, seconds; 0: none, or on disk
 	Open                      bool          // a consumer could take a message now
-	OpenFor                   time.Duration // how long that has been so in all
+	OpenFor                   time.Duration // total time for which Open was true
 	Local                     bool          // it has consumers of priority 0 or more: clients, not brokers' links
 	Hungry                    bool          // one of those could take a message now
 	ActiveTag                 string        // of the single active consumer, if the queue has one
 	ExclusiveTag              string        // of the exclusive consumer
-	DiskBytes                 int64         // that the queue's messages take in the log
+	DiskBytes                 int64         // size of the queue's messages in the log
 }
 
-// A glance is what a Stats needs of the state. A runner leaves one for others before it begins: it holds nothing that
-// changes.
+// A glance is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for other
+// goroutines to read, so it holds nothing that changes.
 type glance struct {
 	Stats
 	active, first *Consumer
@@ -114,10 +114,10 @@ func (s *state) glance(g *glance) {
 	g.shelf = s.shelf
 }
 
-// forget lets go of what the glance points to.
+// forget clears the glance's pointers, so that it retains no memory.
 func (g *glance) forget() { g.active, g.first, g.shelf = nil, nil, nil }
 
-// stats completes a glance with what need not be found out for each batch.
+// stats completes a glance with the values that need not be computed for each batch.
 func (g *glance) stats(cfg *Config) Stats {
 	st := g.Stats
 	if g.openSince != 0 {
@@ -141,14 +141,14 @@ func (s *state) stats() Stats {
 	return g.stats(s.cfg)
 }
 
-// Look looks at the queue without waiting for it: while it is busy, what one sees is how its present batch of
-// events found it.
+// Look returns the queue's statistics without waiting. For a busy queue they show the state before the current batch.
 func (q *Queue) Look() Stats { return q.look(false) }
 
-// Collect is Look for the callee of Owner.Active, which will be called again after the next change.
+// Collect is like Look, for the receiver of Owner.Active. After it, the next change calls Owner.Active again.
 func (q *Queue) Collect() Stats { return q.look(true) }
 
-// glance is the state's, of a queue that this node may not serve. The caller is the runner, or nobody is; q.mu is held.
+// glance takes a snapshot of the queue, whether or not this node serves it. The caller is the runner, or there is none;
+// q.mu is held.
 func (q *Queue) glance(g *glance) {
 	q.state.glance(g)
 	g.Away = q.away != nil
@@ -170,9 +170,9 @@ func (q *Queue) look(collect bool) Stats {
 	return g.stats(&q.cfg)
 }
 
-// Persistent returns how many messages a durable queue has on disk or on their way there, and the bytes of
-// their bodies, about: the persistent ones, and while the cache is full transient ones too. It does not wait
-// for the queue.
+// Persistent returns the approximate number of messages that a durable queue has on disk or is writing, and the size of
+// their bodies in bytes. These are the persistent messages, and also transient ones while the cache is full. It does
+// not wait for the queue.
 func (q *Queue) Persistent() (n int, bytes int64) {
 	if !q.cfg.Durable {
 		return 0, 0
@@ -189,7 +189,7 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 	return sh.log.Count(0, math.MaxUint64)
 }
 
-// Serves reports whether c gets messages: of a queue with a single active consumer only one does.
+// Serves reports whether c gets messages: in a queue with a single active consumer only that one does.
 func (q *Queue) Serves(c *Consumer) bool {
 	if !q.cfg.SingleActive {
 		return true
@@ -202,7 +202,7 @@ func (q *Queue) Serves(c *Consumer) bool {
 	return q.state.consumers.active == c
 }
 
-// trackOpen notes after a batch whether a consumer could take a message.
+// trackOpen records after a batch whether a consumer could take a message.
 func (s *state) trackOpen(now int64) {
 	open := s.consumers.open(s.cfg.SingleActive)
 	if n := s.history; n == nil && !open || n != nil && open == (n.openSince != 0) {
@@ -217,18 +217,18 @@ func (s *state) trackOpen(now int64) {
 	}
 }
 
-// An arrival says that the messages from seq on came at that time, up to those of the next arrival.
+// An arrival records the arrival time of the messages from seq up to the next arrival's seq.
 type arrival struct {
 	seq uint64
 	at  int64 // Unix milliseconds
 }
 
 const (
-	arrivalEvery = 1000 // milliseconds that one arrival stands for
+	arrivalEvery = 1000 // milliseconds that one arrival covers
 	arrivalsMax  = 64
 )
 
-// cameIn brings the arrivals up to date after a batch before which before was the last message.
+// cameIn updates the arrivals after a batch. before is the number of the newest message before the batch.
 func (s *state) cameIn(before uint64, now int64) {
 	if s.total() > 0 {
 		if s.newest() != before {
@@ -239,7 +239,7 @@ func (s *state) cameIn(before uint64, now int64) {
 	}
 }
 
-// newest returns the number of the last message that was taken in.
+// newest returns the number of the last message that entered the queue.
 func (s *state) newest() uint64 {
 	if s.disk.committed {
 		return s.incoming.entered
@@ -247,7 +247,7 @@ func (s *state) newest() uint64 {
 	return s.seq
 }
 
-// arrived notes when the messages from seq on came.
+// arrived records the arrival time of the messages from seq on.
 func (s *state) arrived(seq uint64, now int64) {
 	h := s.openHistory()
 	a := h.arrivals
@@ -264,8 +264,8 @@ func (s *state) arrived(seq uint64, now int64) {
 	h.arrivals = append(a, arrival{seq, now})
 }
 
-// thin joins the two neighbours that it makes the least difference for, measured by how long ago they were: the
-// error in a message's age is a fifth of it at most.
+// thin merges the two neighbouring arrivals that cause the smallest error relative to their age. The error in a
+// message's age is at most a fifth.
 func thin(a []arrival, now int64) []arrival {
 	best, least := 1, math.Inf(1)
 	for i := 1; i < len(a)-1; i++ {
@@ -276,12 +276,12 @@ func thin(a []arrival, now int64) []arrival {
 	return slices.Delete(a, best, best+1)
 }
 
-// arrivalOf returns which arrival message seq belongs to.
+// arrivalOf returns the index of the arrival that covers message seq.
 func arrivalOf(a []arrival, seq uint64) int {
 	return max(0, sort.Search(len(a), func(i int) bool { return a[i].seq > seq })-1)
 }
 
-// head returns the number of the ready message that came first. There must be one.
+// head returns the number of the oldest ready message. There must be one.
 func (s *state) head() uint64 {
 	first := ^uint64(0)
 	for l := s.ready.top(); l >= 0; l = s.ready.below(l) {
@@ -294,7 +294,7 @@ func (s *state) head() uint64 {
 	return first
 }
 
-// oldest returns when the message came that waits longest, 0 if none does.
+// oldest returns the arrival time of the oldest ready message; 0 if there is none.
 func (s *state) oldest() int64 {
 	if s.total() == 0 || s.history == nil || len(s.history.arrivals) == 0 {
 		return 0

@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// note has a queue's state take in messages at a time, and give away others.
+// pass adds in messages to the state at the time now, and removes out messages.
 func (s *state) pass(in, out int, now int64) {
 	before := s.seq
 	for range in {
@@ -84,7 +84,7 @@ func TestLook(t *testing.T) {
 	}
 }
 
-// The owner is told once that a queue is active, and again after it has looked.
+// The owner is notified once that a queue is active, and again after it has called Collect.
 func TestActive(t *testing.T) {
 	o := &activeCounter{}
 	q := New(Config{Name: "q"}, NoSettings(), o, DefaultInboxMax, Storage{})

@@ -15,11 +15,11 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// TestModel has random operations done to a queue and to a naive model of one, and compares. FuzzModel does so
-// with operations that the fuzzer finds. The properties: no message is lost and none is there twice; each goes
-// in order of priority and arrival; a consumer with capacity never waits beside ready messages; limits hold and
-// drop no more than they must; what expires was due, and nothing that is due stays; counts and bytes add up;
-// every publish is answered once; and when the queue is gone, no message's memory is held.
+// TestModel applies random operations to a queue and to a naive model, and compares them. FuzzModel does the same with
+// operations from the fuzzer. The properties: no message is lost or duplicated; messages are delivered in order of
+// priority and arrival; a consumer with capacity never waits while messages are ready; limits hold and drop no more
+// than they must; exactly the due messages expire; counts and bytes add up; every publish is answered once; and no
+// message's memory is held after the queue is gone.
 func TestModel(t *testing.T) { testModel(t, false) }
 
 // The same with the queue served by another node.
@@ -67,13 +67,13 @@ func runModel(t *testing.T, ops []byte, away bool) bool {
 	return !t.Failed()
 }
 
-// A model is what a queue should do.
+// A model is the expected behaviour of a queue.
 type model struct {
 	t      *testing.T
 	ops    []byte // to come
 	op     string // at hand
 	q      *Queue
-	served *Queue   // q, or what serves it on another node
+	served *Queue   // q, or the queue that serves it on another node
 	log    *fakeLog // nil if the queue has none
 
 	set       Settings
@@ -295,7 +295,7 @@ func (m *model) step() {
 		time.Sleep(time.Duration(m.pick(12)) * time.Millisecond)
 	case k < 31:
 		m.op = "purge"
-		m.q.Stats() // what has expired this moment goes first
+		m.q.Stats() // drops messages that have just expired
 		n, err := m.q.Purge()
 		all := append(m.ready, m.later...)
 		if err != nil || n != len(all) {
@@ -315,7 +315,7 @@ func (m *model) step() {
 	m.check()
 }
 
-// settleDown has the log answer, and sessions go on, until nothing more happens.
+// settleDown answers the log's reads and resumes sessions until nothing more happens.
 func (m *model) settleDown() {
 	for {
 		synctest.Wait()
@@ -351,7 +351,7 @@ func (m *model) waiting(f func()) {
 	}
 }
 
-// fullness brings the queue to rest and returns how many messages are ready.
+// fullness waits until the queue is idle, and returns how many messages are ready.
 func (m *model) fullness() int {
 	st, _ := m.q.Stats()
 	return st.Ready
@@ -442,7 +442,7 @@ func (m *model) settle(v verdict) (Event, bool) {
 
 // lend looks through the queue and takes some of its messages out.
 func (m *model) lend() {
-	m.fullness() // what has expired this moment goes first
+	m.fullness() // drops messages that have just expired
 	m.settleDown()
 	m.comeBacks()
 	var found []Found
@@ -599,7 +599,7 @@ func (m *model) consume() {
 	}
 }
 
-// check compares the queue, which is at rest, with the model.
+// check compares the idle queue with the model.
 func (m *model) check() {
 	m.comeBacks()
 	if len(m.later) > 0 {
@@ -700,8 +700,8 @@ func (m *model) count(ready []*modelMessage) {
 	}
 }
 
-// returns reports whether messages may go back for want of a place in a shared prefetch, and be overtaken: only
-// from elsewhere.
+// returns reports whether deliveries may bounce off a shared prefetch and be overtaken. That happens only if another
+// node serves the queue.
 func (m *model) returns() bool {
 	return m.q != m.served && slices.ContainsFunc(m.sessions[:], func(s modelSession) bool { return s.limit > 0 })
 }
@@ -752,7 +752,7 @@ func (m *model) end() {
 			var got bool
 			var err error
 			m.waiting(func() { got, err = m.q.Get(&m.sessions[0], true) })
-			m.settleDown() // what has expired is read, and goes
+			m.settleDown() // expired messages are read and dropped
 			if !got || err != nil || len(m.received) != 1 || m.received[0] != want && m.received[0].back != m.nth {
 				m.errorf("got %v %v %v, want %d", got, err, m.received, want.n)
 			}
@@ -794,7 +794,7 @@ func (s *modelSession) Got(d Delivery, noAck bool, ready int) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	s.m.delivered(s, nil, d, noAck)
-	due := 0 // may have expired just now, which the owner hears a moment later
+	due := 0 // may have just expired; the owner is notified a moment later
 	for _, msg := range s.m.ready {
 		if msg.expires != 0 && msg.expires <= now() {
 			due++
@@ -906,7 +906,7 @@ func (m *model) Confirmed(seqs []uint64, ok bool) {
 		m.confirmed[seq] = ok
 		if !ok {
 			msg := m.messages[seq]
-			died := msg.where == gone // which another node may hear first
+			died := msg.where == gone // another node may be notified first
 			msg.refused, msg.where = true, gone
 			if m.set.Overflow == RejectPublishDLX && !died {
 				msg.where = dying

@@ -7,19 +7,18 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// patience is how long, in milliseconds, publishes and calls wait for a queue that rests, or that nobody is
-// known to serve. Then their clients are told, and a node that is cut off from its cluster can be stopped.
+// patience is how long, in milliseconds, publishes and calls wait for a queue that is paused or has no known serving
+// node. Then they fail, so that clients get an answer and a node that is cut off from its cluster can be stopped.
 const patience = 10_000
 
-// park leaves the inbox as it is for now: the queue rests. q.mu is held.
+// park pauses the queue, and leaves its inbox unprocessed. q.mu is held.
 func (q *Queue) park() {
 	q.phase = paused
 	q.wakeAt(time.Now().UnixMilli() + patience)
 }
 
-// giveUp fails the requests that wait if the queue still rests, and those that come later. Only those that take
-// something back are carried out; nothing is delivered or taken in. The caller is the runner, between two
-// batches.
+// giveUp fails waiting and future requests if the queue is still paused. Only settlements and calls that withdraw
+// something are carried out; no message is delivered or accepted. The caller is the runner, between two batches.
 func (q *Queue) giveUp(now int64) {
 	if q.away != nil || q.mayGoOn() {
 		return

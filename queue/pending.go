@@ -2,13 +2,13 @@ package queue
 
 import "sort"
 
-// pendingConfirms are publishes whose messages are on their way to the disk, in the order of their numbers in
-// the queue. See confirm.
+// pendingConfirms holds the publishes whose messages are being written to disk, in order of the messages' numbers. See
+// confirm.
 type pendingConfirms struct {
 	list []pendingConfirm
-	head int       // index of the first that has no answer
-	safe uint64    // highest number of a message whose fate is known: it is on disk, or failed to get there
-	due  []confirm // answers for messages that were settled first
+	head int       // index of the first unanswered entry
+	safe uint64    // highest message number whose outcome is known: written, or failed
+	due  []confirm // confirms for messages that were settled before they were written
 }
 
 type pendingConfirm struct {
@@ -21,7 +21,7 @@ func (p *pendingConfirms) add(seq uint64, to Publisher, pub uint64) {
 	p.list = append(p.list, pendingConfirm{seq, to, pub})
 }
 
-// settled says that the messages from from to to are done with: their publishes need not wait for the disk.
+// settled records that the messages in the range [from, to] are settled, so their confirms need not wait for the disk.
 func (p *pendingConfirms) settled(from, to uint64) {
 	i := p.head
 	if i == len(p.list) || p.list[i].seq > to {
@@ -42,7 +42,7 @@ func (p *pendingConfirms) settled(from, to uint64) {
 	p.tidy()
 }
 
-// flush confirms what has become due.
+// flush moves the due confirms to out.
 func (p *pendingConfirms) flush(out *effects) {
 	if len(p.due) > 0 {
 		out.confirms = append(out.confirms, p.due...)
@@ -64,14 +64,14 @@ func (p *pendingConfirms) answer(upTo uint64, ok bool, out *effects) {
 	p.tidy()
 }
 
-// shrink gives memory back when nothing waits.
+// shrink frees memory when no publish waits.
 func (p *pendingConfirms) shrink() {
 	if len(p.list) == 0 && len(p.due) == 0 {
 		p.list, p.due = nil, nil
 	}
 }
 
-// tidy gives up the room of what is answered.
+// tidy reclaims the space of answered entries.
 func (p *pendingConfirms) tidy() {
 	switch {
 	case p.head == len(p.list):

@@ -9,20 +9,22 @@ import (
 	"github.com/warrenmq/warren/queue/note"
 )
 
-// Owner is the broker as a queue sees it. Its methods are called by the queue's runner and must not wait for a queue.
+// Owner is a queue's interface to the broker. Its methods are called by the queue's runner and must not wait for a
+// queue.
 type Owner interface {
 	// DeadLetter publishes a message that q has dropped to its dead-letter exchange. d is borrowed.
 	DeadLetter(q *Queue, d *Dropped)
-	// Lost says that n messages could not be read back from disk.
+	// Lost reports that n messages could not be read back from disk.
 	Lost(q *Queue, n int)
-	// Expired says that nobody has used the queue for s.Expires: delete it, from another goroutine.
+	// Expired reports that the queue has been unused for Settings.Expires, or that it is an auto-delete queue whose
+	// last consumer was lost with a link or a node. The owner deletes it, from another goroutine.
 	Expired(q *Queue)
-	// Deleted says that a client of another node has deleted the queue. That node is to remove the queue's definition.
+	// Deleted reports that a client of another node has deleted the queue. That node removes the queue's definition.
 	Deleted(q *Queue)
-	// Active says that something has happened to the queue since Collect was called last.
+	// Active reports the first activity of the queue since the last call of Collect.
 	Active(q *Queue)
-	// TraceStep says what has happened to a message that is followed (amqp.Message.Trace), which is borrowed;
-	// or, if m is nil, to all that were ready.
+	// TraceStep reports a step in the history of a traced message (amqp.Message.Trace). m is borrowed. If m is nil, the
+	// step applies to all messages that were ready.
 	TraceStep(q *Queue, m *amqp.Message, what trace.What)
 }
 
@@ -36,60 +38,61 @@ type Queue struct {
 	// guarded by mu, which is held for a few instructions
 	mu       sync.Mutex
 	phase    phase
-	hopeless bool            // patience with a resting queue has run out: new requests fail at once, see giveUp
+	hopeless bool            // paused for too long: new requests fail at once, see giveUp
 	down     bool            // the same for a queue that no node serves, see away
-	mirrors  bool            // Storage.Mode may have it rest
-	reported bool            // the owner knows that the queue is active
-	slow     <-chan struct{} // publishers wait for it while the disk is behind; nil if it is not
+	mirrors  bool            // Storage.Mode is set, so the queue may be paused
+	reported bool            // Owner.Active was called since the last Collect
+	slow     <-chan struct{} // publishers wait for it while the disk is behind; else nil
 	timer    *time.Timer
 	timerAt  int64 // Unix milliseconds when timer fires, 0 if it is not armed
 
 	// owned by the runner
-	away  *away // acts in place of rules while another node serves the queue; else nil
+	away  *away // replaces rules while another node serves the queue; else nil
 	rules rules // immutable
 	state state
-	work  *work // nil while nobody runs the queue, which has no inbox then
+	work  *work // nil while the queue has no runner and is not paused; there is no inbox then
 }
 
-// A phase says whether a queue has a runner, and what happens to events.
+// A phase determines whether a queue has a runner, and what happens to events.
 //
-//	idle ⇄ running ⇄ resting
+//	idle ⇄ running ⇄ paused
 //	          ↓
 //	  deleted, stopped
 //
-// Submit and Post make an idle queue run, and post any queue; the runner makes it all else.
+// Submit and Post start an idle queue; post with atOnce starts a queue in any phase. The runner makes all other
+// transitions.
 type phase uint8
 
 const (
-	idle    phase = iota // no runner: the next event brings one
+	idle    phase = iota // no runner: the next event starts one
 	running              // events wait in the inbox until the runner takes them
-	paused               // no runner: events wait in the inbox, because Storage.Mode says so
-	deleted              // events are refused; their messages are gone with the queue
-	stopped              // events are refused; their messages are not safe anywhere
+	paused               // no runner: events wait in the inbox, because Storage.Mode returned Resting
+	deleted              // events are refused; their messages count as deleted with the queue
+	stopped              // events are refused; their messages are not stored anywhere
 )
 
-// work is the memory that a queue has only while it runs or rests.
+// work is the memory that a queue needs only while it is running or paused.
 type work struct {
 	// owned by the runner
 	out   effects
-	notes []note.Note // for another node
+	notes []note.Note // to be sent to another node
 
 	// guarded by the queue's mu
 	inbox   []Event
-	bytes   int               // of the messages in inbox
-	aside   []func(now int64) // for the runner, before it looks at the inbox again
-	drained chan struct{}     // made by a publisher that waits, closed when the inbox is taken
-	spare   []Event           // for the next inbox
-	seen    glance            // of the state before the present batch
+	bytes   int               // size of the messages in inbox
+	aside   []func(now int64) // functions that the runner calls before the next batch
+	drained chan struct{}     // made by a waiting publisher, closed when the runner takes the inbox
+	spare   []Event           // empty slice for the next inbox
+	seen    glance            // snapshot of the state before the current batch
 }
 
 var works = sync.Pool{New: func() any { return new(work) }}
 
-// DefaultInboxMax is how many bytes of messages may wait in an inbox before publishers have to.
+// DefaultInboxMax is the default size limit of an inbox, in bytes of messages. Beyond it publishers wait.
 const DefaultInboxMax = 16 << 20
 
-// New makes a queue. With a storage, a durable queue keeps its persistent messages there, and begins with those
-// that were there before; any queue leaves there what the cache has no room for.
+// New creates a queue. A durable queue keeps its persistent messages in st, and starts with those that st already has.
+// Any queue uses st for messages that do not fit in the cache. st may be the zero Storage.
 func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
 	q.rules = cfg.Type.rules(q)
@@ -105,8 +108,8 @@ func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue
 	return q
 }
 
-// use attaches storage st to the queue, and takes over the messages that are there. The caller is the runner,
-// or nobody else knows q yet.
+// use attaches storage st to the queue, and recovers the messages in it. The caller is the runner, or q is not shared
+// yet.
 func (q *Queue) use(st Storage) {
 	if st.Open == nil {
 		return
@@ -114,7 +117,7 @@ func (q *Queue) use(st Storage) {
 	q.mu.Lock()
 	q.mirrors = st.Mode != nil
 	q.mu.Unlock()
-	open := st.Open // not all of st, for as long as there is the queue
+	open := st.Open // so that the closure does not retain all of st
 	q.state.depot = &depot{cache: st.Cache, gate: st.Gate, mode: st.Mode, claim: st.Claim, sync: st.Sync}
 	q.state.depot.open = func() Log {
 		log := open()
@@ -126,20 +129,21 @@ func (q *Queue) use(st Storage) {
 	}
 }
 
-// Start looks at the messages that the queue found on disk: some may have expired, or be more than a limit
-// allows. The owner calls it when their dead letters find the exchanges and queues that they go to.
+// Start checks the messages that the queue has recovered from disk: some may have expired, or exceed a limit. The owner
+// calls it once the exchanges and queues for their dead letters exist.
 func (q *Queue) Start() {
 	if q.rules.logged() {
 		q.Resume()
 	}
 }
 
-// Config returns how the queue was declared. The caller does not change it.
+// Config returns the queue's declaration. The caller must not change it.
 func (q *Queue) Config() *Config { return &q.cfg }
 
-// Submit hands over events, in order. If nobody runs the queue, the caller does until they and what comes meanwhile are
-// used up. Otherwise they are left in the inbox, and if that holds more than its limit the caller waits: that is how a
-// queue slows its publishers. events is borrowed; the messages in it are too.
+// Submit passes events to the queue, in order. If the queue is idle, the caller becomes its runner and also processes
+// events that arrive meanwhile. Otherwise the events are left in the inbox. A caller that publishes waits while the
+// inbox is over its limit or the disk is behind: that is how a queue slows its publishers. events and the messages in
+// it are borrowed.
 func (q *Queue) Submit(events []Event) {
 	q.mu.Lock()
 	isPaused := false
@@ -162,7 +166,7 @@ func (q *Queue) Submit(events []Event) {
 	}
 	var wait <-chan struct{}
 	if publishes := q.leave(events); publishes {
-		wait = q.slow // closed long ago, if the disk has caught up
+		wait = q.slow // already closed if the disk has caught up
 		if q.work.bytes > q.inboxMax {
 			wait = q.full()
 		}
@@ -180,7 +184,8 @@ func (q *Queue) Submit(events []Event) {
 	}
 }
 
-// mayGoOn asks how the next batch is to be treated, and whether there is to be one now. The caller is the runner.
+// mayGoOn applies the current Storage.Mode, and reports whether the next batch may be processed now. The caller is the
+// runner.
 func (q *Queue) mayGoOn() bool {
 	s := &q.state
 	if s.depot.mode == nil || s.closed() || s.halted {
@@ -197,24 +202,25 @@ func (q *Queue) mayGoOn() bool {
 	return true
 }
 
-// Down reports whether the queue has been out of reach for so long that it keeps no message that comes now.
+// Down reports whether the queue has been unavailable for so long that it refuses new messages.
 func (q *Queue) Down() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.down || q.hopeless
 }
 
-// Wake makes the queue ask Storage.Mode again, whether or not its inbox is empty.
+// Wake makes the queue call Storage.Mode again, even if its inbox is empty.
 func (q *Queue) Wake() { q.post(atOnce, func(int64) {}, nil) }
 
-// Hold returns when the batch under way is over: of what comes after that Storage.Mode decides. It is for a
-// queue that another node is to serve. What the queue had held back and let go is safe where it went.
+// Hold prepares the queue for being served by another node. It returns when the current batch is finished; later
+// batches depend on Storage.Mode. A delayed queue also waits until the messages that it has released are safe at their
+// destinations.
 func (q *Queue) Hold() {
 	q.do(atOnce, q.state.takeBackTries)
 	q.rules.land()
 }
 
-// Post hands over one event without ever running the queue or waiting: for callers that run another queue.
+// Post submits one event without running the queue and without waiting. It is for callers that run another queue.
 func (q *Queue) Post(ev Event) {
 	q.mu.Lock()
 	if p := q.phase; p >= deleted {
@@ -242,7 +248,7 @@ func (q *Queue) begin() {
 	q.glance(&q.work.seen)
 }
 
-// end ends that. q.mu is held.
+// end ends the caller's role as the runner. q.mu is held.
 func (q *Queue) end() {
 	q.work.seen.forget()
 	q.work.out.queue = nil
@@ -256,8 +262,8 @@ func (q *Queue) end() {
 	q.reported = true
 }
 
-// leave puts events in the inbox, with a reference for each message, and reports whether there are messages among them.
-// q.mu is held.
+// leave appends events to the inbox and retains their messages. It reports whether there are any messages. q.mu is
+// held.
 func (q *Queue) leave(events []Event) (publishes bool) {
 	for i := range events {
 		if m := events[i].msg; m != nil {
@@ -274,7 +280,7 @@ func (q *Queue) leave(events []Event) (publishes bool) {
 	return publishes
 }
 
-// full returns a channel that a publisher has to wait for: the inbox is over its limit. q.mu is held.
+// full returns the channel that a publisher waits for when the inbox is over its limit. q.mu is held.
 func (q *Queue) full() <-chan struct{} {
 	if q.work.drained == nil {
 		q.work.drained = make(chan struct{})
@@ -282,7 +288,7 @@ func (q *Queue) full() <-chan struct{} {
 	return q.work.drained
 }
 
-// emptied lets publishers go on: the inbox was taken. q.mu is held.
+// emptied wakes the waiting publishers after the runner has taken the inbox. q.mu is held.
 func (q *Queue) emptied() {
 	w := q.work
 	w.bytes = 0
@@ -292,8 +298,8 @@ func (q *Queue) emptied() {
 	}
 }
 
-// refuse answers for events that came after the queue's end. Publishers take the messages of a deleted one for
-// consumed, unless they need to know.
+// refuse answers events that arrive after the queue was deleted or stopped. A publish to a deleted queue is confirmed
+// as if its message had been consumed, unless its role forbids that.
 func refuse(events []Event, end phase) {
 	for i := range events {
 		switch ev := &events[i]; {
@@ -308,11 +314,12 @@ func refuse(events []Event, end phase) {
 	}
 }
 
-// runRounds is how many inboxes a goroutine that came by with events of its own empties for others before it leaves the
-// queue to a goroutine made for that.
+// runRounds is how many inboxes a caller of Submit processes for other goroutines before it hands the queue to a new
+// goroutine.
 const runRounds = 8
 
-// run empties the inbox. The caller is the runner, and ceases to be.
+// run processes the inbox until it is empty or the queue pauses. The caller is the runner, and no longer is when run
+// returns. submitter is true for a caller of Submit, see runRounds.
 func (q *Queue) run(submitter bool) {
 	w := q.work
 	var used []Event
@@ -384,7 +391,7 @@ func (q *Queue) run(submitter bool) {
 // step applies a batch of events and hands over its effects. The caller is the runner.
 func (q *Queue) step(events []Event) { q.acting().step(time.Now().UnixMilli(), events, &q.work.out) }
 
-// slowBy sets a channel that publishers have to wait for, because the disk is behind; nil changes nothing.
+// slowBy sets the channel that publishers wait for while the disk is behind. A nil channel changes nothing.
 func (q *Queue) slowBy(slow <-chan struct{}) {
 	if slow != nil {
 		q.mu.Lock()
@@ -410,7 +417,7 @@ func (q *Queue) waitForDisk(events []Event) {
 	}
 }
 
-// arrived returns a function that says what became of the dead letter of a message that is in the log.
+// arrived returns the callback that reports the outcome of a dead letter whose message is in the log.
 func (q *Queue) arrived(d *deadLetter) func(ok bool) {
 	term, seq, why, again := q.state.term, d.seq, uint8(d.reason.Index()), d.again
 	return func(ok bool) {
@@ -422,33 +429,33 @@ func (q *Queue) arrived(d *deadLetter) func(ok bool) {
 	}
 }
 
-// passedOn returns a function that answers for a dead letter that the queue has refused: it is safe elsewhere,
-// or could not be kept there.
+// passedOn returns the callback for a dead letter that this queue has refused and dead-lettered again. It reports to
+// the letter's publisher whether the next destination has stored it.
 func (q *Queue) passedOn(to Publisher, seq uint64) func(ok bool) {
 	return func(ok bool) {
 		q.post(inTurn, func(int64) { q.work.out.confirms = append(q.work.out.confirms, confirm{to, seq, ok}) },
 			func() {
-				if _, guest := to.(*memory); !guest { // whose node knows by itself that the queue is gone
+				if _, guest := to.(*memory); !guest { // a guest's node is notified of the deletion anyway
 					to.Confirmed([]uint64{seq}, ok)
 				}
 			})
 	}
 }
 
-// settled brings the queue to rest before a call looks at it. When a caller has its answer, earlier dead
-// letters are where they went.
+// settled completes the work of earlier events before a call runs. So when the caller gets its answer, earlier dead
+// letters have been passed to their destinations.
 func (s *state) settled(now int64, q *Queue, out *effects) {
 	s.finish(now, q, out)
 	out.flushDeliveries()
 	out.flushDead(q)
 }
 
-// arm sets the timer to the rules' deadline. The caller is the runner, or nobody else knows q yet; q.mu is held.
+// arm sets the timer to the rules' deadline. The caller is the runner, or q is not shared yet; q.mu is held.
 func (q *Queue) arm() {
 	q.wakeAt(q.acting().deadline())
 }
 
-// wakeAt has tick called at a time in Unix milliseconds; 0: not at all. q.mu is held.
+// wakeAt schedules tick for a time in Unix milliseconds; 0 cancels it. q.mu is held.
 func (q *Queue) wakeAt(at int64) {
 	if at == q.timerAt || q.state.closed() {
 		return
@@ -466,7 +473,7 @@ func (q *Queue) wakeAt(at int64) {
 	}
 }
 
-// shut stops the clock of a queue that has come to its end. The caller is the runner.
+// shut stops the timer of a deleted or stopped queue. The caller is the runner.
 func (q *Queue) shut() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

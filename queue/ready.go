@@ -6,10 +6,10 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// ready holds the messages that wait for a consumer: one level, or one for each priority. What is in memory of
-// them is counted here, and what is on disk only in disk.
+// ready holds the messages that wait for a consumer, in one level per priority. Its counts cover the messages in
+// memory; state.disk counts those that are on disk only.
 type ready struct {
-	levels []level   // by priority; one of them unless the queue has priorities
+	levels []level   // by priority; just one if the queue has no priorities
 	used   [4]uint64 // a bit for each level that has messages, on disk or not
 	n      int
 	bytes  int64 // of bodies
@@ -18,7 +18,7 @@ type ready struct {
 	persistent share
 }
 
-// A share is a part of some messages: the persistent ones.
+// A share counts the persistent messages among a set of messages.
 type share struct {
 	n     int
 	bytes int64 // of bodies
@@ -32,21 +32,21 @@ func (sh *share) add(m *amqp.Message, n int) {
 	}
 }
 
-// A level is the ready messages of one priority: those in memory and, behind them, those on disk only.
+// A level holds the ready messages of one priority: first those in memory, then those on disk only.
 type level struct {
 	fifo
 	memory int64 // bytes of messages in the fifo
 	cold   *cold // nil if nothing is on disk only
 }
 
-// hot returns the memory that the level takes, about.
+// hot returns the approximate memory of the level, in bytes.
 func (l *level) hot() int64 { return l.memory + int64(l.len())*itemOverhead }
 
 func newReady(maxPriority uint8) ready {
 	return ready{levels: make([]level, int(maxPriority)+1)}
 }
 
-// level returns the one for messages of the given priority.
+// level returns the index of the level for the given priority.
 func (r *ready) level(priority uint8) uint8 {
 	return uint8(min(int(priority), len(r.levels)-1))
 }
@@ -56,7 +56,7 @@ func (r *ready) push(it *item) {
 	r.added(it)
 }
 
-// restore puts an item that was taken out back into its old place.
+// restore puts a removed item back at its old position.
 func (r *ready) restore(it item) {
 	r.levels[it.level].restore(it)
 	r.added(&it)
@@ -72,7 +72,7 @@ func (r *ready) added(it *item) {
 	r.persistent.add(it.msg, 1)
 }
 
-// mark notes whether level l has messages.
+// mark updates the bit of level l in used.
 func (r *ready) mark(l int) {
 	if v := &r.levels[l]; v.len() > 0 || v.cold != nil {
 		r.used[l>>6] |= 1 << (l & 63)
@@ -81,7 +81,7 @@ func (r *ready) mark(l int) {
 	}
 }
 
-// shrink gives memory back when nothing waits and nobody uses the queue.
+// shrink frees memory when the queue is empty and unused.
 func (r *ready) shrink() {
 	for l := range r.levels {
 		if f := &r.levels[l]; len(f.ring) > fifoFirst {
@@ -115,7 +115,7 @@ func (r *ready) peek() *item {
 	return nil
 }
 
-// pop takes out what peek returns, which must not be nil, and copies it to it.
+// pop moves the item that peek returns, which must not be nil, to *it.
 func (r *ready) pop(it *item) {
 	r.levels[r.top()].pop(it)
 	r.removed(it)
@@ -133,7 +133,7 @@ func (r *ready) removed(it *item) {
 	}
 }
 
-// remove takes out the message with the given number, if it is in memory.
+// remove removes the message with the given number, if it is in memory.
 func (r *ready) remove(seq uint64) (it item, ok bool) {
 	for l := r.top(); l >= 0 && !ok; l = r.below(l) {
 		it, ok = r.levels[l].remove(seq)

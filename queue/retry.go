@@ -8,16 +8,16 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Retry says how long messages that come back wait before they are delivered again. The zero Retry is: not at all.
+// A Retry defines how long requeued messages wait before they are delivered again. The zero Retry means no delay.
 type Retry struct {
-	Failed   bool          // those of basic.reject, and of sessions that ended, wait
-	Returned bool          // those of basic.nack and basic.recover do
-	First    time.Duration // the first wait
-	Longest  time.Duration // 0: there is no longest
-	Factor   int64         // how many times as long each wait is as the one before; 0: the nth is n times the first
+	Failed   bool          // delay messages requeued by basic.reject, or by the end of a session
+	Returned bool          // delay messages requeued by basic.nack or basic.recover
+	First    time.Duration // the first delay
+	Longest  time.Duration // the longest delay; 0: no limit
+	Factor   int64         // each delay is Factor times the previous one; 0: the nth is n times First
 }
 
-// wait returns how long a message waits that has come back n times, in milliseconds.
+// wait returns the delay, in milliseconds, of a message that was requeued n times.
 func (r *Retry) wait(n uint32, why verdict) int64 {
 	if why == failed && !r.Failed || why == returned && !r.Returned {
 		return 0
@@ -35,19 +35,19 @@ func (r *Retry) wait(n uint32, why verdict) int64 {
 	return int64(min(wait, float64(longest)))
 }
 
-// retries are the messages that wait for being ready again. Of one that is in the log only the time and the
-// number are here: it is read when its time has come. A restart of the node ends the wait.
+// retries holds the requeued messages that wait for their retry delay. For a message in the log only the due time and
+// the number are kept, and it is read back when it is due. A restart of the node ends the delay.
 type retries struct {
 	n          int
 	bytes      int64 // of bodies
-	persistent share // of both
+	persistent share // part of n and bytes
 	times      timeline
-	kept       map[uint64]item // those that are not in the log, by number
-	asked      []uint64        // those that are being read
-	full       bool            // there is no room in memory for those that are due
+	kept       map[uint64]item // messages that are not in the log, by number
+	asked      []uint64        // numbers of the messages being read
+	full       bool            // there is no room in memory for the due messages
 }
 
-// putOff has an item wait for so many milliseconds.
+// putOff delays an item by wait milliseconds.
 func (s *state) putOff(now int64, it item, wait int64) {
 	r := s.retries
 	if r == nil {
@@ -72,7 +72,7 @@ func (s *state) putOff(now int64, it item, wait int64) {
 	r.kept[it.seq] = it
 }
 
-// retry makes ready again what has waited long enough, or has it read. It reports whether some message became ready.
+// retry makes the due messages ready, or starts reading them. It reports whether any message became ready.
 func (s *state) retry(now int64, q *Queue) (some bool) {
 	r := s.retries
 	if r == nil || r.asked != nil {
@@ -109,20 +109,20 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 	return some
 }
 
-// crowded reports whether the messages in memory are enough for now, and as many as the cache has room for.
+// crowded reports whether enough messages are in memory for now, and hotMax or the cache allows no more.
 func (s *state) crowded() bool {
 	hot := s.hot()
 	return hot > int64(loadBytes) && (hot >= hotMax || s.depot.cache.Full())
 }
 
-// retryRead makes ready what was read. Numbers that are not in list, but before its end, are of messages that
-// the disk did not take.
+// retryRead makes the messages that were read ready. A requested number that is missing before the end of list belongs
+// to a message that could not be written.
 func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 	r := s.retries
 	asked := r.asked
 	r.asked = nil
 	lost := 0
-	if len(list) > 0 { // there may have been more than is read at once
+	if len(list) > 0 { // some may not have fitted in this read
 		last := list[len(list)-1].Seq
 		for len(asked) > 0 && asked[len(asked)-1] > last {
 			r.times.add(now, due{now, asked[len(asked)-1]})
@@ -143,7 +143,7 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 	q.lost(lost)
 }
 
-// again makes an item ready that was put off.
+// again makes a delayed item ready.
 func (s *state) again(now int64, it item) {
 	r := s.retries
 	r.n--
@@ -152,14 +152,14 @@ func (s *state) again(now int64, it item) {
 	s.restore(now, it)
 }
 
-// retried forgets the retries if nothing is left of them.
+// retried frees s.retries if it is empty.
 func (s *state) retried() {
 	if s.retries != nil && s.retries.n == 0 {
 		s.retries = nil
 	}
 }
 
-// dropRetries drops the messages that wait for being ready again, but for what the log has of them.
+// dropRetries removes and returns the retries, and releases their messages in memory. Those in the log stay there.
 func (s *state) dropRetries() *retries {
 	r := s.retries
 	if r != nil {
@@ -171,7 +171,7 @@ func (s *state) dropRetries() *retries {
 	return r
 }
 
-// purgeRetries drops the messages that wait for being ready again and returns how many they were.
+// purgeRetries drops the messages that wait for a retry, and returns their number.
 func (s *state) purgeRetries() int {
 	r := s.dropRetries()
 	if r == nil {
@@ -190,7 +190,7 @@ func (s *state) purgeRetries() int {
 	return r.n
 }
 
-// waiting returns how many messages wait for being ready again.
+// waiting returns the number of messages that wait for a retry.
 func (s *state) waiting() int {
 	if s.retries == nil {
 		return 0

@@ -2,45 +2,44 @@ package queue
 
 import "github.com/warrenmq/warren/internal/trace"
 
-// rules decide what becomes of events while this node serves the queue: classic or delayed. A queue has the
-// same rules for life. Its runner calls them, one call at a time.
+// rules process events while this node serves the queue. The implementations are classic and delayed, and a queue never
+// changes its rules. The runner calls the methods, one at a time.
 //
-// Consumers, and deliveries that clients have not settled, are in state for all rules: they outlive a change of
-// the node that serves the queue.
+// Consumers and unsettled deliveries are kept in state for all rules, because they survive a change of the serving
+// node.
 type rules interface {
 	actor
 
-	// take takes in a message, which is borrowed. Its publisher is answered in out, at once or when the message
-	// is safe.
+	// take handles a publish, whose message is borrowed. The confirm is added to out, at once or when the message is
+	// safe.
 	take(now int64, ev *Event, out *effects)
-	// recover takes over what the log has from before the start.
+	// recover loads the state of the messages that are already in the log.
 	recover()
-	// logged reports whether there may be anything in the log, which Start has the queue look at. The caller is
-	// not the runner.
+	// logged reports whether the log may have messages for Start to check. The caller is not the runner.
 	logged() bool
-	// purge drops all messages that wait, and calls done, on any goroutine, when no crash can bring them back.
+	// purge drops all waiting messages, and calls done, on any goroutine, when no crash can bring them back.
 	purge(done func(error)) (n int)
-	// glance adds to what state says of the queue.
+	// glance adds the rules' own numbers to a snapshot of state.
 	glance(*glance)
 
-	// land returns when what the queue has let go of is safe elsewhere; it lets go of nothing more. It is
-	// called by any goroutine.
+	// land waits until the messages that the queue has released are safe at their destinations, and releases no more
+	// meanwhile. Any goroutine may call it.
 	land()
-	// cease gives up memory and log: another node serves the queue from now on.
+	// cease releases memory and log, because another node serves the queue from now on.
 	cease(now int64)
-	// drop deletes what the log has: the queue is deleted.
+	// drop deletes the log, because the queue is deleted.
 	drop()
 }
 
-// An actor is what a queue's events go to: its rules, or away while another node serves the queue.
+// An actor processes a queue's events. It is the queue's rules, or away while another node serves the queue.
 type actor interface {
 	// step applies a batch of events and hands over its effects.
 	step(now int64, events []Event, out *effects)
-	// deadline returns when the clock must be looked at again, in Unix milliseconds; 0: never.
+	// deadline returns the time of the next tick, in Unix milliseconds; 0: none is needed.
 	deadline() int64
 }
 
-// acting returns what the next events go to. The caller is the runner.
+// acting returns the actor for the next events. The caller is the runner.
 func (q *Queue) acting() actor {
 	if q.away != nil {
 		return q.away
@@ -48,8 +47,8 @@ func (q *Queue) acting() actor {
 	return q.rules
 }
 
-// classic are the rules of classic and quorum queues, which bring messages and consumers together. What they
-// need is in state.
+// classic implements the rules of classic and quorum queues, which deliver messages to consumers. All its data is in
+// state.
 type classic struct{ q *Queue }
 
 func (c classic) step(now int64, events []Event, out *effects) {
@@ -116,7 +115,7 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 	s.from = nil
 	switch {
 	case ev.from == nil:
-	case result == passed && ev.role == lettered: // it stays where it died before until it is safe where it goes now
+	case result == passed && ev.role == lettered: // its source keeps it until it is safe at the next destination
 		d := &out.dead[len(out.dead)-1]
 		d.from, d.arrived = from, q.passedOn(ev.from, ev.seq)
 	case result == coming:
@@ -131,7 +130,7 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 func (c classic) deadline() int64 { return c.q.state.deadline() }
 func (c classic) recover()        { c.q.state.recover() }
 func (c classic) logged() bool    { return c.q.state.shelf != nil }
-func (classic) glance(*glance)    {} // state has said it all
+func (classic) glance(*glance)    {} // nothing to add
 
 func (c classic) purge(done func(error)) int {
 	n := c.q.state.purge()
@@ -140,7 +139,7 @@ func (c classic) purge(done func(error)) int {
 	return n
 }
 
-// Dead letters that are on their way stay in the log until they are safe, and state has the log.
+// These have nothing to do: dead letters in flight stay in the log until they are safe, and state manages the log.
 func (classic) land()       {}
 func (classic) cease(int64) {}
 func (classic) drop()       {}

@@ -18,7 +18,7 @@ import (
 //
 //	queue [q] ttl=20ms expires=1s max-length=2 max-bytes=9 overflow=reject-publish dlx= dlkey=k delivery-limit=2
 //	    priorities=9 single quorum expire-anywhere    makes a queue
-//	    retry=failed,returned,10ms,25ms,x2    which messages that come back wait, how long first and at most, and how it grows
+//	    retry=failed,returned,10ms,25ms,x2    which requeues wait; first and longest delay; growth factor
 //	set [q] ...                      changes its settings: those not named are as if never given
 //	consume tag [queue=q] [session=tag] [prefetch=2] [no-ack] [exclusive] [priority=1]
 //	cancel tag; leave session; recover session
@@ -37,8 +37,8 @@ func TestScripts(t *testing.T) { runScripts(t, false) }
 // The same with every queue served by another node. What two nodes do at the same time has no order.
 func TestScriptsFromElsewhere(t *testing.T) { runScripts(t, true) }
 
-// otherwise are the scenarios that end otherwise from elsewhere: some deliveries are on their way when a client
-// becomes slow, or a shared prefetch is used up.
+// otherwise lists the scenarios whose result differs if another node serves the queue: some deliveries are in flight
+// when a client becomes slow, or a shared prefetch is used up.
 var otherwise = []string{"A slow client goes on where it stood.", "Acknowledging does not make a slow client faster.",
 	"A consumer that left does not mind that its session has room again.", "Consumers of one session can share a prefetch."}
 

@@ -5,48 +5,49 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A Session is a channel as a queue sees it. The queue's runner calls it; its methods take a lock for a moment at most,
-// never block, and never call the queue back.
+// A Session is a queue's interface to a channel. The queue's runner calls its methods. They hold a lock only briefly,
+// never block, and never call back into the queue.
 type Session interface {
-	// Deliver passes a batch on to c's client. The messages are borrowed: what Deliver keeps it copies or retains.
+	// Deliver sends a batch to c's client. The messages are borrowed: Deliver must copy or retain those that it keeps.
 	Deliver(c *Consumer, batch []Delivery)
-	// Got passes on the answer to a basic.get; ready is the number of messages that remain.
+	// Got sends the answer to a basic.get; ready is the number of messages that remain.
 	Got(d Delivery, noAck bool, ready int)
-	// Room returns how many bytes may be delivered to c in this batch before asking again. Zero: none now; the
-	// session will resume the queue when there is room.
+	// Room returns how many bytes may be delivered to c in this batch before the next call of Room. If it returns zero,
+	// the session resumes the queue when there is room again.
 	Room(c *Consumer) int
-	// Acquire takes a place of the prefetch that the session's consumers share. False: none is free; the session will
-	// resume the queue when there is one.
+	// Acquire reserves one place in the prefetch limit that the session's consumers share. If none is free it returns
+	// false, and the session resumes the queue when there is one.
 	Acquire(c *Consumer) bool
-	// Release gives back places for which there is no delivery.
+	// Release frees reserved places that no delivery has used.
 	Release(c *Consumer, places int)
-	// Cancelled says that the queue is gone from under c.
+	// Cancelled reports that the queue has cancelled c, for example because it was deleted.
 	Cancelled(c *Consumer)
 }
 
-// A Publisher is a channel in confirm mode as a queue sees it.
+// A Publisher is a queue's interface to a channel in confirm mode.
 type Publisher interface {
-	// Confirmed says for each publish number whether the queue has taken the message (or has done with it) or
-	// refused it. seqs is borrowed.
+	// Confirmed reports the outcome of the publishes numbered seqs. ok is true if the queue has accepted the messages
+	// (they may be settled already), and false if it has refused them. seqs is borrowed.
 	Confirmed(seqs []uint64, ok bool)
 }
 
 // A Mover is the Publisher of a message that comes from another queue.
 type Mover interface {
 	Publisher
-	// Origin is what the message takes the place of on disk; nil if that is nothing, or it goes to several queues.
+	// Origin returns the record on disk that the message replaces; nil if there is none, or if the message goes to
+	// several queues.
 	Origin() *store.Origin
 }
 
-// A Carrier is the Publisher of messages that are moved by hand.
+// A Carrier is the Publisher of messages that an operator moves.
 type Carrier interface {
 	Publisher
-	// OriginOf is what the publish of that number takes the place of on disk; nil if that is nothing, or it
-	// goes to several queues.
+	// OriginOf returns the record on disk that publish seq replaces; nil if there is none, or if the message goes to
+	// several queues.
 	OriginOf(seq uint64) *store.Origin
 }
 
-// A Handle names an unacknowledged delivery to the queue that made it, until it is settled.
+// A Handle identifies an unacknowledged delivery within its queue, until it is settled.
 type Handle struct {
 	slot uint32
 	gen  uint32
@@ -59,19 +60,19 @@ type Delivery struct {
 	Queue       *Queue
 	Redelivered bool
 
-	release bool // the queue releases Message once the session has had it
+	release bool // the queue releases Message after passing it to the session
 }
 
-// A Consumer takes deliveries from one queue. The session makes it; the fields below the line are the queue's.
+// A Consumer receives deliveries from one queue. The session creates it; the unexported fields belong to the queue.
 type Consumer struct {
 	Session   Session
 	Tag       string
 	NoAck     bool
 	Exclusive bool
-	Prefetch  int   // unacknowledged deliveries; 0: no limit
+	Prefetch  int   // limit on unacknowledged deliveries; 0: none
 	Priority  int32 // x-priority: higher ones are served first
 	Args      amqp.Table
-	// Data is the session's own.
+	// Data is for the session's own use.
 	Data any
 
 	// owned by the queue's runner
@@ -82,12 +83,12 @@ type Consumer struct {
 	unacked int
 	room    int // bytes that this batch may still deliver without asking the session
 	batch   []Delivery
-	blocked bool // takes no turns: its prefetch is used up, or it is starved
-	starved bool // its session had no room or no place for it
+	blocked bool // gets no turns: its prefetch is used up, or it is starved
+	starved bool // its session had no room or no prefetch place for it
 	gone    bool // it was cancelled
-	ready   bool // is in a ring of ready consumers
+	ready   bool // it is in its group's list of ready consumers
 	next    *Consumer
-	far     *far // if c and the queue are on different nodes
+	far     *far // nil unless c's client and the queue are on different nodes
 }
 
 // Queue returns the queue that c consumes from.

@@ -8,21 +8,21 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// A shelf is a queue's log, with the messages of all priorities, and the confirms and settlements that depend
-// on it.
+// A shelf is a queue's log, which has the messages of all priorities, together with the confirms and settlements that
+// depend on it.
 type shelf struct {
 	log      Log
 	levels   levels // of the messages in cold parts; nil if the queue has no priorities
 	pending  pendingConfirms
 	appended bool // the log has something to submit
 
-	settleFrom, settleTo uint64 // a run of settled messages that the log does not know of yet; none if settleTo is 0
+	settleFrom, settleTo uint64 // range of settled messages not yet passed to the log; none if settleTo is 0
 
-	out, outLogged uint64 // highest number that was delivered after a wait, and the one that the log knows of
+	out, outLogged uint64 // highest number delivered after a wait, and the highest passed to the log
 	seen           uint64 // highest number that may have been delivered before a restart
 }
 
-// done settles message seq in the log, with its neighbours if they follow.
+// done settles message seq. Consecutive numbers are collected and passed to the log as one range, see flushSettled.
 func (sh *shelf) done(seq uint64) {
 	if sh.settleTo != 0 && seq == sh.settleTo+1 {
 		sh.settleTo = seq
@@ -46,8 +46,8 @@ func (sh *shelf) settle(from, to uint64) {
 	sh.appended = true
 }
 
-// origin names a message in the log, for one in another queue that takes its place; nil while it may not be on
-// disk yet.
+// origin returns a reference to a message in the log, for a message in another queue that replaces it. It returns nil
+// if the message may not be on disk yet.
 func (sh *shelf) origin(seq uint64) *store.Origin {
 	if seq > sh.pending.safe {
 		return nil
@@ -56,18 +56,18 @@ func (sh *shelf) origin(seq uint64) *store.Origin {
 	return &o
 }
 
-// A cold part is the ready messages of a level that are behind those in memory: of them only the extent is known here,
-// the messages are in the log, in order. While there is a cold part new messages join it; when the hot part runs low,
-// the beginning of the cold part is read.
+// A cold part is the tail of a level's ready messages that is on disk only. The queue keeps only its extent; the
+// messages are in the log, in order. While there is a cold part, new messages are appended to it. When the hot part
+// runs low, the beginning of the cold part is read.
 type cold struct {
 	extent
-	tallied amount // the part that the queue's sums include
-	expires bool   // something in it may expire
-	reading *read  // the read under way; nil if there is none whose result still counts
+	tallied amount // the amount that the queue's totals include
+	expires bool   // some of its messages may expire
+	reading *read  // the read in progress; nil if there is none, or if its result is obsolete
 
-	// away are messages between the ends that do not belong to the cold part any more, though the log still has them:
-	// their dead letters are on their way. With their sizes. What is settled while something is being read is taken out
-	// after that.
+	// detached holds the body sizes of messages within the extent that have left the cold part but are still in the
+	// log: they are lent, or their dead letters are in flight. A message that is settled during a read is listed in
+	// landed, and removed from detached after the read.
 	detached map[uint64]int
 	landed   []uint64
 }
@@ -92,15 +92,15 @@ func (a *amount) change(from, to amount) {
 	a.persistent.bytes += to.persistent.bytes - from.persistent.bytes
 }
 
-// A read is a part of a cold part on its way into memory.
+// A read is a request to load messages of a cold part into memory.
 type read struct {
-	due []uint64 // numbers of messages whose time is up, which are to be dropped; nil: the beginning, for consumers
+	due []uint64 // numbers of expired messages to drop; nil: read the beginning, for consumers
 }
 
-// holds reports whether message seq, which is of the same level, is in the cold part if it is ready at all.
+// holds reports whether seq is within the extent. A ready message of the same level is then in the cold part.
 func (c *cold) holds(seq uint64) bool { return c != nil && seq >= c.first && seq <= c.last }
 
-// count counts a message n times. One that is new must be the last.
+// count adds a message to the amount n times; n may be negative. A new message must be the last one.
 func (c *cold) count(it *item, m *amqp.Message, n int) {
 	c.n += n
 	c.bytes += int64(n * m.Size)
@@ -108,7 +108,7 @@ func (c *cold) count(it *item, m *amqp.Message, n int) {
 	c.expires = c.expires || it.expires != 0
 }
 
-// detach notes that a message between the ends is not of the cold part any more, and is settled later.
+// detach records that a message within the extent has left the cold part, and will be settled later.
 func (c *cold) detach(it *item) {
 	if c.detached == nil {
 		c.detached = make(map[uint64]int)
@@ -116,7 +116,7 @@ func (c *cold) detach(it *item) {
 	c.detached[it.seq] = it.msg.Size
 }
 
-// settled notes that message seq, which may be away, is settled.
+// settled records that message seq, which may be detached, is settled.
 func (c *cold) settled(seq uint64) {
 	if c == nil || c.detached == nil {
 		return
@@ -128,7 +128,7 @@ func (c *cold) settled(seq uint64) {
 	}
 }
 
-// unread ends the read under way: its result does not count any more.
+// unread ends the read in progress. A result that arrives later is discarded.
 func (c *cold) unread() {
 	c.reading = nil
 	for _, seq := range c.landed {
@@ -137,7 +137,8 @@ func (c *cold) unread() {
 	c.landed = nil
 }
 
-// runs calls yield for the numbers from from to to of a level's messages, as runs of which some may be away or settled.
+// runs calls yield for each range of a level's message numbers within [from, to]. A range may include detached or
+// settled messages.
 func (sh *shelf) runs(level uint8, from, to uint64, yield func(from, to uint64)) {
 	if sh.levels == nil {
 		yield(from, to)
@@ -149,7 +150,7 @@ func (sh *shelf) runs(level uint8, from, to uint64, yield func(from, to uint64))
 	})
 }
 
-// live returns how many messages of the cold part of a level there are from from to to.
+// live returns how many messages the cold part of a level has in the range [from, to].
 func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
 	if sh.levels == nil {
 		n, _ = sh.log.Count(from, to)
@@ -164,7 +165,7 @@ func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
 	return n
 }
 
-// recount finds out what is left of the cold part of a level when some of it did not get to the disk.
+// recount recomputes the amount of a level's cold part after some of its messages could not be written.
 func (sh *shelf) recount(level uint8, c *cold) {
 	sh.flushSettled()
 	c.unread()
@@ -214,13 +215,13 @@ func (sh *shelf) purge(level uint8, c *cold) {
 	c.n = 0
 }
 
-// read reads the first messages of the cold part of a level from from to to, as Log.Read does.
+// read reads the first messages of a level's cold part in the range [from, to], as Log.Read does.
 func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	if sh.levels == nil {
 		sh.log.Read(from, to, maxBytes, done)
 		return
 	}
-	most := min(fetchMax, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as have maxBytes
+	most := min(fetchMax, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as fit in maxBytes
 	seqs := make([]uint64, 0, most)
 	sh.levels.runs(level, from, to, func(from, to uint64) bool {
 		for ; from <= to && len(seqs) < most; from++ {

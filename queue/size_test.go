@@ -6,15 +6,15 @@ import (
 	"unsafe"
 )
 
-// A broker may have very many queues that do nothing. What one takes is mostly this; the allocator rounds it up
-// to 288 bytes.
+// A broker may have very many idle queues. This struct is most of their memory; the allocator rounds it up to 288
+// bytes.
 func TestIdleQueueIsSmall(t *testing.T) {
 	if size := unsafe.Sizeof(Queue{}); size > 288 {
 		t.Errorf("a Queue has %d bytes", size)
 	}
 }
 
-// A queue that is not used any more has as much as one that never was, and what such queues share is as it was.
+// A queue that is no longer used takes as much memory as one that never was, and the shared empty state is unchanged.
 func TestIdleQueuesShareOne(t *testing.T) {
 	q := New(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
 	s := &benchSession{q: q}

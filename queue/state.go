@@ -8,11 +8,11 @@ import (
 	"github.com/warrenmq/warren/internal/trace"
 )
 
-// state is a queue's rules: pure, but for the sessions that it asks whether they have room. Times are Unix
-// milliseconds.
+// state is a queue's data, and its methods are the rules. They are pure, except that they ask sessions for room. Times
+// are Unix milliseconds.
 type state struct {
 	cfg     *Config
-	set     *Settings // not changed but replaced; shared by queues that have none
+	set     *Settings // replaced, never changed; shared by queues that have none
 	history *history  // nil until the queue is used
 	depot   *depot
 	shelf   *shelf   // nil until the queue has used its log
@@ -20,45 +20,45 @@ type state struct {
 	*live
 
 	seq      uint64
-	lastUsed int64  // when a consumer left, a get or a declare came last
-	gen      uint32 // of the newest delivery, while live is nothing
+	lastUsed int64  // time of the last cancel, get or declare
+	gen      uint32 // saves unacked.gen while live is the shared nothing
 	term     uint32 // changes whenever the node begins to serve the queue
-	final    phase  // deleted or stopped, once the queue is; idle before
-	halted   bool   // nothing comes in or goes out any more, see Queue.Halt
+	final    phase  // deleted or stopped once the queue has ended; idle before
+	halted   bool   // no more messages are accepted or delivered, see Queue.Halt
 }
 
 // closed reports whether the queue is deleted or stopped.
 func (s *state) closed() bool { return s.final != idle }
 
-// fresh returns the state of a queue that has nothing and that nobody uses.
+// fresh returns the state of an empty, unused queue.
 func fresh(cfg *Config, set Settings) state {
 	return state{cfg: cfg, set: set.keep(), depot: &nowhere, live: nothing, lastUsed: time.Now().UnixMilli()}
 }
 
-// notes are what a queue knows of its own past.
+// history is the data behind a queue's statistics.
 type history struct {
 	counters Counters
 	arrivals []arrival
 
-	openSince int64         // Unix milliseconds since when a consumer could take a message; 0: none could
-	openFor   time.Duration // how long one could before that
+	openSince int64         // Unix milliseconds since when some consumer can take a message; 0: none can
+	openFor   time.Duration // total length of earlier such periods
 }
 
-// String names the queue as reply texts do.
+// String returns the queue's name in the form used in reply texts.
 func (c *Config) String() string { return fmt.Sprintf("queue '%s' in vhost '%s'", c.Name, c.VHost) }
 
-// An outcome is the fate of a publish.
+// An outcome is the immediate result of a publish.
 type outcome uint8
 
 const (
 	accepted outcome = iota
 	refused          // the queue is full
-	pending          // taken, and to be confirmed when the message is on disk
-	coming           // in the log: it is taken, and confirmed, when it is committed
-	passed           // refused, and the last dead letter
+	pending          // accepted; confirmed when the message is on disk
+	coming           // in the log; accepted and confirmed when it is committed
+	passed           // refused, and appended to effects.dead as a dead letter
 )
 
-// publish takes in a message that is borrowed from the publisher.
+// publish handles a new message. m is borrowed from the publisher.
 func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	s.count().Published++
 	if s.dirty {
@@ -75,7 +75,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	}
 	s.seq++
 	it := item{msg: m, seq: s.seq, expires: s.expiry(now, m), level: s.ready.level(m.Priority)}
-	if s.redone { // a branch costs less than storing it each time
+	if s.redone { // a branch is cheaper than an unconditional store
 		it.redeliver = true
 	}
 	if s.disk.committed {
@@ -125,8 +125,8 @@ func (s *state) enqueue(now int64, it *item) {
 	s.willExpire(now, it)
 }
 
-// send delivers it to c. held says that the queue holds a reference to the message, which a delivery that needs no
-// acknowledgement gives up.
+// send delivers an item to c. held is true if the queue holds a reference to the message; a delivery that needs no
+// acknowledgement releases that reference.
 func (s *state) send(c *Consumer, it *item, held bool, out *effects) {
 	if len(c.batch) == 0 {
 		out.touched = append(out.touched, c)
@@ -151,8 +151,8 @@ func (s *state) send(c *Consumer, it *item, held bool, out *effects) {
 	s.consumers.enter(c)
 }
 
-// deliver makes d, which is zero, what a session gets of it. last says that the queue keeps nothing of it. If the queue
-// counts, the client is told how often the message came back.
+// deliver fills the zero Delivery d from an item. last is true if the queue's reference ends with this delivery. If the
+// queue counts deliveries, the message gets the header x-delivery-count.
 func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	d.Message, d.Queue, d.Redelivered, d.release = it.msg, q, it.redeliver, last
 	if it.redeliver {
@@ -168,13 +168,13 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	}
 }
 
-// deliverOverhead is about what framing adds to a delivery, bytes.
+// deliverOverhead is the approximate size of a delivery's framing, in bytes.
 const deliverOverhead = 64
 
-// pump brings waiting messages and consumers together.
+// pump delivers ready messages to consumers that can take them.
 func (s *state) pump(now int64, out *effects) {
 	s.dirty = false
-	s.trim(out) // messages that came back may be over a limit, and are dropped even if a consumer waits, as in RabbitMQ
+	s.trim(out) // requeued messages over a limit are dropped even if a consumer waits, as in RabbitMQ
 	var it item
 	for p := s.ready.peek(); p != nil; p = s.ready.peek() {
 		if p.expires != 0 && p.expires <= now {
@@ -199,19 +199,19 @@ func (s *state) pump(now int64, out *effects) {
 	}
 }
 
-// overflows reports whether m is over a limit.
+// overflows reports whether adding m would exceed a length limit.
 func (s *state) overflows(m *amqp.Message) bool {
 	return s.set.MaxLength >= 0 && int64(s.total()+s.incoming.len())+1 > s.set.MaxLength ||
 		s.set.MaxBytes >= 0 && s.totalBytes()+s.incoming.bytes+int64(m.Size) > s.set.MaxBytes
 }
 
-// over reports whether there are more messages than a limit allows.
+// over reports whether the queue exceeds a length limit and has to drop messages from its head.
 func (s *state) over() bool {
 	return s.set.Overflow == DropHead && (s.set.MaxLength >= 0 && int64(s.total()) > s.set.MaxLength ||
 		s.set.MaxBytes >= 0 && s.totalBytes() > s.set.MaxBytes)
 }
 
-// trim drops messages from the head until the rest is within the limits, if that is how the queue keeps them.
+// trim drops messages from the head until the queue is within its limits, if its overflow mode is DropHead.
 func (s *state) trim(out *effects) {
 	for s.over() && s.ready.peek() != nil {
 		var it item
@@ -220,7 +220,8 @@ func (s *state) trim(out *effects) {
 	}
 }
 
-// drop lets go of an item and dead-letters it. In a halted queue it stays in the log.
+// drop removes an item, and dead-letters it if the queue has a dead-letter exchange. In a halted queue the message
+// stays in the log.
 func (s *state) drop(it item, why Reason, out *effects) {
 	if s.halted {
 		it.msg.Release(1)
@@ -244,11 +245,11 @@ type verdict uint8
 const (
 	acked verdict = iota
 	rejected
-	failed   // to be delivered again: a consumer could not deal with it
-	returned // the same, but it did not try, or does not say so
-	moved    // it is in another queue now, see Loan
-	unmoved  // it was out, but not at a client
-	void     // nothing happens: the delivery is from before the node served the queue
+	failed   // requeue: a consumer failed to process it
+	returned // requeue, without an indication of failure
+	moved    // lent, and now in another queue, see Loan
+	unmoved  // lent and put back; no client has had it
+	void     // no effect: the delivery is from before this node served the queue
 )
 
 // settle ends a delivery. It does nothing if h was settled before.
@@ -288,27 +289,27 @@ func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
 	s.forget(d.member)
 }
 
-// tooOften reports whether a message that came back n times is not to be delivered again.
+// tooOften reports whether a message that was requeued n times exceeds the delivery limit.
 func (s *state) tooOften(n uint32) bool {
 	return s.set.DeliveryLimit >= 0 && int64(n) > s.set.DeliveryLimit
 }
 
-// ended reports whether a message from before the node served the queue was tried as often as it may be: with
-// the last try a node ended, and nobody dropped the message.
+// ended reports whether a recovered message has exceeded the delivery limit. That happens if a node failed during the
+// last attempt, and so could not drop the message.
 func (s *state) ended(it *item) bool {
 	return s.tooOften(it.deliveries) && it.logged && it.seq <= s.shelf.seen
 }
 
-// try has the log count a delivery as failed from its beginning, if the queue has a limit: a message that ends
-// the node's process comes back to nobody here, and must not be tried for ever.
+// try counts a delivery as failed in the log as soon as it starts, if the queue has a delivery limit. A message that
+// crashes the node is never requeued, and would otherwise be tried forever.
 func (s *state) try(it *item) {
 	if s.set.DeliveryLimit >= 0 {
 		s.setDeliveries(it, it.deliveries+1)
 	}
 }
 
-// takeBackTries has the log forget the deliveries that are under way: they end because the node stops, or
-// because another one is to serve the queue, and not for what is in the messages.
+// takeBackTries undoes try for all unacknowledged deliveries. They end because the node stops or another one takes over
+// the queue, which is not the fault of the messages.
 func (s *state) takeBackTries(int64) {
 	if s.set.DeliveryLimit < 0 {
 		return
@@ -324,7 +325,7 @@ func (s *state) takeBackTries(int64) {
 	}
 }
 
-// setDeliveries says to the log how often a message came back.
+// setDeliveries records in the log how often a message was requeued.
 func (s *state) setDeliveries(it *item, n uint32) {
 	if it.logged {
 		s.shelf.log.SetDeliveries(it.seq, n)
@@ -332,7 +333,7 @@ func (s *state) setDeliveries(it *item, n uint32) {
 	}
 }
 
-// giveBack makes an item ready again, in its old place, at once or after a while.
+// giveBack requeues an item at its old position, at once or after the retry delay.
 func (s *state) giveBack(now int64, it item, why verdict) {
 	it.deliveries++
 	it.redeliver = true
@@ -344,14 +345,14 @@ func (s *state) giveBack(now int64, it item, why verdict) {
 	s.restore(now, it)
 }
 
-// restore puts an item back in its old place.
+// restore puts an item back at its old position.
 func (s *state) restore(now int64, it item) {
 	s.ready.restore(it)
 	s.willExpire(now, &it)
 	s.dirty = true
 }
 
-// finish is called after each batch: whatever the events left to do is done.
+// finish completes the work that the events of a batch have left. It is called after each batch.
 func (s *state) finish(now int64, q *Queue, out *effects) {
 	if s.halted {
 		return
@@ -386,7 +387,8 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 	}
 }
 
-// get takes the first message for basic.get. If that has to be read or claimed first it returns what to wait for.
+// get delivers the first message for basic.get. If that message has to be read or claimed first, get returns a channel
+// to wait for before trying again.
 func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects) (got bool, later <-chan struct{}) {
 	s.lastUsed, s.disk.gets = now, true
 	s.pump(now, out)
@@ -425,7 +427,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 	return false, nil
 }
 
-// purge drops all messages that no consumer has and returns how many they were.
+// purge drops all messages that no consumer has, and returns their number.
 func (s *state) purge() int {
 	n := s.total() + s.purgeRetries()
 	for l := range s.ready.levels {
@@ -439,7 +441,7 @@ func (s *state) purge() int {
 	return n
 }
 
-// empty drops what is ready and in memory, and calls f for each message.
+// empty drops the ready messages in memory, and calls f for each.
 func (s *state) empty(f func(*item)) {
 	var it item
 	for s.ready.n > 0 {
@@ -450,7 +452,7 @@ func (s *state) empty(f func(*item)) {
 	s.times = nil
 }
 
-// leaveLog forgets what is on disk only.
+// leaveLog forgets the cold parts. Their messages stay in the log.
 func (s *state) leaveLog() {
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {
@@ -460,15 +462,15 @@ func (s *state) leaveLog() {
 	}
 }
 
-// clear forgets the log, which is dropped or somebody else's by now.
+// clear detaches the queue from its log, which has been dropped or handed over.
 func (s *state) clear() {
 	s.depot.cache.Add(-s.disk.counted)
 	s.wake()
 	s.disk, s.depot, s.shelf = disk{}, &nowhere, nil
 }
 
-// close drops everything and returns the consumers, which are to be told. The log is dropped as a whole: that
-// does not take longer for a deep queue.
+// close drops everything, and returns the consumers for the caller to notify. The log is dropped as a whole, so a deep
+// queue takes no longer.
 func (s *state) close() []*Consumer {
 	s.dropRetries()
 	s.strays = nil

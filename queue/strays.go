@@ -6,37 +6,36 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// strays are messages that died and whose dead letters could not be kept where they went, mostly because nobody
-// served a queue there for a while. Their letters are sent again, in the order in which they failed: all of
-// them in one round, and after a pause those that have failed once more. The messages are in the log; here are
-// only their numbers.
+// strays are dead messages whose letters a destination could not store, usually because no node served that queue for a
+// while. The letters are sent again in rounds, in the order in which they failed: a round sends all of them, and after
+// a pause the next round sends those that failed again. The messages are in the log; only their numbers are here.
 //
-// After a restart of the node, or when another one serves the queue, they are ready again.
+// After a restart of the node, or a change of the serving node, they are ready messages again.
 type strays struct {
 	failed []stray // to be sent in the next round
 	round  []stray // to be sent in this one
-	flying int     // those at the head of round that are being read, and then those that are on their way
-	at     int64   // when the next round begins; 0: not before this one is over
-	pause  int64   // until the next one, milliseconds
+	flying int     // entries at the head of round that are being read; after the read, letters in flight
+	at     int64   // start of the next round, Unix milliseconds; 0: not scheduled until this one is over
+	pause  int64   // milliseconds before the next round
 }
 
 type stray struct {
 	seq uint64
-	why uint8 // as Reason.Index says it
+	why uint8 // reason, as Reason.Index
 }
 
 const (
-	strayFirst = 1_000 // milliseconds before the first round; each pause after that is twice as long,
+	strayFirst = 1_000 // milliseconds before the first round; each later pause doubles, up to strayLast
 	strayLast  = 32_000
 )
 
-// landed is called when it is known what became of a dead letter whose message is in the log.
+// landed handles the outcome of a dead letter whose message is in the log.
 func (s *state) landed(ev *Event) {
 	if ev.again {
 		s.strays.flying--
 	}
 	if ev.kind == kindArrived {
-		level, _ := s.coldLevel(ev.seq) // it may be away from there
+		level, _ := s.coldLevel(ev.seq) // it may be detached from a cold part
 		s.done(&item{seq: ev.seq, level: level, logged: true})
 		return
 	}
@@ -46,8 +45,8 @@ func (s *state) landed(ev *Event) {
 	s.strays.failed = append(s.strays.failed, stray{ev.seq, ev.why})
 }
 
-// resend has the next dead letters sent again, if it is time for that and none is on its way: so not much of
-// them is in memory at once.
+// resend starts sending the next strays again, if they are due and none is in flight. The second condition limits how
+// many are in memory at once.
 func (s *state) resend(now int64, q *Queue) {
 	x := s.strays
 	if x == nil || x.flying > 0 {
@@ -81,8 +80,8 @@ func (s *state) resend(now int64, q *Queue) {
 	})
 }
 
-// readBack has messages read that are in the log and not ready, and sorts their numbers. use takes them over
-// from the runner, or returns false if nobody wants them any more.
+// readBack starts reading messages that are in the log but not ready. It sorts seqs. use is called on the runner; it
+// takes over the messages' references, or returns false if they are no longer needed.
 func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []store.Message) bool) {
 	slices.Sort(seqs)
 	s.shelf.flushSettled() // or settled messages would be read
@@ -99,13 +98,13 @@ func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []sto
 	})
 }
 
-// resendRead sends the dead letters of the messages that were read. Numbers that are not in list, but before
-// its end, are of messages that the disk did not take.
+// resendRead sends the dead letters of the messages that were read. A requested number that is missing before the end
+// of list belongs to a message that could not be written.
 func (s *state) resendRead(list []store.Message, q *Queue) {
 	x, out, lost := s.strays, &q.work.out, 0
 	asked := x.round[:x.flying]
 	x.flying = 0
-	var later []stray // there was more than is read at once
+	var later []stray // those that did not fit in this read
 	for _, one := range asked {
 		i, ok := find(list, one.seq)
 		if !ok {
@@ -119,7 +118,7 @@ func (s *state) resendRead(list []store.Message, q *Queue) {
 			lost++
 			continue
 		}
-		if !s.set.DeadLetter { // any more
+		if !s.set.DeadLetter { // the dead-letter exchange was removed meanwhile
 			it.msg.Release(1)
 			s.done(&it)
 			continue

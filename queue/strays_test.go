@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A dead letter that could not be kept where it went is sent again after a while, and those of one round in
-// their old order.
+// A dead letter that its destination could not store is sent again after a while. The letters of one round keep their
+// order.
 func TestDeadLetterIsSentAgain(t *testing.T) {
 	set := NoSettings()
 	set.DeadLetter, set.DLX = true, "dlx"

@@ -5,19 +5,19 @@ import (
 	"math/bits"
 )
 
-// A timeline holds the numbers of messages by the time at which something is due for them. Times are Unix milliseconds.
+// A timeline orders message numbers by due time. Times are Unix milliseconds.
 //
-// Messages due within the second are in a heap. All others wait in slots, packed into some four bytes a
-// message: 64 slots of a second, 64 of a minute, and so on, each level 64 times as wide as the one below. When
-// a slot's time has come it is spread over the level below. So adding a message costs the same however many
-// there are, and a message is touched once for each level that it passes. A heap of all, the road not taken, is
-// four times as large, and hops through all of it.
+// It is a hierarchical timing wheel. Messages due within the second are in a heap. All others are in slots, packed into
+// about four bytes each: 64 slots of a second, 64 of a minute, and so on, each level 64 times as wide as the one below.
+// When a slot's time has come, its entries are spread over the level below. So adding a message takes constant time,
+// and a message is touched once for each level that it passes. The alternative, one heap of all messages, is four times
+// as large and accesses its memory at random.
 type timeline struct {
 	n    int
-	base int64 // a multiple of slotWidth; soon has what is due before base+slotWidth
+	base int64 // a multiple of slotWidth; soon has the entries due before base+slotWidth
 	soon []due // a heap
 	used [timeLevels]uint64
-	wide [timeLevels]*[64]slot // nil while nothing is in them, as used says
+	wide [timeLevels]*[64]slot // nil for a level whose bits in used are all 0
 }
 
 // due is a message's number and its time.
@@ -26,7 +26,7 @@ type due struct {
 	seq uint64
 }
 
-// A slot holds entries as differences, at and seq in turn, each to the entry before.
+// A slot holds delta-encoded entries: for each, the differences of at and seq to the previous entry.
 type slot struct {
 	packed []byte
 	last   due
@@ -42,7 +42,7 @@ const (
 
 func (a due) before(b due) bool { return a.at < b.at || a.at == b.at && a.seq < b.seq }
 
-// add puts in a message. now is the present time, or an earlier one.
+// add inserts an entry. now is the current time, or an earlier one.
 func (t *timeline) add(now int64, d due) {
 	if t.n == 0 {
 		t.base = min(now, d.at) &^ (slotWidth - 1)
@@ -57,7 +57,7 @@ func (t *timeline) put(d due) {
 		t.push(d)
 		return
 	}
-	// The highest digit in which the time differs from base says the level, and its value the slot.
+	// The highest digit in which the time differs from base selects the level, and its value selects the slot.
 	level := (bits.Len64(uint64(d.at^t.base)>>slotBits) - 1) / levelBits
 	i := d.at >> (slotBits + levelBits*level) & (1<<levelBits - 1)
 	if t.wide[level] == nil {
@@ -70,7 +70,7 @@ func (t *timeline) put(d due) {
 	t.used[level] |= 1 << i
 }
 
-// next returns when to call pop again: not after the first message is due. It is 0 if there is none.
+// next returns when to call peek again, which is no later than the first due time; 0 if the timeline is empty.
 func (t *timeline) next() int64 {
 	if len(t.soon) > 0 {
 		return t.soon[0].at
@@ -81,7 +81,7 @@ func (t *timeline) next() int64 {
 	return 0
 }
 
-// first returns the first slot that holds something, level -1 if none does.
+// first returns the first slot that is not empty; level is -1 if there is none.
 func (t *timeline) first() (level, i int) {
 	for level, used := range t.used {
 		if used != 0 {
@@ -91,7 +91,7 @@ func (t *timeline) first() (level, i int) {
 	return -1, 0
 }
 
-// begins returns when the time of a slot begins.
+// begins returns the start time of a slot.
 func (t *timeline) begins(level, i int) int64 {
 	shift := slotBits + levelBits*level
 	return t.base>>(shift+levelBits)<<(shift+levelBits) | int64(i)<<shift
@@ -109,7 +109,7 @@ func (t *timeline) peek(now int64) (d due, ok bool) {
 	return t.soon[0], t.soon[0].at <= now
 }
 
-// open spreads the first slot over what is below it.
+// open spreads the entries of the first slot over the lower levels and the heap.
 func (t *timeline) open(level, i int) {
 	t.base = t.begins(level, i)
 	s := t.wide[level][i]
@@ -120,7 +120,7 @@ func (t *timeline) open(level, i int) {
 	s.each(t.put)
 }
 
-// each calls f for every entry, in the order in which they came.
+// each calls f for every entry, in order of insertion.
 func (s *slot) each(f func(due)) {
 	var d due
 	for b := s.packed; len(b) > 0; {
@@ -148,7 +148,7 @@ func (t *timeline) each(f func(due)) {
 	}
 }
 
-// pop takes out what peek has returned.
+// pop removes the entry that peek has returned.
 func (t *timeline) pop() {
 	h := t.soon
 	last := len(h) - 1

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A timeline gives back what a sorted list would, whatever came in between, and says in time when to look.
+// A timeline behaves like a sorted list under any operations, and next is never too late.
 func TestTimeline(t *testing.T) {
 	const hour = 3600_000
 	for seed := range uint64(10) {

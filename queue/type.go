@@ -1,6 +1,7 @@
 package queue
 
-// A Type is what x-queue-type says of a queue. All that depends on it is in the table types, or asked of it by name.
+// A Type is a queue's x-queue-type. Code that depends on it uses the table types, or tests for a particular type by its
+// name.
 type Type uint8
 
 // The types of queues.
@@ -8,7 +9,7 @@ const (
 	Classic Type = iota
 	Quorum
 
-	Types = 2 // how many there are
+	Types = 2 // number of types
 )
 
 var types = [Types]struct {
@@ -23,7 +24,7 @@ var types = [Types]struct {
 // rules returns the rules of a queue of the type.
 func (t Type) rules(q *Queue) rules { return classic{q} }
 
-// TypeNamed returns the type that x-queue-type calls name; ok is false if there is none.
+// TypeNamed returns the type with the given x-queue-type name; ok is false if there is none.
 func TypeNamed(name string) (t Type, ok bool) {
 	for i := range types {
 		if types[i].name == name {
@@ -33,7 +34,7 @@ func TypeNamed(name string) (t Type, ok bool) {
 	return Classic, false
 }
 
-// String returns the type's name, as x-queue-type has it.
+// String returns the type's name, as in x-queue-type.
 func (t Type) String() string { return types[t].name }
 
 // Module returns the type's name in events, metrics and error texts: that of RabbitMQ's module for it.

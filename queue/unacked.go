@@ -1,14 +1,14 @@
 package queue
 
-// unacked holds the deliveries that wait for an acknowledgement, in slots that are used again: a Handle is a
-// slot's number and a generation that tells its uses apart. Those of one session form a list, so that they can
-// be found when it ends.
+// unacked holds the unacknowledged deliveries in reusable slots. A Handle is a slot's number and a generation, which
+// distinguishes the uses of the slot. The deliveries of one session form a list, so that they can be found when it
+// ends.
 type unacked struct {
 	slots []delivery
 	free  uint32 // 1 + the first unused slot, 0 if there is none
 	gen   uint32 // of the newest delivery
 	n     int
-	bare  int // of them: deliveries whose message another node has, or somebody else by now
+	bare  int // part of n without a message: another node has it, or the delivery is void
 	bytes int64
 
 	persistent share
@@ -32,7 +32,8 @@ type member struct {
 	unacked   int
 }
 
-// add puts a delivery into a slot. One without a message is of another node, and called it.seq there.
+// add puts a delivery into a slot. An item without a message is another node's delivery, and it.seq is its number
+// there.
 func (u *unacked) add(it *item, m *member, c *Consumer) Handle {
 	if u.free == 0 {
 		u.slots = append(u.slots, delivery{})
@@ -62,16 +63,16 @@ func (u *unacked) add(it *item, m *member, c *Consumer) Handle {
 	return Handle{slot, gen}
 }
 
-const slotsFirst = 8 // slots that a queue keeps when nothing is held
+const slotsFirst = 8 // slots that an unused queue keeps
 
-// shrink gives memory back when nothing is held and nobody uses the queue.
+// shrink frees memory when there are no deliveries and the queue is unused.
 func (u *unacked) shrink() {
 	if len(u.slots) > slotsFirst {
 		u.slots, u.free = nil, 0
 	}
 }
 
-// take removes the delivery that h names; ok is false if it is settled already.
+// take removes the delivery identified by h; ok is false if it is settled already.
 func (u *unacked) take(h Handle) (d delivery, ok bool) {
 	if h.slot == 0 || int(h.slot) > len(u.slots) {
 		return d, false
@@ -116,12 +117,13 @@ func (u *unacked) handles(m *member) []Handle {
 	return out
 }
 
-// number returns h as other nodes know it.
+// number encodes h for other nodes.
 func (h Handle) number() uint64 { return uint64(h.gen)<<32 | uint64(h.slot) }
 
 func handleOf(number uint64) Handle { return Handle{slot: uint32(number), gen: uint32(number >> 32)} }
 
-// void has deliveries mean nothing any more, but that they count for their consumers until they are settled.
+// void invalidates all deliveries and releases their messages. They still count for their consumers' prefetch until
+// they are settled.
 func (u *unacked) void() {
 	for i := range u.slots {
 		d := &u.slots[i]

@@ -27,12 +27,12 @@ type world struct {
 
 	sessions map[string]*fakeSession
 	holding  bool
-	held     map[*Queue][]Event // what is to be submitted
+	held     map[*Queue][]Event // events to be submitted
 	tasks    sync.WaitGroup
 
 	seq uint64
 
-	mu     sync.Mutex // guards the fields below, of which the script reads the first two without: a timer may run a queue
+	mu     sync.Mutex // guards the fields below against timers; the script reads the first two without it
 	queues map[string]*Queue
 	given  []given // deliveries, by number less one
 	log    []string
@@ -276,8 +276,8 @@ func (w *world) see(m *amqp.Message) {
 	w.kept.see(m)
 }
 
-// A ledger notes the memory of messages, to tell whether it was released: the build tag checked fills released memory
-// with 0xDD. Memory that was used again and released again counts as released too.
+// A ledger records the memory of messages, to check that it was released: the build tag checked fills released memory
+// with 0xDD. Memory that was reused and released again counts as released too.
 type ledger struct{ headers map[*byte][]byte }
 
 func (l *ledger) see(m *amqp.Message) {
@@ -304,7 +304,7 @@ func (l *ledger) leaked() int {
 	return n
 }
 
-// A letter is what makes a message.
+// A letter describes a message to create.
 type letter struct {
 	body       string
 	exchange   string

@@ -1,8 +1,8 @@
-// Package logtest holds what every queue.Log must do, as one suite that the tests of each implementation run:
-// the disk log's (internal/store), the one's in memory (internal/store/ram), and the replicated one's
-// (mirror/replica). The last test has a whole queue run on the log.
+// Package logtest is a test suite for the contract of queue.Log. The tests of each implementation run it: the disk log
+// (internal/store), the log in memory (internal/store/ram), and the replicated log (mirror/replica). The last test runs
+// a whole queue on the log.
 //
-// A test that is about one implementation only, such as what its files survive, belongs to that one.
+// Tests for a single implementation, such as what its files survive, belong in its own package.
 package logtest
 
 import (
@@ -20,14 +20,14 @@ import (
 type Place struct {
 	// Open opens the log with the given number, for one queue.
 	Open func(id uint64) queue.Log
-	// Restart ends all logs and returns a place where they go on; nil if a restart forgets them.
+	// Restart closes all logs and returns a place to reopen them; nil if they do not survive a restart.
 	Restart func() Place
-	// Mirrored says that other nodes have the log too: it forgets no message because it is transient, and after
-	// a restart all may have been delivered.
+	// Mirrored is true if other nodes have the log too. Such a log keeps transient messages, and after a restart all
+	// messages may count as delivered.
 	Mirrored bool
 }
 
-// Run runs the suite. place makes an empty place that is cleaned up when its test ends; it is called for each test.
+// Run runs the suite. It calls place for each test to create an empty Place, which is cleaned up when that test ends.
 func Run(t *testing.T, place func(t *testing.T) Place) {
 	for _, test := range []struct {
 		name string
@@ -44,7 +44,7 @@ func Run(t *testing.T, place func(t *testing.T) Place) {
 	}
 }
 
-// A rig is a log under test with what is known of it.
+// A rig is a log under test with its expected state.
 type rig struct {
 	*testing.T
 	place Place
@@ -54,7 +54,7 @@ type rig struct {
 	kept  map[uint64]*memory // by number
 }
 
-// fates is the handler: it remembers what it is told.
+// fates is the log's handler. It records the reported outcomes.
 type fates struct {
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -78,7 +78,7 @@ func (f *fates) record(upTo uint64, failed bool) {
 func (f *fates) Durable(upTo uint64)         { f.record(upTo, false) }
 func (f *fates) Failed(upTo uint64, _ error) { f.record(upTo, true) }
 
-// wait returns when the log has said of the messages up to upTo what became of them.
+// wait waits until the log has reported the outcome of the messages up to upTo. ok is false if any message has failed.
 func (f *fates) wait(upTo uint64) (ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,7 +88,7 @@ func (f *fates) wait(upTo uint64) (ok bool) {
 	return !f.failed
 }
 
-// A memory is that of one message: its references are counted, and it is spoilt when the last is given back.
+// A memory holds the bytes of one message. It counts references, and clears the bytes when the last one is released.
 type memory struct {
 	mu   sync.Mutex
 	refs int32
@@ -99,7 +99,7 @@ func (m *memory) Retain(n int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.refs <= 0 {
-		panic("logtest: memory is retained that was given back")
+		panic("logtest: retain of released memory")
 	}
 	m.refs += n
 }
@@ -108,7 +108,7 @@ func (m *memory) Release(n int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.refs -= n; m.refs < 0 {
-		panic("logtest: memory is given back twice")
+		panic("logtest: double release of memory")
 	}
 	if m.refs == 0 {
 		clear(m.b)
@@ -121,7 +121,7 @@ func (m *memory) released() bool {
 	return m.refs == 0
 }
 
-// content is what message seq holds.
+// content returns the body of message seq.
 func content(seq uint64) []byte {
 	b := make([]byte, 8+seq*37%900)
 	binary.BigEndian.PutUint64(b, seq)
@@ -138,7 +138,7 @@ func expires(seq uint64) int64 {
 	return 0
 }
 
-// add appends the next message, some with a gap in the numbers before it, and returns its number.
+// add appends the next message and returns its number. It leaves occasional gaps in the numbers.
 func (r *rig) add() uint64 {
 	r.last++
 	if r.last%10 == 0 {
@@ -168,14 +168,14 @@ func (r *rig) addMany(n int) (seqs []uint64) {
 	return seqs
 }
 
-// submit does what a queue does: the runner does not wait, whoever publishes does.
+// submit submits the log's changes and waits if the log is behind, as a queue's publisher would.
 func (r *rig) submit() {
 	if slow := r.log.Submit(); slow != nil {
 		<-slow
 	}
 }
 
-// get reads and returns a copy of the messages, with their memory given back. Each is checked.
+// get reads messages, checks each, and returns copies without their memory, which it releases.
 func (r *rig) get(read func(done func([]store.Message, error))) (out []store.Message) {
 	r.Helper()
 	got := make(chan []store.Message, 1)
@@ -200,7 +200,7 @@ func (r *rig) get(read func(done func([]store.Message, error))) (out []store.Mes
 	return out
 }
 
-// live returns the numbers of the live messages from from to to.
+// live returns the numbers of the live messages in the range [from, to].
 func (r *rig) live(from, to uint64) (seqs []uint64) {
 	r.Helper()
 	for {

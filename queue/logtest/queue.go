@@ -55,7 +55,7 @@ func testQueue(r *rig) {
 	}
 }
 
-// A client publishes to a queue and consumes from it; it is the broker too.
+// A client publishes to a queue and consumes from it. It is also the queue's Owner.
 type client struct {
 	rig *rig
 
@@ -113,7 +113,7 @@ func (c *client) Acquire(*queue.Consumer) bool  { return true }
 func (c *client) Release(*queue.Consumer, int)  {}
 func (c *client) Cancelled(*queue.Consumer)     {}
 
-// DeadLetter implements queue.Owner, as the methods below.
+// DeadLetter and the methods below implement queue.Owner.
 func (c *client) DeadLetter(_ *queue.Queue, d *queue.Dropped) {
 	c.rig.Errorf("a message dies: %s", d.Reason)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// Every message is answered for, whether it is submitted with others, settled before, or both.
+// Every message's outcome is reported, whether it is submitted with others, settled before, or both.
 func testDurable(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	if r.log.Last() != 0 || r.log.Recovered().Messages != 0 {
@@ -27,11 +27,11 @@ func testDurable(r *rig) {
 	r.fates.wait(r.addMany(3)[2])
 }
 
-// Reading returns what is asked for, in order, at least one message, and no more than fits.
+// A read returns the requested messages in order: at least one, and no more than fit.
 func testRead(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	seqs := r.addMany(200)
-	r.want(seqs) // on its way or not
+	r.want(seqs) // whether or not they are durable yet
 	r.fates.wait(r.last)
 	if got := r.live(seqs[50], seqs[60]); !slices.Equal(got, seqs[50:61]) {
 		r.Errorf("%v are read, want %v", got, seqs[50:61])
@@ -74,7 +74,7 @@ func testRead(r *rig) {
 	}
 }
 
-// What is settled is gone, and may be settled again; numbers that never were do not matter.
+// Settled messages are gone, and may be settled again. Numbers that were never used are ignored.
 func testSettle(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	seqs := r.addMany(300)
@@ -98,7 +98,7 @@ func testSettle(r *rig) {
 	}
 }
 
-// How often a message came back is kept, from before it is durable on.
+// The log keeps a message's delivery count, even one that is set before the message is durable.
 func testDeliveries(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	early := r.add()
@@ -116,7 +116,7 @@ func testDeliveries(r *rig) {
 	}
 }
 
-// The log gives back the memory of each message, at the latest when it is settled.
+// The log releases the memory of each message, at the latest when it is settled.
 func testReferences(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	r.addMany(200)
@@ -125,13 +125,13 @@ func testReferences(r *rig) {
 	r.log.Settle(1, r.last)
 	r.submit()
 	for _, h := range r.kept {
-		for !h.released() { // a committer may be at it
+		for !h.released() { // the committer may still be using it
 			runtime.Gosched()
 		}
 	}
 }
 
-// A log that is dropped has nothing, and leaves others alone.
+// A dropped log is empty, and other logs are not affected.
 func testDrop(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	other := *r
@@ -151,7 +151,7 @@ func testDrop(r *rig) {
 	other.want(seqs)
 }
 
-// Whatever is done to a log, it has what a list would have.
+// Under random operations a log has the same contents as a plain list.
 func testRandom(r *rig) {
 	r.log.Handle(r.fates, store.FlushSync)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -180,7 +180,7 @@ func testRandom(r *rig) {
 	r.want(live)
 }
 
-// What was durable is there after a restart, but for what is transient, and numbers go on behind it.
+// Durable messages survive a restart, except for transient ones, and numbering continues after them.
 func testRestart(r *rig) {
 	if r.place.Restart == nil {
 		r.Skip("a restart forgets everything")
@@ -192,7 +192,7 @@ func testRestart(r *rig) {
 	r.log.SetDeliveries(seqs[30], 7)
 	r.log.Delivered(seqs[50])
 	r.submit()
-	seqs = append(seqs, r.add()) // when this is durable, so is all that was said before it
+	seqs = append(seqs, r.add()) // once this is durable, so are all earlier changes
 	if !r.place.Mirrored {
 		r.last++
 		r.log.Message(&store.Message{Seq: r.last, Flags: store.FlagTransient, Body: content(r.last)})

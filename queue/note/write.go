@@ -10,37 +10,37 @@ import (
 
 // A Stream identifies the notes about one queue in one direction.
 type Stream struct {
-	Queue  uint64 // number of the queue; 0: the notes are direct replies, each a Put, and of no stream
+	Queue  uint64 // number of the queue; 0: the notes are direct replies (Puts) outside any stream
 	Number uint64 // unique among the streams of the node that opened it
 	Back   bool   // from the node that serves the queue
 }
 
-// A frame is a Stream and notes. A note is its kind, its flags, Number in eight octets, Consumer and Amount as
-// uvarints. Then follow the lengths of the message's address, header, body and hidden keys, and these; or the length of
-// More, and More as JSON.
+// A frame is a Stream followed by notes. A note is its kind, its flags, Number in eight octets, and Consumer and Amount
+// as uvarints. A note with a message continues with the lengths of its address, header, body and hidden keys, and then
+// the address, header, hidden keys and body. A note that may have a More continues with its length, and More as JSON.
 const (
 	headSize = 1 + 8 + 8
-	noteMax  = 1 + 1 + 8 + 5 + 10 + 4*10 // most octets of a note without the data of its message
+	noteMax  = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of a note without its message's data, in bytes
 
 	frameMin   = 4 << 10   // size of a frame's first buffer, in bytes
 	frameMax   = 256 << 10 // size in bytes at which a frame is complete
-	spliceFrom = 4 << 10   // size in bytes from which on a part of a body is not copied
+	spliceFrom = 4 << 10   // size in bytes from which a body is referenced instead of copied
 )
 
 // A Writer writes notes into frames. The zero Writer is ready for use. Between frames it holds no memory but a few
 // slices.
 type Writer struct {
-	// Send is called with each frame. It has to retain the buffers held if it keeps the parts, which do not change any
-	// more.
+	// Send is called with each frame. The bytes of the parts no longer change. To keep them, Send must retain the
+	// buffers in held.
 	Send func(parts [][]byte, held []*amqp.Buffer)
 
 	stream Stream
 	buf    *amqp.Buffer // being filled; nil between frames
 	from   int          // offset in buf: the bytes before it are in parts
 	at     int          // offset in buf: the bytes before it are written
-	size   int          // bytes of the frame, about
+	size   int          // approximate size of the frame, in bytes
 	parts  [][]byte
-	held   []*amqp.Buffer // buffers of parts, each with a reference of the Writer's
+	held   []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
 }
 
 // Write adds notes to the frame. A frame of another stream, or a complete one, is sent first.
@@ -177,7 +177,7 @@ func ParseStream(frame []byte) (s Stream, rest []byte, err error) {
 	return s, frame[headSize:], nil
 }
 
-// Parse appends the notes in rest to list. rest lies in b, which the caller has made, and the notes' messages live as
+// Parse appends the notes in rest to list. rest is a slice of the caller's buffer b, and the notes' messages live as
 // long as b.
 func Parse(rest []byte, b *amqp.Buffer, list []Note) ([]Note, error) {
 	r := amqp.Cursor{Rest: rest}
