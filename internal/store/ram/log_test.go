@@ -1,6 +1,7 @@
 package ram
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
@@ -72,6 +73,24 @@ func TestLimit(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// Timed returns only the messages with store.FlagTimed, whether they are in memory or in files.
+func TestTimed(t *testing.T) {
+	l := open(t, storetest.New(1), 5000).Log(1)
+	var want []store.Timed
+	for seq := uint64(1); seq <= 20; seq++ {
+		m := store.Message{Seq: seq, Expires: 100 + int64(seq), Body: make([]byte, 1000)}
+		if seq%2 == 0 {
+			m.Flags = store.FlagTimed
+			want = append(want, store.Timed{Seq: seq, Expires: m.Expires})
+		}
+		l.Message(&m)
+		l.Submit()
+	}
+	if got := l.Timed(); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -79,10 +79,10 @@ func (l *Log) Bytes() int64 {
 }
 
 // Times returns the expiry times of the live messages that have one, in message order.
-func (l *Log) Times() []store.Timed { return l.times(0) }
+func (l *Log) Times() []store.Timed { return l.times(0, (*store.Queue).Times) }
 
-// times returns the times of the messages that have all of flags.
-func (l *Log) times(flags uint8) (out []store.Timed) {
+// times returns the times of the messages that have all of flags. inFiles returns those that are in files.
+func (l *Log) times(flags uint8, inFiles func(*store.Queue) []store.Timed) (out []store.Timed) {
 	l.mu.Lock()
 	files := l.files
 	for i := l.head; i < len(l.list); i++ {
@@ -92,13 +92,13 @@ func (l *Log) times(flags uint8) (out []store.Timed) {
 	}
 	l.mu.Unlock()
 	if files != nil {
-		out = append(out, files.Times()...)
+		out = append(out, inFiles(files)...)
 	}
 	return out
 }
 
 // Timed returns the expiry times of the messages with store.FlagTimed.
-func (l *Log) Timed() []store.Timed { return l.times(store.FlagTimed) }
+func (l *Log) Timed() []store.Timed { return l.times(store.FlagTimed, (*store.Queue).Timed) }
 
 // Priorities calls yield for each live message, with the bytes of its content.
 func (l *Log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
@@ -179,7 +179,7 @@ func (l *Log) Recovered() store.Found {
 	found.Messages, found.Bytes = l.Count(0, l.Last())
 	if found.Messages > 0 {
 		found.Expires = len(l.Times()) > 0
-		found.Timed = slices.Clip(l.times(store.FlagTimed))
+		found.Timed = slices.Clip(l.Timed())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
