@@ -120,6 +120,6 @@ type Request struct {
 	Epoch    Epoch
 	Version  uint64
 	InSync   []Member // new in-sync set
-	HandOver bool     // or: another node should lead, To if it can. The leader rests until the answer
+	HandOver bool     // or: another node should lead, To if it can. The leader pauses until the answer
 	To       NodeID
 }

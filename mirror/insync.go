@@ -64,7 +64,7 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 	g.propose(now, out)
 }
 
-// HandOver asks for another leader: node to, if it can lead (0: any). The queue rests first, until nothing waits to be
+// HandOver asks for another leader: node to, if it can lead (0: any). The queue pauses first, until nothing waits to be
 // committed, so that clients notice a pause at most. If that takes too long the request is made anyway.
 func (g *Group) HandOver(now time.Duration, to NodeID, out *Effects) {
 	l := g.lead

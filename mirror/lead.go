@@ -24,7 +24,7 @@ type lead struct {
 
 	live     int  // messages left in the queue; -1 if not known
 	syncing  bool // sync_queue was requested
-	handing  bool // the queue rests so that another node can lead
+	handing  bool // the queue pauses so that another node can lead
 	to       NodeID
 	handedAt time.Duration // when the hand-over was requested; 0: not yet
 }

@@ -14,9 +14,9 @@ import (
 type Remote interface {
 	// Node returns the other node's name, for error texts.
 	Node() string
-	// Say sends notes of a stream, at the next Flush at the latest. It retains or copies the parts of their messages
+	// Send sends notes of a stream, at the next Flush at the latest. It retains or copies the parts of their messages
 	// that it needs.
-	Say(stream uint64, notes []note.Note)
+	Send(stream uint64, notes []note.Note)
 	Flush()
 }
 
@@ -171,7 +171,7 @@ func (a *away) send(n note.Note) {
 func (a *away) flushNotes() {
 	w := a.q.work
 	if len(w.notes) > 0 && a.stream != 0 {
-		a.remote.Say(a.stream, w.notes)
+		a.remote.Send(a.stream, w.notes)
 	}
 	a.dropNotes()
 }
@@ -230,7 +230,7 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 			a.end(out)
 			a.q.owner.Deleted(a.q)
 			return
-		case note.Taken:
+		case note.Outcome:
 			a.flushNotes() // unsent notes may refer to the messages
 			for k := max(n.Number, a.sent.first+1); k <= min(n.Amount, a.sent.first+uint64(a.sent.n)); k++ {
 				a.resolve(k, n.Has(note.Yes), out)

@@ -270,7 +270,7 @@ func TestDelayedHandedOver(t *testing.T) {
 			st := r.log.again()
 			st.Mode = func() Mode {
 				if resting.Load() {
-					return Resting
+					return Paused
 				}
 				return Committed
 			}

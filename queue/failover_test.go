@@ -193,7 +193,7 @@ func (f *failover) serve() {
 	lease.Store(true)
 	st.Mode = func() Mode {
 		if !lease.Load() {
-			return Resting
+			return Paused
 		}
 		return f.mode
 	}
@@ -507,7 +507,7 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 		var over atomic.Bool
 		st.Mode = func() Mode {
 			if over.Load() {
-				return Resting
+				return Paused
 			}
 			return Committed
 		}

@@ -82,7 +82,7 @@ func (g *Guest) End() {
 // send sends a note to the other node.
 func (g *Guest) send(n note.Note) {
 	g.one[0] = n
-	g.remote.Say(g.stream, g.one[:])
+	g.remote.Send(g.stream, g.one[:])
 	g.one[0] = note.Note{}
 	g.unflushed = true
 }
@@ -316,7 +316,7 @@ func (g *Guest) sendOutcome(from, to uint64, ok bool) {
 	if !g.open {
 		return
 	}
-	n := note.Note{Kind: note.Taken, Number: from, Amount: to}
+	n := note.Note{Kind: note.Outcome, Number: from, Amount: to}
 	if ok {
 		n.Flags = note.Yes
 	}
@@ -463,7 +463,7 @@ func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
 			c.far.moved += charge(d.Message)
 			w.notes = append(w.notes, n)
 		}
-		g.remote.Say(g.stream, w.notes)
+		g.remote.Send(g.stream, w.notes)
 		clear(w.notes)
 		w.notes = w.notes[:0]
 	}

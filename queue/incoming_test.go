@@ -90,7 +90,7 @@ func TestResting(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 		s.consume(0)
 		s.publish("m1")
-		mode.Store(uint32(Resting))
+		mode.Store(uint32(Paused))
 		s.q.Hold()
 		s.log.commit()
 		s.leave("m2")
@@ -102,7 +102,7 @@ func TestResting(t *testing.T) {
 		synctest.Wait()
 		s.log.commit()
 		s.want("delivered", s.drain(), "m1 m2")
-		mode.Store(uint32(Resting))
+		mode.Store(uint32(Paused))
 		s.leave("m3")
 		s.q.Halt()
 		s.q.Stop()
@@ -118,7 +118,7 @@ func TestPausedForLong(t *testing.T) {
 		s.log.commit()
 		s.consume(0)
 		s.want("delivered", s.drain(), "m1")
-		mode.Store(uint32(Resting))
+		mode.Store(uint32(Paused))
 		s.publish("m2")
 		var wg sync.WaitGroup
 		var err error
@@ -140,7 +140,7 @@ func TestPausedForLong(t *testing.T) {
 		s.log.commit()
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "ack nack ack")
-		mode.Store(uint32(Resting))
+		mode.Store(uint32(Paused))
 		if s.q.Purge(); time.Since(began) != patience*time.Millisecond {
 			t.Errorf("when the queue rests again, somebody waits for %v", time.Since(began))
 		}
@@ -167,7 +167,7 @@ func TestPausedWhenServed(t *testing.T) {
 		if !s.q.Down() {
 			t.Error("the queue is not down")
 		}
-		mode.Store(uint32(Resting))
+		mode.Store(uint32(Paused))
 		st := s.log.again()
 		st.Mode = func() Mode { return Mode(mode.Load()) }
 		s.q.Serve(st)
@@ -203,7 +203,7 @@ func withDying(t *testing.T, f func(s *stage, mode *atomic.Uint32)) {
 // A message that is rejected during a long pause is dead-lettered when the queue continues.
 func TestDiesWhilePaused(t *testing.T) {
 	withDying(t, func(s *stage, mode *atomic.Uint32) {
-		mode.Store(uint32(Resting))
+		mode.Store(uint32(Paused))
 		s.q.Submit([]Event{Reject(s.sess.all[0].Handle, false)})
 		time.Sleep(2 * patience * time.Millisecond)
 		synctest.Wait()
@@ -247,7 +247,7 @@ func TestCutOffMeanwhile(t *testing.T) {
 				answer <- err
 			}()
 			synctest.Wait()
-			mode.Store(uint32(Resting))
+			mode.Store(uint32(Paused))
 			if commit {
 				s.log.answer()
 			} else {
@@ -292,7 +292,7 @@ func TestAnsweredBeforeItMoves(t *testing.T) {
 	for _, moves := range []bool{true, false} {
 		onMirrors(t, NoSettings(), func(s *stage, mode *atomic.Uint32) {
 			s.publish("m1", "m2")
-			mode.Store(uint32(Resting))
+			mode.Store(uint32(Paused))
 			s.q.Hold()
 			s.log.commit()
 			synctest.Wait()

@@ -49,7 +49,7 @@ func connect(t *testing.T, front, served *Queue) *line {
 
 func (e *end) Node() string { return "rabbit@other" }
 
-func (e *end) Say(stream uint64, notes []note.Note) {
+func (e *end) Send(stream uint64, notes []note.Note) {
 	e.w.Write(note.Stream{Queue: 1, Number: stream, Back: e.back}, notes)
 }
 

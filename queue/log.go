@@ -91,8 +91,8 @@ const (
 	// Committed is for a queue with mirrors: every message goes through the log, and enters the queue when the log
 	// calls Durable.
 	Committed
-	// Resting pauses the queue: events wait in the inbox until Wake makes it call Storage.Mode again.
-	Resting
+	// Paused: events wait in the inbox until Wake makes it call Storage.Mode again.
+	Paused
 )
 
 // A Cache limits the total memory of the waiting messages of all queues. When it is full, a queue keeps only the

@@ -66,7 +66,7 @@ type phase uint8
 const (
 	idle    phase = iota // no runner: the next event starts one
 	running              // events wait in the inbox until the runner takes them
-	paused               // no runner: events wait in the inbox, because Storage.Mode returned Resting
+	paused               // no runner: events wait in the inbox, because Storage.Mode returned Paused
 	deleted              // events are refused; their messages count as deleted with the queue
 	stopped              // events are refused; their messages are not stored anywhere
 )
@@ -192,7 +192,7 @@ func (q *Queue) mayGoOn() bool {
 		return true
 	}
 	switch mode := s.depot.mode(); {
-	case mode == Resting:
+	case mode == Paused:
 		return false
 	case (mode == Committed) != s.disk.committed:
 		s.disk.committed = mode == Committed

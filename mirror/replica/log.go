@@ -103,7 +103,7 @@ func (l *log) serve() {
 // mode is the queue's Storage.Mode.
 func (l *log) mode() queue.Mode {
 	if l.phase.Load() != serves || !l.p.r.care.mayServe(l.p) {
-		return queue.Resting
+		return queue.Paused
 	}
 	if d, ok := l.appender.(*directLog); ok {
 		if !d.ended.Load() {

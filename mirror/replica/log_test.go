@@ -60,7 +60,7 @@ func place(t *testing.T, roles []mirror.Role) logtest.Place {
 		w.create(id, &mirror.Policy{Mode: mirror.All}, near) // does nothing if it is there
 		for logs[id].Open == nil {
 			s := <-ready.served
-			for s.st.Mode() == queue.Resting { // until the node has its lease
+			for s.st.Mode() == queue.Paused { // until the node has its lease
 				time.Sleep(time.Millisecond)
 			}
 			logs[s.id] = s.st

@@ -399,7 +399,7 @@ func (p *part) ask(r *mirror.Request, w *work) {
 	w.handOver = &q
 }
 
-// handOver asks for another leader when the queue rests and has answered its publishers. Publishes without an answer
+// handOver asks for another leader when the queue has paused and answered its publishers. Publishes without an answer
 // are sent again to the next leader, and would be there twice.
 func (p *part) handOver(r *mirror.Request) {
 	p.host(func() {

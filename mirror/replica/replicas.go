@@ -49,7 +49,7 @@ type Host interface {
 	Cease(q mirror.GroupID)
 	// Pause makes the queue ask again for its storage's mode. With on it returns when the present batch is over.
 	Pause(q mirror.GroupID, on bool)
-	// Answer makes a resting queue confirm the messages that its log has kept, because another node is about to serve
+	// Answer makes a paused queue confirm the messages that its log has kept, because another node is about to serve
 	// it.
 	Answer(q mirror.GroupID)
 }

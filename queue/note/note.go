@@ -53,7 +53,7 @@ const (
 	Opened  Kind = iota + 64 // Number: identifies its record of publishes; a new record lacks earlier outcomes
 	Ceased                   // the node does not serve the queue any more, and the stream ends
 	Gone                     // the queue is deleted
-	Taken                    // outcome of publishes from Number to Amount. Yes: the queue has them, or has settled them
+	Outcome                  // outcome of publishes from Number to Amount. Yes: the queue has them, or has settled them
 	Deliver                  // Number: the delivery, 0 if it needs no acknowledgement. Flags: Redelivered
 	Got                      // answer to a Get. Number: the call; Amount: the delivery; Consumer: messages that remain
 	Paused                   // after a Bounce: no more deliveries before Next. Yes: fewer messages than Next requested

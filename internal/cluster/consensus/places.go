@@ -36,7 +36,8 @@ func Places(dir string) (map[cluster.ID]string, error) {
 		return nil, nil // the node has never had peers
 	}
 	var found map[cluster.ID]string
-	return found, json.Unmarshal(data, &found)
+	err = json.Unmarshal(data, &found)
+	return found, err
 }
 
 func (g *Group) linkPlaces() {

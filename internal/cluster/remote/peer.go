@@ -30,8 +30,8 @@ func newRoute(p *peer, number uint64, back bool) *route {
 // Node implements queue.Remote.
 func (r *route) Node() string { return *r.peer.name.Load() }
 
-// Say implements queue.Remote.
-func (r *route) Say(stream uint64, notes []note.Note) {
+// Send implements queue.Remote.
+func (r *route) Send(stream uint64, notes []note.Note) {
 	if !r.used.Load() {
 		r.used.Store(true)
 	}
