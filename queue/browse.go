@@ -176,11 +176,10 @@ func (sh *shelf) glimpse(level uint8, c *cold, first, last uint64, maxBytes int)
 	sh.flushSettled()
 	detached := maps.Clone(c.detached)
 	read := make(chan glimpse, 1)
-	sh.read(level, c, first, last, maxBytes, func(list []store.Message, err error) {
-		g := glimpse{next: last + 1, err: err}
+	sh.read(level, c, first, last, maxBytes, func(list []store.Message, next uint64, err error) {
+		g := glimpse{next: next, err: err}
 		for i := range list {
 			rec := &list[i]
-			g.next = rec.Seq + 1
 			m, err := restored(rec)
 			if _, gone := detached[rec.Seq]; gone || err != nil {
 				if rec.Memory != nil {

@@ -277,21 +277,21 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	c, sh := s.ready.levels[level].cold, s.shelf
 	c.reading = r
 	sh.flushSettled() // or settled messages would be read
-	done := func(list []store.Message, err error) {
+	done := func(list []store.Message, next uint64, err error) {
 		if err != nil {
 			return // the node stops
 		}
-		q.post(inTurn, func(now int64) { s.haveRead(now, level, r, list, q) }, func() { release(list) })
+		q.post(inTurn, func(now int64) { s.haveRead(now, level, r, list, next, q) }, func() { release(list) })
 	}
 	if r.due == nil {
 		sh.read(level, c, c.first, c.last, maxBytes, done)
 	} else {
-		sh.log.ReadEach(r.due, maxBytes, done)
+		sh.log.ReadEach(r.due, maxBytes, func(list []store.Message, err error) { done(list, 0, err) })
 	}
 }
 
 // haveRead applies the result of a read from a cold part, or discards it if that part has changed meanwhile.
-func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, q *Queue) {
+func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, next uint64, q *Queue) {
 	c := s.ready.levels[level].cold
 	fresh := c != nil && c.reading == r
 	switch {
@@ -299,7 +299,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 		release(list)
 		s.stillDue(now, r.due)
 	case r.due == nil:
-		s.thaw(now, c, list, q)
+		s.thaw(now, c, list, next, q)
 	default:
 		s.expired(now, c, r.due, list, q)
 	}
@@ -311,12 +311,12 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	s.wake()
 }
 
-// thaw moves messages from the beginning of a cold part to the hot one.
-func (s *state) thaw(now int64, c *cold, list []store.Message, q *Queue) {
+// thaw moves messages from the beginning of a cold part to the hot one. The rest begins at next.
+func (s *state) thaw(now int64, c *cold, list []store.Message, next uint64, q *Queue) {
 	lost := 0
+	c.first = next
 	for i := range list {
 		rec := &list[i]
-		c.first = rec.Seq + 1
 		var it item
 		if _, detached := c.detached[rec.Seq]; detached {
 			rec.Memory.Release(1)
@@ -326,7 +326,7 @@ func (s *state) thaw(now int64, c *cold, list []store.Message, q *Queue) {
 			lost++
 		}
 	}
-	if len(list) == 0 {
+	if next > c.last {
 		lost += c.n // the log has no more of them
 		c.n = 0
 	}

@@ -703,3 +703,31 @@ func TestExpireAnywhereEnds(t *testing.T) {
 		s.want("delivered", s.drain(), "m1 m2 m6")
 	})
 }
+
+// A read finds nothing if all that it asks for is settled meanwhile. The messages behind these are still there.
+func TestSettledWhileLoading(t *testing.T) {
+	set := NoSettings()
+	set.ExpireAnywhere, set.DeadLetter, set.DLX = true, true, "dlx"
+	onStage(t, set, func(s *stage) {
+		cfg := *s.q.Config()
+		cfg.MaxPriority = 3
+		s.restart(cfg)
+		s.publish("m1", "m2")
+		for range 40 {
+			s.publish("brief:10")
+		}
+		s.publish("m3", "m4")
+		s.log.commit()
+		time.Sleep(time.Second)
+		s.settleDown()
+		s.consume(0)
+		synctest.Wait()
+		for _, arrived := range s.arrived {
+			arrived(true)
+		}
+		s.want("delivered", s.drain(), "m1 m2 m3 m4")
+		if s.lost != 0 {
+			t.Errorf("%d messages are said to be lost", s.lost)
+		}
+	})
+}

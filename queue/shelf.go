@@ -215,10 +215,20 @@ func (sh *shelf) purge(level uint8, c *cold) {
 	c.n = 0
 }
 
-// read reads the first messages of a level's cold part in the range [from, to], as Log.Read does.
-func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int, done func([]store.Message, error)) {
+// read reads the first messages of a level's cold part in the range [from, to], as Log.Read does. It may request only
+// some of them, and those may be settled before they are read. So an empty list does not mean the end: next is the
+// number at which the following read begins.
+func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int,
+	done func(list []store.Message, next uint64, err error),
+) {
+	answer := func(list []store.Message, err error) {
+		if len(list) > 0 {
+			to = list[len(list)-1].Seq
+		}
+		done(list, to+1, err)
+	}
 	if sh.levels == nil {
-		sh.log.Read(from, to, maxBytes, done)
+		sh.log.Read(from, to, maxBytes, answer)
 		return
 	}
 	most := min(fetchMax, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as fit in maxBytes
@@ -229,5 +239,8 @@ func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int, done 
 		}
 		return len(seqs) < most
 	})
-	sh.log.ReadEach(seqs, maxBytes, done)
+	if len(seqs) == most {
+		to = seqs[most-1]
+	}
+	sh.log.ReadEach(seqs, maxBytes, answer)
 }
