@@ -565,3 +565,29 @@ func TestOrigin(t *testing.T) {
 		r.close()
 	}
 }
+
+// A queue with priorities has only the messages that Priorities reports, so these must include those that the janitor
+// moves during the scan.
+func TestPrioritiesWhileMoved(t *testing.T) {
+	r := newRig(t)
+	r.open()
+	defer r.close()
+	q, other := r.queue(1), r.st.Queue(2)
+	r.fill(q, 1, 5)
+	outcomes := newRecorder()
+	other.Handle(outcomes, store.FlushSync)
+	var seqs []uint64
+	q.Priorities(func(seq uint64, _ uint8, _ int64) {
+		seqs = append(seqs, seq)
+		for n := other.Last() + 1; r.st.Stats().Extents == 0; n++ {
+			other.Message(&store.Message{Seq: n, Body: make([]byte, 8<<10)})
+			other.Submit()
+			outcomes.durable(n)
+			other.Settle(n, n)
+		}
+	})
+	slices.Sort(seqs)
+	if seqs = slices.Compact(seqs); !slices.Equal(seqs, numbers(1, 5)) {
+		t.Errorf("the messages are %v, want 1 to 5", seqs)
+	}
+}

@@ -65,13 +65,20 @@ func (q *Queue) look(yield func(e *entry)) {
 		yield(&waiting[i])
 	}
 	for f := range files {
-		// Messages that are missed, because of a read error or because they are being moved, are found when they reach
-		// the head of the queue.
+		// The janitor may have moved a message meanwhile: its record here is as good as the copy.
 		_ = f.entries(func(e *entry) {
-			if e.typ == typeMessage && e.queue == q.id && q.lives(e.seq, f) {
+			if e.typ == typeMessage && e.queue == q.id && q.has(e.seq) {
 				yield(e)
 			}
 		})
 		q.s.unpin(f)
 	}
+}
+
+// has reports whether the index has seq live, in whichever file.
+func (q *Queue) has(seq uint64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	_, ok := q.index.find(seq)
+	return ok
 }
