@@ -57,6 +57,9 @@ const (
 	flagOut    = 2 // it was delivered on arrival, or another node may have delivered it
 )
 
+// MarkDelivered flags a message that is about to be appended to a log, so that it is read back as redelivered.
+func MarkDelivered(m *store.Message) { m.Flags |= flagOut }
+
 // Storage describes where a queue can store messages. With the zero value all messages stay in memory.
 type Storage struct {
 	// Open opens the queue's log. It is called once, when the log is first needed.

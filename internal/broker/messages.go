@@ -82,7 +82,7 @@ func (m *Messages) Unite() (moved, lost int) {
 			continue
 		}
 		to := m.store.Queue(id & (1<<48 - 1))
-		last := to.Last()
+		last, delivered := to.Last(), from.Recovered().Delivered
 		for next := uint64(1); ; {
 			read := make(chan []store.Message, 1)
 			from.Read(next, 1<<64-1, uniteBytes, func(list []store.Message, _ error) { read <- list })
@@ -99,6 +99,9 @@ func (m *Messages) Unite() (moved, lost int) {
 					lost++
 					continue
 				}
+				if msg.Seq <= delivered {
+					queue.MarkDelivered(msg)
+				}
 				last++
 				moved++
 				msg.Origin, msg.Seq = from.Origin(msg.Seq), last
@@ -108,10 +111,6 @@ func (m *Messages) Unite() (moved, lost int) {
 			if slow := to.Submit(); slow != nil {
 				<-slow
 			}
-		}
-		if from.Recovered().Delivered > 0 {
-			to.Delivered(last) // this marks some undelivered messages too
-			to.Submit()
 		}
 	}
 	return moved, lost

@@ -20,7 +20,7 @@ func TestLogsOfPriorities(t *testing.T) {
 	defer old.Close()
 	cfg := local(t.TempDir())
 	must(t, os.CopyFS(cfg.DataDir, old))
-	for range 2 {
+	for round := range 2 {
 		n, err := Start(t.Context(), cfg, logging.New())
 		must(t, err)
 		ch := dial(t, n)
@@ -33,8 +33,8 @@ func TestLogsOfPriorities(t *testing.T) {
 				if err != nil || !ok || string(m.Body) != want {
 					t.Errorf("%s has %q, %v, %v; want %s", queue, m.Body, ok, err, want)
 				}
-				if want == "m5" && queue == "priorities" && !m.Redelivered {
-					t.Error("a message that a client held is not marked")
+				if held := want == "m5"; round == 0 && queue == "priorities" && m.Redelivered != held {
+					t.Errorf("%s is marked as redelivered: %v, want %v", want, m.Redelivered, held)
 				}
 			}
 			if m, ok, err := ch.Get(queue, false); ok || err != nil {
