@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -68,20 +69,21 @@ func (m *Messages) storage(number uint64) queue.Storage {
 // above bit 48. Queue numbers count up from 1, and stay far below 1<<48.
 func levelled(log uint64) bool { return log>>48 != 0 && log>>63 == 0 }
 
-// uniteBytes is the number of bytes that Unite reads at a time.
-const uniteBytes = 1 << 20
+// uniteBytes is the number of bytes that Unite moves with one sync.
+const uniteBytes = 4 << 20
 
 // Unite moves the messages of each queue with priorities into one log: earlier builds used one for each priority. Call
 // it before anything else uses the store. It returns the numbers of messages that were moved, and that could not be
-// read. If either is not 0 the store must be closed and opened again. After that, or after a crash, it contains each
-// message once.
-func (m *Messages) Unite() (moved, lost int) {
+// read. If either is not 0 the store must be closed and opened again. After that, after an error or after a crash, it
+// contains each message once.
+func (m *Messages) Unite() (moved, lost int, err error) {
 	for id := range m.store.Queues() {
 		from := m.store.Queue(id)
 		if !levelled(id) || from.Len() == 0 {
 			continue
 		}
-		to := m.store.Queue(id & (1<<48 - 1))
+		to, written := m.store.Queue(id&(1<<48-1)), newWritten()
+		to.Handle(written, store.FlushSync)
 		last, delivered := to.Last(), from.Recovered().Delivered
 		for next := uint64(1); ; {
 			read := make(chan []store.Message, 1)
@@ -90,11 +92,11 @@ func (m *Messages) Unite() (moved, lost int) {
 			if len(list) == 0 {
 				break
 			}
+			before := last
 			for i := range list {
 				msg := &list[i]
 				next = msg.Seq + 1
 				if msg.Err != nil {
-					from.Settle(msg.Seq, msg.Seq)
 					msg.Memory.Release(1)
 					lost++
 					continue
@@ -103,17 +105,52 @@ func (m *Messages) Unite() (moved, lost int) {
 					queue.MarkDelivered(msg)
 				}
 				last++
-				moved++
 				msg.Origin, msg.Seq = from.Origin(msg.Seq), last
 				to.Message(msg)
 			}
-			from.Submit()
-			if slow := to.Submit(); slow != nil {
-				<-slow
+			if last > before {
+				to.Submit()
+				if err := written.wait(last); err != nil {
+					return moved, lost, err
+				}
+				moved += int(last - before)
 			}
+			// An Origin settles its message only while the copy's segment is in the log, which a long backlog outlasts.
+			from.Settle(1, next-1)
+			from.Submit()
 		}
 	}
-	return moved, lost
+	return moved, lost, nil
+}
+
+// written is a store.Handler to wait for.
+type written struct {
+	changed *sync.Cond // its lock guards the fields below
+	upTo    uint64
+	err     error
+}
+
+func newWritten() *written { return &written{changed: sync.NewCond(new(sync.Mutex))} }
+
+// Durable implements store.Handler.
+func (w *written) Durable(upTo uint64) { w.Failed(upTo, nil) }
+
+// Failed implements store.Handler.
+func (w *written) Failed(upTo uint64, err error) {
+	w.changed.L.Lock()
+	defer w.changed.L.Unlock()
+	w.upTo, w.err = upTo, cmp.Or(w.err, err)
+	w.changed.Broadcast()
+}
+
+// wait waits for the outcome of all messages up to upTo, and returns an error if one of them has failed.
+func (w *written) wait(upTo uint64) error {
+	w.changed.L.Lock()
+	defer w.changed.L.Unlock()
+	for w.upTo < upTo {
+		w.changed.Wait()
+	}
+	return w.err
 }
 
 // OwnerOf returns the owner of the log with the given number, in the form "queue 'q' in vhost '/'".

@@ -31,15 +31,18 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 // uniteMessages converts a message log of an earlier build; see broker.Messages.Unite.
 func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {
 	for {
-		moved, lost := m.Unite()
+		moved, lost, err := m.Unite()
 		if lost > 0 {
 			n.log.Error("messages lost: unreadable on disk", "messages", lost)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("move the messages of queues with priorities into one log: %w", err)
 		}
 		if moved+lost == 0 {
 			return m, nil
 		}
 		n.log.Info("messages of queues with priorities moved into one log for each queue", "messages", moved)
-		err := n.store.Close()
+		err = n.store.Close()
 		if err == nil {
 			m, _, err = n.openMessages()
 		}
