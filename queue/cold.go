@@ -113,9 +113,20 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	it.logged = true
 }
 
-// wentOut records that a message which had to wait is now delivered and not yet settled.
+// wentOut records that a message which had to wait is now delivered and not yet settled, so that it is marked as
+// redelivered after a restart.
+//
+// Usually one position in the log covers all such messages. But it would also cover older messages of lower priorities
+// that still wait, so a message that overtakes any gets a delivery count instead. Queues with mirrors or a delivery
+// limit always use the position, because claims and ended depend on it.
 func (s *state) wentOut(it *item) {
-	if it.logged {
+	switch {
+	case !it.logged:
+	case s.shelf.levels != nil && s.ready.below(int(it.level)) >= 0 && !s.disk.committed && s.set.DeliveryLimit < 0:
+		if it.deliveries == 0 {
+			s.setDeliveries(it, 1)
+		}
+	default:
 		s.shelf.out = max(s.shelf.out, it.seq)
 	}
 }

@@ -495,6 +495,26 @@ func TestCrashMarksRedelivered(t *testing.T) {
 	})
 }
 
+// A delivery of a high priority does not mark the older messages of lower priorities that it has overtaken.
+func TestRestartMarksOnlyDeliveredPriorities(t *testing.T) {
+	onStage(t, NoSettings(), func(s *stage) {
+		cfg := *s.q.Config()
+		cfg.MaxPriority = 3
+		s.restart(cfg)
+		s.publish("m1/1", "m2/1", "m3/3", "m4/3", "m5/3")
+		s.log.commit()
+		s.consume(1)
+		s.settleDown()
+		s.settle(Ack) // m3
+		s.settleDown()
+		s.log.commit()
+		s.sess.got, s.sess.all = nil, nil
+		s.restart(cfg)
+		s.consume(0)
+		s.want("delivered", s.drain(), "m4+ m5 m1 m2")
+	})
+}
+
 // A limit drops the first message of the highest priority, which may have to be read first.
 func TestLimitAndPriorities(t *testing.T) {
 	set := NoSettings()
