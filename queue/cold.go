@@ -395,18 +395,21 @@ func release(list []store.Message) {
 	}
 }
 
-// recover puts all messages that the log had at the start into cold parts.
-func (s *state) recover() {
+// recover puts all messages that the log had at the start into cold parts. It returns the number of messages whose
+// priority could not be read: they stay in the log, for the next start.
+func (s *state) recover() (unread int) {
 	sh := s.openShelf()
 	last := sh.log.Last()
 	s.seq = max(s.seq, last)
 	sh.pending.safe = last
 	found := sh.log.Recovered()
 	if found.Messages == 0 {
-		return
+		return 0
 	}
 	sh.seen = found.Delivered
+	unread = found.Messages
 	add := func(level uint8, n int, bytes int64) {
+		unread -= n
 		c := s.coldFrom(level, 1)
 		c.last, c.expires = last, found.Expires
 		c.n += n
@@ -433,4 +436,5 @@ func (s *state) recover() {
 			s.willExpire(s.lastUsed, &item{seq: t.Seq, expires: t.Expires})
 		}
 	}
+	return unread
 }

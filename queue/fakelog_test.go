@@ -18,6 +18,8 @@ type fakeLog struct {
 	eager  bool // commits when it is submitted to
 	prompt bool // answers reads by itself
 
+	unreadable int // number of messages, from the first, that Priorities misses
+
 	mu      sync.Mutex // guards the fields below
 	handler store.Handler
 	last    uint64
@@ -236,7 +238,7 @@ func (l *fakeLog) Times() (times []store.Timed) {
 func (l *fakeLog) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, m := range l.live {
+	for _, m := range l.live[l.unreadable:] {
 		yield(m.Seq, m.Priority, int64(len(m.Body)))
 		yield(m.Seq, m.Priority, int64(len(m.Body))) // as it may
 	}

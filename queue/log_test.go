@@ -751,3 +751,23 @@ func TestSettledWhileLoading(t *testing.T) {
 		}
 	})
 }
+
+// Messages whose priority cannot be read at the start are reported, and are back after a start that can read it.
+func TestUnreadablePriorities(t *testing.T) {
+	onStage(t, NoSettings(), func(s *stage) {
+		cfg := *s.q.Config()
+		cfg.MaxPriority = 3
+		s.restart(cfg)
+		s.publish("m1/1", "m2/1", "m3/1")
+		s.log.commit()
+		s.log.unreadable = 2
+		s.restart(cfg)
+		if ready := s.ready(); ready != 1 || s.lost != 2 {
+			t.Errorf("%d messages are ready and %d reported, want 1 and 2", ready, s.lost)
+		}
+		s.log.unreadable = 0
+		s.restart(cfg)
+		s.consume(0)
+		s.want("delivered", s.drain(), "m1 m2 m3")
+	})
+}

@@ -128,7 +128,7 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 }
 
 func (c classic) deadline() int64 { return c.q.state.deadline() }
-func (c classic) recover()        { c.q.state.recover() }
+func (c classic) recover()        { c.q.lost(c.q.state.recover()) }
 func (c classic) logged() bool    { return c.q.state.shelf != nil }
 func (classic) glance(*glance)    {} // nothing to add
 

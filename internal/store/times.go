@@ -65,7 +65,8 @@ func (q *Queue) look(yield func(e *entry)) {
 		yield(&waiting[i])
 	}
 	for f := range files {
-		// The janitor may have moved a message meanwhile: its record here is as good as the copy.
+		// The janitor may have moved a message meanwhile: its record here is as good as the copy. After a read error
+		// the caller finds fewer messages than Recovered has counted.
 		_ = f.entries(func(e *entry) {
 			if e.typ == typeMessage && e.queue == q.id && q.has(e.seq) {
 				yield(e)
