@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -308,8 +309,10 @@ func (m *merger) user(doc *definitions.Document, u *definitions.User) error {
 		}
 		out.PasswordHash = auth.HashPassword(u.Password)
 	} else {
+		// RabbitMQ's default is password_hashing_module, which has no effect here. The hash's length gives the same.
+		algorithm := cmp.Or(doc.Hashing(u), auth.HashingOf(u.PasswordHash).String())
 		var err error
-		if out.Hashing, err = auth.ParseHashing(doc.Hashing(u)); err != nil {
+		if out.Hashing, err = auth.ParseHashing(algorithm); err != nil {
 			return err
 		}
 	}

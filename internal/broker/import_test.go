@@ -175,6 +175,19 @@ func TestOtherVersionsDefinitions(t *testing.T) {
 	}
 }
 
+// A RabbitMQ with password_hashing_module set to SHA-512 assumes that algorithm for users that name none.
+func TestImportInfersHashing(t *testing.T) {
+	const hash = "AQIDBFEKgg91QUjXOoEuIijrYjDJqmh1G3gQJEpEZS2FiDEOS23JGoN2eht5cR6qAC4KAE7kqph8wGA/9reOn6y+bcw="
+	b := New(Options{})
+	doc := parse(t, `{"users": [{"name": "u", "tags": "", "password_hash": "`+hash+`"}]}`)
+	if _, err := b.Import(doc, "", true); err != nil {
+		t.Fatal(err)
+	}
+	if u, _ := b.Users().User("u"); u.Hashing != auth.SHA512 {
+		t.Errorf("the algorithm is %v", u.Hashing)
+	}
+}
+
 // firstFault returns the first fault that a review of doc finds.
 func firstFault(t *testing.T, b *Broker, doc *definitions.Document) error {
 	t.Helper()
