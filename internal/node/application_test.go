@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
@@ -136,4 +138,26 @@ func TestStopDoesNotWaitForever(t *testing.T) {
 			t.Error("it took half the time:", err)
 		}
 	})
+}
+
+// An invalid shovel in the settings is reported, and neither the node nor the other shovels depend on it.
+func TestInvalidStaticShovel(t *testing.T) {
+	cfg := settings(t)
+	cfg.Shovels = []config.Shovel{
+		{Name: "bad", Definition: `{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "PLACEHOLDER"}`},
+		{Name: "good", Definition: `{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}`},
+	}
+	logs := logging.New()
+	var reported atomic.Bool
+	defer logs.Attach(slog.LevelError, logging.Plain, func(l logging.Line) {
+		if strings.Contains(string(l.Text), "invalid shovel") && strings.Contains(string(l.Text), "bad") {
+			reported.Store(true)
+		}
+	})()
+	n, err := Start(t.Context(), cfg, logs)
+	must(t, err)
+	defer n.Close()
+	if valid := n.staticShovels(); len(valid) != 1 || valid[0].Name != "good" || !reported.Load() {
+		t.Errorf("shovels: %v; error in the log: %v", valid, reported.Load())
+	}
 }

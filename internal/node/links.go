@@ -106,16 +106,17 @@ func (n *Node) CheckLink(ctx context.Context, vhost, component string, value map
 	return federation.Check(ctx, &l.dial, vhost, n.broker.ClusterName(), value)
 }
 
-// staticShovels parses the shovels in the settings.
-func (n *Node) staticShovels() (out []shovel.Static, err error) {
+// staticShovels parses the shovels in the settings. As in RabbitMQ, an invalid one does not stop the broker.
+func (n *Node) staticShovels() (out []shovel.Static) {
 	for _, s := range n.cfg.Shovels {
 		st, err := shovel.ParseStatic(s.Name, s.Definition)
 		if err != nil {
-			return nil, fmt.Errorf("warren.shovel.%s: %w", s.Name, err)
+			n.log.Error("invalid shovel in the settings skipped", "shovel", s.Name, "error", err)
+			continue
 		}
 		out = append(out, st)
 	}
-	return out, nil
+	return out
 }
 
 // join connects a link to this node, with the permissions of user. Without a user the link acts as the node itself,

@@ -160,11 +160,8 @@ func newNode(cfg *config.Config, logs *logging.Log) *Node {
 
 func (n *Node) start(ctx context.Context) error {
 	cfg := n.cfg
-	shovels, err := n.staticShovels()
+	err := n.makeRoom()
 	if err != nil {
-		return err
-	}
-	if err := n.makeRoom(); err != nil {
 		return err
 	}
 	if err = n.certificates.open(cfg); err != nil {
@@ -213,7 +210,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.publishLog()
 	n.tasks.Add(1)
 	go n.watch() // ends when stop is closed
-	n.startLinks(users, shovels)
+	n.startLinks(users, n.staticShovels())
 	return nil
 }
 
