@@ -2,6 +2,13 @@ package config
 
 import "strings"
 
+// Reasons for keys of features that Warren lacks. Users may depend on these, so they are logged as warnings.
+const (
+	noProtocol  = "Warren speaks AMQP 0-9-1 only"
+	noBackEnd   = "the only authentication back end is internal"
+	noDiscovery = "the available discovery back ends are classic_config, dns and k8s"
+)
+
 // accepted lists the keys of a rabbitmq.conf that have no effect in Warren. Each entry is a reason and the keys it
 // applies to. A * matches any text.
 var accepted = []struct{ why, keys string }{
@@ -21,7 +28,7 @@ var accepted = []struct{ why, keys string }{
 	{"pods are reached by address, whatever their names", "cluster_formation.k8s.address_type cluster_formation.k8s.hostname_suffix cluster_formation.k8s.seed_node"},
 	{"it concerns client certificates, and Kubernetes is not a client", "cluster_formation.k8s.tls.fail_if_no_peer_cert"},
 	{"lost nodes remain members until 'mqctl forget_cluster_node'", "cluster_formation.node_cleanup.*"},
-	{"the available discovery back ends are classic_config, dns and k8s", "cluster_formation.* aws.*"},
+	{noDiscovery, "cluster_formation.* aws.*"},
 	{"nodes reconnect automatically", "cluster_keepalive_interval cluster_partition_handling.*"},
 	{"nodes have no tags", "cluster_tags.* node_tags.*"},
 	{"leaders are placed automatically", "queue_master_locator queue_leader_locator"},
@@ -61,8 +68,8 @@ var accepted = []struct{ why, keys string }{
 			"management.ssl.reuse_sessions management.ssl.secure_renegotiate management.ssl.client_renegotiation " +
 			"prometheus.ssl.honor_cipher_order prometheus.ssl.honor_ecc_order prometheus.ssl.reuse_sessions " +
 			"prometheus.ssl.secure_renegotiate prometheus.ssl.client_renegotiation"},
-	{"the only authentication back end is internal", "auth_ldap.* auth_http.* auth_oauth2.* auth_cache.* trust_store.* management.uaa_client_id management.uaa_location management.enable_uaa management.oauth_*"},
-	{"Warren speaks AMQP 0-9-1 only", "mqtt.* stomp.* web_mqtt.* web_stomp.* stream.* amqp1_0.* anonymous_login_user anonymous_login_pass " +
+	{noBackEnd, "auth_ldap.* auth_http.* auth_oauth2.* auth_cache.* trust_store.* management.uaa_client_id management.uaa_location management.enable_uaa management.oauth_*"},
+	{noProtocol, "mqtt.* stomp.* web_mqtt.* web_stomp.* stream.* amqp1_0.* anonymous_login_user anonymous_login_pass " +
 		"session_max_per_connection link_max_per_session"},
 	{"statistics are kept for a day, with decreasing resolution", "management.sample_retention_policies.*"},
 	{"HTTP requests are not logged", "management.http_log_dir http_dispatch.*"},

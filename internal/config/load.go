@@ -14,7 +14,7 @@ import (
 type Warning struct {
 	Where string // file:line, or the environment variable
 	Text  string
-	Known bool // the key is valid in RabbitMQ but has no purpose in Warren
+	Known bool // the key is valid in RabbitMQ, and Warren does not need it: nothing is missing
 }
 
 // String returns place and text, for logs.
@@ -163,7 +163,7 @@ func (l *loader) assign(a Assignment) {
 	switch {
 	case s == nil:
 		if why := why(a.Key); why != "" {
-			l.warn(a.Where, a.Key+" "+noEffect{why}.Error(), true)
+			l.ignore(a.Where, a.Key, why)
 			return
 		}
 		l.warn(a.Where, fmt.Sprintf("unknown setting %s is ignored%s", a.Key, l.proposal(a.Key)), false)
@@ -263,7 +263,7 @@ func (l *loader) check() {
 		l.fault("warren.cluster_tls", errors.New("certificates needs ssl_options.certfile, keyfile and cacertfile"))
 	}
 	if c.Cluster.Secret == "" && (len(c.Cluster.nodes) > 0 || c.Cluster.dns != "" || c.Cluster.ByPods()) {
-		l.warn("cluster_formation", "has no effect without warren.cluster_secret: the node is alone", true)
+		l.warn("cluster_formation", "has no effect without warren.cluster_secret: the node is alone", false)
 	}
 	if c.ProxyProtocol && len(c.ProxyTrusted) > 0 {
 		l.fault("proxy_protocol", errors.New("true takes the header from everybody, which is not what warren.proxy_protocol.trusted is for: set one of them"))
@@ -284,6 +284,11 @@ func (l *loader) checkTLS(prefix string, t TLS) {
 
 func (l *loader) warn(where, text string, known bool) {
 	l.warnings = append(l.warnings, Warning{where, text, known})
+}
+
+// ignore reports a key of the list accepted.
+func (l *loader) ignore(where, key, why string) {
+	l.warn(where, key+" "+noEffect{why}.Error(), why != noProtocol && why != noBackEnd && why != noDiscovery)
 }
 
 func (l *loader) fault(where string, err error) {

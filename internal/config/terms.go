@@ -210,7 +210,7 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 	if !slices.ContainsFunc(l.table, func(s Setting) bool { return within(s.Key) || strings.HasPrefix(key, s.Key+".") }) {
 		if s, _ := l.find(key); s == nil {
 			if why := why(key); why != "" {
-				l.warn(where, path+" "+noEffect{why}.Error(), true)
+				l.ignore(where, path, why)
 			} else {
 				l.warn(where, "unknown setting "+path+" is ignored", false)
 			}
@@ -223,7 +223,7 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 	l.given = append(l.given, t.out...)
 	for _, path := range t.strange {
 		if why := why(confKey(path)); why != "" {
-			l.warn(where, path+" "+noEffect{why}.Error(), true)
+			l.ignore(where, path, why)
 		} else {
 			l.warn(where, path+" is ignored: its value has no such form here", false)
 		}

@@ -175,3 +175,25 @@ func FuzzTerms(f *testing.F) {
 		}
 	})
 }
+
+// Settings for features that Warren lacks are warnings; those that it does not need are only mentioned.
+func TestMissingFeaturesAreWarnings(t *testing.T) {
+	for _, tt := range []struct {
+		file, text string
+		known      bool
+	}{
+		{"rabbitmq.conf", "hipe_compile = true", true},
+		{"rabbitmq.conf", "mqtt.listeners.tcp.1 = 1883", false},
+		{"rabbitmq.conf", "auth_ldap.servers.1 = directory", false},
+		{"rabbitmq.conf", "cluster_formation.consul.host = consul", false},
+		{"rabbitmq.conf", "cluster_formation.classic_config.nodes.1 = rabbit@other", false}, // without a secret
+		{"advanced.config", "[{rabbitmq_stomp, [{tcp_listeners, [61613]}]}].", false},
+	} {
+		t.Chdir(t.TempDir())
+		writeFiles(t, map[string]string{tt.file: tt.text})
+		_, warnings, err := Sources{Files: []string{tt.file}}.Load()
+		if err != nil || len(warnings) != 1 || warnings[0].Known != tt.known {
+			t.Errorf("%s: got %#v, %v; want one warning with Known %v", tt.text, warnings, err, tt.known)
+		}
+	}
+}
