@@ -73,8 +73,8 @@ func (a *Arena) Take(n int, budget *Budget) (*Buffer, []byte) {
 	return a.buf, a.buf.data[at:a.used:a.used]
 }
 
-// Shrink releases the buffer that is being filled. Call it when nothing taken from the arena is in use any more, or when
-// no message is expected for a while.
+// Shrink releases the buffer that is being filled. Call it when nothing taken from the arena is in use any more, or
+// when no message is expected for a while.
 func (a *Arena) Shrink() {
 	if a.buf != nil {
 		a.buf.Release(1)

@@ -58,9 +58,9 @@ func (x *Exchange) Delays() bool { return x.kind.delays }
 // DelayQueue returns the queue set by SetDelayQueue.
 func (x *Exchange) DelayQueue() *Queue { return x.delayQueue }
 
-// SetDelayQueue sets the queue that stores the delayed messages of an x-delayed-message exchange. That queue is not listed
-// anywhere and has no bindings. When a message is due the caller takes it out and routes it again, with an x-delay
-// header that is not positive.
+// SetDelayQueue sets the queue that stores the delayed messages of an x-delayed-message exchange. That queue is not
+// listed anywhere and has no bindings. When a message is due the caller takes it out and routes it again, with an
+// x-delay header that is not positive.
 func (t *Table) SetDelayQueue(exchange string, q *Queue) *Table {
 	e := edit{Table: *t}
 	e.changeExchange(exchange, func(x *Exchange) { x.delayQueue = q })
