@@ -11,7 +11,7 @@ const fields = 'name,vhost,type,durable,exclusive,auto_delete,state,messages_rea
   'message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate';
 
 // queueTypes are the options of a dialog that asks for a type.
-export const queueTypes = () => ['classic', 'quorum'].map(name => [name, t(name)]);
+export const queueTypes = () => [['classic', t('classic')], ['quorum', t('quorum')]];
 
 export const queueState = q => ({ running: html`<${State} kind="good">${t('running')}<//>`, syncing: html`<${State} kind="warn">${t('syncing')}<//>`,
   minority: html`<${State} kind="bad">${t('minority')}<//>`, down: html`<${State} kind="bad">${t('down')}<//>` })[q.state] || q.state;
