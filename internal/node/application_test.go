@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -149,15 +150,28 @@ func TestInvalidStaticShovel(t *testing.T) {
 	}
 	logs := logging.New()
 	var reported atomic.Bool
-	defer logs.Attach(slog.LevelError, logging.Plain, func(l logging.Line) {
-		if strings.Contains(string(l.Text), "invalid shovel") && strings.Contains(string(l.Text), "bad") {
+	running := make(chan struct{})
+	started := sync.OnceFunc(func() { close(running) })
+	defer logs.Attach(slog.LevelInfo, logging.Plain, func(l logging.Line) {
+		switch text := string(l.Text); {
+		case strings.Contains(text, "invalid shovel") && strings.Contains(text, "bad"):
 			reported.Store(true)
+		case strings.Contains(text, "link running"):
+			started()
 		}
 	})()
 	n, err := Start(t.Context(), cfg, logs)
 	must(t, err)
 	defer n.Close()
-	if valid := n.staticShovels(); len(valid) != 1 || valid[0].Name != "good" || !reported.Load() {
-		t.Errorf("shovels: %v; error in the log: %v", valid, reported.Load())
+	if !reported.Load() {
+		t.Error("the invalid shovel is not in the log")
+	}
+	select {
+	case <-running:
+	case <-time.After(3 * time.Minute):
+		t.Error("no shovel runs")
+	}
+	if all := n.Shovels(); len(all) != 1 || all[0].Name != "good" {
+		t.Errorf("the shovels are %+v, want only the valid one", all)
 	}
 }
