@@ -56,6 +56,14 @@ func (s *stage) restart(cfg Config) {
 	s.q.Start()
 }
 
+// withPriorities replaces s.q with a queue that has the priorities 0 to 3, and returns its configuration.
+func (s *stage) withPriorities() Config {
+	cfg := *s.q.Config()
+	cfg.MaxPriority = 3
+	s.restart(cfg)
+	return cfg
+}
+
 func (s *stage) publish(bodies ...string) {
 	synctest.Wait()
 	for i, b := range bodies {
@@ -498,9 +506,7 @@ func TestCrashMarksRedelivered(t *testing.T) {
 // A delivery of a high priority does not mark the older messages of lower priorities that it has overtaken.
 func TestRestartMarksOnlyDeliveredPriorities(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
-		cfg := *s.q.Config()
-		cfg.MaxPriority = 3
-		s.restart(cfg)
+		cfg := s.withPriorities()
 		s.publish("m1/1", "m2/1", "m3/3", "m4/3", "m5/3")
 		s.log.commit()
 		s.consume(1)
@@ -520,9 +526,7 @@ func TestLimitAndPriorities(t *testing.T) {
 	set := NoSettings()
 	set.MaxLength = 4
 	onStage(t, set, func(s *stage) {
-		cfg := *s.q.Config()
-		cfg.MaxPriority = 3
-		s.restart(cfg)
+		cfg := s.withPriorities()
 		s.publish("m1/1", "m2/3", "m3/2", "m4/3")
 		s.log.commit()
 		s.restart(cfg)
@@ -644,9 +648,7 @@ func TestExpireAnywhere(t *testing.T) {
 // A priority queue leaves messages on disk like any other, of each priority by itself, and serves the highest first.
 func TestPrioritiesOnDisk(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
-		cfg := *s.q.Config()
-		cfg.MaxPriority = 3
-		s.restart(cfg)
+		cfg := s.withPriorities()
 		var low, high []string
 		for _, name := range names(30) {
 			s.publish(name+"/1", name+"/3")
@@ -729,9 +731,7 @@ func TestSettledWhileLoading(t *testing.T) {
 	set := NoSettings()
 	set.ExpireAnywhere, set.DeadLetter, set.DLX = true, true, "dlx"
 	onStage(t, set, func(s *stage) {
-		cfg := *s.q.Config()
-		cfg.MaxPriority = 3
-		s.restart(cfg)
+		s.withPriorities()
 		s.publish("m1", "m2")
 		for range 40 {
 			s.publish("brief:10")
@@ -755,9 +755,7 @@ func TestSettledWhileLoading(t *testing.T) {
 // Messages whose priority cannot be read at the start are reported, and are back after a start that can read it.
 func TestUnreadablePriorities(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {
-		cfg := *s.q.Config()
-		cfg.MaxPriority = 3
-		s.restart(cfg)
+		cfg := s.withPriorities()
 		s.publish("m1/1", "m2/1", "m3/1")
 		s.log.commit()
 		s.log.unreadable = 2
