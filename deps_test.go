@@ -19,7 +19,7 @@ const (
 	module = "github.com/warrenmq/warren/"
 
 	leaves = "amqp queue/note internal/store internal/config internal/stats internal/stats/process internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace internal/config/rabbitmq"
-	parts  = "exchange queue mirror internal/meta internal/cluster internal/auth internal/definitions/policy internal/logging"
+	parts  = "exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging"
 	edges  = "internal/server internal/metrics internal/metrics/health internal/mgmt federation shovel"
 )
 
@@ -46,15 +46,15 @@ var drawn = map[string]string{
 	"internal/mgmt/socket": "",
 	"internal/mgmt/client": "internal/mgmt/socket",
 
-	"internal/broker":            leaves + " " + parts,
-	"internal/front":             "amqp queue internal/auth internal/logging",
-	"internal/cluster/consensus": leaves + " mirror internal/cluster",
-	"internal/cluster/remote":    leaves + " queue internal/cluster",
+	"internal/broker":               leaves + " " + parts,
+	"internal/front":                "amqp queue internal/auth internal/logging",
+	"internal/cluster/consensus":    leaves + " mirror internal/cluster internal/cluster/consensus/kv",
+	"internal/cluster/consensus/kv": "amqp internal/store",
+	"internal/cluster/remote":       leaves + " queue internal/cluster",
 
 	"exchange":                    leaves,
 	"queue":                       leaves,
 	"mirror":                      leaves,
-	"internal/meta":               leaves,
 	"internal/cluster":            leaves,
 	"internal/auth":               leaves,
 	"internal/logging":            leaves,

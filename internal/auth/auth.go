@@ -6,8 +6,8 @@
 // snapshot changes. So the check for a publish costs one pointer comparison and at most one map look-up.
 //
 // internal/node creates the Store, internal/server authenticates connections and checks permissions with their
-// Sessions, and callers that manage users use the Store's Put, Set and Delete methods. Changes are written to a Journal
-// before they take effect. The package itself stores nothing on disk, and does not know which vhosts, queues or
+// Sessions, and callers that manage users use the Store's Put, Set and Delete methods. Changes take effect through the
+// log of definitions (see Share). The package itself stores nothing on disk, and does not know which vhosts, queues or
 // exchanges exist. Refusals and their texts are as in RabbitMQ; its quirks are marked as such.
 package auth
 
@@ -28,15 +28,14 @@ type Store struct {
 	// Immutable:
 	mechanisms []string
 	certLogin  config.CertLogin
-	journal    Journal
-	agree      Agree // nil on a single node; see Share
+	agree      Agree // see Share
 
 	credentials atomic.Pointer[config.Credentials]
 
 	loopback atomic.Pointer[[]string] // users that may log in only from this machine, sorted
 
 	snap atomic.Pointer[snapshot]
-	mu   sync.Mutex // serialises changes of snap, including the Journal's writes; readers do not lock it
+	mu   sync.Mutex // serialises changes of snap; readers do not lock it
 }
 
 // A snapshot does not change once it is published.
@@ -66,6 +65,7 @@ func New(c *config.Config) *Store {
 		mechanisms: slices.Clone(c.Mechanisms),
 		certLogin:  c.CertLogin,
 	}
+	s.agree = s.Apply
 	s.SetLoopbackUsers(c.LoopbackUsers)
 	s.SetCredentials(c.Credentials)
 	s.snap.Store(&snapshot{users: map[string]*User{}, grants: map[place]*grant{}})
@@ -80,28 +80,6 @@ func (s *Store) SetLoopbackUsers(names []string) {
 
 // LoopbackUsers returns the users that may log in only from this machine, sorted. The caller must not change the slice.
 func (s *Store) LoopbackUsers() []string { return *s.loopback.Load() }
-
-// change applies edit to a copy of the snapshot, writes the entries that edit returns to the Journal, and then
-// publishes the copy. The maps are shared with earlier snapshots, so edit must clone the one that it changes.
-func (s *Store) change(edit func(*snapshot) (put, gone []Entry, err error)) error {
-	if s.agree != nil {
-		return s.propose(edit)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	next := *s.snap.Load()
-	put, gone, err := edit(&next)
-	if err != nil {
-		return err
-	}
-	if s.journal != nil && len(put)+len(gone) > 0 {
-		if err := s.journal.Keep(put, gone); err != nil {
-			return err
-		}
-	}
-	s.snap.Store(&next)
-	return nil
-}
 
 // PutUser adds u or replaces the user of that name. Permissions are preserved, and so are limits if u has none. The
 // slice and the map in u must not be changed later.
@@ -119,7 +97,7 @@ func (s *Store) PutUser(u User) error {
 }
 
 // ChangeUser applies edit to a copy of a user. edit must replace Tags and Limits, not modify them; a change of Name is
-// ignored. The error is a *NoUserError, an error about the password hash, or the Journal's.
+// ignored. The error is a *NoUserError, an error about the password hash, or that of Agree.
 func (s *Store) ChangeUser(name string, edit func(*User)) error {
 	return s.change(func(n *snapshot) (put, gone []Entry, err error) {
 		old := n.users[name]
@@ -246,7 +224,7 @@ func (s *Store) edit(user, vhost string, edit func(*grant)) error {
 }
 
 // SetPermission gives a user access to a vhost, with the permissions in p. The error is an *InvalidPatternError, a
-// *NoUserError, or the Journal's.
+// *NoUserError, or that of Agree.
 func (s *Store) SetPermission(user, vhost string, p Permission) error {
 	may, err := p.compile()
 	if err != nil {
@@ -255,14 +233,14 @@ func (s *Store) SetPermission(user, vhost string, p Permission) error {
 	return s.edit(user, vhost, func(g *grant) { g.open, g.as, g.may = true, p, may })
 }
 
-// ClearPermission removes a user's access to a vhost. The error is a *NoUserError or the Journal's.
+// ClearPermission removes a user's access to a vhost. The error is a *NoUserError or that of Agree.
 func (s *Store) ClearPermission(user, vhost string) error {
 	return s.edit(user, vhost, func(g *grant) { g.open, g.as, g.may = false, Permission{}, [operations]pattern{} })
 }
 
 // SetTopicPermission restricts the routing keys with which a user may publish to an exchange, and the binding keys with
 // which it may bind. Without such a permission there are no restrictions. The error is an *InvalidPatternError, a
-// *NoUserError, or the Journal's.
+// *NoUserError, or that of Agree.
 func (s *Store) SetTopicPermission(user, vhost, exchange string, p TopicPermission) error {
 	may, err := p.compile()
 	if err != nil {
@@ -277,7 +255,7 @@ func (s *Store) SetTopicPermission(user, vhost, exchange string, p TopicPermissi
 }
 
 // ClearTopicPermission removes the restrictions for one exchange, or for all of the vhost if exchange is nil. The error
-// is a *NoUserError or the Journal's.
+// is a *NoUserError or that of Agree.
 func (s *Store) ClearTopicPermission(user, vhost string, exchange *string) error {
 	return s.edit(user, vhost, func(g *grant) {
 		if exchange == nil {

@@ -10,8 +10,7 @@ type Draft struct {
 	put, gone []Entry
 }
 
-// Together calls f with a Draft, and publishes the Draft if f returns nil. f must write the result of Changes to disk
-// itself, as the Journal is not involved. Other changes of the Store wait.
+// Together calls f with a Draft, and publishes the Draft if f returns nil. Other changes of the Store wait.
 func (s *Store) Together(f func(*Draft) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -26,7 +25,7 @@ func (s *Store) Together(f func(*Draft) error) error {
 // Try calls f with a Draft that is never published. It blocks nobody.
 func (s *Store) Try(f func(*Draft) error) error { return f(&Draft{next: *s.snap.Load()}) }
 
-// Changes returns the entries that were put and removed, for writing to disk.
+// Changes returns the entries that were put and removed.
 func (d *Draft) Changes() (put, gone []Entry) { return d.put, d.gone }
 
 func (d *Draft) clone() {

@@ -1,19 +1,58 @@
 package auth
 
-import "errors"
+import (
+	"errors"
+	"maps"
+	"slices"
+)
 
-// Agree applies a change of users and permissions on all nodes of a cluster, through a Draft on each. was contains the
-// entries that the change replaces or deletes. If they have changed meanwhile it does nothing and returns ErrChanged.
+// Agree records a change of users and permissions, and calls Store.Apply for it on every node. was contains the entries
+// that the change replaces or deletes; of those in gone only the names matter.
 type Agree func(was, put, gone []Entry) error
 
 // ErrChanged means that the change must be recomputed from the present entries.
 var ErrChanged = errors.New("users or permissions were changed at the same time")
 
-// Share sends all changes except those of Together to f instead of a Journal. Call it once, before anything else.
+// Share sends all changes except those of Together to f instead of applying them at once. Call it before the first.
 func (s *Store) Share(f Agree) { s.agree = f }
 
-// propose does the same as change, in a cluster.
-func (s *Store) propose(edit func(*snapshot) (put, gone []Entry, err error)) error {
+// Apply applies a change. If the entries that it replaces are not those in was, it does nothing and returns ErrChanged.
+func (s *Store) Apply(was, put, gone []Entry) error {
+	return s.Together(func(d *Draft) error {
+		expected := make(map[entryID]Entry, len(was))
+		for _, e := range was {
+			expected[e.id()] = e
+		}
+		for _, e := range slices.Concat(put, gone) {
+			if !sameEntry(d.Now(e), expected[e.id()]) {
+				return ErrChanged
+			}
+		}
+		for _, e := range gone {
+			d.Delete(e)
+		}
+		for _, e := range put {
+			if err := d.Set(e); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func sameEntry(a, b Entry) bool {
+	u, ok := a.(User)
+	v, both := b.(User)
+	if !ok || !both {
+		return a == b
+	}
+	return u.PasswordHash == v.PasswordHash && u.Hashing == v.Hashing && slices.Equal(u.Tags, v.Tags) &&
+		maps.Equal(u.Limits, v.Limits)
+}
+
+// change applies edit to a copy of the snapshot, and proposes the entries that edit returns. The maps are shared with
+// earlier snapshots, so edit must clone the one that it changes.
+func (s *Store) change(edit func(*snapshot) (put, gone []Entry, err error)) error {
 	for {
 		now := s.snap.Load()
 		next := *now

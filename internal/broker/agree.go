@@ -11,11 +11,11 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A Cluster agrees on changes of definitions with the other nodes. internal/cluster/consensus implements it.
+// A Cluster keeps the log of changes of definitions, and agrees on it with the other nodes, if there are any (see Solo).
+// internal/cluster/consensus implements it.
 //
-// A single node executes a change at once and writes its records to disk. In a cluster the node that receives the
-// request checks everything that only it knows (permissions, the connection, its settings) and proposes the change.
-// Every node then applies it, in the same order and with the code of a single node.
+// The node that receives a request checks everything that only it knows (permissions, the connection, its settings) and
+// proposes the change. Every node then applies it, in the same order. A restart applies the log again.
 type Cluster interface {
 	// Agree applies encoded changes on all nodes, with no others between them. It returns when this node has applied
 	// them and no client can reach a node that has not. It stops at the first change that fails: results belong to the
@@ -50,7 +50,21 @@ type change interface {
 type changeEnv struct {
 	by    Owner         // source of the change; an elsewhere if the client is not connected to this node
 	node  mirror.NodeID // node of that client
-	place Placement     // nil on a single node
+	place Placement     // nil for the changes of a single node
+	asked *request      // nil unless a caller in this process waits for the change
+}
+
+// A request is a proposal of this process that is pending.
+type request struct {
+	by      Owner
+	durable bool // see changeEnv.durable
+}
+
+// durable records that the change has a durable effect, in case that was not foreseen.
+func (env changeEnv) durable() {
+	if env.asked != nil {
+		env.asked.durable = true
+	}
 }
 
 // elsewhere is the Owner for a client of another node, or of this node's former process. It equals no connection. Its
@@ -79,7 +93,7 @@ const (
 	lookAgain   = 50 * time.Millisecond // interval at which the quorum is checked meanwhile
 )
 
-// shared is the state that a broker has only in a cluster.
+// shared is the state that belongs to the log of changes.
 type shared struct {
 	next uint64 // the next queue's number; owned by the goroutine that applies changes
 
@@ -89,15 +103,15 @@ type shared struct {
 	mu     sync.Mutex                // guards the fields below
 	begun  bool                      // see Begin
 	token  uint64                    // latest token; a token identifies a proposal of this process
-	asking map[uint64]Owner          // sources of pending proposals, by token
-	queues map[mirror.GroupID]*Queue // all queues, by number
+	asking map[uint64]*request       // by token
+	queues map[mirror.GroupID]*Queue // all queues, by number; empty on a single node
 	ending bool                      // no task may begin
 }
 
 func newShared() *shared {
 	// Tokens begin at the time, so that they differ from those of former processes.
 	return &shared{next: 1, stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
-		asking: make(map[uint64]Owner), queues: make(map[mirror.GroupID]*Queue)}
+		asking: make(map[uint64]*request), queues: make(map[mirror.GroupID]*Queue)}
 }
 
 // background runs f on a goroutine that Stop waits for.
@@ -110,9 +124,6 @@ func (s *shared) background(f func()) {
 }
 
 func (s *shared) stop() {
-	if s == nil {
-		return
-	}
 	s.mu.Lock()
 	if !s.ending {
 		s.ending = true
@@ -122,12 +133,11 @@ func (s *shared) stop() {
 	s.tasks.Wait()
 }
 
-// waits returns the source of a pending proposal of this process.
-func (s *shared) waits(token uint64) (who Owner, ok bool) {
+// pending returns a proposal of this process, nil if nobody waits for it.
+func (s *shared) pending(token uint64) *request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	who, ok = s.asking[token]
-	return who, ok
+	return s.asking[token]
 }
 
 // late reports whether the source of a proposal of this process has given up waiting for it.
@@ -138,28 +148,33 @@ func (s *shared) late(token uint64) bool {
 	return s.begun && !waits
 }
 
-// reach waits up to askPatience for a quorum. It does not wait longer, because clients may have luck at another node.
-func (s *shared) reach(c Cluster) error {
+// ready returns nil if durable changes can be expected to work. It waits up to askPatience for a quorum, and no longer,
+// because clients may have luck at another node.
+func (b *Broker) ready() error {
 	for end := time.Now().Add(askPatience); ; {
-		err := c.Ready()
-		if err == nil || !time.Now().Before(end) {
-			return err
+		err := b.opt.Cluster.Ready()
+		if err == nil || b.solo != nil || !time.Now().Before(end) {
+			return refusal(err)
 		}
 		select {
-		case <-s.stopped:
-			return err
+		case <-b.shared.stopped:
+			return refusal(err)
 		case <-time.After(lookAgain):
 		}
 	}
 }
 
-func (s *shared) enter(q *Queue) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.queues[mirror.GroupID(q.number)] = q
+// register makes q known by its number, by which the nodes of a cluster refer to it.
+func (b *Broker) register(q *Queue) {
+	if b.solo != nil || q.number == 0 {
+		return
+	}
+	b.shared.mu.Lock()
+	defer b.shared.mu.Unlock()
+	b.shared.queues[mirror.GroupID(q.number)] = q
 }
 
-func (s *shared) leave(q *Queue) {
+func (s *shared) unregister(q *Queue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.queues, mirror.GroupID(q.number))
@@ -174,9 +189,6 @@ func (b *Broker) QueueNumbered(n mirror.GroupID) *Queue {
 
 // agree executes o for the source by, on all nodes if there are others, and returns o with its results.
 func agree[O change](b *Broker, o O, by Owner) (O, error) {
-	if b.shared == nil {
-		return o, o.do(b, changeEnv{by: by})
-	}
 	done, err := b.ask(by, o)
 	if err != nil {
 		return o, err
@@ -185,15 +197,12 @@ func agree[O change](b *Broker, o O, by Owner) (O, error) {
 }
 
 // ask proposes changes and waits for their results. The cluster applies them up to the first that fails.
-func (b *Broker) ask(by Owner, list ...change) ([]any, error) {
-	s := b.shared
-	if err := s.reach(b.opt.Cluster); err != nil {
-		return nil, refusal(err)
-	}
+func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
+	s, r := b.shared, &request{by: by}
 	s.mu.Lock()
 	s.token++
 	token := s.token
-	s.asking[token] = by
+	s.asking[token] = r
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
@@ -201,11 +210,33 @@ func (b *Broker) ask(by Owner, list ...change) ([]any, error) {
 		delete(s.asking, token)
 	}()
 	ops := make([][]byte, len(list))
+	var tooLarge error
 	for i, o := range list {
 		ops[i] = encode(o, token)
+		if tooLarge = checkSize(o, ops[i]); tooLarge != nil {
+			list, ops = list[:i], ops[:i]
+			break
+		}
 	}
-	done, err := b.opt.Cluster.Agree(ops...)
-	return done, asError(err)
+	switch {
+	case len(list) == 0:
+	case b.solo != nil:
+		done, err = b.agreeAlone(r, list, ops)
+	default:
+		if err = b.ready(); err == nil {
+			done, err = b.opt.Cluster.Agree(ops...)
+		}
+	}
+	return done, cmp.Or(asError(err), tooLarge)
+}
+
+// checkSize returns an error if o, encoded as op, adds a definition that is too large.
+func checkSize(o change, op []byte) error {
+	switch o.(type) {
+	case *newQueue, *newExchange, *bind, *setParameter, *setGlobal:
+		return fitsBytes(len(op))
+	}
+	return nil // imports and users are checked entry by entry
 }
 
 // asError converts an error of Cluster.Agree to one for the client. The error of a change is passed on as it is.
@@ -224,7 +255,8 @@ type refused struct{ error }
 const version = 1
 
 func encode(o change, token uint64) []byte {
-	c := codec{b: []byte{version, byte(slices.IndexFunc(changeKinds[:], func(k changeKind) bool { return k.is(o) }))}}
+	kind := slices.IndexFunc(changeKinds, func(k changeKind) bool { return k.is(o) })
+	c := codec{b: append(make([]byte, 0, 96), version, byte(kind))}
 	c.number(&token)
 	o.code(&c)
 	return c.b
@@ -235,11 +267,12 @@ func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost
 	if len(op) < 2 || op[0] != version || int(op[1]) >= len(changeKinds) {
 		return nil, 0, "", errDamaged
 	}
-	c := codec{b: op[2:], reading: true, vhosts: vhosts}
+	c := decoder(op[2:])
+	c.vhosts = vhosts
 	c.number(&token)
 	o = changeKinds[op[1]].make()
-	o.code(&c)
-	if c.bad || len(c.b) > 0 {
+	o.code(c)
+	if !c.complete() {
 		return nil, 0, "", errDamaged
 	}
 	return o, token, c.lost, nil
@@ -258,8 +291,8 @@ type Agreed struct{ b *Broker }
 // Agreed returns b's state machine.
 func (b *Broker) Agreed() Agreed { return Agreed{b} }
 
-// Apply executes a change that node by has proposed, or that Founding has made. The result is an error, or the change
-// with its results, for the proposing broker.
+// Apply executes a change that node by has proposed. The result is an error, or the change with its results, for the
+// proposing broker.
 func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (result any) {
 	b := a.b
 	o, token, lost, err := decode(op, b.find)
@@ -271,13 +304,13 @@ func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (resul
 		if _, ok := o.(*removeQueue); ok {
 			return o // with its vhost
 		}
-		return amqp.Errorf(amqp.NotFound, "vhost '%s' is deleted", lost)
+		return errVHostDeleted(lost)
 	}
 	env := changeEnv{by: elsewhere{node: by}, node: by, place: p}
 	own := by == b.opt.Cluster.Self()
 	if own {
-		if who, waits := b.shared.waits(token); waits {
-			env.by = who
+		if env.asked = b.shared.pending(token); env.asked != nil {
+			env.by = env.asked.by
 		}
 	}
 	if err := o.do(b, env); err != nil {
@@ -287,6 +320,10 @@ func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (resul
 		b.removeLater(n.made) // its client has got an error
 	}
 	return o
+}
+
+func errVHostDeleted(name string) error {
+	return amqp.Errorf(amqp.NotFound, "vhost '%s' is deleted", name)
 }
 
 // Restarted handles the end of a node's former process or, if Boot is 0, the node's removal from the cluster. It
@@ -310,7 +347,8 @@ func (a Agreed) Recovered() { a.b.shared.next += unheard }
 
 func (a Agreed) gone(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: elsewhere{node: n}, node: n, place: p}
-	for _, q := range a.b.numbered(func(q *Queue) bool { return !q.target.Durable && (q.node() == n || onlyAt(p, q, n)) }) {
+	lost := func(q *Queue) bool { return !q.target.Durable && (q.node() == n || onlyAt(p, q, n)) }
+	for _, q := range a.b.numbered(lost) {
 		o := removeQueue{v: q.vhost, queue: q}
 		if err := o.do(a.b, env); err != nil { // removeQueue never fails
 			panic(fmt.Sprintf("broker: a queue cannot go: %v", err))

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/meta"
 )
 
 // What a node of a cluster has to do for a queue with two bindings that another one declares, and what a snapshot of them takes.
@@ -16,7 +15,7 @@ func BenchmarkApply(b *testing.B) {
 	m := w.member(1)
 	defer func() { m.b.Stop() }()
 	apply := func(o change) { m.apply(&entryOf{by: 2, ops: [][]byte{encode(o, 1)}}) }
-	apply(&importSnapshot{snapshot{vhosts: []meta.VHost{{Name: "/"}}}})
+	apply(&importSnapshot{snapshot{vhosts: []vhostRecord{{Name: "/"}}}})
 	v := m.b.find("/")
 	i := 0
 	for b.Loop() {

@@ -19,7 +19,6 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -272,7 +271,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		}
 	case 21:
 		if u := name("u"); r.IntN(3) == 0 {
-			_, err = m.b.DeleteUser(u)
+			_, err = m.b.Users().DeleteUser(u)
 		} else if err = m.b.Users().SetLimit(u, "max-channels", int64(r.IntN(5))); r.IntN(2) == 0 {
 			err = m.b.Users().ClearLimit(u, "max-channels")
 		}
@@ -459,12 +458,12 @@ func TestAutoDeleteTakenOver(t *testing.T) {
 // What a cluster has agreed on comes as it is, also from an older version, which let it have definitions of any size.
 func TestLargeDefinitionsOfCluster(t *testing.T) {
 	w := newWorld(t)
-	large := strings.Repeat("a", meta.MaxRecord)
+	large := strings.Repeat("a", maxDefinition)
 	args := amqp.Table{{Name: "a", Value: large}}
 	x := snapshot{
-		vhosts:     []meta.VHost{{Name: "v"}},
-		globals:    []meta.GlobalParameter{{Name: "g", Value: `"` + large + `"`}},
-		parameters: []meta.Parameter{{VHost: "v", Component: "c", Name: "p", Value: `"` + large + `"`}},
+		vhosts:     []vhostRecord{{Name: "v"}},
+		globals:    []globalRecord{{Name: "g", Value: `"` + large + `"`}},
+		parameters: []parameterRecord{{VHost: "v", Component: "c", Name: "p", Value: `"` + large + `"`}},
 		exchanges:  []exchangeItem{{vhost: "v", spec: exchange.Spec{Name: "x", Type: "topic", Durable: true, Args: args}}},
 		queues:     []queueItem{{vhost: "v", spec: QueueSpec{Name: "q", Durable: true, Args: args}}},
 		bindings:   []bindingItem{{"v", exchange.Binding{Source: "x", Destination: "q", Args: args}}},

@@ -2,30 +2,21 @@ package broker
 
 import (
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
 )
 
-// A Batch collects changes that a client pipelines, so that a cluster agrees on all of them at once. A single node
-// needs none: the methods of a nil Batch return false.
+// A Batch collects changes that a client pipelines, so that all of them share one entry of the log, and one sync.
 //
 // A change can be added only if every reason to refuse it is visible now, or when it is applied. Otherwise the method
 // returns false, and the caller makes the change separately, after the batch, with the method of Access that has the
-// same name.
+// same name. The zero value is an empty batch.
 type Batch struct {
-	b    *Broker
-	by   Owner
+	by   Access // of the last change
 	list []change
 }
 
-// NewBatch returns a batch for a client; nil on a single node.
-func (b *Broker) NewBatch() *Batch {
-	if b.shared == nil {
-		return nil
-	}
-	return &Batch{b: b}
-}
-
 func (x *Batch) add(a Access, o change) bool {
-	x.by = a.actor()
+	x.by = a
 	x.list = append(x.list, o)
 	return true
 }
@@ -35,7 +26,7 @@ func (x *Batch) Len() int { return len(x.list) }
 
 // DeclareQueue adds the declaration of a new queue that is not exclusive.
 func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
-	if x == nil || s.Exclusive || a.mayDeclareQueue(s) != nil {
+	if s.Exclusive || a.mayDeclareQueue(s) != nil {
 		return false
 	}
 	v := a.VHost
@@ -50,7 +41,7 @@ func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
 
 // DeclareExchange adds the declaration of a new exchange.
 func (x *Batch) DeclareExchange(a Access, s exchange.Spec) bool {
-	if x == nil || a.mayDeclareExchange(s) != nil {
+	if a.mayDeclareExchange(s) != nil {
 		return false
 	}
 	if _, there := a.VHost.Table().Exchange(s.Name); there {
@@ -58,6 +49,24 @@ func (x *Batch) DeclareExchange(a Access, s exchange.Spec) bool {
 	}
 	o, err := a.VHost.wantExchange(s, a.mayMakeExchange(s), len(x.list))
 	return err == nil && x.add(a, o)
+}
+
+// DeleteQueue deletes a durable queue with its messages at once, and adds the removal of its definition. It returns the
+// number of messages that were ready. Only other deletions may precede it, because it cannot be undone.
+func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) (ready int, ok bool) {
+	if len(x.list) > 0 {
+		if _, deletes := x.list[len(x.list)-1].(*removeQueue); !deletes {
+			return 0, false
+		}
+	}
+	v := a.VHost
+	q, err := v.Queue(name, a.Owner)
+	if err != nil || !q.target.Durable || v.broker.solo == nil || v.broker.ready() != nil ||
+		a.MayConfigure(auth.Queue, name) != nil {
+		return 0, false
+	}
+	ready, err = q.Delete(ifUnused, ifEmpty)
+	return ready, err == nil && x.add(a, &removeQueue{v: v, queue: q})
 }
 
 // Bind adds a binding from an exchange that exists.
@@ -71,9 +80,6 @@ func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
 }
 
 func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
-	if x == nil {
-		return false
-	}
 	_, there := a.VHost.Table().Exchange(b.Source) // its type decides whether the key is checked
 	return there && a.mayBind(b) == nil && a.VHost.access(b, a.actor()) == nil
 }
@@ -81,9 +87,15 @@ func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 // Agree proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
 // that failed. err is the client's error for that one; if it is nil, the caller retries the change separately.
 func (x *Batch) Agree() (done int, err error) {
-	list := x.list
-	x.list = nil
-	results, err := x.b.ask(x.by, list...)
+	by, list := x.by, x.list
+	*x = Batch{}
+	b := by.VHost.broker
+	results, err := b.ask(by.actor(), list...)
+	for _, o := range list[len(results):] {
+		if r, ok := o.(*removeQueue); ok {
+			b.removeLater(r.queue)
+		}
+	}
 	if err == errTaken {
 		err = nil
 	}

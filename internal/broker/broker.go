@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -21,11 +20,10 @@ type Options struct {
 	InboxMax    int    // bytes of messages in a queue's inbox at which publishers wait
 	Log         *slog.Logger
 	Users       *auth.Store // nil: there are none
-	Definitions Definitions // nil: definitions are not persistent
 	Messages    *Messages   // nil: messages are kept in memory only
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
 	SyncTimes *stats.Histogram
-	Cluster   Cluster  // nil: a single node. If it is set, Definitions is not used
+	Cluster   Cluster  // nil: a single node whose definitions are not persistent
 	Repliers  Repliers // nil: no other nodes
 	// Defaults returns the definitions that a new vhost begins with: parameters, and permissions of users, who are
 	// created if necessary; nil: none.
@@ -48,10 +46,10 @@ type Broker struct {
 	maxima  atomic.Pointer[Maxima]
 	letters sync.WaitGroup // dead letters that have not reached their destinations yet
 	events  atomic.Pointer[VHost]
-	gated   func(store.Handler) store.Handler // the method gate, allocated once for all queues
 
-	shared   *shared    // nil on a single node
-	defining sync.Mutex // held to create or delete vhosts, or to import; locked before all others
+	shared  *shared
+	solo    Solo // opt.Cluster on a single node, otherwise nil
+	serving bool // a single node has applied its log, and serves new queues at once; constant after Begin
 
 	mu     sync.RWMutex // guards vhosts
 	vhosts map[string]*VHost
@@ -59,13 +57,10 @@ type Broker struct {
 	global observed[map[string]any] // global parameters; replaced as a whole under mu
 }
 
-// New returns a broker without vhosts.
+// New returns a broker without vhosts. If it has a Cluster, let that apply its log through Agreed, and then call Begin.
 func New(opt Options) *Broker {
 	if opt.InboxMax == 0 {
 		opt.InboxMax = queue.DefaultInboxMax
-	}
-	if opt.Definitions == nil {
-		opt.Definitions = forgetful{}
 	}
 	if opt.Users == nil {
 		opt.Users = auth.New(config.Default())
@@ -79,13 +74,13 @@ func New(opt Options) *Broker {
 	if opt.Changed == nil {
 		opt.Changed = func() {}
 	}
-	b := &Broker{opt: opt, vhosts: make(map[string]*VHost)}
-	b.global.tell, b.gated = opt.Changed, b.gate
-	if opt.Cluster != nil {
-		b.shared = newShared()
-		b.opt.Definitions = common{shared: b.shared, cluster: opt.Cluster}
-		b.opt.Users.Share(b.shareUsers)
+	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), shared: newShared()}
+	if opt.Cluster == nil {
+		b.opt.Cluster, b.serving = &forgetful{b: b}, true
 	}
+	b.solo, _ = b.opt.Cluster.(Solo)
+	b.opt.Users.Share(b.shareUsers)
+	b.global.tell = opt.Changed
 	b.global.Store(&map[string]any{})
 	b.SetMaxima(Maxima{Connections: config.Unlimited})
 	b.Alarms.log, b.Alarms.node, b.Alarms.event = opt.Log, opt.Node, b.Event

@@ -3,7 +3,6 @@ package broker
 import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -40,6 +39,7 @@ func init() {
 		kindFor[deleteVHost](),
 		kindFor[mirrorHeld](),
 		kindFor[useQueue](),
+		kindFor[dropTransient](),
 	}
 }
 
@@ -68,12 +68,24 @@ func (c *codec) queueSpec(s *QueueSpec) {
 }
 
 func (c *codec) queue(cfg *queue.Config) {
-	s := QueueSpec{Name: cfg.Name, Durable: cfg.Durable, Exclusive: cfg.Exclusive, AutoDelete: cfg.AutoDelete, Args: cfg.Args}
+	s := specOf(cfg)
 	c.queueSpec(&s)
 	if c.reading {
 		*cfg = configOf(cfg.VHost, s)
 	}
 }
+
+func specOf(c *queue.Config) QueueSpec {
+	return QueueSpec{Name: c.Name, Durable: c.Durable, Exclusive: c.Exclusive, AutoDelete: c.AutoDelete, Args: c.Args}
+}
+
+func (r *vhostRecord) code(c *codec) {
+	c.strings(&r.Name, &r.Description, &r.DefaultQueueType)
+	items(c, &r.Tags, (*codec).string)
+	c.flags(&r.Tracing, &r.Protected)
+}
+
+func (r *globalRecord) code(c *codec) { c.strings(&r.Name, &r.Value) }
 
 // existing codes a reference to a queue. It decodes to nil if the queue no longer exists.
 func (c *codec) existing(v **VHost, q **Queue) {
@@ -93,7 +105,7 @@ func (c *codec) existing(v **VHost, q **Queue) {
 }
 
 // parameter codes a parameter without its vhost.
-func (c *codec) parameter(r *meta.Parameter) { c.strings(&r.Component, &r.Name, &r.Value) }
+func (c *codec) parameter(r *parameterRecord) { c.strings(&r.Component, &r.Name, &r.Value) }
 
 // entry codes a user or a permission.
 func (c *codec) entry(e *auth.Entry) {
@@ -124,12 +136,6 @@ func (c *codec) entry(e *auth.Entry) {
 		c.strings(&p.User, &p.Vhost, &p.Exchange, &p.Write, &p.Read)
 		*e = p
 	default:
-		c.bad = true
+		c.Bad = true
 	}
-}
-
-func entryText(e auth.Entry) string {
-	var c codec
-	c.entry(&e)
-	return string(c.b)
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -14,42 +15,28 @@ import (
 //
 // All nodes apply the decoded form, the proposing node too, so an empty list is nil everywhere.
 type codec struct {
-	b       []byte // output, or the remaining input
-	reading bool
-	bad     bool // the input is truncated or malformed; later fields decode to zero
+	b []byte // output
+
+	reading     bool
+	amqp.Cursor // input; after a fault later fields decode to zero
 
 	vhosts func(name string) *VHost // for reading
 	lost   string                   // name of a vhost that does not exist
 	former string                   // latest string decoded by again
 }
 
-var errDamaged = errors.New("malformed change, or one of a newer version")
+var errDamaged = fmt.Errorf("malformed change, or one of a newer version: %w", errors.ErrUnsupported)
 
-func (c *codec) take(n uint64) []byte {
-	if n > uint64(len(c.b)) {
-		c.bad = true
-	}
-	if c.bad {
-		return nil
-	}
-	b := c.b[:n]
-	c.b = c.b[n:]
-	return b
-}
+func decoder(b []byte) *codec { return &codec{reading: true, Cursor: amqp.Cursor{Rest: b}} }
+
+// complete reports whether all of the input was decoded without a fault.
+func (c *codec) complete() bool { return !c.Bad && len(c.Rest) == 0 }
 
 func (c *codec) number(n *uint64) {
-	if !c.reading {
+	if c.reading {
+		*n = c.Uvarint()
+	} else {
 		c.b = binary.AppendUvarint(c.b, *n)
-		return
-	}
-	v, size := binary.Uvarint(c.b)
-	if size <= 0 {
-		c.bad = true
-		size = 0
-	}
-	c.take(uint64(size))
-	if *n = v; c.bad {
-		*n = 0
 	}
 }
 
@@ -63,7 +50,7 @@ func (c *codec) string(s *string) {
 	n := uint64(len(*s))
 	c.number(&n)
 	if c.reading {
-		*s = string(c.take(n))
+		*s = string(c.Take(n))
 	} else {
 		c.b = append(c.b, *s...)
 	}
@@ -77,7 +64,7 @@ func (c *codec) again(s *string) {
 	}
 	var n uint64
 	c.number(&n)
-	if b := c.take(n); string(b) != c.former {
+	if b := c.Take(n); string(b) != c.former {
 		c.former = string(b)
 	}
 	*s = c.former
@@ -101,7 +88,7 @@ func (c *codec) flags(list ...*bool) {
 	for i, f := range list {
 		*f = x&(1<<i) != 0
 	}
-	c.bad = c.bad || x>>len(list) != 0
+	c.Bad = c.Bad || x>>len(list) != 0
 }
 
 func (c *codec) table(t *amqp.Table) {
@@ -111,13 +98,13 @@ func (c *codec) table(t *amqp.Table) {
 	}
 	*t = nil
 	var n uint32
-	if b := c.take(4); b != nil {
+	if b := c.Take(4); b != nil {
 		n = binary.BigEndian.Uint32(b)
 	}
-	if b := c.take(uint64(n)); len(b) > 0 {
+	if b := c.Take(uint64(n)); len(b) > 0 {
 		var err error
 		if *t, err = amqp.ParseTable(b); err != nil {
-			c.bad = true
+			c.Bad = true
 		}
 	}
 }
@@ -128,14 +115,14 @@ func items[T any](c *codec, list *[]T, one func(*codec, *T)) {
 	c.number(&n)
 	if c.reading {
 		*list = nil
-		if n > uint64(len(c.b)) {
-			c.bad = true
+		if n > uint64(len(c.Rest)) {
+			c.Bad = true
 		}
-		if c.bad || n == 0 {
+		if c.Bad || n == 0 {
 			return
 		}
 		*list = make([]T, 0, min(n, 1<<16))
-		for ; n > 0 && !c.bad; n-- {
+		for ; n > 0 && !c.Bad; n-- {
 			var v T
 			one(c, &v)
 			*list = append(*list, v)
@@ -175,7 +162,7 @@ func (c *codec) vhost(v **VHost) {
 		name = (*v).Name
 	}
 	c.string(&name)
-	if c.reading && !c.bad {
+	if c.reading && !c.Bad {
 		if *v = c.vhosts(name); *v == nil {
 			c.lost = name
 		}

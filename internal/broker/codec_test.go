@@ -8,7 +8,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/test/script"
 )
 
@@ -20,9 +19,9 @@ func samples(v *VHost) []change {
 	topic := auth.TopicPermissionEntry{User: "u", Vhost: "/", Exchange: "x", TopicPermission: auth.TopicPermission{Write: "a"}}
 	return []change{
 		&importSnapshot{snapshot{
-			next: 9, users: []auth.Entry{user, permission, topic}, vhosts: []meta.VHost{{Name: "/", Description: "d", Tags: []string{"t"}, Tracing: true, Protected: true}},
-			globals:    []meta.GlobalParameter{{Name: "g", Value: "1"}},
-			parameters: []meta.Parameter{{VHost: "/", Component: "c", Name: "n", Value: "{}"}},
+			next: 9, users: []auth.Entry{user, permission, topic}, vhosts: []vhostRecord{{Name: "/", Description: "d", Tags: []string{"t"}, Tracing: true, Protected: true}},
+			globals:    []globalRecord{{Name: "g", Value: "1"}},
+			parameters: []parameterRecord{{VHost: "/", Component: "c", Name: "n", Value: "{}"}},
 			exchanges:  []exchangeItem{{vhost: "/", spec: exchange.Spec{Name: "x", Type: "topic", Internal: true, Args: args}, at: kept{number: 7}}},
 			queues:     []queueItem{{vhost: "/", spec: QueueSpec{Name: "q", Exclusive: true, Args: args}, number: 8, owner: elsewhere{2, "c"}}},
 			bindings:   []bindingItem{{"/", exchange.Binding{Source: "x", Destination: "q", Key: "k", Args: args}}},
@@ -33,7 +32,7 @@ func samples(v *VHost) []change {
 		&deleteExchange{v: v, name: "x", ifUnused: true},
 		&bind{v, exchange.Binding{Source: "x", Destination: "y", ToExchange: true, Args: args}},
 		&unbind{v, exchange.Binding{Source: "x", Destination: "q"}},
-		&setParameter{v, meta.Parameter{VHost: "/", Component: "shovel", Name: "s", Value: "{}"}},
+		&setParameter{v, parameterRecord{VHost: "/", Component: "shovel", Name: "s", Value: "{}"}},
 		&dropParameter{v: v, id: parameterID{"shovel", "s"}},
 		&setLimit{v, "max-queues", -1, false},
 		&setGlobal{name: "g", value: "1"},
@@ -41,6 +40,7 @@ func samples(v *VHost) []change {
 		&deleteVHost{name: "/"},
 		&mirrorHeld{v: v, exchange: "x"},
 		&useQueue{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}},
+		&dropTransient{},
 	}
 }
 

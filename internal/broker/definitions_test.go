@@ -1,36 +1,68 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math/rand/v2"
+	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/meta"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/mirror"
 )
 
-func openStore(t testing.TB, dir string) *meta.Store {
+// A disk is the log of a single node in a directory.
+type disk struct {
+	dir string
+	*consensus.Solo
+}
+
+func (*disk) Self() mirror.NodeID                        { return 0 }
+func (d *disk) Agree(ops ...[]byte) ([]any, error)       { return d.propose(true, ops) }
+func (d *disk) AgreeLazily(ops ...[]byte) ([]any, error) { return d.propose(false, ops) }
+
+func (d *disk) propose(durable bool, ops [][]byte) ([]any, error) {
+	var commands []consensus.Command
+	for _, op := range ops {
+		commands = append(commands, consensus.Define(op))
+	}
+	return d.Propose(durable, commands...)
+}
+
+// killed returns a copy of d, as kill -9 would leave it.
+func (d *disk) killed(t testing.TB) *disk {
 	t.Helper()
-	s, err := meta.Open(dir, meta.Options{})
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(d.dir)); err != nil {
+		t.Fatal(err)
+	}
+	return &disk{dir: dir}
+}
+
+// restarted returns a broker restored from d, as after a restart.
+func restarted(t testing.TB, d *disk) *Broker { return restartedWith(t, d, Options{}) }
+
+func restartedWith(t testing.TB, d *disk, opt Options) *Broker {
+	t.Helper()
+	opt.Cluster = d
+	b := New(opt)
+	solo, err := consensus.OpenSolo(d.dir, b.Agreed(), b.opt.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { s.Close() }) // unless the test has closed it
-	return s
-}
-
-// restarted returns a broker restored from s, as after a restart.
-func restarted(t testing.TB, s *meta.Store) *Broker {
-	t.Helper()
-	b := New(Options{Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Definitions: s})
-	if err := b.Restore(s.Load()); err != nil {
-		t.Fatal(err)
-	}
+	d.Solo = solo
+	t.Cleanup(func() {
+		b.Stop()
+		solo.Close()
+	})
+	b.Begin()
 	return b
 }
 
@@ -59,12 +91,12 @@ func durable(v *VHost) string {
 }
 
 // TestRestartKeepsWhatIsDurable makes random declarations, bindings and deletions, and checks that exactly the durable
-// definitions exist after a restart.
+// definitions exist after a restart: after a stop, which leaves a snapshot, and after a kill, which leaves the log.
 func TestRestartKeepsWhatIsDurable(t *testing.T) {
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 1))
 	dir := t.TempDir()
-	store := openStore(t, dir)
+	store := &disk{dir: dir}
 	b := restarted(t, store)
 	if _, err := b.AddVHost("v"); err != nil {
 		t.Fatal(err)
@@ -114,10 +146,13 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 			}
 		}
 		want := durable(v)
-		if err := store.Close(); err != nil {
+		former := store
+		if round%4 != 0 {
+			store = store.killed(t)
+		}
+		if err := former.Close(); err != nil {
 			t.Fatal(err)
 		}
-		store = openStore(t, dir)
 		b = restarted(t, store)
 		again, err := b.VHost("v")
 		if err != nil {
@@ -125,6 +160,9 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 		}
 		if got := durable(again); got != want {
 			t.Fatalf("seed %d, round %d: restored\n%s\nwant\n%s", seed, round, got, want)
+		}
+		if again.hasTransient() {
+			t.Fatalf("seed %d, round %d: transient objects have survived", seed, round)
 		}
 		clear(numbers) // the queues have new addresses
 		for q := range again.Table().Queues() {
@@ -136,28 +174,43 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 
 // TestRestoreRefuses checks that contradictory definitions are refused with the name of the wrong one.
 func TestRestoreRefuses(t *testing.T) {
-	v := []meta.VHost{{Name: "v"}}
-	for _, tt := range []struct {
-		state meta.State
-		want  string
-	}{
-		{meta.State{Queues: []meta.Queue{{VHost: "v", Name: "q"}}}, "restore queue 'q': there is no vhost 'v'"},
-		{meta.State{VHosts: v, Exchanges: []meta.Exchange{{VHost: "v", Name: "x", Type: "odd"}}}, "restore exchange 'x' of vhost 'v': "},
-		{meta.State{VHosts: v, Queues: []meta.Queue{{VHost: "v", Name: "q", Args: amqp.Table{{Name: "x-expires", Value: "soon"}}}}}, "restore queue 'q' of vhost 'v': "},
-		{meta.State{VHosts: v, Bindings: []meta.Binding{{VHost: "v", Source: "amq.topic", Destination: "q"}}}, "restore binding to 'q' of vhost 'v': "},
+	v := []vhostRecord{{Name: "v"}}
+	odd := exchange.Spec{Name: "x", Type: "odd"}
+	soon := QueueSpec{Name: "q", Args: amqp.Table{{Name: "x-expires", Value: "soon"}}}
+	loose := exchange.Binding{Source: "amq.topic", Destination: "q"}
+	for want, x := range map[string]*snapshot{
+		"queue 'q': there is no vhost 'v'": {queues: []queueItem{{vhost: "v", spec: QueueSpec{Name: "q"}}}},
+		"exchange 'x' of vhost 'v': ":      {vhosts: v, exchanges: []exchangeItem{{vhost: "v", spec: odd}}},
+		"queue 'q' of vhost 'v': ":         {vhosts: v, queues: []queueItem{{vhost: "v", spec: soon}}},
+		"binding to 'q' of vhost 'v': ":    {vhosts: v, bindings: []bindingItem{{"v", loose}}},
 	} {
-		b := New(Options{Log: slog.New(slog.DiscardHandler)})
-		if err := b.Restore(&tt.state); err == nil || !strings.HasPrefix(err.Error(), tt.want) {
-			t.Errorf("%+v: %v, want %s...", tt.state, err, tt.want)
+		if err := New(Options{}).load(x); err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("%+v: %v, want %s...", x, err, want)
 		}
 	}
+}
+
+// A full is a Solo whose disk can run out of space.
+type full struct {
+	Solo
+	err error
+}
+
+func (f *full) Ready() error { return f.err }
+
+func (f *full) Agree(ops ...[]byte) ([]any, error) {
+	if f.err != nil {
+		return nil, f.err
+	}
+	return f.Solo.Agree(ops...)
 }
 
 // TestChangesThatCannotBeKept checks that a change that cannot be written is refused before it has an effect, with an
 // error text for the client.
 func TestChangesThatCannotBeKept(t *testing.T) {
-	store := openStore(t, t.TempDir())
-	b := restarted(t, store)
+	b := New(Options{})
+	store := &full{Solo: b.solo}
+	b.solo, b.opt.Cluster = store, store
 	v, err := b.AddVHost("v")
 	if err != nil {
 		t.Fatal(err)
@@ -174,12 +227,12 @@ func TestChangesThatCannotBeKept(t *testing.T) {
 	if err := v.DeclareExchange(exchange.Spec{Name: "x", Type: "fanout", Durable: true}, nil, ok); err != nil {
 		t.Fatal(err)
 	}
-	huge := amqp.Table{{Name: "note", Value: strings.Repeat("x", meta.MaxRecord)}}
+	huge := amqp.Table{{Name: "note", Value: strings.Repeat("x", maxDefinition)}}
 	if _, _, err := v.DeclareQueue(QueueSpec{Name: "huge", Durable: true, Args: huge}, nil, ok); code(err) != amqp.PreconditionFailed {
 		t.Errorf("a huge queue: %v", err)
 	}
 	before := durable(v)
-	store.Close()
+	store.err = errors.New("no room")
 	_, vhostErr := b.AddVHost("w")
 	_, _, declareErr := v.DeclareQueue(QueueSpec{Name: "r", Durable: true}, nil, ok)
 	_, deleteErr := v.DeleteQueue(q, false, false, nil)
@@ -190,7 +243,7 @@ func TestChangesThatCannotBeKept(t *testing.T) {
 		"a binding":              v.Bind(exchange.Binding{Source: "x", Destination: "q"}, nil),
 		"a binding's removal":    v.Unbind(bound, nil),
 	} {
-		if code(err) != amqp.InternalError || !strings.Contains(err.Error(), "the definitions are closed") {
+		if code(err) != amqp.InternalError || !strings.Contains(err.Error(), "no room") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -199,5 +252,62 @@ func TestChangesThatCannotBeKept(t *testing.T) {
 	}
 	if _, _, err := v.DeclareQueue(QueueSpec{Name: "t"}, nil, ok); err != nil {
 		t.Errorf("a transient queue: %v", err)
+	}
+}
+
+// An exchange that is deleted automatically stays deleted after a kill, even if a transient queue was the cause.
+func TestTransientCauseOfDurableEffect(t *testing.T) {
+	store := &disk{dir: t.TempDir()}
+	v, err := restarted(t, store).AddVHost("v")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ok := func() error { return nil }
+	if err := v.DeclareExchange(exchange.Spec{Name: "x", Type: "fanout", Durable: true, AutoDelete: true}, nil, ok); err != nil {
+		t.Fatal(err)
+	}
+	q, _, err := v.DeclareQueue(QueueSpec{Name: "q"}, nil, ok)
+	if err := errors.Join(err, v.Bind(exchange.Binding{Source: "x", Destination: "q"}, nil)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := v.DeleteQueue(q, false, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := restarted(t, store.killed(t)).find("v").Exchange("x"); err == nil {
+		t.Error("the exchange is back")
+	}
+}
+
+// Conversion never panics, whatever the records of an earlier version contain.
+func FuzzUpgrade(f *testing.F) {
+	f.Add("\x01u\x00\x01", []byte("\x01\x04hash\x02\x01\x03tag"))
+	f.Add("\x02v\x00\x01\x02q\x00\x01", []byte("\x02\x01\x07\x00\x00\x00\x00"))
+	f.Fuzz(func(_ *testing.T, key string, value []byte) {
+		Agreed{}.Upgrade(map[string][]byte{key: value}, 1, io.Discard)
+	})
+}
+
+// Records of version 1, which have fewer fields, can be read. Malformed ones are refused.
+func TestUpgradeOfRecords(t *testing.T) {
+	var x snapshot
+	err := errors.Join(x.addRecord("\x02v\x00\xff\x00\x01\x00", []byte{1}),
+		x.addRecord("\x01u\x00\x01", []byte("\x01\x04hash\x02\x01\x03tag")))
+	want := snapshot{
+		vhosts: []vhostRecord{{Name: "v\x00"}},
+		users:  []auth.Entry{auth.User{Name: "u", PasswordHash: "hash", Hashing: 2, Tags: []string{"tag"}}},
+	}
+	if err != nil || !reflect.DeepEqual(x, want) {
+		t.Errorf("%+v, %v", x, err)
+	}
+	for name, r := range map[string][2]string{
+		"newer version":  {"\x02v\x00\x01\x00", "\x03"},
+		"no version":     {"\x02v\x00\x01\x00", ""},
+		"trailing bytes": {"\x02v\x00\x01\x00", "\x01\x00"},
+		"unknown kind":   {"\x02v\x00\x01\x09", "\x02"},
+		"endless name":   {"\x03g", "\x02\x011"},
+	} {
+		if x.addRecord(r[0], []byte(r[1])) == nil {
+			t.Errorf("%s: accepted", name)
+		}
 	}
 }

@@ -30,15 +30,14 @@ type kept struct {
 
 // keptFor returns the storage for a new exchange. It is zero if the exchange does not delay messages, or if they need
 // not be stored. apart is true for changes from before there were mirrored queues for delayed messages.
-func (v *VHost) keptFor(s *exchange.Spec, env changeEnv, apart bool) (at kept, err error) {
-	if !s.Delays() || !s.Durable && (env.place == nil || apart) {
-		return at, nil
+func (v *VHost) keptFor(s *exchange.Spec, env changeEnv, apart bool) kept {
+	switch {
+	case !s.Delays() || !s.Durable && (env.place == nil || apart):
+		return kept{}
+	case apart:
+		return kept{apart: v.broker.number()}
 	}
-	number, err := env.number(v.broker)
-	if apart {
-		return kept{apart: number}, err
-	}
-	return kept{number: number}, err
+	return kept{number: v.broker.number()}
 }
 
 // declare does the same as exchange.Table.Declare, and creates the queue for an x-delayed-message exchange. The caller
@@ -55,18 +54,26 @@ func (v *VHost) declare(t *exchange.Table, s exchange.Spec, at kept) (*exchange.
 func (v *VHost) hold(s *exchange.Spec, at kept) *Queue {
 	q := &Queue{held: &held{apart: at.apart}, vhost: v, number: at.number}
 	cfg := queue.Config{VHost: v.Name, Name: s.Name, Durable: s.Durable || at.number != 0}
-	owner, most := delayOwner{v, s.Name}, v.broker.opt.InboxMax
-	here := func(number uint64) *queue.Queue { return queue.NewDelayed(cfg, owner, most, v.storage(number)) }
-	if v.broker.shared == nil || at.number == 0 {
-		q.Queue = here(cmp.Or(at.number, at.apart))
-	} else {
-		q.Queue = queue.NewDelayedAway(cfg, owner, most)
-		if at.apart != 0 {
-			q.held.former = here(at.apart)
-		}
-	}
+	q.openHeld(cfg)
 	q.target = exchange.Queue{ID: v.newID(), Durable: cfg.Durable, Value: q}
 	return q
+}
+
+// openHeld is like open, for a queue of delayed messages.
+func (q *Queue) openHeld(cfg queue.Config) {
+	b := q.vhost.broker
+	owner, most := delayOwner{q.vhost, cfg.Name}, b.opt.InboxMax
+	here := func(number uint64) *queue.Queue {
+		return queue.NewDelayed(cfg, owner, most, b.opt.Messages.storage(number))
+	}
+	if b.serving || q.number == 0 {
+		q.Queue = here(cmp.Or(q.number, q.held.apart))
+		return
+	}
+	q.Queue = queue.NewDelayedAway(cfg, owner, most)
+	if q.held.apart != 0 {
+		q.held.former = here(q.held.apart)
+	}
 }
 
 // heldBy returns the queue for the delayed messages of x, nil if x has another type.
@@ -111,12 +118,7 @@ func (v *VHost) letGo(t *exchange.Table, exchanges []string) {
 		}
 		q := heldBy(x)
 		v.ids = append(v.ids, q.target.ID)
-		drop := func() { q.parts((*queue.Queue).Remove) } // waits until the queue is idle
-		if s := v.broker.shared; s != nil {
-			s.background(drop)
-		} else {
-			go drop()
-		}
+		v.broker.shared.background(func() { q.parts((*queue.Queue).Remove) }) // ends when the queue is idle
 	}
 }
 
@@ -129,9 +131,6 @@ func (b *Broker) mirrorApart() error {
 			list = append(list, &mirrorHeld{v: q.vhost, exchange: q.Config().Name})
 		}
 	})
-	if list == nil {
-		return nil
-	}
 	_, err := b.ask(nil, list...)
 	return err
 }
@@ -155,11 +154,7 @@ func (o *mirrorHeld) do(b *Broker, env changeEnv) error {
 	if x == nil || x.DelayQueue() == nil || heldBy(x).number != 0 {
 		return nil
 	}
-	number, err := env.number(b)
-	if err != nil {
-		return err
-	}
-	old, q := heldBy(x), v.hold(&x.Spec, kept{number: number})
+	old, q := heldBy(x), v.hold(&x.Spec, kept{number: b.number()})
 	*q.held = held{old.held.apart, old.Queue}
 	v.table.Store(v.Table().SetDelayQueue(x.Name, &q.target))
 	v.ids = append(v.ids, old.target.ID)

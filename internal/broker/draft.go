@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -27,9 +25,8 @@ type draft struct {
 	fresh bool                // the vhost is new
 	room  *rules              // limits for the new queues of an import; nil if it was validated before
 
-	fromDisk bool          // its definitions are on disk already
-	changes  []meta.Change // records to write
-	plan     *snapshot     // collects the new definitions for a proposal; nil if the draft is to be published
+	restored bool      // its definitions existed before: limits do not apply, and there are no events
+	plan     *snapshot // collects the new definitions for a proposal; nil if the draft is to be published
 	env      changeEnv
 }
 
@@ -41,38 +38,29 @@ type made struct {
 
 func (v *VHost) draft() *draft { return &draft{v: v, table: v.Table(), rules: v.rules.Load()} }
 
-func (d *draft) persist(r meta.Record) {
-	if !d.fromDisk && d.plan == nil && d.v.broker.shared == nil {
-		d.changes = append(d.changes, meta.Put(r))
-	}
-}
-
-// fits returns an error for a definition of an import that is too large to be stored. Definitions from disk were
-// checked before, and agreed ones must be accepted: older versions had no limit.
-func (d *draft) fits(r meta.Record) error {
+// fits returns an error for a definition of an import that is too large to be stored. Agreed definitions must be
+// accepted: older versions had no limit.
+func (d *draft) fits(code func(*codec)) error {
 	if d.room == nil {
 		return nil
 	}
-	return fits(r)
+	return fits(code)
 }
 
-func fits(r meta.Record) error { return refusal(meta.Put(r).Fits()) }
-
 // about replaces the vhost's metadata.
-func (d *draft) about(r meta.VHost) {
+func (d *draft) about(r vhostRecord) {
 	next := *d.rules
 	next.about = r
 	d.rules, d.ruled = &next, true
 	d.plan.add(func(x *snapshot) { x.vhosts = append(x.vhosts, r) })
-	d.persist(r)
 }
 
 // parameter adds or replaces a valid parameter, which may be a policy or a limit.
-func (d *draft) parameter(r meta.Parameter) error {
+func (d *draft) parameter(r parameterRecord) error {
 	if d.rules.same(r) {
 		return nil
 	}
-	if err := d.fits(r); err != nil {
+	if err := d.fits(func(c *codec) { c.parameter(&r) }); err != nil {
 		return err
 	}
 	next, err := d.rules.put(r)
@@ -81,14 +69,13 @@ func (d *draft) parameter(r meta.Parameter) error {
 	}
 	d.rules, d.ruled = next, true
 	d.plan.add(func(x *snapshot) { x.parameters = append(x.parameters, r) })
-	d.persist(r)
 	return nil
 }
 
 // exchange adds an exchange. at identifies the queues for its delayed messages.
 func (d *draft) exchange(s exchange.Spec, at kept) error {
 	var next *exchange.Table
-	err := d.fits(d.v.exchangeRecord(&s, at.number))
+	err := d.fits(func(c *codec) { c.exchange(&s, new(bool)) })
 	if err != nil {
 		return err
 	}
@@ -100,9 +87,6 @@ func (d *draft) exchange(s exchange.Spec, at kept) error {
 	if err == nil && next != d.table {
 		d.table, d.added = next, append(d.added, s.Name)
 		d.plan.add(func(x *snapshot) { x.exchanges = append(x.exchanges, exchangeItem{vhost: d.v.Name, spec: s}) })
-		if s.Durable {
-			d.persist(d.v.exchangeRecord(&s, at.number))
-		}
 	}
 	return err
 }
@@ -113,11 +97,11 @@ func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 		return nil
 	}
 	cfg, err := d.v.configure(s)
-	if err == nil && !d.fromDisk {
+	if err == nil && !d.restored {
 		err = cmp.Or(d.room, d.rules).room(d.table, s.Name)
 	}
 	if err == nil {
-		err = d.fits(meta.Queue{VHost: d.v.Name, Name: s.Name, Args: s.Args})
+		err = d.fits(func(c *codec) { c.queueSpec(&s) })
 	}
 	if err != nil {
 		return err
@@ -127,16 +111,10 @@ func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 		d.table = d.table.AddQueue(&exchange.Queue{Name: s.Name, Durable: s.Durable})
 		return nil
 	}
-	if !s.Durable && d.v.broker.shared == nil {
-		number = 0
-	}
 	q := d.v.place(&cfg, owner, number)
 	q.used.Store(s.Used)
 	d.made = append(d.made, made{q, cfg})
 	d.table = d.table.AddQueue(&q.target)
-	if s.Durable {
-		d.persist(q.record(&cfg))
-	}
 	return nil
 }
 
@@ -148,7 +126,7 @@ const bindTogether = 1 << 16
 func (d *draft) bind(list []exchange.Binding) (at int, err error) {
 	for i := range list {
 		if b := &list[i]; len(b.Args) > 0 || len(b.Source)+len(b.Destination)+len(b.Key) > 1<<10 { // others fit
-			if err := d.fits(d.v.bindingRecord(b)); err != nil {
+			if err := d.fits(func(c *codec) { c.binding(b) }); err != nil {
 				return i, err
 			}
 		}
@@ -158,17 +136,15 @@ func (d *draft) bind(list []exchange.Binding) (at int, err error) {
 		return at, err
 	}
 	d.table = next
-	if d.fromDisk {
+	if d.restored {
 		return 0, nil
 	}
 	d.bound = append(d.bound, added...)
-	for _, b := range added {
-		if d.plan != nil {
-			d.plan.bindings = append(d.plan.bindings, bindingItem{d.v.Name, *b})
-		} else if d.v.broker.shared == nil && lasting(next, b) {
-			d.persist(d.v.bindingRecord(b))
+	d.plan.add(func(x *snapshot) {
+		for _, b := range added {
+			x.bindings = append(x.bindings, bindingItem{d.v.Name, *b})
 		}
-	}
+	})
 	return 0, nil
 }
 
@@ -180,7 +156,7 @@ func (d *draft) publish(by Owner) {
 		m.queue.open(&m.cfg)
 	}
 	table := d.table
-	if d.ruled || d.fresh || d.fromDisk {
+	if d.ruled || d.fresh || d.restored {
 		table = v.ruled(table)
 	} else {
 		for _, name := range d.added {
@@ -188,7 +164,7 @@ func (d *draft) publish(by Owner) {
 		}
 	}
 	v.table.Store(table)
-	if d.fromDisk || quiet(by) {
+	if d.restored || quiet(by) {
 		return
 	}
 	for i := range d.made {
@@ -220,25 +196,15 @@ func (d *draft) discard() {
 	}
 }
 
-// Restore loads stored definitions, including users, into a new broker, without writing them again. An error names the
-// invalid definition; the broker is unusable then.
-func (b *Broker) Restore(st *meta.State) error {
-	if err := b.load(stored(st), journal{b}); err != nil {
-		return fmt.Errorf("restore %w", err)
-	}
-	b.Begin()
-	return nil
-}
-
 // load fills a new broker with x.
-func (b *Broker) load(x *snapshot, j auth.Journal) error {
-	if err := b.Users().Restore(j, x.users...); err != nil {
+func (b *Broker) load(x *snapshot) error {
+	if err := b.Users().Restore(x.users...); err != nil {
 		return fmt.Errorf("users and permissions: %w", err)
 	}
 	drafts := make(map[string]*draft)
 	for _, r := range x.vhosts {
 		d := newVHost(b, r).draft()
-		d.fromDisk = true
+		d.restored = true
 		drafts[r.Name] = d
 	}
 	for _, r := range x.globals {
@@ -266,16 +232,20 @@ func (b *Broker) load(x *snapshot, j auth.Journal) error {
 // that messages that have expired meanwhile find their dead letter exchanges. Messages of queues without a definition
 // are dropped.
 func (b *Broker) Begin() {
-	b.opt.Messages.dropUnknown(b)
-	if b.shared == nil { // in a cluster a queue starts when this node becomes its leader
-		b.each(func(q *Queue) { q.Start() })
+	if b.solo != nil {
+		b.beginAlone()
+	} else { // a queue starts when this node becomes its leader
+		b.opt.Messages.dropUnknown(b)
 	}
 	b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Start) })
-	if b.shared != nil {
-		b.shared.mu.Lock()
-		b.shared.begun = true
-		b.shared.mu.Unlock()
-		b.shared.background(b.agreeOnExchanges) // ends when it is done, or has failed
-		b.later(b.mirrorApart)
+	b.shared.mu.Lock()
+	b.shared.begun = true
+	b.shared.mu.Unlock()
+	if b.solo != nil {
+		b.dropOwnExchanges()
+		b.declareOwnExchanges()
+		return
 	}
+	b.shared.background(b.declareOwnExchanges) // ends when it is done, or has failed
+	b.later(b.mirrorApart)
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -16,7 +17,8 @@ const LogExchange = "amq.rabbitmq.log"
 
 // ownExchange returns the declaration of the exchange called name, if it is one of the two.
 func ownExchange(name string) (s exchange.Spec, ok bool) {
-	return exchange.Spec{Name: name, Type: "topic", Durable: true, Internal: true}, name == EventExchange || name == LogExchange
+	s = exchange.Spec{Name: name, Type: "topic", Durable: true, Internal: true}
+	return s, name == EventExchange || name == LogExchange
 }
 
 // ownExchanges returns those of the two that this node's settings require in a vhost.
@@ -29,8 +31,8 @@ func (b *Broker) ownExchanges(vhost string) (out []exchange.Spec) {
 	return out
 }
 
-// agreeOnExchanges declares the exchanges that this node's settings require, in a cluster.
-func (b *Broker) agreeOnExchanges() {
+// declareOwnExchanges declares the exchanges that this node's settings require.
+func (b *Broker) declareOwnExchanges() {
 	v, err := b.VHost(b.opt.EventVHost)
 	if err != nil {
 		return // they are declared with the vhost
@@ -39,6 +41,19 @@ func (b *Broker) agreeOnExchanges() {
 		if _, ok := v.Table().Exchange(s.Name); !ok {
 			if _, err := agree(b, &newExchange{v: v, spec: s}, nil); err != nil && err != errTaken {
 				b.opt.Log.Error("exchange not created", "exchange", s.Name, "error", err)
+			}
+		}
+	}
+}
+
+// dropOwnExchanges deletes those of the two that the settings no longer require, unless they have bindings. A cluster
+// keeps them, because the settings of another node may differ.
+func (b *Broker) dropOwnExchanges() {
+	for _, v := range b.VHosts() {
+		for _, name := range []string{EventExchange, LogExchange} {
+			wanted := slices.ContainsFunc(b.ownExchanges(v.Name), func(s exchange.Spec) bool { return s.Name == name })
+			if x, ok := v.Table().Exchange(name); ok && !wanted && !x.Used() {
+				v.DeleteExchange(name, true, elsewhere{}) // after an error the next start tries again
 			}
 		}
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/meta"
 )
 
 // errNoExchange returns the error for an exchange that does not exist.
@@ -64,10 +63,7 @@ func (o *newExchange) code(c *codec) {
 
 func (o *newExchange) do(b *Broker, env changeEnv) error {
 	v, s := o.v, o.spec
-	at, err := v.keptFor(&s, env, o.apart)
-	if err != nil {
-		return err
-	}
+	at := v.keptFor(&s, env, o.apart)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	next, err := v.declare(v.Table(), s, at)
@@ -76,14 +72,6 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 	}
 	if next == v.Table() {
 		return errTaken
-	}
-	var changes []meta.Change
-	if s.Durable {
-		changes = append(changes, meta.Put(v.exchangeRecord(&s, at.number)))
-	}
-	if err := v.keep(changes); err != nil {
-		v.letGo(next, []string{s.Name})
-		return err
 	}
 	v.table.Store(next.SetAlternate(s.Name, v.alternate(s.Name)))
 	made, _ := next.Exchange(s.Name)
@@ -129,9 +117,6 @@ func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	}
 	next, removed, gone := v.Table().DeleteExchange(o.name)
 	gone = append([]string{o.name}, gone...)
-	if err := v.keep(v.lost(v.Table(), removed, gone)); err != nil {
-		return err
-	}
 	v.replace(env, next, gone)
 	v.tellExchangesGone(gone, env.by)
 	v.tellBindings("binding.deleted", removed, env.by)
@@ -166,7 +151,7 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 	v.mu.Lock()
 	next, added, err := v.Table().Bind(b)
 	if err == nil && added && lasting(next, &b) {
-		err = v.keep([]meta.Change{meta.Put(v.bindingRecord(&b))})
+		env.durable()
 	}
 	if err == nil {
 		v.table.Store(next)
@@ -205,8 +190,8 @@ func (o *unbind) do(_ *Broker, env changeEnv) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	next, removed, gone := v.Table().Unbind(o.binding)
-	if err := v.keep(v.lost(v.Table(), removed, gone)); err != nil {
-		return err
+	if lasting(v.Table(), &o.binding) {
+		env.durable()
 	}
 	v.replace(env, next, gone)
 	v.tellBindings("binding.deleted", removed, env.by)

@@ -11,15 +11,33 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/mirror"
 )
+
+// found gives all nodes the log of a single node, and lets the first of them found the cluster.
+func (w *world) found(t *testing.T, d *disk) {
+	t.Helper()
+	for _, m := range w.nodes {
+		solo, err := consensus.OpenSolo(d.killed(t).dir, m.b.Agreed(), m.b.opt.Log)
+		if err != nil {
+			t.Fatal(err)
+		}
+		solo.Close()
+	}
+	w.append(entryOf{happens: func(a Agreed, _ *mirror.Table, p Placement) {
+		a.Founded(1, p)
+		a.Restarted(mirror.Member{Node: 1, Boot: 1}, p)
+	}})
+	w.level()
+}
 
 // TestFounding checks that a single node brings all its definitions into its cluster, and that queues keep their
 // numbers.
 func TestFounding(t *testing.T) {
 	dir := t.TempDir()
-	s := openStore(t, dir)
+	s := &disk{dir: dir}
 	alone := restarted(t, s)
 	v, err := alone.AddVHost("/")
 	if err != nil {
@@ -31,6 +49,9 @@ func TestFounding(t *testing.T) {
 		if _, _, err := v.DeclareQueue(QueueSpec{Name: name, Durable: true, Args: args}, nil, nothing); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if _, _, err := v.DeclareQueue(QueueSpec{Name: "transient"}, nil, nothing); err != nil {
+		t.Fatal(err)
 	}
 	q, _ := v.Queue("gone", nil)
 	_, err = v.DeleteQueue(q, false, false, nil)
@@ -50,23 +71,15 @@ func TestFounding(t *testing.T) {
 		}
 	}
 	want := durable(v)
-	alone.Stop()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	s = openStore(t, dir)
-	next, err := s.Number()
-	if err != nil {
-		t.Fatal(err)
-	}
-
+	next := alone.shared.next
 	w := newWorld(t)
-	if _, err := w.nodes[0].Agree(Founding(s.Load(), next)); err != nil {
-		t.Fatal(err)
-	}
+	w.found(t, s)
 	v = w.nodes[0].b.find("/")
 	if got := durable(v); got != want {
 		t.Errorf("the cluster has\n%s\nthe node had\n%s", got, want)
+	}
+	if v.hasTransient() {
+		t.Error("a transient queue has come along")
 	}
 	if a, _ := v.Queue("a", nil); len(w.nodes[0].table.Decision(mirror.GroupID(a.Number())).Targets) != worldNodes {
 		t.Error("a mirrored queue is not on all nodes")
@@ -196,8 +209,8 @@ func TestDeletedElsewhere(t *testing.T) {
 // settings disable these exchanges, and that they are brought into a cluster.
 func TestOwnExchangesStay(t *testing.T) {
 	dir := t.TempDir()
-	s := openStore(t, dir)
-	b := New(Options{Definitions: s, EventVHost: "/", LogExchange: true})
+	s := &disk{dir: dir}
+	b := restartedWith(t, s, Options{EventVHost: "/", LogExchange: true})
 	v, err := b.AddVHost("/")
 	if err != nil {
 		t.Fatal(err)
@@ -215,21 +228,28 @@ func TestOwnExchangesStay(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s = openStore(t, dir)
-	st := s.Load()
-	b = New(Options{Definitions: s})
-	defer b.Stop()
-	if err := b.Restore(st); err != nil {
-		t.Fatal(err)
-	}
+	b = restarted(t, s)
 	if got := durable(b.find("/")); got != want {
 		t.Errorf("%s\nbecame\n%s", want, got)
 	}
 	w := newWorld(t)
-	if _, err := w.nodes[0].Agree(Founding(st, 100)); err != nil {
-		t.Fatal(err)
-	}
+	w.found(t, s)
 	if got := durable(w.nodes[0].b.find("/")); got != want {
 		t.Errorf("%s\nbecame in a cluster\n%s", want, got)
+	}
+}
+
+// Without bindings these exchanges come and go with the settings.
+func TestOwnExchangesFollowSettings(t *testing.T) {
+	s := &disk{dir: t.TempDir()}
+	for _, on := range []bool{false, true, false} {
+		v, err := restartedWith(t, s, Options{EventVHost: "/", LogExchange: on}).AddVHost("/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, there := v.Table().Exchange(LogExchange); there != on {
+			t.Errorf("with the setting %t the exchange exists: %t", on, there)
+		}
+		s.Close()
 	}
 }

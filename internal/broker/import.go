@@ -13,7 +13,6 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue"
 )
@@ -41,14 +40,12 @@ type merger struct {
 	drafts map[string]*draft // of the vhosts involved; unless plan is set, their locks are held
 	global map[string]any    // nil if unchanged
 	fresh  int               // number of new vhosts
-	agreed bool              // executes a plan that all nodes have agreed on
 	env    changeEnv
 
-	changes []meta.Change // changes that belong to no vhost
-	plan    *snapshot     // collects new definitions instead of applying them; nil: apply
-	review  *Review       // collects the differences to existing objects; nil: not wanted
-	strict  bool          // end the import at the first invalid entry
-	leftOut []error       // errors of invalid entries
+	plan    *snapshot // collects the new definitions; nil: the merger applies an agreed plan
+	review  *Review   // collects the differences to existing objects; nil: not wanted
+	strict  bool      // end the import at the first invalid entry
+	leftOut []error   // errors of invalid entries
 }
 
 // refuse records the error of an entry that is left out. It returns err if that must end the import.
@@ -61,19 +58,14 @@ func (m *merger) refuse(err error) error {
 	return nil
 }
 
-// merge calls f to prepare the changes, and publishes them all at once. user is the source of the changes, "" for the
-// broker. In a cluster f is executed here to validate the definitions and to collect those that are new. The cluster
-// then agrees on these, so that all nodes leave out the same entries.
+// merge calls f to validate definitions and to collect those that are new. The cluster then agrees on these, so that
+// all nodes leave out the same entries. user is the source of the changes, "" for the broker.
 func (b *Broker) merge(user string, strict bool, f func(*merger) error) ([]error, error) {
 	m := &merger{b: b, by: user, strict: strict}
-	var err error
-	if b.shared == nil {
-		m.env.by = m.owner()
-		err = m.run(f)
-	} else if err = m.try(f); err == nil {
-		err = m.plan.propose(b, m.owner())
+	if err := m.try(f); err != nil {
+		return nil, err
 	}
-	if err != nil {
+	if err := m.plan.propose(b, m.owner()); err != nil {
 		return nil, err
 	}
 	for _, why := range m.leftOut {
@@ -93,21 +85,15 @@ func (m *merger) try(f func(*merger) error) error {
 	})
 }
 
+// run calls f to prepare drafts, and publishes all of them or none.
 func (m *merger) run(f func(*merger) error) error {
 	b := m.b
-	b.defining.Lock()
-	defer b.defining.Unlock()
 	m.drafts = make(map[string]*draft)
-	defer func() {
-		for _, d := range m.drafts {
-			d.v.applying.Unlock()
-		}
-	}()
 	err := b.Users().Together(func(users *auth.Draft) error {
 		m.users = users
 		err := f(m)
 		if err == nil {
-			err = m.submit()
+			m.publish()
 		}
 		for _, d := range m.drafts {
 			if err != nil {
@@ -125,10 +111,8 @@ func (m *merger) run(f func(*merger) error) error {
 	for _, d := range m.drafts {
 		d.v.applyPolicies(m.env.by)
 	}
-	if b.shared != nil {
-		m.place()
-	}
-	return b.Wait(b.Pending())
+	m.place()
+	return nil
 }
 
 // place assigns the new and changed queues to the nodes of the cluster.
@@ -136,7 +120,7 @@ func (m *merger) place() {
 	for _, name := range slices.Sorted(maps.Keys(m.drafts)) {
 		d := m.drafts[name]
 		place := m.env.placed
-		if d.fromDisk {
+		if d.restored {
 			place = m.env.adopted
 		}
 		for _, name := range d.added {
@@ -147,7 +131,7 @@ func (m *merger) place() {
 		for i := range d.made {
 			place(d.made[i].queue)
 		}
-		if d.ruled || d.fromDisk {
+		if d.ruled || d.restored {
 			m.b.relocate(m.env.place, d.v)
 		}
 	}
@@ -161,17 +145,8 @@ func (m *merger) owner() Owner {
 	return actor(m.by)
 }
 
-// submit writes all changes to disk, and publishes new vhosts and global parameters.
-func (m *merger) submit() error {
-	changes := append(m.changes, userChanges(m.users.Changes())...)
-	for _, name := range slices.Sorted(maps.Keys(m.drafts)) {
-		changes = append(changes, m.drafts[name].changes...)
-	}
-	if len(changes) > 0 {
-		if _, err := m.b.opt.Definitions.Submit(changes...); err != nil {
-			return refusal(err)
-		}
-	}
+// publish publishes new vhosts and global parameters.
+func (m *merger) publish() {
 	m.b.mu.Lock()
 	defer m.b.mu.Unlock()
 	for _, d := range m.drafts {
@@ -180,7 +155,6 @@ func (m *merger) submit() error {
 	if m.global != nil {
 		m.b.global.Store(&m.global)
 	}
-	return nil
 }
 
 // errNoVHost is the error for entries of a vhost that does not exist.
@@ -207,12 +181,11 @@ func (m *merger) vhost(name string) (*draft, error) {
 // several vhosts is safe, because only imports do, and they run one at a time.
 func (m *merger) hold(v *VHost) *draft {
 	if m.plan == nil {
-		v.applying.Lock()
 		v.mu.Lock()
 	}
 	d := v.draft()
 	d.plan, d.env = m.plan, m.env
-	if !m.agreed {
+	if m.plan != nil {
 		// The limit for queues is the one from before the import. A limit in the document may be lower than the number
 		// of queues, if it was set after they were declared.
 		d.room = d.rules
@@ -269,16 +242,16 @@ func (m *merger) all(doc *definitions.Document) error {
 		if internal(p.Name) {
 			continue
 		}
-		if err := m.refuse(entry(m.setGlobal(meta.GlobalParameter{Name: p.Name, Value: term.JSON(p.Value.Any)}), "global parameter '%s'", p.Name)); err != nil {
+		if err := m.refuse(entry(m.setGlobal(globalRecord{Name: p.Name, Value: term.JSON(p.Value.Any)}), "global parameter '%s'", p.Name)); err != nil {
 			return err
 		}
 	}
 	return m.contents(doc)
 }
 
-func (m *merger) setGlobal(r meta.GlobalParameter) error {
-	if !m.agreed {
-		if err := fits(r); err != nil {
+func (m *merger) setGlobal(r globalRecord) error {
+	if m.plan != nil {
+		if err := fits(r.code); err != nil {
 			return err
 		}
 	}
@@ -291,7 +264,6 @@ func (m *merger) setGlobal(r meta.GlobalParameter) error {
 	}
 	m.global[r.Name] = value
 	m.plan.add(func(x *snapshot) { x.globals = append(x.globals, r) })
-	m.changes = append(m.changes, meta.Put(r))
 	return nil
 }
 
@@ -327,7 +299,7 @@ func (m *merger) user(doc *definitions.Document, u *definitions.User) error {
 
 // put adds a user or a permission, if it can be stored.
 func (m *merger) put(e auth.Entry) error {
-	if err := fits(entryRecord(e)); err != nil {
+	if err := entryFits(e); err != nil {
 		return err
 	}
 	return m.users.Put(e)
@@ -355,18 +327,16 @@ func (m *merger) open(name string) (d *draft, fresh bool, err error) {
 	if err := m.b.roomForVHost(name, m.fresh); err != nil {
 		return nil, false, err
 	}
-	if err := fits(meta.VHost{Name: name}); err != nil {
+	if err := fits((&vhostRecord{Name: name}).code); err != nil {
 		return nil, false, err
 	}
 	m.fresh++
-	d = m.hold(newVHost(m.b, meta.VHost{Name: name}))
+	d = m.hold(newVHost(m.b, vhostRecord{Name: name}))
 	d.fresh = true
 	d.about(d.rules.about)
-	if m.plan != nil {
-		for _, s := range m.b.ownExchanges(name) {
-			if err := d.exchange(s, kept{}); err != nil {
-				return nil, false, err
-			}
+	for _, s := range m.b.ownExchanges(name) {
+		if err := d.exchange(s, kept{}); err != nil {
+			return nil, false, err
 		}
 	}
 	if _, ok := m.users.User(m.by); ok {
@@ -400,7 +370,7 @@ func (m *merger) about(in *definitions.VHost) error {
 			return err
 		}
 	}
-	if err := fits(r); err != nil {
+	if err := fits(r.code); err != nil {
 		return m.refuse(entry(err, "vhost '%s'", in.Name))
 	}
 	if !sameVHost(&r, &d.rules.about) {
@@ -409,14 +379,14 @@ func (m *merger) about(in *definitions.VHost) error {
 	if len(in.Limits) == 0 {
 		return nil
 	}
-	limit, err := parameterRecord(in.Name, componentLimits, limitsName, map[string]any(in.Limits))
+	limit, err := checkedParameter(in.Name, componentLimits, limitsName, map[string]any(in.Limits))
 	if err == nil {
 		err = d.parameter(limit)
 	}
 	return m.refuse(entry(err, "limits of vhost '%s'", in.Name))
 }
 
-func sameVHost(a, b *meta.VHost) bool {
+func sameVHost(a, b *vhostRecord) bool {
 	return a.Description == b.Description && slices.Equal(a.Tags, b.Tags) && a.DefaultQueueType == b.DefaultQueueType && a.Tracing == b.Tracing &&
 		a.Protected == b.Protected
 }
@@ -455,13 +425,7 @@ func (m *merger) contents(doc *definitions.Document) error {
 			if m.review != nil {
 				m.review.sameExchange(d, &s)
 			}
-			var at kept
-			if m.plan == nil {
-				if at, err = d.v.keptFor(&s, m.env, false); err != nil {
-					return err
-				}
-			}
-			return d.exchange(s, at)
+			return d.exchange(s, kept{})
 		})
 		if err := m.refuse(entry(err, "exchange '%s' in vhost '%s'", x.Name, x.VHost)); err != nil {
 			return err
@@ -577,7 +541,7 @@ func (m *merger) in(vhost string, f func(*draft) error) error {
 
 func (m *merger) parameter(p *definitions.Parameter) error {
 	err := m.in(p.VHost, func(d *draft) error {
-		r, err := parameterRecord(p.VHost, p.Component, p.Name, p.Value.Any)
+		r, err := checkedParameter(p.VHost, p.Component, p.Name, p.Value.Any)
 		if err != nil {
 			return err
 		}
@@ -605,13 +569,7 @@ func (m *merger) queue(d *draft, q *definitions.Queue) error {
 	if q.Type == "" {
 		s.Args = d.typed(s)
 	}
-	var number uint64
-	if q.Durable && m.plan == nil {
-		if number, err = m.env.number(m.b); err != nil {
-			return err
-		}
-	}
-	return d.queue(s, number, nil)
+	return d.queue(s, 0, nil)
 }
 
 // typed adds the default queue type to the arguments of s, as for a new declaration. It leaves them unchanged if they

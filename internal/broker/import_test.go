@@ -11,7 +11,6 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -89,7 +88,7 @@ func TestRabbitMQsDefinitionsComeBack(t *testing.T) {
 	want := sections(t, []byte(data))
 	for _, from := range []string{data, golden(t, "rabbitmq-3.10.8.json")} {
 		dir := t.TempDir()
-		store := openStore(t, dir)
+		store := &disk{dir: dir}
 		b := restarted(t, store)
 		if _, err := b.Import(parse(t, from), "", true); err != nil {
 			t.Fatal(err)
@@ -100,7 +99,7 @@ func TestRabbitMQsDefinitionsComeBack(t *testing.T) {
 		}
 		differ(t, "imported twice and exported", exported(t, b.Export()), want)
 		store.Close()
-		store = openStore(t, dir)
+		store = &disk{dir: dir}
 		lasting := slices.DeleteFunc(strings.Split(want, "\n"), func(line string) bool {
 			return strings.Contains(line, `"durable":false`) || strings.Contains(line, `"destination":"transient"`)
 		})
@@ -113,7 +112,7 @@ func TestRabbitMQsDefinitionsComeBack(t *testing.T) {
 func TestVHostsDefinitions(t *testing.T) {
 	data := golden(t, "rabbitmq-3.13.7-vhost.json")
 	for _, from := range []string{data, golden(t, "rabbitmq-3.10.8-vhost.json")} {
-		b := restarted(t, openStore(t, t.TempDir()))
+		b := restarted(t, &disk{dir: t.TempDir()})
 		v, err := b.AddVHost("copy")
 		if err != nil {
 			t.Fatal(err)
@@ -127,7 +126,7 @@ func TestVHostsDefinitions(t *testing.T) {
 
 // TestOtherVersionsDefinitions checks the notations of other versions.
 func TestOtherVersionsDefinitions(t *testing.T) {
-	b := restarted(t, openStore(t, t.TempDir()))
+	b := restarted(t, &disk{dir: t.TempDir()})
 	if _, err := b.Import(parse(t, `{
 		"rabbit_version": "4.1.2", "explanation": "new members do no harm",
 		"users": [{"name": "u", "password": "p", "tags": ["a"], "limits": [], "permissions": {"new": {"configure": "c", "write": "w", "read": "r"}}}],
@@ -203,8 +202,7 @@ func TestStrictImport(t *testing.T) {
 	const good = `"users": [{"name": "new", "password": "p", "tags": "a, b"}], "vhosts": [{"name": "new"}, {"name": "v", "description": "changed"}],
 		"permissions": [{"user": "new", "vhost": "new", "configure": "", "write": "", "read": ""}], "global_parameters": [{"name": "g", "value": 1}]`
 	const queue = `{"name": "new", "vhost": "v", "durable": true, "auto_delete": false, "arguments": {"x-expires": 1000}}`
-	store := openStore(t, t.TempDir())
-	defer store.Close()
+	store := &disk{dir: t.TempDir()}
 	b := restarted(t, store)
 	v, err := b.AddVHost("v")
 	if err != nil {
@@ -311,7 +309,7 @@ func TestImportLeavesOut(t *testing.T) {
 	right := strings.Join(slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return strings.HasPrefix(l, "\t-") }), "\n")
 	wrong := len(lines) - strings.Count(right, "\n") - 1
 
-	clean := restarted(t, openStore(t, t.TempDir()))
+	clean := restarted(t, &disk{dir: t.TempDir()})
 	if _, err := clean.Import(parse(t, right), "", true); err != nil {
 		t.Fatal(err)
 	}
@@ -324,12 +322,12 @@ func TestImportLeavesOut(t *testing.T) {
 		}
 	}
 	dir := t.TempDir()
-	store := openStore(t, dir)
+	store := &disk{dir: dir}
 	b := restarted(t, store)
 	take(b)
 	differ(t, "imported", exported(t, b.Export()), want)
 	store.Close()
-	differ(t, "after a restart", exported(t, restarted(t, openStore(t, dir)).Export()), want)
+	differ(t, "after a restart", exported(t, restarted(t, &disk{dir: dir}).Export()), want)
 
 	w := newWorld(t)
 	take(w.nodes[0].b)
@@ -354,7 +352,7 @@ func TestImportLeavesOutTheLarge(t *testing.T) {
 		"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "k"},
 			{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "?"},
 			{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "l", "arguments": {"a": "?"}}]}`
-	doc := strings.ReplaceAll(text, "?", strings.Repeat("a", meta.MaxRecord))
+	doc := strings.ReplaceAll(text, "?", strings.Repeat("a", maxDefinition))
 	take := func(b *Broker) {
 		t.Helper()
 		leftOut, err := b.Import(parse(t, doc), "", false)
@@ -370,7 +368,7 @@ func TestImportLeavesOutTheLarge(t *testing.T) {
 			t.Errorf("exported: %.10000s", now)
 		}
 	}
-	take(restarted(t, openStore(t, t.TempDir())))
+	take(restarted(t, &disk{dir: t.TempDir()}))
 	w := newWorld(t)
 	take(w.nodes[0].b)
 	w.end()
@@ -405,9 +403,9 @@ func TestImportedQueues(t *testing.T) {
 			t.Errorf("there are %q\nwant %q", got, want)
 		}
 	}
-	b := restarted(t, openStore(t, t.TempDir()))
+	b := restarted(t, &disk{dir: t.TempDir()})
 	take(b, text)
-	take(restarted(t, openStore(t, t.TempDir())), exportedText(t, b))
+	take(restarted(t, &disk{dir: t.TempDir()}), exportedText(t, b))
 	w := newWorld(t)
 	take(w.nodes[0].b, text)
 	w.end()
@@ -419,7 +417,7 @@ func TestImportedQueues(t *testing.T) {
 // TestImportWithOldDefaultType checks a vhost with a default type that an older version accepted and that does not
 // exist: a file that does not mention the type is imported.
 func TestImportWithOldDefaultType(t *testing.T) {
-	b := restarted(t, openStore(t, t.TempDir()))
+	b := restarted(t, &disk{dir: t.TempDir()})
 	if _, err := b.PutVHost("v", &Metadata{DefaultQueueType: "stream"}, ""); err != nil {
 		t.Fatal(err)
 	}
@@ -436,7 +434,7 @@ func TestImportWithOldDefaultType(t *testing.T) {
 // TestReview checks that a review lists additions, changes, existing definitions that the import would not change, and
 // all faults.
 func TestReview(t *testing.T) {
-	b := restarted(t, openStore(t, t.TempDir()))
+	b := restarted(t, &disk{dir: t.TempDir()})
 	const before = `{"vhosts": [{"name": "v"}], "users": [{"name": "u", "password": "p", "tags": ["monitoring"]}],
 		"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": ".*", "read": ".*"}],
 		"queues": [{"name": "q", "vhost": "v", "durable": true, "arguments": {"x-max-length": 7}}],

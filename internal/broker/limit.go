@@ -6,7 +6,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/term"
 )
 
@@ -64,7 +63,7 @@ func (o *setLimit) code(c *codec) {
 }
 
 func (o *setLimit) do(_ *Broker, env changeEnv) error {
-	return o.v.changeRules(env, func(now *rules) (*rules, []meta.Change, error) {
+	return o.v.changeRules(env, func(now *rules) (*rules, error) {
 		limits := maps.Clone(now.limits)
 		if limits == nil {
 			limits = make(map[string]int64)
@@ -75,18 +74,16 @@ func (o *setLimit) do(_ *Broker, env changeEnv) error {
 			limits[o.name] = o.n
 		}
 		if len(limits) == 0 {
-			return now.drop(parameterID{componentLimits, limitsName}), []meta.Change{meta.Delete(limitsRecord(o.v.Name, nil))}, nil
+			return now.drop(parameterID{componentLimits, limitsName}), nil
 		}
-		r := limitsRecord(o.v.Name, limits)
-		next, err := now.put(r)
-		return next, []meta.Change{meta.Put(r)}, err
+		return now.put(limitsRecord(o.v.Name, limits))
 	})
 }
 
-func limitsRecord(vhost string, limits map[string]int64) meta.Parameter {
+func limitsRecord(vhost string, limits map[string]int64) parameterRecord {
 	value := make(map[string]any, len(limits))
 	for name, n := range limits {
 		value[name] = n
 	}
-	return meta.Parameter{VHost: vhost, Component: componentLimits, Name: limitsName, Value: term.JSON(value)}
+	return parameterRecord{VHost: vhost, Component: componentLimits, Name: limitsName, Value: term.JSON(value)}
 }

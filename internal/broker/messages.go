@@ -37,15 +37,7 @@ func NewMessages(s *store.Store, cacheBytes int64) *Messages {
 // Cache returns the shared memory for waiting messages.
 func (m *Messages) Cache() *queue.Cache { return m.cache }
 
-// storage returns the storage for a new queue of v. number is the number of a durable queue, 0 for any other.
-func (v *VHost) storage(number uint64) queue.Storage {
-	st := v.broker.opt.Messages.storage(number)
-	if number != 0 {
-		st.Gate = v.broker.gated
-	}
-	return st
-}
-
+// storage returns the storage for a new queue. number is the number of a durable queue, 0 for any other.
 func (m *Messages) storage(number uint64) queue.Storage {
 	if m == nil {
 		return queue.Storage{}
@@ -180,7 +172,7 @@ func (m *Messages) dropUnknown(b *Broker) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id := range m.known {
-		if b.shared == nil || b.QueueNumbered(mirror.GroupID(id)) == nil {
+		if b.QueueNumbered(mirror.GroupID(id)) == nil {
 			m.store.Queue(id).Drop()
 		}
 	}

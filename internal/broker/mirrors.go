@@ -104,6 +104,9 @@ func samePolicy(a, b *mirror.Policy) bool {
 // relocate applies the policies for mirrors to the queues of a vhost, or of all vhosts if in is nil. The caller must
 // not hold a vhost's lock.
 func (b *Broker) relocate(p Placement, in *VHost) {
+	if p == nil {
+		return
+	}
 	for _, q := range b.numbered(func(q *Queue) bool { return in == nil || q.vhost == in }) {
 		want := q.mirrors(p.Named)
 		if d := p.Decision(mirror.GroupID(q.number)); d != nil && !samePolicy(d.Policy, want) {

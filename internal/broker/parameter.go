@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/term"
 )
 
@@ -46,15 +45,15 @@ func (v *VHost) Parameter(component, name string) (Parameter, bool) {
 // SetParameter adds or replaces a parameter, and returns when the change is safe. The error for an invalid value is a
 // *parameter.Error. It can set limits and operator policies too.
 func (v *VHost) SetParameter(component, name string, value any) error {
-	r, err := parameterRecord(v.Name, component, name, value)
+	r, err := checkedParameter(v.Name, component, name, value)
 	if err != nil {
 		return err
 	}
 	return v.setParameter(r)
 }
 
-// parameterRecord validates a parameter and converts it to its stored form.
-func parameterRecord(vhost, component, name string, value any) (meta.Parameter, error) {
+// checkedParameter validates a parameter and converts it to its stored form.
+func checkedParameter(vhost, component, name string, value any) (parameterRecord, error) {
 	switch component {
 	case componentOperator:
 		p, err := policy.FromParameter(vhost, name, value, true)
@@ -62,12 +61,12 @@ func parameterRecord(vhost, component, name string, value any) (meta.Parameter, 
 	case componentLimits:
 		limits, _ := value.(map[string]any) // RabbitMQ writes an empty list if there are none
 		if err := parameter.CheckVHostLimits(limits); err != nil {
-			return meta.Parameter{}, err
+			return parameterRecord{}, err
 		}
 		numbers, err := limitsFrom(limits)
 		return limitsRecord(vhost, numbers), err
 	}
-	return meta.Parameter{VHost: vhost, Component: component, Name: name, Value: term.JSON(value)}, parameter.Check(component, name, value)
+	return parameterRecord{VHost: vhost, Component: component, Name: name, Value: term.JSON(value)}, parameter.Check(component, name, value)
 }
 
 // DeleteParameter deletes a parameter. It reports whether it existed.
@@ -129,33 +128,25 @@ func (o *setGlobal) code(c *codec) {
 }
 
 func (o *setGlobal) do(b *Broker, _ changeEnv) error {
-	change := meta.Delete(meta.GlobalParameter{Name: o.name})
 	var value any
 	if !o.gone {
 		var err error
 		if value, err = term.Parse([]byte(o.value)); err != nil {
 			return err
 		}
-		change = meta.Put(meta.GlobalParameter{Name: o.name, Value: o.value})
 	}
 	b.mu.Lock()
-	_, err := b.opt.Definitions.Submit(change)
-	if err == nil {
-		next := maps.Clone(*b.global.Load())
-		if next[o.name] = value; o.gone {
-			delete(next, o.name)
-		}
-		b.global.Store(&next)
+	defer b.mu.Unlock()
+	next := maps.Clone(*b.global.Load())
+	if next[o.name] = value; o.gone {
+		delete(next, o.name)
 	}
-	b.mu.Unlock()
-	if err != nil {
-		return refusal(err)
-	}
-	return b.Wait(b.Pending())
+	b.global.Store(&next)
+	return nil
 }
 
 // restoreGlobal adds r to a broker that is not in use yet.
-func (b *Broker) restoreGlobal(r meta.GlobalParameter) error {
+func (b *Broker) restoreGlobal(r globalRecord) error {
 	value, err := term.Parse([]byte(r.Value))
 	(*b.global.Load())[r.Name] = value
 	return err

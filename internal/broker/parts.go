@@ -66,6 +66,14 @@ func (x *snapshot) propose(b *Broker, by Owner) error {
 		return nil
 	}
 	parts := x.parts()
+	if b.solo != nil { // it has no lease, so all parts share one entry
+		list := make([]change, len(parts))
+		for i, part := range parts {
+			list[i] = &importSnapshot{*part}
+		}
+		_, err := b.ask(by, list...)
+		return err
+	}
 	for i, part := range parts {
 		_, err := agree(b, &importSnapshot{*part}, by)
 		if err == nil {

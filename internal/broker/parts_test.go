@@ -10,7 +10,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions"
-	"github.com/warrenmq/warren/internal/meta"
 )
 
 // A tired Cluster agrees on a few more changes, and then on none.
@@ -87,7 +86,7 @@ func TestLargeImport(t *testing.T) {
 // Policies come before the queues that they are about, and shovels when all is there that they use.
 func TestPartsInOrder(t *testing.T) {
 	x := &snapshot{queues: make([]queueItem, partQueues), bindings: make([]bindingItem, partBindings+1),
-		parameters: []meta.Parameter{{Component: "shovel"}, {Component: componentPolicy}, {Component: "federation-upstream"}}}
+		parameters: []parameterRecord{{Component: "shovel"}, {Component: componentPolicy}, {Component: "federation-upstream"}}}
 	var order []string
 	for _, part := range x.parts() {
 		for _, p := range part.parameters {

@@ -9,14 +9,10 @@ import (
 
 // This file assigns queues to nodes while changes are applied, and repeats changes that found no quorum.
 
-// number returns a queue number that was never used. In a cluster all nodes count alike.
-func (env changeEnv) number(b *Broker) (uint64, error) {
-	if env.place == nil {
-		n, err := b.opt.Definitions.Number()
-		return n, refusal(err)
-	}
+// number returns a queue number that was never used. All nodes count alike.
+func (b *Broker) number() uint64 {
 	b.shared.next++
-	return b.shared.next - 1, nil
+	return b.shared.next - 1
 }
 
 // count adds to a counter of this node, if the change comes from one of its clients.
@@ -28,36 +24,33 @@ func (env changeEnv) count(b *Broker, f stats.Field, n int64) {
 
 // placed chooses the nodes of a new queue.
 func (env changeEnv) placed(q *Queue) {
-	if env.place == nil || q.number == 0 {
-		return
+	q.vhost.broker.register(q)
+	if env.place != nil && q.number != 0 {
+		policy := q.mirrors(env.place.Named)
+		env.place.Create(mirror.GroupID(q.number), policy, leader(q.Config(), q.rules(), env.node))
 	}
-	q.vhost.broker.shared.enter(q)
-	env.place.Create(mirror.GroupID(q.number), q.mirrors(env.place.Named), leader(q.Config(), q.rules(), env.node))
 }
 
-// adopted places a queue of the founding node on that node alone, which has its messages. Mirrors are added afterwards
-// and synchronise first, see relocate.
+// adopted places a queue of the founding node on that node alone, which has its messages.
 func (env changeEnv) adopted(q *Queue) {
-	if q.number == 0 {
-		return
+	if q.number != 0 {
+		q.vhost.broker.register(q)
+		env.place.Create(mirror.GroupID(q.number), &mirror.Policy{}, env.node)
 	}
-	q.vhost.broker.shared.enter(q)
-	env.place.Create(mirror.GroupID(q.number), &mirror.Policy{}, env.node)
 }
 
 // forget removes a queue from the placement.
 func (env changeEnv) forget(q *Queue) {
-	if env.place == nil || q.number == 0 {
-		return
+	q.vhost.broker.shared.unregister(q)
+	if env.place != nil && q.number != 0 {
+		env.place.Delete(mirror.GroupID(q.number))
 	}
-	q.vhost.broker.shared.leave(q)
-	env.place.Delete(mirror.GroupID(q.number))
 }
 
-// removed ends a queue on all nodes. Its leader has checked the conditions of the deletion before.
+// removed ends a queue on all nodes. Its leader has checked the conditions of the deletion before, and has ended it.
 func (env changeEnv) removed(q *Queue) {
+	env.forget(q)
 	if env.place != nil {
-		env.forget(q)
 		q.vhost.broker.shared.background(q.Remove) // ends with the queue's current batch
 	}
 }
@@ -95,25 +88,16 @@ func (b *Broker) later(f func() error) {
 // Abandon deletes the exclusive queues of a connection that has ended. Without a quorum their definitions are removed
 // later.
 func (b *Broker) Abandon(queues []*Queue) {
-	if b.shared == nil {
-		for _, q := range queues {
-			q.vhost.DeleteQueue(q, false, false, nil)
-		}
-		return
-	}
 	for _, q := range queues {
 		q.Remove()
 	}
-	if b.opt.Cluster.Ready() != nil || b.removeAll(queues) != nil {
+	if b.solo == nil && b.opt.Cluster.Ready() != nil || b.removeAll(queues) != nil {
 		b.removeLater(queues...)
 	}
 }
 
 // removeAll takes deleted queues out of the tables.
 func (b *Broker) removeAll(queues []*Queue) error {
-	if len(queues) == 0 {
-		return nil
-	}
 	list := make([]change, len(queues))
 	for i, q := range queues {
 		list[i] = &removeQueue{v: q.vhost, queue: q}

@@ -3,7 +3,6 @@ package broker
 import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -39,7 +38,7 @@ func (v *VHost) SetPolicy(p policy.Policy, operator bool) error {
 }
 
 // policyParameter validates p and converts it to its stored form.
-func policyParameter(p policy.Policy, operator bool) (meta.Parameter, error) {
+func policyParameter(p policy.Policy, operator bool) (parameterRecord, error) {
 	if p.ApplyTo == "" {
 		p.ApplyTo = "all"
 	}
@@ -62,11 +61,8 @@ func (v *VHost) EffectiveExchange(name string) *Effective {
 	return v.rules.Load().effective(name, policy.Exchange)
 }
 
-// applyPolicies applies the current rules, changed by by, to all queues. The caller holds v.applying, so that the
-// latest rules are applied last. It must not hold v.mu, because a queue may block. Queues that are created in the
-// meantime use the new rules from the start.
-//
-// In a cluster it does not wait for the queues, since one may have to wait for other nodes.
+// applyPolicies applies the current rules, changed by by, to all queues. The caller must not hold v.mu, because a queue
+// may block. In a cluster it does not wait for the queues, since one may have to wait for other nodes.
 func (v *VHost) applyPolicies(by Owner) {
 	r := v.rules.Load()
 	if v.obeyed == r {
@@ -79,11 +75,12 @@ func (v *VHost) applyPolicies(by Owner) {
 		q := t.Value.(*Queue)
 		now := r.effective(q.Config().Name, kind(q.Config()))
 		if was := q.policy.Swap(now); was.User != now.User || was.Operator != now.Operator {
-			set := q.Set
-			if v.broker.shared != nil {
-				set = q.SetSoon
+			switch set := settings(q.Config().Args, now.Definition); {
+			case v.broker.serving:
+				q.Set(set)
+			case v.broker.solo == nil: // otherwise Begin opens the queue again
+				q.SetSoon(set)
 			}
-			set(settings(q.Config().Args, now.Definition))
 			v.patience.learn(q)
 			if !quiet(by) {
 				v.tellPolicy(q, now)
@@ -116,7 +113,7 @@ func (v *VHost) alternate(name string) string {
 }
 
 // setParameter stores and applies a valid parameter, and waits until the change is safe.
-func (v *VHost) setParameter(r meta.Parameter) error {
+func (v *VHost) setParameter(r parameterRecord) error {
 	_, err := agree(v.broker, &setParameter{v, r}, nil)
 	return err
 }
@@ -129,7 +126,7 @@ func (v *VHost) deleteParameter(id parameterID) (found bool, err error) {
 // setParameter is the change that adds or replaces a parameter. The value is valid.
 type setParameter struct {
 	v *VHost
-	r meta.Parameter
+	r parameterRecord
 }
 
 func (o *setParameter) code(c *codec) {
@@ -141,10 +138,7 @@ func (o *setParameter) code(c *codec) {
 }
 
 func (o *setParameter) do(_ *Broker, env changeEnv) error {
-	return o.v.changeRules(env, func(now *rules) (*rules, []meta.Change, error) {
-		next, err := now.put(o.r)
-		return next, []meta.Change{meta.Put(o.r)}, err
-	})
+	return o.v.changeRules(env, func(now *rules) (*rules, error) { return now.put(o.r) })
 }
 
 // dropParameter is the change that deletes a parameter, if it exists.
@@ -160,11 +154,11 @@ func (o *dropParameter) code(c *codec) {
 }
 
 func (o *dropParameter) do(_ *Broker, env changeEnv) error {
-	return o.v.changeRules(env, func(now *rules) (*rules, []meta.Change, error) {
+	return o.v.changeRules(env, func(now *rules) (*rules, error) {
 		if o.found = now.has(o.id); !o.found {
-			return nil, nil, nil
+			return nil, nil
 		}
-		return now.drop(o.id), []meta.Change{meta.Delete(meta.Parameter{VHost: o.v.Name, Component: o.id.component, Name: o.id.name})}, nil
+		return now.drop(o.id), nil
 	})
 }
 

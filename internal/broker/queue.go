@@ -8,7 +8,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -53,14 +52,10 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 				v.broker.Count(stats.QueuesDeclared, 1)
 				return q, st, nil
 			}
-			v.mu.Lock()
-			// Fail if the vhost is deleted: its table still exists, and there may be a new vhost with the same name.
-			err = v.keep(nil)
-			v.mu.Unlock()
-			if err == nil {
-				err = v.remove(q, nil) // it is being deleted: free its name now
+			if v.broker.find(v.Name) != v { // its table still exists, and there may be a new vhost with the same name
+				return nil, queue.Stats{}, errVHostDeleted(v.Name)
 			}
-			if err != nil {
+			if err := v.remove(q, nil); err != nil { // it is being deleted: free its name now
 				return nil, queue.Stats{}, err
 			}
 			continue
@@ -137,10 +132,7 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	v, cfg := o.v, &o.cfg
 	var number uint64
 	if cfg.Durable || env.place != nil {
-		var err error
-		if number, err = env.number(b); err != nil {
-			return err
-		}
+		number = b.number()
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -157,14 +149,6 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 		}
 	}
 	q := v.place(cfg, owner, number)
-	var changes []meta.Change
-	if cfg.Durable && v.broker.shared == nil { // a cluster stores it in its own log
-		changes = append(changes, meta.Put(q.record(cfg)))
-	}
-	if err := v.keep(changes); err != nil {
-		v.ids = append(v.ids, q.target.ID)
-		return err
-	}
 	q.open(cfg)
 	v.table.Store(v.Table().AddQueue(&q.target))
 	env.placed(q)
@@ -216,16 +200,12 @@ func (q *Queue) open(cfg *queue.Config) {
 	by := v.rules.Load().effective(cfg.Name, kind(cfg))
 	q.policy.Store(by)
 	set, most := settings(cfg.Args, by.Definition), v.broker.opt.InboxMax
-	if v.broker.shared != nil {
-		q.Queue = queue.NewAway(*cfg, set, v, most) // its leader is chosen later, see changeEnv.placed
-	} else {
-		q.Queue = queue.New(*cfg, set, v, most, v.storage(q.number))
+	if v.broker.serving {
+		q.Queue = queue.New(*cfg, set, v, most, v.broker.opt.Messages.storage(q.number))
+	} else { // its leader is chosen later, see changeEnv.placed and beginAlone
+		q.Queue = queue.NewAway(*cfg, set, v, most)
 	}
 	v.patience.learn(q)
-}
-
-func (q *Queue) record(cfg *queue.Config) meta.Queue {
-	return meta.Queue{VHost: q.vhost.Name, Name: cfg.Name, Number: q.number, AutoDelete: cfg.AutoDelete, Args: cfg.Args}
 }
 
 func (v *VHost) newID() uint32 {
@@ -238,8 +218,7 @@ func (v *VHost) newID() uint32 {
 	return v.maxID
 }
 
-// remove removes q and its bindings from the table, and auto-delete exchanges that lose their last binding. It returns
-// an error only in a cluster.
+// remove removes q and its bindings from the table, and auto-delete exchanges that lose their last binding.
 func (v *VHost) remove(q *Queue, o Owner) error {
 	_, err := agree(v.broker, &removeQueue{v: v, queue: q}, o)
 	return err
@@ -265,11 +244,6 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 		return nil
 	}
 	next, removed, gone := table.RemoveQueue(q.target.Name)
-	changes := v.lost(table, removed, gone)
-	if q.target.Durable {
-		changes = append(changes, meta.Delete(meta.Queue{VHost: v.Name, Name: q.target.Name}))
-	}
-	v.keepGone(changes)
 	v.replace(env, next, gone)
 	v.ids = append(v.ids, q.target.ID)
 	q.gone()
@@ -285,8 +259,8 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 // error, and nothing has changed. It is not an error if q is already deleted.
 func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, error) {
 	if q.number != 0 { // it must be deleted on disk, or by other nodes too
-		if err := v.broker.opt.Definitions.Ready(false); err != nil {
-			return 0, refusal(err)
+		if err := v.broker.ready(); err != nil {
+			return 0, err
 		}
 	}
 	n, err := q.Delete(ifUnused, ifEmpty)
@@ -307,7 +281,7 @@ func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, err
 // Consume does the same as queue.Queue.Consume. In a cluster it first records on all nodes that an auto-delete queue
 // has had a consumer. Otherwise the queue might never be deleted if its leader fails together with the last consumer.
 func (q *Queue) Consume(c *queue.Consumer, started func()) error {
-	if b := q.vhost.broker; b.shared != nil && q.Config().AutoDelete && q.owner == nil && !q.used.Load() {
+	if b := q.vhost.broker; b.solo == nil && q.Config().AutoDelete && q.owner == nil && !q.used.Load() {
 		if _, err := agree(b, &useQueue{v: q.vhost, queue: q}, nil); err != nil {
 			return err
 		}
@@ -346,7 +320,7 @@ func (v *VHost) deleteUnused(q *Queue) {
 		}
 		return nil
 	}
-	if try() != nil && v.broker.shared != nil {
+	if try() != nil {
 		v.broker.later(try)
 	}
 }

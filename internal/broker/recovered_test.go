@@ -8,8 +8,7 @@ func TestNumbersAfterRecovery(t *testing.T) {
 	m := new(world).member(1)
 	heard := m.b.shared.next
 	m.b.Agreed().Recovered()
-	n, err := changeEnv{place: placing{m.table, m.b}}.number(m.b)
-	if err != nil || n < heard+1000 {
-		t.Errorf("the next queue gets number %d, %v; the last that is known had %d", n, err, heard-1)
+	if n := m.b.number(); n < heard+1000 {
+		t.Errorf("the next queue gets number %d; the last that is known had %d", n, heard-1)
 	}
 }

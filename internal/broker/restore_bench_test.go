@@ -2,50 +2,29 @@ package broker
 
 import (
 	"fmt"
-	"io"
-	"log/slog"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/meta"
+	"github.com/warrenmq/warren/exchange"
 )
 
-// BenchmarkRestart measures a start with 50,000 queues and 100,000 bindings: opening and reading the store, and
-// restoring the broker.
+// BenchmarkRestart measures a start with 50,000 queues and 100,000 bindings.
 func BenchmarkRestart(b *testing.B) {
-	const queues = 50_000
-	dir := b.TempDir()
-	store, err := meta.Open(dir, meta.Options{})
-	if err != nil {
-		b.Fatal(err)
-	}
-	store.Commit(meta.Put(meta.VHost{Name: "/"}))
-	for i := range queues {
+	x := snapshot{vhosts: []vhostRecord{{Name: "/"}}}
+	for i := range 50_000 {
 		name := fmt.Sprintf("queue-%06d", i)
-		store.Submit(meta.Put(meta.Queue{VHost: "/", Name: name, Number: uint64(i)}))
+		x.queues = append(x.queues, queueItem{vhost: "/", spec: QueueSpec{Name: name, Durable: true}})
 		for j := range 2 {
-			store.Submit(meta.Put(meta.Binding{VHost: "/", Source: "amq.topic", Destination: name, Key: fmt.Sprintf("a.%d", 2*i+j)}))
+			binding := exchange.Binding{Source: "amq.topic", Destination: name, Key: fmt.Sprintf("a.%d", 2*i+j)}
+			x.bindings = append(x.bindings, bindingItem{"/", binding})
 		}
 	}
-	if err := store.Close(); err != nil {
+	store := &disk{dir: b.TempDir()}
+	if err := x.propose(restarted(b, store), nil); err != nil {
 		b.Fatal(err)
 	}
-	var st *meta.State
-	b.Run("load", func(b *testing.B) {
-		for b.Loop() {
-			store, err := meta.Open(dir, meta.Options{})
-			if err != nil {
-				b.Fatal(err)
-			}
-			st = store.Load()
-			store.Close()
-		}
-	})
-	b.Run("fill", func(b *testing.B) {
-		for b.Loop() {
-			broker := New(Options{Log: slog.New(slog.NewTextHandler(io.Discard, nil))})
-			if err := broker.Restore(st); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
+	store.Close()
+	for b.Loop() {
+		restarted(b, store)
+		store.Close()
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/term"
 )
 
@@ -57,7 +56,7 @@ func (b *Broker) review(user string, f func(*merger) error) (*Review, error) {
 	r.Refused = m.leftOut
 	r.users(&was, m.plan.users)
 	for i, x := range m.plan.vhosts {
-		if slices.ContainsFunc(m.plan.vhosts[i+1:], func(later meta.VHost) bool { return later.Name == x.Name }) {
+		if slices.ContainsFunc(m.plan.vhosts[i+1:], func(later vhostRecord) bool { return later.Name == x.Name }) {
 			continue
 		}
 		var old map[string]any
@@ -113,7 +112,7 @@ func (r *Review) users(was *auth.Draft, put []auth.Entry) {
 }
 
 // parameters adds the changes of parameters, including policies.
-func (r *Review) parameters(b *Broker, put []meta.Parameter) {
+func (r *Review) parameters(b *Broker, put []parameterRecord) {
 	was := map[string]map[parameterID]string{} // by vhost
 	for _, p := range put {
 		if was[p.VHost] == nil {

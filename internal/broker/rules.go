@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/internal/trace"
 )
@@ -16,7 +15,7 @@ import (
 // rules are the settings of a vhost: its metadata, parameters, limits, policies and traces. They are immutable. A
 // change produces a new version, which is published as a whole.
 type rules struct {
-	about      meta.VHost
+	about      vhostRecord
 	parameters map[parameterID]any // of all components except those below
 	limits     map[string]int64
 	policies   *policy.Set
@@ -38,13 +37,13 @@ const (
 	limitsName = "limits" // name of the only parameter of componentLimits
 )
 
-func newRules(about meta.VHost) *rules {
+func newRules(about vhostRecord) *rules {
 	none := new(policy.Set)
 	return &rules{about: about, policies: none, operator: none, merged: new(sync.Map)}
 }
 
 // put returns a copy of r with a valid parameter added or replaced. All parameters enter memory through this function.
-func (r *rules) put(p meta.Parameter) (*rules, error) {
+func (r *rules) put(p parameterRecord) (*rules, error) {
 	value, err := term.Parse([]byte(p.Value))
 	if err != nil {
 		return nil, err
@@ -76,7 +75,7 @@ func (r *rules) put(p meta.Parameter) (*rules, error) {
 }
 
 // same reports whether r already contains the parameter with this value.
-func (r *rules) same(p meta.Parameter) bool {
+func (r *rules) same(p parameterRecord) bool {
 	switch p.Component {
 	case componentPolicy, componentOperator:
 		old := (*r.set(p.Component)).Named(p.Name)
@@ -118,9 +117,9 @@ func (r *rules) set(component string) **policy.Set {
 }
 
 // records returns all parameters in their stored form, sorted.
-func (r *rules) records() (out []meta.Parameter) {
+func (r *rules) records() (out []parameterRecord) {
 	for id, value := range r.parameters {
-		out = append(out, meta.Parameter{VHost: r.about.Name, Component: id.component, Name: id.name, Value: term.JSON(value)})
+		out = append(out, parameterRecord{VHost: r.about.Name, Component: id.component, Name: id.name, Value: term.JSON(value)})
 	}
 	for _, p := range r.policies.All() {
 		out = append(out, policyRecord(&p, componentPolicy))
@@ -134,14 +133,14 @@ func (r *rules) records() (out []meta.Parameter) {
 	for _, t := range r.traces.All() {
 		out = append(out, traceRecord(&t.Definition))
 	}
-	slices.SortFunc(out, func(a, b meta.Parameter) int {
+	slices.SortFunc(out, func(a, b parameterRecord) int {
 		return cmp.Or(cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
 	})
 	return out
 }
 
-func policyRecord(p *policy.Policy, component string) meta.Parameter {
-	return meta.Parameter{VHost: p.VHost, Component: component, Name: p.Name, Value: term.JSON(p.Parameter())}
+func policyRecord(p *policy.Policy, component string) parameterRecord {
+	return parameterRecord{VHost: p.VHost, Component: component, Name: p.Name, Value: term.JSON(p.Parameter())}
 }
 
 func limitsFrom(value any) (map[string]int64, error) {
@@ -173,26 +172,17 @@ func (r *rules) effective(name string, k policy.Kind) *Effective {
 	return e.(*Effective)
 }
 
-// changeRules replaces v's rules by the result of edit, and submits the records that edit returns. When it returns,
-// queues and exchanges use the new rules, and the records are safe.
-func (v *VHost) changeRules(env changeEnv, edit func(*rules) (*rules, []meta.Change, error)) error {
-	v.applying.Lock()
-	defer v.applying.Unlock()
-	v.mu.Lock()
-	next, changes, err := edit(v.rules.Load())
-	if err == nil && next != nil {
-		if err = v.keep(changes); err == nil {
-			v.rules.Store(next)
-			v.table.Store(v.ruled(v.Table()))
-		}
-	}
-	v.mu.Unlock()
+// changeRules replaces v's rules by the result of edit, unless that is nil, and applies them to queues and exchanges.
+func (v *VHost) changeRules(env changeEnv, edit func(*rules) (*rules, error)) error {
+	next, err := edit(v.rules.Load())
 	if err != nil || next == nil {
 		return err
 	}
+	v.mu.Lock()
+	v.rules.Store(next)
+	v.table.Store(v.ruled(v.Table()))
+	v.mu.Unlock()
 	v.applyPolicies(env.by)
-	if env.place != nil {
-		v.broker.relocate(env.place, v)
-	}
-	return v.broker.Wait(v.broker.Pending())
+	v.broker.relocate(env.place, v)
+	return nil
 }

@@ -18,7 +18,7 @@ import (
 func newTestVHost() *VHost {
 	v, err := New(Options{ClusterName: "test", Log: slog.New(slog.DiscardHandler)}).AddVHost("/")
 	if err != nil {
-		panic(err) // without Definitions there is nothing to fail
+		panic(err) // without a disk there is nothing to fail
 	}
 	return v
 }

@@ -5,18 +5,16 @@ import (
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A snapshot is a set of definitions as one value: the contents of a single node's disk, the new definitions of an
-// import, or the state of a cluster.
+// A snapshot is a set of definitions as one value: the new definitions of an import, or all that a broker has.
 type snapshot struct {
 	next       uint64 // queue numbers below it are taken
 	users      []auth.Entry
-	vhosts     []meta.VHost
-	globals    []meta.GlobalParameter
-	parameters []meta.Parameter
+	vhosts     []vhostRecord
+	globals    []globalRecord
+	parameters []parameterRecord
 	exchanges  []exchangeItem
 	queues     []queueItem
 	bindings   []bindingItem
@@ -49,24 +47,8 @@ func (x *snapshot) add(f func(*snapshot)) {
 }
 
 func (x *snapshot) empty() bool {
-	return len(x.users)+len(x.vhosts)+len(x.globals)+len(x.parameters)+len(x.exchanges)+len(x.queues)+len(x.bindings) == 0
-}
-
-// stored returns the definitions from a single node's disk.
-func stored(st *meta.State) *snapshot {
-	x := &snapshot{users: userEntries(st), vhosts: st.VHosts, globals: st.GlobalParameters, parameters: st.Parameters,
-		exchanges: make([]exchangeItem, len(st.Exchanges)), queues: make([]queueItem, len(st.Queues)), bindings: make([]bindingItem, len(st.Bindings))}
-	for i, r := range st.Exchanges {
-		x.exchanges[i] = exchangeItem{vhost: r.VHost, at: kept{number: r.Number}, spec: exchange.Spec{Name: r.Name, Type: r.Type, Durable: true,
-			AutoDelete: r.AutoDelete, Internal: r.Internal, Args: r.Args}}
-	}
-	for i, r := range st.Queues {
-		x.queues[i] = queueItem{vhost: r.VHost, spec: QueueSpec{Name: r.Name, Durable: true, AutoDelete: r.AutoDelete, Args: r.Args}, number: r.Number}
-	}
-	for i, r := range st.Bindings {
-		x.bindings[i] = bindingItem{r.VHost, exchange.Binding{Source: r.Source, Destination: r.Destination, ToExchange: r.ToExchange, Key: r.Key, Args: r.Args}}
-	}
-	return x
+	return len(x.users)+len(x.vhosts)+len(x.globals)+len(x.parameters)+
+		len(x.exchanges)+len(x.queues)+len(x.bindings) == 0
 }
 
 // contents adds the definitions that belong to vhosts to their drafts, which in returns.
@@ -88,12 +70,10 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 	}
 	for i := range x.exchanges {
 		r := &x.exchanges[i]
-		err := into(r.vhost, "exchange", r.spec.Name, func(d *draft) (err error) {
+		err := into(r.vhost, "exchange", r.spec.Name, func(d *draft) error {
 			at := r.at
-			if at == (kept{}) && !d.fromDisk {
-				if at, err = d.v.keptFor(&r.spec, d.env, r.apart); err != nil {
-					return err
-				}
+			if at == (kept{}) && !d.restored {
+				at = d.v.keptFor(&r.spec, d.env, r.apart)
 			}
 			return d.exchange(r.spec, at)
 		})
@@ -103,12 +83,10 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 	}
 	for i := range x.queues {
 		r := &x.queues[i]
-		err := into(r.vhost, "queue", r.spec.Name, func(d *draft) (err error) {
+		err := into(r.vhost, "queue", r.spec.Name, func(d *draft) error {
 			number := r.number
-			if number == 0 && !d.fromDisk {
-				if number, err = d.env.number(d.v.broker); err != nil {
-					return err
-				}
+			if number == 0 && !d.restored && (r.spec.Durable || d.env.place != nil) {
+				number = d.v.broker.number()
 			}
 			var owner Owner
 			if r.spec.Exclusive {
@@ -132,7 +110,7 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 		}
 		for i := range list {
 			// An exchange of the broker's own stays while it has bindings, even if the settings disable it.
-			if s, ok := ownExchange(list[i].Source); ok && d.fromDisk {
+			if s, ok := ownExchange(list[i].Source); ok && d.restored {
 				if err := d.exchange(s, kept{}); err != nil {
 					return err
 				}
@@ -149,13 +127,9 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 func (x *snapshot) code(c *codec) {
 	c.number(&x.next)
 	items(c, &x.users, (*codec).entry)
-	items(c, &x.vhosts, func(c *codec, r *meta.VHost) {
-		c.strings(&r.Name, &r.Description, &r.DefaultQueueType)
-		items(c, &r.Tags, (*codec).string)
-		c.flags(&r.Tracing, &r.Protected)
-	})
-	items(c, &x.globals, func(c *codec, r *meta.GlobalParameter) { c.strings(&r.Name, &r.Value) })
-	items(c, &x.parameters, func(c *codec, r *meta.Parameter) {
+	items(c, &x.vhosts, func(c *codec, r *vhostRecord) { r.code(c) })
+	items(c, &x.globals, func(c *codec, r *globalRecord) { r.code(c) })
+	items(c, &x.parameters, func(c *codec, r *parameterRecord) {
 		c.string(&r.VHost)
 		c.parameter(r)
 	})
@@ -193,7 +167,7 @@ func (x *snapshot) code(c *codec) {
 type importSnapshot struct{ snapshot }
 
 func (o *importSnapshot) do(b *Broker, env changeEnv) error {
-	m := &merger{b: b, env: env, agreed: true}
+	m := &merger{b: b, env: env}
 	b.shared.next = max(b.shared.next, o.next)
 	return m.run(func(m *merger) error {
 		for _, r := range o.vhosts {
@@ -202,7 +176,7 @@ func (o *importSnapshot) do(b *Broker, env changeEnv) error {
 				d = m.hold(newVHost(b, r))
 				d.fresh = true
 			}
-			d.fromDisk = o.next > 0 // a founding node keeps its queues, whatever the limits are
+			d.restored = o.next > 0 // in the logs of earlier versions: the definitions that the founder had before
 			d.about(r)
 		}
 		for _, e := range o.users {

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/binary"
@@ -14,7 +13,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -40,7 +38,7 @@ func (b *Broker) snapshotWriter() *snapshotWriter {
 	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.shared.next, users: b.entries()}}
 	globals := *b.global.Load()
 	for _, name := range slices.Sorted(maps.Keys(globals)) {
-		p.first.globals = append(p.first.globals, meta.GlobalParameter{Name: name, Value: term.JSON(globals[name])})
+		p.first.globals = append(p.first.globals, globalRecord{Name: name, Value: term.JSON(globals[name])})
 	}
 	for _, v := range b.VHosts() {
 		r := v.rules.Load()
@@ -64,18 +62,19 @@ func (b *Broker) entries() (out []auth.Entry) {
 	return out
 }
 
-func (p *snapshotWriter) write(to io.Writer) error {
-	w := bufio.NewWriterSize(to, 64<<10)
-	put := func(x *snapshot) error {
-		var c codec
-		x.code(&c)
-		if _, err := w.Write(binary.AppendUvarint(nil, uint64(len(c.b)))); err != nil {
-			return err
-		}
-		_, err := w.Write(c.b)
+// writeTo writes x with its length.
+func (x *snapshot) writeTo(w io.Writer) error {
+	var c codec
+	x.code(&c)
+	if _, err := w.Write(binary.AppendUvarint(nil, uint64(len(c.b)))); err != nil {
 		return err
 	}
-	if err := put(&p.first); err != nil {
+	_, err := w.Write(c.b)
+	return err
+}
+
+func (p *snapshotWriter) write(w io.Writer) error {
+	if err := p.first.writeTo(w); err != nil {
 		return err
 	}
 	for _, v := range p.vhosts {
@@ -88,15 +87,13 @@ func (p *snapshotWriter) write(to io.Writer) error {
 			if len(x.exchanges)+len(x.queues) == 0 {
 				part.bindings = cut(&x.bindings, chunkItems)
 			}
-			if err := put(&part); err != nil {
+			if err := part.writeTo(w); err != nil {
 				return err
 			}
 		}
 	}
-	if err := w.WriteByte(0); err != nil {
-		return err
-	}
-	return w.Flush()
+	_, err := w.Write([]byte{0})
+	return err
 }
 
 // cut removes up to most items from the start of list, and returns them.
@@ -123,9 +120,8 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 	}
 	for target := range t.Queues() {
 		q := target.Value.(*Queue)
-		cfg := q.Config()
-		item := queueItem{vhost: name, number: q.number, spec: QueueSpec{Name: cfg.Name, Durable: cfg.Durable, Exclusive: cfg.Exclusive,
-			AutoDelete: cfg.AutoDelete, Args: cfg.Args, Used: q.used.Load()}}
+		item := queueItem{vhost: name, number: q.number, spec: specOf(q.Config())}
+		item.spec.Used = q.used.Load()
 		switch o := q.owner.(type) {
 		case elsewhere:
 			item.owner = o
@@ -173,41 +169,29 @@ func (a Agreed) Restore(_ uint64, from io.Reader) error {
 	if len(b.VHosts())+len(b.Users().Users())+len(b.GlobalParameters()) > 0 {
 		return ErrNotEmpty
 	}
-	r, ok := from.(io.ByteReader)
-	if !ok {
-		buffered := bufio.NewReader(from)
-		from, r = buffered, buffered
+	data, err := io.ReadAll(from)
+	if err != nil {
+		return fmt.Errorf("read the definitions: %w", err)
 	}
 	var all snapshot
-	for {
-		n, err := binary.ReadUvarint(r)
-		if err != nil {
-			return fmt.Errorf("read the definitions: %w", err)
-		}
-		if n == 0 {
-			break
-		}
-		data, err := io.ReadAll(io.LimitReader(from, int64(min(n, 1<<40))))
-		if err != nil {
-			return fmt.Errorf("read the definitions: %w", err)
-		}
-		c := codec{b: data, reading: true}
+	in := amqp.Cursor{Rest: data}
+	for n := in.Uvarint(); n > 0; n = in.Uvarint() {
 		var x snapshot
-		if x.code(&c); c.bad || len(c.b) > 0 || uint64(len(data)) < n {
+		c := decoder(in.Take(n))
+		if x.code(c); !c.complete() {
 			return errDamaged
 		}
 		all.append(&x)
 	}
-	if err := b.load(&all, nil); err != nil {
+	if in.Bad {
+		return errDamaged
+	}
+	if err := b.load(&all); err != nil {
 		return err
 	}
 	b.shared.next = max(b.shared.next, all.next)
-	b.each(b.shared.enter)
-	b.eachHeld(func(q *Queue) {
-		if q.number != 0 {
-			b.shared.enter(q)
-		}
-	})
+	b.each(b.register)
+	b.eachHeld(b.register)
 	return nil
 }
 
@@ -220,12 +204,4 @@ func (x *snapshot) append(y *snapshot) {
 	x.exchanges = append(x.exchanges, y.exchanges...)
 	x.queues = append(x.queues, y.queues...)
 	x.bindings = append(x.bindings, y.bindings...)
-}
-
-// Founding returns the first change of a cluster, which imports the definitions st of its founding node. No queue
-// number from next on was ever used. Queues keep their numbers, and so their messages.
-func Founding(st *meta.State, next uint64) []byte {
-	x := stored(st)
-	x.next = next
-	return encode(&importSnapshot{*x}, 0)
 }

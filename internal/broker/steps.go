@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
@@ -37,8 +36,8 @@ func (v *VHost) DeleteTrace(name string) (found bool, err error) {
 // Recorder returns this node's records of traced messages.
 func (v *VHost) Recorder() *trace.Recorder { return &v.recorder }
 
-func traceRecord(d *trace.Definition) meta.Parameter {
-	return meta.Parameter{VHost: d.VHost, Component: componentTrace, Name: d.Name, Value: term.JSON(d.Parameter())}
+func traceRecord(d *trace.Definition) parameterRecord {
+	return parameterRecord{VHost: d.VHost, Component: componentTrace, Name: d.Name, Value: term.JSON(d.Parameter())}
 }
 
 // tracesAt returns the traces that may select messages published to an exchange of t.

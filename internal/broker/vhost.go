@@ -11,7 +11,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
@@ -30,25 +29,17 @@ type VHost struct {
 	recorder trace.Recorder
 	numbers  *stats.Member
 
-	applying sync.Mutex // held while changed rules are applied to queues; locked before mu
-	obeyed   *rules     // rules that the queues use; guarded by applying
+	obeyed *rules // rules that the queues use; owned by the goroutine that applies changes
 
-	mu      sync.Mutex // held to change table, rules and the fields below; never while waiting for a queue
-	ids     []uint32   // numbers of deleted queues, for reuse
-	maxID   uint32
-	deleted bool // nothing may be created in the vhost or stored for it any more
+	mu    sync.Mutex // held to change table, rules and the fields below; never while waiting for a queue
+	ids   []uint32   // numbers of deleted queues, for reuse
+	maxID uint32
 }
 
-func newVHost(b *Broker, about meta.VHost) *VHost {
+func newVHost(b *Broker, about vhostRecord) *VHost {
 	v := &VHost{Name: about.Name, broker: b, numbers: stats.NewMember(pastOfNode, nil)}
 	v.table.tell, v.rules.tell = b.opt.Changed, b.opt.Changed
-	t := exchange.NewTable(v.Name)
-	if b.shared == nil { // a cluster declares them by agreement
-		for _, s := range b.ownExchanges(v.Name) {
-			t = t.Predeclare(s.Name)
-		}
-	}
-	v.table.Store(t)
+	v.table.Store(exchange.NewTable(v.Name))
 	v.rules.Store(newRules(about))
 	return v
 }
@@ -114,7 +105,11 @@ func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 	v.traffics.forget(gone)
 	v.letGo(old, gone)
 	for _, name := range gone {
-		if x, ok := old.Exchange(name); ok && x.DelayQueue() != nil {
+		x, ok := old.Exchange(name)
+		if ok && x.Durable {
+			env.durable()
+		}
+		if ok && x.DelayQueue() != nil {
 			env.forget(heldBy(x))
 		}
 	}

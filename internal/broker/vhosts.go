@@ -7,7 +7,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -20,8 +19,8 @@ type Metadata struct {
 	Protected        bool // the vhost cannot be deleted
 }
 
-func (m *Metadata) record(name string) meta.VHost {
-	return meta.VHost{Name: name, Description: m.Description, Tags: slices.Clone(m.Tags), DefaultQueueType: m.DefaultQueueType, Tracing: m.Tracing,
+func (m *Metadata) record(name string) vhostRecord {
+	return vhostRecord{Name: name, Description: m.Description, Tags: slices.Clone(m.Tags), DefaultQueueType: m.DefaultQueueType, Tracing: m.Tracing,
 		Protected: m.Protected}
 }
 
@@ -52,8 +51,9 @@ func (b *Broker) PutVHost(name string, m *Metadata, user string) (created bool, 
 		if d, created, err = g.open(name); err != nil || m == nil {
 			return err
 		}
-		d.about(m.record(name))
-		return nil
+		r := m.record(name)
+		d.about(r)
+		return fits(r.code)
 	})
 	return created, err
 }
@@ -114,23 +114,15 @@ type deleteVHost struct {
 func (o *deleteVHost) code(c *codec) { c.string(&o.name) }
 
 func (o *deleteVHost) do(b *Broker, env changeEnv) error {
-	b.defining.Lock()
-	defer b.defining.Unlock()
 	var v *VHost
 	err := b.Users().Together(func(d *auth.Draft) error {
 		d.DeleteVhost(o.name)
 		if v, _ = b.VHost(o.name); v == nil {
 			return nil
 		}
-		v.mu.Lock()
-		defer v.mu.Unlock()
 		if v.Metadata().Protected {
 			return ProtectedError(o.name)
 		}
-		if err := v.keep(append(v.everything(), userChanges(d.Changes())...)); err != nil {
-			return err
-		}
-		v.deleted = true
 		b.mu.Lock()
 		delete(b.vhosts, o.name)
 		b.mu.Unlock()
@@ -143,16 +135,15 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	o.found = true
 	b.CloseClients(fmt.Sprintf("vhost '%s' is deleted", o.name), func(c Client) bool { return c.VHost() == o.name })
 	b.opt.Changed()
-	if env.place != nil {
-		for _, q := range b.numbered(func(q *Queue) bool { return q.vhost == v }) {
-			env.forget(q)
-		}
-		b.shared.background(func() { v.end(env) }) // waits until its exchanges and queues are idle
-		return nil
+	for _, q := range b.numbered(func(q *Queue) bool { return q.vhost == v }) {
+		env.forget(q)
 	}
-	err = b.Wait(b.Pending())
-	v.end(env) // only now: until the deletion is safe, a restart would need the queues and their messages
-	return err
+	if b.serving {
+		v.end(env)
+	} else { // a queue may have to wait for other nodes
+		b.shared.background(func() { v.end(env) })
+	}
+	return nil
 }
 
 // end deletes the queues of a deleted vhost.
@@ -166,32 +157,4 @@ func (v *VHost) end(env changeEnv) {
 	for x := range v.Table().Exchanges() {
 		v.tellExchangesGone([]string{x.Name}, consequence(env.by))
 	}
-}
-
-// everything returns the changes that delete v. In a cluster none are necessary. The caller holds v.mu.
-func (v *VHost) everything() []meta.Change {
-	if v.broker.shared != nil {
-		return nil
-	}
-	t, r := v.Table(), v.rules.Load()
-	out := []meta.Change{meta.Delete(r.about)}
-	for x := range t.Exchanges() {
-		if x.Durable {
-			out = append(out, meta.Delete(meta.Exchange{VHost: v.Name, Name: x.Name}))
-		}
-	}
-	for q := range t.Queues() {
-		if q.Durable {
-			out = append(out, meta.Delete(meta.Queue{VHost: v.Name, Name: q.Name}))
-		}
-	}
-	for b := range t.Bindings() {
-		if lasting(t, &b) {
-			out = append(out, meta.Delete(v.bindingRecord(&b)))
-		}
-	}
-	for _, p := range r.records() {
-		out = append(out, meta.Delete(p))
-	}
-	return out
 }

@@ -161,20 +161,15 @@ func ignoreGone(err error) error {
 // put answers a successful change, with status 201 if it created an object and 204 otherwise.
 func (r *request) put(created bool) error {
 	if created {
-		return r.changed(http.StatusCreated)
+		r.out.WriteHeader(http.StatusCreated)
+		return nil
 	}
 	return r.done()
 }
 
 // done answers a successful request without a result.
-func (r *request) done() error { return r.changed(http.StatusNoContent) }
-
-// changed answers once the change is on disk.
-func (r *request) changed(status int) error {
-	if err := r.srv.opt.Broker.Wait(r.srv.opt.Broker.Pending()); err != nil {
-		return err
-	}
-	r.out.WriteHeader(status)
+func (r *request) done() error {
+	r.out.WriteHeader(http.StatusNoContent)
 	return nil
 }
 

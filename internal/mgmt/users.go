@@ -123,7 +123,7 @@ func (b *body) words(name string) []string {
 }
 
 func (r *request) deleteUser() error {
-	if err := gone(r.srv.opt.Broker.DeleteUser(r.arg("user"))); err != nil {
+	if err := gone(r.srv.opt.Broker.Users().DeleteUser(r.arg("user"))); err != nil {
 		return err
 	}
 	r.tell("user.deleted", "name", r.arg("user"))
@@ -147,7 +147,7 @@ func (r *request) deleteUsers() error {
 		}
 	}
 	for _, n := range names {
-		if _, err := r.srv.opt.Broker.DeleteUser(n); err != nil {
+		if _, err := r.srv.opt.Broker.Users().DeleteUser(n); err != nil {
 			return err
 		}
 		r.tell("user.deleted", "name", n)

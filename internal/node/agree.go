@@ -11,19 +11,33 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
+// alone implements broker.Solo. The broker proposes nothing until solo is set.
+type alone struct{ solo *consensus.Solo }
+
+func (*alone) Self() mirror.NodeID                  { return 0 }
+func (a *alone) Ready() error                       { return a.solo.Ready() }
+func (a *alone) Agree(ops ...[]byte) ([]any, error) { return a.solo.Propose(true, commands(ops)...) }
+func (a *alone) AgreeLazily(ops ...[]byte) ([]any, error) {
+	return a.solo.Propose(false, commands(ops)...)
+}
+
+func commands(ops [][]byte) []consensus.Command {
+	list := make([]consensus.Command, len(ops))
+	for i, op := range ops {
+		list[i] = consensus.Define(op)
+	}
+	return list
+}
+
 // Agree implements broker.Cluster.
 func (m *member) Agree(ops ...[]byte) ([]any, error) {
-	commands := make([]consensus.Command, len(ops))
-	for i, op := range ops {
-		commands[i] = consensus.Define(op)
-	}
 	g := m.running()
 	if g == nil {
 		return nil, errCutOff
 	}
 	ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
 	defer stop()
-	return g.Propose(ctx, commands...)
+	return g.Propose(ctx, commands(ops)...)
 }
 
 func (m *member) self() mirror.Member {

@@ -198,9 +198,11 @@ func (n *Node) release(stopped bool) {
 		}
 		n.store = nil
 	}
-	if n.meta != nil {
-		n.closeDefinitions()
-		n.meta = nil
+	if n.solo != nil {
+		if err := n.solo.Close(); err != nil {
+			n.log.Error("closing the definitions failed", "error", err)
+		}
+		n.solo = nil
 	}
 }
 

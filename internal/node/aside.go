@@ -16,7 +16,10 @@ import (
 
 // contents are the files and directories in the data folder that hold the node's identity and state. Without them it is
 // a new node.
-var contents = []string{definitionsDir, "messages", consensus.Folder, overflowDir, cluster.IdentityFile, membershipFile, cleanFile, founderFile}
+var contents = []string{
+	consensus.Folder, "messages", consensus.FormerFolder, overflowDir,
+	cluster.IdentityFile, membershipFile, cleanFile, founderFile,
+}
 
 // A removal moves the node's contents to a separate folder, on which a broker can be started, and turns the node into a
 // new one. It is recorded on disk until it is complete, because the process may be killed halfway.

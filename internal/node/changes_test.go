@@ -77,7 +77,7 @@ func changeDefinitions(b *broker.Broker, i int) error {
 			_, err := v.DeletePolicy("p", false)
 			return err
 		}
-		_, err := b.DeleteUser(fmt.Sprint("u", (round+1)%5))
+		_, err := b.Users().DeleteUser(fmt.Sprint("u", (round+1)%5))
 		return err
 	}
 	_, err := b.DeleteVHost(old) // with all that is in it

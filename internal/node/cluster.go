@@ -18,7 +18,6 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/cluster/remote"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/mirror/replica"
 )
@@ -106,9 +105,12 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if err != nil {
 		return err
 	}
-	old := filepath.Join(m.dir, definitionsDir)
-	if _, err := os.Stat(old); err == nil && len(join) > 0 {
-		return errors.New("this node has definitions of its own, which would be lost if it joined a cluster: 'mqctl join_cluster' deletes them, and so does an empty data folder")
+	if len(join) > 0 {
+		if err := consensus.MayJoin(m.dir); errors.Is(err, consensus.ErrOwnDefinitions) {
+			return fmt.Errorf("%w: 'mqctl join_cluster' deletes them, and so does an empty data folder", err)
+		} else if err != nil {
+			return err
+		}
 	}
 	if len(join) > 0 && m.settings.ByPods() {
 		m.replaceFormer(m.ctx, join)
@@ -135,7 +137,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if err := m.started(); err != nil {
 		return m.podRefusal(err)
 	}
-	if err := m.found(old); err != nil {
+	if err := m.found(); err != nil {
 		return err
 	}
 	if err := m.forgetLost(); err != nil {
@@ -218,44 +220,30 @@ func (m *member) started() error {
 	}
 }
 
-// found gives a new cluster the definitions of its founder: those that it had as a single node, or those of a new node.
-// The other nodes wait for them. old is the directory of a single node's definitions.
-func (m *member) found(old string) error {
-	_, known := m.broker.GlobalParameter(clusterIDName)
-	_, err := os.Stat(old)
-	brings := err == nil
-	_, err = os.Stat(filepath.Join(m.dir, founderFile))
+// found gives a new cluster the definitions of a new node, unless its founder has had some as a single node. The other
+// nodes wait for them.
+func (m *member) found() error {
+	known := func() bool {
+		_, ok := m.broker.GlobalParameter(clusterIDName)
+		return ok
+	}
+	_, err := os.Stat(filepath.Join(m.dir, founderFile))
 	founder := err == nil
-	switch {
-	case known:
-	case !founder:
+	if !founder && !known() {
 		m.log.Info("waiting for definitions from the founding node")
-		for !known {
-			select {
-			case <-m.ctx.Done():
-				return context.Cause(m.ctx)
-			case <-time.After(foundedEvery):
-				_, known = m.broker.GlobalParameter(clusterIDName)
-			}
-		}
-	case brings:
-		if err := m.bring(old); err != nil {
-			return fmt.Errorf("bring the node's definitions into its cluster: %w", err)
+		if err := m.await(known); err != nil {
+			return err
 		}
 	}
 	m.awaitVote()
-	for m.Ready() != nil { // the settings may add definitions, which need a quorum
-		select {
-		case <-m.ctx.Done():
-			return context.Cause(m.ctx)
-		case <-time.After(foundedEvery):
-		}
-	}
-	m.broker.Begin()
-	if err := m.node.begin(!known && !brings); err != nil {
+	if err := m.await(m.valid); err != nil { // the settings may add definitions, which need a quorum
 		return err
 	}
-	if !known { // otherwise each node would show its own name
+	m.broker.Begin()
+	if err := m.node.begin(!known() && len(m.broker.VHosts()) == 0); err != nil {
+		return err
+	}
+	if founder { // otherwise each node would show its own name
 		if err := m.broker.SetClusterName(m.broker.ClusterName()); err != nil {
 			return err
 		}
@@ -266,43 +254,31 @@ func (m *member) found(old string) error {
 	if !founder {
 		return nil
 	}
-	if err := os.RemoveAll(old); err != nil { // the cluster has them now
-		return err
-	}
 	return os.Remove(filepath.Join(m.dir, founderFile))
+}
+
+// await waits until done returns true, or the member stops.
+func (m *member) await(done func() bool) error {
+	for !done() {
+		select {
+		case <-m.ctx.Done():
+			return context.Cause(m.ctx)
+		case <-time.After(foundedEvery):
+		}
+	}
+	return nil
 }
 
 // awaitVote waits until this node is a voter, so that a cluster of three can lose a node right after its start. The
 // wait is limited, because not every node of a large cluster gets a vote.
 func (m *member) awaitVote() {
-	late := time.After(voteTimeout)
-	for !m.group.Votes() {
-		select {
-		case <-m.ctx.Done():
-			return
-		case <-late:
-			return
-		case <-time.After(foundedEvery):
-		}
-	}
+	end := time.Now().Add(voteTimeout)
+	m.await(func() bool { return m.group.Votes() || time.Now().After(end) })
 }
 
 // founderFile exists in the founder's data folder until the cluster has its definitions. The node's number does not
 // identify the founder: others may be admitted before it.
 const founderFile = "founder"
-
-func (m *member) bring(old string) error {
-	s, err := meta.Open(old, meta.Options{Log: m.log, Failed: m.node.stuck})
-	if err != nil {
-		return err
-	}
-	state := s.Load()
-	next, err := s.Number()
-	if err == nil {
-		_, err = m.Agree(broker.Founding(state, next))
-	}
-	return errors.Join(err, s.Close())
-}
 
 // advertise returns the configured IP address at which others reach this node, nil if it is to be detected.
 func (m *member) advertise() (net.IP, error) {

@@ -11,18 +11,6 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// definitionsDir is the directory, inside the data folder, for the definitions of a single node.
-const definitionsDir = "definitions"
-
-// restore loads a single node's stored definitions into its broker.
-func (n *Node) restore() error {
-	fresh := n.meta.Fresh()
-	if err := n.broker.Restore(n.meta.Load()); err != nil {
-		return err
-	}
-	return n.begin(fresh)
-}
-
 // begin imports the definitions that the settings name. If there are none, a fresh broker gets the default user and
 // vhost, in one step. They are never created again: if they are missing later, they were deleted on purpose.
 func (n *Node) begin(fresh bool) error {
@@ -81,10 +69,4 @@ func (n *Node) vhostDefaults(name string) *definitions.Document {
 		break
 	}
 	return doc
-}
-
-// stuck is called when definitions can no longer be changed. Messages still flow; changes are refused with the same
-// error.
-func (n *Node) stuck(err error) {
-	n.log.Error("definitions are read-only until a restart", "error", err)
 }

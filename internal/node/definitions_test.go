@@ -11,10 +11,9 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -145,26 +144,21 @@ func TestDefinitionsSurviveARestart(t *testing.T) {
 func TestUsersSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	cfg := local(dir)
-	store, err := meta.Open(filepath.Join(dir, "definitions"), meta.Options{})
-	must(t, err)
-	users := auth.New(cfg)
-	b := broker.New(broker.Options{Users: users, Definitions: store})
-	must(t, b.Restore(store.Load()))
-	_, err = b.AddVHost("/")
-	must(t, err)
+	first, stop := begin(t, cfg)
+	users := first.broker.Users()
 	must(t,
 		users.PutUser(auth.User{Name: "ann", PasswordHash: auth.HashPassword("secret"), Tags: []string{"administrator"}}),
 		users.SetPermission("ann", "/", auth.Permission{Configure: "^a", Write: ".*", Read: ".*"}),
 		users.SetTopicPermission("ann", "/", "amq.topic", auth.TopicPermission{Write: "^x"}),
-		users.PutUser(auth.User{Name: "bob"}),
 	)
-	_, err = users.DeleteUser("bob")
-	must(t, err, store.Close())
+	_, err := users.DeleteUser("guest")
+	must(t, err)
+	stop()
 
 	n, _ := begin(t, cfg)
 	addr := n.Addrs()[0].String()
 	if _, err := client.Dial("amqp://guest:guest@" + addr + "/"); err == nil {
-		t.Error("the default user was made though there were definitions")
+		t.Error("the default user was made again")
 	}
 	c, err := client.Dial("amqp://ann:secret@" + addr + "/")
 	must(t, err)
@@ -197,7 +191,7 @@ func TestDamagedDefinitions(t *testing.T) {
 		n.Close()
 		t.Fatal("the node starts")
 	}
-	var d *meta.DamageError
+	var d *kv.DamageError
 	if !errors.As(err, &d) || !strings.Contains(err.Error(), filepath.Join(dir, "definitions")) {
 		t.Errorf("it says: %v", err)
 	}

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -17,8 +16,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/meta"
-
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/logging"
 )
 
@@ -174,22 +172,20 @@ func TestKill(t *testing.T) {
 		}
 		wg.Wait()
 		v.kill()
-		store, err := meta.Open(filepath.Join(dir, "definitions"), meta.Options{})
-		must(t, err)
-		st := store.Load()
-		must(t, store.Close())
+		n, stop := begin(t, local(dir))
+		st := n.broker.Export()
+		stop()
 		for i, w := range list {
 			if !w.explains(found(st, i)) {
 				t.Errorf("seed %d, kill %d at %d, worker %d: %d answered, %d sent, but there are %v", seed, k, killAt, i, w.answered, w.sent,
 					found(st, i))
 			}
 		}
-		startVictim(t, dir).kill() // it starts with the remaining data
 	}
 }
 
-// found returns worker w's definitions in the store.
-func found(st *meta.State, w int) map[string]bool {
+// found returns worker w's definitions in st.
+func found(st *definitions.Document, w int) map[string]bool {
 	set := map[string]bool{}
 	mine := fmt.Sprint(w, "-")
 	for _, x := range st.Exchanges {
@@ -199,7 +195,7 @@ func found(st *meta.State, w int) map[string]bool {
 		set["q "+q.Name] = true
 	}
 	for _, b := range st.Bindings {
-		set["b "+b.Destination+" "+b.Key] = true
+		set["b "+b.Destination+" "+b.RoutingKey] = true
 	}
 	maps.DeleteFunc(set, func(k string, _ bool) bool { return !strings.HasPrefix(k[2:], mine) })
 	return set

@@ -26,7 +26,6 @@ import (
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/front"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/meta"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/server"
 	"github.com/warrenmq/warren/internal/stats"
@@ -65,7 +64,7 @@ type Node struct {
 	// The application. Each start creates all of it anew.
 
 	cfg    *config.Config         // settings at the time of the start
-	meta   *meta.Store            // nil in a cluster
+	solo   *consensus.Solo        // nil in a cluster
 	member atomic.Pointer[member] // nil on a single node
 	store  *store.Store
 	wiped  bool                          // there was no message log
@@ -248,23 +247,23 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 
 // startAlone creates the broker of a single node.
 func (n *Node) startAlone(opt broker.Options) (err error) {
-	if InCluster(n.cfg.DataDir) {
-		return errors.New("this node belongs to a cluster: set warren.cluster_secret as on the other nodes, or reset the node")
-	}
-	if n.meta, err = meta.Open(filepath.Join(n.cfg.DataDir, definitionsDir), meta.Options{Log: n.log, Failed: n.stuck}); err != nil {
-		return err
-	}
-	opt.Definitions = n.meta
+	a := new(alone)
+	opt.Cluster = a
 	n.broker = broker.New(opt)
 	n.setLimits(n.cfg)
-	return n.restore()
+	a.solo, err = consensus.OpenSolo(n.cfg.DataDir, n.broker.Agreed(), n.log)
+	if errors.Is(err, consensus.ErrClustered) {
+		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, or reset the node", err)
+	} else if err != nil {
+		return err
+	}
+	n.solo = a.solo
+	n.broker.Begin()
+	return n.begin(n.solo.Fresh())
 }
 
 // InCluster reports whether the node with its data in dir belongs to a cluster.
-func InCluster(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, consensus.Folder))
-	return err == nil
-}
+func InCluster(dir string) bool { return consensus.InCluster(dir) }
 
 // startMember creates the broker of a node in a cluster.
 func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
@@ -328,21 +327,6 @@ func (n *Node) Close() {
 	}
 	if n.door != nil { // the node had started
 		n.log.Info("stopped")
-	}
-}
-
-// closeDefinitions closes the store of definitions, waiting at most closeTimeout. Badger retries forever if it cannot
-// write, but every acknowledged change is already synced, so there is no need to wait for it.
-func (n *Node) closeDefinitions() {
-	done, definitions := make(chan error, 1), n.meta
-	go func() { done <- definitions.Close() }() // ends when Badger does, or with the process
-	select {
-	case err := <-done:
-		if err != nil {
-			n.log.Error("closing the definitions failed", "error", err)
-		}
-	case <-time.After(closeTimeout):
-		n.log.Error("closing the definitions timed out: disk not writable")
 	}
 }
 

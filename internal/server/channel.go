@@ -117,13 +117,11 @@ func (ch *channel) frame(f amqp.Frame) error {
 		return err
 	}
 	ch.conn.flush() // the method must see the effects of the client's earlier publishes and settlements
-	if x := ch.conn.together.batch; x != nil {
-		if ch.collect(f, m) {
-			return nil
-		}
-		if x.Len() > 0 {
-			return errWaits
-		}
+	if ch.collect(f, m) {
+		return nil
+	}
+	if ch.conn.batch != nil {
+		return errWaits
 	}
 	err = ch.method(m)
 	var e *amqp.Error

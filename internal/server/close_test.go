@@ -21,8 +21,8 @@ func TestCloseWhileDefinitionsHang(t *testing.T) {
 		r.open(1)
 		r.send(1, &amqp.QueueDeclare{Queue: "q", Durable: true})
 		r.flush()
-		at := <-g.waits
-		defer g.commit(at, nil)
+		<-g.waits
+		defer close(g.commits)
 		h.closeNow()
 	})
 }

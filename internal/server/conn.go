@@ -45,8 +45,7 @@ type conn struct {
 	freed         []*channel // channels with newly freed slots in the shared prefetch, and waiting queues
 	lively        bool       // the last read brought more than a heartbeat
 	exclusive     queueSet
-	promised      promises
-	together      together
+	batch         *batch // nil while no change waits
 	phase         phase
 	held          *held          // frames that wait for the end of an alarm; nil if there are none
 	behind        *behind        // handles input after the client's connection.close; nil before that
@@ -97,9 +96,6 @@ func (c *conn) Serve() {
 	for c.phase != closed {
 		err := c.takeFrames()
 		c.flush()
-		if broken := c.keepPromises(); broken != nil {
-			err = broken
-		}
 		if err != nil {
 			c.fail(err)
 			if e := (*amqp.Error)(nil); errors.As(err, &e) && e.Code == amqp.FrameError {
@@ -129,8 +125,8 @@ func (c *conn) Serve() {
 func (c *conn) takeFrames() error {
 	for c.phase != closed {
 		f, ok, err := c.In.Next()
-		if !ok && c.together.waits() {
-			if err := c.agree(nil); err != nil {
+		if !ok && c.batch != nil {
+			if err := c.commit(nil); err != nil {
 				return err
 			}
 			continue

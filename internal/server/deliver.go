@@ -154,17 +154,25 @@ func (c *conn) holdCancels() {
 	}
 }
 
-// sendCancels sends the methods that holdCancels has held back. If answers still wait for the disk, it does nothing,
-// and keepPromises calls it again.
+// sendCancels sends the methods that holdCancels has held back.
 func (c *conn) sendCancels() {
-	if c.promised.at != 0 {
-		return
-	}
 	c.Out.Lock()
 	held := c.cancels
 	c.cancels = nil
 	c.Out.Unlock()
 	c.sendEncoded(held)
+}
+
+// sendEncoded queues methods that are encoded already.
+func (c *conn) sendEncoded(methods []byte) {
+	if len(methods) == 0 {
+		return
+	}
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	c.Out.Ready()
+	c.Out.Buf = append(c.Out.Buf, methods...)
+	c.Out.Wake()
 }
 
 var _ queue.Session = (*channel)(nil)

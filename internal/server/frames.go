@@ -10,14 +10,9 @@ import (
 
 // frame handles one frame of an open connection. An error ends the connection; channel errors are answered here.
 func (c *conn) frame(f amqp.Frame) error {
-	waited := c.together.waits()
+	waited := c.batch != nil
 	if waited && (!changesDefinitions(f) || c.channels[f.Channel] == nil) {
-		return c.agree(&f)
-	}
-	if c.promised.at != 0 && !changesDefinitions(f) {
-		if err := c.keepPromises(); err != nil {
-			return err
-		}
+		return c.commit(&f)
 	}
 	if f.Type == amqp.FrameHeartbeat {
 		if f.Channel != 0 {
@@ -52,10 +47,7 @@ func (c *conn) frame(f amqp.Frame) error {
 		return nil
 	}
 	if waited {
-		return c.agree(&f)
-	}
-	if broken := c.keepPromises(); broken != nil {
-		return broken
+		return c.commit(&f)
 	}
 	return ch.refuse(f, err)
 }

@@ -13,16 +13,15 @@ func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
 		if err := broker.NotDefault(name); err != nil {
 			return err
 		}
-		x, err := v.Exchange(name)
-		if err != nil {
+		if _, err := v.Exchange(name); err != nil {
 			return err
 		}
-		ch.promise(x.Durable, m.NoWait, &amqp.ExchangeDeclareOk{})
+		ch.answer(m.NoWait, &amqp.ExchangeDeclareOk{})
 		return nil
 	}
 	err := ch.conn.access().DeclareExchange(exchangeSpec(m))
 	if err == nil {
-		ch.promise(m.Durable, m.NoWait, &amqp.ExchangeDeclareOk{})
+		ch.answer(m.NoWait, &amqp.ExchangeDeclareOk{})
 	}
 	return err
 }
@@ -36,7 +35,7 @@ func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
 	if err := ch.conn.access().DeleteExchange(broker.StripName(m.Exchange), m.IfUnused); err != nil {
 		return err
 	}
-	ch.promise(true, m.NoWait, &amqp.ExchangeDeleteOk{})
+	ch.answer(m.NoWait, &amqp.ExchangeDeleteOk{})
 	return nil
 }
 
@@ -54,10 +53,9 @@ func exchangeBinding(destination, source, key string, args amqp.Table) exchange.
 
 // binding is the common part of the four methods that bind or unbind.
 func (ch *channel) binding(b exchange.Binding, noWait bool, ok amqp.Method, do func(exchange.Binding) error) error {
-	lasting := ch.conn.vhost.Lasting(&b)
 	if err := do(b); err != nil {
 		return err
 	}
-	ch.promise(lasting, noWait, ok)
+	ch.answer(noWait, ok)
 	return nil
 }

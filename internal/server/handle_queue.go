@@ -27,7 +27,7 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 		if !ok {
 			return amqp.Errorf(amqp.NotFound, "no %s", q.Config())
 		}
-		ch.declared(q.Config().Durable, name, m.NoWait, st)
+		ch.declared(name, m.NoWait, st)
 		return nil
 	}
 	spec := queueSpec(m)
@@ -38,7 +38,7 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	if m.Exclusive {
 		c.exclusive.add(c.vhost, c, q)
 	}
-	ch.declared(q.Config().Durable, spec.Name, m.NoWait, st)
+	ch.declared(spec.Name, m.NoWait, st)
 	return nil
 }
 
@@ -50,9 +50,9 @@ func queueSpec(m *amqp.QueueDeclare) broker.QueueSpec {
 	return s
 }
 
-func (ch *channel) declared(durable bool, name string, noWait bool, st queue.Stats) {
+func (ch *channel) declared(name string, noWait bool, st queue.Stats) {
 	ch.lastQueue = name
-	ch.promise(durable, noWait, &amqp.QueueDeclareOk{Queue: name, MessageCount: uint32(st.Ready), ConsumerCount: uint32(st.Consumers)})
+	ch.answer(noWait, &amqp.QueueDeclareOk{Queue: name, MessageCount: uint32(st.Ready), ConsumerCount: uint32(st.Consumers)})
 }
 
 // declareReply answers queue.declare for a direct reply name, which has no real queue.
@@ -62,7 +62,7 @@ func (ch *channel) declareReply(name string, noWait bool) error {
 			return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.vhost.Name)
 		}
 	}
-	ch.declared(false, name, noWait, queue.Stats{Consumers: 1})
+	ch.declared(name, noWait, queue.Stats{Consumers: 1})
 	return nil
 }
 
@@ -112,15 +112,13 @@ func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
 	}
 	c.holdCancels()
 	defer c.sendCancels()
-	durable := false
 	q, n, err := c.access().DeleteQueue(name, m.IfUnused, m.IfEmpty)
 	switch e, known := err.(*amqp.Error); {
 	case err == nil:
 		delete(c.exclusive.queues, q)
-		durable = q.Config().Durable
 	case !known || e.Code != amqp.NotFound || q != nil: // deleting a missing queue is no error
 		return err
 	}
-	ch.promise(durable, m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})
+	ch.answer(m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})
 	return nil
 }

@@ -227,7 +227,6 @@ func (c *conn) enter(name string) *amqp.Error {
 		return auth.RefusedVhost(name, c.user.UserName)
 	}
 	c.vhost = v
-	c.together.batch = c.srv.opt.Broker.NewBatch()
 	c.Out.Lock() // from now on other goroutines may inspect c
 	c.numbers, err = c.srv.opt.Broker.OpenClient(c)
 	c.Out.Unlock()

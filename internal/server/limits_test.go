@@ -161,7 +161,7 @@ func TestDeletedUserAndVHost(t *testing.T) {
 		want   string
 	}{
 		{inVHost, func() (bool, error) { return h.broker.DeleteVHost("v") }, "CONNECTION_FORCED - vhost 'v' is deleted"},
-		{ofUser, func() (bool, error) { return h.broker.DeleteUser("u") }, "CONNECTION_FORCED - user 'u' is deleted"},
+		{ofUser, func() (bool, error) { return h.broker.Users().DeleteUser("u") }, "CONNECTION_FORCED - user 'u' is deleted"},
 	} {
 		closed := tt.c.NotifyClose(make(chan *client.Error, 1))
 		if found, err := tt.remove(); !found || err != nil {

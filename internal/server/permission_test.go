@@ -215,7 +215,8 @@ func TestUpdateSecret(t *testing.T) {
 	c := h.dial("u")
 	must(t, c.UpdateSecret("anything", "renewal"))
 	closed := c.NotifyClose(make(chan *client.Error, 1))
-	h.users.DeleteUser("u")
+	u, _ := h.users.User("u")
+	must(t, h.users.Apply([]auth.Entry{u}, nil, []auth.Entry{u})) // as before the broker has closed its connections
 	if err := c.UpdateSecret("anything", "renewal"); err == nil {
 		t.Error("the secret of a deleted user was renewed")
 	}

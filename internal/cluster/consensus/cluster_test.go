@@ -346,15 +346,9 @@ func TestMembers(t *testing.T) {
 
 // hang blocks writes to a node's log until the returned function is called.
 func (n *node) hang(t *testing.T) (goOn func()) {
-	tx, err := n.group.Load().store.db.Begin(true) // blocks all other writers
-	if err != nil {
-		t.Fatal(err)
-	}
-	goOn = sync.OnceFunc(func() {
-		if err := tx.Rollback(); err != nil {
-			t.Error(err)
-		}
-	})
+	s := n.group.Load().store
+	s.mu.Lock()
+	goOn = sync.OnceFunc(s.mu.Unlock)
 	t.Cleanup(goOn) // or the node would not stop
 	return goOn
 }

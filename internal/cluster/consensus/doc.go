@@ -15,9 +15,11 @@
 //	polls.go     confirmation that the leader still leads
 //	lease.go     this node's admission, and its lease to deliver and confirm
 //	calls.go     requests between nodes
-//	store.go     the log on disk
+//	store.go     log, votes and snapshot on disk; upgrade.go: those of earlier versions
+//	solo.go      the group of a single node
 //	recover.go   continuing with one node when most are lost
 //
-// internal/node opens a Group, and gives it the broker's definitions and the mirrors. The package is built on
-// hashicorp/raft, which its API hides, and on internal/cluster for connections. Definitions are opaque to it.
+// internal/node opens a Group, or a Solo on a single node, and gives it the broker's definitions and the mirrors. The
+// package is built on hashicorp/raft, which its API hides, and on internal/cluster for connections. Definitions are
+// opaque to it.
 package consensus

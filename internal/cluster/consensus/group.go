@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -23,8 +22,12 @@ import (
 // order, and must behave the same on every node.
 type Definitions interface {
 	// Apply applies an entry, which it may keep; by is the proposing node. After a restart the entries since the last
-	// snapshot are applied again. If the result is an error, the rest of the entry's proposal is skipped.
+	// snapshot are applied again. If the result is an error, the rest of the entry's proposal is skipped; it wraps
+	// errors.ErrUnsupported if the entry cannot be decoded. For the entries of a Solo, by is 0 and p is nil.
 	Apply(index uint64, by mirror.NodeID, entry []byte, p Placement) (result any)
+
+	// Founded reports that node n has founded the cluster. It has the messages of all queues that exist so far.
+	Founded(n mirror.NodeID, p Placement)
 
 	// Restarted reports that a node has a new process, and that the previous one, if any, has ended. Boot 0 means that
 	// the node was removed.
@@ -42,6 +45,10 @@ type Definitions interface {
 
 	// Restore replaces the whole state with a snapshot that was made after the entry at index.
 	Restore(index uint64, r io.Reader) error
+
+	// Upgrade converts the records of a single node of an earlier version (kv.Former) to a snapshot. It leaves the state
+	// unchanged.
+	Upgrade(records map[string][]byte, next uint64, to io.Writer) error
 }
 
 // A Placement decides which nodes have a queue, as part of the entry that is being applied; see mirror.Table. It is
@@ -143,7 +150,8 @@ type Group struct {
 func Open(o Options) (*Group, error) {
 	g := &Group{
 		options: o, opened: now(), self: o.Net.Self(), net: o.Net, log: o.Log,
-		proposals: make(chan *proposal), requests: make(chan *request), renewals: make(chan *request), ended: make(chan mirror.Member), ready: make(chan struct{}), gone: map[cluster.ID]time.Duration{},
+		proposals: make(chan *proposal), requests: make(chan *request), renewals: make(chan *request),
+		ended: make(chan mirror.Member), ready: make(chan struct{}), gone: map[cluster.ID]time.Duration{},
 	}
 	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}, has: g.decided, done: g.carried}
 	g.ctx, g.stop = context.WithCancel(context.Background())
@@ -159,16 +167,34 @@ func Open(o Options) (*Group, error) {
 	return g, nil
 }
 
-const keptSnapshots = 2
+// ErrOwnDefinitions is the error for a single node that is to join a cluster.
+var ErrOwnDefinitions = errors.New("this node has definitions of its own, which would be lost if it joined a cluster")
 
-// Folder is the directory for a Group's log and snapshots, inside the data folder. A node that has it belongs to a
-// cluster.
-const Folder = "consensus"
+// MayJoin returns ErrOwnDefinitions if a data folder has the log of a Solo. The folder's node must not be running.
+func MayJoin(dir string) error {
+	s, err := openLogStore(dir, nil, nil)
+	if err == kv.ErrFormer {
+		return ErrOwnDefinitions
+	} else if err != nil {
+		return err
+	}
+	defer s.Close()
+	index, _, err := s.end()
+	if index > 0 && !s.clustered() {
+		return ErrOwnDefinitions
+	}
+	return err
+}
 
 func (g *Group) openRaft() (err error) {
-	dir := filepath.Join(g.options.Dir, Folder)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("open the consensus group: %w", err)
+	if g.store, err = openLogStore(g.options.Dir, g.options.Definitions, g.log); err != nil {
+		return err
+	}
+	if err = g.prepareLog(); err == nil {
+		err = g.ownCluster()
+	}
+	if err != nil {
+		return errors.Join(err, g.store.Close())
 	}
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(g.self.Node.String())
@@ -176,32 +202,30 @@ func (g *Group) openRaft() (err error) {
 	c.CommitTimeout = commitHeard
 	c.NoLegacyTelemetry = true
 	c.Logger = cluster.LibraryLogger(g.log, "raft")
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, c.Logger)
-	if err != nil {
-		return fmt.Errorf("open the consensus group's snapshots: %w", err)
-	}
-	if g.store, err = openLogStore(dir); err != nil {
-		return err
-	}
-	known, err := raft.HasExistingState(g.store, g.store, snapshots)
-	if err == nil {
-		err = g.ownCluster(known)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("open the consensus group: %w", err), g.store.Close())
-	}
 	g.streams = g.net.Consensus()
-	if g.options.Found && !known {
-		id := g.self.Node.String()
-		first := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
-		err = raft.BootstrapCluster(c, g.store, g.store, snapshots, g.streams, first)
-	}
-	if err == nil {
-		g.transport = &transport{g.streams, g.net, g.store, g.ctx}
-		g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, snapshots, g.transport)
-	}
-	if err != nil {
+	g.transport = &transport{g.streams, g.net, g.store, g.ctx}
+	if g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, g.store, g.transport); err != nil {
 		return errors.Join(fmt.Errorf("start the consensus group: %w", err), g.streams.Close(), g.store.Close())
+	}
+	return nil
+}
+
+// prepareLog readies a log that raft has never used. A founder continues the log that it has had as a Solo, if any.
+func (g *Group) prepareLog() error {
+	if g.store.clustered() {
+		return nil
+	}
+	index, _, err := g.store.end()
+	switch {
+	case err != nil:
+		return err
+	case g.self.Cluster != (cluster.ID{}):
+		return cluster.Refused(fmt.Sprintf("node %s belongs to a cluster, but what it knew of it is gone from its data "+
+			"folder: reset it, so that it joins as a new node", g.self.Node))
+	case g.options.Found:
+		return g.store.leadAlone(g.self.Node, pastIDs(cluster.NewID(), nil))
+	case index > 0:
+		return ErrOwnDefinitions
 	}
 	return nil
 }
@@ -210,22 +234,13 @@ func (g *Group) openRaft() (err error) {
 // because the node may be killed before they are saved in its identity.
 var ownID = []byte("founded")
 
-// ownCluster records the cluster's ID in the node's identity, if the node founds a cluster or has recovered one. known
-// means that it already has a raft log.
-func (g *Group) ownCluster(known bool) error {
+// ownCluster records the cluster's ID in the node's identity, if the node has founded or recovered one.
+func (g *Group) ownCluster() error {
 	ids, err := g.store.Get(ownID)
-	member := g.self.Cluster != (cluster.ID{})
-	switch {
-	case err == nil:
-	case member && !known:
-		return cluster.Refused(fmt.Sprintf("node %s belongs to a cluster, but what it knew of it is gone from its data folder: reset it, so that it joins as a new node", g.self.Node))
-	case member, known || !g.options.Found:
+	if err == kv.ErrNotFound {
 		return nil
-	default:
-		ids = pastIDs(cluster.NewID(), nil)
-		if g.store.Set(ownID, ids) != nil {
-			return errors.New("the log cannot be written")
-		}
+	} else if err != nil {
+		return err
 	}
 	id, former := parseIDs(ids)
 	if g.self.Cluster == id {

@@ -30,6 +30,7 @@ type list struct {
 	entries  []string
 	restored int
 	fates    []string // of nodes
+	unknown  string   // an entry that cannot be decoded
 }
 
 func create(q mirror.GroupID, m mirror.Mode, near mirror.NodeID) Command {
@@ -39,6 +40,9 @@ func create(q mirror.GroupID, m mirror.Mode, near mirror.NodeID) Command {
 func (l *list) Apply(_ uint64, _ mirror.NodeID, entry []byte, p Placement) any {
 	if string(entry) == "no" {
 		return errors.New("as you wish")
+	}
+	if l.unknown != "" && string(entry) == l.unknown {
+		return errors.ErrUnsupported
 	}
 	var q mirror.GroupID
 	var m mirror.Mode
@@ -60,6 +64,9 @@ func (l *list) fate(text string) {
 
 func (l *list) Restarted(m mirror.Member, _ Placement) { l.fate("restarted " + m.String()) }
 func (l *list) Down(n mirror.NodeID, _ Placement)      { l.fate(fmt.Sprint("down ", n)) }
+
+func (*list) Founded(mirror.NodeID, Placement)                   {}
+func (*list) Upgrade(map[string][]byte, uint64, io.Writer) error { return nil }
 
 func (l *list) Recovered() { l.fate("recovered") }
 

@@ -4,10 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
@@ -22,12 +19,10 @@ var places = []byte("places")
 
 // Places returns the addresses of the other nodes, as recorded in a data folder. The folder's node must not be running.
 func Places(dir string) (map[cluster.ID]string, error) {
-	dir = filepath.Join(dir, Folder)
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+	_, s, err := openPast(dir)
+	if err == errNoPast {
 		return nil, nil
-	}
-	s, err := openLogStore(dir)
-	if err != nil {
+	} else if err != nil {
 		return nil, err
 	}
 	defer s.Close()

@@ -34,7 +34,7 @@ type proposal struct {
 
 const (
 	waiting int32 = iota
-	claimed       // by bring: from now on it may be decided
+	claimed       // by claim: from now on it may be decided
 	dropped       // by the proposer, which has stopped waiting
 )
 
@@ -116,7 +116,10 @@ func (g *Group) carry() {
 			}
 			break
 		}
-		o, err := g.bring(number, &list)
+		if list = g.claim(list); len(list) == 0 {
+			continue
+		}
+		o, err := g.bring(number, list)
 		answer := func() {
 			for i, p := range list {
 				r := result{err: err}
@@ -143,25 +146,21 @@ func (p *proposal) defines() bool {
 	return slices.ContainsFunc(commands, func(c []byte) bool { return c[0] == define })
 }
 
-// bring sends a bundle, and returns when it is applied here or no proposer waits any more. It removes from list the
-// proposals that were dropped before they were sent.
-func (g *Group) bring(number uint64, list *[]*proposal) (o outcome, err error) {
+// claim waits until the leader is reachable, and returns the proposals whose proposers still wait then.
+func (g *Group) claim(list []*proposal) []*proposal {
 	for !g.reachable() {
-		if !waited(*list) || !g.pause() {
-			*list = nil
-			return o, nil
+		if !waited(list) || !g.pause() {
+			return nil
 		}
 	}
+	return slices.DeleteFunc(list, func(p *proposal) bool { return !p.fate.CompareAndSwap(waiting, claimed) })
+}
+
+// bring sends list as a bundle, and returns when it is applied here or no proposer waits any more.
+func (g *Group) bring(number uint64, list []*proposal) (o outcome, err error) {
 	b := bundle{from: g.self, number: number}
-	kept := (*list)[:0]
-	for _, p := range *list {
-		if p.fate.CompareAndSwap(waiting, claimed) {
-			kept = append(kept, p)
-			b.proposals = append(b.proposals, p.body)
-		}
-	}
-	if *list = kept; len(kept) == 0 {
-		return o, nil
+	for _, p := range list {
+		b.proposals = append(b.proposals, p.body)
 	}
 	a := &applied{number, make(chan outcome, 1)}
 	g.applied.Store(a)
@@ -185,7 +184,7 @@ func (g *Group) bring(number uint64, list *[]*proposal) (o outcome, err error) {
 			return o, ErrClosed
 		case <-time.After(again):
 		}
-		if !waited(kept) {
+		if !waited(list) {
 			return o, ErrUnsure
 		}
 	}

@@ -2,18 +2,17 @@ package consensus
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/binary"
 	"errors"
-	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/hashicorp/raft"
-	bolt "go.etcd.io/bbolt"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -34,39 +33,14 @@ var errNoPast = errors.New("this node knows of no cluster: there is nothing to r
 
 // ReadPast replays the log of a data folder into defs, which must be empty. The folder's node must not be running.
 func ReadPast(dir string, defs Definitions) (*Past, error) {
-	self, store, snapshots, err := openPast(dir)
+	self, store, err := openPast(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer store.Close()
-	s := &state{defs: defs, table: &mirror.Table{}, done: func(uint64, uint64, []result) {}}
-	list, err := snapshots.List()
-	if err != nil {
+	s := offline(defs)
+	if _, _, err := s.replay(store); err != nil {
 		return nil, err
-	}
-	index := uint64(0)
-	if len(list) > 0 {
-		index = list[0].Index
-		_, from, err := snapshots.Open(list[0].ID)
-		if err == nil {
-			err = s.Restore(from)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	last, err := store.LastIndex()
-	if err != nil {
-		return nil, err
-	}
-	for i := index + 1; i <= last; i++ {
-		var l raft.Log
-		if err := store.GetLog(i, &l); err != nil {
-			return nil, fmt.Errorf("read entry %d of the consensus group's log: %w", i, err)
-		}
-		if l.Type == raft.LogCommand {
-			s.Apply(&l)
-		}
 	}
 	if s.reg.find(self.Node) == nil {
 		return nil, errNoPast
@@ -74,38 +48,35 @@ func ReadPast(dir string, defs Definitions) (*Past, error) {
 	return &Past{self.Node, s.reg.Nodes, s.table}, nil
 }
 
-func openPast(dir string) (self cluster.Identity, s *logStore, snapshots raft.SnapshotStore, err error) {
-	if self, err = cluster.ReadIdentity(dir); errors.Is(err, fs.ErrNotExist) {
-		return self, nil, nil, errNoPast
-	} else if err != nil {
-		return self, nil, nil, err
+// openPast opens the log of a node that is not running. The error is errNoPast if the node was never in a group.
+func openPast(dir string) (self cluster.Identity, s *logStore, err error) {
+	if self, err = cluster.ReadIdentity(dir); err == nil && !hasFormerLog(dir) {
+		_, err = os.Stat(filepath.Join(dir, Folder))
 	}
-	dir = filepath.Join(dir, Folder)
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return self, nil, nil, errNoPast
+	if err == nil {
+		s, err = openLogStore(dir, nil, nil)
 	}
-	if snapshots, err = raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, cluster.LibraryLogger(slog.New(slog.DiscardHandler), "raft")); err != nil {
-		return self, nil, nil, fmt.Errorf("open the consensus group's snapshots: %w", err)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) || err == kv.ErrFormer:
+		return self, nil, errNoPast
+	case err == nil && !s.clustered():
+		s.Close()
+		return self, nil, errNoPast
 	}
-	s, err = openLogStore(dir)
-	return self, s, snapshots, err
+	return self, s, err
 }
 
 // Recover makes the node of a data folder the only member of its cluster. The node must not be running. At its next
 // start it elects itself, and its whole log counts as committed. Recover writes everything in one transaction, so it
 // can be called again after a crash.
 func Recover(dir string) error {
-	self, store, snapshots, err := openPast(dir)
+	self, store, err := openPast(dir)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
-	index, term, err := end(store, snapshots)
-	if err != nil {
-		return err
-	}
-	if index == 0 {
-		return errNoPast
+	if index, _, err := store.end(); err != nil || index == 0 {
+		return cmp.Or(err, errNoPast)
 	}
 	ids, err := store.Get(ownID)
 	if err != nil && self.Cluster != (cluster.ID{}) {
@@ -115,35 +86,36 @@ func Recover(dir string) error {
 	id, _ := self.Node.MarshalText() // never fails
 	named, _ := own.MarshalText()
 	b := bundle{proposals: [][]byte{pack(nil, pack(Command{recovery}, id, named))}}
-	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
-	now := time.Now()
-	return store.db.Update(func(tx *bolt.Tx) error {
-		log, stable := tx.Bucket(logBucket), tx.Bucket(stableBucket)
-		return errors.Join(
-			log.Put(key(index+1), encodeEntry(&raft.Log{Term: term + 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(alone), AppendedAt: now})),
-			log.Put(key(index+2), encodeEntry(&raft.Log{Term: term + 1, Type: raft.LogCommand, Data: pack(nil, b.encode()), AppendedAt: now})),
-			stable.Put(currentTerm, key(term+1)),
-			stable.Delete(places),
-			stable.Put(ownID, append(own[:], ids...)))
-	})
+	return store.leadAlone(self.Node, append(own[:], ids...), pack(nil, b.encode()))
 }
 
-// currentTerm is the store key for raft's term.
-var currentTerm = []byte("CurrentTerm")
+// leadAlone appends a configuration in which node is the only voter, in a new term, and then the given entries. ids are
+// the IDs of the resulting cluster, see ownID. All is written in one transaction.
+func (s *logStore) leadAlone(node cluster.ID, ids []byte, entries ...[]byte) error {
+	index, term, err := s.end()
+	if err != nil {
+		return err
+	}
+	term = max(term, soloTerm) + 1
+	changes := []kv.Change{
+		putStable(currentTerm, binary.BigEndian.AppendUint64(nil, term)), putStable(places, nil), putStable(ownID, ids),
+	}
+	add := func(kind raft.LogType, data []byte) {
+		index++
+		changes = append(changes, putEntry(&raft.Log{Index: index, Term: term, Type: kind, Data: data}))
+	}
+	voter := raft.Server{ID: raft.ServerID(node.String()), Address: raft.ServerAddress(node.String())}
+	add(raft.LogConfiguration, raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{voter}}))
+	for _, e := range entries {
+		add(raft.LogCommand, e)
+	}
+	return errors.Join(s.write(changes...), s.findEnds())
+}
 
-// end returns the index of a node's last entry, and the newest term that it has seen.
-func end(store *logStore, snapshots raft.SnapshotStore) (index, term uint64, err error) {
-	if index, err = store.LastIndex(); err != nil {
-		return 0, 0, err
-	}
-	if term, err = store.GetUint64(currentTerm); err != nil && err != errNotFound {
-		return 0, 0, err
-	}
-	list, err := snapshots.List()
-	if len(list) > 0 {
-		index, term = max(index, list[0].Index), max(term, list[0].Term)
-	}
-	return index, term, err
+// InCluster reports whether the node with its data in dir has founded or joined a cluster. The node may be running.
+func InCluster(dir string) bool {
+	self, err := cluster.ReadIdentity(dir)
+	return err == nil && self.Cluster != (cluster.ID{})
 }
 
 // pastIDs and parseIDs encode and decode, for the store, a cluster's ID and the IDs that it had before its recoveries.

@@ -32,17 +32,17 @@ func (s *state) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &snapshot{pack(binary.BigEndian.AppendUint64(nil, s.index), reg, mirror.AppendTable(nil, s.table)), write}, nil
+	return &snapshot{snapshotHead(s.index, reg, s.table), write}, nil
+}
+
+func snapshotHead(index uint64, registry []byte, t *mirror.Table) []byte {
+	return pack(binary.BigEndian.AppendUint64(nil, index), registry, mirror.AppendTable(nil, t))
 }
 
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
-	w := bufio.NewWriterSize(sink, 64<<10)
-	_, err := w.Write(s.head)
+	_, err := sink.Write(s.head)
 	if err == nil {
-		err = s.write(w)
-	}
-	if err == nil {
-		err = w.Flush()
+		err = s.write(sink)
 	}
 	if err != nil {
 		sink.Cancel()
@@ -56,6 +56,10 @@ func (s *snapshot) Release() {}
 // Restore replaces the state with a snapshot: at startup, or after a long absence of this node.
 func (s *state) Restore(from io.ReadCloser) error {
 	defer from.Close()
+	return s.restore(from)
+}
+
+func (s *state) restore(from io.Reader) error {
 	r := bufio.NewReaderSize(from, 64<<10)
 	var at [8]byte
 	if _, err := io.ReadFull(r, at[:]); err != nil {

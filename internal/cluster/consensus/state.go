@@ -19,7 +19,9 @@ type state struct {
 	// done is called when a bundle of this process was applied; results is nil if that was by a snapshot.
 	done func(number uint64, index uint64, results []result)
 
-	serves bool // this process is admitted, so decisions are reported; owned by raft's goroutine
+	// owned by raft's goroutine
+	serves     bool  // this process is admitted, so decisions are reported
+	unreadable error // Definitions could not decode an entry
 
 	mu       sync.RWMutex // guards the fields below; only raft's goroutine changes them, except moved
 	index    uint64       // last applied entry
@@ -41,7 +43,7 @@ var errStranger = errors.New("the node is not part of the cluster")
 // A bundle is the proposals that one process sends together. Its number ensures that it is applied only once, however
 // often it is sent.
 type bundle struct {
-	from      cluster.Identity // zero for the leader's own commands
+	from      cluster.Identity // zero for the leader's own commands, and for those of a Solo
 	number    uint64
 	proposals [][]byte
 }
@@ -204,8 +206,15 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 		if n != nil {
 			by = n.Number
 		}
-		v := s.defs.Apply(index, by, c[1:], place)
+		var p Placement // nil while there is no cluster
+		if len(s.reg.Nodes) > 0 {
+			p = place
+		}
+		v := s.defs.Apply(index, by, c[1:], p)
 		err, _ := v.(error)
+		if errors.Is(err, errors.ErrUnsupported) {
+			s.unreadable = err
+		}
 		return v, err
 	}
 	s.mu.Lock()
@@ -232,13 +241,15 @@ func (s *state) decide(from cluster.Identity, kind byte, c []byte) (changes []mi
 			return nil, nil, errDamaged
 		}
 		former := s.reg.find(from.Node)
-		starts := former == nil || !former.Who.Is(from)
+		starts, founds := former == nil || !former.Who.Is(from), len(s.reg.Nodes) == 0
 		node, err := s.reg.boot(from, mirror.Role(a), string(text[0]), string(text[1]), s.table)
 		if err != nil {
 			return nil, nil, err
 		}
 		m := node.Member()
-		if starts {
+		if founds {
+			after = func(p Placement) { s.defs.Founded(m.Node, p); s.defs.Restarted(m, p) }
+		} else if starts {
 			after = func(p Placement) { s.defs.Restarted(m, p) }
 		}
 		if b == wiped {

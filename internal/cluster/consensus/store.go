@@ -1,29 +1,43 @@
 package consensus
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"path/filepath"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-	bolt "go.etcd.io/bbolt"
+
+	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 )
 
-var (
-	logBucket    = []byte("log")
-	stableBucket = []byte("stable")
+// Folder is the directory for the log, the votes and the snapshot, inside the data folder.
+const Folder = "definitions"
+
+// The first byte of a key.
+const (
+	entryKey    = 'e' // followed by the index
+	snapshotKey = 's' // followed by the index of the snapshot's last entry
+	stableKey   = 'v' // followed by a name: raft's term and vote, ownID, places
 )
 
-// errNotFound has the text that raft looks for.
-var errNotFound = errors.New("not found")
+func key(kind byte, index uint64) []byte { return binary.BigEndian.AppendUint64([]byte{kind}, index) }
 
-// A logStore keeps the group's log and votes. Each write is on disk when its method returns, with one sync for all
-// entries of a call.
+// A logStore keeps the log, the votes and the newest snapshot. It implements raft's LogStore, StableStore and
+// SnapshotStore. Each write is on disk when its method returns, with one sync for all entries of a call.
 type logStore struct {
-	db      *bolt.DB
+	db *kv.Store
+
+	mu          sync.Mutex    // held to write
+	first, last atomic.Uint64 // indexes of entries; 0 if there are none
+
 	began   atomic.Int64 // start time of the running write of entries; 0 if there is none
 	patient atomic.Int64 // time that a leader is allowed for a write
 	hung    atomic.Bool  // the running write has exceeded that time
@@ -58,47 +72,59 @@ func (s *logStore) written() {
 	s.patient.Store(int64(patience))
 }
 
-func openLogStore(dir string) (*logStore, error) {
-	// No other process can have the file open, because the data folder is locked. The timeout is only a safeguard.
-	db, err := bolt.Open(filepath.Join(dir, "log.db"), 0o600, &bolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bolt.FreelistMapType})
-	if err != nil {
-		return nil, fmt.Errorf("open the consensus group's log: %w", err)
+// openLogStore opens the store in a data folder, and takes over the files of earlier versions. Without defs it cannot
+// convert those of a single node, and returns kv.ErrFormer.
+func openLogStore(dir string, defs Definitions, log *slog.Logger) (*logStore, error) {
+	opt := kv.Options{Log: log}
+	if defs != nil && !hasFormerLog(dir) {
+		opt.Upgrade = func(f *kv.Former) ([]kv.Change, error) { return upgradeSingle(f, defs) }
 	}
-	err = db.Update(func(tx *bolt.Tx) error {
-		_, err := tx.CreateBucketIfNotExists(logBucket)
-		_, err2 := tx.CreateBucketIfNotExists(stableBucket)
-		return errors.Join(err, err2)
-	})
+	db, err := kv.Open(filepath.Join(dir, Folder), opt)
+	if err == kv.ErrFormer && hasFormerLog(dir) {
+		return nil, errHalfFounded
+	}
 	if err != nil {
-		db.Close()
-		return nil, fmt.Errorf("open the consensus group's log: %w", err)
+		return nil, err
 	}
 	s := &logStore{db: db}
 	s.patient.Store(int64(leastPatience))
+	if err = s.upgradeMember(dir); err == nil {
+		err = s.findEnds()
+	}
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
 	return s, nil
 }
 
 func (s *logStore) Close() error { return s.db.Close() }
 
-func key(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
-
-func (s *logStore) FirstIndex() (uint64, error) { return s.end((*bolt.Cursor).First) }
-func (s *logStore) LastIndex() (uint64, error)  { return s.end((*bolt.Cursor).Last) }
-
-func (s *logStore) end(which func(*bolt.Cursor) (k, v []byte)) (index uint64, err error) {
-	err = s.db.View(func(tx *bolt.Tx) error {
-		if k, _ := which(tx.Bucket(logBucket).Cursor()); k != nil {
-			index = binary.BigEndian.Uint64(k)
-		}
-		return nil
-	})
-	return index, err
+// indexes returns those of the entries, or of the snapshots, in order.
+func (s *logStore) indexes(kind byte) (list []uint64, err error) {
+	keys, err := s.db.Keys([]byte{kind})
+	for _, k := range keys {
+		list = append(list, binary.BigEndian.Uint64(k[1:]))
+	}
+	return list, err
 }
+
+func (s *logStore) findEnds() error {
+	list, err := s.indexes(entryKey)
+	if len(list) == 0 {
+		list = []uint64{0}
+	}
+	s.first.Store(list[0])
+	s.last.Store(list[len(list)-1])
+	return err
+}
+
+func (s *logStore) FirstIndex() (uint64, error) { return s.first.Load(), nil }
+func (s *logStore) LastIndex() (uint64, error)  { return s.last.Load(), nil }
 
 // A stored entry consists of term, type, append time, length of the extensions, extensions, and data.
 const entryHeader = 8 + 1 + 8 + 4
 
-func encodeEntry(l *raft.Log) []byte {
+func putEntry(l *raft.Log) kv.Change {
 	v := make([]byte, 0, entryHeader+len(l.Extensions)+len(l.Data))
 	v = append(binary.BigEndian.AppendUint64(v, l.Term), byte(l.Type))
 	var at int64
@@ -107,30 +133,29 @@ func encodeEntry(l *raft.Log) []byte {
 	}
 	v = binary.BigEndian.AppendUint64(v, uint64(at))
 	v = binary.BigEndian.AppendUint32(v, uint32(len(l.Extensions)))
-	return append(append(v, l.Extensions...), l.Data...)
+	return kv.Change{Key: key(entryKey, l.Index), Value: append(append(v, l.Extensions...), l.Data...)}
 }
 
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
-	return s.db.View(func(tx *bolt.Tx) error {
-		v := tx.Bucket(logBucket).Get(key(index))
-		if v == nil {
-			return raft.ErrLogNotFound
-		}
-		if len(v) < entryHeader || uint64(len(v)-entryHeader) < uint64(binary.BigEndian.Uint32(v[17:])) {
-			return fmt.Errorf("entry %d of the consensus group's log is damaged", index)
-		}
-		*l = raft.Log{Index: index, Term: binary.BigEndian.Uint64(v), Type: raft.LogType(v[8])}
-		if at := int64(binary.BigEndian.Uint64(v[9:])); at != 0 {
-			l.AppendedAt = time.Unix(0, at)
-		}
-		rest := append([]byte(nil), v[entryHeader:]...) // v is valid only during the transaction
-		extensions := binary.BigEndian.Uint32(v[17:])
-		if extensions > 0 {
-			l.Extensions = rest[:extensions:extensions]
-		}
-		l.Data = rest[extensions:]
-		return nil
-	})
+	v, err := s.db.Get(key(entryKey, index))
+	switch {
+	case err == kv.ErrNotFound:
+		return raft.ErrLogNotFound
+	case err != nil:
+		return err
+	case len(v) < entryHeader || uint64(len(v)-entryHeader) < uint64(binary.BigEndian.Uint32(v[17:])):
+		return fmt.Errorf("entry %d of the log of definitions is damaged", index)
+	}
+	*l = raft.Log{Index: index, Term: binary.BigEndian.Uint64(v), Type: raft.LogType(v[8])}
+	if at := int64(binary.BigEndian.Uint64(v[9:])); at != 0 {
+		l.AppendedAt = time.Unix(0, at)
+	}
+	rest, extensions := v[entryHeader:], binary.BigEndian.Uint32(v[17:])
+	if extensions > 0 {
+		l.Extensions = rest[:extensions:extensions]
+	}
+	l.Data = rest[extensions:]
+	return nil
 }
 
 func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
@@ -138,56 +163,188 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	s.began.Store(int64(now()))
 	defer s.written()
-	return s.db.Update(func(tx *bolt.Tx) error {
-		b := tx.Bucket(logBucket)
-		b.FillPercent = 0.9 // entries come in order
-		for _, l := range logs {
-			if err := b.Put(key(l.Index), encodeEntry(l)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	changes := make([]kv.Change, len(logs))
+	for i, l := range logs {
+		changes[i] = putEntry(l)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.write(changes...); err != nil || len(logs) == 0 {
+		return err
+	}
+	s.first.CompareAndSwap(0, logs[0].Index)
+	s.last.Store(max(s.last.Load(), logs[len(logs)-1].Index))
+	return nil
 }
 
-// DeleteRange deletes the entries from first to last, both included.
+// write writes changes if the disk has room for them.
+func (s *logStore) write(changes ...kv.Change) error {
+	size := 0
+	for _, c := range changes {
+		size += len(c.Value)
+	}
+	if err := s.db.Ready(size); err != nil {
+		return err
+	}
+	return s.db.Write(changes...)
+}
+
+// DeleteRange deletes the entries from first to last, both included. They are at one end of the log.
 func (s *logStore) DeleteRange(first, last uint64) error {
-	return s.db.Update(func(tx *bolt.Tx) error {
-		c := tx.Bucket(logBucket).Cursor()
-		for k, _ := c.Seek(key(first)); k != nil && binary.BigEndian.Uint64(k) <= last; k, _ = c.Seek(key(first)) {
-			if err := c.Delete(); err != nil {
-				return err
-			}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list, err := s.indexes(entryKey)
+	if err != nil {
+		return err
+	}
+	var changes []kv.Change
+	for _, index := range list {
+		if first <= index && index <= last {
+			changes = append(changes, kv.Change{Key: key(entryKey, index)})
 		}
-		return nil
-	})
+	}
+	if last >= s.last.Load() { // from the end inwards, so that a crash leaves no gap
+		slices.Reverse(changes)
+	}
+	return errors.Join(s.write(changes...), s.findEnds())
 }
 
-func (s *logStore) Set(k, v []byte) error {
-	return s.db.Update(func(tx *bolt.Tx) error { return tx.Bucket(stableBucket).Put(k, v) })
+func putStable(name, value []byte) kv.Change {
+	return kv.Change{Key: append([]byte{stableKey}, name...), Value: value}
 }
 
-func (s *logStore) Get(k []byte) (v []byte, err error) {
-	err = s.db.View(func(tx *bolt.Tx) error {
-		found := tx.Bucket(stableBucket).Get(k)
-		if found == nil {
-			return errNotFound
-		}
-		v = append([]byte{}, found...)
-		return nil
-	})
-	return v, err
+// Set works on a full disk too, because raft panics if it cannot save its term.
+func (s *logStore) Set(name, value []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.db.Write(putStable(name, value))
 }
 
-func (s *logStore) SetUint64(k []byte, n uint64) error { return s.Set(k, key(n)) }
+func (s *logStore) Get(name []byte) ([]byte, error) { return s.db.Get(putStable(name, nil).Key) }
 
-func (s *logStore) GetUint64(k []byte) (uint64, error) {
-	v, err := s.Get(k)
+func (s *logStore) SetUint64(name []byte, n uint64) error {
+	return s.Set(name, binary.BigEndian.AppendUint64(nil, n))
+}
+
+func (s *logStore) GetUint64(name []byte) (uint64, error) {
+	v, err := s.Get(name)
 	if err != nil {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, fmt.Errorf("%s in the consensus group's log is damaged", k)
+		return 0, fmt.Errorf("%s in the log of definitions is damaged", name)
 	}
 	return binary.BigEndian.Uint64(v), nil
+}
+
+// currentTerm is the name under which raft stores its term.
+var currentTerm = []byte("CurrentTerm")
+
+// clustered reports whether the log is that of a cluster. A Solo stores no term.
+func (s *logStore) clustered() bool {
+	term, err := s.GetUint64(currentTerm)
+	return term > 0 || err != nil && err != kv.ErrNotFound
+}
+
+// end returns the index of the last entry, and the newest term that the node has seen.
+func (s *logStore) end() (index, term uint64, err error) {
+	if term, err = s.GetUint64(currentTerm); err != nil && err != kv.ErrNotFound {
+		return 0, 0, err
+	}
+	index = s.last.Load()
+	list, err := s.List()
+	if len(list) > 0 {
+		index, term = max(index, list[0].Index), max(term, list[0].Term)
+	}
+	return index, term, err
+}
+
+// A stored snapshot consists of its term, the index of its configuration, the configuration with a length prefix, and
+// the state (snapshot.go). Only the newest is kept.
+
+func putSnapshot(m *raft.SnapshotMeta, state []byte) kv.Change {
+	v := pack(numbers(0, m.Term, m.ConfigurationIndex)[1:], raft.EncodeConfiguration(m.Configuration))
+	return kv.Change{Key: key(snapshotKey, m.Index), Value: append(v, state...)}
+}
+
+// saveSnapshot replaces the snapshot, unless the stored one is as new.
+func (s *logStore) saveSnapshot(m *raft.SnapshotMeta, state []byte) error {
+	defer s.db.Tidy()
+	older, err := s.indexes(snapshotKey)
+	if err != nil || len(older) > 0 && slices.Max(older) >= m.Index {
+		return err
+	}
+	changes := []kv.Change{putSnapshot(m, state)}
+	for _, index := range older {
+		changes = append(changes, kv.Change{Key: key(snapshotKey, index)})
+	}
+	return s.write(changes...)
+}
+
+// snapshot returns the snapshot; m is nil if there is none.
+func (s *logStore) snapshot() (m *raft.SnapshotMeta, state []byte, err error) {
+	list, err := s.indexes(snapshotKey)
+	if len(list) == 0 {
+		return nil, nil, err
+	}
+	m = &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: snapshotID, Index: slices.Max(list)}
+	v, err := s.db.Get(key(snapshotKey, m.Index))
+	var n uint64
+	if err == nil {
+		v, err = take(v, &m.Term, &m.ConfigurationIndex, &n)
+	}
+	if err == nil && n > uint64(len(v)) {
+		err = errDamaged
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the snapshot of the definitions: %w", err)
+	}
+	m.Configuration, m.Size = raft.DecodeConfiguration(v[:n]), int64(len(v[n:]))
+	return m, v[n:], nil
+}
+
+const snapshotID = "newest"
+
+func (s *logStore) List() ([]*raft.SnapshotMeta, error) {
+	m, _, err := s.snapshot()
+	if m == nil {
+		return nil, err
+	}
+	return []*raft.SnapshotMeta{m}, nil
+}
+
+func (s *logStore) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	m, state, err := s.snapshot()
+	if m == nil && err == nil {
+		err = kv.ErrNotFound
+	}
+	return m, io.NopCloser(bytes.NewReader(state)), err
+}
+
+func (s *logStore) Create(
+	_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
+	return &sink{store: s, meta: raft.SnapshotMeta{Index: index, Term: term, Configuration: c, ConfigurationIndex: at}}, nil
+}
+
+// A sink collects a snapshot in memory, and saves it when it is closed for the first time.
+type sink struct {
+	bytes.Buffer
+	store *logStore // nil once it is closed or cancelled
+	meta  raft.SnapshotMeta
+}
+
+func (*sink) ID() string { return snapshotID }
+
+func (k *sink) Cancel() error {
+	k.store = nil
+	return nil
+}
+
+func (k *sink) Close() error {
+	if k.store == nil {
+		return nil
+	}
+	defer k.Cancel()
+	return k.store.saveSnapshot(&k.meta, k.Bytes())
 }

@@ -4,14 +4,7 @@ import (
 	"slices"
 )
 
-// A Journal persists the changes of a Store. Keep returns nil once all entries of the call are safe, and only then does
-// the Store change. After an error it stays as it is. put contains entries that are new or replace the one for the same
-// user, vhost and exchange. Of the entries in gone only these names matter.
-type Journal interface {
-	Keep(put, gone []Entry) error
-}
-
-// An Entry is a record in a Journal: a User, a PermissionEntry or a TopicPermissionEntry.
+// An Entry is a part of a Store: a User, a PermissionEntry or a TopicPermissionEntry.
 type Entry interface {
 	id() entryID
 }
@@ -52,9 +45,8 @@ func difference(was, is []Entry) (put, gone []Entry) {
 	return put, gone
 }
 
-// Restore fills a new Store with entries from a Journal, users before their permissions. Later changes are written to
-// j, unless it is nil. Call it once, before the first login.
-func (s *Store) Restore(j Journal, entries ...Entry) error {
+// Restore fills a new Store with entries, users before their permissions. Call it once, before the first login.
+func (s *Store) Restore(entries ...Entry) error {
 	next := &snapshot{users: map[string]*User{}, grants: map[place]*grant{}}
 	for _, e := range entries {
 		if err := next.restore(e); err != nil {
@@ -62,7 +54,6 @@ func (s *Store) Restore(j Journal, entries ...Entry) error {
 		}
 	}
 	s.snap.Store(next)
-	s.journal = j
 	return nil
 }
 

@@ -17,7 +17,8 @@ import (
 
 // A single is a cluster of one node, which always agrees with itself.
 type single struct {
-	b *broker.Broker
+	b     *broker.Broker
+	alone bool // it places no queues
 
 	mu     sync.Mutex // guards the fields below, and is held to apply operations
 	table  mirror.Table
@@ -41,8 +42,12 @@ func (s *single) Agree(ops ...[]byte) (results []any, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rounds++
+	var p broker.Placement
+	if !s.alone {
+		p = s
+	}
 	for _, op := range ops {
-		v := s.b.Agreed().Apply(0, 1, op, s)
+		v := s.b.Agreed().Apply(0, 1, op, p)
 		if err, ok := v.(error); ok {
 			return results, err
 		}
@@ -70,8 +75,9 @@ func clustered(t testing.TB) (*host, *single) {
 	}), s
 }
 
-// Pipelined requests get the same answers and have the same effects in a cluster as on a single node, whichever fails.
-func TestTogether(t *testing.T) {
+// Pipelined requests get the same answers and have the same effects as requests that come one by one, whichever fails,
+// on a single node and in a cluster.
+func TestBatch(t *testing.T) {
 	type on struct {
 		ch amqp.ChannelID
 		m  amqp.Method
@@ -101,15 +107,20 @@ func TestTogether(t *testing.T) {
 			{1, &amqp.ExchangeDeclare{Exchange: "x", Type: "nonsense", NoWait: true}}, {1, declare("b")}, {2, declare("c")}}, 0},
 		{"something else between", []on{{1, declare("a")}, {1, &amqp.BasicGet{Queue: "a"}}, {1, declare("b")}, {1, &amqp.QueueDeclare{Queue: "b", Passive: true}},
 			{1, &amqp.QueueDeclare{Queue: "own", Exclusive: true}}, {1, declare("c")}, {1, &amqp.QueueDeclare{Queue: "missing", Passive: true}}, {1, declare("d")}}, 0},
+		{"deletions", []on{{1, declare("a")}, {1, declare("b")}, {1, declare("c")}, {1, &amqp.QueueDelete{Queue: "a"}},
+			{1, &amqp.QueueDelete{Queue: "a"}}, {1, &amqp.QueueDelete{Queue: "b"}}, {1, bind("b", "k")},
+			{1, &amqp.QueueDelete{Queue: "c"}}, {2, declare("a")}, {2, &amqp.QueueDelete{}}}, 0},
 		{"a channel that is not open", []on{{1, declare("a")}, {7, declare("b")}, {1, declare("c")}}, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			play := func(h *host, b *broker.Broker) (answers []string, definitions string) {
+			play := func(h *host, b *broker.Broker, apart bool) (answers []string, definitions string) {
 				r := h.raw()
 				r.open(1)
 				r.open(2)
 				for _, s := range tt.send {
-					r.send(s.ch, s.m)
+					if r.send(s.ch, s.m); apart { // a heartbeat ends a batch
+						r.out = amqp.AppendFrame(r.out, amqp.FrameHeartbeat, 0, nil)
+					}
 				}
 				r.send(3, &amqp.ChannelOpen{})
 				r.flush()
@@ -126,16 +137,18 @@ func TestTogether(t *testing.T) {
 				must(t, err)
 				return answers, string(text)
 			}
-			alone := start(t, nil)
-			want, made := play(alone, alone.broker)
+			plain, alone := start(t, nil), start(t, nil)
+			want, made := play(plain, plain.broker, true)
 			h, s := clustered(t)
 			before := s.agreed()
-			got, has := play(h, s.b)
-			if !reflect.DeepEqual(got, want) {
-				t.Errorf("the answers are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
-			}
-			if has != made {
-				t.Errorf("there are\n%s\nwant\n%s", has, made)
+			for h, b := range map[*host]*broker.Broker{alone: alone.broker, h: s.b} {
+				got, has := play(h, b, false)
+				if !reflect.DeepEqual(got, want) {
+					t.Errorf("the answers are\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+				}
+				if has != made {
+					t.Errorf("there are\n%s\nwant\n%s", has, made)
+				}
 			}
 			if n := s.agreed() - before; tt.most > 0 && n > tt.most {
 				t.Errorf("the cluster had to agree %d times", n)

@@ -1,4 +1,4 @@
-package meta
+package kv
 
 import (
 	"encoding/binary"

@@ -1,4 +1,4 @@
-package meta
+package kv
 
 import (
 	"errors"
@@ -20,8 +20,8 @@ type DamageError struct {
 
 // Error describes the damage, its location and the possible remedies.
 func (e *DamageError) Error() string {
-	s := fmt.Sprintf("the definitions in %s are damaged: %s. Nothing was loaded. Restore that directory from a backup, or move "+
-		"it away to start without definitions", e.Dir, e.Reason)
+	s := fmt.Sprintf("the definitions in %s are damaged: %s. Nothing was loaded. "+
+		"Restore that directory from a backup, or move it away to start without definitions", e.Dir, e.Reason)
 	if e.Found != "" {
 		s += "; the files as they were found are kept in " + e.Found
 	}
@@ -34,7 +34,7 @@ func (s *Store) blame(err error) error {
 	var newer *NewerError
 	var errno syscall.Errno
 	switch {
-	case errors.As(err, &newer):
+	case errors.As(err, &newer) || err == ErrFormer:
 		dropBefore(s.dir)
 		return err
 	case errors.As(err, &errno):

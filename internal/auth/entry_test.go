@@ -12,7 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// A memory is a Journal that keeps entries as a database would, and can be set to refuse them.
+// A memory is a log that keeps entries as a database would, and can be set to refuse them.
 type memory struct {
 	entries map[entryID]Entry
 	refuse  error
@@ -46,16 +46,22 @@ func (m *memory) restored(t *testing.T) *Store {
 	t.Helper()
 	s := New(config.Default())
 	entries := slices.SortedFunc(maps.Values(m.entries), func(a, b Entry) int { return -cmp.Compare(a.id().kind, b.id().kind) })
-	if err := s.Restore(m, entries...); err != nil {
+	if err := s.Restore(entries...); err != nil {
 		t.Fatal(err)
 	}
+	s.Share(func(was, put, gone []Entry) error {
+		if err := m.Keep(put, gone); err != nil {
+			return err
+		}
+		return s.Apply(was, put, gone)
+	})
 	return s
 }
 
 func picture(s *Store) []any { return []any{s.Users(), s.Permissions(), s.TopicPermissions()} }
 
-// TestJournalHoldsEverything checks after each change that a Store restored from the Journal equals the changed one.
-func TestJournalHoldsEverything(t *testing.T) {
+// TestChangesAreComplete checks after each change that a Store restored from the log equals the changed one.
+func TestChangesAreComplete(t *testing.T) {
 	m := &memory{entries: map[entryID]Entry{}}
 	s := m.restored(t)
 	x := "x"
@@ -99,8 +105,8 @@ func TestJournalHoldsEverything(t *testing.T) {
 	}
 }
 
-// TestJournalRefuses checks that a change refused by the Journal has no effect.
-func TestJournalRefuses(t *testing.T) {
+// TestRefusedChange checks that a change refused by the log has no effect.
+func TestRefusedChange(t *testing.T) {
 	m := &memory{entries: map[entryID]Entry{}}
 	s := m.restored(t)
 	if err := errors.Join(s.PutUser(User{Name: "u"}), s.SetPermission("u", "/", Permission{"a", "b", "c"})); err != nil {
@@ -128,8 +134,22 @@ func TestRestoreRefuses(t *testing.T) {
 		{User{Name: "u"}, PermissionEntry{"u", "/", Permission{Read: "("}}},
 		{User{Name: "u"}, TopicPermissionEntry{"u", "/", "x", TopicPermission{Read: "("}}},
 	} {
-		if err := New(config.Default()).Restore(nil, entries...); err == nil {
+		if err := New(config.Default()).Restore(entries...); err == nil {
 			t.Errorf("%v is taken", entries)
+		}
+	}
+}
+
+// A change that is based on an outdated entry has no effect.
+func TestOutdatedChange(t *testing.T) {
+	s := New(config.Default())
+	old, now := User{Name: "u"}, User{Name: "u", Tags: []string{"monitoring"}}
+	if err := s.PutUser(now); err != nil {
+		t.Fatal(err)
+	}
+	for _, was := range [][]Entry{nil, {old}} {
+		if err := s.Apply(was, nil, []Entry{old}); err != ErrChanged || len(s.Users()) != 1 {
+			t.Errorf("based on %v: %v, and there are %v", was, err, s.Users())
 		}
 	}
 }

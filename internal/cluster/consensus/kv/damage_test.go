@@ -1,28 +1,28 @@
-package meta
+package kv
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 )
 
 // filled creates a store with records in every kind of file: merged tables, unmerged tables and, if it is not closed,
 // the log. It returns the directory and the expected contents.
-func filled(t *testing.T, close bool) (dir string, want *State) {
+func filled(t *testing.T, close bool) (dir string, want map[string]string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "store")
 	s := open(t, dir)
 	for i := range 40 {
-		commit(t, s, Put(Queue{VHost: "/", Name: fmt.Sprint("q", i), Number: uint64(i), Args: nested}))
+		commit(t, s, put(fmt.Sprint("q", i), strings.Repeat("value ", 20)))
 	}
-	s, _ = reopened(t, s)
+	s = reopened(t, s)
 	for i := range 40 {
-		commit(t, s, Put(Binding{VHost: "/", Source: "x", Destination: "q1", Key: fmt.Sprint(i)}), Delete(Queue{VHost: "/", Name: fmt.Sprint("q", i+20)}))
+		commit(t, s, put(fmt.Sprint("b", i), "value"), del(fmt.Sprint("q", i+20)))
 	}
 	if close {
 		closed(t, s)
@@ -35,10 +35,10 @@ func filled(t *testing.T, close bool) (dir string, want *State) {
 	whole := filepath.Join(t.TempDir(), "whole")
 	copyDir(t, whole, dir)
 	s = open(t, whole)
-	want = s.Load()
+	want = contents(t, s)
 	closed(t, s)
-	if len(want.Queues) != 20 || len(want.Bindings) != 40 {
-		t.Fatalf("undamaged: %d queues, %d bindings", len(want.Queues), len(want.Bindings))
+	if len(want) != 60 {
+		t.Fatalf("undamaged: %d values", len(want))
 	}
 	return dir, want
 }
@@ -53,6 +53,9 @@ func copyDir(t *testing.T, to, from string) {
 		t.Fatal(err)
 	}
 	for _, f := range files {
+		if f.Name() == reserveName {
+			continue // it has no contents
+		}
 		if err := copyFile(filepath.Join(to, f.Name()), filepath.Join(from, f.Name())); err != nil {
 			t.Fatal(err)
 		}
@@ -61,15 +64,14 @@ func copyDir(t *testing.T, to, from string) {
 
 // damaged opens a store with a fault. It checks that the store is either loaded completely, or rejected with a text
 // that gives its location and the remedy, and that its files are preserved.
-func damaged(t *testing.T, dir, fault string, want *State) (refused bool) {
+func damaged(t *testing.T, dir, fault string, want map[string]string) (refused bool) {
 	t.Helper()
 	original := filepath.Join(t.TempDir(), "original")
 	copyDir(t, original, dir)
 	s, err := Open(dir, Options{})
 	if err == nil {
-		st := s.Load()
-		if !reflect.DeepEqual(st, want) {
-			t.Errorf("%s: half loaded: %d queues, %d bindings", fault, len(st.Queues), len(st.Bindings))
+		if got := contents(t, s); !maps.Equal(got, want) {
+			t.Errorf("%s: half loaded: %d values", fault, len(got))
 		}
 		closed(t, s)
 		return false
@@ -152,58 +154,25 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Invalid stores: a malformed record with a valid checksum, a newer schema, a missing schema.
+// Invalid stores: a record with a wrong checksum, a newer schema, a missing schema.
 func TestUnreadableRecords(t *testing.T) {
-	key := VHost{Name: "v"}.key(nil)
-	fields := VHost{Name: "v"}.value([]byte{version})
-	for _, tt := range []struct {
-		name   string
-		change Change
-		want   string
-	}{
-		{"wrong checksum", Change{key, []byte{version, 0, 0, 0, 0}}, "its checksum does not fit"},
-		{"no checksum", Change{key, []byte{version}}, "its checksum does not fit"},
-		{"newer version", Change{key, seal(key, []byte{version + 1})}, "it is of version 3, and this Warren reads 2"},
-		{"no version", Change{key, seal(key, nil)}, "it ends early"},
-		{"more than expected", Change{key, seal(key, append(bytes.Clone(fields), 0))}, "1 bytes follow its last field"},
-		{"unknown kind", Change{[]byte{scopeVHost, 0, 1, 9}, seal([]byte{scopeVHost, 0, 1, 9}, []byte{version})}, "its kind is 9"},
-		{"key that goes on", Change{append(key, 0), seal(append(key, 0), bytes.Clone(fields))}, "its key and its contents disagree"},
-		{"newer schema", Change{schemaKey, seal(schemaKey, []byte{0, 0, 0, 9})}, "written by a newer Warren: their schema is 9"},
-		{"unreadable schema", Change{schemaKey, []byte("x")}, "the record of the schema cannot be read"},
-		{"no schema", Change{key: schemaKey}, "there are records, but none of the schema"},
-		{"unreadable position", Change{positionKey, []byte("x")}, "the record of the position cannot be read"},
+	key := headKey([]byte("k"))
+	for want, r := range map[string]record{
+		"its checksum does not fit":                    {key, []byte{0, 0, 0, 0, 0, 0, 0, 0}},
+		"written by a newer Warren: their schema is 9": sealed(schemaKey, []byte{0, 0, 0, 9}),
+		"the record of the schema cannot be read":      {schemaKey, []byte("x")},
+		"there are records, but none of the schema":    {key: schemaKey},
+		"the record of the position cannot be read":    {progressKey, []byte("x")},
 	} {
 		s := open(t, filepath.Join(t.TempDir(), "store"))
-		commit(t, s, Put(VHost{Name: "other"}), tt.change)
-		if tt.name == "unreadable position" {
-			tx := s.db.NewTransaction(true)
-			if err := errors.Join(set(tx, &tt.change), tx.Commit()); err != nil {
-				t.Fatal(err)
-			}
+		if err := s.db.Update(r.set); err != nil {
+			t.Fatal(err)
 		}
 		closed(t, s)
 		_, err := Open(s.dir, Options{})
-		if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), s.dir) {
-			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
+		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), s.dir) {
+			t.Errorf("%v, want %q", err, want)
 		}
-	}
-}
-
-// Records of version 1, which have fewer fields, can be read.
-func TestOldRecords(t *testing.T) {
-	st := new(State)
-	user := appendStrings(append(appendString([]byte{1}, "hash"), 2), []string{"tag"})
-	for _, c := range []Change{
-		{key: VHost{Name: "v"}.key(nil), value: []byte{1}},
-		{key: User{Name: "u"}.key(nil), value: user},
-	} {
-		if err := st.add(c.key, seal(c.key, c.value)); err != nil {
-			t.Error(err)
-		}
-	}
-	want := &State{VHosts: []VHost{{Name: "v"}}, Users: []User{{Name: "u", PasswordHash: "hash", Hashing: 2, Tags: []string{"tag"}}}}
-	if !reflect.DeepEqual(st, want) {
-		t.Errorf("%+v", st)
 	}
 }
 
@@ -217,7 +186,7 @@ func TestWitness(t *testing.T) {
 		}
 	}
 	_, err := Open(dir, Options{})
-	if err == nil || !strings.Contains(err.Error(), "changes up to number 80 were made, and only those up to 40 are there") {
+	if err == nil || !strings.Contains(err.Error(), "changes up to number 81 were made, and only those up to 41 are there") {
 		t.Errorf("without a log: %v", err)
 	}
 }
@@ -225,36 +194,13 @@ func TestWitness(t *testing.T) {
 // A transaction that is missing between others is detected, whatever the cause.
 func TestGap(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "store"))
-	commit(t, s, Put(VHost{Name: "v"}))
+	commit(t, s, put("v", ""))
 	closed(t, s)
 	s = open(t, s.dir)
-	s.writes += 3 // the applier sleeps until the next commit
-	commit(t, s, Put(VHost{Name: "w"}))
+	s.progress.writes += 3
+	commit(t, s, put("w", ""))
 	closed(t, s)
-	if _, err := Open(s.dir, Options{}); err == nil || !strings.Contains(err.Error(), "transactions 4 to 6 are missing") {
+	if _, err := Open(s.dir, Options{}); err == nil || !strings.Contains(err.Error(), "transactions 3 to 5 are missing") {
 		t.Errorf("with a gap: %v", err)
 	}
-}
-
-// Decoding never panics, and any accepted input encodes to the same record again.
-func FuzzRecord(f *testing.F) {
-	for _, r := range sample.records() {
-		c := Put(r)
-		f.Add(c.key, c.value[:len(c.value)-sumBytes])
-	}
-	f.Fuzz(func(t *testing.T, key, fields []byte) {
-		st := new(State)
-		if err := st.add(key, seal(key, bytes.Clone(fields))); err != nil {
-			return
-		}
-		records := st.records()
-		if len(records) != 1 {
-			t.Fatalf("one record became %d", len(records))
-		}
-		c := Put(records[0])
-		again := new(State)
-		if err := again.add(c.key, c.value); err != nil || !bytes.Equal(c.key, key) || !reflect.DeepEqual(fmt.Sprint(again), fmt.Sprint(st)) {
-			t.Fatalf("%v became %v, error %v", st, again, err)
-		}
-	})
 }

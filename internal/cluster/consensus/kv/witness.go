@@ -1,4 +1,4 @@
-package meta
+package kv
 
 import (
 	"encoding/binary"
@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 )
 
-// A witness is a small file next to Badger's files that holds the last committed position. Badger treats an unreadable
+// A witness is a small file next to Badger's files that holds the number of the last commit. Badger treats an unreadable
 // log record as the end of the log. That is right for a write torn by a crash, but would silently drop everything after
 // a flipped bit. The witness is written after the commit's sync, and is not synced itself. So it is never ahead of the
 // store: after kill -9 it is exact, and after a power cut it lags at most by the writes that the kernel had not
@@ -24,7 +24,7 @@ const (
 
 // openWitness opens the file and returns the position in it. old reports that the store has commits; then a missing
 // file is damage.
-func openWitness(dir string, old bool) (_ *witness, at Position, err error) {
+func openWitness(dir string, old bool) (_ *witness, at uint64, err error) {
 	name := filepath.Join(dir, witnessName)
 	b, err := os.ReadFile(name)
 	switch {
@@ -41,7 +41,7 @@ func openWitness(dir string, old bool) (_ *witness, at Position, err error) {
 		if !ok || len(b) != witnessBytes || string(rest[:8]) != witnessMagic {
 			return nil, 0, fmt.Errorf("the file %s cannot be read", witnessName)
 		}
-		at = Position(binary.BigEndian.Uint64(rest[8:]))
+		at = binary.BigEndian.Uint64(rest[8:])
 	}
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -51,8 +51,8 @@ func openWitness(dir string, old bool) (_ *witness, at Position, err error) {
 }
 
 // set records that everything up to at is committed.
-func (w *witness) set(at Position) error {
-	b := binary.BigEndian.AppendUint64([]byte(witnessMagic), uint64(at))
+func (w *witness) set(at uint64) error {
+	b := binary.BigEndian.AppendUint64([]byte(witnessMagic), at)
 	_, err := w.f.WriteAt(seal(nil, b), 0)
 	return err
 }

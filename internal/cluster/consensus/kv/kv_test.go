@@ -1,0 +1,201 @@
+package kv
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	badger "github.com/dgraph-io/badger/v4"
+)
+
+func open(t testing.TB, dir string) *Store {
+	t.Helper()
+	s, err := Open(dir, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func put(key, value string) Change { return Change{[]byte(key), []byte(value)} }
+func del(key string) Change        { return Change{Key: []byte(key)} }
+
+func commit(t testing.TB, s *Store, changes ...Change) {
+	t.Helper()
+	if err := s.Write(changes...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// raw writes records as they are.
+func raw(t testing.TB, s *Store, records ...record) {
+	t.Helper()
+	if err := s.write(records); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func closed(t testing.TB, s *Store) {
+	t.Helper()
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func reopened(t testing.TB, s *Store) *Store {
+	t.Helper()
+	closed(t, s)
+	return open(t, s.dir)
+}
+
+// contents returns all keys with their values.
+func contents(t testing.TB, s *Store) map[string]string {
+	t.Helper()
+	keys, err := s.Keys(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := map[string]string{}
+	for _, key := range keys {
+		value, err := s.Get(key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all[string(key)] = string(value)
+	}
+	return all
+}
+
+// count returns the number of Badger's records.
+func count(s *Store) (n int) {
+	s.each(nil, func(*badger.Item) error { n++; return nil })
+	return n
+}
+
+// Values of any size, and more of them than fit into a transaction, survive a restart, and leave nothing when they are
+// deleted.
+func TestRestart(t *testing.T) {
+	s := open(t, t.TempDir())
+	empty := count(s)
+	want := map[string]string{}
+	for _, size := range []int{0, 1, partBytes, partBytes + 1, 2 * partBytes, 3 * memtableBytes} {
+		want[fmt.Sprint("size ", size)] = strings.Repeat("0123456", size)[:size]
+	}
+	for i := range 10_000 {
+		want[fmt.Sprint(i)] = "v"
+	}
+	var puts, deletions []Change
+	for key, value := range want {
+		puts, deletions = append(puts, put(key, value)), append(deletions, del(key))
+	}
+	commit(t, s, puts...)
+	if s = reopened(t, s); !maps.Equal(contents(t, s), want) {
+		t.Error("the contents have changed")
+	}
+	commit(t, s, append(deletions, del("never there"))...)
+	if _, err := s.Get([]byte("1")); err != ErrNotFound || count(s) != empty {
+		t.Errorf("after the deletion: %v, %d records", err, count(s))
+	}
+	closed(t, s)
+}
+
+// A large value that a crash has interrupted does not exist, and its parts are removed.
+func TestInterruptedValue(t *testing.T) {
+	s := open(t, t.TempDir())
+	empty := count(s)
+	records, _ := s.records([]Change{put("k", strings.Repeat("x", 3*partBytes))})
+	raw(t, s, records[:len(records)-1]...)
+	if s = reopened(t, s); len(contents(t, s)) > 0 || count(s) != empty {
+		t.Errorf("%d records are left", count(s))
+	}
+	closed(t, s)
+}
+
+// A store of schema 1 is converted once, with the change that its journal has decided. A conversion that fails leaves
+// it as it is.
+func TestUpgrade(t *testing.T) {
+	s := open(t, t.TempDir())
+	empty := count(s)
+	added := sealed([]byte("\x02added"), []byte("a"))
+	chunk := slices.Concat([]byte("\x06\x02added\x01\x05"), added.value, []byte("\x05\x02gone\x00\x00"))
+	s.progress.ceiling = 77
+	raw(t, s, sealed(schemaKey, []byte{0, 0, 0, formerSchema}),
+		sealed([]byte("\x01kept"), []byte("k")), sealed([]byte("\x02gone"), []byte("g")),
+		sealed([]byte("\x00j\x00\x00\x00\x00"), chunk),
+		sealed([]byte("\x00k"), binary.BigEndian.AppendUint64(make([]byte, 8), 1)))
+	closed(t, s)
+	if _, err := Open(s.dir, Options{}); err != ErrFormer {
+		t.Errorf("without Upgrade: %v", err)
+	}
+	refuse := func(*Former) ([]Change, error) { return nil, errors.New("no") }
+	if _, err := Open(s.dir, Options{Upgrade: refuse}); err == nil {
+		t.Error("a failed conversion is ignored")
+	}
+	s, err := Open(s.dir, Options{Upgrade: func(f *Former) ([]Change, error) {
+		want := map[string][]byte{"\x01kept": []byte("k"), "\x02added": []byte("a")}
+		if !maps.EqualFunc(f.Records, want, bytes.Equal) || f.Next != 77 {
+			t.Errorf("it had %q, and the next number %d", f.Records, f.Next)
+		}
+		return []Change{put("new", "n")}, nil
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s = reopened(t, s); contents(t, s)["new"] != "n" || count(s) != empty+1 {
+		t.Errorf("it has %q, in %d records", contents(t, s), count(s))
+	}
+	closed(t, s)
+}
+
+// After many restarts the tables are merged, and nothing is lost.
+func TestTidy(t *testing.T) {
+	s := open(t, t.TempDir())
+	for i := range 3 * tidyTables {
+		commit(t, s, put(fmt.Sprint(i), "v"))
+		s = reopened(t, s)
+	}
+	if n := s.db.Levels()[0].NumTables; n > tidyTables || len(contents(t, s)) != 3*tidyTables {
+		t.Errorf("%d tables are unmerged, with %v", n, contents(t, s))
+	}
+	closed(t, s)
+}
+
+func TestRefusals(t *testing.T) {
+	s := open(t, t.TempDir())
+	if err := s.Ready(1 << 60); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "MiB are needed") {
+		t.Errorf("a full disk: %v", err)
+	}
+	closed(t, s)
+	if err := s.Write(put("k", "v")); err != ErrClosed {
+		t.Errorf("closed: %v", err)
+	}
+	if _, err := Open(filepath.Join(os.DevNull, "x"), Options{}); err == nil || !strings.Contains(err.Error(), "/dev/null/x") {
+		t.Errorf("no folder: %v", err)
+	}
+}
+
+// A failed write is reported to its caller and to all later ones.
+func TestFailure(t *testing.T) {
+	s := open(t, t.TempDir())
+	commit(t, s, put("k", "v"))
+	s.db.Close()
+	err := s.Write(put("l", "w"))
+	if err == nil || !strings.Contains(err.Error(), "definitions cannot be changed any more, because writing to "+s.dir) {
+		t.Errorf("Write returns %v", err)
+	}
+	if s.Write() != err || s.Ready(0) != err {
+		t.Error("a failed store continues")
+	}
+	if s = reopened(t, s); len(contents(t, s)) != 1 {
+		t.Errorf("left are %v", contents(t, s))
+	}
+	closed(t, s)
+}

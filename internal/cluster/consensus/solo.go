@@ -1,0 +1,251 @@
+package consensus
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/warrenmq/warren/mirror"
+)
+
+// A Solo is the group of a single node. It has the log, the snapshots and the state machine of a Group, so a Group can
+// later be opened on the same folder. A lone voter needs no election and no lease: an entry is committed as soon as it
+// is on the node's own disk.
+//
+// Entries that concern transient objects only are applied at once, and written with the next durable one. No client can
+// tell, because a restart deletes those objects anyway. So temporary queues cost no sync, and work on a full disk.
+type Solo struct {
+	store *logStore
+	log   *slog.Logger
+	fresh bool
+
+	mu      sync.Mutex // guards waiting
+	waiting []*motion
+
+	turn      chan struct{} // capacity 1; its holder commits, and owns the fields below
+	state     *state
+	unwritten []*raft.Log // applied entries that are not on disk; they follow the written ones, unless gap is set
+	gap       bool        // unwritten entries were dropped: the log can continue only after a snapshot
+	closed    bool
+
+	// Since the last snapshot:
+	written bool // there are entries on disk
+	bytes   int
+	work    time.Duration // for applying entries
+
+	limit int // bytes at which the next snapshot is due
+}
+
+// A motion is a proposal to a Solo.
+type motion struct {
+	body    []byte // packed commands
+	durable bool
+	result
+	done chan struct{} // closed when result is set
+}
+
+const soloTerm = 1
+
+// A snapshot is due when the entries since the last one are larger than that snapshot and than snapshotBytes, or when
+// a start would need snapshotWork to apply them again.
+const (
+	snapshotBytes = 1 << 20
+	snapshotWork  = time.Second
+)
+
+// ErrClustered is returned by OpenSolo for the data folder of a node that belongs to a cluster.
+var ErrClustered = errors.New("this node belongs to a cluster")
+
+// OpenSolo opens the log in a data folder, which is locked, and applies it to defs, which must be empty.
+func OpenSolo(dir string, defs Definitions, log *slog.Logger) (*Solo, error) {
+	if hasFormerLog(dir) {
+		return nil, ErrClustered
+	}
+	store, err := openLogStore(dir, defs, log)
+	if err != nil {
+		return nil, err
+	}
+	if store.clustered() {
+		return nil, errors.Join(ErrClustered, store.Close())
+	}
+	s := &Solo{store: store, log: log, turn: make(chan struct{}, 1), state: offline(defs)}
+	began := now()
+	if s.limit, s.bytes, err = s.state.replay(store); err != nil {
+		return nil, errors.Join(err, store.Close())
+	}
+	s.fresh, s.limit = s.state.index == 0, max(s.limit, snapshotBytes)
+	if s.written = s.bytes > 0; s.written {
+		s.work = now() - began
+	}
+	return s, nil
+}
+
+// offline returns a state machine that reports to nobody but defs.
+func offline(defs Definitions) *state {
+	return &state{defs: defs, table: &mirror.Table{}, done: func(uint64, uint64, []result) {}}
+}
+
+// replay restores the snapshot of a store into an empty state, and applies all entries after it, committed or not. It
+// returns the sizes of both in bytes.
+func (s *state) replay(store *logStore) (snapshot, entries int, err error) {
+	m, data, err := store.snapshot()
+	if m != nil {
+		err = s.restore(bytes.NewReader(data))
+		s.index = m.Index // it may end with entries that are raft's own
+	}
+	for i := s.index + 1; i <= store.last.Load() && err == nil; i++ {
+		var l raft.Log
+		if err = store.GetLog(i, &l); err == nil && l.Type == raft.LogCommand {
+			s.Apply(&l)
+			entries, err = entries+len(l.Data), s.unreadable
+		}
+		if err != nil {
+			err = fmt.Errorf("apply entry %d of the log of definitions: %w", i, err)
+		}
+	}
+	return len(data), entries, err
+}
+
+// Fresh reports whether the log was empty when it was opened.
+func (s *Solo) Fresh() bool { return s.fresh }
+
+// Ready returns nil if a durable proposal can be expected to work.
+func (s *Solo) Ready() error { return s.store.db.Ready(0) }
+
+// Propose commits commands together and returns their results, like Group.Propose. If durable is set, they and all
+// earlier commands are on disk before they are applied. Proposals that wait at the same time share one entry and one
+// sync.
+func (s *Solo) Propose(durable bool, commands ...Command) ([]any, error) {
+	m := &motion{body: pack(nil, commands...), durable: durable, done: make(chan struct{})}
+	s.mu.Lock()
+	s.waiting = append(s.waiting, m)
+	s.mu.Unlock()
+	select {
+	case <-m.done:
+	case s.turn <- struct{}{}:
+		s.mu.Lock()
+		list := s.waiting // with m, unless the former holder of the turn has committed it
+		s.waiting = nil
+		s.mu.Unlock()
+		s.commit(list)
+		<-s.turn
+	}
+	return m.values, m.err
+}
+
+// commit makes one entry of list. If it cannot be written, only the durable motions fail.
+func (s *Solo) commit(list []*motion) {
+	fail := func(err error, which func(*motion) bool) {
+		list = slices.DeleteFunc(list, func(m *motion) bool {
+			fails := which(m)
+			if fails {
+				m.err = err
+				close(m.done)
+			}
+			return fails
+		})
+	}
+	durable := func(m *motion) bool { return m.durable }
+	if s.closed {
+		fail(ErrClosed, func(*motion) bool { return true })
+	}
+	b, entry := s.entry(list)
+	onDisk := slices.ContainsFunc(list, durable)
+	if onDisk {
+		if err := s.write(entry); err != nil {
+			fail(err, durable)
+			b, entry = s.entry(list)
+			onDisk = false
+		}
+	}
+	if len(list) == 0 {
+		return
+	}
+	began := now()
+	results, _ := s.state.bundle(entry.Index, b, &placement{s: s.state}) // only bundles of a node can be refused
+	s.state.index = entry.Index
+	s.bytes, s.work = s.bytes+len(entry.Data), s.work+now()-began
+	if !onDisk {
+		s.postpone(entry)
+	}
+	for i, m := range list {
+		m.result = results[i]
+		close(m.done)
+	}
+}
+
+// entry returns the next entry, for list.
+func (s *Solo) entry(list []*motion) (*bundle, *raft.Log) {
+	b := new(bundle)
+	for _, m := range list {
+		b.proposals = append(b.proposals, m.body)
+	}
+	return b, &raft.Log{Index: s.state.index + 1, Term: soloTerm, Type: raft.LogCommand, Data: pack(nil, b.encode())}
+}
+
+// maxUnwritten limits the entries that wait in memory. A snapshot replaces more.
+const maxUnwritten = 1 << 10
+
+// postpone keeps an entry for the next write.
+func (s *Solo) postpone(entry *raft.Log) {
+	if s.gap = s.gap || len(s.unwritten) == maxUnwritten || s.bytes > s.limit; s.gap {
+		s.unwritten = nil
+		return
+	}
+	s.unwritten = append(s.unwritten, entry)
+}
+
+// write makes entry and all before it durable.
+func (s *Solo) write(entry *raft.Log) error {
+	if s.gap || s.bytes > s.limit || s.work > snapshotWork {
+		if err := s.snapshot(); err != nil && s.gap {
+			return err
+		}
+	}
+	if err := s.store.StoreLogs(append(s.unwritten, entry)); err != nil {
+		return err
+	}
+	s.unwritten, s.written = nil, true
+	return nil
+}
+
+// snapshot replaces the log by the current state.
+func (s *Solo) snapshot() error {
+	if err := s.store.db.Ready(s.limit); err != nil { // before the work, which would be repeated for each proposal
+		return err
+	}
+	taken, err := s.state.Snapshot()
+	if err != nil {
+		return err
+	}
+	to := &sink{store: s.store, meta: raft.SnapshotMeta{Index: s.state.index, Term: soloTerm}}
+	if err := taken.Persist(to); err != nil {
+		return err
+	}
+	s.unwritten, s.gap = nil, false
+	s.written, s.bytes, s.work, s.limit = false, 0, 0, max(to.Len(), snapshotBytes)
+	return s.store.DeleteRange(0, s.state.index)
+}
+
+// Close ends the log with a snapshot, so that the next start has no entries to apply. Later proposals fail with
+// ErrClosed.
+func (s *Solo) Close() error {
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
+	if s.closed {
+		return nil
+	}
+	s.closed = true
+	if s.written {
+		if err := s.snapshot(); err != nil {
+			s.log.Warn("snapshot of the definitions not written: the next start reads their log", "error", err)
+		}
+	}
+	return s.store.Close()
+}
