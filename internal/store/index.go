@@ -50,6 +50,9 @@ func (c *chunk) from(seq uint64) int {
 	if seq <= c.base {
 		return 0
 	}
+	if i := seq - c.base; i < uint64(len(c.slots)) && uint64(c.slots[i].delta) == i {
+		return int(i) // most chunks have consecutive numbers
+	}
 	return sort.Search(len(c.slots), func(i int) bool { return c.base+uint64(c.slots[i].delta) >= seq })
 }
 

@@ -75,7 +75,7 @@ func (q *Queue) Read(from, to uint64, maxBytes int, done func([]Message, error))
 
 // ReadEach is like Read, for the messages in seqs, which must be ascending.
 func (q *Queue) ReadEach(seqs []uint64, maxBytes int, done func([]Message, error)) {
-	var wanted []Range
+	wanted := make([]Range, 0, len(seqs))
 	for _, seq := range seqs {
 		if n := len(wanted); n > 0 && wanted[n-1].To+1 == seq {
 			wanted[n-1].To = seq
@@ -268,17 +268,15 @@ const (
 )
 
 // together returns how many of the first places to fetch with one read. They are in one file, in order and close
-// together, and the gaps are no larger in total than the records.
+// together. Reading a small gap costs less than another system call, and the messages of one priority have many.
 func together(places []place) int {
 	first := places[0]
-	wanted, end := int64(first.size), int64(first.off)+int64(first.size)
+	end := int64(first.off) + int64(first.size)
 	for i, p := range places[1:] {
 		off := int64(p.off)
-		if p.file != first.file || off < end || off-end > gapMax || off+int64(p.size)-int64(first.off) > spanMax ||
-			off-int64(first.off) > 2*wanted {
+		if p.file != first.file || off < end || off-end > gapMax || off+int64(p.size)-int64(first.off) > spanMax {
 			return i + 1
 		}
-		wanted += int64(p.size)
 		end = off + int64(p.size)
 	}
 	return len(places)
@@ -299,12 +297,13 @@ func (s *Store) fetch(queue uint64, places []place, out []Message) []Message {
 		}
 		return out
 	}
+	buf = s.packed(buf, places)
 	buf.Retain(int32(len(places)))
 	for _, p := range places {
 		out = append(out, Message{Seq: p.seq})
 		m := &out[len(out)-1]
 		var h header
-		switch rec := span[p.off-start:][:p.size]; {
+		switch rec := buf.Bytes()[p.off-start:][:p.size]; {
 		case n < len(span):
 			m.Err = fmt.Errorf("read message %d of queue %d: %w", p.seq, queue, err)
 		case !h.parse(rec, p.file.salt) || h.typ&typeMask != typeMessage || h.queue != queue || h.seq != p.seq ||
@@ -318,4 +317,27 @@ func (s *Store) fetch(queue uint64, places []place, out []Message) []Message {
 	}
 	buf.Release(1)
 	return out
+}
+
+// packed returns buf, which holds the records of places and the gaps between them. If it is mostly gaps, the messages
+// should not retain it: packed then replaces it by a buffer with only the records, and adjusts their offsets.
+func (s *Store) packed(buf Buffer, places []place) Buffer {
+	start, last := places[0].off, places[len(places)-1]
+	var size uint32
+	for _, p := range places {
+		size += p.size
+	}
+	if last.off+last.size-start <= 2*size {
+		return buf
+	}
+	defer buf.Release(1)
+	small := s.opt.NewBuffer(int(size))
+	from, to := buf.Bytes(), small.Bytes()[:0]
+	for i := range places {
+		p := &places[i]
+		rec := from[p.off-start:][:p.size]
+		p.off = start + uint32(len(to))
+		to = append(to, rec...)
+	}
+	return small
 }
