@@ -139,6 +139,12 @@ func (s *state) done(it *item) {
 	}
 }
 
+// doneWith settles a message in the log of which only the number is known.
+func (s *state) doneWith(seq uint64) {
+	level, _ := s.coldLevel(seq) // it may be detached from a cold part
+	s.done(&item{seq: seq, level: level, logged: true})
+}
+
 // coldLevel returns the level whose cold part covers message seq; ok is false if none does. It does not check that the
 // message is still ready.
 func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
@@ -348,15 +354,20 @@ func (s *state) thaw(now int64, c *cold, list []store.Message, next uint64, q *Q
 // damaged.
 func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 	c.n--
-	if ok = s.itemOf(rec, it); ok {
+	if s.itemOf(rec, it) {
 		c.bytes -= int64(it.msg.Size)
 		c.persistent.add(it.msg, -1)
+		return true
 	}
-	return ok
+	_, size := s.shelf.log.Count(rec.Seq, rec.Seq)
+	c.bytes -= size
+	c.persistent.atMost(c.n, c.bytes)
+	s.doneWith(rec.Seq)
+	return false
 }
 
-// itemOf fills a zero item from a record that was read. If the record is damaged, it settles the message and returns
-// false.
+// itemOf fills a zero item from a record that was read. If the record is damaged, it returns false, and the caller must
+// settle the message.
 func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, rec.Deliveries, true
 	it.level = s.ready.level(rec.Priority)
@@ -367,7 +378,6 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 		if rec.Memory != nil {
 			rec.Memory.Release(1)
 		}
-		s.done(it)
 		return false
 	}
 	it.msg.Charge(s.depot.cache)

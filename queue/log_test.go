@@ -133,6 +133,18 @@ func (s *stage) ready() int {
 	return st.Ready
 }
 
+// wantCounts checks the statistics of a queue that has n messages of stage.publish, ready or not.
+func (s *stage) wantCounts(n int) {
+	s.Helper()
+	synctest.Wait()
+	st, _ := s.q.Stats()
+	all := share{st.Ready + st.Unacked, st.ReadyBytes + st.UnackedBytes}
+	persistent := share{st.Persistent, st.PersistentBytes}
+	if want := (share{n, int64(n) * 1000}); all != want || persistent != want {
+		s.Errorf("%+v in all, %+v persistent, want %+v", all, persistent, want)
+	}
+}
+
 func (s *stageSession) Deliver(_ *Consumer, batch []Delivery) {
 	for _, d := range batch {
 		line := strings.TrimRight(string(d.Message.AppendBody(nil)), ".")
@@ -416,6 +428,61 @@ func TestDamagedMessage(t *testing.T) {
 			t.Errorf("%d lost, want 1", s.lost)
 		}
 		s.want("left in the log", s.log.bodies(), "")
+	})
+}
+
+// A damaged message no longer counts, although others of the cold part remain.
+func TestCountsAfterDamage(t *testing.T) {
+	onStage(t, NoSettings(), func(s *stage) {
+		s.publish(names(9)...)
+		s.log.live[2].Props = []byte{0xFF} // m3
+		s.consume(3)
+		s.settleDown()
+		s.wantCounts(8)
+	})
+}
+
+// A message that is lost while it waits for a retry no longer counts, although others still wait.
+func TestCountsAfterLostRetry(t *testing.T) {
+	set := NoSettings()
+	set.Retry = Retry{Returned: true, First: 10 * time.Millisecond}
+	for name, lose := range map[string]func(*fakeLog){
+		"damaged":   func(l *fakeLog) { l.live[1].Props = []byte{0xFF} },
+		"unwritten": (*fakeLog).fail,
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, set, func(s *stage) {
+				s.consume(0)
+				s.publish("m1")
+				s.log.commit()
+				s.publish("lost")
+				lose(s.log)
+				slices.Reverse(s.sess.all) // so that the lost one is due first
+				for range 2 {
+					s.settle(Return)
+					time.Sleep(5 * time.Millisecond)
+				}
+				s.settleDown()
+				s.wantCounts(1)
+			})
+		})
+	}
+}
+
+// The recount after a failed write ignores a dead letter in flight that the cold part has left behind.
+func TestCountsAfterFailedAppend(t *testing.T) {
+	set := NoSettings()
+	set.ExpireAnywhere, set.DeadLetter, set.DLX = true, true, "dlx"
+	onStage(t, set, func(s *stage) {
+		s.publish("m1", "m2", "m3:10", "m4", "m5", "m6", "m7", "m8")
+		s.log.commit()
+		time.Sleep(time.Second)
+		s.settleDown()
+		s.consume(3)
+		s.settleDown()
+		s.publish("lost")
+		s.log.fail()
+		s.wantCounts(7)
 	})
 }
 

@@ -32,6 +32,12 @@ func (sh *share) add(m *amqp.Message, n int) {
 	}
 }
 
+// atMost limits the share to a set that has lost messages. A lost record does not tell whether its message was
+// persistent, so the share of a mixed set may stay too high until the set is empty.
+func (sh *share) atMost(n int, bytes int64) {
+	sh.n, sh.bytes = min(sh.n, n), min(sh.bytes, bytes)
+}
+
 // A level holds the ready messages of one priority: first those in memory, then those on disk only.
 type level struct {
 	fifo

@@ -134,13 +134,31 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 		if s.itemOf(&list[i], &it) {
 			s.again(now, it)
 		} else {
+			s.doneWith(list[i].Seq)
 			lost++
-			r.n--
 		}
 	}
-	r.n -= len(asked) - len(list)
+	if gone := lost + len(asked) - len(list); gone > 0 {
+		r.n -= gone
+		r.recount(s.shelf.log)
+	}
 	s.retried()
 	q.lost(lost)
+}
+
+// recount recomputes the bytes after messages were lost, whose sizes are unknown. No read may be in progress.
+func (r *retries) recount(log Log) {
+	var kept, logged int64
+	r.times.each(func(d due) {
+		if it, ok := r.kept[d.seq]; ok {
+			kept += int64(it.msg.Size)
+		} else {
+			_, size := log.Count(d.seq, d.seq)
+			logged += size
+		}
+	})
+	r.bytes = kept + logged
+	r.persistent.atMost(r.n-len(r.kept), logged)
 }
 
 // again makes a delayed item ready.

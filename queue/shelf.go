@@ -65,9 +65,9 @@ type cold struct {
 	expires bool   // some of its messages may expire
 	reading *read  // the read in progress; nil if there is none, or if its result is obsolete
 
-	// detached holds the body sizes of messages within the extent that have left the cold part but are still in the
-	// log: they are lent, or their dead letters are in flight. A message that is settled during a read is listed in
-	// landed, and removed from detached after the read.
+	// detached holds the body sizes of messages that have left the middle of the cold part but are still in the log:
+	// they are lent, or their dead letters are in flight. The extent may have moved past them since. A message that is
+	// settled during a read is listed in landed, and removed from detached after the read.
 	detached map[uint64]int
 	landed   []uint64
 }
@@ -183,16 +183,14 @@ func (sh *shelf) recount(level uint8, c *cold) {
 		c.bytes += bytes
 	})
 	for seq, size := range c.detached {
-		if there, _ := sh.log.Count(seq, seq); there > 0 {
-			c.bytes -= int64(size)
-		} else {
+		if there, _ := sh.log.Count(seq, seq); there == 0 {
 			delete(c.detached, seq)
+		} else if c.holds(seq) {
+			c.bytes -= int64(size)
 		}
 	}
 	c.n = sh.live(level, c, c.first, c.last)
-	if p := &c.persistent; p.n > c.n {
-		p.n, p.bytes = c.n, c.bytes
-	}
+	c.persistent.atMost(c.n, c.bytes)
 }
 
 // purge settles all messages in the cold part of a level.

@@ -35,8 +35,7 @@ func (s *state) landed(ev *Event) {
 		s.strays.flying--
 	}
 	if ev.kind == kindArrived {
-		level, _ := s.coldLevel(ev.seq) // it may be detached from a cold part
-		s.done(&item{seq: ev.seq, level: level, logged: true})
+		s.doneWith(ev.seq)
 		return
 	}
 	if s.strays == nil {
@@ -115,6 +114,7 @@ func (s *state) resendRead(list []store.Message, q *Queue) {
 		}
 		var it item
 		if !s.itemOf(&list[i], &it) {
+			s.doneWith(one.seq)
 			lost++
 			continue
 		}
