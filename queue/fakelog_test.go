@@ -20,6 +20,8 @@ type fakeLog struct {
 
 	unreadable int // number of messages, from the first, that Priorities misses
 
+	slow chan struct{} // result of Submit
+
 	mu      sync.Mutex // guards the fields below
 	handler store.Handler
 	last    uint64
@@ -120,7 +122,7 @@ func (l *fakeLog) Submit() <-chan struct{} {
 	if l.eager {
 		l.commit()
 	}
-	return nil
+	return l.slow
 }
 
 // commit makes durable all that was submitted.

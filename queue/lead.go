@@ -185,7 +185,7 @@ func (q *Queue) cease(now int64) {
 	s.trackOpen(now)
 	q.away = a
 	q.mu.Lock()
-	q.mirrors = false
+	q.mirrors, q.slow = false, nil // publishers no longer depend on this node's disk
 	q.mu.Unlock()
 }
 

@@ -486,6 +486,34 @@ func TestCountsAfterFailedAppend(t *testing.T) {
 	})
 }
 
+// A publisher that finds the queue busy waits for a slow disk, even if a consumer was the last to run the queue.
+func TestSlowDiskAfterAck(t *testing.T) {
+	onStage(t, NoSettings(), func(s *stage) {
+		s.q.inboxMax = DefaultInboxMax
+		s.consume(0)
+		s.publish("m1")
+		s.log.slow = make(chan struct{})
+		s.settle(Ack)
+
+		busy, published := make(chan struct{}), make(chan struct{})
+		s.q.post(inTurn, func(int64) { <-busy }, nil)
+		go func() { // ends when the disk has caught up
+			defer close(published)
+			m := letter{body: "m2", key: "q", persistent: true}.message()
+			s.q.Submit([]Event{Publish(m, nil, 0)})
+			m.Release(1)
+		}()
+		synctest.Wait()
+		select {
+		case <-published:
+			t.Error("the publisher does not wait for the disk")
+		default:
+		}
+		close(busy)
+		close(s.log.slow)
+	})
+}
+
 func TestRestart(t *testing.T) {
 	set := NoSettings()
 	set.DeliveryLimit = 5

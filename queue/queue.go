@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -400,20 +401,18 @@ func (q *Queue) slowBy(slow <-chan struct{}) {
 	}
 }
 
-// waitForDisk makes a publisher wait while the disk is behind.
+// waitForDisk makes a publisher wait while the disk is behind. Other submitters leave q.slow for the next publisher,
+// which may find the queue running and has no other way to know.
 func (q *Queue) waitForDisk(events []Event) {
+	if !slices.ContainsFunc(events, func(ev Event) bool { return ev.msg != nil }) {
+		return
+	}
 	q.mu.Lock()
 	slow := q.slow
 	q.slow = nil
 	q.mu.Unlock()
-	if slow == nil {
-		return
-	}
-	for i := range events {
-		if events[i].msg != nil {
-			<-slow
-			return
-		}
+	if slow != nil {
+		<-slow
 	}
 }
 
