@@ -232,8 +232,9 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 			return
 		case note.Outcome:
 			a.flushNotes() // unsent notes may refer to the messages
-			for k := max(n.Number, a.sent.first+1); k <= min(n.Amount, a.sent.first+uint64(a.sent.n)); k++ {
-				a.resolve(k, n.Has(note.Yes), out)
+			from, to := n.Outcome()
+			for k := max(from, a.sent.first+1); k <= min(to, a.sent.last()); k++ {
+				a.resolve(k, n.Has(note.Accepted), out)
 			}
 			a.sent.trim()
 			a.drain()
@@ -247,7 +248,7 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 		case note.Paused:
 			switch c := a.consumers[n.Consumer]; {
 			case c == nil:
-			case n.Has(note.Yes):
+			case n.Has(note.Short):
 				c.far.short = true
 				c.vacate()
 			default:
@@ -276,7 +277,7 @@ func (a *away) opened(now int64, memory uint64, out *effects) {
 		}
 		a.begin(c, 0)
 	}
-	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
+	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
 		if p := a.sent.at(k); p.msg != nil {
 			a.put(k, p)
 		}
@@ -300,7 +301,7 @@ func (a *away) tick(now int64, out *effects) {
 		return
 	}
 	a.down = true
-	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
+	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
 		a.resolve(k, false, out)
 	}
 	a.sent.trim()
@@ -331,7 +332,7 @@ func (a *away) end(out *effects) {
 	a.passOn(out)
 	a.dropNotes()
 	q := a.q
-	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
+	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
 		a.resolve(k, !a.sent.at(k).role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
 	}
 	a.release()
@@ -344,7 +345,7 @@ func (a *away) end(out *effects) {
 
 // release drops all waiting publishes and calls. The calls end as if the queue were deleted.
 func (a *away) release() {
-	for k := a.sent.first + 1; k <= a.sent.first+uint64(a.sent.n); k++ {
+	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
 		a.resolve(k, false, nil)
 	}
 	a.sent.trim()
@@ -393,8 +394,11 @@ func (p *publishes) add(x publish) (number uint64) {
 	p.list = append(p.list, x)
 	p.n++
 	p.bytes += x.msg.Footprint()
-	return p.first + uint64(p.n)
+	return p.last()
 }
+
+// last returns the number of the newest publish.
+func (p *publishes) last() uint64 { return p.first + uint64(p.n) }
 
 // trim removes answered publishes from the beginning.
 func (p *publishes) trim() {
@@ -429,10 +433,7 @@ func (a *away) publish(ev *Event, out *effects) {
 func (a *away) put(number uint64, p *publish) {
 	p.again = p.again || p.memory != 0 && p.memory != a.memory
 	p.memory = a.memory
-	n := note.Note{Kind: note.Put, Number: number, Message: p.msg}
-	if p.again {
-		n.Flags |= note.Again
-	}
+	n := note.Note{Kind: note.Put, Number: number, Message: p.msg, Flags: note.Again.If(p.again)}
 	switch p.role {
 	case lettered:
 		n.Flags |= note.Letter

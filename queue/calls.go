@@ -63,7 +63,7 @@ func (c *call) fail(err error) {
 // putsOff reports whether c has to wait until earlier publishes are committed. If so, it ends c as postponed.
 func (s *state) putsOff(c *call) bool {
 	w := c.question
-	if w == nil || w.kind < note.Sync || w.later != nil {
+	if w == nil || !w.kind.Waits() || w.later != nil {
 		return false
 	}
 	if w.later = s.incoming.look(); w.later != nil {
@@ -213,10 +213,7 @@ func (q *Queue) Recover(sess Session) {
 func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	for {
 		var later <-chan struct{}
-		w := question{kind: note.Get, session: sess}
-		if noAck {
-			w.flags = note.NoAck
-		}
+		w := question{kind: note.Get, session: sess, flags: note.NoAck.If(noAck)}
 		if q.ask(&w, func(now int64) { w.last, later = q.state.get(now, sess, noAck, q, &q.work.out) }) == callGone {
 			return false, q.errGone()
 		}
@@ -302,13 +299,7 @@ func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 // Delete deletes the queue, and returns the number of dropped messages that no consumer had. Consumers are notified
 // through their sessions. If a condition is not met, nothing changes, and the error is for the client.
 func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
-	w := question{kind: note.Delete}
-	if ifUnused {
-		w.flags |= note.IfUnused
-	}
-	if ifEmpty {
-		w.flags |= note.IfEmpty
-	}
+	w := question{kind: note.Delete, flags: note.IfUnused.If(ifUnused) | note.IfEmpty.If(ifEmpty)}
 	if q.ask(&w, func(int64) { n, w.err = q.destroy(ifUnused, ifEmpty) }) == callGone {
 		return 0, q.errGone()
 	}

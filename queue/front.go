@@ -65,15 +65,14 @@ func (a *away) begin(c *Consumer, number uint64) {
 	} else {
 		a.starve(c)
 	}
-	n := note.Note{Kind: note.Consume, Consumer: f.number, Number: number, Amount: uint64(max(c.Prefetch, 0)),
-		More: &note.More{Tag: c.Tag, Priority: c.Priority, Held: c.unacked, Credit: f.allowed}}
-	if c.NoAck {
-		n.Flags |= note.NoAck
-	}
-	if c.Exclusive {
-		n.Flags |= note.Exclusive
-	}
-	a.send(n)
+	a.send(note.Note{
+		Kind:     note.Consume,
+		Flags:    note.NoAck.If(c.NoAck) | note.Exclusive.If(c.Exclusive),
+		Consumer: f.number,
+		Number:   number,
+		Amount:   uint64(max(c.Prefetch, 0)),
+		More:     &note.More{Tag: c.Tag, Priority: c.Priority, Held: c.unacked, Credit: f.allowed},
+	})
 }
 
 // starve marks c to be retried when its session resumes the queue.
@@ -308,13 +307,14 @@ func (a *away) answered(now int64, n *note.Note) {
 		w.started()
 	case w.kind == note.Get && n.Kind == note.Got:
 		d := Delivery{Message: n.Message, Queue: a.q, Redelivered: n.Has(note.Redelivered)}
+		delivery, ready := n.Got()
 		noAck := w.flags&note.NoAck != 0
 		if !noAck {
-			d.Handle = s.unacked.add(&item{seq: n.Amount}, s.member(w.session), nil)
+			d.Handle = s.unacked.add(&item{seq: delivery}, s.member(w.session), nil)
 		}
-		w.session.Got(d, noAck, int(n.Consumer))
+		w.session.Got(d, noAck, ready)
 		w.last = true
-	case w.kind == note.Sync && n.Has(note.Yes):
+	case w.kind == note.Sync && n.Has(note.Unused):
 		a.q.owner.Expired(a.q) // an auto-delete queue that nobody uses any more
 	}
 	if n.More != nil && n.More.Stats != nil {
@@ -372,7 +372,7 @@ func (a *away) withdrawn(now int64, c *call, n *note.Note) {
 		a.remove(now, w.consumer)
 	}
 	a.unused = a.unused || w.last && n == nil && a.q.cfg.AutoDelete
-	w.last = w.last && n != nil && n.Has(note.Yes)
+	w.last = w.last && n != nil && n.Has(note.Unused)
 	c.end(callAnswered)
 }
 

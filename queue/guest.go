@@ -92,7 +92,7 @@ func (g *Guest) send(n note.Note) {
 func (g *Guest) reportShort() {
 	for i, c := range g.asked {
 		if f := c.far; g.open && f.next > 0 && !f.paused && !c.gone {
-			g.send(note.Note{Kind: note.Paused, Flags: note.Yes, Consumer: f.number})
+			g.send(note.Note{Kind: note.Paused, Flags: note.Short, Consumer: f.number})
 		}
 		g.asked[i] = nil
 	}
@@ -170,7 +170,7 @@ func (g *Guest) receive(now int64, stream uint64, notes []note.Note) {
 		if stream != g.stream || n.Kind != note.Close && (!g.open || q.state.halted) {
 			continue // the other node repeats it to the next serving node
 		}
-		if n.Kind >= note.Sync {
+		if n.Kind.Waits() {
 			if later := q.state.incoming.look(); later != nil {
 				g.answerLater(later, stream, *n)
 				continue
@@ -313,14 +313,9 @@ func (m *memory) Confirmed(seqs []uint64, ok bool) {
 func (*memory) Origin() *store.Origin { return nil }
 
 func (g *Guest) sendOutcome(from, to uint64, ok bool) {
-	if !g.open {
-		return
+	if g.open {
+		g.send(note.NewOutcome(from, to, note.Accepted.If(ok)))
 	}
-	n := note.Note{Kind: note.Outcome, Number: from, Amount: to}
-	if ok {
-		n.Flags = note.Yes
-	}
-	g.send(n)
 }
 
 func (g *Guest) consume(n *note.Note) {
@@ -372,11 +367,7 @@ func (g *Guest) answer(now int64, n *note.Note) {
 	q, s := g.q, &g.q.state
 	switch n.Kind {
 	case note.Sync:
-		a := note.Note{Kind: note.Answer, Number: n.Number}
-		if len(s.consumers.all) == 0 {
-			a.Flags = note.Yes
-		}
-		g.send(a)
+		g.send(note.Note{Kind: note.Answer, Number: n.Number, Flags: note.Unused.If(len(s.consumers.all) == 0)})
 	case note.Get:
 		g.get(now, g.stream, n.Number, n.Has(note.NoAck))
 	case note.Purge:
@@ -457,9 +448,7 @@ func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
 			if !c.NoAck {
 				n.Number = d.Handle.number()
 			}
-			if d.Redelivered {
-				n.Flags = note.Redelivered
-			}
+			n.Flags = note.Redelivered.If(d.Redelivered)
 			c.far.moved += charge(d.Message)
 			w.notes = append(w.notes, n)
 		}
@@ -472,14 +461,11 @@ func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
 
 // Got implements Session.
 func (g *Guest) Got(d Delivery, noAck bool, ready int) {
-	n := note.Note{Kind: note.Got, Number: g.getting, Consumer: uint32(ready), Message: d.Message}
+	var delivery uint64
 	if !noAck {
-		n.Amount = d.Handle.number()
+		delivery = d.Handle.number()
 	}
-	if d.Redelivered {
-		n.Flags = note.Redelivered
-	}
-	g.send(n)
+	g.send(note.NewGot(g.getting, d.Message, delivery, ready, note.Redelivered.If(d.Redelivered)))
 }
 
 // Room implements Session.

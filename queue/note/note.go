@@ -9,13 +9,15 @@ package note
 
 import "github.com/warrenmq/warren/amqp"
 
-// A Note is one message of a stream. Its fields depend on the kind.
+// A Note is one message of a stream. Each Kind lists the fields that it uses. Two kinds need other fields than these,
+// and are made and read by functions: see NewOutcome and NewGot. All kinds share one small struct, because every
+// message takes several notes, which lie in reused slices.
 type Note struct {
 	Kind     Kind
 	Flags    Flags
 	Consumer uint32        // number of the consumer, chosen by the clients' node
 	Number   uint64        // number of a publish, a delivery or a call; 0 for a call that needs no answer
-	Amount   uint64        // see Kind
+	Amount   uint64        // of bytes, deliveries or messages
 	Message  *amqp.Message // of Put, Deliver and Got; borrowed
 	More     *More         // of Consume and Answer
 }
@@ -39,7 +41,7 @@ const (
 	Cancel                  // no more deliveries to the consumer
 	Credit                  // Amount: bytes that may be delivered to the consumer since Consume
 	Next                    // after Paused: Amount more deliveries may be sent
-	Sync                    // call Number, like all kinds below. The answer is Yes if no consumer is left
+	Sync                    // call Number, like all kinds below. Flags of the answer: Unused
 	Get                     // Flags: NoAck
 	Purge                   // Amount of the answer: messages
 	Delete                  // the same. Flags: IfUnused, IfEmpty
@@ -53,35 +55,69 @@ const (
 	Opened  Kind = iota + 64 // Number: identifies its record of publishes; a new record lacks earlier outcomes
 	Ceased                   // the node does not serve the queue any more, and the stream ends
 	Gone                     // the queue is deleted
-	Outcome                  // outcome of publishes from Number to Amount. Yes: the queue has them, or has settled them
+	Outcome                  // outcome of a range of publishes, see NewOutcome. Flags: Accepted
 	Deliver                  // Number: the delivery, 0 if it needs no acknowledgement. Flags: Redelivered
-	Got                      // answer to a Get. Number: the call; Amount: the delivery; Consumer: messages that remain
-	Paused                   // after a Bounce: no more deliveries before Next. Yes: fewer messages than Next requested
+	Got                      // answer to a Get that has found a message, see NewGot. Flags: Redelivered
+	Paused                   // no more deliveries before Next; usually after a Bounce. Flags: Short
 	Active                   // the consumer is the queue's single active one; 0: that is on another node
 	Ended                    // the consumer is cancelled
 	Answer                   // answer to call Number
 	endOfGuest
 )
 
-// Flags are further properties of a note.
+// Flags are further properties of a note. The meaning of a bit depends on the kind.
 type Flags uint8
 
-// Flags of notes.
+// Flags of Put.
 const (
-	Yes         Flags = 1 << iota
-	Again             // another node may have the message already
-	Letter            // the message is a dead letter
-	NoAck             // deliveries need no acknowledgement
-	Exclusive         //
-	IfUnused          //
-	IfEmpty           //
-	Redelivered       //
-
-	Stays = Yes // of a Put: the sender keeps the message if the queue refuses it
+	Stays  Flags = 1 << 0 // the sender keeps the message if the queue refuses it
+	Again  Flags = 1 << 1 // another node may have the message already
+	Letter Flags = 1 << 2 // the message is a dead letter
 )
+
+// Flags of Consume, Get and Delete, as in AMQP's methods.
+const (
+	NoAck     Flags = 1 << 3
+	Exclusive Flags = 1 << 4
+	IfUnused  Flags = 1 << 5
+	IfEmpty   Flags = 1 << 6
+)
+
+// Flags of notes from the node that serves the queue.
+const (
+	Accepted    Flags = 1 << 0 // Outcome: the queue has the messages, or has settled them
+	Short       Flags = 1 << 0 // Paused: the queue had fewer messages than Next requested
+	Unused      Flags = 1 << 0 // Answer to Sync: no consumer is left
+	Redelivered Flags = 1 << 7 // Deliver, Got
+)
+
+// If returns f if set is true, and no flags otherwise.
+func (f Flags) If(set bool) Flags {
+	if set {
+		return f
+	}
+	return 0
+}
 
 // Has reports whether n has all of f.
 func (n *Note) Has(f Flags) bool { return n.Flags&f == f }
+
+// NewOutcome returns the Outcome of the publishes in the range [from, to].
+func NewOutcome(from, to uint64, f Flags) Note {
+	return Note{Kind: Outcome, Flags: f, Number: from, Amount: to}
+}
+
+// Outcome returns the range of publishes of an Outcome.
+func (n *Note) Outcome() (from, to uint64) { return n.Number, n.Amount }
+
+// NewGot returns the answer to a Get, whose Number is call. delivery is 0 if m needs no acknowledgement; ready is the
+// number of messages that remain.
+func NewGot(call uint64, m *amqp.Message, delivery uint64, ready int, f Flags) Note {
+	return Note{Kind: Got, Flags: f, Number: call, Message: m, Amount: delivery, Consumer: uint32(ready)}
+}
+
+// Got returns the delivery of a Got, and the number of messages that remain.
+func (n *Note) Got() (delivery uint64, ready int) { return n.Amount, int(n.Consumer) }
 
 // More holds the fields that only a few notes need.
 type More struct {
@@ -102,6 +138,9 @@ func (n *Note) Err() error {
 	}
 	return &amqp.Error{Code: n.More.Code, Text: n.More.Text}
 }
+
+// Waits reports whether k is a call that has to wait until earlier publishes are committed.
+func (k Kind) Waits() bool { return k >= Sync && k < endOfFront }
 
 // valid reports whether k is a defined kind.
 func (k Kind) valid() bool { return k >= Open && k < endOfFront || k >= Opened && k < endOfGuest }

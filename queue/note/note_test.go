@@ -94,6 +94,25 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	same(t, got, notes)
 }
 
+// Nodes of different versions must agree on where a kind has its fields.
+func TestLayout(t *testing.T) {
+	m := message(0)
+	for want, n := range map[string]Note{ // kind, flags, Number, Consumer, Amount
+		"43 01 0000000000000002 00 03": NewOutcome(2, 3, Accepted),
+		"45 80 0000000000000002 04 03": NewGot(2, m, 3, 4, Redelivered),
+		"03 07 0000000000000002 00 00": {Kind: Put, Flags: Stays | Again | Letter, Number: 2, Message: m},
+		"0b 18 0000000000000002 04 03": {Kind: Consume, Flags: NoAck | Exclusive, Number: 2, Consumer: 4, Amount: 3},
+		"12 60 0000000000000002 00 00": {Kind: Delete, Flags: IfUnused | IfEmpty, Number: 2},
+		"46 01 0000000000000000 04 00": {Kind: Paused, Flags: Short, Consumer: 4},
+		"49 01 0000000000000002 00 00": {Kind: Answer, Flags: Unused, Number: 2},
+	} {
+		b := frames(Stream{}, []Note{n})[0][headSize:]
+		if got := fmt.Sprintf("% x %x % x", b[:2], b[2:10], b[10:12]); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
 // A Writer makes a frame for each stream, and sends nothing twice.
 func TestStreamsHaveTheirOwnFrames(t *testing.T) {
 	sent := 0
