@@ -1,10 +1,6 @@
 package queue
 
-import (
-	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/trace"
-	"github.com/warrenmq/warren/queue/note"
-)
+import "github.com/warrenmq/warren/queue/note"
 
 // A call is a function for the queue's runner.
 type call struct {
@@ -24,8 +20,7 @@ const (
 	callPostponed               // the call has to be repeated, see question.later
 )
 
-// A question is the remote form of a call: it is sent to the serving node instead of running the call's function. It
-// also holds the answer.
+// A question is the remote form of a call: it is sent to the serving node instead of running the call's function.
 type question struct {
 	kind     note.Kind
 	flags    note.Flags
@@ -34,11 +29,16 @@ type question struct {
 	started  func()
 	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // closed when earlier publishes are committed; nil: the call need not wait
+	answer
+}
 
-	last   bool
-	amount uint64
-	err    error
-	stats  *Stats
+// An answer is the result of a question. Either the call's function or the serving node's note fills it in.
+type answer struct {
+	err    error  // for the client
+	last   bool   // Cancel, Leave: the queue's last consumer is gone
+	got    bool   // Get: there was a message
+	amount int    // Purge, Delete: number of dropped messages
+	stats  *Stats // Stats, Touch: only from another node
 }
 
 // run calls the function and ends the call.
@@ -84,7 +84,7 @@ const (
 // stopped.
 func (q *Queue) do(when turn, f func(now int64)) bool {
 	if when == inTurn {
-		return q.call(&call{f: f}) == callRan
+		return q.ask(nil, f) == callRan
 	}
 	done := make(chan struct{})
 	q.post(atOnce, func(now int64) { f(now); close(done) }, nil)
@@ -112,240 +112,15 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	}
 }
 
-// last returns the turn for the steps of a shutdown: atOnce for a queue that may be paused, because its turn might
-// never come.
-func (q *Queue) last() turn {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return turn(q.mirrors)
-}
-
 // ask runs f on the runner after the events submitted before, or sends w to the serving node if that is another one. It
-// waits for the result.
-func (q *Queue) ask(w *question, f func(now int64)) ending { return q.call(&call{f: f, question: w}) }
-
-func (q *Queue) call(c *call) ending {
-	c.done = make(chan ending, 1)
+// waits for the result. If w is nil, f always runs here.
+func (q *Queue) ask(w *question, f func(now int64)) ending {
+	c := &call{f: f, question: w, done: make(chan ending, 1)}
 	for {
 		q.Submit([]Event{{kind: kindCall, call: c}})
 		if how := <-c.done; how != callPostponed {
 			return how
 		}
-		<-c.question.later
+		<-w.later
 	}
-}
-
-// errGone returns the error for calls to a deleted queue.
-func (q *Queue) errGone() error {
-	return amqp.Errorf(amqp.NotFound, "no %s", &q.cfg)
-}
-
-// Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
-func (q *Queue) Stats() (st Stats, ok bool) {
-	w := question{kind: note.Look}
-	ok = q.ask(&w, func(int64) { st = q.state.stats() }) != callGone
-	if w.stats != nil {
-		st = *w.stats
-	}
-	return st, ok
-}
-
-// Touch is like Stats, and also records a redeclaration, which counts as use for x-expires. ok is false if the queue is
-// deleted. The error is for the client, and means that no node serves the queue.
-func (q *Queue) Touch() (st Stats, ok bool, err error) {
-	w := question{kind: note.Touch}
-	ok = q.ask(&w, func(now int64) {
-		q.state.lastUsed = now
-		st = q.state.stats()
-	}) != callGone
-	if w.stats != nil {
-		st = *w.stats
-	}
-	return st, ok, w.err
-}
-
-// Consume adds c. It calls started before the first delivery, so anything that started sends to the client precedes the
-// deliveries. The error is for the client.
-func (q *Queue) Consume(c *Consumer, started func()) error {
-	c.queue = q
-	w := question{kind: note.Consume, consumer: c, started: started}
-	if q.ask(&w, func(int64) {
-		if w.err = q.state.consume(c); w.err == nil {
-			started()
-		}
-	}) == callGone {
-		return q.errGone()
-	}
-	return w.err
-}
-
-// Cancel removes c; no delivery to it begins afterwards. last reports whether it was the queue's last consumer.
-func (q *Queue) Cancel(c *Consumer) (last bool) {
-	w := question{kind: note.Cancel, consumer: c}
-	q.ask(&w, func(now int64) { w.last = q.state.cancel(now, c) })
-	return w.last
-}
-
-// Leave ends a session's use of the queue: it removes the session's consumers and requeues its unsettled deliveries.
-// last reports whether that removed the queue's last consumer.
-func (q *Queue) Leave(sess Session) (last bool) {
-	w := question{kind: note.Close, session: sess}
-	q.ask(&w, func(now int64) { w.last = q.state.leave(now, sess, &q.work.out) })
-	return w.last
-}
-
-// Recover requeues all unsettled deliveries of sess.
-func (q *Queue) Recover(sess Session) {
-	q.ask(&question{kind: note.Return, session: sess}, func(now int64) {
-		s := &q.state
-		m := s.members[sess]
-		if m == nil {
-			return
-		}
-		for _, h := range s.unacked.handles(m) {
-			s.settle(now, h, returned, &q.work.out)
-		}
-	})
-}
-
-// Get passes the first message to sess.Got, or returns false if there is none. With noAck the message is settled at
-// once. Get may wait for the disk or for other nodes.
-func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
-	for {
-		var later <-chan struct{}
-		w := question{kind: note.Get, session: sess, flags: note.NoAck.If(noAck)}
-		if q.ask(&w, func(now int64) { w.last, later = q.state.get(now, sess, noAck, q, &q.work.out) }) == callGone {
-			return false, q.errGone()
-		}
-		if later == nil {
-			return w.last, w.err
-		}
-		<-later
-	}
-}
-
-// Purge drops the messages that no consumer has, and returns their number. It waits until no crash can bring them back.
-func (q *Queue) Purge() (n int, err error) {
-	for {
-		safe := make(chan error, 1)
-		w := question{kind: note.Purge}
-		switch q.ask(&w, func(int64) { n = max(n, q.rules.purge(func(err error) { safe <- err })) }) {
-		case callGone:
-			return 0, q.errGone()
-		case callAnswered:
-			return max(n, int(w.amount)), w.err
-		}
-		if err := <-safe; err != ErrCeased {
-			return n, err
-		}
-		// The node that serves the queue now may have some of the messages.
-	}
-}
-
-// sync calls done, on any goroutine, when all settlements so far are on disk. The error is for the client.
-func (s *state) sync(done func(error)) {
-	if s.shelf == nil {
-		done(nil)
-		return
-	}
-	s.shelf.flushSettled()
-	s.syncLog(s.shelf.log, done)
-}
-
-// syncLog is like sync, for any log of the queue: a delayed queue has no shelf.
-func (s *state) syncLog(log Log, done func(error)) {
-	synced := func(err error) {
-		if err != nil && err != ErrCeased {
-			err = amqp.Errorf(amqp.InternalError, "%s: settled messages not on disk: %v", s.cfg, err)
-		}
-		done(err)
-	}
-	if s.disk.committed && s.depot.sync != nil {
-		s.seq++
-		s.depot.sync(s.seq, synced)
-	} else {
-		log.Sync(synced)
-	}
-}
-
-// Set changes the settings of the running queue. A new TTL applies to future messages only, and a new Expires counts
-// from now. All other settings take effect at once, also for the messages in the queue.
-func (q *Queue) Set(set Settings) { q.do(inTurn, func(now int64) { q.set(now, set) }) }
-
-// SetSoon is like Set, but does not wait. Events that are submitted later see the new settings.
-func (q *Queue) SetSoon(set Settings) { q.post(inTurn, func(now int64) { q.set(now, set) }, nil) }
-
-// set implements Set. The caller is the runner.
-func (q *Queue) set(now int64, set Settings) {
-	s := &q.state
-	if set.Expires != s.set.Expires {
-		s.lastUsed = now
-	}
-	if set.Flush != s.set.Flush && s.shelf != nil {
-		s.shelf.log.Handle(q.handler(), set.Flush)
-	}
-	anywhere := s.set.ExpireAnywhere
-	s.set = set.keep()
-	if set.ExpireAnywhere != anywhere {
-		s.indexTimes(now, nil)
-		s.learnTimes(q)
-	}
-	s.trim(&q.work.out)
-}
-
-// Resume retries starved consumers. A session calls it when it has room again.
-func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
-
-// Delete deletes the queue, and returns the number of dropped messages that no consumer had. Consumers are notified
-// through their sessions. If a condition is not met, nothing changes, and the error is for the client.
-func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
-	w := question{kind: note.Delete, flags: note.IfUnused.If(ifUnused) | note.IfEmpty.If(ifEmpty)}
-	if q.ask(&w, func(int64) { n, w.err = q.destroy(ifUnused, ifEmpty) }) == callGone {
-		return 0, q.errGone()
-	}
-	return n + int(w.amount), w.err
-}
-
-// destroy implements Delete. The caller is the runner.
-func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
-	s, out := &q.state, &q.work.out
-	switch {
-	case ifUnused && len(s.consumers.all) > 0:
-		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s in use", &q.cfg)
-	case ifEmpty && (s.total()+s.waiting()+s.incoming.len() > 0 || s.strays != nil): // all are or will be confirmed
-		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s not empty", &q.cfg)
-	}
-	n = s.total() + s.waiting()
-	out.flush(q) // dead letters still need the log
-	s.gone(out)
-	out.deserted, s.guests = s.guests, nil
-	q.rules.drop()
-	out.gone = s.close()
-	q.shut()
-	q.owner.TraceStep(q, nil, trace.Deleted)
-	return n, nil
-}
-
-// Halt begins the shutdown: the queue no longer accepts, delivers or drops messages. Messages on their way to the disk,
-// and dead letters on their way to another queue, still get their answers.
-func (q *Queue) Halt() {
-	q.do(q.last(), func(now int64) {
-		q.state.takeBackTries(now)
-		q.state.halted = true
-	})
-	q.do(q.last(), func(int64) {}) // waits until the effects of earlier events are flushed
-	q.rules.land()
-}
-
-// Stop completes the shutdown: it ends the queue in memory and leaves its messages on disk. Nothing is delivered or
-// confirmed afterwards.
-func (q *Queue) Stop() {
-	q.do(q.last(), func(int64) {
-		q.state.final = stopped
-		q.state.incoming.drop()
-		if q.away != nil {
-			q.away.release()
-		}
-		q.shut()
-	})
 }

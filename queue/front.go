@@ -300,7 +300,7 @@ func (a *away) answered(now int64, n *note.Note) {
 		a.withdrawn(now, c, n)
 		return
 	}
-	w.amount, w.err = n.Amount, n.Err()
+	w.amount, w.err = int(n.Amount), n.Err()
 	switch {
 	case w.kind == note.Consume && w.err == nil:
 		a.enlist(w.consumer)
@@ -313,7 +313,7 @@ func (a *away) answered(now int64, n *note.Note) {
 			d.Handle = s.unacked.add(&item{seq: delivery}, s.member(w.session), nil)
 		}
 		w.session.Got(d, noAck, ready)
-		w.last = true
+		w.got = true
 	case w.kind == note.Sync && n.Has(note.Unused):
 		a.q.owner.Expired(a.q) // an auto-delete queue that nobody uses any more
 	}
