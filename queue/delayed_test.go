@@ -78,7 +78,8 @@ func (r *waitingRoom) Confirmed(seqs []uint64, ok bool) {
 func (r *waitingRoom) publish(pairs ...any) {
 	for i := 0; i < len(pairs); i += 2 {
 		body := pairs[i].(string)
-		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: amqp.DelayHeader, Value: int64(pairs[i+1].(int))}}}
+		delay := amqp.Field{Name: amqp.DelayHeader, Value: int64(pairs[i+1].(int))}
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{delay}}
 		m := amqp.Compose("x", "k", &p, []byte(body))
 		r.h.Submit([]Event{Publish(m, r, uint64(i/2+1))})
 		m.Release(1)
@@ -239,7 +240,8 @@ func TestDelayedWaitsForArrivals(t *testing.T) {
 		}
 		r.passing(true)
 		r.done[0](true)
-		r.want("one comes, one goes, and that one was fast", r.after(0), strings.TrimSpace(strings.Repeat("m@1000 ", 5)))
+		five := strings.TrimSpace(strings.Repeat("m@1000 ", 5))
+		r.want("one comes, one goes, and that one was fast", r.after(0), five)
 		r.h.Remove()
 	})
 }
@@ -283,7 +285,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.fates, " "), "")
 		r.h.Serve(mirrored())
 		synctest.Wait()
-		r.want("what waited for that is taken, and waits for as long as it says", strings.Join(r.fates, " "), "1 true 2 true")
+		r.want("waiting publishes are accepted, and keep their delays", strings.Join(r.fates, " "), "1 true 2 true")
 		r.passing(false)
 		r.want("one goes", r.after(200*time.Millisecond), "a@1101")
 

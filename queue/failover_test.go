@@ -123,8 +123,11 @@ type failoverPublisher struct {
 }
 
 func newFailover(t *testing.T, seed uint64) *failover {
-	f := &failover{t: t, r: rand.New(rand.NewPCG(seed, 1)), log: newFakeLog(t), returns: seed%3 == 0, mode: Mode(seed % 2),
-		unmarked: map[uint64]int{}, seen: map[uint64]bool{}}
+	f := &failover{
+		t: t, r: rand.New(rand.NewPCG(seed, 1)), log: newFakeLog(t),
+		returns: seed%3 == 0, mode: Mode(seed % 2),
+		unmarked: map[uint64]int{}, seen: map[uint64]bool{},
+	}
 	f.log.prompt = true
 	cfg := Config{VHost: "/", Name: "q", Durable: true}
 	for i := range f.nodes {
@@ -138,7 +141,8 @@ func newFailover(t *testing.T, seed uint64) *failover {
 	}
 	f.lead()
 	for i := range f.nodes {
-		f.publishers = append(f.publishers, &failoverPublisher{f: f, q: f.nodes[i], number: uint32(i + 1), ok: map[uint64]bool{}})
+		p := &failoverPublisher{f: f, q: f.nodes[i], number: uint32(i + 1), ok: map[uint64]bool{}}
+		f.publishers = append(f.publishers, p)
 		c := &failoverClient{f: f, q: f.nodes[i], last: map[uint32]uint32{}, held: map[*Consumer]int{}}
 		if seed%3 == 0 {
 			c.shared = 1 + f.pick(5)
@@ -288,7 +292,8 @@ func (f *failover) end() {
 	default:
 		for i, q := range f.nodes {
 			if a := q.away; a != nil {
-				f.t.Logf("node %d: open=%v stream=%d down=%v sent=%d/%dB first=%d calls=%d", i, a.open, a.stream, a.down, a.sent.n, a.sent.bytes, a.sent.first, len(a.calls))
+				f.t.Logf("node %d: open=%v stream=%d down=%v sent=%d/%dB first=%d calls=%d",
+					i, a.open, a.stream, a.down, a.sent.n, a.sent.bytes, a.sent.first, len(a.calls))
 			}
 		}
 		f.t.Errorf("a call waits for ever; node %d serves", f.leader)

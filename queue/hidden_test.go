@@ -27,7 +27,8 @@ func TestPackKeys(t *testing.T) {
 		packed := packKeys(address, tt.keys)
 		got, keys := unpackKeys(packed)
 		if string(got) != string(address) || !slices.Equal(keys, tt.want) || len(packed) > 1<<16-1 {
-			t.Errorf("%s: got %q and %d keys in %d bytes, want %q and %d keys", tt.name, got, len(keys), len(packed), address, len(tt.want))
+			t.Errorf("%s: got %q and %d keys in %d bytes, want %q and %d keys",
+				tt.name, got, len(keys), len(packed), address, len(tt.want))
 		}
 	}
 }

@@ -125,7 +125,8 @@ func TestPausedForLong(t *testing.T) {
 		wg.Go(func() { _, err = s.q.Purge() })
 		wg.Go(func() { s.q.Leave(s.sess) })
 		wg.Wait() // time passes
-		if err == nil || err.Error() != "NOT_FOUND - queue 'q' in vhost '/' cannot be used now: this node is cut off from its cluster" {
+		const want = "NOT_FOUND - queue 'q' in vhost '/' cannot be used now: this node is cut off from its cluster"
+		if err == nil || err.Error() != want {
 			t.Errorf("a purge: %v", err)
 		}
 		s.want("fates", strings.Join(s.fates, " "), "ack nack")

@@ -60,8 +60,15 @@ func TestOldest(t *testing.T) {
 func TestLook(t *testing.T) {
 	inside, outside := make(chan struct{}), make(chan struct{})
 	q := New(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
-	m := amqp.Compose("", "q", &amqp.Properties{Flags: amqp.FlagContentType | amqp.FlagHeaders | amqp.FlagDeliveryMode | amqp.FlagMessageID | amqp.FlagTimestamp,
-		ContentType: "text/plain", Headers: amqp.Table{{Name: "a", Value: "b"}}, DeliveryMode: 2, MessageID: "7", Timestamp: 1_700_000_000}, []byte("body"))
+	m := amqp.Compose("", "q", &amqp.Properties{
+		Flags: amqp.FlagContentType | amqp.FlagHeaders | amqp.FlagDeliveryMode | amqp.FlagMessageID |
+			amqp.FlagTimestamp,
+		ContentType:  "text/plain",
+		Headers:      amqp.Table{{Name: "a", Value: "b"}},
+		DeliveryMode: 2,
+		MessageID:    "7",
+		Timestamp:    1_700_000_000,
+	}, []byte("body"))
 	defer m.Release(1)
 	q.Submit([]Event{Publish(m, nil, 0)})
 	done := make(chan struct{})
@@ -74,7 +81,8 @@ func TestLook(t *testing.T) {
 		})
 	}()
 	<-inside
-	if st := q.Look(); st.Ready != 1 || st.ReadyBytes != 4 || st.InMemory != 1 || st.Counters.Published != 1 || st.Counters.Acked != 0 || st.Oldest == 0 || st.Timestamp != 1_700_000_000 {
+	if st := q.Look(); st.Ready != 1 || st.ReadyBytes != 4 || st.InMemory != 1 ||
+		st.Counters.Published != 1 || st.Counters.Acked != 0 || st.Oldest == 0 || st.Timestamp != 1_700_000_000 {
 		t.Errorf("while the queue is busy: %+v", st)
 	}
 	close(outside)

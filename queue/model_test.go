@@ -187,8 +187,13 @@ func (m *model) settings() Settings {
 	}
 	set.ExpireAnywhere = m.pick(3) == 0
 	if m.pick(3) == 0 {
-		set.Retry = Retry{Failed: m.pick(3) > 0, Returned: m.pick(3) > 0, First: time.Duration(m.pick(8)) * time.Millisecond,
-			Longest: time.Duration(m.pick(20)) * time.Millisecond, Factor: int64(m.pick(3))}
+		set.Retry = Retry{
+			Failed:   m.pick(3) > 0,
+			Returned: m.pick(3) > 0,
+			First:    time.Duration(m.pick(8)) * time.Millisecond,
+			Longest:  time.Duration(m.pick(20)) * time.Millisecond,
+			Factor:   int64(m.pick(3)),
+		}
 	}
 	return set
 }
@@ -472,7 +477,8 @@ func (m *model) lend() {
 		m.errorf("%d messages are found, want %d", len(found), len(want))
 	}
 	loans, err := m.q.Lend(some)
-	if again, _ := m.q.Lend(some); err != nil || slices.ContainsFunc(again, func(l Loan) bool { return l.Handle != (Handle{}) }) {
+	granted := func(l Loan) bool { return l.Handle != (Handle{}) }
+	if again, _ := m.q.Lend(some); err != nil || slices.ContainsFunc(again, granted) {
 		m.errorf("%v, and lent twice: %v", err, again)
 	}
 	synctest.Wait() // a timer may have run the queue
@@ -590,7 +596,8 @@ func (m *model) consume() {
 	if !c.NoAck {
 		c.Prefetch = m.pick(5)
 	}
-	refuse := c.Exclusive && (len(m.consumers) > 0 || m.q.cfg.SingleActive) || len(m.consumers) > 0 && m.consumers[0].Exclusive
+	others := len(m.consumers) > 0
+	refuse := c.Exclusive && (others || m.q.cfg.SingleActive) || others && m.consumers[0].Exclusive
 	if !refuse {
 		m.consumers = append(m.consumers, c)
 	}
@@ -678,10 +685,12 @@ func (m *model) count(ready []*modelMessage) {
 		}
 	}
 	st, ok := m.q.Stats()
-	if !ok || st.Ready != len(ready) || st.Unacked != len(m.unacked)+len(m.later) || st.Waiting != len(m.later) || st.ReadyBytes != readyBytes ||
-		st.UnackedBytes != unackedBytes || st.Persistent != persistent.n || st.PersistentBytes != persistent.bytes || st.Consumers != len(m.consumers) {
-		m.errorf("stats %+v, want %d/%dB ready, %d/%dB unacked, %d consumers", st, len(ready), readyBytes, len(m.unacked)+len(m.later),
-			unackedBytes, len(m.consumers))
+	unacked := len(m.unacked) + len(m.later)
+	if !ok || st.Ready != len(ready) || st.ReadyBytes != readyBytes ||
+		st.Unacked != unacked || st.UnackedBytes != unackedBytes || st.Waiting != len(m.later) ||
+		st.Persistent != persistent.n || st.PersistentBytes != persistent.bytes || st.Consumers != len(m.consumers) {
+		m.errorf("stats %+v, want %d/%dB ready, %d/%dB unacked, %d consumers",
+			st, len(ready), readyBytes, unacked, unackedBytes, len(m.consumers))
 	}
 	for i, msg := range m.messages {
 		if _, ok := m.confirmed[uint64(i)]; !ok {
@@ -742,7 +751,7 @@ func (m *model) end() {
 		m.settleDown()
 	}
 	m.check()
-	if len(m.served.state.members) > 0 || len(m.served.state.consumers.groups) > 0 || len(m.served.state.consumers.starved) > 0 {
+	if s := &m.served.state; len(s.members) > 0 || len(s.consumers.groups) > 0 || len(s.consumers.starved) > 0 {
 		m.errorf("sessions are left: %+v", m.served.state)
 	}
 	if m.pick(2) == 0 {
@@ -822,7 +831,8 @@ func (m *model) delivered(s *modelSession, c *Consumer, d Delivery, noAck bool) 
 		return
 	}
 	if d.Redelivered != msg.redeliver || d.Message.Size != msg.size || d.Queue != m.q {
-		m.errorf("message %d is delivered redelivered=%v size=%d, want %v %d", n, d.Redelivered, d.Message.Size, msg.redeliver, msg.size)
+		m.errorf("message %d is delivered redelivered=%v size=%d, want %v %d",
+			n, d.Redelivered, d.Message.Size, msg.redeliver, msg.size)
 	}
 	if body := d.Message.AppendBody(nil); bytes.Count(body, []byte{'x'}) != msg.size {
 		m.errorf("the body of message %d is damaged", n)
@@ -933,7 +943,8 @@ func (m *model) DeadLetter(q *Queue, d *Dropped) {
 		ok = msg.where == waiting && msg.expires != 0 && msg.expires <= now()
 		m.expired++
 	case MaxLen:
-		ok = msg.where == dying && msg.refused || msg.where == waiting && (d.Settings.Overflow == DropHead || m.q != m.served)
+		ok = msg.where == dying && msg.refused ||
+			msg.where == waiting && (d.Settings.Overflow == DropHead || m.q != m.served)
 		m.dropped++
 	case Rejected:
 		ok = msg.where == dying

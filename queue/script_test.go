@@ -39,8 +39,12 @@ func TestScriptsFromElsewhere(t *testing.T) { runScripts(t, true) }
 
 // otherwise lists the scenarios whose result differs if another node serves the queue: some deliveries are in flight
 // when a client becomes slow, or a shared prefetch is used up.
-var otherwise = []string{"A slow client goes on where it stood.", "Acknowledging does not make a slow client faster.",
-	"A consumer that left does not mind that its session has room again.", "Consumers of one session can share a prefetch."}
+var otherwise = []string{
+	"A slow client goes on where it stood.",
+	"Acknowledging does not make a slow client faster.",
+	"A consumer that left does not mind that its session has room again.",
+	"Consumers of one session can share a prefetch.",
+}
 
 func runScripts(t *testing.T, away bool) {
 	script.Run(t, "testdata/*.txt", func(s *script.Scenario) {
@@ -229,8 +233,13 @@ func (w *world) consume(a *args) {
 
 func (w *world) publish(a *args) {
 	q := w.queueNamed(a.value("queue", "q"))
-	l := letter{exchange: a.value("exchange", ""), key: a.value("key", q.cfg.Name), expiration: a.value("expiration", ""),
-		priority: uint8(number(a.value("priority", "0"))), size: int(number(a.value("size", "0")))}
+	l := letter{
+		exchange:   a.value("exchange", ""),
+		key:        a.value("key", q.cfg.Name),
+		expiration: a.value("expiration", ""),
+		priority:   uint8(number(a.value("priority", "0"))),
+		size:       int(number(a.value("size", "0"))),
+	}
 	if cc := a.value("cc", ""); cc != "" {
 		l.headers = append(l.headers, amqp.Field{Name: "CC", Value: KeyArray(strings.Split(cc, ","))})
 	}
@@ -272,11 +281,17 @@ func (w *world) publish(a *args) {
 var mangled = map[string]any{
 	"string":  "none",
 	"numbers": amqp.Array{int32(1), "x"},
-	"typed":   amqp.Array{amqp.Table{{Name: "queue", Value: int32(1)}, {Name: "reason", Value: nil}, {Name: "count", Value: "many"}}},
-	"forged": amqp.Array{amqp.Table{{Name: "queue", Value: "q"}, {Name: "reason", Value: "rejected"},
-		{Name: "count", Value: "many"}}},
+	"typed": amqp.Array{
+		amqp.Table{{Name: "queue", Value: int32(1)}, {Name: "reason", Value: nil}, {Name: "count", Value: "many"}},
+	},
+	"forged": amqp.Array{
+		amqp.Table{{Name: "queue", Value: "q"}, {Name: "reason", Value: "rejected"}, {Name: "count", Value: "many"}},
+	},
 	"legacy": amqp.Array{legacyDeath("old"), legacyDeath("old"), legacyDeath("other"), legacyDeath("old")},
-	"odd":    amqp.Array{amqp.Table{{Name: "queue", Value: amqp.Array{}}}, amqp.Table{{Name: "queue", Value: amqp.Array{}}}},
+	"odd": amqp.Array{
+		amqp.Table{{Name: "queue", Value: amqp.Array{}}},
+		amqp.Table{{Name: "queue", Value: amqp.Array{}}},
+	},
 }
 
 // legacyDeath is an entry as RabbitMQ wrote one for each death before version 3.6.
@@ -329,7 +344,8 @@ func (w *world) stats(q *Queue) {
 		w.say("%s is gone", q.cfg.Name)
 		return
 	}
-	line := fmt.Sprintf("ready=%d/%dB unacked=%d/%dB consumers=%d", st.Ready, st.ReadyBytes, st.Unacked, st.UnackedBytes, st.Consumers)
+	line := fmt.Sprintf("ready=%d/%dB unacked=%d/%dB consumers=%d",
+		st.Ready, st.ReadyBytes, st.Unacked, st.UnackedBytes, st.Consumers)
 	if st.Waiting > 0 {
 		line += fmt.Sprintf(" waiting=%d", st.Waiting)
 	}
@@ -358,7 +374,9 @@ type args struct {
 	values map[string]string
 }
 
-var flags = []string{"no-ack", "exclusive", "requeue", "confirm", "if-unused", "if-empty", "single", "quorum", "expire-anywhere"}
+var flags = []string{
+	"no-ack", "exclusive", "requeue", "confirm", "if-unused", "if-empty", "single", "quorum", "expire-anywhere",
+}
 
 func parseArgs(words []string) *args {
 	a := &args{values: map[string]string{}}

@@ -35,7 +35,8 @@ func TestIdleQueuesShareOne(t *testing.T) {
 			t.Error("an idle queue has more than it needs")
 		}
 	}
-	if fresh := new(live); !reflect.DeepEqual(nothing.ready.levels, fresh.one[:]) || nothing.unacked.gen != 0 || nothing.dirty || nothing.members != nil {
+	levelsAreEmpty := reflect.DeepEqual(nothing.ready.levels, new(live).one[:])
+	if !levelsAreEmpty || nothing.unacked.gen != 0 || nothing.dirty || nothing.members != nil {
 		t.Errorf("somebody has written to what all idle queues share: %+v", nothing)
 	}
 }

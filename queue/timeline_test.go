@@ -42,7 +42,8 @@ func TestTimeline(t *testing.T) {
 				d, ok := line.peek(now)
 				want := len(model) > 0 && model[0].at <= now
 				if ok != want || ok && d != model[0] {
-					t.Fatalf("seed %d at %d: got %v %v, want %v of %v", seed, now, d, ok, want, model[:min(1, len(model))])
+					t.Fatalf("seed %d at %d: got %v %v, want %v of %v",
+						seed, now, d, ok, want, model[:min(1, len(model))])
 				}
 				if !ok {
 					break

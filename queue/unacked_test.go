@@ -52,7 +52,8 @@ func TestUnacked(t *testing.T) {
 				}
 			}
 			if u.n != total || u.bytes != bytes || m.unacked != len(want[m]) {
-				t.Fatalf("%d unacked, %d bytes, %d of the session, want %d, %d, %d", u.n, u.bytes, m.unacked, total, bytes, len(want[m]))
+				t.Fatalf("%d unacked, %d bytes, %d of the session, want %d, %d, %d",
+					u.n, u.bytes, m.unacked, total, bytes, len(want[m]))
 			}
 		}
 		for i := range members {

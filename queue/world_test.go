@@ -48,7 +48,13 @@ type given struct {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{t: t, queues: map[string]*Queue{}, served: map[string]*Queue{}, sessions: map[string]*fakeSession{}, held: map[*Queue][]Event{}}
+	w := &world{
+		t:        t,
+		queues:   map[string]*Queue{},
+		served:   map[string]*Queue{},
+		sessions: map[string]*fakeSession{},
+		held:     map[*Queue][]Event{},
+	}
 	w.owner.w, w.sender.w = w, w
 	return w
 }

@@ -149,7 +149,8 @@ func (r *rig) add() uint64 {
 	all := append([]byte("addressprops"), body...)
 	h := &memory{refs: 1, b: all}
 	r.kept[seq] = h
-	m := store.Message{Seq: seq, Expires: expires(seq), Flags: uint8(seq % 8), Address: all[:7], Props: all[7:12], Memory: h}
+	m := store.Message{Seq: seq, Expires: expires(seq), Flags: uint8(seq % 8), Memory: h}
+	m.Address, m.Props = all[:7], all[7:12]
 	if m.Body = all[12:]; len(body) > 100 {
 		m.Body, m.More = all[12:62], [][]byte{all[62:90], all[90:]}
 	}
@@ -187,8 +188,8 @@ func (r *rig) get(read func(done func([]store.Message, error))) (out []store.Mes
 	})
 	for _, m := range <-got {
 		body := slices.Concat(append([][]byte{m.Body}, m.More...)...)
-		if m.Err != nil || !bytes.Equal(body, content(m.Seq)) || string(m.Address) != "address" || string(m.Props) != "props" ||
-			m.Expires != expires(m.Seq) || m.Flags != uint8(m.Seq%8) {
+		parts := bytes.Equal(body, content(m.Seq)) && string(m.Address) == "address" && string(m.Props) == "props"
+		if m.Err != nil || !parts || m.Expires != expires(m.Seq) || m.Flags != uint8(m.Seq%8) {
 			r.Errorf("message %d is read as %+v", m.Seq, m)
 		}
 		if m.Memory != nil {

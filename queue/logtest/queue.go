@@ -71,7 +71,11 @@ type delivery struct {
 }
 
 func (c *client) storage(p Place, recovered bool) queue.Storage {
-	return queue.Storage{Open: func() queue.Log { return p.Open(10) }, Recovered: recovered, Cache: &queue.Cache{Limit: 1 << 20}}
+	return queue.Storage{
+		Open:      func() queue.Log { return p.Open(10) },
+		Recovered: recovered,
+		Cache:     &queue.Cache{Limit: 1 << 20},
+	}
 }
 
 func (c *client) wait(until func() bool) {
