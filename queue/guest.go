@@ -172,7 +172,7 @@ func (g *Guest) receive(now int64, stream uint64, notes []note.Note) {
 		}
 		if n.Kind.Waits() {
 			if later := q.state.incoming.look(); later != nil {
-				g.answerLater(later, stream, *n)
+				g.answerLater(later, *n)
 				continue
 			}
 			q.state.settled(now, q, &q.work.out)
@@ -187,18 +187,32 @@ func (g *Guest) receive(now int64, stream uint64, notes []note.Note) {
 }
 
 // answerLater answers a call once the earlier publishes are committed.
-func (g *Guest) answerLater(later <-chan struct{}, stream uint64, n note.Note) {
+func (g *Guest) answerLater(later <-chan struct{}, n note.Note) {
 	n.Message, n.More = nil, nil // they are borrowed, and calls have none
-	go func() {                  // ends when they are committed, or the queue is served elsewhere
+	g.after(later, func(now int64) {
+		g.q.state.settled(now, g.q, &g.q.work.out)
+		g.answer(now, &n)
+	})
+}
+
+// after calls f on the runner once later is closed, unless the current stream has ended by then.
+func (g *Guest) after(later <-chan struct{}, f func(now int64)) {
+	stream := g.stream
+	go func() { // ends when later is closed, at the latest when the queue is no longer served here
 		<-later
-		g.q.post(inTurn, func(now int64) {
-			if g.open && g.stream == stream {
-				g.q.state.settled(now, g.q, &g.q.work.out)
-				g.answer(now, &n)
-				g.flush()
-			}
-		}, nil)
+		g.inStream(stream, f)
 	}()
+}
+
+// inStream posts f to the runner, and sends its notes. It skips f if the stream has ended: the other node then repeats
+// its call. Any goroutine may call it.
+func (g *Guest) inStream(stream uint64, f func(now int64)) {
+	g.q.post(inTurn, func(now int64) {
+		if g.open && g.stream == stream {
+			f(now)
+			g.flush()
+		}
+	}, nil)
 }
 
 // obey applies a note that needs no answer.
@@ -369,19 +383,14 @@ func (g *Guest) answer(now int64, n *note.Note) {
 	case note.Sync:
 		g.send(note.Note{Kind: note.Answer, Number: n.Number, Flags: note.Unused.If(len(s.consumers.all) == 0)})
 	case note.Get:
-		g.get(now, g.stream, n.Number, n.Has(note.NoAck))
+		g.get(now, n.Number, n.Has(note.NoAck))
 	case note.Purge:
 		stream, call, amount := g.stream, n.Number, 0
 		amount = q.rules.purge(func(err error) {
 			if err == ErrCeased {
 				return // the other node repeats the call to the new serving node
 			}
-			q.post(inTurn, func(int64) {
-				if g.open && g.stream == stream {
-					g.reply(call, amount, err)
-					g.flush()
-				}
-			}, nil)
+			g.inStream(stream, func(int64) { g.reply(call, amount, err) })
 		})
 	case note.Delete:
 		ready, err := q.destroy(n.Has(note.IfUnused), n.Has(note.IfEmpty))
@@ -408,21 +417,12 @@ func (g *Guest) reply(call uint64, amount int, err error) {
 }
 
 // get answers a Get, now or when the queue's head is read.
-func (g *Guest) get(now int64, stream, call uint64, noAck bool) {
-	if !g.open || g.stream != stream {
-		return
-	}
+func (g *Guest) get(now int64, call uint64, noAck bool) {
 	g.getting = call
 	got, later := g.q.state.get(now, g, noAck, g.q, &g.q.work.out)
 	switch {
 	case later != nil:
-		go func() { // ends when the head is read, or the queue does not need it any more
-			<-later
-			g.q.post(inTurn, func(now int64) {
-				g.get(now, stream, call, noAck)
-				g.flush()
-			}, nil)
-		}()
+		g.after(later, func(now int64) { g.get(now, call, noAck) })
 	case !got:
 		g.send(note.Note{Kind: note.Answer, Number: call})
 	}
