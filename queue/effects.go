@@ -63,10 +63,9 @@ func (out *effects) answer(ev *Event) {
 }
 
 type deadLetter struct {
-	msg      *amqp.Message
+	msg      *amqp.Message // with a reference, which flushDead releases
 	reason   Reason
 	settings Settings // of the queue when the message died
-	owned    bool     // msg holds a reference, which flushDead releases
 	logged   bool     // message seq stays in the log until the letter is safe at its destination
 	seq      uint64
 	again    bool // the letter was sent before, see strays
@@ -149,16 +148,12 @@ func (out *effects) flush(q *Queue) {
 func (out *effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
-		if d.settings.DeadLetter {
-			from, arrived := d.from, d.arrived
-			if d.logged {
-				from, arrived = q.state.shelf.origin(d.seq), q.arrived(d)
-			}
-			q.owner.DeadLetter(q, &Dropped{d.msg, d.reason, &d.settings, from, d.again, arrived})
+		from, arrived := d.from, d.arrived
+		if d.logged {
+			from, arrived = q.state.shelf.origin(d.seq), q.arrived(d)
 		}
-		if d.owned {
-			d.msg.Release(1)
-		}
+		q.owner.DeadLetter(q, &Dropped{d.msg, d.reason, &d.settings, from, d.again, arrived})
+		d.msg.Release(1)
 		*d = deadLetter{}
 	}
 	out.dead = trimmed(out.dead)

@@ -19,11 +19,11 @@ type Counters struct {
 // Reasons is the number of Reason values.
 const Reasons = 4
 
-// ByIndex lists the reasons in the order of Index.
-var ByIndex = [Reasons]Reason{Rejected, Expired, MaxLen, DeliveryLimits}
+// reasons lists the reasons in the order of Index.
+var reasons = [Reasons]Reason{Rejected, Expired, MaxLen, DeliveryLimits}
 
 // Index numbers the reasons from 0.
-func (r Reason) Index() int { return slices.Index(ByIndex[:], r) }
+func (r Reason) Index() int { return slices.Index(reasons[:], r) }
 
 // openHistory returns the history, and creates it on first use.
 func (s *state) openHistory() *history {

@@ -68,7 +68,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 		out.traceStep(m, trace.Refused)
 		if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
 			s.died(MaxLen)
-			out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: MaxLen, settings: *s.set, owned: true})
+			out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: MaxLen, settings: *s.set})
 			return passed
 		}
 		return refused
@@ -234,9 +234,7 @@ func (s *state) drop(it item, why Reason, out *effects) {
 		s.done(&it)
 		return
 	}
-	out.dead = append(out.dead, deadLetter{
-		msg: it.msg, reason: why, settings: *s.set, owned: true, seq: it.seq, logged: it.logged,
-	})
+	out.dead = append(out.dead, deadLetter{msg: it.msg, reason: why, settings: *s.set, seq: it.seq, logged: it.logged})
 }
 
 // A verdict is how a delivery is settled.

@@ -125,8 +125,7 @@ func (s *state) resendRead(list []store.Message, q *Queue) {
 		}
 		x.flying++
 		out.dead = append(out.dead, deadLetter{
-			msg: it.msg, reason: ByIndex[one.why], settings: *s.set, owned: true,
-			seq: one.seq, logged: true, again: true,
+			msg: it.msg, reason: reasons[one.why], settings: *s.set, seq: one.seq, logged: true, again: true,
 		})
 	}
 	x.round = x.round[len(asked)-len(later):]
