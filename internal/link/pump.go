@@ -41,11 +41,11 @@ type Pump struct {
 	// Fail if the destination refuses a message. Otherwise it is requeued and tried again, after others.
 	Ordered bool
 
-	left     atomic.Int64 // with a Limit: messages that may still be published
-	more     chan struct{}
+	left     atomic.Int64  // with a Limit: messages that may still be published
+	more     chan struct{} // capacity 1: left has grown
 	returned chan client.Return
-	ended    chan error // result of settle
-	quit     chan struct{}
+	ended    chan struct{} // closed when settle has returned
+	quit     chan struct{} // closed to make settle give up waiting
 }
 
 const (
@@ -88,14 +88,17 @@ func (p *Pump) Start(prefetch int) error {
 // with the reason as its cause, when one of the channels is closed (see Until).
 func (p *Pump) Run(ctx context.Context, in <-chan client.Delivery) error {
 	sents := make(chan sent, unsettledMax)
-	p.ended, p.quit = make(chan error, 1), make(chan struct{})
-	go func() { p.ended <- p.settle(sents) }() // ends when sents is closed and everything in it settled, or with quit
+	p.ended, p.quit = make(chan struct{}), make(chan struct{})
+	var late error // result of settle
+	go func() {    // ends when sents is closed and everything in it settled, or with quit
+		defer close(p.ended)
+		late = p.settle(sents)
+	}()
 	err := p.forward(ctx, in, sents)
 	close(sents)
 	if err == ErrNoConsumer {
 		select {
-		case late := <-p.ended:
-			p.ended <- late
+		case <-p.ended:
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}
@@ -103,10 +106,11 @@ func (p *Pump) Run(ctx context.Context, in <-chan client.Delivery) error {
 	if err != ErrNoConsumer {
 		defer p.dropReturned()
 	}
-	patience := time.AfterFunc(settleWait, func() { close(p.quit) })
-	late := <-p.ended
-	if !patience.Stop() {
-		<-p.quit
+	select {
+	case <-p.ended:
+	case <-time.After(settleWait):
+		close(p.quit)
+		<-p.ended
 	}
 	if err == nil || late != nil && !errors.Is(late, client.ErrClosed) {
 		err = late
@@ -142,8 +146,7 @@ func (p *Pump) forward(ctx context.Context, in <-chan client.Delivery, sents cha
 				return err
 			}
 		case <-p.more:
-		case err := <-p.ended:
-			p.ended <- err
+		case <-p.ended:
 			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -175,8 +178,7 @@ func (p *Pump) publish(d *client.Delivery, sents chan<- sent) error {
 func (p *Pump) hand(sents chan<- sent, s sent) {
 	select {
 	case sents <- s:
-	case err := <-p.ended:
-		p.ended <- err
+	case <-p.ended:
 	}
 }
 
@@ -188,14 +190,16 @@ func (p *Pump) noMore() error {
 	return ErrNoConsumer
 }
 
-// settle acknowledges messages at the source, in order, when the destination has confirmed them. One acknowledgement
-// covers all that are due.
+// settle acknowledges messages at the source, in order, when the destination has confirmed them. It collects accepted
+// messages for as long as it does not have to wait, so that one acknowledgement covers many.
 func (p *Pump) settle(sents <-chan sent) error {
-	var done int64
+	var acks acks
 	pause := refusedPause
-	s, open := <-sents
-	for open {
-		if s.confirm != nil {
+	for s := range sents {
+		if !s.accepted() {
+			if err := p.acknowledge(&acks); err != nil {
+				return err
+			}
 			select {
 			case <-s.confirm.Done():
 			case r, ok := <-p.returned:
@@ -205,52 +209,58 @@ func (p *Pump) settle(sents <-chan sent) error {
 			}
 		}
 		if !s.accepted() {
-			if p.Ordered && !p.To.IsClosed() {
-				return errRefused
-			}
-			if err := p.putBack(s.tag, pause); err != nil {
+			if err := p.refused(s.tag, pause); err != nil {
 				return err
 			}
 			pause = min(2*pause, refusedMax)
-			s, open = <-sents
 			continue
 		}
-		last, n := s.tag, int64(1)
-		waits := false // s is not confirmed and must be handled separately
-		for more := true; more; {
-			select {
-			case s, open = <-sents:
-				waits = open && !s.accepted()
-				if more = open && !waits; more {
-					last, n = s.tag, n+1
-				}
-			default:
-				more = false
-			}
-		}
-		if err := p.unroutable(); err != nil {
-			return err
-		}
-		if err := p.From.Ack(last, true); err != nil {
-			return err
-		}
 		pause = refusedPause
-		p.Moved.Add(uint64(n))
-		if done += n; p.Limit > 0 && done >= p.Limit {
-			return errDone
-		}
-		if open && !waits {
-			s, open = <-sents
+		acks.last = s.tag
+		acks.due++
+		if len(sents) == 0 {
+			if err := p.acknowledge(&acks); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-// putBack requeues a message that the destination has refused. It pauses before, so that a full queue is not tried all
-// the time.
-func (p *Pump) putBack(tag uint64, pause time.Duration) error {
+// acks counts the messages that the destination has accepted.
+type acks struct {
+	last uint64 // delivery tag of the latest one
+	due  int64  // not yet acknowledged at the source
+	done int64  // acknowledged
+}
+
+// acknowledge sends one acknowledgement for all messages that are due. It returns errDone at the Limit.
+func (p *Pump) acknowledge(a *acks) error {
+	if a.due == 0 {
+		return nil
+	}
+	if err := p.unroutable(); err != nil {
+		return err
+	}
+	if err := p.From.Ack(a.last, true); err != nil {
+		return err
+	}
+	p.Moved.Add(uint64(a.due))
+	a.due, a.done = 0, a.done+a.due
+	if p.Limit > 0 && a.done >= p.Limit {
+		return errDone
+	}
+	return nil
+}
+
+// refused requeues a message that the destination has refused, unless the Pump is Ordered. It pauses before, so that a
+// full queue is not tried all the time.
+func (p *Pump) refused(tag uint64, pause time.Duration) error {
 	if p.To.IsClosed() {
 		return client.ErrClosed // the reason why there was no confirm
+	}
+	if p.Ordered {
+		return errRefused
 	}
 	select {
 	case <-time.After(pause):
