@@ -49,7 +49,7 @@ func Check(ctx context.Context, dial *link.Dialer, vhost, cluster string, value 
 
 // isHere reports whether the connection far leads to this broker.
 func isHere(ctx context.Context, dial *link.Dialer, far *link.Conn) bool {
-	near, err := dial.Open(ctx, []string{"amqp://"}, far.URI.VHost, "check")
+	near, err := dial.OpenHere(ctx, far.URI.VHost, "check")
 	if err != nil {
 		return false // this broker has no such vhost
 	}

@@ -2,7 +2,6 @@ package federation
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -13,12 +12,6 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
-)
-
-// The two ends of a link, as its errors name them.
-const (
-	atUpstream = "upstream"
-	here       = "this broker"
 )
 
 // An exchangeConfig is the configuration of an exchange link.
@@ -74,26 +67,19 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 		return link.At(atUpstream, err)
 	}
 	defer far.Close()
-	near, err := x.dial.Open(ctx, []string{"amqp://"}, x.VHost, name)
+	near, err := x.dial.OpenHere(ctx, x.VHost, name)
 	if err != nil {
 		return link.At(here, err)
 	}
 	defer near.Close()
 	if x.Up.Exchange == x.Name {
-		same, err := link.Same(far, near)
-		if same {
-			err = errors.New("the upstream is this exchange itself")
-		}
-		if err != nil {
+		if err := link.Distinct(far, near, "the upstream is this exchange itself"); err != nil {
 			return err
 		}
 	}
 	pump := link.Pump{Ack: x.Up.Ack, Moved: &l.Moved, Make: x.bring(far)}
-	if pump.From, err = far.Channel(); err != nil {
-		return link.At(atUpstream, err)
-	}
-	if pump.To, err = near.Channel(); err != nil {
-		return link.At(here, err)
+	if pump.From, pump.To, err = openChannels(far, near); err != nil {
+		return err
 	}
 	t := &topology{exchangeLink: x, far: far}
 	if t.queue, err = x.findQueue(far); err != nil {

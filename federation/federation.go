@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"sync"
 
+	client "github.com/rabbitmq/amqp091-go"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
@@ -137,6 +139,21 @@ func key(vhost, kind, name, upstream, there string) string {
 // connectionName returns the name that both brokers show for a link's connections.
 func connectionName(upstream, policy string) string {
 	return fmt.Sprintf("Federation link (upstream: %s, policy: %s)", upstream, policy)
+}
+
+// The two ends of a link, as its errors name them.
+const (
+	atUpstream = "upstream"
+	here       = "this broker"
+)
+
+// openChannels opens the channels of a link's pump, at the upstream and here.
+func openChannels(far, near *link.Conn) (from, to *client.Channel, err error) {
+	if from, err = far.Channel(); err != nil {
+		return nil, nil, link.At(atUpstream, err)
+	}
+	to, err = near.Channel()
+	return from, to, link.At(here, err)
 }
 
 // Links returns the status of all links.

@@ -56,17 +56,13 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	if !far.Can("consumer_priorities") {
 		return link.At(atUpstream, errors.New("it has no consumer priorities"))
 	}
-	near, err := q.dial.Open(ctx, []string{"amqp://"}, q.VHost, name)
+	near, err := q.dial.OpenHere(ctx, q.VHost, name)
 	if err != nil {
 		return link.At(here, err)
 	}
 	defer near.Close()
 	if q.Up.Queue == q.Name {
-		same, err := link.Same(far, near)
-		if same {
-			err = errors.New("the upstream is this queue itself")
-		}
-		if err != nil {
+		if err := link.Distinct(far, near, "the upstream is this queue itself"); err != nil {
 			return err
 		}
 	}
@@ -77,11 +73,8 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 		return link.At(atUpstream, err)
 	}
 	pump := link.Pump{Ack: q.Up.Ack, Moved: &l.Moved, Make: q.bring(far)}
-	if pump.From, err = far.Channel(); err != nil {
-		return link.At(atUpstream, err)
-	}
-	if pump.To, err = near.Channel(); err != nil {
-		return link.At(here, err)
+	if pump.From, pump.To, err = openChannels(far, near); err != nil {
+		return err
 	}
 	ctx, cancel := link.Until(ctx, atUpstream, pump.From)
 	defer cancel(nil)

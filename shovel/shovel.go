@@ -67,11 +67,7 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 		return link.At(atSource, err)
 	}
 	if name, _ := s.Definition.text("dest-queue"); name == queue {
-		same, err := link.Same(from, to)
-		if same {
-			err = errors.New("the destination is the source")
-		}
-		if err != nil {
+		if err := link.Distinct(from, to, "the destination is the source"); err != nil {
 			return err
 		}
 	}

@@ -63,6 +63,11 @@ func (d *Dialer) Open(ctx context.Context, uris []string, vhost, name string) (*
 	return nil, errors.New(strings.Join(all, "; "))
 }
 
+// OpenHere connects to a vhost of this node, with all permissions.
+func (d *Dialer) OpenHere(ctx context.Context, vhost, name string) (*Conn, error) {
+	return d.Open(ctx, []string{"amqp://"}, vhost, name)
+}
+
 func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, u.Timeout)
 	defer cancel()
@@ -295,6 +300,15 @@ func Same(a, b *Conn) (same bool, err error) {
 		return err
 	})
 	return same, err
+}
+
+// Distinct returns an error with the given text if a and b are the Same: the link would move messages in a circle.
+func Distinct(a, b *Conn, text string) error {
+	same, err := Same(a, b)
+	if same {
+		return errors.New(text)
+	}
+	return err
 }
 
 // Code returns the reply code of an error from a broker, 0 for any other error.
