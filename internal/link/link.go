@@ -52,8 +52,22 @@ type Link struct {
 	state   State
 	to      *Conn // connection of the latest attempt; nil if the far end is not a broker
 	attempt context.CancelCauseFunc
-	said    string // text last logged by Fails
-	saidAt  time.Time
+	warned  warning // by Fails
+}
+
+// A warning is the error that was logged last.
+type warning struct {
+	text string
+	at   time.Time
+}
+
+// renew reports whether text should be logged, and records it if so. The same text is repeated only after sayAgain.
+func (w *warning) renew(text string) bool {
+	if text == w.text && time.Since(w.at) <= sayAgain {
+		return false
+	}
+	*w = warning{text, time.Now()}
+	return true
 }
 
 // Poked returns a channel that receives a value after Crew.Changed.
@@ -93,10 +107,7 @@ func (l *Link) Fails(err error) {
 	text, now := Reason(err), time.Now()
 	l.set(func(s *State) { s.Phase, s.Error, s.FailedAt = Failed, text, now })
 	l.mu.Lock()
-	say := text != l.said || now.Sub(l.saidAt) > sayAgain
-	if say {
-		l.said, l.saidAt = text, now
-	}
+	say := l.warned.renew(text)
 	l.mu.Unlock()
 	if say {
 		l.crew.opt.Log.Warn("link not running", "link", l.About, "error", text)
@@ -134,8 +145,7 @@ const (
 // work repeats attempts until ctx ends.
 func (l *Link) work(ctx context.Context) {
 	failures := 0
-	var said string
-	var saidAt time.Time
+	var warned warning
 	for ctx.Err() == nil {
 		select {
 		case <-l.again:
@@ -160,8 +170,7 @@ func (l *Link) work(ctx context.Context) {
 			}
 			s.Phase, s.Error, s.FailedAt, s.Near, s.Waiting, s.Behind = Failed, text, time.Now(), "", -1, 0
 		})
-		if text != said || time.Since(saidAt) > sayAgain {
-			said, saidAt = text, time.Now()
+		if warned.renew(text) {
 			l.crew.opt.Log.Warn("link not running", "link", l.About, "error", text)
 		}
 		if failures++; lasted >= soundAfter {
