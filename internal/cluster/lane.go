@@ -39,10 +39,8 @@ func (l *link) runLane(conn net.Conn) {
 	if old := l.lane.Swap(lane); old != nil {
 		old.end(errors.New("the other node has connected again"))
 	}
-	select {
-	case <-l.ended: // link.end may have missed the new lane
+	if l.ctx.Err() != nil { // link.end may have missed the new lane
 		lane.end(l.why)
-	default:
 	}
 	lane.run(func() { l.lane.CompareAndSwap(lane, nil) })
 }

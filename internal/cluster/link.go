@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -39,8 +40,10 @@ type link struct {
 	handler Handler
 	limit   int // maximum size of buffered frames of each kind, in bytes
 
+	ctx    context.Context // ends when the link breaks
+	cancel context.CancelFunc
+
 	wake  chan struct{} // capacity 1: wakes the writer
-	ended chan struct{} // closed when the link breaks
 	done  chan struct{} // closed after Unlinked
 	calls calls
 	lane  atomic.Pointer[link] // nil if there is none at the moment; a lane itself has none
@@ -68,7 +71,8 @@ type splice struct {
 
 func newLink(peer Identity, conn net.Conn, h Handler, limit int) *link {
 	l := &link{peer: peer, conn: conn, handler: h, limit: limit, out: new(batch),
-		wake: make(chan struct{}, 1), ended: make(chan struct{}), done: make(chan struct{})}
+		wake: make(chan struct{}, 1), done: make(chan struct{})}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.calls.init()
 	return l
 }
@@ -171,12 +175,13 @@ func (l *link) write() {
 	idle := time.NewTimer(beatEvery)
 	defer idle.Stop()
 	mine := new(batch)
-	pace := newPacer(l.conn, l.ended)
+	ended := l.ctx.Done()
+	pace := newPacer(l.conn, ended)
 	var vector net.Buffers
 	for {
 		beats := false
 		select {
-		case <-l.ended:
+		case <-ended:
 			return
 		case <-l.wake:
 		case <-idle.C:
@@ -225,7 +230,7 @@ func (l *link) end(why error) {
 	first := l.why == nil
 	if first {
 		l.why = why
-		close(l.ended)
+		l.cancel()
 		if l.room != nil {
 			close(l.room)
 			l.room = nil

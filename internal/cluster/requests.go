@@ -31,32 +31,30 @@ func (n *Net) Request(to ID, r *http.Request) (*http.Response, error) {
 		return nil, ErrNoLink
 	}
 	ctx, stop := context.WithCancelCause(r.Context())
-	go func() { // ends when the response's body is closed, or if there is none
-		select {
-		case <-l.ended:
-			stop(ErrNoLink)
-		case <-ctx.Done():
-		}
-	}()
+	unwatch := context.AfterFunc(l.ctx, func() { stop(ErrNoLink) })
+	release := func() {
+		unwatch()
+		stop(nil)
+	}
 	r = r.WithContext(ctx)
 	r.URL.Scheme, r.URL.Host = "http", to.String()
 	res, err := n.web.RoundTrip(r)
 	if err != nil {
-		stop(nil)
+		release()
 		return nil, err
 	}
-	res.Body = requestBody{res.Body, stop}
+	res.Body = requestBody{res.Body, release}
 	return res, nil
 }
 
 // A requestBody cancels its request's context when it is closed.
 type requestBody struct {
 	io.ReadCloser
-	stop context.CancelCauseFunc
+	release func()
 }
 
 func (b requestBody) Close() error {
-	defer b.stop(nil)
+	defer b.release()
 	return b.ReadCloser.Close()
 }
 
