@@ -50,6 +50,19 @@ func dial(ctx context.Context, e Endpoint, i int) (*conn, error) {
 	return c, nil
 }
 
+// dialChannel is dial, and opens channel 1.
+func dialChannel(ctx context.Context, e Endpoint, i int) (*conn, error) {
+	c, err := dial(ctx, e, i)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.channel(1); err != nil {
+		c.drop()
+		return nil, err
+	}
+	return c, nil
+}
+
 // handshake performs the sequence in spec 2.2.4. The client's last two methods are sent together.
 func (c *conn) handshake(e Endpoint) error {
 	c.nc.SetDeadline(time.Now().Add(callTimeout))

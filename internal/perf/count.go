@@ -12,14 +12,11 @@ const countEvery = 20 * time.Millisecond
 
 // Count declares a durable queue, and calls look with its number of messages until that returns true.
 func Count(ctx context.Context, e Endpoint, queue string, look func(n int64) (enough bool, err error)) error {
-	c, err := dial(ctx, e, 0)
+	c, err := dialChannel(ctx, e, 0)
 	if err != nil {
 		return err
 	}
 	defer c.drop()
-	if err := c.channel(1); err != nil {
-		return err
-	}
 	for {
 		ok, err := call[*amqp.QueueDeclareOk](c, 1, &amqp.QueueDeclare{Queue: queue, Durable: true})
 		if err != nil {

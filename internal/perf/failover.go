@@ -16,14 +16,11 @@ const Kept = "perf-idle"
 // KeepQueues declares n durable, empty queues and leaves them in the broker. They are distributed over all addresses.
 func KeepQueues(ctx context.Context, e Endpoint, n int) error {
 	for i := range e.Addrs {
-		c, err := dial(ctx, e, i)
+		c, err := dialChannel(ctx, e, i)
 		if err != nil {
 			return err
 		}
 		defer c.drop()
-		if err := c.channel(1); err != nil {
-			return err
-		}
 		if err := c.declareIdle((n-i+len(e.Addrs)-1)/len(e.Addrs), true, i, len(e.Addrs)); err != nil {
 			return err
 		}
@@ -39,14 +36,11 @@ const (
 // Serving publishes a persistent message to each of the queues of KeepQueues, and returns when every queue has
 // confirmed one. Unconfirmed messages are published again. All messages expire after 10 seconds.
 func Serving(ctx context.Context, e Endpoint, n int) error {
-	c, err := dial(ctx, e, 0)
+	c, err := dialChannel(ctx, e, 0)
 	if err != nil {
 		return err
 	}
 	defer c.drop()
-	if err := c.channel(1); err != nil {
-		return err
-	}
 	if _, err := call[*amqp.ConfirmSelectOk](c, 1, &amqp.ConfirmSelect{}); err != nil {
 		return err
 	}

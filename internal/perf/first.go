@@ -10,14 +10,11 @@ import (
 // First consumes from a queue until a message arrives. It does not acknowledge it, so the message is requeued when
 // First closes its connection.
 func First(ctx context.Context, e Endpoint, queue string) error {
-	c, err := dial(ctx, e, 0)
+	c, err := dialChannel(ctx, e, 0)
 	if err != nil {
 		return err
 	}
 	defer c.drop()
-	if err := c.channel(1); err != nil {
-		return err
-	}
 	if _, err := call[*amqp.BasicQosOk](c, 1, &amqp.BasicQos{PrefetchCount: 1}); err != nil {
 		return err
 	}

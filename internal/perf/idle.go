@@ -30,14 +30,11 @@ func Connections(ctx context.Context, e Endpoint, n int, measure func() error) e
 			if i >= n {
 				return nil
 			}
-			c, err := dial(ctx, e, i)
+			c, err := dialChannel(ctx, e, i)
 			if err != nil {
 				return err
 			}
 			all[i] = c
-			if err := c.channel(1); err != nil {
-				return err
-			}
 		}
 	})
 	if err != nil {
@@ -48,14 +45,11 @@ func Connections(ctx context.Context, e Endpoint, n int, measure func() error) e
 
 // Queues declares n empty queues, calls measure while they are idle, and deletes them.
 func Queues(ctx context.Context, e Endpoint, n int, durable bool, measure func() error) error {
-	c, err := dial(ctx, e, 0)
+	c, err := dialChannel(ctx, e, 0)
 	if err != nil {
 		return err
 	}
 	defer c.drop()
-	if err := c.channel(1); err != nil {
-		return err
-	}
 	if err := c.declareIdle(n, durable, 0, 1); err != nil {
 		return err
 	}
@@ -160,12 +154,8 @@ func sleepOr(ctx context.Context, d time.Duration, done chan error) error {
 
 // pair opens a connection with a channel, and closes both.
 func pair(ctx context.Context, e Endpoint, i int) error {
-	c, err := dial(ctx, e, i)
+	c, err := dialChannel(ctx, e, i)
 	if err != nil {
-		return err
-	}
-	if err := c.channel(1); err != nil {
-		c.drop()
 		return err
 	}
 	if _, err := call[*amqp.ChannelCloseOk](c, 1, &amqp.ChannelClose{ReplyCode: 200}); err != nil {

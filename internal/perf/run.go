@@ -67,11 +67,8 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 
 // do does the work of Run, and leaves stopping the goroutines to it.
 func (r *run) do(ctx context.Context) (res Result, err error) {
-	ctl, err := dial(ctx, r.cfg.Endpoint, 0)
+	ctl, err := dialChannel(ctx, r.cfg.Endpoint, 0)
 	if err != nil {
-		return res, err
-	}
-	if err := ctl.channel(1); err != nil {
 		return res, err
 	}
 	if err := r.declare(ctl); err != nil {
