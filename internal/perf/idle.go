@@ -1,6 +1,7 @@
 package perf
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -87,69 +88,57 @@ type ChurnResult struct {
 // Churn repeatedly opens a connection with a channel and closes both, in several goroutines. It measures the broker's
 // processes for the time d, after warmup.
 func Churn(ctx context.Context, e Endpoint, atSameTime int, warmup, d time.Duration, pids []int) (ChurnResult, error) {
-	var res ChurnResult
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	var pairs atomic.Int64
 	var measuring, stop atomic.Bool
-	var mu sync.Mutex // guards res.Latency
-	var worker atomic.Int64
-	done := make(chan error, 1)
-	go func() { // ends when stop is set, or when a worker fails
-		done <- atOnce(atSameTime, func() error {
-			i := int(worker.Add(1))
+	var workers sync.WaitGroup
+	shares := make([]ChurnResult, atSameTime) // one for each worker, so that they need no lock
+	for i := range shares {
+		workers.Go(func() { // ends when stop is set, or with ctx
 			for !stop.Load() {
 				begin := now()
-				if err := pair(ctx, e, i); err != nil {
-					return err
+				if err := pair(ctx, e, i+1); err != nil {
+					fail(err)
+					return
 				}
 				pairs.Add(1)
 				if measuring.Load() {
-					mu.Lock()
-					res.Latency.Add(now() - begin)
-					mu.Unlock()
+					shares[i].Latency.Add(now() - begin)
 				}
 			}
-			return nil
 		})
-	}()
-	var before, after usage
-	var from int64
-	err := func() (err error) {
-		if err = sleepOr(ctx, warmup, done); err != nil {
+	}
+	var res ChurnResult
+	measure := func() error {
+		if err := sleep(ctx, warmup); err != nil {
 			return err
 		}
-		from = pairs.Load()
-		if before, err = use(pids); err != nil {
+		from := pairs.Load()
+		before, err := use(pids)
+		if err != nil {
 			return err
 		}
 		measuring.Store(true)
-		if err = sleepOr(ctx, d, done); err != nil {
+		if err := sleep(ctx, d); err != nil {
 			return err
 		}
 		measuring.Store(false)
 		res.Pairs = pairs.Load() - from
-		after, err = use(pids)
+		after, err := use(pids)
+		res.Window = after.at.Sub(before.at)
+		res.BrokerCPU = after.broker - before.broker
+		res.ClientCPU = after.client - before.client
+		res.OtherCPU = after.other(before)
 		return err
-	}()
+	}
+	err := measure()
 	stop.Store(true)
-	if last := <-done; err == nil {
-		err = last
+	workers.Wait()
+	for i := range shares {
+		res.Latency.Merge(&shares[i].Latency)
 	}
-	res.Window = after.at.Sub(before.at)
-	res.BrokerCPU, res.ClientCPU, res.OtherCPU = after.broker-before.broker, after.client-before.client, after.other(before)
-	return res, err
-}
-
-// sleepOr sleeps for d, or less if a value arrives in done, which it puts back.
-func sleepOr(ctx context.Context, d time.Duration, done chan error) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case err := <-done:
-		done <- err
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return res, cmp.Or(err, context.Cause(ctx))
 }
 
 // pair opens a connection with a channel, and closes both.

@@ -44,9 +44,9 @@ type broker struct {
 	cluster *broker   // the same broker as a cluster; nil for a cluster or one of its nodes
 	nodes   []*broker // nodes of a cluster; then the other fields are not used
 
-	cmd  *exec.Cmd // nil while it is not running
-	done chan struct{}
-	took time.Duration // duration of the last start until it served a client
+	cmd     *exec.Cmd       // nil while it is not running
+	running context.Context // ends when the process has exited
+	took    time.Duration   // duration of the last start until it served a client
 }
 
 // newBroker prepares a broker for starting in dir, with ports from port on.
@@ -230,20 +230,15 @@ func (b *broker) start(ctx context.Context) error {
 		b.cmd = nil
 		return fmt.Errorf("start %s: %w", b.name, err)
 	}
-	b.done = make(chan struct{})
-	go func(cmd *exec.Cmd, done chan struct{}) { // ends with the process
+	running, exited := context.WithCancel(context.Background())
+	b.running = running
+	go func(cmd *exec.Cmd) { // ends with the process
 		cmd.Wait()
-		close(done)
-	}(b.cmd, b.done)
+		exited()
+	}(b.cmd)
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	go func(done chan struct{}) { // ends with start
-		select {
-		case <-done:
-			cancel()
-		case <-ctx.Done():
-		}
-	}(b.done)
+	defer context.AfterFunc(running, cancel)()
 	server, err := perf.Await(ctx, b.endpoint())
 	if err != nil {
 		said, _ := os.ReadFile(out.Name())
@@ -265,7 +260,7 @@ func (b *broker) alive() bool {
 		return false
 	}
 	select {
-	case <-b.done:
+	case <-b.running.Done():
 		return false
 	default:
 		return true
@@ -306,11 +301,11 @@ func (b *broker) end(signal syscall.Signal) {
 	group := -b.cmd.Process.Pid
 	b.cmd.Process.Signal(signal)
 	select {
-	case <-b.done:
+	case <-b.running.Done():
 	case <-time.After(stopTimeout):
 	}
 	syscall.Kill(group, syscall.SIGKILL) // remaining child processes
-	<-b.done
+	<-b.running.Done()
 	if b.cleanup != nil {
 		b.cleanup()
 	}
