@@ -319,7 +319,7 @@ func (m *Message) SetFacts(f Facts) {
 	m.Flags, m.Persistent, m.Priority = f.Flags, f.Mode == 2, f.Priority
 	m.Expiration = -1
 	if f.Expiration != nil {
-		if ms, ok := ParseExpiration(f.Expiration); ok {
+		if ms, ok := parseExpiration(f.Expiration); ok {
 			m.Expiration = ms
 		}
 	}

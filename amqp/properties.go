@@ -153,8 +153,8 @@ func (m *Message) Timestamp() Timestamp {
 // MaxExpiration is the longest time to live, ten years in milliseconds.
 const MaxExpiration = 315360000000
 
-// ParseExpiration reads the expiration property: milliseconds as decimal digits.
-func ParseExpiration(s []byte) (ms int64, ok bool) {
+// parseExpiration reads the expiration property: milliseconds as decimal digits.
+func parseExpiration(s []byte) (ms int64, ok bool) {
 	if len(s) > 1 && s[0] == '+' { // RabbitMQ accepts a sign
 		s = s[1:]
 	}

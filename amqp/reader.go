@@ -84,8 +84,8 @@ func (r *Reader) Filled(n int) {
 // Buffer returns the buffer that contains the last frame's payload.
 func (r *Reader) Buffer() *Buffer { return r.buf }
 
-// Buffered returns the number of bytes that were read but not yet consumed.
-func (r *Reader) Buffered() int { return r.w - r.r }
+// buffered returns the number of bytes that were read but not yet consumed.
+func (r *Reader) buffered() int { return r.w - r.r }
 
 // Peek returns the next n bytes, or nil if fewer have arrived.
 func (r *Reader) Peek(n int) []byte {
@@ -138,7 +138,7 @@ func (r *Reader) Next() (f Frame, ok bool, err error) {
 
 // PutBack inserts complete frames in front of the unconsumed data, so that Next returns them again. It copies them.
 func (r *Reader) PutBack(frames []byte) {
-	next := NewBuffer(len(frames) + r.Buffered() + minSpace)
+	next := NewBuffer(len(frames) + r.buffered() + minSpace)
 	n := copy(next.Bytes(), frames)
 	if r.buf != nil {
 		n += copy(next.Bytes()[n:], r.buf.Bytes()[r.r:r.w])

@@ -24,10 +24,10 @@ const callHeader = 1 + 8
 // maxAsked is the maximum number of unanswered questions to a peer.
 const maxAsked = 4096
 
-// A CallError is the error returned by the other node's handler.
-type CallError string
+// A callError is the error returned by the other node's handler.
+type callError string
 
-func (e CallError) Error() string { return string(e) }
+func (e callError) Error() string { return string(e) }
 
 // calls are the pending questions on a link, in both directions.
 type calls struct {
@@ -132,7 +132,7 @@ func (l *link) called(body []byte, b *amqp.Buffer) error {
 		}
 		delete(c.asked, number)
 		if what == failure {
-			got <- result{err: CallError(rest)}
+			got <- result{err: callError(rest)}
 		} else {
 			got <- result{body: append([]byte{}, rest...)}
 		}

@@ -22,7 +22,7 @@ func TestCalls(t *testing.T) {
 		}
 	}
 	all.Wait()
-	if _, err := a.Call(t.Context(), b.Self().Node, []byte("fail")); err != CallError("as you wish") {
+	if _, err := a.Call(t.Context(), b.Self().Node, []byte("fail")); err != callError("as you wish") {
 		t.Errorf("the handler's error comes as %v", err)
 	}
 	if _, err := a.Call(t.Context(), ID{1}, nil); err != ErrNoLink {

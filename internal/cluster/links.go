@@ -118,7 +118,7 @@ func (n *Net) Room(to ID, k Kind) <-chan struct{} {
 	return l.roomy(k)
 }
 
-// Call sends a question to a node and waits for the answer. An error returned by the node's handler is a CallError.
+// Call sends a question to a node and waits for the answer. An error returned by the node's handler is a callError.
 // After any other error it is unknown whether the node has processed the question. Any number of goroutines may use it
 // at the same time.
 func (n *Net) Call(ctx context.Context, to ID, body []byte) ([]byte, error) {

@@ -37,9 +37,9 @@ type Broker struct {
 	after  func() // called when the process has ended
 }
 
-// StartWarren builds ./cmd/warren of the module at root, and starts it with its data in dir, which must exist. more are
+// startWarren builds ./cmd/warren of the module at root, and starts it with its data in dir, which must exist. more are
 // additional flags.
-func StartWarren(root, dir string, more ...string) (*Broker, error) {
+func startWarren(root, dir string, more ...string) (*Broker, error) {
 	binary := filepath.Join(dir, "warren")
 	build := exec.Command("go", "build", "-o", binary, "./cmd/warren")
 	build.Dir = root

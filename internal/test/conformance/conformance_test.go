@@ -39,7 +39,7 @@ func warren(t *testing.T) Runner {
 	if addr := os.Getenv(warrenAddr); addr != "" {
 		return Runner{Addr: addr, Management: strings.TrimPrefix(os.Getenv(warrenAPI), "http://"), Record: *rewrite}
 	}
-	b, err := StartWarren("../../..", t.TempDir())
+	b, err := startWarren("../../..", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestWarrenFromElsewhere(t *testing.T) {
 		if err := os.WriteFile(own+".conf", []byte(settings), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b, err := StartWarren("../../..", dir, "--data", own, "--config", own+".conf")
+		b, err := startWarren("../../..", dir, "--data", own, "--config", own+".conf")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +135,7 @@ func compare(t *testing.T, r Runner, all []*Script) {
 		})
 	}
 	if *rewrite && *only == "" {
-		write(t, "differences.txt", FormatDifferences(order))
+		write(t, "differences.txt", formatDifferences(order))
 		return
 	}
 	for key := range listed {
@@ -282,7 +282,7 @@ func readDifferences(t *testing.T) []*Difference {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := ParseDifferences(string(text))
+	all, err := parseDifferences(string(text))
 	if err != nil {
 		t.Fatalf("differences.txt: %v", err)
 	}

@@ -18,13 +18,13 @@ type Difference struct {
 // key returns a string that identifies the block.
 func (d *Difference) key() string { return fmt.Sprintf("%s: %s #%d", d.Script, d.Title, d.Block) }
 
-// ParseDifferences parses differences.txt:
+// parseDifferences parses differences.txt:
 //
 //	== script.txt: The scenario's title. #2
 //	reason: why Warren does otherwise
 //	----
 //	what Warren answers
-func ParseDifferences(text string) ([]*Difference, error) {
+func parseDifferences(text string) ([]*Difference, error) {
 	var all []*Difference
 	var d *Difference
 	answering := false
@@ -59,8 +59,8 @@ func ParseDifferences(text string) ([]*Difference, error) {
 	return all, nil
 }
 
-// FormatDifferences returns the text for ParseDifferences.
-func FormatDifferences(all []*Difference) string {
+// formatDifferences returns the text for parseDifferences.
+func formatDifferences(all []*Difference) string {
 	var out strings.Builder
 	out.WriteString("# Where Warren answers otherwise than RabbitMQ " + Version + ", and why.\n" +
 		"# The test fails if a difference is not listed here, and if a listed one is gone.\n")

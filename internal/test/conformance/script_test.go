@@ -234,13 +234,13 @@ func TestConfirmTags(t *testing.T) {
 
 func TestDifferencesFile(t *testing.T) {
 	d := &Difference{Script: "x.txt", Title: "A rule: with #1 in it.", Block: 2, Reason: "We know better.", Answer: []string{"a <- b", "a <- c"}}
-	got, err := ParseDifferences(FormatDifferences([]*Difference{d}))
+	got, err := parseDifferences(formatDifferences([]*Difference{d}))
 	if err != nil || len(got) != 1 || !reflect.DeepEqual(got[0], d) {
 		t.Errorf("read back %+v, %v", got, err)
 	}
 	for _, bad := range []string{"text\n", "== x.txt The title #1\n", "== x.txt: The title\n", "== x.txt: The title #one\n"} {
-		if _, err := ParseDifferences(bad); err == nil {
-			t.Errorf("ParseDifferences(%q) is accepted", bad)
+		if _, err := parseDifferences(bad); err == nil {
+			t.Errorf("parseDifferences(%q) is accepted", bad)
 		}
 	}
 }
