@@ -130,7 +130,8 @@ func (r *Reader) Next() (f Frame, ok bool, err error) {
 		return f, false, nil
 	}
 	if p[frameHead+size] != frameEnd {
-		return f, false, r.frameError(p[0], p[frameHead:frameHead+size], fmt.Sprintf("{invalid_frame_end_marker,%d}", p[frameHead+size]))
+		why := fmt.Sprintf("{invalid_frame_end_marker,%d}", p[frameHead+size])
+		return f, false, r.frameError(p[0], p[frameHead:frameHead+size], why)
 	}
 	r.r += size + FrameOverhead
 	return Frame{p[0], ChannelID(p[1])<<8 | ChannelID(p[2]), p[frameHead : frameHead+size : frameHead+size]}, true, nil

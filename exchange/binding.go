@@ -106,7 +106,8 @@ func isNew(l *keyed[*link]) bool { return !l.item.known }
 func (e *edit) atSources(list links, n int64) {
 	e.exchanges = merge(e.exchanges, bySource(list), func(old *Exchange, _ bool, list links) (*Exchange, bool) {
 		x := *old
-		x.from = merge(x.from, under(list, (*link).identified), func(b *Binding, there bool, same links) (*Binding, bool) {
+		byID := under(list, (*link).identified)
+		x.from = merge(x.from, byID, func(b *Binding, there bool, same links) (*Binding, bool) {
 			if n < 0 {
 				return nil, false
 			}

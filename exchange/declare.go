@@ -51,7 +51,8 @@ func (t *Table) stringArg(s *Spec, name string) (string, error) {
 	}
 	str, ok := v.(string)
 	if !ok {
-		return "", amqp.Errorf(amqp.PreconditionFailed, "invalid type '%s' for arg '%s' in %s", amqp.TypeName(v), name, resource(s.Name, t.vhost))
+		return "", amqp.Errorf(amqp.PreconditionFailed, "invalid type '%s' for arg '%s' in %s",
+			amqp.TypeName(v), name, resource(s.Name, t.vhost))
 	}
 	return str, nil
 }
@@ -84,7 +85,8 @@ func (x *Exchange) inequivalent(arg, how string) error {
 
 // erlangAtom formats an atom as Erlang's ~p does, in quotes unless it is a plain word: a quirk of RabbitMQ's texts.
 func erlangAtom(s string) string {
-	plain := s != "" && s[0] >= 'a' && s[0] <= 'z' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@") == ""
+	const wordChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@"
+	plain := s != "" && s[0] >= 'a' && s[0] <= 'z' && strings.Trim(s, wordChars) == ""
 	if plain {
 		return s
 	}

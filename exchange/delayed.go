@@ -11,14 +11,16 @@ func delayedKind(s *Spec) (*kind, error) {
 	v, _ := s.Args.Lookup(delayedTypeArg)
 	typ, ok := v.(string)
 	if !ok {
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "Invalid argument, '%s' must be an existing exchange type", delayedTypeArg)
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"Invalid argument, '%s' must be an existing exchange type", delayedTypeArg)
 	}
 	if err := CheckType(typ); err != nil {
 		return nil, err
 	}
 	k := *kinds[typ]
 	if k.delays {
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "Invalid argument, '%s' must be another exchange type", delayedTypeArg)
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"Invalid argument, '%s' must be another exchange type", delayedTypeArg)
 	}
 	empty := k.empty
 	k.delays, k.keyOnly = true, false

@@ -13,7 +13,8 @@ func (t *Table) AddQueue(q *Queue) *Table {
 	}
 	e := edit{Table: *t}
 	e.queues = e.queues.set(q.Name, &target{q, old.to})
-	e.exchanges = merge(e.exchanges, bySource(t.linked(old.to.list())), func(x *Exchange, _ bool, list links) (*Exchange, bool) {
+	sources := bySource(t.linked(old.to.list()))
+	e.exchanges = merge(e.exchanges, sources, func(x *Exchange, _ bool, list links) (*Exchange, bool) {
 		y := *x
 		y.matcher = x.matcher.with(list, -1)
 		for i := range list {

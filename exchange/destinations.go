@@ -28,7 +28,8 @@ func (d destination) name() string {
 }
 
 func (d destination) same(e destination) bool {
-	return (d.queue == nil) == (e.queue == nil) && d.exchange == e.exchange && (d.queue == nil || d.queue.Name == e.queue.Name)
+	return (d.queue == nil) == (e.queue == nil) && d.exchange == e.exchange &&
+		(d.queue == nil || d.queue.Name == e.queue.Name)
 }
 
 // destinations is an immutable set of destinations. A few are kept in a slice, which is fastest to iterate; many are

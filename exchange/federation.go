@@ -60,7 +60,8 @@ func (f federationMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 // from the headers of a federated message or the arguments of a federated binding.
 func Visited(way amqp.Array, name, vhost string) bool {
 	for _, stop := range way {
-		if t, ok := stop.(amqp.Table); ok && name != "" && word(t, "cluster-name") == name && word(t, "vhost") == vhost {
+		t, ok := stop.(amqp.Table)
+		if ok && name != "" && word(t, "cluster-name") == name && word(t, "vhost") == vhost {
 			return true
 		}
 	}

@@ -52,8 +52,8 @@ func checkHeadersBinding(b *Binding) error {
 	case matchAll, matchAny, matchAllX, matchAnyX:
 		return nil
 	}
-	return amqp.Errorf(amqp.PreconditionFailed, "Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x",
-		term.Erlang(s))
+	return amqp.Errorf(amqp.PreconditionFailed,
+		"Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x", term.Erlang(s))
 }
 
 func (h headersMatcher) with(list links, n int64) matcher {
@@ -77,7 +77,18 @@ func (h headersMatcher) with(list links, n int64) matcher {
 		slices.SortStableFunc(fields, func(a, b amqp.Field) int { return strings.Compare(a.Name, b.Name) })
 		parts = append(parts, partOf(l, fields))
 	}
-	return headersMatcher{merge(h.shapes, parts, func(old *headerShape, there bool, same []keyed[headerPart]) (*headerShape, bool) {
+	mergeValues := func(old *destinations, there bool, same []keyed[headerPart]) (*destinations, bool) {
+		if !there {
+			old = &destinations{}
+		}
+		list := make(links, len(same))
+		for i := range same {
+			list[i].item = same[i].item.link
+		}
+		next := old.with(list, n)
+		return &next, !next.empty()
+	}
+	mergeShape := func(old *headerShape, there bool, same []keyed[headerPart]) (*headerShape, bool) {
 		shape := headerShape{fields: same[0].item.fields}
 		if there {
 			shape = *old
@@ -86,19 +97,10 @@ func (h headersMatcher) with(list links, n int64) matcher {
 			same[i].key = same[i].item.values
 			same[i].hash = hashOf(same[i].key)
 		}
-		shape.byValue = merge(shape.byValue, same, func(old *destinations, there bool, same []keyed[headerPart]) (*destinations, bool) {
-			if !there {
-				old = &destinations{}
-			}
-			list := make(links, len(same))
-			for i := range same {
-				list[i].item = same[i].item.link
-			}
-			next := old.with(list, n)
-			return &next, !next.empty()
-		})
+		shape.byValue = merge(shape.byValue, same, mergeValues)
 		return &shape, shape.byValue.size > 0
-	})}
+	}
+	return headersMatcher{merge(h.shapes, parts, mergeShape)}
 }
 
 // A headerPart is a set of fields that a message must have, all of them, to match a binding.

@@ -21,7 +21,8 @@ type historyMatcher struct {
 func checkHistoryArgs(_ *Table, s *Spec) error {
 	v, ok := s.Args.Lookup(historyLengthArg)
 	if n, isInt := amqp.Int(v); ok && (!isInt || n <= 0) {
-		return amqp.Errorf(amqp.PreconditionFailed, "Invalid argument %s, '%s' must be a positive integer", term.Erlang(v), historyLengthArg)
+		return amqp.Errorf(amqp.PreconditionFailed, "Invalid argument %s, '%s' must be a positive integer",
+			term.Erlang(v), historyLengthArg)
 	}
 	return nil
 }

@@ -99,7 +99,9 @@ func (g *merging[V, E]) node(n *hamtNode[V], shift uint, list, spare []keyed[E])
 }
 
 // slot changes one slot, which holds an entry, a child or neither. The entry is in e, before and after.
-func (g *merging[V, E]) slot(e *hamtEntry[V], isEntry bool, child *hamtNode[V], below uint, list, spare []keyed[E]) (bool, *hamtNode[V]) {
+func (g *merging[V, E]) slot(
+	e *hamtEntry[V], isEntry bool, child *hamtNode[V], below uint, list, spare []keyed[E],
+) (bool, *hamtNode[V]) {
 	first := keyed[E]{hash: list[0].hash, key: list[0].key}
 	one := child == nil && (!isEntry || e.hash == first.hash && e.key == first.key) &&
 		!slices.ContainsFunc(list, func(k keyed[E]) bool { return k.hash != first.hash || k.key != first.key })

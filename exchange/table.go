@@ -54,7 +54,8 @@ func (s ids) put(id uint32) ids { return ids{s.next, &freeID{id, s.free}} }
 // NewTable returns the table of a new vhost, with the predeclared exchanges.
 func NewTable(vhost string) *Table {
 	t := &Table{vhost: vhost}
-	def := &Exchange{Spec: Spec{Type: "direct", Durable: true}, vhost: vhost, kind: kinds["direct"], matcher: defaultMatcher{}}
+	spec := Spec{Type: "direct", Durable: true}
+	def := &Exchange{Spec: spec, vhost: vhost, kind: kinds["direct"], matcher: defaultMatcher{}}
 	def.id, t.ids = t.ids.take()
 	t.exchanges = t.exchanges.set("", def)
 	for _, s := range []Spec{

@@ -41,7 +41,11 @@ func Check(ctx context.Context, dial *link.Dialer, vhost, cluster string, value 
 			t.Try(fmt.Sprintf("%s: bind to exchange '%s'", atUpstream, exchange), err)
 		}
 	}
-	if err := far.On(func(ch *client.Channel) error { _, err := ch.QueueDelete(name, false, false, false); return err }); err != nil {
+	err = far.On(func(ch *client.Channel) error {
+		_, err := ch.QueueDelete(name, false, false, false)
+		return err
+	})
+	if err != nil {
 		t.Try(atUpstream+": delete the queue", errors.New(link.Reason(err)))
 	}
 	return t.Steps

@@ -28,14 +28,22 @@ type exchangeConfig struct {
 func (c *exchangeConfig) place() (string, *upstream) { return c.VHost, &c.Up }
 
 func (c *exchangeConfig) identity() amqp.Table {
-	return amqp.Table{{Name: "exchange", Value: c.Name}, {Name: "upstream_exchange", Value: c.Up.Exchange}, {Name: "type", Value: "exchange"},
-		{Name: "vhost", Value: c.VHost}, {Name: "upstream", Value: c.Up.Name}}
+	return amqp.Table{
+		{Name: "exchange", Value: c.Name},
+		{Name: "upstream_exchange", Value: c.Up.Exchange},
+		{Name: "type", Value: "exchange"},
+		{Name: "vhost", Value: c.VHost},
+		{Name: "upstream", Value: c.Up.Name},
+	}
 }
 
 // An exchangeLink brings messages from an exchange at an upstream to an exchange here. It declares these objects at the
 // upstream, with RabbitMQ's names:
 //
-//	upstream exchange ──(bindings as here)──> internal exchange "<queue> A" ──> queue "federation: <exchange> -> <cluster>" ──> the link
+//	upstream exchange
+//	  ──(bindings as here)──> internal exchange "<queue> A"
+//	  ──> queue "federation: <exchange> -> <cluster>"
+//	  ──> the link
 //
 // The queue is durable and stores messages while the link is down. AMQP cannot list the bindings that exist at the
 // upstream. Therefore each start declares a new internal exchange, with the next free letter, and deletes the old one
@@ -51,8 +59,10 @@ type exchangeLink struct {
 
 func (f *Federation) exchangeJob(v *broker.VHost, x *exchange.Exchange, u upstream, policy string,
 	former []string) link.Job {
-	c := exchangeConfig{VHost: v.Name, Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Args: x.Args,
-		Cluster: f.opt.Broker.ClusterName(), Former: former, Policy: policy, Up: u}
+	c := exchangeConfig{
+		VHost: v.Name, Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Args: x.Args,
+		Cluster: f.opt.Broker.ClusterName(), Former: former, Policy: policy, Up: u,
+	}
 	l := &exchangeLink{exchangeConfig: c, broker: f.opt.Broker, dial: f.opt.Dial}
 	return link.Job{Key: key(v.Name, "exchange", x.Name, u.Name, u.Exchange), Config: &c, Delay: u.Delay, Run: l.run,
 		About: fmt.Sprintf("exchange '%s' in vhost '%s' from upstream '%s'", x.Name, v.Name, u.Name)}
@@ -142,7 +152,8 @@ func (x *exchangeLink) findQueue(far *link.Conn) (string, error) {
 			return name, nil
 		case x.taken < takenMax:
 			x.taken++
-			return "", fmt.Errorf("queue '%s', which this cluster used under its former name, has another consumer", name)
+			return "", fmt.Errorf(
+				"queue '%s', which this cluster used under its former name, has another consumer", name)
 		}
 	}
 	return present, nil
@@ -198,7 +209,9 @@ func (x *exchangeLink) bring(far *link.Conn) func(*client.Delivery, *link.Messag
 		if int64(len(been)) >= x.Up.MaxHops || visited(been, x.Cluster, x.VHost) {
 			return false // an upstream without x-federation-upstream does not check this
 		}
-		stop := client.Table{"uri": far.URI.Safe, "exchange": x.Up.Exchange, "redelivered": d.Redelivered, "vhost": vhost}
+		stop := client.Table{
+			"uri": far.URI.Safe, "exchange": x.Up.Exchange, "redelivered": d.Redelivered, "vhost": vhost,
+		}
 		if from != "" {
 			stop["cluster-name"] = from
 		}

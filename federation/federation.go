@@ -35,7 +35,8 @@ type Federation struct {
 // New creates a Federation and starts its links.
 func New(opt Options) *Federation {
 	f := &Federation{opt: opt}
-	f.crew = link.NewCrew(link.Options{Log: opt.Log.With("category", "federation"), Jobs: f.jobs, Mine: opt.Mine, Changed: f.tell})
+	log := opt.Log.With("category", "federation")
+	f.crew = link.NewCrew(link.Options{Log: log, Jobs: f.jobs, Mine: opt.Mine, Changed: f.tell})
 	return f
 }
 

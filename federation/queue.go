@@ -26,8 +26,14 @@ type queueConfig struct {
 func (c *queueConfig) place() (string, *upstream) { return c.VHost, &c.Up }
 
 func (c *queueConfig) identity() amqp.Table {
-	return amqp.Table{{Name: "queue", Value: c.Name}, {Name: "upstream_queue", Value: c.Up.Queue}, {Name: "consumer_tag", Value: c.Up.ConsumerTag},
-		{Name: "type", Value: "queue"}, {Name: "vhost", Value: c.VHost}, {Name: "upstream", Value: c.Up.Name}}
+	return amqp.Table{
+		{Name: "queue", Value: c.Name},
+		{Name: "upstream_queue", Value: c.Up.Queue},
+		{Name: "consumer_tag", Value: c.Up.ConsumerTag},
+		{Name: "type", Value: "queue"},
+		{Name: "vhost", Value: c.VHost},
+		{Name: "upstream", Value: c.Up.Name},
+	}
 }
 
 // A queueLink takes messages from a queue at an upstream while the queue here is empty and has idle consumers.
@@ -40,10 +46,15 @@ type queueLink struct {
 
 func (f *Federation) queueJob(v *broker.VHost, q *broker.Queue, u upstream, policy string) link.Job {
 	cfg := q.Config()
-	c := queueConfig{VHost: v.Name, Name: cfg.Name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete, Args: cfg.Args, Policy: policy, Up: u}
+	c := queueConfig{
+		VHost: v.Name, Name: cfg.Name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete, Args: cfg.Args,
+		Policy: policy, Up: u,
+	}
 	l := &queueLink{queueConfig: c, broker: f.opt.Broker, dial: f.opt.Dial, look: make(chan struct{}, 1)}
-	return link.Job{Key: key(v.Name, "queue", cfg.Name, u.Name, u.Queue), Config: &c, Delay: u.Delay, Own: true, Run: l.run,
-		About: fmt.Sprintf("queue '%s' in vhost '%s' from upstream '%s'", cfg.Name, v.Name, u.Name)}
+	return link.Job{
+		Key: key(v.Name, "queue", cfg.Name, u.Name, u.Queue), Config: &c, Delay: u.Delay, Own: true, Run: l.run,
+		About: fmt.Sprintf("queue '%s' in vhost '%s' from upstream '%s'", cfg.Name, v.Name, u.Name),
+	}
 }
 
 func (q *queueLink) run(ctx context.Context, l *link.Link) error {
@@ -67,8 +78,10 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 		}
 	}
 	exists := link.QueueExists(q.Up.Queue)
-	err = far.Ensure(exists, far.Declare(&amqp.QueueDeclare{Queue: q.Up.Queue, Durable: q.Durable, AutoDelete: q.AutoDelete, NoWait: true,
-		Arguments: q.Args}, exists))
+	declare := &amqp.QueueDeclare{
+		Queue: q.Up.Queue, Durable: q.Durable, AutoDelete: q.AutoDelete, NoWait: true, Arguments: q.Args,
+	}
+	err = far.Ensure(exists, far.Declare(declare, exists))
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
@@ -96,7 +109,8 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 
 // pull moves messages until the consumers here are busy.
 func (q *queueLink) pull(ctx context.Context, pump *link.Pump) error {
-	in, err := pump.From.Consume(q.Up.Queue, q.Up.ConsumerTag, false, false, false, false, client.Table{"x-priority": int64(-1)})
+	args := client.Table{"x-priority": int64(-1)}
+	in, err := pump.From.Consume(q.Up.Queue, q.Up.ConsumerTag, false, false, false, false, args)
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
@@ -187,7 +201,9 @@ func (q *queueLink) bring(far *link.Conn) func(*client.Delivery, *link.Message) 
 			}
 			way = append(way, stop)
 		}
-		way[0] = client.Table{"uri": far.URI.Safe, "queue": q.Up.Queue, "redelivered": d.Redelivered, "visit-count": visits}
+		way[0] = client.Table{
+			"uri": far.URI.Safe, "queue": q.Up.Queue, "redelivered": d.Redelivered, "visit-count": visits,
+		}
 		m.Headers[exchange.ReceivedFrom] = way
 		if cc, ok := m.Headers["CC"]; ok {
 			m.Headers[originalCC] = cc

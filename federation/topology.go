@@ -32,8 +32,11 @@ func (t *topology) internal(letter string) string { return t.queue + " " + lette
 // setUp declares the link's objects at the upstream.
 func (t *topology) setUp() error {
 	exists := link.ExchangeExists(t.Up.Exchange)
-	err := t.far.Ensure(exists, t.far.Declare(&amqp.ExchangeDeclare{Exchange: t.Up.Exchange, Type: t.Type, Durable: t.Durable,
-		AutoDelete: t.AutoDelete, NoWait: true, Arguments: t.Args}, exists))
+	declare := &amqp.ExchangeDeclare{
+		Exchange: t.Up.Exchange, Type: t.Type, Durable: t.Durable, AutoDelete: t.AutoDelete,
+		NoWait: true, Arguments: t.Args,
+	}
+	err := t.far.Ensure(exists, t.far.Declare(declare, exists))
 	if err != nil {
 		return err
 	}
@@ -99,12 +102,16 @@ func (t *topology) chooseLetter() error {
 			return err
 		}
 	}
-	return fmt.Errorf("the upstream has all of the exchanges '%s' to '%s': delete all but the one with the most bindings", t.internal(letters[0]), letters[len(letters)-1])
+	return fmt.Errorf(
+		"the upstream has all of the exchanges '%s' to '%s': delete all but the one with the most bindings",
+		t.internal(letters[0]), letters[len(letters)-1])
 }
 
 func (t *topology) declareInternal() error {
-	kind, args := "x-federation-upstream", client.Table{purposeArg: purpose, "x-max-hops": t.Up.MaxHops, "x-downstream-name": t.Cluster,
-		"x-downstream-vhost": t.VHost}
+	kind := "x-federation-upstream"
+	args := client.Table{
+		purposeArg: purpose, "x-max-hops": t.Up.MaxHops, "x-downstream-name": t.Cluster, "x-downstream-vhost": t.VHost,
+	}
 	if t.fanout {
 		kind, args = "fanout", client.Table{purposeArg: purpose}
 	}
@@ -140,7 +147,10 @@ func (t *topology) syncBindings() error {
 		}
 		id := string(amqp.AppendTable([]byte(b.Key+"\x00"), args))
 		if want[id] = t.bound[id]; want[id] == nil {
-			want[id] = &amqp.ExchangeBind{Destination: t.internal(t.letter), Source: t.Up.Exchange, RoutingKey: b.Key, NoWait: true, Arguments: args}
+			want[id] = &amqp.ExchangeBind{
+				Destination: t.internal(t.letter), Source: t.Up.Exchange, RoutingKey: b.Key,
+				NoWait: true, Arguments: args,
+			}
 			methods = append(methods, want[id])
 		}
 	}
@@ -194,8 +204,12 @@ func (t *topology) carry(args amqp.Table) (_ amqp.Table, ok bool) {
 	if hops <= 0 || exchange.Visited(way, t.far.ClusterName(), t.far.URI.VHost) {
 		return nil, false
 	}
-	stop := amqp.Table{{Name: "cluster-name", Value: t.Cluster}, {Name: "vhost", Value: t.VHost},
-		{Name: "exchange", Value: t.VHost + ":" + t.Name + " " + t.letter}, {Name: "hops", Value: int16(min(hops, 32767))}}
+	stop := amqp.Table{
+		{Name: "cluster-name", Value: t.Cluster},
+		{Name: "vhost", Value: t.VHost},
+		{Name: "exchange", Value: t.VHost + ":" + t.Name + " " + t.letter},
+		{Name: "hops", Value: int16(min(hops, 32767))},
+	}
 	return args.With(boundFrom, append(amqp.Array{stop}, way...)), true
 }
 

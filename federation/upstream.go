@@ -121,12 +121,21 @@ func newUpstream(upstreamName, name string, own, shared map[string]any) upstream
 	}
 	trust, _ := get("trust-user-id").(bool)
 	return upstream{
-		Name: upstreamName, URIs: uris(get("uri")), Exchange: text("exchange", name), Queue: text("queue", name),
-		ConsumerTag: text("consumer-tag", "federation-link-"+upstreamName), Prefetch: int(number("prefetch-count", 1000)),
-		Delay: max(leastDelay, time.Duration(number("reconnect-delay", 5)*float64(time.Second))), MaxHops: int64(number("max-hops", 1)),
-		Expires: int64(number("expires", 0)), TTL: int64(number("message-ttl", 0)), TrustUser: trust,
-		Ack: link.AckMode(text("ack-mode", string(link.OnConfirm))), HAPolicy: text("ha-policy", ""), QueueType: text("queue-type", ""),
-		KeepAll: text("resource-cleanup-mode", "default") == "never",
+		Name:        upstreamName,
+		URIs:        uris(get("uri")),
+		Exchange:    text("exchange", name),
+		Queue:       text("queue", name),
+		ConsumerTag: text("consumer-tag", "federation-link-"+upstreamName),
+		Prefetch:    int(number("prefetch-count", 1000)),
+		Delay:       max(leastDelay, time.Duration(number("reconnect-delay", 5)*float64(time.Second))),
+		MaxHops:     int64(number("max-hops", 1)),
+		Expires:     int64(number("expires", 0)),
+		TTL:         int64(number("message-ttl", 0)),
+		TrustUser:   trust,
+		Ack:         link.AckMode(text("ack-mode", string(link.OnConfirm))),
+		HAPolicy:    text("ha-policy", ""),
+		QueueType:   text("queue-type", ""),
+		KeepAll:     text("resource-cleanup-mode", "default") == "never",
 	}
 }
 

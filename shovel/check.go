@@ -25,7 +25,8 @@ func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.
 			s.find(&t, from, atSource, name, "src")
 		} else {
 			name, _ := d.text("src-exchange")
-			t.Try(fmt.Sprintf("%s: bind a queue to exchange '%s'", atSource, name), from.On(func(ch *client.Channel) error {
+			what := fmt.Sprintf("%s: bind a queue to exchange '%s'", atSource, name)
+			t.Try(what, from.On(func(ch *client.Channel) error {
 				q, err := ch.QueueDeclare("", false, true, true, false, nil)
 				if err != nil {
 					return err
@@ -50,7 +51,8 @@ func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.
 		} else if !ok {
 			return t.Steps // each message goes to the exchange it came from
 		}
-		t.Try(fmt.Sprintf("%s: publish to exchange '%s'", atDestination, exchange), to.On(func(ch *client.Channel) error {
+		what := fmt.Sprintf("%s: publish to exchange '%s'", atDestination, exchange)
+		t.Try(what, to.On(func(ch *client.Channel) error {
 			if err := ch.Tx(); err != nil {
 				return err
 			}

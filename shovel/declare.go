@@ -20,47 +20,62 @@ type maker struct {
 }
 
 var makers = map[string]maker{
-	"exchange.declare": {[]string{"exchange", "type", "durable", "auto_delete", "internal", "passive", "arguments"}, func(d definition) declaration {
-		name, _ := d.text("exchange")
-		kind, ok := d.text("type")
-		if !ok {
-			kind = "direct"
+	"exchange.declare": {
+		[]string{"exchange", "type", "durable", "auto_delete", "internal", "passive", "arguments"},
+		declareExchange,
+	},
+	"queue.declare": {
+		[]string{"queue", "durable", "auto_delete", "exclusive", "passive", "arguments"},
+		declareQueue,
+	},
+	"queue.bind":    {[]string{"queue", "exchange", "routing_key", "arguments"}, bindQueue},
+	"exchange.bind": {[]string{"destination", "source", "routing_key", "arguments"}, bindExchange},
+}
+
+func declareExchange(d definition) declaration {
+	name, _ := d.text("exchange")
+	kind, ok := d.text("type")
+	if !ok {
+		kind = "direct"
+	}
+	return func(ch *client.Channel) (string, error) {
+		declare := ch.ExchangeDeclare
+		if d.on("passive") {
+			declare = ch.ExchangeDeclarePassive
 		}
-		return func(ch *client.Channel) (string, error) {
-			declare := ch.ExchangeDeclare
-			if d.on("passive") {
-				declare = ch.ExchangeDeclarePassive
-			}
-			return "", declare(name, kind, d.on("durable"), d.on("auto_delete"), d.on("internal"), false, d.table("arguments"))
+		args := d.table("arguments")
+		return "", declare(name, kind, d.on("durable"), d.on("auto_delete"), d.on("internal"), false, args)
+	}
+}
+
+func declareQueue(d definition) declaration {
+	name, _ := d.text("queue")
+	return func(ch *client.Channel) (string, error) {
+		declare := ch.QueueDeclare
+		if d.on("passive") {
+			declare = ch.QueueDeclarePassive
 		}
-	}},
-	"queue.declare": {[]string{"queue", "durable", "auto_delete", "exclusive", "passive", "arguments"}, func(d definition) declaration {
-		name, _ := d.text("queue")
-		return func(ch *client.Channel) (string, error) {
-			declare := ch.QueueDeclare
-			if d.on("passive") {
-				declare = ch.QueueDeclarePassive
-			}
-			q, err := declare(name, d.on("durable"), d.on("auto_delete"), d.on("exclusive"), false, d.table("arguments"))
-			return q.Name, err
-		}
-	}},
-	"queue.bind": {[]string{"queue", "exchange", "routing_key", "arguments"}, func(d definition) declaration {
-		queue, _ := d.text("queue")
-		exchange, _ := d.text("exchange")
-		key, _ := d.text("routing_key")
-		return func(ch *client.Channel) (string, error) {
-			return "", ch.QueueBind(queue, key, exchange, false, d.table("arguments"))
-		}
-	}},
-	"exchange.bind": {[]string{"destination", "source", "routing_key", "arguments"}, func(d definition) declaration {
-		to, _ := d.text("destination")
-		from, _ := d.text("source")
-		key, _ := d.text("routing_key")
-		return func(ch *client.Channel) (string, error) {
-			return "", ch.ExchangeBind(to, key, from, false, d.table("arguments"))
-		}
-	}},
+		q, err := declare(name, d.on("durable"), d.on("auto_delete"), d.on("exclusive"), false, d.table("arguments"))
+		return q.Name, err
+	}
+}
+
+func bindQueue(d definition) declaration {
+	queue, _ := d.text("queue")
+	exchange, _ := d.text("exchange")
+	key, _ := d.text("routing_key")
+	return func(ch *client.Channel) (string, error) {
+		return "", ch.QueueBind(queue, key, exchange, false, d.table("arguments"))
+	}
+}
+
+func bindExchange(d definition) declaration {
+	to, _ := d.text("destination")
+	from, _ := d.text("source")
+	key, _ := d.text("routing_key")
+	return func(ch *client.Channel) (string, error) {
+		return "", ch.ExchangeBind(to, key, from, false, d.table("arguments"))
+	}
 }
 
 // declarations parses a list of objects with one member each: the name of a method, and its arguments. As in AMQP, a
@@ -78,7 +93,8 @@ func declarations(v any) (out []declaration, err error) {
 		for method, v := range one {
 			m, ok := makers[method]
 			if !ok {
-				return nil, fmt.Errorf("there is no declaration '%s'; there are %v", method, slices.Sorted(maps.Keys(makers)))
+				known := slices.Sorted(maps.Keys(makers))
+				return nil, fmt.Errorf("there is no declaration '%s'; there are %v", method, known)
 			}
 			members, ok := v.(map[string]any)
 			if !ok {

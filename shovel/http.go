@@ -63,9 +63,10 @@ func (s *shovel) endpoint(u *url.URL, requests int) *endpoint {
 	if n := s.Definition.number(0, "dest-timeout"); n > 0 {
 		timeout = time.Duration(min(n, math.MaxInt32) * float64(time.Second))
 	}
-	return &endpoint{u, s.Name, http.Client{Transport: t, Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error {
+	noRedirects := func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // do not send messages and the password to another server
-	}}}
+	}
+	return &endpoint{u, s.Name, http.Client{Transport: t, Timeout: timeout, CheckRedirect: noRedirects}}
 }
 
 // safeURL returns the part of u that may be shown. Paths and queries of webhooks often contain a secret.
@@ -266,10 +267,20 @@ func headers(m *link.Message) http.Header {
 		at = text(m.Timestamp)
 	}
 	for _, p := range [][2]string{
-		{"Content-Type", m.ContentType}, {"Content-Encoding", m.ContentEncoding}, {"X-Message-Id", m.MessageId},
-		{"X-Correlation-Id", m.CorrelationId}, {"X-Reply-To", m.ReplyTo}, {"X-Expiration", m.Expiration}, {"X-Type", m.Type},
-		{"X-User-Id", m.UserId}, {"X-App-Id", m.AppId}, {"X-Priority", number(m.Priority)}, {"X-Delivery-Mode", number(m.DeliveryMode)},
-		{"X-Timestamp", at}, {"X-Exchange", m.Exchange}, {"X-Routing-Key", m.Key},
+		{"Content-Type", m.ContentType},
+		{"Content-Encoding", m.ContentEncoding},
+		{"X-Message-Id", m.MessageId},
+		{"X-Correlation-Id", m.CorrelationId},
+		{"X-Reply-To", m.ReplyTo},
+		{"X-Expiration", m.Expiration},
+		{"X-Type", m.Type},
+		{"X-User-Id", m.UserId},
+		{"X-App-Id", m.AppId},
+		{"X-Priority", number(m.Priority)},
+		{"X-Delivery-Mode", number(m.DeliveryMode)},
+		{"X-Timestamp", at},
+		{"X-Exchange", m.Exchange},
+		{"X-Routing-Key", m.Key},
 	} {
 		if p[1] != "" {
 			h.Set(p[0], printable(p[1]))

@@ -231,7 +231,11 @@ func (s *shovel) finish(from *link.Conn) error {
 		return err
 	}
 	s.broker.Event("parameter.cleared", func() amqp.Table {
-		return amqp.Table{{Name: "vhost", Value: s.VHost}, {Name: "component", Value: component}, {Name: "name", Value: s.Name}}
+		return amqp.Table{
+			{Name: "vhost", Value: s.VHost},
+			{Name: "component", Value: component},
+			{Name: "name", Value: s.Name},
+		}
 	})
 	return nil
 }
@@ -285,7 +289,10 @@ func (s *shovel) change(from, to string) func(*client.Delivery, *link.Message) b
 
 // stop returns the entry that describes this shovel in a forwarded message's headers.
 func (s *shovel) stop(from, to string) client.Table {
-	t := client.Table{"shovelled-by": s.Cluster, "shovel-type": "dynamic", "shovel-name": s.Name, "src-uri": from, "dest-uri": to}
+	t := client.Table{
+		"shovelled-by": s.Cluster, "shovel-type": "dynamic", "shovel-name": s.Name,
+		"src-uri": from, "dest-uri": to,
+	}
 	if s.Static {
 		t["shovel-type"] = "static"
 	} else {

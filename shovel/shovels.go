@@ -28,7 +28,8 @@ type Shovels struct {
 // New creates Shovels and starts them.
 func New(opt Options) *Shovels {
 	s := &Shovels{opt: opt}
-	s.crew = link.NewCrew(link.Options{Log: opt.Log.With("category", "shovel"), Jobs: s.jobs, Mine: opt.Mine, Changed: s.tell})
+	log := opt.Log.With("category", "shovel")
+	s.crew = link.NewCrew(link.Options{Log: log, Jobs: s.jobs, Mine: opt.Mine, Changed: s.tell})
 	return s
 }
 

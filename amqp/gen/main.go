@@ -106,7 +106,8 @@ func write(methods []method) []byte {
 	for _, m := range methods {
 		fmt.Fprintf(&b, "ID%s%s MethodID = %d<<16 | %d\n", camel(m.class), camel(m.name), m.classID, m.id)
 	}
-	fmt.Fprint(&b, ")\n\n// newMethod returns an empty method with the number id, or nil.\nfunc newMethod(id MethodID) Method {\nswitch id {\n")
+	fmt.Fprint(&b, ")\n\n// newMethod returns an empty method with the number id, or nil.\n")
+	fmt.Fprint(&b, "func newMethod(id MethodID) Method {\nswitch id {\n")
 	for _, m := range methods {
 		fmt.Fprintf(&b, "case ID%[1]s%[2]s:\nreturn new(%[1]s%[2]s)\n", camel(m.class), camel(m.name))
 	}
@@ -127,7 +128,8 @@ func writeMethod(b *bytes.Buffer, m method) {
 	if m.extension {
 		ext = " An extension of RabbitMQ's."
 	}
-	fmt.Fprintf(b, "// %s is %s.%s, sent by %s.%s\ntype %s struct {\n", name, m.class, m.name, senders[m.sender], ext, name)
+	fmt.Fprintf(b, "// %s is %s.%s, sent by %s.%s\ntype %s struct {\n",
+		name, m.class, m.name, senders[m.sender], ext, name)
 	for _, f := range m.fields {
 		if f.name != "reserved" {
 			fmt.Fprintf(b, "%s %s\n", camel(f.name), goTypes[f.typ])
@@ -185,7 +187,8 @@ func writeAppend(b *bytes.Buffer, name string, m method) {
 	if len(m.fields) == 0 {
 		recv = "*"
 	}
-	fmt.Fprintf(b, "// Append appends the method's number and fields: the payload of its frame.\nfunc (%s%s) Append(b []byte) []byte {\n", recv, name)
+	fmt.Fprint(b, "// Append appends the method's number and fields: the payload of its frame.\n")
+	fmt.Fprintf(b, "func (%s%s) Append(b []byte) []byte {\n", recv, name)
 	fmt.Fprintf(b, "b = appendLong(b, uint32(ID%s))\n", name)
 	for i := 0; i < len(m.fields); i++ {
 		f := m.fields[i]

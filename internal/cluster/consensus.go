@@ -154,9 +154,12 @@ type libraryLog struct {
 }
 
 // unanswered are parts of the libraries' messages about nodes that do not answer.
-var unanswered = []string{"failed to make requestVote RPC", "failed to make requestPreVote RPC", "failed to heartbeat", "failed to appendEntries", "failed to contact",
-	"failed to get previous log", "failed to pipeline", "Failed fallback", "Failed to send", "Push/Pull with", "Failed UDP ping", "failed to install snapshot",
-	"use of closed network connection"}
+var unanswered = []string{
+	"failed to make requestVote RPC", "failed to make requestPreVote RPC", "failed to heartbeat",
+	"failed to appendEntries", "failed to contact", "failed to get previous log", "failed to pipeline",
+	"Failed fallback", "Failed to send", "Push/Pull with", "Failed UDP ping", "failed to install snapshot",
+	"use of closed network connection",
+}
 
 // received is a part of memberlist's messages about invalid packets. Anybody can send such packets, in any number.
 const received = " from="

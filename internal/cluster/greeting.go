@@ -116,7 +116,9 @@ func (g *greeter) secure(ctx context.Context, conn net.Conn, dialed bool) (net.C
 		s = tls.Client(conn, g.tls)
 	}
 	if err := s.HandshakeContext(ctx); err != nil {
-		return nil, nil, fmt.Errorf("no TLS with the node at %s, which must have it too, with certificates of the same authority: %w", conn.RemoteAddr(), cause(err))
+		return nil, nil, fmt.Errorf(
+			"no TLS with the node at %s, which must have it too, with certificates of the same authority: %w",
+			conn.RemoteAddr(), cause(err))
 	}
 	state := s.ConnectionState()
 	session, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
@@ -124,7 +126,9 @@ func (g *greeter) secure(ctx context.Context, conn net.Conn, dialed bool) (net.C
 }
 
 // dial performs the greeting as the dialing end. fits may refuse the other node. After an error conn is closed.
-func (g *greeter) dial(ctx context.Context, conn net.Conn, what purpose, fits func(Identity) error) (_ net.Conn, peer Identity, err error) {
+func (g *greeter) dial(
+	ctx context.Context, conn net.Conn, what purpose, fits func(Identity) error,
+) (_ net.Conn, peer Identity, err error) {
 	defer g.limit(ctx, conn, &err)()
 	c, session, err := g.secure(ctx, conn, true)
 	if err != nil {
@@ -179,7 +183,9 @@ func (g *greeter) dial(ctx context.Context, conn net.Conn, what purpose, fits fu
 }
 
 // accept performs the greeting as the accepting end. admit may refuse the other node. After an error conn is closed.
-func (g *greeter) accept(ctx context.Context, conn net.Conn, admit func(purpose, Identity) error) (_ net.Conn, what purpose, peer Identity, err error) {
+func (g *greeter) accept(
+	ctx context.Context, conn net.Conn, admit func(purpose, Identity) error,
+) (_ net.Conn, what purpose, peer Identity, err error) {
 	defer g.limit(ctx, conn, &err)()
 	c, session, err := g.secure(ctx, conn, false)
 	if err != nil {

@@ -108,7 +108,8 @@ func OpenIdentity(dir string) (Identity, error) {
 		return Identity{}, fmt.Errorf("read the node's identity: %w", err)
 	default:
 		if err := json.Unmarshal(data, &r); err != nil || r.Node == (ID{}) {
-			return Identity{}, fmt.Errorf("%s does not say who this node is: restore it, or remove it to make this a new node", name)
+			return Identity{}, fmt.Errorf(
+				"%s does not say who this node is: restore it, or remove it to make this a new node", name)
 		}
 	}
 	r.Start++

@@ -118,7 +118,7 @@ func (n *Net) Room(to ID, k Kind) <-chan struct{} {
 	return l.roomy(k)
 }
 
-// Call sends a question to a node and waits for the answer. An error returned by the node's handler is a callError.
+// Call sends a question to a node and waits for the answer. An error of the node's handler arrives as its text.
 // After any other error it is unknown whether the node has processed the question. Any number of goroutines may use it
 // at the same time.
 func (n *Net) Call(ctx context.Context, to ID, body []byte) ([]byte, error) {
@@ -253,5 +253,6 @@ func (n *Net) unlist(l *link) {
 	defer n.mu.Unlock()
 	p := n.peers[l.peer.Node]
 	p.link = nil
-	p.closed = slices.ContainsFunc([]error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE}, func(e error) bool { return errors.Is(l.why, e) })
+	hangUps := []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE}
+	p.closed = slices.ContainsFunc(hangUps, func(e error) bool { return errors.Is(l.why, e) })
 }

@@ -88,7 +88,10 @@ func Listen(o Options) (*Net, error) {
 	if o.Waiting == 0 {
 		o.Waiting = defaultWaiting
 	}
-	n := &Net{options: o, self: o.Self, peers: map[ID]*peer{}, refusals: map[string]time.Time{}, consensus: newInlet(), gossip: newInlet(), requests: newInlet()}
+	n := &Net{
+		options: o, self: o.Self, peers: map[ID]*peer{}, refusals: map[string]time.Time{},
+		consensus: newInlet(), gossip: newInlet(), requests: newInlet(),
+	}
 	n.web = n.transport()
 	n.greeter = greeter{key: secret, tls: o.TLS, self: n.Self, version: version, oldest: oldestVersion}
 	if n.listener, n.packets, err = listen(o.Listen); err != nil {
@@ -181,7 +184,8 @@ func (n *Net) answer(conn net.Conn, greeted func()) {
 		if errors.As(err, new(Refused)) && n.news(err.Error()) {
 			level = slog.LevelWarn
 		}
-		n.options.Log.Log(n.ctx, level, "a connection of another node was refused", "address", conn.RemoteAddr().String(), "reason", err)
+		n.options.Log.Log(n.ctx, level, "a connection of another node was refused",
+			"address", conn.RemoteAddr().String(), "reason", err)
 		return
 	}
 	switch what {
@@ -244,7 +248,9 @@ func (n *Net) admit(what purpose, from Identity) error {
 }
 
 // open dials a node and performs the greeting. fits may refuse the node.
-func (n *Net) open(ctx context.Context, address string, what purpose, fits func(Identity) error) (net.Conn, Identity, error) {
+func (n *Net) open(
+	ctx context.Context, address string, what purpose, fits func(Identity) error,
+) (net.Conn, Identity, error) {
 	ctx, stop := context.WithTimeout(ctx, greetingTimeout)
 	defer stop()
 	defer context.AfterFunc(n.ctx, stop)()
@@ -270,7 +276,8 @@ func (n *Net) Ask(ctx context.Context, address string) (Identity, error) {
 // whether they still belong together.
 func (n *Net) SetCluster(dir string, cluster ID, former ...ID) error {
 	self := n.Self()
-	if err := (identityRecord{Node: self.Node, Cluster: cluster, Former: former, Start: self.Start}).save(dir); err != nil {
+	record := identityRecord{Node: self.Node, Cluster: cluster, Former: former, Start: self.Start}
+	if err := record.save(dir); err != nil {
 		return err
 	}
 	n.mu.Lock()

@@ -13,10 +13,12 @@ type Refused string
 func (r Refused) Error() string { return string(r) }
 
 // ErrSecret is the refusal of a node that does not know the join secret.
-var ErrSecret error = Refused("the join secrets of the two nodes differ: give the node that joins the secret of its cluster")
+var ErrSecret error = Refused(
+	"the join secrets of the two nodes differ: give the node that joins the secret of its cluster")
 
 // ErrRecovered is the refusal of a node that was left out when its cluster was recovered.
-var ErrRecovered error = Refused("the cluster was recovered without this node after most of its nodes were lost: this one can only join as a new node")
+var ErrRecovered error = Refused("the cluster was recovered without this node after most of its nodes were lost: " +
+	"this one can only join as a new node")
 
 // ErrSelf means that a node has dialed itself. That happens if all nodes are given the same list of addresses.
 var ErrSelf = errors.New("this address is the node's own")
@@ -27,7 +29,8 @@ func versionsMeet(own, other *hail) error {
 		old, needed = other.version(), own.oldest()
 	}
 	if old < needed {
-		return Refused(fmt.Sprintf("one node is too old for the other: it speaks version %d of the protocol between nodes, and %d is needed; upgrade it first", old, needed))
+		return Refused(fmt.Sprintf("one node is too old for the other: "+
+			"it speaks version %d of the protocol between nodes, and %d is needed; upgrade it first", old, needed))
 	}
 	return nil
 }
@@ -42,7 +45,8 @@ func (i Identity) meets(other Identity) error {
 	case slices.Contains(i.Former, other.Cluster):
 		return ErrRecovered
 	case i.Cluster != other.Cluster && i.Cluster != ID{} && other.Cluster != ID{}:
-		return Refused(fmt.Sprintf("two clusters cannot be merged: one node belongs to %s, the other to %s; reset the one that is to join", i.Cluster, other.Cluster))
+		return Refused(fmt.Sprintf("two clusters cannot be merged: one node belongs to %s, the other to %s; "+
+			"reset the one that is to join", i.Cluster, other.Cluster))
 	}
 	return nil
 }
@@ -57,11 +61,15 @@ func (i Identity) checkSuccessor(other Identity, alive bool) error {
 	case alive || i.Start == other.Start:
 		return copied(i.Node)
 	case other.Start < i.Start:
-		return Refused(fmt.Sprintf("node %s comes back with an old data folder, of start %d, when %d was seen already: it was restored or copied; reset it, so that it joins as a new node", i.Node, other.Start, i.Start))
+		return Refused(fmt.Sprintf(
+			"node %s comes back with an old data folder, of start %d, when %d was seen already: "+
+				"it was restored or copied; reset it, so that it joins as a new node",
+			i.Node, other.Start, i.Start))
 	}
 	return nil
 }
 
 func copied(id ID) error {
-	return Refused(fmt.Sprintf("two processes say that they are node %s: its data folder was copied; reset the copy, so that it becomes a node of its own", id))
+	return Refused(fmt.Sprintf("two processes say that they are node %s: its data folder was copied; "+
+		"reset the copy, so that it becomes a node of its own", id))
 }

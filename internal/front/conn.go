@@ -59,7 +59,10 @@ type Conn struct {
 }
 
 func newConn(f *Front, nc net.Conn, inside bool) *Conn {
-	c := &Conn{front: f, nc: nc, inside: inside, ID: f.accepted.Add(1), Since: time.Now(), Remote: nc.RemoteAddr(), Local: nc.LocalAddr()}
+	c := &Conn{
+		front: f, nc: nc, inside: inside,
+		ID: f.accepted.Add(1), Since: time.Now(), Remote: nc.RemoteAddr(), Local: nc.LocalAddr(),
+	}
 	c.Out.conn = c
 	c.writeFunc = c.write
 	if sc, ok := nc.(syscall.Conn); ok { // a tls.Conn does not implement it

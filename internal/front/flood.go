@@ -68,7 +68,8 @@ func (f *floods) sweep(now int64, log *slog.Logger) {
 		}
 		delete(f.hosts, host)
 		if h.held > 0 {
-			held = append(held, fmt.Sprintf("%d more errors of connections from %s were not logged in the last minute, the last of them: %s",
+			held = append(held, fmt.Sprintf(
+				"%d more errors of connections from %s were not logged in the last minute, the last of them: %s",
 				h.held, host, logging.Clean(h.last)))
 		}
 	}

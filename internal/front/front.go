@@ -65,7 +65,13 @@ type Front struct {
 
 // New creates a Front and starts its sweeper, which runs until Close.
 func New(opt Options) *Front {
-	f := &Front{opt: opt, began: time.Now(), conns: make(map[*Conn]struct{}), stop: make(chan struct{}), gone: make(chan struct{})}
+	f := &Front{
+		opt:   opt,
+		began: time.Now(),
+		conns: make(map[*Conn]struct{}),
+		stop:  make(chan struct{}),
+		gone:  make(chan struct{}),
+	}
 	f.log = opt.Log.With("category", "connection")
 	f.clock.Store(time.Now().UnixNano())
 	f.SetSocketMax(opt.SocketMax)

@@ -84,8 +84,15 @@ func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
 	}
 	defer context.AfterFunc(ctx, func() { nc.Close() })()
 	c.wire = newWire(nc)
-	cfg := client.Config{SASL: u.logins(), Vhost: u.VHost, Heartbeat: u.Heartbeat, FrameSize: frameMax, ChannelMax: u.ChannelMax, Locale: "en_US",
-		Properties: client.Table{"product": "Warren", "connection_name": name}}
+	cfg := client.Config{
+		SASL:       u.logins(),
+		Vhost:      u.VHost,
+		Heartbeat:  u.Heartbeat,
+		FrameSize:  frameMax,
+		ChannelMax: u.ChannelMax,
+		Locale:     "en_US",
+		Properties: client.Table{"product": "Warren", "connection_name": name},
+	}
 	if c.Connection, err = client.Open(c.wire, cfg); err != nil {
 		nc.Close()
 		if ctx.Err() != nil {

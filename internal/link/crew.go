@@ -149,8 +149,15 @@ func (c *Crew) dismiss(l *Link, why error) {
 // start runs j as soon as before, its predecessor, has ended. The caller holds mu.
 func (c *Crew) start(j Job, before *Link) *Link {
 	ctx, end := context.WithCancelCause(context.Background())
-	l := &Link{Job: j, crew: c, end: end, gone: make(chan struct{}), again: make(chan struct{}, 1), poked: make(chan struct{}, 1),
-		state: State{Since: time.Now(), Waiting: -1}}
+	l := &Link{
+		Job:   j,
+		crew:  c,
+		end:   end,
+		gone:  make(chan struct{}),
+		again: make(chan struct{}, 1),
+		poked: make(chan struct{}, 1),
+		state: State{Since: time.Now(), Waiting: -1},
+	}
 	c.tasks.Go(func() { // ends with ctx
 		if before != nil {
 			<-before.gone

@@ -293,7 +293,8 @@ func homeless(r client.Return, ok bool) error {
 	if !ok {
 		return client.ErrClosed
 	}
-	return fmt.Errorf("no queue at the destination takes messages for exchange '%s' with routing key '%s'", r.Exchange, r.RoutingKey)
+	return fmt.Errorf("no queue at the destination takes messages for exchange '%s' with routing key '%s'",
+		r.Exchange, r.RoutingKey)
 }
 
 // dropReturned discards further returned messages. The library would block if nothing received them.
@@ -306,7 +307,20 @@ func (p *Pump) dropReturned() {
 
 // MessageOf returns a Message with the contents of a delivery and no destination.
 func MessageOf(d *client.Delivery) Message {
-	return Message{Publishing: client.Publishing{Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: d.DeliveryMode,
-		Priority: d.Priority, CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, Expiration: d.Expiration, MessageId: d.MessageId,
-		Timestamp: d.Timestamp, Type: d.Type, UserId: d.UserId, AppId: d.AppId, Body: d.Body}}
+	return Message{Publishing: client.Publishing{
+		Headers:         d.Headers,
+		ContentType:     d.ContentType,
+		ContentEncoding: d.ContentEncoding,
+		DeliveryMode:    d.DeliveryMode,
+		Priority:        d.Priority,
+		CorrelationId:   d.CorrelationId,
+		ReplyTo:         d.ReplyTo,
+		Expiration:      d.Expiration,
+		MessageId:       d.MessageId,
+		Timestamp:       d.Timestamp,
+		Type:            d.Type,
+		UserId:          d.UserId,
+		AppId:           d.AppId,
+		Body:            d.Body,
+	}}
 }

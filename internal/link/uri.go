@@ -45,9 +45,20 @@ func ParseURI(s, vhost string) (*URI, error) {
 		return nil, fmt.Errorf("the URI begins with %s, not with amqp or amqps", u.Scheme)
 	}
 	q := u.Query()
-	out := &URI{Host: u.Hostname(), Port: u.Port(), Secure: u.Scheme == "amqps", VHost: vhost, Timeout: connectTimeout, Heartbeat: 10 * time.Second,
-		CAFile: q.Get("cacertfile"), CertFile: q.Get("certfile"), KeyFile: q.Get("keyfile"), Verify: q.Get("verify") != "verify_none",
-		ServerName: q.Get("server_name_indication"), Mechanisms: q["auth_mechanism"]}
+	out := &URI{
+		Host:       u.Hostname(),
+		Port:       u.Port(),
+		Secure:     u.Scheme == "amqps",
+		VHost:      vhost,
+		Timeout:    connectTimeout,
+		Heartbeat:  10 * time.Second,
+		CAFile:     q.Get("cacertfile"),
+		CertFile:   q.Get("certfile"),
+		KeyFile:    q.Get("keyfile"),
+		Verify:     q.Get("verify") != "verify_none",
+		ServerName: q.Get("server_name_indication"),
+		Mechanisms: q["auth_mechanism"],
+	}
 	if out.ServerName == "disable" {
 		out.ServerName, out.AnyName = "", true
 	}

@@ -55,7 +55,9 @@ func Queues(ctx context.Context, e Endpoint, n int, durable bool, measure func()
 		return err
 	}
 	err = measure()
-	gone := callAll[*amqp.QueueDeleteOk](c, 1, n, func(i int) amqp.Method { return &amqp.QueueDelete{Queue: idleName(i)} })
+	gone := callAll[*amqp.QueueDeleteOk](c, 1, n, func(i int) amqp.Method {
+		return &amqp.QueueDelete{Queue: idleName(i)}
+	})
 	if err == nil {
 		err = gone
 	}

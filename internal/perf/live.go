@@ -69,7 +69,12 @@ func (r *run) tick(ctx context.Context) {
 		now := time.Now()
 		p, d := r.published.Load(), r.delivered.Load()
 		seconds := now.Sub(last).Seconds()
-		t := &Tick{At: now.Sub(begin), Published: float64(p-published) / seconds, Delivered: float64(d-delivered) / seconds, Done: r.done(now.Sub(begin))}
+		t := &Tick{
+			At:        now.Sub(begin),
+			Published: float64(p-published) / seconds,
+			Delivered: float64(d-delivered) / seconds,
+			Done:      r.done(now.Sub(begin)),
+		}
 		for _, k := range r.consumers {
 			k.board.addTo(&t.Latency)
 		}

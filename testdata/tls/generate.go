@@ -1,8 +1,8 @@
 //go:build ignore
 
 // Command generate writes the certificates that Warren's tests use into its own directory: an authority, a server's
-// certificate for localhost, and a client's. They are committed, and last until 2100; a file that exists is kept, unless
-// -force is given. Nothing but tests may trust them: their keys are public.
+// certificate for localhost, and a client's. They are committed, and last until 2100; a file that exists is kept,
+// unless -force is given. Nothing but tests may trust them: their keys are public.
 package main
 
 import (

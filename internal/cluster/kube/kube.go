@@ -114,7 +114,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	if status != 0 {
 		w.WriteHeader(status)
-		json.NewEncoder(w).Encode(map[string]any{"kind": "Status", "code": status, "message": "no " + Service + " for you"})
+		message := "no " + Service + " for you"
+		json.NewEncoder(w).Encode(map[string]any{"kind": "Status", "code": status, "message": message})
 		return
 	}
 	subset := map[string]any{"ports": []any{map[string]any{"port": 4369, "protocol": "TCP"}}}
@@ -124,7 +125,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 			list = "addresses"
 		}
 		all, _ := subset[list].([]any)
-		subset[list] = append(all, map[string]any{"ip": p.ip, "targetRef": map[string]any{"kind": "Pod", "name": p.name}})
+		target := map[string]any{"kind": "Pod", "name": p.name}
+		subset[list] = append(all, map[string]any{"ip": p.ip, "targetRef": target})
 	}
 	endpoints := map[string]any{"kind": "Endpoints", "apiVersion": "v1"}
 	if len(s.pods) > 0 {

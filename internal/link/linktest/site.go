@@ -52,7 +52,9 @@ func StartCluster(t testing.TB, name string, nodes int) []*Site {
 	apis, errs := make([]string, nodes), make([]error, nodes)
 	var starting sync.WaitGroup // in parallel, because no node is ready before most of them run
 	for i := range sites {
-		w := newWarren(t, name, append(slices.Clip(settings), "warren.cluster_listen", addrs[i], "warren.node_name", fmt.Sprintf("node%d@localhost", i+1)))
+		node := fmt.Sprintf("node%d@localhost", i+1)
+		own := append(slices.Clip(settings), "warren.cluster_listen", addrs[i], "warren.node_name", node)
+		w := newWarren(t, name, own)
 		sites[i] = &Site{T: t, VHost: "/", warren: w}
 		t.Cleanup(w.stop)
 		starting.Go(func() { apis[i], errs[i] = w.start() })
@@ -111,7 +113,8 @@ const (
 // test if there is none.
 func RabbitMQ(t testing.TB) *Site {
 	t.Helper()
-	s := &Site{T: t, Addr: os.Getenv(rabbitAddr), VHost: fmt.Sprint(strings.ReplaceAll(t.Name(), "/", "-"), time.Now().UnixNano())}
+	vhost := fmt.Sprint(strings.ReplaceAll(t.Name(), "/", "-"), time.Now().UnixNano())
+	s := &Site{T: t, Addr: os.Getenv(rabbitAddr), VHost: vhost}
 	api := os.Getenv(rabbitAPI)
 	if s.Addr == "" || api == "" {
 		b := conformance.StartRabbitMQ(t)
@@ -119,10 +122,13 @@ func RabbitMQ(t testing.TB) *Site {
 	}
 	s.URI = "amqp://guest:guest@" + s.Addr
 	s.connect("http://guest:guest@" + strings.TrimPrefix(api, "http://"))
-	s.Eventually("the management API answers", func() bool { return s.API.Get(t.Context(), "/overview", new(map[string]any)) == nil })
+	s.Eventually("the management API answers", func() bool {
+		return s.API.Get(t.Context(), "/overview", new(map[string]any)) == nil
+	})
 	s.Must(s.API.Put(t.Context(), Path("vhosts", s.VHost), map[string]any{}))
 	t.Cleanup(func() { s.API.Delete(context.Background(), Path("vhosts", s.VHost)) })
-	s.Must(s.API.Put(t.Context(), Path("permissions", s.VHost, "guest"), map[string]any{"configure": ".*", "write": ".*", "read": ".*"}))
+	all := map[string]any{"configure": ".*", "write": ".*", "read": ".*"}
+	s.Must(s.API.Put(t.Context(), Path("permissions", s.VHost, "guest"), all))
 	return s
 }
 
@@ -167,7 +173,8 @@ func (s *Site) Check(component string, value any) (faults string) {
 		Step, Reason string
 		OK           bool
 	}
-	s.Must(s.API.Post(s.T.Context(), Path("warren", "check", component, s.VHost), map[string]any{"value": value}, &steps))
+	path := Path("warren", "check", component, s.VHost)
+	s.Must(s.API.Post(s.T.Context(), path, map[string]any{"value": value}, &steps))
 	if len(steps) == 0 {
 		s.T.Fatal("nothing was tried")
 	}
@@ -204,7 +211,8 @@ func (s *Site) Put(exchange, key string, first, n int) {
 	s.Must(ch.Confirm(false))
 	var all []*amqp.DeferredConfirmation
 	for i := range n {
-		c, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: fmt.Append(nil, first+i)})
+		m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: fmt.Append(nil, first+i)}
+		c, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, m)
 		s.Must(err)
 		all = append(all, c)
 	}

@@ -71,8 +71,11 @@ func newWarren(t testing.TB, name string, more []string) *warren {
 	if testing.Verbose() {
 		level = "info"
 	}
-	all := append([]string{"warren.data_dir", t.TempDir(), "cluster_name", name, "warren.node_name", name + "@localhost", "management.tcp.ip", "127.0.0.1",
-		"management.tcp.port", "0", "prometheus.tcp.port", "none", "warren.health.port", "none", "log.console.level", level}, more...)
+	all := append([]string{
+		"warren.data_dir", t.TempDir(), "cluster_name", name, "warren.node_name", name + "@localhost",
+		"management.tcp.ip", "127.0.0.1", "management.tcp.port", "0",
+		"prometheus.tcp.port", "none", "warren.health.port", "none", "log.console.level", level,
+	}, more...)
 	for i := 0; i < len(all); i += 2 {
 		w.settings = append(w.settings, config.Assignment{Where: "test", Key: all[i], Value: all[i+1]})
 	}
@@ -81,7 +84,8 @@ func newWarren(t testing.TB, name string, more []string) *warren {
 
 // start starts the process and returns the address of its management API.
 func (w *warren) start() (api string, err error) {
-	settings, err := json.Marshal(append(w.settings, config.Assignment{Where: "test", Key: "listeners.tcp.test", Value: w.addr}))
+	listener := config.Assignment{Where: "test", Key: "listeners.tcp.test", Value: w.addr}
+	settings, err := json.Marshal(append(w.settings, listener))
 	if err != nil {
 		return "", err
 	}

@@ -90,7 +90,9 @@ func newWarren(ctx context.Context, dir string, port int, program string) (*brok
 		cmd := exec.Command(program, "--data", filepath.Join(dir, "data"), "--listen", b.addr)
 		cmd.Env = append(os.Environ(), "WARREN_HEALTH__PORT=none")
 		if b.http {
-			cmd.Env = append(cmd.Env, fmt.Sprintf("WARREN_MANAGEMENT__TCP__PORT=%d", port+4), fmt.Sprintf("WARREN_PROMETHEUS__TCP__PORT=%d", port+5))
+			cmd.Env = append(cmd.Env,
+				fmt.Sprintf("WARREN_MANAGEMENT__TCP__PORT=%d", port+4),
+				fmt.Sprintf("WARREN_PROMETHEUS__TCP__PORT=%d", port+5))
 		} else {
 			cmd.Env = append(cmd.Env, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_PROMETHEUS__TCP__PORT=none")
 		}
@@ -125,8 +127,9 @@ func newRabbitMQ(dir string, port int) (*broker, error) {
 		if !b.http {
 			return "[].\n", "log.file.level = warning\n", nil
 		}
-		return "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_shovel].\n", fmt.Sprintf("log.file.level = warning\nmanagement.tcp.port = %d\n"+
-			"management.tcp.ip = 127.0.0.1\nprometheus.tcp.port = %d\nprometheus.tcp.ip = 127.0.0.1\n", port+5, port+6), nil
+		settings = fmt.Sprintf("log.file.level = warning\nmanagement.tcp.port = %d\n"+
+			"management.tcp.ip = 127.0.0.1\nprometheus.tcp.port = %d\nprometheus.tcp.ip = 127.0.0.1\n", port+5, port+6)
+		return "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_shovel].\n", settings, nil
 	})
 	b.serves(port + 5)
 	b.cluster = rabbitCluster(b, dir+"-cluster", port+19)

@@ -17,8 +17,11 @@ type benchCase struct {
 	http  bool // requires management API and metrics, for which RabbitMQ needs plugins
 	// cluster is set if the case requires three nodes, with all queues mirrored on all of them.
 	cluster bool
-	run     func(ctx context.Context, b *broker, opt options) ([]figure, error)
+	run     runFunc
 }
+
+// A runFunc runs a case on one broker, and returns a figure for each row.
+type runFunc func(ctx context.Context, b *broker, opt options) ([]figure, error)
 
 // A row is a line in the printed table.
 type row struct {
@@ -61,15 +64,17 @@ var cases = []benchCase{
 		rows: []row{{unit: cpuPerMillion, goal: goal{share: 11}}},
 		run:  load(perf.Config{Producers: 1, Consumers: 1, BodySize: 1024, Lag: lag}),
 	}, {
-		name: "fanout-10", about: "100 B, automatic acks, 1 producer, a fanout exchange, 10 queues with a consumer each",
-		rows: []row{{unit: cpuPerMillion, goal: goal{share: 34}}},
+		name:  "fanout-10",
+		about: "100 B, automatic acks, 1 producer, a fanout exchange, 10 queues with a consumer each",
+		rows:  []row{{unit: cpuPerMillion, goal: goal{share: 34}}},
 		run: load(perf.Config{Producers: 1, Queues: 10, Consumers: 10, Exchange: "fanout", BodySize: 100,
 			Lag: 2 * lag}),
 	}, {
 		name: "topic-1000",
-		about: fmt.Sprintf("100 B, automatic acks, 1 producer, a topic exchange with %d wildcard bindings of %d queues; "+
-			"%d routing keys in turn, each of which matches one binding; 2 consumers", topicBindings, topicQueues,
-			topicBindings*keysPerBinding),
+		about: fmt.Sprintf("100 B, automatic acks, 1 producer, "+
+			"a topic exchange with %d wildcard bindings of %d queues; "+
+			"%d routing keys in turn, each of which matches one binding; 2 consumers",
+			topicBindings, topicQueues, topicBindings*keysPerBinding),
 		rows: []row{{unit: cpuPerMillion, goal: goal{share: 45}}},
 		run: load(perf.Config{Producers: 1, Queues: topicQueues, Consumers: 2, Exchange: "topic", BodySize: 100,
 			Lag: lag, Bindings: bindings(), Keys: keys()}),
@@ -125,8 +130,9 @@ var cases = []benchCase{
 		}, fresh: true,
 		run: declares,
 	}, {
-		name: "idle-connections", about: "connections with a channel each that do nothing: what each adds to resident memory",
-		rows: []row{{unit: "KiB each", goal: goal{limit: 20}}}, fresh: true,
+		name:  "idle-connections",
+		about: "connections with a channel each that do nothing: what each adds to resident memory",
+		rows:  []row{{unit: "KiB each", goal: goal{limit: 20}}}, fresh: true,
 		run: idleConnections,
 	}, {
 		name: "idle-queues", about: "empty transient queues: what each adds to resident memory",
@@ -137,7 +143,9 @@ var cases = []benchCase{
 		rows: []row{{unit: "KiB each", goal: goal{limit: 2}}}, fresh: true,
 		run: idleQueues(true),
 	}, {
-		name: "watch", about: "a scrape of the metrics, one of each queue's, and a page of 100 queues from the management API, with idle queues and connections",
+		name: "watch",
+		about: "a scrape of the metrics, one of each queue's, and a page of 100 queues from the management API, " +
+			"with idle queues and connections",
 		rows: []row{
 			{name: "metrics", unit: "CPU ms each", goal: goal{limit: 100}},
 			{name: "metrics of each queue", unit: "CPU ms each", goal: goal{limit: 100}},
@@ -145,27 +153,35 @@ var cases = []benchCase{
 		}, fresh: true, http: true,
 		run: watch,
 	}, {
-		name: "shovel", about: "the broker's own shovel moves persistent messages of 1 KiB to another of its queues, with prefetch 1,000, by ways with these round trips",
+		name: "shovel",
+		about: "the broker's own shovel moves persistent messages of 1 KiB to another of its queues, " +
+			"with prefetch 1,000, by ways with these round trips",
 		rows: shovelRows(), fresh: true, http: true,
 		run: shovels,
 	}, {
-		name:    "cluster-persistent",
-		about:   "three nodes, queues mirrored on all: 1 KiB, persistent, at most 256 unconfirmed, manual acks of 64, 4 producers, 4 queues, 4 consumers",
+		name: "cluster-persistent",
+		about: "three nodes, queues mirrored on all: 1 KiB, persistent, at most 256 unconfirmed, " +
+			"manual acks of 64, 4 producers, 4 queues, 4 consumers",
 		rows:    []row{{unit: cpuPerMillion, goal: goal{share: 19}}},
 		cluster: true,
-		run: mirrored(load(perf.Config{Queue: perf.Kept, UseThere: true, Producers: 4, Queues: mirroredUsed, Consumers: 4, BodySize: durableBody, Persistent: true,
-			Window: 256, AckEvery: 64, Prefetch: 256})),
+		run: mirrored(load(perf.Config{
+			Queue: perf.Kept, UseThere: true, Producers: 4, Queues: mirroredUsed, Consumers: 4,
+			BodySize: durableBody, Persistent: true, Window: 256, AckEvery: 64, Prefetch: 256,
+		})),
 	}, {
-		name:    "cluster-confirm",
-		about:   "three nodes, queues mirrored on all: 100 B, persistent, 1,000 messages a second, from write to confirm",
+		name: "cluster-confirm",
+		about: "three nodes, queues mirrored on all: 100 B, persistent, 1,000 messages a second, " +
+			"from write to confirm",
 		rows:    []row{{name: "p50", unit: "µs"}, {name: "p99", unit: "µs", goal: goal{share: 1}}},
 		cluster: true,
-		run: mirrored(latency(perf.Config{Queue: perf.Kept, UseThere: true, Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000,
-			Persistent: true, Window: 1024, AckEvery: 1, Prefetch: 256},
-			func(res *perf.Result) *perf.Histogram { return &res.ConfirmLatency })),
+		run: mirrored(latency(perf.Config{
+			Queue: perf.Kept, UseThere: true, Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000,
+			Persistent: true, Window: 1024, AckEvery: 1, Prefetch: 256,
+		}, func(res *perf.Result) *perf.Histogram { return &res.ConfirmLatency })),
 	}, {
-		name:  "cluster-queues",
-		about: "three nodes, many queues mirrored on all: declared on one node, which is killed, and starts again; then nobody does anything",
+		name: "cluster-queues",
+		about: "three nodes, many queues mirrored on all: " +
+			"declared on one node, which is killed, and starts again; then nobody does anything",
 		rows: []row{
 			{name: "declare", unit: "ms each", goal: goal{limit: 1}},
 			{name: "failover", unit: "s", goal: goal{limit: 5}},
@@ -178,7 +194,7 @@ var cases = []benchCase{
 }
 
 // load returns the function of a case that runs cfg. Addresses, processes and durations are set for each run.
-func load(cfg perf.Config) func(context.Context, *broker, options) ([]figure, error) {
+func load(cfg perf.Config) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		res, err := measure(ctx, b, opt, cfg)
 		if err != nil {
@@ -208,7 +224,7 @@ func measure(ctx context.Context, b *broker, opt options, cfg perf.Config) (perf
 }
 
 // latency returns the function of a case that runs cfg and reports one of its histograms.
-func latency(cfg perf.Config, of func(*perf.Result) *perf.Histogram) func(context.Context, *broker, options) ([]figure, error) {
+func latency(cfg perf.Config, of func(*perf.Result) *perf.Histogram) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		res, err := measure(ctx, b, opt, cfg)
 		if err != nil {
@@ -231,7 +247,8 @@ func churn(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		return nil, err
 	}
 	return []figure{{
-		value: res.BrokerCPU.Seconds() * 1e3 / float64(max(res.Pairs, 1)), rate: float64(res.Pairs) / res.Window.Seconds(),
+		value: res.BrokerCPU.Seconds() * 1e3 / float64(max(res.Pairs, 1)),
+		rate:  float64(res.Pairs) / res.Window.Seconds(),
 		other: res.OtherCPU.Seconds() / res.Window.Seconds(),
 	}}, nil
 }
@@ -273,7 +290,7 @@ func idleConnections(ctx context.Context, b *broker, opt options) ([]figure, err
 	})
 }
 
-func idleQueues(durable bool) func(context.Context, *broker, options) ([]figure, error) {
+func idleQueues(durable bool) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		return grown(ctx, b, opt.queues, func(n int, measure func() error) error {
 			return perf.Queues(ctx, b.endpoint(), n, durable, measure)

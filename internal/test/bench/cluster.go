@@ -60,8 +60,11 @@ func warrenCluster(of *broker, dir, program string, port int) *broker {
 		b := &broker{name: of.name, title: of.title, dir: dir, addr: at(i)}
 		conf := filepath.Join(dir, "warren.conf")
 		b.prepare = func() error {
-			settings := clusterSettings(dir, between) + fmt.Sprintf("warren.cluster_secret = of the bench alone\nwarren.cluster_listen = %s\n"+
-				"warren.node_name = bench%d@localhost\nwarren.health.port = none\nmanagement.tcp.port = none\nprometheus.tcp.port = none\n", between(i), i+1)
+			settings := clusterSettings(dir, between) + fmt.Sprintf(
+				"warren.cluster_secret = of the bench alone\nwarren.cluster_listen = %s\n"+
+					"warren.node_name = bench%d@localhost\n"+
+					"warren.health.port = none\nmanagement.tcp.port = none\nprometheus.tcp.port = none\n",
+				between(i), i+1)
 			return errors.Join(writeMirrored(dir), os.WriteFile(conf, []byte(settings), 0o600))
 		}
 		b.command = func() *exec.Cmd {
@@ -104,7 +107,7 @@ const (
 
 // mirrored returns the function of a case that uses the first queues of perf.KeepQueues. They are declared on all nodes
 // in turn.
-func mirrored(run func(context.Context, *broker, options) ([]figure, error)) func(context.Context, *broker, options) ([]figure, error) {
+func mirrored(run runFunc) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		if err := perf.KeepQueues(ctx, b.endpoint(), mirroredUsed); err != nil {
 			return nil, err

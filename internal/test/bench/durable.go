@@ -25,7 +25,7 @@ var persistentRows = []row{
 
 // persistent returns the function of a case with n producers, queues and consumers, with confirms and acknowledgements
 // for all messages.
-func persistent(n int) func(context.Context, *broker, options) ([]figure, error) {
+func persistent(n int) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		res, err := measure(ctx, b, opt, perf.Config{
 			Producers: n, Queues: n, Consumers: n, BodySize: durableBody, Durable: true, Persistent: true,

@@ -50,7 +50,10 @@ func shovel(ctx context.Context, b *broker, opt options, roundTrip time.Duration
 		to = r.addr
 	}
 	name := fmt.Sprint("shovel", roundTrip.Milliseconds())
-	cfg := perf.Config{Queue: name, BodySize: durableBody, Durable: true, Persistent: true, Keep: true, Messages: n, Producers: 1, Window: 1024}
+	cfg := perf.Config{
+		Queue: name, BodySize: durableBody, Durable: true, Persistent: true, Keep: true,
+		Messages: n, Producers: 1, Window: 1024,
+	}
 	if _, err := measure(ctx, b, opt, cfg); err != nil {
 		return figure{}, fmt.Errorf("fill: %w", err)
 	}
@@ -63,8 +66,14 @@ func shovel(ctx context.Context, b *broker, opt options, roundTrip time.Duration
 		switch {
 		case begun == 0:
 			begun = 1
-			return false, define(ctx, url, map[string]any{"src-uri": "amqp://", "src-queue": name + "-0", "src-prefetch-count": shovelPrefetch,
-				"src-delete-after": "queue-length", "dest-uri": "amqp://guest:guest@" + to, "dest-queue": cfg.Queue + "-0"})
+			return false, define(ctx, url, map[string]any{
+				"src-uri":            "amqp://",
+				"src-queue":          name + "-0",
+				"src-prefetch-count": shovelPrefetch,
+				"src-delete-after":   "queue-length",
+				"dest-uri":           "amqp://guest:guest@" + to,
+				"dest-queue":         cfg.Queue + "-0",
+			})
 		case first == 0 && came >= n/10:
 			first, from = came, time.Now()
 			before, err = perf.CPU(b.pids())

@@ -59,7 +59,8 @@ func (t *table) markdown(chosen []benchCase) string {
 	}
 	fmt.Fprintf(&s, "%d CPUs, %s, %s.\n\n", runtime.NumCPU(), runtime.Version(), time.Now().Format(time.DateOnly))
 	lines := [][]string{{
-		"case", "unit", "Warren", "RabbitMQ", "ratio", "goal", "met", "Warren /s", "RabbitMQ /s", "generator", "other CPUs",
+		"case", "unit", "Warren", "RabbitMQ", "ratio", "goal", "met",
+		"Warren /s", "RabbitMQ /s", "generator", "other CPUs",
 	}}
 	for _, c := range chosen {
 		for i, r := range c.rows {
@@ -68,7 +69,8 @@ func (t *table) markdown(chosen []benchCase) string {
 			lines = append(lines, []string{
 				strings.TrimSpace(c.name + " " + r.name), r.unit, number(w.value, hasW), number(q.value, hasQ),
 				ratio(w.value, q.value, hasW && hasQ), r.goal.String(), r.goal.met(w.value, q.value, hasW, hasQ),
-				rate(w.rate), rate(q.rate), pairOf(w.client, q.client, hasW, hasQ), pairOf(w.other, q.other, hasW, hasQ),
+				rate(w.rate), rate(q.rate),
+				pairOf(w.client, q.client, hasW, hasQ), pairOf(w.other, q.other, hasW, hasQ),
 			})
 		}
 	}

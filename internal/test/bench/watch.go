@@ -21,7 +21,12 @@ func watch(ctx context.Context, b *broker, opt options) (out []figure, err error
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		for _, url := range []string{b.metrics + "/metrics", b.metrics + "/metrics/per-object", b.api + "/api/queues?page=1&page_size=100"} {
+		urls := []string{
+			b.metrics + "/metrics",
+			b.metrics + "/metrics/per-object",
+			b.api + "/api/queues?page=1&page_size=100",
+		}
+		for _, url := range urls {
 			f, err := requests(ctx, b, url, opt.time)
 			if err != nil {
 				return err

@@ -93,7 +93,9 @@ func startRabbitMQ(dir string) (*Broker, error) {
 		return nil, err
 	}
 	config := filepath.Join(dir, "rabbitmq.conf")
-	if err := os.WriteFile(config, []byte("collect_statistics_interval = 1000\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = "+port(3)+"\n"), 0o600); err != nil {
+	settings := "collect_statistics_interval = 1000\n" +
+		"management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port(3) + "\n"
+	if err := os.WriteFile(config, []byte(settings), 0o600); err != nil {
 		return nil, err
 	}
 	path := filepath.Join(home, "bin") + string(os.PathListSeparator) + os.Getenv("PATH")
@@ -101,7 +103,8 @@ func startRabbitMQ(dir string) (*Broker, error) {
 	cmd := exec.Command(filepath.Join(home, "lib", "rabbitmq", "sbin", "rabbitmq-server"))
 	cmd.Env = append(epmd,
 		"HOME="+dir, "RABBITMQ_NODENAME=conformance@localhost", "RABBITMQ_NODE_IP_ADDRESS=127.0.0.1",
-		"RABBITMQ_NODE_PORT="+port(0), "RABBITMQ_DIST_PORT="+port(1), "RABBITMQ_MNESIA_BASE="+filepath.Join(dir, "mnesia"),
+		"RABBITMQ_NODE_PORT="+port(0), "RABBITMQ_DIST_PORT="+port(1),
+		"RABBITMQ_MNESIA_BASE="+filepath.Join(dir, "mnesia"),
 		"RABBITMQ_LOG_BASE="+filepath.Join(dir, "log"), "RABBITMQ_ENABLED_PLUGINS_FILE="+enabled,
 		"RABBITMQ_CONF_ENV_FILE="+filepath.Join(dir, "none"), "RABBITMQ_CONFIG_FILE="+config)
 	b, err := start(cmd, addrs[0], func() {
@@ -132,8 +135,9 @@ func findRabbitMQ() (string, error) {
 }
 
 // plugins are RabbitMQ's plugins for functions that Warren has too, in the format of the plugins file.
-const plugins = `[rabbitmq_consistent_hash_exchange, rabbitmq_random_exchange, rabbitmq_recent_history_exchange, rabbitmq_sharding,
-	rabbitmq_management, rabbitmq_event_exchange, rabbitmq_federation_management, rabbitmq_shovel_management].
+const plugins = `[rabbitmq_consistent_hash_exchange, rabbitmq_random_exchange, rabbitmq_recent_history_exchange,
+	rabbitmq_sharding, rabbitmq_management, rabbitmq_event_exchange,
+	rabbitmq_federation_management, rabbitmq_shovel_management].
 `
 
 // start runs cmd, and waits until addr accepts connections.

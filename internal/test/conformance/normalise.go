@@ -81,8 +81,10 @@ func normaliseDeaths(p *amqp.Properties) {
 }
 
 // volatile are the fields of events that differ between runs.
-var volatile = []string{"timestamp_in_ms", "connected_at", "pid", "owner_pid", "connection", "channel", "node", "host", "peer_host",
-	"port", "peer_port"}
+var volatile = []string{
+	"timestamp_in_ms", "connected_at", "pid", "owner_pid", "connection", "channel",
+	"node", "host", "peer_host", "port", "peer_port",
+}
 
 var connectionName = regexp.MustCompile(`^[0-9.]+:\d+ -> [0-9.]+:\d+`)
 

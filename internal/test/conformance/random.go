@@ -25,7 +25,10 @@ func Random(seed uint64) *Scenario {
 		begin = append(begin, g.queue(g.name(q)), g.bind())
 	}
 	if user := g.name("u"); g.with["access"] {
-		begin = append(begin, "do http PUT /api/users/"+user+` password=secret tags=""`, g.permissions(), "do c open user="+user+" password=secret")
+		begin = append(begin,
+			"do http PUT /api/users/"+user+` password=secret tags=""`,
+			g.permissions(),
+			"do c open user="+user+" password=secret")
 	}
 	g.add(begin...)
 	for range 6 + g.IntN(12) {
@@ -58,7 +61,8 @@ type generator struct {
 }
 
 func (g *generator) add(commands ...string) {
-	g.lines = append(g.lines, fmt.Sprintf("%s\na.9 look %s %s %s", strings.Join(commands, "\n"), g.name("q0"), g.name("q1"), g.name("q2")))
+	look := fmt.Sprintf("a.9 look %s %s %s", g.name("q0"), g.name("q1"), g.name("q2"))
+	g.lines = append(g.lines, strings.Join(commands, "\n")+"\n"+look)
 }
 
 // steps are the possible operations, each with its frequency and the feature that it requires. The function returns a
@@ -72,7 +76,8 @@ var steps = []struct {
 	{8, "", func(g *generator) string { return "a.1 basic.get queue=" + g.anyQueue() + g.maybe(" no-ack") }},
 	{8, "", func(g *generator) string {
 		return fmt.Sprintf("%s basic.%s delivery-tag=%d", g.pick("a.1", "b.1", "b.2"),
-			g.pick("ack", "ack multiple", "reject", "reject requeue", "nack", "nack multiple", "nack requeue"), 1+g.IntN(4))
+			g.pick("ack", "ack multiple", "reject", "reject requeue", "nack", "nack multiple", "nack requeue"),
+			1+g.IntN(4))
 	}},
 	{2, "", func(g *generator) string { return g.queue(g.anyQueue()) }},
 	{1, "", func(g *generator) string { return g.exchange(g.anyExchange()) }},
@@ -87,8 +92,8 @@ var steps = []struct {
 	}},
 	{6, "consume", func(g *generator) string {
 		g.tags = append(g.tags, fmt.Sprintf("c%d", len(g.lines)))
-		return g.pick("b.1", "b.2") + " basic.consume queue=" + g.anyQueue() + " consumer-tag=" + g.tags[len(g.tags)-1] +
-			g.maybe(" no-ack")
+		return g.pick("b.1", "b.2") + " basic.consume queue=" + g.anyQueue() +
+			" consumer-tag=" + g.tags[len(g.tags)-1] + g.maybe(" no-ack")
 	}},
 	{2, "consume", func(g *generator) string {
 		return g.pick("b.1", "b.2") + " basic.cancel consumer-tag=" + g.pick(append(g.tags, "none")...)
@@ -193,7 +198,8 @@ func (g *generator) publish() string {
 	if g.IntN(3) == 0 {
 		props = " headers={h=" + g.value() + " i=" + g.value() + "}" + props
 	}
-	return fmt.Sprintf("a.1 publish%s%s props={%s} body=m%d", to, g.maybe(" mandatory"), strings.TrimSpace(props), len(g.lines))
+	return fmt.Sprintf("a.1 publish%s%s props={%s} body=m%d",
+		to, g.maybe(" mandatory"), strings.TrimSpace(props), len(g.lines))
 }
 
 // shrink returns a smaller scenario for which differs still returns true. It tries to remove each command, and then

@@ -9,7 +9,8 @@ import (
 // may not define dead-letter exchanges.
 var policyKeys = []func(*generator) string{
 	func(g *generator) string {
-		return g.pick(fmt.Sprintf("max-length=%d", g.IntN(4)), "overflow="+g.pick("drop-head", "reject-publish", "reject-publish-dlx"))
+		return g.pick(fmt.Sprintf("max-length=%d", g.IntN(4)),
+			"overflow="+g.pick("drop-head", "reject-publish", "reject-publish-dlx"))
 	},
 	func(g *generator) string { return fmt.Sprintf("message-ttl=%d", 3_600_000+g.IntN(2)) },
 	func(g *generator) string { return fmt.Sprintf("expires=%d", 3_600_000+g.IntN(2)) },
@@ -23,7 +24,8 @@ func (g *generator) policy() string {
 	if g.IntN(4) == 0 {
 		return "http DELETE " + path
 	}
-	pattern, to, keys := g.pick("^q0-%d$", "^q0-%d$", "^q[01]-%d$", "-%d$"), g.pick("queues", "queues", "all"), []string{}
+	pattern, to := g.pick("^q0-%d$", "^q0-%d$", "^q[01]-%d$", "-%d$"), g.pick("queues", "queues", "all")
+	var keys []string
 	for _, key := range policyKeys {
 		if g.IntN(2) == 0 {
 			keys = append(keys, key(g))
@@ -31,7 +33,8 @@ func (g *generator) policy() string {
 	}
 	switch {
 	case kind == "policies" && g.IntN(4) == 0:
-		pattern, to, keys = g.pick("^x0-%d$", "-%d$"), g.pick("exchanges", "all"), []string{"alternate-exchange=" + g.anyExchange()}
+		pattern, to = g.pick("^x0-%d$", "-%d$"), g.pick("exchanges", "all")
+		keys = []string{"alternate-exchange=" + g.anyExchange()}
 	case kind == "policies" && pattern == "^q0-%d$" && g.IntN(2) == 0: // as in queue
 		keys = append(keys, `dead-letter-exchange=""`, "dead-letter-routing-key="+g.name("q2"))
 	case len(keys) == 0:
@@ -50,7 +53,8 @@ func (g *generator) topics() string {
 // permissions changes the permissions of connection c.
 func (g *generator) permissions() string {
 	some := func() string { return g.pick(".*", ".*", "^q", "^x", "^[qx]0", "^[qx]1|default", `""`) }
-	return fmt.Sprintf("http PUT /api/permissions/%%2F/%s configure=%s write=%s read=%s", g.name("u"), some(), some(), some())
+	return fmt.Sprintf("http PUT /api/permissions/%%2F/%s configure=%s write=%s read=%s",
+		g.name("u"), some(), some(), some())
 }
 
 // limited returns an operation of connection a, executed by c.
@@ -92,22 +96,31 @@ func (g *generator) request() string {
 		if g.IntN(2) == 0 {
 			exchange, key = "/api/exchanges/%2F/amq.default", g.anyQueue()
 		}
-		properties := g.maybe("delivery_mode=2") + g.maybe(fmt.Sprintf(" priority=%d", g.IntN(5))) + g.maybe(" headers={h="+g.pick("1", `"1"`, "true", "a")+"}")
-		return fmt.Sprintf("http POST %s/publish routing_key=%s properties={%s} payload=m%d%s", exchange, key, strings.TrimSpace(properties), len(g.lines),
-			wrong(" payload_encoding=string", ""))
+		properties := g.maybe("delivery_mode=2") + g.maybe(fmt.Sprintf(" priority=%d", g.IntN(5))) +
+			g.maybe(" headers={h="+g.pick("1", `"1"`, "true", "a")+"}")
+		return fmt.Sprintf("http POST %s/publish routing_key=%s properties={%s} payload=m%d%s",
+			exchange, key, strings.TrimSpace(properties), len(g.lines), wrong(" payload_encoding=string", ""))
 	case 3, 4, 5:
-		return fmt.Sprintf("http POST %s/get count=%d%s%s", queue, 1+g.IntN(3),
-			wrong(" ackmode="+g.pick("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false"), ""),
-			wrong(" encoding="+g.pick("auto", "base64"), ""))
+		count := 1 + g.IntN(3)
+		mode := g.pick("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
+		return fmt.Sprintf("http POST %s/get count=%d%s%s",
+			queue, count, wrong(" ackmode="+mode, ""), wrong(" encoding="+g.pick("auto", "base64"), ""))
 	case 6:
-		return "http PUT " + queue + g.maybe(" durable") + wrong(fmt.Sprintf(" arguments={x-max-length=%d}", g.IntN(3)), " arguments={x-max-length=a}")
+		return "http PUT " + queue + g.maybe(" durable") +
+			wrong(fmt.Sprintf(" arguments={x-max-length=%d}", g.IntN(3)), " arguments={x-max-length=a}")
 	case 7:
-		return "http PUT " + exchange + wrong(" type="+g.pick("direct", "fanout", "topic", "headers"), "") + g.maybe(" durable")
+		return "http PUT " + exchange +
+			wrong(" type="+g.pick("direct", "fanout", "topic", "headers"), "") + g.maybe(" durable")
 	case 8:
 		return "http POST " + binding + " routing_key=" + g.key() + g.pick("", " arguments={h=1}")
 	case 9:
-		return "http " + g.pick("GET "+binding, "GET "+exchange+"/bindings/source", "GET "+exchange+"/bindings/destination", "DELETE "+binding+"/"+g.key(),
-			"GET "+exchange+"?columns=name,type,durable,auto_delete,arguments,policy")
+		return "http " + g.pick(
+			"GET "+binding,
+			"GET "+exchange+"/bindings/source",
+			"GET "+exchange+"/bindings/destination",
+			"DELETE "+binding+"/"+g.key(),
+			"GET "+exchange+"?columns=name,type,durable,auto_delete,arguments,policy",
+		)
 	case 10:
 		if g.with["delete"] {
 			return "http DELETE " + g.pick(queue, exchange) + g.pick("", "?if-unused=true")

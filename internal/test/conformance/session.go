@@ -227,9 +227,14 @@ type handshake struct {
 // open opens a connection. It prints only the last event: connection.open-ok, or the reason for a failure.
 func (p *play) open(cmd *Command, args []string) error {
 	h := handshake{User: "guest", Password: "guest", Vhost: "/", Mechanism: "PLAIN", Locale: "en_US",
-		Capabilities: amqp.Table{{Name: "consumer_cancel_notify", Value: true}, {Name: "authentication_failure_close", Value: true},
-			{Name: "basic.nack", Value: true}, {Name: "publisher_confirms", Value: true},
-			{Name: "connection.blocked", Value: true}, {Name: "exchange_exchange_bindings", Value: true}}}
+		Capabilities: amqp.Table{
+			{Name: "consumer_cancel_notify", Value: true},
+			{Name: "authentication_failure_close", Value: true},
+			{Name: "basic.nack", Value: true},
+			{Name: "publisher_confirms", Value: true},
+			{Name: "connection.blocked", Value: true},
+			{Name: "exchange_exchange_bindings", Value: true},
+		}}
 	set, err := setFields(&h, args)
 	if err != nil {
 		return err
@@ -247,7 +252,9 @@ func (p *play) open(cmd *Command, args []string) error {
 		return nil
 	}
 	client := append(h.ClientProperties, amqp.Field{Name: "capabilities", Value: h.Capabilities})
-	c.send(0, &amqp.ConnectionStartOk{ClientProperties: client, Mechanism: h.Mechanism, Response: h.Response, Locale: h.Locale})
+	c.send(0, &amqp.ConnectionStartOk{
+		ClientProperties: client, Mechanism: h.Mechanism, Response: h.Response, Locale: h.Locale,
+	})
 	if !p.step(c, amqp.IDConnectionTune) {
 		return nil
 	}

@@ -135,7 +135,8 @@ func (h *Host) Own() error {
 		if err := errors.Join(os.MkdirAll(upper, 0o755), os.Mkdir(work, 0o755)); err != nil {
 			return err
 		}
-		if err := unix.Mount("overlay", "/etc", "overlay", 0, "lowerdir=/etc,upperdir="+upper+",workdir="+work); err != nil {
+		options := "lowerdir=/etc,upperdir=" + upper + ",workdir=" + work
+		if err := unix.Mount("overlay", "/etc", "overlay", 0, options); err != nil {
 			return fmt.Errorf("mount an overlay on /etc: %w", err)
 		}
 		return nil

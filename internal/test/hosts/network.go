@@ -52,7 +52,8 @@ func (n *Network) Add(name, ip string) (*Host, error) {
 	h.IP, h.port = ip, fmt.Sprint("port", len(n.Hosts))
 	return h, errors.Join(
 		n.hub.script(ipTool,
-			fmt.Sprintf("link add name %s type veth peer name eth0 netns /proc/%d/fd/%d", h.port, os.Getpid(), h.net.Fd()),
+			fmt.Sprintf("link add name %s type veth peer name eth0 netns /proc/%d/fd/%d",
+				h.port, os.Getpid(), h.net.Fd()),
 			fmt.Sprintf("link set %s up master hub", h.port)),
 		h.script(ipTool, "link set lo up", "link set eth0 up", fmt.Sprintf("address add %s/8 dev eth0", ip)))
 }

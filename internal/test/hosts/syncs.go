@@ -22,7 +22,10 @@ type Syncs struct {
 // this machine lacks.
 func (h *Host) Syncs() (*Syncs, error) {
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}} // number of the system call
-	for _, call := range []uint32{unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_MSYNC, unix.SYS_SYNCFS, unix.SYS_SYNC_FILE_RANGE} {
+	calls := []uint32{
+		unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_MSYNC, unix.SYS_SYNCFS, unix.SYS_SYNC_FILE_RANGE,
+	}
+	for _, call := range calls {
 		filter = append(filter,
 			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: call, Jf: 1},
 			unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_USER_NOTIF})
@@ -32,7 +35,8 @@ func (h *Host) Syncs() (*Syncs, error) {
 	s := &Syncs{}
 	err := h.Do(func() error { // the filter belongs to the host's thread, and is inherited by its children
 		const flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV
-		fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program)))
+		fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags,
+			uintptr(unsafe.Pointer(&program)))
 		if errno != 0 {
 			return fmt.Errorf("watch system calls: %w", errno)
 		}
@@ -56,7 +60,8 @@ func (s *Syncs) serve() {
 	defer unix.Close(s.fd)
 	for {
 		ready := []unix.PollFd{{Fd: int32(s.fd), Events: unix.POLLIN}}
-		if _, err := unix.Poll(ready, -1); err != nil && !errors.Is(err, unix.EINTR) || ready[0].Revents&unix.POLLHUP != 0 {
+		_, err := unix.Poll(ready, -1)
+		if err != nil && !errors.Is(err, unix.EINTR) || ready[0].Revents&unix.POLLHUP != 0 {
 			return
 		}
 		if ready[0].Revents&unix.POLLIN == 0 {
@@ -68,7 +73,9 @@ func (s *Syncs) serve() {
 			pid, flags uint32
 			data       [8]uint64
 		}
-		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&call))); errno != 0 {
+		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), unix.SECCOMP_IOCTL_NOTIF_RECV,
+			uintptr(unsafe.Pointer(&call)))
+		if errno != 0 {
 			continue // the calling process has ended
 		}
 		time.Sleep(time.Duration(s.delay.Load()))

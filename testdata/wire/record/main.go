@@ -1,5 +1,6 @@
-// Command record stands between an AMQP client and a broker and writes down what both say, frame by frame, in the format
-// that README.md of the folder above describes. It is run by hand when a client's session is to be recorded anew:
+// Command record stands between an AMQP client and a broker and writes down what both say, frame by frame, in the
+// format that README.md of the folder above describes. It is run by hand when a client's session is to be recorded
+// anew:
 //
 //	go run ./testdata/wire/record -listen 127.0.0.1:5673 -broker 127.0.0.1:5672 -out session.wire -- client arguments...
 //
