@@ -18,9 +18,12 @@ import (
 const (
 	module = "github.com/warrenmq/warren/"
 
-	leaves = "amqp queue/note internal/store internal/config internal/stats internal/stats/process internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace internal/config/rabbitmq"
-	parts  = "exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging"
-	edges  = "internal/server internal/metrics internal/metrics/health internal/mgmt federation shovel"
+	leaves = "amqp queue/note internal/store internal/config internal/stats internal/stats/process " +
+		"internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions " +
+		"internal/link internal/trace internal/config/rabbitmq"
+	parts = "exchange queue mirror internal/cluster " +
+		"internal/auth internal/definitions/policy internal/logging"
+	edges = "internal/server internal/metrics internal/metrics/health internal/mgmt federation shovel"
 )
 
 // drawn is the picture of who imports whom: each package with what it may import of Warren. Arrows point down, to any
@@ -28,14 +31,17 @@ const (
 // else.
 var drawn = map[string]string{
 	"cmd/warren": "internal/node internal/config internal/logging internal/config/rabbitmq",
-	"cmd/mqctl":  "amqp internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config/secret internal/config/rabbitmq",
+	"cmd/mqctl": "amqp internal/definitions internal/perf internal/migrate internal/mgmt/client " +
+		"internal/config/secret internal/config/rabbitmq",
 
-	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges,
+	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica " +
+		"internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges,
 
 	"internal/server":         leaves + " " + parts + " internal/broker internal/front",
 	"internal/metrics/health": "",
 	"internal/metrics":        leaves + " " + parts + " internal/broker",
-	"internal/mgmt":           leaves + " " + parts + " internal/broker internal/mgmt/view internal/mgmt/graph internal/mgmt/ui",
+	"internal/mgmt": leaves + " " + parts +
+		" internal/broker internal/mgmt/view internal/mgmt/graph internal/mgmt/ui",
 
 	"federation": leaves + " " + parts + " internal/broker",
 	"shovel":     leaves + " " + parts + " internal/broker",
@@ -93,9 +99,10 @@ var drawn = map[string]string{
 	"internal/cluster/kube":     "",
 	"internal/test/hosts":       "",
 	"cmd/warren/image":          "",
-	"internal/link/linktest":    "internal/config internal/test/conformance internal/test/freeport internal/test/leak internal/logging internal/mgmt/client internal/node",
-	"internal/test/crash":       "amqp",
-	"internal/test/torture":     "",
+	"internal/link/linktest": "internal/config internal/test/conformance internal/test/freeport internal/test/leak " +
+		"internal/logging internal/mgmt/client internal/node",
+	"internal/test/crash":   "amqp",
+	"internal/test/torture": "",
 }
 
 // Every import of one of Warren's packages by another is a line of the picture.

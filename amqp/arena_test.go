@@ -68,8 +68,8 @@ func TestArena(t *testing.T) {
 				t.Errorf("%d bytes are held for %d", budget.Used(), need)
 			}
 			for i, m := range kept {
-				if string(m.RoutingKey()) != "key" || !bytes.Equal(m.AppendBody(nil), body) || m.Expiration != 7 || m.Priority != 3 ||
-					len(m.HiddenKeys()) != 1 {
+				if string(m.RoutingKey()) != "key" || !bytes.Equal(m.AppendBody(nil), body) ||
+					m.Expiration != 7 || m.Priority != 3 || len(m.HiddenKeys()) != 1 {
 					t.Errorf("message %d is damaged", i)
 				}
 				m.Release(1)

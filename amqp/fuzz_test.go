@@ -63,7 +63,8 @@ func FuzzFrameReader(f *testing.F) {
 			rest := in
 			for i := 0; len(rest) > 0 && o.fault == ""; i++ {
 				rest = arrive(t, &r, rest, piece(i))
-				if came := len(in) - len(rest); len(r.Buffer().Bytes()) > max(bufferSizes[len(bufferSizes)-1], 2*came)+minSpace {
+				came := len(in) - len(rest)
+				if len(r.Buffer().Bytes()) > max(bufferSizes[len(bufferSizes)-1], 2*came)+minSpace {
 					t.Fatalf("a buffer of %d bytes after %d", len(r.Buffer().Bytes()), came)
 				}
 				for {
@@ -92,7 +93,8 @@ func FuzzFrameReader(f *testing.F) {
 			return 1 + int(cuts[i%len(cuts)])
 		})
 		if whole.frames != pieces.frames || whole.fault != pieces.fault || !bytes.Equal(whole.again, pieces.again) {
-			t.Fatalf("whole: %d frames, %q; in pieces: %d frames, %q", whole.frames, whole.fault, pieces.frames, pieces.fault)
+			t.Fatalf("whole: %d frames, %q; in pieces: %d frames, %q",
+				whole.frames, whole.fault, pieces.frames, pieces.fault)
 		}
 		if !bytes.HasPrefix(in, whole.again) {
 			t.Fatalf("frames written again\n got %x\nfrom %x", whole.again, in)
@@ -167,7 +169,8 @@ func FuzzTable(f *testing.F) {
 			v, valueOK := RawTable(in).Value(field.Name)
 			first, _ := table.Lookup(field.Name)
 			if !ok || !valueOK || TypeName(v) != TypeName(first) || (kind == 'V') != (v == nil) {
-				t.Fatalf("%q is %c, %v, %#v, %v in the raw table, %#v in the parsed one", field.Name, kind, ok, v, valueOK, first)
+				t.Fatalf("%q is %c, %v, %#v, %v in the raw table, %#v in the parsed one",
+					field.Name, kind, ok, v, valueOK, first)
 			}
 		}
 		if err != nil {
@@ -237,8 +240,9 @@ func FuzzPublish(f *testing.F) {
 			return
 		}
 		want := m.(*BasicPublish)
-		if string(p.Exchange) != want.Exchange || string(p.RoutingKey) != want.RoutingKey || p.Mandatory != want.Mandatory ||
-			p.Immediate != want.Immediate || !bytes.Equal(p.Address, AppendAddress(nil, want.Exchange, want.RoutingKey)) {
+		if string(p.Exchange) != want.Exchange || string(p.RoutingKey) != want.RoutingKey ||
+			p.Mandatory != want.Mandatory || p.Immediate != want.Immediate ||
+			!bytes.Equal(p.Address, AppendAddress(nil, want.Exchange, want.RoutingKey)) {
 			t.Fatalf("ParsePublish: %+v, ParseMethod: %+v", p, want)
 		}
 	})

@@ -65,7 +65,8 @@ func references(m *Message) string {
 func same(t *testing.T, what string, m *Message, address, header, body []byte) {
 	t.Helper()
 	if !bytes.Equal(m.Address, address) || !bytes.Equal(m.Header, header) || m.Size != len(body) {
-		t.Errorf("%s: address %q, header %x, size %d; want %q, %x, %d", what, m.Address, m.Header, m.Size, address, header, len(body))
+		t.Errorf("%s: address %q, header %x, size %d; want %q, %x, %d",
+			what, m.Address, m.Header, m.Size, address, header, len(body))
 	}
 	if got := m.AppendBody([]byte("before")); !bytes.Equal(got, append([]byte("before"), body...)) {
 		t.Errorf("%s: the body differs", what)
@@ -76,7 +77,8 @@ func same(t *testing.T, what string, m *Message, address, header, body []byte) {
 	}
 	var facts Message
 	facts.SetFacts(f)
-	if m.Flags != facts.Flags || m.Expiration != facts.Expiration || m.Persistent != facts.Persistent || m.Priority != facts.Priority {
+	if m.Flags != facts.Flags || m.Expiration != facts.Expiration ||
+		m.Persistent != facts.Persistent || m.Priority != facts.Priority {
 		t.Errorf("%s: %+v does not say what its header says: %+v", what, m, f)
 	}
 }
@@ -248,7 +250,8 @@ func TestMessageDerive(t *testing.T) {
 				t.Errorf("%s: the new properties are not there: %+v", what, c)
 			}
 			if held := references(m) != before; held != shared {
-				t.Errorf("%s: the source went from %s to %s references, want shared %v", what, before, references(m), shared)
+				t.Errorf("%s: the source went from %s to %s references, want shared %v",
+					what, before, references(m), shared)
 			}
 			clear(address)
 			clear(header)
@@ -256,7 +259,8 @@ func TestMessageDerive(t *testing.T) {
 				overwrite(m)
 			}
 			m.Release(1)
-			same(t, what+", on its own", c, AppendAddress(nil, "dlx", "other"), AppendHeader(nil, &p, uint64(len(body))), body)
+			address, header = AppendAddress(nil, "dlx", "other"), AppendHeader(nil, &p, uint64(len(body)))
+			same(t, what+", on its own", c, address, header, body)
 			// A copy of a copy, such as a dead letter may be, outlives both.
 			d, err := c.Derive(c.Address, c.Header)
 			if err != nil {
@@ -264,7 +268,7 @@ func TestMessageDerive(t *testing.T) {
 			}
 			c.Retain(2)
 			c.Release(3)
-			same(t, what+", twice", d, AppendAddress(nil, "dlx", "other"), AppendHeader(nil, &p, uint64(len(body))), body)
+			same(t, what+", twice", d, address, header, body)
 			d.Release(1)
 		}
 	}
@@ -331,8 +335,10 @@ func TestEachBodyFrame(t *testing.T) {
 					got = append(got, p...)
 					n += len(p)
 				}
-				if n != size || size == 0 || frameMax > 0 && (size > frameMax-FrameOverhead || last != frameMax-FrameOverhead) {
-					t.Errorf("%s: frame %d has %d bytes and says %d; the one before had %d", what, frames, n, size, last)
+				if n != size || size == 0 ||
+					frameMax > 0 && (size > frameMax-FrameOverhead || last != frameMax-FrameOverhead) {
+					t.Errorf("%s: frame %d has %d bytes and says %d; the one before had %d",
+						what, frames, n, size, last)
 				}
 				frames, last = frames+1, size
 			})
@@ -368,7 +374,8 @@ func checkContent(t *testing.T, what string, m *Message, frameMax int, body []by
 	r.Close()
 	var got []byte
 	for _, f := range frames[1:] {
-		if f.Type != FrameBody || f.Channel != 7 || f.Payload == "" || frameMax > 0 && len(f.Payload)+FrameOverhead > frameMax {
+		if f.Type != FrameBody || f.Channel != 7 || f.Payload == "" ||
+			frameMax > 0 && len(f.Payload)+FrameOverhead > frameMax {
 			t.Errorf("%s: a frame of type %d, channel %d, %d bytes", what, f.Type, f.Channel, len(f.Payload))
 		}
 		got = append(got, f.Payload...)
@@ -391,12 +398,14 @@ func TestAppendFrames(t *testing.T) {
 			}{
 				{AppendAck(nil, 300, 1<<60, on), &BasicAck{1 << 60, on}},
 				{AppendNack(nil, 300, 1<<60, on), &BasicNack{1 << 60, on, false}},
-				{AppendDeliver(nil, NewDeliverHead(300, text), 1<<60, on, address), &BasicDeliver{short, 1 << 60, on, short, "key"}},
+				{AppendDeliver(nil, NewDeliverHead(300, text), 1<<60, on, address),
+					&BasicDeliver{short, 1 << 60, on, short, "key"}},
 				{AppendGetOK(nil, 300, 1<<60, on, address, 1<<31), &BasicGetOk{1 << 60, on, short, "key", 1 << 31}},
 				{AppendReturn(nil, 300, NoRoute, text, address), &BasicReturn{312, short, short, "key"}},
 			} {
 				if want := AppendMethod(nil, 300, tt.want); !bytes.Equal(tt.got, want) {
-					t.Errorf("%s with a string of %d bytes:\n got %.60x\nwant %.60x", tt.want.ID(), len(text), tt.got, want)
+					t.Errorf("%s with a string of %d bytes:\n got %.60x\nwant %.60x",
+						tt.want.ID(), len(text), tt.got, want)
 				}
 			}
 		}

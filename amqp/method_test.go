@@ -86,7 +86,8 @@ func TestMethodUnknown(t *testing.T) {
 		m, err := ParseMethod([]byte(tt.payload))
 		e, _ := err.(*Error)
 		switch {
-		case tt.code == 0 && err != nil, tt.code != 0 && (m != nil || e == nil || e.Code != tt.code || e.Method != tt.id):
+		case tt.code == 0 && err != nil,
+			tt.code != 0 && (m != nil || e == nil || e.Code != tt.code || e.Method != tt.id):
 			t.Errorf("ParseMethod(%x) = %v, %#v, want %v", tt.payload, m, err, tt.code)
 		}
 	}

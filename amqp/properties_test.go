@@ -12,9 +12,9 @@ import (
 // everyProperty has a value for each property.
 var everyProperty = Properties{
 	Flags:       0xfffc,
-	ContentType: "text/plain", ContentEncoding: "gzip", Headers: everyType, DeliveryMode: 2, Priority: 9, CorrelationID: "corr",
-	ReplyTo: "reply", Expiration: "60000", MessageID: "id", Timestamp: 1700000000, Type: "kind", UserID: "guest", AppID: "app",
-	ClusterID: "cluster",
+	ContentType: "text/plain", ContentEncoding: "gzip", Headers: everyType, DeliveryMode: 2, Priority: 9,
+	CorrelationID: "corr", ReplyTo: "reply", Expiration: "60000", MessageID: "id", Timestamp: 1700000000,
+	Type: "kind", UserID: "guest", AppID: "app", ClusterID: "cluster",
 }
 
 // withFlags returns p with only the properties selected by flags.
@@ -32,7 +32,8 @@ func withFlags(p Properties, flags uint16) Properties {
 // compareFacts fails the test unless f has the values that p has for the same header.
 func compareFacts(t *testing.T, f Facts, p Properties) {
 	t.Helper()
-	if f.Flags != p.Flags || (f.Mode == 2) != (p.DeliveryMode == 2) || f.Priority != p.Priority || f.Timestamp != uint64(p.Timestamp) {
+	if f.Flags != p.Flags || (f.Mode == 2) != (p.DeliveryMode == 2) ||
+		f.Priority != p.Priority || f.Timestamp != uint64(p.Timestamp) {
 		t.Errorf("facts %+v of properties %+v", f, p)
 	}
 	for _, tt := range []struct {
@@ -88,8 +89,8 @@ func randomProperties(rnd *rand.Rand) Properties {
 	}
 	p := Properties{
 		ContentType: str(), ContentEncoding: str(), DeliveryMode: uint8(rnd.IntN(4)), Priority: uint8(rnd.Uint32()),
-		CorrelationID: str(), ReplyTo: str(), Expiration: str(), MessageID: str(), Timestamp: Timestamp(rnd.Uint64()), Type: str(),
-		UserID: str(), AppID: str(), ClusterID: str(),
+		CorrelationID: str(), ReplyTo: str(), Expiration: str(), MessageID: str(),
+		Timestamp: Timestamp(rnd.Uint64()), Type: str(), UserID: str(), AppID: str(), ClusterID: str(),
 	}
 	for range rnd.IntN(5) {
 		p.Headers = append(p.Headers, everyType[rnd.IntN(len(everyType))])
@@ -172,7 +173,8 @@ func TestParseExpiration(t *testing.T) {
 		ok   bool
 	}{
 		{"0", 0, true}, {"60000", 60000, true}, {"007", 7, true}, {strconv.Itoa(MaxExpiration), MaxExpiration, true},
-		{strconv.Itoa(MaxExpiration + 1), 0, false}, {"", 0, false}, {"-1", 0, false}, {"1.5", 0, false}, {"1s", 0, false},
+		{strconv.Itoa(MaxExpiration + 1), 0, false},
+		{"", 0, false}, {"-1", 0, false}, {"1.5", 0, false}, {"1s", 0, false},
 		{" 1", 0, false}, {strings.Repeat("9", 255), 0, false},
 	} {
 		if got, ok := parseExpiration([]byte(tt.in)); ok != tt.ok || ok && got != tt.want {

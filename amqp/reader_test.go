@@ -50,8 +50,8 @@ func equalFrames(t *testing.T, what string, got, want []kept) {
 	}
 	for i := range got {
 		if got[i] != want[i] {
-			t.Fatalf("%s: frame %d is type %d, channel %d, %d bytes %.40q; want type %d, channel %d, %d bytes %.40q", what, i,
-				got[i].Type, got[i].Channel, len(got[i].Payload), got[i].Payload,
+			t.Fatalf("%s: frame %d is type %d, channel %d, %d bytes %.40q; want type %d, channel %d, %d bytes %.40q",
+				what, i, got[i].Type, got[i].Channel, len(got[i].Payload), got[i].Payload,
 				want[i].Type, want[i].Channel, len(want[i].Payload), want[i].Payload)
 		}
 	}
@@ -261,7 +261,8 @@ func TestReaderAnnouncement(t *testing.T) {
 // TestReaderMoves counts how often the received part of a large frame is copied: as often as its buffer doubles,
 // regardless of the size of the reads and of where the frame ends.
 func TestReaderMoves(t *testing.T) {
-	for _, size := range []int{3000, 4096 - FrameOverhead, 200 << 10, 256<<10 - FrameOverhead, 256<<10 - 100, 4<<20 + 1} {
+	sizes := []int{3000, 4096 - FrameOverhead, 200 << 10, 256<<10 - FrameOverhead, 256<<10 - 100, 4<<20 + 1}
+	for _, size := range sizes {
 		payload := pattern(size, 9)
 		stream := AppendFrame(nil, FrameBody, 1, payload)
 		var r Reader

@@ -11,10 +11,13 @@ import (
 
 // everyType has a value of each type letter, in an order that is neither sorted nor that of a map.
 var everyType = Table{
-	{"z", true}, {"bool", false}, {"int8", int8(-5)}, {"uint8", uint8(200)}, {"int16", int16(-300)}, {"uint16", uint16(60000)},
+	{"z", true}, {"bool", false},
+	{"int8", int8(-5)}, {"uint8", uint8(200)}, {"int16", int16(-300)}, {"uint16", uint16(60000)},
 	{"int32", int32(-70000)}, {"uint32", uint32(1 << 31)}, {"int64", int64(math.MinInt64)}, {"float32", float32(0.25)},
-	{"float64", -1.5}, {"decimal", Decimal{2, -314}}, {"string", "grün"}, {"bytes", []byte{0, 255}}, {"time", Timestamp(1700000000)},
-	{"array", Array{int32(1), "two", Array{nil}, Table{{"x", Array{}}}}}, {"table", Table{{"deep", Table{{"er", "y"}}}}},
+	{"float64", -1.5}, {"decimal", Decimal{2, -314}},
+	{"string", "grün"}, {"bytes", []byte{0, 255}}, {"time", Timestamp(1700000000)},
+	{"array", Array{int32(1), "two", Array{nil}, Table{{"x", Array{}}}}},
+	{"table", Table{{"deep", Table{{"er", "y"}}}}},
 	{"void", nil}, {"", "an empty name"}, {"empty", Table{}}, {"no bytes", []byte{}}, {"a", ""}, {"z", "a second z"},
 }
 
@@ -82,7 +85,10 @@ func TestOneLong(t *testing.T) {
 	table := func(l string) string {
 		array := l + eight + "S\x00\x00\x00\x01L" + l + eight
 		inner := "\x01L" + l + eight
-		return "\x01L" + l + eight + "\x01aA\x00\x00\x00" + string(rune(len(array))) + array + "\x01tF\x00\x00\x00" + string(rune(len(inner))) + inner + "\x01z" + l + eight
+		return "\x01L" + l + eight +
+			"\x01aA\x00\x00\x00" + string(rune(len(array))) + array +
+			"\x01tF\x00\x00\x00" + string(rune(len(inner))) + inner +
+			"\x01z" + l + eight
 	}
 	got := []byte(table("L"))
 	RawTable(got).OneLong()

@@ -149,7 +149,8 @@ func rewriteFast(t *testing.T, s said, f Frame, m Method) []byte {
 	switch m := m.(type) {
 	case *BasicPublish:
 		p, ok := ParsePublish(f.Payload)
-		if !ok || string(p.Exchange) != m.Exchange || string(p.RoutingKey) != m.RoutingKey || p.Mandatory != m.Mandatory {
+		if !ok || string(p.Exchange) != m.Exchange || string(p.RoutingKey) != m.RoutingKey ||
+			p.Mandatory != m.Mandatory {
 			t.Errorf("%s: ParsePublish: %+v, %v, want %+v", s.at, p, ok, m)
 		}
 	case *BasicAck:
@@ -190,18 +191,20 @@ func TestRecordedMeaning(t *testing.T) {
 	table := Table{{"x", Table{{"y", "deep"}}}}
 	want := map[string]map[string]any{
 		"pika": {
-			"bool": true, "int": int32(42), "negative": int32(-7), "big": int64(1 << 40), "string": "grün", "bytes": []byte{0, 255},
-			"none": nil, "decimal": Decimal{2, 314}, "time": Timestamp(1700000000), "table": table, "empty": Table{},
-			"empty-list": Array{},
+			"bool": true, "int": int32(42), "negative": int32(-7), "big": int64(1 << 40),
+			"string": "grün", "bytes": []byte{0, 255}, "none": nil, "decimal": Decimal{2, 314},
+			"time": Timestamp(1700000000), "table": table, "empty": Table{}, "empty-list": Array{},
 		},
 		"amqp091-go": {
-			"bool": true, "byte": uint8(200), "int8": int8(-5), "int16": int16(-300), "int32": int32(70000), "int64": int64(1 << 40),
-			"float32": float32(0.25), "float64": 1.5, "string": "grün", "bytes": []byte{0, 255}, "none": nil,
-			"decimal": Decimal{2, 314}, "time": Timestamp(1700000000), "table": table, "empty": Table{},
+			"bool": true, "byte": uint8(200), "int8": int8(-5), "int16": int16(-300), "int32": int32(70000),
+			"int64": int64(1 << 40), "float32": float32(0.25), "float64": 1.5, "string": "grün",
+			"bytes": []byte{0, 255}, "none": nil, "decimal": Decimal{2, 314}, "time": Timestamp(1700000000),
+			"table": table, "empty": Table{},
 		},
 		"amqplib": {
-			"colour": "red", "bool": false, "byte": int8(5), "short": int16(-300), "int": int32(70000), "long": int64(1 << 40),
-			"double": 1.5, "nothing": nil, "table": table, "buffer": []byte{0, 255}, "empty": Table{}, "float": float32(0.25),
+			"colour": "red", "bool": false, "byte": int8(5), "short": int16(-300), "int": int32(70000),
+			"long": int64(1 << 40), "double": 1.5, "nothing": nil, "table": table,
+			"buffer": []byte{0, 255}, "empty": Table{}, "float": float32(0.25),
 			"decimal": Decimal{2, 314}, "when": Timestamp(1700000000),
 		},
 	}
@@ -227,8 +230,9 @@ func TestRecordedMeaning(t *testing.T) {
 		}
 		p := properties
 		if p.ContentType != "text/plain" || p.ContentEncoding != "utf-8" || p.DeliveryMode != 2 || p.Priority != 3 ||
-			p.CorrelationID != "corr-1" || p.ReplyTo != "reply-here" || p.Expiration != "60000" || p.MessageID != "msg-1" ||
-			p.Timestamp != 1700000000 || p.Type != "kind" || p.UserID != "guest" || p.AppID != "wire" {
+			p.CorrelationID != "corr-1" || p.ReplyTo != "reply-here" || p.Expiration != "60000" ||
+			p.MessageID != "msg-1" || p.Timestamp != 1700000000 || p.Type != "kind" ||
+			p.UserID != "guest" || p.AppID != "wire" {
 			t.Errorf("%s: properties %+v", name, p)
 		}
 	}

@@ -91,7 +91,8 @@ func publisher(exchange, key string, setup func(*amqp.Channel) error) func(*clie
 			for range 10 {
 				next++
 				body := fmt.Sprint(c.Name, "-", next)
-				confirm, err := ch.PublishWithDeferredConfirmWithContext(c.ctx, exchange, key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)})
+				m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)}
+				confirm, err := ch.PublishWithDeferredConfirmWithContext(c.ctx, exchange, key, false, false, m)
 				if err != nil {
 					return err
 				}

@@ -22,7 +22,8 @@ import (
 	"time"
 )
 
-var only = flag.String("fault", "", "do all faults whose deployment and name match this regular expression, not just a few")
+var only = flag.String("fault", "",
+	"do all faults whose deployment and name match this regular expression, not just a few")
 
 // A deployment is a folder with its configuration.
 type deployment struct {
@@ -51,7 +52,8 @@ func TestDeployments(t *testing.T) {
 	for i, d := range deployments {
 		var faults []fault
 		for _, f := range d.faults {
-			if *only == "" && f.short && !d.long || *only != "" && regexp.MustCompile(*only).MatchString(d.name+": "+f.name) {
+			if *only == "" && f.short && !d.long ||
+				*only != "" && regexp.MustCompile(*only).MatchString(d.name+": "+f.name) {
 				faults = append(faults, f)
 			}
 		}
@@ -76,7 +78,8 @@ func TestDeployments(t *testing.T) {
 		})
 	}
 	if *only != "" {
-		fmt.Print("\n| | | publishers wait | consumers wait | then all is everywhere after |\n|---|---|---|---|---|\n", strings.Join(rows, ""))
+		fmt.Print("\n| | | publishers wait | consumers wait | then all is everywhere after |\n|---|---|---|---|---|\n",
+			strings.Join(rows, ""))
 	}
 }
 

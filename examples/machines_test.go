@@ -219,7 +219,8 @@ func (m *machine) signal(name string, s os.Signal) { m.programs[name].process.Si
 
 // api sends a request to the machine's management API.
 func (m *machine) api(path string, v any) error {
-	web := http.Client{Transport: &http.Transport{DialContext: m.Dial, DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	transport := &http.Transport{DialContext: m.Dial, DisableKeepAlives: true}
+	web := http.Client{Transport: transport, Timeout: 10 * time.Second}
 	answer, err := web.Get("http://" + login + "@127.0.0.1:15672/api/" + path)
 	if err != nil {
 		return err

@@ -11,8 +11,14 @@ import (
 )
 
 var (
-	disks  = deployment{name: "mirror, 3 disk nodes", folder: "mirror", begin: func(l *lab) { beginMirror(l) }, whole: mirrored, faults: mirrorFaults, long: true}
-	memory = deployment{name: "mirror, 2 RAM nodes and 1 disk node", folder: "mirror", begin: func(l *lab) { beginMirror(l, "mq2", "mq3") }, whole: mirrored, faults: mirrorFaults}
+	disks = deployment{
+		name: "mirror, 3 disk nodes", folder: "mirror",
+		begin: func(l *lab) { beginMirror(l) }, whole: mirrored, faults: mirrorFaults, long: true,
+	}
+	memory = deployment{
+		name: "mirror, 2 RAM nodes and 1 disk node", folder: "mirror",
+		begin: func(l *lab) { beginMirror(l, "mq2", "mq3") }, whole: mirrored, faults: mirrorFaults,
+	}
 )
 
 const virtual = "10.0.0.10"

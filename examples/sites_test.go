@@ -35,7 +35,8 @@ var sites = deployment{name: "multi-active", folder: "multi-active",
 		names := []string{"berlin", "paris", "rome"}
 		l.federate(names...)
 		for i, name := range names {
-			l.join("reader-"+name, fmt.Sprintf("10.%d.0.101", i+1), l.machines[name].IP, false, consumer("reader", func(ch *amqp.Channel) error {
+			ip := fmt.Sprintf("10.%d.0.101", i+1)
+			l.join("reader-"+name, ip, l.machines[name].IP, false, consumer("reader", func(ch *amqp.Channel) error {
 				if _, err := ch.QueueDeclare("reader", true, false, false, false, nil); err != nil {
 					return err
 				}
@@ -44,7 +45,8 @@ var sites = deployment{name: "multi-active", folder: "multi-active",
 		}
 		l.until("news from all sites is wanted at all", func() error { return l.wanted(names...) })
 		for i, name := range names {
-			l.join("writer-"+name, fmt.Sprintf("10.%d.0.102", i+1), l.machines[name].IP, true, publisher("news", "today", func(*amqp.Channel) error { return nil }))
+			writer := publisher("news", "today", func(*amqp.Channel) error { return nil })
+			l.join("writer-"+name, fmt.Sprintf("10.%d.0.102", i+1), l.machines[name].IP, true, writer)
 		}
 	},
 	whole: func(l *lab) error { return l.wanted("berlin", "paris", "rome") },

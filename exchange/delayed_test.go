@@ -12,7 +12,8 @@ func TestDelayed(t *testing.T) {
 	for _, s := range []Spec{
 		{Name: "later", Type: "x-delayed-message", Args: args("x-delayed-type", "topic")},
 		{Name: "first", Type: "fanout"},
-		{Name: "history", Type: "x-delayed-message", Args: args("x-delayed-type", "x-recent-history", "x-recent-history-length", int32(3))},
+		{Name: "history", Type: "x-delayed-message",
+			Args: args("x-delayed-type", "x-recent-history", "x-recent-history-length", int32(3))},
 	} {
 		next, err := tab.Declare(s)
 		if err != nil {
@@ -33,7 +34,8 @@ func TestDelayed(t *testing.T) {
 		{"and has its bindings only", "later", "b.a", nil, nil},
 		{"a message waits, whatever its key", "later", "b.a", int32(1), []string{"holder of later"}},
 		{"that has waited it is routed", "later", "a.b", int32(-1), []string{"q0"}},
-		{"it waits behind another exchange, for that branch", "first", "a.b", int32(1), []string{"holder of later", "q1"}},
+		{"it waits behind another exchange, for that branch", "first", "a.b", int32(1),
+			[]string{"holder of later", "q1"}},
 	} {
 		x, _ := tab.Exchange(tt.to)
 		m := &Msg{Key: tt.key}

@@ -50,8 +50,10 @@ func TestExplain(t *testing.T) {
 		tab = tab.AddQueue(&Queue{Name: q, ID: uint32(i + 1)})
 	}
 	for _, s := range []Spec{
-		{Name: "random", Type: "x-random"}, {Name: "one", Type: "x-random"}, {Name: "none", Type: "x-random", Args: amqp.Table{{Name: alternateArg, Value: "fan"}}},
-		{Name: "hash", Type: "x-consistent-hash"}, {Name: "modulus", Type: "x-modulus-hash"}, {Name: "fan", Type: "fanout"}, {Name: "top", Type: "fanout"},
+		{Name: "random", Type: "x-random"}, {Name: "one", Type: "x-random"},
+		{Name: "none", Type: "x-random", Args: amqp.Table{{Name: alternateArg, Value: "fan"}}},
+		{Name: "hash", Type: "x-consistent-hash"}, {Name: "modulus", Type: "x-modulus-hash"},
+		{Name: "fan", Type: "fanout"}, {Name: "top", Type: "fanout"},
 		{Name: "lost", Type: "topic", Args: amqp.Table{{Name: alternateArg, Value: "gone"}}},
 		{Name: "late", Type: "x-delayed-message", Args: amqp.Table{{Name: delayedTypeArg, Value: "direct"}}},
 		{Name: "far", Type: "x-federation-upstream", Args: amqp.Table{{Name: maxHopsArg, Value: int64(1)}}},
@@ -61,11 +63,15 @@ func TestExplain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, b := range []string{"random a", "random b", "random x:fan", "one a", "hash a 1", "hash b 1", "hash c 1", "modulus a", "modulus b", "fan c", "fan d",
-		"top x:random", "top b", "top x:top", "late a k", "far a"} {
+	for _, b := range []string{
+		"random a", "random b", "random x:fan", "one a", "hash a 1", "hash b 1", "hash c 1",
+		"modulus a", "modulus b", "fan c", "fan d",
+		"top x:random", "top b", "top x:top", "late a k", "far a",
+	} {
 		f := strings.Fields(b + " .")
 		to, isExchange := strings.CutPrefix(f[1], "x:")
-		next, _, err := tab.Bind(Binding{Source: f[0], Destination: to, ToExchange: isExchange, Key: strings.TrimSuffix(f[2], ".")})
+		key := strings.TrimSuffix(f[2], ".")
+		next, _, err := tab.Bind(Binding{Source: f[0], Destination: to, ToExchange: isExchange, Key: key})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +86,8 @@ func TestExplain(t *testing.T) {
 		{"any of several", "random", "", nil, "a? b? c? d? | random: random of 3 → a b fan | fan? → c d"},
 		{"one of one", "one", "", nil, "a | one: random of 1 → a"},
 		{"none of none", "none", "", nil, "c d | none: random of 0, no match → fan | fan → c d"},
-		{"sure by another way", "top", "", nil, "a? b c? d? | top → b random top | random: random of 3 → a b fan | fan? → c d"},
+		{"sure by another way", "top", "", nil,
+			"a? b c? d? | top → b random top | random: random of 3 → a b fan | fan? → c d"},
 		{"no binding, and no alternate exchange", "lost", "x", nil, "| lost, no match →"},
 		{"no binding, though there is a queue of that name", "amq.direct", "a", nil, "| amq.direct, no match →"},
 		{"the default exchange", "", "b", nil, "b | → b"},
@@ -99,7 +106,9 @@ func TestExplain(t *testing.T) {
 		for i := range 50 {
 			m := &Msg{Key: fmt.Sprint(i)}
 			w := Explain(tab, x, m)
-			if got := routed(&r, tab, x, m); len(w.Queues) != 1 || !w.Queues[0].Sure || w.Queues[0].Name != got[0] || w.Steps[0].Picks != PicksHash || w.Steps[0].Of < 2 {
+			got := routed(&r, tab, x, m)
+			if len(w.Queues) != 1 || !w.Queues[0].Sure || w.Queues[0].Name != got[0] ||
+				w.Steps[0].Picks != PicksHash || w.Steps[0].Of < 2 {
 				t.Fatalf("%s, key %d: %s, but it goes to %v", name, i, describe(w), got)
 			}
 		}

@@ -60,7 +60,8 @@ func TestConsistentHashMovesOnlyAShare(t *testing.T) {
 		after, _ := counts(t, more, "c", 5000, byKey)
 		for i := range before {
 			if after[i] != before[i] && after[i] != "q4" {
-				t.Fatalf("weight %s: message %d moved from %s to %s, not to the new queue", weight, i, before[i], after[i])
+				t.Fatalf("weight %s: message %d moved from %s to %s, not to the new queue",
+					weight, i, before[i], after[i])
 			}
 		}
 	}

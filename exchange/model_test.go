@@ -164,10 +164,15 @@ func FuzzChanges(f *testing.F) {
 		name := func(prefix string) string { return prefix + fmt.Sprint(rnd.IntN(7)) }
 		args := func() (a amqp.Table) {
 			for range rnd.IntN(4) {
-				a = append(a, amqp.Field{Name: pick("f", "g", "x-h", "h"), Value: []any{int32(1), int64(1), "1", nil, int8(2), "s"}[rnd.IntN(6)]})
+				values := []any{int32(1), int64(1), "1", nil, int8(2), "s"}
+				a = append(a, amqp.Field{Name: pick("f", "g", "x-h", "h"), Value: values[rnd.IntN(6)]})
 			}
 			seen := map[string]bool{}
-			a = slices.DeleteFunc(a, func(f amqp.Field) bool { again := seen[f.Name]; seen[f.Name] = true; return again })
+			a = slices.DeleteFunc(a, func(f amqp.Field) bool {
+				again := seen[f.Name]
+				seen[f.Name] = true
+				return again
+			})
 			if m := pick("", "all", "any", "all-with-x", "any-with-x"); m != "" {
 				a = append(a, amqp.Field{Name: "x-match", Value: m})
 			}
@@ -282,7 +287,8 @@ func FuzzChanges(f *testing.F) {
 				b := binding()
 				next, added, err := tab.Bind(b)
 				if (err == nil) != possible(b) || err == nil && added == known(b) {
-					t.Fatalf("step %d: Bind(%+v) = %v, %v; possible %v, there %v", step, b, added, err, possible(b), known(b))
+					t.Fatalf("step %d: Bind(%+v) = %v, %v; possible %v, there %v",
+						step, b, added, err, possible(b), known(b))
 				}
 				if err == nil {
 					tab = next
@@ -341,7 +347,8 @@ func FuzzChanges(f *testing.F) {
 				want := map[string]bool{}
 				md.route(src, m, map[string]bool{}, want)
 				if got := routed(&r, tab, x, m); !slices.Equal(got, slices.Sorted(maps.Keys(want))) {
-					t.Fatalf("step %d: Route(%s, %+v) = %v, want %v\nbindings %+v", step, src, *m, got, slices.Sorted(maps.Keys(want)), md.bindings)
+					t.Fatalf("step %d: Route(%s, %+v) = %v, want %v\nbindings %+v",
+						step, src, *m, got, slices.Sorted(maps.Keys(want)), md.bindings)
 				}
 				md.checkWay(t, Explain(tab, x, m), m, want)
 			}
@@ -366,7 +373,9 @@ func FuzzChanges(f *testing.F) {
 
 // FuzzTopic compares the result for a pattern and a key with the naive matcher, in a trie that has other patterns too.
 func FuzzTopic(f *testing.F) {
-	for _, s := range [][2]string{{"#.#.a", "a.a.a"}, {"*.#", ""}, {"a..#", "a.."}, {"#.*.#.b.#", "a.b.c.b"}, {".", "."}} {
+	for _, s := range [][2]string{
+		{"#.#.a", "a.a.a"}, {"*.#", ""}, {"a..#", "a.."}, {"#.*.#.b.#", "a.b.c.b"}, {".", "."},
+	} {
 		f.Add(s[0], s[1], "#.a|*|a.#.b")
 	}
 	f.Fuzz(func(t *testing.T, pattern, key, others string) {
@@ -374,7 +383,8 @@ func FuzzTopic(f *testing.F) {
 			t.Skip()
 		}
 		one := func(key, queue string, id int) links {
-			return links{{item: &link{Binding: &Binding{Key: key}, to: destination{queue: &Queue{Name: queue, ID: uint32(id)}}}}}
+			to := destination{queue: &Queue{Name: queue, ID: uint32(id)}}
+			return links{{item: &link{Binding: &Binding{Key: key}, to: to}}}
 		}
 		m := topicMatcher{&topicNode{}}.with(one(pattern, "q", 0), 1)
 		for i, o := range strings.Split(others, "|") {
@@ -393,7 +403,8 @@ func FuzzTopic(f *testing.F) {
 			m = m.with(one(o, fmt.Sprint(i), i+1), -1)
 		}
 		m = m.with(one(pattern, "q", 0), -1)
-		if root := m.(topicMatcher).root; root.words.size != 0 || root.star != nil || root.hash != nil || !root.here.empty() {
+		root := m.(topicMatcher).root
+		if root.words.size != 0 || root.star != nil || root.hash != nil || !root.here.empty() {
 			t.Errorf("pattern %q left something in the trie", pattern)
 		}
 	})

@@ -49,7 +49,9 @@ func TestTopic(t *testing.T) {
 // would not end.
 func TestTopicAdversary(t *testing.T) {
 	tab := queues(3)
-	for i, pattern := range []string{strings.Repeat("#.", 60) + "a", strings.Repeat("#.a.", 60) + "b", strings.Repeat("*.#.", 60) + "#"} {
+	for i, pattern := range []string{
+		strings.Repeat("#.", 60) + "a", strings.Repeat("#.a.", 60) + "b", strings.Repeat("*.#.", 60) + "#",
+	} {
 		tab = mustBind(t, tab, Binding{Source: "amq.topic", Destination: fmt.Sprint("q", i), Key: pattern})
 	}
 	x, _ := tab.Exchange("amq.topic")
@@ -172,14 +174,22 @@ func TestRoute(t *testing.T) {
 		{"default by name", nil, "", Msg{Key: "q1"}, "q1", true},
 		{"default, CC", nil, "", Msg{Key: "q1", ExtraKeys: []string{"q2", "q1", "no"}}, "q1 q2", true},
 		{"direct", []string{"d direct", "d -> q0 k", "d -> q1 k", "d -> q2 l"}, "d", Msg{Key: "k"}, "q0 q1", true},
-		{"CC of a direct exchange", []string{"d direct", "d -> q0 k", "d -> q1 l"}, "d", Msg{Key: "k", ExtraKeys: []string{"l"}}, "q0 q1", true},
+		{"CC of a direct exchange", []string{"d direct", "d -> q0 k", "d -> q1 l"},
+			"d", Msg{Key: "k", ExtraKeys: []string{"l"}}, "q0 q1", true},
 		{"two bindings, one copy", []string{"t topic", "t -> q0 #", "t -> q0 a.*"}, "t", Msg{Key: "a.b"}, "q0", true},
-		{"exchange to exchange", []string{"f fanout", "t topic", "f -> t", "t -> q1 a.*", "f -> q0"}, "f", Msg{Key: "a.b"}, "q0 q1", true},
-		{"a cycle ends", []string{"a fanout", "b fanout", "a -> b", "b -> a", "b -> q0", "a -> a"}, "a", Msg{}, "q0", true},
+		{"exchange to exchange", []string{"f fanout", "t topic", "f -> t", "t -> q1 a.*", "f -> q0"},
+			"f", Msg{Key: "a.b"}, "q0 q1", true},
+		{"a cycle ends", []string{"a fanout", "b fanout", "a -> b", "b -> a", "b -> q0", "a -> a"},
+			"a", Msg{}, "q0", true},
 		{"alternate", []string{"a fanout", "d direct ae=a", "d -> q0 k", "a -> q1"}, "d", Msg{Key: "no"}, "q1", true},
-		{"alternate not needed", []string{"a fanout", "d direct ae=a", "d -> q0 k", "a -> q1"}, "d", Msg{Key: "k"}, "q0", true},
-		{"a binding that leads nowhere is a match", []string{"a fanout", "n fanout", "d fanout ae=a", "d -> n", "a -> q1"}, "d", Msg{}, "", true},
-		{"alternate of the second exchange", []string{"a fanout", "n direct ae=a", "d fanout", "d -> n", "a -> q1"}, "d", Msg{}, "q1", true},
+		{"alternate not needed", []string{"a fanout", "d direct ae=a", "d -> q0 k", "a -> q1"},
+			"d", Msg{Key: "k"}, "q0", true},
+		{"a binding that leads nowhere is a match",
+			[]string{"a fanout", "n fanout", "d fanout ae=a", "d -> n", "a -> q1"},
+			"d", Msg{}, "", true},
+		{"alternate of the second exchange",
+			[]string{"a fanout", "n direct ae=a", "d fanout", "d -> n", "a -> q1"},
+			"d", Msg{}, "q1", true},
 		{"alternates in a cycle", []string{"a direct ae=b", "b direct ae=a"}, "a", Msg{}, "", true},
 		{"missing alternate", []string{"a direct ae=b"}, "a", Msg{}, "", true},
 		{"headers are no key", []string{"h headers", "h -> q0"}, "h", Msg{}, "q0", false},
@@ -213,7 +223,10 @@ func TestPolicyAlternate(t *testing.T) {
 }
 
 func TestCollapse(t *testing.T) {
-	chain := []string{"a fanout auto-delete", "b fanout auto-delete", "c fanout", "never fanout auto-delete", "a -> b", "b -> c", "a -> q1", "c -> q0"}
+	chain := []string{
+		"a fanout auto-delete", "b fanout auto-delete", "c fanout", "never fanout auto-delete",
+		"a -> b", "b -> c", "a -> q1", "c -> q0",
+	}
 	del := func(f func(*Table) (*Table, []Binding, []string)) string {
 		tab, removed, gone := f(world(t, chain...))
 		for _, x := range gone {
@@ -228,7 +241,8 @@ func TestCollapse(t *testing.T) {
 			t, _, _ = t.RemoveQueue("q1")
 			return t.DeleteExchange("c")
 		}), "3 [b a]"},
-		{"a keeps a binding", del(func(t *Table) (*Table, []Binding, []string) { return t.DeleteExchange("c") }), "3 [b]"},
+		{"a keeps a binding", del(func(t *Table) (*Table, []Binding, []string) { return t.DeleteExchange("c") }),
+			"3 [b]"},
 		{"the last queue", del(func(t *Table) (*Table, []Binding, []string) {
 			t, _, _ = t.Unbind(Binding{Source: "a", Destination: "b", ToExchange: true})
 			return t.RemoveQueue("q1")
@@ -255,7 +269,8 @@ func TestReplacedQueue(t *testing.T) {
 	var r Router
 	for _, x := range []string{"", "d"} {
 		x, _ := tab.Exchange(x)
-		if got := r.Route(tab, x, &Msg{Key: map[string]string{"": "q0", "d": "k"}[x.Name]}, nil); len(got) != 1 || got[0] != q {
+		key := map[string]string{"": "q0", "d": "k"}[x.Name]
+		if got := r.Route(tab, x, &Msg{Key: key}, nil); len(got) != 1 || got[0] != q {
 			t.Errorf("exchange %q: %v, want the new queue", x.Name, got)
 		}
 	}
@@ -273,7 +288,8 @@ func TestHistory(t *testing.T) {
 	} {
 		got := routed(&r, tab, x, &Msg{Headers: rawTable(tt.headers)})
 		if len(got) != 1 || len(r.History) != tt.want || r.KeyOnly {
-			t.Errorf("headers %v: routed to %v, %d exchanges store, KeyOnly %v, want %d", tt.headers, got, len(r.History), r.KeyOnly, tt.want)
+			t.Errorf("headers %v: routed to %v, %d exchanges store, KeyOnly %v, want %d",
+				tt.headers, got, len(r.History), r.KeyOnly, tt.want)
 		}
 	}
 	tab, err := tab.Declare(Spec{Name: "five", Type: "x-recent-history", Args: args(historyLengthArg, int16(5))})
@@ -311,7 +327,8 @@ func TestReaders(t *testing.T) {
 }
 
 func TestRouteAllocatesNothing(t *testing.T) {
-	tab := world(t, "f fanout", "t topic ae=f", "h headers ae=t", "c x-consistent-hash ae=h", "d direct ae=c", "f -> q0", "f -> t", "t -> q1 #.a.#.b")
+	tab := world(t, "f fanout", "t topic ae=f", "h headers ae=t", "c x-consistent-hash ae=h", "d direct ae=c",
+		"f -> q0", "f -> t", "t -> q1 #.a.#.b")
 	for i := range 100 {
 		tab = tab.AddQueue(&Queue{Name: fmt.Sprint("many", i), ID: uint32(10 + i)})
 		tab = mustBind(t, tab, Binding{Source: "f", Destination: fmt.Sprint("many", i)})

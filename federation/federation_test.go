@@ -36,7 +36,8 @@ func upstream(s *linktest.Site, name string, members object) {
 // federate sets a policy that federates the exchanges and queues matching pattern according to definition.
 func federate(s *linktest.Site, pattern string, definition object) {
 	s.T.Helper()
-	s.Must(s.API.Put(s.T.Context(), linktest.Path("policies", s.VHost, "federate"), object{"pattern": pattern, "definition": definition}))
+	policy := object{"pattern": pattern, "definition": definition}
+	s.Must(s.API.Put(s.T.Context(), linktest.Path("policies", s.VHost, "federate"), policy))
 }
 
 // separate deletes that policy.
@@ -128,7 +129,8 @@ func TestAddress(t *testing.T) {
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
 	ch := down.Channel()
 	down.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
-	_, err := ch.QueueDeclare("here", true, false, false, false, amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
+	_, err := ch.QueueDeclare("here", true, false, false, false, args)
 	down.Must(err)
 	down.Must(ch.QueueBind("here", "k", "x", false, nil))
 	uri := func(uri string) { upstream(down, "u", object{"uri": uri}) }
@@ -166,7 +168,8 @@ func TestRename(t *testing.T) {
 			up, down := start(t), linktest.Start(t, "down")
 			ch := down.Channel()
 			down.Must(ch.ExchangeDeclare("x", "topic", true, false, false, false, nil))
-			_, err := ch.QueueDeclare("here", true, false, false, false, amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+			args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
+			_, err := ch.QueueDeclare("here", true, false, false, false, args)
 			down.Must(err)
 			down.Must(ch.QueueBind("here", "k", "x", false, nil))
 			upstream(down, "u", object{"uri": "amqp://guest:guest@" + up.Addr + up.Path()})
@@ -196,7 +199,8 @@ func TestHeaders(t *testing.T) {
 		down.Parameter("federation-upstream-set", "s", []object{{"upstream": "u", "exchange": "x"}})
 		federate(down, "^x$", object{"federation-upstream-set": "s"})
 		bound(up, "k")
-		up.Must(up.Channel().Publish("x", "k", false, false, amqp.Publishing{UserId: "guest", Headers: amqp.Table{"h": "v"}}))
+		m := amqp.Publishing{UserId: "guest", Headers: amqp.Table{"h": "v"}}
+		up.Must(up.Channel().Publish("x", "k", false, false, m))
 		var d amqp.Delivery
 		ch := down.Channel()
 		down.Eventually("the message comes", func() (ok bool) {
@@ -205,8 +209,11 @@ func TestHeaders(t *testing.T) {
 			down.Must(err)
 			return ok
 		})
-		want := fmt.Sprint([]any{amqp.Table{"uri": "amqp://" + up.Addr, "exchange": "x", "redelivered": false, "cluster-name": "up", "vhost": "/"}})
-		if fmt.Sprint(d.Headers["x-received-from"]) != want || d.Headers["h"] != "v" || (d.UserId == "guest") != trust || d.Exchange != "x" || d.RoutingKey != "k" {
+		want := fmt.Sprint([]any{amqp.Table{
+			"uri": "amqp://" + up.Addr, "exchange": "x", "redelivered": false, "cluster-name": "up", "vhost": "/",
+		}})
+		if fmt.Sprint(d.Headers["x-received-from"]) != want || d.Headers["h"] != "v" ||
+			(d.UserId == "guest") != trust || d.Exchange != "x" || d.RoutingKey != "k" {
 			t.Errorf("there came %+v, want x-received-from %s", d, want)
 		}
 		separate(down)
@@ -283,7 +290,8 @@ func TestQueue(t *testing.T) {
 	down.Must(err)
 	for i := range n {
 		d := <-in
-		if string(d.Body) != fmt.Sprint(i) || d.Headers["x-original-exchange"] != "x" || d.Headers["x-original-routing-key"] != "k" {
+		if string(d.Body) != fmt.Sprint(i) || d.Headers["x-original-exchange"] != "x" ||
+			d.Headers["x-original-routing-key"] != "k" {
 			t.Fatalf("message %d is %s with %v", i, d.Body, d.Headers)
 		}
 		down.Must(d.Ack(false))
@@ -313,7 +321,8 @@ func TestCheck(t *testing.T) {
 		{object{"uri": namesake.URI}, "tell the upstream's cluster from this one by its name: both are called 'here'"},
 		{object{"uri": far.URI + "/none"}, "upstream: log in to amqp://" + far.Addr + "/none: NOT_ALLOWED"},
 	} {
-		if got := s.Check("federation-upstream", tt.value); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
+		got := s.Check("federation-upstream", tt.value)
+		if !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", tt.value, got, tt.want)
 		}
 	}
@@ -359,7 +368,9 @@ func TestCluster(t *testing.T) {
 			one.Eventually("each node can have each link begin anew", func() bool {
 				for _, now := range links(one) { // it may have moved to another node
 					if now["id"] == l["id"] {
-						return s.API.Delete(t.Context(), linktest.Path("federation-links", "vhost", "/", now["id"].(string), now["node"].(string), "restart")) == nil
+						path := linktest.Path("federation-links", "vhost", "/",
+							now["id"].(string), now["node"].(string), "restart")
+						return s.API.Delete(t.Context(), path) == nil
 					}
 				}
 				return false
@@ -393,8 +404,10 @@ func TestTrouble(t *testing.T) {
 	queue(s, "here", "k")
 	for _, tt := range []struct{ name, uri, want string }{
 		{"nobody listens", "amqp://127.0.0.1:1", "upstream: amqp://127.0.0.1:1: connect: connection refused"},
-		{"wrong password", "amqp://guest:wrong@" + up.Addr, "upstream: amqp://" + up.Addr + ": username or password not allowed"},
-		{"missing vhost", up.URI + "/missing", "upstream: amqp://" + up.Addr + "/missing: NOT_ALLOWED - vhost missing not found"},
+		{"wrong password", "amqp://guest:wrong@" + up.Addr,
+			"upstream: amqp://" + up.Addr + ": username or password not allowed"},
+		{"missing vhost", up.URI + "/missing",
+			"upstream: amqp://" + up.Addr + "/missing: NOT_ALLOWED - vhost missing not found"},
 		{"itself", "amqp://", "the upstream is this exchange itself"},
 		{"itself by another way", s.URI, "the upstream is this exchange itself"},
 	} {
@@ -454,7 +467,8 @@ func TestRabbitMQ(t *testing.T) {
 		queue(way.up, "unused", "unused")
 		queue(way.down, "here", "a.*")
 		road := linktest.To(t, way.up.Addr)
-		way.down.Parameter("federation-upstream", "u", object{"uri": "amqp://guest:guest@" + road.Addr + way.up.Path(), "reconnect-delay": 1})
+		uri := "amqp://guest:guest@" + road.Addr + way.up.Path()
+		way.down.Parameter("federation-upstream", "u", object{"uri": uri, "reconnect-delay": 1})
 		federate(way.down, "^x$", all)
 		bound(way.up, "a.*")
 		const n = 500

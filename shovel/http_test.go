@@ -62,11 +62,18 @@ func TestHTTP(t *testing.T) {
 	t.Cleanup(server.Close)
 	s.Queue("q")
 	s.Put("", "q", 0, 20)
-	s.Must(s.Channel().Publish("", "q", false, false, amqp.Publishing{ContentType: "text/x", MessageId: "m", Priority: 3, Body: []byte("last"),
-		Headers: amqp.Table{"forwarded for": "a\r\nX-Evil: b", "table": amqp.Table{"a": int32(1)}}}))
-	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": strings.Replace(server.URL, "//", "//ann:s3cret@", 1) + "/in?key=k", "dest-publish-properties": object{"app_id": "app"}})
+	s.Must(s.Channel().Publish("", "q", false, false, amqp.Publishing{
+		ContentType: "text/x", MessageId: "m", Priority: 3, Body: []byte("last"),
+		Headers: amqp.Table{"forwarded for": "a\r\nX-Evil: b", "table": amqp.Table{"a": int32(1)}},
+	}))
+	uri := strings.Replace(server.URL, "//", "//ann:s3cret@", 1) + "/in?key=k"
+	shovel(s, "s", object{
+		"src-uri": "amqp://", "src-queue": "q", "dest-uri": uri, "dest-publish-properties": object{"app_id": "app"},
+	})
 	s.Eventually("all messages have come", h.has(21))
-	s.Eventually("the source is empty, and the shovel runs", func() bool { return s.Ready("q") == 0 && status(s, "s")["state"] == "running" })
+	s.Eventually("the source is empty, and the shovel runs", func() bool {
+		return s.Ready("q") == 0 && status(s, "s")["state"] == "running"
+	})
 	h.mu.Lock()
 	for i, body := range h.taken[:20] {
 		if body != fmt.Sprint(i) {
@@ -76,15 +83,19 @@ func TestHTTP(t *testing.T) {
 	if h.posts != 26 {
 		t.Errorf("there were %d requests, want 26", h.posts)
 	}
-	for name, want := range map[string]string{"Content-Type": "text/x", "X-Message-Id": "m", "X-Priority": "3", "X-App-Id": "app", "X-Shovel": "s", "X-Routing-Key": "q",
-		"X-Header-Forwarded-For": "a  X-Evil: b", "X-Header-Table": `{"a":1}`, "X-Evil": "", "Authorization": "Basic YW5uOnMzY3JldA=="} {
+	for name, want := range map[string]string{
+		"Content-Type": "text/x", "X-Message-Id": "m", "X-Priority": "3", "X-App-Id": "app", "X-Shovel": "s",
+		"X-Routing-Key": "q", "X-Header-Forwarded-For": "a  X-Evil: b", "X-Header-Table": `{"a":1}`,
+		"X-Evil": "", "Authorization": "Basic YW5uOnMzY3JldA==",
+	} {
 		if got := h.last.Get(name); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
 	h.mu.Unlock()
 	o := status(s, "s")
-	if o["dest_uri"] != server.URL || o["dest_protocol"] != "http" || o["last_error"] != "destination: "+server.URL+": the answer is 400 Bad Request" {
+	if o["dest_uri"] != server.URL || o["dest_protocol"] != "http" ||
+		o["last_error"] != "destination: "+server.URL+": the answer is 400 Bad Request" {
 		t.Errorf("the status is %v", o)
 	}
 }
@@ -98,11 +109,15 @@ func TestHTTPRefused(t *testing.T) {
 	t.Cleanup(server.Close)
 	s.Queue("dead")
 	ch := s.Channel()
-	_, err := ch.QueueDeclare("q", true, false, false, false, amqp.Table{"x-delivery-limit": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	args := amqp.Table{"x-delivery-limit": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+	_, err := ch.QueueDeclare("q", true, false, false, false, args)
 	s.Must(err)
 	s.Must(ch.Publish("", "q", false, false, amqp.Publishing{Body: []byte("bad")}))
 	s.Put("", "q", 0, 50)
-	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": server.URL, "src-prefetch-count": 10, "src-delete-after": 50})
+	shovel(s, "s", object{
+		"src-uri": "amqp://", "src-queue": "q", "dest-uri": server.URL,
+		"src-prefetch-count": 10, "src-delete-after": 50,
+	})
 	s.Eventually("the others have come", h.has(50))
 	s.Arrived("dead", 1)
 	s.Eventually("the shovel is done", func() bool { return status(s, "s") == nil })
@@ -131,7 +146,8 @@ func TestHTTPS(t *testing.T) {
 	t.Cleanup(server.Close)
 	stranger := linktest.Start(t, "stranger")
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	stranger.Must(os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	cert := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	stranger.Must(os.WriteFile(ca, cert, 0o600))
 	t.Setenv("SSL_CERT_FILE", ca)
 	friend := linktest.Start(t, "friend")
 	start := func(s *linktest.Site, trusted bool) {

@@ -54,22 +54,32 @@ func TestWays(t *testing.T) {
 	}{
 		{"queue to queue", object{"src-queue": "a", "dest-queue": "b"}, "", "a", "b",
 			func(d *amqp.Delivery) bool { return d.RoutingKey == "b" && d.Headers["h"] == "v" && d.MessageId == "m" }},
-		{"exchange to queue", object{"src-exchange": "x", "src-exchange-key": "c.#", "dest-queue": "d"}, "x", "c.1", "d",
+		{"exchange to queue", object{"src-exchange": "x", "src-exchange-key": "c.#", "dest-queue": "d"},
+			"x", "c.1", "d",
 			func(d *amqp.Delivery) bool { return d.Exchange == "" }},
 		{"queue to exchange", object{"src-queue": "e", "dest-exchange": "x", "dest-exchange-key": "f"}, "", "e", "f",
 			func(d *amqp.Delivery) bool { return d.Exchange == "x" && d.RoutingKey == "f" }},
-		{"properties", object{"src-queue": "g", "dest-queue": "h", "dest-publish-properties": object{"delivery_mode": 1, "content_type": "text/x", "priority": 3, "timestamp": 7}},
+		{"properties", object{"src-queue": "g", "dest-queue": "h", "dest-publish-properties": object{
+			"delivery_mode": 1, "content_type": "text/x", "priority": 3, "timestamp": 7,
+		}},
 			"", "g", "h", func(d *amqp.Delivery) bool {
-				return d.DeliveryMode == 1 && d.ContentType == "text/x" && d.Priority == 3 && d.Timestamp.Unix() == 7 && d.Headers["h"] == "v"
+				return d.DeliveryMode == 1 && d.ContentType == "text/x" && d.Priority == 3 &&
+					d.Timestamp.Unix() == 7 && d.Headers["h"] == "v"
 			}},
-		{"headers", object{"src-queue": "i", "dest-queue": "j", "dest-add-forward-headers": true, "dest-add-timestamp-header": true}, "", "i", "j", func(d *amqp.Delivery) bool {
+		{"headers", object{
+			"src-queue": "i", "dest-queue": "j", "dest-add-forward-headers": true, "dest-add-timestamp-header": true,
+		}, "", "i", "j", func(d *amqp.Delivery) bool {
 			way, _ := d.Headers["x-shovelled"].([]any)
 			at, _ := d.Headers["x-shovelled-timestamp"].(int64)
-			return at > 1e9 && len(way) == 1 && fmt.Sprint(way[0]) == fmt.Sprint(amqp.Table{"shovelled-by": "here", "shovel-type": "dynamic", "shovel-name": "headers",
-				"shovel-vhost": "/", "src-uri": "amqp://", "dest-uri": "amqp://", "src-queue": "i", "dest-queue": "j"})
+			want := amqp.Table{
+				"shovelled-by": "here", "shovel-type": "dynamic", "shovel-name": "headers", "shovel-vhost": "/",
+				"src-uri": "amqp://", "dest-uri": "amqp://", "src-queue": "i", "dest-queue": "j",
+			}
+			return at > 1e9 && len(way) == 1 && fmt.Sprint(way[0]) == fmt.Sprint(want)
 		}},
 		{"no acknowledgement", object{"src-queue": "k", "dest-queue": "l", "ack-mode": "no-ack"}, "", "k", "l", nil},
-		{"acknowledged when published", object{"src-queue": "m", "dest-queue": "n", "ack-mode": "on-publish"}, "", "m", "n", nil},
+		{"acknowledged when published", object{"src-queue": "m", "dest-queue": "n", "ack-mode": "on-publish"},
+			"", "m", "n", nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := ch.QueueDeclare(tt.to, true, false, false, false, nil)
@@ -80,7 +90,8 @@ func TestWays(t *testing.T) {
 			tt.members["src-uri"], tt.members["dest-uri"] = "amqp://", []string{"amqp://"}
 			shovel(s, tt.name, tt.members)
 			s.Eventually("the shovel runs", func() bool { return status(s, tt.name)["state"] == "running" })
-			s.Must(ch.Publish(tt.from, tt.key, false, false, amqp.Publishing{Headers: amqp.Table{"h": "v"}, MessageId: "m", UserId: "guest", Body: []byte("body")}))
+			m := amqp.Publishing{Headers: amqp.Table{"h": "v"}, MessageId: "m", UserId: "guest", Body: []byte("body")}
+			s.Must(ch.Publish(tt.from, tt.key, false, false, m))
 			in, err := s.Channel().Consume(tt.to, "", true, false, false, false, nil)
 			s.Must(err)
 			if d := <-in; string(d.Body) != "body" || tt.want != nil && !tt.want(&d) {
@@ -131,7 +142,10 @@ func TestDeleteAfter(t *testing.T) {
 		name := fmt.Sprint("after ", after)
 		s.Queue(name)
 		s.Put("", name, 0, 10)
-		shovel(s, name, object{"src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://", "dest-queue": name + " moved", "src-delete-after": after})
+		shovel(s, name, object{
+			"src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://", "dest-queue": name + " moved",
+			"src-delete-after": after,
+		})
 		s.Eventually("the shovel is done", func() bool {
 			var all []any
 			s.Must(s.API.Get(t.Context(), "/parameters/shovel"+s.Path(), &all))
@@ -151,7 +165,8 @@ func TestBreaks(t *testing.T) {
 	near, far := linktest.Start(t, "near"), linktest.Start(t, "far")
 	way := linktest.To(t, far.Addr)
 	near.Queue("q")
-	shovel(near, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": []string{"amqp://guest:guest@127.0.0.1:1", "amqp://guest:guest@" + way.Addr}, "dest-queue": "q"})
+	uris := []string{"amqp://guest:guest@127.0.0.1:1", "amqp://guest:guest@" + way.Addr}
+	shovel(near, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": uris, "dest-queue": "q"})
 	const n = 500
 	near.Put("", "q", 0, n)
 	way.Cut()
@@ -176,12 +191,16 @@ func TestBreaks(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	s, far := linktest.Start(t, "here"), linktest.Start(t, "far")
 	far.Must(far.API.Put(t.Context(), "/users/other", object{"password": "other", "tags": ""}))
-	far.Must(far.API.Put(t.Context(), "/permissions"+far.Path()+"/other", object{"configure": ".*", "write": ".*", "read": ".*"}))
+	all := object{"configure": ".*", "write": ".*", "read": ".*"}
+	far.Must(far.API.Put(t.Context(), "/permissions"+far.Path()+"/other", all))
 	s.Queue("q")
 	ch := far.Channel()
-	_, err := ch.QueueDeclare("q", true, false, false, false, amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"})
+	args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
+	_, err := ch.QueueDeclare("q", true, false, false, false, args)
 	far.Must(err)
-	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://other:other@" + far.Addr, "dest-queue": "q"})
+	shovel(s, "s", object{
+		"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://other:other@" + far.Addr, "dest-queue": "q",
+	})
 
 	s.Put("", "q", 0, 5) // the queue has room for one message at a time
 	far.Arrived("q", 5)
@@ -210,17 +229,24 @@ func TestTrouble(t *testing.T) {
 		members object
 		want    string
 	}{
-		{"nobody listens", object{"src-uri": "amqp://127.0.0.1:1"}, "source: amqp://127.0.0.1:1: connect: connection refused"},
+		{"nobody listens", object{"src-uri": "amqp://127.0.0.1:1"},
+			"source: amqp://127.0.0.1:1: connect: connection refused"},
 		{"no such host", object{"src-uri": "amqp://host.invalid"}, "source: amqp://host.invalid: lookup host.invalid"},
-		{"wrong password", object{"dest-uri": "amqp://guest:wrong@" + far.Addr}, "destination: amqp://" + far.Addr + ": username or password not allowed"},
-		{"missing vhost", object{"dest-uri": far.URI + "/missing"}, "destination: amqp://" + far.Addr + "/missing: NOT_ALLOWED - vhost missing not found"},
+		{"wrong password", object{"dest-uri": "amqp://guest:wrong@" + far.Addr},
+			"destination: amqp://" + far.Addr + ": username or password not allowed"},
+		{"missing vhost", object{"dest-uri": far.URI + "/missing"},
+			"destination: amqp://" + far.Addr + "/missing: NOT_ALLOWED - vhost missing not found"},
 		{"no such user", object{"dest-uri": "amqp://nobody@"}, "destination: amqp://: there is no user 'nobody'"},
 		{"not TLS", object{"dest-uri": "amqps://guest:guest@" + far.Addr}, "destination: amqps://" + far.Addr + ": "},
-		{"no web server", object{"dest-uri": "http://ann:s3cret@127.0.0.1:1/s3cret"}, "destination: http://127.0.0.1:1: connect: connection refused"},
-		{"missing exchange", object{"dest-exchange": "missing"}, "destination: NOT_FOUND - no exchange 'missing' in vhost '/'"},
+		{"no web server", object{"dest-uri": "http://ann:s3cret@127.0.0.1:1/s3cret"},
+			"destination: http://127.0.0.1:1: connect: connection refused"},
+		{"missing exchange", object{"dest-exchange": "missing"},
+			"destination: NOT_FOUND - no exchange 'missing' in vhost '/'"},
 		{"itself", object{"dest-queue": "itself"}, "the destination is the source"},
-		{"itself by another way", object{"dest-queue": "itself by another way", "dest-uri": s.URI}, "the destination is the source"},
-		{"another protocol", object{"src-protocol": "amqp10", "src-address": "/queue/q"}, "src-protocol: this broker does not speak amqp10"},
+		{"itself by another way", object{"dest-queue": "itself by another way", "dest-uri": s.URI},
+			"the destination is the source"},
+		{"another protocol", object{"src-protocol": "amqp10", "src-address": "/queue/q"},
+			"src-protocol: this broker does not speak amqp10"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s.Queue(tt.name)
@@ -252,7 +278,8 @@ func TestTrouble(t *testing.T) {
 func TestCheck(t *testing.T) {
 	s, far := linktest.Start(t, "here"), linktest.Start(t, "far")
 	s.Must(s.API.Put(t.Context(), "/users/reader", object{"password": "reader", "tags": ""}))
-	s.Must(s.API.Put(t.Context(), "/permissions"+s.Path()+"/reader", object{"configure": "", "write": "", "read": ".*"}))
+	readOnly := object{"configure": "", "write": "", "read": ".*"}
+	s.Must(s.API.Put(t.Context(), "/permissions"+s.Path()+"/reader", readOnly))
 	s.Queue("q")
 	s.Put("", "q", 0, 1)
 	for _, tt := range []struct {
@@ -260,11 +287,16 @@ func TestCheck(t *testing.T) {
 		want      string
 	}{
 		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": far.URI, "dest-queue": "q"}, ""},
-		{object{"src-uri": "amqp://", "src-exchange": "amq.topic"}, object{"dest-uri": far.URI, "dest-exchange": "amq.topic"}, ""},
-		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": "amqp://reader@", "dest-queue": "q"}, "destination: publish to exchange '': ACCESS_REFUSED"},
-		{object{"src-uri": "amqp://", "src-queue": "none", "src-predeclared": true}, object{"dest-uri": far.URI}, "source: find queue 'none': NOT_FOUND"},
-		{object{"src-uri": []string{"amqp://", "amqp://127.0.0.1:1"}, "src-queue": "q"}, object{"dest-uri": far.URI}, "source: log in to amqp://127.0.0.1:1: connect: connection refused"},
-		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": far.URI, "dest-exchange": "none"}, "destination: publish to exchange 'none': NOT_FOUND"},
+		{object{"src-uri": "amqp://", "src-exchange": "amq.topic"},
+			object{"dest-uri": far.URI, "dest-exchange": "amq.topic"}, ""},
+		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": "amqp://reader@", "dest-queue": "q"},
+			"destination: publish to exchange '': ACCESS_REFUSED"},
+		{object{"src-uri": "amqp://", "src-queue": "none", "src-predeclared": true}, object{"dest-uri": far.URI},
+			"source: find queue 'none': NOT_FOUND"},
+		{object{"src-uri": []string{"amqp://", "amqp://127.0.0.1:1"}, "src-queue": "q"}, object{"dest-uri": far.URI},
+			"source: log in to amqp://127.0.0.1:1: connect: connection refused"},
+		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": far.URI, "dest-exchange": "none"},
+			"destination: publish to exchange 'none': NOT_FOUND"},
 	} {
 		maps.Copy(tt.src, tt.dest)
 		if got := s.Check("shovel", tt.src); !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
@@ -297,10 +329,17 @@ func TestReasonOfClose(t *testing.T) {
 // TestStatic checks that a shovel configured in the settings declares its queues and exchanges.
 func TestStatic(t *testing.T) {
 	far := linktest.Start(t, "far")
-	s := linktest.Start(t, "here", "warren.shovel.s", `{"src-uri": "amqp://", "dest-uri": "`+far.URI+`", "reconnect-delay": 0.1, "dest-add-forward-headers": true,
-		"src-declarations": [{"exchange.declare": {"exchange": "in", "type": "fanout", "durable": true}}, {"queue.declare": {"exclusive": true}}, {"queue.bind": {"exchange": "in"}}],
-		"dest-declarations": [{"exchange.declare": {"exchange": "out", "type": "topic"}}, {"queue.declare": {"queue": "q", "durable": true}},
-			{"queue.bind": {"queue": "q", "exchange": "out", "routing_key": "#"}}], "dest-exchange": "out"}`)
+	s := linktest.Start(t, "here", "warren.shovel.s", `{
+		"src-uri": "amqp://", "dest-uri": "`+far.URI+`", "reconnect-delay": 0.1, "dest-add-forward-headers": true,
+		"src-declarations": [
+			{"exchange.declare": {"exchange": "in", "type": "fanout", "durable": true}},
+			{"queue.declare": {"exclusive": true}},
+			{"queue.bind": {"exchange": "in"}}],
+		"dest-declarations": [
+			{"exchange.declare": {"exchange": "out", "type": "topic"}},
+			{"queue.declare": {"queue": "q", "durable": true}},
+			{"queue.bind": {"queue": "q", "exchange": "out", "routing_key": "#"}}],
+		"dest-exchange": "out"}`)
 	s.Eventually("the shovel runs", func() bool {
 		var all []object
 		s.Must(s.API.Get(t.Context(), "/shovels", &all))
@@ -344,8 +383,11 @@ func TestRabbitMQ(t *testing.T) {
 			way.from.Queue(name)
 			way.from.Put("", name, 0, n)
 			road := linktest.To(t, way.to.Addr)
-			by.Parameter("shovel", name, object{"src-uri": way.from.URI + way.from.Path(), "src-queue": name, "dest-uri": "amqp://guest:guest@" + road.Addr + way.to.Path(), "dest-queue": name,
-				"add-forward-headers": true, "reconnect-delay": 1})
+			by.Parameter("shovel", name, object{
+				"src-uri": way.from.URI + way.from.Path(), "src-queue": name,
+				"dest-uri": "amqp://guest:guest@" + road.Addr + way.to.Path(), "dest-queue": name,
+				"add-forward-headers": true, "reconnect-delay": 1,
+			})
 			way.to.Eventually("the queue is made", func() bool { return way.to.Ready(name) >= 0 })
 			for body, times := range way.to.Arrived(name, n) {
 				if times != 1 {
@@ -385,7 +427,8 @@ func TestCluster(t *testing.T) {
 		return func() bool {
 			var all []object
 			s.Must(s.API.Get(t.Context(), "/shovels", &all))
-			return len(all) == len(names) && !slices.ContainsFunc(all, func(o object) bool { return o["state"] != "running" })
+			down := func(o object) bool { return o["state"] != "running" }
+			return len(all) == len(names) && !slices.ContainsFunc(all, down)
 		}
 	}
 	for _, s := range nodes {

@@ -103,7 +103,8 @@ func traffic(ctx context.Context, addr string) error {
 			}
 		case <-tick.C:
 			for _, key := range []string{"waiting", "small", "busy", "nowhere"} {
-				if e := ch.Publish("", key, false, false, client.Publishing{DeliveryMode: 2, Body: []byte("message")}); e != nil {
+				m := client.Publishing{DeliveryMode: 2, Body: []byte("message")}
+				if e := ch.Publish("", key, false, false, m); e != nil {
 					err = e
 				}
 			}
@@ -163,7 +164,9 @@ func prometheus(t *testing.T, addr string) string {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.Command(program, "--config.file="+filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path="+filepath.Join(dir, "data"),
+	cmd := exec.Command(program,
+		"--config.file="+filepath.Join(dir, "prometheus.yml"),
+		"--storage.tsdb.path="+filepath.Join(dir, "data"),
 		"--web.listen-address=127.0.0.1:0")
 	log, err := cmd.StderrPipe()
 	if err != nil {
@@ -285,7 +288,9 @@ func alerts(t *testing.T, server string) {
 		}
 	}
 	call(t, server+"/api/v1/rules", &answer)
-	raised := map[string]bool{"WarrenMessagesLostUnroutable": true, "WarrenFullQueuesDrop": true, "WarrenQueueWithoutConsumer": true}
+	raised := map[string]bool{
+		"WarrenMessagesLostUnroutable": true, "WarrenFullQueuesDrop": true, "WarrenQueueWithoutConsumer": true,
+	}
 	queries := map[string]string{}
 	for _, g := range answer.Data.Groups {
 		for _, r := range g.Rules {
@@ -339,20 +344,26 @@ var variables = strings.NewReplacer("$__rate_interval", "10s", "$instance", ".*"
 // RabbitMQ's own dashboards join every metric with the identity of the node. They show nothing if a metric is missing,
 // or if a node does not have exactly one identity.
 func rabbitmq(t *testing.T, server string) {
-	const join = ` * on(instance, job) group_left(rabbitmq_cluster, rabbitmq_node) rabbitmq_identity_info{rabbitmq_cluster="rabbits", namespace="", rabbitmq_endpoint="aggregated"}`
+	const join = ` * on(instance, job) group_left(rabbitmq_cluster, rabbitmq_node) ` +
+		`rabbitmq_identity_info{rabbitmq_cluster="rabbits", namespace="", rabbitmq_endpoint="aggregated"}`
 	queries := map[string]string{}
-	for _, name := range strings.Fields(`queue_messages_ready queue_messages_unacked connections channels queues consumers
-		process_resident_memory_bytes resident_memory_limit_bytes disk_space_available_bytes disk_space_available_limit_bytes
-		process_open_fds process_max_fds process_open_tcp_sockets process_max_tcp_sockets erlang_uptime_seconds build_info
-		global_publishers global_consumers raft_term_total raft_log_commit_index raft_log_last_written_index raft_log_snapshot_index
-		raft_entry_commit_latency_seconds raft_term raft_commit_index raft_last_written_index raft_snapshot_index raft_commit_latency_seconds`) {
+	for _, name := range strings.Fields(`
+		queue_messages_ready queue_messages_unacked connections channels queues consumers
+		process_resident_memory_bytes resident_memory_limit_bytes disk_space_available_bytes
+		disk_space_available_limit_bytes process_open_fds process_max_fds process_open_tcp_sockets
+		process_max_tcp_sockets erlang_uptime_seconds build_info global_publishers global_consumers raft_term_total
+		raft_log_commit_index raft_log_last_written_index raft_log_snapshot_index raft_entry_commit_latency_seconds
+		raft_term raft_commit_index raft_last_written_index raft_snapshot_index raft_commit_latency_seconds`) {
 		queries[name] = "sum(rabbitmq_" + name + join + ") by(rabbitmq_node)"
 	}
-	for _, name := range strings.Fields(`connections_opened connections_closed channels_opened channels_closed queues_declared queues_created
-		queues_deleted global_messages_received global_messages_received_confirm global_messages_routed global_messages_confirmed
-		global_messages_unroutable_dropped global_messages_unroutable_returned global_messages_delivered
-		global_messages_delivered_consume_auto_ack global_messages_delivered_consume_manual_ack global_messages_delivered_get_auto_ack
-		global_messages_delivered_get_manual_ack global_messages_get_empty global_messages_redelivered global_messages_acknowledged`) {
+	for _, name := range strings.Fields(`
+		connections_opened connections_closed channels_opened channels_closed queues_declared queues_created
+		queues_deleted global_messages_received global_messages_received_confirm global_messages_routed
+		global_messages_confirmed global_messages_unroutable_dropped global_messages_unroutable_returned
+		global_messages_delivered global_messages_delivered_consume_auto_ack
+		global_messages_delivered_consume_manual_ack global_messages_delivered_get_auto_ack
+		global_messages_delivered_get_manual_ack global_messages_get_empty global_messages_redelivered
+		global_messages_acknowledged`) {
 		queries[name] = "sum(rate(rabbitmq_" + name + "_total[10s])" + join + ") by(rabbitmq_node)"
 	}
 	queries["message sizes"] = `sum(rate(rabbitmq_message_size_bytes_bucket{le="100.0"}[10s])` + join + `)`

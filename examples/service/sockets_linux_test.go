@@ -36,19 +36,23 @@ func TestAddressFamilies(t *testing.T) {
 		t.Fatal("the unit restricts no address families")
 	}
 	answer := uint32(unix.SECCOMP_RET_ERRNO)
-	if _, _, err := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_GET_ACTION_AVAIL, 0, uintptr(unsafe.Pointer(&answer))); err != 0 {
-		t.Skipf("no sockets can be forbidden here: %v", err)
+	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_GET_ACTION_AVAIL, 0, uintptr(unsafe.Pointer(&answer)))
+	if errno != 0 {
+		t.Skipf("no sockets can be forbidden here: %v", errno)
 	}
 	t.Setenv(familiesVariable, string(allowed[1]))
 	_, port, _ := strings.Cut(freeport.Addr(), ":")
-	s := linktest.Start(t, "service", "warren.cluster_secret", "a secret of tests only", "warren.cluster_listen", ":"+port)
+	s := linktest.Start(t, "service",
+		"warren.cluster_secret", "a secret of tests only", "warren.cluster_listen", ":"+port)
 	s.Queue("q")
 	s.Put("", "q", 0, 1)
 }
 
 // restrictAddressFamilies restricts this process as systemd does for RestrictAddressFamilies.
 func restrictAddressFamilies(names []string) {
-	families := map[string]uint32{"AF_UNIX": unix.AF_UNIX, "AF_INET": unix.AF_INET, "AF_INET6": unix.AF_INET6, "AF_NETLINK": unix.AF_NETLINK}
+	families := map[string]uint32{
+		"AF_UNIX": unix.AF_UNIX, "AF_INET": unix.AF_INET, "AF_INET6": unix.AF_INET6, "AF_NETLINK": unix.AF_NETLINK,
+	}
 	const (
 		load  = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS
 		equal = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
@@ -56,9 +60,16 @@ func restrictAddressFamilies(names []string) {
 
 		call, firstArgument = 0, 16 // offsets in the kernel's seccomp_data
 	)
-	filter := []unix.SockFilter{{Code: load, K: call}, {Code: equal, K: unix.SYS_SOCKET, Jt: 1}, {Code: end, K: unix.SECCOMP_RET_ALLOW}, {Code: load, K: firstArgument}}
+	filter := []unix.SockFilter{
+		{Code: load, K: call},
+		{Code: equal, K: unix.SYS_SOCKET, Jt: 1},
+		{Code: end, K: unix.SECCOMP_RET_ALLOW},
+		{Code: load, K: firstArgument},
+	}
 	for _, n := range names {
-		filter = append(filter, unix.SockFilter{Code: equal, K: families[n], Jf: 1}, unix.SockFilter{Code: end, K: unix.SECCOMP_RET_ALLOW})
+		filter = append(filter,
+			unix.SockFilter{Code: equal, K: families[n], Jf: 1},
+			unix.SockFilter{Code: end, K: unix.SECCOMP_RET_ALLOW})
 	}
 	filter = append(filter, unix.SockFilter{Code: end, K: unix.SECCOMP_RET_ERRNO | uint32(unix.EAFNOSUPPORT)})
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
@@ -67,7 +78,9 @@ func restrictAddressFamilies(names []string) {
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		panic(err)
 	}
-	if _, _, err := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC, uintptr(unsafe.Pointer(&program))); err != 0 {
-		panic(err)
+	_, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC,
+		uintptr(unsafe.Pointer(&program)))
+	if errno != 0 {
+		panic(errno)
 	}
 }

@@ -39,12 +39,14 @@ func TestConsensus(t *testing.T) {
 		}
 		c := raft.DefaultConfig()
 		c.LocalID = raft.ServerID(n.Self().Node.String())
-		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 300*time.Millisecond
+		const timeout = 300 * time.Millisecond
+		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = timeout, timeout, timeout
 		c.Logger = LibraryLogger(n.options.Log, "raft")
 		transport, store := n.Consensus(), raft.NewInmemStore()
 		m := one{applied: make(applied, 100)}
 		var err error
-		if m.raft, err = raft.NewRaft(c, m.applied, store, store, raft.NewDiscardSnapshotStore(), transport); err != nil {
+		m.raft, err = raft.NewRaft(c, m.applied, store, store, raft.NewDiscardSnapshotStore(), transport)
+		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {

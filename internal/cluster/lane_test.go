@@ -47,7 +47,8 @@ func TestCallsPassMessages(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour) // of the bubble's clock, which needs no real time
 		defer stop()
 		question := []byte("do I have a lease?")
-		if got, err := ends[0].forCall(question).ask(ctx, question); err != nil || string(got) != "re: do I have a lease?" {
+		got, err := ends[0].forCall(question).ask(ctx, question)
+		if err != nil || string(got) != "re: do I have a lease?" {
 			t.Errorf("got %q, %v", got, err)
 		}
 		if long := make([]byte, maxShort+1); ends[0].forCall(long) != ends[0] {
@@ -90,7 +91,8 @@ func TestLane(t *testing.T) {
 		default:
 		}
 	}
-	if got, err := a.Call(t.Context(), b.Self().Node, []byte("still there?")); err != nil || string(got) != "re: still there?" {
+	got, err := a.Call(t.Context(), b.Self().Node, []byte("still there?"))
+	if err != nil || string(got) != "re: still there?" {
 		t.Errorf("got %q, %v", got, err)
 	}
 }

@@ -175,7 +175,8 @@ func TestHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		r := newRecorder()
-		a, b := newLink(Identity{Node: ID{1}}, here, r, 1000), newLink(Identity{Node: ID{2}}, there, newRecorder(), 1000)
+		a := newLink(Identity{Node: ID{1}}, here, r, 1000)
+		b := newLink(Identity{Node: ID{2}}, there, newRecorder(), 1000)
 		go a.run(func() {})
 		go b.run(func() {})
 		time.Sleep(time.Hour) // of the bubble's clock, which needs no real time
@@ -197,7 +198,8 @@ func TestHeartbeats(t *testing.T) {
 		began := time.Now()
 		l.run(func() {})
 		r.expect(t, "linked", ID{1})
-		if e := r.expect(t, "unlinked", ID{1}); time.Since(began) != silence || !strings.Contains(e.why.Error(), "silent") {
+		e := r.expect(t, "unlinked", ID{1})
+		if time.Since(began) != silence || !strings.Contains(e.why.Error(), "silent") {
 			t.Errorf("given up after %v: %v", time.Since(began), e.why)
 		}
 	})

@@ -25,7 +25,8 @@ func TestStrangersFillNoLog(t *testing.T) {
 
 	var out bytes.Buffer
 	l := libraryLog{slog.New(slog.NewTextHandler(&out, nil)), "memberlist"}
-	fmt.Fprintln(l, "[ERR] memberlist: Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.7:4711")
+	fmt.Fprintln(l, "[ERR] memberlist: Decrypt packet failed: "+
+		"no installed keys could decrypt the message from=10.0.0.7:4711")
 	if out.Len() > 0 {
 		t.Errorf("a stranger's packet is logged: %s", &out)
 	}

@@ -61,7 +61,9 @@ func TestMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	members[0].until(func(all []Member) bool {
-		return slices.ContainsFunc(all, func(m Member) bool { return m.ID == nodes[2].Self().Node && m.Role == "witness" })
+		return slices.ContainsFunc(all, func(m Member) bool {
+			return m.ID == nodes[2].Self().Node && m.Role == "witness"
+		})
 	})
 	if err := members[1].Leave(); err != nil {
 		t.Fatal(err)
@@ -73,10 +75,12 @@ func TestJoinIsRefused(t *testing.T) {
 	a, b := start(t, nil), start(t, func(o *Options) { o.Secret = "some other secret" })
 	open(t, a, "a")
 	m := open(t, b, "b")
-	if err := m.Join(t.Context(), []string{a.Addr().String()}); err == nil || !strings.Contains(err.Error(), "join secrets") {
+	if err := m.Join(t.Context(), []string{a.Addr().String()}); err == nil ||
+		!strings.Contains(err.Error(), "join secrets") {
 		t.Errorf("with another secret: %v", err)
 	}
-	if err := m.Join(t.Context(), []string{b.Addr().String()}); err == nil || !strings.Contains(err.Error(), "no other node") {
+	if err := m.Join(t.Context(), []string{b.Addr().String()}); err == nil ||
+		!strings.Contains(err.Error(), "no other node") {
 		t.Errorf("with its own address alone: %v", err)
 	}
 }
@@ -111,7 +115,8 @@ func (n names) LookupAddr(_ context.Context, ip string) ([]string, error) {
 
 func TestFirstOf(t *testing.T) {
 	known := names{
-		"10.0.0.1": {"mq-1.nodes.shop.svc.cluster.local."}, "10.0.0.2": {"10-0-0-2.web.shop.svc.cluster.local.", "mq-0.nodes.shop.svc.cluster.local."},
+		"10.0.0.1": {"mq-1.nodes.shop.svc.cluster.local."},
+		"10.0.0.2": {"10-0-0-2.web.shop.svc.cluster.local.", "mq-0.nodes.shop.svc.cluster.local."},
 		"10.0.0.3": {"10-0-0-3.web.shop.svc.cluster.local."}, "10.0.0.4": {"mq-4.example.org."},
 		"10.0.0.5": {"mq-0.web.shop.svc.cluster.local.", "mq-0.nodes.shop.svc.cluster.local."},
 		"fd00::5":  {"mq-0.nodes.shop.svc.cluster.local."},

@@ -46,7 +46,8 @@ func (r *recorder) Unlinked(p Identity, why error) {
 	r.events <- event{what: "unlinked", from: p.Node, why: why}
 }
 func (r *recorder) Received(from ID, k Kind, body []byte, b *amqp.Buffer) {
-	r.events <- event{what: [...]string{Consensus: "consensus", Queue: "queue", Mirror: "mirror"}[k], from: from, body: string(body)}
+	names := [...]string{Consensus: "consensus", Queue: "queue", Mirror: "mirror"}
+	r.events <- event{what: names[k], from: from, body: string(body)}
 }
 
 func (r *recorder) Called(ctx context.Context, from ID, body []byte) ([]byte, error) {
@@ -90,7 +91,10 @@ func identity(t *testing.T, dir string) Identity {
 func start(t *testing.T, change func(*Options)) node {
 	t.Helper()
 	n := node{recorder: newRecorder(), dir: t.TempDir()}
-	o := Options{Self: identity(t, n.dir), Secret: secret, Listen: "127.0.0.1:0", Handler: n.recorder, Log: slog.New(slog.DiscardHandler)}
+	o := Options{
+		Self: identity(t, n.dir), Secret: secret, Listen: "127.0.0.1:0",
+		Handler: n.recorder, Log: slog.New(slog.DiscardHandler),
+	}
 	if change != nil {
 		change(&o)
 	}
@@ -181,7 +185,8 @@ func TestSecurity(t *testing.T) {
 			long := strings.Repeat("long", spliceFrom)
 			for _, ends := range [][2]node{{a, b}, {b, a}} {
 				from, to := ends[0], ends[1]
-				if err := from.Send(to.Self().Node, Mirror, [][]byte{[]byte("short "), []byte(long), []byte(" end")}); err != nil {
+				parts := [][]byte{[]byte("short "), []byte(long), []byte(" end")}
+				if err := from.Send(to.Self().Node, Mirror, parts); err != nil {
 					t.Fatal(err)
 				}
 				if e := to.expect(t, "mirror", from.Self().Node); e.body != "short "+long+" end" {
@@ -194,7 +199,8 @@ func TestSecurity(t *testing.T) {
 		plain, secured := start(t, nil), start(t, func(o *Options) { o.TLS = made() })
 		certified := start(t, func(o *Options) { o.TLS = files })
 		for _, ends := range [][2]node{{plain, secured}, {secured, plain}, {secured, certified}, {certified, secured}} {
-			if _, err := ends[0].Ask(t.Context(), ends[1].Addr().String()); err == nil || !strings.Contains(err.Error(), "TLS") {
+			_, err := ends[0].Ask(t.Context(), ends[1].Addr().String())
+			if err == nil || !strings.Contains(err.Error(), "TLS") {
 				t.Errorf("got %v, want a sentence about TLS", err)
 			}
 		}
@@ -222,7 +228,8 @@ func TestRefusals(t *testing.T) {
 					if err != nil || who.Node != ends[1].Self().Node {
 						t.Errorf("got %s, %v", who.Node, err)
 					}
-				} else if !errors.As(err, new(Refused)) || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {
+				} else if !errors.As(err, new(Refused)) || !strings.Contains(err.Error(), tt.want) ||
+					strings.Contains(err.Error(), "\n") {
 					t.Errorf("got %v, want a sentence with %q", err, tt.want)
 				}
 			}
@@ -232,7 +239,8 @@ func TestRefusals(t *testing.T) {
 		strict := start(t, func(o *Options) {
 			o.Admit = func(Identity) error { return Refused("this node was removed") }
 		})
-		if _, err := first.Ask(t.Context(), strict.Addr().String()); err == nil || err.Error() != "this node was removed" {
+		_, err := first.Ask(t.Context(), strict.Addr().String())
+		if err == nil || err.Error() != "this node was removed" {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -275,7 +283,9 @@ func TestVersions(t *testing.T) {
 			}()
 			_, _, err := dials.dial(t.Context(), here, forAsking, nil)
 			for _, err := range []error{err, <-accepted} {
-				if tt.fits != (err == nil) || err != nil && !strings.Contains(err.Error(), "one node is too old for the other: it speaks version 1 of the protocol between nodes, and 2 is needed") {
+				const tooOld = "one node is too old for the other: " +
+					"it speaks version 1 of the protocol between nodes, and 2 is needed"
+				if tt.fits != (err == nil) || err != nil && !strings.Contains(err.Error(), tooOld) {
 					t.Errorf("got %v", err)
 				}
 			}

@@ -29,7 +29,8 @@ func TestPods(t *testing.T) {
 		want   string // pods, or part of the error
 	}{
 		{"all", same, 0, all},
-		{"no such service", func(k *Kubernetes) { k.Service = "x" }, 0, "404 Not Found to GET /api/v1/namespaces/shop/endp"},
+		{"no such service", func(k *Kubernetes) { k.Service = "x" }, 0,
+			"404 Not Found to GET /api/v1/namespaces/shop/endp"},
 		{"no role", same, http.StatusForbidden, "no rabbitmq-nodes for you (the pod's service account needs a role"},
 		{"no token", func(k *Kubernetes) { k.Token = "x" }, 0, "automountServiceAccountToken"},
 		{"another authority", func(k *Kubernetes) { k.CA = other }, 0, "unknown authority"},
@@ -41,7 +42,8 @@ func TestPods(t *testing.T) {
 		tt.change(k)
 		server.Fail(tt.status)
 		pods, err := k.Pods(t.Context())
-		if got := fmt.Sprint(pods, err); !strings.Contains(got, tt.want) || strings.HasPrefix(tt.want, "[") != (err == nil) {
+		got := fmt.Sprint(pods, err)
+		if !strings.Contains(got, tt.want) || strings.HasPrefix(tt.want, "[") != (err == nil) {
 			t.Errorf("%s: %s, want %s", tt.name, got, tt.want)
 		}
 	}

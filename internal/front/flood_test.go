@@ -26,7 +26,8 @@ func TestFlood(t *testing.T) {
 	}
 	f.sweep(int64(floodWindow), log)
 	f.sweep(2*int64(floodWindow), log)
-	want := fmt.Sprintf("%d more errors of connections from 10.0.0.7 were not logged in the last minute, the last of them: wrong", tries-floodSame)
+	want := fmt.Sprintf("%d more errors of connections from 10.0.0.7 were not logged in the last minute, "+
+		"the last of them: wrong", tries-floodSame)
 	if got := b.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, want) {
 		t.Errorf("got\n%s\nwant %s", got, want)
 	}

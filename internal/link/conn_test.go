@@ -16,7 +16,8 @@ func TestFilesOfURIs(t *testing.T) {
 		options string
 		ok      bool
 	}{
-		{"cacertfile=" + certs + "ca_cert.pem&certfile=" + certs + "client_cert.pem&keyfile=" + certs + "client_key.pem", true},
+		{"cacertfile=" + certs + "ca_cert.pem&certfile=" + certs +
+			"client_cert.pem&keyfile=" + certs + "client_key.pem", true},
 		{"cacertfile=/dev/zero", false},
 		{"cacertfile=" + certs, false},
 		{"cacertfile=conn.go", false},
@@ -39,7 +40,8 @@ func TestClientCertificate(t *testing.T) {
 	const certs = "../../testdata/tls/"
 	pair, err := tls.LoadX509KeyPair(certs+"server_cert.pem", certs+"server_key.pem")
 	pem, err2 := os.ReadFile(certs + "server_cert.pem")
-	u, err3 := ParseURI("amqps://h?verify=verify_none&certfile="+certs+"client_cert.pem&keyfile="+certs+"client_key.pem", "/")
+	const files = "certfile=" + certs + "client_cert.pem&keyfile=" + certs + "client_key.pem"
+	u, err3 := ParseURI("amqps://h?verify=verify_none&"+files, "/")
 	if err := errors.Join(err, err2, err3); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +54,9 @@ func TestClientCertificate(t *testing.T) {
 	here, there := net.Pipe()
 	defer here.Close()
 	done := make(chan error, 1)
-	server := tls.Server(there, &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert, ClientCAs: others})
+	server := tls.Server(there, &tls.Config{
+		Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert, ClientCAs: others,
+	})
 	go func() { done <- server.Handshake() }() // ends with here
 	client := tls.Client(here, c)
 	if err := client.Handshake(); err != nil {

@@ -15,7 +15,8 @@ func TestLetters(t *testing.T) {
 	frames := func(letter string) (b []byte) {
 		b = amqp.AppendMethod(b, 1, &amqp.BasicDeliver{ConsumerTag: "LLL", Exchange: "L"})
 		headers := "\x01L" + letter + "LLLLLLLL"
-		header := "\x00\x3c\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x4c" + "\xa0\x00" + "\x01L" + "\x00\x00\x00" + string(rune(len(headers))) + headers
+		header := "\x00\x3c\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x4c" + "\xa0\x00" +
+			"\x01L" + "\x00\x00\x00" + string(rune(len(headers))) + headers
 		b = amqp.AppendFrame(b, amqp.FrameHeader, 1, []byte(header))
 		b = amqp.AppendFrame(b, amqp.FrameBody, 1, bytes.Repeat([]byte("L"), 2*lettersBuffer))
 		b = amqp.AppendHeartbeat(b)

@@ -199,8 +199,9 @@ func TestExactness(t *testing.T) {
 			}
 			if res.Sent != 500 || res.Missing != tt.missing || res.Duplicates != tt.duplicates ||
 				res.Strays != tt.strays || res.Arrived != tt.arrived {
-				t.Errorf("%d sent, %d arrived, %d missing, %d twice, %d astray, want 500, %d, %d, %d, %d", res.Sent,
-					res.Arrived, res.Missing, res.Duplicates, res.Strays, tt.arrived, tt.missing, tt.duplicates, tt.strays)
+				t.Errorf("%d sent, %d arrived, %d missing, %d twice, %d astray, want 500, %d, %d, %d, %d",
+					res.Sent, res.Arrived, res.Missing, res.Duplicates, res.Strays,
+					tt.arrived, tt.missing, tt.duplicates, tt.strays)
 			}
 			if exact := tt.fault == nil; res.Exact() != exact {
 				t.Errorf("exact: %v, want %v", res.Exact(), exact)
@@ -238,7 +239,8 @@ func TestCheck(t *testing.T) {
 		{"no address", "no address", Config{Producers: 1}},
 		{"nobody", "neither", Config{Endpoint: at}},
 		{"a drain of how many", "number of messages", Config{Endpoint: at, Consumers: 1}},
-		{"acks that never come", "prefetch of 10", Config{Endpoint: at, Producers: 1, Consumers: 1, AckEvery: 11, Prefetch: 10}},
+		{"acks that never come", "prefetch of 10",
+			Config{Endpoint: at, Producers: 1, Consumers: 1, AckEvery: 11, Prefetch: 10}},
 		{"a negative size", "negative", Config{Endpoint: at, Producers: 1, BodySize: -1}},
 		{"a binding of no queue", "queue 1 of 1", Config{Endpoint: at, Producers: 1, Bindings: []Binding{{1, "a"}}}},
 	} {

@@ -80,8 +80,10 @@ func TestScanRefuses(t *testing.T) {
 		{"a short delivery", errDamaged.Error(), amqp.AppendFrame(nil, amqp.FrameMethod, 1, []byte{0, 60, 0, 60, 200})},
 		{"a short header", errDamaged.Error(), amqp.AppendFrame(nil, amqp.FrameHeader, 1, make([]byte, 11))},
 		{"a channel of nobody", "unexpected frame", amqp.AppendFrame(nil, amqp.FrameBody, 9, nil)},
-		{"a close", "404 NOT_FOUND", amqp.AppendMethod(nil, 1, &amqp.ChannelClose{ReplyCode: 404, ReplyText: "NOT_FOUND"})},
-		{"a connection's close", "320 bye", amqp.AppendMethod(nil, 0, &amqp.ConnectionClose{ReplyCode: 320, ReplyText: "bye"})},
+		{"a close", "404 NOT_FOUND",
+			amqp.AppendMethod(nil, 1, &amqp.ChannelClose{ReplyCode: 404, ReplyText: "NOT_FOUND"})},
+		{"a connection's close", "320 bye",
+			amqp.AppendMethod(nil, 0, &amqp.ConnectionClose{ReplyCode: 320, ReplyText: "bye"})},
 		{"a method with half its arguments", "", amqp.AppendFrame(nil, amqp.FrameMethod, 1, []byte{0, 20, 0, 40, 1})},
 	} {
 		s := scanner{subs: make([]subscription, 1), stamps: 16}

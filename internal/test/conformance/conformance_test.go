@@ -51,13 +51,18 @@ func warren(t *testing.T) Runner {
 // the test is skipped with that reason.
 func rabbitMQ(t *testing.T) Runner {
 	t.Helper()
-	r := Runner{Addr: os.Getenv(rabbitAddr), Management: strings.TrimPrefix(os.Getenv(rabbitAPI), "http://"), Record: *rewrite}
+	r := Runner{
+		Addr:       os.Getenv(rabbitAddr),
+		Management: strings.TrimPrefix(os.Getenv(rabbitAPI), "http://"),
+		Record:     *rewrite,
+	}
 	if r.Addr == "" {
 		b := StartRabbitMQ(t)
 		r.Addr, r.Management = b.Addr, b.Management
 	}
 	if v, err := r.Version(); err != nil || v != Version {
-		t.Skipf("the oracle is RabbitMQ %s, this one is %q (%v): with micromamba, make fetch installs the right one in .cache", Version, v, err)
+		t.Skipf("the oracle is RabbitMQ %s, this one is %q (%v): "+
+			"with micromamba, make fetch installs the right one in .cache", Version, v, err)
 	}
 	return r
 }
@@ -73,8 +78,10 @@ func TestWarrenFromElsewhere(t *testing.T) {
 	slices.Sort(addrs) // the node with the first address founds the cluster
 	for i, role := range []string{"disc", "witness"} {
 		own := filepath.Join(dir, role)
-		settings := fmt.Sprintf("warren.cluster_secret = for tests only, all the same\nwarren.cluster_listen = %s\nwarren.node_name = %s@test\n"+
-			"cluster_formation.node_type = %s\ncluster_formation.classic_config.nodes.1 = %s\ncluster_formation.classic_config.nodes.2 = %s\n",
+		settings := fmt.Sprintf("warren.cluster_secret = for tests only, all the same\nwarren.cluster_listen = %s\n"+
+			"warren.node_name = %s@test\n"+
+			"cluster_formation.node_type = %s\n"+
+			"cluster_formation.classic_config.nodes.1 = %s\ncluster_formation.classic_config.nodes.2 = %s\n",
 			addrs[i], role, role, addrs[0], addrs[1])
 		if err := os.WriteFile(own+".conf", []byte(settings), 0o600); err != nil {
 			t.Fatal(err)
@@ -85,7 +92,8 @@ func TestWarrenFromElsewhere(t *testing.T) {
 		}
 		defer stop(t, b)
 		if role == "witness" {
-			compare(t, Runner{Addr: b.Addr, Management: b.Management, Record: *rewrite}, slices.DeleteFunc(scripts(t), func(s *Script) bool {
+			r := Runner{Addr: b.Addr, Management: b.Management, Record: *rewrite}
+			compare(t, r, slices.DeleteFunc(scripts(t), func(s *Script) bool {
 				// here the event of a change may arrive before the response to the request that made it
 				return s.Name == "events.txt"
 			}))
@@ -139,7 +147,8 @@ func compare(t *testing.T, r Runner, all []*Script) {
 		return
 	}
 	for key := range listed {
-		if !met[key] && *only == "" && slices.ContainsFunc(all, func(s *Script) bool { return s.Name == listed[key].Script }) {
+		ofScript := func(s *Script) bool { return s.Name == listed[key].Script }
+		if !met[key] && *only == "" && slices.ContainsFunc(all, ofScript) {
 			t.Errorf("differences.txt lists %q, which was not run", key)
 		}
 	}
@@ -170,8 +179,8 @@ func judge(t *testing.T, s *Script, b *Block, d *Difference, golden []string, li
 	case slices.Equal(d.Answer, golden):
 		t.Errorf("%s:%d: Warren answers as RabbitMQ does, yet differences.txt lists %q", s.Name, b.Line, d.key())
 	case !slices.Equal(d.Answer, listed.Answer):
-		t.Errorf("%s:%d: %s\n%s\ndifferences.txt says that Warren answers:\n%s\nit answers:\n%s", s.Name, b.Line, d.Title,
-			indent(b.Source), indent(listed.Answer), indent(d.Answer))
+		t.Errorf("%s:%d: %s\n%s\ndifferences.txt says that Warren answers:\n%s\nit answers:\n%s",
+			s.Name, b.Line, d.Title, indent(b.Source), indent(listed.Answer), indent(d.Answer))
 	case listed.Reason == "":
 		t.Errorf("differences.txt gives no reason for %q", d.key())
 	}
@@ -220,7 +229,8 @@ func confirm(r *Runner, sc *Scenario) (wrong string) {
 		if r.Record {
 			b.Want = got
 		} else if !slices.Equal(got, b.Want) {
-			wrong += fmt.Sprintf("\nline %d:\n%s\nwant:\n%s\ngot:\n%s", b.Line, indent(b.Source), indent(b.Want), indent(got))
+			wrong += fmt.Sprintf("\nline %d:\n%s\nwant:\n%s\ngot:\n%s",
+				b.Line, indent(b.Source), indent(b.Want), indent(got))
 		}
 	}
 	return wrong

@@ -72,7 +72,8 @@ func (p *pair) difference(t *testing.T, sc *Scenario, tries int) (text string) {
 			part.Blocks = append(part.Blocks, &Block{Source: b.Source, Want: want[i]})
 		}
 		script := &Script{Scenarios: []*Scenario{part}}
-		text = fmt.Sprintf("RabbitMQ answers:\n%sWarren answers to the last block:\n%s\n", script.Format(), strings.Join(got[at], "\n"))
+		text = fmt.Sprintf("RabbitMQ answers:\n%sWarren answers to the last block:\n%s\n",
+			script.Format(), strings.Join(got[at], "\n"))
 	}
 	return text
 }

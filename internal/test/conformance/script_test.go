@@ -71,14 +71,19 @@ func TestParseCommand(t *testing.T) {
 		want Command
 	}{
 		{"a drop", Command{Conn: "a", Verb: "drop"}},
-		{"b.12 queue.declare queue=q durable", Command{Conn: "b", Channel: 12, Verb: "queue.declare", Args: []string{"queue=q", "durable"}}},
+		{"b.12 queue.declare queue=q durable",
+			Command{Conn: "b", Channel: 12, Verb: "queue.declare", Args: []string{"queue=q", "durable"}}},
 		{"do a.1 tx.select", Command{Do: true, Conn: "a", Channel: 1, Verb: "tx.select"}},
 		{`a.1 publish body="x } y" props={headers={a=[1 2] b="}"}}`,
-			Command{Conn: "a", Channel: 1, Verb: "publish", Args: []string{`body="x } y"`, `props={headers={a=[1 2] b="}"}}`}}},
-		{"a.1 send basic.ack delivery-tag=1", Command{Conn: "a", Channel: 1, Verb: "send", Method: "basic.ack", Args: []string{"delivery-tag=1"}}},
+			Command{Conn: "a", Channel: 1, Verb: "publish",
+				Args: []string{`body="x } y"`, `props={headers={a=[1 2] b="}"}}`}}},
+		{"a.1 send basic.ack delivery-tag=1",
+			Command{Conn: "a", Channel: 1, Verb: "send", Method: "basic.ack", Args: []string{"delivery-tag=1"}}},
 		{"a.1 queue.declare exclusive => q:queue",
-			Command{Conn: "a", Channel: 1, Verb: "queue.declare", Args: []string{"exclusive"}, Save: "q", Field: "queue"}},
-		{"do http PUT /api/users/u tags=\"\"", Command{Do: true, Conn: "http", Verb: "http", Args: []string{"PUT", "/api/users/u", `tags=""`}}},
+			Command{Conn: "a", Channel: 1, Verb: "queue.declare", Args: []string{"exclusive"},
+				Save: "q", Field: "queue"}},
+		{"do http PUT /api/users/u tags=\"\"",
+			Command{Do: true, Conn: "http", Verb: "http", Args: []string{"PUT", "/api/users/u", `tags=""`}}},
 		{"settle", Command{Verb: "settle"}},
 		{"sleep 10ms", Command{Verb: "sleep", Args: []string{"10ms"}}},
 		{"within 1s", Command{Verb: "within", Args: []string{"1s"}}},
@@ -101,9 +106,11 @@ func TestParseCommand(t *testing.T) {
 			t.Errorf("parseCommand(%q)\n got %+v\nwant %+v", tt.line, *got, tt.want)
 		}
 	}
-	for _, line := range []string{"", "do", "a", "a.1", "drop", "a.99999 drop", "ab drop", "a raw", "a send", "a send nothing",
+	for _, line := range []string{
+		"", "do", "a", "a.1", "drop", "a.99999 drop", "ab drop", "a raw", "a send", "a send nothing",
 		`a.1 publish body="open`, "a.1 publish props={", "a.1 publish props=}", "until 404", "a.1 queue.declared",
-		"http GET", "http get /api/queues", "http PUT tags=x"} {
+		"http GET", "http get /api/queues", "http PUT tags=x",
+	} {
 		if c, err := parseCommand(line); err == nil {
 			t.Errorf("parseCommand(%q) = %+v, want an error", line, c)
 		}
@@ -151,7 +158,9 @@ func TestValues(t *testing.T) {
 			t.Errorf("formatValue(%#v) = %s, want %s", got, back, tt.text)
 		}
 	}
-	for _, text := range []string{"b:128", "B:-1", "u:x", "d:one", "x:0", "D:1", "D:x:1", "{a=b:300}", "[b:300]", `{"a" b}`} {
+	for _, text := range []string{
+		"b:128", "B:-1", "u:x", "d:one", "x:0", "D:1", "D:x:1", "{a=b:300}", "[b:300]", `{"a" b}`,
+	} {
 		if v, err := parseValue(text); err == nil {
 			t.Errorf("parseValue(%s) = %#v, want an error", text, v)
 		}
@@ -170,7 +179,8 @@ func TestMethodFields(t *testing.T) {
 		}
 	}
 	m := &amqp.QueueDeclare{}
-	if _, err := setFields(m, []string{"queue=q", "auto-delete", "durable=false", "arguments={x-max-length=5}"}); err != nil {
+	args := []string{"queue=q", "auto-delete", "durable=false", "arguments={x-max-length=5}"}
+	if _, err := setFields(m, args); err != nil {
 		t.Fatal(err)
 	}
 	if want := " queue=q auto-delete arguments={x-max-length=5}"; formatFields(m) != want {
@@ -187,8 +197,8 @@ func TestMethodFields(t *testing.T) {
 }
 
 func TestProperties(t *testing.T) {
-	const text = `{content-type=text/plain content-encoding= headers={a=1} delivery-mode=2 priority=0 correlation-id=c ` +
-		`reply-to=r expiration=5 message-id=m timestamp=7 type=t user-id=u app-id=a cluster-id=c}`
+	const text = `{content-type=text/plain content-encoding= headers={a=1} delivery-mode=2 priority=0 ` +
+		`correlation-id=c reply-to=r expiration=5 message-id=m timestamp=7 type=t user-id=u app-id=a cluster-id=c}`
 	p, err := parseProperties(text)
 	if err != nil {
 		t.Fatal(err)
@@ -233,12 +243,17 @@ func TestConfirmTags(t *testing.T) {
 }
 
 func TestDifferencesFile(t *testing.T) {
-	d := &Difference{Script: "x.txt", Title: "A rule: with #1 in it.", Block: 2, Reason: "We know better.", Answer: []string{"a <- b", "a <- c"}}
+	d := &Difference{
+		Script: "x.txt", Title: "A rule: with #1 in it.", Block: 2, Reason: "We know better.",
+		Answer: []string{"a <- b", "a <- c"},
+	}
 	got, err := parseDifferences(formatDifferences([]*Difference{d}))
 	if err != nil || len(got) != 1 || !reflect.DeepEqual(got[0], d) {
 		t.Errorf("read back %+v, %v", got, err)
 	}
-	for _, bad := range []string{"text\n", "== x.txt The title #1\n", "== x.txt: The title\n", "== x.txt: The title #one\n"} {
+	for _, bad := range []string{
+		"text\n", "== x.txt The title #1\n", "== x.txt: The title\n", "== x.txt: The title #one\n",
+	} {
 		if _, err := parseDifferences(bad); err == nil {
 			t.Errorf("parseDifferences(%q) is accepted", bad)
 		}

@@ -30,7 +30,8 @@ func newCluster(t *testing.T, size int, more string) []*process {
 	}
 	nodes := make([]*process, size)
 	for i, a := range addresses {
-		nodes[i] = newProcess(t, t.TempDir(), fmt.Sprintf("%swarren.cluster_listen = %s\nwarren.node_name = node%d@test\n", settings, a, i+1))
+		own := fmt.Sprintf("%swarren.cluster_listen = %s\nwarren.node_name = node%d@test\n", settings, a, i+1)
+		nodes[i] = newProcess(t, t.TempDir(), own)
 	}
 	return nodes
 }
@@ -133,7 +134,8 @@ func TestFounding(t *testing.T) {
 		if _, err := ch.QueueDeclare(name, true, false, false, false, client.Table{"x-queue-type": name}); err != nil {
 			t.Fatal(err)
 		}
-		d, err := ch.PublishWithDeferredConfirm("", name, false, false, client.Publishing{DeliveryMode: client.Persistent, Body: []byte("m")})
+		m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte("m")}
+		d, err := ch.PublishWithDeferredConfirm("", name, false, false, m)
 		if err != nil || !d.Wait() {
 			t.Fatalf("not confirmed: %v", err)
 		}
@@ -148,7 +150,9 @@ func TestFounding(t *testing.T) {
 	for _, n := range nodes {
 		c := n.dial()
 		for _, name := range types {
-			if q, err := n.channel(c).QueueDeclarePassive(name, true, false, false, false, client.Table{"x-queue-type": name}); err != nil || q.Messages != 1 {
+			args := client.Table{"x-queue-type": name}
+			q, err := n.channel(c).QueueDeclarePassive(name, true, false, false, false, args)
+			if err != nil || q.Messages != 1 {
 				t.Errorf("%s: the %s queue has %d messages: %v", n.addr, name, q.Messages, err)
 			}
 		}
@@ -175,7 +179,12 @@ type record struct {
 }
 
 func newRecord() *record {
-	return &record{stopping: make(chan struct{}), confirmed: map[string]bool{}, fresh: map[string]int{}, came: map[string]bool{}}
+	return &record{
+		stopping:  make(chan struct{}),
+		confirmed: map[string]bool{},
+		fresh:     map[string]int{},
+		came:      map[string]bool{},
+	}
 }
 
 const unconfirmed = 100 // maximum of unconfirmed messages of a publisher
@@ -220,7 +229,8 @@ func (r *record) publish(n *process, name string) {
 			case <-r.stopping:
 				return
 			}
-			if err := ch.Publish("", "q", false, false, client.Publishing{DeliveryMode: client.Persistent, Body: []byte(id)}); err != nil {
+			m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte(id)}
+			if err := ch.Publish("", "q", false, false, m); err != nil {
 				r.fail("publish: %v", err)
 				return
 			}
@@ -297,7 +307,8 @@ func (r *record) stop(t *testing.T) {
 		c.Close()
 	}
 	r.consumers.Wait()
-	t.Logf("%d messages were confirmed; the longest time without a confirm was %v", len(r.confirmed), r.longest.Round(time.Millisecond))
+	t.Logf("%d messages were confirmed; the longest time without a confirm was %v",
+		len(r.confirmed), r.longest.Round(time.Millisecond))
 	for _, f := range r.failed {
 		t.Error(f)
 	}

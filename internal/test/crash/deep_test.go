@@ -243,7 +243,9 @@ func TestDeepExpiry(t *testing.T) {
 	if _, err := ch.QueueDeclare("dead", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	args := client.Table{"x-message-ttl": int32(1500), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+	args := client.Table{
+		"x-message-ttl": int32(1500), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
+	}
 	if _, err := ch.QueueDeclare("ttl", true, false, false, false, args); err != nil {
 		t.Fatal(err)
 	}
@@ -264,7 +266,8 @@ func TestPriorityOrderAfterRestart(t *testing.T) {
 	c := p.dial()
 	defer func() { c.Close() }()
 	ch := p.channel(c)
-	if _, err := ch.QueueDeclare("prio", true, false, false, false, client.Table{"x-max-priority": int32(levels - 1)}); err != nil {
+	args := client.Table{"x-max-priority": int32(levels - 1)}
+	if _, err := ch.QueueDeclare("prio", true, false, false, false, args); err != nil {
 		t.Fatal(err)
 	}
 	if err := ch.Confirm(false); err != nil {
@@ -273,7 +276,9 @@ func TestPriorityOrderAfterRestart(t *testing.T) {
 	var want [levels][]uint64
 	var last *client.DeferredConfirmation
 	for i := range n {
-		m := client.Publishing{DeliveryMode: client.Persistent, Priority: uint8(i * 7 % levels), Body: body(uint64(i+1), 1000)}
+		m := client.Publishing{
+			DeliveryMode: client.Persistent, Priority: uint8(i * 7 % levels), Body: body(uint64(i+1), 1000),
+		}
 		want[m.Priority] = append(want[m.Priority], uint64(i+1))
 		var err error
 		if last, err = ch.PublishWithDeferredConfirm("", "prio", false, false, m); err != nil {

@@ -23,7 +23,8 @@ func TestDelayed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, client.Table{"x-delayed-type": "fanout"}))
+	args := client.Table{"x-delayed-type": "fanout"}
+	must(ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, args))
 	_, err := ch.QueueDeclare("due", true, false, false, false, nil)
 	must(err)
 	must(ch.QueueBind("due", "", "later", false, nil))
@@ -50,7 +51,9 @@ func TestDelayed(t *testing.T) {
 				delay := rand.IntN(longest)
 				m.due = time.Now().Add(time.Duration(delay) * time.Millisecond)
 				confirm, err := ch.PublishWithDeferredConfirm("later", "", false, false, client.Publishing{
-					DeliveryMode: client.Persistent, Headers: client.Table{"x-delay": int32(delay)}, Body: body(uint64(len(all)), rand.IntN(2000))})
+					DeliveryMode: client.Persistent, Headers: client.Table{"x-delay": int32(delay)},
+					Body: body(uint64(len(all)), rand.IntN(2000)),
+				})
 				all = append(all, m)
 				waiting = append(waiting, confirm)
 				if err != nil {

@@ -31,7 +31,8 @@ func (c *calendar) declare(n *process) {
 	conn := n.dial()
 	defer conn.Close()
 	ch := n.channel(conn)
-	err := ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, client.Table{"x-delayed-type": "fanout"})
+	args := client.Table{"x-delayed-type": "fanout"}
+	err := ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, args)
 	if err == nil {
 		_, err = ch.QueueDeclare("due", true, false, false, false, nil)
 	}
@@ -60,8 +61,10 @@ func (c *calendar) publish(n *process, first, spread time.Duration) {
 		id := fmt.Sprint(c.last)
 		delay := first + spread*time.Duration(k)/some
 		c.due[id] = time.Now().Add(delay)
-		d, err := ch.PublishWithDeferredConfirm("later", "", false, false, client.Publishing{DeliveryMode: client.Persistent, Body: []byte(id),
-			Headers: client.Table{"x-delay": delay.Milliseconds()}})
+		d, err := ch.PublishWithDeferredConfirm("later", "", false, false, client.Publishing{
+			DeliveryMode: client.Persistent, Body: []byte(id),
+			Headers: client.Table{"x-delay": delay.Milliseconds()},
+		})
 		if err != nil {
 			c.t.Fatal(err)
 		}

@@ -100,7 +100,8 @@ func publishUntilRefused(t *testing.T, p *process, q *topic, window int) string 
 				return
 			}
 			n := q.published(false)
-			if ch.Publish("", "q", false, false, client.Publishing{DeliveryMode: client.Persistent, Body: body(n, fillSize)}) != nil {
+			m := client.Publishing{DeliveryMode: client.Persistent, Body: body(n, fillSize)}
+			if ch.Publish("", "q", false, false, m) != nil {
 				return
 			}
 		}
@@ -140,7 +141,8 @@ func publishOne(p *process, q *topic) bool {
 	}
 	n := q.published(false)
 	confirms := ch.NotifyPublish(make(chan client.Confirmation, 1))
-	if ch.Publish("", "q", false, false, client.Publishing{DeliveryMode: client.Persistent, Body: body(n, fillSize)}) != nil {
+	m := client.Publishing{DeliveryMode: client.Persistent, Body: body(n, fillSize)}
+	if ch.Publish("", "q", false, false, m) != nil {
 		return false
 	}
 	select {

@@ -64,7 +64,8 @@ func (s *scene) declare() {
 		}
 	}
 	must(ch.ExchangeDeclare("crash.fan", "fanout", true, false, false, false, nil))
-	must(ch.ExchangeDeclare("crash.headers", "headers", true, false, false, false, client.Table{"alternate-exchange": "crash.fan"}))
+	alternate := client.Table{"alternate-exchange": "crash.fan"}
+	must(ch.ExchangeDeclare("crash.headers", "headers", true, false, false, false, alternate))
 	must(ch.ExchangeDeclare("crash.dead", "direct", true, false, true, false, nil))
 	must(ch.ExchangeDeclare(goneExchange, "direct", false, false, false, false, nil))
 	_, err := ch.QueueDeclare(goneQueue, false, false, false, false, nil)
@@ -76,7 +77,8 @@ func (s *scene) declare() {
 		case "crash.fan":
 			must(ch.QueueBind(p.name, "", p.exchange, false, nil))
 		case "crash.headers":
-			must(ch.QueueBind(p.name, "", p.exchange, false, client.Table{"x-match": "all", "kind": "crash", "n": int32(7)}))
+			args := client.Table{"x-match": "all", "kind": "crash", "n": int32(7)}
+			must(ch.QueueBind(p.name, "", p.exchange, false, args))
 		}
 		if p.dead != "" {
 			_, err := ch.QueueDeclare(p.dead, true, false, false, false, nil)
@@ -110,7 +112,8 @@ func (s *scene) checkDefinitions(c *client.Connection) {
 		return ch.ExchangeDeclarePassive("crash.headers", "headers", true, false, false, false, nil)
 	})
 	check("the arguments of exchange crash.headers", true, func(ch *client.Channel) error {
-		return ch.ExchangeDeclare("crash.headers", "headers", true, false, false, false, client.Table{"alternate-exchange": "crash.fan"})
+		alternate := client.Table{"alternate-exchange": "crash.fan"}
+		return ch.ExchangeDeclare("crash.headers", "headers", true, false, false, false, alternate)
 	})
 	check("transient queue", false, func(ch *client.Channel) error {
 		_, err := ch.QueueDeclarePassive(goneQueue, false, false, false, false, nil)

@@ -112,8 +112,10 @@ func (p *process) alike(name, dir string) *process {
 			settings = append(settings, line)
 		}
 	}
-	return newProcess(p.t, dir, fmt.Sprintf("%swarren.cluster_listen = %s\nwarren.node_name = %s\ncluster_formation.classic_config.nodes.1 = %s\n",
-		strings.Join(settings, ""), freeport.Addr(), name, other))
+	own := fmt.Sprintf("%swarren.cluster_listen = %s\nwarren.node_name = %s\n"+
+		"cluster_formation.classic_config.nodes.1 = %s\n",
+		strings.Join(settings, ""), freeport.Addr(), name, other)
+	return newProcess(p.t, dir, own)
 }
 
 func (p *process) clusterAddress() string {
@@ -137,7 +139,8 @@ func TestMembership(t *testing.T) {
 
 	want := []string{"node1@test", "second@test", "third@test"}
 	within(t, "all know each other", func() error {
-		if disk, ram, running := second.clusterStatus(); !slices.Equal(disk, want) || len(ram) > 0 || !slices.Equal(running, want) {
+		disk, ram, running := second.clusterStatus()
+		if !slices.Equal(disk, want) || len(ram) > 0 || !slices.Equal(running, want) {
 			return fmt.Errorf("disk nodes %v, RAM nodes %v, running %v", disk, ram, running)
 		}
 		return nil
@@ -198,7 +201,9 @@ func TestRAMNode(t *testing.T) {
 	fill(t, ch, "q", 100, client.Publishing{DeliveryMode: client.Persistent})
 	ram.kill()
 	ram.start()
-	within(t, "the messages", func() error { return ram.shows("q\t100", "list_queues", "name", "messages", "--no-table-headers") })
+	within(t, "the messages", func() error {
+		return ram.shows("q\t100", "list_queues", "name", "messages", "--no-table-headers")
+	})
 }
 
 // TestRestartsOfRAMNodes restarts the RAM nodes one after the other while the disk node is down. No message is lost:

@@ -187,7 +187,8 @@ func TestOtherPodMoves(t *testing.T) {
 	pod := set.pod(0)
 	set.pod(1) // it does not answer
 	const patience = 50
-	pod.settings += fmt.Sprintf("cluster_formation.discovery_retry_limit = %d\ncluster_formation.discovery_retry_interval = 10\n", patience)
+	pod.settings += fmt.Sprintf("cluster_formation.discovery_retry_limit = %d\n"+
+		"cluster_formation.discovery_retry_interval = 10\n", patience)
 	asks := func(more int) {
 		t.Helper()
 		before := set.server.Asked()
@@ -233,7 +234,9 @@ func TestPodsNamedByAddress(t *testing.T) {
 	}
 	other.cmd = nil
 	pods[2].start()
-	within(t, "the queue", func() error { return pods[2].shows("q\t10", "list_queues", "name", "messages", "--no-table-headers") })
+	within(t, "the queue", func() error {
+		return pods[2].shows("q\t10", "list_queues", "name", "messages", "--no-table-headers")
+	})
 }
 
 // TestContainerCluster checks that the pods of docs/container.md form a cluster.
@@ -278,7 +281,8 @@ func TestContainerCluster(t *testing.T) {
 	pods, service := all["StatefulSet"], all["Service"]
 	template := pods.Spec.Template
 	if !slices.Equal(all["Role"].Rules[0].Resources, []string{"endpoints"}) ||
-		template.Spec.Account != all["ServiceAccount"].Metadata.Name || pods.Spec.ServiceName != service.Metadata.Name ||
+		template.Spec.Account != all["ServiceAccount"].Metadata.Name ||
+		pods.Spec.ServiceName != service.Metadata.Name ||
 		!maps.Equal(service.Spec.Selector, template.Metadata.Labels) {
 		t.Error("the objects do not fit together")
 	}

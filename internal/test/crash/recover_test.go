@@ -113,7 +113,12 @@ func TestMostNodesLost(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
-			for _, want := range []string{"messages: 100\n", "queues: 2, synchronised here: 1\n", "'elsewhere' in vhost '/': 0 messages here, copy: none\n", "node2@test at " + lost.clusterAddress() + ": does not answer\n"} {
+			for _, want := range []string{
+				"messages: 100\n",
+				"queues: 2, synchronised here: 1\n",
+				"'elsewhere' in vhost '/': 0 messages here, copy: none\n",
+				"node2@test at " + lost.clusterAddress() + ": does not answer\n",
+			} {
 				if !strings.Contains(out, want) {
 					t.Errorf("it does not say %q:\n%s", want, out)
 				}
@@ -124,14 +129,16 @@ func TestMostNodesLost(t *testing.T) {
 			messages := func(n *process, queue string, want int) {
 				t.Helper()
 				within(t, queue, func() error {
-					return n.shows(fmt.Sprintf("%s\t%d\n", queue, want), "list_queues", "name", "messages", "--no-table-headers")
+					line := fmt.Sprintf("%s\t%d\n", queue, want)
+					return n.shows(line, "list_queues", "name", "messages", "--no-table-headers")
 				})
 			}
 			messages(last, "kept", 100)
 			messages(last, "elsewhere", 0)
 			fill(t, last.channel(last.dial()), "kept", 1, client.Publishing{DeliveryMode: client.Persistent})
 			messages(last, "kept", 101)
-			if disk, _, running := last.clusterStatus(); !slices.Equal(disk, []string{"node1@test"}) || !slices.Equal(running, disk) {
+			disk, _, running := last.clusterStatus()
+			if !slices.Equal(disk, []string{"node1@test"}) || !slices.Equal(running, disk) {
 				t.Errorf("disk nodes %v, running %v", disk, running)
 			}
 			if !strings.Contains(last.log.String()+out, "elsewhere") {
@@ -160,7 +167,10 @@ func TestMostNodesLost(t *testing.T) {
 // TestRecoverDefinitions checks that a node without messages on disk refuses to recover the cluster until its type is
 // changed, which saves the definitions.
 func TestRecoverDefinitions(t *testing.T) {
-	for _, tt := range []struct{ kind, says string }{{"ram", "is a ram node, which has no messages on disk"}, {"witness", "is a witness, which has no queues"}} {
+	for _, tt := range []struct{ kind, says string }{
+		{"ram", "is a ram node, which has no messages on disk"},
+		{"witness", "is a witness, which has no queues"},
+	} {
 		t.Run(tt.kind, func(t *testing.T) {
 			nodes := newCluster(t, 2, "")
 			last := nodes[1]
@@ -179,7 +189,9 @@ func TestRecoverDefinitions(t *testing.T) {
 			last.operate("recover_cluster", "--yes")
 			last.operate("start_app")
 			fill(t, last.channel(last.dial()), "q", 1, client.Publishing{DeliveryMode: client.Persistent})
-			within(t, "the queue", func() error { return last.shows("q\t1\n", "list_queues", "name", "messages", "--no-table-headers") })
+			within(t, "the queue", func() error {
+				return last.shows("q\t1\n", "list_queues", "name", "messages", "--no-table-headers")
+			})
 		})
 	}
 }

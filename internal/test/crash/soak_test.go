@@ -150,7 +150,8 @@ func (s *soak) levels(taken []usage) {
 	quarter := len(taken) / 4
 	last, before := mean(taken[3*quarter:]), mean(taken[2*quarter:3*quarter])
 	if !last.within(before, 1.2) {
-		s.t.Errorf("it does not level off: on average\n%s\n%s in the third quarter of the time\n%s in the last", headline, before, last)
+		s.t.Errorf("it does not level off: on average\n%s\n%s in the third quarter of the time\n%s in the last",
+			headline, before, last)
 	}
 }
 
@@ -182,7 +183,8 @@ func (s *soak) look() usage {
 	var overview struct {
 		Totals struct{ Messages int64 } `json:"queue_totals"`
 	}
-	if err := errors.Join(s.api.Get(ctx, "/overview", &overview), s.api.Get(ctx, "/warren/stuck", &runtime)); err != nil {
+	err = errors.Join(s.api.Get(ctx, "/overview", &overview), s.api.Get(ctx, "/warren/stuck", &runtime))
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	u.goroutines, u.messages = runtime.Goroutines, overview.Totals.Messages
@@ -206,7 +208,9 @@ func soakQueue(i int) string { return fmt.Sprintf("soak.%d", i) }
 
 // declare declares queue i: there are many kinds, and all have a limit. Queue 0 gets the dead letters of the others.
 func (s *soak) declare(ch *client.Channel, i int) error {
-	args := client.Table{"x-max-length-bytes": int32(300_000), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": soakQueue(0)}
+	args := client.Table{
+		"x-max-length-bytes": int32(300_000), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": soakQueue(0),
+	}
 	switch i % 10 {
 	case 0:
 		args = client.Table{"x-max-length-bytes": int32(3_000_000)}
@@ -273,7 +277,9 @@ func (s *soak) visit() {
 			}
 			return
 		}
-		acts := []func(ch *client.Channel) error{s.publish, s.publish, s.publish, s.transact, s.consume, s.consume, s.consume, s.get, s.renew}
+		acts := []func(ch *client.Channel) error{
+			s.publish, s.publish, s.publish, s.transact, s.consume, s.consume, s.consume, s.get, s.renew,
+		}
 		if acts[rand.IntN(len(acts))](ch) == nil && rand.IntN(2) == 0 {
 			ch.Close()
 		}
@@ -300,7 +306,11 @@ func (s *soak) any() string { return soakQueue(rand.IntN(s.queues)) }
 
 // message returns a message of 10 B to 1 MB: as many have 10 to 100 bytes as have 100 to 1,000.
 func (s *soak) message() client.Publishing {
-	m := client.Publishing{Body: make([]byte, int(math.Pow(10, 1+5*rand.Float64()))), DeliveryMode: uint8(1 + rand.IntN(2)), Priority: uint8(rand.IntN(6))}
+	m := client.Publishing{
+		Body:         make([]byte, int(math.Pow(10, 1+5*rand.Float64()))),
+		DeliveryMode: uint8(1 + rand.IntN(2)),
+		Priority:     uint8(rand.IntN(6)),
+	}
 	if rand.IntN(10) == 0 {
 		m.Expiration = "500"
 	}

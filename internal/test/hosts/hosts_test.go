@@ -118,7 +118,9 @@ func TestSlowLine(t *testing.T) {
 	must(t, err)
 	defer c.Close()
 	const far = 50 * time.Millisecond
-	for _, lines := range [][]Line{{{}, {}}, {{}, {Delay: far}}, {{Delay: far, Rate: 1 << 20}, {Delay: far}}, {{}, {Delay: far}}, {{}, {}}} {
+	for _, lines := range [][]Line{
+		{{}, {}}, {{}, {Delay: far}}, {{Delay: far, Rate: 1 << 20}, {Delay: far}}, {{}, {Delay: far}}, {{}, {}},
+	} {
 		least := 2 * (lines[0].Delay + lines[1].Delay)
 		for i, l := range lines {
 			if err := n.Slow(hosts[i], l); err != nil {

@@ -23,9 +23,12 @@ const (
 // reasons for leaving out tests of amqp091-go
 const (
 	closesBlocked = "expects that a connection cannot be closed while it is blocked, as in RabbitMQ; with Warren it can"
-	losesReply    = "hangs about once in a hundred runs: the library misses a channel.close that arrives before it waits for one"
-	opensMany     = "opens 80,000 channels, for a counter of the library's own: minutes with the race detector, on a busy machine more than all tests have"
-	timesItself   = "uses no broker but a pipe to a simulated one, and gives it one millisecond, which a busy machine exceeds"
+	losesReply    = "hangs about once in a hundred runs: " +
+		"the library misses a channel.close that arrives before it waits for one"
+	opensMany = "opens 80,000 channels, for a counter of the library's own: " +
+		"minutes with the race detector, on a busy machine more than all tests have"
+	timesItself = "uses no broker but a pipe to a simulated one, and gives it one millisecond, " +
+		"which a busy machine exceeds"
 )
 
 var amqp091Skipped = map[string]string{
@@ -82,7 +85,8 @@ func runAMQP091(t *testing.T, addr string, least int, only string, without []str
 	env := []string{"AMQP_URL=amqp://guest:guest@" + addr + "/", "GOWORK=off", "GOFLAGS=", "CGO_ENABLED=1"}
 	o := testAMQP091(dir, env, only, without)
 	if o.err != nil {
-		t.Logf("again, because of %v: %q failed, %d of %d have ended", o.err, o.failed, len(o.passed)+len(o.skipped)+len(o.failed), len(o.started))
+		t.Logf("again, because of %v: %q failed, %d of %d have ended",
+			o.err, o.failed, len(o.passed)+len(o.skipped)+len(o.failed), len(o.started))
 		first := o
 		o = testAMQP091(dir, env, only, slices.Concat(without, first.passed, first.skipped))
 		o.passed, o.skipped = append(first.passed, o.passed...), append(first.skipped, o.skipped...)
@@ -102,14 +106,16 @@ func runAMQP091(t *testing.T, addr string, least int, only string, without []str
 	if len(o.passed) < least {
 		t.Errorf("%d tests passed, want at least %d", len(o.passed), least)
 	}
-	t.Logf("amqp091-go %s: %d tests passed, %d failed, %d skipped themselves %q, %d left out", amqp091Version, len(o.passed),
-		len(o.failed), len(o.skipped), o.skipped, len(amqp091Skipped))
+	t.Logf("amqp091-go %s: %d tests passed, %d failed, %d skipped themselves %q, %d left out",
+		amqp091Version, len(o.passed), len(o.failed), len(o.skipped), o.skipped, len(amqp091Skipped))
 }
 
 // testAMQP091 runs the tests once.
 func testAMQP091(dir string, env []string, only string, without []string) (o outcome) {
-	argv := []string{"go", "test", "-json", "-race", "-tags", "integration", "-count=1", "-timeout", amqp091Timeout.String(),
-		"-run", "^" + only, "-skip", "^(" + strings.Join(without, "|") + ")$", "."}
+	argv := []string{
+		"go", "test", "-json", "-race", "-tags", "integration", "-count=1", "-timeout", amqp091Timeout.String(),
+		"-run", "^" + only, "-skip", "^(" + strings.Join(without, "|") + ")$", ".",
+	}
 	var stdout string
 	stdout, o.stderr, o.err = run(filepath.Join(dir, "src"), amqp091Timeout+time.Minute, env, argv)
 	o.output = map[string]*strings.Builder{"": {}}

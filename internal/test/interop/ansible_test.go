@@ -51,10 +51,14 @@ func runAnsible(t *testing.T) {
 				t.Fatal(err)
 			}
 			amqp, api := freeport.Addr(), freeport.Addr()
-			env := append(startInstalled(t, amqp, api), "LC_ALL=C.UTF-8", "ANSIBLE_CONFIG="+filepath.Join(src, "ansible.cfg"),
-				"ANSIBLE_HOME="+t.TempDir(), "ANSIBLE_COLLECTIONS_PATH="+dir)
-			stdout, stderr, err := run(src, programTimeout, env, []string{filepath.Join(dir, "venv/bin/ansible-playbook"),
-				"-e", "amqp_port=" + port(amqp), "-e", "api_port=" + port(api), name + ".yml"})
+			env := append(startInstalled(t, amqp, api), "LC_ALL=C.UTF-8",
+				"ANSIBLE_CONFIG="+filepath.Join(src, "ansible.cfg"), "ANSIBLE_HOME="+t.TempDir(),
+				"ANSIBLE_COLLECTIONS_PATH="+dir)
+			argv := []string{
+				filepath.Join(dir, "venv/bin/ansible-playbook"),
+				"-e", "amqp_port=" + port(amqp), "-e", "api_port=" + port(api), name + ".yml",
+			}
+			stdout, stderr, err := run(src, programTimeout, env, argv)
 			if got := transcript(stdout); err != nil || got != string(want) {
 				t.Errorf("%v\n%s\ngot:\n%s\nwant:\n%s\nAnsible says:\n%s", err, stderr, got, want, stdout)
 			}
@@ -109,7 +113,8 @@ func startInstalled(t *testing.T, amqp, api string) (env []string) {
 	}
 	env = append(withoutBrokerSettings(os.Environ()), "PATH="+bin+":"+os.Getenv("PATH"), "HOME="+base+"/data",
 		"RABBITMQ_CONFIG_BASE="+base+"/etc", "RABBITMQ_DATA_DIR="+base+"/data", "RABBITMQ_LOG_BASE="+base+"/log",
-		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", "RABBITMQ_NODE_PORT="+port(amqp), "RABBITMQ_DIST_PORT="+port(freeport.Addr()),
+		"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", "RABBITMQ_NODE_PORT="+port(amqp),
+		"RABBITMQ_DIST_PORT="+port(freeport.Addr()),
 		"WARREN_MANAGEMENT__TCP__PORT="+port(api), "WARREN_PROMETHEUS__TCP__PORT=none")
 	cmd := exec.Command(filepath.Join(bin, "rabbitmq-server"))
 	cmd.Env = env

@@ -35,7 +35,8 @@ func startBroker(t *testing.T, settings ...string) (addr string) {
 	build(t, bin, "./cmd/warren")
 	addr = freeport.Addr()
 	cmd := exec.Command(filepath.Join(bin, "warren"), "--data", t.TempDir(), "--listen", addr)
-	cmd.Env = append(withoutBrokerSettings(os.Environ()), "WARREN_PROMETHEUS__TCP__PORT=none", "WARREN_HEALTH__PORT=none")
+	cmd.Env = append(withoutBrokerSettings(os.Environ()),
+		"WARREN_PROMETHEUS__TCP__PORT=none", "WARREN_HEALTH__PORT=none")
 	cmd.Env = append(cmd.Env, settings...)
 	serve(t, cmd, addr)
 	return addr

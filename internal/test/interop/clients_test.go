@@ -11,8 +11,8 @@ import (
 
 // standard are the checks of every program whose library supports all of them.
 var standard = []string{
-	"publish-consume", "confirm", "return", "ttl", "dead-letter", "priority", "reply-to", "tx", "errors", "ack", "headers",
-	"large-body",
+	"publish-consume", "confirm", "return", "ttl", "dead-letter", "priority", "reply-to", "tx", "errors", "ack",
+	"headers", "large-body",
 }
 
 func with(check string) []string { return append(slices.Clone(standard), check) }
@@ -36,7 +36,8 @@ var clients = []client{
 	pythonClient("aio-pika", standard),
 	pythonClient("kombu", with("delete-consumed")),
 	pythonClient("celery", []string{
-		"tasks", "retries", "countdown-eta", "failures", "canvas", "priority", "expires", "remote-control", "warm-shutdown",
+		"tasks", "retries", "countdown-eta", "failures", "canvas", "priority", "expires",
+		"remote-control", "warm-shutdown",
 	}),
 	{
 		name:  "node-amqplib",
@@ -111,8 +112,8 @@ func pythonClient(name string, checks []string) client {
 
 // fetchJars copies the libraries named in src/pom.xml and their dependencies to dir/jars.
 func fetchJars(t *testing.T, src, dir string) {
-	must(t, dir, "mvn", "--quiet", "--batch-mode", "--file", filepath.Join(src, "pom.xml"), "dependency:copy-dependencies",
-		"-DoverWriteReleases=true", "-DoutputDirectory="+filepath.Join(dir, "jars"))
+	must(t, dir, "mvn", "--quiet", "--batch-mode", "--file", filepath.Join(src, "pom.xml"),
+		"dependency:copy-dependencies", "-DoverWriteReleases=true", "-DoutputDirectory="+filepath.Join(dir, "jars"))
 }
 
 // coldStart is the time that all clients take on two cores with an empty cache, with a reserve.

@@ -84,13 +84,15 @@ func work(t *testing.T, addr, api string) {
 	uri := "amqp://guest:guest@" + addr
 	for path, body := range map[string]string{
 		"parameters/federation-upstream/%2F/self": `{"value": {"uri": "` + uri + `", "exchange": "source"}}`,
-		"policies/%2F/federated":                  `{"pattern": "^events$", "definition": {"federation-upstream-set": "all"}}`,
-		"policies/%2F/short":                      `{"pattern": "^orders$", "definition": {"max-length": 10}}`,
-		"exchanges/%2F/events":                    `{"type": "topic", "durable": true}`,
-		"exchanges/%2F/source":                    `{"type": "topic", "durable": true}`,
-		"queues/%2F/orders":                       `{"durable": true}`,
-		"queues/%2F/from":                         `{"durable": true}`,
-		"parameters/shovel/%2F/mover": `{"value": {"src-protocol": "amqp091", "src-uri": "` + uri + `", "src-queue": "from",
+		"policies/%2F/federated": `{"pattern": "^events$", 
+			"definition": {"federation-upstream-set": "all"}}`,
+		"policies/%2F/short":   `{"pattern": "^orders$", "definition": {"max-length": 10}}`,
+		"exchanges/%2F/events": `{"type": "topic", "durable": true}`,
+		"exchanges/%2F/source": `{"type": "topic", "durable": true}`,
+		"queues/%2F/orders":    `{"durable": true}`,
+		"queues/%2F/from":      `{"durable": true}`,
+		"parameters/shovel/%2F/mover": `{"value": {"src-protocol": "amqp091", "src-uri": "` + uri + `",
+			"src-queue": "from",
 			"dest-protocol": "amqp091", "dest-uri": "` + uri + `", "dest-queue": "to"}}`,
 	} {
 		if _, err := call("PUT", "http://"+api+"/api/"+path, body); err != nil {

@@ -25,7 +25,9 @@ func runPerfTest(t *testing.T, addr string) {
 	dir := cached(t, "perftest", digest(t, filepath.Join(src, "pom.xml")), func(dir string) { fetchJars(t, src, dir) })
 	for _, r := range perfRuns {
 		t.Run(r.name, func(t *testing.T) {
-			argv := []string{"java", "-cp", filepath.Join(dir, "jars", "*"), "com.rabbitmq.perf.PerfTest", "--uri", amqpURL(addr)}
+			argv := []string{
+				"java", "-cp", filepath.Join(dir, "jars", "*"), "com.rabbitmq.perf.PerfTest", "--uri", amqpURL(addr),
+			}
 			args := strings.ReplaceAll(r.args, "PREFIX", prefix("perftest"))
 			if !strings.Contains(args, "-qp ") && !strings.Contains(args, "--exclusive") {
 				argv = append(argv, "--queue", prefix("perftest")+"."+r.name)

@@ -33,11 +33,13 @@ var (
 	maven   = need{"Maven", "maven", []string{"sh", "-c", "command -v mvn"}}
 	php     = need{"PHP", "php-cli", []string{"php", "-v"}}
 	phpSets = need{"php-mbstring", "php-mbstring", []string{"php", "-r", "exit((int) !extension_loaded('mbstring'));"}}
-	phpAMQP = need{"php-amqplib", "php-amqplib", []string{"php", "-r", "exit((int) !@include '/usr/share/php/PhpAmqpLib/autoload.php');"}}
-	tools   = need{"amqp-tools", "amqp-tools", []string{"amqp-publish", "--usage"}}
-	ruby    = need{"Ruby", "ruby", []string{"ruby", "--version"}}
-	bunny   = need{"Bunny", "ruby-bunny", []string{"ruby", "-e", "require 'bunny'"}}
-	cargo   = need{"Rust 1.89 or newer (Debian's is older)", "", []string{"sh", "-c", `v=$(cargo --version) && v=${v#cargo 1.} && [ "${v%%.*}" -ge 89 ]`}}
+	phpAMQP = need{"php-amqplib", "php-amqplib",
+		[]string{"php", "-r", "exit((int) !@include '/usr/share/php/PhpAmqpLib/autoload.php');"}}
+	tools = need{"amqp-tools", "amqp-tools", []string{"amqp-publish", "--usage"}}
+	ruby  = need{"Ruby", "ruby", []string{"ruby", "--version"}}
+	bunny = need{"Bunny", "ruby-bunny", []string{"ruby", "-e", "require 'bunny'"}}
+	cargo = need{"Rust 1.89 or newer (Debian's is older)", "",
+		[]string{"sh", "-c", `v=$(cargo --version) && v=${v#cargo 1.} && [ "${v%%.*}" -ge 89 ]`}}
 )
 
 // setup guards the cache and the package manager: one client at a time is set up.

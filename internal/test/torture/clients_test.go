@@ -36,7 +36,13 @@ type crowd struct {
 }
 
 func newCrowd(pace time.Duration) *crowd {
-	return &crowd{record: newRecord(), pace: pace, resting: make(chan struct{}), leaving: make(chan struct{}), conns: map[*client.Connection]bool{}}
+	return &crowd{
+		record:  newRecord(),
+		pace:    pace,
+		resting: make(chan struct{}),
+		leaving: make(chan struct{}),
+		conns:   map[*client.Connection]bool{},
+	}
 }
 
 // join starts a node's clients: a publisher and a consumer for each queue, and a declarer.
@@ -152,7 +158,8 @@ func (p *publisher) publishEvery(ch *client.Channel, pace time.Duration) {
 		case <-heard:
 			return
 		}
-		if ch.Publish("", p.queue, false, false, client.Publishing{DeliveryMode: client.Persistent, Body: r.next(s)}) != nil {
+		m := client.Publishing{DeliveryMode: client.Persistent, Body: r.next(s)}
+		if ch.Publish("", p.queue, false, false, m) != nil {
 			return
 		}
 	}
@@ -234,7 +241,8 @@ func (d *declarer) declare(ch *client.Channel) {
 		}
 		d.next++
 		name := fmt.Sprintf("x-%d-%d", d.node+1, d.next)
-		if ch.ExchangeDeclare(name, "direct", true, false, false, false, nil) != nil || ch.QueueBind(d.queue, "k", name, false, nil) != nil {
+		if ch.ExchangeDeclare(name, "direct", true, false, false, false, nil) != nil ||
+			ch.QueueBind(d.queue, "k", name, false, nil) != nil {
 			return
 		}
 		d.note(name, true)

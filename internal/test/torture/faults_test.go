@@ -19,7 +19,8 @@ var (
 	only = flag.String("fault", "", "run the long form, with the faults whose names this regular expression matches")
 	seed = flag.Uint64("seed", 0, "of the long form; 0: a new one")
 	logs = flag.String("logs", "", "folder for the nodes' logs")
-	pace = flag.Duration("pace", 10*time.Millisecond, "between two messages of a publisher, of which each node has one for each queue")
+	pace = flag.Duration("pace", 10*time.Millisecond,
+		"between two messages of a publisher, of which each node has one for each queue")
 )
 
 // A fault is something that happens to a cluster of three nodes with clients on all of them. It must be over when run
@@ -212,9 +213,11 @@ var faults = []fault{
 		s.heal()
 	}},
 	{name: "all at once", run: (*scene).chaos},
-	{name: "full disk", disks: []string{"", "200m"}, settings: []string{"", littleFree}, run: func(s *scene) { s.fill(1) }},
+	{name: "full disk", disks: []string{"", "200m"}, settings: []string{"", littleFree},
+		run: func(s *scene) { s.fill(1) }},
 	// node 0 leads the consensus group
-	{name: "full disk of the founder", disks: []string{"200m"}, settings: []string{littleFree}, run: func(s *scene) { s.fill(0) }},
+	{name: "full disk of the founder", disks: []string{"200m"}, settings: []string{littleFree},
+		run: func(s *scene) { s.fill(0) }},
 	{name: "rolling restart", run: func(s *scene) {
 		for i, n := range s.nodes {
 			s.ill(i)
@@ -258,7 +261,9 @@ var faults = []fault{
 		s.recover()
 		s.kill(0) // node 3 takes its place
 		s.progress(200)
-		s.until("node 1 is forgotten", func() error { return s.nodes[1].api("DELETE", "warren/nodes/"+s.nodes[0].name, nil) })
+		s.until("node 1 is forgotten", func() error {
+			return s.nodes[1].api("DELETE", "warren/nodes/"+s.nodes[0].name, nil)
+		})
 		s.heal()
 		s.must(os.RemoveAll(s.nodes[0].dir))
 		s.start(0)
@@ -435,8 +440,10 @@ func TestFaults(t *testing.T) {
 					longest = r.gaps[0]
 				}
 				r.mu.Unlock()
-				fmt.Fprintf(table, "%s\t%d\t%.1f s\t%.1f s\t%s\n", f.name, confirmed, longest.Seconds(), s.whole.Seconds(), verdict)
-				t.Logf("longest time without a confirm: %v at node %d, %s, until %s", longest.Duration, longest.node+1, longest.queue, longest.at.Format("15:04:05.000"))
+				fmt.Fprintf(table, "%s\t%d\t%.1f s\t%.1f s\t%s\n",
+					f.name, confirmed, longest.Seconds(), s.whole.Seconds(), verdict)
+				t.Logf("longest time without a confirm: %v at node %d, %s, until %s",
+					longest.Duration, longest.node+1, longest.queue, longest.at.Format("15:04:05.000"))
 			}()
 			f.run(s)
 			s.recover()

@@ -70,15 +70,20 @@ func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{host: h, name: fmt.Sprintf("node%d@torture", i+1), bin: bin, dir: t.TempDir(), conf: filepath.Join(t.TempDir(), "warren.conf")}
-	settings := fmt.Sprintf("warren.node_name = %s\nwarren.cluster_listen = %s:25672\nlisteners.tcp.default = %s\n%s", n.name, h.IP, amqpAddr, more)
+	n := &node{
+		host: h, name: fmt.Sprintf("node%d@torture", i+1), bin: bin,
+		dir: t.TempDir(), conf: filepath.Join(t.TempDir(), "warren.conf"),
+	}
+	settings := fmt.Sprintf("warren.node_name = %s\nwarren.cluster_listen = %s:25672\nlisteners.tcp.default = %s\n%s",
+		n.name, h.IP, amqpAddr, more)
 	if err := os.WriteFile(n.conf, []byte(settings), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if n.log, err = os.Create(filepath.Join(logs, fmt.Sprintf("node%d.log", i+1))); err != nil {
 		t.Fatal(err)
 	}
-	n.web = http.Client{Transport: &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	transport := &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}
+	n.web = http.Client{Transport: transport, Timeout: 10 * time.Second}
 	t.Cleanup(func() {
 		n.kill()
 		n.log.Close()
@@ -89,7 +94,9 @@ func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 // start starts the broker, and does not wait until it accepts clients.
 func (n *node) start() error {
 	cmd := exec.Command(n.bin, "--config", n.conf, "--data", n.dir)
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "WARREN_") || strings.HasPrefix(v, "RABBITMQ_") })
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "WARREN_") || strings.HasPrefix(v, "RABBITMQ_")
+	})
 	cmd.Stdout, cmd.Stderr = n.log, n.log
 	if err := n.host.Start(cmd); err != nil {
 		return err

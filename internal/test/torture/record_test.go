@@ -132,7 +132,8 @@ func (r *record) arrived(node int, queue string, d *client.Delivery, newest map[
 		r.blame(doubled, "%s: %d of stream %d (node %d), now at node %d", queue, n, s, r.streams[s].node+1, node+1)
 	}
 	if last, ok := newest[s]; ok && n < last {
-		r.blame(disorder, "%s: %d of stream %d (node %d) after %d, at node %d", queue, n, s, r.streams[s].node+1, last, node+1)
+		r.blame(disorder, "%s: %d of stream %d (node %d) after %d, at node %d",
+			queue, n, s, r.streams[s].node+1, last, node+1)
 	}
 	newest[s] = n
 }

@@ -46,7 +46,10 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 	if err != nil {
 		t.Skipf("this machine has no networks for tests: %v", err)
 	}
-	s := &scene{t: t, rng: rand.New(rand.NewPCG(seed, 0)), net: net, logs: t.TempDir(), crowd: newCrowd(*pace), began: time.Now()}
+	s := &scene{
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), net: net, logs: t.TempDir(),
+		crowd: newCrowd(*pace), began: time.Now(),
+	}
 	if *logs != "" {
 		s.logs = filepath.Join(*logs, f.name)
 		if err := os.MkdirAll(s.logs, 0o755); err != nil {
@@ -59,7 +62,8 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 		_, err := s.addHost()
 		s.must(err)
 	}
-	s.settings = "warren.cluster_secret = a secret of tests only\ndefault_policies.operator.all.classic_queues.ha_mode = all\n"
+	s.settings = "warren.cluster_secret = a secret of tests only\n" +
+		"default_policies.operator.all.classic_queues.ha_mode = all\n"
 	for i, h := range net.Hosts {
 		s.settings += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s:25672\n", i+1, h.IP)
 	}
@@ -143,7 +147,8 @@ func (s *scene) must(err error) {
 // say logs an action with its time.
 func (s *scene) say(format string, args ...any) {
 	s.t.Helper()
-	s.t.Logf("%s %5.1f s: %s", time.Now().Format("15:04:05.000"), time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
+	s.t.Logf("%s %5.1f s: %s",
+		time.Now().Format("15:04:05.000"), time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
 // until calls f until it returns nil, and fails the test after limit.
@@ -165,7 +170,8 @@ func (s *scene) until(what string, f func() error) {
 // progress returns when each client whose node has no fault has got confirms for this many more messages.
 func (s *scene) progress(messages int64) {
 	s.t.Helper()
-	s.confirmed(messages, slices.DeleteFunc(slices.Clone(s.crowd.publishers), func(p *publisher) bool { return s.crowd.record.isExcused(p.node) }))
+	excused := func(p *publisher) bool { return s.crowd.record.isExcused(p.node) }
+	s.confirmed(messages, slices.DeleteFunc(slices.Clone(s.crowd.publishers), excused))
 }
 
 func (s *scene) confirmed(messages int64, list []*publisher) {
@@ -193,7 +199,8 @@ func (s *scene) someGetOn(nodes ...int) {
 	}
 	s.until("the clients of one node get on", func() error {
 		for _, i := range nodes {
-			if !slices.ContainsFunc(s.crowd.publishers, func(p *publisher) bool { return p.node == i && p.confirmed.Load() == before[p] }) {
+			stuck := func(p *publisher) bool { return p.node == i && p.confirmed.Load() == before[p] }
+			if !slices.ContainsFunc(s.crowd.publishers, stuck) {
 				return nil
 			}
 		}
@@ -280,7 +287,8 @@ func (s *scene) synchronised() error {
 		}
 		for _, q := range list {
 			if len(q.InSync) != len(s.nodes)-1 && len(q.Online) < 3 {
-				return fmt.Errorf("node %d says that %s is led by %q and on %v", i+1, q.Name, q.Node, append(q.InSync, q.Online...))
+				return fmt.Errorf("node %d says that %s is led by %q and on %v",
+					i+1, q.Name, q.Node, append(q.InSync, q.Online...))
 			}
 		}
 	}
@@ -359,7 +367,8 @@ func (s *scene) finish() {
 		if open := s.open(); err == nil && missing == 0 && left == 0 && open == 0 {
 			break
 		} else if time.Now().After(late) {
-			s.say("%d confirmed messages are missing, %d are in queues, %d publishes have no answer: %v", missing, left, open, err)
+			s.say("%d confirmed messages are missing, %d are in queues, %d publishes have no answer: %v",
+				missing, left, open, err)
 			break
 		}
 		time.Sleep(100 * time.Millisecond)
