@@ -210,6 +210,38 @@ func TestConfig(t *testing.T) {
 	}
 }
 
+// TestConfigShovels checks that the shovels that a start would skip are reported, and that the check succeeds like the
+// start.
+func TestConfigShovels(t *testing.T) {
+	conf := filepath.Join(t.TempDir(), "warren.conf")
+	settings := `warren.shovel.good = {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://hq"}
+warren.shovel.sourceless = {"src-uri": "amqp://", "dest-uri": "amqp://hq"}
+warren.shovel.unreachable = {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://u:secret@hq:port"}
+`
+	if err := os.WriteFile(conf, []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cmd := warren(t, "--config", conf, "config")
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	if err := cmd.Run(); err != nil {
+		t.Fatal(err)
+	}
+	said := stderr.String()
+	for _, want := range []string{
+		conf + ":2: warren.shovel.sourceless: invalid shovel",
+		"Must specify 'src-exchange' or 'src-queue'",
+		conf + ":3: warren.shovel.unreachable: invalid shovel",
+	} {
+		if !strings.Contains(said, want) {
+			t.Errorf("there is no %q in\n%s", want, said)
+		}
+	}
+	if strings.Contains(said, "shovel.good") || strings.Contains(said, "secret") {
+		t.Errorf("the warnings name a valid shovel, or a password:\n%s", said)
+	}
+}
+
 func TestVersion(t *testing.T) {
 	out, err := warren(t, "version").CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), "warren devel (compatible with RabbitMQ 3.") || strings.Count(string(out), "\n") != 1 {
