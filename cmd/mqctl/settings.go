@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -97,21 +98,17 @@ var settingVerbs = []verb{
 
 // stream prints a response as it arrives, until it ends, the call is cancelled, or --duration has elapsed.
 func (c *call) stream(path string) error {
-	end := make(chan error, 1)
-	go func() { end <- c.api.Get(c, path, c.out) }() // ends with the call's context
-	var over <-chan time.Time
+	ctx := c.Context
 	if s := c.flags.Int("duration"); s > 0 {
-		over = time.After(time.Duration(s) * time.Second)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(s)*time.Second)
+		defer cancel()
 	}
-	select {
-	case err := <-end:
-		if c.Err() != nil {
-			return nil // the usual end: Ctrl-C
-		}
-		return err
-	case <-over:
-		return nil
+	err := c.api.Get(ctx, path, c.out)
+	if ctx.Err() != nil {
+		return nil // the usual end: Ctrl-C, or the duration
 	}
+	return err
 }
 
 func setMemoryLimit(c *call) error {

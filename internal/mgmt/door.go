@@ -3,13 +3,11 @@ package mgmt
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
-	"sync"
 
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -39,32 +37,20 @@ type Application interface {
 // A Door serves the node's operator on the Unix socket in the data folder. It exists as long as the process, so that
 // the application can be stopped and started through it. It passes all other requests on to the application's API.
 type Door struct {
-	app   Application
-	http  *http.Server
-	tasks sync.WaitGroup // one goroutine: Serve
+	app  Application
+	http *httpServer
 }
 
 // OpenDoor starts serving requests on l.
 func OpenDoor(l net.Listener, app Application, log *slog.Logger) *Door {
 	d := &Door{app: app}
 	d.http = newHTTP(d, log)
-	d.tasks.Add(1)
-	go func() { // ends with Close
-		defer d.tasks.Done()
-		if err := d.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("operator's socket failed", "error", err)
-		}
-	}()
+	d.http.serve(l, func(err error) { log.Error("operator's socket failed", "error", err) })
 	return d
 }
 
 // Close stops serving. Running requests are aborted when ctx ends.
-func (d *Door) Close(ctx context.Context) {
-	if d.http.Shutdown(ctx) != nil {
-		d.http.Close()
-	}
-	d.tasks.Wait()
-}
+func (d *Door) Close(ctx context.Context) { d.http.close(ctx) }
 
 var (
 	errStopped = &fault{http.StatusServiceUnavailable, "stopped", "the broker is stopped; 'mqctl start_app' starts it"}

@@ -9,9 +9,8 @@ import (
 // A guard slows down attempts to guess passwords. It counts failures by address and user name together. So an attack
 // blocks neither the user at other addresses nor other users behind the same proxy.
 type guard struct {
-	mu     sync.Mutex // guards wrong
-	wrong  map[suspect]*suspicion
-	capped int // maximum number of entries; 0: suspectsMax
+	mu    sync.Mutex // guards wrong
+	wrong map[suspect]*suspicion
 }
 
 type suspect struct {
@@ -68,20 +67,16 @@ func (g *guard) makeRoom(now time.Time) {
 	if g.wrong == nil {
 		g.wrong = make(map[suspect]*suspicion)
 	}
-	most := g.capped
-	if most == 0 {
-		most = suspectsMax
-	}
-	if len(g.wrong) < most {
+	if len(g.wrong) < suspectsMax {
 		return
 	}
-	var any suspect
+	var victim suspect
 	for s, w := range g.wrong {
-		if any = s; now.Sub(w.last) > forgiveAfter {
+		if victim = s; now.Sub(w.last) > forgiveAfter {
 			delete(g.wrong, s)
 		}
 	}
-	if len(g.wrong) >= most {
-		delete(g.wrong, any)
+	if len(g.wrong) >= suspectsMax {
+		delete(g.wrong, victim)
 	}
 }

@@ -48,11 +48,11 @@ func TestGuard(t *testing.T) {
 }
 
 func TestGuardHasLimits(t *testing.T) {
-	g := guard{capped: 10}
-	for i := range 100 {
+	var g guard
+	for i := range suspectsMax + 10 {
 		g.tried(suspect{user: strconv.Itoa(i)}, false)
 	}
-	if len(g.wrong) > 10 {
+	if len(g.wrong) > suspectsMax {
 		t.Errorf("it remembers %d", len(g.wrong))
 	}
 }

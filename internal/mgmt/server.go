@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/stats"
 )
 
 // Options are the parameters of New.
@@ -33,16 +35,14 @@ type Server struct {
 	opt    Options
 	prefix string // precedes /api; "" or "/something"
 	routes router
-	http   *http.Server
-	tasks  sync.WaitGroup // one per listener
+	http   *httpServer
 	guard  guard
+	mqctl  program
 
-	sessions sessions
+	sessionKey    func() []byte                // loaded at the first use, so that a node without logins writes no key
+	attemptsReset atomic.Pointer[stats.Values] // the node's counters when the login attempts were last reset
+
 	changing sync.Mutex // held during changes that require a certain version of an object, see unchanged
-
-	mqctl program
-
-	attempts attempts
 
 	life context.Context // ends when the server begins to close: aborts answers that would never end
 	end  context.CancelFunc
@@ -63,17 +63,42 @@ func New(opt Options) *Server {
 	s := &Server{opt: opt, prefix: opt.API.PathPrefix, routes: newRouter(slices.Concat(routes, operations, clustering))}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.http = newHTTP(s, opt.Log)
+	s.sessionKey = sync.OnceValue(s.loadSessionKey)
+	s.attemptsReset.Store(new(stats.Values))
 	return s
 }
 
-func newHTTP(h http.Handler, log *slog.Logger) *http.Server {
-	return &http.Server{
+// An httpServer serves the listeners of a Server or a Door in the background.
+type httpServer struct {
+	server    http.Server
+	listeners sync.WaitGroup
+}
+
+func newHTTP(h http.Handler, log *slog.Logger) *httpServer {
+	return &httpServer{server: http.Server{
 		Handler:           h,
 		ReadHeaderTimeout: headerTimeout,
 		IdleTimeout:       idleTimeout,
 		ConnContext:       markLocal,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+	}}
+}
+
+// serve returns at once. It calls failed if l fails before close.
+func (h *httpServer) serve(l net.Listener, failed func(error)) {
+	h.listeners.Go(func() { // ends when l is closed
+		if err := h.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			failed(err)
+		}
+	})
+}
+
+// close closes the listeners and waits for the running requests, which are aborted when ctx ends.
+func (h *httpServer) close(ctx context.Context) {
+	if h.server.Shutdown(ctx) != nil {
+		h.server.Close()
 	}
+	h.listeners.Wait()
 }
 
 // localKey marks the context of requests on a Unix socket.
@@ -92,13 +117,9 @@ func markLocal(ctx context.Context, c net.Conn) context.Context {
 // Serve serves requests on l until Close. It returns at once. On a Unix socket, users without a name are
 // administrators: the listener only accepts trusted clients.
 func (s *Server) Serve(l net.Listener) {
-	s.tasks.Add(1)
-	go func() { // ends when l is closed
-		defer s.tasks.Done()
-		if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			s.opt.Log.Error("management API listener failed", "address", l.Addr().String(), "error", err)
-		}
-	}()
+	s.http.serve(l, func(err error) {
+		s.opt.Log.Error("management API listener failed", "address", l.Addr().String(), "error", err)
+	})
 }
 
 // ServeNodes serves requests of other nodes, and trusts the user names in them. l must not accept anybody else.
@@ -107,10 +128,7 @@ func (s *Server) ServeNodes(l net.Listener) { s.Serve(nearListener{l}) }
 // Close stops accepting requests and waits for the running ones, which are aborted when ctx ends.
 func (s *Server) Close(ctx context.Context) {
 	s.end()
-	if s.http.Shutdown(ctx) != nil {
-		s.http.Close()
-	}
-	s.tasks.Wait()
+	s.http.close(ctx)
 	left := make(chan struct{})
 	go func() { // ends with the last request
 		s.inside.Lock()

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
@@ -32,35 +31,22 @@ const pageHeader = "Warren-Page"
 // secret.
 const keyFile = "session.key"
 
-// sessions signs and verifies cookies.
-type sessions struct {
-	mu  sync.Mutex // guards key, and reading it from disk
-	key []byte     // 32 bytes; nil before the first use
-}
-
-// open returns the key, and creates it if necessary.
-func (s *sessions) open(r *request) []byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.key != nil {
-		return s.key
-	}
-	cfg := r.srv.opt.Host.Settings()
+// loadSessionKey returns the 32 bytes that sign cookies, and creates them if necessary.
+func (s *Server) loadSessionKey() []byte {
+	cfg := s.opt.Host.Settings()
 	if secret := cfg.Cluster.Secret; secret != "" {
-		s.key = sign([]byte(secret), "sessions of the web pages")
-		return s.key
+		return sign([]byte(secret), "sessions of the web pages")
 	}
 	path := filepath.Join(cfg.DataDir, keyFile)
 	if key, err := os.ReadFile(path); err == nil && len(key) == sha256.Size {
-		s.key = key
 		return key
 	}
-	s.key = make([]byte, sha256.Size)
-	rand.Read(s.key) // never fails
-	if err := os.WriteFile(path, s.key, 0o600); err != nil {
-		r.srv.opt.Log.Warn("web session key not saved: logins end with the broker", "error", err)
+	key := make([]byte, sha256.Size)
+	rand.Read(key) // never fails
+	if err := os.WriteFile(path, key, 0o600); err != nil {
+		s.opt.Log.Warn("web session key not saved: logins end with the broker", "error", err)
 	}
-	return s.key
+	return key
 }
 
 func sign(key []byte, parts ...string) []byte {
@@ -87,8 +73,7 @@ func (r *request) session() (*auth.Session, broker.WebLogin) {
 	if r.Header.Get(pageHeader) == "" {
 		return nil, none
 	}
-	s := &r.srv.sessions
-	key := s.open(r)
+	key := r.srv.sessionKey()
 	c, err := r.Cookie(cookieName(key))
 	if err != nil {
 		return nil, none
@@ -148,7 +133,7 @@ func (r *request) newSession() (*auth.User, error) {
 		return nil, errLogin
 	}
 	end := time.Now().Add(r.srv.opt.API.SessionTime)
-	r.setCookie(newToken(r.srv.sessions.open(r), &user, end), end)
+	r.setCookie(newToken(r.srv.sessionKey(), &user, end), end)
 	return &user, nil
 }
 
@@ -164,6 +149,6 @@ func (r *request) closeSession() error {
 }
 
 func (r *request) setCookie(value string, end time.Time) {
-	http.SetCookie(r.out, &http.Cookie{Name: cookieName(r.srv.sessions.open(r)), Value: value, Path: r.srv.prefix + "/", Expires: end,
+	http.SetCookie(r.out, &http.Cookie{Name: cookieName(r.srv.sessionKey()), Value: value, Path: r.srv.prefix + "/", Expires: end,
 		HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: r.TLS != nil})
 }
