@@ -21,9 +21,9 @@ type line struct {
 func split(program string, table []verb, given []string) line {
 	var l line
 	common := options(program)
-	any := slices.Clip(common) // options of all verbs, while the verb is not known
+	all := slices.Clip(common) // options of all verbs, while the verb is not known
 	for _, v := range table {
-		any = append(any, v.flags...)
+		all = append(all, v.flags...)
 	}
 	var early []string // options before the verb: checked once the verb is known
 	var name string
@@ -32,7 +32,7 @@ func split(program string, table []verb, given []string) line {
 		word := rest[0]
 		if strings.HasPrefix(word, "-") && len(word) > 1 {
 			n := 1
-			if f := option(any, word); f != nil && takesValue(f) && !strings.Contains(word, "=") && len(rest) > 1 {
+			if f := option(all, word); f != nil && takesValue(f) && !strings.Contains(word, "=") && len(rest) > 1 {
 				n = 2
 			}
 			early = append(early, rest[:n]...)
@@ -47,53 +47,48 @@ func split(program string, table []verb, given []string) line {
 			rest = nil
 		}
 	}
-	if l.verb == nil {
-		l.help = slices.ContainsFunc(early, isHelp)
-		for _, o := range early {
-			if strings.HasPrefix(o, "-") && !isHelp(o) && option(any, o) == nil && l.unknown == "" {
-				l.unknown = o
-			}
-		}
-		if l.args == nil && name != "" {
-			l.args = []string{name} // a group without the second word
-		}
+	if l.verb != nil {
+		l.add(append(early, rest...), append(slices.Clip(l.verb.flags), common...))
 		return l
 	}
-	flags := append(slices.Clip(l.verb.flags), common...)
-	rest = append(early, rest...)
-	for len(rest) > 0 {
-		word := rest[0]
-		rest = rest[1:]
+	l.help = slices.ContainsFunc(early, isHelp)
+	for _, o := range early {
+		if strings.HasPrefix(o, "-") && !isHelp(o) && option(all, o) == nil && l.unknown == "" {
+			l.unknown = o
+		}
+	}
+	if l.args == nil && name != "" {
+		l.args = []string{name} // a group without the second word
+	}
+	return l
+}
+
+// add sorts words into options and arguments. It stops at the first option that is not among flags or lacks its value.
+func (l *line) add(words []string, flags []cli.Flag) {
+	for len(words) > 0 {
+		word := words[0]
+		words = words[1:]
 		switch {
 		case word == "--":
-			l.args = append(l.args, rest...)
-			rest = nil
+			l.args = append(l.args, words...)
+			return
 		case !strings.HasPrefix(word, "-") || word == "-" || isNumber(word):
 			l.args = append(l.args, word)
 		case isHelp(word):
 			l.help = true
 		default:
 			f := option(flags, word)
-			if f == nil {
+			valueFollows := f != nil && takesValue(f) && !strings.Contains(word, "=")
+			if f == nil || valueFollows && len(words) == 0 {
 				l.unknown = word + " : "
-				return l
+				return
 			}
-			name, value, has := strings.Cut(word, "=")
-			if !has && takesValue(f) {
-				if len(rest) == 0 {
-					l.unknown = word + " : "
-					return l
-				}
-				value, rest, has = rest[0], rest[1:], true
+			if valueFollows {
+				word, words = word+"="+words[0], words[1:]
 			}
-			name = "--" + strings.TrimLeft(name, "-")
-			if has {
-				name += "=" + value
-			}
-			l.options = append(l.options, name)
+			l.options = append(l.options, "--"+strings.TrimLeft(word, "-"))
 		}
 	}
-	return l
 }
 
 func find(table []verb, name string) *verb {

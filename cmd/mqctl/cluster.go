@@ -205,68 +205,101 @@ func clusterStatus(c *call) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := get[[]object](c, "/nodes?columns=name,type,running,being_drained,mem_alarm,disk_free_alarm,applications")
+	const columns = "name,type,running,being_drained,mem_alarm,disk_free_alarm,applications"
+	nodes, err := get[[]object](c, "/nodes?columns="+columns)
 	if err != nil {
 		return err
 	}
-	o := f.overview
-	kinds, running, maintenance, ports, versions := map[string][]string{"disc": {}, "ram": {}}, []string{}, object{}, object{}, object{}
-	var lines []string
-	for _, n := range nodes {
-		kinds[text(n, "type")] = append(kinds[text(n, "type")], text(n, "name"))
-		if n["running"] == true {
-			running = append(running, text(n, "name"))
-			list := listenersOf(o, text(n, "name"))
-			ports[text(n, "name")] = list
-			lines = append(lines, listenerLines(list, true)...)
-			versions[text(n, "name")] = versionOf(n)
-		}
-		maintenance[text(n, "name")] = "not under maintenance"
-		if n["being_drained"] == true {
-			maintenance[text(n, "name")] = "marked for maintenance"
-		}
-	}
 	if c.format == "json" {
-		return c.answer("", object{
-			"alarms": nonNil(alarmLines(nodes...)), "cluster_name": o["cluster_name"], "disk_nodes": kinds["disc"], "ram_nodes": kinds["ram"], "running_nodes": running,
-			"feature_flags": flags, "listeners": ports, "maintenance_status": maintenance, "partitions": object{},
-			"versions": versions,
-		})
+		return c.answer("", clusterObject(f.overview, nodes, flags))
 	}
+	return c.printCluster(f.overview, nodes, flags)
+}
+
+// clusterObject returns the answer of cluster_status as JSON.
+func clusterObject(overview object, nodes, flags []object) object {
+	maintenance, listeners, versions := object{}, object{}, object{}
+	for _, n := range nodes {
+		name := text(n, "name")
+		maintenance[name] = maintenanceOf(n)
+		if n["running"] == true {
+			listeners[name], versions[name] = listenersOf(overview, name), versionOf(n)
+		}
+	}
+	return object{
+		"alarms":             nonNil(alarmLines(nodes...)),
+		"cluster_name":       overview["cluster_name"],
+		"disk_nodes":         namesWith(nodes, "type", "disc"),
+		"ram_nodes":          namesWith(nodes, "type", "ram"),
+		"running_nodes":      namesWith(nodes, "running", true),
+		"feature_flags":      flags,
+		"listeners":          listeners,
+		"maintenance_status": maintenance,
+		"partitions":         object{},
+		"versions":           versions,
+	}
+}
+
+// printCluster prints the answer of cluster_status as text.
+func (c *call) printCluster(overview object, nodes, flags []object) error {
 	p := c.page()
 	p.heading("Basics")
-	p.line("Cluster name: %s", text(o, "cluster_name"))
-	for _, k := range []struct{ kind, title string }{{"disc", "Disk Nodes"}, {"ram", "RAM Nodes"}, {"witness", "Witness Nodes"}} {
-		if len(kinds[k.kind]) > 0 {
+	p.line("Cluster name: %s", text(overview, "cluster_name"))
+	for _, k := range []struct{ kind, title string }{
+		{"disc", "Disk Nodes"}, {"ram", "RAM Nodes"}, {"witness", "Witness Nodes"},
+	} {
+		if names := namesWith(nodes, "type", k.kind); len(names) > 0 {
 			p.heading(k.title)
-			p.items("", kinds[k.kind])
+			p.items("", names)
 		}
 	}
 	p.heading("Running Nodes")
-	p.items("", running)
+	p.items("", namesWith(nodes, "running", true))
 	p.heading("Versions")
-	for _, n := range running {
-		v, _ := versions[n].(object)
-		p.line("%s: %v %v on %v", n, v["rabbitmq_name"], v["rabbitmq_version"], v["erlang_version"])
+	var listeners []string
+	for _, n := range nodes {
+		if n["running"] == true {
+			name, v := text(n, "name"), versionOf(n)
+			p.line("%s: %v %v on %v", name, v["rabbitmq_name"], v["rabbitmq_version"], v["erlang_version"])
+			listeners = append(listeners, listenerLines(listenersOf(overview, name), true)...)
+		}
 	}
 	p.heading("Maintenance status")
 	for _, n := range nodes {
-		p.line("Node: %s, status: %s", text(n, "name"), maintenance[text(n, "name")])
+		p.line("Node: %s, status: %s", text(n, "name"), maintenanceOf(n))
 	}
 	p.heading("Alarms")
 	p.items("", alarmLines(nodes...))
 	p.heading("Network Partitions")
 	p.items("", nil)
 	p.heading("Listeners")
-	p.items("", lines)
+	p.items("", listeners)
 	p.heading("Feature flags")
-	lines = nil
+	var states []string
 	for _, flag := range flags {
-		lines = append(lines, fmt.Sprintf("Flag: %v, state: %v", flag["name"], flag["state"]))
+		states = append(states, fmt.Sprintf("Flag: %v, state: %v", flag["name"], flag["state"]))
 	}
-	p.items("", lines)
-	_, err = fmt.Fprint(c.out, p)
+	p.items("", states)
+	_, err := fmt.Fprint(c.out, p)
 	return err
+}
+
+// namesWith returns the names of the nodes whose member has the given value. It is never nil, which JSON shows as null.
+func namesWith(nodes []object, member string, value any) []string {
+	names := []string{}
+	for _, n := range nodes {
+		if n[member] == value {
+			names = append(names, text(n, "name"))
+		}
+	}
+	return names
+}
+
+func maintenanceOf(node object) string {
+	if node["being_drained"] == true {
+		return "marked for maintenance"
+	}
+	return "not under maintenance"
 }
 
 // versionOf returns the version of each component of a node.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -76,16 +77,18 @@ func (c *call) display(objects []object, columns, whole []string) error {
 	}
 	if len(columns) == 0 {
 		columns = slices.SortedFunc(maps.Keys(all), func(a, b string) int {
-			if d := rank(a) - rank(b); d != 0 {
-				return d
-			}
-			return strings.Compare(a, b)
+			return cmp.Or(rank(a)-rank(b), strings.Compare(a, b))
 		})
 	}
 	if len(rows) == 0 {
 		c.say("No items")
 		return nil
 	}
+	return c.displayRows(format, columns, rows)
+}
+
+// displayRows prints flattened objects in one of the formats that are not JSON.
+func (c *call) displayRows(format string, columns []string, rows []map[string]string) error {
 	cells := make([][]string, len(rows))
 	for i, r := range rows {
 		for _, col := range columns {

@@ -120,6 +120,12 @@ func run(c *cli.Context) error {
 			log.Debug("setting", "key", v.Key, "value", v.Value, "from", v.Where)
 		}
 	}
+	return serve(cfg, logs, c.Bool("stopped"))
+}
+
+// serve runs a node until it ends or a signal stops it. If stopped is set the broker in it does not start.
+func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
+	log := logs.Logger()
 	node.TuneCollector()
 	// Two channels, because a signal is dropped if another one is still waiting in its channel.
 	stop, reload := make(chan os.Signal, 1), make(chan os.Signal, 1)
@@ -128,13 +134,13 @@ func run(c *cli.Context) error {
 	// Starting may take long, as the node may have to wait for its cluster. A signal interrupts it.
 	starting, started := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	start := node.Start
-	if c.Bool("stopped") {
+	if stopped {
 		start = node.StartStopped
 	}
 	n, err := start(starting, cfg, logs)
-	stopped := starting.Err() != nil
+	interrupted := starting.Err() != nil
 	started()
-	if err != nil && stopped {
+	if err != nil && interrupted {
 		log.Info("stopping", "reason", err)
 		return nil
 	}

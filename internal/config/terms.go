@@ -241,91 +241,111 @@ func (t *terms) line(key, value string) {
 	t.out = append(t.out, Assignment{Where: t.where, Key: key, Value: value})
 }
 
-// add adds the lines for the value at path.
+// add adds the lines for the value at path. The settings named here have a form of their own in Erlang terms.
 func (t *terms) add(path string, v erlang.Term) {
 	key := confKey(path)
-	first, second, tagged := pair(v)
-	switch key {
-	case "listeners.tcp", "listeners.ssl", "management.cors.allow_origins":
-		if len(v.Items) == 0 {
-			t.line(key, "none")
+	tag, value, tagged := pair(v)
+	switch {
+	case key == "listeners.tcp", key == "listeners.ssl", key == "management.cors.allow_origins":
+		t.addAddresses(key, v.Items)
+	case key == "loopback_users":
+		t.addNames(key, "guest", v.Items)
+	case key == "default_user_tags":
+		t.addNames(key, "administrator", v.Items)
+	case key == "default_permissions" && len(v.Items) == 3:
+		for i, name := range []string{"configure", "write", "read"} {
+			t.line(key+"."+name, v.Items[i].Text)
 		}
-		for i, a := range v.Items {
-			port := a.Text
-			if a.Kind == erlang.Tuple && len(a.Items) == 2 {
-				port = a.Items[0].Text + ":" + a.Items[1].Text
+	case key == "vm_memory_high_watermark", key == "disk_free_limit":
+		t.addLimit(path, v)
+	case key == "cluster_formation.classic_config.nodes" && v.Kind == erlang.Tuple && len(v.Items) == 2:
+		t.line("cluster_formation.node_type", v.Items[1].Text)
+		t.addPlain(path, v.Items[0])
+	case key == "auth_backends":
+		t.addBackends(key, v.Items)
+	case key == "config_entry_decoder.passphrase" && tagged && tag == "file":
+		t.line(key+".file", value.Text)
+	case key == "warren.shovel":
+		t.addShovels(key, v.Items)
+	case key == "cluster_partition_handling" && v.Kind == erlang.Tuple && len(v.Items) > 0:
+		t.addPlain(path, v.Items[0])
+	default:
+		t.addPlain(path, v)
+	}
+}
+
+// addAddresses adds a numbered list, in which {host, port} becomes host:port.
+func (t *terms) addAddresses(key string, addresses []erlang.Term) {
+	if len(addresses) == 0 {
+		t.line(key, "none")
+	}
+	for i, a := range addresses {
+		text := a.Text
+		if a.Kind == erlang.Tuple && len(a.Items) == 2 {
+			text = a.Items[0].Text + ":" + a.Items[1].Text
+		}
+		t.line(fmt.Sprint(key, ".", i+1), text)
+	}
+}
+
+// addNames adds a set of names, which replaces the name that it has by default.
+func (t *terms) addNames(key, byDefault string, names []erlang.Term) {
+	t.line(key+"."+byDefault, "false")
+	for _, name := range names {
+		t.line(key+"."+name.Text, "true")
+	}
+}
+
+// addLimit adds a limit on memory or disk space, which is absolute or relative.
+func (t *terms) addLimit(path string, v erlang.Term) {
+	key := confKey(path)
+	switch tag, value, _ := pair(v); {
+	case tag == "absolute":
+		t.add(path+".absolute", value)
+	case tag == "relative", tag == "mem_relative":
+		t.add(path+".relative", value)
+	case v.Kind == erlang.Float || key == "vm_memory_high_watermark" && v.Kind == erlang.Integer:
+		t.line(key+".relative", v.Text)
+	case v.Kind != erlang.Tuple:
+		t.line(key+".absolute", v.Text)
+	default:
+		t.addPlain(path, v)
+	}
+}
+
+// addBackends adds authentication backends. Each is a name, or {authn, authz} with one name or a list for authz.
+func (t *terms) addBackends(key string, backends []erlang.Term) {
+	for i, b := range backends {
+		n := fmt.Sprint(key, ".", i+1)
+		if b.Kind != erlang.Tuple || len(b.Items) != 2 {
+			t.line(n, b.Text)
+			continue
+		}
+		t.line(n+".authn", b.Items[0].Text)
+		for _, z := range append(b.Items[1].Items, b.Items[1]) {
+			if z.Kind == erlang.Atom {
+				t.line(n+".authz", z.Text)
 			}
-			t.line(fmt.Sprint(key, ".", i+1), port)
-		}
-		return
-	case "loopback_users", "default_user_tags":
-		// The default.
-		t.line(key+"."+map[string]string{"loopback_users": "guest", "default_user_tags": "administrator"}[key], "false")
-		for _, name := range v.Items {
-			t.line(key+"."+name.Text, "true")
-		}
-		return
-	case "default_permissions":
-		if len(v.Items) == 3 {
-			for i, name := range []string{"configure", "write", "read"} {
-				t.line(key+"."+name, v.Items[i].Text)
-			}
-			return
-		}
-	case "vm_memory_high_watermark", "disk_free_limit":
-		kind := map[string]string{"absolute": "absolute", "relative": "relative", "mem_relative": "relative"}[first]
-		switch {
-		case tagged && kind != "":
-			t.add(path+"."+kind, second)
-			return
-		case v.Kind == erlang.Float || key == "vm_memory_high_watermark" && v.Kind == erlang.Integer:
-			t.line(key+".relative", v.Text)
-			return
-		case v.Kind != erlang.Tuple:
-			t.line(key+".absolute", v.Text)
-			return
-		}
-	case "cluster_formation.classic_config.nodes":
-		if v.Kind == erlang.Tuple && len(v.Items) == 2 { // the nodes and this node's type
-			t.line("cluster_formation.node_type", v.Items[1].Text)
-			v = v.Items[0]
-		}
-	case "auth_backends":
-		for i, b := range v.Items {
-			n := fmt.Sprint(key, ".", i+1)
-			if b.Kind != erlang.Tuple || len(b.Items) != 2 {
-				t.line(n, b.Text)
-				continue
-			}
-			t.line(n+".authn", b.Items[0].Text)
-			for _, z := range append(b.Items[1].Items, b.Items[1]) {
-				if z.Kind == erlang.Atom {
-					t.line(n+".authz", z.Text)
-				}
-			}
-		}
-		return
-	case "config_entry_decoder.passphrase":
-		if tagged && first == "file" {
-			t.line(key+".file", second.Text)
-			return
-		}
-	case "warren.shovel":
-		for _, s := range v.Items {
-			if name, settings, ok := pair(s); ok {
-				text, _ := json.Marshal(shovelOf(settings)) // cannot fail: maps, lists and strings only
-				t.line(key+"."+name, string(text))
-			}
-		}
-		return
-	case "cluster_partition_handling":
-		if v.Kind == erlang.Tuple && len(v.Items) > 0 {
-			v = v.Items[0]
 		}
 	}
+}
+
+func (t *terms) addShovels(key string, shovels []erlang.Term) {
+	for _, s := range shovels {
+		if name, settings, ok := pair(s); ok {
+			text, _ := json.Marshal(shovelOf(settings)) // cannot fail: maps, lists and strings only
+			t.line(key+"."+name, string(text))
+		}
+	}
+}
+
+// addPlain adds a value by its structure: each level of lists and maps becomes a word of the key.
+func (t *terms) addPlain(path string, v erlang.Term) {
+	key := confKey(path)
+	tag, value, tagged := pair(v)
 	switch {
-	case tagged && first == "encrypted":
-		t.line(key, sealedPrefix+second.Text)
+	case tagged && tag == "encrypted":
+		t.line(key, sealedPrefix+value.Text)
 	case v.Kind < erlang.Tuple:
 		t.line(key, v.Text)
 	case v.Kind == erlang.Tuple:

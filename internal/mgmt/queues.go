@@ -142,13 +142,25 @@ func (r *request) putQueueFields(e *view.Encoder, q *broker.Queue) {
 	putPolicyName(e, "policy", rules.User)
 	putPolicyName(e, "operator_policy", rules.Operator)
 	e.Map("effective_policy_definition", rules.Definition)
+	putMirrors(e, cfg.Type, at)
+	if name, host, port := q.Connection(); name != "" && e.Object("owner_pid_details") {
+		e.String("name", name)
+		e.String("peer_host", host)
+		e.Int("peer_port", int64(port))
+		e.End()
+	}
+	r.putQueueStats(e, q)
+}
+
+// putMirrors writes the state of a queue's copies on other nodes.
+func putMirrors(e *view.Encoder, kind queue.Type, at Copies) {
 	if n := len(at.Mirrors) - len(at.up(at.InSync)); n > 0 {
 		e.Int("mirrors_behind", int64(n)) // Warren's own: mirrors that are down or lack messages
 	}
 	if len(at.Awaited) > 0 {
 		e.Strings("waits_for", at.Awaited) // Warren's own: the only nodes that have all messages
 	}
-	if cfg.Type == queue.Quorum {
+	if kind == queue.Quorum {
 		e.Int("messages_dlx", 0) // messages on the way to a dead-letter exchange are not counted
 		e.Int("message_bytes_dlx", 0)
 	} else if len(at.Mirrors) == 0 {
@@ -158,15 +170,12 @@ func (r *request) putQueueFields(e *view.Encoder, q *broker.Queue) {
 		e.Strings("slave_nodes", at.up(at.Mirrors))
 		e.Strings("synchronised_slave_nodes", at.up(at.InSync))
 	}
-	if name, host, port := q.Connection(); name != "" && e.Object("owner_pid_details") {
-		e.String("name", name)
-		e.String("peer_host", host)
-		e.Int("peer_port", int64(port))
-		e.End()
-	}
+}
 
+// putQueueStats writes the columns that only the queue's leader knows.
+func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 	st := q.Look()
-	if st.Away { // the other columns are known only to the node that leads the queue, which does not answer
+	if st.Away { // the leader does not answer
 		return
 	}
 	e.Int("consumers", int64(st.Consumers))

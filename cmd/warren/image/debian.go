@@ -47,83 +47,111 @@ var (
 	}
 )
 
+// db is the folder of dpkg's database.
+const db = "var/lib/dpkg/"
+
+// An installer adds packages to a layer, and collects the files that describe all of them.
+type installer struct {
+	layer                             *layer
+	status, authorities, certificates strings.Builder
+	// Time of the newest file in the packages. Files created here get it too, so that the layer is reproducible.
+	newest time.Time
+}
+
 // debian adds packages to a layer, with dpkg's database, so that apt in a container can install others and upgrade
 // these.
 func debian(l *layer, packages []string) error {
-	const db = "var/lib/dpkg/"
-	var status, authorities, certificates strings.Builder
-	// Time of the newest file in the packages. Files created here get it too, so that the layer is reproducible.
-	var newest time.Time
+	in := &installer{layer: l}
 	for _, p := range packages {
-		control := map[string]string{}
-		if err := unpack("--ctrl-tarfile", p, func(h *tar.Header, content []byte) error {
-			if h.Typeflag == tar.TypeReg {
-				control[h.Name] = string(content)
-			}
-			return nil
-		}); err != nil {
+		if err := in.install(p); err != nil {
 			return err
 		}
+	}
+	return in.finish()
+}
 
-		list := "/.\n"
-		sums := map[string]string{}
-		if err := unpack("--fsys-tarfile", p, func(h *tar.Header, content []byte) error {
-			list += "/" + h.Name + "\n"
-			sums["/"+h.Name] = fmt.Sprintf("%x", md5.Sum(content))
-			if h.ModTime.After(newest) {
-				newest = h.ModTime
-			}
-			if leftOut(h.Name) || isMadeLink(h.Name) {
-				return nil
-			}
-			if name, ok := strings.CutPrefix(h.Name, "usr/share/ca-certificates/"); ok && strings.HasSuffix(name, ".crt") {
-				authorities.WriteString(name + "\n")
-				certificates.Write(content)
-			}
-			if to, ok := copied[h.Name]; ok {
-				if err := l.file(to, 0o644, h.ModTime, string(content)); err != nil {
-					return err
-				}
-			}
-			return l.add(*h, content)
-		}); err != nil {
+// install adds the package in the file p.
+func (in *installer) install(p string) error {
+	control := map[string]string{}
+	if err := unpack("--ctrl-tarfile", p, func(h *tar.Header, content []byte) error {
+		if h.Typeflag == tar.TypeReg {
+			control[h.Name] = string(content)
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	control["list"] = "/.\n"
+	sums := map[string]string{}
+	if err := unpack("--fsys-tarfile", p, func(h *tar.Header, content []byte) error {
+		control["list"] += "/" + h.Name + "\n"
+		sums["/"+h.Name] = fmt.Sprintf("%x", md5.Sum(content))
+		return in.add(h, content)
+	}); err != nil {
+		return err
+	}
+	return in.register(control, sums)
+}
+
+// add adds a file of a package.
+func (in *installer) add(h *tar.Header, content []byte) error {
+	if h.ModTime.After(in.newest) {
+		in.newest = h.ModTime
+	}
+	if leftOut(h.Name) || isMadeLink(h.Name) {
+		return nil
+	}
+	if name, ok := strings.CutPrefix(h.Name, "usr/share/ca-certificates/"); ok && strings.HasSuffix(name, ".crt") {
+		in.authorities.WriteString(name + "\n")
+		in.certificates.Write(content)
+	}
+	if to, ok := copied[h.Name]; ok {
+		if err := in.layer.file(to, 0o644, h.ModTime, string(content)); err != nil {
 			return err
 		}
+	}
+	return in.layer.add(*h, content)
+}
 
-		about, rest, _ := strings.Cut(strings.TrimSpace(control["control"]), "\n")
-		fmt.Fprintf(&status, "%s\nStatus: install ok installed\n%s\n", about, rest)
-		if control["conffiles"] != "" {
-			status.WriteString("Conffiles:\n")
-			for name := range strings.Lines(control["conffiles"]) {
-				if name = strings.TrimSpace(name); strings.HasPrefix(name, "/") {
-					fmt.Fprintf(&status, " %s %s\n", name, sums[name])
-				}
-			}
-		}
-		status.WriteString("\n")
-
-		name := strings.TrimPrefix(about, "Package: ")
-		if strings.Contains(rest, "\nMulti-Arch: same\n") {
-			name += ":" + field(rest, "Architecture")
-		}
-		delete(control, "control")
-		control["list"] = list
-		for _, kind := range slices.Sorted(maps.Keys(control)) {
-			mode := int64(0o644)
-			if strings.HasPrefix(control[kind], "#!") {
-				mode = 0o755
-			}
-			if err := l.file(db+"info/"+name+"."+kind, mode, newest, control[kind]); err != nil {
-				return err
+// register enters a package into dpkg's database, given its control files and the checksums of its other files.
+func (in *installer) register(control, sums map[string]string) error {
+	about, rest, _ := strings.Cut(strings.TrimSpace(control["control"]), "\n")
+	fmt.Fprintf(&in.status, "%s\nStatus: install ok installed\n%s\n", about, rest)
+	if control["conffiles"] != "" {
+		in.status.WriteString("Conffiles:\n")
+		for name := range strings.Lines(control["conffiles"]) {
+			if name = strings.TrimSpace(name); strings.HasPrefix(name, "/") {
+				fmt.Fprintf(&in.status, " %s %s\n", name, sums[name])
 			}
 		}
 	}
+	in.status.WriteString("\n")
 
+	name := strings.TrimPrefix(about, "Package: ")
+	if strings.Contains(rest, "\nMulti-Arch: same\n") {
+		name += ":" + field(rest, "Architecture")
+	}
+	delete(control, "control")
+	for _, kind := range slices.Sorted(maps.Keys(control)) {
+		mode := int64(0o644)
+		if strings.HasPrefix(control[kind], "#!") {
+			mode = 0o755
+		}
+		if err := in.layer.file(db+"info/"+name+"."+kind, mode, in.newest, control[kind]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish adds the files that describe all packages, and those that their scripts would create.
+func (in *installer) finish() error {
+	l, newest := in.layer, in.newest
 	for _, f := range [][2]string{
-		{db + "status", status.String()},
+		{db + "status", in.status.String()},
 		{db + "info/format", "1\n"},
-		{"etc/ca-certificates.conf", authorities.String()},
-		{"etc/ssl/certs/ca-certificates.crt", certificates.String()},
+		{"etc/ca-certificates.conf", in.authorities.String()},
+		{"etc/ssl/certs/ca-certificates.crt", in.certificates.String()},
 	} {
 		if err := l.file(f[0], 0o644, newest, f[1]); err != nil {
 			return err
