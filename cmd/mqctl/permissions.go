@@ -25,7 +25,7 @@ var permissionVerbs = []verb{
 	{name: "list_permissions", tools: ctl | diagnostics, group: "Access control", about: "Lists the permissions in a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing permissions for vhost "%s" ...`, c.vhost)
-			return c.listInVHost("/permissions", "user configure write read")
+			return c.listInVHost("/permissions", members("user configure write read"))
 		}},
 	{name: "list_user_permissions", tools: ctl | diagnostics, group: "Access control", args: "<username>", about: "Lists a user's permissions in all virtual hosts",
 		run: func(c *call) error {
@@ -57,7 +57,7 @@ var permissionVerbs = []verb{
 	{name: "list_topic_permissions", tools: ctl | diagnostics, group: "Access control", about: "Lists topic permissions in a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing topic permissions for vhost "%s" ...`, c.vhost)
-			return c.listInVHost("/topic-permissions", "user exchange write read")
+			return c.listInVHost("/topic-permissions", members("user exchange write read"))
 		}},
 	{name: "list_user_topic_permissions", tools: ctl | diagnostics, group: "Access control", args: "<username>",
 		about: "Lists a user's topic permissions in all virtual hosts",
@@ -84,7 +84,7 @@ func (c *call) grant(err error) error {
 }
 
 // listInVHost lists the objects of one kind in the vhost.
-func (c *call) listInVHost(kind, columns string) error {
+func (c *call) listInVHost(kind string, columns []column) error {
 	if err := c.needVHost(c.vhost); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (c *call) listInVHost(kind, columns string) error {
 			here = append(here, o)
 		}
 	}
-	return c.list(members(columns), here)
+	return c.list(columns, here)
 }
 
 func (c *call) listOfUser(kind, columns string) error {

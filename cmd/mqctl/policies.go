@@ -168,20 +168,7 @@ var parameterVerbs = []verb{
 	{name: "list_parameters", tools: ctl | diagnostics, group: "Parameters", about: "Lists the runtime parameters of a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing runtime parameters for vhost "%s" ...`, c.vhost)
-			if err := c.needVHost(c.vhost); err != nil {
-				return err
-			}
-			all, err := get[[]object](c, "/parameters")
-			if err != nil {
-				return err
-			}
-			var here []object
-			for _, o := range all {
-				if o["vhost"] == c.vhost {
-					here = append(here, o)
-				}
-			}
-			return c.list([]column{{"component", nil}, {"name", nil}, {"value", inJSON("value")}}, here)
+			return c.listInVHost("/parameters", append(members("component name"), column{"value", inJSON("value")}))
 		}},
 	{name: "set_global_parameter", tools: ctl, group: "Parameters", args: "<name> <value>", about: "Sets a runtime parameter that belongs to no virtual host",
 		run: func(c *call) error {

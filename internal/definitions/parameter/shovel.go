@@ -30,12 +30,12 @@ func checkShovel(name string, m map[string]any) (faults []string) {
 	if m["dest-protocol"] == "amqp10" {
 		rules = append(rules, destinationRules10...)
 	} else if s, ok := m["dest-uri"].(string); ok && (strings.HasPrefix(s, "http:") || strings.HasPrefix(s, "https:")) {
-		rules = append(rules, destinationRulesHTTP...)
+		rules = slices.Concat(rules, destinationRulesHTTP, messageRules)
 		if mode, ok := m["ack-mode"]; ok && mode != "on-confirm" {
 			faults = append(faults, "Cannot specify another 'ack-mode' than 'on-confirm' with a 'dest-uri' of HTTP")
 		}
 	} else {
-		rules = append(rules, destinationRules...)
+		rules = slices.Concat(rules, destinationRules, messageRules)
 		faults = append(faults, ends(m, "dest-exchange", "dest-queue", false)...)
 	}
 	return append(faults, Object(name, rules, m)...)
@@ -77,6 +77,10 @@ var destinationRules = []Rule{
 	{Key: "dest-queue", Check: String},
 	{Key: "dest-queue-args", Check: known(queueArguments)},
 	{Key: "dest-predeclared", Check: Boolean}, // since 4.1
+}
+
+// messageRules are the rules for changes to messages on their way to a destination of AMQP 0-9-1 or HTTP.
+var messageRules = []Rule{
 	{Key: "add-forward-headers", Check: Boolean},
 	{Key: "add-timestamp-header", Check: Boolean},
 	{Key: "dest-add-forward-headers", Check: Boolean},
@@ -106,12 +110,6 @@ var destinationRules10 = []Rule{
 var destinationRulesHTTP = []Rule{
 	{Key: "dest-uri", Check: oneURL, Needed: true},
 	{Key: "dest-timeout", Check: Number}, // as in LavinMQ
-	{Key: "add-forward-headers", Check: Boolean},
-	{Key: "add-timestamp-header", Check: Boolean},
-	{Key: "dest-add-forward-headers", Check: Boolean},
-	{Key: "dest-add-timestamp-header", Check: Boolean},
-	{Key: "publish-properties", Check: properties},
-	{Key: "dest-publish-properties", Check: properties},
 }
 
 func oneURL(key string, v any) []string {
