@@ -54,7 +54,7 @@ func reference(t *testing.T) string {
 	intro, _, _ := strings.Cut(string(page), "\n## ")
 	var b strings.Builder
 	b.WriteString(intro)
-	for _, g := range Groups() {
+	for _, g := range groups() {
 		fmt.Fprintf(&b, "\n## %s\n\n| key | default | reload | |\n|---|---|---|---|\n", g.Title)
 		for _, s := range g.Settings {
 			def := ""
@@ -82,7 +82,7 @@ func sample() string {
 	var b strings.Builder
 	b.WriteString("# Warren's settings with their defaults. Remove the # in front of what you change.\n" +
 		"# docs/config.md says how this file is read.\n")
-	for _, g := range Groups() {
+	for _, g := range groups() {
 		fmt.Fprintf(&b, "\n# ---- %s ----\n", g.Title)
 		for _, s := range g.Settings {
 			b.WriteByte('\n')

@@ -10,8 +10,8 @@ import (
 
 // Environment variables that name files. Warren's own take precedence over RabbitMQ's.
 const (
-	FileVariable  = "WARREN_CONFIG_FILE"
-	FilesVariable = "WARREN_CONFIG_FILES"
+	fileVariable  = "WARREN_CONFIG_FILE"
+	filesVariable = "WARREN_CONFIG_FILES"
 )
 
 // FilesOf returns the files that the environment names, for Sources.Files. These are RabbitMQ's RABBITMQ_CONFIG_FILE,
@@ -28,7 +28,7 @@ func FilesOf(env []string) []string {
 	}
 	var out []string
 	old := false // as in RabbitMQ, a main file in the older format excludes all others
-	if file := get(FileVariable, "RABBITMQ_CONFIG_FILE"); file != "" {
+	if file := get(fileVariable, "RABBITMQ_CONFIG_FILE"); file != "" {
 		for _, f := range []string{file, file + ".config", file + ".conf"} {
 			if _, err := os.Stat(f); err == nil {
 				file = f
@@ -38,7 +38,7 @@ func FilesOf(env []string) []string {
 		out = append(out, file)
 		old = isTerms(file)
 	}
-	if more := get(FilesVariable, "RABBITMQ_CONFIG_FILES"); more != "" {
+	if more := get(filesVariable, "RABBITMQ_CONFIG_FILES"); more != "" {
 		if files, err := filepath.Glob(more); err == nil { // as in RabbitMQ, a pattern without matches is not an error
 			out = append(out, files...)
 		}
@@ -71,7 +71,7 @@ func (l *loader) readEnv(env []string) {
 	for _, e := range env {
 		name, value, _ := strings.Cut(e, "=")
 		key, ok := strings.CutPrefix(name, "WARREN_")
-		if !ok || name == FileVariable || name == FilesVariable {
+		if !ok || name == fileVariable || name == filesVariable {
 			continue
 		}
 		key = strings.ReplaceAll(strings.ToLower(key), "__", ".")

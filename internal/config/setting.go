@@ -28,15 +28,15 @@ type Setting struct {
 	Secret bool
 }
 
-// A Group is a heading of the documentation, with its settings.
-type Group struct {
+// A group is a heading of the documentation, with its settings.
+type group struct {
 	Title    string
 	Settings []Setting
 }
 
-// Groups returns the table, for documentation.
-func Groups() []Group {
-	return []Group{
+// groups returns the table, for documentation.
+func groups() []group {
+	return []group{
 		{"Listeners", listeners()},
 		{"TLS", append(tlsOptions("ssl_options", "AMQP", func(c *Config) *TLS { return &c.TLS }), tlsLogins()...)},
 		{"Protocol limits", protocolLimits()},
@@ -57,7 +57,7 @@ func Groups() []Group {
 // all returns the settings of all groups, in the table's order.
 func all() []Setting {
 	var out []Setting
-	for _, g := range Groups() {
+	for _, g := range groups() {
 		out = append(out, g.Settings...)
 	}
 	return out

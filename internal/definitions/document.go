@@ -263,6 +263,6 @@ func (w *Words) UnmarshalJSON(b []byte) error {
 	if json.Unmarshal(b, &s) != nil {
 		return err
 	}
-	*w = Split(s)
+	*w = splitTags(s)
 	return nil
 }

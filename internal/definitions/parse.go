@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// Split splits a string with commas, by RabbitMQ's rules for tags.
-func Split(s string) []string {
+// splitTags splits a string with commas, by RabbitMQ's rules for tags.
+func splitTags(s string) []string {
 	words := []string{}
 	for w := range strings.SplitSeq(s, ",") {
 		if w = strings.TrimSpace(w); w != "" {

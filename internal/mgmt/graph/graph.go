@@ -1,7 +1,7 @@
 // Package graph converts a vhost to a graph for drawing: exchanges and queues, and the connections between them.
 // internal/mgmt uses it for the web pages. The graph shows the whole vhost, or the surroundings of one object.
 //
-// A graph never has more than Most nodes. If there are many queues with the same bindings they are combined into one
+// A graph never has more than nodesMost nodes. If there are many queues with the same bindings they are combined into one
 // node, and objects that still do not fit are only counted. The package reads an exchange.Table, and stores nothing.
 package graph
 
@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	Most  = 60 // maximum number of nodes in a picture
-	plain = 30 // number of objects up to which none are combined, and up to which surroundings are extended
+	nodesMost = 60 // maximum number of nodes in a picture
+	plain     = 30 // number of objects up to which none are combined, and up to which surroundings are extended
 
 	namesMost = 20 // maximum number of names listed for a node of several queues
 	keysMost  = 5  // maximum number of bindings listed for an edge
@@ -99,7 +99,7 @@ func Draw(v *VHost, around *Object, way []*exchange.Step) *Picture {
 	var all map[Object]bool
 	if around == nil {
 		all = d.whole()
-		if len(way) > 0 && len(all) > Most { // prefer the message's way
+		if len(way) > 0 && len(all) > nodesMost { // prefer the message's way
 			all = d.near()
 		}
 	} else {

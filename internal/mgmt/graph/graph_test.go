@@ -199,7 +199,7 @@ func TestDrawMuch(t *testing.T) {
 			for _, n := range p.Nodes {
 				shown += max(n.Count, 1)
 			}
-			if len(p.Nodes) > Most || len(p.Nodes) == 0 || around == nil && shown != objects {
+			if len(p.Nodes) > nodesMost || len(p.Nodes) == 0 || around == nil && shown != objects {
 				t.Errorf("%s around %v: %d nodes, %d shown or counted of %d", name, around, len(p.Nodes), shown, objects)
 			}
 			if around != nil && !slices.ContainsFunc(p.Nodes, func(n Node) bool { return n.Object == *around && n.Count == 0 }) {

@@ -24,9 +24,9 @@ func (d *drawer) place(p *Picture, all map[Object]bool) {
 	slices.SortFunc(others, func(a, b Object) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
 	slices.Sort(queues)
 
-	room := Most
+	room := nodesMost
 	if len(queues) > 0 {
-		room = max(Most/2, Most-len(queues))
+		room = max(nodesMost/2, nodesMost-len(queues))
 	}
 	cut := len(others) > room
 	if cut { // keep those with the most leads
@@ -43,7 +43,7 @@ func (d *drawer) place(p *Picture, all map[Object]bool) {
 		p.Nodes = append(p.Nodes, n)
 	}
 
-	room = Most - len(others)
+	room = nodesMost - len(others)
 	sets := d.sets(queues, room, len(others))
 	if cut { // omit queues whose exchanges are all left out
 		sets = slices.DeleteFunc(sets, func(s set) bool {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Name is the socket's name in the data folder.
-const Name = "management.sock"
+// fileName is the socket's name in the data folder.
+const fileName = "management.sock"
 
 // maxAddr is the maximum length of a socket's path that all supported systems allow.
 const maxAddr = 100
@@ -22,20 +22,20 @@ const maxAddr = 100
 // short returns a path to the socket in dir that is short enough for an address. If necessary the path contains a file
 // descriptor of dir, which free closes.
 func short(dir string) (path string, free func(), err error) {
-	if path = filepath.Join(dir, Name); len(path) <= maxAddr {
+	if path = filepath.Join(dir, fileName); len(path) <= maxAddr {
 		return path, func() {}, nil
 	}
 	d, err := os.Open(dir)
 	if err != nil {
 		return "", nil, err
 	}
-	return fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), Name), func() { d.Close() }, nil
+	return fmt.Sprintf("/proc/self/fd/%d/%s", d.Fd(), fileName), func() { d.Close() }, nil
 }
 
 // Listen opens the socket in dir, replacing one left by a killed node. The caller must have made sure that no other
 // node uses dir. Closing the listener removes the socket.
 func Listen(dir string) (net.Listener, error) {
-	full := filepath.Join(dir, Name)
+	full := filepath.Join(dir, fileName)
 	if err := os.Remove(full); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ func TestListenAndDial(t *testing.T) {
 			if err := os.MkdirAll(dir, 0o700); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(filepath.Join(dir, Name), nil, 0o644); err != nil { // left behind by a killed node
+			if err := os.WriteFile(filepath.Join(dir, fileName), nil, 0o644); err != nil { // left behind by a killed node
 				t.Fatal(err)
 			}
 			l, err := Listen(dir)
@@ -27,7 +27,7 @@ func TestListenAndDial(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer l.Close()
-			st, err := os.Stat(filepath.Join(dir, Name))
+			st, err := os.Stat(filepath.Join(dir, fileName))
 			if err != nil || st.Mode().Perm() != 0o600 {
 				t.Fatalf("the socket is %v, %v", st, err)
 			}
@@ -46,7 +46,7 @@ func TestListenAndDial(t *testing.T) {
 				t.Errorf("heard %q, %v", got, err)
 			}
 			l.Close()
-			if _, err := os.Stat(filepath.Join(dir, Name)); !os.IsNotExist(err) {
+			if _, err := os.Stat(filepath.Join(dir, fileName)); !os.IsNotExist(err) {
 				t.Errorf("the socket is still there: %v", err)
 			}
 		})

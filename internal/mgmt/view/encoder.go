@@ -19,8 +19,8 @@ import (
 // and Array that returned true.
 type Encoder struct {
 	buf    []byte
-	levels []level // open objects and arrays, outermost first
-	key    *Key    // if set, nothing is written, and the value of the single requested column is stored here
+	levels []level  // open objects and arrays, outermost first
+	key    *sortKey // if set, nothing is written, and the value of the single requested column is stored here
 }
 
 type level struct {

@@ -108,8 +108,8 @@ func (q *Query) filter(text string, expression bool) error {
 	return nil
 }
 
-// A Key is a value for sorting. The order of types is RabbitMQ's: numbers, words, strings. A missing value counts as 0.
-type Key struct {
+// A sortKey is a value for sorting. The order of types is RabbitMQ's: numbers, words, strings. A missing value counts as 0.
+type sortKey struct {
 	kind  keyKind
 	num   float64
 	text  string
@@ -124,14 +124,14 @@ const (
 	keyText
 )
 
-func (k *Key) set(kind keyKind, num float64, text string) { *k = Key{kind, num, text, true} }
+func (k *sortKey) set(kind keyKind, num float64, text string) { *k = sortKey{kind, num, text, true} }
 
-func (k *Key) compare(o *Key) int {
+func (k *sortKey) compare(o *sortKey) int {
 	return cmp.Or(cmp.Compare(k.kind, o.kind), cmp.Compare(k.num, o.num), strings.Compare(k.text, o.text))
 }
 
 // nothing reports whether the value is 0, false or empty.
-func (k *Key) nothing() bool { return k.num == 0 && k.text == "" }
+func (k *sortKey) nothing() bool { return k.num == 0 && k.text == "" }
 
 // A Source provides the contents of a list.
 type Source[T any] struct {
@@ -222,10 +222,10 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 }
 
 // values returns a function that returns the value at path of an item.
-func values[T any](path *columns, put func(*Encoder, T)) func(T) Key {
-	e := &Encoder{key: &Key{}}
-	return func(it T) Key {
-		*e.key = Key{}
+func values[T any](path *columns, put func(*Encoder, T)) func(T) sortKey {
+	e := &Encoder{key: &sortKey{}}
+	return func(it T) sortKey {
+		*e.key = sortKey{}
 		e.levels = append(e.levels[:0], level{want: path})
 		put(e, it)
 		return *e.key
@@ -245,7 +245,7 @@ func meeting[T any](items []T, c *condition, put func(*Encoder, T)) (out []T) {
 
 // A placed is an item with its sort key.
 type placed[T any] struct {
-	key  Key
+	key  sortKey
 	at   int // index in Source.Items
 	item T
 }
@@ -256,9 +256,9 @@ func ordered[T any](q *Query, items []T, src *Source[T]) []T {
 	if q.sort == nil && src.Order == nil && !q.reverse {
 		return items
 	}
-	value := func(T) (k Key) { return k }
+	value := func(T) (k sortKey) { return k }
 	if q.sortText == "name" && src.Name != nil {
-		value = func(it T) (k Key) {
+		value = func(it T) (k sortKey) {
 			k.set(keyText, 0, src.Name(it))
 			return k
 		}
