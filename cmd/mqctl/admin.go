@@ -19,23 +19,30 @@ import (
 // adminCommon are the options that every verb accepts when the program is called rabbitmqadmin. A configuration file
 // can set them, under the names of the long options.
 var adminCommon = []cli.Flag{
-	&cli.StringFlag{Name: "config", Aliases: []string{"c"}, Usage: "configuration `FILE`", DefaultText: "~/.rabbitmqadmin.conf"},
-	&cli.StringFlag{Name: "node", Aliases: []string{"N"}, Usage: "`SECTION` of the configuration file", DefaultText: "default"},
+	&cli.StringFlag{Name: "config", Aliases: []string{"c"},
+		Usage: "configuration `FILE`", DefaultText: "~/.rabbitmqadmin.conf"},
+	&cli.StringFlag{Name: "node", Aliases: []string{"N"},
+		Usage: "`SECTION` of the configuration file", DefaultText: "default"},
 	&cli.StringFlag{Name: "host", Aliases: []string{"H"}, Usage: "connect to `HOST`", DefaultText: "localhost"},
 	&cli.StringFlag{Name: "port", Aliases: []string{"P"}, Usage: "connect to `PORT`", DefaultText: "15672"},
 	&cli.StringFlag{Name: "path-prefix", Usage: "`PATH` prefix of the API"},
-	&cli.StringFlag{Name: "vhost", Aliases: []string{"V"}, Usage: "virtual `HOST`", DefaultText: "all for list, / for the others"},
+	&cli.StringFlag{Name: "vhost", Aliases: []string{"V"},
+		Usage: "virtual `HOST`", DefaultText: "all for list, / for the others"},
 	&cli.StringFlag{Name: "username", Aliases: []string{"u"}, Usage: "log in as `USER`", DefaultText: "guest"},
 	&cli.StringFlag{Name: "password", Aliases: []string{"p"}, Usage: "the user's password", DefaultText: "guest"},
-	&cli.StringFlag{Name: "base-uri", Aliases: []string{"U"}, Usage: "connect to `ADDRESS`, instead of host, port and user"},
+	&cli.StringFlag{Name: "base-uri", Aliases: []string{"U"},
+		Usage: "connect to `ADDRESS`, instead of host, port and user"},
 	&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only results"},
 	&cli.BoolFlag{Name: "ssl", Aliases: []string{"s"}, Usage: "connect with TLS"},
 	&cli.StringFlag{Name: "ssl-key-file", Usage: "`FILE` with the client's key"},
 	&cli.StringFlag{Name: "ssl-cert-file", Usage: "`FILE` with the client's certificate"},
-	&cli.StringFlag{Name: "ssl-ca-cert-file", Usage: "`FILE` with CA certificates for verifying the node's certificate"},
-	&cli.BoolFlag{Name: "ssl-disable-hostname-verification", Usage: "do not verify the host name in the node's certificate"},
+	&cli.StringFlag{Name: "ssl-ca-cert-file",
+		Usage: "`FILE` with CA certificates for verifying the node's certificate"},
+	&cli.BoolFlag{Name: "ssl-disable-hostname-verification",
+		Usage: "do not verify the host name in the node's certificate"},
 	&cli.BoolFlag{Name: "ssl-insecure", Aliases: []string{"k"}, Usage: "do not verify the node's certificate"},
-	&cli.Float64Flag{Name: "timeout", Aliases: []string{"t", "request-timeout"}, Usage: "timeout in `SECONDS`", Value: 120},
+	&cli.Float64Flag{Name: "timeout", Aliases: []string{"t", "request-timeout"},
+		Usage: "timeout in `SECONDS`", Value: 120},
 }
 
 // An adminConfig holds the settings of rabbitmqadmin: from the command line, else from the configuration file, else the
@@ -57,16 +64,22 @@ func connectAdmin(f *cli.Context, env func(string) string) (api *client.Client, 
 	if a.file, err = readAdminConfig(f.String("config"), env("HOME"), f.String("node")); err != nil {
 		return nil, "", err
 	}
-	opt := client.Options{User: a.get("username", "username", "guest"), Password: a.get("password", "password", "guest")}
+	opt := client.Options{
+		User:     a.get("username", "username", "guest"),
+		Password: a.get("password", "password", "guest"),
+	}
 	scheme := "http"
 	if a.is("ssl", "ssl") {
 		scheme = "https"
 	}
-	opt.URL = fmt.Sprintf("%s://%s:%s%s", scheme, a.get("host", "hostname", "localhost"), a.get("port", "port", "15672"), a.get("path-prefix", "path_prefix", ""))
+	host := a.get("host", "hostname", "localhost")
+	port := a.get("port", "port", "15672")
+	opt.URL = fmt.Sprintf("%s://%s:%s%s", scheme, host, port, a.get("path-prefix", "path_prefix", ""))
 	if uri := f.String("base-uri"); uri != "" {
 		opt.URL = uri
 	}
-	if opt.TLS, err = tlsConfig(a.get("ssl-ca-cert-file", "ssl_ca_cert_file", ""), a.is("ssl-insecure", "ssl_insecure")); err != nil {
+	ca := a.get("ssl-ca-cert-file", "ssl_ca_cert_file", "")
+	if opt.TLS, err = tlsConfig(ca, a.is("ssl-insecure", "ssl_insecure")); err != nil {
 		return nil, "", err
 	}
 	if a.is("ssl-disable-hostname-verification", "ssl_disable_hostname_verification") {

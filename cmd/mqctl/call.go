@@ -221,16 +221,18 @@ func (c *call) connect() (*client.Client, error) {
 		}
 	}
 	if denied != nil {
-		return nil, &failure{code: exitNoPerm, text: "Error: " + denied.Error() + ": run this as that user or as root, or log in with --url and --username"}
+		return nil, &failure{code: exitNoPerm, text: "Error: " + denied.Error() +
+			": run this as that user or as root, or log in with --url and --username"}
 	}
 	for i, dir := range folders {
 		if abs, err := filepath.Abs(dir); err == nil {
 			folders[i] = abs
 		}
 	}
-	return nil, &failure{code: exitUnavailable, text: "Error: unable to perform an operation: no node runs here, as far as these folders tell: " +
-		strings.Join(slices.Compact(folders), ", ") +
-		"\nName the node's data folder with --data, or its address with --url http://HOST:15672 --username USER."}
+	return nil, &failure{code: exitUnavailable,
+		text: "Error: unable to perform an operation: no node runs here, as far as these folders tell: " +
+			strings.Join(slices.Compact(folders), ", ") +
+			"\nName the node's data folder with --data, or its address with --url http://HOST:15672 --username USER."}
 }
 
 func tlsConfig(authorities string, insecure bool) (*tls.Config, error) {
@@ -262,8 +264,10 @@ func otherMachine(node string) error {
 	if err != nil || wanted == short {
 		return nil
 	}
-	return &failure{code: exitUnavailable, text: fmt.Sprintf("Error: unable to perform an operation on node '%s': it is not on this machine, which is %s."+
-		"\nReach it by the address of its management API: --url http://%s:15672 --username USER.", node, here, host)}
+	return &failure{code: exitUnavailable, text: fmt.Sprintf(
+		"Error: unable to perform an operation on node '%s': it is not on this machine, which is %s."+
+			"\nReach it by the address of its management API: --url http://%s:15672 --username USER.",
+		node, here, host)}
 }
 
 // verifyChainOnly checks who signed a certificate, but not the host name in it.

@@ -12,18 +12,24 @@ import (
 )
 
 var clusterVerbs = []verb{
-	{name: "cluster_status", tools: ctl | diagnostics, group: "Cluster", about: "Shows the nodes of the cluster", run: clusterStatus},
-	{name: "set_cluster_name", tools: ctl, group: "Cluster", args: "<name>", about: "Sets the cluster's name, by which federation identifies it",
+	{name: "cluster_status", tools: ctl | diagnostics, group: "Cluster",
+		about: "Shows the nodes of the cluster", run: clusterStatus},
+	{name: "set_cluster_name", tools: ctl, group: "Cluster", args: "<name>",
+		about: "Sets the cluster's name, by which federation identifies it",
 		run: func(c *call) error {
 			c.say("Setting cluster name to %s ...", c.args[0])
 			return c.api.Put(c, "/cluster-name", object{"name": c.args[0]})
 		}},
-	{name: "await_online_nodes", tools: ctl, group: "Cluster", args: "<count>", about: "Waits until this number of nodes is running", run: awaitNodes},
+	{name: "await_online_nodes", tools: ctl, group: "Cluster", args: "<count>",
+		about: "Waits until this number of nodes is running", run: awaitNodes},
 	{name: "join_cluster", tools: ctl, group: "Cluster", args: "<node>", about: "Joins the cluster of another node",
-		more: `The node's own data is deleted. All nodes need the same warren.cluster_secret, and the broker must be stopped first:
+		more: `
+The node's own data is deleted. All nodes need the same warren.cluster_secret, and the broker must be stopped first:
 
     $ mqctl stop_app && mqctl join_cluster rabbit@other && mqctl start_app`,
-		flags: []cli.Flag{&cli.BoolFlag{Name: "ram", Usage: "as a RAM node"}, &cli.BoolFlag{Name: "disc", Usage: "as a disk node"},
+		flags: []cli.Flag{
+			&cli.BoolFlag{Name: "ram", Usage: "as a RAM node"},
+			&cli.BoolFlag{Name: "disc", Usage: "as a disk node"},
 			&cli.BoolFlag{Name: "witness", Usage: "as a witness, which votes but has no queues"}},
 		run: func(c *call) error {
 			c.say("Clustering node %s with %s", c.asked(), c.args[0])
@@ -35,12 +41,16 @@ var clusterVerbs = []verb{
 			}
 			return c.stoppedOnly("join-cluster", object{"node": c.args[0], "type": kind})
 		}},
-	{name: "forget_cluster_node", tools: ctl, group: "Cluster", args: "<node>", about: "Removes a node from the cluster",
-		more: `The node must be stopped. It cannot return with its data, but only join again as a new node after a reset.
+	{name: "forget_cluster_node", tools: ctl, group: "Cluster", args: "<node>",
+		about: "Removes a node from the cluster",
+		more: `
+The node must be stopped. It cannot return with its data, but only join again as a new node after a reset.
 
 Without a majority, run it with --offline on a remaining node, running or stopped, for each lost node. After the last
 one the cluster is recovered from the remaining node as by recover_cluster, without confirmation.`,
-		flags:   []cli.Flag{&cli.BoolFlag{Name: "offline", Usage: "without a majority: the other nodes are lost or stopped"}},
+		flags: []cli.Flag{
+			&cli.BoolFlag{Name: "offline", Usage: "without a majority: the other nodes are lost or stopped"},
+		},
 		offline: func(c *call) bool { return c.flags.Bool("offline") },
 		run: func(c *call) error {
 			if c.flags.Bool("offline") {
@@ -49,7 +59,8 @@ one the cluster is recovered from the remaining node as by recover_cluster, with
 			c.say("Removing node %s from the cluster", c.args[0])
 			return c.api.Delete(c, path("warren", "nodes", c.args[0]))
 		}},
-	{name: "recover_cluster", group: "Cluster", about: "Recovers the cluster from a single node after most nodes are lost",
+	{name: "recover_cluster", group: "Cluster",
+		about: "Recovers the cluster from a single node after most nodes are lost",
 		more: `It works on a running node that has lost its majority, and on the data directory of a stopped node:
 
     $ mqctl --data /var/lib/warren recover_cluster
@@ -59,26 +70,34 @@ as a new node; its old data is kept in its data directory, but is not part of an
 		flags:   []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"}},
 		offline: func(*call) bool { return true },
 		run:     recoverCluster},
-	{name: "change_cluster_node_type", tools: ctl, group: "Cluster", args: "<type>", about: "Changes the node's type to disc or ram",
-		more: "The broker must be stopped first.",
+	{name: "change_cluster_node_type", tools: ctl, group: "Cluster", args: "<type>",
+		about: "Changes the node's type to disc or ram",
+		more:  "The broker must be stopped first.",
 		run: func(c *call) error {
 			c.say("Turning %s into a %s node", c.asked(), c.args[0])
 			return c.stoppedOnly("node-type", object{"type": strings.Replace(c.args[0], "disk", "disc", 1)})
 		}},
-	{name: "transfer_leadership", group: "Cluster", args: "<queue> <node>", about: "Moves a queue's leader to another synchronised node",
+	{name: "transfer_leadership", group: "Cluster", args: "<queue> <node>",
+		about: "Moves a queue's leader to another synchronised node",
 		run: func(c *call) error {
 			c.say("Transferring leadership of queue '%s' in vhost '%s' to %s ...", c.args[0], c.vhost, c.args[1])
 			return notFound(c.api.Put(c, path("warren", "leaders", c.vhost, c.args[0]), object{"node": c.args[1]}))
 		}},
-	{name: "rename_cluster_node", tools: ctl, group: "Cluster", args: "<old> <new> ...", about: "Renames nodes", more: refused + identified + ".",
-		run: needless(identified)},
-	{name: "update_cluster_nodes", tools: ctl, group: "Cluster", args: "<node>", about: "Updates the list of cluster nodes from another node", more: refused + identified + ".",
-		run: needless(identified)},
+	{name: "rename_cluster_node", tools: ctl, group: "Cluster", args: "<old> <new> ...",
+		about: "Renames nodes",
+		more:  refused + identified + ".",
+		run:   needless(identified)},
+	{name: "update_cluster_nodes", tools: ctl, group: "Cluster", args: "<node>",
+		about: "Updates the list of cluster nodes from another node",
+		more:  refused + identified + ".",
+		run:   needless(identified)},
 	{name: "force_boot", tools: ctl, group: "Cluster", about: "Makes the next start not wait for other nodes",
-		more: `It does nothing, and exists for compatibility with scripts: any majority of the nodes can start, whichever node
+		more: `
+It does nothing, and exists for compatibility with scripts: any majority of the nodes can start, whichever node
 stopped last. If most nodes are permanently lost, use recover_cluster.`,
 		run: func(c *call) error {
-			return c.print("Nothing to force: any majority of the nodes can start. If most are gone for good, see 'mqctl recover_cluster'.")
+			return c.print("Nothing to force: any majority of the nodes can start. " +
+				"If most are gone for good, see 'mqctl recover_cluster'.")
 		}, alone: true},
 	{name: "sync_queue", tools: ctl, group: "Cluster", args: "<queue>", about: "Synchronises a queue's mirrors",
 		run: func(c *call) error {
@@ -94,7 +113,8 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 			}
 			return c.api.Post(c, path("queues", c.vhost, c.args[0])+"/actions", object{"action": "sync"}, nil)
 		}},
-	{name: "cancel_sync_queue", tools: ctl, group: "Cluster", args: "<queue>", about: "Stops the synchronisation of a queue's mirrors",
+	{name: "cancel_sync_queue", tools: ctl, group: "Cluster", args: "<queue>",
+		about: "Stops the synchronisation of a queue's mirrors",
 		run: func(c *call) error {
 			c.say("Stopping synchronising queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
 			q, err := get[object](c, path("queues", c.vhost, c.args[0]))
@@ -105,45 +125,63 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 			}
 			return c.api.Post(c, path("queues", c.vhost, c.args[0])+"/actions", object{"action": "cancel_sync"}, nil)
 		}},
-	{name: "rebalance", tools: queues, group: "Cluster", args: "<type>", about: "Distributes queue leaders (all, classic or quorum) evenly over the nodes",
+	{name: "rebalance", tools: queues, group: "Cluster", args: "<type>",
+		about: "Distributes queue leaders (all, classic or quorum) evenly over the nodes",
 		more:  "It always includes all queues; the type, --vhost-pattern and --queue-pattern have no effect.",
 		flags: growFlags,
 		run:   rebalance},
-	{name: "quorum_status", tools: diagnostics | queues, group: "Cluster", args: "<queue>", about: "Shows the replicas of a queue", run: copies},
-	{name: "grow", tools: queues, group: "Cluster", args: "<node> <strategy>", about: "Adds replicas of queues on a node", flags: growFlags, more: refused + placed + ".",
-		run: needless(placed)},
-	{name: "shrink", tools: queues, group: "Cluster", args: "<node>", about: "Removes all replicas from a node", flags: growFlags, more: refused + placed + ".",
-		run: needless(placed)},
-	{name: "add_member", tools: queues, group: "Cluster", args: "<queue> <node>", about: "Adds a replica of a queue on a node", more: refused + placed + ".",
-		run: needless(placed)},
-	{name: "delete_member", tools: queues, group: "Cluster", args: "<queue> <node>", about: "Removes a queue's replica from a node", more: refused + placed + ".",
-		run: needless(placed)},
+	{name: "quorum_status", tools: diagnostics | queues, group: "Cluster", args: "<queue>",
+		about: "Shows the replicas of a queue", run: copies},
+	{name: "grow", tools: queues, group: "Cluster", args: "<node> <strategy>",
+		about: "Adds replicas of queues on a node", flags: growFlags,
+		more: refused + placed + ".",
+		run:  needless(placed)},
+	{name: "shrink", tools: queues, group: "Cluster", args: "<node>",
+		about: "Removes all replicas from a node", flags: growFlags,
+		more: refused + placed + ".",
+		run:  needless(placed)},
+	{name: "add_member", tools: queues, group: "Cluster", args: "<queue> <node>",
+		about: "Adds a replica of a queue on a node",
+		more:  refused + placed + ".",
+		run:   needless(placed)},
+	{name: "delete_member", tools: queues, group: "Cluster", args: "<queue> <node>",
+		about: "Removes a queue's replica from a node",
+		more:  refused + placed + ".",
+		run:   needless(placed)},
 
 	{name: "drain", tools: upgrade, group: "Nodes", about: "Puts the node into maintenance mode",
-		more: "The node's queue leaders move to other nodes, client connections are closed, and new ones are refused until revive or the next start.",
+		more: "The node's queue leaders move to other nodes, client connections are closed, " +
+			"and new ones are refused until revive or the next start.",
 		run: func(c *call) error {
-			c.say("Will put node %s into maintenance mode. The node will no longer serve any client traffic!", c.asked())
+			c.say("Will put node %s into maintenance mode. The node will no longer serve any client traffic!",
+				c.asked())
 			return c.api.Post(c, "/warren/drain", nil, nil)
 		}},
 	{name: "revive", tools: upgrade, group: "Nodes", about: "Ends the node's maintenance mode",
 		run: func(c *call) error {
-			c.say("Will put node %s back into regular operating mode. The node will again serve client traffic and host primary queue replicas.", c.asked())
+			c.say("Will put node %s back into regular operating mode. "+
+				"The node will again serve client traffic and host primary queue replicas.", c.asked())
 			return c.api.Post(c, "/warren/revive", nil, nil)
 		}},
-	{name: "suspend_listeners", tools: ctl, group: "Nodes", about: "Refuses new client connections; existing ones stay open",
+	{name: "suspend_listeners", tools: ctl, group: "Nodes",
+		about: "Refuses new client connections; existing ones stay open",
 		run: func(c *call) error {
-			c.say("Will suspend client connection listeners on node %s. The node will no longer accept client connections!", c.asked())
+			c.say("Will suspend client connection listeners on node %s. "+
+				"The node will no longer accept client connections!", c.asked())
 			return c.api.Post(c, "/warren/suspend-listeners", nil, nil)
 		}},
 	{name: "resume_listeners", tools: ctl, group: "Nodes", about: "Accepts client connections again",
 		run: func(c *call) error {
-			c.say("Will resume client connection listeners on node %s. The node will now accept client connections", c.asked())
+			c.say("Will resume client connection listeners on node %s. The node will now accept client connections",
+				c.asked())
 			return c.api.Post(c, "/warren/resume-listeners", nil, nil)
 		}},
-	{name: "await_online_quorum_plus_one", tools: upgrade, group: "Cluster", about: "Waits until the node can be stopped without any queue losing its majority",
-		run: awaitCopies("node-is-quorum-critical", "quorum + 1 of nodes to be online for all quorum")},
-	{name: "await_online_synchronized_mirror", tools: upgrade, group: "Cluster", about: "Waits until the node can be stopped without any queue losing its last synchronised replica",
-		run: awaitCopies("node-is-mirror-sync-critical", "synchronised mirror be online for all classic mirrored")},
+	{name: "await_online_quorum_plus_one", tools: upgrade, group: "Cluster",
+		about: "Waits until the node can be stopped without any queue losing its majority",
+		run:   awaitCopies("node-is-quorum-critical", "quorum + 1 of nodes to be online for all quorum")},
+	{name: "await_online_synchronized_mirror", tools: upgrade, group: "Cluster",
+		about: "Waits until the node can be stopped without any queue losing its last synchronised replica",
+		run:   awaitCopies("node-is-mirror-sync-critical", "synchronised mirror be online for all classic mirrored")},
 	{name: "post_upgrade", tools: upgrade, group: "Cluster", about: "Finishes an upgrade",
 		more: "It does nothing, and exists for compatibility with scripts.",
 		run: func(c *call) error {
@@ -167,7 +205,8 @@ func needless(reason string) func(*call) error {
 		case err != nil:
 			return err
 		case len(nodes) == 1:
-			return failed(exitUnavailable, "node %s is not part of a cluster, so %s can do nothing", c.asked(), c.verb.name)
+			return failed(exitUnavailable, "node %s is not part of a cluster, so %s can do nothing",
+				c.asked(), c.verb.name)
 		}
 		return failed(exitUnavailable, "%s does nothing here: %s", c.verb.name, reason)
 	}
@@ -177,7 +216,8 @@ func needless(reason string) func(*call) error {
 const (
 	refused    = "It is always refused, with a non-zero status: " // precedes them in the help
 	identified = "nodes are identified by an ID in their data directory, so names and addresses may change"
-	placed     = "the cluster places the replicas of queues automatically, according to ha-mode and ha-params of the policy, or x-quorum-initial-group-size"
+	placed     = "the cluster places the replicas of queues automatically, " +
+		"according to ha-mode and ha-params of the policy, or x-quorum-initial-group-size"
 )
 
 // awaitCopies waits until one of the API's health checks reports that the node can be stopped.

@@ -85,7 +85,11 @@ func (p *program) choices(ctx context.Context, before []string, word string) []s
 		}
 		if f := option(flags, last); f != nil && takesValue(f) && !strings.Contains(last, "=") {
 			value, _ := placeholder(f.(cli.DocGenerationFlag).GetUsage())
-			return p.names(ctx, &line{options: l.options}, cmp.Or(map[string]string{"formatter": "formatter", "vhost": "vhost"}[f.Names()[0]], strings.ToLower(value)))
+			kind := strings.ToLower(value)
+			if name := f.Names()[0]; name == "formatter" || name == "vhost" {
+				kind = name
+			}
+			return p.names(ctx, &line{options: l.options}, kind)
 		}
 	}
 	l := split(p.name, table, before)
@@ -160,7 +164,10 @@ func (p *program) names(ctx context.Context, l *line, what string) []string {
 	case "tag":
 		return []string{"administrator", "monitoring", "policymaker", "management", "impersonator"}
 	case "kind":
-		return kindNames(map[string][]kind{"list": listed, "declare": declared, "delete": deleted, "close": closed, "purge": purged}[l.verb.name])
+		kinds := map[string][]kind{
+			"list": listed, "declare": declared, "delete": deleted, "close": closed, "purge": purged,
+		}
+		return kindNames(kinds[l.verb.name])
 	case "vhost":
 		where = "/vhosts"
 	case "username":
@@ -198,7 +205,8 @@ func (p *program) ask(ctx context.Context, given []string, where, member string)
 				return err
 			}
 			defer api.Close()
-			all, err := get[[]object](&call{Context: ctx, api: api}, strings.ReplaceAll(where, "/VHOST", path(c.vhost))+"?columns="+member)
+			list := strings.ReplaceAll(where, "/VHOST", path(c.vhost)) + "?columns=" + member
+			all, err := get[[]object](&call{Context: ctx, api: api}, list)
 			for _, o := range all {
 				out = append(out, text(o, member))
 			}

@@ -16,19 +16,27 @@ import (
 )
 
 var definitionVerbs = []verb{
-	{name: "export_definitions", tools: ctl, group: "Definitions", args: "<file>", about: "Exports all definitions to a file, or to standard output (-)",
+	{name: "export_definitions", tools: ctl, group: "Definitions", args: "<file>",
+		about: "Exports all definitions to a file, or to standard output (-)",
 		flags: []cli.Flag{formatFlag},
-		more: `These are users, virtual hosts, permissions, parameters, policies, queues, exchanges and bindings, but no messages.
+		more: `
+These are users, virtual hosts, permissions, parameters, policies, queues, exchanges and bindings, but no messages.
 RabbitMQ can import the file.
 
     $ mqctl export_definitions backup.json
     $ mqctl export_definitions - --quiet --vhost shop > shop.json`,
 		run: exportDefinitions},
-	{name: "import_definitions", tools: ctl, group: "Definitions", args: "[<file>]", about: "Imports definitions from a file, or from standard input",
-		flags: []cli.Flag{formatFlag, &cli.BoolFlag{Name: "skip-if-unchanged", Usage: "accepted: unchanged definitions are not touched", Hidden: true},
-			&cli.BoolFlag{Name: "dry-run", Usage: "import nothing, and list new, changed, unchanged and refused entries"},
+	{name: "import_definitions", tools: ctl, group: "Definitions", args: "[<file>]",
+		about: "Imports definitions from a file, or from standard input",
+		flags: []cli.Flag{
+			formatFlag,
+			&cli.BoolFlag{Name: "skip-if-unchanged",
+				Usage: "accepted: unchanged definitions are not touched", Hidden: true},
+			&cli.BoolFlag{Name: "dry-run",
+				Usage: "import nothing, and list new, changed, unchanged and refused entries"},
 			&cli.BoolFlag{Name: "strict", Usage: "import nothing if any entry is invalid"}},
-		more: `Entries of the file are created or updated; other definitions stay. Invalid entries are skipped and reported. Exports
+		more: `
+Entries of the file are created or updated; other definitions stay. Invalid entries are skipped and reported. Exports
 of RabbitMQ are supported.
 
     $ mqctl import_definitions backup.json --dry-run
@@ -119,7 +127,8 @@ func importDefinitions(c *call) error {
 	}
 	work := c.progress(fmt.Sprintf("%d definitions", count(doc)), int64(len(all)))
 	var found faults
-	err = c.api.Do(c, client.Request{Method: http.MethodPost, Path: fmt.Sprintf("%s?report=true&strict=%t", c.definitionsPath(), c.flags.Bool("strict")),
+	where := fmt.Sprintf("%s?report=true&strict=%t", c.definitionsPath(), c.flags.Bool("strict"))
+	err = c.api.Do(c, client.Request{Method: http.MethodPost, Path: where,
 		In: work.reading(bytes.NewReader(all)), Out: &found})
 	work.end()
 	if client.Refused(err) == http.StatusBadRequest {
@@ -167,7 +176,8 @@ func tryDefinitions(c *call, all []byte) error {
 			}
 		}
 	}
-	err := c.api.Do(c, client.Request{Method: http.MethodPost, Path: c.definitionsPath() + "?dry_run=diff", In: bytes.NewReader(all), Out: &found})
+	where := c.definitionsPath() + "?dry_run=diff"
+	err := c.api.Do(c, client.Request{Method: http.MethodPost, Path: where, In: bytes.NewReader(all), Out: &found})
 	if err != nil {
 		return err
 	}
@@ -198,7 +208,8 @@ func tryDefinitions(c *call, all []byte) error {
 	if shown := len(found.Items); shown < found.New+found.Changed+found.Kept {
 		c.say("The first %d are shown.", shown)
 	}
-	c.say("%d new, %d changed, %d kept as they are, %d refused. Nothing was imported.", found.New, found.Changed, found.Kept, found.Refused)
+	c.say("%d new, %d changed, %d kept as they are, %d refused. Nothing was imported.",
+		found.New, found.Changed, found.Kept, found.Refused)
 	if found.Refused > 0 && c.flags.Bool("strict") {
 		return failed(exitData, "The definitions cannot be imported.")
 	}

@@ -76,7 +76,7 @@ func (v *verb) describe(b *strings.Builder) {
 		fmt.Fprintf(b, "\nColumns: %s. Default: `%s`.\n", strings.Join(names, ", "), v.usual)
 	}
 	if v.more != "" {
-		b.WriteString("\n" + code(v.more) + "\n")
+		b.WriteString("\n" + code(v.details()) + "\n")
 	}
 	describeFlags(b, v.flags)
 }

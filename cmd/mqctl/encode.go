@@ -12,8 +12,10 @@ import (
 )
 
 var secretVerbs = []verb{
-	{name: "encode", tools: ctl, group: "Settings", args: "[<value>] [<passphrase>]", about: "Encrypts a value for a settings file",
-		more: `The command prompts for missing arguments, which keeps them out of the shell's history. Put the text between the
+	{name: "encode", tools: ctl, group: "Settings", args: "[<value>] [<passphrase>]",
+		about: "Encrypts a value for a settings file",
+		more: `
+The command prompts for missing arguments, which keeps them out of the shell's history. Put the text between the
 quotes into the settings file after 'encrypted:', and set config_entry_decoder.passphrase.file to the file with the
 passphrase:
 
@@ -27,20 +29,28 @@ passphrase:
 RabbitMQ can decrypt it too if text is written as an Erlang binary: '<<"s3cret">>'. Use a long random passphrase: with
 RabbitMQ's default of one iteration, short ones are easy to guess.`,
 		flags: schemeFlags, alone: true, run: encode},
-	{name: "decode", tools: ctl, group: "Settings", args: "[<value>] [<passphrase>]", about: "Decrypts a value encrypted by encode",
+	{name: "decode", tools: ctl, group: "Settings", args: "[<value>] [<passphrase>]",
+		about: "Decrypts a value encrypted by encode",
 		more:  "The value is the complete output of encode, or the value from the settings file.",
 		flags: schemeFlags, alone: true, run: decode},
 }
 
 var schemeFlags = []cli.Flag{
-	&cli.StringFlag{Name: "cipher", Usage: "`NAME` of the cipher: " + strings.Join(secret.Ciphers(), ", "), Value: secret.Default.Cipher},
-	&cli.StringFlag{Name: "hash", Usage: "`NAME` of the hash function for the key: " + strings.Join(secret.Hashes(), ", "), Value: secret.Default.Hash},
+	&cli.StringFlag{Name: "cipher", Usage: "`NAME` of the cipher: " + strings.Join(secret.Ciphers(), ", "),
+		Value: secret.Default.Cipher},
+	&cli.StringFlag{Name: "hash",
+		Usage: "`NAME` of the hash function for the key: " + strings.Join(secret.Hashes(), ", "),
+		Value: secret.Default.Hash},
 	&cli.IntFlag{Name: "iterations", Usage: "`NUMBER` of iterations for the key", Value: secret.Default.Iterations},
 }
 
 // scheme returns the encryption scheme from the options.
 func (c *call) scheme() (s secret.Scheme, err error) {
-	s = secret.Scheme{Cipher: c.flags.String("cipher"), Hash: c.flags.String("hash"), Iterations: c.flags.Int("iterations")}
+	s = secret.Scheme{
+		Cipher:     c.flags.String("cipher"),
+		Hash:       c.flags.String("hash"),
+		Iterations: c.flags.Int("iterations"),
+	}
 	switch {
 	case !slices.Contains(secret.Ciphers(), s.Cipher):
 		err = c.badArguments(exitData, "Bad argument: The requested cipher is not supported.")

@@ -13,7 +13,8 @@ import (
 )
 
 var seeingVerbs = []verb{
-	{name: "memory_breakdown", tools: diagnostics, group: "Monitoring", about: "Shows the node's memory use by category", flags: []cli.Flag{unitFlag},
+	{name: "memory_breakdown", tools: diagnostics, group: "Monitoring",
+		about: "Shows the node's memory use by category", flags: []cli.Flag{unitFlag},
 		run: func(c *call) error {
 			unit, err := c.unit()
 			if err != nil {
@@ -37,29 +38,39 @@ var seeingVerbs = []verb{
 			}
 			return nil
 		}},
-	{name: "message_size_stats", tools: diagnostics, group: "Monitoring", about: "Shows the size distribution of published messages", run: messageSizes},
-	{name: "consume_event_stream", tools: diagnostics, group: "Monitoring", about: "Prints the broker's events as JSON objects",
+	{name: "message_size_stats", tools: diagnostics, group: "Monitoring",
+		about: "Shows the size distribution of published messages", run: messageSizes},
+	{name: "consume_event_stream", tools: diagnostics, group: "Monitoring",
+		about: "Prints the broker's events as JSON objects",
 		flags: []cli.Flag{
-			&cli.IntFlag{Name: "duration", Aliases: []string{"d"}, Usage: "duration in `SECONDS`", DefaultText: "until Ctrl-C"},
+			&cli.IntFlag{Name: "duration", Aliases: []string{"d"}, Usage: "duration in `SECONDS`",
+				DefaultText: "until Ctrl-C"},
 			&cli.StringFlag{Name: "pattern", Usage: "only events whose names match, such as queue.*", Value: "#"},
 		},
 		more: "    $ mqctl consume_event_stream --pattern 'connection.*' | jq .event",
 		run:  consumeEvents},
-	{name: "maybe_stuck", tools: diagnostics, group: "Monitoring", about: "Finds goroutines that have been waiting too long for a lock",
-		more: "Normally there are none. Otherwise, add the output to a bug report.",
-		run:  maybeStuck},
-	{name: "runtime_thread_stats", tools: diagnostics, group: "Monitoring", about: "Shows the activity of the node's threads",
-		more:  `Waiting is the time in which a thread was ready but had no processor: a high value means that the machine is overloaded.`,
+	{name: "maybe_stuck", tools: diagnostics, group: "Monitoring",
+		about: "Finds goroutines that have been waiting too long for a lock",
+		more:  "Normally there are none. Otherwise, add the output to a bug report.",
+		run:   maybeStuck},
+	{name: "runtime_thread_stats", tools: diagnostics, group: "Monitoring",
+		about: "Shows the activity of the node's threads",
+		more: `Waiting is the time in which a thread was ready but had no processor: ` +
+			`a high value means that the machine is overloaded.`,
 		flags: []cli.Flag{&cli.IntFlag{Name: "sample-interval", Usage: "length of the sample in `SECONDS`", Value: 5}},
 		run:   threadStats},
-	{name: "tls_versions", tools: diagnostics, group: "Settings", about: "Lists the TLS versions that the node supports",
+	{name: "tls_versions", tools: diagnostics, group: "Settings",
+		about: "Lists the TLS versions that the node supports",
 		run: func(c *call) error {
 			c.say("Listing all TLS versions supported by the runtime...")
 			versions := []string{"tlsv1.3", "tlsv1.2"}
 			return c.answer(strings.Join(versions, "\n"), object{"versions": versions})
 		}},
 	{name: "cipher_suites", tools: diagnostics, group: "Settings", about: "Lists the enabled TLS cipher suites",
-		flags: []cli.Flag{&cli.StringFlag{Name: "format", Usage: "accepted: names are IANA's", Hidden: true}, &cli.BoolFlag{Name: "all", Usage: "include disabled ones"}},
+		flags: []cli.Flag{
+			&cli.StringFlag{Name: "format", Usage: "accepted: names are IANA's", Hidden: true},
+			&cli.BoolFlag{Name: "all", Usage: "include disabled ones"},
+		},
 		run: func(c *call) error {
 			c.say("Listing available cipher suites")
 			suites := tls.CipherSuites()
@@ -80,7 +91,8 @@ func consumeEvents(c *call) (err error) {
 	queue := fmt.Sprintf("mqctl-events-%d-%d", os.Getpid(), time.Now().UnixNano())
 	where := path("queues", c.vhost, queue)
 	// If this program is killed, the queue expires.
-	if err := c.api.Put(c, where, object{"durable": false, "arguments": object{"x-expires": 60000, "x-max-length": 100000}}); err != nil {
+	arguments := object{"x-expires": 60000, "x-max-length": 100000}
+	if err := c.api.Put(c, where, object{"durable": false, "arguments": arguments}); err != nil {
 		return err
 	}
 	defer func() {
@@ -90,7 +102,8 @@ func consumeEvents(c *call) (err error) {
 			err = e
 		}
 	}()
-	if err := c.api.Post(c, path("bindings", c.vhost, "e", exchange, "q", queue), object{"routing_key": c.flags.String("pattern")}, nil); err != nil {
+	binding := object{"routing_key": c.flags.String("pattern")}
+	if err := c.api.Post(c, path("bindings", c.vhost, "e", exchange, "q", queue), binding, nil); err != nil {
 		return fmt.Errorf("there are no events in vhost %s: %w", c.vhost, err)
 	}
 	var over <-chan time.Time
@@ -99,7 +112,8 @@ func consumeEvents(c *call) (err error) {
 	}
 	for {
 		var events []object
-		if err := c.api.Post(c, where+"/get", object{"count": 1000, "ackmode": "ack_requeue_false", "encoding": "auto"}, &events); err != nil {
+		request := object{"count": 1000, "ackmode": "ack_requeue_false", "encoding": "auto"}
+		if err := c.api.Post(c, where+"/get", request, &events); err != nil {
 			if c.Err() != nil {
 				return nil
 			}

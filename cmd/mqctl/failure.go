@@ -58,13 +58,17 @@ func (c *call) failureOf(err error) *failure {
 	case errors.As(err, &f):
 		return f
 	case errors.Is(err, context.DeadlineExceeded):
-		return &failure{exitLater, fmt.Sprintf("Error: operation %s timed out. Timeout value used: %.0f", c.verb.name, 1000*c.flags.Float64("timeout")), false}
+		milliseconds := 1000 * c.flags.Float64("timeout")
+		text := fmt.Sprintf("Error: operation %s timed out. Timeout value used: %.0f", c.verb.name, milliseconds)
+		return &failure{exitLater, text, false}
 	case errors.Is(err, context.Canceled):
 		return &failure{exitLater, "interrupted", false}
 	case stopped(err):
-		return &failure{exitUsage, "Error: this command requires the 'rabbit' app to be running on the target node. Start it with '" + c.program + " start_app'.", true}
+		return &failure{exitUsage, "Error: this command requires the 'rabbit' app to be running on the target node. " +
+			"Start it with '" + c.program + " start_app'.", true}
 	case errors.As(err, &refused) && refused.Kind == "running":
-		return &failure{exitUsage, "Error: this command requires the 'rabbit' app to be stopped on the target node. Stop it with '" + c.program + " stop_app'.", true}
+		return &failure{exitUsage, "Error: this command requires the 'rabbit' app to be stopped on the target node. " +
+			"Stop it with '" + c.program + " stop_app'.", true}
 	case errors.As(err, &refused) && refused.Status == 401:
 		hint := "Most commands need a user with the tag administrator."
 		if refused.Reason == "Login failed" {
@@ -73,7 +77,8 @@ func (c *call) failureOf(err error) *failure {
 		return &failure{exitNoPerm, "Error:\n" + c.api.Where() + " refuses: " + refused.Reason + "\n" + hint, true}
 	case errors.As(err, &away):
 		return &failure{exitUnavailable, "Error: unable to perform an operation: " + away.Error() +
-			"\nIs it running? 'mqctl --data FOLDER ...' reaches a node on this machine, 'mqctl --url http://HOST:15672 --username USER ...' any other.", true}
+			"\nIs it running? 'mqctl --data FOLDER ...' reaches a node on this machine, " +
+			"'mqctl --url http://HOST:15672 --username USER ...' any other.", true}
 	}
 	return &failure{exitUnavailable, "Error:\n" + err.Error(), false}
 }

@@ -14,13 +14,15 @@ import (
 )
 
 var featureVerbs = []verb{
-	{name: "list_feature_flags", tools: ctl | diagnostics, group: "Settings", args: "[<column>] ...", about: "Lists RabbitMQ's feature flags",
+	{name: "list_feature_flags", tools: ctl | diagnostics, group: "Settings", args: "[<column>] ...",
+		about:   "Lists RabbitMQ's feature flags",
 		columns: flagColumns, usual: "name state",
 		run: func(c *call) error {
 			return c.listOf("Listing feature flags ...", "/feature-flags")
 		}},
-	{name: "enable_feature_flag", tools: ctl, group: "Settings", args: "<flag>", about: "Enables one feature flag, or all",
-		more: "All flags that Warren supports are always enabled.",
+	{name: "enable_feature_flag", tools: ctl, group: "Settings", args: "<flag>",
+		about: "Enables one feature flag, or all",
+		more:  "All flags that Warren supports are always enabled.",
 		run: func(c *call) error {
 			if c.args[0] == "all" {
 				c.say("Enabling all feature flags ...")
@@ -34,15 +36,19 @@ var featureVerbs = []verb{
 			return err
 		}},
 
-	{name: "plugins list", tools: plugins, group: "Plugins", args: "[<pattern>]", alone: true, about: "Lists the RabbitMQ plugins that can be enabled",
+	{name: "plugins list", tools: plugins, group: "Plugins", args: "[<pattern>]", alone: true,
+		about: "Lists the RabbitMQ plugins that can be enabled",
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "minimal", Aliases: []string{"m"}, Usage: "names only"},
 			&cli.BoolFlag{Name: "verbose", Aliases: []string{"v"}, Usage: "accepted", Hidden: true},
-			&cli.BoolFlag{Name: "enabled", Aliases: []string{"E"}, Usage: "only plugins in the file of enabled plugins"},
-			&cli.BoolFlag{Name: "implicitly-enabled", Aliases: []string{"e"}, Usage: "include plugins whose features are always available"},
+			&cli.BoolFlag{Name: "enabled", Aliases: []string{"E"},
+				Usage: "only plugins in the file of enabled plugins"},
+			&cli.BoolFlag{Name: "implicitly-enabled", Aliases: []string{"e"},
+				Usage: "include plugins whose features are always available"},
 		},
 		run: listPlugins},
-	{name: "plugins is_enabled", tools: plugins, group: "Plugins", args: "<plugin> ...", about: "Fails unless the features of these plugins are available",
+	{name: "plugins is_enabled", tools: plugins, group: "Plugins", args: "<plugin> ...",
+		about: "Fails unless the features of these plugins are available",
 		flags: offline, run: func(c *call) error {
 			f, err := c.facts()
 			if err != nil {
@@ -51,24 +57,32 @@ var featureVerbs = []verb{
 			have := list(f.node["enabled_plugins"])
 			c.say("Asking node %s if plugin %s is enabled...", c.asked(), strings.Join(c.args, ", "))
 			if missing := without(c.args, have); missing != nil {
-				return failed(exitUnavailable, "Plugin %s is not enabled on node %s. Enabled plugins and dependencies: %s",
+				return failed(exitUnavailable,
+					"Plugin %s is not enabled on node %s. Enabled plugins and dependencies: %s",
 					strings.Join(missing, ", "), c.asked(), strings.Join(have, ", "))
 			}
 			return c.print("Plugin %s is enabled on node %s", strings.Join(c.args, ", "), c.asked())
 		}},
-	{name: "plugins enable", tools: plugins, group: "Plugins", args: "<plugin> ...", alone: true, about: "Adds plugins to the file of enabled plugins",
-		more: "Plugin features are built into the broker or not available, so the file has no effect on them. It exists for scripts, and for a broker started as " +
-			"rabbitmq-server, which refuses to start with plugins for unsupported protocols. The node does not need to be running.",
+	{name: "plugins enable", tools: plugins, group: "Plugins", args: "<plugin> ...", alone: true,
+		about: "Adds plugins to the file of enabled plugins",
+		more: "Plugin features are built into the broker or not available, so the file has no effect on them. " +
+			"It exists for scripts, and for a broker started as " +
+			"rabbitmq-server, which refuses to start with plugins for unsupported protocols. " +
+			"The node does not need to be running.",
 		flags: offline, run: func(c *call) error {
 			return c.configurePlugins("Enabling", func(now []string) []string { return append(now, c.args...) })
 		}},
-	{name: "plugins set", tools: plugins, group: "Plugins", args: "[<plugin>] ...", alone: true, about: "Replaces the contents of the file of enabled plugins", flags: offline,
+	{name: "plugins set", tools: plugins, group: "Plugins", args: "[<plugin>] ...", alone: true,
+		about: "Replaces the contents of the file of enabled plugins", flags: offline,
 		run: func(c *call) error {
 			return c.configurePlugins("Enabling", func([]string) []string { return c.args })
 		}},
-	{name: "plugins disable", tools: plugins, group: "Plugins", args: "[<plugin>] ...", alone: true, about: "Removes plugins from the file of enabled plugins",
-		more:  "This does not close any ports. The settings management.tcp.port = none and prometheus.tcp.port = none do.",
-		flags: append([]cli.Flag{&cli.BoolFlag{Name: "all", Usage: "all plugins"}}, offline...), run: func(c *call) error {
+	{name: "plugins disable", tools: plugins, group: "Plugins", args: "[<plugin>] ...", alone: true,
+		about: "Removes plugins from the file of enabled plugins",
+		more: "This does not close any ports. " +
+			"The settings management.tcp.port = none and prometheus.tcp.port = none do.",
+		flags: append([]cli.Flag{&cli.BoolFlag{Name: "all", Usage: "all plugins"}}, offline...),
+		run: func(c *call) error {
 			return c.configurePlugins("Disabling", func(now []string) []string {
 				if c.flags.Bool("all") {
 					return nil
@@ -79,7 +93,8 @@ var featureVerbs = []verb{
 }
 
 var offline = []cli.Flag{
-	&cli.BoolFlag{Name: "offline", Usage: "accepted", Hidden: true}, &cli.BoolFlag{Name: "online", Usage: "accepted", Hidden: true},
+	&cli.BoolFlag{Name: "offline", Usage: "accepted", Hidden: true},
+	&cli.BoolFlag{Name: "online", Usage: "accepted", Hidden: true},
 }
 
 var flagColumns = members("name state desc doc_url provided_by stability")
@@ -144,7 +159,10 @@ func listPlugins(c *call) error {
 		}
 		names = append(names, n)
 		lines = append(lines, fmt.Sprintf("[%s%s] %-*s %s", mark, running, width, n, compatibleVersion))
-		objects = append(objects, object{"name": n, "enabled": how, "running": runs && built, "version": compatibleVersion, "running_version": compatibleVersion})
+		objects = append(objects, object{
+			"name": n, "enabled": how, "running": runs && built,
+			"version": compatibleVersion, "running_version": compatibleVersion,
+		})
 	}
 	switch {
 	case c.format == "json":

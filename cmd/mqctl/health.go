@@ -20,7 +20,9 @@ var healthVerbs = []verb{
 		run: func(c *call) error {
 			c.say("Checking if RabbitMQ is running on node %s ...", c.asked())
 			if running, err := c.running(); err != nil || !running {
-				return cmpErr(err, failed(exitUnavailable, "RabbitMQ on node %s is not running or has not fully booted yet (check with is_booting)", c.asked()))
+				return cmpErr(err, failed(exitUnavailable,
+					"RabbitMQ on node %s is not running or has not fully booted yet (check with is_booting)",
+					c.asked()))
 			}
 			s := "RabbitMQ on node " + c.asked() + " is fully booted and running"
 			return c.answer(s, object{"message": s})
@@ -34,21 +36,26 @@ var healthVerbs = []verb{
 			}
 			s := "RabbitMQ on node " + c.asked() + " is fully booted and running"
 			if !running {
-				s = "RabbitMQ on node " + c.asked() + " is not running or has not fully booted yet (check with is_booting)"
+				s = "RabbitMQ on node " + c.asked() +
+					" is not running or has not fully booted yet (check with is_booting)"
 			}
 			return c.answer(s, object{"result": running, "message": s})
 		}},
 	{name: "is_booting", tools: diagnostics, group: "Health checks", about: "Reports whether the broker is starting",
 		run: func(c *call) error {
 			c.say("Asking node %s for its boot status ...", c.asked())
-			s := "RabbitMQ on node " + c.asked() + " is fully booted (check with is_running), stopped or has not started booting yet"
+			s := "RabbitMQ on node " + c.asked() +
+				" is fully booted (check with is_running), stopped or has not started booting yet"
 			return c.answer(s, object{"result": false, "message": s})
 		}},
-	{name: "alarms", tools: diagnostics, group: "Health checks", about: "Lists the node's active resource alarms", run: alarms},
-	{name: "check_alarms", tools: diagnostics, group: "Health checks", about: "Fails if any node has a memory or disk alarm",
-		run: func(c *call) error { return c.checkAlarms(true, "alarms, local or clusterwide") }},
-	{name: "check_local_alarms", tools: diagnostics, group: "Health checks", about: "Fails if the node has a memory or disk alarm",
-		run: func(c *call) error { return c.checkAlarms(false, "local alarms") }},
+	{name: "alarms", tools: diagnostics, group: "Health checks",
+		about: "Lists the node's active resource alarms", run: alarms},
+	{name: "check_alarms", tools: diagnostics, group: "Health checks",
+		about: "Fails if any node has a memory or disk alarm",
+		run:   func(c *call) error { return c.checkAlarms(true, "alarms, local or clusterwide") }},
+	{name: "check_local_alarms", tools: diagnostics, group: "Health checks",
+		about: "Fails if the node has a memory or disk alarm",
+		run:   func(c *call) error { return c.checkAlarms(false, "local alarms") }},
 	{name: "listeners", tools: diagnostics, group: "Health checks", about: "Lists the node's listeners",
 		run: func(c *call) error {
 			o, err := get[object](c, "/overview")
@@ -56,16 +63,22 @@ var healthVerbs = []verb{
 				return err
 			}
 			c.say("Asking node %s to report its protocol listeners ...", text(o, "node"))
-			return c.answer(strings.Join(listenerLines(listeners(o), false), "\n"), object{"listeners": listeners(o), "node": o["node"], "result": "ok"})
+			result := object{"listeners": listeners(o), "node": o["node"], "result": "ok"}
+			return c.answer(strings.Join(listenerLines(listeners(o), false), "\n"), result)
 		}},
-	{name: "check_port_listener", tools: diagnostics, group: "Health checks", args: "<port>", about: "Fails unless the node listens on a port",
-		run: checkPort},
+	{name: "check_port_listener", tools: diagnostics, group: "Health checks", args: "<port>",
+		about: "Fails unless the node listens on a port",
+		run:   checkPort},
 	{name: "check_protocol_listener", tools: diagnostics, group: "Health checks", args: "<protocol>",
 		about: "Fails unless the node has a listener for a protocol: amqp, amqps, http, https", run: checkProtocol},
-	{name: "check_port_connectivity", tools: diagnostics, group: "Health checks", about: "Fails unless all of the node's ports accept connections",
-		flags: []cli.Flag{&cli.StringFlag{Name: "address", Usage: "connect to this `HOST` instead of the listeners' addresses"}},
-		run:   checkConnectivity},
-	{name: "check_virtual_hosts", tools: diagnostics, group: "Health checks", about: "Fails unless all virtual hosts are running",
+	{name: "check_port_connectivity", tools: diagnostics, group: "Health checks",
+		about: "Fails unless all of the node's ports accept connections",
+		flags: []cli.Flag{
+			&cli.StringFlag{Name: "address", Usage: "connect to this `HOST` instead of the listeners' addresses"},
+		},
+		run: checkConnectivity},
+	{name: "check_virtual_hosts", tools: diagnostics, group: "Health checks",
+		about: "Fails unless all virtual hosts are running",
 		run: func(c *call) error {
 			c.say("Checking if all vhosts are running on node %s ...", c.asked())
 			if err := c.check("virtual-hosts"); err != nil {
@@ -73,7 +86,8 @@ var healthVerbs = []verb{
 			}
 			return c.print("Node %s reported all vhosts as running", c.asked())
 		}},
-	{name: "check_certificate_expiration", tools: diagnostics, group: "Health checks", about: "Fails if a certificate expires soon",
+	{name: "check_certificate_expiration", tools: diagnostics, group: "Health checks",
+		about: "Fails if a certificate expires soon",
 		flags: []cli.Flag{
 			&cli.IntFlag{Name: "within", Usage: "expiry within this `NUMBER` of units", Value: 4},
 			&cli.StringFlag{Name: "unit", Usage: "`UNIT` of time: days, weeks, months or years", Value: "weeks"},
@@ -81,7 +95,8 @@ var healthVerbs = []verb{
 		run: func(c *call) error {
 			within, unit := c.flags.Int("within"), strings.ToLower(c.flags.String("unit"))
 			if !slices.Contains([]string{"days", "weeks", "months", "years"}, unit) {
-				return c.badArguments(exitUsage, "unit '%s' is not supported. Please use one of: days, weeks, months, years", unit)
+				return c.badArguments(exitUsage,
+					"unit '%s' is not supported. Please use one of: days, weeks, months, years", unit)
 			}
 			c.say("Checking certificate expiration on node %s ...", c.asked())
 			if err := c.check(fmt.Sprintf("certificate-expiration/%d/%s", within, unit)); err != nil {
@@ -89,7 +104,8 @@ var healthVerbs = []verb{
 			}
 			return c.print("No certificates are expiring within %d %s.", within, unit)
 		}},
-	{name: "check_if_node_is_quorum_critical", tools: diagnostics | queues, group: "Health checks", about: "Fails if queues would lose their majority without the node",
+	{name: "check_if_node_is_quorum_critical", tools: diagnostics | queues, group: "Health checks",
+		about: "Fails if queues would lose their majority without the node",
 		run: func(c *call) error {
 			return c.critical("quorum of any quorum queues", "node-is-quorum-critical")
 		}},
@@ -98,7 +114,8 @@ var healthVerbs = []verb{
 		run: func(c *call) error {
 			return c.critical("data safety of any classic mirrored queues", "node-is-mirror-sync-critical")
 		}},
-	{name: "node_health_check", tools: ctl | diagnostics, group: "Health checks", about: "Fails if the broker is not running or has an alarm",
+	{name: "node_health_check", tools: ctl | diagnostics, group: "Health checks",
+		about: "Fails if the broker is not running or has an alarm",
 		run: func(c *call) error {
 			c.say("Checking health of node %s ...", c.asked())
 			if err := c.check("local-alarms"); err != nil {
@@ -147,7 +164,8 @@ func alarms(c *call) error {
 	if len(lines) == 0 {
 		lines = []string{"Node " + text(f.node, "name") + " reported no alarms, local or clusterwide"}
 	}
-	return c.answer(strings.Join(lines, "\n"), object{"alarms": nonNil(alarmsOf(f.node)), "node": f.node["name"], "result": "ok"})
+	result := object{"alarms": nonNil(alarmsOf(f.node)), "node": f.node["name"], "result": "ok"}
+	return c.answer(strings.Join(lines, "\n"), result)
 }
 
 func (c *call) checkAlarms(all bool, which string) error {
@@ -187,7 +205,8 @@ func checkPort(c *call) error {
 		}
 		ports = append(ports, fmt.Sprint(l["port"]))
 	}
-	return &failure{code: exitUnavailable, text: fmt.Sprintf("No listener for port %d is active on node %s. Found listeners that use the following ports: %s",
+	return &failure{code: exitUnavailable, text: fmt.Sprintf(
+		"No listener for port %d is active on node %s. Found listeners that use the following ports: %s",
 		port, text(o, "node"), strings.Join(ports, ", "))}
 }
 
@@ -208,12 +227,14 @@ func checkProtocol(c *call) error {
 	var have []string
 	for _, l := range listeners(o) {
 		if l["protocol"] == wanted {
-			return c.answer(fmt.Sprintf("A listener for protocol %s is running on node %s.", wanted, text(o, "node")), object{"result": "ok", "protocol": wanted})
+			return c.answer(fmt.Sprintf("A listener for protocol %s is running on node %s.", wanted, text(o, "node")),
+				object{"result": "ok", "protocol": wanted})
 		}
 		have = append(have, fmt.Sprint(l["protocol"]))
 	}
 	slices.Sort(have)
-	return failed(exitUnavailable, "No listener for protocol %s is active on node %s. Found listeners for the following protocols: %s",
+	return failed(exitUnavailable,
+		"No listener for protocol %s is active on node %s. Found listeners for the following protocols: %s",
 		asked, text(o, "node"), strings.Join(slices.Compact(have), ", "))
 }
 
@@ -243,9 +264,12 @@ func checkConnectivity(c *call) error {
 		ports = append(ports, port)
 	}
 	if closed != nil {
-		return failed(exitUnavailable, "Connection to ports of the following listeners on node %s failed: %s", text(o, "node"), strings.Join(closed, ", "))
+		return failed(exitUnavailable, "Connection to ports of the following listeners on node %s failed: %s",
+			text(o, "node"), strings.Join(closed, ", "))
 	}
-	return c.answer(fmt.Sprintf("Successfully connected to ports %s on node %s.", strings.Join(ports, ", "), text(o, "node")), object{"result": "ok"})
+	return c.answer(
+		fmt.Sprintf("Successfully connected to ports %s on node %s.", strings.Join(ports, ", "), text(o, "node")),
+		object{"result": "ok"})
 }
 
 func (c *call) critical(of, check string) error {
@@ -255,7 +279,8 @@ func (c *call) critical(of, check string) error {
 		return err
 	}
 	if len(nodes) == 1 {
-		return c.print("Node %s seems to be the only one in a single node cluster, the check does not apply", text(nodes[0], "name"))
+		return c.print("Node %s seems to be the only one in a single node cluster, the check does not apply",
+			text(nodes[0], "name"))
 	}
 	if err := c.check(check); err != nil {
 		return err

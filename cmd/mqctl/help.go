@@ -12,7 +12,8 @@ import (
 
 // groups are the headings of the help, in order.
 var groups = []string{
-	"Nodes", "Cluster", "Users", "Access control", "Virtual hosts", "Policies", "Parameters", "Links", "Monitoring", "Queues", "Connections",
+	"Nodes", "Cluster", "Users", "Access control", "Virtual hosts", "Policies", "Parameters", "Links",
+	"Monitoring", "Queues", "Connections",
 	"Health checks", "Definitions", "Migration", "Settings", "Logs", "Plugins", "Objects", "Tools",
 }
 
@@ -57,7 +58,7 @@ func printVerb(w io.Writer, program string, v *verb) {
 		fmt.Fprintf(w, "\nColumns (default: %s)\n\n%s", v.usual, wrapped(names))
 	}
 	if v.more != "" {
-		fmt.Fprintf(w, "\n%s\n", strings.ReplaceAll(v.more, "$ mqctl ", "$ "+program+" "))
+		fmt.Fprintf(w, "\n%s\n", strings.ReplaceAll(v.details(), "$ mqctl ", "$ "+program+" "))
 	}
 	if len(v.flags) > 0 {
 		fmt.Fprint(w, "\nOptions\n\n")
@@ -102,7 +103,8 @@ func describeFlag(f cli.Flag) (written, about string) {
 	if env := d.GetEnvVars(); len(env) > 0 {
 		about += " (or in " + env[0] + ")"
 	}
-	if usual := cmp.Or(defaultText(f), strings.Trim(d.GetValue(), `"[]`)); d.TakesValue() && usual != "" && usual != "0" && usual != "0s" {
+	usual := cmp.Or(defaultText(f), strings.Trim(d.GetValue(), `"[]`))
+	if d.TakesValue() && usual != "" && usual != "0" && usual != "0s" {
 		about += " [" + usual + "]"
 	}
 	return written, about

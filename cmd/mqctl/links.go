@@ -10,8 +10,10 @@ import (
 )
 
 var linkVerbs = []verb{
-	{name: "shovel_status", tools: ctl | diagnostics, group: "Links", args: "[<column>] ...", about: "Lists shovels and their state",
-		columns: shovelColumns, usual: shovelUsual, more: "    $ mqctl shovel_status name state forwarded seconds_behind last_error",
+	{name: "shovel_status", tools: ctl | diagnostics, group: "Links", args: "[<column>] ...",
+		about:   "Lists shovels and their state",
+		columns: shovelColumns, usual: shovelUsual,
+		more: "    $ mqctl shovel_status name state forwarded seconds_behind last_error",
 		run: func(c *call) error {
 			return c.listOf("Shovel status on node "+c.asked(), "/shovels")
 		}},
@@ -25,25 +27,32 @@ var linkVerbs = []verb{
 			c.say("Deleting shovel %s in vhost %s", c.args[0], c.vhost)
 			return c.ofShovel(c.api.Delete(c, path("shovels", "vhost", c.vhost, c.args[0])))
 		}},
-	{name: "shovel check", group: "Links", args: "<definition>", about: "Tests a shovel definition without changing anything",
+	{name: "shovel check", group: "Links", args: "<definition>",
+		about: "Tests a shovel definition without changing anything",
 		more: checkMore + `
-    $ mqctl shovel check '{"src-uri": "amqp://", "src-queue": "orders", "dest-uri": "amqp://hq", "dest-queue": "orders"}'`,
+    $ mqctl shovel check '{"src-uri": "amqp://", "src-queue": "orders", ` +
+			`"dest-uri": "amqp://hq", "dest-queue": "orders"}'`,
 		run: func(c *call) error { return c.checkLink("shovel") }},
-	{name: "federation check", group: "Links", args: "<definition>", about: "Tests links to an upstream without changing anything",
+	{name: "federation check", group: "Links", args: "<definition>",
+		about: "Tests links to an upstream without changing anything",
 		more: checkMore + `
     $ mqctl federation check '{"uri": "amqp://hq.example.com"}'`,
 		run: func(c *call) error { return c.checkLink("federation-upstream") }},
-	{name: "federation_status", tools: ctl | diagnostics, group: "Links", args: "[<column>] ...", about: "Lists federation links and their state",
-		columns: federationColumns, usual: federationUsual, more: "    $ mqctl federation_status exchange upstream status error --only-down",
+	{name: "federation_status", tools: ctl | diagnostics, group: "Links", args: "[<column>] ...",
+		about:   "Lists federation links and their state",
+		columns: federationColumns, usual: federationUsual,
+		more:  "    $ mqctl federation_status exchange upstream status error --only-down",
 		flags: []cli.Flag{&cli.BoolFlag{Name: "only-down", Usage: "only links that are not running"}},
 		run: func(c *call) error {
 			if c.flags.Bool("only-down") {
-				return c.listOf("Listing federation links which are down on node "+c.asked()+"...", "/federation-links/state/down")
+				return c.listOf("Listing federation links which are down on node "+c.asked()+"...",
+					"/federation-links/state/down")
 			}
 			return c.listOf("Listing federation links on node "+c.asked()+"...", "/federation-links")
 		}},
-	{name: "restart_federation_link", tools: ctl, group: "Links", args: "<id>", about: "Restarts a federation link immediately",
-		more: "federation_status shows the ID of each link.",
+	{name: "restart_federation_link", tools: ctl, group: "Links", args: "<id>",
+		about: "Restarts a federation link immediately",
+		more:  "federation_status shows the ID of each link.",
 		run: func(c *call) error {
 			c.say("Restarting federation link %s on node %s", c.args[0], c.asked())
 			all, err := get[[]object](c, "/federation-links")
@@ -52,14 +61,16 @@ var linkVerbs = []verb{
 			}
 			for _, o := range all {
 				if text(o, "id") == c.args[0] {
-					return c.api.Delete(c, path("federation-links", "vhost", text(o, "vhost"), c.args[0], text(o, "node"), "restart"))
+					link := path("federation-links", "vhost", text(o, "vhost"), c.args[0], text(o, "node"), "restart")
+					return c.api.Delete(c, link)
 				}
 			}
 			return failed(exitUnavailable, "Link with the given ID was not found")
 		}},
 }
 
-const checkMore = "The definition has the format of set_parameter, or is the name of an existing one. The node connects, logs in, and checks the required objects and permissions.\n"
+const checkMore = "The definition has the format of set_parameter, or is the name of an existing one. " +
+	"The node connects, logs in, and checks the required objects and permissions.\n"
 
 // checkLink makes the node try a parameter, and fails if one of the steps does.
 func (c *call) checkLink(component string) error {
@@ -78,7 +89,8 @@ func (c *call) checkLink(component string) error {
 		value = p["value"]
 	}
 	var steps []object
-	if err := c.inVHost(c.api.Post(c, path("warren", "check", component, c.vhost), object{"value": value}, &steps)); err != nil {
+	check := path("warren", "check", component, c.vhost)
+	if err := c.inVHost(c.api.Post(c, check, object{"value": value}, &steps)); err != nil {
 		return err
 	}
 	if c.format == "json" {
@@ -102,29 +114,55 @@ func (c *call) checkLink(component string) error {
 // ofShovel translates the error for a missing shovel to RabbitMQ's text.
 func (c *call) ofShovel(err error) error {
 	if client.Refused(err) == http.StatusNotFound {
-		return failed(exitUnavailable, "Shovel with the given name was not found on the target node '%s' and / or virtual host '%s'", c.asked(), c.vhost)
+		return failed(exitUnavailable,
+			"Shovel with the given name was not found on the target node '%s' and / or virtual host '%s'",
+			c.asked(), c.vhost)
 	}
 	return err
 }
 
-const shovelUsual = "name vhost type state source_protocol source destination_protocol destination termination_reason last_changed"
+const shovelUsual = "name vhost type state source_protocol source destination_protocol destination " +
+	"termination_reason last_changed"
 
 var shovelColumns = append(members("name vhost type state"),
-	column{"source_protocol", called("src_protocol")}, column{"source", called("src_uri")},
-	column{"source_queue", called("src_queue")}, column{"source_exchange", called("src_exchange")}, column{"source_exchange_key", called("src_exchange_key")},
-	column{"destination_protocol", called("dest_protocol")}, column{"destination", called("dest_uri")},
-	column{"destination_queue", called("dest_queue")}, column{"destination_exchange", called("dest_exchange")},
-	column{"destination_exchange_key", called("dest_exchange_key")}, column{"blocked_status", nil},
-	column{"termination_reason", called("reason")}, column{"last_changed", lastChanged},
-	column{"forwarded", nil}, column{"messages_behind", nil}, column{"seconds_behind", nil}, column{"last_error", nil}, column{"last_error_at", nil})
+	column{"source_protocol", called("src_protocol")},
+	column{"source", called("src_uri")},
+	column{"source_queue", called("src_queue")},
+	column{"source_exchange", called("src_exchange")},
+	column{"source_exchange_key", called("src_exchange_key")},
+	column{"destination_protocol", called("dest_protocol")},
+	column{"destination", called("dest_uri")},
+	column{"destination_queue", called("dest_queue")},
+	column{"destination_exchange", called("dest_exchange")},
+	column{"destination_exchange_key", called("dest_exchange_key")},
+	column{"blocked_status", nil},
+	column{"termination_reason", called("reason")},
+	column{"last_changed", lastChanged},
+	column{"forwarded", nil},
+	column{"messages_behind", nil},
+	column{"seconds_behind", nil},
+	column{"last_error", nil},
+	column{"last_error_at", nil})
 
 const federationUsual = "id type vhost exchange queue upstream status uri error last_changed"
 
 var federationColumns = append(members("id type vhost"),
-	column{"exchange", called("exchange")}, column{"queue", called("queue")}, column{"upstream", nil}, column{"upstream_exchange", called("upstream_exchange")},
-	column{"upstream_queue", called("upstream_queue")}, column{"consumer_tag", called("consumer_tag")}, column{"status", nil},
-	column{"local_connection", called("local_connection")}, column{"uri", called("uri")}, column{"error", called("error")}, column{"last_changed", lastChanged},
-	column{"forwarded", nil}, column{"messages_behind", nil}, column{"seconds_behind", nil}, column{"last_error", nil}, column{"last_error_at", nil})
+	column{"exchange", called("exchange")},
+	column{"queue", called("queue")},
+	column{"upstream", nil},
+	column{"upstream_exchange", called("upstream_exchange")},
+	column{"upstream_queue", called("upstream_queue")},
+	column{"consumer_tag", called("consumer_tag")},
+	column{"status", nil},
+	column{"local_connection", called("local_connection")},
+	column{"uri", called("uri")},
+	column{"error", called("error")},
+	column{"last_changed", lastChanged},
+	column{"forwarded", nil},
+	column{"messages_behind", nil},
+	column{"seconds_behind", nil},
+	column{"last_error", nil},
+	column{"last_error_at", nil})
 
 // called returns a column whose name in the API differs. Missing values are printed as empty.
 func called(name string) func(object) any {

@@ -44,7 +44,8 @@ func (c *call) choose() ([]column, error) {
 		for i, col := range all {
 			have[i] = col.name
 		}
-		return nil, c.badArguments(exitUsage, "Info key(s) %s are not supported\nThere are %s", strings.Join(unknown, ","), strings.Join(have, " "))
+		return nil, c.badArguments(exitUsage, "Info key(s) %s are not supported\nThere are %s",
+			strings.Join(unknown, ","), strings.Join(have, " "))
 	}
 	return out, nil
 }

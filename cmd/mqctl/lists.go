@@ -13,44 +13,54 @@ import (
 )
 
 var listVerbs = []verb{
-	{name: "list_queues", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...", about: "Lists the queues of a virtual host",
-		columns: queueColumns, usual: queueUsual, more: "    $ mqctl list_queues name messages_ready consumers --vhost shop",
+	{name: "list_queues", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
+		about:   "Lists the queues of a virtual host",
+		columns: queueColumns, usual: queueUsual,
+		more: "    $ mqctl list_queues name messages_ready consumers --vhost shop",
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "online", Usage: "only available queues"},
 			&cli.BoolFlag{Name: "offline", Usage: "only queues that are unavailable because their node is down"},
 			&cli.BoolFlag{Name: "local", Usage: "only queues on this node"},
 		},
 		run: listQueues},
-	{name: "list_exchanges", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...", about: "Lists the exchanges of a virtual host",
+	{name: "list_exchanges", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
+		about:   "Lists the exchanges of a virtual host",
 		columns: exchangeColumns, usual: exchangeUsual,
 		run: func(c *call) error {
 			return c.listOf("Listing exchanges for vhost "+c.vhost+" ...", path("exchanges", c.vhost))
 		}},
-	{name: "list_bindings", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...", about: "Lists the bindings of a virtual host",
+	{name: "list_bindings", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
+		about:   "Lists the bindings of a virtual host",
 		columns: bindingColumns, usual: bindingUsual,
 		run: func(c *call) error {
 			return c.listOf("Listing bindings for vhost "+c.vhost+"...", path("bindings", c.vhost))
 		}},
-	{name: "list_connections", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...", about: "Lists connections of all virtual hosts",
-		columns: connectionColumns, usual: connectionUsual, more: "The pid identifies a connection for close_connection.",
+	{name: "list_connections", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
+		about:   "Lists connections of all virtual hosts",
+		columns: connectionColumns, usual: connectionUsual,
+		more: "The pid identifies a connection for close_connection.",
 		run: func(c *call) error {
 			return c.listOf("Listing connections ...", "/connections")
 		}},
-	{name: "list_channels", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...", about: "Lists channels of all virtual hosts",
+	{name: "list_channels", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
+		about:   "Lists channels of all virtual hosts",
 		columns: channelColumns, usual: channelUsual,
 		run: func(c *call) error {
 			return c.listOf("Listing channels ...", "/channels")
 		}},
-	{name: "list_consumers", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...", about: "Lists the consumers of a virtual host",
+	{name: "list_consumers", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
+		about:   "Lists the consumers of a virtual host",
 		columns: consumerColumns, usual: consumerUsual,
 		run: func(c *call) error {
 			return c.listOf("Listing consumers in vhost "+c.vhost+" ...", path("consumers", c.vhost))
 		}},
-	{name: "list_unresponsive_queues", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...", about: "Lists unavailable queues",
+	{name: "list_unresponsive_queues", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
+		about:   "Lists unavailable queues",
 		columns: queueColumns, usual: "name",
 		more: "Queues have no process that could hang; a queue is listed if its node is down.",
 		run: func(c *call) error {
-			return c.queues("Listing unresponsive queues for vhost "+c.vhost+" ...", func(o object) bool { return !online(o) })
+			unresponsive := func(o object) bool { return !online(o) }
+			return c.queues("Listing unresponsive queues for vhost "+c.vhost+" ...", unresponsive)
 		}},
 }
 
@@ -63,10 +73,12 @@ const (
 	consumerUsual   = "queue_name channel_pid consumer_tag ack_required prefetch_count active arguments"
 )
 
-var queueColumns = append(members("name durable auto_delete exclusive type state policy operator_policy effective_policy_definition messages messages_ready messages_unacknowledged "+
-	"messages_ready_ram messages_unacknowledged_ram messages_ram messages_persistent message_bytes message_bytes_ready "+
-	"message_bytes_unacknowledged message_bytes_ram message_bytes_persistent head_message_timestamp consumers consumer_utilisation "+
-	"consumer_capacity exclusive_consumer_tag memory leader members online waits_for"),
+var queueColumns = append(members(`
+	name durable auto_delete exclusive type state policy operator_policy effective_policy_definition
+	messages messages_ready messages_unacknowledged
+	messages_ready_ram messages_unacknowledged_ram messages_ram messages_persistent message_bytes message_bytes_ready
+	message_bytes_unacknowledged message_bytes_ram message_bytes_persistent head_message_timestamp
+	consumers consumer_utilisation consumer_capacity exclusive_consumer_tag memory leader members online waits_for`),
 	column{"arguments", table("arguments")},
 	column{"pid", func(o object) any { return pid(o, "queue", text(o, "vhost")+"\x00"+text(o, "name"), 0) }},
 	column{"owner_pid", func(o object) any { return connectionPID(o, text(o, "owner_pid_details.name")) }},
@@ -77,7 +89,8 @@ var queueColumns = append(members("name durable auto_delete exclusive type state
 	column{"disk_writes", from("message_stats.disk_writes")},
 )
 
-var exchangeColumns = append(members("name type durable auto_delete internal policy messages_delayed"), column{"arguments", table("arguments")})
+var exchangeColumns = append(members("name type durable auto_delete internal policy messages_delayed"),
+	column{"arguments", table("arguments")})
 
 var bindingColumns = []column{
 	{"source_name", from("source")},
@@ -97,22 +110,23 @@ var connectionColumns = append([]column{
 		return o["protocol"]
 	}},
 	{"client_properties", table("client_properties")},
-}, members("name port host peer_port peer_host ssl ssl_protocol ssl_key_exchange ssl_cipher ssl_hash peer_cert_subject peer_cert_issuer "+
-	"peer_cert_validity state channels auth_mechanism user vhost timeout frame_max channel_max recv_oct recv_cnt send_oct send_cnt send_pend "+
-	"connected_at")...)
+}, members(`name port host peer_port peer_host ssl ssl_protocol ssl_key_exchange ssl_cipher ssl_hash
+	peer_cert_subject peer_cert_issuer peer_cert_validity state channels auth_mechanism user vhost
+	timeout frame_max channel_max recv_oct recv_cnt send_oct send_cnt send_pend connected_at`)...)
 
 var channelColumns = append([]column{
 	{"pid", channelPID},
 	{"connection", func(o object) any { return connectionPID(o, text(o, "connection_details.name")) }},
 	{"global_prefetch_count", nil},
-}, members("name number user vhost transactional confirm consumer_count messages_unacknowledged messages_uncommitted acks_uncommitted "+
-	"messages_unconfirmed prefetch_count")...)
+}, members(`name number user vhost transactional confirm consumer_count messages_unacknowledged
+	messages_uncommitted acks_uncommitted messages_unconfirmed prefetch_count`)...)
 
 var consumerColumns = append([]column{
 	{"queue_name", from("queue.name")},
 	{"channel_pid", func(o object) any {
 		d, _ := o["channel_details"].(object)
-		return channelPID(object{"node": d["node"], "number": d["number"], "connection_details": object{"name": d["connection_name"]}})
+		connection := object{"name": d["connection_name"]}
+		return channelPID(object{"node": d["node"], "number": d["number"], "connection_details": connection})
 	}},
 	{"arguments", table("arguments")},
 }, members("consumer_tag ack_required prefetch_count active activity_status")...)
@@ -177,7 +191,10 @@ func listQueues(c *call) error {
 		}
 	}
 	return c.queues(title, func(o object) bool {
-		return !(c.flags.Bool("online") && !online(o) || c.flags.Bool("offline") && online(o) || node != "" && o["node"] != node)
+		if node != "" && o["node"] != node {
+			return false
+		}
+		return !(c.flags.Bool("online") && !online(o) || c.flags.Bool("offline") && online(o))
 	})
 }
 
@@ -216,6 +233,7 @@ func (c *call) queues(title string, keep func(object) bool) error {
 
 // queueMembers maps columns to the members of the API's objects that they are computed from, where the names differ.
 var queueMembers = map[string]string{
-	"arguments": "arguments", "owner_pid": "owner_pid_details", "slave_pids": "slave_nodes", "synchronised_slave_pids": "synchronised_slave_nodes",
+	"arguments": "arguments", "owner_pid": "owner_pid_details",
+	"slave_pids": "slave_nodes", "synchronised_slave_pids": "synchronised_slave_nodes",
 	"disk_reads": "message_stats.disk_reads", "disk_writes": "message_stats.disk_writes",
 }

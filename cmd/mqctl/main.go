@@ -105,7 +105,10 @@ func (p *program) end(err error) int {
 
 // carryOut parses the options with the flag package and calls the verb.
 func (p *program) carryOut(ctx context.Context, l line, given []string) error {
-	c := &call{Context: ctx, verb: l.verb, table: verbs("mqctl"), args: l.args, given: given, in: p.in, out: &output{Writer: p.out}, err: p.err, program: p.name, here: p.here}
+	c := &call{
+		Context: ctx, verb: l.verb, table: verbs("mqctl"), args: l.args, given: given,
+		in: p.in, out: &output{Writer: p.out}, err: p.err, program: p.name, here: p.here,
+	}
 	if l.unknown != "" {
 		return c.badArguments(exitUsage, "Invalid options for this command:\n%s", l.unknown)
 	}
@@ -142,7 +145,8 @@ func (c *call) do(f *cli.Context) error {
 		c.format = ""
 	case "", "pretty_table", "csv", "json", "erlang":
 	default:
-		return c.badArguments(exitUsage, "There is no formatter %s; there are table, pretty_table, csv, json and erlang", c.format)
+		return c.badArguments(exitUsage,
+			"There is no formatter %s; there are table, pretty_table, csv, json and erlang", c.format)
 	}
 	if t := f.Float64("timeout"); t > 0 {
 		var cancel context.CancelFunc

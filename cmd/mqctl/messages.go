@@ -10,25 +10,35 @@ import (
 )
 
 var messageVerbs = []verb{
-	{name: "list_dead_letters", group: "Queues", args: "<queue> [<column>] ...", about: "Lists the origins and reasons of the dead letters in a queue",
-		columns: []column{{name: "queue"}, {name: "reason"}, {name: "messages"}, {name: "message_bytes"}, {"oldest", since("oldest")}, {"newest", since("newest")}},
-		usual:   "queue reason messages oldest newest",
-		run:     listDeadLetters},
-	{name: "move_messages", group: "Queues", args: "<queue> [<destination>]", about: "Moves or copies messages from one queue to another",
-		more: `A message is removed only after the other queue has stored it. Unacknowledged messages stay, and so do the remaining
+	{name: "list_dead_letters", group: "Queues", args: "<queue> [<column>] ...",
+		about: "Lists the origins and reasons of the dead letters in a queue",
+		columns: []column{
+			{name: "queue"}, {name: "reason"}, {name: "messages"}, {name: "message_bytes"},
+			{"oldest", since("oldest")}, {"newest", since("newest")},
+		},
+		usual: "queue reason messages oldest newest",
+		run:   listDeadLetters},
+	{name: "move_messages", group: "Queues", args: "<queue> [<destination>]",
+		about: "Moves or copies messages from one queue to another",
+		more: `
+A message is removed only after the other queue has stored it. Unacknowledged messages stay, and so do the remaining
 ones if the other queue is full. Dead letters can return to their original queues.
 
     $ mqctl move_messages orders orders.parked --key 'order.eu.#'
     $ mqctl move_messages dead --to-origin --died-in orders --reason rejected --dry-run`,
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "copy", Usage: "copy instead of moving"},
-			&cli.BoolFlag{Name: "to-origin", Usage: "return each dead letter to the queue that it last came from, without its x-death header"},
+			&cli.BoolFlag{Name: "to-origin",
+				Usage: "return each dead letter to the queue that it last came from, without its x-death header"},
 			&cli.StringFlag{Name: "to-exchange", Usage: "publish to this `EXCHANGE` instead of a queue"},
 			&cli.StringFlag{Name: "routing-key", Usage: "replace the routing `KEY`"},
-			&cli.StringFlag{Name: "key", Usage: "only messages with this routing `KEY`; * and # match words, as in a topic exchange"},
-			&cli.StringSliceFlag{Name: "header", Usage: "only messages with this header: `NAME=VALUE`, or NAME for any value"},
+			&cli.StringFlag{Name: "key",
+				Usage: "only messages with this routing `KEY`; * and # match words, as in a topic exchange"},
+			&cli.StringSliceFlag{Name: "header",
+				Usage: "only messages with this header: `NAME=VALUE`, or NAME for any value"},
 			&cli.StringFlag{Name: "died-in", Usage: "only messages last dead-lettered from this `QUEUE`"},
-			&cli.StringFlag{Name: "reason", Usage: "only messages dead-lettered for this `REASON`: rejected, expired, maxlen or delivery_limit"},
+			&cli.StringFlag{Name: "reason",
+				Usage: "only messages dead-lettered for this `REASON`: rejected, expired, maxlen or delivery_limit"},
 			&cli.IntFlag{Name: "limit", Usage: "maximum `NUMBER` of messages"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only count the messages"},
 		},

@@ -17,13 +17,16 @@ import (
 )
 
 var migrationVerbs = []verb{
-	{name: "migrate from", group: "Migration", args: "<uri>", about: "Copies definitions and moves messages from a running RabbitMQ to this broker",
+	{name: "migrate from", group: "Migration", args: "<uri>",
+		about: "Copies definitions and moves messages from a running RabbitMQ to this broker",
 		flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "dry-run", Usage: "list the changes and unsupported definitions, and change nothing"},
 			&cli.BoolFlag{Name: "definitions-only", Usage: "create missing definitions, and move no messages"},
-			&cli.BoolFlag{Name: "links", Usage: "also create shovels and federation upstreams, which start immediately"},
+			&cli.BoolFlag{Name: "links",
+				Usage: "also create shovels and federation upstreams, which start immediately"},
 		}, migrationFlags...),
-		more: `The URI is that of RabbitMQ's management API, with an administrator's name; without a password the command prompts for
+		more: `
+The URI is that of RabbitMQ's management API, with an administrator's name; without a password the command prompts for
 it. A message leaves the old broker only after this one has confirmed it. After Ctrl-C, run the same command again to
 continue. Existing definitions are not changed. See docs/migrating.md.
 
@@ -43,7 +46,8 @@ continue. Existing definitions are not changed. See docs/migrating.md.
 		}},
 	{name: "migrate back", group: "Migration", args: "<uri>", about: "Moves messages back to RabbitMQ",
 		flags: migrationFlags,
-		more: `All waiting messages, including new ones, go to the queues of the same name. Definitions are not transferred.
+		more: `
+All waiting messages, including new ones, go to the queues of the same name. Definitions are not transferred.
 
     $ mqctl migrate back http://admin@old.example.com:15672`,
 		run: func(c *call) error {
@@ -54,15 +58,18 @@ continue. Existing definitions are not changed. See docs/migrating.md.
 var migrationFlags = []cli.Flag{
 	&cli.StringFlag{Name: "queues", Usage: "only queues whose names match the regular `EXPRESSION`"},
 	&cli.BoolFlag{Name: "follow", Usage: "continue to move new messages until Ctrl-C"},
-	&cli.StringFlag{Name: "old-amqp", Usage: "AMQP `ADDRESS` of RabbitMQ, such as amqps://host?cacertfile=ca.pem", DefaultText: "reported by its management API"},
-	&cli.StringFlag{Name: "new-amqp", Usage: "AMQP `ADDRESS` of this broker", DefaultText: "reported by its management API"},
+	&cli.StringFlag{Name: "old-amqp", Usage: "AMQP `ADDRESS` of RabbitMQ, such as amqps://host?cacertfile=ca.pem",
+		DefaultText: "reported by its management API"},
+	&cli.StringFlag{Name: "new-amqp", Usage: "AMQP `ADDRESS` of this broker",
+		DefaultText: "reported by its management API"},
 }
 
 // migrate connects to the RabbitMQ's management API as well, and calls do with both.
 func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error {
 	at, err := url.Parse(c.args[0])
 	if err != nil || at.Scheme != "http" && at.Scheme != "https" || at.Hostname() == "" {
-		return c.badArguments(exitData, "The URI is that of RabbitMQ's management API, such as http://admin@old.example.com:15672")
+		return c.badArguments(exitData,
+			"The URI is that of RabbitMQ's management API, such as http://admin@old.example.com:15672")
 	}
 	if _, ok := at.User.Password(); !ok && at.User.Username() != "" {
 		fmt.Fprintf(c.err, "Password of %s at %s: ", at.User.Username(), at.Host)
@@ -91,7 +98,9 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 	}
 	s := screen{call: c, terminal: isTerminal(c.err), drawn: time.Now()}
 	m := &migrate.Migration{
-		Old:    &migrate.Broker{Name: "the old broker", API: old, Host: at.Hostname(), AMQP: c.flags.String("old-amqp")},
+		Old: &migrate.Broker{
+			Name: "the old broker", API: old, Host: at.Hostname(), AMQP: c.flags.String("old-amqp"),
+		},
 		New:    &migrate.Broker{Name: "this broker", API: c.api, AMQP: c.flags.String("new-amqp")},
 		Follow: c.flags.Bool("follow"), Say: s.say, Progress: s.progress,
 	}

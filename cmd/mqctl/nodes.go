@@ -25,7 +25,8 @@ var nodeVerbs = []verb{
 			}
 			return c.answer("Ping succeeded", object{"result": "ok"})
 		}},
-	{name: "status", tools: ctl | diagnostics, group: "Nodes", about: "Shows the node's version, resources and listeners", flags: []cli.Flag{unitFlag},
+	{name: "status", tools: ctl | diagnostics, group: "Nodes",
+		about: "Shows the node's version, resources and listeners", flags: []cli.Flag{unitFlag},
 		run: status},
 	{name: "environment", tools: ctl | diagnostics, group: "Nodes", about: "Lists the effective settings",
 		more: "'config effective' also shows the origin of each setting.",
@@ -37,34 +38,46 @@ var nodeVerbs = []verb{
 			}
 			return c.list(members("key value"), all)
 		}},
-	{name: "report", tools: ctl | diagnostics, group: "Nodes", about: "Prints a full report for support requests", run: report},
+	{name: "report", tools: ctl | diagnostics, group: "Nodes",
+		about: "Prints a full report for support requests", run: report},
 	{name: "await_startup", tools: ctl, group: "Nodes", about: "Waits until the broker serves clients",
 		more: "The default timeout is 5 minutes; --timeout changes it.",
 		run:  func(c *call) error { return c.await(5*time.Minute, c.ready) }},
-	{name: "wait", tools: ctl | diagnostics, group: "Nodes", args: "[<pidfile>]", about: "Waits until the broker serves clients, or its process ends",
-		flags: []cli.Flag{&cli.IntFlag{Name: "pid", Aliases: []string{"P"}, Usage: "`NUMBER` of the process, instead of a PID file"}},
+	{name: "wait", tools: ctl | diagnostics, group: "Nodes", args: "[<pidfile>]",
+		about: "Waits until the broker serves clients, or its process ends",
+		flags: []cli.Flag{
+			&cli.IntFlag{Name: "pid", Aliases: []string{"P"}, Usage: "`NUMBER` of the process, instead of a PID file"},
+		},
 		alone: true, run: waitForProcess},
 	{name: "stop_app", tools: ctl, group: "Nodes", about: "Stops the broker, but not its process",
-		more: `Clients are notified, and all ports close. The broker can only be started again from the node's own machine:
+		more: `
+Clients are notified, and all ports close. The broker can only be started again from the node's own machine:
 
     $ mqctl start_app`,
 		run: func(c *call) error { return c.application("stop-app", "Stopping rabbit application on node %s ...") }},
 	{name: "start_app", tools: ctl, group: "Nodes", about: "Starts the broker after stop_app",
 		run: func(c *call) error { return c.application("start-app", "Starting node %s ...") }},
 	{name: "reset", tools: ctl, group: "Nodes", about: "Deletes all definitions and messages of a stopped broker",
-		more: "This cannot be undone. A node of a cluster leaves it, and the other nodes keep their data. The broker must be stopped first:\n\n    $ mqctl stop_app && mqctl reset && mqctl start_app",
-		run:  func(c *call) error { return c.application("reset", "Resetting node %s ...") }},
-	{name: "force_reset", tools: ctl, group: "Nodes", about: "Resets a stopped broker without contacting the other nodes of its cluster",
-		run: func(c *call) error { return c.application("force-reset", "Forcefully resetting node %s ...") }},
-	{name: "stop", tools: ctl, group: "Nodes", args: "[<pidfile>]", about: "Stops the node's process and waits until it has ended",
+		more: "This cannot be undone. A node of a cluster leaves it, and the other nodes keep their data. " +
+			"The broker must be stopped first:\n\n    $ mqctl stop_app && mqctl reset && mqctl start_app",
+		run: func(c *call) error { return c.application("reset", "Resetting node %s ...") }},
+	{name: "force_reset", tools: ctl, group: "Nodes",
+		about: "Resets a stopped broker without contacting the other nodes of its cluster",
+		run:   func(c *call) error { return c.application("force-reset", "Forcefully resetting node %s ...") }},
+	{name: "stop", tools: ctl, group: "Nodes", args: "[<pidfile>]",
+		about: "Stops the node's process and waits until it has ended",
 		flags: []cli.Flag{&cli.BoolFlag{Name: "idempotent", Usage: "succeed even if the node is not running"}},
 		run:   shutdown},
 	{name: "shutdown", tools: ctl, group: "Nodes", about: "Stops the node's process and waits until it has ended",
-		flags: []cli.Flag{&cli.BoolFlag{Name: "no-wait", Usage: "do not wait"}, &cli.BoolFlag{Name: "wait", Usage: "wait (default)", Hidden: true}},
-		run:   shutdown},
+		flags: []cli.Flag{
+			&cli.BoolFlag{Name: "no-wait", Usage: "do not wait"},
+			&cli.BoolFlag{Name: "wait", Usage: "wait (default)", Hidden: true},
+		},
+		run: shutdown},
 	{name: "force_gc", tools: ctl, group: "Nodes", about: "Does nothing: unused memory is collected automatically",
 		run: func(c *call) error { return nil }},
-	{name: "server_version", tools: diagnostics, group: "Nodes", about: "Shows the RabbitMQ version that the node is compatible with",
+	{name: "server_version", tools: diagnostics, group: "Nodes",
+		about: "Shows the RabbitMQ version that the node is compatible with",
 		run: func(c *call) error {
 			return c.overview("Asking node %s for its RabbitMQ version...", "rabbitmq_version")
 		}},
@@ -135,7 +148,8 @@ func (c *call) await(atMost time.Duration, f func() error) error {
 			return c.Err()
 		}
 		if c.flags.Float64("timeout") == 0 && time.Now().After(limit) {
-			return &failure{code: exitLater, text: fmt.Sprintf("Error: operation %s timed out after %v: %v", c.verb.name, atMost, err)}
+			return &failure{code: exitLater,
+				text: fmt.Sprintf("Error: operation %s timed out after %v: %v", c.verb.name, atMost, err)}
 		}
 		if err := c.pause(wait); err != nil {
 			return err
@@ -196,7 +210,8 @@ func lives(pid int) bool {
 func shutdown(c *call) error {
 	name, err := c.node()
 	if err != nil {
-		if away := (*client.Unreachable)(nil); errors.As(err, &away) && c.verb.name == "stop" && c.flags.Bool("idempotent") {
+		var away *client.Unreachable
+		if errors.As(err, &away) && c.verb.name == "stop" && c.flags.Bool("idempotent") {
 			c.print("Node is no longer running")
 			return nil
 		}

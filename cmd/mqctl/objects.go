@@ -22,16 +22,21 @@ var objectVerbs = []verb{
 		more: `Without columns it shows the most common ones, and with --depth 2 all.
 
     $ mqctl list queues name messages message_stats.publish_details.rate --sort messages --sort-reverse`},
-	{name: "show", tools: admin, group: "Objects", args: "<kind> [<column>] ...", flags: tableFlags, about: "Shows the overview", run: showOverview},
-	{name: "declare", tools: admin, group: "Objects", args: "<kind> <name=value> ...", about: "Creates or changes an object",
+	{name: "show", tools: admin, group: "Objects", args: "<kind> [<column>] ...", flags: tableFlags,
+		about: "Shows the overview", run: showOverview},
+	{name: "declare", tools: admin, group: "Objects", args: "<kind> <name=value> ...",
+		about: "Creates or changes an object",
 		more: kindsHelp(declared) + "\n\n    $ mqctl declare queue name=orders arguments='{\"x-max-length\": 1000}'\n" +
 			"    $ mqctl declare binding source=amq.topic destination=orders routing_key='order.#'",
 		run: func(c *call) error { return c.onObject(declared, "declared") }},
-	{name: "delete", tools: admin, group: "Objects", args: "<kind> <name=value> ...", about: "Deletes an object", more: kindsHelp(deleted),
+	{name: "delete", tools: admin, group: "Objects", args: "<kind> <name=value> ...",
+		about: "Deletes an object", more: kindsHelp(deleted),
 		run: func(c *call) error { return c.onObject(deleted, "deleted") }},
-	{name: "close", tools: admin, group: "Objects", args: "<kind> <name=value> ...", about: "Closes a connection", more: kindsHelp(closed),
+	{name: "close", tools: admin, group: "Objects", args: "<kind> <name=value> ...",
+		about: "Closes a connection", more: kindsHelp(closed),
 		run: func(c *call) error { return c.onObject(closed, "closed") }},
-	{name: "purge", tools: admin, group: "Objects", args: "<kind> <name=value> ...", about: "Removes the messages of a queue", more: kindsHelp(purged),
+	{name: "purge", tools: admin, group: "Objects", args: "<kind> <name=value> ...",
+		about: "Removes the messages of a queue", more: kindsHelp(purged),
 		run: func(c *call) error { return c.onObject(purged, "purged") }},
 	{name: "publish", tools: admin, group: "Objects", args: "<name=value> ...", about: "Publishes a message",
 		more: kindsHelp([]kind{published}) + `
@@ -40,15 +45,18 @@ If no payload is given, it is read from standard input.
 
     $ mqctl publish routing_key=orders payload='{"id": 1}' properties='{"delivery_mode": 2}'`,
 		run: publish},
-	{name: "get", tools: admin, group: "Objects", args: "<name=value> ...", flags: tableFlags, about: "Gets messages from a queue, and requeues them by default",
+	{name: "get", tools: admin, group: "Objects", args: "<name=value> ...", flags: tableFlags,
+		about: "Gets messages from a queue, and requeues them by default",
 		more: kindsHelp([]kind{gotten}) + `
 
 Values of ackmode are ack_requeue_true, ack_requeue_false, reject_requeue_true and reject_requeue_false.
 
     $ mqctl get queue=orders count=5`,
 		run: getMessages},
-	{name: "export", tools: admin, group: "Objects", args: "<file>", about: "Exports definitions to a file", run: exportDefinitions},
-	{name: "import", tools: admin, group: "Objects", args: "<file>", about: "Imports definitions from a file", run: importDefinitions},
+	{name: "export", tools: admin, group: "Objects", args: "<file>",
+		about: "Exports definitions to a file", run: exportDefinitions},
+	{name: "import", tools: admin, group: "Objects", args: "<file>",
+		about: "Imports definitions from a file", run: importDefinitions},
 }
 
 // A kind is a type of object that a verb supports. Attributes are separated by spaces; those with = have a default.
@@ -63,31 +71,47 @@ type kind struct {
 }
 
 var listed = []kind{
-	{name: "bindings", usual: "source destination routing_key"}, {name: "channels", usual: "name user"}, {name: "connections", usual: "name user channels"},
-	{name: "consumers"}, {name: "exchanges", usual: "name type"}, {name: "nodes", usual: "name type mem_used"}, {name: "operator_policies", json: "definition"},
-	{name: "parameters", json: "value"}, {name: "permissions"}, {name: "policies", json: "definition"}, {name: "queues", usual: "name messages"},
-	{name: "users"}, {name: "vhost_limits", json: "value"}, {name: "vhosts", usual: "name messages"},
+	{name: "bindings", usual: "source destination routing_key"},
+	{name: "channels", usual: "name user"},
+	{name: "connections", usual: "name user channels"},
+	{name: "consumers"},
+	{name: "exchanges", usual: "name type"},
+	{name: "nodes", usual: "name type mem_used"},
+	{name: "operator_policies", json: "definition"},
+	{name: "parameters", json: "value"},
+	{name: "permissions"},
+	{name: "policies", json: "definition"},
+	{name: "queues", usual: "name messages"},
+	{name: "users"},
+	{name: "vhost_limits", json: "value"},
+	{name: "vhosts", usual: "name messages"},
 }
 
 // inVHosts are the kinds that can be listed for one vhost.
 var inVHosts = []string{"bindings", "consumers", "exchanges", "queues"}
 
 var declared = []kind{
-	{name: "binding", method: http.MethodPost, path: "bindings/{vhost}/e/{source}/{to}/{destination}", must: "source destination",
-		may: "destination_type=queue routing_key= arguments={}", json: "arguments"},
-	{name: "exchange", path: "exchanges/{vhost}/{name}", must: "name type", may: "auto_delete=false durable=true internal=false arguments={}", json: "arguments"},
-	{name: "operator_policy", path: "operator-policies/{vhost}/{name}", must: "name pattern definition", may: "priority=0 apply-to", json: "definition priority"},
+	{name: "binding", method: http.MethodPost, path: "bindings/{vhost}/e/{source}/{to}/{destination}",
+		must: "source destination",
+		may:  "destination_type=queue routing_key= arguments={}", json: "arguments"},
+	{name: "exchange", path: "exchanges/{vhost}/{name}", must: "name type",
+		may: "auto_delete=false durable=true internal=false arguments={}", json: "arguments"},
+	{name: "operator_policy", path: "operator-policies/{vhost}/{name}", must: "name pattern definition",
+		may: "priority=0 apply-to", json: "definition priority"},
 	{name: "parameter", path: "parameters/{component}/{vhost}/{name}", must: "component name value", json: "value"},
 	{name: "permission", path: "permissions/{vhost}/{user}", must: "vhost user configure write read"},
-	{name: "policy", path: "policies/{vhost}/{name}", must: "name pattern definition", may: "priority=0 apply-to", json: "definition priority"},
-	{name: "queue", path: "queues/{vhost}/{name}", must: "name", may: "auto_delete=false durable=true arguments={} node queue_type", json: "arguments"},
+	{name: "policy", path: "policies/{vhost}/{name}", must: "name pattern definition",
+		may: "priority=0 apply-to", json: "definition priority"},
+	{name: "queue", path: "queues/{vhost}/{name}", must: "name",
+		may: "auto_delete=false durable=true arguments={} node queue_type", json: "arguments"},
 	{name: "user", path: "users/{name}", must: "name password|password_hash tags", may: "hashing_algorithm"},
 	{name: "vhost", path: "vhosts/{name}", must: "name", may: "tracing description tags default_queue_type"},
 	{name: "vhost_limit", path: "vhost-limits/{vhost}/{name}", must: "vhost name value", json: "value"},
 }
 
 var deleted = []kind{
-	{name: "binding", path: "bindings/{vhost}/e/{source}/{to}/{destination}/{properties_key}", must: "source destination_type destination", may: "properties_key=~"},
+	{name: "binding", path: "bindings/{vhost}/e/{source}/{to}/{destination}/{properties_key}",
+		must: "source destination_type destination", may: "properties_key=~"},
 	{name: "exchange", path: "exchanges/{vhost}/{name}", must: "name"},
 	{name: "operator_policy", path: "operator-policies/{vhost}/{name}", must: "name"},
 	{name: "parameter", path: "parameters/{component}/{vhost}/{name}", must: "component name"},
@@ -102,8 +126,10 @@ var deleted = []kind{
 var (
 	closed    = []kind{{name: "connection", path: "connections/{name}", must: "name"}}
 	purged    = []kind{{name: "queue", path: "queues/{vhost}/{name}/contents", must: "name"}}
-	published = kind{path: "exchanges/{vhost}/{exchange}/publish", must: "routing_key", may: "exchange=amq.default payload payload_encoding=string properties={}", json: "properties"}
-	gotten    = kind{path: "queues/{vhost}/{queue}/get", must: "queue", may: "count=1 ackmode=ack_requeue_true encoding=auto payload_file"}
+	published = kind{path: "exchanges/{vhost}/{exchange}/publish", must: "routing_key",
+		may: "exchange=amq.default payload payload_encoding=string properties={}", json: "properties"}
+	gotten = kind{path: "queues/{vhost}/{queue}/get", must: "queue",
+		may: "count=1 ackmode=ack_requeue_true encoding=auto payload_file"}
 )
 
 func kindNames(kinds []kind) (out []string) {
@@ -134,7 +160,8 @@ func kindsHelp(kinds []kind) string {
 func (c *call) kind(kinds []kind) (kind, error) {
 	i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == c.args[0] })
 	if i < 0 {
-		return kind{}, c.badArguments(exitUsage, "Type %s not recognised; there are %s", c.args[0], strings.Join(kindNames(kinds), ", "))
+		return kind{}, c.badArguments(exitUsage, "Type %s not recognised; there are %s",
+			c.args[0], strings.Join(kindNames(kinds), ", "))
 	}
 	return kinds[i], nil
 }
@@ -159,7 +186,8 @@ func (c *call) describe(k kind, args []string) (where string, out object, err er
 			return "", nil, c.badArguments(exitUsage, `Argument "%s" not in the name=value format`, a)
 		}
 		if !slices.Contains(known, name) {
-			return "", nil, c.badArguments(exitUsage, `Argument "%s" is not recognised; there are %s`, name, strings.Join(known, ", "))
+			return "", nil, c.badArguments(exitUsage, `Argument "%s" is not recognised; there are %s`,
+				name, strings.Join(known, ", "))
 		}
 		out[name] = value
 		if slices.Contains(strings.Fields(k.json), name) {
@@ -170,7 +198,8 @@ func (c *call) describe(k kind, args []string) (where string, out object, err er
 	}
 	for a := range strings.FieldsSeq(k.must) {
 		if !slices.ContainsFunc(strings.Split(a, "|"), func(n string) bool { return out[n] != nil }) {
-			return "", nil, c.badArguments(exitUsage, `mandatory argument "%s" is required`, strings.ReplaceAll(a, "|", `" or "`))
+			return "", nil, c.badArguments(exitUsage, `mandatory argument "%s" is required`,
+				strings.ReplaceAll(a, "|", `" or "`))
 		}
 	}
 	where = k.path
@@ -288,7 +317,8 @@ func getMessages(c *call) error {
 }
 
 var tableFlags = []cli.Flag{
-	&cli.StringFlag{Name: "format", Aliases: []string{"f"}, Usage: "output `FORMAT`: table, tsv, long, kvp, bash, raw_json or pretty_json", Value: "table"},
+	&cli.StringFlag{Name: "format", Aliases: []string{"f"},
+		Usage: "output `FORMAT`: table, tsv, long, kvp, bash, raw_json or pretty_json", Value: "table"},
 	&cli.IntFlag{Name: "depth", Aliases: []string{"d"}, Usage: "show nested members down to this `LEVEL`", Value: 1},
 	&cli.StringFlag{Name: "sort", Aliases: []string{"S"}, Usage: "`COLUMN` to sort by"},
 	&cli.BoolFlag{Name: "sort-reverse", Aliases: []string{"R"}, Usage: "reverse the order"},

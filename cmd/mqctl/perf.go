@@ -23,32 +23,48 @@ func perfCommand() *cli.Command {
 		Description: "On a terminal it prints the rates and latencies of each second.\n" +
 			"Its queues are declared before the run and deleted afterwards.\n" +
 			"It fails if a message is lost, duplicated or delivered to the wrong queue.\n\n" +
-			"   $ mqctl perf                                                          # one producer, one consumer, 5 seconds\n" +
+			"   $ mqctl perf                                                          " +
+			"# one producer, one consumer, 5 seconds\n" +
 			"   $ mqctl perf -x 4 -y 4 -n 4 -s 1024 --durable --persistent -c 256 --ack-every 64 -q 256 -z 60s\n" +
-			"   $ mqctl perf --rate 1000 --queue-args x-queue-type=quorum --durable   # is the latency good at this rate?",
+			"   $ mqctl perf --rate 1000 --queue-args x-queue-type=quorum --durable   " +
+			"# is the latency good at this rate?",
 		HideHelpCommand: true,
 		Flags: []cli.Flag{
-			&cli.StringSliceFlag{Name: "uri", Usage: "`ADDRESS` of the broker. Connections are spread over several addresses, all with the first one's user",
+			&cli.StringSliceFlag{Name: "uri",
+				Usage: "`ADDRESS` of the broker. " +
+					"Connections are spread over several addresses, all with the first one's user",
 				Value: cli.NewStringSlice("amqp://guest:guest@127.0.0.1:5672/")},
 			&cli.IntFlag{Name: "producers", Aliases: []string{"x"}, Value: 1, Usage: "connections that publish"},
 			&cli.IntFlag{Name: "consumers", Aliases: []string{"y"}, Value: 1, Usage: "connections that consume"},
 			&cli.IntFlag{Name: "queues", Aliases: []string{"n"}, Value: 1, Usage: "queues"},
 			&cli.StringFlag{Name: "queue", Aliases: []string{"u"}, Value: "perf", Usage: "`PREFIX` of the queue names"},
-			&cli.StringFlag{Name: "queue-args", Usage: "`ARGUMENTS` of the queues, such as x-max-length=1000,x-queue-type=quorum"},
-			&cli.StringFlag{Name: "exchange", Usage: "declare an exchange of this `TYPE` and publish to it instead of the default exchange"},
+			&cli.StringFlag{Name: "queue-args",
+				Usage: "`ARGUMENTS` of the queues, such as x-max-length=1000,x-queue-type=quorum"},
+			&cli.StringFlag{Name: "exchange",
+				Usage: "declare an exchange of this `TYPE` and publish to it instead of the default exchange"},
 			&cli.IntFlag{Name: "size", Aliases: []string{"s"}, Value: 16, Usage: "body size in `BYTES`"},
 			&cli.BoolFlag{Name: "durable", Usage: "durable queues"},
 			&cli.BoolFlag{Name: "persistent", Usage: "persistent messages"},
 			&cli.BoolFlag{Name: "keep", Usage: "keep the queues and their messages after the run"},
-			&cli.BoolFlag{Name: "there", Usage: "use the queues of an earlier run with --keep; without producers and with --messages, drain them"},
-			&cli.IntFlag{Name: "confirms", Aliases: []string{"c"}, Usage: "publisher confirms with at most `N` outstanding; 0: no confirms"},
+			&cli.BoolFlag{Name: "there",
+				Usage: "use the queues of an earlier run with --keep; " +
+					"without producers and with --messages, drain them"},
+			&cli.IntFlag{Name: "confirms", Aliases: []string{"c"},
+				Usage: "publisher confirms with at most `N` outstanding; 0: no confirms"},
 			&cli.IntFlag{Name: "prefetch", Aliases: []string{"q"}, Usage: "prefetch of each consumer; 0: no limit"},
-			&cli.IntFlag{Name: "ack-every", Aliases: []string{"A"}, Usage: "acknowledge every `N` deliveries; 0: automatic acknowledgement"},
-			&cli.Float64Flag{Name: "rate", Aliases: []string{"r"}, Usage: "messages a second, all producers together; 0: no limit"},
-			&cli.Int64Flag{Name: "messages", Aliases: []string{"m"}, Usage: "stop after this number of publishes instead of after a time"},
-			&cli.DurationFlag{Name: "time", Aliases: []string{"z"}, Value: 5 * time.Second, Usage: "length of the measurement"},
-			&cli.DurationFlag{Name: "warmup", Value: time.Second, Usage: "length of the warm-up before the measurement"},
-			&cli.DurationFlag{Name: "interval", Aliases: []string{"i"}, Usage: "print intermediate results at this `INTERVAL`", DefaultText: "1s on a terminal, otherwise never"},
+			&cli.IntFlag{Name: "ack-every", Aliases: []string{"A"},
+				Usage: "acknowledge every `N` deliveries; 0: automatic acknowledgement"},
+			&cli.Float64Flag{Name: "rate", Aliases: []string{"r"},
+				Usage: "messages a second, all producers together; 0: no limit"},
+			&cli.Int64Flag{Name: "messages", Aliases: []string{"m"},
+				Usage: "stop after this number of publishes instead of after a time"},
+			&cli.DurationFlag{Name: "time", Aliases: []string{"z"}, Value: 5 * time.Second,
+				Usage: "length of the measurement"},
+			&cli.DurationFlag{Name: "warmup", Value: time.Second,
+				Usage: "length of the warm-up before the measurement"},
+			&cli.DurationFlag{Name: "interval", Aliases: []string{"i"},
+				Usage:       "print intermediate results at this `INTERVAL`",
+				DefaultText: "1s on a terminal, otherwise never"},
 			&cli.IntSliceFlag{Name: "pid", Usage: "process ID of a broker on this machine, to print its CPU time"},
 		},
 		Action: runPerf,
@@ -113,7 +129,8 @@ func live(w io.Writer, terminal bool) func(*perf.Tick) {
 				continue
 			}
 			fmt.Fprintf(&b, ", %s median/75th/95th/99th %s", h.name, strings.Join([]string{
-				short(h.of.Quantile(0.5)), short(h.of.Quantile(0.75)), short(h.of.Quantile(0.95)), short(h.of.Quantile(0.99))}, "/"))
+				short(h.of.Quantile(0.5)), short(h.of.Quantile(0.75)),
+				short(h.of.Quantile(0.95)), short(h.of.Quantile(0.99))}, "/"))
 		}
 		b.WriteByte('\n')
 		if terminal {

@@ -17,17 +17,20 @@ var permissionVerbs = []verb{
 			return c.grant(c.api.Put(c, path("permissions", c.vhost, c.args[0]),
 				object{"configure": c.args[1], "write": c.args[2], "read": c.args[3]}))
 		}},
-	{name: "clear_permissions", tools: ctl, group: "Access control", args: "<username>", about: "Removes a user's permissions in a virtual host",
+	{name: "clear_permissions", tools: ctl, group: "Access control", args: "<username>",
+		about: "Removes a user's permissions in a virtual host",
 		run: func(c *call) error {
 			c.say(`Clearing permissions for user "%s" in vhost "%s" ...`, c.args[0], c.vhost)
 			return unlessGone(c.api.Delete(c, path("permissions", c.vhost, c.args[0])))
 		}},
-	{name: "list_permissions", tools: ctl | diagnostics, group: "Access control", about: "Lists the permissions in a virtual host",
+	{name: "list_permissions", tools: ctl | diagnostics, group: "Access control",
+		about: "Lists the permissions in a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing permissions for vhost "%s" ...`, c.vhost)
 			return c.listInVHost("/permissions", members("user configure write read"))
 		}},
-	{name: "list_user_permissions", tools: ctl | diagnostics, group: "Access control", args: "<username>", about: "Lists a user's permissions in all virtual hosts",
+	{name: "list_user_permissions", tools: ctl | diagnostics, group: "Access control", args: "<username>",
+		about: "Lists a user's permissions in all virtual hosts",
 		run: func(c *call) error {
 			c.say(`Listing permissions for user "%s" ...`, c.args[0])
 			return c.listOfUser("permissions", "vhost configure write read")
@@ -47,14 +50,16 @@ var permissionVerbs = []verb{
 		run: func(c *call) error {
 			where := path("topic-permissions", c.vhost, c.args[0])
 			if len(c.args) > 1 {
-				c.say(`Clearing topic permissions on "%s" for user "%s" in vhost "%s" ...`, c.args[1], c.args[0], c.vhost)
+				c.say(`Clearing topic permissions on "%s" for user "%s" in vhost "%s" ...`,
+					c.args[1], c.args[0], c.vhost)
 				where += path(c.args[1])
 			} else {
 				c.say(`Clearing topic permissions for user "%s" in vhost "%s" ...`, c.args[0], c.vhost)
 			}
 			return unlessGone(c.grant(c.api.Delete(c, where)))
 		}},
-	{name: "list_topic_permissions", tools: ctl | diagnostics, group: "Access control", about: "Lists topic permissions in a virtual host",
+	{name: "list_topic_permissions", tools: ctl | diagnostics, group: "Access control",
+		about: "Lists topic permissions in a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing topic permissions for vhost "%s" ...`, c.vhost)
 			return c.listInVHost("/topic-permissions", members("user exchange write read"))

@@ -13,10 +13,12 @@ import (
 var policyVerbs = []verb{
 	{name: "set_policy", tools: ctl, group: "Policies", args: "<name> <pattern> <definition>", flags: policyFlags,
 		about: "Creates or changes a policy: settings for all queues and exchanges whose names match a pattern",
-		more: `Only one policy applies to each queue: the matching one with the highest priority. It takes effect immediately, also
+		more: `
+Only one policy applies to each queue: the matching one with the highest priority. It takes effect immediately, also
 on existing queues. 'policy explain' shows the effective policy of a queue.
 
-    $ mqctl set_policy short-lived '^tmp\.' '{"message-ttl": 60000, "expires": 3600000}' --apply-to queues --priority 1`,
+    $ mqctl set_policy short-lived '^tmp\.' '{"message-ttl": 60000, "expires": 3600000}' ` +
+			`--apply-to queues --priority 1`,
 		run: func(c *call) error { return c.setPolicy("Setting policy", "policies") }},
 	{name: "clear_policy", tools: ctl, group: "Policies", args: "<name>", about: "Removes a policy",
 		run: func(c *call) error {
@@ -28,11 +30,13 @@ on existing queues. 'policy explain' shows the effective policy of a queue.
 			c.say(`Listing policies for vhost "%s" ...`, c.vhost)
 			return c.listPolicies("policies")
 		}},
-	{name: "policy explain", group: "Policies", args: "<queue>", about: "Shows which policy applies to a queue and why, and the origin of each setting",
+	{name: "policy explain", group: "Policies", args: "<queue>",
+		about: "Shows which policy applies to a queue and why, and the origin of each setting",
 		flags: []cli.Flag{&cli.BoolFlag{Name: "exchange", Usage: "explain an exchange instead of a queue"}},
 		more:  "    $ mqctl policy explain orders --vhost shop",
 		run:   explain},
-	{name: "set_operator_policy", tools: ctl, group: "Policies", args: "<name> <pattern> <definition>", flags: policyFlags,
+	{name: "set_operator_policy", tools: ctl, group: "Policies", args: "<name> <pattern> <definition>",
+		flags: policyFlags,
 		about: "Creates or changes an operator policy, which limits other policies and queue arguments",
 		more:  `    $ mqctl set_operator_policy at-most '.*' '{"max-length": 1000000}' --apply-to queues`,
 		run:   func(c *call) error { return c.setPolicy("Setting operator policy override", "operator-policies") }},
@@ -41,7 +45,8 @@ on existing queues. 'policy explain' shows the effective policy of a queue.
 			c.say(`Clearing operator policy "%s" on vhost "%s" ...`, c.args[0], c.vhost)
 			return parameter(c.api.Delete(c, path("operator-policies", c.vhost, c.args[0])))
 		}},
-	{name: "list_operator_policies", tools: ctl | diagnostics, group: "Policies", about: "Lists the operator policies of a virtual host",
+	{name: "list_operator_policies", tools: ctl | diagnostics, group: "Policies",
+		about: "Lists the operator policies of a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing operator policy overrides for vhost "%s" ...`, c.vhost)
 			return c.listPolicies("operator-policies")
@@ -65,7 +70,9 @@ func explain(c *call) error {
 		return c.answer("", x)
 	}
 	p := c.page()
-	for _, list := range []struct{ title, member string }{{"Policies", "policies"}, {"Operator policies", "operator_policies"}} {
+	for _, list := range []struct{ title, member string }{
+		{"Policies", "policies"}, {"Operator policies", "operator_policies"},
+	} {
 		p.heading(list.title)
 		var lines []string
 		for _, v := range objects(x[list.member]) {
@@ -86,7 +93,8 @@ func explain(c *call) error {
 				from += fmt.Sprintf(", %s %s", strings.ReplaceAll(source, "_", " "), compact(s[source]))
 			}
 		}
-		lines = append(lines, fmt.Sprintf("%s is %s: %s (%s)", text(s, "key"), compact(s["value"]), text(s, "why"), from[2:]))
+		line := fmt.Sprintf("%s is %s: %s (%s)", text(s, "key"), compact(s["value"]), text(s, "why"), from[2:])
+		lines = append(lines, line)
 	}
 	p.items("", lines)
 	_, err = fmt.Fprint(c.out, p)
@@ -104,14 +112,16 @@ func objects(v any) (out []object) {
 }
 
 var policyFlags = []cli.Flag{
-	&cli.IntFlag{Name: "priority", Usage: "priority; of several matching policies, the one with the highest `NUMBER` applies"},
+	&cli.IntFlag{Name: "priority",
+		Usage: "priority; of several matching policies, the one with the highest `NUMBER` applies"},
 	&cli.StringFlag{Name: "apply-to", Usage: "`TYPE` of objects: queues, exchanges or all", Value: "all"},
 }
 
 func (c *call) setPolicy(doing, kind string) error {
 	name, pattern, definition := c.args[0], c.args[1], c.args[2]
 	priority := c.flags.Int("priority")
-	c.say(`%s "%s" for pattern "%s" to "%s" with priority "%d" for vhost "%s" ...`, doing, name, pattern, definition, priority, c.vhost)
+	c.say(`%s "%s" for pattern "%s" to "%s" with priority "%d" for vhost "%s" ...`,
+		doing, name, pattern, definition, priority, c.vhost)
 	v, err := asJSON(definition)
 	if err != nil {
 		return err
@@ -125,7 +135,9 @@ func (c *call) listPolicies(kind string) error {
 	if err != nil {
 		return c.inVHost(err)
 	}
-	return c.list([]column{{"vhost", nil}, {"name", nil}, {"pattern", nil}, {"apply-to", nil}, {"definition", inJSON("definition")}, {"priority", nil}}, all)
+	columns := append(members("vhost name pattern apply-to"),
+		column{"definition", inJSON("definition")}, column{"priority", nil})
+	return c.list(columns, all)
 }
 
 // inVHost returns an error about the vhost if that is the reason why an object was not found.
@@ -153,24 +165,28 @@ var parameterVerbs = []verb{
 		about: "Sets a runtime parameter, such as a shovel or a federation upstream",
 		more:  `    $ mqctl set_parameter federation-upstream hq '{"uri": "amqp://hq.example.com"}'`,
 		run: func(c *call) error {
-			c.say(`Setting runtime parameter "%s" for component "%s" to "%s" in vhost "%s" ...`, c.args[1], c.args[0], c.args[2], c.vhost)
+			c.say(`Setting runtime parameter "%s" for component "%s" to "%s" in vhost "%s" ...`,
+				c.args[1], c.args[0], c.args[2], c.vhost)
 			v, err := asJSON(c.args[2])
 			if err != nil {
 				return err
 			}
 			return c.inVHost(c.api.Put(c, path("parameters", c.args[0], c.vhost, c.args[1]), object{"value": v}))
 		}},
-	{name: "clear_parameter", tools: ctl, group: "Parameters", args: "<component> <name>", about: "Removes a runtime parameter",
+	{name: "clear_parameter", tools: ctl, group: "Parameters", args: "<component> <name>",
+		about: "Removes a runtime parameter",
 		run: func(c *call) error {
 			c.say(`Clearing runtime parameter "%s" for component "%s" on vhost "%s" ...`, c.args[1], c.args[0], c.vhost)
 			return parameter(c.api.Delete(c, path("parameters", c.args[0], c.vhost, c.args[1])))
 		}},
-	{name: "list_parameters", tools: ctl | diagnostics, group: "Parameters", about: "Lists the runtime parameters of a virtual host",
+	{name: "list_parameters", tools: ctl | diagnostics, group: "Parameters",
+		about: "Lists the runtime parameters of a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing runtime parameters for vhost "%s" ...`, c.vhost)
 			return c.listInVHost("/parameters", append(members("component name"), column{"value", inJSON("value")}))
 		}},
-	{name: "set_global_parameter", tools: ctl, group: "Parameters", args: "<name> <value>", about: "Sets a runtime parameter that belongs to no virtual host",
+	{name: "set_global_parameter", tools: ctl, group: "Parameters", args: "<name> <value>",
+		about: "Sets a runtime parameter that belongs to no virtual host",
 		run: func(c *call) error {
 			c.say(`Setting global runtime parameter "%s" to "%s" ...`, c.args[0], c.args[1])
 			v, err := asJSON(c.args[1])
@@ -179,12 +195,14 @@ var parameterVerbs = []verb{
 			}
 			return c.api.Put(c, path("global-parameters", c.args[0]), object{"value": v})
 		}},
-	{name: "clear_global_parameter", tools: ctl, group: "Parameters", args: "<name>", about: "Removes a global runtime parameter",
+	{name: "clear_global_parameter", tools: ctl, group: "Parameters", args: "<name>",
+		about: "Removes a global runtime parameter",
 		run: func(c *call) error {
 			c.say(`Clearing global runtime parameter "%s" ...`, c.args[0])
 			return parameter(c.api.Delete(c, path("global-parameters", c.args[0])))
 		}},
-	{name: "list_global_parameters", tools: ctl | diagnostics, group: "Parameters", about: "Lists the global runtime parameters",
+	{name: "list_global_parameters", tools: ctl | diagnostics, group: "Parameters",
+		about: "Lists the global runtime parameters",
 		run: func(c *call) error {
 			c.say("Listing global runtime parameters ...")
 			all, err := get[[]object](c, "/global-parameters")

@@ -51,7 +51,8 @@ func bar(what string, done, total int64) string {
 	}
 	const width = 30
 	full := int(width * min(done, total) / total)
-	return fmt.Sprintf("[%s%s] %3d%% %s", strings.Repeat("#", full), strings.Repeat(".", width-full), 100*min(done, total)/total, what)
+	return fmt.Sprintf("[%s%s] %3d%% %s",
+		strings.Repeat("#", full), strings.Repeat(".", width-full), 100*min(done, total)/total, what)
 }
 
 // end erases the line.

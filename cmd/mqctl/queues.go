@@ -28,8 +28,10 @@ var queueVerbs = []verb{
 			&cli.BoolFlag{Name: "if-unused", Aliases: []string{"u"}, Usage: "only if it has no consumer"},
 		},
 		run: deleteQueue},
-	{name: "peek", tools: queues, group: "Queues", args: "<queue> <position>", about: "Shows a message in a queue without removing it",
-		more: `Position 1 is the next message to be delivered. This works for all types of queues; RabbitMQ supports only quorum
+	{name: "peek", tools: queues, group: "Queues", args: "<queue> <position>",
+		about: "Shows a message in a queue without removing it",
+		more: `
+Position 1 is the next message to be delivered. This works for all types of queues; RabbitMQ supports only quorum
 queues.
 
     $ mqctl peek orders 1`,
@@ -127,21 +129,25 @@ func deleteQueue(c *call) error {
 }
 
 var connectionVerbs = []verb{
-	{name: "close_connection", tools: ctl, group: "Connections", args: "<pid> <explanation>", about: "Closes one connection",
-		more: `The client receives the explanation with reply code 320. Use the pid shown by list_connections, or the connection's
+	{name: "close_connection", tools: ctl, group: "Connections", args: "<pid> <explanation>",
+		about: "Closes one connection",
+		more: `
+The client receives the explanation with reply code 320. Use the pid shown by list_connections, or the connection's
 name.
 
     $ mqctl list_connections pid user peer_host
     $ mqctl close_connection '<warren@host.123.456.0>' 'going to bed'`,
 		run: closeConnection},
-	{name: "close_all_connections", tools: ctl, group: "Connections", args: "<explanation>", about: "Closes all connections of one virtual host, or of all",
+	{name: "close_all_connections", tools: ctl, group: "Connections", args: "<explanation>",
+		about: "Closes all connections of one virtual host, or of all",
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "global", Usage: "of all virtual hosts"},
 			&cli.IntFlag{Name: "limit", Usage: "maximum `NUMBER` of connections"},
 			&cli.IntFlag{Name: "per-connection-delay", Usage: "pause after each connection, in `MILLISECONDS`"},
 		},
 		run: closeAllConnections},
-	{name: "close_all_user_connections", tools: ctl, group: "Connections", args: "<username> <explanation>", about: "Closes all connections of a user",
+	{name: "close_all_user_connections", tools: ctl, group: "Connections", args: "<username> <explanation>",
+		about: "Closes all connections of a user",
 		flags: []cli.Flag{
 			&cli.IntFlag{Name: "limit", Usage: "maximum `NUMBER` of connections"},
 			&cli.IntFlag{Name: "per-connection-delay", Usage: "pause after each connection, in `MILLISECONDS`"},
@@ -197,7 +203,11 @@ func (c *call) closeThose(why string, which func(object) bool) (closed int, err 
 		if !which(o) || limit > 0 && closed == limit {
 			continue
 		}
-		err := c.api.Do(c, client.Request{Method: http.MethodDelete, Path: path("connections", text(o, "name")), Header: http.Header{"X-Reason": {why}}})
+		err := c.api.Do(c, client.Request{
+			Method: http.MethodDelete,
+			Path:   path("connections", text(o, "name")),
+			Header: http.Header{"X-Reason": {why}},
+		})
 		if client.Refused(err) == http.StatusNotFound {
 			continue // already closed
 		}

@@ -49,7 +49,8 @@ func recoverCluster(c *call) error {
 	}
 	if !c.flags.Bool("yes") {
 		if !isTerminal(c.in) {
-			return failed(exitUsage, "Nothing was changed: there is no terminal to ask at. With --yes the cluster is recovered without a question.")
+			return failed(exitUsage, "Nothing was changed: there is no terminal to ask at. "+
+				"With --yes the cluster is recovered without a question.")
 		}
 		fmt.Fprint(c.out, "\nAre the other nodes gone for good, and is this one to go on alone? (yes/no) ")
 		typed := make(chan string, 1)
@@ -81,7 +82,8 @@ func (c *call) lose(name string) error {
 		return onlyHere(err)
 	}
 	if len(done.Needed) > 0 {
-		c.say("That is done when %s is back in its cluster. If these nodes are gone for good too, say so of each: %s", done.Left.Node, strings.Join(done.Needed, ", "))
+		c.say("That is done when %s is back in its cluster. If these nodes are gone for good too, say so of each: %s",
+			done.Left.Node, strings.Join(done.Needed, ", "))
 		return nil
 	}
 	done.Left.print(c.out)
@@ -98,7 +100,8 @@ type recovery struct {
 // recovered waits until the node serves clients, unless it is stopped.
 func (c *call) recovered(done *recovery) error {
 	if !done.Starts {
-		c.say("Node %s is a cluster of its own now. Once started it serves all that it has, and new nodes can join.", done.Left.Node)
+		c.say("Node %s is a cluster of its own now. Once started it serves all that it has, and new nodes can join.",
+			done.Left.Node)
 		return nil
 	}
 	err := c.await(5*time.Minute, c.ready)
@@ -233,7 +236,8 @@ func findWarren() (string, error) {
 	}
 	found, err := exec.LookPath("warren")
 	if err != nil {
-		return "", failed(exitUnavailable, "no node runs there, and the program 'warren', which could read its data, is neither beside this one nor in the PATH")
+		return "", failed(exitUnavailable, "no node runs there, and the program 'warren', which could read its data, "+
+			"is neither beside this one nor in the PATH")
 	}
 	return found, nil
 }

@@ -11,12 +11,14 @@ import (
 )
 
 var routeVerbs = []verb{
-	{name: "route explain", group: "Monitoring", args: "<exchange> <routing_key>", about: "Shows to which queues a message would be routed, and by which bindings, without publishing it",
+	{name: "route explain", group: "Monitoring", args: "<exchange> <routing_key>",
+		about: "Shows to which queues a message would be routed, and by which bindings, without publishing it",
 		flags: []cli.Flag{
 			&cli.StringFlag{Name: "headers", Usage: "the message's `HEADERS`, a JSON object"},
 			&cli.StringFlag{Name: "properties", Usage: "its other `PROPERTIES`, a JSON object"},
 		},
-		more: `The default exchange is amq.default. The headers CC and BCC are evaluated, and x-delay for exchanges of type
+		more: `
+The default exchange is amq.default. The headers CC and BCC are evaluated, and x-delay for exchanges of type
 x-delayed-message.
 
     $ mqctl route explain shop order.new --headers '{"region": "eu"}'`,
@@ -50,7 +52,8 @@ func explainRoute(c *call) error {
 		x = "amq.default"
 	}
 	var w object
-	err := c.api.Post(c, path("exchanges", c.vhost, x, "route"), object{"routing_key": c.args[1], "properties": properties}, &w)
+	message := object{"routing_key": c.args[1], "properties": properties}
+	err := c.api.Post(c, path("exchanges", c.vhost, x, "route"), message, &w)
 	if client.Refused(err) == http.StatusNotFound {
 		if missing := c.needVHost(c.vhost); missing != nil {
 			return missing

@@ -13,7 +13,10 @@ func maybeStuck(c *call) error {
 	}
 	stuck := list(o["stuck"])
 	// RabbitMQ's text.
-	lines := []string{"There are " + text(o, "goroutines") + " processes.", "Found " + strconv.Itoa(len(stuck)) + " suspicious processes."}
+	lines := []string{
+		"There are " + text(o, "goroutines") + " processes.",
+		"Found " + strconv.Itoa(len(stuck)) + " suspicious processes.",
+	}
 	return c.answer(strings.Join(append(lines, stuck...), "\n"), o)
 }
 

@@ -38,8 +38,10 @@ var settingVerbs = []verb{
 			}
 			return c.list(members("key value where"), all)
 		}},
-	{name: "set_log_level", tools: ctl, group: "Logs", args: "<level>", about: "Sets the log level: debug, info, warning, error, critical or none",
-		more: `This lasts until the next start. For a permanent change use the setting log.default.level. To change a single category:
+	{name: "set_log_level", tools: ctl, group: "Logs", args: "<level>",
+		about: "Sets the log level: debug, info, warning, error, critical or none",
+		more: `
+This lasts until the next start. For a permanent change use the setting log.default.level. To change a single category:
 
     $ mqctl set_log_level connection=debug`,
 		run: func(c *call) error {
@@ -56,7 +58,9 @@ var settingVerbs = []verb{
 			return c.api.Put(c, "/warren/log-level", object{"level": level, "category": category})
 		}},
 	{name: "log_location", tools: diagnostics, group: "Logs", about: "Shows the log's destination",
-		flags: []cli.Flag{&cli.BoolFlag{Name: "all", Aliases: []string{"a"}, Usage: "all destinations, not just the first"}},
+		flags: []cli.Flag{
+			&cli.BoolFlag{Name: "all", Aliases: []string{"a"}, Usage: "all destinations, not just the first"},
+		},
 		run: func(c *call) error {
 			f, err := c.facts()
 			if err != nil {
@@ -77,7 +81,10 @@ var settingVerbs = []verb{
 			return c.api.Get(c, "/warren/log?lines="+strconv.Itoa(n), c.out)
 		}},
 	{name: "log_tail_stream", tools: diagnostics, group: "Logs", about: "Shows new log entries as they are written",
-		flags: []cli.Flag{&cli.IntFlag{Name: "duration", Aliases: []string{"d"}, Usage: "duration in `SECONDS`", DefaultText: "until Ctrl-C"}},
+		flags: []cli.Flag{
+			&cli.IntFlag{Name: "duration", Aliases: []string{"d"}, Usage: "duration in `SECONDS`",
+				DefaultText: "until Ctrl-C"},
+		},
 		run: func(c *call) error {
 			if s := c.flags.Int("duration"); s > 0 {
 				c.say("Streaming logs from node %s for %d seconds ...", c.asked(), s)
@@ -86,14 +93,17 @@ var settingVerbs = []verb{
 			}
 			return c.stream("/warren/log?lines=0&follow=true")
 		}},
-	{name: "rotate_logs", tools: ctl, group: "Logs", about: "Reopens the log files after another program has moved them",
-		run: func(c *call) error { return c.api.Post(c, "/warren/reopen-logs", nil, nil) }},
+	{name: "rotate_logs", tools: ctl, group: "Logs",
+		about: "Reopens the log files after another program has moved them",
+		run:   func(c *call) error { return c.api.Post(c, "/warren/reopen-logs", nil, nil) }},
 	{name: "reload", group: "Settings", about: "Reloads the settings, like SIGHUP",
-		more: "Certificates, users, limits and log levels change immediately. The log lists settings that need a restart.",
-		run:  func(c *call) error { return c.api.Post(c, "/warren/reload", nil, nil) }},
-	{name: "eval", tools: ctl, group: "Settings", args: "<expression>", about: "Evaluates a few Erlang expressions that scripts and tests use",
-		more: evalHelp,
-		run:  eval},
+		more: "Certificates, users, limits and log levels change immediately. " +
+			"The log lists settings that need a restart.",
+		run: func(c *call) error { return c.api.Post(c, "/warren/reload", nil, nil) }},
+	{name: "eval", tools: ctl, group: "Settings", args: "<expression>",
+		about: "Evaluates a few Erlang expressions that scripts and tests use",
+		more:  evalHelp,
+		run:   eval},
 }
 
 // stream prints a response as it arrives, until it ends, the call is cancelled, or --duration has elapsed.
@@ -163,7 +173,8 @@ var amount = regexp.MustCompile(`^[0-9]+ *([kKMGTP]i?[bB]?)?$`)
 // isBytes reports whether s is a number of bytes such as 2GB.
 func isBytes(s string) bool { return amount.MatchString(s) }
 
-const evalHelp = `Warren has no Erlang runtime. It supports the expressions that set-up scripts and tests of client libraries use:
+const evalHelp = `
+Warren has no Erlang runtime. It supports the expressions that set-up scripts and tests of client libraries use:
 
     rabbit_alarm:set_alarm({{resource_limit, memory, node()}, []}).     also disk
     rabbit_alarm:clear_alarm({resource_limit, memory, node()}).
@@ -174,7 +185,8 @@ const evalHelp = `Warren has no Erlang runtime. It supports the expressions that
 Expressions that restart RabbitMQ's management plugin succeed without any effect.`
 
 var (
-	alarmCall  = regexp.MustCompile(`^rabbit_alarm:(set|clear)_alarm\(\{+resource_limit,(memory|disk),node\(\)\}(?:,\[\]\})?\)\.?$`)
+	alarmCall = regexp.MustCompile(
+		`^rabbit_alarm:(set|clear)_alarm\(\{+resource_limit,(memory|disk),node\(\)\}(?:,\[\]\})?\)\.?$`)
 	setEnv     = regexp.MustCompile(`^application:set_env\(rabbit,(channel_max|loopback_users),(.*?)\)\.?$`)
 	getEnv     = regexp.MustCompile(`application:get_env\(rabbit,(channel_max|loopback_users)\)`)
 	binaryName = regexp.MustCompile(`<<"((?:[^"\\]|\\.)*)">>`)
@@ -223,7 +235,8 @@ func eval(c *call) error {
 		}
 		return err
 	}
-	return failed(exitUsage, "Warren does not run Erlang. '%s help eval' lists the expressions that it understands", c.program)
+	return failed(exitUsage, "Warren does not run Erlang. '%s help eval' lists the expressions that it understands",
+		c.program)
 }
 
 // squeeze removes white space outside quotes.

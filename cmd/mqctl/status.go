@@ -151,15 +151,40 @@ func status(c *call) error {
 func (f facts) statusJSON(vhosts int) object {
 	o, n := f.overview, f.node
 	return object{
-		"active_plugins": n["enabled_plugins"], "alarms": nonNil(alarmsOf(n)), "config_files": n["config_files"], "data_directory": n["db_dir"],
-		"disk_free": n["disk_free"], "disk_free_limit": n["disk_free_limit"], "erlang_version": o["erlang_full_version"],
-		"file_descriptors":     object{"sockets_limit": n["sockets_total"], "sockets_used": n["sockets_used"], "total_limit": n["fd_total"], "total_used": n["fd_used"]},
-		"is_under_maintenance": n["being_drained"], "listeners": listeners(o), "log_files": n["log_files"], "memory": n["memory"],
-		"net_ticktime": n["net_ticktime"], "os": runtime.GOOS, "pid": number(n["os_pid"]), "processes": object{"limit": n["proc_total"], "used": n["proc_used"]},
-		"product_name": o["product_name"], "product_version": o["product_version"], "rabbitmq_version": o["rabbitmq_version"],
-		"release_series_support_status": o["release_series_support_status"], "run_queue": n["run_queue"],
-		"totals": object{"virtual_host_count": vhosts, "connection_count": member(o, "object_totals.connections"), "queue_count": member(o, "object_totals.queues")},
-		"uptime": number(n["uptime"]) / 1000, "vm_memory_calculation_strategy": n["mem_calculation_strategy"], "vm_memory_high_watermark_limit": n["mem_limit"],
+		"active_plugins":  n["enabled_plugins"],
+		"alarms":          nonNil(alarmsOf(n)),
+		"config_files":    n["config_files"],
+		"data_directory":  n["db_dir"],
+		"disk_free":       n["disk_free"],
+		"disk_free_limit": n["disk_free_limit"],
+		"erlang_version":  o["erlang_full_version"],
+		"file_descriptors": object{
+			"sockets_limit": n["sockets_total"],
+			"sockets_used":  n["sockets_used"],
+			"total_limit":   n["fd_total"],
+			"total_used":    n["fd_used"],
+		},
+		"is_under_maintenance":          n["being_drained"],
+		"listeners":                     listeners(o),
+		"log_files":                     n["log_files"],
+		"memory":                        n["memory"],
+		"net_ticktime":                  n["net_ticktime"],
+		"os":                            runtime.GOOS,
+		"pid":                           number(n["os_pid"]),
+		"processes":                     object{"limit": n["proc_total"], "used": n["proc_used"]},
+		"product_name":                  o["product_name"],
+		"product_version":               o["product_version"],
+		"rabbitmq_version":              o["rabbitmq_version"],
+		"release_series_support_status": o["release_series_support_status"],
+		"run_queue":                     n["run_queue"],
+		"totals": object{
+			"virtual_host_count": vhosts,
+			"connection_count":   member(o, "object_totals.connections"),
+			"queue_count":        member(o, "object_totals.queues"),
+		},
+		"uptime":                         number(n["uptime"]) / 1000,
+		"vm_memory_calculation_strategy": n["mem_calculation_strategy"],
+		"vm_memory_high_watermark_limit": n["mem_limit"],
 	}
 }
 
@@ -179,8 +204,9 @@ func number(v any) int64 {
 // purposes describes listeners by their protocol.
 var purposes = map[string]string{
 	"amqp": "AMQP 0-9-1", "amqp/ssl": "AMQP 0-9-1 over TLS", "http": "HTTP API", "https": "HTTP API over TLS (HTTPS)",
-	"http/prometheus": "Prometheus exporter API over HTTP", "https/prometheus": "Prometheus exporter API over TLS (HTTPS)",
-	"clustering": "inter-node and CLI tool communication",
+	"http/prometheus":  "Prometheus exporter API over HTTP",
+	"https/prometheus": "Prometheus exporter API over TLS (HTTPS)",
+	"clustering":       "inter-node and CLI tool communication",
 }
 
 // listeners returns the listeners in an overview, in the form of the tools' JSON output.
@@ -198,14 +224,18 @@ func listenersOf(overview object, node string) []object {
 		if strings.Contains(host, ":") {
 			host = "[" + host + "]"
 		}
-		out = append(out, object{"interface": host, "node": l["node"], "port": l["port"], "protocol": l["protocol"], "purpose": purposes[text(l, "protocol")]})
+		out = append(out, object{
+			"interface": host, "node": l["node"], "port": l["port"], "protocol": l["protocol"],
+			"purpose": purposes[text(l, "protocol")],
+		})
 	}
 	return out
 }
 
 func listenerLines(list []object, withNode bool) (out []string) {
 	for _, l := range list {
-		s := fmt.Sprintf("Interface: %v, port: %v, protocol: %v, purpose: %v", l["interface"], l["port"], l["protocol"], l["purpose"])
+		s := fmt.Sprintf("Interface: %v, port: %v, protocol: %v, purpose: %v",
+			l["interface"], l["port"], l["protocol"], l["purpose"])
 		if withNode {
 			s = fmt.Sprintf("Node: %v, i", l["node"]) + s[1:]
 		}
@@ -274,7 +304,10 @@ func report(c *call) error {
 	}
 	for _, h := range hosts {
 		c.vhost = text(h, "name")
-		for _, name := range []string{"list_queues", "list_exchanges", "list_bindings", "list_consumers", "list_permissions", "list_policies", "list_parameters"} {
+		for _, name := range []string{
+			"list_queues", "list_exchanges", "list_bindings", "list_consumers",
+			"list_permissions", "list_policies", "list_parameters",
+		} {
 			if err := c.also(name); err != nil {
 				return err
 			}

@@ -14,13 +14,19 @@ import (
 )
 
 var traceVerbs = []verb{
-	{name: "trace start", group: "Monitoring", args: "<name>", about: "Starts or changes a trace, which follows messages of a virtual host",
+	{name: "trace start", group: "Monitoring", args: "<name>",
+		about: "Starts or changes a trace, which follows messages of a virtual host",
 		flags: []cli.Flag{
-			&cli.StringFlag{Name: "exchanges", Usage: "only messages published to exchanges whose names match the `PATTERN`"},
+			&cli.StringFlag{Name: "exchanges",
+				Usage: "only messages published to exchanges whose names match the `PATTERN`"},
 			&cli.StringFlag{Name: "queues", Usage: "only messages that reach a queue whose name matches the `PATTERN`"},
-			&cli.Float64Flag{Name: "rate", Usage: "`FRACTION` of these messages to follow, selected at random: 0.01 is one in a hundred", Value: 1},
-			&cli.Int64Flag{Name: "max-messages", Usage: "maximum `NUMBER` of messages kept on each node; the oldest are dropped first", Value: 1000},
-			&cli.Int64Flag{Name: "max-payload-bytes", Usage: "number of `BYTES` kept of each body", DefaultText: "none"},
+			&cli.Float64Flag{Name: "rate",
+				Usage: "`FRACTION` of these messages to follow, selected at random: 0.01 is one in a hundred",
+				Value: 1},
+			&cli.Int64Flag{Name: "max-messages",
+				Usage: "maximum `NUMBER` of messages kept on each node; the oldest are dropped first", Value: 1000},
+			&cli.Int64Flag{Name: "max-payload-bytes",
+				Usage: "number of `BYTES` kept of each body", DefaultText: "none"},
 		},
 		more: `The trace is active on all nodes of a cluster until 'trace stop'.
 
@@ -28,7 +34,8 @@ var traceVerbs = []verb{
 		run: func(c *call) error {
 			c.say(`Following messages for trace "%s" in vhost "%s" ...`, c.args[0], c.vhost)
 			return c.inVHost(c.api.Put(c, path("traces", c.vhost, c.args[0]), object{
-				"exchanges": c.flags.String("exchanges"), "queues": c.flags.String("queues"), "rate": c.flags.Float64("rate"),
+				"exchanges": c.flags.String("exchanges"), "queues": c.flags.String("queues"),
+				"rate":         c.flags.Float64("rate"),
 				"max_messages": c.flags.Int64("max-messages"), "max_payload_bytes": c.flags.Int64("max-payload-bytes"),
 			}))
 		}},
@@ -42,27 +49,33 @@ var traceVerbs = []verb{
 			return err
 		}},
 	{name: "trace list", group: "Monitoring", args: "[<column>] ...", about: "Lists the traces of a virtual host",
-		columns: members("name exchanges queues rate max_messages max_bytes max_payload_bytes messages bytes"), usual: "name exchanges queues rate messages",
+		columns: members("name exchanges queues rate max_messages max_bytes max_payload_bytes messages bytes"),
+		usual:   "name exchanges queues rate messages",
 		run: func(c *call) error {
 			return c.listOf(fmt.Sprintf(`Listing traces of vhost "%s" ...`, c.vhost), path("traces", c.vhost))
 		}},
 	{name: "trace find", group: "Monitoring", args: "[<value>]", about: "Lists traced messages, latest first",
 		flags: traceFlags,
-		more: `The value is a message ID, a correlation ID or the value of a header. Without it, all traced messages are listed.
+		more: `
+The value is a message ID, a correlation ID or the value of a header. Without it, all traced messages are listed.
 
     $ mqctl trace find 4711
     $ mqctl trace find acme --header tenant`,
 		run: findTraced},
-	{name: "trace show", group: "Monitoring", args: "<value>", about: "Shows the history of a traced message: origin, queues, consumers and outcome",
+	{name: "trace show", group: "Monitoring", args: "<value>",
+		about: "Shows the history of a traced message: origin, queues, consumers and outcome",
 		flags: traceFlags,
-		more: `The value is the ID shown by 'trace find', or any value that 'trace find' accepts; then the latest matching message is
+		more: `
+The value is the ID shown by 'trace find', or any value that 'trace find' accepts; then the latest matching message is
 shown.
 
     $ mqctl trace show 4711`,
 		run: showTraced},
 }
 
-var traceFlags = []cli.Flag{&cli.StringFlag{Name: "header", Usage: "search for the value in the header with this `NAME`"}}
+var traceFlags = []cli.Flag{
+	&cli.StringFlag{Name: "header", Usage: "search for the value in the header with this `NAME`"},
+}
 
 // traced requests traced messages.
 func (c *call) traced(count string) (found []object, err error) {
@@ -92,7 +105,8 @@ func findTraced(c *call) error {
 		return err
 	}
 	return c.list([]column{
-		{"id", nil}, {"published", func(o object) any { return moment(o["at_us"]) }}, {"exchange", nil}, {"routing_key", nil}, {"message_id", nil}, {"correlation_id", nil},
+		{"id", nil}, {"published", func(o object) any { return moment(o["at_us"]) }},
+		{"exchange", nil}, {"routing_key", nil}, {"message_id", nil}, {"correlation_id", nil},
 		{"queues", func(o object) any { return strings.Join(places(o), ", ") }},
 	}, found)
 }
@@ -131,7 +145,12 @@ func showTraced(c *call) error {
 	c.warnSilent(m)
 	p := c.page()
 	p.heading("Message")
-	for _, f := range []struct{ title, member string }{{"Message id", "message_id"}, {"Correlation id", "correlation_id"}, {"Id in the trace", "id"}, {"Bytes", "payload_bytes"}} {
+	for _, f := range []struct{ title, member string }{
+		{"Message id", "message_id"},
+		{"Correlation id", "correlation_id"},
+		{"Id in the trace", "id"},
+		{"Bytes", "payload_bytes"},
+	} {
 		if s := text(m, f.member); s != "" {
 			p.line("%s: %s", f.title, s)
 		}

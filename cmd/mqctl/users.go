@@ -47,7 +47,8 @@ New users need permissions:
 		run:   authenticateUser},
 	{name: "set_user_tags", tools: ctl, group: "Users", args: "<username> [<tag>] ...",
 		about: "Replaces a user's tags",
-		more: `The tags management, policymaker, monitoring and administrator grant access to the management API. The tag impersonator
+		more: `
+The tags management, policymaker, monitoring and administrator grant access to the management API. The tag impersonator
 allows publishing with other users' names. Without tags in the command, all are removed.`,
 		run: func(c *call) error {
 			tags := c.args[1:]
@@ -61,7 +62,8 @@ allows publishing with other users' names. Without tags in the command, all are 
 			if err != nil {
 				return err
 			}
-			return c.list([]column{{"user", from("name")}, {"tags", func(o object) any { return tagsOf(o["tags"]) }}}, users)
+			tags := func(o object) any { return tagsOf(o["tags"]) }
+			return c.list([]column{{"user", from("name")}, {"tags", tags}}, users)
 		}},
 	{name: "hash_password", tools: ctl, group: "Users", args: "<password>",
 		about: "Prints a password hash for definitions files",
@@ -117,7 +119,8 @@ func addUser(c *call) error {
 	if err := c.api.Put(c, path("users", name), u); err != nil {
 		return err
 	}
-	c.say("Done. Don't forget to grant the user permissions to some virtual hosts! See '%s help set_permissions' to learn more.", c.program)
+	c.say("Done. Don't forget to grant the user permissions to some virtual hosts! "+
+		"See '%s help set_permissions' to learn more.", c.program)
 	return nil
 }
 
@@ -127,7 +130,11 @@ func (c *call) changeUser(change func(object) error) error {
 	if err != nil {
 		return c.user(err)
 	}
-	put := object{"password_hash": u["password_hash"], "hashing_algorithm": u["hashing_algorithm"], "tags": strings.Join(tagsOf(u["tags"]), ",")}
+	put := object{
+		"password_hash":     u["password_hash"],
+		"hashing_algorithm": u["hashing_algorithm"],
+		"tags":              strings.Join(tagsOf(u["tags"]), ","),
+	}
 	if err := change(put); err != nil {
 		return err
 	}

@@ -27,6 +27,9 @@ type verb struct {
 	usual   string   // default columns
 }
 
+// details returns more without its first line break, which lets a long text begin at the left margin of the source.
+func (v *verb) details() string { return strings.TrimPrefix(v.more, "\n") }
+
 // A tool is a set of RabbitMQ's programs.
 type tool uint8
 
@@ -52,7 +55,9 @@ var tools = map[string]tool{
 // verbs returns the verbs available under the given program name: all of them for mqctl.
 func verbs(program string) []verb {
 	all := slices.Concat(nodeVerbs, userVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs, linkVerbs,
-		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs, seeingVerbs, traceVerbs, objectVerbs)
+		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs,
+		healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
+		seeingVerbs, traceVerbs, objectVerbs)
 	as, ok := tools[program]
 	if !ok {
 		return all
@@ -113,19 +118,24 @@ func options(program string) []cli.Flag {
 // common are the options that every verb accepts, before or after its name.
 var common = []cli.Flag{
 	&cli.StringFlag{Name: "node", Aliases: []string{"n"}, Usage: "node to operate, by `NAME`"},
-	&cli.StringFlag{Name: "vhost", Aliases: []string{"p"}, Usage: "virtual `HOST`, for commands that need one", Value: "/"},
+	&cli.StringFlag{Name: "vhost", Aliases: []string{"p"},
+		Usage: "virtual `HOST`, for commands that need one", Value: "/"},
 	&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print only results"},
 	&cli.BoolFlag{Name: "silent", Aliases: []string{"s"}, Usage: "print only results, and lists without a header"},
-	&cli.StringFlag{Name: "formatter", Usage: "output format: table, pretty_table, csv, json or erlang", DefaultText: "tab-separated"},
+	&cli.StringFlag{Name: "formatter",
+		Usage: "output format: table, pretty_table, csv, json or erlang", DefaultText: "tab-separated"},
 	&cli.BoolFlag{Name: "no-table-headers", Usage: "print lists without a header"},
 	&cli.Float64Flag{Name: "timeout", Aliases: []string{"t"}, Usage: "timeout in `SECONDS`"},
 	&cli.BoolFlag{Name: "longnames", Aliases: []string{"l"}, Usage: "accepted, no effect", Hidden: true},
 	&cli.StringFlag{Name: "erlang-cookie", Usage: "accepted, not needed", Hidden: true},
 
 	&cli.StringFlag{Name: "data", Usage: "data `DIRECTORY` of a node on this machine; needs no password"},
-	&cli.StringFlag{Name: "url", Usage: "`ADDRESS` of a node's management API, such as http://host:15672", EnvVars: []string{"MQCTL_URL"}},
+	&cli.StringFlag{Name: "url",
+		Usage: "`ADDRESS` of a node's management API, such as http://host:15672", EnvVars: []string{"MQCTL_URL"}},
 	&cli.StringFlag{Name: "username", Usage: "login for --url", EnvVars: []string{"MQCTL_USERNAME"}},
-	&cli.StringFlag{Name: "password", Usage: "password for --url; safer in the environment, because other users can see arguments", EnvVars: []string{"MQCTL_PASSWORD"}},
+	&cli.StringFlag{Name: "password",
+		Usage:   "password for --url; safer in the environment, because other users can see arguments",
+		EnvVars: []string{"MQCTL_PASSWORD"}},
 	&cli.StringFlag{Name: "cacert", Usage: "`FILE` with CA certificates for verifying the node's certificate"},
 	&cli.BoolFlag{Name: "insecure", Usage: "do not verify the node's certificate"},
 }

@@ -28,7 +28,8 @@ var vhostVerbs = []verb{
 			case http.StatusNotFound:
 				return noVHost(c.args[0])
 			case http.StatusPreconditionFailed:
-				return failed(exitUnavailable, "Cannot delete this virtual host: it is protected from deletion. To lift the protection, inspect and update its metadata")
+				return failed(exitUnavailable, "Cannot delete this virtual host: it is protected from deletion. "+
+					"To lift the protection, inspect and update its metadata")
 			}
 			return err
 		}},
@@ -38,16 +39,22 @@ var vhostVerbs = []verb{
 			c.say(`Protecting virtual host "%s" from removal by updating its metadata...`, c.args[0])
 			return c.changeVHost(c.args[0], object{"protected_from_deletion": true})
 		}},
-	{name: "disable_vhost_deletion_protection", tools: ctl, group: "Virtual hosts", args: "<vhost>", about: "Allows the deletion of a virtual host again",
+	{name: "disable_vhost_deletion_protection", tools: ctl, group: "Virtual hosts", args: "<vhost>",
+		about: "Allows the deletion of a virtual host again",
 		run: func(c *call) error {
 			c.say(`Removing deletion protection from virtual host "%s" by updating its metadata...`, c.args[0])
 			return c.changeVHost(c.args[0], object{"protected_from_deletion": false})
 		}},
-	{name: "update_vhost_metadata", tools: ctl, group: "Virtual hosts", args: "<vhost>", about: "Changes the metadata of a virtual host",
-		flags: append(vhostFlags(), &cli.BoolFlag{Name: "protected-from-deletion", Usage: "protect it from deletion; =false ends the protection"}),
-		more:  "    $ mqctl update_vhost_metadata shop --description 'orders, stock, bills' --default-queue-type quorum",
-		run:   updateVHost},
-	{name: "list_vhosts", tools: ctl | diagnostics, group: "Virtual hosts", args: "[<column>] ...", about: "Lists virtual hosts",
+	{name: "update_vhost_metadata", tools: ctl, group: "Virtual hosts", args: "<vhost>",
+		about: "Changes the metadata of a virtual host",
+		flags: append(vhostFlags(),
+			&cli.BoolFlag{Name: "protected-from-deletion",
+				Usage: "protect it from deletion; =false ends the protection"}),
+		more: "    $ mqctl update_vhost_metadata shop --description 'orders, stock, bills' " +
+			"--default-queue-type quorum",
+		run: updateVHost},
+	{name: "list_vhosts", tools: ctl | diagnostics, group: "Virtual hosts", args: "[<column>] ...",
+		about:   "Lists virtual hosts",
 		columns: vhostColumns, usual: "name",
 		run: func(c *call) error {
 			columns, err := c.choose()
@@ -61,14 +68,16 @@ var vhostVerbs = []verb{
 			}
 			return c.list(columns, hosts)
 		}},
-	{name: "set_vhost_tags", tools: ctl, group: "Virtual hosts", args: "<vhost> [<tag>] ...", about: "Replaces the tags of a virtual host",
+	{name: "set_vhost_tags", tools: ctl, group: "Virtual hosts", args: "<vhost> [<tag>] ...",
+		about: "Replaces the tags of a virtual host",
 		run: func(c *call) error {
 			tags := c.args[1:]
 			c.say(`Setting tags for virtual host "%s" to [%s] ...`, c.args[0], strings.Join(tags, ", "))
 			return c.changeVHost(c.args[0], object{"tags": strings.Join(tags, ",")})
 		}},
 	{name: "restart_vhost", tools: ctl, group: "Virtual hosts", about: "Starts a virtual host that has failed",
-		more: "Virtual hosts run as long as their node does, so this does nothing; it exists for compatibility with scripts.",
+		more: "Virtual hosts run as long as their node does, so this does nothing; " +
+			"it exists for compatibility with scripts.",
 		run: func(c *call) error {
 			node, err := c.node()
 			if err != nil {
@@ -78,18 +87,23 @@ var vhostVerbs = []verb{
 			if ok, err := c.there(path("vhosts", c.vhost)); err != nil {
 				return err
 			} else if !ok {
-				return failed(exitSoftware, "Failed to start vhost '%s' on node '%s'\nReason: there is no such virtual host", c.vhost, node)
+				return failed(exitSoftware,
+					"Failed to start vhost '%s' on node '%s'\nReason: there is no such virtual host", c.vhost, node)
 			}
 			c.print("Vhost '%s' is already running on node '%s'", c.vhost, node)
 			return nil
 		}},
-	{name: "trace_on", tools: ctl, group: "Virtual hosts", about: "Copies every message of a virtual host to the exchange amq.rabbitmq.trace",
-		more: "Copies of published messages have the routing key publish.EXCHANGE, copies of deliveries deliver.QUEUE. This affects performance: switch it off again with trace_off.",
-		run:  func(c *call) error { return c.trace(true) }},
+	{name: "trace_on", tools: ctl, group: "Virtual hosts",
+		about: "Copies every message of a virtual host to the exchange amq.rabbitmq.trace",
+		more: "Copies of published messages have the routing key publish.EXCHANGE, " +
+			"copies of deliveries deliver.QUEUE. This affects performance: " +
+			"switch it off again with trace_off.",
+		run: func(c *call) error { return c.trace(true) }},
 	{name: "trace_off", tools: ctl, group: "Virtual hosts", about: "Stops the copies that trace_on started",
 		run: func(c *call) error { return c.trace(false) }},
 
-	{name: "set_vhost_limits", tools: ctl, group: "Virtual hosts", args: "<definition>", about: "Limits connections and queues of a virtual host",
+	{name: "set_vhost_limits", tools: ctl, group: "Virtual hosts", args: "<definition>",
+		about: "Limits connections and queues of a virtual host",
 		more: `The limits are a JSON object; negative numbers mean no limit:
 
     $ mqctl set_vhost_limits --vhost shop '{"max-connections": 100, "max-queues": 500}'`,
@@ -106,7 +120,8 @@ var vhostVerbs = []verb{
 			}
 			return err
 		}},
-	{name: "list_vhost_limits", tools: ctl | diagnostics, group: "Virtual hosts", about: "Shows the limits of a virtual host, or of all",
+	{name: "list_vhost_limits", tools: ctl | diagnostics, group: "Virtual hosts",
+		about: "Shows the limits of a virtual host, or of all",
 		flags: []cli.Flag{&cli.BoolFlag{Name: "global", Usage: "of all virtual hosts"}},
 		run: func(c *call) error {
 			if c.flags.Bool("global") {
@@ -119,8 +134,9 @@ var vhostVerbs = []verb{
 			}
 			return c.showLimits("vhost-limits", c.vhost, "")
 		}},
-	{name: "set_user_limits", tools: ctl, group: "Users", args: "<username> <definition>", about: "Limits connections and channels of a user",
-		more: `    $ mqctl set_user_limits ann '{"max-connections": 10, "max-channels": 100}'`,
+	{name: "set_user_limits", tools: ctl, group: "Users", args: "<username> <definition>",
+		about: "Limits connections and channels of a user",
+		more:  `    $ mqctl set_user_limits ann '{"max-connections": 10, "max-channels": 100}'`,
 		run: func(c *call) error {
 			c.say(`Setting user limits to "%s" for user "%s" ...`, c.args[1], c.args[0])
 			if err := c.needUser(); err != nil {
@@ -128,7 +144,8 @@ var vhostVerbs = []verb{
 			}
 			return c.setLimits("user-limits", c.args[0], c.args[1])
 		}},
-	{name: "clear_user_limits", tools: ctl, group: "Users", args: "<username> <limit>", about: "Removes one limit of a user, or all",
+	{name: "clear_user_limits", tools: ctl, group: "Users", args: "<username> <limit>",
+		about: "Removes one limit of a user, or all",
 		run: func(c *call) error {
 			if c.args[1] == "all" {
 				c.say(`Clearing all limits for user "%s" ...`, c.args[0])
@@ -142,7 +159,10 @@ var vhostVerbs = []verb{
 			return err
 		}},
 	{name: "list_user_limits", tools: ctl | diagnostics, group: "Users", about: "Shows the limits of a user, or of all",
-		flags: []cli.Flag{&cli.BoolFlag{Name: "global", Usage: "of all users"}, &cli.StringFlag{Name: "user", Usage: "limits of the user with this `NAME`", Value: "guest"}},
+		flags: []cli.Flag{
+			&cli.BoolFlag{Name: "global", Usage: "of all users"},
+			&cli.StringFlag{Name: "user", Usage: "limits of the user with this `NAME`", Value: "guest"},
+		},
 		run: func(c *call) error {
 			if c.flags.Bool("global") {
 				c.say("Listing limits for all users ...")

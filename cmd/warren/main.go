@@ -59,9 +59,13 @@ func app(name string) *cli.App {
 			&cli.StringSliceFlag{Name: "config", TakesFile: true,
 				Usage: "settings as in rabbitmq.conf, or advanced.config, or a directory of *.conf; may be repeated"},
 			&cli.StringFlag{Name: "data", Usage: "data directory"},
-			&cli.StringSliceFlag{Name: "join", Usage: "node of the cluster to join, host or host:port, unless the node is in one; may be repeated"},
-			&cli.BoolFlag{Name: "stopped", Usage: "start the process and not the broker in it: for 'mqctl join_cluster', 'reset' and others that need it stopped"},
-			&cli.StringSliceFlag{Name: "listen", Usage: "address to accept AMQP connections at, in place of those in the settings; may be repeated"},
+			&cli.StringSliceFlag{Name: "join",
+				Usage: "node of the cluster to join, host or host:port, unless the node is in one; may be repeated"},
+			&cli.BoolFlag{Name: "stopped",
+				Usage: "start the process and not the broker in it: " +
+					"for 'mqctl join_cluster', 'reset' and others that need it stopped"},
+			&cli.StringSliceFlag{Name: "listen",
+				Usage: "address to accept AMQP connections at, in place of those in the settings; may be repeated"},
 			&cli.BoolFlag{Name: "detached", Usage: "go on in the background", Hidden: name != rabbitmq.Server},
 		},
 		Action:         run,
@@ -74,7 +78,8 @@ func app(name string) *cli.App {
 			Name:  "version",
 			Usage: "print the version",
 			Action: func(c *cli.Context) error {
-				_, err := fmt.Fprintf(c.App.Writer, "warren %s (compatible with RabbitMQ %s)\n", version, node.CompatibleVersion)
+				_, err := fmt.Fprintf(c.App.Writer, "warren %s (compatible with RabbitMQ %s)\n",
+					version, node.CompatibleVersion)
 				return err
 			},
 		}},
@@ -228,13 +233,15 @@ func sources(c *cli.Context, env []string) config.Sources {
 		s.Flags = append(s.Flags, config.Assignment{Where: "--data", Key: "warren.data_dir", Value: c.String("data")})
 	}
 	for i, node := range c.StringSlice("join") {
-		s.Flags = append(s.Flags, config.Assignment{Where: "--join", Key: fmt.Sprint("cluster_formation.classic_config.nodes.join", i+1), Value: node})
+		key := fmt.Sprint("cluster_formation.classic_config.nodes.join", i+1)
+		s.Flags = append(s.Flags, config.Assignment{Where: "--join", Key: key, Value: node})
 	}
 	if c.IsSet("listen") {
 		s.Flags = append(s.Flags, config.Assignment{Where: "--listen", Key: "listeners.tcp", Value: "none"})
 	}
 	for i, addr := range c.StringSlice("listen") {
-		s.Flags = append(s.Flags, config.Assignment{Where: "--listen", Key: fmt.Sprint("listeners.tcp.", i+1), Value: addr})
+		key := fmt.Sprint("listeners.tcp.", i+1)
+		s.Flags = append(s.Flags, config.Assignment{Where: "--listen", Key: key, Value: addr})
 	}
 	return s
 }

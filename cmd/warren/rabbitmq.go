@@ -73,7 +73,8 @@ func loadAs(i *rabbitmq.Installation, s config.Sources) (*config.Config, []confi
 	if i.Peers != "" {
 		otherwise("warren.cluster_listen", ":"+i.Peers)
 	}
-	if i.Getenv(rabbitmq.SecretVariable) != "" || cfg.Cluster.Looks() || node.InCluster(cmp.Or(set["warren.data_dir"], i.Data)) {
+	data := cmp.Or(set["warren.data_dir"], i.Data)
+	if i.Getenv(rabbitmq.SecretVariable) != "" || cfg.Cluster.Looks() || node.InCluster(data) {
 		secret, err := i.Secret()
 		if err != nil {
 			return nil, nil, err
@@ -89,11 +90,13 @@ func loadAs(i *rabbitmq.Installation, s config.Sources) (*config.Config, []confi
 func checkData(i *rabbitmq.Installation, folder string, log *slog.Logger) error {
 	own, others := i.Foreign(folder)
 	if own {
-		return fmt.Errorf("%s holds the data of a RabbitMQ, which Warren does not read: start that RabbitMQ elsewhere and take all over with 'mqctl migrate from', "+
+		return fmt.Errorf("%s holds the data of a RabbitMQ, which Warren does not read: "+
+			"start that RabbitMQ elsewhere and take all over with 'mqctl migrate from', "+
 			"or move the folder away to begin without", folder)
 	}
 	for _, folder := range others {
-		log.Warn(folder + " holds the data of a RabbitMQ, and this node begins without: 'mqctl migrate from' takes all over from where that RabbitMQ runs")
+		log.Warn(folder + " holds the data of a RabbitMQ, and this node begins without: " +
+			"'mqctl migrate from' takes all over from where that RabbitMQ runs")
 	}
 	return nil
 }
@@ -105,7 +108,9 @@ func detach() error {
 		return cannotStart{err}
 	}
 	cmd := exec.Command(exe)
-	cmd.Args = slices.DeleteFunc(slices.Clone(os.Args), func(a string) bool { return strings.TrimLeft(a, "-") == "detached" })
+	cmd.Args = slices.DeleteFunc(slices.Clone(os.Args), func(a string) bool {
+		return strings.TrimLeft(a, "-") == "detached"
+	})
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return cannotStart{err}

@@ -10,74 +10,95 @@ const (
 )
 
 // accepted lists the keys of a rabbitmq.conf that have no effect in Warren. Each entry is a reason and the keys it
-// applies to. A * matches any text.
+// applies to, separated by white space. A * matches any text.
 var accepted = []struct{ why, keys string }{
-	{"it concerns the Erlang runtime",
-		"erlang.* delegate_count default_worker_pool_size hipe_compile background_gc_enabled background_gc_target_interval " +
-			"sysmon_handler.* socket_writer.* net_ticktime distribution.* log.summarize_process_state log.error_logger_format_depth"},
+	{"it concerns the Erlang runtime", `
+		erlang.* delegate_count default_worker_pool_size hipe_compile background_gc_enabled
+		background_gc_target_interval sysmon_handler.* socket_writer.* net_ticktime distribution.*
+		log.summarize_process_state log.error_logger_format_depth`},
 	{"one goroutine accepts connections, and each handshake has its own", "num_acceptors.*"},
-	{"unsent data is always written before a socket is closed",
-		"tcp_listen_options.linger tcp_listen_options.linger.* tcp_listen_options.exit_on_close tcp_listen_options.send_timeout_close"},
-	{"the system's limit (net.core.somaxconn) applies", "tcp_listen_options.backlog management.ssl.backlog prometheus.ssl.backlog"},
-	{"Warren's sockets have no such option",
-		"tcp_listen_options tcp_listen_options.buffer tcp_listen_options.delay_send tcp_listen_options.dontroute tcp_listen_options.fd " +
-			"tcp_listen_options.high_msgq_watermark tcp_listen_options.high_watermark tcp_listen_options.low_msgq_watermark " +
-			"tcp_listen_options.low_watermark tcp_listen_options.port tcp_listen_options.priority tcp_listen_options.send_timeout " +
-			"tcp_listen_options.tos tcp_listen_options.binary tcp_listen_options.packet tcp_listen_options.reuseaddr"},
+	{"unsent data is always written before a socket is closed", `
+		tcp_listen_options.linger tcp_listen_options.linger.* tcp_listen_options.exit_on_close
+		tcp_listen_options.send_timeout_close`},
+	{"the system's limit (net.core.somaxconn) applies",
+		"tcp_listen_options.backlog management.ssl.backlog prometheus.ssl.backlog"},
+	{"Warren's sockets have no such option", `
+		tcp_listen_options tcp_listen_options.buffer tcp_listen_options.delay_send tcp_listen_options.dontroute
+		tcp_listen_options.fd tcp_listen_options.high_msgq_watermark tcp_listen_options.high_watermark
+		tcp_listen_options.low_msgq_watermark tcp_listen_options.low_watermark tcp_listen_options.port
+		tcp_listen_options.priority tcp_listen_options.send_timeout tcp_listen_options.tos tcp_listen_options.binary
+		tcp_listen_options.packet tcp_listen_options.reuseaddr`},
 	{"clients are always shown by address", "reverse_dns_lookups"},
-	{"pods are reached by address, whatever their names", "cluster_formation.k8s.address_type cluster_formation.k8s.hostname_suffix cluster_formation.k8s.seed_node"},
-	{"it concerns client certificates, and Kubernetes is not a client", "cluster_formation.k8s.tls.fail_if_no_peer_cert"},
+	{"pods are reached by address, whatever their names",
+		"cluster_formation.k8s.address_type cluster_formation.k8s.hostname_suffix cluster_formation.k8s.seed_node"},
+	{"it concerns client certificates, and Kubernetes is not a client",
+		"cluster_formation.k8s.tls.fail_if_no_peer_cert"},
 	{"lost nodes remain members until 'mqctl forget_cluster_node'", "cluster_formation.node_cleanup.*"},
 	{noDiscovery, "cluster_formation.* aws.*"},
 	{"nodes reconnect automatically", "cluster_keepalive_interval cluster_partition_handling.*"},
 	{"nodes have no tags", "cluster_tags.* node_tags.*"},
 	{"leaders are placed automatically", "queue_master_locator queue_leader_locator"},
-	{"mirrors synchronise as fast as possible without blocking their queue", "mirroring_sync_batch_size mirroring_sync_max_throughput"},
+	{"mirrors synchronise as fast as possible without blocking their queue",
+		"mirroring_sync_batch_size mirroring_sync_max_throughput"},
 	{"a node that was reset starts as a new one", "prevent_startup_if_node_was_reset"},
 	{"the side without a majority always stops serving", "cluster_partition_handling"},
-	{"Warren's storage is different, see docs/storage.md",
-		"queue_index_embed_msgs_below message_store_shutdown_timeout mnesia_table_loading_retry_timeout " +
-			"mnesia_table_loading_retry_limit msg_store_* queue_index_* lazy_queue_* fhc_* quorum_cluster_size quorum_commands_soft_limit classic_queue.* quorum_queue.* raft.* metadata_store.* vhost_restart_strategy"},
-	{"Warren's flow control is different, see docs/memory-and-flow.md", "credit_flow_default_credit credit_flow_default_credit.* flow_control mirroring_flow_control"},
+	{"Warren's storage is different, see docs/storage.md", `
+		queue_index_embed_msgs_below message_store_shutdown_timeout mnesia_table_loading_retry_timeout
+		mnesia_table_loading_retry_limit msg_store_* queue_index_* lazy_queue_* fhc_* quorum_cluster_size
+		quorum_commands_soft_limit classic_queue.* quorum_queue.* raft.* metadata_store.* vhost_restart_strategy`},
+	{"Warren's flow control is different, see docs/memory-and-flow.md",
+		"credit_flow_default_credit credit_flow_default_credit.* flow_control mirroring_flow_control"},
 	{"messages are written to disk at once, not paged out later", "vm_memory_high_watermark_paging_ratio"},
 	{"memory use is checked once a second", "memory_monitor_interval"},
 	{"memory use is always measured in the same way, see docs/memory-and-flow.md", "vm_memory_calculation_strategy"},
-	{"under systemd, console output goes to the journal, and from there to syslog", "log.syslog.* log.syslog log.journald.* log.journald"},
-	{"the format is always RabbitMQ's default",
-		"log.console.formatter.* log.file.formatter.* log.exchange.formatter.* log.console.use_colors log.console.color_esc_seqs.*"},
+	{"under systemd, console output goes to the journal, and from there to syslog",
+		"log.syslog.* log.syslog log.journald.* log.journald"},
+	{"the format is always RabbitMQ's default", `
+		log.console.formatter.* log.file.formatter.* log.exchange.formatter.* log.console.use_colors
+		log.console.color_esc_seqs.*`},
 	{"new passwords are always hashed with SHA-256; imported hashes are kept", "password_hashing_module"},
 	{"statistics are sampled every 5 seconds", "collect_statistics_interval"},
 	{"the web pages set the headers that they need", "management.csp.* management.hsts.* management.headers.*"},
-	{"HTTP connections stay open while they are in use",
-		"management.listener.server.* prometheus.tcp.compress prometheus.tcp.idle_timeout prometheus.tcp.inactivity_timeout " +
-			"prometheus.tcp.request_timeout prometheus.tcp.shutdown_timeout prometheus.tcp.max_keepalive prometheus.ssl.compress " +
-			"prometheus.ssl.idle_timeout prometheus.ssl.inactivity_timeout prometheus.ssl.request_timeout prometheus.ssl.shutdown_timeout " +
-			"prometheus.ssl.max_keepalive"},
+	{"HTTP connections stay open while they are in use", `
+		management.listener.server.* prometheus.tcp.compress prometheus.tcp.idle_timeout
+		prometheus.tcp.inactivity_timeout prometheus.tcp.request_timeout prometheus.tcp.shutdown_timeout
+		prometheus.tcp.max_keepalive prometheus.ssl.compress prometheus.ssl.idle_timeout
+		prometheus.ssl.inactivity_timeout prometheus.ssl.request_timeout prometheus.ssl.shutdown_timeout
+		prometheus.ssl.max_keepalive`},
 	{"metrics include all queues", "prometheus.filter_aggregated_queue_metrics_pattern"},
 	{"counters are always on, at no noticeable cost",
 		"collect_statistics management_agent.* management.db_cache_multiplier"},
-	{"the Go runtime's TLS has no such option",
-		"definitions.tls.* ssl_allow_poodle_attack ssl_options ssl_options.cacerts.* ssl_options.cert ssl_options.key.* ssl_options.client_renegotiation " +
-			"ssl_options.dh ssl_options.dhfile ssl_options.honor_cipher_order ssl_options.honor_ecc_order ssl_options.log_level " +
-			"ssl_options.log_alert ssl_options.psk_identity ssl_options.reuse_sessions ssl_options.secure_renegotiate " +
-			"ssl_options.bypass_pem_cache management.listener.ssl_opts management.listener.ssl_opts.cacerts.* management.listener.ssl_opts.cert " +
-			"management.listener.ssl_opts.key.* management.listener.ssl_opts.dh management.listener.ssl_opts.dhfile " +
-			"management.listener.ssl_opts.honor_cipher_order management.listener.ssl_opts.honor_ecc_order " +
-			"management.listener.ssl_opts.client_renegotiation management.listener.ssl_opts.reuse_sessions " +
-			"management.listener.ssl_opts.secure_renegotiate management.listener.ssl_opts.log_alert management.listener.ssl_opts.psk_identity management.ssl.honor_cipher_order management.ssl.honor_ecc_order " +
-			"management.ssl.reuse_sessions management.ssl.secure_renegotiate management.ssl.client_renegotiation " +
-			"prometheus.ssl.honor_cipher_order prometheus.ssl.honor_ecc_order prometheus.ssl.reuse_sessions " +
-			"prometheus.ssl.secure_renegotiate prometheus.ssl.client_renegotiation"},
-	{noBackEnd, "auth_ldap.* auth_http.* auth_oauth2.* auth_cache.* trust_store.* management.uaa_client_id management.uaa_location management.enable_uaa management.oauth_*"},
-	{noProtocol, "mqtt.* stomp.* web_mqtt.* web_stomp.* stream.* amqp1_0.* anonymous_login_user anonymous_login_pass " +
-		"session_max_per_connection link_max_per_session"},
+	{"the Go runtime's TLS has no such option", `
+		definitions.tls.* ssl_allow_poodle_attack ssl_options ssl_options.cacerts.* ssl_options.cert
+		ssl_options.key.* ssl_options.client_renegotiation ssl_options.dh ssl_options.dhfile
+		ssl_options.honor_cipher_order ssl_options.honor_ecc_order ssl_options.log_level ssl_options.log_alert
+		ssl_options.psk_identity ssl_options.reuse_sessions ssl_options.secure_renegotiate
+		ssl_options.bypass_pem_cache management.listener.ssl_opts management.listener.ssl_opts.cacerts.*
+		management.listener.ssl_opts.cert management.listener.ssl_opts.key.* management.listener.ssl_opts.dh
+		management.listener.ssl_opts.dhfile management.listener.ssl_opts.honor_cipher_order
+		management.listener.ssl_opts.honor_ecc_order management.listener.ssl_opts.client_renegotiation
+		management.listener.ssl_opts.reuse_sessions management.listener.ssl_opts.secure_renegotiate
+		management.listener.ssl_opts.log_alert management.listener.ssl_opts.psk_identity
+		management.ssl.honor_cipher_order management.ssl.honor_ecc_order management.ssl.reuse_sessions
+		management.ssl.secure_renegotiate management.ssl.client_renegotiation prometheus.ssl.honor_cipher_order
+		prometheus.ssl.honor_ecc_order prometheus.ssl.reuse_sessions prometheus.ssl.secure_renegotiate
+		prometheus.ssl.client_renegotiation`},
+	{noBackEnd, `
+		auth_ldap.* auth_http.* auth_oauth2.* auth_cache.* trust_store.* management.uaa_client_id
+		management.uaa_location management.enable_uaa management.oauth_*`},
+	{noProtocol, `
+		mqtt.* stomp.* web_mqtt.* web_stomp.* stream.* amqp1_0.* anonymous_login_user anonymous_login_pass
+		session_max_per_connection link_max_per_session`},
 	{"statistics are kept for a day, with decreasing resolution", "management.sample_retention_policies.*"},
 	{"HTTP requests are not logged", "management.http_log_dir http_dispatch.*"},
-	{"the web pages support only logins by name and password, and store neither", "management.credential_encryption_secret management.oauth_* management.enable_uaa management.disable_basic_auth"},
-	{"responses are compressed on request, and idle connections are closed after a minute",
-		"management.tcp.compress management.tcp.idle_timeout management.tcp.inactivity_timeout management.tcp.request_timeout " +
-			"management.tcp.shutdown_timeout management.tcp.max_keepalive management.ssl.compress management.ssl.idle_timeout " +
-			"management.ssl.inactivity_timeout management.ssl.request_timeout management.ssl.shutdown_timeout management.ssl.max_keepalive"},
+	{"the web pages support only logins by name and password, and store neither", `
+		management.credential_encryption_secret management.oauth_* management.enable_uaa
+		management.disable_basic_auth`},
+	{"responses are compressed on request, and idle connections are closed after a minute", `
+		management.tcp.compress management.tcp.idle_timeout management.tcp.inactivity_timeout
+		management.tcp.request_timeout management.tcp.shutdown_timeout management.tcp.max_keepalive
+		management.ssl.compress management.ssl.idle_timeout management.ssl.inactivity_timeout
+		management.ssl.request_timeout management.ssl.shutdown_timeout management.ssl.max_keepalive`},
 	{"messages are not modified", "message_interceptors.*"},
 	{"parameters have no such limits", "runtime_parameters.*"},
 	{"all of Warren's queue and exchange types are always available", "queue_types.* exchange_types.*"},

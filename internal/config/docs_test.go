@@ -71,7 +71,7 @@ func reference(t *testing.T) string {
 	b.WriteString("\n## Accepted without effect\n\nWarren accepts these keys of a `rabbitmq.conf` and ignores them. The log mentions each one that is set.\n\n" +
 		"| keys | have no effect because |\n|---|---|\n")
 	for _, a := range accepted {
-		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(a.keys, " ", "`, `"), a.why)
+		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.Join(strings.Fields(a.keys), "`, `"), a.why)
 	}
 	return b.String()
 }

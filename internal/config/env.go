@@ -95,7 +95,9 @@ func (l *loader) readRabbit(vars map[string]string) {
 	take("RABBITMQ_NODENAME", "warren.node_name")
 	take("RABBITMQ_LOG_BASE", "log.dir")
 	take("RABBITMQ_PID_FILE", "warren.pid_file")
-	for _, key := range []string{"scheme", "host", "port", "service_name", "token_path", "cert_path", "namespace_path"} {
+	for _, key := range []string{
+		"scheme", "host", "port", "service_name", "token_path", "cert_path", "namespace_path",
+	} {
 		take("K8S_"+strings.ToUpper(key), "cluster_formation.k8s."+key)
 	}
 	if port, ip := vars["RABBITMQ_NODE_PORT"], vars["RABBITMQ_NODE_IP_ADDRESS"]; port != "" || ip != "" {

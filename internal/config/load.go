@@ -147,7 +147,9 @@ func (l *loader) find(key string) (s *Setting, part string) {
 func (l *loader) emptied(files []Assignment) []Assignment {
 	for _, none := range files {
 		if s, _ := l.find(none.Key); s != nil && none.Value == "none" {
-			files = slices.DeleteFunc(slices.Clone(files), func(a Assignment) bool { return strings.HasPrefix(a.Key, none.Key+".") })
+			files = slices.DeleteFunc(slices.Clone(files), func(a Assignment) bool {
+				return strings.HasPrefix(a.Key, none.Key+".")
+			})
 		}
 	}
 	return files
@@ -246,7 +248,8 @@ func (l *loader) check() {
 			t.CAFile = c.TLS.CAFile
 		}
 		if h.http.TLSPort != "" && (t.CertFile == "" || t.KeyFile == "") {
-			l.fault(h.prefix+".port", fmt.Errorf("needs %s.certfile and %s.keyfile, or those of ssl_options", h.prefix, h.prefix))
+			l.fault(h.prefix+".port",
+				fmt.Errorf("needs %s.certfile and %s.keyfile, or those of ssl_options", h.prefix, h.prefix))
 		}
 		l.checkTLS(h.prefix, *t)
 	}
@@ -266,7 +269,8 @@ func (l *loader) check() {
 		l.warn("cluster_formation", "has no effect without warren.cluster_secret: the node is alone", false)
 	}
 	if c.ProxyProtocol && len(c.ProxyTrusted) > 0 {
-		l.fault("proxy_protocol", errors.New("true takes the header from everybody, which is not what warren.proxy_protocol.trusted is for: set one of them"))
+		l.fault("proxy_protocol", errors.New("true takes the header from everybody, "+
+			"which is not what warren.proxy_protocol.trusted is for: set one of them"))
 	}
 }
 

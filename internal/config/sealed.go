@@ -24,10 +24,14 @@ func decoding() []Setting {
 	const prefix = "config_entry_decoder."
 	return []Setting{
 		{Key: prefix + "passphrase.file", Live: true,
-			Doc: "File whose first line is the passphrase of encrypted values. `mqctl encode` creates such values; put `encrypted:` in front of them. Only the node's user should be able to read the file. RabbitMQ has this setting and the next in `advanced.config`, where Warren reads them too.",
+			Doc: "File whose first line is the passphrase of encrypted values. " +
+				"`mqctl encode` creates such values; put `encrypted:` in front of them. " +
+				"Only the node's user should be able to read the file. " +
+				"RabbitMQ has this setting and the next in `advanced.config`, where Warren reads them too.",
 			Set: text(func(c *Config) *string { return &c.decoder.file })},
 		{Key: prefix + "passphrase", Live: true, Secret: true,
-			Doc: "The passphrase itself, instead of a file; intended for the environment variable `WARREN_CONFIG_ENTRY_DECODER__PASSPHRASE`.",
+			Doc: "The passphrase itself, instead of a file; " +
+				"intended for the environment variable `WARREN_CONFIG_ENTRY_DECODER__PASSPHRASE`.",
 			Set: text(func(c *Config) *string { return &c.decoder.passphrase })},
 		{Key: prefix + "cipher", Default: secret.Default.Cipher, Live: true,
 			Doc: "Cipher of encrypted values: `" + strings.Join(secret.Ciphers(), "`, `") + "`.",

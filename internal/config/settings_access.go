@@ -14,10 +14,12 @@ func logins() []Setting {
 			Doc: "User that a node creates at its start if it has no users.",
 			Set: text(func(c *Config) *string { return &c.DefaultUser })},
 		{Key: "default_pass", Default: "guest", Live: true, Secret: true,
-			Doc: "Password of the default user. Put it in single quotes if it contains a `#`. If it is changed, a reload changes the user's password.",
+			Doc: "Password of the default user. Put it in single quotes if it contains a `#`. " +
+				"If it is changed, a reload changes the user's password.",
 			Set: text(func(c *Config) *string { return &c.DefaultPass })},
 		{Key: "default_user_tags.$tag", Default: "administrator = true",
-			Doc:   "Tags of the default user: `true` sets the tag at the end of the key. The first one replaces the default.",
+			Doc: "Tags of the default user: `true` sets the tag at the end of the key. " +
+				"The first one replaces the default.",
 			Set:   names(func(c *Config) *[]string { return &c.DefaultUserTags }),
 			Clear: func(c *Config) { c.DefaultUserTags = nil }},
 		{Key: "default_vhost", Default: "/",
@@ -33,22 +35,30 @@ func logins() []Setting {
 			Doc: "Names that the default user may read from.",
 			Set: text(func(c *Config) *string { return &c.DefaultPermissions.Read })},
 		{Key: "loopback_users.$user", Default: "guest = true", Live: true,
-			Doc: "`true`: the user at the end of the key may log in from this machine only; `false`: from anywhere. `guest` remains `true` unless set to `false`. Other values have no effect; in RabbitMQ they mean `false`.",
+			Doc: "`true`: the user at the end of the key may log in from this machine only; " +
+				"`false`: from anywhere. `guest` remains `true` unless set to `false`. " +
+				"Other values have no effect; in RabbitMQ they mean `false`.",
 			Set: names(func(c *Config) *[]string { return &c.LoopbackUsers })},
 		{Key: "loopback_users", Live: true,
 			Doc: "`none` lets every user log in from anywhere.",
 			Set: none(func(c *Config) { c.LoopbackUsers = nil })},
 		{Key: "auth_mechanisms.$n", Default: "1 = PLAIN, 2 = AMQPLAIN",
-			Doc:   "SASL mechanisms offered to clients: `PLAIN`, `AMQPLAIN`, `EXTERNAL`. `EXTERNAL` uses client certificates, and is offered only over TLS to clients with a verified certificate.",
+			Doc: "SASL mechanisms offered to clients: `PLAIN`, `AMQPLAIN`, `EXTERNAL`. " +
+				"`EXTERNAL` uses client certificates, " +
+				"and is offered only over TLS to clients with a verified certificate.",
 			Set:   mechanism,
 			Clear: func(c *Config) { c.Mechanisms = nil }},
 		{Key: "auth_backends.$n", Default: "1 = internal",
-			Doc:   "Authentication back ends. Only `internal` is supported, Warren's own users. Others in the list are ignored with a warning; a list without `internal` prevents the start.",
+			Doc: "Authentication back ends. Only `internal` is supported, Warren's own users. " +
+				"Others in the list are ignored with a warning; a list without `internal` prevents the start.",
 			Set:   backend,
 			Clear: func(c *Config) { c.backends.internal = false }},
-		{Key: "credential_validator.validation_backend", Default: "rabbit_credential_validator_accept_everything", Live: true,
-			Doc: "Check for new passwords: `rabbit_credential_validator_min_password_length`, `rabbit_credential_validator_password_regexp`, or none.",
-			Set: oneOf(func(c *Config, v string) { c.Credentials.Validator = v }, ValidateNothing, ValidateLength, ValidateRegexp)},
+		{Key: "credential_validator.validation_backend",
+			Default: "rabbit_credential_validator_accept_everything", Live: true,
+			Doc: "Check for new passwords: `rabbit_credential_validator_min_password_length`, " +
+				"`rabbit_credential_validator_password_regexp`, or none.",
+			Set: oneOf(func(c *Config, v string) { c.Credentials.Validator = v },
+				ValidateNothing, ValidateLength, ValidateRegexp)},
 		{Key: "credential_validator.min_length", Live: true,
 			Doc: "Minimum number of characters, for `rabbit_credential_validator_min_password_length`.",
 			Set: limit(0, 1024, func(c *Config) *int { return &c.Credentials.MinLength })},
@@ -68,14 +78,17 @@ const (
 // vhostDefaults returns the settings that are applied once, when a vhost is created.
 func vhostDefaults() []Setting {
 	user := func(c *Config, name string) *DefaultUser {
-		return named(&c.DefaultUsers, name, func(u *DefaultUser) *string { return &u.Name }, DefaultUser{Permissions: Permissions{".*", ".*", ".*"}})
+		return named(&c.DefaultUsers, name, func(u *DefaultUser) *string { return &u.Name },
+			DefaultUser{Permissions: Permissions{".*", ".*", ".*"}})
 	}
 	limits := func(c *Config, name string) *DefaultLimits {
-		return named(&c.DefaultLimits, name, func(l *DefaultLimits) *string { return &l.Name }, DefaultLimits{MaxConnections: -1, MaxQueues: -1})
+		return named(&c.DefaultLimits, name, func(l *DefaultLimits) *string { return &l.Name },
+			DefaultLimits{MaxConnections: -1, MaxQueues: -1})
 	}
 	out := []Setting{
 		{Key: "default_users.$name.vhost_pattern", Live: true,
-			Doc: "Regular expression for new vhosts in which the user $name gets permissions. Unset, all. The user is created if necessary.",
+			Doc: "Regular expression for new vhosts in which the user $name gets permissions. " +
+				"Unset, all. The user is created if necessary.",
 			Set: patternOf(func(c *Config, name string) *string { return &user(c, name).VhostPattern })},
 		{Key: "default_users.$name.password", Live: true, Secret: true,
 			Doc: "Password of the user. Unset, the user can log in only with a certificate.",
@@ -101,7 +114,8 @@ func vhostDefaults() []Setting {
 		{Key: "default_limits.vhosts.$id.max_connections",
 			Doc: "Their `max-connections`.",
 			Set: func(c *Config, id, value string) error {
-				return limit(0, math.MaxInt32, func(c *Config) *int { return &limits(c, id).MaxConnections })(c, "", value)
+				field := func(c *Config) *int { return &limits(c, id).MaxConnections }
+				return limit(0, math.MaxInt32, field)(c, "", value)
 			}},
 		{Key: "default_limits.vhosts.$id.max_queues",
 			Doc: "Their `max-queues`.",
@@ -162,7 +176,8 @@ func defaultPolicies() []Setting {
 				return nil
 			}})
 	}
-	return append(out, Setting{Key: prefix + "classic_queues.ha_params", Doc: "Its `ha-params`: a number, or names of nodes, separated by commas.",
+	return append(out, Setting{Key: prefix + "classic_queues.ha_params",
+		Doc: "Its `ha-params`: a number, or names of nodes, separated by commas.",
 		Set: func(c *Config, id, value string) error {
 			var n int64
 			if limit(1, math.MaxInt32, func(*Config) *int64 { return &n })(c, "", value) == nil {
@@ -239,7 +254,8 @@ func backend(c *Config, part, value string) error {
 		return nil
 	}
 	if strings.HasSuffix(part, ".authz") {
-		return fmt.Errorf("there is no back end %q to ask what a user may do, and Warren's own permissions may allow more", value)
+		return fmt.Errorf("there is no back end %q to ask what a user may do, "+
+			"and Warren's own permissions may allow more", value)
 	}
 	c.backends.others = true
 	return noEffect{"the only back end is internal, not " + value}

@@ -70,7 +70,8 @@ func clustering() []Setting {
 	}
 	return []Setting{
 		{Key: "warren.cluster_secret", Secret: true,
-			Doc: "Secret of the cluster: the same random text on all nodes, at least 16 characters. Unset, the node is not clustered, and the other settings of this group have no effect.",
+			Doc: "Secret of the cluster: the same random text on all nodes, at least 16 characters. " +
+				"Unset, the node is not clustered, and the other settings of this group have no effect.",
 			Set: in(func(c *Cluster) *string { return &c.Secret })},
 		{Key: "warren.cluster_listen", Default: fmt.Sprint(":", ClusterPort),
 			Doc: "Address for connections from other nodes, TCP and UDP.",
@@ -82,13 +83,18 @@ func clustering() []Setting {
 				return nil
 			}},
 		{Key: "warren.cluster_address",
-			Doc: "Host name or address by which the other nodes reach this one. Unset, that of `warren.cluster_listen`, or the machine's first.",
+			Doc: "Host name or address by which the other nodes reach this one. " +
+				"Unset, that of `warren.cluster_listen`, or the machine's first.",
 			Set: in(func(c *Cluster) *string { return &c.Address })},
 		{Key: "warren.cluster_tls", Default: ClusterPlain,
-			Doc: "TLS between nodes. `secret`: needs no certificates; `certificates`: uses those of `ssl_options`, verified by both sides. Must be the same on all nodes.",
-			Set: oneOf(func(c *Config, v string) { c.Cluster.TLS = v }, ClusterPlain, ClusterSecretTLS, ClusterFileTLS)},
+			Doc: "TLS between nodes. `secret`: needs no certificates; " +
+				"`certificates`: uses those of `ssl_options`, verified by both sides. Must be the same on all nodes.",
+			Set: oneOf(func(c *Config, v string) { c.Cluster.TLS = v },
+				ClusterPlain, ClusterSecretTLS, ClusterFileTLS)},
 		{Key: "cluster_formation.peer_discovery_backend", Default: "classic_config",
-			Doc: "How a new node finds others: `classic_config` is a list, `dns` a name with an address for each node, `k8s` the pods of a Kubernetes service. RabbitMQ's names, `rabbit_peer_discovery_...`, are accepted too.",
+			Doc: "How a new node finds others: `classic_config` is a list, " +
+				"`dns` a name with an address for each node, `k8s` the pods of a Kubernetes service. " +
+				"RabbitMQ's names, `rabbit_peer_discovery_...`, are accepted too.",
 			Set: func(c *Config, _, value string) error {
 				switch kind := strings.TrimPrefix(value, "rabbit_peer_discovery_"); kind {
 				case "classic_config", "classic", "config":
@@ -103,7 +109,8 @@ func clustering() []Setting {
 				return nil
 			}},
 		{Key: "cluster_formation.classic_config.nodes.$n",
-			Doc: "Another node: its name, `rabbit@host`, or host:port. If there is no cluster yet, the node whose address sorts first creates it.",
+			Doc: "Another node: its name, `rabbit@host`, or host:port. " +
+				"If there is no cluster yet, the node whose address sorts first creates it.",
 			Set: func(c *Config, _, value string) error {
 				if _, host, ok := strings.Cut(value, "@"); ok {
 					value = host
@@ -115,19 +122,25 @@ func clustering() []Setting {
 				return nil
 			}},
 		{Key: "cluster_formation.dns.hostname",
-			Doc: "DNS name with an address for each node, such as a headless Kubernetes service with `publishNotReadyAddresses`. A name that starts with an underscore has SRV records.",
+			Doc: "DNS name with an address for each node, " +
+				"such as a headless Kubernetes service with `publishNotReadyAddresses`. " +
+				"A name that starts with an underscore has SRV records.",
 			Set: in(func(c *Cluster) *string { return &c.dns })},
 		{Key: "cluster_formation.node_type", Default: DiskNode,
-			Doc: "Type of a new node: `disc`, `ram`, which loses its messages when it stops, or `witness`, which votes and has no queues.",
-			Set: oneOf(func(c *Config, v string) { c.Cluster.Role = strings.Replace(v, "disk", DiskNode, 1) }, DiskNode, "disk", RAMNode, WitnessNode)},
+			Doc: "Type of a new node: `disc`, `ram`, which loses its messages when it stops, " +
+				"or `witness`, which votes and has no queues.",
+			Set: oneOf(func(c *Config, v string) { c.Cluster.Role = strings.Replace(v, "disk", DiskNode, 1) },
+				DiskNode, "disk", RAMNode, WitnessNode)},
 		{Key: "cluster_formation.target_cluster_size_hint", Default: "1",
-			Doc: "Number of nodes that must have found each other before they create a cluster; with `k8s`, more than half of it.",
+			Doc: "Number of nodes that must have found each other before they create a cluster; " +
+				"with `k8s`, more than half of it.",
 			Set: limit(1, 100, func(c *Config) *int { return &c.Cluster.Size })},
 		{Key: "cluster_formation.discovery_retry_interval", Default: "1000",
 			Doc: "Milliseconds between two searches for other nodes.",
 			Set: limit(10, 3_600_000, func(c *Config) *int { return &c.Cluster.Pause })},
 		{Key: "cluster_formation.discovery_retry_limit", Default: "30",
-			Doc: "Number of searches for pods after which a node exits if the API server does not list them, or stops waiting for others if it is the only pod.",
+			Doc: "Number of searches for pods after which a node exits if the API server does not list them, " +
+				"or stops waiting for others if it is the only pod.",
 			Set: limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.Patience })},
 	}
 }

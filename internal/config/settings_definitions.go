@@ -7,7 +7,9 @@ func definitionsFiles() []Setting {
 	path := func(c *Config) *string { return &c.Definitions.Path }
 	return []Setting{
 		{Key: "load_definitions",
-			Doc: "File with [definitions](definitions.md) to import at each start, or a directory whose `*.json` files are imported in order of their names. A new node then gets no default user and vhost.",
+			Doc: "File with [definitions](definitions.md) to import at each start, " +
+				"or a directory whose `*.json` files are imported in order of their names. " +
+				"A new node then gets no default user and vhost.",
 			Set: text(path)},
 		{Key: "management.load_definitions",
 			Doc: "The same, by its older name.",
@@ -17,8 +19,10 @@ func definitionsFiles() []Setting {
 			Set: text(path)},
 		{Key: "definitions.import_backend", Default: "local_filesystem",
 			Doc: "`https`: download the definitions from `definitions.https.url` instead.",
-			Set: oneOf(func(c *Config, v string) { c.Definitions.Remote = strings.Contains(v, "http") }, "local_filesystem", "local", "https", "http",
-				"rabbit_definitions_import_local_filesystem", "rabbitmq_definitions_import_local_filesystem", "rabbit_definitions_import_https", "rabbitmq_definitions_import_http")},
+			Set: oneOf(func(c *Config, v string) { c.Definitions.Remote = strings.Contains(v, "http") },
+				"local_filesystem", "local", "https", "http",
+				"rabbit_definitions_import_local_filesystem", "rabbitmq_definitions_import_local_filesystem",
+				"rabbit_definitions_import_https", "rabbitmq_definitions_import_http")},
 		{Key: "definitions.https.url",
 			Doc: "URL of the definitions for `https`.",
 			Set: text(func(c *Config) *string { return &c.Definitions.URL })},
@@ -33,12 +37,14 @@ func definitionsFiles() []Setting {
 			Set: text(func(c *Config) *string { return &c.Definitions.TLS.KeyFile })},
 		{Key: "definitions.tls.verify", Default: "verify_peer",
 			Doc: "`verify_none`: do not verify the server's certificate.",
-			Set: oneOf(func(c *Config, v string) { c.Definitions.TLS.VerifyPeer = v == "verify_peer" }, "verify_peer", "verify_none")},
+			Set: oneOf(func(c *Config, v string) { c.Definitions.TLS.VerifyPeer = v == "verify_peer" },
+				"verify_peer", "verify_none")},
 		{Key: "definitions.skip_if_unchanged", Default: "false",
 			Doc: "Skip the import if the definitions have not changed since the last start.",
 			Set: boolean(func(c *Config) *bool { return &c.Definitions.SkipUnchanged })},
 		{Key: "warren.strict_definitions", Default: "false",
-			Doc: "`true`: an invalid entry in the file prevents the start. `false`: it is skipped, and the reason is logged.",
+			Doc: "`true`: an invalid entry in the file prevents the start. " +
+				"`false`: it is skipped, and the reason is logged.",
 			Set: boolean(func(c *Config) *bool { return &c.Definitions.Strict })},
 	}
 }

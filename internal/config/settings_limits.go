@@ -8,7 +8,8 @@ import (
 func protocolLimits() []Setting {
 	return []Setting{
 		{Key: "heartbeat", Default: "60",
-			Doc: "Heartbeat interval in seconds, proposed to clients in connection.tune; 0 proposes none. The client's answer decides.",
+			Doc: "Heartbeat interval in seconds, proposed to clients in connection.tune; 0 proposes none. " +
+				"The client's answer decides.",
 			Set: seconds16(func(c *Config) *time.Duration { return &c.Heartbeat })},
 		{Key: "frame_max", Default: "131072",
 			Doc: "Maximum frame size in bytes, offered in connection.tune; at least 4096, or 0 for no limit.",
@@ -26,16 +27,20 @@ func protocolLimits() []Setting {
 			Doc: "Maximum size of a message body in bytes, up to 512 MiB. A larger one closes its channel.",
 			Set: bytes(0, 512<<20, func(c *Config) *int64 { return &c.MaxMessageSize })},
 		{Key: "consumer_timeout", Default: "1800000",
-			Doc: "Milliseconds that a delivery may stay unacknowledged before its channel is closed; `infinity` disables the timeout.",
+			Doc: "Milliseconds that a delivery may stay unacknowledged before its channel is closed; " +
+				"`infinity` disables the timeout.",
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &c.ConsumerTimeout }))},
 		{Key: "warren.inbox_bytes", Default: "16MiB",
-			Doc: "Size of a queue's inbox in bytes of message bodies. While it is full, publishers to the queue are slowed down by TCP.",
+			Doc: "Size of a queue's inbox in bytes of message bodies. " +
+				"While it is full, publishers to the queue are slowed down by TCP.",
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.InboxBytes })},
 		{Key: "warren.cache_bytes", Default: "64MiB",
-			Doc: "Bytes of memory for the waiting messages of all queues. When it is full, queues keep only some messages at their head in memory, and the rest on disk.",
+			Doc: "Bytes of memory for the waiting messages of all queues. " +
+				"When it is full, queues keep only some messages at their head in memory, and the rest on disk.",
 			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.CacheBytes })},
 		{Key: "warren.outbox_bytes", Default: "1MiB",
-			Doc: "Bytes of message bodies that may wait for a connection's socket. Consumers without a prefetch limit receive no more until some are sent.",
+			Doc: "Bytes of message bodies that may wait for a connection's socket. " +
+				"Consumers without a prefetch limit receive no more until some are sent.",
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.OutboxBytes })},
 	}
 }
@@ -43,13 +48,15 @@ func protocolLimits() []Setting {
 func nodeLimits() []Setting {
 	return []Setting{
 		{Key: "connection_max", Default: "infinity", Live: true,
-			Doc: "Maximum number of AMQP connections on this node; 0 allows none. Further ones are refused with an error.",
+			Doc: "Maximum number of AMQP connections on this node; 0 allows none. " +
+				"Further ones are refused with an error.",
 			Set: connections(func(c *Config) *int { return &c.ConnectionMax })},
 		{Key: "max_connections", Live: true,
 			Doc: "The newer name of `connection_max`.",
 			Set: connections(func(c *Config) *int { return &c.ConnectionMax })},
 		{Key: "ranch_connection_max", Default: "infinity", Live: true,
-			Doc: "Maximum number of AMQP sockets on this node, logged in or not; 0 allows none. Further ones are closed without an error.",
+			Doc: "Maximum number of AMQP sockets on this node, logged in or not; 0 allows none. " +
+				"Further ones are closed without an error.",
 			Set: connections(func(c *Config) *int { return &c.SocketMax })},
 		{Key: "vhost_max", Default: "infinity", Live: true,
 			Doc: "Maximum number of vhosts.",
@@ -58,7 +65,8 @@ func nodeLimits() []Setting {
 			Doc: "Maximum number of queues in all vhosts. Imports of definitions may exceed it.",
 			Set: limit(1, math.MaxInt32, func(c *Config) *int { return &c.QueueMax })},
 		{Key: "cluster_exchange_limit", Default: "infinity", Live: true,
-			Doc: "Maximum number of exchanges in all vhosts, including the predeclared ones. Imports of definitions may exceed it.",
+			Doc: "Maximum number of exchanges in all vhosts, including the predeclared ones. " +
+				"Imports of definitions may exceed it.",
 			Set: limit(1, math.MaxInt32, func(c *Config) *int { return &c.ExchangeMax })},
 		{Key: "channel_max_per_node", Default: "infinity", Live: true,
 			Doc: "Maximum number of open channels on this node.",
@@ -72,7 +80,8 @@ func nodeLimits() []Setting {
 func resources() []Setting {
 	return []Setting{
 		{Key: "vm_memory_high_watermark.relative", Default: "0.4", Live: true,
-			Doc: "Memory use at which publishers are blocked, as a fraction of the available memory: the machine's, or the limit of its control group if that is lower.",
+			Doc: "Memory use at which publishers are blocked, as a fraction of the available memory: " +
+				"the machine's, or the limit of its control group if that is lower.",
 			Set: ratio(0, 1, func(c *Config) *float64 { return &c.MemoryHighWatermark })},
 		{Key: "vm_memory_high_watermark.absolute", Live: true,
 			Doc: "The same in bytes, such as `2GB`. Overrides the fraction.",

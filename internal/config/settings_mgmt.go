@@ -37,7 +37,8 @@ func managementAPI() []Setting {
 				return nil
 			}},
 		{Key: "management.cors.allow_origins.$n",
-			Doc:   "Origin whose pages may use the management API in a browser, such as `https://ops.example.com`; `*` allows all.",
+			Doc: "Origin whose pages may use the management API in a browser, " +
+				"such as `https://ops.example.com`; `*` allows all.",
 			Set:   appended(func(c *Config) *[]string { return &c.API.Origins }),
 			Clear: func(c *Config) { c.API.Origins = nil }},
 		{Key: "management.cors.allow_origins",

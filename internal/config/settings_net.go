@@ -26,10 +26,13 @@ func sockets() []Setting {
 			Doc: "Milliseconds for the TLS handshake, as part of `handshake_timeout`.",
 			Set: duration(time.Millisecond, func(c *Config) *time.Duration { return &c.TLSHandshakeTimeout })},
 		{Key: "proxy_protocol", Default: "false",
-			Doc: "`true`: every AMQP connection must start with a PROXY protocol header, version 1 or 2, which contains the client's address.",
+			Doc: "`true`: every AMQP connection must start with a PROXY protocol header, version 1 or 2, " +
+				"which contains the client's address.",
 			Set: boolean(func(c *Config) *bool { return &c.ProxyProtocol })},
 		{Key: "warren.proxy_protocol.trusted.$n",
-			Doc: "Network, such as `10.0.0.0/8`, or address of load balancers whose connections may start with a PROXY protocol header. It is refused from elsewhere.",
+			Doc: "Network, such as `10.0.0.0/8`, or address of load balancers " +
+				"whose connections may start with a PROXY protocol header. " +
+				"It is refused from elsewhere.",
 			Set: network(func(c *Config) *[]string { return &c.ProxyTrusted })},
 		{Key: "tcp_listen_options.nodelay", Default: "true",
 			Doc: "Send small packets at once (TCP_NODELAY).",
@@ -67,7 +70,8 @@ func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 			Set: text(func(c *Config) *string { return &field(c).Password })},
 		{Key: prefix + ".verify", Default: "verify_none", Live: true,
 			Doc: "`verify_peer`: request and verify client certificates; `verify_none`: do not request them.",
-			Set: oneOf(func(c *Config, v string) { field(c).VerifyPeer = v == "verify_peer" }, "verify_none", "verify_peer")},
+			Set: oneOf(func(c *Config, v string) { field(c).VerifyPeer = v == "verify_peer" },
+				"verify_none", "verify_peer")},
 		{Key: prefix + ".fail_if_no_peer_cert", Default: "false", Live: true,
 			Doc: "With `verify_peer`, refuse clients without a certificate.",
 			Set: boolean(func(c *Config) *bool { return &field(c).RequirePeerCert })},
@@ -79,10 +83,12 @@ func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 			Set:   tlsVersion(field),
 			Clear: func(c *Config) { field(c).MinVersion, field(c).MaxVersion = 0, 0 }},
 		{Key: prefix + ".ciphers.$n", Live: true,
-			Doc: "Cipher suites for TLS 1.2, with OpenSSL's or IANA's names. Unset, the Go runtime chooses them, as it always does for TLS 1.3.",
+			Doc: "Cipher suites for TLS 1.2, with OpenSSL's or IANA's names. " +
+				"Unset, the Go runtime chooses them, as it always does for TLS 1.3.",
 			Set: cipher(field)},
 		{Key: prefix + ".crl_check", Default: "false",
-			Doc: "Revocation lists are not supported: `false` and `best_effort` ignore them, and all other values prevent the start.",
+			Doc: "Revocation lists are not supported: " +
+				"`false` and `best_effort` ignore them, and all other values prevent the start.",
 			Set: oneOf(func(*Config, string) {}, "false", "best_effort")},
 	}
 }
@@ -90,11 +96,15 @@ func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 func tlsLogins() []Setting {
 	return []Setting{
 		{Key: "ssl_cert_login_from", Default: "distinguished_name",
-			Doc: "Field of the certificate with the user's name for `EXTERNAL`: `distinguished_name` (such as `CN=app,O=Example`), `common_name` or `subject_alternative_name`.",
-			Set: oneOf(func(c *Config, v string) { c.CertLogin.From = v }, "distinguished_name", "common_name", "subject_alternative_name", "subject_alt_name")},
+			Doc: "Field of the certificate with the user's name for `EXTERNAL`: " +
+				"`distinguished_name` (such as `CN=app,O=Example`), `common_name` or `subject_alternative_name`.",
+			Set: oneOf(func(c *Config, v string) { c.CertLogin.From = v },
+				"distinguished_name", "common_name", "subject_alternative_name", "subject_alt_name")},
 		{Key: "ssl_cert_login_san_type", Default: "dns",
-			Doc: "Type of the alternative name: `dns`, `ip`, `email`, `uri` or `other_name`, such as a user principal name.",
-			Set: oneOf(func(c *Config, v string) { c.CertLogin.SANType = v }, "dns", "ip", "email", "uri", "other_name")},
+			Doc: "Type of the alternative name: `dns`, `ip`, `email`, `uri` or `other_name`, " +
+				"such as a user principal name.",
+			Set: oneOf(func(c *Config, v string) { c.CertLogin.SANType = v },
+				"dns", "ip", "email", "uri", "other_name")},
 		{Key: "ssl_cert_login_san_index", Default: "0",
 			Doc: "Index of the alternative name among those of its type, from 0.",
 			Set: limit(0, 1000, func(c *Config) *int { return &c.CertLogin.SANIndex })},
@@ -105,7 +115,8 @@ func tlsLogins() []Setting {
 func services() []Setting {
 	management := func(c *Config) *HTTP { return &c.Management }
 	out := append(service("management", "the management API", "15672", "15671", management), oldListener(management)...)
-	out = append(out, service("prometheus", "the metrics for Prometheus", "15692", "15691", func(c *Config) *HTTP { return &c.Prometheus })...)
+	prometheus := func(c *Config) *HTTP { return &c.Prometheus }
+	out = append(out, service("prometheus", "the metrics for Prometheus", "15692", "15691", prometheus)...)
 	return append(out,
 		Setting{Key: "prometheus.path", Default: "/metrics",
 			Doc: "Path of the metrics. Metrics per object are below it: see [monitoring](monitoring.md).",
@@ -130,7 +141,8 @@ func services() []Setting {
 func oldListener(field func(*Config) *HTTP) []Setting {
 	out := []Setting{
 		{Key: "management.listener.port",
-			Doc: "Older name of `management.tcp.port`, or of `management.ssl.port` if `management.listener.ssl` is `true`.",
+			Doc: "Older name of `management.tcp.port`, " +
+				"or of `management.ssl.port` if `management.listener.ssl` is `true`.",
 			Set: port(func(c *Config) *string { return &field(c).old.port })},
 		{Key: "management.listener.ip",
 			Doc: "Older name of `management.tcp.ip`, or of `management.ssl.ip`.",
@@ -139,7 +151,8 @@ func oldListener(field func(*Config) *HTTP) []Setting {
 			Doc: "`true`: `management.listener.port` uses TLS.",
 			Set: boolean(func(c *Config) *bool { return &field(c).old.secure })},
 	}
-	for _, s := range tlsOptions("management.listener.ssl_opts", "the management API", func(c *Config) *TLS { return &field(c).TLS }) {
+	tlsOf := func(c *Config) *TLS { return &field(c).TLS }
+	for _, s := range tlsOptions("management.listener.ssl_opts", "the management API", tlsOf) {
 		s.Default, s.Doc = "", "The older name of `"+strings.Replace(s.Key, "listener.ssl_opts", "ssl", 1)+"`."
 		out = append(out, s)
 	}
@@ -149,7 +162,8 @@ func oldListener(field func(*Config) *HTTP) []Setting {
 func service(prefix, what, defaultPort, tlsPort string, field func(*Config) *HTTP) []Setting {
 	out := []Setting{
 		{Key: prefix + ".tcp.port", Default: defaultPort,
-			Doc: "Port of " + what + "; `none` closes it. If `" + prefix + ".ssl` is configured, it is open only if this or the address is set.",
+			Doc: "Port of " + what + "; `none` closes it. " +
+				"If `" + prefix + ".ssl` is configured, it is open only if this or the address is set.",
 			Set: port(func(c *Config) *string { return &field(c).Port })},
 		{Key: prefix + ".tcp.ip",
 			Doc: "Address for this port. Unset, all interfaces.",

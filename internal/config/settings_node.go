@@ -19,7 +19,9 @@ func node() []Setting {
 			Doc: "Name of the cluster, which clients see in the server's properties. Unset, the node's name.",
 			Set: text(func(c *Config) *string { return &c.ClusterName })},
 		{Key: "default_queue_type", Default: "classic",
-			Doc: "Type of durable queues that are declared without `x-queue-type`, in vhosts without a default of their own: `classic` or `quorum`. Other types, such as `stream`, are not supported.",
+			Doc: "Type of durable queues that are declared without `x-queue-type`, " +
+				"in vhosts without a default of their own: `classic` or `quorum`. " +
+				"Other types, such as `stream`, are not supported.",
 			Set: ifKnown(oneOf(func(c *Config, v string) {
 				c.DefaultQueueType = map[string]string{"quorum": "quorum", "rabbit_quorum_queue": "quorum"}[v]
 			}, "classic", "quorum", "rabbit_classic_queue", "rabbit_quorum_queue"))},
@@ -44,7 +46,8 @@ func logs() []Setting {
 			Doc: "`stdout`: log to standard output instead.",
 			Set: oneOf(func(c *Config, v string) { c.Log.Stdout = v == "stdout" }, "stdout", "stderr")},
 		{Key: "log.file",
-			Doc: "Log file, in `log.dir` unless it has a path; `false` disables it. Unset, warren.log if `log.dir` is set.",
+			Doc: "Log file, in `log.dir` unless it has a path; `false` disables it. " +
+				"Unset, warren.log if `log.dir` is set.",
 			Set: func(c *Config, _, value string) error {
 				c.Log.FileName = value
 				return nil
@@ -78,7 +81,8 @@ func logs() []Setting {
 				Set: oneOf(func(c *Config, v string) { o.field(c).JSON = v == "json" }, "plaintext", "json")})
 	}
 	category := func(c *Config, name string) *Category {
-		return named(&c.Log.Categories, name, func(o *Category) *string { return &o.Name }, Category{Rotation: Rotation{Size: 100 << 20, Count: 5}})
+		return named(&c.Log.Categories, name, func(o *Category) *string { return &o.Name },
+			Category{Rotation: Rotation{Size: 100 << 20, Count: 5}})
 	}
 	out = append(out,
 		Setting{Key: "log.$category.level", Words: categories, Live: true,
@@ -89,7 +93,9 @@ func logs() []Setting {
 		Setting{Key: "log.$category.file", Words: categories,
 			Doc: "Separate file for a category, which is then not logged anywhere else.",
 			Set: textOf(func(c *Config, part string) *string { return &category(c, part).File })})
-	perCategory := rotation("log.$category.rotation", func(c *Config, name string) *Rotation { return &category(c, name).Rotation })
+	perCategory := rotation("log.$category.rotation", func(c *Config, name string) *Rotation {
+		return &category(c, name).Rotation
+	})
 	for i := range perCategory {
 		perCategory[i].Default = "" // set by category
 		perCategory[i].Words = categories
@@ -113,7 +119,9 @@ func rotation(prefix string, field func(c *Config, part string) *Rotation) []Set
 				return limit(0, 10000, func(c *Config) *int { return &field(c, part).Count })(c, "", value)
 			}},
 		{Key: prefix + ".date",
-			Doc: "Times at which the log is rotated too: `$D0` every day at midnight, `$D23` at 23:00, `$H30` every hour at half past, `$W5D16` on Fridays at 16:00, `$M1D0` on the first of each month.",
+			Doc: "Times at which the log is rotated too: `$D0` every day at midnight, " +
+				"`$D23` at 23:00, `$H30` every hour at half past, " +
+				"`$W5D16` on Fridays at 16:00, `$M1D0` on the first of each month.",
 			Set: func(c *Config, part, value string) error {
 				if _, err := ParseSchedule(value); err != nil {
 					return err
@@ -132,7 +140,8 @@ func rotation(prefix string, field func(c *Config, part string) *Rotation) []Set
 // levels maps names to values of Level.
 var levels = map[string]slog.Level{
 	"debug": slog.LevelDebug, "info": slog.LevelInfo, "notice": slog.LevelInfo + 2, "warning": slog.LevelWarn,
-	"error": slog.LevelError, "critical": slog.LevelError + 4, "alert": slog.LevelError + 4, "emergency": slog.LevelError + 4,
+	"error": slog.LevelError, "critical": slog.LevelError + 4,
+	"alert": slog.LevelError + 4, "emergency": slog.LevelError + 4,
 	"none": 64,
 }
 

@@ -70,7 +70,9 @@ func kubernetes() []Setting {
 			Doc: "Private key of the client certificate.",
 			Set: in(func(k *Kubernetes) *string { return &k.Key })},
 		{Key: "cluster_formation.k8s.tls.verify", Default: "verify_peer",
-			Doc: "`verify_none`: do not verify the API server's certificate. This exposes the token to attackers on the network.",
-			Set: oneOf(func(c *Config, v string) { c.Cluster.Pods.Insecure = v == "verify_none" }, "verify_peer", "verify_none")},
+			Doc: "`verify_none`: do not verify the API server's certificate. " +
+				"This exposes the token to attackers on the network.",
+			Set: oneOf(func(c *Config, v string) { c.Cluster.Pods.Insecure = v == "verify_none" },
+				"verify_peer", "verify_none")},
 	}
 }

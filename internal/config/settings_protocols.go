@@ -42,7 +42,8 @@ func (p protocol) settings() []Setting {
 			Doc: "`none` disables connections without TLS.",
 			Set: none(func(c *Config) { p.ports(c).Listeners = nil })},
 		{Key: p.key + ".ssl.$name",
-			Doc: "Address for " + p.name + " over TLS, usually " + p.tlsPort + ". Requires `ssl_options.certfile` and `ssl_options.keyfile`.",
+			Doc: "Address for " + p.name + " over TLS, usually " + p.tlsPort + ". " +
+				"Requires `ssl_options.certfile` and `ssl_options.keyfile`.",
 			Set: listener(func(c *Config) *[]Listener { return &p.ports(c).TLSListeners })},
 		{Key: p.key + ".ssl",
 			Doc: "`none` disables connections with TLS.",

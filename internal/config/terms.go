@@ -108,7 +108,8 @@ sysmon_handler sysmon_handler`) {
 }()
 
 // rotationNames maps the names of rotation settings in the log's categories.
-var rotationNames = strings.NewReplacer(".rotate_on_date", ".rotation.date", ".compress_on_rotate", ".rotation.compress",
+var rotationNames = strings.NewReplacer(".rotate_on_date", ".rotation.date",
+	".compress_on_rotate", ".rotation.compress",
 	".max_no_bytes", ".rotation.size", ".max_no_files", ".rotation.count")
 
 // confKey returns the key in a rabbitmq.conf for the path application.name.
@@ -207,7 +208,8 @@ func arguments(text string) (all [][]string) {
 func (l *loader) readTerm(where, path string, value erlang.Term) {
 	key := confKey(path)
 	within := func(k string) bool { return k == key || strings.HasPrefix(k, key+".") }
-	if !slices.ContainsFunc(l.table, func(s Setting) bool { return within(s.Key) || strings.HasPrefix(key, s.Key+".") }) {
+	covers := func(s Setting) bool { return within(s.Key) || strings.HasPrefix(key, s.Key+".") }
+	if !slices.ContainsFunc(l.table, covers) {
 		if s, _ := l.find(key); s == nil {
 			if why := why(key); why != "" {
 				l.ignore(where, path, why)

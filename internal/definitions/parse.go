@@ -184,8 +184,13 @@ func plain(err error) error {
 	if !errors.As(err, &wrong) {
 		return err
 	}
-	want := map[reflect.Kind]string{reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "a list", reflect.Map: "an object",
-		reflect.Struct: "an object"}[wrong.Type.Kind()]
+	want := map[reflect.Kind]string{
+		reflect.String: "a string",
+		reflect.Bool:   "true or false",
+		reflect.Slice:  "a list",
+		reflect.Map:    "an object",
+		reflect.Struct: "an object",
+	}[wrong.Type.Kind()]
 	if wrong.Field == "" {
 		return fmt.Errorf("a %s stands where %s belongs", wrong.Value, want)
 	}

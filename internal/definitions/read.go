@@ -9,8 +9,15 @@ import (
 
 // In returns a copy of d, the definitions of a single vhost, in which all entries belong to the one called vhost.
 func (d *Document) In(vhost string) *Document {
-	out := &Document{RabbitVersion: d.RabbitVersion, Parameters: slices.Clone(d.Parameters), Policies: slices.Clone(d.Policies),
-		Queues: slices.Clone(d.Queues), Exchanges: slices.Clone(d.Exchanges), Bindings: slices.Clone(d.Bindings), Unread: d.Unread}
+	out := &Document{
+		RabbitVersion: d.RabbitVersion,
+		Parameters:    slices.Clone(d.Parameters),
+		Policies:      slices.Clone(d.Policies),
+		Queues:        slices.Clone(d.Queues),
+		Exchanges:     slices.Clone(d.Exchanges),
+		Bindings:      slices.Clone(d.Bindings),
+		Unread:        d.Unread,
+	}
 	for i := range out.Parameters {
 		out.Parameters[i].VHost = vhost
 	}

@@ -4,7 +4,7 @@
 // The components use only log/slog. Messages that operators search for have RabbitMQ's wording, and the plain format is
 // RabbitMQ's, so that existing parsers and alerts keep working:
 //
-//	2026-05-10 10:11:12.123456+00:00 [info] <0.12.0> accepting AMQP connection <0.12.0> (10.0.0.7:54212 -> 10.0.0.2:5672)
+//	2026-05-10 10:11:12.123456+00:00 [info] <0.12.0> accepting AMQP connection <0.12.0> (… -> …)
 //
 // Three attributes are special. category, given to Logger.With, selects the level that applies. pid identifies the
 // source, and is printed between the brackets. context appears only in the JSON format, because the message contains it

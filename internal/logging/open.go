@@ -20,7 +20,8 @@ func Open(cfg config.Log) (*Log, error) {
 			write = toJournal(out)
 		}
 		l.places = append(l.places, name)
-		l.attach(&sink{format: format(cfg.Console), setting: func(c config.Log) config.Level { return c.Console.Level }}, Unset, write)
+		level := func(c config.Log) config.Level { return c.Console.Level }
+		l.attach(&sink{format: format(cfg.Console), setting: level}, Unset, write)
 	}
 	if path := cfg.Path(); path != "" {
 		if err := l.openFile(path, "", cfg, cfg.Rotation); err != nil {

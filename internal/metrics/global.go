@@ -19,11 +19,14 @@ func (h *Handler) global(p *page, l *look) {
 		{"publishers", gauge, "Channels that have published.", stats.Publishers},
 		{"consumers", gauge, "Consumers.", stats.Consumers},
 		{"messages_received_total", counter, "Messages published.", stats.Publish},
-		{"messages_received_confirm_total", counter, "Messages published by those who want a confirm.", stats.Expecting},
-		{"messages_routed_total", counter, "Messages for queues: one that goes to three queues counts three times.", stats.PublishOut},
+		{"messages_received_confirm_total", counter, "Messages published by those who want a confirm.",
+			stats.Expecting},
+		{"messages_routed_total", counter, "Messages for queues: one that goes to three queues counts three times.",
+			stats.PublishOut},
 		{"messages_confirmed_total", counter, "Messages confirmed to their publishers.", stats.Confirm},
 		{"messages_unroutable_dropped_total", counter, "Messages that no queue wanted, dropped.", stats.DropUnroutable},
-		{"messages_unroutable_returned_total", counter, "Mandatory messages that no queue wanted, sent back.", stats.ReturnUnroutable},
+		{"messages_unroutable_returned_total", counter, "Mandatory messages that no queue wanted, sent back.",
+			stats.ReturnUnroutable},
 	} {
 		p.family("rabbitmq_global_"+f.name, f.kind, f.help)
 		p.sample(protocol, float64(l.node.Values[f.field]))
@@ -55,11 +58,14 @@ func (h *Handler) global(p *page, l *look) {
 		p.family("rabbitmq_global_messages_dead_lettered_"+why.name+"_total", counter, why.help)
 		for t := range l.types {
 			// Dead letters leave their queue only after they have arrived elsewhere, whatever the queue's type.
-			p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`), float64(l.types[t].Values[int(stats.LetteredRejected)+i]))
-			p.sample(join(typeLabel(t), `dead_letter_strategy="disabled"`), float64(l.types[t].Values[int(stats.DroppedRejected)+i]))
+			p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`),
+				float64(l.types[t].Values[int(stats.LetteredRejected)+i]))
+			p.sample(join(typeLabel(t), `dead_letter_strategy="disabled"`),
+				float64(l.types[t].Values[int(stats.DroppedRejected)+i]))
 		}
 	}
-	p.family("rabbitmq_global_messages_dead_lettered_confirmed_total", counter, "Messages that died and went on as dead letters, for whatever reason.")
+	p.family("rabbitmq_global_messages_dead_lettered_confirmed_total", counter,
+		"Messages that died and went on as dead letters, for whatever reason.")
 	for t := range l.types {
 		n := int64(0)
 		for i := range queue.Reasons {
@@ -101,8 +107,11 @@ func (h *Handler) totals(p *page, l *look) {
 		{"consumers", "Consumers.", float64(l.node.Values[stats.Consumers])},
 		{"queues", "Queues.", float64(l.queues)},
 		{"unreachable_cluster_peers_count", "Nodes of the cluster that this one does not reach.", float64(unreachable)},
-		{"alarms_memory_used_watermark", "1 while publishers are blocked for want of memory.", truth(l.resources.MemoryAlarm)},
-		{"alarms_free_disk_space_watermark", "1 while publishers are blocked for want of disk space, or because the disk fails.", truth(l.resources.DiskAlarm)},
+		{"alarms_memory_used_watermark", "1 while publishers are blocked for want of memory.",
+			truth(l.resources.MemoryAlarm)},
+		{"alarms_free_disk_space_watermark",
+			"1 while publishers are blocked for want of disk space, or because the disk fails.",
+			truth(l.resources.DiskAlarm)},
 		{"alarms_file_descriptor_limit", "1 while no more connections are accepted for want of file descriptors.",
 			truth(l.process.FileLimit > 0 && l.process.Files >= l.process.FileLimit)},
 	} {
@@ -126,7 +135,8 @@ func (h *Handler) logins(p *page, prefix string, l *look) {
 		amqp, http int64
 	}{
 		{"", "Attempts to log in.", v[stats.AMQPLogins], v[stats.HTTPLogins]},
-		{"_succeeded", "Attempts to log in that succeeded.", v[stats.AMQPLogins] - v[stats.AMQPRefused], v[stats.HTTPLogins] - v[stats.HTTPRefused]},
+		{"_succeeded", "Attempts to log in that succeeded.",
+			v[stats.AMQPLogins] - v[stats.AMQPRefused], v[stats.HTTPLogins] - v[stats.HTTPRefused]},
 		{"_failed", "Attempts to log in that were refused.", v[stats.AMQPRefused], v[stats.HTTPRefused]},
 	} {
 		p.family(prefix+"auth_attempts"+f.name+"_total", counter, f.help)
@@ -138,7 +148,8 @@ func (h *Handler) logins(p *page, prefix string, l *look) {
 // identity writes the node's identity. Dashboards join all other metrics with rabbitmq_identity_info.
 func (h *Handler) identity(p *page, endpoint string) {
 	p.family("rabbitmq_build_info", gauge, "Versions. Warren speaks as the RabbitMQ of this version.")
-	p.labelled(1, "rabbitmq_version", h.opt.Version, "prometheus_plugin_version", h.opt.Version, "prometheus_client_version", "",
+	p.labelled(1, "rabbitmq_version", h.opt.Version, "prometheus_plugin_version", h.opt.Version,
+		"prometheus_client_version", "",
 		"erlang_version", runtime.Version(), "product_version", h.opt.Version, "product_name", "RabbitMQ")
 	p.family("rabbitmq_identity_info", gauge, "Names of the node and its cluster.")
 	p.labelled(1, "rabbitmq_node", h.opt.Node, "rabbitmq_cluster", h.opt.Broker.ClusterName(),

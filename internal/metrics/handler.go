@@ -44,7 +44,10 @@ func New(opt Options) *Handler {
 	if h.path == "/" {
 		h.path = "/metrics"
 	}
-	h.process.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	h.process.MustRegister(
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
 	return h
 }
 
@@ -68,7 +71,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	default:
-		http.Error(w, fmt.Sprintf("Metrics are at %s, %[1]s/per-object and %[1]s/detailed.", h.path), http.StatusNotFound)
+		hint := fmt.Sprintf("Metrics are at %s, %[1]s/per-object and %[1]s/detailed.", h.path)
+		http.Error(w, hint, http.StatusNotFound)
 		return
 	}
 	p.flush()
@@ -158,7 +162,8 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 	var l *look
 	for i := range groups {
 		g := &groups[i]
-		if !slices.Contains(asked, g.name) || g.name == "queue_consumer_count" && slices.Contains(asked, "queue_metrics") {
+		partOfOther := g.name == "queue_consumer_count" && slices.Contains(asked, "queue_metrics")
+		if !slices.Contains(asked, g.name) || partOfOther {
 			continue
 		}
 		if g.of != node {

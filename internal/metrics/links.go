@@ -10,9 +10,12 @@ var linkFamilies = []struct {
 	of               func(*link.Status) float64
 	most             bool // the total is the maximum, not the sum
 }{
-	{"link_messages_total", counter, "Messages moved since the link was started.", func(s *link.Status) float64 { return float64(s.Moved) }, false},
-	{"link_messages_behind", gauge, "Messages that wait at the source, as of a few seconds ago.", func(s *link.Status) float64 { return float64(max(0, s.Waiting)) }, false},
-	{"link_seconds_behind", gauge, "How long the messages have been waiting that are moved now, about.", func(s *link.Status) float64 { return s.Behind.Seconds() }, true},
+	{"link_messages_total", counter, "Messages moved since the link was started.",
+		func(s *link.Status) float64 { return float64(s.Moved) }, false},
+	{"link_messages_behind", gauge, "Messages that wait at the source, as of a few seconds ago.",
+		func(s *link.Status) float64 { return float64(max(0, s.Waiting)) }, false},
+	{"link_seconds_behind", gauge, "How long the messages have been waiting that are moved now, about.",
+		func(s *link.Status) float64 { return s.Behind.Seconds() }, true},
 }
 
 // links writes the metrics of links, for each or as totals.
@@ -22,7 +25,9 @@ func (h *Handler) links(p *page, each bool, in filter) {
 	}
 	all := h.opt.Links()
 	p.family("rabbitmq_federation_links", gauge, "Federation links, by what they do.")
-	for _, s := range []struct{ state, status string }{{"running", "running"}, {"starting", "starting"}, {"down", "error"}} {
+	for _, s := range []struct{ state, status string }{
+		{"running", "running"}, {"starting", "starting"}, {"down", "error"},
+	} {
 		n := 0
 		for i := range all {
 			if all[i].Kind == link.Federation && state(&all[i]) == s.state && in.passes(all[i].VHost) {

@@ -162,7 +162,8 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 				*r = row{Values: info.Numbers.Values, prefetch: info.Prefetch, sharedPrefetch: info.GlobalPrefetch}
 				r.Values[stats.Consumers], r.Values[stats.Unacked] = int64(len(info.Consumers)), int64(info.Unacked)
 				r.Values[stats.Unconfirmed] = int64(info.Unconfirmed)
-				r.Values[stats.Uncommitted], r.Values[stats.UncommittedAcks] = int64(info.UncommittedMessages), int64(info.UncommittedAcks)
+				r.Values[stats.Uncommitted] = int64(info.UncommittedMessages)
+				r.Values[stats.UncommittedAcks] = int64(info.UncommittedAcks)
 				m.label("channel", info.Name())
 				m.label("vhost", info.VHost)
 				m.add(r)

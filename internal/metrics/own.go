@@ -32,7 +32,8 @@ func (h *Handler) own(p *page, l *look) {
 	}{
 		{"messages", gauge, "Messages in the vhost's queues.", stats.Messages},
 		{"messages_published_total", counter, "Messages published in the vhost.", stats.Publish},
-		{"messages_delivered_total", counter, "Messages that went to clients from the vhost's queues.", stats.DeliverGet},
+		{"messages_delivered_total", counter, "Messages that went to clients from the vhost's queues.",
+			stats.DeliverGet},
 	} {
 		p.family("warren_vhost_"+f.name, f.kind, f.help)
 		for _, v := range vhosts {

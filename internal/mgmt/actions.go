@@ -75,5 +75,6 @@ func (r *request) quorumStatus() error {
 // placeByHand returns the error that RabbitMQ returns if its settings forbid placing queues by hand.
 func (r *request) placeByHand() error {
 	return &fault{http.StatusMethodNotAllowed, "method_not_allowed",
-		"The cluster places the replicas of queues automatically: x-quorum-initial-group-size or the policy's ha-mode and ha-params define them."}
+		"The cluster places the replicas of queues automatically: " +
+			"x-quorum-initial-group-size or the policy's ha-mode and ha-params define them."}
 }

@@ -55,8 +55,14 @@ func propertiesKey(b *exchange.Binding) string {
 }
 
 func (b bound) compare(o bound) int {
-	return cmp.Or(cmp.Compare(b.vhost, o.vhost), cmp.Compare(b.Source, o.Source), cmp.Compare(kindOf(o.ToExchange), kindOf(b.ToExchange)),
-		cmp.Compare(b.Destination, o.Destination), cmp.Compare(b.Key, o.Key), cmp.Compare(propertiesKey(&b.Binding), propertiesKey(&o.Binding)))
+	return cmp.Or(
+		cmp.Compare(b.vhost, o.vhost),
+		cmp.Compare(b.Source, o.Source),
+		cmp.Compare(kindOf(o.ToExchange), kindOf(b.ToExchange)),
+		cmp.Compare(b.Destination, o.Destination),
+		cmp.Compare(b.Key, o.Key),
+		cmp.Compare(propertiesKey(&b.Binding), propertiesKey(&o.Binding)),
+	)
 }
 
 // collect returns bindings of the path's vhost, sorted.
@@ -153,8 +159,13 @@ func (r *request) bind() error {
 	if err != nil {
 		return err
 	}
-	b := exchange.Binding{Source: r.exchangeArg("source"), Destination: r.arg("destination"), ToExchange: r.arg("kind") == "e",
-		Key: body.short("routing key", body.string("routing_key", "")), Args: body.table("arguments")}
+	b := exchange.Binding{
+		Source:      r.exchangeArg("source"),
+		Destination: r.arg("destination"),
+		ToExchange:  r.arg("kind") == "e",
+		Key:         body.short("routing key", body.string("routing_key", "")),
+		Args:        body.table("arguments"),
+	}
 	if body.err != nil {
 		return body.err
 	}

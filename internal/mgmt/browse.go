@@ -193,7 +193,11 @@ func (r *request) filter() (*broker.Filter, error) {
 // filter parses the member called filter.
 func (b *body) filter() (f broker.Filter) {
 	in := b.object("filter", "routing_key", "headers", "queue", "reason")
-	f = broker.Filter{Key: in.short("routing key", in.string("routing_key", "")), Queue: in.string("queue", ""), Reason: queue.Reason(in.string("reason", ""))}
+	f = broker.Filter{
+		Key:    in.short("routing key", in.string("routing_key", "")),
+		Queue:  in.string("queue", ""),
+		Reason: queue.Reason(in.string("reason", "")),
+	}
 	headers, ok := in.members["headers"].(map[string]any)
 	if !ok && in.members["headers"] != nil {
 		in.fail("headers is not an object")

@@ -22,7 +22,9 @@ func (r *request) clients() []broker.Client {
 	all := r.others()
 	user := r.path.arg("user")
 	return slices.DeleteFunc(r.srv.opt.Broker.Clients(), func(c broker.Client) bool {
-		return !all && c.User() != r.user.UserName || r.vhost != nil && c.VHost() != r.vhost.Name || user >= 0 && c.User() != r.args[user]
+		return !all && c.User() != r.user.UserName ||
+			r.vhost != nil && c.VHost() != r.vhost.Name ||
+			user >= 0 && c.User() != r.args[user]
 	})
 }
 

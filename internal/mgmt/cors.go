@@ -16,7 +16,8 @@ func (r *request) foreign() error {
 		return nil
 	}
 	if new(http.CrossOriginProtection).Check(r.Request) != nil {
-		return &fault{http.StatusForbidden, "not_authorised", "a page of another origin may not change anything: management.cors.allow_origins allows it"}
+		return &fault{http.StatusForbidden, "not_authorised",
+			"a page of another origin may not change anything: management.cors.allow_origins allows it"}
 	}
 	return nil
 }

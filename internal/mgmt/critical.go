@@ -22,15 +22,19 @@ func checkCritical(t queue.Type) func(*request) error {
 			reason = "There are quorum queues that would lose their quorum if the target node is shut down"
 		}
 		if t == queue.Quorum && r.needsMajority() {
-			return r.unhealthy("The cluster would lose its majority if the target node is shut down", func(e *view.Encoder) { putNone(e, "queues") })
+			return r.unhealthy("The cluster would lose its majority if the target node is shut down",
+				func(e *view.Encoder) { putNone(e, "queues") })
 		}
-		return r.without(reason, r.srv.opt.Broker.VHosts(), t, nil, func(c *Copies) bool { return c.needs(r.srv.opt.Node, t) })
+		critical := func(c *Copies) bool { return c.needs(r.srv.opt.Node, t) }
+		return r.without(reason, r.srv.opt.Broker.VHosts(), t, nil, critical)
 	}
 }
 
 // without fails if there are queues of type t in vhosts for which bad returns true. names selects queues by name; nil
 // selects all.
-func (r *request) without(reason string, vhosts []*broker.VHost, t queue.Type, names *pattern.Pattern, bad func(*Copies) bool) error {
+func (r *request) without(
+	reason string, vhosts []*broker.VHost, t queue.Type, names *pattern.Pattern, bad func(*Copies) bool,
+) error {
 	var found []*broker.Queue
 	for _, v := range vhosts {
 		for x := range v.Table().Queues() {
@@ -91,7 +95,8 @@ func (r *request) checkLeaders() error {
 			return badRequest("%v", err)
 		}
 	}
-	return r.without("Detected quorum queues without an elected leader", r.vhostsVisible(), queue.Quorum, names, func(c *Copies) bool { return c.state() == "down" })
+	return r.without("Detected quorum queues without an elected leader", r.vhostsVisible(), queue.Quorum, names,
+		func(c *Copies) bool { return c.state() == "down" })
 }
 
 // checkSize fails while fewer nodes are running than configured.
@@ -101,7 +106,8 @@ func (r *request) checkSize() error {
 	if running >= target || r.srv.opt.Host.Cluster() == nil {
 		return r.healthy(nil)
 	}
-	return r.unhealthy(fmt.Sprintf("target cluster size not reached: %d of %d nodes are online", running, target), func(e *view.Encoder) {
+	reason := fmt.Sprintf("target cluster size not reached: %d of %d nodes are online", running, target)
+	return r.unhealthy(reason, func(e *view.Encoder) {
 		e.Int("online", int64(running))
 		e.Int("target", int64(target))
 	})

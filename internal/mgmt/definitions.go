@@ -32,7 +32,8 @@ func (r *request) exportDefinitions() error {
 		return err
 	}
 	if name := r.URL.Query().Get("download"); name != "" {
-		r.out.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
+		disposition := mime.FormatMediaType("attachment", map[string]string{"filename": name})
+		r.out.Header().Set("Content-Disposition", disposition)
 	}
 	a := r.answer()
 	defer a.close()

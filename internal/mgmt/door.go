@@ -54,7 +54,8 @@ func (d *Door) Close(ctx context.Context) { d.http.close(ctx) }
 
 var (
 	errStopped = &fault{http.StatusServiceUnavailable, "stopped", "the broker is stopped; 'mqctl start_app' starts it"}
-	errRunning = &fault{http.StatusConflict, "running", "the broker has to be stopped first; 'mqctl stop_app' does that"}
+	errRunning = &fault{http.StatusConflict, "running",
+		"the broker has to be stopped first; 'mqctl stop_app' does that"}
 )
 
 // ServeHTTP implements http.Handler.
@@ -65,7 +66,8 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 		err = d.app.StopApp()
 	case "POST /api/warren/start-app":
 		err = d.app.StartApp()
-	case "POST /api/warren/reset", "POST /api/warren/force-reset", "POST /api/warren/join-cluster", "POST /api/warren/node-type":
+	case "POST /api/warren/reset", "POST /api/warren/force-reset",
+		"POST /api/warren/join-cluster", "POST /api/warren/node-type":
 		if d.app.API() != nil {
 			err = errRunning
 			break

@@ -48,11 +48,11 @@ func (r *request) tellPolicy(p policy.Policy, operator bool) {
 		p.ApplyTo = "all"
 	}
 	if operator {
-		r.tell("parameter.set", "vhost", r.vhost.Name, "component", "operator_policy", "name", p.Name, "value", map[string]any{
-			"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition})
+		r.tell("parameter.set", "vhost", r.vhost.Name, "component", "operator_policy", "name", p.Name,
+			"value", p.Parameter())
 	}
-	r.tell("policy.set", "vhost", r.vhost.Name, "name", p.Name, "pattern", p.Pattern, "apply-to", p.ApplyTo, "priority", p.Priority,
-		"definition", p.Definition)
+	r.tell("policy.set", "vhost", r.vhost.Name, "name", p.Name, "pattern", p.Pattern, "apply-to", p.ApplyTo,
+		"priority", p.Priority, "definition", p.Definition)
 }
 
 // tellPolicyGone publishes the event for a deleted policy.

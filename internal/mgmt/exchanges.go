@@ -40,7 +40,8 @@ func (r *request) exchanges() error {
 		slices.SortFunc(all[from:], func(a, b placed) int { return cmp.Compare(a.Name, b.Name) })
 	}
 	more := r.sums(exchangeNumbers...)
-	return list(r, view.Source[placed]{Items: all, Name: func(x placed) string { return x.Name }, Put: func(e *view.Encoder, x placed) {
+	name := func(x placed) string { return x.Name }
+	return list(r, view.Source[placed]{Items: all, Name: name, Put: func(e *view.Encoder, x placed) {
 		r.putExchangeFields(e, x, more)
 	}})
 }
@@ -94,8 +95,14 @@ func (r *request) putExchange() error {
 	if err != nil {
 		return err
 	}
-	spec := exchange.Spec{Name: b.short("name", broker.StripName(r.exchangeArg("exchange"))), Type: b.string("type", "direct"),
-		Durable: b.bool("durable", false), AutoDelete: b.bool("auto_delete", false), Internal: b.bool("internal", false), Args: b.table("arguments")}
+	spec := exchange.Spec{
+		Name:       b.short("name", broker.StripName(r.exchangeArg("exchange"))),
+		Type:       b.string("type", "direct"),
+		Durable:    b.bool("durable", false),
+		AutoDelete: b.bool("auto_delete", false),
+		Internal:   b.bool("internal", false),
+		Args:       b.table("arguments"),
+	}
 	if b.err != nil {
 		return b.err
 	}

@@ -57,7 +57,8 @@ type deprecated struct {
 }
 
 var deprecations = []deprecated{
-	{"management_metrics_collection", "disable-metrics-delivery-via-the-management-api--ui", "rabbitmq_management_agent", nil},
+	{"management_metrics_collection", "disable-metrics-delivery-via-the-management-api--ui",
+		"rabbitmq_management_agent", nil},
 	{"classic_queue_mirroring", "removal-of-classic-queue-mirroring", "rabbit", (*request).mirrors},
 	{"global_qos", "removal-of-global-qos", "rabbit", nil},
 	{"ram_node_type", "removal-of-ram-nodes", "rabbit", (*request).hasRAMNodes},
@@ -67,7 +68,8 @@ var deprecations = []deprecated{
 func (r *request) deprecatedFeatures() error { return r.listDeprecated(deprecations) }
 
 func (r *request) deprecatedInUse() error {
-	return r.listDeprecated(slices.DeleteFunc(slices.Clone(deprecations), func(d deprecated) bool { return d.used == nil || !d.used(r) }))
+	unused := func(d deprecated) bool { return d.used == nil || !d.used(r) }
+	return r.listDeprecated(slices.DeleteFunc(slices.Clone(deprecations), unused))
 }
 
 func (r *request) listDeprecated(all []deprecated) error {
@@ -107,7 +109,8 @@ func (r *request) version() error { return r.text(r.srv.opt.Version) }
 
 // effectiveSettings lists all settings with their values and sources.
 func (r *request) effectiveSettings() error {
-	return list(r, view.Source[config.Value]{Items: r.srv.opt.Host.Settings().Values(), Put: func(e *view.Encoder, v config.Value) {
+	values := r.srv.opt.Host.Settings().Values()
+	return list(r, view.Source[config.Value]{Items: values, Put: func(e *view.Encoder, v config.Value) {
 		e.String("key", v.Key)
 		e.String("value", v.Value)
 		e.String("where", v.Where)

@@ -99,7 +99,8 @@ func (r *request) checkPort() error {
 
 // protocols maps alternative names of protocols that clients use.
 var protocols = map[string]string{
-	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp-0-9-1": "amqp", "amqps": "amqp/ssl", "amqp/tls": "amqp/ssl",
+	"amqp091": "amqp", "amqp0.9.1": "amqp", "amqp0-9-1": "amqp", "amqp-0-9-1": "amqp",
+	"amqps": "amqp/ssl", "amqp/tls": "amqp/ssl",
 	"prometheus": "http/prometheus", "management": "http",
 }
 

@@ -35,7 +35,8 @@ func (r *request) shovels() error {
 // federationLinks lists the federation links, or only those that are not running.
 func federationLinks(down bool) func(*request) error {
 	return func(r *request) error {
-		return r.links(slices.DeleteFunc(r.srv.opt.Host.FederationLinks(), func(s link.Status) bool { return down && !s.Down || r.outOfView(s.VHost) }))
+		hidden := func(s link.Status) bool { return down && !s.Down || r.outOfView(s.VHost) }
+		return r.links(slices.DeleteFunc(r.srv.opt.Host.FederationLinks(), hidden))
 	}
 }
 
@@ -130,7 +131,8 @@ func (r *request) checkLink() error {
 	ctx, stop := context.WithTimeout(r.Context(), checkTime)
 	defer stop()
 	members, _ := value.(map[string]any)
-	return list(r, view.Source[link.Step]{Items: r.srv.opt.Host.CheckLink(ctx, r.vhost.Name, component, members), Put: func(e *view.Encoder, s link.Step) {
+	steps := r.srv.opt.Host.CheckLink(ctx, r.vhost.Name, component, members)
+	return list(r, view.Source[link.Step]{Items: steps, Put: func(e *view.Encoder, s link.Step) {
 		e.String("step", s.What)
 		e.Bool("ok", s.Err == nil)
 		if s.Err != nil {
@@ -160,7 +162,8 @@ func (r *request) mayLink(value any) error {
 				continue // invalid URIs are refused elsewhere
 			}
 			if _, err := r.srv.opt.Broker.VHost(u.VHost); err != nil || !r.user.MayOpen(u.VHost) {
-				faults = append(faults, fmt.Sprintf(`user "%s" may not connect to vhost "%s"`, r.user.UserName, u.VHost))
+				text := fmt.Sprintf(`user "%s" may not connect to vhost "%s"`, r.user.UserName, u.VHost)
+				faults = append(faults, text)
 			}
 		}
 	}

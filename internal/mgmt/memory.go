@@ -30,7 +30,8 @@ func memory() (shares []share, resident, allocated, used int64) {
 		return sum
 	}
 	heap, stacks := class("heap/objects"), class("heap/stacks")
-	other := class("metadata/mcache/inuse", "metadata/mspan/inuse", "metadata/other", "os-stacks", "profiling/buckets", "other")
+	other := class("metadata/mcache/inuse", "metadata/mspan/inuse", "metadata/other",
+		"os-stacks", "profiling/buckets", "other")
 	unused := class("heap/unused", "heap/free", "metadata/mcache/free", "metadata/mspan/free")
 	resident = process.Read().Resident
 	known := heap + stacks + other + unused
@@ -43,9 +44,11 @@ func memory() (shares []share, resident, allocated, used int64) {
 // noMemory lists parts of RabbitMQ's memory without an equivalent. They are reported as 0, because dashboards add all
 // parts up.
 var noMemory = []string{
-	"connection_readers", "connection_writers", "connection_channels", "connection_other", "queue_procs", "queue_slave_procs",
+	"connection_readers", "connection_writers", "connection_channels", "connection_other",
+	"queue_procs", "queue_slave_procs",
 	"quorum_queue_procs", "quorum_queue_dlx_procs", "stream_queue_procs", "stream_queue_replica_reader_procs",
-	"stream_queue_coordinator_procs", "plugins", "metrics", "mgmt_db", "mnesia", "metadata_store", "metadata_store_ets", "quorum_ets", "other_ets", "msg_index", "atom",
+	"stream_queue_coordinator_procs", "plugins", "metrics", "mgmt_db", "mnesia",
+	"metadata_store", "metadata_store_ets", "quorum_ets", "other_ets", "msg_index", "atom",
 }
 
 func putMemory(e *view.Encoder) {

@@ -74,7 +74,8 @@ func (b *body) properties() *amqp.Properties {
 		name string
 		to   *string
 	}{
-		{amqp.FlagContentType, "content_type", &p.ContentType}, {amqp.FlagContentEncoding, "content_encoding", &p.ContentEncoding},
+		{amqp.FlagContentType, "content_type", &p.ContentType},
+		{amqp.FlagContentEncoding, "content_encoding", &p.ContentEncoding},
 		{amqp.FlagCorrelationID, "correlation_id", &p.CorrelationID}, {amqp.FlagReplyTo, "reply_to", &p.ReplyTo},
 		{amqp.FlagExpiration, "expiration", &p.Expiration}, {amqp.FlagMessageID, "message_id", &p.MessageID},
 		{amqp.FlagType, "type", &p.Type}, {amqp.FlagUserID, "user_id", &p.UserID}, {amqp.FlagAppID, "app_id", &p.AppID},
@@ -132,7 +133,8 @@ func (r *request) get() error {
 	case b.err != nil:
 		return b.err
 	case !known:
-		return badRequest("ackmode '%s' is none of ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false", ackmode)
+		return badRequest("ackmode '%s' is none of "+
+			"ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false", ackmode)
 	case encoding != "auto" && encoding != "base64":
 		return badRequest("Unsupported encoding. Please use auto or base64.")
 	case cut < 0:

@@ -45,8 +45,8 @@ func (l *Listener) port() int {
 
 var (
 	levels = []number{
-		named("mem_used", stats.MemoryUsed), named("fd_used", stats.FilesUsed), named("sockets_used", stats.SocketsUsed),
-		named("proc_used", stats.Goroutines), named("disk_free", stats.DiskFree),
+		named("mem_used", stats.MemoryUsed), named("fd_used", stats.FilesUsed),
+		named("sockets_used", stats.SocketsUsed), named("proc_used", stats.Goroutines), named("disk_free", stats.DiskFree),
 	}
 	work = []number{
 		named("gc_num", stats.Collections), named("gc_bytes_reclaimed", stats.CollectedBytes),
@@ -69,7 +69,8 @@ func (r *request) nodes() error {
 			told[a.node] = items[0]
 		}
 	}
-	return list(r, view.Source[ClusterNode]{Items: all, Name: func(n ClusterNode) string { return n.Name }, Put: func(e *view.Encoder, n ClusterNode) {
+	name := func(n ClusterNode) string { return n.Name }
+	return list(r, view.Source[ClusterNode]{Items: all, Name: name, Put: func(e *view.Encoder, n ClusterNode) {
 		switch {
 		case n.Name == r.srv.opt.Node:
 			r.putNode(e)
@@ -173,8 +174,12 @@ func (r *request) putContexts(e *view.Encoder, more []any) {
 		return
 	}
 	for _, l := range r.srv.opt.Host.Listeners() {
-		description := map[string]string{"http": "RabbitMQ Management", "https": "RabbitMQ Management", "http/prometheus": "RabbitMQ Prometheus",
-			"https/prometheus": "RabbitMQ Prometheus"}[l.Protocol]
+		description := map[string]string{
+			"http":             "RabbitMQ Management",
+			"https":            "RabbitMQ Management",
+			"http/prometheus":  "RabbitMQ Prometheus",
+			"https/prometheus": "RabbitMQ Prometheus",
+		}[l.Protocol]
 		if description == "" {
 			continue
 		}

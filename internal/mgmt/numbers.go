@@ -20,13 +20,14 @@ func named(name string, f stats.Field) number { return number{name, name + "_det
 
 var (
 	lengths = []number{
-		named("messages", stats.Messages), named("messages_ready", stats.Ready), named("messages_unacknowledged", stats.Unacked),
+		named("messages", stats.Messages), named("messages_ready", stats.Ready),
+		named("messages_unacknowledged", stats.Unacked),
 	}
 	traffic = []number{named("recv_oct", stats.ReadBytes), named("send_oct", stats.WrittenBytes)}
 
 	publishes = []number{
-		named("publish", stats.Publish), named("confirm", stats.Confirm), named("return_unroutable", stats.ReturnUnroutable),
-		named("drop_unroutable", stats.DropUnroutable),
+		named("publish", stats.Publish), named("confirm", stats.Confirm),
+		named("return_unroutable", stats.ReturnUnroutable), named("drop_unroutable", stats.DropUnroutable),
 	}
 	deliveries = []number{
 		named("ack", stats.Ack), named("deliver", stats.Deliver), named("deliver_get", stats.DeliverGet),
@@ -68,7 +69,12 @@ func (r *request) readRanges() (err error) {
 	for _, x := range []struct {
 		name string
 		to   **stats.Range
-	}{{"lengths", &r.past.lengths}, {"msg_rates", &r.past.messages}, {"data_rates", &r.past.data}, {"node_stats", &r.past.node}} {
+	}{
+		{"lengths", &r.past.lengths},
+		{"msg_rates", &r.past.messages},
+		{"data_rates", &r.past.data},
+		{"node_stats", &r.past.node},
+	} {
 		if *x.to, err = rangeOf(q, x.name); err != nil {
 			return err
 		}

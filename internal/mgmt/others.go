@@ -78,7 +78,9 @@ func (r *request) same() question {
 
 // whole returns q without filters, sorting and pages, and limited to some columns; "" means all.
 func (q question) whole(columns string) question {
-	for _, name := range []string{"page", "page_size", "name", "use_regex", "sort", "sort_reverse", "columns", "has", "lacks"} {
+	for _, name := range []string{
+		"page", "page_size", "name", "use_regex", "sort", "sort_reverse", "columns", "has", "lacks",
+	} {
 		q.query.Del(name)
 	}
 	if columns != "" {
@@ -123,7 +125,8 @@ func (r *request) askEach(nodes []string, q func(node string) question) []reply 
 			q := q(node)
 			res, err := r.send(ctx, node, q, bytes.NewReader(q.body))
 			if err != nil {
-				r.srv.opt.Log.Debug("answer incomplete: node not responding", "node", node, "path", q.path, "error", err)
+				r.srv.opt.Log.Debug("answer incomplete: node not responding",
+					"node", node, "path", q.path, "error", err)
 				return
 			}
 			defer res.Body.Close()

@@ -33,7 +33,9 @@ func parametersOf(v *broker.VHost, component string) []broker.Parameter {
 	}
 	if component == "" || component == operatorComponent {
 		for _, p := range v.Policies(true) {
-			all = append(all, broker.Parameter{VHost: v.Name, Component: operatorComponent, Name: p.Name, Value: p.Parameter()})
+			all = append(all, broker.Parameter{
+				VHost: v.Name, Component: operatorComponent, Name: p.Name, Value: p.Parameter(),
+			})
 		}
 	}
 	return all

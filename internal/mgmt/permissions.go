@@ -17,11 +17,15 @@ func selected[T any](r *request, all []T, place func(T) (user, vhost string)) []
 }
 
 func (r *request) permissionsInView() []auth.PermissionEntry {
-	return selected(r, r.srv.opt.Users.Permissions(), func(p auth.PermissionEntry) (string, string) { return p.User, p.Vhost })
+	return selected(r, r.srv.opt.Users.Permissions(), func(p auth.PermissionEntry) (string, string) {
+		return p.User, p.Vhost
+	})
 }
 
 func (r *request) topicPermissionsInView() []auth.TopicPermissionEntry {
-	return selected(r, r.srv.opt.Users.TopicPermissions(), func(p auth.TopicPermissionEntry) (string, string) { return p.User, p.Vhost })
+	return selected(r, r.srv.opt.Users.TopicPermissions(), func(p auth.TopicPermissionEntry) (string, string) {
+		return p.User, p.Vhost
+	})
 }
 
 // exists returns an error if the user or the vhost in the path does not exist.
@@ -79,7 +83,8 @@ func (r *request) putPermission() error {
 	if err := r.srv.opt.Users.SetPermission(r.arg("user"), r.vhost.Name, p); err != nil {
 		return err
 	}
-	r.tell("permission.created", "user", r.arg("user"), "vhost", r.vhost.Name, "configure", p.Configure, "write", p.Write, "read", p.Read)
+	r.tell("permission.created", "user", r.arg("user"), "vhost", r.vhost.Name,
+		"configure", p.Configure, "write", p.Write, "read", p.Read)
 	return r.put(isNew)
 }
 
@@ -102,13 +107,14 @@ func (r *request) topicPermissions() error {
 }
 
 func (r *request) listTopicPermissions(all []auth.TopicPermissionEntry) error {
-	return list(r, view.Source[auth.TopicPermissionEntry]{Items: all, Put: func(e *view.Encoder, p auth.TopicPermissionEntry) {
-		e.String("user", p.User)
-		e.String("vhost", p.Vhost)
-		e.String("exchange", p.Exchange)
-		e.String("write", p.Write)
-		e.String("read", p.Read)
-	}})
+	return list(r, view.Source[auth.TopicPermissionEntry]{Items: all,
+		Put: func(e *view.Encoder, p auth.TopicPermissionEntry) {
+			e.String("user", p.User)
+			e.String("vhost", p.Vhost)
+			e.String("exchange", p.Exchange)
+			e.String("write", p.Write)
+			e.String("read", p.Read)
+		}})
 }
 
 // userTopicPermissions lists the topic permissions of a user in a vhost. The status is 404 if there are none.
@@ -138,7 +144,8 @@ func (r *request) putTopicPermission() error {
 	if err := r.srv.opt.Users.SetTopicPermission(r.arg("user"), r.vhost.Name, exchange, p); err != nil {
 		return err
 	}
-	r.tell("topic.permission.created", "user", r.arg("user"), "vhost", r.vhost.Name, "exchange", exchange, "write", p.Write, "read", p.Read)
+	r.tell("topic.permission.created", "user", r.arg("user"), "vhost", r.vhost.Name,
+		"exchange", exchange, "write", p.Write, "read", p.Read)
 	return r.put(isNew)
 }
 

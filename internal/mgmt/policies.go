@@ -80,7 +80,8 @@ func (r *request) policiesFixed() bool {
 func unlessFixed(change func(*request) error) func(*request) error {
 	return func(r *request) error {
 		if r.policiesFixed() {
-			return &fault{http.StatusMethodNotAllowed, "method_not_allowed", "Broker settings disallow editing of operator policies."}
+			return &fault{http.StatusMethodNotAllowed, "method_not_allowed",
+				"Broker settings disallow editing of operator policies."}
 		}
 		return change(r)
 	}

@@ -42,8 +42,11 @@ func (r *request) queues() error {
 }
 
 // defined are the columns of a queue that every node knows.
-var defined = []string{"arguments", "auto_delete", "durable", "exclusive", "name", "node", "type", "vhost", "policy", "operator_policy",
-	"effective_policy_definition", "leader", "members", "online", "recoverable_slaves", "slave_nodes", "synchronised_slave_nodes", "mirrors_behind", "waits_for"}
+var defined = []string{
+	"arguments", "auto_delete", "durable", "exclusive", "name", "node", "type", "vhost",
+	"policy", "operator_policy", "effective_policy_definition", "leader", "members", "online",
+	"recoverable_slaves", "slave_nodes", "synchronised_slave_nodes", "mirrors_behind", "waits_for",
+}
 
 // fetchQueues requests the columns of queues from the nodes that lead them.
 func (r *request) fetchQueues(all []*broker.Queue, columns string) {
@@ -336,8 +339,12 @@ func (r *request) putQueue() error {
 	if err != nil {
 		return err
 	}
-	spec := broker.QueueSpec{Name: b.short("name", broker.StripName(r.arg("queue"))), Durable: b.bool("durable", false), AutoDelete: b.bool("auto_delete", false),
-		Args: b.table("arguments")}
+	spec := broker.QueueSpec{
+		Name:       b.short("name", broker.StripName(r.arg("queue"))),
+		Durable:    b.bool("durable", false),
+		AutoDelete: b.bool("auto_delete", false),
+		Args:       b.table("arguments"),
+	}
 	if b.err != nil {
 		return b.err
 	}

@@ -79,11 +79,13 @@ func (r *request) serve(escaped string) error {
 	}
 	http.NewResponseController(r.out).SetReadDeadline(time.Time{}) // see Server.ServeHTTP
 	if err := r.allowed(rt.may); err != nil {
-		r.srv.opt.Log.Warn(fmt.Sprintf("HTTP access denied: user '%s' - %v", logging.Clean(r.user.UserName), err), "peer", r.RemoteAddr)
+		text := fmt.Sprintf("HTTP access denied: user '%s' - %v", logging.Clean(r.user.UserName), err)
+		r.srv.opt.Log.Warn(text, "peer", r.RemoteAddr)
 		return err
 	}
 	if at := r.path.arg("vhost"); at >= 0 {
-		if r.vhost, err = r.srv.opt.Broker.VHost(r.args[at]); err != nil && !(rt.may == admin && slices.Contains(aboutVHosts, r.path.segments[0])) {
+		r.vhost, err = r.srv.opt.Broker.VHost(r.args[at])
+		if err != nil && !(rt.may == admin && slices.Contains(aboutVHosts, r.path.segments[0])) {
 			if r.Method == http.MethodPut || r.Method == http.MethodPost {
 				return errNoVHost
 			}

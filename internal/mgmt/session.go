@@ -63,7 +63,8 @@ func cookieName(key []byte) string { return "warren-" + hex.EncodeToString(sign(
 
 // newToken returns the value of a new cookie: expiry, a random ID, the user's name, and the signature.
 func newToken(key []byte, user *auth.User, end time.Time) string {
-	about := strconv.FormatInt(end.Unix(), 10) + "." + rand.Text() + "." + base64.RawURLEncoding.EncodeToString([]byte(user.Name))
+	name := base64.RawURLEncoding.EncodeToString([]byte(user.Name))
+	about := strconv.FormatInt(end.Unix(), 10) + "." + rand.Text() + "." + name
 	return about + "." + base64.RawURLEncoding.EncodeToString(sign(key, about, user.PasswordHash))
 }
 
@@ -149,6 +150,7 @@ func (r *request) closeSession() error {
 }
 
 func (r *request) setCookie(value string, end time.Time) {
-	http.SetCookie(r.out, &http.Cookie{Name: cookieName(r.srv.sessionKey()), Value: value, Path: r.srv.prefix + "/", Expires: end,
+	http.SetCookie(r.out, &http.Cookie{Name: cookieName(r.srv.sessionKey()), Value: value,
+		Path: r.srv.prefix + "/", Expires: end,
 		HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: r.TLS != nil})
 }

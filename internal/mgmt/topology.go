@@ -148,7 +148,8 @@ func (r *request) federated(facts map[string]any) (graph.Lead, bool) {
 	}
 	kind := graph.Kind(fact(facts, "type"))
 	upstream := fact(facts, "upstream")
-	return graph.Lead{By: graph.Federation, Key: upstream, To: graph.Object{Kind: kind, Name: fact(facts, string(kind))},
+	return graph.Lead{By: graph.Federation, Key: upstream,
+		To:   graph.Object{Kind: kind, Name: fact(facts, string(kind))},
 		From: graph.Object{Kind: graph.Elsewhere, Name: fact(facts, "upstream_"+string(kind)) + " @ " + upstream}}, true
 }
 

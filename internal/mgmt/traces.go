@@ -114,7 +114,9 @@ func (r *request) tracedMessages() error {
 	if err != nil {
 		return err
 	}
-	found, silent, over := r.findTraced(trace.Query{Trace: query.Get("trace"), Value: query.Get("value"), Header: query.Get("header")})
+	found, silent, over := r.findTraced(trace.Query{
+		Trace: query.Get("trace"), Value: query.Get("value"), Header: query.Get("header"),
+	})
 	if over {
 		return nil
 	}

@@ -65,7 +65,8 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 
 // transfer parses the messages to move and their destination.
 func (b *body) transfer() *broker.Transfer {
-	b.only("messages", "filter", "count", "to", "forget_deaths", "properties", "payload", "payload_encoding", "dry_run", "next")
+	b.only("messages", "filter", "count", "to", "forget_deaths",
+		"properties", "payload", "payload_encoding", "dry_run", "next")
 	t := &broker.Transfer{Filter: b.filter(), To: b.destination(), Dry: b.bool("dry_run", false)}
 	t.Fresh = b.bool("forget_deaths", t.To.Back != 0)
 	t.IDs = b.ids()

@@ -57,7 +57,8 @@ func unchanged(get, change func(*request) error) func(*request) error {
 func (r *request) etag(get func(*request) error) string {
 	var seen paper
 	one := *r
-	one.Request, one.out, one.query = &http.Request{Method: http.MethodGet, URL: r.URL, Header: http.Header{}}, &seen, &view.Query{}
+	one.Request = &http.Request{Method: http.MethodGet, URL: r.URL, Header: http.Header{}}
+	one.out, one.query = &seen, &view.Query{}
 	if get(&one) != nil {
 		return ""
 	}

@@ -43,8 +43,11 @@ func (r *request) oneVHost() error {
 }
 
 // vhostNumbers are the columns of a vhost that each node counts separately.
-var vhostNumbers = []string{"messages", "messages_details", "messages_ready", "messages_ready_details", "messages_unacknowledged",
-	"messages_unacknowledged_details", "recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats"}
+var vhostNumbers = []string{
+	"messages", "messages_details", "messages_ready", "messages_ready_details",
+	"messages_unacknowledged", "messages_unacknowledged_details",
+	"recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats",
+}
 
 func (r *request) putVHostFields(e *view.Encoder, v *broker.VHost, more sums) {
 	m := v.Metadata()
@@ -117,8 +120,9 @@ func (r *request) putVHost() error {
 		return err
 	}
 	if created {
-		r.tell("vhost.created", "name", r.arg("vhost"), "description", m.Description, "tags", m.Tags, "tracing", m.Tracing,
-			"default_queue_type", cmp.Or(m.DefaultQueueType, "undefined"), "cluster_state", map[string]any{r.srv.opt.Node: "running"})
+		r.tell("vhost.created", "name", r.arg("vhost"), "description", m.Description, "tags", m.Tags,
+			"tracing", m.Tracing, "default_queue_type", cmp.Or(m.DefaultQueueType, "undefined"),
+			"cluster_state", map[string]any{r.srv.opt.Node: "running"})
 	}
 	return r.put(created)
 }

@@ -91,7 +91,8 @@ func merged[T any](r *request, src view.Source[T]) error {
 		q.query.Set("page_size", strconv.Itoa(min(max(ahead, 1), math.MaxInt32)))
 	}
 	if c := q.query.Get("columns"); c != "" {
-		q.query.Set("columns", strings.Join([]string{c, "name", q.query.Get("sort"), q.query.Get("has"), q.query.Get("lacks")}, ","))
+		columns := []string{c, "name", q.query.Get("sort"), q.query.Get("has"), q.query.Get("lacks")}
+		q.query.Set("columns", strings.Join(columns, ","))
 	}
 	for _, a := range r.ask(nodes, q) {
 		items, filtered, total, err := a.list()

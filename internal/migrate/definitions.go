@@ -23,13 +23,15 @@ var sections = []section{
 	{"users", "user '%s'", []string{"name"}},
 	{"vhosts", "vhost '%s'", []string{"name"}},
 	{"permissions", "permission of user '%s' in vhost '%s'", []string{"user", "vhost"}},
-	{"topic_permissions", "topic permission of user '%s' for exchange '%s' in vhost '%s'", []string{"user", "exchange", "vhost"}},
+	{"topic_permissions", "topic permission of user '%s' for exchange '%s' in vhost '%s'",
+		[]string{"user", "exchange", "vhost"}},
 	{"parameters", "parameter '%s' of component '%s' in vhost '%s'", []string{"name", "component", "vhost"}},
 	{"global_parameters", "global parameter '%s'", []string{"name"}},
 	{"policies", "policy '%s' in vhost '%s'", []string{"name", "vhost"}},
 	{"exchanges", "exchange '%s' in vhost '%s'", []string{"name", "vhost"}},
 	{"queues", "queue '%s' in vhost '%s'", []string{"name", "vhost"}},
-	{"bindings", "binding from exchange '%s' to %s '%s' in vhost '%s'", []string{"source", "destination_type", "destination", "vhost"}},
+	{"bindings", "binding from exchange '%s' to %s '%s' in vhost '%s'",
+		[]string{"source", "destination_type", "destination", "vhost"}},
 }
 
 func (s *section) called(e object) string {
@@ -73,7 +75,9 @@ func (m *Migration) define(ctx context.Context, try bool) error {
 		}
 		take := []object{}
 		for _, e := range entries(old, s.name) {
-			if !m.wanted(old, s, e) || s.name == "bindings" && e["destination_type"] == "queue" && own[place{fmt.Sprint(e["vhost"]), fmt.Sprint(e["destination"])}] {
+			toOwnQueue := s.name == "bindings" && e["destination_type"] == "queue" &&
+				own[place{fmt.Sprint(e["vhost"]), fmt.Sprint(e["destination"])}]
+			if !m.wanted(old, s, e) || toOwnQueue {
 				continue
 			}
 			if is, ok := have[s.key(e)]; ok {
@@ -148,7 +152,8 @@ func (m *Migration) exclusive(ctx context.Context) (map[place]bool, error) {
 
 // wanted reports whether an entry is to be migrated. If only one vhost is migrated, its users are included.
 func (m *Migration) wanted(old object, s *section, e object) bool {
-	if e["name"] == ourUser || e["user"] == ourUser || s.name == "exchanges" && e["name"] == throughUs || s.name == "bindings" && e["source"] == throughUs {
+	if e["name"] == ourUser || e["user"] == ourUser ||
+		s.name == "exchanges" && e["name"] == throughUs || s.name == "bindings" && e["source"] == throughUs {
 		return false // left by a run that was killed
 	}
 	if s.name == "global_parameters" {
@@ -160,7 +165,9 @@ func (m *Migration) wanted(old object, s *section, e object) bool {
 	}
 	switch s.name {
 	case "users":
-		return slices.ContainsFunc(entries(old, "permissions"), func(p object) bool { return p["user"] == e["name"] && p["vhost"] == m.VHost })
+		return slices.ContainsFunc(entries(old, "permissions"), func(p object) bool {
+			return p["user"] == e["name"] && p["vhost"] == m.VHost
+		})
 	case "vhosts":
 		return e["name"] == m.VHost
 	}
@@ -220,7 +227,9 @@ func (m *Migration) drop(doc object, refusal string) bool {
 		kind := strings.TrimSuffix(s.name, "s")
 		if kind == "queue" || kind == "exchange" {
 			doc["bindings"] = slices.DeleteFunc(doc["bindings"].([]object), func(b object) bool {
-				return b["vhost"] == e["vhost"] && (b["destination_type"] == kind && b["destination"] == e["name"] || kind == "exchange" && b["source"] == e["name"])
+				isDestination := b["destination_type"] == kind && b["destination"] == e["name"]
+				isSource := kind == "exchange" && b["source"] == e["name"]
+				return b["vhost"] == e["vhost"] && (isDestination || isSource)
 			})
 		}
 		return true

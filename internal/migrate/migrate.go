@@ -38,7 +38,8 @@ type Migration struct {
 type object = map[string]any
 
 // ErrLeft is returned if some messages could not be moved. Say was called with the reasons.
-var ErrLeft = errors.New("not all messages could be moved; the lines above say which and why. Run this again when that has changed")
+var ErrLeft = errors.New("not all messages could be moved; the lines above say which and why. " +
+	"Run this again when that has changed")
 
 const passes = 3 // over all queues, before giving up on queues that keep receiving messages
 
@@ -205,7 +206,8 @@ func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) erro
 			within(ways, q.VHost)[q.Name] = way
 		}
 	}
-	return m.New.API.Put(ctx, client.Path("global-parameters", directions), object{"name": directions, "value": last.Value})
+	parameter := object{"name": directions, "value": last.Value}
+	return m.New.API.Put(ctx, client.Path("global-parameters", directions), parameter)
 }
 
 // within returns the member of o with the given name, an object, and creates it if necessary.
@@ -242,11 +244,16 @@ func (m *Migration) queues(ctx context.Context, b *Broker) ([]queue, error) {
 		at += client.Path(m.VHost)
 	}
 	var all []queue
-	err := b.API.Get(ctx, at+"?columns=vhost,name,type,exclusive,auto_delete,messages,messages_ready,messages_unacknowledged,consumers", &all)
+	const columns = "vhost,name,type,exclusive,auto_delete,messages,messages_ready,messages_unacknowledged,consumers"
+	err := b.API.Get(ctx, at+"?columns="+columns, &all)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", b.Name, err)
 	}
-	all = slices.DeleteFunc(all, func(q queue) bool { return q.Name == ourQueue || m.Queues != nil && !m.Queues.MatchString(q.Name) })
-	slices.SortFunc(all, func(a, b queue) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })
+	all = slices.DeleteFunc(all, func(q queue) bool {
+		return q.Name == ourQueue || m.Queues != nil && !m.Queues.MatchString(q.Name)
+	})
+	slices.SortFunc(all, func(a, b queue) int {
+		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
+	})
 	return all, nil
 }

@@ -198,12 +198,14 @@ func (j *job) verify(before int) error {
 	}
 	text := fmt.Sprintf("%s: %d messages moved to %s, which has %d now", j.queue, moved, j.to.Name, now.Messages)
 	if j.again > 0 {
-		text += fmt.Sprintf("; %d were delivered before, and may be there twice if an earlier run was broken off", j.again)
+		text += fmt.Sprintf("; %d were delivered before, and may be there twice if an earlier run was broken off",
+			j.again)
 	}
 	if missing := before + moved - now.Messages; missing > 0 && now.Consumers > 0 {
 		text += "; its consumers have taken the others"
 	} else if missing > 0 {
-		text += fmt.Sprintf("; %d are not: they have expired, were too many for the queue's limit, or a client took them", missing)
+		text += fmt.Sprintf(
+			"; %d are not: they have expired, were too many for the queue's limit, or a client took them", missing)
 	}
 	if j.Follow && j.touched[j.queue.place] { // avoids a line every second
 		j.Progress(j.queue.String(), j.moved.Load(), j.total)

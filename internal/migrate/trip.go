@@ -208,7 +208,8 @@ func (t *trip) left(ctx context.Context) error {
 			continue
 		default:
 			if q.Unacked > 0 {
-				t.Say("%s: clients have %d messages that they have not acknowledged. What they do not acknowledge can be moved when they are gone", q, q.Unacked)
+				t.Say("%s: clients have %d messages that they have not acknowledged. "+
+					"What they do not acknowledge can be moved when they are gone", q, q.Unacked)
 			}
 			if q.Ready > 0 {
 				t.Say("%s: %d messages have come meanwhile: clients still publish at %s", q, q.Ready, t.from.Name)
@@ -222,4 +223,5 @@ func (t *trip) left(ctx context.Context) error {
 	return nil
 }
 
-var errStuck = errors.New("its messages do not come: another consumer is its only active one. They can be moved when that is gone")
+var errStuck = errors.New("its messages do not come: another consumer is its only active one. " +
+	"They can be moved when that is gone")

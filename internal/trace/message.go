@@ -80,7 +80,14 @@ const (
 )
 
 func newMessage(t *Trace, id string, m *amqp.Message) *Message {
-	r := &Message{ID: id, Trace: t.Name, Exchange: string(m.Exchange()), Key: string(m.RoutingKey()), Size: m.Size, Header: bytes.Clone(m.Header)}
+	r := &Message{
+		ID:       id,
+		Trace:    t.Name,
+		Exchange: string(m.Exchange()),
+		Key:      string(m.RoutingKey()),
+		Size:     m.Size,
+		Header:   bytes.Clone(m.Header),
+	}
 	if most := t.MaxPayload; most > 0 && m.Size > 0 {
 		parts := append([][]byte{m.Body}, m.More()...)
 		for _, p := range parts {
@@ -161,7 +168,8 @@ type Place struct {
 
 // forwarded reports whether the last client was a shovel or a federation link, of this or another broker.
 func (p *Place) forwarded() bool {
-	return p.To != nil && (strings.HasPrefix(p.To.Client, "Shovel ") || strings.HasPrefix(p.To.Client, "Federation link "))
+	return p.To != nil && (strings.HasPrefix(p.To.Client, "Shovel ") ||
+		strings.HasPrefix(p.To.Client, "Federation link "))
 }
 
 // Holds reports whether the queue still contains the message.

@@ -246,7 +246,8 @@ func each(r *tar.Reader, f func(*tar.Header, []byte) error) error {
 			target = strings.TrimPrefix(target, "./")
 		}
 		if err := f(&tar.Header{
-			Typeflag: h.Typeflag, Name: name, Linkname: target, Mode: h.Mode, Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime, Size: h.Size,
+			Typeflag: h.Typeflag, Name: name, Linkname: target,
+			Mode: h.Mode, Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime, Size: h.Size,
 		}, content); err != nil {
 			return err
 		}

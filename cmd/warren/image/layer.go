@@ -63,7 +63,8 @@ func (l *layer) add(h tar.Header, content []byte) error {
 }
 
 func (l *layer) file(name string, mode int64, when time.Time, content string) error {
-	return l.add(tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: mode, ModTime: when, Size: int64(len(content))}, []byte(content))
+	h := tar.Header{Typeflag: tar.TypeReg, Name: name, Mode: mode, ModTime: when, Size: int64(len(content))}
+	return l.add(h, []byte(content))
 }
 
 func (l *layer) folder(name string, mode int64, owner int, when time.Time) error {

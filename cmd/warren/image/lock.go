@@ -47,7 +47,8 @@ func locked(cache string) (map[string][]string, error) {
 		}
 		file := filepath.Join(cache, sum+".deb")
 		files[arch] = append(files[arch], file)
-		if _, err := os.Stat(file); err != nil && !slices.ContainsFunc(absent, func(a [2]string) bool { return a[0] == sum }) {
+		sameSum := func(a [2]string) bool { return a[0] == sum }
+		if _, err := os.Stat(file); err != nil && !slices.ContainsFunc(absent, sameSum) {
 			absent = append(absent, [2]string{sum, from})
 		}
 	}
@@ -118,9 +119,11 @@ func present(cache, arch string) (string, error) {
 		}
 	}
 	apt := func(args ...string) *exec.Cmd {
-		c := exec.Command("apt-get", "-qq", "-o", "APT::Sandbox::User=root", "-o", "APT::Architecture="+arch, "-o", "APT::Architectures="+arch,
+		c := exec.Command("apt-get", "-qq", "-o", "APT::Sandbox::User=root",
+			"-o", "APT::Architecture="+arch, "-o", "APT::Architectures="+arch,
 			"-o", "Dir::State="+dir, "-o", "Dir::State::status="+dir+"/status", "-o", "Dir::Cache="+dir,
-			"-o", "Dir::Etc::sourcelist=/dev/null", "-o", "Dir::Etc::sourceparts="+dir+"/sources", "-o", "Dir::Etc::preferencesparts=/dev/null")
+			"-o", "Dir::Etc::sourcelist=/dev/null", "-o", "Dir::Etc::sourceparts="+dir+"/sources",
+			"-o", "Dir::Etc::preferencesparts=/dev/null")
 		c.Args = append(c.Args, args...)
 		return c
 	}

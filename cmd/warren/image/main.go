@@ -116,15 +116,19 @@ func build(work, arch string, packages []string, version, revision string, creat
 	if err := compile(work, arch, version); err != nil {
 		return nil, err
 	}
-	own, err := writeLayer(filepath.Join(work, "warren.tar.gz"), func(l *layer) error { return warren(l, work, created) })
+	own, err := writeLayer(filepath.Join(work, "warren.tar.gz"), func(l *layer) error {
+		return warren(l, work, created)
+	})
 	if err != nil {
 		return nil, err
 	}
 
 	img := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	if img, err = mutate.Append(img,
-		mutate.Addendum{Layer: system, History: v1.History{Created: v1.Time{Time: created}, CreatedBy: "Debian's packages"}},
-		mutate.Addendum{Layer: own, History: v1.History{Created: v1.Time{Time: created}, CreatedBy: "Warren " + version}},
+		mutate.Addendum{Layer: system,
+			History: v1.History{Created: v1.Time{Time: created}, CreatedBy: "Debian's packages"}},
+		mutate.Addendum{Layer: own,
+			History: v1.History{Created: v1.Time{Time: created}, CreatedBy: "Warren " + version}},
 	); err != nil {
 		return nil, err
 	}
@@ -140,8 +144,10 @@ func build(work, arch string, packages []string, version, revision string, creat
 
 // compile builds the programs in a folder. The binaries are reproducible on any machine, and need no C library.
 func compile(dir, arch, version string) error {
-	c := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version="+version, "-o", dir+string(filepath.Separator), "./cmd/...")
-	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch, "GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFLAGS=")
+	c := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version="+version,
+		"-o", dir+string(filepath.Separator), "./cmd/...")
+	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch,
+		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFLAGS=")
 	return run(c)
 }
 

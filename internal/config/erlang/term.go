@@ -299,7 +299,9 @@ func (p *parser) quoted(sign byte) (string, error) {
 }
 
 // escapes maps letters after a \ to characters. Other letters stand for themselves.
-var escapes = map[rune]rune{'b': '\b', 'd': 127, 'e': 27, 'f': '\f', 'n': '\n', 'r': '\r', 's': ' ', 't': '\t', 'v': '\v'}
+var escapes = map[rune]rune{
+	'b': '\b', 'd': 127, 'e': 27, 'f': '\f', 'n': '\n', 'r': '\r', 's': ' ', 't': '\t', 'v': '\v',
+}
 
 var errEscape = errors.New("no such character")
 

@@ -46,7 +46,8 @@ func Here(env []string) (*Installation, error) {
 		i.env[name] = value
 	}
 	etc := cmp.Or(i.Getenv("RABBITMQ_CONFIG_BASE"), "/etc/rabbitmq")
-	if err := i.source(cmp.Or(i.Getenv("RABBITMQ_CONF_ENV_FILE"), filepath.Join(etc, "rabbitmq-env.conf"))); err != nil {
+	file := cmp.Or(i.Getenv("RABBITMQ_CONF_ENV_FILE"), filepath.Join(etc, "rabbitmq-env.conf"))
+	if err := i.source(file); err != nil {
 		return nil, err
 	}
 	i.Node = i.nodeName(cmp.Or(i.Getenv("RABBITMQ_NODENAME"), "rabbit"))
@@ -64,7 +65,8 @@ func Here(env []string) (*Installation, error) {
 
 	i.env["RABBITMQ_NODENAME"] = i.Node
 	i.env["RABBITMQ_CONFIG_FILE"] = i.settings(i.Getenv("RABBITMQ_CONFIG_FILE"), filepath.Join(etc, "rabbitmq"))
-	i.env["RABBITMQ_ADVANCED_CONFIG_FILE"] = cmp.Or(i.Getenv("RABBITMQ_ADVANCED_CONFIG_FILE"), existing(filepath.Join(etc, "advanced.config")))
+	advanced := existing(filepath.Join(etc, "advanced.config"))
+	i.env["RABBITMQ_ADVANCED_CONFIG_FILE"] = cmp.Or(i.Getenv("RABBITMQ_ADVANCED_CONFIG_FILE"), advanced)
 	i.env["RABBITMQ_CONFIG_FILES"] = cmp.Or(i.Getenv("RABBITMQ_CONFIG_FILES"), filepath.Join(etc, "conf.d", "*.conf"))
 	delete(i.env, "RABBITMQ_MNESIA_BASE") // replaced by Data
 	delete(i.env, "RABBITMQ_MNESIA_DIR")

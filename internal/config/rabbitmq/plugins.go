@@ -12,8 +12,8 @@ import (
 
 // Built are the plugins whose functions are part of Warren.
 var Built = []string{
-	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange", "rabbitmq_federation",
-	"rabbitmq_federation_management", "rabbitmq_management",
+	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
+	"rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_management",
 	"rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_sharding",
 	"rabbitmq_shovel", "rabbitmq_shovel_management",
 }
@@ -21,9 +21,11 @@ var Built = []string{
 // idle are plugins that may be enabled but change nothing. Other plugins depend on them, or they only add settings,
 // which are documented themselves.
 var idle = []string{
-	"rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap", "rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl",
-	"rabbitmq_aws", "rabbitmq_management_agent", "rabbitmq_peer_discovery_aws", "rabbitmq_peer_discovery_common", "rabbitmq_peer_discovery_consul",
-	"rabbitmq_peer_discovery_etcd", "rabbitmq_peer_discovery_k8s", "rabbitmq_top", "rabbitmq_tracing", "rabbitmq_web_dispatch",
+	"rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
+	"rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl", "rabbitmq_aws", "rabbitmq_management_agent",
+	"rabbitmq_peer_discovery_aws", "rabbitmq_peer_discovery_common", "rabbitmq_peer_discovery_consul",
+	"rabbitmq_peer_discovery_etcd", "rabbitmq_peer_discovery_k8s",
+	"rabbitmq_top", "rabbitmq_tracing", "rabbitmq_web_dispatch",
 }
 
 // absent are plugins for protocols that Warren does not support.

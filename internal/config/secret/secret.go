@@ -34,9 +34,13 @@ type Scheme struct {
 var Default = Scheme{Cipher: "aes_128_cbc", Hash: "sha256", Iterations: 1}
 
 // keyBytes contains the key length of each cipher. Names that end with a number were used by Erlang before version 22.
-var keyBytes = map[string]int{"aes_128_cbc": 16, "aes_192_cbc": 24, "aes_256_cbc": 32, "aes_cbc": 16, "aes_cbc128": 16, "aes_cbc256": 32}
+var keyBytes = map[string]int{
+	"aes_128_cbc": 16, "aes_192_cbc": 24, "aes_256_cbc": 32, "aes_cbc": 16, "aes_cbc128": 16, "aes_cbc256": 32,
+}
 
-var hashes = map[string]func() hash.Hash{"sha": sha1.New, "sha224": sha256.New224, "sha256": sha256.New, "sha384": sha512.New384, "sha512": sha512.New}
+var hashes = map[string]func() hash.Hash{
+	"sha": sha1.New, "sha224": sha256.New224, "sha256": sha256.New, "sha384": sha512.New384, "sha512": sha512.New,
+}
 
 // Ciphers returns the names of ciphers, sorted.
 func Ciphers() []string { return slices.Sorted(maps.Keys(keyBytes)) }
@@ -46,7 +50,8 @@ func Hashes() []string { return slices.Sorted(maps.Keys(hashes)) }
 
 const saltBytes = 16
 
-var errClosed = errors.New("it does not open: is the passphrase the right one, and are cipher, hash and iterations those that it was encrypted with?")
+var errClosed = errors.New("it does not open: is the passphrase the right one, " +
+	"and are cipher, hash and iterations those that it was encrypted with?")
 
 // Encrypt returns v as Base64. Each call returns a different text.
 func (s Scheme) Encrypt(v Value, passphrase string) (string, error) {

@@ -62,7 +62,9 @@ var sourceRules = []Rule{
 	{Key: "src-exchange-key", Check: String},
 	{Key: "src-queue", Check: String},
 	{Key: "src-queue-args", Check: known(queueArguments)},
-	{Key: "src-consumer-args", Check: known([]string{"x-priority", "x-cancel-on-ha-failover", "x-credit", "x-stream-offset"})},
+	{Key: "src-consumer-args", Check: known([]string{
+		"x-priority", "x-cancel-on-ha-failover", "x-credit", "x-stream-offset",
+	})},
 	{Key: "src-predeclared", Check: Boolean}, // since 4.1
 	{Key: "prefetch-count", Check: Number},
 	{Key: "src-prefetch-count", Check: Number},
@@ -154,9 +156,11 @@ func properties(key string, v any) []string {
 }
 
 // queueArguments are the arguments that RabbitMQ supports.
-var queueArguments = strings.Fields(`x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy
-	x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority x-overflow x-queue-mode x-queue-version
-	x-single-active-consumer x-queue-type x-quorum-initial-group-size x-delivery-limit x-queue-master-locator x-queue-leader-locator
+var queueArguments = strings.Fields(`
+	x-expires x-message-ttl x-dead-letter-exchange x-dead-letter-routing-key x-dead-letter-strategy
+	x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority
+	x-overflow x-queue-mode x-queue-version x-single-active-consumer x-queue-type
+	x-quorum-initial-group-size x-delivery-limit x-queue-master-locator x-queue-leader-locator
 	x-max-age x-stream-max-segment-size-bytes x-initial-cluster-size x-consumer-timeout x-expire-anywhere x-flush`)
 
 // known accepts an object with members of the given names. Their values are checked by the other broker.

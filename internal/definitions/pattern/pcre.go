@@ -45,8 +45,13 @@ func take() *caller {
 		return c
 	}
 	t := libc.NewTLS()
-	c := &caller{thread: t, lenient: lib.Xpcre2_compile_context_create_8(t, 0), limits: lib.Xpcre2_match_context_create_8(t, 0),
-		found: lib.Xpcre2_match_data_create_8(t, 1, 0), fault: libc.Xmalloc(t, 16)}
+	c := &caller{
+		thread:  t,
+		lenient: lib.Xpcre2_compile_context_create_8(t, 0),
+		limits:  lib.Xpcre2_match_context_create_8(t, 0),
+		found:   lib.Xpcre2_match_data_create_8(t, 1, 0),
+		fault:   libc.Xmalloc(t, 16),
+	}
 	lib.Xpcre2_set_compile_extra_options_8(t, c.lenient, lib.DPCRE2_EXTRA_BAD_ESCAPE_IS_LITERAL)
 	lib.Xpcre2_set_match_limit_8(t, c.limits, stepsMax)
 	lib.Xpcre2_set_heap_limit_8(t, c.limits, memoryMax)

@@ -30,14 +30,17 @@ var keys = map[string]key{
 	"max-length":              {atLeast(0), "is not a valid maximum length", true},
 	"max-length-bytes":        {atLeast(0), "is not a valid maximum length in bytes", true},
 	// RabbitMQ's text
-	"max-in-memory-length":          {atLeast(0), "is not a valid maximum memory in bytes", true},
-	"max-in-memory-bytes":           {atLeast(0), "is not a valid maximum memory in bytes", true},
-	"overflow":                      {word("drop-head", "reject-publish", "reject-publish-dlx"), "is not a valid overflow value", true},
-	"delivery-limit":                {integer, "is not a valid delivery limit", true},
-	"queue-mode":                    {word("default", "lazy"), "is not a valid queue-mode value", false},
-	"queue-version":                 {between(1, 2), "is not a valid queue-version value", true},
-	"queue-master-locator":          {word("min-masters", "client-local", "random"), "invalid queue-master-locator value", false},
-	"queue-leader-locator":          {word("client-local", "balanced", "random", "least-leaders"), "is not a valid queue leader locator value", false},
+	"max-in-memory-length": {atLeast(0), "is not a valid maximum memory in bytes", true},
+	"max-in-memory-bytes":  {atLeast(0), "is not a valid maximum memory in bytes", true},
+	"overflow": {word("drop-head", "reject-publish", "reject-publish-dlx"),
+		"is not a valid overflow value", true},
+	"delivery-limit": {integer, "is not a valid delivery limit", true},
+	"queue-mode":     {word("default", "lazy"), "is not a valid queue-mode value", false},
+	"queue-version":  {between(1, 2), "is not a valid queue-version value", true},
+	"queue-master-locator": {word("min-masters", "client-local", "random"),
+		"invalid queue-master-locator value", false},
+	"queue-leader-locator": {word("client-local", "balanced", "random", "least-leaders"),
+		"is not a valid queue leader locator value", false},
 	"max-age":                       {age, "is not a valid max age", false},
 	"stream-max-segment-size-bytes": {between(0, 3_000_000_000), "is not a valid segment size", false},
 	"stream-filter-size-bytes":      {between(16, 255), "is not a valid filter size", false},
@@ -45,10 +48,11 @@ var keys = map[string]key{
 	"target-group-size":             {atLeast(1), "is not a valid target group size", true},
 	"consumer-timeout":              {atLeast(0), "is not a valid consumer timeout", true},
 	"consumer-disconnected-timeout": {atLeast(0), "is not a valid consumer disconnected timeout", false},
-	"delayed-retry-type":            {word("disabled", "all", "failed", "returned"), "is not a valid delayed retry type", true},
-	"delayed-retry-min":             {atLeast(0), "is not a valid delay", true},
-	"delayed-retry-max":             {atLeast(0), "is not a valid delay", true},
-	"delayed-retry-multiplier":      {atLeast(0), "is not a valid multiplier", true},
+	"delayed-retry-type": {word("disabled", "all", "failed", "returned"),
+		"is not a valid delayed retry type", true},
+	"delayed-retry-min":        {atLeast(0), "is not a valid delay", true},
+	"delayed-retry-max":        {atLeast(0), "is not a valid delay", true},
+	"delayed-retry-multiplier": {atLeast(0), "is not a valid multiplier", true},
 
 	// Warren's own keys
 	"flush":           {word("sync", "interval", "none"), "is not a valid flush value", true},
@@ -109,7 +113,8 @@ func checkDefinition(v any, operator bool) []string {
 			if !k.takes(d[name]) {
 				return []string{term.JSONErlang(d[name]) + " " + k.refusal}
 			}
-		case slices.Contains(operatorMirrorKeys, name), !operator && (slices.Contains(mirrorKeys, name) || slices.Contains(federationKeys, name)):
+		case slices.Contains(operatorMirrorKeys, name),
+			!operator && (slices.Contains(mirrorKeys, name) || slices.Contains(federationKeys, name)):
 			grouped[name] = d[name]
 		default:
 			unknown[name] = d[name]
@@ -141,7 +146,11 @@ func checkFederation(d map[string]any) string {
 		last = name
 		s, ok := v.(string)
 		if !ok {
-			what := map[string]string{"federation-upstream": "upstream", "federation-upstream-set": "upstream set", "federation-upstream-pattern": "upstream pattern"}
+			what := map[string]string{
+				"federation-upstream":         "upstream",
+				"federation-upstream-set":     "upstream set",
+				"federation-upstream-pattern": "upstream pattern",
+			}
 			return fmt.Sprintf("%s is not a valid federation %s name", term.JSONErlang(v), what[name])
 		}
 		if name == "federation-upstream-pattern" {

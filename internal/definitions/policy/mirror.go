@@ -7,7 +7,9 @@ import (
 )
 
 var (
-	mirrorKeys         = []string{"ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown", "ha-promote-on-failure"}
+	mirrorKeys = []string{
+		"ha-mode", "ha-params", "ha-sync-mode", "ha-sync-batch-size", "ha-promote-on-shutdown", "ha-promote-on-failure",
+	}
 	operatorMirrorKeys = mirrorKeys[:3]
 )
 

@@ -14,7 +14,9 @@ func rules(operator bool) []parameter.Rule {
 		{Key: "priority", Check: checkPriority, Needed: true},
 		{Key: "pattern", Check: checkPattern, Needed: true},
 		{Key: "apply-to", Check: checkApplyTo},
-		{Key: "definition", Check: func(_ string, v any) []string { return checkDefinition(v, operator) }, Needed: true},
+		{Key: "definition", Check: func(_ string, v any) []string {
+			return checkDefinition(v, operator)
+		}, Needed: true},
 	}
 }
 
@@ -42,7 +44,9 @@ func FromParameter(vhost, name string, value any, operator bool) (Policy, error)
 
 // Parameter converts p to a parameter, for FromParameter.
 func (p *Policy) Parameter() map[string]any {
-	return map[string]any{"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition}
+	return map[string]any{
+		"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition,
+	}
 }
 
 func checkPriority(key string, v any) []string {
@@ -72,6 +76,6 @@ func checkApplyTo(_ string, v any) []string {
 	if !ok {
 		s = term.JSONErlang(v)
 	}
-	return []string{fmt.Sprintf("apply-to '%s' unrecognised; should be one of: 'queues', 'classic_queues', 'quorum_queues', 'streams', "+
-		"'exchanges', or 'all'", s)}
+	return []string{fmt.Sprintf("apply-to '%s' unrecognised; should be one of: "+
+		"'queues', 'classic_queues', 'quorum_queues', 'streams', 'exchanges', or 'all'", s)}
 }

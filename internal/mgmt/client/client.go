@@ -43,12 +43,15 @@ func New(opt Options) (*Client, error) {
 	c := &Client{http: &http.Client{Transport: transport}, user: opt.User, password: opt.Password}
 	if opt.URL == "" {
 		c.dir, c.base, c.where = opt.Dir, "http://node", "the node with its data in "+opt.Dir
-		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return socket.Dial(ctx, opt.Dir) }
+		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return socket.Dial(ctx, opt.Dir)
+		}
 		return c, nil
 	}
 	u, err := url.Parse(opt.URL)
 	if err != nil { // err contains the password
-		return nil, errors.New("the address cannot be read; it is like http://localhost:15672, and what is special in a user's name or password is written as %XX")
+		return nil, errors.New("the address cannot be read; it is like http://localhost:15672, " +
+			"and what is special in a user's name or password is written as %XX")
 	}
 	if u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
 		return nil, fmt.Errorf("%q is not an address such as http://localhost:15672", u.Redacted())

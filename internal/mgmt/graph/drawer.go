@@ -24,8 +24,16 @@ type drawer struct {
 }
 
 func newDrawer(v *VHost, around *Object, way []*exchange.Step) *drawer {
-	d := &drawer{VHost: v, around: around, letters: map[Object][]string{}, fallbacks: map[string][]string{}, links: map[Object][]Lead{},
-		way: map[string]*exchange.Step{}, comes: map[Object]map[string]bool{}, nodes: map[Object]int{}}
+	d := &drawer{
+		VHost:     v,
+		around:    around,
+		letters:   map[Object][]string{},
+		fallbacks: map[string][]string{},
+		links:     map[Object][]Lead{},
+		way:       map[string]*exchange.Step{},
+		comes:     map[Object]map[string]bool{},
+		nodes:     map[Object]int{},
+	}
 	if around != nil {
 		d.start = append(d.start, *around)
 	}
@@ -192,7 +200,9 @@ func (d *drawer) on(l *Lead) bool {
 	case Alternate:
 		return !s.Matched
 	case Binding:
-		return s.Matched && s.Matches(&exchange.Binding{Source: l.From.Name, Destination: l.To.Name, ToExchange: l.To.Kind == Exchange, Key: l.Key, Args: l.Args})
+		return s.Matched && s.Matches(&exchange.Binding{
+			Source: l.From.Name, Destination: l.To.Name, ToExchange: l.To.Kind == Exchange, Key: l.Key, Args: l.Args,
+		})
 	}
 	return false
 }

@@ -1,8 +1,8 @@
 // Package graph converts a vhost to a graph for drawing: exchanges and queues, and the connections between them.
 // internal/mgmt uses it for the web pages. The graph shows the whole vhost, or the surroundings of one object.
 //
-// A graph never has more than nodesMost nodes. If there are many queues with the same bindings they are combined into one
-// node, and objects that still do not fit are only counted. The package reads an exchange.Table, and stores nothing.
+// A graph never has more than nodesMost nodes. If there are many queues with the same bindings they are combined into
+// one node, and objects that still do not fit are only counted. The package reads an exchange.Table and stores nothing.
 package graph
 
 import (
@@ -219,7 +219,8 @@ func (d *drawer) connect(p *Picture) {
 		}
 	}
 	slices.SortFunc(p.Edges, func(a, b Edge) int {
-		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To), cmp.Compare(a.By, b.By), compareBools(b.On, a.On))
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To),
+			cmp.Compare(a.By, b.By), compareBools(b.On, a.On))
 	})
 }
 

@@ -21,7 +21,9 @@ func (d *drawer) place(p *Picture, all map[Object]bool) {
 			others = append(others, o)
 		}
 	}
-	slices.SortFunc(others, func(a, b Object) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(others, func(a, b Object) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+	})
 	slices.Sort(queues)
 
 	room := nodesMost

@@ -58,7 +58,10 @@ var files = sync.OnceValue(func() map[string]*file {
 
 // kinds maps file extensions to content types. The system's table may contain others.
 var kinds = map[string]string{
-	".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml",
+	".html": "text/html; charset=utf-8",
+	".js":   "text/javascript; charset=utf-8",
+	".css":  "text/css; charset=utf-8",
+	".svg":  "image/svg+xml",
 }
 
 // rules is the content security policy. The pages load nothing from other servers, contain no inline scripts or styles,

@@ -50,7 +50,12 @@ var errParameters = &Error{"bad_request", "Pagination parameters are invalid"}
 // ParseQuery parses columns, sort, sort_reverse, page, page_size up to longest, name and use_regex, and Warren's own
 // has and lacks. As in RabbitMQ filters apply only to paged lists. The error is an *Error.
 func ParseQuery(v url.Values, longest int) (*Query, error) {
-	q := &Query{columns: parseColumns(v.Get("columns")), reverse: v.Get("sort_reverse") == "true", sortText: v.Get("sort"), columnsText: v.Get("columns")}
+	q := &Query{
+		columns:     parseColumns(v.Get("columns")),
+		reverse:     v.Get("sort_reverse") == "true",
+		sortText:    v.Get("sort"),
+		columnsText: v.Get("columns"),
+	}
 	if s := v.Get("sort"); s != "" {
 		q.sort = &columns{}
 		q.sort.add(s)
@@ -108,7 +113,8 @@ func (q *Query) filter(text string, expression bool) error {
 	return nil
 }
 
-// A sortKey is a value for sorting. The order of types is RabbitMQ's: numbers, words, strings. A missing value counts as 0.
+// A sortKey is a value for sorting. The order of types is RabbitMQ's: numbers, words, strings.
+// A missing value counts as 0.
 type sortKey struct {
 	kind  keyKind
 	num   float64
@@ -184,7 +190,8 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 	if q.page > 0 {
 		from := (q.page - 1) * q.pageSize
 		if from > 0 && from >= filtered || from < 0 {
-			return &Error{"page_out_of_range", fmt.Sprintf("Page out of range, page: %d page size: %d, len: %d", q.page, q.pageSize, filtered)}
+			reason := fmt.Sprintf("Page out of range, page: %d page size: %d, len: %d", q.page, q.pageSize, filtered)
+			return &Error{"page_out_of_range", reason}
 		}
 		items = items[min(from, len(items)):min(from+q.pageSize, len(items))]
 		e.Object("")
