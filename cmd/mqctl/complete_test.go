@@ -18,7 +18,12 @@ func TestComplete(t *testing.T) {
 	completeTimeout = 5 * time.Minute
 	n := startNode(t)
 	env := map[string]string{"WARREN_DATA_DIR": n.Settings().DataDir}
-	for _, args := range []string{"declare queue name=orders", "declare queue name=order-items", "add_vhost shop", "set_policy --priority 1 short .* {\"max-length\":1}"} {
+	for _, args := range []string{
+		"declare queue name=orders",
+		"declare queue name=order-items",
+		"add_vhost shop",
+		"set_policy --priority 1 short .* {\"max-length\":1}",
+	} {
 		if _, errs, status := mqctl(t, "mqctl", env, "", strings.Fields(args)...); status != 0 {
 			t.Fatal(args, errs)
 		}
@@ -67,7 +72,8 @@ func TestEventStream(t *testing.T) {
 	r, w := io.Pipe()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	p := program{name: "rabbitmq-diagnostics", in: strings.NewReader(""), out: w, err: io.Discard, here: surroundings(t, env)}
+	p := program{name: "rabbitmq-diagnostics", in: strings.NewReader(""), out: w, err: io.Discard,
+		here: surroundings(t, env)}
 	ended := make(chan int, 1)
 	go func() { ended <- p.run(ctx, []string{"consume_event_stream", "--pattern", "vhost.created"}) }() // ends with ctx
 
@@ -90,7 +96,8 @@ func TestEventStream(t *testing.T) {
 		select {
 		case line := <-seen:
 			var event struct{ Event, Name string }
-			if err := json.Unmarshal([]byte(line), &event); err != nil || event.Event != "vhost.created" || !strings.HasPrefix(event.Name, "v") {
+			err := json.Unmarshal([]byte(line), &event)
+			if err != nil || event.Event != "vhost.created" || !strings.HasPrefix(event.Name, "v") {
 				t.Errorf("the event is %q, %v", line, err)
 			}
 			cancel()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	_ "embed"
 	"fmt"
 	"os"
 	"strings"
@@ -58,7 +59,10 @@ func (v *verb) describe(b *strings.Builder) {
 		fmt.Fprintf(b, " Arguments: `%s`.", v.args)
 	}
 	var also []string
-	for _, name := range []string{"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-upgrade", "rabbitmq-plugins", "rabbitmqadmin"} {
+	for _, name := range []string{
+		"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues",
+		"rabbitmq-upgrade", "rabbitmq-plugins", "rabbitmqadmin",
+	} {
 		if v.tools&tools[name] != 0 {
 			also = append(also, name)
 		}
@@ -107,47 +111,7 @@ func describeFlags(b *strings.Builder, flags []cli.Flag) {
 	}
 }
 
-const referenceHead = `# mqctl
-
-<!-- From the table of commands in cmd/mqctl, by make generate. -->
-
-` + "`mqctl`" + ` operates a node from the command line, with the commands, options, output and exit statuses of RabbitMQ's tools.
-Under the name of one of these tools it behaves like that tool, so existing scripts continue to work:
-
-    ln -s mqctl /usr/local/bin/rabbitmqctl        # also rabbitmq-diagnostics, -queues, -upgrade, -plugins and rabbitmqadmin
-
-**On the node's machine** it needs no password. It connects through a socket in the node's data directory, which only the
-node's user and root can open. ` + "`--data` or `WARREN_DATA_DIR`" + ` sets the directory; by default ` + "`./data`, `/var/lib/warren`" + ` and
-that of a broker [named rabbitmq-server](rabbitmq-names.md) are tried.
-
-**From other machines** it logs in to the management API. Most commands need a user with the tag administrator:
-
-    export MQCTL_URL=http://broker.example.com:15672 MQCTL_USERNAME=ann MQCTL_PASSWORD=s3cret
-    mqctl list_queues name messages consumers
-
-Results are printed with tabs between the columns, or with ` + "`--formatter`" + ` as ` + "`json`, `csv`, `pretty_table` or `erlang`" + `.
-` + "`--quiet`" + ` prints only results, ` + "`--silent`" + ` also omits the header of lists. Options may be placed before the command,
-after it, or after its arguments; everything after ` + "`--`" + ` is an argument, even if it starts with a dash.
-
-| exit status | |
-|---|---|
-| 0 | success, or a check has passed |
-| 64 | wrong command, option or number of arguments; or the command needs a running broker, or a stopped one |
-| 65 | invalid argument, or unknown virtual host |
-| 67 | unknown user |
-| 69 | the node refused the request or did not respond, or a check has failed |
-| 70 | the object already exists |
-| 75 | timeout |
-| 77 | login refused, or missing permissions |
-
-Differences from RabbitMQ's tools:
-
-- A ` + "`pid`" + ` is Warren's number of a connection or channel, a string in JSON. ` + "`close_connection`" + ` accepts it, or the
-  connection's name.
-- ` + "`eval`" + ` supports only the expressions listed below. ` + "`exec`, `remote_shell` and `observer`" + ` are not available.
-- ` + "`import_definitions`" + ` returns after the import is complete, and skips invalid entries.
-- ` + "`rotate_logs`" + ` reopens the log files; in RabbitMQ it does nothing.
-- Errors are plain sentences instead of Erlang terms, and some have a more specific exit status.
-
-` + "`mqctl --help`" + ` lists the options that most commands have.
-`
+// referenceHead is the introduction of docs/mqctl.md.
+//
+//go:embed testdata/reference-head.in
+var referenceHead string

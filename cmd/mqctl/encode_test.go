@@ -25,20 +25,27 @@ func TestEncodeDecode(t *testing.T) {
 		{[]string{"decode", sealed, "pass"}, "", "Decrypting value...\n<<\"s3cret\">>\n", "", 0},
 		{[]string{"decode", inner, "pass", "-q"}, "", "<<\"s3cret\">>\n", "", 0},
 		{[]string{"decode", bare, "pass", "-q"}, "", "<<\"s3cret\">>\n", "", 0},
-		{[]string{"decode", "encrypted:" + bare, "pass", "--formatter", "json"}, "", `{"result":"ok","value":"s3cret"}` + "\n", "", 0},
+		{[]string{"decode", "encrypted:" + bare, "pass", "--formatter", "json"},
+			"", `{"result":"ok","value":"s3cret"}` + "\n", "", 0},
 		{[]string{"decode", "-q", sealed}, "pass\n", "Passphrase: \n<<\"s3cret\">>\n", "", 0},
 		{[]string{"decode", "-q"}, bare + "\r\npass", "Value to decode: \nPassphrase: \n<<\"s3cret\">>\n", "", 0},
 		{[]string{"decode", "-q", sealed}, "", "Passphrase: \n", "Error:\nnot_enough_args\n", exitUnavailable},
-		{[]string{"decode", "-q", sealed, "wrong"}, "", "", "Error:\nFailed to decrypt the value: it does not open", exitUnavailable},
-		{[]string{"decode", "-q", sealed, "pass", "--hash", "sha512"}, "", "", "Error:\nFailed to decrypt the value: it does not open", exitUnavailable},
-		{[]string{"encode", "a", "b", "--cipher", "rot13"}, "", "", "Error (argument validation): Bad argument: The requested cipher is not supported.\n", exitData},
-		{[]string{"encode", "a", "b", "--hash", "nope"}, "", "", "Error (argument validation): Bad argument: The requested hash is not supported\n", exitData},
-		{[]string{"encode", "a", "b", "--iterations", "0"}, "", "", "Error (argument validation): Bad argument: The requested number of iterations is incorrect\n", exitData},
+		{[]string{"decode", "-q", sealed, "wrong"}, "", "",
+			"Error:\nFailed to decrypt the value: it does not open", exitUnavailable},
+		{[]string{"decode", "-q", sealed, "pass", "--hash", "sha512"}, "", "",
+			"Error:\nFailed to decrypt the value: it does not open", exitUnavailable},
+		{[]string{"encode", "a", "b", "--cipher", "rot13"}, "", "",
+			"Error (argument validation): Bad argument: The requested cipher is not supported.\n", exitData},
+		{[]string{"encode", "a", "b", "--hash", "nope"}, "", "",
+			"Error (argument validation): Bad argument: The requested hash is not supported\n", exitData},
+		{[]string{"encode", "a", "b", "--iterations", "0"}, "", "",
+			"Error (argument validation): Bad argument: The requested number of iterations is incorrect\n", exitData},
 		{[]string{"encode", "-q", "{a,b}", "b"}, "", "", "Error:\n{a,b} is not a value", exitUnavailable},
 	} {
 		out, errs, status := mqctl(t, "rabbitmqctl", nil, tt.in, tt.args...)
 		if out != tt.out || !strings.HasPrefix(errs, tt.err) || (errs == "") != (tt.err == "") || status != tt.status {
-			t.Errorf("%q ends with %d, prints %q and the error %q, want %d, %q, %q", tt.args, status, out, errs, tt.status, tt.out, tt.err)
+			t.Errorf("%q ends with %d, prints %q and the error %q, want %d, %q, %q",
+				tt.args, status, out, errs, tt.status, tt.out, tt.err)
 		}
 	}
 }

@@ -51,16 +51,23 @@ func TestCommands(t *testing.T) {
 		{"mqctl", "perf --producers 0 --consumers 0", "", "perf: neither producers nor consumers", 1},
 		{"rabbitmqctl", "", "", "Usage\n\n    rabbitmqctl ", exitUsage},
 		{"rabbitmqctl", "set_topic_permissions --help", "\nUsage\n\n    rabbitmqctl set_topic_permissions", "", 0},
-		{"rabbitmqctl", "list_queuez", "", "\nCommand 'list_queuez' not found. \nDid you mean 'list_queues'", exitUsage},
-		{"rabbitmqctl", "add_vhost", "", "Error (argument validation): not enough arguments.\nArguments given:\n\tadd_vhost\n", exitUsage},
+		{"rabbitmqctl", "list_queuez", "",
+			"\nCommand 'list_queuez' not found. \nDid you mean 'list_queues'", exitUsage},
+		{"rabbitmqctl", "add_vhost", "",
+			"Error (argument validation): not enough arguments.\nArguments given:\n\tadd_vhost\n", exitUsage},
 		{"rabbitmqctl", "add_vhost a b", "", "Error (argument validation): too many arguments.\n", exitUsage},
-		{"rabbitmqctl", "add_vhost a --bogus", "", "Error (argument validation): Invalid options for this command:\n--bogus : \n", exitUsage},
-		{"rabbitmqctl", "set_policy a b c --priority x", "", "Error (argument validation): Invalid options for this command:\n", exitUsage},
-		{"rabbitmqctl", "-n rabbit@elsewhere list_queues", "", "Error: unable to perform an operation on node 'rabbit@elsewhere'", exitUnavailable},
+		{"rabbitmqctl", "add_vhost a --bogus", "",
+			"Error (argument validation): Invalid options for this command:\n--bogus : \n", exitUsage},
+		{"rabbitmqctl", "set_policy a b c --priority x", "",
+			"Error (argument validation): Invalid options for this command:\n", exitUsage},
+		{"rabbitmqctl", "-n rabbit@elsewhere list_queues", "",
+			"Error: unable to perform an operation on node 'rabbit@elsewhere'", exitUnavailable},
 		{"rabbitmqctl", "--data /nowhere list_queues", "", "Error: unable to perform an operation", exitUnavailable},
 		{"rabbitmqctl", "--url nonsense list_queues", "", `"nonsense" is not an address`, 1},
-		{"mqctl", "--url http://127.0.0.1:1 declare queue name=q queue_type=quorum arguments=[]", "", "Error (argument validation): Argument \"arguments\" is not", exitUsage},
-		{"mqctl", "--url http://127.0.0.1:1 migrate from amqp://old", "", "Error (argument validation): The URI is that of RabbitMQ's management API", exitData},
+		{"mqctl", "--url http://127.0.0.1:1 declare queue name=q queue_type=quorum arguments=[]", "",
+			"Error (argument validation): Argument \"arguments\" is not", exitUsage},
+		{"mqctl", "--url http://127.0.0.1:1 migrate from amqp://old", "",
+			"Error (argument validation): The URI is that of RabbitMQ's management API", exitData},
 		{"rabbitmq-queues", "add_user a b", "", "\nCommand 'add_user' not found.", exitUsage},
 	} {
 		out, errs, status := mqctl(t, tt.program, nil, "", strings.Fields(tt.args)...)
@@ -82,7 +89,8 @@ func TestSplit(t *testing.T) {
 		{"add_user u -5", "add_user", "", "u -5"},
 	} {
 		l := split("mqctl", table, strings.Fields(tt.given))
-		if l.verb == nil || l.verb.name != tt.verb || strings.Join(l.options, " ") != tt.options || strings.Join(l.args, " ") != tt.args || l.unknown != "" {
+		if l.verb == nil || l.verb.name != tt.verb ||
+			strings.Join(l.options, " ") != tt.options || strings.Join(l.args, " ") != tt.args || l.unknown != "" {
 			t.Errorf("split(%s) = %+v, want %s, options %s, arguments %s", tt.given, l, tt.verb, tt.options, tt.args)
 		}
 	}
@@ -128,7 +136,8 @@ func TestEndpoint(t *testing.T) {
 	}{
 		{"amqp://h", perf.Endpoint{Addrs: []string{"h:5672"}}},
 		{"amqp://u:p%40@h:1/", perf.Endpoint{Addrs: []string{"h:1"}, User: "u", Password: "p@"}},
-		{"amqp://u:p@[::1]:1/%2fv amqp://other", perf.Endpoint{Addrs: []string{"[::1]:1", "other:5672"}, User: "u", Password: "p", Vhost: "/v"}},
+		{"amqp://u:p@[::1]:1/%2fv amqp://other",
+			perf.Endpoint{Addrs: []string{"[::1]:1", "other:5672"}, User: "u", Password: "p", Vhost: "/v"}},
 		{"amqp://h/%2f", perf.Endpoint{Addrs: []string{"h:5672"}, Vhost: "/"}},
 	} {
 		if got, err := endpoint(strings.Fields(tt.uris)); err != nil || !reflect.DeepEqual(got, tt.want) {

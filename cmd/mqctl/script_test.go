@@ -171,7 +171,8 @@ func firstDifference(want, got string) string {
 			command = w[i]
 		}
 		if w[i] != g[i] {
-			return "line " + strconv.Itoa(i+1) + ", after " + command + "\n want " + w[i] + "\n  got " + g[i] + "\nIf that is right, go test -rewrite writes it."
+			return "line " + strconv.Itoa(i+1) + ", after " + command + "\n want " + w[i] + "\n  got " + g[i] +
+				"\nIf that is right, go test -rewrite writes it."
 		}
 	}
 	return "one ends early"
@@ -181,7 +182,8 @@ func firstDifference(want, got string) string {
 // 11 messages to q1, and consumes q1 with a prefetch of 7 and the exclusive queue excl.
 func holder(t *testing.T, uri, vhost string) {
 	t.Helper()
-	c, err := amqp.DialConfig(uri, amqp.Config{Vhost: vhost, Properties: amqp.Table{"connection_name": "holder", "product": `x"y`, "n": int32(5)}})
+	properties := amqp.Table{"connection_name": "holder", "product": `x"y`, "n": int32(5)}
+	c, err := amqp.DialConfig(uri, amqp.Config{Vhost: vhost, Properties: properties})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +204,9 @@ func holder(t *testing.T, uri, vhost string) {
 	}
 	must(ch.Qos(7, 0, false))
 	must(ch.Confirm(false))
-	_, err = ch.QueueDeclare("q1", true, false, false, false, amqp.Table{"x-max-length": int64(100), "x-message-ttl": int32(600000), "x-dead-letter-exchange": "dlx"})
+	_, err = ch.QueueDeclare("q1", true, false, false, false, amqp.Table{
+		"x-max-length": int64(100), "x-message-ttl": int32(600000), "x-dead-letter-exchange": "dlx",
+	})
 	must(err)
 	_, err = ch.QueueDeclare("excl", false, true, true, false, nil)
 	must(err)
@@ -214,7 +218,8 @@ func holder(t *testing.T, uri, vhost string) {
 	must(ch.QueueBind("q1", "a.*", "ex1", false, nil))
 	must(ch.ExchangeBind("ex2", "k", "ex1", false, nil))
 	for range 11 {
-		sent, err := ch.PublishWithDeferredConfirm("", "q1", false, false, amqp.Publishing{Body: []byte("hello"), DeliveryMode: amqp.Persistent})
+		sent, err := ch.PublishWithDeferredConfirm("", "q1", false, false,
+			amqp.Publishing{Body: []byte("hello"), DeliveryMode: amqp.Persistent})
 		must(err)
 		sent.Wait()
 	}

@@ -34,7 +34,8 @@ func (s *suite) ctl(args ...string) string {
 // fails runs a command of rabbitmqctl that has to fail.
 func (s *suite) fails(args ...string) {
 	s.Helper()
-	if _, _, status := mqctl(s.T, "rabbitmqctl", map[string]string{"WARREN_DATA_DIR": s.data}, "", args...); status == 0 {
+	_, _, status := mqctl(s.T, "rabbitmqctl", map[string]string{"WARREN_DATA_DIR": s.data}, "", args...)
+	if status == 0 {
 		s.Errorf("rabbitmqctl %s does not fail", strings.Join(args, " "))
 	}
 }
@@ -65,7 +66,8 @@ func TestSuitesCloseConnections(t *testing.T) {
 	closed, otherClosed := mine.NotifyClose(make(chan *amqp.Error, 1)), other.NotifyClose(make(chan *amqp.Error, 1))
 	pid := ""
 	for line := range strings.Lines(s.ctl("list_connections", "-q", "pid", "peer_port", "client_properties")) {
-		if columns := strings.Split(line, "\t"); len(columns) == 3 && strings.Contains(columns[2], `"connection_name","mine"`) {
+		columns := strings.Split(line, "\t")
+		if len(columns) == 3 && strings.Contains(columns[2], `"connection_name","mine"`) {
 			pid = columns[0]
 		}
 	}
@@ -129,12 +131,15 @@ func TestSuitesSetUpUsers(t *testing.T) {
 	s.ctl("enable_feature_flag", "all")
 	s.ctl("status")
 	for _, program := range []string{"rabbitmq-plugins"} {
-		if _, errs, status := mqctl(t, program, map[string]string{"WARREN_DATA_DIR": s.data}, "", "enable", "rabbitmq_management",
-			"rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation", "rabbitmq_federation_management"); status != 0 {
+		env := map[string]string{"WARREN_DATA_DIR": s.data}
+		_, errs, status := mqctl(t, program, env, "", "enable", "rabbitmq_management",
+			"rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation", "rabbitmq_federation_management")
+		if status != 0 {
 			t.Errorf("%s: %d, %s", program, status, errs)
 		}
 	}
-	s.ctl("eval", "supervisor2:terminate_child(rabbit_mgmt_sup_sup, rabbit_mgmt_sup), application:set_env(rabbitmq_management, "+
+	s.ctl("eval", "supervisor2:terminate_child(rabbit_mgmt_sup_sup, rabbit_mgmt_sup), "+
+		"application:set_env(rabbitmq_management, "+
 		"sample_retention_policies, [{global, [{605, 1}]}]), rabbit_mgmt_sup_sup:start_child().")
 }
 
@@ -181,7 +186,8 @@ func TestSuitesChangeSettings(t *testing.T) {
 	}
 	s.ctl("eval", "application:set_env(rabbit, loopback_users, []).")
 	s.ctl("eval", "application:set_env(rabbit, loopback_users, "+before+").")
-	if after := strings.TrimSpace(s.ctl("eval", "{ok, V} = application:get_env(rabbit, loopback_users), V.")); after != before {
+	after := strings.TrimSpace(s.ctl("eval", "{ok, V} = application:get_env(rabbit, loopback_users), V."))
+	if after != before {
 		t.Errorf("loopback users are %s", after)
 	}
 }
@@ -239,7 +245,10 @@ func TestReport(t *testing.T) {
 	s := newSuite(t)
 	s.ctl("add_vhost", "shop")
 	out := s.ctl("report")
-	for _, part := range []string{"Free disk space: ", "Cluster name: ", "Application environment of the node", "Listing queues for vhost shop", `Listing runtime parameters for vhost "shop"`} {
+	for _, part := range []string{
+		"Free disk space: ", "Cluster name: ", "Application environment of the node",
+		"Listing queues for vhost shop", `Listing runtime parameters for vhost "shop"`,
+	} {
 		if !strings.Contains(out, part) {
 			t.Errorf("%q is not in the report:\n%s", part, out)
 		}

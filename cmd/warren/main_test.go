@@ -118,12 +118,14 @@ func TestFaults(t *testing.T) {
 		status int
 	}{
 		{"port taken", []string{"--listen", taken.Addr().String()}, "", "listen on " + taken.Addr().String() + ": ", 1},
-		{"data directory in use", []string{"--listen", free, "--data", data}, "", "the data directory " + data + " is in use by another process", 1},
+		{"data directory in use", []string{"--listen", free, "--data", data}, "",
+			"the data directory " + data + " is in use by another process", 1},
 		{"bad setting", []string{"--config", conf}, "", conf + ":2: frame_max: ", 78},
 		{"bad variable", []string{"--listen", free}, "WARREN_HEARTBEAT=often", "WARREN_HEARTBEAT: heartbeat: ", 78},
 		{"no settings file", []string{"--config", "none.conf"}, "", "none.conf: no such file", 78},
 		{"settings file of the environment", nil, "WARREN_CONFIG_FILE=none.conf", "none.conf: no such file", 78},
-		{"bad address", []string{"--listen", "here"}, "", `--listen: listeners.tcp.1: "here" is not a port, host:port`, 78},
+		{"bad address", []string{"--listen", "here"}, "",
+			`--listen: listeners.tcp.1: "here" is not a port, host:port`, 78},
 		{"unknown flag", []string{"--nonsense"}, "", "-nonsense", 78},
 		{"unknown command", []string{"nonsense"}, "", `unknown command "nonsense"`, 78},
 	} {
@@ -200,7 +202,12 @@ func TestConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"heartbeat = 7  # WARREN_HEARTBEAT\n", "warren.data_dir = here  # --data\n", "default_pass = ********  # RABBITMQ_DEFAULT_PASS\n", "default_user = guest  # default\n"} {
+	for _, want := range []string{
+		"heartbeat = 7  # WARREN_HEARTBEAT\n",
+		"warren.data_dir = here  # --data\n",
+		"default_pass = ********  # RABBITMQ_DEFAULT_PASS\n",
+		"default_user = guest  # default\n",
+	} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("there is no %q in\n%s", want, out)
 		}
@@ -244,7 +251,8 @@ warren.shovel.unreachable = {"src-uri": "amqp://", "src-queue": "a", "dest-uri":
 
 func TestVersion(t *testing.T) {
 	out, err := warren(t, "version").CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(out), "warren devel (compatible with RabbitMQ 3.") || strings.Count(string(out), "\n") != 1 {
+	if err != nil || !strings.HasPrefix(string(out), "warren devel (compatible with RabbitMQ 3.") ||
+		strings.Count(string(out), "\n") != 1 {
 		t.Errorf("got %q, %v", out, err)
 	}
 }

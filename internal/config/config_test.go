@@ -32,8 +32,10 @@ func load(t *testing.T, text string, env ...string) (*Config, string, error) {
 func TestDefault(t *testing.T) {
 	c := Default()
 	for name, tt := range map[string]struct{ got, want any }{
-		"listeners":             {c.Listeners, []Listener{{"default", ":5672"}}},
-		"TLS versions":          {[]uint16{c.TLS.MinVersion, c.TLS.MaxVersion}, []uint16{tls.VersionTLS12, tls.VersionTLS13}},
+		"listeners": {c.Listeners, []Listener{{"default", ":5672"}}},
+		"TLS versions": {
+			[]uint16{c.TLS.MinVersion, c.TLS.MaxVersion}, []uint16{tls.VersionTLS12, tls.VersionTLS13},
+		},
 		"ports":                 {c.Management.Port + c.Prometheus.Port + c.Health.Port, "156721569215673"},
 		"heartbeat":             {c.Heartbeat, time.Minute},
 		"frame_max":             {c.FrameMax, uint32(131072)},
@@ -63,66 +65,117 @@ func TestLoad(t *testing.T) {
 		got        func(c *Config) any
 		want       any
 	}{
-		{"spaces and comments do not matter", "# a file\r\n\n  heartbeat=30 # seconds\r\n", func(c *Config) any { return c.Heartbeat }, 30 * time.Second},
-		{"the last line of a key counts", "heartbeat = 1\nheartbeat = 2\n", func(c *Config) any { return c.Heartbeat }, 2 * time.Second},
-		{"a comment ends a value, as in RabbitMQ", "default_pass = a#b\n", func(c *Config) any { return c.DefaultPass }, "a"},
-		{"quotes keep a # in a value", "default_pass = 'a#b = c' # secret\n", func(c *Config) any { return c.DefaultPass }, "a#b = c"},
-		{"quotes keep a value empty", "default_permissions.write = ''\n", func(c *Config) any { return c.DefaultPermissions.Write }, ""},
-		{"quotes elsewhere are part of the value", "default_pass = it's\n", func(c *Config) any { return c.DefaultPass }, "it's"},
+		{"spaces and comments do not matter", "# a file\r\n\n  heartbeat=30 # seconds\r\n",
+			func(c *Config) any { return c.Heartbeat }, 30 * time.Second},
+		{"the last line of a key counts", "heartbeat = 1\nheartbeat = 2\n",
+			func(c *Config) any { return c.Heartbeat }, 2 * time.Second},
+		{"a comment ends a value, as in RabbitMQ", "default_pass = a#b\n",
+			func(c *Config) any { return c.DefaultPass }, "a"},
+		{"quotes keep a # in a value", "default_pass = 'a#b = c' # secret\n",
+			func(c *Config) any { return c.DefaultPass }, "a#b = c"},
+		{"quotes keep a value empty", "default_permissions.write = ''\n",
+			func(c *Config) any { return c.DefaultPermissions.Write }, ""},
+		{"quotes elsewhere are part of the value", "default_pass = it's\n",
+			func(c *Config) any { return c.DefaultPass }, "it's"},
 		{"a value may hold =", "default_pass = a=b\n", func(c *Config) any { return c.DefaultPass }, "a=b"},
-		{"the first listener replaces the default one", "listeners.tcp.a = 5673\nlisteners.tcp.b = ::1:5674\nlisteners.tcp.c = [::]:5675\nlisteners.tcp.d = 127.0.0.1:0",
+		{"the first listener replaces the default one",
+			"listeners.tcp.a = 5673\nlisteners.tcp.b = ::1:5674\n" +
+				"listeners.tcp.c = [::]:5675\nlisteners.tcp.d = 127.0.0.1:0",
 			func(c *Config) any { return c.Listeners },
 			[]Listener{{"a", ":5673"}, {"b", "[::1]:5674"}, {"c", "[::]:5675"}, {"d", "127.0.0.1:0"}}},
-		{"a listener's later line replaces its earlier", "listeners.tcp.a = 1\nlisteners.tcp.a = 2", func(c *Config) any { return c.Listeners }, []Listener{{"a", ":2"}}},
+		{"a listener's later line replaces its earlier", "listeners.tcp.a = 1\nlisteners.tcp.a = 2",
+			func(c *Config) any { return c.Listeners }, []Listener{{"a", ":2"}}},
 		{"no listener", "listeners.tcp = none", func(c *Config) any { return len(c.Listeners) }, 0},
-		{"TLS listeners", "listeners.ssl.x = 5671\nssl_options.certfile = c\nssl_options.keyfile = k", func(c *Config) any { return c.TLSListeners }, []Listener{{"x", ":5671"}}},
-		{"one TLS version", "ssl_options.versions.1 = tlsv1.3", func(c *Config) any { return c.TLS.MinVersion }, uint16(tls.VersionTLS13)},
-		{"two TLS versions", "ssl_options.versions.1 = tlsv1.3\nssl_options.versions.2 = tlsv1.2", func(c *Config) any { return []uint16{c.TLS.MinVersion, c.TLS.MaxVersion} }, []uint16{tls.VersionTLS12, tls.VersionTLS13}},
-		{"an HTTP service's place", "management.tcp.port = 1\nmanagement.tcp.ip = ::1", func(c *Config) any { return c.Management.Addr() }, "[::1]:1"},
+		{"TLS listeners", "listeners.ssl.x = 5671\nssl_options.certfile = c\nssl_options.keyfile = k",
+			func(c *Config) any { return c.TLSListeners }, []Listener{{"x", ":5671"}}},
+		{"one TLS version", "ssl_options.versions.1 = tlsv1.3",
+			func(c *Config) any { return c.TLS.MinVersion }, uint16(tls.VersionTLS13)},
+		{"two TLS versions", "ssl_options.versions.1 = tlsv1.3\nssl_options.versions.2 = tlsv1.2",
+			func(c *Config) any { return []uint16{c.TLS.MinVersion, c.TLS.MaxVersion} },
+			[]uint16{tls.VersionTLS12, tls.VersionTLS13}},
+		{"an HTTP service's place", "management.tcp.port = 1\nmanagement.tcp.ip = ::1",
+			func(c *Config) any { return c.Management.Addr() }, "[::1]:1"},
 		{"a service with TLS has no port in the clear", "management.ssl.port = 1" + certificates,
-			func(c *Config) any { return []string{c.Management.Addr(), c.Management.TLSAddr(), c.Prometheus.Addr()} }, []string{"", ":1", ":15692"}},
+			func(c *Config) any { return []string{c.Management.Addr(), c.Management.TLSAddr(), c.Prometheus.Addr()} },
+			[]string{"", ":1", ":15692"}},
 		{"but if it is asked for", "management.ssl.port = 1\nmanagement.tcp.ip = ::1" + certificates,
-			func(c *Config) any { return []string{c.Management.Addr(), c.Management.TLSAddr()} }, []string{"[::1]:15672", ":1"}},
+			func(c *Config) any { return []string{c.Management.Addr(), c.Management.TLSAddr()} },
+			[]string{"[::1]:15672", ":1"}},
 		{"also by its older name", "management.ssl.port = 1\nmanagement.listener.port = 2" + certificates,
 			func(c *Config) any { return []string{c.Management.Addr(), c.Management.TLSAddr()} }, []string{":2", ":1"}},
 		{"a certificate is enough for TLS", "prometheus.ssl.certfile = c\nprometheus.ssl.keyfile = k",
-			func(c *Config) any { return []string{c.Prometheus.Addr(), c.Prometheus.TLSAddr()} }, []string{"", ":15691"}},
+			func(c *Config) any { return []string{c.Prometheus.Addr(), c.Prometheus.TLSAddr()} },
+			[]string{"", ":15691"}},
 		{"no TLS after all", "management.ssl.port = none\nmanagement.ssl.certfile = c",
-			func(c *Config) any { return []string{c.Management.Addr(), c.Management.TLSAddr()} }, []string{":15672", ""}},
-		{"an HTTP service switched off", "warren.health.port = none", func(c *Config) any { return c.Health.Addr() }, ""},
-		{"milliseconds", "handshake_timeout = 2500", func(c *Config) any { return c.HandshakeTimeout }, 2500 * time.Millisecond},
-		{"a duration with a unit", "consumer_timeout = 2h", func(c *Config) any { return c.ConsumerTimeout }, 2 * time.Hour},
-		{"no consumer timeout", "consumer_timeout = infinity", func(c *Config) any { return c.ConsumerTimeout }, time.Duration(0)},
+			func(c *Config) any { return []string{c.Management.Addr(), c.Management.TLSAddr()} },
+			[]string{":15672", ""}},
+		{"an HTTP service switched off", "warren.health.port = none",
+			func(c *Config) any { return c.Health.Addr() }, ""},
+		{"milliseconds", "handshake_timeout = 2500",
+			func(c *Config) any { return c.HandshakeTimeout }, 2500 * time.Millisecond},
+		{"a duration with a unit", "consumer_timeout = 2h",
+			func(c *Config) any { return c.ConsumerTimeout }, 2 * time.Hour},
+		{"no consumer timeout", "consumer_timeout = infinity",
+			func(c *Config) any { return c.ConsumerTimeout }, time.Duration(0)},
 		{"no frame limit", "frame_max = 0", func(c *Config) any { return c.FrameMax }, uint32(0)},
 		{"no connection limit", "connection_max = infinity", func(c *Config) any { return c.ConnectionMax }, Unlimited},
 		{"no connections", "connection_max = 0", func(c *Config) any { return c.ConnectionMax }, 0},
 		{"sizes", "disk_free_limit.absolute = 2GB", func(c *Config) any { return c.DiskFreeLimit }, int64(2e9)},
-		{"ratios", "vm_memory_high_watermark.relative = 0.6", func(c *Config) any { return c.MemoryHighWatermark }, 0.6},
-		{"none counts wherever it stands", "listeners.tcp = none\nlisteners.tcp.a = 1", func(c *Config) any { return len(c.Listeners) }, 0},
-		{"of several lines for a key the last has to fit", "heartbeat = x\nheartbeat = 3", func(c *Config) any { return c.Heartbeat }, 3 * time.Second},
-		{"names with dots", `loopback_users.john\.doe = true` + "\n" + `default_users.j\.d.tags = x`, func(c *Config) any { return c.LoopbackUsers[1] + c.DefaultUsers[0].Name }, "john.doej.d"},
+		{"ratios", "vm_memory_high_watermark.relative = 0.6",
+			func(c *Config) any { return c.MemoryHighWatermark }, 0.6},
+		{"none counts wherever it stands", "listeners.tcp = none\nlisteners.tcp.a = 1",
+			func(c *Config) any { return len(c.Listeners) }, 0},
+		{"of several lines for a key the last has to fit", "heartbeat = x\nheartbeat = 3",
+			func(c *Config) any { return c.Heartbeat }, 3 * time.Second},
+		{"names with dots", `loopback_users.john\.doe = true` + "\n" + `default_users.j\.d.tags = x`,
+			func(c *Config) any { return c.LoopbackUsers[1] + c.DefaultUsers[0].Name }, "john.doej.d"},
 		{"guest from anywhere", "loopback_users.guest = false", func(c *Config) any { return len(c.LoopbackUsers) }, 0},
 		{"everybody from anywhere", "loopback_users = none", func(c *Config) any { return len(c.LoopbackUsers) }, 0},
-		{"another loopback user does not free guest", "loopback_users.a = true", func(c *Config) any { return c.LoopbackUsers }, []string{"a", "guest"}},
-		{"tags replace the default", "default_user_tags.monitoring = true\ndefault_user_tags.a.b = true", func(c *Config) any { return c.DefaultUserTags }, []string{"a.b", "monitoring"}},
-		{"mechanisms replace the default", "auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN", func(c *Config) any { return c.Mechanisms }, []string{"EXTERNAL", "PLAIN"}},
-		{"both names of a cipher suite", "ssl_options.ciphers.1 = ECDHE-RSA-AES128-GCM-SHA256\nssl_options.ciphers.2 = TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256\nssl_options.ciphers.3 = ECDHE-RSA-AES256-SHA",
+		{"another loopback user does not free guest", "loopback_users.a = true",
+			func(c *Config) any { return c.LoopbackUsers }, []string{"a", "guest"}},
+		{"tags replace the default", "default_user_tags.monitoring = true\ndefault_user_tags.a.b = true",
+			func(c *Config) any { return c.DefaultUserTags }, []string{"a.b", "monitoring"}},
+		{"mechanisms replace the default", "auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN",
+			func(c *Config) any { return c.Mechanisms }, []string{"EXTERNAL", "PLAIN"}},
+		{"both names of a cipher suite", "ssl_options.ciphers.1 = ECDHE-RSA-AES128-GCM-SHA256\n" +
+			"ssl_options.ciphers.2 = TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256\n" +
+			"ssl_options.ciphers.3 = ECDHE-RSA-AES256-SHA",
 			func(c *Config) any { return c.TLS.Ciphers },
-			[]uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA}},
-		{"a service's certificate is that of AMQP", "ssl_options.certfile = c\nssl_options.keyfile = k\nmanagement.ssl.port = 1", func(c *Config) any { return c.Management.TLS.CertFile }, "c"},
-		{"networks", "warren.proxy_protocol.trusted.1 = 10.1.2.3/8\nwarren.proxy_protocol.trusted.b = ::1", func(c *Config) any { return c.ProxyTrusted }, []string{"10.0.0.0/8", "::1/128"}},
-		{"default users", "default_users.a.password = p\ndefault_users.a.tags = x, y\ndefault_users.b.read = ^r", func(c *Config) any { return c.DefaultUsers },
-			[]DefaultUser{{Name: "a", Password: "p", Tags: []string{"x", "y"}, Permissions: Permissions{".*", ".*", ".*"}}, {Name: "b", Permissions: Permissions{".*", ".*", "^r"}}}},
-		{"default operator policies", "default_policies.operator.p.message_ttl = 1h\ndefault_policies.operator.p.max_length_bytes = 1kB\ndefault_policies.operator.p.classic_queues.ha_params = a@b, c@d",
+			[]uint16{
+				tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+				tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+				tls.TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA,
+			}},
+		{"a service's certificate is that of AMQP",
+			"ssl_options.certfile = c\nssl_options.keyfile = k\nmanagement.ssl.port = 1",
+			func(c *Config) any { return c.Management.TLS.CertFile }, "c"},
+		{"networks", "warren.proxy_protocol.trusted.1 = 10.1.2.3/8\nwarren.proxy_protocol.trusted.b = ::1",
+			func(c *Config) any { return c.ProxyTrusted }, []string{"10.0.0.0/8", "::1/128"}},
+		{"default users", "default_users.a.password = p\ndefault_users.a.tags = x, y\ndefault_users.b.read = ^r",
+			func(c *Config) any { return c.DefaultUsers },
+			[]DefaultUser{
+				{Name: "a", Password: "p", Tags: []string{"x", "y"}, Permissions: Permissions{".*", ".*", ".*"}},
+				{Name: "b", Permissions: Permissions{".*", ".*", "^r"}},
+			}},
+		{"default operator policies", "default_policies.operator.p.message_ttl = 1h\n" +
+			"default_policies.operator.p.max_length_bytes = 1kB\n" +
+			"default_policies.operator.p.classic_queues.ha_params = a@b, c@d",
 			func(c *Config) any { return c.DefaultPolicies },
-			[]DefaultPolicy{{Name: "p", QueuePattern: ".*", ApplyTo: "all", Definition: map[string]any{"message-ttl": int64(3600000), "max-length-bytes": int64(1000), "ha-params": []any{"a@b", "c@d"}}}}},
-		{"default limits", "default_limits.vhosts.1.max_queues = 3", func(c *Config) any { return c.DefaultLimits }, []DefaultLimits{{"1", "", -1, 3}}},
-		{"the log's file in its directory", "log.dir = /l\nlog.file = f.log", func(c *Config) any { return c.Log.Path() }, "/l/f.log"},
+			[]DefaultPolicy{{Name: "p", QueuePattern: ".*", ApplyTo: "all", Definition: map[string]any{
+				"message-ttl": int64(3600000), "max-length-bytes": int64(1000), "ha-params": []any{"a@b", "c@d"},
+			}}}},
+		{"default limits", "default_limits.vhosts.1.max_queues = 3",
+			func(c *Config) any { return c.DefaultLimits }, []DefaultLimits{{"1", "", -1, 3}}},
+		{"the log's file in its directory", "log.dir = /l\nlog.file = f.log",
+			func(c *Config) any { return c.Log.Path() }, "/l/f.log"},
 		{"a directory is enough", "log.dir = /l", func(c *Config) any { return c.Log.Path() }, "/l/warren.log"},
 		{"no file", "log.dir = /l\nlog.file = false", func(c *Config) any { return c.Log.Path() }, ""},
-		{"a category's level", "log.connection.level = error", func(c *Config) any { return c.Log.Categories[0].Level.Least }, slog.LevelError},
-		{"log levels", "log.console.level = warning", func(c *Config) any { return c.Log.Console.Level }, Level{slog.LevelWarn, true}},
-		{"Warren's own", "warren.data_dir = /var/lib/warren", func(c *Config) any { return c.DataDir }, "/var/lib/warren"},
+		{"a category's level", "log.connection.level = error",
+			func(c *Config) any { return c.Log.Categories[0].Level.Least }, slog.LevelError},
+		{"log levels", "log.console.level = warning",
+			func(c *Config) any { return c.Log.Console.Level }, Level{slog.LevelWarn, true}},
+		{"Warren's own", "warren.data_dir = /var/lib/warren",
+			func(c *Config) any { return c.DataDir }, "/var/lib/warren"},
 	} {
 		c, warnings, err := load(t, tt.text)
 		if err != nil || warnings != "" {
@@ -155,17 +208,24 @@ func TestSubstitution(t *testing.T) {
 		{"default_pass = $(NOPE)\ndefault_pass = x", pass, "x"},
 		{"nosuch = $(NOPE)", name, ""},
 		{"listeners.tcp = $(NUM)", nil, `warren.conf:1: listeners.tcp: "12" is not one of none`},
-		{"default_pass = $(NOPE)", nil, "warren.conf:1: default_pass: $(NOPE) is neither an environment variable nor a setting of the file"},
-		{"default_pass = $()", nil, "warren.conf:1: default_pass: $() is neither an environment variable nor a setting of the file"},
-		{"\ncluster_name = $(default_user)", nil, "warren.conf:2: cluster_name: $(default_user) is neither an environment variable nor a setting of the file"},
+		{"default_pass = $(NOPE)", nil,
+			"warren.conf:1: default_pass: $(NOPE) is neither an environment variable nor a setting of the file"},
+		{"default_pass = $()", nil,
+			"warren.conf:1: default_pass: $() is neither an environment variable nor a setting of the file"},
+		{"\ncluster_name = $(default_user)", nil,
+			"warren.conf:2: cluster_name: " +
+				"$(default_user) is neither an environment variable nor a setting of the file"},
 		{"cluster_name = $(CIRCLE)", nil, "warren.conf:1: cluster_name: $(CIRCLE): it leads back to itself"},
-		{"cluster_name = $(default_user)\ndefault_user = $(cluster_name)", nil, "warren.conf:1: cluster_name: $(default_user): it leads back to itself\n" +
-			"warren.conf:2: default_user: $(default_user): it leads back to itself"},
+		{"cluster_name = $(default_user)\ndefault_user = $(cluster_name)", nil,
+			"warren.conf:1: cluster_name: $(default_user): it leads back to itself\n" +
+				"warren.conf:2: default_user: $(default_user): it leads back to itself"},
 		{"default_pass = $(<none)", nil, "warren.conf:1: default_pass: open none: no such file or directory"},
 	} {
 		t.Run(tt.text, func(t *testing.T) {
 			t.Chdir(t.TempDir())
-			writeFiles(t, map[string]string{"warren.conf": tt.text, "pass": "secret\r\n", "folder/pass": "deep $(NEST)\n"})
+			writeFiles(t, map[string]string{
+				"warren.conf": tt.text, "pass": "secret\r\n", "folder/pass": "deep $(NEST)\n",
+			})
 			c, _, err := Sources{Files: []string{"warren.conf"}, Env: env}.Load()
 			switch {
 			case tt.got == nil:
@@ -213,8 +273,11 @@ func TestInclude(t *testing.T) {
 	t.Chdir(t.TempDir())
 	writeFiles(t, map[string]string{
 		"a/main.conf":   "heartbeat = 1\ninclude more/*.conf # all\nframe_max = 8192\ninclude none.conf",
-		"a/more/1.conf": "heartbeat = 2\nframe_max = 4096\ninclude 3.txt", "a/more/2.conf": "default_pass = $(<pw)", "a/more/3.txt": "channel_max = 3", "a/more/pw": "p",
-		"self.conf": "include self.conf",
+		"a/more/1.conf": "heartbeat = 2\nframe_max = 4096\ninclude 3.txt",
+		"a/more/2.conf": "default_pass = $(<pw)",
+		"a/more/3.txt":  "channel_max = 3",
+		"a/more/pw":     "p",
+		"self.conf":     "include self.conf",
 	})
 	c, warnings, err := Sources{Files: []string{"a/main.conf"}}.Load()
 	if err != nil || len(warnings) != 1 || warnings[0].String() != "a/main.conf:4: there is no file a/none.conf" {
@@ -223,39 +286,62 @@ func TestInclude(t *testing.T) {
 	if c.Heartbeat != 2*time.Second || c.FrameMax != 8192 || c.ChannelMax != 3 || c.DefaultPass != "p" {
 		t.Errorf("got %v", c.Values())
 	}
-	if _, _, err := (Sources{Files: []string{"self.conf"}}).Load(); err == nil || err.Error() != "self.conf: includes itself" {
+	_, _, err = (Sources{Files: []string{"self.conf"}}).Load()
+	if err == nil || err.Error() != "self.conf: includes itself" {
 		t.Errorf("a file that includes itself: %v", err)
 	}
 }
 
 func TestLoadRefuses(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
-		{"\nheartbeat = soon", `warren.conf:2: heartbeat: "soon" is neither a whole number of seconds nor a duration such as 90s`},
+		{"\nheartbeat = soon",
+			`warren.conf:2: heartbeat: "soon" is neither a whole number of seconds nor a duration such as 90s`},
 		{"heartbeat = 500ms", `warren.conf:1: heartbeat: "500ms" is not a whole number of seconds`},
-		{"auth_backends.1 = ldap", "auth_backends: without internal nobody could log in: add auth_backends.N = internal"},
-		{"auth_backends.1.authn = internal\nauth_backends.1.authz = http", `warren.conf:2: auth_backends.1.authz: there is no back end "http" to ask what a user may do, and Warren's own permissions may allow more`},
-		{"ssl_options.crl_check = peer", `warren.conf:1: ssl_options.crl_check: "peer" is not one of false, best_effort`},
-		{"ssl_options.ciphers.1 = DHE-RSA-AES128-SHA", "ssl_options.ciphers: none of them is available here: DHE-RSA-AES128-SHA"},
-		{"management.ssl.port = 15671", "management.ssl.port: needs management.ssl.certfile and management.ssl.keyfile, or those of ssl_options"},
-		{"proxy_protocol = true\nwarren.proxy_protocol.trusted.1 = 10.0.0.0/8", "proxy_protocol: true takes the header from everybody, which is not what warren.proxy_protocol.trusted is for: set one of them"},
-		{"warren.proxy_protocol.trusted.1 = lb", `warren.conf:1: warren.proxy_protocol.trusted.1: "lb" is neither a network such as 10.0.0.0/8 nor an address`},
-		{"default_users.a.read = (", "warren.conf:1: default_users.a.read: \"(\" is not a regular expression: {\"missing )\",1}"},
-		{"credential_validator.validation_backend = rabbit_credential_validator_password_regexp", "credential_validator.validation_backend: needs credential_validator.regexp"},
+		{"auth_backends.1 = ldap",
+			"auth_backends: without internal nobody could log in: add auth_backends.N = internal"},
+		{"auth_backends.1.authn = internal\nauth_backends.1.authz = http",
+			`warren.conf:2: auth_backends.1.authz: there is no back end "http" to ask what a user may do, ` +
+				`and Warren's own permissions may allow more`},
+		{"ssl_options.crl_check = peer",
+			`warren.conf:1: ssl_options.crl_check: "peer" is not one of false, best_effort`},
+		{"ssl_options.ciphers.1 = DHE-RSA-AES128-SHA",
+			"ssl_options.ciphers: none of them is available here: DHE-RSA-AES128-SHA"},
+		{"management.ssl.port = 15671",
+			"management.ssl.port: needs management.ssl.certfile and management.ssl.keyfile, or those of ssl_options"},
+		{"proxy_protocol = true\nwarren.proxy_protocol.trusted.1 = 10.0.0.0/8",
+			"proxy_protocol: true takes the header from everybody, " +
+				"which is not what warren.proxy_protocol.trusted is for: set one of them"},
+		{"warren.proxy_protocol.trusted.1 = lb",
+			`warren.conf:1: warren.proxy_protocol.trusted.1: ` +
+				`"lb" is neither a network such as 10.0.0.0/8 nor an address`},
+		{"default_users.a.read = (",
+			"warren.conf:1: default_users.a.read: \"(\" is not a regular expression: {\"missing )\",1}"},
+		{"credential_validator.validation_backend = rabbit_credential_validator_password_regexp",
+			"credential_validator.validation_backend: needs credential_validator.regexp"},
 		{"heartbeat", "warren.conf:1: expected `key = value`"},
 		{"[x]\nheart beat = 1", "warren.conf:1: expected `key = value`\nwarren.conf:2: expected `key = value`"},
 		{"heartbeat = # none", "warren.conf:1: heartbeat has no value"},
 		{"channel_max = many", `warren.conf:1: channel_max: "many" is not a whole number`},
-		{"listeners.tcp.default = localhost", `warren.conf:1: listeners.tcp.default: "localhost" is not a port, host:port or [ipv6]:port`},
-		{"listeners.tcp.default = 65536", `warren.conf:1: listeners.tcp.default: "65536" is not a port, host:port or [ipv6]:port`},
+		{"listeners.tcp.default = localhost",
+			`warren.conf:1: listeners.tcp.default: "localhost" is not a port, host:port or [ipv6]:port`},
+		{"listeners.tcp.default = 65536",
+			`warren.conf:1: listeners.tcp.default: "65536" is not a port, host:port or [ipv6]:port`},
 		{"listeners.tcp = 5672", `warren.conf:1: listeners.tcp: "5672" is not one of none`},
 		{"listeners.ssl.default = 5671", "listeners.ssl.default: needs ssl_options.certfile and ssl_options.keyfile"},
 		{"ssl_options.verify = verify_peer", "ssl_options.verify: verify_peer needs ssl_options.cacertfile"},
 		{"auth_mechanisms.1 = ANONYMOUS", "auth_mechanisms: nobody could log in: add auth_mechanisms.N = PLAIN"},
-		{"listeners.tcp.unix = unix:/run/amqp.sock:0", `warren.conf:1: listeners.tcp.unix: "unix:/run/amqp.sock:0" is not a port, host:port or [ipv6]:port`},
-		{"default_pass = encrypted:kDnCy25d", "warren.conf:1: default_pass: it is encrypted, and there is no passphrase: see config_entry_decoder.passphrase"},
-		{"disk_free_limit.absolute = lots", `warren.conf:1: disk_free_limit.absolute: "lots" is not a size such as 4096, 50MB or 1GiB`},
-		{"vm_memory_high_watermark.relative = NaN", `warren.conf:1: vm_memory_high_watermark.relative: "NaN" is not a number between 0 and 1`},
-		{"log.default.level = loud", `warren.conf:1: log.default.level: "loud" is not one of debug, info, notice, warning, error, critical, none`},
+		{"listeners.tcp.unix = unix:/run/amqp.sock:0",
+			`warren.conf:1: listeners.tcp.unix: "unix:/run/amqp.sock:0" is not a port, host:port or [ipv6]:port`},
+		{"default_pass = encrypted:kDnCy25d",
+			"warren.conf:1: default_pass: it is encrypted, and there is no passphrase: " +
+				"see config_entry_decoder.passphrase"},
+		{"disk_free_limit.absolute = lots",
+			`warren.conf:1: disk_free_limit.absolute: "lots" is not a size such as 4096, 50MB or 1GiB`},
+		{"vm_memory_high_watermark.relative = NaN",
+			`warren.conf:1: vm_memory_high_watermark.relative: "NaN" is not a number between 0 and 1`},
+		{"log.default.level = loud",
+			`warren.conf:1: log.default.level: ` +
+				`"loud" is not one of debug, info, notice, warning, error, critical, none`},
 		{strings.Repeat("#\n", maxFileBytes), "warren.conf: longer than 1048576 bytes"},
 	} {
 		c, _, err := load(t, tt.text)
@@ -273,24 +359,44 @@ func TestLoadWarns(t *testing.T) {
 		{"heartbeat = 65536", "warren.conf:1: heartbeat: 65536 is not between 0 and 65535; 65535 counts"},
 		{"handshake_timeout = -1", "warren.conf:1: handshake_timeout: -1 is not between 0 and 9223372036854; 0 counts"},
 		{"frame_max = 4095", "warren.conf:1: frame_max: 4095 is not between 4096 and 4294967295; 4096 counts"},
-		{"frame_max = 8GB", "warren.conf:1: frame_max: 8000000000 is not between 4096 and 4294967295; 4294967295 counts"},
-		{"disk_free_limit.absolute = -1", "warren.conf:1: disk_free_limit.absolute: -1 is not between 0 and 9223372036854775807; 0 counts"},
-		{"vm_memory_high_watermark.relative = 1.5", "warren.conf:1: vm_memory_high_watermark.relative: 1.5 is not between 0 and 1; 1 counts"},
-		{"total_memory_available_override_value = all", `warren.conf:1: total_memory_available_override_value is ignored: "all" is not a size such as 4096, 50MB or 1GiB`},
-		{"ssl_options.versions.1 = sslv3", `warren.conf:1: ssl_options.versions.1 is ignored: "sslv3" is not one of tlsv1.2, tlsv1.3`},
-		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = RABBIT-CR-DEMO", `warren.conf:2: auth_mechanisms.2 is ignored: "RABBIT-CR-DEMO" is not one of PLAIN, AMQPLAIN, EXTERNAL`},
-		{"default_queue_type = stream", `warren.conf:1: default_queue_type is ignored: "stream" is not one of classic, quorum, rabbit_classic_queue, rabbit_quorum_queue`},
-		{"loopback_users.guest = none", `warren.conf:1: loopback_users.guest is ignored: "none" is neither true nor false`},
+		{"frame_max = 8GB",
+			"warren.conf:1: frame_max: 8000000000 is not between 4096 and 4294967295; 4294967295 counts"},
+		{"disk_free_limit.absolute = -1",
+			"warren.conf:1: disk_free_limit.absolute: -1 is not between 0 and 9223372036854775807; 0 counts"},
+		{"vm_memory_high_watermark.relative = 1.5",
+			"warren.conf:1: vm_memory_high_watermark.relative: 1.5 is not between 0 and 1; 1 counts"},
+		{"total_memory_available_override_value = all",
+			`warren.conf:1: total_memory_available_override_value is ignored: ` +
+				`"all" is not a size such as 4096, 50MB or 1GiB`},
+		{"ssl_options.versions.1 = sslv3",
+			`warren.conf:1: ssl_options.versions.1 is ignored: "sslv3" is not one of tlsv1.2, tlsv1.3`},
+		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = RABBIT-CR-DEMO",
+			`warren.conf:2: auth_mechanisms.2 is ignored: "RABBIT-CR-DEMO" is not one of PLAIN, AMQPLAIN, EXTERNAL`},
+		{"default_queue_type = stream",
+			`warren.conf:1: default_queue_type is ignored: ` +
+				`"stream" is not one of classic, quorum, rabbit_classic_queue, rabbit_quorum_queue`},
+		{"loopback_users.guest = none",
+			`warren.conf:1: loopback_users.guest is ignored: "none" is neither true nor false`},
 		{"log.file.level = !=info", `warren.conf:1: log.file.level is ignored: "!=info" is not a level`},
 		{"hearbeat = 3", "warren.conf:1: unknown setting hearbeat is ignored; did you mean heartbeat?"},
-		{"listener.tcp.mine = 3", "warren.conf:1: unknown setting listener.tcp.mine is ignored; did you mean listeners.tcp.mine?"},
-		{"log.conection.level = debug", "warren.conf:1: unknown setting log.conection.level is ignored; did you mean log.connection.level?"},
-		{"default_user.app.password = x", "warren.conf:1: unknown setting default_user.app.password is ignored; did you mean default_users.app.password?"},
-		{"auth_backends.1 = ldap\nauth_backends.2 = internal", "warren.conf:1: auth_backends.1 has no effect in Warren: the only back end is internal, not ldap"},
-		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = ANONYMOUS", "warren.conf:2: auth_mechanisms.2 has no effect in Warren: anonymous logins are not supported"},
-		{"mqtt.listeners.tcp.default = 1883", "warren.conf:1: mqtt.listeners.tcp.default has no effect in Warren: Warren speaks AMQP 0-9-1 only"},
-		{"cluster_partition_handling = ignore", "warren.conf:1: cluster_partition_handling has no effect in Warren: the side without a majority always stops serving"},
-		{"ssl_options.fail_if_no_peer_cert = true", "ssl_options.fail_if_no_peer_cert: has no effect without ssl_options.verify = verify_peer"},
+		{"listener.tcp.mine = 3",
+			"warren.conf:1: unknown setting listener.tcp.mine is ignored; did you mean listeners.tcp.mine?"},
+		{"log.conection.level = debug",
+			"warren.conf:1: unknown setting log.conection.level is ignored; did you mean log.connection.level?"},
+		{"default_user.app.password = x",
+			"warren.conf:1: unknown setting default_user.app.password is ignored; " +
+				"did you mean default_users.app.password?"},
+		{"auth_backends.1 = ldap\nauth_backends.2 = internal",
+			"warren.conf:1: auth_backends.1 has no effect in Warren: the only back end is internal, not ldap"},
+		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = ANONYMOUS",
+			"warren.conf:2: auth_mechanisms.2 has no effect in Warren: anonymous logins are not supported"},
+		{"mqtt.listeners.tcp.default = 1883",
+			"warren.conf:1: mqtt.listeners.tcp.default has no effect in Warren: Warren speaks AMQP 0-9-1 only"},
+		{"cluster_partition_handling = ignore",
+			"warren.conf:1: cluster_partition_handling has no effect in Warren: " +
+				"the side without a majority always stops serving"},
+		{"ssl_options.fail_if_no_peer_cert = true",
+			"ssl_options.fail_if_no_peer_cert: has no effect without ssl_options.verify = verify_peer"},
 	} {
 		if _, warnings, err := load(t, tt.text); err != nil || warnings != tt.want {
 			t.Errorf("%q: warns %q, %v, want %q", tt.text, warnings, err, tt.want)
@@ -367,15 +473,19 @@ log.user.level = info
 	if n := strings.Count(warnings, "has no effect in Warren"); n < 10 {
 		t.Errorf("only %d settings say that they have no effect:\n%s", n, warnings)
 	}
-	c, _, err := load(t, "management.listener.port = 15671\nmanagement.listener.ip = ::1\nmanagement.listener.ssl = true\nmanagement.listener.ssl_opts.certfile = c\nmanagement.listener.ssl_opts.keyfile = k")
-	if err != nil || c.Management.Addr() != "" || c.Management.TLSAddr() != "[::1]:15671" || c.Management.TLS.CertFile != "c" {
+	c, _, err := load(t, "management.listener.port = 15671\nmanagement.listener.ip = ::1\n"+
+		"management.listener.ssl = true\nmanagement.listener.ssl_opts.certfile = c\n"+
+		"management.listener.ssl_opts.keyfile = k")
+	if err != nil || c.Management.Addr() != "" ||
+		c.Management.TLSAddr() != "[::1]:15671" || c.Management.TLS.CertFile != "c" {
 		t.Errorf("an old listener: %v, %+v", err, c)
 	}
 }
 
 func TestEnvironment(t *testing.T) {
 	c, warnings, err := load(t, "heartbeat = 1\nlisteners.tcp.a = 1\n", "PATH=/bin", "WARREN_HEARTBEAT=2",
-		"WARREN_DEFAULT_PASS=a#b", "WARREN_LISTENERS__TCP__B=127.0.0.1:2", "WARREN_DATA_DIR=/d", "WARREN_CONFIG_FILE=x", "WARREN_HEARTBAET=3")
+		"WARREN_DEFAULT_PASS=a#b", "WARREN_LISTENERS__TCP__B=127.0.0.1:2", "WARREN_DATA_DIR=/d",
+		"WARREN_CONFIG_FILE=x", "WARREN_HEARTBAET=3")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -388,19 +498,24 @@ func TestEnvironment(t *testing.T) {
 	if want := []Listener{{"a", ":1"}, {"b", "127.0.0.1:2"}}; !reflect.DeepEqual(c.Listeners, want) {
 		t.Errorf("listeners are %v, want %v", c.Listeners, want)
 	}
-	if _, _, err := load(t, "", "WARREN_HEARTBEAT=x"); err == nil || !strings.HasPrefix(err.Error(), "WARREN_HEARTBEAT: heartbeat: ") {
+	_, _, err = load(t, "", "WARREN_HEARTBEAT=x")
+	if err == nil || !strings.HasPrefix(err.Error(), "WARREN_HEARTBEAT: heartbeat: ") {
 		t.Errorf("a bad variable gives %v", err)
 	}
 }
 
 // RabbitMQ's own variables, and those of its Docker image.
 func TestRabbitEnvironment(t *testing.T) {
-	c, warnings, err := load(t, "heartbeat = 1", "RABBITMQ_NODE_PORT=7", "RABBITMQ_NODE_IP_ADDRESS=::1", "RABBITMQ_DEFAULT_USER=u", "RABBITMQ_LOG=debug,connection=error,queue,+color",
-		"RABBITMQ_LOGS=-", "RABBITMQ_NODENAME=rabbit@x", "RABBITMQ_SERVER_ERL_ARGS=+K", "WARREN_DEFAULT_USER=w", "RABBITMQ_MNESIA_DIR=/m")
-	if err != nil || warnings != "RABBITMQ_SERVER_ERL_ARGS: +K has no effect in Warren\nRABBITMQ_MNESIA_DIR: has no effect in Warren: the data directory is warren.data_dir" {
+	c, warnings, err := load(t, "heartbeat = 1", "RABBITMQ_NODE_PORT=7", "RABBITMQ_NODE_IP_ADDRESS=::1",
+		"RABBITMQ_DEFAULT_USER=u", "RABBITMQ_LOG=debug,connection=error,queue,+color",
+		"RABBITMQ_LOGS=-", "RABBITMQ_NODENAME=rabbit@x", "RABBITMQ_SERVER_ERL_ARGS=+K",
+		"WARREN_DEFAULT_USER=w", "RABBITMQ_MNESIA_DIR=/m")
+	if err != nil || warnings != "RABBITMQ_SERVER_ERL_ARGS: +K has no effect in Warren\n"+
+		"RABBITMQ_MNESIA_DIR: has no effect in Warren: the data directory is warren.data_dir" {
 		t.Fatal(err, warnings)
 	}
-	if got := fmt.Sprint(c.Listeners, c.DefaultUser, c.Log.Level, c.Log.Categories[0].Name, c.NodeName); got != "[{default [::1]:7}]w{DEBUG true}connectionrabbit@x" {
+	got := fmt.Sprint(c.Listeners, c.DefaultUser, c.Log.Level, c.Log.Categories[0].Name, c.NodeName)
+	if got != "[{default [::1]:7}]w{DEBUG true}connectionrabbit@x" {
 		t.Errorf("got %s", got)
 	}
 }
@@ -416,11 +531,17 @@ func TestSources(t *testing.T) {
 		}
 	}
 	must(os.Mkdir("conf.d", 0o700))
-	for name, text := range map[string]string{"a.conf": "heartbeat = 1\ndefault_pass = x\nframe_max = 8192", "conf.d/20.conf": "heartbeat = 3", "conf.d/10.conf": "heartbeat = 2\nloopback_users = none", "conf.d/x.txt": "heartbeat = 4"} {
+	for name, text := range map[string]string{
+		"a.conf":         "heartbeat = 1\ndefault_pass = x\nframe_max = 8192",
+		"conf.d/20.conf": "heartbeat = 3",
+		"conf.d/10.conf": "heartbeat = 2\nloopback_users = none",
+		"conf.d/x.txt":   "heartbeat = 4",
+	} {
 		must(os.WriteFile(name, []byte(text), 0o600))
 	}
 	env := []string{"RABBITMQ_CONFIG_FILE=a", "WARREN_CONFIG_FILES=conf.d", "WARREN_CHANNEL_MAX=9"}
-	s := Sources{Files: FilesOf(env), Env: env, Flags: []Assignment{{Where: "--data", Key: "warren.data_dir", Value: "/d"}}}
+	flags := []Assignment{{Where: "--data", Key: "warren.data_dir", Value: "/d"}}
+	s := Sources{Files: FilesOf(env), Env: env, Flags: flags}
 	c, _, err := s.Load()
 	must(err)
 	got := map[string]string{}
@@ -429,8 +550,15 @@ func TestSources(t *testing.T) {
 			got[v.Key] = v.Value + "|" + v.Where
 		}
 	}
-	want := map[string]string{"heartbeat": "3|conf.d/20.conf:1", "default_pass": "********|a.conf:2", "frame_max": "8192|a.conf:3", "channel_max": "9|WARREN_CHANNEL_MAX",
-		"warren.data_dir": "/d|--data", "default_user": "guest|", "loopback_users": "none|conf.d/10.conf:2"}
+	want := map[string]string{
+		"heartbeat":       "3|conf.d/20.conf:1",
+		"default_pass":    "********|a.conf:2",
+		"frame_max":       "8192|a.conf:3",
+		"channel_max":     "9|WARREN_CHANNEL_MAX",
+		"warren.data_dir": "/d|--data",
+		"default_user":    "guest|",
+		"loopback_users":  "none|conf.d/10.conf:2",
+	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -438,23 +566,27 @@ func TestSources(t *testing.T) {
 	must(os.WriteFile("a.conf", []byte("heartbeat = 1\ndefault_pass = y\nlog.connection.level = debug"), 0o600))
 	next, all, _, err := c.Reload()
 	must(err)
-	if next.FrameMax != 8192 || next.DefaultPass != "y" || next.Log.Categories[0].Level.Least != slog.LevelDebug || next.DataDir != "/d" {
+	if next.FrameMax != 8192 || next.DefaultPass != "y" ||
+		next.Log.Categories[0].Level.Least != slog.LevelDebug || next.DataDir != "/d" {
 		t.Errorf("after a reload: %v", next.Values())
 	}
 	var changed []string
 	for _, v := range all {
 		changed = append(changed, fmt.Sprint(v.Key, " ", v.Value, " ", v.Live()))
 	}
-	if got, want := strings.Join(changed, ", "), "frame_max 131072 false, default_pass ******** true, log.connection.level debug true"; got != want {
-		t.Errorf("changed are %s, want %s", got, want)
+	const wantChanged = "frame_max 131072 false, default_pass ******** true, log.connection.level debug true"
+	if got := strings.Join(changed, ", "); got != wantChanged {
+		t.Errorf("changed are %s, want %s", got, wantChanged)
 	}
 }
 
 func TestSchedule(t *testing.T) {
 	now := time.Date(2026, 5, 13, 10, 20, 30, 0, time.UTC) // a Wednesday
 	for _, tt := range []struct{ in, want string }{
-		{"$D0", "2026-05-14 00:00"}, {"$D11", "2026-05-13 11:00"}, {"$H", "2026-05-13 11:00"}, {"$H30", "2026-05-13 10:30"},
-		{"$W5D16", "2026-05-15 16:00"}, {"$W3D10", "2026-05-20 10:00"}, {"$M1D0", "2026-06-01 00:00"}, {"$M31", "2026-05-31 00:00"},
+		{"$D0", "2026-05-14 00:00"}, {"$D11", "2026-05-13 11:00"},
+		{"$H", "2026-05-13 11:00"}, {"$H30", "2026-05-13 10:30"},
+		{"$W5D16", "2026-05-15 16:00"}, {"$W3D10", "2026-05-20 10:00"},
+		{"$M1D0", "2026-06-01 00:00"}, {"$M31", "2026-05-31 00:00"},
 		{"$", ""}, {"D0", ""}, {"$D24", ""}, {"$H60", ""}, {"$W7D0", ""}, {"$M0D0", ""}, {"$M32", ""},
 	} {
 		s, err := ParseSchedule(tt.in)
@@ -474,10 +606,12 @@ func TestParseBytes(t *testing.T) {
 		in   string
 		want int64 // -1 means refused
 	}{
-		{"7", 7}, {"0", 0}, {"50MB", 50e6}, {"5mb", 5e6}, {"50MiB", 50 << 20}, {"1GB", 1e9}, {"1k", 1024}, {"1kb", 1000},
+		{"7", 7}, {"0", 0}, {"50MB", 50e6}, {"5mb", 5e6}, {"50MiB", 50 << 20},
+		{"1GB", 1e9}, {"1k", 1024}, {"1kb", 1000},
 		{"2g", 2 << 30}, {"3TB", 3e12}, {"1TiB", 1 << 40}, {"5B", 5},
 		// the Kelvin sign becomes a k in lower case
-		{"", -1}, {"b", -1}, {"-1", -1}, {"1.5GB", -1}, {"10 MB", -1}, {"1P", -1}, {"1bb", -1}, {"9223372036854775807k", -1}, {"ȺȺȺk", -1}, {"5K", 5 << 10}, {"5\u212a", 5 << 10},
+		{"", -1}, {"b", -1}, {"-1", -1}, {"1.5GB", -1}, {"10 MB", -1}, {"1P", -1}, {"1bb", -1},
+		{"9223372036854775807k", -1}, {"ȺȺȺk", -1}, {"5K", 5 << 10}, {"5\u212a", 5 << 10},
 	} {
 		got, err := ParseBytes(tt.in)
 		if (err != nil) != (tt.want < 0) || err == nil && got != tt.want {

@@ -36,7 +36,8 @@ func TestSampleLoads(t *testing.T) {
 	}
 	var b strings.Builder
 	for line := range strings.Lines(sample()) {
-		if setting, ok := strings.CutPrefix(line, "#"); ok && !strings.HasPrefix(setting, " ") && !strings.HasSuffix(setting, "=\n") {
+		setting, ok := strings.CutPrefix(line, "#")
+		if ok && !strings.HasPrefix(setting, " ") && !strings.HasSuffix(setting, "=\n") {
 			b.WriteString(setting)
 		}
 	}
@@ -68,7 +69,9 @@ func reference(t *testing.T) string {
 			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Key, def, live, s.Doc)
 		}
 	}
-	b.WriteString("\n## Accepted without effect\n\nWarren accepts these keys of a `rabbitmq.conf` and ignores them. The log mentions each one that is set.\n\n" +
+	b.WriteString("\n## Accepted without effect\n\n" +
+		"Warren accepts these keys of a `rabbitmq.conf` and ignores them. " +
+		"The log mentions each one that is set.\n\n" +
 		"| keys | have no effect because |\n|---|---|\n")
 	for _, a := range accepted {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.Join(strings.Fields(a.keys), "`, `"), a.why)

@@ -16,7 +16,8 @@ func TestFiles(t *testing.T) {
 		t.Fatal("there are no files", err)
 	}
 	for _, file := range files {
-		c, warnings, err := Sources{Files: []string{file}, Env: []string{"BROKER_USER=app", "BROKER_PASS=secret"}}.Load()
+		env := []string{"BROKER_USER=app", "BROKER_PASS=secret"}
+		c, warnings, err := Sources{Files: []string{file}, Env: env}.Load()
 		if err != nil {
 			t.Error(err)
 			continue

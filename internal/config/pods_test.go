@@ -13,9 +13,11 @@ func TestKubernetes(t *testing.T) {
 	for _, tt := range []struct{ name, file, text, env, want string }{
 		{"nothing", "f.conf", "", "", server + " rabbitmq " + ca},
 		{"lines", "f.conf", key + "host = api\n" + key + "port = 6443\n", "", "https://api:6443 rabbitmq " + ca},
-		{"two authorities", "f.conf", key + "tls.cacertfile = b\n" + key + "cert_path = a\n", "", server + " rabbitmq b"},
+		{"two authorities", "f.conf", key + "tls.cacertfile = b\n" + key + "cert_path = a\n", "",
+			server + " rabbitmq b"},
 		{"variables win", "f.conf", key + "service_name = x\n", "K8S_SERVICE_NAME=mq", server + " mq " + ca},
-		{"variable of a service that is called k8s", "f.conf", "", "K8S_PORT=tcp://10.0.0.1:80", server + " rabbitmq " + ca},
+		{"variable of a service that is called k8s", "f.conf", "",
+			"K8S_PORT=tcp://10.0.0.1:80", server + " rabbitmq " + ca},
 		{"terms", "f.config",
 			`[{rabbit, [{cluster_formation, [{peer_discovery_k8s, [{k8s_host, "api"}, {k8s_scheme, "http"}]}]}]}].`, "",
 			"http://api:443 rabbitmq " + ca},

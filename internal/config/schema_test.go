@@ -34,7 +34,8 @@ func TestTakesWhatRabbitMQTakes(t *testing.T) {
 		t.Skip(conformance.ErrAbsent)
 	}
 	cmd := exec.Command(filepath.Join(home, "bin/escript"), append([]string{"testdata/schema.escript"}, schemas...)...)
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Join(home, "bin")+":"+os.Getenv("PATH"), "ERL_LIBS="+filepath.Join(home, "lib/rabbitmq/plugins"))
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Join(home, "bin")+":"+os.Getenv("PATH"),
+		"ERL_LIBS="+filepath.Join(home, "lib/rabbitmq/plugins"))
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)

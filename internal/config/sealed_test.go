@@ -21,14 +21,19 @@ func TestEncryptedValues(t *testing.T) {
 		want       string // or the error
 	}{
 		{"the passphrase may come last", "default_pass = " + rabbit, []string{passphrase}, pass, "guest"},
-		{"or from a file", "default_pass = " + rabbit + "\nconfig_entry_decoder.passphrase.file = key", nil, pass, "guest"},
-		{"any setting may be encrypted", "cluster_name = " + rabbit, []string{passphrase}, func(c *Config) string { return c.ClusterName }, "guest"},
-		{"what comes later wins, though it is plain", "default_pass = " + rabbit, []string{"WARREN_DEFAULT_PASS=plain"}, pass, "plain"},
-		{"and though it is encrypted", "default_pass = plain\ndefault_pass = " + rabbit, []string{passphrase}, pass, "guest"},
+		{"or from a file", "default_pass = " + rabbit + "\nconfig_entry_decoder.passphrase.file = key",
+			nil, pass, "guest"},
+		{"any setting may be encrypted", "cluster_name = " + rabbit, []string{passphrase},
+			func(c *Config) string { return c.ClusterName }, "guest"},
+		{"what comes later wins, though it is plain", "default_pass = " + rabbit,
+			[]string{"WARREN_DEFAULT_PASS=plain"}, pass, "plain"},
+		{"and though it is encrypted", "default_pass = plain\ndefault_pass = " + rabbit,
+			[]string{passphrase}, pass, "guest"},
 		{"a value has to fit as any other", "heartbeat = " + rabbit, []string{passphrase}, nil,
 			`warren.conf:1: heartbeat: "guest" is neither a whole number of seconds nor a duration such as 90s`},
 		{"another passphrase", "\ndefault_pass = " + rabbit + "\nconfig_entry_decoder.passphrase = mine", nil, nil,
-			"warren.conf:2: default_pass: it does not open: is the passphrase the right one, and are cipher, hash and iterations those that it was encrypted with?"},
+			"warren.conf:2: default_pass: it does not open: is the passphrase the right one, " +
+				"and are cipher, hash and iterations those that it was encrypted with?"},
 		{"no such file", "default_pass = " + rabbit + "\nconfig_entry_decoder.passphrase.file = none", nil, nil,
 			"warren.conf:1: default_pass: it is encrypted: open none: no such file or directory"},
 		{"an empty file", "default_pass = " + rabbit + "\nconfig_entry_decoder.passphrase.file = empty", nil, nil,
@@ -94,7 +99,8 @@ func TestEncryptedValuesReload(t *testing.T) {
 	for _, v := range changed {
 		keys = append(keys, v.Key)
 	}
-	if got := strings.Join(keys, " "); next.DefaultUser != "ann" || next.DefaultPass != "new" || got != "default_pass config_entry_decoder.passphrase" {
+	got := strings.Join(keys, " ")
+	if next.DefaultUser != "ann" || next.DefaultPass != "new" || got != "default_pass config_entry_decoder.passphrase" {
 		t.Errorf("after the reload %s has the password %s; changed are %s", next.DefaultUser, next.DefaultPass, got)
 	}
 }

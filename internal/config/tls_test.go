@@ -63,7 +63,8 @@ func TestTLSOpen(t *testing.T) {
 	}{
 		{"no certificate asked for", func(s *TLS) { s.VerifyPeer = false }, without, ""},
 		{"none is given and none needed", func(s *TLS) {}, without, ""},
-		{"none is given and one needed", func(s *TLS) { s.RequirePeerCert = true }, without, "didn't provide a certificate"},
+		{"none is given and one needed", func(s *TLS) { s.RequirePeerCert = true },
+			without, "didn't provide a certificate"},
 		{"one is given", func(s *TLS) { s.RequirePeerCert = true }, with, ""},
 		{"one is given for another purpose", func(s *TLS) {}, wrong, "incompatible key usage"},
 		{"no intermediates, none allowed", func(s *TLS) { s.Depth = 0 }, with, ""},
@@ -71,7 +72,8 @@ func TestTLSOpen(t *testing.T) {
 		{"an old version", func(s *TLS) {}, old, "unsupported versions"},
 		{"no key", func(s *TLS) { s.KeyFile = "" }, with, "load the server's certificate"},
 		{"no authorities", func(s *TLS) { s.CAFile = "none" }, with, "load the clients' authorities"},
-		{"authorities without a certificate", func(s *TLS) { s.CAFile = certs + "ca_key.pem" }, with, "holds no certificate"},
+		{"authorities without a certificate", func(s *TLS) { s.CAFile = certs + "ca_key.pem" },
+			with, "holds no certificate"},
 	} {
 		s := Default().TLS
 		s.CAFile, s.CertFile, s.KeyFile = certs+"ca_cert.pem", certs+"server_cert.pem", certs+"server_key.pem"
@@ -105,8 +107,13 @@ func TestEncryptedKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, b := range map[string]*pem.Block{"new": {Type: "ENCRYPTED PRIVATE KEY", Bytes: der}, "old": old, "plain": block} {
-		s := TLS{CertFile: certs + "server_cert.pem", KeyFile: filepath.Join(t.TempDir(), "key.pem"), Password: "secret"}
+	for name, b := range map[string]*pem.Block{
+		"new":   {Type: "ENCRYPTED PRIVATE KEY", Bytes: der},
+		"old":   old,
+		"plain": block,
+	} {
+		key := filepath.Join(t.TempDir(), "key.pem")
+		s := TLS{CertFile: certs + "server_cert.pem", KeyFile: key, Password: "secret"}
 		if err := os.WriteFile(s.KeyFile, pem.EncodeToMemory(b), 0o600); err != nil {
 			t.Fatal(err)
 		}

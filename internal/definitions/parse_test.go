@@ -10,7 +10,8 @@ func TestParseRefuses(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{"", "the definitions are not JSON: line 1: unexpected end of JSON input"},
 		{"{\"users\": [\n{\"name\": \"gr\xfcn\"}]}", "the definitions are not UTF-8: line 2"},
-		{"{\n\"users\": [], /*\n*/\n]", "the definitions are not JSON: line 4: invalid character ']' after object key:value pair"},
+		{"{\n\"users\": [], /*\n*/\n]",
+			"the definitions are not JSON: line 4: invalid character ']' after object key:value pair"},
 		{"{\"users\": []} /*", "the definitions are not JSON: line 1: invalid character '/' after top-level value"},
 		{"[]", "the definitions are not a JSON object"},
 	} {
@@ -25,13 +26,16 @@ func TestParseLeavesOut(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{`"users": {}`, "users: it is not a list"},
 		{`"rabbit_version": 3`, "rabbit_version: a number stands where a string belongs"},
-		{`"queues": [{"name": "a"}, {"name": "b", "durable": "yes"}, {"name": "c"}]`, `queues[1] 'b': durable is a string and not true or false`},
-		{`"queues": [{"name": "a", "arguments": 5}, {"name": "a"}, {"name": "c"}]`, `queues[0] 'a': arguments is a number and not an object`},
+		{`"queues": [{"name": "a"}, {"name": "b", "durable": "yes"}, {"name": "c"}]`,
+			`queues[1] 'b': durable is a string and not true or false`},
+		{`"queues": [{"name": "a", "arguments": 5}, {"name": "a"}, {"name": "c"}]`,
+			`queues[0] 'a': arguments is a number and not an object`},
 		{`"queues": [{"name": "a"}, {"nam": "b", "durable": true}, {"name": "c"}]`, "queues[1]: it has no name"},
 		{`"users": [{"name": "", "tags": []}]`, "users[0]: it has no name"},
 		{`"queues": [5, {"name": "a"}, {"name": "c"}]`, "queues[0]: a number stands where an object belongs"},
 		{`"policies": [{"name": "p", "definition": {"max-length": 1}}]`, "policies[0] 'p': it has no pattern"},
-		{`"permissions": [{"user": "u", "configure": "", "write": null, "read": ""}]`, "permissions[0]: it has no write"},
+		{`"permissions": [{"user": "u", "configure": "", "write": null, "read": ""}]`,
+			"permissions[0]: it has no write"},
 		{`"topic_permissions": [{"user": "u", "write": ""}]`, "topic_permissions[0]: it has no read"},
 		{`"users": [{"name": "a", "password": "secret", "tags": 5}]`, `users[0] 'a': tags is a number and not a list`},
 	} {
@@ -39,7 +43,9 @@ func TestParseLeavesOut(t *testing.T) {
 		if err != nil || len(doc.Unread) != 1 || doc.Unread[0].Error() != tt.want {
 			t.Errorf("%s\n got %v, %v\nwant %s", tt.text, doc.Unread, err, tt.want)
 		}
-		if len(doc.VHosts) != 1 || len(doc.Users) > 0 || strings.Contains(tt.text, "queues") && (len(doc.Queues) != 2 || doc.Queues[0].Name != "a" || doc.Queues[1].Name != "c") {
+		if len(doc.VHosts) != 1 || len(doc.Users) > 0 ||
+			strings.Contains(tt.text, "queues") &&
+				(len(doc.Queues) != 2 || doc.Queues[0].Name != "a" || doc.Queues[1].Name != "c") {
 			t.Errorf("%s is read as %+v", tt.text, doc)
 		}
 	}
@@ -71,8 +77,10 @@ func TestParseTakes(t *testing.T) {
 
 // TestParseFillsIn checks that omitted fields get the defaults that RabbitMQ uses.
 func TestParseFillsIn(t *testing.T) {
-	doc, err := Parse([]byte(`{"queues": [{"name": "a"}, {"name": "b", "durable": false}], "exchanges": [{"name": "a"}, {"name": "b", "durable": false}]}`))
-	if err != nil || !doc.Queues[0].Durable || doc.Queues[1].Durable || !doc.Exchanges[0].Durable || doc.Exchanges[1].Durable {
+	doc, err := Parse([]byte(`{"queues": [{"name": "a"}, {"name": "b", "durable": false}],
+		"exchanges": [{"name": "a"}, {"name": "b", "durable": false}]}`))
+	if err != nil || !doc.Queues[0].Durable || doc.Queues[1].Durable ||
+		!doc.Exchanges[0].Durable || doc.Exchanges[1].Durable {
 		t.Errorf("%+v, %v", doc, err)
 	}
 }

@@ -129,7 +129,10 @@ func TestOpen(t *testing.T) {
 	cfg := config.Default().Log
 	cfg.Console.On, cfg.Dir, cfg.FileName = false, dir, "main"
 	cfg.File.Level = config.Level{Least: slog.LevelWarn, Set: true}
-	cfg.Categories = []config.Category{{Name: "queue", File: "queues"}, {Name: "channel", Level: config.Level{Least: slog.LevelDebug, Set: true}}}
+	cfg.Categories = []config.Category{
+		{Name: "queue", File: "queues"},
+		{Name: "channel", Level: config.Level{Least: slog.LevelDebug, Set: true}},
+	}
 	short := func() string {
 		var out []string
 		for part := range strings.FieldsSeq(strings.NewReplacer("=", "= ", ";", " ").Replace(listing(t, dir))) {
@@ -164,7 +167,8 @@ func TestOpen(t *testing.T) {
 		l.Close()
 		log.Warn("nobody hears this")
 	}
-	if got, want := short(), "main= said2 moved= said0 saidchannel0 said1 saidchannel1 queues= saidqueue0 saidqueue1"; got != want {
+	got, want := short(), "main= said2 moved= said0 saidchannel0 said1 saidchannel1 queues= saidqueue0 saidqueue1"
+	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	cfg.Dir = filepath.Join(dir, "main", "below")

@@ -20,7 +20,8 @@ func said(format Format, least slog.Level, f func(*Log, *slog.Logger)) string {
 	l := New()
 	l.WriteTo(&b, format, least)
 	f(l, l.Logger())
-	return regexp.MustCompile(`(?m)^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6}[+-]\d\d:\d\d `).ReplaceAllString(b.String(), "")
+	stamp := regexp.MustCompile(`(?m)^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6}[+-]\d\d:\d\d `)
+	return stamp.ReplaceAllString(b.String(), "")
 }
 
 func TestPlain(t *testing.T) {
@@ -30,17 +31,22 @@ func TestPlain(t *testing.T) {
 		want string
 	}{
 		{"a level has RabbitMQ's name", func(l *slog.Logger) { l.Warn("low") }, "[warning] <0.0.0> low\n"},
-		{"also those that slog lacks", func(l *slog.Logger) { l.Log(context.Background(), Critical, "lost") }, "[critical] <0.0.0> lost\n"},
-		{"attributes of the call follow", func(l *slog.Logger) { l.Info("free", "bytes", 3, "on", "a disk", "why", "") },
+		{"also those that slog lacks", func(l *slog.Logger) { l.Log(context.Background(), Critical, "lost") },
+			"[critical] <0.0.0> lost\n"},
+		{"attributes of the call follow",
+			func(l *slog.Logger) { l.Info("free", "bytes", 3, "on", "a disk", "why", "") },
 			"[info] <0.0.0> free bytes=3 on=\"a disk\" why=\"\"\n"},
-		{"those of the logger do not", func(l *slog.Logger) { l.With("user", "u", "pid", "<0.7.0>").Info("hello", "n", 1) },
+		{"those of the logger do not",
+			func(l *slog.Logger) { l.With("user", "u", "pid", "<0.7.0>").Info("hello", "n", 1) },
 			"[info] <0.7.0> hello n=1\n"},
 		{"nor does what is marked as context", func(l *slog.Logger) {
 			l.Info("hello", "pid", "<0.7.0>", "context", slog.GroupValue(slog.Int("a", 1)), "n", 1)
 		},
 			"[info] <0.7.0> hello n=1\n"},
-		{"each line of a message has its head", func(l *slog.Logger) { l.Error("a\nb", "c", 1) }, "[error] <0.0.0> a\n[error] <0.0.0> b c=1\n"},
-		{"groups are prefixes", func(l *slog.Logger) { l.WithGroup("g").Info("x", slog.Group("h", "i", 1)) }, "[info] <0.0.0> x g.h.i=1\n"},
+		{"each line of a message has its head", func(l *slog.Logger) { l.Error("a\nb", "c", 1) },
+			"[error] <0.0.0> a\n[error] <0.0.0> b c=1\n"},
+		{"groups are prefixes", func(l *slog.Logger) { l.WithGroup("g").Info("x", slog.Group("h", "i", 1)) },
+			"[info] <0.0.0> x g.h.i=1\n"},
 		{"a value cannot end the line", func(l *slog.Logger) { l.Info("x", "error", errors.New("a\n2026 [error]")) },
 			"[info] <0.0.0> x error=\"a\\n2026 [error]\"\n"},
 	} {
@@ -52,7 +58,8 @@ func TestPlain(t *testing.T) {
 
 func TestJSON(t *testing.T) {
 	got := said(JSON, slog.LevelInfo, func(_ *Log, l *slog.Logger) {
-		l.With("category", "connection", "pid", "<0.7.0>", "user", "u\xff").Info("a\nb", "n", 1, "context", slog.GroupValue(slog.Int("c", 1)), "error", errors.New("e"), "f", func() {})
+		l.With("category", "connection", "pid", "<0.7.0>", "user", "u\xff").Info("a\nb", "n", 1,
+			"context", slog.GroupValue(slog.Int("c", 1)), "error", errors.New("e"), "f", func() {})
 	})
 	var m map[string]any
 	if err := json.Unmarshal([]byte(got), &m); err != nil || strings.Count(got, "\n") != 1 {
@@ -103,7 +110,8 @@ func TestTail(t *testing.T) {
 	for i := range ringLines + 5 {
 		l.Logger().Info(fmt.Sprint("line ", i))
 	}
-	if got := l.Tail(2); len(got) != 2 || !strings.HasSuffix(got[0], "line 1003") || !strings.HasSuffix(got[1], "line 1004") {
+	got := l.Tail(2)
+	if len(got) != 2 || !strings.HasSuffix(got[0], "line 1003") || !strings.HasSuffix(got[1], "line 1004") {
 		t.Errorf("got %q", got)
 	}
 	if got := l.Tail(1 << 30); len(got) != ringLines {

@@ -38,7 +38,8 @@ func fixture(t testing.TB, n int) *Handler {
 		}
 		q.Submit([]queue.Event{queue.Publish(m, nil, 0)})
 	}
-	return New(Options{Broker: b, Node: "warren@host", ClusterID: "id", Version: "3.13.7", Links: func() []link.Status { return nil }})
+	return New(Options{Broker: b, Node: "warren@host", ClusterID: "id", Version: "3.13.7",
+		Links: func() []link.Status { return nil }})
 }
 
 // scrape parses a page as Prometheus does.
@@ -86,7 +87,8 @@ var excused = []struct{ part, why string }{
 }
 
 func excuse(name string) bool {
-	return name != "rabbitmq_erlang_uptime_seconds" && slices.ContainsFunc(excused, func(e struct{ part, why string }) bool { return strings.Contains(name, e.part) })
+	excuses := func(e struct{ part, why string }) bool { return strings.Contains(name, e.part) }
+	return name != "rabbitmq_erlang_uptime_seconds" && slices.ContainsFunc(excused, excuses)
 }
 
 // TestTotalsOfRabbitMQ checks that Warren has all metrics of RabbitMQ 3.13.7's /metrics page, which dashboards made for
@@ -181,7 +183,8 @@ func TestPages(t *testing.T) {
 	if n := one(t, total, "rabbitmq_queues"); n != 4 {
 		t.Errorf("%v queues, want 4", n)
 	}
-	one(t, total, "rabbitmq_identity_info", "rabbitmq_node", "warren@host", "rabbitmq_cluster", "cluster", "rabbitmq_endpoint", "aggregated")
+	one(t, total, "rabbitmq_identity_info", "rabbitmq_node", "warren@host",
+		"rabbitmq_cluster", "cluster", "rabbitmq_endpoint", "aggregated")
 	if total["go_goroutines"] == nil || total["process_cpu_seconds_total"] == nil {
 		t.Error("nothing is said of the runtime")
 	}
@@ -195,7 +198,8 @@ func TestPages(t *testing.T) {
 	one(t, each, "rabbitmq_identity_info", "rabbitmq_endpoint", "per-object")
 	one(t, each, "rabbitmq_queue_info", "queue", "queue-2", "queue_type", "rabbit_classic_queue")
 
-	some := scrape(t, h, "/metrics/detailed?family=queue_coarse_metrics&family=vhost_status&family=node_metrics&vhost=/")
+	const families = "family=queue_coarse_metrics&family=vhost_status&family=node_metrics"
+	some := scrape(t, h, "/metrics/detailed?"+families+"&vhost=/")
 	if n := len(some["rabbitmq_detailed_queue_messages"].GetMetric()); n != 3 {
 		t.Errorf("%d queues are in one vhost, want 3", n)
 	}
@@ -225,7 +229,8 @@ func TestMistakes(t *testing.T) {
 	}{
 		{"GET", "/", 404, "Metrics are at /metrics, /metrics/per-object and /metrics/detailed.\n"},
 		{"POST", "/metrics", 405, "Metrics can only be read.\n"},
-		{"GET", "/metrics/detailed?family=queues", 400, `unknown family "queues"; there are connection_churn_metrics, `},
+		{"GET", "/metrics/detailed?family=queues", 400,
+			`unknown family "queues"; there are connection_churn_metrics, `},
 	} {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(tt.method, tt.path, nil))

@@ -15,7 +15,9 @@ func BenchmarkQueues(b *testing.B) {
 		if i > 0 {
 			defs.WriteString(",")
 		}
-		fmt.Fprintf(&defs, `{"name":"queue-%05d","vhost":"/","durable":true,"auto_delete":false,"arguments":{"x-max-length":100}}`, i*7919%10_000)
+		fmt.Fprintf(&defs,
+			`{"name":"queue-%05d","vhost":"/","durable":true,"auto_delete":false,"arguments":{"x-max-length":100}}`,
+			i*7919%10_000)
 	}
 	defs.WriteString("]}")
 	h.must(204, "POST", "/api/definitions", defs.String())

@@ -32,7 +32,8 @@ type call struct {
 }
 
 func (c *call) request() string {
-	return strings.TrimRight(strings.Join(append([]string{c.method, c.path}, append(slices.Clone(c.options), c.body)...), " "), " ")
+	words := slices.Concat([]string{c.method, c.path}, c.options, []string{c.body})
+	return strings.TrimRight(strings.Join(words, " "), " ")
 }
 
 func (c *call) option(name string) (string, bool) {
@@ -124,7 +125,8 @@ func (s *side) prepare(t *testing.T) {
 	for _, c := range connections {
 		if c.VHost == "cmp" {
 			s.node = c.Node
-			s.names = strings.NewReplacer("{connection}", url.PathEscape(c.Name), "{channel}", url.PathEscape(c.Name+" (1)"), "{node}", c.Node)
+			s.names = strings.NewReplacer("{connection}", url.PathEscape(c.Name),
+				"{channel}", url.PathEscape(c.Name+" (1)"), "{node}", c.Node)
 			return
 		}
 	}
@@ -157,7 +159,8 @@ func (s *side) make(t *testing.T, c *call) []string {
 	until, waits := c.option("until")
 	for deadline := time.Now().Add(statsTime); ; {
 		// RabbitMQ closes a connection without notice after some refusals: no connection is used twice.
-		a := send(t, s.url, user, c.method, s.names.Replace(c.path), s.names.Replace(c.body), http.Header{"Connection": {"close"}})
+		a := send(t, s.url, user, c.method, s.names.Replace(c.path), s.names.Replace(c.body),
+			http.Header{"Connection": {"close"}})
 		status := fmt.Sprint(a.status)
 		if a.body == "" {
 			return []string{status}

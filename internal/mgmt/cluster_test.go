@@ -36,14 +36,16 @@ func three(t *testing.T) (hosts [3]*host) {
 		cfg.Listeners = []config.Listener{{Name: "test", Addr: "127.0.0.1:0"}}
 		cfg.Management.IP, cfg.Management.Port = "127.0.0.1", "0"
 		cfg.Prometheus.Port, cfg.Health.Port = "", ""
-		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3}
+		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i],
+			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3}
 		all.Go(func() {
 			n, err := node.Start(context.Background(), cfg, logging.New())
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			hosts[i] = &host{t: t, node: n, amqp: "amqp://guest:guest@" + n.Addrs()[0].String() + "/", url: "http://" + n.ManagementAddr().String()}
+			hosts[i] = &host{t: t, node: n, amqp: "amqp://guest:guest@" + n.Addrs()[0].String() + "/",
+				url: "http://" + n.ManagementAddr().String()}
 		})
 	}
 	all.Wait()
@@ -90,7 +92,9 @@ func TestCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range i + 2 {
-			if d, err := ch.PublishWithDeferredConfirm("amq.direct", name, false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte(name)}); err != nil || !d.Wait() {
+			m := amqp.Publishing{DeliveryMode: 2, Body: []byte(name)}
+			d, err := ch.PublishWithDeferredConfirm("amq.direct", name, false, false, m)
+			if err != nil || !d.Wait() {
 				t.Fatalf("not confirmed: %v", err)
 			}
 		}
@@ -124,43 +128,63 @@ func TestCluster(t *testing.T) {
 		}
 	}
 	same(hosts[:], map[string]string{
-		"/api/nodes?columns=name,running,type": `[{"name": "0@test", "running": true, "type": "disc"}, {"name": "1@test", "running": true, "type": "disc"},
+		"/api/nodes?columns=name,running,type": `[{"name": "0@test", "running": true, "type": "disc"},
+			{"name": "1@test", "running": true, "type": "disc"},
 			{"name": "2@test", "running": true, "type": "disc"}]`,
-		"/api/nodes?columns=lease,queues_led,queues_held,queues_behind": `[{"lease": true, "queues_led": 1, "queues_held": 2, "queues_behind": 0},
-			{"lease": true, "queues_led": 2, "queues_held": 2, "queues_behind": 0}, {"lease": true, "queues_led": 1, "queues_held": 2, "queues_behind": 0}]`,
-		"/api/queues/%2F/mirrored?columns=mirror_details":                 `{"mirror_details": [{"node": "0@test", "messages_behind": 0}, {"node": "2@test", "messages_behind": 0}]}`,
-		"/api/nodes/1@test?columns=name,being_drained":                    `{"name": "1@test", "being_drained": false}`,
-		"/api/nodes/2@test/memory?columns=memory.atom":                    `{"memory": {"atom": 0}}`,
-		"/api/overview?columns=queue_totals.messages":                     `{"queue_totals": {"messages": 9}}`,
-		"/api/overview?columns=object_totals":                             `{"object_totals": {"channels": 7, "connections": 7, "consumers": 3, "exchanges": 8, "queues": 4}}`,
-		"/api/overview?columns=message_stats.publish":                     `{"message_stats": {"publish": 9}}`,
-		"/api/vhosts/%2F?columns=messages_unacknowledged":                 `{"messages_unacknowledged": 3}`,
-		"/api/vhosts?columns=cluster_state":                               `[{"cluster_state": {"0@test": "running", "1@test": "running", "2@test": "running"}}]`,
+		"/api/nodes?columns=lease,queues_led,queues_held,queues_behind": `[
+			{"lease": true, "queues_led": 1, "queues_held": 2, "queues_behind": 0},
+			{"lease": true, "queues_led": 2, "queues_held": 2, "queues_behind": 0},
+			{"lease": true, "queues_led": 1, "queues_held": 2, "queues_behind": 0}]`,
+		"/api/queues/%2F/mirrored?columns=mirror_details": `{"mirror_details": [
+			{"node": "0@test", "messages_behind": 0}, {"node": "2@test", "messages_behind": 0}]}`,
+		"/api/nodes/1@test?columns=name,being_drained": `{"name": "1@test", "being_drained": false}`,
+		"/api/nodes/2@test/memory?columns=memory.atom": `{"memory": {"atom": 0}}`,
+		"/api/overview?columns=queue_totals.messages":  `{"queue_totals": {"messages": 9}}`,
+		"/api/overview?columns=object_totals": `{"object_totals": {
+			"channels": 7, "connections": 7, "consumers": 3, "exchanges": 8, "queues": 4}}`,
+		"/api/overview?columns=message_stats.publish":     `{"message_stats": {"publish": 9}}`,
+		"/api/vhosts/%2F?columns=messages_unacknowledged": `{"messages_unacknowledged": 3}`,
+		"/api/vhosts?columns=cluster_state": `[{"cluster_state": {
+			"0@test": "running", "1@test": "running", "2@test": "running"}}]`,
 		"/api/exchanges/%2F/amq.direct?columns=message_stats.publish_out": `{"message_stats": {"publish_out": 9}}`,
-		"/api/queues?columns=name,node,messages,consumers": `[{"name": "mirrored", "node": "1@test", "messages": 0, "consumers": 0},
-			{"name": "q0", "node": "0@test", "messages": 2, "consumers": 1}, {"name": "q1", "node": "1@test", "messages": 3, "consumers": 1},
+		"/api/queues?columns=name,node,messages,consumers": `[
+			{"name": "mirrored", "node": "1@test", "messages": 0, "consumers": 0},
+			{"name": "q0", "node": "0@test", "messages": 2, "consumers": 1},
+			{"name": "q1", "node": "1@test", "messages": 3, "consumers": 1},
 			{"name": "q2", "node": "2@test", "messages": 4, "consumers": 1}]`,
-		"/api/queues?page=2&page_size=1&sort=messages&sort_reverse=true&name=q&columns=name": `{"filtered_count": 3, "item_count": 1, "items": [{"name": "q1"}],
+		"/api/queues?page=2&page_size=1&sort=messages&sort_reverse=true&name=q&columns=name": `{
+			"filtered_count": 3, "item_count": 1, "items": [{"name": "q1"}],
 			"page": 2, "page_count": 3, "page_size": 1, "total_count": 4}`,
-		"/api/queues/%2F/q2/peek/2?columns=payload,message_count,redelivered": `{"payload": "q2", "message_count": 1, "redelivered": false}`,
-		"/api/queues/%2F/mirrored?columns=members,online,state":               `{"members": ["1@test", "0@test", "2@test"], "online": ["1@test", "0@test", "2@test"], "state": "running"}`,
-		"/api/queues/%2F/mirrored?columns=synchronised_slave_nodes":           `{"synchronised_slave_nodes": ["0@test", "2@test"]}`,
-		"/api/queues/%2F/q1?columns=messages_ready,consumer_details.consumer_tag,consumer_details.channel_details.node": `{"messages_ready": 2,
+		"/api/queues/%2F/q2/peek/2?columns=payload,message_count,redelivered": `{
+			"payload": "q2", "message_count": 1, "redelivered": false}`,
+		"/api/queues/%2F/mirrored?columns=members,online,state": `{
+			"members": ["1@test", "0@test", "2@test"], "online": ["1@test", "0@test", "2@test"], "state": "running"}`,
+		"/api/queues/%2F/mirrored?columns=synchronised_slave_nodes": `{
+			"synchronised_slave_nodes": ["0@test", "2@test"]}`,
+		"/api/queues/%2F/q1?columns=messages_ready,consumer_details.consumer_tag," +
+			"consumer_details.channel_details.node": `{
+			"messages_ready": 2,
 			"consumer_details": [{"consumer_tag": "of q1", "channel_details": {"node": "2@test"}}]}`,
-		"/api/consumers?sort=consumer_tag&columns=queue.name":                       `[{"queue": {"name": "q0"}}, {"queue": {"name": "q1"}}, {"queue": {"name": "q2"}}]`,
-		"/api/connections?sort=node&columns=node":                                   `[{"node": "0@test"}, {"node": "0@test"}, {"node": "1@test"}, {"node": "1@test"}, {"node": "1@test"}, {"node": "2@test"}, {"node": "2@test"}]`,
-		"/api/channels?sort=node&sort_reverse=true&page=1&page_size=1&columns=node": `{"filtered_count": 7, "item_count": 1, "items": [{"node": "2@test"}], "page": 1, "page_count": 7, "page_size": 1, "total_count": 7}`,
-		"/api/health/checks/alarms":                                                 `{"status": "ok"}`,
-		"/api/health/checks/node-is-mirror-sync-critical":                           `{"status": "ok"}`,
-		"/api/health/checks/node-is-quorum-critical":                                `{"status": "ok"}`,
-		"/api/health/checks/reached-target-cluster-size":                            `{"status": "ok"}`,
+		"/api/consumers?sort=consumer_tag&columns=queue.name": `[
+			{"queue": {"name": "q0"}}, {"queue": {"name": "q1"}}, {"queue": {"name": "q2"}}]`,
+		"/api/connections?sort=node&columns=node": `[
+			{"node": "0@test"}, {"node": "0@test"}, {"node": "1@test"}, {"node": "1@test"}, {"node": "1@test"},
+			{"node": "2@test"}, {"node": "2@test"}]`,
+		"/api/channels?sort=node&sort_reverse=true&page=1&page_size=1&columns=node": `{
+			"filtered_count": 7, "item_count": 1, "items": [{"node": "2@test"}],
+			"page": 1, "page_count": 7, "page_size": 1, "total_count": 7}`,
+		"/api/health/checks/alarms":                       `{"status": "ok"}`,
+		"/api/health/checks/node-is-mirror-sync-critical": `{"status": "ok"}`,
+		"/api/health/checks/node-is-quorum-critical":      `{"status": "ok"}`,
+		"/api/health/checks/reached-target-cluster-size":  `{"status": "ok"}`,
 	})
 
 	// Requests that concern only one node's objects also work for those of the others.
 	if a := hosts[0].as("modest", "GET", "/api/connections", ""); a.body != "[]" {
 		t.Errorf("a user sees others' connections: %s", a.body)
 	}
-	if a := send(t, hosts[0].url, "", "GET", "/api/overview", "", http.Header{"Warren-Operator": {"rmq-cli"}}); a.status != 401 {
+	a := send(t, hosts[0].url, "", "GET", "/api/overview", "", http.Header{"Warren-Operator": {"rmq-cli"}})
+	if a.status != 401 {
 		t.Errorf("whoever says that he is a node is believed: %d", a.status)
 	}
 	hosts[0].must(404, "DELETE", "/api/connections/nobody", "")
@@ -186,7 +210,8 @@ func TestCluster(t *testing.T) {
 		t.Errorf("the connection was closed with %v", err)
 	}
 	messages := `{"count": 5, "ackmode": "ack_requeue_true", "encoding": "auto"}`
-	if got := parse[[]struct{ Payload string }](t, hosts[0].must(200, "POST", "/api/queues/%2F/q2/get", messages).body); len(got) != 3 || got[0].Payload != "q2" {
+	got := parse[[]struct{ Payload string }](t, hosts[0].must(200, "POST", "/api/queues/%2F/q2/get", messages).body)
+	if len(got) != 3 || got[0].Payload != "q2" {
 		t.Errorf("there are %q", got)
 	}
 	hosts[0].must(204, "DELETE", "/api/queues/%2F/q2/contents", "")
@@ -205,14 +230,20 @@ func TestCluster(t *testing.T) {
 	// A node that has ended is shown as not running, and its queues as down.
 	hosts[2].node.Close()
 	same(hosts[:2], map[string]string{
-		"/api/nodes?columns=name,running":                                      `[{"name": "0@test", "running": true}, {"name": "1@test", "running": true}, {"name": "2@test", "running": false}]`,
+		"/api/nodes?columns=name,running": `[
+			{"name": "0@test", "running": true}, {"name": "1@test", "running": true},
+			{"name": "2@test", "running": false}]`,
 		"/api/health/checks/node-is-quorum-critical?columns=status":            `{"status": "failed"}`,
 		"/api/health/checks/reached-target-cluster-size?columns=online,target": `{"online": 2, "target": 3}`,
-		"/api/nodes/2@test?columns=name,running,lease,queues_behind":           `{"name": "2@test", "running": false, "lease": false, "queues_behind": 1}`,
-		"/api/queues?columns=name,state,messages":                              `[{"name": "mirrored", "state": "running", "messages": 0}, {"name": "q0", "state": "running", "messages": 2}, {"name": "q2", "state": "down"}]`,
-		"/api/queues/%2F/mirrored?columns=slave_nodes":                         `{"slave_nodes": ["0@test"]}`,
-		"/api/queues/%2F/mirrored?columns=recoverable_slaves":                  `{"recoverable_slaves": ["0@test", "2@test"]}`,
-		"/api/queues/%2F/q2?columns=node,online":                               `{"node": "2@test", "online": []}`,
+		"/api/nodes/2@test?columns=name,running,lease,queues_behind": `{
+			"name": "2@test", "running": false, "lease": false, "queues_behind": 1}`,
+		"/api/queues?columns=name,state,messages": `[
+			{"name": "mirrored", "state": "running", "messages": 0},
+			{"name": "q0", "state": "running", "messages": 2}, {"name": "q2", "state": "down"}]`,
+		"/api/queues/%2F/mirrored?columns=slave_nodes": `{"slave_nodes": ["0@test"]}`,
+		"/api/queues/%2F/mirrored?columns=recoverable_slaves": `{
+			"recoverable_slaves": ["0@test", "2@test"]}`,
+		"/api/queues/%2F/q2?columns=node,online": `{"node": "2@test", "online": []}`,
 	})
 
 	// The node will return with its queues: they must not be reported as deleted.
@@ -222,19 +253,23 @@ func TestCluster(t *testing.T) {
 		if err == nil {
 			t.Fatal("a queue whose node is gone is deleted, says AMQP")
 		}
-		if a := hosts[0].do("DELETE", "/api/queues/%2F/q2", ""); !strings.Contains(err.Error(), down) || a.status != 404 || !strings.Contains(a.body, down) {
+		a := hosts[0].do("DELETE", "/api/queues/%2F/q2", "")
+		if !strings.Contains(err.Error(), down) || a.status != 404 || !strings.Contains(a.body, down) {
 			return fmt.Sprintf("deleting a queue whose node is gone: %v, %d %s", err, a.status, a.body)
 		}
 		return ""
 	})
 
 	// Queues that accept no messages are shown as such, because there are too few replicas or too few nodes.
-	hosts[0].must(204, "PUT", "/api/policies/%2F/ha", `{"pattern": "^mirrored", "definition": {"ha-mode": "all", "min-in-sync": 3}}`)
+	hosts[0].must(204, "PUT", "/api/policies/%2F/ha",
+		`{"pattern": "^mirrored", "definition": {"ha-mode": "all", "min-in-sync": 3}}`)
 	same(hosts[:2], map[string]string{
-		"/api/queues?columns=name,state": `[{"name": "mirrored", "state": "minority"}, {"name": "q0", "state": "running"}, {"name": "q2", "state": "down"}]`,
+		"/api/queues?columns=name,state": `[{"name": "mirrored", "state": "minority"},
+			{"name": "q0", "state": "running"}, {"name": "q2", "state": "down"}]`,
 	})
 	hosts[1].node.Close()
 	same(hosts[:1], map[string]string{
-		"/api/queues?columns=name,state": `[{"name": "mirrored", "state": "minority"}, {"name": "q0", "state": "minority"}, {"name": "q2", "state": "down"}]`,
+		"/api/queues?columns=name,state": `[{"name": "mirrored", "state": "minority"},
+			{"name": "q0", "state": "minority"}, {"name": "q2", "state": "down"}]`,
 	})
 }

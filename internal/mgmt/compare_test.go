@@ -42,7 +42,8 @@ func traffic(t *testing.T, ch *amqp.Channel) {
 	deliveries, err := ch.Consume("q", "tag", false, false, false, false, nil)
 	check(err)
 	for range 3 {
-		c, err := ch.PublishWithDeferredConfirm("x", "k.1", false, false, amqp.Publishing{DeliveryMode: 2, Body: []byte("body")})
+		c, err := ch.PublishWithDeferredConfirm("x", "k.1", false, false,
+			amqp.Publishing{DeliveryMode: 2, Body: []byte("body")})
 		check(err)
 		if ok, err := c.WaitContext(context.Background()); !ok || err != nil {
 			t.Fatalf("not confirmed: %v", err)
@@ -130,7 +131,8 @@ func compare(want, got []string, known map[string]bool) (out []string) {
 		}
 	}
 	for name, types := range have {
-		if _, ok := wanted[name]; !ok && !known[lastName(name)] && !emptyAbove(wanted, name) && !filled(wanted, name, types) {
+		_, ok := wanted[name]
+		if !ok && !known[lastName(name)] && !emptyAbove(wanted, name) && !filled(wanted, name, types) {
 			out = append(out, "extra "+name)
 		}
 	}
@@ -167,7 +169,8 @@ func lastName(field string) string { return field[strings.LastIndexByte(field, '
 // emptyAbove reports whether a field is missing because the array or object around it is empty.
 func emptyAbove(fields map[string]string, name string) bool {
 	for i, c := range name {
-		if c == '.' && strings.Contains(fields[name[:i]], "{}") || c == '[' && strings.Contains(fields[name[:i]], "[]") {
+		if c == '.' && strings.Contains(fields[name[:i]], "{}") ||
+			c == '[' && strings.Contains(fields[name[:i]], "[]") {
 			return true
 		}
 	}
@@ -237,7 +240,8 @@ func (all rules) explain(c *call, difference string) bool {
 
 // like matches a pattern in which * matches anything.
 func like(pattern, s string) bool {
-	ok, err := path.Match(strings.ReplaceAll(escapePattern.Replace(pattern), "/", "\x00"), strings.ReplaceAll(s, "/", "\x00"))
+	escaped := strings.ReplaceAll(escapePattern.Replace(pattern), "/", "\x00")
+	ok, err := path.Match(escaped, strings.ReplaceAll(s, "/", "\x00"))
 	return err == nil && ok
 }
 

@@ -8,12 +8,14 @@ import (
 // TestDelayedMessages checks that the delayed messages of an exchange are counted, and can be deleted.
 func TestDelayedMessages(t *testing.T) {
 	h := start(t, nil)
-	h.must(201, "PUT", "/api/exchanges/%2F/later", `{"type":"x-delayed-message","durable":true,"arguments":{"x-delayed-type":"fanout"}}`)
+	h.must(201, "PUT", "/api/exchanges/%2F/later",
+		`{"type":"x-delayed-message","durable":true,"arguments":{"x-delayed-type":"fanout"}}`)
 	h.must(200, "POST", "/api/exchanges/%2F/later/publish",
 		`{"routing_key":"","payload":"x","payload_encoding":"string","properties":{"headers":{"x-delay":3600000}}}`)
 	has := func(want string) {
 		t.Helper()
-		if a := h.must(200, "GET", "/api/exchanges/%2F/later?columns=messages_delayed", ""); !strings.Contains(a.body, want) {
+		a := h.must(200, "GET", "/api/exchanges/%2F/later?columns=messages_delayed", "")
+		if !strings.Contains(a.body, want) {
 			t.Errorf("got %s, want %s", a.body, want)
 		}
 	}

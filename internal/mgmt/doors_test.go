@@ -71,7 +71,9 @@ func TestTLS(t *testing.T) {
 func TestSocket(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.Management.Port = "" })
 	dir := h.node.Settings().DataDir
-	way := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return socket.Dial(ctx, dir) }}
+	way := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return socket.Dial(ctx, dir)
+	}}
 	for _, tt := range []struct {
 		url    string
 		status int
@@ -114,7 +116,8 @@ func TestFixedOperatorPolicies(t *testing.T) {
 	}
 	h.must(405, "DELETE", path, "")
 	h.must(200, "GET", path, "")
-	if a := h.must(200, "GET", "/api/overview?columns=is_op_policy_updating_enabled", ""); a.body != `{"is_op_policy_updating_enabled":false}` {
+	a := h.must(200, "GET", "/api/overview?columns=is_op_policy_updating_enabled", "")
+	if a.body != `{"is_op_policy_updating_enabled":false}` {
 		t.Errorf("the overview says %s", a.body)
 	}
 }

@@ -22,7 +22,8 @@ func TestAnsweredIsKept(t *testing.T) {
 		}
 		dir := t.TempDir()
 		for _, part := range []string{"definitions", "messages"} {
-			if err := os.CopyFS(filepath.Join(dir, part), os.DirFS(filepath.Join(h.node.Settings().DataDir, part))); err != nil {
+			from := os.DirFS(filepath.Join(h.node.Settings().DataDir, part))
+			if err := os.CopyFS(filepath.Join(dir, part), from); err != nil {
 				t.Fatal(err)
 			}
 		}

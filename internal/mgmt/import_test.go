@@ -19,7 +19,8 @@ func TestLargeImportInCluster(t *testing.T) {
 		doc.Queues = append(doc.Queues, definitions.Queue{Name: fmt.Sprint("q", i), VHost: "/", Durable: true})
 	}
 	for i := range bindings {
-		doc.Bindings = append(doc.Bindings, definitions.Binding{Source: "amq.topic", VHost: "/", Destination: fmt.Sprint("q", i%queues),
+		doc.Bindings = append(doc.Bindings, definitions.Binding{Source: "amq.topic", VHost: "/",
+			Destination:     fmt.Sprint("q", i%queues),
 			DestinationType: "queue", RoutingKey: fmt.Sprintf("*.%d", i)})
 	}
 	file, err := json.Marshal(doc)
@@ -41,7 +42,8 @@ func TestLargeImportInCluster(t *testing.T) {
 	for i, h := range hosts {
 		last := bindings - 1 - i
 		a := h.must(http.StatusOK, "POST", "/api/exchanges/%2F/amq.topic/publish",
-			fmt.Sprintf(`{"properties": {}, "routing_key": "key.%d", "payload": "", "payload_encoding": "string"}`, last))
+			fmt.Sprintf(`{"properties": {}, "routing_key": "key.%d", "payload": "", "payload_encoding": "string"}`,
+				last))
 		if !strings.Contains(a.body, `"routed":true`) {
 			t.Errorf("node %d does not route by the last bindings: %s", i, a.body)
 		}
@@ -51,8 +53,10 @@ func TestLargeImportInCluster(t *testing.T) {
 // TestImportWithFaults checks that an import with skipped entries succeeds with status 204 for clients of RabbitMQ, and
 // that the reasons are available on request.
 func TestImportWithFaults(t *testing.T) {
-	const file = `{"queues": [{"name": "lost", "vhost": "nowhere", "durable": true}, {"name": "q", "vhost": "/", "durable": true}, 5]}`
-	const reasons = `{"refused":2,"reasons":["queues[2]: a number stands where an object belongs","queue 'lost' in vhost 'nowhere': vhost 'nowhere' does not exist"]}`
+	const file = `{"queues": [{"name": "lost", "vhost": "nowhere", "durable": true},
+		{"name": "q", "vhost": "/", "durable": true}, 5]}`
+	const reasons = `{"refused":2,"reasons":["queues[2]: a number stands where an object belongs",` +
+		`"queue 'lost' in vhost 'nowhere': vhost 'nowhere' does not exist"]}`
 	h := start(t, nil)
 	for _, tt := range []struct {
 		path     string
@@ -61,9 +65,11 @@ func TestImportWithFaults(t *testing.T) {
 		body     string
 		imported bool
 	}{
-		{"/api/definitions?strict=true", 400, "", `{"error":"bad_request","reason":"queues[2]: a number stands where an object belongs"}`, false},
+		{"/api/definitions?strict=true", 400, "",
+			`{"error":"bad_request","reason":"queues[2]: a number stands where an object belongs"}`, false},
 		{"/api/definitions?dry_run=true", 204, "2", "", false},
-		{"/api/definitions?dry_run=true&strict=true", 400, "", `{"error":"bad_request","reason":"queues[2]: a number stands where an object belongs"}`, false},
+		{"/api/definitions?dry_run=true&strict=true", 400, "",
+			`{"error":"bad_request","reason":"queues[2]: a number stands where an object belongs"}`, false},
 		{"/api/definitions", 204, "2", "", true},
 		{"/api/definitions?report=true", 200, "", reasons, true},
 		{"/api/definitions/%2F", 204, "1", "", true}, // the vhost in the file is ignored

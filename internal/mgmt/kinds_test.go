@@ -82,7 +82,8 @@ func (b *importer) take(file string) (a answer, added []string) {
 		}
 		switch section {
 		case "vhosts", "users", "global_parameters":
-			if d := b.do("DELETE", "/api/"+strings.ReplaceAll(section, "_", "-")+"/"+named.Name, ""); d.status != http.StatusNoContent {
+			d := b.do("DELETE", "/api/"+strings.ReplaceAll(section, "_", "-")+"/"+named.Name, "")
+			if d.status != http.StatusNoContent {
 				b.t.Fatalf("%s: deleting %s: %d %s", file, e, d.status, d.body)
 			}
 		}

@@ -15,10 +15,12 @@ func TestQueuesSelected(t *testing.T) {
 	for name, messages := range map[string]int{"a": 2, "b": 1, "c": 0} {
 		h.must(201, "PUT", "/api/queues/%2F/"+name, "{}")
 		for range messages {
-			h.must(200, "POST", "/api/exchanges/%2F/amq.default/publish", `{"routing_key":"`+name+`","payload":"x","payload_encoding":"string","properties":{}}`)
+			h.must(200, "POST", "/api/exchanges/%2F/amq.default/publish",
+				`{"routing_key":"`+name+`","payload":"x","payload_encoding":"string","properties":{}}`)
 		}
 		type queue struct{ Messages int }
-		for late := time.Now().Add(statsTime); parse[queue](t, h.must(200, "GET", "/api/queues/%2F/"+name, "").body).Messages != messages; {
+		shown := func() queue { return parse[queue](t, h.must(200, "GET", "/api/queues/%2F/"+name, "").body) }
+		for late := time.Now().Add(statsTime); shown().Messages != messages; {
 			if time.Now().After(late) {
 				t.Fatalf("%s does not have %d messages", name, messages)
 			}

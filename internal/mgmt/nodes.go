@@ -46,7 +46,8 @@ func (l *Listener) port() int {
 var (
 	levels = []number{
 		named("mem_used", stats.MemoryUsed), named("fd_used", stats.FilesUsed),
-		named("sockets_used", stats.SocketsUsed), named("proc_used", stats.Goroutines), named("disk_free", stats.DiskFree),
+		named("sockets_used", stats.SocketsUsed), named("proc_used", stats.Goroutines),
+		named("disk_free", stats.DiskFree),
 	}
 	work = []number{
 		named("gc_num", stats.Collections), named("gc_bytes_reclaimed", stats.CollectedBytes),

@@ -15,7 +15,8 @@ func TestPeek(t *testing.T) {
 			encoding = "base64"
 		}
 		h.must(200, "POST", "/api/exchanges/%2F/amq.default/publish",
-			`{"routing_key": "q", "payload": "`+body+`", "payload_encoding": "`+encoding+`", "properties": {"delivery_mode": 2}}`)
+			`{"routing_key": "q", "payload": "`+body+`", "payload_encoding": "`+encoding+`",
+				"properties": {"delivery_mode": 2}}`)
 	}
 	for range 2 {
 		for _, tt := range []struct {
@@ -30,7 +31,8 @@ func TestPeek(t *testing.T) {
 			{"4", `{"error":"not_found","reason":"Target queue does not have a message at that position"}`, 404},
 			{"0", `{"error":"bad_request","reason":"a position is a number from 1"}`, 400},
 			{"1?truncate=-1", `{"error":"bad_request","reason":"truncate is a number of bytes"}`, 400},
-			{"1?encoding=hex", `{"error":"bad_request","reason":"Unsupported encoding. Please use auto or base64."}`, 400},
+			{"1?encoding=hex",
+				`{"error":"bad_request","reason":"Unsupported encoding. Please use auto or base64."}`, 400},
 		} {
 			if a := h.do("GET", "/api/queues/%2F/q/peek/"+tt.path, ""); a.status != tt.status || a.body != tt.want {
 				t.Errorf("peek/%s: %d %s, want %d %s", tt.path, a.status, a.body, tt.status, tt.want)
@@ -53,7 +55,8 @@ func TestQuorumQueues(t *testing.T) {
 		Node  string `json:"Node Name"`
 		State string `json:"Raft State"`
 	}
-	if got := parse[[]member](t, h.must(200, "GET", "/api/queues/quorum/%2F/q/status", "").body); len(got) != 1 || got[0].State != "leader" || got[0].Node == "" {
+	got := parse[[]member](t, h.must(200, "GET", "/api/queues/quorum/%2F/q/status", "").body)
+	if len(got) != 1 || got[0].State != "leader" || got[0].Node == "" {
 		t.Errorf("the queue is on %v", got)
 	}
 	h.must(503, "GET", "/api/queues/quorum/%2F/c/status", "")
@@ -66,17 +69,19 @@ func TestQuorumQueues(t *testing.T) {
 
 func TestRuntime(t *testing.T) {
 	h := start(t, nil)
-	if got := parse[struct {
+	got := parse[struct {
 		Goroutines int
 		Stuck      []string
-	}](t, h.must(200, "GET", "/api/warren/stuck", "").body); got.Goroutines < 2 || got.Stuck == nil || len(got.Stuck) > 0 {
+	}](t, h.must(200, "GET", "/api/warren/stuck", "").body)
+	if got.Goroutines < 2 || got.Stuck == nil || len(got.Stuck) > 0 {
 		t.Errorf("of %d goroutines are stuck: %q", got.Goroutines, got.Stuck)
 	}
-	if got := parse[struct {
+	sample := parse[struct {
 		Microseconds int
 		Threads      []struct{ ID, Running, Waiting int }
-	}](t, h.must(200, "GET", "/api/warren/threads?seconds=0.01", "").body); got.Microseconds < 10000 || len(got.Threads) == 0 {
-		t.Errorf("the threads are %+v", got)
+	}](t, h.must(200, "GET", "/api/warren/threads?seconds=0.01", "").body)
+	if sample.Microseconds < 10000 || len(sample.Threads) == 0 {
+		t.Errorf("the threads are %+v", sample)
 	}
 	h.must(400, "GET", "/api/warren/threads?seconds=NaN", "")
 }

@@ -10,9 +10,14 @@ func TestPolicyPreview(t *testing.T) {
 	}
 	h.must(201, "PUT", "/api/policies/%2F/strong", `{"pattern":"^a.1","definition":{"max-length":1},"priority":5}`)
 	for _, tt := range []struct{ body, want string }{
-		{`{"pattern":"^a","definition":{},"apply-to":"queues"}`, `{"matches":2,"holds":1,"items":[{"name":"a.1","kind":"queue","holds":false,"now":"strong"},{"name":"a.2","kind":"queue","holds":true,"now":null}]}`},
-		{`{"pattern":"^a","definition":{},"apply-to":"queues","priority":6}`, `{"matches":2,"holds":2,"items":[{"name":"a.1","kind":"queue","holds":true,"now":"strong"},{"name":"a.2","kind":"queue","holds":true,"now":null}]}`},
-		{`{"pattern":"^amq.topic$","definition":{}}`, `{"matches":1,"holds":1,"items":[{"name":"amq.topic","kind":"exchange","holds":true,"now":null}]}`},
+		{`{"pattern":"^a","definition":{},"apply-to":"queues"}`,
+			`{"matches":2,"holds":1,"items":[{"name":"a.1","kind":"queue","holds":false,"now":"strong"},` +
+				`{"name":"a.2","kind":"queue","holds":true,"now":null}]}`},
+		{`{"pattern":"^a","definition":{},"apply-to":"queues","priority":6}`,
+			`{"matches":2,"holds":2,"items":[{"name":"a.1","kind":"queue","holds":true,"now":"strong"},` +
+				`{"name":"a.2","kind":"queue","holds":true,"now":null}]}`},
+		{`{"pattern":"^amq.topic$","definition":{}}`,
+			`{"matches":1,"holds":1,"items":[{"name":"amq.topic","kind":"exchange","holds":true,"now":null}]}`},
 		{`{"pattern":"^none","definition":{}}`, `{"matches":0,"holds":0,"items":[]}`},
 	} {
 		if a := h.must(200, "POST", "/api/warren/preview/policies/%2F/new", tt.body); a.body != tt.want {

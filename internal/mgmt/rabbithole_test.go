@@ -48,9 +48,11 @@ func TestRabbitHole(t *testing.T) {
 		t.Fatalf("%v, %v", connections, err)
 	}
 	conn := connections[0].Name
-	binding := rabbithole.BindingInfo{Source: "e1", Vhost: v, Destination: "q1", DestinationType: "queue", RoutingKey: "a b/#~", Arguments: map[string]any{"n": 1}}
+	binding := rabbithole.BindingInfo{Source: "e1", Vhost: v, Destination: "q1",
+		DestinationType: "queue", RoutingKey: "a b/#~", Arguments: map[string]any{"n": 1}}
 	upstream := rabbithole.FederationDefinition{Uri: rabbithole.URISet{"amqp://localhost"}, Expires: 1000}
-	shovel := rabbithole.ShovelDefinition{SourceURI: rabbithole.URISet{"amqp://"}, SourceQueue: "q", DestinationURI: rabbithole.URISet{"amqp://"}, DestinationQueue: "q1"}
+	shovel := rabbithole.ShovelDefinition{SourceURI: rabbithole.URISet{"amqp://"}, SourceQueue: "q",
+		DestinationURI: rabbithole.URISet{"amqp://"}, DestinationQueue: "q1"}
 	page := url.Values{"page": {"1"}, "page_size": {"1"}, "sort": {"name"}}
 
 	uses := []use{
@@ -82,7 +84,9 @@ func TestRabbitHole(t *testing.T) {
 		{"ListConsumers", nil, "ConsumerTag:tag"},
 		{"ListConsumersIn", []any{v}, "ConsumerTag:tag"},
 
-		{"PutVhost", []any{"v2", rabbithole.VhostSettings{Description: "second", Tags: rabbithole.VhostTags{"a"}, Tracing: true}}, ""},
+		{"PutVhost", []any{"v2", rabbithole.VhostSettings{
+			Description: "second", Tags: rabbithole.VhostTags{"a"}, Tracing: true,
+		}}, ""},
 		{"ListVhosts", nil, "Name:v2"},
 		{"GetVhost", []any{"v2"}, "Description:second Tags:[a]"},
 		{"PutVhostLimits", []any{"v2", rabbithole.VhostLimitsValues{"max-queues": 5}}, ""},
@@ -103,19 +107,25 @@ func TestRabbitHole(t *testing.T) {
 		{"ListPermissionsOf", []any{"u1"}, "Configure:c Write:w Read:r"},
 		{"GetPermissionsIn", []any{v, "u1"}, "Configure:c Write:w Read:r"},
 		{"ClearPermissionsIn", []any{v, "u1"}, ""},
-		{"UpdateTopicPermissionsIn", []any{v, "u1", rabbithole.TopicPermissions{Exchange: "x", Write: "w", Read: "r"}}, ""},
+		{"UpdateTopicPermissionsIn", []any{v, "u1", rabbithole.TopicPermissions{
+			Exchange: "x", Write: "w", Read: "r",
+		}}, ""},
 		{"ListTopicPermissions", nil, "Exchange:x"},
 		{"ListTopicPermissionsOf", []any{"u1"}, "Exchange:x"},
 		{"GetTopicPermissionsIn", []any{v, "u1"}, "Exchange:x"},
 		{"DeleteTopicPermissionsIn", []any{v, "u1", "x"}, ""},
-		{"UpdateTopicPermissionsIn", []any{v, "u1", rabbithole.TopicPermissions{Exchange: "y", Write: "w", Read: "r"}}, ""},
+		{"UpdateTopicPermissionsIn", []any{v, "u1", rabbithole.TopicPermissions{
+			Exchange: "y", Write: "w", Read: "r",
+		}}, ""},
 		{"ClearTopicPermissionsIn", []any{v, "u1"}, ""},
 
 		{"DeclareExchange", []any{v, "e1", rabbithole.ExchangeSettings{Type: "topic", Durable: true}}, ""},
 		{"ListExchanges", nil, "Name:e1"},
 		{"ListExchangesIn", []any{v}, "Name:e1"},
 		{"GetExchange", []any{v, "e1"}, "Type:topic Durable:true"},
-		{"DeclareQueue", []any{v, "q1", rabbithole.QueueSettings{Type: "classic", Durable: true, Arguments: map[string]any{"x-max-length": 5}}}, ""},
+		{"DeclareQueue", []any{v, "q1", rabbithole.QueueSettings{
+			Type: "classic", Durable: true, Arguments: map[string]any{"x-max-length": 5},
+		}}, ""},
 		{"ListQueues", nil, "Name:q1"},
 		{"ListQueuesIn", []any{v}, "Name:q1"},
 		{"ListQueuesWithParameters", []any{url.Values{"sort": {"name"}}}, "Name:q1"},
@@ -123,7 +133,8 @@ func TestRabbitHole(t *testing.T) {
 		{"PagedListQueuesWithParameters", []any{page}, "FilteredCount:3 ItemCount:1"},
 		{"PagedListQueuesWithParametersIn", []any{v, page}, "FilteredCount:3 ItemCount:1"},
 		{"GetQueue", []any{v, "q"}, "MessagesUnacknowledged:1"},
-		{"GetQueueWithParameters", []any{v, "q", url.Values{"lengths_age": {"60"}, "lengths_incr": {"30"}}}, `"samples":[{`},
+		{"GetQueueWithParameters", []any{v, "q", url.Values{"lengths_age": {"60"}, "lengths_incr": {"30"}}},
+			`"samples":[{`},
 		{"SyncQueue", []any{v, "q1"}, ""},
 		{"CancelSyncQueue", []any{v, "q1"}, ""},
 		{"PurgeQueue", []any{v, "q1"}, ""},
@@ -138,12 +149,17 @@ func TestRabbitHole(t *testing.T) {
 		{"ListExchangeBindingsWithDestination", []any{v, "e1"}, "[]"},
 		{"ListExchangeBindingsBetween", []any{v, "e1", "amq.topic"}, "[]"},
 
-		{"PutPolicy", []any{v, "p1", rabbithole.Policy{Pattern: "^q", ApplyTo: "queues", Priority: 3, Definition: rabbithole.PolicyDefinition{"max-length": 50}}}, ""},
+		{"PutPolicy", []any{v, "p1", rabbithole.Policy{
+			Pattern: "^q", ApplyTo: "queues", Priority: 3,
+			Definition: rabbithole.PolicyDefinition{"max-length": 50},
+		}}, ""},
 		{"ListPolicies", nil, "Name:p1"},
 		{"ListPoliciesIn", []any{v}, "Name:p1"},
 		{"GetPolicy", []any{v, "p1"}, "Definition:map[max-length:50]"},
 		{"DeletePolicy", []any{v, "p1"}, ""},
-		{"PutOperatorPolicy", []any{v, "o1", rabbithole.OperatorPolicy{Pattern: "^q", ApplyTo: "queues", Definition: rabbithole.PolicyDefinition{"max-length": 40}}}, ""},
+		{"PutOperatorPolicy", []any{v, "o1", rabbithole.OperatorPolicy{
+			Pattern: "^q", ApplyTo: "queues", Definition: rabbithole.PolicyDefinition{"max-length": 40},
+		}}, ""},
 		{"ListOperatorPolicies", nil, "Name:o1"},
 		{"ListOperatorPoliciesIn", []any{v}, "Name:o1"},
 		{"GetOperatorPolicy", []any{v, "o1"}, "Definition:map[max-length:40]"},
@@ -178,7 +194,9 @@ func TestRabbitHole(t *testing.T) {
 
 		{"ListVhostDefinitions", []any{v}, `"name":"q1"`},
 		{"ListDefinitions", nil, `"name":"u1"`},
-		{"UploadDefinitions", []any{&rabbithole.ExportedDefinitions{Vhosts: &[]rabbithole.VhostInfo{{Name: "v3"}}}}, ""},
+		{"UploadDefinitions", []any{&rabbithole.ExportedDefinitions{
+			Vhosts: &[]rabbithole.VhostInfo{{Name: "v3"}},
+		}}, ""},
 		{"GetVhost", []any{"v3"}, "Name:v3"},
 
 		{"DeleteQueue", []any{v, "q1"}, ""},

@@ -87,7 +87,8 @@ func TestOperatorPolicyIsParameter(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/operator-policies/%2F/o", `{"pattern":"x","definition":{"max-length":1}}`)
 	for _, path := range []string{"", "/operator_policy", "/operator_policy/%2F", "/operator_policy/%2F/o"} {
-		if a := h.must(200, "GET", "/api/parameters"+path, ""); !strings.Contains(a.body, `"component":"operator_policy","name":"o"`) {
+		a := h.must(200, "GET", "/api/parameters"+path, "")
+		if !strings.Contains(a.body, `"component":"operator_policy","name":"o"`) {
 			t.Errorf("/api/parameters%s answers %s", path, a.body)
 		}
 	}

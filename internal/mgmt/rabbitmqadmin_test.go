@@ -14,7 +14,8 @@ import (
 // findAdmin returns the path of RabbitMQ's rabbitmqadmin.
 func findAdmin(t *testing.T) string {
 	t.Helper()
-	found, err := filepath.Glob("../../.cache/rabbitmq-" + conformance.Version + "/lib/rabbitmq/plugins/rabbitmq_management-*/priv/www/cli/rabbitmqadmin")
+	found, err := filepath.Glob("../../.cache/rabbitmq-" + conformance.Version +
+		"/lib/rabbitmq/plugins/rabbitmq_management-*/priv/www/cli/rabbitmqadmin")
 	if err != nil {
 		t.Fatal(err)
 	}

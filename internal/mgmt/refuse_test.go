@@ -37,36 +37,53 @@ func TestRefusals(t *testing.T) {
 		{"two values", "guest", "PUT", "/api/queues/%2F/x", `{} {}`, 400, "not_json"},
 		{"an array", "guest", "PUT", "/api/policies/%2F/x", `[]`, 400, "not_json"},
 		{"10 MB", "guest", "PUT", "/api/queues/%2F/x", big, 413, "larger than 1048576 bytes"},
-		{"10 MB of definitions", "guest", "POST", "/api/definitions", big, 413, "larger than 5242880 bytes; the setting management.http.max_body_size allows more"},
+		{"10 MB of definitions", "guest", "POST", "/api/definitions", big,
+			413, "larger than 5242880 bytes; the setting management.http.max_body_size allows more"},
 		{"deep arguments", "guest", "PUT", "/api/queues/%2F/x", deep, 400, "deeper than"},
 		{"null in arguments", "guest", "PUT", "/api/queues/%2F/x", `{"arguments":{"a":null}}`, 400, "null"},
 		{"a wrong type", "guest", "PUT", "/api/queues/%2F/x", `{"durable":1}`, 400, "durable"},
-		{"an argument that cannot be", "guest", "PUT", "/api/queues/%2F/x", `{"arguments":{"x-message-ttl":-1}}`, 400, "x-message-ttl"},
-		{"an unknown policy key", "guest", "PUT", "/api/policies/%2F/x", `{"pattern":".","definition":{"no-such":1}}`, 400, "not recognised"},
-		{"a policy's bad expression", "guest", "PUT", "/api/policies/%2F/x", `{"pattern":"(","definition":{"max-length":1}}`, 400, "pattern"},
-		{"a permission's bad expression", "guest", "PUT", "/api/permissions/%2F/m", `{"configure":"(","write":"","read":""}`, 400, "("},
+		{"an argument that cannot be", "guest", "PUT", "/api/queues/%2F/x",
+			`{"arguments":{"x-message-ttl":-1}}`, 400, "x-message-ttl"},
+		{"an unknown policy key", "guest", "PUT", "/api/policies/%2F/x",
+			`{"pattern":".","definition":{"no-such":1}}`, 400, "not recognised"},
+		{"a policy's bad expression", "guest", "PUT", "/api/policies/%2F/x",
+			`{"pattern":"(","definition":{"max-length":1}}`, 400, "pattern"},
+		{"a permission's bad expression", "guest", "PUT", "/api/permissions/%2F/m",
+			`{"configure":"(","write":"","read":""}`, 400, "("},
 		{"an unknown limit", "guest", "PUT", "/api/vhost-limits/v/nope", `{"value":1}`, 400, "nope"},
 		{"an unknown component", "guest", "PUT", "/api/parameters/nope/%2F/x", `{"value":{}}`, 400, "nope"},
-		{"an unknown hash", "guest", "PUT", "/api/users/x", `{"password_hash":"AAAA","hashing_algorithm":"nope","tags":""}`, 400, "nope"},
+		{"an unknown hash", "guest", "PUT", "/api/users/x",
+			`{"password_hash":"AAAA","hashing_algorithm":"nope","tags":""}`, 400, "nope"},
 		{"a hash that is none", "guest", "PUT", "/api/users/x", `{"password_hash":"AAAA","tags":""}`, 400, "bytes"},
 		{"one user of two", "guest", "POST", "/api/users/bulk-delete", `{"users":["m","nobody"]}`, 400, "nobody"},
-		{"definitions half right", "guest", "POST", "/api/definitions?strict=true", `{"vhosts":[{"name":"new"}],"queues":[{"name":"a","vhost":"gone","durable":true,"auto_delete":false,"arguments":{}}]}`, 400, "gone"},
-		{"a message to no exchange", "guest", "POST", "/api/exchanges/%2F/nope/publish", `{}`, 404, "exchange_not_found"},
+		{"definitions half right", "guest", "POST", "/api/definitions?strict=true",
+			`{"vhosts":[{"name":"new"}],` +
+				`"queues":[{"name":"a","vhost":"gone","durable":true,"auto_delete":false,"arguments":{}}]}`,
+			400, "gone"},
+		{"a message to no exchange", "guest", "POST", "/api/exchanges/%2F/nope/publish",
+			`{}`, 404, "exchange_not_found"},
 		{"a message to a full queue", "guest", "POST", "/api/exchanges/%2F/amq.default/publish",
-			`{"routing_key":"full","properties":{},"payload":"","payload_encoding":"string"}`, 400, "Check queue limits"},
+			`{"routing_key":"full","properties":{},"payload":"","payload_encoding":"string"}`,
+			400, "Check queue limits"},
 		{"messages of no queue", "guest", "POST", "/api/queues/%2F/nope/get", `{}`, 404, "queue_not_found"},
 		{"a vhost that is not there", "guest", "PUT", "/api/queues/nope/x", `{}`, 404, "vhost_not_found"},
-		{"an operator policy of no vhost", "guest", "PUT", "/api/operator-policies/nope/x", `{"pattern":".","definition":{"max-length":1}}`, 404, "vhost_not_found"},
+		{"an operator policy of no vhost", "guest", "PUT", "/api/operator-policies/nope/x",
+			`{"pattern":".","definition":{"max-length":1}}`, 404, "vhost_not_found"},
 		{"the same, deleted", "guest", "DELETE", "/api/operator-policies/nope/x", "", 404, "Not Found"},
-		{"its preview", "guest", "POST", "/api/warren/preview/operator-policies/nope/x", `{"pattern":".","definition":{}}`, 404, "vhost_not_found"},
-		{"a queue of no vhost", "guest", "POST", "/api/queues/nope/q/actions", `{"action":"sync"}`, 404, "vhost_not_found"},
+		{"its preview", "guest", "POST", "/api/warren/preview/operator-policies/nope/x",
+			`{"pattern":".","definition":{}}`, 404, "vhost_not_found"},
+		{"a queue of no vhost", "guest", "POST", "/api/queues/nope/q/actions",
+			`{"action":"sync"}`, 404, "vhost_not_found"},
 		{"its leader", "guest", "PUT", "/api/warren/leaders/nope/q", `{"node":"x"}`, 404, "vhost_not_found"},
-		{"limits of no vhost", "guest", "PUT", "/api/vhost-limits/nope/max-queues", `{"value":1}`, 404, "vhost_not_found"},
+		{"limits of no vhost", "guest", "PUT", "/api/vhost-limits/nope/max-queues",
+			`{"value":1}`, 404, "vhost_not_found"},
 		{"definitions of no vhost", "guest", "GET", "/api/definitions/nope", "", 404, "Not Found"},
-		{"a tag that is missing", "m", "PUT", "/api/users/x", `{"password":"x","tags":"administrator"}`, 401, "Not administrator"},
+		{"a tag that is missing", "m", "PUT", "/api/users/x",
+			`{"password":"x","tags":"administrator"}`, 401, "Not administrator"},
 		{"a vhost that is shut", "m", "DELETE", "/api/queues/%2F/q", "", 401, "virtual host"},
 		{"a shovel's passwords", "w", "GET", "/api/shovels/vhost/%2F/any", "", 401, "not authorised"},
-		{"a protected vhost", "guest", "DELETE", "/api/vhosts/kept", "", 412, "Refusing to delete virtual host 'kept' because it is protected from deletion"},
+		{"a protected vhost", "guest", "DELETE", "/api/vhosts/kept", "",
+			412, "Refusing to delete virtual host 'kept' because it is protected from deletion"},
 		{"protecting no vhost", "guest", "POST", "/api/vhosts/nope/deletion/protection", "", 404, "Not Found"},
 		{"a wrong password", "nobody", "GET", "/api/whoami", "", 401, "Login failed"},
 		{"the default exchange", "guest", "DELETE", "/api/exchanges/%2F/amq.default", "", 401, "default exchange"},
@@ -76,8 +93,11 @@ func TestRefusals(t *testing.T) {
 		{"a name of 300 bytes", "guest", "PUT", "/api/queues/%2F/" + strings.Repeat("n", 300), "{}", 400, "255 bytes"},
 		{"outside", "guest", "GET", "/apiwhoami", "", 404, "Not Found"},
 		{"not a method", "guest", "PATCH", "/api/queues/%2F/q", "{}", 405, ""},
-		{"a dry run that is misspelt", "guest", "POST", "/api/definitions?dry_run=yes", `{"vhosts":[{"name":"new"}]}`, 400, "dry_run"},
-		{"a pattern longer than a key", "guest", "GET", "/api/queues/%2F/q/messages?filter=%7B%22routing_key%22:%22" + strings.Repeat("%23.", 200) + "%22%7D", "", 400, "255 bytes"},
+		{"a dry run that is misspelt", "guest", "POST", "/api/definitions?dry_run=yes",
+			`{"vhosts":[{"name":"new"}]}`, 400, "dry_run"},
+		{"a pattern longer than a key", "guest", "GET",
+			"/api/queues/%2F/q/messages?filter=%7B%22routing_key%22:%22" + strings.Repeat("%23.", 200) + "%22%7D",
+			"", 400, "255 bytes"},
 		{"a range without end", "guest", "GET", "/api/queues?lengths_age=60", "", 400, "lengths_incr"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -106,7 +126,8 @@ func TestRawRequests(t *testing.T) {
 	h := start(t, nil)
 	for _, raw := range []string{
 		"GET /api/queues/%zz HTTP/1.1\r\nHost: x\r\n\r\n",
-		"GET /api/queues/%2F/%00 HTTP/1.1\r\nHost: x\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\nConnection: close\r\n\r\n",
+		"GET /api/queues/%2F/%00 HTTP/1.1\r\nHost: x\r\n" +
+			"Authorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\nConnection: close\r\n\r\n",
 		"GET * HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
 		"GET http://x/api/whoami HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
 		"AMQP\x00\x00\x09\x01\r\n\r\n",
@@ -145,17 +166,23 @@ func TestGuessedPasswords(t *testing.T) {
 
 func TestCORS(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.API.Origins = []string{"https://ops.example.com"} })
-	for _, tt := range []struct{ origin, allowed string }{{"https://ops.example.com", "https://ops.example.com"}, {"https://evil.example.com", ""}, {"", ""}} {
+	for _, tt := range []struct{ origin, allowed string }{
+		{"https://ops.example.com", "https://ops.example.com"},
+		{"https://evil.example.com", ""},
+		{"", ""},
+	} {
 		header := http.Header{"Origin": {tt.origin}, "Access-Control-Request-Headers": {"authorization"}}
 		a := send(t, h.url, "", "OPTIONS", "/api/queues/%2F/q", "", header) // browsers send it without credentials
 		got := a.header.Get("Access-Control-Allow-Origin")
-		if a.status != 200 || got != tt.allowed || (a.header.Get("Access-Control-Allow-Headers") == "authorization") != (tt.allowed != "") {
+		if a.status != 200 || got != tt.allowed ||
+			(a.header.Get("Access-Control-Allow-Headers") == "authorization") != (tt.allowed != "") {
 			t.Errorf("from %q: %d, allowed %q, headers %v", tt.origin, a.status, got, a.header)
 		}
 		if allow := a.header.Get("Allow"); allow != "HEAD, GET, PUT, DELETE, OPTIONS" {
 			t.Errorf("allows %q", allow)
 		}
-		if a := send(t, h.url, "guest", "GET", "/api/whoami", "", header); a.header.Get("Access-Control-Allow-Origin") != tt.allowed {
+		a = send(t, h.url, "guest", "GET", "/api/whoami", "", header)
+		if a.header.Get("Access-Control-Allow-Origin") != tt.allowed {
 			t.Errorf("GET from %q: %v", tt.origin, a.header)
 		}
 	}
@@ -168,7 +195,9 @@ func TestForeignPages(t *testing.T) {
 		origin, site string
 		status       int
 	}{
-		{"https://evil.example.com", "cross-site", 403}, {"https://evil.example.com", "", 403}, {"null", "cross-site", 403},
+		{"https://evil.example.com", "cross-site", 403},
+		{"https://evil.example.com", "", 403},
+		{"null", "cross-site", 403},
 		{"https://ops.example.com", "cross-site", 201}, {h.url, "same-origin", 201}, {"", "", 201},
 	} {
 		header := http.Header{}
@@ -178,7 +207,8 @@ func TestForeignPages(t *testing.T) {
 		if tt.site != "" {
 			header.Set("Sec-Fetch-Site", tt.site)
 		}
-		if a := send(t, h.url, "guest", "PUT", fmt.Sprint("/api/queues/%2F/q", i), "{}", header); a.status != tt.status {
+		a := send(t, h.url, "guest", "PUT", fmt.Sprint("/api/queues/%2F/q", i), "{}", header)
+		if a.status != tt.status {
 			t.Errorf("from %q (%s): %d %s, want %d", tt.origin, tt.site, a.status, a.body, tt.status)
 		}
 	}
@@ -212,7 +242,9 @@ func TestUploadForm(t *testing.T) {
 	}
 	io.WriteString(part, `{"vhosts":[{"name":"uploaded"}]}`)
 	form.Close()
-	if a := send(t, h.url, "guest", "POST", "/api/definitions", b.String(), http.Header{"Content-Type": {form.FormDataContentType()}}); a.status != 204 {
+	header := http.Header{"Content-Type": {form.FormDataContentType()}}
+	a := send(t, h.url, "guest", "POST", "/api/definitions", b.String(), header)
+	if a.status != 204 {
 		t.Errorf("%d %s", a.status, a.body)
 	}
 	h.must(200, "GET", "/api/vhosts/uploaded", "")

@@ -57,9 +57,11 @@ func newRightsBroker(t *testing.T, url0, amqpURL string) *rightsBroker {
 			<-time.After(pollEvery)
 		}
 	}
-	for _, c := range parse[[]struct{ Name, Node, VHost string }](t, b.ask("guest", "GET", "/api/connections", "").body) {
+	connections := parse[[]struct{ Name, Node, VHost string }](t, b.ask("guest", "GET", "/api/connections", "").body)
+	for _, c := range connections {
 		if c.VHost == "rights" {
-			b.names = strings.NewReplacer("{connection}", url.PathEscape(c.Name), "{channel}", url.PathEscape(c.Name+" (1)"), "{node}", c.Node)
+			b.names = strings.NewReplacer("{connection}", url.PathEscape(c.Name),
+				"{channel}", url.PathEscape(c.Name+" (1)"), "{node}", c.Node)
 		}
 	}
 	return b

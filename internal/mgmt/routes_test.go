@@ -23,16 +23,28 @@ func TestDocsNameEveryPath(t *testing.T) {
 
 func TestRouter(t *testing.T) {
 	r := newRouter([]route{
-		{method: "GET", path: "a"}, {method: "GET", path: "a/special"}, {method: "PUT", path: "a/{x}"}, {method: "DELETE", path: "a/{x}"},
+		{method: "GET", path: "a"}, {method: "GET", path: "a/special"},
+		{method: "PUT", path: "a/{x}"}, {method: "DELETE", path: "a/{x}"},
 		{method: "GET", path: "a/{x}/b/{y}"}, {method: "GET", path: "e/{exchange}/b"},
 	})
 	for _, tt := range []struct {
 		path, found string
 		args        []string
 	}{
-		{"/a", "a", nil}, {"/a/", "a", nil}, {"/a/special", "a/special", nil}, {"/a/%73pecial", "a/{x}", []string{"special"}},
-		{"/a/%2F", "a/{x}", []string{"/"}}, {"/a/%2e%2e", "a/{x}", []string{".."}}, {"/a/x/b/%00", "a/{x}/b/{y}", []string{"x", "\x00"}},
-		{"/e//b", "e/{exchange}/b", []string{""}}, {"/a//b/y", "", nil}, {"/a/x/c/y", "", nil}, {"/b", "", nil}, {"/", "", nil}, {"/a/%zz", "", nil}, {"/a/a+b", "a/{x}", []string{"a+b"}},
+		{"/a", "a", nil},
+		{"/a/", "a", nil},
+		{"/a/special", "a/special", nil},
+		{"/a/%73pecial", "a/{x}", []string{"special"}},
+		{"/a/%2F", "a/{x}", []string{"/"}},
+		{"/a/%2e%2e", "a/{x}", []string{".."}},
+		{"/a/x/b/%00", "a/{x}/b/{y}", []string{"x", "\x00"}},
+		{"/e//b", "e/{exchange}/b", []string{""}},
+		{"/a//b/y", "", nil},
+		{"/a/x/c/y", "", nil},
+		{"/b", "", nil},
+		{"/", "", nil},
+		{"/a/%zz", "", nil},
+		{"/a/a+b", "a/{x}", []string{"a+b"}},
 	} {
 		p, args := r.find(tt.path)
 		found := ""

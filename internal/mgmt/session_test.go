@@ -56,10 +56,12 @@ func TestSession(t *testing.T) {
 	h.must(201, "PUT", "/api/users/bob", `{"password":"bob","tags":"administrator"}`)
 
 	page := http.Header{"Warren-Page": {"1"}}
-	if a := send(t, h.url, "", "POST", "/api/session", "", page); a.status != 401 || a.header.Get("WWW-Authenticate") != "" {
-		t.Errorf("without a password: %d, and the browser is told to ask for one: %q", a.status, a.header.Get("WWW-Authenticate"))
+	a := send(t, h.url, "", "POST", "/api/session", "", page)
+	if a.status != 401 || a.header.Get("WWW-Authenticate") != "" {
+		t.Errorf("without a password: %d, and the browser is told to ask for one: %q",
+			a.status, a.header.Get("WWW-Authenticate"))
 	}
-	a := send(t, h.url, "ann", "POST", "/api/session", "", page)
+	a = send(t, h.url, "ann", "POST", "/api/session", "", page)
 	set := a.header.Get("Set-Cookie")
 	for _, want := range []string{"HttpOnly", "SameSite=Strict", "Path=/"} {
 		if a.status != 200 || !strings.Contains(set, want) {
@@ -86,7 +88,8 @@ func TestSession(t *testing.T) {
 	}{
 		{"the cookie", with(cookie), 200},
 		{"the cookie, from no page of ours", http.Header{"Cookie": {cookie}}, 401},
-		{"the cookie, from another site", with(cookie, "Origin", "https://evil.example.com", "Sec-Fetch-Site", "cross-site"), 403},
+		{"the cookie, from another site",
+			with(cookie, "Origin", "https://evil.example.com", "Sec-Fetch-Site", "cross-site"), 403},
 		{"another's name", with(name + "=" + strings.Join(parts, ".")), 401},
 		{"a later end", with(name + "=" + strings.Join(later, ".")), 401},
 		{"no token", with(name + "=x"), 401},
@@ -141,10 +144,16 @@ func TestLoginByForm(t *testing.T) {
 	for _, tt := range []struct {
 		body   string
 		status int
-	}{{"username=guest&password=wrong", 401}, {"username=none&password=none", 401}, {"", 401}, {"username=guest&password=guest", 200}} {
+	}{
+		{"username=guest&password=wrong", 401},
+		{"username=none&password=none", 401},
+		{"", 401},
+		{"username=guest&password=guest", 200},
+	} {
 		a := send(t, h.url, "", "POST", "/api/login", tt.body, form)
 		if a.status != tt.status || a.header.Get("WWW-Authenticate") != "" {
-			t.Errorf("%s: %d %s, want %d; a browser is told to ask: %q", tt.body, a.status, a.body, tt.status, a.header.Get("WWW-Authenticate"))
+			t.Errorf("%s: %d %s, want %d; a browser is told to ask: %q",
+				tt.body, a.status, a.body, tt.status, a.header.Get("WWW-Authenticate"))
 		}
 		if tt.status != 200 {
 			continue

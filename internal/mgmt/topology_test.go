@@ -18,14 +18,20 @@ func TestTopology(t *testing.T) {
 	for _, r := range [][3]string{
 		{"PUT", "exchanges/%2F/shop", `{"type":"topic","arguments":{"alternate-exchange":"lost"}}`},
 		{"PUT", "exchanges/%2F/dead", `{"type":"fanout"}`},
-		{"PUT", "queues/%2F/orders", `{"durable":true,"arguments":{"x-dead-letter-exchange":"dead","x-dead-letter-routing-key":"died"}}`},
+		{"PUT", "queues/%2F/orders",
+			`{"durable":true,"arguments":{"x-dead-letter-exchange":"dead","x-dead-letter-routing-key":"died"}}`},
 		{"PUT", "queues/%2F/audit", `{"durable":true}`},
 		{"POST", "bindings/%2F/e/shop/q/orders", `{"routing_key":"order.#"}`},
 		{"POST", "bindings/%2F/e/shop/q/audit", `{"routing_key":"#"}`},
-		{"PUT", "policies/%2F/letters", `{"pattern":"^audit$","definition":{"dead-letter-exchange":"","dead-letter-routing-key":"orders"},"apply-to":"queues"}`},
+		{"PUT", "policies/%2F/letters",
+			`{"pattern":"^audit$","definition":{"dead-letter-exchange":"","dead-letter-routing-key":"orders"},
+				"apply-to":"queues"}`},
 		{"PUT", "parameters/federation-upstream/%2F/hq", `{"value":{"uri":"amqp://user:secret@127.0.0.1:1"}}`},
-		{"PUT", "policies/%2F/federated", `{"pattern":"^shop$","definition":{"federation-upstream":"hq"},"apply-to":"exchanges"}`},
-		{"PUT", "parameters/shovel/%2F/mover", `{"value":{"src-uri":"amqp://","src-queue":"audit","dest-uri":"amqp://user:secret@127.0.0.1:1/far","dest-queue":"copies"}}`},
+		{"PUT", "policies/%2F/federated",
+			`{"pattern":"^shop$","definition":{"federation-upstream":"hq"},"apply-to":"exchanges"}`},
+		{"PUT", "parameters/shovel/%2F/mover",
+			`{"value":{"src-uri":"amqp://","src-queue":"audit",
+			"dest-uri":"amqp://user:secret@127.0.0.1:1/far","dest-queue":"copies"}}`},
 	} {
 		h.must(201, r[0], "/api/"+r[1], r[2])
 	}
@@ -54,7 +60,8 @@ func TestTopology(t *testing.T) {
 			if e.On {
 				mark = "*"
 			}
-			out = append(out, fmt.Sprintf("%s -%s%s-> %s %s", p.Nodes[e.From].Name, e.By, mark, p.Nodes[e.To].Name, e.Keys[0].Key))
+			out = append(out, fmt.Sprintf("%s -%s%s-> %s %s",
+				p.Nodes[e.From].Name, e.By, mark, p.Nodes[e.To].Name, e.Keys[0].Key))
 		}
 		if p.Route != nil {
 			out = append(out, fmt.Sprint(p.Route.Queues))
@@ -62,7 +69,10 @@ func TestTopology(t *testing.T) {
 		slices.Sort(out)
 		return strings.Join(out, "\n")
 	}
-	own := []string{"audit -dead-letter-> orders ", "orders -dead-letter-> dead died", "shop -alternate-> lost ", "shop -binding-> audit #", "shop -binding-> orders order.#"}
+	own := []string{
+		"audit -dead-letter-> orders ", "orders -dead-letter-> dead died", "shop -alternate-> lost ",
+		"shop -binding-> audit #", "shop -binding-> orders order.#",
+	}
 	links := []string{"audit -shovel-> copies @ 127.0.0.1/far mover", "shop @ hq -federation-> shop hq"}
 	sorted := func(lists ...[]string) string {
 		return strings.Join(slices.Sorted(slices.Values(slices.Concat(lists...))), "\n")
@@ -71,7 +81,8 @@ func TestTopology(t *testing.T) {
 	all := sorted(own, links)
 	got := ""
 	// links start soon after they are defined
-	for deadline := time.Now().Add(5 * time.Minute); got != all && time.Now().Before(deadline); <-time.After(pollEvery) {
+	deadline := time.Now().Add(5 * time.Minute)
+	for ; got != all && time.Now().Before(deadline); <-time.After(pollEvery) {
 		got = tell(h.must(200, "GET", "/api/topology/%2F", "").body)
 	}
 	if got != all {
@@ -84,7 +95,8 @@ func TestTopology(t *testing.T) {
 	}{
 		{"who does not monitor sees no links", "reader", "", 200, sorted(own)},
 		{"around a queue", "reader", "?queue=orders", 200, sorted(own)},
-		{"a message", "reader", `?message={"exchange":"shop","routing_key":"order.1","properties":{"headers":{"a":1}}}`, 200, strings.NewReplacer("-binding", "-binding*").Replace(sorted(own, []string{"[{audit} {orders}]"}))},
+		{"a message", "reader", `?message={"exchange":"shop","routing_key":"order.1","properties":{"headers":{"a":1}}}`,
+			200, strings.NewReplacer("-binding", "-binding*").Replace(sorted(own, []string{"[{audit} {orders}]"}))},
 		{"a queue that is not there", "reader", "?queue=none", 404, ""},
 		{"an exchange that is not there", "reader", "?exchange=none", 404, ""},
 		{"a message to one", "reader", `?message={"exchange":"none"}`, 404, ""},

@@ -33,7 +33,8 @@ type tale struct {
 // tales returns the messages found by a value with all details, oldest first.
 func tales(h *host, value string) (all []tale) {
 	h.t.Helper()
-	found := parse[struct{ Messages []tale }](h.t, h.must(200, "GET", "/api/traced-messages/%2F?value="+url.QueryEscape(value), "").body)
+	a := h.must(200, "GET", "/api/traced-messages/%2F?value="+url.QueryEscape(value), "")
+	found := parse[struct{ Messages []tale }](h.t, a.body)
 	for _, m := range slices.Backward(found.Messages) {
 		all = append(all, parse[tale](h.t, h.must(200, "GET", "/api/traced-messages/%2F/"+m.ID, "").body))
 	}
@@ -73,7 +74,8 @@ func take(t *testing.T, from <-chan amqp.Delivery) amqp.Delivery {
 func TestTrace(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/traces/%2F/orders", `{"exchanges": "^orders$", "queues": "^a", "max_payload_bytes": 3}`)
-	h.must(204, "PUT", "/api/traces/%2F/orders", `{"vhost": "/", "name": "orders", "exchanges": "^orders$", "queues": "^a", "max_payload_bytes": 4}`)
+	h.must(204, "PUT", "/api/traces/%2F/orders",
+		`{"vhost": "/", "name": "orders", "exchanges": "^orders$", "queues": "^a", "max_payload_bytes": 4}`)
 	ch := dial(t, h.amqp)
 	for name, args := range map[string]amqp.Table{
 		"a1":      {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"},
@@ -97,8 +99,9 @@ func TestTrace(t *testing.T) {
 	}
 	publish := func(exchange, key, id string) {
 		t.Helper()
-		if err := ch.Publish(exchange, key, false, false, amqp.Publishing{MessageId: id, CorrelationId: "of " + id, DeliveryMode: 2,
-			Headers: amqp.Table{"order": int32(42)}, Body: []byte("a body")}); err != nil {
+		m := amqp.Publishing{MessageId: id, CorrelationId: "of " + id, DeliveryMode: 2,
+			Headers: amqp.Table{"order": int32(42)}, Body: []byte("a body")}
+		if err := ch.Publish(exchange, key, false, false, m); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -114,7 +117,8 @@ func TestTrace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h.must(201, "PUT", "/api/parameters/shovel/%2F/mover", `{"value": {"src-uri": "amqp://", "src-queue": "dead", "dest-uri": "amqp://", "dest-queue": "moved"}}`)
+	h.must(201, "PUT", "/api/parameters/shovel/%2F/mover",
+		`{"value": {"src-uri": "amqp://", "src-queue": "dead", "dest-uri": "amqp://", "dest-queue": "moved"}}`)
 
 	want := map[string]string{"a1": "rejected", "a2": "expired", "dead": "forwarded"}
 	until(t, func() string {
@@ -133,10 +137,12 @@ func TestTrace(t *testing.T) {
 	}
 	first := s.Steps[0]
 	slices.Sort(first.Queues)
-	if first.What != "published" || !slices.Equal(first.Queues, []string{"a1", "a2"}) || first.User != "guest" || first.Connection == "" {
+	if first.What != "published" || !slices.Equal(first.Queues, []string{"a1", "a2"}) ||
+		first.User != "guest" || first.Connection == "" {
 		t.Errorf("it began with %+v", first)
 	}
-	if s.MessageID != "m1" || s.Exchange != "orders" || s.Payload != "a bo" || s.Queues[len(s.Queues)-1].Client != "Shovel mover" {
+	if s.MessageID != "m1" || s.Exchange != "orders" || s.Payload != "a bo" ||
+		s.Queues[len(s.Queues)-1].Client != "Shovel mover" {
 		t.Errorf("the message is %+v", s)
 	}
 	if s := tales(h, "m2"); len(s) != 0 {
@@ -148,7 +154,8 @@ func TestTrace(t *testing.T) {
 	h.must(204, "DELETE", "/api/traces/%2F/orders", "")
 	h.must(404, "GET", "/api/traced-messages/%2F/"+s.ID, "")
 	h.must(201, "PUT", "/api/traces/%2F/all", `{}`)
-	if _, err := ch.QueueDeclare("small", false, false, false, false, amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}); err != nil {
+	small := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
+	if _, err := ch.QueueDeclare("small", false, false, false, false, small); err != nil {
 		t.Fatal(err)
 	}
 	publish("", "small", "m3")
@@ -158,7 +165,8 @@ func TestTrace(t *testing.T) {
 	if _, err := ch.QueuePurge("small", false); err != nil {
 		t.Fatal(err)
 	}
-	h.must(200, "POST", "/api/queues/%2F/another/get", `{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}`)
+	h.must(200, "POST", "/api/queues/%2F/another/get",
+		`{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}`)
 	if _, err := ch.QueueDelete("another", false, false, false); err != nil {
 		t.Fatal(err)
 	}
@@ -204,7 +212,8 @@ func TestTraceGoesOnAfterRestart(t *testing.T) {
 func TestTracedText(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/traces/%2F/all", `{"max_payload_bytes": 4}`)
-	h.must(200, "POST", "/api/exchanges/%2F/amq.direct/publish", `{"routing_key": "k", "payload": "caf\u00e9", "payload_encoding": "string", "properties": {"message_id": "m"}}`)
+	h.must(200, "POST", "/api/exchanges/%2F/amq.direct/publish",
+		`{"routing_key": "k", "payload": "caf\u00e9", "payload_encoding": "string", "properties": {"message_id": "m"}}`)
 	if got := tales(h, "m")[0].Payload; got != "caf" {
 		t.Errorf("the body begins with %q, want caf", got)
 	}
@@ -221,18 +230,24 @@ func TestWhoMayTrace(t *testing.T) {
 		h.must(201, "PUT", "/api/permissions/%2F/"+tags, `{"configure": "", "write": "", "read": ""}`)
 	}
 	h.must(201, "PUT", "/api/users/stranger", `{"password": "stranger", "tags": "monitoring"}`)
-	h.must(200, "POST", "/api/exchanges/%2F/amq.direct/publish", `{"routing_key": "k", "payload": "secret", "payload_encoding": "string", "properties": {"message_id": "m"}}`)
+	h.must(200, "POST", "/api/exchanges/%2F/amq.direct/publish",
+		`{"routing_key": "k", "payload": "secret", "payload_encoding": "string", "properties": {"message_id": "m"}}`)
 	id := tales(h, "m")[0].ID
 	for _, tt := range []struct {
 		user, method, path string
 		want               int
 	}{
-		{"monitoring", "GET", "/api/traces/%2F", 200}, {"monitoring", "GET", "/api/traces/%2F/all", 200}, {"monitoring", "GET", "/api/traced-messages/%2F", 200},
+		{"monitoring", "GET", "/api/traces/%2F", 200},
+		{"monitoring", "GET", "/api/traces/%2F/all", 200},
+		{"monitoring", "GET", "/api/traced-messages/%2F", 200},
 		{"monitoring", "PUT", "/api/traces/%2F/b", 401}, {"monitoring", "DELETE", "/api/traces/%2F/all", 401},
 		{"policymaker", "GET", "/api/traces/%2F", 401}, {"policymaker", "PUT", "/api/traces/%2F/b", 401},
-		{"policymaker", "DELETE", "/api/parameters/trace/%2F/all", 404}, {"policymaker", "DELETE", "/api/parameters/operator_policy/%2F/op", 404},
+		{"policymaker", "DELETE", "/api/parameters/trace/%2F/all", 404},
+		{"policymaker", "DELETE", "/api/parameters/operator_policy/%2F/op", 404},
 		{"management", "GET", "/api/traces", 401}, {"management", "GET", "/api/traced-messages/%2F", 401},
-		{"stranger", "GET", "/api/traces/%2F", 401}, {"stranger", "GET", "/api/traced-messages/%2F/" + id, 401}, {"stranger", "GET", "/api/traces", 200},
+		{"stranger", "GET", "/api/traces/%2F", 401},
+		{"stranger", "GET", "/api/traced-messages/%2F/" + id, 401},
+		{"stranger", "GET", "/api/traces", 200},
 	} {
 		if a := h.as(tt.user, tt.method, tt.path, ""); a.status != tt.want {
 			t.Errorf("%s %s %s: %d, want %d", tt.user, tt.method, tt.path, a.status, tt.want)
@@ -306,7 +321,9 @@ func TestTraceInCluster(t *testing.T) {
 			for _, step := range s[0].Steps {
 				where[step.What] = step.Node
 			}
-			want := map[string]string{"published": "0@test", "queued": "1@test", "delivered": "2@test", "acked": "1@test"}
+			want := map[string]string{
+				"published": "0@test", "queued": "1@test", "delivered": "2@test", "acked": "1@test",
+			}
 			if !reflect.DeepEqual(where, want) || len(s[0].SilentNodes) != 0 {
 				return fmt.Sprintf("node %d tells %+v, want %v", i, s, want)
 			}

@@ -126,8 +126,12 @@ func (s *shelf) transfer(path, what string) (all outcome) {
 	s.t.Helper()
 	all.Queues = map[string]int{}
 	for next := ""; ; {
-		a := parse[outcome](s.t, s.must(200, "POST", "/api/queues/%2F/"+path, fmt.Sprintf(`{%s, "next": %q}`, what, next)).body)
-		all.Found, all.Done, all.Nowhere, all.Gone = all.Found+a.Found, all.Done+a.Done, all.Nowhere+a.Nowhere, all.Gone+a.Gone
+		request := fmt.Sprintf(`{%s, "next": %q}`, what, next)
+		a := parse[outcome](s.t, s.must(200, "POST", "/api/queues/%2F/"+path, request).body)
+		all.Found += a.Found
+		all.Done += a.Done
+		all.Nowhere += a.Nowhere
+		all.Gone += a.Gone
 		for name, n := range a.Queues {
 			all.Queues[name] += n
 		}
@@ -156,15 +160,18 @@ func TestBrowse(t *testing.T) {
 		t.Fatalf("%d messages", len(all))
 	}
 	for i, m := range all {
-		s.want("message", fmt.Sprintln(m.Position, m.Payload, m.Redelivered, m.Exchange, m.Key), fmt.Sprintln(i+1, fmt.Sprint("m", i), false, "", "q"))
+		s.want("message", fmt.Sprintln(m.Position, m.Payload, m.Redelivered, m.Exchange, m.Key),
+			fmt.Sprintln(i+1, fmt.Sprint("m", i), false, "", "q"))
 	}
 	s.want("from a position", s.browse("q", "position=29")[0].Payload, "m28")
-	s.want("by its id", fmt.Sprint(len(s.browse("q", "id="+all[4].ID)), s.browse("q", "id="+all[4].ID)[0].Payload), "1m4")
+	byID := s.browse("q", "id="+all[4].ID)
+	s.want("by its id", fmt.Sprint(len(byID), byID[0].Payload), "1m4")
 	s.want("an id of none", len(s.browse("q", "id=0-5-00000000")), 0)
 	s.want("behind the last", len(s.browse("q", "position=31")), 0)
 	bodies := func(filter string) string {
 		var out []string
-		for _, m := range s.browse("q", "count=2&filter="+strings.NewReplacer(`"`, "%22", "{", "%7B", "}", "%7D", " ", "", "#", "%23").Replace(filter)) {
+		escaped := strings.NewReplacer(`"`, "%22", "{", "%7B", "}", "%7D", " ", "", "#", "%23").Replace(filter)
+		for _, m := range s.browse("q", "count=2&filter="+escaped) {
 			out = append(out, fmt.Sprint(m.Position, ":", m.Payload))
 		}
 		return strings.Join(out, " ")
@@ -177,11 +184,14 @@ func TestBrowse(t *testing.T) {
 	s.want("another key", bodies(`{"routing_key": "*.q"}`), "")
 	s.want("dead letters", bodies(`{"reason": "expired"}`), "")
 	for query, reason := range map[string]string{
-		"count=0": "count is no number from 1", "position=x": "position is no number from 1", "next=1": "invalid value of next: '1'",
+		"count=0":      "count is no number from 1",
+		"position=x":   "position is no number from 1",
+		"next=1":       "invalid value of next: '1'",
 		"encoding=hex": "Unsupported encoding. Please use auto or base64.", "filter=1": "filter is not an object",
 		"filter=%7B%22x%22:1%7D": `there is no 'x', only ["routing_key" "headers" "queue" "reason"]`,
 	} {
-		if got := parse[struct{ Reason string }](t, s.must(400, "GET", "/api/queues/%2F/q/messages?"+query, "").body); got.Reason != reason {
+		got := parse[struct{ Reason string }](t, s.must(400, "GET", "/api/queues/%2F/q/messages?"+query, "").body)
+		if got.Reason != reason {
 			t.Errorf("%s: %q, want %q", query, got.Reason, reason)
 		}
 	}
@@ -218,7 +228,8 @@ func TestMove(t *testing.T) {
 
 	ids := fill("a b c d")
 	some := fmt.Sprintf(`"messages": [%q, %q], "to": {"queue": "to"}`, ids["d"], ids["b"])
-	s.want("a dry run", s.transfer("from/move", some+`, "dry_run": true`), outcome{Found: 2, Done: 2, Queues: map[string]int{"to": 2}})
+	s.want("a dry run", s.transfer("from/move", some+`, "dry_run": true`),
+		outcome{Found: 2, Done: 2, Queues: map[string]int{"to": 2}})
 	s.want("two", s.transfer("from/move", some), outcome{Found: 2, Done: 2, Queues: map[string]int{"to": 2}})
 	s.want("again", s.transfer("from/move", some), outcome{Gone: 2, Queues: map[string]int{}})
 	both("two", "k.a:a k.c:c", "k.b:b k.d:d")
@@ -228,7 +239,9 @@ func TestMove(t *testing.T) {
 	both("a copy", "k.a:a k.b:b k.c:c", "k.b:b")
 
 	fill("a b c d e")
-	s.want("some", s.transfer("from/move", `"filter": {"routing_key": "k.*"}, "count": 3, "to": {"queue": "to", "routing_key": "new"}`).Done, 3)
+	s.want("some",
+		s.transfer("from/move", `"filter": {"routing_key": "k.*"}, "count": 3,
+			"to": {"queue": "to", "routing_key": "new"}`).Done, 3)
 	both("some", "k.d:d k.e:e", "new:a new:b new:c")
 
 	fill("a b c")
@@ -236,12 +249,15 @@ func TestMove(t *testing.T) {
 	both("by a header", "k.a:a k.c:c", "k.b:b")
 
 	fill("a b")
-	s.want("through an exchange", s.transfer("from/move", `"to": {"exchange": "amq.default", "routing_key": "to"}`).Done, 2)
+	s.want("through an exchange",
+		s.transfer("from/move", `"to": {"exchange": "amq.default", "routing_key": "to"}`).Done, 2)
 	both("through an exchange", "", "to:a to:b")
 
 	fill("a b")
-	s.want("nowhere", s.transfer("from/move", `"to": {"exchange": "amq.direct"}`), outcome{Found: 2, Nowhere: 2, Queues: map[string]int{}})
-	s.want("round", s.transfer("from/move", `"to": {"exchange": "amq.topic"}`), outcome{Found: 2, Done: 2, Queues: map[string]int{"from": 2}})
+	s.want("nowhere", s.transfer("from/move", `"to": {"exchange": "amq.direct"}`),
+		outcome{Found: 2, Nowhere: 2, Queues: map[string]int{}})
+	s.want("round", s.transfer("from/move", `"to": {"exchange": "amq.topic"}`),
+		outcome{Found: 2, Done: 2, Queues: map[string]int{"from": 2}})
 	both("round", "k.a:a k.b:b", "")
 
 	fill("a b c")
@@ -257,7 +273,8 @@ func TestMove(t *testing.T) {
 	s.declare("small", amqp.Table{"x-max-length": 2, "x-overflow": "reject-publish"})
 	fill("a b c d")
 	got := s.transfer("from/move", `"to": {"queue": "small"}`)
-	s.want("a full queue", fmt.Sprint(got.Found, got.Done, ": ", got.Stopped), "4 2: 2 messages refused by their destination: a queue is full, or cannot store messages now")
+	s.want("a full queue", fmt.Sprint(got.Found, got.Done, ": ", got.Stopped),
+		"4 2: 2 messages refused by their destination: a queue is full, or cannot store messages now")
 	s.want("a full queue", s.drain("small"), "k.a:a k.b:b")
 	both("a full queue", "k.c:c k.d:d", "")
 
@@ -267,7 +284,8 @@ func TestMove(t *testing.T) {
 	}
 	s.declare("from", nil)
 	s.publish("", "from", "x", nil) // takes the position of the deleted message
-	s.want("a queue that is declared anew", s.transfer("from/move", fmt.Sprintf(`"messages": [%q], "to": {"queue": "to"}`, ids["a"])).Gone, 1)
+	s.want("a queue that is declared anew",
+		s.transfer("from/move", fmt.Sprintf(`"messages": [%q], "to": {"queue": "to"}`, ids["a"])).Gone, 1)
 	both("a queue that is declared anew", "from:x", "")
 }
 
@@ -300,8 +318,10 @@ func TestMoveRefused(t *testing.T) {
 		{`{"to": {"queue": "to"}, "filters": {}}`, "", 400},
 		{`{"to": {"queue": "to"}, "messages": ["1"]}`, "invalid message ID '1'", 400},
 		{`{"to": {"queue": "to"}, "count": 0}`, "count is no number from 1", 400},
-		{`{"to": {"queue": "to"}, "payload": "", "payload_encoding": "string", "properties": {}}`, "payload and properties are for one message", 400},
-		{`{"to": {"queue": "to"}, "messages": ["` + id + `"], "payload": "", "payload_encoding": "string", "properties": {"user_id": "boss"}}`,
+		{`{"to": {"queue": "to"}, "payload": "", "payload_encoding": "string", "properties": {}}`,
+			"payload and properties are for one message", 400},
+		{`{"to": {"queue": "to"}, "messages": ["` + id + `"], "payload": "", "payload_encoding": "string",
+			"properties": {"user_id": "boss"}}`,
 			"user_id property set to 'boss' but authenticated user was 'guest'", 400},
 	} {
 		a := s.must(tt.status, "POST", "/api/queues/%2F/from/move", tt.body)
@@ -313,7 +333,12 @@ func TestMoveRefused(t *testing.T) {
 }
 
 // fullQueue are the arguments of a queue that has room for one message and dead-letters refused ones.
-var fullQueue = amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+var fullQueue = amqp.Table{
+	"x-max-length":              1,
+	"x-overflow":                "reject-publish-dlx",
+	"x-dead-letter-exchange":    "",
+	"x-dead-letter-routing-key": "dead",
+}
 
 // toFull moves and copies messages to the queue full, which has the arguments fullQueue. Messages that it refuses must
 // stay in their queue, and be in no other.
@@ -380,19 +405,26 @@ func TestDeadLetters(t *testing.T) {
 	}
 
 	of := `"filter": {"queue": "orders", "reason": "rejected"}, `
-	s.want("a dry run", s.transfer("dead/move", of+`"to": {"origin": "queue"}, "dry_run": true`), outcome{Found: 2, Done: 2, Queues: map[string]int{"orders": 2}})
-	s.want("to the queue", s.transfer("dead/move", of+`"count": 1, "to": {"origin": "queue"}`).Queues, map[string]int{"orders": 1})
-	s.want("through the exchange", s.transfer("dead/move", of+`"to": {"origin": "exchange"}, "forget_deaths": false`).Queues, map[string]int{"orders": 1})
+	s.want("a dry run", s.transfer("dead/move", of+`"to": {"origin": "queue"}, "dry_run": true`),
+		outcome{Found: 2, Done: 2, Queues: map[string]int{"orders": 2}})
+	s.want("to the queue", s.transfer("dead/move", of+`"count": 1, "to": {"origin": "queue"}`).Queues,
+		map[string]int{"orders": 1})
+	s.want("through the exchange",
+		s.transfer("dead/move", of+`"to": {"origin": "exchange"}, "forget_deaths": false`).Queues,
+		map[string]int{"orders": 1})
 	back := s.browse("orders", "")
-	if len(back) != 2 || strings.Contains(string(back[0].Properties), "death") || !strings.Contains(string(back[1].Properties), `"x-death"`) {
+	if len(back) != 2 || strings.Contains(string(back[0].Properties), "death") ||
+		!strings.Contains(string(back[1].Properties), `"x-death"`) {
 		t.Errorf("in orders: %+v", back)
 	}
 	s.want("orders", s.drain("orders"), "orders.a:a orders.b:b")
-	s.want("those that never died", s.transfer("dead/copy", `"to": {"origin": "queue"}`), outcome{Found: 2, Done: 1, Nowhere: 1, Queues: map[string]int{"bills": 1}})
+	s.want("those that never died", s.transfer("dead/copy", `"to": {"origin": "queue"}`),
+		outcome{Found: 2, Done: 1, Nowhere: 1, Queues: map[string]int{"bills": 1}})
 	s.want("bills", s.drain("bills"), "bills.c:c")
 
 	id := s.browse("dead", "")[0].ID
-	s.want("an edited one", s.transfer("dead/move", `"messages": ["`+id+`"], "to": {"origin": "exchange", "routing_key": "bills.new"},
+	s.want("an edited one", s.transfer("dead/move", `"messages": ["`+id+`"],
+		"to": {"origin": "exchange", "routing_key": "bills.new"},
 		"payload": "Zml4ZWQ=", "payload_encoding": "base64", "properties": {"headers": {"by": "hand"}}`).Done, 1)
 	s.want("its headers", string(s.browse("bills", "")[0].Properties), `{"headers":{"by":"hand"}}`)
 	s.want("an edited one", s.drain("bills"), "bills.new:fixed")
@@ -422,10 +454,12 @@ func TestMoveInCluster(t *testing.T) {
 	if len(ids) != 20 {
 		t.Fatalf("%d messages are seen", len(ids))
 	}
-	s.want("one by its id", s.transfer("from/move", fmt.Sprintf(`"messages": [%q], "to": {"queue": "to"}`, ids[3].ID)).Done, 1)
+	s.want("one by its id",
+		s.transfer("from/move", fmt.Sprintf(`"messages": [%q], "to": {"queue": "to"}`, ids[3].ID)).Done, 1)
 	s.want("to another node", s.transfer("from/move", `"count": 2, "to": {"queue": "to"}`).Done, 2)
 	s.want("to all nodes", s.transfer("from/move", `"to": {"queue": "mirrored"}`).Done, 17)
-	s.want("a copy from there", s.transfer("mirrored/copy", `"count": 1, "to": {"exchange": "", "routing_key": "from"}`).Done, 1)
+	s.want("a copy from there",
+		s.transfer("mirrored/copy", `"count": 1, "to": {"exchange": "", "routing_key": "from"}`).Done, 1)
 	s.want("from", s.drain("from"), "from:2")
 	s.want("to", s.drain("to"), "from:3 from:0 from:1")
 	s.want("mirrored", len(strings.Fields(s.drain("mirrored"))), 17)

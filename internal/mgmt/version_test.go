@@ -17,12 +17,16 @@ func TestChangedMeanwhile(t *testing.T) {
 		return send(t, h.url, "guest", "PUT", path, body, header).status
 	}
 	for _, o := range []struct{ path, one, two string }{
-		{"/api/policies/%2F/p", `{"pattern": "a", "definition": {"max-length": 1}}`, `{"pattern": "b", "definition": {"max-length": 1}}`},
-		{"/api/operator-policies/%2F/p", `{"pattern": "a", "definition": {"max-length": 1}}`, `{"pattern": "b", "definition": {"max-length": 1}}`},
-		{"/api/parameters/federation-upstream/%2F/u", `{"value": {"uri": "amqp://a"}}`, `{"value": {"uri": "amqp://b"}}`},
+		{"/api/policies/%2F/p", `{"pattern": "a", "definition": {"max-length": 1}}`,
+			`{"pattern": "b", "definition": {"max-length": 1}}`},
+		{"/api/operator-policies/%2F/p", `{"pattern": "a", "definition": {"max-length": 1}}`,
+			`{"pattern": "b", "definition": {"max-length": 1}}`},
+		{"/api/parameters/federation-upstream/%2F/u", `{"value": {"uri": "amqp://a"}}`,
+			`{"value": {"uri": "amqp://b"}}`},
 		{"/api/global-parameters/g", `{"value": 1}`, `{"value": 2}`},
 		{"/api/users/u", `{"password": "p", "tags": "a"}`, `{"password": "p", "tags": "b"}`},
-		{"/api/permissions/%2F/u", `{"configure": "", "write": "", "read": "a"}`, `{"configure": "", "write": "", "read": "b"}`},
+		{"/api/permissions/%2F/u", `{"configure": "", "write": "", "read": "a"}`,
+			`{"configure": "", "write": "", "read": "b"}`},
 	} {
 		fresh := http.Header{"If-None-Match": {"*"}}
 		if first, second := put(o.path, o.one, fresh), put(o.path, o.two, fresh); first != 201 || second != 412 {
@@ -59,12 +63,14 @@ func TestChangeThatStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	fmt.Fprint(c, "PUT /api/global-parameters/a HTTP/1.1\r\nHost: x\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\nIf-None-Match: *\r\n"+
+	fmt.Fprint(c, "PUT /api/global-parameters/a HTTP/1.1\r\nHost: x\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n"+
+		"If-None-Match: *\r\n"+
 		"Expect: 100-continue\r\nContent-Length: 9\r\n\r\n")
 	if _, err := io.ReadFull(c, make([]byte, len("HTTP/1.1 100"))); err != nil { // the node has begun to read the body
 		t.Fatal(err)
 	}
-	if a := send(t, h.url, "guest", "PUT", "/api/global-parameters/b", `{"value": 1}`, http.Header{"If-None-Match": {"*"}}); a.status != 201 {
+	a := send(t, h.url, "guest", "PUT", "/api/global-parameters/b", `{"value": 1}`, http.Header{"If-None-Match": {"*"}})
+	if a.status != 201 {
 		t.Errorf("another change: %d %s", a.status, a.body)
 	}
 }

@@ -17,15 +17,27 @@ func TestRoute(t *testing.T) {
 		h.must(201, "PUT", "/api/queues/%2F/"+q, `{"durable":true}`)
 	}
 	for _, x := range [][2]string{
-		{"shop", `{"type":"topic","arguments":{"alternate-exchange":"lost"}}`}, {"lost", `{"type":"fanout"}`}, {"hdr", `{"type":"headers"}`}, {"inner", `{"type":"fanout","internal":true}`},
-		{"any", `{"type":"x-random"}`}, {"hash", `{"type":"x-consistent-hash"}`}, {"late", `{"type":"x-delayed-message","arguments":{"x-delayed-type":"topic"}}`},
+		{"shop", `{"type":"topic","arguments":{"alternate-exchange":"lost"}}`},
+		{"lost", `{"type":"fanout"}`},
+		{"hdr", `{"type":"headers"}`},
+		{"inner", `{"type":"fanout","internal":true}`},
+		{"any", `{"type":"x-random"}`},
+		{"hash", `{"type":"x-consistent-hash"}`},
+		{"late", `{"type":"x-delayed-message","arguments":{"x-delayed-type":"topic"}}`},
 		{"nowhere", `{"type":"direct","arguments":{"alternate-exchange":"gone"}}`},
 	} {
 		h.must(201, "PUT", "/api/exchanges/%2F/"+x[0], x[1])
 	}
 	for _, b := range [][2]string{
-		{"shop/q/orders", `{"routing_key":"order.#"}`}, {"shop/q/orders", `{"routing_key":"*.new"}`}, {"shop/e/inner", `{"routing_key":"#.new"}`}, {"inner/q/audit", ``},
-		{"lost/q/rest", ``}, {"hdr/q/eu", `{"arguments":{"x-match":"all","region":"eu","n":7}}`}, {"any/q/eu", ``}, {"any/q/audit", ``}, {"hash/q/eu", `{"routing_key":"1"}`},
+		{"shop/q/orders", `{"routing_key":"order.#"}`},
+		{"shop/q/orders", `{"routing_key":"*.new"}`},
+		{"shop/e/inner", `{"routing_key":"#.new"}`},
+		{"inner/q/audit", ``},
+		{"lost/q/rest", ``},
+		{"hdr/q/eu", `{"arguments":{"x-match":"all","region":"eu","n":7}}`},
+		{"any/q/eu", ``},
+		{"any/q/audit", ``},
+		{"hash/q/eu", `{"routing_key":"1"}`},
 		{"hash/q/audit", `{"routing_key":"1"}`}, {"late/q/orders", `{"routing_key":"a"}`},
 	} {
 		h.must(201, "POST", "/api/bindings/%2F/e/"+b[0], b[1])
@@ -50,7 +62,8 @@ func TestRoute(t *testing.T) {
 		name, exchange, body string
 		want                 string // queues, and the route to them
 	}{
-		{"two bindings to one queue", "shop", `{"routing_key":"order.new"}`, "audit orders | shop matched inner(#.new) orders(*.new) orders(order.#) | inner matched audit()"},
+		{"two bindings to one queue", "shop", `{"routing_key":"order.new"}`,
+			"audit orders | shop matched inner(#.new) orders(*.new) orders(order.#) | inner matched audit()"},
 		{"an alternate exchange", "shop", `{"routing_key":"x"}`, "rest | shop alternate | lost matched rest()"},
 		{"CC and BCC", "shop", `{"routing_key":"x","properties":{"headers":{"CC":["order.1"],"BCC":["a.new"]}}}`,
 			"audit orders | shop matched inner(#.new) orders(*.new) orders(order.#) | inner matched audit()"},
@@ -60,8 +73,10 @@ func TestRoute(t *testing.T) {
 		{"other headers", "hdr", `{"properties":{"headers":{"region":"eu"}}}`, "| hdr unmatched"},
 		{"by chance", "any", `{}`, "audit? eu? | any matched random audit() eu()"},
 		{"no alternate exchange of that name", "nowhere", ``, "| nowhere unmatched"},
-		{"held back", "late", `{"routing_key":"a","properties":{"headers":{"x-delay":5000}}}`, "orders+5000 | late matched orders(a)"},
-		{"another user's message", "shop", `{"routing_key":"order.1","properties":{"user_id":"somebody"}}`, "orders | shop matched orders(order.#)"},
+		{"held back", "late", `{"routing_key":"a","properties":{"headers":{"x-delay":5000}}}`,
+			"orders+5000 | late matched orders(a)"},
+		{"another user's message", "shop", `{"routing_key":"order.1","properties":{"user_id":"somebody"}}`,
+			"orders | shop matched orders(order.#)"},
 		{"an internal exchange", "inner", `{}`, "audit | inner matched audit()"},
 	} {
 		a := h.as("reader", "POST", "/api/exchanges/%2F/"+tt.exchange+"/route", tt.body)
@@ -88,7 +103,8 @@ func TestRoute(t *testing.T) {
 			}
 			words = append(words, "|", s.Exchange, s.Outcome, s.Picks, strings.Join(by, " "))
 		}
-		if told := strings.Join(strings.Fields(strings.Join(words, " ")), " "); told != tt.want || got.Routed != (got.Count > 0) || got.Count != len(got.Queues) {
+		told := strings.Join(strings.Fields(strings.Join(words, " ")), " ")
+		if told != tt.want || got.Routed != (got.Count > 0) || got.Count != len(got.Queues) {
 			t.Errorf("%s:\n%s\nwant\n%s", tt.name, told, tt.want)
 		}
 	}
@@ -98,7 +114,9 @@ func TestRoute(t *testing.T) {
 		body := fmt.Sprintf(`{"routing_key":"%d","properties":{},"payload":"","payload_encoding":"string"}`, i)
 		want := parse[answer](t, h.must(200, "POST", "/api/exchanges/%2F/hash/route", body).body).Queues
 		h.must(200, "POST", "/api/exchanges/%2F/hash/publish", body)
-		if got := h.must(200, "POST", "/api/queues/%2F/"+want[0].Name+"/get", `{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`).body; len(want) != 1 || !strings.Contains(got, fmt.Sprintf(`"routing_key":"%d"`, i)) {
+		got := h.must(200, "POST", "/api/queues/%2F/"+want[0].Name+"/get",
+			`{"count":1,"ackmode":"ack_requeue_false","encoding":"auto"}`).body
+		if len(want) != 1 || !strings.Contains(got, fmt.Sprintf(`"routing_key":"%d"`, i)) {
 			t.Fatalf("key %d was to go to %v, which has %s", i, want, got)
 		}
 	}
@@ -107,15 +125,20 @@ func TestRoute(t *testing.T) {
 		user, path, body string
 		status           int
 	}{
-		{"stranger", "%2F/shop", `{}`, 401}, {"reader", "%2F/none", `{}`, 404}, {"reader", "nope/shop", `{}`, 404}, {"reader", "%2F/shop", `{"properties":7}`, 400},
-		{"reader", "%2F/shop", `{"routing_key":"` + strings.Repeat("k", 256) + `"}`, 400}, {"reader", "%2F/shop", `{"properties":{"headers":{"CC":7}}}`, 400},
+		{"stranger", "%2F/shop", `{}`, 401},
+		{"reader", "%2F/none", `{}`, 404},
+		{"reader", "nope/shop", `{}`, 404},
+		{"reader", "%2F/shop", `{"properties":7}`, 400},
+		{"reader", "%2F/shop", `{"routing_key":"` + strings.Repeat("k", 256) + `"}`, 400},
+		{"reader", "%2F/shop", `{"properties":{"headers":{"CC":7}}}`, 400},
 		{"reader", "%2F/late", `{"properties":{"headers":{"x-delay":"soon"}}}`, 400},
 	} {
 		if a := h.as(tt.user, "POST", "/api/exchanges/"+tt.path+"/route", tt.body); a.status != tt.status {
 			t.Errorf("%s asks for %s with %s: %d %s, want %d", tt.user, tt.path, tt.body, a.status, a.body, tt.status)
 		}
 	}
-	if list := h.must(200, "GET", "/api/queues?columns=messages", "").body; slices.Contains(strings.FieldsFunc(list, func(r rune) bool { return r < '0' || r > '9' }), "1") {
+	list := h.must(200, "GET", "/api/queues?columns=messages", "").body
+	if slices.Contains(strings.FieldsFunc(list, func(r rune) bool { return r < '0' || r > '9' }), "1") {
 		t.Errorf("a question has published something: %s", list)
 	}
 }

@@ -32,6 +32,9 @@ const endsVariable = "WARREN_TEST_MIGRATION"
 // ends are the addresses that a migration gets.
 type ends struct{ OldAPI, OldAMQP, NewAPI, VHost string }
 
+// guestAt is the start of the address of a management API.
+const guestAt = "http://guest:guest@"
+
 func TestMain(m *testing.M) {
 	if s := os.Getenv(endsVariable); s != "" {
 		var e ends
@@ -46,7 +49,8 @@ func TestMain(m *testing.M) {
 				fmt.Println("moving")
 			}
 			ended := time.Now().Add(time.Minute) // the broker detects earlier that the previous process was killed
-			for err = m.From(context.Background()); err != nil && strings.Contains(err.Error(), "another migration") && time.Now().Before(ended); {
+			busy := func(err error) bool { return err != nil && strings.Contains(err.Error(), "another migration") }
+			for err = m.From(context.Background()); busy(err) && time.Now().Before(ended); {
 				time.Sleep(100 * time.Millisecond)
 				err = m.From(context.Background())
 			}
@@ -82,7 +86,7 @@ type bench struct {
 func TestRabbitMQ(t *testing.T) {
 	b := bench{old: linktest.RabbitMQ(t), warren: linktest.StartCluster(t, "warren", 2)[0]}
 	b.warren.VHost = b.old.VHost
-	b.ends = ends{"http://guest:guest@" + address(b.old), b.old.Addr, "http://guest:guest@" + address(b.warren), b.old.VHost}
+	b.ends = ends{guestAt + address(b.old), b.old.Addr, guestAt + address(b.warren), b.old.VHost}
 	t.Run("All", b.all)
 	t.Run("Killed", b.killed)
 	t.Run("Turned", b.turned)
@@ -111,7 +115,7 @@ func TestOldNumbers(t *testing.T) {
 		proxy.ServeHTTP(w, r)
 	}))
 	defer api.Close()
-	m, said, end := ends{"http://guest:guest@" + api.Listener.Addr().String(), old.Addr, "http://guest:guest@" + address(here), "/"}.migration()
+	m, said, end := ends{guestAt + api.Listener.Addr().String(), old.Addr, guestAt + address(here), "/"}.migration()
 	defer end()
 	if err := m.From(t.Context()); err != nil || asked.Load() <= late {
 		t.Errorf("after %d answers: %v\n%s", asked.Load(), err, said)
@@ -122,7 +126,7 @@ func TestOldNumbers(t *testing.T) {
 func TestCircular(t *testing.T) {
 	one, two := linktest.Start(t, "one"), linktest.Start(t, "two")
 	for _, old := range []*linktest.Site{one, two} {
-		m, _, end := ends{OldAPI: "http://guest:guest@" + address(old), NewAPI: "http://guest:guest@" + address(one)}.migration()
+		m, _, end := ends{OldAPI: guestAt + address(old), NewAPI: guestAt + address(one)}.migration()
 		if got := m.Circular(t.Context()); got != (old == one) {
 			t.Errorf("from %s to %s is circular: %v", old.API.Where(), one.API.Where(), got)
 		}
@@ -155,7 +159,9 @@ func (b *bench) all(t *testing.T) {
 	old, warren := b.old, b.warren
 	ch := old.Channel()
 	old.Must(ch.ExchangeDeclare("topics", "topic", true, false, false, false, nil))
-	for name, args := range map[string]amqp.Table{"plain": nil, "other": nil, "priorities": {"x-max-priority": int32(9)}, "log": {"x-queue-type": "stream"}} {
+	for name, args := range map[string]amqp.Table{
+		"plain": nil, "other": nil, "priorities": {"x-max-priority": int32(9)}, "log": {"x-queue-type": "stream"},
+	} {
 		_, err := ch.QueueDeclare(name, true, false, false, false, args)
 		old.Must(err)
 		old.Must(ch.QueueBind(name, "a.#", "topics", false, nil))
@@ -165,11 +171,17 @@ func (b *bench) all(t *testing.T) {
 	_, err = ch.QueueDeclare("mine", false, false, true, false, nil)
 	old.Must(err)
 	old.Must(ch.QueueBind("mine", "b", "topics", false, nil))
-	old.Parameter("shovel", "s", map[string]any{"src-uri": "amqp://", "src-queue": "gone", "dest-uri": "amqp://", "dest-queue": "gone too"})
-	old.Must(old.API.Put(t.Context(), linktest.Path("policies", old.VHost, "ha"), map[string]any{"pattern": "^p", "definition": map[string]any{"ha-mode": "all"}}))
-	full := amqp.Publishing{Headers: amqp.Table{"s": "v", "n": int64(7), "t": amqp.Table{"b": true}, "CC": []any{"other"}}, ContentType: "text/x", ContentEncoding: "gzip",
-		DeliveryMode: amqp.Persistent, Priority: 4, CorrelationId: "c", ReplyTo: "r", Expiration: "86400000", MessageId: "m", Timestamp: time.Unix(1e9, 0), Type: "t",
-		UserId: "guest", AppId: "a", Body: []byte("full")}
+	old.Parameter("shovel", "s", map[string]any{
+		"src-uri": "amqp://", "src-queue": "gone", "dest-uri": "amqp://", "dest-queue": "gone too",
+	})
+	old.Must(old.API.Put(t.Context(), linktest.Path("policies", old.VHost, "ha"),
+		map[string]any{"pattern": "^p", "definition": map[string]any{"ha-mode": "all"}}))
+	full := amqp.Publishing{
+		Headers:     amqp.Table{"s": "v", "n": int64(7), "t": amqp.Table{"b": true}, "CC": []any{"other"}},
+		ContentType: "text/x", ContentEncoding: "gzip", DeliveryMode: amqp.Persistent, Priority: 4,
+		CorrelationId: "c", ReplyTo: "r", Expiration: "86400000", MessageId: "m", Timestamp: time.Unix(1e9, 0),
+		Type: "t", UserId: "guest", AppId: "a", Body: []byte("full"),
+	}
 	old.Must(ch.Confirm(false))
 	for _, to := range [][2]string{{"topics", "a.b"}, {"", "plain"}} {
 		sent, err := ch.PublishWithDeferredConfirm(to[0], to[1], true, false, full)
@@ -193,14 +205,16 @@ func (b *bench) all(t *testing.T) {
 		old.Must(old.API.Get(t.Context(), linktest.Path("queues", old.VHost), &all))
 		known := 0
 		for _, q := range all {
-			if want, ok := map[string][2]int{"mine": {1, 0}, "plain": {2, 0}, "other": {0, 2}}[q.Name]; ok && want == [2]int{q.Ready, q.Unacked} {
+			want, ok := map[string][2]int{"mine": {1, 0}, "plain": {2, 0}, "other": {0, 2}}[q.Name]
+			if ok && want == [2]int{q.Ready, q.Unacked} {
 				known++
 			}
 		}
 		return known == 3
 	})
 	old.Must(m.Try(t.Context()))
-	says(t, said, "'log' in vhost '"+old.VHost+"': not taken: ", "'s' of component 'shovel'", "definitions to create: vhosts 1,", "'mine' in vhost '"+old.VHost+"': belongs to its connection",
+	says(t, said, "'log' in vhost '"+old.VHost+"': not taken: ", "'s' of component 'shovel'",
+		"definitions to create: vhosts 1,", "'mine' in vhost '"+old.VHost+"': belongs to its connection",
 		"'plain' in vhost '"+old.VHost+"': 2 messages to move")
 	var none any
 	if err := warren.API.Get(t.Context(), linktest.Path("vhosts", old.VHost), &none); client.Refused(err) != 404 {
@@ -210,16 +224,21 @@ func (b *bench) all(t *testing.T) {
 	if err := m.From(t.Context()); !errors.Is(err, migrate.ErrLeft) {
 		t.Fatal(err, said)
 	}
-	says(t, said, "definitions created: ", "'plain' in vhost '"+old.VHost+"': 2 messages moved to this broker, which has 2 now", "'passing' in vhost '"+old.VHost+"': 3 messages moved",
+	says(t, said, "definitions created: ",
+		"'plain' in vhost '"+old.VHost+"': 2 messages moved to this broker, which has 2 now",
+		"'passing' in vhost '"+old.VHost+"': 3 messages moved",
 		"'other' in vhost '"+old.VHost+"': clients have ")
 	here := warren.Channel()
-	for _, want := range []struct{ queue, exchange, key string }{{"plain", "migrated", "a.b"}, {"plain", "migrated", "plain"}, {"priorities", "migrated", "a.b"}} {
+	for _, want := range []struct{ queue, exchange, key string }{
+		{"plain", "migrated", "a.b"}, {"plain", "migrated", "plain"}, {"priorities", "migrated", "a.b"},
+	} {
 		d, ok, err := here.Get(want.queue, true)
 		if err != nil || !ok {
 			t.Fatal(want.queue, ok, err)
 		}
-		got := amqp.Publishing{Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, DeliveryMode: d.DeliveryMode, Priority: d.Priority,
-			CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo, Expiration: d.Expiration, MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type, UserId: d.UserId,
+		got := amqp.Publishing{Headers: d.Headers, ContentType: d.ContentType, ContentEncoding: d.ContentEncoding,
+			DeliveryMode: d.DeliveryMode, Priority: d.Priority, CorrelationId: d.CorrelationId, ReplyTo: d.ReplyTo,
+			Expiration: d.Expiration, MessageId: d.MessageId, Timestamp: d.Timestamp, Type: d.Type, UserId: d.UserId,
 			AppId: d.AppId, Body: d.Body}
 		if !reflect.DeepEqual(got, full) || d.Exchange != want.exchange || d.RoutingKey != want.key {
 			t.Errorf("%s: there came %s %s %+v", want.queue, d.Exchange, d.RoutingKey, got)
@@ -314,7 +333,9 @@ func (b *bench) turned(t *testing.T) {
 	const n = 5000
 	b.old.Queue("turned")
 	b.old.Put("", "turned", 0, n)
-	for _, way := range []func(*migrate.Migration, context.Context) error{(*migrate.Migration).From, (*migrate.Migration).Back} {
+	for _, way := range []func(*migrate.Migration, context.Context) error{
+		(*migrate.Migration).From, (*migrate.Migration).Back,
+	} {
 		ctx, stop := context.WithCancel(t.Context())
 		m, said := b.migration(t)
 		m.Queues = regexp.MustCompile("^turned$")

@@ -10,8 +10,11 @@ import (
 )
 
 func message(id string) *amqp.Message {
-	return amqp.Compose("x", "k", &amqp.Properties{Flags: amqp.FlagMessageID | amqp.FlagCorrelationID | amqp.FlagHeaders, MessageID: id, CorrelationID: "c" + id,
-		Headers: amqp.Table{{Name: "order", Value: int32(7)}, {Name: "of", Value: "ann"}}}, []byte("a body"))
+	return amqp.Compose("x", "k", &amqp.Properties{
+		Flags:     amqp.FlagMessageID | amqp.FlagCorrelationID | amqp.FlagHeaders,
+		MessageID: id, CorrelationID: "c" + id,
+		Headers: amqp.Table{{Name: "order", Value: int32(7)}, {Name: "of", Value: "ann"}},
+	}, []byte("a body"))
 }
 
 func traced(t *testing.T, value map[string]any) *Trace {
@@ -33,7 +36,8 @@ func TestWhatATraceCannotBe(t *testing.T) {
 		want  string // "" if it is valid
 	}{
 		{map[string]any(nil), ""},
-		{map[string]any{"exchanges": "^a", "queues": "b$", "rate": 0.01, "max_messages": int64(5), "max_bytes": int64(1 << 20), "max_payload_bytes": int64(10)}, ""},
+		{map[string]any{"exchanges": "^a", "queues": "b$", "rate": 0.01, "max_messages": int64(5),
+			"max_bytes": int64(1 << 20), "max_payload_bytes": int64(10)}, ""},
 		{[]any{}, "must be an object"},
 		{map[string]any{"queues": "("}, "queues is not a valid regular expression"},
 		{map[string]any{"exchanges": int64(1)}, "exchanges should be binary"},
@@ -75,7 +79,8 @@ func TestLimits(t *testing.T) {
 		for _, m := range Merge(r.Find(Query{})) {
 			got = append(got, m.ID)
 		}
-		if n, bytes := r.Count(tr); len(got) != 3 || n != 3 || bytes > tr.MaxBytes || strings.Contains(strings.Join(got, ""), "0") {
+		n, bytes := r.Count(tr)
+		if len(got) != 3 || n != 3 || bytes > tr.MaxBytes || strings.Contains(strings.Join(got, ""), "0") {
 			t.Errorf("%s: %v, %d of %d bytes, want the last three", name, got, n, bytes)
 		}
 	}
@@ -88,8 +93,10 @@ func TestSteps(t *testing.T) {
 		r.Record(tr, "1", message("1"), Step{What: Queued, Queue: fmt.Sprint(i)})
 	}
 	m := r.Find(Query{ID: "1"})[0]
-	if len(m.Steps) != stepsMax || m.Missing != 1000-stepsMax || m.Steps[0].Queue != "0" || m.Steps[stepsMax-1].Queue != "999" {
-		t.Errorf("%d steps, %d missing, from %s to %s", len(m.Steps), m.Missing, m.Steps[0].Queue, m.Steps[stepsMax-1].Queue)
+	if len(m.Steps) != stepsMax || m.Missing != 1000-stepsMax ||
+		m.Steps[0].Queue != "0" || m.Steps[stepsMax-1].Queue != "999" {
+		t.Errorf("%d steps, %d missing, from %s to %s",
+			len(m.Steps), m.Missing, m.Steps[0].Queue, m.Steps[stepsMax-1].Queue)
 	}
 	r.Keep(nil)
 	if left := r.Find(Query{}); left != nil {
@@ -106,8 +113,10 @@ func TestQueries(t *testing.T) {
 		q    Query
 		want int
 	}{
-		{Query{}, 2}, {Query{ID: "id-m1"}, 1}, {Query{Value: "id-m1"}, 1}, {Query{Value: "m2"}, 1}, {Query{Value: "cm2"}, 1}, {Query{Value: "7"}, 2},
-		{Query{Value: "7", Header: "order"}, 2}, {Query{Value: "7", Header: "of"}, 0}, {Query{Header: "of"}, 2}, {Query{Header: "none"}, 0},
+		{Query{}, 2}, {Query{ID: "id-m1"}, 1}, {Query{Value: "id-m1"}, 1},
+		{Query{Value: "m2"}, 1}, {Query{Value: "cm2"}, 1}, {Query{Value: "7"}, 2},
+		{Query{Value: "7", Header: "order"}, 2}, {Query{Value: "7", Header: "of"}, 0},
+		{Query{Header: "of"}, 2}, {Query{Header: "none"}, 0},
 		{Query{Value: "m"}, 0}, {Query{Trace: "t", Value: "ann"}, 2}, {Query{Trace: "other"}, 0},
 	} {
 		if got := r.Find(tt.q); len(got) != tt.want {
@@ -127,10 +136,14 @@ func TestPlaces(t *testing.T) {
 	auto := step(3, Delivered, "e")
 	auto.NoAck = true
 	one := []Message{{ID: "1", Steps: []Step{
-		{At: 5, What: Published}, step(6, Queued, "a"), step(6, Queued, "b"), step(6, Queued, "c"), step(6, Queued, "d"),
-		step(7, Acked, "a"), step(7, Requeued, "b"), step(8, Expired, "b"), step(9, Queued, "b"), step(9, Acked, "d"), step(10, Purged, "f"),
+		{At: 5, What: Published},
+		step(6, Queued, "a"), step(6, Queued, "b"), step(6, Queued, "c"), step(6, Queued, "d"),
+		step(7, Acked, "a"), step(7, Requeued, "b"), step(8, Expired, "b"),
+		step(9, Queued, "b"), step(9, Acked, "d"), step(10, Purged, "f"),
 	}}}
-	two := []Message{{ID: "1", Header: []byte("later"), Steps: []Step{auto, step(7, Delivered, "c"), link, step(8, Delivered, "a")}}}
+	two := []Message{{ID: "1", Header: []byte("later"), Steps: []Step{
+		auto, step(7, Delivered, "c"), link, step(8, Delivered, "a"),
+	}}}
 	for _, parts := range [][][]Message{{one, two}, {two, one}} {
 		all := Merge(parts...)
 		if len(all) != 1 || all[0].Header != nil {
@@ -140,7 +153,9 @@ func TestPlaces(t *testing.T) {
 		for _, p := range all[0].Places() {
 			got[p.Queue] = p.State
 		}
-		want := map[string]string{"a": "acked", "b": "ready", "c": "unacked", "d": "forwarded", "e": "delivered", "f": "purged"}
+		want := map[string]string{
+			"a": "acked", "b": "ready", "c": "unacked", "d": "forwarded", "e": "delivered", "f": "purged",
+		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%v, want %v", got, want)
 		}

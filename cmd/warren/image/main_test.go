@@ -36,7 +36,9 @@ func TestImage(t *testing.T) {
 	out := t.TempDir()
 	var first []byte
 	for _, name := range []string{"first", "second"} {
-		if err := run(exec.Command("go", "run", "./cmd/warren/image", "-o", filepath.Join(out, name), "-version", "v1.2.3", "-created", "1800000000")); err != nil {
+		build := exec.Command("go", "run", "./cmd/warren/image", "-o", filepath.Join(out, name),
+			"-version", "v1.2.3", "-created", "1800000000")
+		if err := run(build); err != nil {
 			t.Fatal(err)
 		}
 		// index.json contains the checksums of the whole image, directly or through files whose checksums it contains.
@@ -98,7 +100,8 @@ type container struct {
 // newContainer unpacks the image. It skips the test where no container can be started.
 func newContainer(t *testing.T, layout string, img v1.Image) *container {
 	t.Helper()
-	if out, err := exec.Command("unshare", "--mount", "--uts", "--pid", "--net", "--fork", "ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
+	try := exec.Command("unshare", "--mount", "--uts", "--pid", "--net", "--fork", "ip", "link", "set", "lo", "up")
+	if out, err := try.CombinedOutput(); err != nil {
 		t.Skipf("no container is started here: that needs root, and iproute2: %v %s", err, out)
 	}
 	config, err := img.ConfigFile()
@@ -111,7 +114,8 @@ func newContainer(t *testing.T, layout string, img v1.Image) *container {
 	}
 	root := t.TempDir()
 	for _, l := range manifest.Layers {
-		if err := run(exec.Command("tar", "-xzp", "--numeric-owner", "-C", root, "-f", filepath.Join(layout, "blobs", l.Digest.Algorithm, l.Digest.Hex))); err != nil {
+		blob := filepath.Join(layout, "blobs", l.Digest.Algorithm, l.Digest.Hex)
+		if err := run(exec.Command("tar", "-xzp", "--numeric-owner", "-C", root, "-f", blob)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -140,7 +144,8 @@ func (c *container) run(t *testing.T, env []string, command ...string) (string, 
 	if len(command) == 0 {
 		command = c.config.Cmd
 	}
-	args := slices.Concat([]string{"--mount", "--uts", "--ipc", "--pid", "--net", "--fork", "--kill-child", "bash", "-c", begin, "begin", c.root}, c.config.Entrypoint, command)
+	args := slices.Concat([]string{"--mount", "--uts", "--ipc", "--pid", "--net", "--fork", "--kill-child",
+		"bash", "-c", begin, "begin", c.root}, c.config.Entrypoint, command)
 	cmd := exec.CommandContext(t.Context(), "unshare", args...)
 	cmd.Env = slices.Concat(c.config.Env, env)
 	out, err := cmd.CombinedOutput()
@@ -156,13 +161,20 @@ func testCommands(t *testing.T, box *container) {
 		status                  int
 	}{
 		{"users", "", "id -u; id -u rabbitmq; id -g rabbitmq; su rabbitmq -c 'id -u'", "0\n999\n999\n999\n", 0},
-		{"folders", "", "stat -c '%a %u %g' /etc/rabbitmq /etc/rabbitmq/conf.d /var/log/rabbitmq", "1777 999 999\n1777 999 999\n1777 999 999\n", 0},
-		{"tools", "", "set -e; for p in bash sh ps env sed awk find apt-get setpriv rabbitmqadmin; do command -v $p >/dev/null; done", "", 0},
-		{"packages are installed", "", "dpkg --audit && apt-get check -qq && dpkg --verify | grep -v /usr/share/", "", 1},
-		{"certificates", "", "openssl verify -CAfile /etc/ssl/certs/ca-certificates.crt /usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt",
+		{"folders", "", "stat -c '%a %u %g' /etc/rabbitmq /etc/rabbitmq/conf.d /var/log/rabbitmq",
+			"1777 999 999\n1777 999 999\n1777 999 999\n", 0},
+		{"tools", "",
+			"set -e; for p in bash sh ps env sed awk find apt-get setpriv rabbitmqadmin; " +
+				"do command -v $p >/dev/null; done", "", 0},
+		{"packages are installed", "",
+			"dpkg --audit && apt-get check -qq && dpkg --verify | grep -v /usr/share/", "", 1},
+		{"certificates", "",
+			"openssl verify -CAfile /etc/ssl/certs/ca-certificates.crt " +
+				"/usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt",
 			"/usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt: OK\n", 0},
 		{"time zone", "TZ=Asia/Tokyo", "date +%Z", "JST\n", 0},
-		{"retired variable", "RABBITMQ_DEFAULT_PASS_FILE=/run/secrets/pass", "true", "error: RABBITMQ_DEFAULT_PASS_FILE is set but deprecated\n", 1},
+		{"retired variable", "RABBITMQ_DEFAULT_PASS_FILE=/run/secrets/pass", "true",
+			"error: RABBITMQ_DEFAULT_PASS_FILE is set but deprecated\n", 1},
 		{"retired variable without a value", "RABBITMQ_SSL_CERTFILE=", "true", "", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -189,7 +201,8 @@ wait $server`
 
 func testBroker(t *testing.T, box *container) {
 	health := strings.Join(box.config.Healthcheck.Test[1:], " ")
-	got, status := box.run(t, nil, "bash", "-c", serve(health+" >/dev/null; ps -o user= -p $server; rabbitmqctl -q authenticate_user guest guest >/dev/null"))
+	script := health + " >/dev/null; ps -o user= -p $server; rabbitmqctl -q authenticate_user guest guest >/dev/null"
+	got, status := box.run(t, nil, "bash", "-c", serve(script))
 	if got != "rabbitmq\n" || status != 0 {
 		t.Errorf("it ends with %d: %s", status, got)
 	}

@@ -98,7 +98,8 @@ func module(t *testing.T, client string) string {
 	var failures []string
 	for range 3 { // the network may fail or hang for a moment
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-		err := run(exec.CommandContext(ctx, "mvn", "--quiet", "--batch-mode", "--file", filepath.Join(client, "pom.xml"),
+		err := run(exec.CommandContext(ctx, "mvn", "--quiet", "--batch-mode",
+			"--file", filepath.Join(client, "pom.xml"),
 			"dependency:copy-dependencies", "-DoverWriteReleases=true", "-DoutputDirectory="+fetched))
 		cancel()
 		if err == nil {

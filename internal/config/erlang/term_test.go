@@ -22,9 +22,12 @@ func show(t Term) string {
 func TestParse(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{`abc`, "abc"}, {`'a b\'c'`, "a b'c"}, {`rabbit@host`, "rabbit@host"}, {`"a\tb" "c"`, "s:a\tbc"}, {`""`, "s:"},
-		{`"\x41\x{42}\103\s\^A\q"`, "s:ABC \x01q"}, {`<<"a">>`, "b:a"}, {`<< "ä"/utf8 , 66 , $C>>`, "b:äBC"}, {`<<>>`, "b:"}, {`<<"">>`, "b:"}, {`<<"", "a">>`, "b:a"},
-		{`007`, "7"}, {`-1_000`, "-1000"}, {`16#fF`, "255"}, {`$a`, "97"}, {`$\n`, "10"}, {`0.4`, "0.4"}, {`-1.0e-3`, "-1.0e-3"}, {`1.5e3`, "1.5e3"},
-		{`[]`, "list()"}, {`{}`, "tuple()"}, {`[{a,1},{b,[x , y]}]`, "list(tuple(a 1) tuple(b list(x y)))"}, {`#{a => 1, b => "c"}`, "map(a 1 b s:c)"},
+		{`"\x41\x{42}\103\s\^A\q"`, "s:ABC \x01q"}, {`<<"a">>`, "b:a"}, {`<< "ä"/utf8 , 66 , $C>>`, "b:äBC"},
+		{`<<>>`, "b:"}, {`<<"">>`, "b:"}, {`<<"", "a">>`, "b:a"},
+		{`007`, "7"}, {`-1_000`, "-1000"}, {`16#fF`, "255"}, {`$a`, "97"}, {`$\n`, "10"},
+		{`0.4`, "0.4"}, {`-1.0e-3`, "-1.0e-3"}, {`1.5e3`, "1.5e3"},
+		{`[]`, "list()"}, {`{}`, "tuple()"}, {`[{a,1},{b,[x , y]}]`, "list(tuple(a 1) tuple(b list(x y)))"},
+		{`#{a => 1, b => "c"}`, "map(a 1 b s:c)"},
 		{"% first\n[ % second ]\n a]% third", "list(a)"},
 	} {
 		if got, err := Parse(tt.text); err != nil || show(got) != tt.want {
@@ -32,10 +35,19 @@ func TestParse(t *testing.T) {
 		}
 	}
 	for _, tt := range []struct{ text, want string }{
-		{"", "line 1: a term is expected"}, {"[a,\n b", "line 2: , or ] is expected"}, {"[a,]", `line 1: a term does not begin with ']'`}, {"{a b}", "line 1: , or } is expected"},
-		{"\n\"a\n", "line 2: the text has no end"}, {"Var", "line 1: a term does not begin with 'V'"}, {`os:getenv("A")`, "line 1: functions are not called: os"},
-		{"#{a,b}", "line 1: => or } is expected"}, {"a b", "line 1: nothing is expected after the term"}, {strings.Repeat("[", 1000), "line 1: the term is too deep"},
-		{"<<256>>", "line 1: text or an octet is expected"}, {"1x", "line 1: 1x is not a number"}, {"$", "line 1: a character is expected"},
+		{"", "line 1: a term is expected"},
+		{"[a,\n b", "line 2: , or ] is expected"},
+		{"[a,]", `line 1: a term does not begin with ']'`},
+		{"{a b}", "line 1: , or } is expected"},
+		{"\n\"a\n", "line 2: the text has no end"},
+		{"Var", "line 1: a term does not begin with 'V'"},
+		{`os:getenv("A")`, "line 1: functions are not called: os"},
+		{"#{a,b}", "line 1: => or } is expected"},
+		{"a b", "line 1: nothing is expected after the term"},
+		{strings.Repeat("[", 1000), "line 1: the term is too deep"},
+		{"<<256>>", "line 1: text or an octet is expected"},
+		{"1x", "line 1: 1x is not a number"},
+		{"$", "line 1: a character is expected"},
 	} {
 		if got, err := Parse(tt.text); err == nil || err.Error() != tt.want {
 			t.Errorf("%.20q is %s, %v, want %s", tt.text, show(got), err, tt.want)
@@ -44,7 +56,8 @@ func TestParse(t *testing.T) {
 }
 
 func TestParseFile(t *testing.T) {
-	if got, err := ParseFile("%% -*- mode: erlang -*-\n[\n {rabbit, [{heartbeat, 5}]}\n].\n"); err != nil || got.Items[0].Line != 3 {
+	got, err := ParseFile("%% -*- mode: erlang -*-\n[\n {rabbit, [{heartbeat, 5}]}\n].\n")
+	if err != nil || got.Items[0].Line != 3 {
 		t.Errorf("got %v, %v", got, err)
 	}
 	for _, text := range []string{"[]", "[]. [].", ""} {

@@ -25,7 +25,8 @@ var links = map[string]string{
 // folder with an empty installation: etc, data, log. The last line is the exit status, unless that is 0.
 func TestPrograms(t *testing.T) {
 	bin := t.TempDir()
-	if out, err := exec.Command("go", "build", "-o", bin+"/", "../../../cmd/warren", "../../../cmd/mqctl").CombinedOutput(); err != nil {
+	build := exec.Command("go", "build", "-o", bin+"/", "../../../cmd/warren", "../../../cmd/mqctl")
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for link, program := range links {
@@ -47,8 +48,12 @@ func TestPrograms(t *testing.T) {
 		}
 		env := []string{
 			"PATH=" + bin + ":" + os.Getenv("PATH"), "HOME=" + root + "/data", "ROOT=" + root,
-			"RABBITMQ_CONFIG_BASE=" + root + "/etc", "RABBITMQ_DATA_DIR=" + root + "/data", "RABBITMQ_LOG_BASE=" + root + "/log",
-			"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", "RABBITMQ_NODE_PORT=" + port(), "RABBITMQ_DIST_PORT=" + port(), "OTHER_PORT=" + port(), "OTHER_DIST_PORT=" + port(),
+			"RABBITMQ_CONFIG_BASE=" + root + "/etc",
+			"RABBITMQ_DATA_DIR=" + root + "/data",
+			"RABBITMQ_LOG_BASE=" + root + "/log",
+			"RABBITMQ_NODE_IP_ADDRESS=127.0.0.1", "RABBITMQ_NODE_PORT=" + port(),
+			"RABBITMQ_DIST_PORT=" + port(), "OTHER_PORT=" + port(),
+			"OTHER_DIST_PORT=" + port(),
 			"WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_PROMETHEUS__TCP__PORT=none",
 		}
 		defer kill(root)

@@ -15,13 +15,18 @@ func TestDecryptsRabbitMQ(t *testing.T) {
 		want             Value
 		shown            string
 	}{
-		{Default, "QZfb6i74wWqIvzdFgYkxhk+PfHQzuCMBevcyHlOfA3zC7Kho2XT2aCO2ZHmDC0Zn", "mypass", Value{Binary, "guest"}, `<<"guest">>`},
-		{Default, "VQmFcfxNrCFdu6HyAzjyWSK8Dl+ensA/z9jzXhRr4GJbUJ4BruHg9Zje9yJWkiF0", "mypass", Value{String, "guest"}, `"guest"`},
-		{Default, "e+vlqBGxQESECdJMfZRyEfIs5h7YX8s/m3wtzNOKE30El//Th8wWtI/tLZwd/BZ4", "mypass", Value{Atom, "guest"}, `guest`},
-		{Default, "MbGwQHg439DY10zLMpkUb1IjLFMIBqzO3CWcTEKFXb03iRpN/kDvf7LzpxMEIEGZ", "mypass", Value{Integer, "12345678901"}, `12345678901`},
+		{Default, "QZfb6i74wWqIvzdFgYkxhk+PfHQzuCMBevcyHlOfA3zC7Kho2XT2aCO2ZHmDC0Zn", "mypass",
+			Value{Binary, "guest"}, `<<"guest">>`},
+		{Default, "VQmFcfxNrCFdu6HyAzjyWSK8Dl+ensA/z9jzXhRr4GJbUJ4BruHg9Zje9yJWkiF0", "mypass",
+			Value{String, "guest"}, `"guest"`},
+		{Default, "e+vlqBGxQESECdJMfZRyEfIs5h7YX8s/m3wtzNOKE30El//Th8wWtI/tLZwd/BZ4", "mypass",
+			Value{Atom, "guest"}, `guest`},
+		{Default, "MbGwQHg439DY10zLMpkUb1IjLFMIBqzO3CWcTEKFXb03iRpN/kDvf7LzpxMEIEGZ", "mypass",
+			Value{Integer, "12345678901"}, `12345678901`},
 		{ten, "U2hs4924mn2Ldwy7IzQJ8zyzaep2/d1PJB9lUxJKTpmQXViPwTNvwIuJLdZ1SW/B", "b", Value{String, "a"}, `"a"`},
 	} {
-		if got, err := tt.scheme.Decrypt(tt.text, tt.passphrase); err != nil || got != tt.want || got.String() != tt.shown {
+		got, err := tt.scheme.Decrypt(tt.text, tt.passphrase)
+		if err != nil || got != tt.want || got.String() != tt.shown {
 			t.Errorf("%s opens as %v, %v, want %s", tt.text, got, err, tt.shown)
 		}
 		if got, err := tt.scheme.Decrypt(tt.text, "wrong"); err == nil {
@@ -33,7 +38,8 @@ func TestDecryptsRabbitMQ(t *testing.T) {
 // TestThereAndBack encrypts and decrypts values of all kinds with every cipher and hash.
 func TestThereAndBack(t *testing.T) {
 	long := strings.Repeat("0123456789abcdef", 5000)
-	values := []string{`<<"s3cret">>`, `<<"">>`, `<<"h\"ä#">>`, `""`, `"pässword"`, `"Привет"`, `"` + long + `"`, `guest`, `'a b'`, `0`, `255`, `256`, `-1`,
+	values := []string{`<<"s3cret">>`, `<<"">>`, `<<"h\"ä#">>`, `""`, `"pässword"`, `"Привет"`, `"` + long + `"`,
+		`guest`, `'a b'`, `0`, `255`, `256`, `-1`,
 		`2147483648`, `-123456789012345678901234567890`}
 	for _, cipher := range Ciphers() {
 		for _, hash := range Hashes() {

@@ -35,7 +35,8 @@ func TestCheck(t *testing.T) {
 // have it.
 func TestOlderUpstream(t *testing.T) {
 	for value, ok := range map[any]bool{"all": true, int64(1): false} {
-		if err := Check("federation-upstream", "p", map[string]any{"uri": "amqp://", "ha-policy": value}); (err == nil) != ok {
+		err := Check("federation-upstream", "p", map[string]any{"uri": "amqp://", "ha-policy": value})
+		if (err == nil) != ok {
 			t.Errorf("%v: %v", value, err)
 		}
 	}
@@ -56,7 +57,8 @@ func TestShovelHTTP(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := Check("shovel", "s", v); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		err = Check("shovel", "s", v)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", members, err, want)
 		}
 	}
@@ -64,7 +66,10 @@ func TestShovelHTTP(t *testing.T) {
 
 // TestPasswordsAreMasked checks that an error about a URI does not show its password.
 func TestPasswordsAreMasked(t *testing.T) {
-	for _, uri := range []string{"amqp://u:hidden@h:x", "amqp://u:hid/den@h", "amqp://u:%hidden@h", "http://u:hidden@h", "u:hidden@h", "amqp://u:hidden@h/a/b"} {
+	for _, uri := range []string{
+		"amqp://u:hidden@h:x", "amqp://u:hid/den@h", "amqp://u:%hidden@h",
+		"http://u:hidden@h", "u:hidden@h", "amqp://u:hidden@h/a/b",
+	} {
 		err := Check("federation-upstream", "p", map[string]any{"uri": uri})
 		if err == nil || strings.Contains(err.Error(), "hid") || strings.Contains(err.Error(), "den") {
 			t.Errorf("%s: %v", uri, err)

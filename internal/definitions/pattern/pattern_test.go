@@ -112,7 +112,8 @@ func TestErrors(t *testing.T) {
 		{"*a", `{"nothing to repeat",0}`}, {"a|*b", `{"nothing to repeat",2}`}, {"a**", `{"nothing to repeat",2}`},
 		{`a\`, `{"\\ at end of pattern",2}`}, {"[z-a]", `{"range out of order in character class",3}`},
 		{`[[:foo:]]`, `{"unknown POSIX class name",3}`},
-		{`a{3,2}`, `{"numbers out of order in {} quantifier",5}`}, {`(?z)`, `{"unrecognized character after (? or (?-",2}`},
+		{`a{3,2}`, `{"numbers out of order in {} quantifier",5}`},
+		{`(?z)`, `{"unrecognized character after (? or (?-",2}`},
 		{`x{99999}`, `{"number too big in {} quantifier",7}`},
 		{`(a)(?2)`, `{"reference to non-existent subpattern",6}`}, {`a\c`, `{"\\c at end of pattern",3}`},
 	} {

@@ -36,7 +36,8 @@ var different = map[string]string{
 }
 
 func unrecognised(to string) string {
-	return "apply-to '" + to + "' unrecognised; should be one of: 'queues', 'classic_queues', 'quorum_queues', 'streams', 'exchanges', or 'all'"
+	return "apply-to '" + to + "' unrecognised; should be one of: " +
+		"'queues', 'classic_queues', 'quorum_queues', 'streams', 'exchanges', or 'all'"
 }
 
 // TestCheck compares Check with the responses of RabbitMQ 3.13.7 to all kinds of definitions, except for those in
@@ -96,7 +97,8 @@ func TestKeysAreDocumented(t *testing.T) {
 // TestOwnKeys checks the keys that only Warren has.
 func TestOwnKeys(t *testing.T) {
 	for _, tt := range []struct{ definition, want string }{
-		{`{"max-age":"12D","flush":"interval","expire-anywhere":true,"min-in-sync":2,"ha-disk-sync":"required","consumer-timeout":0}`, ""},
+		{`{"max-age":"12D","flush":"interval","expire-anywhere":true,"min-in-sync":2,` +
+			`"ha-disk-sync":"required","consumer-timeout":0}`, ""},
 		{`{"flush":"often"}`, `<<"often">> is not a valid flush value`},
 		{`{"expire-anywhere":1}`, `1 is not true or false`},
 		{`{"min-in-sync":0}`, `0 is not a valid number of mirrors in sync`},
@@ -108,7 +110,8 @@ func TestOwnKeys(t *testing.T) {
 		}
 		for _, operator := range []bool{false, !strings.Contains(tt.definition, "max-age")} {
 			p := Policy{Name: "p", ApplyTo: "all", Definition: v.(map[string]any)}
-			if err := p.Check(operator); tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+			err := p.Check(operator)
+			if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
 				t.Errorf("%s: %v, want %s", tt.definition, err, tt.want)
 			}
 		}
@@ -171,9 +174,12 @@ func TestMerge(t *testing.T) {
 		{`{"delivery-limit":7}`, `{"delivery-limit":4}`, `{"delivery-limit":4}`},
 		{`{"target-group-size":3}`, `{"target-group-size":5}`, `{"target-group-size":5}`},
 		{`{"ha-mode":"exactly","ha-params":2}`, `{"ha-mode":"all"}`, `{"ha-mode":"all"}`},
-		{`{"ha-mode":"nodes","ha-params":["a"]}`, `{"ha-mode":"exactly","ha-params":2}`, `{"ha-mode":"exactly","ha-params":2}`},
-		{`{"ha-mode":"exactly","ha-params":2}`, `{"ha-mode":"nodes","ha-params":["a"]}`, `{"ha-mode":"exactly","ha-params":2}`},
-		{`{"ha-mode":"exactly","ha-params":2}`, `{"ha-mode":"exactly","ha-params":3}`, `{"ha-mode":"exactly","ha-params":3}`},
+		{`{"ha-mode":"nodes","ha-params":["a"]}`, `{"ha-mode":"exactly","ha-params":2}`,
+			`{"ha-mode":"exactly","ha-params":2}`},
+		{`{"ha-mode":"exactly","ha-params":2}`, `{"ha-mode":"nodes","ha-params":["a"]}`,
+			`{"ha-mode":"exactly","ha-params":2}`},
+		{`{"ha-mode":"exactly","ha-params":2}`, `{"ha-mode":"exactly","ha-params":3}`,
+			`{"ha-mode":"exactly","ha-params":3}`},
 		{`{"dead-letter-exchange":"x"}`, `null`, `{"dead-letter-exchange":"x"}`},
 		{`null`, `{"max-length":3}`, `{"max-length":3}`},
 	} {

@@ -26,7 +26,8 @@ func TestHandler(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(tt.method, tt.path, http.NoBody))
 		if w.Code != tt.status || w.Body.String() != tt.body {
-			t.Errorf("%s %s while %q: %d %q, want %d %q", tt.method, tt.path, tt.why, w.Code, w.Body, tt.status, tt.body)
+			t.Errorf("%s %s while %q: %d %q, want %d %q",
+				tt.method, tt.path, tt.why, w.Code, w.Body, tt.status, tt.body)
 		}
 	}
 }

@@ -87,7 +87,8 @@ func tell(p *Picture) string {
 		if e.On {
 			mark = "*"
 		}
-		out = append(out, strings.TrimSpace(fmt.Sprintf("%s -%s%s-> %s %s", name(e.From), e.By, mark, name(e.To), strings.Join(keys, ","))))
+		line := fmt.Sprintf("%s -%s%s-> %s %s", name(e.From), e.By, mark, name(e.To), strings.Join(keys, ","))
+		out = append(out, strings.TrimSpace(line))
 	}
 	for i := range p.Nodes {
 		if !linked[i] {
@@ -102,9 +103,12 @@ func tell(p *Picture) string {
 }
 
 func TestDraw(t *testing.T) {
-	shop := []string{"x shop topic lost", "x lost fanout", "x dead fanout", "x alone direct", "q orders dead", "q audit", "q rest", "q graves", "q back - audit", "q bad gone",
+	shop := []string{"x shop topic lost", "x lost fanout", "x dead fanout", "x alone direct", "q orders dead",
+		"q audit", "q rest", "q graves", "q back - audit", "q bad gone",
 		"shop orders order.#", "shop orders *.new", "shop audit #", "lost rest", "dead graves"}
-	hub := slices.Concat([]string{"x hub direct", "x all fanout", "x other fanout", "q one"}, many(500, "q k#"), many(400, "q a#"), many(100, "hub k# k#"), many(400, "all a#"), []string{"all one", "other one"})
+	hub := slices.Concat([]string{"x hub direct", "x all fanout", "x other fanout", "q one"},
+		many(500, "q k#"), many(400, "q a#"), many(100, "hub k# k#"), many(400, "all a#"),
+		[]string{"all one", "other one"})
 	for _, tt := range []struct {
 		name   string
 		world  []string
@@ -177,8 +181,9 @@ func TestDraw(t *testing.T) {
 // objects that it leaves out.
 func TestDrawMuch(t *testing.T) {
 	worlds := map[string][]string{
-		"exchanges":       many(300, "x x# fanout"),
-		"a tree":          slices.Concat([]string{"x root topic"}, many(300, "x x# fanout"), many(300, "root :x# #"), many(300, "q q#"), many(300, "x# q#")),
+		"exchanges": many(300, "x x# fanout"),
+		"a tree": slices.Concat([]string{"x root topic"}, many(300, "x x# fanout"), many(300, "root :x# #"),
+			many(300, "q q#"), many(300, "x# q#")),
 		"queues each its": slices.Concat([]string{"x root topic"}, many(3000, "q q# root"), many(3000, "root q# k#")),
 		"pairs":           slices.Concat(many(200, "x x# fanout"), many(200, "q q#"), many(200, "x# q#")),
 	}
@@ -191,7 +196,8 @@ func TestDrawMuch(t *testing.T) {
 			}
 		}
 		for _, around := range []*Object{nil, {Exchange, "root"}, {Queue, "q00007"}} {
-			if around != nil && (around.Kind == Queue && !there(v.Table.Queue(around.Name)) || around.Kind == Exchange && !there(v.Table.Exchange(around.Name))) {
+			if around != nil && (around.Kind == Queue && !there(v.Table.Queue(around.Name)) ||
+				around.Kind == Exchange && !there(v.Table.Exchange(around.Name))) {
 				continue
 			}
 			p := Draw(v, around, nil)
@@ -200,9 +206,11 @@ func TestDrawMuch(t *testing.T) {
 				shown += max(n.Count, 1)
 			}
 			if len(p.Nodes) > nodesMost || len(p.Nodes) == 0 || around == nil && shown != objects {
-				t.Errorf("%s around %v: %d nodes, %d shown or counted of %d", name, around, len(p.Nodes), shown, objects)
+				t.Errorf("%s around %v: %d nodes, %d shown or counted of %d",
+					name, around, len(p.Nodes), shown, objects)
 			}
-			if around != nil && !slices.ContainsFunc(p.Nodes, func(n Node) bool { return n.Object == *around && n.Count == 0 }) {
+			isCentre := func(n Node) bool { return n.Object == *around && n.Count == 0 }
+			if around != nil && !slices.ContainsFunc(p.Nodes, isCentre) {
 				t.Errorf("%s: %v is not in the picture of it", name, around)
 			}
 			if again := Draw(v, around, nil); tell(p) != tell(again) {

@@ -19,7 +19,8 @@ func TestListenAndDial(t *testing.T) {
 			if err := os.MkdirAll(dir, 0o700); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(filepath.Join(dir, fileName), nil, 0o644); err != nil { // left behind by a killed node
+			// A file that a killed node has left behind.
+			if err := os.WriteFile(filepath.Join(dir, fileName), nil, 0o644); err != nil {
 				t.Fatal(err)
 			}
 			l, err := Listen(dir)

@@ -53,8 +53,9 @@ func open(t *testing.T, url string) *browser {
 	if path == "" {
 		t.Skip("there is no Chromium here to look at the pages with")
 	}
-	ctx, stop := chromedp.NewContext(context.Background(), chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
-		chromedp.StartTimeout(patience), chromedp.Flag("lang", "en")))
+	ctx, stop := chromedp.NewContext(context.Background(),
+		chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
+			chromedp.StartTimeout(patience), chromedp.Flag("lang", "en")))
 	t.Cleanup(stop)
 	b := &browser{t: t, ctx: ctx, url: url, far: make(chan struct{}, 1)}
 	console := chromedp.Console(ctx) // starts the browser
@@ -133,8 +134,15 @@ func (b *browser) with(find, script string) {
 // click clicks the first enabled button or link with this text, in the open dialog if there is one.
 func (b *browser) click(text string) {
 	b.t.Helper()
-	b.with(fmt.Sprintf("[...(document.querySelector('dialog[open]') || document).querySelectorAll('button, a')].find(e => e.innerText.trim() === %q && !e.disabled)", text),
-		"e.click()")
+	b.with(fmt.Sprintf("[...(document.querySelector('dialog[open]') || document).querySelectorAll('button, a')]"+
+		".find(e => e.innerText.trim() === %q && !e.disabled)", text), "e.click()")
+}
+
+// choose selects a value in the list that matches selector.
+func (b *browser) choose(selector, value string) {
+	b.t.Helper()
+	b.with(fmt.Sprintf("document.querySelector(%q)", selector),
+		fmt.Sprintf("e.value = %q; e.dispatchEvent(new Event('change'))", value))
 }
 
 // fill replaces the text of the field with that name.
@@ -142,7 +150,8 @@ func (b *browser) fill(name, text string) {
 	b.t.Helper()
 	// a dialog exists a moment before it opens
 	b.with(fmt.Sprintf("[...document.querySelectorAll('[name=%s]')].find(e => e.checkVisibility())", name),
-		fmt.Sprintf("e.focus(); document.execCommand('selectAll'); document.execCommand('insertText', false, %q)", text))
+		fmt.Sprintf("e.focus(); document.execCommand('selectAll'); "+
+			"document.execCommand('insertText', false, %q)", text))
 }
 
 // logIn opens the login page and logs in.
@@ -255,10 +264,11 @@ func TestPictures(t *testing.T) {
 				b.click(button)
 			}
 			for _, theme := range []string{"light", "dark"} {
-				b.script("document.querySelector('[title=Colours]').value = '" + theme + "'; document.querySelector('[title=Colours]').dispatchEvent(new Event('change'))")
+				b.choose("[title=Colours]", theme)
 				do(b, chromedp.Sleep(300*time.Millisecond))
 				picture := do(b, chromedp.FullScreenshot(100))
-				if err := os.WriteFile(filepath.Join(*shots, fmt.Sprintf("%s-%d-%s.png", name, width, theme)), picture, 0o644); err != nil {
+				file := filepath.Join(*shots, fmt.Sprintf("%s-%d-%s.png", name, width, theme))
+				if err := os.WriteFile(file, picture, 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}

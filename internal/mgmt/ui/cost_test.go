@@ -33,7 +33,8 @@ const answered = `new Promise(done => {
 		if (table.ariaBusy === 'true') asked = true;
 		else if (asked) {
 			o.disconnect();
-			requestAnimationFrame(() => setTimeout(() => done(performance.now() - begun))); // the frame is painted in between
+			// The frame is painted in between.
+			requestAnimationFrame(() => setTimeout(() => done(performance.now() - begun)));
 		}
 	}).observe(table, {attributes: true});
 	%s;
@@ -52,7 +53,8 @@ func TestCost(t *testing.T) {
 		Queues []map[string]any `json:"queues"`
 	}
 	for i := range queues {
-		defs.Queues = append(defs.Queues, map[string]any{"name": fmt.Sprintf("queue-%05d", i), "vhost": "/", "durable": true, "auto_delete": false, "arguments": map[string]any{}})
+		defs.Queues = append(defs.Queues, map[string]any{"name": fmt.Sprintf("queue-%05d", i), "vhost": "/",
+			"durable": true, "auto_delete": false, "arguments": map[string]any{}})
 	}
 	text, _ := json.Marshal(defs) // the maps contain only plain values
 	ask(t, at, "POST", "definitions", string(text))
@@ -62,15 +64,18 @@ func TestCost(t *testing.T) {
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	do(b, chromedp.Func(func(ctx context.Context, p *chromedp.Target) error {
-		_, err := cdp.Call(ctx, p, performance.Enable, performance.EnableParams{TimeDomain: performance.EnableTimeDomainThreadTicks})
+		_, err := cdp.Call(ctx, p, performance.Enable,
+			performance.EnableParams{TimeDomain: performance.EnableTimeDomainThreadTicks})
 		return err
 	}))
 	b.logIn("guest")
 	b.sees("document.querySelectorAll('canvas').length === 6 && document.querySelector('main tbody tr')")
-	t.Logf("first load: %.0f kB", do(b, chromedp.Evaluate[float64](`(performance.getEntriesByType('navigation')[0].transferSize +
+	t.Logf("first load: %.0f kB",
+		do(b, chromedp.Evaluate[float64](`(performance.getEntriesByType('navigation')[0].transferSize +
 		performance.getEntriesByType('resource').reduce((sum, r) => sum + r.transferSize, 0)) / 1000`)))
 	seen := func(is bool) {
-		b.script(fmt.Sprintf("Object.defineProperty(document, 'hidden', {value: %t, configurable: true}); document.dispatchEvent(new Event('visibilitychange'))", !is))
+		b.script(fmt.Sprintf("Object.defineProperty(document, 'hidden', {value: %t, configurable: true}); "+
+			"document.dispatchEvent(new Event('visibilitychange'))", !is))
 	}
 	for _, page := range []string{"/", "/queues?sort=messages&down=1"} {
 		b.visit(page)
@@ -87,13 +92,16 @@ func TestCost(t *testing.T) {
 			more = append(more, rate(watched, taken)-without)
 			own = append(own, (b.work()-before)/watched.Seconds()*100)
 		}
-		t.Logf("%s open: the broker takes %.2f %% of a processor more (%.2f), the page %.2f %%", page, mean(more), more, mean(own))
+		t.Logf("%s open: the broker takes %.2f %% of a processor more (%.2f), the page %.2f %%",
+			page, mean(more), more, mean(own))
 	}
 	for _, step := range []struct{ what, script string }{
-		{"sort by another column", "[...document.querySelectorAll('th button')].find(b => b.innerText.startsWith('%s')).click()"},
+		{"sort by another column",
+			"[...document.querySelectorAll('th button')].find(b => b.innerText.startsWith('%s')).click()"},
 		{"next page", "document.querySelector('[aria-label=\"Next page\"]').click()"},
 		{"filter", "document.querySelector('.filters button').click()"},
-		{"search", "document.querySelector('input[type=search]').focus(); document.execCommand('insertText', false, '%d')"},
+		{"search",
+			"document.querySelector('input[type=search]').focus(); document.execCommand('insertText', false, '%d')"},
 	} {
 		var took []float64
 		here, there := b.work(), taken()
@@ -107,11 +115,13 @@ func TestCost(t *testing.T) {
 				}
 				script = fmt.Sprintf(script, i%2)
 			}
-			took = append(took, do(b, chromedp.Evaluate[float64](fmt.Sprintf(answered, script), chromedp.EvalAwaitPromise)))
+			ms := do(b, chromedp.Evaluate[float64](fmt.Sprintf(answered, script), chromedp.EvalAwaitPromise))
+			took = append(took, ms)
 		}
 		slices.Sort(took)
 		n := float64(len(took)) / 1000
-		t.Logf("%s: %.0f ms, at most %.0f; of that a processor works %.0f ms for the page and %.0f ms for the broker", step.what, took[len(took)/2], took[len(took)-1],
+		t.Logf("%s: %.0f ms, at most %.0f; of that a processor works %.0f ms for the page and %.0f ms for the broker",
+			step.what, took[len(took)/2], took[len(took)-1],
 			(b.work()-here)/n, (taken()-there)/n)
 	}
 }
@@ -123,7 +133,8 @@ func external(t *testing.T) (at string, pid int, url string) {
 	dir, client, pages := t.TempDir(), freeport.Addr(), freeport.Addr()
 	host, port, _ := net.SplitHostPort(pages)
 	settings := filepath.Join(dir, "warren.conf")
-	text := fmt.Sprintf("listeners.tcp.local = %s\nmanagement.tcp.ip = %s\nmanagement.tcp.port = %s\nprometheus.tcp.port = none\nwarren.health.port = none\n", client, host, port)
+	text := fmt.Sprintf("listeners.tcp.local = %s\nmanagement.tcp.ip = %s\nmanagement.tcp.port = %s\n"+
+		"prometheus.tcp.port = none\nwarren.health.port = none\n", client, host, port)
 	if err := os.WriteFile(settings, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +189,9 @@ func traffic(t *testing.T, url string, queues int) {
 		for n := 0; ; {
 			<-tick.C
 			for range 10 {
-				if out.PublishWithContext(context.Background(), "", fmt.Sprintf("queue-%05d", n%queues), false, false, amqp.Publishing{Body: make([]byte, 100)}) != nil {
+				m := amqp.Publishing{Body: make([]byte, 100)}
+				queue := fmt.Sprintf("queue-%05d", n%queues)
+				if out.PublishWithContext(context.Background(), "", queue, false, false, m) != nil {
 					return
 				}
 				n++

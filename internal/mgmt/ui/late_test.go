@@ -16,7 +16,9 @@ const hold = `if (!window.held) {
 		fetch = async (where, how) => {
 			const a = await real(where, how), text = await a.text();
 			const other = (how.method + ' ' + where.pathname).includes(part) && await new Promise(go => held.push(go));
-			return other || {ok: a.ok, status: a.status, statusText: a.statusText, headers: a.headers, text: async () => text};
+			return other || {
+				ok: a.ok, status: a.status, statusText: a.statusText, headers: a.headers, text: async () => text,
+			};
 		};
 	}
 	held = []; part = `
@@ -31,9 +33,11 @@ func TestLate(t *testing.T) {
 
 	// The response that nobody is logged in arrives before the browser has shown anything.
 	do(b, chromedp.Func(func(ctx context.Context, p *chromedp.Target) error {
-		_, err := cdp.Call(ctx, p, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: `{
+		_, err := cdp.Call(ctx, p, page.AddScriptToEvaluateOnNewDocument,
+			page.AddScriptToEvaluateOnNewDocumentParams{Source: `{
 			const real = fetch;
-			fetch = (where, how) => where.pathname.endsWith('/whoami') ? Promise.resolve({status: 401, text: async () => '{}'}) : real(where, how);
+			fetch = (where, how) => where.pathname.endsWith('/whoami') ?
+				Promise.resolve({status: 401, text: async () => '{}'}) : real(where, how);
 		}`})
 		return err
 	}))
@@ -108,7 +112,8 @@ func TestLate(t *testing.T) {
 	b.shows("Browsers cannot ask for something called “..”.")
 
 	// A failed log-out is reported. Then a proxy responds in place of a broker that is down.
-	b.script("const real = fetch; fetch = (where, how) => how.method === 'DELETE' ? Promise.reject(new TypeError('cut')) : real(where, how)")
+	b.script("const real = fetch; fetch = (where, how) => " +
+		"how.method === 'DELETE' ? Promise.reject(new TypeError('cut')) : real(where, how)")
 	b.click("Log out")
 	b.shows("That did not work")
 	b.click("Close")

@@ -19,11 +19,14 @@ func TestMessages(t *testing.T) {
 	home := url.PathEscape(hostile)
 	ask(t, at, "PUT", "queues/%2F/dead", `{"durable":true}`)
 	ask(t, at, "PUT", "queues/%2F/parked", `{"durable":true}`)
-	ask(t, at, "PUT", "queues/%2F/"+home, `{"durable":true,"arguments":{"x-dead-letter-exchange":"","x-dead-letter-routing-key":"dead"}}`)
+	ask(t, at, "PUT", "queues/%2F/"+home,
+		`{"durable":true,"arguments":{"x-dead-letter-exchange":"","x-dead-letter-routing-key":"dead"}}`)
 	publish := func(queue, payload, encoding string) {
 		t.Helper()
 		m, err := json.Marshal(map[string]any{"routing_key": queue, "payload": payload, "payload_encoding": encoding,
-			"properties": map[string]any{"delivery_mode": 2, "headers": map[string]any{hostile: hostile, "tenant": "acme"}}})
+			"properties": map[string]any{
+				"delivery_mode": 2, "headers": map[string]any{hostile: hostile, "tenant": "acme"},
+			}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,14 +51,14 @@ func TestMessages(t *testing.T) {
 	for _, width := range []int64{390, 1280, 1920} {
 		do(b, chromedp.EmulateViewport(width, 900))
 		for _, theme := range []string{"light", "dark"} {
-			b.script("const s = document.querySelector('[title=Colours]'); s.value = '" + theme + "'; s.dispatchEvent(new Event('change'))")
+			b.choose("[title=Colours]", theme)
 			b.usable()
 		}
 	}
 	b.script("document.querySelectorAll('button.open')[10].click()") // number 61
 	b.shows("header " + hostile)
 	b.usable()
-	b.script("const s = document.querySelector('dialog .messages select'); s.value = 'hex'; s.dispatchEvent(new Event('change'))")
+	b.choose("dialog .messages select", "hex")
 	b.shows("000000  3c 69 6d 67")
 
 	// One message is edited and returned.
@@ -67,14 +70,16 @@ func TestMessages(t *testing.T) {
 	b.shows("1 messages moved.")
 
 	// Some messages are searched for, and moved to another queue.
-	b.script("document.querySelector('input[name=header]').value = 'tenant=acme'; document.querySelector('input[name=position]').value = '60'")
+	b.script("document.querySelector('input[name=header]').value = 'tenant=acme'; " +
+		"document.querySelector('input[name=position]').value = '60'")
 	b.click("Find")
 	b.shows("60–62 of 62")
 	b.script("document.querySelector('tbody input[type=checkbox]').click()")
 	b.click("Move or copy 1 …")
 	to := func(kind string) {
 		b.sees("document.querySelector('[name=kind]')")
-		b.script("const s = document.querySelector('[name=kind]'); s.value = '" + kind + "'; s.dispatchEvent(new Event('input', {bubbles: true}))")
+		b.script("const s = document.querySelector('[name=kind]'); s.value = '" + kind + "'; " +
+			"s.dispatchEvent(new Event('input', {bubbles: true}))")
 	}
 	to("exchange")
 	b.click("Go")
@@ -96,7 +101,8 @@ func TestMessages(t *testing.T) {
 	b.visit("/queues/%2F/" + home + "/messages")
 	b.shows("1–50 of 61")
 	b.click("mended")
-	b.sees("document.querySelector('dialog pre')?.innerText === 'mended' && !document.querySelector('dialog').innerText.includes('x-death')")
+	b.sees("document.querySelector('dialog pre')?.innerText === 'mended' && " +
+		"!document.querySelector('dialog').innerText.includes('x-death')")
 	b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken'")
 
 	// The x-death header of a client may have any content.

@@ -25,7 +25,8 @@ func TestOthers(t *testing.T) {
 	ask(t, at, "PUT", "policies/%2F/short", `{"pattern": "^orders", "definition": {"max-length": 1}, "priority": 7}`)
 	b.click("Save")
 	b.shows("Somebody has changed it meanwhile")
-	b.sees("document.querySelector('dialog .preview').innerText.includes('^orders') && document.querySelector('[name=definition]').value === '{\"max-length\": 20}'")
+	b.sees("document.querySelector('dialog .preview').innerText.includes('^orders') && " +
+		"document.querySelector('[name=definition]').value === '{\"max-length\": 20}'")
 	b.usable()
 	ask(t, at, "DELETE", "policies/%2F/short", "")
 	b.click("Save")
@@ -46,7 +47,8 @@ func TestOthers(t *testing.T) {
 	// Definitions are reviewed before they are imported.
 	name := strings.ReplaceAll(hostile, `"`, `\"`)
 	choose := func(file string) {
-		b.script(fmt.Sprintf(`const files = new DataTransfer(), input = document.querySelector('input[type=file]'); files.items.add(new File([%q], 'file.json'));
+		b.script(fmt.Sprintf(`const files = new DataTransfer(), input = document.querySelector('input[type=file]');
+			files.items.add(new File([%q], 'file.json'));
 			input.files = files.files; input.dispatchEvent(new Event('change', {bubbles: true}))`, file))
 	}
 	b.visit("/definitions")
@@ -54,13 +56,20 @@ func TestOthers(t *testing.T) {
 	choose(`{"queues": [{"name": "a", "vhost": "nowhere"}, {"name": "b", "vhost": "/"}]}`)
 	b.shows("queue 'a' in vhost 'nowhere': vhost 'nowhere' does not exist")
 	b.sees("![...document.querySelectorAll('button')].find(b => b.innerText === 'Import').disabled")
-	choose(fmt.Sprintf(`{"vhosts": [{"name": "%[1]s"}], "users": [{"name": "%[1]s", "password": "p", "tags": ["%[1]s"]}, {"name": "policymaker", "password": "policymaker", "tags": ["policymaker"]},
+	choose(fmt.Sprintf(`{"vhosts": [{"name": "%[1]s"}],
+		"users": [{"name": "%[1]s", "password": "p", "tags": ["%[1]s"]},
+			{"name": "policymaker", "password": "policymaker", "tags": ["policymaker"]},
 			{"name": "management", "password": "management", "tags": ["management"]}],
-		"permissions": [{"user": "policymaker", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}, {"user": "management", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
-		"exchanges": [{"name": "%[1]s", "vhost": "/", "type": "topic", "durable": true}], "queues": [{"name": "%[1]s", "vhost": "/", "durable": true, "arguments": {"x-%[1]s": "%[1]s"}}],
-		"bindings": [{"source": "%[1]s", "vhost": "/", "destination": "%[1]s", "destination_type": "queue", "routing_key": "%[1]s", "arguments": {"%[1]s": "%[1]s"}}],
-		"parameters": [{"component": "federation-upstream", "vhost": "/", "name": "%[1]s", "value": {"uri": "amqp://127.0.0.1:1/%%2F"}}],
-		"policies": [{"name": "short", "vhost": "/", "pattern": "🐇", "definition": {"max-length": 30, "dead-letter-routing-key": "%[1]s"}, "priority": 1}]}`, name))
+		"permissions": [{"user": "policymaker", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"},
+			{"user": "management", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
+		"exchanges": [{"name": "%[1]s", "vhost": "/", "type": "topic", "durable": true}],
+		"queues": [{"name": "%[1]s", "vhost": "/", "durable": true, "arguments": {"x-%[1]s": "%[1]s"}}],
+		"bindings": [{"source": "%[1]s", "vhost": "/", "destination": "%[1]s", "destination_type": "queue",
+			"routing_key": "%[1]s", "arguments": {"%[1]s": "%[1]s"}}],
+		"parameters": [{"component": "federation-upstream", "vhost": "/", "name": "%[1]s",
+			"value": {"uri": "amqp://127.0.0.1:1/%%2F"}}],
+		"policies": [{"name": "short", "vhost": "/", "pattern": "🐇",
+			"definition": {"max-length": 30, "dead-letter-routing-key": "%[1]s"}, "priority": 1}]}`, name))
 	b.shows("→ 30")
 	b.usable()
 	b.click("Import")
@@ -69,10 +78,14 @@ func TestOthers(t *testing.T) {
 	b.shows("Imported.")
 
 	// Names that contain HTML, on every page.
-	for _, page := range append([]string{"/queues/%2F/" + url.PathEscape(hostile), "/exchanges/%2F/" + url.PathEscape(hostile), "/users/" + url.PathEscape(hostile), "/vhosts/" + url.PathEscape(hostile)},
-		"/", "/queues", "/exchanges", "/policies", "/federation", "/users", "/vhosts") {
+	part := url.PathEscape(hostile)
+	for _, page := range []string{
+		"/queues/%2F/" + part, "/exchanges/%2F/" + part, "/users/" + part, "/vhosts/" + part,
+		"/", "/queues", "/exchanges", "/policies", "/federation", "/users", "/vhosts",
+	} {
 		b.visit(page)
-		b.sees("document.querySelector('h1') && document.querySelector('main tbody tr') && !document.querySelector('main .trouble')")
+		b.sees("document.querySelector('h1') && document.querySelector('main tbody tr') && " +
+			"!document.querySelector('main .trouble')")
 		b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken'")
 	}
 
@@ -89,7 +102,9 @@ func TestOthers(t *testing.T) {
 				t.Errorf("%s is offered the page %s", who.name, page)
 			}
 		}
-		if buttons := do(b, chromedp.Evaluate[string]("[...document.querySelectorAll('main .caption button')].map(b => b.innerText).join()")); buttons != who.buttons {
+		const labels = "[...document.querySelectorAll('main .caption button')].map(b => b.innerText).join()"
+		buttons := do(b, chromedp.Evaluate[string](labels))
+		if buttons != who.buttons {
 			t.Errorf("%s is offered to do %q, want %q", who.name, buttons, who.buttons)
 		}
 	}

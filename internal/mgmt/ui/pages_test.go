@@ -95,11 +95,13 @@ func TestUse(t *testing.T) {
 	b.shows("invalid credentials") // caused by the wrong password above
 
 	// Every page on a small phone, in Chinese, with dark colours, and with names that contain HTML.
-	b.script("for (const [name, value] of [['Language', 'zh'], ['Colours', 'dark']]) { const s = document.querySelector(`[title=${name}]`); s.value = value; s.dispatchEvent(new Event('change')) }")
+	b.choose("[title=Colours]", "dark")
+	b.choose("[title=Language]", "zh") // last: it translates the titles
 	do(b, chromedp.EmulateViewport(320, 700))
 	for _, page := range pages {
 		b.visit(page.path)
-		b.sees("document.querySelector('h1')?.innerText === '" + page.title + "' && !document.querySelector('main .trouble')")
+		b.sees("document.querySelector('h1')?.innerText === '" + page.title + "' && " +
+			"!document.querySelector('main .trouble')")
 		b.usable()
 		if by := do(b, chromedp.Evaluate[float64]("document.documentElement.scrollWidth - innerWidth")); by > 0 {
 			t.Errorf("%s is %v pixels too wide", page.path, by)
@@ -108,7 +110,8 @@ func TestUse(t *testing.T) {
 	do(b, chromedp.EmulateViewport(1600, 900))
 	b.visit("/queues/%2F/" + url.PathEscape(hostile))
 	b.sees("document.querySelectorAll('canvas').length === 2 && document.querySelector('table tbody tr')")
-	b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken' && document.documentElement.lang === 'zh-CN'")
+	b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken' && " +
+		"document.documentElement.lang === 'zh-CN'")
 	b.quiet()
 
 	// The broker restarts, and the page continues; then the session ends, and the page continues after a login.
@@ -130,7 +133,8 @@ func TestUse(t *testing.T) {
 	b.fill("name", "viewer")
 	b.fill("password", "viewer")
 	b.click("登录")
-	b.sees("document.querySelector('#menu a[href=\"#/cluster\"]') && !document.querySelector('#menu a[href=\"#/users\"]')")
+	b.sees("document.querySelector('#menu a[href=\"#/cluster\"]') && " +
+		"!document.querySelector('#menu a[href=\"#/users\"]')")
 	b.quiet()
 }
 
@@ -138,6 +142,10 @@ func TestUse(t *testing.T) {
 const poll = "dispatchEvent(new Event('changed'))"
 
 // pages are the pages of the menu, with their Chinese titles.
-var pages = []struct{ path, title string }{{"/", "概览"}, {"/queues", "队列"}, {"/exchanges", "交换机"}, {"/exchanges/%2F/amq.default", "（默认交换机）"}, {"/topology", "拓扑"}, {"/connections", "连接"}, {"/channels", "信道"},
-	{"/policies", "策略"}, {"/traces", "消息跟踪"}, {"/shovels", "Shovel"}, {"/federation", "联邦"}, {"/users", "用户"}, {"/users/guest", "guest"}, {"/vhosts", "虚拟主机"}, {"/vhosts/%2F", "/"},
-	{"/definitions", "定义"}, {"/cluster", "集群"}, {"/log", "日志"}}
+var pages = []struct{ path, title string }{
+	{"/", "概览"}, {"/queues", "队列"}, {"/exchanges", "交换机"}, {"/exchanges/%2F/amq.default", "（默认交换机）"},
+	{"/topology", "拓扑"}, {"/connections", "连接"}, {"/channels", "信道"},
+	{"/policies", "策略"}, {"/traces", "消息跟踪"}, {"/shovels", "Shovel"}, {"/federation", "联邦"},
+	{"/users", "用户"}, {"/users/guest", "guest"}, {"/vhosts", "虚拟主机"}, {"/vhosts/%2F", "/"},
+	{"/definitions", "定义"}, {"/cluster", "集群"}, {"/log", "日志"},
+}

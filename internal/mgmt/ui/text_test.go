@@ -83,7 +83,8 @@ func TestFiles(t *testing.T) {
 		}
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Header.Set("Accept-Encoding", "gzip")
-		if !Serve(w, r, strings.TrimPrefix(name, "web/")) || w.Code != 200 || !strings.Contains(w.Header().Get("Content-Security-Policy"), "script-src 'self'") {
+		if !Serve(w, r, strings.TrimPrefix(name, "web/")) || w.Code != 200 ||
+			!strings.Contains(w.Header().Get("Content-Security-Policy"), "script-src 'self'") {
 			t.Errorf("%s: %d %v", name, w.Code, w.Header())
 		}
 		total += w.Body.Len()

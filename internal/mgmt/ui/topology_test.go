@@ -18,12 +18,15 @@ func TestTopology(t *testing.T) {
 	rtl, long := "طلبات جديدة", strings.Repeat("ж", 127)
 	queues, bindings := []object{}, []object{}
 	for _, name := range []string{hostile, rtl, long} {
-		queues = append(queues, object{"name": name, "durable": true, "auto_delete": false, "arguments": object{"x-dead-letter-exchange": long}})
-		bindings = append(bindings, object{"source": hostile, "destination": name, "destination_type": "queue", "routing_key": name, "arguments": object{"x-match": 1}})
+		queues = append(queues, object{"name": name, "durable": true, "auto_delete": false,
+			"arguments": object{"x-dead-letter-exchange": long}})
+		bindings = append(bindings, object{"source": hostile, "destination": name, "destination_type": "queue",
+			"routing_key": name, "arguments": object{"x-match": 1}})
 	}
 	exchanges := []object{}
 	for _, name := range []string{hostile, long} {
-		exchanges = append(exchanges, object{"name": name, "type": "direct", "durable": true, "auto_delete": false, "internal": false, "arguments": object{}})
+		exchanges = append(exchanges, object{"name": name, "type": "direct", "durable": true, "auto_delete": false,
+			"internal": false, "arguments": object{}})
 	}
 	define := func(vhost string) {
 		t.Helper()
@@ -39,23 +42,26 @@ func TestTopology(t *testing.T) {
 	for i := range 2000 {
 		name := fmt.Sprintf("many-%04d", i)
 		queues = append(queues, object{"name": name, "durable": true, "auto_delete": false, "arguments": object{}})
-		bindings = append(bindings, object{"source": long, "destination": name, "destination_type": "queue", "routing_key": name, "arguments": object{}})
+		bindings = append(bindings, object{"source": long, "destination": name, "destination_type": "queue",
+			"routing_key": name, "arguments": object{}})
 	}
 	define("big")
 
 	b := open(t, at)
 	b.logIn("guest")
 	node := func(name string) string {
-		return fmt.Sprintf("[...document.querySelectorAll('.graph:not(.old) .node')].find(n => n.querySelector('bdi').innerText === %q)", name)
+		return fmt.Sprintf("[...document.querySelectorAll('.graph:not(.old) .node')]"+
+			".find(n => n.querySelector('bdi').innerText === %q)", name)
 	}
 	for _, look := range []struct {
 		width int64
 		theme string
 	}{{390, "dark"}, {1920, "light"}, {1280, "dark"}} {
 		do(b, chromedp.EmulateViewport(look.width, 900))
-		b.script("const s = document.querySelector('[title=Colours]'); s.value = '" + look.theme + "'; s.dispatchEvent(new Event('change'))")
+		b.choose("[title=Colours]", look.theme)
 		b.visit("/topology?vhost=odd")
-		b.sees(node(hostile) + " && document.querySelectorAll('.node').length === 5 && document.querySelectorAll('.edge').length === 6")
+		b.sees(node(hostile) + " && document.querySelectorAll('.node').length === 5 && " +
+			"document.querySelectorAll('.edge').length === 6")
 		b.usable()
 		if by := do(b, chromedp.Evaluate[float64]("document.documentElement.scrollWidth - innerWidth")); by > 0 {
 			t.Errorf("at %d pixels the page is %v too wide", look.width, by)
@@ -63,7 +69,7 @@ func TestTopology(t *testing.T) {
 	}
 
 	// The answer to a question is shown as text and in the graph.
-	b.script("const s = document.querySelector('[title=Colours]'); s.value = 'light'; s.dispatchEvent(new Event('change'))")
+	b.choose("[title=Colours]", "light")
 	b.fill("from", hostile)
 	b.fill("key", rtl)
 	b.fill("headers", "[]")
@@ -71,7 +77,8 @@ func TestTopology(t *testing.T) {
 	b.shows("this is not a JSON object")
 	b.fill("headers", `{"a": 1}`)
 	b.click("Ask")
-	b.sees("document.querySelector('.answer a')?.innerText === '" + rtl + "' && document.querySelectorAll('.node.on').length === 2 && document.querySelectorAll('.edge.on').length === 1")
+	b.sees("document.querySelector('.answer a')?.innerText === '" + rtl + "' && " +
+		"document.querySelectorAll('.node.on').length === 2 && document.querySelectorAll('.edge.on').length === 1")
 	b.usable()
 	b.fill("key", "nothing")
 	b.click("Ask")
@@ -84,7 +91,8 @@ func TestTopology(t *testing.T) {
 	was := do(b, chromedp.Evaluate[string](place))
 	middle := func(name string) (x, y float64) {
 		b.sees(node(name))
-		at := do(b, chromedp.Evaluate[[]float64]("(r => [r.x + r.width / 2, r.y + r.height / 2])("+node(name)+".getBoundingClientRect())"))
+		centre := "(r => [r.x + r.width / 2, r.y + r.height / 2])(" + node(name) + ".getBoundingClientRect())"
+		at := do(b, chromedp.Evaluate[[]float64](centre))
 		return at[0], at[1]
 	}
 	x, y := middle(rtl)

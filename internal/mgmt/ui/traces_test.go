@@ -12,7 +12,8 @@ func TestFollowing(t *testing.T) {
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	b.logIn("guest")
-	ask(t, at, "PUT", "queues/%2F/orders", `{"arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed"}}`)
+	ask(t, at, "PUT", "queues/%2F/orders",
+		`{"arguments": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed"}}`)
 	ask(t, at, "PUT", "queues/%2F/failed", `{}`)
 
 	b.click("Traces")
@@ -30,7 +31,8 @@ func TestFollowing(t *testing.T) {
 
 	for _, message := range []string{`"message_id": "4711"`, `"correlation_id": "other"`} {
 		ask(t, at, "POST", "exchanges/%2F/amq.default/publish",
-			`{"routing_key": "orders", "payload": "a body", "payload_encoding": "string", "properties": {`+message+`, "headers": {"tenant": "`+hostileInJSON+`"}}}`)
+			`{"routing_key": "orders", "payload": "a body", "payload_encoding": "string",
+				"properties": {`+message+`, "headers": {"tenant": "`+hostileInJSON+`"}}}`)
 	}
 	ask(t, at, "POST", "queues/%2F/orders/get", `{"count": 1, "ackmode": "reject_requeue_false", "encoding": "auto"}`)
 	b.script(poll)
@@ -45,7 +47,8 @@ func TestFollowing(t *testing.T) {
 	b.shows("1 found")
 	b.click("4711")
 	b.shows("What happened")
-	b.sees("[...document.querySelectorAll('.story .state')].map(e => e.innerText).join() === 'published,in the queue,delivered,rejected,passed on,in the queue'")
+	b.sees("[...document.querySelectorAll('.story .state')].map(e => e.innerText).join() === " +
+		"'published,in the queue,delivered,rejected,passed on,in the queue'")
 	b.shows("<img src=x>")
 	b.usable()
 	do(b, chromedp.EmulateViewport(390, 900))

@@ -11,7 +11,8 @@ func TestConditions(t *testing.T) {
 		name, policy string
 		messages     int64
 	}
-	src := Source[queue]{Items: []queue{{"a", "", 0}, {"b", "", 7}, {"c", "p", 7}, {"d", "p", 0}}, Name: func(q queue) string { return q.name },
+	src := Source[queue]{Items: []queue{{"a", "", 0}, {"b", "", 7}, {"c", "p", 7}, {"d", "p", 0}},
+		Name: func(q queue) string { return q.name },
 		Put: func(e *Encoder, q queue) {
 			e.String("name", q.name)
 			if q.policy != "" {
@@ -20,7 +21,8 @@ func TestConditions(t *testing.T) {
 			e.Int("messages", q.messages)
 		}}
 	for query, want := range map[string]string{
-		"has=messages": "bc", "lacks=messages": "ad", "has=messages,policy": "c", "has=messages&lacks=policy": "b", "lacks=policy&sort=name&sort_reverse=true": "ba", "has=nothing": "",
+		"has=messages": "bc", "lacks=messages": "ad", "has=messages,policy": "c", "has=messages&lacks=policy": "b",
+		"lacks=policy&sort=name&sort_reverse=true": "ba", "has=nothing": "",
 	} {
 		v, err := url.ParseQuery("page=1&columns=name&" + query)
 		if err != nil {
@@ -40,7 +42,8 @@ func TestConditions(t *testing.T) {
 				got += it.name
 			}
 		}
-		if query == "lacks=policy&sort=name&sort_reverse=true" && strings.Index(out.String(), `"b"`) < strings.Index(out.String(), `"a"`) {
+		if query == "lacks=policy&sort=name&sort_reverse=true" &&
+			strings.Index(out.String(), `"b"`) < strings.Index(out.String(), `"a"`) {
 			got = "ba"
 		}
 		if got != want {

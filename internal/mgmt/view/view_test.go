@@ -56,18 +56,21 @@ func list(t *testing.T, query string) (string, error) {
 
 func TestList(t *testing.T) {
 	paged := func(filtered, items, page, pages, size int, names string) string {
-		return fmt.Sprintf(`{"filtered_count":%d,"item_count":%d,"items":[%s],"page":%d,"page_count":%d,"page_size":%d,"total_count":4}`,
+		return fmt.Sprintf(`{"filtered_count":%d,"item_count":%d,"items":[%s],`+
+			`"page":%d,"page_count":%d,"page_size":%d,"total_count":4}`,
 			filtered, items, names, page, pages, size)
 	}
 	for _, tt := range []struct{ query, want string }{
 		{"columns=name", `[{"name":"ant"},{"name":"Bat"},{"name":"cat"},{"name":"dog"}]`},
-		{"page=1&page_size=1&columns=", paged(4, 1, 1, 4, 1, `{"name":"ant","body":{"legs":6,"size":0.75},"tags":[false,null]}`)},
+		{"page=1&page_size=1&columns=",
+			paged(4, 1, 1, 4, 1, `{"name":"ant","body":{"legs":6,"size":0.75},"tags":[false,null]}`)},
 		{"page=1&page_size=1&columns=body.legs,tags", paged(4, 1, 1, 4, 1, `{"body":{"legs":6},"tags":[false,null]}`)},
 		{"page=1&page_size=1&columns=body.legs,body", paged(4, 1, 1, 4, 1, `{"body":{"legs":6,"size":0.75}}`)},
 		{"page=1&page_size=1&columns=nothing", paged(4, 1, 1, 4, 1, `{}`)},
 		{"columns=name&sort=name", `[{"name":"Bat"},{"name":"ant"},{"name":"cat"},{"name":"dog"}]`},
 		{"columns=name&sort=body.legs", `[{"name":"Bat"},{"name":"cat"},{"name":"dog"},{"name":"ant"}]`},
-		{"columns=name&sort=body.legs&sort_reverse=true", `[{"name":"ant"},{"name":"dog"},{"name":"cat"},{"name":"Bat"}]`},
+		{"columns=name&sort=body.legs&sort_reverse=true",
+			`[{"name":"ant"},{"name":"dog"},{"name":"cat"},{"name":"Bat"}]`},
 		{"columns=name&sort=nothing", `[{"name":"ant"},{"name":"Bat"},{"name":"cat"},{"name":"dog"}]`},
 		{"columns=name&sort_reverse=true", `[{"name":"dog"},{"name":"cat"},{"name":"Bat"},{"name":"ant"}]`},
 		{"columns=name&page=2&page_size=3", paged(4, 1, 2, 2, 3, `{"name":"dog"}`)},
@@ -97,8 +100,9 @@ func TestPagesMakeTheList(t *testing.T) {
 			t.Fatal(err)
 		}
 		var b bytes.Buffer
-		if err := WriteList(&b, q, Source[beast]{Items: all, Order: func(a, b beast) int { return strings.Compare(a.name, b.name) },
-			Name: func(b beast) string { return b.name }, Put: putBeast}); err != nil {
+		if err := WriteList(&b, q, Source[beast]{Items: all,
+			Order: func(a, b beast) int { return strings.Compare(a.name, b.name) },
+			Name:  func(b beast) string { return b.name }, Put: putBeast}); err != nil {
 			t.Fatalf("%s: %v", query, err)
 		}
 		for _, name := range regexp.MustCompile(`"name":"(..)"`).FindAllStringSubmatch(b.String(), -1) {
@@ -130,8 +134,11 @@ func TestPagesMakeTheList(t *testing.T) {
 func TestListRefuses(t *testing.T) {
 	for _, tt := range []struct{ query, kind string }{
 		{"page=0", "invalid_pagination_parameters"}, {"page=-1", "invalid_pagination_parameters"},
-		{"page=1&page_size=0", "invalid_pagination_parameters"}, {"page=1&page_size=501", "invalid_pagination_parameters"},
-		{"page=x", "bad_request"}, {"page=1&page_size=x", "bad_request"}, {"page=1&name=(&use_regex=true", "bad_request"},
+		{"page=1&page_size=0", "invalid_pagination_parameters"},
+		{"page=1&page_size=501", "invalid_pagination_parameters"},
+		{"page=x", "bad_request"},
+		{"page=1&page_size=x", "bad_request"},
+		{"page=1&name=(&use_regex=true", "bad_request"},
 		{"page=2", "page_out_of_range"}, {"page=9223372036854775807&page_size=500", "page_out_of_range"},
 	} {
 		got, err := list(t, tt.query)
@@ -149,7 +156,8 @@ func TestLongList(t *testing.T) {
 		many[i] = i
 	}
 	var w pieces
-	if err := WriteList(&w, &Query{}, Source[int]{Items: many, Put: func(e *Encoder, i int) { e.Int("n", int64(i)) }}); err != nil {
+	err := WriteList(&w, &Query{}, Source[int]{Items: many, Put: func(e *Encoder, i int) { e.Int("n", int64(i)) }})
+	if err != nil {
 		t.Fatal(err)
 	}
 	var back []struct{ N int }
@@ -160,7 +168,8 @@ func TestLongList(t *testing.T) {
 		t.Errorf("%d bytes came at once", w.most)
 	}
 	w.full = true
-	if err := WriteList(&w, &Query{}, Source[int]{Items: many, Put: func(e *Encoder, i int) { e.Int("n", int64(i)) }}); err == nil {
+	err = WriteList(&w, &Query{}, Source[int]{Items: many, Put: func(e *Encoder, i int) { e.Int("n", int64(i)) }})
+	if err == nil {
 		t.Error("nobody heard that the client is gone")
 	}
 }
@@ -182,9 +191,15 @@ func (p *pieces) Write(b []byte) (int, error) {
 func TestValues(t *testing.T) {
 	e := NewEncoder()
 	e.Table("", amqp.Table{
-		{Name: "int", Value: int8(-3)}, {Name: "big", Value: int64(math.MaxInt64)}, {Name: "double", Value: 1e30}, {Name: "whole", Value: 2.0},
-		{Name: "nan", Value: math.NaN()}, {Name: "time", Value: amqp.Timestamp(7)}, {Name: "dec", Value: amqp.Decimal{Scale: 2, Value: 314}},
-		{Name: "nested", Value: amqp.Table{{Name: "a", Value: amqp.Array{"x", nil, true}}}}, {Name: "bytes", Value: []byte("b")},
+		{Name: "int", Value: int8(-3)},
+		{Name: "big", Value: int64(math.MaxInt64)},
+		{Name: "double", Value: 1e30},
+		{Name: "whole", Value: 2.0},
+		{Name: "nan", Value: math.NaN()},
+		{Name: "time", Value: amqp.Timestamp(7)},
+		{Name: "dec", Value: amqp.Decimal{Scale: 2, Value: 314}},
+		{Name: "nested", Value: amqp.Table{{Name: "a", Value: amqp.Array{"x", nil, true}}}},
+		{Name: "bytes", Value: []byte("b")},
 		{Name: "q\"\\\n\r\t\x01\xff é\u2028", Value: ""},
 	})
 	want := `{"int":-3,"big":9223372036854775807,"double":1e+30,"whole":2.0,"nan":null,"time":7,"dec":3.14,` +
@@ -202,7 +217,8 @@ func FuzzString(f *testing.F) {
 		e := NewEncoder()
 		e.String("", s)
 		var back string
-		if err := json.Unmarshal(e.Bytes(), &back); err != nil || back != strings.ToValidUTF8(s, "\ufffd") && back != eachInvalid(s) {
+		err := json.Unmarshal(e.Bytes(), &back)
+		if err != nil || back != strings.ToValidUTF8(s, "\ufffd") && back != eachInvalid(s) {
 			t.Errorf("%q is written as %s and read as %q, %v", s, e.Bytes(), back, err)
 		}
 	})
