@@ -473,6 +473,10 @@ log.user.level = info
 	if n := strings.Count(warnings, "has no effect in Warren"); n < 10 {
 		t.Errorf("only %d settings say that they have no effect:\n%s", n, warnings)
 	}
+}
+
+// TestOldListener loads the older names of the management API's port.
+func TestOldListener(t *testing.T) {
 	c, _, err := load(t, "management.listener.port = 15671\nmanagement.listener.ip = ::1\n"+
 		"management.listener.ssl = true\nmanagement.listener.ssl_opts.certfile = c\n"+
 		"management.listener.ssl_opts.keyfile = k")

@@ -95,19 +95,7 @@ func clustering() []Setting {
 			Doc: "How a new node finds others: `classic_config` is a list, " +
 				"`dns` a name with an address for each node, `k8s` the pods of a Kubernetes service. " +
 				"RabbitMQ's names, `rabbit_peer_discovery_...`, are accepted too.",
-			Set: func(c *Config, _, value string) error {
-				switch kind := strings.TrimPrefix(value, "rabbit_peer_discovery_"); kind {
-				case "classic_config", "classic", "config":
-					c.Cluster.kind = byList
-				case "dns":
-					c.Cluster.kind = byDNS
-				case "k8s", "kubernetes":
-					c.Cluster.kind = byPods
-				default:
-					return noEffect{"nodes are found by classic_config, dns or k8s"}
-				}
-				return nil
-			}},
+			Set: setDiscovery},
 		{Key: "cluster_formation.classic_config.nodes.$n",
 			Doc: "Another node: its name, `rabbit@host`, or host:port. " +
 				"If there is no cluster yet, the node whose address sorts first creates it.",
@@ -143,6 +131,20 @@ func clustering() []Setting {
 				"or stops waiting for others if it is the only pod.",
 			Set: limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.Patience })},
 	}
+}
+
+func setDiscovery(c *Config, _, backend string) error {
+	switch strings.TrimPrefix(backend, "rabbit_peer_discovery_") {
+	case "classic_config", "classic", "config":
+		c.Cluster.kind = byList
+	case "dns":
+		c.Cluster.kind = byDNS
+	case "k8s", "kubernetes":
+		c.Cluster.kind = byPods
+	default:
+		return noEffect{"nodes are found by classic_config, dns or k8s"}
+	}
+	return nil
 }
 
 // seeds derives the addresses where the node looks for others.

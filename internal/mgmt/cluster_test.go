@@ -82,8 +82,16 @@ func TestCluster(t *testing.T) {
 	hosts := three(t)
 	hosts[0].must(201, "PUT", "/api/policies/%2F/ha", `{"pattern": "^mirrored", "definition": {"ha-mode": "all"}}`)
 	hosts[0].must(201, "PUT", "/api/users/modest", `{"password": "modest", "tags": "management"}`)
-	var closed []chan *amqp.Error // by the index of the connection's node
-	for i, h := range hosts {     // each has a queue with i+2 messages; a consumer on the next node holds one
+	closed := fillCluster(t, hosts[:])
+	agree(t, hosts[:], wholeCluster)
+	actOnOthers(t, hosts[:], closed[2])
+	loseNodes(t, hosts[:])
+}
+
+// fillCluster declares queues and consumers on all nodes. It returns the channels that report the end of each node's
+// publishing connection.
+func fillCluster(t *testing.T, hosts []*host) (closed []chan *amqp.Error) {
+	for i, h := range hosts { // each has a queue with i+2 messages; a consumer on the next node holds one
 		name, ch := fmt.Sprint("q", i), dial(t, h.amqp)
 		if _, err := ch.QueueDeclare(name, true, false, false, false, nil); err != nil {
 			t.Fatal(err)
@@ -112,74 +120,81 @@ func TestCluster(t *testing.T) {
 	if _, err := dial(t, hosts[1].amqp).QueueDeclare("mirrored", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	// same waits until all of these nodes give the wanted responses to GET.
-	same := func(hosts []*host, want map[string]string) {
-		t.Helper()
-		for path, want := range want {
-			for i, h := range hosts {
-				until(t, func() string {
-					got := h.do("GET", path, "").body
-					if reflect.DeepEqual(parse[any](t, got), parse[any](t, want)) {
-						return ""
-					}
-					return fmt.Sprintf("node %d says of %s\n%s\nwant\n%s", i, path, got, want)
-				})
-			}
+	return closed
+}
+
+// agree waits until all of these nodes give the wanted responses to GET.
+func agree(t *testing.T, hosts []*host, want map[string]string) {
+	t.Helper()
+	for path, want := range want {
+		for i, h := range hosts {
+			until(t, func() string {
+				got := h.do("GET", path, "").body
+				if reflect.DeepEqual(parse[any](t, got), parse[any](t, want)) {
+					return ""
+				}
+				return fmt.Sprintf("node %d says of %s\n%s\nwant\n%s", i, path, got, want)
+			})
 		}
 	}
-	same(hosts[:], map[string]string{
-		"/api/nodes?columns=name,running,type": `[{"name": "0@test", "running": true, "type": "disc"},
+}
+
+// wholeCluster are the responses of every node after fillCluster.
+var wholeCluster = map[string]string{
+	"/api/nodes?columns=name,running,type": `[{"name": "0@test", "running": true, "type": "disc"},
 			{"name": "1@test", "running": true, "type": "disc"},
 			{"name": "2@test", "running": true, "type": "disc"}]`,
-		"/api/nodes?columns=lease,queues_led,queues_held,queues_behind": `[
+	"/api/nodes?columns=lease,queues_led,queues_held,queues_behind": `[
 			{"lease": true, "queues_led": 1, "queues_held": 2, "queues_behind": 0},
 			{"lease": true, "queues_led": 2, "queues_held": 2, "queues_behind": 0},
 			{"lease": true, "queues_led": 1, "queues_held": 2, "queues_behind": 0}]`,
-		"/api/queues/%2F/mirrored?columns=mirror_details": `{"mirror_details": [
+	"/api/queues/%2F/mirrored?columns=mirror_details": `{"mirror_details": [
 			{"node": "0@test", "messages_behind": 0}, {"node": "2@test", "messages_behind": 0}]}`,
-		"/api/nodes/1@test?columns=name,being_drained": `{"name": "1@test", "being_drained": false}`,
-		"/api/nodes/2@test/memory?columns=memory.atom": `{"memory": {"atom": 0}}`,
-		"/api/overview?columns=queue_totals.messages":  `{"queue_totals": {"messages": 9}}`,
-		"/api/overview?columns=object_totals": `{"object_totals": {
+	"/api/nodes/1@test?columns=name,being_drained": `{"name": "1@test", "being_drained": false}`,
+	"/api/nodes/2@test/memory?columns=memory.atom": `{"memory": {"atom": 0}}`,
+	"/api/overview?columns=queue_totals.messages":  `{"queue_totals": {"messages": 9}}`,
+	"/api/overview?columns=object_totals": `{"object_totals": {
 			"channels": 7, "connections": 7, "consumers": 3, "exchanges": 8, "queues": 4}}`,
-		"/api/overview?columns=message_stats.publish":     `{"message_stats": {"publish": 9}}`,
-		"/api/vhosts/%2F?columns=messages_unacknowledged": `{"messages_unacknowledged": 3}`,
-		"/api/vhosts?columns=cluster_state": `[{"cluster_state": {
+	"/api/overview?columns=message_stats.publish":     `{"message_stats": {"publish": 9}}`,
+	"/api/vhosts/%2F?columns=messages_unacknowledged": `{"messages_unacknowledged": 3}`,
+	"/api/vhosts?columns=cluster_state": `[{"cluster_state": {
 			"0@test": "running", "1@test": "running", "2@test": "running"}}]`,
-		"/api/exchanges/%2F/amq.direct?columns=message_stats.publish_out": `{"message_stats": {"publish_out": 9}}`,
-		"/api/queues?columns=name,node,messages,consumers": `[
+	"/api/exchanges/%2F/amq.direct?columns=message_stats.publish_out": `{"message_stats": {"publish_out": 9}}`,
+	"/api/queues?columns=name,node,messages,consumers": `[
 			{"name": "mirrored", "node": "1@test", "messages": 0, "consumers": 0},
 			{"name": "q0", "node": "0@test", "messages": 2, "consumers": 1},
 			{"name": "q1", "node": "1@test", "messages": 3, "consumers": 1},
 			{"name": "q2", "node": "2@test", "messages": 4, "consumers": 1}]`,
-		"/api/queues?page=2&page_size=1&sort=messages&sort_reverse=true&name=q&columns=name": `{
+	"/api/queues?page=2&page_size=1&sort=messages&sort_reverse=true&name=q&columns=name": `{
 			"filtered_count": 3, "item_count": 1, "items": [{"name": "q1"}],
 			"page": 2, "page_count": 3, "page_size": 1, "total_count": 4}`,
-		"/api/queues/%2F/q2/peek/2?columns=payload,message_count,redelivered": `{
+	"/api/queues/%2F/q2/peek/2?columns=payload,message_count,redelivered": `{
 			"payload": "q2", "message_count": 1, "redelivered": false}`,
-		"/api/queues/%2F/mirrored?columns=members,online,state": `{
+	"/api/queues/%2F/mirrored?columns=members,online,state": `{
 			"members": ["1@test", "0@test", "2@test"], "online": ["1@test", "0@test", "2@test"], "state": "running"}`,
-		"/api/queues/%2F/mirrored?columns=synchronised_slave_nodes": `{
+	"/api/queues/%2F/mirrored?columns=synchronised_slave_nodes": `{
 			"synchronised_slave_nodes": ["0@test", "2@test"]}`,
-		"/api/queues/%2F/q1?columns=messages_ready,consumer_details.consumer_tag," +
-			"consumer_details.channel_details.node": `{
+	"/api/queues/%2F/q1?columns=messages_ready,consumer_details.consumer_tag," +
+		"consumer_details.channel_details.node": `{
 			"messages_ready": 2,
 			"consumer_details": [{"consumer_tag": "of q1", "channel_details": {"node": "2@test"}}]}`,
-		"/api/consumers?sort=consumer_tag&columns=queue.name": `[
+	"/api/consumers?sort=consumer_tag&columns=queue.name": `[
 			{"queue": {"name": "q0"}}, {"queue": {"name": "q1"}}, {"queue": {"name": "q2"}}]`,
-		"/api/connections?sort=node&columns=node": `[
+	"/api/connections?sort=node&columns=node": `[
 			{"node": "0@test"}, {"node": "0@test"}, {"node": "1@test"}, {"node": "1@test"}, {"node": "1@test"},
 			{"node": "2@test"}, {"node": "2@test"}]`,
-		"/api/channels?sort=node&sort_reverse=true&page=1&page_size=1&columns=node": `{
+	"/api/channels?sort=node&sort_reverse=true&page=1&page_size=1&columns=node": `{
 			"filtered_count": 7, "item_count": 1, "items": [{"node": "2@test"}],
 			"page": 1, "page_count": 7, "page_size": 1, "total_count": 7}`,
-		"/api/health/checks/alarms":                       `{"status": "ok"}`,
-		"/api/health/checks/node-is-mirror-sync-critical": `{"status": "ok"}`,
-		"/api/health/checks/node-is-quorum-critical":      `{"status": "ok"}`,
-		"/api/health/checks/reached-target-cluster-size":  `{"status": "ok"}`,
-	})
+	"/api/health/checks/alarms":                       `{"status": "ok"}`,
+	"/api/health/checks/node-is-mirror-sync-critical": `{"status": "ok"}`,
+	"/api/health/checks/node-is-quorum-critical":      `{"status": "ok"}`,
+	"/api/health/checks/reached-target-cluster-size":  `{"status": "ok"}`,
+}
 
-	// Requests that concern only one node's objects also work for those of the others.
+// actOnOthers checks that requests that concern only one node's objects also work for those of the others. closed
+// reports the end of a connection to the last node.
+func actOnOthers(t *testing.T, hosts []*host, closed chan *amqp.Error) {
 	if a := hosts[0].as("modest", "GET", "/api/connections", ""); a.body != "[]" {
 		t.Errorf("a user sees others' connections: %s", a.body)
 	}
@@ -206,7 +221,7 @@ func TestCluster(t *testing.T) {
 		hosts[0].must(200, "GET", "/api/connections/"+name+"/channels", "")
 		hosts[0].must(204, "DELETE", "/api/connections/"+name, "")
 	}
-	if err := <-closed[2]; err == nil || err.Code != 320 {
+	if err := <-closed; err == nil || err.Code != 320 {
 		t.Errorf("the connection was closed with %v", err)
 	}
 	messages := `{"count": 5, "ackmode": "ack_requeue_true", "encoding": "auto"}`
@@ -226,10 +241,13 @@ func TestCluster(t *testing.T) {
 	if q, err := client.GetQueue("/", "mirrored"); err != nil || q.Leader != "1@test" {
 		t.Errorf("rabbit-hole reads %+v, %v", q, err)
 	}
+}
 
+// loseNodes stops two nodes, one after the other.
+func loseNodes(t *testing.T, hosts []*host) {
 	// A node that has ended is shown as not running, and its queues as down.
 	hosts[2].node.Close()
-	same(hosts[:2], map[string]string{
+	agree(t, hosts[:2], map[string]string{
 		"/api/nodes?columns=name,running": `[
 			{"name": "0@test", "running": true}, {"name": "1@test", "running": true},
 			{"name": "2@test", "running": false}]`,
@@ -263,12 +281,12 @@ func TestCluster(t *testing.T) {
 	// Queues that accept no messages are shown as such, because there are too few replicas or too few nodes.
 	hosts[0].must(204, "PUT", "/api/policies/%2F/ha",
 		`{"pattern": "^mirrored", "definition": {"ha-mode": "all", "min-in-sync": 3}}`)
-	same(hosts[:2], map[string]string{
+	agree(t, hosts[:2], map[string]string{
 		"/api/queues?columns=name,state": `[{"name": "mirrored", "state": "minority"},
 			{"name": "q0", "state": "running"}, {"name": "q2", "state": "down"}]`,
 	})
 	hosts[1].node.Close()
-	same(hosts[:1], map[string]string{
+	agree(t, hosts[:1], map[string]string{
 		"/api/queues?columns=name,state": `[{"name": "mirrored", "state": "minority"},
 			{"name": "q0", "state": "minority"}, {"name": "q2", "state": "down"}]`,
 	})

@@ -69,51 +69,19 @@ func TestSession(t *testing.T) {
 		}
 	}
 	cookie, _, _ := strings.Cut(set, ";")
-	with := func(cookie string, more ...string) http.Header {
-		head := http.Header{"Cookie": {cookie}, "Warren-Page": {"1"}}
-		for i := 0; i < len(more); i += 2 {
-			head.Set(more[i], more[i+1])
-		}
-		return head
-	}
-	name, token, _ := strings.Cut(cookie, "=")
-	parts := strings.Split(token, ".")
-	parts[2] = "Ym9i" // bob
-	later := strings.Split(token, ".")
-	later[0] = "99999999999"
-	for _, tt := range []struct {
-		what   string
-		head   http.Header
-		status int
-	}{
-		{"the cookie", with(cookie), 200},
-		{"the cookie, from no page of ours", http.Header{"Cookie": {cookie}}, 401},
-		{"the cookie, from another site",
-			with(cookie, "Origin", "https://evil.example.com", "Sec-Fetch-Site", "cross-site"), 403},
-		{"another's name", with(name + "=" + strings.Join(parts, ".")), 401},
-		{"a later end", with(name + "=" + strings.Join(later, ".")), 401},
-		{"no token", with(name + "=x"), 401},
-	} {
-		method, path := "GET", "/api/whoami"
-		if tt.status == 403 {
-			method, path = "PUT", "/api/queues/%2F/q"
-		}
-		if a := send(t, h.url, "", method, path, "", tt.head); a.status != tt.status {
-			t.Errorf("%s: %d %s, want %d", tt.what, a.status, a.body, tt.status)
-		}
-	}
+	misuseCookie(t, h, cookie)
 
 	h.node.Close()
 	h = start(t, again)
-	whoami := func() int { return send(t, h.url, "", "GET", "/api/whoami", "", with(cookie)).status }
+	whoami := func() int { return send(t, h.url, "", "GET", "/api/whoami", "", fromPage(cookie)).status }
 	if got := whoami(); got != 200 {
 		t.Errorf("after a restart: %d", got)
 	}
 	second, _, _ := strings.Cut(send(t, h.url, "ann", "POST", "/api/session", "", page).header.Get("Set-Cookie"), ";")
-	if a := send(t, h.url, "", "DELETE", "/api/session", "", with(second)); a.status != 204 {
+	if a := send(t, h.url, "", "DELETE", "/api/session", "", fromPage(second)); a.status != 204 {
 		t.Errorf("logging out: %d %s", a.status, a.body)
 	}
-	if a := send(t, h.url, "", "GET", "/api/whoami", "", with(second)); a.status != 401 {
+	if a := send(t, h.url, "", "GET", "/api/whoami", "", fromPage(second)); a.status != 401 {
 		t.Errorf("after logging out: %d", a.status)
 	}
 	if got := whoami(); got != 200 {
@@ -121,7 +89,7 @@ func TestSession(t *testing.T) {
 	}
 	h.node.Close()
 	h = start(t, again)
-	if a := send(t, h.url, "", "GET", "/api/whoami", "", with(second)); a.status != 401 {
+	if a := send(t, h.url, "", "GET", "/api/whoami", "", fromPage(second)); a.status != 401 {
 		t.Errorf("after logging out and a restart: %d", a.status)
 	}
 	for _, path := range []string{"/api/definitions", "/api/global-parameters"} {
@@ -132,6 +100,45 @@ func TestSession(t *testing.T) {
 	h.must(204, "PUT", "/api/users/ann", `{"password":"new","tags":"management"}`)
 	if got := whoami(); got != 401 {
 		t.Errorf("with a new password: %d", got)
+	}
+}
+
+// fromPage returns the header of a web page's request with a cookie, and more pairs of name and value.
+func fromPage(cookie string, more ...string) http.Header {
+	head := http.Header{"Cookie": {cookie}, "Warren-Page": {"1"}}
+	for i := 0; i < len(more); i += 2 {
+		head.Set(more[i], more[i+1])
+	}
+	return head
+}
+
+// misuseCookie checks that a cookie is refused if it was changed, or does not come from the web pages.
+func misuseCookie(t *testing.T, h *host, cookie string) {
+	name, token, _ := strings.Cut(cookie, "=")
+	parts := strings.Split(token, ".")
+	parts[2] = "Ym9i" // bob
+	later := strings.Split(token, ".")
+	later[0] = "99999999999"
+	for _, tt := range []struct {
+		what   string
+		head   http.Header
+		status int
+	}{
+		{"the cookie", fromPage(cookie), 200},
+		{"the cookie, from no page of ours", http.Header{"Cookie": {cookie}}, 401},
+		{"the cookie, from another site",
+			fromPage(cookie, "Origin", "https://evil.example.com", "Sec-Fetch-Site", "cross-site"), 403},
+		{"another's name", fromPage(name + "=" + strings.Join(parts, ".")), 401},
+		{"a later end", fromPage(name + "=" + strings.Join(later, ".")), 401},
+		{"no token", fromPage(name + "=x"), 401},
+	} {
+		method, path := "GET", "/api/whoami"
+		if tt.status == 403 {
+			method, path = "PUT", "/api/queues/%2F/q"
+		}
+		if a := send(t, h.url, "", method, path, "", tt.head); a.status != tt.status {
+			t.Errorf("%s: %d %s, want %d", tt.what, a.status, a.body, tt.status)
+		}
 	}
 }
 

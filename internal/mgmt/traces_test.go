@@ -77,26 +77,7 @@ func TestTrace(t *testing.T) {
 	h.must(204, "PUT", "/api/traces/%2F/orders",
 		`{"vhost": "/", "name": "orders", "exchanges": "^orders$", "queues": "^a", "max_payload_bytes": 4}`)
 	ch := dial(t, h.amqp)
-	for name, args := range map[string]amqp.Table{
-		"a1":      {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"},
-		"a2":      {"x-message-ttl": 1},
-		"dead":    nil,
-		"moved":   nil,
-		"another": nil,
-	} {
-		if _, err := ch.QueueDeclare(name, true, false, false, false, args); err != nil {
-			t.Fatal(err)
-		}
-	}
-	err := ch.ExchangeDeclare("orders", "fanout", true, false, false, false, nil)
-	for _, q := range []string{"a1", "a2"} {
-		if err == nil {
-			err = ch.QueueBind(q, "", "orders", false, nil)
-		}
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	declareOrders(t, ch)
 	publish := func(exchange, key, id string) {
 		t.Helper()
 		m := amqp.Publishing{MessageId: id, CorrelationId: "of " + id, DeliveryMode: 2,
@@ -149,10 +130,38 @@ func TestTrace(t *testing.T) {
 		t.Errorf("what no trace is about is followed: %+v", s)
 	}
 
-	// A trace of all messages: one is purged, one is refused, and one is received with basic.get and deleted with its
-	// queue.
 	h.must(204, "DELETE", "/api/traces/%2F/orders", "")
 	h.must(404, "GET", "/api/traced-messages/%2F/"+s.ID, "")
+	traceAll(t, h, ch, publish)
+}
+
+// declareOrders declares the exchange and the queues of TestTrace.
+func declareOrders(t *testing.T, ch *amqp.Channel) {
+	for name, args := range map[string]amqp.Table{
+		"a1":      {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"},
+		"a2":      {"x-message-ttl": 1},
+		"dead":    nil,
+		"moved":   nil,
+		"another": nil,
+	} {
+		if _, err := ch.QueueDeclare(name, true, false, false, false, args); err != nil {
+			t.Fatal(err)
+		}
+	}
+	err := ch.ExchangeDeclare("orders", "fanout", true, false, false, false, nil)
+	for _, q := range []string{"a1", "a2"} {
+		if err == nil {
+			err = ch.QueueBind(q, "", "orders", false, nil)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// traceAll traces all messages: one is purged, one is refused, and one is received with basic.get and deleted with its
+// queue.
+func traceAll(t *testing.T, h *host, ch *amqp.Channel, publish func(exchange, key, id string)) {
 	h.must(201, "PUT", "/api/traces/%2F/all", `{}`)
 	small := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
 	if _, err := ch.QueueDeclare("small", false, false, false, false, small); err != nil {

@@ -204,63 +204,45 @@ func TestBrowse(t *testing.T) {
 
 func TestMove(t *testing.T) {
 	s := newShelf(t, "from", "to")
-	fill := func(bodies string) (ids map[string]string) {
-		t.Helper()
-		s.drain("from")
-		s.drain("to")
-		for b := range strings.FieldsSeq(bodies) {
-			s.publish("amq.topic", "k."+b, b, amqp.Table{"is": b})
-		}
-		ids = map[string]string{}
-		for _, m := range s.browse("from", "") {
-			ids[m.Payload] = m.ID
-		}
-		return ids
-	}
 	if err := s.ch.QueueBind("from", "k.#", "amq.topic", false, nil); err != nil {
 		t.Fatal(err)
 	}
-	both := func(what, from, to string) {
-		t.Helper()
-		s.want(what+": from", s.drain("from"), from)
-		s.want(what+": to", s.drain("to"), to)
-	}
 
-	ids := fill("a b c d")
+	ids := s.refill("a b c d")
 	some := fmt.Sprintf(`"messages": [%q, %q], "to": {"queue": "to"}`, ids["d"], ids["b"])
 	s.want("a dry run", s.transfer("from/move", some+`, "dry_run": true`),
 		outcome{Found: 2, Done: 2, Queues: map[string]int{"to": 2}})
 	s.want("two", s.transfer("from/move", some), outcome{Found: 2, Done: 2, Queues: map[string]int{"to": 2}})
 	s.want("again", s.transfer("from/move", some), outcome{Gone: 2, Queues: map[string]int{}})
-	both("two", "k.a:a k.c:c", "k.b:b k.d:d")
+	s.drainBoth("two", "k.a:a k.c:c", "k.b:b k.d:d")
 
-	ids = fill("a b c")
+	ids = s.refill("a b c")
 	s.want("a copy", s.transfer("from/copy", fmt.Sprintf(`"messages": [%q], "to": {"queue": "to"}`, ids["b"])).Done, 1)
-	both("a copy", "k.a:a k.b:b k.c:c", "k.b:b")
+	s.drainBoth("a copy", "k.a:a k.b:b k.c:c", "k.b:b")
 
-	fill("a b c d e")
+	s.refill("a b c d e")
 	s.want("some",
 		s.transfer("from/move", `"filter": {"routing_key": "k.*"}, "count": 3,
 			"to": {"queue": "to", "routing_key": "new"}`).Done, 3)
-	both("some", "k.d:d k.e:e", "new:a new:b new:c")
+	s.drainBoth("some", "k.d:d k.e:e", "new:a new:b new:c")
 
-	fill("a b c")
+	s.refill("a b c")
 	s.want("by a header", s.transfer("from/move", `"filter": {"headers": {"is": "b"}}, "to": {"queue": "to"}`).Done, 1)
-	both("by a header", "k.a:a k.c:c", "k.b:b")
+	s.drainBoth("by a header", "k.a:a k.c:c", "k.b:b")
 
-	fill("a b")
+	s.refill("a b")
 	s.want("through an exchange",
 		s.transfer("from/move", `"to": {"exchange": "amq.default", "routing_key": "to"}`).Done, 2)
-	both("through an exchange", "", "to:a to:b")
+	s.drainBoth("through an exchange", "", "to:a to:b")
 
-	fill("a b")
+	s.refill("a b")
 	s.want("nowhere", s.transfer("from/move", `"to": {"exchange": "amq.direct"}`),
 		outcome{Found: 2, Nowhere: 2, Queues: map[string]int{}})
 	s.want("round", s.transfer("from/move", `"to": {"exchange": "amq.topic"}`),
 		outcome{Found: 2, Done: 2, Queues: map[string]int{"from": 2}})
-	both("round", "k.a:a k.b:b", "")
+	s.drainBoth("round", "k.a:a k.b:b", "")
 
-	fill("a b c")
+	s.refill("a b c")
 	d, _, err := s.ch.Get("from", false) // delivered to a client
 	if err != nil {
 		t.Fatal(err)
@@ -268,17 +250,17 @@ func TestMove(t *testing.T) {
 	s.want("beside a client", s.transfer("from/move", `"to": {"queue": "to"}`).Done, 2)
 	d.Nack(false, true)
 	s.await("from", 1)
-	both("beside a client", "k.a:a+", "k.b:b k.c:c")
+	s.drainBoth("beside a client", "k.a:a+", "k.b:b k.c:c")
 
 	s.declare("small", amqp.Table{"x-max-length": 2, "x-overflow": "reject-publish"})
-	fill("a b c d")
+	s.refill("a b c d")
 	got := s.transfer("from/move", `"to": {"queue": "small"}`)
 	s.want("a full queue", fmt.Sprint(got.Found, got.Done, ": ", got.Stopped),
 		"4 2: 2 messages refused by their destination: a queue is full, or cannot store messages now")
 	s.want("a full queue", s.drain("small"), "k.a:a k.b:b")
-	both("a full queue", "k.c:c k.d:d", "")
+	s.drainBoth("a full queue", "k.c:c k.d:d", "")
 
-	ids = fill("a")
+	ids = s.refill("a")
 	if _, err := s.ch.QueueDelete("from", false, false, false); err != nil {
 		t.Fatal(err)
 	}
@@ -286,7 +268,29 @@ func TestMove(t *testing.T) {
 	s.publish("", "from", "x", nil) // takes the position of the deleted message
 	s.want("a queue that is declared anew",
 		s.transfer("from/move", fmt.Sprintf(`"messages": [%q], "to": {"queue": "to"}`, ids["a"])).Gone, 1)
-	both("a queue that is declared anew", "from:x", "")
+	s.drainBoth("a queue that is declared anew", "from:x", "")
+}
+
+// refill empties the queues from and to, and publishes the words of bodies to the first. It returns their IDs.
+func (s *shelf) refill(bodies string) (ids map[string]string) {
+	s.t.Helper()
+	s.drain("from")
+	s.drain("to")
+	for b := range strings.FieldsSeq(bodies) {
+		s.publish("amq.topic", "k."+b, b, amqp.Table{"is": b})
+	}
+	ids = map[string]string{}
+	for _, m := range s.browse("from", "") {
+		ids[m.Payload] = m.ID
+	}
+	return ids
+}
+
+// drainBoth checks the contents of the queues from and to, and empties them.
+func (s *shelf) drainBoth(what, from, to string) {
+	s.t.Helper()
+	s.want(what+": from", s.drain("from"), from)
+	s.want(what+": to", s.drain("to"), to)
 }
 
 // TestMoveRefused checks that nothing is moved without read permission for the source and write permission for the

@@ -157,61 +157,10 @@ func says(t *testing.T, said *strings.Builder, lines ...string) {
 // all checks that definitions and messages are migrated unchanged, and that those that cannot be migrated are reported.
 func (b *bench) all(t *testing.T) {
 	old, warren := b.old, b.warren
-	ch := old.Channel()
-	old.Must(ch.ExchangeDeclare("topics", "topic", true, false, false, false, nil))
-	for name, args := range map[string]amqp.Table{
-		"plain": nil, "other": nil, "priorities": {"x-max-priority": int32(9)}, "log": {"x-queue-type": "stream"},
-	} {
-		_, err := ch.QueueDeclare(name, true, false, false, false, args)
-		old.Must(err)
-		old.Must(ch.QueueBind(name, "a.#", "topics", false, nil))
-	}
-	_, err := ch.QueueDeclare("passing", true, true, false, false, nil)
-	old.Must(err)
-	_, err = ch.QueueDeclare("mine", false, false, true, false, nil)
-	old.Must(err)
-	old.Must(ch.QueueBind("mine", "b", "topics", false, nil))
-	old.Parameter("shovel", "s", map[string]any{
-		"src-uri": "amqp://", "src-queue": "gone", "dest-uri": "amqp://", "dest-queue": "gone too",
-	})
-	old.Must(old.API.Put(t.Context(), linktest.Path("policies", old.VHost, "ha"),
-		map[string]any{"pattern": "^p", "definition": map[string]any{"ha-mode": "all"}}))
-	full := amqp.Publishing{
-		Headers:     amqp.Table{"s": "v", "n": int64(7), "t": amqp.Table{"b": true}, "CC": []any{"other"}},
-		ContentType: "text/x", ContentEncoding: "gzip", DeliveryMode: amqp.Persistent, Priority: 4,
-		CorrelationId: "c", ReplyTo: "r", Expiration: "86400000", MessageId: "m", Timestamp: time.Unix(1e9, 0),
-		Type: "t", UserId: "guest", AppId: "a", Body: []byte("full"),
-	}
-	old.Must(ch.Confirm(false))
-	for _, to := range [][2]string{{"topics", "a.b"}, {"", "plain"}} {
-		sent, err := ch.PublishWithDeferredConfirm(to[0], to[1], true, false, full)
-		old.Must(err)
-		sent.Wait()
-	}
-	old.Put("", "passing", 0, 3)
-	old.Put("", "mine", 0, 1)
-	old.Put("", "priorities", 0, 2) // after the one with a priority
-	held, err := ch.Consume("other", "", false, false, false, false, nil)
-	old.Must(err)
-	<-held
+	ch, full := b.fill(t)
 
 	m, said := b.migration(t)
-	old.Eventually("its API knows what is in the queues", func() bool {
-		var all []struct {
-			Name    string
-			Ready   int `json:"messages_ready"`
-			Unacked int `json:"messages_unacknowledged"`
-		}
-		old.Must(old.API.Get(t.Context(), linktest.Path("queues", old.VHost), &all))
-		known := 0
-		for _, q := range all {
-			want, ok := map[string][2]int{"mine": {1, 0}, "plain": {2, 0}, "other": {0, 2}}[q.Name]
-			if ok && want == [2]int{q.Ready, q.Unacked} {
-				known++
-			}
-		}
-		return known == 3
-	})
+	b.awaitStatistics(t)
 	old.Must(m.Try(t.Context()))
 	says(t, said, "'log' in vhost '"+old.VHost+"': not taken: ", "'s' of component 'shovel'",
 		"definitions to create: vhosts 1,", "'mine' in vhost '"+old.VHost+"': belongs to its connection",
@@ -262,6 +211,71 @@ func (b *bench) all(t *testing.T) {
 			t.Errorf("the user who moved messages is still there: %v", err)
 		}
 	}
+}
+
+// fill gives the old broker definitions and messages of all kinds. It returns a channel with unacknowledged messages,
+// and a message that has all properties.
+func (b *bench) fill(t *testing.T) (*amqp.Channel, amqp.Publishing) {
+	old := b.old
+	ch := old.Channel()
+	old.Must(ch.ExchangeDeclare("topics", "topic", true, false, false, false, nil))
+	for name, args := range map[string]amqp.Table{
+		"plain": nil, "other": nil, "priorities": {"x-max-priority": int32(9)}, "log": {"x-queue-type": "stream"},
+	} {
+		_, err := ch.QueueDeclare(name, true, false, false, false, args)
+		old.Must(err)
+		old.Must(ch.QueueBind(name, "a.#", "topics", false, nil))
+	}
+	_, err := ch.QueueDeclare("passing", true, true, false, false, nil)
+	old.Must(err)
+	_, err = ch.QueueDeclare("mine", false, false, true, false, nil)
+	old.Must(err)
+	old.Must(ch.QueueBind("mine", "b", "topics", false, nil))
+	old.Parameter("shovel", "s", map[string]any{
+		"src-uri": "amqp://", "src-queue": "gone", "dest-uri": "amqp://", "dest-queue": "gone too",
+	})
+	old.Must(old.API.Put(t.Context(), linktest.Path("policies", old.VHost, "ha"),
+		map[string]any{"pattern": "^p", "definition": map[string]any{"ha-mode": "all"}}))
+	full := amqp.Publishing{
+		Headers:     amqp.Table{"s": "v", "n": int64(7), "t": amqp.Table{"b": true}, "CC": []any{"other"}},
+		ContentType: "text/x", ContentEncoding: "gzip", DeliveryMode: amqp.Persistent, Priority: 4,
+		CorrelationId: "c", ReplyTo: "r", Expiration: "86400000", MessageId: "m", Timestamp: time.Unix(1e9, 0),
+		Type: "t", UserId: "guest", AppId: "a", Body: []byte("full"),
+	}
+	old.Must(ch.Confirm(false))
+	for _, to := range [][2]string{{"topics", "a.b"}, {"", "plain"}} {
+		sent, err := ch.PublishWithDeferredConfirm(to[0], to[1], true, false, full)
+		old.Must(err)
+		sent.Wait()
+	}
+	old.Put("", "passing", 0, 3)
+	old.Put("", "mine", 0, 1)
+	old.Put("", "priorities", 0, 2) // after the one with a priority
+	held, err := ch.Consume("other", "", false, false, false, false, nil)
+	old.Must(err)
+	<-held
+	return ch, full
+}
+
+// awaitStatistics waits until the old broker's API shows the messages from fill.
+func (b *bench) awaitStatistics(t *testing.T) {
+	old := b.old
+	old.Eventually("its API knows what is in the queues", func() bool {
+		var all []struct {
+			Name    string
+			Ready   int `json:"messages_ready"`
+			Unacked int `json:"messages_unacknowledged"`
+		}
+		old.Must(old.API.Get(t.Context(), linktest.Path("queues", old.VHost), &all))
+		known := 0
+		for _, q := range all {
+			want, ok := map[string][2]int{"mine": {1, 0}, "plain": {2, 0}, "other": {0, 2}}[q.Name]
+			if ok && want == [2]int{q.Ready, q.Unacked} {
+				known++
+			}
+		}
+		return known == 3
+	})
 }
 
 // ordered consumes all n messages of a queue, which have to be numbered in order. Repetitions are allowed.

@@ -95,6 +95,11 @@ func TestCost(t *testing.T) {
 		t.Logf("%s open: the broker takes %.2f %% of a processor more (%.2f), the page %.2f %%",
 			page, mean(more), more, mean(own))
 	}
+	measureSteps(t, b, taken)
+}
+
+// measureSteps logs the time that the table of queues takes to react. taken returns the broker's processor time.
+func measureSteps(t *testing.T, b *browser, taken func() float64) {
 	for _, step := range []struct{ what, script string }{
 		{"sort by another column",
 			"[...document.querySelectorAll('th button')].find(b => b.innerText.startsWith('%s')).click()"},

@@ -43,6 +43,47 @@ func TestLate(t *testing.T) {
 	}))
 	b.logIn("guest")
 
+	typeAhead(b)
+
+	// The session ends, and a response to an earlier request arrives after the next login.
+	b.visit("/policies")
+	b.script(hold + "'GET /api/policies/'")
+	b.click("Change")
+	b.sees("held.length === 1")
+	ask(t, at, "PUT", "users/guest", `{"password":"new","tags":"administrator"}`)
+	b.script(poll)
+	b.shows("The session has ended.")
+	b.fill("password", "new")
+	b.click("Log in")
+	b.sees("!document.querySelector('.login')")
+	b.script(`held[0]({status: 401, text: async () => '{"error": "not_authorized"}'})`)
+	b.shows("That did not work")
+	b.sees("!document.querySelector('.login')")
+	b.click("Close")
+
+	// Some names cannot be requested by a browser.
+	b.visit("/queues/%2F/..")
+	b.shows("Browsers cannot ask for something called “..”.")
+
+	// A failed log-out is reported. Then a proxy responds in place of a broker that is down.
+	b.script("const real = fetch; fetch = (where, how) => " +
+		"how.method === 'DELETE' ? Promise.reject(new TypeError('cut')) : real(where, how)")
+	b.click("Log out")
+	b.shows("That did not work")
+	b.click("Close")
+	b.script(poll)
+	b.sees("!document.querySelector('.bar')")
+	b.script("broker = fetch; fetch = async () => ({status: 502, text: async () => '<h1>Bad Gateway</h1>'})")
+	b.visit("/queues/%2F/late/messages")
+	b.shows("The broker does not answer. Trying again …")
+	b.script("fetch = broker")
+	b.shows("No message is ready.")
+	b.sees("!document.querySelector('.bar, .trouble:not(:empty)')")
+	b.quiet()
+}
+
+// typeAhead goes on in dialogs and forms before the responses to earlier requests have arrived.
+func typeAhead(b *browser) {
 	// A dialog opens before the next frame, and stays.
 	do(b, chromedp.Evaluate[bool](`new Promise(go => {
 		addEventListener('hashchange', () => {
@@ -90,40 +131,4 @@ func TestLate(t *testing.T) {
 	b.script("held[0]()")
 	b.shows("Nothing is bound here.")
 	b.sees("document.querySelector('[name=from]').value === 'amq.topic'")
-
-	// The session ends, and a response to an earlier request arrives after the next login.
-	b.visit("/policies")
-	b.script(hold + "'GET /api/policies/'")
-	b.click("Change")
-	b.sees("held.length === 1")
-	ask(t, at, "PUT", "users/guest", `{"password":"new","tags":"administrator"}`)
-	b.script(poll)
-	b.shows("The session has ended.")
-	b.fill("password", "new")
-	b.click("Log in")
-	b.sees("!document.querySelector('.login')")
-	b.script(`held[0]({status: 401, text: async () => '{"error": "not_authorized"}'})`)
-	b.shows("That did not work")
-	b.sees("!document.querySelector('.login')")
-	b.click("Close")
-
-	// Some names cannot be requested by a browser.
-	b.visit("/queues/%2F/..")
-	b.shows("Browsers cannot ask for something called “..”.")
-
-	// A failed log-out is reported. Then a proxy responds in place of a broker that is down.
-	b.script("const real = fetch; fetch = (where, how) => " +
-		"how.method === 'DELETE' ? Promise.reject(new TypeError('cut')) : real(where, how)")
-	b.click("Log out")
-	b.shows("That did not work")
-	b.click("Close")
-	b.script(poll)
-	b.sees("!document.querySelector('.bar')")
-	b.script("broker = fetch; fetch = async () => ({status: 502, text: async () => '<h1>Bad Gateway</h1>'})")
-	b.visit("/queues/%2F/late/messages")
-	b.shows("The broker does not answer. Trying again …")
-	b.script("fetch = broker")
-	b.shows("No message is ready.")
-	b.sees("!document.querySelector('.bar, .trouble:not(:empty)')")
-	b.quiet()
 }

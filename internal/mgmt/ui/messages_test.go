@@ -16,29 +16,7 @@ func TestMessages(t *testing.T) {
 	n, at := start(t, nil)
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
-	home := url.PathEscape(hostile)
-	ask(t, at, "PUT", "queues/%2F/dead", `{"durable":true}`)
-	ask(t, at, "PUT", "queues/%2F/parked", `{"durable":true}`)
-	ask(t, at, "PUT", "queues/%2F/"+home,
-		`{"durable":true,"arguments":{"x-dead-letter-exchange":"","x-dead-letter-routing-key":"dead"}}`)
-	publish := func(queue, payload, encoding string) {
-		t.Helper()
-		m, err := json.Marshal(map[string]any{"routing_key": queue, "payload": payload, "payload_encoding": encoding,
-			"properties": map[string]any{
-				"delivery_mode": 2, "headers": map[string]any{hostile: hostile, "tenant": "acme"},
-			}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		ask(t, at, "POST", "exchanges/%2F/amq.default/publish", string(m))
-	}
-	for i := range 60 {
-		publish(hostile, fmt.Sprintf(`{"order": %d}`, i), "string")
-	}
-	publish(hostile, hostile, "string")
-	publish(hostile, "/wAB", "base64")
-	ask(t, at, "POST", "queues/%2F/"+home+"/get", `{"count":100,"ackmode":"reject_requeue_false","encoding":"auto"}`)
-	publish("dead", "never died", "string")
+	fillDead(t, at)
 
 	// All messages, on two pages.
 	b.logIn("guest")
@@ -69,7 +47,66 @@ func TestMessages(t *testing.T) {
 	b.click("Go")
 	b.shows("1 messages moved.")
 
-	// Some messages are searched for, and moved to another queue.
+	moveFound(b)
+
+	// The other messages return to the queue in which they died.
+	b.click("Return")
+	b.sees("document.querySelector('dialog .preview li b')?.innerText === '60'")
+	b.click("Go")
+	b.shows("60 messages moved.")
+	b.shows("never died")
+	b.visit("/queues/%2F/" + url.PathEscape(hostile) + "/messages")
+	b.shows("1–50 of 61")
+	b.click("mended")
+	b.sees("document.querySelector('dialog pre')?.innerText === 'mended' && " +
+		"!document.querySelector('dialog').innerText.includes('x-death')")
+	b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken'")
+
+	// The x-death header of a client may have any content.
+	ask(t, at, "PUT", "queues/%2F/odd", "{}")
+	publishOddDeath(t, n.Addrs()[0].String())
+	b.visit("/queues/%2F/odd/messages")
+	b.sees("[...document.querySelectorAll('.table tbody a')].some(a => a.innerText === 'gone')")
+	ask(t, at, "DELETE", "queues/%2F/odd", "")
+	b.script(poll)
+	b.shows("There is no such queue, or not any more.")
+
+	// The user's clock is an hour slow.
+	b.script("const now = Date.now; Date.now = () => now() - 3600e3")
+	b.visit("/connections")
+	b.sees("document.querySelector('main tbody td:last-child')?.innerText === '0 s'")
+	b.quiet()
+}
+
+// fillDead fills the queue dead with dead letters from a queue with a hostile name, and one other message.
+func fillDead(t *testing.T, at string) {
+	home := url.PathEscape(hostile)
+	ask(t, at, "PUT", "queues/%2F/dead", `{"durable":true}`)
+	ask(t, at, "PUT", "queues/%2F/parked", `{"durable":true}`)
+	ask(t, at, "PUT", "queues/%2F/"+home,
+		`{"durable":true,"arguments":{"x-dead-letter-exchange":"","x-dead-letter-routing-key":"dead"}}`)
+	publish := func(queue, payload, encoding string) {
+		t.Helper()
+		m, err := json.Marshal(map[string]any{"routing_key": queue, "payload": payload, "payload_encoding": encoding,
+			"properties": map[string]any{
+				"delivery_mode": 2, "headers": map[string]any{hostile: hostile, "tenant": "acme"},
+			}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ask(t, at, "POST", "exchanges/%2F/amq.default/publish", string(m))
+	}
+	for i := range 60 {
+		publish(hostile, fmt.Sprintf(`{"order": %d}`, i), "string")
+	}
+	publish(hostile, hostile, "string")
+	publish(hostile, "/wAB", "base64")
+	ask(t, at, "POST", "queues/%2F/"+home+"/get", `{"count":100,"ackmode":"reject_requeue_false","encoding":"auto"}`)
+	publish("dead", "never died", "string")
+}
+
+// moveFound searches for some messages, and moves one to another queue.
+func moveFound(b *browser) {
 	b.script("document.querySelector('input[name=header]').value = 'tenant=acme'; " +
 		"document.querySelector('input[name=position]').value = '60'")
 	b.click("Find")
@@ -91,27 +128,15 @@ func TestMessages(t *testing.T) {
 	b.sees("!document.querySelector('dialog')")
 	b.shows("Move or copy all that match …") // the selection is gone
 	b.click("Show all again")
+}
 
-	// The other messages return to the queue in which they died.
-	b.click("Return")
-	b.sees("document.querySelector('dialog .preview li b')?.innerText === '60'")
-	b.click("Go")
-	b.shows("60 messages moved.")
-	b.shows("never died")
-	b.visit("/queues/%2F/" + home + "/messages")
-	b.shows("1–50 of 61")
-	b.click("mended")
-	b.sees("document.querySelector('dialog pre')?.innerText === 'mended' && " +
-		"!document.querySelector('dialog').innerText.includes('x-death')")
-	b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken'")
-
-	// The x-death header of a client may have any content.
-	ask(t, at, "PUT", "queues/%2F/odd", "{}")
-	c, err := amqp.Dial("amqp://guest:guest@" + n.Addrs()[0].String())
+// publishOddDeath publishes a message with an unusual x-death header. The connection stays open until the test ends.
+func publishOddDeath(t *testing.T, addr string) {
+	c, err := amqp.Dial("amqp://guest:guest@" + addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	t.Cleanup(func() { c.Close() })
 	ch, err := c.Channel()
 	if err == nil {
 		err = ch.Publish("", "odd", false, false, amqp.Publishing{Headers: amqp.Table{"x-death": []any{
@@ -123,15 +148,4 @@ func TestMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.visit("/queues/%2F/odd/messages")
-	b.sees("[...document.querySelectorAll('.table tbody a')].some(a => a.innerText === 'gone')")
-	ask(t, at, "DELETE", "queues/%2F/odd", "")
-	b.script(poll)
-	b.shows("There is no such queue, or not any more.")
-
-	// The user's clock is an hour slow.
-	b.script("const now = Date.now; Date.now = () => now() - 3600e3")
-	b.visit("/connections")
-	b.sees("document.querySelector('main tbody td:last-child')?.innerText === '0 s'")
-	b.quiet()
 }

@@ -44,7 +44,26 @@ func TestOthers(t *testing.T) {
 	b.click("New operator policy")
 	b.click("Cancel")
 
-	// Definitions are reviewed before they are imported.
+	importHostile(b)
+
+	// Names that contain HTML, on every page.
+	part := url.PathEscape(hostile)
+	for _, page := range []string{
+		"/queues/%2F/" + part, "/exchanges/%2F/" + part, "/users/" + part, "/vhosts/" + part,
+		"/", "/queues", "/exchanges", "/policies", "/federation", "/users", "/vhosts",
+	} {
+		b.visit(page)
+		b.sees("document.querySelector('h1') && document.querySelector('main tbody tr') && " +
+			"!document.querySelector('main .trouble')")
+		b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken'")
+	}
+
+	useFewerRights(t, b)
+	b.quiet()
+}
+
+// importHostile imports users and objects with hostile names. Definitions are reviewed before they are imported.
+func importHostile(b *browser) {
 	name := strings.ReplaceAll(hostile, `"`, `\"`)
 	choose := func(file string) {
 		b.script(fmt.Sprintf(`const files = new DataTransfer(), input = document.querySelector('input[type=file]');
@@ -76,20 +95,10 @@ func TestOthers(t *testing.T) {
 	b.sees("document.querySelector('dialog[open]')")
 	b.click("Import")
 	b.shows("Imported.")
+}
 
-	// Names that contain HTML, on every page.
-	part := url.PathEscape(hostile)
-	for _, page := range []string{
-		"/queues/%2F/" + part, "/exchanges/%2F/" + part, "/users/" + part, "/vhosts/" + part,
-		"/", "/queues", "/exchanges", "/policies", "/federation", "/users", "/vhosts",
-	} {
-		b.visit(page)
-		b.sees("document.querySelector('h1') && document.querySelector('main tbody tr') && " +
-			"!document.querySelector('main .trouble')")
-		b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken'")
-	}
-
-	// Users with fewer rights are offered fewer actions.
+// useFewerRights checks that users with fewer rights are offered fewer actions.
+func useFewerRights(t *testing.T, b *browser) {
 	for _, who := range []struct{ name, buttons string }{{"policymaker", "New policy"}, {"management", ""}} {
 		b.click("Log out")
 		b.sees("document.querySelector('.door')")
@@ -112,5 +121,4 @@ func TestOthers(t *testing.T) {
 		b.visit(page)
 		b.sees("document.querySelector('main > .trouble')?.innerText")
 	}
-	b.quiet()
 }

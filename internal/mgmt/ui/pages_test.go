@@ -36,7 +36,39 @@ func TestUse(t *testing.T) {
 	b.click("Log in")
 	b.shows("No alarms.")
 
-	// A queue, from its creation to its deletion.
+	useQueue(b)
+	administer(t, b, at)
+	b.click("Log")
+	b.shows("invalid credentials") // caused by the wrong password above
+
+	visitAll(t, b)
+
+	// The broker restarts, and the page continues; then the session ends, and the page continues after a login.
+	n.Close()
+	b.script(poll)
+	b.shows("消息代理没有响应，正在重试")
+	start(t, settings)
+	b.sees("!document.querySelector('.bar')")
+	b.heard() // discards the errors from while the broker was down
+	ask(t, at, "PUT", "users/guest", `{"password":"new","tags":"administrator"}`)
+	b.script(poll)
+	b.shows("会话已结束")
+	b.fill("password", "new")
+	b.click("登录")
+	b.sees("!document.querySelector('dialog')")
+
+	// A user with the tag monitoring is offered only pages to look at.
+	b.click("退出登录")
+	b.fill("name", "viewer")
+	b.fill("password", "viewer")
+	b.click("登录")
+	b.sees("document.querySelector('#menu a[href=\"#/cluster\"]') && " +
+		"!document.querySelector('#menu a[href=\"#/users\"]')")
+	b.quiet()
+}
+
+// useQueue follows a queue from its creation to its deletion.
+func useQueue(b *browser) {
 	b.click("Queues")
 	b.shows(hostile)
 	b.click("New queue")
@@ -65,7 +97,10 @@ func TestUse(t *testing.T) {
 	b.click("Delete")
 	b.shows("Deleted.")
 	b.sees("location.hash === '#/queues' && !document.querySelector('main').innerText.includes('letters')")
+}
 
+// administer changes a policy, an upstream and the node's mode.
+func administer(t *testing.T, b *browser, at string) {
 	// A policy, whose matches are shown before it is saved.
 	b.click("Policies")
 	b.click("New policy")
@@ -91,10 +126,10 @@ func TestUse(t *testing.T) {
 	b.click("Begin maintenance")
 	b.click("End maintenance")
 	b.sees("document.querySelector('td .state').innerText === 'running'")
-	b.click("Log")
-	b.shows("invalid credentials") // caused by the wrong password above
+}
 
-	// Every page on a small phone, in Chinese, with dark colours, and with names that contain HTML.
+// visitAll shows every page on a small phone, in Chinese, with dark colours, and with names that contain HTML.
+func visitAll(t *testing.T, b *browser) {
 	b.choose("[title=Colours]", "dark")
 	b.choose("[title=Language]", "zh") // last: it translates the titles
 	do(b, chromedp.EmulateViewport(320, 700))
@@ -112,29 +147,6 @@ func TestUse(t *testing.T) {
 	b.sees("document.querySelectorAll('canvas').length === 2 && document.querySelector('table tbody tr')")
 	b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken' && " +
 		"document.documentElement.lang === 'zh-CN'")
-	b.quiet()
-
-	// The broker restarts, and the page continues; then the session ends, and the page continues after a login.
-	n.Close()
-	b.script(poll)
-	b.shows("消息代理没有响应，正在重试")
-	start(t, settings)
-	b.sees("!document.querySelector('.bar')")
-	b.heard() // discards the errors from while the broker was down
-	ask(t, at, "PUT", "users/guest", `{"password":"new","tags":"administrator"}`)
-	b.script(poll)
-	b.shows("会话已结束")
-	b.fill("password", "new")
-	b.click("登录")
-	b.sees("!document.querySelector('dialog')")
-
-	// A user with the tag monitoring is offered only pages to look at.
-	b.click("退出登录")
-	b.fill("name", "viewer")
-	b.fill("password", "viewer")
-	b.click("登录")
-	b.sees("document.querySelector('#menu a[href=\"#/cluster\"]') && " +
-		"!document.querySelector('#menu a[href=\"#/users\"]')")
 	b.quiet()
 }
 

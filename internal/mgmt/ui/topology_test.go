@@ -14,8 +14,63 @@ import (
 // navigated.
 func TestTopology(t *testing.T) {
 	_, at := start(t, nil)
+	defineGraphs(t, at)
+
+	b := open(t, at)
+	b.logIn("guest")
+	for _, look := range []struct {
+		width int64
+		theme string
+	}{{390, "dark"}, {1920, "light"}, {1280, "dark"}} {
+		do(b, chromedp.EmulateViewport(look.width, 900))
+		b.choose("[title=Colours]", look.theme)
+		b.visit("/topology?vhost=odd")
+		b.sees(graphNode(hostile) + " && document.querySelectorAll('.node').length === 5 && " +
+			"document.querySelectorAll('.edge').length === 6")
+		b.usable()
+		if by := do(b, chromedp.Evaluate[float64]("document.documentElement.scrollWidth - innerWidth")); by > 0 {
+			t.Errorf("at %d pixels the page is %v too wide", look.width, by)
+		}
+	}
+
+	// The answer to a question is shown as text and in the graph.
+	b.choose("[title=Colours]", "light")
+	b.fill("from", hostile)
+	b.fill("key", rtl)
+	b.fill("headers", "[]")
+	b.click("Ask")
+	b.shows("this is not a JSON object")
+	b.fill("headers", `{"a": 1}`)
+	b.click("Ask")
+	b.sees("document.querySelector('.answer a')?.innerText === '" + rtl + "' && " +
+		"document.querySelectorAll('.node.on').length === 2 && document.querySelectorAll('.edge.on').length === 1")
+	b.usable()
+	b.fill("key", "nothing")
+	b.click("Ask")
+	b.shows("No queue would get it.")
+	b.click("Clear")
+	b.sees("!document.querySelector('.answer')")
+
+	navigateGraph(b)
+
+	// Thousands of objects are shown as a few nodes, and a search finds single ones.
+	b.visit("/topology?vhost=big")
+	b.shows("2,000 queues")
+	b.fill("find", "many-0007")
+	b.sees("document.querySelector('.find li a')")
+	b.script("document.querySelector('.find li a').click()")
+	b.sees(graphNode("many-0007") + "?.matches('.first')")
+	b.sees("document.title === 'Topology – Warren' && !document.querySelector('img[src=x]')")
+	b.quiet()
+}
+
+// rtl is a name that is written from right to left.
+const rtl = "طلبات جديدة"
+
+// defineGraphs creates the vhosts odd, with unusual names, and big, with thousands of queues.
+func defineGraphs(t *testing.T, at string) {
 	type object map[string]any
-	rtl, long := "طلبات جديدة", strings.Repeat("ж", 127)
+	long := strings.Repeat("ж", 127)
 	queues, bindings := []object{}, []object{}
 	for _, name := range []string{hostile, rtl, long} {
 		queues = append(queues, object{"name": name, "durable": true, "auto_delete": false,
@@ -46,52 +101,21 @@ func TestTopology(t *testing.T) {
 			"routing_key": name, "arguments": object{}})
 	}
 	define("big")
+}
 
-	b := open(t, at)
-	b.logIn("guest")
-	node := func(name string) string {
-		return fmt.Sprintf("[...document.querySelectorAll('.graph:not(.old) .node')]"+
-			".find(n => n.querySelector('bdi').innerText === %q)", name)
-	}
-	for _, look := range []struct {
-		width int64
-		theme string
-	}{{390, "dark"}, {1920, "light"}, {1280, "dark"}} {
-		do(b, chromedp.EmulateViewport(look.width, 900))
-		b.choose("[title=Colours]", look.theme)
-		b.visit("/topology?vhost=odd")
-		b.sees(node(hostile) + " && document.querySelectorAll('.node').length === 5 && " +
-			"document.querySelectorAll('.edge').length === 6")
-		b.usable()
-		if by := do(b, chromedp.Evaluate[float64]("document.documentElement.scrollWidth - innerWidth")); by > 0 {
-			t.Errorf("at %d pixels the page is %v too wide", look.width, by)
-		}
-	}
+// graphNode returns an expression for the graph's node with that name.
+func graphNode(name string) string {
+	return fmt.Sprintf("[...document.querySelectorAll('.graph:not(.old) .node')]"+
+		".find(n => n.querySelector('bdi').innerText === %q)", name)
+}
 
-	// The answer to a question is shown as text and in the graph.
-	b.choose("[title=Colours]", "light")
-	b.fill("from", hostile)
-	b.fill("key", rtl)
-	b.fill("headers", "[]")
-	b.click("Ask")
-	b.shows("this is not a JSON object")
-	b.fill("headers", `{"a": 1}`)
-	b.click("Ask")
-	b.sees("document.querySelector('.answer a')?.innerText === '" + rtl + "' && " +
-		"document.querySelectorAll('.node.on').length === 2 && document.querySelectorAll('.edge.on').length === 1")
-	b.usable()
-	b.fill("key", "nothing")
-	b.click("Ask")
-	b.shows("No queue would get it.")
-	b.click("Clear")
-	b.sees("!document.querySelector('.answer')")
-
-	// The graph can be moved with the mouse and the keyboard, and a click opens the object's page.
+// navigateGraph moves the graph with the mouse and the keyboard, and opens an object's page with a click.
+func navigateGraph(b *browser) {
 	place := "document.querySelector('.world').style.transform"
 	was := do(b, chromedp.Evaluate[string](place))
 	middle := func(name string) (x, y float64) {
-		b.sees(node(name))
-		centre := "(r => [r.x + r.width / 2, r.y + r.height / 2])(" + node(name) + ".getBoundingClientRect())"
+		b.sees(graphNode(name))
+		centre := "(r => [r.x + r.width / 2, r.y + r.height / 2])(" + graphNode(name) + ".getBoundingClientRect())"
 		at := do(b, chromedp.Evaluate[[]float64](centre))
 		return at[0], at[1]
 	}
@@ -112,15 +136,5 @@ func TestTopology(t *testing.T) {
 	b.visit("/queues/odd/" + url.PathEscape(rtl))
 	b.sees("document.querySelector('main section a[href^=\"#/topology\"]')")
 	b.script("document.querySelector('main section a[href^=\"#/topology\"]').click()")
-	b.sees(node(rtl) + "?.matches('.first')")
-
-	// Thousands of objects are shown as a few nodes, and a search finds single ones.
-	b.visit("/topology?vhost=big")
-	b.shows("2,000 queues")
-	b.fill("find", "many-0007")
-	b.sees("document.querySelector('.find li a')")
-	b.script("document.querySelector('.find li a').click()")
-	b.sees(node("many-0007") + "?.matches('.first')")
-	b.sees("document.title === 'Topology – Warren' && !document.querySelector('img[src=x]')")
-	b.quiet()
+	b.sees(graphNode(rtl) + "?.matches('.first')")
 }
