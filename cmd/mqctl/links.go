@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -121,48 +122,42 @@ func (c *call) ofShovel(err error) error {
 	return err
 }
 
+// linkColumns are the last columns of both shovels and federation links.
+var linkColumns = append([]column{{"last_changed", lastChanged}},
+	members("forwarded messages_behind seconds_behind last_error last_error_at")...)
+
 const shovelUsual = "name vhost type state source_protocol source destination_protocol destination " +
 	"termination_reason last_changed"
 
-var shovelColumns = append(members("name vhost type state"),
-	column{"source_protocol", called("src_protocol")},
-	column{"source", called("src_uri")},
-	column{"source_queue", called("src_queue")},
-	column{"source_exchange", called("src_exchange")},
-	column{"source_exchange_key", called("src_exchange_key")},
-	column{"destination_protocol", called("dest_protocol")},
-	column{"destination", called("dest_uri")},
-	column{"destination_queue", called("dest_queue")},
-	column{"destination_exchange", called("dest_exchange")},
-	column{"destination_exchange_key", called("dest_exchange_key")},
-	column{"blocked_status", nil},
-	column{"termination_reason", called("reason")},
-	column{"last_changed", lastChanged},
-	column{"forwarded", nil},
-	column{"messages_behind", nil},
-	column{"seconds_behind", nil},
-	column{"last_error", nil},
-	column{"last_error_at", nil})
+var shovelColumns = slices.Concat(members("name vhost type state"), []column{
+	{"source_protocol", called("src_protocol")},
+	{"source", called("src_uri")},
+	{"source_queue", called("src_queue")},
+	{"source_exchange", called("src_exchange")},
+	{"source_exchange_key", called("src_exchange_key")},
+	{"destination_protocol", called("dest_protocol")},
+	{"destination", called("dest_uri")},
+	{"destination_queue", called("dest_queue")},
+	{"destination_exchange", called("dest_exchange")},
+	{"destination_exchange_key", called("dest_exchange_key")},
+	{"blocked_status", nil},
+	{"termination_reason", called("reason")},
+}, linkColumns)
 
 const federationUsual = "id type vhost exchange queue upstream status uri error last_changed"
 
-var federationColumns = append(members("id type vhost"),
-	column{"exchange", called("exchange")},
-	column{"queue", called("queue")},
-	column{"upstream", nil},
-	column{"upstream_exchange", called("upstream_exchange")},
-	column{"upstream_queue", called("upstream_queue")},
-	column{"consumer_tag", called("consumer_tag")},
-	column{"status", nil},
-	column{"local_connection", called("local_connection")},
-	column{"uri", called("uri")},
-	column{"error", called("error")},
-	column{"last_changed", lastChanged},
-	column{"forwarded", nil},
-	column{"messages_behind", nil},
-	column{"seconds_behind", nil},
-	column{"last_error", nil},
-	column{"last_error_at", nil})
+var federationColumns = slices.Concat(members("id type vhost"), []column{
+	{"exchange", called("exchange")},
+	{"queue", called("queue")},
+	{"upstream", nil},
+	{"upstream_exchange", called("upstream_exchange")},
+	{"upstream_queue", called("upstream_queue")},
+	{"consumer_tag", called("consumer_tag")},
+	{"status", nil},
+	{"local_connection", called("local_connection")},
+	{"uri", called("uri")},
+	{"error", called("error")},
+}, linkColumns)
 
 // called returns a column whose name in the API differs. Missing values are printed as empty.
 func called(name string) func(object) any {
