@@ -12,9 +12,9 @@ import (
 
 // A file is a segment of the log or an extent. Both have the same layout: two head blocks, the records and, once the
 // file is sealed, a footer. Each use of a file gets a higher id and a new salt. Records carry the salt, so that
-// leftovers of an earlier use are not mistaken for current records.
+// leftovers of an earlier use are not mistaken for current records. Each use also has its own struct, see recycle.
 type file struct {
-	// immutable during a use
+	// immutable after begin
 	f    File
 	name string
 	id   uint64
@@ -145,14 +145,10 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 	return bounds
 }
 
-// begin starts a new use of f, after claim. The head blocks become durable with the first sync.
+// begin starts the use of f, after claim. The head blocks become durable with the first sync.
 func (f *file) begin(kind uint8, bounds []bound) error {
 	f.kind, f.salt, f.bounds = kind, rand.Uint64(), bounds
-	f.off, f.end, f.sealed, f.broken, f.queues = dataStart, dataStart, false, false, 0
-	f.written.Store(0)
-	f.live.Store(0)
-	f.count.Store(0)
-	f.footer.reset()
+	f.off, f.end = dataStart, dataStart
 	h := fileHead{kind: kind, id: f.id, salt: f.salt, bounds: bounds}
 	b := make([]byte, dataStart)
 	h.put(b)

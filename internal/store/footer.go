@@ -40,8 +40,6 @@ const (
 	withCount  = 0x80 // deliveries follow
 )
 
-func (f *footer) reset() { f.b, f.queue, f.seq = f.b[:0], 0, 0 }
-
 func (f *footer) add(e *entry) {
 	at := len(f.b)
 	tag := e.typ

@@ -237,7 +237,8 @@ func (s *Store) snapshot(p *plan) *manifest {
 	return m
 }
 
-// recycle turns obsolete files into spares, or removes them, once no reader is using them.
+// recycle turns obsolete files into spares, or removes them, once no reader is using them. A spare gets a new struct,
+// so that no state of the last use carries over.
 func (s *Store) recycle() error {
 	s.mu.Lock()
 	var remove []*file
@@ -247,7 +248,7 @@ func (s *Store) recycle() error {
 		case f.pins.Load() > 0:
 			kept = append(kept, f)
 		case f.size == s.opt.SegmentSize && !f.broken && len(s.spares) < s.opt.Spares:
-			s.spares = append(s.spares, f)
+			s.spares = append(s.spares, &file{f: f.f, name: f.name, size: f.size})
 		default:
 			remove = append(remove, f)
 		}

@@ -164,7 +164,7 @@ func (s *Store) ready(n, reserve int) error {
 			old.broken = true // recovery will scan it; data that needed a sync is already synced
 		}
 		s.retire()
-		f.footer.b, old.footer.b = old.footer.b, nil
+		f.footer.b, old.footer.b = old.footer.b[:0], nil
 	}
 	bounds := s.claim(f, true)
 	s.active = f
