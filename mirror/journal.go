@@ -26,9 +26,6 @@ type place struct {
 	number uint64 // of the entry First
 }
 
-// unmarked is the first run of a log without a mark at its beginning. Many journals share it, so it never changes.
-var unmarked = []place{{unshared[0], 1}}
-
 // A Mark is the record at the beginning of a run in the log.
 type Mark struct {
 	Number uint64
@@ -45,7 +42,7 @@ type Void struct {
 func OpenJournal(marks []Mark, last uint64) *Journal {
 	j := &Journal{next: last + 1}
 	if len(marks) == 0 || marks[0].Number > 1 {
-		j.runs = unmarked
+		j.runs = []place{{unshared[0], 1}}
 	}
 	for _, m := range marks {
 		j.last = j.Index(m.Number - 1)
@@ -63,7 +60,7 @@ func (j *Journal) Epoch() Epoch { return j.runs[len(j.runs)-1].Epoch }
 
 // Runs returns the epochs of the entries.
 func (j *Journal) Runs() []Run {
-	if len(j.runs) == 1 && j.runs[0] == unmarked[0] {
+	if len(j.runs) == 1 && j.runs[0].Run == unshared[0] {
 		return unshared
 	}
 	runs := make([]Run, len(j.runs))
@@ -112,7 +109,7 @@ func (j *Journal) begin(m Mark) {
 		} else if m.Number > 1 {
 			j.void = append(j.void, Void{1, m.Number - 1, m.Number})
 		}
-		j.runs = slices.Clip(j.runs[:n-1]) // it may be unmarked
+		j.runs = j.runs[:n-1]
 	}
 	j.runs = append(j.runs, place{m.Run, m.Number + 1})
 	j.next, j.cut = max(j.next, m.Number+1), false

@@ -145,7 +145,7 @@ func (t *Table) Create(id GroupID, p *Policy, near NodeID) []Change {
 		}
 	}
 	t.setInSync(&d, set)
-	e := &entry{id: id, d: &undecided}
+	e := &entry{id: id, d: &Decision{}}
 	t.groups = slices.Insert(t.groups, i, e)
 	t.elect(&d, near)
 	return t.publish(nil, e, d)
@@ -538,9 +538,6 @@ func (t *Table) decide(out []Change, e *entry, d Decision) []Change {
 	e.d = t.share(d)
 	return append(out, Change{e.id, e.d})
 }
-
-// undecided is the decision before a queue's first one.
-var undecided Decision
 
 // commonMax is the size of Table.common at which it is emptied.
 const commonMax = 256

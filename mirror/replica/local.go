@@ -26,11 +26,11 @@ type local struct {
 	top    uint64 // highest number that the base was given
 	safe   uint64 // last number with a known outcome
 	doomed uint64 // last number that has failed, or will
-	dirty  bool   // the base has something to submit
-	bare   bool   // the last entries have no messages, so that the base reports nothing for them
 	after  uint64 // entries behind after up to upTo have no messages, and all settlements before them are stored
 	upTo   uint64
 
+	dirty    bool // the base has something to submit
+	bare     bool // the last entries have no messages, so that the base reports nothing for them
 	volatile bool
 	chained  bool
 	expires  bool // some messages may expire

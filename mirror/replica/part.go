@@ -25,18 +25,19 @@ type part struct {
 	// owned by the runner
 	local     local
 	group     mirror.Group
-	opened    bool // local and group are made, by the first event
 	decision  *mirror.Decision
 	log       *log // log of the queue; nil unless this node leads
 	lanes     []*lane
-	published int  // bytes, while other nodes have a part in the queue
-	holds     bool // events for the group wait in later: see log
-	later     []event
+	published int             // bytes, while other nodes have a part in the queue
+	later     []event         // events for the group that wait while holds is set
 	cut       []mirror.NodeID // nodes that had no room for a frame, and lack it
 	timer     *time.Timer
 	tickAt    time.Duration // when timer fires, 0 if it does not
-	broken    bool          // the log has lost entries, and the disk has failed since
-	gone      bool          // the queue is deleted
+
+	opened bool // local and group are made, by the first event
+	holds  bool // the queue's runner has yet to give up the directLog: see log
+	broken bool // the log has lost entries, and the disk has failed since
+	gone   bool // the queue is deleted
 }
 
 // An event is a task for a part. Its fields are listed with the kinds.
