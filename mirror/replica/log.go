@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -38,16 +37,14 @@ type log struct {
 	begun mirror.Index // last entry when the leadership began
 	given mirror.Index // last of these entries that may have been delivered
 
-	phase   atomic.Uint32 // serves, pauses or over
-	granted atomic.Uint64 // last entry that may be delivered
+	phase   atomic.Uint32                 // serves, pauses or over
+	granted atomic.Uint64                 // last entry that may be delivered
+	queue   atomic.Pointer[store.Handler] // nil until the queue has opened the log
 
 	// owned by the part's runner
 	direct *directLog // nil when the part has taken over
 	asked  bool       // the Host was told to serve the queue
 	waits  []waiting  // in the order of their entries
-
-	mu    sync.Mutex    // guards queue
-	queue store.Handler // nil until the queue has opened the log
 }
 
 // Phases of a log. The queue delivers and appends nothing unless it serves.
@@ -133,15 +130,12 @@ func (l *log) sync(seq uint64, done func(error)) {
 
 // tell reports the outcome of messages to the queue: they are durable, or refused with an error.
 func (l *log) tell(upTo uint64, err error) {
-	l.mu.Lock()
-	q := l.queue
-	l.mu.Unlock()
-	switch {
+	switch q := l.queue.Load(); {
 	case q == nil:
 	case err == nil:
-		q.Durable(upTo)
+		(*q).Durable(upTo)
 	default:
-		q.Failed(upTo, err)
+		(*q).Failed(upTo, err)
 	}
 }
 
@@ -186,9 +180,7 @@ func (l *log) dismiss(err error) {
 
 // Handle implements queue.Log, like all methods that follow.
 func (l *log) Handle(h store.Handler, f store.Flush) {
-	l.mu.Lock()
-	l.queue = h
-	l.mu.Unlock()
+	l.queue.Store(&h)
 	l.listen(f)
 }
 
