@@ -2,7 +2,7 @@ package mirror
 
 // AppendTable appends all that is decided, for a snapshot of the consensus group.
 func AppendTable(b []byte, t *Table) []byte {
-	c := coder{b: b}
+	c := coder{out: b}
 	for i := range items(&c, &t.nodes, 4) {
 		t.nodes[i].code(&c)
 	}
@@ -10,7 +10,7 @@ func AppendTable(b []byte, t *Table) []byte {
 		numbers(&c, &t.groups[i].id)
 		t.groups[i].d.code(&c)
 	}
-	return c.b
+	return c.out
 }
 
 func (n *Node) code(c *coder) {
@@ -23,7 +23,7 @@ func (n *Node) code(c *coder) {
 // ParseTable takes a table from the beginning of b, and returns the bytes that follow it.
 func ParseTable(b []byte) (t *Table, rest []byte, err error) {
 	t = &Table{}
-	c := coder{b: b, reading: true}
+	c := reader(b)
 	for i := range items(&c, &t.nodes, 4) {
 		t.nodes[i].code(&c)
 		c.check(i == 0 || t.nodes[i-1].Node < t.nodes[i].Node)
@@ -40,7 +40,7 @@ func ParseTable(b []byte) (t *Table, rest []byte, err error) {
 		for _, p := range d.Partial {
 			c.check(t.node(p.Node) != nil)
 		}
-		if c.check(i == 0 || t.groups[i-1].id < e.id); c.bad {
+		if c.check(i == 0 || t.groups[i-1].id < e.id); c.in.Bad {
 			break
 		}
 		key := string(AppendPolicy(nil, d.Policy))
@@ -51,10 +51,10 @@ func ParseTable(b []byte) (t *Table, rest []byte, err error) {
 		e.d = t.share(d)
 		t.count(e.d, 1)
 	}
-	if c.bad {
+	if c.in.Bad {
 		return nil, nil, errDamaged
 	}
-	return t, c.b, nil
+	return t, c.in.Rest, nil
 }
 
 // Decisions returns all that is decided now.

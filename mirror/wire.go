@@ -3,6 +3,8 @@ package mirror
 import (
 	"encoding/binary"
 	"errors"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // Messages between nodes and entries of the consensus group's log are unsigned numbers of variable length
@@ -13,16 +15,16 @@ var errDamaged = errors.New("mirror: damaged data")
 
 // AppendMessage appends a message for another node's part in queue id. The engine appends the entries of a Ship.
 func AppendMessage(b []byte, id GroupID, m *Message) []byte {
-	c := coder{b: b}
+	c := coder{out: b}
 	m.code(&c, &id)
-	return c.b
+	return c.out
 }
 
 // ParseMessage takes a message from the beginning of b, and returns the bytes that follow it.
 func ParseMessage(b []byte) (id GroupID, m Message, rest []byte, err error) {
-	c := coder{b: b, reading: true}
+	c := reader(b)
 	m.code(&c, &id)
-	return id, m, c.b, c.err()
+	return id, m, c.in.Rest, c.err()
 }
 
 func (m *Message) code(c *coder, id *GroupID) {
@@ -79,16 +81,16 @@ func (c *coder) settlement(m *Message) {
 
 // AppendRequest appends a leader's request.
 func AppendRequest(b []byte, r *Request) []byte {
-	c := coder{b: b}
+	c := coder{out: b}
 	r.code(&c)
-	return c.b
+	return c.out
 }
 
 // ParseRequest takes a request from the beginning of b, and returns the bytes that follow it.
 func ParseRequest(b []byte) (r Request, rest []byte, err error) {
-	c := coder{b: b, reading: true}
+	c := reader(b)
 	r.code(&c)
-	return r, c.b, c.err()
+	return r, c.in.Rest, c.err()
 }
 
 func (r *Request) code(c *coder) {
@@ -101,9 +103,9 @@ func (r *Request) code(c *coder) {
 }
 
 func (d *Decision) append(b []byte) []byte {
-	c := coder{b: b}
+	c := coder{out: b}
 	d.code(&c)
-	return c.b
+	return c.out
 }
 
 func (d *Decision) code(c *coder) {
@@ -131,9 +133,9 @@ func (d *Decision) code(c *coder) {
 
 // AppendPolicy appends a policy.
 func AppendPolicy(b []byte, p *Policy) []byte {
-	c := coder{b: b}
+	c := coder{out: b}
 	p.code(&c)
-	return c.b
+	return c.out
 }
 
 func (p *Policy) code(c *coder) {
@@ -146,44 +148,40 @@ func (p *Policy) code(c *coder) {
 
 // A coder writes fields, or reads them. Writing changes no field: decisions are shared.
 type coder struct {
-	b       []byte // bytes written so far, or left to be read
+	out     []byte      // bytes written so far
+	in      amqp.Cursor // bytes left to be read; also Bad if fields contradict each other
 	reading bool
-	bad     bool // the bytes end early or contradict each other. All fields read from then on are zero
 }
 
+func reader(b []byte) coder { return coder{in: amqp.Cursor{Rest: b}, reading: true} }
+
 func (c *coder) err() error {
-	if c.bad {
+	if c.in.Bad {
 		return errDamaged
 	}
 	return nil
 }
 
 // check notes that the bytes are damaged unless ok.
-func (c *coder) check(ok bool) { c.bad = c.bad || !ok }
+func (c *coder) check(ok bool) { c.in.Bad = c.in.Bad || !ok }
 
 func (c *coder) octet(x *byte) {
-	switch {
-	case !c.reading:
-		c.b = append(c.b, *x)
-	case c.bad || len(c.b) == 0:
-		c.bad, *x = true, 0
-	default:
-		*x, c.b = c.b[0], c.b[1:]
+	if c.reading {
+		*x = c.in.Octet()
+	} else {
+		c.out = append(c.out, *x)
 	}
 }
 
 func numbers[T ~uint8 | ~uint32 | ~uint64 | ~int](c *coder, list ...*T) {
 	for _, x := range list {
 		if !c.reading {
-			c.b = binary.AppendUvarint(c.b, uint64(*x))
+			c.out = binary.AppendUvarint(c.out, uint64(*x))
 			continue
 		}
-		n, size := binary.Uvarint(c.b)
-		if c.check(size > 0 && uint64(T(n)) == n); c.bad {
-			*x = 0
-			continue
-		}
-		*x, c.b = T(n), c.b[size:]
+		n := c.in.Uvarint()
+		*x = T(n)
+		c.check(uint64(*x) == n)
 	}
 }
 
@@ -195,7 +193,7 @@ func (c *coder) flags(list ...*bool) {
 				x |= 1 << i
 			}
 		}
-		c.b = append(c.b, x)
+		c.out = append(c.out, x)
 		return
 	}
 	c.octet(&x)
@@ -210,7 +208,7 @@ func (c *coder) flags(list ...*bool) {
 func items[T any](c *coder, list *[]T, size int) []T {
 	n := uint64(len(*list))
 	if numbers(c, &n); c.reading {
-		if c.check(n <= uint64(len(c.b)/size)); c.bad || n == 0 {
+		if c.check(n <= uint64(len(c.in.Rest)/size)); c.in.Bad || n == 0 {
 			return nil
 		}
 		*list = make([]T, n)

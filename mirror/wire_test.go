@@ -56,10 +56,10 @@ func fromHex(t testing.TB, s string) []byte {
 }
 
 func parseDecision(b []byte) (d *Decision, rest []byte, err error) {
-	c := coder{b: b, reading: true}
+	c := reader(b)
 	d = new(Decision)
 	d.code(&c)
-	return d, c.b, c.err()
+	return d, c.in.Rest, c.err()
 }
 
 // All is written as other versions write it, and read back the same. The bytes that follow are left alone.
