@@ -67,7 +67,7 @@ var drawn = map[string]string{
 	"internal/definitions/policy": leaves,
 
 	"amqp":                           "",
-	"internal/store":                 "",
+	"internal/store":                 "amqp",
 	"internal/store/storetest":       "internal/store",
 	"internal/store/ram":             "internal/store",
 	"mirror/replica":                 "amqp internal/store internal/store/ram mirror queue",

@@ -38,3 +38,9 @@ func (c *Cursor) Uvarint() uint64 {
 	c.Rest = c.Rest[size:]
 	return n
 }
+
+// Varint returns the next signed number, as binary.AppendVarint writes it.
+func (c *Cursor) Varint() int64 {
+	n := c.Uvarint()
+	return int64(n>>1) ^ -int64(n&1)
+}

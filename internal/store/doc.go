@@ -14,6 +14,6 @@
 // that are no longer in memory. No other goroutine touches a file. All file access goes through an FS, so that tests
 // can simulate power cuts.
 //
-// After a failed write or sync a file is not written again; the data goes to a new file. The store is independent of
-// AMQP, consumers and mirrors: it treats a message as three byte strings. docs/storage.md describes the formats.
+// After a failed write or sync a file is not written again; the data goes to a new file. The store knows nothing of
+// protocols, consumers and mirrors: it treats a message as three byte strings. docs/storage.md describes the formats.
 package store

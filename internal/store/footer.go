@@ -3,6 +3,8 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // An entry is the metadata of a record, without the message's data.
@@ -92,25 +94,14 @@ var errFooter = errors.New("store: malformed footer")
 func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 	var e entry
 	var ps []Range
-	bad := false
-	num := func() uint64 {
-		v, n := binary.Uvarint(b)
-		if n <= 0 {
-			bad = true
-			return 0
-		}
-		b = b[n:]
-		return v
-	}
+	c := amqp.Cursor{Rest: b}
 	at := uint64(off)
 	var seq uint64
-	for len(b) > 0 {
-		tag := b[0]
-		b = b[1:]
-		queue := e.queue
-		e = entry{typ: tag & 0x07, queue: queue}
+	for len(c.Rest) > 0 {
+		tag := c.Octet()
+		e = entry{typ: tag & 0x07, queue: e.queue}
 		if tag&sameQueue == 0 {
-			e.queue = num()
+			e.queue = c.Uvarint()
 		}
 		switch e.typ {
 		case typeHole, typeDrop:
@@ -118,30 +109,27 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 			if tag&nextSeq != 0 {
 				seq++
 			} else {
-				seq = num()
+				seq = c.Uvarint()
 			}
 			e.seq = seq
-			e.head = uint32(num())
+			e.head = uint32(c.Uvarint())
 			if tag&withExpiry != 0 {
-				e.expires = int64(num())
+				e.expires = int64(c.Uvarint())
 			}
 			if tag&withMeta != 0 {
-				if len(b) < 2 {
-					return errFooter
-				}
-				e.priority, e.flags, b = b[0], b[1], b[2:]
+				e.priority, e.flags = c.Octet(), c.Octet()
 			}
 			if tag&withCount != 0 {
-				e.deliveries = uint32(num())
+				e.deliveries = uint32(c.Uvarint())
 			}
 		case typeSettle, typeCounts:
-			n := num()
+			n := c.Uvarint()
 			if n > pairsMax {
 				return errFooter
 			}
 			ps = ps[:0]
 			for range n {
-				p := Range{From: num(), To: num()}
+				p := Range{From: c.Uvarint(), To: c.Uvarint()}
 				if e.typ == typeSettle {
 					p.To += p.From
 				}
@@ -151,8 +139,8 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 		default:
 			return errFooter
 		}
-		size := num()
-		if bad || at+size > 1<<32-1 {
+		size := c.Uvarint()
+		if c.Bad || at+size > 1<<32-1 {
 			return errFooter
 		}
 		e.off, e.size = uint32(at), uint32(size)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // The manifest records the start of the log, the extents, and the live messages in the extents, whose settlements may
@@ -71,47 +73,29 @@ func (m *manifest) decode(b []byte) error {
 		return errManifest
 	}
 	m.gen = le.Uint64(b[16:])
-	b = b[manifestHead:]
-	bad := false
-	u := func() uint64 {
-		v, n := binary.Uvarint(b)
-		if n <= 0 {
-			bad = true
-			return 0
-		}
-		b = b[n:]
-		return v
+	c := amqp.Cursor{Rest: b[manifestHead:]}
+	m.lastID, m.logStart = c.Uvarint(), c.Uvarint()
+	for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
+		m.extents = append(m.extents, decodeExtent(&c))
 	}
-	count := func() uint64 { // a count cannot exceed the remaining bytes
-		n := u()
-		if n > uint64(len(b)) {
-			bad = true
-			return 0
-		}
-		return n
-	}
-	m.lastID, m.logStart = u(), u()
-	part := func() numbers {
-		n := count()
-		ns := numbers(b[:n:n])
-		b = b[n:]
-		return ns
-	}
-	for range count() {
-		x := extentState{id: u()}
-		if x.all = u() != 0; !x.all {
-			x.live, x.out = part(), part()
-			bad = bad || !x.live.sound() || !x.out.sound()
-			for range count() {
-				x.counts = append(x.counts, Range{u(), u()})
-			}
-		}
-		m.extents = append(m.extents, x)
-	}
-	if bad {
+	if c.Bad {
 		return errManifest
 	}
 	return nil
+}
+
+func decodeExtent(c *amqp.Cursor) extentState {
+	x := extentState{id: c.Uvarint(), all: c.Uvarint() != 0}
+	if x.all {
+		return x
+	}
+	x.live = c.Take(c.Uvarint())
+	x.out = c.Take(c.Uvarint())
+	c.Bad = c.Bad || !x.live.sound() || !x.out.sound()
+	for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
+		x.counts = append(x.counts, Range{c.Uvarint(), c.Uvarint()})
+	}
+	return x
 }
 
 // manifestFiles are the two files that manifests are written to alternately.

@@ -3,6 +3,8 @@ package store
 import (
 	"encoding/binary"
 	"iter"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // numbers is a run-length encoded set of ascending numbers. Each run has two varints: the distance from the end of the
@@ -16,33 +18,26 @@ func (ns numbers) appendRun(last uint64, r Range) numbers {
 
 func (ns numbers) runs() iter.Seq[Range] {
 	return func(yield func(Range) bool) {
-		last := uint64(0)
-		for b := ns; len(b) > 0; {
-			gap, n := binary.Uvarint(b)
-			length, k := binary.Uvarint(b[n:])
-			r := Range{last + gap, last + gap + length}
-			if !yield(r) {
+		var r Range
+		c := amqp.Cursor{Rest: ns}
+		for len(c.Rest) > 0 {
+			r.From = r.To + c.Uvarint()
+			r.To = r.From + c.Uvarint()
+			if c.Bad || !yield(r) {
 				return
 			}
-			b, last = b[n+k:], r.To
 		}
 	}
 }
 
 // sound reports whether ns is well formed. It is for data read from disk.
 func (ns numbers) sound() bool {
-	for len(ns) > 0 {
-		_, n := binary.Uvarint(ns)
-		if n <= 0 {
-			return false
-		}
-		_, k := binary.Uvarint(ns[n:])
-		if k <= 0 {
-			return false
-		}
-		ns = ns[n+k:]
+	c := amqp.Cursor{Rest: ns}
+	for len(c.Rest) > 0 && !c.Bad {
+		c.Uvarint()
+		c.Uvarint()
 	}
-	return true
+	return !c.Bad
 }
 
 func (ns numbers) holds(seq uint64) bool {

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"sort"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A page is a part of a deep queue's index whose locations are on disk, in the store's scratch file. Only the data
@@ -120,18 +122,12 @@ func pageOf(chunks []*chunk, buf []byte) (*page, []byte) {
 // entries calls yield for each message that was live when the page was built. b must have passed its checksum.
 func (p *page) entries(b []byte, yield func(placed)) {
 	seq, end := uint64(0), uint32(0)
-	for len(b) > 0 {
-		d, n := binary.Uvarint(b)
-		b = b[n:]
-		o, n := binary.Varint(b)
-		b = b[n:]
-		size, n := binary.Uvarint(b)
-		b = b[n:]
-		head, n := binary.Uvarint(b)
-		b = b[n:]
-		seq += d
-		off := uint32(int64(end) + o)
-		yield(placed{seq, off, uint32(size), uint32(head)})
+	c := amqp.Cursor{Rest: b}
+	for len(c.Rest) > 0 && !c.Bad {
+		seq += c.Uvarint()
+		off := uint32(int64(end) + c.Varint())
+		size, head := uint32(c.Uvarint()), uint32(c.Uvarint())
+		yield(placed{seq, off, size, head})
 		end = off + uint32(padded(int(size)))
 	}
 }
