@@ -82,7 +82,7 @@ var drawn = map[string]string{
 	"internal/definitions/pattern":   "",
 	"internal/trace":                 "amqp internal/definitions/parameter internal/definitions/pattern",
 	"internal/term":                  "amqp",
-	"internal/stats":                 "",
+	"internal/stats":                 "amqp",
 	"internal/stats/process":         "",
 	"internal/config/rabbitmq":       "internal/config/erlang",
 

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"slices"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // sparse is a compact form of Values of which most are 0.
@@ -60,16 +62,12 @@ func (r *record) append(b []byte, before Tick) []byte {
 
 // next decodes the first record in b into r, and returns the rest.
 func (r *record) next(b []byte, before Tick) []byte {
-	at, n := binary.Uvarint(b)
-	b = b[n:]
-	r.at = before + Tick(at)
-	r.mask, n = binary.Uvarint(b)
-	b = b[n:]
+	c := amqp.Cursor{Rest: b}
+	r.at = before + Tick(c.Uvarint())
+	r.mask = c.Uvarint()
 	r.values = r.values[:0]
 	for range bits.OnesCount64(r.mask) {
-		v, n := binary.Varint(b)
-		b = b[n:]
-		r.values = append(r.values, v)
+		r.values = append(r.values, c.Varint())
 	}
-	return b
+	return c.Rest
 }
