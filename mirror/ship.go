@@ -21,7 +21,7 @@ const (
 	disconnected mode = iota // not connected
 	greeted                  // has not said yet where its log ends
 	behind                   // fed from the log, a batch at a time, and not told of settlements
-	settling                 // gets everything as it happens, but has not yet settled the entries that were settled before
+	settling                 // gets everything as it happens, but has yet to catch up with earlier settlements
 	level                    // has done so
 )
 

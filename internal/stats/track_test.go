@@ -34,8 +34,10 @@ func TestTrackAgainstModel(t *testing.T) {
 			now++
 		}
 		now--
-		for _, r := range []Range{{time.Minute, 5 * time.Second}, {10 * time.Minute, time.Minute}, {time.Hour, time.Minute},
-			{8 * time.Hour, 10 * time.Minute}, {24 * time.Hour, 30 * time.Minute}} {
+		for _, r := range []Range{
+			{time.Minute, 5 * time.Second}, {10 * time.Minute, time.Minute}, {time.Hour, time.Minute},
+			{8 * time.Hour, 10 * time.Minute}, {24 * time.Hour, 30 * time.Minute},
+		} {
 			samples := track.Samples(now, r)
 			if want := int(r.Age/r.Incr) + 1; len(samples) != want {
 				t.Fatalf("%v: %d samples, want %d", r, len(samples), want)
@@ -96,7 +98,10 @@ func TestRangeIsBounded(t *testing.T) {
 func TestSum(t *testing.T) {
 	at := time.Unix(1000, 0)
 	samples := []Sample{
-		{at, Values{Ready: 5, Unacked: 5}}, {at.Add(-5 * time.Second), Values{}}, {at.Add(-10 * time.Second), Values{}}, {at.Add(-15 * time.Second), Values{}},
+		{at, Values{Ready: 5, Unacked: 5}},
+		{at.Add(-5 * time.Second), Values{}},
+		{at.Add(-10 * time.Second), Values{}},
+		{at.Add(-15 * time.Second), Values{}},
 	}
 	if d := Sum(samples, Messages); d != (Details{Rate: 2, AvgRate: 10.0 / 15, Avg: 2.5}) {
 		t.Errorf("%+v", d)

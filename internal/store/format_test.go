@@ -38,7 +38,9 @@ func TestFooter(t *testing.T) {
 func TestManifest(t *testing.T) {
 	runs := numbers{}.appendRun(0, Range{1024, 1024}).appendRun(1024, Range{1 << 20, 1<<20 + 900})
 	want := manifest{gen: 4, lastID: 9, logStart: 8, extents: []extentState{
-		{id: 3, live: runs, out: runs[:3], counts: []Range{{1024, 2}}}, {id: 1 << 40, all: true}, {id: 5, live: runs, out: numbers{}},
+		{id: 3, live: runs, out: runs[:3], counts: []Range{{1024, 2}}},
+		{id: 1 << 40, all: true},
+		{id: 5, live: runs, out: numbers{}},
 	}}
 	var got manifest
 	b := want.encode(nil)

@@ -104,7 +104,8 @@ func TestWhole(t *testing.T) {
 				live = []store.Range{{From: 1, To: min(live[0].To, whole)}}
 			}
 			if !slices.Equal(live, want) || whole < promised {
-				t.Errorf("seed %d: the queue is said to be whole up to %d, has %v, and was durable up to %d", seed, whole, q.Live(), promised)
+				t.Errorf("seed %d: the queue is said to be whole up to %d, has %v, and was durable up to %d",
+					seed, whole, q.Live(), promised)
 			}
 			if whole < q.Last() {
 				gaps++
@@ -165,7 +166,8 @@ func TestChain(t *testing.T) {
 	s = reopen(t, disk)
 	defer s.Close()
 	q = s.Queue(1)
-	if marks := q.Marks(); len(marks) != 1 || marks[0] != (store.Mark{Seq: 5, Value: 77, Count: 3}) || !slices.Equal(q.Live(), want) {
+	marks := q.Marks()
+	if !slices.Equal(marks, []store.Mark{{Seq: 5, Value: 77, Count: 3}}) || !slices.Equal(q.Live(), want) {
 		t.Errorf("a restart finds %+v and %v", marks, q.Live())
 	}
 }

@@ -29,7 +29,8 @@ func TestSchedule(t *testing.T) {
 		{"a broken disk and urgent work", schedule{work: true, urgent: true, probeAt: later}, taskWrite, now},
 		{"a broken disk is tried by writing", schedule{work: true, settleAt: before, probeAt: now}, taskWrite, now},
 		{"a broken disk is tried without work", schedule{probeAt: now}, taskProbe, now},
-		{"a broken disk keeps nobody from closing", schedule{work: true, closing: true, settleAt: before, probeAt: later}, taskFinish, now},
+		{"a broken disk keeps nobody from closing",
+			schedule{work: true, closing: true, settleAt: before, probeAt: later}, taskFinish, now},
 	} {
 		if what, until := tt.s.next(now); what != tt.what || !until.Equal(tt.until) {
 			t.Errorf("%s: task %d at %v, want %d at %v", tt.name, what, until, tt.what, tt.until)

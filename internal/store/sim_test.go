@@ -43,7 +43,8 @@ func small() store.Options {
 	store.SmallPages()
 	return store.Options{
 		SegmentSize: 64 << 10, LogMax: 256 << 10, CommitMax: 16 << 10, PendingMax: 256 << 10,
-		SettleDelay: 200 * time.Microsecond, Patience: time.Millisecond, FlushInterval: time.Millisecond, ProbeInterval: time.Millisecond,
+		SettleDelay: 200 * time.Microsecond, Patience: time.Millisecond,
+		FlushInterval: time.Millisecond, ProbeInterval: time.Millisecond,
 		MoveRate: 1 << 40, IndexMax: 1, SlowSync: time.Hour, // the machine may be slow; the disk is not
 	}
 }
@@ -122,7 +123,10 @@ func body(id, seq uint64) []byte {
 
 func message(id, seq uint64) store.Message {
 	b := body(id, seq)
-	m := store.Message{Seq: seq, Address: []byte(fmt.Sprintf("q%d", id)), Props: []byte("props"), Priority: uint8(seq % 10), Flags: uint8(seq % 3)}
+	m := store.Message{
+		Seq: seq, Priority: uint8(seq % 10), Flags: uint8(seq % 3),
+		Address: fmt.Appendf(nil, "q%d", id), Props: []byte("props"),
+	}
 	if seq%5 == 0 {
 		m.Expires = int64(1_700_000_000_000 + seq)
 		m.Flags |= store.FlagTimed
@@ -140,7 +144,8 @@ func checkMessage(id uint64, m *store.Message) error {
 	switch {
 	case m.Err != nil:
 		return m.Err
-	case !bytes.Equal(m.Body, body(id, m.Seq)), !bytes.Equal(m.Address, want.Address), !bytes.Equal(m.Props, want.Props):
+	case !bytes.Equal(m.Body, body(id, m.Seq)),
+		!bytes.Equal(m.Address, want.Address), !bytes.Equal(m.Props, want.Props):
 		return errors.New("its bytes are others")
 	case m.Expires != want.Expires, m.Priority != want.Priority, m.Flags&^store.FlagTransient != want.Flags:
 		return fmt.Errorf("expires, priority, flags are %d, %d, %d", m.Expires, m.Priority, m.Flags)
@@ -385,7 +390,8 @@ func (s *sim) recovered(old *simQueue, upTo uint64, clean bool) *simQueue {
 		case m == nil:
 			s.fatalf("queue %d: message %d was never appended", q.id, e.Seq)
 		case m.settled && (clean || m.before <= synced) && !s.faults && !m.maybe:
-			s.fatalf("queue %d: message %d is back; it was settled before message %d, and %d is durable", q.id, e.Seq, m.before, synced)
+			s.fatalf("queue %d: message %d is back; it was settled before message %d, and %d is durable",
+				q.id, e.Seq, m.before, synced)
 		case transient(e.Seq):
 			s.fatalf("queue %d: message %d was transient", q.id, e.Seq)
 		case clean && !s.faults && e.Deliveries != m.deliveries:
@@ -404,10 +410,12 @@ func (s *sim) recovered(old *simQueue, upTo uint64, clean bool) *simQueue {
 		}
 	}
 	if found.Delivered > old.out {
-		s.fatalf("queue %d: messages up to %d were delivered, and the store says up to %d", q.id, old.out, found.Delivered)
+		s.fatalf("queue %d: messages up to %d were delivered, and the store says up to %d",
+			q.id, old.out, found.Delivered)
 	}
 	q.out = found.Delivered
-	if found.Messages != is.Messages || found.Bytes != is.Bytes || is.Expires && !found.Expires || !slices.Equal(found.Timed, is.Timed) {
+	if found.Messages != is.Messages || found.Bytes != is.Bytes || is.Expires && !found.Expires ||
+		!slices.Equal(found.Timed, is.Timed) {
 		s.fatalf("queue %d: %+v is found, and there is %+v", q.id, found, is)
 	}
 	for seq, m := range old.msgs {

@@ -246,8 +246,8 @@ func (s *Store) cool(now time.Time) {
 	s.warm = slices.DeleteFunc(s.warm, func(q *Queue) bool {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		busy := q.used || q.dirty || len(q.line.waiting()) > 0 || len(q.settles) > 0 || len(q.recounts) > 0 || q.elided > 0
-		if busy && !q.dropped {
+		unwritten := len(q.line.waiting()) > 0 || len(q.settles) > 0 || len(q.recounts) > 0 || q.elided > 0
+		if (q.used || q.dirty || unwritten) && !q.dropped {
 			q.used = false
 			return false
 		}

@@ -328,7 +328,8 @@ func TestLogIsBounded(t *testing.T) {
 				for id := range uint64(2) {
 					r.want(r.st.Queue(id+1), want[id])
 				}
-				for st := r.st.Stats(); st.Extents == 0 && tt.every > 1 || int64(st.Segments) > r.opt.LogMax/r.opt.SegmentSize+2; st = r.st.Stats() {
+				most := int(r.opt.LogMax/r.opt.SegmentSize) + 2
+				for st := r.st.Stats(); st.Extents == 0 && tt.every > 1 || st.Segments > most; st = r.st.Stats() {
 					runtime.Gosched() // the janitor is still working
 				}
 				r.close()
@@ -361,7 +362,8 @@ func TestFlippedBit(t *testing.T) {
 				}
 			}
 			report := r.open()
-			if sealed && len(report.Damaged) > 0 || !sealed && (len(report.Damaged) != 1 || report.Damaged[0].Queue != 3 || report.Damaged[0].Messages != 1) {
+			d := report.Damaged
+			if sealed && len(d) > 0 || !sealed && (len(d) != 1 || d[0].Queue != 3 || d[0].Messages != 1) {
 				t.Errorf("report: %+v", report)
 			}
 			if n := len(r.live(r.queue(3))); n != 19 {

@@ -8,7 +8,8 @@ import (
 
 func TestRead(t *testing.T) {
 	before := Read()
-	if before.Resident < 1<<20 || before.Files < 3 || before.FileLimit < before.Files || before.Goroutines < 1 || before.ContextSwitches == 0 {
+	if before.Resident < 1<<20 || before.Files < 3 || before.FileLimit < before.Files ||
+		before.Goroutines < 1 || before.ContextSwitches == 0 {
 		t.Errorf("%+v", before)
 	}
 	var open []*os.File
@@ -28,7 +29,8 @@ func TestRead(t *testing.T) {
 }
 
 func TestResident(t *testing.T) {
-	for text, want := range map[string]int64{"100 7 3 1 0 2 0\n": 7 * int64(os.Getpagesize()), "": 0, "1": 0, "1 x": 0} {
+	page := int64(os.Getpagesize())
+	for text, want := range map[string]int64{"100 7 3 1 0 2 0\n": 7 * page, "": 0, "1": 0, "1 x": 0} {
 		if got := resident(fstest.MapFS{"statm": {Data: []byte(text)}}); got != want {
 			t.Errorf("statm %q: %d, want %d", text, got, want)
 		}

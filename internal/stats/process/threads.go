@@ -44,7 +44,8 @@ func threads(tasks fs.FS) (out []Thread) {
 const maxStacks = 64 << 20
 
 // waits matches the first line in the stack of a goroutine that waits for a lock. It includes the minutes, if any.
-var waits = regexp.MustCompile(`^goroutine \d+ (?:gp=\S+ m=\S+ (?:mp=\S+ )?)?\[sync\.(?:RW)?Mutex\.\w+(?:, (\d+) minutes)?`)
+var waits = regexp.MustCompile(
+	`^goroutine \d+ (?:gp=\S+ m=\S+ (?:mp=\S+ )?)?\[sync\.(?:RW)?Mutex\.\w+(?:, (\d+) minutes)?`)
 
 // Stuck returns the number of goroutines, and the stacks of those that have waited for a lock for at least the given
 // time. It stops the process for some milliseconds if there are thousands of goroutines. The runtime starts measuring a

@@ -2,6 +2,7 @@ package process
 
 import (
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,7 +16,7 @@ func TestThreads(t *testing.T) {
 		"9/schedstat":  {Data: []byte("1000 0 1\n")},
 		"10/status":    {Data: []byte("one that has ended\n")},
 	})
-	if len(got) != 2 || got[0] != (Thread{9, time.Microsecond, 0}) || got[1] != (Thread{12, 2 * time.Millisecond, 3 * time.Microsecond}) {
+	if !slices.Equal(got, []Thread{{9, time.Microsecond, 0}, {12, 2 * time.Millisecond, 3 * time.Microsecond}}) {
 		t.Errorf("the threads are %v", got)
 	}
 }

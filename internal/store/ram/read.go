@@ -1,6 +1,7 @@
 package ram
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -27,7 +28,7 @@ func (l *Log) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, e
 }
 
 // read calls done with the messages that each finds in memory. If there are none, it calls read to search the files.
-func (l *Log) read(maxBytes int, done func([]store.Message, error), each func(yield func(*entry) bool), read func(*store.Queue)) {
+func (l *Log) read(maxBytes int, done func([]store.Message, error), each iter.Seq[*entry], read func(*store.Queue)) {
 	var out []store.Message
 	l.mu.Lock()
 	each(func(e *entry) bool {
