@@ -149,7 +149,7 @@ func (c *Collector) tidy(now Tick) {
 		m := c.past[c.next]
 		gone := m.gone
 		c.mu.Unlock()
-		empty := gone || m.Tidy(now, max(time.Duration(share*float64(m.keep)), time.Minute)) == 0
+		empty := gone || m.tidy(now, max(time.Duration(share*float64(m.keep)), time.Minute)) == 0
 		c.mu.Lock()
 		if empty {
 			last := len(c.past) - 1
@@ -170,6 +170,6 @@ func (c *Collector) Forget() {
 	past := slices.Clone(c.past)
 	c.mu.Unlock()
 	for _, m := range past {
-		m.Tidy(c.Now(), 0)
+		m.tidy(c.Now(), 0)
 	}
 }

@@ -40,7 +40,7 @@ type Track struct {
 }
 
 // Set records the present numbers, and returns the change since the last call. past reports whether there are old
-// records for Tidy.
+// records for tidy.
 func (t *Track) Set(now Tick, v *Values) (change Values, past bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -76,9 +76,9 @@ func (t *Track) seal() {
 	}
 }
 
-// Tidy deletes records that are older than keep, and merges others to the resolution for their age. It returns the
+// tidy deletes records that are older than keep, and merges others to the resolution for their age. It returns the
 // number of bytes that the history still takes, 0 if none is left.
-func (t *Track) Tidy(now Tick, keep time.Duration) int {
+func (t *Track) tidy(now Tick, keep time.Duration) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.open.at < now {

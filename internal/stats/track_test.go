@@ -29,7 +29,7 @@ func TestTrackAgainstModel(t *testing.T) {
 				}
 			}
 			if rnd.IntN(12) == 0 {
-				track.Tidy(now, 24*time.Hour)
+				track.tidy(now, 24*time.Hour)
 			}
 			now++
 		}
@@ -48,7 +48,7 @@ func TestTrackAgainstModel(t *testing.T) {
 				}
 			}
 		}
-		if n := track.Tidy(now, 24*time.Hour); n > 8<<10 {
+		if n := track.tidy(now, 24*time.Hour); n > 8<<10 {
 			t.Errorf("a day takes %d bytes", n)
 		}
 	}
@@ -70,14 +70,14 @@ func TestLately(t *testing.T) {
 	track.Add(101, &Values{Publish: 5})
 	lately(101, 10)
 	lately(102, 5)
-	track.Tidy(102, time.Hour)
+	track.tidy(102, time.Hour)
 	lately(102, 5)
 	lately(103, 0)
 	l := Look{Change: track.Lately(102)}
 	if r := l.Rate(Publish); r != 1 {
 		t.Errorf("%v a second, want 1", r)
 	}
-	if n := track.Tidy(102+ticks(2*time.Hour), time.Hour); n != 0 {
+	if n := track.tidy(102+ticks(2*time.Hour), time.Hour); n != 0 {
 		t.Errorf("%d bytes are left of what is forgotten", n)
 	}
 	if c, _ := track.Set(5000, &v); c[Publish] != -5 {
