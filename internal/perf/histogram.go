@@ -8,6 +8,9 @@ const subBits = 6
 
 // A Histogram counts values from 0 to 2^62 in buckets whose width grows with the value. Adding a value takes a few
 // nanoseconds and does not allocate. One goroutine uses it at a time.
+//
+// stats.Histogram is no substitute: it has a few exact bounds for Prometheus, and atomic counters. With enough bounds
+// for a precise quantile it would take 45 ns for each message instead of 3.
 type Histogram struct {
 	counts [(64 - subBits) << subBits]int64
 	n      int64

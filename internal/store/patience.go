@@ -4,8 +4,7 @@ import "time"
 
 // A patience tracks how quickly a queue's messages are settled. If that takes only a few milliseconds, the committer
 // holds new messages back for that long. Most of them then never have to be written, and are confirmed without a sync.
-// Without this, a consumer that keeps up costs 35 % more CPU per message of 1 KiB. The fields are guarded by the
-// queue's mu.
+// docs/storage.md has the measured saving. The fields are guarded by the queue's mu.
 type patience struct {
 	held  bool      // the committer holds the queue's messages back, and checks again soon
 	upTo  uint64    // last message at the start of the current hold
