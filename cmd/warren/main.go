@@ -21,7 +21,6 @@ import (
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/node"
-	"github.com/warrenmq/warren/shovel"
 )
 
 // version is set by the linker.
@@ -184,30 +183,13 @@ func printConfig(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, w := range invalidShovels(cfg) {
+	for _, w := range node.InvalidShovels(cfg) {
 		fmt.Fprintln(c.App.ErrWriter, w)
 	}
 	for _, v := range cfg.Values() {
 		fmt.Fprintf(c.App.Writer, "%s = %s  # %s\n", v.Key, v.Value, cmp.Or(v.Where, "default"))
 	}
 	return nil
-}
-
-// invalidShovels returns a warning for each shovel in the settings that a start would skip. They are not errors,
-// because the broker starts nevertheless.
-func invalidShovels(cfg *config.Config) (warnings []config.Warning) {
-	where := map[string]string{}
-	for _, v := range cfg.Values() {
-		where[v.Key] = v.Where
-	}
-	for _, s := range cfg.Shovels {
-		if _, err := shovel.ParseStatic(s.Name, s.Definition); err != nil {
-			key := "warren.shovel." + s.Name
-			text := fmt.Sprintf("%s: invalid shovel, skipped at the start: %v", key, err)
-			warnings = append(warnings, config.Warning{Where: where[key], Text: text})
-		}
-	}
-	return warnings
 }
 
 // load reads the settings. installed is nil unless the program is called rabbitmq-server.

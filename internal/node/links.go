@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/federation"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/shovel"
 )
@@ -117,6 +118,23 @@ func (n *Node) staticShovels() (out []shovel.Static) {
 		out = append(out, st)
 	}
 	return out
+}
+
+// InvalidShovels returns a warning for each shovel in the settings that a start would skip. They are not errors,
+// because the broker starts nevertheless.
+func InvalidShovels(cfg *config.Config) (warnings []config.Warning) {
+	where := map[string]string{}
+	for _, v := range cfg.Values() {
+		where[v.Key] = v.Where
+	}
+	for _, s := range cfg.Shovels {
+		if _, err := shovel.ParseStatic(s.Name, s.Definition); err != nil {
+			key := "warren.shovel." + s.Name
+			text := fmt.Sprintf("%s: invalid shovel, skipped at the start: %v", key, err)
+			warnings = append(warnings, config.Warning{Where: where[key], Text: text})
+		}
+	}
+	return warnings
 }
 
 // join connects a link to this node, with the permissions of user. Without a user the link acts as the node itself,
