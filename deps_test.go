@@ -99,7 +99,7 @@ var drawn = map[string]string{
 	"internal/cluster/kube":     "",
 	"internal/test/hosts":       "",
 	"cmd/warren/image":          "",
-	"internal/link/linktest": "internal/config internal/test/conformance internal/test/freeport internal/test/leak " +
+	"internal/test/linktest": "internal/config internal/test/conformance internal/test/freeport internal/test/leak " +
 		"internal/logging internal/mgmt/client internal/node",
 	"internal/test/crash":   "amqp",
 	"internal/test/torture": "",

@@ -9,7 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/link/linktest"
+	"github.com/warrenmq/warren/internal/test/linktest"
 )
 
 func TestMain(m *testing.M) { linktest.Main(m) }

@@ -14,7 +14,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/link/linktest"
+	"github.com/warrenmq/warren/internal/test/linktest"
 )
 
 // A hook is an HTTP server that records requests. It responds with the given status codes first, then with 200.

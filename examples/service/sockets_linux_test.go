@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/warrenmq/warren/internal/link/linktest"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/linktest"
 )
 
 // familiesVariable limits the brokers started by a test to sockets of these address families.

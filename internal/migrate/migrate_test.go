@@ -21,9 +21,9 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/link/linktest"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/migrate"
+	"github.com/warrenmq/warren/internal/test/linktest"
 )
 
 // endsVariable makes the test binary run a migration between two brokers as a process that can be killed.
