@@ -240,8 +240,7 @@ func FuzzPublish(f *testing.F) {
 			return
 		}
 		want := m.(*BasicPublish)
-		if string(p.Exchange) != want.Exchange || string(p.RoutingKey) != want.RoutingKey ||
-			p.Mandatory != want.Mandatory || p.Immediate != want.Immediate ||
+		if p.Mandatory != want.Mandatory || p.Immediate != want.Immediate ||
 			!bytes.Equal(p.Address, AppendAddress(nil, want.Exchange, want.RoutingKey)) {
 			t.Fatalf("ParsePublish: %+v, ParseMethod: %+v", p, want)
 		}

@@ -161,7 +161,7 @@ func Restore(b *Buffer, address, header, body []byte) (*Message, error) {
 	}
 	m := b.newMessage()
 	m.Address, m.Header, m.Body, m.Size = address, header, body, len(body)
-	m.SetFacts(f)
+	m.SetFacts(&f)
 	return m, nil
 }
 
@@ -175,7 +175,7 @@ func Compose(exchange, key string, p *Properties, body []byte) *Message {
 		panic("amqp: properties that were just encoded do not parse: " + err.Error())
 	}
 	src := Message{Address: data[:at], Header: data[at:], Body: body, Size: len(body)}
-	src.SetFacts(f)
+	src.SetFacts(&f)
 	b := NewBuffer(src.Footprint())
 	return src.CopyTo(b, b.data)
 }
@@ -288,7 +288,7 @@ func (m *Message) Derive(address, header []byte) (*Message, error) {
 		return nil, err
 	}
 	src := Message{Address: address, Header: header, Size: m.Size}
-	src.SetFacts(f)
+	src.SetFacts(&f)
 	if m.Size < shareFrom {
 		src.Body, src.spread = m.Body, m.spread
 		b := NewBuffer(src.Footprint())
@@ -315,7 +315,7 @@ func (m *Message) Derive(address, header []byte) (*Message, error) {
 
 // SetFacts copies the properties in f that travel with the message. An expiration that is not a number counts as
 // absent.
-func (m *Message) SetFacts(f Facts) {
+func (m *Message) SetFacts(f *Facts) {
 	m.Flags, m.Persistent, m.Priority = f.Flags, f.Mode == 2, f.Priority
 	m.Expiration = -1
 	if f.Expiration != nil {

@@ -34,7 +34,7 @@ func build(t testing.TB, p Properties, own bool, parts ...[]byte) *Message {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.SetFacts(f)
+	m.SetFacts(&f)
 	for i, part := range parts {
 		if i == 0 && own {
 			m.AddBody(put(part), b)
@@ -76,7 +76,7 @@ func same(t *testing.T, what string, m *Message, address, header, body []byte) {
 		t.Fatalf("%s: %v", what, err)
 	}
 	var facts Message
-	facts.SetFacts(f)
+	facts.SetFacts(&f)
 	if m.Flags != facts.Flags || m.Expiration != facts.Expiration ||
 		m.Persistent != facts.Persistent || m.Priority != facts.Priority {
 		t.Errorf("%s: %+v does not say what its header says: %+v", what, m, f)
@@ -303,7 +303,7 @@ func TestMessageSetFacts(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := Message{Expiration: 5, Persistent: true, Priority: 9}
-		got.SetFacts(f)
+		got.SetFacts(&f)
 		if !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%+v: %+v, want %+v", tt.p, got, tt.want)
 		}

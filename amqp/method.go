@@ -60,13 +60,12 @@ func ParseMethod(payload []byte) (Method, error) {
 	return m, nil
 }
 
-// A Publish is a decoded basic.publish. Its slices refer to the frame's payload, and are valid as long as that.
+// A Publish is a decoded basic.publish. It is small enough to be returned in registers. Address refers to the frame's
+// payload; SplitAddress takes it apart.
 type Publish struct {
-	Address    []byte // exchange and routing key, each a short string with its length, as in basic.deliver
-	Exchange   []byte
-	RoutingKey []byte
-	Mandatory  bool
-	Immediate  bool
+	Address   []byte // exchange and routing key, each a short string with its length, as in basic.deliver
+	Mandatory bool
+	Immediate bool
 }
 
 // ParsePublish decodes the payload of a basic.publish without copying or allocating. ok is false if it is malformed.
@@ -80,13 +79,11 @@ func ParsePublish(payload []byte) (p Publish, ok bool) {
 	if len(rest) < 1+n+1 {
 		return p, false
 	}
-	p.Exchange = rest[1 : 1+n]
 	k := int(rest[1+n])
 	end := 2 + n + k
 	if len(rest) != end+1 {
 		return p, false
 	}
-	p.RoutingKey = rest[2+n : end]
 	p.Address = rest[:end:end]
 	p.Mandatory, p.Immediate = rest[end]&1 != 0, rest[end]&2 != 0
 	return p, true

@@ -136,8 +136,7 @@ func TestParsePublish(t *testing.T) {
 	} {
 		payload := m.Append(nil)
 		p, ok := ParsePublish(payload)
-		if !ok || string(p.Exchange) != m.Exchange || string(p.RoutingKey) != m.RoutingKey ||
-			p.Mandatory != m.Mandatory || p.Immediate != m.Immediate {
+		if !ok || p.Mandatory != m.Mandatory || p.Immediate != m.Immediate {
 			t.Errorf("ParsePublish(%x) = %+v, %v, want %+v", payload, p, ok, m)
 		}
 		if want := AppendAddress(nil, m.Exchange, m.RoutingKey); !bytes.Equal(p.Address, want) {

@@ -62,15 +62,21 @@ const headFixed = 12
 
 // ParseFacts validates the payload of a content header and returns the properties that a broker acts on. It does not
 // allocate; the results are slices of header.
-func ParseFacts(header []byte) (Facts, error) {
-	var f Facts
+func ParseFacts(header []byte) (f Facts, err error) {
+	err = f.Parse(header)
+	return f, err
+}
+
+// Parse is ParseFacts for the path of every message, where copying the result would take as long as parsing. f must be
+// zero.
+func (f *Facts) Parse(header []byte) error {
 	if len(header) < headFixed+2 {
-		return f, Errorf(SyntaxError, "content header of %d bytes", len(header))
+		return Errorf(SyntaxError, "content header of %d bytes", len(header))
 	}
 	r := reader{rest: header[headFixed:]}
 	f.Flags = r.short()
 	if f.Flags&3 != 0 {
-		return f, Errorf(SyntaxError, "unknown property flags %#x", f.Flags&3)
+		return Errorf(SyntaxError, "unknown property flags %#x", f.Flags&3)
 	}
 	// The common case: at most a content type and the delivery mode.
 	if f.Flags&FlagContentType != 0 {
@@ -92,7 +98,7 @@ func ParseFacts(header []byte) (Facts, error) {
 	if r.err == nil && len(r.rest) > 0 {
 		r.err = Errorf(SyntaxError, "%d bytes after the properties", len(r.rest))
 	}
-	return f, r.err
+	return r.err
 }
 
 func (f *Facts) parseRest(r *reader) {

@@ -149,8 +149,7 @@ func rewriteFast(t *testing.T, s said, f Frame, m Method) []byte {
 	switch m := m.(type) {
 	case *BasicPublish:
 		p, ok := ParsePublish(f.Payload)
-		if !ok || string(p.Exchange) != m.Exchange || string(p.RoutingKey) != m.RoutingKey ||
-			p.Mandatory != m.Mandatory {
+		if !ok || !bytes.Equal(p.Address, AppendAddress(nil, m.Exchange, m.RoutingKey)) || p.Mandatory != m.Mandatory {
 			t.Errorf("%s: ParsePublish: %+v, %v, want %+v", s.at, p, ok, m)
 		}
 	case *BasicAck:

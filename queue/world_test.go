@@ -356,7 +356,7 @@ func (l letter) message() *amqp.Message {
 	if err != nil {
 		panic(err)
 	}
-	m.SetFacts(f)
+	m.SetFacts(&f)
 	m.Hide(l.hidden)
 	return m
 }

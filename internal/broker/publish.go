@@ -40,11 +40,11 @@ func (s *Sender) Publish(p *Publishing) (routed bool, err error) {
 // Route checks p and finds its queues. From here on the message counts as published, for statistics and traces.
 func (s *Sender) Route(p *Publishing) error {
 	m := p.Message
-	f, err := amqp.ParseFacts(m.Header)
-	if err != nil {
+	var f amqp.Facts
+	if err := f.Parse(m.Header); err != nil {
 		return err
 	}
-	m.SetFacts(f)
+	m.SetFacts(&f)
 	x, key := amqp.SplitAddress(m.Address)
 	r, err := s.route(m.Address, x)
 	if err != nil {
@@ -53,7 +53,9 @@ func (s *Sender) Route(p *Publishing) error {
 	if err := s.access.MayPublish(r.exchange, key); err != nil {
 		return err
 	}
-	s.msg = exchange.Msg{Key: view(key), Headers: f.Headers, Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0}
+	s.msg = exchange.Msg{} // and then field by field: a literal is built on the stack and copied, which stalls the CPU
+	s.msg.Key, s.msg.Headers = view(key), f.Headers
+	s.msg.Timestamp, s.msg.HasTimestamp = f.Timestamp, f.Flags&amqp.FlagTimestamp != 0
 	if !f.Plain() {
 		if m, err = s.access.accept(m, &f, &s.msg, p.ReplyTo); err != nil {
 			return err
