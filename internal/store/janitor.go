@@ -126,16 +126,14 @@ func (s *Store) moveOut(p *plan) error {
 		if !adopt {
 			hurry := s.logBytes(p) > 2*s.opt.LogMax
 			made, err := s.copyLive([]*file{f}, hurry)
-			switch {
-			case errors.Is(err, errUnreadable):
-				adopt = true // keep the file, so that its readable records stay available
-			case err != nil:
+			if err != nil && !errors.Is(err, errUnreadable) {
 				return err
-			case made != nil:
+			}
+			if made != nil {
 				p.made = append(p.made, made)
 				p.extents = append(p.extents, made)
-				adopt = f.stuck
 			}
+			adopt = f.stuck // keep the file, so that its readable records stay available
 			if !adopt {
 				p.gone = append(p.gone, f)
 			}

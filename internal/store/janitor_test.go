@@ -1,6 +1,9 @@
 package store_test
 
 import (
+	"bytes"
+	"encoding/binary"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -10,6 +13,20 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
+// write appends n messages of 1 KiB, settles them if asked to, and waits for the janitor. It needs a synctest bubble.
+func (r *rig) write(q *store.Queue, n int, settle bool) {
+	for range n {
+		seq := q.Last() + 1
+		q.Message(&store.Message{Seq: seq, Body: make([]byte, 1<<10)})
+		q.Submit()
+		r.events.durable(seq)
+		if settle {
+			q.Settle(seq, seq)
+		}
+	}
+	time.Sleep(time.Second)
+}
+
 // A file that the janitor could not read is merged like any other once it has been freed and reused.
 func TestReusedFileIsMerged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -18,19 +35,6 @@ func TestReusedFileIsMerged(t *testing.T) {
 		r.open()
 		defer r.close()
 		q := r.queue(1)
-		// write appends n messages of 1 KiB, settles them if asked to, and waits for the janitor.
-		write := func(n int, settle bool) {
-			for range n {
-				seq := q.Last() + 1
-				q.Message(&store.Message{Seq: seq, Body: make([]byte, 1<<10)})
-				q.Submit()
-				r.events.durable(seq)
-				if settle {
-					q.Settle(seq, seq)
-				}
-			}
-			time.Sleep(time.Second)
-		}
 		var unreadable atomic.Value // name of the first file that is read
 		failReads := func(op storetest.Op) error {
 			if op.Kind == "read" && (unreadable.CompareAndSwap(nil, op.Name) || unreadable.Load() == op.Name) {
@@ -40,8 +44,8 @@ func TestReusedFileIsMerged(t *testing.T) {
 		}
 
 		r.disk.Hook(failReads)
-		write(1, false)
-		write(500, true)
+		r.write(q, 1, false)
+		r.write(q, 500, true)
 		if unreadable.Load() == nil {
 			t.Fatal("the janitor did not try to move the first message")
 		}
@@ -49,11 +53,11 @@ func TestReusedFileIsMerged(t *testing.T) {
 		q.Settle(1, 1)
 
 		first := q.Last() + 1
-		write(1000, false) // uses up the spare files
+		r.write(q, 1000, false) // uses up the spare files
 		for seq := first; seq < q.Last(); seq += 20 {
 			q.Settle(seq+1, seq+19) // leaves all files sparse, and none empty
 		}
-		write(500, true)
+		r.write(q, 500, true)
 
 		r.disk.Hook(failReads) // reveals the messages that are still in that file
 		got := make(chan []store.Message, 1)
@@ -64,4 +68,76 @@ func TestReusedFileIsMerged(t *testing.T) {
 			}
 		}
 	})
+}
+
+// hide flips a bit of text, and one of the footer of its file, so that the file does not list the message with that
+// text. It returns a function that repairs both.
+func (r *rig) hide(text string) (repair func()) {
+	r.Helper()
+	for _, name := range r.disk.Names() {
+		f, err := r.disk.Open(name)
+		if err != nil {
+			r.Fatal(err)
+		}
+		b := make([]byte, r.opt.SegmentSize)
+		n, _ := f.ReadAt(b, 0)
+		f.Close()
+		if at := bytes.Index(b[:n], []byte(text)); at >= 0 && strings.HasSuffix(name, ".log") {
+			footer := binary.LittleEndian.Uint64(b[4096+40:]) // fileHead.end in the second block
+			flip := func() {
+				r.disk.Flip(name, 8*int64(at))
+				r.disk.Flip(name, 8*int64(footer))
+			}
+			flip()
+			return flip
+		}
+	}
+	r.Fatalf("no file has %q", text)
+	return nil
+}
+
+// A damaged file that lists none of its live messages is not freed: they can be read if the fault passes, and a restart
+// reports the loss if it does not.
+func TestUnlistedMessageKeepsItsFile(t *testing.T) {
+	const text = "the only live message"
+	for _, c := range []struct {
+		name           string
+		extent, passes bool
+	}{
+		{"segment, passing fault", false, true},
+		{"segment, lasting fault", false, false},
+		{"extent, passing fault", true, true},
+		{"extent, lasting fault", true, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
+				r.open()
+				defer r.close()
+				q := r.queue(1)
+				q.Message(&store.Message{Seq: 1, Body: []byte(text)})
+				r.write(q, 100, !c.extent) // seals the segment; if it is all live, it becomes an extent as it is
+				if c.extent {
+					r.write(q, 500, true)
+				}
+				repair := r.hide(text)
+				q.Settle(2, 101)
+				r.write(q, 500, true)
+
+				if c.passes {
+					repair()
+					got := make(chan []store.Message, 1)
+					q.Read(1, 1, 1, func(list []store.Message, _ error) { got <- list })
+					if list := <-got; len(list) != 1 || string(list[0].Body) != text {
+						t.Errorf("read %+v", list)
+					}
+					return
+				}
+				r.close()
+				if report := r.open(); len(report.Damaged)+len(r.events.damage) == 0 {
+					t.Errorf("the loss is not reported: %+v", report)
+				}
+			})
+		})
+	}
 }

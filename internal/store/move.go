@@ -25,8 +25,8 @@ var errUnreadable = errors.New("store: a file cannot be read")
 var errStopped = errors.New("store: closing")
 
 // copyLive copies the live messages in files to a new extent, sorted by queue and number, and updates the indexes. It
-// returns nil if there are none. An unreadable file keeps its messages and is marked as stuck. The copy is rate-limited
-// unless hurry is set.
+// returns nil if it finds none. A file that is unreadable, or does not list all its live messages, keeps them and is
+// marked as stuck. The copy is rate-limited unless hurry is set.
 func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 	var moves []move
 	total := int64(0)
@@ -53,6 +53,7 @@ func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 		}
 	}
 	if len(moves) == 0 {
+		markStuck(files)
 		return nil, nil
 	}
 	slices.SortFunc(moves, func(a, b move) int {
@@ -75,10 +76,15 @@ func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 	to.written.Store(to.end)
 	s.counters.moved.Add(uint64(to.end))
 	s.point(to, moves)
+	markStuck(files)
+	return to, nil
+}
+
+// markStuck marks the files that still have live messages after a copy. The indexes point to them, so they must stay.
+func markStuck(files []*file) {
 	for _, f := range files {
 		f.stuck = f.count.Load() > 0
 	}
-	return to, nil
 }
 
 // extentSize returns the size to allocate for an extent with n bytes of records.
