@@ -32,6 +32,7 @@ type fakeLog struct {
 	settled []store.Range
 	counts  map[uint64]uint32
 	out     uint64
+	counted int // calls of Count
 }
 
 func newFakeLog(t *testing.T) *fakeLog {
@@ -249,6 +250,7 @@ func (l *fakeLog) Priorities(yield func(seq uint64, priority uint8, bytes int64)
 func (l *fakeLog) Count(from, to uint64) (n int, bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.counted++
 	for _, m := range l.live {
 		if m.Seq >= from && m.Seq <= to {
 			n++

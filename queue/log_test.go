@@ -469,6 +469,34 @@ func TestCountsAfterLostRetry(t *testing.T) {
 	}
 }
 
+// A damaged retry does not make the queue ask the log about all others: for a mirrored log each question is a wait.
+func TestDamagedRetriesAreNotRecounted(t *testing.T) {
+	const n = 50
+	set := NoSettings()
+	set.Retry = Retry{Returned: true, First: time.Second}
+	onStage(t, set, func(s *stage) {
+		s.consume(0)
+		s.publish(names(n)...)
+		s.settleDown()
+		for i := range s.log.live {
+			s.log.live[i].Props = []byte{0xFF}
+		}
+		for range n {
+			s.settle(Return)
+			time.Sleep(5 * time.Millisecond)
+		}
+		s.log.counted = 0
+		for range 2 * time.Second / (5 * time.Millisecond) {
+			time.Sleep(5 * time.Millisecond)
+			s.settleDown()
+		}
+		s.wantCounts(0)
+		if s.log.counted > n {
+			s.Errorf("%d calls of Count for %d lost messages", s.log.counted, n)
+		}
+	})
+}
+
 // The recount after a failed write ignores a dead letter in flight that the cold part has left behind.
 func TestCountsAfterFailedAppend(t *testing.T) {
 	set := NoSettings()

@@ -133,32 +133,43 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 		var it item
 		if s.itemOf(&list[i], &it) {
 			s.again(now, it)
-		} else {
-			s.doneWith(list[i].Seq)
-			lost++
+			continue
 		}
+		_, size := s.shelf.log.Count(list[i].Seq, list[i].Seq)
+		r.n--
+		r.bytes -= size
+		s.doneWith(list[i].Seq)
+		lost++
 	}
-	if gone := lost + len(asked) - len(list); gone > 0 {
-		r.n -= gone
+	if unwritten := len(asked) - len(list); unwritten > 0 {
+		r.n -= unwritten
 		r.recount(s.shelf.log)
+	}
+	if lost > 0 || len(asked) > len(list) {
+		r.persistent.atMost(r.n-len(r.kept), r.bytes-r.keptBytes())
 	}
 	s.retried()
 	q.lost(lost)
 }
 
-// recount recomputes the bytes after messages were lost, whose sizes are unknown. No read may be in progress.
+// recount recomputes the bytes after messages could not be written, whose sizes are unknown. It asks the log about each
+// message. No read may be in progress.
 func (r *retries) recount(log Log) {
-	var kept, logged int64
+	r.bytes = r.keptBytes()
 	r.times.each(func(d due) {
-		if it, ok := r.kept[d.seq]; ok {
-			kept += int64(it.msg.Size)
-		} else {
+		if _, kept := r.kept[d.seq]; !kept {
 			_, size := log.Count(d.seq, d.seq)
-			logged += size
+			r.bytes += size
 		}
 	})
-	r.bytes = kept + logged
-	r.persistent.atMost(r.n-len(r.kept), logged)
+}
+
+// keptBytes returns the body bytes of the messages that are not in the log.
+func (r *retries) keptBytes() (n int64) {
+	for _, it := range r.kept {
+		n += int64(it.msg.Size)
+	}
+	return n
 }
 
 // again makes a delayed item ready.
