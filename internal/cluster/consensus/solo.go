@@ -18,8 +18,9 @@ import (
 // later be opened on the same folder. A lone voter needs no election and no lease: an entry is committed as soon as it
 // is on the node's own disk.
 //
-// Entries that concern transient objects only are applied at once, and written with the next durable one. No client can
-// tell, because a restart deletes those objects anyway. So temporary queues cost no sync, and work on a full disk.
+// Entries that concern transient objects only are applied at once, and written with the next durable one, or when there
+// are many. No client can tell, because a restart deletes those objects anyway. So temporary queues cost hardly a sync,
+// and work on a full disk.
 type Solo struct {
 	store *logStore
 	log   *slog.Logger
@@ -31,6 +32,7 @@ type Solo struct {
 	turn      chan struct{} // capacity 1; its holder commits, and owns the fields below
 	state     *state
 	unwritten []*raft.Log // applied entries that are not on disk; they follow the written ones, unless gap is set
+	postponed int         // bytes of entries since the last attempt to write
 	gap       bool        // unwritten entries were dropped: the log can continue only after a snapshot
 	closed    bool
 
@@ -156,12 +158,13 @@ func (s *Solo) commit(list []*motion) {
 		fail(ErrClosed, func(*motion) bool { return true })
 	}
 	b, entry := s.entry(list)
-	onDisk := slices.ContainsFunc(list, durable)
+	onDisk := slices.ContainsFunc(list, durable) || s.postponed+len(entry.Data) > maxPostponed
 	if onDisk {
+		s.postponed = 0
 		if err := s.write(entry); err != nil {
 			fail(err, durable)
 			b, entry = s.entry(list)
-			onDisk = false
+			onDisk, s.gap, s.unwritten = false, true, nil // the disk may stay full for long, and memory is limited
 		}
 	}
 	if len(list) == 0 {
@@ -189,16 +192,14 @@ func (s *Solo) entry(list []*motion) (*bundle, *raft.Log) {
 	return b, &raft.Log{Index: s.state.index + 1, Term: soloTerm, Type: raft.LogCommand, Data: pack(nil, b.encode())}
 }
 
-// maxUnwritten limits the entries that wait in memory. A snapshot replaces more.
-const maxUnwritten = 1 << 10
+// maxPostponed is the size of the entries that may wait in memory, in bytes.
+const maxPostponed = 64 << 10
 
-// postpone keeps an entry for the next write.
+// postpone keeps an entry for the next write. After a gap the snapshot will contain it.
 func (s *Solo) postpone(entry *raft.Log) {
-	if s.gap = s.gap || len(s.unwritten) == maxUnwritten || s.bytes > s.limit; s.gap {
-		s.unwritten = nil
-		return
+	if s.postponed += len(entry.Data); !s.gap {
+		s.unwritten = append(s.unwritten, entry)
 	}
-	s.unwritten = append(s.unwritten, entry)
 }
 
 // write makes entry and all before it durable.

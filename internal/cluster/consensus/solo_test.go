@@ -55,7 +55,7 @@ func TestSoloAfterKill(t *testing.T) {
 		"lazy":                   {false, []string{"a", "b"}, 0},
 		"large and durable":      {true, []string{large}, 1},
 		"large and lazy":         {false, []string{"a", large, "b"}, 1},
-		"more than memory keeps": {false, slices.Repeat([]string{"a"}, maxUnwritten+1), 1},
+		"more than memory keeps": {false, slices.Repeat([]string{large[:maxPostponed/3]}, 10), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -72,6 +72,25 @@ func TestSoloAfterKill(t *testing.T) {
 				t.Errorf("%d of %d entries, %d snapshots", len(found.all()), len(want), found.restored)
 			}
 		})
+	}
+}
+
+// Entries that could not be written are not kept in memory. A snapshot closes the gap when the disk has room again.
+func TestSoloGap(t *testing.T) {
+	dir := t.TempDir()
+	s, defs := openSolo(t, dir)
+	s.define(t, true, "first")
+	s.gap, s.limit = true, 1<<60 // no disk has room for such a snapshot
+	for range 10 {
+		s.define(t, false, strings.Repeat("x", maxPostponed/3))
+	}
+	if _, err := s.Propose(true, Define([]byte("refused"))); err == nil || len(s.unwritten) > 0 {
+		t.Errorf("on a full disk: %v, and %d entries in memory", err, len(s.unwritten))
+	}
+	s.limit = snapshotBytes
+	s.define(t, true, "last")
+	if _, found := openSolo(t, killed(t, dir)); !slices.Equal(found.all(), defs.all()) || len(defs.all()) != 12 {
+		t.Errorf("%d of %d entries", len(found.all()), len(defs.all()))
 	}
 }
 
