@@ -37,13 +37,13 @@ type conn struct {
 	canBlock   bool          // the client accepts connection.blocked
 
 	// owned by the reader
-	sender        *broker.Sender
-	recent        *channel   // channel of the last frame
-	partial       []*channel // channels with incomplete content
-	unpin         []pinned   // messages to unpin after the next flush
-	publishers    []*channel // channels that have published since the last flush
-	freed         []*channel // channels with newly freed slots in the shared prefetch, and waiting queues
-	lively        bool       // the last read brought more than a heartbeat
+	sender        *broker.Sender // nil until ownSender is called
+	recent        *channel       // channel of the last frame
+	partial       []*channel     // channels with incomplete content
+	unpin         []pinned       // messages to unpin after the next flush
+	publishers    []*channel     // channels that have published since the last flush
+	freed         []*channel     // channels with newly freed slots in the shared prefetch, and waiting queues
+	lively        bool           // the last read brought more than a heartbeat
 	exclusive     queueSet
 	batch         *batch // nil while no change waits
 	phase         phase
@@ -304,7 +304,15 @@ func (c *conn) end() {
 }
 
 // add collects an event for a queue.
-func (c *conn) add(q *queue.Queue, ev queue.Event) { c.sender.Add(q, ev) }
+func (c *conn) add(q *queue.Queue, ev queue.Event) { c.ownSender().Add(q, ev) }
+
+// ownSender returns the connection's Sender. It is made on first use, because it has most of a kilobyte.
+func (c *conn) ownSender() *broker.Sender {
+	if c.sender == nil {
+		c.sender = broker.NewSender(c.access(), c)
+	}
+	return c.sender
+}
 
 // access returns the user's access to the connection's vhost.
 func (c *conn) access() broker.Access { return broker.Access{VHost: c.vhost, User: c.user, Owner: c} }

@@ -145,7 +145,7 @@ func (ch *channel) complete() error {
 
 // route passes a publish to its queues or, in a transaction, keeps it for the commit.
 func (ch *channel) route(m *amqp.Message, mandatory bool) error {
-	sender := ch.conn.sender
+	sender := ch.conn.ownSender()
 	p := broker.Publishing{Message: m, Mandatory: mandatory}
 	if ch.reply != nil {
 		p.ReplyTo = ch.reply.name

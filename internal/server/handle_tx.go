@@ -112,7 +112,7 @@ func (ch *channel) txCommit() error {
 		p := &t.publishes[i]
 		p.From = w
 		w.left += len(p.Queues)
-		ch.routed(p, c.sender.Send(p))
+		ch.routed(p, c.ownSender().Send(p))
 	}
 	if w.left == 0 {
 		ch.answerAhead(&amqp.TxCommitOk{}, ch.commitSettles)

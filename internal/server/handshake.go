@@ -233,7 +233,6 @@ func (c *conn) enter(name string) *amqp.Error {
 	if err != nil {
 		return err.(*amqp.Error)
 	}
-	c.sender = broker.NewSender(c.access(), c)
 	c.srv.opt.Broker.TellConnection(c)
 	return nil
 }
