@@ -9,7 +9,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/front"
 	"github.com/warrenmq/warren/internal/stats"
 )
