@@ -48,7 +48,7 @@ func (q *Queue) acting() actor {
 }
 
 // classic implements the rules of classic and quorum queues, which deliver messages to consumers. All its data is in
-// state.
+// state. The rules of another type can embed it, and replace the methods that differ.
 type classic struct{ q *Queue }
 
 func (c classic) step(now int64, events []Event, out *effects) {
@@ -68,7 +68,7 @@ func (c classic) step(now int64, events []Event, out *effects) {
 		}
 		switch ev.kind {
 		case kindPublish:
-			c.take(now, ev, out)
+			q.rules.take(now, ev, out) // not c.take: rules that embed classic may have their own
 		case kindSettle, kindLent:
 			s.settle(now, ev.handle, ev.verdict, out)
 		case kindResume:
