@@ -51,6 +51,8 @@ func (q *Queue) acting() actor {
 // state. The rules of another type can embed it, and replace the methods that differ.
 type classic struct{ q *Queue }
 
+func newClassic(q *Queue) rules { return classic{q} }
+
 func (c classic) step(now int64, events []Event, out *effects) {
 	q, s := c.q, &c.q.state
 	last := s.newest()

@@ -9,20 +9,21 @@ const (
 	Classic Type = iota
 	Quorum
 
-	Types = 2 // number of types
+	Types = iota // number of types
 )
 
 var types = [Types]struct {
 	name       string
-	replicated bool
-	counts     bool
+	rules      func(*Queue) rules
+	replicated bool // see Type.Replicated
+	counts     bool // deliveries have the header x-delivery-count
 }{
-	Classic: {name: "classic"},
-	Quorum:  {name: "quorum", replicated: true, counts: true},
+	Classic: {name: "classic", rules: newClassic},
+	Quorum:  {name: "quorum", rules: newClassic, replicated: true, counts: true},
 }
 
 // rules returns the rules of a queue of the type.
-func (t Type) rules(q *Queue) rules { return classic{q} }
+func (t Type) rules(q *Queue) rules { return types[t].rules(q) }
 
 // TypeNamed returns the type with the given x-queue-type name; ok is false if there is none.
 func TypeNamed(name string) (t Type, ok bool) {
