@@ -30,8 +30,9 @@ func checkCritical(t queue.Type) func(*request) error {
 	}
 }
 
-// without fails if there are queues of type t in vhosts for which bad returns true. names selects queues by name; nil
-// selects all.
+// without fails if there are queues in vhosts for which bad returns true. It looks at those that get their mirrors as
+// type t does, by type or by policy, so that the two checks of RabbitMQ leave no type out. names selects queues by
+// name; nil selects all.
 func (r *request) without(
 	reason string, vhosts []*broker.VHost, t queue.Type, names *pattern.Pattern, bad func(*Copies) bool,
 ) error {
@@ -39,7 +40,7 @@ func (r *request) without(
 	for _, v := range vhosts {
 		for x := range v.Table().Queues() {
 			q := x.Value.(*broker.Queue)
-			if q.Config().Type != t || names != nil && !names.Match(x.Name) {
+			if q.Config().Type.Replicated() != t.Replicated() || names != nil && !names.Match(x.Name) {
 				continue
 			}
 			if at := r.copies(q); bad(&at) {
