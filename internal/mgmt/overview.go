@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/queue"
 )
 
 // product is the product name reported to RabbitMQ's clients, some of which check it.
@@ -29,6 +30,7 @@ func (r *request) overview() error {
 		e.String("rates_mode", opt.API.RatesMode)
 		putRetention(e)
 		putExchangeTypes(e)
+		putQueueTypes(e)
 		e.String("product_version", opt.Version)
 		e.String("product_name", product)
 		e.String("rabbitmq_version", opt.Version)
@@ -102,6 +104,19 @@ func putExchangeTypes(e *view.Encoder) {
 		if name == "x-federation-upstream" {
 			e.String("internal_purpose", "federation")
 		}
+		e.End()
+	}
+	e.End()
+}
+
+// putQueueTypes writes the values of x-queue-type. The field is Warren's own.
+func putQueueTypes(e *view.Encoder) {
+	if !e.Array("queue_types") {
+		return
+	}
+	for t := range queue.Type(queue.Types) {
+		e.Object("")
+		e.String("name", t.String())
 		e.End()
 	}
 	e.End()

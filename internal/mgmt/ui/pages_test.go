@@ -37,6 +37,7 @@ func TestUse(t *testing.T) {
 	b.shows("No alarms.")
 
 	useQueue(b)
+	useVHost(b)
 	administer(t, b, at)
 	b.click("Log")
 	b.shows("invalid credentials") // caused by the wrong password above
@@ -67,11 +68,27 @@ func TestUse(t *testing.T) {
 	b.quiet()
 }
 
+// useVHost checks that the dialogs of a vhost offer the types of queues.
+func useVHost(b *browser) {
+	const offered = "document.querySelector('dialog[open] [name=default_queue_type] option[value=quorum]')"
+	b.click("Vhosts")
+	b.click("New vhost")
+	b.sees(offered)
+	b.fill("name", "typed")
+	b.click("Create vhost")
+	b.with("[...document.querySelectorAll('button:enabled')]"+ // the table of limits has such buttons too
+		".find(e => e.innerText.trim() === 'Change' && !e.closest('table'))", "e.click()")
+	b.sees(offered)
+	b.click("Save")
+	b.shows("Saved.")
+}
+
 // useQueue follows a queue from its creation to its deletion.
 func useQueue(b *browser) {
 	b.click("Queues")
 	b.shows(hostile)
 	b.click("New queue")
+	b.sees("document.querySelector('dialog [name=type] option[value=quorum]')")
 	b.fill("name", "letters")
 	b.click("Create queue")
 	b.sees("document.querySelector('h1').innerText === 'letters'")

@@ -10,23 +10,23 @@ import { t } from '../text.js';
 const fields = 'name,vhost,type,durable,exclusive,auto_delete,state,messages_ready,messages_unacknowledged,message_bytes,consumers,policy,mirrors_behind,' +
   'message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate';
 
-// queueTypes are the options of a dialog that asks for a type.
-export const queueTypes = () => [['classic', t('classic')], ['quorum', t('quorum')]];
+// useQueueTypes returns the names of the types of queues, once the broker has told them.
+export const useQueueTypes = () => usePoll('overview?columns=queue_types', 3600).data?.queue_types.map(x => x.name);
 
 export const queueState = q => ({ running: html`<${State} kind="good">${t('running')}<//>`, syncing: html`<${State} kind="warn">${t('syncing')}<//>`,
   minority: html`<${State} kind="bad">${t('minority')}<//>`, down: html`<${State} kind="bad">${t('down')}<//>` })[q.state] || q.state;
 
 export const features = q => html`
-  ${q.type === 'quorum' && html`<${Badge}>${t('quorum')}<//>`}
+  ${q.type && q.type !== 'classic' && html`<${Badge}>${q.type}<//>`}
   ${q.durable === false && html`<${Badge} title=${t('It is gone when the broker stops.')}>${t('transient')}<//>`}
   ${q.exclusive && html`<${Badge} title=${t('It belongs to one connection, and goes with it.')}>${t('exclusive')}<//>`}
   ${q.auto_delete && html`<${Badge} title=${t('It is deleted when nobody uses it any more.')}>${t('auto-delete')}<//>`}`;
 
 export function Queues() {
-  const vhosts = usePoll('vhosts?columns=name', 60).data;
+  const vhosts = usePoll('vhosts?columns=name', 60).data, types = useQueueTypes();
   const several = vhosts?.length > 1;
   return html`
-    <${Page} title=${t('Queues')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => declare(vhosts)}>${t('New queue')}<//>`}>
+    <${Page} title=${t('Queues')} actions=${html`<${Button} disabled=${!vhosts || !types} onClick=${() => declare(vhosts, types)}>${t('New queue')}<//>`}>
       <${List} where=${vhost => (vhost ? path`queues/${vhost}` : 'queues')} fields=${fields} id=${q => q.vhost + '\n' + q.name} label=${t('Queues')} search=${t('Find queues by name')}
         empty=${t('There are no queues yet. Clients declare them, or you make one here.')}
         filters=${[
@@ -52,13 +52,13 @@ export function Queues() {
     <//>`;
 }
 
-function declare(vhosts) {
+function declare(vhosts, types) {
   ask({
     title: t('New queue'), action: t('Create queue'), wide: true,
     fields: [
       { name: 'name', label: t('Name'), required: true, half: true },
       { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true },
-      { name: 'type', label: t('Type'), type: 'select', options: [['', t('as the vhost has it')], ...queueTypes()], half: true },
+      { name: 'type', label: t('Type'), type: 'select', options: [['', t('as the vhost has it')], ...types], half: true },
       { name: 'durable', label: t('Survives a restart'), type: 'check', value: true, half: true },
       { name: 'ttl', label: t('Messages live for, milliseconds'), type: 'number', half: true },
       { name: 'most', label: t('Messages at most'), type: 'number', half: true },

@@ -6,40 +6,43 @@ import { count, rate } from '../format.js';
 import { Badge, Button, Code, Facts, Figures, List, Name, Page, Section, Table, Trouble } from '../parts.js';
 import { to } from '../route.js';
 import { t } from '../text.js';
-import { queueTypes } from './queues.js';
+import { useQueueTypes } from './queues.js';
 import { Limits } from './users.js';
 
-const fields = v => [
+const fields = (types, v) => [
   { name: 'description', label: t('Description'), value: v?.description || '' },
-  { name: 'default_queue_type', label: t('Type of queues that name none'), type: 'select', value: v?.default_queue_type || 'undefined', options: [['undefined', t('as the settings have it')], ...queueTypes()], half: true },
+  { name: 'default_queue_type', label: t('Type of queues that name none'), type: 'select', value: v?.default_queue_type || 'undefined', options: [['undefined', t('as the settings have it')], ...types], half: true },
   { name: 'tags', label: t('Tags'), value: v?.tags?.join(', ') || '', half: true },
   { name: 'protected_from_deletion', label: t('Protected from deletion'), type: 'check', value: !!v?.protected_from_deletion, half: true },
   { name: 'tracing', label: t('Traced: each message is copied to amq.rabbitmq.trace'), type: 'check', value: !!v?.tracing, half: true },
 ];
 
-export const VHosts = () => html`
-  <${Page} title=${t('Vhosts')} actions=${html`<${Button} onClick=${create}>${t('New vhost')}<//>`}>
-    <${List} where=${() => 'vhosts'} vhosts=${false} id=${v => v.name} label=${t('Vhosts')} search=${t('Find vhosts by name')}
-      fields="name,description,messages_ready,messages_unacknowledged,protected_from_deletion,tracing,message_stats.publish_details.rate,message_stats.deliver_get_details.rate"
-      columns=${[
-        { name: 'name', label: t('Name'), sort: 'name', get: v => html`<${Name} href=${to('vhosts', v.name)}>${v.name}<//>` },
-        { name: 'description', label: t('Description'), narrow: false, get: v => html`<bdi class="name" title=${v.description}>${v.description}</bdi>` },
-        { name: 'marks', label: t('Kind'), width: 160, narrow: false, get: marks },
-        { name: 'ready', label: t('Ready'), sort: 'messages_ready', num: true, width: 96, get: v => count(v.messages_ready) },
-        { name: 'unacked', label: t('Unacked'), sort: 'messages_unacknowledged', num: true, width: 90, get: v => count(v.messages_unacknowledged) },
-        { name: 'in', label: t('In /s'), num: true, width: 76, narrow: false, get: v => rate(v.message_stats?.publish_details?.rate ?? 0) },
-        { name: 'out', label: t('Out /s'), num: true, width: 76, narrow: false, get: v => rate(v.message_stats?.deliver_get_details?.rate ?? 0) },
-      ]} />
-  <//>`;
+export function VHosts() {
+  const types = useQueueTypes();
+  return html`
+    <${Page} title=${t('Vhosts')} actions=${html`<${Button} disabled=${!types} onClick=${() => create(types)}>${t('New vhost')}<//>`}>
+      <${List} where=${() => 'vhosts'} vhosts=${false} id=${v => v.name} label=${t('Vhosts')} search=${t('Find vhosts by name')}
+        fields="name,description,messages_ready,messages_unacknowledged,protected_from_deletion,tracing,message_stats.publish_details.rate,message_stats.deliver_get_details.rate"
+        columns=${[
+          { name: 'name', label: t('Name'), sort: 'name', get: v => html`<${Name} href=${to('vhosts', v.name)}>${v.name}<//>` },
+          { name: 'description', label: t('Description'), narrow: false, get: v => html`<bdi class="name" title=${v.description}>${v.description}</bdi>` },
+          { name: 'marks', label: t('Kind'), width: 160, narrow: false, get: marks },
+          { name: 'ready', label: t('Ready'), sort: 'messages_ready', num: true, width: 96, get: v => count(v.messages_ready) },
+          { name: 'unacked', label: t('Unacked'), sort: 'messages_unacknowledged', num: true, width: 90, get: v => count(v.messages_unacknowledged) },
+          { name: 'in', label: t('In /s'), num: true, width: 76, narrow: false, get: v => rate(v.message_stats?.publish_details?.rate ?? 0) },
+          { name: 'out', label: t('Out /s'), num: true, width: 76, narrow: false, get: v => rate(v.message_stats?.deliver_get_details?.rate ?? 0) },
+        ]} />
+    <//>`;
+}
 
 const marks = v => html`${v.protected_from_deletion && html`<${Badge}>${t('protected')}<//>`}${v.tracing && html`<${Badge}>${t('traced')}<//>`}`;
 
 export function VHost({ name }) {
   const { data: v, error } = usePoll(path`vhosts/${name}`), { data: rights } = usePoll(path`vhosts/${name}/permissions`, 10), { data: limits } = usePoll(path`vhost-limits/${name}`, 10);
-  const gone = error?.status === 404;
+  const gone = error?.status === 404, types = useQueueTypes();
   return html`
     <${Page} title=${name} kind=${v && !gone && marks(v)} path=${html`<a href="#/vhosts">${t('Vhosts')}</a>`} actions=${v && !gone && html`
-      <${Button} onClick=${() => change(v)}>${t('Change')}<//>
+      <${Button} disabled=${!types} onClick=${() => change(v, types)}>${t('Change')}<//>
       <${Button} danger disabled=${v.protected_from_deletion} onClick=${() => remove(v)}>${t('Delete')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such vhost, or not any more.')}</p>` : html`
       <${Trouble} error=${error?.status ? error : null} />
@@ -58,12 +61,12 @@ export function VHost({ name }) {
     <//>`;
 }
 
-const create = () => ask({
-  title: t('New vhost'), action: t('Create vhost'), fields: [{ name: 'name', label: t('Name'), required: true }, ...fields()],
+const create = types => ask({
+  title: t('New vhost'), action: t('Create vhost'), fields: [{ name: 'name', label: t('Name'), required: true }, ...fields(types)],
   run: ({ name, ...about }) => call('PUT', path`vhosts/${name}`, about), leads: v => to('vhosts', v.name),
 });
 
-const change = v => ask({ title: t('Change {name}', v), action: t('Save'), done: t('Saved.'), fields: fields(v), run: about => call('PUT', path`vhosts/${v.name}`, about) });
+const change = (v, types) => ask({ title: t('Change {name}', v), action: t('Save'), done: t('Saved.'), fields: fields(types, v), run: about => call('PUT', path`vhosts/${v.name}`, about) });
 
 const remove = v => ask({
   title: t('Delete {name}', v), danger: true, action: t('Delete'), done: t('Deleted.'), fields: [confirmed(v.name)],
