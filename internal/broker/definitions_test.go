@@ -124,7 +124,7 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 			switch rng.IntN(8) { // refusals are part of the test
 			case 0, 1:
 				q, _, err := v.DeclareQueue(QueueSpec{Name: name, Durable: rng.IntN(3) > 0, AutoDelete: rng.IntN(3) == 0, Args: args()}, nil, ok)
-				if err == nil && q.Number() != 0 {
+				if err == nil && q.Config().Durable {
 					id := fmt.Sprintf("%p", q)
 					if had := numbers[q.Number()]; had != "" && had != id {
 						t.Fatalf("seed %d: number %d is %s's and %s's", seed, q.Number(), had, id)
@@ -309,5 +309,30 @@ func TestUpgradeOfRecords(t *testing.T) {
 		if x.addRecord(r[0], []byte(r[1])) == nil {
 			t.Errorf("%s: accepted", name)
 		}
+	}
+}
+
+// The late deletion of a transient queue leaves a new queue of the same name alone, also when the log is applied again.
+func TestLateDeletionSparesSuccessor(t *testing.T) {
+	d := &disk{dir: t.TempDir()}
+	v, err := restarted(t, d).AddVHost("/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var former *Queue
+	for _, durable := range []bool{false, false, true} {
+		q, _, err := v.DeclareQueue(QueueSpec{Name: "q", Durable: durable}, nil, nil)
+		if err == nil && former != nil {
+			_, err = v.DeleteQueue(former, false, false, nil)
+		}
+		if now, _ := v.Queue("q", nil); err != nil || now != q {
+			t.Fatalf("the new queue is gone, %v", err)
+		}
+		if former = q; !durable {
+			v.DeleteQueue(q, false, false, nil)
+		}
+	}
+	if got, want := durable(restarted(t, d.killed(t)).find("/")), durable(v); got != want {
+		t.Errorf("%s\nbecame\n%s", want, got)
 	}
 }

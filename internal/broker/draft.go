@@ -91,7 +91,7 @@ func (d *draft) exchange(s exchange.Spec, at kept) error {
 	return err
 }
 
-// queue adds a queue, which is exclusive to owner if that is not nil. number identifies a durable queue.
+// queue adds a queue, which is exclusive to owner if that is not nil. For number see Queue.Number.
 func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 	if _, ok := d.table.Queue(s.Name); ok {
 		return nil

@@ -78,7 +78,7 @@ func TestFounding(t *testing.T) {
 	if got := durable(v); got != want {
 		t.Errorf("the cluster has\n%s\nthe node had\n%s", got, want)
 	}
-	if v.hasTransient() {
+	if v.hasTransient() || len(v.broker.numbered(func(q *Queue) bool { return !q.target.Durable })) > 0 {
 		t.Error("a transient queue has come along")
 	}
 	if a, _ := v.Queue("a", nil); len(w.nodes[0].table.Decision(mirror.GroupID(a.Number())).Targets) != worldNodes {

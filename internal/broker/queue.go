@@ -130,10 +130,7 @@ func (o *newQueue) code(c *codec) {
 
 func (o *newQueue) do(b *Broker, env changeEnv) error {
 	v, cfg := o.v, &o.cfg
-	var number uint64
-	if cfg.Durable || env.place != nil {
-		number = b.number()
-	}
+	number := b.number()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if _, ok := v.Table().Queue(cfg.Name); ok {
@@ -201,7 +198,11 @@ func (q *Queue) open(cfg *queue.Config) {
 	q.policy.Store(by)
 	set, most := settings(cfg.Args, by.Definition), v.broker.opt.InboxMax
 	if v.broker.serving {
-		q.Queue = queue.New(*cfg, set, v, most, v.broker.opt.Messages.storage(q.number))
+		var log uint64 // a crash may undo the number of a transient queue, so no messages are stored under it
+		if cfg.Durable {
+			log = q.number
+		}
+		q.Queue = queue.New(*cfg, set, v, most, v.broker.opt.Messages.storage(log))
 	} else { // its leader is chosen later, see changeEnv.placed and beginAlone
 		q.Queue = queue.NewAway(*cfg, set, v, most)
 	}
@@ -258,7 +259,7 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 // DeleteQueue deletes q, and returns the number of messages that were ready. If a condition is not met it returns an
 // error, and nothing has changed. It is not an error if q is already deleted.
 func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, error) {
-	if q.number != 0 { // it must be deleted on disk, or by other nodes too
+	if q.target.Durable || v.broker.solo == nil { // it must be deleted on disk, or by other nodes too
 		if err := v.broker.ready(); err != nil {
 			return 0, err
 		}

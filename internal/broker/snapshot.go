@@ -85,7 +85,7 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 		r := &x.queues[i]
 		err := into(r.vhost, "queue", r.spec.Name, func(d *draft) error {
 			number := r.number
-			if number == 0 && !d.restored && (r.spec.Durable || d.env.place != nil) {
+			if number == 0 && !d.restored {
 				number = d.v.broker.number()
 			}
 			var owner Owner

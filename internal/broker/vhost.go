@@ -93,7 +93,8 @@ func (q *Queue) Connection() (name, host string, port int) {
 }
 
 // Number returns the permanent number of the queue. It is never reused, even if a queue with the same name is declared
-// later. In a cluster it is the same on all nodes. On a single node it is 0 if the queue is transient.
+// later. In a cluster it is the same on all nodes. Only a restarted single node may reuse those of transient
+// queues.
 func (q *Queue) Number() uint64 { return q.number }
 
 // replace publishes the next table, and deletes the data of the exchanges in gone, which are no longer in it. The
