@@ -253,3 +253,14 @@ func TestOwnExchangesFollowSettings(t *testing.T) {
 		s.Close()
 	}
 }
+
+// Single nodes of earlier versions stored the bindings of these exchanges, but not the exchanges.
+func TestOwnExchangesRestoredFromBindings(t *testing.T) {
+	b := New(Options{})
+	err := b.load(&snapshot{vhosts: []vhostRecord{{Name: "/"}}, bindings: []bindingItem{
+		{"/", exchange.Binding{Source: LogExchange, Destination: EventExchange, ToExchange: true}},
+	}})
+	if err != nil {
+		t.Error(err)
+	}
+}

@@ -110,9 +110,12 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 		}
 		for i := range list {
 			// An exchange of the broker's own stays while it has bindings, even if the settings disable it.
-			if s, ok := ownExchange(list[i].Source); ok && d.restored {
-				if err := d.exchange(s, kept{}); err != nil {
-					return err
+			// Single nodes of earlier versions had no record of it, even if it was a destination.
+			for j, name := range [...]string{list[i].Source, list[i].Destination} {
+				if s, ok := ownExchange(name); ok && d.restored && (j == 0 || list[i].ToExchange) {
+					if err := d.exchange(s, kept{}); err != nil {
+						return err
+					}
 				}
 			}
 		}
