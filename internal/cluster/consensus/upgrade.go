@@ -50,31 +50,61 @@ func upgradeSingle(f *kv.Former, defs Definitions) ([]kv.Change, error) {
 // upgradeMember moves the log, the votes and the snapshot of a member into s. The removal of the old log completes the
 // move; until then each start begins it anew.
 func (s *logStore) upgradeMember(dir string) error {
-	if !hasFormerLog(dir) {
+	_, err := s.db.Get(movingKey)
+	moving := err == nil
+	switch {
+	case err != nil && err != kv.ErrNotFound:
+		return err
+	case hasFormerLog(dir):
+		if err := s.moveMember(dir, moving); err != nil {
+			return err
+		}
+	case !moving:
 		return nil
 	}
+	if err := os.RemoveAll(filepath.Join(dir, FormerFolder)); err != nil {
+		return err
+	}
+	return s.db.Write(kv.Change{Key: movingKey})
+}
+
+// movingKey exists while the store has nothing but a copy, perhaps incomplete, of the old log. No other contents may be
+// replaced: an earlier version that is started on a converted folder creates an old log before it fails.
+var movingKey = []byte{'m'}
+
+// moveMember copies the old log into s, and removes it. again means that a former start has begun to do so.
+func (s *logStore) moveMember(dir string, again bool) error {
+	former := filepath.Join(dir, FormerFolder)
 	changes, err := readMember(dir)
 	if err != nil {
-		return fmt.Errorf("read the log of an earlier version in %s: %w", filepath.Dir(formerLog(dir)), err)
+		return fmt.Errorf("read the log of an earlier version in %s: %w", former, err)
 	}
 	keys, err := s.db.Keys(nil)
-	var leftOver []kv.Change
-	for _, k := range keys {
-		leftOver = append(leftOver, kv.Change{Key: k})
-	}
-	if err == nil {
-		err = s.write(leftOver...)
-	}
-	if err == nil {
-		err = s.write(changes...)
-	}
-	if err == nil {
-		err = cluster.RemoveFile(formerLog(dir))
-	}
 	if err != nil {
 		return err
 	}
-	return os.RemoveAll(filepath.Join(dir, FormerFolder))
+	if len(changes) == 0 {
+		return cluster.RemoveFile(formerLog(dir))
+	}
+	if len(keys) > 0 && !again {
+		return fmt.Errorf("an earlier version of Warren has used this data folder after its conversion, so there are "+
+			"two logs of definitions. To continue with %s, move %s away, and %s too if this was a single node. "+
+			"To continue with the other, move the first away",
+			filepath.Join(dir, Folder), former, filepath.Join(dir, cluster.IdentityFile))
+	}
+	first := []kv.Change{{Key: movingKey, Value: []byte{1}}}
+	for _, k := range keys {
+		if !bytes.Equal(k, movingKey) {
+			first = append(first, kv.Change{Key: k})
+		}
+	}
+	if err := s.write(first...); err != nil {
+		return err
+	}
+	if err := s.write(changes...); err != nil {
+		return err
+	}
+	return cluster.RemoveFile(formerLog(dir))
 }
 
 // readMember returns the changes that store a member's files. Entries and votes have kept their format.
