@@ -196,6 +196,7 @@ func (g *Group) openRaft() (err error) {
 	if err != nil {
 		return errors.Join(err, g.store.Close())
 	}
+	g.store.member = true
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(g.self.Node.String())
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = leaderSilent, leaderSilent, leaderLease

@@ -35,6 +35,10 @@ func key(kind byte, index uint64) []byte { return binary.BigEndian.AppendUint64(
 type logStore struct {
 	db *kv.Store
 
+	// raft uses the store. A member that cannot append to its log stops serving, even the consumers that would free
+	// its disk, so it may use up the space that the store has allocated.
+	member bool
+
 	mu          sync.Mutex    // held to write
 	first, last atomic.Uint64 // indexes of entries; 0 if there are none
 
@@ -183,7 +187,7 @@ func (s *logStore) write(changes ...kv.Change) error {
 	for _, c := range changes {
 		size += len(c.Value)
 	}
-	if err := s.db.Ready(size); err != nil {
+	if err := s.db.Ready(size); err != nil && !(s.member && s.db.Spare(changes...)) {
 		return err
 	}
 	return s.db.Write(changes...)

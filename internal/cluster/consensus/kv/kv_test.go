@@ -199,3 +199,31 @@ func TestFailure(t *testing.T) {
 	}
 	closed(t, s)
 }
+
+// As long as there is spare room, Badger needs no new file. After its next one there is room again.
+func TestSpare(t *testing.T) {
+	for _, size := range []int{1, 100, 20 << 10} {
+		s, err := Open(t.TempDir(), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		first, spared := s.logFile.name, 0
+		for n := 0; s.logFile.name == first; n++ {
+			changes := make([]Change, min(200, 1+50_000/size))
+			for i := range changes {
+				changes[i] = Change{Key: []byte{byte(n), byte(n >> 8), byte(i)}, Value: make([]byte, size)}
+			}
+			spare := s.Spare(changes...)
+			if err := s.Write(changes...); err != nil || spare && s.logFile.name != first {
+				t.Fatalf("values of %d bytes: a write into spare room has begun a file, %v", size, err)
+			}
+			if spare {
+				spared++
+			}
+		}
+		if spared == 0 || !s.Spare() {
+			t.Errorf("values of %d bytes: no spare room in a new file", size)
+		}
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -42,15 +41,45 @@ type noRoomError string
 func (e noRoomError) Error() string { return string(e) }
 func (e noRoomError) Unwrap() error { return syscall.ENOSPC }
 
-// allocate allocates Badger's newest log file, which is sparse, if the one that it has allocated before is gone.
-func (s *Store) allocate() {
-	if _, err := os.Stat(s.allocated); err == nil {
-		return
+// A logFile is Badger's newest log file.
+type logFile struct {
+	name      string
+	allocated bool
+	used      int // at least the bytes that its transactions take, in the file or in the memtable
+}
+
+// Upper bounds for what Badger and the store add to keys and values, on average.
+const recordOverhead, commitOverhead = 48, 96
+
+// allocate allocates Badger's newest log file, which is sparse, and records that bytes were just written to it.
+func (s *Store) allocate(bytes int) {
+	var newest string
+	files, _ := os.ReadDir(s.dir)
+	for _, f := range files { // sorted
+		if filepath.Ext(f.Name()) == ".mem" {
+			newest = f.Name()
+		}
 	}
-	logs, _ := filepath.Glob(filepath.Join(s.dir, "*.mem"))
-	if len(logs) > 0 && allocate(slices.Max(logs), 2*memtableBytes) == nil { // otherwise the next write tries again
-		s.allocated = slices.Max(logs)
+	l := &s.logFile
+	if newest != "" && newest != l.name {
+		*l = logFile{name: newest}
 	}
+	if l.used += bytes; !l.allocated && newest != "" { // after an error the next write tries again
+		l.allocated = allocate(filepath.Join(s.dir, newest), 2*memtableBytes) == nil
+	}
+}
+
+// Spare reports whether changes can be written without free space, because they fit into the allocated log file. Some
+// of that is kept for votes.
+func (s *Store) Spare(changes ...Change) bool {
+	const votes = 64 << 10
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	need := s.logFile.used + votes
+	for _, c := range changes {
+		need += len(c.Key) + len(c.Value) + 2*recordOverhead
+	}
+	return s.logFile.allocated && need < memtableBytes
 }
 
 func (s *Store) makeReserve() {

@@ -33,9 +33,9 @@ type Store struct {
 
 	err atomic.Pointer[error] // prevents further writes; nil: none
 
-	mu        sync.Mutex // held to write; guards the fields below
-	progress  progress
-	allocated string // Badger's log file that allocate has handled last
+	mu       sync.Mutex // held to write; guards the fields below
+	progress progress
+	logFile  logFile
 }
 
 // ErrClosed is returned once the Store is closed.
@@ -98,6 +98,7 @@ func (s *Store) open(upgrade func(*Former) ([]Change, error)) (err error) {
 	if err := errors.Join(s.witness.set(s.progress.at), s.witness.sync()); err != nil {
 		return err
 	}
+	s.allocate(0)
 	switch found {
 	case 0:
 		return s.write([]record{schemaRecord()})
@@ -170,10 +171,11 @@ func (s *Store) write(records []record) error {
 
 // commit makes records and the store's progress durable in one transaction.
 func (s *Store) commit(records []record) error {
-	s.allocate()
+	bytes := commitOverhead
 	next := progress{at: s.progress.at + 1, ceiling: s.progress.ceiling, writes: s.progress.writes + 1}
 	err := s.db.Update(func(tx *badger.Txn) error {
 		for _, r := range records {
+			bytes += len(r.key) + len(r.value) + recordOverhead
 			if err := r.set(tx); err != nil {
 				return err
 			}
@@ -183,6 +185,7 @@ func (s *Store) commit(records []record) error {
 	if err != nil {
 		return err
 	}
+	s.allocate(bytes)
 	// Badger syncs a new log file, but not its directory. If the directory is unchanged, this sync costs nothing.
 	if err := s.folder.Sync(); err != nil {
 		return fmt.Errorf("sync the directory: %w", err)
