@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"log/slog"
+	"net"
 	"net/http"
 	"runtime"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
 // The application is stopped and started through the operator's socket. Clients see a restart, at the same port.
@@ -107,13 +109,18 @@ func TestStopWhileReloading(t *testing.T) {
 // The management API answers no request before all parts of the node exist.
 func TestManagementComesLast(t *testing.T) {
 	cfg := settings(t)
-	cfg.Management.IP, cfg.Management.Port = "127.0.0.1", "0"
+	api := freeport.Addr()
+	cfg.Management.IP, cfg.Management.Port, _ = net.SplitHostPort(api)
 	cfg.Prometheus.IP, cfg.Prometheus.Port = "127.0.0.1", "0"
+	answers := func(within time.Duration) bool {
+		r, err := (&http.Client{Timeout: within}).Get("http://" + api + "/api/overview")
+		return err == nil && r.Body.Close() == nil
+	}
 	logs, looked := logging.New(), false
 	detach := logs.Attach(slog.LevelInfo, logging.Plain, func(l logging.Line) {
 		if strings.Contains(string(l.Text), "accepting prometheus requests") {
 			looked = true
-			if calls("mgmt.(*Server).Serve.func") {
+			if answers(100 * time.Millisecond) {
 				t.Error("it answers while other parts are still made")
 			}
 		}
@@ -122,7 +129,7 @@ func TestManagementComesLast(t *testing.T) {
 	detach()
 	must(t, err)
 	defer n.Close()
-	if !looked || !calls("mgmt.(*Server).Serve.func") {
+	if !looked || !answers(0) {
 		t.Error("nobody has looked, or it does not answer at all")
 	}
 }
