@@ -3,6 +3,7 @@ package federation
 import (
 	"fmt"
 	"iter"
+	"strings"
 
 	client "github.com/rabbitmq/amqp091-go"
 
@@ -118,12 +119,20 @@ func (t *topology) declareInternal() error {
 	err := t.far.On(func(ch *client.Channel) error {
 		return ch.ExchangeDeclare(t.internal(t.letter), kind, true, true, true, false, args)
 	})
-	if unknown := link.Code(err) == client.CommandInvalid && !t.fanout; unknown {
+	if unknownType(err) && !t.fanout {
 		t.fanout = true
-		return link.Again // the error has closed the connection
+		return link.Again // the error may have closed the connection
 	}
 	t.fanout = false
 	return err
+}
+
+// unknownType reports whether err refuses an exchange because of its type. RabbitMQ 3.13 closes the channel with 406 for
+// that, and older versions close the connection with 503.
+func unknownType(err error) bool {
+	code := link.Code(err)
+	return code == client.CommandInvalid ||
+		code == client.PreconditionFailed && strings.Contains(link.Reason(err), " exchange type '")
 }
 
 // syncBindings repeats at the upstream the bindings made and removed here since the last call.
