@@ -299,6 +299,10 @@ func TestUpgradeOfRecords(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(x, want) {
 		t.Errorf("%+v, %v", x, err)
 	}
+	orphan := map[string][]byte{"\x02v\x00\x01\x02q\x00\x01": []byte("\x02\x00\x07\x00\x00\x00\x00")}
+	if err := (Agreed{}).Upgrade(orphan, 8, io.Discard); err == nil || !strings.Contains(err.Error(), "no vhost 'v'") {
+		t.Errorf("a queue without its vhost is converted: %v", err)
+	}
 	for name, r := range map[string][2]string{
 		"newer version":  {"\x02v\x00\x01\x00", "\x03"},
 		"no version":     {"\x02v\x00\x01\x00", ""},

@@ -30,6 +30,10 @@ func (Agreed) Upgrade(records map[string][]byte, next uint64, to io.Writer) erro
 			return fmt.Errorf("the record %q: %w", key, err)
 		}
 	}
+	// The earlier version can still use its records if this one refuses them now, but not after the conversion.
+	if err := New(Options{Cluster: new(forgetful)}).load(&x); err != nil {
+		return err
+	}
 	if err := x.writeTo(to); err != nil {
 		return err
 	}
