@@ -3,7 +3,7 @@
 //
 // A Table is an immutable snapshot of one vhost's exchanges, bindings and queue names. Any number of goroutines read it
 // without locks. A change produces a new Table that shares nearly all memory with the old one, in time that does not
-// depend on the size of the table. The broker makes changes one at a time, under the vhost's lock, and publishes each
+// depend on the size of the table. The broker makes changes one at a time and publishes each
 // Table by an atomic pointer, so that a message sees all of a change or none of it.
 //
 // A Router is one goroutine's scratch memory for routing. It follows bindings between exchanges and alternate

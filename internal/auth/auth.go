@@ -16,14 +16,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
-// A Store holds all users and permissions. Its methods may be called from any goroutine.
+// A Store holds all users and permissions. Its methods may be called from any goroutine, but Apply and
+// Together from only one at a time. The log of definitions sees to that (see Share).
 type Store struct {
 	// Immutable:
 	mechanisms []string
@@ -35,7 +35,6 @@ type Store struct {
 	loopback atomic.Pointer[[]string] // users that may log in only from this machine, sorted
 
 	snap atomic.Pointer[snapshot]
-	mu   sync.Mutex // serialises changes of snap; readers do not lock it
 }
 
 // A snapshot does not change once it is published.

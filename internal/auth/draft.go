@@ -10,10 +10,8 @@ type Draft struct {
 	put, gone []Entry
 }
 
-// Together calls f with a Draft, and publishes the Draft if f returns nil. Other changes of the Store wait.
+// Together calls f with a Draft, and publishes the Draft if f returns nil.
 func (s *Store) Together(f func(*Draft) error) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	d := &Draft{next: *s.snap.Load()}
 	if err := f(d); err != nil {
 		return err
@@ -22,7 +20,7 @@ func (s *Store) Together(f func(*Draft) error) error {
 	return nil
 }
 
-// Try calls f with a Draft that is never published. It blocks nobody.
+// Try calls f with a Draft that is never published.
 func (s *Store) Try(f func(*Draft) error) error { return f(&Draft{next: *s.snap.Load()}) }
 
 // Changes returns the entries that were put and removed.

@@ -14,6 +14,7 @@ type Agree func(was, put, gone []Entry) error
 var ErrChanged = errors.New("users or permissions were changed at the same time")
 
 // Share sends all changes except those of Together to f instead of applying them at once. Call it before the first.
+// Without it, changes must not be concurrent.
 func (s *Store) Share(f Agree) { s.agree = f }
 
 // Apply applies a change. If the entries that it replaces are not those in was, it does nothing and returns ErrChanged.

@@ -54,7 +54,7 @@ type Broker struct {
 	mu     sync.RWMutex // guards vhosts
 	vhosts map[string]*VHost
 
-	global observed[map[string]any] // global parameters; replaced as a whole under mu
+	global observed[map[string]any] // global parameters; replaced as a whole by the goroutine that applies changes
 }
 
 // New returns a broker without vhosts. If it has a Cluster, let that apply its log through Agreed, and then call Begin.

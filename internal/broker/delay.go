@@ -40,8 +40,7 @@ func (v *VHost) keptFor(s *exchange.Spec, env changeEnv, apart bool) kept {
 	return kept{number: v.broker.number()}
 }
 
-// declare does the same as exchange.Table.Declare, and creates the queue for an x-delayed-message exchange. The caller
-// holds v.mu, unless v is not published yet.
+// declare does the same as exchange.Table.Declare, and creates the queue for an x-delayed-message exchange.
 func (v *VHost) declare(t *exchange.Table, s exchange.Spec, at kept) (*exchange.Table, error) {
 	next, err := t.Declare(s)
 	if err != nil || next == t || !s.Delays() {
@@ -50,7 +49,7 @@ func (v *VHost) declare(t *exchange.Table, s exchange.Spec, at kept) (*exchange.
 	return next.SetDelayQueue(s.Name, &v.hold(&s, at).target), nil
 }
 
-// hold creates the queue for an exchange's delayed messages. The caller holds v.mu, unless v is not published yet.
+// hold creates the queue for an exchange's delayed messages.
 func (v *VHost) hold(s *exchange.Spec, at kept) *Queue {
 	q := &Queue{held: &held{apart: at.apart}, vhost: v, number: at.number}
 	cfg := queue.Config{VHost: v.Name, Name: s.Name, Durable: s.Durable || at.number != 0}
@@ -109,7 +108,7 @@ func (v *VHost) eachHeld(f func(*Queue)) {
 	}
 }
 
-// letGo deletes the delayed messages of exchanges that were in t and are deleted. The caller holds v.mu.
+// letGo deletes the delayed messages of exchanges that were in t and are deleted.
 func (v *VHost) letGo(t *exchange.Table, exchanges []string) {
 	for _, name := range exchanges {
 		x, _ := t.Exchange(name)
@@ -148,8 +147,6 @@ func (o *mirrorHeld) code(c *codec) {
 
 func (o *mirrorHeld) do(b *Broker, env changeEnv) error {
 	v := o.v
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	x, _ := v.Table().Exchange(o.exchange)
 	if x == nil || x.DelayQueue() == nil || heldBy(x).number != 0 {
 		return nil

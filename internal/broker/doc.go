@@ -3,7 +3,7 @@
 // creates it.
 //
 // The exchanges, bindings and queue names of a VHost are one immutable exchange.Table behind an atomic pointer. Changes
-// are made under the vhost's lock, and published as a whole. Messages are routed without a lock, by the table that is
+// are applied one at a time, and published as a whole. Messages are routed without a lock, by the table that is
 // current at that moment. Each connection routes and submits messages with a Sender. It caches the destinations of
 // recent addresses, and passes events to a queue many at a time.
 //

@@ -10,7 +10,7 @@ import (
 )
 
 // A draft is the next version of a vhost. A start or an import adds many definitions to it, and then publishes it as a
-// whole or discards it. Meanwhile v.mu is held, or v is not visible yet, or the draft is a plan, which is never
+// whole or discards it. It belongs to the goroutine that applies changes, unless it is a plan, which is never
 // published and has only the names of its queues.
 //
 // Each method adds one kind of definition. Existing definitions stay as they are, except that parameters are replaced.

@@ -75,7 +75,7 @@ func (b *Broker) heard(name string) *VHost {
 }
 
 // Event publishes an event, if EventExchange has any bindings. name is the routing key. fields returns the headers, and
-// is called only if necessary. Event does not block. It may be called with a vhost's lock held, so that events are in
+// is called only if necessary. Event does not block. It may be called while a change is applied, so that events are in
 // the order of the changes.
 func (b *Broker) Event(name string, fields func() amqp.Table) {
 	v := b.heard(EventExchange)

@@ -64,8 +64,6 @@ func (o *newExchange) code(c *codec) {
 func (o *newExchange) do(b *Broker, env changeEnv) error {
 	v, s := o.v, o.spec
 	at := v.keptFor(&s, env, o.apart)
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	next, err := v.declare(v.Table(), s, at)
 	if err != nil {
 		return err
@@ -106,8 +104,6 @@ func (o *deleteExchange) code(c *codec) {
 
 func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	v := o.v
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	x, ok := v.Table().Exchange(o.name)
 	if !ok {
 		return nil
@@ -148,24 +144,22 @@ func (o *bind) code(c *codec) {
 
 func (o *bind) do(_ *Broker, env changeEnv) error {
 	v, b := o.v, o.binding
-	v.mu.Lock()
 	next, added, err := v.Table().Bind(b)
-	if err == nil && added && lasting(next, &b) {
+	if err != nil {
+		return err
+	}
+	v.table.Store(next)
+	if !added {
+		return nil
+	}
+	if lasting(next, &b) {
 		env.durable()
 	}
-	if err == nil {
-		v.table.Store(next)
+	v.tellBindings("binding.created", []exchange.Binding{b}, env.by)
+	if x, ok := next.Exchange(b.Source); ok && x.HistoryLength() > 0 {
+		v.replay(x, b) // in a cluster each node sends the messages that were published to it
 	}
-	if err == nil && added {
-		v.tellBindings("binding.created", []exchange.Binding{b}, env.by)
-	}
-	v.mu.Unlock()
-	if err == nil && added { // in a cluster each node sends the messages that were published to it
-		if x, ok := next.Exchange(b.Source); ok && x.HistoryLength() > 0 {
-			v.replay(x, b)
-		}
-	}
-	return err
+	return nil
 }
 
 // Unbind removes a binding. It is not an error if it does not exist.
@@ -187,8 +181,6 @@ func (o *unbind) code(c *codec) { (*bind)(o).code(c) }
 
 func (o *unbind) do(_ *Broker, env changeEnv) error {
 	v := o.v
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	next, removed, gone := v.Table().Unbind(o.binding)
 	if lasting(v.Table(), &o.binding) {
 		env.durable()

@@ -37,7 +37,7 @@ type merger struct {
 	b      *Broker
 	by     string // user who imports; "": the broker itself
 	users  *auth.Draft
-	drafts map[string]*draft // of the vhosts involved; unless plan is set, their locks are held
+	drafts map[string]*draft // of the vhosts involved
 	global map[string]any    // nil if unchanged
 	fresh  int               // number of new vhosts
 	env    changeEnv
@@ -74,7 +74,7 @@ func (b *Broker) merge(user string, strict bool, f func(*merger) error) ([]error
 	return m.leftOut, nil
 }
 
-// try calls f to prepare a plan, without holding locks. The definitions may change before the plan is executed.
+// try calls f to prepare a plan, on any goroutine. The definitions may change before the plan is executed.
 func (m *merger) try(f func(*merger) error) error {
 	m.plan, m.drafts = new(snapshot), make(map[string]*draft)
 	return m.b.Users().Try(func(users *auth.Draft) error {
@@ -101,7 +101,6 @@ func (m *merger) run(f func(*merger) error) error {
 			} else {
 				d.publish(m.env.by)
 			}
-			d.v.mu.Unlock()
 		}
 		return err
 	})
@@ -174,15 +173,11 @@ func (m *merger) vhost(name string) (*draft, error) {
 	if err != nil {
 		return nil, errNoVHost(name)
 	}
-	return m.hold(v), nil
+	return m.draft(v), nil
 }
 
-// hold returns a new draft for v. Unless the merger has a plan, v is locked until the end of the import. Locking
-// several vhosts is safe, because only imports do, and they run one at a time.
-func (m *merger) hold(v *VHost) *draft {
-	if m.plan == nil {
-		v.mu.Lock()
-	}
+// draft returns a new draft for v.
+func (m *merger) draft(v *VHost) *draft {
 	d := v.draft()
 	d.plan, d.env = m.plan, m.env
 	if m.plan != nil {
@@ -331,7 +326,7 @@ func (m *merger) open(name string) (d *draft, fresh bool, err error) {
 		return nil, false, err
 	}
 	m.fresh++
-	d = m.hold(newVHost(m.b, vhostRecord{Name: name}))
+	d = m.draft(newVHost(m.b, vhostRecord{Name: name}))
 	d.fresh = true
 	d.about(d.rules.about)
 	for _, s := range m.b.ownExchanges(name) {

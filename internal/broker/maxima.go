@@ -22,7 +22,7 @@ func (b *Broker) roomForVHost(name string, more int) error {
 }
 
 // roomForQueue returns an error with RabbitMQ's text if another queue would exceed the limit. more is the number of
-// other queues about to be created. The caller must not hold a vhost's lock.
+// other queues about to be created.
 func (b *Broker) roomForQueue(name string, more int) error {
 	most := b.maxima.Load().Queues
 	if most > 0 && b.total(func(v *VHost) int { return v.Table().QueueCount() })+more >= most {

@@ -101,8 +101,7 @@ func samePolicy(a, b *mirror.Policy) bool {
 	return bytes.Equal(mirror.AppendPolicy(nil, a), mirror.AppendPolicy(nil, b))
 }
 
-// relocate applies the policies for mirrors to the queues of a vhost, or of all vhosts if in is nil. The caller must
-// not hold a vhost's lock.
+// relocate applies the policies for mirrors to the queues of a vhost, or of all vhosts if in is nil.
 func (b *Broker) relocate(p Placement, in *VHost) {
 	if p == nil {
 		return

@@ -135,8 +135,6 @@ func (o *setGlobal) do(b *Broker, _ changeEnv) error {
 			return err
 		}
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	next := maps.Clone(*b.global.Load())
 	if next[o.name] = value; o.gone {
 		delete(next, o.name)

@@ -61,8 +61,8 @@ func (v *VHost) EffectiveExchange(name string) *Effective {
 	return v.rules.Load().effective(name, policy.Exchange)
 }
 
-// applyPolicies applies the current rules, changed by by, to all queues. The caller must not hold v.mu, because a queue
-// may block. In a cluster it does not wait for the queues, since one may have to wait for other nodes.
+// applyPolicies applies the current rules, changed by by, to all queues. In a cluster it does not wait for the queues,
+// since one may have to wait for other nodes.
 func (v *VHost) applyPolicies(by Owner) {
 	r := v.rules.Load()
 	if v.obeyed == r {

@@ -131,8 +131,6 @@ func (o *newQueue) code(c *codec) {
 func (o *newQueue) do(b *Broker, env changeEnv) error {
 	v, cfg := o.v, &o.cfg
 	number := b.number()
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	if _, ok := v.Table().Queue(cfg.Name); ok {
 		return errTaken
 	}
@@ -183,15 +181,14 @@ func (q *Queue) sameType(args amqp.Table) amqp.Table {
 	return args
 }
 
-// place creates a queue that is not in the table yet. It must not be used before open. The caller holds v.mu, unless v
-// is not published yet.
+// place creates a queue that is not in the table yet. It must not be used before open.
 func (v *VHost) place(cfg *queue.Config, owner Owner, number uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
 	q.target = exchange.Queue{Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Value: q}
 	return q
 }
 
-// open starts q, with the current policies. The caller holds v.mu, unless v is not published yet.
+// open starts q, with the current policies.
 func (q *Queue) open(cfg *queue.Config) {
 	v := q.vhost
 	by := v.rules.Load().effective(cfg.Name, kind(cfg))
@@ -235,8 +232,6 @@ func (o *removeQueue) code(c *codec) { c.existing(&o.v, &o.queue) }
 
 func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	v, q := o.v, o.queue
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	table := v.Table()
 	if q == nil {
 		return nil

@@ -178,10 +178,8 @@ func (v *VHost) changeRules(env changeEnv, edit func(*rules) (*rules, error)) er
 	if err != nil || next == nil {
 		return err
 	}
-	v.mu.Lock()
 	v.rules.Store(next)
 	v.table.Store(v.ruled(v.Table()))
-	v.mu.Unlock()
 	v.applyPolicies(env.by)
 	v.broker.relocate(env.place, v)
 	return nil

@@ -176,7 +176,7 @@ func (o *importSnapshot) do(b *Broker, env changeEnv) error {
 		for _, r := range o.vhosts {
 			d, err := m.vhost(r.Name)
 			if err != nil {
-				d = m.hold(newVHost(b, r))
+				d = m.draft(newVHost(b, r))
 				d.fresh = true
 			}
 			d.restored = o.next > 0 // in the logs of earlier versions: the definitions that the founder had before

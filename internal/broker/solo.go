@@ -120,8 +120,6 @@ func (*dropTransient) do(b *Broker, env changeEnv) error {
 // dropTransient deletes the transient queues and exchanges of v. As in RabbitMQ, a durable auto-delete exchange stays
 // even if it loses its last binding by that.
 func (v *VHost) dropTransient(env changeEnv) (err error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	old := v.Table()
 	next := old
 	var unbound, removed []exchange.Binding

@@ -6,7 +6,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
@@ -16,24 +15,24 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A VHost is a namespace for exchanges and queues.
+// A VHost is a namespace for exchanges and queues. Only the goroutine that applies changes replaces its table and its
+// rules.
 type VHost struct {
 	Name   string
 	broker *Broker
 
-	table    observed[exchange.Table] // changed under mu
-	rules    observed[rules]          // changed under mu
+	table    observed[exchange.Table]
+	rules    observed[rules]
 	history  history
 	traffics traffics
 	patience patience
 	recorder trace.Recorder
 	numbers  *stats.Member
 
-	obeyed *rules // rules that the queues use; owned by the goroutine that applies changes
-
-	mu    sync.Mutex // held to change table, rules and the fields below; never while waiting for a queue
-	ids   []uint32   // numbers of deleted queues, for reuse
-	maxID uint32
+	// Owned by the goroutine that applies changes:
+	obeyed *rules   // rules that the queues use
+	ids    []uint32 // numbers of deleted queues, for reuse
+	maxID  uint32
 }
 
 func newVHost(b *Broker, about vhostRecord) *VHost {
@@ -97,8 +96,7 @@ func (q *Queue) Connection() (name, host string, port int) {
 // queues.
 func (q *Queue) Number() uint64 { return q.number }
 
-// replace publishes the next table, and deletes the data of the exchanges in gone, which are no longer in it. The
-// caller holds v.mu.
+// replace publishes the next table, and deletes the data of the exchanges in gone, which are no longer in it.
 func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 	old := v.Table()
 	v.table.Store(next)
