@@ -90,8 +90,7 @@ func (s *Store) PutUser(u User) error {
 		return err
 	}
 	return s.change(func(n *snapshot) (put, gone []Entry, err error) {
-		u := u.inherit(n.users[u.Name])
-		return n.putUser(&u), nil, nil
+		return []Entry{u.inherit(n.users[u.Name])}, nil, nil
 	})
 }
 
@@ -109,7 +108,7 @@ func (s *Store) ChangeUser(name string, edit func(*User)) error {
 		if err := u.parseHash(); err != nil {
 			return nil, nil, err
 		}
-		return n.putUser(&u), nil, nil
+		return []Entry{u}, nil, nil
 	})
 }
 
@@ -119,12 +118,6 @@ func (u User) inherit(old *User) User {
 		u.Limits = old.Limits
 	}
 	return u
-}
-
-func (n *snapshot) putUser(u *User) []Entry {
-	n.users = maps.Clone(n.users)
-	n.users[u.Name] = u
-	return []Entry{*u}
 }
 
 // SetLimit sets one of a user's limits. value is from JSON. An unknown limit or an invalid value is a *parameter.Error.
@@ -155,23 +148,14 @@ func (s *Store) DeleteUser(name string) (found bool, err error) {
 		if _, found = n.users[name]; !found {
 			return nil, nil, nil
 		}
-		n.users = maps.Clone(n.users)
-		delete(n.users, name)
-		return nil, append(n.revoke(func(p place) bool { return p.user == name }), User{Name: name}), nil
+		for at, g := range n.grants {
+			if at.user == name {
+				gone = append(gone, g.entries(at)...)
+			}
+		}
+		return nil, append(gone, User{Name: name}), nil
 	})
 	return found, err
-}
-
-// revoke removes the grants of all places for which in returns true, and returns their entries.
-func (n *snapshot) revoke(in func(place) bool) (gone []Entry) {
-	n.grants = maps.Clone(n.grants)
-	for p, g := range n.grants {
-		if in(p) {
-			gone = append(gone, g.entries(p)...)
-			delete(n.grants, p)
-		}
-	}
-	return gone
 }
 
 // User returns the user called name. The caller must not change its Tags.
@@ -198,7 +182,7 @@ type NoUserError struct{ Name string }
 // Error names the user.
 func (e *NoUserError) Error() string { return fmt.Sprintf("user '%s' does not exist", e.Name) }
 
-// edit applies a change to a copy of one grant, and removes the grant if it is empty afterwards.
+// edit applies a change to a copy of one grant, and proposes the difference.
 func (s *Store) edit(user, vhost string, edit func(*grant)) error {
 	return s.change(func(n *snapshot) (put, gone []Entry, err error) {
 		if n.users[user] == nil {
@@ -211,12 +195,6 @@ func (s *Store) edit(user, vhost string, edit func(*grant)) error {
 		}
 		g.topics = maps.Clone(g.topics)
 		edit(&g)
-		n.grants = maps.Clone(n.grants)
-		if !g.open && len(g.topics) == 0 {
-			delete(n.grants, at)
-		} else {
-			n.grants[at] = &g
-		}
 		put, gone = difference(old.entries(at), g.entries(at))
 		return put, gone, nil
 	})
@@ -225,31 +203,29 @@ func (s *Store) edit(user, vhost string, edit func(*grant)) error {
 // SetPermission gives a user access to a vhost, with the permissions in p. The error is an *InvalidPatternError, a
 // *NoUserError, or that of Agree.
 func (s *Store) SetPermission(user, vhost string, p Permission) error {
-	may, err := p.compile()
-	if err != nil {
+	if _, err := p.compile(); err != nil {
 		return err
 	}
-	return s.edit(user, vhost, func(g *grant) { g.open, g.as, g.may = true, p, may })
+	return s.edit(user, vhost, func(g *grant) { g.open, g.as = true, p })
 }
 
 // ClearPermission removes a user's access to a vhost. The error is a *NoUserError or that of Agree.
 func (s *Store) ClearPermission(user, vhost string) error {
-	return s.edit(user, vhost, func(g *grant) { g.open, g.as, g.may = false, Permission{}, [operations]pattern{} })
+	return s.edit(user, vhost, func(g *grant) { g.open = false })
 }
 
 // SetTopicPermission restricts the routing keys with which a user may publish to an exchange, and the binding keys with
 // which it may bind. Without such a permission there are no restrictions. The error is an *InvalidPatternError, a
 // *NoUserError, or that of Agree.
 func (s *Store) SetTopicPermission(user, vhost, exchange string, p TopicPermission) error {
-	may, err := p.compile()
-	if err != nil {
+	if _, err := p.compile(); err != nil {
 		return err
 	}
 	return s.edit(user, vhost, func(g *grant) {
 		if g.topics == nil {
 			g.topics = make(map[string]topicGrant)
 		}
-		g.topics[exchange] = topicGrant{p, may}
+		g.topics[exchange] = topicGrant{as: p}
 	})
 }
 

@@ -5,9 +5,9 @@ import "maps"
 // A Draft is a snapshot of users and permissions under construction. It is for several changes that take effect at
 // once, possibly together with changes elsewhere.
 type Draft struct {
-	next      snapshot
-	cloned    bool
-	put, gone []Entry
+	next   snapshot
+	cloned bool
+	put    []Entry
 }
 
 // Together calls f with a Draft, and publishes the Draft if f returns nil.
@@ -23,8 +23,8 @@ func (s *Store) Together(f func(*Draft) error) error {
 // Try calls f with a Draft that is never published.
 func (s *Store) Try(f func(*Draft) error) error { return f(&Draft{next: *s.snap.Load()}) }
 
-// Changes returns the entries that were put and removed.
-func (d *Draft) Changes() (put, gone []Entry) { return d.put, d.gone }
+// Entries returns the entries that were put.
+func (d *Draft) Entries() []Entry { return d.put }
 
 func (d *Draft) clone() {
 	if !d.cloned {
@@ -74,12 +74,12 @@ func (d *Draft) Set(e Entry) error {
 // Now returns the entry with the same key as e, nil if there is none.
 func (d *Draft) Now(e Entry) Entry { return d.next.entry(e.id()) }
 
-// Delete removes the entry with the same key as e, if it exists. A user's permissions are removed too.
-func (d *Draft) Delete(e Entry) {
+// delete removes the entry with the same key as e, if it exists. A user's permissions are removed too.
+func (d *Draft) delete(e Entry) {
 	d.clone()
 	id := e.id()
 	if id.kind == 'u' {
-		d.gone = append(d.gone, d.next.revoke(func(p place) bool { return p.user == id.user })...)
+		maps.DeleteFunc(d.next.grants, func(at place, _ *grant) bool { return at.user == id.user })
 		delete(d.next.users, id.user)
 	} else if old := d.next.grants[place{id.user, id.vhost}]; old != nil {
 		g := *old
@@ -94,11 +94,10 @@ func (d *Draft) Delete(e Entry) {
 			delete(d.next.grants, place{id.user, id.vhost})
 		}
 	}
-	d.gone = append(d.gone, e)
 }
 
 // DeleteVhost removes all permissions in a vhost.
 func (d *Draft) DeleteVhost(vhost string) {
 	d.clone()
-	d.gone = append(d.gone, d.next.revoke(func(p place) bool { return p.vhost == vhost })...)
+	maps.DeleteFunc(d.next.grants, func(at place, _ *grant) bool { return at.vhost == vhost })
 }

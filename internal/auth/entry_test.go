@@ -37,7 +37,10 @@ func (m *memory) Keep(put, gone []Entry) error {
 func (m *memory) deleteVhost(s *Store, vhost string) error {
 	return s.Together(func(d *Draft) error {
 		d.DeleteVhost(vhost)
-		return m.Keep(d.Changes())
+		if m.refuse == nil {
+			maps.DeleteFunc(m.entries, func(id entryID, _ Entry) bool { return id.vhost == vhost })
+		}
+		return m.refuse
 	})
 }
 

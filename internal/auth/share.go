@@ -30,7 +30,7 @@ func (s *Store) Apply(was, put, gone []Entry) error {
 			}
 		}
 		for _, e := range gone {
-			d.Delete(e)
+			d.delete(e)
 		}
 		for _, e := range put {
 			if err := d.Set(e); err != nil {
@@ -51,22 +51,19 @@ func sameEntry(a, b Entry) bool {
 		maps.Equal(u.Limits, v.Limits)
 }
 
-// change applies edit to a copy of the snapshot, and proposes the entries that edit returns. The maps are shared with
-// earlier snapshots, so edit must clone the one that it changes.
+// change proposes the entries that edit derives from the current snapshot, which it must not modify. It calls edit
+// again if another change has replaced one of these entries meanwhile.
 func (s *Store) change(edit func(*snapshot) (put, gone []Entry, err error)) error {
 	for {
 		now := s.snap.Load()
-		next := *now
-		put, gone, err := edit(&next)
+		put, gone, err := edit(now)
 		if err != nil || len(put)+len(gone) == 0 {
 			return err
 		}
 		var was []Entry
-		for _, list := range [][]Entry{put, gone} {
-			for _, e := range list {
-				if old := now.entry(e.id()); old != nil {
-					was = append(was, old)
-				}
+		for _, e := range slices.Concat(put, gone) {
+			if old := now.entry(e.id()); old != nil {
+				was = append(was, old)
 			}
 		}
 		if err := s.agree(was, put, gone); !errors.Is(err, ErrChanged) {

@@ -80,7 +80,7 @@ func (m *merger) try(f func(*merger) error) error {
 	return m.b.Users().Try(func(users *auth.Draft) error {
 		m.users = users
 		err := f(m)
-		m.plan.users, _ = users.Changes()
+		m.plan.users = users.Entries()
 		return err
 	})
 }
