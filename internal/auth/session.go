@@ -21,7 +21,7 @@ type Session struct {
 	// Cached for vhost and snap; see look:
 	snap   *snapshot
 	vhost  string
-	grant  *grant // nil if look was not called yet
+	grant  *grant // nil if look was not called yet; constant if root is set
 	cache  map[question]bool
 	topics map[topicQuestion]pattern // with variables replaced
 }
@@ -103,17 +103,15 @@ func (s *Session) remember(q question, answer bool) bool {
 	return answer
 }
 
-var nothing grant
-
 // look returns the user's grant in vhost. It empties the caches if they are for another vhost, or outdated.
 func (s *Session) look(vhost string) *grant {
 	if s.root {
-		return &everything
+		return s.grant
 	}
 	if now := s.store.snap.Load(); now != s.snap || vhost != s.vhost {
 		s.snap, s.vhost, s.grant = now, vhost, now.grants[place{s.UserName, vhost}]
 		if s.grant == nil {
-			s.grant = &nothing
+			s.grant = new(grant)
 		}
 		if s.cache == nil {
 			s.cache = make(map[question]bool)
@@ -152,19 +150,14 @@ func (s *Session) Renew([]byte) error {
 	return nil
 }
 
-// everything is the grant of a Session without restrictions.
-var everything = func() (g grant) {
-	g.open = true
-	for op := range g.may {
-		g.may[op].all = true
-	}
-	return g
-}()
-
 // Root returns a Session called name for a user authenticated by the operating system: an administrator with all
 // permissions in every vhost.
 func (s *Store) Root(name string) *Session {
-	return &Session{UserName: name, Tags: []string{"administrator"}, store: s, root: true}
+	g := &grant{open: true}
+	for op := range g.may {
+		g.may[op].all = true
+	}
+	return &Session{UserName: name, Tags: []string{"administrator"}, store: s, root: true, grant: g}
 }
 
 // IsRoot reports whether the Session was made by Root.
