@@ -64,10 +64,11 @@ func NewTable(vhost string) *Table {
 		{Name: "amq.topic", Type: "topic"},
 		{Name: "amq.headers", Type: "headers"},
 		{Name: "amq.match", Type: "headers"},
+		{Name: "amq.rabbitmq.trace", Type: "topic", Internal: true},
 	} {
 		t = t.predeclare(s)
 	}
-	return t.Predeclare("amq.rabbitmq.trace")
+	return t
 }
 
 func (t *Table) predeclare(s Spec) *Table {
@@ -77,11 +78,6 @@ func (t *Table) predeclare(s Spec) *Table {
 		panic("exchange: a predeclared exchange is refused: " + err.Error())
 	}
 	return next
-}
-
-// Predeclare adds a topic exchange to which only the broker publishes.
-func (t *Table) Predeclare(name string) *Table {
-	return t.predeclare(Spec{Name: name, Type: "topic", Internal: true})
 }
 
 // VHost returns the name of the vhost.

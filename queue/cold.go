@@ -20,10 +20,9 @@ const itemOverhead = 192 // approximate bytes that a waiting message needs besid
 type depot struct {
 	open  func() Log // nil if there is nothing to open
 	cache *Cache
-	gate  func(store.Handler) store.Handler // may be nil
-	mode  func() Mode                       // may be nil
-	claim func(upTo uint64) uint64          // may be nil
-	sync  func(uint64, func(error))         // likewise
+	mode  func() Mode               // may be nil
+	claim func(upTo uint64) uint64  // may be nil
+	sync  func(uint64, func(error)) // likewise
 }
 
 // nowhere is the depot of queues without a Storage. A depot is replaced, never changed.

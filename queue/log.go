@@ -66,8 +66,6 @@ type Storage struct {
 	Open      func() Log
 	Recovered bool // the log may already have messages
 	Cache     *Cache
-	// Gate wraps the queue's handler, and the log reports to the result. If it is nil, the log reports directly.
-	Gate func(store.Handler) store.Handler
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.
 	Mode func() Mode
@@ -145,13 +143,7 @@ type handler struct {
 }
 
 // handler returns the handler for the queue's log.
-func (q *Queue) handler() store.Handler {
-	h := handler{q, q.state.term}
-	if gate := q.state.depot.gate; gate != nil {
-		return gate(h)
-	}
-	return h
-}
+func (q *Queue) handler() store.Handler { return handler{q, q.state.term} }
 
 // Durable implements store.Handler.
 func (h handler) Durable(upTo uint64) {

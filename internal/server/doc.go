@@ -7,8 +7,7 @@
 // and nothing waits for a timer. Output is encoded into the outbox by the goroutine that produces it: the reader, or
 // the runner of a delivering queue.
 //
-// An answer about durable definitions is held back until they are on disk. Meanwhile the reader handles further changes
-// of definitions, but nothing else: see promises.
+// A change of durable definitions is answered when it is on disk. Pipelined changes form one proposal: see batch.go.
 //
 // Queues and exchanges belong to the broker. This package decides which requests are allowed in which state, and how
 // each error is worded.
