@@ -355,58 +355,60 @@ func (s *shipment) settle(c *Cursor) error {
 	return nil
 }
 
+// A label is the address of a message that is moved.
+type label struct {
+	queue    string // the only destination; "": the exchange routes the message
+	exchange string
+	key      string
+	hidden   []string // see amqp.Message.Hide
+}
+
+// label returns the new address of m, and brings the CC header in props, its properties, into line with it. ok is false
+// if m is to go back but is no dead letter.
+func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, ok bool) {
+	l = label{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), hidden: m.HiddenKeys()}
+	if d.Back != 0 {
+		death, ok := queue.LastDeath(props.Headers)
+		if !ok {
+			return l, false
+		}
+		l.exchange, l.key = death.Exchange, death.Keys[0]
+		if _, has := props.Headers.Lookup("CC"); !has && len(death.Keys) > 1 {
+			props.Headers = props.Headers.With("CC", queue.KeyArray(death.Keys[1:]))
+		}
+		if d.Back == ToQueue {
+			l.queue = death.Queue
+		}
+	} else if d.Exchange != nil {
+		l.exchange = *d.Exchange
+	}
+	if d.Key != nil {
+		l.key, l.hidden, props.Headers = *d.Key, nil, props.Headers.Without("CC")
+	}
+	return l, true
+}
+
 // address determines the destinations of a message, and creates the message to publish.
 func (s *shipment) address(p *parcel) error {
 	t, old := s.t, p.found.Message
-	if t.To.Queue != "" && t.To.Key == nil && !t.Fresh && t.Edit == nil {
-		if q, ok := s.VHost.Table().Queue(t.To.Queue); ok {
-			p.to = []*exchange.Queue{q}
-		}
+	if t.To.Queue != "" && t.To.Key == nil && !t.Fresh && t.Edit == nil { // the message stays as it is
 		old.Retain(1)
-		p.m = old
+		p.m, p.to = old, s.straight(t.To.Queue)
 		return nil
 	}
 	props, err := amqp.ParseProperties(old.Header)
 	if err != nil {
 		return err
 	}
-	x, key, hidden := string(old.Exchange()), string(old.RoutingKey()), old.HiddenKeys()
-	straight := t.To.Queue
-	if t.To.Back != 0 {
-		d, ok := queue.LastDeath(props.Headers)
-		if !ok {
-			return nil
-		}
-		x, key = d.Exchange, d.Keys[0]
-		if _, has := props.Headers.Lookup("CC"); !has && len(d.Keys) > 1 {
-			props.Headers = props.Headers.With("CC", queue.KeyArray(d.Keys[1:]))
-		}
-		if t.To.Back == ToQueue {
-			straight = d.Queue
-		}
-	} else if t.To.Exchange != nil {
-		x = *t.To.Exchange
-	}
-	if t.To.Key != nil {
-		key, hidden, props.Headers = *t.To.Key, nil, props.Headers.Without("CC")
+	l, ok := t.To.label(old, &props)
+	if !ok {
+		return nil
 	}
 	var msg *exchange.Msg
 	if t.Edit != nil {
-		p.m, msg, err = s.rewrite(x, key)
+		p.m, msg, err = s.rewrite(l.exchange, l.key)
 	} else {
-		if t.Fresh {
-			props.Headers = queue.WithoutDeaths(props.Headers)
-		}
-		if len(props.Headers) == 0 {
-			props.Flags &^= amqp.FlagHeaders
-		}
-		p.m, err = old.Derive(amqp.AppendAddress(nil, x, key), amqp.AppendHeader(nil, &props, uint64(old.Size)))
-		if err == nil {
-			p.m.Hide(hidden)
-			var f amqp.Facts
-			f, err = amqp.ParseFacts(p.m.Header)
-			msg = routing(f, key, append(queue.Keys(props.Headers, "CC"), hidden...))
-		}
+		p.m, msg, err = s.relabel(old, &props, l)
 	}
 	if err == nil {
 		err = checkHeader(p.m)
@@ -415,13 +417,38 @@ func (s *shipment) address(p *parcel) error {
 		return err
 	}
 	p.m.SetTrace(old.Trace())
-	if straight != "" {
-		if q, ok := s.VHost.Table().Queue(straight); ok && (q.Value.(*Queue).owner == nil || q.Value.(*Queue).owner == s.Owner) {
-			p.to = []*exchange.Queue{q}
-		}
+	if l.queue != "" {
+		p.to = s.straight(l.queue)
 		return nil
 	}
-	return s.route(p, x, key, msg)
+	return s.route(p, l.exchange, l.key, msg)
+}
+
+// straight returns the queue called name as the only destination; none if it does not exist, or is exclusive to another
+// connection.
+func (s *shipment) straight(name string) []*exchange.Queue {
+	q, err := s.VHost.Queue(name, s.Owner)
+	if err != nil {
+		return nil
+	}
+	return []*exchange.Queue{&q.target}
+}
+
+// relabel creates a message with the body of old, and with a new address and properties.
+func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (*amqp.Message, *exchange.Msg, error) {
+	if s.t.Fresh {
+		props.Headers = queue.WithoutDeaths(props.Headers)
+	}
+	if len(props.Headers) == 0 {
+		props.Flags &^= amqp.FlagHeaders
+	}
+	m, err := old.Derive(amqp.AppendAddress(nil, l.exchange, l.key), amqp.AppendHeader(nil, props, uint64(old.Size)))
+	if err != nil {
+		return nil, nil, err
+	}
+	m.Hide(l.hidden)
+	f, err := amqp.ParseFacts(m.Header)
+	return m, routing(f, l.key, append(queue.Keys(props.Headers, "CC"), l.hidden...)), err
 }
 
 // rewrite creates the message that replaces an edited one, as published by the user.
