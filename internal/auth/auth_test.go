@@ -57,7 +57,8 @@ func TestDefaultUser(t *testing.T) {
 	if !guest.HasTag("administrator") || guest.HasTag("x") || guest.UserName != "guest" {
 		t.Errorf("guest is %q with tags %q", guest.UserName, guest.Tags)
 	}
-	if !guest.MayOpen("/") || !guest.MayConfigure("/", "q") || !guest.MayWrite("/", "") || !guest.MayRead("/", "amq.topic") {
+	if !guest.MayOpen("/") || !guest.MayConfigure("/", "q") || !guest.MayWrite("/", "") ||
+		!guest.MayRead("/", "amq.topic") {
 		t.Error("guest may not do everything in /")
 	}
 	if guest.MayOpen("other") || guest.MayRead("other", "q") {
@@ -87,7 +88,10 @@ func TestPermissions(t *testing.T) {
 		must(t, s.SetPermission("u", "/", Permission{tt.pattern, tt.pattern, tt.pattern}))
 		u := login(t, s)
 		for range 2 { // the second answer comes from the cache
-			for op, may := range map[string]func(vhost, name string) bool{"configure": u.MayConfigure, "write": u.MayWrite, "read": u.MayRead} {
+			checks := map[string]func(vhost, name string) bool{
+				"configure": u.MayConfigure, "write": u.MayWrite, "read": u.MayRead,
+			}
+			for op, may := range checks {
 				if got := may("/", tt.name); got != tt.want {
 					t.Errorf("%s of %q with %q: %v, want %v", op, tt.name, tt.pattern, got, tt.want)
 				}
@@ -102,7 +106,8 @@ func TestPermissionsChange(t *testing.T) {
 	s := newStore(t)
 	u := login(t, s)
 	ask := func() string {
-		return fmt.Sprint(u.MayOpen("/"), u.MayConfigure("/", "q"), u.MayWrite("/", "q"), u.MayRead("/", "q"), u.MayTopic(Write, "/", "x", "k"))
+		return fmt.Sprint(u.MayOpen("/"), u.MayConfigure("/", "q"), u.MayWrite("/", "q"), u.MayRead("/", "q"),
+			u.MayTopic(Write, "/", "x", "k"))
 	}
 	for _, step := range []struct {
 		what string
@@ -110,18 +115,26 @@ func TestPermissionsChange(t *testing.T) {
 		want string
 	}{
 		{"nothing is set", func() error { return nil }, "false false false false true"},
-		{"configure", func() error { return s.SetPermission("u", "/", Permission{Configure: "q"}) }, "true true false false true"},
-		{"write", func() error { return s.SetPermission("u", "/", Permission{Write: "q"}) }, "true false true false true"},
-		{"a topic", func() error { return s.SetTopicPermission("u", "/", "x", TopicPermission{Write: "z"}) }, "true false true false false"},
-		{"read", func() error { return s.SetPermission("u", "/", Permission{Read: "q"}) }, "true false false true false"},
+		{"configure", func() error { return s.SetPermission("u", "/", Permission{Configure: "q"}) },
+			"true true false false true"},
+		{"write", func() error { return s.SetPermission("u", "/", Permission{Write: "q"}) },
+			"true false true false true"},
+		{"a topic", func() error { return s.SetTopicPermission("u", "/", "x", TopicPermission{Write: "z"}) },
+			"true false true false false"},
+		{"read", func() error { return s.SetPermission("u", "/", Permission{Read: "q"}) },
+			"true false false true false"},
 		{"no vhost", func() error { return s.ClearPermission("u", "/") }, "false false false false false"},
-		{"another topic", func() error { return s.ClearTopicPermission("u", "/", new(string)) }, "false false false false false"},
+		{"another topic", func() error { return s.ClearTopicPermission("u", "/", new(string)) },
+			"false false false false false"},
 		{"no topic", func() error { return s.ClearTopicPermission("u", "/", nil) }, "false false false false true"},
-		{"all", func() error { return s.SetPermission("u", "/", Permission{"", ".*", ".*"}) }, "true false true true true"},
-		{"another vhost goes", func() error { s.Together(func(d *Draft) error { d.DeleteVhost("other"); return nil }); return nil }, "true false true true true"},
-		{"the vhost goes", func() error { s.Together(func(d *Draft) error { d.DeleteVhost("/"); return nil }); return nil }, "false false false false true"},
-		{"back", func() error { return s.SetPermission("u", "/", Permission{".*", ".*", ".*"}) }, "true true true true true"},
-		{"a new password", func() error { return s.PutUser(User{Name: "u", PasswordHash: HashPassword("new")}) }, "true true true true true"},
+		{"all", func() error { return s.SetPermission("u", "/", Permission{"", ".*", ".*"}) },
+			"true false true true true"},
+		{"another vhost goes", func() error { return deleteVhost(s, "other") }, "true false true true true"},
+		{"the vhost goes", func() error { return deleteVhost(s, "/") }, "false false false false true"},
+		{"back", func() error { return s.SetPermission("u", "/", Permission{".*", ".*", ".*"}) },
+			"true true true true true"},
+		{"a new password", func() error { return s.PutUser(User{Name: "u", PasswordHash: HashPassword("new")}) },
+			"true true true true true"},
 		{"the user goes", func() error { s.DeleteUser("u"); return nil }, "false false false false true"},
 	} {
 		must(t, step.do())
@@ -154,7 +167,8 @@ func TestTopicPermissions(t *testing.T) {
 		must(t, err)
 		for range 2 {
 			if got := u.MayTopic(Write, tt.vhost, "x", tt.key); got != tt.want {
-				t.Errorf("user %q, vhost %q: %q with %q: %v, want %v", tt.user, tt.vhost, tt.key, tt.pattern, got, tt.want)
+				t.Errorf("user %q, vhost %q: %q with %q: %v, want %v",
+					tt.user, tt.vhost, tt.key, tt.pattern, got, tt.want)
 			}
 			if !u.MayTopic(Read, tt.vhost, "x", "read") || u.MayTopic(Read, tt.vhost, "x", "write") {
 				t.Error("reading goes by the expression for writing")
@@ -227,7 +241,8 @@ func TestListings(t *testing.T) {
 	must(t, s.SetTopicPermission("u", "b", "y", TopicPermission{"w", "r"}))
 	must(t, s.SetTopicPermission("u", "b", "x", TopicPermission{Write: "w"}))
 	if got, want := s.Permissions(), []PermissionEntry{
-		{"guest", "/", Permission{".*", ".*", ".*"}}, {"u", "/", Permission{Read: "r"}}, {"u", "b", Permission{"1", "2", "3"}},
+		{"guest", "/", Permission{".*", ".*", ".*"}}, {"u", "/", Permission{Read: "r"}},
+		{"u", "b", Permission{"1", "2", "3"}},
 	}; !reflect.DeepEqual(got, want) {
 		t.Errorf("Permissions() = %v, want %v", got, want)
 	}
@@ -246,9 +261,12 @@ func TestRefusals(t *testing.T) {
 		err  *amqp.Error
 		want string
 	}{
-		{Refused(Configure, Queue, "q", "/", "u"), "ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'u'"},
-		{Refused(Write, Exchange, "", "/", "u"), "ACCESS_REFUSED - write access to exchange 'amq.default' in vhost '/' refused for user 'u'"},
-		{RefusedTopic(Read, "b.k", "amq.topic", "/", "u"), "ACCESS_REFUSED - read access to topic 'b.k' in exchange 'amq.topic' in vhost '/' refused for user 'u'"},
+		{Refused(Configure, Queue, "q", "/", "u"),
+			"ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'u'"},
+		{Refused(Write, Exchange, "", "/", "u"),
+			"ACCESS_REFUSED - write access to exchange 'amq.default' in vhost '/' refused for user 'u'"},
+		{RefusedTopic(Read, "b.k", "amq.topic", "/", "u"),
+			"ACCESS_REFUSED - read access to topic 'b.k' in exchange 'amq.topic' in vhost '/' refused for user 'u'"},
 		{RefusedVhost("v", "u"), "NOT_ALLOWED - access to vhost 'v' refused for user 'u'"},
 	} {
 		if got := tt.err.ReplyText(); got != tt.want {
@@ -304,4 +322,11 @@ func BenchmarkMayWrite(b *testing.B) {
 			}
 		})
 	}
+}
+
+func deleteVhost(s *Store, vhost string) error {
+	return s.Together(func(d *Draft) error {
+		d.DeleteVhost(vhost)
+		return nil
+	})
 }

@@ -57,7 +57,8 @@ func alternativeName(cert *x509.Certificate, kind string, index int) (string, er
 		names = otherNames(cert)
 	}
 	if index >= len(names) {
-		return "", fmt.Errorf("the client certificate has %d alternative names of type %s, and number %d is asked for", len(names), kind, index)
+		return "", fmt.Errorf("the client certificate has %d alternative names of type %s, and number %d is asked for",
+			len(names), kind, index)
 	}
 	if names[index] == "" {
 		return "", fmt.Errorf("the client certificate's alternative name %d of type %s holds no text", index, kind)

@@ -13,9 +13,11 @@ func TestCheckPassword(t *testing.T) {
 		password, want string
 	}{
 		{config.Credentials{Validator: config.ValidateNothing, MinLength: 9}, "", ""},
-		{config.Credentials{Validator: config.ValidateLength, MinLength: 4}, "äöü", "minimum required password length is set to 4"},
+		{config.Credentials{Validator: config.ValidateLength, MinLength: 4}, "äöü",
+			"minimum required password length is set to 4"},
 		{config.Credentials{Validator: config.ValidateLength, MinLength: 4}, "äöüß", ""},
-		{config.Credentials{Validator: config.ValidateRegexp, Regexp: "^[a-z]+$"}, "a1", "provided password does not match the validator regular expression"},
+		{config.Credentials{Validator: config.ValidateRegexp, Regexp: "^[a-z]+$"}, "a1",
+			"provided password does not match the validator regular expression"},
 		{config.Credentials{Validator: config.ValidateRegexp, Regexp: "^[a-z]+$"}, "a", ""},
 	} {
 		s.SetCredentials(tt.rules)

@@ -48,7 +48,8 @@ func (m *memory) deleteVhost(s *Store, vhost string) error {
 func (m *memory) restored(t *testing.T) *Store {
 	t.Helper()
 	s := New(config.Default())
-	entries := slices.SortedFunc(maps.Values(m.entries), func(a, b Entry) int { return -cmp.Compare(a.id().kind, b.id().kind) })
+	usersFirst := func(a, b Entry) int { return -cmp.Compare(a.id().kind, b.id().kind) }
+	entries := slices.SortedFunc(maps.Values(m.entries), usersFirst)
 	if err := s.Restore(entries...); err != nil {
 		t.Fatal(err)
 	}
@@ -112,14 +113,17 @@ func TestChangesAreComplete(t *testing.T) {
 func TestRefusedChange(t *testing.T) {
 	m := &memory{entries: map[entryID]Entry{}}
 	s := m.restored(t)
-	if err := errors.Join(s.PutUser(User{Name: "u"}), s.SetPermission("u", "/", Permission{"a", "b", "c"})); err != nil {
+	err := errors.Join(s.PutUser(User{Name: "u"}), s.SetPermission("u", "/", Permission{"a", "b", "c"}))
+	if err != nil {
 		t.Fatal(err)
 	}
 	before := picture(s)
 	m.refuse = errors.New("full")
 	_, deleted := s.DeleteUser("u")
-	for i, err := range []error{deleted, s.PutUser(User{Name: "v"}), s.SetPermission("u", "/", Permission{}), s.ClearPermission("u", "/"),
-		s.SetTopicPermission("u", "/", "x", TopicPermission{}), m.deleteVhost(s, "/")} {
+	for i, err := range []error{
+		deleted, s.PutUser(User{Name: "v"}), s.SetPermission("u", "/", Permission{}), s.ClearPermission("u", "/"),
+		s.SetTopicPermission("u", "/", "x", TopicPermission{}), m.deleteVhost(s, "/"),
+	} {
 		if err != m.refuse {
 			t.Errorf("change %d: %v", i, err)
 		}

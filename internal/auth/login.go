@@ -146,7 +146,8 @@ func (s *Store) external(cert *x509.Certificate) (*User, *LoginError) {
 	}
 	user, known := s.snap.Load().users[name]
 	if !known {
-		return nil, refuse(external, name, fmt.Sprintf("user '%s', named by a client certificate, does not exist", name))
+		why := fmt.Sprintf("user '%s', named by a client certificate, does not exist", name)
+		return nil, refuse(external, name, why)
 	}
 	return user, nil
 }

@@ -26,7 +26,8 @@ func clientCert(t *testing.T) Peer {
 	cert, err := x509.ParseCertificate(block.Bytes)
 	must(t, err)
 	chain := []*x509.Certificate{cert}
-	return Peer{Addr: there.Addr, TLS: &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}}
+	state := &tls.ConnectionState{PeerCertificates: chain, VerifiedChains: [][]*x509.Certificate{chain}}
+	return Peer{Addr: there.Addr, TLS: state}
 }
 
 // amqplain returns a response for AMQPLAIN: a table without its length.
@@ -36,9 +37,11 @@ func amqplain(fields ...amqp.Field) string {
 
 func TestLogin(t *testing.T) {
 	const (
-		refusedPlain    = "ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. For details see the broker logfile."
-		refusedAMQPlain = "ACCESS_REFUSED - Login was refused using authentication mechanism AMQPLAIN. For details see the broker logfile."
-		notPlain        = "SYNTAX_ERROR - response of mechanism PLAIN is not NUL, user, NUL, password"
+		refusedPlain = "ACCESS_REFUSED - Login was refused using authentication mechanism PLAIN. " +
+			"For details see the broker logfile."
+		refusedAMQPlain = "ACCESS_REFUSED - Login was refused using authentication mechanism AMQPLAIN. " +
+			"For details see the broker logfile."
+		notPlain = "SYNTAX_ERROR - response of mechanism PLAIN is not NUL, user, NUL, password"
 	)
 	for _, tt := range []struct {
 		rule, mechanism, response string
@@ -50,9 +53,12 @@ func TestLogin(t *testing.T) {
 		{"a longer one", "PLAIN", "\x00u\x00pp", there, "", refusedPlain, "user 'u' - invalid credentials"},
 		{"an unknown user", "PLAIN", "\x00x\x00p", there, "", refusedPlain, "user 'x' - invalid credentials"},
 		{"no user", "PLAIN", "\x00\x00p", there, "", refusedPlain, "user '' - invalid credentials"},
-		{"a blank password", "PLAIN", "\x00u\x00", there, "", refusedPlain, "user 'u' attempted to log in with a blank password"},
-		{"a blank password of a user without one", "PLAIN", "\x00nopass\x00", there, "", refusedPlain, "user 'nopass' attempted to log in with a blank password"},
-		{"any password of a user without one", "PLAIN", "\x00nopass\x00p", there, "", refusedPlain, "user 'nopass' - invalid credentials"},
+		{"a blank password", "PLAIN", "\x00u\x00", there, "", refusedPlain,
+			"user 'u' attempted to log in with a blank password"},
+		{"a blank password of a user without one", "PLAIN", "\x00nopass\x00", there, "", refusedPlain,
+			"user 'nopass' attempted to log in with a blank password"},
+		{"any password of a user without one", "PLAIN", "\x00nopass\x00p", there, "", refusedPlain,
+			"user 'nopass' - invalid credentials"},
 		{"an authorization id", "PLAIN", "u\x00u\x00p", there, "", notPlain, ""},
 		{"no NUL", "PLAIN", "up", there, "", notPlain, ""},
 		{"one NUL", "PLAIN", "\x00up", there, "", notPlain, ""},
@@ -60,27 +66,46 @@ func TestLogin(t *testing.T) {
 		{"nothing", "PLAIN", "", there, "", notPlain, ""},
 
 		{"guest from here", "PLAIN", "\x00guest\x00guest", here, "guest", "", ""},
-		{"guest from here by IPv6", "PLAIN", "\x00guest\x00guest", Peer{Addr: netip.MustParseAddr("::1")}, "guest", "", ""},
-		{"guest from here by mapped IPv4", "PLAIN", "\x00guest\x00guest", Peer{Addr: netip.MustParseAddr("::ffff:127.9.9.9")}, "guest", "", ""},
-		{"guest from elsewhere", "PLAIN", "\x00guest\x00guest", there, "", refusedPlain, "user 'guest' can only connect via localhost"},
-		{"guest from nowhere", "PLAIN", "\x00guest\x00guest", Peer{}, "", refusedPlain, "user 'guest' can only connect via localhost"},
+		{"guest from here by IPv6", "PLAIN", "\x00guest\x00guest",
+			Peer{Addr: netip.MustParseAddr("::1")}, "guest", "", ""},
+		{"guest from here by mapped IPv4", "PLAIN", "\x00guest\x00guest",
+			Peer{Addr: netip.MustParseAddr("::ffff:127.9.9.9")}, "guest", "", ""},
+		{"guest from elsewhere", "PLAIN", "\x00guest\x00guest", there, "", refusedPlain,
+			"user 'guest' can only connect via localhost"},
+		{"guest from nowhere", "PLAIN", "\x00guest\x00guest", Peer{}, "", refusedPlain,
+			"user 'guest' can only connect via localhost"},
 
-		{"a table", "AMQPLAIN", amqplain(amqp.Field{Name: "LOGIN", Value: "u"}, amqp.Field{Name: "PASSWORD", Value: "p"}), there, "u", "", ""},
-		{"a table with more, in another order", "AMQPLAIN", amqplain(amqp.Field{Name: "X", Value: true}, amqp.Field{Name: "PASSWORD", Value: "p"}, amqp.Field{Name: "LOGIN", Value: "u"}), there, "u", "", ""},
-		{"a table with a wrong password", "AMQPLAIN", amqplain(amqp.Field{Name: "LOGIN", Value: "u"}, amqp.Field{Name: "PASSWORD", Value: "q"}), there, "", refusedAMQPlain, "user 'u' - invalid credentials"},
-		{"a table without password", "AMQPLAIN", amqplain(amqp.Field{Name: "LOGIN", Value: "u"}), there, "", "SYNTAX_ERROR - AMQPLAIN auth info is missing LOGIN or PASSWORD field", ""},
-		{"a table with a number", "AMQPLAIN", amqplain(amqp.Field{Name: "LOGIN", Value: "u"}, amqp.Field{Name: "PASSWORD", Value: int32(1)}), there, "", "SYNTAX_ERROR - AMQPLAIN auth info is missing LOGIN or PASSWORD field", ""},
-		{"no table", "AMQPLAIN", "\x05LOGIN", there, "", "SYNTAX_ERROR - response of mechanism AMQPLAIN is not a table", ""},
+		{"a table", "AMQPLAIN",
+			amqplain(amqp.Field{Name: "LOGIN", Value: "u"}, amqp.Field{Name: "PASSWORD", Value: "p"}),
+			there, "u", "", ""},
+		{"a table with more, in another order", "AMQPLAIN",
+			amqplain(amqp.Field{Name: "X", Value: true}, amqp.Field{Name: "PASSWORD", Value: "p"},
+				amqp.Field{Name: "LOGIN", Value: "u"}),
+			there, "u", "", ""},
+		{"a table with a wrong password", "AMQPLAIN",
+			amqplain(amqp.Field{Name: "LOGIN", Value: "u"}, amqp.Field{Name: "PASSWORD", Value: "q"}),
+			there, "", refusedAMQPlain, "user 'u' - invalid credentials"},
+		{"a table without password", "AMQPLAIN", amqplain(amqp.Field{Name: "LOGIN", Value: "u"}), there, "",
+			"SYNTAX_ERROR - AMQPLAIN auth info is missing LOGIN or PASSWORD field", ""},
+		{"a table with a number", "AMQPLAIN",
+			amqplain(amqp.Field{Name: "LOGIN", Value: "u"}, amqp.Field{Name: "PASSWORD", Value: int32(1)}),
+			there, "", "SYNTAX_ERROR - AMQPLAIN auth info is missing LOGIN or PASSWORD field", ""},
+		{"no table", "AMQPLAIN", "\x05LOGIN", there, "",
+			"SYNTAX_ERROR - response of mechanism AMQPLAIN is not a table", ""},
 
 		{"a certificate", "EXTERNAL", "", clientCert(t), "CN=client,O=Warren", "", ""},
-		{"EXTERNAL in the clear", "EXTERNAL", "u", there, "", "COMMAND_INVALID - unknown authentication mechanism 'EXTERNAL'", ""},
-		{"EXTERNAL without a certificate", "EXTERNAL", "u", Peer{TLS: &tls.ConnectionState{}}, "", "COMMAND_INVALID - unknown authentication mechanism 'EXTERNAL'", ""},
-		{"an unknown mechanism", "ANONYMOUS", "", here, "", "COMMAND_INVALID - unknown authentication mechanism 'ANONYMOUS'", ""},
+		{"EXTERNAL in the clear", "EXTERNAL", "u", there, "",
+			"COMMAND_INVALID - unknown authentication mechanism 'EXTERNAL'", ""},
+		{"EXTERNAL without a certificate", "EXTERNAL", "u", Peer{TLS: &tls.ConnectionState{}}, "",
+			"COMMAND_INVALID - unknown authentication mechanism 'EXTERNAL'", ""},
+		{"an unknown mechanism", "ANONYMOUS", "", here, "",
+			"COMMAND_INVALID - unknown authentication mechanism 'ANONYMOUS'", ""},
 	} {
 		c := config.Default()
 		c.Mechanisms = append(c.Mechanisms, "EXTERNAL")
 		s := withGuest(t, c)
-		for _, u := range []User{{Name: "u", PasswordHash: HashPassword("p")}, {Name: "nopass"}, {Name: "CN=client,O=Warren"}} {
+		users := []User{{Name: "u", PasswordHash: HashPassword("p")}, {Name: "nopass"}, {Name: "CN=client,O=Warren"}}
+		for _, u := range users {
 			must(t, s.PutUser(u))
 		}
 		session, err := s.Login(tt.mechanism, []byte(tt.response), tt.peer)
@@ -95,13 +120,16 @@ func TestLogin(t *testing.T) {
 		if !errors.As(err, &refused) || !errors.As(err, &reply) || session != nil {
 			t.Errorf("%s: got %v, %v", tt.rule, session, err)
 		} else if reply.ReplyText() != tt.reply || tt.reason != "" && err.Error() != tt.reason {
-			t.Errorf("%s: the client hears %q, the log %q; want %q, %q", tt.rule, reply.ReplyText(), err, tt.reply, tt.reason)
+			t.Errorf("%s: the client hears %q, the log %q; want %q, %q",
+				tt.rule, reply.ReplyText(), err, tt.reply, tt.reason)
 		}
 	}
 }
 
 func TestExternal(t *testing.T) {
-	for _, tt := range []struct{ from, user string }{{"distinguished_name", "CN=client,O=Warren"}, {"common_name", "client"}} {
+	for _, tt := range []struct{ from, user string }{
+		{"distinguished_name", "CN=client,O=Warren"}, {"common_name", "client"},
+	} {
 		c := config.Default()
 		c.Mechanisms, c.CertLogin.From = []string{"EXTERNAL"}, tt.from
 		s := New(c)
@@ -113,10 +141,12 @@ func TestExternal(t *testing.T) {
 			t.Errorf("%s: got %v, %v, want %s", tt.from, session, err, tt.user)
 		}
 	}
-	if _, err := certUser(&x509.Certificate{RawSubject: []byte{0x30, 0}}, config.CertLogin{From: "common_name"}); err == nil {
+	empty := &x509.Certificate{RawSubject: []byte{0x30, 0}}
+	if _, err := certUser(empty, config.CertLogin{From: "common_name"}); err == nil {
 		t.Error("a subject without common name has one")
 	}
-	if _, err := certUser(&x509.Certificate{RawSubject: []byte{0x30}}, config.CertLogin{From: "common_name"}); err == nil {
+	cut := &x509.Certificate{RawSubject: []byte{0x30}}
+	if _, err := certUser(cut, config.CertLogin{From: "common_name"}); err == nil {
 		t.Error("a damaged subject is taken")
 	}
 }
@@ -124,13 +154,20 @@ func TestExternal(t *testing.T) {
 func TestAlternativeName(t *testing.T) {
 	u, err := url.Parse("spiffe://a/b")
 	must(t, err)
-	cert := &x509.Certificate{RawSubject: []byte{0x30, 0}, DNSNames: []string{"a", "b"}, EmailAddresses: []string{"c@d"}, IPAddresses: []net.IP{{10, 0, 0, 1}}, URIs: []*url.URL{u}}
+	cert := &x509.Certificate{
+		RawSubject: []byte{0x30, 0}, DNSNames: []string{"a", "b"}, EmailAddresses: []string{"c@d"},
+		IPAddresses: []net.IP{{10, 0, 0, 1}}, URIs: []*url.URL{u},
+	}
 	for _, tt := range []struct {
 		kind  string
 		index int
 		want  string // "" means refused
-	}{{"dns", 0, "a"}, {"dns", 1, "b"}, {"dns", 2, ""}, {"email", 0, "c@d"}, {"ip", 0, "10.0.0.1"}, {"uri", 0, "spiffe://a/b"}} {
-		got, err := certUser(cert, config.CertLogin{From: "subject_alternative_name", SANType: tt.kind, SANIndex: tt.index})
+	}{
+		{"dns", 0, "a"}, {"dns", 1, "b"}, {"dns", 2, ""},
+		{"email", 0, "c@d"}, {"ip", 0, "10.0.0.1"}, {"uri", 0, "spiffe://a/b"},
+	} {
+		login := config.CertLogin{From: "subject_alternative_name", SANType: tt.kind, SANIndex: tt.index}
+		got, err := certUser(cert, login)
 		if got != tt.want || (err != nil) != (tt.want == "") {
 			t.Errorf("%s %d: got %q, %v, want %q", tt.kind, tt.index, got, err, tt.want)
 		}
@@ -158,12 +195,16 @@ func TestDistinguishedName(t *testing.T) {
 		subject [][]a
 		want    string
 	}{
-		{[][]a{{{"2.5.4.6", "DE"}}, {{"2.5.4.10", "Warren, Inc."}}, {{"1.2.840.113549.1.9.1", "a@b.c"}}, {{"0.9.2342.19200300.100.1.1", "7"}},
-			{{"2.5.4.4", "Sur"}}, {{"2.5.4.42", "Giv"}}, {{"2.5.4.12", "T"}}, {{"0.9.2342.19200300.100.1.25", "org"}}, {{"2.5.4.5", "12"}},
+		{[][]a{{{"2.5.4.6", "DE"}}, {{"2.5.4.10", "Warren, Inc."}}, {{"1.2.840.113549.1.9.1", "a@b.c"}},
+			{{"0.9.2342.19200300.100.1.1", "7"}}, {{"2.5.4.4", "Sur"}}, {{"2.5.4.42", "Giv"}}, {{"2.5.4.12", "T"}},
+			{{"0.9.2342.19200300.100.1.25", "org"}}, {{"2.5.4.5", "12"}},
 			{{"2.5.4.9", "s"}}, {{"2.5.4.46", "q"}}, {{"2.5.4.17", "9"}}, {{"2.5.4.8", "Ba"}}, {{"2.5.4.7", "Mu"}}},
-			`L=Mu,ST=Ba,2.5.4.17=9,2.5.4.46=q,2.5.4.9=s,SERIALNUMBER=12,DC=org,TITLE=T,GIVENNAME=Giv,SN=Sur,UID=7,EMAILADDRESS=a@b.c,O=Warren\, Inc.,C=DE`},
-		{[][]a{{{"2.5.4.10", "#hash"}}, {{"2.5.4.3", "a"}, {"2.5.4.11", "b=c"}}, {{"2.5.4.3", "Käse"}}}, `CN=K\C3\A4se,CN=a+OU=b=c,O=\#hash`},
-		{[][]a{{{"2.5.4.10", "a+b"}}, {{"2.5.4.3", ` bunny "a";<b>#\ `}}, {{"2.5.4.11", " "}}, {{"2.5.4.7", "#"}}, {{"2.5.4.3", "x/y=~ z"}}},
+			`L=Mu,ST=Ba,2.5.4.17=9,2.5.4.46=q,2.5.4.9=s,SERIALNUMBER=12,DC=org,TITLE=T,` +
+				`GIVENNAME=Giv,SN=Sur,UID=7,EMAILADDRESS=a@b.c,O=Warren\, Inc.,C=DE`},
+		{[][]a{{{"2.5.4.10", "#hash"}}, {{"2.5.4.3", "a"}, {"2.5.4.11", "b=c"}}, {{"2.5.4.3", "Käse"}}},
+			`CN=K\C3\A4se,CN=a+OU=b=c,O=\#hash`},
+		{[][]a{{{"2.5.4.10", "a+b"}}, {{"2.5.4.3", ` bunny "a";<b>#\ `}}, {{"2.5.4.11", " "}}, {{"2.5.4.7", "#"}},
+			{{"2.5.4.3", "x/y=~ z"}}},
 			`CN=x/y=\7E z,L=\#,OU=\ ,CN=\ bunny \"a\"\;\<b\>#\\\ ,O=a\+b`},
 		{nil, ""},
 	} {
@@ -198,7 +239,8 @@ func oid(s string) (out asn1.ObjectIdentifier) {
 func TestPasswordHash(t *testing.T) {
 	for _, u := range []User{
 		{Hashing: SHA256, PasswordHash: "c2FsdCVlAK/p2SVogi0jhP/YQYshPAtvSpy2tw1+Ec/Dgd96"},
-		{Hashing: SHA512, PasswordHash: "c2FsdPag9wkKIC5LCZbCc/EFFTlYm3n4cZgXJZNxqVzUrXGfZvnfclvoe/oEeRUwp3tDktmGTHu7xqqYqziRkVmy3xo="},
+		{Hashing: SHA512, PasswordHash: "c2FsdPag9wkKIC5LCZbCc/EFFTlYm3n4cZgXJZNxqVzU" +
+			"rXGfZvnfclvoe/oEeRUwp3tDktmGTHu7xqqYqziRkVmy3xo="},
 		{Hashing: MD5, PasswordHash: "c2FsdNx76ggKI4dTMW+A9Ya+WjY="},
 	} {
 		must(t, u.parseHash())

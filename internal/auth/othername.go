@@ -39,7 +39,8 @@ func otherName(b []byte) string {
 		return ""
 	}
 	var tagged, value asn1.RawValue
-	if _, err := asn1.Unmarshal(b, &tagged); err != nil || tagged.Class != asn1.ClassContextSpecific || tagged.Tag != 0 {
+	_, err = asn1.Unmarshal(b, &tagged)
+	if err != nil || tagged.Class != asn1.ClassContextSpecific || tagged.Tag != 0 {
 		return ""
 	}
 	if _, err := asn1.Unmarshal(tagged.Bytes, &value); err != nil || value.Class != asn1.ClassUniversal {

@@ -49,7 +49,8 @@ func TestOtherName(t *testing.T) {
 		{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: der(asn1.ClassUniversal, asn1.TagSequence, true, names...)},
 	}}
 	for i, want := range []string{"joe@example.org", "joe", "joe", "jöe", "joe", "", "", "", "", "", ""} {
-		got, err := certUser(cert, config.CertLogin{From: "subject_alternative_name", SANType: "other_name", SANIndex: i})
+		login := config.CertLogin{From: "subject_alternative_name", SANType: "other_name", SANIndex: i}
+		got, err := certUser(cert, login)
 		if got != want || (err != nil) != (want == "") {
 			t.Errorf("%d: got %q, %v, want %q", i, got, err, want)
 		}

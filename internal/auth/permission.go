@@ -123,13 +123,15 @@ func Refused(op Operation, kind Kind, name, vhost, user string) *amqp.Error {
 	if name == "" {
 		name = defaultExchange
 	}
-	return amqp.Errorf(amqp.AccessRefused, "%s access to %s '%s' in vhost '%s' refused for user '%s'", op, kind, name, vhost, user)
+	return amqp.Errorf(amqp.AccessRefused, "%s access to %s '%s' in vhost '%s' refused for user '%s'",
+		op, kind, name, vhost, user)
 }
 
 // RefusedTopic returns the error for a routing or binding key that the session's user may not use. It closes the
 // channel.
 func RefusedTopic(op Operation, key, exchange, vhost, user string) *amqp.Error {
-	return amqp.Errorf(amqp.AccessRefused, "%s access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'",
+	return amqp.Errorf(amqp.AccessRefused,
+		"%s access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'",
 		op, key, exchange, vhost, user)
 }
 

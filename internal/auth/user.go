@@ -103,7 +103,8 @@ func (u *User) parseHash() error {
 		return fmt.Errorf("the password hash of user '%s' is not base64: %w", u.Name, err)
 	}
 	if want := saltBytes + len(hashings[u.Hashing].sum(nil)); len(b) != want {
-		return fmt.Errorf("the password hash of user '%s' has %d bytes, not the %d of %s", u.Name, len(b), want, u.Hashing)
+		return fmt.Errorf("the password hash of user '%s' has %d bytes, not the %d of %s",
+			u.Name, len(b), want, u.Hashing)
 	}
 	u.sum = b
 	return nil

@@ -53,14 +53,16 @@ func (a Access) MayPublish(x *exchange.Exchange, key []byte) error {
 		return err
 	}
 	if x.Internal {
-		return amqp.Errorf(amqp.AccessRefused, "cannot publish to internal exchange '%s' in vhost '%s'", x.Name, a.VHost.Name)
+		return amqp.Errorf(amqp.AccessRefused, "cannot publish to internal exchange '%s' in vhost '%s'",
+			x.Name, a.VHost.Name)
 	}
 	return a.mayTopic(auth.Write, x, key)
 }
 
 func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) error {
-	if x.Type == "topic" && a.User.LimitsTopics(a.VHost.Name) && !a.User.MayTopic(op, a.VHost.Name, x.Name, string(key)) {
-		return auth.RefusedTopic(op, string(key), x.Name, a.VHost.Name, a.User.UserName)
+	vhost := a.VHost.Name
+	if x.Type == "topic" && a.User.LimitsTopics(vhost) && !a.User.MayTopic(op, vhost, x.Name, string(key)) {
+		return auth.RefusedTopic(op, string(key), x.Name, vhost, a.User.UserName)
 	}
 	return nil
 }
@@ -152,7 +154,8 @@ func (a Access) DeleteExchange(name string, ifUnused bool) error {
 		return err
 	}
 	if System(name) {
-		return amqp.Errorf(amqp.AccessRefused, "deletion of system exchange '%s' in vhost '%s' not allowed", name, a.VHost.Name)
+		return amqp.Errorf(amqp.AccessRefused, "deletion of system exchange '%s' in vhost '%s' not allowed",
+			name, a.VHost.Name)
 	}
 	if err := a.MayConfigure(auth.Exchange, name); err != nil {
 		return err

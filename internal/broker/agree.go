@@ -11,8 +11,8 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A Cluster keeps the log of changes of definitions, and agrees on it with the other nodes, if there are any (see Solo).
-// internal/cluster/consensus implements it.
+// A Cluster keeps the log of changes of definitions, and agrees on it with the other nodes, if there are any (see
+// Solo). internal/cluster/consensus implements it.
 //
 // The node that receives a request checks everything that only it knows (permissions, the connection, its settings) and
 // proposes the change. Every node then applies it, in the same order. A restart applies the log again.

@@ -8,7 +8,8 @@ import (
 	"github.com/warrenmq/warren/exchange"
 )
 
-// What a node of a cluster has to do for a queue with two bindings that another one declares, and what a snapshot of them takes.
+// What a node of a cluster has to do for a queue with two bindings that another one declares, and what a snapshot of
+// them takes.
 func BenchmarkApply(b *testing.B) {
 	w := new(world)
 	w.more.L = &w.mu

@@ -106,7 +106,8 @@ func (w *world) member(id mirror.NodeID) *member {
 }
 
 func (m *member) broker() *Broker {
-	return New(Options{Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Cluster: m, EventVHost: "/", InboxMax: 1 << 16})
+	log := slog.New(slog.NewTextHandler(io.Discard, nil))
+	return New(Options{Log: log, Cluster: m, EventVHost: "/", InboxMax: 1 << 16})
 }
 
 // apply does an entry.
@@ -219,13 +220,17 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 	name := func(kind string) string { return fmt.Sprint(kind, r.IntN(8)) }
 	v, err := m.b.VHost([]string{"/", "/", "/", "v1", "v2"}[r.IntN(5)])
 	if err != nil {
-		_, err = m.b.PutVHost([]string{"v1", "v2"}[r.IntN(2)], &Metadata{Description: name("about"), Tags: []string{name("tag")}}, "")
+		about := &Metadata{Description: name("about"), Tags: []string{name("tag")}}
+		_, err = m.b.PutVHost([]string{"v1", "v2"}[r.IntN(2)], about, "")
 		return err
 	}
 	nothing := func() error { return nil }
 	switch r.IntN(24) {
 	case 0, 1, 2, 3:
-		s := QueueSpec{Name: name("q"), Durable: r.IntN(2) == 0, AutoDelete: r.IntN(4) == 0, Args: amqp.Table{{Name: "x-max-length", Value: int32(9)}}}
+		s := QueueSpec{
+			Name: name("q"), Durable: r.IntN(2) == 0, AutoDelete: r.IntN(4) == 0,
+			Args: amqp.Table{{Name: "x-max-length", Value: int32(9)}},
+		}
 		if s.Exclusive = r.IntN(3) == 0; s.Exclusive {
 			s.Durable = false
 		}
@@ -235,7 +240,8 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 			_, err = v.DeleteQueue(q, false, false, o)
 		}
 	case 6, 7:
-		s := exchange.Spec{Name: name("x"), Type: []string{"topic", "fanout", "x-delayed-message"}[r.IntN(3)], Durable: r.IntN(2) == 0, AutoDelete: r.IntN(2) == 0}
+		typ := []string{"topic", "fanout", "x-delayed-message"}[r.IntN(3)]
+		s := exchange.Spec{Name: name("x"), Type: typ, Durable: r.IntN(2) == 0, AutoDelete: r.IntN(2) == 0}
 		if s.Type == "x-delayed-message" {
 			s.Args = amqp.Table{{Name: "x-delayed-type", Value: "direct"}}
 		}
@@ -243,13 +249,18 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 	case 8:
 		err = v.DeleteExchange(name("x"), r.IntN(2) == 0, o)
 	case 9, 10, 11, 12:
-		err = v.Bind(exchange.Binding{Source: name("x"), Destination: name("q"), Key: name("k"), Args: amqp.Table{{Name: "a", Value: int64(r.IntN(2))}}}, o)
+		args := amqp.Table{{Name: "a", Value: int64(r.IntN(2))}}
+		err = v.Bind(exchange.Binding{Source: name("x"), Destination: name("q"), Key: name("k"), Args: args}, o)
 	case 13:
-		err = v.Unbind(exchange.Binding{Source: name("x"), Destination: name("q"), Key: name("k"), Args: amqp.Table{{Name: "a", Value: int64(r.IntN(2))}}}, o)
+		args := amqp.Table{{Name: "a", Value: int64(r.IntN(2))}}
+		err = v.Unbind(exchange.Binding{Source: name("x"), Destination: name("q"), Key: name("k"), Args: args}, o)
 	case 14, 15:
-		d := []map[string]any{{"ha-mode": "all"}, {"ha-mode": "exactly", "ha-params": int64(2)}, {"max-length": int64(r.IntN(5))},
-			{"ha-mode": "nodes", "ha-params": []any{"n2@host", "n7@host"}}, {"alternate-exchange": name("x")}}[r.IntN(5)]
-		err = v.SetPolicy(policy.Policy{Name: name("p"), Pattern: "q[0-4]", Priority: int64(r.IntN(3)), Definition: d}, false)
+		d := []map[string]any{
+			{"ha-mode": "all"}, {"ha-mode": "exactly", "ha-params": int64(2)}, {"max-length": int64(r.IntN(5))},
+			{"ha-mode": "nodes", "ha-params": []any{"n2@host", "n7@host"}}, {"alternate-exchange": name("x")},
+		}[r.IntN(5)]
+		p := policy.Policy{Name: name("p"), Pattern: "q[0-4]", Priority: int64(r.IntN(3)), Definition: d}
+		err = v.SetPolicy(p, false)
 	case 16:
 		_, err = v.DeletePolicy(name("p"), false)
 	case 17:
@@ -263,7 +274,8 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		about.Tracing = r.IntN(2) == 0
 		_, err = m.b.PutVHost(v.Name, &about, "")
 	case 19:
-		err = m.b.Users().PutUser(auth.User{Name: name("u"), PasswordHash: auth.HashPassword("x"), Tags: []string{name("t")}})
+		u := auth.User{Name: name("u"), PasswordHash: auth.HashPassword("x"), Tags: []string{name("t")}}
+		err = m.b.Users().PutUser(u)
 	case 20:
 		err = m.b.Users().SetPermission(name("u"), v.Name, auth.Permission{Read: name("r")})
 		if r.IntN(2) == 0 {
@@ -280,10 +292,12 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 			_, err = m.b.DeleteVHost(v.Name)
 		}
 	case 23:
-		doc, e := definitions.Parse([]byte(fmt.Sprintf(`{"vhosts": [{"name": "v2"}], "users": [{"name": "%s", "password": "p", "tags": ""}],
+		doc, e := definitions.Parse([]byte(fmt.Sprintf(`{"vhosts": [{"name": "v2"}],
+			"users": [{"name": "%s", "password": "p", "tags": ""}],
 			"permissions": [{"user": "%[1]s", "vhost": "v2", "configure": "", "write": "", "read": ""}],
 			"queues": [{"name": "%s", "vhost": "v2", "durable": true, "auto_delete": false, "arguments": {}}],
-			"exchanges": [{"name": "%s", "vhost": "v2", "type": "fanout", "durable": true, "auto_delete": false, "internal": false, "arguments": {}}],
+			"exchanges": [{"name": "%s", "vhost": "v2", "type": "fanout", "durable": true,
+				"auto_delete": false, "internal": false, "arguments": {}}],
 			"global_parameters": [{"name": "%s", "value": 1.5}]}`, name("u"), name("q"), name("x"), name("g"))))
 		if err = e; err == nil {
 			_, err = m.b.Import(doc, "", true)
@@ -292,8 +306,8 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 	return err
 }
 
-// Whatever is changed on whichever nodes at the same time, all nodes come to have the same. So do a node that begins with a snapshot of
-// the middle, and one that is restarted and applies the whole log again.
+// Whatever is changed on whichever nodes at the same time, all nodes come to have the same. So do a node that begins
+// with a snapshot of the middle, and one that is restarted and applies the whole log again.
 func TestSameEverywhere(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -377,7 +391,8 @@ func TestExclusiveElsewhere(t *testing.T) {
 	if _, err := w.nodes[0].b.PutVHost("/", nil, ""); err != nil {
 		t.Fatal(err)
 	}
-	own, _, err := w.nodes[0].b.find("/").DeclareQueue(QueueSpec{Name: "q", Exclusive: true}, &connected{name: "[::1]:5 -> [::1]:5672"}, nil)
+	owner := &connected{name: "[::1]:5 -> [::1]:5672"}
+	own, _, err := w.nodes[0].b.find("/").DeclareQueue(QueueSpec{Name: "q", Exclusive: true}, owner, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -398,8 +413,8 @@ func TestExclusiveElsewhere(t *testing.T) {
 	}
 }
 
-// An auto-delete queue whose last consumer was lost with the node that served it is deleted by the next one. Others stay, and so does a queue that
-// nobody serves now.
+// An auto-delete queue whose last consumer was lost with the node that served it is deleted by the next one. Others
+// stay, and so does a queue that nobody serves now.
 func TestAutoDeleteTakenOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -407,7 +422,8 @@ func TestAutoDeleteTakenOver(t *testing.T) {
 		if _, err := first.PutVHost("/", nil, ""); err != nil {
 			t.Fatal(err)
 		}
-		if err := first.find("/").SetPolicy(policy.Policy{Name: "ha", Pattern: "^m", Definition: map[string]any{"ha-mode": "all"}}, false); err != nil {
+		ha := policy.Policy{Name: "ha", Pattern: "^m", Definition: map[string]any{"ha-mode": "all"}}
+		if err := first.find("/").SetPolicy(ha, false); err != nil {
 			t.Fatal(err)
 		}
 		for _, q := range []struct {
@@ -464,9 +480,11 @@ func TestLargeDefinitionsOfCluster(t *testing.T) {
 		vhosts:     []vhostRecord{{Name: "v"}},
 		globals:    []globalRecord{{Name: "g", Value: `"` + large + `"`}},
 		parameters: []parameterRecord{{VHost: "v", Component: "c", Name: "p", Value: `"` + large + `"`}},
-		exchanges:  []exchangeItem{{vhost: "v", spec: exchange.Spec{Name: "x", Type: "topic", Durable: true, Args: args}}},
-		queues:     []queueItem{{vhost: "v", spec: QueueSpec{Name: "q", Durable: true, Args: args}}},
-		bindings:   []bindingItem{{"v", exchange.Binding{Source: "x", Destination: "q", Args: args}}},
+		exchanges: []exchangeItem{
+			{vhost: "v", spec: exchange.Spec{Name: "x", Type: "topic", Durable: true, Args: args}},
+		},
+		queues:   []queueItem{{vhost: "v", spec: QueueSpec{Name: "q", Durable: true, Args: args}}},
+		bindings: []bindingItem{{"v", exchange.Binding{Source: "x", Destination: "q", Args: args}}},
 	}
 	if err := x.propose(w.nodes[0].b, nil); err != nil {
 		t.Errorf("%.200s", err)

@@ -160,7 +160,8 @@ func (a *Alarms) set(resource string, which *bool, on bool) {
 	if a.log != nil {
 		// The text is RabbitMQ's, because alerts search for it.
 		if on {
-			a.log.Warn(fmt.Sprintf("%s resource limit alarm set on node '%s'.\n*** Publishers will be blocked until this alarm clears ***", resource, a.node))
+			a.log.Warn(fmt.Sprintf("%s resource limit alarm set on node '%s'.\n"+
+				"*** Publishers will be blocked until this alarm clears ***", resource, a.node))
 		} else {
 			a.log.Warn(fmt.Sprintf("%s resource limit alarm cleared on node '%s'", resource, a.node))
 		}
@@ -196,7 +197,11 @@ func (a *Alarms) CheckMemory() {
 		return
 	}
 	if a.log != nil {
-		a.log.Info(fmt.Sprintf("vm_memory_high_watermark %s. Memory used:%d allowed:%d", map[bool]string{true: "set", false: "clear"}[low], used, limit))
+		state := "clear"
+		if low {
+			state = "set"
+		}
+		a.log.Info(fmt.Sprintf("vm_memory_high_watermark %s. Memory used:%d allowed:%d", state, used, limit))
 	}
 	a.SetMemory(low)
 }
@@ -222,13 +227,20 @@ func (a *Alarms) checkDisk(free int64, fault string, slow bool) {
 		return
 	}
 	if a.log != nil {
-		a.log.Info(fmt.Sprintf("Free disk space is %s. Free bytes: %d. Limit: %d", map[bool]string{true: "insufficient", false: "sufficient"}[free < limit], free, limit))
+		state := "sufficient"
+		if free < limit {
+			state = "insufficient"
+		}
+		a.log.Info(fmt.Sprintf("Free disk space is %s. Free bytes: %d. Limit: %d", state, free, limit))
 	}
 	a.SetDisk(low)
 }
 
 func memoryInUse() int64 {
-	samples := [...]metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	samples := [...]metrics.Sample{
+		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/memory/classes/heap/stacks:bytes"},
+	}
 	metrics.Read(samples[:])
 	return int64(samples[0].Value.Uint64() + samples[1].Value.Uint64())
 }

@@ -34,7 +34,8 @@ var queueArguments = []struct {
 	{"x-delayed-retry-min", checkTTL, ""},
 	{"x-delayed-retry-max", checkTTL, ""},
 	{"x-delayed-retry-multiplier", checkNonNegative, ""},
-	{"x-queue-master-locator", oneOf(`"unsupported queue master locator '%s'"`, "min-masters", "client-local", "random"), "classic"},
+	{"x-queue-master-locator",
+		oneOf(`"unsupported queue master locator '%s'"`, "min-masters", "client-local", "random"), "classic"},
 	{"x-queue-leader-locator", checkString, ""},
 	{"x-expire-anywhere", checkBool, ""},
 	{"x-flush", oneOf("invalid_flush", "sync", "interval", "none"), ""},
@@ -85,8 +86,10 @@ func (v *VHost) configure(s QueueSpec) (queue.Config, error) {
 
 // configOf returns the configuration for arguments, without validating them.
 func configOf(vhost string, s QueueSpec) queue.Config {
-	cfg := queue.Config{VHost: vhost, Name: s.Name, Durable: s.Durable, AutoDelete: s.AutoDelete, Exclusive: s.Exclusive, Args: s.Args,
-		SingleActive: boolArg(s.Args, "x-single-active-consumer")}
+	cfg := queue.Config{
+		VHost: vhost, Name: s.Name, Durable: s.Durable, AutoDelete: s.AutoDelete, Exclusive: s.Exclusive,
+		Args: s.Args, SingleActive: boolArg(s.Args, "x-single-active-consumer"),
+	}
 	if t, _ := s.Args.Lookup("x-queue-type"); t != nil {
 		name, _ := t.(string)
 		cfg.Type, _ = queue.TypeNamed(name)

@@ -62,7 +62,8 @@ func (c *Cursor) String() string {
 // ParseCursor parses the result of String.
 func ParseCursor(s string) (*Cursor, error) {
 	c := new(Cursor)
-	if _, err := fmt.Sscanf(s, "%d-%d-%d-%d-%d", &c.At.Level, &c.At.Seq, &c.Last, &c.Position, &c.Left); err != nil || c.String() != s {
+	_, err := fmt.Sscanf(s, "%d-%d-%d-%d-%d", &c.At.Level, &c.At.Seq, &c.Last, &c.Position, &c.Left)
+	if err != nil || c.String() != s {
 		return nil, fmt.Errorf("invalid value of next: '%s'", s)
 	}
 	return c, nil
@@ -88,7 +89,9 @@ const (
 // search calls f for each message of q from c on, and advances c. It stops when f returns false, or after a batch if
 // the time late has passed or ctx has ended. f must retain the messages that it keeps. end reports that there are no
 // more messages.
-func (c *Cursor) search(ctx context.Context, q *Queue, together int, late time.Time, f func(*queue.Found) bool) (end bool, err error) {
+func (c *Cursor) search(
+	ctx context.Context, q *Queue, together int, late time.Time, f func(*queue.Found) bool,
+) (end bool, err error) {
 	for ctx.Err() == nil {
 		list, err := q.Browse(c.At, c.Last, together, searchBytes)
 		if err != nil || len(list) == 0 {
@@ -192,7 +195,9 @@ func (a Access) MayBrowse(q *Queue) error {
 // Browse returns up to n ready messages that match f, without consuming them. It begins at c, and advances c. If the
 // messages exceed the number of bytes in most it returns fewer, but at least one. end reports that there are no more.
 // Queues that another node leads must be browsed there.
-func (a Access) Browse(ctx context.Context, q *Queue, c *Cursor, f *Filter, n int, most int64) (list []Seen, end bool, err error) {
+func (a Access) Browse(
+	ctx context.Context, q *Queue, c *Cursor, f *Filter, n int, most int64,
+) (list []Seen, end bool, err error) {
 	if err := a.MayBrowse(q); err != nil {
 		return nil, false, err
 	}

@@ -129,7 +129,8 @@ func (b *Broker) admit(c Client, m *stats.Member) error {
 		return amqp.Errorf(amqp.NotAllowed, "connection refused: node connection limit (%d) is reached", most)
 	}
 	if n.open == nil {
-		n.open, n.in, n.of, n.channels = make(map[Client]*stats.Member), make(map[string]int), make(map[string]int), make(map[string]int)
+		n.open = make(map[Client]*stats.Member)
+		n.in, n.of, n.channels = make(map[string]int), make(map[string]int), make(map[string]int)
 	}
 	vhost, user := c.VHost(), c.User()
 	v, err := b.VHost(vhost) // fails if the vhost was deleted; if it is deleted after this, c is closed
@@ -137,10 +138,12 @@ func (b *Broker) admit(c Client, m *stats.Member) error {
 		return err
 	}
 	if most, ok := reached(v.Limits(), parameter.MaxConnections, n.in[vhost]); ok {
-		return amqp.Errorf(amqp.NotAllowed, "access to vhost '%s' refused for user '%s': connection limit (%d) is reached", vhost, user, most)
+		return amqp.Errorf(amqp.NotAllowed,
+			"access to vhost '%s' refused for user '%s': connection limit (%d) is reached", vhost, user, most)
 	}
 	if most, ok := reached(b.limitsOf(user), parameter.MaxConnections, n.of[user]); ok {
-		return amqp.Errorf(amqp.NotAllowed, "connection refused for user '%s': user connection limit (%d) is reached", user, most)
+		return amqp.Errorf(amqp.NotAllowed, "connection refused for user '%s': user connection limit (%d) is reached",
+			user, most)
 	}
 	n.open[c] = m
 	n.in[vhost]++
@@ -172,7 +175,8 @@ func (b *Broker) OpenChannel(user string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if most, ok := reached(b.limitsOf(user), parameter.MaxChannels, n.channels[user]); ok {
-		return amqp.Errorf(amqp.NotAllowed, "number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", user, most)
+		return amqp.Errorf(amqp.NotAllowed,
+			"number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", user, most)
 	}
 	n.channels[user]++
 	return nil

@@ -13,18 +13,35 @@ import (
 
 // samples are a change of each kind.
 func samples(v *VHost) []change {
-	args := amqp.Table{{Name: "x-max-length", Value: int32(5)}, {Name: "t", Value: amqp.Table{{Name: "a", Value: amqp.Array{true, "s"}}}}}
-	user := auth.User{Name: "u", PasswordHash: "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR", Hashing: auth.SHA256, Tags: []string{"management", ""}, Limits: map[string]int64{"max-channels": -1}}
+	args := amqp.Table{
+		{Name: "x-max-length", Value: int32(5)},
+		{Name: "t", Value: amqp.Table{{Name: "a", Value: amqp.Array{true, "s"}}}},
+	}
+	user := auth.User{
+		Name: "u", PasswordHash: "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR", Hashing: auth.SHA256,
+		Tags: []string{"management", ""}, Limits: map[string]int64{"max-channels": -1},
+	}
 	permission := auth.PermissionEntry{User: "u", Vhost: "/", Permission: auth.Permission{Configure: ".*", Read: "^q"}}
-	topic := auth.TopicPermissionEntry{User: "u", Vhost: "/", Exchange: "x", TopicPermission: auth.TopicPermission{Write: "a"}}
+	topic := auth.TopicPermissionEntry{
+		User: "u", Vhost: "/", Exchange: "x", TopicPermission: auth.TopicPermission{Write: "a"},
+	}
 	return []change{
 		&importSnapshot{snapshot{
-			next: 9, users: []auth.Entry{user, permission, topic}, vhosts: []vhostRecord{{Name: "/", Description: "d", Tags: []string{"t"}, Tracing: true, Protected: true}},
+			next: 9, users: []auth.Entry{user, permission, topic},
+			vhosts: []vhostRecord{
+				{Name: "/", Description: "d", Tags: []string{"t"}, Tracing: true, Protected: true},
+			},
 			globals:    []globalRecord{{Name: "g", Value: "1"}},
 			parameters: []parameterRecord{{VHost: "/", Component: "c", Name: "n", Value: "{}"}},
-			exchanges:  []exchangeItem{{vhost: "/", spec: exchange.Spec{Name: "x", Type: "topic", Internal: true, Args: args}, at: kept{number: 7}}},
-			queues:     []queueItem{{vhost: "/", spec: QueueSpec{Name: "q", Exclusive: true, Args: args}, number: 8, owner: elsewhere{2, "c"}}},
-			bindings:   []bindingItem{{"/", exchange.Binding{Source: "x", Destination: "q", Key: "k", Args: args}}},
+			exchanges: []exchangeItem{{
+				vhost: "/", spec: exchange.Spec{Name: "x", Type: "topic", Internal: true, Args: args},
+				at: kept{number: 7},
+			}},
+			queues: []queueItem{{
+				vhost: "/", spec: QueueSpec{Name: "q", Exclusive: true, Args: args},
+				number: 8, owner: elsewhere{2, "c"},
+			}},
+			bindings: []bindingItem{{"/", exchange.Binding{Source: "x", Destination: "q", Key: "k", Args: args}}},
 		}},
 		&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: "q", Exclusive: true, Args: args}), client: "c"},
 		&removeQueue{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 1 << 40}},
@@ -44,8 +61,8 @@ func samples(v *VHost) []change {
 	}
 }
 
-// Changes are in the logs of clusters, and nodes of several versions read them. What was written once must stay readable: a change
-// here needs another version in front.
+// Changes are in the logs of clusters, and nodes of several versions read them. What was written once must stay
+// readable: a change here needs another version in front.
 func TestOperationFormat(t *testing.T) {
 	b := New(Options{})
 	v, err := b.AddVHost("/")

@@ -41,7 +41,9 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 
 // post routes m and adds it to the inboxes of the resulting queues, except those for which skip returns true. It does
 // not block.
-func (v *VHost) post(name string, m *amqp.Message, key string, extra []string, skip func(queue string) bool, w *arrival) (routed bool) {
+func (v *VHost) post(
+	name string, m *amqp.Message, key string, extra []string, skip func(queue string) bool, w *arrival,
+) (routed bool) {
 	t := v.Table()
 	x, ok := t.Exchange(name)
 	if !ok {
@@ -52,7 +54,8 @@ func (v *VHost) post(name string, m *amqp.Message, key string, extra []string, s
 		err = checkHeader(m)
 	}
 	if err != nil {
-		v.broker.opt.Log.Error("message dropped on its way to an exchange", "exchange", name, "vhost", v.Name, "error", err)
+		v.broker.opt.Log.Error("message dropped on its way to an exchange",
+			"exchange", name, "vhost", v.Name, "error", err)
 		return false
 	}
 	r := routers.Get().(*exchange.Router)
@@ -61,7 +64,8 @@ func (v *VHost) post(name string, m *amqp.Message, key string, extra []string, s
 	if skip != nil {
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(q.Name) })
 	}
-	if w != nil && w.again && slices.ContainsFunc(found, func(q *exchange.Queue) bool { return q.Value.(*Queue).Down() }) {
+	down := func(q *exchange.Queue) bool { return q.Value.(*Queue).Down() }
+	if w != nil && w.again && slices.ContainsFunc(found, down) {
 		w.missed() // the letter will be sent again; until then no other queue gets a copy
 		return true
 	}
@@ -87,7 +91,8 @@ func (v *VHost) post(name string, m *amqp.Message, key string, extra []string, s
 
 // Lost implements queue.Owner.
 func (v *VHost) Lost(q *queue.Queue, n int) {
-	v.broker.opt.Log.Error("messages lost: unreadable on disk", "queue", q.Config().Name, "vhost", v.Name, "messages", n)
+	v.broker.opt.Log.Error("messages lost: unreadable on disk",
+		"queue", q.Config().Name, "vhost", v.Name, "messages", n)
 }
 
 // An arrival waits until a dead letter is safe in all of its destinations.
@@ -132,7 +137,8 @@ func (a *arrival) Confirmed(seqs []uint64, ok bool) {
 // routing returns the input for routing a message with the properties f.
 func routing(f amqp.Facts, key string, extra []string) *exchange.Msg {
 	return &exchange.Msg{
-		Key: key, ExtraKeys: extra, Headers: f.Headers, CorrelationID: string(f.Correlation), MessageID: string(f.MessageID),
+		Key: key, ExtraKeys: extra, Headers: f.Headers,
+		CorrelationID: string(f.Correlation), MessageID: string(f.MessageID),
 		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
 	}
 }

@@ -22,7 +22,8 @@ func TestDeadLetterForQueueThatIsDown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := v.DeclareExchange(exchange.Spec{Name: "dlx", Type: "x-recent-history"}, nil, func() error { return nil }); err != nil {
+		dlx := exchange.Spec{Name: "dlx", Type: "x-recent-history"}
+		if err := v.DeclareExchange(dlx, nil, func() error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		var queues []*Queue
@@ -43,7 +44,10 @@ func TestDeadLetterForQueueThatIsDown(t *testing.T) {
 		defer m.Release(1)
 		send := func(again bool) (kept bool) {
 			arrived := make(chan bool, 1)
-			v.DeadLetter(source.Queue, &queue.Dropped{Message: m, Reason: queue.Expired, Settings: &set, Again: again, Arrived: func(ok bool) { arrived <- ok }})
+			v.DeadLetter(source.Queue, &queue.Dropped{
+				Message: m, Reason: queue.Expired, Settings: &set, Again: again,
+				Arrived: func(ok bool) { arrived <- ok },
+			})
 			kept = <-arrived
 			synctest.Wait() // the queue that is down has replied by then
 			return kept

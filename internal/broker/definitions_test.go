@@ -78,7 +78,8 @@ func durable(v *VHost) string {
 	for q := range t.Queues() {
 		if bq := q.Value.(*Queue); q.Durable {
 			c := bq.Config()
-			out = append(out, fmt.Sprintf("queue %s number %d auto-delete %t args %v", c.Name, bq.Number(), c.AutoDelete, c.Args))
+			out = append(out,
+				fmt.Sprintf("queue %s number %d auto-delete %t args %v", c.Name, bq.Number(), c.AutoDelete, c.Args))
 		}
 	}
 	for b := range t.Bindings() {
@@ -116,8 +117,10 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 		}
 		for range 200 {
 			name := string(rune('a' + rng.IntN(6)))
-			binding := exchange.Binding{Source: name, Destination: string(rune('a' + rng.IntN(6))), ToExchange: rng.IntN(3) == 0,
-				Key: string(rune('k' + rng.IntN(2))), Args: args()}
+			binding := exchange.Binding{
+				Source: name, Destination: string(rune('a' + rng.IntN(6))), ToExchange: rng.IntN(3) == 0,
+				Key: string(rune('k' + rng.IntN(2))), Args: args(),
+			}
 			if rng.IntN(4) == 0 {
 				binding.Source = "amq.direct"
 			}
@@ -132,7 +135,9 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 					numbers[q.Number()] = id
 				}
 			case 2:
-				v.DeclareExchange(exchange.Spec{Name: name, Type: "direct", Durable: rng.IntN(3) > 0, AutoDelete: rng.IntN(3) == 0}, nil, ok)
+				v.DeclareExchange(exchange.Spec{
+					Name: name, Type: "direct", Durable: rng.IntN(3) > 0, AutoDelete: rng.IntN(3) == 0,
+				}, nil, ok)
 			case 3, 4, 5:
 				v.Bind(binding, nil)
 			case 6:
@@ -228,7 +233,8 @@ func TestChangesThatCannotBeKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	huge := amqp.Table{{Name: "note", Value: strings.Repeat("x", maxDefinition)}}
-	if _, _, err := v.DeclareQueue(QueueSpec{Name: "huge", Durable: true, Args: huge}, nil, ok); code(err) != amqp.PreconditionFailed {
+	tooLarge := QueueSpec{Name: "huge", Durable: true, Args: huge}
+	if _, _, err := v.DeclareQueue(tooLarge, nil, ok); code(err) != amqp.PreconditionFailed {
 		t.Errorf("a huge queue: %v", err)
 	}
 	before := durable(v)
@@ -263,7 +269,8 @@ func TestTransientCauseOfDurableEffect(t *testing.T) {
 		t.Fatal(err)
 	}
 	ok := func() error { return nil }
-	if err := v.DeclareExchange(exchange.Spec{Name: "x", Type: "fanout", Durable: true, AutoDelete: true}, nil, ok); err != nil {
+	spec := exchange.Spec{Name: "x", Type: "fanout", Durable: true, AutoDelete: true}
+	if err := v.DeclareExchange(spec, nil, ok); err != nil {
 		t.Fatal(err)
 	}
 	q, _, err := v.DeclareQueue(QueueSpec{Name: "q"}, nil, ok)

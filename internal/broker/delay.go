@@ -177,7 +177,8 @@ func (v *VHost) PurgeDelayed(name string) (n int, err error) {
 		return 0, err
 	}
 	if x.DelayQueue() == nil {
-		return 0, amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' holds no messages back", name, v.Name)
+		return 0, amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' holds no messages back",
+			name, v.Name)
 	}
 	heldBy(x).parts(func(q *queue.Queue) {
 		k, failed := q.Purge()
@@ -206,7 +207,8 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, again bool, done fu
 		return
 	}
 	due.Hide(m.Hidden())
-	o.vhost.post(o.exchange, due, string(m.RoutingKey()), append(queue.Keys(p.Headers, "CC"), m.HiddenKeys()...), nil, w)
+	extra := append(queue.Keys(p.Headers, "CC"), m.HiddenKeys()...)
+	o.vhost.post(o.exchange, due, string(m.RoutingKey()), extra, nil, w)
 	due.Release(1)
 }
 
@@ -221,13 +223,13 @@ func passed(headers amqp.Table) amqp.Table {
 
 // Lost implements queue.Owner.
 func (o delayOwner) Lost(_ *queue.Queue, n int) {
-	o.vhost.broker.opt.Log.Error("delayed messages lost: unreadable on disk", "exchange", o.exchange, "vhost", o.vhost.Name, "messages", n)
+	o.vhost.broker.opt.Log.Error("delayed messages lost: unreadable on disk",
+		"exchange", o.exchange, "vhost", o.vhost.Name, "messages", n)
 }
 
 // The other methods of queue.Owner are not called for this kind of queue.
 
-func (delayOwner) DeadLetter(*queue.Queue, *queue.Dropped) {
-}
+func (delayOwner) DeadLetter(*queue.Queue, *queue.Dropped)           {}
 func (delayOwner) Expired(*queue.Queue)                              {}
 func (delayOwner) Deleted(*queue.Queue)                              {}
 func (delayOwner) Active(*queue.Queue)                               {}

@@ -15,7 +15,8 @@ import (
 
 // later returns the spec of a delayed-message exchange.
 func later(name string) exchange.Spec {
-	return exchange.Spec{Name: name, Type: "x-delayed-message", Durable: true, Args: amqp.Table{{Name: "x-delayed-type", Value: "fanout"}}}
+	args := amqp.Table{{Name: "x-delayed-type", Value: "fanout"}}
+	return exchange.Spec{Name: name, Type: "x-delayed-message", Durable: true, Args: args}
 }
 
 // decided returns the decision of m's cluster about the delayed messages of an exchange, nil if there is none.
@@ -39,8 +40,10 @@ func TestDelayedIsMirrored(t *testing.T) {
 	fleeting.Durable = false
 	for _, err := range []error{
 		err,
-		v.SetPolicy(policy.Policy{Name: "p", Pattern: "^all", ApplyTo: "queues", Definition: map[string]any{"ha-mode": "all"}}, false),
-		v.SetPolicy(policy.Policy{Name: "x", Pattern: ".*", ApplyTo: "exchanges", Priority: 9, Definition: map[string]any{"alternate-exchange": "a"}}, false),
+		v.SetPolicy(policy.Policy{Name: "p", Pattern: "^all", ApplyTo: "queues",
+			Definition: map[string]any{"ha-mode": "all"}}, false),
+		v.SetPolicy(policy.Policy{Name: "x", Pattern: ".*", ApplyTo: "exchanges", Priority: 9,
+			Definition: map[string]any{"alternate-exchange": "a"}}, false),
 		v.DeclareExchange(later("all"), nil, nothing),
 		v.DeclareExchange(later("most"), nil, nothing),
 		v.DeclareExchange(fleeting, nil, nothing),
@@ -59,7 +62,8 @@ func TestDelayedIsMirrored(t *testing.T) {
 	check("all", mirror.Policy{Mode: mirror.All})
 	check("most", quorum)
 	check("fleeting", quorum)
-	if err := v.SetPolicy(policy.Policy{Name: "p", Pattern: "^most", Definition: map[string]any{"ha-mode": "exactly", "ha-params": int64(1)}}, false); err != nil {
+	one := map[string]any{"ha-mode": "exactly", "ha-params": int64(1)}
+	if err := v.SetPolicy(policy.Policy{Name: "p", Pattern: "^most", Definition: one}, false); err != nil {
 		t.Fatal(err)
 	}
 	check("all", quorum)

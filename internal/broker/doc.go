@@ -10,9 +10,9 @@
 // Every change of definitions is proposed to a Cluster, which may be a single node (Solo), and takes effect when that
 // applies it through Agreed. The methods that make changes return when they are safe.
 //
-// Three words describe definitions on their way. A change is one step, such as a declaration: all nodes apply it, in one
-// order. A draft is the next version of a vhost while a start or an import builds it. A snapshot is many definitions as
-// one value, which can be encoded.
+// Three words describe definitions on their way. A change is one step, such as a declaration: all nodes apply it, in
+// one order. A draft is the next version of a vhost while a start or an import builds it. A snapshot is many
+// definitions as one value, which can be encoded.
 //
 // AMQP connections, and the way in which errors reach a client, are the concern of internal/server.
 package broker

@@ -17,7 +17,8 @@ const headerMax = 1<<24 - 1<<10
 // checkHeader returns an error if the header of m is too long to be stored.
 func checkHeader(m *amqp.Message) error {
 	if n := len(m.Header); n > headerMax {
-		return amqp.Errorf(amqp.PreconditionFailed, "message properties of %d bytes are larger than the maximum of %d", n, headerMax)
+		return amqp.Errorf(amqp.PreconditionFailed, "message properties of %d bytes are larger than the maximum of %d",
+			n, headerMax)
 	}
 	return nil
 }
@@ -59,11 +60,12 @@ func (a Access) accept(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg, replyT
 // need not be examined.
 func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc []string, err error) {
 	if f.UserID != nil && string(f.UserID) != a.User.UserName && !a.User.HasTag("impersonator") {
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "user_id property set to '%s' but authenticated user was '%s'", f.UserID,
-			a.User.UserName)
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"user_id property set to '%s' but authenticated user was '%s'", f.UserID, a.User.UserName)
 	}
 	if f.Expiration != nil && m.Expiration < 0 {
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "invalid expiration '%s': %s", f.Expiration, expirationFault(string(f.Expiration)))
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "invalid expiration '%s': %s",
+			f.Expiration, expirationFault(string(f.Expiration)))
 	}
 	msg.CorrelationID, msg.MessageID = view(f.Correlation), view(f.MessageID)
 	if f.Headers == nil {
@@ -74,7 +76,8 @@ func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc 
 	}
 	if _, ok := f.Headers.Delay(); !ok && delays(a.VHost, m) {
 		v, _ := f.Headers.Value(amqp.DelayHeader)
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "invalid header '%s': '%v' of type '%s' is no number of milliseconds up to %d",
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"invalid header '%s': '%v' of type '%s' is no number of milliseconds up to %d",
 			amqp.DelayHeader, v, amqp.TypeName(v), int64(amqp.MaxExpiration))
 	}
 	for _, name := range [2]string{"CC", "BCC"} {
@@ -84,7 +87,8 @@ func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc 
 		}
 		keys, bad := longstrs(v)
 		if bad != "" {
-			return nil, amqp.Errorf(amqp.PreconditionFailed, "invalid message: {unacceptable_type_in_header,%q,%s}", name, bad)
+			return nil, amqp.Errorf(amqp.PreconditionFailed,
+				"invalid message: {unacceptable_type_in_header,%q,%s}", name, bad)
 		}
 		msg.ExtraKeys = append(msg.ExtraKeys, keys...)
 		if name == "BCC" {

@@ -32,7 +32,8 @@ func TestExplanationIsTrue(t *testing.T) {
 				}
 				r := Ruling{Key: "key", Argument: argument, Policy: user, Operator: operator}
 				if r.decide(from.policy["key"]); r.Value != want {
-					t.Errorf("argument %v, policy %v, operator policy %v: %v because %s, but %v is in force", argument, user, operator, r.Value, r.Why, want)
+					t.Errorf("argument %v, policy %v, operator policy %v: %v because %s, but %v is in force",
+						argument, user, operator, r.Value, r.Why, want)
 				}
 			}
 		}

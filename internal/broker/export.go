@@ -19,19 +19,25 @@ func (b *Broker) Export() *definitions.Document {
 		TopicPermissions: []definitions.TopicPermission{}, GlobalParameters: []definitions.GlobalParameter{},
 	}
 	for _, u := range b.Users().Users() {
-		doc.Users = append(doc.Users, definitions.User{Name: u.Name, PasswordHash: u.PasswordHash, HashingAlgorithm: u.Hashing.String(),
-			Tags: u.Tags, Limits: object(u.Limits)})
+		doc.Users = append(doc.Users, definitions.User{
+			Name: u.Name, PasswordHash: u.PasswordHash, HashingAlgorithm: u.Hashing.String(), Tags: u.Tags,
+			Limits: object(u.Limits),
+		})
 	}
 	for _, p := range b.Users().Permissions() {
-		doc.Permissions = append(doc.Permissions, definitions.Permission{User: p.User, VHost: p.Vhost, Configure: p.Configure, Write: p.Write, Read: p.Read})
+		doc.Permissions = append(doc.Permissions, definitions.Permission{
+			User: p.User, VHost: p.Vhost, Configure: p.Configure, Write: p.Write, Read: p.Read,
+		})
 	}
 	for _, p := range b.Users().TopicPermissions() {
-		doc.TopicPermissions = append(doc.TopicPermissions, definitions.TopicPermission{User: p.User, VHost: p.Vhost, Exchange: p.Exchange,
-			Write: p.Write, Read: p.Read})
+		doc.TopicPermissions = append(doc.TopicPermissions, definitions.TopicPermission{
+			User: p.User, VHost: p.Vhost, Exchange: p.Exchange, Write: p.Write, Read: p.Read,
+		})
 	}
 	for _, p := range b.GlobalParameters() {
 		if !internal(p.Name) {
-			doc.GlobalParameters = append(doc.GlobalParameters, definitions.GlobalParameter{Name: p.Name, Value: definitions.Value{Any: p.Value}})
+			global := definitions.GlobalParameter{Name: p.Name, Value: definitions.Value{Any: p.Value}}
+			doc.GlobalParameters = append(doc.GlobalParameters, global)
 		}
 	}
 	for _, v := range b.VHosts() {
@@ -63,8 +69,10 @@ func object(limits map[string]int64) definitions.Object {
 func (v *VHost) entry() definitions.VHost {
 	r := v.rules.Load().about
 	tags := append(definitions.Words{}, r.Tags...)
-	out := definitions.VHost{Name: v.Name, Description: &r.Description, Tags: tags, DefaultQueueType: r.DefaultQueueType,
-		Metadata: &definitions.VHostMeta{Description: &r.Description, Tags: tags, DefaultQueueType: r.DefaultQueueType}}
+	out := definitions.VHost{
+		Name: v.Name, Description: &r.Description, Tags: tags, DefaultQueueType: r.DefaultQueueType,
+		Metadata: &definitions.VHostMeta{Description: &r.Description, Tags: tags, DefaultQueueType: r.DefaultQueueType},
+	}
 	if r.Tracing {
 		out.Metadata.Tracing = &r.Tracing
 	}
@@ -82,25 +90,33 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 		if len(r.limits) == 0 {
 			value = []any{} // as in RabbitMQ
 		}
-		doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: componentLimits, Name: limitsName,
-			Value: definitions.Value{Any: value}})
+		doc.Parameters = append(doc.Parameters, definitions.Parameter{
+			VHost: name, Component: componentLimits, Name: limitsName, Value: definitions.Value{Any: value},
+		})
 	}
 	for _, p := range r.operator.All() {
-		doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: componentOperator, Name: p.Name,
-			Value: definitions.Value{Any: p.Parameter()}})
+		doc.Parameters = append(doc.Parameters, definitions.Parameter{
+			VHost: name, Component: componentOperator, Name: p.Name, Value: definitions.Value{Any: p.Parameter()},
+		})
 	}
 	for _, p := range v.Parameters("") {
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: p.Component, Name: p.Name,
 			Value: definitions.Value{Any: p.Value}})
 	}
 	for _, p := range r.policies.All() {
-		doc.Policies = append(doc.Policies, definitions.Policy{VHost: name, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo,
-			Definition: p.Definition, Priority: definitions.Value{Any: p.Priority}})
+		doc.Policies = append(doc.Policies, definitions.Policy{
+			VHost: name, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: p.Definition,
+			Priority: definitions.Value{Any: p.Priority},
+		})
 	}
-	for _, q := range slices.SortedFunc(t.Queues(), func(a, b *exchange.Queue) int { return cmp.Compare(a.Name, b.Name) }) {
+	queuesByName := func(a, b *exchange.Queue) int { return cmp.Compare(a.Name, b.Name) }
+	for _, q := range slices.SortedFunc(t.Queues(), queuesByName) {
 		if q.Value.(*Queue).owner == nil {
 			cfg := q.Value.(*Queue).Config()
-			out := definitions.Queue{Name: cfg.Name, VHost: name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete, Arguments: term.Object(cfg.Args)}
+			out := definitions.Queue{
+				Name: cfg.Name, VHost: name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete,
+				Arguments: term.Object(cfg.Args),
+			}
 			if _, has := cfg.Args.Lookup("x-queue-type"); !has && v.defaultType(r) != "" {
 				// The queue is older than the default type, which an import would use otherwise.
 				out.Type = cfg.Type.String()
@@ -108,10 +124,13 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 			doc.Queues = append(doc.Queues, out)
 		}
 	}
-	for _, x := range slices.SortedFunc(t.Exchanges(), func(a, b *exchange.Exchange) int { return cmp.Compare(a.Name, b.Name) }) {
+	exchangesByName := func(a, b *exchange.Exchange) int { return cmp.Compare(a.Name, b.Name) }
+	for _, x := range slices.SortedFunc(t.Exchanges(), exchangesByName) {
 		if x.Name != "" && !System(x.Name) {
-			doc.Exchanges = append(doc.Exchanges, definitions.Exchange{Name: x.Name, VHost: name, Type: x.Type, Durable: x.Durable,
-				AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: term.Object(x.Args)})
+			doc.Exchanges = append(doc.Exchanges, definitions.Exchange{
+				Name: x.Name, VHost: name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete,
+				Internal: x.Internal, Arguments: term.Object(x.Args),
+			})
 		}
 	}
 	var bindings []definitions.Binding
@@ -123,12 +142,18 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 				continue
 			}
 		}
-		bindings = append(bindings, definitions.Binding{Source: b.Source, VHost: name, Destination: b.Destination, DestinationType: kind,
-			RoutingKey: b.Key, Arguments: term.Object(b.Args)})
+		bindings = append(bindings, definitions.Binding{
+			Source: b.Source, VHost: name, Destination: b.Destination, DestinationType: kind, RoutingKey: b.Key,
+			Arguments: term.Object(b.Args),
+		})
 	}
 	slices.SortFunc(bindings, func(a, b definitions.Binding) int {
-		order := cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.DestinationType, b.DestinationType), cmp.Compare(a.Destination, b.Destination),
-			cmp.Compare(a.RoutingKey, b.RoutingKey))
+		order := cmp.Or(
+			cmp.Compare(a.Source, b.Source),
+			cmp.Compare(a.DestinationType, b.DestinationType),
+			cmp.Compare(a.Destination, b.Destination),
+			cmp.Compare(a.RoutingKey, b.RoutingKey),
+		)
 		if order != 0 {
 			return order
 		}

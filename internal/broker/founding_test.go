@@ -45,7 +45,10 @@ func TestFounding(t *testing.T) {
 	}
 	nothing := func() error { return nil }
 	for _, name := range []string{"gone", "a", "b"} {
-		args := amqp.Table{{Name: "x-max-length", Value: int32(3)}, {Name: "x-queue-master-locator", Value: "min-masters"}}
+		args := amqp.Table{
+			{Name: "x-max-length", Value: int32(3)},
+			{Name: "x-queue-master-locator", Value: "min-masters"},
+		}
 		if _, _, err := v.DeclareQueue(QueueSpec{Name: name, Durable: true, Args: args}, nil, nothing); err != nil {
 			t.Fatal(err)
 		}
@@ -155,7 +158,8 @@ func TestAbandonedLater(t *testing.T) {
 		}
 		u.down.Store(true)
 		var told *amqp.Error
-		if _, _, err := v.DeclareQueue(QueueSpec{Name: "other"}, o, nil); !errors.As(err, &told) || told.Code != amqp.InternalError {
+		_, _, err = v.DeclareQueue(QueueSpec{Name: "other"}, o, nil)
+		if !errors.As(err, &told) || told.Code != amqp.InternalError {
 			t.Errorf("declared without a majority: %v", err)
 		}
 		b.Abandon([]*Queue{q})
@@ -165,7 +169,8 @@ func TestAbandonedLater(t *testing.T) {
 		}
 		u.off.Store(true)
 		began := time.Now()
-		if _, _, err := v.DeclareQueue(QueueSpec{Name: "other"}, o, nil); !errors.As(err, &told) || told.Text != "the node is cut off" || time.Since(began) > 2*askPatience {
+		_, _, err = v.DeclareQueue(QueueSpec{Name: "other"}, o, nil)
+		if !errors.As(err, &told) || told.Text != "the node is cut off" || time.Since(began) > 2*askPatience {
 			t.Errorf("declared on a node that is cut off: %v", err)
 		}
 		u.down.Store(false)

@@ -229,7 +229,8 @@ func (m *merger) all(doc *definitions.Document) error {
 			err = m.put(auth.TopicPermissionEntry{User: p.User, Vhost: p.VHost, Exchange: p.Exchange,
 				TopicPermission: auth.TopicPermission{Write: p.Write, Read: p.Read}})
 		}
-		if err := m.refuse(entry(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'", p.User, p.Exchange, p.VHost)); err != nil {
+		err = entry(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'", p.User, p.Exchange, p.VHost)
+		if err := m.refuse(err); err != nil {
 			return err
 		}
 	}
@@ -237,7 +238,8 @@ func (m *merger) all(doc *definitions.Document) error {
 		if internal(p.Name) {
 			continue
 		}
-		if err := m.refuse(entry(m.setGlobal(globalRecord{Name: p.Name, Value: term.JSON(p.Value.Any)}), "global parameter '%s'", p.Name)); err != nil {
+		err := m.setGlobal(globalRecord{Name: p.Name, Value: term.JSON(p.Value.Any)})
+		if err := m.refuse(entry(err, "global parameter '%s'", p.Name)); err != nil {
 			return err
 		}
 	}
@@ -335,7 +337,8 @@ func (m *merger) open(name string) (d *draft, fresh bool, err error) {
 		}
 	}
 	if _, ok := m.users.User(m.by); ok {
-		if err := m.permission(&definitions.Permission{User: m.by, VHost: name, Configure: ".*", Write: ".*", Read: ".*"}); err != nil {
+		all := &definitions.Permission{User: m.by, VHost: name, Configure: ".*", Write: ".*", Read: ".*"}
+		if err := m.permission(all); err != nil {
 			return nil, false, err
 		}
 	}
@@ -343,7 +346,10 @@ func (m *merger) open(name string) (d *draft, fresh bool, err error) {
 		return d, true, nil
 	}
 	defaults := m.b.opt.Defaults(name)
-	defaults.Users = slices.DeleteFunc(defaults.Users, func(u definitions.User) bool { _, ok := m.users.User(u.Name); return ok })
+	defaults.Users = slices.DeleteFunc(defaults.Users, func(u definitions.User) bool {
+		_, ok := m.users.User(u.Name)
+		return ok
+	})
 	err = m.all(defaults)
 	d.room = d.rules
 	return d, true, err
@@ -361,7 +367,8 @@ func (m *merger) about(in *definitions.VHost) error {
 	typ, old := r.DefaultQueueType, d.rules.about.DefaultQueueType
 	if _, known := queue.TypeNamed(typ); typ != "" && typ != old && !known {
 		r.DefaultQueueType = old
-		if err := m.refuse(entry(fmt.Errorf("there is no queue type '%s'", typ), "default queue type of vhost '%s'", in.Name)); err != nil {
+		unknown := fmt.Errorf("there is no queue type '%s'", typ)
+		if err := m.refuse(entry(unknown, "default queue type of vhost '%s'", in.Name)); err != nil {
 			return err
 		}
 	}
@@ -382,8 +389,8 @@ func (m *merger) about(in *definitions.VHost) error {
 }
 
 func sameVHost(a, b *vhostRecord) bool {
-	return a.Description == b.Description && slices.Equal(a.Tags, b.Tags) && a.DefaultQueueType == b.DefaultQueueType && a.Tracing == b.Tracing &&
-		a.Protected == b.Protected
+	return a.Description == b.Description && slices.Equal(a.Tags, b.Tags) &&
+		a.DefaultQueueType == b.DefaultQueueType && a.Tracing == b.Tracing && a.Protected == b.Protected
 }
 
 // contents merges the sections whose entries belong to vhosts.
@@ -399,8 +406,10 @@ func (m *merger) contents(doc *definitions.Document) error {
 			if err != nil {
 				return err
 			}
-			r, err := policyParameter(policy.Policy{VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: priority,
-				Definition: p.Definition}, false)
+			r, err := policyParameter(policy.Policy{
+				VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: priority,
+				Definition: p.Definition,
+			}, false)
 			if err != nil {
 				return err
 			}
@@ -416,7 +425,10 @@ func (m *merger) contents(doc *definitions.Document) error {
 			if err != nil {
 				return err
 			}
-			s := exchange.Spec{Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Args: args}
+			s := exchange.Spec{
+				Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal,
+				Args: args,
+			}
 			if m.review != nil {
 				m.review.sameExchange(d, &s)
 			}
@@ -478,7 +490,8 @@ func (m *merger) bind(d *draft, list []exchange.Binding, of []*definitions.Bindi
 }
 
 func aboutBinding(x *definitions.Binding, err error) error {
-	return entry(err, "binding from exchange '%s' to %s '%s' in vhost '%s'", x.Source, x.DestinationType, x.Destination, x.VHost)
+	return entry(err, "binding from exchange '%s' to %s '%s' in vhost '%s'",
+		x.Source, x.DestinationType, x.Destination, x.VHost)
 }
 
 // binding converts an entry, and returns the draft that it belongs to. The binding is nil if the entry is to be
@@ -507,7 +520,10 @@ func (m *merger) binding(x *definitions.Binding) (*draft, *exchange.Binding, err
 	default:
 		return d, nil, fmt.Errorf("its destination_type is '%s', not queue or exchange", x.DestinationType)
 	}
-	return d, &exchange.Binding{Source: x.Source, Destination: x.Destination, ToExchange: x.DestinationType == "exchange", Key: x.RoutingKey, Args: args}, nil
+	return d, &exchange.Binding{
+		Source: x.Source, Destination: x.Destination, ToExchange: x.DestinationType == "exchange",
+		Key: x.RoutingKey, Args: args,
+	}, nil
 }
 
 // priorityOf returns a policy's priority, 0 if it is missing. Some tools write 1 as 1.0.

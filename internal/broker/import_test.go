@@ -66,7 +66,8 @@ func differ(t *testing.T, what, got, want string) {
 	}
 	a, b := strings.Split(got, "\n"), strings.Split(want, "\n")
 	only := func(a, b []string) string {
-		return strings.Join(slices.DeleteFunc(slices.Clone(a), func(l string) bool { return slices.Contains(b, l) }), "\n")
+		inB := func(l string) bool { return slices.Contains(b, l) }
+		return strings.Join(slices.DeleteFunc(slices.Clone(a), inB), "\n")
 	}
 	t.Errorf("%s: there is\n%s\nand not\n%s", what, only(a, b), only(b, a))
 }
@@ -129,21 +130,29 @@ func TestOtherVersionsDefinitions(t *testing.T) {
 	b := restarted(t, &disk{dir: t.TempDir()})
 	if _, err := b.Import(parse(t, `{
 		"rabbit_version": "4.1.2", "explanation": "new members do no harm",
-		"users": [{"name": "u", "password": "p", "tags": ["a"], "limits": [], "permissions": {"new": {"configure": "c", "write": "w", "read": "r"}}}],
+		"users": [{"name": "u", "password": "p", "tags": ["a"], "limits": [],
+			"permissions": {"new": {"configure": "c", "write": "w", "read": "r"}}}],
 		"vhosts": [
-			{"name": "new", "description": "top", "tags": ["x"], "default_queue_type": "quorum", "limits": [{"name": "max-queues", "value": 9}],
-			 "metadata": {"description": "below", "tags": [], "default_queue_type": "quorum", "protected_from_deletion": true}},
-			{"name": "old", "metadata": {"description": "below", "tags": ["y"], "tracing": true}, "default_queue_type": "undefined"}],
+			{"name": "new", "description": "top", "tags": ["x"], "default_queue_type": "quorum",
+				"limits": [{"name": "max-queues", "value": 9}],
+				"metadata": {"description": "below", "tags": [], "default_queue_type": "quorum",
+				"protected_from_deletion": true}},
+			{"name": "old", "metadata": {"description": "below", "tags": ["y"], "tracing": true},
+				"default_queue_type": "undefined"}],
 		"queues": [{"name": "q", "vhost": "new", "type": "quorum", "durable": true, "auto_delete": false},
 			{"name": "c", "vhost": "new", "type": "classic", "durable": true, "auto_delete": false, "arguments": {}}],
-		"bindings": [{"source": "amq.topic", "vhost": "new", "destination": "amq.gen-gone", "destination_type": "queue", "routing_key": "k"},
+		"bindings": [{"source": "amq.topic", "vhost": "new", "destination": "amq.gen-gone",
+			"destination_type": "queue", "routing_key": "k"},
 			{"source": "", "vhost": "new", "destination": "q", "destination_type": "queue", "routing_key": "q"}],
-		"policies": [{"vhost": "new", "name": "p", "pattern": "", "apply-to": "quorum_queues", "definition": {"delivery-limit": -1}, "priority": 1}]
+		"policies": [{"vhost": "new", "name": "p", "pattern": "", "apply-to": "quorum_queues",
+			"definition": {"delivery-limit": -1}, "priority": 1}]
 	}`), "", true); err != nil {
 		t.Fatal(err)
 	}
 	v, _ := b.VHost("new")
-	if m := v.Metadata(); m.Description != "top" || !slices.Equal(m.Tags, []string{"x"}) || m.DefaultQueueType != "quorum" || m.Tracing || !m.Protected {
+	m := v.Metadata()
+	if m.Description != "top" || !slices.Equal(m.Tags, []string{"x"}) || m.DefaultQueueType != "quorum" ||
+		m.Tracing || !m.Protected {
 		t.Errorf("new: %+v", m)
 	}
 	if _, err := b.DeleteVHost("new"); err != ProtectedError("new") {
@@ -155,18 +164,22 @@ func TestOtherVersionsDefinitions(t *testing.T) {
 	if v.Limits()["max-queues"] != 9 {
 		t.Errorf("limits: %v", v.Limits())
 	}
-	if old, _ := b.VHost("old"); old.Metadata().Description != "below" || !old.Tracing() || old.Metadata().DefaultQueueType != "" {
+	old, _ := b.VHost("old")
+	if old.Metadata().Description != "below" || !old.Tracing() || old.Metadata().DefaultQueueType != "" {
 		t.Errorf("old: %+v", old.Metadata())
 	}
 	for name, quorum := range map[string]bool{"q": true, "c": false} {
-		if q, err := v.Queue(name, nil); err != nil || (q.Config().Type == queue.Quorum) != quorum || (q.Effective().User != nil) != quorum {
+		q, err := v.Queue(name, nil)
+		if err != nil || (q.Config().Type == queue.Quorum) != quorum || (q.Effective().User != nil) != quorum {
 			t.Errorf("%s: %v, %+v", name, err, q)
 		}
 	}
 	if p := b.Users().Permissions(); len(p) != 1 || p[0].Configure != "c" {
 		t.Errorf("permissions: %v", p)
 	}
-	if _, err := b.Import(parse(t, `{"rabbit_version": "3.5.7", "users": [{"name": "md5", "password_hash": "AQIDBOL9FVFJOq0940V4nXV4ZRE=", "tags": "a, b"}]}`), "", true); err != nil {
+	legacy := parse(t, `{"rabbit_version": "3.5.7",
+		"users": [{"name": "md5", "password_hash": "AQIDBOL9FVFJOq0940V4nXV4ZRE=", "tags": "a, b"}]}`)
+	if _, err := b.Import(legacy, "", true); err != nil {
 		t.Fatal(err)
 	}
 	if u, _ := b.Users().User("md5"); u.Hashing != auth.MD5 || !slices.Equal(u.Tags, []string{"a", "b"}) {
@@ -199,9 +212,12 @@ func firstFault(t *testing.T, b *Broker, doc *definitions.Document) error {
 
 // TestStrictImport checks that a failed strict import names the wrong entry, and changes nothing.
 func TestStrictImport(t *testing.T) {
-	const good = `"users": [{"name": "new", "password": "p", "tags": "a, b"}], "vhosts": [{"name": "new"}, {"name": "v", "description": "changed"}],
-		"permissions": [{"user": "new", "vhost": "new", "configure": "", "write": "", "read": ""}], "global_parameters": [{"name": "g", "value": 1}]`
-	const queue = `{"name": "new", "vhost": "v", "durable": true, "auto_delete": false, "arguments": {"x-expires": 1000}}`
+	const good = `"users": [{"name": "new", "password": "p", "tags": "a, b"}],
+		"vhosts": [{"name": "new"}, {"name": "v", "description": "changed"}],
+		"permissions": [{"user": "new", "vhost": "new", "configure": "", "write": "", "read": ""}],
+		"global_parameters": [{"name": "g", "value": 1}]`
+	const queue = `{"name": "new", "vhost": "v", "durable": true, "auto_delete": false,
+		"arguments": {"x-expires": 1000}}`
 	store := &disk{dir: t.TempDir()}
 	b := restarted(t, store)
 	v, err := b.AddVHost("v")
@@ -213,16 +229,23 @@ func TestStrictImport(t *testing.T) {
 	}
 	before, ids := exported(t, b.Export()), v.maxID
 	for _, tt := range []struct{ section, want string }{
-		{`"queues": [` + queue + `, {"name": "q", "vhost": "nowhere", "durable": true}]`, "queue 'q' in vhost 'nowhere': vhost 'nowhere' does not exist"},
-		{`"queues": [` + queue + `, {"name": "q", "durable": true}]`, "queue 'q' in vhost '': it does not say in which vhost it is"},
+		{`"queues": [` + queue + `, {"name": "q", "vhost": "nowhere", "durable": true}]`,
+			"queue 'q' in vhost 'nowhere': vhost 'nowhere' does not exist"},
+		{`"queues": [` + queue + `, {"name": "q", "durable": true}]`,
+			"queue 'q' in vhost '': it does not say in which vhost it is"},
 		{`"queues": [` + queue + `, {"name": "q", "vhost": "v", "arguments": {"x-expires": "soon"}}]`,
-			"queue 'q' in vhost 'v': PRECONDITION_FAILED - invalid arg 'x-expires' for queue 'q' in vhost 'v': \"expected integer, got longstr\""},
-		{`"queues": [{"name": "q", "vhost": "v", "arguments": {"x": null}}]`, "queue 'q' in vhost 'v': argument 'x': null is not allowed"},
-		{`"exchanges": [{"name": "x", "vhost": "v", "type": "odd"}]`, "exchange 'x' in vhost 'v': PRECONDITION_FAILED - unknown exchange type 'odd'"},
-		{`"queues": [` + queue + `], "bindings": [{"source": "amq.topic", "vhost": "v", "destination": "gone", "destination_type": "queue"}]`,
+			"queue 'q' in vhost 'v': PRECONDITION_FAILED - invalid arg 'x-expires' for queue 'q' in vhost 'v': " +
+				"\"expected integer, got longstr\""},
+		{`"queues": [{"name": "q", "vhost": "v", "arguments": {"x": null}}]`,
+			"queue 'q' in vhost 'v': argument 'x': null is not allowed"},
+		{`"exchanges": [{"name": "x", "vhost": "v", "type": "odd"}]`,
+			"exchange 'x' in vhost 'v': PRECONDITION_FAILED - unknown exchange type 'odd'"},
+		{`"queues": [` + queue + `],
+			"bindings": [{"source": "amq.topic", "vhost": "v", "destination": "gone", "destination_type": "queue"}]`,
 			"binding from exchange 'amq.topic' to queue 'gone' in vhost 'v': NOT_FOUND - no queue 'gone' in vhost 'v'"},
 		{`"bindings": [{"source": "amq.topic", "vhost": "v", "destination": "new", "destination_type": "topic"}]`,
-			"binding from exchange 'amq.topic' to topic 'new' in vhost 'v': its destination_type is 'topic', not queue or exchange"},
+			"binding from exchange 'amq.topic' to topic 'new' in vhost 'v': " +
+				"its destination_type is 'topic', not queue or exchange"},
 		{`"permissions": [{"user": "nobody", "vhost": "v", "configure": "", "write": "", "read": ""}]`,
 			"permission of user 'nobody' in vhost 'v': user 'nobody' does not exist"},
 		{`"permissions": [{"user": "u", "vhost": "v", "configure": "(", "write": "", "read": ""}]`,
@@ -230,11 +253,15 @@ func TestStrictImport(t *testing.T) {
 		{`"topic_permissions": [{"user": "u", "vhost": "w", "exchange": "x", "write": "", "read": ""}]`,
 			"topic permission of user 'u' for exchange 'x' in vhost 'w': vhost 'w' does not exist"},
 		{`"users": [{"name": "a"}]`, "user 'a': it has no tags, not even an empty list"},
-		{`"users": [{"name": "a", "tags": [], "password": "p", "password_hash": "h"}]`, "user 'a': it has both a password and a password_hash"},
-		{`"users": [{"name": "a", "tags": [], "password_hash": "h"}]`, "user 'a': the password hash of user 'a' is not base64: illegal base64 data at input byte 0"},
-		{`"users": [{"name": "a", "tags": [], "limits": {"max-channels": "b"}}]`, "user 'a': max-channels should be a number, actually was <<\"b\">>"},
+		{`"users": [{"name": "a", "tags": [], "password": "p", "password_hash": "h"}]`,
+			"user 'a': it has both a password and a password_hash"},
+		{`"users": [{"name": "a", "tags": [], "password_hash": "h"}]`,
+			"user 'a': the password hash of user 'a' is not base64: illegal base64 data at input byte 0"},
+		{`"users": [{"name": "a", "tags": [], "limits": {"max-channels": "b"}}]`,
+			"user 'a': max-channels should be a number, actually was <<\"b\">>"},
 		{`"parameters": [{"vhost": "v", "component": "vhost-limits", "name": "limits", "value": {"max-queues": "b"}}]`,
-			"parameter 'limits' of component 'vhost-limits' in vhost 'v': Validation failed\n\nmax-queues should be a number, actually was <<\"b\">>\n"},
+			"parameter 'limits' of component 'vhost-limits' in vhost 'v': Validation failed\n\n" +
+				"max-queues should be a number, actually was <<\"b\">>\n"},
 		{`"policies": [{"vhost": "v", "name": "p", "pattern": "a", "definition": {"max-length": 1}, "priority": 1.5}]`,
 			"policy 'p' in vhost 'v': its priority is 1.5, which is not an integer"},
 	} {
@@ -268,7 +295,9 @@ func TestStrictImport(t *testing.T) {
 	if v.Metadata().Description != "changed" {
 		t.Error("a vhost's metadata is not imported")
 	}
-	if p := b.Users().Permissions(); !slices.Contains(p, auth.PermissionEntry{User: "u", Vhost: "new", Permission: auth.Permission{Configure: ".*", Write: ".*", Read: ".*"}}) {
+	all := auth.Permission{Configure: ".*", Write: ".*", Read: ".*"}
+	p := b.Users().Permissions()
+	if !slices.Contains(p, auth.PermissionEntry{User: "u", Vhost: "new", Permission: all}) {
 		t.Errorf("who imports a vhost has no permissions there: %v", p)
 	}
 }
@@ -278,7 +307,8 @@ func TestStrictImport(t *testing.T) {
 func TestImportLeavesOut(t *testing.T) {
 	// Lines that begin with - are the invalid ones.
 	const text = `{"users": [
-		{"name": "a", "password_hash": "AQIDBOL9FVFJOq0940V4nXV4ZRE=", "hashing_algorithm": "rabbit_password_hashing_md5", "tags": []},
+		{"name": "a", "password_hash": "AQIDBOL9FVFJOq0940V4nXV4ZRE=",
+			"hashing_algorithm": "rabbit_password_hashing_md5", "tags": []},
 	-	{"name": "b", "password_hash": "h", "tags": []},
 	-	{"name": "c", "tags": 5},
 		{"name": "d", "tags": "monitoring"}], "vhosts": [
@@ -306,7 +336,8 @@ func TestImportLeavesOut(t *testing.T) {
 		{"source": "x", "vhost": "v", "destination": "r", "destination_type": "queue", "routing_key": "6"}]}`
 	faulty := strings.ReplaceAll(text, "\n\t-", "\n\t")
 	lines := strings.Split(text, "\n")
-	right := strings.Join(slices.DeleteFunc(slices.Clone(lines), func(l string) bool { return strings.HasPrefix(l, "\t-") }), "\n")
+	removed := func(l string) bool { return strings.HasPrefix(l, "\t-") }
+	right := strings.Join(slices.DeleteFunc(slices.Clone(lines), removed), "\n")
 	wrong := len(lines) - strings.Count(right, "\n") - 1
 
 	clean := restarted(t, &disk{dir: t.TempDir()})
@@ -341,17 +372,21 @@ func TestImportLeavesOut(t *testing.T) {
 func TestImportLeavesOutTheLarge(t *testing.T) {
 	const text = `{"users": [{"name": "u", "tags": []}, {"name": "large", "tags": ["?"]}],
 		"vhosts": [{"name": "v"}, {"name": "?"}, {"name": "w", "description": "?"}],
-		"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": "", "read": ""}, {"user": "u", "vhost": "w", "configure": "?", "write": "", "read": ""}],
+		"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": "", "read": ""},
+			{"user": "u", "vhost": "w", "configure": "?", "write": "", "read": ""}],
 		"topic_permissions": [{"user": "u", "vhost": "v", "exchange": "x", "write": "?", "read": ""}],
 		"global_parameters": [{"name": "g", "value": 1}, {"name": "large", "value": "?"}],
-		"parameters": [{"vhost": "v", "component": "federation-upstream", "name": "large", "value": {"uri": "amqp://", "exchange": "?"}}],
+		"parameters": [{"vhost": "v", "component": "federation-upstream", "name": "large",
+			"value": {"uri": "amqp://", "exchange": "?"}}],
 		"policies": [{"vhost": "v", "name": "p", "pattern": "", "definition": {"max-length": 1}},
 			{"vhost": "v", "name": "large", "pattern": "", "definition": {"dead-letter-exchange": "?"}}],
-		"exchanges": [{"name": "x", "vhost": "v", "type": "topic"}, {"name": "large", "vhost": "v", "type": "topic", "arguments": {"a": "?"}}],
+		"exchanges": [{"name": "x", "vhost": "v", "type": "topic"},
+			{"name": "large", "vhost": "v", "type": "topic", "arguments": {"a": "?"}}],
 		"queues": [{"name": "q", "vhost": "v"}, {"name": "large", "vhost": "v", "arguments": {"a": "?"}}],
 		"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "k"},
 			{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "?"},
-			{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "l", "arguments": {"a": "?"}}]}`
+			{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "l",
+				"arguments": {"a": "?"}}]}`
 	doc := strings.ReplaceAll(text, "?", strings.Repeat("a", maxDefinition))
 	take := func(b *Broker) {
 		t.Helper()
@@ -377,21 +412,30 @@ func TestImportLeavesOutTheLarge(t *testing.T) {
 // TestImportedQueues checks that queues of a file get the vhost's default type, as in RabbitMQ, and that they are
 // imported even if the same file sets a lower limit.
 func TestImportedQueues(t *testing.T) {
-	const text = `{"vhosts": [{"name": "v", "metadata": {"default_queue_type": "quorum"}}, {"name": "odd", "metadata": {"default_queue_type": "odd"}}],
+	const text = `{"vhosts": [{"name": "v", "metadata": {"default_queue_type": "quorum"}},
+		{"name": "odd", "metadata": {"default_queue_type": "odd"}}],
 		"parameters": [{"vhost": "v", "component": "vhost-limits", "name": "limits", "value": {"max-queues": 1}}],
-		"queues": [{"name": "lasting", "vhost": "v"}, {"name": "own type", "vhost": "v", "arguments": {"x-queue-type": "classic"}},
-			{"name": "old type", "vhost": "v", "type": "classic"}, {"name": "transient", "vhost": "v", "durable": false},
+		"queues": [{"name": "lasting", "vhost": "v"},
+			{"name": "own type", "vhost": "v", "arguments": {"x-queue-type": "classic"}},
+			{"name": "old type", "vhost": "v", "type": "classic"},
+			{"name": "transient", "vhost": "v", "durable": false},
 			{"name": "classic only", "vhost": "v", "arguments": {"x-max-priority": 5}},
-			{"name": "amq.gen-gone", "vhost": "v", "durable": false}, {"name": "amq.gen-too", "vhost": "v", "auto_delete": true}, {"name": "amq.gen-kept", "vhost": "v"},
+			{"name": "amq.gen-gone", "vhost": "v", "durable": false},
+			{"name": "amq.gen-too", "vhost": "v", "auto_delete": true}, {"name": "amq.gen-kept", "vhost": "v"},
 			{"name": "q", "vhost": "odd"}],
-		"bindings": [{"source": "amq.topic", "vhost": "v", "destination": "amq.gen-gone", "destination_type": "queue", "routing_key": ""}]}`
-	want := []string{`amq.gen-kept {"x-queue-type":"quorum"}`, `classic only {"x-max-priority":5}`, `lasting {"x-queue-type":"quorum"}`, `old type {}`,
-		`own type {"x-queue-type":"classic"}`, `transient {"x-queue-type":"classic"}`, `q {}`}
+		"bindings": [{"source": "amq.topic", "vhost": "v", "destination": "amq.gen-gone",
+			"destination_type": "queue", "routing_key": ""}]}`
+	want := []string{
+		`amq.gen-kept {"x-queue-type":"quorum"}`, `classic only {"x-max-priority":5}`,
+		`lasting {"x-queue-type":"quorum"}`, `old type {}`, `own type {"x-queue-type":"classic"}`,
+		`transient {"x-queue-type":"classic"}`, `q {}`,
+	}
 	slices.Sort(want)
 	take := func(b *Broker, text string) {
 		t.Helper()
 		leftOut, err := b.Import(parse(t, text), "", false)
-		if err != nil || len(leftOut) > 1 || len(leftOut) == 1 && leftOut[0].Error() != "default queue type of vhost 'odd': there is no queue type 'odd'" {
+		const odd = "default queue type of vhost 'odd': there is no queue type 'odd'"
+		if err != nil || len(leftOut) > 1 || len(leftOut) == 1 && leftOut[0].Error() != odd {
 			t.Errorf("left out: %v, %v", leftOut, err)
 		}
 		var got []string
@@ -425,7 +469,8 @@ func TestImportWithOldDefaultType(t *testing.T) {
 		`{"vhosts": [{"name": "v"}], "queues": [{"name": "q", "vhost": "v"}]}`: "",
 		`{"vhosts": [{"name": "v", "default_queue_type": "odd"}]}`:             "there is no queue type 'odd'",
 	} {
-		if _, err := b.Import(parse(t, doc), "", true); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		_, err := b.Import(parse(t, doc), "", true)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", doc, err)
 		}
 	}
@@ -439,7 +484,8 @@ func TestReview(t *testing.T) {
 		"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": ".*", "read": ".*"}],
 		"queues": [{"name": "q", "vhost": "v", "durable": true, "arguments": {"x-max-length": 7}}],
 		"exchanges": [{"name": "x", "vhost": "v", "type": "topic", "durable": true}],
-		"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "k"}],
+		"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue",
+			"routing_key": "k"}],
 		"global_parameters": [{"name": "g", "value": {"a": 1}}],
 		"policies": [{"vhost": "v", "name": "p", "pattern": "^q", "definition": {"max-length": 5}, "priority": 1}]}`
 	if _, err := b.Import(parse(t, before), "", true); err != nil {
@@ -450,11 +496,14 @@ func TestReview(t *testing.T) {
 		{`{"vhosts": [{"name": "v", "description": "d"}, {"name": "w"}],
 			"users": [{"name": "u", "password": "other", "tags": []}, {"name": "n", "tags": ["a"]}],
 			"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": ".*", "read": "^q"}],
-			"queues": [{"name": "q", "vhost": "v", "durable": true, "arguments": {"x-max-length": 8}}, {"name": "r", "vhost": "w", "durable": true}],
+			"queues": [{"name": "q", "vhost": "v", "durable": true, "arguments": {"x-max-length": 8}},
+				{"name": "r", "vhost": "w", "durable": true}],
 			"exchanges": [{"name": "x", "vhost": "v", "type": "fanout", "durable": true}],
-			"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue", "routing_key": "k2"}],
+			"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue",
+				"routing_key": "k2"}],
 			"global_parameters": [{"name": "g", "value": {"a": 2}}],
-			"policies": [{"vhost": "v", "name": "p", "pattern": "^q", "definition": {"max-length": 5, "expires": 9}, "priority": 2}]}`,
+			"policies": [{"vhost": "v", "name": "p", "pattern": "^q", "definition": {"max-length": 5, "expires": 9},
+				"priority": 2}]}`,
 			`changed user u: password <nil> <nil>, tags [monitoring] <nil>
 changed permission v/u: read .* ^q
 changed vhost v: description <nil> d
@@ -466,7 +515,8 @@ new user n: tags <nil> [a]
 new vhost w:
 new queue w/r: durable <nil> true
 new binding v/x → q: routing_key <nil> k2`},
-		{`{"queues": [{"name": "a", "vhost": "no"}, {"name": "b", "vhost": "v"}, {"name": "c", "vhost": "v", "arguments": {"x-expires": 0}}]}`,
+		{`{"queues": [{"name": "a", "vhost": "no"}, {"name": "b", "vhost": "v"},
+			{"name": "c", "vhost": "v", "arguments": {"x-expires": 0}}]}`,
 			`queue 'a' in vhost 'no': vhost 'no' does not exist
 queue 'c' in vhost 'v': PRECONDITION_FAILED - invalid arg 'x-expires' for queue 'c' in vhost 'v': {value_zero,0}
 new queue v/b: durable <nil> true`},
@@ -488,7 +538,8 @@ new queue v/b: durable <nil> true`},
 				for _, m := range d.Members {
 					all = append(all, fmt.Sprint(" ", m.Name, " ", m.From, " ", m.To))
 				}
-				got = append(got, l.name+" "+d.Kind+" "+strings.TrimPrefix(d.VHost+"/", "/")+d.Name+":"+strings.Join(all, ","))
+				name := strings.TrimPrefix(d.VHost+"/", "/") + d.Name
+				got = append(got, l.name+" "+d.Kind+" "+name+":"+strings.Join(all, ","))
 			}
 		}
 		if text := strings.Join(got, "\n"); text != tt.want {

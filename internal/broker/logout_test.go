@@ -33,7 +33,8 @@ func TestLogout(t *testing.T) {
 	}
 	logout(login("ann", logoutsMax, now+50))
 	if !b.LoggedOut(other) || b.LoggedOut(others) {
-		t.Errorf("one log-out too many: the user's other login is ended %v, another user's %v", b.LoggedOut(other), b.LoggedOut(others))
+		t.Errorf("one log-out too many: the user's other login is ended %v, another user's %v",
+			b.LoggedOut(other), b.LoggedOut(others))
 	}
 	if next := login("ann", -2, now+101); b.LoggedOut(next) {
 		t.Error("a later login is ended")

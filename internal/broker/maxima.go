@@ -16,7 +16,8 @@ func (b *Broker) SetMaxima(m Maxima) { b.maxima.Store(&m) }
 // other vhosts about to be created.
 func (b *Broker) roomForVHost(name string, more int) error {
 	if most := b.maxima.Load().VHosts; most > 0 && len(b.VHosts())+more >= most {
-		return amqp.Errorf(amqp.PreconditionFailed, "cannot create vhost '%s': vhost limit of %d is reached", name, most)
+		return amqp.Errorf(amqp.PreconditionFailed, "cannot create vhost '%s': vhost limit of %d is reached",
+			name, most)
 	}
 	return nil
 }
@@ -26,7 +27,8 @@ func (b *Broker) roomForVHost(name string, more int) error {
 func (b *Broker) roomForQueue(name string, more int) error {
 	most := b.maxima.Load().Queues
 	if most > 0 && b.total(func(v *VHost) int { return v.Table().QueueCount() })+more >= most {
-		return amqp.Errorf(amqp.PreconditionFailed, "cannot declare queue '%s': queue limit in cluster (%d) is reached", name, most)
+		return amqp.Errorf(amqp.PreconditionFailed, "cannot declare queue '%s': queue limit in cluster (%d) is reached",
+			name, most)
 	}
 	return nil
 }
@@ -34,7 +36,8 @@ func (b *Broker) roomForQueue(name string, more int) error {
 func (b *Broker) roomForExchange(name, vhost string, more int) error {
 	most := b.maxima.Load().Exchanges
 	if most > 0 && b.total(func(v *VHost) int { return v.Table().ExchangeCount() })+more >= most {
-		return amqp.Errorf(amqp.PreconditionFailed, "cannot declare exchange '%s' in vhost '%s': exchange limit of %d is reached", name, vhost, most)
+		return amqp.Errorf(amqp.PreconditionFailed,
+			"cannot declare exchange '%s' in vhost '%s': exchange limit of %d is reached", name, vhost, most)
 	}
 	return nil
 }

@@ -22,7 +22,10 @@ const groupSize = 3
 func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.NodeID) *mirror.Policy {
 	from := sources{cfg.Args, rules}
 	flush := from.value("flush")
-	p := &mirror.Policy{Volatile: !cfg.Durable || flush == "interval" || flush == "none", Transient: !cfg.Durable || cfg.Exclusive}
+	p := &mirror.Policy{
+		Volatile:  !cfg.Durable || flush == "interval" || flush == "none",
+		Transient: !cfg.Durable || cfg.Exclusive,
+	}
 	if cfg.Exclusive {
 		return p
 	}

@@ -40,8 +40,10 @@ func (n *numbers) init(syncTimes *stats.Histogram) {
 	for t := range n.types {
 		n.types[t] = stats.NewMember(pastOfNode, nil)
 	}
-	n.confirmTimes = stats.NewTimes(stats.NewHistogram(100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
-		1_000_000, 2_500_000, 5_000_000, 10_000_000), pastOfNode)
+	n.confirmTimes = stats.NewTimes(stats.NewHistogram(
+		100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
+		5_000_000, 10_000_000,
+	), pastOfNode)
 	n.syncTimes = stats.NewTimes(syncTimes, pastOfNode)
 	// The buckets are those of RabbitMQ.
 	n.messageSizes = stats.NewHistogram(100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
@@ -203,13 +205,15 @@ func Capacity(l *stats.Look, st *queue.Stats) float64 {
 func QueueValues(st *queue.Stats) stats.Values {
 	c := &st.Counters
 	v := stats.Values{
-		stats.Publish: int64(c.Published), stats.Deliver: int64(c.Delivered), stats.DeliverNoAck: int64(c.DeliveredNoAck),
+		stats.Publish: int64(c.Published),
+		stats.Deliver: int64(c.Delivered), stats.DeliverNoAck: int64(c.DeliveredNoAck),
 		stats.Get: int64(c.Got), stats.GetNoAck: int64(c.GotNoAck), stats.GetEmpty: int64(c.GotEmpty),
 		stats.Redeliver: int64(c.Redelivered), stats.Ack: int64(c.Acked),
 		stats.DiskReads: int64(c.DiskReads), stats.DiskWrites: int64(c.DiskWrites),
 		stats.Ready: int64(st.Ready), stats.Unacked: int64(st.Unacked), stats.Consumers: int64(st.Consumers),
 		stats.ReadyBytes: st.ReadyBytes, stats.UnackedBytes: st.UnackedBytes, stats.DiskBytes: st.DiskBytes,
-		stats.InMemory: int64(st.InMemory), stats.InMemoryBytes: st.InMemoryBytes, stats.OpenTime: st.OpenFor.Milliseconds(),
+		stats.InMemory: int64(st.InMemory), stats.InMemoryBytes: st.InMemoryBytes,
+		stats.OpenTime: st.OpenFor.Milliseconds(),
 	}
 	if st.Away { // counted by the node that leads the queue
 		v[stats.Ready], v[stats.Unacked], v[stats.Consumers], v[stats.ReadyBytes], v[stats.UnackedBytes] = 0, 0, 0, 0, 0

@@ -66,7 +66,8 @@ func checkedParameter(vhost, component, name string, value any) (parameterRecord
 		numbers, err := limitsFrom(limits)
 		return limitsRecord(vhost, numbers), err
 	}
-	return parameterRecord{VHost: vhost, Component: component, Name: name, Value: term.JSON(value)}, parameter.Check(component, name, value)
+	r := parameterRecord{VHost: vhost, Component: component, Name: name, Value: term.JSON(value)}
+	return r, parameter.Check(component, name, value)
 }
 
 // DeleteParameter deletes a parameter. It reports whether it existed.
@@ -101,7 +102,8 @@ func (b *Broker) GlobalParameter(name string) (value any, ok bool) {
 // SetGlobalParameter adds or replaces a global parameter, and returns when the change is safe.
 func (b *Broker) SetGlobalParameter(name string, value any) error {
 	if strings.HasPrefix(name, logoutPrefix) {
-		return amqp.Errorf(amqp.PreconditionFailed, "names of global parameters that begin with '%s' are reserved", logoutPrefix)
+		return amqp.Errorf(amqp.PreconditionFailed, "names of global parameters that begin with '%s' are reserved",
+			logoutPrefix)
 	}
 	_, err := agree(b, &setGlobal{name: name, value: term.JSON(value)}, nil)
 	return err

@@ -28,17 +28,20 @@ func (c *tired) Agree(ops ...[]byte) ([]any, error) {
 	return c.member.Agree(ops...)
 }
 
-// A large import is agreed on in parts, and what others declare comes in between. If it ends in the middle, its error says so, and whoever
-// imports the same again gets the rest.
+// A large import is agreed on in parts, and what others declare comes in between. If it ends in the middle, its error
+// says so, and whoever imports the same again gets the rest.
 func TestLargeImport(t *testing.T) {
 	const queues, bindings = 2*partQueues + 10, partBindings + 100
-	doc := &definitions.Document{VHosts: []definitions.VHost{{Name: "/", Limits: definitions.Limits{"max-queues": int64(1)}}}} // which is for others, later
+	limits := definitions.Limits{"max-queues": int64(1)} // which is for others, later
+	doc := &definitions.Document{VHosts: []definitions.VHost{{Name: "/", Limits: limits}}}
 	for i := range queues {
 		doc.Queues = append(doc.Queues, definitions.Queue{Name: fmt.Sprint("q", i), VHost: "/", Durable: true})
 	}
 	for i := range bindings {
-		doc.Bindings = append(doc.Bindings, definitions.Binding{Source: "amq.direct", VHost: "/", Destination: fmt.Sprint("q", i%queues),
-			DestinationType: "queue", RoutingKey: fmt.Sprint(i)})
+		doc.Bindings = append(doc.Bindings, definitions.Binding{
+			Source: "amq.direct", VHost: "/", Destination: fmt.Sprint("q", i%queues), DestinationType: "queue",
+			RoutingKey: fmt.Sprint(i),
+		})
 	}
 	w := newWorld(t)
 	others := 0
@@ -54,7 +57,9 @@ func TestLargeImport(t *testing.T) {
 	}
 	c.b.opt.Cluster = c
 	var told *amqp.Error
-	if _, err := c.b.Import(doc, "", true); !errors.As(err, &told) || told.Code != amqp.InternalError || !strings.Contains(told.Text, "3 of 7 parts are imported") {
+	_, err := c.b.Import(doc, "", true)
+	if !errors.As(err, &told) || told.Code != amqp.InternalError ||
+		!strings.Contains(told.Text, "3 of 7 parts are imported") {
 		t.Fatalf("an import that ends in the middle: %v", err)
 	}
 	if v := c.b.find("/"); v.Table().QueueCount() != 2*partQueues+others {
@@ -74,7 +79,8 @@ func TestLargeImport(t *testing.T) {
 			n++
 		}
 		if got := m.b.find("/").Table().QueueCount(); got != queues+others || others != 6 || n != bindings {
-			t.Errorf("node %d has %d queues and %d bindings, want %d, with 6 others, and %d", m.id, got, n, queues, bindings)
+			t.Errorf("node %d has %d queues and %d bindings, want %d, with 6 others, and %d",
+				m.id, got, n, queues, bindings)
 		}
 	}
 	first, places := w.nodes[0].everything(t)
@@ -86,7 +92,9 @@ func TestLargeImport(t *testing.T) {
 // Policies come before the queues that they are about, and shovels when all is there that they use.
 func TestPartsInOrder(t *testing.T) {
 	x := &snapshot{queues: make([]queueItem, partQueues), bindings: make([]bindingItem, partBindings+1),
-		parameters: []parameterRecord{{Component: "shovel"}, {Component: componentPolicy}, {Component: "federation-upstream"}}}
+		parameters: []parameterRecord{
+			{Component: "shovel"}, {Component: componentPolicy}, {Component: "federation-upstream"},
+		}}
 	var order []string
 	for _, part := range x.parts() {
 		for _, p := range part.parameters {

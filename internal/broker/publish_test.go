@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Headers that the message log could not keep are refused, and so is a dead letter that has become too long: it repeats the keys of its CC
-// header.
+// Headers that the message log could not keep are refused, and so is a dead letter that has become too long: it repeats
+// the keys of its CC header.
 func TestLongHeaders(t *testing.T) {
 	b := New(Options{Log: slog.New(slog.DiscardHandler)})
 	v, err := b.AddVHost("/")
@@ -28,7 +28,8 @@ func TestLongHeaders(t *testing.T) {
 	must(t, v.Bind(exchange.Binding{Source: "amq.fanout", Destination: "dead"}, nil))
 	a := Access{VHost: v, User: b.Users().Root("operator")}
 	publish := func(size int) error {
-		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: "CC", Value: amqp.Array{strings.Repeat("x", size)}}}}
+		cc := amqp.Array{strings.Repeat("x", size)}
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: "CC", Value: cc}}}
 		_, err := a.Publish("", "q", &p, nil, "")
 		return err
 	}
@@ -55,7 +56,8 @@ type answers struct{ bodies []string }
 
 func (a *answers) Reply(m *amqp.Message) { a.bodies = append(a.bodies, string(m.AppendBody(nil))) }
 
-// A message that is published by HTTP reaches whoever one from a connection would: queues and clients that wait for direct replies.
+// A message that is published by HTTP reaches whoever one from a connection would: queues and clients that wait for
+// direct replies.
 func TestPublishAsClient(t *testing.T) {
 	v := newTestVHost()
 	b := v.broker

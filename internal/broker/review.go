@@ -63,7 +63,8 @@ func (b *Broker) review(user string, f func(*merger) error) (*Review, error) {
 		if v, err := b.VHost(x.Name); err == nil {
 			old = aboutVHost(v.Metadata())
 		}
-		r.add("vhost", "", x.Name, old, aboutVHost(Metadata{x.Description, x.Tags, x.DefaultQueueType, x.Tracing, x.Protected}))
+		about := aboutVHost(Metadata{x.Description, x.Tags, x.DefaultQueueType, x.Tracing, x.Protected})
+		r.add("vhost", "", x.Name, old, about)
 	}
 	for _, x := range m.plan.globals {
 		old, ok := b.GlobalParameter(x.Name)
@@ -151,7 +152,8 @@ func (r *Review) sameQueue(d *draft, s *QueueSpec) {
 		if _, has := s.Args.Lookup("x-queue-type"); !has && d.v.defaultType(d.rules) != "" {
 			s.Args = old.sameType(s.Args) // the type may come from the default
 		}
-		r.keep("queue", d.v.Name, s.Name, aboutQueue(&QueueSpec{Durable: cfg.Durable, AutoDelete: cfg.AutoDelete, Args: cfg.Args}), aboutQueue(s))
+		present := &QueueSpec{Durable: cfg.Durable, AutoDelete: cfg.AutoDelete, Args: cfg.Args}
+		r.keep("queue", d.v.Name, s.Name, aboutQueue(present), aboutQueue(s))
 	}
 }
 
@@ -232,12 +234,17 @@ func aboutEntry(e auth.Entry) map[string]any {
 }
 
 func aboutVHost(m Metadata) map[string]any {
-	return map[string]any{"description": m.Description, "tags": m.Tags, "default_queue_type": m.DefaultQueueType, "tracing": m.Tracing,
-		"protected_from_deletion": m.Protected}
+	return map[string]any{
+		"description": m.Description, "tags": m.Tags, "default_queue_type": m.DefaultQueueType,
+		"tracing": m.Tracing, "protected_from_deletion": m.Protected,
+	}
 }
 
 func aboutExchange(s *exchange.Spec) map[string]any {
-	return map[string]any{"type": s.Type, "durable": s.Durable, "auto_delete": s.AutoDelete, "internal": s.Internal, "arguments": term.Object(s.Args)}
+	return map[string]any{
+		"type": s.Type, "durable": s.Durable, "auto_delete": s.AutoDelete, "internal": s.Internal,
+		"arguments": term.Object(s.Args),
+	}
 }
 
 func aboutQueue(s *QueueSpec) map[string]any {

@@ -119,7 +119,9 @@ func (r *rules) set(component string) **policy.Set {
 // records returns all parameters in their stored form, sorted.
 func (r *rules) records() (out []parameterRecord) {
 	for id, value := range r.parameters {
-		out = append(out, parameterRecord{VHost: r.about.Name, Component: id.component, Name: id.name, Value: term.JSON(value)})
+		out = append(out, parameterRecord{
+			VHost: r.about.Name, Component: id.component, Name: id.name, Value: term.JSON(value),
+		})
 	}
 	for _, p := range r.policies.All() {
 		out = append(out, policyRecord(&p, componentPolicy))

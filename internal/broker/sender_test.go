@@ -260,7 +260,8 @@ func TestAlarms(t *testing.T) {
 	<-changed
 	a.SetMemory(false)
 	a.SetDisk(false)
-	if want := []string{"low on memory", "low on memory & disk", "low on disk", ""}; !slices.Equal(told, want) || a.Blocked() {
+	want := []string{"low on memory", "low on memory & disk", "low on disk", ""}
+	if !slices.Equal(told, want) || a.Blocked() {
 		t.Errorf("told %q, want %q", told, want)
 	}
 }

@@ -39,8 +39,8 @@ func (f *forgetful) Agree(ops ...[]byte) (results []any, err error) {
 	return results, nil
 }
 
-// changesDurable reports whether o is expected to change a definition that survives a restart. A change of a transient object
-// may turn out to do so too: see changeEnv.durable.
+// changesDurable reports whether o is expected to change a definition that survives a restart. A change of a transient
+// object may turn out to do so too: see changeEnv.durable.
 func changesDurable(o change) bool {
 	switch o := o.(type) {
 	case *newQueue:
@@ -148,7 +148,8 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 			next = next.SetDelayQueue(x.Name, x.DelayQueue())
 		}
 	}
-	next, _, _, err = next.BindAll(slices.DeleteFunc(unbound, func(b exchange.Binding) bool { return !lasting(old, &b) }))
+	transient := func(b exchange.Binding) bool { return !lasting(old, &b) }
+	next, _, _, err = next.BindAll(slices.DeleteFunc(unbound, transient))
 	if err == nil {
 		v.replace(env, next, gone)
 	}

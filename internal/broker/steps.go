@@ -52,7 +52,8 @@ func tracesAt(t *exchange.Table, exchange string) []*trace.Trace {
 // be the maker of m. found are its destinations.
 func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found []*exchange.Queue) {
 	for _, t := range traces {
-		if !t.Samples() || !t.AnyQueue() && !slices.ContainsFunc(found, func(q *exchange.Queue) bool { return t.Wants(q.Name) }) {
+		wanted := func(q *exchange.Queue) bool { return t.Wants(q.Name) }
+		if !t.Samples() || !t.AnyQueue() && !slices.ContainsFunc(found, wanted) {
 			continue
 		}
 		id := t.NewID()
@@ -112,7 +113,9 @@ func (v *VHost) Seen(who Tapped, d *queue.Delivery, consumer string, noAck bool)
 		v.TraceOut(who.Tap(), name, d.Message, d.Redelivered)
 	}
 	if id := d.Message.Trace(); id != "" {
-		s := trace.Step{What: trace.Delivered, Queue: name, Consumer: consumer, NoAck: noAck, Redelivered: d.Redelivered}
+		s := trace.Step{
+			What: trace.Delivered, Queue: name, Consumer: consumer, NoAck: noAck, Redelivered: d.Redelivered,
+		}
 		who.Tap().sign(&s)
 		v.record(id, d.Message, s)
 	}

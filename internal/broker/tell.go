@@ -144,7 +144,8 @@ func (v *VHost) tellPolicy(q *Queue, now *Effective) {
 		event = "queue.policy.cleared"
 	}
 	v.broker.Event(event, func() amqp.Table {
-		t := amqp.Table{{Name: "name", Value: q.Config().Name}, {Name: "vhost", Value: v.Name}, eventType(q.Config()), by(nil)}
+		cfg := q.Config()
+		t := amqp.Table{{Name: "name", Value: cfg.Name}, {Name: "vhost", Value: v.Name}, eventType(cfg), by(nil)}
 		if p == nil {
 			return t
 		}

@@ -350,7 +350,8 @@ func (s *shipment) settle(c *Cursor) error {
 		s.q.Submit(events)
 	}
 	if refused > 0 {
-		return fmt.Errorf("%d messages refused by their destination: a queue is full, or cannot store messages now", refused)
+		return fmt.Errorf("%d messages refused by their destination: a queue is full, or cannot store messages now",
+			refused)
 	}
 	return nil
 }

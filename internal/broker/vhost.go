@@ -133,8 +133,10 @@ func (v *VHost) Queue(name string, o Owner) (*Queue, error) {
 }
 
 func (q *Queue) errLocked() error {
-	return amqp.Errorf(amqp.ResourceLocked, "cannot obtain exclusive access to locked %s. It could be originally declared on "+
-		"another connection or the exclusive property value does not match that of the original declaration.", q.Config())
+	return amqp.Errorf(amqp.ResourceLocked,
+		"cannot obtain exclusive access to locked %s. It could be originally declared on "+
+			"another connection or the exclusive property value does not match that of the original declaration.",
+		q.Config())
 }
 
 // GeneratedName returns a new unique name: prefix and 22 characters, the form of RabbitMQ's generated names.

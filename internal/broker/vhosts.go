@@ -20,8 +20,10 @@ type Metadata struct {
 }
 
 func (m *Metadata) record(name string) vhostRecord {
-	return vhostRecord{Name: name, Description: m.Description, Tags: slices.Clone(m.Tags), DefaultQueueType: m.DefaultQueueType, Tracing: m.Tracing,
-		Protected: m.Protected}
+	return vhostRecord{
+		Name: name, Description: m.Description, Tags: slices.Clone(m.Tags), DefaultQueueType: m.DefaultQueueType,
+		Tracing: m.Tracing, Protected: m.Protected,
+	}
 }
 
 // Metadata returns the metadata of v. The caller must not change it.

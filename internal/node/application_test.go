@@ -153,7 +153,8 @@ func TestInvalidStaticShovel(t *testing.T) {
 	cfg := settings(t)
 	cfg.Shovels = []config.Shovel{
 		{Name: "bad", Definition: `{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "PLACEHOLDER"}`},
-		{Name: "good", Definition: `{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}`},
+		{Name: "good",
+			Definition: `{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}`},
 	}
 	logs := logging.New()
 	var reported atomic.Bool

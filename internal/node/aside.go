@@ -89,7 +89,8 @@ func (n *Node) finishRemoval() error {
 		if _, err := os.Lstat(filepath.Join(to, name)); err == nil {
 			continue // already moved; a file of this name now belongs to the new node
 		}
-		if err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

@@ -18,7 +18,9 @@ func TestSetAsideAgain(t *testing.T) {
 		for _, name := range contents {
 			must(t, os.WriteFile(filepath.Join(dir, name), []byte("{}"), 0o600))
 		}
-		must(t, cluster.WriteFile(filepath.Join(dir, removalFile), []byte(`{"to":"former","then":{"join":["mq1:25672"]}}`)), os.Mkdir(filepath.Join(dir, "former"), 0o700))
+		removal := []byte(`{"to":"former","then":{"join":["mq1:25672"]}}`)
+		must(t, cluster.WriteFile(filepath.Join(dir, removalFile), removal),
+			os.Mkdir(filepath.Join(dir, "former"), 0o700))
 		for _, name := range contents[:done] {
 			must(t, os.Rename(filepath.Join(dir, name), filepath.Join(dir, "former", name)))
 		}

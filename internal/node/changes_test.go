@@ -61,9 +61,13 @@ func changeDefinitions(b *broker.Broker, i int) error {
 		_, err := b.Import(manyDefinitions(name, round), "", true)
 		return err
 	case 2:
-		return v.SetPolicy(policy.Policy{Name: "p", Pattern: "^q", Priority: int64(i), Definition: map[string]any{"max-length": int64(i)}}, false)
+		return v.SetPolicy(policy.Policy{
+			Name: "p", Pattern: "^q", Priority: int64(i), Definition: map[string]any{"max-length": int64(i)},
+		}, false)
 	case 3:
-		return v.SetPolicy(policy.Policy{Name: "o", Pattern: "^q", Definition: map[string]any{"expires": int64(1e9)}}, true)
+		return v.SetPolicy(policy.Policy{
+			Name: "o", Pattern: "^q", Definition: map[string]any{"expires": int64(1e9)},
+		}, true)
 	case 4:
 		return v.SetLimit(parameter.MaxConnections, int64(i))
 	case 5:
@@ -97,8 +101,12 @@ func manyDefinitions(vhost string, round int) *definitions.Document {
 	}
 	for i := range n {
 		q := fmt.Sprint("q", i)
-		doc.Queues = append(doc.Queues, definitions.Queue{Name: q, VHost: vhost, Durable: true, Arguments: definitions.Object{"x-max-length": int64(i)}})
-		doc.Bindings = append(doc.Bindings, definitions.Binding{Source: "x", VHost: vhost, Destination: q, DestinationType: "queue", RoutingKey: q})
+		doc.Queues = append(doc.Queues, definitions.Queue{
+			Name: q, VHost: vhost, Durable: true, Arguments: definitions.Object{"x-max-length": int64(i)},
+		})
+		doc.Bindings = append(doc.Bindings, definitions.Binding{
+			Source: "x", VHost: vhost, Destination: q, DestinationType: "queue", RoutingKey: q,
+		})
 	}
 	return doc
 }
@@ -168,7 +176,9 @@ func TestVHostDeletedUnderLoad(t *testing.T) {
 				if err != nil {
 					return
 				}
-				v.Bind(exchange.Binding{Source: "amq.topic", Destination: q.Config().Name, Key: "k", Args: amqp.Table{}}, nil)
+				v.Bind(exchange.Binding{
+					Source: "amq.topic", Destination: q.Config().Name, Key: "k", Args: amqp.Table{},
+				}, nil)
 				if k%3 == 0 {
 					v.DeleteQueue(q, false, false, nil)
 				}

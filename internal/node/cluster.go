@@ -67,12 +67,15 @@ type member struct {
 }
 
 // errOutdated means that the node was absent for so long that it must restart from the other nodes' state.
-var errOutdated = errors.New("definitions outdated after a long absence: the node restarts and takes those of the others")
+var errOutdated = errors.New(
+	"definitions outdated after a long absence: the node restarts and takes those of the others")
 
 // newMember creates a member and reads its membership. It opens nothing yet.
 func (n *Node) newMember() (*member, error) {
-	m := &member{node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}), opened: make(chan struct{}),
-		book: newBook(), asks: make(chan consensus.Command, maxAsks)}
+	m := &member{
+		node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}),
+		opened: make(chan struct{}), book: newBook(), asks: make(chan consensus.Command, maxAsks),
+	}
 	m.queues.m = m
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
 	var err error
@@ -95,7 +98,8 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if err != nil {
 		return err
 	}
-	if m.gossip, err = cluster.OpenMembers(m.net, cluster.Facts{Name: m.node.Name(), Role: m.role()}, advertise); err != nil {
+	facts := cluster.Facts{Name: m.node.Name(), Role: m.role()}
+	if m.gossip, err = cluster.OpenMembers(m.net, facts, advertise); err != nil {
 		return err
 	}
 	if m.superseded(m.ctx) {
@@ -121,8 +125,11 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 		}
 	}
 	m.clean = cluster.RemoveFile(filepath.Join(m.dir, cleanFile)) == nil
-	g, err := consensus.Open(consensus.Options{Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean, Wiped: m.node.wiped,
-		Found: founds, Join: join, Definitions: agreed{b.Agreed(), m}, Queues: &m.queues, Log: m.log})
+	g, err := consensus.Open(consensus.Options{
+		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
+		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: agreed{b.Agreed(), m}, Queues: &m.queues,
+		Log: m.log,
+	})
 	if err != nil {
 		return err
 	}
@@ -161,7 +168,10 @@ func (m *member) listen(o replica.Options) error {
 	if err != nil {
 		return err
 	}
-	m.net, err = cluster.Listen(cluster.Options{Self: self, Secret: m.settings.Secret, TLS: secured, Listen: m.settings.Listen, Handler: m, Log: m.log, Admit: m.admit})
+	m.net, err = cluster.Listen(cluster.Options{
+		Self: self, Secret: m.settings.Secret, TLS: secured, Listen: m.settings.Listen, Handler: m, Log: m.log,
+		Admit: m.admit,
+	})
 	if err != nil {
 		return fmt.Errorf("%w (warren.cluster_listen moves it)", err)
 	}

@@ -24,7 +24,8 @@ func TestFirstOfCluster(t *testing.T) {
 		defer ch.Close()
 		_, err := ch.QueueDeclare(queue, true, false, false, false, nil)
 		must(t, err, ch.Confirm(false))
-		d, err := ch.PublishWithDeferredConfirm("", queue, false, false, client.Publishing{DeliveryMode: client.Persistent, Body: []byte(queue)})
+		m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte(queue)}
+		d, err := ch.PublishWithDeferredConfirm("", queue, false, false, m)
 		must(t, err)
 		if !d.Wait() {
 			t.Error("a message was refused")
@@ -47,7 +48,8 @@ func TestFirstOfCluster(t *testing.T) {
 	_, err = ch.QueueDeclare("priorities", true, false, false, false, client.Table{"x-max-priority": 9})
 	must(t, err, ch.Confirm(false))
 	for _, priority := range []uint8{5, 0, 9, 5} {
-		d, err := ch.PublishWithDeferredConfirm("", "priorities", false, false, client.Publishing{DeliveryMode: client.Persistent, Priority: priority})
+		m := client.Publishing{DeliveryMode: client.Persistent, Priority: priority}
+		d, err := ch.PublishWithDeferredConfirm("", "priorities", false, false, m)
 		must(t, err)
 		if !d.Wait() {
 			t.Error("a message with a priority was refused")
@@ -56,7 +58,10 @@ func TestFirstOfCluster(t *testing.T) {
 	ch.Close()
 	n.Close()
 
-	cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", TLS: config.ClusterSecretTLS, Role: config.DiskNode, Size: 1}
+	cfg.Cluster = config.Cluster{
+		Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", TLS: config.ClusterSecretTLS,
+		Role: config.DiskNode, Size: 1,
+	}
 	n, err = Start(t.Context(), cfg, logging.New())
 	must(t, err)
 	defer n.Close()
@@ -91,7 +96,10 @@ func two(t *testing.T) []*Node {
 	for i := range nodes {
 		cfg := local(t.TempDir())
 		cfg.NodeName = fmt.Sprintf("%d@test", i)
-		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 2}
+		cfg.Cluster = config.Cluster{
+			Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS,
+			Role: config.DiskNode, Seeds: seeds, Size: 2,
+		}
 		all.Go(func() {
 			n, err := Start(t.Context(), cfg, logging.New())
 			if err != nil {
@@ -181,7 +189,8 @@ func TestSharedPrefetchAcrossNodes(t *testing.T) {
 				far++
 			}
 			if near > most {
-				t.Fatalf("prefetch %d: %d deliveries from this node's queue, and %d from the other's", prefetch, near, far)
+				t.Fatalf("prefetch %d: %d deliveries from this node's queue, and %d from the other's",
+					prefetch, near, far)
 			}
 			must(t, d.Ack(false))
 		}

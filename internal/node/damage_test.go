@@ -19,7 +19,8 @@ func TestDamagedMessage(t *testing.T) {
 	_, err := ch.QueueDeclare("orders", true, false, false, false, nil)
 	must(t, err)
 	for _, body := range []string{"first", "second", "third"} {
-		c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, client.Publishing{DeliveryMode: client.Persistent, Body: []byte(body)})
+		m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte(body)}
+		c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
 		must(t, err)
 		if !c.Wait() {
 			t.Fatal("not confirmed")
@@ -38,7 +39,9 @@ func TestDamagedMessage(t *testing.T) {
 		}
 	}
 	n, _ = begin(t, cfg)
-	if log := strings.Join(n.logs.Tail(100), "\n"); !strings.Contains(log, "damaged message log") || !strings.Contains(log, "messages=1 of=\"queue 'orders' in vhost '/'\"") {
+	log := strings.Join(n.logs.Tail(100), "\n")
+	if !strings.Contains(log, "damaged message log") ||
+		!strings.Contains(log, "messages=1 of=\"queue 'orders' in vhost '/'\"") {
 		t.Errorf("the log says:\n%s", log)
 	}
 	ch = dial(t, n)

@@ -22,7 +22,9 @@ func (n *Node) begin(fresh bool) error {
 	}
 	c := n.cfg
 	doc := &definitions.Document{
-		Users:       []definitions.User{{Name: c.DefaultUser, Password: c.DefaultPass, Tags: append(definitions.Words{}, c.DefaultUserTags...)}},
+		Users: []definitions.User{
+			{Name: c.DefaultUser, Password: c.DefaultPass, Tags: append(definitions.Words{}, c.DefaultUserTags...)},
+		},
 		VHosts:      []definitions.VHost{{Name: c.DefaultVhost}},
 		Permissions: []definitions.Permission{permission(c.DefaultUser, c.DefaultVhost, c.DefaultPermissions)},
 	}
@@ -42,15 +44,21 @@ func (n *Node) vhostDefaults(name string) *definitions.Document {
 	fits := func(vhosts string) bool { return pattern.MustCompile(vhosts).Match(name) } // validated by config
 	for _, u := range c.DefaultUsers {
 		if fits(u.VhostPattern) {
-			doc.Users = append(doc.Users, definitions.User{Name: u.Name, Password: u.Password, Tags: append(definitions.Words{}, u.Tags...)})
+			doc.Users = append(doc.Users, definitions.User{
+				Name: u.Name, Password: u.Password, Tags: append(definitions.Words{}, u.Tags...),
+			})
 			doc.Permissions = append(doc.Permissions, permission(u.Name, name, u.Permissions))
 		}
 	}
 	for _, p := range c.DefaultPolicies {
 		if fits(p.VhostPattern) {
-			operator := policy.Policy{Pattern: p.QueuePattern, ApplyTo: cmp.Or(p.ApplyTo, "all"), Definition: p.Definition}
-			doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: "operator_policy", Name: p.Name,
-				Value: definitions.Value{Any: operator.Parameter()}})
+			operator := policy.Policy{
+				Pattern: p.QueuePattern, ApplyTo: cmp.Or(p.ApplyTo, "all"), Definition: p.Definition,
+			}
+			doc.Parameters = append(doc.Parameters, definitions.Parameter{
+				VHost: name, Component: "operator_policy", Name: p.Name,
+				Value: definitions.Value{Any: operator.Parameter()},
+			})
 		}
 	}
 	for _, l := range c.DefaultLimits {
@@ -64,8 +72,9 @@ func (n *Node) vhostDefaults(name string) *definitions.Document {
 		if l.MaxQueues >= 0 {
 			limits[parameter.MaxQueues] = int64(l.MaxQueues)
 		}
-		doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: "vhost-limits", Name: "limits",
-			Value: definitions.Value{Any: limits}})
+		doc.Parameters = append(doc.Parameters, definitions.Parameter{
+			VHost: name, Component: "vhost-limits", Name: "limits", Value: definitions.Value{Any: limits},
+		})
 		break
 	}
 	return doc

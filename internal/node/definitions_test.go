@@ -66,7 +66,10 @@ func TestDefinitionsSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := begin(t, local(dir))
 	ch := dial(t, n)
-	limits := client.Table{"x-max-length": int32(2), "x-overflow": "reject-publish", "x-dead-letter-exchange": "dlx", "note": client.Table{"a": []any{int64(1), "b"}}}
+	limits := client.Table{
+		"x-max-length": int32(2), "x-overflow": "reject-publish", "x-dead-letter-exchange": "dlx",
+		"note": client.Table{"a": []any{int64(1), "b"}},
+	}
 	headers := client.Table{"x-match": "all", "format": "pdf", "pages": int32(3)}
 	q := func(name string, durable, autoDelete, exclusive bool, args client.Table) error {
 		_, err := ch.QueueDeclare(name, durable, autoDelete, exclusive, false, args)
@@ -74,7 +77,8 @@ func TestDefinitionsSurviveARestart(t *testing.T) {
 	}
 	must(t,
 		ch.ExchangeDeclare("alternate", "fanout", true, false, false, false, nil),
-		ch.ExchangeDeclare("front", "topic", true, false, false, false, client.Table{"alternate-exchange": "alternate"}),
+		ch.ExchangeDeclare("front", "topic", true, false, false, false,
+			client.Table{"alternate-exchange": "alternate"}),
 		ch.ExchangeDeclare("inner", "headers", true, false, true, false, nil),
 		ch.ExchangeDeclare("transient", "fanout", false, false, false, false, nil),
 		ch.ExchangeDeclare("deleted", "fanout", true, false, false, false, nil),
@@ -103,8 +107,11 @@ func TestDefinitionsSurviveARestart(t *testing.T) {
 
 	n, _ = begin(t, local(dir))
 	ch = dial(t, n)
-	for _, p := range []client.Publishing{{Body: []byte("limited")}, {Body: []byte("pdf"), Headers: client.Table{"format": "pdf", "pages": int32(3)}},
-		{Body: []byte("rest"), Headers: client.Table{"format": "pdf", "pages": int32(4)}}} {
+	for _, p := range []client.Publishing{
+		{Body: []byte("limited")},
+		{Body: []byte("pdf"), Headers: client.Table{"format": "pdf", "pages": int32(3)}},
+		{Body: []byte("rest"), Headers: client.Table{"format": "pdf", "pages": int32(4)}},
+	} {
 		key := "a.b"
 		if p.Headers != nil {
 			key = "doc.x"
@@ -125,17 +132,20 @@ func TestDefinitionsSurviveARestart(t *testing.T) {
 	must(t, q("limited", true, false, false, limits), q("pdf", true, true, false, nil)) // declared alike
 	for _, name := range []string{"temporary", "mine", "gone"} {
 		ch := dial(t, n)
-		if _, err := ch.QueueDeclarePassive(name, false, false, false, false, nil); err == nil || !strings.Contains(err.Error(), "NOT_FOUND") {
+		_, err := ch.QueueDeclarePassive(name, false, false, false, false, nil)
+		if err == nil || !strings.Contains(err.Error(), "NOT_FOUND") {
 			t.Errorf("queue %s: %v", name, err)
 		}
 	}
 	for _, name := range []string{"transient", "deleted", "leaves"} {
 		ch := dial(t, n)
-		if err := ch.ExchangeDeclarePassive(name, "fanout", false, false, false, false, nil); err == nil || !strings.Contains(err.Error(), "NOT_FOUND") {
+		err := ch.ExchangeDeclarePassive(name, "fanout", false, false, false, false, nil)
+		if err == nil || !strings.Contains(err.Error(), "NOT_FOUND") {
 			t.Errorf("exchange %s: %v", name, err)
 		}
 	}
-	if _, err := ch.QueueDeclare("limited", true, false, false, false, nil); err == nil || !strings.Contains(err.Error(), "inequivalent arg 'x-dead-letter-exchange'") {
+	_, err = ch.QueueDeclare("limited", true, false, false, false, nil)
+	if err == nil || !strings.Contains(err.Error(), "inequivalent arg 'x-dead-letter-exchange'") {
 		t.Errorf("limited without its arguments: %v", err)
 	}
 }
@@ -147,7 +157,8 @@ func TestUsersSurviveARestart(t *testing.T) {
 	first, stop := begin(t, cfg)
 	users := first.broker.Users()
 	must(t,
-		users.PutUser(auth.User{Name: "ann", PasswordHash: auth.HashPassword("secret"), Tags: []string{"administrator"}}),
+		users.PutUser(auth.User{Name: "ann", PasswordHash: auth.HashPassword("secret"),
+			Tags: []string{"administrator"}}),
 		users.SetPermission("ann", "/", auth.Permission{Configure: "^a", Write: ".*", Read: ".*"}),
 		users.SetTopicPermission("ann", "/", "amq.topic", auth.TopicPermission{Write: "^x"}),
 	)
@@ -168,7 +179,8 @@ func TestUsersSurviveARestart(t *testing.T) {
 	if _, err := ch.QueueDeclare("a", true, false, false, false, nil); err != nil {
 		t.Errorf("what ann may configure: %v", err)
 	}
-	if _, err := ch.QueueDeclare("b", true, false, false, false, nil); err == nil || !strings.Contains(err.Error(), "ACCESS_REFUSED") {
+	_, err = ch.QueueDeclare("b", true, false, false, false, nil)
+	if err == nil || !strings.Contains(err.Error(), "ACCESS_REFUSED") {
 		t.Errorf("what ann may not configure: %v", err)
 	}
 }

@@ -11,7 +11,11 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-var roles = map[string]mirror.Role{config.DiskNode: mirror.Disk, config.RAMNode: mirror.RAM, config.WitnessNode: mirror.Witness}
+var roles = map[string]mirror.Role{
+	config.DiskNode:    mirror.Disk,
+	config.RAMNode:     mirror.RAM,
+	config.WitnessNode: mirror.Witness,
+}
 
 // form finds the cluster for a node that has none yet: the node either founds one, or joins that of the returned nodes.
 // It searches until it has a result, ctx ends, the node is refused, or the lookup of pods keeps failing.

@@ -93,7 +93,8 @@ func (n *Node) fetch(from *url.URL) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := http.Client{Timeout: fetchTimeout, Transport: &http.Transport{TLSClientConfig: c, DisableKeepAlives: true}}
+	transport := &http.Transport{TLSClientConfig: c, DisableKeepAlives: true}
+	client := http.Client{Timeout: fetchTimeout, Transport: transport}
 	answer, err := client.Get(from.String())
 	if err != nil {
 		return nil, err

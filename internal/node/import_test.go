@@ -90,14 +90,18 @@ func TestWhereDefinitionsAre(t *testing.T) {
 	}{
 		{config.Definitions{Path: dir}, "a", ""},
 		{config.Definitions{Remote: true, URL: server.URL + "/definitions"}, "remote", ""},
-		{config.Definitions{Path: filepath.Join(dir, "none")}, "", "import definitions: stat " + dir + "/none: no such file or directory"},
+		{config.Definitions{Path: filepath.Join(dir, "none")}, "",
+			"import definitions: stat " + dir + "/none: no such file or directory"},
 		{config.Definitions{Path: t.TempDir()}, "", "import definitions: there is no .json file in "},
 		{config.Definitions{Path: bad}, "c", ""},
-		{config.Definitions{Path: bad, Strict: true}, "", "import definitions from " + bad + ": queue 'q' in vhost 'b': vhost 'b' does not exist"},
+		{config.Definitions{Path: bad, Strict: true}, "",
+			"import definitions from " + bad + ": queue 'q' in vhost 'b': vhost 'b' does not exist"},
 		{config.Definitions{Path: filepath.Join(dir, "notes.txt")}, "", "the definitions are not JSON: line 1: "},
 		{config.Definitions{Remote: true, URL: server.URL + "/other"}, "", "answers 404 Not Found"},
-		{config.Definitions{Remote: true, URL: strings.Replace(server.URL, "://", "://u:hidden@", 1) + "/other"}, "", "https://u:xxxxx@"},
-		{config.Definitions{Remote: true, URL: server.URL, TLS: config.TLS{VerifyPeer: true}}, "", "certificate signed by unknown authority"},
+		{config.Definitions{Remote: true, URL: strings.Replace(server.URL, "://", "://u:hidden@", 1) + "/other"}, "",
+			"https://u:xxxxx@"},
+		{config.Definitions{Remote: true, URL: server.URL, TLS: config.TLS{VerifyPeer: true}}, "",
+			"certificate signed by unknown authority"},
 	} {
 		cfg := local(t.TempDir())
 		cfg.Definitions = tt.definitions
@@ -119,9 +123,16 @@ func TestWhereDefinitionsAre(t *testing.T) {
 func TestWhatANewVHostGets(t *testing.T) {
 	cfg := local(t.TempDir())
 	mine := config.Permissions{Configure: "^a", Write: "b", Read: "c"}
-	cfg.DefaultUsers = []config.DefaultUser{{Name: "ops", Password: "p", Tags: []string{"monitoring"}, VhostPattern: "^team", Permissions: mine}}
-	cfg.DefaultLimits = []config.DefaultLimits{{Name: "teams", Pattern: "^team", MaxConnections: -1, MaxQueues: 7}, {Name: "all", MaxConnections: 1, MaxQueues: 1}}
-	cfg.DefaultPolicies = []config.DefaultPolicy{{Name: "caps", VhostPattern: "^team", QueuePattern: "^q", Definition: map[string]any{"max-length": int64(5)}}}
+	cfg.DefaultUsers = []config.DefaultUser{{
+		Name: "ops", Password: "p", Tags: []string{"monitoring"}, VhostPattern: "^team", Permissions: mine,
+	}}
+	cfg.DefaultLimits = []config.DefaultLimits{
+		{Name: "teams", Pattern: "^team", MaxConnections: -1, MaxQueues: 7},
+		{Name: "all", MaxConnections: 1, MaxQueues: 1},
+	}
+	cfg.DefaultPolicies = []config.DefaultPolicy{{
+		Name: "caps", VhostPattern: "^team", QueuePattern: "^q", Definition: map[string]any{"max-length": int64(5)},
+	}}
 	n, _ := begin(t, cfg)
 	team, err := n.broker.AddVHost("team-a")
 	must(t, err)
@@ -138,7 +149,8 @@ func TestWhatANewVHostGets(t *testing.T) {
 	}
 	permissions := n.broker.Users().Permissions()
 	is := func(vhost string) bool {
-		return slices.Contains(permissions, auth.PermissionEntry{User: "ops", Vhost: vhost, Permission: auth.Permission(mine)})
+		entry := auth.PermissionEntry{User: "ops", Vhost: vhost, Permission: auth.Permission(mine)}
+		return slices.Contains(permissions, entry)
 	}
 	if !is("team-a") || is("other") {
 		t.Errorf("permissions: %v", permissions)

@@ -102,7 +102,9 @@ func script(w, rounds int) (out []change) {
 				_, err := ch.QueueDelete(old, false, false, noWait)
 				return err
 			}, func(s map[string]bool) {
-				maps.DeleteFunc(s, func(k string, _ bool) bool { return k == "q "+old || strings.HasPrefix(k, "b "+old+" ") })
+				maps.DeleteFunc(s, func(k string, _ bool) bool {
+					return k == "q "+old || strings.HasPrefix(k, "b "+old+" ")
+				})
 			})
 		}
 	}
@@ -177,7 +179,8 @@ func TestKill(t *testing.T) {
 		stop()
 		for i, w := range list {
 			if !w.explains(found(st, i)) {
-				t.Errorf("seed %d, kill %d at %d, worker %d: %d answered, %d sent, but there are %v", seed, k, killAt, i, w.answered, w.sent,
+				t.Errorf("seed %d, kill %d at %d, worker %d: %d answered, %d sent, but there are %v",
+					seed, k, killAt, i, w.answered, w.sent,
 					found(st, i))
 			}
 		}

@@ -24,9 +24,13 @@ type links struct {
 func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 	dial := link.Dialer{Near: func(user string) (net.Conn, string, error) { return n.join(users, user) }}
 	l := &links{
-		dial:       dial,
-		federation: federation.New(federation.Options{Broker: n.broker, Dial: dial, Log: n.log, Mine: n.runsLink, Serves: n.servesQueue}),
-		shovels:    shovel.New(shovel.Options{Broker: n.broker, Dial: dial, Log: n.log, Mine: n.runsLink, Static: static}),
+		dial: dial,
+		federation: federation.New(federation.Options{
+			Broker: n.broker, Dial: dial, Log: n.log, Mine: n.runsLink, Serves: n.servesQueue,
+		}),
+		shovels: shovel.New(shovel.Options{
+			Broker: n.broker, Dial: dial, Log: n.log, Mine: n.runsLink, Static: static,
+		}),
 	}
 	n.links.Store(l)
 	l.changed() // changes before the Store were not passed on

@@ -24,7 +24,8 @@ func TestLogExchange(t *testing.T) {
 	n.log.Warn("not this")
 	n.log.Error("the sky falls", "at", "noon")
 	d := <-lines
-	if !strings.HasSuffix(string(d.Body), "the sky falls at=noon") || d.RoutingKey != "error" || d.ContentType != "text/plain" ||
+	if !strings.HasSuffix(string(d.Body), "the sky falls at=noon") || d.RoutingKey != "error" ||
+		d.ContentType != "text/plain" ||
 		d.Headers["node"] != nodeName(cfg) || d.Timestamp.IsZero() {
 		t.Errorf("got %s %q %q %v %v", d.RoutingKey, d.Body, d.ContentType, d.Headers, d.Timestamp)
 	}

@@ -17,7 +17,9 @@ func (n *Node) openManagement(name string, users *auth.Store, before []service) 
 	if err != nil {
 		return nil, err
 	}
-	n.mgmt = mgmt.New(mgmt.Options{Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion})
+	n.mgmt = mgmt.New(mgmt.Options{
+		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
+	})
 	return ports, nil
 }
 
@@ -33,7 +35,9 @@ func (n *Node) serveManagement(ports []net.Listener) {
 
 // openServices opens the plain and TLS ports of an HTTP service, unless they are disabled. before lists the services
 // that were open before the application was stopped.
-func (n *Node) openServices(key string, cfg config.HTTP, cert *certificate, before []service, plain, secure string) (ports []net.Listener, err error) {
+func (n *Node) openServices(
+	key string, cfg config.HTTP, cert *certificate, before []service, plain, secure string,
+) (ports []net.Listener, err error) {
 	for _, p := range []service{{protocol: plain}, {protocol: secure, secure: true}} {
 		addr, setting := cfg.Addr(), key+".tcp.port"
 		if p.secure {

@@ -128,7 +128,9 @@ func (n *Node) dialOnly(cfg *config.Config, self cluster.Identity) (*cluster.Net
 	if err != nil {
 		return nil, err
 	}
-	return cluster.Listen(cluster.Options{Self: self, Secret: cfg.Cluster.Secret, TLS: secured, Listen: ":0", Handler: mute{}, Log: n.log})
+	return cluster.Listen(cluster.Options{
+		Self: self, Secret: cfg.Cluster.Secret, TLS: secured, Listen: ":0", Handler: mute{}, Log: n.log,
+	})
 }
 
 // mute is a cluster.Handler that ignores all events and fails all calls.

@@ -15,13 +15,17 @@ func TestAvailableMemory(t *testing.T) {
 	}{
 		{"no control groups", nil, 1000},
 		{"no limit", fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("max\n")}, 1000},
-		{"a container's own", fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("300\n")}, 300},
-		{"more than there is", fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("3000\n")}, 1000},
-		{"the least of all above", fstest.MapFS{"proc/self/cgroup": file("0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("500"),
-			"sys/fs/cgroup/a/memory.max": file("400")}, 400},
+		{"a container's own",
+			fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("300\n")}, 300},
+		{"more than there is",
+			fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("3000\n")}, 1000},
+		{"the least of all above",
+			fstest.MapFS{"proc/self/cgroup": file("0::/a/b\n"), "sys/fs/cgroup/a/b/memory.max": file("500"),
+				"sys/fs/cgroup/a/memory.max": file("400")}, 400},
 		{"version 1", fstest.MapFS{"proc/self/cgroup": file("9:cpu:/x\n7:hugetlb,memory:/docker/1\n0::/\n"),
 			"sys/fs/cgroup/memory/memory.limit_in_bytes": file("200\n")}, 200},
-		{"a path of the host's", fstest.MapFS{"proc/self/cgroup": file("0::/../../x\n"), "sys/fs/cgroup/memory.max": file("100")}, 100},
+		{"a path of the host's",
+			fstest.MapFS{"proc/self/cgroup": file("0::/../../x\n"), "sys/fs/cgroup/memory.max": file("100")}, 100},
 		{"nonsense", fstest.MapFS{"proc/self/cgroup": file("\n0:\n::::\n0::\n")}, 1000},
 	} {
 		if got := availableMemory(tt.root, 1000); got != tt.want {

@@ -20,12 +20,15 @@ func (n *Node) openMetrics(name string, before []service) error {
 	if err != nil {
 		return err
 	}
-	ports, err := n.openServices("prometheus", n.cfg.Prometheus, &n.certificates.prometheus, before, "http/prometheus", "https/prometheus")
+	ports, err := n.openServices("prometheus", n.cfg.Prometheus, &n.certificates.prometheus, before,
+		"http/prometheus", "https/prometheus")
 	if err != nil {
 		return err
 	}
-	n.metrics = n.monitor(metrics.New(metrics.Options{Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
-		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject}))
+	n.metrics = n.monitor(metrics.New(metrics.Options{
+		Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
+		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject,
+	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed
 	}
@@ -61,7 +64,8 @@ func (n *Node) openHealth(cfg config.HTTP) error {
 
 // monitor returns an HTTP server with timeouts, so that slow or silent clients cannot hold a connection forever.
 func (n *Node) monitor(h http.Handler) *http.Server {
-	return &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: time.Minute, WriteTimeout: time.Minute,
+	return &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second,
+		ReadTimeout: time.Minute, WriteTimeout: time.Minute,
 		IdleTimeout: 2 * time.Minute, // longer than Prometheus waits between scrapes
 		ErrorLog:    slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
 }
@@ -92,7 +96,9 @@ func (n *Node) closedToClients() bool {
 
 // newSyncTimes returns a histogram for the durations of the message log's syncs, in microseconds.
 func newSyncTimes() *stats.Histogram {
-	return stats.NewHistogram(100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 5_000_000)
+	return stats.NewHistogram(
+		100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 5_000_000,
+	)
 }
 
 // clusterIDName is the global parameter with the cluster's permanent ID.

@@ -120,7 +120,8 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 // announce logs that the node is ready, in the words that start scripts and tests wait for.
 func (n *Node) announce() {
 	if n.api.Load() != nil {
-		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s", len(rabbitmq.Built), strings.Join(rabbitmq.Built, "\n * ")))
+		plugins := strings.Join(rabbitmq.Built, "\n * ")
+		n.log.Info(fmt.Sprintf("Server startup complete; %d plugins started.\n * %s", len(rabbitmq.Built), plugins))
 	}
 }
 
@@ -193,8 +194,8 @@ func (n *Node) start(ctx context.Context) error {
 	})
 	n.server = server.New(server.Options{
 		Broker: n.broker, Users: users, Front: n.front, Log: n.log, Product: "RabbitMQ", Version: CompatibleVersion,
-		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax, Limits: clientLimits(cfg),
-		MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
+		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
+		Limits: clientLimits(cfg), MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	})
 	n.ports = ports
 	n.checkDisk() // before the first client connects or asks for the free space
@@ -228,10 +229,10 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 		return err
 	}
 	opt := broker.Options{
-		ClusterName: cmp.Or(cfg.ClusterName, name), Version: CompatibleVersion, Node: name, InboxMax: int(cfg.InboxBytes), Log: n.log,
-		Users: users, Defaults: n.vhostDefaults, Messages: messages, SyncTimes: n.syncs, EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
-		DefaultQueueType: cfg.DefaultQueueType,
-		Changed:          n.definitionsChanged,
+		ClusterName: cmp.Or(cfg.ClusterName, name), Version: CompatibleVersion, Node: name,
+		InboxMax: int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
+		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
+		Defaults: n.vhostDefaults, DefaultQueueType: cfg.DefaultQueueType, Changed: n.definitionsChanged,
 	}
 	if cfg.Cluster.Secret == "" {
 		err = n.startAlone(opt)
@@ -278,7 +279,8 @@ func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 	o := replica.Options{Store: n.store, Cache: opt.Messages.Cache()}
 	if m.role() == config.RAMNode {
 		o.Store = nil
-		if o.RAM, err = ram.Open(store.OS, filepath.Join(n.cfg.DataDir, overflowDir), n.cfg.CacheBytes, storeOptions()); err != nil {
+		dir := filepath.Join(n.cfg.DataDir, overflowDir)
+		if o.RAM, err = ram.Open(store.OS, dir, n.cfg.CacheBytes, storeOptions()); err != nil {
 			return fmt.Errorf("open the files for what memory has no room for: %w", err)
 		}
 		m.ram = o.RAM
@@ -400,7 +402,11 @@ func proxies(cfg *config.Config) front.Proxies {
 }
 
 func clientLimits(cfg *config.Config) server.Limits {
-	return server.Limits{Channels: cfg.ChannelMaxPerNode, ChannelMax: cfg.ChannelMax, Consumers: cfg.ConsumerMaxPerChannel}
+	return server.Limits{
+		Channels:   cfg.ChannelMaxPerNode,
+		ChannelMax: cfg.ChannelMax,
+		Consumers:  cfg.ConsumerMaxPerChannel,
+	}
 }
 
 // prepare sets the options of an accepted socket.

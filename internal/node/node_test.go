@@ -93,7 +93,8 @@ func TestStartFaults(t *testing.T) {
 		change func(*config.Config)
 		want   string
 	}{
-		{"port taken", func(c *config.Config) { c.Listeners[0].Addr = taken.Addr().String() }, "address already in use"},
+		{"port taken", func(c *config.Config) { c.Listeners[0].Addr = taken.Addr().String() },
+			"address already in use"},
 		{"second port taken", func(c *config.Config) {
 			c.Listeners = append(c.Listeners, config.Listener{Addr: taken.Addr().String()})
 		}, "address already in use"},
@@ -136,7 +137,8 @@ func secure(t *testing.T) *config.Config {
 	cfg := settings(t)
 	cfg.Listeners = nil
 	cfg.TLSListeners = []config.Listener{{Name: "test", Addr: "127.0.0.1:0"}}
-	cfg.TLS.CAFile, cfg.TLS.CertFile, cfg.TLS.KeyFile = certs+"ca_cert.pem", certs+"server_cert.pem", certs+"server_key.pem"
+	cfg.TLS.CAFile = certs + "ca_cert.pem"
+	cfg.TLS.CertFile, cfg.TLS.KeyFile = certs+"server_cert.pem", certs+"server_key.pem"
 	return cfg
 }
 
@@ -199,7 +201,8 @@ func TestTLSExternal(t *testing.T) {
 	cfg.DefaultUser = "CN=client,O=Warren"
 	addr := start(t, cfg).Addrs()[0].String()
 	dial := func(side *tls.Config) (*client.Connection, error) {
-		return client.DialConfig("amqps://"+addr+"/", client.Config{TLSClientConfig: side, SASL: []client.Authentication{&client.ExternalAuth{}}})
+		external := []client.Authentication{&client.ExternalAuth{}}
+		return client.DialConfig("amqps://"+addr+"/", client.Config{TLSClientConfig: side, SASL: external})
 	}
 	side := trust(t)
 	side.Certificates = []tls.Certificate{pair(t, "client")}
@@ -234,7 +237,10 @@ func TestTLSPeerVerification(t *testing.T) {
 	}
 	c.Close()
 	foreign := trust(t)
-	foreign.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { c := pair(t, "server"); return &c, nil }
+	foreign.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		c := pair(t, "server")
+		return &c, nil
+	}
 	for name, side := range map[string]*tls.Config{"none": trust(t), "not a client's": foreign} {
 		c, err := client.DialTLS("amqps://guest:guest@"+addr+"/", side)
 		if err == nil {

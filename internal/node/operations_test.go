@@ -90,10 +90,13 @@ func TestAlarmsByHand(t *testing.T) {
 		{"PUT", "disk-free-limit", `{"relative":0}`, 0, false, false},
 		{"PUT", "disk-free-limit", `{"relative":"x"}`, 400, false, false},
 	} {
-		err := op.Do(t.Context(), client.Request{Method: tt.method, Path: "/warren/" + tt.path, In: strings.NewReader(tt.body)})
+		request := client.Request{Method: tt.method, Path: "/warren/" + tt.path, In: strings.NewReader(tt.body)}
+		err := op.Do(t.Context(), request)
 		r := n.broker.Alarms.Resources()
-		if client.Refused(err) != tt.status || err != nil && tt.status == 0 || r.MemoryAlarm != tt.memory || r.DiskAlarm != tt.disk {
-			t.Errorf("%s %s %s: %v, alarms %v %v; want %d, %v %v", tt.method, tt.path, tt.body, err, r.MemoryAlarm, r.DiskAlarm, tt.status, tt.memory, tt.disk)
+		if client.Refused(err) != tt.status || err != nil && tt.status == 0 || r.MemoryAlarm != tt.memory ||
+			r.DiskAlarm != tt.disk {
+			t.Errorf("%s %s %s: %v, alarms %v %v; want %d, %v %v",
+				tt.method, tt.path, tt.body, err, r.MemoryAlarm, r.DiskAlarm, tt.status, tt.memory, tt.disk)
 		}
 	}
 }
@@ -135,7 +138,8 @@ func TestWhoMayLogIn(t *testing.T) {
 		password string
 		status   int
 	}{{"guest", 0}, {"wrong", http.StatusForbidden}} {
-		err := op.Post(t.Context(), "/warren/authenticate", map[string]any{"username": "guest", "password": tt.password}, nil)
+		login := map[string]any{"username": "guest", "password": tt.password}
+		err := op.Post(t.Context(), "/warren/authenticate", login, nil)
 		if client.Refused(err) != tt.status {
 			t.Errorf("password %s: %v, want %d", tt.password, err, tt.status)
 		}
@@ -144,12 +148,14 @@ func TestWhoMayLogIn(t *testing.T) {
 		Users []string `json:"loopback_users"`
 	}
 	for _, want := range [][]string{{"guest"}, {}, {"ann", "guest"}} {
-		must(t, op.Put(t.Context(), "/warren/settings", map[string]any{"loopback_users": want}), op.Get(t.Context(), "/warren/settings", &now))
+		must(t, op.Put(t.Context(), "/warren/settings", map[string]any{"loopback_users": want}),
+			op.Get(t.Context(), "/warren/settings", &now))
 		if strings.Join(now.Users, " ") != strings.Join(want, " ") {
 			t.Errorf("%v after setting %v", now.Users, want)
 		}
 	}
-	if err := op.Put(t.Context(), "/warren/settings", map[string]any{"loopback_users": "guest"}); client.Refused(err) != http.StatusBadRequest {
+	err := op.Put(t.Context(), "/warren/settings", map[string]any{"loopback_users": "guest"})
+	if client.Refused(err) != http.StatusBadRequest {
 		t.Errorf("users that are no list: %v", err)
 	}
 }

@@ -31,8 +31,10 @@ func (m *member) Nodes() (out []mgmt.ClusterNode) {
 	valid := m.valid() // without a lease, this node's view of the others may be outdated
 	for _, n := range m.group.Nodes() {
 		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.book.isLinked(n.Who.Node))
-		out = append(out, mgmt.ClusterNode{Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Draining,
-			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies})
+		out = append(out, mgmt.ClusterNode{
+			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Draining,
+			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies,
+		})
 	}
 	return out
 }

@@ -19,7 +19,8 @@ func TestKillAfterPurge(t *testing.T) {
 		must(t, err)
 		var last *client.DeferredConfirmation
 		for i := range each {
-			last, err = ch.PublishWithDeferredConfirm("", name, false, false, client.Publishing{DeliveryMode: 2, Priority: uint8(i % 3)})
+			m := client.Publishing{DeliveryMode: 2, Priority: uint8(i % 3)}
+			last, err = ch.PublishWithDeferredConfirm("", name, false, false, m)
 			must(t, err)
 		}
 		last.Wait()

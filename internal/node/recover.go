@@ -136,7 +136,8 @@ func (n *Node) warnOfLoss(left *mgmt.Remains) {
 			continue
 		}
 		if named++; named <= maxNamed {
-			n.log.Warn("queue recovered without messages that only other nodes had", "queue", q.Name, "vhost", q.VHost, "copy", q.Copy, "messages", q.Messages)
+			n.log.Warn("queue recovered without messages that only other nodes had",
+				"queue", q.Name, "vhost", q.VHost, "copy", q.Copy, "messages", q.Messages)
 		}
 	}
 	if named > maxNamed {
@@ -154,7 +155,8 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 	}
 	if m != nil {
 		if m.keepsLease(ctx) {
-			return false, nil, errors.New("this node reaches a majority of its cluster: there is nothing to recover. 'mqctl forget_cluster_node', without --offline, removes a node that is gone for good")
+			return false, nil, errors.New("this node reaches a majority of its cluster: there is nothing to recover. " +
+				"'mqctl forget_cluster_node', without --offline, removes a node that is gone for good")
 		}
 		if err := recoverable(n.Name(), m.role()); err != nil {
 			return false, nil, err
@@ -198,11 +200,15 @@ func (m *member) keepsLease(ctx context.Context) bool {
 
 // recoverable fails for nodes that have no messages on disk.
 func recoverable(name, kind string) error {
-	why := map[string]string{config.RAMNode: "is a ram node, which has no messages on disk", config.WitnessNode: "is a witness, which has no queues"}[kind]
+	why := map[string]string{
+		config.RAMNode:     "is a ram node, which has no messages on disk",
+		config.WitnessNode: "is a witness, which has no queues",
+	}[kind]
 	if why == "" {
 		return nil
 	}
-	return fmt.Errorf("%s %s: recover the cluster on a disk node, if one is left. Otherwise only definitions can be saved, with empty queues: "+
+	return fmt.Errorf("%s %s: recover the cluster on a disk node, if one is left. "+
+		"Otherwise only definitions can be saved, with empty queues: "+
 		"'mqctl stop_app', 'mqctl change_cluster_node_type disc', then recover again", name, why)
 }
 
@@ -213,7 +219,10 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := broker.New(broker.Options{Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg), Defaults: n.vhostDefaults, Cluster: nobody{}, EventVHost: cfg.EventVhost})
+	b := broker.New(broker.Options{
+		Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg), Defaults: n.vhostDefaults,
+		Cluster: nobody{}, EventVHost: cfg.EventVhost,
+	})
 	defer b.Stop()
 	past, err := consensus.ReadPast(cfg.DataDir, b.Agreed())
 	if err != nil {
@@ -249,7 +258,8 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 			}
 			number := known.Number()
 			one := mgmt.RemainingQueue{VHost: v.Name, Name: q.Name, Copy: mgmt.NoCopy}
-			if d := past.Table.Decision(mirror.GroupID(number)); d != nil && d.Has(self.Number) && self.Role == mirror.Disk {
+			d := past.Table.Decision(mirror.GroupID(number))
+			if d != nil && d.Has(self.Number) && self.Role == mirror.Disk {
 				one.Copy, one.Messages = mgmt.PartialCopy, live(s.Queue(number))
 				if d.Trusts(self.Number) {
 					one.Copy = mgmt.WholeCopy
@@ -301,7 +311,8 @@ func (n *Node) needless(left *mgmt.Remains) error {
 	if len(there)+1 <= (len(left.Others)+1)/2 {
 		return nil
 	}
-	return n.unless(fmt.Errorf("this node has a majority with those that answer, %s: start it, and look at its log if it does not find them", strings.Join(there, ", ")))
+	return n.unless(fmt.Errorf("this node has a majority with those that answer, %s: "+
+		"start it, and look at its log if it does not find them", strings.Join(there, ", ")))
 }
 
 // unless extends an error about nodes that answer. Without the secret these may be unrelated processes, so it adds

@@ -17,7 +17,8 @@ func TestKillMarksRedelivered(t *testing.T) {
 	publish := func(from, to int) {
 		t.Helper()
 		for i := from; i <= to; i++ {
-			c, err := ch.PublishWithDeferredConfirm("", "q", false, false, client.Publishing{DeliveryMode: 2, Body: []byte(fmt.Sprint(i))})
+			m := client.Publishing{DeliveryMode: 2, Body: []byte(fmt.Sprint(i))}
+			c, err := ch.PublishWithDeferredConfirm("", "q", false, false, m)
 			must(t, err)
 			if i == to && !c.Wait() {
 				t.Fatalf("message %d is refused", i)

@@ -26,12 +26,15 @@ func certify(t *testing.T, file, name string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour)}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour),
+	}
 	cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	must(t, err)
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	must(t, err)
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
+	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
 	must(t, os.WriteFile(file, text, 0o600))
 }
 
@@ -80,7 +83,8 @@ func TestReload(t *testing.T) {
 	}
 
 	certify(t, cert, "second")
-	write("log.connection.level = error\nfrme_max = 1\nframe_max = 8192\ndefault_users.app.password = a\ndefault_users.app.read = ^x\ndefault_pass = new\nvm_memory_high_watermark.absolute = 1GB\n")
+	write("log.connection.level = error\nfrme_max = 1\nframe_max = 8192\ndefault_users.app.password = a\n" +
+		"default_users.app.read = ^x\ndefault_pass = new\nvm_memory_high_watermark.absolute = 1GB\n")
 	must(t, n.Reload())
 	roundTrip(t, old)
 	_, name, err = dial("guest:guest")
@@ -102,7 +106,11 @@ func TestReload(t *testing.T) {
 		t.Errorf("frame_max is %d before the next start", c.FrameMax)
 	}
 	log := strings.Join(logs.Tail(1000), "\n")
-	for _, want := range []string{"did you mean frame_max", `setting frame_max becomes "8192" at the next start`, `setting default_pass is now "********"`} {
+	for _, want := range []string{
+		"did you mean frame_max",
+		`setting frame_max becomes "8192" at the next start`,
+		`setting default_pass is now "********"`,
+	} {
 		if !strings.Contains(log, want) {
 			t.Errorf("the log does not say %s:\n%s", want, log)
 		}

@@ -19,8 +19,8 @@ import (
 // The data folder of an earlier version is taken over with all definitions and messages.
 //
 // The folders in testdata are of commit 3958d6e, which was killed: a single node with a record for each definition, and
-// a cluster of one with a snapshot and a log in bbolt. export.json has their durable definitions. The queue "orders" has
-// the messages 0, 1 and 2, and the exchange "later" delays one.
+// a cluster of one with a snapshot and a log in bbolt. export.json has their durable definitions. The queue "orders"
+// has the messages 0, 1 and 2, and the exchange "later" delays one.
 func TestUpgrade(t *testing.T) {
 	for _, tt := range []struct {
 		name, folder string
@@ -98,7 +98,8 @@ func TestReplayLeavesMessagesAlone(t *testing.T) {
 	_, err = v.DeletePolicy("p", false)
 	must(t, err)
 	for range 3 {
-		d, err := ch.PublishWithDeferredConfirm("", "q", false, false, client.Publishing{DeliveryMode: client.Persistent})
+		m := client.Publishing{DeliveryMode: client.Persistent}
+		d, err := ch.PublishWithDeferredConfirm("", "q", false, false, m)
 		must(t, err)
 		d.Wait()
 	}

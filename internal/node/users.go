@@ -17,14 +17,16 @@ func (n *Node) updateUsers(was, is *config.Config) {
 	users.SetLoopbackUsers(is.LoopbackUsers)
 	users.SetCredentials(is.Credentials)
 	if _, exists := users.User(is.DefaultUser); exists && is.DefaultUser == was.DefaultUser {
-		err := n.putUser(config.DefaultUser{Name: is.DefaultUser, Password: is.DefaultPass}, &config.DefaultUser{Password: was.DefaultPass})
+		now := config.DefaultUser{Name: is.DefaultUser, Password: is.DefaultPass}
+		err := n.putUser(now, &config.DefaultUser{Password: was.DefaultPass})
 		if err != nil {
 			n.log.Error("default user's password not changed", "error", err)
 		}
 	}
 	for _, u := range is.DefaultUsers {
 		var old *config.DefaultUser
-		if i := slices.IndexFunc(was.DefaultUsers, func(o config.DefaultUser) bool { return o.Name == u.Name }); i >= 0 {
+		same := func(o config.DefaultUser) bool { return o.Name == u.Name }
+		if i := slices.IndexFunc(was.DefaultUsers, same); i >= 0 {
 			old = &was.DefaultUsers[i]
 			if reflect.DeepEqual(*old, u) {
 				continue

@@ -92,7 +92,10 @@ func (f *flow) mallocs(batches int) float64 {
 var flows = []struct {
 	size         int
 	ack, confirm bool
-}{{16, false, false}, {16, true, false}, {16, true, true}, {1024, false, false}, {1024, true, true}, {2048, true, false}}
+}{
+	{16, false, false}, {16, true, false}, {16, true, true},
+	{1024, false, false}, {1024, true, true}, {2048, true, false},
+}
 
 func flowName(size int, ack, confirm bool) string {
 	return fmt.Sprintf("%d bytes, ack %v, confirm %v", size, ack, confirm)

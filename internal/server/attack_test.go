@@ -54,7 +54,8 @@ func attacks() []attack {
 		io.Copy(io.Discard, c)
 	}
 	frame := func(kind byte, size uint32, payload int) []byte {
-		return append([]byte{kind, 0, 1, byte(size >> 24), byte(size >> 16), byte(size >> 8), byte(size)}, make([]byte, payload)...)
+		header := []byte{kind, 0, 1, byte(size >> 24), byte(size >> 16), byte(size >> 8), byte(size)}
+		return append(header, make([]byte, payload)...)
 	}
 	return []attack{
 		{"opened and dropped", 10_000, func(rnd *rand.Rand, c *net.TCPConn) {
@@ -227,7 +228,8 @@ func TestAttacks(t *testing.T) {
 	if median > limit {
 		t.Errorf("half of the clients had to wait for longer than %v", median)
 	}
-	t.Logf("%d clients were served during the attacks, half of them in %v, the slowest in %v", len(took), median, took[len(took)-1])
+	t.Logf("%d clients were served during the attacks, half of them in %v, the slowest in %v",
+		len(took), median, took[len(took)-1])
 	settled(t, "all attackers' connections are gone", func() bool { return h.front.Connections() == 0 })
 	if !leak.Settles(goroutines) {
 		t.Errorf("%d goroutines run, before the attacks it were %d", runtime.NumGoroutine(), goroutines)

@@ -10,9 +10,9 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// A batch collects the changes of definitions that a client has pipelined, so that they share one sync, and in a cluster
-// one round of agreement: a thousand declarations take hardly longer than one. Answers are sent in request order, once
-// the changes are applied. A request that cannot join the batch is handled after it.
+// A batch collects the changes of definitions that a client has pipelined, so that they share one sync, and in a
+// cluster one round of agreement: a thousand declarations take hardly longer than one. Answers are sent in request
+// order, once the changes are applied. A request that cannot join the batch is handled after it.
 type batch struct {
 	changes broker.Batch
 	frames  []batched // one for each change

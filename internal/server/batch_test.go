@@ -97,16 +97,26 @@ func TestBatch(t *testing.T) {
 		most int // rounds of the cluster
 	}{
 		{"many", many, 10},
-		{"exchanges are there for what comes next", []on{{1, &amqp.ExchangeDeclare{Exchange: "x", Type: "topic"}}, {1, declare("q")},
-			{1, &amqp.QueueBind{Queue: "q", Exchange: "x", RoutingKey: "#"}}, {1, &amqp.ExchangeBind{Source: "x", Destination: "amq.fanout"}},
-			{1, &amqp.QueueUnbind{Queue: "q", Exchange: "x", RoutingKey: "#"}}, {1, &amqp.QueueDelete{Queue: "q"}}, {1, declare("q")}}, 0},
-		{"nothing behind a failure is done", []on{{1, declare("a")}, {1, bind("missing", "k")}, {1, declare("b")}, {2, declare("c")}, {2, bind("", "k")}}, 0},
-		{"a name that comes twice", []on{{1, declare("a")}, {2, declare("a")}, {1, &amqp.QueueDeclare{Queue: "a"}}, {1, declare("b")}, {2, bind("", "k")}}, 0},
-		{"the queue declared last", []on{{1, declare("a")}, {1, bind("", "")}, {2, declare("a")}, {1, declare("b")}, {1, bind("", "")}, {2, bind("", "k")}}, 0},
-		{"no answer is wanted", []on{{1, &amqp.QueueDeclare{Queue: "a", NoWait: true}}, {1, &amqp.QueueBind{Queue: "a", Exchange: "amq.direct", NoWait: true}},
-			{1, &amqp.ExchangeDeclare{Exchange: "x", Type: "nonsense", NoWait: true}}, {1, declare("b")}, {2, declare("c")}}, 0},
-		{"something else between", []on{{1, declare("a")}, {1, &amqp.BasicGet{Queue: "a"}}, {1, declare("b")}, {1, &amqp.QueueDeclare{Queue: "b", Passive: true}},
-			{1, &amqp.QueueDeclare{Queue: "own", Exclusive: true}}, {1, declare("c")}, {1, &amqp.QueueDeclare{Queue: "missing", Passive: true}}, {1, declare("d")}}, 0},
+		{"exchanges are there for what comes next", []on{
+			{1, &amqp.ExchangeDeclare{Exchange: "x", Type: "topic"}}, {1, declare("q")},
+			{1, &amqp.QueueBind{Queue: "q", Exchange: "x", RoutingKey: "#"}},
+			{1, &amqp.ExchangeBind{Source: "x", Destination: "amq.fanout"}},
+			{1, &amqp.QueueUnbind{Queue: "q", Exchange: "x", RoutingKey: "#"}},
+			{1, &amqp.QueueDelete{Queue: "q"}}, {1, declare("q")}}, 0},
+		{"nothing behind a failure is done", []on{{1, declare("a")}, {1, bind("missing", "k")}, {1, declare("b")},
+			{2, declare("c")}, {2, bind("", "k")}}, 0},
+		{"a name that comes twice", []on{{1, declare("a")}, {2, declare("a")}, {1, &amqp.QueueDeclare{Queue: "a"}},
+			{1, declare("b")}, {2, bind("", "k")}}, 0},
+		{"the queue declared last", []on{{1, declare("a")}, {1, bind("", "")}, {2, declare("a")},
+			{1, declare("b")}, {1, bind("", "")}, {2, bind("", "k")}}, 0},
+		{"no answer is wanted", []on{{1, &amqp.QueueDeclare{Queue: "a", NoWait: true}},
+			{1, &amqp.QueueBind{Queue: "a", Exchange: "amq.direct", NoWait: true}},
+			{1, &amqp.ExchangeDeclare{Exchange: "x", Type: "nonsense", NoWait: true}},
+			{1, declare("b")}, {2, declare("c")}}, 0},
+		{"something else between", []on{{1, declare("a")}, {1, &amqp.BasicGet{Queue: "a"}},
+			{1, declare("b")}, {1, &amqp.QueueDeclare{Queue: "b", Passive: true}},
+			{1, &amqp.QueueDeclare{Queue: "own", Exclusive: true}}, {1, declare("c")},
+			{1, &amqp.QueueDeclare{Queue: "missing", Passive: true}}, {1, declare("d")}}, 0},
 		{"deletions", []on{{1, declare("a")}, {1, declare("b")}, {1, declare("c")}, {1, &amqp.QueueDelete{Queue: "a"}},
 			{1, &amqp.QueueDelete{Queue: "a"}}, {1, &amqp.QueueDelete{Queue: "b"}}, {1, bind("b", "k")},
 			{1, &amqp.QueueDelete{Queue: "c"}}, {2, declare("a")}, {2, &amqp.QueueDelete{}}}, 0},
@@ -127,7 +137,8 @@ func TestBatch(t *testing.T) {
 				for {
 					f := r.frame()
 					m := r.parse(f)
-					answers = append(answers, fmt.Sprintf("%d %s %+v", f.Channel, m.ID(), reflect.Indirect(reflect.ValueOf(m))))
+					fields := reflect.Indirect(reflect.ValueOf(m))
+					answers = append(answers, fmt.Sprintf("%d %s %+v", f.Channel, m.ID(), fields))
 					if end := m.ID(); end == amqp.IDChannelOpenOk || end == amqp.IDConnectionClose {
 						break
 					}

@@ -166,7 +166,9 @@ func (b *behind) end(c *conn) string {
 	}
 	var lost []string
 	if b.dropped > 0 {
-		lost = append(lost, fmt.Sprintf("connection.close came before %d methods that were not carried out, the first of them %s", b.dropped, b.first))
+		lost = append(lost, fmt.Sprintf(
+			"connection.close came before %d methods that were not carried out, the first of them %s",
+			b.dropped, b.first))
 	}
 	if b.cut {
 		lost = append(lost, "connection dropped: client still sending long after connection.close")

@@ -43,24 +43,31 @@ func TestPublishesBehindClose(t *testing.T) {
 		arrive      []string
 		log         string
 	}{
-		{"channels that are open", publish(1, "1"), all(publish(2, "2", "3"), publish(1, "4")), []string{"1", "2", "3", "4"}, ""},
-		{"a message of which a part came before", all(begin, body("ha")), all(publish(2, "other"), body("lf")), []string{"other", "half"}, ""},
-		{"a channel in confirm mode", all(send(1, &amqp.ConfirmSelect{NoWait: true}), publish(1, "1")), publish(1, "2"), []string{"1", "2"}, ""},
+		{"channels that are open", publish(1, "1"), all(publish(2, "2", "3"), publish(1, "4")),
+			[]string{"1", "2", "3", "4"}, ""},
+		{"a message of which a part came before", all(begin, body("ha")), all(publish(2, "other"), body("lf")),
+			[]string{"other", "half"}, ""},
+		{"a channel in confirm mode", all(send(1, &amqp.ConfirmSelect{NoWait: true}), publish(1, "1")), publish(1, "2"),
+			[]string{"1", "2"}, ""},
 		{"unroutable messages are not returned", nil,
 			all(func(r *raw) { r.publish(1, "", "nowhere", true, "lost") }, publish(1, "1")), []string{"1"}, ""},
 		{"a channel that was never open", nil, all(publish(3, "1"), publish(1, "2")), []string{"2"},
 			overtook + "1 methods that were not carried out, the first of them basic.publish"},
 		{"declarations, and what ends with the connection anyway", nil,
-			all(send(1, &amqp.QueueDelete{Queue: "q"}), send(1, &amqp.BasicQos{PrefetchCount: 1}), publish(1, "1")), []string{"1"},
+			all(send(1, &amqp.QueueDelete{Queue: "q"}), send(1, &amqp.BasicQos{PrefetchCount: 1}), publish(1, "1")),
+			[]string{"1"},
 			overtook + "1 methods that were not carried out, the first of them queue.delete"},
 		{"a transaction", send(1, &amqp.TxSelect{}), all(publish(1, "1"), send(1, &amqp.TxCommit{})), nil,
 			overtook + "2 methods that were not carried out, the first of them basic.publish"},
-		{"a channel that becomes transactional", nil, all(publish(1, "1"), send(1, &amqp.TxSelect{}), publish(1, "2")), []string{"1"},
+		{"a channel that becomes transactional", nil,
+			all(publish(1, "1"), send(1, &amqp.TxSelect{}), publish(1, "2")), []string{"1"},
 			overtook + "1 methods that were not carried out, the first of them basic.publish"},
-		{"a channel that was closed", nil, all(publish(1, "1"), send(1, &amqp.ChannelClose{}), publish(1, "2"), publish(2, "3")),
+		{"a channel that was closed", nil,
+			all(publish(1, "1"), send(1, &amqp.ChannelClose{}), publish(1, "2"), publish(2, "3")),
 			[]string{"1", "3"}, overtook + "1 methods that were not carried out, the first of them basic.publish"},
 		{"a refused publish ends its channel", nil,
-			all(publish(1, "1"), func(r *raw) { r.publish(1, "missing", "q", false, "2") }, publish(1, "3"), publish(2, "4")),
+			all(publish(1, "1"), func(r *raw) { r.publish(1, "missing", "q", false, "2") }, publish(1, "3"),
+				publish(2, "4")),
 			[]string{"1", "4"}, overtook + "2 methods that were not carried out, the first of them basic.publish"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -157,7 +164,8 @@ func TestCloseWhilePublishing(t *testing.T) {
 			r.until(0, &amqp.ConnectionCloseOk{})
 			must(t, <-written)
 			r.isOver()
-			if q, err := h.channel().QueueDeclarePassive("q", false, false, false, false, nil); err != nil || q.Messages != messages {
+			q, err := h.channel().QueueDeclarePassive("q", false, false, false, false, nil)
+			if err != nil || q.Messages != messages {
 				t.Errorf("%d of %d messages arrived, %v", q.Messages, messages, err)
 			}
 		})

@@ -239,7 +239,9 @@ func (ch *channel) fail(e *amqp.Error) {
 	ch.end()
 	ch.dropContent()
 	ch.closing = true
-	ch.send(&amqp.ChannelClose{ReplyCode: uint16(e.Code), ReplyText: e.ReplyText(), ClassID: e.Method.Class(), MethodID: e.Method.Method()})
+	ch.send(&amqp.ChannelClose{
+		ReplyCode: uint16(e.Code), ReplyText: e.ReplyText(), ClassID: e.Method.Class(), MethodID: e.Method.Method(),
+	})
 }
 
 // forget frees the channel's number.

@@ -87,7 +87,8 @@ func TestNothingIsLost(t *testing.T) {
 // deliveries settled in various ways, and an end of some kind.
 func consumeForAWhile(h *host, rnd *rand.Rand, all chan struct{}, done func(string)) {
 	var socket net.Conn
-	conn, err := client.DialConfig("amqp://guest:guest@"+h.addr+"/", client.Config{Dial: func(_, addr string) (c net.Conn, err error) {
+	url := "amqp://guest:guest@" + h.addr + "/"
+	conn, err := client.DialConfig(url, client.Config{Dial: func(_, addr string) (c net.Conn, err error) {
 		socket, err = net.Dial("tcp", addr)
 		return socket, err
 	}})
@@ -187,7 +188,8 @@ func TestChurn(t *testing.T) {
 				var e *client.Error
 				if err := anything(rnd, conn, ch); errors.As(err, &e) && e.Server {
 					switch amqp.Code(e.Code) {
-					case amqp.NotFound, amqp.PreconditionFailed, amqp.AccessRefused, amqp.ResourceLocked, amqp.NotAllowed:
+					case amqp.NotFound, amqp.PreconditionFailed, amqp.AccessRefused, amqp.ResourceLocked,
+						amqp.NotAllowed:
 					default:
 						t.Errorf("refused with %v", err)
 					}

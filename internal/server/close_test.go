@@ -31,11 +31,13 @@ func TestCloseWhileDefinitionsHang(t *testing.T) {
 func TestCloseWhileMessagesHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := storetest.New(1)
-		log, _, err := store.Open(disk, "messages", store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }})
+		newBuffer := func(size int) store.Buffer { return amqp.NewBuffer(size) }
+		log, _, err := store.Open(disk, "messages", store.Options{NewBuffer: newBuffer})
 		must(t, err)
 		defer log.Close()
 		h := startDeaf(t, func(o *options) {
-			o.Broker = broker.New(broker.Options{Log: slog.New(slog.DiscardHandler), Messages: broker.NewMessages(log, 1<<20)})
+			messages := broker.NewMessages(log, 1<<20)
+			o.Broker = broker.New(broker.Options{Log: slog.New(slog.DiscardHandler), Messages: messages})
 			_, err := o.Broker.AddVHost("/")
 			must(t, err)
 		})

@@ -223,7 +223,9 @@ func (c *conn) fail(err error) {
 	c.dropPartial()
 	c.phase = closing
 	c.CloseIn(closeTimeout)
-	c.send(0, &amqp.ConnectionClose{ReplyCode: uint16(e.Code), ReplyText: e.ReplyText(), ClassID: e.Method.Class(), MethodID: e.Method.Method()})
+	c.send(0, &amqp.ConnectionClose{
+		ReplyCode: uint16(e.Code), ReplyText: e.ReplyText(), ClassID: e.Method.Class(), MethodID: e.Method.Method(),
+	})
 }
 
 // drain discards input until the client closes the socket, for at most d.
@@ -288,7 +290,8 @@ func (c *conn) end() {
 	lost := c.behind.end(c)
 	switch {
 	case c.Silent():
-		c.logClosed(slog.LevelError, fmt.Sprintf("missed heartbeats from client, timeout: %ds", c.heartbeat/time.Second))
+		why := fmt.Sprintf("missed heartbeats from client, timeout: %ds", c.heartbeat/time.Second)
+		c.logClosed(slog.LevelError, why)
 	case c.lost == hungUp:
 		c.logClosed(slog.LevelWarn, c.lost)
 	case c.lost != "":

@@ -20,7 +20,8 @@ type counts struct {
 
 func (n *counts) values() stats.Values {
 	v := n.published()
-	v[stats.Deliver], v[stats.DeliverNoAck], v[stats.Redeliver], v[stats.Ack] = n.deliver, n.deliverNoAck, n.redeliver, n.ack
+	v[stats.Deliver], v[stats.DeliverNoAck] = n.deliver, n.deliverNoAck
+	v[stats.Redeliver], v[stats.Ack] = n.redeliver, n.ack
 	v[stats.Get], v[stats.GetNoAck], v[stats.GetEmpty] = n.get, n.getNoAck, n.empty
 	return v
 }

@@ -11,8 +11,10 @@ import (
 func TestDelayedMessages(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
-	must(t, ch.ExchangeDeclare("later", "x-delayed-message", false, false, false, false, client.Table{"x-delayed-type": "topic"}),
-		ch.ExchangeDeclare("first", "fanout", false, false, false, false, nil), ch.ExchangeBind("later", "", "first", false, nil),
+	topic := client.Table{"x-delayed-type": "topic"}
+	must(t, ch.ExchangeDeclare("later", "x-delayed-message", false, false, false, false, topic),
+		ch.ExchangeDeclare("first", "fanout", false, false, false, false, nil),
+		ch.ExchangeBind("later", "", "first", false, nil),
 		ch.Confirm(false))
 	q := declare(t, ch, "", nil)
 	must(t, ch.QueueBind(q, "a.*", "later", false, nil))
@@ -71,7 +73,8 @@ func TestDelayedRefuses(t *testing.T) {
 		{int64(315360000001), "invalid header 'x-delay': '315360000001' of type 'long'"},
 	} {
 		ch := h.channel()
-		must(t, ch.ExchangeDeclare("later", "x-delayed-message", false, false, false, false, client.Table{"x-delayed-type": "direct"}))
+		direct := client.Table{"x-delayed-type": "direct"}
+		must(t, ch.ExchangeDeclare("later", "x-delayed-message", false, false, false, false, direct))
 		closed := ch.NotifyClose(make(chan *client.Error, 1))
 		must(t, ch.Publish("later", "", false, false, client.Publishing{Headers: client.Table{"x-delay": tt.delay}}))
 		if e := next(t, "channel.close", closed); e.Code != 406 || !strings.Contains(e.Reason, tt.want) {

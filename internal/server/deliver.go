@@ -37,7 +37,9 @@ func (ch *channel) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 		d := &batch[i]
 		ch.tags++
 		if !qc.NoAck {
-			ch.unacked.add(unackedDelivery{queue: d.Queue, handle: d.Handle, tag: ch.tags, at: now, timeout: cons.timeout})
+			ch.unacked.add(unackedDelivery{
+				queue: d.Queue, handle: d.Handle, tag: ch.tags, at: now, timeout: cons.timeout,
+			})
 		}
 		if d.Redelivered {
 			ch.counts.redeliver++

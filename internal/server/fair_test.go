@@ -74,7 +74,8 @@ func TestSharedPrefetchGoesRound(t *testing.T) {
 		settle   func(r *raw, tag uint64) // all deliveries up to tag
 	}{
 		{"ack", 1, false, func(r *raw, tag uint64) { r.send(1, &amqp.BasicAck{DeliveryTag: tag}) }},
-		{"ack of several", 10, false, func(r *raw, tag uint64) { r.send(1, &amqp.BasicAck{DeliveryTag: tag, Multiple: true}) }},
+		{"ack of several", 10, false,
+			func(r *raw, tag uint64) { r.send(1, &amqp.BasicAck{DeliveryTag: tag, Multiple: true}) }},
 		{"reject", 1, false, func(r *raw, tag uint64) { r.send(1, &amqp.BasicReject{DeliveryTag: tag}) }},
 		{"commit", 5, true, func(r *raw, tag uint64) {
 			r.send(1, &amqp.BasicAck{DeliveryTag: tag, Multiple: true})
@@ -160,7 +161,8 @@ func TestSharedPrefetchHoldsBackNoAck(t *testing.T) {
 				r.call(2, &amqp.QueueDeclare{Queue: q}, &amqp.QueueDeclareOk{})
 			}
 			consume := func() {
-				r.call(1, &amqp.BasicConsume{Queue: "no-ack", ConsumerTag: "no-ack", NoAck: true}, &amqp.BasicConsumeOk{})
+				r.call(1, &amqp.BasicConsume{Queue: "no-ack", ConsumerTag: "no-ack", NoAck: true},
+					&amqp.BasicConsumeOk{})
 			}
 			if late {
 				consume()

@@ -102,7 +102,8 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 		if err := c.user.Renew([]byte(m.NewSecret)); err != nil {
 			return err
 		}
-		c.say(slog.LevelInfo, c.srv.log, "connection "+c.called()+": user '"+logging.Clean(c.user.UserName)+"' updated secret, reason: "+logging.Clean(m.Reason))
+		user, reason := logging.Clean(c.user.UserName), logging.Clean(m.Reason)
+		c.say(slog.LevelInfo, c.srv.log, "connection "+c.called()+": user '"+user+"' updated secret, reason: "+reason)
 		c.send(0, &amqp.ConnectionUpdateSecretOk{})
 		return nil
 	case *amqp.ConnectionCloseOk:
@@ -124,13 +125,15 @@ func (c *conn) openChannel(f amqp.Frame) error {
 		return err
 	}
 	if c.channelMax > 0 && len(c.channels) >= c.channelMax {
-		return amqp.Errorf(amqp.NotAllowed, "number of channels opened (%d) has reached the negotiated channel_max (%d)",
+		return amqp.Errorf(amqp.NotAllowed,
+			"number of channels opened (%d) has reached the negotiated channel_max (%d)",
 			len(c.channels), c.channelMax)
 	}
 	s := c.srv
 	if most := s.Limits().Channels; s.channels.Add(1) > int64(most) && most > 0 {
 		s.channels.Add(-1)
-		return amqp.Errorf(amqp.NotAllowed, "number of channels opened on node '%s' has reached the maximum allowed limit of (%d)",
+		return amqp.Errorf(amqp.NotAllowed,
+			"number of channels opened on node '%s' has reached the maximum allowed limit of (%d)",
 			s.opt.Broker.Node(), most)
 	}
 	if err := s.opt.Broker.OpenChannel(c.user.UserName); err != nil {

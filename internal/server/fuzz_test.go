@@ -19,13 +19,19 @@ func FuzzConnection(f *testing.F) {
 	f.Add(whole[len(opened):])
 	f.Add(amqp.AppendHeartbeat(nil))
 	for _, methods := range [][]amqp.Method{
-		{&amqp.ChannelOpen{}, &amqp.QueueDeclare{Queue: "q"}, &amqp.QueueBind{Queue: "q", Exchange: "amq.topic", RoutingKey: "#"},
-			&amqp.BasicConsume{Queue: "q", ConsumerTag: "t"}, &amqp.BasicAck{Multiple: true}, &amqp.BasicCancel{ConsumerTag: "t"},
+		{&amqp.ChannelOpen{}, &amqp.QueueDeclare{Queue: "q"},
+			&amqp.QueueBind{Queue: "q", Exchange: "amq.topic", RoutingKey: "#"},
+			&amqp.BasicConsume{Queue: "q", ConsumerTag: "t"}, &amqp.BasicAck{Multiple: true},
+			&amqp.BasicCancel{ConsumerTag: "t"},
 			&amqp.QueueDelete{Queue: "q"}, &amqp.ChannelClose{}},
-		{&amqp.ChannelOpen{}, &amqp.TxSelect{}, &amqp.BasicRecover{Requeue: true}, &amqp.TxRollback{}, &amqp.TxCommit{}},
-		{&amqp.ChannelOpen{}, &amqp.ExchangeDeclare{Exchange: "x", Type: "headers", Arguments: amqp.Table{{Name: "alternate-exchange",
-			Value: "amq.fanout"}}}, &amqp.ExchangeBind{Source: "x", Destination: "amq.fanout"}, &amqp.ExchangeDelete{Exchange: "x"}},
-		{&amqp.ChannelOpen{}, &amqp.BasicConsume{Queue: "amq.rabbitmq.reply-to", NoAck: true}, &amqp.BasicQos{PrefetchCount: 1, Global: true}},
+		{&amqp.ChannelOpen{}, &amqp.TxSelect{}, &amqp.BasicRecover{Requeue: true}, &amqp.TxRollback{},
+			&amqp.TxCommit{}},
+		{&amqp.ChannelOpen{},
+			&amqp.ExchangeDeclare{Exchange: "x", Type: "headers",
+				Arguments: amqp.Table{{Name: "alternate-exchange", Value: "amq.fanout"}}},
+			&amqp.ExchangeBind{Source: "x", Destination: "amq.fanout"}, &amqp.ExchangeDelete{Exchange: "x"}},
+		{&amqp.ChannelOpen{}, &amqp.BasicConsume{Queue: "amq.rabbitmq.reply-to", NoAck: true},
+			&amqp.BasicQos{PrefetchCount: 1, Global: true}},
 	} {
 		var b []byte
 		for _, m := range methods {
@@ -36,8 +42,12 @@ func FuzzConnection(f *testing.F) {
 	p := amqp.AppendMethod(nil, 1, &amqp.ChannelOpen{})
 	p = amqp.AppendMethod(p, 1, &amqp.BasicPublish{Exchange: "amq.headers"})
 	p = amqp.AppendFrame(p, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &amqp.Properties{
-		Flags: amqp.FlagHeaders | amqp.FlagExpiration | amqp.FlagReplyTo, Expiration: "0", ReplyTo: "amq.rabbitmq.reply-to",
-		Headers: amqp.Table{{Name: "CC", Value: amqp.Array{"q"}}, {Name: "BCC", Value: amqp.Array{"q"}}, {Name: "x-death", Value: true}},
+		Flags:      amqp.FlagHeaders | amqp.FlagExpiration | amqp.FlagReplyTo,
+		Expiration: "0", ReplyTo: "amq.rabbitmq.reply-to",
+		Headers: amqp.Table{
+			{Name: "CC", Value: amqp.Array{"q"}}, {Name: "BCC", Value: amqp.Array{"q"}},
+			{Name: "x-death", Value: true},
+		},
 	}, 1))
 	f.Add(amqp.AppendFrame(p, amqp.FrameBody, 1, []byte("m")))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -27,8 +27,10 @@ func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
 }
 
 func exchangeSpec(m *amqp.ExchangeDeclare) exchange.Spec {
-	return exchange.Spec{Name: broker.StripName(m.Exchange), Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete, Internal: m.Internal,
-		Args: m.Arguments}
+	return exchange.Spec{
+		Name: broker.StripName(m.Exchange), Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete,
+		Internal: m.Internal, Args: m.Arguments,
+	}
 }
 
 func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
@@ -40,15 +42,20 @@ func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
 }
 
 func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {
-	return ch.binding(exchangeBinding(m.Destination, m.Source, m.RoutingKey, m.Arguments), m.NoWait, &amqp.ExchangeBindOk{}, ch.conn.access().Bind)
+	b := exchangeBinding(m.Destination, m.Source, m.RoutingKey, m.Arguments)
+	return ch.binding(b, m.NoWait, &amqp.ExchangeBindOk{}, ch.conn.access().Bind)
 }
 
 func (ch *channel) exchangeUnbind(m *amqp.ExchangeUnbind) error {
-	return ch.binding(exchangeBinding(m.Destination, m.Source, m.RoutingKey, m.Arguments), m.NoWait, &amqp.ExchangeUnbindOk{}, ch.conn.access().Unbind)
+	b := exchangeBinding(m.Destination, m.Source, m.RoutingKey, m.Arguments)
+	return ch.binding(b, m.NoWait, &amqp.ExchangeUnbindOk{}, ch.conn.access().Unbind)
 }
 
 func exchangeBinding(destination, source, key string, args amqp.Table) exchange.Binding {
-	return exchange.Binding{Source: broker.StripName(source), Destination: broker.StripName(destination), ToExchange: true, Key: key, Args: args}
+	return exchange.Binding{
+		Source: broker.StripName(source), Destination: broker.StripName(destination), ToExchange: true, Key: key,
+		Args: args,
+	}
 }
 
 // binding is the common part of the four methods that bind or unbind.

@@ -43,7 +43,10 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 }
 
 func queueSpec(m *amqp.QueueDeclare) broker.QueueSpec {
-	s := broker.QueueSpec{Name: broker.StripName(m.Queue), Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Args: m.Arguments}
+	s := broker.QueueSpec{
+		Name: broker.StripName(m.Queue), Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
+		Args: m.Arguments,
+	}
 	if s.Name == "" {
 		s.Name, s.Generated = broker.GeneratedName("amq.gen-"), true
 	}
@@ -52,7 +55,9 @@ func queueSpec(m *amqp.QueueDeclare) broker.QueueSpec {
 
 func (ch *channel) declared(name string, noWait bool, st queue.Stats) {
 	ch.lastQueue = name
-	ch.answer(noWait, &amqp.QueueDeclareOk{Queue: name, MessageCount: uint32(st.Ready), ConsumerCount: uint32(st.Consumers)})
+	ch.answer(noWait, &amqp.QueueDeclareOk{
+		Queue: name, MessageCount: uint32(st.Ready), ConsumerCount: uint32(st.Consumers),
+	})
 }
 
 // declareReply answers queue.declare for a direct reply name, which has no real queue.

@@ -62,7 +62,9 @@ func (t *tx) settle(ch *channel, id amqp.MethodID, tag uint64, multiple, requeue
 		t.settles = append(t.settles, txSettle{id, requeue, *d})
 	})
 	if !ok {
-		return &amqp.Error{Code: amqp.PreconditionFailed, Text: amqp.Errorf(0, "unknown delivery tag %d", tag).Text, Method: id}
+		return &amqp.Error{
+			Code: amqp.PreconditionFailed, Text: amqp.Errorf(0, "unknown delivery tag %d", tag).Text, Method: id,
+		}
 	}
 	ch.held.settles = len(t.settles)
 	return nil

@@ -157,8 +157,10 @@ func (c *conn) expect() (amqp.Method, error) {
 		case f.Type == amqp.FrameMethod && f.Channel == 0:
 			return amqp.ParseMethod(f.Payload)
 		case f.Type == amqp.FrameMethod:
-			return nil, &amqp.Error{Code: amqp.ChannelError, Text: "unexpected method on channel before the connection is open",
-				Method: amqp.PeekMethod(f.Payload)}
+			return nil, &amqp.Error{
+				Code: amqp.ChannelError, Text: "unexpected method on channel before the connection is open",
+				Method: amqp.PeekMethod(f.Payload),
+			}
 		default:
 			return nil, amqp.Errorf(amqp.UnexpectedFrame, "frame of type %d before the connection is open", f.Type)
 		}
@@ -171,7 +173,10 @@ func (c *conn) negotiate() error {
 	if c.user == nil {
 		mechanisms = c.srv.opt.Users.Mechanisms(c.Peer())
 	}
-	c.send(0, &amqp.ConnectionStart{VersionMajor: 0, VersionMinor: 9, ServerProperties: c.srv.properties(), Mechanisms: mechanisms, Locales: "en_US"})
+	c.send(0, &amqp.ConnectionStart{
+		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.srv.properties(), Mechanisms: mechanisms,
+		Locales: "en_US",
+	})
 	m, err := c.expect()
 	if err != nil {
 		return err
@@ -237,14 +242,17 @@ func (c *conn) enter(name string) *amqp.Error {
 }
 
 func outOfOrder(m amqp.Method, state string) error {
-	return &amqp.Error{Code: amqp.CommandInvalid, Text: "unexpected method in connection state " + state, Method: m.ID()}
+	text := "unexpected method in connection state " + state
+	return &amqp.Error{Code: amqp.CommandInvalid, Text: text, Method: m.ID()}
 }
 
 // tune negotiates the limits. The client may lower the offered values.
 func (c *conn) tune() error {
 	o := &c.srv.opt
 	channelMax := c.srv.Limits().ChannelMax
-	c.send(0, &amqp.ConnectionTune{ChannelMax: channelMax, FrameMax: o.FrameMax, Heartbeat: uint16(o.Heartbeat / time.Second)})
+	c.send(0, &amqp.ConnectionTune{
+		ChannelMax: channelMax, FrameMax: o.FrameMax, Heartbeat: uint16(o.Heartbeat / time.Second),
+	})
 	m, err := c.expect()
 	if err != nil {
 		return err
@@ -285,8 +293,11 @@ func within(field string, asked, offered, least uint32) error {
 // properties returns the server properties for connection.start.
 func (s *Server) properties() amqp.Table {
 	caps := amqp.Table{}
-	for _, name := range []string{"publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
-		"connection.blocked", "consumer_priorities", "authentication_failure_close", "per_consumer_qos", "direct_reply_to"} {
+	for _, name := range []string{
+		"publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
+		"connection.blocked", "consumer_priorities", "authentication_failure_close", "per_consumer_qos",
+		"direct_reply_to",
+	} {
 		caps = append(caps, amqp.Field{Name: name, Value: true})
 	}
 	return amqp.Table{

@@ -58,15 +58,20 @@ func startDeaf(t testing.TB, change func(*options)) *host {
 	t.Helper()
 	cfg := config.Default()
 	users := auth.New(cfg)
-	must(t, users.PutUser(auth.User{Name: "guest", PasswordHash: auth.HashPassword("guest"), Tags: []string{"administrator"}}),
+	guest := auth.User{Name: "guest", PasswordHash: auth.HashPassword("guest"), Tags: []string{"administrator"}}
+	must(t, users.PutUser(guest),
 		users.SetPermission("guest", "/", auth.Permission{Configure: ".*", Write: ".*", Read: ".*"}))
 	log := slog.New(slog.DiscardHandler)
-	b := broker.New(broker.Options{Users: users, ClusterName: "test", Node: "warren@test", EventVHost: "/", InboxMax: int(cfg.InboxBytes), Log: log})
+	b := broker.New(broker.Options{
+		Users: users, ClusterName: "test", Node: "warren@test", EventVHost: "/", InboxMax: int(cfg.InboxBytes),
+		Log: log,
+	})
 	b.AddVHost("/")
 	opt := options{
 		Options{
-			Broker: b, Users: users, Log: log, Product: "RabbitMQ", Version: "3.13.7", InitialFrameMax: cfg.InitialFrameMax,
-			Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax, Limits: Limits{ChannelMax: cfg.ChannelMax},
+			Broker: b, Users: users, Log: log, Product: "RabbitMQ", Version: "3.13.7",
+			InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
+			Limits:         Limits{ChannelMax: cfg.ChannelMax},
 			MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 		},
 		sockets{HandshakeTimeout: patience, SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes)},

@@ -26,7 +26,8 @@ func (c *conn) User() string { return c.user.UserName }
 // Connection implements broker.Client.
 func (c *conn) Connection() broker.ConnectionInfo {
 	info := broker.ConnectionInfo{
-		Protocol: protocol, ID: c.ID, Name: c.name, VHost: c.vhost.Name, User: c.user.UserName, State: c.state(), Mechanism: c.user.Mechanism(),
+		Protocol: protocol, ID: c.ID, Name: c.name, VHost: c.vhost.Name, User: c.user.UserName,
+		State: c.state(), Mechanism: c.user.Mechanism(),
 		ConnectedAt: c.Since, Heartbeat: c.heartbeat, FrameMax: c.frameMax, ChannelMax: c.channelMax,
 		Properties: c.properties,
 	}
@@ -62,7 +63,9 @@ func (c *conn) Channels() []broker.ChannelInfo {
 	all := make([]broker.ChannelInfo, 0, len(c.channels))
 	var consumers []*consumer // in the order of all
 	for _, ch := range c.channels {
-		info := broker.ChannelInfo{Connection: c.name, VHost: c.vhost.Name, User: c.user.UserName, PeerHost: host, PeerPort: port}
+		info := broker.ChannelInfo{
+			Connection: c.name, VHost: c.vhost.Name, User: c.user.UserName, PeerHost: host, PeerPort: port,
+		}
 		consumers = ch.describe(&info, consumers)
 		all = append(all, info)
 	}
@@ -107,7 +110,8 @@ func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*
 func (ch *channel) consumerInfo(c *consumer) broker.ConsumerInfo {
 	q := c.queue.Config()
 	return broker.ConsumerInfo{
-		Connection: ch.conn.name, Channel: int(ch.id), User: ch.conn.user.UserName, VHost: q.VHost, Queue: q.Name, Tag: c.Tag,
+		Connection: ch.conn.name, Channel: int(ch.id), User: ch.conn.user.UserName,
+		VHost: q.VHost, Queue: q.Name, Tag: c.Tag,
 		Exclusive: c.Exclusive, AckRequired: !c.NoAck, Prefetch: c.Prefetch, Arguments: c.Args, Single: q.SingleActive,
 		Timeout: ch.timeout(c.timeout, c.queue.Queue, ch.conn.srv.opt.ConsumerTimeout),
 	}

@@ -15,7 +15,8 @@ import (
 func TestClientInfo(t *testing.T) {
 	h := start(t, nil)
 	conn, err := client.DialConfig("amqp://guest:guest@"+h.addr+"/", client.Config{
-		Heartbeat: 20 * time.Second, ChannelMax: 100, FrameSize: 8192, Properties: client.Table{"connection_name": "me"},
+		Heartbeat: 20 * time.Second, ChannelMax: 100, FrameSize: 8192,
+		Properties: client.Table{"connection_name": "me"},
 	})
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
@@ -37,8 +38,9 @@ func TestClientInfo(t *testing.T) {
 	if found, ok := h.broker.Client(c.Name); !ok || found != all[0] {
 		t.Errorf("there is no client called %q", c.Name)
 	}
-	if c.Name != conn.LocalAddr().String()+" -> "+h.addr || c.User != "guest" || c.VHost != "/" || c.Mechanism != "PLAIN" ||
-		c.State != "running" || c.Channels != 2 || c.ChannelMax != 100 || c.FrameMax != 8192 || c.Heartbeat != 20*time.Second ||
+	if c.Name != conn.LocalAddr().String()+" -> "+h.addr || c.User != "guest" || c.VHost != "/" ||
+		c.Mechanism != "PLAIN" || c.State != "running" || c.Channels != 2 || c.ChannelMax != 100 ||
+		c.FrameMax != 8192 || c.Heartbeat != 20*time.Second ||
 		name != "me" || c.PeerHost != "127.0.0.1" || c.PeerPort == 0 || time.Since(c.ConnectedAt) > patience {
 		t.Errorf("%+v", c)
 	}
@@ -47,13 +49,15 @@ func TestClientInfo(t *testing.T) {
 		t.Fatalf("%+v", channels)
 	}
 	got := channels[1]
-	if got.Name() != c.Name+" (2)" || !got.Confirm || got.Prefetch != 7 || got.GlobalPrefetch != 9 || got.Unacked != 1 ||
+	if got.Name() != c.Name+" (2)" || !got.Confirm || got.Prefetch != 7 || got.GlobalPrefetch != 9 ||
+		got.Unacked != 1 ||
 		len(got.Consumers) != 1 {
 		t.Errorf("%+v", got)
 	}
 	cons := got.Consumers[0]
 	priority, _ := cons.Arguments.Lookup("x-priority")
-	if cons.Tag != "tag" || cons.Queue != "q" || !cons.AckRequired || cons.Prefetch != 7 || !cons.Active || priority != int32(3) ||
+	if cons.Tag != "tag" || cons.Queue != "q" || !cons.AckRequired || cons.Prefetch != 7 || !cons.Active ||
+		priority != int32(3) ||
 		cons.ChannelName() != got.Name() {
 		t.Errorf("%+v", cons)
 	}
@@ -93,7 +97,8 @@ func TestClientClose(t *testing.T) {
 	conn := h.dial("guest")
 	closed := conn.NotifyClose(make(chan *client.Error, 1))
 	h.broker.Clients()[0].Close("Closed via management plugin")
-	refusedWith(t, next(t, "connection.close", closed), amqp.ConnectionForced, "CONNECTION_FORCED - Closed via management plugin")
+	refusedWith(t, next(t, "connection.close", closed), amqp.ConnectionForced,
+		"CONNECTION_FORCED - Closed via management plugin")
 	settled(t, "the client is forgotten", func() bool { return len(h.broker.Clients()) == 0 })
 }
 

@@ -47,7 +47,8 @@ func TestExclusiveQueue(t *testing.T) {
 	_, err := ch.QueueDeclare("q", true, false, true, false, nil)
 	must(t, err)
 	must(t, ch.QueueBind("q", "", "amq.fanout", false, nil))
-	locked := "RESOURCE_LOCKED - cannot obtain exclusive access to locked queue 'q' in vhost '/'. It could be originally declared on " +
+	locked := "RESOURCE_LOCKED - cannot obtain exclusive access to locked queue 'q' in vhost '/'. " +
+		"It could be originally declared on " +
 		"another connection or the exclusive property value does not match that of the original declaration."
 	for name, do := range map[string]func(ch *client.Channel) error{
 		"declare": func(ch *client.Channel) error {
@@ -71,7 +72,8 @@ func TestExclusiveQueue(t *testing.T) {
 		t.Run(name, func(t *testing.T) { refusedWith(t, do(openOn(t, other)), amqp.ResourceLocked, locked) })
 	}
 	must(t, openOn(t, other).QueueUnbind("q", "none", "amq.fanout", nil)) // no error, as for any missing binding
-	refusedWith(t, openOn(t, other).QueueBind("q", "", "none", false, nil), amqp.NotFound, "NOT_FOUND - no exchange 'none' in vhost '/'")
+	refusedWith(t, openOn(t, other).QueueBind("q", "", "none", false, nil), amqp.NotFound,
+		"NOT_FOUND - no exchange 'none' in vhost '/'")
 	publish(t, openOn(t, other), "", "q", "m") // everybody may publish
 	openOn(t, other).Close()                   // by now it has arrived
 	must(t, ch.Close())                        // the queue goes with the connection, not with the channel
@@ -210,9 +212,10 @@ func (r *raw) timesOut(q string, after int) {
 	r.call(1, &amqp.BasicConsume{Queue: q}, &amqp.BasicConsumeOk{})
 	r.until(1, &amqp.BasicDeliver{}) // which the client library may drop if the close follows at once
 	end := r.until(1, &amqp.ChannelClose{}).(*amqp.ChannelClose)
-	refusedWith(r.t, &client.Error{Code: int(end.ReplyCode), Reason: end.ReplyText}, amqp.PreconditionFailed, fmt.Sprintf("PRECONDITION_FAILED - "+
-		"delivery acknowledgement on channel 1 timed out. Timeout value used: %d ms. This timeout value can be configured, "+
-		"see consumers doc guide to learn more", after))
+	refusedWith(r.t, &client.Error{Code: int(end.ReplyCode), Reason: end.ReplyText}, amqp.PreconditionFailed,
+		fmt.Sprintf("PRECONDITION_FAILED - delivery acknowledgement on channel 1 timed out. "+
+			"Timeout value used: %d ms. This timeout value can be configured, see consumers doc guide to learn more",
+			after))
 }
 
 // A delivery that is not acknowledged in time closes its channel and is requeued.
@@ -232,8 +235,10 @@ func TestConsumerTimeout(t *testing.T) {
 func TestConsumerTimeoutOfAQueue(t *testing.T) {
 	h := start(t, func(o *options) { o.ConsumerTimeout = time.Millisecond })
 	v := mustVHost(t, h)
-	must(t, v.SetPolicy(policy.Policy{Name: "ever", Pattern: "^ever", Definition: map[string]any{"consumer-timeout": int64(0)}}, false),
-		v.SetPolicy(policy.Policy{Name: "soon", Pattern: "^soon", Definition: map[string]any{"consumer-timeout": int64(900)}}, false))
+	must(t, v.SetPolicy(policy.Policy{Name: "ever", Pattern: "^ever",
+		Definition: map[string]any{"consumer-timeout": int64(0)}}, false),
+		v.SetPolicy(policy.Policy{Name: "soon", Pattern: "^soon",
+			Definition: map[string]any{"consumer-timeout": int64(900)}}, false))
 	patient, hasty := h.channel(), h.raw()
 	hasty.open(1)
 	declare(t, patient, "ever", nil)
@@ -264,11 +269,14 @@ func TestConsumerTimeoutOfAConsumer(t *testing.T) {
 	}
 	r.open(1)
 	r.open(2)
-	r.call(2, &amqp.BasicConsume{Queue: "soon", Arguments: amqp.Table{{Name: "x-consumer-timeout", Value: int32(0)}}}, &amqp.BasicConsumeOk{})
+	never := amqp.Table{{Name: "x-consumer-timeout", Value: int32(0)}}
+	r.call(2, &amqp.BasicConsume{Queue: "soon", Arguments: never}, &amqp.BasicConsumeOk{})
 	r.until(2, &amqp.BasicDeliver{})
-	r.call(1, &amqp.BasicConsume{Queue: "ever", Arguments: amqp.Table{{Name: "x-consumer-timeout", Value: int64(700)}}}, &amqp.BasicConsumeOk{})
+	soon := amqp.Table{{Name: "x-consumer-timeout", Value: int64(700)}}
+	r.call(1, &amqp.BasicConsume{Queue: "ever", Arguments: soon}, &amqp.BasicConsumeOk{})
 	r.until(1, &amqp.BasicDeliver{})
-	if end := r.until(1, &amqp.ChannelClose{}).(*amqp.ChannelClose); !strings.Contains(end.ReplyText, "Timeout value used: 700 ms") {
+	end := r.until(1, &amqp.ChannelClose{}).(*amqp.ChannelClose)
+	if !strings.Contains(end.ReplyText, "Timeout value used: 700 ms") {
 		t.Error(end.ReplyText)
 	}
 	r.call(2, &amqp.QueueDeclare{Queue: "soon", Passive: true}, &amqp.QueueDeclareOk{}) // its delivery came earlier

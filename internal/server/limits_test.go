@@ -51,7 +51,8 @@ func TestLimits(t *testing.T) {
 	must(t, err)
 	closed = second.NotifyClose(make(chan *client.Error, 1))
 	second.Channel()
-	refusedWith(t, <-closed, 530, "NOT_ALLOWED - number of channels opened on node 'warren@test' has reached the maximum allowed limit of (2)")
+	refusedWith(t, <-closed, 530,
+		"NOT_ALLOWED - number of channels opened on node 'warren@test' has reached the maximum allowed limit of (2)")
 }
 
 // As in RabbitMQ, a limit of 0 allows no connections, whereas 0 in connection.tune means no limit on channels.
@@ -93,7 +94,8 @@ func TestComesBack(t *testing.T) {
 	limits := h.server.Limits()
 	limits.Channels = 1
 	h.server.SetLimits(limits)
-	must(t, h.users.SetLimit("guest", parameter.MaxConnections, int64(-1)), h.users.SetLimit("guest", parameter.MaxChannels, int64(1)))
+	must(t, h.users.SetLimit("guest", parameter.MaxConnections, int64(-1)),
+		h.users.SetLimit("guest", parameter.MaxChannels, int64(1)))
 	for both, n := []*client.Connection{h.dial("guest"), h.dial("guest")}, 0; n < 300; n++ {
 		must(t, openOn(t, both[n%2]).Close())
 	}
@@ -113,7 +115,8 @@ func TestLimitsOfVHostsAndUsers(t *testing.T) {
 		return err
 	}
 	must(t, v.SetLimit(parameter.MaxConnections, int64(0)))
-	refusedWith(t, dial(), 530, "NOT_ALLOWED - access to vhost '/' refused for user 'u': connection limit (0) is reached")
+	refusedWith(t, dial(), 530,
+		"NOT_ALLOWED - access to vhost '/' refused for user 'u': connection limit (0) is reached")
 	must(t, v.ClearLimit(parameter.MaxConnections), h.users.SetLimit("u", parameter.MaxConnections, int64(1)))
 	first := h.dial("u")
 	refusedWith(t, dial(), 530, "NOT_ALLOWED - connection refused for user 'u': user connection limit (1) is reached")
@@ -129,7 +132,8 @@ func TestLimitsOfVHostsAndUsers(t *testing.T) {
 	must(t, err)
 	closed := second.NotifyClose(make(chan *client.Error, 1))
 	second.Channel()
-	refusedWith(t, <-closed, 530, "NOT_ALLOWED - number of channels opened for user 'u' has reached the maximum allowed user limit of (2)")
+	refusedWith(t, <-closed, 530,
+		"NOT_ALLOWED - number of channels opened for user 'u' has reached the maximum allowed user limit of (2)")
 
 	must(t, v.SetLimit(parameter.MaxQueues, int64(1)))
 	declare(t, ch, "q", nil)
@@ -160,8 +164,10 @@ func TestDeletedUserAndVHost(t *testing.T) {
 		remove func() (bool, error)
 		want   string
 	}{
-		{inVHost, func() (bool, error) { return h.broker.DeleteVHost("v") }, "CONNECTION_FORCED - vhost 'v' is deleted"},
-		{ofUser, func() (bool, error) { return h.broker.Users().DeleteUser("u") }, "CONNECTION_FORCED - user 'u' is deleted"},
+		{inVHost, func() (bool, error) { return h.broker.DeleteVHost("v") },
+			"CONNECTION_FORCED - vhost 'v' is deleted"},
+		{ofUser, func() (bool, error) { return h.broker.Users().DeleteUser("u") },
+			"CONNECTION_FORCED - user 'u' is deleted"},
 	} {
 		closed := tt.c.NotifyClose(make(chan *client.Error, 1))
 		if found, err := tt.remove(); !found || err != nil {

@@ -81,14 +81,16 @@ func (c *conn) logAccepted() {
 	c.introduced = true
 	c.say(slog.LevelInfo, c.srv.log, "accepting AMQP connection "+pid(c.ID)+" ("+c.name+")")
 	if name := c.givenName(); name != "" {
-		c.say(slog.LevelInfo, c.srv.log, "connection "+pid(c.ID)+" ("+c.name+") has a client-provided name: "+logging.Clean(name))
+		c.say(slog.LevelInfo, c.srv.log,
+			"connection "+pid(c.ID)+" ("+c.name+") has a client-provided name: "+logging.Clean(name))
 	}
 }
 
 func (c *conn) logOpened() {
 	c.logAccepted()
-	c.say(slog.LevelInfo, c.srv.log, "connection "+c.called()+": user '"+logging.Clean(c.user.UserName)+"' authenticated and granted access to vhost '"+
-		logging.Clean(c.vhost.Name)+"'")
+	user, vhost := logging.Clean(c.user.UserName), logging.Clean(c.vhost.Name)
+	c.say(slog.LevelInfo, c.srv.log,
+		"connection "+c.called()+": user '"+user+"' authenticated and granted access to vhost '"+vhost+"'")
 }
 
 // logRefused logs why the client is refused.
@@ -122,8 +124,10 @@ func (c *conn) logFault(e *amqp.Error) {
 	if c.phase != open || !c.WorthSaying(e.Text) {
 		return
 	}
-	c.say(slog.LevelError, c.srv.log, fmt.Sprintf("Error on AMQP connection %s, channel %d:\n operation %s caused a connection exception %s: %q",
-		c.called(append(c.place(), "state: running")...), c.faulty, operation(e), strings.ToLower(e.Code.String()), logging.Clean(e.Text)))
+	c.say(slog.LevelError, c.srv.log, fmt.Sprintf("Error on AMQP connection %s, channel %d:\n"+
+		" operation %s caused a connection exception %s: %q",
+		c.called(append(c.place(), "state: running")...), c.faulty, operation(e),
+		strings.ToLower(e.Code.String()), logging.Clean(e.Text)))
 }
 
 // logFault logs an error that ends the channel.
@@ -132,7 +136,8 @@ func (ch *channel) logFault(e *amqp.Error) {
 	if !c.WorthSaying(e.Text) {
 		return
 	}
-	c.say(slog.LevelError, c.srv.channelLog, fmt.Sprintf("Channel error on connection %s, channel %d:\noperation %s caused a channel exception %s: %s",
+	c.say(slog.LevelError, c.srv.channelLog, fmt.Sprintf("Channel error on connection %s, channel %d:\n"+
+		"operation %s caused a channel exception %s: %s",
 		c.called(c.place()...), ch.id, operation(e), strings.ToLower(e.Code.String()), logging.Clean(e.Text)))
 }
 

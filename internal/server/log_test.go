@@ -68,8 +68,9 @@ func (r *record) until(t *testing.T, text string) string {
 func TestLog(t *testing.T) {
 	const (
 		accepting = "[info] <0.1.0> accepting AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1)\n"
-		granted   = "[info] <0.1.0> connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1): user 'guest' authenticated and granted access to vhost '/'\n"
-		closing   = "closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest')"
+		granted   = "[info] <0.1.0> connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1): " +
+			"user 'guest' authenticated and granted access to vhost '/'\n"
+		closing = "closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest')"
 	)
 	r := newRecord()
 	h := start(t, func(o *options) {
@@ -83,22 +84,30 @@ func TestLog(t *testing.T) {
 		want string
 	}{
 		{"a client with a name", func() {
-			c, err := client.DialConfig(url("guest:guest"), client.Config{Properties: client.Table{"connection_name": "bill\ning"}})
+			named := client.Table{"connection_name": "bill\ning"}
+			c, err := client.DialConfig(url("guest:guest"), client.Config{Properties: named})
 			must(t, err)
 			must(t, c.Close())
-		}, accepting + "[info] <0.1.0> connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1) has a client-provided name: bill?ing\n" +
-			"[info] <0.1.0> connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1 - bill?ing): user 'guest' authenticated and granted access to vhost '/'\n" +
-			"[info] <0.1.0> closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1 - bill?ing, vhost: '/', user: 'guest')"},
+		}, accepting + "[info] <0.1.0> connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1) " +
+			"has a client-provided name: bill?ing\n" +
+			"[info] <0.1.0> connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1 - bill?ing): " +
+			"user 'guest' authenticated and granted access to vhost '/'\n" +
+			"[info] <0.1.0> closing AMQP connection <0.1.0> " +
+			"(127.0.0.1:1 -> 127.0.0.1:1 - bill?ing, vhost: '/', user: 'guest')"},
 		{"one that goes without a word", func() { h.raw().c.Close() },
-			accepting + granted + "[warning] <0.1.0> " + closing + ":\n[warning] <0.1.0> client unexpectedly closed TCP connection"},
+			accepting + granted + "[warning] <0.1.0> " + closing + ":\n" +
+				"[warning] <0.1.0> client unexpectedly closed TCP connection"},
 		{"a wrong password", func() { h.refused("guest", "x") },
-			accepting + "[error] <0.1.0> Error on AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1, state: starting):\n" +
+			accepting + "[error] <0.1.0> Error on AMQP connection <0.1.0> " +
+				"(127.0.0.1:1 -> 127.0.0.1:1, state: starting):\n" +
 				"[error] <0.1.0> PLAIN login refused: user 'guest' - invalid credentials\n" +
 				"[info] <0.1.0> closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1)"},
 		{"a vhost that is not there", func() { client.Dial(url("guest:guest") + "nope") },
-			accepting + "[error] <0.1.0> Error on AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1, user: 'guest', state: opening):\n" +
+			accepting + "[error] <0.1.0> Error on AMQP connection <0.1.0> " +
+				"(127.0.0.1:1 -> 127.0.0.1:1, user: 'guest', state: opening):\n" +
 				"[error] <0.1.0> vhost nope not found\n" +
-				"[info] <0.1.0> closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1, vhost: 'none', user: 'guest')"},
+				"[info] <0.1.0> closing AMQP connection <0.1.0> " +
+				"(127.0.0.1:1 -> 127.0.0.1:1, vhost: 'none', user: 'guest')"},
 		{"a channel error", func() {
 			c, err := client.Dial(url("guest:guest"))
 			must(t, err)
@@ -106,8 +115,10 @@ func TestLog(t *testing.T) {
 			must(t, err)
 			ch.QueueDeclarePassive("nope", false, false, false, false, nil)
 			must(t, c.Close())
-		}, accepting + granted + "[error] <0.1.0> Channel error on connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest'), channel 1:\n" +
-			"[error] <0.1.0> operation queue.declare caused a channel exception not_found: no queue 'nope' in vhost '/'\n[info] <0.1.0> " + closing},
+		}, accepting + granted + "[error] <0.1.0> Channel error on connection <0.1.0> " +
+			"(127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest'), channel 1:\n" +
+			"[error] <0.1.0> operation queue.declare caused a channel exception not_found: " +
+			"no queue 'nope' in vhost '/'\n[info] <0.1.0> " + closing},
 		{"a connection error", func() {
 			c := h.raw()
 			c.open(1)
@@ -116,15 +127,18 @@ func TestLog(t *testing.T) {
 			c.tryMethod()
 			c.send(0, &amqp.ConnectionCloseOk{})
 			c.flush()
-		}, accepting + granted + "[error] <0.1.0> Error on AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest', state: running), channel 1:\n" +
-			"[error] <0.1.0>  operation channel.open caused a connection exception channel_error: \"second 'channel.open' seen\"\n[info] <0.1.0> " + closing},
+		}, accepting + granted + "[error] <0.1.0> Error on AMQP connection <0.1.0> " +
+			"(127.0.0.1:1 -> 127.0.0.1:1, vhost: '/', user: 'guest', state: running), channel 1:\n" +
+			"[error] <0.1.0>  operation channel.open caused a connection exception channel_error: " +
+			"\"second 'channel.open' seen\"\n[info] <0.1.0> " + closing},
 		{"another protocol", func() {
 			c, err := net.Dial("tcp", h.addr)
 			must(t, err)
 			defer c.Close()
 			c.Write([]byte("GET / HTTP/1.1\r\n\r\n"))
 			c.Read(make([]byte, 8))
-		}, accepting + "[error] <0.1.0> closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1):\n[error] <0.1.0> {bad_header,<<\"GET / HT\">>}"},
+		}, accepting + "[error] <0.1.0> closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1):\n" +
+			"[error] <0.1.0> {bad_header,<<\"GET / HT\">>}"},
 	} {
 		tt.do()
 		last := tt.want[strings.LastIndexByte(tt.want, '\n')+1:]
@@ -152,7 +166,8 @@ func (h *host) refused(user, password string) {
 	defer c.Close()
 	r := &raw{t: h.t, c: c, out: []byte(amqp.ProtocolHeader)}
 	r.send(0, &amqp.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00" + user + "\x00" + password, Locale: "en_US",
-		ClientProperties: amqp.Table{{Name: "capabilities", Value: amqp.Table{{Name: "authentication_failure_close", Value: true}}}}})
+		ClientProperties: amqp.Table{{Name: "capabilities",
+			Value: amqp.Table{{Name: "authentication_failure_close", Value: true}}}}})
 	r.flush()
 	r.until(0, &amqp.ConnectionClose{})
 }
@@ -166,7 +181,8 @@ func TestFlood(t *testing.T) {
 	}
 	h.close()
 	got := strings.Join(r.lines, "\n")
-	if refused, accepted := strings.Count(got, "login refused"), strings.Count(got, "accepting"); refused != 3 || accepted != 3 {
+	refused, accepted := strings.Count(got, "login refused"), strings.Count(got, "accepting")
+	if refused != 3 || accepted != 3 {
 		t.Errorf("%d connections are introduced for %d refusals:\n%s", accepted, refused, got)
 	}
 }

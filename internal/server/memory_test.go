@@ -91,9 +91,11 @@ func TestRequestsWithoutReading(t *testing.T) {
 		most  int // bytes in the outbox
 		flood int // bytes that could be written without backpressure
 	}{
-		{"declare", func(r *raw) { r.send(1, &amqp.QueueDeclare{Queue: "q"}) }, 2*outboxMax + 600<<10, 64 << 20},
+		{"declare", func(r *raw) { r.send(1, &amqp.QueueDeclare{Queue: "q"}) },
+			2*outboxMax + 600<<10, 64 << 20},
 		{"get", func(r *raw) { r.send(1, &amqp.BasicGet{Queue: "q"}) }, 2*outboxMax + 1<<10, 64 << 20},
-		{"mandatory", func(r *raw) { r.publish(1, "", "nowhere", true, strings.Repeat("x", 5000)) }, 2*outboxMax + 600<<10, 64 << 20},
+		{"mandatory", func(r *raw) { r.publish(1, "", "nowhere", true, strings.Repeat("x", 5000)) }, 2*outboxMax +
+			600<<10, 64 << 20},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			h := start(t, func(o *options) { o.OutboxMax = outboxMax })
@@ -173,7 +175,8 @@ func TestLargeMessage(t *testing.T) {
 	r.flush()
 	read("deliver")
 	r.send(1, &amqp.BasicAck{DeliveryTag: 2})
-	if ok := r.call(1, &amqp.QueueDelete{Queue: "q"}, &amqp.QueueDeleteOk{}).(*amqp.QueueDeleteOk); ok.MessageCount != 0 {
+	ok := r.call(1, &amqp.QueueDelete{Queue: "q"}, &amqp.QueueDeleteOk{}).(*amqp.QueueDeleteOk)
+	if ok.MessageCount != 0 {
 		t.Errorf("%d messages are left", ok.MessageCount)
 	}
 	r.c.Close()

@@ -76,7 +76,8 @@ func TestAnswerComesAfterItsEffect(t *testing.T) {
 	}{
 		//lint:ignore SA1019 clients still do it
 		{"recover", false, func(ch *client.Channel, _ client.Delivery) error { return ch.Recover(true) }},
-		{"commit", true, func(ch *client.Channel, d client.Delivery) error { return cmp.Or(d.Nack(false, true), ch.TxCommit()) }},
+		{"commit", true,
+			func(ch *client.Channel, d client.Delivery) error { return cmp.Or(d.Nack(false, true), ch.TxCommit()) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := start(t, nil)

@@ -53,29 +53,37 @@ func TestPermissions(t *testing.T) {
 			_, err := ch.QueueDelete("others", false, false, false)
 			return err
 		}, refused("configure access to queue 'others'")},
-		{"purge", func(ch *client.Channel) error { _, err := ch.QueuePurge("other", false); return err }, refused("read access to queue 'other'")},
-		{"get", func(ch *client.Channel) error { _, _, err := ch.Get("other", true); return err }, refused("read access to queue 'other'")},
+		{"purge", func(ch *client.Channel) error { _, err := ch.QueuePurge("other", false); return err },
+			refused("read access to queue 'other'")},
+		{"get", func(ch *client.Channel) error { _, _, err := ch.Get("other", true); return err },
+			refused("read access to queue 'other'")},
 		{"consume", func(ch *client.Channel) error {
 			_, err := ch.Consume("other", "", true, false, false, false, nil)
 			return err
 		}, refused("read access to queue 'other'")},
 		{"a dead-letter exchange needs write", func(ch *client.Channel) error {
-			_, err := ch.QueueDeclare("mine.dl", false, false, false, false, client.Table{"x-dead-letter-exchange": "other.x"})
+			args := client.Table{"x-dead-letter-exchange": "other.x"}
+			_, err := ch.QueueDeclare("mine.dl", false, false, false, false, args)
 			return err
 		}, refused("write access to exchange 'other.x'")},
 		{"an alternate exchange needs write", func(ch *client.Channel) error {
-			return ch.ExchangeDeclare("mine.ae", "fanout", false, false, false, false, client.Table{"alternate-exchange": "other.x"})
+			args := client.Table{"alternate-exchange": "other.x"}
+			return ch.ExchangeDeclare("mine.ae", "fanout", false, false, false, false, args)
 		}, refused("write access to exchange 'other.x'")},
 		{"bind", func(ch *client.Channel) error { return ch.QueueBind("mine", "k", "mine.x", false, nil) }, ""},
-		{"bind needs write on the queue", func(ch *client.Channel) error { return ch.QueueBind("other", "k", "mine.x", false, nil) },
+		{"bind needs write on the queue",
+			func(ch *client.Channel) error { return ch.QueueBind("other", "k", "mine.x", false, nil) },
 			refused("write access to queue 'other'")},
-		{"bind needs read on the exchange", func(ch *client.Channel) error { return ch.QueueBind("mine", "k", "other.x", false, nil) },
+		{"bind needs read on the exchange",
+			func(ch *client.Channel) error { return ch.QueueBind("mine", "k", "other.x", false, nil) },
 			refused("read access to exchange 'other.x'")},
 		{"exchange.declare", func(ch *client.Channel) error {
 			return ch.ExchangeDeclare("other.x", "topic", false, false, false, false, nil)
 		}, refused("configure access to exchange 'other.x'")},
-		{"exchange.delete", func(ch *client.Channel) error { return ch.ExchangeDelete("other.x", false, false) }, refused("configure access to exchange 'other.x'")},
-		{"publish", func(ch *client.Channel) error { return publishSync(ch, "other.x", "k") }, refused("write access to exchange 'other.x'")},
+		{"exchange.delete", func(ch *client.Channel) error { return ch.ExchangeDelete("other.x", false, false) },
+			refused("configure access to exchange 'other.x'")},
+		{"publish", func(ch *client.Channel) error { return publishSync(ch, "other.x", "k") },
+			refused("write access to exchange 'other.x'")},
 		{"publish to a missing exchange", func(ch *client.Channel) error { return publishSync(ch, "none", "k") },
 			refused("write access to exchange 'none'")},
 		{"publish to the default exchange", func(ch *client.Channel) error { return publishSync(ch, "", "mine") },
@@ -132,7 +140,8 @@ func TestPermissionsChange(t *testing.T) {
 func TestTopicPermissions(t *testing.T) {
 	h := start(t, nil)
 	h.user("u", auth.Permission{Configure: ".*", Write: ".*", Read: ".*"})
-	must(t, h.users.SetTopicPermission("u", "/", "amq.topic", auth.TopicPermission{Write: `^{username}\.`, Read: `^pub\.`}))
+	topics := auth.TopicPermission{Write: `^{username}\.`, Read: `^pub\.`}
+	must(t, h.users.SetTopicPermission("u", "/", "amq.topic", topics))
 	conn := h.dial("u")
 	for _, tt := range []struct {
 		name string
@@ -142,7 +151,8 @@ func TestTopicPermissions(t *testing.T) {
 		{"own key", func(ch *client.Channel) error { return publishSync(ch, "amq.topic", "u.a") }, ""},
 		{"another's key", func(ch *client.Channel) error { return publishSync(ch, "amq.topic", "v.a") },
 			"ACCESS_REFUSED - write access to topic 'v.a' in exchange 'amq.topic' in vhost '/' refused for user 'u'"},
-		{"only topic exchanges have them", func(ch *client.Channel) error { return publishSync(ch, "amq.direct", "v.a") }, ""},
+		{"only topic exchanges have them",
+			func(ch *client.Channel) error { return publishSync(ch, "amq.direct", "v.a") }, ""},
 		{"binding key", func(ch *client.Channel) error { return bindNew(t, ch, "pub.#") }, ""},
 		{"another binding key", func(ch *client.Channel) error { return bindNew(t, ch, "#") },
 			"ACCESS_REFUSED - read access to topic '#' in exchange 'amq.topic' in vhost '/' refused for user 'u'"},

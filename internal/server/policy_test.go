@@ -41,7 +41,9 @@ func TestPoliciesLoseNothing(t *testing.T) {
 	for i := 0; ; i++ {
 		user := policy.Policy{Name: "p", Pattern: "^work$", ApplyTo: "queues", Definition: map[string]any{
 			"max-length": int64(1 + i%20), "dead-letter-exchange": "", "dead-letter-routing-key": dead}}
-		operator := policy.Policy{Name: "o", Pattern: "^w", Priority: int64(i), Definition: map[string]any{"max-length": int64(10)}}
+		operator := policy.Policy{
+			Name: "o", Pattern: "^w", Priority: int64(i), Definition: map[string]any{"max-length": int64(10)},
+		}
 		must(t, v.SetPolicy(user, false), v.SetPolicy(operator, true))
 		_, err := v.DeletePolicy("o", true) // before the dead letters' way
 		must(t, err)
@@ -79,11 +81,14 @@ func TestAlternateExchangeByPolicy(t *testing.T) {
 	v := mustVHost(t, h)
 	ch := h.channel()
 	q := declare(t, ch, "lost", nil)
-	must(t, ch.ExchangeDeclare("old", "direct", false, false, false, false, nil), ch.ExchangeDeclare("ae", "fanout", false, false, false, false, nil),
+	must(t, ch.ExchangeDeclare("old", "direct", false, false, false, false, nil),
+		ch.ExchangeDeclare("ae", "fanout", false, false, false, false, nil),
 		ch.QueueBind(q, "", "ae", false, nil))
 	publish(t, ch, "old", "k", "dropped")
 	take(t, ch, q) // the publish is through
-	must(t, v.SetPolicy(policy.Policy{Name: "p", Pattern: "^(old|new|own)$", ApplyTo: "exchanges", Definition: map[string]any{"alternate-exchange": "ae"}}, false))
+	alternate := map[string]any{"alternate-exchange": "ae"}
+	must(t, v.SetPolicy(policy.Policy{Name: "p", Pattern: "^(old|new|own)$", ApplyTo: "exchanges",
+		Definition: alternate}, false))
 	must(t, ch.ExchangeDeclare("new", "direct", false, false, false, false, nil),
 		ch.ExchangeDeclare("own", "direct", false, false, false, false, client.Table{"alternate-exchange": "nowhere"}))
 	for _, x := range []string{"own", "old", "new"} {
@@ -112,7 +117,9 @@ func TestDefaultQueueType(t *testing.T) {
 		_, err := ch.QueueDeclare(name, durable, false, false, false, args)
 		return err
 	}
-	must(t, declared("q", true, nil), declared("q", true, nil), declared("q", true, client.Table{"x-queue-type": "quorum"}), declared("transient", false, nil))
+	must(t, declared("q", true, nil), declared("q", true, nil),
+		declared("q", true, client.Table{"x-queue-type": "quorum"}), declared("transient", false, nil))
 	refusedWith(t, declared("q", true, client.Table{"x-queue-type": "classic"}), 406,
-		"PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue 'q' in vhost '/': received 'classic' but current is 'quorum'")
+		"PRECONDITION_FAILED - inequivalent arg 'x-queue-type' for queue 'q' in vhost '/': "+
+			"received 'classic' but current is 'quorum'")
 }

@@ -22,7 +22,8 @@ func (h *host) dialWith(header string, login string, secure bool) (*client.Conne
 	if secure {
 		scheme = "amqps"
 	}
-	return client.DialConfig(scheme+"://"+login+"@"+h.addr+"/", client.Config{Dial: func(network, addr string) (net.Conn, error) {
+	url := scheme + "://" + login + "@" + h.addr + "/"
+	return client.DialConfig(url, client.Config{Dial: func(network, addr string) (net.Conn, error) {
 		c, err := net.Dial(network, addr)
 		if err == nil {
 			_, err = io.WriteString(c, header)
@@ -32,7 +33,8 @@ func (h *host) dialWith(header string, login string, secure bool) (*client.Conne
 }
 
 func proxied(version byte, from, to string) string {
-	h := proxyproto.HeaderProxyFromAddrs(version, net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from)), net.TCPAddrFromAddrPort(netip.MustParseAddrPort(to)))
+	tcp := func(addr string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(addr)) }
+	h := proxyproto.HeaderProxyFromAddrs(version, tcp(from), tcp(to))
 	var b bytes.Buffer
 	h.WriteTo(&b)
 	return b.String()
@@ -53,8 +55,10 @@ func TestProxyProtocol(t *testing.T) {
 		want    string // the connection's name; "" is refused
 	}{
 		{"version 1", front.Proxies{Always: true}, v1, "app:app", "192.0.2.7:4711 -> 192.0.2.1:5672"},
-		{"version 2", front.Proxies{Always: true}, proxied(2, "192.0.2.7:4711", "192.0.2.1:5672"), "app:app", "192.0.2.7:4711 -> 192.0.2.1:5672"},
-		{"IPv6", front.Proxies{Trusted: here}, proxied(2, "[2001:db8::7]:4711", "[2001:db8::1]:5672"), "app:app", "[2001:db8::7]:4711 -> [2001:db8::1]:5672"},
+		{"version 2", front.Proxies{Always: true}, proxied(2, "192.0.2.7:4711", "192.0.2.1:5672"), "app:app",
+			"192.0.2.7:4711 -> 192.0.2.1:5672"},
+		{"IPv6", front.Proxies{Trusted: here}, proxied(2, "[2001:db8::7]:4711", "[2001:db8::1]:5672"), "app:app",
+			"[2001:db8::7]:4711 -> [2001:db8::1]:5672"},
 		{"the proxy's own check", front.Proxies{Always: true}, local, "app:app", "127.0.0.1:"},
 		{"an unknown client", front.Proxies{Always: true}, "PROXY UNKNOWN\r\n", "app:app", "127.0.0.1:"},
 		{"no header where one is due", front.Proxies{Always: true}, "", "app:app", ""},
@@ -63,7 +67,8 @@ func TestProxyProtocol(t *testing.T) {
 		{"a header where none is known", front.Proxies{}, v1, "app:app", ""},
 		{"nonsense", front.Proxies{Always: true}, "PROXY TCP4 here there 1 2\r\n", "app:app", ""},
 		{"guest from elsewhere", front.Proxies{Always: true}, v1, "guest:guest", ""},
-		{"guest from here", front.Proxies{Always: true}, proxied(1, "127.0.0.1:4711", "192.0.2.1:5672"), "guest:guest", "127.0.0.1:4711"},
+		{"guest from here", front.Proxies{Always: true}, proxied(1, "127.0.0.1:4711", "192.0.2.1:5672"), "guest:guest",
+			"127.0.0.1:4711"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel() // refusing a login takes its time

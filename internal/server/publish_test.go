@@ -59,7 +59,8 @@ func TestCarbonCopies(t *testing.T) {
 func TestRecentHistory(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
-	must(t, ch.ExchangeDeclare("x", "x-recent-history", false, false, false, false, client.Table{"x-recent-history-length": 2}),
+	args := client.Table{"x-recent-history-length": 2}
+	must(t, ch.ExchangeDeclare("x", "x-recent-history", false, false, false, false, args),
 		ch.ExchangeDeclare("behind", "fanout", false, false, false, false, nil))
 	for _, m := range []string{"1", "2", "3"} {
 		publish(t, ch, "x", "k", m)
@@ -97,7 +98,8 @@ func TestDirectReplyTo(t *testing.T) {
 	asker, server, q, requests, replies := h.rpc()
 	var name string
 	for i := range 3 {
-		must(t, asker.Publish("", q, false, false, client.Publishing{ReplyTo: "amq.rabbitmq.reply-to", CorrelationId: fmt.Sprint(i)}))
+		question := client.Publishing{ReplyTo: "amq.rabbitmq.reply-to", CorrelationId: fmt.Sprint(i)}
+		must(t, asker.Publish("", q, false, false, question))
 		r := next(t, "request", requests)
 		name = r.ReplyTo
 		if !strings.HasPrefix(name, "amq.rabbitmq.reply-to.") {
@@ -105,7 +107,8 @@ func TestDirectReplyTo(t *testing.T) {
 		}
 		_, err := server.QueueDeclarePassive(name, false, false, false, false, nil)
 		must(t, err)
-		must(t, server.Publish("", name, true, false, client.Publishing{CorrelationId: r.CorrelationId, Body: []byte("answer")}))
+		answer := client.Publishing{CorrelationId: r.CorrelationId, Body: []byte("answer")}
+		must(t, server.Publish("", name, true, false, answer))
 		if a := next(t, "reply", replies); a.CorrelationId != fmt.Sprint(i) || string(a.Body) != "answer" {
 			t.Errorf("got %+v", a)
 		}
@@ -170,7 +173,8 @@ func TestDirectReplyToRefusals(t *testing.T) {
 	ch = openOn(t, conn)
 	closed := ch.NotifyClose(make(chan *client.Error, 1))
 	must(t, ch.Publish("", "q", false, false, client.Publishing{ReplyTo: "amq.rabbitmq.reply-to"}))
-	refusedWith(t, next(t, "channel.close", closed), amqp.PreconditionFailed, "PRECONDITION_FAILED - fast reply consumer does not exist")
+	refusedWith(t, next(t, "channel.close", closed), amqp.PreconditionFailed,
+		"PRECONDITION_FAILED - fast reply consumer does not exist")
 }
 
 // A mandatory message that no queue takes is returned before it is acknowledged.
@@ -245,7 +249,8 @@ func TestPublishWhileQueueIsDeleted(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
 	q := declare(t, ch, "q", nil)
-	must(t, ch.ExchangeDeclare("careful", "fanout", false, false, false, false, client.Table{"alternate-exchange": "amq.fanout"}),
+	args := client.Table{"alternate-exchange": "amq.fanout"}
+	must(t, ch.ExchangeDeclare("careful", "fanout", false, false, false, false, args),
 		ch.QueueBind(q, "", "careful", false, nil), ch.Confirm(false))
 	there, _ := mustVHost(t, h).Table().Queue(q)
 	if _, err := there.Value.(*broker.Queue).Delete(false, true); err != nil {

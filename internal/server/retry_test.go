@@ -11,8 +11,10 @@ func TestDelayedRetry(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
 	declare(t, ch, "failed", nil)
-	declare(t, ch, "work", client.Table{"x-delayed-retry-type": "failed", "x-delayed-retry-min": int32(20), "x-delayed-retry-multiplier": int32(2),
-		"x-delivery-limit": int32(2), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed"})
+	declare(t, ch, "work", client.Table{
+		"x-delayed-retry-type": "failed", "x-delayed-retry-min": int32(20), "x-delayed-retry-multiplier": int32(2),
+		"x-delivery-limit": int32(2), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed",
+	})
 	got, err := ch.Consume("work", "", false, false, false, false, nil)
 	must(t, err)
 	failed, err := ch.Consume("failed", "", true, false, false, false, nil)

@@ -26,9 +26,9 @@ func TestFirehose(t *testing.T) {
 	publish := func(mode uint8) {
 		t.Helper()
 		must(t, ch.Publish("amq.topic", "k", false, false, client.Publishing{
-			Headers: client.Table{"a": int32(1), "CC": []any{"cc1"}, "BCC": []any{"b1"}}, ContentType: "text/plain", DeliveryMode: mode,
-			Priority: 3, CorrelationId: "c", ReplyTo: "r", Expiration: "60000", MessageId: "m", Timestamp: time.Unix(1700000000, 0),
-			Type: "ty", UserId: "guest", AppId: "app", Body: []byte("hello")}))
+			Headers: client.Table{"a": int32(1), "CC": []any{"cc1"}, "BCC": []any{"b1"}}, ContentType: "text/plain",
+			DeliveryMode: mode, Priority: 3, CorrelationId: "c", ReplyTo: "r", Expiration: "60000", MessageId: "m",
+			Timestamp: time.Unix(1700000000, 0), Type: "ty", UserId: "guest", AppId: "app", Body: []byte("hello")}))
 		take(t, ch, other) // the publish is through
 	}
 	publish(1) // remembers the route
@@ -49,13 +49,15 @@ func TestFirehose(t *testing.T) {
 	next(t, "a delivery", consumed)
 
 	properties := client.Table{
-		"content_type": "text/plain", "delivery_mode": int32(2), "priority": int32(3), "correlation_id": "c", "reply_to": "r",
-		"expiration": "60000", "message_id": "m", "timestamp": int32(1700000000), "type": "ty", "user_id": "guest", "app_id": "app",
+		"content_type": "text/plain", "delivery_mode": int32(2), "priority": int32(3), "correlation_id": "c",
+		"reply_to": "r", "expiration": "60000", "message_id": "m", "timestamp": int32(1700000000), "type": "ty",
+		"user_id": "guest", "app_id": "app",
 		"headers": client.Table{"a": int32(1), "CC": []any{"cc1"}},
 	}
 	want := func(more string, v any) client.Table {
 		return client.Table{
-			"exchange_name": "amq.topic", "routing_keys": []any{"k", "cc1", "b1"}, "node": "warren@test", "vhost": "/", "user": "guest",
+			"exchange_name": "amq.topic", "routing_keys": []any{"k", "cc1", "b1"},
+			"node": "warren@test", "vhost": "/", "user": "guest",
 			"channel": int32(1), "properties": properties, more: v,
 		}
 	}

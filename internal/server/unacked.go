@@ -151,7 +151,9 @@ func (ch *channel) settle(id amqp.MethodID, tag uint64, multiple, requeue bool) 
 	})
 	out.Unlock()
 	if !ok {
-		return &amqp.Error{Code: amqp.PreconditionFailed, Text: amqp.Errorf(0, "unknown delivery tag %d", tag).Text, Method: id}
+		return &amqp.Error{
+			Code: amqp.PreconditionFailed, Text: amqp.Errorf(0, "unknown delivery tag %d", tag).Text, Method: id,
+		}
 	}
 	return nil
 }
@@ -177,8 +179,10 @@ type lateChannel struct {
 func (c *conn) Sweep(now time.Time) {
 	for _, ch := range c.overdue(now, c.srv.opt.ConsumerTimeout) {
 		c.Poke(func() {
-			ch.fail(amqp.Errorf(amqp.PreconditionFailed, "delivery acknowledgement on channel %d timed out. Timeout value used: "+
-				"%d ms. This timeout value can be configured, see consumers doc guide to learn more", ch.id, ch.limit.Milliseconds()))
+			ch.fail(amqp.Errorf(amqp.PreconditionFailed,
+				"delivery acknowledgement on channel %d timed out. Timeout value used: "+
+					"%d ms. This timeout value can be configured, see consumers doc guide to learn more",
+				ch.id, ch.limit.Milliseconds()))
 		})
 	}
 }

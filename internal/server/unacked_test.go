@@ -50,7 +50,8 @@ func TestUnackedAgainstModel(t *testing.T) {
 					}
 				}
 				if ok != want || !slices.Equal(got, expect) {
-					t.Fatalf("seed %d, step %d: take(%d, %v) = %v with %v, want %v with %v", seed, step, at, multiple, ok, got, want, expect)
+					t.Fatalf("seed %d, step %d: take(%d, %v) = %v with %v, want %v with %v",
+						seed, step, at, multiple, ok, got, want, expect)
 				}
 			case 7: // some of what was taken comes back, in the order of tags
 				if rnd.IntN(5) > 0 {
@@ -83,7 +84,8 @@ func TestUnackedGap(t *testing.T) {
 	if len(u.ring) > 8 {
 		t.Errorf("two deliveries take %d places", len(u.ring))
 	}
-	for tag, want := range map[amqp.DeliveryTag]bool{2: false, 1e9 - 1: false, 1e9 + 1: false, 1e9: true, 1: true, 1<<64 - 1: false} {
+	known := map[amqp.DeliveryTag]bool{2: false, 1e9 - 1: false, 1e9 + 1: false, 1e9: true, 1: true, 1<<64 - 1: false}
+	for tag, want := range known {
 		if _, ok := u.find(tag); ok != want {
 			t.Errorf("find(%d) = %v", tag, ok)
 		}

@@ -83,7 +83,8 @@ func (g *Group) askLeader(ctx context.Context, what byte, body []byte) (answer [
 		if id == g.self.Node {
 			continue
 		}
-		if answer, err = g.ask(ctx, id, question); err == nil || errors.Is(err, errDown) || errors.As(err, new(cluster.Refused)) {
+		answer, err = g.ask(ctx, id, question)
+		if err == nil || errors.Is(err, errDown) || errors.As(err, new(cluster.Refused)) {
 			break
 		}
 	}

@@ -114,8 +114,11 @@ func (g *Group) currentChair(c *chair) *chair {
 		return nil
 	}
 	t := now()
-	return &chair{g: g, term: term, grants: mirror.NewGrants(t), looked: t, up: map[mirror.NodeID]mirror.Member{},
-		heard: map[mirror.NodeID]time.Duration{}, callers: map[mirror.NodeID]caller{}, downSince: map[mirror.NodeID]time.Duration{}, heralds: map[cluster.ID]chan struct{}{}, polls: newPolls()}
+	return &chair{
+		g: g, term: term, grants: mirror.NewGrants(t), looked: t, up: map[mirror.NodeID]mirror.Member{},
+		heard: map[mirror.NodeID]time.Duration{}, callers: map[mirror.NodeID]caller{},
+		downSince: map[mirror.NodeID]time.Duration{}, heralds: map[cluster.ID]chan struct{}{}, polls: newPolls(),
+	}
 }
 
 // rejectAll answers requests with errNoLeader.

@@ -93,7 +93,8 @@ func TestProposals(t *testing.T) {
 func TestRestart(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.RAM)
 	w.propose(w.nodes[1], Define([]byte("a")), create(7, mirror.All, 2))
-	if _, err := w.nodes[2].group.Load().Propose(w.ctx, Define([]byte("no")), create(8, mirror.Single, 1)); err == nil || err.Error() != "as you wish" {
+	_, err := w.nodes[2].group.Load().Propose(w.ctx, Define([]byte("no")), create(8, mirror.Single, 1))
+	if err == nil || err.Error() != "as you wish" {
 		t.Errorf("error %v", err)
 	}
 	for _, n := range w.nodes {
@@ -168,12 +169,15 @@ func TestCopied(t *testing.T) {
 	if err := g.Admit(old); !errors.As(err, new(cluster.Refused)) {
 		t.Errorf("a former start is admitted: %v", err)
 	}
-	copied, err := cluster.Listen(cluster.Options{Self: old, Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Handler: &node{}, Log: g.log})
+	copied, err := cluster.Listen(cluster.Options{
+		Self: old, Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Handler: &node{}, Log: g.log,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer copied.Close()
-	if _, err := copied.Ask(w.ctx, w.nodes[1].net.Addr().String()); err == nil || !strings.Contains(err.Error(), "restored or copied") {
+	_, err = copied.Ask(w.ctx, w.nodes[1].net.Addr().String())
+	if err == nil || !strings.Contains(err.Error(), "restored or copied") {
 		t.Errorf("the copy gets the answer %v", err)
 	}
 }
@@ -212,7 +216,10 @@ func TestLease(t *testing.T) {
 	w.until(other, func() bool { return other.group.Load().Decision(2).Leader.Node == number })
 	w.until(cut, cut.group.Load().Valid)
 	w.propose(cut)
-	want := []string{"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprint("down ", number), fmt.Sprintf("restarted %d.2", number)}
+	want := []string{
+		"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprint("down ", number),
+		fmt.Sprintf("restarted %d.2", number),
+	}
 	cut.defs.mu.Lock()
 	defer cut.defs.mu.Unlock()
 	// A disk that hangs for seconds costs other nodes their leases.
@@ -231,7 +238,8 @@ func TestRefused(t *testing.T) {
 	w.nodes = append(w.nodes, n)
 	w.start(n)
 	defer w.stop(n)
-	if err := n.group.Load().Started(w.ctx); !errors.As(err, new(cluster.Refused)) || !strings.Contains(err.Error(), "a name of its own") {
+	err := n.group.Load().Started(w.ctx)
+	if !errors.As(err, new(cluster.Refused)) || !strings.Contains(err.Error(), "a name of its own") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -274,9 +282,13 @@ func TestApart(t *testing.T) {
 
 // A RAM node cannot be the first of a cluster, and gets a refusal.
 func TestFirstNode(t *testing.T) {
-	for role, want := range map[mirror.Role]string{mirror.Disk: "", mirror.RAM: "must be a disk node", mirror.Witness: "must be a disk node"} {
+	refusals := map[mirror.Role]string{
+		mirror.Disk: "", mirror.RAM: "must be a disk node", mirror.Witness: "must be a disk node",
+	}
+	for role, want := range refusals {
 		var r registry
-		if _, err := r.boot(cluster.Identity{}, role, "warren@mq1", "", &mirror.Table{}); !strings.Contains(fmt.Sprint(err), want) {
+		_, err := r.boot(cluster.Identity{}, role, "warren@mq1", "", &mirror.Table{})
+		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%v: %v, want %q", role, err, want)
 		}
 	}
@@ -299,7 +311,8 @@ func TestChangeOfRole(t *testing.T) {
 	}
 	table.Create(1, &mirror.Policy{}, 2)
 	two.Start++
-	if err := boot(two, mirror.RAM, "two"); err == nil || !strings.Contains(err.Error(), "the messages of some durable queues (1)") {
+	err := boot(two, mirror.RAM, "two")
+	if err == nil || !strings.Contains(err.Error(), "the messages of some durable queues (1)") {
 		t.Errorf("the node that has a queue becomes a RAM node: %v", err)
 	}
 	if err := boot(two, mirror.Disk, "two"); err != nil {
@@ -390,7 +403,8 @@ func TestLeaseWhileDeciding(t *testing.T) {
 		// On a slow machine an election may be due, which needs the disks; or a disk may hang before it has written the
 		// decided entries.
 		kept := func() bool {
-			return leader.group.Load().raft.State() == raft.Leader && valid(w.nodes[0]) && valid(w.nodes[1]) && valid(w.nodes[2])
+			return leader.group.Load().raft.State() == raft.Leader && valid(w.nodes[0]) && valid(w.nodes[1]) &&
+				valid(w.nodes[2])
 		}
 		all := func() bool { return renewed(w.nodes[0]) && renewed(w.nodes[1]) && renewed(w.nodes[2]) }
 		for !all() && kept() && w.ctx.Err() == nil {

@@ -46,8 +46,8 @@ type Definitions interface {
 	// Restore replaces the whole state with a snapshot that was made after the entry at index.
 	Restore(index uint64, r io.Reader) error
 
-	// Upgrade converts the records of a single node of an earlier version (kv.Former) to a snapshot. It leaves the state
-	// unchanged.
+	// Upgrade converts the records of a single node of an earlier version (kv.Former) to a snapshot. It leaves the
+	// state unchanged.
 	Upgrade(records map[string][]byte, next uint64, to io.Writer) error
 }
 
@@ -221,8 +221,9 @@ func (g *Group) prepareLog() error {
 	case err != nil:
 		return err
 	case g.self.Cluster != (cluster.ID{}):
-		return cluster.Refused(fmt.Sprintf("node %s belongs to a cluster, but what it knew of it is gone from its data "+
-			"folder: reset it, so that it joins as a new node", g.self.Node))
+		return cluster.Refused(fmt.Sprintf(
+			"node %s belongs to a cluster, but what it knew of it is gone from its data folder: "+
+				"reset it, so that it joins as a new node", g.self.Node))
 	case g.options.Found:
 		return g.store.leadAlone(g.self.Node, pastIDs(cluster.NewID(), nil))
 	case index > 0:

@@ -197,11 +197,19 @@ func (w *world) start(n *node) {
 		n.id = self.Node
 	}
 	n.defs, n.queue = &list{}, &engine{}
-	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("n", n.id.String()[:4])
-	if n.net, err = cluster.Listen(cluster.Options{Self: self, Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Handler: n, Admit: n.admit, Log: log}); err != nil {
+	handler := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})
+	log := slog.New(handler).With("n", n.id.String()[:4])
+	link := cluster.Options{
+		Self: self, Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Handler: n, Admit: n.admit,
+		Log: log,
+	}
+	if n.net, err = cluster.Listen(link); err != nil {
 		w.t.Fatal(err)
 	}
-	o := Options{Dir: n.dir, Net: n.net, Name: cmp.Or(n.name, n.id.String()), Address: n.net.Addr().String(), Role: n.role, Definitions: n.defs, Queues: n.queue, Log: log, Found: n == w.nodes[0]}
+	o := Options{
+		Dir: n.dir, Net: n.net, Name: cmp.Or(n.name, n.id.String()), Address: n.net.Addr().String(), Role: n.role,
+		Definitions: n.defs, Queues: n.queue, Log: log, Found: n == w.nodes[0],
+	}
 	for _, other := range w.nodes {
 		if other != n && other.group.Load() != nil {
 			other.net.Link(n.id, n.net.Addr().String())

@@ -59,7 +59,8 @@ func (g *Group) live() {
 }
 
 func (g *Group) boot(ctx context.Context, was uint64) error {
-	_, err := g.propose(ctx, pack(numbers(boot, uint64(g.options.Role), was), []byte(g.options.Name), []byte(g.options.Address)))
+	command := pack(numbers(boot, uint64(g.options.Role), was), []byte(g.options.Name), []byte(g.options.Address))
+	_, err := g.propose(ctx, command)
 	return err
 }
 

@@ -36,7 +36,11 @@ type poll struct {
 const maxPolls = 1000 // nodes
 
 func newPolls() polls {
-	return polls{answers: make(chan poll, maxPolls), under: map[cluster.ID]bool{}, newest: map[cluster.ID]time.Duration{}}
+	return polls{
+		answers: make(chan poll, maxPolls),
+		under:   map[cluster.ID]bool{},
+		newest:  map[cluster.ID]time.Duration{},
+	}
 }
 
 // asked queues a renewal request, and polls the voters if their last confirmation is getting old.
@@ -108,7 +112,8 @@ func (c *chair) voters() (list []cluster.ID) {
 // poll sends a heartbeat to each voter that has none in flight.
 func (c *chair) poll() {
 	self := []byte(c.g.self.Node.String())
-	heartbeat := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}, Term: c.term}
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
+	heartbeat := raft.AppendEntriesRequest{RPCHeader: header, Term: c.term}
 	for _, id := range c.voters() {
 		if id == c.g.self.Node || c.polls.under[id] {
 			continue
@@ -117,7 +122,8 @@ func (c *chair) poll() {
 		c.g.tasks.Go(func() { // ends with the answer, or with the transport
 			p := poll{node: id, sent: now()}
 			var answer raft.AppendEntriesResponse
-			err := c.g.transport.AppendEntries(raft.ServerID(id.String()), raft.ServerAddress(id.String()), &heartbeat, &answer)
+			to := id.String()
+			err := c.g.transport.AppendEntries(raft.ServerID(to), raft.ServerAddress(to), &heartbeat, &answer)
 			p.err = err != nil || !answer.Success || answer.Term != c.term
 			c.polls.answers <- p
 		})

@@ -40,7 +40,8 @@ func testRecover(t *testing.T, compact bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(past.Nodes) != 3 || past.Self != survivor.id || !past.Table.Decision(1).Has(1) || past.Table.Decision(2).Has(1) {
+	if len(past.Nodes) != 3 || past.Self != survivor.id || !past.Table.Decision(1).Has(1) ||
+		past.Table.Decision(2).Has(1) {
 		t.Errorf("the log says %+v", past)
 	}
 	want := []string{"a", "create 1 1 2", "create 2 0 2"}

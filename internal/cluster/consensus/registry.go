@@ -53,7 +53,8 @@ func (r *registry) admit(who cluster.Identity) error {
 
 // Removed returns the refusal for a node that was removed from the cluster.
 func Removed(id cluster.ID) error {
-	return cluster.Refused(fmt.Sprintf("node %s was removed from the cluster: reset it, so that it joins as a new node", id))
+	return cluster.Refused(fmt.Sprintf(
+		"node %s was removed from the cluster: reset it, so that it joins as a new node", id))
 }
 
 // boot registers a new node or a new incarnation, or updates a node's record. A disk node may become a RAM node only
@@ -65,17 +66,25 @@ func (r *registry) boot(who cluster.Identity, role mirror.Role, name, address st
 	n := r.find(who.Node)
 	switch {
 	case role != mirror.Disk && len(r.Nodes) == 0:
-		return nil, cluster.Refused(fmt.Sprintf("node %s cannot make a cluster: the first node of one must be a disk node", name))
+		return nil, cluster.Refused(fmt.Sprintf(
+			"node %s cannot make a cluster: the first node of one must be a disk node", name))
 	case role != mirror.Disk && !r.disk(who.Node):
-		return nil, cluster.Refused(fmt.Sprintf("node %s would leave its cluster without a disk node: let one join first", name))
+		return nil, cluster.Refused(fmt.Sprintf(
+			"node %s would leave its cluster without a disk node: let one join first", name))
 	case n != nil && (n.Role == mirror.Witness) != (role == mirror.Witness):
-		return nil, cluster.Refused("a witness cannot become a node with queues, nor the other way: reset the node and let it join again")
+		return nil, cluster.Refused("a witness cannot become a node with queues, nor the other way: " +
+			"reset the node and let it join again")
 	case n != nil && n.Role == mirror.Disk && role == mirror.RAM && t.Only(n.Number) > 0:
-		return nil, cluster.Refused(fmt.Sprintf("no disk node but %s has the messages of some durable queues (%d), and as a RAM node it would forget them: "+
-			"start it as a disk node, and mirror these queues on another one first, or delete them", name, t.Only(n.Number)))
+		return nil, cluster.Refused(fmt.Sprintf(
+			"no disk node but %s has the messages of some durable queues (%d), "+
+				"and as a RAM node it would forget them: start it as a disk node, "+
+				"and mirror these queues on another one first, or delete them",
+			name, t.Only(n.Number)))
 	case slices.ContainsFunc(r.Nodes, func(o Node) bool { return o.Who.Node != who.Node && o.Name == name }):
-		return nil, cluster.Refused(fmt.Sprintf("the cluster has another node that is named %s: give this one a name of its own (warren.node_name), "+
-			"or, if it takes the place of that one, which is gone for good, say 'mqctl forget_cluster_node %[1]s' on another node first", name))
+		return nil, cluster.Refused(fmt.Sprintf(
+			"the cluster has another node that is named %s: give this one a name of its own (warren.node_name), "+
+				"or, if it takes the place of that one, which is gone for good, "+
+				"say 'mqctl forget_cluster_node %[1]s' on another node first", name))
 	}
 	if n == nil {
 		if r.Cluster == (cluster.ID{}) {

@@ -229,7 +229,9 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 
 // decide applies any command other than define. The caller holds the mutex. If Definitions must be notified, the caller
 // does so by calling after, once it has released the mutex.
-func (s *state) decide(from cluster.Identity, kind byte, c []byte) (changes []mirror.Change, after func(Placement), err error) {
+func (s *state) decide(
+	from cluster.Identity, kind byte, c []byte,
+) (changes []mirror.Change, after func(Placement), err error) {
 	var a, b, n uint64
 	switch kind {
 	case boot:

@@ -328,7 +328,8 @@ func (s *logStore) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 func (s *logStore) Create(
 	_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, at uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
-	return &sink{store: s, meta: raft.SnapshotMeta{Index: index, Term: term, Configuration: c, ConfigurationIndex: at}}, nil
+	meta := raft.SnapshotMeta{Index: index, Term: term, Configuration: c, ConfigurationIndex: at}
+	return &sink{store: s, meta: meta}, nil
 }
 
 // A sink collects a snapshot in memory, and saves it when it is closed for the first time.

@@ -126,7 +126,8 @@ func (g *Group) adopt(ctx context.Context) int {
 		if list := said[q]; len(list) > 0 && len(list) == len(candidates) {
 			best := slices.MaxFunc(list, func(a, b position) int { return a.Compare(b.Position) })
 			commands = append(commands, promoteTo(q, best.of))
-			g.log.Warn("unsynchronised mirror promoted: confirmed messages may be lost", "queue", uint64(q), "node", best.of.String())
+			g.log.Warn("unsynchronised mirror promoted: confirmed messages may be lost",
+				"queue", uint64(q), "node", best.of.String())
 		}
 	}
 	if len(commands) > 0 {
@@ -141,7 +142,8 @@ func (g *Group) adopt(ctx context.Context) int {
 func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
 	for n, queues := range waiting {
 		if _, logged := g.awaited[n]; !logged {
-			g.log.Warn("queues waiting for the only node with all of their messages", "node", g.names([]uint64{uint64(n)}), "queues", queues)
+			g.log.Warn("queues waiting for the only node with all of their messages",
+				"node", g.names([]uint64{uint64(n)}), "queues", queues)
 		}
 	}
 	g.awaited = waiting

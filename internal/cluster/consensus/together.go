@@ -130,5 +130,6 @@ func (c *chair) aside(n mirror.NodeID, t time.Duration) bool {
 // node cannot do.
 func (c *chair) apart(a, b mirror.NodeID, t time.Duration) bool {
 	x, y := c.callers[a], c.callers[b]
-	return t-x.at < mirror.LeaseHeld && t-y.at < mirror.LeaseHeld && slices.Contains(x.missing, b) && slices.Contains(y.missing, a)
+	return t-x.at < mirror.LeaseHeld && t-y.at < mirror.LeaseHeld &&
+		slices.Contains(x.missing, b) && slices.Contains(y.missing, a)
 }

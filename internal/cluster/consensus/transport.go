@@ -27,7 +27,9 @@ type transport struct {
 	ctx   context.Context // ends with the group
 }
 
-func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) error {
+func (t *transport) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
+) error {
 	t.await()
 	if len(r.Entries) == 0 && r.PrevLogEntry == 0 { // a heartbeat
 		return t.NetworkTransport.AppendEntries(id, to, r, a)
@@ -97,7 +99,9 @@ func (p *pipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *pipeline) AppendEntries(
+	r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
+) (raft.AppendFuture, error) {
 	p.t.await()
 	return p.AppendPipeline.AppendEntries(r, a)
 }

@@ -29,7 +29,8 @@ func TestPipelineAfterRefusal(t *testing.T) {
 			}
 		}
 	}()
-	p, err := (&transport{NetworkTransport: open(), store: &logStore{}, ctx: t.Context()}).AppendEntriesPipeline("other", other.LocalAddr())
+	own := &transport{NetworkTransport: open(), store: &logStore{}, ctx: t.Context()}
+	p, err := own.AppendEntriesPipeline("other", other.LocalAddr())
 	if err != nil {
 		t.Fatal(err)
 	}

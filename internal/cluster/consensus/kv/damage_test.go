@@ -186,7 +186,8 @@ func TestWitness(t *testing.T) {
 		}
 	}
 	_, err := Open(dir, Options{})
-	if err == nil || !strings.Contains(err.Error(), "changes up to number 81 were made, and only those up to 41 are there") {
+	if err == nil ||
+		!strings.Contains(err.Error(), "changes up to number 81 were made, and only those up to 41 are there") {
 		t.Errorf("without a log: %v", err)
 	}
 }
@@ -200,7 +201,8 @@ func TestGap(t *testing.T) {
 	s.progress.writes += 3
 	commit(t, s, put("w", ""))
 	closed(t, s)
-	if _, err := Open(s.dir, Options{}); err == nil || !strings.Contains(err.Error(), "transactions 3 to 5 are missing") {
+	_, err := Open(s.dir, Options{})
+	if err == nil || !strings.Contains(err.Error(), "transactions 3 to 5 are missing") {
 		t.Errorf("with a gap: %v", err)
 	}
 }

@@ -177,7 +177,8 @@ func TestRefusals(t *testing.T) {
 	if err := s.Write(put("k", "v")); err != ErrClosed {
 		t.Errorf("closed: %v", err)
 	}
-	if _, err := Open(filepath.Join(os.DevNull, "x"), Options{}); err == nil || !strings.Contains(err.Error(), "/dev/null/x") {
+	_, err := Open(filepath.Join(os.DevNull, "x"), Options{})
+	if err == nil || !strings.Contains(err.Error(), "/dev/null/x") {
 		t.Errorf("no folder: %v", err)
 	}
 }
@@ -188,7 +189,8 @@ func TestFailure(t *testing.T) {
 	commit(t, s, put("k", "v"))
 	s.db.Close()
 	err := s.Write(put("l", "w"))
-	if err == nil || !strings.Contains(err.Error(), "definitions cannot be changed any more, because writing to "+s.dir) {
+	if err == nil ||
+		!strings.Contains(err.Error(), "definitions cannot be changed any more, because writing to "+s.dir) {
 		t.Errorf("Write returns %v", err)
 	}
 	if s.Write() != err || s.Ready(0) != err {

@@ -213,7 +213,9 @@ func (s *Store) readSchema() (found uint32, err error) {
 		value, err := read(tx, schemaKey)
 		switch {
 		case err == ErrNotFound:
-			return s.each(nil, func(*badger.Item) error { return errors.New("there are records, but none of the schema") })
+			return s.each(nil, func(*badger.Item) error {
+				return errors.New("there are records, but none of the schema")
+			})
 		case err != nil || len(value) != 4:
 			return errors.New("the record of the schema cannot be read")
 		}

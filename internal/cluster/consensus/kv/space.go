@@ -30,7 +30,8 @@ func (s *Store) room(need int64) error {
 		return fmt.Errorf("look for room in %s: %w", s.dir, err)
 	}
 	if free := int64(st.Bavail) * int64(st.Bsize); free < need {
-		return noRoomError(fmt.Sprintf("the disk of %s has %d MiB left, and %d MiB are needed", s.dir, free>>20, need>>20))
+		why := fmt.Sprintf("the disk of %s has %d MiB left, and %d MiB are needed", s.dir, free>>20, need>>20)
+		return noRoomError(why)
 	}
 	return nil
 }

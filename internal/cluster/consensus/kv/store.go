@@ -17,8 +17,8 @@ import (
 type Options struct {
 	Log *slog.Logger // nil: nothing is logged
 
-	// Upgrade converts the contents of a store of schema 1. Its changes replace them, completely or not at all. If it is
-	// nil, Open returns ErrFormer for such a store.
+	// Upgrade converts the contents of a store of schema 1. Its changes replace them, completely or not at all. If it
+	// is nil, Open returns ErrFormer for such a store.
 	Upgrade func(*Former) ([]Change, error)
 }
 

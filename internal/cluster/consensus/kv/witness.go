@@ -9,11 +9,11 @@ import (
 	"path/filepath"
 )
 
-// A witness is a small file next to Badger's files that holds the number of the last commit. Badger treats an unreadable
-// log record as the end of the log. That is right for a write torn by a crash, but would silently drop everything after
-// a flipped bit. The witness is written after the commit's sync, and is not synced itself. So it is never ahead of the
-// store: after kill -9 it is exact, and after a power cut it lags at most by the writes that the kernel had not
-// flushed.
+// A witness is a small file next to Badger's files that holds the number of the last commit. Badger treats an
+// unreadable log record as the end of the log. That is right for a write torn by a crash, but would silently drop
+// everything after a flipped bit. The witness is written after the commit's sync, and is not synced itself. So it is
+// never ahead of the store: after kill -9 it is exact, and after a power cut it lags at most by the writes that the
+// kernel had not flushed.
 type witness struct{ f *os.File }
 
 const (
