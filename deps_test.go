@@ -1,6 +1,6 @@
-// Package warren_test holds the checks of the whole tree: who imports whom, that each package says what it is for, and
-// that the pages lead somewhere. The root of the repository has no code of its own; `go test .` and `make check` run
-// this.
+// Package warren_test holds the checks of the whole tree: who imports whom, that each package says what it is for, that
+// lines are not too long, and that the pages lead somewhere. The root of the repository has no code of its own;
+// `go test .` and `make check` run this.
 package warren_test
 
 import (
@@ -146,6 +146,7 @@ func TestPictureHasNoCycle(t *testing.T) {
 // A pkg is one directory with Go files.
 type pkg struct {
 	dir     string            // below the root, with slashes
+	fset    *token.FileSet    // has the names of files and tests
 	files   []*ast.File       // without tests
 	tests   []*ast.File       // _test.go
 	imports map[string]string // Warren's packages that files import, and the file that does
@@ -178,7 +179,7 @@ func packages(t *testing.T) []*pkg {
 		}
 		p := byDir[path.Dir(name)]
 		if p == nil {
-			p = &pkg{dir: path.Dir(name), imports: map[string]string{}}
+			p = &pkg{dir: path.Dir(name), fset: fset, imports: map[string]string{}}
 			byDir[p.dir] = p
 			out = append(out, p)
 		}
