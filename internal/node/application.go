@@ -37,6 +37,7 @@ func (n *Node) launch(ctx context.Context) error {
 	n.waits.Store(&stop)
 	defer n.waits.Store(nil)
 	n.cfg, n.stop = n.now.Load(), make(chan struct{})
+	n.reserved = false // the start may delete the reserve
 	n.full.Store(false)
 	n.failed.Store(false)
 	n.slow.Store(false)

@@ -2,9 +2,11 @@ package node
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -181,5 +183,19 @@ func TestInvalidStaticShovel(t *testing.T) {
 	}
 	if all := n.Shovels(); len(all) != 1 || all[0].Name != "good" {
 		t.Errorf("the shovels are %+v, want only the valid one", all)
+	}
+}
+
+// A start on a full disk deletes the reserve, in the same process too. It is made again when there is room.
+func TestReserveReturns(t *testing.T) {
+	n := start(t, settings(t))
+	if _, err := os.Stat(n.reserve()); err != nil {
+		t.Skip("the disk has no room for a reserve")
+	}
+	if err := errors.Join(n.StopApp(), os.Remove(n.reserve()), n.StartApp()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(n.reserve()); err != nil {
+		t.Error(err)
 	}
 }
