@@ -127,8 +127,8 @@ func (t *topology) declareInternal() error {
 	return err
 }
 
-// unknownType reports whether err refuses an exchange because of its type. RabbitMQ 3.13 closes the channel with 406 for
-// that, and older versions close the connection with 503.
+// unknownType reports whether err refuses an exchange because of its type. RabbitMQ 3.13 closes the channel with 406
+// for that, and older versions close the connection with 503.
 func unknownType(err error) bool {
 	code := link.Code(err)
 	return code == client.CommandInvalid ||

@@ -126,7 +126,8 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 			}
 			switch rng.IntN(8) { // refusals are part of the test
 			case 0, 1:
-				q, _, err := v.DeclareQueue(QueueSpec{Name: name, Durable: rng.IntN(3) > 0, AutoDelete: rng.IntN(3) == 0, Args: args()}, nil, ok)
+				s := QueueSpec{Name: name, Durable: rng.IntN(3) > 0, AutoDelete: rng.IntN(3) == 0, Args: args()}
+				q, _, err := v.DeclareQueue(s, nil, ok)
 				if err == nil && q.Config().Durable {
 					id := fmt.Sprintf("%p", q)
 					if had := numbers[q.Number()]; had != "" && had != id {
