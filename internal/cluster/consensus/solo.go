@@ -157,6 +157,9 @@ func (s *Solo) commit(list []*motion) {
 	if s.closed {
 		fail(ErrClosed, func(*motion) bool { return true })
 	}
+	if len(list) == 0 {
+		return
+	}
 	b, entry := s.entry(list)
 	onDisk := slices.ContainsFunc(list, durable) || s.postponed+len(entry.Data) > maxPostponed
 	if onDisk {

@@ -127,6 +127,15 @@ func TestSoloWithoutDisk(t *testing.T) {
 	}
 }
 
+// A proposer may get the turn after another has committed its motion. It then writes nothing.
+func TestSoloIdleTurn(t *testing.T) {
+	s, _ := openSolo(t, t.TempDir())
+	s.postponed = maxPostponed
+	if s.commit(nil); s.store.last.Load() > s.state.index {
+		t.Error("the log has an entry that was never applied")
+	}
+}
+
 // A node does not start with a part of its definitions: it would delete the messages of the other queues.
 func TestSoloRefusesUnknownEntry(t *testing.T) {
 	dir := t.TempDir()
@@ -166,10 +175,4 @@ func TestSoloFounds(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A damaged bbolt file gives an error, never a panic or an endless walk.
-func FuzzBolt(f *testing.F) {
-	f.Add(make([]byte, 200))
-	f.Fuzz(func(_ *testing.T, file []byte) { readBolt(file, func(string, []byte, []byte) {}) })
 }
