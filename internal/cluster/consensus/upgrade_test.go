@@ -3,9 +3,11 @@ package consensus
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/fnv"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
@@ -74,4 +76,57 @@ func TestFormerLogBesideStore(t *testing.T) {
 			}
 		})
 	}
+}
+
+// smallBolt returns a bbolt file with pages of 128 bytes. Its bucket "log" has a branch page and a leaf with k = v.
+func smallBolt() []byte {
+	const size = 128
+	le, file := binary.LittleEndian, make([]byte, 5*size)
+	meta, sum := file[16:], fnv.New64a()
+	le.PutUint32(meta[4:], 2) // version
+	le.PutUint32(meta[8:], size)
+	le.PutUint64(meta[16:], 2) // root
+	sum.Write(meta[:56])
+	le.PutUint64(meta[56:], sum.Sum64())
+	page := func(n int, kind byte) (element []byte) {
+		file[n*size+8], file[n*size+10] = kind, 1
+		return file[n*size+16:]
+	}
+	leaf := func(n int, k, v string) {
+		e := page(n, 2)
+		e[4], e[8], e[12] = 16, byte(len(k)), byte(len(v))
+		copy(e[16:], k+v)
+	}
+	leaf(2, "log", "\x03"+strings.Repeat("\x00", 15))
+	page(3, 1)[8] = 4
+	leaf(4, "k", "v")
+	return file
+}
+
+func TestReadBolt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		at    int
+		value byte
+		want  error
+	}{
+		"intact":               {0, 0, nil},
+		"wrong checksum":       {16 + 16, 3, errBolt},
+		"branch to itself":     {3*128 + 24, 3, errBolt},
+		"page beyond the end":  {3*128 + 24, 9, errBolt},
+		"value beyond the end": {4*128 + 29, 1, errBolt},
+		"page of another kind": {4*128 + 8, 16, errBolt},
+	} {
+		file, found := smallBolt(), ""
+		file[tt.at] = tt.value
+		err := readBolt(file, func(bucket string, k, v []byte) { found += fmt.Sprintf("%s %s %s", bucket, k, v) })
+		if err != tt.want || err == nil && found != "log k v" {
+			t.Errorf("%s: %q, %v; want %v", name, found, err, tt.want)
+		}
+	}
+}
+
+// Reading a damaged file ends without a panic.
+func FuzzBolt(f *testing.F) {
+	f.Add(smallBolt())
+	f.Fuzz(func(_ *testing.T, file []byte) { readBolt(file, func(string, []byte, []byte) {}) })
 }
