@@ -21,9 +21,6 @@ func (x *Batch) add(a Access, o change) bool {
 	return true
 }
 
-// Len returns how many changes are in the batch.
-func (x *Batch) Len() int { return len(x.list) }
-
 // DeclareQueue adds the declaration of a new queue that is not exclusive.
 func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
 	if s.Exclusive || a.mayDeclareQueue(s) != nil {
