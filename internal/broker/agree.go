@@ -262,10 +262,10 @@ func encode(o change, token uint64) []byte {
 	return c.b
 }
 
-// decode is the inverse of encode. lost is the name of the change's vhost if that does not exist any more.
-func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost string, err error) {
+// decode is the inverse of encode. lost is set if the change's vhost does not exist any more.
+func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost, err error) {
 	if len(op) < 2 || op[0] != version || int(op[1]) >= len(changeKinds) {
-		return nil, 0, "", errDamaged
+		return nil, 0, nil, errDamaged
 	}
 	c := decoder(op[2:])
 	c.vhosts = vhosts
@@ -273,7 +273,7 @@ func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost
 	o = changeKinds[op[1]].make()
 	o.code(c)
 	if !c.complete() {
-		return nil, 0, "", errDamaged
+		return nil, 0, nil, errDamaged
 	}
 	return o, token, c.lost, nil
 }
@@ -300,11 +300,11 @@ func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (resul
 		b.opt.Log.Error("unknown definitions command: this node now differs from the others", "error", err)
 		return err
 	}
-	if lost != "" {
+	if lost != nil {
 		if _, ok := o.(*removeQueue); ok {
 			return o // with its vhost
 		}
-		return errVHostDeleted(lost)
+		return lost
 	}
 	env := changeEnv{by: elsewhere{node: by}, node: by, place: p}
 	own := by == b.opt.Cluster.Self()

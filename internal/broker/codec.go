@@ -21,7 +21,7 @@ type codec struct {
 	amqp.Cursor // input; after a fault later fields decode to zero
 
 	vhosts func(name string) *VHost // for reading
-	lost   string                   // name of a vhost that does not exist
+	lost   error                    // the change refers to a vhost that does not exist
 	former string                   // latest string decoded by again
 }
 
@@ -164,7 +164,7 @@ func (c *codec) vhost(v **VHost) {
 	c.string(&name)
 	if c.reading && !c.Bad {
 		if *v = c.vhosts(name); *v == nil {
-			c.lost = name
+			c.lost = errVHostDeleted(name)
 		}
 	}
 }

@@ -79,7 +79,18 @@ func TestOperationFormat(t *testing.T) {
 	})
 }
 
-// What is read from any bytes is written as bytes that say the same, and nothing makes a node fail.
+// A change is refused if its vhost does not exist, whatever the name.
+func TestChangeOfAMissingVHost(t *testing.T) {
+	for _, name := range []string{"gone", ""} {
+		op := encode(&deleteExchange{v: &VHost{Name: name}, name: "x"}, 1)
+		got := New(Options{}).Agreed().Apply(1, 0, op, nil)
+		if e, ok := got.(*amqp.Error); !ok || e.Code != amqp.NotFound {
+			t.Errorf("vhost %q: %v, want NOT_FOUND", name, got)
+		}
+	}
+}
+
+// Any input that decodes can be encoded again without loss, and no input causes a panic.
 func FuzzOperation(f *testing.F) {
 	b := New(Options{})
 	if _, err := b.AddVHost("/"); err != nil {
@@ -101,7 +112,7 @@ func FuzzOperation(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		o, token, lost, err := decode(data, b.find)
-		if err != nil || lost != "" {
+		if err != nil || lost != nil {
 			return
 		}
 		switch o := o.(type) { // one that is gone has no name
