@@ -110,7 +110,7 @@ func TestReadBolt(t *testing.T) {
 		want  error
 	}{
 		"intact":               {0, 0, nil},
-		"wrong checksum":       {16 + 16, 3, errBolt},
+		"wrong checksum":       {16 + 48, 1, errBolt}, // any transaction number is valid otherwise
 		"branch to itself":     {3*128 + 24, 3, errBolt},
 		"page beyond the end":  {3*128 + 24, 9, errBolt},
 		"value beyond the end": {4*128 + 29, 1, errBolt},
