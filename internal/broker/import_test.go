@@ -409,8 +409,8 @@ func TestImportLeavesOutTheLarge(t *testing.T) {
 	w.end()
 }
 
-// TestImportedQueues checks that queues of a file get the vhost's default type, as in RabbitMQ, and that they are
-// imported even if the same file sets a lower limit.
+// TestImportedQueues checks that queues of a file get the vhost's default type, as in RabbitMQ. Unlike there, they
+// are all imported even if the same file sets a lower limit.
 func TestImportedQueues(t *testing.T) {
 	const text = `{"vhosts": [{"name": "v", "metadata": {"default_queue_type": "quorum"}},
 		{"name": "odd", "metadata": {"default_queue_type": "odd"}}],
