@@ -108,7 +108,7 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	q.phase = running
 	q.mu.Unlock()
 	if start {
-		go q.run(false) // ends when the inbox is empty, or the queue pauses
+		go q.runAlone() // ends when the inbox is empty, or the queue pauses
 	}
 }
 

@@ -159,7 +159,7 @@ func (s *state) nextConsumer(out *effects) *Consumer {
 			return nil
 		}
 		if c.room <= 0 {
-			flushConsumer(c)
+			out.flushConsumer(c)
 			if c.room = c.Session.Room(c); c.room <= 0 {
 				s.consumers.starve(c)
 				continue

@@ -11,6 +11,7 @@ import (
 // of the batch.
 type effects struct {
 	queue    *Queue      // their source
+	flusher  *Flusher    // holds the outboxes that they fill; nil between batches
 	touched  []*Consumer // consumers with deliveries in their batch
 	confirms []confirm
 	dead     []deadLetter
@@ -76,10 +77,11 @@ type deadLetter struct {
 }
 
 // flushConsumer hands c's batch to its session, and releases the messages.
-func flushConsumer(c *Consumer) {
+func (out *effects) flushConsumer(c *Consumer) {
 	if len(c.batch) == 0 {
 		return
 	}
+	out.flusher.hold(c.Session)
 	c.Session.Deliver(c, c.batch)
 	for i := range c.batch {
 		d := &c.batch[i]
@@ -96,7 +98,7 @@ func flushConsumer(c *Consumer) {
 
 func (out *effects) flushDeliveries() {
 	for i, c := range out.touched {
-		flushConsumer(c)
+		out.flushConsumer(c)
 		c.room = 0 // the session's room may change before the next batch
 		out.touched[i] = nil
 	}
@@ -125,6 +127,7 @@ func (out *effects) flush(q *Queue) {
 			out.confirms[i].to = nil
 			i++
 		}
+		out.flusher.hold(first.to)
 		first.to.Confirmed(out.seqs, first.ok)
 	}
 	out.confirms = trimmed(out.confirms)

@@ -210,7 +210,7 @@ func (a *away) passOn(out *effects) {
 	for i := range out.touched {
 		c := out.touched[i]
 		out.touched[i] = nil
-		flushConsumer(c)
+		out.flushConsumer(c)
 		a.invite(c)
 	}
 	out.touched = out.touched[:0]
@@ -312,6 +312,7 @@ func (a *away) answered(now int64, n *note.Note) {
 		if !noAck {
 			d.Handle = s.unacked.add(&item{seq: delivery}, s.member(w.session), nil)
 		}
+		a.q.work.out.flusher.hold(w.session)
 		w.session.Got(d, noAck, ready)
 		w.got = true
 	case w.kind == note.Sync && n.Has(note.Unused):

@@ -146,16 +146,22 @@ func (q *Queue) Config() *Config { return &q.cfg }
 // inbox is over its limit or the disk is behind: that is how a queue slows its publishers. events and the messages in
 // it are borrowed.
 func (q *Queue) Submit(events []Event) {
+	f := NewFlusher()
+	f.Submit(q, events)
+	f.Close()
+}
+
+// submit is Submit, except that it returns the channel that the caller has to wait for, or nil.
+func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 	q.mu.Lock()
 	isPaused := false
 	if q.phase == idle {
 		q.begin()
 		q.mu.Unlock()
 		if q.mayGoOn() {
-			q.step(events)
-			q.run(true)
-			q.waitForDisk(events)
-			return
+			q.step(events, f)
+			q.run(f, true)
+			return q.diskBehind(events)
 		}
 		isPaused = true
 		q.mu.Lock()
@@ -163,9 +169,8 @@ func (q *Queue) Submit(events []Event) {
 	if p := q.phase; p >= deleted {
 		q.mu.Unlock()
 		refuse(events, p)
-		return
+		return nil
 	}
-	var wait <-chan struct{}
 	if publishes := q.leave(events); publishes {
 		wait = q.slow // already closed if the disk has caught up
 		if q.work.bytes > q.inboxMax {
@@ -175,14 +180,12 @@ func (q *Queue) Submit(events []Event) {
 	hopeless := q.hopeless
 	q.mu.Unlock()
 	if isPaused {
-		q.run(true)
+		q.run(f, true)
 	}
 	if hopeless {
 		q.post(atOnce, q.giveUp, nil)
 	}
-	if wait != nil {
-		<-wait
-	}
+	return wait
 }
 
 // mayGoOn applies the current Storage.Mode, and reports whether the next batch may be processed now. The caller is the
@@ -236,7 +239,7 @@ func (q *Queue) Post(ev Event) {
 	q.leave([]Event{ev})
 	q.mu.Unlock()
 	if start {
-		go q.run(false) // ends when the inbox is empty
+		go q.runAlone() // ends when the inbox is empty
 	}
 }
 
@@ -319,9 +322,16 @@ func refuse(events []Event, end phase) {
 // goroutine.
 const runRounds = 8
 
+// runAlone is a runner with a goroutine of its own.
+func (q *Queue) runAlone() {
+	f := NewFlusher()
+	q.run(f, false)
+	f.Close()
+}
+
 // run processes the inbox until it is empty or the queue pauses. The caller is the runner, and no longer is when run
 // returns. submitter is true for a caller of Submit, see runRounds.
-func (q *Queue) run(submitter bool) {
+func (q *Queue) run(f *Flusher, submitter bool) {
 	w := q.work
 	var used []Event
 	for round := 0; ; round++ {
@@ -336,11 +346,12 @@ func (q *Queue) run(submitter bool) {
 		if aside := w.aside; aside != nil {
 			w.aside, used = nil, nil
 			q.mu.Unlock()
-			for _, f := range aside {
-				f(time.Now().UnixMilli())
+			f.end(Outbox.Release)
+			for _, do := range aside {
+				do(time.Now().UnixMilli())
 			}
 			if q.mayGoOn() {
-				q.step(nil) // the changes may have effects
+				q.step(nil, f) // the changes may have effects
 			}
 			continue
 		}
@@ -363,7 +374,7 @@ func (q *Queue) run(submitter bool) {
 		}
 		if submitter && round == runRounds {
 			q.mu.Unlock()
-			go q.run(false) // ends when the inbox is empty
+			go q.runAlone() // ends when the inbox is empty
 			return
 		}
 		q.reported = true
@@ -375,7 +386,8 @@ func (q *Queue) run(submitter bool) {
 		if news {
 			q.owner.Active(q)
 		}
-		q.step(batch)
+		f.end(Outbox.Release) // a busy queue must neither delay earlier output nor spend its time on writing
+		q.step(batch, f)
 		for i := range batch {
 			if m := batch[i].msg; m != nil {
 				m.Release(1)
@@ -389,8 +401,14 @@ func (q *Queue) run(submitter bool) {
 	}
 }
 
-// step applies a batch of events and hands over its effects. The caller is the runner.
-func (q *Queue) step(events []Event) { q.acting().step(time.Now().UnixMilli(), events, &q.work.out) }
+// step applies a batch of events and hands over its effects; f holds the outboxes that they fill. The caller is the
+// runner.
+func (q *Queue) step(events []Event, f *Flusher) {
+	out := &q.work.out
+	out.flusher = f
+	q.acting().step(time.Now().UnixMilli(), events, out)
+	out.flusher = nil
+}
 
 // slowBy sets the channel that publishers wait for while the disk is behind. A nil channel changes nothing.
 func (q *Queue) slowBy(slow <-chan struct{}) {
@@ -401,19 +419,17 @@ func (q *Queue) slowBy(slow <-chan struct{}) {
 	}
 }
 
-// waitForDisk makes a publisher wait while the disk is behind. Other submitters leave q.slow for the next publisher,
-// which may find the queue running and has no other way to know.
-func (q *Queue) waitForDisk(events []Event) {
+// diskBehind returns the channel that a publisher waits for while the disk is behind, or nil. Other submitters leave
+// q.slow for the next publisher, which may find the queue running and has no other way to know.
+func (q *Queue) diskBehind(events []Event) <-chan struct{} {
 	if !slices.ContainsFunc(events, func(ev Event) bool { return ev.msg != nil }) {
-		return
+		return nil
 	}
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	slow := q.slow
 	q.slow = nil
-	q.mu.Unlock()
-	if slow != nil {
-		<-slow
-	}
+	return slow
 }
 
 // arrived returns the callback that reports the outcome of a dead letter whose message is in the log.

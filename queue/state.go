@@ -406,6 +406,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 			s.try(&it)
 			d.Handle = s.unacked.add(&it, s.member(sess), nil)
 		}
+		out.flusher.hold(sess)
 		sess.Got(d, noAck, s.total())
 		if d.release {
 			d.Message.Release(1)

@@ -190,9 +190,11 @@ func (s *Sender) submit() {
 	if s.waiting == 0 {
 		return
 	}
+	f := queue.NewFlusher()
+	defer f.Close()
 	for i := range s.used {
 		sl := &s.slots[i]
-		sl.queue.Submit(sl.events)
+		f.Submit(sl.queue, sl.events)
 		sl.queue = nil
 		if cap(sl.events) > 1<<13 {
 			sl.events = nil

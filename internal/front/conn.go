@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/socket"
 )
 
 // A Conn is a client's socket. Unless stated otherwise, only its reader may call its methods.
@@ -23,10 +23,9 @@ type Conn struct {
 	// immutable
 	front     *Front
 	handler   Handler
-	nc        net.Conn
-	raw       syscall.RawConn // nil with TLS
-	inside    bool            // the client is this process
-	readFunc  func(fd uintptr) bool
+	nc        net.Conn     // sock, or TLS over it
+	sock      *socket.Conn // nil for a pipe in a test
+	inside    bool         // the client is this process
 	writeFunc func()
 
 	ID    uint64    // serial number within the Front
@@ -38,9 +37,6 @@ type Conn struct {
 
 	In  amqp.Reader // input that has been read
 	Out Outbox      // output that waits to be written
-
-	n       int // result of the last read
-	readErr error
 
 	// atomics
 	readBytes atomic.Int64
@@ -58,20 +54,27 @@ type Conn struct {
 	}
 }
 
-func newConn(f *Front, nc net.Conn, inside bool) *Conn {
+// newConn makes the Conn of an accepted socket. secure is nil unless the client uses TLS.
+func newConn(f *Front, nc net.Conn, secure *tls.Config, inside bool) *Conn {
 	c := &Conn{
-		front: f, nc: nc, inside: inside,
+		front: f, nc: nc, sock: socket.New(nc), inside: inside,
 		ID: f.accepted.Add(1), Since: time.Now(), Remote: nc.RemoteAddr(), Local: nc.LocalAddr(),
 	}
-	c.Out.conn = c
-	c.writeFunc = c.write
-	if sc, ok := nc.(syscall.Conn); ok { // a tls.Conn does not implement it
-		c.raw, _ = sc.SyscallConn()
-		c.readFunc = c.tryRead
+	if c.sock != nil {
+		c.nc = c.sock
+		c.sock.SetWait(false) // only a writer goroutine may wait, and so only it can keep TLS locked
 	}
+	if secure != nil {
+		c.nc = tls.Server(c.nc, secure)
+	}
+	c.Out.conn = c
+	c.writeFunc = func() { c.write(true) }
 	c.Heard()
 	return c
 }
+
+// plain reports whether c is a socket without TLS.
+func (c *Conn) plain() bool { return c.nc == net.Conn(c.sock) }
 
 func (c *Conn) serve() {
 	defer c.front.tasks.Done()
@@ -86,17 +89,15 @@ func (c *Conn) Begin() error {
 	if o.HandshakeTimeout > 0 {
 		c.ReadFor(o.HandshakeTimeout)
 	}
-	if c.inside {
+	if c.inside || c.sock == nil {
 		return nil
 	}
 	t, secure := c.nc.(*tls.Conn)
-	tcp := c.nc
-	if secure {
-		tcp = t.NetConn()
-	}
-	if err := c.applyProxyHeader(tcp); err != nil || !secure {
+	if err := c.applyProxyHeader(c.sock.Conn); err != nil || !secure {
 		return err
 	}
+	c.sock.SetWait(true)
+	defer c.sock.SetWait(false)
 	ctx := context.Background()
 	if o.TLSHandshakeTimeout > 0 {
 		var cancel func()
@@ -121,8 +122,8 @@ func (c *Conn) Ready(heartbeat time.Duration, beat string) {
 	}
 }
 
-// Socket returns the accepted connection. Use it for the socket's own addresses, and to write while the Outbox is not
-// in use.
+// Socket returns the accepted connection. Use it for the socket's own addresses, and to write a few bytes while the
+// Outbox is not in use.
 func (c *Conn) Socket() net.Conn { return c.nc }
 
 // TLS returns the TLS state, or nil if the connection is not encrypted. Any goroutine may call it.
@@ -159,41 +160,16 @@ func (c *Conn) Read() (int, error) {
 	return n, err
 }
 
+// read reads once. Without TLS the connection holds no buffer while it waits, unless part of a frame has arrived.
 func (c *Conn) read() (int, error) {
-	if c.raw == nil {
-		n, err := c.nc.Read(c.In.Space())
-		if n == 0 && err == nil {
-			err = io.ErrNoProgress
-		}
-		return n, err
+	if c.plain() {
+		return c.sock.ReadInto(&c.In)
 	}
-	c.n, c.readErr = 0, nil
-	if err := c.raw.Read(c.readFunc); err != nil {
-		return 0, err
+	n, err := c.nc.Read(c.In.Space())
+	if n == 0 && err == nil {
+		err = io.ErrNoProgress
 	}
-	return c.n, c.readErr
-}
-
-// tryRead reads without waiting. It returns false if there is nothing to read. The connection then holds no buffer
-// while it waits, unless part of a frame has arrived.
-func (c *Conn) tryRead(fd uintptr) bool {
-	for {
-		n, err := syscall.Read(int(fd), c.In.Space())
-		switch {
-		case err == syscall.EAGAIN:
-			c.In.Shrink()
-			return false
-		case err == syscall.EINTR:
-			continue
-		case err != nil:
-			c.n, c.readErr = 0, os.NewSyscallError("read", err)
-		case n == 0:
-			c.n, c.readErr = 0, io.EOF
-		default:
-			c.n, c.readErr = n, nil
-		}
-		return true
-	}
+	return n, err
 }
 
 // Gone reports whether an error from Begin or Read means that the client closed the socket. If the client had sent

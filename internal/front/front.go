@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -83,13 +84,13 @@ func New(opt Options) *Front {
 // SetSocketMax changes the limit on open sockets. It affects only new connections.
 func (f *Front) SetSocketMax(most int) { f.socketMax.Store(int64(most)) }
 
-// Serve accepts clients of protocol p on l until Close. It does not block. For TLS, pass a listener from crypto/tls.
-func (f *Front) Serve(l net.Listener, p Protocol) {
+// Serve accepts clients of protocol p on l until Close. It does not block. secure is nil unless clients use TLS.
+func (f *Front) Serve(l net.Listener, secure *tls.Config, p Protocol) {
 	f.mu.Lock()
 	f.listeners = append(f.listeners, l)
 	f.mu.Unlock()
 	f.tasks.Add(1)
-	go f.accept(l, p) // ends when l is closed
+	go f.accept(l, secure, p) // ends when l is closed
 }
 
 // Suspend closes all listeners; existing connections stay open. Call Serve to accept clients again.
@@ -102,7 +103,7 @@ func (f *Front) Suspend() {
 	f.listeners = nil
 }
 
-func (f *Front) accept(l net.Listener, p Protocol) {
+func (f *Front) accept(l net.Listener, secure *tls.Config, p Protocol) {
 	defer f.tasks.Done()
 	for {
 		nc, err := l.Accept()
@@ -120,18 +121,18 @@ func (f *Front) accept(l net.Listener, p Protocol) {
 			}
 			continue
 		}
-		f.admit(nc, p, false)
+		f.admit(nc, secure, p, false)
 	}
 }
 
 // admit starts the reader of a new connection, unless too many are open. inside is true if the client is this process.
-func (f *Front) admit(nc net.Conn, p Protocol, inside bool) {
+func (f *Front) admit(nc net.Conn, secure *tls.Config, p Protocol, inside bool) {
 	if f.opt.Prepare != nil {
 		if err := f.opt.Prepare(nc); err != nil {
 			f.log.Warn("failed to set socket options", "peer", nc.RemoteAddr().String(), "error", err)
 		}
 	}
-	c := newConn(f, nc, inside)
+	c := newConn(f, nc, secure, inside)
 	c.handler = p.Open(c)
 	f.mu.Lock()
 	full := int64(len(f.conns)) >= f.socketMax.Load()

@@ -92,7 +92,7 @@ func TestProtocol(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Serve(l, echo(0))
+	f.Serve(l, nil, echo(0))
 	dial := func() *bufio.ReadWriter {
 		c, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {

@@ -20,12 +20,12 @@ func (f *Front) Join(p Protocol) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to this node: %w", err)
 	}
-	ours, err := socket(ends[0])
+	ours, err := fileConn(ends[0])
 	if err != nil {
 		syscall.Close(ends[1])
 		return nil, fmt.Errorf("connect to this node: %w", err)
 	}
-	theirs, err := socket(ends[1])
+	theirs, err := fileConn(ends[1])
 	if err != nil {
 		ours.Close()
 		return nil, fmt.Errorf("connect to this node: %w", err)
@@ -35,10 +35,10 @@ func (f *Front) Join(p Protocol) (net.Conn, error) {
 }
 
 // Admit serves a connection whose client is this process, so neither a PROXY header nor TLS is expected.
-func (f *Front) Admit(nc net.Conn, p Protocol) { f.admit(nc, p, true) }
+func (f *Front) Admit(nc net.Conn, p Protocol) { f.admit(nc, nil, p, true) }
 
-// socket turns a file descriptor into a connection. It takes ownership of fd.
-func socket(fd int) (net.Conn, error) {
+// fileConn turns a file descriptor into a connection. It takes ownership of fd.
+func fileConn(fd int) (net.Conn, error) {
 	f := os.NewFile(uintptr(fd), "")
 	defer f.Close() // the connection has a copy
 	return net.FileConn(f)

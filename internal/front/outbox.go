@@ -10,9 +10,11 @@ import (
 )
 
 // An Outbox holds encoded output that waits to be written to a client. To add output, lock it, call Ready, append to
-// Buf, and call Wake. Any goroutine may do so, but none may block while it holds the lock. The lock also guards state
-// that has to change in the same order as the output, such as delivery tags. Unless stated otherwise, methods require
-// the lock.
+// Buf, and call Wake; or unlock it and call Flush. Any goroutine may do so, but none may block while it holds the lock.
+// The lock also guards state that has to change in the same order as the output, such as delivery tags. Unless stated
+// otherwise, methods require the lock.
+//
+// One goroutine at a time is the writer: a caller of Flush for one small write, or else a goroutine of the outbox.
 //
 // Large bodies are not copied into Buf but spliced: see Splices.
 type Outbox struct {
@@ -23,9 +25,10 @@ type Outbox struct {
 	splices []splice
 	spliced int           // bytes in splices
 	flying  int           // bytes that the writer has taken and not yet written
-	writing bool          // a writer goroutine exists
+	writing bool          // a writer exists
+	backlog bool          // the socket has a backlog, which only a writer goroutine can wait for
 	dead    bool          // nothing can be written any more
-	held    bool          // no writer is started: see Hold
+	held    bool          // small output is left to the holder: see Hold
 	corked  bool          // the writer takes no more output: see Cork
 	last    bool          // the reader has ended: the writer closes the socket when everything is written
 	line    Line          // queues that wait for room; a unit is RoomStep bytes
@@ -36,7 +39,7 @@ type Outbox struct {
 	bytes     int64 // written
 	writes    int64
 
-	// owned by the writer goroutine
+	// owned by the writer
 	spare        []byte
 	spareSplices []splice
 	iov          net.Buffers
@@ -52,6 +55,12 @@ type splice struct {
 const (
 	spliceMin   = 4 << 10  // bytes
 	spliceLarge = 32 << 10 // bytes; bodies of at least this size are always spliced
+
+	flushMax = 16 << 10 // most bytes that a caller of Flush writes itself
+
+	// flushGap is the least time between a write and one by Flush. Output that comes faster, such as the answers to
+	// pipelined requests, is cheaper for a goroutine, which gathers it.
+	flushGap = 10 * time.Microsecond
 
 	// RoomStep is the most bytes that a consumer is granted at once.
 	RoomStep = 64 << 10
@@ -85,20 +94,54 @@ func (o *Outbox) Ready() {
 	}
 }
 
-// Wake starts a writer if none exists.
+// Wake starts a writer goroutine, unless there is a writer, or a holder that will write.
 func (o *Outbox) Wake() {
-	if !o.writing && !o.dead && !o.held && !o.corked {
-		o.writing = true
-		o.conn.front.tasks.Add(1)
+	if !(o.held && o.small()) && o.claim() {
 		go o.conn.writeFunc() // ends when the outbox is empty
 	}
 }
 
-// Hold sets whether writing is left to Flush. During the handshake the reader has nothing else to do, and starting a
-// writer goroutine for each reply would cost more than writing it. o must not be locked.
-func (o *Outbox) Hold(held bool) {
+// small reports whether the output is little enough for a caller of Flush.
+func (o *Outbox) small() bool { return len(o.Buf) <= flushMax && len(o.splices) == 0 }
+
+// claim reports whether there may be a new writer. The caller must then call or start Conn.write.
+func (o *Outbox) claim() bool {
+	if o.writing || o.dead || o.corked {
+		return false
+	}
+	o.writing = true
+	o.conn.front.tasks.Add(1)
+	return true
+}
+
+// Hold implements queue.Outbox. Any Flush or Release ends the hold, so it never keeps output from being written. o must
+// not be locked, as for those two.
+func (o *Outbox) Hold() bool {
 	o.Lock()
-	o.held = held
+	defer o.Unlock()
+	if o.held || o.writing {
+		return false
+	}
+	o.held = true
+	return true
+}
+
+// Flush implements queue.Outbox. It may be called without Hold.
+func (o *Outbox) Flush() {
+	o.Lock()
+	o.held = false
+	writer := o.claim()
+	o.Unlock()
+	if writer {
+		o.conn.write(false)
+	}
+}
+
+// Release implements queue.Outbox.
+func (o *Outbox) Release() {
+	o.Lock()
+	o.held = false
+	o.Wake()
 	o.Unlock()
 }
 
@@ -117,24 +160,12 @@ func (o *Outbox) Uncork() {
 	o.Unlock()
 }
 
-// Flush writes pending output on the calling goroutine, unless a writer is running. It may block on the socket. o must
-// not be locked.
-func (o *Outbox) Flush() {
-	o.Lock()
-	start := len(o.Buf) > 0 && !o.writing && !o.dead
-	if start {
-		o.writing = true
-		o.conn.front.tasks.Add(1)
-	}
-	o.Unlock()
-	if start {
-		o.conn.write()
-	}
-}
-
 // Splices reports whether m's body should be spliced: call Splice for each part, then Keep. If the client is behind, a
 // body is spliced only if it is large or does not retain much more memory than its own size.
 func (o *Outbox) Splices(m *amqp.Message) bool {
+	if o.held && len(o.Buf)+m.Size < flushMax {
+		return false // the copy costs less than a writer goroutine
+	}
 	return m.Size >= spliceMin && (m.Size >= spliceLarge || o.Size() < RoomStep || m.Fills())
 }
 
@@ -153,27 +184,36 @@ func (o *Outbox) Keep(m *amqp.Message) {
 // beat sends a heartbeat if nothing has been written for the time idle. o must not be locked.
 func (o *Outbox) beat(now time.Time, idle time.Duration) {
 	o.Lock()
-	defer o.Unlock()
-	if !o.writing && now.Sub(o.lastWrote) >= idle-SweepEvery/2 {
+	due := !o.writing && now.Sub(o.lastWrote) >= idle-SweepEvery/2
+	if due {
 		o.Ready()
 		o.Buf = append(o.Buf, o.beats...)
-		o.Wake()
+	}
+	o.Unlock()
+	if due {
+		o.Flush()
 	}
 }
 
-// write is the writer. It writes pending output in as few system calls as possible, until the outbox is empty.
-func (c *Conn) write() {
+// write is the writer. It writes pending output in as few system calls as possible, until the outbox is empty. Without
+// wait it makes at most one small write, and passes all other work to a goroutine.
+func (c *Conn) write(wait bool) {
 	o := &c.Out
-	for {
+	for first := true; ; first = false {
 		o.Lock()
 		c.handler.Due()
+		if !wait && o.needsGoroutine(first) {
+			o.Unlock()
+			go c.writeFunc() // ends when the outbox is empty
+			return
+		}
 		if o.corked {
 			o.writing = false
 			o.Unlock()
 			c.front.tasks.Done()
 			return
 		}
-		if len(o.Buf) == 0 || o.dead {
+		if len(o.Buf) == 0 && !o.backlog || o.dead {
 			o.shrink()
 			o.writing = false
 			last, waits := o.last, len(o.line.Waiting) > 0
@@ -192,7 +232,7 @@ func (c *Conn) write() {
 		o.flying, o.spliced = len(buf)+o.spliced, 0
 		o.Unlock()
 
-		err := c.writeOut(buf, splices)
+		backlog, err := c.writeOut(buf, splices, wait)
 		for i := range splices {
 			if m := splices[i].msg; m != nil {
 				m.Release(1)
@@ -205,7 +245,7 @@ func (c *Conn) write() {
 		n := o.flying
 		o.bytes += int64(n)
 		o.writes++
-		o.flying = 0
+		o.flying, o.backlog = 0, backlog
 		o.spare, o.spareSplices = buf, splices
 		o.dead = o.dead || err != nil
 		roomy := o.dead || o.Size() <= o.Limit()/2
@@ -218,10 +258,22 @@ func (c *Conn) write() {
 		if err != nil {
 			c.nc.Close() // the reader notices
 		}
-		if roomy {
+		if roomy && wait {
 			c.shareRoom()
 		}
 	}
+}
+
+// needsGoroutine reports whether the next step of the writer is too much for a caller of Flush, which may neither block
+// nor run queues. first is false if that caller has written already.
+func (o *Outbox) needsGoroutine(first bool) bool {
+	switch {
+	case o.backlog || len(o.line.Waiting) > 0:
+		return true
+	case len(o.Buf) == 0:
+		return false
+	}
+	return !first || !o.small() || o.conn.sock == nil || time.Since(o.lastWrote) < flushGap
 }
 
 // end stops the outbox. With flush, a running writer finishes its output first. It reports whether that writer will
@@ -294,11 +346,22 @@ func (o *Outbox) shrink() {
 	o.Buf, o.spare, o.iov = nil, nil, nil
 }
 
-// writeOut writes buf with the splices inserted at their offsets.
-func (c *Conn) writeOut(buf []byte, splices []splice) error {
+// writeOut writes buf with the splices inserted at their offsets. Without wait it reports whether the socket is left
+// with a backlog.
+func (c *Conn) writeOut(buf []byte, splices []splice, wait bool) (backlog bool, err error) {
+	if !wait {
+		_, err := c.nc.Write(buf)
+		return c.sock.Backlog() > 0, err
+	}
+	if c.sock != nil {
+		defer c.sock.SetWait(false)
+		if err := c.sock.SetWait(true); err != nil {
+			return false, err
+		}
+	}
 	if len(splices) == 0 {
 		_, err := c.nc.Write(buf)
-		return err
+		return false, err
 	}
 	o := &c.Out
 	iov := o.iov[:0]
@@ -309,9 +372,13 @@ func (c *Conn) writeOut(buf []byte, splices []splice) error {
 	}
 	iov = append(iov, buf[from:])
 	o.iov = iov
-	_, err := iov.WriteTo(c.nc)
+	to := c.nc
+	if c.plain() {
+		to = c.sock.Conn // it has writev
+	}
+	_, err = iov.WriteTo(to)
 	clear(o.iov)
-	return err
+	return false, err
 }
 
 // Room returns how many bytes q may deliver now. If the result is 0, q is called when its turn comes. A protocol

@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -411,9 +410,6 @@ func clientLimits(cfg *config.Config) server.Limits {
 
 // prepare sets the options of an accepted socket.
 func prepare(c net.Conn, o config.TCP) error {
-	if t, ok := c.(*tls.Conn); ok {
-		c = t.NetConn()
-	}
 	t, ok := c.(*net.TCPConn)
 	if !ok {
 		return nil

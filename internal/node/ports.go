@@ -55,12 +55,13 @@ func (n *Node) listen() (out []port, err error) {
 // accept starts accepting clients at the ports.
 func (n *Node) accept(ports []port) {
 	for _, p := range ports {
-		l, kind := p.Listener, "TCP"
+		var secure *tls.Config
+		kind := "TCP"
 		if p.overTLS {
-			l, kind = tls.NewListener(l, n.certificates.clients.config()), "TLS (SSL)"
+			secure, kind = n.certificates.clients.config(), "TLS (SSL)"
 		}
-		n.log.Info("started " + kind + " listener on " + l.Addr().String())
-		n.front.Serve(l, p.speak())
+		n.log.Info("started " + kind + " listener on " + p.Addr().String())
+		n.front.Serve(p.Listener, secure, p.speak())
 	}
 }
 

@@ -142,7 +142,7 @@ func TestCloseWhilePublishing(t *testing.T) {
 			if secure {
 				l = tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{cert}})
 			}
-			h.front.Serve(l, h.server)
+			h.front.Serve(l, nil, h.server)
 			c, err := net.Dial("tcp", l.Addr().String())
 			must(t, err)
 			if secure {

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/front"
+	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -116,6 +117,9 @@ func (ch *channel) frame(f amqp.Frame) error {
 	if err != nil {
 		return err
 	}
+	if m.ID() != amqp.IDBasicGet {
+		socket.WakeMonitor() // a purge, for example, may take long
+	}
 	ch.conn.flush() // the method must see the effects of the client's earlier publishes and settlements
 	if ch.collect(f, m) {
 		return nil
@@ -206,7 +210,7 @@ func (ch *channel) flow(m *amqp.ChannelFlow) error {
 	return nil
 }
 
-// send queues a method on this channel.
+// send sends a method on this channel.
 func (ch *channel) send(m amqp.Method) { ch.conn.send(ch.id, m) }
 
 // answer sends m unless the client wants no answer.

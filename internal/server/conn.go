@@ -200,13 +200,13 @@ func (c *conn) poked() {
 	c.flush()
 }
 
-// send queues a method.
+// send sends a method. It does not block.
 func (c *conn) send(ch amqp.ChannelID, m amqp.Method) {
 	c.Out.Lock()
-	defer c.Out.Unlock()
 	c.Out.Ready()
 	c.Out.Buf = amqp.AppendMethod(c.Out.Buf, ch, m)
-	c.Out.Wake()
+	c.Out.Unlock()
+	c.Out.Flush()
 }
 
 // fail ends the connection with connection.close. All input from the client is ignored until it answers.

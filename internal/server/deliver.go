@@ -5,6 +5,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
+// Outbox implements queue.Buffered.
+func (ch *channel) Outbox() queue.Outbox { return &ch.conn.Out }
+
 // Deliver implements queue.Session: it numbers and encodes a batch.
 func (ch *channel) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 	c := ch.conn
@@ -165,16 +168,19 @@ func (c *conn) sendCancels() {
 	c.sendEncoded(held)
 }
 
-// sendEncoded queues methods that are encoded already.
+// sendEncoded sends methods that are encoded already.
 func (c *conn) sendEncoded(methods []byte) {
 	if len(methods) == 0 {
 		return
 	}
 	c.Out.Lock()
-	defer c.Out.Unlock()
 	c.Out.Ready()
 	c.Out.Buf = append(c.Out.Buf, methods...)
-	c.Out.Wake()
+	c.Out.Unlock()
+	c.Out.Flush()
 }
 
-var _ queue.Session = (*channel)(nil)
+var (
+	_ queue.Session  = (*channel)(nil)
+	_ queue.Buffered = (*channel)(nil)
+)

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/front"
+	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
@@ -27,10 +28,7 @@ func (c *conn) handshake() bool {
 		return false
 	}
 	c.In.MaxFrame = s.opt.InitialFrameMax
-	c.Out.Hold(true)
 	err := c.negotiate()
-	c.Out.Hold(false)
-	c.Out.Flush()
 	switch {
 	case err == nil:
 		c.phase = open
@@ -144,7 +142,6 @@ func (c *conn) expect() (amqp.Method, error) {
 			return nil, err
 		}
 		if !ok {
-			c.Out.Flush()
 			n, err := c.read()
 			if n <= 0 {
 				c.handshakeFailed(err)
@@ -189,6 +186,7 @@ func (c *conn) negotiate() error {
 	c.canCancel = capable(c.properties, "consumer_cancel_notify")
 	c.canBlock = capable(c.properties, "connection.blocked")
 	if c.user == nil {
+		socket.WakeMonitor() // some password hashes are slow on purpose
 		if err := c.login(start); err != nil {
 			return err
 		}

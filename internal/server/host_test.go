@@ -49,7 +49,7 @@ func start(t testing.TB, change func(*options)) *host {
 		t.Fatal(err)
 	}
 	h.addr = l.Addr().String()
-	h.front.Serve(l, h.server)
+	h.front.Serve(l, nil, h.server)
 	return h
 }
 

@@ -38,5 +38,8 @@ func (ch *channel) Reply(m *amqp.Message) {
 	if r == nil || full { // replies are at most once: a client that does not read loses them
 		return
 	}
+	if out.Hold() {
+		defer out.Flush()
+	}
 	ch.Deliver(&r.Consumer, []queue.Delivery{{Message: m}})
 }

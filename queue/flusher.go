@@ -1,0 +1,70 @@
+package queue
+
+import "sync"
+
+// An Outbox buffers a client's output. Normally a goroutine is started to write it, which at low rates costs more CPU
+// than everything else that happens to a message. A held outbox leaves a small amount of output to its holder instead.
+// No method blocks or calls a queue.
+type Outbox interface {
+	// Hold reports whether the caller has become the holder. It must then call Flush or Release soon, and must not
+	// block before that.
+	Hold() bool
+	// Flush ends the hold, and writes the output on the calling goroutine, as far as the socket takes it at once.
+	Flush()
+	// Release ends the hold, and leaves the output to a new goroutine.
+	Release()
+}
+
+// Buffered is implemented by a Session or Publisher that appends to an Outbox.
+type Buffered interface{ Outbox() Outbox }
+
+// A Flusher holds the outboxes that a goroutine fills as a runner, and writes them after it has given the queues back.
+// So no queue is kept busy by a system call, and the output of several queues for one client shares one write.
+type Flusher struct {
+	held [holdMax]Outbox
+	n    int
+}
+
+// holdMax is the most outboxes that one goroutine writes in a row. Further ones get goroutines, which run in parallel.
+const holdMax = 16
+
+var flushers = sync.Pool{New: func() any { return new(Flusher) }}
+
+// NewFlusher returns a Flusher for the calling goroutine, which must call Close before it waits for anything.
+func NewFlusher() *Flusher { return flushers.Get().(*Flusher) }
+
+// Submit is like q.Submit, but leaves the clients' output to Close.
+func (f *Flusher) Submit(q *Queue, events []Event) {
+	if wait := q.submit(events, f); wait != nil {
+		f.end(Outbox.Flush)
+		<-wait
+	}
+}
+
+// Close writes the held outboxes. f must not be used afterwards.
+func (f *Flusher) Close() {
+	f.end(Outbox.Flush)
+	flushers.Put(f)
+}
+
+// hold is called before output is passed to client, a Session or Publisher.
+func (f *Flusher) hold(client any) {
+	if f == nil || f.n == holdMax {
+		return
+	}
+	if b, ok := client.(Buffered); ok {
+		if o := b.Outbox(); o.Hold() {
+			f.held[f.n] = o
+			f.n++
+		}
+	}
+}
+
+// end ends all holds.
+func (f *Flusher) end(how func(Outbox)) {
+	for i := range f.n {
+		how(f.held[i])
+		f.held[i] = nil
+	}
+	f.n = 0
+}
