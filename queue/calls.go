@@ -1,6 +1,10 @@
 package queue
 
-import "github.com/warrenmq/warren/queue/note"
+import (
+	"math"
+
+	"github.com/warrenmq/warren/queue/note"
+)
 
 // A call is a function for the queue's runner.
 type call struct {
@@ -108,7 +112,7 @@ func (q *Queue) post(when turn, f func(now int64), gone func()) {
 	q.phase = running
 	q.mu.Unlock()
 	if start {
-		go q.runAlone() // ends when the inbox is empty, or the queue pauses
+		go q.runFor(math.MaxInt) // ends when the inbox is empty, or the queue pauses
 	}
 }
 

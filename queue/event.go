@@ -18,9 +18,14 @@ type Event struct {
 	seq  uint64
 	call *call
 
-	role  role
-	again bool // the message may be a duplicate after a failover; or the dead letter was sent before
+	role    role
+	again   bool // the message may be a duplicate after a failover; or the dead letter was sent before
+	mayWait bool // see MayWait
 }
+
+// MayWait marks a publish whose publisher does not seem to wait for the confirm, so that the log may delay it: see
+// store.Options.CommitDelay.
+func (ev *Event) MayWait() { ev.mayWait = true }
 
 // A role is the purpose of a publish. It determines which outcomes are confirmed to Event.from.
 type role uint8

@@ -24,9 +24,10 @@ type live struct {
 	consumers consumers
 	members   map[Session]*member
 
-	dirty  bool // deliveries may have become possible: call pump
-	redone bool // another node may have delivered the current message
-	stays  bool // the source of the current message keeps it if it is refused
+	dirty   bool // deliveries may have become possible: call pump
+	redone  bool // another node may have delivered the current message
+	stays   bool // the source of the current message keeps it if it is refused
+	mayWait bool // see Event.MayWait
 
 	one [1]level // the ready messages of a queue without priorities
 }

@@ -150,6 +150,14 @@ func (h handler) Durable(upTo uint64) {
 	h.q.Post(Event{kind: kindDurable, term: h.term, seq: upTo})
 }
 
+// DurableIdle implements store.EagerHandler: the committer runs an idle queue for this one event, and writes the
+// confirms.
+func (h handler) DurableIdle(upTo uint64) {
+	if q := h.q; q.enter(Event{kind: kindDurable, term: h.term, seq: upTo}) {
+		q.runFor(1)
+	}
+}
+
 // Failed implements store.Handler.
 func (h handler) Failed(upTo uint64, err error) {
 	h.q.Post(Event{kind: kindFailed, term: h.term, seq: upTo})

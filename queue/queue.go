@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -160,7 +161,7 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 		q.mu.Unlock()
 		if q.mayGoOn() {
 			q.step(events, f)
-			q.run(f, true)
+			q.run(f, runRounds)
 			return q.diskBehind(events)
 		}
 		isPaused = true
@@ -180,7 +181,7 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 	hopeless := q.hopeless
 	q.mu.Unlock()
 	if isPaused {
-		q.run(f, true)
+		q.run(f, runRounds)
 	}
 	if hopeless {
 		q.post(atOnce, q.giveUp, nil)
@@ -226,21 +227,25 @@ func (q *Queue) Hold() {
 
 // Post submits one event without running the queue and without waiting. It is for callers that run another queue.
 func (q *Queue) Post(ev Event) {
+	if q.enter(ev) {
+		go q.runFor(math.MaxInt) // ends when the inbox is empty
+	}
+}
+
+// enter leaves an event in the inbox, and reports whether the caller has become the runner.
+func (q *Queue) enter(ev Event) (runner bool) {
 	q.mu.Lock()
 	if p := q.phase; p >= deleted {
 		q.mu.Unlock()
 		refuse([]Event{ev}, p)
-		return
+		return false
 	}
-	start := q.phase == idle
-	if start {
+	if runner = q.phase == idle; runner {
 		q.begin()
 	}
 	q.leave([]Event{ev})
 	q.mu.Unlock()
-	if start {
-		go q.runAlone() // ends when the inbox is empty
-	}
+	return runner
 }
 
 // begin makes the caller the runner. q.mu is held.
@@ -322,16 +327,16 @@ func refuse(events []Event, end phase) {
 // goroutine.
 const runRounds = 8
 
-// runAlone is a runner with a goroutine of its own.
-func (q *Queue) runAlone() {
+// runFor is run for a caller without a Flusher.
+func (q *Queue) runFor(rounds int) {
 	f := NewFlusher()
-	q.run(f, false)
+	q.run(f, rounds)
 	f.Close()
 }
 
 // run processes the inbox until it is empty or the queue pauses. The caller is the runner, and no longer is when run
-// returns. submitter is true for a caller of Submit, see runRounds.
-func (q *Queue) run(f *Flusher, submitter bool) {
+// returns. After the given number of rounds a new goroutine takes over.
+func (q *Queue) run(f *Flusher, rounds int) {
 	w := q.work
 	var used []Event
 	for round := 0; ; round++ {
@@ -372,9 +377,9 @@ func (q *Queue) run(f *Flusher, submitter bool) {
 			q.mu.Unlock()
 			return
 		}
-		if submitter && round == runRounds {
+		if round >= rounds {
 			q.mu.Unlock()
-			go q.runAlone() // ends when the inbox is empty
+			go q.runFor(math.MaxInt) // ends when the inbox is empty
 			return
 		}
 		q.reported = true

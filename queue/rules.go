@@ -111,7 +111,7 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 	if ev.role != plain {
 		s.from = ev.origin()
 	}
-	s.redone, s.stays = ev.again, ev.role == carried
+	s.redone, s.stays, s.mayWait = ev.again, ev.role == carried, ev.mayWait
 	result := s.publish(now, ev.msg, out)
 	from := s.from
 	s.from = nil

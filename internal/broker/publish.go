@@ -18,6 +18,7 @@ type Publishing struct {
 	ReplyTo   string          // name for direct replies to the client, see OpenReply; "" if it takes none
 	From      queue.Publisher // gets an answer from each of Queues; may be nil
 	Number    uint64          // of the message, in these answers
+	MayWait   bool            // see queue.Event.MayWait
 
 	// Set by Route.
 
@@ -73,12 +74,15 @@ func (s *Sender) Route(p *Publishing) error {
 // Send collects p for the queues that Route has found, and delivers it to clients as a direct reply.
 func (s *Sender) Send(p *Publishing) (routed bool) {
 	m := p.Message
+	ev := queue.Publish(m, p.From, p.Number)
 	if p.needed {
-		s.Add(p.Queues[0].Value.(*Queue).Queue, queue.PublishNeeded(m, p.From, p.Number))
-	} else {
-		for _, q := range p.Queues {
-			s.Add(q.Value.(*Queue).Queue, queue.Publish(m, p.From, p.Number))
-		}
+		ev = queue.PublishNeeded(m, p.From, p.Number)
+	}
+	if p.MayWait {
+		ev.MayWait()
+	}
+	for _, q := range p.Queues {
+		s.Add(q.Value.(*Queue).Queue, ev)
 	}
 	x, key := amqp.SplitAddress(m.Address)
 	return len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0

@@ -90,6 +90,7 @@ type Config struct {
 	InboxBytes int64  // message bodies in one queue's inbox; above it publishers wait
 	// Message bodies waiting to be written to one connection; above it consumers without prefetch wait.
 	OutboxBytes int64
+	CommitDelay int // milliseconds that a write of messages may wait for more; 0: none
 
 	sources  Sources
 	assigned []Assignment // from the sources, in order

@@ -42,6 +42,11 @@ func protocolLimits() []Setting {
 			Doc: "Bytes of message bodies that may wait for a connection's socket. " +
 				"Consumers without a prefetch limit receive no more until some are sent.",
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.OutboxBytes })},
+		{Key: "warren.commit_delay", Default: "0",
+			Doc: "Milliseconds, at most 20, that persistent messages may wait in order to share a write and a sync. " +
+				"This saves CPU at low rates, and delays confirms by up to that time. " +
+				"Publishers that wait for their confirms and mirrored queues are not delayed.",
+			Set: limit(0, 20, func(c *Config) *int { return &c.CommitDelay })},
 	}
 }
 

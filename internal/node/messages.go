@@ -13,6 +13,7 @@ import (
 // openMessages opens the message log, and also returns the damage that it found.
 func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	opt := storeOptions()
+	opt.CommitDelay = time.Duration(n.cfg.CommitDelay) * time.Millisecond
 	n.owners.Store(nil)
 	opt.Alarm, opt.Damaged = n.diskAlarm, n.damaged
 	opt.Synced = func(took time.Duration) { n.syncs.Add(took.Microseconds()) }

@@ -25,7 +25,8 @@ type channel struct {
 	lastQueue string   // last queue declared; an empty queue name refers to it
 	joined    queueSet // queues that may have consumers or unacknowledged deliveries of this channel
 	tx        *tx
-	publishes uint64   // in confirm mode: the number of the last publish
+	publishes uint64 // in confirm mode: the number of the last publish
+	pipeline  pipeline
 	registers []uint32 // number of destination queues for each publish since the last flush
 	published int64    // publishes since the last flush
 	dropped   int64    // how many of those were dropped as unroutable

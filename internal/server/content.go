@@ -160,6 +160,9 @@ func (ch *channel) route(m *amqp.Message, mandatory bool) error {
 		return nil
 	case confirming:
 		p.From, p.Number = ch, ch.publishes+1
+		p.MayWait = ch.pipeline.mayWait(p.Number, ch.conn.Seconds())
+	default:
+		p.MayWait = true
 	}
 	taken, err := sender.Publish(&p)
 	if err != nil {
@@ -244,6 +247,7 @@ func (ch *channel) flush() {
 // confirmed wakes the writer if confirms are due. conn.Out is locked.
 func (ch *channel) confirmed() {
 	if ch.confirms.due() {
+		ch.pipeline.answered.Store(ch.confirms.first)
 		c := ch.conn
 		if !ch.confirms.listed {
 			ch.confirms.listed = true

@@ -25,6 +25,8 @@ type commit struct {
 	awaited bool  // Queue.Sync was called
 	lost    error // error that kept the settlements from being written
 
+	lookAt time.Time // when the queues need the next look; zero: not before they ask for it
+
 	buf    []byte
 	pieces []piece
 	size   int // bytes of all pieces
@@ -47,21 +49,19 @@ func (s *Store) run() {
 	defer close(s.done)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	var settleAt, lookAt time.Time
+	var settleAt time.Time
 	for {
 		now := time.Now()
 		plan := s.schedule()
 		if plan.work && settleAt.IsZero() {
 			settleAt = now.Add(s.opt.SettleDelay)
 		}
-		plan.settleAt, plan.lookAt = settleAt, lookAt
+		plan.settleAt = settleAt
 		what, until := plan.next(now)
 		switch what {
 		case taskWrite:
-			settleAt, lookAt = time.Time{}, time.Time{}
-			if s.gather(now, plan.closing) {
-				lookAt = now.Add(s.opt.Patience / looks)
-			}
+			settleAt = time.Time{}
+			s.gather(now, plan.closing)
 			s.write(now)
 		case taskSync:
 			s.lateSync()
@@ -82,10 +82,11 @@ func (s *Store) run() {
 	}
 }
 
-// schedule returns the committer's pending work, except for the deadlines that run keeps itself.
+// schedule returns the committer's pending work, except for the deadline that run keeps itself.
 func (s *Store) schedule() (plan schedule) {
 	s.mu.Lock()
 	plan.work, plan.urgent, plan.closing = len(s.list) > 0 || len(s.drops) > 0, s.urgent, s.closing
+	plan.lookAt = s.lookAt
 	s.mu.Unlock()
 	if s.unsynced {
 		plan.syncAt = s.syncAt
@@ -99,16 +100,16 @@ func (s *Store) schedule() (plan schedule) {
 	return plan
 }
 
-// gather fills the commit from the queues, up to its size limit. It reports whether any messages were held back, see
-// patience. With end set, none are.
-func (s *Store) gather(now time.Time, end bool) (held bool) {
+// gather fills the commit from the queues, up to its size limit, and plans the next look at them. With end set, no
+// messages are held back.
+func (s *Store) gather(now time.Time, end bool) {
 	c := &s.commit
 	s.mu.Lock()
 	list := s.list
 	s.list = nil
 	c.drops = append(c.drops[:0], s.drops...)
 	s.drops = s.drops[:0]
-	s.urgent = false
+	s.urgent, s.lookAt = false, time.Time{}
 	s.mu.Unlock()
 	limit := s.opt.CommitMax
 	if f := s.active; f != nil {
@@ -120,7 +121,7 @@ func (s *Store) gather(now time.Time, end bool) (held bool) {
 	c.batches = c.batches[:0]
 	c.bytes, c.records = recordHeader*len(c.drops), 0
 	c.full, c.sync, c.soon = false, false, len(c.drops) > 0
-	c.awaited, c.lost = false, nil
+	c.awaited, c.lost, c.lookAt = false, nil, time.Time{}
 	kept := list[:0]
 	urgent := false
 	for i, q := range list {
@@ -129,11 +130,14 @@ func (s *Store) gather(now time.Time, end bool) (held bool) {
 			urgent = true
 			break
 		}
-		hold, more := c.take(q, limit, now, end)
-		held, urgent = held || hold, urgent || more
-		if hold || more {
+		held, more := c.take(q, limit, now, end)
+		urgent = urgent || more
+		if held || more {
 			kept = append(kept, q)
 		}
+	}
+	if c.records > 0 && s.opt.CommitDelay > 0 && !end {
+		c.lookAt = earlier(c.lookAt, now.Add(s.opt.CommitDelay))
 	}
 	s.mu.Lock()
 	// Queues with leftover work go behind those that were added meanwhile, so that no queue starves the others.
@@ -143,9 +147,16 @@ func (s *Store) gather(now time.Time, end bool) (held bool) {
 		clear(list[len(kept):])
 		s.list = kept
 	}
-	s.urgent = s.urgent || urgent
+	s.urgent, s.lookAt = s.urgent || urgent, earlier(s.lookAt, c.lookAt)
 	s.mu.Unlock()
-	return held
+}
+
+// earlier returns the earlier of two deadlines. Zero means none.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }
 
 // room returns how many more bytes of records fit into f, leaving space for its footer.
@@ -174,7 +185,12 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 		return false, false
 	}
 	q.warm(now)
-	held = !last && q.holds(now)
+	if held = !last && q.holds(now); held {
+		c.lookAt = earlier(c.lookAt, q.patience.since.Add(q.s.opt.Patience))
+	} else if q.elided > 0 && !q.chained {
+		// More messages will probably be held back. If a look is planned already, they need not wake the committer.
+		c.lookAt = earlier(c.lookAt, now.Add(q.s.opt.Patience))
+	}
 	if held && q.elided == 0 && len(q.settles) == 0 && len(q.recounts) == 0 && len(q.syncs) == 0 {
 		return true, false
 	}
@@ -328,9 +344,23 @@ func (s *Store) complete() {
 		case t.err != nil:
 			t.handler.Failed(t.last, t.err)
 		default:
-			t.handler.Durable(t.last)
+			s.durable(t)
 		}
 		c.batches[i] = batch{settles: c.batches[i].settles, recounts: c.batches[i].recounts}
 	}
 	s.requeue(parked)
+}
+
+// eagerMax is the most messages in a commit whose handler may use the committer's goroutine. Under more load the
+// committer is the bottleneck.
+const eagerMax = 16
+
+// durable reports that the messages of t are durable.
+func (s *Store) durable(t *batch) {
+	h, eager := t.handler.(EagerHandler)
+	if c := &s.commit; eager && len(c.batches) == 1 && c.records <= eagerMax && !s.schedule().urgent {
+		h.DurableIdle(t.last)
+	} else {
+		t.handler.Durable(t.last)
+	}
 }

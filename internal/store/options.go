@@ -13,6 +13,7 @@ type Options struct {
 
 	SettleDelay   time.Duration // longest wait of settlements for messages to share a write with; default 20 ms
 	Patience      time.Duration // longest delay of a write in case its messages are settled first; default 5 ms
+	CommitDelay   time.Duration // least time between commits for messages with MayWait, up to SettleDelay; default 0
 	FlushInterval time.Duration // longest time from a write to its sync with FlushInterval; default 1 s
 	ProbeInterval time.Duration // time between attempts to write while the disk fails; default 1 s
 	SlowSync      time.Duration // a sync that takes longer raises AlarmSlow; default 2 s

@@ -6,7 +6,7 @@ import "time"
 // holds new messages back for that long. Most of them then never have to be written, and are confirmed without a sync.
 // docs/storage.md has the measured saving. The fields are guarded by the queue's mu.
 type patience struct {
-	held  bool      // the committer holds the queue's messages back, and checks again soon
+	held  bool      // the queue's messages are held back, at most until since plus Options.Patience
 	upTo  uint64    // last message at the start of the current hold
 	since time.Time // start of the current hold
 
@@ -18,12 +18,34 @@ type patience struct {
 	looked  time.Time
 }
 
+// Limits on patience.backoff.
 const (
-	looks      = 4           // how often the committer checks a queue during one hold
-	backoffMax = time.Second // limit on patience.backoff
+	backoffMin = 4 // times Options.Patience
+	backoffMax = time.Second
 )
 
-// holds decides whether the committer holds q's messages back. q.mu is held.
+// A request tells the committer when to look at a queue's messages. The zero request is for settlements.
+type request struct {
+	urgent bool      // look now, unless a look is planned by the time below
+	by     time.Time // look at this time at the latest; may be zero
+}
+
+// request returns the request for q, which has waiting or elided messages. q.mu is held.
+func (q *Queue) request(now time.Time) request {
+	waiting, opt := q.line.waiting(), &q.s.opt
+	switch {
+	case q.chained:
+	case q.holds(now):
+		return request{by: q.patience.since.Add(opt.Patience)}
+	case len(waiting) == 0: // they were confirmed when they were settled
+		return request{by: now.Add(opt.Patience)}
+	case waiting[0].m.Seq > q.awaited && opt.CommitDelay > 0:
+		return request{urgent: true, by: now.Add(opt.CommitDelay)}
+	}
+	return request{urgent: true}
+}
+
+// holds decides whether q's messages are held back. q.mu is held.
 func (q *Queue) holds(now time.Time) bool {
 	p := &q.patience
 	limit := q.s.opt.Patience
@@ -46,7 +68,7 @@ func (q *Queue) holds(now time.Time) bool {
 		p.held, p.upTo, p.since = true, q.last, now
 	case now.Sub(p.since) >= limit:
 		p.held = false
-		p.backoff = min(max(2*p.backoff, looks*limit), backoffMax)
+		p.backoff = min(max(2*p.backoff, backoffMin*limit), backoffMax)
 		p.until = now.Add(p.backoff)
 	}
 	return p.held

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/warrenmq/warren/internal/store"
 )
 
 // Messages that are settled quickly are never written. One that stays unsettled is written a moment later.
@@ -83,4 +85,108 @@ func TestPatienceInVain(t *testing.T) {
 		}
 		r.close()
 	})
+}
+
+// A tally is a handler that counts how it is called.
+type tally struct {
+	*recorder
+	busy, idle int
+}
+
+func (c *tally) Durable(upTo uint64)     { c.set(func() { c.upTo, c.busy = upTo, c.busy+1 }) }
+func (c *tally) DurableIdle(upTo uint64) { c.set(func() { c.upTo, c.idle = upTo, c.idle+1 }) }
+
+// While a consumer keeps up, the committer looks once in Patience, not once for each message.
+func TestPatienceLetsTheCommitterSleep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.opt.Patience, r.opt.SettleDelay = 10*time.Millisecond, 20*time.Millisecond
+		r.open()
+		q, h := r.st.Queue(1), &tally{recorder: r.events}
+		q.Handle(h, store.FlushSync)
+		for seq := range uint64(1000) {
+			m := message(1, seq+1)
+			q.Message(&m)
+			q.Submit()
+			time.Sleep(100 * time.Microsecond)
+			q.Settle(m.Seq, m.Seq)
+			q.Submit()
+			time.Sleep(900 * time.Microsecond)
+		}
+		h.durable(1000)
+		if n := h.busy + h.idle; n > 120 {
+			t.Errorf("%d commits in 100 times Patience", n)
+		}
+		r.close()
+	})
+}
+
+// A message comes each millisecond, and none is settled.
+func TestCommitDelay(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tt := range []struct {
+		name    string
+		delay   time.Duration
+		gap     time.Duration // between messages
+		awaited uint64        // each of so many messages has no MayWait
+		syncs   uint64        // for 100 messages, give or take one
+		longest time.Duration // wait of a message with MayWait, at most
+	}{
+		{"off", 0, ms, 1000, 100, 0},
+		{"on", 5 * ms, ms, 1000, 21, 5 * ms},
+		{"all are awaited", 5 * ms, ms, 1, 100, 0},
+		{"some are awaited", 5 * ms, ms, 2, 51, ms},
+		{"after a pause nothing waits", 5 * ms, 6 * ms, 1000, 100, 0},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
+				r.opt.SegmentSize, r.opt.LogMax, r.opt.CommitMax = 8<<20, 0, 0
+				r.opt.CommitDelay, r.opt.SettleDelay = tt.delay, 20*ms
+				r.open()
+				q, before := r.queue(1), r.st.Stats().Syncs
+				for seq := uint64(1); seq <= 100; seq++ {
+					m, begin := message(1, seq), time.Now()
+					m.MayWait = seq%tt.awaited != 0
+					q.Message(&m)
+					q.Submit()
+					go func() { // ends when the message is durable
+						r.events.durable(seq)
+						if took := time.Since(begin); took > tt.longest || took > 0 && !m.MayWait {
+							t.Errorf("message %d waited for %v", seq, took)
+						}
+					}()
+					time.Sleep(tt.gap)
+				}
+				r.events.durable(100)
+				if n := r.st.Stats().Syncs - before; n+1 < tt.syncs || n > tt.syncs+1 {
+					t.Errorf("%d syncs, want %d", n, tt.syncs)
+				}
+				r.close()
+			})
+		})
+	}
+}
+
+// The committer lends its goroutine only after a small commit.
+func TestEagerHandler(t *testing.T) {
+	for messages, idle := range map[uint64]int{1: 1, 17: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			r.opt.SegmentSize, r.opt.LogMax, r.opt.CommitMax = 8<<20, 0, 0
+			r.open()
+			q, h := r.st.Queue(1), &tally{recorder: r.events}
+			q.Handle(h, store.FlushSync)
+			for seq := range messages {
+				m := message(1, seq+1)
+				q.Message(&m)
+			}
+			q.Submit()
+			h.durable(messages)
+			if h.idle != idle || h.busy != 1-idle {
+				t.Errorf("%d messages: %d calls of DurableIdle, %d of Durable", messages, h.idle, h.busy)
+			}
+			r.close()
+		})
+	}
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"math"
 	"sync"
+	"time"
 )
 
 // A Message is a message as the store keeps it.
@@ -12,6 +13,8 @@ type Message struct {
 	Deliveries uint32 // how often it was returned to the queue
 	Priority   uint8
 	Flags      uint8 // FlagTransient, FlagTimed; the other bits are the queue's own
+	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
+	MayWait bool
 
 	// Origin is the message that this one replaces, if it was moved from another queue. The origin must be on disk.
 	// Recovery finds only the new message, even after a crash before the origin was settled.
@@ -50,6 +53,14 @@ type Handler interface {
 	// Failed reports that the messages up to upTo are not on disk and never will be, except for those that were settled
 	// or reported by Durable. The store has discarded them.
 	Failed(upTo uint64, err error)
+}
+
+// An EagerHandler is a Handler that can use the committer's goroutine for a moment.
+type EagerHandler interface {
+	Handler
+	// DurableIdle replaces Durable after a small commit of this queue alone, if the committer has no other work. It may
+	// do a little work itself rather than start a goroutine, but still must not block.
+	DurableIdle(upTo uint64)
 }
 
 // Flush determines when a queue's messages count as durable.
@@ -103,6 +114,7 @@ type traffic struct {
 	line     line   // messages that wait for the committer
 	inFlight []op   // messages in the current commit
 	elided   uint64 // highest number settled before its write and not yet reported; 0: none
+	awaited  uint64 // highest number of a message without MayWait
 	settles  []Range
 	recounts []Range        // changed delivery counts, as pairs of seq and count
 	syncs    []func(error)  // see Sync
@@ -176,6 +188,9 @@ func (q *Queue) Message(m *Message) {
 	}
 	q.last = m.Seq
 	q.stir()
+	if !m.MayWait {
+		q.awaited = m.Seq
+	}
 	q.line.add(m, size, &q.s.ops)
 	q.mu.Unlock()
 	q.s.pending.Add(int64(size))
@@ -335,12 +350,16 @@ func (m *Message) cameBack() bool { return m.Deliveries != 0 && m.Flags&FlagMark
 // channel that is closed when the disk has caught up. Publishers should wait for that, but not in the queue's runner.
 func (q *Queue) Submit() (slow <-chan struct{}) {
 	q.mu.Lock()
-	urgent := (len(q.line.waiting()) > 0 || q.elided > 0) && !q.patience.held
-	add := !q.dirty && !q.dropped && (urgent || len(q.settles) > 0 || len(q.recounts) > 0 || q.out > 0 && !q.outSaid)
+	var r request
+	if waiting := q.line.waiting(); len(waiting) > 0 || q.elided > 0 {
+		r = q.request(time.Now())
+	}
+	messages := r != request{}
+	add := !q.dirty && !q.dropped && (messages || len(q.settles) > 0 || len(q.recounts) > 0 || q.out > 0 && !q.outSaid)
 	q.dirty = q.dirty || add
 	q.mu.Unlock()
-	if add || urgent {
-		q.s.enqueue(q, add, urgent)
+	if add || messages {
+		q.s.enqueue(q, add, r)
 	}
 	return q.s.Pressure()
 }
@@ -359,7 +378,7 @@ func (q *Queue) Sync(done func(error)) {
 	add := !q.dirty
 	q.dirty = true
 	q.mu.Unlock()
-	q.s.enqueue(q, add, true)
+	q.s.enqueue(q, add, request{urgent: true})
 }
 
 // Len returns the number of messages on disk that are not settled.

@@ -10,7 +10,7 @@ type schedule struct {
 	closing bool // the store is closing: nothing is deferred any more
 
 	settleAt time.Time // write the settlements that wait for messages to share a commit with
-	lookAt   time.Time // check the messages that patience holds back
+	lookAt   time.Time // look at the messages that are held back or may wait
 	syncAt   time.Time // sync the data that was written without a sync
 	coolAt   time.Time // release memory, see Store.cool
 	probeAt  time.Time // retry a failed disk; until then only urgent work is handled, by failing it

@@ -31,9 +31,10 @@ type Store struct {
 	// guarded by mu, which is held for a few instructions
 	mu       sync.Mutex
 	queues   map[uint64]*Queue
-	list     []*Queue // queues with work for the committer
-	urgent   bool     // a queue in list has messages, or waits for a sync
-	drops    []uint64 // dropped queues whose drop record is not written yet
+	list     []*Queue  // queues with work for the committer
+	urgent   bool      // a queue in list has messages that are due, or waits for a sync
+	lookAt   time.Time // next planned look at the queues in list; zero: none
+	drops    []uint64  // dropped queues whose drop record is not written yet
 	dead     [][]*chunk
 	pages    []*page // obsolete pages, for the janitor to release
 	closing  bool
@@ -152,13 +153,19 @@ func (s *Store) unpend(n int64) {
 }
 
 // enqueue adds q to the committer's list if add is set, and wakes the committer if necessary.
-func (s *Store) enqueue(q *Queue, add, urgent bool) {
+func (s *Store) enqueue(q *Queue, add bool, r request) {
 	s.mu.Lock()
-	wake := len(s.list) == 0 || urgent && !s.urgent
+	wake := len(s.list) == 0 && s.lookAt.IsZero() // for it to plan the settlements
 	if add {
 		s.list = append(s.list, q)
 	}
-	s.urgent = s.urgent || urgent
+	switch {
+	case !s.lookAt.IsZero() && !s.lookAt.After(r.by): // the planned look is early enough
+	case r.urgent:
+		wake, s.urgent = !s.urgent, true
+	case !r.by.IsZero():
+		wake, s.lookAt = true, r.by
+	}
 	s.mu.Unlock()
 	if wake {
 		s.wakeCommitter()
