@@ -42,12 +42,12 @@ func shovel(ctx context.Context, b *broker, opt options, roundTrip time.Duration
 	n, to := int64(b.part(opt.backlog/5)), b.addr
 	if roundTrip > 0 {
 		n = min(n, int64(shovelPrefetch*opt.time/roundTrip)) // the prefetch allows no more within the time
-		r, err := newRelay(b.addr, roundTrip)
+		p, err := newProxy(b.addr, roundTrip)
 		if err != nil {
 			return figure{}, err
 		}
-		defer r.close()
-		to = r.addr
+		defer p.close()
+		to = p.addr
 	}
 	name := fmt.Sprint("shovel", roundTrip.Milliseconds())
 	cfg := perf.Config{
