@@ -2,6 +2,7 @@ package perf
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"net"
@@ -30,16 +31,28 @@ type conn struct {
 	r, w int // buf[r:w] has been read but not consumed
 }
 
-// dial opens a connection and logs in. The connection is closed when ctx ends.
-func dial(ctx context.Context, e Endpoint, i int) (*conn, error) {
-	e = e.withDefaults()
+// connect opens a socket, which is closed when ctx ends.
+func connect(ctx context.Context, e Endpoint, i int) (*conn, error) {
 	d := net.Dialer{Timeout: callTimeout}
-	nc, err := d.DialContext(ctx, "tcp", e.Addrs[i%len(e.Addrs)])
+	socket, err := d.DialContext(ctx, "tcp", e.Addrs[i%len(e.Addrs)])
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{nc: nc, buf: make([]byte, smallBuffer)}
-	c.forget = context.AfterFunc(ctx, func() { nc.Close() })
+	c := &conn{nc: socket, frameMax: maxFrame, buf: make([]byte, smallBuffer)}
+	if e.TLS != nil {
+		c.nc = tls.Client(socket, e.TLS)
+	}
+	c.forget = context.AfterFunc(ctx, func() { socket.Close() })
+	return c, nil
+}
+
+// dial opens a connection and logs in. The connection is closed when ctx ends.
+func dial(ctx context.Context, e Endpoint, i int) (*conn, error) {
+	e = e.withDefaults()
+	c, err := connect(ctx, e, i)
+	if err != nil {
+		return nil, err
+	}
 	if err := c.handshake(e); err != nil {
 		c.drop()
 		if ctx.Err() != nil {
@@ -89,7 +102,6 @@ func (c *conn) handshake(e Endpoint) error {
 	if err != nil {
 		return err
 	}
-	c.frameMax = maxFrame
 	if tune.FrameMax > 0 {
 		c.frameMax = min(c.frameMax, int(tune.FrameMax))
 	}

@@ -56,6 +56,18 @@ func (k *consumer) consume() error {
 	if _, err := k.c.nc.Write(b); err != nil {
 		return err
 	}
+	if err := k.receive(); err != nil {
+		return err
+	}
+	k.scan.ackRest()
+	if err := k.sendAcks(); err != nil {
+		return err
+	}
+	return k.goodbye()
+}
+
+// receive reads and acknowledges deliveries until all subscriptions have ended or the connection fails.
+func (k *consumer) receive() error {
 	buf := make([]byte, readBuffer)
 	have, reported, started := 0, int64(0), false
 	for !k.scan.ended() {
@@ -87,11 +99,7 @@ func (k *consumer) consume() error {
 			close(k.started)
 		}
 	}
-	k.scan.ackRest()
-	if err := k.sendAcks(); err != nil {
-		return err
-	}
-	return k.goodbye()
+	return nil
 }
 
 // goodbye closes the channels and then the connection. When it returns, the broker has processed the last

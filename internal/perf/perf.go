@@ -15,6 +15,7 @@
 package perf
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -28,6 +29,8 @@ type Endpoint struct {
 	User     string   // default "guest"
 	Password string   // default "guest"
 	Vhost    string   // default "/"
+
+	TLS *tls.Config // nil: plain TCP
 }
 
 // A Config describes one run. Zero values are replaced by the defaults in the comments.
@@ -58,7 +61,7 @@ type Config struct {
 	Prefetch int // per consumer and queue; 0: no limit
 	Lag      int // undelivered messages at which producers wait; 0: no limit
 
-	Rate     float64       // messages per second, all producers together; 0: no limit
+	Rate     float64       // messages per second, all producers together, who take turns; 0: no limit
 	Messages int64         // all producers together; 0: the run ends by Duration
 	Duration time.Duration // of the measurement; default 5 s if Messages is 0
 	Warmup   time.Duration // before the measurement; ignored if Messages is set

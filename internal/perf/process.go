@@ -11,26 +11,15 @@ import (
 // tick is the unit of CPU time in /proc, which for user space is always 1/100 s.
 const tick = 10 * time.Millisecond
 
-// CPU returns the user and system time of processes on this machine, including all threads.
+// CPU returns the user and system time of processes on this machine, including all threads, to the nanosecond.
 func CPU(pids []int) (time.Duration, error) {
 	var sum time.Duration
 	for _, pid := range pids {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		used, err := processCPU(pid)
 		if err != nil {
 			return 0, err
 		}
-		// Count the fields after the name, which may contain anything. utime is the 12th, stime the 13th.
-		f := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-		if len(f) < 13 {
-			return 0, fmt.Errorf("/proc/%d/stat has %d fields", pid, len(f))
-		}
-		for _, v := range f[11:13] {
-			n, err := strconv.ParseInt(string(v), 10, 64)
-			if err != nil {
-				return 0, err
-			}
-			sum += time.Duration(n) * tick
-		}
+		sum += used
 	}
 	return sum, nil
 }
@@ -103,6 +92,7 @@ type usage struct {
 	at                      time.Time
 	broker, client, machine time.Duration
 	published, delivered    int64
+	writes                  int64 // by producers
 	written                 int64 // by the broker, in bytes
 }
 

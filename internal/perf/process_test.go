@@ -2,6 +2,7 @@ package perf
 
 import (
 	"os"
+	"runtime"
 	"testing"
 )
 
@@ -19,6 +20,28 @@ func TestMemory(t *testing.T) {
 	}
 	if _, err := memory(me, "NoSuchLine"); err == nil {
 		t.Error("a line that is not there was read")
+	}
+}
+
+// TestCPU checks that CPU time is finer than the ticks of /proc, and that a missing process is an error.
+func TestCPU(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has CPU clocks of other processes")
+	}
+	fine := false
+	for range 3 { // one reading may be a whole number of ticks by chance
+		used, err := CPU([]int{os.Getpid()})
+		if err != nil || used <= 0 {
+			t.Fatal(used, err)
+		}
+		fine = fine || used%tick != 0
+	}
+	if !fine {
+		t.Error("CPU time is counted in ticks")
+	}
+	const beyondPIDs = 1<<22 + 1
+	if _, err := CPU([]int{beyondPIDs}); err == nil {
+		t.Error("a process that is not there has a CPU time")
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"runtime"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
@@ -18,12 +17,12 @@ type producer struct {
 	c        *conn
 	batch    *batch
 	limit    int64   // number of messages; 0: no limit
-	pace     pace    // without a limit if gap is 0
 	confirms *window // nil without confirms
 	// Time of message n's write, at index n modulo the length, a power of two; 0: confirmed. Accessed atomically.
 	times []uint64
 
 	sent atomic.Int64 // written by the publishing goroutine
+	pace pace         // owned by the publishing goroutine
 
 	// Owned by the reading goroutine:
 	low, high uint64 // lowest tag that may be unconfirmed; highest confirmed tag
@@ -32,13 +31,9 @@ type producer struct {
 	board     board // for latency
 }
 
-// openProducer connects producer id and encodes its messages.
-func openProducer(ctx context.Context, r *run, id int) (*producer, error) {
+// newProducer encodes the messages of producer id, which writes them to c.
+func newProducer(r *run, id int, c *conn) *producer {
 	cfg := &r.cfg
-	c, err := dial(ctx, cfg.Endpoint, id)
-	if err != nil {
-		return nil, err
-	}
 	p := &producer{run: r, id: id, c: c, batch: newBatch(cfg, r.routes[id], c.frameMax), low: 1}
 	if cfg.Messages > 0 {
 		p.limit = cfg.Messages / int64(cfg.Producers)
@@ -46,9 +41,17 @@ func openProducer(ctx context.Context, r *run, id int) (*producer, error) {
 			p.limit++
 		}
 	}
-	if cfg.Rate > 0 {
-		p.pace.gap = 1e9 * float64(cfg.Producers) / cfg.Rate
+	return p
+}
+
+// openProducer connects producer id to the broker.
+func openProducer(ctx context.Context, r *run, id int) (*producer, error) {
+	cfg := &r.cfg
+	c, err := dial(ctx, cfg.Endpoint, id)
+	if err != nil {
+		return nil, err
 	}
+	p := newProducer(r, id, c)
 	if err := c.channel(1); err != nil {
 		return nil, err
 	}
@@ -79,14 +82,17 @@ func (p *producer) most() int {
 	return k
 }
 
-// publish writes messages until the run is stopped, the limit is reached, or the connection fails.
-func (p *producer) publish() error {
+// publish writes messages until the run is stopped, the limit is reached, or the connection fails. begin is the
+// time at which the first producer's first message is due.
+func (p *producer) publish(begin int64) (err error) {
 	most, pos := p.most(), 0
 	var back int64 // time at which the last write returned
-	if p.pace.gap > 0 {
-		runtime.LockOSThread() // because sleepUntil blocks the thread
-		defer runtime.UnlockOSThread()
-		p.pace.start = now()
+	var timer *timer
+	if p.pace = newPace(&p.run.cfg, p.id, begin); p.pace.gap > 0 {
+		if timer, err = newTimer(); err != nil {
+			return err
+		}
+		defer timer.close()
 	}
 	for sent := int64(0); !p.run.stop.Load() && (p.limit == 0 || sent < p.limit); {
 		k := min(most, p.batch.slots()-pos)
@@ -96,7 +102,9 @@ func (p *producer) publish() error {
 		if p.pace.gap > 0 {
 			due := p.pace.due(now(), sent)
 			if due <= 0 {
-				sleepUntil(p.pace.dueAt(sent))
+				if err := timer.sleepUntil(p.pace.dueAt(sent)); err != nil {
+					return err
+				}
 				continue
 			}
 			k = int(min(int64(k), due))
@@ -122,6 +130,7 @@ func (p *producer) publish() error {
 		sent += int64(k)
 		p.sent.Store(sent)
 		p.run.published.Add(int64(k))
+		p.run.writes.Add(1)
 		if pos += k; pos == p.batch.slots() {
 			pos = 0
 		}

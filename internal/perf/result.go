@@ -11,6 +11,7 @@ type Result struct {
 	Window    time.Duration
 	Published int64
 	Delivered int64
+	Writes    int64 // by producers; as many as Published if they kept the pace of Config.Rate
 
 	Sent, Arrived int64 // publishes and deliveries during the whole run
 	Missing       int64 // expected deliveries that did not arrive

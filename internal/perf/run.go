@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A run is the state of one call of Run.
+// A run is the state of one call of Run or RunRelay.
 type run struct {
 	// Immutable while producers and consumers are running:
 	cfg       Config
@@ -22,6 +22,7 @@ type run struct {
 	stop        atomic.Bool
 	measure     atomic.Bool // true during the measurement period
 	published   atomic.Int64
+	writes      atomic.Int64 // by producers
 	delivered   atomic.Int64
 	asked       atomic.Int64 // number of reported intervals; tells owners to update their boards
 
@@ -34,6 +35,11 @@ type run struct {
 //
 // Queues and an exchange with the configured names are deleted before the run, and afterwards too unless Keep is set.
 func Run(ctx context.Context, cfg Config) (Result, error) {
+	return execute(ctx, cfg, (*run).throughBroker)
+}
+
+// execute prepares a run, calls do, and waits for the goroutines that do has started.
+func execute(ctx context.Context, cfg Config, do func(*run, context.Context) (Result, error)) (Result, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.check(); err != nil {
 		return Result{}, err
@@ -53,7 +59,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	}
 	ctx, r.cancel = context.WithCancelCause(ctx)
 	defer r.cancel(nil)
-	res, err := r.do(ctx)
+	res, err := do(r, ctx)
 	if err != nil {
 		r.cancel(err)
 		r.halt()
@@ -65,8 +71,8 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	return res, err
 }
 
-// do does the work of Run, and leaves stopping the goroutines to it.
-func (r *run) do(ctx context.Context) (res Result, err error) {
+// throughBroker does the work of Run.
+func (r *run) throughBroker(ctx context.Context) (res Result, err error) {
 	ctl, err := dialChannel(ctx, r.cfg.Endpoint, 0)
 	if err != nil {
 		return res, err
@@ -82,7 +88,7 @@ func (r *run) do(ctx context.Context) (res Result, err error) {
 	if r.cfg.Tick != nil {
 		r.wg.Go(func() { r.tick(ticking) }) // ends with the measurement period
 	}
-	before, after, err := r.window(ctx)
+	before, after, err := r.window(ctx, r.receive)
 	end()
 	if err != nil {
 		return res, err
@@ -148,8 +154,26 @@ func (r *run) halt() {
 	}
 }
 
-// window starts producers and consumers, and reads the counters at both ends of the measurement period.
-func (r *run) window(ctx context.Context) (before, after usage, err error) {
+// receive starts the consumers and the reading goroutines of the producers, and waits until the consumers are running.
+func (r *run) receive(ctx context.Context) error {
+	for _, k := range r.consumers {
+		r.work(k.consume)
+	}
+	for _, p := range r.producers {
+		r.work(p.listen)
+	}
+	for _, k := range r.consumers {
+		select {
+		case <-k.started:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// window calls receive, starts the producers, and reads the counters at both ends of the measurement period.
+func (r *run) window(ctx context.Context, receive func(context.Context) error) (before, after usage, err error) {
 	begin := func() error {
 		r.measure.Store(true)
 		before, err = r.snapshot()
@@ -160,21 +184,14 @@ func (r *run) window(ctx context.Context) (before, after usage, err error) {
 			return before, after, err
 		}
 	}
-	for _, k := range r.consumers {
-		r.work(k.consume)
-	}
-	for _, k := range r.consumers {
-		select {
-		case <-k.started:
-		case <-ctx.Done():
-			return before, after, context.Cause(ctx)
-		}
+	if err := receive(ctx); err != nil {
+		return before, after, err
 	}
 	var publishing sync.WaitGroup
+	first := now()
 	for _, p := range r.producers {
-		r.work(p.listen)
 		publishing.Add(1)
-		r.work(func() error { defer publishing.Done(); return p.publish() })
+		r.work(func() error { defer publishing.Done(); return p.publish(first) })
 	}
 	if r.cfg.Warmup > 0 {
 		if err := sleep(ctx, r.cfg.Warmup); err != nil {
@@ -215,7 +232,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 func (r *run) snapshot() (usage, error) {
 	u, err := use(r.cfg.PIDs)
-	u.published, u.delivered = r.published.Load(), r.delivered.Load()
+	u.published, u.writes, u.delivered = r.published.Load(), r.writes.Load(), r.delivered.Load()
 	return u, err
 }
 
@@ -287,6 +304,7 @@ func (r *run) result(before, after usage) Result {
 		Window:    after.at.Sub(before.at),
 		Published: after.published - before.published,
 		Delivered: after.delivered - before.delivered,
+		Writes:    after.writes - before.writes,
 		Sent:      r.published.Load(),
 		Arrived:   r.delivered.Load(),
 		BrokerCPU: after.broker - before.broker,

@@ -32,8 +32,9 @@ type subscription struct {
 // channel i+1, so the channel number identifies the queue.
 type scanner struct {
 	subs     []subscription
-	stamps   int // size of the stamp at the start of bodies: 0, 8 or 16 bytes
-	ackEvery int // 0: automatic acknowledgement
+	stamps   int  // size of the stamp at the start of bodies: 0, 8 or 16 bytes
+	ackEvery int  // 0: automatic acknowledgement
+	relayed  bool // the frames come from a relay, so messages begin with basic.publish
 
 	now     int64 // time in nanoseconds, set before each scan
 	measure bool  // record latencies
@@ -141,12 +142,13 @@ func (s *scanner) ackRest() {
 	}
 }
 
-// control handles the methods that start and end subscriptions.
+// control handles the methods that start and end subscriptions, and skips the publishes from a relay.
 func (s *scanner) control(sub *subscription, payload []byte) error {
-	switch amqp.PeekMethod(payload) {
-	case amqp.IDBasicConsumeOk:
+	switch id := amqp.PeekMethod(payload); {
+	case id == amqp.IDBasicPublish && s.relayed:
+	case id == amqp.IDBasicConsumeOk:
 		sub.running = true
-	case amqp.IDBasicCancelOk:
+	case id == amqp.IDBasicCancelOk:
 		sub.ended = true
 	default:
 		return unexpected(amqp.FrameMethod, payload)
