@@ -11,10 +11,10 @@ export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster test race fuzz sim spec bench interop rabbitmqadmin conformance crash soak torture deployments generate lint clean
+.PHONY: help go fetch check build image lock run cluster test race fuzz sim spec bench bench-check interop rabbitmqadmin conformance crash soak torture deployments generate lint clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
 	@echo "  FUZZTIME=$(FUZZTIME) (or a count: 10000x) is for each fuzz target, TIMEOUT=$(TIMEOUT) for each package's tests."
 
 # Says plainly what is missing, before a compiler says it in its own words.
@@ -115,8 +115,22 @@ RABBITMQADMIN = 2.35.0
 rabbitmqadmin: go .cache/rabbitmqadmin/$(RABBITMQADMIN) ## build rabbitmqadmin 2, and run its commands against Warren
 	go test -count=1 -v -run '^TestRabbitMQAdmin2$$' ./internal/mgmt -rabbitmqadmin $(CURDIR)/.cache/rabbitmqadmin/bin/rabbitmqadmin
 
-bench: go ## measure: throughput, latency and CPU per message
-	go run ./internal/test/bench
+comma := ,
+
+bench: go ## measure throughput, latency and CPU per message: OLD=path adds another build of Warren, CASE=regexp chooses cases
+	go run ./internal/test/bench -brokers 'warren$(if $(OLD),$(comma)old=$(OLD)),rabbitmq' -case '$(CASE)'
+
+RELEASED = .cache/released
+
+bench-check: go ## fail if a case takes over 5 % more CPU than with OLD=path, by default the latest tag; CASE=regexp chooses cases
+ifndef OLD
+	@set -e; tag=$$(git describe --tags --abbrev=0 2>/dev/null) || \
+	  { echo "There is no tag to compare with. Name another build of Warren: make bench-check OLD=path"; exit 1; }; \
+	  echo "building $$tag"; rm -rf $(RELEASED); mkdir -p $(RELEASED)/source; git archive "$$tag" | tar -x -C $(RELEASED)/source; \
+	  go build -C $(RELEASED)/source -buildvcs=false -ldflags "-X main.version=$$tag" -o ../warren ./cmd/warren; rm -rf $(RELEASED)/source
+endif
+	go run ./internal/test/bench -check -brokers 'warren,old=$(or $(OLD),$(RELEASED)/warren)' -case '$(CASE)' \
+	  -count 10 -time 1s -warmup 500ms -backlog 300000
 
 interop: go ## the suites of real clients; their libraries go to ./.cache
 	go test -count=1 -timeout $(TIMEOUT) -v ./internal/test/interop

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -17,7 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/perf"
 )
 
-// errAbsent is returned by newBroker if the broker is not installed.
+// errAbsent is returned if a broker is not installed.
 var errAbsent = errors.New("not installed here")
 
 const (
@@ -26,7 +27,27 @@ const (
 	versionTimeout = 5 * time.Second  // a program other than Warren may not support the command
 )
 
-// A broker is a broker process managed by the bench. The bench owns its folder dir.
+// Names in the table. A broker with any other name is a peer: another build of Warren.
+const (
+	warrenName = "Warren"
+	rabbitName = "RabbitMQ"
+	relayName  = "relay"
+)
+
+// Ports, as offsets from the first one. Warren and RabbitMQ share the first block, and each peer has one of its own.
+const (
+	blockPorts = 30
+	relayPort  = blockPorts - 1
+)
+
+// A setup contains the settings in which a case differs from the defaults.
+type setup struct {
+	http        bool // management API and metrics, for which RabbitMQ needs plugins
+	tls         bool // clients use TLS
+	commitDelay int  // warren.commit_delay, in milliseconds; ignored by brokers without that setting
+}
+
+// A broker is a broker process managed by the bench, or the relay. The bench owns its folder dir.
 type broker struct {
 	name  string
 	title string // name and version; for RabbitMQ, the version is known after the start
@@ -34,14 +55,17 @@ type broker struct {
 	addr  string
 	slow  int // factor by which slow operations are reduced, to avoid minutes of waiting
 
-	http         bool   // running with management API and metrics
-	api, metrics string // their addresses, http://host:port
+	setup        setup       // of the running process
+	api, metrics string      // addresses with setup.http, as http://host:port
+	tlsAddr      string      // address with setup.tls
+	trust        *tls.Config // for clients with setup.tls
+	certs        string      // folder of the certificates with setup.tls
 
 	command func() *exec.Cmd
 	prepare func() error // prepares dir before the first start; may be nil
 	cleanup func()       // called after the process has ended; may be nil
 
-	cluster *broker   // the same broker as a cluster; nil for a cluster or one of its nodes
+	cluster *broker   // the same broker as a cluster; nil for a cluster, one of its nodes, and the relay
 	nodes   []*broker // nodes of a cluster; then the other fields are not used
 
 	cmd     *exec.Cmd       // nil while it is not running
@@ -49,19 +73,47 @@ type broker struct {
 	took    time.Duration   // duration of the last start until it served a client
 }
 
-// newBroker prepares a broker for starting in dir, with ports from port on.
-func newBroker(ctx context.Context, name, dir string, port int, warren string) (*broker, error) {
-	switch name {
-	case "warren":
-		return newWarren(ctx, dir, port, warren)
-	case "rabbitmq":
-		return newRabbitMQ(dir, port+1)
+func local(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+
+// newBrokers prepares the brokers of the flag -brokers, with folders in dir and ports from port on. warren is the
+// program for "warren", or empty. Brokers that are not installed are left out.
+func newBrokers(ctx context.Context, list, dir string, port int, warren string) (all []*broker, err error) {
+	peerPort, taken := port, map[string]bool{}
+	for entry := range strings.SplitSeq(list, ",") {
+		name, program, isPeer := strings.Cut(entry, "=")
+		reserved := slices.Contains([]string{"warren", "rabbitmq", "relay"}, strings.ToLower(name))
+		folder := filepath.Join(dir, fmt.Sprint("broker", len(taken)))
+		var b *broker
+		switch {
+		case taken[name]:
+			err = fmt.Errorf("two brokers are called %q", name)
+		case entry == "warren":
+			b, err = newWarren(ctx, warrenName, folder, port, warren)
+		case entry == "rabbitmq":
+			b, err = newRabbitMQ(folder, port+1)
+		case isPeer && !reserved && name != "" && program != "":
+			peerPort += blockPorts
+			b, err = newWarren(ctx, name, folder, peerPort, program)
+		default:
+			err = fmt.Errorf("broker %q: use warren, rabbitmq, or a new name and a program, as in old=PATH", entry)
+		}
+		taken[name] = true
+		if errors.Is(err, errAbsent) {
+			fmt.Fprintf(os.Stderr, "%s is left out: %v\n", name, err)
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		all = append(all, b)
 	}
-	return nil, fmt.Errorf("no broker is called %q", name)
+	if len(all) == 0 {
+		return nil, errors.New("no broker to measure")
+	}
+	return all, nil
 }
 
 // newWarren prepares a Warren. It builds the program unless one is specified.
-func newWarren(ctx context.Context, dir string, port int, program string) (*broker, error) {
+func newWarren(ctx context.Context, name, dir string, port int, program string) (*broker, error) {
 	if program == "" {
 		root, err := moduleRoot()
 		if err != nil {
@@ -77,7 +129,14 @@ func newWarren(ctx context.Context, dir string, port int, program string) (*brok
 			return nil, fmt.Errorf("build cmd/warren: %w\n%s", err, out)
 		}
 	}
-	b := &broker{name: "Warren", title: "Warren", dir: dir, addr: fmt.Sprintf("127.0.0.1:%d", port), slow: 1}
+	program, err := exec.LookPath(program)
+	if err == nil {
+		program, err = filepath.Abs(program) // it runs in dir
+	}
+	if err != nil {
+		return nil, err
+	}
+	b := &broker{name: name, title: name, dir: dir, addr: local(port), tlsAddr: local(port + 8), slow: 1}
 	// In the protocol Warren reports the version of RabbitMQ that it is compatible with. Its own version comes from the
 	// command line.
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
@@ -89,7 +148,15 @@ func newWarren(ctx context.Context, dir string, port int, program string) (*brok
 	b.command = func() *exec.Cmd {
 		cmd := exec.Command(program, "--data", filepath.Join(dir, "data"), "--listen", b.addr)
 		cmd.Env = append(os.Environ(), "WARREN_HEALTH__PORT=none")
-		if b.http {
+		if b.setup.tls {
+			cmd.Env = append(cmd.Env, "WARREN_LISTENERS__SSL__DEFAULT="+b.tlsAddr,
+				"WARREN_SSL_OPTIONS__CERTFILE="+filepath.Join(b.certs, serverCert),
+				"WARREN_SSL_OPTIONS__KEYFILE="+filepath.Join(b.certs, serverKey))
+		}
+		if b.setup.commitDelay > 0 {
+			cmd.Env = append(cmd.Env, fmt.Sprint("WARREN_COMMIT_DELAY=", b.setup.commitDelay))
+		}
+		if b.setup.http {
 			cmd.Env = append(cmd.Env,
 				fmt.Sprintf("WARREN_MANAGEMENT__TCP__PORT=%d", port+4),
 				fmt.Sprintf("WARREN_PROMETHEUS__TCP__PORT=%d", port+5))
@@ -113,8 +180,8 @@ func (b *broker) serves(port int) {
 	b.api, b.metrics = fmt.Sprintf("http://127.0.0.1:%d", port), fmt.Sprintf("http://127.0.0.1:%d", port+1)
 }
 
-// newRabbitMQ prepares a RabbitMQ. It uses three ports, for AMQP, its distribution, and its own port mapper, and two
-// more for HTTP.
+// newRabbitMQ prepares a RabbitMQ. It uses three ports, for AMQP, its distribution, and its own port mapper, two
+// more for HTTP, and one for TLS.
 func newRabbitMQ(dir string, port int) (*broker, error) {
 	if _, err := os.Stat(rabbitScript); err != nil {
 		return nil, fmt.Errorf("%w: no %s", errAbsent, rabbitScript)
@@ -124,14 +191,20 @@ func newRabbitMQ(dir string, port int) (*broker, error) {
 	}
 	var b *broker
 	b = rabbitNode(dir, "warrenbench@localhost", port, port+2, func() (plugins, settings string, err error) {
-		if !b.http {
-			return "[].\n", "log.file.level = warning\n", nil
+		settings = "log.file.level = warning\n"
+		if b.setup.tls {
+			settings += fmt.Sprintf("listeners.ssl.default = %s\nssl_options.certfile = %s\nssl_options.keyfile = %s\n",
+				b.tlsAddr, filepath.Join(b.certs, serverCert), filepath.Join(b.certs, serverKey))
 		}
-		settings = fmt.Sprintf("log.file.level = warning\nmanagement.tcp.port = %d\n"+
-			"management.tcp.ip = 127.0.0.1\nprometheus.tcp.port = %d\nprometheus.tcp.ip = 127.0.0.1\n", port+5, port+6)
+		if !b.setup.http {
+			return "[].\n", settings, nil
+		}
+		settings += fmt.Sprintf("management.tcp.port = %d\nmanagement.tcp.ip = 127.0.0.1\n"+
+			"prometheus.tcp.port = %d\nprometheus.tcp.ip = 127.0.0.1\n", port+5, port+6)
 		return "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_shovel].\n", settings, nil
 	})
 	b.serves(port + 5)
+	b.tlsAddr = local(port + 8)
 	b.cluster = rabbitCluster(b, dir+"-cluster", port+19)
 	return b, nil
 }
@@ -139,7 +212,7 @@ func newRabbitMQ(dir string, port int) (*broker, error) {
 // rabbitNode prepares a node that uses port, the next one, and the port of the port mapper. configure returns its
 // plugins and settings.
 func rabbitNode(dir, name string, port, mapper int, configure func() (plugins, settings string, err error)) *broker {
-	b := &broker{name: "RabbitMQ", dir: dir, addr: fmt.Sprintf("127.0.0.1:%d", port), slow: 5}
+	b := &broker{name: rabbitName, dir: dir, addr: local(port), slow: 5}
 	in := func(name string) string { return filepath.Join(dir, name) }
 	env := []string{
 		"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + dir, fmt.Sprintf("ERL_EPMD_PORT=%d", mapper),
@@ -183,6 +256,9 @@ func moduleRoot() (string, error) {
 
 // endpoint returns the address for clients.
 func (b *broker) endpoint() (e perf.Endpoint) {
+	if b.setup.tls {
+		return perf.Endpoint{Addrs: []string{b.tlsAddr}, TLS: b.trust}
+	}
 	if b.nodes == nil {
 		e.Addrs = []string{b.addr}
 	}
@@ -195,17 +271,22 @@ func (b *broker) endpoint() (e perf.Endpoint) {
 // part returns the number of slow operations to run on this broker instead of n.
 func (b *broker) part(n int) int { return max(1, n/b.slow) }
 
-// ready returns when the broker accepts clients, and starts it if necessary. With fresh, or if http must change, it
-// restarts the broker without any data.
-func (b *broker) ready(ctx context.Context, fresh, http bool) error {
+// ready returns when the broker accepts clients, and starts it if necessary. With fresh, or if the setup must change,
+// it restarts the broker without any data.
+func (b *broker) ready(ctx context.Context, fresh bool, s setup) error {
 	if b.nodes != nil {
 		return b.readyNodes(ctx, fresh)
 	}
-	if !fresh && b.http == http && b.alive() {
+	if !fresh && b.setup == s && b.alive() {
 		return nil
 	}
 	b.stop()
-	b.http = http
+	b.setup = s
+	if s.tls {
+		if err := b.findCertificates(); err != nil {
+			return err
+		}
+	}
 	if err := errors.Join(os.RemoveAll(b.dir), os.MkdirAll(b.dir, 0o755)); err != nil {
 		return err
 	}
@@ -242,7 +323,7 @@ func (b *broker) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	defer context.AfterFunc(running, cancel)()
-	server, err := perf.Await(ctx, b.endpoint())
+	server, err := b.await(ctx)
 	if err != nil {
 		said, _ := os.ReadFile(out.Name())
 		b.stop()
@@ -253,6 +334,14 @@ func (b *broker) start(ctx context.Context) error {
 		b.title = server
 	}
 	return nil
+}
+
+// await waits until the process serves clients, and returns the name and version that it reports.
+func (b *broker) await(ctx context.Context) (string, error) {
+	if b.name == relayName {
+		return relayName, awaitRelay(ctx, b.addr)
+	}
+	return perf.Await(ctx, b.endpoint())
 }
 
 func (b *broker) alive() bool {
@@ -289,6 +378,14 @@ func (b *broker) pids() (all []int) {
 
 // stop asks the broker to end, and waits for it.
 func (b *broker) stop() { b.end(syscall.SIGTERM) }
+
+// stopAll stops the broker and its cluster.
+func (b *broker) stopAll() {
+	b.stop()
+	if b.cluster != nil {
+		b.cluster.stop()
+	}
+}
 
 // kill kills the broker, like a crash.
 func (b *broker) kill() { b.end(syscall.SIGKILL) }

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/perf"
@@ -14,9 +16,11 @@ type benchCase struct {
 	about string
 	rows  []row
 	fresh bool // requires a newly started broker without data
-	http  bool // requires management API and metrics, for which RabbitMQ needs plugins
+	setup setup
 	// cluster is set if the case requires three nodes, with all queues mirrored on all of them.
 	cluster bool
+	relayed bool // also runs on the relay
+	checked bool // part of `make bench-check`
 	run     runFunc
 }
 
@@ -30,43 +34,58 @@ type row struct {
 	goal goal
 }
 
+// title returns the row's name in tables.
+func (r row) title(caseName string) string { return strings.TrimSpace(caseName + " " + r.name) }
+
 // A goal is the target for Warren's figure. The zero goal is always met.
 type goal struct {
-	share float64 // maximum: RabbitMQ's figure divided by this
-	limit float64 // absolute maximum
+	share  float64 // maximum: RabbitMQ's figure divided by this
+	relays float64 // maximum: the relay's figure multiplied by this
+	limit  float64 // absolute maximum
 }
 
 // A figure is the result of one run on one broker.
 type figure struct {
-	value  float64 // in the row's unit; lower is better
+	value  float64 // in the row's unit; lower is better; NaN: none
 	rate   float64 // operations per second; 0: not applicable
 	client float64 // generator's CPU seconds per million deliveries; 0: not applicable
 	other  float64 // average number of CPUs busy with other work
+
+	perWrite float64 // messages per write of a load at a fixed rate, in the first row; otherwise 0
 }
 
 const (
 	cpuPerMillion = "CPU s / million"
+	cpuPerPair    = "CPU ms / pair"
 	lag           = 50_000 // maximum number of undelivered messages without confirms, so that rates are sustainable
 )
 
-// cases are all cases of the bench. To add one, add an entry; load converts a perf.Config to its function.
-var cases = []benchCase{
+// cases are all cases of the bench. To add one, add an entry to one of the lists; load and loadCase make it from a
+// perf.Config.
+var cases = slices.Concat(fullCases, rateCases, otherCases)
+
+// fullCases are the cases at full load.
+var fullCases = []benchCase{
 	{
 		name: "transient-16B", about: "16 B, automatic acks, 1 producer, 1 queue, 1 consumer",
-		rows: []row{{unit: cpuPerMillion, goal: goal{share: 29}}},
-		run:  load(perf.Config{Producers: 1, Consumers: 1, BodySize: 16, Lag: lag}),
+		rows:    []row{{unit: cpuPerMillion, goal: goal{share: 29}}},
+		checked: true,
+		run:     load(perf.Config{Producers: 1, Consumers: 1, BodySize: 16, Lag: lag}),
 	}, {
 		name: "transient-16B-4x4", about: "16 B, automatic acks, 4 producers, 4 queues, 4 consumers",
-		rows: []row{{unit: cpuPerMillion, goal: goal{share: 30}}},
-		run:  load(perf.Config{Producers: 4, Queues: 4, Consumers: 4, BodySize: 16, Lag: lag}),
+		rows:    []row{{unit: cpuPerMillion, goal: goal{share: 30}}},
+		checked: true,
+		run:     load(perf.Config{Producers: 4, Queues: 4, Consumers: 4, BodySize: 16, Lag: lag}),
 	}, {
 		name: "transient-1K", about: "1 KiB, automatic acks, 1 producer, 1 queue, 1 consumer",
-		rows: []row{{unit: cpuPerMillion, goal: goal{share: 11}}},
-		run:  load(perf.Config{Producers: 1, Consumers: 1, BodySize: 1024, Lag: lag}),
+		rows:    []row{{unit: cpuPerMillion, goal: goal{share: 11}}},
+		checked: true,
+		run:     load(perf.Config{Producers: 1, Consumers: 1, BodySize: 1024, Lag: lag}),
 	}, {
-		name:  "fanout-10",
-		about: "100 B, automatic acks, 1 producer, a fanout exchange, 10 queues with a consumer each",
-		rows:  []row{{unit: cpuPerMillion, goal: goal{share: 34}}},
+		name:    "fanout-10",
+		about:   "100 B, automatic acks, 1 producer, a fanout exchange, 10 queues with a consumer each",
+		rows:    []row{{unit: cpuPerMillion, goal: goal{share: 34}}},
+		checked: true,
 		run: load(perf.Config{Producers: 1, Queues: 10, Consumers: 10, Exchange: "fanout", BodySize: 100,
 			Lag: 2 * lag}),
 	}, {
@@ -75,28 +94,27 @@ var cases = []benchCase{
 			"a topic exchange with %d wildcard bindings of %d queues; "+
 			"%d routing keys in turn, each of which matches one binding; 2 consumers",
 			topicBindings, topicQueues, topicBindings*keysPerBinding),
-		rows: []row{{unit: cpuPerMillion, goal: goal{share: 45}}},
+		rows:    []row{{unit: cpuPerMillion, goal: goal{share: 45}}},
+		checked: true,
 		run: load(perf.Config{Producers: 1, Queues: topicQueues, Consumers: 2, Exchange: "topic", BodySize: 100,
 			Lag: lag, Bindings: bindings(), Keys: keys()}),
 	}, {
 		name: "churn", about: "a connection and a channel, opened and closed in order, 4 at the same time",
-		rows: []row{{unit: "CPU ms / pair", goal: goal{share: 16}}},
-		run:  churn,
-	}, {
-		name: "latency-5000", about: "100 B, automatic acks, 5,000 messages a second, from write to delivery",
-		rows: []row{{name: "p50", unit: "µs"}, {name: "p99", unit: "µs", goal: goal{share: 1}}},
-		run: latency(perf.Config{Producers: 1, Consumers: 1, BodySize: 100, Rate: 5000},
-			func(res *perf.Result) *perf.Histogram { return &res.Latency }),
+		rows:    []row{{unit: cpuPerPair, goal: goal{share: 16}}},
+		checked: true,
+		run:     churn,
 	}, {
 		name: "persistent-1K",
 		about: "1 KiB, persistent, at most 256 unconfirmed, manual acks of 64, prefetch 256, 1 producer, 1 queue, " +
 			"1 consumer",
-		rows: persistentRows,
-		run:  persistent(1),
+		rows:    persistentRows,
+		checked: true,
+		run:     persistent(1),
 	}, {
 		name: "persistent-1K-4x4", about: "the same with 4 producers, 4 queues, 4 consumers",
-		rows: persistentRows,
-		run:  persistent(4),
+		rows:    persistentRows,
+		checked: true,
+		run:     persistent(4),
 	}, {
 		name: "backlog-1K",
 		about: "1 KiB, persistent: fill a queue with at most 1,024 unconfirmed, restart the broker until the first " +
@@ -110,15 +128,14 @@ var cases = []benchCase{
 			{name: "restart after a stop", unit: "s", goal: goal{limit: 0.15}},
 			{name: "drain", unit: cpuPerMillion, goal: goal{share: 22}},
 		}, fresh: true,
-		run: backlog,
-	}, {
-		name:  "confirm-1000",
-		about: "100 B, persistent, manual acks one by one, 1,000 messages a second, from write to confirm",
-		rows:  []row{{name: "p50", unit: "µs"}, {name: "p99", unit: "µs", goal: goal{share: 1}}},
-		run: latency(perf.Config{Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000, Durable: true,
-			Persistent: true, Window: 1024, AckEvery: 1, Prefetch: 256},
-			func(res *perf.Result) *perf.Histogram { return &res.ConfirmLatency }),
-	}, {
+		checked: true,
+		run:     backlog,
+	},
+}
+
+// otherCases are the cases of starts, memory, monitoring, shovels and clusters.
+var otherCases = []benchCase{
+	{
 		name: "start", about: "the program's start on an empty folder until it serves a client; its memory after that",
 		rows:  []row{{unit: "s", goal: goal{limit: 0.1}}, {name: "memory", unit: "MB resident", goal: goal{limit: 25}}},
 		fresh: true, run: start,
@@ -150,13 +167,13 @@ var cases = []benchCase{
 			{name: "metrics", unit: "CPU ms each", goal: goal{limit: 100}},
 			{name: "metrics of each queue", unit: "CPU ms each", goal: goal{limit: 100}},
 			{name: "page of queues", unit: "CPU ms each", goal: goal{limit: 20}},
-		}, fresh: true, http: true,
+		}, fresh: true, setup: setup{http: true},
 		run: watch,
 	}, {
 		name: "shovel",
 		about: "the broker's own shovel moves persistent messages of 1 KiB to another of its queues, " +
 			"with prefetch 1,000, by ways with these round trips",
-		rows: shovelRows(), fresh: true, http: true,
+		rows: shovelRows(), fresh: true, setup: setup{http: true},
 		run: shovels,
 	}, {
 		name: "cluster-persistent",
@@ -164,20 +181,26 @@ var cases = []benchCase{
 			"manual acks of 64, 4 producers, 4 queues, 4 consumers",
 		rows:    []row{{unit: cpuPerMillion, goal: goal{share: 19}}},
 		cluster: true,
+		checked: true,
 		run: mirrored(load(perf.Config{
 			Queue: perf.Kept, UseThere: true, Producers: 4, Queues: mirroredUsed, Consumers: 4,
 			BodySize: durableBody, Persistent: true, Window: 256, AckEvery: 64, Prefetch: 256,
 		})),
-	}, {
-		name: "cluster-confirm",
+	},
+	loadCase(benchCase{name: "cluster-confirm", cluster: true,
 		about: "three nodes, queues mirrored on all: 100 B, persistent, 1,000 messages a second, " +
-			"from write to confirm",
-		rows:    []row{{name: "p50", unit: "µs"}, {name: "p99", unit: "µs", goal: goal{share: 1}}},
-		cluster: true,
-		run: mirrored(latency(perf.Config{
-			Queue: perf.Kept, UseThere: true, Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000,
-			Persistent: true, Window: 1024, AckEvery: 1, Prefetch: 256,
-		}, func(res *perf.Result) *perf.Histogram { return &res.ConfirmLatency })),
+			"from write to confirm"},
+		settled(perf.Config{
+			Queue: perf.Kept, UseThere: true, Producers: 1, Consumers: 1, BodySize: 100, Rate: 1000, Persistent: true,
+		}),
+		confirm("p50", 0.5, goal{}), confirm("p99", 0.99, goal{share: 1})),
+	{
+		name: "cluster-idle", about: "three nodes with 1,000 empty queues mirrored on all, and no clients",
+		rows: []row{
+			{name: "all nodes", unit: "% of a CPU", goal: goal{limit: 0.3}},
+			{name: "a node", unit: "% of a CPU"},
+		}, fresh: true, cluster: true,
+		run: idleCluster,
 	}, {
 		name: "cluster-queues",
 		about: "three nodes, many queues mirrored on all: " +
@@ -216,29 +239,15 @@ func cost(res *perf.Result) figure {
 func measure(ctx context.Context, b *broker, opt options, cfg perf.Config) (perf.Result, error) {
 	cfg.Endpoint, cfg.PIDs = b.endpoint(), b.pids()
 	cfg.Duration, cfg.Warmup = opt.time, opt.warmup
-	res, err := perf.Run(ctx, cfg)
+	run := perf.Run
+	if b.name == relayName {
+		run = perf.RunRelay
+	}
+	res, err := run(ctx, cfg)
 	if err == nil && !res.Exact() {
 		err = fmt.Errorf("%s", &res)
 	}
 	return res, err
-}
-
-// latency returns the function of a case that runs cfg and reports one of its histograms.
-func latency(cfg perf.Config, of func(*perf.Result) *perf.Histogram) runFunc {
-	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
-		res, err := measure(ctx, b, opt, cfg)
-		if err != nil {
-			return nil, err
-		}
-		var out []figure
-		for _, q := range []float64{0.5, 0.99} {
-			out = append(out, figure{
-				value: float64(of(&res).Quantile(q)) / 1e3, rate: res.Rate(),
-				other: res.OtherCPU.Seconds() / res.Window.Seconds(),
-			})
-		}
-		return out, nil
-	}
 }
 
 func churn(ctx context.Context, b *broker, opt options) ([]figure, error) {
@@ -258,11 +267,19 @@ const settleTime = 3 * time.Second
 
 // rested returns the broker's memory in bytes, after it has been idle for a while.
 func rested(ctx context.Context, b *broker, memory func([]int) (int64, error)) (int64, error) {
+	if err := pause(ctx, settleTime); err != nil {
+		return 0, err
+	}
+	return memory(b.pids())
+}
+
+// pause waits for the time d, or until ctx ends.
+func pause(ctx context.Context, d time.Duration) error {
 	select {
-	case <-time.After(settleTime):
-		return memory(b.pids())
+	case <-time.After(d):
+		return nil
 	case <-ctx.Done():
-		return 0, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
 }
 

@@ -54,8 +54,8 @@ func writeMirrored(dir string) error {
 
 // warrenCluster prepares a cluster with six ports, for clients and for the other nodes.
 func warrenCluster(of *broker, dir, program string, port int) *broker {
-	at := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", port+2*i) }
-	between := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", port+2*i+1) }
+	at := func(i int) string { return local(port + 2*i) }
+	between := func(i int) string { return local(port + 2*i + 1) }
 	return newCluster(of, dir, func(i int, dir string) *broker {
 		b := &broker{name: of.name, title: of.title, dir: dir, addr: at(i)}
 		conf := filepath.Join(dir, "warren.conf")
@@ -92,7 +92,7 @@ func (b *broker) readyNodes(ctx context.Context, fresh bool) error {
 	}
 	b.kill()
 	for _, n := range b.nodes {
-		if err := n.ready(ctx, true, false); err != nil {
+		if err := n.ready(ctx, true, setup{}); err != nil {
 			return err
 		}
 	}
@@ -112,13 +112,42 @@ func mirrored(run runFunc) runFunc {
 		if err := perf.KeepQueues(ctx, b.endpoint(), mirroredUsed); err != nil {
 			return nil, err
 		}
-		select {
-		case <-time.After(spreadTime):
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+		if err := pause(ctx, spreadTime); err != nil {
+			return nil, err
 		}
 		return run(ctx, b, opt)
 	}
+}
+
+const (
+	idleMirrored = 1000            // queues
+	calmTime     = 5 * time.Second // for the work that follows their declaration
+)
+
+// idleCluster measures the CPU time of a cluster that has queues and no work.
+func idleCluster(ctx context.Context, b *broker, opt options) ([]figure, error) {
+	if err := perf.KeepQueues(ctx, b.endpoint(), idleMirrored); err != nil {
+		return nil, err
+	}
+	if err := pause(ctx, calmTime+opt.warmup); err != nil {
+		return nil, err
+	}
+	percent, err := busy(ctx, b, opt.time)
+	return []figure{{value: percent}, {value: percent / clusterNodes}}, err
+}
+
+// busy returns the broker's CPU time during the next d, in percent of one CPU.
+func busy(ctx context.Context, b *broker, d time.Duration) (float64, error) {
+	from, err := perf.CPU(b.pids())
+	if err != nil {
+		return 0, err
+	}
+	begin := time.Now()
+	if err := pause(ctx, d); err != nil {
+		return 0, err
+	}
+	to, err := perf.CPU(b.pids())
+	return 100 * (to - from).Seconds() / time.Since(begin).Seconds(), err
 }
 
 const (
@@ -149,26 +178,19 @@ func mirroredQueues(ctx context.Context, b *broker, opt options) ([]figure, erro
 	if err := first.start(ctx); err != nil {
 		return nil, err
 	}
-	select {
-	case <-time.After(levelTime):
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := pause(ctx, levelTime); err != nil {
+		return nil, err
 	}
-	from, err := perf.CPU(b.pids())
+	percent, err := busy(ctx, b, settleTime)
 	if err != nil {
 		return nil, err
 	}
-	begin = time.Now()
-	after, err := rested(ctx, b, perf.AnonMemory)
-	if err != nil {
-		return nil, err
-	}
-	to, err := perf.CPU(b.pids())
+	after, err := perf.AnonMemory(b.pids())
 	return []figure{
 		{value: declared.Seconds() * 1e3 / float64(n), rate: float64(n) / declared.Seconds()},
 		{value: served.Seconds()},
 		{value: first.took.Seconds()},
-		{value: 100 * (to - from).Seconds() / time.Since(begin).Seconds() / clusterNodes},
+		{value: percent / clusterNodes},
 		{value: float64(after-before) / 1024 / float64(n) / clusterNodes},
 	}, err
 }

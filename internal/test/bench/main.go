@@ -1,11 +1,12 @@
-// Command bench compares Warren with RabbitMQ on this machine, and prints a table. It is run by `make bench`.
+// Command bench compares Warren with RabbitMQ and with other builds of Warren, its peers, on this machine, and prints a
+// table. It is run by `make bench` and `make bench-check`.
 //
-// Both brokers are running during the whole bench, and alternate case by case, so that other activity on the machine
-// affects both. The main result is the CPU time of a broker's processes per million deliveries, because it depends much
-// less on other activity than rates do. The cases are defined in the table in cases.go.
+// The brokers alternate case by case, so that other activity on the machine affects all of them. The main result is the
+// CPU time of a broker's processes per million deliveries, because it depends much less on other activity than rates
+// do. The cases are defined in the tables in cases.go and rates.go. Those at a fixed rate also run on a bare relay.
 //
 // RabbitMQ is that of Debian's package rabbitmq-server, in /usr/lib/rabbitmq. The bench starts its own node, with its
-// own folders and ports, and removes everything afterwards. Without RabbitMQ the table contains only Warren.
+// own folders and ports, and removes everything afterwards. Without RabbitMQ the table lacks its columns.
 package main
 
 import (
@@ -18,7 +19,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 )
@@ -33,12 +33,19 @@ type options struct {
 }
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := bench(ctx, os.Args[1:]); err != nil {
+	if err := command(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
+}
+
+func command(args []string) error {
+	if len(args) == 2 && args[0] == relayCommand {
+		return runRelay(args[1])
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	return bench(ctx, args)
 }
 
 func bench(ctx context.Context, args []string) error {
@@ -50,9 +57,11 @@ func bench(ctx context.Context, args []string) error {
 	fs.IntVar(&opt.queues, "queues", 10000, "idle queues")
 	fs.IntVar(&opt.backlog, "backlog", 1_000_000, "messages of a backlog; a fifth of it for RabbitMQ")
 	only := fs.String("case", "", "regular expression of the cases to run")
-	names := fs.String("brokers", "warren,rabbitmq", "brokers, in the order in which they take turns")
+	names := fs.String("brokers", "warren,rabbitmq", "brokers that take turns; NAME=PATH is another build of Warren")
+	withRelay := fs.Bool("relay", true, "run the cases at a fixed rate on the bare relay too")
+	check := fs.Bool("check", false, "compare the CPU time with the other builds', and fail if it is over 5 % higher")
 	count := fs.Int("count", 1, "runs of each case; the table shows medians")
-	port := fs.Int("port", 25760, "first of thirty ports to use on 127.0.0.1")
+	port := fs.Int("port", 25760, "first port on 127.0.0.1; 30 are used, and 30 more for each other build")
 	binary := fs.String("warren", "", "the warren program; built from ./cmd/warren if empty")
 	write := fs.Bool("write", false, "put the table into docs/performance.md")
 	list := fs.Bool("list", false, "list the cases and do nothing")
@@ -64,9 +73,12 @@ func bench(ctx context.Context, args []string) error {
 		return err
 	}
 	chosen := slices.DeleteFunc(slices.Clone(cases), func(c benchCase) bool { return !re.MatchString(c.name) })
+	if *check {
+		chosen = forCheck(chosen)
+	}
 	if *list {
 		for _, c := range chosen {
-			fmt.Printf("%-18s %s\n", c.name, c.about)
+			fmt.Printf("%-22s %s\n", c.name, c.about)
 		}
 		return nil
 	}
@@ -78,26 +90,30 @@ func bench(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	var brokers []*broker
-	for name := range strings.SplitSeq(*names, ",") {
-		b, err := newBroker(ctx, name, filepath.Join(dir, name), *port, *binary)
-		if errors.Is(err, errAbsent) {
-			fmt.Fprintf(os.Stderr, "%s is left out: %v\n", name, err)
-			continue
-		} else if err != nil {
+	t := &table{}
+	if t.brokers, err = newBrokers(ctx, *names, dir, *port, *binary); err != nil {
+		return err
+	}
+	if *check && len(t.peers()) == 0 {
+		return errors.New("-check needs another build, as in -brokers warren,old=PATH")
+	}
+	if *withRelay && !*check {
+		relay, err := newRelay(filepath.Join(dir, relayName), *port+relayPort)
+		if err != nil {
 			return err
 		}
-		defer b.stop()
-		defer b.cluster.stop()
-		brokers = append(brokers, b)
+		t.brokers = append(t.brokers, relay)
 	}
-	if len(brokers) == 0 {
-		return errors.New("no broker to measure")
+	for _, b := range t.brokers {
+		defer b.stopAll()
 	}
-	t := &table{brokers: brokers}
-	for range *count {
-		if err := turns(ctx, t, chosen, opt); err != nil {
-			return err
+	for round := range *count {
+		for _, c := range chosen {
+			for _, b := range inTurn(t.brokers, round) {
+				if err := turn(ctx, t, round, c, b, opt); err != nil {
+					return err
+				}
+			}
 		}
 	}
 	text := t.markdown(chosen)
@@ -107,41 +123,59 @@ func bench(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	if len(t.faults) > 0 {
-		return fmt.Errorf("%d runs failed", len(t.faults))
+	if *check {
+		text, err = t.check(chosen)
+		fmt.Print("\n", text)
 	}
-	return nil
+	if len(t.faults) > 0 {
+		err = errors.Join(err, fmt.Errorf("%d runs failed", len(t.faults)))
+	}
+	return err
 }
 
-// turns runs each case once on each broker. A failed run is recorded in the table. Only the end of ctx ends the bench.
-func turns(ctx context.Context, t *table, chosen []benchCase, opt options) error {
-	for _, c := range chosen {
-		for _, b := range t.brokers {
-			fmt.Fprintf(os.Stderr, "%s: %s\n", c.name, b.name)
-			one := b
-			if c.cluster {
-				one = b.cluster
-				b.stop()
-			} else {
-				b.cluster.stop()
-			}
-			if err := one.ready(ctx, c.fresh, c.http); err != nil {
-				return err
-			}
-			b.title = one.title
-			figures, err := c.run(ctx, one, opt)
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if err != nil {
-				fmt.Fprintf(os.Stderr, "%s: %s: %v\n", c.name, b.name, err)
-				t.faults = append(t.faults, fmt.Sprintf("%s, %s: %v", c.name, b.name, err))
-				continue
-			}
-			for i, f := range figures {
-				t.add(c.name, i, b, f)
-			}
-		}
+// inTurn returns the order of the brokers in a round. Every other round reverses it, because a run may gain or suffer
+// from the one before it.
+func inTurn(brokers []*broker, round int) []*broker {
+	order := slices.Clone(brokers)
+	if round%2 == 1 {
+		slices.Reverse(order)
+	}
+	return order
+}
+
+// turn runs a case on a broker. A failed run is recorded in the table; an error ends the bench.
+func turn(ctx context.Context, t *table, round int, c benchCase, b *broker, opt options) error {
+	one := b
+	switch {
+	case b.name == relayName && !c.relayed:
+		return nil
+	case b.name == relayName:
+		c.setup = setup{}
+	case c.cluster:
+		one = b.cluster
+		b.stop()
+	default:
+		b.cluster.stop()
+	}
+	fmt.Fprintf(os.Stderr, "round %d, %s: %s\n", round+1, c.name, b.name)
+	if err := one.ready(ctx, c.fresh, c.setup); err != nil {
+		return err
+	}
+	if c.fresh {
+		defer one.stop() // its queues would burden later runs
+	}
+	b.title = one.title
+	figures, err := c.run(ctx, one, opt)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "%s: %s: %v\n", c.name, b.name, err)
+		t.faults = append(t.faults, fmt.Sprintf("%s, %s: %v", c.name, b.name, err))
+		return nil
+	}
+	for i, f := range figures {
+		t.add(cell{c.name, i, b.name}, round, f)
 	}
 	return nil
 }

@@ -119,10 +119,8 @@ func gone(ctx context.Context, url string) error {
 		if err != nil || code == http.StatusNotFound {
 			return err
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := pause(ctx, 100*time.Millisecond); err != nil {
+			return err
 		}
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -11,10 +12,10 @@ import (
 	"time"
 )
 
-// A table collects the figures of all runs.
+// A table collects the figures of all runs. A round runs each case once on each broker. A missing value is NaN.
 type table struct {
 	brokers []*broker
-	figures map[cell][]figure
+	figures map[cell]map[int]figure // by round
 	faults  []string
 }
 
@@ -25,56 +26,168 @@ type cell struct {
 	broker string
 }
 
-func (t *table) add(name string, row int, b *broker, f figure) {
-	if t.figures == nil {
-		t.figures = make(map[cell][]figure)
+func (t *table) add(c cell, round int, f figure) {
+	if math.IsNaN(f.value) {
+		return
 	}
-	c := cell{name, row, b.name}
-	t.figures[c] = append(t.figures[c], f)
+	if t.figures == nil {
+		t.figures = make(map[cell]map[int]figure)
+	}
+	if t.figures[c] == nil {
+		t.figures[c] = make(map[int]figure)
+	}
+	t.figures[c][round] = f
 }
 
-// median returns the median of all runs. ok is false if there is none.
-func (t *table) median(name string, row int, broker string) (f figure, ok bool) {
-	all := slices.Clone(t.figures[cell{name, row, broker}])
-	if len(all) == 0 {
-		return f, false
+// median returns the median of values, which it sorts, or NaN if there are none.
+func median(values []float64) float64 {
+	n := len(values)
+	if n == 0 {
+		return math.NaN()
 	}
-	slices.SortFunc(all, func(a, b figure) int {
-		switch {
-		case a.value < b.value:
-			return -1
-		case a.value > b.value:
-			return 1
-		}
-		return 0
-	})
-	return all[len(all)/2], true
+	slices.Sort(values)
+	return (values[(n-1)/2] + values[n/2]) / 2
 }
+
+// median returns the median of a field of a cell's figures.
+func (t *table) median(c cell, field func(figure) float64) float64 {
+	var values []float64
+	for _, f := range t.figures[c] {
+		values = append(values, field(f))
+	}
+	return median(values)
+}
+
+// ratios returns Warren's value divided by another broker's, for each round in which both have one. The two ran
+// directly after each other, so their ratio depends less on the state of the machine than either value.
+func (t *table) ratios(name string, row int, other string) (all []float64) {
+	for round, w := range t.figures[cell{name, row, warrenName}] {
+		if o := t.figures[cell{name, row, other}][round]; o.value > 0 {
+			all = append(all, w.value/o.value)
+		}
+	}
+	return all
+}
+
+// peers returns the names of the other builds of Warren.
+func (t *table) peers() (names []string) {
+	for _, b := range t.brokers {
+		if b.name != warrenName && b.name != rabbitName && b.name != relayName {
+			names = append(names, b.name)
+		}
+	}
+	return names
+}
+
+// ran returns those of the names for which there is a figure.
+func (t *table) ran(names ...string) (have []string) {
+	for _, name := range names {
+		for c := range t.figures {
+			if c.broker == name {
+				have = append(have, name)
+				break
+			}
+		}
+	}
+	return have
+}
+
+// A column has a heading, and a function that returns its text for row i of a case.
+type column struct {
+	heading string
+	text    func(c *benchCase, i int) string
+}
+
+// columns returns the table's columns, except those of brokers without any figure.
+func (t *table) columns() []column {
+	value := func(c *benchCase, i int, name string) float64 {
+		return t.median(cell{c.name, i, name}, func(f figure) float64 { return f.value })
+	}
+	all := []column{
+		{"case", func(c *benchCase, i int) string { return c.rows[i].title(c.name) }},
+		{"unit", func(c *benchCase, i int) string { return c.rows[i].unit }},
+	}
+	brokers := t.ran(slices.Concat([]string{warrenName}, t.peers(), []string{rabbitName})...)
+	for _, name := range append(brokers, t.ran(relayName)...) {
+		all = append(all, column{name, func(c *benchCase, i int) string { return number(value(c, i, name)) }})
+		if name == warrenName || !slices.Contains(brokers, warrenName) {
+			continue
+		}
+		format := number
+		if name == rabbitName {
+			format = fraction
+		}
+		all = append(all, column{"Warren/" + name, func(c *benchCase, i int) string {
+			return format(median(t.ratios(c.name, i, name)))
+		}})
+	}
+	all = append(all,
+		column{"goal", func(c *benchCase, i int) string { return c.rows[i].goal.String() }},
+		column{"met", func(c *benchCase, i int) string {
+			return c.rows[i].goal.met(value(c, i, warrenName),
+				median(t.ratios(c.name, i, rabbitName)), median(t.ratios(c.name, i, relayName)))
+		}})
+	for _, name := range brokers {
+		all = append(all, column{name + " /s", func(c *benchCase, i int) string {
+			return rate(t.median(cell{c.name, i, name}, func(f figure) float64 { return f.rate }))
+		}})
+	}
+	return append(all,
+		t.joined("generator", brokers, func(f figure) float64 { return f.client }),
+		t.joined("other CPUs", brokers, func(f figure) float64 { return f.other }))
+}
+
+// joined returns a column with a field of all brokers' figures.
+func (t *table) joined(heading string, brokers []string, field func(figure) float64) column {
+	return column{heading, func(c *benchCase, i int) string {
+		var texts []string
+		applies := false
+		for _, name := range brokers {
+			v := t.median(cell{c.name, i, name}, field)
+			texts, applies = append(texts, number(v)), applies || v > 0
+		}
+		if !applies {
+			return absent
+		}
+		return strings.Join(texts, " / ")
+	}}
+}
+
+// evenPace is the highest number of messages per write at which a load still counts as evenly paced.
+const evenPace = 1.05
 
 // markdown returns the table in the format for printing and for the documentation.
 func (t *table) markdown(chosen []benchCase) string {
 	var s strings.Builder
 	for _, b := range t.brokers {
-		fmt.Fprintf(&s, "%s, ", b.title)
+		if b.name != relayName {
+			fmt.Fprintf(&s, "%s, ", b.title)
+		}
 	}
 	fmt.Fprintf(&s, "%d CPUs, %s, %s.\n\n", runtime.NumCPU(), runtime.Version(), time.Now().Format(time.DateOnly))
-	lines := [][]string{{
-		"case", "unit", "Warren", "RabbitMQ", "ratio", "goal", "met",
-		"Warren /s", "RabbitMQ /s", "generator", "other CPUs",
-	}}
+	columns := t.columns()
+	lines := [][]string{nil}
+	for _, col := range columns {
+		lines[0] = append(lines[0], col.heading)
+	}
 	for _, c := range chosen {
-		for i, r := range c.rows {
-			w, hasW := t.median(c.name, i, "Warren")
-			q, hasQ := t.median(c.name, i, "RabbitMQ")
-			lines = append(lines, []string{
-				strings.TrimSpace(c.name + " " + r.name), r.unit, number(w.value, hasW), number(q.value, hasQ),
-				ratio(w.value, q.value, hasW && hasQ), r.goal.String(), r.goal.met(w.value, q.value, hasW, hasQ),
-				rate(w.rate), rate(q.rate),
-				pairOf(w.client, q.client, hasW, hasQ), pairOf(w.other, q.other, hasW, hasQ),
-			})
+		for i := range c.rows {
+			var line []string
+			for _, col := range columns {
+				line = append(line, col.text(&c, i))
+			}
+			lines = append(lines, line)
 		}
 	}
 	writeAligned(&s, lines)
+	for _, c := range chosen {
+		for _, b := range t.brokers {
+			if n := t.median(cell{c.name, 0, b.name}, func(f figure) float64 { return f.perWrite }); n > evenPace {
+				fmt.Fprintf(&s, "\nUneven: %s, %s: the generator was late, and wrote %.2f messages at a time.\n",
+					c.name, b.name, n)
+			}
+		}
+	}
 	for _, f := range t.faults {
 		fmt.Fprintf(&s, "\nFailed: %s\n", strings.TrimSpace(f))
 	}
@@ -117,9 +230,9 @@ func writeAligned(s *strings.Builder, lines [][]string) {
 const absent = "–"
 
 // number formats v with three significant digits, or more before the decimal point.
-func number(v float64, has bool) string {
+func number(v float64) string {
 	switch {
-	case !has:
+	case math.IsNaN(v):
 		return absent
 	case v >= 100:
 		return strconv.FormatFloat(v, 'f', 0, 64)
@@ -131,7 +244,7 @@ func number(v float64, has bool) string {
 
 // rate formats a number per second with thousands separators.
 func rate(v float64) string {
-	if v == 0 {
+	if v == 0 || math.IsNaN(v) {
 		return absent
 	}
 	s := strconv.FormatFloat(v, 'f', 0, 64)
@@ -141,22 +254,15 @@ func rate(v float64) string {
 	return s
 }
 
-// ratio formats w/q, as a fraction of one if it is less than that.
-func ratio(w, q float64, has bool) string {
+// fraction formats a ratio, as a fraction of one if it is less than that.
+func fraction(ratio float64) string {
 	switch {
-	case !has || q <= 0 || w <= 0:
+	case ratio <= 0:
 		return absent
-	case w < q:
-		return "1/" + strconv.FormatFloat(q/w, 'f', 1, 64)
+	case ratio < 1:
+		return "1/" + strconv.FormatFloat(1/ratio, 'f', 1, 64)
 	}
-	return strconv.FormatFloat(w/q, 'f', 2, 64)
-}
-
-func pairOf(w, q float64, hasW, hasQ bool) string {
-	if (!hasW || w == 0) && (!hasQ || q == 0) {
-		return absent
-	}
-	return number(w, hasW) + " / " + number(q, hasQ)
+	return number(ratio)
 }
 
 // String formats a goal for its column.
@@ -164,6 +270,8 @@ func (g goal) String() string {
 	switch {
 	case g.limit > 0:
 		return "≤ " + strconv.FormatFloat(g.limit, 'g', -1, 64)
+	case g.relays > 0:
+		return strconv.FormatFloat(g.relays, 'g', -1, 64) + " relays"
 	case g.share == 1:
 		return "≤ 1"
 	case g.share > 0:
@@ -172,18 +280,21 @@ func (g goal) String() string {
 	return absent
 }
 
-// met returns "yes", "no", or a mark if that is unknown.
-func (g goal) met(w, q float64, hasW, hasQ bool) string {
-	var ok bool
+// met returns "yes", "no", or a mark if that is unknown, for Warren's value and its ratios to RabbitMQ and the relay.
+func (g goal) met(value, toRabbit, toRelay float64) string {
+	used := math.NaN() // share of the allowance
 	switch {
-	case g == goal{} || !hasW || g.share > 0 && !hasQ:
-		return absent
 	case g.limit > 0:
-		ok = w <= g.limit
-	default:
-		ok = w*g.share <= q
+		used = value / g.limit
+	case g.relays > 0:
+		used = toRelay / g.relays
+	case g.share > 0:
+		used = toRabbit * g.share
 	}
-	if ok {
+	switch {
+	case math.IsNaN(used):
+		return absent
+	case used <= 1:
 		return "yes"
 	}
 	return "no"

@@ -16,10 +16,8 @@ const watchTime = 10 * time.Second
 // watch measures the CPU time per monitoring request, for a broker with many queues and connections.
 func watch(ctx context.Context, b *broker, opt options) (out []figure, err error) {
 	look := func() error {
-		select {
-		case <-time.After(watchTime):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := pause(ctx, watchTime); err != nil {
+			return err
 		}
 		urls := []string{
 			b.metrics + "/metrics",

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// tolerance is the highest accepted ratio of Warren's CPU time to a peer's.
+const tolerance = 1.05
+
+// forCheck returns those cases that the check runs. Each run gets a new process, so that the luck of one process with
+// its memory and threads does not decide all pairs.
+func forCheck(all []benchCase) (checked []benchCase) {
+	for _, c := range all {
+		if c.checked {
+			c.fresh = true
+			checked = append(checked, c)
+		}
+	}
+	return checked
+}
+
+// check compares Warren with each peer in the rows of CPU time. It returns a table of the ratios, and an error if a
+// median is above the tolerance or cannot be computed.
+func (t *table) check(chosen []benchCase) (string, error) {
+	lines := [][]string{{"case", "peer", "pairs", "median", "lowest", "middle half", "highest", "verdict"}}
+	var failed []string
+	for _, c := range chosen {
+		for i, r := range c.rows {
+			if r.unit != cpuPerMillion && r.unit != cpuPerPair {
+				continue
+			}
+			for _, peer := range t.peers() {
+				line, ok := judge(t.ratios(c.name, i, peer))
+				lines = append(lines, append([]string{r.title(c.name), peer}, line...))
+				if !ok {
+					failed = append(failed, r.title(c.name))
+				}
+			}
+		}
+	}
+	var s strings.Builder
+	writeAligned(&s, lines)
+	switch {
+	case len(lines) == 1:
+		return "", errors.New("nothing was compared")
+	case len(failed) > 0:
+		return s.String(), fmt.Errorf("not within %g times the peer's CPU: %s", tolerance, strings.Join(failed, ", "))
+	}
+	return s.String(), nil
+}
+
+// judge returns the columns from "pairs" on for the ratios of one row, and whether the row passes.
+func judge(ratios []float64) (columns []string, ok bool) {
+	n := len(ratios)
+	if n == 0 {
+		return []string{"0", absent, absent, absent, absent, "no figure"}, false
+	}
+	ratios = slices.Sorted(slices.Values(ratios))
+	at := func(i int) string { return fmt.Sprintf("%.3f", ratios[i]) }
+	middle, verdict := median(ratios), "worse"
+	if ok = middle <= tolerance; ok {
+		verdict = "ok"
+	}
+	return []string{
+		fmt.Sprint(n), fmt.Sprintf("%.3f", middle), at(0), at(n/4) + " to " + at(n-1-n/4), at(n - 1), verdict,
+	}, ok
+}

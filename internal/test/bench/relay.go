@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"time"
+)
+
+// relayCommand is the argument with which the bench starts its own program as the relay, followed by the address.
+const relayCommand = "relay"
+
+// newRelay prepares the relay, the yardstick of the cases at a fixed rate: a process that only reads from one socket
+// and writes to another, in the usual way of Go. At low rates most CPU time goes into waking up and into the sockets,
+// and their cost depends on the machine.
+func newRelay(dir string, port int) (*broker, error) {
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	b := &broker{name: relayName, title: relayName, dir: dir, addr: local(port), slow: 1}
+	b.command = func() *exec.Cmd { return exec.Command(program, relayCommand, b.addr) }
+	return b, nil
+}
+
+// awaitRelay waits until the relay at addr accepts connections.
+func awaitRelay(ctx context.Context, addr string) error {
+	for opened := 0; opened < 2; { // a single connection would shift all later pairs
+		c, err := net.Dial("tcp", addr)
+		if err == nil {
+			c.Close()
+			opened++
+		} else if pause(ctx, 2*time.Millisecond) != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runRelay is the relay's process. It returns only if it fails.
+func runRelay(addr string) error {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("relay: %w", serveRelay(l))
+}
+
+// serveRelay joins each two consecutive connections, as perf.RunRelay expects, until l is closed.
+func serveRelay(l net.Listener) error {
+	for {
+		from, err := l.Accept()
+		if err != nil {
+			return err
+		}
+		to, err := l.Accept()
+		if err != nil {
+			from.Close()
+			return err
+		}
+		go pass(from, to) // ends when the client closes from
+	}
+}
+
+// pass copies data until either connection fails. io.Copy would use splice, which a broker cannot.
+func pass(from, to net.Conn) {
+	defer from.Close()
+	defer to.Close()
+	buf := make([]byte, 16<<10)
+	for {
+		n, err := from.Read(buf)
+		if err != nil {
+			return
+		}
+		if _, err := to.Write(buf[:n]); err != nil {
+			return
+		}
+	}
+}
