@@ -83,6 +83,11 @@ func stored(cfg perf.Config) perf.Config {
 	return cfg
 }
 
+// synced is a load whose consumer acknowledges too late to make a write unnecessary.
+var synced = stored(perf.Config{
+	Producers: 1, Consumers: 1, Rate: 1000, Window: 1024, AckEvery: 64, Prefetch: 256,
+})
+
 // waiting completes c as a case in which n producers wait for each confirm. There is no consumer, whose
 // acknowledgement could make a commit unnecessary.
 func waiting(c benchCase, n int) benchCase {
@@ -124,6 +129,13 @@ var rateCases = []benchCase{
 		about: "the same with warren.commit_delay = 5", setup: delayed},
 		stored(settled(steady(1, 1000))),
 		cpu(goal{relays: 1.75}), confirm("confirm p50", 0.5, goal{}), confirm("confirm p99", 0.99, goal{})),
+	loadCase(benchCase{name: "rate-synced", checked: true,
+		about: "as rate-persistent, with one ack for 64 deliveries, so that every message is written"},
+		synced,
+		cpu(goal{}), confirm("confirm p50", 0.5, goal{}), confirm("confirm p99", 0.99, goal{share: 1})),
+	loadCase(benchCase{name: "rate-synced-delay", about: "the same with warren.commit_delay = 5", setup: delayed},
+		synced,
+		cpu(goal{}), confirm("confirm p50", 0.5, goal{}), confirm("confirm p99", 0.99, goal{})),
 	waiting(benchCase{name: "wait-1", about: "1 KiB, persistent, 1 producer that waits for each confirm"}, 1),
 	waiting(benchCase{name: "wait-1-delay", about: "the same with warren.commit_delay = 5", setup: delayed}, 1),
 	waiting(benchCase{name: "wait-8", about: "as wait-1, with 8 producers for one queue"}, 8),
