@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
@@ -59,7 +60,8 @@ type route struct {
 const (
 	routesKept = 64 // a power of two
 	slotsKept  = 64
-	slotsScan  = 8 // beyond so many slots a map finds them
+	slotsScan  = 8    // beyond so many slots a map finds them
+	manyEvents = 1024 // submitting more may take milliseconds
 )
 
 var seed = maphash.MakeSeed()
@@ -189,6 +191,9 @@ func (s *Sender) submit() {
 	s.sizes.Flush(s.vhost.broker.numbers.messageSizes)
 	if s.waiting == 0 {
 		return
+	}
+	if s.waiting > manyEvents {
+		socket.WakeMonitor() // a few bytes of input can cause them: a wide fanout, a nack of many deliveries
 	}
 	f := queue.NewFlusher()
 	defer f.Close()

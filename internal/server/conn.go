@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/front"
+	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -180,6 +181,7 @@ func (c *conn) fill() bool {
 		c.poked()
 		return c.phase != closed
 	case c.phase == open:
+		socket.WakeMonitor() // requeuing its deliveries may take long
 		c.lost = hungUp
 	case c.phase == parting && errors.Is(err, net.ErrClosed):
 		c.behind.cut = c.Silence() < 2*front.SweepEvery // it was still sending

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
@@ -85,6 +86,7 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 	if err != nil {
 		return err
 	}
+	socket.WakeMonitor() // requeuing and checking a password may take long
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
 		aside := c.held
