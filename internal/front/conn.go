@@ -232,6 +232,16 @@ func (c *Conn) End(flush bool) {
 	}
 }
 
+// abort closes the socket without waiting. Any goroutine may call it. It bypasses TLS, whose closing alert would wait
+// behind a writer that is stuck with the socket's backlog.
+func (c *Conn) abort() {
+	if c.sock != nil {
+		c.sock.Close()
+	} else {
+		c.nc.Close()
+	}
+}
+
 // Stopped returns a channel that is closed when the node no longer waits for its clients. A reader that is waiting for
 // anything other than its socket must then give up.
 func (c *Conn) Stopped() <-chan struct{} { return c.front.stop }

@@ -204,7 +204,7 @@ func (f *Front) Close(ctx context.Context) {
 	select {
 	case <-f.gone:
 	case <-ctx.Done():
-		f.each(func(c *Conn) { c.nc.Close() })
+		f.each((*Conn).abort)
 	}
 	close(f.stop)
 	ended := make(chan struct{})

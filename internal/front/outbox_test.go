@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -129,4 +131,55 @@ func TestFlushNeverBlocks(t *testing.T) {
 			receive(t, client, sent)
 		})
 	}
+}
+
+// The sweeper serves all connections, so it must not wait for one whose writer is stuck with the socket's backlog. TLS
+// does not know of that write, and would queue its closing alert behind it.
+func TestCloseDoesNotWaitForTheBacklog(t *testing.T) {
+	for name, end := range map[string]func(c *Conn){
+		"missed heartbeats": func(c *Conn) {
+			c.heartbeat.Store(int64(time.Second))
+			for !c.reading.Load() {
+				runtime.Gosched()
+			}
+			c.sweep(time.Now().Add(time.Hour))
+		},
+		"not closed in time": func(c *Conn) {
+			c.CloseIn(0)
+			c.sweep(time.Now().Add(time.Hour))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, c := connect(t, true)
+			socket := &deadlines{Conn: c.sock.Conn}
+			c.sock.Conn = socket
+			for writing := false; !writing; writing, _ = state(c) {
+				c.Out.Hold()
+				add(c, make([]byte, 10_000))
+				c.Out.Flush()
+			}
+			end(c)
+			if socket.set.Load() {
+				t.Error("TLS has tried to write its closing alert, which waits for the client")
+			}
+		})
+	}
+}
+
+// deadlines notices a write deadline on the open socket, which TLS sets before it writes its closing alert.
+type deadlines struct {
+	net.Conn
+	set, closed atomic.Bool
+}
+
+func (d *deadlines) Close() error {
+	d.closed.Store(true)
+	return d.Conn.Close()
+}
+
+func (d *deadlines) SetWriteDeadline(t time.Time) error {
+	if !d.closed.Load() {
+		d.set.Store(true)
+	}
+	return d.Conn.SetWriteDeadline(t)
 }

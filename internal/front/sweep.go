@@ -40,7 +40,7 @@ func (c *Conn) sweep(now time.Time) bool {
 		if now.UnixNano() <= by {
 			return true
 		}
-		c.nc.Close() // the client did not close in time
+		c.abort() // the client did not close in time
 		return false
 	}
 	heartbeat := time.Duration(c.heartbeat.Load())
@@ -56,7 +56,7 @@ func (c *Conn) sweep(now time.Time) bool {
 		c.heardAt.Store(int64(at))
 	case at-heard >= 2*heartbeat:
 		c.silent.Store(true)
-		c.nc.Close()
+		c.abort()
 		return false
 	}
 	return true
