@@ -61,7 +61,7 @@ const (
 	routesKept = 64 // a power of two
 	slotsKept  = 64
 	slotsScan  = 8    // beyond so many slots a map finds them
-	manyEvents = 1024 // submitting more may take milliseconds
+	manyEvents = 1024 // collecting and submitting more may take milliseconds
 )
 
 var seed = maphash.MakeSeed()
@@ -137,7 +137,9 @@ func (s *Sender) Add(q *queue.Queue, ev queue.Event) {
 	}
 	sl := &s.slots[s.last]
 	sl.events = append(sl.events, ev)
-	s.waiting++
+	if s.waiting++; s.waiting == manyEvents {
+		socket.WakeMonitor() // a few bytes of input can cause many more: a wide fanout, a nack of many deliveries
+	}
 }
 
 func (s *Sender) slot(q *queue.Queue) int {
@@ -191,9 +193,6 @@ func (s *Sender) submit() {
 	s.sizes.Flush(s.vhost.broker.numbers.messageSizes)
 	if s.waiting == 0 {
 		return
-	}
-	if s.waiting > manyEvents {
-		socket.WakeMonitor() // a few bytes of input can cause them: a wide fanout, a nack of many deliveries
 	}
 	f := queue.NewFlusher()
 	defer f.Close()
