@@ -21,12 +21,16 @@ type Buffered interface{ Outbox() Outbox }
 // A Flusher holds the outboxes that a goroutine fills as a runner, and writes them after it has given the queues back.
 // So no queue is kept busy by a system call, and the output of several queues for one client shares one write.
 type Flusher struct {
-	held [holdMax]Outbox
-	n    int
+	held   [holdMax]Outbox
+	n      int
+	events int // submitted so far
 }
 
 // holdMax is the most outboxes that one goroutine writes in a row. Further ones get goroutines, which run in parallel.
 const holdMax = 16
+
+// holdEvents is the most events that held output waits for. A hold also delays the client's output from other sources.
+const holdEvents = 1024
 
 var flushers = sync.Pool{New: func() any { return new(Flusher) }}
 
@@ -35,6 +39,9 @@ func NewFlusher() *Flusher { return flushers.Get().(*Flusher) }
 
 // Submit is like q.Submit, but leaves the clients' output to Close.
 func (f *Flusher) Submit(q *Queue, events []Event) {
+	if f.events += len(events); f.events > holdEvents {
+		f.end(Outbox.Release)
+	}
 	if wait := q.submit(events, f); wait != nil {
 		f.end(Outbox.Flush)
 		<-wait
@@ -44,6 +51,7 @@ func (f *Flusher) Submit(q *Queue, events []Event) {
 // Close writes the held outboxes. f must not be used afterwards.
 func (f *Flusher) Close() {
 	f.end(Outbox.Flush)
+	f.events = 0
 	flushers.Put(f)
 }
 

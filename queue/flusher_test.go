@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -88,6 +89,14 @@ func TestFlusher(t *testing.T) {
 		c.onDeliver = func() { q.Post(onePublish(nil)[0]) }
 		q.Submit(onePublish(nil))
 		c.expect(t, "hold deliver release hold deliver flush")
+	})
+	t.Run("output does not wait for many events of other queues", func(t *testing.T) {
+		var c, other bufferedClient
+		f := NewFlusher()
+		f.Submit(consumed(t, &c), onePublish(nil))
+		f.Submit(consumed(t, &other), slices.Repeat(onePublish(nil), 10_000))
+		c.expect(t, "hold deliver release")
+		f.Close()
 	})
 	t.Run("output does not wait for the disk", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
