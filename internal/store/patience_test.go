@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
 // Messages that are settled quickly are never written. One that stays unsettled is written a moment later.
@@ -189,4 +190,29 @@ func TestEagerHandler(t *testing.T) {
 			r.close()
 		})
 	}
+}
+
+// A failed disk refuses a message that may wait within CommitDelay, not at the next probe.
+func TestCommitDelayOnFailedDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.opt.CommitDelay, r.opt.SettleDelay, r.opt.ProbeInterval = 5*time.Millisecond, 20*time.Millisecond, time.Second
+		r.open()
+		q := r.queue(1)
+		r.disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
+		for seq := uint64(1); seq <= 3; seq++ {
+			m, begin := message(1, seq), time.Now()
+			m.MayWait = true
+			q.Message(&m)
+			q.Submit()
+			r.events.fate(seq)
+			if took := time.Since(begin); took > r.opt.CommitDelay {
+				t.Errorf("message %d had no answer for %v", seq, took)
+			}
+			synctest.Wait()
+		}
+		r.disk.Hook(nil)
+		r.events.alarmed(store.AlarmFailed, false)
+		r.close()
+	})
 }

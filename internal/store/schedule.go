@@ -13,7 +13,7 @@ type schedule struct {
 	lookAt   time.Time // look at the messages that are held back or may wait
 	syncAt   time.Time // sync the data that was written without a sync
 	coolAt   time.Time // release memory, see Store.cool
-	probeAt  time.Time // retry a failed disk; until then only urgent work is handled, by failing it
+	probeAt  time.Time // retry a failed disk; until then only messages and syncs are handled, by failing them
 }
 
 // A task is a step of the committer.
@@ -51,7 +51,7 @@ func (s *schedule) next(now time.Time) (what task, until time.Time) {
 		}
 	}
 	if broken {
-		until = s.probeAt // any earlier attempt would only fail again
+		until = earlier(s.probeAt, s.lookAt) // an earlier attempt would fail again, but publishers need their answers
 	}
 	return taskWait, until
 }
