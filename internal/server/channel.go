@@ -118,7 +118,8 @@ func (ch *channel) frame(f amqp.Frame) error {
 	if err != nil {
 		return err
 	}
-	if m.ID() != amqp.IDBasicGet {
+	if c := ch.conn; m.ID() != amqp.IDBasicGet && !c.monitored {
+		c.monitored = true
 		socket.WakeMonitor() // a purge, for example, may take long
 	}
 	ch.conn.flush() // the method must see the effects of the client's earlier publishes and settlements

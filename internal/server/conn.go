@@ -45,6 +45,7 @@ type conn struct {
 	publishers    []*channel     // channels that have published since the last flush
 	freed         []*channel     // channels with newly freed slots in the shared prefetch, and waiting queues
 	lively        bool           // the last read brought more than a heartbeat
+	monitored     bool           // a method of the last read has woken the runtime's monitor
 	exclusive     queueSet
 	batch         *batch // nil while no change waits
 	phase         phase
@@ -192,7 +193,7 @@ func (c *conn) fill() bool {
 // read waits for the socket and reads once.
 func (c *conn) read() (int, error) {
 	n, err := c.Read()
-	c.lively = lively(n)
+	c.lively, c.monitored = lively(n), false
 	return n, err
 }
 
