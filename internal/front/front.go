@@ -23,7 +23,7 @@ type Handler interface {
 	Serve()
 	// Due appends deferred output, such as confirms, to Conn.Out. The writer calls it with Out locked.
 	Due()
-	// Wrote is called after each write, with the number of bytes.
+	// Wrote is called after each write, with the number of bytes. The Outbox is locked.
 	Wrote(n int)
 	// Sweep checks the protocol's own timeouts. It is called every SweepEvery.
 	Sweep(now time.Time)

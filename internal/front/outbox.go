@@ -253,8 +253,8 @@ func (c *Conn) write(wait bool) {
 			close(o.drained)
 			o.drained = nil
 		}
-		o.Unlock()
 		c.handler.Wrote(n)
+		o.Unlock()
 		if err != nil {
 			c.nc.Close() // the reader notices
 		}
