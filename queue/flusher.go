@@ -57,7 +57,7 @@ func (f *Flusher) Close() {
 
 // hold is called before output is passed to client, a Session or Publisher.
 func (f *Flusher) hold(client any) {
-	if f == nil || f.n == holdMax {
+	if f == nil || f.n == holdMax || f.events > holdEvents {
 		return
 	}
 	if b, ok := client.(Buffered); ok {

@@ -45,7 +45,7 @@ func protocolLimits() []Setting {
 		{Key: "warren.commit_delay", Default: "0",
 			Doc: "Milliseconds, at most 20, that persistent messages may wait in order to share a write and a sync. " +
 				"This saves CPU at low rates, and delays confirms by up to that time. " +
-				"Publishers that wait for their confirms and mirrored queues are not delayed.",
+				"Publishers that wait for each confirm and mirrored queues are not delayed.",
 			Set: limit(0, 20, func(c *Config) *int { return &c.CommitDelay })},
 	}
 }

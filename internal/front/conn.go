@@ -227,8 +227,11 @@ func (c *Conn) End(flush bool) {
 	c.pokes.over = true
 	c.pokes.Unlock()
 	c.In.Close()
-	if !c.Out.end(flush) {
+	switch writing := c.Out.end(flush); {
+	case !writing:
 		c.nc.Close()
+	case !flush:
+		c.abort()
 	}
 }
 

@@ -276,19 +276,19 @@ func (o *Outbox) needsGoroutine(first bool) bool {
 	return !first || !o.small() || o.conn.sock == nil || time.Since(o.lastWrote) < flushGap
 }
 
-// end stops the outbox. With flush, a running writer finishes its output first. It reports whether that writer will
-// close the socket.
-func (o *Outbox) end(flush bool) bool {
+// end stops the outbox, and reports whether there is a writer. With flush, that writer finishes its output and then
+// closes the socket.
+func (o *Outbox) end(flush bool) (writing bool) {
 	o.Lock()
 	defer o.Unlock()
 	o.last = flush && o.writing
 	if !o.last {
 		o.dead = true
-		if !o.writing {
-			o.shrink()
-		}
 	}
-	return o.last
+	if !o.writing {
+		o.shrink()
+	}
+	return o.writing
 }
 
 // shareRoom calls the queues that wait for room, in order, for as long as there is room.

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/queue"
 )
 
 // connect returns a client of the protocol echo, and its Conn.
@@ -35,14 +37,16 @@ func connect(t *testing.T, secure bool) (net.Conn, *Conn) {
 	t.Cleanup(func() { client.Close() })
 	client.SetDeadline(time.Now().Add(patience))
 	f.Serve(l, config, echo(0))
-	client.Write([]byte("hello"))
-	receive(t, client, []byte("hello"))
-	var c *Conn
-	f.each(func(one *Conn) { c = one })
-	for !c.Out.Hold() { // until the echo's writer has ended
-		time.Sleep(time.Millisecond)
+	if secure {
+		if err := client.(*tls.Conn).Handshake(); err != nil {
+			t.Fatal(err)
+		}
 	}
-	c.Out.Flush()
+	var c *Conn
+	for c == nil || !c.reading.Load() {
+		runtime.Gosched()
+		f.each(func(one *Conn) { c = one })
+	}
 	return client, c
 }
 
@@ -133,15 +137,40 @@ func TestFlushNeverBlocks(t *testing.T) {
 	}
 }
 
+// A queue that waits for room is called after a Flush, but not by its caller, which may be the runner of a queue.
+func TestFlushRunsNoQueue(t *testing.T) {
+	client, c := connect(t, false)
+	flushed, called := make(chan struct{}), make(chan struct{}, 10)
+	q := queue.New(queue.Config{}, queue.NoSettings(), quiet{}, queue.DefaultInboxMax, queue.Storage{
+		Open: func() queue.Log { return nil },
+		Mode: func() queue.Mode {
+			<-flushed
+			called <- struct{}{}
+			return queue.Direct
+		},
+	})
+	c.Out.Hold()
+	add(c, []byte("small"))
+	c.Out.Lock()
+	c.Out.line.Wait(q)
+	c.Out.Unlock()
+	c.Out.Flush()
+	close(flushed)
+	receive(t, client, []byte("small"))
+	<-called
+}
+
+// quiet is the owner of a queue to which nothing happens.
+type quiet struct{ queue.Owner }
+
+func (quiet) Active(*queue.Queue) {}
+
 // The sweeper serves all connections, so it must not wait for one whose writer is stuck with the socket's backlog. TLS
 // does not know of that write, and would queue its closing alert behind it.
 func TestCloseDoesNotWaitForTheBacklog(t *testing.T) {
 	for name, end := range map[string]func(c *Conn){
 		"missed heartbeats": func(c *Conn) {
 			c.heartbeat.Store(int64(time.Second))
-			for !c.reading.Load() {
-				runtime.Gosched()
-			}
 			c.sweep(time.Now().Add(time.Hour))
 		},
 		"not closed in time": func(c *Conn) {

@@ -101,7 +101,7 @@ func (c *tally) DurableIdle(upTo uint64) { c.set(func() { c.upTo, c.idle = upTo,
 func TestPatienceLetsTheCommitterSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		r.opt.Patience, r.opt.SettleDelay = 10*time.Millisecond, 20*time.Millisecond
+		r.opt.Patience, r.opt.SettleDelay = 10*time.Millisecond, time.Hour
 		r.open()
 		q, h := r.st.Queue(1), &tally{recorder: r.events}
 		q.Handle(h, store.FlushSync)
@@ -114,9 +114,16 @@ func TestPatienceLetsTheCommitterSleep(t *testing.T) {
 			q.Submit()
 			time.Sleep(900 * time.Microsecond)
 		}
-		h.durable(1000)
+		synctest.Wait()
 		if n := h.busy + h.idle; n > 120 {
 			t.Errorf("%d commits in 100 times Patience", n)
+		}
+		m, begin := message(1, 1001), time.Now() // it is still held back at the planned look
+		q.Message(&m)
+		q.Submit()
+		h.durable(m.Seq)
+		if took := time.Since(begin); took != r.opt.Patience {
+			t.Errorf("a message that is not settled was written after %v", took)
 		}
 		r.close()
 	})
@@ -137,6 +144,7 @@ func TestCommitDelay(t *testing.T) {
 		{"on", 5 * ms, ms, 1000, 21, 5 * ms},
 		{"all are awaited", 5 * ms, ms, 1, 100, 0},
 		{"some are awaited", 5 * ms, ms, 2, 51, ms},
+		{"mirrored", 5 * ms, ms, 1000, 100, 0},
 		{"after a pause nothing waits", 5 * ms, 6 * ms, 1000, 100, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -146,6 +154,9 @@ func TestCommitDelay(t *testing.T) {
 				r.opt.CommitDelay, r.opt.SettleDelay = tt.delay, 20*ms
 				r.open()
 				q, before := r.queue(1), r.st.Stats().Syncs
+				if tt.name == "mirrored" {
+					q.Chain()
+				}
 				for seq := uint64(1); seq <= 100; seq++ {
 					m, begin := message(1, seq), time.Now()
 					m.MayWait = seq%tt.awaited != 0
