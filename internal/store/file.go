@@ -37,6 +37,7 @@ type file struct {
 	state     extentState
 	described int64 // value of count when state was computed
 
+	active  atomic.Bool  // the committer appends to it
 	touched atomic.Bool  // a message's delivery state has changed, so state is out of date
 	written atomic.Int64 // copy of end for other goroutines
 	live    atomic.Int64 // bytes of live messages' records
@@ -136,6 +137,7 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 		return nil
 	}
 	s.activeAt.Store(f)
+	f.active.Store(true)
 	log := slices.Concat(s.owed, s.log) // recovery may find an older manifest, in which owed files are in the log
 	for _, f := range log[max(0, len(log)-boundsMax):] {
 		if !f.sealed {

@@ -176,8 +176,7 @@ func (x *index) seek(seq uint64) int {
 	return i
 }
 
-// settle removes the messages in [from, to]. It returns how many were live, and whether a file lost its last live
-// message.
+// settle removes the messages in [from, to]. It returns how many were live, and whether a file may be freed.
 func (x *index) settle(from, to uint64) (n int, emptied bool) {
 	for i := x.at(from); i < len(x.chunks); i++ {
 		c := x.chunks[i]
@@ -199,8 +198,8 @@ func (x *index) settle(from, to uint64) (n int, emptied bool) {
 	return n, emptied
 }
 
-// kill removes the slots in mask from chunk i, and reports whether the chunk's file has no live messages left. The
-// caller must call tidy.
+// kill removes the slots in mask from chunk i, and reports whether the chunk's file may be freed. The caller must call
+// tidy.
 func (x *index) kill(i int, mask uint64) (emptied bool) {
 	c := x.chunks[i]
 	c.unpage()
@@ -227,10 +226,11 @@ func (x *index) kill(i int, mask uint64) (emptied bool) {
 	return emptied
 }
 
-// lose subtracts n live messages with the given record bytes from f's counts, and reports whether none are left.
+// lose subtracts n live messages with the given record bytes from f's counts, and reports whether the janitor may be
+// able to free f now.
 func (f *file) lose(n int, bytes int64) (emptied bool) {
 	f.live.Add(-bytes)
-	return f.count.Add(int64(-n)) == 0
+	return (f.count.Add(int64(-n)) == 0 || f.onlyMarks()) && !f.active.Load()
 }
 
 // tidy removes nil chunks from both ends, and from the middle if they are the majority.

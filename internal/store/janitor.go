@@ -116,10 +116,10 @@ func (s *Store) logBytes(p *plan) int64 {
 // queue's messages are too scattered for sequential reads, so they are copied and grouped by queue.
 const adoptRun = 32 << 10
 
-// moveOut removes the oldest segments while the log exceeds its limit. A segment that is mostly live becomes an extent
-// as it is. From any other, the live messages are copied to a new extent.
+// moveOut removes the oldest segments while the log exceeds its limit, or while only marks keep them. A segment that is
+// mostly live becomes an extent as it is. From any other, the live messages are copied to a new extent.
 func (s *Store) moveOut(p *plan) error {
-	for len(p.log) > 0 && s.logBytes(p) > s.opt.LogMax {
+	for len(p.log) > 0 && (s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks()) {
 		f := p.log[0]
 		live := f.live.Load()
 		adopt := f.sealed && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)

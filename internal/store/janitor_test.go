@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -140,4 +141,55 @@ func TestUnlistedMessageKeepsItsFile(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The marks of replicated queues do not keep the log from reusing its files, and are still there after a restart.
+func TestMarksKeepNoSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		q := r.queue(1)
+		mark := store.Mark{Seq: 1, Value: 5, Count: 2}
+		q.Message(&store.Message{Seq: mark.Seq, Flags: store.FlagMark, Expires: mark.Value, Deliveries: mark.Count})
+		r.write(q, 70, false) // the second segment is active
+		q.Settle(2, q.Last())
+		time.Sleep(time.Second)
+		if r.st.Stats().MovedBytes == 0 {
+			t.Error("the mark is still in the first segment")
+		}
+		r.close()
+		r.open()
+		defer r.close()
+		if got := r.queue(1).Marks(); len(got) != 1 || got[0] != mark {
+			t.Errorf("recovered %v, want %v", got, mark)
+		}
+	})
+}
+
+// While messages are settled at once, the log takes turns with two files, although a third is ready.
+func TestFreedFileIsUsedFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		defer r.close()
+		var written sync.Map
+		r.disk.Hook(func(op storetest.Op) error {
+			if op.Kind == "write" && strings.HasSuffix(op.Name, ".log") {
+				written.Store(op.Name, true)
+			}
+			return nil
+		})
+		q := r.queue(1)
+		for range 500 {
+			r.write(q, 1, false)
+			q.Settle(1, q.Last()-1) // so a segment is freed only after the next has begun
+		}
+		n := 0
+		for range written.Range {
+			n++
+		}
+		if n != 2 {
+			t.Errorf("%d files were written", n)
+		}
+	})
 }

@@ -22,6 +22,17 @@ type Mark struct {
 	Count uint32
 }
 
+// markSize is the size of a mark's record, in bytes.
+const markSize = recordHeader + 16
+
+// onlyMarks reports whether f has live records, but few, and none larger than marks on average. A mark lives as long as
+// its queue's leader stays. If it kept its segment, the log would grow to its limit in new files, and writing to
+// these takes much more CPU than writing to a few reused ones.
+func (f *file) onlyMarks() bool {
+	live := f.live.Load()
+	return live > 0 && live <= min(f.count.Load()*markSize, f.size/32)
+}
+
 // Marks returns the live marks that recovery found, in order. It must be called only once, before anything is appended.
 func (q *Queue) Marks() (out []Mark) {
 	q.mu.Lock()

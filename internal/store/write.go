@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -116,6 +117,7 @@ func (s *Store) retire() {
 	s.active, s.unsynced = nil, false
 	s.mu.Lock()
 	s.activeAt.Store(nil)
+	f.active.Store(false)
 	s.log = append(s.log, f)
 	s.mu.Unlock()
 	s.wakeJanitor()
@@ -186,11 +188,12 @@ func (s *Store) nextFile(size int64) (*file, error) {
 	return f, err
 }
 
-// spare removes and returns a spare file of at least size bytes, or nil if there is none.
+// spare removes and returns a spare file of at least size bytes, or nil if there is none. It prefers the one that was
+// freed last: its pages are still in the system's cache, and its blocks have been written before.
 func (s *Store) spare(size int64) *file {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, f := range s.spares {
+	for i, f := range slices.Backward(s.spares) {
 		if f.size >= size {
 			s.spares = append(s.spares[:i], s.spares[i+1:]...)
 			return f
