@@ -2,6 +2,7 @@ package replica
 
 import (
 	"testing"
+	"unsafe"
 
 	"github.com/warrenmq/warren/mirror"
 )
@@ -18,5 +19,14 @@ func TestOldDecisionComesLate(t *testing.T) {
 	}
 	if v := p.decision.Version; v != 2 {
 		t.Errorf("it goes by version %d", v)
+	}
+}
+
+// A node may have very many idle parts. The allocator rounds each up to 352 bytes.
+func TestIdlePartIsSmall(t *testing.T) {
+	p := &part{r: New(Options{}), gone: true}
+	p.post(event{kind: ticked})
+	if size := unsafe.Sizeof(part{}); size > 352 || p.pending != nil {
+		t.Errorf("an idle part has %d bytes, and %v", size, p.pending)
 	}
 }

@@ -8,6 +8,7 @@
 //
 //	replicas.go  Replicas: the parts of a node, and events from the consensus group and from links
 //	part.go      a part, its inbox and the effects of its group
+//	errands.go   its calls of the Host
 //	local.go     the entries in this node's log
 //	log.go       the log of a leader's queue, with the hand-over between its forms directlog.go and sharedlog.go
 //	levels.go    the same for a queue with priorities

@@ -17,27 +17,40 @@ type part struct {
 	r  *Replicas
 	id mirror.GroupID
 
-	leads atomic.Bool // for goroutines that need no exact answer
-
 	mu   sync.Mutex // guards work, its inbox and its spare; held for an append or a swap
 	work *work      // nil while the part is idle
 
-	// owned by the runner
-	local     local
-	group     mirror.Group
-	decision  *mirror.Decision
-	log       *log // log of the queue; nil unless this node leads
-	lanes     []*lane
-	published int             // bytes, while other nodes have a part in the queue
-	later     []event         // events for the group that wait while holds is set
-	cut       []mirror.NodeID // nodes that had no room for a frame, and lack it
-	timer     *time.Timer
-	tickAt    time.Duration // when timer fires, 0 if it does not
+	leads atomic.Bool // for goroutines that need no exact answer
 
-	opened bool // local and group are made, by the first event
-	holds  bool // the queue's runner has yet to give up the directLog: see log
-	broken bool // the log has lost entries, and the disk has failed since
-	gone   bool // the queue is deleted
+	// owned by the runner
+	opened   bool // local and group are made, by the first event
+	holds    bool // the queue's runner has yet to give up the directLog: see log
+	broken   bool // the log has lost entries, and the disk has failed since
+	gone     bool // the queue is deleted
+	local    local
+	group    mirror.Group
+	decision *mirror.Decision
+	log      *log // log of the queue; nil unless this node leads
+	*pending      // nil while the part is idle and nothing is pending
+}
+
+// pending is the unfinished work of a part. Most parts have none between their runs, and save the memory.
+type pending struct {
+	lanes  []*lane
+	later  []event         // events for the group that wait while holds is set
+	cut    []mirror.NodeID // nodes that had no room for a frame, and lack it
+	timer  *time.Timer
+	tickAt time.Duration // when timer fires, 0 if it does not
+}
+
+var pendings = sync.Pool{New: func() any { return new(pending) }}
+
+// rest returns the part's pending to the pool if it is empty.
+func (p *part) rest() {
+	if len(p.lanes)+len(p.later)+len(p.cut) == 0 && p.timer == nil {
+		pendings.Put(p.pending)
+		p.pending = nil
+	}
 }
 
 // An event is a task for a part. Its fields are listed with the kinds.
@@ -183,11 +196,15 @@ func (p *part) run(borrowed bool) {
 		batch := w.inbox
 		w.inbox, w.spare = w.spare, nil
 		p.mu.Unlock()
+		if p.pending == nil {
+			p.pending = pendings.Get().(*pending)
+		}
 		for i := range batch {
 			p.step(&batch[i], w)
 			batch[i] = event{}
 		}
 		p.arm()
+		p.rest()
 		if used = batch; cap(used) > 1024 {
 			used = nil
 		}
@@ -577,52 +594,4 @@ func (p *part) arm() {
 	p.tickAt = max(at, 1)
 	wait := max(at-p.r.now(), 1) // not 0: see CONTRIBUTING.md
 	p.timer = time.AfterFunc(wait, func() { p.post(event{kind: ticked}) })
-}
-
-// errands are the calls of Host that are due, by part. A part has an entry, perhaps an empty one, while a goroutine
-// makes its calls.
-type errands struct {
-	mu     sync.Mutex // guards the fields below; held for an append or a swap
-	of     map[*part][]func()
-	closed bool // no more calls
-}
-
-// host calls f on a goroutine that may wait, after all earlier calls for the part.
-func (p *part) host(f func()) {
-	e := &p.r.errands
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.closed {
-		return
-	}
-	if e.of == nil {
-		e.of = map[*part][]func(){}
-	}
-	tasks, begun := e.of[p]
-	e.of[p] = append(tasks, f)
-	if !begun {
-		p.r.tasks.Go(p.serveHost) // ends when there is nothing to call
-	}
-}
-
-func (p *part) serveHost() {
-	e := &p.r.errands
-	for {
-		e.mu.Lock()
-		tasks := e.of[p]
-		if len(tasks) > 0 {
-			e.of[p] = nil
-		} else if delete(e.of, p); len(e.of) == 0 {
-			e.of = nil // the map may have been very large
-		}
-		e.mu.Unlock()
-		if len(tasks) == 0 {
-			return
-		}
-		for _, f := range tasks {
-			if !p.r.closed.Load() {
-				f()
-			}
-		}
-	}
 }

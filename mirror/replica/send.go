@@ -14,7 +14,7 @@ type lane struct {
 	feeding bool           // false: the lane is at its end
 	feed    mirror.Message // Ship whose entries are being read, from Prev on
 	waiting []sending      // messages behind it
-	known   int            // value of the part's published at the last read
+	news    int            // bytes that were published since the last read
 }
 
 type sending struct {
@@ -78,7 +78,7 @@ func (p *part) send(e *mirror.Effect, w *work) {
 		s.m.Ranges, s.m.Tries = slices.Clone(s.m.Ranges), slices.Clone(s.m.Tries)
 		ln.waiting = append(ln.waiting, s)
 	case s.reads():
-		ln = &lane{to: to, known: p.published}
+		ln = &lane{to: to}
 		p.lanes = append(p.lanes, ln)
 		p.put(ln, &s, w)
 	default:
@@ -161,7 +161,9 @@ func (p *part) roomy(n mirror.NodeID, w *work) {
 func (p *part) appended(b *batch, w *work) {
 	if n := len(b.messages); n > 0 {
 		last := mirror.Index(b.messages[n-1].Seq)
-		p.published += b.size
+		for _, ln := range p.lanes {
+			ln.news += b.size
+		}
 		w.fresh = b
 		news := mirror.Batch{Last: last, Of: p.local.journal.Epoch(), Bytes: b.size, Claimed: b.claimed}
 		p.group.Appended(p.r.now(), news, &w.out)
@@ -202,8 +204,8 @@ func (p *part) turn(ln *lane) {
 		p.r.feeds.done(0)
 		return
 	}
-	bytes := -2 * (p.published - ln.known) // twice the new messages are free, for the mirror must catch up
-	ln.known = p.published
+	bytes := -2 * ln.news // twice the new messages are free, for the mirror must catch up
+	ln.news = 0
 	next := mirror.Range{From: ln.feed.Prev + 1, To: ln.feed.Last}
 	p.local.read(next, frameMax, func(list []store.Message, err error) {
 		for i := range list {
