@@ -20,7 +20,7 @@ const (
 
 	leaves = "amqp queue/note internal/store internal/config internal/stats internal/stats/process " +
 		"internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions " +
-		"internal/link internal/trace internal/config/rabbitmq internal/socket"
+		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket"
 	parts = "exchange queue mirror internal/cluster " +
 		"internal/auth internal/definitions/policy internal/logging"
 	edges = "internal/server internal/metrics internal/metrics/health internal/mgmt federation shovel"
@@ -53,7 +53,7 @@ var drawn = map[string]string{
 	"internal/mgmt/client": "internal/mgmt/socket",
 
 	"internal/broker":               leaves + " " + parts,
-	"internal/front":                "amqp queue internal/auth internal/logging internal/socket",
+	"internal/front":                "amqp queue internal/auth internal/logging internal/pulse internal/socket",
 	"internal/cluster/consensus":    leaves + " mirror internal/cluster internal/cluster/consensus/kv",
 	"internal/cluster/consensus/kv": "amqp internal/store",
 	"internal/cluster/remote":       leaves + " queue internal/cluster",
@@ -85,6 +85,7 @@ var drawn = map[string]string{
 	"internal/stats":                 "amqp",
 	"internal/socket":                "",
 	"internal/stats/process":         "",
+	"internal/pulse":                 "",
 	"internal/config/rabbitmq":       "internal/config/erlang",
 
 	// Tools. They speak the protocol and know nothing of the broker.

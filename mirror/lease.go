@@ -61,6 +61,7 @@ func NewGrants(now time.Duration) *Grants {
 func (g *Grants) Renew(n NodeID, now time.Duration) { g.last[n] = now }
 
 // Over reports whether a node's lease has ended, so that others may serve its queues.
-func (g *Grants) Over(n NodeID, now time.Duration) bool {
-	return now-max(g.since, g.last[n]) >= LeaseGiven
-}
+func (g *Grants) Over(n NodeID, now time.Duration) bool { return now >= g.End(n) }
+
+// End returns the time at which a node's lease ends unless it is renewed.
+func (g *Grants) End(n NodeID) time.Duration { return max(g.since, g.last[n]) + LeaseGiven }

@@ -12,10 +12,11 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/pulse"
 )
 
 const (
-	beatEvery = 250 * time.Millisecond // interval of heartbeats on an idle link
+	beatEvery = 250 * time.Millisecond // interval of heartbeats
 	silence   = time.Second            // time without any data after which the link is broken
 
 	// spliceFrom is the size in bytes from which parts of a frame are written without being copied.
@@ -172,8 +173,8 @@ var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c
 
 // write is the link's writer. It writes all buffered frames with one writev at a time, and ends when the link breaks.
 func (l *link) write() {
-	idle := time.NewTimer(beatEvery)
-	defer idle.Stop()
+	due := time.NewTimer(pulse.Until(beatEvery))
+	defer due.Stop()
 	mine := new(batch)
 	ended := l.ctx.Done()
 	pace := newPacer(l.conn, ended)
@@ -184,8 +185,9 @@ func (l *link) write() {
 		case <-ended:
 			return
 		case <-l.wake:
-		case <-idle.C:
+		case <-due.C:
 			beats = true
+			due.Reset(pulse.Until(beatEvery))
 		}
 		l.mu.Lock()
 		if l.why != nil {
@@ -206,7 +208,6 @@ func (l *link) write() {
 			l.end(fmt.Errorf("write to the other node: %w", err))
 			return
 		}
-		idle.Reset(beatEvery)
 	}
 }
 
@@ -291,12 +292,12 @@ func (l *link) read() error {
 }
 
 // A patient reads from a peer that must send something, at least a part of a frame, at regular intervals. It divides
-// the time limit into several reads: if this process was suspended, the first one may time out although data are there.
+// the time limit into two reads: if this process was suspended, the first one may time out although data are there.
 type patient struct{ conn net.Conn }
 
 func (p patient) Read(b []byte) (n int, err error) {
-	for range silence / beatEvery {
-		if err := p.conn.SetReadDeadline(time.Now().Add(beatEvery)); err != nil {
+	for range 2 {
+		if err := p.conn.SetReadDeadline(time.Now().Add(silence / 2)); err != nil {
 			return 0, err
 		}
 		n, err = p.conn.Read(b)

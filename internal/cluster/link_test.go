@@ -82,7 +82,9 @@ func TestEnded(t *testing.T) {
 	a.Link(who.Node, b.Addr().String())
 	b.Link(a.Self().Node, a.Addr().String())
 	a.expect(t, "linked", who.Node)
+	<-a.Broken()
 	b.Close()
+	<-a.Broken()
 	a.expect(t, "unlinked", who.Node)
 	for !a.Ended(t.Context(), who) { // the link is removed from the list a moment later
 		if t.Context().Err() != nil {

@@ -132,6 +132,10 @@ func (n *Net) Call(ctx context.Context, to ID, body []byte) ([]byte, error) {
 // Reaches reports whether there is a link to a node at the moment.
 func (n *Net) Reaches(id ID) bool { return n.linked(id) != nil }
 
+// Broken returns a channel that receives a value after a link has broken, so that Ended may have news. It is for one
+// receiver.
+func (n *Net) Broken() <-chan struct{} { return n.broken }
+
 // Ended reports whether an incarnation of a node is known to have ended, so that there is no need to wait for a
 // time-out. That is the case if it closed its connection, and nothing listens at its address any more, or a later
 // incarnation does.
@@ -255,4 +259,8 @@ func (n *Net) unlist(l *link) {
 	p.link = nil
 	hangUps := []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE}
 	p.closed = slices.ContainsFunc(hangUps, func(e error) bool { return errors.Is(l.why, e) })
+	select {
+	case n.broken <- struct{}{}:
+	default:
+	}
 }

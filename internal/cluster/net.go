@@ -66,6 +66,7 @@ type Net struct {
 	gossip    inlet
 	requests  inlet
 	web       *http.Transport // for requests to other nodes
+	broken    chan struct{}   // capacity 1: see Broken
 
 	ctx   context.Context // ends with Close
 	stop  context.CancelFunc
@@ -90,7 +91,7 @@ func Listen(o Options) (*Net, error) {
 	}
 	n := &Net{
 		options: o, self: o.Self, peers: map[ID]*peer{}, refusals: map[string]time.Time{},
-		consensus: newInlet(), gossip: newInlet(), requests: newInlet(),
+		consensus: newInlet(), gossip: newInlet(), requests: newInlet(), broken: make(chan struct{}, 1),
 	}
 	n.web = n.transport()
 	n.greeter = greeter{key: secret, tls: o.TLS, self: n.Self, version: version, oldest: oldestVersion}

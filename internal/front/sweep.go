@@ -1,6 +1,10 @@
 package front
 
-import "time"
+import (
+	"time"
+
+	"github.com/warrenmq/warren/internal/pulse"
+)
 
 // SweepEvery is how often heartbeats and timeouts are checked. Clients specify them in whole seconds.
 const SweepEvery = time.Second
@@ -8,12 +12,13 @@ const SweepEvery = time.Second
 // sweep is the timer of all connections. It is a single goroutine, so that an idle connection needs no timer.
 func (f *Front) sweep() {
 	defer f.tasks.Done()
-	t := time.NewTicker(SweepEvery)
+	t := time.NewTimer(pulse.Until(SweepEvery))
 	defer t.Stop()
 	for {
 		select {
 		case now := <-t.C:
 			f.look(now)
+			t.Reset(pulse.Until(SweepEvery))
 		case <-f.stop:
 			return
 		}

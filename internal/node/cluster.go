@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/cluster/remote"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/mirror/replica"
 )
@@ -316,8 +317,6 @@ func (m *member) address() string {
 // when gossip has dropped a node after a long absence. While the node has no lease it also repeats the discovery,
 // because all other nodes may have moved.
 func (m *member) meet() {
-	tick := time.NewTicker(meetEvery)
-	defer tick.Stop()
 	for cut := false; ; cut = !m.valid() {
 		alive := map[cluster.ID]bool{}
 		for _, one := range m.gossip.All() {
@@ -338,7 +337,7 @@ func (m *member) meet() {
 		select {
 		case <-m.ctx.Done():
 			return
-		case <-tick.C:
+		case <-time.After(pulse.Until(meetEvery)):
 		}
 	}
 }

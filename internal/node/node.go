@@ -26,6 +26,7 @@ import (
 	"github.com/warrenmq/warren/internal/front"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/server"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/store"
@@ -369,7 +370,7 @@ func (n *Node) writePID() error {
 // watch raises and clears the memory and disk alarms, and ends the intervals of the statistics.
 func (n *Node) watch() {
 	defer n.tasks.Done()
-	t := time.NewTicker(alarmEvery)
+	t := time.NewTimer(pulse.Until(alarmEvery))
 	defer t.Stop()
 	turn := time.NewTimer(untilTurn(time.Now()))
 	defer turn.Stop()
@@ -383,6 +384,7 @@ func (n *Node) watch() {
 			if m := n.member.Load(); m != nil {
 				m.reportLease()
 			}
+			t.Reset(pulse.Until(alarmEvery))
 		case now := <-turn.C:
 			n.broker.Turn(now, n.levels())
 			turn.Reset(untilTurn(now))

@@ -16,7 +16,7 @@ type shrinker struct {
 }
 
 const (
-	quietBytes = 1 << 20 // most that an idle node allocates between two looks; cluster heartbeats take half
+	quietBytes = 1 << 20 // most that an idle node allocates between two looks
 	worthBytes = 4 << 20 // least allocation since memory was last returned that is worth a collection
 )
 

@@ -6,11 +6,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
-// lookAround is how often the leader checks for expired leases and for changes to the voters.
-const lookAround = 200 * time.Millisecond
+// lookAround is how often the leader checks the nodes and the voters. Failover does not wait for it: an election, a
+// broken link and the end of a lease each cause a check at once.
+const lookAround = mirror.LeaseRenew
 
 // A request is a bundle or a lease renewal that waits for the leader's loop.
 type request struct {
@@ -44,7 +46,7 @@ type chair struct {
 
 // lead is the leader's loop. It serves requests while this node leads the group, and rejects them otherwise.
 func (g *Group) lead() {
-	tick := time.NewTicker(lookAround)
+	tick := time.NewTimer(pulse.Until(lookAround))
 	defer tick.Stop()
 	var c *chair
 	for {
@@ -58,7 +60,10 @@ func (g *Group) lead() {
 		case <-g.ctx.Done():
 			return
 		case <-tick.C:
+			tick.Reset(c.untilLook(now()))
 			g.updatePlaces()
+			do = func() { c.look() }
+		case <-g.raft.LeaderCh():
 			do = func() { c.look() }
 		case r := <-g.requests:
 			asked = g.waiting(r)
@@ -113,12 +118,30 @@ func (g *Group) currentChair(c *chair) *chair {
 	if g.raft.Barrier(0).Error() != nil || g.raft.CurrentTerm() != term {
 		return nil
 	}
+	select {
+	case g.elected <- struct{}{}:
+	default:
+	}
 	t := now()
 	return &chair{
 		g: g, term: term, grants: mirror.NewGrants(t), looked: t, up: map[mirror.NodeID]mirror.Member{},
 		heard: map[mirror.NodeID]time.Duration{}, callers: map[mirror.NodeID]caller{},
 		downSince: map[mirror.NodeID]time.Duration{}, heralds: map[cluster.ID]chan struct{}{}, polls: newPolls(),
 	}
+}
+
+// untilLook returns the time from t to the next regular check, or to an earlier end of a lease. c may be nil.
+func (c *chair) untilLook(t time.Duration) time.Duration {
+	wait := pulse.Until(lookAround)
+	if c == nil {
+		return wait
+	}
+	for n := range c.up {
+		if left := c.grants.End(n) - t; left > 0 {
+			wait = min(wait, left)
+		}
+	}
+	return wait
 }
 
 // rejectAll answers requests with errNoLeader.

@@ -13,6 +13,7 @@
 //	chair.go     the leader's loop: entries, leases, failures; votes.go: choice of voters
 //	supervise.go the leader's second loop: ended processes, queues that need another leader
 //	polls.go     confirmation that the leader still leads
+//	transport.go raft's network, and the pace of its heartbeats
 //	lease.go     this node's admission, and its lease to deliver and confirm
 //	calls.go     requests between nodes
 //	store.go     log, votes and snapshot on disk; upgrade.go: those of earlier versions

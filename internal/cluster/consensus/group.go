@@ -102,7 +102,7 @@ type Options struct {
 // time.
 const (
 	leaderSilent = 500 * time.Millisecond
-	leaderLease  = 400 * time.Millisecond
+	leaderLease  = leaderSilent // a leader steps down after this time without answers
 
 	// Followers learn of a commit from herald, with the next entry, or after once to twice this time.
 	commitHeard = 50 * time.Millisecond
@@ -125,6 +125,7 @@ type Group struct {
 	requests  chan *request      // to lead: bundles
 	renewals  chan *request      // to lead: lease renewals
 	ended     chan mirror.Member // to lead: incarnations of nodes that have ended
+	elected   chan struct{}      // to supervise, capacity 1: this node has begun to lead
 
 	ctx   context.Context // ends with Close
 	stop  context.CancelFunc
@@ -152,6 +153,7 @@ func Open(o Options) (*Group, error) {
 		options: o, opened: now(), self: o.Net.Self(), net: o.Net, log: o.Log,
 		proposals: make(chan *proposal), requests: make(chan *request), renewals: make(chan *request),
 		ended: make(chan mirror.Member), ready: make(chan struct{}), gone: map[cluster.ID]time.Duration{},
+		elected: make(chan struct{}, 1),
 	}
 	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}, has: g.decided, done: g.carried}
 	g.ctx, g.stop = context.WithCancel(context.Background())
@@ -204,7 +206,7 @@ func (g *Group) openRaft() (err error) {
 	c.NoLegacyTelemetry = true
 	c.Logger = cluster.LibraryLogger(g.log, "raft")
 	g.streams = g.net.Consensus()
-	g.transport = &transport{g.streams, g.net, g.store, g.ctx}
+	g.transport = newTransport(g.ctx, g.streams, g.net, g.store)
 	if g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, g.store, g.transport); err != nil {
 		return errors.Join(fmt.Errorf("start the consensus group: %w", err), g.streams.Close(), g.store.Close())
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -46,14 +47,13 @@ func (g *Group) live() {
 	if err != nil {
 		return
 	}
-	tick := time.NewTicker(mirror.LeaseRenew)
-	defer tick.Stop()
 	for {
+		next := time.After(pulse.Until(mirror.LeaseRenew))
 		g.renew()
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-tick.C:
+		case <-next:
 		}
 	}
 }

@@ -12,7 +12,8 @@ import (
 
 // Leases are granted only while it is certain that no other node leads the group: a deposed leader would extend leases
 // that its successor regards as expired. Raft can verify leadership, but not while it writes to its log, so nodes would
-// lose their leases to a slow disk. The chair therefore polls the voters itself, with raft's heartbeats.
+// lose their leases to a slow disk. The chair therefore goes by the answers to raft's heartbeats, and polls the voters
+// with more of them if these are too old.
 
 // sureFor is how much older than a renewal request the majority's confirmation may be. The lease then expires at most
 // mirror.LeaseHeld + sureFor after that confirmation. A successor cannot have started before the confirmation, and
@@ -23,30 +24,24 @@ const sureFor = 500 * time.Millisecond
 type polls struct {
 	answers chan poll // has room for all polls in flight
 	under   map[cluster.ID]bool
-	newest  map[cluster.ID]time.Duration // send time of the last poll that each node has confirmed
 }
 
 // A poll is the result of asking a node to confirm that this one leads.
 type poll struct {
 	node cluster.ID
-	sent time.Duration
 	err  bool
 }
 
 const maxPolls = 1000 // nodes
 
 func newPolls() polls {
-	return polls{
-		answers: make(chan poll, maxPolls),
-		under:   map[cluster.ID]bool{},
-		newest:  map[cluster.ID]time.Duration{},
-	}
+	return polls{answers: make(chan poll, maxPolls), under: map[cluster.ID]bool{}}
 }
 
 // asked queues a renewal request, and polls the voters if their last confirmation is getting old.
 func (c *chair) asked(r *request) {
 	c.asking = append(c.asking, r)
-	if since := c.grant(); r.at-since > sureFor/2 {
+	if since := c.grant(); r.at-since > sureFor*3/4 {
 		c.poll()
 	}
 }
@@ -54,7 +49,6 @@ func (c *chair) asked(r *request) {
 func (c *chair) answered(p poll) {
 	c.polls.under[p.node] = false
 	if !p.err {
-		c.polls.newest[p.node] = p.sent
 		c.grant()
 	}
 }
@@ -84,7 +78,7 @@ func (c *chair) sure() time.Duration {
 		if s == c.g.self.Node {
 			times = append(times, now())
 		} else {
-			times = append(times, c.polls.newest[s])
+			times = append(times, c.g.transport.confirmed(raft.ServerID(s.String()), c.term))
 		}
 	}
 	if len(times) == 0 {
@@ -120,12 +114,10 @@ func (c *chair) poll() {
 		}
 		c.polls.under[id] = true
 		c.g.tasks.Go(func() { // ends with the answer, or with the transport
-			p := poll{node: id, sent: now()}
 			var answer raft.AppendEntriesResponse
 			to := id.String()
-			err := c.g.transport.AppendEntries(raft.ServerID(to), raft.ServerAddress(to), &heartbeat, &answer)
-			p.err = err != nil || !answer.Success || answer.Term != c.term
-			c.polls.answers <- p
+			err := c.g.transport.beat(raft.ServerID(to), raft.ServerAddress(to), &heartbeat, &answer)
+			c.polls.answers <- poll{node: id, err: err != nil}
 		})
 	}
 }

@@ -45,6 +45,8 @@ type logStore struct {
 	began   atomic.Int64 // start time of the running write of entries; 0 if there is none
 	patient atomic.Int64 // time that a leader is allowed for a write
 	hung    atomic.Bool  // the running write has exceeded that time
+
+	awaited atomic.Pointer[chan struct{}] // see nextWrite; nil if nobody has asked since the last write
 }
 
 // Bounds of the time that a leader is allowed for writing an entry. The allowance grows after each write that exceeds
@@ -65,8 +67,21 @@ func (s *logStore) hangs() bool {
 	return true
 }
 
+// nextWrite returns a channel that is closed when a write of entries has ended, successfully or not.
+func (s *logStore) nextWrite() <-chan struct{} {
+	for {
+		if c := s.awaited.Load(); c != nil {
+			return *c
+		}
+		s.awaited.CompareAndSwap(nil, new(make(chan struct{})))
+	}
+}
+
 func (s *logStore) written() {
 	s.began.Store(0)
+	if c := s.awaited.Swap(nil); c != nil {
+		close(*c)
+	}
 	patience := time.Duration(s.patient.Load())
 	if s.hung.Swap(false) {
 		patience = min(2*patience, mostPatience)

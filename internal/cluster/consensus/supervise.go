@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -23,15 +24,15 @@ const (
 // lead without losing messages, and for queues whose leader should move. It waits for other nodes, so it runs apart
 // from lead.
 func (g *Group) supervise() {
-	tick := time.NewTicker(lookAround)
-	defer tick.Stop()
 	var seen uint64        // log index at the last check
 	var next time.Duration // time of the next check if the log does not advance; 0: never
 	for {
 		select {
 		case <-g.ctx.Done():
 			return
-		case <-tick.C:
+		case <-g.elected:
+		case <-g.net.Broken():
+		case <-time.After(pulse.Until(lookAround)):
 		}
 		if g.leader() != g.self.Node {
 			continue

@@ -2,16 +2,22 @@ package consensus
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/pulse"
 )
 
 const (
 	absent = time.Minute            // longest wait of one call for a link to a node
 	unwell = 100 * time.Millisecond // pause before retrying a node that cannot append to its log
+
+	beatEvery   = leaderSilent / 2      // between heartbeats while the log does not grow
+	repeatEvery = time.Second           // between messages that repeat how far the log is committed
+	quickTrip   = 50 * time.Millisecond // longest round trip after which these pauses are made
 )
 
 // A transport is raft's network. Raft doubles its backoff after each failure, up to 10 seconds, and a node that was
@@ -20,20 +26,88 @@ const (
 //
 // A leader whose own disk hangs commits nothing, yet raft would keep it as long as it can send heartbeats. So the
 // transport sends nothing in that case, and the others elect a new leader.
+//
+// Raft sends each node some 27 messages a second at random moments, even if nothing happens, and its settings cannot
+// reduce them without delaying elections or commits. So the transport holds those without news until the next pulse.
+// On a slow line it does not: there the frequent messages make up for lost and late ones.
 type transport struct {
 	*raft.NetworkTransport
 	net   *cluster.Net
 	store *logStore
 	ctx   context.Context // ends with the group
+
+	mu    sync.Mutex // guards beats
+	beats map[raft.ServerID]beats
+}
+
+func newTransport(ctx context.Context, streams *raft.NetworkTransport, n *cluster.Net, s *logStore) *transport {
+	return &transport{NetworkTransport: streams, net: n, store: s, ctx: ctx, beats: map[raft.ServerID]beats{}}
+}
+
+// beats are the heartbeats to one node.
+type beats struct {
+	due       time.Time     // time of the next one: the first pulse after the last
+	quick     bool          // the last one was answered within quickTrip
+	term      uint64        // newest term in which the node has accepted one
+	confirmed time.Duration // send time of the last one that it has accepted in term
+}
+
+func (t *transport) beatsTo(id raft.ServerID) beats {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.beats[id]
+}
+
+// confirmed returns a time at which a node still accepted this one as the leader of term, 0 if there is none.
+func (t *transport) confirmed(id raft.ServerID, term uint64) time.Duration {
+	if b := t.beatsTo(id); b.term == term {
+		return b.confirmed
+	}
+	return 0
+}
+
+// beat sends a heartbeat without waiting for the pulse, and records the answer.
+func (t *transport) beat(
+	id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
+) error {
+	t.await()
+	sent, began := now(), time.Now()
+	due := began.Add(pulse.Until(beatEvery))
+	err := t.NetworkTransport.AppendEntries(id, to, r, a)
+	if err != nil || !a.Success || a.Term != r.Term {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.beats[id]; r.Term > b.term || r.Term == b.term && sent > b.confirmed { // answers may overtake each other
+		t.beats[id] = beats{due: due, quick: time.Since(began) <= quickTrip, term: r.Term, confirmed: sent}
+	}
+	return nil
+}
+
+// rest waits for d, unless one of the channels or the group is closed before.
+func (t *transport) rest(d time.Duration, written, closed <-chan struct{}) {
+	if d <= 0 {
+		return
+	}
+	select {
+	case <-t.ctx.Done():
+	case <-written:
+	case <-closed:
+	case <-time.After(d):
+	}
 }
 
 func (t *transport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
 ) error {
-	t.await()
 	if len(r.Entries) == 0 && r.PrevLogEntry == 0 { // a heartbeat
-		return t.NetworkTransport.AppendEntries(id, to, r, a)
+		if b := t.beatsTo(id); b.quick && b.term == r.Term {
+			t.rest(time.Until(b.due), t.store.nextWrite(), nil)
+		}
+		return t.beat(id, to, r, a)
 	}
+	t.await()
 	var node cluster.ID
 	if err := node.UnmarshalText([]byte(id)); err != nil {
 		return err
@@ -62,6 +136,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	answers := make(chan raft.AppendFuture)
 	ctx, close := context.WithCancel(context.Background()) // ends with the pipeline
 	go func() {
+		defer close()
 		for {
 			select {
 			case a := <-p.Consumer():
@@ -80,7 +155,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 			}
 		}
 	}()
-	return &pipeline{p, t, answers, close}, nil
+	return &pipeline{AppendPipeline: p, t: t, to: id, answers: answers, ctx: ctx, close: close}, nil
 }
 
 // A pipeline closes itself after the first refusal. Raft reads no further answers then, so a concurrent sender would
@@ -88,8 +163,11 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 type pipeline struct {
 	raft.AppendPipeline
 	t       *transport
+	to      raft.ServerID
 	answers chan raft.AppendFuture
+	ctx     context.Context // ends with the pipeline
 	close   func()
+	told    uint64 // commit index in the last request; owned by the sender
 }
 
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
@@ -102,6 +180,12 @@ func (p *pipeline) Close() error {
 func (p *pipeline) AppendEntries(
 	r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
+	written := p.t.store.nextWrite() // first, so that no write is missed
+	last := p.t.store.last.Load()
+	if len(r.Entries) == 0 && r.PrevLogEntry == last && p.told == last && p.t.beatsTo(p.to).quick {
+		p.t.rest(pulse.Until(repeatEvery), written, p.ctx.Done())
+	}
+	p.told = r.LeaderCommitIndex
 	p.t.await()
 	return p.AppendPipeline.AppendEntries(r, a)
 }

@@ -1,0 +1,14 @@
+// Package pulse makes the periodic tasks of a process run at the same moments. Waking an idle Go process costs far more
+// than a heartbeat or a check does, and timers that are due together share one wake-up.
+//
+// The moments are multiples of the interval by the wall clock, so the heartbeats of other nodes tend to arrive at them
+// too. Nothing but CPU depends on that clock: when it is set, one wait is shorter.
+package pulse
+
+import "time"
+
+// Until returns the time until the next multiple of every: more than 0, and at most every. Intervals should divide each
+// other.
+func Until(every time.Duration) time.Duration {
+	return every - time.Duration(uint64(time.Now().UnixNano())%uint64(every))
+}
