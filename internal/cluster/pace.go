@@ -12,7 +12,7 @@ import (
 
 const (
 	// longestTrip is the round-trip time above which a link reduces its rate. The consensus group's leader steps down
-	// after 500 ms without an answer.
+	// after 600 ms without an answer.
 	longestTrip = 300 * time.Millisecond
 
 	leastOnWay = 16 << 10 // lower bound for the limit in bytes, as others may be saturating the line

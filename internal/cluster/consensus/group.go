@@ -99,9 +99,9 @@ type Options struct {
 }
 
 // Raft's timeouts for a silent leader. A node's lease takes longer to expire, so they do not determine the failover
-// time.
+// time. A leader survives a stall of leaderSilent minus beatEvery.
 const (
-	leaderSilent = 500 * time.Millisecond
+	leaderSilent = 600 * time.Millisecond
 	leaderLease  = leaderSilent // a leader steps down after this time without answers
 
 	// Followers learn of a commit from herald, with the next entry, or after once to twice this time.

@@ -15,9 +15,9 @@ const (
 	absent = time.Minute            // longest wait of one call for a link to a node
 	unwell = 100 * time.Millisecond // pause before retrying a node that cannot append to its log
 
-	beatEvery   = leaderSilent / 2      // between heartbeats while the log does not grow
-	repeatEvery = time.Second           // between messages that repeat how far the log is committed
-	quickTrip   = 50 * time.Millisecond // longest round trip after which these pauses are made
+	beatEvery   = 250 * time.Millisecond // between heartbeats while the log does not grow
+	repeatEvery = time.Second            // between messages that repeat how far the log is committed
+	quickTrip   = 50 * time.Millisecond  // longest round trip after which these pauses are made
 )
 
 // A transport is raft's network. Raft doubles its backoff after each failure, up to 10 seconds, and a node that was
