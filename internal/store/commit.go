@@ -6,7 +6,7 @@ import "time"
 // accumulates, so the busier the disk is, the more messages share a sync.
 //
 // Confirms rely on the order of the steps. gather collects messages, settlements and delivery counts from the queues.
-// write appends them to the active segment with one write and, if a message requires it, one sync. Only then does
+// write appends them to the active segment and, if a message requires it, ends with one sync. Only then does
 // complete add the messages to the index and notify the queues. A settlement is in the same commit as its message or in
 // a later one, never in an earlier one.
 //
@@ -27,9 +27,7 @@ type commit struct {
 
 	lookAt time.Time // when the queues need the next look; zero: not before they ask for it
 
-	buf    []byte
-	pieces []piece
-	size   int // bytes of all pieces
+	buf []byte // the encoder's buffer, kept for the next commit
 }
 
 // A batch is one queue's part of a commit.

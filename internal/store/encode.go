@@ -1,117 +1,135 @@
 package store
 
-import "hash/crc32"
+import (
+	"fmt"
+	"hash/crc32"
+)
 
-// A piece is a range of the commit's buffer, or a large part of a message (ext) that is written without a copy.
-type piece struct {
-	from, to int
-	ext      []byte
+const (
+	// writeMax is the size limit of one write, in bytes, and writes are split at its multiples. The data is then still
+	// in the CPU's cache when the kernel copies it, and the page cache can hold it in few large pages.
+	writeMax = 256 << 10
+	// largePart is the size in bytes from which a part of a message is written without a copy.
+	largePart = 32 << 10
+)
+
+// An encoder appends records to a segment, and adds them to its footer. It writes while it encodes, so its buffer does
+// not grow with the size of a commit.
+type encoder struct {
+	f   *file
+	buf []byte // the unwritten bytes
+	at  int64  // file offset of buf
+	err error  // of the first write that failed; nothing is written after it
 }
 
-// largePart is the size in bytes from which a part of a message is not copied into the commit's buffer.
-const largePart = 32 << 10
-
-// encode encodes the commit's records for f, and adds them to its footer.
-func (c *commit) encode(f *file) {
-	c.buf, c.pieces, c.size = c.buf[:0], c.pieces[:0], 0
-	from := 0 // start of the part of buf that is in no piece yet
-	ext := func(b []byte) {
-		if len(c.buf) > from {
-			c.pieces = append(c.pieces, piece{from: from, to: len(c.buf)})
-		}
-		from = len(c.buf)
-		c.pieces = append(c.pieces, piece{ext: b})
-		c.size += len(b)
-	}
+// encode writes the commit's records to f, from f.end, and sets f.off to their end. It does not sync.
+func (c *commit) encode(f *file) error {
 	f.off = f.end
-	start := f.end
-	var e entry
-	note := func(size int) {
-		e.off, e.size = uint32(start), uint32(size)
-		f.footer.add(&e)
-		start += int64(padded(size))
-	}
+	w := encoder{f: f, buf: c.buf[:0], at: f.end}
 	for _, id := range c.drops {
-		e = entry{typ: typeDrop, queue: id}
-		c.buf = appendPairs(c.buf, f.salt, id, typeDrop, nil)
-		note(recordHeader)
+		w.buf = appendPairs(w.buf, f.salt, id, typeDrop, nil)
+		w.note(&entry{typ: typeDrop, queue: id}, recordHeader)
 	}
 	for i := range c.batches {
 		t := &c.batches[i]
-		q := t.q
 		for k := range t.ops {
-			o := &t.ops[k]
-			if o.skip {
-				continue
-			}
-			m := &o.m
-			h := headerOf(q.id, m)
-			e = entry{
-				typ: typeMessage, queue: q.id, seq: m.Seq, head: uint32(h.prefix() + len(m.Address) + len(m.Props)),
-				expires: m.Expires, priority: m.Priority, flags: m.Flags, deliveries: m.Deliveries,
-			}
-			o.off, o.head = uint32(start), e.head
-			c.message(&h, m, f.salt, ext)
-			note(h.size())
-			if m.Origin != (Origin{}) {
-				e = m.Origin.settlement()
-				note(0)
+			if o := &t.ops[k]; !o.skip {
+				w.message(t.q.id, o)
 			}
 		}
-		c.pairs(t.q.id, typeCounts, t.recounts, f.salt, &e, note)
-		c.pairs(t.q.id, typeSettle, t.settles, f.salt, &e, note)
+		w.pairs(t.q.id, typeCounts, t.recounts)
+		w.pairs(t.q.id, typeSettle, t.settles)
 	}
-	if len(c.buf) > from {
-		c.pieces = append(c.pieces, piece{from: from, to: len(c.buf)})
-	}
-	c.size += len(c.buf)
-	f.off = start
+	w.flush(len(w.buf))
+	c.buf = w.buf
+	return w.err
 }
 
-// message encodes one message. A body with a large part is passed to ext instead of being copied.
-func (c *commit) message(h *header, m *Message, salt uint64, ext func([]byte)) {
-	at := len(c.buf)
-	c.buf = append(c.buf, zeros[:recordHeader]...)
-	c.buf = m.appendPrefix(c.buf)
-	c.buf = append(append(c.buf, m.Address...), m.Props...)
-	crc := crc32.Checksum(c.buf[at+recordHeader:], castagnoli)
+// message encodes the message of o, and records its position in o.
+func (w *encoder) message(queue uint64, o *op) {
+	m := &o.m
+	var h header
+	h.describe(queue, m)
+	at := len(w.buf)
+	b := m.appendPrefix(append(w.buf, zeros[:]...))
+	b = append(append(b, m.Address...), m.Props...)
+	o.off, o.head = uint32(w.f.off), uint32(len(b)-at-recordHeader)
 	large := len(m.Body) >= largePart
 	for _, p := range m.More {
 		large = large || len(p) >= largePart
 	}
 	if !large {
-		n := len(c.buf)
-		c.buf = append(c.buf, m.Body...)
+		b = append(b, m.Body...)
 		for _, p := range m.More {
-			c.buf = append(c.buf, p...)
-		}
-		crc = crc32.Update(crc, castagnoli, c.buf[n:])
-		h.bodyCRC = crc
-		h.put(c.buf[at:], salt)
-	} else {
-		crc = crc32.Update(crc, castagnoli, m.Body)
-		for _, p := range m.More {
-			crc = crc32.Update(crc, castagnoli, p)
-		}
-		h.bodyCRC = crc
-		h.put(c.buf[at:], salt)
-		ext(m.Body)
-		for _, p := range m.More {
-			ext(p)
+			b = append(b, p...)
 		}
 	}
-	c.buf = append(c.buf, zeros[:padded(h.size())-h.size()]...)
+	h.bodyCRC = crc32.Checksum(b[at+recordHeader:], castagnoli)
+	if large {
+		h.bodyCRC = crc32.Update(h.bodyCRC, castagnoli, m.Body)
+		for _, p := range m.More {
+			h.bodyCRC = crc32.Update(h.bodyCRC, castagnoli, p)
+		}
+	}
+	h.put(b[at:], w.f.salt)
+	w.buf = b
+	if large {
+		w.flush(len(b))
+		w.write(m.Body)
+		for _, p := range m.More {
+			w.write(p)
+		}
+	}
+	w.buf = append(w.buf, zeros[:padded(h.size())-h.size()]...)
+
+	var e entry // filled field by field: a literal would be copied, which stalls the CPU
+	e.typ, e.queue, e.seq, e.head = typeMessage, queue, m.Seq, o.head
+	e.expires, e.priority, e.flags, e.deliveries = m.Expires, m.Priority, m.Flags, m.Deliveries
+	w.note(&e, h.size())
+	if m.Origin != (Origin{}) {
+		moved := m.Origin.settlement()
+		w.note(&moved, 0)
+	}
 }
 
 var zeros [recordHeader]byte
 
 // pairs encodes settlements or delivery counts.
-func (c *commit) pairs(queue uint64, typ uint8, all []Range, salt uint64, e *entry, note func(int)) {
+func (w *encoder) pairs(queue uint64, typ uint8, all []Range) {
 	for len(all) > 0 {
 		n := min(len(all), pairsMax)
-		*e = entry{typ: typ, queue: queue, pairs: all[:n]}
-		c.buf = appendPairs(c.buf, salt, queue, typ, all[:n])
-		note(recordHeader + 16*n)
+		w.buf = appendPairs(w.buf, w.f.salt, queue, typ, all[:n])
+		w.note(&entry{typ: typ, queue: queue, pairs: all[:n]}, recordHeader+16*n)
 		all = all[n:]
+	}
+}
+
+// note ends a record of size bytes: it adds e to the footer, and writes the buffer up to the last multiple of writeMax.
+func (w *encoder) note(e *entry, size int) {
+	f := w.f
+	e.off, e.size = uint32(f.off), uint32(size)
+	f.footer.add(e)
+	f.off += int64(padded(size))
+	if upTo := f.off - f.off%writeMax; upTo > w.at {
+		w.flush(int(upTo - w.at))
+	}
+}
+
+// flush writes the first n bytes of the buffer, and removes them from it.
+func (w *encoder) flush(n int) {
+	w.write(w.buf[:n])
+	w.buf = w.buf[:copy(w.buf, w.buf[n:])]
+}
+
+// write writes b at w.at, and advances that.
+func (w *encoder) write(b []byte) {
+	for len(b) > 0 {
+		n := min(len(b), int(writeMax-w.at%writeMax))
+		if w.err == nil {
+			if _, err := w.f.f.WriteAt(b[:n], w.at); err != nil {
+				w.err = fmt.Errorf("write %s: %w", w.f.name, err)
+			}
+		}
+		b, w.at = b[n:], w.at+int64(n)
 	}
 }

@@ -134,12 +134,10 @@ func (h *header) message(body []byte, m *Message) {
 	m.Props, m.Body = body[:h.props:h.props], body[h.props:]
 }
 
-// headerOf returns the header of m's record, without the checksum of its body.
-func headerOf(queue uint64, m *Message) header {
-	h := header{
-		queue: queue, seq: m.Seq, typ: typeMessage, priority: m.Priority, flags: m.Flags,
-		address: uint16(len(m.Address)), props: uint32(len(m.Props)),
-	}
+// describe fills a zero header for m's record, except for the checksum of its body.
+func (h *header) describe(queue uint64, m *Message) {
+	h.queue, h.seq, h.typ, h.priority, h.flags = queue, m.Seq, typeMessage, m.Priority, m.Flags
+	h.address, h.props = uint16(len(m.Address)), uint32(len(m.Props))
 	if m.Expires != 0 {
 		h.typ |= hasExpiry
 	}
@@ -150,7 +148,6 @@ func headerOf(queue uint64, m *Message) header {
 		h.typ |= hasOrigin
 	}
 	h.body = uint32(h.prefix() + m.payload())
-	return h
 }
 
 // appendPrefix appends the optional fields that precede the address in the body of m's record.
@@ -179,7 +176,8 @@ func (m *Message) payload() int {
 
 // recordSize returns the size of m's record without padding.
 func recordSize(m *Message) int {
-	h := headerOf(0, m)
+	var h header
+	h.describe(0, m)
 	return h.size()
 }
 

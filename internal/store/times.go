@@ -38,7 +38,8 @@ func (q *Queue) look(yield func(e *entry)) {
 	q.mu.Lock()
 	for o := range q.coming(0, math.MaxUint64) {
 		m := &o.m
-		h := headerOf(q.id, m)
+		var h header
+		h.describe(q.id, m)
 		waiting = append(waiting, entry{
 			typ: typeMessage, queue: q.id, seq: m.Seq, size: uint32(h.size()), expires: m.Expires, priority: m.Priority,
 			head: uint32(h.prefix() + len(m.Address) + len(m.Props)), flags: m.Flags,

@@ -30,7 +30,6 @@ func (s *Store) write(now time.Time) {
 			s.fail(err, now)
 		}
 	}
-	clear(c.pieces) // drop the references to large messages
 	s.complete()
 }
 
@@ -202,10 +201,6 @@ func (s *Store) spare(size int64) *file {
 	return nil
 }
 
-// writeMax is the size limit of one write, in bytes. In measurements one pwrite of 4 MiB cost the kernel three times as
-// much CPU as sixteen of 256 KiB.
-const writeMax = 256 << 10
-
 // tryWrite encodes the commit for the active segment, writes it, and syncs it if necessary.
 func (s *Store) tryWrite() error {
 	c := &s.commit
@@ -217,21 +212,8 @@ func (s *Store) tryWrite() error {
 		return err
 	}
 	f := s.active
-	c.encode(f)
-	off := f.end
-	for _, p := range c.pieces {
-		b := p.ext
-		if b == nil {
-			b = c.buf[p.from:p.to]
-		}
-		for len(b) > 0 {
-			n := min(len(b), writeMax)
-			if _, err := f.f.WriteAt(b[:n], off); err != nil {
-				return fmt.Errorf("write %s: %w", f.name, err)
-			}
-			b = b[n:]
-			off += int64(n)
-		}
+	if err := c.encode(f); err != nil {
+		return err
 	}
 	if c.sync {
 		if err := s.sync(); err != nil {
@@ -240,11 +222,11 @@ func (s *Store) tryWrite() error {
 	} else if c.soon && !s.unsynced {
 		s.unsynced, s.syncAt = true, time.Now().Add(s.opt.FlushInterval)
 	}
+	s.counters.written.Add(uint64(f.off - f.end))
 	f.end = f.off
 	f.written.Store(f.end)
 	s.counters.commits.Add(1)
 	s.counters.messages.Add(uint64(c.records))
-	s.counters.written.Add(uint64(c.size))
 	return nil
 }
 
