@@ -23,6 +23,8 @@ type depot struct {
 	mode  func() Mode               // may be nil
 	claim func(upTo uint64) uint64  // may be nil
 	sync  func(uint64, func(error)) // likewise
+
+	onDisk bool
 }
 
 // nowhere is the depot of queues without a Storage. A depot is replaced, never changed.
@@ -159,9 +161,16 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	return level, s.ready.levels[level].cold.holds(seq)
 }
 
-// freeze writes a borrowed message to the log and appends it to the cold part of its level.
+// freeze writes a borrowed message to the log and appends it to the cold part of its level. A log on disk needs
+// the message only until the next commit, so it gets no copy while the cache has room for the buffer that it came in.
 func (s *state) freeze(now int64, m *amqp.Message, it item) {
-	s.record(s.adopt(m), &it, 0)
+	if d := s.depot; d.onDisk && !d.cache.Full() {
+		m.Retain(1)
+		m.Charge(d.cache)
+		s.record(m, &it, 0)
+	} else {
+		s.record(s.adopt(m), &it, 0)
+	}
 	s.leaveCold(now, m, &it)
 }
 

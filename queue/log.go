@@ -65,6 +65,7 @@ type Storage struct {
 	// Open opens the queue's log. It is called once, when the log is first needed.
 	Open      func() Log
 	Recovered bool // the log may already have messages
+	OnDisk    bool // the log releases the memory of a message when it has written it
 	Cache     *Cache
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.

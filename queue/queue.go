@@ -120,7 +120,7 @@ func (q *Queue) use(st Storage) {
 	q.mirrors = st.Mode != nil
 	q.mu.Unlock()
 	open := st.Open // so that the closure does not retain all of st
-	q.state.depot = &depot{cache: st.Cache, mode: st.Mode, claim: st.Claim, sync: st.Sync}
+	q.state.depot = &depot{cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, claim: st.Claim, sync: st.Sync}
 	q.state.depot.open = func() Log {
 		log := open()
 		log.Handle(q.handler(), q.state.set.Flush)

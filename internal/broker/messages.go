@@ -42,7 +42,7 @@ func (m *Messages) storage(number uint64) queue.Storage {
 	if m == nil {
 		return queue.Storage{}
 	}
-	st := queue.Storage{Cache: m.cache, Open: func() queue.Log {
+	st := queue.Storage{Cache: m.cache, OnDisk: true, Open: func() queue.Log {
 		if number == 0 {
 			return m.store.Queue(m.spill.Add(1))
 		}
