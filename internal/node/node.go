@@ -410,17 +410,16 @@ func clientLimits(cfg *config.Config) server.Limits {
 	}
 }
 
-// prepare sets the options of an accepted socket.
+// prepare sets the options of an accepted socket, other than those of listenTCP.
 func prepare(c net.Conn, o config.TCP) error {
 	t, ok := c.(*net.TCPConn)
 	if !ok {
 		return nil
 	}
-	if err := t.SetNoDelay(o.NoDelay); err != nil {
-		return err
-	}
-	if err := t.SetKeepAlive(o.KeepAlive); err != nil {
-		return err
+	if !o.NoDelay { // package net has switched it on
+		if err := t.SetNoDelay(false); err != nil {
+			return err
+		}
 	}
 	if o.SendBuffer > 0 {
 		if err := t.SetWriteBuffer(o.SendBuffer); err != nil {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -41,7 +42,7 @@ func (n *Node) listen() (out []port, err error) {
 			if at := len(out); at < len(n.ports) {
 				addr = again(addr, n.ports[at].Addr())
 			}
-			nl, err := net.Listen("tcp", addr)
+			nl, err := listenTCP(addr, n.cfg.TCP)
 			if err != nil {
 				closeAll(out)
 				return nil, fmt.Errorf("listen on %s: %w", l.Addr, err)
@@ -50,6 +51,16 @@ func (n *Node) listen() (out []port, err error) {
 		}
 	}
 	return out, nil
+}
+
+// listenTCP listens for clients. It switches off two defaults of package net that cost system calls for each client.
+func listenTCP(addr string, o config.TCP) (net.Listener, error) {
+	var c net.ListenConfig
+	c.SetMultipathTCP(false) // such a client falls back to TCP, as with RabbitMQ
+	if !o.KeepAlive {
+		c.KeepAlive = -1
+	}
+	return c.Listen(context.Background(), "tcp", addr)
 }
 
 // accept starts accepting clients at the ports.
