@@ -90,7 +90,7 @@ func (c *conn) Collect(to *stats.Collector) {
 		stats.Values
 	}
 	c.Out.Lock()
-	all := make([]numbers, 1, len(c.channels)+1)
+	all := make([]numbers, 1, 2) // on the stack; most connections have one channel
 	all[0] = numbers{c.numbers, c.values()}
 	for _, ch := range c.channels {
 		if ch.numbers == nil {

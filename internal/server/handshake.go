@@ -288,18 +288,23 @@ func within(field string, asked, offered, least uint32) error {
 	return nil
 }
 
+// capabilities is the table of that name in the server properties. It is never changed.
+var capabilities any = amqp.Table{
+	{Name: "publisher_confirms", Value: true},
+	{Name: "exchange_exchange_bindings", Value: true},
+	{Name: "basic.nack", Value: true},
+	{Name: "consumer_cancel_notify", Value: true},
+	{Name: "connection.blocked", Value: true},
+	{Name: "consumer_priorities", Value: true},
+	{Name: "authentication_failure_close", Value: true},
+	{Name: "per_consumer_qos", Value: true},
+	{Name: "direct_reply_to", Value: true},
+}
+
 // properties returns the server properties for connection.start.
 func (s *Server) properties() amqp.Table {
-	caps := amqp.Table{}
-	for _, name := range []string{
-		"publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify",
-		"connection.blocked", "consumer_priorities", "authentication_failure_close", "per_consumer_qos",
-		"direct_reply_to",
-	} {
-		caps = append(caps, amqp.Field{Name: name, Value: true})
-	}
 	return amqp.Table{
-		{Name: "capabilities", Value: caps},
+		{Name: "capabilities", Value: capabilities},
 		{Name: "cluster_name", Value: s.opt.Broker.ClusterName()},
 		{Name: "copyright", Value: "The Warren authors"},
 		{Name: "information", Value: "Licensed under the Apache License, Version 2.0"},

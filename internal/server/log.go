@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/logging"
@@ -20,9 +21,14 @@ const hungUp = "client unexpectedly closed TCP connection"
 // pid formats a connection's ID like the Erlang process ID that RabbitMQ logs.
 func pid(id uint64) string { return "<0." + strconv.FormatUint(id, 10) + ".0>" }
 
-// say logs text to log, with the connection's attributes.
+// say logs text to log, with the connection's attributes. It calls the handler itself, because the Logger would first
+// walk the stack for a source position that is never printed.
 func (c *conn) say(level slog.Level, log *slog.Logger, text string) {
-	log.LogAttrs(context.Background(), level, text, slog.String("pid", pid(c.ID)), slog.Any("context", logContext{c}))
+	if ctx := context.Background(); log.Enabled(ctx, level) {
+		r := slog.NewRecord(time.Now(), level, text, 0)
+		r.AddAttrs(slog.String("pid", pid(c.ID)), slog.Any("context", logContext{c}))
+		log.Handler().Handle(ctx, r)
+	}
 }
 
 // A logContext holds the attributes of a connection that the JSON format shows in addition to the text.
