@@ -20,6 +20,7 @@ const silentCloseDelay = 3 * time.Second
 
 // handshake takes the connection from accepted to open. It reports whether that succeeded.
 func (c *conn) handshake() bool {
+	growStack(0)
 	s := c.srv
 	if !c.begin() {
 		return false
@@ -60,6 +61,15 @@ func (c *conn) handshake() bool {
 	}
 	c.refuse(login.Reply)
 	return false
+}
+
+// growStack grows a new goroutine's stack to 8 KiB. The handshake needs that much, and would have it copied twice from
+// deep calls, which costs more for each frame. The parameter and the result keep the compiler from removing the array.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [5 << 10]byte
+	return frame[i]
 }
 
 // heartbeat is an encoded heartbeat frame.
