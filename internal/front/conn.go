@@ -43,14 +43,15 @@ type Conn struct {
 	reads     atomic.Int64
 	heartbeat atomic.Int64 // time.Duration; 0: none
 	heardAt   atomic.Int64 // Front.awake at the last input, or the last time that the reader was busy otherwise
-	reading   atomic.Bool  // the reader waits for the socket
 	closeBy   atomic.Int64 // deadline for the client to close the socket, Unix nanoseconds; 0: not closing
+	reader    atomic.Int32 // whether the reader waits for the socket: busy, reading or mayRest
 	silent    atomic.Bool  // closed because of missed heartbeats
 
 	pokes struct {
 		sync.Mutex
-		list []func()
-		over bool
+		list    []func()
+		resting bool // there is no reader: see rest
+		over    bool // End was called; the reader may read this without the lock
 	}
 }
 
@@ -76,10 +77,15 @@ func newConn(f *Front, nc net.Conn, secure *tls.Config, inside bool) *Conn {
 // plain reports whether c is a socket without TLS.
 func (c *Conn) plain() bool { return c.nc == net.Conn(c.sock) }
 
+// serve is the reader, until the connection ends or rests.
 func (c *Conn) serve() {
-	defer c.front.tasks.Done()
-	defer c.front.drop(c)
-	c.handler.Serve()
+	for c.handler.Serve(); !c.pokes.over; c.handler.Serve() {
+		if c.rest() {
+			return
+		}
+	}
+	c.front.drop(c)
+	c.front.tasks.Done()
 }
 
 // Begin reads the PROXY header, if one is expected, and performs the TLS handshake. After an error the caller must End
@@ -148,9 +154,14 @@ func (c *Conn) Peer() auth.Peer {
 
 // Read waits for input and reads into In once. It returns 0 and os.ErrDeadlineExceeded if the reader was poked.
 func (c *Conn) Read() (int, error) {
-	c.reading.Store(true)
+	defer c.reader.Store(busy)
+	return c.readAs(reading)
+}
+
+// readAs sets c.reader to state, and reads once.
+func (c *Conn) readAs(state int32) (int, error) {
+	c.reader.Store(state)
 	n, err := c.read()
-	c.reading.Store(false)
 	if n > 0 {
 		c.In.Filled(n)
 		c.readBytes.Add(int64(n))
@@ -179,13 +190,16 @@ func Gone(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, sysc
 // Poke schedules f to run on the reader, and interrupts the reader's wait for the socket. Any goroutine may call it.
 func (c *Conn) Poke(f func()) {
 	c.pokes.Lock()
-	defer c.pokes.Unlock()
-	if c.pokes.over {
-		return
+	if !c.pokes.over {
+		c.pokes.list = append(c.pokes.list, f)
+		c.nc.SetReadDeadline(longAgo)
 	}
-	c.pokes.list = append(c.pokes.list, f)
-	c.nc.SetReadDeadline(time.Unix(1, 0))
+	c.pokes.Unlock()
+	c.wake()
 }
+
+// longAgo is a deadline that interrupts a read.
+var longAgo = time.Unix(1, 0)
 
 // IsPoked reports whether functions passed to Poke are waiting to run.
 func (c *Conn) IsPoked() bool {
@@ -243,6 +257,7 @@ func (c *Conn) abort() {
 	} else {
 		c.nc.Close()
 	}
+	c.wake()
 }
 
 // Stopped returns a channel that is closed when the node no longer waits for its clients. A reader that is waiting for

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/warrenmq/warren/internal/socket"
 )
 
 // A Protocol handles the connections that a listener accepts.
@@ -19,7 +21,8 @@ type Protocol interface {
 
 // A Handler is a protocol's part of a connection. Only Serve may wait for the client.
 type Handler interface {
-	// Serve is the connection's reader and has its own goroutine. It calls Conn.Begin first and Conn.End last.
+	// Serve is the connection's reader and has its own goroutine. It calls Conn.Begin first and Conn.End last. If
+	// it uses Conn.ReadOrRest, it may return in between and is called again.
 	Serve()
 	// Due appends deferred output, such as confirms, to Conn.Out. The writer calls it with Out locked.
 	Due()
@@ -55,29 +58,35 @@ type Front struct {
 	floods    floods
 	accepted  atomic.Uint64 // connections so far
 	socketMax atomic.Int64
-	tasks     sync.WaitGroup // accept loops, readers, writers and the sweeper
-	gone      chan struct{}  // closed when the front is closing and no connection is left
+	watcher   atomic.Pointer[socket.Watcher] // set by the first Serve; nil if the system has none
+	tasks     sync.WaitGroup                 // accept loops, connections, writers, the sweeper and the watcher
+	gone      chan struct{}                  // closed when the front is closing and no connection is left
 
-	mu        sync.Mutex // guards the fields below
-	conns     map[*Conn]struct{}
+	mu        sync.Mutex       // guards the fields below
+	conns     map[uint64]*Conn // by ID
 	listeners []net.Listener
 	closing   bool
 }
 
 // New creates a Front and starts its sweeper, which runs until Close.
 func New(opt Options) *Front {
+	f := newFront(opt)
+	f.tasks.Add(1)
+	go f.sweep() // ends when stop is closed
+	return f
+}
+
+func newFront(opt Options) *Front {
 	f := &Front{
 		opt:   opt,
 		began: time.Now(),
-		conns: make(map[*Conn]struct{}),
+		conns: make(map[uint64]*Conn),
 		stop:  make(chan struct{}),
 		gone:  make(chan struct{}),
 	}
 	f.log = opt.Log.With("category", "connection")
 	f.clock.Store(time.Now().UnixNano())
 	f.SetSocketMax(opt.SocketMax)
-	f.tasks.Add(1)
-	go f.sweep() // ends when stop is closed
 	return f
 }
 
@@ -88,6 +97,7 @@ func (f *Front) SetSocketMax(most int) { f.socketMax.Store(int64(most)) }
 func (f *Front) Serve(l net.Listener, secure *tls.Config, p Protocol) {
 	f.mu.Lock()
 	f.listeners = append(f.listeners, l)
+	f.watch()
 	f.mu.Unlock()
 	f.tasks.Add(1)
 	go f.accept(l, secure, p) // ends when l is closed
@@ -145,15 +155,19 @@ func (f *Front) admit(nc net.Conn, secure *tls.Config, p Protocol, inside bool) 
 		}
 		return
 	}
-	f.conns[c] = struct{}{}
+	f.conns[c.ID] = c
+	earlier := f.conns[c.ID-restBehind]
 	f.tasks.Add(1)
 	f.mu.Unlock()
-	go c.serve() // ends with the connection
+	go c.serve() // ends with the connection, or with its first rest
+	if earlier != nil {
+		earlier.tire()
+	}
 }
 
 func (f *Front) drop(c *Conn) {
 	f.mu.Lock()
-	delete(f.conns, c)
+	delete(f.conns, c.ID)
 	if f.closing && len(f.conns) == 0 {
 		close(f.gone)
 	}
@@ -164,7 +178,7 @@ func (f *Front) drop(c *Conn) {
 func (f *Front) each(do func(*Conn)) {
 	f.mu.Lock()
 	conns := make([]*Conn, 0, len(f.conns))
-	for c := range f.conns {
+	for _, c := range f.conns {
 		conns = append(conns, c)
 	}
 	f.mu.Unlock()
@@ -205,6 +219,9 @@ func (f *Front) Close(ctx context.Context) {
 	case <-f.gone:
 	case <-ctx.Done():
 		f.each((*Conn).abort)
+	}
+	if w := f.watcher.Load(); w != nil {
+		w.Close()
 	}
 	close(f.stop)
 	ended := make(chan struct{})

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,28 +29,37 @@ func (e echo) Open(c *Conn) Handler { return &echoing{Conn: c, heartbeat: time.D
 type echoing struct {
 	*Conn
 	heartbeat time.Duration
+	idle      atomic.Int32 // times that the reader got ErrIdle
+	begun     bool
 	bye       bool // the client was notified of the shutdown
 }
 
 // Serve implements Handler.
 func (e *echoing) Serve() {
-	defer func() { e.End(e.bye) }()
-	if e.Begin() != nil {
-		return
+	if !e.begun {
+		if e.begun = true; e.Begin() != nil {
+			e.End(false)
+			return
+		}
+		e.Ready(e.heartbeat, "beat\n")
 	}
-	e.Ready(e.heartbeat, "beat\n")
 	for !e.bye {
-		n, err := e.Read()
+		n, err := e.ReadOrRest()
 		switch {
 		case n > 0:
 			e.write(e.In.Peek(n))
 			e.In.Skip(n)
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			e.Poked()
+		case err == ErrIdle:
+			e.idle.Add(1)
+			return
 		default:
+			e.End(false)
 			return
 		}
 	}
+	e.End(true)
 }
 
 func (e *echoing) write(b []byte) {

@@ -256,7 +256,7 @@ func (c *Conn) write(wait bool) {
 		c.handler.Wrote(n)
 		o.Unlock()
 		if err != nil {
-			c.nc.Close() // the reader notices
+			c.abort() // the reader notices
 		}
 		if roomy && wait {
 			c.shareRoom()

@@ -43,7 +43,7 @@ func connect(t *testing.T, secure bool) (net.Conn, *Conn) {
 		}
 	}
 	var c *Conn
-	for c == nil || !c.reading.Load() {
+	for c == nil || c.reader.Load() == busy {
 		runtime.Gosched()
 		f.each(func(one *Conn) { c = one })
 	}

@@ -31,8 +31,12 @@ func (f *Front) look(now time.Time) {
 	at := int64(now.Sub(f.began))
 	f.missed.Add(max(0, at-f.swept.Swap(at)-int64(SweepEvery)))
 	f.each(func(c *Conn) {
-		if c.sweep(now) {
-			c.handler.Sweep(now)
+		if !c.sweep(now) {
+			return
+		}
+		c.handler.Sweep(now)
+		if f.awake(now)-time.Duration(c.heardAt.Load()) >= restAfter {
+			c.tire()
 		}
 	})
 	f.floods.sweep(now.UnixNano(), f.log)
@@ -56,7 +60,7 @@ func (c *Conn) sweep(now time.Time) bool {
 	at := c.front.awake(now)
 	heard := time.Duration(c.heardAt.Load())
 	switch {
-	case !c.reading.Load(), // the reader is busy, so the client's input may be waiting in the socket
+	case c.reader.Load() == busy, // the reader is busy, so the client's input may be waiting in the socket
 		heard > at+SweepEvery: // input arrived after a suspension that only this sweep has noticed
 		c.heardAt.Store(int64(at))
 	case at-heard >= 2*heartbeat:

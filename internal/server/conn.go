@@ -91,10 +91,13 @@ const closeTimeout = 5 * time.Second
 
 // Serve implements front.Handler.
 func (c *conn) Serve() {
-	defer c.end()
-	if !c.handshake() {
-		return
+	if c.phase == opening && !c.handshake() || !c.run() {
+		c.end()
 	}
+}
+
+// run handles the client's frames until the connection ends or is idle.
+func (c *conn) run() (idle bool) {
 	for c.phase != closed {
 		err := c.takeFrames()
 		c.flush()
@@ -102,13 +105,13 @@ func (c *conn) Serve() {
 			c.fail(err)
 			if e := (*amqp.Error)(nil); errors.As(err, &e) && e.Code == amqp.FrameError {
 				c.drain(time.Second)
-				return
+				return false
 			}
 			continue
 		}
 		c.behind.answer(c)
 		if c.phase == closed || c.behind.full(c) {
-			return
+			return false
 		}
 		if c.lively {
 			c.active()
@@ -117,10 +120,11 @@ func (c *conn) Serve() {
 		c.Out.WaitRoom()
 		if c.full() {
 			c.waitUnblocked()
-		} else if !c.fill() {
-			return
+		} else if err := c.fill(); err != nil {
+			return err == front.ErrIdle
 		}
 	}
+	return false
 }
 
 // takeFrames handles the frames that have arrived. An error ends the connection.
@@ -172,29 +176,24 @@ func (c *conn) pin() {
 	}
 }
 
-// fill reads once from the socket, or runs pending pokes. It returns false at the end of the connection.
-func (c *conn) fill() bool {
-	n, err := c.read()
+// fill reads once from the socket, or runs pending pokes. An error other than front.ErrIdle ends the connection.
+func (c *conn) fill() error {
+	n, err := c.ReadOrRest()
+	c.lively, c.monitored = lively(n), false
 	switch {
 	case n > 0:
-		return true
+		return nil
+	case err == front.ErrIdle:
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.poked()
-		return c.phase != closed
+		return nil
 	case c.phase == open:
 		socket.WakeMonitor() // requeuing its deliveries may take long
 		c.lost = hungUp
 	case c.phase == parting && errors.Is(err, net.ErrClosed):
 		c.behind.cut = c.Silence() < 2*front.SweepEvery // it was still sending
 	}
-	return false
-}
-
-// read waits for the socket and reads once.
-func (c *conn) read() (int, error) {
-	n, err := c.Read()
-	c.lively, c.monitored = lively(n), false
-	return n, err
+	return err
 }
 
 // poked runs pending pokes and submits their effects.
@@ -236,7 +235,7 @@ func (c *conn) drain(d time.Duration) {
 	c.ReadFor(d)
 	for {
 		c.In.Close()
-		n, err := c.read()
+		n, err := c.Read()
 		if n <= 0 || err != nil {
 			return
 		}

@@ -32,7 +32,7 @@ func (c *conn) handshake() bool {
 	err := c.negotiate()
 	switch {
 	case err == nil:
-		c.phase = open
+		c.phase, c.lively = open, true
 		c.Ready(c.heartbeat, heartbeat)
 		c.logOpened()
 		return true
@@ -111,7 +111,7 @@ func (c *conn) refuse(e *amqp.Error) {
 		if c.takeFrames() != nil || c.phase == closed {
 			return
 		}
-		n, _ := c.read()
+		n, _ := c.Read()
 		if n <= 0 {
 			return
 		}
@@ -125,7 +125,7 @@ var errHungUp = errors.New("client disconnected during the handshake")
 // own header and returns false. Spec: 4.2.2.
 func (c *conn) protocolHeader() bool {
 	for c.In.Peek(8) == nil {
-		n, err := c.read()
+		n, err := c.Read()
 		if n <= 0 {
 			if !front.Gone(err) || c.In.Peek(1) != nil {
 				c.handshakeFailed(err)
@@ -152,7 +152,7 @@ func (c *conn) expect() (amqp.Method, error) {
 			return nil, err
 		}
 		if !ok {
-			n, err := c.read()
+			n, err := c.Read()
 			if n <= 0 {
 				c.handshakeFailed(err)
 				return nil, errHungUp

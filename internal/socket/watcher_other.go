@@ -1,0 +1,23 @@
+//go:build !linux
+
+package socket
+
+import "errors"
+
+// A Watcher exists only on Linux, where its methods are documented.
+type Watcher struct{}
+
+// NewWatcher fails.
+func NewWatcher() (*Watcher, error) { return nil, errors.ErrUnsupported }
+
+// Add fails.
+func (*Watcher) Add(*Conn, uint64) error { return errors.ErrUnsupported }
+
+// Remove does nothing.
+func (*Watcher) Remove(*Conn) {}
+
+// Run returns at once.
+func (*Watcher) Run(func(id uint64)) {}
+
+// Close does nothing.
+func (*Watcher) Close() {}
