@@ -31,7 +31,8 @@ const (
 )
 
 // ReadOrRest is like Read, but may also return ErrIdle. Handler.Serve must then return without calling End; it is
-// called again, on another goroutine, when Read would have returned. No read deadline may be set, see Ready.
+// called again when Read would have returned, or sooner, and must read before it waits for anything else. No read
+// deadline may be set, see Ready.
 func (c *Conn) ReadOrRest() (int, error) {
 	n, err := c.readAs(mayRest)
 	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !c.IsPoked() {

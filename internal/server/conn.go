@@ -91,9 +91,21 @@ const closeTimeout = 5 * time.Second
 
 // Serve implements front.Handler.
 func (c *conn) Serve() {
-	if c.phase == opening && !c.handshake() || !c.run() {
+	if !c.resume() {
 		c.end()
 	}
+}
+
+// resume starts the connection, or goes on after a rest, and returns as run does. A rest interrupts a read, so that
+// read comes first: run might wait for room in the outbox, and leave input and pokes unattended.
+func (c *conn) resume() (idle bool) {
+	if c.phase == opening {
+		return c.handshake() && c.run()
+	}
+	if err := c.fill(); err != nil {
+		return err == front.ErrIdle
+	}
+	return c.run()
 }
 
 // run handles the client's frames until the connection ends or is idle.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -49,4 +50,26 @@ func TestRestWithinAMessage(t *testing.T) {
 		must(t, err)
 	}
 	r.until(1, &amqp.BasicDeliver{})
+}
+
+// A poke reaches a resting connection whose client has stopped reading in a large message. Otherwise neither the
+// consumer timeout nor an operator could take the message from it.
+func TestRestWithAFullOutbox(t *testing.T) {
+	h := start(t, nil)
+	stuck := h.raw()
+	stuck.open(1)
+	stuck.call(1, &amqp.QueueDeclare{Queue: "q"}, &amqp.QueueDeclareOk{})
+	stuck.call(1, &amqp.BasicConsume{Queue: "q"}, &amqp.BasicConsumeOk{})
+	var c *conn
+	h.server.each(func(one *conn) { c = one })
+	reader := []byte("goroutine " + readerOf(c) + " ")
+	for stacks := make([]byte, 4<<20); bytes.Contains(stacks[:runtime.Stack(stacks, true)], reader); runtime.Gosched() {
+		c.Socket().SetReadDeadline(time.Unix(1, 0))
+	}
+
+	publish(t, h.channel(), "", "q", strings.Repeat("x", 12<<20)) // more than the sockets hold
+	stuck.until(1, &amqp.BasicDeliver{})
+	ran := make(chan struct{}, 1)
+	c.Poke(func() { ran <- struct{}{} })
+	next(t, "the poke", ran)
 }
