@@ -24,7 +24,7 @@ type depot struct {
 	claim func(upTo uint64) uint64  // may be nil
 	sync  func(uint64, func(error)) // likewise
 
-	onDisk bool
+	onDisk bool // see Storage.OnDisk
 }
 
 // nowhere is the depot of queues without a Storage. A depot is replaced, never changed.

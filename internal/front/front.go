@@ -22,7 +22,7 @@ type Protocol interface {
 // A Handler is a protocol's part of a connection. Only Serve may wait for the client.
 type Handler interface {
 	// Serve is the connection's reader and has its own goroutine. It calls Conn.Begin first and Conn.End last. If
-	// it uses Conn.ReadOrRest, it may return in between and is called again.
+	// Conn.ReadOrRest returns ErrIdle, it returns in between and is called again.
 	Serve()
 	// Due appends deferred output, such as confirms, to Conn.Out. The writer calls it with Out locked.
 	Due()

@@ -44,7 +44,7 @@ func newTransport(ctx context.Context, streams *raft.NetworkTransport, n *cluste
 	return &transport{NetworkTransport: streams, net: n, store: s, ctx: ctx, beats: map[raft.ServerID]beats{}}
 }
 
-// beats are the heartbeats to one node.
+// beats describe the heartbeats that one node has accepted.
 type beats struct {
 	due       time.Time     // time of the next one: the first pulse after the last
 	quick     bool          // the last one was answered within quickTrip
