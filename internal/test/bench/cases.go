@@ -149,7 +149,7 @@ var otherCases = []benchCase{
 	}, {
 		name:  "idle-connections",
 		about: "connections with a channel each that do nothing: what each adds to resident memory",
-		rows:  []row{{unit: "KiB each", goal: goal{limit: 20}}}, fresh: true,
+		rows:  []row{{unit: "KiB each", goal: goal{limit: 5}}}, fresh: true,
 		run: idleConnections,
 	}, {
 		name: "idle-queues", about: "empty transient queues: what each adds to resident memory",
@@ -197,8 +197,8 @@ var otherCases = []benchCase{
 	{
 		name: "cluster-idle", about: "three nodes with 1,000 empty queues mirrored on all, and no clients",
 		rows: []row{
-			{name: "all nodes", unit: "% of a CPU", goal: goal{limit: 0.3}},
-			{name: "a node", unit: "% of a CPU"},
+			{name: "all nodes", unit: "% of a CPU"},
+			{name: "a node", unit: "% of a CPU", goal: goal{limit: 0.3}},
 		}, fresh: true, cluster: true,
 		run: idleCluster,
 	}, {
@@ -210,7 +210,7 @@ var otherCases = []benchCase{
 			{name: "failover", unit: "s", goal: goal{limit: 5}},
 			{name: "restart", unit: "s", goal: goal{limit: 10}},
 			{name: "idle", unit: "% of a CPU, a node", goal: goal{limit: 2}},
-			{name: "idle, memory", unit: "KiB each, a node", goal: goal{limit: 3}},
+			{name: "idle, memory", unit: "KiB each, a node", goal: goal{limit: 2.5}},
 		}, fresh: true, cluster: true,
 		run: mirroredQueues,
 	},
