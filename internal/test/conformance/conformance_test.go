@@ -192,7 +192,12 @@ func TestRabbitMQ(t *testing.T) {
 		t.Skip("takes a minute and a half")
 	}
 	t.Parallel()
-	r := rabbitMQ(t)
+	r, spares := rabbitMQ(t), oracleSpares
+	replace := func() {
+		if spares--; spares >= 0 {
+			r = rabbitMQ(t)
+		}
+	}
 	for _, s := range scripts(t) {
 		t.Run(s.Name, func(t *testing.T) {
 			for _, sc := range s.Scenarios {
@@ -201,6 +206,7 @@ func TestRabbitMQ(t *testing.T) {
 					if wrong = confirm(&r, sc); wrong == "" {
 						break
 					}
+					replace()
 				}
 				if wrong != "" {
 					t.Errorf("%s:%d: %s%s", s.Name, sc.Line, sc.Title, wrong)
@@ -216,6 +222,10 @@ func TestRabbitMQ(t *testing.T) {
 // oracleTries is the number of times that a scenario may be run against RabbitMQ. RabbitMQ's processes race: on a busy
 // machine some answers vary. An answer in any of the tries is a possible answer; Warren has to be right each time.
 const oracleTries = 3
+
+// oracleSpares is how often a new RabbitMQ is started after a wrong answer. A queue's process in 3.13.7 once crashed on
+// a busy machine and left a queue that could not be deleted, so that all later scenarios failed.
+const oracleSpares = 3
 
 // confirm runs sc against RabbitMQ and describes the answers that are not golden, "" if all are. A Runner that records
 // makes them golden.
