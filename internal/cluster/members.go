@@ -68,9 +68,6 @@ func OpenMembers(n *Net, facts Facts, advertise net.IP) (*Members, error) {
 	c.Conflict = (*gossip)(m)
 	c.EnableCompression = false              // compressing a few bytes is not worth a compressor's 16 KiB
 	c.DeadNodeReclaimTime = time.Millisecond // a node may return with another address at once; 0 would mean never
-	// Gossip wakes an idle node even if it has nothing to tell. News is rare, and no link breaks for lack of it.
-	// Leave waits for all transmissions, so there are fewer of them too.
-	c.GossipInterval, c.RetransmitMult = 500*time.Millisecond, 2
 	c.Logger = log.New(libraryLog{n.options.Log.With("part", "memberlist"), "memberlist"}, "", 0)
 	if m.list, err = memberlist.Create(c); err != nil {
 		c.Transport.Shutdown()

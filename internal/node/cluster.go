@@ -323,7 +323,8 @@ func (m *member) meet() {
 			alive[one.ID] = true
 		}
 		for id, address := range m.net.Addresses() {
-			if !alive[id] {
+			// A node that was recovered without this one refuses its link, but still answers the gossip's pings.
+			if !alive[id] || cut && !m.net.Reaches(id) {
 				err := m.gossip.Join(m.ctx, []string{address}) // retried in the next round
 				// A node that is still part of a working majority keeps its data.
 				if errors.Is(err, cluster.ErrRecovered) && cut && !m.valid() {
