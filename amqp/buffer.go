@@ -54,6 +54,17 @@ func NewBuffer(size int) *Buffer {
 	return b
 }
 
+// TightBuffer is like NewBuffer, for bytes that may be kept for long: size fills at least half of the buffer. So a small
+// one does not come from a pool.
+func TightBuffer(size int) *Buffer {
+	if 2*size >= bufferSizes[0] {
+		return NewBuffer(size)
+	}
+	b := &Buffer{data: make([]byte, max(size, 1)), class: -1}
+	b.refs.Store(1)
+	return b
+}
+
 // Bytes returns the buffer's memory.
 func (b *Buffer) Bytes() []byte { return b.data }
 

@@ -165,6 +165,30 @@ func Restore(b *Buffer, address, header, body []byte) (*Message, error) {
 	return m, nil
 }
 
+// View makes m a view: a message in the caller's own variable, whose address and body are slices of b. It has no
+// reference of its own and no facts, and its header may be anywhere. A view is only lent, to be copied or for Hold.
+func (m *Message) View(b *Buffer, address, header, body []byte) {
+	*m = Message{Address: address, Header: header, Body: body, Size: len(body), Expiration: -1, buf: b}
+}
+
+// Clone returns a copy of m in a buffer of its own, with one reference for the caller. m may be a view.
+func (m *Message) Clone() *Message {
+	b := NewBuffer(m.Footprint())
+	c := m.CopyTo(b, b.data)
+	if f, err := ParseFacts(c.Header); err == nil {
+		c.SetFacts(&f)
+	}
+	return c
+}
+
+// Hold keeps the bytes of m's body until the result is released. Unlike Retain it works for a view.
+func (m *Message) Hold() interface{ Release(n int32) } {
+	if m.Retain(1); m.spread == nil {
+		return m.buf
+	}
+	return m
+}
+
 // Compose makes a message of the broker's own, in a new buffer, with one reference for the caller.
 func Compose(exchange, key string, p *Properties, body []byte) *Message {
 	data := AppendAddress(make([]byte, 0, 256), exchange, key)

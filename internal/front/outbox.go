@@ -49,7 +49,7 @@ type Outbox struct {
 type splice struct {
 	at   int
 	data []byte
-	msg  *amqp.Message // released when data is written; nil if another part of the body follows
+	held interface{ Release(n int32) } // released when data is written; nil if another part of the body follows
 }
 
 const (
@@ -175,10 +175,9 @@ func (o *Outbox) Splice(part []byte) {
 	o.spliced += len(part)
 }
 
-// Keep retains m until its body is written. Call it after all parts of the body have been spliced.
+// Keep holds the body of m until it is written. Call it after all parts of the body have been spliced.
 func (o *Outbox) Keep(m *amqp.Message) {
-	m.Retain(1)
-	o.splices[len(o.splices)-1].msg = m
+	o.splices[len(o.splices)-1].held = m.Hold()
 }
 
 // beat sends a heartbeat if nothing has been written for the time idle. o must not be locked.
@@ -234,7 +233,7 @@ func (c *Conn) write(wait bool) {
 
 		backlog, err := c.writeOut(buf, splices, wait)
 		for i := range splices {
-			if m := splices[i].msg; m != nil {
+			if m := splices[i].held; m != nil {
 				m.Release(1)
 			}
 			splices[i] = splice{}
@@ -330,7 +329,7 @@ func (r *roomTurns) Confirmed(turns []uint64, _ bool) {
 // if there is one.
 func (o *Outbox) shrink() {
 	for i := range o.splices {
-		if m := o.splices[i].msg; m != nil {
+		if m := o.splices[i].held; m != nil {
 			m.Release(1)
 		}
 	}
