@@ -44,6 +44,9 @@ type Policy struct {
 	Volatile     bool // disk nodes do not sync, and may lose the last messages in an unclean stop
 	Transient    bool // the queue need not outlive its nodes, so none has to be a disk node
 	PromoteStale bool // ha-promote-on-failure: always. Messages are lost rather than waited for
+	// Stream is for a log that is read on all its nodes. Mirrors are told of each commit. Entries wait for enough
+	// mirrors without a limit, because a refused one would leave a gap in the offsets.
+	Stream bool
 }
 
 // says reports whether p and q have the same contents.
@@ -102,6 +105,20 @@ func (d *Decision) members() []NodeID {
 		}
 	}
 	return nodes
+}
+
+// Holders returns the nodes that may have a copy, the most complete first.
+func (d *Decision) Holders() []NodeID {
+	var nodes []NodeID
+	for _, m := range slices.Concat([]Member{d.Leader}, d.InSync, d.Eligible) {
+		nodes = append(nodes, m.Node)
+	}
+	seen := map[NodeID]bool{0: true}
+	return slices.DeleteFunc(append(nodes, d.Targets...), func(n NodeID) bool {
+		again := seen[n]
+		seen[n] = true
+		return again
+	})
 }
 
 // find returns the position of a node in list, or -1.

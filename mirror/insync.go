@@ -36,7 +36,7 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 	if g.stored < g.last && !l.handing && g.others() {
 		want(l.since + 2*g.opt.Patience)
 	}
-	if g.answeredFor() < g.last {
+	if g.answeredFor() < g.last && !g.decision.Policy.Stream {
 		want(l.oldest + g.opt.Hold)
 	}
 	return at, ok
@@ -58,7 +58,7 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 	if l.handing && now-max(l.handedAt, l.oldest) >= g.opt.Retry {
 		g.askToHandOver(now, out)
 	}
-	if now-l.oldest >= g.opt.Hold {
+	if now-l.oldest >= g.opt.Hold && !g.decision.Policy.Stream {
 		g.fail(now, g.last, out)
 	}
 	g.propose(now, out)

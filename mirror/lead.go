@@ -159,6 +159,9 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 	l.oldest = now
 	out.add(Effect{Do: Commit, Last: n})
 	g.withdraw(out)
+	if g.decision.Policy.Stream {
+		g.tellCurrent(Message{Kind: Settle}, out) // every message carries the commit, and this one needs no answer
+	}
 	if l.handing && l.handedAt == 0 && n == g.last {
 		g.askToHandOver(now, out)
 	}
@@ -184,9 +187,14 @@ func (g *Group) settle(ranges []Range, tries []Tries, out *Effects) {
 		return
 	}
 	out.add(Effect{Do: Done, Ranges: ranges, Tries: tries})
+	g.tellCurrent(Message{Kind: Settle, Ranges: ranges, Tries: tries}, out)
+}
+
+// tellCurrent sends m to the mirrors that get everything as it happens.
+func (g *Group) tellCurrent(m Message, out *Effects) {
 	for i := range g.lead.peers {
 		if p := &g.lead.peers[i]; p.mode >= settling {
-			g.tell(p, false, Message{Kind: Settle, Ranges: ranges, Tries: tries}, out)
+			g.tell(p, false, m, out)
 		}
 	}
 }

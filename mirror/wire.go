@@ -142,7 +142,7 @@ func (p *Policy) code(c *coder) {
 	numbers(c, &p.Mode)
 	numbers(c, &p.Count, &p.Min)
 	c.nodes(&p.Nodes)
-	c.flags(&p.RequireDisk, &p.Manual, &p.Volatile, &p.PromoteStale, &p.Transient)
+	c.flags(&p.RequireDisk, &p.Manual, &p.Volatile, &p.PromoteStale, &p.Transient, &p.Stream)
 	c.check(p.Mode <= Nodes && p.Count >= 0 && p.Min >= 0)
 }
 

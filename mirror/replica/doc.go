@@ -14,6 +14,7 @@
 //	levels.go    the same for a queue with priorities
 //	send.go      messages to other nodes, in order
 //	care.go      parts that wait for the lease or the disk, and turns to read for mirrors that are behind
+//	copies.go    reading the committed entries of a stream, from this node or another
 //	frame.go     entries as bytes
 //
 // It knows neither definitions nor sessions, and decides nothing.

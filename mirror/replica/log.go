@@ -190,6 +190,18 @@ func (l *log) Submit() (slow <-chan struct{}) {
 	return l.appender.Submit()
 }
 
+// Chain and Mend are those of store.Queue, for a stream without mirrors. With mirrors the part calls them.
+func (l *log) Chain() { l.onDisk((*store.Queue).Chain) }
+func (l *log) Mend()  { l.onDisk((*store.Queue).Mend) }
+
+func (l *log) onDisk(f func(*store.Queue)) {
+	if d, direct := l.appender.(*directLog); direct {
+		if disk, ok := d.base.(*store.Queue); ok {
+			f(disk)
+		}
+	}
+}
+
 // Sync is for a queue without mirrors. Others use Storage.Sync.
 func (l *log) Sync(done func(error)) { l.p.local.base.Sync(done) }
 

@@ -538,6 +538,7 @@ func (p *part) finish(w *work) {
 	}
 	p.local.submit()
 	p.awaitSettled()
+	p.announce()
 	if l := p.log; l != nil {
 		if w.granted && len(w.fates) == 0 && l.direct == nil {
 			w.fates = append(w.fates, fate{p.group.Committed(), true}) // nothing new, but the queue has to look again

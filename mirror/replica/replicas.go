@@ -73,10 +73,12 @@ type Replicas struct {
 	top       mirror.GroupID          // highest group of any decision
 	known     map[mirror.GroupID]bool // logs that the store had at the start
 	peers     map[mirror.NodeID]*peer
+	copies    map[mirror.GroupID]*copies // of streams
 
 	care    care
 	feeds   feeds
 	errands errands
+	fetches fetches
 }
 
 // A peer is a linked node.
@@ -88,7 +90,8 @@ type peer struct {
 // New returns a Replicas that serves nothing before the first call of Decided.
 func New(o Options) *Replicas {
 	r := &Replicas{opt: o, begun: time.Now(), parts: map[mirror.GroupID]*part{}, known: map[mirror.GroupID]bool{},
-		decisions: map[mirror.GroupID]*mirror.Decision{}, peers: map[mirror.NodeID]*peer{}}
+		decisions: map[mirror.GroupID]*mirror.Decision{}, peers: map[mirror.NodeID]*peer{},
+		copies: map[mirror.GroupID]*copies{}}
 	if o.Store != nil {
 		for id := range o.Store.Queues() {
 			r.known[mirror.GroupID(id)] = true
@@ -149,6 +152,7 @@ func (r *Replicas) decided(c mirror.Change) {
 	if d == nil {
 		delete(r.decisions, c.Group)
 		delete(r.parts, c.Group)
+		delete(r.copies, c.Group)
 		r.mu.Unlock()
 		if p != nil {
 			p.post(event{kind: deleted})
@@ -303,6 +307,7 @@ func (r *Replicas) Unlinked(n mirror.NodeID) {
 	r.mu.Lock()
 	delete(r.peers, n)
 	r.mu.Unlock()
+	r.fetches.cancel(n)
 	r.toLeaders(event{kind: unlinked, node: n})
 }
 
@@ -347,15 +352,31 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 		}
 		return
 	}
-	id, m, rest, err := mirror.ParseMessage(body)
+	var err error
+	switch body[0] {
+	case fetchFrame:
+		err = r.serveFetch(from, body[1:])
+	case excerptFrame:
+		err = r.fetched(from, body[1:])
+	default:
+		err = r.pass(who, body, b)
+	}
 	if err != nil {
 		r.opt.Log.Error("malformed mirror message", "node", from, "error", err)
-		return
+	}
+}
+
+// pass passes a message of another node's group to this node's part. body is a slice of b.
+func (r *Replicas) pass(from mirror.Member, body []byte, b *amqp.Buffer) error {
+	id, m, rest, err := mirror.ParseMessage(body)
+	if err != nil {
+		return err
 	}
 	if p := r.part(id); p != nil {
 		b.Retain(1)
-		p.post(event{kind: received, from: who, m: m, frame: rest, buf: b})
+		p.post(event{kind: received, from: from, m: m, frame: rest, buf: b})
 	}
+	return nil
 }
 
 // Close ends everything except the present calls of Host, for which it waits. The store must be closed after it.
@@ -372,6 +393,7 @@ func (r *Replicas) Close() {
 		}})
 	})
 	r.closed.Store(true)
+	r.fetches.cancel(0) // any answer makes them notice
 	r.care.stop()
 	r.errands.mu.Lock()
 	r.errands.closed = true // no call begins during Wait

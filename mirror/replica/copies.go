@@ -1,0 +1,332 @@
+package replica
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// copies implements queue.Copies for one stream. Committed entries are the same in every log that has them, so they are
+// read from this node's log if possible, and otherwise fetched from any other node.
+type copies struct {
+	r  *Replicas
+	id mirror.GroupID
+
+	committed atomic.Uint64
+	here      atomic.Bool
+	changed   atomic.Pointer[func()]
+}
+
+// Copies returns the copies of a stream's log. Call it before Decided gets the stream's first decision. fresh is false
+// if it was called for the stream before.
+func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if fresh = r.copies[id] == nil; fresh {
+		r.copies[id] = &copies{r: r, id: id}
+	}
+	return r.copies[id], fresh
+}
+
+// Committed implements queue.Copies, like Watch and Read.
+func (c *copies) Committed() (seq uint64, ok bool) { return c.committed.Load(), c.here.Load() }
+
+func (c *copies) Watch(changed func()) { c.changed.Store(&changed) }
+
+// announce shows a stream how far this node's log is committed.
+func (p *part) announce() {
+	if p.decision == nil || !p.decision.Policy.Stream {
+		return
+	}
+	p.r.mu.RLock()
+	c := p.r.copies[p.id]
+	p.r.mu.RUnlock()
+	if c == nil {
+		return
+	}
+	n := uint64(p.group.Committed())
+	c.here.Store(n > 0 || slices.Contains(p.decision.InSync, p.r.self))
+	if changed := c.changed.Load(); c.committed.Swap(n) != n && changed != nil && p.log == nil {
+		(*changed)()
+	}
+}
+
+// An excerpt is one node's answer to a read of committed entries.
+type excerpt struct {
+	node mirror.NodeID
+	// The answer covers the entries from first to last: those before first were removed by retention, and the node does
+	// not know later ones to be committed. last is 0 if it knows nothing.
+	first, last uint64
+	list        []store.Message // live entries from first on, perhaps not all
+}
+
+// excerpt reads committed entries from this node's log, and calls done on any goroutine.
+func (r *Replicas) excerpt(id mirror.GroupID, from, to uint64, maxBytes int, done func(excerpt)) {
+	r.mu.RLock()
+	p := r.parts[id]
+	r.mu.RUnlock()
+	if p == nil {
+		done(excerpt{})
+		return
+	}
+	p.post(event{kind: called, f: func() {
+		if r.closed.Load() || p.gone {
+			done(excerpt{})
+			return
+		}
+		x := excerpt{first: from, last: to}
+		have := func(list []store.Message, err error) {
+			if x.list = list; err != nil {
+				x = excerpt{}
+			}
+			done(x)
+		}
+		if p.log != nil && p.log.direct != nil { // the only copy, so it has all that the caller knows to be committed
+			oldest, _ := p.local.base.First(1)
+			x.first = max(from, oldest)
+			p.local.base.Read(from, to, maxBytes, have)
+			return
+		}
+		if x.last = min(to, uint64(p.group.Committed())); x.last < from {
+			done(excerpt{})
+			return
+		}
+		x.first = max(from, min(uint64(p.local.oldest()), x.last+1))
+		p.local.read(mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, maxBytes, have)
+	}})
+}
+
+// A fetch is a call of copies.Read.
+type fetch struct {
+	from, to uint64
+	maxBytes int
+	done     func([]store.Message, error)
+
+	hole    uint64          // last of the entries from from on that all answers lack; 0: no node has answered
+	lacking []mirror.NodeID // nodes of these answers
+}
+
+var (
+	errUnreadable  = errors.New("replica: no node can read the entry")
+	errUnavailable = errors.New("replica: no node with the entry answers")
+)
+
+func (c *copies) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	f := &fetch{from: from, to: to, maxBytes: maxBytes, done: done}
+	c.r.excerpt(c.id, from, to, maxBytes, func(x excerpt) {
+		if !f.take(x) {
+			go c.ask(f) // ends with an answer, or after fetchTimeout
+		}
+	})
+}
+
+// take takes over an answer, and reports whether it has ended the fetch.
+func (f *fetch) take(x excerpt) (ended bool) {
+	if x.last == 0 {
+		return false
+	}
+	if x.first > f.from {
+		f.from, f.hole, f.lacking = x.first, 0, nil
+	}
+	list, good := x.list, 0
+	for good < len(list) && list[good].Err == nil && list[good].Seq == f.from+uint64(good) {
+		good++
+	}
+	if good > 0 || f.from > f.to {
+		release(list[good:])
+		clear(list[good:])
+		f.done(list[:good], nil)
+		return true
+	}
+	hole := x.last
+	if i := slices.IndexFunc(list, func(m store.Message) bool { return m.Err == nil }); i >= 0 {
+		hole = list[i].Seq - 1
+	} else if len(list) > 0 {
+		hole = list[len(list)-1].Seq
+	}
+	if release(list); hole >= f.from {
+		if f.hole == 0 || hole < f.hole {
+			f.hole = hole
+		}
+		f.lacking = append(f.lacking, x.node)
+	}
+	return false
+}
+
+const (
+	fetchPatience = time.Second      // after which the next node is asked too
+	fetchTimeout  = 10 * time.Second // after the last node was asked
+)
+
+// ask asks the other nodes for entries that this one lacks, the leader first.
+func (c *copies) ask(f *fetch) {
+	r := c.r
+	r.mu.RLock()
+	d, self := r.decisions[c.id], r.self.Node
+	r.mu.RUnlock()
+	if d == nil {
+		f.done(nil, store.ErrClosed) // the stream is deleted
+		return
+	}
+	nodes := slices.DeleteFunc(d.Holders(), func(n mirror.NodeID) bool { return n == self })
+	number, answers := r.fetches.open(2 * len(nodes))
+	defer r.fetches.close(number)
+	request := appendNumbers([]byte{fetchFrame}, uint64(c.id), number, f.from, f.to, uint64(f.maxBytes))
+	var asked []mirror.NodeID
+	for (len(nodes) > 0 || len(asked) > 0) && !r.closed.Load() {
+		if len(nodes) > 0 {
+			n := nodes[0]
+			if nodes = nodes[1:]; !r.isReady(n) || r.opt.Net.Send(n, [][]byte{request}) != nil {
+				continue
+			}
+			asked = append(asked, n)
+		}
+		wait := fetchPatience
+		if len(nodes) == 0 {
+			wait = fetchTimeout
+		}
+		select {
+		case x := <-answers:
+			if asked = slices.DeleteFunc(asked, func(n mirror.NodeID) bool { return n == x.node }); f.take(x) {
+				return
+			}
+		case <-time.After(wait):
+			if len(nodes) == 0 {
+				asked = nil
+			}
+		}
+	}
+	silent := func(m mirror.Member) bool { return m.Node != self && !slices.Contains(f.lacking, m.Node) }
+	switch {
+	case r.closed.Load():
+		f.done(nil, store.ErrClosed)
+	case f.hole == 0 || slices.ContainsFunc(d.InSync, silent): // that node may have the entry
+		f.done(nil, errUnavailable)
+	default:
+		f.done([]store.Message{{Seq: f.hole, Err: errUnreadable}}, nil)
+	}
+}
+
+// fetches routes the answers of other nodes to the fetches that wait for them.
+type fetches struct {
+	mu      sync.Mutex // guards the fields below
+	last    uint64
+	waiting map[uint64]chan excerpt
+}
+
+// open returns the number of a new fetch, and a channel with room for n answers.
+func (s *fetches) open(n int) (uint64, <-chan excerpt) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.waiting == nil {
+		// An answer to this node's former process must not pass for one to this one.
+		s.waiting, s.last = map[uint64]chan excerpt{}, uint64(time.Now().UnixNano())
+	}
+	s.last++
+	s.waiting[s.last] = make(chan excerpt, n)
+	return s.last, s.waiting[s.last]
+}
+
+// close ends a fetch, and releases the answers that it has not taken.
+func (s *fetches) close(number uint64) {
+	s.mu.Lock()
+	answers := s.waiting[number]
+	delete(s.waiting, number)
+	s.mu.Unlock()
+	for len(answers) > 0 {
+		release((<-answers).list)
+	}
+}
+
+// answer passes x to a fetch, or releases it.
+func (s *fetches) answer(number uint64, x excerpt) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case s.waiting[number] <- x:
+	default:
+		release(x.list)
+	}
+}
+
+// cancel tells all fetches that a node will not answer.
+func (s *fetches) cancel(n mirror.NodeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, answers := range s.waiting {
+		select {
+		case answers <- excerpt{node: n}:
+		default:
+		}
+	}
+}
+
+// First bytes of frames about fetches. Uvarints follow.
+const (
+	fetchFrame   = 3 // queue, number of the fetch, from, to, bytes
+	excerptFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
+)
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+// serveFetch answers a fetchFrame, of which b is the rest.
+func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
+	c := amqp.Cursor{Rest: b}
+	id, number, from, last, maxBytes := c.Uvarint(), c.Uvarint(), c.Uvarint(), c.Uvarint(), c.Uvarint()
+	if c.Bad || from == 0 {
+		return errEntries
+	}
+	r.excerpt(mirror.GroupID(id), from, last, int(min(maxBytes, fetchMax)), func(x excerpt) {
+		defer release(x.list)
+		list, n := x.list, 0
+		if i := slices.IndexFunc(list, func(m store.Message) bool { return m.Err != nil }); i >= 0 {
+			list, x.last = list[:i], list[i].Seq
+		}
+		for i := range list {
+			n += size(&list[i])
+		}
+		sent := encode(0, list, n)
+		defer sent.release()
+		head := appendNumbers([]byte{excerptFrame}, number, x.first, x.last)
+		if err := r.opt.Net.Send(to, [][]byte{head, sent.b}, sent.buf); err != nil {
+			r.opt.Log.Debug("chunks of a stream not sent", "queue", id, "node", to, "error", err) // it asks again
+		}
+	})
+	return nil
+}
+
+// fetchMax is the size of the entries in an excerptFrame, in bytes, unless it has only one: they fit a pooled buffer.
+const fetchMax = 248 << 10
+
+// fetched takes an excerptFrame, of which b is the rest.
+func (r *Replicas) fetched(from mirror.NodeID, b []byte) (err error) {
+	c := amqp.Cursor{Rest: b}
+	number, x := c.Uvarint(), excerpt{node: from, first: c.Uvarint(), last: c.Uvarint()}
+	if c.Bad {
+		return errEntries
+	}
+	buf := amqp.TightBuffer(len(c.Rest)) // the link's buffer holds much else too, and a cache may keep the entries
+	defer buf.Release(1)
+	if x.list, err = parseEntries(nil, append(buf.Bytes()[:0], c.Rest...), 0, mirror.Index(x.last)); err != nil {
+		return err
+	}
+	for i := range x.list {
+		buf.Retain(1)
+		x.list[i].Memory = buf
+	}
+	r.fetches.answer(number, x)
+	return nil
+}
