@@ -59,7 +59,7 @@ var drawn = map[string]string{
 	"internal/cluster/remote":       leaves + " queue internal/cluster",
 
 	"exchange":                    leaves,
-	"queue":                       leaves,
+	"queue":                       leaves + " queue/chunk",
 	"mirror":                      leaves,
 	"internal/cluster":            leaves,
 	"internal/auth":               leaves,
@@ -73,6 +73,7 @@ var drawn = map[string]string{
 	"mirror/replica":                 "amqp internal/store internal/store/ram mirror queue",
 	"queue/logtest":                  "amqp internal/store internal/trace queue",
 	"queue/note":                     "amqp",
+	"queue/chunk":                    "amqp",
 	"internal/config":                "internal/definitions/pattern internal/config/secret internal/config/erlang",
 	"internal/config/secret":         "internal/config/erlang",
 	"internal/config/erlang":         "",

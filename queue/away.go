@@ -73,6 +73,9 @@ func NewAway(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
 }
 
 func newAway(q *Queue) *away {
+	if st := q.stream(); st != nil {
+		return &away{q: q, front: st.front}
+	}
 	return &away{q: q, front: streams.Add(1)}
 }
 
@@ -97,6 +100,15 @@ func (q *Queue) Receive(r Remote, stream uint64, notes []note.Note, done func())
 }
 
 func (a *away) step(now int64, events []Event, out *effects) {
+	a.apply(now, events, out)
+	if !a.q.state.closed() {
+		a.finish(now, out)
+	}
+	out.flush(a.q)
+}
+
+// apply applies events.
+func (a *away) apply(now int64, events []Event, out *effects) {
 	q := a.q
 	for i := range events {
 		ev := &events[i]
@@ -118,10 +130,6 @@ func (a *away) step(now int64, events []Event, out *effects) {
 			ev.call.run(now)
 		}
 	}
-	if !q.state.closed() {
-		a.finish(now, out)
-	}
-	out.flush(q)
 }
 
 // finish is called after each batch, and sends the batch's notes to the other node.
@@ -134,7 +142,7 @@ func (a *away) finish(now int64, out *effects) {
 	case a.hurried() && a.since == 0:
 		a.since = now
 	}
-	if a.stream == 0 && a.remote != nil && (waits || a.unused || len(a.q.state.consumers.all) > 0) {
+	if a.stream == 0 && a.remote != nil && (waits || a.unused || a.consumed()) {
 		a.stream = streams.Add(1)
 		a.send(note.Note{Kind: note.Open, Number: a.front})
 	}
@@ -156,6 +164,16 @@ func (a *away) finish(now int64, out *effects) {
 		a.q.slowBy(a.full)
 	}
 }
+
+// consumed reports whether the queue has consumers on this node.
+func (a *away) consumed() bool {
+	st := a.q.stream()
+	return len(a.q.state.consumers.all) > 0 || st != nil && st.readers.n > 0
+}
+
+// patient reports whether publishes wait without a limit. Those to a stream do, because the next leader recognises the
+// ones that it has. After a refusal the client could not know whether to publish them again.
+func (a *away) patient() bool { return a.q.cfg.Type == Stream && !a.q.state.halted }
 
 // send adds a note to those that are sent after the batch. Without a stream it drops the note.
 func (a *away) send(n note.Note) {
@@ -255,6 +273,10 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 				c.far.paused = true
 				a.next(c)
 			}
+		case note.Tail:
+			if st := a.q.stream(); st != nil {
+				st.heardTail(n.Number, n.Amount, out)
+			}
 		case note.Ended:
 			a.passOn(out)
 			if c := a.consumers[n.Consumer]; c != nil {
@@ -301,7 +323,7 @@ func (a *away) tick(now int64, out *effects) {
 		return
 	}
 	a.down = true
-	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
+	for k := a.sent.first + 1; k <= a.sent.last() && !a.patient(); k++ {
 		a.resolve(k, false, out)
 	}
 	a.sent.trim()
@@ -319,10 +341,12 @@ func (a *away) hurried() bool { return !a.open || a.q.state.halted }
 // deadline returns when waiting requests time out; 0: never.
 func (a *away) deadline() int64 {
 	switch {
-	case !a.hurried() || a.down || a.since == 0:
+	case !a.hurried() || a.since == 0:
 		return 0
-	case a.q.state.halted:
+	case a.q.state.halted && (!a.down || a.sent.n > 0):
 		return a.since + haltPatience
+	case a.down:
+		return 0
 	}
 	return a.since + patience
 }
@@ -397,6 +421,16 @@ func (p *publishes) add(x publish) (number uint64) {
 	return p.last()
 }
 
+// skipTo treats the numbers after the newest publish, up to last, as answered.
+func (p *publishes) skipTo(last uint64) {
+	if p.n == 0 {
+		p.first = last
+	}
+	for ; p.last() < last; p.n++ {
+		p.list = append(p.list, publish{})
+	}
+}
+
 // last returns the number of the newest publish.
 func (p *publishes) last() uint64 { return p.first + uint64(p.n) }
 
@@ -418,7 +452,7 @@ func (p *publishes) trim() {
 
 // publish forwards a borrowed message, and keeps it until it is answered.
 func (a *away) publish(ev *Event, out *effects) {
-	if a.down || a.q.state.halted {
+	if a.down && (!a.patient() || ev.role == lettered) || a.q.state.halted {
 		if ev.from != nil {
 			out.confirms = append(out.confirms, confirm{ev.from, ev.seq, false})
 		}

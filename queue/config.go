@@ -48,6 +48,10 @@ type Settings struct {
 	// ExpireAnywhere drops an expired message at any position in the queue. Otherwise it is dropped only when it
 	// reaches the head, as in RabbitMQ.
 	ExpireAnywhere bool
+
+	// Of the other fields a stream obeys MaxBytes, which limits Extent.Bytes, and Flush.
+	MaxAge       time.Duration // of the messages in a stream; 0: no limit
+	SegmentBytes int64         // how far below MaxBytes a stream is cut at most; 0: an eighth of it
 }
 
 // NoSettings returns the settings of a queue without arguments and policies.

@@ -131,7 +131,7 @@ func (h *delayed) drop() {
 	h.letGo()
 }
 
-func (h *delayed) cease(now int64) {
+func (h *delayed) cease(now int64, _ *away) {
 	h.catchUp(now)
 	h.letGo()
 }

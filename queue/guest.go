@@ -26,6 +26,9 @@ type Guest struct {
 	unflushed bool        // notes were sent since the last flush
 	asked     []*Consumer // consumers for which note.Next arrived in this batch
 	one       [1]note.Note
+
+	readers int    // consumers of a stream on the other node
+	told    uint64 // 1 + the last chunk that it was told of; 0: none
 }
 
 // A memory is a Guest's record of its node's publishes. It ensures that a publish which is sent again after a broken
@@ -138,7 +141,7 @@ func (g *Guest) leave(now int64) {
 		g.used = len(g.consumers) > 0
 		q.state.leave(now, g, &q.work.out)
 	}
-	g.stream, g.open, g.consumers, g.active = 0, false, nil, 0
+	g.stream, g.open, g.consumers, g.active, g.readers = 0, false, nil, 0, 0
 	g.flush()
 }
 
@@ -226,6 +229,9 @@ func (g *Guest) obey(now int64, n *note.Note) {
 		g.put(now, n)
 	case note.Known:
 		g.memory.forget(n.Number)
+		if st := g.q.stream(); st != nil {
+			st.writer.producers.forget(g.front, n.Number)
+		}
 	case note.Ack:
 		s.settle(now, handleOf(n.Number), acked, out)
 	case note.Reject:
@@ -398,11 +404,13 @@ func (g *Guest) answer(now int64, n *note.Note) {
 		if err == nil {
 			q.owner.Deleted(q)
 		}
+	case note.Report:
+		g.reported(n)
 	case note.Look, note.Touch:
 		if n.Kind == note.Touch {
 			s.lastUsed = now
 		}
-		data, _ := json.Marshal(s.stats()) // cannot fail: only numbers and strings
+		data, _ := json.Marshal(q.stats()) // cannot fail: only numbers and strings
 		g.send(note.Note{Kind: note.Answer, Number: n.Number, More: &note.More{Stats: data}})
 	}
 }

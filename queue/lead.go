@@ -97,6 +97,9 @@ func (q *Queue) serve(now int64, st Storage) {
 	s.term++
 	s.seq, s.lastUsed = 0, now
 	q.use(st)
+	if st := q.stream(); st != nil {
+		st.takeOver(now, a, out)
+	}
 	s.consumers.starved = nil
 	for _, c := range slices.Clone(s.consumers.all) {
 		if moved && c.endsWithLeader() {
@@ -152,11 +155,11 @@ func (a *away) waiting() (events []Event) {
 // publishes are kept, and sent to that node.
 func (q *Queue) cease(now int64) {
 	s, out := &q.state, &q.work.out
-	q.rules.cease(now)
-	out.flush(q)  // dead letters still need the log
-	s.submit(out) // records in the log what was delivered
 	a := newAway(q)
 	a.memory = servedHere
+	q.rules.cease(now, a)
+	out.flush(q)  // dead letters still need the log
+	s.submit(out) // records in the log what was delivered
 	s.unanswered(a, out)
 	s.incoming.drop()
 	s.dropRetries()

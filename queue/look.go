@@ -13,6 +13,10 @@ type Counters struct {
 
 	DiskReads, DiskWrites uint64 // messages that were read from the log, or written to it
 
+	// Messages of a stream that consumers have missed, counted for each consumer: retention had removed them, or they
+	// were unreadable on all nodes.
+	Overtaken, Skipped uint64
+
 	Lettered, Dropped [Reasons]uint64 // dead messages by Reason.Index, with and without a dead-letter exchange
 }
 
@@ -65,6 +69,7 @@ type Stats struct {
 	ActiveTag                 string        // of the single active consumer, if the queue has one
 	ExclusiveTag              string        // of the exclusive consumer
 	DiskBytes                 int64         // size of the queue's messages in the log
+	Stream                    Extent        // of a stream, whose messages all count as Ready
 }
 
 // A glance is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for other
@@ -135,10 +140,11 @@ func (g *glance) stats(cfg *Config) Stats {
 	return st
 }
 
-func (s *state) stats() Stats {
+// stats returns the present statistics. The caller is the runner.
+func (q *Queue) stats() Stats {
 	var g glance
-	s.glance(&g)
-	return g.stats(s.cfg)
+	q.glance(&g)
+	return g.stats(&q.cfg)
 }
 
 // Look returns the queue's statistics without waiting. For a busy queue they show the state before the current batch.
@@ -147,11 +153,11 @@ func (q *Queue) Look() Stats { return q.look(false) }
 // Collect is like Look, for the receiver of Owner.Active. After it, the next change calls Owner.Active again.
 func (q *Queue) Collect() Stats { return q.look(true) }
 
-// glance takes a snapshot of the queue, whether or not this node serves it. The caller is the runner, or there is none;
-// q.mu is held.
+// glance takes a snapshot of the queue, whether or not this node serves it. The caller is the runner, or there is none
+// and q.mu is held.
 func (q *Queue) glance(g *glance) {
 	q.state.glance(g)
-	g.Away = q.away != nil
+	g.Away, g.Stream = q.away != nil, Extent{}
 	q.rules.glance(g)
 }
 
@@ -176,6 +182,10 @@ func (q *Queue) look(collect bool) Stats {
 func (q *Queue) Persistent() (n int, bytes int64) {
 	if !q.cfg.Durable {
 		return 0, 0
+	}
+	if q.cfg.Type == Stream { // its log counts chunks
+		st := q.Look()
+		return st.Persistent, st.PersistentBytes
 	}
 	q.mu.Lock()
 	sh := q.state.shelf

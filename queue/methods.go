@@ -14,7 +14,7 @@ func (q *Queue) errGone() error {
 // Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
 func (q *Queue) Stats() (st Stats, ok bool) {
 	w := question{kind: note.Look}
-	ok = q.ask(&w, func(int64) { st = q.state.stats() }) != callGone
+	ok = q.ask(&w, func(int64) { st = q.stats() }) != callGone
 	if w.stats != nil {
 		st = *w.stats
 	}
@@ -24,10 +24,16 @@ func (q *Queue) Stats() (st Stats, ok bool) {
 // Touch is like Stats, and also records a redeclaration, which counts as use for x-expires. ok is false if the queue is
 // deleted. The error is for the client, and means that no node serves the queue.
 func (q *Queue) Touch() (st Stats, ok bool, err error) {
+	if q.cfg.Type == Stream { // its consumers declare it, and can read without a serving node
+		if st, _, err = q.survey(); err != nil && !q.do(inTurn, func(int64) {}) {
+			return st, false, nil
+		}
+		return st, true, err
+	}
 	w := question{kind: note.Touch}
 	ok = q.ask(&w, func(now int64) {
 		q.state.lastUsed = now
-		st = q.state.stats()
+		st = q.stats()
 	}) != callGone
 	if w.stats != nil {
 		st = *w.stats
@@ -39,6 +45,12 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 // deliveries. The error is for the client.
 func (q *Queue) Consume(c *Consumer, started func()) error {
 	c.queue = q
+	if st := q.stream(); st != nil {
+		return st.consume(c, started)
+	}
+	if err := q.checkArguments(c.Args); err != nil {
+		return err
+	}
 	w := question{kind: note.Consume, consumer: c, started: started}
 	if q.ask(&w, func(int64) {
 		if w.err = q.state.consume(c); w.err == nil {
@@ -50,8 +62,13 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	return w.err
 }
 
-// Cancel removes c; no delivery to it begins afterwards. last reports whether it was the queue's last consumer.
+// Cancel removes c; no delivery to it begins afterwards. last reports whether it was the queue's last consumer; it
+// is false for a stream, which is never deleted for that.
 func (q *Queue) Cancel(c *Consumer) (last bool) {
+	if st := q.stream(); st != nil {
+		q.do(inTurn, func(int64) { st.cancel(func(o *Consumer) bool { return o == c }) })
+		return false
+	}
 	w := question{kind: note.Cancel, consumer: c}
 	q.ask(&w, func(now int64) { w.last = q.state.cancel(now, c) })
 	return w.last
@@ -60,13 +77,21 @@ func (q *Queue) Cancel(c *Consumer) (last bool) {
 // Leave ends a session's use of the queue: it removes the session's consumers and requeues its unsettled deliveries.
 // last reports whether that removed the queue's last consumer.
 func (q *Queue) Leave(sess Session) (last bool) {
+	if st := q.stream(); st != nil {
+		q.do(inTurn, func(int64) { st.cancel(func(c *Consumer) bool { return c.Session == sess }) })
+		return false
+	}
 	w := question{kind: note.Close, session: sess}
 	q.ask(&w, func(now int64) { w.last = q.state.leave(now, sess, &q.work.out) })
 	return w.last
 }
 
-// Recover requeues all unsettled deliveries of sess.
+// Recover requeues all unsettled deliveries of sess. A stream only returns their credit.
 func (q *Queue) Recover(sess Session) {
+	if st := q.stream(); st != nil {
+		q.do(inTurn, func(int64) { st.recoverAll(sess) })
+		return
+	}
 	q.ask(&question{kind: note.Return, session: sess}, func(now int64) {
 		s := &q.state
 		m := s.members[sess]
@@ -82,6 +107,9 @@ func (q *Queue) Recover(sess Session) {
 // Get passes the first message to sess.Got, or returns false if there is none. With noAck the message is settled at
 // once. Get may wait for the disk or for other nodes.
 func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
+	if q.cfg.Type == Stream {
+		return false, q.errUnsupported("basic.get")
+	}
 	for {
 		var later <-chan struct{}
 		w := question{kind: note.Get, session: sess, flags: note.NoAck.If(noAck)}
@@ -97,6 +125,9 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 
 // Purge drops the messages that no consumer has, and returns their number. It waits until no crash can bring them back.
 func (q *Queue) Purge() (n int, err error) {
+	if q.cfg.Type == Stream {
+		return 0, q.errUnsupported("queue.purge")
+	}
 	for {
 		safe := make(chan error, 1)
 		w := question{kind: note.Purge}
@@ -180,10 +211,15 @@ func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
 // destroy implements Delete. The caller is the runner.
 func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
+	used := len(s.consumers.all) > 0
+	empty := s.total()+s.waiting()+s.incoming.len() == 0 && s.strays == nil // all these are or will be confirmed
+	if st := q.stream(); st != nil {
+		used, empty = st.consumers() > 0, st.empty()
+	}
 	switch {
-	case ifUnused && len(s.consumers.all) > 0:
+	case ifUnused && used:
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s in use", &q.cfg)
-	case ifEmpty && (s.total()+s.waiting()+s.incoming.len() > 0 || s.strays != nil): // all are or will be confirmed
+	case ifEmpty && !empty:
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "%s not empty", &q.cfg)
 	}
 	n = s.total() + s.waiting()

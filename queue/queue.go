@@ -193,7 +193,7 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 // runner.
 func (q *Queue) mayGoOn() bool {
 	s := &q.state
-	if s.depot.mode == nil || s.closed() || s.halted {
+	if s.depot.mode == nil || s.closed() || s.halted || s.cfg.Type == Stream {
 		return true
 	}
 	switch mode := s.depot.mode(); {

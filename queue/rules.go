@@ -2,11 +2,11 @@ package queue
 
 import "github.com/warrenmq/warren/internal/trace"
 
-// rules process events while this node serves the queue. The implementations are classic and delayed, and a queue never
-// changes its rules. The runner calls the methods, one at a time.
+// rules process events while this node serves the queue. The implementations are classic, stream and delayed, and a
+// queue never changes its rules. The runner calls the methods, one at a time.
 //
-// Consumers and unsettled deliveries are kept in state for all rules, because they survive a change of the serving
-// node.
+// Consumers and unsettled deliveries are kept in state, because they survive a change of the serving node. Only a stream
+// has its own.
 type rules interface {
 	actor
 
@@ -25,8 +25,8 @@ type rules interface {
 	// land waits until the messages that the queue has released are safe at their destinations, and releases no more
 	// meanwhile. Any goroutine may call it.
 	land()
-	// cease releases memory and log, because another node serves the queue from now on.
-	cease(now int64)
+	// cease releases memory and log, because another node serves the queue from now on. a will forward its publishes.
+	cease(now int64, a *away)
 	// drop deletes the log, because the queue is deleted.
 	drop()
 }
@@ -41,7 +41,7 @@ type actor interface {
 
 // acting returns the actor for the next events. The caller is the runner.
 func (q *Queue) acting() actor {
-	if q.away != nil {
+	if q.away != nil && q.cfg.Type != Stream {
 		return q.away
 	}
 	return q.rules
@@ -142,6 +142,6 @@ func (c classic) purge(done func(error)) int {
 }
 
 // These have nothing to do: dead letters in flight stay in the log until they are safe, and state manages the log.
-func (classic) land()       {}
-func (classic) cease(int64) {}
-func (classic) drop()       {}
+func (classic) land()              {}
+func (classic) cease(int64, *away) {}
+func (classic) drop()              {}

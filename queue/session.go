@@ -8,7 +8,8 @@ import (
 // A Session is a queue's interface to a channel. The queue's runner calls its methods. They hold a lock only briefly,
 // never block, and never call back into the queue.
 type Session interface {
-	// Deliver sends a batch to c's client. The messages are borrowed: Deliver must copy or retain those that it keeps.
+	// Deliver sends a batch to c's client. The messages are borrowed, and those of a stream are views: Deliver must
+	// copy or Hold those that it keeps.
 	Deliver(c *Consumer, batch []Delivery)
 	// Got sends the answer to a basic.get; ready is the number of messages that remain.
 	Got(d Delivery, noAck bool, ready int)
@@ -88,7 +89,8 @@ type Consumer struct {
 	gone    bool // it was cancelled
 	ready   bool // it is in its group's list of ready consumers
 	next    *Consumer
-	far     *far // nil unless c's client and the queue are on different nodes
+	reader  *reader // nil unless queue is a stream, which uses no other field
+	far     *far    // nil unless c's client and the queue are on different nodes
 }
 
 // Queue returns the queue that c consumes from.

@@ -8,6 +8,7 @@ type Type uint8
 const (
 	Classic Type = iota
 	Quorum
+	Stream
 
 	Types = iota // number of types
 )
@@ -15,11 +16,14 @@ const (
 var types = [Types]struct {
 	name       string
 	rules      func(*Queue) rules
-	replicated bool // see Type.Replicated
-	counts     bool // deliveries have the header x-delivery-count
+	replicated bool     // see Type.Replicated
+	counts     bool     // deliveries have the header x-delivery-count
+	foreign    []string // arguments of basic.consume that it refuses
 }{
-	Classic: {name: "classic", rules: newClassic},
-	Quorum:  {name: "quorum", rules: newClassic, replicated: true, counts: true},
+	Classic: {name: "classic", rules: newClassic, foreign: []string{offsetHeader}},
+	Quorum:  {name: "quorum", rules: newClassic, replicated: true, counts: true, foreign: []string{offsetHeader}},
+	Stream: {name: "stream", rules: newStream, replicated: true,
+		foreign: []string{"x-priority", "x-cancel-on-ha-failover"}},
 }
 
 // rules returns the rules of a queue of the type.

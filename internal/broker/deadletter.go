@@ -89,6 +89,12 @@ func (v *VHost) post(
 	return len(found) > 0
 }
 
+// Skipped implements queue.StreamOwner.
+func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
+	v.broker.opt.Log.Error("messages of a stream skipped: unreadable on all nodes",
+		"queue", q.Config().Name, "vhost", v.Name, "first_offset", from, "last_offset", to-1)
+}
+
 // Lost implements queue.Owner.
 func (v *VHost) Lost(q *queue.Queue, n int) {
 	v.broker.opt.Log.Error("messages lost: unreadable on disk",

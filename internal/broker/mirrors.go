@@ -32,6 +32,13 @@ func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.
 	least, _ := rules["min-in-sync"].(int64)
 	p.Min = int(min(least, 1<<16))
 	p.RequireDisk = rules["ha-disk-sync"] == "required"
+	if cfg.Type == queue.Stream {
+		p.Mode, p.Stream = mirror.All, true
+		if n, ok := intArg(cfg.Args, "x-initial-cluster-size"); ok {
+			p.Mode, p.Count = mirror.Exactly, int(min(n, 1<<16))
+		}
+		return p
+	}
 	if cfg.Type.Replicated() {
 		p.Mode, p.Count = mirror.Exactly, groupSize
 		if n, ok := intArg(cfg.Args, "x-quorum-initial-group-size"); ok {

@@ -83,6 +83,10 @@ func settings(args amqp.Table, rules map[string]any) queue.Settings {
 	if n, ok := from.number("delivery-limit"); ok {
 		set.DeliveryLimit = n
 	}
+	if age, ok := from.value("max-age").(string); ok {
+		set.MaxAge, _ = queue.ParseAge(age)
+	}
+	set.SegmentBytes, _ = from.number("stream-max-segment-size-bytes")
 	set.Retry = from.retry()
 	switch from.value("overflow") {
 	case "reject-publish":

@@ -66,6 +66,7 @@ type consumer struct {
 	head  amqp.DeliverHead
 	name  string // the direct reply name
 
+	stream  bool   // queue is a stream
 	timeout uint16 // acknowledgement timeout: 1 + an index into channel.timeouts; 0: the queue's timeout
 }
 

@@ -41,7 +41,7 @@ func (ch *channel) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 		ch.tags++
 		if !qc.NoAck {
 			ch.unacked.add(unackedDelivery{
-				queue: d.Queue, handle: d.Handle, tag: ch.tags, at: now, timeout: cons.timeout,
+				queue: d.Queue, handle: d.Handle, tag: ch.tags, at: now, exempt: cons.stream, timeout: cons.timeout,
 			})
 		}
 		if d.Redelivered {
@@ -71,7 +71,7 @@ func (ch *channel) Got(d queue.Delivery, noAck bool, ready int) {
 		ch.counts.getNoAck++
 	} else {
 		ch.counts.get++
-		ch.unacked.add(unackedDelivery{queue: d.Queue, handle: d.Handle, tag: ch.tags, at: c.Seconds(), got: true})
+		ch.unacked.add(unackedDelivery{queue: d.Queue, handle: d.Handle, tag: ch.tags, at: c.Seconds(), exempt: true})
 	}
 	if d.Redelivered {
 		ch.counts.redeliver++

@@ -44,7 +44,7 @@ func (s *shared) next() (t front.Turn, ok bool) {
 
 // release frees a delivery's slot in the shared prefetch. The caller is the reader, and conn.Out is locked.
 func (ch *channel) release(d *unackedDelivery) {
-	if !d.got {
+	if !d.exempt {
 		ch.shared.used--
 		ch.freed()
 	}

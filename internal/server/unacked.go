@@ -24,8 +24,8 @@ type unackedDelivery struct {
 	handle queue.Handle
 	tag    amqp.DeliveryTag
 	at     uint32 // Unix seconds when it was delivered
-	got    bool   // delivered by basic.get, so it does not count towards the prefetch
 
+	exempt  bool   // from the shared prefetch: it was delivered by basic.get or by a stream
 	timeout uint16 // see consumer
 }
 

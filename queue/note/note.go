@@ -19,7 +19,7 @@ type Note struct {
 	Number   uint64        // number of a publish, a delivery or a call; 0 for a call that needs no answer
 	Amount   uint64        // of bytes, deliveries or messages
 	Message  *amqp.Message // of Put, Deliver and Got; borrowed
-	More     *More         // of Consume and Answer
+	More     *More         // of Consume, Answer and Report
 }
 
 // A Kind is the type of a note.
@@ -47,6 +47,7 @@ const (
 	Delete                  // the same. Flags: IfUnused, IfEmpty
 	Look                    // the answer has More.Stats
 	Touch                   // the same, and the queue counts as used
+	Report                  // More.Stats: the node's consumers of a stream. It has no Number, and no answer but Tail
 	endOfFront
 )
 
@@ -62,6 +63,7 @@ const (
 	Active                   // the consumer is the queue's single active one; 0: that is on another node
 	Ended                    // the consumer is cancelled
 	Answer                   // answer to call Number
+	Tail                     // the end of a stream that the node reads. Number: last committed chunk. Amount: next offset
 	endOfGuest
 )
 
@@ -147,5 +149,5 @@ func (k Kind) valid() bool { return k >= Open && k < endOfFront || k >= Opened &
 
 // content reports whether notes of kind k have a Message, and whether they may have a More.
 func (k Kind) content() (message, more bool) {
-	return k == Put || k == Deliver || k == Got, k == Consume || k == Answer
+	return k == Put || k == Deliver || k == Got, k == Consume || k == Answer || k == Report
 }

@@ -1,0 +1,115 @@
+// Package chunk is the format in which a stream keeps its messages. A chunk is a run of messages with consecutive
+// offsets, and one record of the message log: its Head is the record's address, and its entries are the content.
+// Package queue writes and reads chunks; this package knows neither logs nor consumers. docs/storage.md has the layout.
+package chunk
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A Format is the encoding of a chunk's entries: that of the protocol by which its messages were published. So they are
+// stored as they came, and only readers of another protocol pay for a conversion.
+type Format uint8
+
+// AMQP091 is the Format of entries that AppendEntry has written.
+const AMQP091 Format = 1
+
+// MaxCount is the most messages in a chunk. It also bounds the offsets that an unreadable chunk may have used.
+const MaxCount = 4096
+
+// A Head describes a chunk. Offset, Time and Position never decrease from one chunk of a stream to the next, so a chunk
+// can be found by each of them with a binary search.
+type Head struct {
+	Format   Format
+	Offset   uint64 // of the first message
+	Count    uint32 // messages; 0 in a chunk that only preserves Offset after all messages have expired
+	Time     int64  // when the chunk was appended, Unix milliseconds
+	Position uint64 // sum of Size over all earlier chunks
+	Size     uint64 // bytes that the chunk counts for retention
+	Before   uint32 // number of chunks before this one that were appended together with it
+}
+
+// End returns the offset after the chunk's last message.
+func (h *Head) End() uint64 { return h.Offset + uint64(h.Count) }
+
+// A Producer is a node whose clients publish to a stream. It numbers their messages, and repeats unanswered ones to the
+// next leader. The last chunk tells that leader which of them the stream has.
+type Producer struct {
+	ID     uint64
+	Stored []Range // numbers that are in this chunk or an earlier one, and may still be repeated; ascending
+}
+
+// A Range is the numbers from From to To, inclusive.
+type Range struct{ From, To uint64 }
+
+// ErrMalformed is the error for bytes that are not a chunk of a known format.
+var ErrMalformed = errors.New("chunk: malformed")
+
+// AppendHead appends the encoding of h and producers.
+func AppendHead(b []byte, h *Head, producers []Producer) []byte {
+	b = append(b, byte(h.Format))
+	for _, n := range [...]uint64{h.Offset, uint64(h.Count), uint64(h.Time), h.Position, h.Size, uint64(h.Before)} {
+		b = binary.AppendUvarint(b, n)
+	}
+	for _, p := range producers {
+		for _, r := range p.Stored {
+			b = binary.BigEndian.AppendUint64(b, p.ID)
+			b = binary.AppendUvarint(binary.AppendUvarint(b, r.From), r.To-r.From)
+		}
+	}
+	return b
+}
+
+// ParseHead decodes the Head in b without allocating. rest is for ParseProducers.
+func ParseHead(b []byte) (h Head, rest []byte, err error) {
+	c := amqp.Cursor{Rest: b}
+	h.Format, h.Offset = Format(c.Octet()), c.Uvarint()
+	count := c.Uvarint()
+	h.Count, h.Time, h.Position, h.Size = uint32(count), int64(c.Uvarint()), c.Uvarint(), c.Uvarint()
+	h.Before = uint32(c.Uvarint())
+	if c.Bad || h.Format != AMQP091 || count > MaxCount {
+		return Head{}, nil, ErrMalformed
+	}
+	return h, c.Rest, nil
+}
+
+// ParseProducers decodes the bytes that ParseHead has left.
+func ParseProducers(b []byte) (list []Producer, err error) {
+	for c := (amqp.Cursor{Rest: b}); len(c.Rest) > 0; {
+		raw, from, more := c.Take(8), c.Uvarint(), c.Uvarint()
+		if c.Bad || from+more < from {
+			return nil, ErrMalformed
+		}
+		if id := binary.BigEndian.Uint64(raw); len(list) == 0 || list[len(list)-1].ID != id {
+			list = append(list, Producer{ID: id})
+		}
+		p := &list[len(list)-1]
+		p.Stored = append(p.Stored, Range{from, from + more})
+	}
+	return list, nil
+}
+
+// An Entry is a message in a chunk. Its parts are those of amqp.Message, as slices of the chunk.
+type Entry struct{ Address, Header, Body []byte }
+
+// EntrySize returns the most bytes that AppendEntry appends for m.
+func EntrySize(m *amqp.Message) int { return 3*binary.MaxVarintLen32 + m.Footprint() }
+
+// AppendEntry appends m to the entries of a chunk.
+func AppendEntry(b []byte, m *amqp.Message) []byte {
+	b = binary.AppendUvarint(b, uint64(len(m.Address)))
+	b = binary.AppendUvarint(b, uint64(len(m.Header)))
+	b = binary.AppendUvarint(b, uint64(m.Size))
+	return m.AppendBody(append(append(b, m.Address...), m.Header...))
+}
+
+// Parse sets e to the first entry in b, and returns the entries after it. ok is false if b is empty or malformed.
+func (e *Entry) Parse(b []byte) (rest []byte, ok bool) {
+	c := amqp.Cursor{Rest: b}
+	address, header, body := c.Uvarint(), c.Uvarint(), c.Uvarint()
+	e.Address, e.Header, e.Body = c.Take(address), c.Take(header), c.Take(body)
+	return c.Rest, !c.Bad
+}

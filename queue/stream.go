@@ -1,0 +1,350 @@
+package queue
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/note"
+)
+
+// stream implements the rules of a stream: a log of chunks that consumers read without changing it. Each chunk is one
+// record, numbered from 1. Only retention settles records, from the oldest on.
+//
+// The serving node appends (stream_append.go) and cuts (stream_retention.go). Every node serves its own consumers
+// (stream_read.go): they read committed chunks, which never change, from any copy. So a consumer needs neither a leader
+// nor a lease, and a failover does not concern it. For the same reason a stream stays the queue's actor while another
+// node serves it, and is never paused: it passes publishes and questions on to away, and asks for the Storage's Mode
+// only before it changes the log.
+type stream struct {
+	// immutable
+	q     *Queue
+	owner StreamOwner
+	front uint64 // identifies this node's publishes to the stream, whichever node serves it
+
+	watching atomic.Bool   // this node has consumers
+	next     atomic.Uint64 // offset after the last committed message, as far as this node knows
+
+	// owned by the queue's runner
+	copies  Copies // nil on a single node
+	last    uint64 // last committed chunk, as far as this node knows
+	writer  writer
+	readers readers
+	cache   blocks
+	tally   tally // of this node's consumers, until it is added to the serving node's counters
+	contact contact
+}
+
+// StreamOwner is the Owner that a stream needs.
+type StreamOwner interface {
+	Owner
+	// Skipped reports that the messages with offsets in [from, to) are unreadable on all nodes. At either end of the
+	// stream the range may be wider than the loss.
+	Skipped(q *Queue, from, to uint64)
+}
+
+// A Source reads chunks, like Log.Read. Any goroutine may call it.
+type Source interface {
+	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
+}
+
+// Copies gives a stream access to the copies of its log in a cluster. Any goroutine may call its methods.
+type Copies interface {
+	// Source reads committed records from this node's copy, or from another node if this one lacks them. A record
+	// with Err stands for all up to its number that no node can read. An error means that no copy can answer now.
+	Source
+	// Committed returns the last record of this node's copy that is known to be committed. ok is false if the node has
+	// no copy.
+	Committed() (seq uint64, ok bool)
+	// Watch sets a function that is called when the result of Committed has changed. It must not block.
+	Watch(changed func())
+}
+
+// A tally is a node's report about its consumers of a stream. The counters are increments.
+type tally struct {
+	Consumers                                  int
+	Delivered, Acked, Read, Overtaken, Skipped uint64
+}
+
+// contact is the state of a stream that another node serves.
+type contact struct {
+	stream    uint64 // away.stream in which the consumers were reported; 0: none
+	consumers int    // number that was reported
+	reportAt  int64  // when the tally is due; 0: it is empty
+	known     uint64 // stream.last at the first report, until the answer; else 0
+
+	// The serving node's last chunk. A node with a copy usually learns of it from the copy a moment later, and can
+	// then read it there. So it acts on the serving node's word only after tailDelay.
+	told, pending uint64
+	pendingAt     int64 // when pending becomes stream.last; 0: never
+}
+
+const (
+	tailDelay   = 100  // milliseconds
+	reportEvery = 1000 // milliseconds
+)
+
+func newStream(q *Queue) rules {
+	return &stream{q: q, owner: q.owner.(StreamOwner), front: rand.Uint64() | 1}
+}
+
+// stream returns the rules of a stream, nil for any other queue.
+func (q *Queue) stream() *stream {
+	st, _ := q.rules.(*stream)
+	return st
+}
+
+// UseCopies connects a stream to its copies. A node of a cluster calls it before Serve and Follow, for streams only.
+func (q *Queue) UseCopies(c Copies) {
+	st := q.stream()
+	c.Watch(func() {
+		if st.watching.Load() {
+			q.Post(Event{kind: kindTick})
+		}
+	})
+	q.post(atOnce, func(int64) { st.copies = c }, nil)
+}
+
+// source returns the Source of the committed chunks; nil if there are none yet.
+func (st *stream) source() Source {
+	if st.copies != nil {
+		return st.copies
+	}
+	if sh := st.q.state.shelf; sh != nil {
+		return sh.log
+	}
+	return nil
+}
+
+// errUnsupported returns the error for an operation that makes no sense for a stream.
+func (q *Queue) errUnsupported(operation string) error {
+	return amqp.Errorf(amqp.NotImplemented, "%s not supported by stream queues %s", operation, &q.cfg)
+}
+
+func (st *stream) step(now int64, events []Event, out *effects) {
+	q, s := st.q, &st.q.state
+	for i := range events {
+		switch ev := &events[i]; {
+		case s.closed():
+			refuse(events[i:i+1], s.final)
+		case ev.kind == kindSettle:
+			st.settle(ev.handle, ev.verdict)
+		case ev.kind == kindResume:
+			st.readers.resume()
+			out.answer(ev)
+		case q.away != nil:
+			q.away.apply(now, events[i:i+1], out)
+		case ev.kind == kindPublish:
+			st.take(now, ev, out)
+		case (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term:
+			st.stored(now, ev.seq, ev.kind == kindDurable, out)
+		case ev.kind == kindCall:
+			ev.call.run(now)
+		}
+	}
+	switch {
+	case s.closed():
+		st.close(out)
+	case q.away != nil:
+		st.followTail(now)
+		st.deliver(now, out)
+		st.report(now)
+		q.away.finish(now, out)
+	default:
+		st.write(now)
+		st.deliver(now, out)
+		s.count().add(&st.tally)
+		st.tally = tally{}
+	}
+	out.flush(q)
+	for _, g := range s.guests {
+		st.tell(g)
+		g.flush()
+	}
+}
+
+func (st *stream) deadline() int64 {
+	at := sooner(st.cache.deadline(), st.writer.cutAt)
+	if a := st.q.away; a != nil {
+		at = sooner(sooner(at, a.deadline()), sooner(st.contact.pendingAt, st.contact.reportAt))
+	}
+	return at
+}
+
+// sooner returns the earlier of two deadlines, of which 0 means none.
+func sooner(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+// advance records that the chunks up to last are committed, and that the offsets below next are in use.
+func (st *stream) advance(last, next uint64) {
+	if next > st.next.Load() {
+		st.next.Store(next)
+	}
+	if last > st.last {
+		st.last = last
+		st.readers.grown()
+	}
+}
+
+// rewind handles the loss of committed chunks, which happens only if all complete copies are gone. Their offsets will be
+// used again, so the consumers' positions mean nothing any more.
+func (st *stream) rewind(last, next uint64, out *effects) {
+	st.cancelAll(out)
+	st.last, st.contact.told, st.contact.pendingAt = last, 0, 0
+	st.next.Store(next)
+}
+
+// tell sends the end of the stream to a guest that has consumers, if it has changed.
+func (st *stream) tell(g *Guest) {
+	if g.readers > 0 && g.told != st.last+1 {
+		g.told = st.last + 1
+		g.send(note.Note{Kind: note.Tail, Number: st.last, Amount: st.next.Load()})
+	}
+}
+
+// heardTail handles a note.Tail.
+func (st *stream) heardTail(last, next uint64, out *effects) {
+	c := &st.contact
+	local, copied := st.committedHere()
+	if last < c.known && local <= last { // with more in the local copy, the sender is a former leader
+		st.rewind(last, next, out)
+	}
+	c.known, c.told = 0, last
+	if !copied {
+		st.advance(last, next)
+	} else {
+		st.advance(local, next)
+	}
+}
+
+// committedHere is Copies.Committed for any node.
+func (st *stream) committedHere() (seq uint64, ok bool) {
+	if st.copies == nil {
+		return 0, false
+	}
+	return st.copies.Committed()
+}
+
+// followTail updates the last chunk while another node serves the stream.
+func (st *stream) followTail(now int64) {
+	c := &st.contact
+	local, _ := st.committedHere()
+	st.advance(local, 0)
+	if c.pendingAt != 0 && now >= c.pendingAt {
+		st.advance(c.pending, 0)
+		c.pendingAt = 0
+	}
+	if c.pendingAt == 0 && c.told > st.last {
+		c.pending, c.pendingAt = c.told, now+tailDelay
+	}
+}
+
+// report sends the tally to the serving node: at once if the number of consumers has changed, else now and then.
+func (st *stream) report(now int64) {
+	c, a, n := &st.contact, st.q.away, st.readers.n
+	if !a.open {
+		c.reportAt = 0
+		return
+	}
+	if c.stream != a.stream {
+		c.stream, c.consumers = a.stream, 0
+	}
+	if n == c.consumers && (c.reportAt == 0 || now < c.reportAt) {
+		if c.reportAt == 0 && st.tally != (tally{}) {
+			c.reportAt = now + reportEvery
+		}
+		return
+	}
+	if c.consumers == 0 {
+		c.known = st.last
+	}
+	st.tally.Consumers = n
+	data, _ := json.Marshal(&st.tally) // cannot fail: only numbers
+	a.send(note.Note{Kind: note.Report, More: &note.More{Stats: data}})
+	c.consumers, c.reportAt, st.tally = n, 0, tally{}
+}
+
+// reported handles a note.Report.
+func (g *Guest) reported(n *note.Note) {
+	var t tally
+	if n.More == nil || json.Unmarshal(n.More.Stats, &t) != nil {
+		return
+	}
+	if g.readers == 0 {
+		g.told = 0
+	}
+	g.readers = t.Consumers
+	g.q.state.count().add(&t)
+}
+
+// add adds the counters of t.
+func (c *Counters) add(t *tally) {
+	c.Delivered += t.Delivered
+	c.Acked += t.Acked
+	c.DiskReads += t.Read
+	c.Overtaken += t.Overtaken
+	c.Skipped += t.Skipped
+}
+
+// consumers returns the number of consumers on this node and, if it serves the stream, on all others.
+func (st *stream) consumers() int {
+	n := st.readers.n
+	for _, g := range st.q.state.guests {
+		n += g.readers
+	}
+	return n
+}
+
+func (st *stream) glance(g *glance) {
+	if g.Consumers = st.consumers(); st.q.away == nil {
+		g.Stream = st.extent()
+		g.Ready, g.ReadyBytes = int(g.Stream.Next-g.Stream.First), g.Stream.Bytes
+		g.Persistent, g.PersistentBytes = g.Ready, g.ReadyBytes
+	}
+}
+
+// extent returns the retained part of a stream that this node serves.
+func (st *stream) extent() Extent {
+	return extentOf(st.writer.oldest, st.writer.newest, st.last, st.next.Load())
+}
+
+func (st *stream) empty() bool {
+	e := st.extent()
+	return e.First == e.Next && st.writer.idle()
+}
+
+func (st *stream) logged() bool { return st.q.state.shelf != nil }
+
+func (st *stream) purge(done func(error)) int {
+	done(st.q.errUnsupported("queue.purge"))
+	return 0
+}
+
+// land has nothing to do: a stream passes no messages on.
+func (*stream) land() {}
+
+// drop has nothing to do: state drops the log, and the next step closes the stream.
+func (*stream) drop() {}
+
+// close releases the memory of a stream that is deleted or stopped.
+func (st *stream) close(out *effects) {
+	gone := st.q.state.final == deleted
+	st.writer.each(func(d *draft) {
+		for i := range d.runs {
+			if r := &d.runs[i]; gone {
+				r.answer(!r.role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
+			}
+		}
+	})
+	st.writer.reset()
+	if gone {
+		st.cancelAll(out)
+	}
+	st.cache.clear()
+}

@@ -1,0 +1,382 @@
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue/chunk"
+)
+
+// A writer is the state of a stream that this node serves. Publishes are packed into drafts, which are appended to the
+// log only when all earlier ones have an outcome. So chunks grow with the load as commits do, and the offsets of a
+// refused chunk are still free for the next one.
+type writer struct {
+	waiting []*draft      // not appended yet; the last one takes further messages
+	flying  []*draft      // appended, without an outcome
+	bytes   int           // of the entries in both
+	room    chan struct{} // made when bytes exceeds incomingMax, closed when it has fallen to half
+	size    int           // of the last chunk's entries: a guess at the next one's
+
+	oldest, newest mark       // first and last committed chunk; zero if there is none
+	end            chunk.Head // empty chunk at the end of the log: the next Offset and Position, and the last Time
+	failed         bool       // a chunk was refused, and end still counts it
+
+	producers producers
+	numbered  uint64 // highest number of a publish by this node's clients
+
+	cutting   bool   // a goroutine looks for the first chunk to keep
+	cutBefore uint64 // chunks before this one wait to be settled; 0: none
+	retryAt   int64  // earliest time for the next empty chunk, in case the last one was refused
+	cutAt     int64  // when to check retention again; 0: after the next change
+}
+
+// A mark is a chunk without its entries.
+type mark struct {
+	seq uint64 // number of its record
+	chunk.Head
+}
+
+// A draft is a chunk that is not committed yet.
+type draft struct {
+	mark              // only Count is set until it is appended
+	buf  *amqp.Buffer // holds data, with a reference
+	data []byte       // entries
+	runs []run        // publishes, in order
+}
+
+// A run is consecutive publishes from one source.
+type run struct {
+	from     Publisher // nil if no confirms are wanted
+	pub      uint64    // from's number of the first
+	producer uint64    // 0 on a single node
+	number   uint64    // the producer's number of the first
+	n        uint32
+	role     role
+	repeat   bool // the publish came before and has no entry here; it is answered after those ahead of it
+}
+
+// answer confirms or refuses the publishes.
+func (r *run) answer(ok bool, out *effects) {
+	if r.from == nil {
+		return
+	}
+	for i := range uint64(r.n) {
+		out.confirms = append(out.confirms, confirm{r.from, r.pub + i, ok})
+	}
+}
+
+// continues reports whether next directly follows r.
+func (r *run) continues(next *run) bool {
+	n := uint64(r.n)
+	return r.from == next.from && (r.from == nil || r.pub+n == next.pub) && r.producer == next.producer &&
+		(r.producer == 0 || r.number+n == next.number) && r.role == next.role && !r.repeat && !next.repeat
+}
+
+// A chained log fails all records after a failed one until it is mended, like store.Queue.
+type chained interface {
+	Chain()
+	Mend()
+}
+
+const (
+	// chunkBytes is the most bytes of entries in a chunk with several messages. Its record fits a buffer of 128 KiB.
+	chunkBytes = 120 << 10
+	// chunkOverhead is the approximate size of a record without the chunk's entries, in bytes.
+	chunkOverhead = 64
+)
+
+func (w *writer) idle() bool { return len(w.waiting)+len(w.flying) == 0 }
+
+// each calls f for all drafts, in order.
+func (w *writer) each(f func(*draft)) {
+	for _, list := range [...][]*draft{w.flying, w.waiting} {
+		for _, d := range list {
+			f(d)
+		}
+	}
+}
+
+// reset releases everything, without answering the publishers.
+func (w *writer) reset() {
+	w.each(func(d *draft) { d.buf.Release(1) })
+	if w.room != nil {
+		close(w.room)
+	}
+	*w = writer{}
+}
+
+func (st *stream) take(now int64, ev *Event, out *effects) {
+	s, w := &st.q.state, &st.writer
+	r := run{from: ev.from, pub: ev.seq, n: 1, role: ev.role}
+	// Dead letters cannot be slowed down, but their source sends them again.
+	if s.halted || s.depot.open == nil || ev.role == lettered && w.bytes > 2*incomingMax {
+		r.answer(false, out)
+		return
+	}
+	if guest, ok := ev.from.(*memory); ok {
+		r.producer, r.number = guest.front, ev.seq
+	} else if s.depot.mode != nil {
+		w.numbered++
+		r.producer, r.number = st.front, w.numbered
+	}
+	st.add(now, ev.msg, &r, out)
+}
+
+// add adds a borrowed message to the last draft, unless its number has been seen before.
+func (st *stream) add(now int64, m *amqp.Message, r *run, out *effects) {
+	w := &st.writer
+	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) {
+		r.repeat = true
+		var last *draft
+		w.each(func(d *draft) { last = d })
+		if last == nil {
+			st.answer(r, false, out)
+		} else {
+			last.runs = append(last.runs, *r)
+		}
+		return
+	}
+	st.q.state.count().Published++
+	out.traceStep(m, trace.Queued)
+	d := w.draftFor(chunk.EntrySize(m), st.q.state.set.chunkLimit())
+	had := len(d.data)
+	d.data = chunk.AppendEntry(d.data, m)
+	d.Count++
+	w.bytes += len(d.data) - had
+	if n := len(d.runs); n > 0 && d.runs[n-1].continues(r) {
+		d.runs[n-1].n++
+	} else {
+		d.runs = append(d.runs, *r)
+	}
+}
+
+// draftFor returns the last draft, with room for size more bytes. It begins a new one if that would exceed limit.
+func (w *writer) draftFor(size, limit int) *draft {
+	if n := len(w.waiting); n > 0 {
+		d := w.waiting[n-1]
+		if need := len(d.data) + size; need <= limit && d.Count < chunk.MaxCount {
+			if need > cap(d.data) {
+				d.moveTo(amqp.NewBuffer(need))
+			}
+			return d
+		}
+		w.size = len(d.data)
+	}
+	d := &draft{buf: amqp.NewBuffer(max(size, min(w.size, limit)))}
+	d.data = d.buf.Bytes()[:0]
+	w.waiting = append(w.waiting, d)
+	return d
+}
+
+// moveTo moves the entries to b, and takes over the caller's reference to it.
+func (d *draft) moveTo(b *amqp.Buffer) {
+	d.data = append(b.Bytes()[:0], d.data...)
+	d.buf.Release(1)
+	d.buf = b
+}
+
+// write is called after each batch, and makes all changes to the log.
+func (st *stream) write(now int64) {
+	s, w := &st.q.state, &st.writer
+	mode := Direct
+	if s.depot.mode != nil {
+		mode = s.depot.mode()
+	}
+	if w.cutAt = 0; mode != Paused {
+		if w.failed && len(w.flying) == 0 {
+			st.mend(mode)
+		}
+		st.retain(now)
+		if len(w.flying) == 0 || s.halted { // a node that stops cannot wait
+			st.append(now)
+		}
+		if sh := s.shelf; sh != nil && sh.appended {
+			sh.appended = false
+			st.q.slowBy(sh.log.Submit())
+		}
+	}
+	if w.bytes > incomingMax && !s.halted {
+		if w.room == nil {
+			w.room = make(chan struct{})
+		}
+		st.q.slowBy(w.room)
+	} else if w.room != nil && (w.bytes <= incomingMax/2 || s.halted) {
+		close(w.room)
+		w.room = nil
+	}
+}
+
+// mend continues after refused chunks. Their offsets are used again only if no other node can have them.
+func (st *stream) mend(mode Mode) {
+	w := &st.writer
+	if w.failed = false; mode == Direct {
+		w.end.Offset, w.end.Position = st.next.Load(), w.newest.Position+w.newest.Size
+	}
+	if log, ok := st.q.state.shelf.log.(chained); ok {
+		log.Mend()
+	}
+}
+
+// openLog returns the shelf, and opens the log on first use.
+func (st *stream) openLog() *shelf {
+	s := &st.q.state
+	if s.shelf == nil {
+		if log, ok := s.openShelf().log.(chained); ok {
+			log.Chain() // a chunk that survived the one before it would leave a gap in the offsets
+		}
+	}
+	return s.shelf
+}
+
+// append appends the waiting drafts to the log.
+func (st *stream) append(now int64) {
+	s, w := &st.q.state, &st.writer
+	if len(w.waiting) == 0 {
+		return
+	}
+	sh := st.openLog()
+	w.producers.prune(now)
+	for i, d := range w.waiting {
+		if w.size = len(d.data); 2*len(d.data) < cap(d.data) { // the cache, or a log in memory, may keep it
+			d.moveTo(amqp.TightBuffer(len(d.data)))
+		}
+		s.seq++
+		d.seq, d.Format, d.Before = s.seq, chunk.AMQP091, uint32(i)
+		d.Offset, d.Position, d.Time = w.end.Offset, w.end.Position, max(now, w.end.Time)
+		if d.Count > 0 {
+			d.Size = uint64(len(d.data) + chunkOverhead)
+		}
+		w.end = chunk.Head{Offset: d.End(), Position: d.Position + d.Size, Time: d.Time}
+		for k := range d.runs {
+			w.producers.store(now, &d.runs[k])
+		}
+		head := chunk.AppendHead(make([]byte, 0, chunkOverhead), &d.Head, w.producers.list)
+		d.buf.Retain(1)
+		sh.log.Message(&store.Message{Seq: d.seq, Address: head, Body: d.data, Memory: d.buf})
+		s.count().DiskWrites += uint64(d.Count)
+	}
+	sh.appended = true
+	w.flying = append(w.flying, w.waiting...)
+	clear(w.waiting)
+	w.waiting = w.waiting[:0]
+}
+
+// stored answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
+func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
+	w, n := &st.writer, 0
+	var fresh []cached
+	for ; n < len(w.flying) && w.flying[n].seq <= upTo; n++ {
+		d := w.flying[n]
+		w.bytes -= len(d.data)
+		for i := range d.runs {
+			st.answer(&d.runs[i], ok, out)
+		}
+		if ok && st.readers.n > 0 {
+			fresh = append(fresh, cached{d.mark, d.buf, d.data})
+		} else {
+			d.buf.Release(1)
+		}
+		if !ok {
+			w.failed = true
+			continue
+		}
+		if w.newest = d.mark; w.oldest.seq == 0 {
+			w.oldest = d.mark
+		}
+		st.advance(d.seq, d.End())
+	}
+	w.flying = slices.Delete(w.flying, 0, n)
+	if fresh != nil {
+		st.cache.add(now, &block{from: fresh[0].seq, to: fresh[len(fresh)-1].seq, chunks: fresh}, st.q.state.depot.cache)
+	}
+}
+
+// answer answers a run whose chunk is committed if ok. A repeat is confirmed only if the stream has its message.
+func (st *stream) answer(r *run, ok bool, out *effects) {
+	p := &st.writer.producers
+	if r.repeat {
+		ok = p.has(r.producer, r.number)
+	} else if !ok {
+		p.unstore(r)
+	}
+	r.answer(ok, out)
+	if r.producer == st.front {
+		p.forget(r.producer, r.number+uint64(r.n)-1)
+	}
+}
+
+// recover reads the first and the last chunk, and waits for that: nothing can be appended without the latter.
+func (st *stream) recover() {
+	s, w := &st.q.state, &st.writer
+	log := st.openLog().log
+	s.seq = log.Last()
+	f := finder{st.source()}
+	oldest, newest, err := f.ends(s.seq)
+	if err != nil {
+		oldest, newest = found{}, found{} // the offsets below still leave room for all chunks
+	}
+	w.oldest, w.newest = oldest.mark, newest.mark
+	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
+	w.end = chunk.Head{
+		Offset:   newest.End() + (s.seq-newest.seq)*chunk.MaxCount,
+		Position: newest.Position + newest.Size,
+		Time:     newest.Time,
+	}
+	if oldest.lost > 0 {
+		st.owner.Skipped(st.q, oldest.Offset-min(oldest.Offset, oldest.lost*chunk.MaxCount), oldest.Offset)
+	}
+	if newest.seq < s.seq {
+		st.owner.Skipped(st.q, newest.End(), w.end.Offset)
+	}
+	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
+	// may list messages that the stream lacks.
+	first := newest.seq - uint64(newest.Before)
+	if n, _ := log.Count(first, newest.seq); n > int(newest.Before) || s.depot.mode != nil && s.depot.mode() == Committed {
+		w.producers.load(time.Now().UnixMilli(), newest.producers)
+	}
+	st.advance(s.seq, w.end.Offset)
+}
+
+// takeOver continues a stream that another node has served. The unanswered publishes in a keep their numbers, by which
+// those that the log has already are recognised.
+func (st *stream) takeOver(now int64, a *away, out *effects) {
+	s, w := &st.q.state, &st.writer
+	if s.seq < st.last {
+		st.rewind(s.seq, w.end.Offset, out)
+	}
+	st.contact = contact{}
+	w.producers.forget(st.front, a.sent.first)
+	w.numbered = a.sent.last()
+	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
+		if p := a.sent.at(k); p.msg != nil {
+			st.add(now, p.msg, &run{from: p.from, pub: p.seq, producer: st.front, number: k, n: 1, role: p.role}, out)
+			a.resolve(k, false, nil)
+		}
+	}
+	a.sent.trim()
+}
+
+// cease leaves the unanswered publishes of this node's clients to a, with their numbers. Other nodes repeat their own.
+func (st *stream) cease(_ int64, a *away) {
+	w := &st.writer
+	w.each(func(d *draft) {
+		rest := d.data
+		for _, r := range d.runs {
+			for i := uint64(0); i < uint64(r.n) && !r.repeat; i++ {
+				var e chunk.Entry
+				if rest, _ = e.Parse(rest); r.producer != st.front {
+					continue
+				}
+				var m amqp.Message
+				m.View(d.buf, e.Address, e.Header, e.Body)
+				a.sent.skipTo(r.number + i - 1)
+				a.sent.add(publish{msg: m.Clone(), from: r.from, seq: r.pub + i, memory: servedHere, role: r.role})
+			}
+		}
+	})
+	a.sent.skipTo(w.numbered)
+	w.reset()
+}

@@ -1,0 +1,422 @@
+package queue
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/queue/chunk"
+)
+
+// Headers of messages in streams, and arguments of their consumers.
+const (
+	offsetHeader       = "x-stream-offset" // also the argument for the Start
+	filterHeader       = "x-stream-filter-value"
+	filterArgument     = "x-stream-filter"
+	unfilteredArgument = "x-stream-match-unfiltered"
+)
+
+// A reader is a consumer of a stream.
+type reader struct {
+	c      *Consumer
+	filter *filter       // nil: all messages
+	shown  atomic.Uint64 // cursor.offset, for other goroutines
+
+	cursor
+	at      int    // bytes of chunk seq that it has passed
+	passed  uint32 // messages in those bytes
+	block   *block // last one used; it may have left the cache
+	damaged bool   // it has passed unreadable chunks since its last message
+
+	handle  Handle // of all its deliveries; an acknowledgement only returns credit
+	unacked int
+	waits   readerWait
+}
+
+// A readerWait is the reason for which a reader gets no messages.
+type readerWait uint8
+
+const (
+	forTurn   readerWait = iota // it is in readers.ready
+	forCredit                   // it has as many unacknowledged deliveries as its prefetch allows
+	forRoom                     // it is in readers.starved
+	forChunk                    // it is in readers.atEnd
+	forBlock                    // it is in a blockRead
+	forEver                     // it is cancelled
+)
+
+// readers holds the consumers of a stream on this node.
+type readers struct {
+	slots []*reader // by Handle.slot; nil if unused
+	n     int
+	gen   uint32
+
+	ready, starved, atEnd []*reader
+	reported              uint64 // end of the last unreadable offsets that the owner was told of
+}
+
+// wake gives r a turn at the end of the batch.
+func (rs *readers) wake(r *reader) {
+	if r.waits != forEver {
+		r.waits, rs.ready = forTurn, append(rs.ready, r)
+	}
+}
+
+// wakeAll wakes the readers in a list, and returns it emptied.
+func (rs *readers) wakeAll(list []*reader) []*reader {
+	for _, r := range list {
+		rs.wake(r)
+	}
+	clear(list)
+	return list[:0]
+}
+
+func (rs *readers) resume() { rs.starved = rs.wakeAll(rs.starved) }
+func (rs *readers) grown()  { rs.atEnd = rs.wakeAll(rs.atEnd) }
+
+// renew returns all of r's credit. Its earlier deliveries can still be settled, without effect.
+func (rs *readers) renew(r *reader) {
+	rs.gen++
+	if r.handle.gen, r.unacked = rs.gen, 0; r.waits == forCredit {
+		rs.wake(r)
+	}
+}
+
+// A filter selects messages by their header x-stream-filter-value.
+type filter struct {
+	values     map[string]bool
+	unfiltered bool // messages without a value match too
+}
+
+func (f *filter) matches(header []byte) bool {
+	if kind, value, _ := amqp.Headers(header).Lookup(filterHeader); (kind == 'S' || kind == 'x') && len(value) > 0 {
+		return f.values[string(value)]
+	}
+	return f.unfiltered
+}
+
+// errArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
+func (q *Queue) errArgument(name, reason string) error {
+	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", name, &q.cfg, reason)
+}
+
+// checkArguments returns an error if args has an argument of basic.consume that the queue's type does not support.
+func (q *Queue) checkArguments(args amqp.Table) error {
+	for _, name := range types[q.cfg.Type].foreign {
+		if _, ok := args.Lookup(name); ok {
+			return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
+				name, &q.cfg, q.cfg.Type.Module())
+		}
+	}
+	return nil
+}
+
+// parseFilter returns the filter in a consumer's arguments, nil if there is none.
+func (q *Queue) parseFilter(args amqp.Table) (*filter, error) {
+	unacceptable := func(name string, v any) error {
+		return q.errArgument(name, fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
+	}
+	v, filtered := args.Lookup(filterArgument)
+	if !filtered {
+		return nil, nil
+	}
+	values, ok := v.(amqp.Array)
+	if !ok {
+		values = amqp.Array{v}
+	}
+	f := &filter{values: make(map[string]bool, len(values))}
+	for _, v := range values {
+		s, ok := v.(string)
+		if !ok {
+			return nil, unacceptable(filterArgument, v)
+		}
+		f.values[s], f.unfiltered = true, f.unfiltered || s == "" // the empty string counts as no value
+	}
+	if v, given := args.Lookup(unfilteredArgument); given {
+		on, ok := v.(bool)
+		if !ok {
+			return nil, unacceptable(unfilteredArgument, v)
+		}
+		f.unfiltered = f.unfiltered || on
+	}
+	return f, nil
+}
+
+// newReader validates a consumer of a stream, in RabbitMQ's order.
+func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
+	if v, given := c.Args.Lookup(offsetHeader); given {
+		var ok bool
+		if start, ok = ParseStart(v, time.Now()); !ok {
+			reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(v), term.Erlang(v))
+			return nil, start, q.errArgument(offsetHeader, reason)
+		}
+	}
+	r = &reader{c: c}
+	if r.filter, err = q.parseFilter(c.Args); err == nil {
+		err = q.checkArguments(c.Args)
+	}
+	switch {
+	case err != nil:
+	case c.Prefetch == 0:
+		err = amqp.Errorf(amqp.PreconditionFailed, "consumer prefetch count is not set for '%s'", &q.cfg)
+	case c.NoAck:
+		err = q.errUnsupported("automatic acknowledgement")
+	}
+	return r, start, err
+}
+
+// consume implements Queue.Consume.
+func (st *stream) consume(c *Consumer, started func()) error {
+	q := st.q
+	r, start, err := q.newReader(c)
+	if err != nil {
+		return err
+	}
+	var e Extent
+	if r.cursor, e, _, err = q.place(start); err != nil {
+		return err
+	}
+	r.shown.Store(r.offset)
+	c.reader = r
+	if !q.do(inTurn, func(int64) {
+		st.advance(e.LastChunk, e.Next)
+		st.enlist(r)
+		started()
+	}) {
+		return q.errGone()
+	}
+	return nil
+}
+
+func (st *stream) enlist(r *reader) {
+	rs := &st.readers
+	slot := slices.Index(rs.slots, nil)
+	if slot < 0 {
+		slot, rs.slots = len(rs.slots), append(rs.slots, nil)
+	}
+	rs.slots[slot], r.handle.slot = r, uint32(slot)
+	rs.n++
+	st.watching.Store(true)
+	rs.renew(r)
+	rs.wake(r)
+}
+
+// cancel removes the readers whose consumers satisfy which.
+func (st *stream) cancel(which func(*Consumer) bool) {
+	rs := &st.readers
+	for i, r := range rs.slots {
+		if r != nil && which(r.c) {
+			rs.slots[i], r.waits, r.block = nil, forEver, nil
+			rs.n--
+		}
+	}
+	if rs.n == 0 {
+		*rs = readers{gen: rs.gen, reported: rs.reported}
+		st.watching.Store(false)
+		st.cache.clear()
+		return
+	}
+	gone := func(r *reader) bool { return r.waits == forEver }
+	rs.starved, rs.atEnd = slices.DeleteFunc(rs.starved, gone), slices.DeleteFunc(rs.atEnd, gone)
+}
+
+// cancelAll cancels all consumers, and notifies their sessions.
+func (st *stream) cancelAll(out *effects) {
+	st.cancel(func(c *Consumer) bool {
+		out.gone = append(out.gone, c)
+		return true
+	})
+}
+
+// recoverAll implements Queue.Recover.
+func (st *stream) recoverAll(sess Session) {
+	for _, r := range st.readers.slots {
+		if r != nil && r.c.Session == sess {
+			st.readers.renew(r)
+		}
+	}
+}
+
+// settle returns the credit of a delivery, whatever the verdict.
+func (st *stream) settle(h Handle, v verdict) {
+	rs := &st.readers
+	if v == acked {
+		st.tally.Acked++
+	}
+	if int(h.slot) >= len(rs.slots) {
+		return
+	}
+	if r := rs.slots[h.slot]; r != nil && r.handle == h {
+		if r.unacked--; r.waits == forCredit {
+			rs.wake(r)
+		}
+	}
+}
+
+// Position returns the offset of the next message that a consumer of a stream will get, unless its filter excludes it,
+// and the number of committed messages from there on. ok is false for a consumer of another queue. It may be called by
+// any goroutine, once the consumer has started.
+func (c *Consumer) Position() (offset, lag uint64, ok bool) {
+	if c.reader == nil {
+		return 0, 0, false
+	}
+	offset = c.reader.shown.Load()
+	next := c.queue.stream().next.Load()
+	return offset, next - min(next, offset), true
+}
+
+// deliver gives the ready readers their turns. It is called after each batch.
+func (st *stream) deliver(now int64, out *effects) {
+	rs, c := &st.readers, &st.cache
+	if st.q.state.halted {
+		c.clear()
+		return
+	}
+	if len(rs.ready) > 0 {
+		v, moved := allViews.Get().(*views), false
+		for _, r := range rs.ready {
+			if before := r.block; r.waits == forTurn {
+				r.waits = st.feed(now, r, v, out)
+				r.shown.Store(r.offset)
+				moved = moved || r.block != before || !before.covers(r.seq)
+			}
+		}
+		allViews.Put(v)
+		clear(rs.ready)
+		if rs.ready = rs.ready[:0]; moved {
+			slowest := rs.slowest()
+			c.drop(func(b *block) bool { return b.to < slowest })
+		}
+	}
+	c.trim(now, rs.n)
+	st.startReads(now)
+}
+
+// slowest returns the lowest chunk that a reader needs.
+func (rs *readers) slowest() uint64 {
+	seq := uint64(math.MaxUint64)
+	for _, r := range rs.slots {
+		if r != nil {
+			seq = min(seq, r.seq)
+		}
+	}
+	return seq
+}
+
+// views is the scratch memory of a batch of deliveries. Their messages are views of chunks, with rewritten headers.
+type views struct {
+	batch    []Delivery
+	messages [256]amqp.Message
+	headers  []byte
+	room     int // bytes that may be delivered without asking the session
+}
+
+var allViews = sync.Pool{New: func() any { return new(views) }}
+
+// flush hands the batch to r's session.
+func (st *stream) flush(r *reader, v *views, out *effects) {
+	if len(v.batch) == 0 {
+		return
+	}
+	out.flusher.hold(r.c.Session)
+	r.c.Session.Deliver(r.c, v.batch)
+	st.tally.Delivered += uint64(len(v.batch))
+	clear(v.messages[:len(v.batch)])
+	clear(v.batch)
+	v.batch, v.headers = v.batch[:0], v.headers[:0]
+}
+
+// feed delivers to r until it has to wait, and returns the reason.
+func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait {
+	rs := &st.readers
+	v.room = 0
+	defer st.flush(r, v, out)
+	for r.unacked < r.c.Prefetch {
+		if r.seq > st.last {
+			if r.damaged {
+				st.jump(r, st.next.Load())
+			}
+			rs.atEnd = append(rs.atEnd, r)
+			return forChunk
+		}
+		if !r.block.covers(r.seq) {
+			if r.block = st.cache.find(r.seq); r.block == nil {
+				st.cache.request(r)
+				return forBlock
+			}
+		}
+		r.block.used = now
+		if c := st.enter(r); c != nil && !st.feedFrom(c, r, v, out) {
+			rs.starved = append(rs.starved, r)
+			return forRoom
+		}
+	}
+	return forCredit
+}
+
+// enter moves r to the next chunk that exists in its block, and returns it; nil if there is none.
+func (st *stream) enter(r *reader) *cached {
+	b := r.block
+	if first := b.to + 1 - uint64(len(b.chunks)); r.seq < first {
+		r.seq, r.at, r.passed, r.damaged = first, 0, 0, r.damaged || b.lost > 0
+		return nil
+	}
+	c := &b.chunks[r.seq-b.chunks[0].seq]
+	st.jump(r, c.Offset)
+	r.damaged = false
+	return c
+}
+
+// jump moves r forward to an offset, if the messages before it are gone.
+func (st *stream) jump(r *reader, offset uint64) {
+	switch {
+	case offset <= r.offset:
+		return
+	case !r.damaged:
+		st.tally.Overtaken += offset - r.offset
+	default:
+		st.tally.Skipped += offset - r.offset
+		if st.readers.reported != offset { // once for all readers
+			st.readers.reported = offset
+			st.owner.Skipped(st.q, r.offset, offset)
+		}
+	}
+	r.offset = offset
+}
+
+// feedFrom delivers the messages of c while r has credit. It returns false if r's session has no room.
+func (st *stream) feedFrom(c *cached, r *reader, v *views, out *effects) bool {
+	var e chunk.Entry
+	for r.unacked < r.c.Prefetch {
+		rest, ok := e.Parse(c.data[r.at:])
+		if !ok {
+			r.seq, r.at, r.passed = r.seq+1, 0, 0
+			return true
+		}
+		offset := c.Offset + uint64(r.passed)
+		if offset >= r.offset && (r.filter == nil || r.filter.matches(e.Header)) {
+			if v.room <= 0 || len(v.batch) == len(v.messages) {
+				st.flush(r, v, out)
+				if v.room = r.c.Session.Room(r.c); v.room <= 0 {
+					return false
+				}
+			}
+			m, from := &v.messages[len(v.batch)], len(v.headers)
+			v.headers = amqp.AppendHeaderWith(v.headers, e.Header, offsetHeader, int64(offset))
+			m.View(c.buf, e.Address, v.headers[from:], e.Body)
+			v.batch = append(v.batch, Delivery{Message: m, Handle: r.handle, Queue: st.q})
+			v.room -= m.Footprint() + deliverOverhead
+			r.unacked++
+		}
+		r.at, r.passed, r.offset = len(c.data)-len(rest), r.passed+1, max(r.offset, offset+1)
+	}
+	if r.at == len(c.data) {
+		r.seq, r.at, r.passed = r.seq+1, 0, 0
+	}
+	return true
+}

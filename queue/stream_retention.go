@@ -1,0 +1,115 @@
+package queue
+
+import (
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/warrenmq/warren/queue/chunk"
+)
+
+// ageUnits are the units of x-max-age. As in RabbitMQ a month has 30 days, and a year 365.
+var ageUnits = map[byte]time.Duration{
+	's': time.Second, 'm': time.Minute, 'h': time.Hour,
+	'D': 24 * time.Hour, 'M': 30 * 24 * time.Hour, 'Y': 365 * 24 * time.Hour,
+}
+
+// ParseAge parses an age as in x-max-age: a whole number of at least 1, followed by one of Y, M, D, h, m and s. An age
+// too long for a Duration becomes the longest.
+func ParseAge(s string) (age time.Duration, ok bool) {
+	if s == "" {
+		return 0, false
+	}
+	unit, known := ageUnits[s[len(s)-1]]
+	n, err := strconv.ParseUint(s[:len(s)-1], 10, 63)
+	if !known || err != nil || n == 0 {
+		return 0, false
+	}
+	return time.Duration(min(int64(n), int64(math.MaxInt64/unit))) * unit, true
+}
+
+// cutBytes returns how far below MaxBytes a stream is cut, so that it is not cut again after every commit.
+func (set *Settings) cutBytes() int64 {
+	if set.SegmentBytes > 0 {
+		return min(set.MaxBytes/8, set.SegmentBytes)
+	}
+	return set.MaxBytes / 8
+}
+
+// chunkLimit returns the most bytes of entries in a chunk. A stream is cut in whole chunks, so a small limit on its
+// size needs small ones.
+func (set *Settings) chunkLimit() int {
+	if set.MaxBytes < 0 {
+		return chunkBytes
+	}
+	return int(max(1<<10, min(set.cutBytes(), chunkBytes)))
+}
+
+// expiry returns when a chunk that was appended at a time has to be cut; 0: never. It is a little after MaxAge, so that
+// one cut covers many chunks.
+func (set *Settings) expiry(appended int64) int64 {
+	if set.MaxAge == 0 {
+		return 0
+	}
+	return appended + set.MaxAge.Milliseconds() + max(time.Second, min(set.MaxAge/16, time.Minute)).Milliseconds()
+}
+
+// retain begins a cut if the stream exceeds a limit, or plans one for the time when it will.
+func (st *stream) retain(now int64) {
+	w, set := &st.writer, st.q.state.set
+	if w.cutBefore > 0 {
+		sh := st.q.state.shelf
+		sh.log.Settle(1, w.cutBefore-1)
+		w.cutBefore, sh.appended = 0, true
+	}
+	if w.cutting || w.oldest.seq == 0 || st.q.state.halted {
+		return
+	}
+	expiry, several := set.expiry(w.oldest.Time), w.oldest.seq < w.newest.seq
+	expired := expiry != 0 && now >= expiry
+	switch {
+	case several && (expired || w.oldest.Count == 0 || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
+		st.cut(now)
+	case w.oldest.Count == 0 || expiry == 0:
+	case !expired:
+		w.cutAt = min(expiry, (now/clockEvery+2)*clockEvery)
+	case w.idle() && now < w.retryAt:
+		w.cutAt = w.retryAt
+	case w.idle():
+		// The last chunk always stays, because it has the next offset. An empty one takes its place.
+		w.draftFor(0, 0)
+		w.retryAt = now + retry
+	}
+}
+
+// cut looks for the first chunk to keep, on another goroutine, and then settles all before it.
+func (st *stream) cut(now int64) {
+	q, w, set := st.q, &st.writer, st.q.state.set
+	var position uint64
+	if end := int64(w.newest.Position + w.newest.Size); set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes {
+		position = uint64(end - set.MaxBytes + set.cutBytes())
+	}
+	since := int64(math.MinInt64)
+	if set.MaxAge > 0 {
+		since = now - set.MaxAge.Milliseconds()
+	}
+	w.cutting = true
+	f, term, oldest, keep := finder{st.source()}, q.state.term, w.oldest, w.newest
+	go func() { // ends after some reads
+		_, first, err := f.search(oldest.seq+1, keep.seq-1, func(h *chunk.Head) bool {
+			return h.Position >= position && h.Time >= since
+		})
+		if first.seq != 0 {
+			keep = first.mark
+		}
+		q.post(inTurn, func(int64) {
+			if q.away != nil || q.state.term != term {
+				return
+			}
+			w.cutting = false
+			if err == nil && q.state.set == set { // else the limits may be looser by now
+				w.oldest, w.cutBefore = keep, keep.seq
+			}
+		}, nil)
+	}()
+}
