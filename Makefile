@@ -11,7 +11,7 @@ export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster test race fuzz sim spec bench bench-check interop rabbitmqadmin conformance crash soak torture deployments generate lint clean
+.PHONY: help go fetch check build image lock run cluster test race fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance crash soak torture deployments generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
@@ -119,6 +119,9 @@ comma := ,
 
 bench: go ## measure throughput, latency and CPU per message: OLD=path adds another build of Warren, CASE=regexp chooses cases
 	go run ./internal/test/bench -brokers 'warren$(if $(OLD),$(comma)old=$(OLD)),rabbitmq' -case '$(CASE)'
+
+bench-streams: go $(RABBITMQ)/complete ## the cases of streams, beside the RabbitMQ that their goals refer to; they need 6 GB of disk
+	go run ./internal/test/bench -brokers 'warren,rabbitmq=$(RABBITMQ)' -case '$(or $(CASE),^stream)'
 
 RELEASED = .cache/released
 

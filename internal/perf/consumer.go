@@ -11,6 +11,7 @@ import (
 // A consumer reads deliveries on its own connection, with one channel per queue.
 type consumer struct {
 	run     *run
+	id      int
 	c       *conn
 	started chan struct{} // closed when the broker has confirmed all consumers
 
@@ -27,7 +28,7 @@ func openConsumer(ctx context.Context, r *run, id int) (*consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &consumer{run: r, c: c, started: make(chan struct{})}
+	k := &consumer{run: r, id: id, c: c, started: make(chan struct{})}
 	k.scan.ackEvery, k.scan.stamps = cfg.AckEvery, stampSize(cfg.BodySize)
 	for i, q := range share(id, cfg.Consumers, cfg.Queues) {
 		ch := amqp.ChannelID(i + 1)
@@ -51,6 +52,7 @@ func (k *consumer) consume() error {
 	for i, sub := range k.scan.subs {
 		b = amqp.AppendMethod(b, amqp.ChannelID(i+1), &amqp.BasicConsume{
 			Queue: k.run.cfg.queueName(sub.queue), ConsumerTag: tagOf(sub.queue), NoAck: k.scan.ackEvery == 0,
+			Arguments: k.run.cfg.consumerArguments(k.id),
 		})
 	}
 	if _, err := k.c.nc.Write(b); err != nil {

@@ -8,8 +8,8 @@ import (
 )
 
 // First consumes from a queue until a message arrives. It does not acknowledge it, so the message is requeued when
-// First closes its connection.
-func First(ctx context.Context, e Endpoint, queue string) error {
+// First closes its connection. args are the consumer's arguments.
+func First(ctx context.Context, e Endpoint, queue string, args ...amqp.Field) error {
 	c, err := dialChannel(ctx, e, 0)
 	if err != nil {
 		return err
@@ -18,7 +18,7 @@ func First(ctx context.Context, e Endpoint, queue string) error {
 	if _, err := call[*amqp.BasicQosOk](c, 1, &amqp.BasicQos{PrefetchCount: 1}); err != nil {
 		return err
 	}
-	if _, err := call[*amqp.BasicConsumeOk](c, 1, &amqp.BasicConsume{Queue: queue}); err != nil {
+	if _, err := call[*amqp.BasicConsumeOk](c, 1, &amqp.BasicConsume{Queue: queue, Arguments: args}); err != nil {
 		return err
 	}
 	if _, err := wait[*amqp.BasicDeliver](c, 1); err != nil {

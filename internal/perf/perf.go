@@ -61,6 +61,10 @@ type Config struct {
 	Prefetch int // per consumer and queue; 0: no limit
 	Lag      int // undelivered messages at which producers wait; 0: no limit
 
+	// Offsets are the places at which the consumers of streams begin, one for each; default: the first message. Queues
+	// are streams if Arguments says so. Without producers, Messages is the number of deliveries to all consumers.
+	Offsets []int64
+
 	Rate     float64       // messages per second, all producers together, who take turns; 0: no limit
 	Messages int64         // all producers together; 0: the run ends by Duration
 	Duration time.Duration // of the measurement; default 5 s if Messages is 0
@@ -145,6 +149,12 @@ func (c *Config) check() error {
 		return fmt.Errorf("perf: an ack each %d deliveries never comes with a prefetch of %d", c.AckEvery, c.Prefetch)
 	case c.Consumers > 0 && c.Lag > 0 && c.AckEvery > c.Lag:
 		return fmt.Errorf("perf: an ack each %d deliveries with a lag of %d", c.AckEvery, c.Lag)
+	case c.streams() && c.Consumers > 0 && (c.Prefetch == 0 || c.AckEvery == 0):
+		return errors.New("perf: consumers of streams need a prefetch and acks")
+	case c.streams() && c.Producers > 0 && c.Consumers > c.Queues:
+		return errors.New("perf: while producers run, a stream can have only one consumer")
+	case c.Offsets != nil && len(c.Offsets) != c.Consumers:
+		return fmt.Errorf("perf: %d offsets for %d consumers", len(c.Offsets), c.Consumers)
 	}
 	for _, b := range c.Bindings {
 		if b.Queue < 0 || b.Queue >= c.Queues {
@@ -152,6 +162,23 @@ func (c *Config) check() error {
 		}
 	}
 	return nil
+}
+
+// streams reports whether the queues are streams.
+func (c *Config) streams() bool {
+	typ, _ := c.Arguments.Lookup("x-queue-type")
+	return typ == "stream"
+}
+
+// consumerArguments returns the arguments of consumer id.
+func (c *Config) consumerArguments(id int) amqp.Table {
+	switch {
+	case !c.streams():
+		return nil
+	case c.Offsets == nil:
+		return amqp.Table{{Name: "x-stream-offset", Value: "first"}}
+	}
+	return amqp.Table{{Name: "x-stream-offset", Value: c.Offsets[id]}}
 }
 
 // queueName returns the name of queue i.

@@ -56,13 +56,13 @@ func memory(pids []int, name string) (int64, error) {
 	return sum, nil
 }
 
-// written returns the number of bytes that processes have caused to be written to disk. Whole pages count, each time
-// that they are written. It is 0 if the system does not report it, for example for other users' processes.
-func written(pids []int) int64 {
+// transferred returns the sum of a counter of bytes in /proc/PID/io. It is 0 if the system does not report it, for
+// example for other users' processes.
+func transferred(pids []int, name string) int64 {
 	var sum int64
 	for _, pid := range pids {
 		b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-		_, after, _ := bytes.Cut(b, []byte("\nwrite_bytes: "))
+		_, after, _ := bytes.Cut(b, []byte(name+": "))
 		line, _, _ := bytes.Cut(after, []byte("\n"))
 		n, _ := strconv.ParseInt(string(line), 10, 64)
 		sum += n
@@ -93,7 +93,7 @@ type usage struct {
 	broker, client, machine time.Duration
 	published, delivered    int64
 	writes                  int64 // by producers
-	written                 int64 // by the broker, in bytes
+	written, read           int64 // by the broker, in bytes
 }
 
 // use reads all counters. pids may be empty.
@@ -103,7 +103,7 @@ func use(pids []int) (u usage, err error) {
 	if u.broker, err = CPU(pids); err != nil {
 		return u, fmt.Errorf("broker's CPU time: %w", err)
 	}
-	u.written = written(pids)
+	u.written, u.read = transferred(pids, "write_bytes"), transferred(pids, "rchar")
 	u.client, _ = CPU([]int{os.Getpid()})
 	return u, nil
 }

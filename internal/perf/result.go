@@ -28,6 +28,7 @@ type Result struct {
 	OtherCPU  time.Duration // of all other processes; near zero on an idle machine
 
 	BrokerWritten int64 // bytes that Config.PIDs wrote to disk, in whole pages; 0 if the system does not report it
+	BrokerRead    int64 // bytes that they read from files and sockets, cached or not; likewise
 }
 
 // Exact reports whether each message arrived exactly once in each queue that it was routed to and in no other, and no

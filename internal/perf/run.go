@@ -101,7 +101,7 @@ func (r *run) throughBroker(ctx context.Context) (res Result, err error) {
 		return res, err
 	}
 	res = r.result(before, after)
-	if r.cfg.Consumers > 0 {
+	if r.cfg.Consumers > 0 && !r.cfg.streams() {
 		if res.Left, err = r.left(ctl); err != nil {
 			return res, err
 		}
@@ -312,6 +312,7 @@ func (r *run) result(before, after usage) Result {
 		OtherCPU:  after.other(before),
 
 		BrokerWritten: after.written - before.written,
+		BrokerRead:    after.read - before.read,
 	}
 	for _, p := range r.producers {
 		p.c.drop()
@@ -322,7 +323,11 @@ func (r *run) result(before, after usage) Result {
 	for _, k := range r.consumers {
 		res.Latency.Merge(&k.scan.latency)
 		for i := range k.scan.subs {
-			queues[k.scan.subs[i].queue].merge(&k.scan.subs[i].seen)
+			if sub := &k.scan.subs[i]; r.cfg.streams() && r.cfg.Producers == 0 {
+				queues = append(queues, sub.seen) // each consumer gets all messages
+			} else {
+				queues[sub.queue].merge(&sub.seen)
+			}
 		}
 	}
 	if r.cfg.Consumers > 0 && stampSize(r.cfg.BodySize) > 0 {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -89,8 +90,8 @@ func newBrokers(ctx context.Context, list, dir string, port int, warren string) 
 			err = fmt.Errorf("two brokers are called %q", name)
 		case entry == "warren":
 			b, err = newWarren(ctx, warrenName, folder, port, warren)
-		case entry == "rabbitmq":
-			b, err = newRabbitMQ(folder, port+1)
+		case name == "rabbitmq":
+			b, err = newRabbitMQ(cmp.Or(program, debianPrefix), folder, port+1)
 		case isPeer && !reserved && name != "" && program != "":
 			peerPort += blockPorts
 			b, err = newWarren(ctx, name, folder, peerPort, program)
@@ -170,27 +171,38 @@ func newWarren(ctx context.Context, name, dir string, port int, program string) 
 	return b, nil
 }
 
-// rabbitHome is the folder with those start scripts in Debian's package that depend only on their environment.
-const rabbitHome = "/usr/lib/rabbitmq/bin"
+// debianPrefix is the folder in which Debian's package installs RabbitMQ.
+const debianPrefix = "/usr"
 
-var rabbitScript = filepath.Join(rabbitHome, "rabbitmq-server")
+// rabbitScript returns the start script of the RabbitMQ installed in prefix, the one that depends only on its
+// environment.
+func rabbitScript(prefix string) string {
+	if prefix == debianPrefix {
+		return filepath.Join(prefix, "lib", "rabbitmq", "bin", "rabbitmq-server")
+	}
+	return filepath.Join(prefix, "lib", "rabbitmq", "sbin", "rabbitmq-server")
+}
 
 // serves sets the addresses of the management API, on the given port, and of the metrics, on the next one.
 func (b *broker) serves(port int) {
 	b.api, b.metrics = fmt.Sprintf("http://127.0.0.1:%d", port), fmt.Sprintf("http://127.0.0.1:%d", port+1)
 }
 
-// newRabbitMQ prepares a RabbitMQ. It uses three ports, for AMQP, its distribution, and its own port mapper, two
-// more for HTTP, and one for TLS.
-func newRabbitMQ(dir string, port int) (*broker, error) {
-	if _, err := os.Stat(rabbitScript); err != nil {
-		return nil, fmt.Errorf("%w: no %s", errAbsent, rabbitScript)
+// newRabbitMQ prepares the RabbitMQ installed in prefix. It uses three ports, for AMQP, its distribution, and its own
+// port mapper, two more for HTTP, and one for TLS.
+func newRabbitMQ(prefix, dir string, port int) (*broker, error) {
+	prefix, err := filepath.Abs(prefix) // it runs in dir
+	if err != nil {
+		return nil, err
 	}
-	if os.Getuid() != 0 {
+	if _, err := os.Stat(rabbitScript(prefix)); err != nil {
+		return nil, fmt.Errorf("%w: no %s", errAbsent, rabbitScript(prefix))
+	}
+	if prefix == debianPrefix && os.Getuid() != 0 {
 		return nil, fmt.Errorf("%w for this user: the package's scripts want to be root", errAbsent)
 	}
 	var b *broker
-	b = rabbitNode(dir, "warrenbench@localhost", port, port+2, func() (plugins, settings string, err error) {
+	b = rabbitNode(prefix, dir, "warrenbench@localhost", port, port+2, func() (plugins, settings string, err error) {
 		settings = "log.file.level = warning\n"
 		if b.setup.tls {
 			settings += fmt.Sprintf("listeners.ssl.default = %s\nssl_options.certfile = %s\nssl_options.keyfile = %s\n",
@@ -205,17 +217,20 @@ func newRabbitMQ(dir string, port int) (*broker, error) {
 	})
 	b.serves(port + 5)
 	b.tlsAddr = local(port + 8)
-	b.cluster = rabbitCluster(b, dir+"-cluster", port+19)
+	b.cluster = rabbitCluster(b, prefix, dir+"-cluster", port+19)
 	return b, nil
 }
 
 // rabbitNode prepares a node that uses port, the next one, and the port of the port mapper. configure returns its
 // plugins and settings.
-func rabbitNode(dir, name string, port, mapper int, configure func() (plugins, settings string, err error)) *broker {
+func rabbitNode(
+	prefix, dir, name string, port, mapper int, configure func() (plugins, settings string, err error),
+) *broker {
 	b := &broker{name: rabbitName, dir: dir, addr: local(port), slow: 5}
 	in := func(name string) string { return filepath.Join(dir, name) }
 	env := []string{
-		"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + dir, fmt.Sprintf("ERL_EPMD_PORT=%d", mapper),
+		"PATH=" + filepath.Join(prefix, "bin") + string(os.PathListSeparator) + os.Getenv("PATH"),
+		"LANG=C.UTF-8", "HOME=" + dir, fmt.Sprintf("ERL_EPMD_PORT=%d", mapper),
 		"ERL_CRASH_DUMP=" + in("crash"), "RABBITMQ_NODENAME=" + name,
 		fmt.Sprintf("RABBITMQ_NODE_PORT=%d", port), "RABBITMQ_NODE_IP_ADDRESS=127.0.0.1",
 		fmt.Sprintf("RABBITMQ_DIST_PORT=%d", port+1), "RABBITMQ_MNESIA_BASE=" + in("data"),
@@ -232,12 +247,12 @@ func rabbitNode(dir, name string, port, mapper int, configure func() (plugins, s
 		)
 	}
 	b.command = func() *exec.Cmd {
-		cmd := exec.Command(rabbitScript)
+		cmd := exec.Command(rabbitScript(prefix))
 		cmd.Env = env
 		return cmd
 	}
 	b.cleanup = func() { // the node's port mapper keeps running after the node
-		cmd := exec.Command("epmd", "-kill")
+		cmd := exec.Command(filepath.Join(prefix, "bin", "epmd"), "-kill")
 		cmd.Env = env
 		cmd.Run()
 	}

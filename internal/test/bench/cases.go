@@ -62,7 +62,7 @@ const (
 
 // cases are all cases of the bench. To add one, add an entry to one of the lists; load and loadCase make it from a
 // perf.Config.
-var cases = slices.Concat(fullCases, rateCases, otherCases)
+var cases = slices.Concat(fullCases, rateCases, streamCases, otherCases)
 
 // fullCases are the cases at full load.
 var fullCases = []benchCase{
@@ -121,7 +121,7 @@ var fullCases = []benchCase{
 			"delivery, drain with manual acks of 256 and prefetch 1,024",
 		rows: []row{
 			{name: "fill", unit: cpuPerMillion, goal: goal{share: 28}},
-			{name: "fill, peak", unit: "MiB resident", goal: goal{limit: 100}},
+			{name: "fill, peak", unit: resident, goal: goal{limit: 100}},
 			{name: "fill, disk", unit: slower, goal: goal{limit: 3}},
 			{name: "fill, written", unit: perPayload},
 			{name: "restart after kill -9", unit: "s", goal: goal{limit: 1}},

@@ -75,10 +75,10 @@ func warrenCluster(of *broker, dir, program string, port int) *broker {
 }
 
 // rabbitCluster prepares a cluster with seven ports: two for each node, and that of the port mapper.
-func rabbitCluster(of *broker, dir string, port int) *broker {
+func rabbitCluster(of *broker, prefix, dir string, port int) *broker {
 	name := func(i int) string { return fmt.Sprintf("warrenbench%d@localhost", i+1) }
 	return newCluster(of, dir, func(i int, dir string) *broker {
-		return rabbitNode(dir, name(i), port+2*i, port+2*clusterNodes, func() (string, string, error) {
+		return rabbitNode(prefix, dir, name(i), port+2*i, port+2*clusterNodes, func() (string, string, error) {
 			return "[].\n", "log.file.level = warning\n" + clusterSettings(dir, name), writeMirrored(dir)
 		})
 	})

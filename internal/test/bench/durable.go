@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/perf"
 )
 
@@ -86,12 +87,13 @@ func backlog(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	return append(out, cost(&drain)), nil
 }
 
-// restart starts a broker with its existing data, and returns the time until a queue has delivered a message.
-func restart(ctx context.Context, b *broker, queue string) (time.Duration, error) {
+// restart starts a broker with its existing data, and returns the time until a queue has delivered a message to
+// a consumer with the given arguments.
+func restart(ctx context.Context, b *broker, queue string, args ...amqp.Field) (time.Duration, error) {
 	begin := time.Now()
 	if err := b.start(ctx); err != nil {
 		return 0, err
 	}
-	err := perf.First(ctx, b.endpoint(), queue)
+	err := perf.First(ctx, b.endpoint(), queue, args...)
 	return time.Since(begin), err
 }

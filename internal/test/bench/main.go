@@ -3,10 +3,11 @@
 //
 // The brokers alternate case by case, so that other activity on the machine affects all of them. The main result is the
 // CPU time of a broker's processes per million deliveries, because it depends much less on other activity than rates
-// do. The cases are defined in the tables in cases.go and rates.go. Those at a fixed rate also run on a bare relay.
+// do. The cases are defined in the tables in cases.go, rates.go and streams.go. Those at a fixed rate also run on a
+// bare relay.
 //
-// RabbitMQ is that of Debian's package rabbitmq-server, in /usr/lib/rabbitmq. The bench starts its own node, with its
-// own folders and ports, and removes everything afterwards. Without RabbitMQ the table lacks its columns.
+// RabbitMQ is that of Debian's package rabbitmq-server, unless -brokers names another. The bench starts its own node,
+// with its own folders and ports, and removes everything afterwards. Without RabbitMQ the table lacks its columns.
 package main
 
 import (
@@ -57,7 +58,8 @@ func bench(ctx context.Context, args []string) error {
 	fs.IntVar(&opt.queues, "queues", 10000, "idle queues")
 	fs.IntVar(&opt.backlog, "backlog", 1_000_000, "messages of a backlog; a fifth of it for RabbitMQ")
 	only := fs.String("case", "", "regular expression of the cases to run")
-	names := fs.String("brokers", "warren,rabbitmq", "brokers that take turns; NAME=PATH is another build of Warren")
+	names := fs.String("brokers", "warren,rabbitmq",
+		"brokers that take turns; NAME=PATH is another build of Warren, rabbitmq=FOLDER another RabbitMQ")
 	withRelay := fs.Bool("relay", true, "run the cases at a fixed rate on the bare relay too")
 	check := fs.Bool("check", false, "compare the CPU time with the other builds', and fail if it is over 5 % higher")
 	count := fs.Int("count", 1, "runs of each case; the table shows medians")
