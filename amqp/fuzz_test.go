@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -207,6 +208,7 @@ func FuzzProperties(f *testing.F) {
 			return
 		}
 		compareFacts(t, facts, p)
+		compareWith(t, in, p)
 		_, size, ok := BodySize(in)
 		if !ok {
 			t.Fatalf("%x has no body size", in)
@@ -273,4 +275,21 @@ func FuzzSettle(f *testing.F) {
 			t.Fatalf("ParseSettle: %+v, %v, want %+v", got, ok, want)
 		}
 	})
+}
+
+// compareWith checks that AppendHeaderWith changes nothing in a header with properties p but the one field.
+func compareWith(t *testing.T, header []byte, p Properties) {
+	name := "new"
+	if len(p.Headers) > 0 {
+		name = p.Headers[0].Name
+	}
+	p.Flags |= FlagHeaders
+	p.Headers = slices.DeleteFunc(slices.Clone(p.Headers), func(f Field) bool { return f.Name == name })
+	p.Headers = append(p.Headers, Field{name, int64(-7)})
+	with := AppendHeaderWith([]byte{1}, header, name, -7)[1:]
+	got, err := ParseProperties(with)
+	if v, _ := Headers(with).Value(name); err != nil || v != int64(-7) ||
+		!bytes.Equal(AppendHeader(nil, &got, 0), AppendHeader(nil, &p, 0)) || !bytes.HasPrefix(with, header[:headFixed]) {
+		t.Fatalf("%x with %q is %x: %v", header, name, with, err)
+	}
 }

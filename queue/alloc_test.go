@@ -33,6 +33,7 @@ func (lazyLog) Handle(store.Handler, store.Flush) {}
 func (lazyLog) Message(m *store.Message)          { m.Memory.Release(1) }
 func (lazyLog) Settle(uint64, uint64)             {}
 func (lazyLog) Delivered(uint64)                  {}
+func (lazyLog) Bytes() int64                      { return 0 }
 func (lazyLog) Submit() <-chan struct{}           { return nil }
 
 // The queue does not allocate for persistent messages of a durable queue either.
@@ -52,4 +53,24 @@ func TestNoAllocationWithLog(t *testing.T) {
 	}); n > 1 {
 		t.Errorf("%v allocations for %d messages", n, benchBatch)
 	}
+}
+
+// A stream allocates for a chunk, not for its messages.
+func TestNoAllocationInStream(t *testing.T) {
+	q := New(streamConfig, NoSettings(), new(streamRig), DefaultInboxMax, Storage{Open: func() Log { return lazyLog{} }})
+	s := &benchSession{q: q}
+	q.Consume(&Consumer{Session: s, Prefetch: 1000}, func() {})
+	events, release := benchEvents(100)
+	defer release()
+	for i := range events {
+		events[i].seq = uint64(i)
+	}
+	if n := testing.AllocsPerRun(1000, func() {
+		q.Submit(events)
+		q.Submit([]Event{{kind: kindDurable, seq: 1 << 62}})
+		s.settle()
+	}); n > 8 || q.Look().Counters.Acked != 1001*benchBatch {
+		t.Errorf("%v allocations for %d messages; %+v", n, benchBatch, q.Look().Counters)
+	}
+	q.Stop()
 }

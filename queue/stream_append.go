@@ -326,10 +326,10 @@ func (st *stream) recover() {
 		Time:     newest.Time,
 	}
 	if oldest.lost > 0 {
-		st.owner.Skipped(st.q, oldest.Offset-min(oldest.Offset, oldest.lost*chunk.MaxCount), oldest.Offset)
+		st.skipped(oldest.Offset-min(oldest.Offset, oldest.lost*chunk.MaxCount), oldest.Offset)
 	}
 	if newest.seq < s.seq {
-		st.owner.Skipped(st.q, newest.End(), w.end.Offset)
+		st.skipped(newest.End(), w.end.Offset)
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
 	// may list messages that the stream lacks.

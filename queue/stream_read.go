@@ -381,12 +381,17 @@ func (st *stream) jump(r *reader, offset uint64) {
 		st.tally.Overtaken += offset - r.offset
 	default:
 		st.tally.Skipped += offset - r.offset
-		if st.readers.reported != offset { // once for all readers
-			st.readers.reported = offset
-			st.owner.Skipped(st.q, r.offset, offset)
-		}
+		st.skipped(r.offset, offset)
 	}
 	r.offset = offset
+}
+
+// skipped reports unreadable offsets to the owner, but not again for each reader that comes by.
+func (st *stream) skipped(from, to uint64) {
+	if st.readers.reported != to {
+		st.readers.reported = to
+		st.owner.Skipped(st.q, from, to)
+	}
 }
 
 // feedFrom delivers the messages of c while r has credit. It returns false if r's session has no room.

@@ -1,0 +1,63 @@
+package chunk
+
+import (
+	"bytes"
+	"encoding/hex"
+	"reflect"
+	"testing"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// These bytes are on users' disks.
+const (
+	goldenHead  = "01" + "e807" + "02" + "80d095ffbc31" + "b960" + "8001" + "03" + "00000000000000070100" + "00000000000000070504"
+	goldenEntry = "040e02" + "0178016b" + "003c000000000000000000020000" + "6869"
+)
+
+func TestGolden(t *testing.T) {
+	h := Head{Format: AMQP091, Offset: 1000, Count: 2, Time: 1_700_000_000_000, Position: 12345, Size: 128, Before: 3}
+	producers := []Producer{{ID: 7, Stored: []Range{{1, 1}, {5, 9}}}}
+	b := AppendHead(nil, &h, append(producers, Producer{ID: 8}))
+	if hex.EncodeToString(b) != goldenHead {
+		t.Errorf("head %x", b)
+	}
+	got, rest, err := ParseHead(b)
+	list, listErr := ParseProducers(rest)
+	if got != h || !reflect.DeepEqual(list, producers) || err != nil || listErr != nil {
+		t.Errorf("parsed as %+v, %v; %v, %v", got, err, list, listErr)
+	}
+
+	m := amqp.Compose("x", "k", &amqp.Properties{}, []byte("hi"))
+	defer m.Release(1)
+	if b = AppendEntry(nil, m); hex.EncodeToString(b) != goldenEntry || len(b) > EntrySize(m) {
+		t.Errorf("entry %x", b)
+	}
+	var e Entry
+	if rest, ok := e.Parse(b); !ok || len(rest) > 0 || !reflect.DeepEqual(e, Entry{m.Address, m.Header, m.Body}) {
+		t.Errorf("parsed as %q, %t", e, ok)
+	}
+}
+
+// Any bytes are refused, or mean something that is written and read again without a change.
+func FuzzChunk(f *testing.F) {
+	for _, seed := range []string{goldenHead, goldenEntry + goldenEntry} {
+		b, _ := hex.DecodeString(seed)
+		f.Add(b)
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var e Entry
+		if rest, ok := e.Parse(b); ok && !bytes.HasSuffix(b, bytes.Join([][]byte{e.Address, e.Header, e.Body, rest}, nil)) {
+			t.Fatalf("entry %q", e)
+		}
+		h, rest, err := ParseHead(b)
+		if err != nil {
+			return
+		}
+		list, _ := ParseProducers(rest)
+		again, rest, err := ParseHead(AppendHead(nil, &h, list))
+		if listAgain, _ := ParseProducers(rest); err != nil || again != h || !reflect.DeepEqual(listAgain, list) {
+			t.Fatalf("%+v, %v came back as %+v, %v: %v", h, list, again, listAgain, err)
+		}
+	})
+}
