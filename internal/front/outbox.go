@@ -389,19 +389,29 @@ func (o *Outbox) Room(q *queue.Queue) int {
 	if o.line.Take(q) {
 		return RoomStep
 	}
-	if free := o.free(); free > 0 && len(o.line.Waiting) == 0 {
+	if free := o.free(q); free > 0 && len(o.line.Waiting) == 0 {
 		return min(free, RoomStep)
 	}
 	o.line.Wait(q)
 	return 0
 }
 
-// free returns the bytes of room that are neither used nor reserved.
-func (o *Outbox) free() int { return o.Limit() - o.Size() - o.line.Reserved*RoomStep }
+// streamRoom is the Size at which consumers of streams have to wait. They often have gigabytes to read, and would
+// otherwise all keep a full outbox, and a spare one, for as long as that takes.
+const streamRoom = 4 * RoomStep
+
+// free returns the bytes of room for q that are neither used nor reserved.
+func (o *Outbox) free(q *queue.Queue) int {
+	limit := o.Limit()
+	if q != nil && q.Config().Type == queue.Stream {
+		limit = min(limit, streamRoom)
+	}
+	return limit - o.Size() - o.line.Reserved*RoomStep
+}
 
 // next calls the first queue in the line, if there is room for it.
 func (o *Outbox) next() (t Turn, ok bool) {
-	if o.dead || len(o.line.Waiting) == 0 || o.free() <= 0 {
+	if o.dead || len(o.line.Waiting) == 0 || o.free(o.line.Waiting[0]) <= 0 {
 		return Turn{}, false
 	}
 	return o.line.Call(1), true

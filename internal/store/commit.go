@@ -349,14 +349,17 @@ func (s *Store) complete() {
 	s.requeue(parked)
 }
 
-// eagerMax is the most messages in a commit whose handler may use the committer's goroutine. Under more load the
-// committer is the bottleneck.
-const eagerMax = 16
+// Limits on a commit whose handler may use the committer's goroutine. Under more load the committer is the bottleneck.
+const (
+	eagerMax   = 16       // records
+	eagerBytes = 64 << 10 // a record of a stream holds many messages
+)
 
 // durable reports that the messages of t are durable.
 func (s *Store) durable(t *batch) {
 	h, eager := t.handler.(EagerHandler)
-	if c := &s.commit; eager && len(c.batches) == 1 && c.records <= eagerMax && !s.schedule().urgent {
+	c := &s.commit
+	if eager && len(c.batches) == 1 && c.records <= eagerMax && c.bytes <= eagerBytes && !s.schedule().urgent {
 		h.DurableIdle(t.last)
 	} else {
 		t.handler.Durable(t.last)

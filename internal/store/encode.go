@@ -9,8 +9,9 @@ const (
 	// writeMax is the size limit of one write, in bytes, and writes are split at its multiples. The data is then still
 	// in the CPU's cache when the kernel copies it, and the page cache can hold it in few large pages.
 	writeMax = 256 << 10
-	// largePart is the size in bytes from which a part of a message is written without a copy.
-	largePart = 32 << 10
+	// largePart is the size in bytes from which a part of a message is written without a copy. A stream's chunks stay
+	// below it: the copy costs less than writes that are not aligned.
+	largePart = 128 << 10
 )
 
 // An encoder appends records to a segment, and adds them to its footer. It writes while it encodes, so its buffer does
