@@ -54,8 +54,8 @@ func NewBuffer(size int) *Buffer {
 	return b
 }
 
-// TightBuffer is like NewBuffer, for bytes that may be kept for long: size fills at least half of the buffer. So a small
-// one does not come from a pool.
+// TightBuffer is like NewBuffer, for bytes that may be kept for long: size fills at least half of the buffer. So a
+// small one does not come from a pool.
 func TightBuffer(size int) *Buffer {
 	if 2*size >= bufferSizes[0] {
 		return NewBuffer(size)

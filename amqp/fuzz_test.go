@@ -288,8 +288,8 @@ func compareWith(t *testing.T, header []byte, p Properties) {
 	p.Headers = append(p.Headers, Field{name, int64(-7)})
 	with := AppendHeaderWith([]byte{1}, header, name, -7)[1:]
 	got, err := ParseProperties(with)
-	if v, _ := Headers(with).Value(name); err != nil || v != int64(-7) ||
-		!bytes.Equal(AppendHeader(nil, &got, 0), AppendHeader(nil, &p, 0)) || !bytes.HasPrefix(with, header[:headFixed]) {
+	if v, _ := Headers(with).Value(name); err != nil || v != int64(-7) || !bytes.HasPrefix(with, header[:headFixed]) ||
+		!bytes.Equal(AppendHeader(nil, &got, 0), AppendHeader(nil, &p, 0)) {
 		t.Fatalf("%x with %q is %x: %v", header, name, with, err)
 	}
 }

@@ -20,7 +20,8 @@ func splitHeader(header []byte) (before []byte, table RawTable, after []byte) {
 	return before, table, r.rest
 }
 
-// Headers returns the headers property in the payload of a valid content header, as a slice of it; nil if there is none.
+// Headers returns the headers property in the payload of a valid content header, as a slice of it; nil if there is
+// none.
 func Headers(header []byte) RawTable {
 	_, table, _ := splitHeader(header)
 	return table

@@ -57,7 +57,8 @@ func TestNoAllocationWithLog(t *testing.T) {
 
 // A stream allocates for a chunk, not for its messages.
 func TestNoAllocationInStream(t *testing.T) {
-	q := New(streamConfig, NoSettings(), new(streamRig), DefaultInboxMax, Storage{Open: func() Log { return lazyLog{} }})
+	q := New(streamConfig, NoSettings(), new(streamRig), DefaultInboxMax,
+		Storage{Open: func() Log { return lazyLog{} }})
 	s := &benchSession{q: q}
 	q.Consume(&Consumer{Session: s, Prefetch: 1000}, func() {})
 	events, release := benchEvents(100)

@@ -5,8 +5,8 @@ import "github.com/warrenmq/warren/internal/trace"
 // rules process events while this node serves the queue. The implementations are classic, stream and delayed, and a
 // queue never changes its rules. The runner calls the methods, one at a time.
 //
-// Consumers and unsettled deliveries are kept in state, because they survive a change of the serving node. Only a stream
-// has its own.
+// Consumers and unsettled deliveries are kept in state, because they survive a change of the serving node. Only a
+// stream has its own.
 type rules interface {
 	actor
 

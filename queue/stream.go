@@ -192,8 +192,8 @@ func (st *stream) advance(last, next uint64) {
 	}
 }
 
-// rewind handles the loss of committed chunks, which happens only if all complete copies are gone. Their offsets will be
-// used again, so the consumers' positions mean nothing any more.
+// rewind handles the loss of committed chunks, which happens only if all complete copies are gone. Their offsets will
+// be used again, so the consumers' positions mean nothing any more.
 func (st *stream) rewind(last, next uint64, out *effects) {
 	st.cancelAll(out)
 	st.last, st.contact.told, st.contact.pendingAt = last, 0, 0

@@ -178,13 +178,18 @@ func (d *draft) moveTo(b *amqp.Buffer) {
 	d.buf = b
 }
 
+// mode returns the present Storage.Mode.
+func (st *stream) mode() Mode {
+	if mode := st.q.state.depot.mode; mode != nil {
+		return mode()
+	}
+	return Direct
+}
+
 // write is called after each batch, and makes all changes to the log.
 func (st *stream) write(now int64) {
 	s, w := &st.q.state, &st.writer
-	mode := Direct
-	if s.depot.mode != nil {
-		mode = s.depot.mode()
-	}
+	mode := st.mode()
 	if w.cutAt = 0; mode != Paused {
 		if w.failed && len(w.flying) == 0 {
 			st.mend(mode)
@@ -290,7 +295,8 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 	}
 	w.flying = slices.Delete(w.flying, 0, n)
 	if fresh != nil {
-		st.cache.add(now, &block{from: fresh[0].seq, to: fresh[len(fresh)-1].seq, chunks: fresh}, st.q.state.depot.cache)
+		b := &block{from: fresh[0].seq, to: fresh[len(fresh)-1].seq, chunks: fresh}
+		st.cache.add(now, b, st.q.state.depot.cache)
 	}
 }
 
@@ -333,8 +339,8 @@ func (st *stream) recover() {
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
 	// may list messages that the stream lacks.
-	first := newest.seq - uint64(newest.Before)
-	if n, _ := log.Count(first, newest.seq); n > int(newest.Before) || s.depot.mode != nil && s.depot.mode() == Committed {
+	together, _ := log.Count(newest.seq-uint64(newest.Before), newest.seq)
+	if together > int(newest.Before) || st.mode() == Committed {
 		w.producers.load(time.Now().UnixMilli(), newest.producers)
 	}
 	st.advance(s.seq, w.end.Offset)

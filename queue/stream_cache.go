@@ -62,6 +62,9 @@ func (b *block) covers(seq uint64) bool {
 	return b != nil && !b.dropped && b.from <= seq && seq <= b.to
 }
 
+// first returns the number of the first chunk; to+1 if there is none.
+func (b *block) first() uint64 { return b.to + 1 - uint64(len(b.chunks)) }
+
 func (b *block) release() {
 	for i := range b.chunks {
 		b.chunks[i].buf.Release(1)
@@ -69,8 +72,8 @@ func (b *block) release() {
 	b.chunks, b.producers, b.dropped = nil, nil, true
 }
 
-// blocks is the cache that a stream's consumers on one node share. A consumer holds no block: any may be dropped between
-// two batches, so consumers that have stopped reading cost no memory.
+// blocks is the cache that a stream's consumers on one node share. A consumer holds no block: any may be dropped
+// between two batches, so consumers that have stopped reading cost no memory.
 type blocks struct {
 	list   []*block
 	bytes  int64
@@ -214,7 +217,7 @@ func (st *stream) haveRead(now int64, read *blockRead, b *block, err error) {
 	}
 	c.reads = slices.Delete(c.reads, i, i+1)
 	// A single node's log does not report records that were lost before the last start.
-	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && (len(b.chunks) == 0 || b.chunks[0].seq > b.from) {
+	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from {
 		b.lost = max(b.lost, 1)
 	}
 	for k := range b.chunks {

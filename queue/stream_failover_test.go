@@ -17,7 +17,8 @@ type farCopy struct{ Source }
 func (farCopy) Committed() (uint64, bool) { return 0, false }
 func (farCopy) Watch(func())              {}
 
-// streamNodes is a stream on three nodes. The rig's log stands for the copies, so a new leader has all that was appended.
+// streamNodes is a stream on three nodes. The rig's log stands for the copies, so a new leader has all that was
+// appended.
 type streamNodes struct {
 	*streamRig
 	nodes  [3]*Queue

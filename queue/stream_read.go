@@ -362,11 +362,11 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 // enter moves r to the next chunk that exists in its block, and returns it; nil if there is none.
 func (st *stream) enter(r *reader) *cached {
 	b := r.block
-	if first := b.to + 1 - uint64(len(b.chunks)); r.seq < first {
+	if first := b.first(); r.seq < first {
 		r.seq, r.at, r.passed, r.damaged = first, 0, 0, r.damaged || b.lost > 0
 		return nil
 	}
-	c := &b.chunks[r.seq-b.chunks[0].seq]
+	c := &b.chunks[r.seq-b.first()]
 	st.jump(r, c.Offset)
 	r.damaged = false
 	return c

@@ -101,7 +101,7 @@ func (r *streamRig) submit(q *Queue, n, size int, values ...string) {
 	for i := range n {
 		var p amqp.Properties
 		if len(values) > 0 && values[i%len(values)] != "-" {
-			p = amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: filterHeader, Value: values[i%len(values)]}}}
+			p.Flags, p.Headers = amqp.FlagHeaders, amqp.Table{{Name: filterHeader, Value: values[i%len(values)]}}
 		}
 		m := amqp.Compose("", "s", &p, fmt.Appendf(nil, "%-*d", size, r.sent))
 		defer m.Release(1)

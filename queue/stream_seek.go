@@ -114,8 +114,8 @@ func (f finder) first(from, to uint64) (c found, err error) {
 	return c, nil
 }
 
-// search finds the place in [from, to] at which reached turns true, and returns the chunks before and after it. It reads
-// one chunk for each halving of the range, so a stream needs no index besides that of the log.
+// search finds the place in [from, to] at which reached turns true, and returns the chunks before and after it. It
+// reads one chunk for each halving of the range, so a stream needs no index besides that of the log.
 func (f finder) search(from, to uint64, reached func(*chunk.Head) bool) (before, after found, err error) {
 	for from <= to {
 		mid := from + (to-from)/2
@@ -177,8 +177,9 @@ func (f finder) seek(e *Extent, s Start) (cursor, error) {
 // surveyPatience is how long a node with a copy of a stream waits for the serving node before it answers from the copy.
 const surveyPatience = time.Second
 
-// survey returns a stream's statistics, and a finder for its chunks. They come from the serving node, so that they cover
-// all confirmed messages. If that node does not answer, they come from this node's copy. The error is for the client.
+// survey returns a stream's statistics, and a finder for its chunks. They come from the serving node, so that they
+// cover all confirmed messages. If that node does not answer, they come from this node's copy. The error is for the
+// client.
 func (q *Queue) survey() (stats Stats, f finder, err error) {
 	st, copied := q.stream(), false
 	var last uint64
@@ -237,8 +238,8 @@ func (q *Queue) place(s Start) (at cursor, e Extent, f finder, err error) {
 	return at, stats.Stream, f, err
 }
 
-// Offset returns the offset at which a consumer would begin with s. q must be a stream, served by any node. Offset waits
-// for the disk and for other nodes; the error is for the client.
+// Offset returns the offset at which a consumer would begin with s. q must be a stream, served by any node. Offset
+// waits for the disk and for other nodes; the error is for the client.
 func (q *Queue) Offset(s Start) (uint64, error) {
 	at, _, _, err := q.place(s)
 	return at.offset, err
@@ -258,9 +259,9 @@ func (r *Record) Copy() *amqp.Message {
 	return m.Clone()
 }
 
-// Scan calls yield for the messages of a stream from s on, until it returns false or has seen all that were confirmed at
-// the beginning. Messages that retention removes meanwhile, and unreadable ones, are left out. q must be a stream, served
-// by any node. Scan waits for the disk and for other nodes. The error is that of ctx, or one for the client.
+// Scan calls yield for the messages of a stream from s on, until it returns false or has seen all that were confirmed
+// at the beginning. Messages that retention removes meanwhile, and unreadable ones, are left out. q must be a stream,
+// served by any node. Scan waits for the disk and for other nodes. The error is that of ctx, or one for the client.
 func (q *Queue) Scan(ctx context.Context, s Start, yield func(*Record) bool) error {
 	at, e, f, err := q.place(s)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 
 // These bytes are on users' disks.
 const (
-	goldenHead  = "01" + "e807" + "02" + "80d095ffbc31" + "b960" + "8001" + "03" + "00000000000000070100" + "00000000000000070504"
+	goldenHead = "01" + "e807" + "02" + "80d095ffbc31" + "b960" + "8001" + "03" +
+		"00000000000000070100" + "00000000000000070504"
 	goldenEntry = "040e02" + "0178016b" + "003c000000000000000000020000" + "6869"
 )
 
@@ -47,7 +48,8 @@ func FuzzChunk(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var e Entry
-		if rest, ok := e.Parse(b); ok && !bytes.HasSuffix(b, bytes.Join([][]byte{e.Address, e.Header, e.Body, rest}, nil)) {
+		rest, ok := e.Parse(b)
+		if ok && !bytes.HasSuffix(b, bytes.Join([][]byte{e.Address, e.Header, e.Body, rest}, nil)) {
 			t.Fatalf("entry %q", e)
 		}
 		h, rest, err := ParseHead(b)

@@ -63,7 +63,7 @@ const (
 	Active                   // the consumer is the queue's single active one; 0: that is on another node
 	Ended                    // the consumer is cancelled
 	Answer                   // answer to call Number
-	Tail                     // the end of a stream that the node reads. Number: last committed chunk. Amount: next offset
+	Tail                     // end of a stream. Number: last committed chunk. Amount: next offset
 	endOfGuest
 )
 

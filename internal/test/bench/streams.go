@@ -103,14 +103,14 @@ func deepStream(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	if err != nil {
 		return nil, fmt.Errorf("fill: %w", err)
 	}
-	middle := amqp.Timestamp(time.Now().Add(-fill.Window / 2).Add(-time.Second).Unix())
+	middle := amqp.Field{Name: "x-stream-offset", Value: amqp.Timestamp(time.Now().Add(-fill.Window/2).Unix() - 1)}
 	b.kill()
 	took, err := restart(ctx, b, "stream-0", amqp.Field{Name: "x-stream-offset", Value: "last"})
 	if err != nil {
 		return nil, fmt.Errorf("restart: %w", err)
 	}
 	begin := time.Now()
-	if err := perf.First(ctx, b.endpoint(), "stream-0", amqp.Field{Name: "x-stream-offset", Value: middle}); err != nil {
+	if err := perf.First(ctx, b.endpoint(), "stream-0", middle); err != nil {
 		return nil, err
 	}
 	found := time.Since(begin)
