@@ -7,6 +7,8 @@
 // the effects of a batch of events and hands them over once per batch: deliveries to the consumers' sessions, confirms
 // to the publishers, and dead letters and requests for deletion to the broker.
 //
+// A stream (stream.go) has the same actor, but keeps its messages and consumers in its own way.
+//
 // The rules are methods of state and are pure: they take the time as an argument, start nothing and do no I/O.
 //
 // internal/broker creates queues and manages their names; internal/server submits events for its channels and
