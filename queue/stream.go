@@ -60,6 +60,8 @@ type Copies interface {
 	Committed() (seq uint64, ok bool)
 	// Watch sets a function that is called when the result of Committed has changed. It must not block.
 	Watch(changed func())
+	// Cache returns the node's cache, as in the Storage that the stream gets only while the node serves it.
+	Cache() *Cache
 }
 
 // A tally is a node's report about its consumers of a stream. The counters are increments.
@@ -116,6 +118,14 @@ func (st *stream) source() Source {
 		return sh.log
 	}
 	return nil
+}
+
+// budget returns the cache that blocks count against.
+func (st *stream) budget() *Cache {
+	if st.copies != nil {
+		return st.copies.Cache()
+	}
+	return st.q.state.depot.cache
 }
 
 // errUnsupported returns the error for an operation that makes no sense for a stream.

@@ -296,7 +296,7 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 	w.flying = slices.Delete(w.flying, 0, n)
 	if fresh != nil {
 		b := &block{from: fresh[0].seq, to: fresh[len(fresh)-1].seq, chunks: fresh}
-		st.cache.add(now, b, st.q.state.depot.cache)
+		st.cache.add(now, b, st.budget())
 	}
 }
 

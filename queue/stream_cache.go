@@ -112,9 +112,7 @@ func (c *blocks) find(seq uint64) *block {
 
 // add takes over b.
 func (c *blocks) add(now int64, b *block, budget *Cache) {
-	if c.bytes == 0 {
-		c.budget = budget
-	}
+	c.budget = budget
 	b.used, b.bytes = now, 4<<10 // the smallest buffer
 	for i := range b.chunks {
 		b.bytes += int64(len(b.chunks[i].data)) + itemOverhead
@@ -224,7 +222,7 @@ func (st *stream) haveRead(now int64, read *blockRead, b *block, err error) {
 		st.advance(0, b.chunks[k].End())
 		st.tally.Read += uint64(b.chunks[k].Count)
 	}
-	c.add(now, b, st.q.state.depot.cache)
+	c.add(now, b, st.budget())
 	for _, r := range read.waiting {
 		st.readers.wake(r)
 	}

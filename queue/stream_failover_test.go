@@ -12,10 +12,14 @@ import (
 )
 
 // farCopy is the Copies of a node that has no copy itself.
-type farCopy struct{ Source }
+type farCopy struct {
+	Source
+	cache *Cache
+}
 
 func (farCopy) Committed() (uint64, bool) { return 0, false }
 func (farCopy) Watch(func())              {}
+func (c farCopy) Cache() *Cache           { return c.cache }
 
 // streamNodes is a stream on three nodes. The rig's log stands for the copies, so a new leader has all that was
 // appended.
@@ -32,7 +36,7 @@ func withStreamNodes(t *testing.T, f func(n *streamNodes)) {
 		n := &streamNodes{streamRig: r}
 		for i := range n.nodes {
 			n.nodes[i] = NewAway(streamConfig, r.set, r, DefaultInboxMax)
-			n.nodes[i].UseCopies(farCopy{r.log()})
+			n.nodes[i].UseCopies(farCopy{r.log(), &r.cache})
 			defer n.nodes[i].Stop()
 		}
 		for i := range n.nodes {
@@ -160,6 +164,16 @@ func TestStreamCancelsConsumersAfterLoss(t *testing.T) {
 			if !c.cancelled {
 				t.Errorf("the consumer on node %d is not cancelled", i)
 			}
+		}
+	})
+}
+
+func TestStreamCountsMemoryOnAllNodes(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.submit(n.nodes[0], 100, 1000)
+		synctest.Wait()
+		if n.consume(n.nodes[1], 1, offsetHeader, "first"); n.cache.Used() < 100_000 {
+			t.Errorf("%d bytes count against the cache", n.cache.Used())
 		}
 	})
 }

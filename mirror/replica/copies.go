@@ -36,10 +36,12 @@ func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
 	return r.copies[id], fresh
 }
 
-// Committed implements queue.Copies, like Watch and Read.
+// Committed implements queue.Copies, like Watch, Cache and Read.
 func (c *copies) Committed() (seq uint64, ok bool) { return c.committed.Load(), c.here.Load() }
 
 func (c *copies) Watch(changed func()) { c.changed.Store(&changed) }
+
+func (c *copies) Cache() *queue.Cache { return c.r.opt.Cache }
 
 // announce shows a stream how far this node's log is committed.
 func (p *part) announce() {
