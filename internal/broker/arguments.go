@@ -1,87 +1,141 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue"
 )
 
-// queueArguments are the arguments of queue.declare that have an effect, in the order in which they are checked: the
-// type, those of classic queues, the rest. Others are stored and ignored. check returns the reason for an invalid
-// value, as an Erlang term for RabbitMQ's text, or "".
-var queueArguments = []struct {
-	name  string
+// A typeSet is a set of queue types, a bit for each.
+type typeSet uint8
+
+const (
+	ofClassic typeSet = 1 << queue.Classic
+	ofQuorum  typeSet = 1 << queue.Quorum
+	ofStream  typeSet = 1 << queue.Stream
+	ofAll     typeSet = 1<<queue.Types - 1
+	notStream         = ofAll &^ ofStream
+)
+
+func (s typeSet) has(t queue.Type) bool { return s&(1<<t) != 0 }
+
+// A queueArgument is an argument of queue.declare that has an effect.
+type queueArgument struct {
+	name string
+	// check returns the reason for an invalid value, as an Erlang term for RabbitMQ's text, or "".
 	check func(v any, args amqp.Table) string
-	only  string // the only type of queue that supports it; "": all
-}{
-	{"x-queue-type", checkType, ""},
-	{"x-expires", checkExpires, ""},
-	{"x-message-ttl", checkTTL, ""},
-	{"x-dead-letter-exchange", checkString, ""},
-	{"x-dead-letter-routing-key", checkDLKey, ""},
-	{"x-max-length", checkNonNegative, ""},
-	{"x-max-length-bytes", checkNonNegative, ""},
-	{"x-max-priority", checkMaxPriority, "classic"},
-	{"x-overflow", oneOf("invalid_overflow", "drop-head", "reject-publish", "reject-publish-dlx"), ""},
-	{"x-queue-mode", oneOf(`"unsupported queue mode '%s'"`, "default", "lazy"), "classic"},
-	{"x-queue-version", checkVersion, "classic"},
-	{"x-single-active-consumer", checkBool, ""},
-	{"x-delivery-limit", checkLimit, ""},
-	{"x-delayed-retry-type", oneOf("invalid_delayed_retry_type", "disabled", "all", "failed", "returned"), ""},
-	{"x-delayed-retry-min", checkTTL, ""},
-	{"x-delayed-retry-max", checkTTL, ""},
-	{"x-delayed-retry-multiplier", checkNonNegative, ""},
-	{"x-queue-master-locator",
-		oneOf(`"unsupported queue master locator '%s'"`, "min-masters", "client-local", "random"), "classic"},
-	{"x-queue-leader-locator", checkString, ""},
-	{"x-expire-anywhere", checkBool, ""},
-	{"x-flush", oneOf("invalid_flush", "sync", "interval", "none"), ""},
-	{"x-dead-letter-strategy", oneOf(`invalid_dlx_strategy`, "at-most-once", "at-least-once"), ""},
-	{"x-max-in-memory-length", checkNonNegative, "quorum"},
-	{"x-max-in-memory-bytes", checkNonNegative, "quorum"},
-	{"x-quorum-initial-group-size", checkGroupSize, "quorum"},
-	{"x-max-age", checkString, "stream"},
-	{"x-stream-max-segment-size-bytes", checkNonNegative, "stream"},
-	{"x-initial-cluster-size", checkGroupSize, "stream"},
+	types typeSet // those that support it; the others refuse it
 }
 
-// configure validates the arguments of a new queue, and returns the resulting configuration.
+// queueArguments are in the order in which they are checked and compared. Other arguments are stored and ignored.
+var queueArguments = []queueArgument{
+	{"x-queue-type", checkType, ofAll},
+	{"x-expires", checkExpires, notStream},
+	{"x-message-ttl", checkTTL, notStream},
+	{"x-dead-letter-exchange", checkString, notStream},
+	{"x-dead-letter-routing-key", checkDLKey, notStream},
+	{"x-max-length", checkNonNegative, notStream},
+	{"x-max-length-bytes", checkNonNegative, ofAll},
+	{"x-max-priority", checkMaxPriority, ofClassic},
+	{"x-overflow", oneOf("invalid_overflow", "drop-head", "reject-publish", "reject-publish-dlx"), notStream},
+	{"x-queue-mode", oneOf(`"unsupported queue mode '%s'"`, "default", "lazy"), ofClassic},
+	{"x-queue-version", checkVersion, ofClassic},
+	{"x-single-active-consumer", checkBool, notStream},
+	{"x-delivery-limit", checkLimit, notStream},
+	{"x-delayed-retry-type", oneOf("invalid_delayed_retry_type", "disabled", "all", "failed", "returned"), notStream},
+	{"x-delayed-retry-min", checkTTL, notStream},
+	{"x-delayed-retry-max", checkTTL, notStream},
+	{"x-delayed-retry-multiplier", checkNonNegative, notStream},
+	{"x-queue-master-locator",
+		oneOf(`"unsupported queue master locator '%s'"`, "min-masters", "client-local", "random"), ofClassic},
+	{"x-max-age", checkAge, ofStream},
+	{"x-stream-max-segment-size-bytes", checkNonNegative, ofStream},
+	{"x-initial-cluster-size", checkGroupSize, ofStream},
+	{"x-queue-leader-locator", checkLocator, ofAll},
+	{"x-expire-anywhere", checkBool, notStream},
+	{"x-flush", oneOf("invalid_flush", "sync", "interval", "none"), ofAll},
+	{"x-dead-letter-strategy", oneOf(`invalid_dlx_strategy`, "at-most-once", "at-least-once"), notStream},
+	{"x-max-in-memory-length", checkNonNegative, ofQuorum},
+	{"x-max-in-memory-bytes", checkNonNegative, ofQuorum},
+	{"x-quorum-initial-group-size", checkGroupSize, ofQuorum},
+}
+
+// configure validates the declaration of a new queue, and returns the resulting configuration. Of several faults it
+// reports the one that RabbitMQ does.
 func (v *VHost) configure(s QueueSpec) (queue.Config, error) {
 	cfg := configOf(v.Name, s)
-	resource := cfg.String()
-	if dlx, ok := s.Args.Lookup("x-dead-letter-exchange"); ok {
+	if cfg.Type == queue.Stream && s.Generated {
+		return cfg, amqp.Errorf(amqp.PreconditionFailed, "Cannot declare a server-named queue for type %s",
+			cfg.Type.Module())
+	}
+	return cfg, cmp.Or(checkArguments(&cfg), checkProperties(&cfg), checkStreamSizes(&cfg))
+}
+
+// checkArguments returns an error for an invalid value, or else for the first argument that is for other types.
+func checkArguments(cfg *queue.Config) error {
+	if dlx, ok := cfg.Args.Lookup("x-dead-letter-exchange"); ok {
 		if _, ok := dlx.(string); !ok {
-			return cfg, amqp.Errorf(amqp.PreconditionFailed, "invalid type '%s' for arg 'x-dead-letter-exchange' in %s",
-				amqp.TypeName(dlx), resource)
+			return amqp.Errorf(amqp.PreconditionFailed, "invalid type '%s' for arg 'x-dead-letter-exchange' in %s",
+				amqp.TypeName(dlx), cfg)
 		}
 	}
 	for _, a := range queueArguments {
-		val, ok := s.Args.Lookup(a.name)
-		if !ok {
-			continue
-		}
-		if a.only != "" && a.only != cfg.Type.String() {
-			return cfg, amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
-				a.name, resource, cfg.Type.Module())
-		}
-		if reason := a.check(val, s.Args); reason != "" {
-			return cfg, amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", a.name, resource, reason)
-		}
-	}
-	if cfg.Type.Replicated() {
-		for _, p := range []struct {
-			set  bool
-			name string
-		}{{s.Exclusive, "exclusive-owner"}, {!s.Durable, "non-durable"}, {s.AutoDelete, "auto-delete"}} {
-			if p.set {
-				return cfg, amqp.Errorf(amqp.PreconditionFailed, "invalid property '%s' for %s", p.name, resource)
+		if val, ok := cfg.Args.Lookup(a.name); ok && a.types.has(cfg.Type) {
+			if reason := a.check(val, cfg.Args); reason != "" {
+				return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", a.name, cfg, reason)
 			}
 		}
 	}
-	return cfg, nil
+	for _, f := range cfg.Args {
+		foreign := func(a queueArgument) bool { return a.name == f.Name && !a.types.has(cfg.Type) }
+		if slices.ContainsFunc(queueArguments, foreign) {
+			return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
+				f.Name, cfg, cfg.Type.Module())
+		}
+	}
+	return nil
+}
+
+// checkProperties returns an error for a replicated queue that would not outlive its clients or its nodes.
+func checkProperties(cfg *queue.Config) error {
+	var name string
+	switch {
+	case !cfg.Type.Replicated():
+		return nil
+	case cfg.AutoDelete:
+		name = "auto-delete"
+	case cfg.Exclusive:
+		name = "exclusive-owner"
+	case !cfg.Durable:
+		name = "non-durable"
+	default:
+		return nil
+	}
+	return amqp.Errorf(amqp.PreconditionFailed, "invalid property '%s' for %s", name, cfg)
+}
+
+// checkStreamSizes returns an error for a size of a stream's segments or filters that is out of range. The filter size
+// is not among queueArguments: other types ignore it, and a redeclaration may change it.
+func checkStreamSizes(cfg *queue.Config) error {
+	const segment, filter = "x-stream-max-segment-size-bytes", "x-stream-filter-size-bytes"
+	if cfg.Type != queue.Stream {
+		return nil
+	}
+	if n, _ := intArg(cfg.Args, segment); n > policy.MaxSegmentSize {
+		return amqp.Errorf(amqp.PreconditionFailed, "Exceeded max value for %s", segment)
+	}
+	if v, ok := cfg.Args.Lookup(filter); ok {
+		if n, _ := amqp.Int(v); n < policy.MinFilterSize || n > policy.MaxFilterSize {
+			return amqp.Errorf(amqp.PreconditionFailed, "Invalid value for  %s", filter) // RabbitMQ's two blanks
+		}
+	}
+	return nil
 }
 
 // configOf returns the configuration for arguments, without validating them.
@@ -211,6 +265,24 @@ func checkVersion(v any, args amqp.Table) string {
 		return fmt.Sprintf(`"unsupported queue version '%d'"`, n)
 	}
 	return ""
+}
+
+func checkAge(v any, args amqp.Table) string {
+	if reason := checkString(v, args); reason != "" {
+		return reason
+	}
+	if _, ok := queue.ParseAge(v.(string)); !ok {
+		return "invalid_max_age"
+	}
+	return ""
+}
+
+// checkLocator accepts any string, except for a stream: queues of the other types exist with other words.
+func checkLocator(v any, args amqp.Table) string {
+	if typ, _ := args.Lookup("x-queue-type"); typ != queue.Stream.String() {
+		return checkString(v, args)
+	}
+	return oneOf("invalid_queue_locator_arg", "client-local", "balanced", "least-leaders", "random")(v, args)
 }
 
 func checkType(v any, args amqp.Table) string {

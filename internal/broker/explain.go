@@ -51,18 +51,18 @@ func (v *VHost) explain(name string, k policy.Kind, args amqp.Table) Explanation
 	for name, value := range term.Object(args) {
 		at(strings.TrimPrefix(name, "x-")).Argument = value
 	}
-	if rules.User != nil {
-		for key, value := range rules.User.Definition {
+	if rules.user != nil {
+		for key, value := range rules.user.Definition {
 			at(key).Policy = value
 		}
 	}
-	if rules.Operator != nil {
-		for key, value := range rules.Operator.Definition {
+	if rules.operator != nil {
+		for key, value := range rules.operator.Definition {
 			at(key).Operator = value
 		}
 	}
 	for _, ruling := range byKey {
-		ruling.decide(rules.Definition[ruling.Key])
+		ruling.decide(k, rules.Definition[ruling.Key])
 		e.Keys = append(e.Keys, *ruling)
 	}
 	slices.SortFunc(e.Keys, func(a, b Ruling) int { return cmp.Compare(a.Key, b.Key) })
@@ -70,7 +70,7 @@ func (v *VHost) explain(name string, k policy.Kind, args amqp.Table) Explanation
 }
 
 // decide sets the effective value, by the rules of sources. merged is the combined value of both policies.
-func (r *Ruling) decide(merged any) {
+func (r *Ruling) decide(k policy.Kind, merged any) {
 	arg, isNumber := r.Argument.(int64)
 	limit, limited := merged.(int64)
 	switch {
@@ -84,6 +84,8 @@ func (r *Ruling) decide(merged any) {
 		r.Value, r.Why = merged, "the operator policy limits the policy"
 	case merged == nil:
 		r.Value, r.Why = r.Argument, "it was declared so"
+	case k.Overrides(r.Key):
+		r.Value, r.Why = merged, "for a stream a policy goes before an argument"
 	case isNumber && limited:
 		r.Value, r.Why = policy.Lower(arg, limit), "of a limit that is set twice the lower one counts"
 	default:

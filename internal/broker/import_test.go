@@ -323,7 +323,7 @@ func TestImportLeavesOut(t *testing.T) {
 		{"vhost": "v", "name": "p", "pattern": "a", "definition": {"max-length": 1}, "priority": 0}], "exchanges": [
 	-	{"name": "odd", "vhost": "v", "type": "odd", "durable": true},
 		{"name": "x", "vhost": "v", "type": "topic", "durable": true}], "queues": [
-	-	{"name": "events", "vhost": "v", "durable": true, "arguments": {"x-queue-type": "stream"}},
+	-	{"name": "events", "vhost": "v", "durable": true, "arguments": {"x-queue-type": "mqtt"}},
 	-	{"nam": "nameless", "vhost": "v", "durable": true},
 		{"name": "q", "vhost": "v", "durable": true},
 	-	{"name": "lost", "vhost": "w", "durable": true},
@@ -462,7 +462,7 @@ func TestImportedQueues(t *testing.T) {
 // exist: a file that does not mention the type is imported.
 func TestImportWithOldDefaultType(t *testing.T) {
 	b := restarted(t, &disk{dir: t.TempDir()})
-	if _, err := b.PutVHost("v", &Metadata{DefaultQueueType: "stream"}, ""); err != nil {
+	if _, err := b.PutVHost("v", &Metadata{DefaultQueueType: "mqtt"}, ""); err != nil {
 		t.Fatal(err)
 	}
 	for doc, want := range map[string]string{

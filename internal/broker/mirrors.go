@@ -19,8 +19,11 @@ const groupSize = 3
 // differences to RabbitMQ's mirrored queues: a new mirror gets all existing messages unless ha-sync-mode is manual,
 // which does not interrupt the queue, and a node without all messages becomes the leader only if ha-promote-on-failure
 // is always.
+//
+// A stream is on all nodes, unless ha-mode or else its initial cluster size says otherwise. It obeys neither
+// ha-sync-mode nor ha-promote-on-failure, because a leader without all messages would use offsets again.
 func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.NodeID) *mirror.Policy {
-	from := sources{cfg.Args, rules}
+	from := sourcesOf(cfg, rules)
 	flush := from.value("flush")
 	p := &mirror.Policy{
 		Volatile:  !cfg.Durable || flush == "interval" || flush == "none",
@@ -32,14 +35,15 @@ func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.
 	least, _ := rules["min-in-sync"].(int64)
 	p.Min = int(min(least, 1<<16))
 	p.RequireDisk = rules["ha-disk-sync"] == "required"
-	if cfg.Type == queue.Stream {
-		p.Mode, p.Stream = mirror.All, true
-		if n, ok := intArg(cfg.Args, "x-initial-cluster-size"); ok {
-			p.Mode, p.Count = mirror.Exactly, int(min(n, 1<<16))
+	switch {
+	case cfg.Type == queue.Stream:
+		p.Stream = true
+		if p.Mode = mirror.All; !haMode(p, rules, named) {
+			if n, _ := from.number("initial-cluster-size"); n > 0 {
+				p.Mode, p.Count = mirror.Exactly, int(min(n, 1<<16))
+			}
 		}
-		return p
-	}
-	if cfg.Type.Replicated() {
+	case cfg.Type.Replicated():
 		p.Mode, p.Count = mirror.Exactly, groupSize
 		if n, ok := intArg(cfg.Args, "x-quorum-initial-group-size"); ok {
 			p.Count = int(min(n, 1<<16))
@@ -47,8 +51,17 @@ func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.
 		if n, _ := rules["target-group-size"].(int64); n > int64(p.Count) {
 			p.Count = int(min(n, 1<<16))
 		}
-		return p
+	case haMode(p, rules, named):
+		p.Manual = rules["ha-sync-mode"] == "manual"
+		p.PromoteStale = rules["ha-promote-on-failure"] == "always"
+	default:
+		p.Min, p.RequireDisk = 0, false // there is only one replica
 	}
+	return p
+}
+
+// haMode sets the nodes of p by ha-mode and ha-params. It reports whether rules has a mode.
+func haMode(p *mirror.Policy, rules map[string]any, named func(string) mirror.NodeID) bool {
 	switch rules["ha-mode"] {
 	case "all":
 		p.Mode = mirror.All
@@ -66,12 +79,9 @@ func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.
 			}
 		}
 	default:
-		p.Min, p.RequireDisk = 0, false // there is only one replica
-		return p
+		return false
 	}
-	p.Manual = rules["ha-sync-mode"] == "manual"
-	p.PromoteStale = rules["ha-promote-on-failure"] == "always"
-	return p
+	return true
 }
 
 // mirrors returns the policy for the placement of the mirrors of q.
@@ -96,7 +106,7 @@ func (q *Queue) rules() map[string]any {
 // leader returns the node that should lead a new queue declared by a client of node near. 0 means the node with the
 // fewest leaders.
 func leader(cfg *queue.Config, rules map[string]any, near mirror.NodeID) mirror.NodeID {
-	from := sources{cfg.Args, rules}
+	from := sourcesOf(cfg, rules)
 	if cfg.Exclusive {
 		return near
 	}

@@ -11,6 +11,8 @@ func TestMirrors(t *testing.T) {
 	named := func(name string) mirror.NodeID { return map[string]mirror.NodeID{"a@host": 1, "b@host": 2}[name] }
 	args := func(name string, v any) amqp.Table { return amqp.Table{{Name: name, Value: v}} }
 	quorum := amqp.Table{{Name: "x-queue-type", Value: "quorum"}}
+	stream := amqp.Table{{Name: "x-queue-type", Value: "stream"}}
+	pair := QueueSpec{Durable: true, Args: append(args("x-initial-cluster-size", int32(2)), stream...)}
 	type rules = map[string]any
 	for _, tt := range []struct {
 		name  string
@@ -56,6 +58,16 @@ func TestMirrors(t *testing.T) {
 		{"ha- is not for quorum queues", QueueSpec{Durable: true, Args: quorum},
 			rules{"ha-mode": "exactly", "ha-params": int64(1)},
 			mirror.Policy{Mode: mirror.Exactly, Count: 3}},
+		{"a stream is on all nodes", QueueSpec{Durable: true, Args: stream}, nil,
+			mirror.Policy{Mode: mirror.All, Stream: true}},
+		{"or on as many as it says", pair, nil, mirror.Policy{Mode: mirror.Exactly, Count: 2, Stream: true}},
+		{"unless a policy has a size", pair, rules{"initial-cluster-size": int64(4)},
+			mirror.Policy{Mode: mirror.Exactly, Count: 4, Stream: true}},
+		{"or a mode", pair, rules{"initial-cluster-size": int64(4), "ha-mode": "nodes", "ha-params": []any{"b@host"}},
+			mirror.Policy{Mode: mirror.Nodes, Nodes: []mirror.NodeID{2}, Stream: true}},
+		{"a stream's leader has all messages", pair,
+			rules{"ha-mode": "all", "ha-sync-mode": "manual", "ha-promote-on-failure": "always"},
+			mirror.Policy{Mode: mirror.All, Stream: true}},
 	} {
 		cfg := configOf("/", tt.spec)
 		if got := mirrors(&cfg, tt.rules, named); !samePolicy(got, &tt.want) {
@@ -79,6 +91,9 @@ func TestLeader(t *testing.T) {
 		{"by policy", QueueSpec{}, map[string]any{"queue-master-locator": "random"}, 0},
 		{"the argument goes first", QueueSpec{Args: args("x-queue-master-locator", "client-local")},
 			map[string]any{"queue-master-locator": "min-masters"}, 7},
+		{"but not for a stream",
+			QueueSpec{Args: append(args("x-queue-type", "stream"), args("x-queue-leader-locator", "client-local")...)},
+			map[string]any{"queue-leader-locator": "balanced"}, 0},
 		{"an exclusive queue is with its connection",
 			QueueSpec{Exclusive: true, Args: args("x-queue-leader-locator", "balanced")}, nil, 7},
 	} {

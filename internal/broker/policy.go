@@ -75,7 +75,7 @@ func (v *VHost) applyPolicies(by Owner) {
 		q := t.Value.(*Queue)
 		now := r.effective(q.Config().Name, kind(q.Config()))
 		if was := q.policy.Swap(now); was.User != now.User || was.Operator != now.Operator {
-			switch set := settings(q.Config().Args, now.Definition); {
+			switch set := settings(q.Config(), now.Definition); {
 			case v.broker.serving:
 				q.Set(set)
 			case v.broker.solo == nil: // otherwise Begin opens the queue again

@@ -16,8 +16,8 @@ type Reach struct {
 	Now      string // name of the policy that applies at present, "" if none does
 }
 
-// Preview returns the objects that p would match, sorted by name. The definition of p does not matter. It returns an
-// error if the pattern is invalid, or if ctx ends.
+// Preview returns the objects that p would match, sorted by name. The definition of p matters only for streams. It
+// returns an error if the pattern is invalid, or if ctx ends.
 func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (out []Reach, err error) {
 	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
 	now := *v.rules.Load().set(component(operator))

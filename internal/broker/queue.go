@@ -193,7 +193,7 @@ func (q *Queue) open(cfg *queue.Config) {
 	v := q.vhost
 	by := v.rules.Load().effective(cfg.Name, kind(cfg))
 	q.policy.Store(by)
-	set, most := settings(cfg.Args, by.Definition), v.broker.opt.InboxMax
+	set, most := settings(cfg, by.Definition), v.broker.opt.InboxMax
 	if v.broker.serving {
 		var log uint64 // a crash may undo the number of a transient queue, so no messages are stored under it
 		if cfg.Durable {
@@ -359,7 +359,7 @@ func (q *Queue) equivalent(s QueueSpec, owner Owner) error {
 		return err
 	}
 	for _, a := range queueArguments {
-		if a.only != "" && a.only != cfg.Type.String() {
+		if !a.types.has(cfg.Type) {
 			continue // this type of queue ignores it
 		}
 		if err := sameArgument(resource, a.name, cfg.Args, s.Args); err != nil {

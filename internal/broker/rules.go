@@ -22,7 +22,7 @@ type rules struct {
 	operator   *policy.Set
 	traces     *trace.Set
 
-	merged *sync.Map // cache: [2]*policy.Policy → *Effective
+	merged *sync.Map // cache: [4]*policy.Policy → *Effective, see effective
 }
 
 type parameterID struct{ component, name string }
@@ -161,16 +161,21 @@ func limitsFrom(value any) (map[string]int64, error) {
 // An Effective contains the policies that apply to a queue or exchange. It is immutable.
 type Effective struct {
 	User, Operator *policy.Policy // nil: none
-	Definition     map[string]any // both merged
+	Definition     map[string]any // both merged; for a stream with the keys that place it, see policy.Set.Placing
+
+	user, operator *policy.Policy // the two sides of Definition
 }
 
 // effective returns the policies that apply to the queue or exchange called name.
 func (r *rules) effective(name string, k policy.Kind) *Effective {
-	pair := [2]*policy.Policy{r.policies.Find(name, k), r.operator.Find(name, k)}
-	if e, ok := r.merged.Load(pair); ok {
+	found := [4]*policy.Policy{
+		r.policies.Find(name, k), r.operator.Find(name, k), r.policies.Placing(name, k), r.operator.Placing(name, k),
+	}
+	if e, ok := r.merged.Load(found); ok {
 		return e.(*Effective)
 	}
-	e, _ := r.merged.LoadOrStore(pair, &Effective{pair[0], pair[1], policy.Merge(pair[0], pair[1])})
+	user, operator := policy.Placed(found[0], found[2]), policy.Placed(found[1], found[3])
+	e, _ := r.merged.LoadOrStore(found, &Effective{found[0], found[1], policy.Merge(user, operator), user, operator})
 	return e.(*Effective)
 }
 

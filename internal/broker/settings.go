@@ -2,6 +2,8 @@ package broker
 
 import (
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -14,6 +16,17 @@ import (
 type sources struct {
 	args   amqp.Table
 	policy map[string]any
+}
+
+// sourcesOf returns the sources for a queue to which the policy definition rules applies.
+func sourcesOf(cfg *queue.Config, rules map[string]any) sources {
+	if cfg.Type != queue.Stream {
+		return sources{cfg.Args, rules}
+	}
+	return sources{slices.DeleteFunc(slices.Clone(cfg.Args), func(f amqp.Field) bool {
+		key := strings.TrimPrefix(f.Name, "x-")
+		return rules[key] != nil && policy.Stream.Overrides(key)
+	}), rules}
 }
 
 // number returns a numeric setting. If both sources have it, the lower value applies, as in RabbitMQ.
@@ -65,8 +78,8 @@ func (s sources) retry() (r queue.Retry) {
 }
 
 // settings returns a queue's settings, from its arguments and the policies that apply.
-func settings(args amqp.Table, rules map[string]any) queue.Settings {
-	from := sources{args, rules}
+func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
+	from := sourcesOf(cfg, rules)
 	set := queue.NoSettings()
 	if ms, ok := from.number("message-ttl"); ok {
 		set.TTL = millis(ms)
@@ -109,7 +122,7 @@ func settings(args amqp.Table, rules map[string]any) queue.Settings {
 // DeadLetters returns the present dead-letter exchange of q and the routing key; "" means that messages keep their own.
 // ok is false if there is no dead-letter exchange.
 func (q *Queue) DeadLetters() (exchange, key string, ok bool) {
-	from := sources{q.Config().Args, q.Effective().Definition}
+	from := sourcesOf(q.Config(), q.Effective().Definition)
 	exchange, ok = from.value("dead-letter-exchange").(string)
 	key, _ = from.value("dead-letter-routing-key").(string)
 	return exchange, key, ok

@@ -15,7 +15,7 @@ type patience struct {
 // consumerTimeout returns the time for acknowledging deliveries that an argument or a policy of q sets; 0 means no
 // limit. As in RabbitMQ the argument may have any integer value.
 func (q *Queue) consumerTimeout() (t time.Duration, ok bool) {
-	ms, ok := sources{q.Config().Args, q.Effective().Definition}.number("consumer-timeout")
+	ms, ok := sourcesOf(q.Config(), q.Effective().Definition).number("consumer-timeout")
 	return millis(max(ms, 0)), ok
 }
 

@@ -372,9 +372,10 @@ func TestLoadWarns(t *testing.T) {
 			`warren.conf:1: ssl_options.versions.1 is ignored: "sslv3" is not one of tlsv1.2, tlsv1.3`},
 		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = RABBIT-CR-DEMO",
 			`warren.conf:2: auth_mechanisms.2 is ignored: "RABBIT-CR-DEMO" is not one of PLAIN, AMQPLAIN, EXTERNAL`},
-		{"default_queue_type = stream",
+		{"default_queue_type = mqtt",
 			`warren.conf:1: default_queue_type is ignored: ` +
-				`"stream" is not one of classic, quorum, rabbit_classic_queue, rabbit_quorum_queue`},
+				`"mqtt" is not one of classic, quorum, stream, ` +
+				`rabbit_classic_queue, rabbit_quorum_queue, rabbit_stream_queue`},
 		{"loopback_users.guest = none",
 			`warren.conf:1: loopback_users.guest is ignored: "none" is neither true nor false`},
 		{"log.file.level = !=info", `warren.conf:1: log.file.level is ignored: "!=info" is not a level`},

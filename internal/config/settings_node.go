@@ -20,11 +20,13 @@ func node() []Setting {
 			Set: text(func(c *Config) *string { return &c.ClusterName })},
 		{Key: "default_queue_type", Default: "classic",
 			Doc: "Type of durable queues that are declared without `x-queue-type`, " +
-				"in vhosts without a default of their own: `classic` or `quorum`. " +
-				"Other types, such as `stream`, are not supported.",
+				"in vhosts without a default of their own: `classic`, `quorum` or `stream`.",
 			Set: ifKnown(oneOf(func(c *Config, v string) {
-				c.DefaultQueueType = map[string]string{"quorum": "quorum", "rabbit_quorum_queue": "quorum"}[v]
-			}, "classic", "quorum", "rabbit_classic_queue", "rabbit_quorum_queue"))},
+				c.DefaultQueueType = strings.TrimSuffix(strings.TrimPrefix(v, "rabbit_"), "_queue")
+				if c.DefaultQueueType == "classic" {
+					c.DefaultQueueType = ""
+				}
+			}, "classic", "quorum", "stream", "rabbit_classic_queue", "rabbit_quorum_queue", "rabbit_stream_queue"))},
 		{Key: "event_exchange.vhost",
 			Doc: "Vhost of the exchange `amq.rabbitmq.event`. Unset, the default vhost.",
 			Set: text(func(c *Config) *string { return &c.EventVhost })},

@@ -161,7 +161,8 @@ var queueArguments = strings.Fields(`
 	x-max-length x-max-length-bytes x-max-in-memory-length x-max-in-memory-bytes x-max-priority
 	x-overflow x-queue-mode x-queue-version x-single-active-consumer x-queue-type
 	x-quorum-initial-group-size x-delivery-limit x-queue-master-locator x-queue-leader-locator
-	x-max-age x-stream-max-segment-size-bytes x-initial-cluster-size x-consumer-timeout x-expire-anywhere x-flush`)
+	x-max-age x-stream-max-segment-size-bytes x-stream-filter-size-bytes x-initial-cluster-size
+	x-consumer-timeout x-expire-anywhere x-flush`)
 
 // known accepts an object with members of the given names. Their values are checked by the other broker.
 func known(names []string) func(string, any) []string {

@@ -42,8 +42,9 @@ var keys = map[string]key{
 	"queue-leader-locator": {word("client-local", "balanced", "random", "least-leaders"),
 		"is not a valid queue leader locator value", false},
 	"max-age":                       {age, "is not a valid max age", false},
-	"stream-max-segment-size-bytes": {between(0, 3_000_000_000), "is not a valid segment size", false},
-	"stream-filter-size-bytes":      {between(16, 255), "is not a valid filter size", false},
+	"stream-max-segment-size-bytes": {between(0, MaxSegmentSize), "is not a valid segment size", false},
+	"stream-filter-size-bytes": {between(MinFilterSize, MaxFilterSize),
+		"is not a valid filter size. Valid range is 16-255", false},
 	"initial-cluster-size":          {atLeast(0), "is not a valid cluster size", false},
 	"target-group-size":             {atLeast(1), "is not a valid target group size", true},
 	"consumer-timeout":              {atLeast(0), "is not a valid consumer timeout", true},
@@ -66,12 +67,12 @@ func text(v any) bool {
 	return ok
 }
 
-// age accepts a number with a unit: years, months, days, hours, minutes or seconds.
+// age accepts a positive number with a unit: years, months, days, hours, minutes or seconds.
 func age(v any) bool {
 	s, _ := v.(string)
 	digits := strings.TrimRight(s, "YMDhms")
-	_, err := strconv.ParseUint(digits, 10, 32)
-	return err == nil && len(digits) == len(s)-1
+	n, err := strconv.ParseUint(digits, 10, 63)
+	return err == nil && n > 0 && len(digits) == len(s)-1
 }
 
 func boolean(v any) bool {

@@ -50,7 +50,8 @@ type Set struct {
 
 type compiled struct {
 	Policy
-	re *pattern.Pattern
+	re      *pattern.Pattern
+	foreign string // a key that keeps it from applying to streams; "": none
 }
 
 // With returns a copy of the Set with p, which replaces a policy of the same name.
@@ -60,7 +61,7 @@ func (s *Set) With(p Policy) (*Set, error) {
 		return nil, err
 	}
 	next := s.Without(p.Name)
-	next.list = append(next.list, &compiled{p, re})
+	next.list = append(next.list, &compiled{p, re, p.foreignKey()})
 	slices.SortFunc(next.list, func(a, b *compiled) int {
 		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
 	})
@@ -73,10 +74,10 @@ func (s *Set) Without(name string) *Set {
 }
 
 // Find returns the policy that applies to the object called name, or nil. It is the one with the highest priority, and
-// for equal priorities the first by name.
+// for equal priorities the first by name. For a stream, policies with keys for other queues do not count.
 func (s *Set) Find(name string, k Kind) *Policy {
 	for _, c := range s.list {
-		if k.holds(c.ApplyTo) && c.re.Match(name) {
+		if k.holds(c.ApplyTo) && (k != Stream || c.foreign == "") && c.re.Match(name) {
 			return &c.Policy
 		}
 	}

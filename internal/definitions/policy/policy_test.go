@@ -119,8 +119,7 @@ func TestOwnKeys(t *testing.T) {
 }
 
 func TestFind(t *testing.T) {
-	s := new(Set)
-	for _, p := range []Policy{
+	s := setOf(t, []Policy{
 		{Name: "b", Pattern: "^x", ApplyTo: "all"},
 		{Name: "a", Pattern: "^x", ApplyTo: "all"},
 		{Name: "high", Pattern: "^xy$", ApplyTo: "queues", Priority: 5},
@@ -128,13 +127,7 @@ func TestFind(t *testing.T) {
 		{Name: "classic", Pattern: "^c", ApplyTo: "classic_queues"},
 		{Name: "stream", Pattern: "^c", ApplyTo: "streams"},
 		{Name: "exchange", Pattern: "", ApplyTo: "exchanges", Priority: -1},
-	} {
-		next, err := s.With(p)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s = next
-	}
+	}...)
 	for _, tt := range []struct {
 		name string
 		kind Kind
