@@ -22,6 +22,8 @@ var features = []feature{
 	{"listener_records_in_ets", "listeners are not stored"},
 	{"maintenance_mode_status", "a node can be drained"},
 	{"quorum_queue", "queues of type quorum"},
+	{"stream_filtering", "consumers of streams can filter messages"},
+	{"stream_queue", "queues of type stream"},
 	{"tracking_records_in_ets", "connections are not stored"},
 	{"user_limits", "users have limits"},
 	{"virtual_host_metadata", "vhosts have a description and tags"},

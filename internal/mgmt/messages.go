@@ -144,6 +144,9 @@ func (r *request) get() error {
 		count = math.MaxInt32 // all, as in RabbitMQ
 	}
 	got, err := r.access().Take(q, int(min(count, math.MaxInt32)), maxGet, fate, r.peer())
+	if e, ok := err.(*amqp.Error); ok && e.Code == amqp.NotImplemented {
+		return badRequest("%d %s", e.Code, e.Text)
+	}
 	if err != nil {
 		return err
 	}

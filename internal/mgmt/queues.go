@@ -114,7 +114,7 @@ func (r *request) putQueueFields(e *view.Encoder, q *broker.Queue) {
 		}
 	}
 	cfg, rules, at := q.Config(), q.Effective(), r.copies(q)
-	e.Table("arguments", cfg.Args)
+	e.Table("arguments", sortedArgs(cfg.Args))
 	e.Bool("auto_delete", cfg.AutoDelete)
 	e.Bool("durable", cfg.Durable)
 	e.Bool("exclusive", cfg.Exclusive)
@@ -254,6 +254,15 @@ func waits(st *queue.Stats) int64 {
 		return 0
 	}
 	return max(0, time.Since(time.UnixMilli(st.Oldest)).Milliseconds())
+}
+
+// sortedArgs returns args in the order in which RabbitMQ shows them.
+func sortedArgs(args amqp.Table) amqp.Table {
+	order := func(a, b amqp.Field) int { return strings.Compare(a.Name, b.Name) }
+	if slices.IsSortedFunc(args, order) {
+		return args
+	}
+	return slices.SortedStableFunc(slices.Values(args), order)
 }
 
 func putPolicyName(e *view.Encoder, name string, p *policy.Policy) {

@@ -57,6 +57,15 @@ const edit = (where, vhosts, old) => revise(old && own(where, old), now => {
   };
 });
 
+// draft is the policy in the dialog, without its settings while they are no JSON object. They decide whether it holds for streams.
+function draft(values) {
+  try {
+    const p = about(values);
+    if (p.definition?.constructor === Object) return p;
+  } catch { /* still being typed */ }
+  return about({ ...values, definition: {} });
+}
+
 // Preview shows the objects that the policy in the dialog matches, with a short delay after each change.
 function Preview({ where, values }) {
   const [got, take] = useState({});
@@ -65,14 +74,14 @@ function Preview({ where, values }) {
     const timer = setTimeout(async () => {
       if (!values.pattern) return take({});
       try {
-        const data = await call('POST', `warren/preview/${where}` + path`/${values.vhost}/${values.name || 'new'}`, { ...about({ ...values, definition: {} }) }, { quiet: true });
+        const data = await call('POST', `warren/preview/${where}` + path`/${values.vhost}/${values.name || 'new'}`, draft(values), { quiet: true });
         if (!stopped) take({ data });
       } catch (error) {
         if (!stopped) take({ error });
       }
     }, 300);
     return () => { stopped = true; clearTimeout(timer); };
-  }, [where, values.vhost, values.name, values.pattern, values.to, values.priority]);
+  }, [where, values.vhost, values.name, values.pattern, values.to, values.priority, values.definition]);
   const { data, error } = got;
   return html`
     <div class="preview" aria-live="polite">
