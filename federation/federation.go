@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/queue"
 )
 
 // Options are the parameters of New.
@@ -64,7 +65,7 @@ func (f *Federation) jobs() (out []link.Job) {
 		}
 		for t := range v.Table().Queues() {
 			q := t.Value.(*broker.Queue)
-			if _, internal := q.Config().Args.Lookup(purposeArg); internal || q.Config().Exclusive || !f.opt.Serves(q) {
+			if !federable(q.Config()) || !f.opt.Serves(q) {
 				continue
 			}
 			e := q.Effective()
@@ -74,6 +75,13 @@ func (f *Federation) jobs() (out []link.Job) {
 		}
 	}
 	return out
+}
+
+// federable reports whether a queue may have links. As in RabbitMQ a stream has none: it is never empty, so its
+// consumers cannot show that they want more.
+func federable(cfg *queue.Config) bool {
+	_, internal := cfg.Args.Lookup(purposeArg)
+	return !internal && !cfg.Exclusive && cfg.Type != queue.Stream
 }
 
 // clusterNames is the global parameter that records the names of this cluster since it has had exchange links, the

@@ -134,7 +134,7 @@ func newUpstream(upstreamName, name string, own, shared map[string]any) upstream
 		TrustUser:   trust,
 		Ack:         link.AckMode(text("ack-mode", string(link.OnConfirm))),
 		HAPolicy:    text("ha-policy", ""),
-		QueueType:   text("queue-type", ""),
+		QueueType:   text("queue-type", "classic"), // not the vhost's default, which may be stream
 		KeepAll:     text("resource-cleanup-mode", "default") == "never",
 	}
 }
