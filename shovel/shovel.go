@@ -26,6 +26,8 @@ type shovel struct {
 
 	total     *int64 // number of messages to move before the shovel is done, -1 for no limit; nil: not determined yet
 	anonymous bool   // the destination does not accept messages with another user's user_id
+
+	position *link.Position // in the source, if that is a stream; kept over restarts of the link
 }
 
 // foreign returns an error for definitions that this broker does not support. Trying again would not help.
@@ -62,6 +64,8 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	if pump.To, err = s.destination(to); err != nil {
 		return link.At(atDestination, err)
 	}
+	s.checkPosition(from)
+	pump.Position = s.position
 	var queue string
 	if pump.From, queue, err = s.source(from); err != nil {
 		return link.At(atSource, err)
@@ -86,15 +90,20 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	if err := pump.Start(int(s.Definition.number(1000, "src-prefetch-count", "prefetch-count"))); err != nil {
 		return err
 	}
-	in, err := pump.From.Consume(queue, "", false, false, false, false, s.Definition.table("src-consumer-args"))
+	in, err := pump.From.Consume(queue, "", false, false, false, false, s.consumerArgs())
 	if err != nil {
 		return link.At(atSource, err)
 	}
 	l.Up(from, to)
-	if look, err := from.Channel(); err == nil {
-		tasks.Go(func() { new(link.Lag).Watch(during, l, look, queue) }) // ends with during
+	if s.position == nil { // the length of a stream is no lag
+		if look, err := from.Channel(); err == nil {
+			tasks.Go(func() { new(link.Lag).Watch(during, l, look, queue) }) // ends with during
+		}
 	}
 	err = pump.Run(during, in)
+	if errors.Is(err, link.ErrNoConsumer) {
+		s.position = nil // the stream is deleted, and the next one begins at offset 0
+	}
 	if link.Code(err) == client.PreconditionFailed && strings.Contains(link.Reason(err), "user_id") && !s.anonymous {
 		s.anonymous = true
 		return link.Again
@@ -103,6 +112,29 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 		return err
 	}
 	return s.finish(from)
+}
+
+// checkPosition keeps the position in a source that is a stream, unless the stream is gone. Only x-stream-offset in the
+// definition tells that it is one: messages of other queues may have that header too.
+func (s *shovel) checkPosition(from *link.Conn) {
+	if s.Definition.table("src-consumer-args")[link.OffsetKey] == nil {
+		return
+	}
+	name, _ := s.Definition.text("src-queue")
+	if s.position == nil || name != "" && link.Code(from.On(link.QueueExists(name))) == client.NotFound {
+		s.position = new(link.Position)
+	}
+}
+
+// consumerArgs returns the arguments for the consumer. In a stream it goes on where the former one has ended.
+func (s *shovel) consumerArgs() client.Table {
+	args := s.Definition.table("src-consumer-args")
+	if s.position != nil {
+		if next, known := s.position.Next(); known {
+			args[link.OffsetKey] = next
+		}
+	}
+	return args
 }
 
 // connect opens the connections to both ends. One to this node is opened last, so that an unreachable other end does

@@ -40,6 +40,8 @@ type Pump struct {
 	Limit int64                                 // number of messages to move; 0: no limit
 	// Fail if the destination refuses a message. Otherwise it is requeued and tried again, after others.
 	Ordered bool
+	// Position, if not nil, follows the acknowledgements. It is for a source that is a stream, and implies Ordered.
+	Position *Position
 
 	left     atomic.Int64  // with a Limit: messages that may still be published
 	more     chan struct{} // capacity 1: left has grown
@@ -69,6 +71,10 @@ func (s *sent) accepted() bool { return s.confirm == nil || s.confirm.Acked() }
 
 // Start prepares the channels. Call it before consuming, and then Run.
 func (p *Pump) Start(prefetch int) error {
+	if p.Position != nil {
+		p.Ordered = true
+		p.Position.restart()
+	}
 	p.left.Store(p.Limit)
 	p.more = make(chan struct{}, 1)
 	p.returned = p.To.NotifyReturn(make(chan client.Return, 1))
@@ -159,6 +165,9 @@ func (p *Pump) publish(d *client.Delivery, sents chan<- sent) error {
 	if p.Limit > 0 {
 		p.left.Add(-1)
 	}
+	if p.Position != nil {
+		p.Position.arrived(Offset(d))
+	}
 	m := MessageOf(d)
 	goes := p.Make(d, &m)
 	if !goes || p.Ack == NoAck {
@@ -244,6 +253,9 @@ func (p *Pump) acknowledge(a *acks) error {
 	}
 	if err := p.From.Ack(a.last, true); err != nil {
 		return err
+	}
+	if p.Position != nil {
+		p.Position.settled(a.due)
 	}
 	p.Moved.Add(uint64(a.due))
 	a.due, a.done = 0, a.done+a.due
