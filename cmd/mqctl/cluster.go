@@ -126,7 +126,7 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 			return c.api.Post(c, path("queues", c.vhost, c.args[0])+"/actions", object{"action": "cancel_sync"}, nil)
 		}},
 	{name: "rebalance", tools: queues, group: "Cluster", args: "<type>",
-		about: "Distributes queue leaders (all, classic or quorum) evenly over the nodes",
+		about: "Distributes queue leaders (all, classic, quorum or stream) evenly over the nodes",
 		more:  "It always includes all queues; the type, --vhost-pattern and --queue-pattern have no effect.",
 		flags: growFlags,
 		run:   rebalance},
@@ -383,8 +383,8 @@ func awaitNodes(c *call) error {
 
 func rebalance(c *call) error {
 	kind := c.args[0]
-	if !strings.Contains(" all classic quorum ", " "+kind+" ") {
-		return failed(exitUnavailable, "type %s is not supported. Try one of all, classic, quorum.", kind)
+	if !strings.Contains(" all classic quorum stream ", " "+kind+" ") {
+		return failed(exitUnavailable, "type %s is not supported. Try one of all, classic, quorum, stream.", kind)
 	}
 	c.say("Re-balancing leaders of %s queues...", kind)
 	return c.api.Post(c, "/rebalance/queues", object{}, nil)

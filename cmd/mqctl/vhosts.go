@@ -181,7 +181,7 @@ func vhostFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "description", Usage: "descriptive `TEXT`"},
 		&cli.StringFlag{Name: "tags", Usage: "comma-separated `TAGS`"},
-		&cli.StringFlag{Name: "default-queue-type", Usage: "default `TYPE` of new queues: classic or quorum"},
+		&cli.StringFlag{Name: "default-queue-type", Usage: "default `TYPE` of new queues: classic, quorum or stream"},
 	}
 }
 
