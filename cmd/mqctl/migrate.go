@@ -28,7 +28,8 @@ var migrationVerbs = []verb{
 		more: `
 The URI is that of RabbitMQ's management API, with an administrator's name; without a password the command prompts for
 it. A message leaves the old broker only after this one has confirmed it. After Ctrl-C, run the same command again to
-continue. Existing definitions are not changed. See docs/migrating.md.
+continue. Existing definitions are not changed. The messages of streams are copied, and get new offsets. See
+docs/migrating.md.
 
     $ mqctl migrate from http://admin@old.example.com:15672 --dry-run
     $ mqctl migrate from http://admin@old.example.com:15672`,
@@ -47,7 +48,8 @@ continue. Existing definitions are not changed. See docs/migrating.md.
 	{name: "migrate back", group: "Migration", args: "<uri>", about: "Moves messages back to RabbitMQ",
 		flags: migrationFlags,
 		more: `
-All waiting messages, including new ones, go to the queues of the same name. Definitions are not transferred.
+All waiting messages, including new ones, go to the queues of the same name. Definitions and the messages of streams are
+not transferred.
 
     $ mqctl migrate back http://admin@old.example.com:15672`,
 		run: func(c *call) error {

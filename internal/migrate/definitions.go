@@ -158,7 +158,7 @@ func (m *Migration) wanted(old object, s *section, e object) bool {
 	}
 	if s.name == "global_parameters" {
 		name, _ := e["name"].(string)
-		return m.VHost == "" && name != directions && !strings.HasPrefix(name, "internal")
+		return m.VHost == "" && name != directions && name != offsets && !strings.HasPrefix(name, "internal")
 	}
 	if m.VHost == "" {
 		return true

@@ -2,9 +2,9 @@
 //
 // It is a client of both brokers: of their management APIs, and by AMQP. Messages are moved queue by queue. A message
 // is acknowledged at one broker after the other has confirmed it, so nothing is lost if this program is interrupted or
-// killed. Messages in transit are then still at the head of their queue, where the next run continues. The only state
-// between runs is the direction in which messages were moved last (see turn), which Warren stores as a global
-// parameter.
+// killed. Messages in transit are then still at the head of their queue, where the next run continues. Streams keep
+// their messages, so they are copied (see stream.go). Warren stores the state between runs as global parameters: the
+// direction in which messages were moved last (see turn), and the offsets up to which streams are copied.
 //
 // Shovels could move the messages too, but they change the routing key, and do not detect when a queue is empty.
 package migrate
@@ -68,8 +68,8 @@ func (m *Migration) Try(ctx context.Context) error {
 		switch {
 		case q.Exclusive:
 			m.Say("%s: belongs to its connection, and stays with its %d messages", q, q.Messages)
-		case q.Type == "stream":
-			m.Say("%s: a stream; its messages are not moved", q)
+		case q.stream():
+			m.Say("%s: a stream with %d messages, which are copied and get new offsets", q, q.Messages)
 		case q.Messages > 0 || q.Consumers > 0:
 			text := fmt.Sprintf("%s: %d messages to move", q, q.Ready)
 			if q.Unacked > 0 {
@@ -162,25 +162,14 @@ const directions = "migration"
 // messages at both ends, the older ones are at the broker that is now the source. So the messages at the destination
 // are first moved behind them.
 func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) error {
-	var old struct {
-		Name string `json:"cluster_name"`
-	}
-	if err := m.Old.API.Get(ctx, "/overview?columns=cluster_name", &old); err != nil {
-		return err
-	}
-	var last struct{ Value object }
-	err := m.New.API.Get(ctx, client.Path("global-parameters", directions), &last)
-	if err != nil && client.Refused(err) != http.StatusNotFound {
+	last, ways, err := m.memory(ctx, directions)
+	if err != nil {
 		return err
 	}
 	all, err := m.queues(ctx, from)
 	if err != nil {
 		return err
 	}
-	if last.Value == nil {
-		last.Value = object{}
-	}
-	ways := within(last.Value, old.Name)
 	other := make(map[place]bool)
 	for _, q := range all {
 		in, _ := ways[q.VHost].(object)
@@ -206,8 +195,27 @@ func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) erro
 			within(ways, q.VHost)[q.Name] = way
 		}
 	}
-	parameter := object{"name": directions, "value": last.Value}
+	parameter := object{"name": directions, "value": last}
 	return m.New.API.Put(ctx, client.Path("global-parameters", directions), parameter)
+}
+
+// memory returns the value of a global parameter at the Warren, and its member for this RabbitMQ.
+func (m *Migration) memory(ctx context.Context, name string) (all, own object, err error) {
+	var old struct {
+		Name string `json:"cluster_name"`
+	}
+	if err := m.Old.API.Get(ctx, "/overview?columns=cluster_name", &old); err != nil {
+		return nil, nil, err
+	}
+	var stored struct{ Value object }
+	err = m.New.API.Get(ctx, client.Path("global-parameters", name), &stored)
+	if err != nil && client.Refused(err) != http.StatusNotFound {
+		return nil, nil, err
+	}
+	if stored.Value == nil {
+		stored.Value = object{}
+	}
+	return stored.Value, within(stored.Value, old.Name), nil
 }
 
 // within returns the member of o with the given name, an object, and creates it if necessary.
@@ -236,6 +244,8 @@ type queue struct {
 	Unacked    int64 `json:"messages_unacknowledged"`
 	Consumers  int64
 }
+
+func (q *queue) stream() bool { return q.Type == "stream" }
 
 // queues returns the queues to move, sorted.
 func (m *Migration) queues(ctx context.Context, b *Broker) ([]queue, error) {

@@ -90,6 +90,7 @@ func TestRabbitMQ(t *testing.T) {
 	t.Run("All", b.all)
 	t.Run("Killed", b.killed)
 	t.Run("Turned", b.turned)
+	t.Run("Stream", b.stream)
 }
 
 // TestOldNumbers runs a migration right after another one, when the API of the old broker still counts messages that
@@ -162,7 +163,7 @@ func (b *bench) all(t *testing.T) {
 	m, said := b.migration(t)
 	b.awaitStatistics(t)
 	old.Must(m.Try(t.Context()))
-	says(t, said, "'log' in vhost '"+old.VHost+"': not taken: ", "'s' of component 'shovel'",
+	says(t, said, "'log' in vhost '"+old.VHost+"': a stream with 1 ", "'s' of component 'shovel'",
 		"definitions to create: vhosts 1,", "'mine' in vhost '"+old.VHost+"': belongs to its connection",
 		"'plain' in vhost '"+old.VHost+"': 2 messages to move")
 	var none any
@@ -175,6 +176,7 @@ func (b *bench) all(t *testing.T) {
 	}
 	says(t, said, "definitions created: ",
 		"'plain' in vhost '"+old.VHost+"': 2 messages moved to this broker, which has 2 now",
+		"'log' in vhost '"+old.VHost+"': a stream; 1 messages copied",
 		"'passing' in vhost '"+old.VHost+"': 3 messages moved",
 		"'other' in vhost '"+old.VHost+"': clients have ")
 	here := warren.Channel()
@@ -269,12 +271,12 @@ func (b *bench) awaitStatistics(t *testing.T) {
 		old.Must(old.API.Get(t.Context(), linktest.Path("queues", old.VHost), &all))
 		known := 0
 		for _, q := range all {
-			want, ok := map[string][2]int{"mine": {1, 0}, "plain": {2, 0}, "other": {0, 2}}[q.Name]
+			want, ok := map[string][2]int{"mine": {1, 0}, "plain": {2, 0}, "other": {0, 2}, "log": {1, 0}}[q.Name]
 			if ok && want == [2]int{q.Ready, q.Unacked} {
 				known++
 			}
 		}
-		return known == 3
+		return known == 4
 	})
 }
 

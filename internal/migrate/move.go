@@ -33,6 +33,8 @@ type job struct {
 	moved   atomic.Uint64  // messages confirmed by the destination
 	again   uint64         // messages with the redelivered flag
 	stuck   atomic.Bool
+
+	position *link.Position // in a stream; nil for other queues
 }
 
 // move moves the messages that are ready in a queue when it is called, in order, and some that arrive meanwhile. It
@@ -40,16 +42,9 @@ type job struct {
 func (t *trip) move(ctx context.Context, q *queue) (moved uint64, err error) {
 	n, err := t.ready(q.Name)
 	if err != nil || n == 0 {
-		// NOT_FOUND is also the error for a queue whose node is down.
-		if link.Code(err) == amqp.NotFound && strings.Contains(err.Error(), "no queue") {
-			err = nil // deleted since the list was read
-		}
-		return 0, err
+		return 0, unlessDeleted(err)
 	}
-	before, err := t.count(q.Name)
-	if link.Code(err) == amqp.NotFound {
-		return 0, fmt.Errorf("it is not at %s; its %d messages stay", t.to.Name, n)
-	}
+	before, err := t.destination(q, n)
 	if err != nil || t.turning && before.Messages == 0 {
 		return 0, err
 	}
@@ -57,15 +52,34 @@ func (t *trip) move(ctx context.Context, q *queue) (moved uint64, err error) {
 		t.Say("%s: went the other way last time. What is left there comes first, so that the order stays", q)
 	}
 	j := job{trip: t, queue: q, total: uint64(n)}
-	err = j.run(ctx)
+	err = j.run(ctx, j.take, j.address)
 	if moved = j.moved.Load(); moved == 0 || ctx.Err() != nil && t.dst.IsClosed() {
 		return moved, err
 	}
 	return moved, errors.Join(err, j.verify(before.Messages))
 }
 
-// run moves messages until the queue is empty, or until as many have arrived as were ready at the start.
-func (j *job) run(ctx context.Context) error {
+// unlessDeleted returns the error of a query at the source, or nil if the queue was deleted since the list was read.
+func unlessDeleted(err error) error {
+	// NOT_FOUND is also the error for a queue whose node is down.
+	if link.Code(err) == amqp.NotFound && strings.Contains(err.Error(), "no queue") {
+		return nil
+	}
+	return err
+}
+
+// destination returns the numbers of q at the destination, before n messages go there.
+func (t *trip) destination(q *queue, n int) (amqp.Queue, error) {
+	there, err := t.count(q.Name)
+	if link.Code(err) == amqp.NotFound {
+		err = fmt.Errorf("it is not at %s; its %d messages stay", t.to.Name, n)
+	}
+	return there, err
+}
+
+// run moves the messages from the channel that take returns, until it is closed. prepare is link.Pump.Make.
+func (j *job) run(ctx context.Context, take func(context.Context) (<-chan amqp.Delivery, error),
+	prepare func(*amqp.Delivery, *link.Message) bool) error {
 	from, err := j.src.Channel()
 	if err != nil {
 		return err
@@ -86,11 +100,13 @@ func (j *job) run(ctx context.Context) error {
 	ctx, cancelTo := link.Until(ctx, j.to.Name, to)
 	defer cancelTo(nil)
 	j.source = from
-	p := link.Pump{From: from, To: to, Ack: link.OnConfirm, Ordered: true, Make: j.address, Moved: &j.moved}
+	p := link.Pump{
+		From: from, To: to, Ack: link.OnConfirm, Ordered: true, Make: prepare, Moved: &j.moved, Position: j.position,
+	}
 	if err := p.Start(prefetch); err != nil {
 		return err
 	}
-	in, err := j.take(ctx)
+	in, err := take(ctx)
 	if err != nil {
 		return err
 	}
@@ -120,7 +136,8 @@ func (j *job) address(d *amqp.Delivery, m *link.Message) bool {
 	return true
 }
 
-// take returns a channel of messages, which is closed when there are no more.
+// take returns a channel of messages, which is closed when the queue is empty, or when as many have arrived as
+// were ready at the start.
 func (j *job) take(ctx context.Context) (<-chan amqp.Delivery, error) {
 	if j.queue.AutoDelete { // consuming would delete it afterwards, including messages that have just arrived
 		out := make(chan amqp.Delivery)

@@ -49,7 +49,7 @@ func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err 
 		return 0, err
 	}
 	for _, q := range queues {
-		if q.Exclusive || q.Type == "stream" || only != nil && !only[q.place] {
+		if q.Exclusive || q.stream() && !t.copiesStreams() || only != nil && !only[q.place] {
 			continue
 		}
 		if ok, err := t.leads(ctx, q.VHost); err != nil {
@@ -63,7 +63,11 @@ func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err 
 		if err := t.reach(ctx, q.VHost); err != nil {
 			return moved, err
 		}
-		n, err := t.move(ctx, &q)
+		move := t.move
+		if q.stream() {
+			move = t.copyStream
+		}
+		n, err := move(ctx, &q)
 		moved += n
 		if n > 0 {
 			t.touched[q.place], t.latest[q.place] = true, true
@@ -82,6 +86,10 @@ func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err 
 	t.failed = len(t.said) > 0
 	return moved, nil
 }
+
+// copiesStreams reports whether t copies the messages of streams. They do not go back: the old broker still has its
+// own, and would get them twice.
+func (t *trip) copiesStreams() bool { return t.from == t.Old && !t.turning }
 
 // fault reports the fault of a queue, once.
 func (t *trip) fault(at place, what string) {
@@ -185,7 +193,7 @@ func (t *trip) left(ctx context.Context) error {
 		}
 		old := false // the numbers may be older than the migration
 		for _, q := range queues {
-			old = old || q.Messages > 0 && !q.Exclusive && q.Type != "stream" && t.said[q.place] == ""
+			old = old || q.Messages > 0 && !q.Exclusive && !q.stream() && t.said[q.place] == ""
 		}
 		if !old || time.Now().After(end) {
 			break
@@ -203,8 +211,10 @@ func (t *trip) left(ctx context.Context) error {
 		case q.Exclusive:
 			t.Say("%s: belongs to its connection; its %d messages stay", q, q.Messages)
 			continue // it is deleted with its client's connection
-		case q.Type == "stream":
-			t.Say("%s: a stream; its messages stay", q)
+		case q.stream():
+			if !t.copiesStreams() {
+				t.Say("%s: a stream; its %d messages stay at %s", q, q.Messages, t.from.Name)
+			}
 			continue
 		default:
 			if q.Unacked > 0 {

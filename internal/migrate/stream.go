@@ -1,0 +1,180 @@
+package migrate
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/mgmt/client"
+)
+
+const (
+	// offsets is the global parameter with the offsets at which the copying of streams goes on. Its keys are the name
+	// of the RabbitMQ's cluster, the vhost and the stream.
+	offsets = "migration-offsets"
+	// originalOffset is the header with the offset that a copied message has at the old broker.
+	originalOffset = "x-original-stream-offset"
+
+	// AMQP shows where the last chunk of a stream begins, but not where it ends. The rest of it has tailTime to arrive;
+	// what is later is left to the next pass.
+	tailTime  = 500 * time.Millisecond
+	saveEvery = time.Second
+)
+
+var errSilent = errors.New("a stream; its messages do not come")
+
+// A streamJob copies the messages of a stream that earlier ones have not copied.
+type streamJob struct {
+	job
+	last    int64 // offset of the first message of the last chunk, at the start
+	savedAt time.Time
+	silent  bool // set by pass
+}
+
+// copyStream copies the messages that a stream has when it is called, in order, and returns their number. They stay at
+// the source.
+func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err error) {
+	n, err := t.ready(q.Name)
+	if err != nil {
+		return 0, unlessDeleted(err)
+	}
+	j := streamJob{job: job{trip: t, queue: q, total: uint64(n)}, savedAt: time.Now()}
+	var found bool
+	if j.last, found, err = j.lastChunk(ctx); !found {
+		return 0, err
+	}
+	if _, err := t.destination(q, n); err != nil {
+		return 0, err
+	}
+	_, own, err := j.offsets(ctx)
+	if err != nil {
+		return 0, err
+	}
+	saved, _ := own[q.Name].(json.Number)
+	next, _ := saved.Int64() // 0 if there is none
+	j.position = link.PositionAt(next)
+	err = j.run(ctx, j.take, func(d *amqp.Delivery, m *link.Message) bool {
+		if time.Since(j.savedAt) > saveEvery {
+			j.save(ctx) // only shortens the repetition after a kill; the last call reports errors
+		}
+		m.Headers[originalOffset] = link.Offset(d)
+		delete(m.Headers, link.OffsetKey)
+		return j.address(d, m)
+	})
+	if err == nil && j.silent {
+		err = errSilent
+	}
+	if copied = j.moved.Load(); copied == 0 {
+		return 0, err
+	}
+	if !t.Follow || !t.touched[q.place] { // avoids a line every second
+		t.Say("%s: a stream; %d messages copied to %s, where they have new offsets", q, copied, t.to.Name)
+	}
+	return copied, errors.Join(err, j.save(ctx))
+}
+
+// lastChunk returns the offset at which the last chunk begins. found is false if the stream is empty.
+func (j *streamJob) lastChunk(ctx context.Context) (offset int64, found bool, err error) {
+	wait, silence := stuckAfter, errSilent
+	if j.total == 0 { // RabbitMQ's count is some seconds old
+		wait, silence = tailTime, nil
+	}
+	err = j.src.On(func(ch *amqp.Channel) error {
+		if err := ch.Qos(1, 0, false); err != nil {
+			return err
+		}
+		in, err := ch.Consume(j.queue.Name, ourUser, false, false, false, false, amqp.Table{link.OffsetKey: "last"})
+		if err != nil {
+			return err
+		}
+		select {
+		case d, ok := <-in:
+			if offset, found = link.Offset(&d), ok; !ok {
+				return link.ErrNoConsumer
+			}
+			return nil
+		case <-time.After(wait):
+			return silence
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	return offset, found, err
+}
+
+// take returns a channel of the messages from the position on, which is closed behind the last chunk.
+func (j *streamJob) take(ctx context.Context) (<-chan amqp.Delivery, error) {
+	next, _ := j.position.Next()
+	in, err := j.source.Consume(j.queue.Name, ourUser, false, false, false, false, amqp.Table{link.OffsetKey: next})
+	if err != nil {
+		return nil, err
+	}
+	out := make(chan amqp.Delivery)
+	j.tasks.Go(func() { j.pass(ctx, in, out, next) }) // ends behind the last chunk, or with ctx
+	return out, nil
+}
+
+// pass passes messages on, from the offset next, and closes out at the end. It gives up if the source falls silent
+// before that, as RabbitMQ may when retention overtakes a consumer.
+func (j *streamJob) pass(ctx context.Context, in <-chan amqp.Delivery, out chan<- amqp.Delivery, next int64) {
+	defer close(out)
+	look := time.NewTicker(stuckAfter)
+	defer look.Stop()
+	var end <-chan time.Time
+	for idle := false; ; {
+		if end == nil && next > j.last {
+			end = time.After(tailTime)
+		}
+		select {
+		case d, ok := <-in:
+			if !ok {
+				return
+			}
+			next, idle = link.Offset(&d)+1, false
+			select {
+			case out <- d:
+			case <-ctx.Done():
+				return
+			}
+		case <-look.C:
+			if j.silent = idle; idle {
+				return
+			}
+			idle = j.arrived.Load() == j.moved.Load() // otherwise the source may wait for acknowledgements
+		case <-end:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// offsets returns the value of the parameter offsets, and its part for the stream's vhost.
+func (j *streamJob) offsets(ctx context.Context) (all, own object, err error) {
+	all, own, err = j.memory(ctx, offsets)
+	if err != nil {
+		return nil, nil, err
+	}
+	return all, within(own, j.queue.VHost), nil
+}
+
+// save records the position, even if the migration was interrupted.
+func (j *streamJob) save(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logoutTime)
+	defer cancel()
+	j.savedAt = time.Now()
+	all, own, err := j.offsets(ctx)
+	if err == nil {
+		own[j.queue.Name], _ = j.position.Next()
+		err = j.New.API.Put(ctx, client.Path("global-parameters", offsets), object{"name": offsets, "value": all})
+	}
+	if err != nil {
+		return fmt.Errorf("the offset is not recorded, so messages will be copied again: %w", err)
+	}
+	return nil
+}
