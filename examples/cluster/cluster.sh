@@ -37,7 +37,8 @@ management.tcp.port = $((port + 10000 + i))
 warren.health.port = none
 prometheus.tcp.port = none
 
-# Every queue is on all nodes.
+# Every classic queue is on all nodes. So are streams, unless they are declared otherwise.
+default_policies.operator.mirrored.apply_to = classic_queues
 default_policies.operator.mirrored.classic_queues.ha_mode = all
 CONF
   "$warren" --config "$data/node$i.conf" --data "$data/node$i" >>"$data/node$i.log" 2>&1 &
