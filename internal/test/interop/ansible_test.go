@@ -14,10 +14,6 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
-// ansiblePython is the Python that the version of Ansible in testdata/clients/ansible needs.
-var ansiblePython = need{"Python 3.11 or newer with venv", "python3-venv",
-	[]string{"python3", "-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))"}}
-
 // unpackModules keeps the 0.4 MB of Ansible's package that belong to RabbitMQ's modules.
 const unpackModules = `
 import glob, zipfile
@@ -32,7 +28,7 @@ func runAnsible(t *testing.T) {
 	if os.Getenv("WARREN_INTEROP_ADDR") != "" {
 		t.Skip("the modules call programs on the broker's machine")
 	}
-	require(t, ansiblePython)
+	require(t, python311)
 	src := filepath.Join(sources, "ansible")
 	requirements, collection := filepath.Join(src, "requirements.txt"), filepath.Join(src, "collection.txt")
 	dir := cached(t, "ansible", digest(t, requirements, collection), func(dir string) {

@@ -15,7 +15,10 @@ var standard = []string{
 	"headers", "large-body",
 }
 
-func with(check string) []string { return append(slices.Clone(standard), check) }
+// streams are the checks of programs that use streams too.
+var streams = []string{"stream-offsets", "stream-time", "stream-filter", "stream-headers"}
+
+func with(checks ...string) []string { return slices.Concat(standard, checks) }
 
 func without(check string) []string {
 	return slices.DeleteFunc(slices.Clone(standard), func(s string) bool { return s == check })
@@ -32,13 +35,14 @@ type client struct {
 }
 
 var clients = []client{
-	pythonClient("pika", standard),
+	pythonClient("pika", with(streams...)),
 	pythonClient("aio-pika", standard),
 	pythonClient("kombu", with("delete-consumed")),
 	pythonClient("celery", []string{
 		"tasks", "retries", "countdown-eta", "failures", "canvas", "priority", "expires",
 		"remote-control", "warm-shutdown",
 	}),
+	pythonClient("oslo.messaging", []string{"fanout", "calls", "reconnect", "restart", "stream-deleted"}, python311),
 	{
 		name:  "node-amqplib",
 		needs: []need{node, npm},
@@ -61,7 +65,7 @@ var clients = []client{
 			must(t, dir, "javac", "-encoding", "UTF-8", "-cp", "jars/*", "-d", dir, filepath.Join(src, "Client.java"))
 		},
 		argv:   func(_, dir string) []string { return []string{"java", "-cp", dir + ":" + dir + "/jars/*", "Client"} },
-		checks: standard,
+		checks: with(streams...),
 	},
 	{
 		name:   "php-amqplib",
@@ -89,14 +93,14 @@ var clients = []client{
 		name:   "bunny",
 		needs:  []need{ruby, bunny},
 		argv:   func(src, _ string) []string { return []string{"ruby", filepath.Join(src, "client.rb")} },
-		checks: standard,
+		checks: with(streams...),
 	},
 }
 
-func pythonClient(name string, checks []string) client {
+func pythonClient(name string, checks []string, more ...need) client {
 	return client{
 		name:  name,
-		needs: []need{python},
+		needs: append(more, python),
 		keys:  []string{"requirements.txt"},
 		build: func(t *testing.T, src, dir string) {
 			// pip accepts an incomplete library in the environment as a complete one
@@ -126,6 +130,7 @@ func TestClients(t *testing.T) {
 	addr := broker(t)
 	t.Run("amqp091-go", func(t *testing.T) { t.Parallel(); runOwnSuite(t, addr) })
 	t.Run("amqp091-go recovery", func(t *testing.T) { t.Parallel(); runRecoverySuite(t) })
+	t.Run("amqp091-go streams", func(t *testing.T) { t.Parallel(); runStreams(t, addr) })
 	t.Run("perftest", func(t *testing.T) { t.Parallel(); runPerfTest(t, addr) })
 	t.Run("ansible", func(t *testing.T) { t.Parallel(); runAnsible(t) })
 	t.Run("rabbitmq_exporter", func(t *testing.T) { t.Parallel(); runExporter(t) })

@@ -40,6 +40,8 @@ var (
 	bunny = need{"Bunny", "ruby-bunny", []string{"ruby", "-e", "require 'bunny'"}}
 	cargo = need{"Rust 1.89 or newer (Debian's is older)", "",
 		[]string{"sh", "-c", `v=$(cargo --version) && v=${v#cargo 1.} && [ "${v%%.*}" -ge 89 ]`}}
+	python311 = need{"Python 3.11 or newer with venv", "python3-venv",
+		[]string{"python3", "-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))"}}
 )
 
 // setup guards the cache and the package manager: one client at a time is set up.

@@ -1,6 +1,7 @@
 # Bunny, as Debian packages it. Usage: client.rb URL PREFIX
 
 require 'bunny'
+require 'securerandom'
 require 'timeout'
 
 URL, PREFIX = ARGV
@@ -25,6 +26,37 @@ def take(queue, n, manual_ack: false)
   got = Timeout.timeout(WAIT) { Array.new(n) { inbox.pop } }
   consumer.cancel
   got
+end
+
+# stream declares a stream, and makes ch fit for it.
+def stream(ch, name)
+  ch.confirm_select
+  ch.prefetch(3)
+  ch.queue("#{PREFIX}.stream.#{name}",
+           durable: true, arguments: { 'x-queue-type' => 'stream', 'x-max-age' => '1h', 'x-max-length-bytes' => 20_000_000_000 })
+end
+
+# append waits for the confirm, so that the message has a chunk of its own.
+def append(queue, body, headers = {})
+  queue.publish(body, headers: headers)
+  expect(queue.channel.wait_for_confirms, true, 'confirmed')
+end
+
+# read subscribes, publishes an end mark with the filter value "end", and returns [body, headers] of all that comes before it.
+def read(queue, arguments)
+  inbox = ::Queue.new
+  consumer = queue.subscribe(manual_ack: true, arguments: arguments) do |info, p, body|
+    queue.channel.ack(info.delivery_tag)
+    inbox << [body, p.headers]
+  end
+  append(queue, mark = SecureRandom.hex, 'x-stream-filter-value' => 'end')
+  got = Timeout.timeout(WAIT) { Enumerator.produce { inbox.pop }.take_while { |body, _| body != mark } }
+  consumer.cancel
+  got.reject { |_, headers| headers['x-stream-filter-value'] == 'end' }
+end
+
+def bodies(messages)
+  messages.map(&:first).join
 end
 
 CHECKS = {
@@ -173,6 +205,54 @@ CHECKS = {
     body = (0..255).to_a.pack('C*') * (5 * 1024 * 1024 / 256)
     queue.publish(body)
     raise '5 MiB came back changed' unless take(queue, 1)[0][2].b == body
+  },
+
+  'stream-offsets' => lambda { |ch|
+    queue = stream(ch, 'offsets')
+    'abcdefgh'.each_char { |body| append(queue, body) }
+    expect(bodies(read(queue, 'x-stream-offset' => 'last')), 'h', 'from last')
+    got = read(queue, 'x-stream-offset' => 'first')
+    offsets = got.map { |_, headers| headers['x-stream-offset'] }
+    expect([bodies(got), offsets], ['abcdefgh', (0..7).to_a], 'from first')
+    expect(bodies(read(queue, 'x-stream-offset' => 5)), 'fgh', 'from 5')
+    expect(bodies(read(queue, 'x-stream-offset' => 'next')), '', 'from next')
+    append(queue, 'i')
+    expect(bodies(read(queue, 'x-stream-offset' => offsets.last + 1)), 'i', 'resumed')
+    queue.delete
+  },
+
+  'stream-time' => lambda { |ch|
+    queue = stream(ch, 'time')
+    before = Time.now
+    'abc'.each_char { |body| append(queue, body) }
+    { before => 'abc', before + 3600 => '', '1h' => 'abc' }.each do |start, want|
+      expect(bodies(read(queue, 'x-stream-offset' => start)), want, "from #{start}")
+    end
+    queue.delete
+  },
+
+  'stream-filter' => lambda { |ch|
+    queue = stream(ch, 'filter')
+    { 'r' => 'red', 'g' => 'green', 'b' => 'blue', '-' => nil, 'R' => 'red' }.each do |body, value|
+      append(queue, body, { 'x-stream-filter-value' => value }.compact)
+    end
+    [['end', false, ''], [%w[red blue end], false, 'rbR'], [%w[green end], true, 'g-']].each do |values, unfiltered, want|
+      arguments = { 'x-stream-offset' => 'first', 'x-stream-filter' => values, 'x-stream-match-unfiltered' => unfiltered }
+      expect(bodies(read(queue, arguments)), want, arguments)
+    end
+    queue.delete
+  },
+
+  'stream-headers' => lambda { |ch|
+    queue = stream(ch, 'headers')
+    sent = { 'n' => 1, 'big' => 2**40, 'negative' => -5, 'yes' => true, 'void' => nil, 'double' => 1.5, 'text' => 'gruesse',
+             'when' => Time.at(1_709_208_000) }
+    unless ch.connection.server_properties['platform'].start_with?('Erlang') # RabbitMQ drops these
+      sent.update('list' => [1, 'two'], 'table' => { 'deep' => { 'deeper' => 'x' } })
+    end
+    append(queue, 'h', sent.merge('x-stream-offset' => "the publisher's"))
+    expect(read(queue, 'x-stream-offset' => 'first'), [['h', sent.merge('x-stream-offset' => 0)]], 'headers')
+    queue.delete
   }
 }.freeze
 

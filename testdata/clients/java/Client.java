@@ -21,11 +21,13 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.UUID;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentSkipListSet;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.stream.Collectors;
 
 /** The Java client of RabbitMQ. Usage: java Client URL PREFIX */
 public class Client {
@@ -288,12 +290,7 @@ public class Client {
     return value instanceof LongString ? value.toString() : value;
   }
 
-  static void headers(Connection connection) throws Exception {
-    Channel ch = connection.createChannel();
-    String exchange = prefix + ".headers";
-    ch.exchangeDeclare(exchange, BuiltinExchangeType.HEADERS, false, true, null);
-    String queue = exclusive(ch, "headers", null);
-    ch.queueBind(queue, exchange, "", Map.of("x-match", "all", "kind", "a", "n", 1));
+  static Map<String, Object> typedHeaders() {
     Map<String, Object> sent = new LinkedHashMap<>();
     sent.put("kind", "a");
     sent.put("n", 1);
@@ -309,6 +306,16 @@ public class Client {
     sent.put("list", Arrays.asList(1, "two", Map.of("three", 3)));
     sent.put("table", Map.of("deep", Map.of("deeper", "x")));
     sent.put("text", "gr\u00fc\u00dfe");
+    return sent;
+  }
+
+  static void headers(Connection connection) throws Exception {
+    Channel ch = connection.createChannel();
+    String exchange = prefix + ".headers";
+    ch.exchangeDeclare(exchange, BuiltinExchangeType.HEADERS, false, true, null);
+    String queue = exclusive(ch, "headers", null);
+    ch.queueBind(queue, exchange, "", Map.of("x-match", "all", "kind", "a", "n", 1));
+    Map<String, Object> sent = typedHeaders();
     for (Map<String, Object> h : List.of(Map.<String, Object>of("kind", "b", "n", 1), Map.<String, Object>of("kind", "a"),
         Map.<String, Object>of("kind", "a", "n", "1"), sent)) {
       ch.basicPublish(exchange, "", new BasicProperties.Builder().headers(h).build(), new byte[0]);
@@ -325,6 +332,108 @@ public class Client {
     }
     ch.basicPublish("", queue, null, body);
     expect(Arrays.equals(takeOne(ch, queue).getBody(), body), true, "5 MiB came back unchanged");
+  }
+
+  /** A Stream is a stream with a channel that is fit for it. */
+  static class Stream implements AutoCloseable {
+    static final String OFFSET = "x-stream-offset", VALUE = "x-stream-filter-value";
+    final Channel ch;
+    final String queue;
+
+    Stream(Connection connection, String name) throws IOException {
+      ch = connection.createChannel();
+      queue = ch.queueDeclare(prefix + ".stream." + name, true, false, false,
+          Map.of("x-queue-type", "stream", "x-max-age", "1h", "x-max-length-bytes", 20_000_000_000L)).getQueue();
+      ch.confirmSelect();
+      ch.basicQos(3);
+    }
+
+    /** append waits for each confirm, so that each message has a chunk of its own. */
+    void append(Map<String, Object> headers, String... bodies) throws Exception {
+      for (String body : bodies) {
+        send(ch, queue, body, new BasicProperties.Builder().headers(headers).build());
+        ch.waitForConfirmsOrDie(WAIT * 1000);
+      }
+    }
+
+    /** read subscribes, publishes an end mark with the filter value "end", and returns all that comes before it. */
+    List<Delivery> read(Map<String, Object> arguments) throws Exception {
+      BlockingQueue<Delivery> inbox = new LinkedBlockingQueue<>();
+      String tag = ch.basicConsume(queue, false, arguments, (t, delivery) -> inbox.add(delivery), t -> {});
+      String mark = UUID.randomUUID().toString();
+      append(Map.of(VALUE, "end"), mark);
+      for (List<Delivery> got = new ArrayList<>(); ; ) {
+        Delivery d = Objects.requireNonNull(inbox.poll(WAIT, TimeUnit.SECONDS), "the end did not come");
+        ch.basicAck(d.getEnvelope().getDeliveryTag(), false);
+        if (text(d.getBody()).equals(mark)) {
+          ch.basicCancel(tag);
+          return got;
+        } else if (!"end".equals(plain(d.getProperties().getHeaders().get(VALUE)))) {
+          got.add(d);
+        }
+      }
+    }
+
+    void expectBodies(Map<String, Object> arguments, String want) throws Exception {
+      expect(read(arguments).stream().map(d -> text(d.getBody())).collect(Collectors.joining()), want, "" + arguments);
+    }
+
+    @Override
+    public void close() throws IOException {
+      ch.queueDelete(queue);
+    }
+  }
+
+  static void streamOffsets(Connection connection) throws Exception {
+    try (Stream s = new Stream(connection, "offsets")) {
+      s.append(null, "abcdefgh".split(""));
+      s.expectBodies(Map.of(Stream.OFFSET, "last"), "h");
+      s.expectBodies(Map.of(Stream.OFFSET, "first"), "abcdefgh");
+      for (Object five : List.of((byte) 5, (short) 5, 5, 5L)) {
+        s.expectBodies(Map.of(Stream.OFFSET, five), "fgh");
+      }
+      s.expectBodies(Map.of(Stream.OFFSET, "next"), "");
+      long last = (Long) s.read(Map.of(Stream.OFFSET, 0)).get(7).getProperties().getHeaders().get(Stream.OFFSET);
+      expect(last, 7L, "last offset");
+      s.append(null, "i");
+      s.expectBodies(Map.of(Stream.OFFSET, last + 1), "i");
+    }
+  }
+
+  static void streamTime(Connection connection) throws Exception {
+    try (Stream s = new Stream(connection, "time")) {
+      Date before = new Date();
+      s.append(null, "a", "b", "c");
+      s.expectBodies(Map.of(Stream.OFFSET, before), "abc");
+      s.expectBodies(Map.of(Stream.OFFSET, new Date(before.getTime() + 3_600_000)), "");
+      s.expectBodies(Map.of(Stream.OFFSET, "1h"), "abc");
+    }
+  }
+
+  static void streamFilter(Connection connection) throws Exception {
+    try (Stream s = new Stream(connection, "filter")) {
+      for (String value : List.of("red", "green", "blue")) {
+        s.append(Map.of(Stream.VALUE, value), value.substring(0, 1));
+      }
+      s.append(null, "-");
+      s.expectBodies(Map.of(Stream.OFFSET, "first", "x-stream-filter", "end"), "");
+      s.expectBodies(Map.of(Stream.OFFSET, "first", "x-stream-filter", new String[] {"red", "blue", "end"}), "rb");
+      s.expectBodies(
+          Map.of(Stream.OFFSET, "first", "x-stream-filter", List.of("green", "end"), "x-stream-match-unfiltered", true), "g-");
+    }
+  }
+
+  static void streamHeaders(Connection connection) throws Exception {
+    try (Stream s = new Stream(connection, "headers")) {
+      Map<String, Object> sent = typedHeaders();
+      if (connection.getServerProperties().get("platform").toString().startsWith("Erlang")) { // RabbitMQ drops or changes these
+        sent.keySet().removeAll(List.of("list", "table", "decimal"));
+      }
+      sent.put(Stream.OFFSET, "the publisher's");
+      s.append(sent, "h");
+      sent.put(Stream.OFFSET, 0L);
+      expect(plain(s.read(Map.of(Stream.OFFSET, "first")).get(0).getProperties().getHeaders()), sent, "headers");
+    }
   }
 
   public static void main(String[] args) throws Exception {
@@ -344,6 +453,10 @@ public class Client {
     checks.put("ack", Client::acknowledge);
     checks.put("headers", Client::headers);
     checks.put("large-body", Client::largeBody);
+    checks.put("stream-offsets", Client::streamOffsets);
+    checks.put("stream-time", Client::streamTime);
+    checks.put("stream-filter", Client::streamFilter);
+    checks.put("stream-headers", Client::streamHeaders);
 
     int failed = 0;
     for (Map.Entry<String, Check> c : checks.entrySet()) {

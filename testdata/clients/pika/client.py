@@ -3,7 +3,9 @@
 import datetime
 import functools
 import sys
+import time
 import traceback
+import uuid
 from decimal import Decimal
 
 import pika
@@ -243,10 +245,92 @@ def large_body(ch):
         raise AssertionError("5 MiB came back changed")
 
 
+def stream(ch, name):
+    """Declares a stream, and makes ch fit for it. A publish then returns with its confirm, and has a chunk of its own."""
+    queue = f"{PREFIX}.stream.{name}"
+    ch.queue_declare(queue, durable=True,
+                     arguments={"x-queue-type": "stream", "x-max-age": "1h", "x-max-length-bytes": 20_000_000_000})
+    ch.confirm_delivery()
+    ch.basic_qos(prefetch_count=3)
+    return queue
+
+
+def read(ch, queue, arguments):
+    """Subscribes, publishes an end mark with the filter value "end", and returns (body, headers) of all that comes before it."""
+    got, end = [], uuid.uuid4().hex.encode()
+
+    def receive(_, method, properties, body):
+        got.append((body, properties.headers))
+        ch.basic_ack(method.delivery_tag)
+
+    tag = ch.basic_consume(queue, receive, arguments=arguments)
+    send(ch, queue, end, headers={"x-stream-filter-value": "end"})
+    deadline = time.monotonic() + WAIT
+    while not got or got[-1][0] != end:
+        expect(time.monotonic() < deadline, True, f"the end came in time, after {got}")
+        ch.connection.process_data_events(time_limit=1)
+    ch.basic_cancel(tag)
+    return [(body, h) for body, h in got if h.get("x-stream-filter-value") != "end"]
+
+
+def bodies(messages):
+    return b"".join(body for body, _ in messages).decode()
+
+
+@on_channel
+def stream_offsets(ch):
+    queue = stream(ch, "offsets")
+    for body in "abcdefgh":
+        send(ch, queue, body)
+    expect(bodies(read(ch, queue, {"x-stream-offset": "last"})), "h", "from last")
+    got = read(ch, queue, {"x-stream-offset": "first"})
+    expect((bodies(got), [h["x-stream-offset"] for _, h in got]), ("abcdefgh", list(range(8))), "from first")
+    expect(bodies(read(ch, queue, {"x-stream-offset": 5})), "fgh", "from 5")
+    expect(bodies(read(ch, queue, {"x-stream-offset": "next"})), "", "from next")
+    send(ch, queue, "i")
+    expect(bodies(read(ch, queue, {"x-stream-offset": got[-1][1]["x-stream-offset"] + 1})), "i", "resumed")
+    ch.queue_delete(queue)
+
+
+@on_channel
+def stream_time(ch):
+    queue = stream(ch, "time")
+    before = datetime.datetime.now(datetime.timezone.utc)
+    for body in "abc":
+        send(ch, queue, body)
+    for start, want in [(before, "abc"), (before + datetime.timedelta(hours=1), ""), ("1h", "abc")]:
+        expect(bodies(read(ch, queue, {"x-stream-offset": start})), want, f"from {start}")
+    ch.queue_delete(queue)
+
+
+@on_channel
+def stream_filter(ch):
+    queue = stream(ch, "filter")
+    for body, value in zip("rgb-R", ["red", "green", "blue", None, "red"]):
+        send(ch, queue, body, headers=value and {"x-stream-filter-value": value})
+    for values, unfiltered, want in [("end", False, ""), (["red", "blue", "end"], False, "rbR"), (["green", "end"], True, "g-")]:
+        arguments = {"x-stream-offset": "first", "x-stream-filter": values, "x-stream-match-unfiltered": unfiltered}
+        expect(bodies(read(ch, queue, arguments)), want, str(arguments))
+    ch.queue_delete(queue)
+
+
+@on_channel
+def stream_headers(ch):
+    queue = stream(ch, "headers")
+    sent = {"n": 1, "big": 2**40, "negative": -5, "yes": True, "void": None, "text": "gr\u00fc\u00dfe",
+            "when": datetime.datetime(2024, 2, 29, 12, 0, 0, tzinfo=datetime.timezone.utc)}
+    if not ch.connection._impl.server_properties["platform"].startswith("Erlang"):  # RabbitMQ drops or changes these
+        sent |= {"list": [1, "two"], "table": {"deep": {"deeper": "x"}}, "bytes": b"\x00\xff", "decimal": Decimal("1.5")}
+    send(ch, queue, "h", headers=sent | {"x-stream-offset": "the publisher's"})
+    expect(read(ch, queue, {"x-stream-offset": "first"}), [(b"h", sent | {"x-stream-offset": 0})], "headers")
+    ch.queue_delete(queue)
+
+
 CHECKS = [
     ("publish-consume", publish_consume), ("confirm", confirm), ("return", mandatory_return), ("ttl", ttl),
     ("dead-letter", dead_letter), ("priority", priority), ("reply-to", reply_to), ("tx", tx), ("errors", errors),
-    ("ack", acknowledge), ("headers", headers), ("large-body", large_body),
+    ("ack", acknowledge), ("headers", headers), ("large-body", large_body), ("stream-offsets", stream_offsets),
+    ("stream-time", stream_time), ("stream-filter", stream_filter), ("stream-headers", stream_headers),
 ]
 
 failed = False
