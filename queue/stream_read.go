@@ -121,8 +121,8 @@ func (q *Queue) parseFilter(args amqp.Table) (*filter, error) {
 	unacceptable := func(name string, v any) error {
 		return q.errArgument(name, fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
 	}
-	v, filtered := args.Lookup(filterArgument)
-	if !filtered {
+	v, _ := args.Lookup(filterArgument)
+	if v == nil { // void counts as absent
 		return nil, nil
 	}
 	values, ok := v.(amqp.Array)
@@ -137,7 +137,7 @@ func (q *Queue) parseFilter(args amqp.Table) (*filter, error) {
 		}
 		f.values[s], f.unfiltered = true, f.unfiltered || s == "" // the empty string counts as no value
 	}
-	if v, given := args.Lookup(unfilteredArgument); given {
+	if v, _ := args.Lookup(unfilteredArgument); v != nil {
 		on, ok := v.(bool)
 		if !ok {
 			return nil, unacceptable(unfilteredArgument, v)

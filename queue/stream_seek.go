@@ -59,6 +59,8 @@ func ParseStart(v any, now time.Time) (s Start, ok bool) {
 	switch v := v.(type) {
 	case amqp.Timestamp:
 		return Start{kind: startTime, time: int64(min(v, math.MaxInt64/1000)) * 1000}, true
+	case []byte: // as RabbitMQ does for the three names
+		return ParseStart(string(v), now)
 	case string:
 		if kind, ok := map[string]startKind{"first": startFirst, "last": startLast, "next": startNext}[v]; ok {
 			return Start{kind: kind}, true

@@ -286,6 +286,7 @@ def stream_offsets(ch):
     got = read(ch, queue, {"x-stream-offset": "first"})
     expect((bodies(got), [h["x-stream-offset"] for _, h in got]), ("abcdefgh", list(range(8))), "from first")
     expect(bodies(read(ch, queue, {"x-stream-offset": 5})), "fgh", "from 5")
+    expect(bodies(read(ch, queue, {"x-stream-offset": b"first"})), "abcdefgh", "from first, as a byte array")
     expect(bodies(read(ch, queue, {"x-stream-offset": "next"})), "", "from next")
     send(ch, queue, "i")
     expect(bodies(read(ch, queue, {"x-stream-offset": got[-1][1]["x-stream-offset"] + 1})), "i", "resumed")
@@ -308,7 +309,9 @@ def stream_filter(ch):
     queue = stream(ch, "filter")
     for body, value in zip("rgb-R", ["red", "green", "blue", None, "red"]):
         send(ch, queue, body, headers=value and {"x-stream-filter-value": value})
-    for values, unfiltered, want in [("end", False, ""), (["red", "blue", "end"], False, "rbR"), (["green", "end"], True, "g-")]:
+    for values, unfiltered, want in [
+        ("end", False, ""), (["red", "blue", "end"], None, "rbR"), (["green", "end"], True, "g-"), (None, None, "rgb-R"),
+    ]:
         arguments = {"x-stream-offset": "first", "x-stream-filter": values, "x-stream-match-unfiltered": unfiltered}
         expect(bodies(read(ch, queue, arguments)), want, str(arguments))
     ch.queue_delete(queue)
