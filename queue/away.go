@@ -12,7 +12,7 @@ import (
 // A Remote sends the notes about one queue to another node. Its methods are called by the queue's runner and never
 // block. While there is no link, notes are dropped; Relinked is called for the queue as soon as there is one.
 type Remote interface {
-	// Node returns the other node's name, for error texts.
+	// Node returns the other node's name, for error texts and statistics.
 	Node() string
 	// Send sends notes of a stream, at the next Flush at the latest. It retains or copies the parts of their messages
 	// that it needs.

@@ -91,7 +91,12 @@ type ConsumerInfo struct {
 	Single      bool          // the queue has a single active consumer
 	Active      bool          // false while it waits for another single active consumer to end
 	Arguments   amqp.Table
+	Stream      bool // the queue is a stream
+	Position    Position
 }
+
+// A Position is the place of a consumer in a stream, see queue.Consumer.Position.
+type Position struct{ Offset, Lag uint64 }
 
 // ChannelName returns the name of the consumer's channel.
 func (c *ConsumerInfo) ChannelName() string { return channelName(c.Connection, c.Channel) }

@@ -27,6 +27,8 @@ type numbers struct {
 
 	happened [stats.Fields]atomic.Int64 // counts since the last round; see Count
 
+	overtaken, skipped atomic.Uint64 // see Missed
+
 	confirmTimes *stats.Times     // in microseconds
 	syncTimes    *stats.Times     // in microseconds
 	messageSizes *stats.Histogram // in bytes
@@ -117,6 +119,20 @@ func (b *Broker) Numbers() stats.Look {
 // NumbersOfType returns the totals of all queues of a type.
 func (b *Broker) NumbersOfType(t queue.Type) stats.Look { return b.numbers.look(b.numbers.types[t]) }
 
+// Missed counts the messages that consumers of streams have missed, see queue.Counters. They are rare, and have no
+// history.
+type Missed struct{ Overtaken, Skipped uint64 }
+
+// MissedOf returns the counters of one stream.
+func MissedOf(st *queue.Stats) Missed { return Missed{st.Counters.Overtaken, st.Counters.Skipped} }
+
+// Missed returns the totals since the node's start, of the streams that it has led.
+func (b *Broker) Missed() Missed {
+	n := &b.numbers
+	n.Collect()
+	return Missed{n.overtaken.Load(), n.skipped.Load()}
+}
+
 // look collects all changes and returns the numbers of m.
 func (n *numbers) look(m *stats.Member) stats.Look {
 	n.Collect()
@@ -147,7 +163,7 @@ func (q *Queue) active() {
 		if st := q.Collect(); QueueValues(&st) == (stats.Values{}) {
 			return // nothing to count yet
 		}
-		q.numbers.CompareAndSwap(nil, stats.NewMember(pastOfObject, source(q.collect)))
+		q.numbers.CompareAndSwap(nil, stats.NewMember(pastOfObject, q.source()))
 		m = q.numbers.Load()
 	}
 	n.Active(m)
@@ -160,11 +176,29 @@ func (q *Queue) gone() {
 	}
 }
 
-// collect records the queue's numbers.
-func (q *Queue) collect() {
+// source returns the function that collects the queue's numbers.
+func (q *Queue) source() source {
+	if q.Config().Type != queue.Stream {
+		return func() {
+			st := q.Collect()
+			q.record(&st)
+		}
+	}
+	var before Missed
+	return func() {
+		st, n := q.Collect(), &q.vhost.broker.numbers
+		q.record(&st)
+		now := MissedOf(&st)
+		n.overtaken.Add(now.Overtaken - before.Overtaken)
+		n.skipped.Add(now.Skipped - before.Skipped)
+		before = now
+	}
+}
+
+// record records the queue's numbers.
+func (q *Queue) record(st *queue.Stats) {
 	n := &q.vhost.broker.numbers
-	st := q.Collect()
-	v := QueueValues(&st)
+	v := QueueValues(st)
 	change := n.Set(q.numbers.Load(), &v)
 	n.Add(n.types[q.Config().Type], &change)
 	change[stats.Publish] = 0 // already counted by the connections
@@ -215,7 +249,8 @@ func QueueValues(st *queue.Stats) stats.Values {
 		stats.InMemory: int64(st.InMemory), stats.InMemoryBytes: st.InMemoryBytes,
 		stats.OpenTime: st.OpenFor.Milliseconds(),
 	}
-	if st.Away { // counted by the node that leads the queue
+	v[stats.ReadyBytes] -= st.Stream.Bytes // as in RabbitMQ, streams have no part in the bytes of waiting messages
+	if st.Away {                           // counted by the node that leads the queue
 		v[stats.Ready], v[stats.Unacked], v[stats.Consumers], v[stats.ReadyBytes], v[stats.UnackedBytes] = 0, 0, 0, 0, 0
 		v[stats.InMemory], v[stats.InMemoryBytes], v[stats.DiskBytes] = 0, 0, 0
 	}

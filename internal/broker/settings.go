@@ -127,3 +127,16 @@ func (q *Queue) DeadLetters() (exchange, key string, ok bool) {
 	key, _ = from.value("dead-letter-routing-key").(string)
 	return exchange, key, ok
 }
+
+// segmentBytes is RabbitMQ's default size of a stream's segments.
+const segmentBytes = 500_000_000
+
+// Segments returns the number of segments that the retained messages of a stream would fill, at least 1. A stream has
+// no files of its own; the figure is for tools that estimate its size from RabbitMQ's.
+func (q *Queue) Segments(st *queue.Stats) int64 {
+	size := settings(q.Config().Args, q.Effective().Definition).SegmentBytes
+	if size <= 0 {
+		size = segmentBytes
+	}
+	return 1 + max(0, st.Stream.Bytes-1)/size
+}

@@ -54,7 +54,10 @@ func (r *request) quorumStatus() error {
 	if err != nil {
 		return err
 	}
-	if q.Config().Type != queue.Quorum {
+	switch t := q.Config().Type; {
+	case t == queue.Stream:
+		return r.unhealthy("not_quorum_queue", nil)
+	case t != queue.Quorum:
 		return r.unhealthy("classic_queue_not_supported", nil)
 	}
 	at := r.copies(q)

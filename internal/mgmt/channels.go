@@ -137,7 +137,7 @@ func (r *request) putConsumers(e *view.Encoder, all []broker.ConsumerInfo, far .
 func (r *request) putConsumer(e *view.Encoder, c broker.ConsumerInfo) {
 	e.Table("arguments", c.Arguments)
 	e.Bool("ack_required", c.AckRequired)
-	e.Bool("active", c.Active)
+	e.Bool("active", c.Active && !c.Stream) // a quirk of RabbitMQ's, whose activity_status is "up" all the same
 	status := "up"
 	switch {
 	case !c.Active:
@@ -163,6 +163,10 @@ func (r *request) putConsumer(e *view.Encoder, c broker.ConsumerInfo) {
 		e.Null("consumer_timeout")
 	}
 	e.Bool("exclusive", c.Exclusive)
+	if c.Stream { // Warren's own
+		e.Int("offset", int64(c.Position.Offset))
+		e.Int("offset_lag", int64(c.Position.Lag))
+	}
 	e.Int("prefetch_count", int64(c.Prefetch))
 	if e.Object("queue") {
 		e.String("name", c.Queue)

@@ -25,6 +25,8 @@ type Cluster interface {
 	// Lacking returns the number of messages that each mirror of a queue still lacks. Only the node that leads the
 	// queue knows it.
 	Lacking(queue uint64) map[string]int
+	// Reached is like Lacking for a stream. It returns the number of the last chunk that each mirror has.
+	Reached(queue uint64) map[string]uint64
 	// Lead makes another node the leader of a queue.
 	Lead(ctx context.Context, queue uint64, node string) error
 	// Rebalance distributes the leaders of queues evenly over the nodes.
@@ -51,6 +53,7 @@ type ClusterNode struct {
 // Copies are the names of the nodes to which a queue is assigned.
 type Copies struct {
 	Leader  string // "" if no node leads the queue
+	Epoch   uint64 // rises with each new leader
 	Mirrors []string
 	InSync  []string // those of Mirrors that have all messages
 	Down    []string // may include the leader
@@ -58,7 +61,7 @@ type Copies struct {
 	Few     bool     // no messages are accepted: too few nodes are in sync, or this node is cut off
 
 	Copying bool // a new mirror is getting existing messages; known to the leader only
-	Copied  int  // number of messages copied so far
+	Copied  int  // number of messages copied so far; of a stream: chunks
 }
 
 // clustering are the routes that a single node does not have.
@@ -166,7 +169,7 @@ func (r *request) copies(q *broker.Queue) Copies {
 	if c := r.srv.opt.Host.Cluster(); c != nil {
 		return c.Copies(q.Number())
 	}
-	return Copies{Leader: r.srv.opt.Node}
+	return Copies{Leader: r.srv.opt.Node, Epoch: 1}
 }
 
 // members returns all nodes that have the queue.
@@ -194,14 +197,14 @@ func (c *Copies) up(nodes []string) []string {
 }
 
 // needs reports whether a mirrored queue depends on node. That is the case if no other replica in sync is running or,
-// for a quorum queue, if the remaining ones would be too few to confirm messages.
+// for a quorum queue or a stream, if the remaining ones would be too few to confirm messages.
 func (c *Copies) needs(node string, t queue.Type) bool {
 	synced := c.up(append(slices.Clone(c.InSync), c.Leader))
 	if len(c.Mirrors) == 0 || !slices.Contains(synced, node) {
 		return false
 	}
 	least := 1
-	if t == queue.Quorum {
+	if t.Replicated() {
 		least = (len(c.members()) + 1) / 2
 	}
 	return len(synced)-1 < least

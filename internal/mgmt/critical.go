@@ -9,9 +9,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// checkCritical fails if queues would become unavailable or lose messages without this node. For quorum queues that is
-// the case if too few other replicas are in sync, for others if none is. The check for quorum queues includes the
-// majority of the cluster itself.
+// checkCritical fails if queues would become unavailable or lose messages without this node. For quorum queues and
+// streams that is the case if too few other replicas are in sync, for others if none is. The check for quorum queues
+// includes streams, and the majority of the cluster itself.
 func checkCritical(t queue.Type) func(*request) error {
 	return func(r *request) error {
 		if len(r.otherNodes()) == 0 {
@@ -87,7 +87,7 @@ func (r *request) needsMajority() bool {
 	return all <= 5 && all > majority && running <= majority // larger clusters have five voters
 }
 
-// checkLeaders fails if a quorum queue has no leader. The pattern in the path, if any, selects queues by name.
+// checkLeaders fails if a quorum queue or a stream has no leader. The pattern in the path, if any, selects by name.
 func (r *request) checkLeaders() error {
 	var names *pattern.Pattern
 	if at := r.path.arg("pattern"); at >= 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -123,7 +124,7 @@ func (r *request) putQueueFields(e *view.Encoder, q *broker.Queue) {
 	e.String("type", cfg.Type.String())
 	e.String("vhost", cfg.VHost)
 	e.String("state", at.state())
-	if at.Copying {
+	if at.Copying && cfg.Type != queue.Stream {
 		e.Int("sync_messages", int64(at.Copied))
 	}
 	if cfg.Type.Replicated() || r.srv.opt.Host.Cluster() != nil {
@@ -163,12 +164,14 @@ func putMirrors(e *view.Encoder, kind queue.Type, at Copies) {
 	if len(at.Awaited) > 0 {
 		e.Strings("waits_for", at.Awaited) // Warren's own: the only nodes that have all messages
 	}
-	if kind == queue.Quorum {
+	switch {
+	case kind == queue.Stream: // has only members and online
+	case kind == queue.Quorum:
 		e.Int("messages_dlx", 0) // messages on the way to a dead-letter exchange are not counted
 		e.Int("message_bytes_dlx", 0)
-	} else if len(at.Mirrors) == 0 {
+	case len(at.Mirrors) == 0:
 		e.Null("recoverable_slaves")
-	} else {
+	default:
 		e.Strings("recoverable_slaves", at.Mirrors)
 		e.Strings("slave_nodes", at.up(at.Mirrors))
 		e.Strings("synchronised_slave_nodes", at.up(at.InSync))
@@ -182,6 +185,20 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 		return
 	}
 	e.Int("consumers", int64(st.Consumers))
+	e.Int("message_bytes_disk", st.DiskBytes) // Warren's own: including headers, and messages that are in memory too
+	l := q.NumbersOf(&st)
+	if q.Config().Type == queue.Stream {
+		r.putStream(e, q, &st)
+	} else {
+		putBacklog(e, q, &st, &l)
+	}
+	putIdle(e, &l)
+	putNumbers(e, &l, r.past.lengths, lengths)
+	r.putMessageStats(e, &l, queueCame, deliveries, disk)
+}
+
+// putBacklog writes the columns about waiting messages and their consumers, which streams lack.
+func putBacklog(e *view.Encoder, q *broker.Queue, st *queue.Stats, l *stats.Look) {
 	putTag(e, "exclusive_consumer_tag", st.ExclusiveTag)
 	putTag(e, "single_active_consumer_tag", st.ActiveTag)
 	if st.Timestamp != 0 {
@@ -190,13 +207,12 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 		e.Null("head_message_timestamp")
 	}
 	if st.Oldest != 0 {
-		e.Int("oldest_message_age", waits(&st)) // Warren's own
+		e.Int("oldest_message_age", waits(st)) // Warren's own
 	}
 	held, heldBytes := int64(st.Unacked-st.Waiting), st.UnackedBytes-st.WaitingBytes // delivered: in memory
 	e.Int("memory", queueOverhead+st.InMemoryBytes+heldBytes)
 	e.Int("message_bytes", st.ReadyBytes+st.UnackedBytes)
 	e.Int("message_bytes_paged_out", st.ReadyBytes-st.InMemoryBytes)
-	e.Int("message_bytes_disk", st.DiskBytes) // Warren's own: including headers, and messages that are in memory too
 	e.Int("message_bytes_ram", st.InMemoryBytes+heldBytes)
 	e.Int("message_bytes_ready", st.ReadyBytes)
 	e.Int("message_bytes_unacknowledged", st.UnackedBytes)
@@ -210,13 +226,9 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 	persistent, persistentBytes := q.Persistent()
 	e.Int("messages_persistent", int64(persistent))
 	e.Int("message_bytes_persistent", persistentBytes)
-	l := q.NumbersOf(&st)
-	capacity := broker.Capacity(&l, &st)
+	capacity := broker.Capacity(l, st)
 	e.Float("consumer_capacity", capacity)
 	e.Float("consumer_utilisation", capacity)
-	putIdle(e, &l)
-	putNumbers(e, &l, r.past.lengths, lengths)
-	r.putMessageStats(e, &l, queueCame, deliveries, disk)
 }
 
 // putCommon writes the columns that lists are usually sorted and filtered by. It is a fast path for lists of ten
@@ -227,7 +239,9 @@ func (r *request) putCommon(e *view.Encoder, q *broker.Queue) {
 		e.Int("messages", int64(st.Ready+st.Unacked))
 		e.Int("messages_ready", int64(st.Ready))
 		e.Int("messages_unacknowledged", int64(st.Unacked))
-		e.Int("message_bytes", st.ReadyBytes+st.UnackedBytes)
+		if q.Config().Type != queue.Stream {
+			e.Int("message_bytes", st.ReadyBytes+st.UnackedBytes)
+		}
 		e.Int("consumers", int64(st.Consumers))
 		e.Int("oldest_message_age", waits(&st))
 	}
@@ -326,18 +340,24 @@ func (r *request) oneQueue() error {
 // putMirrors writes the number of messages that each mirror lacks, for a queue that this node leads. This member is
 // Warren's own.
 func (r *request) putMirrors(e *view.Encoder, q *broker.Queue) {
-	c := r.srv.opt.Host.Cluster()
-	if c == nil {
+	if q.Config().Type == queue.Stream {
+		r.putStreamMirrors(e, q)
 		return
 	}
-	lacking := c.Lacking(q.Number())
-	if len(lacking) == 0 || !e.Array("mirror_details") {
+	if c := r.srv.opt.Host.Cluster(); c != nil {
+		putMirrorDetails(e, c.Lacking(q.Number()), func(n int) { e.Int("messages_behind", int64(n)) })
+	}
+}
+
+// putMirrorDetails writes an object for each mirror, with its name and the members that put writes.
+func putMirrorDetails[T any](e *view.Encoder, mirrors map[string]T, put func(T)) {
+	if len(mirrors) == 0 || !e.Array("mirror_details") {
 		return
 	}
-	for _, node := range slices.Sorted(maps.Keys(lacking)) {
+	for _, node := range slices.Sorted(maps.Keys(mirrors)) {
 		e.Object("")
 		e.String("node", node)
-		e.Int("messages_behind", int64(lacking[node]))
+		put(mirrors[node])
 		e.End()
 	}
 	e.End()

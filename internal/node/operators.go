@@ -102,7 +102,7 @@ func (m *member) Copies(q uint64) (c mgmt.Copies) {
 			*to = append(*to, name)
 		}
 	}
-	c.Leader, c.Few = m.book.name(d.Leader.Node), !d.Open || !m.valid()
+	c.Leader, c.Epoch, c.Few = m.book.name(d.Leader.Node), uint64(d.Epoch), !d.Open || !m.valid()
 	for _, n := range d.Targets {
 		if n != d.Leader.Node {
 			add(&c.Mirrors, n)
@@ -128,16 +128,21 @@ func (m *member) Copies(q uint64) (c mgmt.Copies) {
 }
 
 // Behind implements mgmt.Cluster.
-func (m *member) Behind() map[string]int { return m.byName(m.group.Behind()) }
+func (m *member) Behind() map[string]int { return byName(m, m.group.Behind()) }
 
 // Lacking implements mgmt.Cluster.
 func (m *member) Lacking(q uint64) map[string]int {
-	return m.byName(m.replicas.Lacking(mirror.GroupID(q)))
+	return byName(m, m.replicas.Lacking(mirror.GroupID(q)))
+}
+
+// Reached implements mgmt.Cluster.
+func (m *member) Reached(q uint64) map[string]uint64 {
+	return byName(m, m.replicas.Reached(mirror.GroupID(q)))
 }
 
 // byName converts a map's keys from node numbers to node names.
-func (m *member) byName(of map[mirror.NodeID]int) map[string]int {
-	out := make(map[string]int, len(of))
+func byName[T any](m *member, of map[mirror.NodeID]T) map[string]T {
+	out := make(map[string]T, len(of))
 	for n, v := range of {
 		if name := m.book.name(n); name != "" {
 			out[name] = v

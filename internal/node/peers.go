@@ -77,7 +77,11 @@ func (b *book) linking(f func(mirror.Member)) {
 // learn updates the book from the group's registry, and reports to the mirrors the links whose nodes now have a number.
 func (m *member) learn() {
 	if g := m.running(); g != nil {
-		m.book.learn(g.Registry())
+		nodes := g.Registry()
+		m.book.learn(nodes)
+		for _, n := range nodes {
+			m.hub.Name(n.Who.Node, n.Name)
+		}
 		m.book.linking(m.replicas.Linked)
 	}
 }

@@ -72,7 +72,9 @@ func (c *conn) Channels() []broker.ChannelInfo {
 	c.Out.Unlock()
 	for _, info := range all {
 		for i := range info.Consumers {
-			info.Consumers[i].Active = consumers[0].queue.Serves(&consumers[0].Consumer)
+			to, cons := &info.Consumers[i], consumers[0]
+			to.Active = cons.queue.Serves(&cons.Consumer)
+			to.Position.Offset, to.Position.Lag, to.Stream = cons.Position()
 			consumers = consumers[1:]
 		}
 		slices.SortFunc(info.Consumers, func(a, b broker.ConsumerInfo) int { return cmp.Compare(a.Tag, b.Tag) })

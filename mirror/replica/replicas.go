@@ -241,19 +241,31 @@ func (r *Replicas) Copied(id mirror.GroupID) (n int, ok bool) {
 // Lacking returns for each mirror of a queue the number of messages that it has not acknowledged; nil if this node does
 // not lead the queue.
 func (r *Replicas) Lacking(id mirror.GroupID) map[mirror.NodeID]int {
+	return byMirror(r, id, func(p *part, has mirror.Index) (n int) {
+		if last := p.group.Last(); has < last {
+			n, _ = p.local.count(uint64(has)+1, uint64(last))
+		}
+		return n
+	})
+}
+
+// Reached is like Lacking, but returns the last entry that each mirror has acknowledged.
+func (r *Replicas) Reached(id mirror.GroupID) map[mirror.NodeID]uint64 {
+	return byMirror(r, id, func(_ *part, has mirror.Index) uint64 { return uint64(has) })
+}
+
+// byMirror calls f on the runner of a queue's part, with the last entry of each mirror.
+func byMirror[T any](r *Replicas, id mirror.GroupID, f func(p *part, has mirror.Index) T) map[mirror.NodeID]T {
 	r.mu.RLock()
 	p := r.parts[id]
 	r.mu.RUnlock()
 	if p == nil || !p.leads.Load() {
 		return nil
 	}
-	out := map[mirror.NodeID]int{}
+	out := map[mirror.NodeID]T{}
 	p.call(func() {
 		for n, has := range p.group.Has {
-			out[n] = 0
-			if last := p.group.Last(); has < last {
-				out[n], _ = p.local.count(uint64(has)+1, uint64(last))
-			}
+			out[n] = f(p, has)
 		}
 	})
 	return out

@@ -107,15 +107,26 @@ func (h *Hub) lead(number uint64, server cluster.ID, name string) (*queue.Queue,
 		pl.server = nil
 	default:
 		p := h.peer(server)
-		if *p.name.Load() != name {
-			now := name // so that only new names are allocated
-			p.name.Store(&now)
-		}
+		p.rename(name)
 		if pl.server == nil || pl.server.peer != p {
 			pl.server = newRoute(p, number, false)
 		}
 	}
 	return pl.queue, pl.server
+}
+
+// Name sets a node's name, for texts and statistics. Follow does so only for nodes that serve a queue.
+func (h *Hub) Name(node cluster.ID, name string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.peer(node).rename(name)
+}
+
+func (p *peer) rename(name string) {
+	if *p.name.Load() != name {
+		now := name // so that only new names are allocated
+		p.name.Store(&now)
+	}
 }
 
 // Linked reports a new link with another node. Received must not be called for it before.
