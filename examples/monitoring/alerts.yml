@@ -97,10 +97,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value | humanize }} logins a second"
 
+  # Streams keep their messages, so they are left out of the rules about backlogs.
   - name: warren-queues
     rules:
       - alert: WarrenQueueWithoutConsumer
-        expr: rabbitmq_detailed_queue_messages_ready > 0 and rabbitmq_detailed_queue_consumers == 0
+        expr: rabbitmq_detailed_queue_messages_ready > 0 and rabbitmq_detailed_queue_consumers == 0 unless on (instance, vhost, queue) warren_stream_messages
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -114,8 +115,30 @@ groups:
           summary: "A message has been waiting in {{ $labels.queue }} ({{ $labels.vhost }}) for {{ $value | humanizeDuration }}"
 
       - alert: WarrenQueueGrows
-        expr: deriv(rabbitmq_detailed_queue_messages[30m]) * 3600 > 10000
+        expr: deriv(rabbitmq_detailed_queue_messages[30m]) * 3600 > 10000 unless on (instance, vhost, queue) warren_stream_messages
         for: 30m
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.queue }} ({{ $labels.vhost }}) grows by {{ $value | humanize }} messages an hour"
+
+  - name: warren-streams
+    rules:
+      - alert: WarrenStreamConsumerOvertaken
+        expr: increase(warren_stream_messages_overtaken_total{job="warren-queues"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of {{ $labels.queue }} ({{ $labels.vhost }}) missed about {{ $value | humanize }} messages that retention had removed"
+
+      # The counter above grows when a consumer continues. This rule finds one that does not.
+      - alert: WarrenStreamConsumerBehindRetention
+        expr: max by (vhost, queue) (warren_stream_consumer_offset_lag{job="warren-queues"}) > max by (vhost, queue) (warren_stream_messages{job="warren-queues"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A consumer of {{ $labels.queue }} ({{ $labels.vhost }}) is {{ $value | humanize }} messages behind, more than the stream retains"
+
+      - alert: WarrenStreamMessagesUnreadable
+        expr: increase(warren_stream_messages_skipped_total{job="warren-queues"}[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Consumers of {{ $labels.queue }} ({{ $labels.vhost }}) missed about {{ $value | humanize }} messages that no node can read; the log has their offsets"

@@ -30,8 +30,8 @@ import (
 const patience = 5 * time.Minute
 
 // broker starts a node and returns the address of its metrics. The node has an object of each kind: a queue without a
-// consumer, one that drops messages, unroutable messages, redeliveries, a refused login, and traffic that continues
-// until the test ends.
+// consumer, one that drops messages, unroutable messages, redeliveries, a refused login, a stream without a consumer,
+// one whose consumer is stuck, and traffic that continues until the test ends.
 func broker(t *testing.T) (metrics string) {
 	t.Helper()
 	cfg := config.Default()
@@ -80,13 +80,22 @@ func traffic(ctx context.Context, addr string) error {
 	if err := ch.Confirm(false); err != nil {
 		return err
 	}
-	for name, args := range map[string]client.Table{"waiting": nil, "small": {"x-max-length": int32(1)}, "busy": nil} {
+	for name, args := range map[string]client.Table{
+		"waiting": nil, "small": {"x-max-length": int32(1)}, "busy": nil,
+		"log": {"x-queue-type": "stream"}, "stuck": {"x-queue-type": "stream", "x-max-length-bytes": int32(100)},
+	} {
 		if _, err := ch.QueueDeclare(name, true, false, false, false, args); err != nil {
 			return err
 		}
 	}
 	deliveries, err := ch.Consume("busy", "", false, false, false, false, nil)
 	if err != nil {
+		return err
+	}
+	if err := ch.Qos(1, 0, false); err != nil {
+		return err
+	}
+	if _, err := ch.Consume("stuck", "", false, false, false, false, nil); err != nil {
 		return err
 	}
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -102,7 +111,7 @@ func traffic(ctx context.Context, addr string) error {
 				err = d.Nack(false, true)
 			}
 		case <-tick.C:
-			for _, key := range []string{"waiting", "small", "busy", "nowhere"} {
+			for _, key := range []string{"waiting", "small", "busy", "log", "stuck", "nowhere"} {
 				m := client.Publishing{DeliveryMode: 2, Body: []byte("message")}
 				if e := ch.Publish("", key, false, false, m); e != nil {
 					err = e
@@ -278,11 +287,12 @@ func pages(t *testing.T, server string) {
 var comparison = regexp.MustCompile(` (==|<|>) `)
 
 // alerts checks that each alert compares metrics that exist, and that the alerts with a cause on this node would be
-// raised.
+// raised. No alert about queues may apply to a stream.
 func alerts(t *testing.T, server string) {
 	var answer struct {
 		Data struct {
 			Groups []struct {
+				Name  string
 				Rules []struct{ Name, Query string }
 			}
 		}
@@ -290,13 +300,17 @@ func alerts(t *testing.T, server string) {
 	call(t, server+"/api/v1/rules", &answer)
 	raised := map[string]bool{
 		"WarrenMessagesLostUnroutable": true, "WarrenFullQueuesDrop": true, "WarrenQueueWithoutConsumer": true,
+		"WarrenStreamConsumerBehindRetention": true,
 	}
-	queries := map[string]string{}
+	queries, backlogs := map[string]string{}, []string{}
 	for _, g := range answer.Data.Groups {
 		for _, r := range g.Rules {
 			q := comparison.ReplaceAllString(r.Query, " $1 bool ") // has a value whether the comparison is true or not
 			if q == r.Query {
 				t.Errorf("%s compares nothing: %s", r.Name, q)
+			}
+			if g.Name == "warren-queues" {
+				backlogs = append(backlogs, q)
 			}
 			if raised[r.Name] {
 				q = r.Query
@@ -309,6 +323,11 @@ func alerts(t *testing.T, server string) {
 		t.Errorf("%d alerts; not among them: %v", len(queries), raised)
 	}
 	want(t, server, queries)
+	for _, q := range backlogs {
+		if ask(t, server, "("+q+") and on (queue) warren_stream_next_offset") != 0 {
+			t.Errorf("applies to streams: %s", q)
+		}
+	}
 }
 
 // dashboard checks that each panel of the dashboard has data.

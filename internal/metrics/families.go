@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A group is a set of families that /metrics/detailed returns together. The names of groups and families are
@@ -22,6 +23,7 @@ const (
 	exchanges
 	channels
 	connections
+	readers // consumers of streams
 	objects // number of types
 )
 
@@ -35,6 +37,31 @@ type family struct {
 	each  func(*row) float64  // the value of one object; nil: the field
 	own   bool                // not in RabbitMQ
 	added bool                // the node's total is the sum over all objects, computed in each scrape
+
+	highest bool  // with added: the highest value instead of the sum
+	noTotal bool  // it has values for single objects only
+	scope   scope // of a family for queues
+}
+
+// A scope selects the queues that have a value in a family.
+type scope uint8
+
+const (
+	allQueues scope = iota
+	onlyStreams
+	noStreams
+)
+
+func (s scope) covers(t queue.Type) bool {
+	return s == allQueues || (s == onlyStreams) == (t == queue.Stream)
+}
+
+// backlog marks families about waiting messages, which streams lack.
+func backlog(families []family) []family {
+	for i := range families {
+		families[i].scope = noStreams
+	}
+	return families
 }
 
 // fullName returns the name with its prefix: the given one, or Warren's own.
@@ -117,8 +144,7 @@ var groups = []group{
 		{name: "queue_messages", kind: gauge, help: "Messages, ready and unacknowledged.", field: stats.Messages},
 	}},
 	{"queue_consumer_count", queues, []family{consumers}},
-	{"queue_metrics", queues, []family{
-		consumers,
+	{"queue_metrics", queues, append(backlog([]family{
 		{name: "queue_consumer_capacity", kind: gauge,
 			help:  "Share of the last 5 seconds in which a consumer could take a message.",
 			added: true, each: func(r *row) float64 { return r.capacity }},
@@ -142,15 +168,18 @@ var groups = []group{
 		{name: "queue_messages_unacked_bytes", kind: gauge,
 			help: "Bytes of the bodies of unacknowledged messages.", field: stats.UnackedBytes},
 		{name: "queue_messages_paged_out", kind: gauge, help: "Messages that are on disk only.",
-			node: func(l *look) float64 { return pagedOut(&l.node.Values) },
+			node: func(l *look) float64 { return pagedOut(&l.node.Values) - l.retained() },
 			each: func(r *row) float64 { return pagedOut(&r.Values) }},
 		{name: "queue_messages_paged_out_bytes", kind: gauge,
 			help: "Bytes of the bodies of messages that are on disk only.",
 			node: func(l *look) float64 { return pagedOutBytes(&l.node.Values) },
 			each: func(r *row) float64 { return pagedOutBytes(&r.Values) }},
-		{name: "queue_disk_reads_total", kind: counter, help: "Messages read back from disk.", field: stats.DiskReads},
-		{name: "queue_disk_writes_total", kind: counter, help: "Messages written to disk.", field: stats.DiskWrites},
-	}},
+	}), consumers, segments,
+		family{name: "queue_disk_reads_total", kind: counter,
+			help: "Messages read back from disk.", field: stats.DiskReads},
+		family{name: "queue_disk_writes_total", kind: counter,
+			help: "Messages written to disk.", field: stats.DiskWrites},
+	)},
 	{"queue_delivery_metrics", queues, deliveries("queue")},
 	// By queue only: RabbitMQ's labels would need a counter for each combination with a channel and an exchange.
 	{"channel_queue_exchange_metrics", queues, []family{
@@ -158,7 +187,7 @@ var groups = []group{
 			node: published, field: stats.Publish},
 	}},
 	{"warren_queue_metrics", queues, []family{
-		{own: true, name: "queue_oldest_message_age_seconds", kind: gauge,
+		{own: true, name: "queue_oldest_message_age_seconds", kind: gauge, scope: noStreams,
 			help: "How long the message has been waiting that waits longest; 0 if none waits.",
 			node: func(l *look) float64 { return age(l.oldest) }, each: func(r *row) float64 { return age(r.oldest) }},
 		{own: true, name: "queue_disk_bytes", kind: gauge, help: "What messages take on disk.", field: stats.DiskBytes},
@@ -169,6 +198,8 @@ var groups = []group{
 			help: "Messages that died in queues, whether they were dead-lettered or dropped.",
 			node: fields(dead...), each: each(dead...)},
 	}},
+	{"warren_stream_metrics", queues, streamFamilies},
+	{"warren_stream_consumer_metrics", readers, readerFamilies},
 	{"exchange_metrics", exchanges, []family{
 		{name: "exchange_messages_published_total", kind: counter,
 			help: "Messages published to the exchange.", field: stats.PublishIn},

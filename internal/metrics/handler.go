@@ -106,14 +106,20 @@ func (h *Handler) all(p *page, perObject bool) {
 	h.own(p, l)
 	h.links(p, perObject, nil)
 	h.runtime(p)
+	lags := &matrix{families: each[readers]}
+	if q.read { // otherwise a second pass over all channels would find nothing
+		lags = h.objects(readers, each[readers], nil)
+	}
 	if !perObject {
 		h.identity(p, "aggregated")
 		q.total(p, prefix)
+		lags.total(p, prefix)
 		h.objects(channels, each[channels], nil).total(p, prefix)
 		return
 	}
 	h.identity(p, "per-object")
 	q.write(p, prefix)
+	lags.write(p, prefix)
 	for _, of := range []object{exchanges, connections, channels} {
 		h.objects(of, each[of], nil).write(p, prefix)
 	}
@@ -130,7 +136,7 @@ func (g *group) list() (out []*family) {
 func (g *group) total(p *page, prefix string, l *look) {
 	for i := range g.families {
 		f := &g.families[i]
-		if f.added {
+		if f.added || f.noTotal {
 			continue
 		}
 		p.family(f.fullName(prefix), f.kind, f.help)

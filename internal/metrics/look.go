@@ -14,6 +14,7 @@ import (
 type look struct {
 	node      stats.Look
 	types     [queue.Types]stats.Look
+	missed    broker.Missed
 	resources broker.Resources
 	process   process.Usage
 	log       store.Stats
@@ -26,7 +27,7 @@ type look struct {
 
 func (h *Handler) look() *look {
 	b := h.opt.Broker
-	l := &look{node: b.Numbers(), resources: b.Alarms.Resources(),
+	l := &look{node: b.Numbers(), missed: b.Missed(), resources: b.Alarms.Resources(),
 		process: process.Read(), uptime: time.Since(process.Started)}
 	for t := range l.types {
 		l.types[t] = b.NumbersOfType(queue.Type(t))

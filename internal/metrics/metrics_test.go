@@ -82,7 +82,6 @@ var excused = []struct{ part, why string }{
 	{"rabbitmq_queue_process_memory_bytes", "a queue is no process"},
 	{"rabbitmq_queue_head_message_timestamp", "warren_queue_oldest_message_age_seconds knows without publishers' help"},
 	{"rabbitmq_connection_pending_packets", "what waits is counted in bytes"},
-	{"rabbitmq_stream_segments", "there are no segments of streams"},
 	{"rabbitmq_auth_attempts_detailed_", "logins are counted by protocol only"},
 }
 

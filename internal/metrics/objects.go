@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"math"
+
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
@@ -15,18 +17,25 @@ type row struct {
 	persistent                         int
 	persistentBytes                    int64
 	channels, prefetch, sharedPrefetch int
+
+	kind     queue.Type
+	stream   queue.Extent
+	segments int64
+	missed   broker.Missed
+	position broker.Position // of a stream's consumer
 }
 
 // A matrix contains the values of several families for many objects. The text is ordered by family, but each object is
 // read only once.
 type matrix struct {
 	families []*family
-	labels   []byte // labels of all objects, concatenated
-	ends     []int  // end of each object's labels
-	values   []float64
+	labels   []byte    // labels of all objects, concatenated
+	ends     []int     // end of each object's labels
+	values   []float64 // NaN: the object has no value
 
 	// For queues only:
 	types  []queue.Type
+	read   bool  // a stream has consumers, which may be on this node
 	oldest int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
 }
 
@@ -34,10 +43,12 @@ type matrix struct {
 func (m *matrix) add(r *row) {
 	m.ends = append(m.ends, len(m.labels))
 	for _, f := range m.families {
-		v := float64(0)
-		if f.each != nil {
+		v := math.NaN()
+		switch {
+		case !f.scope.covers(r.kind):
+		case f.each != nil:
 			v = f.each(r)
-		} else {
+		default:
 			v = float64(r.Get(f.field))
 		}
 		m.values = append(m.values, v)
@@ -63,7 +74,13 @@ func (m *matrix) total(p *page, prefix string) {
 	for i, f := range m.families {
 		sum := float64(0)
 		for k := i; k < len(m.values); k += len(m.families) {
-			sum += m.values[k]
+			switch v := m.values[k]; {
+			case math.IsNaN(v):
+			case f.highest:
+				sum = max(sum, v)
+			default:
+				sum += v
+			}
 		}
 		p.family(f.fullName(prefix), f.kind, f.help)
 		p.sample("", sum)
@@ -76,7 +93,9 @@ func (m *matrix) write(p *page, prefix string) {
 		p.family(f.fullName(prefix), f.kind, f.help)
 		from := 0
 		for k, to := range m.ends {
-			p.sample(labels[from:to], m.values[k*len(m.families)+i])
+			if v := m.values[k*len(m.families)+i]; !math.IsNaN(v) {
+				p.sample(labels[from:to], v)
+			}
 			from = to
 		}
 	}
@@ -123,19 +142,24 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 			for t := range v.Table().Queues() {
 				q := t.Value.(*broker.Queue)
 				st := q.Look()
+				m.read = m.read || st.Consumers > 0 && q.Config().Type == queue.Stream
 				if st.Away {
 					continue // exported by the node that leads the queue
 				}
 				m.label("vhost", v.Name)
 				m.label("queue", t.Name)
-				*r = row{Values: broker.QueueValues(&st), oldest: st.Oldest}
-				r.persistent, r.persistentBytes = q.Persistent()
+				*r = row{Values: broker.QueueValues(&st), oldest: st.Oldest, kind: q.Config().Type}
+				if r.kind == queue.Stream {
+					r.stream, r.segments, r.missed = st.Stream, q.Segments(&st), broker.MissedOf(&st)
+				} else {
+					r.persistent, r.persistentBytes = q.Persistent()
+				}
 				if st.Consumers > 0 {
 					l := q.NumbersOf(&st)
 					r.capacity = broker.Capacity(&l, &st)
 				}
 				m.add(r)
-				m.types = append(m.types, q.Config().Type)
+				m.types = append(m.types, r.kind)
 				m.wait(st.Oldest)
 			}
 		}
@@ -167,6 +191,12 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 				m.label("channel", info.Name())
 				m.label("vhost", info.VHost)
 				m.add(r)
+			}
+		}
+	case readers:
+		for _, c := range h.clients(in) {
+			for _, info := range c.Channels() {
+				m.addReaders(&info, r)
 			}
 		}
 	}

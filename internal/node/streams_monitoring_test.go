@@ -1,0 +1,127 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/rabbitmq/amqp091-go"
+)
+
+// awaitMetrics waits until a page of a node's metrics has all the lines, and returns it.
+func awaitMetrics(t *testing.T, n *Node, path string, lines ...string) (page string) {
+	t.Helper()
+	late := time.After(5 * time.Minute)
+	for _, line := range lines {
+		for !strings.Contains(page, line+"\n") {
+			select {
+			case <-late:
+				t.Fatalf("%s lacks %q:\n%s", path, line, page)
+			case <-time.After(10 * time.Millisecond):
+				_, page = get(t, n.address(t, "http/prometheus")+path)
+			}
+		}
+	}
+	return page
+}
+
+// fillStream declares the stream s, and publishes each body in a chunk of its own.
+func fillStream(t *testing.T, ch *client.Channel, args client.Table, bodies ...string) {
+	t.Helper()
+	_, err := ch.QueueDeclare("s", true, false, false, false, args)
+	must(t, err, ch.Confirm(false))
+	for _, body := range bodies {
+		c, err := ch.PublishWithDeferredConfirm("", "s", false, false, client.Publishing{Body: []byte(body)})
+		if must(t, err); !c.Wait() {
+			t.Fatal("not confirmed")
+		}
+	}
+}
+
+// readStream consumes the stream s from its first message, with a prefetch of 1.
+func readStream(t *testing.T, ch *client.Channel, tag string) <-chan client.Delivery {
+	t.Helper()
+	must(t, ch.Qos(1, 0, false))
+	got, err := ch.Consume("s", tag, false, false, false, false, client.Table{"x-stream-offset": "first"})
+	must(t, err)
+	return got
+}
+
+func TestStreamMetrics(t *testing.T) {
+	n, _ := begin(t, monitored(t))
+	ch, args := dial(t, n), client.Table{"x-queue-type": "stream", "x-max-length-bytes": 1} // keeps the last chunk
+	_, err := ch.QueueDeclare("classic", true, false, false, false, nil)
+	must(t, err)
+	fillStream(t, ch, args, "0")
+	got := readStream(t, ch, "slow")
+	first := <-got
+	<-readStream(t, ch, "stuck")
+	// More chunks than a stream's cache keeps for slow consumers.
+	fillStream(t, ch, args, append(make([]string, 299), "last")...)
+	const s = `{vhost="/",queue="s"} `
+	page := awaitMetrics(t, n, "/metrics/per-object",
+		"warren_stream_next_offset"+s+"301", "warren_stream_first_offset"+s+"300",
+		"rabbitmq_queue_messages_ready"+s+"1", "rabbitmq_queue_consumers"+s+"2", "rabbitmq_stream_segments"+s+"1",
+		"warren_stream_messages"+s+"1", `consumer_tag="slow"} 1`, `consumer_tag="slow"} 300`)
+	for _, series := range []string{
+		"rabbitmq_queue_consumer_capacity" + s, "rabbitmq_queue_messages_paged_out" + s,
+		"warren_queue_oldest_message_age_seconds" + s, `warren_stream_messages{vhost="/",queue="classic"}`,
+	} {
+		if strings.Contains(page, series) {
+			t.Errorf("there is %s", series)
+		}
+	}
+	awaitMetrics(t, n, "/metrics", "warren_stream_consumer_offset_lag 300", "warren_stream_messages 1",
+		"rabbitmq_queue_messages_paged_out 0", "rabbitmq_queue_messages_bytes 0",
+		`delivered_total{protocol="amqp091",queue_type="rabbit_stream_queue"} 2`)
+
+	missed := 300 // less those that the node still has in memory
+	for d := first; string(d.Body) != "last"; d, missed = <-got, missed-1 {
+		must(t, d.Ack(false))
+	}
+	const overtaken = "warren_stream_messages_overtaken_total"
+	awaitMetrics(t, n, "/metrics/detailed?family=warren_stream_metrics", fmt.Sprint(overtaken, s, missed))
+	_, err = ch.QueueDelete("s", false, false, false)
+	must(t, err)
+	awaitMetrics(t, n, "/metrics", "warren_stream_messages 0", fmt.Sprint(overtaken, " ", missed))
+	if missed == 0 {
+		t.Error("the consumer was not overtaken")
+	}
+}
+
+func TestMetricOfUnreadableMessages(t *testing.T) {
+	cfg := monitored(t)
+	n, stop := begin(t, cfg)
+	fillStream(t, dial(t, n), client.Table{"x-queue-type": "stream"}, "first", "second", "third")
+	stop()
+	files, err := filepath.Glob(filepath.Join(cfg.DataDir, "messages", "*.log"))
+	must(t, err)
+	for _, name := range files {
+		data, err := os.ReadFile(name)
+		must(t, err)
+		must(t, os.WriteFile(name, bytes.ReplaceAll(data, []byte("second"), []byte("broken")), 0o600))
+	}
+	n, _ = begin(t, cfg)
+	must(t, (<-readStream(t, dial(t, n), "")).Ack(false))
+	awaitMetrics(t, n, "/metrics", "warren_stream_messages_skipped_total 1", "warren_stream_messages_overtaken_total 0")
+	awaitMetrics(t, n, "/metrics/per-object", `warren_stream_messages_skipped_total{vhost="/",queue="s"} 1`)
+}
+
+func TestOffsetOfCopy(t *testing.T) {
+	n, _ := begin(t, monitored(t))
+	fillStream(t, dial(t, n), client.Table{"x-queue-type": "stream"}, "a", "b", "c")
+	v, err := n.broker.VHost("/")
+	must(t, err)
+	q, err := v.Queue("s", nil)
+	must(t, err)
+	st, _ := q.Stats()
+	for chunks, want := range []uint64{0, 1, 2, 3, 3} {
+		if got, err := q.OffsetAfter(uint64(chunks), &st.Stream); got != want || err != nil {
+			t.Errorf("a copy with %d chunks lacks the offsets from %d (%v), want %d", chunks, got, err, want)
+		}
+	}
+}
