@@ -41,7 +41,7 @@ build: go ## bin/warren, the broker, bin/mqctl, its command line, and links with
 	@mkdir -p bin
 	go build -ldflags "-X main.version=$(VERSION)" -o bin/ ./cmd/warren ./cmd/mqctl
 	@ln -sf warren bin/rabbitmq-server
-	@for name in rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-upgrade rabbitmqadmin; do ln -sf mqctl bin/$$name; done
+	@for name in rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade rabbitmqadmin; do ln -sf mqctl bin/$$name; done
 
 # The same version of Go everywhere gives the same bytes.
 image lock: export GOTOOLCHAIN = go$(shell awk '$$1 == "go" { print $$2 }' go.mod)

@@ -177,7 +177,7 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 			return c.api.Post(c, "/warren/resume-listeners", nil, nil)
 		}},
 	{name: "await_online_quorum_plus_one", tools: upgrade, group: "Cluster",
-		about: "Waits until the node can be stopped without any queue losing its majority",
+		about: "Waits until the node can be stopped without any queue or stream losing its majority",
 		run:   awaitCopies("node-is-quorum-critical", "quorum + 1 of nodes to be online for all quorum")},
 	{name: "await_online_synchronized_mirror", tools: upgrade, group: "Cluster",
 		about: "Waits until the node can be stopped without any queue losing its last synchronised replica",
@@ -217,7 +217,7 @@ const (
 	refused    = "It is always refused, with a non-zero status: " // precedes them in the help
 	identified = "nodes are identified by an ID in their data directory, so names and addresses may change"
 	placed     = "the cluster places the replicas of queues automatically, " +
-		"according to ha-mode and ha-params of the policy, or x-quorum-initial-group-size"
+		"according to ha-mode and ha-params of the policy, x-quorum-initial-group-size or x-initial-cluster-size"
 )
 
 // awaitCopies waits until one of the API's health checks reports that the node can be stopped.

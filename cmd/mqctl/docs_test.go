@@ -60,7 +60,7 @@ func (v *verb) describe(b *strings.Builder) {
 	}
 	var also []string
 	for _, name := range []string{
-		"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues",
+		"rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-queues", "rabbitmq-streams",
 		"rabbitmq-upgrade", "rabbitmq-plugins", "rabbitmqadmin",
 	} {
 		if v.tools&tools[name] != 0 {

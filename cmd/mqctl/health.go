@@ -105,9 +105,9 @@ var healthVerbs = []verb{
 			return c.print("No certificates are expiring within %d %s.", within, unit)
 		}},
 	{name: "check_if_node_is_quorum_critical", tools: diagnostics | queues, group: "Health checks",
-		about: "Fails if queues would lose their majority without the node",
+		about: "Fails if queues or streams would lose their majority without the node",
 		run: func(c *call) error {
-			return c.critical("quorum of any quorum queues", "node-is-quorum-critical")
+			return c.critical("quorum of any queues/streams", "node-is-quorum-critical")
 		}},
 	{name: "check_if_node_is_mirror_sync_critical", tools: diagnostics | queues, group: "Health checks",
 		about: "Fails if queues would lose their only synchronised replica with the node",

@@ -16,7 +16,10 @@ var listVerbs = []verb{
 	{name: "list_queues", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the queues of a virtual host",
 		columns: queueColumns, usual: queueUsual,
-		more: "    $ mqctl list_queues name messages_ready consumers --vhost shop",
+		more: `
+Only streams have segments, offsets, retained_bytes, and retained_seconds, the age of the oldest message.
+
+    $ mqctl list_queues name messages_ready consumers --vhost shop`,
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "online", Usage: "only available queues"},
 			&cli.BoolFlag{Name: "offline", Usage: "only queues that are unavailable because their node is down"},
@@ -51,6 +54,10 @@ var listVerbs = []verb{
 	{name: "list_consumers", tools: ctl | diagnostics, group: "Monitoring", args: "[<column>] ...",
 		about:   "Lists the consumers of a virtual host",
 		columns: consumerColumns, usual: consumerUsual,
+		more: `
+Consumers of streams have an offset, that of their next message, and an offset_lag: the messages from there to the end.
+
+    $ mqctl list_consumers queue_name consumer_tag offset offset_lag`,
 		run: func(c *call) error {
 			return c.listOf("Listing consumers in vhost "+c.vhost+" ...", path("consumers", c.vhost))
 		}},
@@ -87,6 +94,12 @@ var queueColumns = append(members(`
 	column{"synchronised_slave_pids", from("synchronised_slave_nodes")},
 	column{"disk_reads", from("message_stats.disk_reads")},
 	column{"disk_writes", from("message_stats.disk_writes")},
+	column{"segments", nil},
+	column{"first_offset", from("stream.first_offset")},
+	column{"last_offset", from("stream.last_offset")},
+	column{"next_offset", from("stream.next_offset")},
+	column{"retained_bytes", from("stream.bytes")},
+	column{"retained_seconds", retainedSeconds},
 )
 
 var exchangeColumns = append(members("name type durable auto_delete internal policy messages_delayed"),
@@ -129,7 +142,7 @@ var consumerColumns = append([]column{
 		return channelPID(object{"node": d["node"], "number": d["number"], "connection_details": connection})
 	}},
 	{"arguments", table("arguments")},
-}, members("consumer_tag ack_required prefetch_count active activity_status")...)
+}, members("consumer_tag ack_required prefetch_count active activity_status offset offset_lag")...)
 
 // table returns a column for an AMQP table, which the API may send as [] if it is empty.
 func table(name string) func(object) any {
@@ -236,4 +249,6 @@ var queueMembers = map[string]string{
 	"arguments": "arguments", "owner_pid": "owner_pid_details",
 	"slave_pids": "slave_nodes", "synchronised_slave_pids": "synchronised_slave_nodes",
 	"disk_reads": "message_stats.disk_reads", "disk_writes": "message_stats.disk_writes",
+	"first_offset": "stream", "last_offset": "stream", "next_offset": "stream",
+	"retained_bytes": "stream", "retained_seconds": "stream",
 }

@@ -24,7 +24,7 @@ var rewrite = flag.Bool("rewrite", false, "write what the commands of testdata/*
 // TestScripts plays the files of testdata. Each is a session with a node of its own: "$ " and a command line, its
 // output, with "2> " in front of the lines on standard error, and "=> " with the exit status unless that is 0. The
 // output was compared with that of RabbitMQ 3.13.7's tools line by line; comments give the reasons for Warren's
-// differences. A line "! " connects the client described at holder.
+// differences. A line "! " connects the client described at holder, and a line "!stream " the one at streamReader.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -79,11 +79,14 @@ func play(t *testing.T, script string) string {
 	for line := range strings.Lines(script) {
 		command, is := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "$ ")
 		if !is {
-			if strings.HasPrefix(line, "#") || line == "\n" || strings.HasPrefix(line, "! ") {
+			if strings.HasPrefix(line, "#") || line == "\n" || strings.HasPrefix(line, "!") {
 				out.WriteString(line)
 			}
 			if vhost, is := strings.CutPrefix(line, "! "); is {
 				holder(t, uri, strings.TrimSpace(vhost))
+			}
+			if name, is := strings.CutPrefix(line, "!stream "); is {
+				streamReader(t, uri, strings.TrimSpace(name))
 			}
 			continue
 		}
@@ -122,7 +125,7 @@ var (
 	ports    = regexp.MustCompile(`127\.0\.0\.1(:|\t)[0-9]+`)
 	clusters = regexp.MustCompile(`rabbitmq-cluster-id-[0-9A-Za-z_-]+`)
 	traceIDs = regexp.MustCompile(`\b[0-9a-f]{24}\b`)
-	moments  = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6}`)
+	moments  = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6}|\d{4}-\d\d-\d\dT[\d:Z+-]+`)
 	later    = regexp.MustCompile(` +\+\d+\.\d{3} ms`)
 	peers    = regexp.MustCompile(`("peer_port":|>\t)[0-9]+([,}\t])`)
 )

@@ -37,6 +37,7 @@ const (
 	ctl tool = 1 << iota
 	diagnostics
 	queues
+	streams
 	upgrade
 	plugins
 	admin
@@ -47,6 +48,7 @@ var tools = map[string]tool{
 	"rabbitmqctl":          ctl,
 	"rabbitmq-diagnostics": diagnostics,
 	"rabbitmq-queues":      queues,
+	"rabbitmq-streams":     streams,
 	"rabbitmq-upgrade":     upgrade,
 	"rabbitmq-plugins":     plugins,
 	"rabbitmqadmin":        admin,
@@ -55,7 +57,7 @@ var tools = map[string]tool{
 // verbs returns the verbs available under the given program name: all of them for mqctl.
 func verbs(program string) []verb {
 	all := slices.Concat(nodeVerbs, userVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs, linkVerbs,
-		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs,
+		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		seeingVerbs, traceVerbs, objectVerbs)
 	as, ok := tools[program]

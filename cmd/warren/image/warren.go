@@ -22,6 +22,7 @@ var links = [][2]string{
 	{"usr/local/bin/rabbitmq-diagnostics", "mqctl"},
 	{"usr/local/bin/rabbitmq-plugins", "mqctl"},
 	{"usr/local/bin/rabbitmq-queues", "mqctl"},
+	{"usr/local/bin/rabbitmq-streams", "mqctl"},
 	{"usr/local/bin/rabbitmq-upgrade", "mqctl"},
 	{"usr/local/bin/rabbitmqadmin", "mqctl"},
 	{"opt/rabbitmq/sbin", "/usr/local/bin"},
