@@ -134,7 +134,7 @@ const segmentBytes = 500_000_000
 // Segments returns the number of segments that the retained messages of a stream would fill, at least 1. A stream has
 // no files of its own; the figure is for tools that estimate its size from RabbitMQ's.
 func (q *Queue) Segments(st *queue.Stats) int64 {
-	size := settings(q.Config().Args, q.Effective().Definition).SegmentBytes
+	size := settings(q.Config(), q.Effective().Definition).SegmentBytes
 	if size <= 0 {
 		size = segmentBytes
 	}
