@@ -32,6 +32,7 @@ type stream struct {
 	last    uint64 // last committed chunk, as far as this node knows
 	writer  writer
 	readers readers
+	joining int // consumers whose place is being looked for
 	cache   blocks
 	tally   tally // of this node's consumers, until it is added to the serving node's counters
 	contact contact
@@ -257,7 +258,7 @@ func (st *stream) followTail(now int64) {
 
 // report sends the tally to the serving node: at once if the number of consumers has changed, else now and then.
 func (st *stream) report(now int64) {
-	c, a, n := &st.contact, st.q.away, st.readers.n
+	c, a, n := &st.contact, st.q.away, st.readers.n+st.joining
 	if !a.open {
 		c.reportAt = 0
 		return

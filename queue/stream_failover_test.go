@@ -168,6 +168,17 @@ func TestStreamCancelsConsumersAfterLoss(t *testing.T) {
 	})
 }
 
+// The leader knows of a consumer on another node by the time that it starts.
+func TestStreamIsInUseAtOnce(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		c := new(streamClient)
+		c.Session, c.Prefetch = c, 1
+		n.nodes[1].Consume(&c.Consumer, func() { n.lines[1][0].slow = true })
+		_, err := n.nodes[0].Delete(true, false)
+		n.want("if-unused", err, "PRECONDITION_FAILED - queue 's' in vhost '/' in use")
+	})
+}
+
 func TestStreamCountsMemoryOnAllNodes(t *testing.T) {
 	withStreamNodes(t, func(n *streamNodes) {
 		n.submit(n.nodes[0], 100, 1000)

@@ -129,6 +129,9 @@ func (q *Queue) parseFilter(args amqp.Table) (*filter, error) {
 	if !ok {
 		values = amqp.Array{v}
 	}
+	if len(values) == 0 {
+		return nil, q.errArgument(filterArgument, "no_filter_values")
+	}
 	f := &filter{values: make(map[string]bool, len(values))}
 	for _, v := range values {
 		s, ok := v.(string)
@@ -177,14 +180,19 @@ func (st *stream) consume(c *Consumer, started func()) error {
 	if err != nil {
 		return err
 	}
+	// The serving node hears of the consumer before it answers for the place, so that a deletion with if-unused after
+	// basic.consume-ok finds the stream in use.
+	q.do(inTurn, func(int64) { st.joining++ })
 	var e Extent
 	if r.cursor, e, _, err = q.place(start); err != nil {
+		q.do(inTurn, func(int64) { st.joining-- })
 		return err
 	}
 	r.shown.Store(r.offset)
 	c.reader = r
 	if !q.do(inTurn, func(int64) {
 		st.advance(e.LastChunk, e.Next)
+		st.joining--
 		st.enlist(r)
 		started()
 	}) {

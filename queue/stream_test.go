@@ -110,6 +110,12 @@ func TestStreamFilter(t *testing.T) {
 			_, lag, _ := c.Position()
 			r.want("its lag", lag, "0")
 		}
+		for _, v := range []any{amqp.Array{}, amqp.Array{"red", true}, int32(1)} {
+			err := r.q.Consume(&Consumer{Prefetch: 1, Args: amqp.Table{{Name: filterArgument, Value: v}}}, nil)
+			if e, _ := err.(*amqp.Error); e == nil || e.Code != amqp.PreconditionFailed {
+				t.Errorf("filter %v: %v", v, err)
+			}
+		}
 	})
 }
 
