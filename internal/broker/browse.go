@@ -35,7 +35,7 @@ func (id ID) Cursor() *Cursor { return &Cursor{At: id.Place, Last: id.Place.Seq}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func idOf(f *queue.Found) ID {
+func idOf(f *hit) ID {
 	m := f.Message
 	sum := crc32.Checksum(m.Address, castagnoli)
 	sum = crc32.Update(sum, castagnoli, m.Header)
@@ -53,6 +53,8 @@ type Cursor struct {
 	Last     uint64      // sequence number of the last message to include
 	Position int         // number of the next message, from 1; earlier ones may have been consumed
 	Left     int         // number of messages that are still wanted
+
+	missed int // offsets of a stream that were passed, but had no message any more; not part of String
 }
 
 func (c *Cursor) String() string {
@@ -71,6 +73,13 @@ func ParseCursor(s string) (*Cursor, error) {
 
 // NewCursor returns a cursor that begins with the message at the given position, from 1.
 func NewCursor(q *Queue, position int) (*Cursor, error) {
+	if q.IsStream() {
+		c, err := Range{}.Cursor(q)
+		if err == nil {
+			c.At.Seq, c.Position = c.At.Seq+uint64(position-1), position
+		}
+		return c, err
+	}
 	c := &Cursor{Position: position, Left: math.MaxInt}
 	var ok bool
 	var err error
@@ -86,12 +95,22 @@ const (
 	searchTime  = 2 * time.Second // time limit after which a partial answer is returned
 )
 
-// search calls f for each message of q from c on, and advances c. It stops when f returns false, or after a batch if
-// the time late has passed or ctx has ended. f must retain the messages that it keeps. end reports that there are no
-// more messages.
+// A hit is a message that a search has found.
+type hit struct {
+	queue.Found
+	stored int64 // in a stream: when it was stored, Unix milliseconds
+}
+
+// search calls f for each message of q from c on that matches filter, and advances c. It stops when f returns false, or
+// after a batch if the time late has passed or ctx has ended. f must retain the messages that it keeps. end reports
+// that there are no more messages.
 func (c *Cursor) search(
-	ctx context.Context, q *Queue, together int, late time.Time, f func(*queue.Found) bool,
+	ctx context.Context, q *Queue, filter *Filter, together int, late time.Time, f func(*hit) bool,
 ) (end bool, err error) {
+	if q.IsStream() {
+		return c.scan(ctx, q, filter, late, f)
+	}
+	var h hit
 	for ctx.Err() == nil {
 		list, err := q.Browse(c.At, c.Last, together, searchBytes)
 		if err != nil || len(list) == 0 {
@@ -100,7 +119,7 @@ func (c *Cursor) search(
 		for i := range list {
 			c.At = list[i].Place.Next()
 			c.Position++
-			if !f(&list[i]) {
+			if h.Found = list[i]; filter.picks(h.Message) && !f(&h) {
 				queue.Forget(list)
 				return false, nil
 			}
@@ -180,7 +199,8 @@ func matchesTopic(pattern, key string) bool {
 type Seen struct {
 	Fetched
 	ID       ID
-	Position int // from 1
+	Position int  // from 1
+	Mark     Mark // in a stream
 }
 
 // MayBrowse returns an error if the user may not read q.
@@ -194,7 +214,7 @@ func (a Access) MayBrowse(q *Queue) error {
 
 // Browse returns up to n ready messages that match f, without consuming them. It begins at c, and advances c. If the
 // messages exceed the number of bytes in most it returns fewer, but at least one. end reports that there are no more.
-// Queues that another node leads must be browsed there.
+// Queues other than streams must be browsed on the node that leads them.
 func (a Access) Browse(
 	ctx context.Context, q *Queue, c *Cursor, f *Filter, n int, most int64,
 ) (list []Seen, end bool, err error) {
@@ -205,11 +225,10 @@ func (a Access) Browse(
 	if f.all() {
 		together = min(n, together)
 	}
-	end, err = c.search(ctx, q, together, time.Now().Add(searchTime), func(m *queue.Found) bool {
-		if f.picks(m.Message) {
-			list = append(list, Seen{Fetched{Message: q.Shown(m), Redelivered: m.Redelivered}, idOf(m), c.Position - 1})
-			most -= int64(m.Message.Footprint())
-		}
+	end, err = c.search(ctx, q, f, together, time.Now().Add(searchTime), func(m *hit) bool {
+		shown := Fetched{Message: q.Shown(&m.Found), Redelivered: m.Redelivered}
+		list = append(list, Seen{shown, idOf(m), c.Position - 1, m.mark()})
+		most -= int64(m.Message.Footprint())
 		return len(list) < n && most > 0
 	})
 	if err != nil {
@@ -237,6 +256,9 @@ func (a Access) Peek(ctx context.Context, q *Queue, position int) (Fetched, erro
 	}
 	t := list[0].Fetched
 	t.Left = max(0, q.Look().Ready-position)
+	if q.IsStream() { // only its leader counts the messages
+		t.Left = int(c.Last + 1 - c.At.Seq)
+	}
 	return t, nil
 }
 
@@ -263,7 +285,7 @@ func (a Access) Deaths(ctx context.Context, q *Queue, c *Cursor) (list []Deaths,
 		reason queue.Reason
 	}
 	known := map[kind]int{}
-	end, err = c.search(ctx, q, searchCount, time.Now().Add(searchTime), func(m *queue.Found) bool {
+	end, err = c.search(ctx, q, &Filter{}, searchCount, time.Now().Add(searchTime), func(m *hit) bool {
 		var d queue.Death
 		facts, err := amqp.ParseFacts(m.Message.Header)
 		ok := err == nil

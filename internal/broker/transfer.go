@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -54,8 +55,11 @@ type Outcome struct {
 	Moved   int            // messages that reached their destinations; in a dry run, that would reach them
 	Nowhere int            // messages without a destination, which were not moved
 	Gone    int            // selected messages that no longer existed
+	Bytes   int64          // size of the bodies of those in Moved
 	Queues  map[string]int // number of messages by destination
 	Why     string         // reason for an early end; messages not counted in Moved are unchanged
+
+	First, Last Mark // from a stream: the first and the last message in Moved
 }
 
 const (
@@ -69,29 +73,73 @@ const (
 // A message leaves q when all of its destinations have stored it, as safely as they store any message. Until then no
 // consumer gets it. If a destination refuses it, it returns to its place. If the node crashes in between, the message
 // is in exactly one of the two queues if both are on this node only. Otherwise it may be in both.
+//
+// From a stream messages can only be copied. They get the header x-stream-offset, as for a consumer.
 func (a Access) Transfer(ctx context.Context, q *Queue, t *Transfer, c *Cursor) (o Outcome, end bool, err error) {
 	if err := a.MayBrowse(q); err != nil {
 		return o, false, err
+	}
+	if q.IsStream() && !t.Copy {
+		return o, false, amqp.Errorf(amqp.PreconditionFailed,
+			"%s is a stream, whose messages only retention removes: copy them instead of moving them", q.Config())
 	}
 	if err := a.mayTransfer(t); err != nil {
 		return o, false, err
 	}
 	o.Queues = map[string]int{}
-	late := time.Now().Add(searchTime)
-	for !end && o.Why == "" && ctx.Err() == nil && time.Now().Before(late) {
-		s := shipment{Access: a, t: t, q: q, o: &o}
-		if end, err = s.load(ctx, c, late); err == nil {
-			err = s.ship(c)
-		}
+	s := &shipment{Access: a, t: t, q: q, o: &o}
+	var failure error
+	flush := func() bool {
+		failure = s.ship(c)
 		s.release()
-		if err != nil {
-			if o.Found == 0 {
-				return o, false, err
+		s = &shipment{Access: a, t: t, q: q, o: &o}
+		return failure == nil
+	}
+	end, err = t.each(ctx, q, c, func(h *hit) bool { return s.add(h) || flush() })
+	if failure == nil {
+		flush()
+	}
+	o.Gone, c.missed = o.Gone+c.missed, 0
+	if err = cmp.Or(failure, err); err == nil || o.Found == 0 {
+		return o, end && err == nil, err
+	}
+	o.Why = err.Error()
+	return o, false, nil
+}
+
+// each calls f for the selected messages from c on, as Cursor.search does.
+func (t *Transfer) each(ctx context.Context, q *Queue, c *Cursor, f func(*hit) bool) (end bool, err error) {
+	late := time.Now().Add(searchTime)
+	if t.IDs == nil {
+		end, err = c.search(ctx, q, &t.Filter, searchCount, late, func(h *hit) bool {
+			c.Left--
+			return f(h) && c.Left > 0
+		})
+		return end || c.Left == 0, err
+	}
+	more := true
+	for _, id := range t.IDs {
+		if id.Place.Compare(c.At) < 0 {
+			continue // already processed
+		}
+		if !more || ctx.Err() != nil || time.Now().After(late) {
+			return false, nil
+		}
+		c.At = id.Place.Next()
+		c.missed++
+		_, err := id.Cursor().search(ctx, q, &Filter{}, 1, late, func(h *hit) bool {
+			if idOf(h) == id {
+				c.missed--
+				more = f(h)
 			}
-			o.Why = err.Error()
+			return false
+		})
+		if err != nil {
+			c.At, c.missed = id.Place, c.missed-1
+			return false, err
 		}
 	}
-	return o, end && o.Why == "", nil
+	return true, nil
 }
 
 // mayTransfer returns an error that would affect all messages, before any is moved.
@@ -130,7 +178,7 @@ type shipment struct {
 }
 
 type parcel struct {
-	found queue.Found // retained
+	found hit // retained
 	m     *amqp.Message
 	to    []*exchange.Queue
 	loan  queue.Loan
@@ -145,44 +193,11 @@ func (s *shipment) release() {
 	}
 }
 
-func (s *shipment) add(f *queue.Found) (room bool) {
+func (s *shipment) add(f *hit) (room bool) {
 	f.Message.Retain(1)
 	s.items = append(s.items, parcel{found: *f})
 	s.bytes += f.Message.Footprint()
 	return len(s.items) < shipCount && s.bytes < shipBytes
-}
-
-// load selects the next batch of messages. end reports that there are no more.
-func (s *shipment) load(ctx context.Context, c *Cursor, late time.Time) (end bool, err error) {
-	if s.t.IDs == nil {
-		end, err = c.search(ctx, s.q, searchCount, late, func(f *queue.Found) bool {
-			if !s.t.Filter.picks(f.Message) {
-				return true
-			}
-			c.Left--
-			return s.add(f) && c.Left > 0
-		})
-		return end || c.Left == 0, err
-	}
-	for room := true; room && len(s.t.IDs) > 0; {
-		id := s.t.IDs[0]
-		s.t.IDs = s.t.IDs[1:]
-		if id.Place.Compare(c.At) < 0 {
-			continue // already processed
-		}
-		c.At = id.Place.Next()
-		list, err := s.q.Browse(id.Place, id.Place.Seq, 1, 1)
-		if err != nil {
-			return false, err
-		}
-		if len(list) == 1 && idOf(&list[0]) == id {
-			room = s.add(&list[0])
-		} else {
-			s.o.Gone++
-		}
-		queue.Forget(list)
-	}
-	return len(s.t.IDs) == 0, nil
 }
 
 // ship moves a batch. If some messages are refused, it sets c back to the first of them.
@@ -214,8 +229,8 @@ func (s *shipment) prepare() error {
 			return err
 		}
 	}
-	if s.t.Dry {
-		return nil
+	if err := s.mayTransfer(s.t); err != nil || s.t.Dry { // again, because the destination may be gone by now
+		return err
 	}
 	if reason, _ := s.VHost.broker.Alarms.Reason(); reason != "" {
 		return amqp.Errorf(amqp.InternalError, "publishers are blocked: the broker is %s", reason)
@@ -229,7 +244,11 @@ func (s *shipment) arrived(p *parcel) {
 		s.o.Nowhere++
 		return
 	}
+	if s.o.Last = p.found.mark(); s.o.Moved == 0 {
+		s.o.First = s.o.Last
+	}
 	s.o.Moved++
+	s.o.Bytes += int64(p.m.Size)
 	for _, to := range p.to {
 		name := to.Name
 		if to.Value.(*Queue).held != nil {
@@ -247,7 +266,7 @@ func (s *shipment) lend() error {
 	var found []queue.Found
 	for i := range s.items {
 		if p := &s.items[i]; len(p.to) > 0 {
-			found = append(found, p.found)
+			found = append(found, p.found.Found)
 		}
 	}
 	loans, err := s.q.Lend(found)
@@ -326,7 +345,7 @@ func (s *shipment) OriginOf(i uint64) *store.Origin {
 // settle deletes the messages that were moved from their queue, and returns the others to their places.
 func (s *shipment) settle(c *Cursor) error {
 	var events []queue.Event
-	refused := 0
+	refused, ahead := 0, 0
 	for i := range s.items {
 		p := &s.items[i]
 		switch {
@@ -342,6 +361,9 @@ func (s *shipment) settle(c *Cursor) error {
 			s.tell(p, trace.Requeued)
 			events = append(events, queue.Kept(p.loan.Handle))
 		default:
+			if refused > 0 && s.t.Copy && len(p.to) > 0 {
+				ahead++
+			}
 			s.arrived(p)
 			events = append(events, queue.Moved(p.loan.Handle)) // has no effect for messages that were not lent
 		}
@@ -349,160 +371,16 @@ func (s *shipment) settle(c *Cursor) error {
 	if !s.t.Copy {
 		s.q.Submit(events)
 	}
-	if refused > 0 {
-		return fmt.Errorf("%d messages refused by their destination: a queue is full, or cannot store messages now",
-			refused)
-	}
-	return nil
-}
-
-// A label is the address of a message that is moved.
-type label struct {
-	queue    string // the only destination; "": the exchange routes the message
-	exchange string
-	key      string
-	hidden   []string // see amqp.Message.Hide
-}
-
-// label returns the new address of m, and brings the CC header in props, its properties, into line with it. ok is false
-// if m is to go back but is no dead letter.
-func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, ok bool) {
-	l = label{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), hidden: m.HiddenKeys()}
-	if d.Back != 0 {
-		death, ok := queue.LastDeath(props.Headers)
-		if !ok {
-			return l, false
-		}
-		l.exchange, l.key = death.Exchange, death.Keys[0]
-		if _, has := props.Headers.Lookup("CC"); !has && len(death.Keys) > 1 {
-			props.Headers = props.Headers.With("CC", queue.KeyArray(death.Keys[1:]))
-		}
-		if d.Back == ToQueue {
-			l.queue = death.Queue
-		}
-	} else if d.Exchange != nil {
-		l.exchange = *d.Exchange
-	}
-	if d.Key != nil {
-		l.key, l.hidden, props.Headers = *d.Key, nil, props.Headers.Without("CC")
-	}
-	return l, true
-}
-
-// address determines the destinations of a message, and creates the message to publish.
-func (s *shipment) address(p *parcel) error {
-	t, old := s.t, p.found.Message
-	if t.To.Queue != "" && t.To.Key == nil && !t.Fresh && t.Edit == nil { // the message stays as it is
-		old.Retain(1)
-		p.m, p.to = old, s.straight(t.To.Queue)
+	if refused == 0 {
 		return nil
 	}
-	props, err := amqp.ParseProperties(old.Header)
-	if err != nil {
-		return err
+	if err := s.mayTransfer(s.t); err != nil {
+		return err // the destination was deleted
 	}
-	l, ok := t.To.label(old, &props)
-	if !ok {
-		return nil
+	why := fmt.Sprintf("%d messages refused by their destination: a queue is full, or cannot store messages now",
+		refused)
+	if ahead > 0 {
+		why += fmt.Sprintf("; %d messages after the first of them were stored, and will be copied again", ahead)
 	}
-	var msg *exchange.Msg
-	if t.Edit != nil {
-		p.m, msg, err = s.rewrite(l.exchange, l.key)
-	} else {
-		p.m, msg, err = s.relabel(old, &props, l)
-	}
-	if err == nil {
-		err = checkHeader(p.m)
-	}
-	if err != nil {
-		return err
-	}
-	p.m.SetTrace(old.Trace())
-	if l.queue != "" {
-		p.to = s.straight(l.queue)
-		return nil
-	}
-	return s.route(p, l.exchange, l.key, msg)
-}
-
-// straight returns the queue called name as the only destination; none if it does not exist, or is exclusive to another
-// connection.
-func (s *shipment) straight(name string) []*exchange.Queue {
-	q, err := s.VHost.Queue(name, s.Owner)
-	if err != nil {
-		return nil
-	}
-	return []*exchange.Queue{&q.target}
-}
-
-// relabel creates a message with the body of old, and with a new address and properties.
-func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (*amqp.Message, *exchange.Msg, error) {
-	if s.t.Fresh {
-		props.Headers = queue.WithoutDeaths(props.Headers)
-	}
-	if len(props.Headers) == 0 {
-		props.Flags &^= amqp.FlagHeaders
-	}
-	m, err := old.Derive(amqp.AppendAddress(nil, l.exchange, l.key), amqp.AppendHeader(nil, props, uint64(old.Size)))
-	if err != nil {
-		return nil, nil, err
-	}
-	m.Hide(l.hidden)
-	f, err := amqp.ParseFacts(m.Header)
-	return m, routing(f, l.key, append(queue.Keys(props.Headers, "CC"), l.hidden...)), err
-}
-
-// rewrite creates the message that replaces an edited one, as published by the user.
-func (s *shipment) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) {
-	props := *s.t.Edit.Properties
-	if s.t.Fresh {
-		props.Headers = queue.WithoutDeaths(props.Headers)
-	}
-	return s.compose(x, key, &props, s.t.Edit.Body)
-}
-
-// compose makes a message that the user may publish, with one reference, and what routing looks at in it.
-func (a Access) compose(x, key string, p *amqp.Properties, body []byte) (*amqp.Message, *exchange.Msg, error) {
-	given := amqp.Compose(x, key, p, body)
-	defer given.Release(1)
-	f, err := amqp.ParseFacts(given.Header)
-	if err != nil {
-		return nil, nil, err
-	}
-	msg := routing(f, key, nil)
-	m, err := a.accept(given, &f, msg, "")
-	if err != nil {
-		return nil, nil, err
-	}
-	if m == given {
-		m.Retain(1)
-		return m, msg, nil
-	}
-	f, err = amqp.ParseFacts(m.Header) // msg has parts of the other one
-	return m, routing(f, key, msg.ExtraKeys), err
-}
-
-// route determines the destinations of a message through exchange x.
-func (s *shipment) route(p *parcel, x, key string, msg *exchange.Msg) error {
-	t := s.VHost.Table()
-	to, ok := t.Exchange(x)
-	if !ok {
-		return nil
-	}
-	if err := s.MayPublish(to, []byte(key)); err != nil {
-		return err
-	}
-	r := routers.Get().(*exchange.Router)
-	defer routers.Put(r)
-	p.to = r.Route(t, to, msg, nil)
-	if s.t.Dry {
-		return nil
-	}
-	if len(r.History) > 0 {
-		s.VHost.history.store(r.History, p.m)
-	}
-	if t.Traced() {
-		s.VHost.TraceIn(Tap{Connection: cmp.Or(s.t.Name, "HTTP"), User: s.User.UserName}, p.m, msg, p.to)
-	}
-	return nil
+	return errors.New(why)
 }

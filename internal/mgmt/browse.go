@@ -1,11 +1,13 @@
 package mgmt
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -13,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// atLeader executes a request about the path's queue on the node that leads the queue.
+// atLeader executes a request about the path's queue on the node that leads the queue. Any node can read a stream.
 func atLeader(do func(*request, *broker.Queue) error) func(*request) error {
 	return func(r *request) error {
 		q, err := r.queue()
@@ -22,7 +24,7 @@ func atLeader(do func(*request, *broker.Queue) error) func(*request) error {
 		}
 		leader := r.copies(q).Leader
 		switch {
-		case leader == r.srv.opt.Node || r.near:
+		case leader == r.srv.opt.Node || r.near || q.IsStream():
 			return do(r, q)
 		case leader == "":
 			return &fault{http.StatusServiceUnavailable, "unavailable", "no node serves the queue"}
@@ -106,6 +108,7 @@ func (r *request) browse(q *broker.Queue) error {
 	if err != nil {
 		return err
 	}
+	whole := *c
 	id, one := broker.ID{}, r.URL.Query().Get("id")
 	if one != "" {
 		if id, err = broker.ParseID(one); err != nil {
@@ -125,14 +128,21 @@ func (r *request) browse(q *broker.Queue) error {
 		}
 	}()
 	return r.object(func(e *view.Encoder) {
-		e.Int("messages_ready", int64(q.Look().Ready))
+		if !q.IsStream() {
+			e.Int("messages_ready", int64(q.Look().Ready))
+		} else if one == "" {
+			putRanges(e, &whole, c)
+		}
 		if e.Array("messages") {
 			for _, s := range list {
 				if one != "" && s.ID != id {
 					continue
 				}
 				e.Object("")
-				if one == "" {
+				if q.IsStream() {
+					e.Int("offset", int64(s.Mark.Offset))
+					e.Int("timestamp", s.Mark.Time)
+				} else if one == "" {
 					e.Int("position", int64(s.Position))
 				}
 				e.String("id", s.ID.String())
@@ -149,20 +159,63 @@ func (r *request) browse(q *broker.Queue) error {
 	})
 }
 
-// cursor returns the start: the position in the request, or the end of a previous answer.
+// cursor returns the start: the position or range in the query, or the end of a previous answer.
 func (r *request) cursor(q *broker.Queue) (*broker.Cursor, error) {
-	if next := r.URL.Query().Get("next"); next != "" {
-		c, err := broker.ParseCursor(next)
-		if err != nil {
-			return nil, badRequest("%v", err)
-		}
-		return c, nil
-	}
 	position, err := r.number("position", 1, 1, math.MaxInt32)
 	if err != nil {
 		return nil, err
 	}
-	return broker.NewCursor(q, int(position))
+	query := r.URL.Query()
+	return r.cursorAt(q, outset{query.Get("next"), query.Get("from"), query.Get("until"), int(position)})
+}
+
+// An outset is the part of a request that says where in a queue to begin.
+type outset struct {
+	next        string // from a previous answer; it replaces the other fields
+	from, until string // range of a stream
+	position    int    // from 1
+}
+
+func (r *request) cursorAt(q *broker.Queue, s outset) (*broker.Cursor, error) {
+	if err := r.access().MayBrowse(q); err != nil { // before the search for a time reads the stream
+		return nil, err
+	}
+	switch {
+	case s.next != "":
+		c, err := broker.ParseCursor(s.next)
+		if err != nil {
+			return nil, badRequest("%v", err)
+		}
+		return c, nil
+	case s.from == "" && s.until == "":
+		return broker.NewCursor(q, s.position)
+	case !q.IsStream():
+		return nil, badRequest("from and until are for streams, and %s is none", q.Config())
+	case s.position != 1:
+		return nil, badRequest("position excludes from and until")
+	}
+	now := time.Now()
+	from, errFrom := broker.ParseBound(s.from, now)
+	until, errUntil := broker.ParseBound(s.until, now)
+	if err := cmp.Or(errFrom, errUntil); err != nil {
+		return nil, badRequest("%v", err)
+	}
+	return broker.Range{From: from, Until: until}.Cursor(q)
+}
+
+// putRanges writes the offsets of a stream that were left before a request, and those that are left after it.
+func putRanges(e *view.Encoder, before, after *broker.Cursor) {
+	put := func(name string, c *broker.Cursor) {
+		if from, until, ok := c.Offsets(); !ok {
+			e.Null(name)
+		} else if e.Object(name) {
+			e.Int("from", int64(from))
+			e.Int("until", int64(until))
+			e.End()
+		}
+	}
+	put("range", before)
+	put("rest", after)
 }
 
 // putNext writes the value for requesting the next messages, null if there are none.

@@ -5,9 +5,11 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/queue"
 )
 
 // transfer moves or copies messages of a queue. Each request works for a short time, and its answer contains the value
@@ -20,24 +22,27 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 		}
 		t := b.transfer()
 		t.Copy, t.Name = stay, r.peer()
-		count, next := b.int("count", math.MaxInt), b.string("next", "")
+		count := b.int("count", math.MaxInt)
+		at := outset{b.string("next", ""), b.bound("from"), b.bound("until"), 1}
 		switch {
 		case b.err != nil:
 			return b.err
 		case count < 1:
 			return badRequest("count is no number from 1")
+		case t.IDs != nil && at.from+at.until != "":
+			return badRequest("messages excludes from and until")
 		}
-		var c *broker.Cursor
-		if next != "" {
-			if c, err = broker.ParseCursor(next); err != nil {
-				return badRequest("%v", err)
-			}
-		} else {
-			if c, err = broker.NewCursor(q, 1); err != nil {
-				return err
-			}
+		c, err := r.cursorAt(q, at)
+		if err != nil {
+			return err
+		}
+		if at.next == "" {
 			c.Left = int(count)
+			if t.IDs != nil {
+				c.At = queue.Front // so that messages before the first one count as gone
+			}
 		}
+		whole := *c
 		ctx, done := r.whileWanted()
 		defer done()
 		o, end, err := r.access().Transfer(ctx, q, t, c)
@@ -55,6 +60,12 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 				}
 				e.End()
 			}
+			if q.IsStream() {
+				putCopied(e, &o)
+			}
+			if q.IsStream() && t.IDs == nil {
+				putRanges(e, &whole, c)
+			}
 			if o.Why != "" {
 				e.String("stopped", o.Why)
 			}
@@ -63,9 +74,28 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 	}
 }
 
+// putCopied describes the messages that were copied from a stream.
+func putCopied(e *view.Encoder, o *broker.Outcome) {
+	e.Int("bytes", o.Bytes)
+	if o.Moved > 0 {
+		e.Int("first_offset", int64(o.First.Offset))
+		e.Int("first_timestamp", o.First.Time)
+		e.Int("last_offset", int64(o.Last.Offset))
+		e.Int("last_timestamp", o.Last.Time)
+	}
+}
+
+// bound returns one end of a range as text. An offset may be a number.
+func (b *body) bound(name string) string {
+	if n, ok := b.members[name].(int64); ok {
+		return strconv.FormatInt(n, 10)
+	}
+	return b.string(name, "")
+}
+
 // transfer parses the messages to move and their destination.
 func (b *body) transfer() *broker.Transfer {
-	b.only("messages", "filter", "count", "to", "forget_deaths",
+	b.only("messages", "filter", "count", "from", "until", "to", "forget_deaths",
 		"properties", "payload", "payload_encoding", "dry_run", "next")
 	t := &broker.Transfer{Filter: b.filter(), To: b.destination(), Dry: b.bool("dry_run", false)}
 	t.Fresh = b.bool("forget_deaths", t.To.Back != 0)

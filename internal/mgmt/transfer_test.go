@@ -468,4 +468,5 @@ func TestMoveInCluster(t *testing.T) {
 	s.want("to", s.drain("to"), "from:3 from:0 from:1")
 	s.want("mirrored", len(strings.Fields(s.drain("mirrored"))), 17)
 	s.toFull()
+	replayInCluster(t, hosts)
 }

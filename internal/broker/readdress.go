@@ -1,0 +1,160 @@
+package broker
+
+import (
+	"cmp"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A label is the address of a message that is moved.
+type label struct {
+	queue    string // the only destination; "": the exchange routes the message
+	exchange string
+	key      string
+	hidden   []string // see amqp.Message.Hide
+}
+
+// label returns the new address of m, and brings the CC header in props, its properties, into line with it. ok is false
+// if m is to go back but is no dead letter.
+func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, ok bool) {
+	l = label{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), hidden: m.HiddenKeys()}
+	if d.Back != 0 {
+		death, ok := queue.LastDeath(props.Headers)
+		if !ok {
+			return l, false
+		}
+		l.exchange, l.key = death.Exchange, death.Keys[0]
+		if _, has := props.Headers.Lookup("CC"); !has && len(death.Keys) > 1 {
+			props.Headers = props.Headers.With("CC", queue.KeyArray(death.Keys[1:]))
+		}
+		if d.Back == ToQueue {
+			l.queue = death.Queue
+		}
+	} else if d.Exchange != nil {
+		l.exchange = *d.Exchange
+	}
+	if d.Key != nil {
+		l.key, l.hidden, props.Headers = *d.Key, nil, props.Headers.Without("CC")
+	}
+	return l, true
+}
+
+// address determines the destinations of a message, and creates the message to publish.
+func (s *shipment) address(p *parcel) error {
+	t, old := s.t, p.found.Message
+	if t.To.Queue != "" && t.To.Key == nil && !t.Fresh && t.Edit == nil { // the message stays as it is
+		old.Retain(1)
+		p.m, p.to = old, s.straight(t.To.Queue)
+		return nil
+	}
+	props, err := amqp.ParseProperties(old.Header)
+	if err != nil {
+		return err
+	}
+	l, ok := t.To.label(old, &props)
+	if !ok {
+		return nil
+	}
+	var msg *exchange.Msg
+	if t.Edit != nil {
+		p.m, msg, err = s.rewrite(l.exchange, l.key)
+	} else {
+		p.m, msg, err = s.relabel(old, &props, l)
+	}
+	if err == nil {
+		err = checkHeader(p.m)
+	}
+	if err != nil {
+		return err
+	}
+	p.m.SetTrace(old.Trace())
+	if l.queue != "" {
+		p.to = s.straight(l.queue)
+		return nil
+	}
+	return s.route(p, l.exchange, l.key, msg)
+}
+
+// straight returns the queue called name as the only destination; none if it does not exist, or is exclusive to another
+// connection.
+func (s *shipment) straight(name string) []*exchange.Queue {
+	q, err := s.VHost.Queue(name, s.Owner)
+	if err != nil {
+		return nil
+	}
+	return []*exchange.Queue{&q.target}
+}
+
+// relabel creates a message with the body of old, and with a new address and properties.
+func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (*amqp.Message, *exchange.Msg, error) {
+	if s.t.Fresh {
+		props.Headers = queue.WithoutDeaths(props.Headers)
+	}
+	if len(props.Headers) == 0 {
+		props.Flags &^= amqp.FlagHeaders
+	}
+	m, err := old.Derive(amqp.AppendAddress(nil, l.exchange, l.key), amqp.AppendHeader(nil, props, uint64(old.Size)))
+	if err != nil {
+		return nil, nil, err
+	}
+	m.Hide(l.hidden)
+	f, err := amqp.ParseFacts(m.Header)
+	return m, routing(f, l.key, append(queue.Keys(props.Headers, "CC"), l.hidden...)), err
+}
+
+// rewrite creates the message that replaces an edited one, as published by the user.
+func (s *shipment) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) {
+	props := *s.t.Edit.Properties
+	if s.t.Fresh {
+		props.Headers = queue.WithoutDeaths(props.Headers)
+	}
+	return s.compose(x, key, &props, s.t.Edit.Body)
+}
+
+// compose makes a message that the user may publish, with one reference, and what routing looks at in it.
+func (a Access) compose(x, key string, p *amqp.Properties, body []byte) (*amqp.Message, *exchange.Msg, error) {
+	given := amqp.Compose(x, key, p, body)
+	defer given.Release(1)
+	f, err := amqp.ParseFacts(given.Header)
+	if err != nil {
+		return nil, nil, err
+	}
+	msg := routing(f, key, nil)
+	m, err := a.accept(given, &f, msg, "")
+	if err != nil {
+		return nil, nil, err
+	}
+	if m == given {
+		m.Retain(1)
+		return m, msg, nil
+	}
+	f, err = amqp.ParseFacts(m.Header) // msg has parts of the other one
+	return m, routing(f, key, msg.ExtraKeys), err
+}
+
+// route determines the destinations of a message through exchange x.
+func (s *shipment) route(p *parcel, x, key string, msg *exchange.Msg) error {
+	t := s.VHost.Table()
+	to, ok := t.Exchange(x)
+	if !ok {
+		return nil
+	}
+	if err := s.MayPublish(to, []byte(key)); err != nil {
+		return err
+	}
+	r := routers.Get().(*exchange.Router)
+	defer routers.Put(r)
+	p.to = r.Route(t, to, msg, nil)
+	if s.t.Dry {
+		return nil
+	}
+	if len(r.History) > 0 {
+		s.VHost.history.store(r.History, p.m)
+	}
+	if t.Traced() {
+		s.VHost.TraceIn(Tap{Connection: cmp.Or(s.t.Name, "HTTP"), User: s.User.UserName}, p.m, msg, p.to)
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+)
+
+// IsStream reports whether q is a stream. Streams can be browsed and copied from on any node.
+func (q *Queue) IsStream() bool { return q.Config().Type == queue.Stream }
+
+// Offset returns the offset of a stream's message at p. A message's sequence number is its offset plus one, so that a
+// Cursor or an ID means the same as in other queues.
+func Offset(p queue.Place) uint64 { return p.Seq - 1 }
+
+func placeOf(offset uint64) queue.Place { return queue.Place{Seq: offset + 1} }
+
+// A Bound is one end of a range of a stream. The zero Bound is the stream's own end on that side.
+type Bound struct {
+	offset *int64 // negative: counted back from the end, -1 is the newest message
+	time   *time.Time
+}
+
+// ParseBound parses an offset, a time in RFC 3339 format, or an age as in x-max-age, which counts back from now. ""
+// is the zero Bound.
+func ParseBound(s string, now time.Time) (Bound, error) {
+	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
+		return Bound{offset: &n}, nil
+	}
+	if t, err := time.Parse(time.RFC3339, s); err == nil {
+		return Bound{time: &t}, nil
+	}
+	if age, ok := queue.ParseAge(s); ok {
+		return Bound{time: new(now.Add(-age))}, nil
+	}
+	if s == "" {
+		return Bound{}, nil
+	}
+	return Bound{}, fmt.Errorf("'%s' is neither an offset, nor a time like 2026-12-25T14:00:00Z, "+
+		"nor an age like 20m (units: s, m, h, D, M, Y)", s)
+}
+
+// A Range is a part of a stream. It includes the offset in Until, but not the time: so the ranges 14:00 to 14:20 and
+// 14:20 to 14:40 have no message in common.
+type Range struct{ From, Until Bound }
+
+// reversed reports whether the range ends before it begins, whatever the stream contains.
+func (r Range) reversed() bool {
+	if from, until := r.From.offset, r.Until.offset; from != nil && until != nil {
+		return (*from < 0) == (*until < 0) && *from > *until
+	}
+	return r.From.time != nil && r.Until.time != nil && r.From.time.After(*r.Until.time)
+}
+
+// Cursor returns a cursor for the range of the stream q. It ends no later than the stream does now.
+func (r Range) Cursor(q *Queue) (*Cursor, error) {
+	if r.reversed() {
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "the range ends before it begins")
+	}
+	next, err := q.Offset(queue.Start{})
+	if err != nil {
+		return nil, err
+	}
+	// find returns the offset at b, plus one if after is true and b is an offset.
+	find := func(b Bound, after bool) (uint64, error) {
+		if b.time != nil {
+			return q.Offset(queue.AtTime(*b.time))
+		}
+		n := min(*b.offset, int64(next))
+		if n < 0 {
+			n += int64(next)
+		}
+		if after {
+			n++
+		}
+		return uint64(max(n, 0)), nil
+	}
+	from, end := uint64(0), next
+	if r.From != (Bound{}) {
+		from, err = find(r.From, false)
+	}
+	// An offset that was asked for by number stays, so that the messages missing from there on are reported.
+	if err == nil && r.From.time == nil && (r.From.offset == nil || *r.From.offset < 0) {
+		from, err = q.Offset(queue.AtOffset(from))
+	}
+	if err == nil && r.Until != (Bound{}) {
+		end, err = find(r.Until, true)
+	}
+	return &Cursor{At: placeOf(from), Last: min(end, next), Position: 1, Left: math.MaxInt}, err
+}
+
+// Offsets returns the first and the last offset that remain of a cursor in a stream. ok is false if none remains.
+func (c *Cursor) Offsets() (from, until uint64, ok bool) {
+	from = Offset(queue.Place{Seq: max(c.At.Seq, 1)})
+	return from, c.Last - 1, from < c.Last
+}
+
+// scan is search for a stream.
+func (c *Cursor) scan(
+	ctx context.Context, q *Queue, filter *Filter, late time.Time, f func(*hit) bool,
+) (end bool, err error) {
+	from, until, ok := c.Offsets()
+	if !ok {
+		return true, nil
+	}
+	c.At = placeOf(from)
+	more := true
+	err = q.Scan(ctx, queue.AtOffset(from), func(r *queue.Record) bool {
+		if r.Offset > until {
+			return false
+		}
+		place := placeOf(r.Offset)
+		c.missed += int(place.Seq - c.At.Seq)
+		c.At = place.Next()
+		c.Position++
+		if filter.picks(&r.Message) {
+			m := r.Copy()
+			more = f(&hit{queue.Found{Message: m, Place: place}, r.Time})
+			m.Release(1)
+		}
+		more = more && time.Now().Before(late)
+		return more && r.Offset < until
+	})
+	switch {
+	case ctx.Err() != nil:
+		return false, nil
+	case err != nil || c.At.Seq > c.Last:
+		return err == nil, err
+	case !more:
+		return false, nil
+	}
+	return c.skipRest(q)
+}
+
+// skipRest ends a cursor whose remaining messages a scan has not found.
+func (c *Cursor) skipRest(q *Queue) (end bool, err error) {
+	next, err := q.Offset(queue.Start{})
+	if err != nil {
+		return false, err
+	}
+	if next < c.Last {
+		return false, amqp.Errorf(amqp.NotFound, "%s has no offset %d: it was declared anew, "+
+			"or this node is cut off from its leader", q.Config(), c.Last-1)
+	}
+	c.missed += int(c.Last + 1 - c.At.Seq)
+	c.At.Seq = c.Last + 1
+	return true, nil
+}
+
+// A Mark identifies a message of a stream.
+type Mark struct {
+	Offset uint64
+	Time   int64 // when it was stored, Unix milliseconds
+}
+
+func (h *hit) mark() Mark { return Mark{Offset(h.Place), h.stored} }
