@@ -3,13 +3,17 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-var messageVerbs = []verb{
+var messageVerbs = append([]verb{
 	{name: "list_dead_letters", group: "Queues", args: "<queue> [<column>] ...",
 		about: "Lists the origins and reasons of the dead letters in a queue",
 		columns: []column{
@@ -22,28 +26,35 @@ var messageVerbs = []verb{
 		about: "Moves or copies messages from one queue to another",
 		more: `
 A message is removed only after the other queue has stored it. Unacknowledged messages stay, and so do the remaining
-ones if the other queue is full. Dead letters can return to their original queues.
+ones if the other queue is full. Dead letters can return to their original queues. For streams, see replay_stream.
 
     $ mqctl move_messages orders orders.parked --key 'order.eu.#'
     $ mqctl move_messages dead --to-origin --died-in orders --reason rejected --dry-run`,
-		flags: []cli.Flag{
-			&cli.BoolFlag{Name: "copy", Usage: "copy instead of moving"},
-			&cli.BoolFlag{Name: "to-origin",
-				Usage: "return each dead letter to the queue that it last came from, without its x-death header"},
-			&cli.StringFlag{Name: "to-exchange", Usage: "publish to this `EXCHANGE` instead of a queue"},
-			&cli.StringFlag{Name: "routing-key", Usage: "replace the routing `KEY`"},
-			&cli.StringFlag{Name: "key",
-				Usage: "only messages with this routing `KEY`; * and # match words, as in a topic exchange"},
-			&cli.StringSliceFlag{Name: "header",
-				Usage: "only messages with this header: `NAME=VALUE`, or NAME for any value"},
-			&cli.StringFlag{Name: "died-in", Usage: "only messages last dead-lettered from this `QUEUE`"},
-			&cli.StringFlag{Name: "reason",
-				Usage: "only messages dead-lettered for this `REASON`: rejected, expired, maxlen or delivery_limit"},
-			&cli.IntFlag{Name: "limit", Usage: "maximum `NUMBER` of messages"},
-			&cli.BoolFlag{Name: "dry-run", Usage: "only count the messages"},
-		},
-		run: moveMessages},
+		flags: append([]cli.Flag{&cli.BoolFlag{Name: "copy", Usage: "copy instead of moving"}}, transferFlags...),
+		run:   moveMessages},
+}, replayVerbs...)
+
+// filterFlags are the options that call.filter reads.
+var filterFlags = []cli.Flag{
+	&cli.StringFlag{Name: "key",
+		Usage: "only messages with this routing `KEY`; * and # match words, as in a topic exchange"},
+	&cli.StringSliceFlag{Name: "header",
+		Usage: "only messages with this header: `NAME=VALUE`, or NAME for any value"},
+	&cli.StringFlag{Name: "died-in", Usage: "only messages last dead-lettered from this `QUEUE`"},
+	&cli.StringFlag{Name: "reason",
+		Usage: "only messages dead-lettered for this `REASON`: rejected, expired, maxlen or delivery_limit"},
 }
+
+// transferFlags are the options that call.transferRequest reads.
+var transferFlags = slices.Concat([]cli.Flag{
+	&cli.BoolFlag{Name: "to-origin",
+		Usage: "return each dead letter to the queue that it last came from, without its x-death header"},
+	&cli.StringFlag{Name: "to-exchange", Usage: "publish to this `EXCHANGE` instead of a queue"},
+	&cli.StringFlag{Name: "routing-key", Usage: "replace the routing `KEY`"},
+}, filterFlags, []cli.Flag{
+	&cli.IntFlag{Name: "limit", Usage: "maximum `NUMBER` of messages"},
+	&cli.BoolFlag{Name: "dry-run", Usage: "only count the messages"},
+})
 
 // since returns a column that formats a time in seconds as text.
 func since(name string) func(object) any {
@@ -97,9 +108,9 @@ func plus(a, b int64) int64    { return a + b }
 func smaller(a, b int64) int64 { return min(a, b) }
 func larger(a, b int64) int64  { return max(a, b) }
 
-func moveMessages(c *call) error {
-	name, f := c.args[0], c.flags
-	to, filter := object{}, object{}
+// transferRequest returns the body of a request for moving or copying messages.
+func (c *call) transferRequest() (object, error) {
+	f, to := c.flags, object{}
 	if len(c.args) > 1 {
 		to["queue"] = c.args[1]
 	}
@@ -110,11 +121,21 @@ func moveMessages(c *call) error {
 		to["origin"] = "queue"
 	}
 	if len(to) != 1 {
-		return c.badArguments(exitUsage, "it takes one of <destination>, --to-exchange and --to-origin")
+		return nil, c.badArguments(exitUsage, "it takes one of <destination>, --to-exchange and --to-origin")
 	}
 	if f.IsSet("routing-key") {
 		to["routing_key"] = f.String("routing-key")
 	}
+	what := object{"to": to, "filter": c.filter(), "dry_run": f.Bool("dry-run")}
+	if f.IsSet("limit") {
+		what["count"] = f.Int("limit")
+	}
+	return what, nil
+}
+
+// filter returns the filter for messages.
+func (c *call) filter() object {
+	f, filter := c.flags, object{}
 	for flag, member := range map[string]string{"key": "routing_key", "died-in": "queue", "reason": "reason"} {
 		if f.IsSet(flag) {
 			filter[member] = f.String(flag)
@@ -129,9 +150,23 @@ func moveMessages(c *call) error {
 		}
 	}
 	filter["headers"] = headers
-	what := object{"to": to, "filter": filter, "dry_run": f.Bool("dry-run")}
-	if f.IsSet("limit") {
-		what["count"] = f.Int("limit")
+	return filter
+}
+
+// queueType returns the type of a queue, and an error if it does not exist.
+func (c *call) queueType(name string) (string, error) {
+	q, err := get[object](c, path("queues", c.vhost, name)+"?columns=type")
+	if client.Refused(err) == http.StatusNotFound {
+		return "", failed(exitUnavailable, "no queue '%s' in vhost '%s'", name, c.vhost)
+	}
+	return text(q, "type"), err
+}
+
+func moveMessages(c *call) error {
+	name, f := c.args[0], c.flags
+	what, err := c.transferRequest()
+	if err != nil {
+		return err
 	}
 	verb, done := "move", "Moved"
 	if f.Bool("copy") {
@@ -141,10 +176,10 @@ func moveMessages(c *call) error {
 		done = "Would " + verb
 	}
 	c.say("Messages of queue '%s' in vhost '%s' ...", name, c.vhost)
-	if ok, err := c.there(path("queues", c.vhost, name) + "?columns=name"); err != nil {
+	if kind, err := c.queueType(name); err != nil {
 		return err
-	} else if !ok {
-		return failed(exitUnavailable, "no queue '%s' in vhost '%s'", name, c.vhost)
+	} else if kind == "stream" {
+		return failed(exitUnavailable, "queue '%s' in vhost '%s' is a stream: use replay_stream", name, c.vhost)
 	}
 	return c.transfer(path("queues", c.vhost, name, verb), what, done)
 }

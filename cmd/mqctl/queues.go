@@ -32,7 +32,7 @@ var queueVerbs = []verb{
 		about: "Shows a message in a queue without removing it",
 		more: `
 Position 1 is the next message to be delivered. This works for all types of queues; RabbitMQ supports only quorum
-queues.
+queues. In a stream, position 1 is the oldest message; see also browse_stream.
 
     $ mqctl peek orders 1`,
 		run: peek},

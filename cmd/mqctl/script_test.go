@@ -137,6 +137,7 @@ func stable(s string, constant *strings.Replacer) string {
 	s = later.ReplaceAllString(moments.ReplaceAllString(s, "MOMENT"), " +LATER ms")
 	s = clusters.ReplaceAllString(s, "rabbitmq-cluster-id-ID")
 	s = pids.ReplaceAllString(s, "<rabbit@localhost.PID>")
+	s = storedAt.ReplaceAllString(s, "MOMENT")
 	s = constant.Replace(s)
 	s = ports.ReplaceAllString(s, "127.0.0.1${1}PEER")
 	return peers.ReplaceAllString(s, "${1}PEER${2}")
