@@ -80,6 +80,9 @@ func (e *Encoder) open(name string, array bool) bool {
 	}
 	if e.key == nil {
 		e.buf = append(e.buf, "{["[btoi(array)])
+	} else if want == nil && !array && len(e.levels) > 0 { // the object itself is the requested value
+		e.key.set(keyWord, 0, "object")
+		return false
 	}
 	e.levels = append(e.levels, level{want: want, array: array})
 	return true
