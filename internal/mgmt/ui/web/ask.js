@@ -1,9 +1,10 @@
-// Dialogs. ask({title, text, fields, action, run, leads}) opens one. run gets the values. If it succeeds the dialog
-// closes, and leads(values) is the next page. If it fails the dialog shows the error.
+// Dialogs. ask({title, text, fields, action, run, leads}) opens one. run gets the values, and a function that changes
+// some of them. If it succeeds the dialog closes, and leads(values) is the next page. If it fails the dialog shows the
+// error.
 //
-// A field is {name, label, type, value, hint, options, required, half}. type is that of an input, or one of area,
+// A field is {name, label, type, value, hint, options, required, half, when}. type is that of an input, or one of area,
 // select, check, json (an object; "" is an empty one) and confirm, which disables the action until the field contains
-// its text.
+// its text. hint may be a function of the values. With when(values) false a field is hidden, and run does not get it.
 import { html, useLayoutEffect, useRef, useState } from './dom.js';
 import { change, note, shared } from './state.js';
 import { t } from './text.js';
@@ -40,6 +41,7 @@ export function Dialog({ title, text, fields = [], action, danger, run, done, le
     return () => before?.isConnected && before.focus();
   }, []);
   const ready = fields.every(f => f.type !== 'confirm' || values[f.name] === f.text);
+  const shown = fields.filter(f => f.when?.(values) ?? true), fill = some => set(was => ({ ...was, ...some }));
   const submit = async e => {
     e.preventDefault();
     if (busy || !ready) return;
@@ -47,9 +49,8 @@ export function Dialog({ title, text, fields = [], action, danger, run, done, le
     fail('');
     const here = still();
     try {
-      const out = { ...values };
-      for (const f of fields) if (f.type === 'json') out[f.name] = parse(values[f.name], f.label);
-      const said = await run(out);
+      const out = Object.fromEntries(shown.map(f => [f.name, f.type === 'json' ? parse(values[f.name], f.label) : values[f.name]]));
+      const said = await run(out, fill);
       if (here()) {
         close();
         if (leads) location.hash = leads(out);
@@ -66,7 +67,7 @@ export function Dialog({ title, text, fields = [], action, danger, run, done, le
         <header><h2 id="asked">${title}</h2><button type="button" class="plain" aria-label=${t('Close')} onClick=${close}>×</button></header>
         <div class="inside">
           ${text && html`<p>${text}</p>`}
-          <div class="fields">${fields.map(f => html`<${Field} key=${f.name} ...${f} is=${values[f.name]} onValue=${v => set(was => ({ ...was, [f.name]: v }))} />`)}</div>
+          <div class="fields">${shown.map(f => html`<${Field} key=${f.name} ...${f} hint=${typeof f.hint === 'function' ? f.hint(values) : f.hint} is=${values[f.name]} onValue=${v => fill({ [f.name]: v })} />`)}</div>
           ${Body && html`<${Body} values=${values} />`}
         </div>
         <footer>

@@ -3,7 +3,7 @@ import { html, useEffect, useState } from './dom.js';
 import { call, path, query } from './api.js';
 import { ask, still } from './ask.js';
 import { bytes, count, exchange as called } from './format.js';
-import { Badge, Button, Trouble } from './parts.js';
+import { Badge, Button, Time, Trouble } from './parts.js';
 import { t } from './text.js';
 import { transfer } from './transfer.js';
 
@@ -68,9 +68,13 @@ function Take({ vhost, name }) {
 }
 
 // open opens the dialog with one message of a queue, as found by the queue's page.
-export const open = (vhost, name, m) => ask({ title: t('Message {n}', { n: count(m.position) }), wide: true, body: () => html`<${One} vhost=${vhost} name=${name} found=${m} />` });
+export const open = (vhost, name, m) => ask({ title: t('Message {n}', { n: count(number(m)) }), wide: true, body: () => html`<${One} vhost=${vhost} name=${name} found=${m} />` });
+
+// number returns the offset of a message in a stream, and the position of any other.
+export const number = m => m.offset ?? m.position;
 
 function One({ vhost, name, found }) {
+  const stream = 'offset' in found;
   const [m, take] = useState(null), [error, fail] = useState(null);
   const ask = whole => call('GET', path`queues/${vhost}/${name}/messages` + query({ id: found.id, truncate: whole ? '' : longest }), undefined, { exact: true })
     .then(a => a.messages[0] || Promise.reject(new Error(t('It is not there any more.'))));
@@ -82,15 +86,15 @@ function One({ vhost, name, found }) {
       if (!here()) return;
       // Omit user_id, as a copy must not claim to be from another user.
       const { user_id: _, ...properties } = Array.isArray(all.properties) ? {} : all.properties;
-      transfer({ vhost, name, what: { messages: [found.id] }, dead: !!death(all), edited: { payload: all.payload, encoding: all.payload_encoding, properties } });
+      transfer({ vhost, name, stream, what: { messages: [found.id] }, dead: !!death(all), edited: { payload: all.payload, encoding: all.payload_encoding, properties } });
     } catch (e) {
       fail(e);
     }
   };
-  const move = () => transfer({ vhost, name, what: { messages: [found.id] }, dead: !!death(m) });
+  const move = () => transfer({ vhost, name, stream, what: { messages: [found.id] }, dead: !!death(m) });
   return html`
     <${Trouble} error=${error} />
-    <div class="messages">${m && html`<${Message} m=${m} n=${found.position} actions=${html`<${Button} onClick=${move}>${t('Move or copy …')}<//> <${Button} onClick=${edit}>${t('Edit and send …')}<//>`} />`}</div>`;
+    <div class="messages">${m && html`<${Message} m=${m} n=${number(found)} actions=${html`<${Button} onClick=${move}>${stream ? t('Copy …') : t('Move or copy …')}<//> <${Button} onClick=${edit}>${t('Edit and send …')}<//>`} />`}</div>`;
 }
 
 function Message({ m, n, actions }) {
@@ -99,7 +103,7 @@ function Message({ m, n, actions }) {
   return html`
     <article>
       <header><b>${count(n)}</b> <span>${t('Exchange')} <bdi>${called(m.exchange)}</bdi></span> <span>${t('Routing key')} <code><bdi>${m.routing_key}</bdi></code></span>
-        <span>${bytes(m.payload_bytes)}</span> ${m.redelivered && html`<${Badge}>${t('redelivered')}<//>`}</header>
+        <span>${bytes(m.payload_bytes)}</span> ${m.timestamp > 0 && html`<${Time} at=${m.timestamp} />`} ${m.redelivered && html`<${Badge}>${t('redelivered')}<//>`}</header>
       ${[...Object.entries(rest), ...Object.entries(headers || {}).map(([k, v]) => [t('header {k}', { k }), v])].length > 0 && html`
         <dl class="facts">${Object.entries(rest).map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}
         ${Object.entries(headers || {}).map(([k, v]) => html`<div key=${'h' + k}><dt>${t('header {k}', { k })}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}

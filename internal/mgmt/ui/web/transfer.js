@@ -2,36 +2,63 @@
 // destination in advance.
 import { html, useEffect, useState } from './dom.js';
 import { call, path } from './api.js';
-import { ask, parse } from './ask.js';
-import { count } from './format.js';
+import { ask, parse, still } from './ask.js';
+import { bytes, count, when } from './format.js';
 import { change, shared, useShared } from './state.js';
+import { bounds, rangeHint } from './streams.js';
 import { t } from './text.js';
 
 // transfer opens the dialog for messages of a queue. what selects the messages, in the API's format. dead means that
 // some were dead-lettered. With edited, {payload, encoding, properties}, a single message is sent with these contents.
-export function transfer({ vhost, name, what, dead, edited }) {
-  const own = path`queues/${vhost}/${name}`;
+// From a stream messages are copied. Unless what lists them, the dialog asks for a range, at first from and until.
+export function transfer({ vhost, name, what, dead, edited, stream, from, until }) {
+  const own = path`queues/${vhost}/${name}`, ranged = stream && !what.messages;
   ask({
-    title: edited ? t('Edit and send') : t('Move or copy messages'), wide: !!edited, action: t('Go'),
+    title: edited ? t('Edit and send') : stream ? t('Copy messages') : t('Move or copy messages'), wide: !!edited || ranged, action: t('Go'),
     fields: [
       edited && { name: 'payload', label: edited.encoding === 'base64' ? t('Message, as base64') : t('Message'), type: 'area', value: edited.payload },
       edited && { name: 'properties', label: t('Properties and headers'), type: 'json', value: JSON.stringify(edited.properties, null, 2) },
+      ranged && { name: 'from', label: t('Start'), value: from, half: true, hint: rangeHint() },
+      ranged && { name: 'until', label: t('End'), value: until, half: true, hint: t('An offset is included, a time is not. Empty: the newest message') },
+      ranged && { name: 'pattern', label: t('Only with routing key'), value: what.filter?.routing_key, hint: t('* and # match words. Empty: all') },
       { name: 'kind', label: t('Where to'), value: dead ? 'origin' : 'queue', options: [
         ...(dead ? [['origin', t('the queue in which each has died')], ['again', t('the exchange that each came through before it died')]] : []),
         ['queue', t('a queue')], ['exchange', t('an exchange')]], type: 'select' },
       { name: 'target', label: t('Called'), half: true, hint: dead ? t('Only for another queue or exchange') : '' },
       { name: 'key', label: t('Routing key'), half: true, hint: t('Empty: each keeps its own') },
-      { name: 'stay', label: t('Leave them here too'), type: 'check', half: true },
+      !stream && { name: 'stay', label: t('Leave them here too'), type: 'check', half: true },
       dead && { name: 'deaths', label: t('Keep the header x-death, so that deaths are counted on'), type: 'check' },
     ].filter(Boolean),
-    body: ({ values }) => html`<${Preview} own=${own} values=${values} order=${v => order(v, what, edited)} />`,
-    async run(v) {
+    body: ({ values }) => html`<${Preview} own=${own} values=${values} stream=${stream} filter=${ranged && what.filter} order=${v => order(v, what, edited)} />`,
+    async run(v, fill) {
       if (['queue', 'exchange'].includes(v.kind) && !v.target) throw new Error(t('Say what the queue or exchange is called.'));
-      const done = await carry(own, v.stay, order(v, what, edited), n => change({ moved: n }));
+      if (ranged) return replay(own, order(v, what), fill);
+      const stay = v.stay || stream, done = await carry(own, stay, order(v, what, edited), sum => change({ moved: sum }));
       if (done.stopped) throw new Error(t('{n} messages are there. The others stay: {why}', { n: count(done.done), why: done.stopped }));
-      return v.stay ? t('{n} messages copied.', { n: count(done.done) }) : t('{n} messages moved.', { n: count(done.done) });
+      return stay ? t('{n} messages copied.', { n: count(done.done) }) : t('{n} messages moved.', { n: count(done.done) });
     },
   });
+}
+
+// replay copies a range of a stream. If it ends early the rest becomes the dialog's range, so that another attempt
+// does not begin again.
+async function replay(own, order, fill) {
+  const here = still();
+  let sum = { done: 0 }, why;
+  try {
+    why = (await carry(own, true, order, now => change({ moved: sum = now }))).stopped;
+  } catch (e) {
+    if (e.status && !sum.rest) throw e;
+    why = e.status ? e.message : t('The broker does not answer. It may have copied more.');
+  } finally {
+    change({ moved: null });
+  }
+  const copied = t('{n} messages copied.', { n: count(sum.done) });
+  if (!why && !sum.rest) return sum.gone ? `${copied} ${t('{n} are not there any more', { n: count(sum.gone) })}` : copied;
+  const text = [copied, sum.rest && t('Offsets {from} to {until} are left.', sum.rest), why].filter(Boolean).join(' ');
+  if (sum.rest) fill({ from: String(sum.rest.from), until: String(sum.rest.until) });
+  if (!here()) ask({ title: t('The copy has stopped'), text });
+  throw new Error(text);
 }
 
 // order returns the body of the API's request.
@@ -39,6 +66,7 @@ function order(v, what, edited) {
   const to = v.kind === 'origin' ? { origin: 'queue' } : v.kind === 'again' ? { origin: 'exchange' } : { [v.kind]: v.target };
   if (v.key) to.routing_key = v.key;
   const o = { ...what, to, forget_deaths: !!to.origin && !v.deaths };
+  if ('pattern' in v) Object.assign(o, bounds(v.from, v.until), { filter: { ...what.filter, routing_key: v.pattern } });
   if (edited) Object.assign(o, { payload: v.payload, payload_encoding: edited.encoding, properties: typeof v.properties === 'string' ? parse(v.properties, t('Properties and headers')) : v.properties });
   return o;
 }
@@ -46,13 +74,15 @@ function order(v, what, edited) {
 // carry repeats the request until all messages are processed, and adds up the results. It stops when the dialog is
 // closed.
 async function carry(own, stay, order, tell, signal) {
-  const sum = { done: 0, nowhere: 0, gone: 0, queues: {} }, dialog = shared.dialog;
+  const sum = { done: 0, nowhere: 0, gone: 0, bytes: 0, queues: {} }, dialog = shared.dialog;
   try {
     for (let next = ''; ;) {
       const a = await call('POST', own + (stay ? '/copy' : '/move'), { ...order, next }, { signal, quiet: true });
-      for (const k of ['done', 'nowhere', 'gone']) sum[k] += a[k];
+      for (const k of ['done', 'nowhere', 'gone', 'bytes']) sum[k] += a[k] ?? 0;
       for (const [q, n] of Object.entries(a.queues)) sum.queues[q] = (sum.queues[q] || 0) + n;
-      tell(sum.done);
+      if ('first_offset' in a) Object.assign(sum, { first: sum.first ?? a, last: a });
+      Object.assign(sum, { range: sum.range ?? a.range, rest: a.rest });
+      tell({ ...sum });
       sum.stopped = a.stopped;
       next = a.next;
       if (!next || a.stopped || shared.dialog !== dialog) return sum;
@@ -62,9 +92,13 @@ async function carry(own, stay, order, tell, signal) {
   }
 }
 
-// Preview shows the expected result.
-function Preview({ own, values, order }) {
-  const { moved } = useShared(), [got, take] = useState({});
+// Progress shows how much of a stream's range has been read.
+const Progress = ({ range, rest }) => range && html`
+  <progress aria-label=${t('Progress')} max=${range.until + 1 - range.from} value=${(rest?.from ?? range.until + 1) - range.from}></progress>`;
+
+// Preview shows the expected result. filter is that of a range.
+function Preview({ own, values, order, stream, filter }) {
+  const { moved } = useShared(), [got, take] = useState({}), { routing_key: _, ...more } = filter || {};
   useEffect(() => change({ moved: null }), []);
   useEffect(() => {
     take({});
@@ -73,22 +107,24 @@ function Preview({ own, values, order }) {
       try {
         const o = order(values);
         if (o.to.queue === '' || o.to.exchange === '') return;
-        take({ sum: await carry(own, values.stay, { ...o, dry_run: true }, n => take({ n }), asked.signal) });
+        take({ sum: await carry(own, values.stay || stream, { ...o, dry_run: true }, part => take({ part }), asked.signal) });
       } catch (e) {
         if (!asked.signal.aborted) take({ error: e.message });
       }
     }, 400);
     return () => { clearTimeout(wait); asked.abort(); };
   }, [JSON.stringify(values)]);
-  const { sum, n, error } = got;
+  const { sum, part, error } = got;
   const queues = Object.entries(sum?.queues || {}).sort((a, b) => b[1] - a[1]);
   return html`
     <div class="preview" role="status">
-      ${moved ? html`<p><b>${t('{n} messages are there', { n: count(moved) })}</b></p>`
-        : error ? html`<p class="soft">${error}</p>`
-        : !sum ? html`<p class="soft">${n ? t('Counting: {n}', { n: count(n) }) : t('What would happen is shown here')}</p>`
+      ${Object.keys(more).length > 0 && html`<p>${t('Only those that match')} <code><bdi>${JSON.stringify(more)}</bdi></code></p>`}
+      ${moved ? html`<p><b>${t('{n} messages are there', { n: count(moved.done) })}</b></p><${Progress} ...${moved} />`
+        : error || sum?.stopped ? html`<p class="soft">${error || sum.stopped}</p>`
+        : !sum ? html`<p class="soft">${part ? t('Counting: {n}', { n: count(part.done) }) : t('What would happen is shown here')}</p><${Progress} ...${part} />`
         : html`
           <p><b>${t('{n} messages would go', { n: count(sum.done) })}</b>${sum.nowhere > 0 && ' · ' + t('{n} lead to no queue, and stay', { n: count(sum.nowhere) })}${sum.gone > 0 && ' · ' + t('{n} are not there any more', { n: count(sum.gone) })}</p>
+          ${sum.first && html`<p>${bytes(sum.bytes)} · ${t('Offsets {from}–{to}', { from: count(sum.first.first_offset), to: count(sum.last.last_offset) })} · ${when(sum.first.first_timestamp)} – ${when(sum.last.last_timestamp)}</p>`}
           <ul>${queues.slice(0, 8).map(([q, n]) => html`<li key=${q}><bdi>${q}</bdi> <b>${count(n)}</b></li>`)}${queues.length > 8 && html`<li>${t('and {n} more queues', { n: count(queues.length - 8) })}</li>`}</ul>`}
     </div>`;
 }

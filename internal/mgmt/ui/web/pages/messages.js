@@ -1,11 +1,12 @@
 // The messages in a queue: browsing them without consuming, moving and copying them, and returning dead letters to
-// their origin.
+// their origin. A stream is browsed by offset and time, and its messages can only be copied.
 import { html, useEffect, useState } from '../dom.js';
-import { call, path, query, useChanged } from '../api.js';
+import { call, path, query, useChanged, usePoll } from '../api.js';
 import { bytes, count } from '../format.js';
-import { take, death, open, preview } from '../messages.js';
-import { Badge, Button, Page, Section, Table, Time, Trouble } from '../parts.js';
+import { take, death, number, open, preview } from '../messages.js';
+import { Badge, Button, Figures, Page, Section, Table, Time, Trouble } from '../parts.js';
 import { refine, to, useRoute } from '../route.js';
+import { bounds, extent, rangeHint } from '../streams.js';
 import { t } from '../text.js';
 import { transfer } from '../transfer.js';
 
@@ -13,44 +14,55 @@ const some = 50; // messages per page
 
 export function Messages({ vhost, name }) {
   const { query: q } = useRoute(), own = path`queues/${vhost}/${name}`;
-  const filter = filterOf(q), position = Number(q.get('position')) || 1;
+  const filter = filterOf(q), position = Number(q.get('position')) || 1, range = { from: q.get('from') || '', until: q.get('until') || '' };
+  const { data: queue } = usePoll(own + '?columns=type,messages,stream'), stream = queue?.type === 'stream';
+  const place = [filter, position, range.from, range.until].join('\n');
   const [trail, go] = useState([]); // values for requesting each page, from the answers for the previous ones
   const [picked, pick] = useState(new Set());
-  useEffect(() => { go([]); pick(new Set()); }, [filter, position]);
+  useEffect(() => { go([]); pick(new Set()); }, [place]);
   useChanged(() => pick(new Set())); // the selected messages may have been moved
-  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, trail.at(-1), position);
+  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, trail.at(-1), { position, ...range });
   const gone = error?.status === 404, dead = messages?.some(death) || q.get('dead');
   const what = picked.size ? { messages: [...picked] } : filter ? { filter: JSON.parse(filter) } : {};
   const toggle = id => { const now = new Set(picked); now.delete(id) || now.add(id); pick(now); };
   const here = messages?.map(m => m.id) || [], all = here.length > 0 && here.every(id => picked.has(id));
+  const top = messages?.[0]?.offset, oldest = queue?.stream?.first_offset;
+  const before = trail.length ? () => go(trail.slice(0, -1))
+    : stream ? !filter && top > oldest && (() => refine({ from: String(Math.max(oldest, top - some)) }))
+    : position > 1 && (() => refine({ position: position > some + 1 ? String(position - some) : '' }));
+  const shown = messages?.length > 0 && { from: count(number(messages[0])), to: count(number(messages.at(-1))), all: count(ready) };
   return html`
     <${Page} title=${t('Messages in {name}', { name })} path=${html`<a href="#/queues">${t('Queues')}</a> › <a href=${'#/queues?vhost=' + encodeURIComponent(vhost)}><bdi>${vhost}</bdi></a> › <a href=${to('queues', vhost, name)}><bdi>${name}</bdi></a>`}
-      actions=${!gone && html`
+      actions=${queue && !gone && (stream ? html`
+        <${Button} main onClick=${() => transfer({ vhost, name, stream, what, dead, ...range })}>${picked.size ? t('Copy {n} …', { n: count(picked.size) }) : t('Copy a range …')}<//>` : html`
         <${Button} main disabled=${!here.length} onClick=${() => transfer({ vhost, name, what, dead })}>
           ${picked.size ? t('Move or copy {n} …', { n: count(picked.size) }) : filter ? t('Move or copy all that match …') : t('Move or copy all …')}<//>
-        <${Button} danger onClick=${() => take(vhost, name)}>${t('Take from the front …')}<//>`}>
+        <${Button} danger onClick=${() => take(vhost, name)}>${t('Take from the front …')}<//>`)}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
-      ${dead && html`<${Deaths} vhost=${vhost} name=${name} own=${own} />`}
-      <${Section} title=${t('Messages')} hint=${t('The next to be delivered comes first. Looking changes nothing.')}>
-        <${Search} q=${q} position=${position} filter=${filter} />
+      ${stream && html`<${Figures} items=${extent(queue)} />`}
+      ${(stream ? q.get('dead') : queue && dead) && html`<${Deaths} vhost=${vhost} name=${name} own=${own} stream=${stream} range=${range} />`}
+      <${Section} title=${t('Messages')} hint=${stream ? `${t('Start')}, ${t('End')}: ${rangeHint()}` : t('The next to be delivered comes first. Looking changes nothing.')}>
+        <${Search} q=${q} position=${position} filter=${filter} range=${stream && range} key=${place} />
         <div class="tools">
-          ${!dead && html`<${Button} onClick=${() => refine({ dead: '1' })}>${t('Find dead letters')}<//>`}
+          ${stream && html`<${Button} onClick=${() => { refine({ from: String(-some), until: '' }); go([]); dispatchEvent(new Event('changed')); }}>${t('Show the newest')}<//>`}
+          ${!(stream ? q.get('dead') : dead) && html`<${Button} onClick=${() => refine({ dead: '1' })}>${t('Find dead letters')}<//>`}
           <span class="pager">
-            <span aria-live="polite">${busy ? t('Searching, at {n} of {all}', { n: count(reached), all: count(ready) })
-              : messages?.length ? t('{from}–{to} of {all}', { from: count(messages[0].position), to: count(messages.at(-1).position), all: count(ready) }) : ''}</span>
-            <button type="button" aria-label=${t('Previous page')} disabled=${!trail.length && position <= 1} onClick=${() => (trail.length ? go(trail.slice(0, -1)) : refine({ position: position > some + 1 ? String(position - some) : '' }))}>‹</button>
+            <span aria-live="polite">${busy ? (stream ? t('Searching, at {n}', { n: count(reached) }) : t('Searching, at {n} of {all}', { n: count(reached), all: count(ready) }))
+              : !shown ? '' : stream ? t('Offsets {from}–{to}', shown) : t('{from}–{to} of {all}', shown)}</span>
+            <button type="button" aria-label=${t('Previous page')} disabled=${!before} onClick=${before || undefined}>‹</button>
             <button type="button" aria-label=${t('Next page')} disabled=${!next || busy} onClick=${() => go([...trail, next])}>›</button>
           </span>
         </div>
         <${Trouble} error=${error} />
-        <${Table} label=${t('Messages')} rows=${messages} id=${m => m.id} old=${old} empty=${busy ? t('Searching …') : filter ? t('Nothing matches.') : t('No message is ready.')} columns=${[
+        <${Table} label=${t('Messages')} rows=${messages} id=${m => m.id} old=${old} empty=${busy ? t('Searching …') : filter || stream ? t('Nothing matches.') : t('No message is ready.')} columns=${[
           { name: 'pick', width: 40, label: html`<input type="checkbox" aria-label=${t('All on this page')} checked=${all} onChange=${() => pick(new Set(all ? [...picked].filter(id => !here.includes(id)) : [...picked, ...here]))} />`,
-            get: m => html`<input type="checkbox" aria-label=${t('Message {n}', { n: count(m.position) })} checked=${picked.has(m.id)} onChange=${() => toggle(m.id)} />` },
-          { name: 'position', label: t('No.'), num: true, width: 84, get: m => count(m.position) },
+            get: m => html`<input type="checkbox" aria-label=${t('Message {n}', { n: count(number(m)) })} checked=${picked.has(m.id)} onChange=${() => toggle(m.id)} />` },
+          { name: 'position', label: stream ? t('Offset') : t('No.'), num: true, width: stream ? 110 : 84, get: m => count(number(m)) },
+          stream && { name: 'stored', label: t('Stored'), width: 212, narrow: false, get: m => html`<${Time} at=${m.timestamp} />` },
           { name: 'message', label: t('Message'), get: m => html`<button type="button" class="open" onClick=${() => open(vhost, name, m)}>${preview(m) || t('(empty)')}</button>` },
           { name: 'key', label: t('Routing key'), get: m => html`<bdi class="name" title=${m.routing_key}>${m.routing_key}</bdi>` },
           dead && { name: 'died', label: t('Died in'), width: 210, narrow: false, get: m => death(m) && html`<span class="name" title=${death(m).queue}><${Badge}>${death(m).reason}<//> <bdi>${death(m).queue}</bdi></span>` },
-          { name: 'redelivered', label: t('Redelivered'), width: 110, narrow: false, extra: true, get: m => (m.redelivered ? t('yes') : '') },
+          !stream && { name: 'redelivered', label: t('Redelivered'), width: 110, narrow: false, extra: true, get: m => (m.redelivered ? t('yes') : '') },
           { name: 'size', label: t('Size'), num: true, width: 84, narrow: false, get: m => bytes(m.payload_bytes) },
         ].filter(Boolean)} />
       <//>`}
@@ -71,22 +83,22 @@ function filterOf(q) {
 }
 
 // useMessages requests a page of messages. A request has a time limit, so it may take several to find enough.
-function useMessages(own, filter, from, position) {
+function useMessages(own, filter, page, start) {
   const [got, take] = useState({}), [turn, again] = useState(0);
-  const key = [own, filter, from, position].join('\n');
+  const key = [own, filter, page, ...Object.values(start)].join('\n');
   useChanged(() => again(n => n + 1));
   useEffect(() => {
     const own_ = new AbortController();
     let later;
     (async () => {
-      let messages = [], next = from, busy = true;
+      let messages = [], next = page, busy = true;
       try {
         while (busy) {
-          const a = await call('GET', own + '/messages' + query({ count: some - messages.length, truncate: 300, filter, ...(next ? { next } : { position }) }), undefined, { signal: own_.signal, exact: true });
+          const a = await call('GET', own + '/messages' + query({ count: some - messages.length, truncate: 300, filter, ...(next ? { next } : { position: start.position, ...bounds(start.from, start.until) }) }), undefined, { signal: own_.signal, exact: true });
           messages = [...messages, ...a.messages];
           next = a.next;
           busy = !!next && messages.length < some;
-          take({ key, messages, next, ready: a.messages_ready, reached: a.next_position, busy });
+          take({ key, messages, next, ready: a.messages_ready, reached: a.rest?.from ?? a.next_position, busy });
         }
       } catch (error) {
         if (own_.signal.aborted) return;
@@ -99,26 +111,29 @@ function useMessages(own, filter, from, position) {
   return { ...got, old: got.key !== undefined && got.key !== key };
 }
 
-// Search is the form for the filter. The selection is stored in the address.
-function Search({ q, position, filter }) {
+// Search is the form for the filter. The selection is stored in the address. Only a stream has a range.
+function Search({ q, position, filter, range }) {
   const find = e => {
     e.preventDefault();
     const v = Object.fromEntries(new FormData(e.target));
-    refine({ key: v.key, header: v.header, position: v.position > 1 ? v.position : '' });
+    refine({ key: v.key, header: v.header, from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
   };
   return html`
-    <form class="tools" role="search" onSubmit=${find} key=${filter + position}>
+    <form class="tools" role="search" onSubmit=${find}>
       <label>${t('Routing key')} <input name="key" defaultValue=${q.get('key') || ''} placeholder="order.*.#" /></label>
       <label>${t('Header')} <input name="header" defaultValue=${q.get('header') || ''} placeholder="tenant=acme" /></label>
-      <label>${t('From no.')} <input name="position" type="number" min="1" defaultValue=${position} /></label>
+      ${range ? html`
+        <label>${t('Start')} <input name="from" size="15" defaultValue=${range.from} placeholder=${t('yesterday 14:00')} /></label>
+        <label>${t('End')} <input name="until" size="15" defaultValue=${range.until} placeholder="14:20" /></label>`
+        : html`<label>${t('From no.')} <input name="position" type="number" min="1" defaultValue=${position} /></label>`}
       <${Button} type="submit">${t('Find')}<//>
       ${['died', 'reason'].map(k => q.get(k) && html`<span class="filters" key=${k}><button type="button" aria-pressed="true" title=${t('Show all again')} onClick=${() => refine({ [k]: '' })}><bdi>${q.get(k)}</bdi> ×</button></span>`)}
-      ${filter && html`<${Button} onClick=${() => refine({ key: '', header: '', died: '', reason: '', position: '' })}>${t('Show all again')}<//>`}
+      ${(filter || range.from || range.until) && html`<${Button} onClick=${() => refine({ key: '', header: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Show all again')}<//>`}
     </form>`;
 }
 
-// Deaths shows where and why the dead letters in a queue have died.
-function Deaths({ vhost, name, own }) {
+// Deaths shows where and why the dead letters in a queue, or in a range of a stream, have died.
+function Deaths({ vhost, name, own, stream, range }) {
   const [got, take] = useState({}), [turn, again] = useState(0);
   useChanged(() => again(n => n + 1));
   useEffect(() => {
@@ -129,7 +144,7 @@ function Deaths({ vhost, name, own }) {
       let next = '', others = 0;
       try {
         do {
-          const a = await call('GET', own + '/dead-letters' + query({ next }), undefined, { signal: own_.signal });
+          const a = await call('GET', own + '/dead-letters' + query({ next, ...bounds(range.from, range.until) }), undefined, { signal: own_.signal });
           for (const d of a.dead_letters) {
             const id = d.queue + '\n' + d.reason, was = groups.get(id);
             groups.set(id, was ? { ...was, messages: was.messages + d.messages, message_bytes: was.message_bytes + d.message_bytes,
@@ -146,7 +161,7 @@ function Deaths({ vhost, name, own }) {
       }
     })();
     return () => { clearTimeout(later); own_.abort(); };
-  }, [own, turn]);
+  }, [own, turn, range.from, range.until]);
   return html`
     <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('{n} other messages have not died anywhere', { n: count(got.others) }) : ''}>
       <${Trouble} error=${got.error} />
@@ -159,7 +174,7 @@ function Deaths({ vhost, name, own }) {
         { name: 'newest', label: t('Newest'), width: 212, narrow: false, extra: true, get: d => d.newest > 0 && html`<${Time} at=${d.newest * 1000} />` },
         { name: 'act', act: true, width: 150, get: d => html`
           <${Button} aria-label=${t('Show those of {name}', { name: d.queue })} onClick=${() => refine({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
-          <${Button} aria-label=${t('Return those of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, dead: true, what: { filter: { queue: d.queue, reason: d.reason } } })}>${t('Return')}<//>` },
+          <${Button} aria-label=${t('Return those of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason } } })}>${t('Return')}<//>` },
       ]} />
     <//>`;
 }

@@ -7,6 +7,7 @@ import { Figures, Meter, Name, Page, Section, State, Table, Trouble } from '../p
 import { to } from '../route.js';
 import { may, useShared } from '../state.js';
 import { t } from '../text.js';
+import { unread } from './queues.js';
 
 const colours = ['blue', 'teal', 'amber', 'pink', 'violet', 'grey'];
 
@@ -55,7 +56,7 @@ export function Overview() {
   const alarms = usePoll(!may.monitor && 'health/checks/alarms', 10).error;
   const { data: deep, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort, sort_reverse: 'true', has,
     columns: 'name,vhost,oldest_message_age,messages,messages_ready,messages_unacknowledged,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate' }));
-  const { data: stuck } = usePoll('queues' + query({ page: 1, page_size: 1, has: 'messages', lacks: 'consumers', columns: 'name' }), 10);
+  const { data: stuck } = usePoll('queues' + query({ page: 1, page_size: 1, ...unread, columns: 'name' }), 10);
   const found = findings(nodes, alarms, stuck);
   const m = o?.message_stats, q = o?.queue_totals, all = o?.object_totals;
   const at = times(q?.messages_details), now = name => m?.[name + '_details']?.rate;

@@ -9,7 +9,11 @@ import { to } from '../route.js';
 import { may } from '../state.js';
 import { t } from '../text.js';
 
-const kinds = () => [['all', t('queues and exchanges')], ['queues', t('queues')], ['classic_queues', t('classic queues')], ['quorum_queues', t('quorum queues')], ['exchanges', t('exchanges')]];
+const kinds = () => [['all', t('queues and exchanges')], ['queues', t('queues')], ['classic_queues', t('classic queues')], ['quorum_queues', t('quorum queues')], ['streams', t('streams')], ['exchanges', t('exchanges')]];
+
+// example returns settings for the kind of objects that a policy is for.
+const example = (where, to) => (to !== 'streams' ? '{"max-length": 100000, "message-ttl": 3600000, "dead-letter-exchange": "dead"}'
+  : where === 'policies' ? '{"max-age": "7D", "max-length-bytes": 20000000000, "stream-max-segment-size-bytes": 100000000}' : '{"max-length-bytes": 20000000000}');
 
 export function Policies() {
   const vhosts = usePoll('vhosts?columns=name', 60).data, free = usePoll('overview?columns=is_op_policy_updating_enabled', 60).data?.is_op_policy_updating_enabled;
@@ -50,7 +54,7 @@ const edit = (where, vhosts, old) => revise(old && own(where, old), now => {
       { name: 'pattern', label: t('Pattern'), required: true, value: p?.pattern ?? '', hint: t('A regular expression, looked for anywhere in a name unless it has ^ and $') },
       { name: 'to', label: t('For'), type: 'select', options: kinds(), value: p?.['apply-to'] ?? 'all', half: true },
       { name: 'priority', label: t('Priority'), type: 'number', value: p?.priority ?? 0, half: true },
-      { name: 'definition', label: t('Settings'), type: 'json', value: p ? JSON.stringify(p.definition, null, 2) : '', hint: '{"max-length": 100000, "message-ttl": 3600000, "dead-letter-exchange": "dead"}' },
+      { name: 'definition', label: t('Settings'), type: 'json', value: p ? JSON.stringify(p.definition, null, 2) : '', hint: v => example(where, v.to) },
     ],
     body: ({ values }) => html`<${Preview} where=${where} values=${values} />`,
     save: v => [own(where, v), about(v)],

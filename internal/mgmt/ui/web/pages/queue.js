@@ -9,7 +9,9 @@ import { publish } from '../messages.js';
 import { Badge, Button, Figures, Name, Page, Section, State, Table, Trouble } from '../parts.js';
 import { to } from '../route.js';
 import { may, useShared } from '../state.js';
+import { extent } from '../streams.js';
 import { said, t } from '../text.js';
+import { transfer } from '../transfer.js';
 import { features, queueState } from './queues.js';
 import { toGraph } from './topology.js';
 
@@ -18,7 +20,7 @@ export function Queue({ vhost, name }) {
   const { data: q, error } = usePoll(own + '?' + past(span, 'lengths', 'msg_rates'));
   const { data: bindings } = usePoll(own + '/bindings', 15);
   const { data: rules } = usePoll(path`warren/explain/queues/${vhost}/${name}`, 15);
-  const gone = error?.status === 404;
+  const gone = error?.status === 404, stream = q?.type === 'stream';
   const m = q?.message_stats, at = times(q?.messages_details), now = n => (q ? m?.[n + '_details']?.rate ?? 0 : null);
   const line = (label, colour, n) => ({ label, colour, values: rates(m?.[n + '_details']) });
   return html`
@@ -27,36 +29,46 @@ export function Queue({ vhost, name }) {
       actions=${q && !gone && html`
         <${Button} onClick=${() => publish({ vhost, exchange: '', key: name, fixed: true })}>${t('Publish')}<//>
         <${Button} onClick=${() => { location.hash = to('queues', vhost, name, 'messages'); }}>${t('Messages')}<//>
-        <${Button} danger onClick=${() => purge(q)}>${t('Purge')}<//>
+        ${stream ? html`<${Button} onClick=${() => transfer({ vhost, name, stream, what: {} })}>${t('Copy a range …')}<//>`
+          : html`<${Button} danger onClick=${() => purge(q)}>${t('Purge')}<//>`}
         <${Button} danger onClick=${() => remove(q)}>${t('Delete')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       <${Trouble} error=${error?.status ? error : null} />
       ${q?.waits_for && html`<p class="trouble" role="alert">${t('It waits for {nodes}: no node that runs has all of its messages.', { nodes: q.waits_for.join(', ') })}</p>`}
+      ${q?.stream?.skipped > 0 && html`<p class="trouble" role="alert">${t('Consumers have skipped {n} messages that no node can read. The log has their offsets.', { n: count(q.stream.skipped) })}</p>`}
       <${Figures} items=${[
-        [t('Ready'), count(q?.messages_ready)],
-        [t('Unacked'), count(q?.messages_unacknowledged)],
-        [t('Size'), bytes(q?.message_bytes)],
-        [t('Waits for'), q?.oldest_message_age == null ? '–' : length(q.oldest_message_age)],
+        ...(stream ? extent(q) : [
+          [t('Ready'), count(q?.messages_ready)],
+          [t('Unacked'), count(q?.messages_unacknowledged)],
+          [t('Size'), bytes(q?.message_bytes)],
+          [t('Waits for'), q?.oldest_message_age == null ? '–' : length(q.oldest_message_age)],
+        ]),
         [t('Published'), rate(now('publish')), { unit: t('/s') }],
         [t('Delivered'), rate(now('deliver_get')), { unit: t('/s') }],
-        [t('Acknowledged'), rate(now('ack')), { unit: t('/s') }],
+        !stream && [t('Acknowledged'), rate(now('ack')), { unit: t('/s') }],
         [t('Consumers'), count(q?.consumers)],
-        [t('Capacity'), q?.consumers ? Math.round(q.consumer_capacity * 100) + ' %' : '–'],
+        !stream && [t('Capacity'), q?.consumers ? Math.round(q.consumer_capacity * 100) + ' %' : '–'],
       ]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts">
-        <${Chart} title=${t('Backlog')} at=${at} lines=${[{ label: t('Ready'), colour: 'blue', values: levels(q?.messages_ready_details) }, { label: t('Unacknowledged'), colour: 'amber', values: levels(q?.messages_unacknowledged_details) }]} />
+        ${stream ? html`<${Chart} key="stream" title=${t('Messages')} at=${at} lines=${[{ label: t('Retained'), colour: 'blue', values: levels(q.messages_details) }]} />`
+          : html`<${Chart} title=${t('Backlog')} at=${at} lines=${[{ label: t('Ready'), colour: 'blue', values: levels(q?.messages_ready_details) }, { label: t('Unacknowledged'), colour: 'amber', values: levels(q?.messages_unacknowledged_details) }]} />`}
         <${Chart} title=${t('Messages per second')} at=${at} lines=${[line(t('Published'), 'blue', 'publish'), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack'), line(t('Redelivered'), 'pink', 'redeliver')]} />
       </div>
-      <${Section} title=${t('Consumers')}>
+      <${Section} title=${t('Consumers')} hint=${q?.stream?.overtaken > 0 && t('Retention has overtaken consumers: {n}', { n: count(q.stream.overtaken) })}>
         <${Table} label=${t('Consumers')} rows=${q && (q.consumer_details || [])} id=${c => c.channel_details.name + '\n' + c.consumer_tag}
-          empty=${q?.messages ? t('Nobody takes messages from this queue. They wait until a consumer comes.') : t('Nobody takes messages from this queue.')} columns=${[
+          empty=${stream ? t('Nobody reads this stream.') : q?.messages ? t('Nobody takes messages from this queue. They wait until a consumer comes.') : t('Nobody takes messages from this queue.')} columns=${[
           { name: 'tag', label: t('Tag'), get: c => html`<bdi class="name" title=${c.consumer_tag}>${c.consumer_tag}</bdi>` },
           { name: 'channel', label: t('Channel'), get: c => html`<${Name} href=${to('channels', c.channel_details.name)}>${c.channel_details.name}<//>` },
           { name: 'user', label: t('User'), width: 120, narrow: false, get: c => html`<bdi class="name" title=${c.channel_details.user}>${c.channel_details.user}</bdi>` },
           { name: 'prefetch', label: t('Prefetch'), num: true, width: 76, get: c => (c.prefetch_count ? count(c.prefetch_count) : t('no limit')) },
-          { name: 'acks', label: t('Acknowledges'), width: 120, narrow: false, get: c => (c.ack_required ? t('yes') : t('no')) },
-          { name: 'state', label: t('State'), width: 88, get: c => (c.active ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
+          ...(stream ? [
+            { name: 'offset', label: t('Offset'), num: true, width: 120, narrow: false, get: c => count(c.offset) },
+            { name: 'lag', label: t('Lag'), num: true, width: 100, get: c => count(c.offset_lag), hint: t('Messages that it has yet to get') },
+          ] : [
+            { name: 'acks', label: t('Acknowledges'), width: 120, narrow: false, get: c => (c.ack_required ? t('yes') : t('no')) },
+            { name: 'state', label: t('State'), width: 88, get: c => (c.active ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
+          ]),
         ]} />
       <//>
       ${q?.members?.length > 1 && html`<${Mirrors} q=${q} own=${own} />`}

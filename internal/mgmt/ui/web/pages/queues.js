@@ -4,11 +4,15 @@ import { call, path, usePoll } from '../api.js';
 import { ask } from '../ask.js';
 import { bytes, count, rate } from '../format.js';
 import { Badge, Button, List, Name, Page, State } from '../parts.js';
-import { to } from '../route.js';
+import { to, useRoute } from '../route.js';
+import { age } from '../streams.js';
 import { t } from '../text.js';
 
-const fields = 'name,vhost,type,durable,exclusive,auto_delete,state,messages_ready,messages_unacknowledged,message_bytes,consumers,policy,mirrors_behind,' +
+const fields = 'name,vhost,type,durable,exclusive,auto_delete,state,messages_ready,messages_unacknowledged,message_bytes,consumers,policy,mirrors_behind,stream,' +
   'message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate';
+
+// unread selects the queues whose messages wait without a consumer. Those of a stream do not wait.
+export const unread = { has: 'messages', lacks: 'consumers,stream.next_offset' };
 
 // useQueueTypes returns the names of the types of queues, once the broker has told them.
 export const useQueueTypes = () => usePoll('overview?columns=queue_types', 3600).data?.queue_types.map(x => x.name);
@@ -23,57 +27,72 @@ export const features = q => html`
   ${q.auto_delete && html`<${Badge} title=${t('It is deleted when nobody uses it any more.')}>${t('auto-delete')}<//>`}`;
 
 export function Queues() {
-  const vhosts = usePoll('vhosts?columns=name', 60).data, types = useQueueTypes();
-  const several = vhosts?.length > 1;
+  const vhosts = usePoll('vhosts?columns=name,default_queue_type', 60).data, types = useQueueTypes();
+  const several = vhosts?.length > 1, streams = useRoute().query.get('only') === 'streams';
   return html`
     <${Page} title=${t('Queues')} actions=${html`<${Button} disabled=${!vhosts || !types} onClick=${() => declare(vhosts, types)}>${t('New queue')}<//>`}>
       <${List} where=${vhost => (vhost ? path`queues/${vhost}` : 'queues')} fields=${fields} id=${q => q.vhost + '\n' + q.name} label=${t('Queues')} search=${t('Find queues by name')}
         empty=${t('There are no queues yet. Clients declare them, or you make one here.')}
         filters=${[
           { name: 'backlog', label: t('with messages'), ask: { has: 'messages' } },
-          { name: 'stuck', label: t('no consumer'), ask: { has: 'messages', lacks: 'consumers' } },
+          { name: 'stuck', label: t('no consumer'), ask: unread },
           { name: 'behind', label: t('mirrors behind'), ask: { has: 'mirrors_behind' } },
           { name: 'policy', label: t('with a policy'), ask: { has: 'policy' } },
+          { name: 'streams', label: t('streams'), ask: { has: 'stream' } },
         ]}
         columns=${[
           { name: 'name', label: t('Name'), sort: 'name', get: q => html`<${Name} href=${to('queues', q.vhost, q.name)}>${q.name}<//>` },
           several && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 96, narrow: false, get: q => html`<bdi class="name" title=${q.vhost}>${q.vhost}</bdi>` },
-          { name: 'features', label: t('Kind'), width: 120, narrow: false, get: features },
+          !streams && { name: 'features', label: t('Kind'), width: 120, narrow: false, get: features },
           { name: 'policy', label: t('Policy'), sort: 'policy', width: 120, extra: true, get: q => html`<bdi class="name" title=${q.policy}>${q.policy}</bdi>` },
           { name: 'state', label: t('State'), sort: 'state', width: 92, narrow: false, get: queueState },
-          { name: 'ready', label: t('Ready'), sort: 'messages_ready', num: true, width: 84, get: q => count(q.messages_ready) },
-          { name: 'unacked', label: t('Unacked'), sort: 'messages_unacknowledged', num: true, width: 84, get: q => count(q.messages_unacknowledged), hint: t('Delivered, and not acknowledged yet') },
-          { name: 'bytes', label: t('Size'), sort: 'message_bytes', num: true, width: 84, narrow: false, get: q => bytes(q.message_bytes) },
+          ...(streams ? [
+            { name: 'first', label: t('First offset'), sort: 'stream.first_offset', num: true, width: 116, narrow: false, get: q => count(q.stream?.first_offset) },
+            { name: 'last', label: t('Last offset'), sort: 'stream.last_offset', num: true, width: 116, get: q => count(q.stream?.last_offset) },
+            { name: 'age', label: t('Oldest'), sort: 'stream.first_timestamp', num: true, width: 96, narrow: false, get: q => age(q.stream?.first_timestamp), hint: t('Age of the oldest') },
+          ] : [
+            { name: 'ready', label: t('Ready'), sort: 'messages_ready', num: true, width: 84, get: q => count(q.messages_ready) },
+            { name: 'unacked', label: t('Unacked'), sort: 'messages_unacknowledged', num: true, width: 84, get: q => count(q.messages_unacknowledged), hint: t('Delivered, and not acknowledged yet') },
+          ]),
+          { name: 'bytes', label: t('Size'), sort: streams ? 'stream.bytes' : 'message_bytes', num: true, width: 84, narrow: streams, get: q => bytes(q.stream?.bytes ?? q.message_bytes) },
           { name: 'consumers', label: t('Consumers'), sort: 'consumers', num: true, width: 94, narrow: false, get: q => count(q.consumers) },
           { name: 'in', label: t('In /s'), sort: 'message_stats.publish_details.rate', num: true, width: 68, narrow: false, get: q => rate(q.message_stats?.publish_details?.rate ?? 0) },
           { name: 'out', label: t('Out /s'), sort: 'message_stats.deliver_get_details.rate', num: true, width: 68, narrow: false, get: q => rate(q.message_stats?.deliver_get_details?.rate ?? 0) },
-          { name: 'ack', label: t('Ack /s'), sort: 'message_stats.ack_details.rate', num: true, width: 68, narrow: false, get: q => rate(q.message_stats?.ack_details?.rate ?? 0) },
+          !streams && { name: 'ack', label: t('Ack /s'), sort: 'message_stats.ack_details.rate', num: true, width: 68, narrow: false, get: q => rate(q.message_stats?.ack_details?.rate ?? 0) },
         ].filter(Boolean)} />
     <//>`;
 }
 
 function declare(vhosts, types) {
+  const stream = v => (v.type || v.durable && vhosts.find(h => h.name === v.vhost)?.default_queue_type) === 'stream', other = v => !stream(v);
   ask({
     title: t('New queue'), action: t('Create queue'), wide: true,
     fields: [
       { name: 'name', label: t('Name'), required: true, half: true },
       { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true },
       { name: 'type', label: t('Type'), type: 'select', options: [['', t('as the vhost has it')], ...types], half: true },
-      { name: 'durable', label: t('Survives a restart'), type: 'check', value: true, half: true },
-      { name: 'ttl', label: t('Messages live for, milliseconds'), type: 'number', half: true },
-      { name: 'most', label: t('Messages at most'), type: 'number', half: true },
-      { name: 'dlx', label: t('Exchange for dead letters'), half: true },
-      { name: 'dlk', label: t('Their routing key'), hint: t('Empty: as each message came'), half: true },
-      { name: 'more', label: t('More arguments'), type: 'json', hint: '{"x-overflow": "reject-publish", "x-max-priority": 5}' },
+      { name: 'durable', label: t('Survives a restart'), type: 'check', value: true, half: true, when: v => v.type !== 'stream' },
+      { name: 'replicas', label: t('Replicas'), type: 'number', half: true, when: stream },
+      { name: 'age', label: t('Keep messages for'), hint: t('A number and one of s, m, h, D, M, Y, like 7D'), half: true, when: stream },
+      { name: 'bytes', label: t('Bytes at most'), type: 'number', hint: t('Without limits a stream grows until the disk is full'), half: true, when: stream },
+      { name: 'ttl', label: t('Messages live for, milliseconds'), type: 'number', half: true, when: other },
+      { name: 'most', label: t('Messages at most'), type: 'number', half: true, when: other },
+      { name: 'dlx', label: t('Exchange for dead letters'), half: true, when: other },
+      { name: 'dlk', label: t('Their routing key'), hint: t('Empty: as each message came'), half: true, when: other },
+      { name: 'more', label: t('More arguments'), type: 'json',
+        hint: v => (stream(v) ? '{"x-stream-max-segment-size-bytes": 100000000, "x-queue-leader-locator": "balanced"}' : '{"x-overflow": "reject-publish", "x-max-priority": 5}') },
     ],
     async run(v) {
       const args = { ...v.more };
       if (v.type) args['x-queue-type'] = v.type;
+      if (v.replicas) args['x-initial-cluster-size'] = Number(v.replicas);
+      if (v.age) args['x-max-age'] = v.age;
+      if (v.bytes) args['x-max-length-bytes'] = Number(v.bytes);
       if (v.ttl) args['x-message-ttl'] = Number(v.ttl);
       if (v.most) args['x-max-length'] = Number(v.most);
       if (v.dlx) args['x-dead-letter-exchange'] = v.dlx;
       if (v.dlk) args['x-dead-letter-routing-key'] = v.dlk;
-      await call('PUT', path`queues/${v.vhost}/${v.name}`, { durable: v.durable, auto_delete: false, arguments: args });
+      await call('PUT', path`queues/${v.vhost}/${v.name}`, { durable: v.durable ?? true, auto_delete: false, arguments: args });
     },
     leads: v => to('queues', v.vhost, v.name),
   });
