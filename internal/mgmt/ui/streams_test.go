@@ -28,6 +28,13 @@ func TestStreams(t *testing.T) {
 	b.shows("7D")
 	b.sees("!document.querySelector('.actions').innerText.includes('Purge')")
 	fillStream(t, n.Addrs()[0].String())
+	b.script(poll)
+	b.shows("Last offset\n119")
+	b.shows("20\t20\t100") // prefetch, offset and lag
+	b.visit("/queues?only=streams")
+	b.shows("1–1 of 1")
+	b.shows("0\t119")
+	b.click("log")
 
 	b.click("Messages")
 	b.shows("Offsets 0–49")
