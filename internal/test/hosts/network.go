@@ -71,12 +71,22 @@ func (n *Network) Plug(h *Host, in bool) error {
 type Way struct{ From, To *Host }
 
 // Cut drops all packets in these directions, and no others.
-func (n *Network) Cut(ways ...Way) error {
+func (n *Network) Cut(ways ...Way) error { return n.filter(ways, "drop") }
+
+// Reset is like Cut, but answers TCP packets with a reset, so that connections end at once. Cut ends it too.
+func (n *Network) Reset(ways ...Way) error {
+	return n.filter(ways, "tcp flags rst accept", "meta l4proto tcp reject with tcp reset", "drop")
+}
+
+// filter applies rules of nftables to the packets in these directions, in place of all earlier rules.
+func (n *Network) filter(ways []Way, rules ...string) error {
 	for _, h := range n.Hosts {
 		lines := []string{"flush ruleset", "table inet faults {", "chain input {", "type filter hook input priority 0;"}
 		for _, w := range ways {
-			if w.To == h {
-				lines = append(lines, fmt.Sprintf("ip saddr %s drop;", w.From.IP))
+			for _, rule := range rules {
+				if w.To == h {
+					lines = append(lines, fmt.Sprintf("ip saddr %s %s;", w.From.IP, rule))
+				}
 			}
 		}
 		if err := h.script(nftTool, append(lines, "}", "}")...); err != nil {

@@ -33,6 +33,7 @@ type crowd struct {
 
 	publishers []*publisher
 	declarers  []*declarer
+	readers    []*reader
 }
 
 func newCrowd(pace time.Duration) *crowd {
@@ -45,8 +46,17 @@ func newCrowd(pace time.Duration) *crowd {
 	}
 }
 
-// join starts a node's clients: a publisher and a consumer for each queue, and a declarer.
+// join starts a node's clients: a publisher and a consumer for each queue and each stream, and a declarer.
 func (c *crowd) join(n *node, number int, queues []string) {
+	for _, st := range streams {
+		p := &publisher{crowd: c, node: number, queue: st.name, ahead: window}
+		c.publishers = append(c.publishers, p)
+		c.stayConnected(n, "publisher of "+st.name, func(ch *client.Channel) bool { p.publish(ch); return true })
+		r := c.newReader(st.name, n.name)
+		c.stayConnected(n, "reader of "+st.name, func(ch *client.Channel) bool {
+			return r.read(ch, number, nil) || st.copies > 1 // without a copy basic.consume may be refused
+		})
+	}
 	for _, q := range queues {
 		p := &publisher{crowd: c, node: number, queue: q, ahead: window}
 		c.publishers = append(c.publishers, p)
@@ -59,18 +69,43 @@ func (c *crowd) join(n *node, number int, queues []string) {
 }
 
 // stay starts a client that works on a channel, and on a new one whenever that is closed.
-func (c *crowd) stay(n *node, work func(*client.Channel)) {
+func (c *crowd) stay(n *node, work func(*client.Channel)) { c.repeat(func() { c.visit(n, work) }) }
+
+// stayConnected is like stay, for a client that its node must not end. work returns false if its end is no fault.
+func (c *crowd) stayConnected(n *node, who string, work func(*client.Channel) bool) {
+	c.repeat(func() {
+		life := n.life.Load()
+		c.visit(n, func(ch *client.Channel) {
+			closed := ch.NotifyClose(make(chan *client.Error, 1))
+			if !work(ch) || life%2 == 0 || n.life.Load() != life || c.left() {
+				return
+			}
+			ch.Close()
+			c.record.accuse(disconnected, "%s at %s: %v", who, n.name, <-closed)
+		})
+	})
+}
+
+// visit calls work with a channel of a new connection, unless the node accepts none.
+func (c *crowd) visit(n *node, work func(*client.Channel)) {
+	conn, err := n.dial()
+	if err != nil || !c.enter(conn) {
+		return
+	}
+	if ch, err := conn.Channel(); err == nil {
+		work(ch)
+	}
+	conn.Close()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.conns, conn)
+}
+
+// repeat starts a client that calls f again and again.
+func (c *crowd) repeat(f func()) {
 	c.tasks.Go(func() { // ends when leaving is closed
 		for {
-			if conn, err := n.dial(); err == nil && c.enter(conn) {
-				if ch, err := conn.Channel(); err == nil {
-					work(ch)
-				}
-				conn.Close()
-				c.mu.Lock()
-				delete(c.conns, conn)
-				c.mu.Unlock()
-			}
+			f()
 			select {
 			case <-c.leaving:
 				return
@@ -93,6 +128,16 @@ func (c *crowd) enter(conn *client.Connection) bool {
 }
 
 func (c *crowd) rest() { close(c.resting) }
+
+// left reports whether leave was called.
+func (c *crowd) left() bool {
+	select {
+	case <-c.leaving:
+		return true
+	default:
+		return false
+	}
+}
 
 // leave ends all clients. Each node must answer or have ended.
 func (c *crowd) leave() {

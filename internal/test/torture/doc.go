@@ -1,9 +1,13 @@
 // Package torture contains tests of clusters under faults of machines, disks and networks. They run real nodes in
 // network namespaces, with real clients on all of them. `make test` runs a short version, `make torture` the long one.
 //
-//	nodes_test.go    brokers on the hosts of internal/test/hosts
-//	clients_test.go  clients and their records
-//	record_test.go   analysis of the records: messages lost, duplicated, out of order, or confirmed by a minority
-//	scene_test.go    a cluster with running clients, and operations on it
-//	faults_test.go   the table of faults
+//	nodes_test.go         brokers on the hosts of internal/test/hosts
+//	clients_test.go       clients and their records
+//	record_test.go        analysis of the records: messages lost, duplicated, out of order, or confirmed by a minority
+//	streams_test.go       readers of streams, and the analysis of their offsets
+//	scene_test.go         a cluster with running clients, and operations on it
+//	finish_test.go        the checks at the end
+//	faults_test.go        the table of faults
+//	streamfaults_test.go  faults that aim at streams, and the answers that their clients must get meanwhile
+//	main_test.go          flags, the short version and the table of results
 package torture

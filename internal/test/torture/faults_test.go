@@ -1,26 +1,12 @@
 package torture
 
 import (
-	"flag"
-	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
 	"syscall"
-	"testing"
-	"text/tabwriter"
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/hosts"
-)
-
-var (
-	only = flag.String("fault", "", "run the long form, with the faults whose names this regular expression matches")
-	seed = flag.Uint64("seed", 0, "of the long form; 0: a new one")
-	logs = flag.String("logs", "", "folder for the nodes' logs")
-	pace = flag.Duration("pace", 10*time.Millisecond,
-		"between two messages of a publisher, of which each node has one for each queue")
 )
 
 // A fault is something that happens to a cluster of three nodes with clients on all of them. It must be over when run
@@ -41,20 +27,8 @@ const (
 )
 
 var faults = []fault{
-	{name: "kill follower", queues: 1, run: func(s *scene) {
-		i := s.others(s.leader("q1"))[s.rng.IntN(2)]
-		s.kill(i)
-		s.progress(200)
-		s.heal()
-		s.start(i)
-	}},
-	{name: "kill leader", queues: 1, run: func(s *scene) {
-		i := s.leader("q1")
-		s.kill(i)
-		s.progress(200)
-		s.heal()
-		s.start(i)
-	}},
+	{name: "kill follower", queues: 1, run: func(s *scene) { s.crash(s.others(s.leader("q1"))[s.rng.IntN(2)]) }},
+	{name: "kill leader", queues: 1, run: func(s *scene) { s.crash(s.leader("q1")) }},
 	{name: "kill leaders", run: func(s *scene) {
 		for round := range 6 {
 			if round > 0 {
@@ -172,8 +146,7 @@ var faults = []fault{
 	}},
 	{name: "partition", run: func(s *scene) {
 		i := s.rng.IntN(3)
-		a, b := s.others(i)[0], s.others(i)[1]
-		s.isolate(i, way{i, a}, way{a, i}, way{i, b}, way{b, i})
+		s.isolate(i, s.around(i)...)
 	}},
 	{name: "partial partition", run: func(s *scene) {
 		i := s.rng.IntN(3)
@@ -231,10 +204,7 @@ var faults = []fault{
 	}},
 	{name: "RAM nodes", settings: []string{"", ram, ram}, run: func(s *scene) {
 		for _, i := range []int{1, 2, 0} {
-			s.kill(i)
-			s.progress(200)
-			s.heal()
-			s.start(i)
+			s.crash(i)
 			s.recover()
 		}
 		for _, together := range [][]int{{1, 2}, {0, 1, 2}} { // then only the disk node has data
@@ -294,6 +264,14 @@ func (s *scene) chaos() {
 	}
 	s.heal()
 	s.cut()
+}
+
+// crash kills a node, and starts it when the others have gone on without it.
+func (s *scene) crash(i int) {
+	s.kill(i)
+	s.progress(200)
+	s.heal()
+	s.start(i)
 }
 
 // freeze stops a node for 20 seconds.
@@ -366,6 +344,7 @@ func (s *scene) isolate(i int, ways ...way) {
 // fill fills a node's disk for a while.
 func (s *scene) fill(i int) {
 	s.ill(i)
+	s.mayRefuse = true
 	ballast := filepath.Join(s.nodes[i].dir, "ballast")
 	s.must(s.net.Hosts[i].Do(func() error { return fill(ballast) }))
 	s.say("the disk of node %d is full", i+1)
@@ -388,76 +367,4 @@ func fill(name string) error {
 		}
 	}
 	return nil
-}
-
-// TestFaults kills a leader, and then cuts a node off. With -fault it runs all faults of the table.
-func TestFaults(t *testing.T) {
-	if *only == "" {
-		f := fault{name: "short", queues: 2}
-		s := newScene(t, &f, rand.Uint64())
-		i := s.leader("q1")
-		s.kill(i)
-		s.progress(20)
-		s.heal()
-		s.start(i)
-		s.recover()
-		i = s.leader("q2")
-		a, b := s.others(i)[0], s.others(i)[1]
-		s.ill(i)
-		s.cut(way{i, a}, way{a, i}, way{i, b}, way{b, i})
-		s.progress(100) // now the others serve both queues
-		s.crowd.record.judge(i)
-		s.progress(20)
-		s.heal()
-		s.cut()
-		s.recover()
-		s.finish()
-		return
-	}
-	if *seed == 0 {
-		*seed = rand.Uint64N(1_000_000) + 1
-	}
-	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "fault\tconfirmed\tlongest without a confirm\twhole again after\t")
-	for i := range faults {
-		f := &faults[i]
-		if !regexp.MustCompile(*only).MatchString(f.name) {
-			continue
-		}
-		t.Run(f.name, func(t *testing.T) {
-			s := newScene(t, f, *seed)
-			defer func() { // also after a failure
-				r := s.crowd.record
-				_, _, confirmed, _ := r.sums()
-				verdict := ""
-				if t.Failed() {
-					verdict = "FAILED"
-				}
-				r.mu.Lock()
-				r.tidy()
-				longest := gap{}
-				if len(r.gaps) > 0 {
-					longest = r.gaps[0]
-				}
-				r.mu.Unlock()
-				fmt.Fprintf(table, "%s\t%d\t%.1f s\t%.1f s\t%s\n",
-					f.name, confirmed, longest.Seconds(), s.whole.Seconds(), verdict)
-				t.Logf("longest time without a confirm: %v at node %d, %s, until %s",
-					longest.Duration, longest.node+1, longest.queue, longest.at.Format("15:04:05.000"))
-			}()
-			f.run(s)
-			s.recover()
-			s.progress(50)
-			s.finish()
-		})
-	}
-	fmt.Printf("\nseed %d\n", *seed)
-	table.Flush()
-}
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	status := m.Run()
-	os.RemoveAll(binFolder)
-	os.Exit(status)
 }

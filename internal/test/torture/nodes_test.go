@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -56,6 +57,7 @@ type node struct {
 	web   http.Client
 	cmd   *exec.Cmd
 	ended chan struct{}
+	life  atomic.Int64 // counts up at each start and each end; odd while the node has to keep its clients
 }
 
 const (
@@ -107,10 +109,14 @@ func (n *node) start() error {
 		close(ended)
 	}()
 	n.cmd, n.ended = cmd, ended
+	n.life.Add(1)
 	return nil
 }
 
 func (n *node) signal(s syscall.Signal) {
+	if s == syscall.SIGKILL || s == syscall.SIGTERM {
+		n.life.Add(n.life.Load() % 2)
+	}
 	if n.cmd != nil {
 		n.cmd.Process.Signal(s)
 	}

@@ -3,7 +3,6 @@ package torture
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -20,19 +19,26 @@ const (
 	silence   = "publishes without an answer"
 	forgotten = "definitions forgotten"
 	undead    = "deleted definitions that are back"
+
+	changed      = "offsets with two messages"
+	twice        = "messages at two offsets"
+	jumped       = "offsets that a reader missed or got again"
+	refused      = "publishes that a stream refused"
+	disconnected = "clients of streams that were closed or cancelled by a running node"
 )
 
 // A record is the observations of all clients.
 type record struct {
-	mu      sync.Mutex // guards all fields, and those of the streams
-	streams []*stream
+	mu      sync.Mutex // guards all fields, and those of the series
+	series  []*series
 	wrong   map[string][]string // details of each fault that has happened
-	cutOff  map[int][]int       // nodes that are a minority, with the streams' lengths when that was certain
+	cutOff  map[int][]int       // nodes that are a minority, with the series' lengths when that was certain
 	excused map[int]bool        // nodes whose clients have to wait because the node is dead, frozen or cut off
-	gaps    []gap
+	longest gap                 // of the queues that are not streams
+	ledgers map[string]*ledger  // by the name of the stream
 }
 
-// A gap is a time without a confirm for a client whose node had no fault.
+// A gap is a time without a confirm for a client whose node had no fault, or for all clients of a stream.
 type gap struct {
 	time.Duration
 	at    time.Time // its end
@@ -40,11 +46,12 @@ type gap struct {
 	queue string
 }
 
-// A stream is the messages that one connection has published, in order.
-type stream struct {
+// A series is the messages that one connection has published, in order.
+type series struct {
 	node     int
 	queue    string
 	messages []message
+	stored   int // number after that of its last message in a stream
 }
 
 type message struct {
@@ -53,7 +60,9 @@ type message struct {
 }
 
 func newRecord() *record {
-	return &record{wrong: map[string][]string{}, cutOff: map[int][]int{}, excused: map[int]bool{}}
+	return &record{
+		wrong: map[string][]string{}, cutOff: map[int][]int{}, excused: map[int]bool{}, ledgers: map[string]*ledger{},
+	}
 }
 
 // blame records a fault. The caller holds the mutex.
@@ -61,81 +70,123 @@ func (r *record) blame(what, format string, args ...any) {
 	r.wrong[what] = append(r.wrong[what], fmt.Sprintf(format, args...))
 }
 
-// begin returns the number of a new stream.
+// accuse is blame for callers without the mutex.
+func (r *record) accuse(what, format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.blame(what, format, args...)
+}
+
+// begin returns the number of a new series.
 func (r *record) begin(node int, queue string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.streams = append(r.streams, &stream{node: node, queue: queue})
-	return len(r.streams) - 1
+	r.series = append(r.series, &series{node: node, queue: queue})
+	return len(r.series) - 1
 }
 
 const bodySize = 256
 
-// next adds a message to the stream, and returns its body for publishing.
+// next adds a message to the series, and returns its body for publishing.
 func (r *record) next(s int) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	body := make([]byte, bodySize)
 	binary.BigEndian.PutUint64(body, uint64(s))
-	binary.BigEndian.PutUint64(body[8:], uint64(len(r.streams[s].messages)))
-	r.streams[s].messages = append(r.streams[s].messages, message{})
+	binary.BigEndian.PutUint64(body[8:], uint64(len(r.series[s].messages)))
+	r.series[s].messages = append(r.series[s].messages, message{})
 	return body
 }
 
-// answer records the confirm of the stream's message n, counted from 0. last is the time of the client's previous
+// answer records the confirm of the series' message n, counted from 0. last is the time of the client's previous
 // confirm.
 func (r *record) answer(s, n int, ack bool, last time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at := r.streams[s]
+	at := r.series[s]
 	at.messages[n].answered, at.messages[n].confirmed = true, ack
 	if marks, cut := r.cutOff[at.node]; cut && ack && (s >= len(marks) || n >= marks[s]) {
-		r.blame(minority, "%s %d of stream %d confirmed by node %d", at.queue, n, s, at.node+1)
+		r.blame(minority, "%s %d of series %d confirmed by node %d", at.queue, n, s, at.node+1)
 	}
-	if now := time.Now(); !r.excused[at.node] && ack {
-		r.gaps = append(r.gaps, gap{now.Sub(last), now, at.node, at.queue})
-		if len(r.gaps) > 10_000 {
-			r.tidy()
+	now := time.Now()
+	if l := r.ledgers[at.queue]; l != nil {
+		if !ack {
+			r.blame(refused, "%s: %d of series %d (node %d)", at.queue, n, s, at.node+1)
+			return
+		}
+		if r.excused[at.node] { // its clients would turn to another node
+			last = l.confirmedAt
+		}
+		if l.confirmedAt = now; now.Sub(last) > l.longest.Duration {
+			l.longest = gap{now.Sub(last), now, at.node, at.queue}
+		}
+	} else if !r.excused[at.node] && ack && now.Sub(last) > r.longest.Duration {
+		r.longest = gap{now.Sub(last), now, at.node, at.queue}
+	}
+}
+
+// longestGaps returns the longest gap of any queue, and of any stream with several copies.
+func (r *record) longestGaps() (ofQueues, ofStreams gap) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, l := range r.ledgers {
+		if name != lonelyStream && l.longest.Duration > ofStreams.Duration {
+			ofStreams = l.longest
 		}
 	}
+	return r.longest, ofStreams
 }
 
-// tidy keeps only the longest gaps.
-func (r *record) tidy() {
-	slices.SortFunc(r.gaps, func(a, b gap) int { return int(b.Duration - a.Duration) })
-	r.gaps = r.gaps[:min(len(r.gaps), 100)]
+// forgetGaps forgets the gaps so far.
+func (r *record) forgetGaps() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.longest = gap{}
+	for _, l := range r.ledgers {
+		l.longest = gap{}
+	}
 }
 
-// arrived records a delivery to a consumer at a node. newest is, for each stream, the newest message that this consumer
+// arrived records a delivery to a consumer at a node. newest is, for each series, the newest message that this consumer
 // received without the redelivered flag.
 func (r *record) arrived(node int, queue string, d *client.Delivery, newest map[int]int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(d.Body) != bodySize {
-		r.blame(unknown, "%s: a body of %d bytes", queue, len(d.Body))
+	s, n, ok := r.identify(node, queue, d)
+	if !ok {
 		return
 	}
-	s, n := int(binary.BigEndian.Uint64(d.Body)), int(binary.BigEndian.Uint64(d.Body[8:]))
-	if s >= len(r.streams) || n >= len(r.streams[s].messages) || r.streams[s].queue != queue {
-		r.blame(unknown, "%s: %d of stream %d", queue, n, s)
-		return
-	}
-	m := &r.streams[s].messages[n]
+	m := &r.series[s].messages[n]
 	m.came++
-	if marks, cut := r.cutOff[node]; cut && (s >= len(marks) || n >= marks[s]) {
-		r.blame(minority, "%s: %d of stream %d delivered by node %d", queue, n, s, node+1)
-	}
 	if d.Redelivered {
 		return
 	}
 	if m.fresh++; m.fresh > 1 {
-		r.blame(doubled, "%s: %d of stream %d (node %d), now at node %d", queue, n, s, r.streams[s].node+1, node+1)
+		r.blame(doubled, "%s: %d of series %d (node %d), now at node %d", queue, n, s, r.series[s].node+1, node+1)
 	}
 	if last, ok := newest[s]; ok && n < last {
-		r.blame(disorder, "%s: %d of stream %d (node %d) after %d, at node %d",
-			queue, n, s, r.streams[s].node+1, last, node+1)
+		r.blame(disorder, "%s: %d of series %d (node %d) after %d, at node %d",
+			queue, n, s, r.series[s].node+1, last, node+1)
 	}
 	newest[s] = n
+}
+
+// identify returns the series and the number of a message that a node has delivered. ok is false if nobody has
+// published it. The caller holds the mutex.
+func (r *record) identify(node int, queue string, d *client.Delivery) (s, n int, ok bool) {
+	if len(d.Body) != bodySize {
+		r.blame(unknown, "%s: a body of %d bytes", queue, len(d.Body))
+		return 0, 0, false
+	}
+	s, n = int(binary.BigEndian.Uint64(d.Body)), int(binary.BigEndian.Uint64(d.Body[8:]))
+	if s >= len(r.series) || n >= len(r.series[s].messages) || r.series[s].queue != queue {
+		r.blame(unknown, "%s: %d of series %d", queue, n, s)
+		return 0, 0, false
+	}
+	if marks, cut := r.cutOff[node]; cut && (s >= len(marks) || n >= marks[s]) {
+		r.blame(minority, "%s: %d of series %d delivered by node %d", queue, n, s, node+1)
+	}
+	return s, n, true
 }
 
 // excuse sets whether the clients of a node have to wait.
@@ -156,8 +207,8 @@ func (r *record) isExcused(node int) bool {
 func (r *record) judge(node int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	marks := make([]int, len(r.streams))
-	for i, s := range r.streams {
+	marks := make([]int, len(r.series))
+	for i, s := range r.series {
 		marks[i] = len(s.messages)
 	}
 	r.cutOff[node] = marks
@@ -174,7 +225,7 @@ func (r *record) acquit() {
 func (r *record) sums() (published, answered, confirmed, missing int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, s := range r.streams {
+	for _, s := range r.series {
 		published += len(s.messages)
 		for _, m := range s.messages {
 			if m.answered {
@@ -195,12 +246,11 @@ func (r *record) sums() (published, answered, confirmed, missing int) {
 func (r *record) close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i, s := range r.streams {
+	for i, s := range r.series {
 		for n, m := range s.messages {
 			if m.confirmed && m.came == 0 {
-				r.blame(lost, "%s: %d of %d of stream %d (node %d)", s.queue, n, len(s.messages), i, s.node+1)
+				r.blame(lost, "%s: %d of %d of series %d (node %d)", s.queue, n, len(s.messages), i, s.node+1)
 			}
 		}
 	}
-	r.tidy()
 }

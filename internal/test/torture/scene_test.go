@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -34,6 +33,8 @@ type scene struct {
 	nodes    []*node
 	queues   []string
 	crowd    *crowd
+
+	mayRefuse bool // a disk has been full, so streams may have refused publishes
 
 	began  time.Time
 	healed time.Time
@@ -91,15 +92,21 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 	}
 	for i := range cmp.Or(f.queues, 3) {
 		q := fmt.Sprint("q", i+1)
-		s.until(q+" is declared", func() error { return s.declare(s.nodes[i%len(s.nodes)], q) })
+		args := client.Table{}
+		if q == quorumQueue {
+			args["x-queue-type"] = "quorum"
+		}
+		s.declare(i%len(s.nodes), q, args)
 		s.queues = append(s.queues, q)
 	}
+	s.addStreams()
 	for i, n := range s.nodes {
 		s.crowd.join(n, i, s.queues)
 	}
 	s.healed = time.Now()
 	s.recover()
 	s.whole = 0
+	s.crowd.record.forgetGaps()
 	return s
 }
 
@@ -108,21 +115,15 @@ func (s *scene) addHost() (*hosts.Host, error) {
 	return s.net.Add(fmt.Sprint("host", number), fmt.Sprint("10.77.0.", number))
 }
 
-func (s *scene) declare(n *node, queue string) error {
-	c, err := n.dial()
-	if err != nil {
+// declare declares a durable queue at a node.
+func (s *scene) declare(at int, queue string, args client.Table) {
+	s.until(queue+" is declared", func() error {
+		err := errors.New("no connection")
+		s.crowd.visit(s.nodes[at], func(ch *client.Channel) {
+			_, err = ch.QueueDeclare(queue, true, false, false, false, args)
+		})
 		return err
-	}
-	defer c.Close()
-	ch, err := c.Channel()
-	if err == nil {
-		args := client.Table{}
-		if queue == quorumQueue {
-			args["x-queue-type"] = "quorum"
-		}
-		_, err = ch.QueueDeclare(queue, true, false, false, false, args)
-	}
-	return err
+	})
 }
 
 // close ends the nodes before the clients, so that no client waits for an answer.
@@ -130,9 +131,7 @@ func (s *scene) close() {
 	for _, n := range s.nodes {
 		n.kill()
 	}
-	select {
-	case <-s.crowd.leaving:
-	default:
+	if !s.crowd.left() {
 		s.crowd.leave()
 	}
 }
@@ -167,10 +166,11 @@ func (s *scene) until(what string, f func() error) {
 	}
 }
 
-// progress returns when each client whose node has no fault has got confirms for this many more messages.
+// progress returns when each client whose node has no fault has got confirms for this many more messages. It ignores
+// the stream with a single copy, which may be on a node with a fault.
 func (s *scene) progress(messages int64) {
 	s.t.Helper()
-	excused := func(p *publisher) bool { return s.crowd.record.isExcused(p.node) }
+	excused := func(p *publisher) bool { return s.crowd.record.isExcused(p.node) || p.queue == lonelyStream }
 	s.confirmed(messages, slices.DeleteFunc(slices.Clone(s.crowd.publishers), excused))
 }
 
@@ -199,7 +199,9 @@ func (s *scene) someGetOn(nodes ...int) {
 	}
 	s.until("the clients of one node get on", func() error {
 		for _, i := range nodes {
-			stuck := func(p *publisher) bool { return p.node == i && p.confirmed.Load() == before[p] }
+			stuck := func(p *publisher) bool {
+				return p.node == i && p.queue != lonelyStream && p.confirmed.Load() == before[p]
+			}
 			if !slices.ContainsFunc(s.crowd.publishers, stuck) {
 				return nil
 			}
@@ -268,9 +270,12 @@ type place struct {
 	Name     string
 	Node     string
 	InSync   []string `json:"synchronised_slave_nodes"`
-	Online   []string // of a quorum queue, including the leader
+	Online   []string // of a quorum queue or a stream, including the leader
 	Messages int
 }
+
+// copies returns the number of nodes that have the queue.
+func (p *place) copies() int { return max(len(p.InSync)+1, len(p.Online)) }
 
 func (s *scene) places(at int) (list []place, err error) {
 	return list, s.nodes[at].api("GET", "queues/%2F?columns=name,node,synchronised_slave_nodes,online,messages", &list)
@@ -282,17 +287,30 @@ func (s *scene) synchronised() error {
 		if err != nil {
 			return err
 		}
-		if len(list) != len(s.queues) {
+		if len(list) < len(s.queues)+len(streams) {
 			return fmt.Errorf("node %d has %d queues", i+1, len(list))
 		}
 		for _, q := range list {
-			if len(q.InSync) != len(s.nodes)-1 && len(q.Online) < 3 {
+			if q.copies() < s.wanted(q.Name) {
 				return fmt.Errorf("node %d says that %s is led by %q and on %v",
 					i+1, q.Name, q.Node, append(q.InSync, q.Online...))
 			}
 		}
 	}
 	return nil
+}
+
+// wanted returns the number of nodes that should have a queue.
+func (s *scene) wanted(queue string) int {
+	if queue == quorumQueue {
+		return 3
+	}
+	for _, st := range streams {
+		if st.name == queue {
+			return min(st.copies, len(s.nodes))
+		}
+	}
+	return len(s.nodes)
 }
 
 // leader returns the node that serves a queue, according to the first node without a fault.
@@ -342,105 +360,26 @@ func (s *scene) start(i int) {
 
 func (s *scene) cut(ways ...way) {
 	s.say("cut %v", ways)
-	var list []hosts.Way
+	s.must(s.net.Cut(s.between(ways)...))
+}
+
+func (s *scene) reset(ways ...way) {
+	s.say("reset %v", ways)
+	s.must(s.net.Reset(s.between(ways)...))
+}
+
+// around returns all ways from and to a node of three.
+func (s *scene) around(i int) []way {
+	a, b := s.others(i)[0], s.others(i)[1]
+	return []way{{i, a}, {a, i}, {i, b}, {b, i}}
+}
+
+func (s *scene) between(ways []way) (list []hosts.Way) {
 	for _, w := range ways {
 		list = append(list, hosts.Way{From: s.net.Hosts[w.from], To: s.net.Hosts[w.to]})
 	}
-	s.must(s.net.Cut(list...))
+	return list
 }
 
 // A way is the direction from the host of one node to that of another.
 type way struct{ from, to int }
-
-// finish stops the publishers, waits until all messages are confirmed and consumed, and reports the faults found.
-func (s *scene) finish() {
-	s.crowd.rest()
-	r := s.crowd.record
-	late := time.Now().Add(limit / 2)
-	for {
-		_, _, _, missing := r.sums()
-		list, err := s.places(0)
-		left := 0
-		for _, q := range list {
-			left += q.Messages
-		}
-		if open := s.open(); err == nil && missing == 0 && left == 0 && open == 0 {
-			break
-		} else if time.Now().After(late) {
-			s.say("%d confirmed messages are missing, %d are in queues, %d publishes have no answer: %v",
-				missing, left, open, err)
-			break
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	if n := s.open(); n > 0 {
-		r.mu.Lock()
-		r.blame(silence, "%d", n)
-		r.mu.Unlock()
-	}
-	r.close()
-	for _, d := range s.crowd.declarers {
-		select {
-		case <-d.idle:
-		case <-time.After(limit):
-			s.t.Fatalf("who declares at node %d has had no answer for %v", d.node+1, limit)
-		}
-	}
-	s.checkDefinitions()
-	s.crowd.leave()
-	for what, list := range r.wrong {
-		s.t.Errorf("%s: %d, such as\n\t%s", what, len(list), strings.Join(list[:min(len(list), 5)], "\n\t"))
-	}
-}
-
-// open returns the number of unanswered publishes on connections that are still open.
-func (s *scene) open() (n int) {
-	r := s.crowd.record
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, p := range s.crowd.publishers {
-		for i := len(r.streams) - 1; i >= 0; i-- {
-			if at := r.streams[i]; at.node == p.node && at.queue == p.queue {
-				for _, m := range at.messages {
-					if !m.answered {
-						n++
-					}
-				}
-				break
-			}
-		}
-	}
-	return n
-}
-
-// checkDefinitions compares the definitions on each node with those that were declared.
-func (s *scene) checkDefinitions() {
-	r := s.crowd.record
-	for i, n := range s.nodes {
-		var all struct {
-			Exchanges []struct{ Name string }
-			Bindings  []struct{ Source string }
-		}
-		s.until("a node says what is defined", func() error { return n.api("GET", "definitions", &all) })
-		there, bound := map[string]bool{}, map[string]bool{}
-		for _, x := range all.Exchanges {
-			there[x.Name] = true
-		}
-		for _, b := range all.Bindings {
-			bound[b.Source] = true
-		}
-		r.mu.Lock()
-		for _, d := range s.crowd.declarers {
-			d.mu.Lock()
-			for name, want := range d.there {
-				if want && !(there[name] && bound[name]) {
-					r.blame(forgotten, "%s, on node %d", name, i+1)
-				} else if !want && (there[name] || bound[name]) {
-					r.blame(undead, "%s, on node %d", name, i+1)
-				}
-			}
-			d.mu.Unlock()
-		}
-		r.mu.Unlock()
-	}
-}
