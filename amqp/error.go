@@ -72,6 +72,7 @@ type Error struct {
 	Code   Code
 	Text   string   // without the code's name, which ReplyText prepends
 	Method MethodID // the failing method; 0 if unknown
+	Soft   bool     // it closes only the channel, even if its code is hard
 }
 
 // Errorf returns an Error with a formatted text.

@@ -23,7 +23,8 @@ type Cluster interface {
 	Agree(ops ...[]byte) (results []any, err error)
 	// Self returns this node's number, 0 while it has none.
 	Self() mirror.NodeID
-	// Ready returns nil if Agree can be expected to work.
+	// Ready returns nil if Agree can be expected to work. An *amqp.Error goes to clients at once; after any other
+	// error they wait a while for a quorum.
 	Ready() error
 }
 
@@ -88,11 +89,6 @@ func consequence(o Owner) Owner {
 	return nil
 }
 
-const (
-	askPatience = 10 * time.Second      // for a cluster without a quorum; as long as for a queue without a leader
-	lookAgain   = 50 * time.Millisecond // interval at which the quorum is checked meanwhile
-)
-
 // shared is the state that belongs to the log of changes.
 type shared struct {
 	next uint64 // the next queue's number; owned by the goroutine that applies changes
@@ -146,22 +142,6 @@ func (s *shared) late(token uint64) bool {
 	defer s.mu.Unlock()
 	_, waits := s.asking[token]
 	return s.begun && !waits
-}
-
-// ready returns nil if durable changes can be expected to work. It waits up to askPatience for a quorum, and no longer,
-// because clients may have luck at another node.
-func (b *Broker) ready() error {
-	for end := time.Now().Add(askPatience); ; {
-		err := b.opt.Cluster.Ready()
-		if err == nil || b.solo != nil || !time.Now().Before(end) {
-			return refusal(err)
-		}
-		select {
-		case <-b.shared.stopped:
-			return refusal(err)
-		case <-time.After(lookAgain):
-		}
-	}
 }
 
 // register makes q known by its number, by which the nodes of a cluster refer to it.
@@ -223,9 +203,7 @@ func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
 	case b.solo != nil:
 		done, err = b.agreeAlone(r, list, ops)
 	default:
-		if err = b.ready(); err == nil {
-			done, err = b.opt.Cluster.Agree(ops...)
-		}
+		done, err = b.agreeInCluster(list[0], ops)
 	}
 	return done, cmp.Or(asError(err), tooLarge)
 }

@@ -61,7 +61,7 @@ func asFault(err error) *fault {
 			return &fault{http.StatusUnauthorized, "not_authorised", refused.ReplyText()}
 		case amqp.NotFound:
 			return &fault{http.StatusNotFound, "not_found", refused.Text}
-		case amqp.InternalError:
+		case amqp.InternalError, amqp.ResourceError:
 			return &fault{http.StatusServiceUnavailable, "internal_error", refused.Text}
 		}
 		return &fault{http.StatusBadRequest, "bad_request", refused.Text}

@@ -1,0 +1,78 @@
+package broker
+
+import (
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+)
+
+// This file limits the time for which clients wait for a cluster without a quorum. They may have luck at another node.
+
+const (
+	askPatience    = 10 * time.Second      // as long as for a queue without a leader
+	streamPatience = 8 * time.Second       // for a new stream, whose refusal must arrive within 10 seconds
+	lookAgain      = 50 * time.Millisecond // interval at which the quorum is checked meanwhile
+)
+
+// ready returns nil if durable changes can be expected to work. It waits up to askPatience for a quorum.
+func (b *Broker) ready() error { return b.readyBy(time.Now().Add(askPatience)) }
+
+func (b *Broker) readyBy(end time.Time) error {
+	for {
+		err := b.opt.Cluster.Ready()
+		if err == nil || b.solo != nil || code(err) != 0 || !time.Now().Before(end) {
+			return refusal(err)
+		}
+		select {
+		case <-b.shared.stopped:
+			return refusal(err)
+		case <-time.After(lookAgain):
+		}
+	}
+}
+
+// agreeInCluster waits for a quorum, and calls Cluster.Agree. first is the change in ops[0], which gets the error if
+// there is no quorum.
+func (b *Broker) agreeInCluster(first change, ops [][]byte) ([]any, error) {
+	if o, ok := first.(*newQueue); ok && o.cfg.Type == queue.Stream {
+		return b.agreeOnStream(&o.cfg, ops)
+	}
+	if err := b.ready(); err != nil {
+		return nil, err
+	}
+	return b.opt.Cluster.Agree(ops...)
+}
+
+// agreeOnStream is agreeInCluster for the declaration of a stream. Its refusal closes only the channel, because the
+// connection's consumers of other streams are served without a quorum.
+func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
+	end := time.Now().Add(streamPatience)
+	if err := b.readyBy(end); code(err) == amqp.InternalError {
+		return nil, errNoQuorum("cannot declare %s: this node cannot reach a majority of its cluster", cfg)
+	} else if err != nil {
+		return nil, err
+	}
+	var results []any
+	done := make(chan error, 1)
+	go func() { // ends with the time limit of Agree at the latest
+		var err error
+		results, err = b.opt.Cluster.Agree(ops...)
+		done <- err
+	}()
+	// The quorum may have been lost already: a node notices that only when its lease ends.
+	for time.Now().Before(end) || b.opt.Cluster.Ready() == nil {
+		select {
+		case err := <-done:
+			return results, err
+		case <-time.After(lookAgain):
+		}
+	}
+	return nil, errNoQuorum("%s may or may not be declared: this node has lost the majority of its cluster", cfg)
+}
+
+func errNoQuorum(format string, cfg *queue.Config) error {
+	e := amqp.Errorf(amqp.ResourceError, format, cfg)
+	e.Soft = true
+	return e
+}

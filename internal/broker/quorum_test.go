@@ -1,0 +1,69 @@
+package broker
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A late Cluster is not ready from some time on, and takes a while to agree.
+type late struct {
+	*member
+	lostAt time.Time
+	why    error
+	takes  time.Duration
+}
+
+func (l *late) Ready() error {
+	if time.Now().Before(l.lostAt) {
+		return nil
+	}
+	return l.why
+}
+
+func (l *late) Agree(ops ...[]byte) ([]any, error) {
+	time.Sleep(l.takes)
+	if err := l.Ready(); err != nil {
+		return nil, err
+	}
+	return l.member.Agree(ops...)
+}
+
+func TestDeclareWithoutQuorum(t *testing.T) {
+	const timeout = 30 * time.Second
+	cut, paused := errors.New("cut off"), amqp.Errorf(amqp.ConnectionForced, "paused")
+	for _, tt := range []struct {
+		name, kind string
+		lostAfter  time.Duration
+		why        error
+		want       amqp.Code
+		within     time.Duration
+	}{
+		{"stream", "stream", 0, cut, amqp.ResourceError, 9 * time.Second},
+		{"stream while the lease lasts", "stream", time.Second, cut, amqp.ResourceError, 9 * time.Second},
+		{"stream in a slow cluster", "stream", time.Hour, cut, 0, timeout},
+		{"stream on a paused node", "stream", 0, paused, amqp.ConnectionForced, 0},
+		{"quorum queue", "quorum", 0, cut, amqp.InternalError, 10 * time.Second},
+		{"quorum queue on a paused node", "quorum", 0, paused, amqp.ConnectionForced, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newWorld(t).nodes[0]
+			if _, err := m.b.PutVHost("/", nil, ""); err != nil {
+				t.Fatal(err)
+			}
+			began := time.Now()
+			m.b.opt.Cluster = &late{m, began.Add(tt.lostAfter), tt.why, timeout}
+			s := QueueSpec{Name: "q", Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: tt.kind}}}
+			_, _, err := m.b.find("/").DeclareQueue(s, nil, nil)
+			if took := time.Since(began); code(err) != tt.want || took > tt.within {
+				t.Errorf("%s: %v after %v, want %d within %v", tt.name, err, took, tt.want, tt.within)
+			} else if err != nil && err.(*amqp.Error).Soft != (tt.want == amqp.ResourceError) {
+				t.Errorf("%s: %#v", tt.name, err)
+			}
+			time.Sleep(timeout) // for Agree to end
+		})
+	}
+}
