@@ -74,7 +74,7 @@ func (c *chair) grant() (since time.Duration) {
 // sure returns the latest time at which a majority accepted this node as the leader.
 func (c *chair) sure() time.Duration {
 	var times []time.Duration
-	for _, s := range c.voters() {
+	for _, s := range c.g.voters() {
 		if s == c.g.self.Node {
 			times = append(times, now())
 		} else {
@@ -89,8 +89,8 @@ func (c *chair) sure() time.Duration {
 }
 
 // voters returns the voters of the newest configuration, committed or not, which is also the one that raft uses.
-func (c *chair) voters() (list []cluster.ID) {
-	f := c.g.raft.GetConfiguration()
+func (g *Group) voters() (list []cluster.ID) {
+	f := g.raft.GetConfiguration()
 	if f.Error() != nil {
 		return nil
 	}
@@ -103,12 +103,16 @@ func (c *chair) voters() (list []cluster.ID) {
 	return list
 }
 
+// header returns the header of this node's requests to raft on other nodes.
+func (g *Group) header() raft.RPCHeader {
+	self := []byte(g.self.Node.String())
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
+}
+
 // poll sends a heartbeat to each voter that has none in flight.
 func (c *chair) poll() {
-	self := []byte(c.g.self.Node.String())
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self}
-	heartbeat := raft.AppendEntriesRequest{RPCHeader: header, Term: c.term}
-	for _, id := range c.voters() {
+	heartbeat := raft.AppendEntriesRequest{RPCHeader: c.g.header(), Term: c.term}
+	for _, id := range c.g.voters() {
 		if id == c.g.self.Node || c.polls.under[id] {
 			continue
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/mirror"
@@ -22,7 +24,7 @@ const (
 
 // supervise is the leader's second loop. It looks for nodes whose processes have ended, for queues that no node can
 // lead without losing messages, and for queues whose leader should move. It waits for other nodes, so it runs apart
-// from lead.
+// from lead. On the other nodes it only looks for the end of the leader's process.
 func (g *Group) supervise() {
 	var seen uint64        // log index at the last check
 	var next time.Duration // time of the next check if the log does not advance; 0: never
@@ -34,10 +36,12 @@ func (g *Group) supervise() {
 		case <-g.net.Broken():
 		case <-time.After(pulse.Until(lookAround)):
 		}
+		ctx, stop := context.WithTimeout(g.ctx, superviseTime)
 		if g.leader() != g.self.Node {
+			g.hastenElection(ctx)
+			stop()
 			continue
 		}
-		ctx, stop := context.WithTimeout(g.ctx, superviseTime)
 		g.findEnded(ctx)
 		g.state.mu.RLock()
 		index := g.state.index
@@ -67,6 +71,34 @@ func (g *Group) findEnded(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// hastenElection starts an election if the process of the group's leader has ended. Raft would wait for one to three
+// times leaderSilent, and the queues of that node with it. Two candidates at once would split the votes, so only the
+// second of the remaining voters acts, and it nominates the first. If that one cannot win, raft's own timeouts apply.
+func (g *Group) hastenElection(ctx context.Context) {
+	leader := g.leader()
+	if leader == (cluster.ID{}) || g.net.Reaches(leader) {
+		return
+	}
+	rest := slices.DeleteFunc(g.voters(), func(id cluster.ID) bool { return id == leader })
+	if len(rest) < 2 || rest[1] != g.self.Node || !g.net.Reaches(rest[0]) {
+		return
+	}
+	var who cluster.Identity
+	g.state.mu.RLock()
+	if n := g.state.reg.find(leader); n != nil {
+		who = n.Who
+	}
+	g.state.mu.RUnlock()
+	if !g.net.Ended(ctx, who) || g.leader() != leader {
+		return
+	}
+	to, request := rest[0].String(), raft.TimeoutNowRequest{RPCHeader: g.header()}
+	err := g.transport.TimeoutNow(raft.ServerID(to), raft.ServerAddress(to), &request, new(raft.TimeoutNowResponse))
+	if err != nil {
+		g.log.Debug("election not hastened", "error", err)
 	}
 }
 
