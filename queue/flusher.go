@@ -21,6 +21,9 @@ type Buffered interface{ Outbox() Outbox }
 // A Flusher holds the outboxes that a goroutine fills as a runner, and writes them after it has given the queues back.
 // So no queue is kept busy by a system call, and the output of several queues for one client shares one write.
 type Flusher struct {
+	// Stop, if it is not nil, ends the waits of Submit for a full queue when it is closed. The events stay submitted.
+	Stop <-chan struct{}
+
 	held   [holdMax]Outbox
 	n      int
 	events int // submitted so far
@@ -44,14 +47,17 @@ func (f *Flusher) Submit(q *Queue, events []Event) {
 	}
 	if wait := q.submit(events, f); wait != nil {
 		f.end(Outbox.Flush)
-		<-wait
+		select {
+		case <-wait:
+		case <-f.Stop:
+		}
 	}
 }
 
 // Close writes the held outboxes. f must not be used afterwards.
 func (f *Flusher) Close() {
 	f.end(Outbox.Flush)
-	f.events = 0
+	f.Stop, f.events = nil, 0
 	flushers.Put(f)
 }
 

@@ -17,6 +17,18 @@ func (q *Queue) park() {
 	q.wakeAt(time.Now().UnixMilli() + patience)
 }
 
+// GiveUp ends the patience of a queue that is paused or has no serving node: requests that wait for it fail now. It does
+// not wait. Publishes to a stream keep waiting.
+func (q *Queue) GiveUp() {
+	q.post(atOnce, func(now int64) {
+		if a := q.away; a == nil {
+			q.giveUp(now)
+		} else if a.deadline() != 0 {
+			a.tick(a.deadline(), &q.work.out)
+		}
+	}, nil)
+}
+
 // giveUp fails waiting and future requests if the queue is still paused. Only settlements and calls that withdraw
 // something are carried out; no message is delivered or accepted. The caller is the runner, between two batches.
 func (q *Queue) giveUp(now int64) {

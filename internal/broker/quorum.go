@@ -71,6 +71,9 @@ func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 	return nil, errNoQuorum("%s may or may not be declared: this node has lost the majority of its cluster", cfg)
 }
 
+// GiveUp fails the requests that wait for queues, because this node has no quorum and closes its clients.
+func (b *Broker) GiveUp() { b.each(func(q *Queue) { q.GiveUp() }) }
+
 func errNoQuorum(format string, cfg *queue.Config) error {
 	e := amqp.Errorf(amqp.ResourceError, format, cfg)
 	e.Soft = true

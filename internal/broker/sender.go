@@ -16,6 +16,9 @@ import (
 // A Sender publishes for a user and submits events to queues, for one goroutine: a connection's reader. Events are
 // collected by queue and go out with Flush, in the order in which they were added.
 type Sender struct {
+	// Stop, if it is not nil, keeps Flush from waiting once it is closed. The caller must then stop publishing.
+	Stop <-chan struct{}
+
 	access Access
 	vhost  *VHost // access.VHost
 	tapped Tapped
@@ -196,6 +199,7 @@ func (s *Sender) submit() {
 	}
 	f := queue.NewFlusher()
 	defer f.Close()
+	f.Stop = s.Stop
 	for i := range s.used {
 		sl := &s.slots[i]
 		f.Submit(sl.queue, sl.events)

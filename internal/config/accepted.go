@@ -41,7 +41,6 @@ var accepted = []struct{ why, keys string }{
 	{"mirrors synchronise as fast as possible without blocking their queue",
 		"mirroring_sync_batch_size mirroring_sync_max_throughput"},
 	{"a node that was reset starts as a new one", "prevent_startup_if_node_was_reset"},
-	{"the side without a majority always stops serving", "cluster_partition_handling"},
 	{"Warren's storage is different, see docs/storage.md", `
 		queue_index_embed_msgs_below message_store_shutdown_timeout mnesia_table_loading_retry_timeout
 		mnesia_table_loading_retry_limit msg_store_* queue_index_* lazy_queue_* fhc_* quorum_cluster_size

@@ -393,9 +393,9 @@ func TestLoadWarns(t *testing.T) {
 			"warren.conf:2: auth_mechanisms.2 has no effect in Warren: anonymous logins are not supported"},
 		{"mqtt.listeners.tcp.default = 1883",
 			"warren.conf:1: mqtt.listeners.tcp.default has no effect in Warren: Warren speaks AMQP 0-9-1 only"},
-		{"cluster_partition_handling = ignore",
+		{"cluster_partition_handling = autoheal",
 			"warren.conf:1: cluster_partition_handling has no effect in Warren: " +
-				"the side without a majority always stops serving"},
+				"a node without a majority confirms nothing, keeps its clients and recovers by itself"},
 		{"ssl_options.fail_if_no_peer_cert = true",
 			"ssl_options.fail_if_no_peer_cert: has no effect without ssl_options.verify = verify_peer"},
 	} {

@@ -33,6 +33,8 @@ type Cluster struct {
 	TLS     string // ClusterPlain, ClusterSecretTLS or ClusterFileTLS
 	Role    string // DiskNode, RAMNode or WitnessNode; used when the node joins a cluster
 
+	PauseMinority bool // without a majority the node closes its clients, and accepts none
+
 	Seeds []string // addresses where a new node looks for others, see cluster.Discover
 	Size  int      // number of nodes that must have found each other before they form a new cluster
 
@@ -91,6 +93,11 @@ func clustering() []Setting {
 				"`certificates`: uses those of `ssl_options`, verified by both sides. Must be the same on all nodes.",
 			Set: oneOf(func(c *Config, v string) { c.Cluster.TLS = v },
 				ClusterPlain, ClusterSecretTLS, ClusterFileTLS)},
+		{Key: "cluster_partition_handling", Default: "ignore",
+			Doc: "What becomes of the clients of a node without a majority, which never confirms anything. " +
+				"`ignore`: they stay connected, and wait; `pause_minority`: they are disconnected within 5 seconds, " +
+				"and refused until the majority is back. `autoheal` and `pause_if_all_down` act like `ignore`.",
+			Set: setPartitionHandling},
 		{Key: "cluster_formation.peer_discovery_backend", Default: "classic_config",
 			Doc: "How a new node finds others: `classic_config` is a list, " +
 				"`dns` a name with an address for each node, `k8s` the pods of a Kubernetes service. " +
@@ -131,6 +138,15 @@ func clustering() []Setting {
 				"or stops waiting for others if it is the only pod.",
 			Set: limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.Patience })},
 	}
+}
+
+func setPartitionHandling(c *Config, key, mode string) error {
+	if mode == "autoheal" || mode == "pause_if_all_down" {
+		c.Cluster.PauseMinority = false
+		return noEffect{"a node without a majority confirms nothing, keeps its clients and recovers by itself"}
+	}
+	set := func(c *Config, mode string) { c.Cluster.PauseMinority = mode == "pause_minority" }
+	return oneOf(set, "ignore", "pause_minority")(c, key, mode)
 }
 
 func setDiscovery(c *Config, _, backend string) error {

@@ -27,6 +27,7 @@ type Conn struct {
 	sock      *socket.Conn // nil for a pipe in a test
 	inside    bool         // the client is this process
 	writeFunc func()
+	dismissed chan struct{} // shared with the other connections of the Front
 
 	ID    uint64    // serial number within the Front
 	Since time.Time // when it was accepted
@@ -259,6 +260,10 @@ func (c *Conn) abort() {
 	}
 	c.wake()
 }
+
+// Dismissed returns a channel that is closed after Handler.Shutdown was called. A reader must then stop waiting for a
+// full queue, which may never have room again.
+func (c *Conn) Dismissed() <-chan struct{} { return c.dismissed }
 
 // Stopped returns a channel that is closed when the node no longer waits for its clients. A reader that is waiting for
 // anything other than its socket must then give up.

@@ -5,7 +5,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,6 +67,7 @@ type Front struct {
 	mu        sync.Mutex       // guards the fields below
 	conns     map[uint64]*Conn // by ID
 	listeners []net.Listener
+	dismissed chan struct{} // of the connections since the last Dismiss
 	closing   bool
 }
 
@@ -83,6 +86,8 @@ func newFront(opt Options) *Front {
 		conns: make(map[uint64]*Conn),
 		stop:  make(chan struct{}),
 		gone:  make(chan struct{}),
+
+		dismissed: make(chan struct{}),
 	}
 	f.log = opt.Log.With("category", "connection")
 	f.clock.Store(time.Now().UnixNano())
@@ -96,9 +101,13 @@ func (f *Front) SetSocketMax(most int) { f.socketMax.Store(int64(most)) }
 // Serve accepts clients of protocol p on l until Close. It does not block. secure is nil unless clients use TLS.
 func (f *Front) Serve(l net.Listener, secure *tls.Config, p Protocol) {
 	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.closing {
+		l.Close()
+		return
+	}
 	f.listeners = append(f.listeners, l)
 	f.watch()
-	f.mu.Unlock()
 	f.tasks.Add(1)
 	go f.accept(l, secure, p) // ends when l is closed
 }
@@ -155,7 +164,7 @@ func (f *Front) admit(nc net.Conn, secure *tls.Config, p Protocol, inside bool) 
 		}
 		return
 	}
-	f.conns[c.ID] = c
+	f.conns[c.ID], c.dismissed = c, f.dismissed
 	earlier := f.conns[c.ID-restBehind]
 	f.tasks.Add(1)
 	f.mu.Unlock()
@@ -190,6 +199,19 @@ func (f *Front) each(do func(*Conn)) {
 // Each calls do with the Handler of every connection.
 func (f *Front) Each(do func(Handler)) { f.each(func(c *Conn) { do(c.handler) }) }
 
+// Dismiss notifies every client that the node is closing its connection. It does not wait, and does not affect later
+// clients.
+func (f *Front) Dismiss() {
+	f.mu.Lock()
+	dismissed, conns := f.dismissed, slices.Collect(maps.Values(f.conns))
+	f.dismissed = make(chan struct{})
+	f.mu.Unlock()
+	for _, c := range conns {
+		c.handler.Shutdown()
+	}
+	close(dismissed)
+}
+
 // Connections returns the number of open connections.
 func (f *Front) Connections() int {
 	f.mu.Lock()
@@ -214,7 +236,7 @@ func (f *Front) Close(ctx context.Context) {
 		l.Close()
 	}
 	f.mu.Unlock()
-	f.Each(Handler.Shutdown)
+	f.Dismiss()
 	select {
 	case <-f.gone:
 	case <-ctx.Done():

@@ -35,9 +35,13 @@ func (m *member) Agree(ops ...[]byte) ([]any, error) {
 	if g == nil {
 		return nil, errCutOff
 	}
-	ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
+	ctx, stop := context.WithTimeout(m.spell.Load().ctx, agreeTimeout)
 	defer stop()
-	return g.Propose(ctx, commands(ops)...)
+	results, err := g.Propose(ctx, commands(ops)...)
+	if err != nil && m.paused() {
+		err = errPaused
+	}
+	return results, err
 }
 
 func (m *member) self() mirror.Member {
@@ -59,7 +63,10 @@ var errCutOff = errors.New("no quorum: nothing can be changed until this node re
 
 // Ready implements broker.Cluster.
 func (m *member) Ready() error {
-	if !m.valid() {
+	switch {
+	case m.paused():
+		return errPaused
+	case !m.valid():
 		return errCutOff
 	}
 	return nil

@@ -43,7 +43,7 @@ func (n *Node) launch(ctx context.Context) error {
 	n.slow.Store(false)
 	n.draining.Store(false)
 	n.gate.Lock()
-	n.suspended = false
+	n.suspended, n.paused = false, false
 	n.gate.Unlock()
 	if n.closing.Load() {
 		return errClosing

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
@@ -61,6 +62,7 @@ type member struct {
 	cut    bool          // the loss of the lease has been logged; owned by Node.watch
 	opened chan struct{} // closed when group is set, or never will be
 	group  *consensus.Group
+	spell  atomic.Pointer[spell]
 
 	ctx   context.Context // ends with close, or with errOutdated
 	stop  context.CancelCauseFunc
@@ -79,6 +81,7 @@ func (n *Node) newMember() (*member, error) {
 	}
 	m.queues.m = m
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
+	m.beginSpell()
 	var err error
 	m.said, err = readMembership(m.dir)
 	return m, err

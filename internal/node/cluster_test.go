@@ -87,8 +87,8 @@ func TestFirstOfCluster(t *testing.T) {
 	check(n, "alone", "first")
 }
 
-// two starts a cluster of two nodes.
-func two(t *testing.T) []*Node {
+// two starts a cluster of two nodes. changes are applied to the settings of each.
+func two(t *testing.T, changes ...func(*config.Config)) []*Node {
 	t.Helper()
 	seeds := []string{freeport.Addr(), freeport.Addr()}
 	nodes := make([]*Node, len(seeds))
@@ -99,6 +99,9 @@ func two(t *testing.T) []*Node {
 		cfg.Cluster = config.Cluster{
 			Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS,
 			Role: config.DiskNode, Seeds: seeds, Size: 2,
+		}
+		for _, change := range changes {
+			change(cfg)
 		}
 		all.Go(func() {
 			n, err := Start(t.Context(), cfg, logging.New())

@@ -89,8 +89,9 @@ type Node struct {
 	certificates certificates
 	tasks        sync.WaitGroup
 
-	gate      sync.Mutex // guards suspended; also held while a restart is begun
-	suspended bool       // no clients are accepted
+	gate      sync.Mutex // guards suspended and paused; also held while a restart is begun
+	suspended bool       // the operator has closed the ports for clients
+	paused    bool       // pause_minority has closed them
 	draining  atomic.Bool
 }
 
@@ -210,6 +211,9 @@ func (n *Node) start(ctx context.Context) error {
 	n.publishLog()
 	n.tasks.Add(1)
 	go n.watch() // ends when stop is closed
+	if m := n.member.Load(); m != nil && cfg.Cluster.PauseMinority {
+		n.tasks.Go(func() { n.watchMajority(m) }) // ends when stop is closed
+	}
 	n.startLinks(users, n.staticShovels())
 	return nil
 }

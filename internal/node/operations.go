@@ -33,13 +33,22 @@ func (n *Node) Resume() error {
 	if !n.suspended {
 		return nil
 	}
-	p, err := n.listen()
-	if err != nil {
-		return err
+	if !n.paused {
+		if err := n.reopen(); err != nil {
+			return err
+		}
 	}
-	n.accept(p)
 	n.suspended = false
 	return nil
+}
+
+// reopen opens the ports for clients again. n.gate is held.
+func (n *Node) reopen() error {
+	p, err := n.listen()
+	if err == nil {
+		n.accept(p)
+	}
+	return err
 }
 
 // Drain implements mgmt.Operations.

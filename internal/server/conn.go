@@ -327,6 +327,7 @@ func (c *conn) add(q *queue.Queue, ev queue.Event) { c.ownSender().Add(q, ev) }
 func (c *conn) ownSender() *broker.Sender {
 	if c.sender == nil {
 		c.sender = broker.NewSender(c.access(), c)
+		c.sender.Stop = c.Dismissed()
 	}
 	return c.sender
 }

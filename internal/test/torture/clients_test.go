@@ -169,6 +169,12 @@ func (p *publisher) publishEvery(ch *client.Channel, pace time.Duration) {
 		return
 	}
 	answers := ch.NotifyPublish(make(chan client.Confirmation, p.ahead))
+	returns := ch.NotifyReturn(make(chan client.Return))
+	go func() { // ends with the channel
+		for range returns {
+			r.accuse(returned, "%s, at node %d", p.queue, p.node+1)
+		}
+	}()
 	slots := make(chan struct{}, p.ahead)
 	heard := make(chan struct{})
 	s := r.begin(p.node, p.queue)
@@ -204,7 +210,7 @@ func (p *publisher) publishEvery(ch *client.Channel, pace time.Duration) {
 			return
 		}
 		m := client.Publishing{DeliveryMode: client.Persistent, Body: r.next(s)}
-		if ch.Publish("", p.queue, false, false, m) != nil {
+		if ch.Publish("", p.queue, true, false, m) != nil {
 			return
 		}
 	}

@@ -122,7 +122,7 @@ var faults = []fault{
 		s.move(far, 0, 1, 2)
 		s.hold(5 * time.Second)
 		s.progress(100)
-		far.Rate = 200_000 // less than the clients need
+		far.Rate = 400_000 // less than the clients need
 		s.move(far, 0, 1, 2)
 		s.hold(25 * time.Second)
 		s.confirmed(100, s.crowd.publishers)

@@ -16,6 +16,7 @@ const (
 	doubled   = "messages delivered twice without the redelivered flag"
 	disorder  = "messages out of order within a connection"
 	minority  = "confirms and deliveries by a minority"
+	returned  = "messages returned as unroutable"
 	silence   = "publishes without an answer"
 	forgotten = "definitions forgotten"
 	undead    = "deleted definitions that are back"
