@@ -2,7 +2,9 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
@@ -25,6 +27,13 @@ type Publishing struct {
 	Queues []*exchange.Queue // destinations, valid until the next Route
 	keys   []string          // of CC and BCC
 	needed bool              // From gets a refusal if the only queue is deleted: see queue.PublishNeeded
+}
+
+// Unbounded reports whether the answer to p, which is routed, may never come: in a cluster, a publish to a stream waits
+// for a leader without a time limit.
+func (s *Sender) Unbounded(p *Publishing) bool {
+	isStream := func(q *exchange.Queue) bool { return q.Value.(*Queue).Config().Type == queue.Stream }
+	return s.vhost.broker.solo == nil && slices.ContainsFunc(p.Queues, isStream)
 }
 
 // Publish checks the permissions and properties of p, routes it, and collects it for its queues until the next Flush.
@@ -102,9 +111,18 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 	out := Publishing{Message: m, Mandatory: true, From: &w}
 	routed, err = s.Publish(&out)
 	w.left = len(out.Queues)
+	if s.Unbounded(&out) {
+		ctx, stop := context.WithTimeout(context.Background(), streamPatience)
+		defer stop()
+		s.Stop = ctx.Done()
+	}
 	s.Flush()
 	if len(out.Queues) > 0 {
-		<-w.done
+		select {
+		case <-w.done:
+		case <-s.Stop:
+			return false, amqp.Errorf(amqp.ResourceError, "not confirmed by a stream in time; it may still be stored")
+		}
 	}
 	if w.refused {
 		return false, ErrQueueFull

@@ -11,7 +11,7 @@ import (
 
 const (
 	askPatience    = 10 * time.Second      // as long as for a queue without a leader
-	streamPatience = 8 * time.Second       // for a new stream, whose refusal must arrive within 10 seconds
+	streamPatience = 8 * time.Second       // so that an answer about a stream arrives within 10 seconds
 	lookAgain      = 50 * time.Millisecond // interval at which the quorum is checked meanwhile
 )
 

@@ -67,3 +67,25 @@ func TestDeclareWithoutQuorum(t *testing.T) {
 		})
 	}
 }
+
+// A publish by HTTP gets an answer although its stream has no leader.
+func TestPublishToStreamWithoutLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newWorld(t).nodes[0].b
+		if _, err := b.PutVHost("/", nil, ""); err != nil {
+			t.Fatal(err)
+		}
+		v := b.find("/")
+		s := QueueSpec{Name: "s", Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: "stream"}}}
+		q, _, err := v.DeclareQueue(s, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		q.Follow(nil)
+		a := Access{VHost: v, User: b.Users().Root("operator")}
+		_, err = a.Publish("", "s", new(amqp.Properties), nil, "test")
+		if code(err) != amqp.ResourceError {
+			t.Errorf("the answer is %v", err)
+		}
+	})
+}

@@ -110,8 +110,12 @@ func (ch *channel) txCommit() error {
 	c := ch.conn
 	t := ch.tx
 	w := &txWaiter{}
+	stop := c.Stopped() // the connection was cut
 	for i := range t.publishes {
 		p := &t.publishes[i]
+		if c.ownSender().Unbounded(p) {
+			stop = c.Dismissed()
+		}
 		p.From = w
 		w.left += len(p.Queues)
 		ch.routed(p, c.ownSender().Send(p))
@@ -126,7 +130,7 @@ func (ch *channel) txCommit() error {
 	c.flush()
 	select {
 	case <-w.done:
-	case <-c.Stopped(): // the connection was cut
+	case <-stop:
 		return shutdown()
 	}
 	ch.endTx()
