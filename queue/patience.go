@@ -17,8 +17,8 @@ func (q *Queue) park() {
 	q.wakeAt(time.Now().UnixMilli() + patience)
 }
 
-// GiveUp ends the patience of a queue that is paused or has no serving node: requests that wait for it fail now. It does
-// not wait. Publishes to a stream keep waiting.
+// GiveUp ends the patience of a queue that is paused or has no serving node: requests that wait for it fail now. It
+// does not wait. Publishes to a stream keep waiting.
 func (q *Queue) GiveUp() {
 	q.post(atOnce, func(now int64) {
 		if a := q.away; a == nil {

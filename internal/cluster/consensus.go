@@ -23,6 +23,7 @@ const consensusTimeout = 10 * time.Second
 // cannot be another.
 func (n *Net) Consensus() *raft.NetworkTransport {
 	streams := &consensusStreams{n: n, open: map[*consensusConn]struct{}{}}
+	streams.ctx, streams.stop = context.WithCancel(context.Background())
 	context.AfterFunc(n.ctx, func() { streams.Close() }) // closing the Net disconnects the node from the group too
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:                  streams,
@@ -36,7 +37,9 @@ func (n *Net) Consensus() *raft.NetworkTransport {
 // consensusStreams implements raft.StreamLayer. It keeps a list of open connections in order to close them, because the
 // library does not close accepted connections, and reuses those that it has dialed.
 type consensusStreams struct {
-	n *Net
+	n    *Net
+	ctx  context.Context // ends with Close, and so do dials: raft's shutdown waits for them
+	stop context.CancelFunc
 
 	mu     sync.Mutex // guards the fields below
 	open   map[*consensusConn]struct{}
@@ -74,6 +77,7 @@ func (s *consensusStreams) Accept() (net.Conn, error) { return s.add(s.n.consens
 func (s *consensusStreams) Addr() net.Addr            { return nodeAddr(s.n.Self().Node) }
 
 func (s *consensusStreams) Close() error {
+	s.stop()
 	s.n.consensus.close()
 	s.mu.Lock()
 	open := s.open
@@ -96,7 +100,7 @@ func (s *consensusStreams) Dial(address raft.ServerAddress, timeout time.Duratio
 	if err := id.UnmarshalText([]byte(address)); err != nil {
 		return nil, err
 	}
-	ctx, stop := context.WithTimeout(context.Background(), timeout)
+	ctx, stop := context.WithTimeout(s.ctx, timeout)
 	defer stop()
 	conn, _, err := s.n.reach(ctx, id, forConsensus)
 	return s.add(conn, err)

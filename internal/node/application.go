@@ -106,6 +106,11 @@ func (n *Node) stopApp() {
 		return
 	}
 	n.alarms.Store(nil)
+	m := n.member.Load()
+	closing, closed := context.WithCancel(context.Background())
+	if m != nil {
+		n.tasks.Go(func() { m.hurry(closing) }) // ends when the clients are closed
+	}
 	n.stopLinks()
 	close(n.stop)
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
@@ -113,8 +118,9 @@ func (n *Node) stopApp() {
 	n.mgmt.Close(ctx)
 	n.metrics.Shutdown(ctx)
 	n.front.Close(ctx)
+	closed()
 	n.tasks.Wait()
-	if m := n.member.Load(); m != nil {
+	if m != nil {
 		m.retire()
 	}
 	n.broker.Stop()

@@ -9,15 +9,23 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// This file implements cluster_partition_handling = pause_minority. RabbitMQ stops its application; Warren only closes
-// its clients, so that a RAM node keeps its messages, and the management API can show the cause.
+// This file closes the clients of a node without a majority: when it stops, and with cluster_partition_handling =
+// pause_minority. In a pause RabbitMQ stops its application; Warren keeps running, so that a RAM node keeps its
+// messages, and the management API can show the cause.
 
-// pauseAfter is the number of checks in a row, one every mirror.LeaseRenew, that must find the node without a lease. An
-// election or a short break of the network takes fewer. With the lease's own duration they take less than 5 seconds.
-// Checks are counted, not time, because a process that was suspended needs a moment to get its lease back.
-const pauseAfter = 12
+// A node checks its lease every mirror.LeaseRenew. These are numbers of checks in a row that find none. Checks are
+// counted, not time, because a process that was suspended needs a moment to get its lease back.
+const (
+	pauseAlone  = 10 // without links to a majority; with the lease's own duration they take less than 5 seconds
+	pauseLinked = 40 // with them: an election may be slow, or the node is treated as cut off in a partial partition
+)
 
-// errPaused has the text that RabbitMQ's clients get in a pause.
+// pauses reports whether a node pauses after a number of checks without a lease.
+func pauses(missed int, reachesMajority bool) bool {
+	return missed >= pauseLinked || missed >= pauseAlone && !reachesMajority
+}
+
+// errPaused has the text that RabbitMQ's clients get in a pause and at a shutdown.
 var errPaused = amqp.Errorf(amqp.ConnectionForced, "broker forced connection closure with reason 'shutdown'")
 
 // A spell is the time between two pauses of a member. Its end cancels the clients' proposals.
@@ -44,7 +52,7 @@ func (n *Node) watchMajority(m *member) {
 		if m.valid() {
 			missed = 0
 			n.unpause(m)
-		} else if missed++; missed == pauseAfter {
+		} else if missed++; !m.paused() && pauses(missed, m.group.ReachesMajority()) {
 			n.pauseMinority(m)
 		}
 	}
@@ -57,8 +65,26 @@ func (n *Node) pauseMinority(m *member) {
 	n.front.Suspend()
 	n.gate.Unlock()
 	n.front.Dismiss()
-	m.spell.Load().end(errPaused) // a connection's reader sends connection.close only when its request has ended
-	n.broker.GiveUp()
+	m.giveUp()
+}
+
+// giveUp fails the clients' requests that wait for a majority: a connection's reader sends connection.close only when
+// its request has ended.
+func (m *member) giveUp() {
+	m.spell.Load().end(errPaused)
+	m.broker.GiveUp()
+}
+
+// hurry calls giveUp as soon as the node has no lease, unless ctx ends before. It is for a node that stops.
+func (m *member) hurry(ctx context.Context) {
+	for m.valid() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pulse.Until(mirror.LeaseRenew)):
+		}
+	}
+	m.giveUp()
 }
 
 // unpause accepts clients again if the node is paused, unless the operator has suspended its listeners.

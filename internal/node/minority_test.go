@@ -8,6 +8,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/mirror"
 )
 
 var asStream = client.Table{"x-queue-type": "stream"}
@@ -39,23 +40,27 @@ func eventually(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// block stops the second node, and publishes at the first until its reader waits for the stream. It returns a channel
-// for the error that ends the publisher.
-func block(t *testing.T, nodes []*Node) <-chan *client.Error {
+// block stops the second node, and leaves two clients of the first waiting for the stream: a publisher, and a
+// transaction. It returns a function that checks that the node closes both.
+func block(t *testing.T, nodes []*Node) (wantClosed func()) {
 	t.Helper()
-	ch := dial(t, nodes[0])
-	closed := ch.NotifyClose(make(chan *client.Error, 1))
-	must(t, nodes[1].StopApp())
+	publisher, tx := dial(t, nodes[0]), dial(t, nodes[0])
+	var closed []chan *client.Error
+	for _, ch := range []*client.Channel{publisher, tx} {
+		closed = append(closed, ch.NotifyClose(make(chan *client.Error, 1)))
+	}
+	must(t, tx.Tx(), tx.Publish("", "s", false, false, client.Publishing{}), nodes[1].StopApp())
 	eventually(t, "the lease ends", func() bool { return nodes[0].Unready() != "" })
-	// The message exceeds the limit by itself, so the reader waits as soon as the stream has counted it.
-	must(t, ch.Publish("", "s", false, false, client.Publishing{Body: make([]byte, 20<<20)}))
-	return closed
-}
-
-func wantForced(t *testing.T, e *client.Error) {
-	t.Helper()
-	if e == nil || e.Code != client.ConnectionForced {
-		t.Errorf("the client is closed with %v", e)
+	go tx.TxCommit() // ends with the connection
+	// The message exceeds the limit by itself, so the reader waits as soon as it has submitted it.
+	must(t, publisher.Publish("", "s", false, false, client.Publishing{Body: make([]byte, 20<<20)}))
+	return func() {
+		t.Helper()
+		for i, c := range closed {
+			if e := <-c; e == nil || e.Code != client.ConnectionForced {
+				t.Errorf("client %d is closed with %v", i, e)
+			}
+		}
 	}
 }
 
@@ -63,7 +68,7 @@ func wantForced(t *testing.T, e *client.Error) {
 func TestStreamWithoutMajority(t *testing.T) {
 	t.Parallel()
 	nodes := withStream(t)
-	closed := block(t, nodes)
+	wantClosed := block(t, nodes)
 	ch := dial(t, nodes[0])
 	q, err := ch.QueueDeclare("s", true, false, false, false, asStream)
 	must(t, err, ch.Qos(1, 0, false))
@@ -73,7 +78,7 @@ func TestStreamWithoutMajority(t *testing.T) {
 		t.Errorf("the stream has %d messages, the first is %q", q.Messages, d.Body)
 	}
 	nodes[0].Close()
-	wantForced(t, <-closed)
+	wantClosed()
 }
 
 // With pause_minority a node closes its clients and its ports, until it has a majority again.
@@ -86,7 +91,7 @@ func TestPauseMinority(t *testing.T) {
 		c, err := net.Dial("tcp", addr)
 		return err == nil && c.Close() == nil
 	}
-	wantForced(t, <-block(t, nodes))
+	block(t, nodes)()
 	n.Suspend()
 	if must(t, n.Resume()); accepts() {
 		t.Error("a client is accepted without a majority")
@@ -95,4 +100,22 @@ func TestPauseMinority(t *testing.T) {
 	eventually(t, "clients are accepted", accepts)
 	_, err := dial(t, n).QueueDeclare("new", true, false, false, false, asStream)
 	must(t, err)
+}
+
+func TestPauses(t *testing.T) {
+	for _, tt := range []struct {
+		name            string
+		since           time.Duration // the last renewal of the lease
+		reachesMajority bool
+		want            bool
+	}{
+		{"partition", 4500 * time.Millisecond, false, true},
+		{"short break", 3 * time.Second, false, false},
+		{"slow election", 8 * time.Second, true, false},
+		{"partial partition", 12 * time.Second, true, true},
+	} {
+		if got := pauses(int((tt.since-mirror.LeaseHeld)/mirror.LeaseRenew), tt.reachesMajority); got != tt.want {
+			t.Errorf("%s: pauses = %v", tt.name, got)
+		}
+	}
 }

@@ -103,6 +103,17 @@ func (g *Group) voters() (list []cluster.ID) {
 	return list
 }
 
+// ReachesMajority reports whether this node has links to a majority of the voters, counting itself.
+func (g *Group) ReachesMajority() bool {
+	voters, reached := g.voters(), 0
+	for _, id := range voters {
+		if id == g.self.Node || g.net.Reaches(id) {
+			reached++
+		}
+	}
+	return 2*reached > len(voters)
+}
+
 // header returns the header of this node's requests to raft on other nodes.
 func (g *Group) header() raft.RPCHeader {
 	self := []byte(g.self.Node.String())

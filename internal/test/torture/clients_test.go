@@ -54,7 +54,7 @@ func (c *crowd) join(n *node, number int, queues []string) {
 		c.stayConnected(n, "publisher of "+st.name, func(ch *client.Channel) bool { p.publish(ch); return true })
 		r := c.newReader(st.name, n.name)
 		c.stayConnected(n, "reader of "+st.name, func(ch *client.Channel) bool {
-			return r.read(ch, number, nil) || st.copies > 1 // without a copy basic.consume may be refused
+			return r.read(ch, number, nil) || st.copies == everywhere // a node without a copy may refuse it
 		})
 	}
 	for _, q := range queues {

@@ -229,13 +229,7 @@ var faults = []fault{
 		s.start(3)
 		s.crowd.join(n, 3, s.queues)
 		s.recover()
-		s.kill(0) // node 3 takes its place
-		s.progress(200)
-		s.until("node 1 is forgotten", func() error {
-			return s.nodes[1].api("DELETE", "warren/nodes/"+s.nodes[0].name, nil)
-		})
-		s.heal()
-		s.must(os.RemoveAll(s.nodes[0].dir))
+		s.forget(0) // node 3 takes its place
 		s.start(0)
 	}},
 }
@@ -272,6 +266,17 @@ func (s *scene) crash(i int) {
 	s.progress(200)
 	s.heal()
 	s.start(i)
+}
+
+// forget kills a node, removes it from the cluster, and deletes its data.
+func (s *scene) forget(i int) {
+	s.kill(i)
+	s.progress(200)
+	s.until("the node is forgotten", func() error {
+		return s.nodes[s.others(i)[0]].api("DELETE", "warren/nodes/"+s.nodes[i].name, nil)
+	})
+	s.heal()
+	s.must(os.RemoveAll(s.nodes[i].dir))
 }
 
 // freeze stops a node for 20 seconds.

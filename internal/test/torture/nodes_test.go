@@ -151,6 +151,7 @@ func (n *node) stop() error {
 // dial connects a client on the node's host.
 func (n *node) dial() (*client.Connection, error) {
 	return client.DialConfig("amqp://guest:guest@"+amqpAddr+"/", client.Config{
+		Heartbeat: time.Minute, // so that the client outlasts a frozen node
 		Dial: func(network, addr string) (c net.Conn, err error) {
 			if c, err = n.host.Dial(context.Background(), network, addr); err == nil {
 				err = c.SetDeadline(time.Now().Add(30 * time.Second)) // for the handshake; the library clears it

@@ -36,6 +36,21 @@ var streamFaults = []fault{
 		s.catchUp(s.readAll(wideStream, i), s.readAll(narrowStream, i))
 	}},
 	{name: "streams declared without a node", queues: 1, run: (*scene).declareWithout},
+	{name: "stream copy forgotten", queues: 1, run: func(s *scene) {
+		i := s.leader(narrowStream)
+		if i == s.leader(lonelyStream) {
+			s.t.Skip("the node has the only copy of another stream")
+		}
+		s.forget(i)
+		s.until("the stream has two copies again", func() error {
+			list, err := s.places(s.others(i)[0])
+			if !slices.ContainsFunc(list, func(p place) bool { return p.Name == narrowStream && p.copies() == 2 }) {
+				return fmt.Errorf("%v, %v", list, err)
+			}
+			return nil
+		})
+		s.start(i)
+	}},
 	{name: "stop without a majority", queues: 1, run: func(s *scene) {
 		s.declare(0, floodStream, asStream)
 		for i := range s.nodes { // the leader, or a node that forwards to it
@@ -44,8 +59,8 @@ var streamFaults = []fault{
 			closed := s.flood(i)
 			began := time.Now()
 			s.must(s.nodes[i].stop())
-			s.expect("the node's end", nil, 0, began, 8*time.Second)
-			s.expect("the blocked publisher's end", <-closed, client.ConnectionForced, began, 8*time.Second)
+			s.expect("the node's end", nil, 0, began, 4*time.Second)
+			s.expect("the blocked publisher's end", <-closed, client.ConnectionForced, began, 4*time.Second)
 			s.cut()
 			s.heal()
 			s.start(i)
@@ -63,7 +78,7 @@ func (s *scene) anyLink() []way {
 	return allWays[i : i+2]
 }
 
-// interrupt breaks links for a second, again and again. Some breaks come before the cluster has recovered from the last.
+// interrupt breaks links for a second, again and again. Some breaks come before the cluster has recovered.
 func (s *scene) interrupt(times int, how func(...way), which func() []way) {
 	for i := range times {
 		if i%2 == 1 {
@@ -109,6 +124,8 @@ var asStream = client.Table{"x-queue-type": "stream"}
 func (s *scene) strand(at int) {
 	c, ch := s.connect(at)
 	defer c.Close()
+	length := s.crowd.record.length(wideStream)
+	s.progress(5) // a mirror learns of a commit a moment after the leader
 	s.ill(at)
 	for _, i := range s.others(at) {
 		s.kill(i)
@@ -121,8 +138,8 @@ func (s *scene) strand(at int) {
 	s.must(err)
 	q, err := ch.QueueDeclare(wideStream, true, false, false, false, asStream)
 	s.must(err)
-	s.catchUp(s.readAll(wideStream, at))
-	if length := s.crowd.record.length(wideStream); int64(q.Messages) != length {
+	s.reach(s.readAll(wideStream, at), length)
+	if int64(q.Messages) < length {
 		s.t.Errorf("queue.declare counts %d messages, of %d", q.Messages, length)
 	}
 	s.hold(5 * time.Second) // longer than the publishers of other queues wait

@@ -77,7 +77,8 @@ func (r *reader) read(ch *client.Channel, node int, over <-chan time.Time) (bega
 	if ch.Qos(5*ackMany, 0, false) != nil {
 		return false
 	}
-	messages, err := ch.Consume(r.stream, "", false, false, false, false, client.Table{"x-stream-offset": r.next.Load()})
+	args := client.Table{"x-stream-offset": r.next.Load()}
+	messages, err := ch.Consume(r.stream, "", false, false, false, false, args)
 	if err != nil {
 		return false
 	}
@@ -148,14 +149,19 @@ func (s *scene) readAll(stream string, at int) *reader {
 func (s *scene) catchUp(readers ...*reader) {
 	s.t.Helper()
 	for _, r := range readers {
-		want := s.crowd.record.length(r.stream)
-		s.until("readers reach the end", func() error {
-			if next := r.next.Load(); next < want {
-				return fmt.Errorf("the reader of %s at %s is at offset %d of %d", r.stream, r.where, next, want)
-			}
-			return nil
-		})
+		s.reach(r, s.crowd.record.length(r.stream))
 	}
+}
+
+// reach returns when a reader has seen the messages before an offset.
+func (s *scene) reach(r *reader, offset int64) {
+	s.t.Helper()
+	s.until("a reader gets on", func() error {
+		if next := r.next.Load(); next < offset {
+			return fmt.Errorf("the reader of %s at %s is at offset %d of %d", r.stream, r.where, next, offset)
+		}
+		return nil
+	})
 }
 
 // finishStreams reads each stream once more on each node, and waits until all readers are at the end.
