@@ -2,6 +2,7 @@ package node
 
 import (
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,8 +53,18 @@ func block(t *testing.T, nodes []*Node) (wantClosed func()) {
 	must(t, tx.Tx(), tx.Publish("", "s", false, false, client.Publishing{}), nodes[1].StopApp())
 	eventually(t, "the lease ends", func() bool { return nodes[0].Unready() != "" })
 	go tx.TxCommit() // ends with the connection
-	// The message exceeds the limit by itself, so the reader waits as soon as it has submitted it.
-	must(t, publisher.Publish("", "s", false, false, client.Publishing{Body: make([]byte, 20<<20)}))
+	var sent atomic.Int64
+	go func() { // ends with the connection
+		for m := (client.Publishing{Body: make([]byte, 1<<20)}); publisher.Publish("", "s", false, false, m) == nil; {
+			sent.Add(1)
+		}
+	}()
+	// A wrong guess on a busy machine only makes the test weaker.
+	for before := int64(0); before < 16 || before != sent.Load(); time.Sleep(200 * time.Millisecond) {
+		if before = sent.Load(); publisher.IsClosed() {
+			break
+		}
+	}
 	return func() {
 		t.Helper()
 		for i, c := range closed {
