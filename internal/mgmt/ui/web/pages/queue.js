@@ -67,7 +67,7 @@ export function Queue({ vhost, name }) {
             { name: 'lag', label: t('Lag'), num: true, width: 100, get: c => count(c.offset_lag), hint: t('Messages that it has yet to get') },
           ] : [
             { name: 'acks', label: t('Acknowledges'), width: 120, narrow: false, get: c => (c.ack_required ? t('yes') : t('no')) },
-            { name: 'state', label: t('State'), width: 88, get: c => (c.active || c.activity_status === 'up' ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
+            { name: 'state', label: t('State'), width: 88, get: c => (c.active ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
           ]),
         ]} />
       <//>
