@@ -24,8 +24,8 @@ import (
 
 var soakFor = flag.Duration("soak", 0, "how long the clients of TestSoak work; 0: each does a few things")
 
-// TestSoak runs clients that use all kinds of operations on many queues that are declared and deleted. The broker's use
-// of memory, files and disk levels off while they work, and returns to the initial values afterwards.
+// TestSoak runs clients that use all kinds of operations on many queues and streams that are declared and deleted. The
+// broker's use of memory, files and disk levels off while they work, and returns to the initial values afterwards.
 func TestSoak(t *testing.T) {
 	s := &soak{t: t, queues: 1000, stop: make(chan struct{})}
 	clients, visits := 60, math.MaxInt
@@ -208,6 +208,9 @@ func soakQueue(i int) string { return fmt.Sprintf("soak.%d", i) }
 
 // declare declares queue i: there are many kinds, and all have a limit. Queue 0 gets the dead letters of the others.
 func (s *soak) declare(ch *client.Channel, i int) error {
+	if s.isStream(i) {
+		return declareSoakStream(ch, i)
+	}
 	args := client.Table{
 		"x-max-length-bytes": int32(300_000), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": soakQueue(0),
 	}
@@ -278,7 +281,7 @@ func (s *soak) visit() {
 			return
 		}
 		acts := []func(ch *client.Channel) error{
-			s.publish, s.publish, s.publish, s.transact, s.consume, s.consume, s.consume, s.get, s.renew,
+			s.publish, s.publish, s.publish, s.transact, s.consume, s.consume, s.consume, s.read, s.get, s.renew,
 		}
 		if acts[rand.IntN(len(acts))](ch) == nil && rand.IntN(2) == 0 {
 			ch.Close()
@@ -355,7 +358,7 @@ func (s *soak) transact(ch *client.Channel) error {
 				return err
 			}
 		}
-		if d, ok, err := ch.Get(s.any(), false); err != nil {
+		if d, ok, err := ch.Get(s.ordinary(), false); err != nil {
 			return err
 		} else if ok {
 			d.Ack(false)
@@ -382,11 +385,18 @@ func (s *soak) consume(ch *client.Channel) error {
 		return err
 	}
 	noAck := rand.IntN(4) == 0
+	return s.receive(noAck, func() (<-chan client.Delivery, error) {
+		return ch.Consume(s.ordinary(), "", noAck, false, false, false, nil)
+	})
+}
+
+// receive starts some consumers with subscribe, and takes their deliveries for up to a second.
+func (s *soak) receive(noAck bool, subscribe func() (<-chan client.Delivery, error)) error {
 	list := make(chan client.Delivery)
 	done := make(chan struct{})
 	defer close(done)
 	for range 1 + rand.IntN(10) {
-		from, err := ch.Consume(s.any(), "", noAck, false, false, false, nil)
+		from, err := subscribe()
 		if err != nil {
 			return err
 		}
@@ -429,7 +439,7 @@ func (s *soak) consume(ch *client.Channel) error {
 
 func (s *soak) get(ch *client.Channel) error {
 	for range rand.IntN(20) {
-		d, ok, err := ch.Get(s.any(), false)
+		d, ok, err := ch.Get(s.ordinary(), false)
 		if err != nil {
 			return err
 		}
@@ -447,7 +457,7 @@ func (s *soak) renew(ch *client.Channel) error {
 	i := rand.IntN(s.queues)
 	switch rand.IntN(3) {
 	case 0:
-		_, err := ch.QueuePurge(soakQueue(i), false)
+		_, err := ch.QueuePurge(s.ordinary(), false)
 		return err
 	case 1:
 		if err := s.remove(ch, i); err != nil {
