@@ -101,12 +101,13 @@ func (g *Group) Received(now time.Duration, from Member, m *Message, out *Effect
 func (g *Group) Stored(now time.Duration, last, oldest Index, out *Effects) {
 	g.history.trim(oldest)
 	last = min(last, g.last)
-	if last <= g.stored {
+	if last <= g.stored || g.lead != nil && g.lead.torn {
 		return
 	}
 	g.stored = last
 	if g.lead != nil {
 		g.lead.since = now
+		g.feedAll(out)
 		g.commit(now, out)
 	} else if g.stream != 0 {
 		g.answer(Message{Kind: Ack, Stored: g.stored, Claimed: g.claimed}, out)
@@ -116,6 +117,7 @@ func (g *Group) Stored(now time.Duration, last, oldest Index, out *Effects) {
 // Broken reports that the log could not store its entries up to last, and has forgotten those that were not Stored. No
 // other node was told that this one has them.
 func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
+	again := g.broken
 	g.broken = true
 	last = min(last, g.last)
 	if last <= g.stored {
@@ -125,6 +127,22 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 		g.truncate(g.stored, out)
 		return
 	}
+	if g.decision.Policy.Stream && g.others() {
+		// The next leader may commit the entries, and they would then be read. So this log must not pass for one in
+		// which they are settled: it commits nothing more, and is truncated when another node leads.
+		g.lead.torn = true
+		g.HandOver(now, 0, out)
+		if !again { // else after Options.Retry, or nodes with full disks would hand over as fast as they can
+			g.askToHandOver(now, out)
+		}
+		return
+	}
+	g.giveUp(now, last, out)
+}
+
+// giveUp handles the entries up to last that the leader's log has lost.
+func (g *Group) giveUp(now time.Duration, last Index, out *Effects) {
+	g.lead.torn = false
 	// A leader cannot take back entries that it has shipped. It refuses and settles them, and another node should lead.
 	// Entries from before the epoch were not confirmed either, for that takes this log too.
 	if old := min(last, g.lead.begun); old > g.stored {
@@ -133,6 +151,7 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 	}
 	g.fail(now, last, out)
 	g.stored = last
+	g.feedAll(out)
 	g.commit(now, out)
 	g.HandOver(now, 0, out)
 }
@@ -196,6 +215,10 @@ func (g *Group) hear(e Epoch) {
 }
 
 func (g *Group) stepDown(out *Effects) {
+	torn := g.lead.torn
 	g.lead = nil
 	out.add(Effect{Do: Follow})
+	if torn {
+		g.truncate(g.stored, out)
+	}
 }

@@ -15,7 +15,7 @@ import (
 // nodes arrive at the end of each block, decisions at once. The commands:
 //
 //	node 1 2 3:ram 4:witness    starts nodes, or starts them again
-//	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale]    makes the queue, or changes its policy
+//	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale] [stream]    makes the queue, or sets its policy
 //	publish 3 [at=1] [claimed]  the leader appends as many entries, which clients wait for
 //	claim 5                     clients may want entries up to this one soon
 //	settle 1-2 4 [tries=5:1]    the leader is done with them; another one came back so often
@@ -343,6 +343,8 @@ func (w *scriptWorld) policy(args []string) *Policy {
 			p.RequireDisk = true
 		case "manual":
 			p.Manual = true
+		case "stream":
+			p.Stream = true
 		case "stale":
 			p.PromoteStale = true
 		default:

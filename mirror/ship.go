@@ -106,14 +106,18 @@ func (g *Group) feed(p *peer, out *Effects) {
 	if p.mode != behind || p.acked+1 < p.next || !g.mayFeed(p) {
 		return
 	}
-	for budget := Index(g.opt.Batch); p.next <= g.last && budget > 0; {
-		last := min(g.history.end(p.next, g.last), p.next+budget-1)
+	end := g.last
+	if g.decision.Policy.Stream {
+		end = g.stored // the log may yet lose the others, and the mirror would take them for settled
+	}
+	for budget := Index(g.opt.Batch); p.next <= end && budget > 0; {
+		last := min(g.history.end(p.next, g.last), p.next+budget-1, end)
 		g.tell(p, false, Message{Kind: Ship, Prev: p.next - 1, Last: last, Of: g.history.at(p.next)}, out)
 		budget -= min(budget, last+1-p.next)
 		p.next = last + 1
 	}
 	switch {
-	case p.next <= g.last:
+	case p.next <= g.last || end < g.last:
 	case g.last == 0:
 		p.mode = level
 	default:

@@ -14,6 +14,7 @@ type simQueueState struct {
 	id       GroupID
 	limit    int  // max-length
 	volatil  bool // flush: interval
+	stream   bool // Policy.Stream
 	dirty    bool // something happened that may have broken a promise
 	messages []simMessage
 	promised []int // messages that were confirmed or delivered, and are not done with
@@ -21,6 +22,9 @@ type simQueueState struct {
 
 	confirming map[Epoch]NodeID // leader that committed in an epoch
 	delivering Epoch            // newest epoch with a delivery
+	top        Index            // last entry that any leader has committed
+	committed  map[Index]int    // messages of a stream that could be read on some node
+	forgets    bool             // committed entries may have been lost, as the policy allows
 	reach      Index            // last entry that any leader has delivered, or was about to deliver
 }
 
@@ -40,6 +44,7 @@ func (w *simWorld) addQueue(i int) {
 		q.limit = 1 + w.rng.IntN(5)
 	}
 	q.volatil = w.rng.IntN(5) == 0
+	q.stream, q.committed = (w.seed+uint64(i))%3 == 0, map[Index]int{}
 	w.queues = append(w.queues, q)
 	w.schedule(100*time.Millisecond, q.create)
 }
@@ -52,7 +57,7 @@ func (q *simQueueState) create() {
 	}
 	p := w.policy(q)
 	if w.calm { // there was never a majority before
-		p = &Policy{Mode: All, Volatile: q.volatil}
+		p = &Policy{Mode: All, Volatile: q.volatil, Stream: q.stream}
 	}
 	w.apply(func(t *Table) []Change { return t.Create(q.id, p, 0) })
 	w.schedule(10*time.Millisecond, q.publish)
@@ -61,7 +66,7 @@ func (q *simQueueState) create() {
 // policy returns any policy for q.
 func (w *simWorld) policy(q *simQueueState) *Policy {
 	p := &Policy{Mode: All, Volatile: q.volatil, RequireDisk: w.rng.IntN(3) == 0, Manual: w.rng.IntN(6) == 0,
-		PromoteStale: w.rng.IntN(10) == 0}
+		PromoteStale: w.rng.IntN(10) == 0, Stream: q.stream}
 	switch w.rng.IntN(6) {
 	case 0:
 		p.Mode = Single
@@ -202,6 +207,26 @@ func (w *simWorld) committed(p *simPart) {
 		w.fail("nodes %d and %d both commit in epoch %d", n, p.n.id(), e)
 	}
 	q.confirming[e] = p.n.id()
+	q.top = max(q.top, p.g.Committed())
+}
+
+// readable checks the entries that a member of a stream has found committed since it knew of those up to from: they
+// can be read on its node. Some leader has committed each of them, and not another message in its place.
+func (q *simQueueState) readable(p *simPart, from Index) {
+	to := p.g.Committed()
+	if !q.stream || to <= from {
+		return
+	}
+	if to > q.top {
+		q.w.fail("%v takes entries up to %d for committed, and no leader has committed more than %d", p.n.member(), to,
+			q.top)
+	}
+	for _, x := range p.live(from+1, to) {
+		if id := q.committed[x.i]; id != 0 && id != x.id && !q.forgets && !q.done(id) {
+			q.w.fail("message %d can be read at %d on %v, where message %d was committed", x.id, x.i, p.n.member(), id)
+		}
+		q.committed[x.i] = x.id
+	}
 }
 
 // done reports whether a message may be gone.
@@ -212,6 +237,7 @@ func (q *simQueueState) done(id int) bool {
 
 // giveUp takes back the promises of all messages except those in there.
 func (q *simQueueState) giveUp(there []int) {
+	q.forgets = true
 	for _, id := range q.promised {
 		if !q.done(id) && !slices.Contains(there, id) {
 			q.messages[id].given = true
@@ -329,6 +355,9 @@ func (w *simWorld) finish() {
 		for _, n := range w.nodes {
 			if at, ok := n.part(q).g.Deadline(); ok {
 				w.fail("queue %d is idle, and node %v waits for %v", q.id, n.member(), at)
+			}
+			if got, want := n.part(q).g.Committed(), leader.part(q).g.Last(); q.stream && got != want {
+				w.fail("stream %d is idle, and %v knows of commits up to %d of %d", q.id, n.member(), got, want)
 			}
 			if got := q.holds(n); !slices.Equal(got, want) {
 				w.fail("queue %d: %v has %v, its leader %v has %v", q.id, n.member(), got, leader.member(), want)

@@ -79,6 +79,7 @@ type simPart struct {
 	serve *simServe // nil unless the node leads
 
 	storing bool
+	lost    bool // the disk has failed
 	todo    []simTodo
 	busy    bool
 	tickAt  time.Duration
@@ -127,10 +128,12 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 	for len(p.todo) > 0 {
 		t := p.todo[0]
 		p.todo = p.todo[1:]
+		committed := p.g.Committed()
 		t.f(p.n.now(), &out)
 		for i := range out.List {
 			p.carryOut(&out.List[i], t.payload)
 		}
+		p.q.readable(p, committed)
 		for _, r := range out.Requests {
 			p.q.joins(p, &r)
 			p.n.w.command(p.n, func(t *Table) []Change { return t.Ask(p.q.id, &r) })
@@ -215,6 +218,9 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.serve.granted = e.Claimed
 		p.serve.pump()
 	case Fail:
+		if p.q.stream && !p.lost {
+			p.n.w.fail("%v refuses entries of a stream, and its disk has lost none", p.n.member())
+		}
 		p.serve.fail(e.Last)
 	case Append:
 		if mark, needed := p.j.Extend(e.Of, e.Last); needed {
@@ -339,6 +345,7 @@ func (p *simPart) fails() {
 		return // they were reported as stored when they were written
 	}
 	top := p.j.Last()
+	p.lost = true
 	p.log.forget()
 	p.j.Lose()
 	p.step(nil, func(now time.Duration, out *Effects) { p.g.Broken(now, top, out) })
