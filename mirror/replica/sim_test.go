@@ -20,6 +20,7 @@ import (
 
 var (
 	simSeeds = flag.Int("seeds", 8, "how many seeds the simulation runs")
+	simFrom  = flag.Uint64("from", 1, "first seed")
 	simSeed  = flag.Uint64("seed", 0, "run this seed only, and say what happens")
 )
 
@@ -27,10 +28,7 @@ var (
 // virtual; which goroutine runs first is not in the seed. No message that was confirmed is lost, none comes twice or
 // out of order without being marked, and when all is well again the nodes have the same and no memory is held.
 func TestSim(t *testing.T) {
-	first, last := uint64(1), uint64(*simSeeds)
-	if *simSeed != 0 {
-		first, last = *simSeed, *simSeed
-	}
+	first, last := seeds()
 	var total counts
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) {
@@ -43,6 +41,14 @@ func TestSim(t *testing.T) {
 			total.again == 0) {
 		t.Error("the simulation has hardly seen anything")
 	}
+}
+
+// seeds returns the first and the last seed that the flags ask for.
+func seeds() (first, last uint64) {
+	if *simSeed != 0 {
+		return *simSeed, *simSeed
+	}
+	return *simFrom, *simFrom + uint64(*simSeeds) - 1
 }
 
 type counts struct{ published, confirmed, refused, delivered, again, elections, compared, purged int }
@@ -64,6 +70,7 @@ type crowd struct {
 	seed   uint64
 	begun  time.Time
 	queues map[mirror.GroupID]*simQueue // immutable
+	stream bool                         // the policies are those of streams
 	absent atomic.Bool                  // queues that are served from now on have no consumers
 
 	mu     sync.Mutex // guards the fields below
@@ -72,6 +79,8 @@ type crowd struct {
 	held   []func()   // calls that are due then
 	seen   []loan
 	counts counts
+
+	diskFailed bool // a disk has returned an error, or is about to
 }
 
 // A loan is memory that a process was given, with a reference of the test's.
@@ -130,7 +139,8 @@ func newCrowd(t testing.TB, seed uint64, roles ...mirror.Role) *crowd {
 // troubled is for how long bad things happen.
 const troubled = 8 * time.Second
 
-func simulate(t testing.TB, seed uint64) counts {
+// anyCrowd returns a crowd with the roles and limits that a seed says.
+func anyCrowd(t testing.TB, seed uint64) *crowd {
 	roles := []mirror.Role{mirror.Disk, mirror.Disk, mirror.Disk}
 	if seed%4 == 0 {
 		roles[2] = mirror.RAM
@@ -147,26 +157,14 @@ func simulate(t testing.TB, seed uint64) counts {
 		c.limit = 10_000 + c.intn(50_000)
 	}
 	if *simSeed != 0 {
-		trace = func(p *part, what any) {
-			s := fmt.Sprintf("%9.4f    %v queue %d", time.Since(c.begun).Seconds(), p.r.self, p.id)
-			switch x := what.(type) {
-			case *event:
-				s += fmt.Sprintf(" event %d node=%v number=%d", x.kind, x.node, x.number)
-				if x.kind == received {
-					s += fmt.Sprintf(" from %v: %v %+v", x.from, x.m.Kind, x.m)
-				}
-			case *mirror.Effects:
-				for _, e := range x.List {
-					s += fmt.Sprintf(" %v(last=%d)", e.Do, e.Last)
-					if e.Do == mirror.Send {
-						s += fmt.Sprintf(" to %d: %v %+v", e.To, e.Message.Kind, e.Message)
-					}
-				}
-			}
-			fmt.Println(s)
-		}
+		trace = c.show
 	}
 	c.opt = mirror.Options{Batch: 1 + c.intn(50), Flight: 2000 + c.intn(100_000), Hold: 3 * time.Second}
+	return c
+}
+
+func simulate(t testing.TB, seed uint64) counts {
+	c := anyCrowd(t, seed)
 	c.begin()
 	go c.relink()
 	go c.adopt()
@@ -174,11 +172,7 @@ func simulate(t testing.TB, seed uint64) counts {
 		c.create(id, c.policy(q), mirror.NodeID(1+c.intn(3)))
 		go q.publish()
 	}
-	for time.Since(c.begun) < troubled && !t.Failed() {
-		time.Sleep(time.Duration(c.intn(1200)) * time.Millisecond)
-		c.harm()
-	}
-	c.heal()
+	c.trouble()
 	c.finish()
 	c.end(true)
 	time.Sleep(time.Second) // until all timers have fired
@@ -187,9 +181,32 @@ func simulate(t testing.TB, seed uint64) counts {
 	return c.counts
 }
 
+// show prints an event of a part, or its effects.
+func (c *crowd) show(p *part, what any) {
+	s := fmt.Sprintf("%9.4f    %v queue %d", time.Since(c.begun).Seconds(), p.r.self, p.id)
+	switch x := what.(type) {
+	case *event:
+		s += fmt.Sprintf(" event %d node=%v number=%d", x.kind, x.node, x.number)
+		if x.kind == received {
+			s += fmt.Sprintf(" from %v: %v %+v", x.from, x.m.Kind, x.m)
+		}
+	case *mirror.Effects:
+		for _, e := range x.List {
+			s += fmt.Sprintf(" %v(last=%d)", e.Do, e.Last)
+			if e.Do == mirror.Send {
+				s += fmt.Sprintf(" to %d: %v %+v", e.To, e.Message.Kind, e.Message)
+			}
+		}
+	}
+	fmt.Println(s)
+}
+
 // policy returns any policy for q.
 func (c *crowd) policy(q *simQueue) *mirror.Policy {
 	p := &mirror.Policy{Mode: mirror.All, RequireDisk: c.seed%8 != 0 || c.intn(4) == 0, Manual: c.intn(5) == 0}
+	if c.stream { // without a disk the offsets of lost messages are used again
+		p.Stream, p.RequireDisk, p.Manual = true, true, false
+	}
 	switch c.intn(7) {
 	case 0, 1:
 		p.Mode = mirror.Single
@@ -235,6 +252,11 @@ func (c *crowd) finish() {
 			}
 		}
 	}
+	c.checkLoans()
+}
+
+// checkLoans checks that the running processes have released all messages and frames.
+func (c *crowd) checkLoans() {
 	held := 0
 	for _, l := range c.seen {
 		if l.kept() && l.to == l.to.n.run {

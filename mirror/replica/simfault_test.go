@@ -7,6 +7,15 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
+// trouble does harm for a while, and then heals.
+func (c *crowd) trouble() {
+	for time.Since(c.begun) < troubled && !c.Failed() {
+		time.Sleep(time.Duration(c.intn(1200)) * time.Millisecond)
+		c.harm()
+	}
+	c.heal()
+}
+
 // harm does something bad, and has it end after a while.
 func (c *crowd) harm() {
 	n := c.nodes[c.intn(3)]
@@ -65,6 +74,9 @@ func (c *crowd) harm() {
 		disk := n.disk
 		c.world.mu.Unlock()
 		hangs := what == 10 && c.intn(2) == 0
+		c.mu.Lock()
+		c.diskFailed = c.diskFailed || !hangs
+		c.mu.Unlock()
 		until := time.Now().Add(length / 2)
 		disk.Hook(func(op storetest.Op) error {
 			if op.Kind != "write" && op.Kind != "sync" || !time.Now().Before(until) {
@@ -212,7 +224,7 @@ func (c *crowd) heal() {
 	c.mu.Unlock()
 	for id := range c.queues {
 		c.apply(nil, func(t *mirror.Table) []mirror.Change {
-			return t.SetPolicy(id, &mirror.Policy{Mode: mirror.All, RequireDisk: true})
+			return t.SetPolicy(id, &mirror.Policy{Mode: mirror.All, RequireDisk: true, Stream: c.stream})
 		})
 	}
 }

@@ -72,6 +72,7 @@ type process struct {
 	ram     *ram.Store
 	r       *Replicas
 	host    Host
+	front   *front // the host, if clients use the node whichever one leads; else nil
 	begun   time.Time
 	clean   bool // the process before this one has stopped in order
 	dead    atomic.Bool
@@ -166,6 +167,9 @@ func (n *node) open() *process {
 		w.Fatal(err)
 	}
 	p.r, p.host = New(opt), opt.Host
+	if p.front, _ = p.host.(*front); p.front != nil {
+		p.front.open(p)
+	}
 	w.mu.Lock()
 	n.run = p
 	w.mu.Unlock()
@@ -273,7 +277,11 @@ func (p *process) apply() {
 		p.applied = len(w.changes)
 		index := uint64(p.applied)
 		w.mu.Unlock()
-		if len(changes) > 0 || all {
+		switch {
+		case len(changes) == 0 && !all:
+		case p.front != nil:
+			p.front.decided(index, changes, all)
+		default:
 			p.r.Decided(index, changes, all)
 		}
 		p.mu.Lock()
@@ -431,6 +439,7 @@ type wire struct {
 type item struct {
 	linked, unlinked mirror.Member
 	frame            []byte
+	notes            bool // the frame is for the front
 	at               *process
 }
 
@@ -459,7 +468,11 @@ func (l *wire) run() {
 			l.w.pass()
 		}
 		r := it.at.r
+		if f := it.at.front; f != nil {
+			f.received(l.from.id, &it)
+		}
 		switch {
+		case it.notes:
 		case it.linked.Node != 0:
 			r.Linked(it.linked)
 		case it.unlinked.Node != 0:
@@ -543,6 +556,11 @@ type sender struct{ p *process }
 var errNoLink = errors.New("no link")
 
 func (s sender) Send(to mirror.NodeID, parts [][]byte, _ ...*amqp.Buffer) error {
+	return s.send(to, parts, false)
+}
+
+// send sends a frame. There is always room for notes.
+func (s sender) send(to mirror.NodeID, parts [][]byte, notes bool) error {
 	l := s.p.n.w.wires[[2]mirror.NodeID{s.p.n.id, to}]
 	s.p.n.w.mu.Lock()
 	at := l.to.run
@@ -552,11 +570,11 @@ func (s sender) Send(to mirror.NodeID, parts [][]byte, _ ...*amqp.Buffer) error 
 	if !l.open || at == nil || s.p.dead.Load() {
 		return errNoLink
 	}
-	if l.waiting > s.p.n.w.limit {
+	if l.waiting > s.p.n.w.limit && !notes {
 		return errors.New("behind")
 	}
 	frame := slices.Concat(parts...)
-	l.items = append(l.items, item{frame: frame, at: at})
+	l.items = append(l.items, item{frame: frame, notes: notes, at: at})
 	l.waiting += len(frame)
 	l.wake.Signal()
 	return nil

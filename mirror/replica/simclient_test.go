@@ -1,0 +1,178 @@
+package replica
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+)
+
+// use starts the clients of a stream on one process. They end with it, or when all is calm.
+func (s *simStream) use(p *process, q *queue.Queue) {
+	go s.publish(p, q)
+	go s.visit(p, q, true)
+	go s.visit(p, q, false)
+}
+
+func (c *crowd) isCalm() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.calm
+}
+
+// publish publishes in bursts, some of them so close that one is usually waiting for its commit.
+func (s *simStream) publish(p *process, q *queue.Queue) {
+	c := s.c
+	for p.pause([]int{2, 2, 300}[c.intn(3)]) && !c.isCalm() {
+		var events []queue.Event
+		var messages []*amqp.Message
+		for range 1 + c.intn(5) {
+			c.mu.Lock()
+			n := uint64(len(s.messages))
+			s.messages = append(s.messages, streamMessage{by: p})
+			c.counts.published++
+			c.mu.Unlock()
+			body := make([]byte, 8+c.intn(300))
+			if c.intn(50) == 0 {
+				body = make([]byte, 3000+c.intn(3000)) // it begins a chunk in the stream with a limit
+			}
+			binary.BigEndian.PutUint64(body, n)
+			m := amqp.Compose("", "q", &amqp.Properties{}, body)
+			c.lend(p, m)
+			messages, events = append(messages, m), append(events, queue.Publish(m, s, n))
+		}
+		q.Submit(events)
+		for _, m := range messages {
+			m.Release(1)
+		}
+	}
+}
+
+// Confirmed implements queue.Publisher.
+func (s *simStream) Confirmed(seqs []uint64, ok bool) {
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range seqs {
+		switch m := &s.messages[n]; {
+		case m.by.dead.Load(): // its disk is a copy that no process will see again
+		case m.confirmed || m.refused:
+			c.fail("message %d of stream %d is answered twice", n, s.id)
+		case ok:
+			m.confirmed = true
+			c.counts.confirmed++
+		case !c.diskFailed:
+			c.fail("message %d of stream %d is refused, and no disk has failed", n, s.id)
+		default:
+			m.refused = true
+			c.counts.refused++
+		}
+	}
+}
+
+// visit starts one reader that stays, or again and again one that leaves. They begin at any offset.
+func (s *simStream) visit(p *process, q *queue.Queue, stay bool) {
+	c := s.c
+	for p.pause(500) && !c.isCalm() {
+		c.mu.Lock()
+		from := c.intn(len(s.at) + 10)
+		c.mu.Unlock()
+		r, err := s.read(p, q, uint64(from))
+		if err != nil {
+			continue // no copy can be reached
+		}
+		if stay || !p.pause(1500) {
+			return
+		}
+		q.Cancel(r.consumer)
+		c.mu.Lock()
+		delete(s.readers, r)
+		c.mu.Unlock()
+	}
+}
+
+// A simReader is a consumer of a stream.
+type simReader struct {
+	taker    // for the methods that do nothing
+	s        *simStream
+	p        *process
+	q        *queue.Queue
+	consumer *queue.Consumer
+	next     uint64 // offset; guarded by the crowd's mu
+}
+
+// read starts a reader at an offset.
+func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, error) {
+	r := &simReader{s: s, p: p, q: q, next: from}
+	r.consumer = &queue.Consumer{Session: r, Tag: "c", Prefetch: 10 + s.c.intn(50),
+		Args: amqp.Table{{Name: "x-stream-offset", Value: int64(from)}}}
+	return r, q.Consume(r.consumer, func() {
+		s.c.mu.Lock()
+		s.readers[r] = true
+		s.c.mu.Unlock()
+	})
+}
+
+// Deliver implements queue.Session, like Cancelled.
+func (r *simReader) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
+	c := r.s.c
+	if r.p.dead.Load() {
+		return
+	}
+	var acks []queue.Event
+	c.mu.Lock()
+	for _, d := range batch {
+		_, offset, _ := amqp.Headers(d.Message.Header).Lookup("x-stream-offset")
+		r.see(binary.BigEndian.Uint64(offset), binary.BigEndian.Uint64(d.Message.Body))
+		acks = append(acks, queue.Ack(d.Handle))
+	}
+	patience := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
+	if c.intn(40) == 0 && !c.calm {
+		patience *= 200 // so that retention overtakes it
+	}
+	c.mu.Unlock()
+	time.AfterFunc(patience, func() { r.q.Submit(acks) })
+}
+
+func (r *simReader) Cancelled(*queue.Consumer) {
+	if !r.p.dead.Load() {
+		r.s.c.fail("a reader of stream %d on %v is cancelled", r.s.id, r.p.self)
+	}
+}
+
+// see checks the delivery of message n. The crowd's mu is held.
+func (r *simReader) see(offset, n uint64) {
+	s, c := r.s, r.s.c
+	m := &s.messages[n]
+	switch other := s.at[offset]; {
+	case c.Failed():
+	case other != 0 && other != n:
+		c.fail("offset %d of stream %d had message %d, and has %d on %v", offset, s.id, other, n, r.p.self)
+	case m.seen && m.offset != offset:
+		c.fail("message %d of stream %d is at offset %d and at %d", n, s.id, m.offset, offset)
+	case offset < r.next:
+		c.fail("a reader on %v gets offset %d of stream %d in place of %d", r.p.self, offset, s.id, r.next)
+	case offset > r.next:
+		s.skipped = append(s.skipped, span{r.next, offset})
+	}
+	s.at[offset], m.seen, m.offset = n, true, offset
+	r.next = offset + 1
+	c.counts.delivered++
+}
+
+// A streamOwner is the queue.StreamOwner of a stream on one process.
+type streamOwner struct {
+	*keeper
+	s *simStream
+	p *process
+}
+
+// Skipped implements queue.StreamOwner.
+func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
+	o.c.mu.Lock()
+	defer o.c.mu.Unlock()
+	if !o.s.gaps && !o.p.dead.Load() {
+		o.c.fail("%v finds the offsets %d to %d of stream %d unreadable", o.p.self, from, to, o.s.id)
+	}
+}

@@ -1,0 +1,196 @@
+package replica
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Streams run on the clusters of TestSim, with publishers and readers on all nodes, also on those without a copy. An
+// offset has one message on all nodes and for ever, and a message one offset. Confirmed messages are there, in their
+// publisher's order and without gaps between offsets. Every publish is answered, and every reader reaches the end.
+func TestSimStreams(t *testing.T) {
+	first, last := seeds()
+	var total counts
+	for seed := first; seed <= last && !t.Failed(); seed++ {
+		synctest.Test(t, func(t *testing.T) { total.add(simulateStreams(t, seed)) })
+	}
+	t.Logf("%+v", total)
+	if n := int(last - first + 1); n >= 8 && !t.Failed() &&
+		(total.confirmed < 100*n || total.elections < 3*n || total.delivered < 3*total.confirmed) {
+		t.Error("the simulation has hardly seen anything")
+	}
+}
+
+// A simStream is a stream as its clients have seen it.
+type simStream struct {
+	c   *crowd
+	id  mirror.GroupID
+	set queue.Settings
+
+	// guarded by the crowd's mu
+	messages []streamMessage   // by number; the first is none
+	at       map[uint64]uint64 // numbers by offset
+	skipped  []span            // offsets that a reader has passed without a message
+	readers  map[*simReader]bool
+	gaps     bool // the disk of a leader has failed while no mirror was in sync, so offsets may be unused
+}
+
+// A span is the offsets in [from, to).
+type span struct{ from, to uint64 }
+
+type streamMessage struct {
+	by                       *process
+	confirmed, refused, seen bool
+	offset                   uint64 // if seen
+}
+
+// retained is the limit of the second stream, in bytes. The first has none.
+const retained = 40_000
+
+func simulateStreams(t testing.TB, seed uint64) counts {
+	c := anyCrowd(t, seed)
+	c.stream = true
+	streams := map[mirror.GroupID]*simStream{}
+	for id := range c.queues {
+		streams[id] = &simStream{c: c, id: id, set: queue.NoSettings(), messages: make([]streamMessage, 1),
+			at: map[uint64]uint64{}, readers: map[*simReader]bool{}}
+	}
+	if streams[2].set.MaxBytes = retained; seed%5 == 0 {
+		streams[2].set.MaxAge = time.Second
+	}
+	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, streams: streams} }
+	trace = func(p *part, what any) {
+		refuses := func(e mirror.Effect) bool { return e.Do == mirror.Fail }
+		if out, ok := what.(*mirror.Effects); ok && slices.ContainsFunc(out.List, refuses) &&
+			len(p.decision.InSync) == 1 {
+			c.mu.Lock()
+			streams[p.id].gaps = true
+			c.mu.Unlock()
+		}
+		if *simSeed != 0 {
+			c.show(p, what)
+		}
+	}
+	defer func() { trace = nil }()
+	c.begin()
+	go c.relink()
+	go c.adopt()
+	for id, q := range c.queues {
+		c.create(id, c.policy(q), mirror.NodeID(1+c.intn(3)))
+	}
+	c.trouble()
+	c.thaw()
+	time.Sleep(30 * time.Second)
+	for _, s := range streams {
+		s.finish()
+	}
+	time.Sleep(time.Second)
+	synctest.Wait()
+	c.checkLoans()
+	c.end(true)
+	time.Sleep(time.Minute) // until all reads have given up
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.counts
+}
+
+// finish checks the stream after a while without faults. On each node a new reader reads all of it.
+func (s *simStream) finish() {
+	c := s.c
+	for _, n := range c.nodes {
+		if _, err := s.read(n.run, n.run.front.queues[s.id], 0); err != nil {
+			c.fail("stream %d cannot be read on node %d: %v", s.id, n.id, err)
+			return
+		}
+	}
+	time.Sleep(30 * time.Second)
+	c.world.mu.Lock()
+	d := *c.table.Decision(s.id)
+	c.world.mu.Unlock()
+	if d.Leader.Node == 0 || len(d.InSync) != len(c.nodes) {
+		c.fail("stream %d is not whole again: %+v", s.id, d)
+		return
+	}
+	e := c.nodes[d.Leader.Node-1].run.front.queues[s.id].Look().Stream
+	c.mu.Lock()
+	readers := slices.Collect(maps.Keys(s.readers))
+	s.checkMessages(e)
+	s.checkOffsets(e)
+	c.mu.Unlock()
+	for _, r := range readers {
+		if !r.p.dead.Load() {
+			r.q.Cancel(r.consumer)
+		}
+	}
+}
+
+// checkMessages checks the fate of each message in a stream with the extent e. c.mu is held, as for the next.
+func (s *simStream) checkMessages(e queue.Extent) {
+	c := s.c
+	before := map[*process]streamMessage{} // a publisher's last message that was seen
+	for n, m := range s.messages {
+		last := before[m.by]
+		switch cut := s.set.MaxBytes >= 0 && (!last.seen || last.offset < e.First); {
+		case n == 0:
+			continue
+		case !m.confirmed && !m.refused && !m.by.dead.Load():
+			c.fail("message %d of stream %d from %v has no answer", n, s.id, m.by.self)
+		case m.confirmed && !m.seen && !cut:
+			c.fail("message %d of stream %d from %v was confirmed and is lost", n, s.id, m.by.self)
+		case m.seen && last.seen && m.offset < last.offset:
+			c.fail("message %d of stream %d is at %d, an earlier one of %v at %d", n, s.id, m.offset, m.by.self,
+				last.offset)
+		case m.seen && m.offset >= e.Next:
+			c.fail("message %d of stream %d was at %d, and the stream ends at %d", n, s.id, m.offset, e.Next)
+		case m.seen:
+			before[m.by] = m
+			continue
+		default:
+			continue
+		}
+		return
+	}
+	switch limit := s.set.MaxBytes; {
+	case limit < 0 && e.First > 0 && !s.gaps, s.set.MaxAge == 0 && e.First > 0 && e.Bytes < limit*2/3 && !s.gaps:
+		c.fail("stream %d is cut too far: %+v", s.id, e)
+	case limit >= 0 && e.Bytes > limit, s.set.MaxAge > 0 && e.First < e.Next:
+		c.fail("stream %d is not cut: %+v", s.id, e)
+	}
+}
+
+// checkOffsets checks the readers of a stream with the extent e.
+func (s *simStream) checkOffsets(e queue.Extent) {
+	c := s.c
+	offsets := slices.Sorted(maps.Keys(s.at))
+	count := func(from, to uint64) int { // of the retained offsets that had a message at any time
+		i, _ := slices.BinarySearch(offsets, max(from, e.First))
+		j, _ := slices.BinarySearch(offsets, to)
+		return max(j-i, 0)
+	}
+	if s.set.MaxBytes < 0 && len(offsets) > 0 && offsets[0] < e.First {
+		c.fail("stream %d has no limit, and has lost its beginning: %+v", s.id, e)
+	}
+	all := count(0, e.Next)
+	c.counts.compared += all
+	if uint64(all) != e.Next-e.First && !s.gaps {
+		c.fail("stream %d has gaps: %d messages in %+v", s.id, all, e)
+	}
+	for _, x := range s.skipped {
+		if count(x.from, x.to) > 0 {
+			c.fail("a reader has skipped the offsets %+v of stream %d, which has %+v; the first had %+v", x, s.id, e,
+				s.messages[s.at[x.from]])
+			break
+		}
+	}
+	for r := range s.readers {
+		if !r.p.dead.Load() && count(r.next, e.Next) > 0 {
+			c.fail("a reader on %v waits at offset %d of stream %d, which has %+v", r.p.self, r.next, s.id, e)
+		}
+	}
+}
