@@ -61,6 +61,30 @@ func (p *part) announce() {
 	}
 }
 
+// repair takes over entries that were read for a mirror, and calls done with the first of them, at least one. A damaged
+// entry of a stream is replaced with another node's, if one answers.
+func (r *Replicas) repair(id mirror.GroupID, list []store.Message, done func([]store.Message)) {
+	r.mu.RLock()
+	c := r.copies[id]
+	r.mu.RUnlock()
+	i := slices.IndexFunc(list, func(m store.Message) bool { return m.Err != nil })
+	if c == nil || i < 0 {
+		done(list)
+		return
+	}
+	if release(list[i:]); i > 0 {
+		done(list[:i])
+		return
+	}
+	seq := list[0].Seq
+	c.Read(seq, seq, 1, func(good []store.Message, _ error) {
+		if len(good) == 0 {
+			good = []store.Message{{Seq: seq, Err: errUnavailable}}
+		}
+		done(good)
+	})
+}
+
 // An excerpt is one node's answer to a read of committed entries.
 type excerpt struct {
 	node mirror.NodeID

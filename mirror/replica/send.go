@@ -64,6 +64,9 @@ func (p *part) send(e *mirror.Effect, w *work) {
 	}
 	s := sending{m: *m}
 	switch {
+	case m.Kind == mirror.Keep && p.decision.Policy.Stream:
+		// Retention removes only the oldest entries. Later ones that this log lacks are damaged, and mirrors keep them.
+		s.m.Ranges = []mirror.Range{{From: min(p.local.oldest(), m.Last), To: m.Last}}
 	case m.Kind == mirror.Keep:
 		s.m.Ranges, s.m.Tries = p.local.live(m.Last), p.local.tries(m.Last)
 	case e.Fresh:
@@ -213,7 +216,7 @@ func (p *part) turn(ln *lane) {
 		}
 		p.r.feeds.done(max(bytes, 0))
 		if err == nil {
-			p.post(event{kind: fed, lane: ln, list: list})
+			p.r.repair(p.id, list, func(list []store.Message) { p.post(event{kind: fed, lane: ln, list: list}) })
 		}
 	})
 }

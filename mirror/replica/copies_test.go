@@ -1,0 +1,227 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A shelf is a cluster of four with a stream of five chunks. Node 1 leads, 2 and 3 are mirrors, and 4 has no copy.
+type shelf struct{ *crowd }
+
+func onNodes(nodes ...mirror.NodeID) *mirror.Policy {
+	return &mirror.Policy{Mode: mirror.Nodes, Nodes: nodes, Stream: true}
+}
+
+func chunkText(seq uint64) []byte { return fmt.Appendf(nil, "the message of chunk %d", seq) }
+
+func newShelf(t *testing.T) shelf {
+	s := shelf{newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk, mirror.Disk)}
+	s.calm = true // so that no clients come
+	streams := map[mirror.GroupID]*simStream{1: {c: s.crowd, id: 1, set: queue.NoSettings()}}
+	s.host = func(n *node) Host { return &front{keeper: &keeper{s.crowd, n}, streams: streams} }
+	s.begin()
+	go s.relink()
+	s.create(1, onNodes(1, 2, 3), 1)
+	for seq := range uint64(5) {
+		time.Sleep(time.Second)
+		m := amqp.Compose("", "q", &amqp.Properties{}, chunkText(seq+1))
+		s.nodes[0].run.front.queues[1].Submit([]queue.Event{queue.Publish(m, nil, 0)})
+		m.Release(1)
+	}
+	time.Sleep(time.Second)
+	return s
+}
+
+// damage flips a bit of a chunk on some nodes.
+func (s shelf) damage(seq uint64, nodes ...mirror.NodeID) {
+	for _, n := range nodes {
+		disk, flips := s.nodes[n-1].disk, 0
+		for _, name := range disk.Names() {
+			f, err := disk.Open(name)
+			if err != nil {
+				s.Fatal(err)
+			}
+			data := make([]byte, 1<<16)
+			f.ReadAt(data, 0) // the file may be shorter
+			f.Close()
+			if at := bytes.Index(data, chunkText(seq)); at >= 0 {
+				disk.Flip(name, 8*int64(at))
+				flips++
+			}
+		}
+		if flips == 0 {
+			s.Fatalf("node %d does not have chunk %d", n, seq)
+		}
+	}
+}
+
+// remove takes chunks out of the logs of some nodes, as retention does, and the store with damaged records.
+func (s shelf) remove(from, to mirror.Index, nodes ...mirror.NodeID) {
+	for _, n := range nodes {
+		p := s.nodes[n-1].run.r.part(1)
+		p.call(func() { p.local.settle(mirror.Range{From: from, To: to}) })
+	}
+}
+
+// silence holds back the frames of some nodes to another one, without breaking their links.
+func (s shelf) silence(to mirror.NodeID, nodes ...mirror.NodeID) {
+	for _, n := range nodes {
+		s.wires[[2]mirror.NodeID{n, to}].hold(true)
+	}
+}
+
+func (s shelf) move(nodes ...mirror.NodeID) {
+	s.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(1, onNodes(nodes...)) })
+	time.Sleep(5 * time.Second)
+}
+
+// read reads the chunks from 1 to last on a node. It returns their numbers, "-n" for unreadable ones up to n, and the
+// error that has ended the reading.
+func (s shelf) read(n mirror.NodeID, last uint64) (got []string) {
+	c, _ := s.nodes[n-1].run.r.Copies(1)
+	for from := uint64(1); from <= last; {
+		done := make(chan struct{})
+		c.Read(from, last, 1<<20, func(list []store.Message, err error) {
+			defer close(done)
+			defer release(list)
+			if from = last + 1; err != nil {
+				got = append(got, err.Error())
+			}
+			for _, m := range list {
+				switch from = m.Seq + 1; {
+				case m.Err != nil:
+					got = append(got, fmt.Sprint("-", m.Seq))
+				case bytes.HasSuffix(m.Body, chunkText(m.Seq)):
+					got = append(got, fmt.Sprint(m.Seq))
+				default:
+					got = append(got, string(m.Body))
+				}
+			}
+		})
+		<-done
+	}
+	return got
+}
+
+func TestCopies(t *testing.T) {
+	const all, unavailable = "[1 2 3 4 5]", "replica: no node with the entry answers"
+	for _, tt := range []struct {
+		name string
+		harm func(shelf)
+		on   mirror.NodeID
+		last uint64
+		want string
+	}{
+		{"a mirror needs no other node", func(s shelf) { s.silence(2, 1, 3) }, 2, 5, all},
+		{"a node without a copy fetches", func(shelf) {}, 4, 5, all},
+		{"silent nodes are passed over", func(s shelf) { s.silence(4, 1, 2) }, 4, 5, all},
+		{"all are silent", func(s shelf) { s.silence(4, 1, 2, 3) }, 4, 5, "[" + unavailable + "]"},
+		{"a link breaks during the fetch", func(s shelf) {
+			s.silence(4, 1)
+			time.AfterFunc(time.Millisecond, func() { s.unlink(s.nodes[0], s.nodes[3]) })
+		}, 4, 5, all},
+		{"uncommitted entries are no hole", func(shelf) {}, 4, 6, "[1 2 3 4 5 " + unavailable + "]"},
+		{"retention leaves no hole", func(s shelf) { s.remove(1, 2, 1, 2, 3) }, 4, 5, "[3 4 5]"},
+		{"the leader's copy is damaged", func(s shelf) { s.damage(1, 1); s.damage(5, 1) }, 1, 5, all},
+		{"each copy is damaged in other places", func(s shelf) {
+			s.damage(2, 1, 2)
+			s.damage(3, 1, 3)
+			s.damage(4, 2, 3)
+		}, 4, 5, all},
+		{"all copies are damaged", func(s shelf) { s.damage(3, 1, 2, 3) }, 2, 5, "[1 2 -3 4 5]"},
+		{"the shortest hole counts", func(s shelf) { s.remove(2, 4, 1, 3); s.remove(2, 3, 2) }, 4, 5, "[1 -3 4 5]"},
+		{"a silent node may have the chunk", func(s shelf) { s.damage(3, 1, 2); s.silence(2, 3) },
+			2, 5, "[1 2 " + unavailable + "]"},
+		{"mirrors keep a chunk that the leader has lost", func(s shelf) {
+			s.remove(3, 3, 1)
+			s.unlink(s.nodes[0], s.nodes[1])
+			s.unlink(s.nodes[0], s.nodes[2])
+			time.Sleep(5 * time.Second)
+		}, 1, 5, all},
+		{"a mirror that was away follows retention", func(s shelf) {
+			s.remove(1, 2, 1)
+			s.unlink(s.nodes[0], s.nodes[1])
+			time.Sleep(5 * time.Second)
+		}, 2, 5, "[3 4 5]"},
+		{"a new mirror gets the chunks that are damaged on the leader", func(s shelf) {
+			s.damage(1, 1)
+			s.damage(3, 1)
+			s.damage(5, 1)
+			s.move(1, 2, 3, 4)
+			s.move(4)
+		}, 4, 5, all},
+		{"a new mirror does without a chunk that is damaged everywhere", func(s shelf) {
+			s.damage(3, 1, 2, 3)
+			s.move(1, 2, 3, 4)
+		}, 4, 5, "[1 2 -3 4 5]"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newShelf(t)
+				tt.harm(s)
+				if got := fmt.Sprint(s.read(tt.on, tt.last)); got != tt.want {
+					t.Errorf("node %d reads %s, want %s", tt.on, got, tt.want)
+				}
+				s.end(true)
+				time.Sleep(time.Minute)
+			})
+		})
+	}
+}
+
+// sent is a Net that keeps the frames.
+type sent struct{ frames [][]byte }
+
+func (s *sent) Send(_ mirror.NodeID, parts [][]byte, _ ...*amqp.Buffer) error {
+	s.frames = append(s.frames, slices.Concat(parts...))
+	return nil
+}
+
+func (*sent) Room(mirror.NodeID) <-chan struct{} { return closed }
+
+// No frame about a fetch causes a panic. A request is malformed or gets a well-formed answer, and an answer gives its
+// fetch only consecutive entries, from the first that the other node has.
+func FuzzFetchFrames(f *testing.F) {
+	entry := func(prev, seq uint64) []byte { return appendEntry(nil, prev, &store.Message{Seq: seq, Body: []byte("x")}) }
+	f.Add(appendNumbers(nil, 1, 7, 3, 9, 1000))
+	f.Add(slices.Concat(appendNumbers(nil, 1, 3, 9), entry(0, 3), entry(3, 4), entry(4, 6)))
+	f.Add(slices.Concat(appendNumbers(nil, 1, 3, 9), entry(0, 5)))
+	f.Add(appendNumbers(nil, 1, 10, 9))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var net sent
+		r := New(Options{Net: &net, Log: slog.New(slog.DiscardHandler)})
+		if r.serveFetch(2, b) == nil {
+			if len(net.frames) != 1 || net.frames[0][0] != excerptFrame || r.fetched(2, net.frames[0][1:]) != nil {
+				t.Fatalf("the answer is %x", net.frames)
+			}
+		}
+		answers := make(chan excerpt, 1)
+		r.fetches.waiting = map[uint64]chan excerpt{1: answers}
+		if err := r.fetched(2, b); err != nil || len(answers) == 0 {
+			return
+		}
+		x, calls := <-answers, 0
+		one := fetch{from: 3, to: 9, done: func(list []store.Message, err error) {
+			calls++
+			for i, m := range list {
+				if m.Seq != max(3, x.first)+uint64(i) || m.Seq > x.last {
+					t.Errorf("entry %d of %+v is %d", i, x, m.Seq)
+				}
+			}
+			release(list)
+		}}
+		if ended := one.take(x); ended != (calls == 1) || one.hole != 0 && (one.hole < one.from || one.hole > x.last) {
+			t.Errorf("after %+v the fetch is %+v, has ended: %v, and has reported %d times", x, one, ended, calls)
+		}
+	})
+}
