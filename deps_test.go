@@ -70,7 +70,7 @@ var drawn = map[string]string{
 	"internal/store":                 "amqp",
 	"internal/store/storetest":       "internal/store",
 	"internal/store/ram":             "internal/store",
-	"mirror/replica":                 "amqp internal/store internal/store/ram mirror queue",
+	"mirror/replica":                 "amqp internal/store internal/store/ram mirror queue queue/chunk",
 	"queue/logtest":                  "amqp internal/store internal/trace queue",
 	"queue/note":                     "amqp",
 	"queue/chunk":                    "amqp",

@@ -163,6 +163,14 @@ func (g *Group) Mended(out *Effects) {
 	}
 }
 
+// Discard reports that a mirror's log may lack entries behind last. It forgets them, so that they are shipped again.
+// Call it before the group receives a Greet.
+func (g *Group) Discard(last Index, out *Effects) {
+	if g.lead == nil && last < g.last {
+		g.truncate(last, out)
+	}
+}
+
 // truncate forgets the entries behind last.
 func (g *Group) truncate(last Index, out *Effects) {
 	g.last, g.stored, g.committed = last, min(g.stored, last), min(g.committed, last)

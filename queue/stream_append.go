@@ -249,7 +249,7 @@ func (st *stream) append(now int64) {
 			d.moveTo(amqp.TightBuffer(len(d.data)))
 		}
 		s.seq++
-		d.seq, d.Format, d.Before = s.seq, chunk.AMQP091, uint32(i)
+		d.seq, d.Format, d.Before = s.seq, chunk.AMQP091, uint32(len(w.flying)+i)
 		d.Offset, d.Position, d.Time = w.end.Offset, w.end.Position, max(now, w.end.Time)
 		if d.Count > 0 {
 			d.Size = uint64(len(d.data) + chunkOverhead)

@@ -85,6 +85,20 @@ func (s shelf) move(nodes ...mirror.NodeID) {
 	time.Sleep(5 * time.Second)
 }
 
+// powerCut restarts all nodes with a chunk damaged on node 1, which leads again because it is back first.
+func (s shelf) powerCut(seq uint64) {
+	for _, n := range slices.Backward(s.nodes) {
+		n.stop(false)
+	}
+	s.damage(seq, 1)
+	time.Sleep(5 * time.Second)
+	s.startAll()
+	time.Sleep(5 * time.Second)
+	if !s.nodes[0].run.r.part(1).leads.Load() {
+		s.Error("node 1 does not lead")
+	}
+}
+
 // read reads the chunks from 1 to last on a node. It returns their numbers, "-n" for unreadable ones up to n, and the
 // error that has ended the reading.
 func (s shelf) read(n mirror.NodeID, last uint64) (got []string) {
@@ -153,6 +167,15 @@ func TestCopies(t *testing.T) {
 			s.unlink(s.nodes[0], s.nodes[1])
 			time.Sleep(5 * time.Second)
 		}, 2, 5, "[3 4 5]"},
+		{"the leader starts with a damaged first chunk", func(s shelf) { s.powerCut(1) }, 2, 5, all},
+		{"the leader starts with a damaged chunk", func(s shelf) { s.powerCut(3) }, 1, 5, all},
+		{"a mirror that starts with a damaged chunk gets it again", func(s shelf) {
+			s.nodes[1].stop(false)
+			s.damage(3, 2)
+			s.nodes[1].start()
+			time.Sleep(5 * time.Second)
+			s.silence(2, 1, 3)
+		}, 2, 5, all},
 		{"a new mirror gets the chunks that are damaged on the leader", func(s shelf) {
 			s.damage(1, 1)
 			s.damage(3, 1)
@@ -192,7 +215,9 @@ func (*sent) Room(mirror.NodeID) <-chan struct{} { return closed }
 // No frame about a fetch causes a panic. A request is malformed or gets a well-formed answer, and an answer gives its
 // fetch only consecutive entries, from the first that the other node has.
 func FuzzFetchFrames(f *testing.F) {
-	entry := func(prev, seq uint64) []byte { return appendEntry(nil, prev, &store.Message{Seq: seq, Body: []byte("x")}) }
+	entry := func(prev, seq uint64) []byte {
+		return appendEntry(nil, prev, &store.Message{Seq: seq, Body: []byte("x")})
+	}
 	f.Add(appendNumbers(nil, 1, 7, 3, 9, 1000))
 	f.Add(slices.Concat(appendNumbers(nil, 1, 3, 9), entry(0, 3), entry(3, 4), entry(4, 6)))
 	f.Add(slices.Concat(appendNumbers(nil, 1, 3, 9), entry(0, 5)))

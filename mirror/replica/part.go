@@ -333,6 +333,7 @@ func (p *part) hear(ev *event, w *work) {
 				w.entries[i].Memory = ev.buf
 			}
 		}
+		p.discardFlaw(&ev.m, w)
 		p.group.Received(now, ev.from, &ev.m, &w.out)
 	case linked:
 		p.group.Linked(now, ev.node, &w.out)
@@ -471,6 +472,9 @@ func (p *part) do(e *mirror.Effect, w *work) {
 func (p *part) lead(begun, given mirror.Index) {
 	if p.decision.Shared {
 		p.local.begin(p.decision.Epoch)
+	}
+	if f := p.local.flaw; f != nil {
+		f.kept = true
 	}
 	p.log = newLog(p, begun, given, !p.decision.Shared)
 	p.leads.Store(true)

@@ -29,7 +29,7 @@ type Head struct {
 	Time     int64  // when the chunk was appended, Unix milliseconds
 	Position uint64 // sum of Size over all earlier chunks
 	Size     uint64 // bytes that the chunk counts for retention
-	Before   uint32 // number of chunks before this one that were appended together with it
+	Before   uint32 // number of chunks before this one that had no outcome yet when it was appended
 }
 
 // End returns the offset after the chunk's last message.
