@@ -336,6 +336,9 @@ func (st *stream) recover() {
 	}
 	if newest.seq < s.seq {
 		st.skipped(newest.End(), w.end.Offset)
+		if err == nil {
+			w.draftFor(0, 0) // an empty chunk records the offset: the log may forget the damaged one
+		}
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
 	// may list messages that the stream lacks.

@@ -69,7 +69,8 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 //   - Of a sealed segment only the footer is read. Any other segment is read record by record; the salt distinguishes
 //     its records from those of an earlier use of the file.
 //   - Damage at the end of the last segment is a write that a crash cut short. Its sync had not returned, so none of it
-//     was confirmed. Damage elsewhere is a disk fault: it loses messages, and is reported.
+//     was confirmed. Damage elsewhere is a disk fault: it loses messages, and is reported. The number of
+//     such a message is not used again, if its header is whole.
 //   - Scanned data may exist only in the page cache, so it is synced before it counts as stored.
 type recovery struct {
 	s        *Store
@@ -408,20 +409,21 @@ func (r *recovery) segment(f *file, last bool) error {
 		if e.typ == typeHole {
 			hole = int64(e.off)
 		}
-		if e.typ == typeHole || r.dropped[e.queue] {
+		if e.typ == typeHole && (e.seq == 0 || e.flags&FlagMark != 0) || r.dropped[e.queue] {
 			return
 		}
 		if q == nil || q.id != e.queue {
 			q = s.queueLocked(e.queue)
 		}
 		switch e.typ {
-		case typeMessage:
+		case typeMessage, typeHole: // a damaged message may have been confirmed, so its number stays in use
 			if e.seq > q.last {
 				if q.checkGap(e, f, hole) {
 					behind = append(behind, q)
 				}
-				q.last = e.seq
-				r.insert(q, f, e)
+				if q.last = e.seq; e.typ == typeMessage {
+					r.insert(q, f, e)
+				}
 			}
 		case typeSettle:
 			for _, p := range e.pairs {

@@ -24,7 +24,7 @@ type scanner struct {
 type damage struct {
 	queue, seq uint64 // set if known is true
 	known      bool   // the header was valid, so this is a single record
-	typ        uint8
+	typ, flags uint8
 	off, size  int64
 }
 
@@ -69,14 +69,19 @@ func (sc *scanner) run(yield func(*entry), bad func(damage)) (torn []damage) {
 		rec := sc.view(off, size)
 		if len(rec) < size || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
 			torn = append(torn, damage{
-				queue: h.queue, seq: h.seq, known: true, typ: h.typ & typeMask, off: off, size: int64(padded(size)),
+				queue: h.queue, seq: h.seq, known: true, typ: h.typ & typeMask, flags: h.flags,
+				off: off, size: int64(padded(size)),
 			})
 			off += int64(padded(size))
 			continue
 		}
 		for _, d := range torn {
 			bad(d)
-			yield(&entry{typ: typeHole, queue: d.queue, off: uint32(d.off), size: uint32(d.size)})
+			hole := entry{typ: typeHole, queue: d.queue, off: uint32(d.off), size: uint32(d.size)}
+			if d.known && d.typ == typeMessage {
+				hole.seq, hole.flags = d.seq, d.flags
+			}
+			yield(&hole)
 		}
 		torn = torn[:0]
 		e := entry{typ: h.typ & typeMask, queue: h.queue, seq: h.seq, off: uint32(off), size: uint32(size)}
