@@ -74,7 +74,7 @@ fuzz: go ## each fuzz target for FUZZTIME
 	  done
 
 sim: go ## mirrored queues on clusters that fail by seed: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule, REAL=1 with queues and disks
-	go test -count=1 -timeout $(TIMEOUT) -v -run '$(if $(RULES),^TestRules$$,^TestSim$$)' ./$(if $(REAL),mirror/replica,mirror) $(if $(RULES),-rules) $(if $(SEED),-seed $(SEED),-seeds $(or $(SEEDS),$(if $(REAL),500,10000)))
+	go test -count=1 -timeout $(TIMEOUT) -v -run '$(if $(RULES),^TestRules$$,^TestSim(Streams)?$$)' ./$(if $(REAL),mirror/replica,mirror) $(if $(RULES),-rules) $(if $(SEED),-seed $(SEED),-seeds $(or $(SEEDS),$(if $(REAL),500,10000)))
 
 TLC = .cache/tla/tlatools-1.1.0.jar
 

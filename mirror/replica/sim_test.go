@@ -173,6 +173,7 @@ func simulate(t testing.TB, seed uint64) counts {
 		go q.publish()
 	}
 	c.trouble()
+	c.spread()
 	c.finish()
 	c.end(true)
 	time.Sleep(time.Second) // until all timers have fired

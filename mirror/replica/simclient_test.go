@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/chunk"
 )
 
 // use starts the clients of a stream on one process. They end with it, or when all is calm.
@@ -172,6 +173,10 @@ type streamOwner struct {
 func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
 	o.c.mu.Lock()
 	defer o.c.mu.Unlock()
+	// A node that had the only copy and is chosen again cannot tell refused chunks at the end from damaged ones.
+	if o.c.diskFailed && o.c.queues[o.s.id].loose && (to-from)%chunk.MaxCount == 0 {
+		o.s.gaps = true
+	}
 	if !o.s.gaps && !o.p.dead.Load() {
 		o.c.fail("%v finds the offsets %d to %d of stream %d unreadable", o.p.self, from, to, o.s.id)
 	}

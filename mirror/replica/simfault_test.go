@@ -222,6 +222,10 @@ func (c *crowd) heal() {
 	c.mu.Lock()
 	c.calm = true
 	c.mu.Unlock()
+}
+
+// spread gives all nodes a copy of each queue.
+func (c *crowd) spread() {
 	for id := range c.queues {
 		c.apply(nil, func(t *mirror.Table) []mirror.Change {
 			return t.SetPolicy(id, &mirror.Policy{Mode: mirror.All, RequireDisk: true, Stream: c.stream})

@@ -56,6 +56,9 @@ func (f *front) decided(index uint64, changes []mirror.Change, all bool) {
 		f.hub.Add(uint64(c.Group), q)
 		if copies, fresh := f.p.r.Copies(c.Group); fresh {
 			q.UseCopies(copies)
+			if f.p.torn && !c.Decision.Shared {
+				f.streams[c.Group].allowGaps()
+			}
 			defer f.streams[c.Group].use(f.p, q)
 		}
 	}

@@ -38,7 +38,7 @@ type simStream struct {
 	at       map[uint64]uint64 // numbers by offset
 	skipped  []span            // offsets that a reader has passed without a message
 	readers  map[*simReader]bool
-	gaps     bool // the disk of a leader has failed while no mirror was in sync, so offsets may be unused
+	gaps     bool // offsets may be unused
 }
 
 // A span is the offsets in [from, to).
@@ -48,6 +48,14 @@ type streamMessage struct {
 	by                       *process
 	confirmed, refused, seen bool
 	offset                   uint64 // if seen
+}
+
+// allowGaps is called when the only complete copy has lost chunks that were not confirmed: its disk has failed while
+// there were mirrors to be fed, or a power cut has kept the end of a write without its beginning.
+func (s *simStream) allowGaps() {
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	s.gaps = true
 }
 
 // retained is the limit of the second stream, in bytes. The first has none.
@@ -69,9 +77,7 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 		refuses := func(e mirror.Effect) bool { return e.Do == mirror.Fail }
 		if out, ok := what.(*mirror.Effects); ok && slices.ContainsFunc(out.List, refuses) &&
 			len(p.decision.InSync) == 1 {
-			c.mu.Lock()
-			streams[p.id].gaps = true
-			c.mu.Unlock()
+			streams[p.id].allowGaps()
 		}
 		if *simSeed != 0 {
 			c.show(p, what)
@@ -85,8 +91,12 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 		c.create(id, c.policy(q), mirror.NodeID(1+c.intn(3)))
 	}
 	c.trouble()
-	c.thaw()
 	time.Sleep(30 * time.Second)
+	for _, s := range streams {
+		s.checkReaders()
+	}
+	c.spread()
+	time.Sleep(15 * time.Second)
 	for _, s := range streams {
 		s.finish()
 	}
@@ -110,6 +120,7 @@ func (s *simStream) finish() {
 		}
 	}
 	time.Sleep(30 * time.Second)
+	s.checkReaders()
 	c.world.mu.Lock()
 	d := *c.table.Decision(s.id)
 	c.world.mu.Unlock()
@@ -164,7 +175,7 @@ func (s *simStream) checkMessages(e queue.Extent) {
 	}
 }
 
-// checkOffsets checks the readers of a stream with the extent e.
+// checkOffsets checks the deliveries from a stream with the extent e.
 func (s *simStream) checkOffsets(e queue.Extent) {
 	c := s.c
 	offsets := slices.Sorted(maps.Keys(s.at))
@@ -188,9 +199,20 @@ func (s *simStream) checkOffsets(e queue.Extent) {
 			break
 		}
 	}
+}
+
+// checkReaders checks that no reader waits before the last message that any has seen, unless that may have expired.
+func (s *simStream) checkReaders() {
+	c := s.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	end := uint64(0)
+	for offset := range s.at {
+		end = max(end, offset+1)
+	}
 	for r := range s.readers {
-		if !r.p.dead.Load() && count(r.next, e.Next) > 0 {
-			c.fail("a reader on %v waits at offset %d of stream %d, which has %+v", r.p.self, r.next, s.id, e)
+		if !r.p.dead.Load() && r.next < end && s.set.MaxAge == 0 {
+			c.fail("a reader on %v waits at offset %d of stream %d, which has %d", r.p.self, r.next, s.id, end)
 		}
 	}
 }

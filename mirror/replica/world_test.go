@@ -75,6 +75,7 @@ type process struct {
 	front   *front // the host, if clients use the node whichever one leads; else nil
 	begun   time.Time
 	clean   bool // the process before this one has stopped in order
+	torn    bool // the store has found damage before whole records
 	dead    atomic.Bool
 	decided chan struct{} // there is news; capacity 1
 	done    chan struct{}
@@ -160,7 +161,9 @@ func (n *node) open() *process {
 		opt.RAM = p.ram
 	} else {
 		p.disk.Hook(nil) // a node does not start on a disk that fails
-		p.store, _, err = store.Open(p.disk, "data", storeOptions())
+		var report *store.Report
+		p.store, report, err = store.Open(p.disk, "data", storeOptions())
+		p.torn = err == nil && len(report.Damaged) > 0
 		opt.Store = p.store
 	}
 	if err != nil {
