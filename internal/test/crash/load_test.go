@@ -15,6 +15,10 @@ type scene struct {
 	p      *process
 	topics []*topic
 
+	streams []*chronicle
+	checked map[*chronicle]int64 // last offsets at the last check
+	torn    bool                 // the disk loses unsynced data, so offsets of unconfirmed messages may stay unused
+
 	stop    chan struct{} // ends publishers
 	leave   chan struct{} // ends consumers
 	writers sync.WaitGroup
@@ -23,7 +27,7 @@ type scene struct {
 }
 
 func newScene(t *testing.T, p *process) *scene {
-	s := &scene{t: t, p: p}
+	s := &scene{t: t, p: p, torn: p.host != nil}
 	dead := func(name string, args client.Table) *topic {
 		args["x-dead-letter-exchange"] = "crash.dead"
 		args["x-dead-letter-routing-key"] = name + ".dead"
@@ -43,6 +47,8 @@ func newScene(t *testing.T, p *process) *scene {
 		dead("ttl", client.Table{"x-message-ttl": int32(100)}),
 		dead("reject", client.Table{"x-delivery-limit": int32(3)}),
 	}
+	s.streams = []*chronicle{newChronicle("stream", 0), newChronicle("retention", 2_000_000)}
+	s.checked = map[*chronicle]int64{}
 	return s
 }
 
@@ -70,6 +76,10 @@ func (s *scene) declare() {
 	must(ch.ExchangeDeclare(goneExchange, "direct", false, false, false, false, nil))
 	_, err := ch.QueueDeclare(goneQueue, false, false, false, false, nil)
 	must(err)
+	for _, h := range s.streams {
+		_, err := ch.QueueDeclare(h.name, true, false, false, false, h.args)
+		must(err)
+	}
 	for _, p := range s.topics {
 		_, err := ch.QueueDeclare(p.name, true, false, false, false, p.args)
 		must(err)
@@ -125,7 +135,7 @@ func (s *scene) checkDefinitions(c *client.Connection) {
 }
 
 // check reads all queues and compares them with what was published. With drain the messages are acknowledged, otherwise
-// they are requeued.
+// they are requeued. Streams are read from the last check on, and whole after a clean stop.
 func (s *scene) check(end time.Time, clean, drain bool) {
 	c := s.p.dial()
 	defer c.Close()
@@ -160,6 +170,12 @@ func (s *scene) check(end time.Time, clean, drain bool) {
 		ch.Close()
 		p.forget()
 	}
+	if clean {
+		clear(s.checked)
+	}
+	for _, h := range s.streams {
+		s.checked[h] = h.check(s.p, s.checked[h], s.torn)
+	}
 }
 
 // begin starts publishers and consumers.
@@ -175,6 +191,16 @@ func (s *scene) begin() {
 			f(ch)
 		}()
 	}
+	consume := func(f func(ch *client.Channel)) {
+		c := s.p.dial()
+		s.conns = append(s.conns, c)
+		ch := s.p.channel(c)
+		s.readers.Go(func() { f(ch) }) // ends when leave is closed, or with the connection
+	}
+	for _, h := range s.streams {
+		publish(func(ch *client.Channel) { s.publish(ch, h.topic) })
+		consume(func(ch *client.Channel) { h.follow(s.t, ch, s.leave) })
+	}
 	for _, p := range s.topics {
 		switch p.name {
 		case "tx":
@@ -186,14 +212,7 @@ func (s *scene) begin() {
 			publish(func(ch *client.Channel) { s.publish(ch, p) })
 		}
 		if p.name != "held" {
-			c := s.p.dial()
-			s.conns = append(s.conns, c)
-			ch := s.p.channel(c)
-			s.readers.Add(1)
-			go func() { // ends when leave is closed, or with the connection
-				defer s.readers.Done()
-				s.consume(ch, p)
-			}()
+			consume(func(ch *client.Channel) { s.consume(ch, p) })
 		}
 	}
 }
