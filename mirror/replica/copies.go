@@ -125,7 +125,7 @@ func (r *Replicas) excerpt(id mirror.GroupID, from, to uint64, maxBytes int, don
 			done(excerpt{})
 			return
 		}
-		x.first = max(from, min(uint64(p.local.retained()), x.last+1))
+		x.first = max(from, min(uint64(p.retained()), x.last+1))
 		p.local.read(mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, maxBytes, have)
 	}})
 }

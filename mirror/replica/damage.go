@@ -19,6 +19,13 @@ type flaw struct {
 	kept  bool         // this node has led with the hole
 }
 
+// settle notes that retention has removed the entries in r. f may be nil.
+func (f *flaw) settle(r mirror.Range) {
+	if f != nil && r.From <= f.first && f.first <= r.To {
+		f.first = r.To + 1
+	}
+}
+
 // untorn returns the last number of a trusted log of a stream before any torn write. It is whole or higher. A stream
 // appends some chunks together, and the next ones only when these are committed. So only the last of these groups can
 // be torn, with a mark before it.
@@ -58,16 +65,16 @@ func (lo *local) head(number uint64) (h chunk.Head, ok bool) {
 
 // discardFlaw truncates a mirror's log before its flaw, if m is the greeting of a leader that will ship the rest again.
 func (p *part) discardFlaw(m *mirror.Message, w *work) {
-	if f := p.local.flaw; f != nil && !f.kept && m.Kind == mirror.Greet && m.Epoch >= p.group.Epoch() {
-		p.local.flaw = nil
+	if f := p.flaw; f != nil && !f.kept && m.Kind == mirror.Greet && m.Epoch >= p.group.Epoch() {
+		p.flaw = nil
 		p.group.Discard(f.first-1, &w.out)
 	}
 }
 
 // retained returns the first entry of a stream that retention has not removed.
-func (lo *local) retained() mirror.Index {
-	if lo.flaw != nil {
-		return min(lo.oldest(), lo.flaw.first)
+func (p *part) retained() mirror.Index {
+	if p.flaw != nil {
+		return min(p.local.oldest(), p.flaw.first)
 	}
-	return lo.oldest()
+	return p.local.oldest()
 }

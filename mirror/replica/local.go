@@ -36,7 +36,6 @@ type local struct {
 	expires  bool // some messages may expire
 	timed    bool // some have store.FlagTimed
 	found    *store.Found
-	flaw     *flaw      // nil if there is none
 	arena    amqp.Arena // for nodes that keep the entries in memory
 }
 
@@ -61,7 +60,7 @@ func (p *part) open(w *work) {
 		alone = d != nil && !d.Shared
 		if whole := q.Whole(); whole < last && !alone { // without mirrors there is no better copy
 			if d != nil && d.Policy.Stream && d.Trusts(r.self.Node) {
-				lo.flaw = &flaw{first: lo.journal.Index(whole) + 1}
+				p.flaw = &flaw{first: lo.journal.Index(whole) + 1}
 				whole = lo.untorn(whole)
 			}
 			lo.journal.Truncate(lo.journal.Index(whole))
@@ -155,9 +154,6 @@ func (lo *local) append(e mirror.Epoch, last mirror.Index, entries []store.Messa
 
 // settle settles the entries in r.
 func (lo *local) settle(r mirror.Range) {
-	if lo.flaw != nil && r.From <= lo.flaw.first && lo.flaw.first <= r.To {
-		lo.flaw.first = r.To + 1
-	}
 	lo.journal.Numbers(r, lo.base.Settle)
 	lo.dirty = true
 }
@@ -237,7 +233,7 @@ func (lo *local) live(last mirror.Index) (out []mirror.Range) {
 // forget forgets all entries. A mark records that for a restart, because the messages are settled only when the mark is
 // stored.
 func (lo *local) forget() {
-	if lo.flaw = nil; lo.journal.Last() == 0 {
+	if lo.journal.Last() == 0 {
 		return
 	}
 	lo.journal.Truncate(0)

@@ -41,13 +41,14 @@ type pending struct {
 	cut    []mirror.NodeID // nodes that had no room for a frame, and lack it
 	timer  *time.Timer
 	tickAt time.Duration // when timer fires, 0 if it does not
+	flaw   *flaw         // of a stream's log; nil if there is none
 }
 
 var pendings = sync.Pool{New: func() any { return new(pending) }}
 
 // rest returns the part's pending to the pool if it is empty.
 func (p *part) rest() {
-	if len(p.lanes)+len(p.later)+len(p.cut) == 0 && p.timer == nil {
+	if len(p.lanes)+len(p.later)+len(p.cut) == 0 && p.timer == nil && p.flaw == nil {
 		pendings.Put(p.pending)
 		p.pending = nil
 	}
@@ -459,12 +460,14 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.local.setTries(e.Tries)
 		for _, r := range e.Ranges {
 			p.local.settle(r)
+			p.flaw.settle(r)
 		}
 	case mirror.KeepOnly:
 		p.local.keepOnly(e.Last, e.Ranges)
 		p.local.replaceTries(e.Last, e.Tries)
 	case mirror.Forget:
 		p.local.forget()
+		p.flaw = nil
 	}
 }
 
@@ -473,7 +476,7 @@ func (p *part) lead(begun, given mirror.Index) {
 	if p.decision.Shared {
 		p.local.begin(p.decision.Epoch)
 	}
-	if f := p.local.flaw; f != nil {
+	if f := p.flaw; f != nil {
 		f.kept = true
 	}
 	p.log = newLog(p, begun, given, !p.decision.Shared)

@@ -66,7 +66,7 @@ func (p *part) send(e *mirror.Effect, w *work) {
 	switch {
 	case m.Kind == mirror.Keep && p.decision.Policy.Stream:
 		// Retention removes only the oldest entries. Later ones that this log lacks are damaged, and mirrors keep them.
-		s.m.Ranges = []mirror.Range{{From: min(p.local.retained(), m.Last), To: m.Last}}
+		s.m.Ranges = []mirror.Range{{From: min(p.retained(), m.Last), To: m.Last}}
 	case m.Kind == mirror.Keep:
 		s.m.Ranges, s.m.Tries = p.local.live(m.Last), p.local.tries(m.Last)
 	case e.Fresh:

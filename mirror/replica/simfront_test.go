@@ -22,7 +22,7 @@ type front struct {
 	streams map[mirror.GroupID]*simStream
 	queues  map[mirror.GroupID]*queue.Queue
 
-	// turns hold the lead of each stream while nobody uses it. They are channels because their holders wait, and synctest
+	// turns are the locks of the streams' leads. They are channels because their holders wait, and synctest
 	// does not advance the time while a goroutine waits for a mutex.
 	turns map[mirror.GroupID]chan *lead
 	down  map[mirror.NodeID]bool // nodes that the hub was told are gone; owned by decided
