@@ -96,6 +96,18 @@ type excerpt struct {
 
 // excerpt reads committed entries from this node's log, and calls done on any goroutine.
 func (r *Replicas) excerpt(id mirror.GroupID, from, to uint64, maxBytes int, done func(excerpt)) {
+	r.tryExcerpt(id, from, to, maxBytes, func(x excerpt) {
+		if x.last == 0 || x.first > x.last || len(x.list) > 0 && x.list[0].Seq == x.first {
+			done(x)
+			return
+		}
+		// Entries that were removed during the read must not pass for a hole.
+		release(x.list)
+		r.tryExcerpt(id, from, to, maxBytes, done)
+	})
+}
+
+func (r *Replicas) tryExcerpt(id mirror.GroupID, from, to uint64, maxBytes int, done func(excerpt)) {
 	r.mu.RLock()
 	p := r.parts[id]
 	r.mu.RUnlock()
