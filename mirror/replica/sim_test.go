@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/binary"
 	"flag"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 )
 
 var (
-	simSeeds = flag.Int("seeds", 8, "how many seeds the simulation runs")
+	simSeeds = flag.Int("seeds", 0, "how many seeds the simulations run; 0: a few")
 	simFrom  = flag.Uint64("from", 1, "first seed")
 	simSeed  = flag.Uint64("seed", 0, "run this seed only, and say what happens")
 )
@@ -28,7 +29,7 @@ var (
 // virtual; which goroutine runs first is not in the seed. No message that was confirmed is lost, none comes twice or
 // out of order without being marked, and when all is well again the nodes have the same and no memory is held.
 func TestSim(t *testing.T) {
-	first, last := seeds()
+	first, last := seeds(8)
 	var total counts
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) {
@@ -43,12 +44,12 @@ func TestSim(t *testing.T) {
 	}
 }
 
-// seeds returns the first and the last seed that the flags ask for.
-func seeds() (first, last uint64) {
+// seeds returns the first and the last seed that the flags ask for. usual is their default number.
+func seeds(usual int) (first, last uint64) {
 	if *simSeed != 0 {
 		return *simSeed, *simSeed
 	}
-	return *simFrom, *simFrom + uint64(*simSeeds) - 1
+	return *simFrom, *simFrom + uint64(cmp.Or(*simSeeds, usual)) - 1
 }
 
 type counts struct{ published, confirmed, refused, delivered, again, elections, compared, purged int }

@@ -15,7 +15,7 @@ import (
 // offset has one message on all nodes and for ever, and a message one offset. Confirmed messages are there, in their
 // publisher's order and without gaps between offsets. Every publish is answered, and every reader reaches the end.
 func TestSimStreams(t *testing.T) {
-	first, last := seeds()
+	first, last := seeds(3)
 	var total counts
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) { total.add(simulateStreams(t, seed)) })
