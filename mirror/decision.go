@@ -139,4 +139,5 @@ type Request struct {
 	InSync   []Member // new in-sync set
 	HandOver bool     // or: another node should lead, To if it can. The leader pauses until the answer
 	To       NodeID
+	Torn     bool // with HandOver: the leader needs a new epoch even if it stays, because its log has lost entries
 }

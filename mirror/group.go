@@ -127,22 +127,16 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 		g.truncate(g.stored, out)
 		return
 	}
-	if g.decision.Policy.Stream && g.others() {
-		// The next leader may commit the entries, and they would then be read. So this log must not pass for one in
-		// which they are settled: it commits nothing more, and is truncated when another node leads.
+	if g.decision.Policy.Stream {
+		// Settled entries would be a gap in the offsets, and the next leader may commit them after all. So this log
+		// commits nothing more, and is truncated when the epoch ends.
 		g.lead.torn = true
-		g.HandOver(now, 0, out)
+		g.pause(0, out)
 		if !again { // else after Options.Retry, or nodes with full disks would hand over as fast as they can
 			g.askToHandOver(now, out)
 		}
 		return
 	}
-	g.giveUp(now, last, out)
-}
-
-// giveUp handles the entries up to last that the leader's log has lost.
-func (g *Group) giveUp(now time.Duration, last Index, out *Effects) {
-	g.lead.torn = false
 	// A leader cannot take back entries that it has shipped. It refuses and settles them, and another node should lead.
 	// Entries from before the epoch were not confirmed either, for that takes this log too.
 	if old := min(last, g.lead.begun); old > g.stored {
@@ -151,7 +145,6 @@ func (g *Group) giveUp(now time.Duration, last Index, out *Effects) {
 	}
 	g.fail(now, last, out)
 	g.stored = last
-	g.feedAll(out)
 	g.commit(now, out)
 	g.HandOver(now, 0, out)
 }

@@ -71,16 +71,22 @@ func (g *Group) HandOver(now time.Duration, to NodeID, out *Effects) {
 	if l == nil || l.handing || !g.others() {
 		return
 	}
-	l.handing, l.to = true, to
-	out.add(Effect{Do: Pause})
-	if g.committed == g.last {
+	if g.pause(to, out); g.committed == g.last {
 		g.askToHandOver(now, out)
+	}
+}
+
+// pause begins a hand-over, unless one has begun.
+func (g *Group) pause(to NodeID, out *Effects) {
+	if l := g.lead; !l.handing {
+		l.handing, l.to = true, to
+		out.add(Effect{Do: Pause})
 	}
 }
 
 func (g *Group) askToHandOver(now time.Duration, out *Effects) {
 	g.lead.handedAt = now
-	g.request(Request{HandOver: true, To: g.lead.to}, out)
+	g.request(Request{HandOver: true, To: g.lead.to, Torn: g.lead.torn}, out)
 }
 
 // others reports whether another member is in sync, and could lead.

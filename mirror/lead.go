@@ -25,7 +25,7 @@ type lead struct {
 	live     int  // messages left in the queue; -1 if not known
 	syncing  bool // sync_queue was requested
 	handing  bool // the queue pauses so that another node can lead
-	torn     bool // the log of a stream has lost the entries behind stored, and they wait for another leader
+	torn     bool // the log of a stream has lost the entries behind stored, and they wait for the next epoch
 	to       NodeID
 	handedAt time.Duration // when the hand-over was requested; 0: not yet
 }
@@ -42,8 +42,7 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	// A request names the version of the decision that it is based on, so it cannot be granted any more.
 	l.asked = nil
-	stuck := l.torn && !g.others()
-	if l.handedAt != 0 && !l.torn || stuck {
+	if l.handedAt != 0 && !l.torn {
 		l.handing, l.handedAt = false, 0
 		out.add(Effect{Do: Resume})
 	}
@@ -54,9 +53,6 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 			l.peers = append(l.peers, peer{Member: Member{Node: n}, since: now, goal: l.begun})
 			g.greet(&l.peers[len(l.peers)-1], out)
 		}
-	}
-	if stuck {
-		g.giveUp(now, g.last, out)
 	}
 	g.feedAll(out) // the new policy may not hold mirrors back any more
 	g.commit(now, out)

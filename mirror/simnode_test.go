@@ -79,7 +79,6 @@ type simPart struct {
 	serve *simServe // nil unless the node leads
 
 	storing bool
-	lost    bool // the disk has failed
 	todo    []simTodo
 	busy    bool
 	tickAt  time.Duration
@@ -218,8 +217,8 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.serve.granted = e.Claimed
 		p.serve.pump()
 	case Fail:
-		if p.q.stream && !p.lost {
-			p.n.w.fail("%v refuses entries of a stream, and its disk has lost none", p.n.member())
+		if p.q.stream {
+			p.n.w.fail("%v refuses entries of a stream", p.n.member())
 		}
 		p.serve.fail(e.Last)
 	case Append:
@@ -345,7 +344,6 @@ func (p *simPart) fails() {
 		return // they were reported as stored when they were written
 	}
 	top := p.j.Last()
-	p.lost = true
 	p.log.forget()
 	p.j.Lose()
 	p.step(nil, func(now time.Duration, out *Effects) { p.g.Broken(now, top, out) })

@@ -350,7 +350,9 @@ func (t *Table) Ask(id GroupID, r *Request) []Change {
 	}
 	if r.HandOver {
 		if t.elect(&d, r.To); d.Leader.Node == 0 {
-			d.Leader = r.From
+			if d.Leader = r.From; r.Torn {
+				d.Epoch++
+			}
 		}
 	} else {
 		var set []Member

@@ -98,7 +98,7 @@ func (r *Request) code(c *coder) {
 	numbers(c, &r.Epoch)
 	numbers(c, &r.Version)
 	numbers(c, &r.To)
-	c.flags(&r.HandOver)
+	c.flags(&r.HandOver, &r.Torn)
 	c.members(&r.InSync)
 }
 

@@ -22,6 +22,7 @@ type writer struct {
 
 	oldest, newest mark       // first and last committed chunk; zero if there is none
 	end            chunk.Head // empty chunk at the end of the log: the next Offset and Position, and the last Time
+	begun          bool       // this node has appended since it began to serve the stream
 	failed         bool       // a chunk was refused, and end still counts it
 
 	producers producers
@@ -195,7 +196,8 @@ func (st *stream) write(now int64) {
 			st.mend(mode)
 		}
 		st.retain(now)
-		if len(w.flying) == 0 || s.halted { // a node that stops cannot wait
+		// The first cut goes first: on a full disk an append ends the leadership. A node that stops cannot wait.
+		if len(w.flying) == 0 && (w.begun || !w.cutting) || s.halted {
 			st.append(now)
 		}
 		if sh := s.shelf; sh != nil && sh.appended {
@@ -214,7 +216,8 @@ func (st *stream) write(now int64) {
 	}
 }
 
-// mend continues after refused chunks. Their offsets are used again only if no other node can have them.
+// mend continues after refused chunks, which only a log without mirrors has. Their offsets are used again, unless the
+// stream has got mirrors meanwhile, which may have them.
 func (st *stream) mend(mode Mode) {
 	w := &st.writer
 	if w.failed = false; mode == Direct {
@@ -263,7 +266,7 @@ func (st *stream) append(now int64) {
 		sh.log.Message(&store.Message{Seq: d.seq, Address: head, Body: d.data, Memory: d.buf})
 		s.count().DiskWrites += uint64(d.Count)
 	}
-	sh.appended = true
+	sh.appended, w.begun = true, true
 	w.flying = append(w.flying, w.waiting...)
 	clear(w.waiting)
 	w.waiting = w.waiting[:0]
@@ -319,11 +322,7 @@ func (st *stream) recover() {
 	s, w := &st.q.state, &st.writer
 	log := st.openLog().log
 	s.seq = log.Last()
-	f := finder{st.source()}
-	oldest, newest, err := f.ends(s.seq)
-	if err != nil {
-		oldest, newest = found{}, found{} // the offsets below still leave room for all chunks
-	}
+	oldest, newest, _ := finder{source: st.source(), skips: true}.ends(s.seq) // fails only if the log is gone
 	w.oldest, w.newest = oldest.mark, newest.mark
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
 	w.end = chunk.Head{
@@ -336,9 +335,7 @@ func (st *stream) recover() {
 	}
 	if newest.seq < s.seq {
 		st.skipped(newest.End(), w.end.Offset)
-		if err == nil {
-			w.draftFor(0, 0) // an empty chunk records the offset: the log may forget the damaged one
-		}
+		w.draftFor(0, 0) // an empty chunk records the offset: the log may forget the damaged one
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
 	// may list messages that the stream lacks.

@@ -94,7 +94,7 @@ func (st *stream) cut(now int64) {
 		since = now - set.MaxAge.Milliseconds()
 	}
 	w.cutting = true
-	f, term, oldest, keep := finder{st.source()}, q.state.term, w.oldest, w.newest
+	f, term, oldest, keep := finder{source: st.source()}, q.state.term, w.oldest, w.newest
 	go func() { // ends after some reads
 		_, first, err := f.search(oldest.seq+1, keep.seq-1, func(h *chunk.Head) bool {
 			return h.Position >= position && h.Time >= since

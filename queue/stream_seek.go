@@ -73,7 +73,10 @@ func ParseStart(v any, now time.Time) (s Start, ok bool) {
 }
 
 // A finder reads the committed chunks of a stream and waits for them. It is for goroutines other than the runner.
-type finder struct{ source Source }
+type finder struct {
+	source Source
+	skips  bool // a chunk for which no copy answers in time counts as unreadable
+}
 
 // read returns the first chunks in [from, to]. While no copy can answer it tries again, for a limited time.
 func (f finder) read(from, to uint64, maxBytes int) (*block, error) {
@@ -86,8 +89,14 @@ func (f finder) read(from, to uint64, maxBytes int) (*block, error) {
 			}
 			done <- err
 		})
-		if err := <-done; err == nil || errors.Is(err, store.ErrClosed) || time.Now().After(end) {
+		switch err := <-done; {
+		case err == nil || errors.Is(err, store.ErrClosed):
 			return b, err
+		case time.Now().Before(end):
+		case f.skips:
+			return &block{from: from, to: from, lost: 1}, nil
+		default:
+			return nil, err
 		}
 	}
 }

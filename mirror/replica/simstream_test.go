@@ -50,8 +50,8 @@ type streamMessage struct {
 	offset                   uint64 // if seen
 }
 
-// allowGaps is called when the only complete copy has lost chunks that were not confirmed: its disk has failed while
-// there were mirrors to be fed, or a power cut has kept the end of a write without its beginning.
+// allowGaps is called when the only complete copy has lost chunks that were not confirmed: a power cut has kept the
+// end of a write without its beginning.
 func (s *simStream) allowGaps() {
 	s.c.mu.Lock()
 	defer s.c.mu.Unlock()
@@ -73,17 +73,10 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 		streams[2].set.MaxAge = time.Second
 	}
 	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, streams: streams} }
-	trace = func(p *part, what any) {
-		refuses := func(e mirror.Effect) bool { return e.Do == mirror.Fail }
-		if out, ok := what.(*mirror.Effects); ok && slices.ContainsFunc(out.List, refuses) &&
-			len(p.decision.InSync) == 1 {
-			streams[p.id].allowGaps()
-		}
-		if *simSeed != 0 {
-			c.show(p, what)
-		}
+	if *simSeed != 0 {
+		trace = c.show
+		defer func() { trace = nil }()
 	}
-	defer func() { trace = nil }()
 	c.begin()
 	go c.relink()
 	go c.adopt()
