@@ -87,6 +87,8 @@ const (
 	chunkBytes = 120 << 10
 	// chunkOverhead is the approximate size of a record without the chunk's entries, in bytes.
 	chunkOverhead = 64
+	// nearEnd is the number of chunks that a consumer may be behind and still count as keeping up.
+	nearEnd = 512
 )
 
 func (w *writer) idle() bool { return len(w.waiting)+len(w.flying) == 0 }
@@ -247,6 +249,10 @@ func (st *stream) append(now int64) {
 	}
 	sh := st.openLog()
 	w.producers.prune(now)
+	var flags uint8
+	if st.consumers() > 0 && st.readers.slowest() > s.seq-min(s.seq, nearEnd) {
+		flags = store.FlagFleeting // all consumers are about to read them
+	}
 	for i, d := range w.waiting {
 		if w.size = len(d.data); 2*len(d.data) < cap(d.data) { // the cache, or a log in memory, may keep it
 			d.moveTo(amqp.TightBuffer(len(d.data)))
@@ -263,7 +269,7 @@ func (st *stream) append(now int64) {
 		}
 		head := chunk.AppendHead(make([]byte, 0, chunkOverhead), &d.Head, w.producers.list)
 		d.buf.Retain(1)
-		sh.log.Message(&store.Message{Seq: d.seq, Address: head, Body: d.data, Memory: d.buf})
+		sh.log.Message(&store.Message{Seq: d.seq, Flags: flags, Address: head, Body: d.data, Memory: d.buf})
 		s.count().DiskWrites += uint64(d.Count)
 	}
 	sh.appended, w.begun = true, true

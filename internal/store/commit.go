@@ -300,6 +300,9 @@ func (s *Store) complete() {
 				continue
 			}
 			q.index.insert(o.m.Seq, f, o.off, o.size, o.head)
+			if o.m.Flags&FlagFleeting != 0 {
+				f.fleeting += int64(o.size)
+			}
 			if _, noted := q.counts[o.m.Seq]; !noted && o.m.cameBack() {
 				q.count(o.m.Seq, o.m.Deliveries)
 			}

@@ -33,6 +33,8 @@ type file struct {
 	stuck  bool // the janitor could not read it, and leaves it in place
 	queues int  // approximate number of queues with messages in it
 
+	fleeting int64 // bytes of records with FlagFleeting; the committer's while it is active, then the janitor's
+
 	// for extents only; owned by the janitor
 	state     extentState
 	described int64 // value of count when state was computed

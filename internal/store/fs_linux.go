@@ -3,6 +3,8 @@ package store
 import (
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // Allocate uses fallocate(2), so the blocks are reserved even if other files fill the disk.
@@ -12,6 +14,11 @@ func (f osFile) Allocate(size int64) error {
 
 // Sync uses fdatasync(2), which does not flush timestamps.
 func (f osFile) Sync() error { return f.control("fdatasync", syscall.Fdatasync) }
+
+// Uncache implements uncacher. It is only advice, so a failure does not matter.
+func (f osFile) Uncache() {
+	f.control("fadvise", func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) })
+}
 
 func (f osFile) control(name string, call func(fd int) error) error {
 	c, err := f.SyscallConn()

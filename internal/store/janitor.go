@@ -38,6 +38,7 @@ func (s *Store) maintain() error {
 			return err
 		}
 		next.free()
+		uncache(next.log)
 		err := s.moveOut(&next)
 		if err == nil {
 			err = s.merge(&next)
@@ -50,6 +51,21 @@ func (s *Store) maintain() error {
 		}
 		if err != nil {
 			return errors.Join(err, s.recycle(), s.keepSpare())
+		}
+	}
+}
+
+// An uncacher is a File whose pages can be dropped from the system's cache.
+type uncacher interface{ Uncache() }
+
+// uncache drops the segments that hold little but fleeting messages from the system's cache, except the newest. A log
+// that grows would otherwise push everything else out, and take a new page for each one that it writes. In a virtual
+// machine whose host takes free memory back, that doubles the CPU time of a stream.
+func uncache(log []*file) {
+	for _, f := range log[:max(0, len(log)-1)] {
+		if u, ok := f.f.(uncacher); ok && f.fleeting > f.end/10*9 {
+			f.fleeting = 0
+			u.Uncache()
 		}
 	}
 }

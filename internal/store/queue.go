@@ -12,7 +12,7 @@ type Message struct {
 	Expires    int64  // Unix milliseconds; 0: never
 	Deliveries uint32 // how often it was returned to the queue
 	Priority   uint8
-	Flags      uint8 // FlagTransient, FlagTimed; the other bits are the queue's own
+	Flags      uint8 // FlagTransient, FlagTimed, FlagFleeting; the other bits are the queue's own
 	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
 	MayWait bool
 
@@ -36,6 +36,7 @@ type Message struct {
 const (
 	FlagTransient = 1 << 7 // recovery discards the message
 	FlagTimed     = 1 << 6 // recovery reports the message's expiry time, see Found
+	FlagFleeting  = 1 << 4 // the message stays, but will probably not be read soon: see uncache
 )
 
 // An Origin identifies a message of a queue. The zero value means no origin.
