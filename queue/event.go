@@ -107,6 +107,16 @@ func Reject(h Handle, requeue bool) Event {
 // Return returns the event for a basic.nack with requeue.
 func Return(h Handle) Event { return Event{kind: kindSettle, handle: h, verdict: returned} }
 
+// Absorb makes ev stand for the next event too, if that is the same settlement, and reports whether it did. All
+// deliveries to a consumer of a stream have one Handle, so one event settles any number of them.
+func (ev *Event) Absorb(next *Event) bool {
+	if next.kind != kindSettle || ev.handle != next.handle || ev.kind != kindSettle || ev.verdict != next.verdict {
+		return false
+	}
+	ev.seq++ // the number of further ones
+	return true
+}
+
 // Resumed returns the event by which a session reports that it has room or prefetch places again for consumers that it
 // had refused, see Session. If from is not nil, it receives a confirm with the number turn when the queue has delivered
 // all it can.

@@ -141,7 +141,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		case s.closed():
 			refuse(events[i:i+1], s.final)
 		case ev.kind == kindSettle:
-			st.settle(ev.handle, ev.verdict)
+			st.settle(ev.handle, ev.verdict, 1+ev.seq)
 		case ev.kind == kindResume:
 			st.readers.resume()
 			out.answer(ev)

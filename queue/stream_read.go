@@ -250,17 +250,17 @@ func (st *stream) recoverAll(sess Session) {
 	}
 }
 
-// settle returns the credit of a delivery, whatever the verdict.
-func (st *stream) settle(h Handle, v verdict) {
+// settle returns the credit of n deliveries, whatever the verdict.
+func (st *stream) settle(h Handle, v verdict, n uint64) {
 	rs := &st.readers
 	if v == acked {
-		st.tally.Acked++
+		st.tally.Acked += n
 	}
 	if int(h.slot) >= len(rs.slots) {
 		return
 	}
 	if r := rs.slots[h.slot]; r != nil && r.handle == h {
-		if r.unacked--; r.waits == forCredit {
+		if r.unacked -= int(n); r.waits == forCredit {
 			rs.wake(r)
 		}
 	}

@@ -230,13 +230,17 @@ func (c *streamClient) Cancelled(*Consumer) { c.cancelled = true }
 func (c *streamClient) settle(n int, how func(Handle) Event) int {
 	var events []Event
 	c.mu.Lock()
-	for ; len(events) < n && len(c.unacked) > 0; c.unacked = c.unacked[1:] {
-		events = append(events, how(c.unacked[0]))
+	n = min(n, len(c.unacked))
+	for _, h := range c.unacked[:n] {
+		if ev := how(h); len(events) == 0 || !events[len(events)-1].Absorb(&ev) {
+			events = append(events, ev)
+		}
 	}
+	c.unacked = c.unacked[n:]
 	c.mu.Unlock()
 	c.queue.Submit(events)
 	synctest.Wait()
-	return len(events)
+	return n
 }
 
 // drain acknowledges deliveries until there are no more.

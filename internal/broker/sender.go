@@ -139,6 +139,9 @@ func (s *Sender) Add(q *queue.Queue, ev queue.Event) {
 		s.last = s.slot(q)
 	}
 	sl := &s.slots[s.last]
+	if n := len(sl.events); n > 0 && sl.events[n-1].Absorb(&ev) {
+		return
+	}
 	sl.events = append(sl.events, ev)
 	if s.waiting++; s.waiting == manyEvents {
 		socket.WakeMonitor() // a few bytes of input can cause many more: a wide fanout, a nack of many deliveries

@@ -2,6 +2,7 @@ package front
 
 import (
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -385,6 +386,9 @@ func (c *Conn) writeOut(buf []byte, splices []splice, wait bool) (backlog bool, 
 func (o *Outbox) Room(q *queue.Queue) int {
 	if o.dead {
 		return 0
+	}
+	if n := len(o.Buf); n >= RoomStep/2 && cap(o.Buf)-n < RoomStep {
+		o.Buf = slices.Grow(o.Buf, max(n, streamRoom)) // append's small steps would leave five times as much garbage
 	}
 	if o.line.Take(q) {
 		return RoomStep
