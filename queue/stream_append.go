@@ -18,7 +18,7 @@ type writer struct {
 	flying  []*draft      // appended, without an outcome
 	bytes   int           // of the entries in both
 	room    chan struct{} // made when bytes exceeds incomingMax, closed when it has fallen to half
-	size    int           // of the last chunk's entries: a guess at the next one's
+	size    int           // of the entries that were appended last: a guess at the next ones
 
 	oldest, newest mark       // first and last committed chunk; zero if there is none
 	end            chunk.Head // empty chunk at the end of the log: the next Offset and Position, and the last Time
@@ -166,9 +166,8 @@ func (w *writer) draftFor(size, limit int) *draft {
 			}
 			return d
 		}
-		w.size = len(d.data)
 	}
-	d := &draft{buf: amqp.NewBuffer(max(size, min(w.size, limit)))}
+	d := &draft{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit)))}
 	d.data = d.buf.Bytes()[:0]
 	w.waiting = append(w.waiting, d)
 	return d
@@ -248,13 +247,14 @@ func (st *stream) append(now int64) {
 		return
 	}
 	sh := st.openLog()
+	w.size = w.bytes
 	w.producers.prune(now)
 	var flags uint8
 	if st.consumers() > 0 && st.readers.slowest() > s.seq-min(s.seq, nearEnd) {
 		flags = store.FlagFleeting // all consumers are about to read them
 	}
 	for i, d := range w.waiting {
-		if w.size = len(d.data); 2*len(d.data) < cap(d.data) { // the cache, or a log in memory, may keep it
+		if 2*len(d.data) < cap(d.data) { // the cache, or a log in memory, may keep it
 			d.moveTo(amqp.TightBuffer(len(d.data)))
 		}
 		s.seq++

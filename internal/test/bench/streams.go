@@ -22,7 +22,7 @@ var streamCases = []benchCase{
 		run: load(streamLoad(perf.Config{Producers: 1, Consumers: 1, Lag: lag})),
 	}, {
 		name:  "stream-replay",
-		about: "five times the backlog in a stream, 1 KiB; the consumers of each load read as many together",
+		about: "five times the backlog in a stream, 1 KiB: 10 consumers read its last fifth, 100 all of it",
 		rows: []row{
 			{name: "fill", unit: cpuPerMillion},
 			{name: "10 places", unit: cpuPerMillion, goal: goal{share: 30}},
@@ -58,18 +58,22 @@ func replay(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	if err != nil {
 		return nil, fmt.Errorf("fill: %w", err)
 	}
-	read := func(consumers int, apart int64) (perf.Result, error) {
-		cfg := streamLoad(perf.Config{Consumers: consumers, Messages: n, UseThere: true})
-		for i := range int64(consumers) {
-			cfg.Offsets = append(cfg.Offsets, i*apart)
+	// read has the consumers begin at offsets from first on, and together read as many messages as there are from it.
+	read := func(consumers, first int64, apart bool) (perf.Result, error) {
+		cfg := streamLoad(perf.Config{Consumers: int(consumers), Messages: n - first, UseThere: true})
+		for i := range consumers {
+			if cfg.Offsets = append(cfg.Offsets, first); apart {
+				cfg.Offsets[i] += i * (n - first) / consumers
+			}
 		}
 		return measure(ctx, b, opt, cfg)
 	}
-	ten, err := read(10, n/10)
+	// RabbitMQ's whole stream is only this long, and so more likely to be in the system's cache than all of Warren's.
+	ten, err := read(10, n-min(n, int64(opt.backlog)), true)
 	if err != nil {
 		return nil, fmt.Errorf("10 places: %w", err)
 	}
-	hundred, err := read(100, n/100)
+	hundred, err := read(100, 0, true)
 	if err != nil {
 		return nil, fmt.Errorf("100 places: %w", err)
 	}
@@ -77,7 +81,7 @@ func replay(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	together, err := read(10, 0)
+	together, err := read(10, 0, false)
 	if err != nil {
 		return nil, fmt.Errorf("one place: %w", err)
 	}
