@@ -44,7 +44,7 @@ func (g *Group) hearsClaim(from NodeID, m *Message, out *Effects) {
 	switch {
 	case m.Epoch < g.epoch:
 		g.refuse(from, out)
-	case m.Epoch == g.epoch && g.lead == nil && m.Stream == g.stream:
+	case m.Epoch == g.epoch && g.lead == nil && m.Round == g.round:
 		g.claimed = max(g.claimed, m.Claimed)
 		g.answer(Message{Kind: Heard, Claimed: g.claimed}, out)
 	}

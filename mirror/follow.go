@@ -2,21 +2,21 @@ package mirror
 
 import "slices"
 
-// greeted begins to follow a leader, or goes on with a new stream. Entries that contradict the leader's log are
+// greeted begins to follow a leader, or goes on with a new round. Entries that contradict the leader's log are
 // forgotten.
 func (g *Group) greeted(from NodeID, m *Message, out *Effects) {
 	if m.Epoch < g.epoch {
 		g.refuse(from, out)
 		return
 	}
-	if m.Epoch == g.epoch && (g.lead != nil || m.Stream <= g.stream) {
+	if m.Epoch == g.epoch && (g.lead != nil || m.Round <= g.round) {
 		return // it comes late
 	}
 	if g.lead != nil {
 		g.stepDown(out)
 	}
 	g.hear(m.Epoch)
-	g.leader, g.stream, g.version, g.claimed = from, m.Stream, max(g.version, m.Version), m.Claimed
+	g.leader, g.round, g.version, g.claimed = from, m.Round, max(g.version, m.Version), m.Claimed
 	if g.broken {
 		return // until the log is mended
 	}
@@ -41,9 +41,9 @@ func (g *Group) match(out *Effects) {
 	g.answer(Message{Kind: Match, Last: g.last, Stored: g.stored, Claimed: g.claimed}, out)
 }
 
-// answer sends m to the leader as a part of its stream.
+// answer sends m to the leader as a part of its round.
 func (g *Group) answer(m Message, out *Effects) {
-	m.Epoch, m.Stream = g.epoch, g.stream
+	m.Epoch, m.Round = g.epoch, g.round
 	out.add(Effect{Do: Send, To: g.leader, Message: m})
 }
 
@@ -52,13 +52,13 @@ func (g *Group) refuse(leader NodeID, out *Effects) {
 	out.add(Effect{Do: Send, To: leader, Message: Message{Kind: Refuse, Epoch: g.epoch}})
 }
 
-// follows reports whether m belongs to the stream of this mirror's leader.
+// follows reports whether m belongs to the round of this mirror's leader.
 func (g *Group) follows(from NodeID, m *Message, out *Effects) bool {
 	if m.Epoch < g.epoch {
 		g.refuse(from, out)
 		return false
 	}
-	if m.Epoch > g.epoch || g.lead != nil || m.Stream != g.stream || g.broken {
+	if m.Epoch > g.epoch || g.lead != nil || m.Round != g.round || g.broken {
 		return false
 	}
 	g.committed = max(g.committed, min(m.Committed, g.last))

@@ -29,7 +29,7 @@ type Group struct {
 
 	broken bool   // the log stores nothing at present
 	leader NodeID // leader of epoch, once it has greeted
-	stream uint32 // its newest one
+	round  uint32 // its newest one
 	lead   *lead  // nil unless this node leads
 }
 
@@ -90,7 +90,7 @@ func (g *Group) Received(now time.Duration, from Member, m *Message, out *Effect
 			g.hear(m.Epoch)
 		}
 	case Match, Heard, Ack, Again:
-		if p := g.peer(from.Node); p != nil && m.Epoch == g.lead.epoch && m.Stream == p.stream {
+		if p := g.peer(from.Node); p != nil && m.Epoch == g.lead.epoch && m.Round == p.round {
 			g.answered(now, p, from.Boot, m, out)
 		}
 	}
@@ -109,7 +109,7 @@ func (g *Group) Stored(now time.Duration, last, oldest Index, out *Effects) {
 		g.lead.since = now
 		g.feedAll(out)
 		g.commit(now, out)
-	} else if g.stream != 0 {
+	} else if g.round != 0 {
 		g.answer(Message{Kind: Ack, Stored: g.stored, Claimed: g.claimed}, out)
 	}
 }
@@ -151,7 +151,7 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 
 // Mended reports that the log can store again.
 func (g *Group) Mended(out *Effects) {
-	if g.broken = false; g.lead == nil && g.stream != 0 {
+	if g.broken = false; g.lead == nil && g.round != 0 {
 		g.answer(Message{Kind: Again}, out)
 	}
 }
@@ -195,7 +195,7 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 	}
 	g.hear(d.Epoch)
 	switch {
-	case d.Leader == g.self && d.Epoch == g.epoch && g.stream == 0:
+	case d.Leader == g.self && d.Epoch == g.epoch && g.round == 0:
 		if g.claimed = min(g.claimed, g.last); !g.knewClaims(old, d) {
 			g.claimed = g.last
 		}
@@ -211,7 +211,7 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 // new leader, whichever is first, since no decision of a leader depends on when a mirror learns of it.
 func (g *Group) hear(e Epoch) {
 	if e > g.epoch {
-		g.epoch, g.leader, g.stream = e, 0, 0
+		g.epoch, g.leader, g.round = e, 0, 0
 	}
 }
 

@@ -7,10 +7,10 @@ import (
 
 // lead is the state that a group has only while its node leads.
 type lead struct {
-	epoch   Epoch
-	begun   Index // last entry when the epoch began: a former leader may have confirmed any up to it
-	peers   []peer
-	streams uint32
+	epoch  Epoch
+	begun  Index // last entry when the epoch began: a former leader may have confirmed any up to it
+	peers  []peer
+	rounds uint32
 
 	granted Index // last entry that may be delivered
 

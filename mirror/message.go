@@ -9,9 +9,9 @@ import "time"
 // of an earlier connection may still arrive and do no harm. The fields of each kind are listed in Message.code, in
 // wire.go.
 type Message struct {
-	Kind   Kind
-	Epoch  Epoch
-	Stream uint32 // number of the stream from the leader to this mirror
+	Kind  Kind
+	Epoch Epoch
+	Round uint32 // counts the greetings of the leader; later messages belong to the last one
 
 	Of         Epoch  // epoch in which the entries were made
 	Version    uint64 // version of the leader's decision
@@ -29,7 +29,7 @@ type Kind uint8
 
 // Kinds of messages.
 const (
-	Greet  Kind = iota + 32 // leader: a new stream begins; Last and Runs describe the leader's log
+	Greet  Kind = iota + 32 // leader: a new round begins; Last and Runs describe the leader's log
 	Match                   // mirror: answer to Greet and Keep. The logs are the same up to Last
 	Ship                    // leader: entries behind Prev up to Last, without settled ones. The engine adds them
 	Keep                    // leader: only Ranges are live up to Last. The engine adds Ranges and Tries

@@ -6,7 +6,7 @@ import "time"
 type peer struct {
 	Member // Boot is 0 until it has answered
 	mode   mode
-	stream uint32
+	round  uint32
 	next   Index         // next entry to ship
 	acked  Index         // last entry of the leader's log that it has stored
 	heard  Index         // last claim that it knows of
@@ -25,17 +25,17 @@ const (
 	level                    // has done so
 )
 
-// greet begins a new stream.
+// greet begins a new round.
 func (g *Group) greet(p *peer, out *Effects) {
 	l := g.lead
-	l.streams++
-	p.stream, p.mode, p.flying = l.streams, greeted, 0
+	l.rounds++
+	p.round, p.mode, p.flying = l.rounds, greeted, 0
 	g.tell(p, false, Message{Kind: Greet, Last: g.last, Runs: g.history, Version: g.decision.Version}, out)
 }
 
-// tell sends m as a part of p's stream. fresh is for a Ship: see Effect.
+// tell sends m as a part of p's round. fresh is for a Ship: see Effect.
 func (g *Group) tell(p *peer, fresh bool, m Message, out *Effects) {
-	m.Epoch, m.Stream, m.Committed, m.Claimed = g.lead.epoch, p.stream, g.committed, g.claimed
+	m.Epoch, m.Round, m.Committed, m.Claimed = g.lead.epoch, p.round, g.committed, g.claimed
 	out.add(Effect{Do: Send, Fresh: fresh, To: p.Node, Message: m})
 }
 
@@ -55,7 +55,7 @@ func (g *Group) ship(p *peer, prev Index, b *Batch, out *Effects) {
 	}
 }
 
-// answered takes a message of a mirror's stream. boot is the mirror's incarnation.
+// answered takes a message of a mirror's round. boot is the mirror's incarnation.
 func (g *Group) answered(now time.Duration, p *peer, boot uint32, m *Message, out *Effects) {
 	switch m.Kind {
 	case Again:

@@ -87,7 +87,7 @@ type simPart struct {
 	informed bool      // a leader has said how far the claims go
 	sure     bool      // this member knows all claims from before the last decision
 
-	greeted int   // how many messages there were when the leader's newest stream began
+	greeted int   // how many messages there were when the leader's newest round began
 	there   []int // those of them that the leader had
 }
 
@@ -164,7 +164,7 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 			p.informed = p.informed || m.Epoch >= p.g.epoch
 		}
 		p.g.Received(now, from, m, out)
-		if m.Kind == Greet && p.g.epoch == m.Epoch && p.g.stream == m.Stream {
+		if m.Kind == Greet && p.g.epoch == m.Epoch && p.g.round == m.Round {
 			p.greeted, p.there = len(p.q.messages), slices.Clone(p.q.holds(p.n.w.nodes[from.Node-1]))
 		}
 	})

@@ -518,7 +518,7 @@ func TestStrayEntries(t *testing.T) {
 	appends := func(g *Group, out *Effects) { g.Appended(time.Second, Batch{Last: 2, Of: 1}, out) }
 	breaks := func(g *Group, out *Effects) { g.Broken(time.Second, 2, out) }
 	greeted := func(g *Group, out *Effects) {
-		g.Received(time.Second, Member{2, 1}, &Message{Kind: Greet, Epoch: 2, Stream: 1, Last: 9,
+		g.Received(time.Second, Member{2, 1}, &Message{Kind: Greet, Epoch: 2, Round: 1, Last: 9,
 			Runs: []Run{{2, 5}}}, out)
 	}
 	for _, tt := range []struct {

@@ -31,7 +31,7 @@ func (m *Message) code(c *coder, id *GroupID) {
 	c.octet((*byte)(&m.Kind))
 	numbers(c, id)
 	numbers(c, &m.Epoch)
-	numbers(c, &m.Stream)
+	numbers(c, &m.Round)
 	switch m.Kind {
 	case Greet:
 		numbers(c, &m.Committed, &m.Claimed)

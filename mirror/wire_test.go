@@ -11,22 +11,22 @@ var someMessages = []struct {
 	m    Message
 	want string
 }{
-	{Message{Kind: Greet, Epoch: 3, Stream: 4, Committed: 9, Claimed: 7, Version: 300, Last: 12,
+	{Message{Kind: Greet, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Version: 300, Last: 12,
 		Runs: []Run{{1, 1}, {3, 11}}},
 		"204d03040907ac020c020101030b"},
-	{Message{Kind: Match, Epoch: 3, Stream: 4, Last: 12, Stored: 10, Claimed: 7}, "214d03040c0a07"},
-	{Message{Kind: Ship, Epoch: 3, Stream: 4, Committed: 9, Claimed: 7, Prev: 12, Last: 1 << 40, Of: 2},
+	{Message{Kind: Match, Epoch: 3, Round: 4, Last: 12, Stored: 10, Claimed: 7}, "214d03040c0a07"},
+	{Message{Kind: Ship, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Prev: 12, Last: 1 << 40, Of: 2},
 		"224d030409070c80808080802002"},
-	{Message{Kind: Keep, Epoch: 3, Stream: 4, Committed: 9, Claimed: 7, Last: 12, Ranges: []Range{{1, 1}, {5, 12}},
+	{Message{Kind: Keep, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Last: 12, Ranges: []Range{{1, 1}, {5, 12}},
 		Tries: []Tries{{5, 1}}},
 		"234d030409070c0201000507010501"},
-	{Message{Kind: Settle, Epoch: 3, Stream: 4, Committed: 9, Claimed: 7, Ranges: []Range{{2, 3}},
+	{Message{Kind: Settle, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Ranges: []Range{{2, 3}},
 		Tries: []Tries{{4, 300}, {1, 0}}},
 		"244d030409070102010204ac020100"},
-	{Message{Kind: Claim, Epoch: 3, Stream: 4, Claimed: 700}, "254d0304bc05"},
-	{Message{Kind: Heard, Epoch: 3, Stream: 4, Claimed: 700}, "264d0304bc05"},
-	{Message{Kind: Ack, Epoch: 3, Stream: 4, Stored: 12, Claimed: 7}, "274d03040c07"},
-	{Message{Kind: Again, Epoch: 3, Stream: 4}, "284d0304"},
+	{Message{Kind: Claim, Epoch: 3, Round: 4, Claimed: 700}, "254d0304bc05"},
+	{Message{Kind: Heard, Epoch: 3, Round: 4, Claimed: 700}, "264d0304bc05"},
+	{Message{Kind: Ack, Epoch: 3, Round: 4, Stored: 12, Claimed: 7}, "274d03040c07"},
+	{Message{Kind: Again, Epoch: 3, Round: 4}, "284d0304"},
 	{Message{Kind: Refuse, Epoch: 4}, "294d0400"},
 }
 

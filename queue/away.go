@@ -14,9 +14,9 @@ import (
 type Remote interface {
 	// Node returns the other node's name, for error texts and statistics.
 	Node() string
-	// Send sends notes of a stream, at the next Flush at the latest. It retains or copies the parts of their messages
-	// that it needs.
-	Send(stream uint64, notes []note.Note)
+	// Send sends notes of a conversation, at the next Flush at the latest. It retains or copies the parts of their
+	// messages that it needs.
+	Send(conversation uint64, notes []note.Note)
 	Flush()
 }
 
@@ -28,13 +28,13 @@ type Remote interface {
 // keeps its Handle and counts for its consumer's prefetch until the client settles it, even if the settlement has no
 // other effect by then. Publishes are kept until they are answered, and are sent again to the next serving node.
 type away struct {
-	q      *Queue
-	remote Remote // nil: no node is known to serve the queue
-	stream uint64 // number of the current stream; 0: none
-	since  int64  // Unix milliseconds since when a client has been waiting for the queue; 0: none is
+	q            *Queue
+	remote       Remote // nil: no node is known to serve the queue
+	conversation uint64 // number of the current conversation; 0: none
+	since        int64  // Unix milliseconds since when a client has been waiting for the queue; 0: none is
 
 	front     uint64 // identifies this node's publishers to the other node, see note.Open
-	memory    uint64 // number of the Guest's memory in the last open stream, see note.Opened
+	memory    uint64 // number of the Guest's memory in the last open conversation, see note.Opened
 	sent      publishes
 	acked     uint64 // highest publish whose answer is acknowledged to the other node (note.Known)
 	full      chan struct{}
@@ -59,8 +59,8 @@ const (
 	servedHere   = uint64(1) // stands for a Guest's memory if this node served the queue itself
 )
 
-// streams numbers the streams and the fronts of this process.
-var streams atomic.Uint64
+// conversations numbers the conversations and the fronts of this process.
+var conversations atomic.Uint64
 
 // NewAway creates a queue whose serving node is not known yet. Until Serve or Follow is called, publishes and calls
 // wait for a limited time.
@@ -76,7 +76,7 @@ func newAway(q *Queue) *away {
 	if st := q.stream(); st != nil {
 		return &away{q: q, front: st.front}
 	}
-	return &away{q: q, front: streams.Add(1)}
+	return &away{q: q, front: conversations.Add(1)}
 }
 
 // Relinked reports that there is a new link with r's node, or that the old one broke.
@@ -90,9 +90,9 @@ func (q *Queue) Relinked(r Remote) {
 }
 
 // Receive applies notes from r's node. done is called when the notes and their messages are no longer needed.
-func (q *Queue) Receive(r Remote, stream uint64, notes []note.Note, done func()) {
+func (q *Queue) Receive(r Remote, conversation uint64, notes []note.Note, done func()) {
 	q.post(inTurn, func(now int64) {
-		if a := q.away; a != nil && a.remote == r && a.stream == stream {
+		if a := q.away; a != nil && a.remote == r && a.conversation == conversation {
 			a.receive(now, notes, &q.work.out)
 		}
 		done()
@@ -142,8 +142,8 @@ func (a *away) finish(now int64, out *effects) {
 	case a.hurried() && a.since == 0:
 		a.since = now
 	}
-	if a.stream == 0 && a.remote != nil && (waits || a.unused || a.consumed()) {
-		a.stream = streams.Add(1)
+	if a.conversation == 0 && a.remote != nil && (waits || a.unused || a.consumed()) {
+		a.conversation = conversations.Add(1)
 		a.send(note.Note{Kind: note.Open, Number: a.front})
 	}
 	if a.open && a.acked != a.sent.first {
@@ -175,9 +175,9 @@ func (a *away) consumed() bool {
 // ones that it has. After a refusal the client could not know whether to publish them again.
 func (a *away) patient() bool { return a.q.cfg.Type == Stream && !a.q.state.halted }
 
-// send adds a note to those that are sent after the batch. Without a stream it drops the note.
+// send adds a note to those that are sent after the batch. Without a conversation it drops the note.
 func (a *away) send(n note.Note) {
-	if a.stream == 0 {
+	if a.conversation == 0 {
 		return
 	}
 	w := a.q.work
@@ -188,8 +188,8 @@ func (a *away) send(n note.Note) {
 
 func (a *away) flushNotes() {
 	w := a.q.work
-	if len(w.notes) > 0 && a.stream != 0 {
-		a.remote.Send(a.stream, w.notes)
+	if len(w.notes) > 0 && a.conversation != 0 {
+		a.remote.Send(a.conversation, w.notes)
 	}
 	a.dropNotes()
 }
@@ -206,7 +206,7 @@ func (a *away) follow(now int64, r Remote) {
 	if r != nil && r == a.remote {
 		return
 	}
-	if a.stream != 0 {
+	if a.conversation != 0 {
 		a.send(note.Note{Kind: note.Close})
 		a.flushNotes()
 		a.remote.Flush()
@@ -215,18 +215,18 @@ func (a *away) follow(now int64, r Remote) {
 	a.remote, a.down, a.since = r, false, 0
 }
 
-// lose ends the stream, and everything that depends on it.
+// lose ends the conversation, and everything that depends on it.
 func (a *away) lose(now int64) {
 	a.dropNotes()
 	for _, c := range a.q.state.consumers.all {
 		c.vacate()
 	}
-	a.stream, a.open, a.acked = 0, false, 0
+	a.conversation, a.open, a.acked = 0, false, 0
 	a.activate(0)
 	a.q.state.unacked.void()
 	a.calls = slices.DeleteFunc(a.calls, func(c *call) bool {
 		if !c.question.withdraws() {
-			return false // it is sent again in the next stream
+			return false // it is sent again in the next conversation
 		}
 		a.withdrawn(now, c, nil)
 		return true
@@ -287,8 +287,8 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 	a.passOn(out)
 }
 
-// opened sends the current consumers, unanswered publishes and calls to a node that has accepted the stream. If memory
-// is unchanged, that node received the earlier publishes and still has their outcomes.
+// opened sends the current consumers, unanswered publishes and calls to a node that has accepted the conversation. If
+// memory is unchanged, that node received the earlier publishes and still has their outcomes.
 func (a *away) opened(now int64, memory uint64, out *effects) {
 	moved := a.memory != 0 && a.memory != memory
 	a.open, a.since, a.down, a.memory = true, 0, false, memory
@@ -335,7 +335,7 @@ func (a *away) tick(now int64, out *effects) {
 	}
 }
 
-// hurried reports whether requests wait for a limited time only: the stream is not open, or this node stops.
+// hurried reports whether requests wait for a limited time only: the conversation is not open, or this node stops.
 func (a *away) hurried() bool { return !a.open || a.q.state.halted }
 
 // deadline returns when waiting requests time out; 0: never.
@@ -377,7 +377,7 @@ func (a *away) release() {
 	for _, c := range a.calls {
 		c.end(callGone)
 	}
-	a.calls, a.stream, a.open, a.unused, a.remote = nil, 0, false, false, nil
+	a.calls, a.conversation, a.open, a.unused, a.remote = nil, 0, false, false, nil
 	a.q.state.arena.Shrink()
 }
 

@@ -292,8 +292,8 @@ func (f *failover) end() {
 	default:
 		for i, q := range f.nodes {
 			if a := q.away; a != nil {
-				f.t.Logf("node %d: open=%v stream=%d down=%v sent=%d/%dB first=%d calls=%d",
-					i, a.open, a.stream, a.down, a.sent.n, a.sent.bytes, a.sent.first, len(a.calls))
+				f.t.Logf("node %d: open=%v conversation=%d down=%v sent=%d/%dB first=%d calls=%d",
+					i, a.open, a.conversation, a.down, a.sent.n, a.sent.bytes, a.sent.first, len(a.calls))
 			}
 		}
 		f.t.Errorf("a call waits for ever; node %d serves", f.leader)

@@ -10,7 +10,7 @@ import (
 type far struct {
 	number uint32 // identifies the consumer between the nodes
 
-	// Credit: bytes of deliveries allowed and transferred since the consumer's note.Consume in this stream.
+	// Credit: bytes of deliveries allowed and transferred since the consumer's note.Consume in this conversation.
 	allowed, moved uint64
 
 	// At first the clients' node checks the session's shared prefetch only when a delivery arrives. If there is no free
@@ -227,7 +227,7 @@ func (a *away) settle(h Handle, v verdict) {
 	switch {
 	case d.seq != 0:
 		a.send(note.Note{Kind: verdictKinds[v], Number: d.seq})
-	case a.open && c != nil && !c.gone: // the delivery is from an earlier stream
+	case a.open && c != nil && !c.gone: // the delivery is from an earlier conversation
 		a.send(note.Note{Kind: note.Free, Consumer: c.far.number})
 	}
 	if c != nil {
@@ -324,8 +324,8 @@ func (a *away) answered(now int64, n *note.Note) {
 	c.end(callAnswered)
 }
 
-// withdraws reports whether w cancels consumers or returns deliveries. These end with the stream anyway, so such a call
-// never waits for a stream.
+// withdraws reports whether w cancels consumers or returns deliveries. These end with the conversation anyway, so such
+// a call never waits for a conversation.
 func (w *question) withdraws() bool {
 	return w != nil && (w.kind == note.Cancel || w.kind == note.Close || w.kind == note.Return)
 }

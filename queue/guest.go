@@ -15,17 +15,17 @@ type Guest struct {
 	q      *Queue
 	remote Remote
 
-	stream    uint64 // 0: none
-	front     uint64 // identifies the source of the publishes, see note.Open
-	open      bool   // the queue is served here, and note.Opened was sent
-	memory    *memory
-	consumers map[uint32]*Consumer
-	active    uint32      // single active consumer last reported to the other node; 0: none of its own
-	getting   uint64      // number of the call that Got answers
-	used      bool        // it had consumers when its stream ended
-	unflushed bool        // notes were sent since the last flush
-	asked     []*Consumer // consumers for which note.Next arrived in this batch
-	one       [1]note.Note
+	conversation uint64 // 0: none
+	front        uint64 // identifies the source of the publishes, see note.Open
+	open         bool   // the queue is served here, and note.Opened was sent
+	memory       *memory
+	consumers    map[uint32]*Consumer
+	active       uint32      // single active consumer last reported to the other node; 0: none of its own
+	getting      uint64      // number of the call that Got answers
+	used         bool        // it had consumers when its conversation ended
+	unflushed    bool        // notes were sent since the last flush
+	asked        []*Consumer // consumers for which note.Next arrived in this batch
+	one          [1]note.Note
 
 	readers int    // consumers of a stream on the other node
 	told    uint64 // 1 + the last chunk that it was told of; 0: none
@@ -55,9 +55,9 @@ func NewGuest(q *Queue, r Remote) *Guest { return &Guest{q: q, remote: r} }
 
 // Receive applies notes from the other node. done is called when the notes and their messages are no longer
 // needed.
-func (g *Guest) Receive(stream uint64, notes []note.Note, done func()) {
+func (g *Guest) Receive(conversation uint64, notes []note.Note, done func()) {
 	g.q.post(inTurn, func(now int64) {
-		g.receive(now, stream, notes)
+		g.receive(now, conversation, notes)
 		g.q.work.out.flushDeliveries() // messages that were delivered at once use memory that done releases
 		g.flush()
 		done()
@@ -71,7 +71,7 @@ func (g *Guest) Unlinked() { g.q.post(inTurn, g.leave, nil) }
 // last consumers.
 func (g *Guest) End() {
 	g.q.post(inTurn, func(now int64) {
-		if g.stream != 0 {
+		if g.conversation != 0 {
 			g.send(note.Note{Kind: note.Ceased}) // in case the node is alive after all
 		}
 		g.leave(now)
@@ -85,7 +85,7 @@ func (g *Guest) End() {
 // send sends a note to the other node.
 func (g *Guest) send(n note.Note) {
 	g.one[0] = n
-	g.remote.Send(g.stream, g.one[:])
+	g.remote.Send(g.conversation, g.one[:])
 	g.one[0] = note.Note{}
 	g.unflushed = true
 }
@@ -120,7 +120,7 @@ func (g *Guest) flush() {
 	}
 }
 
-// admit opens the stream: the queue is served here.
+// admit opens the conversation: the queue is served here.
 func (g *Guest) admit() {
 	g.open = true
 	if m, term := g.memory, g.q.state.term; m == nil || m.front != g.front || m.term != term {
@@ -130,7 +130,7 @@ func (g *Guest) admit() {
 	g.send(note.Note{Kind: note.Opened, Number: g.memory.number})
 }
 
-// leave ends the stream.
+// leave ends the conversation.
 func (g *Guest) leave(now int64) {
 	q := g.q
 	q.state.dismiss(g)
@@ -141,11 +141,11 @@ func (g *Guest) leave(now int64) {
 		g.used = len(g.consumers) > 0
 		q.state.leave(now, g, &q.work.out)
 	}
-	g.stream, g.open, g.consumers, g.active, g.readers = 0, false, nil, 0, 0
+	g.conversation, g.open, g.consumers, g.active, g.readers = 0, false, nil, 0, 0
 	g.flush()
 }
 
-// cease ends the stream because the queue is not served here any more. The messages are gone already.
+// cease ends the conversation because the queue is not served here any more. The messages are gone already.
 func (g *Guest) cease(now int64) {
 	if !g.open {
 		return
@@ -155,13 +155,13 @@ func (g *Guest) cease(now int64) {
 }
 
 // receive applies notes from the other node.
-func (g *Guest) receive(now int64, stream uint64, notes []note.Note) {
+func (g *Guest) receive(now int64, conversation uint64, notes []note.Note) {
 	q := g.q
 	for i := range notes {
 		n := &notes[i]
 		if n.Kind == note.Open {
 			g.leave(now)
-			g.stream = stream
+			g.conversation = conversation
 			g.front = n.Number
 			if q.away != nil {
 				q.away.guests = append(q.away.guests, g)
@@ -170,7 +170,7 @@ func (g *Guest) receive(now int64, stream uint64, notes []note.Note) {
 			}
 			continue
 		}
-		if stream != g.stream || n.Kind != note.Close && (!g.open || q.state.halted) {
+		if conversation != g.conversation || n.Kind != note.Close && (!g.open || q.state.halted) {
 			continue // the other node repeats it to the next serving node
 		}
 		if n.Kind.Waits() {
@@ -198,20 +198,20 @@ func (g *Guest) answerLater(later <-chan struct{}, n note.Note) {
 	})
 }
 
-// after calls f on the runner once later is closed, unless the current stream has ended by then.
+// after calls f on the runner once later is closed, unless the current conversation has ended by then.
 func (g *Guest) after(later <-chan struct{}, f func(now int64)) {
-	stream := g.stream
+	conversation := g.conversation
 	go func() { // ends when later is closed, at the latest when the queue is no longer served here
 		<-later
-		g.inStream(stream, f)
+		g.inConversation(conversation, f)
 	}()
 }
 
-// inStream posts f to the runner, and sends its notes. It skips f if the stream has ended: the other node then repeats
-// its call. Any goroutine may call it.
-func (g *Guest) inStream(stream uint64, f func(now int64)) {
+// inConversation posts f to the runner, and sends its notes. It skips f if the conversation has ended: the other node
+// then repeats its call. Any goroutine may call it.
+func (g *Guest) inConversation(conversation uint64, f func(now int64)) {
 	g.q.post(inTurn, func(now int64) {
-		if g.open && g.stream == stream {
+		if g.open && g.conversation == conversation {
 			f(now)
 			g.flush()
 		}
@@ -391,12 +391,12 @@ func (g *Guest) answer(now int64, n *note.Note) {
 	case note.Get:
 		g.get(now, n.Number, n.Has(note.NoAck))
 	case note.Purge:
-		stream, call, amount := g.stream, n.Number, 0
+		conversation, call, amount := g.conversation, n.Number, 0
 		amount = q.rules.purge(func(err error) {
 			if err == ErrCeased {
 				return // the other node repeats the call to the new serving node
 			}
-			g.inStream(stream, func(int64) { g.reply(call, amount, err) })
+			g.inConversation(conversation, func(int64) { g.reply(call, amount, err) })
 		})
 	case note.Delete:
 		ready, err := q.destroy(n.Has(note.IfUnused), n.Has(note.IfEmpty))
@@ -460,7 +460,7 @@ func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
 			c.far.moved += charge(d.Message)
 			w.notes = append(w.notes, n)
 		}
-		g.remote.Send(g.stream, w.notes)
+		g.remote.Send(g.conversation, w.notes)
 		clear(w.notes)
 		w.notes = w.notes[:0]
 	}

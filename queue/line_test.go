@@ -49,8 +49,8 @@ func connect(t *testing.T, front, served *Queue) *line {
 
 func (e *end) Node() string { return "rabbit@other" }
 
-func (e *end) Send(stream uint64, notes []note.Note) {
-	e.w.Write(note.Stream{Queue: 1, Number: stream, Back: e.back}, notes)
+func (e *end) Send(conversation uint64, notes []note.Note) {
+	e.w.Write(note.Conversation{Queue: 1, Number: conversation, Back: e.back}, notes)
 }
 
 func (e *end) Flush() { e.w.Flush() }
@@ -67,7 +67,7 @@ func (e *end) send(parts [][]byte, _ []*amqp.Buffer) {
 	for _, p := range parts {
 		at += copy(b.Bytes()[at:], p)
 	}
-	s, rest, err := note.ParseStream(b.Bytes()[:size])
+	s, rest, err := note.ParseConversation(b.Bytes()[:size])
 	if err != nil {
 		l.t.Error(err)
 		return

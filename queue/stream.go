@@ -73,10 +73,10 @@ type tally struct {
 
 // contact is the state of a stream that another node serves.
 type contact struct {
-	stream    uint64 // away.stream in which the consumers were reported; 0: none
-	consumers int    // number that was reported
-	reportAt  int64  // when the tally is due; 0: it is empty
-	known     uint64 // stream.last at the first report, until the answer; else 0
+	conversation uint64 // away.conversation in which the consumers were reported; 0: none
+	consumers    int    // number that was reported
+	reportAt     int64  // when the tally is due; 0: it is empty
+	known        uint64 // stream.last at the first report, until the answer; else 0
 
 	// The serving node's last chunk. A node with a copy usually learns of it from the copy a moment later, and can
 	// then read it there. So it acts on the serving node's word only after tailDelay.
@@ -263,8 +263,8 @@ func (st *stream) report(now int64) {
 		c.reportAt = 0
 		return
 	}
-	if c.stream != a.stream {
-		c.stream, c.consumers = a.stream, 0
+	if c.conversation != a.conversation {
+		c.conversation, c.consumers = a.conversation, 0
 	}
 	if n == c.consumers && (c.reportAt == 0 || now < c.reportAt) {
 		if c.reportAt == 0 && st.tally != (tally{}) {

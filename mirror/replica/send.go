@@ -58,7 +58,7 @@ func (p *part) send(e *mirror.Effect, w *work) {
 		return
 	}
 	ln := p.lane(to)
-	if ln != nil && m.Kind == mirror.Greet { // a new stream begins
+	if ln != nil && m.Kind == mirror.Greet { // a new round begins
 		p.leave(ln)
 		ln = nil
 	}
@@ -138,7 +138,7 @@ func (p *part) transmit(to mirror.NodeID, m *mirror.Message, sent payload, w *wo
 // pause is the time before a part tries again to send to a node without room.
 const pause = 10 * time.Millisecond
 
-// unsent handles a frame for which a node had no room. The stream to it begins anew when it has.
+// unsent handles a frame for which a node had no room. A new round begins when it has.
 func (p *part) unsent(to mirror.NodeID) {
 	p.cut = append(p.cut, to)
 	p.post(event{kind: unlinked, node: to})

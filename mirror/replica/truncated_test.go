@@ -22,7 +22,7 @@ func TestTruncatedStaysAway(t *testing.T) {
 			p.post(event{kind: received, from: mirror.Member{Node: 2, Boot: 1}, m: m, frame: sent.b, buf: sent.buf})
 		}
 		greet := func(e mirror.Epoch, last mirror.Index, runs ...mirror.Run) {
-			receive(mirror.Message{Kind: mirror.Greet, Epoch: e, Stream: 1, Last: last, Runs: runs}, payload{})
+			receive(mirror.Message{Kind: mirror.Greet, Epoch: e, Round: 1, Last: last, Runs: runs}, payload{})
 		}
 		ship := func(e mirror.Epoch, prev, last mirror.Index, numbers ...uint64) {
 			var list []store.Message
@@ -30,7 +30,7 @@ func TestTruncatedStaysAway(t *testing.T) {
 				list = append(list, store.Message{Seq: uint64(prev) + uint64(i) + 1,
 					Body: binary.BigEndian.AppendUint64(nil, n)})
 			}
-			receive(mirror.Message{Kind: mirror.Ship, Epoch: e, Stream: 1, Prev: prev, Last: last, Of: e},
+			receive(mirror.Message{Kind: mirror.Ship, Epoch: e, Round: 1, Prev: prev, Last: last, Of: e},
 				encode(prev, list, 1000))
 		}
 		fill := func(seq uint64) { // so that the next records are in another block of the disk
@@ -50,7 +50,7 @@ func TestTruncatedStaysAway(t *testing.T) {
 		ship(4, 4, 6, 5, 6)
 		synctest.Wait()
 		fill(1)
-		receive(mirror.Message{Kind: mirror.Settle, Epoch: 4, Stream: 1, Ranges: []mirror.Range{{From: 1, To: 4}}},
+		receive(mirror.Message{Kind: mirror.Settle, Epoch: 4, Round: 1, Ranges: []mirror.Range{{From: 1, To: 4}}},
 			payload{})
 		ship(4, 6, 7) // which was settled before it came
 		fill(2)

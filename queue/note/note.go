@@ -2,15 +2,15 @@
 // defines the notes and their encoding. Package queue interprets them at both ends, and internal/cluster/remote carries
 // them over the links between nodes.
 //
-// The notes about one queue in one direction form a stream, in order and without gaps. A stream ends when the link
-// breaks or the serving node changes. Then a new stream begins with Open, and both ends repeat the state that is still
-// valid.
+// The notes about one queue in one direction form a conversation, in order and without gaps. A conversation ends when
+// the link breaks or the serving node changes. Then a new conversation begins with Open, and both ends repeat the state
+// that is still valid.
 package note
 
 import "github.com/warrenmq/warren/amqp"
 
-// A Note is one message of a stream. Each Kind lists the fields that it uses. Two kinds need other fields than these,
-// and are made and read by functions: see NewOutcome and NewGot. All kinds share one small struct, because every
+// A Note is one message of a conversation. Each Kind lists the fields that it uses. Two kinds need other fields than
+// these, and are made and read by functions: see NewOutcome and NewGot. All kinds share one small struct, because every
 // message takes several notes, which lie in reused slices.
 type Note struct {
 	Kind     Kind
@@ -27,8 +27,8 @@ type Kind uint8
 
 // Kinds of notes to the node that serves the queue.
 const (
-	Open    Kind = iota + 1 // the stream begins. Number: identifies the publishers; their publishes count from 1
-	Close                   // the stream ends
+	Open    Kind = iota + 1 // the conversation begins. Number: identifies the publishers; their publishes count from 1
+	Close                   // the conversation ends
 	Put                     // publish Number. Flags: Again, Letter, Stays
 	Known                   // the answers to publishes up to Number have arrived
 	Ack                     // acknowledge delivery Number, like the next four
@@ -54,7 +54,7 @@ const (
 // Kinds of notes from the node that serves the queue.
 const (
 	Opened  Kind = iota + 64 // Number: identifies its record of publishes; a new record lacks earlier outcomes
-	Ceased                   // the node does not serve the queue any more, and the stream ends
+	Ceased                   // the node does not serve the queue any more, and the conversation ends
 	Gone                     // the queue is deleted
 	Outcome                  // outcome of a range of publishes, see NewOutcome. Flags: Accepted
 	Deliver                  // Number: the delivery, 0 if it needs no acknowledgement. Flags: Redelivered
@@ -125,7 +125,7 @@ func (n *Note) Got() (delivery uint64, ready int) { return n.Amount, int(n.Consu
 type More struct {
 	Tag      string `json:",omitempty"`
 	Priority int32  `json:",omitempty"`
-	Held     int    `json:",omitempty"` // deliveries from before the stream that count for the consumer's prefetch
+	Held     int    `json:",omitempty"` // earlier deliveries that count for the consumer's prefetch
 	Credit   uint64 `json:",omitempty"` // initial credit, see the kind Credit
 
 	Code  amqp.Code `json:",omitempty"` // of an error for the client

@@ -10,7 +10,7 @@ import (
 )
 
 // frames writes notes and returns the frames, each with a buffer that has nothing else.
-func frames(s Stream, notes []Note) (all [][]byte) {
+func frames(s Conversation, notes []Note) (all [][]byte) {
 	w := Writer{Send: func(parts [][]byte, _ []*amqp.Buffer) { all = append(all, bytes.Join(parts, nil)) }}
 	w.Write(s, notes)
 	w.Flush()
@@ -18,14 +18,14 @@ func frames(s Stream, notes []Note) (all [][]byte) {
 }
 
 // parse reads frames as a link does: out of buffers.
-func parse(t *testing.T, all [][]byte) (s Stream, notes []Note) {
+func parse(t *testing.T, all [][]byte) (s Conversation, notes []Note) {
 	t.Helper()
 	for _, f := range all {
 		b := amqp.NewBuffer(len(f))
 		copy(b.Bytes(), f)
 		var rest []byte
 		var err error
-		if s, rest, err = ParseStream(b.Bytes()[:len(f)]); err != nil {
+		if s, rest, err = ParseConversation(b.Bytes()[:len(f)]); err != nil {
 			t.Fatal(err)
 		}
 		if notes, err = Parse(rest, b, notes); err != nil {
@@ -82,14 +82,14 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	for range 2000 {
 		notes = append(notes, Note{Kind: Ack, Number: 12345}, Note{Kind: Got, Number: 1, Message: message(200)})
 	}
-	s := Stream{Queue: 5, Number: 6, Back: true}
+	s := Conversation{Queue: 5, Number: 6, Back: true}
 	all := frames(s, notes)
 	if len(all) < 3 {
 		t.Errorf("%d frames: they should be cut", len(all))
 	}
-	gotStream, got := parse(t, all)
-	if gotStream != s {
-		t.Errorf("stream %+v, want %+v", gotStream, s)
+	gotConversation, got := parse(t, all)
+	if gotConversation != s {
+		t.Errorf("conversation %+v, want %+v", gotConversation, s)
 	}
 	same(t, got, notes)
 }
@@ -106,21 +106,21 @@ func TestLayout(t *testing.T) {
 		"46 01 0000000000000000 04 00": {Kind: Paused, Flags: Short, Consumer: 4},
 		"49 01 0000000000000002 00 00": {Kind: Answer, Flags: Unused, Number: 2},
 	} {
-		b := frames(Stream{}, []Note{n})[0][headSize:]
+		b := frames(Conversation{}, []Note{n})[0][headSize:]
 		if got := fmt.Sprintf("% x %x % x", b[:2], b[2:10], b[10:12]); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
 }
 
-// A Writer makes a frame for each stream, and sends nothing twice.
-func TestStreamsHaveTheirOwnFrames(t *testing.T) {
+// A Writer makes a frame for each conversation, and sends nothing twice.
+func TestConversationsHaveTheirOwnFrames(t *testing.T) {
 	sent := 0
 	w := Writer{Send: func([][]byte, []*amqp.Buffer) { sent++ }}
 	w.Flush()
-	w.Write(Stream{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
-	w.Write(Stream{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
-	w.Write(Stream{Queue: 1, Number: 2}, []Note{{Kind: Sync}})
+	w.Write(Conversation{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
+	w.Write(Conversation{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
+	w.Write(Conversation{Queue: 1, Number: 2}, []Note{{Kind: Sync}})
 	w.Flush()
 	w.Flush()
 	if sent != 2 {
@@ -135,12 +135,12 @@ func FuzzParse(f *testing.F) {
 		{{Kind: Consume, Consumer: 1, More: &More{Tag: "c"}}, {Kind: Credit, Consumer: 1, Amount: 5}},
 		{{Kind: Got, Number: 3, Message: message(5)}, {Kind: Answer, Number: 4, More: &More{Stats: []byte("{}")}}},
 	} {
-		f.Add(frames(Stream{Queue: 1, Number: 2}, notes)[0])
+		f.Add(frames(Conversation{Queue: 1, Number: 2}, notes)[0])
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		b := amqp.NewBuffer(len(frame))
 		copy(b.Bytes(), frame)
-		s, rest, err := ParseStream(b.Bytes()[:len(frame)])
+		s, rest, err := ParseConversation(b.Bytes()[:len(frame)])
 		if err != nil {
 			return
 		}
@@ -150,7 +150,7 @@ func FuzzParse(f *testing.F) {
 		}
 		again, got := parse(t, frames(s, notes))
 		if again != s {
-			t.Errorf("stream %+v, want %+v", again, s)
+			t.Errorf("conversation %+v, want %+v", again, s)
 		}
 		same(t, got, notes)
 	})

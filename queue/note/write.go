@@ -8,16 +8,17 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A Stream identifies the notes about one queue in one direction.
-type Stream struct {
-	Queue  uint64 // number of the queue; 0: the notes are direct replies (Puts) outside any stream
-	Number uint64 // unique among the streams of the node that opened it
+// A Conversation identifies the notes about one queue in one direction.
+type Conversation struct {
+	Queue  uint64 // number of the queue; 0: the notes are direct replies (Puts) outside any conversation
+	Number uint64 // unique among the conversations of the node that opened it
 	Back   bool   // from the node that serves the queue
 }
 
-// A frame is a Stream followed by notes. A note is its kind, its flags, Number in eight octets, and Consumer and Amount
-// as uvarints. A note with a message continues with the lengths of its address, header, body and hidden keys, and then
-// the address, header, hidden keys and body. A note that may have a More continues with its length, and More as JSON.
+// A frame is a Conversation followed by notes. A note is its kind, its flags, Number in eight octets, and Consumer and
+// Amount as uvarints. A note with a message continues with the lengths of its address, header, body and hidden keys,
+// and then the address, header, hidden keys and body. A note that may have a More continues with its length, and More
+// as JSON.
 const (
 	headSize = 1 + 8 + 8
 	noteMax  = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of a note without its message's data, in bytes
@@ -34,19 +35,19 @@ type Writer struct {
 	// buffers in held.
 	Send func(parts [][]byte, held []*amqp.Buffer)
 
-	stream Stream
-	buf    *amqp.Buffer // being filled; nil between frames
-	from   int          // offset in buf: the bytes before it are in parts
-	at     int          // offset in buf: the bytes before it are written
-	size   int          // approximate size of the frame, in bytes
-	parts  [][]byte
-	held   []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
+	conversation Conversation
+	buf          *amqp.Buffer // being filled; nil between frames
+	from         int          // offset in buf: the bytes before it are in parts
+	at           int          // offset in buf: the bytes before it are written
+	size         int          // approximate size of the frame, in bytes
+	parts        [][]byte
+	held         []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
 }
 
-// Write adds notes to the frame. A frame of another stream, or a complete one, is sent first.
-func (w *Writer) Write(s Stream, notes []Note) {
+// Write adds notes to the frame. A frame of another conversation, or a complete one, is sent first.
+func (w *Writer) Write(s Conversation, notes []Note) {
 	for i := range notes {
-		if w.buf != nil && (w.stream != s || w.size >= frameMax) {
+		if w.buf != nil && (w.conversation != s || w.size >= frameMax) {
 			w.Flush()
 		}
 		if w.buf == nil {
@@ -73,8 +74,8 @@ func (w *Writer) Flush() {
 	w.held, w.parts = w.held[:0], w.parts[:0]
 }
 
-func (w *Writer) begin(s Stream) {
-	w.stream = s
+func (w *Writer) begin(s Conversation) {
+	w.conversation = s
 	w.buf = amqp.NewBuffer(frameMin)
 	w.from, w.at, w.size = 0, headSize, headSize
 	head := w.buf.Bytes()
@@ -167,8 +168,8 @@ func (w *Writer) message(b []byte, m *amqp.Message) {
 	}
 }
 
-// ParseStream returns the stream of a frame, and the rest of the frame for Parse.
-func ParseStream(frame []byte) (s Stream, rest []byte, err error) {
+// ParseConversation returns the conversation of a frame, and the rest of the frame for Parse.
+func ParseConversation(frame []byte) (s Conversation, rest []byte, err error) {
 	if len(frame) < headSize || frame[0] > 1 {
 		return s, nil, fmt.Errorf("malformed head %x", frame[:min(len(frame), headSize)])
 	}

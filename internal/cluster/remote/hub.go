@@ -25,8 +25,8 @@ type Options struct {
 	Reply func(*amqp.Message)
 }
 
-// A Hub is a node's end of all streams about queues. Its methods may be called by any goroutine, but calls about one
-// queue or one node must not overlap. Only Follow waits.
+// A Hub is a node's end of all conversations about queues. Its methods may be called by any goroutine, but calls about
+// one queue or one node must not overlap. Only Follow waits.
 type Hub struct {
 	opt Options
 
@@ -49,11 +49,11 @@ type guest struct {
 	peer *peer
 }
 
-// A knock is the beginning of a stream about a queue that is not known yet.
+// A knock is the beginning of a conversation about a queue that is not known yet.
 type knock struct {
-	peer   *peer
-	stream uint64
-	open   note.Note
+	peer         *peer
+	conversation uint64
+	open         note.Note
 }
 
 // New returns a Hub without queues.
@@ -71,7 +71,7 @@ func (h *Hub) Add(number uint64, q *queue.Queue) {
 	pl := &place{queue: q}
 	h.places[number] = pl
 	for _, k := range h.knocks[number] {
-		h.guest(number, pl, k.peer).Receive(k.stream, []note.Note{k.open}, func() {})
+		h.guest(number, pl, k.peer).Receive(k.conversation, []note.Note{k.open}, func() {})
 	}
 	delete(h.knocks, number)
 }
@@ -179,7 +179,7 @@ func (h *Hub) end(p *peer) {
 	}
 }
 
-// relinked begins new streams about the queues that p serves. h.mu is held.
+// relinked begins new conversations about the queues that p serves. h.mu is held.
 func (h *Hub) relinked(p *peer) {
 	for _, pl := range h.places {
 		if r := pl.server; r != nil && r.peer == p && r.used.Load() {
@@ -190,7 +190,7 @@ func (h *Hub) relinked(p *peer) {
 
 // Received takes a frame of cluster.Queue from another node. body lies in b; the caller is b's maker.
 func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
-	s, rest, err := note.ParseStream(body)
+	s, rest, err := note.ParseConversation(body)
 	if err != nil {
 		h.fault(from, err)
 		return
@@ -240,7 +240,7 @@ func (h *Hub) Reply(to cluster.ID, m *amqp.Message) (sent bool) {
 	w.Send = func(parts [][]byte, held []*amqp.Buffer) {
 		sent = h.opt.Net.Send(to, cluster.Queue, parts, held...) == nil
 	}
-	w.Write(note.Stream{}, []note.Note{{Kind: note.Put, Message: m}})
+	w.Write(note.Conversation{}, []note.Note{{Kind: note.Put, Message: m}})
 	w.Flush()
 	writers.Put(w)
 	return sent
@@ -253,7 +253,7 @@ func (h *Hub) fault(from cluster.ID, err error) {
 }
 
 // knock remembers that a node wants to use a queue that is not known yet. h.mu is held.
-func (h *Hub) knock(s note.Stream, p *peer, notes []note.Note) {
+func (h *Hub) knock(s note.Conversation, p *peer, notes []note.Note) {
 	switch first := notes[0]; first.Kind {
 	case note.Open:
 		h.unknock(s.Queue, p)

@@ -31,7 +31,7 @@ func newRoute(p *peer, number uint64, back bool) *route {
 func (r *route) Node() string { return *r.peer.name.Load() }
 
 // Send implements queue.Remote.
-func (r *route) Send(stream uint64, notes []note.Note) {
+func (r *route) Send(conversation uint64, notes []note.Note) {
 	if !r.used.Load() {
 		r.used.Store(true)
 	}
@@ -39,7 +39,7 @@ func (r *route) Send(stream uint64, notes []note.Note) {
 		r.w = writers.Get().(*note.Writer)
 		r.w.Send = r.peer.out
 	}
-	r.w.Write(note.Stream{Queue: r.number, Number: stream, Back: r.back}, notes)
+	r.w.Write(note.Conversation{Queue: r.number, Number: conversation, Back: r.back}, notes)
 }
 
 // Flush implements queue.Remote.
@@ -70,7 +70,7 @@ type frame struct {
 	held  []*amqp.Buffer // with a reference each
 }
 
-// send is note.Writer.Send. Without a link it drops the frame: all streams begin anew with the next link.
+// send is note.Writer.Send. Without a link it drops the frame: all conversations begin anew with the next link.
 func (p *peer) send(parts [][]byte, held []*amqp.Buffer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
