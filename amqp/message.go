@@ -173,7 +173,7 @@ func (m *Message) View(b *Buffer, address, header, body []byte) {
 
 // Clone returns a copy of m in a buffer of its own, with one reference for the caller. m may be a view.
 func (m *Message) Clone() *Message {
-	b := NewBuffer(m.Footprint())
+	b := TightBuffer(m.Footprint())
 	c := m.CopyTo(b, b.data)
 	if f, err := ParseFacts(c.Header); err == nil {
 		c.SetFacts(&f)

@@ -3,23 +3,36 @@ package queue
 import (
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/queue/chunk"
 )
 
-// farCopy is the Copies of a node that has no copy itself.
-type farCopy struct {
-	Source
-	cache *Cache
+// fakeCopies is the Copies of a node. At first it has no copy itself.
+type fakeCopies struct {
+	rig       *streamRig
+	committed atomic.Uint64 // of its own copy; 0: it has none
+	current   atomic.Bool
+	silent    atomic.Uint64 // no node answers for the chunks up to this one
 }
 
-func (farCopy) Committed() (uint64, bool) { return 0, false }
-func (farCopy) Watch(func())              {}
-func (c farCopy) Cache() *Cache           { return c.cache }
+func (c *fakeCopies) Committed() (uint64, bool) { return c.committed.Load(), c.committed.Load() > 0 }
+func (c *fakeCopies) Current() bool             { return c.current.Load() }
+func (*fakeCopies) Watch(func())                {}
+func (c *fakeCopies) Cache() *Cache             { return &c.rig.cache }
+
+func (c *fakeCopies) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	if from <= c.silent.Load() {
+		done(nil, storetest.ErrInjected)
+		return
+	}
+	c.rig.log().Read(from, to, maxBytes, done)
+}
 
 // streamNodes is a stream on three nodes. The rig's log stands for the copies, so a new leader has all that was
 // appended.
@@ -27,7 +40,9 @@ type streamNodes struct {
 	*streamRig
 	nodes  [3]*Queue
 	lines  [3][3]*line // from a node to its leader
+	copies [3]fakeCopies
 	leader int
+	paused atomic.Bool // the leader has no lease
 }
 
 func withStreamNodes(t *testing.T, f func(n *streamNodes)) {
@@ -36,7 +51,8 @@ func withStreamNodes(t *testing.T, f func(n *streamNodes)) {
 		n := &streamNodes{streamRig: r}
 		for i := range n.nodes {
 			n.nodes[i] = NewAway(streamConfig, r.set, r, DefaultInboxMax)
-			n.nodes[i].UseCopies(farCopy{r.log(), &r.cache})
+			n.copies[i].rig = r
+			n.nodes[i].UseCopies(&n.copies[i])
 			defer n.nodes[i].Stop()
 		}
 		for i := range n.nodes {
@@ -49,13 +65,20 @@ func withStreamNodes(t *testing.T, f func(n *streamNodes)) {
 	})
 }
 
+func (n *streamNodes) mode() Mode {
+	if n.paused.Load() {
+		return Paused
+	}
+	return Direct
+}
+
 // lead makes node k serve the stream.
 func (n *streamNodes) lead(k int) {
 	n.nodes[n.leader].Follow(nil)
 	n.leader = k
 	n.disk.Hook(nil)
 	synctest.Wait()
-	n.nodes[k].Serve(Storage{Open: n.log, Recovered: true, Cache: &n.cache, Mode: func() Mode { return Direct }})
+	n.nodes[k].Serve(Storage{Open: n.log, Recovered: true, Cache: &n.cache, Mode: n.mode})
 	for i, q := range n.nodes {
 		if i != k {
 			q.Follow(n.lines[i][k].ends[0])
