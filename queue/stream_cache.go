@@ -209,11 +209,14 @@ func (st *stream) haveRead(now int64, read *blockRead, b *block, err error) {
 		return
 	}
 	c.running--
-	if err != nil {
-		read.started, c.retryAt = false, now+rereadAfter
+	c.reads = slices.Delete(c.reads, i, i+1)
+	for _, r := range read.waiting {
+		st.readers.wake(r)
+	}
+	if err != nil { // the readers ask again, behind the other requests
+		c.retryAt = now + rereadAfter
 		return
 	}
-	c.reads = slices.Delete(c.reads, i, i+1)
 	// A single node's log does not report records that were lost before the last start.
 	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from {
 		b.lost = max(b.lost, 1)
@@ -223,7 +226,4 @@ func (st *stream) haveRead(now int64, read *blockRead, b *block, err error) {
 		st.tally.Read += uint64(b.chunks[k].Count)
 	}
 	c.add(now, b, st.budget())
-	for _, r := range read.waiting {
-		st.readers.wake(r)
-	}
 }

@@ -22,3 +22,30 @@ func TestStreamCeasesInLittleMemory(t *testing.T) {
 		}
 	})
 }
+
+// Reads for which no node answers do not keep other consumers from chunks that are available.
+func TestStreamReadsPastFailingReads(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[0]
+		n.publish(blockReadsMax+1, 1, 20)
+		var clients []*streamClient
+		for offset := range int64(blockReadsMax + 1) {
+			c := new(streamClient)
+			c.Session, c.Prefetch, c.full = c, 100, true
+			c.Args = c.Args.With(offsetHeader, offset)
+			n.nodes[1].Consume(&c.Consumer, func() {})
+			clients = append(clients, c)
+		}
+		pass(3 * blockLife)
+		n.copies[1].silent.Store(blockReadsMax)
+		for _, c := range clients {
+			c.full = false
+		}
+		n.nodes[1].Resume()
+		pass(10 * rereadAfter)
+		n.want("the last consumer", clients[blockReadsMax].offsets, "4")
+		n.copies[1].silent.Store(0)
+		pass(10 * rereadAfter)
+		n.want("the first consumer", clients[0].offsets, "0-4")
+	})
+}
