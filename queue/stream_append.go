@@ -377,6 +377,9 @@ func (st *stream) cease(_ int64, a *away) {
 	w.each(func(d *draft) {
 		rest := d.data
 		for _, r := range d.runs {
+			if r.repeat && r.producer == st.front { // from takeOver, so its message is committed or will never be
+				st.answer(&r, false, &st.q.work.out)
+			}
 			for i := uint64(0); i < uint64(r.n) && !r.repeat; i++ {
 				var e chunk.Entry
 				if rest, _ = e.Parse(rest); r.producer != st.front {

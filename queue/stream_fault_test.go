@@ -49,3 +49,20 @@ func TestStreamReadsPastFailingReads(t *testing.T) {
 		n.want("the first consumer", clients[0].offsets, "0-4")
 	})
 }
+
+// A new leader's own repeats wait behind the empty chunk that follows a damaged one.
+func TestStreamAnswersRepeatsWhenItCeases(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.nodes[1].Stats() // opens the conversation
+		n.unanswered(1, 2)
+		n.submit(n.nodes[0], 1, 20)
+		synctest.Wait()
+		n.flip(2, 20)
+		n.lines[1][0].sever(true)
+		n.paused.Store(true)
+		n.lead(1)
+		n.paused.Store(false)
+		n.lead(2)
+		n.want("confirmed", n.confirmed, "2 0-1")
+	})
+}
