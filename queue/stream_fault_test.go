@@ -66,3 +66,20 @@ func TestStreamAnswersRepeatsWhenItCeases(t *testing.T) {
 		n.want("confirmed", n.confirmed, "2 0-1")
 	})
 }
+
+// The end of the damage is not the leader's next offset while this node knows of fewer chunks.
+func TestStreamSkipsOnlyDamageOnLaggingCopy(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[0]
+		n.publish(1, 10, 20)
+		n.copies[1].committed.Store(1)
+		c := n.consume(n.nodes[1], 10, offsetHeader, "first")
+		n.publish(2, 10, 20)
+		n.flip(13, 20)
+		n.copies[1].committed.Store(2)
+		c.drain()
+		pass(3 * tailDelay)
+		n.want("offsets", c.offsets, "0-9 20-29")
+		n.want("reported", n.skipped, "[10-19]")
+	})
+}

@@ -346,7 +346,7 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 	defer st.flush(r, v, out)
 	for r.unacked < r.c.Prefetch {
 		if r.seq > st.last {
-			if r.damaged {
+			if r.damaged && st.last >= st.contact.told { // else st.next is behind further chunks
 				st.jump(r, st.next.Load())
 			}
 			rs.atEnd = append(rs.atEnd, r)
