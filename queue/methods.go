@@ -25,7 +25,7 @@ func (q *Queue) Stats() (st Stats, ok bool) {
 // deleted. The error is for the client, and means that no node serves the queue.
 func (q *Queue) Touch() (st Stats, ok bool, err error) {
 	if q.cfg.Type == Stream { // its consumers declare it, and can read without a serving node
-		if st, _, err = q.survey(); err != nil && !q.do(inTurn, func(int64) {}) {
+		if st, _, err = q.survey(false); err != nil && !q.do(inTurn, func(int64) {}) {
 			return st, false, nil
 		}
 		return st, true, err

@@ -59,6 +59,9 @@ type Copies interface {
 	// Committed returns the last record of this node's copy that is known to be committed. ok is false if the node has
 	// no copy.
 	Committed() (seq uint64, ok bool)
+	// Current reports whether this node's copy has all confirmed records, as far as the node knows, and Committed is
+	// about the last of them. That is not so while the copy catches up.
+	Current() bool
 	// Watch sets a function that is called when the result of Committed has changed. It must not block.
 	Watch(changed func())
 	// Cache returns the node's cache, as in the Storage that the stream gets only while the node serves it.

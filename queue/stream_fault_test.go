@@ -83,3 +83,28 @@ func TestStreamSkipsOnlyDamageOnLaggingCopy(t *testing.T) {
 		n.want("reported", n.skipped, "[10-19]")
 	})
 }
+
+// Without a leader only a current copy can tell where the stream ends.
+func TestStreamStartWithoutLeader(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[0]
+		n.publish(3, 10, 20)
+		n.copies[1].committed.Store(1)
+		n.copies[2].committed.Store(3)
+		n.copies[2].current.Store(true)
+		for _, q := range n.nodes {
+			q.Follow(nil)
+		}
+		first, next := n.consume(n.nodes[1], 100, offsetHeader, "first"), n.consume(n.nodes[2], 100)
+		n.want("from the beginning of a stale copy", first.offsets, "0-9")
+		time.AfterFunc(3*surveyPatience, func() { n.lead(0) })
+		late := new(streamClient)
+		late.Session, late.Prefetch = late, 100
+		n.want("error", n.nodes[1].Consume(&late.Consumer, func() {}), "<nil>")
+		pass(5000)
+		n.publish(1, 1, 20)
+		pass(3 * tailDelay)
+		n.want("from the end of a current copy", next.offsets, "30")
+		n.want("from the end of a stale copy", late.offsets, "30")
+	})
+}

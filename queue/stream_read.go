@@ -184,7 +184,7 @@ func (st *stream) consume(c *Consumer, started func()) error {
 	// basic.consume-ok finds the stream in use.
 	q.do(inTurn, func(int64) { st.joining++ })
 	var e Extent
-	if r.cursor, e, _, err = q.place(start); err != nil {
+	if r.cursor, e, _, err = q.place(start, start.needsEnd()); err != nil {
 		q.do(inTurn, func(int64) { st.joining-- })
 		return err
 	}

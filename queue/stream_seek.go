@@ -47,6 +47,9 @@ const (
 	startTime
 )
 
+// needsEnd reports whether a copy that lacks the end of the stream may give too early a place for s.
+func (s Start) needsEnd() bool { return s.kind != startFirst && s.kind != startOffset }
+
 // AtOffset returns the Start at an offset, or at the oldest message if that offset is not retained.
 func AtOffset(offset uint64) Start { return Start{kind: startOffset, offset: offset} }
 
@@ -189,15 +192,15 @@ func (f finder) seek(e *Extent, s Start) (cursor, error) {
 const surveyPatience = time.Second
 
 // survey returns a stream's statistics, and a finder for its chunks. They come from the serving node, so that they
-// cover all confirmed messages. If that node does not answer, they come from this node's copy. The error is for the
-// client.
-func (q *Queue) survey() (stats Stats, f finder, err error) {
+// cover all confirmed messages. If that node does not answer, they come from this node's copy; with toEnd only if that
+// is current. The error is for the client.
+func (q *Queue) survey(toEnd bool) (stats Stats, f finder, err error) {
 	st, copied := q.stream(), false
 	var last uint64
 	look := func(int64) { // called again before each use, because the log is opened by the first message
 		f.source = st.source()
 		last, copied = st.committedHere()
-		last = max(last, st.last)
+		last, copied = max(last, st.last), copied && (!toEnd || st.copies.Current())
 	}
 	if !q.do(inTurn, look) {
 		return stats, f, q.errGone()
@@ -239,9 +242,9 @@ func (q *Queue) errUnreadable(err error) error {
 	return amqp.Errorf(amqp.NotFound, "no copy of %s can be read now", &q.cfg)
 }
 
-// place returns the place of s in the stream as it is now.
-func (q *Queue) place(s Start) (at cursor, e Extent, f finder, err error) {
-	stats, f, err := q.survey()
+// place returns the place of s in the stream as it is now. toEnd is as for survey.
+func (q *Queue) place(s Start, toEnd bool) (at cursor, e Extent, f finder, err error) {
+	stats, f, err := q.survey(toEnd)
 	if err == nil {
 		at, err = f.seek(&stats.Stream, s)
 		err = q.errUnreadable(err)
@@ -252,7 +255,7 @@ func (q *Queue) place(s Start) (at cursor, e Extent, f finder, err error) {
 // Offset returns the offset at which a consumer would begin with s. q must be a stream, served by any node. Offset
 // waits for the disk and for other nodes; the error is for the client.
 func (q *Queue) Offset(s Start) (uint64, error) {
-	at, _, _, err := q.place(s)
+	at, _, _, err := q.place(s, s.needsEnd())
 	return at.offset, err
 }
 
@@ -274,7 +277,7 @@ func (r *Record) Copy() *amqp.Message {
 // at the beginning. Messages that retention removes meanwhile, and unreadable ones, are left out. q must be a stream,
 // served by any node. Scan waits for the disk and for other nodes. The error is that of ctx, or one for the client.
 func (q *Queue) Scan(ctx context.Context, s Start, yield func(*Record) bool) error {
-	at, e, f, err := q.place(s)
+	at, e, f, err := q.place(s, true)
 	if err != nil {
 		return err
 	}

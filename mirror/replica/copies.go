@@ -22,6 +22,7 @@ type copies struct {
 
 	committed atomic.Uint64
 	here      atomic.Bool
+	current   atomic.Bool
 	changed   atomic.Pointer[func()]
 }
 
@@ -36,8 +37,10 @@ func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
 	return r.copies[id], fresh
 }
 
-// Committed implements queue.Copies, like Watch, Cache and Read.
+// Committed implements queue.Copies, like Current, Watch, Cache and Read.
 func (c *copies) Committed() (seq uint64, ok bool) { return c.committed.Load(), c.here.Load() }
+
+func (c *copies) Current() bool { return c.current.Load() }
 
 func (c *copies) Watch(changed func()) { c.changed.Store(&changed) }
 
@@ -54,9 +57,11 @@ func (p *part) announce() {
 	if c == nil {
 		return
 	}
-	n := uint64(p.group.Committed())
-	c.here.Store(n > 0 || slices.Contains(p.decision.InSync, p.r.self))
-	if changed := c.changed.Load(); c.committed.Swap(n) != n && changed != nil && p.log == nil {
+	n, inSync := uint64(p.group.Committed()), slices.Contains(p.decision.InSync, p.r.self)
+	moved := c.committed.Swap(n) != n
+	c.here.Store(n > 0 || inSync)
+	c.current.Store(inSync && (n > 0 || p.group.Last() == 0)) // a start forgets how far the log is committed
+	if changed := c.changed.Load(); moved && changed != nil && p.log == nil {
 		(*changed)()
 	}
 }

@@ -34,12 +34,17 @@ func newShelf(t *testing.T) shelf {
 	s.create(1, onNodes(1, 2, 3), 1)
 	for seq := range uint64(5) {
 		time.Sleep(time.Second)
-		m := amqp.Compose("", "q", &amqp.Properties{}, chunkText(seq+1))
-		s.nodes[0].run.front.queues[1].Submit([]queue.Event{queue.Publish(m, nil, 0)})
-		m.Release(1)
+		s.publish(seq + 1)
 	}
 	time.Sleep(time.Second)
 	return s
+}
+
+// publish publishes the message of a chunk on node 1.
+func (s shelf) publish(seq uint64) {
+	m := amqp.Compose("", "q", &amqp.Properties{}, chunkText(seq))
+	s.nodes[0].run.front.queues[1].Submit([]queue.Event{queue.Publish(m, nil, 0)})
+	m.Release(1)
 }
 
 // damage flips a bit of a chunk on some nodes.
@@ -200,6 +205,26 @@ func TestCopies(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A copy is current only while it is in sync.
+func TestCurrentCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShelf(t)
+		want := func(when string, n mirror.NodeID, want bool) {
+			if c, _ := s.nodes[n-1].run.r.Copies(1); c.Current() != want {
+				t.Errorf("%s the copy on node %d is current: %t", when, n, !want)
+			}
+		}
+		want("at first", 2, true)
+		want("at first", 4, false)
+		s.silence(3, 1)
+		s.publish(6)
+		time.Sleep(time.Minute)
+		want("without the last chunk", 3, false)
+		s.end(true)
+		time.Sleep(time.Minute)
+	})
 }
 
 // sent is a Net that keeps the frames.
