@@ -345,8 +345,11 @@ func (st *stream) recover() {
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
 	// may list messages that the stream lacks.
-	together, _ := log.Count(newest.seq-uint64(newest.Before), newest.seq)
-	if together > int(newest.Before) || st.mode() == Committed {
+	from := newest.seq - uint64(newest.Before)
+	if from > 1 { // there were earlier commits: if they are gone too, that was retention
+		from = max(from, oldest.seq)
+	}
+	if together, _ := log.Count(from, newest.seq); uint64(together) > newest.seq-from || st.mode() == Committed {
 		w.producers.load(time.Now().UnixMilli(), newest.producers)
 	}
 	st.advance(s.seq, w.end.Offset)

@@ -108,3 +108,18 @@ func TestStreamStartWithoutLeader(t *testing.T) {
 		n.want("from the end of a stale copy", late.offsets, "30")
 	})
 }
+
+// Chunks that retention has removed do not pass for the lost beginning of a commit.
+func TestStreamRecognisesRepeatsAfterCut(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.set.MaxBytes = 2000
+		n.nodes[0].Set(n.set)
+		n.submit(n.nodes[1], 1, 20)
+		synctest.Wait()
+		n.unanswered(1, 100)
+		n.lines[1][0].sever(true)
+		n.lead(2)
+		n.want("confirmed", n.confirmed, "0-100")
+		n.want("next offset", n.nodes[2].Look().Stream.Next, "101")
+	})
+}
