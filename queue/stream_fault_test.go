@@ -123,3 +123,15 @@ func TestStreamRecognisesRepeatsAfterCut(t *testing.T) {
 		n.want("next offset", n.nodes[2].Look().Stream.Next, "101")
 	})
 }
+
+// A producer that prune has removed while its publishes waited is listed until it has all their answers.
+func TestProducerOutlastsLongWait(t *testing.T) {
+	var p producers
+	p.admit(0, 1, 1)
+	p.admit(0, 1, 2)
+	p.prune(producerLife)
+	p.store(producerLife, &run{producer: 1, number: 1, n: 2})
+	if p.forget(1, 1); !p.has(1, 2) || p.admit(producerLife, 1, 2) {
+		t.Errorf("left: %v %v", p.list, p.states)
+	}
+}

@@ -75,7 +75,9 @@ func (p *producers) store(now int64, r *run) {
 	if r.producer == 0 || r.repeat {
 		return
 	}
-	one, to := &p.list[p.open(now, r.producer)], r.number+uint64(r.n)-1
+	i, to := p.open(now, r.producer), r.number+uint64(r.n)-1
+	p.states[i].highest = max(p.states[i].highest, to) // prune may have removed the producer since admit
+	one := &p.list[i]
 	if n := len(one.Stored); n > 0 && one.Stored[n-1].To+1 == r.number {
 		one.Stored[n-1].To = to
 		return
