@@ -168,6 +168,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		q.away.finish(now, out)
 	default:
 		st.write(now)
+		st.hurry(now, out)
 		st.deliver(now, out)
 		s.count().add(&st.tally)
 		st.tally = tally{}
@@ -180,7 +181,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 }
 
 func (st *stream) deadline() int64 {
-	at := sooner(st.cache.deadline(), st.writer.cutAt)
+	at := sooner(st.cache.deadline(), sooner(st.writer.cutAt, st.writer.refuseAt))
 	if a := st.q.away; a != nil {
 		at = sooner(sooner(at, a.deadline()), sooner(st.contact.pendingAt, st.contact.reportAt))
 	}

@@ -28,6 +28,8 @@ type writer struct {
 	producers producers
 	numbered  uint64 // highest number of a publish by this node's clients
 
+	refuseAt int64 // when a node that stops refuses its waiting dead letters; 0: never
+
 	cutting   bool   // a goroutine looks for the first chunk to keep
 	cutBefore uint64 // chunks before this one wait to be settled; 0: none
 	retryAt   int64  // earliest time for the next empty chunk, in case the last one was refused
@@ -214,6 +216,27 @@ func (st *stream) write(now int64) {
 	} else if w.room != nil && (w.bytes <= incomingMax/2 || s.halted) {
 		close(w.room)
 		w.room = nil
+	}
+}
+
+// hurry refuses this node's dead letters if they are not committed soon after Halt. The node waits for their answers
+// before it stops, and a stream may wait for a lease or for mirrors without a limit.
+func (st *stream) hurry(now int64, out *effects) {
+	switch w := &st.writer; {
+	case !st.q.state.halted || w.idle() || st.mode() == Direct:
+		w.refuseAt = 0
+	case w.refuseAt == 0:
+		w.refuseAt = now + haltPatience
+	case now >= w.refuseAt:
+		w.refuseAt = 0
+		w.each(func(d *draft) {
+			for i := range d.runs {
+				if r := &d.runs[i]; r.role == lettered && r.producer == st.front {
+					r.answer(false, out)
+					r.from = nil
+				}
+			}
+		})
 	}
 }
 

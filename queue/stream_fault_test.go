@@ -4,6 +4,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
 )
 
 func pass(milliseconds int) {
@@ -134,4 +137,23 @@ func TestProducerOutlastsLongWait(t *testing.T) {
 	if p.forget(1, 1); !p.has(1, 2) || p.admit(producerLife, 1, 2) {
 		t.Errorf("left: %v %v", p.list, p.states)
 	}
+}
+
+type streamMover struct{ *streamRig }
+
+func (streamMover) Origin() *store.Origin { return nil }
+
+// A node that stops waits for the answers to its dead letters, so a leader that cannot commit has to refuse them.
+func TestStreamRefusesLettersWhenItStops(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.paused.Store(true)
+		m := amqp.Compose("", "s", &amqp.Properties{}, nil)
+		defer m.Release(1)
+		n.nodes[0].Post(PublishLetter(m, streamMover{n.streamRig}))
+		pass(2 * patience)
+		n.want("refused before", n.nacks, "")
+		n.nodes[0].Halt()
+		pass(5 * haltPatience)
+		n.want("refused", n.nacks, "0")
+	})
 }
