@@ -157,3 +157,22 @@ func TestStreamRefusesLettersWhenItStops(t *testing.T) {
 		n.want("refused", n.nacks, "0")
 	})
 }
+
+// A slow connection has room for a stream only during its turns, and a block does not stay from one to the next.
+func TestStreamUsesRareTurns(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		c := r.consume(r.q, 100)
+		c.full = true
+		r.publish(1, 10, 20)
+		pass(3 * blockLife)
+		c.called = true
+		r.q.Submit([]Event{Resumed(turnEnd{c}, 1)})
+		synctest.Wait()
+		r.want("offsets", c.offsets, "0-9")
+	})
+}
+
+// turnEnd takes a client's room away when the stream has answered its call.
+type turnEnd struct{ *streamClient }
+
+func (e turnEnd) Confirmed([]uint64, bool) { e.called = false }

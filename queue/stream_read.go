@@ -36,6 +36,8 @@ type reader struct {
 	handle  Handle // of all its deliveries; an acknowledgement only returns credit
 	unacked int
 	waits   readerWait
+	starved bool // its last turn ended for lack of room
+	room    int  // bytes that its session granted while it had no block
 }
 
 // A readerWait is the reason for which a reader gets no messages.
@@ -290,6 +292,7 @@ func (st *stream) deliver(now int64, out *effects) {
 		for _, r := range rs.ready {
 			if before := r.block; r.waits == forTurn {
 				r.waits = st.feed(now, r, v, out)
+				r.starved = r.waits == forRoom
 				r.shown.Store(r.offset)
 				moved = moved || r.block != before || !before.covers(r.seq)
 			}
@@ -342,7 +345,7 @@ func (st *stream) flush(r *reader, v *views, out *effects) {
 // feed delivers to r until it has to wait, and returns the reason.
 func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait {
 	rs := &st.readers
-	v.room = 0
+	v.room, r.room = r.room, 0
 	defer st.flush(r, v, out)
 	for r.unacked < r.c.Prefetch {
 		if r.seq > st.last {
@@ -354,6 +357,9 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 		}
 		if !r.block.covers(r.seq) {
 			if r.block = st.cache.find(r.seq); r.block == nil {
+				if r.starved && len(v.batch) == 0 { // the session's room may be gone by the end of each read
+					r.room = r.c.Session.Room(r.c)
+				}
 				st.cache.request(r)
 				return forBlock
 			}

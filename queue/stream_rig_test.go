@@ -184,6 +184,7 @@ type streamClient struct {
 	offsets, numbers []uint64
 	unacked          []Handle
 	full, cancelled  bool
+	called           bool // it has room once, although it is full
 }
 
 // consume starts a consumer of q. args are names and values.
@@ -218,9 +219,10 @@ func (c *streamClient) Deliver(_ *Consumer, batch []Delivery) {
 func (c *streamClient) Room(*Consumer) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.full {
+	if c.full && !c.called {
 		return 0
 	}
+	c.called = false
 	return 64 << 10
 }
 
