@@ -196,6 +196,9 @@ func sooner(a, b int64) int64 {
 	return a
 }
 
+// waited reports whether a wait of the given length is over: its end has come, or the clock was set back.
+func waited(now, end, length int64) bool { return now >= end || end-now > length }
+
 // advance records that the chunks up to last are committed, and that the offsets below next are in use.
 func (st *stream) advance(last, next uint64) {
 	if next > st.next.Load() {
@@ -251,7 +254,7 @@ func (st *stream) followTail(now int64) {
 	c := &st.contact
 	local, _ := st.committedHere()
 	st.advance(local, 0)
-	if c.pendingAt != 0 && now >= c.pendingAt {
+	if c.pendingAt != 0 && waited(now, c.pendingAt, tailDelay) {
 		st.advance(c.pending, 0)
 		c.pendingAt = 0
 	}

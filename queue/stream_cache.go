@@ -174,7 +174,7 @@ func (c *blocks) request(r *reader) {
 // startReads starts the oldest requests.
 func (st *stream) startReads(now int64) {
 	q, c := st.q, &st.cache
-	if now < c.retryAt {
+	if !waited(now, c.retryAt, rereadAfter) {
 		return
 	}
 	c.retryAt = 0

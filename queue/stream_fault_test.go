@@ -176,3 +176,20 @@ func TestStreamUsesRareTurns(t *testing.T) {
 type turnEnd struct{ *streamClient }
 
 func (e turnEnd) Confirmed([]uint64, bool) { e.called = false }
+
+// Consumers do not wait for the time by which the clock was set back.
+func TestStreamAfterClockWasSetBack(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[0]
+		n.publish(1, 10, 20)
+		n.copies[1].committed.Store(1) // and it gets no more
+		c := n.consume(n.nodes[1], 100)
+		n.nodes[1].do(inTurn, func(now int64) {
+			st, before := n.nodes[1].stream(), now+time.Hour.Milliseconds()
+			st.cache.retryAt, st.contact.pendingAt = before+rereadAfter, before+tailDelay
+		})
+		n.publish(1, 10, 20)
+		pass(3 * tailDelay)
+		n.want("offsets", c.offsets, "10-19")
+	})
+}
