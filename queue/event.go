@@ -15,7 +15,7 @@ type Event struct {
 
 	msg  *amqp.Message
 	from Publisher // gets the answer for seq; may be nil
-	seq  uint64
+	seq  uint64    // in a settlement: the number of further ones, see Absorb
 	call *call
 
 	role    role
@@ -113,7 +113,7 @@ func (ev *Event) Absorb(next *Event) bool {
 	if next.kind != kindSettle || ev.handle != next.handle || ev.kind != kindSettle || ev.verdict != next.verdict {
 		return false
 	}
-	ev.seq++ // the number of further ones
+	ev.seq++
 	return true
 }
 

@@ -50,7 +50,7 @@ type draft struct {
 	runs []run        // publishes, in order
 }
 
-// A run is consecutive publishes from one source.
+// A run is a series of consecutive publishes from one source.
 type run struct {
 	from     Publisher // nil if no confirms are wanted
 	pub      uint64    // from's number of the first
@@ -274,7 +274,7 @@ func (st *stream) append(now int64) {
 	w.producers.prune(now)
 	var flags uint8
 	if st.consumers() > 0 && st.readers.slowest() > s.seq-min(s.seq, nearEnd) {
-		flags = store.FlagFleeting // all consumers are about to read them
+		flags = store.FlagFleeting // consumers here are about to read them; those elsewhere are assumed to
 	}
 	for i, d := range w.waiting {
 		if 2*len(d.data) < cap(d.data) { // the cache, or a log in memory, may keep it

@@ -20,7 +20,7 @@ type producerState struct {
 }
 
 // Every chunk carries the list, so it has to stay short. A producer leaves it as soon as it has all its answers; these
-// limits are for processes that have ended before.
+// limits are for processes that have ended before. The repeats of a producer that they have removed are stored twice.
 const (
 	producersMax = 16
 	producerLife = 3_600_000 // milliseconds

@@ -308,7 +308,7 @@ func (st *stream) deliver(now int64, out *effects) {
 	st.startReads(now)
 }
 
-// slowest returns the lowest chunk that a reader needs.
+// slowest returns the lowest chunk that a reader needs; math.MaxUint64 if there is no reader.
 func (rs *readers) slowest() uint64 {
 	seq := uint64(math.MaxUint64)
 	for _, r := range rs.slots {
@@ -349,7 +349,7 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 	defer st.flush(r, v, out)
 	for r.unacked < r.c.Prefetch {
 		if r.seq > st.last {
-			if r.damaged && st.last >= st.contact.told { // else st.next is behind further chunks
+			if r.damaged && st.last >= st.contact.told { // else st.next counts later chunks too
 				st.jump(r, st.next.Load())
 			}
 			rs.atEnd = append(rs.atEnd, r)

@@ -69,8 +69,8 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 //   - Of a sealed segment only the footer is read. Any other segment is read record by record; the salt distinguishes
 //     its records from those of an earlier use of the file.
 //   - Damage at the end of the last segment is a write that a crash cut short. Its sync had not returned, so none of it
-//     was confirmed. Damage elsewhere is a disk fault: it loses messages, and is reported. The number of
-//     such a message is not used again, if its header is whole.
+//     was confirmed. Damage elsewhere is a disk fault: it loses messages, and is reported. The number of such a
+//     message is not used again, if its header is whole.
 //   - Scanned data may exist only in the page cache, so it is synced before it counts as stored.
 type recovery struct {
 	s        *Store
