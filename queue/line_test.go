@@ -113,6 +113,13 @@ func (l *line) move(way, n int) (moved int) {
 	return n
 }
 
+// delay makes later frames wait until they are moved. Runners may be sending meanwhile.
+func (l *line) delay() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.slow = true
+}
+
 // sever drops the frames in flight, and notifies both ends.
 func (l *line) sever(cut bool) {
 	l.mu.Lock()

@@ -90,7 +90,7 @@ func (n *streamNodes) lead(k int) {
 // unanswered has node i publish, and holds back the leader's answers.
 func (n *streamNodes) unanswered(i, count int) {
 	l := n.lines[i][n.leader]
-	l.slow = true
+	l.delay()
 	n.submit(n.nodes[i], count, 20)
 	l.move(0, 100)
 	synctest.Wait()
@@ -196,7 +196,7 @@ func TestStreamIsInUseAtOnce(t *testing.T) {
 	withStreamNodes(t, func(n *streamNodes) {
 		c := new(streamClient)
 		c.Session, c.Prefetch = c, 1
-		n.nodes[1].Consume(&c.Consumer, func() { n.lines[1][0].slow = true })
+		n.nodes[1].Consume(&c.Consumer, n.lines[1][0].delay)
 		_, err := n.nodes[0].Delete(true, false)
 		n.want("if-unused", err, "PRECONDITION_FAILED - queue 's' in vhost '/' in use")
 	})
