@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
@@ -98,7 +99,15 @@ func (b *Broker) Node() string { return b.opt.Node }
 // so that none is in two queues after a restart.
 func (b *Broker) Stop() {
 	b.shared.stop()
+	// Delayed queues wait for the messages that they have released. A stream without a leader answers only when it
+	// halts.
+	late := time.AfterFunc(time.Second, func() {
+		for _, q := range b.numbered(func(q *Queue) bool { return q.Config().Type == queue.Stream }) {
+			q.Halt()
+		}
+	})
 	b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Halt) })
+	late.Stop()
 	b.each(func(q *Queue) { q.Halt() })
 	b.letters.Wait()
 	b.each(func(q *Queue) { q.Stop() })

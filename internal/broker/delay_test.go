@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -154,4 +155,28 @@ func testDelayedOfEarlierVersion(t *testing.T) {
 		t.Error("a restarted node does not look for what it had for itself")
 	}
 	again.b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Stop) })
+}
+
+// A delayed message that is on its way to a stream without a leader does not keep the broker from stopping.
+func TestStopWithDelayedMessageForStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newWorld(t).nodes[0].b
+		v, _ := b.AddVHost("/")
+		args := amqp.Table{{Name: "x-queue-type", Value: "stream"}}
+		stream, _, err := v.DeclareQueue(QueueSpec{Name: "s", Durable: true, Args: args}, nil, nil)
+		err = errors.Join(err, v.DeclareExchange(later("x"), nil, func() error { return nil }),
+			v.Bind(exchange.Binding{Source: "x", Destination: "s"}, nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		stream.Follow(nil)
+		x, _ := v.Exchange("x")
+		heldBy(x).Serve(queue.Storage{})
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: amqp.DelayHeader, Value: int32(5)}}}
+		m := amqp.Compose("x", "", &p, nil)
+		heldBy(x).Submit([]queue.Event{queue.Publish(m, nil, 0)})
+		m.Release(1)
+		time.Sleep(time.Minute)
+		b.Stop() // or the bubble reports a deadlock
+	})
 }
