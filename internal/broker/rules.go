@@ -53,7 +53,7 @@ func (r *rules) put(p parameterRecord) (*rules, error) {
 	switch p.Component {
 	case componentPolicy, componentOperator:
 		var to policy.Policy
-		if to, err = policy.FromParameter(p.VHost, p.Name, value, p.Component == componentOperator); err == nil {
+		if to, err = policy.FromStored(p.VHost, p.Name, value); err == nil {
 			set := next.set(p.Component)
 			*set, err = (*set).With(to)
 		}

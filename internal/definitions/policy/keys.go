@@ -101,7 +101,7 @@ func word(words ...string) func(any) bool {
 func checkDefinition(v any, operator bool) []string {
 	d, ok := v.(map[string]any)
 	if !ok {
-		return []string{"definition must be a dictionary: " + term.JSONErlang(v)}
+		return checkDictionary(v)
 	}
 	if len(d) == 0 {
 		return []string{"no policy provided"}

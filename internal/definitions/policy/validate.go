@@ -8,31 +8,40 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
-// rules returns the rules for a policy in the form of a parameter.
-func rules(operator bool) []parameter.Rule {
+// rules returns the rules for a policy in the form of a parameter. definition returns the faults of its definition.
+func rules(definition func(any) []string) []parameter.Rule {
 	return []parameter.Rule{
 		{Key: "priority", Check: checkPriority, Needed: true},
 		{Key: "pattern", Check: checkPattern, Needed: true},
 		{Key: "apply-to", Check: checkApplyTo},
-		{Key: "definition", Check: func(_ string, v any) []string {
-			return checkDefinition(v, operator)
-		}, Needed: true},
+		{Key: "definition", Check: func(_ string, v any) []string { return definition(v) }, Needed: true},
 	}
 }
 
 // Check validates p as a policy or operator policy. The error is a *parameter.Error.
 func (p *Policy) Check(operator bool) error {
-	return parameter.Invalid(parameter.Object(p.Name, rules(operator), p.Parameter())...)
+	_, err := FromParameter(p.VHost, p.Name, p.Parameter(), operator)
+	return err
 }
 
 // FromParameter converts a parameter to a policy. The error is a *parameter.Error.
 func FromParameter(vhost, name string, value any, operator bool) (Policy, error) {
+	return convert(vhost, name, value, rules(func(v any) []string { return checkDefinition(v, operator) }))
+}
+
+// FromStored is like FromParameter for a policy that was accepted before. It does not check the keys and values of the
+// definition, because another version may have accepted more, such as a max-age of "0s".
+func FromStored(vhost, name string, value any) (Policy, error) {
+	return convert(vhost, name, value, rules(checkDictionary))
+}
+
+func convert(vhost, name string, value any, rules []parameter.Rule) (Policy, error) {
 	m, ok := value.(map[string]any)
 	if !ok {
 		return Policy{}, parameter.Invalid(fmt.Sprintf("%s not a list %s", name, term.JSONErlang(value)))
 	}
 	p := Policy{VHost: vhost, Name: name, ApplyTo: "all"}
-	if faults := parameter.Object(name, rules(operator), m); len(faults) > 0 {
+	if faults := parameter.Object(name, rules, m); len(faults) > 0 {
 		return p, parameter.Invalid(faults...)
 	}
 	p.Pattern, p.Priority, p.Definition = m["pattern"].(string), m["priority"].(int64), m["definition"].(map[string]any)
@@ -47,6 +56,13 @@ func (p *Policy) Parameter() map[string]any {
 	return map[string]any{
 		"pattern": p.Pattern, "apply-to": p.ApplyTo, "priority": p.Priority, "definition": p.Definition,
 	}
+}
+
+func checkDictionary(v any) []string {
+	if _, ok := v.(map[string]any); !ok {
+		return []string{"definition must be a dictionary: " + term.JSONErlang(v)}
+	}
+	return nil
 }
 
 func checkPriority(key string, v any) []string {
