@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -102,6 +103,9 @@ type shared struct {
 	asking map[uint64]*request       // by token
 	queues map[mirror.GroupID]*Queue // all queues, by number; empty on a single node
 	ending bool                      // no task may begin
+
+	waits    context.Context // parent of the waits for streams since the last GiveUp; nil before the first
+	endWaits context.CancelFunc
 }
 
 func newShared() *shared {

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -29,11 +28,9 @@ type Publishing struct {
 	needed bool              // From gets a refusal if the only queue is deleted: see queue.PublishNeeded
 }
 
-// Unbounded reports whether the answer to p, which is routed, may never come: in a cluster, a publish to a stream waits
-// for a leader without a time limit.
+// Unbounded reports whether the answer to p, which is routed, may never come, because it goes to a stream in a cluster.
 func (s *Sender) Unbounded(p *Publishing) bool {
-	isStream := func(q *exchange.Queue) bool { return q.Value.(*Queue).Config().Type == queue.Stream }
-	return s.vhost.broker.solo == nil && slices.ContainsFunc(p.Queues, isStream)
+	return slices.ContainsFunc(p.Queues, s.vhost.broker.unbounded)
 }
 
 // Publish checks the permissions and properties of p, routes it, and collects it for its queues until the next Flush.
@@ -112,7 +109,7 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 	routed, err = s.Publish(&out)
 	w.left = len(out.Queues)
 	if s.Unbounded(&out) {
-		ctx, stop := context.WithTimeout(context.Background(), streamPatience)
+		ctx, stop := a.VHost.broker.streamWait()
 		defer stop()
 		s.Stop = ctx.Done()
 	}

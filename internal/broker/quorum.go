@@ -1,9 +1,11 @@
 package broker
 
 import (
+	"context"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -72,7 +74,36 @@ func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 }
 
 // GiveUp fails the requests that wait for queues, because this node has no quorum and closes its clients.
-func (b *Broker) GiveUp() { b.each(func(q *Queue) { q.GiveUp() }) }
+func (b *Broker) GiveUp() {
+	s := b.shared
+	s.mu.Lock()
+	end := s.endWaits
+	s.waits, s.endWaits = nil, nil
+	s.mu.Unlock()
+	if end != nil {
+		end()
+	}
+	b.each(func(q *Queue) { q.GiveUp() })
+}
+
+// unbounded reports whether a confirm from q may never come: in a cluster, a publish to a stream waits for a leader
+// without a time limit.
+func (b *Broker) unbounded(q *exchange.Queue) bool {
+	return b.solo == nil && q.Value.(*Queue).IsStream()
+}
+
+// streamWait returns the context for a request that waits for the confirms of streams. It ends after streamPatience, or
+// with GiveUp.
+func (b *Broker) streamWait() (context.Context, context.CancelFunc) {
+	s := b.shared
+	s.mu.Lock()
+	if s.waits == nil {
+		s.waits, s.endWaits = context.WithCancel(context.Background())
+	}
+	parent := s.waits
+	s.mu.Unlock()
+	return context.WithTimeout(parent, streamPatience)
+}
 
 func errNoQuorum(format string, cfg *queue.Config) error {
 	e := amqp.Errorf(amqp.ResourceError, format, cfg)

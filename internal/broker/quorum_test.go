@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,24 +69,63 @@ func TestDeclareWithoutQuorum(t *testing.T) {
 	}
 }
 
-// A publish by HTTP gets an answer although its stream has no leader.
+// leaderless returns the operator's access to a vhost with the stream "s", which has no leader.
+func leaderless(t *testing.T) Access {
+	b := newWorld(t).nodes[0].b
+	if _, err := b.PutVHost("/", nil, ""); err != nil {
+		t.Fatal(err)
+	}
+	v := b.find("/")
+	s := QueueSpec{Name: "s", Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: "stream"}}}
+	q, _, err := v.DeclareQueue(s, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	q.Follow(nil)
+	return Access{VHost: v, User: b.Users().Root("operator")}
+}
+
+// A publish by HTTP gets an answer although its stream has no leader, and at once if the node gives up.
 func TestPublishToStreamWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newWorld(t).nodes[0].b
-		if _, err := b.PutVHost("/", nil, ""); err != nil {
-			t.Fatal(err)
-		}
-		v := b.find("/")
-		s := QueueSpec{Name: "s", Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: "stream"}}}
-		q, _, err := v.DeclareQueue(s, nil, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		q.Follow(nil)
-		a := Access{VHost: v, User: b.Users().Root("operator")}
-		_, err = a.Publish("", "s", new(amqp.Properties), nil, "test")
-		if code(err) != amqp.ResourceError {
-			t.Errorf("the answer is %v", err)
+		a := leaderless(t)
+		time.AfterFunc(time.Second, a.VHost.broker.GiveUp)
+		for _, want := range []time.Duration{time.Second, streamPatience} {
+			began := time.Now()
+			_, err := a.Publish("", "s", new(amqp.Properties), nil, "test")
+			if took := time.Since(began); code(err) != amqp.ResourceError || took != want {
+				t.Errorf("%v after %v, want 506 after %v", err, took, want)
+			}
 		}
 	})
+}
+
+// A move or a copy into a stream without a leader stops. The messages stay, and the cursor is before them.
+func TestTransferToStreamWithoutLeader(t *testing.T) {
+	for _, stay := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			a := leaderless(t)
+			q, _, err := a.VHost.DeclareQueue(QueueSpec{Name: "q"}, nil, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for range 3 {
+				if _, err := a.Publish("", "q", new(amqp.Properties), nil, "test"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			c, err := NewCursor(q, 1)
+			if err != nil {
+				t.Fatal(err)
+			}
+			o, end, err := a.Transfer(t.Context(), q, &Transfer{To: Destination{Queue: "s"}, Copy: stay}, c)
+			if err != nil || end || o.Moved != 0 || !strings.HasPrefix(o.Why, "3 messages not confirmed") {
+				t.Errorf("copy %v: %+v, end %v, %v", stay, o, end, err)
+			}
+			o, _, err = a.Transfer(t.Context(), q, &Transfer{To: Destination{Queue: "s"}, Dry: true}, c)
+			if err != nil || o.Found != 3 {
+				t.Errorf("copy %v: the rest is %+v, %v", stay, o, err)
+			}
+		})
+	}
 }

@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
 )
@@ -72,7 +71,8 @@ const (
 //
 // A message leaves q when all of its destinations have stored it, as safely as they store any message. Until then no
 // consumer gets it. If a destination refuses it, it returns to its place. If the node crashes in between, the message
-// is in exactly one of the two queues if both are on this node only. Otherwise it may be in both.
+// is in exactly one of the two queues if both are on this node only. Otherwise it may be in both. So may a message that
+// a stream in a cluster does not confirm within streamPatience.
 //
 // From a stream messages can only be copied. They get the header x-stream-offset, as for a consumer.
 func (a Access) Transfer(ctx context.Context, q *Queue, t *Transfer, c *Cursor) (o Outcome, end bool, err error) {
@@ -170,11 +170,6 @@ type shipment struct {
 	o     *Outcome
 	items []parcel
 	bytes int
-
-	mu   sync.Mutex // guards the fields below
-	left int        // number of missing confirms
-	lost []bool     // by index of the item: a queue could not store it
-	done chan struct{}
 }
 
 type parcel struct {
@@ -182,6 +177,9 @@ type parcel struct {
 	m     *amqp.Message
 	to    []*exchange.Queue
 	loan  queue.Loan
+
+	refused     bool // a queue could not store it
+	unconfirmed bool // a stream has not answered in time, and may still store it
 }
 
 func (s *shipment) release() {
@@ -278,13 +276,11 @@ func (s *shipment) lend() error {
 	return err
 }
 
-// send publishes the messages and waits until all queues have confirmed them.
+// send publishes the messages and waits for their confirms. Only the wait for streams in a cluster is limited: another
+// queue may replace a message's record on disk, so the message cannot return to its place before that queue's answer.
 func (s *shipment) send() {
-	s.lost, s.done = make([]bool, len(s.items)), make(chan struct{})
-	byQueue := map[*queue.Queue]int{}
-	var events [][]queue.Event
-	var queues []*queue.Queue
-	s.left = 1
+	b := s.VHost.broker
+	queues, streams := newDispatch(s.items), newDispatch(s.items)
 	for i := range s.items {
 		p := &s.items[i]
 		if s.missing(p) {
@@ -292,22 +288,17 @@ func (s *shipment) send() {
 		}
 		s.tell(p, trace.Moved)
 		for _, to := range p.to {
-			q := to.Value.(*Queue).Queue
-			at, ok := byQueue[q]
-			if !ok {
-				at = len(queues)
-				byQueue[q] = at
-				queues, events = append(queues, q), append(events, nil)
+			if b.unbounded(to) {
+				streams.add(to, i)
+			} else {
+				queues.add(to, i)
 			}
-			events[at] = append(events[at], queue.PublishMoved(p.m, s, uint64(i)))
-			s.left++
 		}
 	}
-	for i, q := range queues {
-		q.Submit(events[i])
-	}
-	s.Confirmed(nil, true)
-	<-s.done
+	queues.run(context.Background())
+	ctx, stop := b.streamWait()
+	defer stop()
+	streams.run(ctx)
 }
 
 // tell records an event in the source queue if the message is traced.
@@ -322,46 +313,30 @@ func (s *shipment) missing(p *parcel) bool {
 	return !s.t.Copy && len(p.to) > 0 && p.loan.Handle == (queue.Handle{})
 }
 
-// Confirmed implements queue.Publisher. send calls it without numbers after submitting all messages.
-func (s *shipment) Confirmed(seqs []uint64, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, i := range seqs {
-		s.lost[i] = s.lost[i] || !ok
-	}
-	if s.left -= max(1, len(seqs)); s.left == 0 {
-		close(s.done)
-	}
-}
-
-// OriginOf implements queue.Carrier.
-func (s *shipment) OriginOf(i uint64) *store.Origin {
-	if p := &s.items[i]; len(p.to) == 1 {
-		return p.loan.Origin
-	}
-	return nil // with several queues, the original must stay until all of them have a copy
-}
-
 // settle deletes the messages that were moved from their queue, and returns the others to their places.
 func (s *shipment) settle(c *Cursor) error {
 	var events []queue.Event
-	refused, ahead := 0, 0
+	refused, unconfirmed, ahead := 0, 0, 0
 	for i := range s.items {
 		p := &s.items[i]
 		switch {
 		case s.missing(p):
 			s.o.Found--
 			s.o.Gone++
-		case s.lost[i]:
-			if refused == 0 {
+		case p.refused || p.unconfirmed:
+			if refused+unconfirmed == 0 {
 				c.At = p.found.Place
 			}
-			refused++
+			if p.unconfirmed {
+				unconfirmed++
+			} else {
+				refused++
+			}
 			c.Left++
 			s.tell(p, trace.Requeued)
 			events = append(events, queue.Kept(p.loan.Handle))
 		default:
-			if refused > 0 && s.t.Copy && len(p.to) > 0 {
+			if refused+unconfirmed > 0 && s.t.Copy && len(p.to) > 0 {
 				ahead++
 			}
 			s.arrived(p)
@@ -371,16 +346,20 @@ func (s *shipment) settle(c *Cursor) error {
 	if !s.t.Copy {
 		s.q.Submit(events)
 	}
-	if refused == 0 {
+	if refused+unconfirmed == 0 {
 		return nil
 	}
 	if err := s.mayTransfer(s.t); err != nil {
 		return err // the destination was deleted
 	}
-	why := fmt.Sprintf("%d messages refused by their destination: a queue is full, or cannot store messages now",
-		refused)
-	if ahead > 0 {
-		why += fmt.Sprintf("; %d messages after the first of them were stored, and will be copied again", ahead)
+	var why []string
+	note := func(n int, what string) {
+		if n > 0 {
+			why = append(why, fmt.Sprintf("%d messages %s", n, what))
+		}
 	}
-	return errors.New(why)
+	note(refused, "refused by their destination: a queue is full, or cannot store messages now")
+	note(unconfirmed, "not confirmed by a stream in time, which may still store them")
+	note(ahead, "after the first of them were stored, and will be copied again")
+	return errors.New(strings.Join(why, "; "))
 }
