@@ -107,10 +107,7 @@ func (n *Node) stopApp() {
 	}
 	n.alarms.Store(nil)
 	m := n.member.Load()
-	closing, closed := context.WithCancel(context.Background())
-	if m != nil {
-		n.tasks.Go(func() { m.hurry(closing) }) // ends when the clients are closed
-	}
+	endHurry := m.hurry()
 	n.stopLinks()
 	close(n.stop)
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
@@ -118,7 +115,7 @@ func (n *Node) stopApp() {
 	n.mgmt.Close(ctx)
 	n.metrics.Shutdown(ctx)
 	n.front.Close(ctx)
-	closed()
+	endHurry()
 	n.tasks.Wait()
 	if m != nil {
 		m.retire()

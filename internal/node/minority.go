@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -75,16 +76,25 @@ func (m *member) giveUp() {
 	m.broker.GiveUp()
 }
 
-// hurry calls giveUp as soon as the node has no lease, unless ctx ends before. It is for a node that stops.
-func (m *member) hurry(ctx context.Context) {
-	for m.valid() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pulse.Until(mirror.LeaseRenew)):
-		}
+// hurry calls giveUp as soon as the node has no lease, until end is called. It is for a node that stops. m is nil on a
+// single node.
+func (m *member) hurry() (end func()) {
+	if m == nil {
+		return func() {}
 	}
-	m.giveUp()
+	var task sync.WaitGroup
+	ended := make(chan struct{})
+	task.Go(func() { // ends with end
+		for m.valid() {
+			select {
+			case <-ended:
+				return
+			case <-time.After(pulse.Until(mirror.LeaseRenew)):
+			}
+		}
+		m.giveUp()
+	})
+	return func() { close(ended); task.Wait() }
 }
 
 // unpause accepts clients again if the node is paused, unless the operator has suspended its listeners.

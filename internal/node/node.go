@@ -308,9 +308,7 @@ func (n *Node) Close() {
 	n.gate.Unlock()
 	n.giveUp()
 	if n.door != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-		defer cancel()
-		n.door.Close(ctx)
+		n.closeDoor()
 	}
 	err := inTime(func() {
 		n.change.Lock()
@@ -334,6 +332,16 @@ func (n *Node) Close() {
 	if n.door != nil { // the node had started
 		n.log.Info("stopped")
 	}
+}
+
+// closeDoor closes the operator's socket, and waits for its requests.
+func (n *Node) closeDoor() {
+	if m := n.member.Load(); n.api.Load() != nil { // a request may be waiting for a majority
+		defer m.hurry()()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	n.door.Close(ctx)
 }
 
 // lockData creates the data directory if necessary, and locks it against other processes.
