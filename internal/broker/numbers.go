@@ -178,7 +178,7 @@ func (q *Queue) gone() {
 
 // source returns the function that collects the queue's numbers.
 func (q *Queue) source() source {
-	if q.Config().Type != queue.Stream {
+	if !q.IsStream() {
 		return func() {
 			st := q.Collect()
 			q.record(&st)

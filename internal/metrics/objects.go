@@ -142,7 +142,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 			for t := range v.Table().Queues() {
 				q := t.Value.(*broker.Queue)
 				st := q.Look()
-				m.read = m.read || st.Consumers > 0 && q.Config().Type == queue.Stream
+				m.read = m.read || st.Consumers > 0 && q.IsStream()
 				if st.Away {
 					continue // exported by the node that leads the queue
 				}

@@ -166,17 +166,17 @@ func (r *request) cursor(q *broker.Queue) (*broker.Cursor, error) {
 		return nil, err
 	}
 	query := r.URL.Query()
-	return r.cursorAt(q, outset{query.Get("next"), query.Get("from"), query.Get("until"), int(position)})
+	return r.cursorAt(q, startingPoint{query.Get("next"), query.Get("from"), query.Get("until"), int(position)})
 }
 
-// An outset is the part of a request that says where in a queue to begin.
-type outset struct {
+// A startingPoint is the part of a request that says where in a queue to begin.
+type startingPoint struct {
 	next        string // from a previous answer; it replaces the other fields
 	from, until string // range of a stream
 	position    int    // from 1
 }
 
-func (r *request) cursorAt(q *broker.Queue, s outset) (*broker.Cursor, error) {
+func (r *request) cursorAt(q *broker.Queue, s startingPoint) (*broker.Cursor, error) {
 	if err := r.access().MayBrowse(q); err != nil { // before the search for a time reads the stream
 		return nil, err
 	}

@@ -187,7 +187,7 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 	e.Int("consumers", int64(st.Consumers))
 	e.Int("message_bytes_disk", st.DiskBytes) // Warren's own: including headers, and messages that are in memory too
 	l := q.NumbersOf(&st)
-	if q.Config().Type == queue.Stream {
+	if q.IsStream() {
 		r.putStream(e, q, &st)
 	} else {
 		putBacklog(e, q, &st, &l)
@@ -239,7 +239,7 @@ func (r *request) putCommon(e *view.Encoder, q *broker.Queue) {
 		e.Int("messages", int64(st.Ready+st.Unacked))
 		e.Int("messages_ready", int64(st.Ready))
 		e.Int("messages_unacknowledged", int64(st.Unacked))
-		if q.Config().Type != queue.Stream {
+		if !q.IsStream() {
 			e.Int("message_bytes", st.ReadyBytes+st.UnackedBytes)
 		}
 		e.Int("consumers", int64(st.Consumers))
@@ -340,7 +340,7 @@ func (r *request) oneQueue() error {
 // putMirrors writes the number of messages that each mirror lacks, for a queue that this node leads. This member is
 // Warren's own.
 func (r *request) putMirrors(e *view.Encoder, q *broker.Queue) {
-	if q.Config().Type == queue.Stream {
+	if q.IsStream() {
 		r.putStreamMirrors(e, q)
 		return
 	}

@@ -23,7 +23,7 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 		t := b.transfer()
 		t.Copy, t.Name = stay, r.peer()
 		count := b.int("count", math.MaxInt)
-		at := outset{b.string("next", ""), b.bound("from"), b.bound("until"), 1}
+		at := startingPoint{b.string("next", ""), b.bound("from"), b.bound("until"), 1}
 		switch {
 		case b.err != nil:
 			return b.err

@@ -44,7 +44,7 @@ func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
 	for _, c := range changes {
 		if one := l.m.broker.QueueNumbered(c.Group); one != nil {
 			l.m.hub.Add(uint64(c.Group), one.Queue)
-			if one.Config().Type == queue.Stream {
+			if one.IsStream() {
 				if copies, fresh := l.m.replicas.Copies(c.Group); fresh {
 					one.UseCopies(copies)
 				}

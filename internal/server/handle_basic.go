@@ -79,7 +79,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 	cons := &consumer{queue: q, head: amqp.NewDeliverHead(ch.id, tag), Consumer: queue.Consumer{
 		Session: ch, Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: priority, Args: m.Arguments,
 	}}
-	cons.Data, cons.stream = cons, q.Config().Type == queue.Stream
+	cons.Data, cons.stream = cons, q.IsStream()
 	if !m.NoAck || cons.stream { // a stream refuses no-ack, but a missing prefetch comes first
 		cons.Prefetch, cons.timeout = ch.prefetch, ch.timeoutIndex(m.Arguments)
 	}
