@@ -35,7 +35,7 @@ func (m *member) Agree(ops ...[]byte) ([]any, error) {
 	if g == nil {
 		return nil, errCutOff
 	}
-	ctx, stop := context.WithTimeout(m.spell.Load().ctx, agreeTimeout)
+	ctx, stop := context.WithTimeout(m.uptime.Load().ctx, agreeTimeout)
 	defer stop()
 	results, err := g.Propose(ctx, commands(ops)...)
 	if err != nil && m.paused() {

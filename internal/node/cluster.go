@@ -62,7 +62,7 @@ type member struct {
 	cut    bool          // the loss of the lease has been logged; owned by Node.watch
 	opened chan struct{} // closed when group is set, or never will be
 	group  *consensus.Group
-	spell  atomic.Pointer[spell]
+	uptime atomic.Pointer[uptime]
 
 	ctx   context.Context // ends with close, or with errOutdated
 	stop  context.CancelCauseFunc
@@ -81,7 +81,7 @@ func (n *Node) newMember() (*member, error) {
 	}
 	m.queues.m = m
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
-	m.beginSpell()
+	m.beginUptime()
 	var err error
 	m.said, err = readMembership(m.dir)
 	return m, err
@@ -368,7 +368,7 @@ func (m *member) reportLease() {
 	case cut == m.cut:
 		return
 	case cut:
-		m.log.Error("no quorum: nothing is confirmed or delivered until a majority of the voters is reachable")
+		m.log.Error("no quorum: nothing is confirmed, and only streams deliver, until a majority is reachable")
 	default:
 		m.log.Info("quorum regained")
 	}

@@ -29,18 +29,18 @@ func pauses(missed int, reachesMajority bool) bool {
 // errPaused has the text that RabbitMQ's clients get in a pause and at a shutdown.
 var errPaused = amqp.Errorf(amqp.ConnectionForced, "broker forced connection closure with reason 'shutdown'")
 
-// A spell is the time between two pauses of a member. Its end cancels the clients' proposals.
-type spell struct {
+// An uptime is the time between two pauses of a member. Its end cancels the clients' proposals.
+type uptime struct {
 	ctx context.Context
 	end context.CancelCauseFunc
 }
 
-func (m *member) beginSpell() {
+func (m *member) beginUptime() {
 	ctx, end := context.WithCancelCause(m.ctx)
-	m.spell.Store(&spell{ctx, end})
+	m.uptime.Store(&uptime{ctx, end})
 }
 
-func (m *member) paused() bool { return context.Cause(m.spell.Load().ctx) == errPaused }
+func (m *member) paused() bool { return context.Cause(m.uptime.Load().ctx) == errPaused }
 
 // watchMajority pauses the node while it has no majority.
 func (n *Node) watchMajority(m *member) {
@@ -72,7 +72,7 @@ func (n *Node) pauseMinority(m *member) {
 // giveUp fails the clients' requests that wait for a majority: a connection's reader sends connection.close only when
 // its request has ended.
 func (m *member) giveUp() {
-	m.spell.Load().end(errPaused)
+	m.uptime.Load().end(errPaused)
 	m.broker.GiveUp()
 }
 
@@ -105,7 +105,7 @@ func (n *Node) unpause(m *member) {
 		return
 	}
 	if m.paused() {
-		m.beginSpell()
+		m.beginUptime()
 	}
 	if !n.suspended {
 		if err := n.reopen(); err != nil {
