@@ -39,7 +39,7 @@ func TestQueuesSelected(t *testing.T) {
 		{"page=1&has=message_stats.publish", "a b"},
 		{"page=1&lacks=message_stats.publish", "c"},
 		{"page=1&has=messages&lacks=policy", "a"},
-		{"page=1&has=message_stats", "a b"},
+		{"page=1&has=arguments", "a b c"}, // an object counts even if it is empty
 	} {
 		type queue struct{ Name string }
 		body := h.must(200, "GET", "/api/queues?columns=name&"+tt.query, "").body
