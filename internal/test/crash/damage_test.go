@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+
+	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
 )
 
 // The streams of these tests have a chunk for each of so many messages. Message n has the offset n-1.
@@ -147,16 +149,25 @@ func checkWhole(nodes []*process, last uint64) {
 	}
 }
 
-// leadAll makes the first node of a cluster lead all streams, with the given mirrors in sync.
-func leadAll(first *process, mirrors string) {
+// leadAll makes the first node of a cluster lead all streams, with the given number of mirrors out of sync.
+func leadAll(first *process, behind int) {
+	api, err := mgmt.New(mgmt.Options{Dir: first.dir})
+	if err != nil {
+		first.t.Fatal(err)
+	}
+	defer api.Close()
 	for stream := range victims {
 		within(first.t, "node 1 leads "+stream, func() error {
 			first.mqctl("transfer_leadership", stream, "node1@test") // it fails until the node is in sync
-			said, err := first.mqctl("list_queues", "name", "leader", "synchronised_slave_pids")
-			if !regexp.MustCompile(stream + `\tnode1@test\t` + mirrors).MatchString(said) {
-				return fmt.Errorf("%v: %s", err, said)
+			var q struct {
+				Leader string
+				Behind int `json:"mirrors_behind"`
 			}
-			return nil
+			err := api.Get(first.t.Context(), "/queues/%2F/"+stream, &q)
+			if err == nil && (q.Leader != "node1@test" || q.Behind != behind) {
+				err = fmt.Errorf("%+v", q)
+			}
+			return err
 		})
 	}
 }
@@ -174,7 +185,7 @@ func TestDamagedCopy(t *testing.T) {
 			flipVictims(nodes[0])
 			nodes[0].start()
 			checkWhole(nodes, chunks+1)
-			leadAll(nodes[0], ".*node2.*node3")
+			leadAll(nodes[0], 0)
 			checkWhole(nodes, chunks+2)
 		})
 	}
@@ -190,9 +201,9 @@ func TestMirrorOfDamagedLeader(t *testing.T) {
 	nodes[0].stop()
 	flipVictims(nodes[0])
 	nodes[0].start()
-	leadAll(nodes[0], ".*node2")
+	leadAll(nodes[0], 1)
 	nodes[2].start()
-	leadAll(nodes[0], ".*node2.*node3")
+	leadAll(nodes[0], 0)
 	nodes[1].stop()
 	checkWhole([]*process{nodes[2], nodes[0]}, chunks+1)
 }
