@@ -154,7 +154,7 @@ func (r *simReader) see(offset, n uint64) {
 		c.fail("message %d of stream %d is at offset %d and at %d", n, s.id, m.offset, offset)
 	case offset < r.next:
 		c.fail("a reader on %v gets offset %d of stream %d in place of %d", r.p.self, offset, s.id, r.next)
-	case offset > r.next:
+	case offset > r.next && !r.p.dead.Load(): // the disk of a process that was killed cannot be read
 		s.skipped = append(s.skipped, span{r.next, offset})
 	}
 	s.at[offset], m.seen, m.offset = n, true, offset
