@@ -162,7 +162,7 @@ func (st *stream) add(now int64, m *amqp.Message, r *run, out *effects) {
 func (w *writer) draftFor(size, limit int) *draft {
 	if n := len(w.waiting); n > 0 {
 		d := w.waiting[n-1]
-		if need := len(d.data) + size; need <= limit && d.Count < chunk.MaxCount {
+		if need := len(d.data) + size; need <= limit && d.Count < chunk.MaxEntries {
 			if need > cap(d.data) {
 				d.moveTo(amqp.NewBuffer(need))
 			}

@@ -1,11 +1,14 @@
 // Package chunk is the format in which a stream keeps its messages. A chunk is a run of messages with consecutive
-// offsets, and one record of the message log: its Head is the record's address, and its entries are the content.
+// offsets, and one record of the message log: its Head is the record's address, its Trailer takes the place of the
+// properties, and its entries are the content.
+//
 // Package queue writes and reads chunks; this package knows neither logs nor consumers. docs/storage.md has the layout.
 package chunk
 
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -14,22 +17,35 @@ import (
 // stored as they came, and only readers of another protocol pay for a conversion.
 type Format uint8
 
-// AMQP091 is the Format of entries that AppendEntry has written.
-const AMQP091 Format = 1
+// The formats of entries.
+const (
+	AMQP091 Format = 1 // see Entry
+	Stream  Format = 2 // see StreamEntry
+)
 
-// MaxCount is the most messages in a chunk. It also bounds the offsets that an unreadable chunk may have used.
-const MaxCount = 4096
+// Limits of a chunk.
+const (
+	// MaxEntries is the most entries in a chunk. It has more messages only if it is a single sub-entry batch.
+	MaxEntries = 4096
+	// MaxCount is the most messages in a chunk. It also bounds the offsets that an unreadable chunk may have used.
+	MaxCount = math.MaxUint16
+)
 
 // A Head describes a chunk. Offset, Time and Position never decrease from one chunk of a stream to the next, so a chunk
 // can be found by each of them with a binary search.
 type Head struct {
 	Format   Format
 	Offset   uint64 // of the first message
-	Count    uint32 // messages; 0 in a chunk that only preserves Offset after all messages have expired
+	Count    uint32 // messages; 0 in a chunk that only has marks, or preserves Offset after all messages expired
 	Time     int64  // when the chunk was appended, Unix milliseconds
 	Position uint64 // sum of Size over all earlier chunks
 	Size     uint64 // bytes that the chunk counts for retention
 	Before   uint32 // number of chunks before this one that had no outcome yet when it was appended
+
+	// Only in Format Stream, for the header of the protocol's Deliver.
+
+	Entries uint16 // a sub-entry batch counts as one
+	CRC     uint32 // CRC-32 (IEEE) of the entries
 }
 
 // End returns the offset after the chunk's last message.
@@ -54,6 +70,9 @@ func AppendHead(b []byte, h *Head, producers []Producer) []byte {
 	for _, n := range [...]uint64{h.Offset, uint64(h.Count), uint64(h.Time), h.Position, h.Size, uint64(h.Before)} {
 		b = binary.AppendUvarint(b, n)
 	}
+	if h.Format == Stream {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Entries)), uint64(h.CRC))
+	}
 	for _, p := range producers {
 		for _, r := range p.Stored {
 			b = binary.BigEndian.AppendUint64(b, p.ID)
@@ -70,7 +89,10 @@ func ParseHead(b []byte) (h Head, rest []byte, err error) {
 	count := c.Uvarint()
 	h.Count, h.Time, h.Position, h.Size = uint32(count), int64(c.Uvarint()), c.Uvarint(), c.Uvarint()
 	h.Before = uint32(c.Uvarint())
-	if c.Bad || h.Format != AMQP091 || count > MaxCount {
+	if h.Format == Stream {
+		h.Entries, h.CRC = uint16(c.Uvarint()), uint32(c.Uvarint())
+	}
+	if c.Bad || h.Format != AMQP091 && h.Format != Stream || count > MaxCount {
 		return Head{}, nil, ErrMalformed
 	}
 	return h, c.Rest, nil
@@ -92,8 +114,11 @@ func ParseProducers(b []byte) (list []Producer, err error) {
 	return list, nil
 }
 
-// An Entry is a message in a chunk. Its parts are those of amqp.Message, as slices of the chunk.
+// An Entry is a message in Format AMQP091. Its parts are those of amqp.Message, as slices of the chunk.
 type Entry struct{ Address, Header, Body []byte }
+
+// Absent reports whether e only keeps the offset of a message that could not be converted.
+func (e *Entry) Absent() bool { return len(e.Header) == 0 }
 
 // EntrySize returns the most bytes that AppendEntry appends for m.
 func EntrySize(m *amqp.Message) int { return 3*binary.MaxVarintLen32 + m.Footprint() }

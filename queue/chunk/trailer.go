@@ -1,0 +1,136 @@
+package chunk
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"slices"
+	"sort"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A Trailer is the part of a chunk that no client gets. The zero Trailer is stored as no bytes in Format AMQP091.
+type Trailer struct {
+	Filter Filter
+	// Back is the number of chunks back to the last snapshot: a chunk whose Marks are all that the stream has. If Back
+	// is 0 this chunk is one; otherwise its Marks are only the changed ones.
+	Back  uint64
+	Marks []byte // see ParseMark
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// AppendTrailer appends the encoding of t, for a chunk with the encoded head.
+//
+// It has a checksum of both. The log's own covers the entries too, and so cannot be checked if they go from the file to
+// a socket without being read.
+func AppendTrailer(b, head []byte, t *Trailer) []byte {
+	if Format(head[0]) == AMQP091 && len(t.Filter)+len(t.Marks) == 0 && t.Back == 0 {
+		return b
+	}
+	at := len(b)
+	b = append(binary.AppendUvarint(b, uint64(len(t.Filter))), t.Filter...)
+	b = append(binary.AppendUvarint(b, t.Back), t.Marks...)
+	return binary.BigEndian.AppendUint32(b, checksum(head, b[at:]))
+}
+
+func checksum(head, trailer []byte) uint32 {
+	return crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, trailer)
+}
+
+// ParseTrailer decodes and checks the Trailer in b, of a chunk with the encoded head. Its parts are slices of b.
+func ParseTrailer(head, b []byte) (t Trailer, err error) {
+	if len(b) == 0 && len(head) > 0 && Format(head[0]) == AMQP091 {
+		return t, nil
+	}
+	end := len(b) - crc32.Size
+	if end < 0 || binary.BigEndian.Uint32(b[end:]) != checksum(head, b[:end]) {
+		return t, ErrMalformed
+	}
+	c := amqp.Cursor{Rest: b[:end]}
+	t.Filter = c.Take(c.Uvarint())
+	t.Back = c.Uvarint()
+	if c.Bad || len(t.Filter)%hashSize != 0 {
+		return Trailer{}, ErrMalformed
+	}
+	t.Marks = c.Rest
+	return t, nil
+}
+
+// A Filter is the set of filter values of a chunk in Format Stream, as ascending hashes of four bytes each. It is empty
+// if no message has a value.
+//
+// RabbitMQ has a Bloom filter of 16 to 255 bytes instead, which matches almost anything in a chunk with many values.
+type Filter []byte
+
+const hashSize = 4
+
+// Unfiltered is the Hash of a message without a filter value.
+const Unfiltered = 0
+
+// Hash returns the hash of a filter value. An empty value counts as none.
+func Hash(value []byte) uint32 {
+	if len(value) == 0 {
+		return Unfiltered
+	}
+	return max(crc32.Checksum(value, castagnoli), 1)
+}
+
+// NewFilter returns the Filter for the hashes of all messages of a chunk. It reorders hashes.
+func NewFilter(hashes []uint32) (f Filter) {
+	slices.Sort(hashes)
+	if hashes = slices.Compact(hashes); len(hashes) == 1 && hashes[0] == Unfiltered {
+		return nil
+	}
+	for _, h := range hashes {
+		f = binary.BigEndian.AppendUint32(f, h)
+	}
+	return f
+}
+
+// Has reports whether a message of the chunk has a filter value with the given hash.
+func (f Filter) Has(hash uint32) bool {
+	if len(f) == 0 {
+		return hash == Unfiltered
+	}
+	at := func(i int) uint32 { return binary.BigEndian.Uint32(f[i*hashSize:]) }
+	n := len(f) / hashSize
+	i := sort.Search(n, func(i int) bool { return at(i) >= hash })
+	return i < n && at(i) == hash
+}
+
+// A Mark is a number that a stream keeps under a name that a client has chosen.
+type Mark struct {
+	Key
+	Value uint64
+}
+
+// A Key identifies a Mark.
+type Key struct {
+	Kind      Kind
+	Reference string // at most 255 bytes
+}
+
+// A Kind is the meaning of a Mark.
+type Kind uint8
+
+// The kinds of marks.
+const (
+	Sequence Kind = 1 // highest publishing id of a named publisher
+	Offset   Kind = 2 // offset that a consumer has stored
+)
+
+// AppendMark appends the encoding of m.
+func AppendMark(b []byte, m Mark) []byte {
+	b = append(append(b, byte(m.Kind), byte(len(m.Reference))), m.Reference...)
+	return binary.AppendUvarint(b, m.Value)
+}
+
+// ParseMark decodes the first Mark in b, and returns the marks after it. ok is false if b is empty or malformed.
+func ParseMark(b []byte) (m Mark, rest []byte, ok bool) {
+	c := amqp.Cursor{Rest: b}
+	m.Kind = Kind(c.Octet())
+	m.Reference = string(c.Take(uint64(c.Octet())))
+	m.Value = c.Uvarint()
+	return m, c.Rest, !c.Bad
+}
