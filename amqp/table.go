@@ -388,6 +388,16 @@ func (r *reader) oneLong() {
 	}
 }
 
+// CutValue returns the first value in b, in the form of RawTable.Lookup, and the bytes after it. b is the contents of
+// an array, or of a table after a field's name. If b is empty or malformed, kind is 0 and rest is empty.
+func CutValue(b []byte) (kind byte, value, rest []byte) {
+	r := reader{rest: b}
+	if kind, value = r.rawValue(); r.err != nil {
+		return 0, nil, nil
+	}
+	return kind, value, r.rest
+}
+
 // rawValue skips one value and returns its type letter and bytes.
 func (r *reader) rawValue() (kind byte, value []byte) {
 	kind = r.octet()

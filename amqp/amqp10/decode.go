@@ -1,0 +1,253 @@
+package amqp10
+
+import (
+	"encoding/hex"
+	"strconv"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A Message is a message in the encoding of AMQP 1.0, as slices of that encoding. Its methods append the parts of the
+// corresponding amqp.Message.
+type Message struct {
+	header, annotations, properties, application value
+	exchange, key, basicType                     value // annotations that do not become headers
+
+	body     []byte // the body sections
+	bodySize int    // after the conversion
+	size     int    // of the whole encoding
+	data     bool   // all body sections are data sections, and there is one
+	plain    bool   // not AMQP 1.0: body is all the bytes
+}
+
+// Parse sets m to the message in b. Bytes that are not a series of sections become a body without properties.
+func (m *Message) Parse(b []byte) {
+	*m = Message{size: len(b)}
+	if !m.parseSections(b) {
+		*m = Message{body: b, bodySize: len(b), plain: true}
+		return
+	}
+	if !m.data {
+		m.bodySize = len(m.body)
+	}
+	for s := m.annotations.elements(); s.left > 0; {
+		name, _ := s.next().text()
+		switch v := s.next(); string(name) {
+		case annotationExchange:
+			m.exchange = v
+		case annotationKey:
+			m.key = v
+		case annotationType:
+			m.basicType = v
+		}
+	}
+}
+
+// parseSections accepts the sections in any order, as RabbitMQ does, except that those of the body must be adjacent.
+func (m *Message) parseSections(b []byte) bool {
+	for inBody := false; len(b) > 0; {
+		section, v, rest := cutSection(b)
+		isList, isMap := v.kind() == codeList || v.code == codeList0, v.kind() == codeMap || v.code == codeNull
+		size, wasInBody := len(b)-len(rest), inBody
+		inBody = false
+		switch {
+		case section == sectionHeader && isList:
+			m.header = v
+		case section == sectionAnnotations && isMap:
+			m.annotations = v
+		case section == sectionProperties && isList:
+			m.properties = v
+		case section == sectionApplication && isMap:
+			m.application = v
+		case (section == sectionDeliveryAnnotations || section == sectionFooter) && isMap:
+		case section == sectionData && (v.kind() == codeBinary || v.code == codeNull),
+			section == sectionSequence && isList, section == sectionValue:
+			if m.body == nil {
+				m.body, m.data = b[:0], true
+			} else if !wasInBody {
+				return false
+			}
+			m.body, m.bodySize = m.body[:len(m.body)+size], m.bodySize+len(v.data)
+			m.data, inBody = m.data && section == sectionData, true
+		default:
+			return false
+		}
+		b = rest
+	}
+	return m.size > 0
+}
+
+// sectionNames are the symbolic descriptors, which an encoder may use instead of the numbers.
+var sectionNames = map[string]uint64{
+	"amqp:header:list":                sectionHeader,
+	"amqp:delivery-annotations:map":   sectionDeliveryAnnotations,
+	"amqp:message-annotations:map":    sectionAnnotations,
+	"amqp:properties:list":            sectionProperties,
+	"amqp:application-properties:map": sectionApplication,
+	"amqp:data:binary":                sectionData,
+	"amqp:amqp-sequence:list":         sectionSequence,
+	"amqp:amqp-value:*":               sectionValue,
+	"amqp:footer:map":                 sectionFooter,
+}
+
+// cutSection returns the descriptor and the value of the first section in b. section is 0 if there is none.
+func cutSection(b []byte) (section uint64, v value, rest []byte) {
+	if len(b) < 2 || b[0] != codeDescribed {
+		return 0, v, nil
+	}
+	descriptor, rest := cutAs(b[1], b[2:])
+	if v, rest = cut(rest); v.code == 0 {
+		return 0, v, nil
+	}
+	if descriptor.kind() == codeSymbol {
+		return sectionNames[string(descriptor.data)], v, rest
+	}
+	section, _ = descriptor.unsigned()
+	return section, v, rest
+}
+
+// AppendAddress appends exchange and routing key. key is for a message that has no annotation with one.
+func (m *Message) AppendAddress(b []byte, key string) []byte {
+	exchange, _ := m.exchange.short()
+	b = appendShort(b, exchange)
+	if own, ok := m.key.short(); ok {
+		return appendShort(b, own)
+	}
+	return appendShort(b, key[:min(len(key), maxShort)])
+}
+
+// BodySize returns the number of bytes that AppendBody appends.
+func (m *Message) BodySize() int { return m.bodySize }
+
+// AppendBody appends the contents of all data sections. A body of another kind stays in the encoding of AMQP 1.0.
+func (m *Message) AppendBody(b []byte) []byte {
+	if !m.data {
+		return append(b, m.body...)
+	}
+	for rest := m.body; len(rest) > 0; {
+		var v value
+		v, rest = cut(rest)
+		b = append(b, v.data...)
+	}
+	return b
+}
+
+// The positions in the properties section of the fields that are converted.
+const (
+	fieldMessageID       = 0
+	fieldUserID          = 1
+	fieldReplyTo         = 4
+	fieldCorrelationID   = 5
+	fieldContentType     = 6
+	fieldContentEncoding = 7
+	fieldCreationTime    = 9
+	fieldGroupID         = 10
+)
+
+// AppendHeader appends the payload of a valid content header. It fits in a frame of the default frame_max, also with
+// x-stream-offset added: headers that would make it larger are left out.
+func (m *Message) AppendHeader(b []byte) []byte {
+	w := headerWriter{at: len(b) + flagsAt}
+	w.b = append(be.AppendUint64(append(b, 0, classBasic, 0, 0), uint64(m.bodySize)), 0, 0)
+	var fields [fieldGroupID + 1]value
+	for s, i := m.properties.elements(), 0; s.left > 0 && i < len(fields); i++ {
+		fields[i] = s.next()
+	}
+	header := m.header.elements()
+	durable, urgency, ttl := header.next(), header.next(), header.next()
+
+	w.text(contentType, fields[fieldContentType])
+	w.text(contentEncoding, fields[fieldContentEncoding])
+	w.headers(m, fields[fieldMessageID], fields[fieldCorrelationID])
+	if durable.isTrue() {
+		w.b = append(w.set(deliveryMode), 2)
+	} else if m.header.code != 0 {
+		w.b = append(w.set(deliveryMode), 1)
+	}
+	if urgency.code == codeUbyte {
+		w.b = append(w.set(priority), urgency.data[0])
+	}
+	w.id(correlationID, fields[fieldCorrelationID])
+	w.text(replyTo, fields[fieldReplyTo])
+	if ms, ok := ttl.unsigned(); ok {
+		w.number(expiration, min(ms, amqp.MaxExpiration))
+	}
+	w.id(messageID, fields[fieldMessageID])
+	if v := fields[fieldCreationTime]; v.code == codeTimestamp {
+		w.b = appendSeconds(w.set(timestamp), v)
+	}
+	if m.data || m.plain {
+		w.text(messageType, m.basicType)
+	} else {
+		w.b = appendShort(w.set(messageType), encodedType)
+	}
+	w.text(userID, fields[fieldUserID])
+	w.text(appID, fields[fieldGroupID])
+	return w.b
+}
+
+// A headerWriter appends the properties of a content header. They must be given in their order.
+type headerWriter struct {
+	b    []byte
+	at   int // position of the property flags in b
+	room int // bytes that the headers may still take; see spend
+}
+
+// set marks a property as present, and returns the bytes to append it to.
+func (w *headerWriter) set(property int) []byte {
+	be.PutUint16(w.b[w.at:], be.Uint16(w.b[w.at:])|flag(property))
+	return w.b
+}
+
+func (w *headerWriter) text(property int, v value) {
+	if s, ok := v.short(); ok {
+		w.b = appendShort(w.set(property), s)
+	}
+}
+
+func (w *headerWriter) number(property int, n uint64) {
+	var digits [20]byte
+	w.b = appendShort(w.set(property), strconv.AppendUint(digits[:0], n, 10))
+}
+
+// id appends a message-id or a correlation-id, unless it becomes a header.
+func (w *headerWriter) id(property int, v value) {
+	if n, ok := v.unsigned(); ok {
+		w.number(property, n)
+	} else if v.code == codeUUID {
+		w.b = appendUUID(append(w.set(property), uuidSize), v.data)
+	} else if !v.isHeaderID() {
+		w.text(property, v)
+	}
+}
+
+// isHeaderID reports whether a message-id or a correlation-id becomes a header instead of a property.
+func (v value) isHeaderID() bool { return v.kind() == codeBinary || len(v.data) > maxShort }
+
+// short is text for values that fit in a short string.
+func (v value) short() (s []byte, ok bool) {
+	if len(v.data) > maxShort {
+		return nil, false
+	}
+	return v.text()
+}
+
+func appendShort[T string | []byte](b []byte, s T) []byte {
+	return append(append(b, byte(len(s))), s...)
+}
+
+// appendSeconds appends a timestamp. AMQP 0-9-1 has none before 1970.
+func appendSeconds(b []byte, v value) []byte {
+	return be.AppendUint64(b, uint64(max(int64(be.Uint64(v.data)), 0)/1000))
+}
+
+// uuidSize is the number of bytes that appendUUID appends.
+const uuidSize = 45
+
+func appendUUID(b, uuid []byte) []byte {
+	b = append(b, uuidPrefix...)
+	for _, n := range uuidGroups {
+		b, uuid = append(hex.AppendEncode(b, uuid[:n]), '-'), uuid[n:]
+	}
+	return b[:len(b)-1]
+}
