@@ -44,7 +44,8 @@ type file struct {
 	written atomic.Int64 // copy of end for other goroutines
 	live    atomic.Int64 // bytes of live messages' records
 	count   atomic.Int64 // live messages
-	pins    atomic.Int64 // readers that are using the file
+	pins    atomic.Int64 // readers and loans that are using the file
+	lent    atomic.Bool  // sockets may refer to its pages for any time, so it must not be overwritten
 }
 
 const (

@@ -261,7 +261,7 @@ func (s *Store) recycle() error {
 		switch {
 		case f.pins.Load() > 0:
 			kept = append(kept, f)
-		case f.size == s.opt.SegmentSize && !f.broken && len(s.spares) < s.opt.Spares:
+		case f.size == s.opt.SegmentSize && !f.broken && !f.lent.Load() && len(s.spares) < s.opt.Spares:
 			s.spares = append(s.spares, &file{f: f.f, name: f.name, size: f.size})
 		default:
 			remove = append(remove, f)

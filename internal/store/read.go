@@ -20,6 +20,10 @@ type readRequest struct {
 	wanted []Range // ascending
 	max    int
 	done   func([]Message, error)
+
+	// for Lend
+	may     func(*Message) bool
+	copyMax int // bytes of the messages that are not lent
 }
 
 // readQueue holds the requests that wait for a reader.
@@ -70,7 +74,7 @@ func (r *readQueue) close() {
 // last returned message are not live. The messages' parts are in buffers from Options.NewBuffer, which are not shared
 // with other queues. Each message has its own reference, which the caller must release. The only error is ErrClosed.
 func (q *Queue) Read(from, to uint64, maxBytes int, done func([]Message, error)) {
-	q.read([]Range{{from, to}}, maxBytes, done)
+	q.read(&readRequest{wanted: []Range{{from, to}}, max: maxBytes, done: done})
 }
 
 // ReadEach is like Read, for the messages in seqs, which must be ascending.
@@ -83,12 +87,12 @@ func (q *Queue) ReadEach(seqs []uint64, maxBytes int, done func([]Message, error
 			wanted = append(wanted, Range{seq, seq})
 		}
 	}
-	q.read(wanted, maxBytes, done)
+	q.read(&readRequest{wanted: wanted, max: maxBytes, done: done})
 }
 
-func (q *Queue) read(wanted []Range, maxBytes int, done func([]Message, error)) {
-	if !q.s.reads.add(&readRequest{q, wanted, maxBytes, done}) {
-		done(nil, ErrClosed)
+func (q *Queue) read(r *readRequest) {
+	if r.q = q; !q.s.reads.add(r) {
+		r.done(nil, ErrClosed)
 	}
 }
 
@@ -129,6 +133,7 @@ type place struct {
 	file       *file
 	off        uint32
 	size       uint32
+	head       uint32 // see slot.head
 	deliveries uint32
 }
 
@@ -157,18 +162,34 @@ func (s *Store) reader() {
 			continue
 		}
 		if len(places) > 0 {
-			out = listFor(len(places))
-		}
-		for i := 0; i < len(places); {
-			n := together(places[i:])
-			out = s.fetch(req.q.id, places[i:i+n], out)
-			i += n
+			out = req.fetchAll(places)
 		}
 		for _, p := range places {
 			s.unpin(p.file)
 		}
 		req.done(out, nil)
 	}
+}
+
+// fetchAll returns the messages at places. For Lend it may leave out the last ones.
+func (r *readRequest) fetchAll(places []place) []Message {
+	out := listFor(len(places))
+	for copied := 0; len(places) > 0 && (r.may == nil || copied < r.copyMax); {
+		n, lent := 1, false
+		if out, lent = r.lend(places[0], out); !lent {
+			n = together(places)
+			copied += int(places[n-1].off + places[n-1].size - places[0].off)
+			out = r.q.s.fetch(r.q.id, places[:n], out)
+		}
+		places = places[n:]
+	}
+	return out
+}
+
+// isAt decodes the header of rec, and reports whether it is that of the queue's message at p.
+func (h *header) isAt(rec []byte, queue uint64, p place) bool {
+	return h.parse(rec, p.file.salt) && h.typ&typeMask == typeMessage && h.queue == queue && h.seq == p.seq &&
+		h.size() == int(p.size)
 }
 
 // unpin releases a reader's pin on f.
@@ -235,7 +256,7 @@ func (x *index) places(w Range, room *int, places []place, counts map[uint64]uin
 			}
 			c.file.pins.Add(1)
 			seq := c.base + uint64(s.delta)
-			places = append(places, place{seq, c.file, s.off, s.size, counts[seq]})
+			places = append(places, place{seq, c.file, s.off, s.size, s.head, counts[seq]})
 		}
 	}
 	return places, nil
@@ -306,8 +327,7 @@ func (s *Store) fetch(queue uint64, places []place, out []Message) []Message {
 		switch rec := buf.Bytes()[p.off-start:][:p.size]; {
 		case n < len(span):
 			m.Err = fmt.Errorf("read message %d of queue %d: %w", p.seq, queue, err)
-		case !h.parse(rec, p.file.salt) || h.typ&typeMask != typeMessage || h.queue != queue || h.seq != p.seq ||
-			h.size() != int(p.size) || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC:
+		case !h.isAt(rec, queue, p) || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC:
 			m.Err = fmt.Errorf("read message %d of queue %d: %w", p.seq, queue, ErrDamaged)
 		default:
 			h.message(rec[recordHeader:], m)
