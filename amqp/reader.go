@@ -14,6 +14,7 @@ type Reader struct {
 	buf  *Buffer
 	r, w int // buf.data[r:w] has been read from the socket but not yet consumed
 	size int // size of the next buffer, bytes
+	want int // argument of the last call of Want
 
 	// MaxFrame is the largest frame that Next accepts, in bytes, including header and end. Like RabbitMQ, Next allows a
 	// payload of that size, which exceeds the strict limit by eight bytes.
@@ -44,6 +45,9 @@ const minSpace = 512
 
 // needs returns the size of the frame that is partly there, 0 if its header is still incomplete.
 func (r *Reader) needs() int {
+	if r.want > 0 {
+		return r.want
+	}
 	if r.w-r.r < frameHead {
 		return 0
 	}
@@ -95,7 +99,14 @@ func (r *Reader) Peek(n int) []byte {
 	return r.buf.Bytes()[r.r : r.r+n]
 }
 
-// Skip consumes n bytes that Peek returned.
+// Want is like Peek, for a protocol that never calls Next: if fewer than n bytes have arrived, Space makes room for
+// them as they do.
+func (r *Reader) Want(n int) []byte {
+	r.want = n
+	return r.Peek(n)
+}
+
+// Skip consumes n bytes that Peek or Want returned.
 func (r *Reader) Skip(n int) { r.r += n }
 
 // Shrink returns the buffer to the pool if everything in it was consumed. Call it before waiting for the socket.

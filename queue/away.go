@@ -168,7 +168,7 @@ func (a *away) finish(now int64, out *effects) {
 // consumed reports whether the queue has consumers on this node.
 func (a *away) consumed() bool {
 	st := a.q.stream()
-	return len(a.q.state.consumers.all) > 0 || st != nil && st.readers.n > 0
+	return len(a.q.state.consumers.all) > 0 || st != nil && (st.readers.n > 0 || st.groups != nil)
 }
 
 // patient reports whether publishes wait without a limit. Those to a stream do, because the next leader recognises the
@@ -273,9 +273,9 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 				c.far.paused = true
 				a.next(c)
 			}
-		case note.Tail:
+		case note.Tail, note.Elected:
 			if st := a.q.stream(); st != nil {
-				st.heardTail(n.Number, n.Amount, out)
+				st.heardLeader(n, out)
 			}
 		case note.Ended:
 			a.passOn(out)
@@ -473,6 +473,8 @@ func (a *away) put(number uint64, p *publish) {
 		n.Flags |= note.Letter
 	case carried:
 		n.Flags |= note.Stays
+	case enveloped:
+		n.Flags |= note.Envelope
 	}
 	a.send(n)
 }

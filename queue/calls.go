@@ -3,6 +3,7 @@ package queue
 import (
 	"math"
 
+	"github.com/warrenmq/warren/queue/chunk"
 	"github.com/warrenmq/warren/queue/note"
 )
 
@@ -31,6 +32,7 @@ type question struct {
 	session  Session
 	consumer *Consumer
 	started  func()
+	mark     chunk.Key
 	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // closed when earlier publishes are committed; nil: the call need not wait
 	answer
@@ -40,7 +42,8 @@ type question struct {
 type answer struct {
 	err    error  // for the client
 	last   bool   // Cancel, Leave: the queue's last consumer is gone
-	got    bool   // Get: there was a message
+	got    bool   // Get: there was a message. Query: there is a mark
+	value  uint64 // Query
 	amount int    // Purge, Delete: number of dropped messages
 	stats  *Stats // Stats, Touch: only from another node
 }

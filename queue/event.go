@@ -31,10 +31,11 @@ func (ev *Event) MayWait() { ev.mayWait = true }
 type role uint8
 
 const (
-	plain    role = iota // confirmed as if consumed if the queue is deleted before the message arrives
-	needed               // refused in that case
-	lettered             // a dead letter: confirmed if it is safe or a limit refuses it; refused only if it is lost
-	carried              // moved by an operator; like needed. The source keeps it if the queue refuses it
+	plain     role = iota // confirmed as if consumed if the queue is deleted before the message arrives
+	needed                // refused in that case
+	lettered              // a dead letter: confirmed if it is safe or a limit refuses it; refused only if it is lost
+	carried               // moved by an operator; like needed. The source keeps it if the queue refuses it
+	enveloped             // a command of the stream protocol, see Enveloper; like needed
 )
 
 type kind uint8
@@ -53,7 +54,7 @@ const (
 )
 
 // mustKnow reports whether the publish is refused if the queue is deleted before the message arrives.
-func (r role) mustKnow() bool { return r == needed || r == carried }
+func (r role) mustKnow() bool { return r == needed || r == carried || r == enveloped }
 
 // Publish returns the event for a published message. m is borrowed until Submit returns. If from is not nil, it
 // receives the outcome under the number seq.
@@ -113,7 +114,7 @@ func (ev *Event) Absorb(next *Event) bool {
 	if next.kind != kindSettle || ev.handle != next.handle || ev.kind != kindSettle || ev.verdict != next.verdict {
 		return false
 	}
-	ev.seq++
+	ev.seq += 1 + next.seq
 	return true
 }
 

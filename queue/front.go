@@ -283,6 +283,9 @@ func (a *away) ask(w *question) {
 	if w.withdraws() {
 		n.Kind = note.Sync
 	}
+	if w.kind == note.Query {
+		n.Consumer, n.More = uint32(w.mark.Kind), &note.More{Name: []byte(w.mark.Reference)}
+	}
 	a.send(n)
 }
 
@@ -315,6 +318,8 @@ func (a *away) answered(now int64, n *note.Note) {
 		a.q.work.out.flusher.hold(w.session)
 		w.session.Got(d, noAck, ready)
 		w.got = true
+	case w.kind == note.Query:
+		w.value, w.got = n.Amount, n.Has(note.Accepted)
 	case w.kind == note.Sync && n.Has(note.Unused):
 		a.q.owner.Expired(a.q) // an auto-delete queue that nobody uses any more
 	}

@@ -141,6 +141,9 @@ func (g *Guest) leave(now int64) {
 		g.used = len(g.consumers) > 0
 		q.state.leave(now, g, &q.work.out)
 	}
+	if st := q.stream(); st != nil {
+		st.unseat(now, g)
+	}
 	g.conversation, g.open, g.consumers, g.active, g.readers = 0, false, nil, 0, 0
 	g.flush()
 }
@@ -290,6 +293,8 @@ func (g *Guest) put(now int64, n *note.Note) {
 		ev.role = lettered
 	case n.Has(note.Stays):
 		ev.role = carried
+	case n.Has(note.Envelope):
+		ev.role = enveloped
 	}
 	q.rules.take(now, &ev, &q.work.out)
 }
@@ -404,8 +409,10 @@ func (g *Guest) answer(now int64, n *note.Note) {
 		if err == nil {
 			q.owner.Deleted(q)
 		}
-	case note.Report:
-		g.reported(n)
+	case note.Report, note.Query, note.Join, note.Yield, note.Quit:
+		if st := q.stream(); st != nil {
+			st.heardGuest(g, n)
+		}
 	case note.Look, note.Touch:
 		if n.Kind == note.Touch {
 			s.lastUsed = now

@@ -187,6 +187,9 @@ func (q *Queue) cease(now int64) {
 	a.activate(0)
 	s.trackOpen(now)
 	q.away = a
+	if st := q.stream(); st != nil {
+		st.reseat()
+	}
 	q.mu.Lock()
 	q.mirrors, q.slow = false, nil // publishers no longer depend on this node's disk
 	q.mu.Unlock()

@@ -66,7 +66,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 // is false for a stream, which is never deleted for that.
 func (q *Queue) Cancel(c *Consumer) (last bool) {
 	if st := q.stream(); st != nil {
-		q.do(inTurn, func(int64) { st.cancel(func(o *Consumer) bool { return o == c }) })
+		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.c == c }) })
 		return false
 	}
 	w := question{kind: note.Cancel, consumer: c}
@@ -78,7 +78,7 @@ func (q *Queue) Cancel(c *Consumer) (last bool) {
 // last reports whether that removed the queue's last consumer.
 func (q *Queue) Leave(sess Session) (last bool) {
 	if st := q.stream(); st != nil {
-		q.do(inTurn, func(int64) { st.cancel(func(c *Consumer) bool { return c.Session == sess }) })
+		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.of(sess) }) })
 		return false
 	}
 	w := question{kind: note.Close, session: sess}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/chunk"
 	"github.com/warrenmq/warren/queue/note"
 )
 
@@ -30,12 +31,20 @@ type stream struct {
 	// owned by the queue's runner
 	copies  Copies // nil on a single node
 	last    uint64 // last committed chunk, as far as this node knows
+	tail    uint64 // offset of the last of them that has messages
 	writer  writer
 	readers readers
 	joining int // consumers whose place is being looked for
 	cache   blocks
 	tally   tally // of this node's consumers, until it is added to the serving node's counters
 	contact contact
+
+	watchers map[Watcher]struct{}
+	leader   string // last serving node that was known
+
+	groups  *groups // nil while there are no members
+	named   uint32  // highest Member.id
+	electAt int64   // no member is made active before
 }
 
 // StreamOwner is the Owner that a stream needs.
@@ -51,11 +60,28 @@ type Source interface {
 	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
 }
 
+// Lending returns a Source that leaves large chunks in Format Stream in their files, if log is on disk: see
+// store.Queue.Lend.
+func Lending(log Source) Source {
+	if q, ok := log.(*store.Queue); ok {
+		return lending{q}
+	}
+	return log
+}
+
+type lending struct{ log *store.Queue }
+
+func (l lending) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	l.log.Lend(from, to, maxBytes, lendable, done)
+}
+
 // Copies gives a stream access to the copies of its log in a cluster. Any goroutine may call its methods.
 type Copies interface {
 	// Source reads committed records from this node's copy, or from another node if this one lacks them. A record
 	// with Err stands for all up to its number that no node can read. An error means that no copy can answer now.
 	Source
+	// Lend is like Read, but reads this node's copy through Lending.
+	Lend(from, to uint64, maxBytes int, done func([]store.Message, error))
 	// Committed returns the last record of this node's copy that is known to be committed. ok is false if the node has
 	// no copy.
 	Committed() (seq uint64, ok bool)
@@ -165,14 +191,17 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		st.followTail(now)
 		st.deliver(now, out)
 		st.report(now)
+		st.runGroups(now)
 		q.away.finish(now, out)
 	default:
 		st.write(now)
 		st.hurry(now, out)
 		st.deliver(now, out)
+		st.runGroups(now)
 		s.count().add(&st.tally)
 		st.tally = tally{}
 	}
+	st.watchLeader()
 	out.flush(q)
 	for _, g := range s.guests {
 		st.tell(g)
@@ -182,6 +211,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 
 func (st *stream) deadline() int64 {
 	at := sooner(st.cache.deadline(), sooner(st.writer.cutAt, st.writer.refuseAt))
+	at = sooner(at, st.groupsDeadline())
 	if a := st.q.away; a != nil {
 		at = sooner(sooner(at, a.deadline()), sooner(st.contact.pendingAt, st.contact.reportAt))
 	}
@@ -214,7 +244,7 @@ func (st *stream) advance(last, next uint64) {
 // be used again, so the consumers' positions mean nothing any more.
 func (st *stream) rewind(last, next uint64, out *effects) {
 	st.cancelAll(out)
-	st.last, st.contact.told, st.contact.pendingAt = last, 0, 0
+	st.last, st.tail, st.contact.told, st.contact.pendingAt = last, min(st.tail, next), 0, 0
 	st.next.Store(next)
 }
 
@@ -222,18 +252,36 @@ func (st *stream) rewind(last, next uint64, out *effects) {
 func (st *stream) tell(g *Guest) {
 	if g.readers > 0 && g.told != st.last+1 {
 		g.told = st.last + 1
-		g.send(note.Note{Kind: note.Tail, Number: st.last, Amount: st.next.Load()})
+		g.send(note.NewTail(st.last, st.tail, st.next.Load()))
 	}
 }
 
-// heardTail handles a note.Tail.
-func (st *stream) heardTail(last, next uint64, out *effects) {
+// heardGuest handles the notes to the serving node that only streams have.
+func (st *stream) heardGuest(g *Guest, n *note.Note) {
+	switch {
+	case n.Kind == note.Report:
+		g.reported(n)
+	case n.Kind != note.Query:
+		st.heardMember(g, n)
+	case n.More != nil:
+		value, ok := st.writer.marks.lookup(chunk.Key{Kind: chunk.Kind(n.Consumer), Reference: string(n.More.Name)})
+		g.send(note.Note{Kind: note.Answer, Number: n.Number, Amount: value, Flags: note.Accepted.If(ok)})
+	}
+}
+
+// heardLeader handles the notes from the serving node that only streams have.
+func (st *stream) heardLeader(n *note.Note, out *effects) {
+	if n.Kind == note.Elected {
+		st.heardElected(n.Consumer, n.Has(note.Accepted))
+		return
+	}
 	c := &st.contact
+	last, tail, next := n.Tail()
 	local, copied := st.committedHere()
 	if last < c.known && local <= last { // with more in the local copy, the sender is a former leader
 		st.rewind(last, next, out)
 	}
-	c.known, c.told = 0, last
+	c.known, c.told, st.tail = 0, last, tail
 	if !copied {
 		st.advance(last, next)
 	} else {
@@ -329,7 +377,7 @@ func (st *stream) glance(g *glance) {
 
 // extent returns the retained part of a stream that this node serves.
 func (st *stream) extent() Extent {
-	return extentOf(st.writer.oldest, st.writer.newest, st.last, st.next.Load())
+	return extentOf(st.writer.oldest, st.writer.newest, st.last, st.tail, st.next.Load())
 }
 
 func (st *stream) empty() bool {
@@ -365,4 +413,5 @@ func (st *stream) close(out *effects) {
 		st.cancelAll(out)
 	}
 	st.cache.clear()
+	st.groups, st.watchers = nil, nil
 }

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"cmp"
+	"hash/crc32"
 	"slices"
 	"time"
 
@@ -16,15 +18,16 @@ import (
 type writer struct {
 	waiting []*draft      // not appended yet; the last one takes further messages
 	flying  []*draft      // appended, without an outcome
-	bytes   int           // of the entries in both
+	bytes   int           // of both
 	room    chan struct{} // made when bytes exceeds incomingMax, closed when it has fallen to half
 	size    int           // of the entries that were appended last: a guess at the next ones
 
-	oldest, newest mark       // first and last committed chunk; zero if there is none
+	oldest, newest label      // first and last committed chunk; zero if there is none
 	end            chunk.Head // empty chunk at the end of the log: the next Offset and Position, and the last Time
 	begun          bool       // this node has appended since it began to serve the stream
 	failed         bool       // a chunk was refused, and end still counts it
 
+	marks     marks
 	producers producers
 	numbered  uint64 // highest number of a publish by this node's clients
 
@@ -32,22 +35,50 @@ type writer struct {
 
 	cutting   bool   // a goroutine looks for the first chunk to keep
 	cutBefore uint64 // chunks before this one wait to be settled; 0: none
+	settled   uint64 // chunks before this one are settled
 	retryAt   int64  // earliest time for the next empty chunk, in case the last one was refused
 	cutAt     int64  // when to check retention again; 0: after the next change
 }
 
-// A mark is a chunk without its entries.
-type mark struct {
+// A label is a chunk without its entries and its trailer.
+type label struct {
 	seq uint64 // number of its record
 	chunk.Head
 }
 
 // A draft is a chunk that is not committed yet.
 type draft struct {
-	mark              // only Count is set until it is appended
-	buf  *amqp.Buffer // holds data, with a reference
-	data []byte       // entries
-	runs []run        // publishes, in order
+	label              // only Format, Count and Entries are set until it is appended
+	buf   *amqp.Buffer // holds data, with a reference
+	data  []byte       // entries
+	load  Load
+	bytes int   // its share of writer.bytes
+	runs  []run // publishes, in order
+
+	hashes  []uint32      // of the entries' filter values, in Format Stream
+	marks   []chunk.Mark  // changes
+	trailer chunk.Trailer // once it is appended
+}
+
+// addRun adds a publish.
+func (d *draft) addRun(r *run) {
+	if n := len(d.runs); n > 0 && d.runs[n-1].continues(r) {
+		d.runs[n-1].n++
+	} else {
+		d.runs = append(d.runs, *r)
+	}
+}
+
+// release releases the envelopes and, unless the cache takes them over, the entries.
+func (d *draft) release(cached bool) {
+	for i := range d.runs {
+		if m := d.runs[i].envelope; m != nil {
+			m.Release(1)
+		}
+	}
+	if !cached {
+		d.buf.Release(1)
+	}
 }
 
 // A run is a series of consecutive publishes from one source.
@@ -59,6 +90,8 @@ type run struct {
 	n        uint32
 	role     role
 	repeat   bool // the publish came before and has no entry here; it is answered after those ahead of it
+
+	envelope *amqp.Message // with a reference; only in a cluster, for a publish of this node
 }
 
 // answer confirms or refuses the publishes.
@@ -75,7 +108,8 @@ func (r *run) answer(ok bool, out *effects) {
 func (r *run) continues(next *run) bool {
 	n := uint64(r.n)
 	return r.from == next.from && (r.from == nil || r.pub+n == next.pub) && r.producer == next.producer &&
-		(r.producer == 0 || r.number+n == next.number) && r.role == next.role && !r.repeat && !next.repeat
+		(r.producer == 0 || r.number+n == next.number) && r.role == next.role && !r.repeat && !next.repeat &&
+		next.envelope == nil
 }
 
 // A chained log fails all records after a failed one until it is mended, like store.Queue.
@@ -89,6 +123,8 @@ const (
 	chunkBytes = 120 << 10
 	// chunkOverhead is the approximate size of a record without the chunk's entries, in bytes.
 	chunkOverhead = 64
+	// draftOverhead is the approximate memory of a draft without its entries, in bytes.
+	draftOverhead = 512
 	// nearEnd is the number of chunks that a consumer may be behind and still count as keeping up.
 	nearEnd = 512
 )
@@ -104,9 +140,23 @@ func (w *writer) each(f func(*draft)) {
 	}
 }
 
+// lastDraft returns the newest draft. w must not be idle.
+func (w *writer) lastDraft() *draft {
+	if n := len(w.waiting); n > 0 {
+		return w.waiting[n-1]
+	}
+	return w.flying[len(w.flying)-1]
+}
+
+// charge counts n more bytes of d.
+func (w *writer) charge(d *draft, n int) {
+	d.bytes += n
+	w.bytes += n
+}
+
 // reset releases everything, without answering the publishers.
 func (w *writer) reset() {
-	w.each(func(d *draft) { d.buf.Release(1) })
+	w.each(func(d *draft) { d.release(false) })
 	if w.room != nil {
 		close(w.room)
 	}
@@ -135,44 +185,63 @@ func (st *stream) add(now int64, m *amqp.Message, r *run, out *effects) {
 	w := &st.writer
 	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) {
 		r.repeat = true
-		var last *draft
-		w.each(func(d *draft) { last = d })
-		if last == nil {
+		if w.idle() {
 			st.answer(r, false, out)
 		} else {
-			last.runs = append(last.runs, *r)
+			w.lastDraft().addRun(r)
 		}
+		return
+	}
+	if r.role == enveloped {
+		st.addEnvelope(m, r, out)
 		return
 	}
 	st.q.state.count().Published++
 	out.traceStep(m, trace.Queued)
-	d := w.draftFor(chunk.EntrySize(m), st.q.state.set.chunkLimit())
+	size := chunk.EntrySize(m)
+	d := w.draftFor(chunk.AMQP091, size, Load{1, size}, st.q.state.set.chunkLimit())
 	had := len(d.data)
 	d.data = chunk.AppendEntry(d.data, m)
 	d.Count++
-	w.bytes += len(d.data) - had
-	if n := len(d.runs); n > 0 && d.runs[n-1].continues(r) {
-		d.runs[n-1].n++
-	} else {
-		d.runs = append(d.runs, *r)
-	}
+	d.load.bytes = len(d.data)
+	w.charge(d, len(d.data)-had)
+	d.addRun(r)
 }
 
-// draftFor returns the last draft, with room for size more bytes. It begins a new one if that would exceed limit.
-func (w *writer) draftFor(size, limit int) *draft {
-	if n := len(w.waiting); n > 0 {
+// draftFor returns the last draft, with room for size more bytes of entries in a format, and for a change of a mark. It
+// begins a new draft if its load would exceed limit bytes.
+func (w *writer) draftFor(format chunk.Format, size int, more Load, limit int) *draft {
+	if n := len(w.waiting); n > 0 && len(w.waiting[n-1].marks) < changesMax {
 		d := w.waiting[n-1]
-		if need := len(d.data) + size; need <= limit && d.Count < chunk.MaxEntries {
-			if need > cap(d.data) {
+		if more.count == 0 {
+			return d
+		}
+		if (d.Count == 0 || d.Format == format) && d.load.add(more, limit) {
+			if need := len(d.data) + size; need > cap(d.data) {
 				d.moveTo(amqp.NewBuffer(need))
 			}
+			d.Format = format
 			return d
 		}
 	}
-	d := &draft{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit)))}
-	d.data = d.buf.Bytes()[:0]
+	if n := len(w.waiting); n > 0 {
+		w.waiting[n-1].shrink()
+	}
+	d := &draft{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit))), load: more}
+	d.Format, d.data = format, d.buf.Bytes()[:0]
 	w.waiting = append(w.waiting, d)
+	w.charge(d, draftOverhead)
 	return d
+}
+
+// anyDraft returns a waiting draft with room for a change of a mark. If nothing else is added, it is an empty chunk.
+func (w *writer) anyDraft() *draft { return w.draftFor(chunk.AMQP091, 0, Load{}, 0) }
+
+// shrink moves the entries to a smaller buffer, if they fill less than half of theirs.
+func (d *draft) shrink() {
+	if 2*len(d.data) < cap(d.data) && cap(d.data) > 1 {
+		d.moveTo(amqp.TightBuffer(len(d.data)))
+	}
 }
 
 // moveTo moves the entries to b, and takes over the caller's reference to it.
@@ -277,22 +346,30 @@ func (st *stream) append(now int64) {
 		flags = store.FlagFleeting // consumers here are about to read them; those elsewhere are assumed to
 	}
 	for i, d := range w.waiting {
-		if 2*len(d.data) < cap(d.data) { // the cache, or a log in memory, may keep it
-			d.moveTo(amqp.TightBuffer(len(d.data)))
-		}
+		d.shrink() // the cache, or a log in memory, may keep it
 		s.seq++
-		d.seq, d.Format, d.Before = s.seq, chunk.AMQP091, uint32(len(w.flying)+i)
-		d.Offset, d.Position, d.Time = w.end.Offset, w.end.Position, max(now, w.end.Time)
-		if d.Count > 0 {
+		d.seq, d.Before = s.seq, uint32(len(w.flying)+i)
+		d.Offset, d.Position, d.Time = w.end.Offset, w.end.Position, cmp.Or(w.end.Time, now)
+		if d.Count > 0 { // so the last chunk has the time of the last message
+			d.Time = max(now, d.Time)
+		}
+		if d.Count > 0 || len(d.marks) > 0 {
 			d.Size = uint64(len(d.data) + chunkOverhead)
+		}
+		if d.Format == chunk.Stream {
+			d.CRC = crc32.ChecksumIEEE(d.data)
 		}
 		w.end = chunk.Head{Offset: d.End(), Position: d.Position + d.Size, Time: d.Time}
 		for k := range d.runs {
 			w.producers.store(now, &d.runs[k])
 		}
 		head := chunk.AppendHead(make([]byte, 0, chunkOverhead), &d.Head, w.producers.list)
+		d.trailer = w.marks.trailer(d)
+		tail := chunk.AppendTrailer(head[len(head):], head, &d.trailer)
 		d.buf.Retain(1)
-		sh.log.Message(&store.Message{Seq: d.seq, Flags: flags, Address: head, Body: d.data, Memory: d.buf})
+		sh.log.Message(&store.Message{
+			Seq: d.seq, Flags: flags, Address: slices.Clip(head), Props: tail, Body: d.data, Memory: d.buf,
+		})
 		s.count().DiskWrites += uint64(d.Count)
 	}
 	sh.appended, w.begun = true, true
@@ -305,23 +382,23 @@ func (st *stream) append(now int64) {
 func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 	w, n := &st.writer, 0
 	var fresh []cached
+	if !ok && len(w.marks.pending) > 0 && len(w.flying) > 0 && w.flying[0].seq <= upTo {
+		defer st.refuseWaiting(out)
+	}
 	for ; n < len(w.flying) && w.flying[n].seq <= upTo; n++ {
-		d := w.flying[n]
-		w.bytes -= len(d.data)
-		for i := range d.runs {
-			st.answer(&d.runs[i], ok, out)
-		}
-		if ok && st.readers.n > 0 {
-			fresh = append(fresh, cached{d.mark, d.buf, d.data})
-		} else {
-			d.buf.Release(1)
+		d, keep := w.flying[n], ok && st.readers.n > 0
+		if st.resolve(d, ok, keep, out); keep {
+			fresh = append(fresh, cached{label: d.label, trailer: d.trailer, buf: d.buf, data: d.data})
 		}
 		if !ok {
 			w.failed = true
 			continue
 		}
-		if w.newest = d.mark; w.oldest.seq == 0 {
-			w.oldest = d.mark
+		if w.newest = d.label; w.oldest.seq == 0 {
+			w.oldest = d.label
+		}
+		if d.Count > 0 {
+			st.tail = d.Offset
 		}
 		st.advance(d.seq, d.End())
 	}
@@ -330,6 +407,26 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 		b := &block{from: fresh[0].seq, to: fresh[len(fresh)-1].seq, chunks: fresh}
 		st.cache.add(now, b, st.budget())
 	}
+}
+
+// resolve ends a draft, which is committed if ok. With cached the caller takes over its buffer.
+func (st *stream) resolve(d *draft, ok, cached bool, out *effects) {
+	w := &st.writer
+	w.bytes -= d.bytes
+	w.marks.resolve(d, ok)
+	for i := range d.runs {
+		st.answer(&d.runs[i], ok, out)
+	}
+	d.release(cached)
+}
+
+// refuseWaiting refuses the drafts behind a refused chunk. They were checked for duplicates as if it had been stored.
+func (st *stream) refuseWaiting(out *effects) {
+	w := &st.writer
+	for _, d := range w.waiting {
+		st.resolve(d, false, false, out)
+	}
+	w.waiting = nil
 }
 
 // answer answers a run whose chunk is committed if ok. A repeat is confirmed only if the stream has its message.
@@ -351,8 +448,9 @@ func (st *stream) recover() {
 	s, w := &st.q.state, &st.writer
 	log := st.openLog().log
 	s.seq = log.Last()
-	oldest, newest, _ := finder{source: st.source(), skips: true}.ends(s.seq) // fails only if the log is gone
-	w.oldest, w.newest = oldest.mark, newest.mark
+	f := finder{source: st.source(), skips: true}
+	oldest, newest, tail, _ := f.ends(s.seq) // fails only if the log is gone
+	w.oldest, w.newest, st.tail = oldest.label, newest.label, tail
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
 	w.end = chunk.Head{
 		Offset:   newest.End() + (s.seq-newest.seq)*chunk.MaxCount,
@@ -364,17 +462,20 @@ func (st *stream) recover() {
 	}
 	if newest.seq < s.seq {
 		st.skipped(newest.End(), w.end.Offset)
-		w.draftFor(0, 0) // an empty chunk records the offset: the log may forget the damaged one
+		w.anyDraft() // an empty chunk records the offset: the log may forget the damaged one
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk
-	// may list messages that the stream lacks.
+	// may list messages and publishing ids that the stream lacks.
 	from := newest.seq - uint64(newest.Before)
 	if from > 1 { // there were earlier commits: if they are gone too, that was retention
 		from = max(from, oldest.seq)
 	}
 	if together, _ := log.Count(from, newest.seq); uint64(together) > newest.seq-from || st.mode() == Committed {
 		w.producers.load(time.Now().UnixMilli(), newest.producers)
+	} else {
+		newest, _ = f.last(oldest.seq, max(from, 1)-1)
 	}
+	w.marks.load(f, oldest.seq, newest)
 	st.advance(s.seq, w.end.Offset)
 }
 
@@ -385,7 +486,10 @@ func (st *stream) takeOver(now int64, a *away, out *effects) {
 	if s.seq < st.last {
 		st.rewind(s.seq, w.end.Offset, out)
 	}
-	st.contact = contact{}
+	if st.contact = (contact{}); st.copies != nil && s.seq > 0 {
+		st.electAt = now + electAfter
+	}
+	st.reseat()
 	w.producers.forget(st.front, a.sent.first)
 	w.numbered = a.sent.last()
 	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
@@ -406,7 +510,12 @@ func (st *stream) cease(_ int64, a *away) {
 			if r.repeat && r.producer == st.front { // from takeOver, so its message is committed or will never be
 				st.answer(&r, false, &st.q.work.out)
 			}
-			for i := uint64(0); i < uint64(r.n) && !r.repeat; i++ {
+			if m := r.envelope; m != nil {
+				m.Retain(1)
+				a.sent.skipTo(r.number - 1)
+				a.sent.add(publish{msg: m, from: r.from, seq: r.pub, memory: servedHere, role: r.role})
+			}
+			for i := uint64(0); i < uint64(r.n) && !r.repeat && r.role != enveloped; i++ {
 				var e chunk.Entry
 				if rest, _ = e.Parse(rest); r.producer != st.front {
 					continue

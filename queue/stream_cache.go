@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"hash/crc32"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -15,6 +16,7 @@ type block struct {
 	chunks    []cached // with consecutive numbers, up to to
 	lost      uint64   // unreadable records before the first chunk
 	producers []byte   // of the first chunk, for chunk.ParseProducers
+	lent      bool     // some chunks have a loan
 
 	bytes   int64 // charged to the cache
 	used    int64 // time of the last use
@@ -23,13 +25,60 @@ type block struct {
 
 // cached is a chunk in memory.
 type cached struct {
-	mark
-	buf  *amqp.Buffer // holds data, with a reference
-	data []byte       // entries
+	label
+	trailer chunk.Trailer
+	buf     *amqp.Buffer // holds data, with a reference
+	data    []byte       // entries
+	loan    *store.Loan  // with a reference, in place of buf and data
+
+	otherBuf *amqp.Buffer // holds other, with a reference; nil until a reader needs it
+	other    []byte       // entries in the other format
 }
 
-// blockBytes is the size of a read.
-const blockBytes = 256 << 10
+// entries returns the entries of c in a format. stream is the name of the stream.
+func (c *cached) entries(format chunk.Format, stream string) (*amqp.Buffer, []byte) {
+	if c.Format == format || c.Count == 0 {
+		return c.buf, c.data
+	}
+	if c.otherBuf != nil {
+		return c.otherBuf, c.other
+	}
+	buf := amqp.NewBuffer(2 * len(c.data))
+	if format == chunk.Stream {
+		c.other = chunk.ToStream(buf.Bytes()[:0], c.data)
+		c.Entries, c.CRC = uint16(c.Count), crc32.ChecksumIEEE(c.other)
+	} else {
+		c.other = chunk.ToAMQP091(buf.Bytes()[:0], c.data, stream)
+	}
+	if room := len(buf.Bytes()); cap(c.other) != room || 4*len(c.other) < room {
+		defer buf.Release(1)
+		buf = amqp.TightBuffer(len(c.other))
+		c.other = append(buf.Bytes()[:0], c.other...)
+	}
+	c.otherBuf = buf
+	return buf, c.other
+}
+
+// forgetOther releases the converted entries.
+func (c *cached) forgetOther() {
+	if c.otherBuf != nil {
+		c.otherBuf.Release(1)
+		c.otherBuf, c.other = nil, nil
+	}
+}
+
+// entries returns the entries of c, a chunk of b, in a format. A conversion stays in the cache for other readers.
+func (st *stream) entries(b *block, c *cached, format chunk.Format) (*amqp.Buffer, []byte) {
+	had := len(c.other)
+	buf, data := c.entries(format, st.q.cfg.Name)
+	st.cache.charge(b, int64(len(c.other)-had))
+	return buf, data
+}
+
+const (
+	blockBytes     = 256 << 10 // size of a read
+	cachedOverhead = 256       // bytes of a cached chunk besides its parts
+)
 
 // blockOf returns the block for the result of reading [from, to], and takes over list. The block ends before the first
 // record that is missing after a chunk, so that a reader meets a gap only at the beginning of a block.
@@ -39,7 +88,8 @@ func blockOf(from, to uint64, list []store.Message) *block {
 	for i := range list {
 		rec := &list[i]
 		head, rest, err := chunk.ParseHead(rec.Address)
-		good := rec.Err == nil && err == nil
+		trailer, terr := chunk.ParseTrailer(rec.Address, rec.Props)
+		good := rec.Err == nil && err == nil && terr == nil
 		if ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1); ended {
 			release(list[i : i+1])
 			continue
@@ -52,7 +102,11 @@ func blockOf(from, to uint64, list []store.Message) *block {
 		if len(b.chunks) == 0 {
 			b.producers = rest
 		}
-		b.chunks = append(b.chunks, cached{mark{rec.Seq, head}, rec.Memory.(*amqp.Buffer), rec.Body})
+		c := cached{label: label{rec.Seq, head}, trailer: trailer, data: rec.Body}
+		if c.loan, _ = rec.Memory.(*store.Loan); c.loan == nil {
+			c.buf = rec.Memory.(*amqp.Buffer)
+		}
+		b.chunks, b.lent = append(b.chunks, c), b.lent || c.loan != nil
 	}
 	store.Recycle(list)
 	return b
@@ -67,7 +121,12 @@ func (b *block) first() uint64 { return b.to + 1 - uint64(len(b.chunks)) }
 
 func (b *block) release() {
 	for i := range b.chunks {
-		b.chunks[i].buf.Release(1)
+		c := &b.chunks[i]
+		if c.forgetOther(); c.loan != nil {
+			c.loan.Release(1)
+		} else {
+			c.buf.Release(1)
+		}
 	}
 	b.chunks, b.producers, b.dropped = nil, nil, true
 }
@@ -88,6 +147,7 @@ type blocks struct {
 // A blockRead is a request for the block that begins at a number.
 type blockRead struct {
 	from    uint64
+	lend    bool
 	waiting []*reader
 	started bool
 }
@@ -100,10 +160,10 @@ const (
 	rereadAfter    = 100      // milliseconds after a failed read
 )
 
-// find returns a block that covers seq, nil if there is none.
-func (c *blocks) find(seq uint64) *block {
+// find returns a block in which r can go on, nil if there is none.
+func (c *blocks) find(r *reader) *block {
 	for _, b := range slices.Backward(c.list) {
-		if b.covers(seq) {
+		if b.covers(r.seq) && (!b.lent || r.borrows()) {
 			return b
 		}
 	}
@@ -113,13 +173,23 @@ func (c *blocks) find(seq uint64) *block {
 // add takes over b.
 func (c *blocks) add(now int64, b *block, budget *Cache) {
 	c.budget = budget
-	b.used, b.bytes = now, 4<<10 // the smallest buffer
+	bytes := 4 << 10 // the smallest buffer
 	for i := range b.chunks {
-		b.bytes += int64(len(b.chunks[i].data)) + itemOverhead
+		k := &b.chunks[i]
+		bytes += len(k.data) + len(k.trailer.Filter) + len(k.trailer.Marks) + cachedOverhead
 	}
-	c.list, c.bytes = append(c.list, b), c.bytes+b.bytes
-	c.budget.Add(b.bytes)
+	b.used, c.list = now, append(c.list, b)
+	c.charge(b, int64(bytes))
 	c.sweepAt = cmp.Or(c.sweepAt, now+blockLife)
+}
+
+// charge counts n more bytes of b.
+func (c *blocks) charge(b *block, n int64) {
+	if n != 0 {
+		b.bytes += n
+		c.bytes += n
+		c.budget.Add(n)
+	}
 }
 
 // drop drops the blocks for which unwanted returns true.
@@ -163,12 +233,12 @@ func (c *blocks) deadline() int64 { return sooner(c.sweepAt, c.retryAt) }
 // request makes r wait for the block that begins at its chunk.
 func (c *blocks) request(r *reader) {
 	for _, read := range c.reads {
-		if read.from == r.seq {
+		if read.from == r.seq && (!read.lend || r.borrows()) {
 			read.waiting = append(read.waiting, r)
 			return
 		}
 	}
-	c.reads = append(c.reads, &blockRead{from: r.seq, waiting: []*reader{r}})
+	c.reads = append(c.reads, &blockRead{from: r.seq, lend: r.borrows(), waiting: []*reader{r}})
 }
 
 // startReads starts the oldest requests.
@@ -193,11 +263,22 @@ func (st *stream) startReads(now int64) {
 				to = min(to, b.from-1)
 			}
 		}
-		st.source().Read(from, to, blockBytes, func(list []store.Message, err error) {
+		st.readFunc(read.lend)(from, to, blockBytes, func(list []store.Message, err error) {
 			b := blockOf(from, to, list)
 			q.post(inTurn, func(now int64) { st.haveRead(now, read, b, err) }, b.release)
 		})
 	}
+}
+
+// readFunc returns the function that reads committed chunks, or lends them if it can.
+func (st *stream) readFunc(lend bool) func(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	switch {
+	case !lend:
+		return st.source().Read
+	case st.copies != nil:
+		return st.copies.Lend
+	}
+	return Lending(st.source()).Read
 }
 
 // haveRead applies the result of a read.

@@ -250,3 +250,7 @@ func TestProducersAreBounded(t *testing.T) {
 		t.Errorf("left after an hour: %v", p.list)
 	}
 }
+
+func (c *fakeCopies) Lend(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	c.Read(from, to, maxBytes, done)
+}

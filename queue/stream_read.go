@@ -21,9 +21,10 @@ const (
 	unfilteredArgument = "x-stream-match-unfiltered"
 )
 
-// A reader is a consumer of a stream.
+// A reader is a consumer or a subscription of a stream.
 type reader struct {
 	c      *Consumer
+	sub    *Subscription // in place of c
 	filter *filter       // nil: all messages
 	shown  atomic.Uint64 // cursor.offset, for other goroutines
 
@@ -34,10 +35,22 @@ type reader struct {
 	damaged bool   // it has passed unreadable chunks since its last message
 
 	handle  Handle // of all its deliveries; an acknowledgement only returns credit
-	unacked int
+	credit  int    // messages that it may get; chunks for a subscription
+	checked uint64 // bytes that a subscription has got, see checkFirst
 	waits   readerWait
 	starved bool // its last turn ended for lack of room
 	room    int  // bytes that its session granted while it had no block
+}
+
+// of reports whether r is a consumer of sess.
+func (r *reader) of(sess Session) bool { return r.c != nil && r.c.Session == sess }
+
+// askRoom returns the room of r's client, see Session.Room.
+func (r *reader) askRoom() int {
+	if r.sub != nil {
+		return r.sub.Subscriber.Room()
+	}
+	return r.c.Session.Room(r.c)
 }
 
 // A readerWait is the reason for which a reader gets no messages.
@@ -45,7 +58,7 @@ type readerWait uint8
 
 const (
 	forTurn   readerWait = iota // it is in readers.ready
-	forCredit                   // it has as many unacknowledged deliveries as its prefetch allows
+	forCredit                   // it has none
 	forRoom                     // it is in readers.starved
 	forChunk                    // it is in readers.atEnd
 	forBlock                    // it is in a blockRead
@@ -81,25 +94,12 @@ func (rs *readers) wakeAll(list []*reader) []*reader {
 func (rs *readers) resume() { rs.starved = rs.wakeAll(rs.starved) }
 func (rs *readers) grown()  { rs.atEnd = rs.wakeAll(rs.atEnd) }
 
-// renew returns all of r's credit. Its earlier deliveries can still be settled, without effect.
+// renew returns all of a consumer's credit. Its earlier deliveries can still be settled, without effect.
 func (rs *readers) renew(r *reader) {
 	rs.gen++
-	if r.handle.gen, r.unacked = rs.gen, 0; r.waits == forCredit {
+	if r.handle.gen, r.credit = rs.gen, r.c.Prefetch; r.waits == forCredit {
 		rs.wake(r)
 	}
-}
-
-// A filter selects messages by their header x-stream-filter-value.
-type filter struct {
-	values     map[string]bool
-	unfiltered bool // messages without a value match too
-}
-
-func (f *filter) matches(header []byte) bool {
-	if kind, value, _ := amqp.Headers(header).Lookup(filterHeader); (kind == 'S' || kind == 'x') && len(value) > 0 {
-		return f.values[string(value)]
-	}
-	return f.unfiltered
 }
 
 // errArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
@@ -118,40 +118,6 @@ func (q *Queue) checkArguments(args amqp.Table) error {
 	return nil
 }
 
-// parseFilter returns the filter in a consumer's arguments, nil if there is none.
-func (q *Queue) parseFilter(args amqp.Table) (*filter, error) {
-	unacceptable := func(name string, v any) error {
-		return q.errArgument(name, fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
-	}
-	v, _ := args.Lookup(filterArgument)
-	if v == nil { // void counts as absent
-		return nil, nil
-	}
-	values, ok := v.(amqp.Array)
-	if !ok {
-		values = amqp.Array{v}
-	}
-	if len(values) == 0 {
-		return nil, q.errArgument(filterArgument, "no_filter_values")
-	}
-	f := &filter{values: make(map[string]bool, len(values))}
-	for _, v := range values {
-		s, ok := v.(string)
-		if !ok {
-			return nil, unacceptable(filterArgument, v)
-		}
-		f.values[s], f.unfiltered = true, f.unfiltered || s == "" // the empty string counts as no value
-	}
-	if v, _ := args.Lookup(unfilteredArgument); v != nil {
-		on, ok := v.(bool)
-		if !ok {
-			return nil, unacceptable(unfilteredArgument, v)
-		}
-		f.unfiltered = f.unfiltered || on
-	}
-	return f, nil
-}
-
 // newReader validates a consumer of a stream, in RabbitMQ's order.
 func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
 	if v, given := c.Args.Lookup(offsetHeader); given {
@@ -161,7 +127,7 @@ func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
 			return nil, start, q.errArgument(offsetHeader, reason)
 		}
 	}
-	r = &reader{c: c}
+	r = &reader{c: c, credit: c.Prefetch}
 	if r.filter, err = q.parseFilter(c.Args); err == nil {
 		err = q.checkArguments(c.Args)
 	}
@@ -177,11 +143,19 @@ func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
 
 // consume implements Queue.Consume.
 func (st *stream) consume(c *Consumer, started func()) error {
-	q := st.q
-	r, start, err := q.newReader(c)
+	r, start, err := st.q.newReader(c)
 	if err != nil {
 		return err
 	}
+	return st.start(r, start, func() {
+		c.reader = r
+		started()
+	})
+}
+
+// start finds the place of r and adds it. It calls started before the first delivery.
+func (st *stream) start(r *reader, start Start, started func()) (err error) {
+	q := st.q
 	// The serving node hears of the consumer before it answers for the place, so that a deletion with if-unused after
 	// basic.consume-ok finds the stream in use.
 	q.do(inTurn, func(int64) { st.joining++ })
@@ -190,8 +164,10 @@ func (st *stream) consume(c *Consumer, started func()) error {
 		q.do(inTurn, func(int64) { st.joining-- })
 		return err
 	}
+	if r.sub != nil {
+		r.offset = min(r.offset, e.Next)
+	}
 	r.shown.Store(r.offset)
-	c.reader = r
 	if !q.do(inTurn, func(int64) {
 		st.advance(e.LastChunk, e.Next)
 		st.joining--
@@ -209,18 +185,18 @@ func (st *stream) enlist(r *reader) {
 	if slot < 0 {
 		slot, rs.slots = len(rs.slots), append(rs.slots, nil)
 	}
-	rs.slots[slot], r.handle.slot = r, uint32(slot)
+	rs.gen++
+	rs.slots[slot], r.handle = r, Handle{uint32(slot), rs.gen}
 	rs.n++
 	st.watching.Store(true)
-	rs.renew(r)
 	rs.wake(r)
 }
 
-// cancel removes the readers whose consumers satisfy which.
-func (st *stream) cancel(which func(*Consumer) bool) {
+// cancel removes the readers that satisfy which.
+func (st *stream) cancel(which func(*reader) bool) {
 	rs := &st.readers
 	for i, r := range rs.slots {
-		if r != nil && which(r.c) {
+		if r != nil && which(r) {
 			rs.slots[i], r.waits, r.block = nil, forEver, nil
 			rs.n--
 		}
@@ -235,18 +211,23 @@ func (st *stream) cancel(which func(*Consumer) bool) {
 	rs.starved, rs.atEnd = slices.DeleteFunc(rs.starved, gone), slices.DeleteFunc(rs.atEnd, gone)
 }
 
-// cancelAll cancels all consumers, and notifies their sessions.
+// cancelAll cancels all readers, and notifies the sessions and the watchers.
 func (st *stream) cancelAll(out *effects) {
-	st.cancel(func(c *Consumer) bool {
-		out.gone = append(out.gone, c)
+	st.cancel(func(r *reader) bool {
+		if r.c != nil {
+			out.gone = append(out.gone, r.c)
+		}
 		return true
 	})
+	for w := range st.watchers {
+		w.Gone()
+	}
 }
 
 // recoverAll implements Queue.Recover.
 func (st *stream) recoverAll(sess Session) {
 	for _, r := range st.readers.slots {
-		if r != nil && r.c.Session == sess {
+		if r != nil && r.of(sess) {
 			st.readers.renew(r)
 		}
 	}
@@ -262,7 +243,7 @@ func (st *stream) settle(h Handle, v verdict, n uint64) {
 		return
 	}
 	if r := rs.slots[h.slot]; r != nil && r.handle == h {
-		if r.unacked -= int(n); r.waits == forCredit {
+		if r.credit = int(min(uint64(r.credit)+n, creditLimit)); r.waits == forCredit {
 			rs.wake(r)
 		}
 	}
@@ -275,9 +256,14 @@ func (c *Consumer) Position() (offset, lag uint64, ok bool) {
 	if c.reader == nil {
 		return 0, 0, false
 	}
-	offset = c.reader.shown.Load()
-	next := c.queue.stream().next.Load()
-	return offset, next - min(next, offset), true
+	offset, lag = c.reader.position(c.queue)
+	return offset, lag, true
+}
+
+func (r *reader) position(q *Queue) (offset, lag uint64) {
+	offset = r.shown.Load()
+	next := q.stream().next.Load()
+	return offset, next - min(next, offset)
 }
 
 // deliver gives the ready readers their turns. It is called after each batch.
@@ -324,7 +310,8 @@ type views struct {
 	batch    []Delivery
 	messages [256]amqp.Message
 	headers  []byte
-	room     int // bytes that may be delivered without asking the session
+	chunk    Chunk // for a subscription
+	room     int   // bytes that may be delivered without asking the session
 }
 
 var allViews = sync.Pool{New: func() any { return new(views) }}
@@ -347,7 +334,7 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 	rs := &st.readers
 	v.room, r.room = r.room, 0
 	defer st.flush(r, v, out)
-	for r.unacked < r.c.Prefetch {
+	for r.credit > 0 {
 		if r.seq > st.last {
 			if r.damaged && st.last >= st.contact.told { // else st.next counts later chunks too
 				st.jump(r, st.next.Load())
@@ -356,16 +343,20 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 			return forChunk
 		}
 		if !r.block.covers(r.seq) {
-			if r.block = st.cache.find(r.seq); r.block == nil {
+			if r.block = st.cache.find(r); r.block == nil {
 				if r.starved && len(v.batch) == 0 { // the session's room may be gone by the end of each read
-					r.room = r.c.Session.Room(r.c)
+					r.room = r.askRoom()
 				}
 				st.cache.request(r)
 				return forBlock
 			}
 		}
 		r.block.used = now
-		if c := st.enter(r); c != nil && !st.feedFrom(c, r, v, out) {
+		feed := st.feedMessages
+		if r.sub != nil {
+			feed = st.feedChunk
+		}
+		if c := st.enter(r); c != nil && !feed(c, r, v, out) {
 			rs.starved = append(rs.starved, r)
 			return forRoom
 		}
@@ -408,17 +399,28 @@ func (st *stream) skipped(from, to uint64) {
 	}
 }
 
-// feedFrom delivers the messages of c while r has credit. It returns false if r's session has no room.
-func (st *stream) feedFrom(c *cached, r *reader, v *views, out *effects) bool {
+// feedMessages delivers the messages of c while r has credit. It returns false if r's session has no room.
+func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) bool {
+	filter := r.filter
+	if c.Format == chunk.Stream {
+		if !filter.matchesChunk(c) {
+			r.seq, r.offset = r.seq+1, max(r.offset, c.End())
+			return true
+		}
+		filter = nil
+	}
+	buf, data := st.entries(r.block, c, chunk.AMQP091)
 	var e chunk.Entry
-	for r.unacked < r.c.Prefetch {
-		rest, ok := e.Parse(c.data[r.at:])
+	for r.credit > 0 {
+		rest, ok := e.Parse(data[r.at:])
 		if !ok {
 			r.seq, r.at, r.passed = r.seq+1, 0, 0
 			return true
 		}
 		offset := c.Offset + uint64(r.passed)
-		if offset >= r.offset && (r.filter == nil || r.filter.matches(e.Header)) {
+		if offset >= r.offset && e.Absent() {
+			st.tally.Skipped++
+		} else if offset >= r.offset && filter.matches(e.Header) {
 			if v.room <= 0 || len(v.batch) == len(v.messages) {
 				st.flush(r, v, out)
 				if v.room = r.c.Session.Room(r.c); v.room <= 0 {
@@ -427,14 +429,14 @@ func (st *stream) feedFrom(c *cached, r *reader, v *views, out *effects) bool {
 			}
 			m, from := &v.messages[len(v.batch)], len(v.headers)
 			v.headers = amqp.AppendHeaderWith(v.headers, e.Header, offsetHeader, int64(offset))
-			m.View(c.buf, e.Address, v.headers[from:], e.Body)
+			m.View(buf, e.Address, v.headers[from:], e.Body)
 			v.batch = append(v.batch, Delivery{Message: m, Handle: r.handle, Queue: st.q})
 			v.room -= m.Footprint() + deliverOverhead
-			r.unacked++
+			r.credit--
 		}
-		r.at, r.passed, r.offset = len(c.data)-len(rest), r.passed+1, max(r.offset, offset+1)
+		r.at, r.passed, r.offset = len(data)-len(rest), r.passed+1, max(r.offset, offset+1)
 	}
-	if r.at == len(c.data) {
+	if r.at == len(data) {
 		r.seq, r.at, r.passed = r.seq+1, 0, 0
 	}
 	return true

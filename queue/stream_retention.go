@@ -58,9 +58,7 @@ func (set *Settings) expiry(appended int64) int64 {
 func (st *stream) retain(now int64) {
 	w, set := &st.writer, st.q.state.set
 	if w.cutBefore > 0 {
-		sh := st.q.state.shelf
-		sh.log.Settle(1, w.cutBefore-1)
-		w.cutBefore, sh.appended = 0, true
+		st.settleCut(now)
 	}
 	if w.cutting || w.oldest.seq == 0 || st.q.state.halted {
 		return
@@ -72,13 +70,36 @@ func (st *stream) retain(now int64) {
 		st.cut(now)
 	case w.oldest.Count == 0 || expiry == 0:
 	case !expired:
-		w.cutAt = min(expiry, (now/clockEvery+2)*clockEvery)
-	case w.idle() && now < w.retryAt:
+		w.cutAt = sooner(w.cutAt, min(expiry, (now/clockEvery+2)*clockEvery))
+	default:
+		w.appendEmpty(now) // the last chunk always stays, because it has the next offset
+	}
+}
+
+// appendEmpty adds an empty chunk, unless there are drafts anyway or the last attempt is recent.
+func (w *writer) appendEmpty(now int64) {
+	switch {
+	case !w.idle():
+	case now < w.retryAt:
 		w.cutAt = w.retryAt
-	case w.idle():
-		// The last chunk always stays, because it has the next offset. An empty one takes its place.
-		w.draftFor(0, 0)
+	default:
+		w.anyDraft()
 		w.retryAt = now + retry
+	}
+}
+
+// settleCut settles the chunks before cutBefore. The last snapshot and those after it have to wait for a newer one.
+func (st *stream) settleCut(now int64) {
+	w, sh := &st.writer, st.q.state.shelf
+	if upTo := min(w.cutBefore, w.marks.safe); upTo > max(w.settled, 1) {
+		sh.log.Settle(1, upTo-1)
+		w.settled, sh.appended = upTo, true
+	}
+	if w.marks.safe >= w.cutBefore {
+		w.cutBefore = 0
+	} else if w.marks.snapshot < w.cutBefore || w.marks.due {
+		w.marks.due = true
+		w.appendEmpty(now)
 	}
 }
 
@@ -97,10 +118,10 @@ func (st *stream) cut(now int64) {
 	f, term, oldest, keep := finder{source: st.source()}, q.state.term, w.oldest, w.newest
 	go func() { // ends after some reads
 		_, first, err := f.search(oldest.seq+1, keep.seq-1, func(h *chunk.Head) bool {
-			return h.Position >= position && h.Time >= since
+			return h.Position >= position && h.Time >= since && h.End() > oldest.Offset
 		})
 		if first.seq != 0 {
-			keep = first.mark
+			keep = first.label
 		}
 		q.post(inTurn, func(int64) {
 			if q.away != nil || q.state.term != term {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -15,16 +16,17 @@ import (
 // An Extent describes the messages that a stream retains. It has none if First equals Next.
 type Extent struct {
 	First, Next    uint64 // offset of the oldest message, and of the next one to be published
+	Tail           uint64 // offset of the last chunk with messages; Next if there is none
 	Oldest, Newest int64  // when the oldest and the newest message were stored, Unix milliseconds; 0 if there is none
 	Bytes          int64  // size as counted for retention: whole messages, and some bytes for each chunk
 
 	FirstChunk, LastChunk uint64 // numbers of the first and last record in the log; 0 if there is none
 }
 
-func extentOf(oldest, newest mark, last, next uint64) Extent {
-	e := Extent{First: next, Next: next, FirstChunk: oldest.seq, LastChunk: last}
+func extentOf(oldest, newest label, last, tail, next uint64) Extent {
+	e := Extent{First: next, Next: next, Tail: next, FirstChunk: oldest.seq, LastChunk: last}
 	if oldest.Offset < newest.End() {
-		e.First, e.Oldest, e.Newest = oldest.Offset, oldest.Time, newest.Time
+		e.First, e.Tail, e.Oldest, e.Newest = oldest.Offset, tail, oldest.Time, newest.Time
 		e.Bytes = int64(newest.Position + newest.Size - oldest.Position)
 	}
 	return e
@@ -49,6 +51,12 @@ const (
 
 // needsEnd reports whether a copy that lacks the end of the stream may give too early a place for s.
 func (s Start) needsEnd() bool { return s.kind != startFirst && s.kind != startOffset }
+
+// AtFirst returns the Start at the oldest message.
+func AtFirst() Start { return Start{kind: startFirst} }
+
+// AtLast returns the Start at the last chunk that has messages.
+func AtLast() Start { return Start{kind: startLast} }
 
 // AtOffset returns the Start at an offset, or at the oldest message if that offset is not retained.
 func AtOffset(offset uint64) Start { return Start{kind: startOffset, offset: offset} }
@@ -106,9 +114,11 @@ func (f finder) read(from, to uint64, maxBytes int) (*block, error) {
 
 // found is a chunk that a finder has found; the zero value if there was none.
 type found struct {
-	mark
+	label
 	lost      uint64 // unreadable chunks that were passed on the way
 	producers []chunk.Producer
+	back      uint64 // like marks, from its trailer
+	marks     []byte
 }
 
 // first returns the first readable chunk in [from, to].
@@ -119,7 +129,8 @@ func (f finder) first(from, to uint64) (c found, err error) {
 			return found{}, err
 		}
 		if c.lost += b.lost; len(b.chunks) > 0 {
-			c.mark = b.chunks[0].mark
+			t := &b.chunks[0].trailer
+			c.label, c.back, c.marks = b.chunks[0].label, t.Back, slices.Clone(t.Marks)
 			c.producers, _ = chunk.ParseProducers(b.producers) // without them repeats are stored twice
 		}
 		from = b.to + 1
@@ -148,15 +159,28 @@ func (f finder) search(from, to uint64, reached func(*chunk.Head) bool) (before,
 	return before, after, nil
 }
 
-// ends returns the first and the last readable chunk up to last.
-func (f finder) ends(last uint64) (oldest, newest found, err error) {
+// last returns the last readable chunk in [from, to].
+func (f finder) last(from, to uint64) (c found, err error) {
+	if from = max(from, 1); from > to {
+		return c, nil
+	}
+	if c, err = f.first(to, to); err == nil && c.seq == 0 {
+		c, _, err = f.search(from, to, func(*chunk.Head) bool { return false })
+	}
+	return c, err
+}
+
+// ends returns the first and the last readable chunk up to last, and the offset of the last one with messages.
+func (f finder) ends(last uint64) (oldest, newest found, tail uint64, err error) {
 	if oldest, err = f.first(1, last); err != nil || oldest.seq == 0 {
-		return found{}, found{}, err
+		return found{}, found{}, 0, err
 	}
-	if newest, err = f.first(last, last); err == nil && newest.seq == 0 {
-		newest, _, err = f.search(oldest.seq, last, func(*chunk.Head) bool { return false })
+	newest, err = f.last(oldest.seq, last)
+	if err != nil || newest.Count > 0 || oldest.Offset == newest.Offset {
+		return oldest, newest, newest.Offset, err
 	}
-	return oldest, newest, err
+	_, c, err := f.search(oldest.seq, newest.seq, func(h *chunk.Head) bool { return h.End() >= newest.Offset })
+	return oldest, newest, c.Offset, err
 }
 
 // A cursor is a place in a stream: the first message with at least offset, in chunk seq or a later one.
@@ -174,7 +198,7 @@ func (f finder) seek(e *Extent, s Start) (cursor, error) {
 	case s.kind == startFirst, s.kind == startOffset && s.offset <= e.First, s.kind == startTime && s.time <= e.Oldest:
 		return first, nil
 	case s.kind == startLast:
-		first.seq = e.LastChunk
+		return f.seek(e, AtOffset(e.Tail))
 	case s.kind == startTime:
 		reached = func(h *chunk.Head) bool { return h.Time >= s.time }
 	}
@@ -228,8 +252,8 @@ func (q *Queue) survey(toEnd bool) (stats Stats, f finder, err error) {
 	case answered && !copied && w.err != nil:
 		return stats, f, w.err
 	}
-	oldest, newest, err := f.ends(last)
-	stats = Stats{Stream: extentOf(oldest.mark, newest.mark, last, newest.End()), Consumers: q.Look().Consumers}
+	oldest, newest, tail, err := f.ends(last)
+	stats = Stats{Stream: extentOf(oldest.label, newest.label, last, tail, newest.End()), Consumers: q.Look().Consumers}
 	stats.Ready, stats.ReadyBytes = int(stats.Stream.Next-stats.Stream.First), stats.Stream.Bytes
 	return stats, f, q.errUnreadable(err)
 }
@@ -289,7 +313,7 @@ func (q *Queue) Scan(ctx context.Context, s Start, yield func(*Record) bool) err
 		if err != nil {
 			return q.errUnreadable(err)
 		}
-		more, at.seq = b.scan(at.offset, yield), b.to+1
+		more, at.seq = b.scan(at.offset, q.cfg.Name, yield), b.to+1
 		b.release()
 	}
 	if !q.do(inTurn, func(int64) {}) {
@@ -298,19 +322,22 @@ func (q *Queue) Scan(ctx context.Context, s Start, yield func(*Record) bool) err
 	return nil
 }
 
-// scan calls yield for the messages from an offset on, and returns false as soon as yield does.
-func (b *block) scan(from uint64, yield func(*Record) bool) bool {
+// scan calls yield for the messages from an offset on, and returns false as soon as yield does. stream is the name of
+// the stream.
+func (b *block) scan(from uint64, stream string, yield func(*Record) bool) bool {
 	var r Record
 	for i := range b.chunks {
 		c := &b.chunks[i]
 		r.Offset, r.Time = c.Offset, c.Time
+		buf, data := c.entries(chunk.AMQP091, stream)
 		var e chunk.Entry
-		for rest, ok := e.Parse(c.data); ok; rest, ok = e.Parse(rest) {
-			if r.Message.View(c.buf, e.Address, e.Header, e.Body); r.Offset >= from && !yield(&r) {
+		for rest, ok := e.Parse(data); ok; rest, ok = e.Parse(rest) {
+			if r.Message.View(buf, e.Address, e.Header, e.Body); r.Offset >= from && !e.Absent() && !yield(&r) {
 				return false
 			}
 			r.Offset++
 		}
+		c.forgetOther()
 	}
 	return true
 }

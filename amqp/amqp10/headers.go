@@ -10,8 +10,8 @@ const (
 	// maxHeaders is the most bytes of a message's headers. A content header cannot be split, and some clients close the
 	// connection at a frame above frame_max. The rest of the default 131,072 is enough for all other properties.
 	maxHeaders = 128000
-	// maxGrowth bounds the headers as a multiple of the message. A zero of one byte becomes nine; only arrays, which can
-	// declare any number of elements without bytes, grow more.
+	// maxGrowth bounds the headers as a multiple of the message. A zero of one byte becomes nine; only arrays, which
+	// can declare any number of elements without bytes, grow more.
 	maxGrowth = 10
 )
 

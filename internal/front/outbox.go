@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -50,6 +52,7 @@ type Outbox struct {
 type splice struct {
 	at   int
 	data []byte
+	loan *store.Loan                   // in place of data
 	held interface{ Release(n int32) } // released when data is written; nil if another part of the body follows
 }
 
@@ -180,6 +183,25 @@ func (o *Outbox) Splice(part []byte) {
 func (o *Outbox) Keep(m *amqp.Message) {
 	o.splices[len(o.splices)-1].held = m.Hold()
 }
+
+// AppendEntries adds the entries of c after the current contents of Buf. Unless they are few, it does not copy them.
+func (o *Outbox) AppendEntries(c *queue.Chunk) {
+	switch {
+	case c.Loan != nil:
+		c.Loan.Retain(1)
+		o.splices = append(o.splices, splice{at: len(o.Buf), loan: c.Loan, held: c.Loan})
+		o.spliced += c.Loan.Size
+	case len(c.Data) < spliceMin || o.held && len(o.Buf)+len(c.Data) < flushMax:
+		o.Buf = append(o.Buf, c.Data...)
+	default:
+		c.Buffer.Retain(1)
+		o.Splice(c.Data)
+		o.splices[len(o.splices)-1].held = c.Buffer
+	}
+}
+
+// SendsFiles reports whether c's Outbox takes chunks that are lent.
+func (c *Conn) SendsFiles() bool { return socket.CanSendFile && c.plain() }
 
 // beat sends a heartbeat if nothing has been written for the time idle. o must not be locked.
 func (o *Outbox) beat(now time.Time, idle time.Duration) {
@@ -363,22 +385,37 @@ func (c *Conn) writeOut(buf []byte, splices []splice, wait bool) (backlog bool, 
 		_, err := c.nc.Write(buf)
 		return false, err
 	}
-	o := &c.Out
-	iov := o.iov[:0]
-	from := 0
+	o, from := &c.Out, 0
 	for _, s := range splices {
-		iov = append(iov, buf[from:s.at], s.data)
+		if l := s.loan; l == nil {
+			o.iov = append(o.iov, buf[from:s.at], s.data)
+		} else if err = c.writeVector(); err != nil {
+			return false, err
+		} else if err = c.sock.SendFile(buf[from:s.at], l.File, l.Offset, l.Size); err != nil {
+			return false, err
+		}
 		from = s.at
 	}
-	iov = append(iov, buf[from:])
-	o.iov = iov
-	to := c.nc
+	if from < len(buf) {
+		o.iov = append(o.iov, buf[from:])
+	}
+	return false, c.writeVector()
+}
+
+// writeVector writes Outbox.iov, and empties it.
+func (c *Conn) writeVector() error {
+	o, to := &c.Out, c.nc
+	if len(o.iov) == 0 {
+		return nil
+	}
 	if c.plain() {
 		to = c.sock.Conn // it has writev
 	}
-	_, err = iov.WriteTo(to)
-	clear(o.iov)
-	return false, err
+	all := o.iov
+	_, err := o.iov.WriteTo(to)
+	clear(all)
+	o.iov = all[:0]
+	return err
 }
 
 // Room returns how many bytes q may deliver now. If the result is 0, q is called when its turn comes. A protocol

@@ -37,7 +37,7 @@ func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
 	return r.copies[id], fresh
 }
 
-// Committed implements queue.Copies, like Current, Watch, Cache and Read.
+// Committed implements queue.Copies, like Current, Watch, Cache, Read and Lend.
 func (c *copies) Committed() (seq uint64, ok bool) { return c.committed.Load(), c.here.Load() }
 
 func (c *copies) Current() bool { return c.current.Load() }
@@ -99,20 +99,28 @@ type excerpt struct {
 	list        []store.Message // live entries from first on, perhaps not all
 }
 
+// A request asks for committed entries, as the parameters of queue.Source.Read do.
+type request struct {
+	from, to uint64
+	maxBytes int
+	lend     bool // see queue.Lending
+}
+
 // excerpt reads committed entries from this node's log, and calls done on any goroutine.
-func (r *Replicas) excerpt(id mirror.GroupID, from, to uint64, maxBytes int, done func(excerpt)) {
-	r.tryExcerpt(id, from, to, maxBytes, func(x excerpt) {
+func (r *Replicas) excerpt(id mirror.GroupID, req request, done func(excerpt)) {
+	r.tryExcerpt(id, req, func(x excerpt) {
 		if x.last == 0 || x.first > x.last || len(x.list) > 0 && x.list[0].Seq == x.first {
 			done(x)
 			return
 		}
 		// Entries that were removed during the read must not pass for a hole.
 		release(x.list)
-		r.tryExcerpt(id, from, to, maxBytes, done)
+		r.tryExcerpt(id, req, done)
 	})
 }
 
-func (r *Replicas) tryExcerpt(id mirror.GroupID, from, to uint64, maxBytes int, done func(excerpt)) {
+func (r *Replicas) tryExcerpt(id mirror.GroupID, req request, done func(excerpt)) {
+	from, to := req.from, req.to
 	r.mu.RLock()
 	p := r.parts[id]
 	r.mu.RUnlock()
@@ -125,7 +133,10 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, from, to uint64, maxBytes int, 
 			done(excerpt{})
 			return
 		}
-		x := excerpt{first: from, last: to}
+		x, source := excerpt{first: from, last: to}, queue.Source(p.local.base)
+		if req.lend {
+			source = queue.Lending(source)
+		}
 		have := func(list []store.Message, err error) {
 			if x.list = list; err != nil {
 				x = excerpt{}
@@ -135,7 +146,7 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, from, to uint64, maxBytes int, 
 		if p.log != nil && p.log.direct != nil { // the only copy, so it has all that the caller knows to be committed
 			oldest, _ := p.local.base.First(1)
 			x.first = max(from, oldest)
-			p.local.base.Read(from, to, maxBytes, have)
+			source.Read(from, to, req.maxBytes, have)
 			return
 		}
 		if x.last = min(to, uint64(p.group.Committed())); x.last < from {
@@ -143,15 +154,14 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, from, to uint64, maxBytes int, 
 			return
 		}
 		x.first = max(from, min(uint64(p.retained()), x.last+1))
-		p.local.read(mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, maxBytes, have)
+		p.local.readFrom(source, mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, req.maxBytes, have)
 	}})
 }
 
 // A fetch is a call of copies.Read.
 type fetch struct {
-	from, to uint64
-	maxBytes int
-	done     func([]store.Message, error)
+	request
+	done func([]store.Message, error)
 
 	hole    uint64          // last of the entries from from on that all answers lack; 0: no node has answered
 	lacking []mirror.NodeID // nodes of these answers
@@ -163,8 +173,15 @@ var (
 )
 
 func (c *copies) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	f := &fetch{from: from, to: to, maxBytes: maxBytes, done: done}
-	c.r.excerpt(c.id, from, to, maxBytes, func(x excerpt) {
+	c.fetch(&fetch{request: request{from, to, maxBytes, false}, done: done})
+}
+
+func (c *copies) Lend(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	c.fetch(&fetch{request: request{from, to, maxBytes, true}, done: done})
+}
+
+func (c *copies) fetch(f *fetch) {
+	c.r.excerpt(c.id, f.request, func(x excerpt) {
 		if !f.take(x) {
 			go c.ask(f) // ends with an answer, or after fetchTimeout
 		}
@@ -332,7 +349,8 @@ func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 	if c.Bad || from == 0 {
 		return errEntries
 	}
-	r.excerpt(mirror.GroupID(id), from, last, int(min(maxBytes, fetchMax)), func(x excerpt) {
+	req := request{from: from, to: last, maxBytes: int(min(maxBytes, fetchMax))}
+	r.excerpt(mirror.GroupID(id), req, func(x excerpt) {
 		defer release(x.list)
 		list, n := x.list, 0
 		if i := slices.IndexFunc(list, func(m store.Message) bool { return m.Err != nil }); i >= 0 {

@@ -404,6 +404,11 @@ func (lo *local) entries(times []store.Timed) []store.Timed {
 
 // read reads the live entries in r, lowest first, at least one if there is any. Their numbers are indexes.
 func (lo *local) read(r mirror.Range, maxBytes int, done func([]store.Message, error)) {
+	lo.readFrom(lo.base, r, maxBytes, done)
+}
+
+// readFrom is read through a source that stands for the base.
+func (lo *local) readFrom(source queue.Source, r mirror.Range, maxBytes int, done func([]store.Message, error)) {
 	type stretch struct {
 		from, to uint64
 		first    mirror.Index
@@ -423,7 +428,7 @@ func (lo *local) read(r mirror.Range, maxBytes int, done func([]store.Message, e
 		}
 		s := all[0]
 		all = all[1:]
-		lo.base.Read(s.from, s.to, maxBytes, func(list []store.Message, err error) {
+		source.Read(s.from, s.to, maxBytes, func(list []store.Message, err error) {
 			if err == nil && len(list) == 0 {
 				next()
 				return

@@ -25,7 +25,7 @@ const (
 
 // Limits of a chunk.
 const (
-	// MaxEntries is the most entries in a chunk. It has more messages only if it is a single sub-entry batch.
+	// MaxEntries is the most entries in a chunk, and the most messages unless it is a single sub-entry batch.
 	MaxEntries = 4096
 	// MaxCount is the most messages in a chunk. It also bounds the offsets that an unreadable chunk may have used.
 	MaxCount = math.MaxUint16

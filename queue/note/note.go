@@ -7,10 +7,14 @@
 // that is still valid.
 package note
 
-import "github.com/warrenmq/warren/amqp"
+import (
+	"math"
 
-// A Note is one message of a conversation. Each Kind lists the fields that it uses. Two kinds need other fields than
-// these, and are made and read by functions: see NewOutcome and NewGot. All kinds share one small struct, because every
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A Note is one message of a conversation. Each Kind lists the fields that it uses. Some kinds need other fields than
+// these, and are made and read by functions, such as NewOutcome. All kinds share one small struct, because every
 // message takes several notes, which lie in reused slices.
 type Note struct {
 	Kind     Kind
@@ -19,7 +23,7 @@ type Note struct {
 	Number   uint64        // number of a publish, a delivery or a call; 0 for a call that needs no answer
 	Amount   uint64        // of bytes, deliveries or messages
 	Message  *amqp.Message // of Put, Deliver and Got; borrowed
-	More     *More         // of Consume, Answer and Report
+	More     *More         // of Consume, Answer, Report, Query and Join
 }
 
 // A Kind is the type of a note.
@@ -29,7 +33,7 @@ type Kind uint8
 const (
 	Open    Kind = iota + 1 // the conversation begins. Number: identifies the publishers; their publishes count from 1
 	Close                   // the conversation ends
-	Put                     // publish Number. Flags: Again, Letter, Stays
+	Put                     // publish Number. Flags: Again, Letter, Stays, Envelope
 	Known                   // the answers to publishes up to Number have arrived
 	Ack                     // acknowledge delivery Number, like the next four
 	Reject                  //
@@ -48,6 +52,10 @@ const (
 	Look                    // the answer has More.Stats
 	Touch                   // the same, and the queue counts as used
 	Report                  // More.Stats: the node's consumers of a stream. It has no Number, and no answer but Tail
+	Query                   // a stream's mark. Consumer: its kind; More.Name. The answer: Amount, if Accepted
+	Join                    // a member of a group; no call. Number: its state. Amount: when it joined. More
+	Yield                   // the member has stopped reading; no call
+	Quit                    // the member has left its group; no call
 	endOfFront
 )
 
@@ -63,7 +71,8 @@ const (
 	Active                   // the consumer is the queue's single active one; 0: that is on another node
 	Ended                    // the consumer is cancelled
 	Answer                   // answer to call Number
-	Tail                     // end of a stream. Number: last committed chunk. Amount: next offset
+	Tail                     // end of a stream, see NewTail
+	Elected                  // a member of a group is active if Accepted, and else has to yield
 	endOfGuest
 )
 
@@ -75,6 +84,8 @@ const (
 	Stays  Flags = 1 << 0 // the sender keeps the message if the queue refuses it
 	Again  Flags = 1 << 1 // another node may have the message already
 	Letter Flags = 1 << 2 // the message is a dead letter
+
+	Envelope Flags = 1 << 3 // the message stands for a command of the stream protocol
 )
 
 // Flags of Consume, Get and Delete, as in AMQP's methods.
@@ -121,12 +132,26 @@ func NewGot(call uint64, m *amqp.Message, delivery uint64, ready int, f Flags) N
 // Got returns the delivery of a Got, and the number of messages that remain.
 func (n *Note) Got() (delivery uint64, ready int) { return n.Amount, int(n.Consumer) }
 
+// NewTail returns the Tail of a stream: the number of its last committed chunk, the offset of the last chunk with
+// messages, and the next offset.
+func NewTail(last, tail, next uint64) Note {
+	return Note{Kind: Tail, Number: last, Consumer: uint32(min(next-tail, math.MaxUint32)), Amount: next}
+}
+
+// Tail returns the arguments of NewTail.
+func (n *Note) Tail() (last, tail, next uint64) {
+	return n.Number, n.Amount - min(n.Amount, uint64(n.Consumer)), n.Amount
+}
+
 // More holds the fields that only a few notes need.
 type More struct {
 	Tag      string `json:",omitempty"`
 	Priority int32  `json:",omitempty"`
 	Held     int    `json:",omitempty"` // earlier deliveries that count for the consumer's prefetch
 	Credit   uint64 `json:",omitempty"` // initial credit, see the kind Credit
+
+	Name      []byte `json:",omitempty"` // of a mark or a group; not a string, because it need not be UTF-8
+	Partition int    `json:",omitempty"` // see queue.Member
 
 	Code  amqp.Code `json:",omitempty"` // of an error for the client
 	Text  string    `json:",omitempty"`
@@ -149,5 +174,5 @@ func (k Kind) valid() bool { return k >= Open && k < endOfFront || k >= Opened &
 
 // content reports whether notes of kind k have a Message, and whether they may have a More.
 func (k Kind) content() (message, more bool) {
-	return k == Put || k == Deliver || k == Got, k == Consume || k == Answer || k == Report
+	return k == Put || k == Deliver || k == Got, k == Consume || k == Answer || k == Report || k == Query || k == Join
 }

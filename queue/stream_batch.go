@@ -1,0 +1,165 @@
+package queue
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/chunk"
+)
+
+// A Batch is a run of items from one Publish of the stream protocol. It is one publish for the stream: it goes into one
+// chunk, and has one answer.
+type Batch struct {
+	Items    []byte // see chunk.Item; they must be well-formed, and their Load must fit
+	Filtered bool   // the items have filter values
+
+	// Reference is the publisher's name, at most 255 bytes. If there is one, an item is confirmed and dropped unless
+	// its id is higher than all that the stream has of this name.
+	Reference string
+	// If Follows is set, the publisher has submitted earlier batches, with ids up to After. The batch is refused if the
+	// stream lacks that id: once it had higher ones, it would take a repeat of the missing ones for duplicates.
+	Follows bool
+	After   uint64
+}
+
+// A Load is the share of a chunk that some entries take. The zero Load is that of none.
+type Load struct{ count, bytes int }
+
+// packedMax is the highest ratio of compression at which a sub-entry batch counts with its own size. It bounds the
+// memory for unpacking a chunk.
+const packedMax = 8
+
+// LoadOf returns the load of an item.
+func LoadOf(it *chunk.Item) Load { return Load{it.Count, max(len(it.Raw), it.Unpacked/packedMax)} }
+
+// Add adds more to l, unless that would be too much for a Batch, and reports whether it did. The first always fits.
+func (l *Load) Add(more Load) bool { return l.add(more, chunkBytes) }
+
+// Messages returns the number of messages in l.
+func (l Load) Messages() int { return l.count }
+
+// add is Add with a limit in bytes.
+func (l *Load) add(more Load, limit int) bool {
+	sum := Load{l.count + more.count, l.bytes + more.bytes}
+	if l.count > 0 && (sum.count > chunk.MaxEntries || sum.bytes > limit) {
+		return false
+	}
+	*l = sum
+	return true
+}
+
+// An Enveloper makes the events of the stream protocol. Each carries an envelope: a message whose body is the items and
+// whose address has the other fields. So it is forwarded to the serving node, repeated to the next one and recognised
+// there like any publish. The zero Enveloper is ready for use, by one goroutine.
+type Enveloper struct {
+	slab []byte // for addresses and headers
+}
+
+// An operation is the purpose of an envelope.
+type operation uint8
+
+const (
+	opFiltered operation = 1 << iota // a Batch with Filtered
+	opFollows                        // a Batch with Follows
+	opStore                          // no Batch: the envelope's number is an offset to store
+	opBarrier                        // no Batch: answered when the earlier publishes are
+)
+
+// Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep it until the
+// event is submitted. from gets the answer under the number seq; a deleted stream refuses the batch.
+func (e *Enveloper) Publish(buf *amqp.Buffer, b *Batch, from Publisher, seq uint64) Event {
+	var op operation
+	if b.Filtered {
+		op |= opFiltered
+	}
+	if b.Follows {
+		op |= opFollows
+	}
+	return Event{msg: e.wrap(buf, op, b.After, b.Reference, b.Items), from: from, seq: seq, role: enveloped}
+}
+
+// StoreOffset returns the event that stores an offset under a reference of at most 255 bytes. buf is as for Publish.
+func (e *Enveloper) StoreOffset(buf *amqp.Buffer, reference string, offset uint64) Event {
+	return Event{msg: e.wrap(buf, opStore, offset, reference, nil), role: enveloped}
+}
+
+const (
+	envelopeMax = 320     // bytes of an envelope's address and header
+	slabBytes   = 2 << 10 // shared by the envelopes that an Enveloper makes in a row
+)
+
+func (e *Enveloper) wrap(buf *amqp.Buffer, op operation, number uint64, reference string, items []byte) *amqp.Message {
+	if cap(e.slab) < envelopeMax {
+		e.slab = make([]byte, 0, slabBytes)
+	}
+	m := amqp.NewMessage(buf)
+	b := binary.BigEndian.AppendUint64(append(e.slab, 1+8, byte(op)), number)
+	m.Address = append(append(b, byte(len(reference))), reference...)
+	m.Header = amqp.AppendHeader(m.Address[len(m.Address):], &amqp.Properties{}, uint64(len(items)))
+	m.Body, m.Size, e.slab = items, len(items), m.Header[len(m.Header):]
+	return m
+}
+
+// addEnvelope carries out a borrowed envelope.
+func (st *stream) addEnvelope(m *amqp.Message, r *run, out *effects) {
+	w := &st.writer
+	fields, reference := amqp.SplitAddress(m.Address)
+	op, number := operation(fields[0]), binary.BigEndian.Uint64(fields[1:])
+	var d *draft
+	switch {
+	case op == opStore:
+		d = w.anyDraft()
+		w.setMark(d, chunk.Offset, reference, number)
+	case op != opBarrier:
+		highest, known := w.marks.latest(chunk.Sequence, reference)
+		if op&opFollows != 0 && (!known || highest < number) {
+			r.answer(false, out)
+			return
+		}
+		d = st.addItems(m.Body, op&opFiltered != 0, reference)
+	case !w.idle():
+		d = w.lastDraft()
+	case st.mode() == Paused: // another node may have taken over, and know more
+		d = w.anyDraft()
+	default:
+		st.answer(r, true, out)
+		return
+	}
+	if r.producer == st.front { // cease needs it, and cannot rebuild it from the entries
+		r.envelope = st.q.state.adopt(m)
+		w.charge(d, m.Footprint())
+	}
+	d.addRun(r)
+}
+
+// addItems adds the items that are not duplicates to a draft, and returns it.
+func (st *stream) addItems(items []byte, filtered bool, reference []byte) *draft {
+	w := &st.writer
+	var it chunk.Item
+	var load Load
+	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
+		load.Add(LoadOf(&it))
+	}
+	d := w.draftFor(chunk.Stream, len(items), load, st.q.state.set.chunkLimit())
+	highest, known := w.marks.latest(chunk.Sequence, reference)
+	had, count, named := len(d.data), d.Count, len(reference) > 0
+	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
+		if named && known && it.ID <= highest {
+			continue
+		}
+		highest, known = it.ID, true
+		d.data = append(d.data, it.Raw...)
+		d.Count += uint32(it.Count)
+		d.Entries++
+		if hash := chunk.Hash(it.Filter); !slices.Contains(d.hashes[max(0, len(d.hashes)-1):], hash) {
+			d.hashes = append(d.hashes, hash)
+		}
+	}
+	if named && d.Count > count {
+		w.setMark(d, chunk.Sequence, reference, highest)
+	}
+	w.charge(d, len(d.data)-had)
+	st.q.state.count().Published += uint64(d.Count - count)
+	return d
+}

@@ -1,0 +1,167 @@
+package queue
+
+import (
+	"math"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/chunk"
+)
+
+// A Subscriber is a stream's interface to a client of the stream protocol. Its methods are called as those of a
+// Session.
+type Subscriber interface {
+	// Room is as in Session. A chunk may exceed it.
+	Room() int
+	// Deliver sends a chunk, which is borrowed.
+	Deliver(*Chunk)
+}
+
+// A Subscription reads a stream in whole chunks. The caller fills it in for Queue.Subscribe, and uses it only once.
+type Subscription struct {
+	Subscriber Subscriber
+	Start      Start // an offset beyond the end means the next message
+	Credit     int   // chunks that may be delivered at first
+	Loans      bool  // the Subscriber can send the entries from a file
+
+	// If there are Filters, only chunks that have a message with one of these filter values are delivered; with
+	// Unfiltered also those that have a message without a value.
+	Filters    []string
+	Unfiltered bool
+
+	q      *Queue
+	reader reader
+}
+
+// A Chunk is a chunk in Format Stream on its way to a Subscriber. Either Data or Loan has its entries.
+type Chunk struct {
+	*chunk.Head
+	Committed uint64 // offset of the stream's last chunk with messages, as far as this node knows
+
+	Data   []byte
+	Buffer *amqp.Buffer // holds Data
+	Loan   *store.Loan
+}
+
+// Len returns the size of the entries in bytes.
+func (c *Chunk) Len() int {
+	if c.Loan != nil {
+		return c.Loan.Size
+	}
+	return len(c.Data)
+}
+
+// checkFirst is the number of bytes that a subscription gets from memory before any is lent. The broker cannot check
+// lent entries, so it is the client that notices damage, by the chunk's CRC. It then subscribes again, at that chunk or
+// at an offset that it has stored a little earlier. This time the broker reads the chunk, and takes another node's copy
+// or skips it.
+const checkFirst = 16 << 20
+
+// Subscribe starts s. It calls started before the first delivery. q must be a stream, served by any node. Subscribe
+// waits for the disk and for other nodes; the error is for the client.
+//
+// A subscription ends with Unsubscribe, or when the stream tells its watchers that it is gone.
+func (q *Queue) Subscribe(s *Subscription, started func()) error {
+	s.q, s.reader = q, reader{sub: s, credit: s.Credit}
+	if len(s.Filters) > 0 {
+		s.reader.filter = newFilter(s.Filters, s.Unfiltered)
+	}
+	return q.stream().start(&s.reader, s.Start, started)
+}
+
+// Unsubscribe ends s; no delivery begins afterwards.
+func (s *Subscription) Unsubscribe() {
+	s.q.do(inTurn, func(int64) { s.q.stream().cancel(func(r *reader) bool { return r.sub == s }) })
+}
+
+// Grant returns the event that allows n more chunks, at least one.
+func (s *Subscription) Grant(n int) Event {
+	return Event{kind: kindSettle, handle: s.reader.handle, verdict: returned, seq: uint64(n - 1)}
+}
+
+// Position is like Consumer.Position.
+func (s *Subscription) Position() (offset, lag uint64) { return s.reader.position(s.q) }
+
+// creditLimit is the most credit that a reader accumulates.
+const creditLimit = math.MaxInt32 / 2
+
+// borrows reports whether r can use chunks that are lent.
+func (r *reader) borrows() bool { return r.sub != nil && r.sub.Loans && r.checked >= checkFirst }
+
+// lendable reports whether a record is an undamaged chunk, as far as that shows without its entries, and needs no
+// conversion for a Subscriber.
+func lendable(rec *store.Message) bool {
+	head, _, err := chunk.ParseHead(rec.Address)
+	if err == nil {
+		_, err = chunk.ParseTrailer(rec.Address, rec.Props)
+	}
+	return err == nil && head.Format == chunk.Stream
+}
+
+// feedChunk delivers c to a subscription, unless it has nothing for it. It returns false if there is no room.
+func (st *stream) feedChunk(c *cached, r *reader, v *views, out *effects) bool {
+	if c.End() > r.offset && r.filter.matchesChunk(c) {
+		to := r.sub.Subscriber
+		if v.room <= 0 {
+			if v.room = to.Room(); v.room <= 0 {
+				return false
+			}
+		}
+		v.chunk = Chunk{Head: &c.Head, Committed: max(st.tail, c.Offset), Loan: c.loan}
+		v.chunk.Buffer, v.chunk.Data = st.entries(r.block, c, chunk.Stream)
+		out.flusher.hold(to)
+		to.Deliver(&v.chunk)
+		v.chunk = Chunk{}
+		v.room -= int(c.Size)
+		r.checked += c.Size
+		r.credit--
+		st.tally.Delivered += uint64(c.Count)
+	}
+	r.seq, r.offset = r.seq+1, max(r.offset, c.End())
+	return true
+}
+
+// A Watcher is told of the events after which a client of the stream protocol has to look for a stream again. The
+// stream's runner calls its methods, which must not block.
+type Watcher interface {
+	// Moved reports that a new node serves the stream, other than this one. Publishes and subscriptions go on.
+	Moved()
+	// Gone reports that the stream is deleted, or has lost committed messages. All subscriptions have ended.
+	Gone()
+}
+
+// Watch adds w to the watchers of a stream, and returns false if it is deleted.
+func (q *Queue) Watch(w Watcher) bool {
+	return q.do(inTurn, func(int64) {
+		st := q.stream()
+		if st.watchers == nil {
+			st.watchers = map[Watcher]struct{}{}
+		}
+		st.watchers[w] = struct{}{}
+	})
+}
+
+// Unwatch removes w from the watchers of a stream. It does not wait, so w may still be called.
+func (q *Queue) Unwatch(w Watcher) {
+	q.post(inTurn, func(int64) { delete(q.stream().watchers, w) }, nil)
+}
+
+// watchLeader tells the watchers if the serving node has changed. It is called after each batch.
+func (st *stream) watchLeader() {
+	leader := servedByThisNode
+	if a := st.q.away; a != nil {
+		if a.remote == nil {
+			return
+		}
+		leader = a.remote.Node()
+	}
+	if leader != st.leader && st.leader != "" && leader != servedByThisNode {
+		for w := range st.watchers {
+			w.Moved()
+		}
+	}
+	st.leader = leader
+}
+
+// servedByThisNode stands for this node's name, which a queue does not know.
+const servedByThisNode = "."
