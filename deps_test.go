@@ -23,7 +23,7 @@ const (
 		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket"
 	parts = "exchange queue mirror internal/cluster " +
 		"internal/auth internal/definitions/policy internal/logging"
-	edges = "internal/server internal/metrics internal/metrics/health internal/mgmt federation shovel"
+	edges = "internal/server internal/stream internal/metrics internal/metrics/health internal/mgmt federation shovel"
 )
 
 // drawn is the picture of who imports whom: each package with what it may import of Warren. Arrows point down, to any
@@ -37,7 +37,10 @@ var drawn = map[string]string{
 	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica " +
 		"internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges,
 
-	"internal/server":         leaves + " " + parts + " internal/broker internal/front",
+	"internal/server": leaves + " " + parts + " internal/broker internal/front",
+	"internal/stream": leaves + " " + parts +
+		" internal/broker internal/front internal/stream/wire queue/chunk",
+	"internal/stream/wire":    "amqp queue/chunk",
 	"internal/metrics/health": "",
 	"internal/metrics":        leaves + " " + parts + " internal/broker",
 	"internal/mgmt": leaves + " " + parts +
@@ -52,8 +55,9 @@ var drawn = map[string]string{
 	"internal/mgmt/socket": "",
 	"internal/mgmt/client": "internal/mgmt/socket",
 
-	"internal/broker":               leaves + " " + parts,
-	"internal/front":                "amqp queue internal/auth internal/logging internal/pulse internal/socket",
+	"internal/broker": leaves + " " + parts,
+	"internal/front": "amqp queue internal/auth internal/logging internal/pulse internal/socket " +
+		"internal/store",
 	"internal/cluster/consensus":    leaves + " mirror internal/cluster internal/cluster/consensus/kv",
 	"internal/cluster/consensus/kv": "amqp internal/store",
 	"internal/cluster/remote":       leaves + " queue internal/cluster",

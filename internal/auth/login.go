@@ -32,6 +32,7 @@ type LoginError struct {
 	Mechanism string
 	User      string // as sent by the client; "" if the login failed before
 	Reason    string
+	Remote    bool // the credentials are right, but the user may connect only from loopback
 }
 
 // Error returns the reason for the log.
@@ -92,7 +93,9 @@ func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, erro
 		return nil, err
 	}
 	if slices.Contains(s.LoopbackUsers(), user.Name) && !p.Addr.Unmap().IsLoopback() {
-		return nil, refuse(mechanism, user.Name, fmt.Sprintf("user '%s' can only connect via localhost", user.Name))
+		err = refuse(mechanism, user.Name, fmt.Sprintf("user '%s' can only connect via localhost", user.Name))
+		err.Remote = true
+		return nil, err
 	}
 	return &Session{UserName: user.Name, Tags: user.Tags, store: s, mechanism: mechanism}, nil
 }

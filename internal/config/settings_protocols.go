@@ -4,11 +4,13 @@ import "slices"
 
 // Protocols are the ports of all that clients speak. A protocol is a field here and an entry in protocols.
 type Protocols struct {
-	Ports // AMQP 0-9-1
+	Ports       // AMQP 0-9-1
+	StreamPorts Ports
 }
 
 var protocols = []protocol{
 	{"listeners", "AMQP", "default = 5672", "5671", func(c *Config) *Ports { return &c.Ports }},
+	{"stream.listeners", "stream protocol", "", "5551", func(c *Config) *Ports { return &c.StreamPorts }},
 }
 
 // A protocol is what clients speak at ports of their own.

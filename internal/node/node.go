@@ -31,6 +31,7 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/ram"
+	"github.com/warrenmq/warren/internal/stream"
 	"github.com/warrenmq/warren/mirror/replica"
 )
 
@@ -79,6 +80,7 @@ type Node struct {
 	broker   *broker.Broker
 	front    *front.Front
 	server   *server.Server
+	streams  *stream.Server
 	mgmt     *mgmt.Server // nil until the node is about to accept clients
 	services []service    // HTTP listeners
 	metrics  *http.Server
@@ -197,6 +199,11 @@ func (n *Node) start(ctx context.Context) error {
 		Broker: n.broker, Users: users, Front: n.front, Log: n.log, Product: "RabbitMQ", Version: CompatibleVersion,
 		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
 		Limits: clientLimits(cfg), MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
+	})
+	n.streams = stream.New(stream.Options{
+		Broker: n.broker, Users: users, Log: n.log, Directory: directory{},
+		Product: "RabbitMQ", Version: CompatibleVersion,
+		FrameMax: 1 << 20, Heartbeat: time.Minute, MaxMessageSize: cfg.MaxMessageSize, Credits: 50_000, Unblock: 12_500,
 	})
 	n.ports = ports
 	n.checkDisk() // before the first client connects or asks for the free space

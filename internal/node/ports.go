@@ -24,6 +24,7 @@ type protocol struct {
 func (n *Node) protocols() []protocol {
 	return []protocol{
 		{"amqp", n.cfg.Ports, func() front.Protocol { return n.server }},
+		{"stream", n.cfg.StreamPorts, func() front.Protocol { return n.streams }},
 	}
 }
 

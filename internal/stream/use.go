@@ -1,0 +1,117 @@
+package stream
+
+import (
+	"time"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/stream/wire"
+)
+
+// A use is a connection's interest in a stream: it has had a publisher or a subscription there, or has stored or
+// queried an offset. It ends with a MetadataUpdate, after which the client asks for the stream's nodes again.
+type use struct {
+	// immutable
+	c *conn
+	q *broker.Queue
+
+	// movedAt is when the stream got a new leader, while the connection still waits for confirms; else zero. The
+	// reader writes it with Out locked.
+	movedAt time.Time
+}
+
+// moveTimeout is how long a MetadataUpdate waits for the confirms of earlier publishes.
+const moveTimeout = 10 * time.Second
+
+// use returns the connection's use of q, and begins one if necessary. It returns nil if q is deleted.
+func (c *conn) use(q *broker.Queue) *use {
+	u := c.uses[q]
+	if u == nil {
+		if u = (&use{c: c, q: q}); !q.Watch(u) {
+			return nil
+		}
+		if c.uses == nil {
+			c.uses = map[*broker.Queue]*use{}
+		}
+		c.uses[q] = u
+	}
+	return u
+}
+
+// Gone implements queue.Watcher.
+func (u *use) Gone() { u.c.poke(u.evict) }
+
+// Moved implements queue.Watcher. Subscriptions do not depend on the leader. Publishers could go on too, but cost less
+// at the leader. A client sends unconfirmed messages again when it has reconnected, so these are answered first, and
+// later ones are ignored.
+func (u *use) Moved() {
+	c := u.c
+	c.poke(func() {
+		for _, p := range c.publishers {
+			if p.use == u && u.movedAt.IsZero() {
+				c.Out.Lock()
+				u.movedAt = time.Now()
+				c.Out.Unlock()
+				c.checkMoves(u.movedAt)
+			}
+		}
+	})
+}
+
+// checkMoves evicts the uses of moved streams whose publishes are answered, or have taken too long.
+func (c *conn) checkMoves(now time.Time) {
+	for _, u := range c.uses {
+		switch {
+		case u.movedAt.IsZero():
+		case now.Sub(u.movedAt) >= moveTimeout || !u.awaitsConfirms():
+			u.evict()
+		default:
+			c.timed.Store(true)
+		}
+	}
+}
+
+func (u *use) awaitsConfirms() bool {
+	u.c.Out.Lock()
+	defer u.c.Out.Unlock()
+	for _, p := range u.c.publishers {
+		if p.use == u && len(p.batches) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// evictDeleted evicts the uses of streams that this connection has just deleted. Their updates would come anyway, but
+// must precede the responses to later commands.
+func (c *conn) evictDeleted() {
+	for q, u := range c.uses {
+		if c.find(q.Config().Name) != q {
+			u.evict()
+		}
+	}
+}
+
+// evict ends u, unless it has ended, and tells the client.
+func (u *use) evict() {
+	if c := u.c; c.uses[u.q] == u {
+		c.drop(u)
+		c.send(wire.Begin(nil, wire.MetadataUpdate).Code(wire.StreamNotAvailable).Text(u.q.Config().Name))
+	}
+}
+
+// drop ends u with its publishers and subscriptions.
+func (c *conn) drop(u *use) {
+	c.flush()
+	for _, p := range c.publishers {
+		if p.use == u {
+			c.removePublisher(p)
+		}
+	}
+	for _, s := range c.subscriptions {
+		if s.use == u {
+			c.removeSubscription(s)
+		}
+	}
+	delete(c.uses, u.q)
+	u.q.Unwatch(u)
+}
