@@ -29,6 +29,7 @@ const (
 	annotationPrefix   = "x-"
 	annotationExchange = "x-exchange"
 	annotationKey      = "x-routing-key"
+	annotationBasic    = "x-basic-" // prefix of those that stand for properties
 	annotationType     = "x-basic-type"
 	annotationCC       = "x-cc"
 	headerCC           = "CC"

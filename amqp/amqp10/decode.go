@@ -3,6 +3,7 @@ package amqp10
 import (
 	"encoding/hex"
 	"strconv"
+	"unicode/utf8"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -11,7 +12,8 @@ import (
 // corresponding amqp.Message.
 type Message struct {
 	header, annotations, properties, application value
-	exchange, key, basicType                     value // annotations that do not become headers
+	// Annotations that do not become headers.
+	exchange, key, basicType, basicMode, basicPriority, basicExpiration value
 
 	body     []byte // the body sections
 	bodySize int    // after the conversion
@@ -39,6 +41,12 @@ func (m *Message) Parse(b []byte) {
 			m.key = v
 		case annotationType:
 			m.basicType = v
+		case annotationBasic + "delivery-mode":
+			m.basicMode = v
+		case annotationBasic + "priority":
+			m.basicPriority = v
+		case annotationBasic + "expiration":
+			m.basicExpiration = v
 		}
 	}
 }
@@ -159,18 +167,24 @@ func (m *Message) AppendHeader(b []byte) []byte {
 	w.text(contentType, fields[fieldContentType])
 	w.text(contentEncoding, fields[fieldContentEncoding])
 	w.headers(m, fields[fieldMessageID], fields[fieldCorrelationID])
-	if durable.isTrue() {
+	switch {
+	case durable.isTrue():
 		w.b = append(w.set(deliveryMode), 2)
-	} else if m.header.code != 0 {
+	case durable.code == codeFalse, durable.code == codeBoolean:
 		w.b = append(w.set(deliveryMode), 1)
+	default:
+		w.octet(deliveryMode, m.basicMode)
 	}
-	if urgency.code == codeUbyte {
-		w.b = append(w.set(priority), urgency.data[0])
+	if urgency.code != codeUbyte {
+		urgency = m.basicPriority
 	}
+	w.octet(priority, urgency)
 	w.id(correlationID, fields[fieldCorrelationID])
 	w.text(replyTo, fields[fieldReplyTo])
 	if ms, ok := ttl.unsigned(); ok {
 		w.number(expiration, min(ms, amqp.MaxExpiration))
+	} else {
+		w.text(expiration, m.basicExpiration)
 	}
 	w.id(messageID, fields[fieldMessageID])
 	if v := fields[fieldCreationTime]; v.code == codeTimestamp {
@@ -181,7 +195,9 @@ func (m *Message) AppendHeader(b []byte) []byte {
 	} else {
 		w.b = appendShort(w.set(messageType), encodedType)
 	}
-	w.text(userID, fields[fieldUserID])
+	if v := fields[fieldUserID]; utf8.Valid(v.data) {
+		w.text(userID, v)
+	}
 	w.text(appID, fields[fieldGroupID])
 	return w.b
 }
@@ -202,6 +218,12 @@ func (w *headerWriter) set(property int) []byte {
 func (w *headerWriter) text(property int, v value) {
 	if s, ok := v.short(); ok {
 		w.b = appendShort(w.set(property), s)
+	}
+}
+
+func (w *headerWriter) octet(property int, v value) {
+	if v.code == codeUbyte {
+		w.b = append(w.set(property), v.data[0])
 	}
 }
 

@@ -14,15 +14,11 @@ import (
 func AppendMessage(b, address, header, body []byte) []byte {
 	var p basic
 	p.parse(header)
-	encoded := string(p[messageType]) == encodedType && isBody(body)
-	if encoded {
-		p[messageType] = nil
-	}
 	b = p.appendHeader(b)
 	b = p.appendAnnotations(b, address)
 	b = p.appendProperties(b)
 	b = p.appendApplication(b)
-	if encoded {
+	if string(p[messageType]) == encodedType && isBody(body) {
 		return append(b, body...)
 	}
 	return appendText(appendSection(b, sectionData), codeBinary, body)

@@ -13,24 +13,24 @@ const (
 	// maxGrowth bounds the headers as a multiple of the message. A zero of one byte becomes nine; only arrays, which
 	// can declare any number of elements without bytes, grow more.
 	maxGrowth = 10
+	// longHead is the size of the type letter and the length of a string, an array or a table.
+	longHead = 5
 )
 
 // headers appends the headers property, if m has any. id and correlation are the fields of its properties section.
 func (w *headerWriter) headers(m *Message, id, correlation value) {
 	start := len(w.b)
 	w.b, w.room = append(w.b, 0, 0, 0, 0), min(maxHeaders, maxGrowth*m.size)
-	if id.isHeaderID() {
-		w.field([]byte("x-message-id"), id, 0)
-	}
-	if correlation.isHeaderID() {
-		w.field([]byte("x-correlation-id"), correlation, 0)
-	}
+	w.idField("x-message-id", id)
+	w.idField("x-correlation-id", correlation)
 	for s := m.annotations.elements(); s.left > 0; {
 		name, _ := s.next().short()
 		switch v := s.next(); {
 		case string(name) == annotationCC:
 			w.field([]byte(headerCC), v, 0)
-		case string(name) == annotationExchange, string(name) == annotationKey, string(name) == annotationType:
+		case string(name) == "x-opt-rabbitmq-received-time" && v.code == codeTimestamp:
+			w.field([]byte("timestamp_in_ms"), value{v.data, codeLong}, 0)
+		case string(name) == annotationExchange, string(name) == annotationKey, hasPrefix(name, annotationBasic):
 		case hasPrefix(name, annotationPrefix):
 			w.field(name, v, 0)
 		}
@@ -42,6 +42,14 @@ func (w *headerWriter) headers(m *Message, id, correlation value) {
 	}
 	w.set(headers)
 	w.setSize(start)
+}
+
+// idField appends a message-id or a correlation-id that cannot be a property. Only here does a binary stay one.
+func (w *headerWriter) idField(name string, v value) {
+	letter := len(w.b) + 1 + len(name)
+	if v.isHeaderID() && w.field([]byte(name), v, 0) && v.kind() == codeBinary {
+		w.b[letter] = 'x'
+	}
 }
 
 // setSize fills in the four bytes at start with the number of bytes after them.
@@ -63,7 +71,7 @@ func (w *headerWriter) fields(v value, depth int) bool {
 func (w *headerWriter) field(name []byte, v value, depth int) bool {
 	start := len(w.b)
 	w.b = appendShort(w.b, name)
-	if w.value(v, depth) && w.spend(1+len(name)) {
+	if w.spend(1+len(name)) && w.value(v, depth) {
 		return true
 	}
 	w.b = w.b[:start]
@@ -85,13 +93,13 @@ func (w *headerWriter) value(v value, depth int) bool {
 	start := len(w.b)
 	isList := v.code == codeList0 || v.kind() == codeList || v.kind() == codeArray
 	if !isList && v.kind() != codeMap || depth >= amqp.MaxTableDepth {
-		if _, ok := v.text(); ok && len(v.data) > w.room {
+		if _, ok := v.text(); ok && longHead+len(v.data) > w.room {
 			return false
 		}
 		w.b = appendSimple(w.b, v)
 		return w.spend(len(w.b) - start)
 	}
-	ok := w.spend(5)
+	ok := w.spend(longHead)
 	if isList {
 		w.b = append(w.b, 'A', 0, 0, 0, 0)
 		for s := v.elements(); ok && s.left > 0; {

@@ -21,6 +21,9 @@ func ToStream(dst, entries []byte) []byte {
 // ToAMQP091 appends entries of Format Stream in Format AMQP091, exactly one for each offset. It stops at a malformed
 // one. The messages of a batch that cannot be unpacked, or is not as declared, are all Absent. stream is the routing
 // key of messages that have none.
+//
+// The output grows with the Unpacked sizes of the entries, which can be thousands of times their own. To bound its
+// memory, the caller passes only some of a chunk's entries at a time.
 func ToAMQP091(dst, entries []byte, stream string) []byte {
 	var e StreamEntry
 	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
@@ -36,7 +39,7 @@ func ToAMQP091(dst, entries []byte, stream string) []byte {
 func appendBatch(dst []byte, e StreamEntry, stream string) []byte {
 	if e.Compression != None {
 		u := unpackers.Get().(*unpacker)
-		defer unpackers.Put(u)
+		defer u.release()
 		e.Data, e.Compression = u.unpack(&e), None
 	}
 	if !e.Sound() {

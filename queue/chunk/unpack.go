@@ -30,11 +30,19 @@ type unpacker struct {
 
 var unpackers = sync.Pool{New: func() any { return new(unpacker) }}
 
-// unpack returns the Data of e without compression, valid until the next call; nil if it is corrupt or larger than
+// release returns u to the pool. One large batch must not leave its buffer to a steady flow of small ones.
+func (u *unpacker) release() {
+	const maxKept = 4 << 20 // bytes
+	if u.in.Reset(nil); u.out.Cap() > maxKept {
+		u.out = bytes.Buffer{}
+	}
+	unpackers.Put(u)
+}
+
+// unpack returns the Data of e without compression, valid until release; nil if it is corrupt or larger than
 // declared. Memory grows with the bytes that really come out.
 func (u *unpacker) unpack(e *StreamEntry) []byte {
 	u.in.Reset(e.Data)
-	defer u.in.Reset(nil)
 	r, err := u.decoder(e.Compression)
 	if err != nil {
 		return nil
