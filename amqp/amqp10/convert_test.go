@@ -122,7 +122,7 @@ func TestRoundTrip(t *testing.T) {
 	p.Flags = p.Flags&^amqp.FlagClusterID | amqp.FlagHeaders
 	p.MessageID = uuidText
 	p.Headers = append(simpleValues("").Headers.Without("x"), simpleValues("x-").Headers.Without("x-x")...)
-	p.Headers = append(p.Headers, table("CC", amqp.Array{"k"}, "x-f", table("a", amqp.Array{strings.Repeat("a", 300)}))...)
+	p.Headers = p.Headers.With("CC", amqp.Array{"k"}).With("x-f", table("a", amqp.Array{strings.Repeat("a", 300)}))
 	if got, want := describe(convert(p.convert())), describe(p.parts()); got != want {
 		t.Errorf("\n got %s\nwant %s", got, want)
 	}

@@ -112,6 +112,18 @@ func TestBadBatches(t *testing.T) {
 	}
 }
 
+// A checksum comes after all the declared bytes.
+func TestBatchChecksums(t *testing.T) {
+	batches := clientBatches(t)
+	for name, fromEnd := range map[string]int{"go-1.8.3.gzip": 8, "go-1.8.3.lz4": 4, "go-1.8.3.zstd": 4} {
+		e := batches[name]
+		e.Data[len(e.Data)-fromEnd]++
+		if list := parseAll(t, ToAMQP091(nil, batch(e), "s")); !list[0].Absent() {
+			t.Errorf("%s: a wrong checksum is accepted", name)
+		}
+	}
+}
+
 func TestUnpackingIsBounded(t *testing.T) {
 	packed := func(window, size int) []byte {
 		var b bytes.Buffer

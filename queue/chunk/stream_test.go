@@ -17,7 +17,8 @@ func TestParseItem(t *testing.T) {
 	}{
 		{"simple", "", message, hi, ""},
 		{"empty message", "", "\x00\x00\x00\x00", StreamEntry{Count: 1, Data: []byte{}}, ""},
-		{"batch", "", "\xb0\x01\x02\x00\x01\x00\x00\x00\x00\x00\x02hi", StreamEntry{true, LZ4, 258, 65536, hi.Data}, ""},
+		{"batch", "", "\xb0\x01\x02\x00\x01\x00\x00\x00\x00\x00\x02hi",
+			StreamEntry{true, LZ4, 258, 65536, hi.Data}, ""},
 		{"filter value", "\x00\x02eu", message, hi, "eu"},
 		{"empty filter value", "\x00\x00", message, hi, ""},
 		{"null filter value", "\xff\xff", message, hi, ""},
