@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"sync"
 	"testing"
 
@@ -31,6 +32,7 @@ type flight struct {
 // An end is one node's Remote for the other.
 type end struct {
 	line *line
+	node string // name of the other one
 	back bool
 	w    note.Writer
 }
@@ -47,7 +49,7 @@ func connect(t *testing.T, front, served *Queue) *line {
 	return l
 }
 
-func (e *end) Node() string { return "rabbit@other" }
+func (e *end) Node() string { return cmp.Or(e.node, "rabbit@other") }
 
 func (e *end) Send(conversation uint64, notes []note.Note) {
 	e.w.Write(note.Conversation{Queue: 1, Number: conversation, Back: e.back}, notes)

@@ -409,6 +409,7 @@ func (st *stream) close(out *effects) {
 		}
 	})
 	st.writer.reset()
+	st.q.state.arena.Shrink()
 	if gone {
 		st.cancelAll(out)
 	}

@@ -277,6 +277,9 @@ func (st *stream) write(now int64) {
 			st.q.slowBy(sh.log.Submit())
 		}
 	}
+	if w.idle() {
+		s.arena.Shrink() // it has only envelopes
+	}
 	if w.bytes > incomingMax && !s.halted {
 		if w.room == nil {
 			w.room = make(chan struct{})

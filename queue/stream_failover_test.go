@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -58,6 +59,7 @@ func withStreamNodes(t *testing.T, f func(n *streamNodes)) {
 		for i := range n.nodes {
 			for k := range n.nodes {
 				n.lines[i][k] = connect(t, n.nodes[i], n.nodes[k])
+				n.lines[i][k].ends[0].node = fmt.Sprint("rabbit@", k)
 			}
 		}
 		n.lead(0)
