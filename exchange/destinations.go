@@ -27,6 +27,8 @@ func (d destination) name() string {
 	return d.exchange
 }
 
+func (d destination) isStream() bool { return d.queue != nil && d.queue.Stream }
+
 func (d destination) same(e destination) bool {
 	return (d.queue == nil) == (e.queue == nil) && d.exchange == e.exchange &&
 		(d.queue == nil || d.queue.Name == e.queue.Name)

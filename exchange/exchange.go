@@ -26,7 +26,7 @@ type Exchange struct {
 	kind       *kind
 	id         uint32         // small, unique in a Table, kept across changes: the index of Router.exchanges
 	alternate  string         // from the argument; "" if there is none
-	policy     string         // from a policy; "" if there is none
+	policy     Policy         // see SetPolicy
 	from, to   hamt[*Binding] // by Binding.identity
 	matcher    matcher        // index of the bindings from x, specific to the type
 	delayQueue *Queue         // see SetDelayQueue
@@ -38,7 +38,7 @@ func (x *Exchange) Alternate() string {
 	if x.alternate != "" {
 		return x.alternate
 	}
-	return x.policy
+	return x.policy.Alternate
 }
 
 // Used reports whether there is a binding from x. If so, a deletion with if-unused is refused.
@@ -80,8 +80,8 @@ type kind struct {
 
 // kinds are all exchange types. A new type needs a row here and a matcher.
 var kinds = map[string]*kind{
-	"direct": {about: "to the queues bound with the routing key", keyOnly: true,
-		empty: func(*Spec) matcher { return directMatcher{} }},
+	"direct": {about: "to the queues bound with the routing key", keyOnly: true, check: checkSuperArgs,
+		empty: newDirectMatcher},
 	"fanout": {about: "to all queues bound", keyOnly: true, empty: func(*Spec) matcher { return fanoutMatcher{} }},
 	"topic": {about: "to the queues whose pattern the routing key matches", keyOnly: true,
 		empty: func(*Spec) matcher { return topicMatcher{&topicNode{}} }},

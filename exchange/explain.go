@@ -120,6 +120,10 @@ func (s *Step) ask() {
 		s.Picks, s.Of, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
 	case modulusMatcher:
 		s.Picks, s.Of, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
+	case superMatcher:
+		if s.Matched = p.match(r, x, s.msg); p.hashes(x) {
+			s.Picks, s.Of = PicksHash, len(p.partitions)
+		}
 	default:
 		s.Matched = own.match(r, x, s.msg)
 	}

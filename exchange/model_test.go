@@ -245,7 +245,7 @@ func FuzzChanges(f *testing.F) {
 				if _, ok := md.exchanges[x]; ok {
 					md.policies[x] = a
 				}
-				tab = tab.SetAlternate(x, a)
+				tab = tab.SetPolicy(x, Policy{Alternate: a})
 			case op < 12 && len(md.bindings) > 0:
 				b := md.bindings[rnd.IntN(len(md.bindings))]
 				b.Args = slices.Clone(b.Args)

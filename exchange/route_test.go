@@ -213,7 +213,7 @@ func TestPolicyAlternate(t *testing.T) {
 	for _, tt := range []struct{ x, policy, want string }{
 		{"own", "g", "q0"}, {"none", "g", "q1"}, {"none", "", ""}, {"no such exchange", "g", ""},
 	} {
-		tab = tab.SetAlternate(tt.x, tt.policy)
+		tab = tab.SetPolicy(tt.x, Policy{Alternate: tt.policy})
 		if x, ok := tab.Exchange(tt.x); ok {
 			if got := strings.Join(routed(&r, tab, x, &Msg{}), " "); got != tt.want {
 				t.Errorf("%s with policy %q: %q, want %q", tt.x, tt.policy, got, tt.want)

@@ -11,7 +11,8 @@ type Queue struct {
 	Name    string
 	ID      uint32 // small, and unique among the vhost's present queues: a Router allocates memory up to the largest
 	Durable bool
-	Value   any // the broker's own data
+	Stream  bool // it can be a partition of a super stream
+	Value   any  // the broker's own data
 }
 
 // A Table is one version of a vhost's exchanges, queues and bindings. It never changes. The methods that make changes
@@ -154,15 +155,20 @@ func eachBinding(m hamt[*Binding], yield func(Binding) bool) bool {
 	return m.each(func(b *Binding) bool { return yield(*b) })
 }
 
-// SetAlternate sets the alternate exchange that a policy defines for an exchange, "" for none. An alternate exchange in
-// the declaration takes precedence. A missing exchange changes nothing.
-func (t *Table) SetAlternate(exchange, alternate string) *Table {
+// A Policy has the settings that a policy defines for an exchange; "" is none. Arguments take precedence.
+type Policy struct {
+	Alternate    string // name of the alternate exchange
+	SuperRouting string // see SuperRoutingArg
+}
+
+// SetPolicy sets the policy of an exchange. A missing exchange changes nothing.
+func (t *Table) SetPolicy(exchange string, p Policy) *Table {
 	x, ok := t.Exchange(exchange)
-	if !ok || x.policy == alternate {
+	if !ok || x.policy == p {
 		return t
 	}
 	n, y := *t, *x
-	y.policy = alternate
+	y.policy = p
 	n.exchanges = n.exchanges.set(exchange, &y)
 	return &n
 }

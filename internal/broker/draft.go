@@ -160,7 +160,7 @@ func (d *draft) publish(by Owner) {
 		table = v.ruled(table)
 	} else {
 		for _, name := range d.added {
-			table = table.SetAlternate(name, v.alternate(name))
+			table = table.SetPolicy(name, v.exchangePolicy(name))
 		}
 	}
 	v.table.Store(table)

@@ -71,7 +71,7 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 	if next == v.Table() {
 		return errTaken
 	}
-	v.table.Store(next.SetAlternate(s.Name, v.alternate(s.Name)))
+	v.table.Store(next.SetPolicy(s.Name, v.exchangePolicy(s.Name)))
 	made, _ := next.Exchange(s.Name)
 	if q := heldBy(made); q != nil {
 		env.placed(q)

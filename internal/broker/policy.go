@@ -89,7 +89,7 @@ func (v *VHost) applyPolicies(by Owner) {
 	}
 }
 
-// ruled returns t with the settings that depend on v's rules: alternate exchanges, tracing, and traces.
+// ruled returns t with the settings that depend on v's rules: policies of exchanges, tracing, and traces.
 func (v *VHost) ruled(t *exchange.Table) *exchange.Table {
 	r := v.rules.Load()
 	next := t.SetTraced(r.about.Tracing)
@@ -99,17 +99,19 @@ func (v *VHost) ruled(t *exchange.Table) *exchange.Table {
 		next = next.SetValue(r.traces)
 	}
 	for x := range t.Exchanges() {
-		next = next.SetAlternate(x.Name, v.alternate(x.Name))
+		next = next.SetPolicy(x.Name, v.exchangePolicy(x.Name))
 	}
 	return next
 }
 
-func (v *VHost) alternate(name string) string {
+func (v *VHost) exchangePolicy(name string) (p exchange.Policy) {
 	if name == "" {
-		return "" // policies do not apply to the default exchange
+		return p // policies do not apply to the default exchange
 	}
-	s, _ := v.EffectiveExchange(name).Definition["alternate-exchange"].(string)
-	return s
+	keys := v.EffectiveExchange(name).Definition
+	p.Alternate, _ = keys["alternate-exchange"].(string)
+	p.SuperRouting, _ = keys["super-stream-routing"].(string)
+	return p
 }
 
 // setParameter stores and applies a valid parameter, and waits until the change is safe.

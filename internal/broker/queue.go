@@ -184,7 +184,9 @@ func (q *Queue) sameType(args amqp.Table) amqp.Table {
 // place creates a queue that is not in the table yet. It must not be used before open.
 func (v *VHost) place(cfg *queue.Config, owner Owner, number uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
-	q.target = exchange.Queue{Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Value: q}
+	q.target = exchange.Queue{
+		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream, Value: q,
+	}
 	return q
 }
 

@@ -144,7 +144,7 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 		if next, err = next.Declare(x.Spec); err != nil {
 			return err
 		}
-		if next = next.SetAlternate(x.Name, v.alternate(x.Name)); x.DelayQueue() != nil {
+		if next = next.SetPolicy(x.Name, v.exchangePolicy(x.Name)); x.DelayQueue() != nil {
 			next = next.SetDelayQueue(x.Name, x.DelayQueue())
 		}
 	}

@@ -60,6 +60,8 @@ var keys = map[string]key{
 	"expire-anywhere": {boolean, "is not true or false", true},
 	"min-in-sync":     {atLeast(1), "is not a valid number of mirrors in sync", true},
 	"ha-disk-sync":    {word("preferred", "required"), "is not a valid ha-disk-sync value", true},
+
+	"super-stream-routing": {word("key", "hash"), "is not a valid super-stream-routing value", false},
 }
 
 func text(v any) bool {

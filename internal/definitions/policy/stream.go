@@ -21,9 +21,10 @@ var (
 	// placementKeys decide where the replicas of a stream are, and how many must have a message.
 	placementKeys = []string{"ha-mode", "ha-params", "min-in-sync", "ha-disk-sync"}
 	// toleratedKeys are the other keys with which a policy applies to streams, besides those of federation. The last
-	// two have no effect there.
+	// three have no effect there.
 	toleratedKeys = []string{
 		"consumer-timeout", "flush", "min-in-sync", "ha-disk-sync", "alternate-exchange", "queue-version",
+		"super-stream-routing",
 	}
 )
 

@@ -1,0 +1,164 @@
+package exchange
+
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// The arguments that make a super stream of a direct exchange and its bindings.
+const (
+	SuperStreamArg    = "x-super-stream"           // of the exchange: true
+	PartitionOrderArg = "x-stream-partition-order" // of a binding: the number of its partition, from 0
+	SuperRoutingArg   = "x-super-stream-routing"   // of the exchange, Warren's own: RoutingKey or RoutingHash
+)
+
+// The ways in which a super stream chooses the partition for a message.
+const (
+	RoutingKey  = "key"  // by binding key, like any direct exchange
+	RoutingHash = "hash" // by the hash of the routing key, like the stream clients for Java and Go
+)
+
+// IsSuperStream reports whether s declares the exchange of a super stream.
+func (s *Spec) IsSuperStream() bool {
+	v, _ := s.Args.Lookup(SuperStreamArg)
+	super, _ := v.(bool)
+	return super && s.Type == "direct"
+}
+
+// Hashes reports whether x is a super stream with RoutingHash. The argument takes precedence over a policy.
+func (x *Exchange) Hashes() bool {
+	m, ok := x.matcher.(superMatcher)
+	return ok && m.hashes(x)
+}
+
+func checkSuperArgs(t *Table, s *Spec) error {
+	if !s.IsSuperStream() {
+		return nil
+	}
+	routing, err := t.stringArg(s, SuperRoutingArg)
+	if err == nil && routing != "" && routing != RoutingKey && routing != RoutingHash {
+		return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: '%s' is neither %s nor %s",
+			SuperRoutingArg, resource(s.Name, t.vhost), routing, RoutingKey, RoutingHash)
+	}
+	return err
+}
+
+// A Partition is a binding to a stream.
+type Partition struct {
+	*Binding
+	Stream *Queue
+	Order  int64 // value of PartitionOrderArg; -1 if there is none
+
+	id string // Binding.identity
+}
+
+func newPartition(b *Binding, id string, stream *Queue) Partition {
+	v, _ := b.Args.Lookup(PartitionOrderArg)
+	order, ok := amqp.Int(v)
+	if digits, isText := v.(string); isText { // as entered in a web form
+		n, err := strconv.ParseInt(digits, 10, 64)
+		order, ok = n, err == nil
+	}
+	if !ok || order < 0 {
+		order = -1
+	}
+	return Partition{b, stream, order, id}
+}
+
+// comparePartitions sorts by Order, those without one last. The result is the same on all nodes.
+func comparePartitions(a, b Partition) int {
+	return cmp.Or(cmp.Compare(uint64(a.Order), uint64(b.Order)), strings.Compare(a.Key, b.Key),
+		strings.Compare(a.id, b.id))
+}
+
+// Partitions returns the bindings from x to streams, sorted by their Order; those without one come last. x belongs to
+// t, and may be of any type. The caller must not change the result.
+func (t *Table) Partitions(x *Exchange) (list []Partition) {
+	if m, ok := x.matcher.(superMatcher); ok {
+		return m.partitions
+	}
+	for _, e := range x.from.list() {
+		if q, ok := t.Queue(e.value.Destination); ok && q.Stream && !e.value.ToExchange {
+			list = append(list, newPartition(e.value, e.key, q))
+		}
+	}
+	slices.SortFunc(list, comparePartitions)
+	return list
+}
+
+// A superMatcher is the directMatcher of a super stream. With RoutingHash it ignores the keys of the bindings to
+// streams, because a key that equals one of them must reach the same partition as from a client that hashes. Other
+// destinations are always found by their keys.
+type superMatcher struct {
+	streams, others directMatcher
+	partitions      []Partition // sorted; each change copies it
+	routing         string      // value of SuperRoutingArg
+}
+
+func newDirectMatcher(s *Spec) matcher {
+	if !s.IsSuperStream() {
+		return directMatcher{}
+	}
+	v, _ := s.Args.Lookup(SuperRoutingArg)
+	routing, _ := v.(string)
+	return superMatcher{routing: routing}
+}
+
+func (s superMatcher) with(list links, n int64) matcher {
+	streams, others := split(list, func(l *keyed[*link]) bool { return l.item.to.isStream() })
+	if len(others) > 0 {
+		s.others = s.others.with(others, n).(directMatcher)
+	}
+	if len(streams) == 0 {
+		return s
+	}
+	s.streams = s.streams.with(streams, n).(directMatcher)
+	s.partitions = slices.Clone(s.partitions)
+	for _, l := range streams {
+		p := newPartition(l.item.Binding, l.item.id, l.item.to.queue)
+		if at, found := slices.BinarySearchFunc(s.partitions, p, comparePartitions); n > 0 {
+			s.partitions = slices.Insert(s.partitions, at, p)
+		} else if found {
+			s.partitions = slices.Delete(s.partitions, at, at+1)
+		}
+	}
+	return s
+}
+
+func (s *superMatcher) hashes(x *Exchange) bool {
+	return cmp.Or(s.routing, x.policy.SuperRouting) == RoutingHash
+}
+
+func (s superMatcher) match(r *Router, x *Exchange, m *Msg) bool {
+	matched := s.others.match(r, x, m)
+	if !s.hashes(x) || len(s.partitions) == 0 {
+		return s.streams.match(r, x, m) || matched
+	}
+	for i := range m.keys() {
+		r.find(s.partitions[partitionHash(m.key(i))%uint32(len(s.partitions))].Stream)
+	}
+	return true
+}
+
+// partitionHash is MurmurHash3 in its variant x86_32, with the seed of RabbitMQ's stream clients.
+func partitionHash(key string) uint32 {
+	scramble := func(k uint32) uint32 { return bits.RotateLeft32(k*0xcc9e2d51, 15) * 0x1b873593 }
+	h, size := uint32(104729), uint32(len(key))
+	for ; len(key) >= 4; key = key[4:] {
+		h ^= scramble(uint32(key[0]) | uint32(key[1])<<8 | uint32(key[2])<<16 | uint32(key[3])<<24)
+		h = bits.RotateLeft32(h, 13)*5 + 0xe6546b64
+	}
+	var tail uint32
+	for i := range len(key) {
+		tail |= uint32(key[i]) << (8 * i)
+	}
+	h ^= scramble(tail) ^ size
+	h = (h ^ h>>16) * 0x85ebca6b
+	h = (h ^ h>>13) * 0xc2b2ae35
+	return h ^ h>>16
+}
