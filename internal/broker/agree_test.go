@@ -225,7 +225,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		return err
 	}
 	nothing := func() error { return nil }
-	switch r.IntN(24) {
+	switch r.IntN(26) {
 	case 0, 1, 2, 3:
 		s := QueueSpec{
 			Name: name("q"), Durable: r.IntN(2) == 0, AutoDelete: r.IntN(4) == 0,
@@ -292,6 +292,11 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 			_, err = m.b.DeleteVHost(v.Name)
 		}
 	case 23:
+		s := SuperStreamSpec{Name: name("x"), Partitions: []PartitionSpec{{name("s"), "0"}, {name("q"), "1"}}}
+		err = root(v).CreateSuperStream(s)
+	case 24:
+		err = root(v).DeleteSuperStream(name("x"))
+	case 25:
 		doc, e := definitions.Parse([]byte(fmt.Sprintf(`{"vhosts": [{"name": "v2"}],
 			"users": [{"name": "%s", "password": "p", "tags": ""}],
 			"permissions": [{"user": "%[1]s", "vhost": "v2", "configure": "", "write": "", "read": ""}],

@@ -40,6 +40,8 @@ func init() {
 		kindFor[mirrorHeld](),
 		kindFor[useQueue](),
 		kindFor[dropTransient](),
+		kindFor[newSuperStream](),
+		kindFor[deleteSuperStream](),
 	}
 }
 

@@ -58,6 +58,8 @@ func samples(v *VHost) []change {
 		&mirrorHeld{v: v, exchange: "x"},
 		&useQueue{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}},
 		&dropTransient{},
+		&newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-0", "0"}, {"s-b", "b"}}, "hash", args}},
+		&deleteSuperStream{v, "s", []string{"s-0", "s-b"}},
 	}
 }
 

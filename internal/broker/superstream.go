@@ -1,0 +1,315 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/queue"
+)
+
+// MaxPartitions is the most partitions that a super stream can be created with. They are one change, which must not
+// outlast a lease: see parts.go.
+const MaxPartitions = partQueues
+
+// A SuperStreamSpec describes a new super stream: a direct exchange, and the streams that are bound to it.
+type SuperStreamSpec struct {
+	Name       string
+	Partitions []PartitionSpec // in their order
+	Routing    string          // value of exchange.SuperRoutingArg; "" leaves the choice to policies
+	Args       amqp.Table      // of each stream; the type is implied, and the leaders are balanced by default
+}
+
+// A PartitionSpec is the name of a partition's stream, and its binding key.
+type PartitionSpec struct{ Stream, Key string }
+
+// An ExistsError means that a super stream was not created, because a name that it needs is taken.
+type ExistsError struct {
+	Kind auth.Kind
+	Name string
+}
+
+// Error returns RabbitMQ's text.
+func (e ExistsError) Error() string {
+	if e.Kind == auth.Exchange {
+		return "there is already an exchange named " + e.Name
+	}
+	return "there is already a queue named " + e.Name
+}
+
+// CreateSuperStream creates the exchange, the streams and the bindings of s, all at once or none of them. The error is
+// an ExistsError, or one for the client: PRECONDITION_FAILED for invalid names and arguments, and for limits.
+func (a Access) CreateSuperStream(s SuperStreamSpec) error {
+	if err := s.checkNames(); err != nil {
+		return err
+	}
+	streams := make([]string, len(s.Partitions))
+	for i, p := range s.Partitions {
+		streams[i] = p.Stream
+	}
+	if err := a.mayManageSuperStream(s.Name, streams); err != nil {
+		return err
+	}
+	s.Args = withDefault(s.Args, "x-queue-leader-locator", "balanced")
+	s.Args = withDefault(s.Args, "x-queue-type", queue.Stream.String())
+	o := &newSuperStream{a.VHost, s}
+	if err := o.check(); err != nil {
+		return err
+	}
+	_, err := agree(a.VHost.broker, o, a.actor())
+	return err
+}
+
+func withDefault(args amqp.Table, name string, value any) amqp.Table {
+	if _, has := args.Lookup(name); has {
+		return args
+	}
+	return append(slices.Clip(args), amqp.Field{Name: name, Value: value})
+}
+
+func (s *SuperStreamSpec) invalid(format string, args ...any) error {
+	return amqp.Errorf(amqp.PreconditionFailed, "cannot create super stream '%s': %s", s.Name,
+		fmt.Sprintf(format, args...))
+}
+
+func (s *SuperStreamSpec) checkNames() error {
+	const most = 255 // bytes of a name or a key in AMQP 0-9-1
+	valid := func(name string) bool {
+		return name != "" && len(name) <= most && !System(name) && name == StripName(name)
+	}
+	if !valid(s.Name) {
+		return s.invalid("the name is not allowed")
+	}
+	if len(s.Partitions) > MaxPartitions {
+		return s.invalid("it has more than %d partitions", MaxPartitions)
+	}
+	seen := make(map[string]bool, len(s.Partitions))
+	for _, p := range s.Partitions {
+		switch {
+		case !valid(p.Stream):
+			return s.invalid("the stream name '%s' is not allowed", p.Stream)
+		case seen[p.Stream]:
+			return s.invalid("two partitions are named '%s'", p.Stream)
+		case len(p.Key) > most:
+			return s.invalid("the binding key of '%s' is longer than %d bytes", p.Stream, most)
+		}
+		seen[p.Stream] = true
+	}
+	return nil
+}
+
+// mayManageSuperStream returns an error unless the user may declare and bind the exchange and the streams.
+func (a Access) mayManageSuperStream(name string, streams []string) error {
+	err := cmp.Or(a.MayConfigure(auth.Exchange, name), a.MayRead(auth.Exchange, name))
+	for i := 0; i < len(streams) && err == nil; i++ {
+		err = cmp.Or(a.MayConfigure(auth.Queue, streams[i]), a.MayWrite(auth.Queue, streams[i]))
+	}
+	return err
+}
+
+// newSuperStream is the change that creates a super stream. Clients never see a part of it: they would hash their keys
+// over the wrong number of partitions.
+type newSuperStream struct {
+	v    *VHost
+	spec SuperStreamSpec
+}
+
+func (o *newSuperStream) code(c *codec) {
+	c.vhost(&o.v)
+	c.strings(&o.spec.Name, &o.spec.Routing)
+	items(c, &o.spec.Partitions, func(c *codec, p *PartitionSpec) { c.strings(&p.Stream, &p.Key) })
+	c.table(&o.spec.Args)
+}
+
+func (o *newSuperStream) stream(p PartitionSpec) QueueSpec {
+	return QueueSpec{Name: p.Stream, Durable: true, Args: o.spec.Args}
+}
+
+// check refuses a super stream before it is proposed: for the limits in this node's settings, and to keep the clients
+// that create it at each start out of the log.
+func (o *newSuperStream) check() error {
+	v, s := o.v, &o.spec
+	if err := cmp.Or(o.checkFree(), v.broker.roomForExchange(s.Name, v.Name, 0)); err != nil || len(s.Partitions) == 0 {
+		return err
+	}
+	last := o.stream(s.Partitions[len(s.Partitions)-1])
+	wanted, err := v.wantQueue(last, nil, len(s.Partitions)-1)
+	if err != nil {
+		return err
+	}
+	if wanted.cfg.Type != queue.Stream {
+		return s.invalid("its partitions must be streams")
+	}
+	// Each stream has the arguments in snapshots and exports.
+	if n := len(amqp.AppendTable(nil, s.Args)); n > maxPartitionArgs {
+		return s.invalid("its arguments have more than %d bytes", maxPartitionArgs)
+	}
+	return nil
+}
+
+// maxPartitionArgs is the size limit of the arguments of a super stream's partitions, in bytes.
+const maxPartitionArgs = 4 << 10
+
+func (o *newSuperStream) checkFree() error {
+	t := o.v.Table()
+	if _, taken := t.Exchange(o.spec.Name); taken {
+		return ExistsError{auth.Exchange, o.spec.Name}
+	}
+	for _, p := range o.spec.Partitions {
+		if _, taken := t.Queue(p.Stream); taken {
+			return ExistsError{auth.Queue, p.Stream}
+		}
+	}
+	return nil
+}
+
+func (o *newSuperStream) do(b *Broker, env changeEnv) error {
+	if err := o.checkFree(); err != nil {
+		return err
+	}
+	s := &o.spec
+	x := exchange.Spec{
+		Name: s.Name, Type: "direct", Durable: true, Args: amqp.Table{{Name: exchange.SuperStreamArg, Value: true}},
+	}
+	if s.Routing != "" {
+		x.Args = append(x.Args, amqp.Field{Name: exchange.SuperRoutingArg, Value: s.Routing})
+	}
+	return (&merger{b: b, env: env}).run(func(m *merger) error {
+		d := m.draft(o.v)
+		if err := d.exchange(x, kept{}); err != nil {
+			return err
+		}
+		bindings := make([]exchange.Binding, len(s.Partitions))
+		for i, p := range s.Partitions {
+			if err := d.queue(o.stream(p), b.number(), nil); err != nil {
+				return err
+			}
+			order := amqp.Table{{Name: exchange.PartitionOrderArg, Value: int64(i)}}
+			bindings[i] = exchange.Binding{Source: s.Name, Destination: p.Stream, Key: p.Key, Args: order}
+		}
+		_, err := d.bind(bindings)
+		return err
+	})
+}
+
+// DeleteSuperStream deletes the exchange called name and the streams that are bound to it, all at once. As in RabbitMQ
+// that may be any exchange. The error is NOT_FOUND if it does not exist.
+func (a Access) DeleteSuperStream(name string) error {
+	if name == "" || System(name) {
+		return amqp.Errorf(amqp.PreconditionFailed, "cannot delete super stream '%s': the name is not allowed", name)
+	}
+	for {
+		streams, missing := a.VHost.Partitions(name)
+		if err := cmp.Or(a.mayManageSuperStream(name, streams), missing); err != nil {
+			return err
+		}
+		_, err := agree(a.VHost.broker, &deleteSuperStream{a.VHost, name, streams}, a.actor())
+		if err != errRebound {
+			return err
+		}
+	}
+}
+
+// errRebound means that the partitions of a super stream have changed since the permissions for them were checked.
+var errRebound = errors.New("the partitions have changed")
+
+// deleteSuperStream is the change that deletes a super stream, if these are its partitions.
+type deleteSuperStream struct {
+	v       *VHost
+	name    string
+	streams []string
+}
+
+func (o *deleteSuperStream) code(c *codec) {
+	c.vhost(&o.v)
+	c.string(&o.name)
+	items(c, &o.streams, (*codec).string)
+}
+
+func (o *deleteSuperStream) do(b *Broker, env changeEnv) error {
+	v := o.v
+	streams, err := v.Partitions(o.name)
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(streams, o.streams) {
+		return errRebound
+	}
+	// The exchange goes first, so that no client sees fewer partitions.
+	if err := (&deleteExchange{v: v, name: o.name}).do(b, env); err != nil {
+		return err
+	}
+	for _, name := range streams {
+		q, _ := v.Queue(name, nil) // nil for a stream that was bound twice
+		if err := (&removeQueue{v: v, queue: q}).do(b, env); err != nil {
+			return err
+		}
+		if q != nil && b.serving { // in a cluster removeQueue ends it
+			q.Remove()
+		}
+	}
+	return nil
+}
+
+// Partitions returns the streams that are bound to the exchange called super, in their order; a stream with two
+// bindings appears twice. The error is NOT_FOUND if the exchange does not exist.
+func (v *VHost) Partitions(super string) (streams []string, err error) {
+	t := v.Table()
+	x, ok := t.Exchange(super)
+	if !ok {
+		return nil, v.errNoExchange(super)
+	}
+	for _, p := range t.Partitions(x) {
+		streams = append(streams, p.Destination)
+	}
+	return streams, nil
+}
+
+// PartitionIndex returns the number of a stream in a super stream: the order in its binding, or else the number after
+// the last hyphen in its name. It is -1 if there is neither, or if the stream is not a partition of super.
+func (v *VHost) PartitionIndex(super, stream string) int {
+	t := v.Table()
+	x, ok := t.Exchange(super)
+	if !ok {
+		return -1
+	}
+	for _, p := range t.Partitions(x) {
+		if p.Destination != stream {
+			continue
+		}
+		if p.Order >= 0 {
+			return int(p.Order)
+		}
+		if at := strings.LastIndexByte(stream, '-'); at >= 0 {
+			if n, err := strconv.ParseUint(stream[at+1:], 10, 31); err == nil {
+				return int(n)
+			}
+		}
+	}
+	return -1
+}
+
+// RouteToStreams returns the streams that would get a message with this routing key from the exchange called super,
+// sorted by name. The error is NOT_FOUND if the exchange does not exist.
+func (v *VHost) RouteToStreams(super, key string) (streams []string, err error) {
+	t := v.Table()
+	x, ok := t.Exchange(super)
+	if !ok {
+		return nil, v.errNoExchange(super)
+	}
+	r := routers.Get().(*exchange.Router)
+	defer routers.Put(r)
+	for _, q := range r.Route(t, x, &exchange.Msg{Key: key}, nil) {
+		if q.Stream {
+			streams = append(streams, q.Name)
+		}
+	}
+	slices.Sort(streams)
+	return streams, nil
+}
