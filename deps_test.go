@@ -32,7 +32,7 @@ const (
 var drawn = map[string]string{
 	"cmd/warren": "internal/node internal/config internal/logging internal/config/rabbitmq",
 	"cmd/mqctl": "amqp internal/definitions internal/perf internal/migrate internal/mgmt/client " +
-		"internal/config/secret internal/config/rabbitmq",
+		"internal/config internal/config/secret internal/config/rabbitmq",
 
 	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica " +
 		"internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges,

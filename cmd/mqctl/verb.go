@@ -58,7 +58,7 @@ var tools = map[string]tool{
 func verbs(program string) []verb {
 	all := slices.Concat(nodeVerbs, userVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs, linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
-		healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
+		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		seeingVerbs, traceVerbs, objectVerbs)
 	as, ok := tools[program]
 	if !ok {

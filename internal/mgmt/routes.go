@@ -168,6 +168,12 @@ var routes = []route{
 	{"GET", "exchanges/{vhost}/{exchange}/bindings/source", reader, (*request).bindingsFrom},
 	{"GET", "exchanges/{vhost}/{exchange}/bindings/destination", reader, (*request).bindingsToExchange},
 
+	{"GET", "stream/super-streams", member, (*request).superStreams},
+	{"GET", "stream/super-streams/{vhost}", reader, (*request).superStreams},
+	{"GET", "stream/super-streams/{vhost}/{name}", reader, (*request).oneSuperStream},
+	{"PUT", "stream/super-streams/{vhost}/{name}", worker, (*request).createSuperStream},
+	{"DELETE", "stream/super-streams/{vhost}/{name}", worker, (*request).deleteSuperStream},
+
 	{"GET", "topology/{vhost}", reader, (*request).topology},
 
 	{"GET", "queues", member, (*request).queues},
