@@ -39,6 +39,10 @@ func init() { // not an initializer, because exchangeVersions refers to the tabl
 		wire.Close:                  {(*conn).close, false, 1},
 		wire.Heartbeat:              {func(*conn, *wire.Command) {}, true, 1},
 		wire.StreamStats:            {(*conn).streamStats, false, 1},
+		wire.Route:                  {(*conn).route, false, 1},
+		wire.Partitions:             {(*conn).partitions, false, 1},
+		wire.CreateSuperStream:      {(*conn).createSuperStream, false, 1},
+		wire.DeleteSuperStream:      {(*conn).deleteSuperStream, false, 1},
 
 		wire.SaslAuthenticate:               {(*conn).reauthenticate, false, 0},
 		wire.ExchangeCommandVersions:        {(*conn).exchangeVersions, false, 0},

@@ -58,6 +58,9 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	response := wire.Respond(nil, cmd, wire.OK)
 	if single == "true" {
 		s.member = &queue.Member{Group: group, Partition: -1, Elected: s.onElected}
+		if super, ok := cmd.Properties.Lookup("super-stream"); ok {
+			s.member.Partition = c.vhost.PartitionIndex(super, cmd.Stream)
+		}
 		c.send(response)
 		q.Join(s.member)
 	} else if err := s.start(s.offset, response.End()); err != nil {
