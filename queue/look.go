@@ -202,7 +202,7 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 // Serves reports whether c gets messages: in a queue with a single active consumer only that one does.
 func (q *Queue) Serves(c *Consumer) bool {
 	if !q.cfg.SingleActive {
-		return true
+		return !c.InGroup() || c.reader.progress.shown.Load()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

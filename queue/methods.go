@@ -86,10 +86,10 @@ func (q *Queue) Leave(sess Session) (last bool) {
 	return w.last
 }
 
-// Recover requeues all unsettled deliveries of sess. A stream only returns their credit.
+// Recover requeues all unsettled deliveries of sess. A stream only returns their credit, except in a group.
 func (q *Queue) Recover(sess Session) {
 	if st := q.stream(); st != nil {
-		q.do(inTurn, func(int64) { st.recoverAll(sess) })
+		q.do(inTurn, func(now int64) { st.recoverAll(now, sess) })
 		return
 	}
 	q.ask(&question{kind: note.Return, session: sess}, func(now int64) {

@@ -45,6 +45,7 @@ type stream struct {
 	groups  *groups // nil while there are no members
 	named   uint32  // highest Member.id
 	electAt int64   // no member is made active before
+	storeAt int64   // when the offsets of consumers in groups are stored; 0: never
 }
 
 // StreamOwner is the Owner that a stream needs.
@@ -53,6 +54,8 @@ type StreamOwner interface {
 	// Skipped reports that the messages with offsets in [from, to) are unreadable on all nodes. At either end of the
 	// stream the range may be wider than the loss.
 	Skipped(q *Queue, from, to uint64)
+	// PartitionIndex returns the Member.Partition for a stream of a super stream. Any goroutine may call it.
+	PartitionIndex(super, stream string) int
 }
 
 // A Source reads chunks, like Log.Read. Any goroutine may call it.
@@ -170,7 +173,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		case s.closed():
 			refuse(events[i:i+1], s.final)
 		case ev.kind == kindSettle:
-			st.settle(ev.handle, ev.verdict, 1+ev.seq)
+			st.settle(now, ev.handle, ev.verdict, 1+ev.seq)
 		case ev.kind == kindResume:
 			st.readers.resume()
 			out.answer(ev)
@@ -184,6 +187,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 			ev.call.run(now)
 		}
 	}
+	st.storeAll(now)
 	switch {
 	case s.closed():
 		st.close(out)
@@ -211,7 +215,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 
 func (st *stream) deadline() int64 {
 	at := sooner(st.cache.deadline(), sooner(st.writer.cutAt, st.writer.refuseAt))
-	at = sooner(at, st.groupsDeadline())
+	at = sooner(at, sooner(st.groupsDeadline(), st.storeAt))
 	if a := st.q.away; a != nil {
 		at = sooner(sooner(at, a.deadline()), sooner(st.contact.pendingAt, st.contact.reportAt))
 	}

@@ -76,35 +76,33 @@ const (
 
 // Join adds m to its group. Like Yield and Quit it takes effect after the events submitted before, and does not wait.
 // q must be a stream, served by any node.
-func (q *Queue) Join(m *Member) {
-	q.post(inTurn, func(int64) {
-		st := q.stream()
-		g := st.openGroups()
-		st.named++
-		m.id, m.joined = st.named, time.Now().UnixNano()
-		g.members[m.id] = m
-		st.announce(note.Join, m)
-	}, nil)
-}
+func (q *Queue) Join(m *Member) { q.post(inTurn, func(int64) { q.stream().join(m) }, nil) }
 
 // Yield reports that m has stopped reading, after Elected was called with false.
-func (q *Queue) Yield(m *Member) {
-	q.post(inTurn, func(int64) {
-		if st := q.stream(); st.hasMember(m) && m.state == deposed {
-			m.state = standby
-			st.announce(note.Yield, m)
-		}
-	}, nil)
-}
+func (q *Queue) Yield(m *Member) { q.post(inTurn, func(int64) { q.stream().yield(m) }, nil) }
 
 // Quit removes m from its group.
-func (q *Queue) Quit(m *Member) {
-	q.post(inTurn, func(int64) {
-		if st := q.stream(); st.hasMember(m) {
-			delete(st.groups.members, m.id)
-			st.announce(note.Quit, m)
-		}
-	}, nil)
+func (q *Queue) Quit(m *Member) { q.post(inTurn, func(int64) { q.stream().quit(m) }, nil) }
+
+func (st *stream) join(m *Member) {
+	st.named++
+	m.id, m.joined = st.named, time.Now().UnixNano()
+	st.openGroups().members[m.id] = m
+	st.announce(note.Join, m)
+}
+
+func (st *stream) yield(m *Member) {
+	if st.hasMember(m) && m.state == deposed {
+		m.state = standby
+		st.announce(note.Yield, m)
+	}
+}
+
+func (st *stream) quit(m *Member) {
+	if st.hasMember(m) {
+		delete(st.groups.members, m.id)
+		st.announce(note.Quit, m)
+	}
 }
 
 func (st *stream) hasMember(m *Member) bool { return st.groups != nil && st.groups.members[m.id] == m }

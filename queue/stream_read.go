@@ -23,10 +23,11 @@ const (
 
 // A reader is a consumer or a subscription of a stream.
 type reader struct {
-	c      *Consumer
-	sub    *Subscription // in place of c
-	filter *filter       // nil: all messages
-	shown  atomic.Uint64 // cursor.offset, for other goroutines
+	c        *Consumer
+	sub      *Subscription // in place of c
+	filter   *filter       // nil: all messages
+	progress *progress     // nil unless c is in a group
+	shown    atomic.Uint64 // cursor.offset, for other goroutines
 
 	cursor
 	at      int    // bytes of chunk seq that it has passed
@@ -57,12 +58,13 @@ func (r *reader) askRoom() int {
 type readerWait uint8
 
 const (
-	forTurn   readerWait = iota // it is in readers.ready
-	forCredit                   // it has none
-	forRoom                     // it is in readers.starved
-	forChunk                    // it is in readers.atEnd
-	forBlock                    // it is in a blockRead
-	forEver                     // it is cancelled
+	forTurn     readerWait = iota // it is in readers.ready
+	forCredit                     // it has none
+	forRoom                       // it is in readers.starved
+	forChunk                      // it is in readers.atEnd
+	forBlock                      // it is in a blockRead
+	forElection                   // it is in a group, and not reading
+	forEver                       // it is cancelled
 )
 
 // readers holds the consumers of a stream on this node.
@@ -147,8 +149,13 @@ func (st *stream) consume(c *Consumer, started func()) error {
 	if err != nil {
 		return err
 	}
+	if r.progress, err = st.parseGroup(r, start); err != nil {
+		return err
+	}
 	return st.start(r, start, func() {
-		c.reader = r
+		if c.reader = r; r.progress != nil {
+			st.join(&r.progress.member)
+		}
 		started()
 	})
 }
@@ -197,6 +204,10 @@ func (st *stream) cancel(which func(*reader) bool) {
 	rs := &st.readers
 	for i, r := range rs.slots {
 		if r != nil && which(r) {
+			if r.progress != nil {
+				st.storeProgress(time.Now().UnixMilli(), r)
+				st.quit(&r.progress.member)
+			}
 			rs.slots[i], r.waits, r.block = nil, forEver, nil
 			rs.n--
 		}
@@ -225,16 +236,18 @@ func (st *stream) cancelAll(out *effects) {
 }
 
 // recoverAll implements Queue.Recover.
-func (st *stream) recoverAll(sess Session) {
+func (st *stream) recoverAll(now int64, sess Session) {
 	for _, r := range st.readers.slots {
 		if r != nil && r.of(sess) {
-			st.readers.renew(r)
+			if st.readers.renew(r); r.progress != nil {
+				st.recoverProgress(now, r)
+			}
 		}
 	}
 }
 
 // settle returns the credit of n deliveries, whatever the verdict.
-func (st *stream) settle(h Handle, v verdict, n uint64) {
+func (st *stream) settle(now int64, h Handle, v verdict, n uint64) {
 	rs := &st.readers
 	if v == acked {
 		st.tally.Acked += n
@@ -242,7 +255,7 @@ func (st *stream) settle(h Handle, v verdict, n uint64) {
 	if int(h.slot) >= len(rs.slots) {
 		return
 	}
-	if r := rs.slots[h.slot]; r != nil && r.handle == h {
+	if r := rs.slots[h.slot]; r != nil && (r.handle == h || r.progress != nil && st.settleProgress(now, r, h)) {
 		if r.credit = int(min(uint64(r.credit)+n, creditLimit)); r.waits == forCredit {
 			rs.wake(r)
 		}
@@ -298,7 +311,7 @@ func (st *stream) deliver(now int64, out *effects) {
 func (rs *readers) slowest() uint64 {
 	seq := uint64(math.MaxUint64)
 	for _, r := range rs.slots {
-		if r != nil {
+		if r != nil && r.waits != forElection {
 			seq = min(seq, r.seq)
 		}
 	}
@@ -333,6 +346,11 @@ func (st *stream) flush(r *reader, v *views, out *effects) {
 func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait {
 	rs := &st.readers
 	v.room, r.room = r.room, 0
+	if p := r.progress; p != nil && !p.reading {
+		return forElection
+	} else if p != nil && r.filter != nil {
+		st.progressed(now) // it may pass messages without a delivery
+	}
 	defer st.flush(r, v, out)
 	for r.credit > 0 {
 		if r.seq > st.last {
@@ -401,7 +419,7 @@ func (st *stream) skipped(from, to uint64) {
 
 // feedMessages delivers the messages of c while r has credit. It returns false if r's session has no room.
 func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) bool {
-	filter := r.filter
+	rs, filter := &st.readers, r.filter
 	if c.Format == chunk.Stream {
 		if !filter.matchesChunk(c) {
 			r.seq, r.offset = r.seq+1, max(r.offset, c.End())
@@ -430,7 +448,7 @@ func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) boo
 			m, from := &v.messages[len(v.batch)], len(v.headers)
 			v.headers = amqp.AppendHeaderWith(v.headers, e.Header, offsetHeader, int64(offset))
 			m.View(buf, e.Address, v.headers[from:], e.Body)
-			v.batch = append(v.batch, Delivery{Message: m, Handle: r.handle, Queue: st.q})
+			v.batch = append(v.batch, Delivery{Message: m, Handle: rs.handleFor(r, offset), Queue: st.q})
 			v.room -= m.Footprint() + deliverOverhead
 			r.credit--
 		}

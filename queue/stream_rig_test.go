@@ -135,6 +135,12 @@ func (r *streamRig) Skipped(_ *Queue, from, to uint64) {
 	r.skipped = append(r.skipped, fmt.Sprintf("%d-%d", from, to-1))
 }
 
+// PartitionIndex takes the name of a super stream for the index.
+func (*streamRig) PartitionIndex(super, _ string) int {
+	n, _ := strconv.Atoi(super)
+	return n
+}
+
 // flip damages the record of the message with the given number and size.
 func (r *streamRig) flip(number, size int) {
 	for _, name := range r.disk.Names() {

@@ -20,11 +20,14 @@ var types = [Types]struct {
 	counts     bool     // deliveries have the header x-delivery-count
 	foreign    []string // arguments of basic.consume that it refuses
 }{
-	Classic: {name: "classic", rules: newClassic, foreign: []string{offsetHeader}},
-	Quorum:  {name: "quorum", rules: newClassic, replicated: true, counts: true, foreign: []string{offsetHeader}},
+	Classic: {name: "classic", rules: newClassic, foreign: ofStreams},
+	Quorum:  {name: "quorum", rules: newClassic, replicated: true, counts: true, foreign: ofStreams},
 	Stream: {name: "stream", rules: newStream, replicated: true,
 		foreign: []string{"x-priority", "x-cancel-on-ha-failover"}},
 }
+
+// ofStreams are the arguments of basic.consume that only streams take.
+var ofStreams = []string{offsetHeader, groupArgument}
 
 // rules returns the rules of a queue of the type.
 func (t Type) rules(q *Queue) rules { return types[t].rules(q) }

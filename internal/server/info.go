@@ -114,7 +114,8 @@ func (ch *channel) consumerInfo(c *consumer) broker.ConsumerInfo {
 	return broker.ConsumerInfo{
 		Connection: ch.conn.name, Channel: int(ch.id), User: ch.conn.user.UserName,
 		VHost: q.VHost, Queue: q.Name, Tag: c.Tag,
-		Exclusive: c.Exclusive, AckRequired: !c.NoAck, Prefetch: c.Prefetch, Arguments: c.Args, Single: q.SingleActive,
+		Exclusive: c.Exclusive, AckRequired: !c.NoAck, Prefetch: c.Prefetch, Arguments: c.Args,
+		Single:  q.SingleActive || c.InGroup(),
 		Timeout: ch.timeout(c.timeout, c.queue.Queue, ch.conn.srv.opt.ConsumerTimeout),
 	}
 }

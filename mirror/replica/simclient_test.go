@@ -181,3 +181,5 @@ func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
 		o.c.fail("%v finds the offsets %d to %d of stream %d unreadable", o.p.self, from, to, o.s.id)
 	}
 }
+
+func (*streamOwner) PartitionIndex(_, _ string) int { return -1 }
