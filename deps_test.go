@@ -96,7 +96,7 @@ var drawn = map[string]string{
 
 	// Tools. They speak the protocol and know nothing of the broker.
 	"amqp/gen":                  "",
-	"internal/perf":             "amqp",
+	"internal/perf":             "amqp internal/stream/wire",
 	"internal/migrate":          "internal/link internal/mgmt/client",
 	"internal/test/bench":       "amqp internal/perf",
 	"internal/test/conformance": "amqp internal/test/freeport internal/term",

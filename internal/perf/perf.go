@@ -12,6 +12,8 @@
 //
 // Every connection has its own goroutine; a producer has a second one, which reads the confirms. Run starts them and
 // returns after they have ended.
+//
+// RunStream is a simpler generator for the stream protocol, whose readers look only at the headers of chunks.
 package perf
 
 import (

@@ -112,3 +112,19 @@ func use(pids []int) (u usage, err error) {
 func (u usage) other(since usage) time.Duration {
 	return max(0, (u.machine-since.machine)-(u.broker-since.broker)-(u.client-since.client))
 }
+
+// since returns the measurements of the period from an earlier reading to u.
+func (u usage) since(before usage) Result {
+	return Result{
+		Window:    u.at.Sub(before.at),
+		Published: u.published - before.published,
+		Delivered: u.delivered - before.delivered,
+		Writes:    u.writes - before.writes,
+		BrokerCPU: u.broker - before.broker,
+		ClientCPU: u.client - before.client,
+		OtherCPU:  u.other(before),
+
+		BrokerWritten: u.written - before.written,
+		BrokerRead:    u.read - before.read,
+	}
+}

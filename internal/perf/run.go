@@ -300,20 +300,8 @@ func (r *run) finish(ctx context.Context) error {
 
 // result computes the Result. All goroutines must have ended.
 func (r *run) result(before, after usage) Result {
-	res := Result{
-		Window:    after.at.Sub(before.at),
-		Published: after.published - before.published,
-		Delivered: after.delivered - before.delivered,
-		Writes:    after.writes - before.writes,
-		Sent:      r.published.Load(),
-		Arrived:   r.delivered.Load(),
-		BrokerCPU: after.broker - before.broker,
-		ClientCPU: after.client - before.client,
-		OtherCPU:  after.other(before),
-
-		BrokerWritten: after.written - before.written,
-		BrokerRead:    after.read - before.read,
-	}
+	res := after.since(before)
+	res.Sent, res.Arrived = r.published.Load(), r.delivered.Load()
 	for _, p := range r.producers {
 		p.c.drop()
 		res.Nacked += p.nacked

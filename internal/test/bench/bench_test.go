@@ -202,7 +202,7 @@ func TestPeers(t *testing.T) {
 	}
 	var used []string
 	for _, b := range all {
-		used = append(used, b.addr, b.tlsAddr, b.api, b.metrics, b.dir)
+		used = append(used, b.addr, b.tlsAddr, b.streamAddr, b.api, b.metrics, b.dir)
 		for _, n := range b.cluster.nodes {
 			used = append(used, n.addr, n.dir)
 		}
@@ -225,7 +225,7 @@ func TestRelay(t *testing.T) {
 	}
 	defer l.Close()
 	go serveRelay(l) // ends when l is closed
-	if err := awaitRelay(t.Context(), l.Addr().String()); err != nil {
+	if err := awaitYardstick(t.Context(), l.Addr().String()); err != nil {
 		t.Fatal(err)
 	}
 	cfg := stored(settled(steady(3, 10_000)))

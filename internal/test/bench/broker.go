@@ -30,25 +30,31 @@ const (
 
 // Names in the table. A broker with any other name is a peer: another build of Warren.
 const (
-	warrenName = "Warren"
-	rabbitName = "RabbitMQ"
-	relayName  = "relay"
+	warrenName   = "Warren"
+	rabbitName   = "RabbitMQ"
+	relayName    = "relay"
+	sendfileName = "sendfile"
 )
+
+// yardsticks are the programs that do only the work that no broker can avoid in a case.
+var yardsticks = []string{relayName, sendfileName}
 
 // Ports, as offsets from the first one. Warren and RabbitMQ share the first block, and each peer has one of its own.
 const (
-	blockPorts = 30
-	relayPort  = blockPorts - 1
+	blockPorts    = 30
+	streamPort    = 16 // Warren's; RabbitMQ has the next one
+	yardstickPort = blockPorts - 2
 )
 
 // A setup contains the settings in which a case differs from the defaults.
 type setup struct {
 	http        bool // management API and metrics, for which RabbitMQ needs plugins
 	tls         bool // clients use TLS
+	stream      bool // clients use the stream protocol, for which RabbitMQ needs a plugin
 	commitDelay int  // warren.commit_delay, in milliseconds; ignored by brokers without that setting
 }
 
-// A broker is a broker process managed by the bench, or the relay. The bench owns its folder dir.
+// A broker is a broker process managed by the bench, or a yardstick. The bench owns its folder dir.
 type broker struct {
 	name  string
 	title string // name and version; for RabbitMQ, the version is known after the start
@@ -59,6 +65,7 @@ type broker struct {
 	setup        setup       // of the running process
 	api, metrics string      // addresses with setup.http, as http://host:port
 	tlsAddr      string      // address with setup.tls
+	streamAddr   string      // address with setup.stream, with or without TLS
 	trust        *tls.Config // for clients with setup.tls
 	certs        string      // folder of the certificates with setup.tls
 
@@ -66,7 +73,7 @@ type broker struct {
 	prepare func() error // prepares dir before the first start; may be nil
 	cleanup func()       // called after the process has ended; may be nil
 
-	cluster *broker   // the same broker as a cluster; nil for a cluster, one of its nodes, and the relay
+	cluster *broker   // the same broker as a cluster; nil for a cluster, one of its nodes, and a yardstick
 	nodes   []*broker // nodes of a cluster; then the other fields are not used
 
 	cmd     *exec.Cmd       // nil while it is not running
@@ -82,7 +89,7 @@ func newBrokers(ctx context.Context, list, dir string, port int, warren string) 
 	peerPort, taken := port, map[string]bool{}
 	for entry := range strings.SplitSeq(list, ",") {
 		name, program, isPeer := strings.Cut(entry, "=")
-		reserved := slices.Contains([]string{"warren", "rabbitmq", "relay"}, strings.ToLower(name))
+		reserved := slices.Contains(append([]string{"warren", "rabbitmq"}, yardsticks...), strings.ToLower(name))
 		folder := filepath.Join(dir, fmt.Sprint("broker", len(taken)))
 		var b *broker
 		switch {
@@ -154,6 +161,9 @@ func newWarren(ctx context.Context, name, dir string, port int, program string) 
 				"WARREN_SSL_OPTIONS__CERTFILE="+filepath.Join(b.certs, serverCert),
 				"WARREN_SSL_OPTIONS__KEYFILE="+filepath.Join(b.certs, serverKey))
 		}
+		if b.setup.stream {
+			cmd.Env = append(cmd.Env, "WARREN_STREAM__LISTENERS__"+strings.ToUpper(b.transport())+"__1="+b.streamAddr)
+		}
 		if b.setup.commitDelay > 0 {
 			cmd.Env = append(cmd.Env, fmt.Sprint("WARREN_COMMIT_DELAY=", b.setup.commitDelay))
 		}
@@ -167,6 +177,7 @@ func newWarren(ctx context.Context, name, dir string, port int, program string) 
 		return cmd
 	}
 	b.serves(port + 4)
+	b.streamAddr = local(port + streamPort)
 	b.cluster = warrenCluster(b, dir+"-cluster", program, port+10)
 	return b, nil
 }
@@ -189,7 +200,7 @@ func (b *broker) serves(port int) {
 }
 
 // newRabbitMQ prepares the RabbitMQ installed in prefix. It uses three ports, for AMQP, its distribution, and its own
-// port mapper, two more for HTTP, and one for TLS.
+// port mapper, two more for HTTP, one for TLS, and one for the stream protocol.
 func newRabbitMQ(prefix, dir string, port int) (*broker, error) {
 	prefix, err := filepath.Abs(prefix) // it runs in dir
 	if err != nil {
@@ -208,6 +219,13 @@ func newRabbitMQ(prefix, dir string, port int) (*broker, error) {
 			settings += fmt.Sprintf("listeners.ssl.default = %s\nssl_options.certfile = %s\nssl_options.keyfile = %s\n",
 				b.tlsAddr, filepath.Join(b.certs, serverCert), filepath.Join(b.certs, serverKey))
 		}
+		if b.setup.stream {
+			if b.setup.tls {
+				settings += "stream.listeners.tcp = none\n"
+			}
+			settings += fmt.Sprintf("stream.listeners.%s.1 = %s\n", b.transport(), b.streamAddr)
+			return "[rabbitmq_stream].\n", settings, nil
+		}
 		if !b.setup.http {
 			return "[].\n", settings, nil
 		}
@@ -216,7 +234,7 @@ func newRabbitMQ(prefix, dir string, port int) (*broker, error) {
 		return "[rabbitmq_management,rabbitmq_prometheus,rabbitmq_shovel].\n", settings, nil
 	})
 	b.serves(port + 5)
-	b.tlsAddr = local(port + 8)
+	b.tlsAddr, b.streamAddr = local(port+8), local(port+streamPort)
 	b.cluster = rabbitCluster(b, prefix, dir+"-cluster", port+19)
 	return b, nil
 }
@@ -353,8 +371,8 @@ func (b *broker) start(ctx context.Context) error {
 
 // await waits until the process serves clients, and returns the name and version that it reports.
 func (b *broker) await(ctx context.Context) (string, error) {
-	if b.name == relayName {
-		return relayName, awaitRelay(ctx, b.addr)
+	if b.isYardstick() {
+		return b.name, awaitYardstick(ctx, b.addr)
 	}
 	return perf.Await(ctx, b.endpoint())
 }

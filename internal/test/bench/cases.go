@@ -19,9 +19,10 @@ type benchCase struct {
 	setup setup
 	// cluster is set if the case requires three nodes, with all queues mirrored on all of them.
 	cluster bool
-	relayed bool // also runs on the relay
 	checked bool // part of `make bench-check`
 	run     runFunc
+
+	yardstick string // relayName or sendfileName if the case also runs on that program
 }
 
 // A runFunc runs a case on one broker, and returns a figure for each row.
@@ -62,7 +63,7 @@ const (
 
 // cases are all cases of the bench. To add one, add an entry to one of the lists; load and loadCase make it from a
 // perf.Config.
-var cases = slices.Concat(fullCases, rateCases, streamCases, otherCases)
+var cases = slices.Concat(fullCases, rateCases, streamCases, protocolCases, otherCases)
 
 // fullCases are the cases at full load.
 var fullCases = []benchCase{

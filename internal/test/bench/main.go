@@ -3,8 +3,8 @@
 //
 // The brokers alternate case by case, so that other activity on the machine affects all of them. The main result is the
 // CPU time of a broker's processes per million deliveries, because it depends much less on other activity than rates
-// do. The cases are defined in the tables in cases.go, rates.go and streams.go. Those at a fixed rate also run on a
-// bare relay.
+// do. The cases are defined in the tables in cases.go, rates.go, streams.go and protocol.go. Some also run on a
+// yardstick: those at a fixed rate on a bare relay, and readers of the stream protocol on a bare sendfile.
 //
 // RabbitMQ is that of Debian's package rabbitmq-server, unless -brokers names another. The bench starts its own node,
 // with its own folders and ports, and removes everything afterwards. Without RabbitMQ the table lacks its columns.
@@ -41,8 +41,11 @@ func main() {
 }
 
 func command(args []string) error {
-	if len(args) == 2 && args[0] == relayCommand {
+	if len(args) == 2 && args[0] == relayName {
 		return runRelay(args[1])
+	}
+	if len(args) == 2 && args[0] == sendfileName {
+		return runSendfile(args[1])
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -60,7 +63,7 @@ func bench(ctx context.Context, args []string) error {
 	only := fs.String("case", "", "regular expression of the cases to run")
 	names := fs.String("brokers", "warren,rabbitmq",
 		"brokers that take turns; NAME=PATH is another build of Warren, rabbitmq=FOLDER another RabbitMQ")
-	withRelay := fs.Bool("relay", true, "run the cases at a fixed rate on the bare relay too")
+	withRelay := fs.Bool("relay", true, "run cases on their yardstick too: the bare relay, or sendfile")
 	check := fs.Bool("check", false, "compare the CPU time with the other builds', and fail if it is over 5 % higher")
 	count := fs.Int("count", 1, "runs of each case; the table shows medians")
 	port := fs.Int("port", 25760, "first port on 127.0.0.1; 30 are used, and 30 more for each other build")
@@ -80,7 +83,7 @@ func bench(ctx context.Context, args []string) error {
 	}
 	if *list {
 		for _, c := range chosen {
-			fmt.Printf("%-22s %s\n", c.name, c.about)
+			fmt.Printf("%-26s %s\n", c.name, c.about)
 		}
 		return nil
 	}
@@ -100,11 +103,13 @@ func bench(ctx context.Context, args []string) error {
 		return errors.New("-check needs another build, as in -brokers warren,old=PATH")
 	}
 	if *withRelay && !*check {
-		relay, err := newRelay(filepath.Join(dir, relayName), *port+relayPort)
-		if err != nil {
-			return err
+		for i, name := range yardsticks {
+			b, err := newYardstick(name, filepath.Join(dir, name), *port+yardstickPort+i)
+			if err != nil {
+				return err
+			}
+			t.brokers = append(t.brokers, b)
 		}
-		t.brokers = append(t.brokers, relay)
 	}
 	for _, b := range t.brokers {
 		defer b.stopAll()
@@ -149,9 +154,9 @@ func inTurn(brokers []*broker, round int) []*broker {
 func turn(ctx context.Context, t *table, round int, c benchCase, b *broker, opt options) error {
 	one := b
 	switch {
-	case b.name == relayName && !c.relayed:
+	case b.isYardstick() && b.name != c.yardstick:
 		return nil
-	case b.name == relayName:
+	case b.isYardstick():
 		c.setup = setup{}
 	case c.cluster:
 		one = b.cluster
@@ -164,7 +169,8 @@ func turn(ctx context.Context, t *table, round int, c benchCase, b *broker, opt 
 		return err
 	}
 	if c.fresh {
-		defer one.stop() // its queues would burden later runs
+		defer os.RemoveAll(one.dir) // its files would compete with later runs for the system's cache
+		defer one.stop()            // its queues would burden them
 	}
 	b.title = one.title
 	figures, err := c.run(ctx, one, opt)

@@ -20,7 +20,9 @@ func loadCase(c benchCase, cfg perf.Config, readings ...reading) benchCase {
 	for _, r := range readings {
 		c.rows = append(c.rows, r.row)
 	}
-	c.relayed = cfg.Rate > 0 && !c.cluster
+	if cfg.Rate > 0 && !c.cluster {
+		c.yardstick = relayName
+	}
 	c.run = func(ctx context.Context, b *broker, opt options) (out []figure, err error) {
 		if cfg.Rate > 0 { // each producer's first message belongs to the warmup
 			opt.warmup = max(opt.warmup, time.Duration(float64(cfg.Producers)/cfg.Rate*float64(time.Second)))

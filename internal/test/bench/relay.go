@@ -6,28 +6,26 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"time"
 )
 
-// relayCommand is the argument with which the bench starts its own program as the relay, followed by the address.
-const relayCommand = "relay"
-
-// newRelay prepares the relay, the yardstick of the cases at a fixed rate: a process that only reads from one socket
-// and writes to another, in the usual way of Go. At low rates most CPU time goes into waking up and into the sockets,
-// and their cost depends on the machine.
-func newRelay(dir string, port int) (*broker, error) {
+// newYardstick prepares a yardstick: the bench's own program, with the arguments name and an address.
+func newYardstick(name, dir string, port int) (*broker, error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	b := &broker{name: relayName, title: relayName, dir: dir, addr: local(port), slow: 1}
-	b.command = func() *exec.Cmd { return exec.Command(program, relayCommand, b.addr) }
+	b := &broker{name: name, title: name, dir: dir, addr: local(port), slow: 1}
+	b.command = func() *exec.Cmd { return exec.Command(program, name, b.addr) }
 	return b, nil
 }
 
-// awaitRelay waits until the relay at addr accepts connections.
-func awaitRelay(ctx context.Context, addr string) error {
-	for opened := 0; opened < 2; { // a single connection would shift all later pairs
+func (b *broker) isYardstick() bool { return slices.Contains(yardsticks, b.name) }
+
+// awaitYardstick waits until the yardstick at addr accepts connections.
+func awaitYardstick(ctx context.Context, addr string) error {
+	for opened := 0; opened < 2; { // a single connection would shift the relay's later pairs
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()
@@ -39,7 +37,9 @@ func awaitRelay(ctx context.Context, addr string) error {
 	return nil
 }
 
-// runRelay is the relay's process. It returns only if it fails.
+// runRelay is the process of the relay, the yardstick of the cases at a fixed rate: it only reads from one socket and
+// writes to another, in the usual way of Go. At low rates most CPU time goes into waking up and into the sockets, and
+// their cost depends on the machine. It returns only if it fails.
 func runRelay(addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {

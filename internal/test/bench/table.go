@@ -72,7 +72,7 @@ func (t *table) ratios(name string, row int, other string) (all []float64) {
 // peers returns the names of the other builds of Warren.
 func (t *table) peers() (names []string) {
 	for _, b := range t.brokers {
-		if b.name != warrenName && b.name != rabbitName && b.name != relayName {
+		if b.name != warrenName && b.name != rabbitName && !b.isYardstick() {
 			names = append(names, b.name)
 		}
 	}
@@ -108,7 +108,7 @@ func (t *table) columns() []column {
 		{"unit", func(c *benchCase, i int) string { return c.rows[i].unit }},
 	}
 	brokers := t.ran(slices.Concat([]string{warrenName}, t.peers(), []string{rabbitName})...)
-	for _, name := range append(brokers, t.ran(relayName)...) {
+	for _, name := range append(brokers, t.ran(yardsticks...)...) {
 		all = append(all, column{name, func(c *benchCase, i int) string { return number(value(c, i, name)) }})
 		if name == warrenName || !slices.Contains(brokers, warrenName) {
 			continue
@@ -160,7 +160,7 @@ const evenPace = 1.05
 func (t *table) markdown(chosen []benchCase) string {
 	var s strings.Builder
 	for _, b := range t.brokers {
-		if b.name != relayName {
+		if !b.isYardstick() {
 			fmt.Fprintf(&s, "%s, ", b.title)
 		}
 	}
