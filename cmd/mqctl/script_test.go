@@ -57,6 +57,7 @@ func startNode(t *testing.T) *node.Node {
 	_, api, _ := net.SplitHostPort(freeport.Addr())
 	cfg.Management.IP, cfg.Management.Port, cfg.Prometheus.Port, cfg.Health.Port = "127.0.0.1", api, "", ""
 	cfg.Listeners = []config.Listener{{Name: "test", Addr: freeport.Addr()}}
+	cfg.StreamPorts.Listeners = []config.Listener{{Name: "test", Addr: freeport.Addr()}}
 	n, err := node.Start(t.Context(), cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +73,8 @@ func play(t *testing.T, script string) string {
 	uri := "amqp://guest:guest@" + n.Addrs()[0].String()
 	dir, port, api := t.TempDir(), portOf(n.Addrs()[0]), portOf(n.ManagementAddr())
 	variable := strings.NewReplacer("$DIR", dir, "$PORT", port, "$API", api)
-	constant := strings.NewReplacer(dir, "$DIR", data, "DATA", port, "PORT", api, "API")
+	constant := strings.NewReplacer(dir, "$DIR", data, "DATA", port, "PORT", api, "API",
+		portOf(n.Addrs()[1]), "STREAM")
 	here := surroundings(t, map[string]string{"WARREN_DATA_DIR": data})
 	var out strings.Builder
 	var pid string // of the last connection listed, for a command that closes it

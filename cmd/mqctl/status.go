@@ -207,6 +207,8 @@ var purposes = map[string]string{
 	"http/prometheus":  "Prometheus exporter API over HTTP",
 	"https/prometheus": "Prometheus exporter API over TLS (HTTPS)",
 	"clustering":       "inter-node and CLI tool communication",
+	"stream":           "stream",
+	"stream/ssl":       "stream/ssl",
 }
 
 // listeners returns the listeners in an overview, in the form of the tools' JSON output.

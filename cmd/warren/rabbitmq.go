@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -69,6 +70,11 @@ func loadAs(i *rabbitmq.Installation, s config.Sources) (*config.Config, []confi
 		otherwise("log.file", "false")
 	} else {
 		otherwise("log.file", i.Node+".log")
+	}
+	// The plugin opens this port on all interfaces, wherever AMQP listens.
+	if cfg.Stream.FollowsAMQP && (slices.Contains(plugins, "rabbitmq_stream") ||
+		slices.Contains(plugins, "rabbitmq_stream_management")) {
+		otherwise("stream.listeners.tcp.default", strconv.Itoa(config.StreamPort))
 	}
 	if i.Peers != "" {
 		otherwise("warren.cluster_listen", ":"+i.Peers)

@@ -4,7 +4,7 @@ import "strings"
 
 // Reasons for keys of features that Warren lacks. Users may depend on these, so they are logged as warnings.
 const (
-	noProtocol  = "Warren speaks AMQP 0-9-1 only"
+	noProtocol  = "Warren speaks only AMQP 0-9-1 and the stream protocol"
 	noBackEnd   = "the only authentication back end is internal"
 	noDiscovery = "the available discovery back ends are classic_config, dns and k8s"
 )
@@ -28,6 +28,10 @@ var accepted = []struct{ why, keys string }{
 		tcp_listen_options.low_msgq_watermark tcp_listen_options.low_watermark tcp_listen_options.port
 		tcp_listen_options.priority tcp_listen_options.send_timeout tcp_listen_options.tos tcp_listen_options.binary
 		tcp_listen_options.packet tcp_listen_options.reuseaddr`},
+	{"the setting without stream. applies to the stream protocol too", "stream.proxy_protocol"},
+	{"auth_mechanisms decides whether certificates log users in", "stream.ssl_cert_login"},
+	{"ssl_options and stream.tcp_listen_options apply", "stream.ssl_listen_options stream.ssl_listen_options.*"},
+	{"handshake_timeout applies to the stream protocol too", "stream.connection_negotiation_step_timeout"},
 	{"clients are always shown by address", "reverse_dns_lookups"},
 	{"pods are reached by address, whatever their names",
 		"cluster_formation.k8s.address_type cluster_formation.k8s.hostname_suffix cluster_formation.k8s.seed_node"},
@@ -44,7 +48,8 @@ var accepted = []struct{ why, keys string }{
 	{"Warren's storage is different, see docs/storage.md", `
 		queue_index_embed_msgs_below message_store_shutdown_timeout mnesia_table_loading_retry_timeout
 		mnesia_table_loading_retry_limit msg_store_* queue_index_* lazy_queue_* fhc_* quorum_cluster_size
-		quorum_commands_soft_limit classic_queue.* quorum_queue.* raft.* metadata_store.* vhost_restart_strategy`},
+		quorum_commands_soft_limit classic_queue.* quorum_queue.* raft.* metadata_store.* vhost_restart_strategy
+		osiris.* stream.replication.*`},
 	{"Warren's flow control is different, see docs/memory-and-flow.md",
 		"credit_flow_default_credit credit_flow_default_credit.* flow_control mirroring_flow_control"},
 	{"messages are written to disk at once, not paged out later", "vm_memory_high_watermark_paging_ratio"},
@@ -86,7 +91,7 @@ var accepted = []struct{ why, keys string }{
 		auth_ldap.* auth_http.* auth_oauth2.* auth_cache.* trust_store.* management.uaa_client_id
 		management.uaa_location management.enable_uaa management.oauth_*`},
 	{noProtocol, `
-		mqtt.* stomp.* web_mqtt.* web_stomp.* stream.* amqp1_0.* anonymous_login_user anonymous_login_pass
+		mqtt.* stomp.* web_mqtt.* web_stomp.* amqp1_0.* anonymous_login_user anonymous_login_pass
 		session_max_per_connection link_max_per_session`},
 	{"statistics are kept for a day, with decreasing resolution", "management.sample_retention_policies.*"},
 	{"HTTP requests are not logged", "management.http_log_dir http_dispatch.*"},
@@ -122,6 +127,10 @@ func why(key string) string {
 				return a.why
 			}
 		}
+	}
+	rest, ok := strings.CutPrefix(key, "stream.")
+	if ok && (strings.HasPrefix(rest, "tcp_listen_options") || strings.HasPrefix(rest, "num_acceptors.")) {
+		return why(rest) // as for AMQP
 	}
 	return ""
 }

@@ -20,8 +20,8 @@ import (
 // Config holds all settings of one node. Load or Default creates it, and it does not change afterwards.
 type Config struct {
 	Protocols
-	TLS TLS
-	TCP TCP
+	TLS    TLS
+	Stream Stream
 
 	Management HTTP // the management API
 	API        API  // behaviour of the management API
@@ -208,6 +208,7 @@ const Unlimited = math.MaxInt
 // Default returns the settings of a node without a file.
 func Default() *Config {
 	c := new(Config)
+	c.Stream.FollowsAMQP = true
 	for _, s := range all() {
 		if s.Default == "" {
 			continue

@@ -392,7 +392,8 @@ func TestLoadWarns(t *testing.T) {
 		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = ANONYMOUS",
 			"warren.conf:2: auth_mechanisms.2 has no effect in Warren: anonymous logins are not supported"},
 		{"mqtt.listeners.tcp.default = 1883",
-			"warren.conf:1: mqtt.listeners.tcp.default has no effect in Warren: Warren speaks AMQP 0-9-1 only"},
+			"warren.conf:1: mqtt.listeners.tcp.default has no effect in Warren: " +
+				"Warren speaks only AMQP 0-9-1 and the stream protocol"},
 		{"cluster_partition_handling = autoheal",
 			"warren.conf:1: cluster_partition_handling has no effect in Warren: " +
 				"a node without a majority confirms nothing, keeps its clients and recovers by itself"},

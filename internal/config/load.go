@@ -224,7 +224,8 @@ func (l *loader) check() {
 	c := l.c
 	for _, p := range protocols {
 		if list := p.ports(c).TLSListeners; len(list) > 0 && (c.TLS.CertFile == "" || c.TLS.KeyFile == "") {
-			l.fault(p.key+".ssl."+list[0].Name, errors.New("needs ssl_options.certfile and ssl_options.keyfile"))
+			l.fault(p.prefix+"listeners.ssl."+list[0].Name,
+				errors.New("needs ssl_options.certfile and ssl_options.keyfile"))
 		}
 	}
 	l.checkTLS("ssl_options", c.TLS)

@@ -13,8 +13,8 @@ import (
 
 // refused matches the values that RabbitMQ's schema accepts and Warren does not.
 var refused = regexp.MustCompile(strings.Join([]string{
-	`^listeners\.(tcp|ssl)\.1\t|\.port\t`, // RabbitMQ ends if it cannot listen there
-	`\.ip\t`,                              // an incomplete address
+	`^(stream\.)?listeners\.(tcp|ssl)\.1\t|\.port\t`, // RabbitMQ ends if it cannot listen there
+	`\.ip\t`, // an incomplete address
 	`\.rotation\.date\t|^definitions\.import_backend\t`, // RabbitMQ ends when it reads them
 	// would permit more than was configured
 	`\.crl_check\t|^prometheus\.authentication|^auth_backends\.1|^credential_validator\.val`,

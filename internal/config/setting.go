@@ -38,8 +38,9 @@ type group struct {
 func groups() []group {
 	return []group{
 		{"Listeners", listeners()},
-		{"TLS", append(tlsOptions("ssl_options", "AMQP", func(c *Config) *TLS { return &c.TLS }), tlsLogins()...)},
+		{"TLS", append(tlsOptions("ssl_options", "clients", func(c *Config) *TLS { return &c.TLS }), tlsLogins()...)},
 		{"Protocol limits", protocolLimits()},
+		{"Stream protocol", streamProtocol()},
 		{"Limits of the node", nodeLimits()},
 		{"Users and logins", logins()},
 		{"What a new vhost gets", vhostDefaults()},

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"math"
 	"strings"
 	"time"
 )
@@ -26,7 +25,7 @@ func sockets() []Setting {
 			Doc: "Milliseconds for the TLS handshake, as part of `handshake_timeout`.",
 			Set: duration(time.Millisecond, func(c *Config) *time.Duration { return &c.TLSHandshakeTimeout })},
 		{Key: "proxy_protocol", Default: "false",
-			Doc: "`true`: every AMQP connection must start with a PROXY protocol header, version 1 or 2, " +
+			Doc: "`true`: every AMQP or stream connection must start with a PROXY protocol header, version 1 or 2, " +
 				"which contains the client's address.",
 			Set: boolean(func(c *Config) *bool { return &c.ProxyProtocol })},
 		{Key: "warren.proxy_protocol.trusted.$n",
@@ -34,22 +33,10 @@ func sockets() []Setting {
 				"whose connections may start with a PROXY protocol header. " +
 				"It is refused from elsewhere.",
 			Set: network(func(c *Config) *[]string { return &c.ProxyTrusted })},
-		{Key: "tcp_listen_options.nodelay", Default: "true",
-			Doc: "Send small packets at once (TCP_NODELAY).",
-			Set: boolean(func(c *Config) *bool { return &c.TCP.NoDelay })},
-		{Key: "tcp_listen_options.keepalive", Default: "false",
-			Doc: "TCP keepalive on client connections, in addition to AMQP heartbeats.",
-			Set: boolean(func(c *Config) *bool { return &c.TCP.KeepAlive })},
-		{Key: "tcp_listen_options.sndbuf", Default: "0",
-			Doc: "Size of the socket's send buffer in bytes; 0 is the system's default.",
-			Set: bytes(0, math.MaxInt32, func(c *Config) *int { return &c.TCP.SendBuffer })},
-		{Key: "tcp_listen_options.recbuf", Default: "0",
-			Doc: "Size of the socket's receive buffer in bytes; 0 is the system's default.",
-			Set: bytes(0, math.MaxInt32, func(c *Config) *int { return &c.TCP.ReceiveBuffer })},
 	}
 }
 
-// tlsOptions returns the TLS settings, which are the same for AMQP and for each HTTP service.
+// tlsOptions returns the TLS settings, which are the same for clients and for each HTTP service.
 func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 	own := ""
 	if prefix != "ssl_options" {

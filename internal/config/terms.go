@@ -76,6 +76,10 @@ rabbitmq_event_exchange event_exchange
 rabbitmq_shovel.shovels warren.shovel
 rabbitmq_mqtt mqtt
 rabbitmq_stomp stomp
+rabbitmq_stream.tcp_listeners stream.listeners.tcp
+rabbitmq_stream.ssl_listeners stream.listeners.ssl
+rabbitmq_stream.num_tcp_acceptors stream.num_acceptors.tcp
+rabbitmq_stream.num_ssl_acceptors stream.num_acceptors.ssl
 rabbitmq_stream stream
 rabbitmq_web_mqtt web_mqtt
 rabbitmq_web_stomp web_stomp
@@ -97,7 +101,6 @@ lager erlang.lager
 os_mon erlang.os_mon
 ra raft
 aten raft
-osiris stream
 syslog log.syslog
 sysmon_handler sysmon_handler`) {
 		if f := strings.Fields(line); len(f) == 2 {
@@ -183,6 +186,9 @@ func (l *loader) readArguments(env []string) {
 			}
 			path, term := a[0][1:]+"."+a[1], strings.Join(a[2:], " ")
 			value, err := erlang.Parse(term)
+			if err != nil && strings.HasPrefix(path, "rabbitmq_stream.advertised_") { // such as an IP address
+				value, err = erlang.Term{Kind: erlang.String, Text: term}, nil
+			}
 			if err != nil {
 				l.fault(name, fmt.Errorf("%s: %s is no Erlang term", path, term))
 				continue
@@ -248,7 +254,8 @@ func (t *terms) add(path string, v erlang.Term) {
 	key := confKey(path)
 	tag, value, tagged := pair(v)
 	switch {
-	case key == "listeners.tcp", key == "listeners.ssl", key == "management.cors.allow_origins":
+	case key == "listeners.tcp", key == "listeners.ssl", key == "stream.listeners.tcp", key == "stream.listeners.ssl",
+		key == "management.cors.allow_origins":
 		t.addAddresses(key, v.Items)
 	case key == "loopback_users":
 		t.addNames(key, "guest", v.Items)

@@ -39,7 +39,6 @@ type Handler interface {
 // Options configure a Front. Zero values are not defaults: internal/config has those.
 type Options struct {
 	Log     *slog.Logger
-	Prepare func(net.Conn) error // sets options of an accepted socket; may be nil
 	Proxies Proxies
 
 	HandshakeTimeout    time.Duration // until Conn.Ready; 0: none
@@ -146,11 +145,6 @@ func (f *Front) accept(l net.Listener, secure *tls.Config, p Protocol) {
 
 // admit starts the reader of a new connection, unless too many are open. inside is true if the client is this process.
 func (f *Front) admit(nc net.Conn, secure *tls.Config, p Protocol, inside bool) {
-	if f.opt.Prepare != nil {
-		if err := f.opt.Prepare(nc); err != nil {
-			f.log.Warn("failed to set socket options", "peer", nc.RemoteAddr().String(), "error", err)
-		}
-	}
 	c := newConn(f, nc, secure, inside)
 	c.handler = p.Open(c)
 	f.mu.Lock()

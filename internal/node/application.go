@@ -108,6 +108,7 @@ func (n *Node) stopApp() {
 	n.alarms.Store(nil)
 	m := n.member.Load()
 	endHurry := m.hurry()
+	n.directory.suspend()
 	n.stopLinks()
 	close(n.stop)
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)

@@ -56,6 +56,7 @@ type member struct {
 	ram      *ram.Store // of a RAM node
 	gossip   *cluster.Members
 	book     *book
+	sites    *sites
 	queues   leaderships
 	asks     chan consensus.Command
 
@@ -77,7 +78,8 @@ var errOutdated = errors.New(
 func (n *Node) newMember() (*member, error) {
 	m := &member{
 		node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}),
-		opened: make(chan struct{}), book: newBook(), asks: make(chan consensus.Command, maxAsks),
+		opened: make(chan struct{}), book: newBook(), sites: newSites(),
+		asks: make(chan consensus.Command, maxAsks),
 	}
 	m.queues.m = m
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
@@ -433,6 +435,7 @@ func (m *member) close() {
 		if err := m.net.Close(); err != nil {
 			m.log.Debug("closing the cluster listener failed", "error", err)
 		}
+		m.sites.tasks.Wait()
 	}
 	if m.ram != nil {
 		if err := m.ram.Close(); err != nil {

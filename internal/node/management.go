@@ -86,7 +86,7 @@ func (n *Node) ManagementAddr() net.Addr {
 
 // Listeners implements mgmt.Host.
 func (n *Node) Listeners() (out []mgmt.Listener) {
-	for _, p := range n.ports {
+	for _, p := range n.ports() {
 		l := mgmt.Listener{Protocol: p.name, Addr: p.Addr()}
 		if p.overTLS {
 			l.Protocol, l.Certificates = p.name+"/ssl", n.certificates.clients.chain()

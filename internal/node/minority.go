@@ -63,7 +63,7 @@ func (n *Node) pauseMinority(m *member) {
 	n.log.Warn("paused by pause_minority: clients are disconnected and refused until a majority is reachable")
 	n.gate.Lock()
 	n.paused = true
-	n.front.Suspend()
+	n.suspend()
 	n.gate.Unlock()
 	n.front.Dismiss()
 	m.giveUp()

@@ -75,18 +75,19 @@ type Node struct {
 	slow   atomic.Bool                   // writes to the message log are far too slow
 	owners atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
 
-	reserved bool     // the reserve exists; owned by watch
-	shrinker shrinker // owned by watch
-	broker   *broker.Broker
-	front    *front.Front
-	server   *server.Server
-	streams  *stream.Server
-	mgmt     *mgmt.Server // nil until the node is about to accept clients
-	services []service    // HTTP listeners
-	metrics  *http.Server
-	links    atomic.Pointer[links] // nil while the application does not run
-	ports    []port
-	stop     chan struct{}
+	reserved  bool     // the reserve exists; owned by watch
+	shrinker  shrinker // owned by watch
+	broker    *broker.Broker
+	front     *front.Front
+	server    *server.Server
+	streams   *stream.Server
+	directory *directory
+	mgmt      *mgmt.Server // nil until the node is about to accept clients
+	services  []service    // HTTP listeners
+	metrics   *http.Server
+	links     atomic.Pointer[links] // nil while the application does not run
+	opened    atomic.Pointer[[]port]
+	stop      chan struct{}
 
 	certificates certificates
 	tasks        sync.WaitGroup
@@ -191,7 +192,7 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	n.front = front.New(front.Options{
-		Log: n.log, Prepare: func(c net.Conn) error { return prepare(c, cfg.TCP) }, Proxies: proxies(cfg),
+		Log: n.log, Proxies: proxies(cfg),
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
 		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes),
 	})
@@ -200,12 +201,8 @@ func (n *Node) start(ctx context.Context) error {
 		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
 		Limits: clientLimits(cfg), MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	})
-	n.streams = stream.New(stream.Options{
-		Broker: n.broker, Users: users, Log: n.log, Directory: directory{},
-		Product: "RabbitMQ", Version: CompatibleVersion,
-		FrameMax: 1 << 20, Heartbeat: time.Minute, MaxMessageSize: cfg.MaxMessageSize, Credits: 50_000, Unblock: 12_500,
-	})
-	n.ports = ports
+	n.openStreams(users)
+	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
 	n.broker.Turn(time.Now(), n.levels())
@@ -299,9 +296,9 @@ func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 	return m.start(ctx, n.broker, o)
 }
 
-// Addrs returns the addresses of the client listeners: AMQP first, and plain TCP before TLS.
+// Addrs returns the addresses of the client listeners: AMQP first, its plain TCP before its TLS.
 func (n *Node) Addrs() (out []net.Addr) {
-	for _, p := range n.ports {
+	for _, p := range n.ports() {
 		out = append(out, p.Addr())
 	}
 	return out
@@ -427,28 +424,6 @@ func clientLimits(cfg *config.Config) server.Limits {
 		ChannelMax: cfg.ChannelMax,
 		Consumers:  cfg.ConsumerMaxPerChannel,
 	}
-}
-
-// prepare sets the options of an accepted socket, other than those of listenTCP.
-func prepare(c net.Conn, o config.TCP) error {
-	t, ok := c.(*net.TCPConn)
-	if !ok {
-		return nil
-	}
-	if !o.NoDelay { // package net has switched it on
-		if err := t.SetNoDelay(false); err != nil {
-			return err
-		}
-	}
-	if o.SendBuffer > 0 {
-		if err := t.SetWriteBuffer(o.SendBuffer); err != nil {
-			return err
-		}
-	}
-	if o.ReceiveBuffer > 0 {
-		return t.SetReadBuffer(o.ReceiveBuffer)
-	}
-	return nil
 }
 
 // nodeName returns the node's name in the management API and in metrics.

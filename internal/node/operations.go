@@ -21,7 +21,7 @@ func (n *Node) Suspend() {
 	defer n.gate.Unlock()
 	if !n.suspended {
 		n.suspended = true
-		n.front.Suspend()
+		n.suspend()
 		n.log.Warn("listeners suspended: new clients are refused")
 	}
 }
@@ -46,6 +46,7 @@ func (n *Node) Resume() error {
 func (n *Node) reopen() error {
 	p, err := n.listen()
 	if err == nil {
+		n.opened.Store(&p)
 		n.accept(p)
 	}
 	return err

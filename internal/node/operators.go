@@ -178,6 +178,7 @@ const (
 	askNoSync = 's' // stop synchronising it
 	askPlace  = 'p' // remove the node whose name the sender has taken over; followed by the name
 	askReply  = 'r' // check that a channel waits for direct replies; followed by its name for replies
+	askSite   = 'l' // return the stream listeners when they have changed; followed by the previous answer
 )
 
 // Synchronise implements mgmt.Cluster.

@@ -93,6 +93,7 @@ func (m *member) Linked(who cluster.Identity) {
 	m.book.linked[who.Node] = who
 	m.book.mu.Unlock()
 	m.hub.Linked(who)
+	m.sites.follow(m.net, who.Node)
 	m.book.linking(m.replicas.Linked)
 }
 
@@ -100,6 +101,7 @@ func (m *member) Linked(who cluster.Identity) {
 func (m *member) Unlinked(who cluster.Identity, why error) {
 	m.log.Debug("cluster link lost", "node", who.Node.String(), "reason", why)
 	m.hub.Unlinked(who)
+	m.sites.forget(who.Node)
 	m.book.mu.Lock()
 	defer m.book.mu.Unlock()
 	if n, reported := m.book.reported[who.Node]; reported {
@@ -128,6 +130,8 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 	<-m.made
 	g := m.running()
 	switch {
+	case len(body) > 0 && body[0] == askSite:
+		return m.sites.answer(ctx, body[1:])
 	case g == nil || len(body) == 0:
 		return nil, errNotYet
 	case body[0] == consensus.Mark:

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -15,16 +16,22 @@ import (
 
 // A protocol is a client protocol with the ports that serve it.
 type protocol struct {
-	name string // name of its listeners in the management API
+	name                string // name of its listeners in the management API
+	logName, tlsLogName string // RabbitMQ's words for them in the log
 	config.Ports
-	speak func() front.Protocol // not called before the node serves clients
+	defaults []config.Listener     // without TLS; they take another port if theirs is in use
+	speak    func() front.Protocol // not called before the node serves clients
 }
+
+// streamProtocol is the name of the stream protocol's listeners.
+const streamProtocol = "stream"
 
 // protocols returns all client protocols of the node. AMQP is the first: see Addrs.
 func (n *Node) protocols() []protocol {
 	return []protocol{
-		{"amqp", n.cfg.Ports, func() front.Protocol { return n.server }},
-		{"stream", n.cfg.StreamPorts, func() front.Protocol { return n.streams }},
+		{"amqp", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() front.Protocol { return n.server }},
+		{streamProtocol, "Stream TCP", "Stream TLS", n.cfg.StreamPorts, n.cfg.DefaultStreamListeners(),
+			func() front.Protocol { return n.streams }},
 	}
 }
 
@@ -33,22 +40,50 @@ type port struct {
 	net.Listener
 	protocol
 	overTLS bool
+	log     *slog.Logger
 }
 
-// listen opens the configured ports, without accepting clients yet.
+// Accept returns the next client's socket, with the protocol's options set.
+func (p port) Accept() (net.Conn, error) {
+	c, err := p.Listener.Accept()
+	if err == nil {
+		if err := prepare(c, p.TCP); err != nil {
+			p.log.Warn("failed to set socket options", "peer", c.RemoteAddr().String(), "error", err)
+		}
+	}
+	return c, err
+}
+
+// ports returns the ports that were opened last; they may be closed by now.
+func (n *Node) ports() []port {
+	if p := n.opened.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// listen opens the ports, without accepting clients yet.
 func (n *Node) listen() (out []port, err error) {
+	before := n.ports()
 	for _, p := range n.protocols() {
-		for i, l := range slices.Concat(p.Listeners, p.TLSListeners) {
+		configured := slices.Concat(p.Listeners, p.TLSListeners)
+		for i, l := range slices.Concat(configured, p.defaults) {
 			addr := l.Addr
-			if at := len(out); at < len(n.ports) {
-				addr = again(addr, n.ports[at].Addr())
+			if at := len(out); at < len(before) {
+				addr = again(addr, before[at].Addr())
 			}
-			nl, err := listenTCP(addr, n.cfg.TCP)
+			nl, err := listenTCP(addr, p.TCP)
+			if err != nil && i >= len(configured) {
+				n.log.Warn("default port not available: a free one is used", "protocol", p.name, "error", err)
+				host, _, _ := net.SplitHostPort(addr)
+				nl, err = listenTCP(net.JoinHostPort(host, "0"), p.TCP)
+			}
 			if err != nil {
 				closeAll(out)
 				return nil, fmt.Errorf("listen on %s: %w", l.Addr, err)
 			}
-			out = append(out, port{nl, p, i >= len(p.Listeners)})
+			overTLS := i >= len(p.Listeners) && i < len(configured)
+			out = append(out, port{nl, p, overTLS, n.log.With("category", "connection")})
 		}
 	}
 	return out, nil
@@ -64,17 +99,46 @@ func listenTCP(addr string, o config.TCP) (net.Listener, error) {
 	return c.Listen(context.Background(), "tcp", addr)
 }
 
-// accept starts accepting clients at the ports.
+// prepare sets the options of an accepted socket, other than those of listenTCP.
+func prepare(c net.Conn, o config.TCP) error {
+	t, ok := c.(*net.TCPConn)
+	if !ok {
+		return nil
+	}
+	if !o.NoDelay { // package net has switched it on
+		if err := t.SetNoDelay(false); err != nil {
+			return err
+		}
+	}
+	if o.SendBuffer > 0 {
+		if err := t.SetWriteBuffer(o.SendBuffer); err != nil {
+			return err
+		}
+	}
+	if o.ReceiveBuffer > 0 {
+		return t.SetReadBuffer(o.ReceiveBuffer)
+	}
+	return nil
+}
+
+// accept starts accepting clients at the ports. n.gate is held.
 func (n *Node) accept(ports []port) {
+	n.directory.publish(n.advertiser(ports))
 	for _, p := range ports {
 		var secure *tls.Config
-		kind := "TCP"
+		kind := p.logName
 		if p.overTLS {
-			secure, kind = n.certificates.clients.config(), "TLS (SSL)"
+			secure, kind = n.certificates.clients.config(), p.tlsLogName
 		}
 		n.log.Info("started " + kind + " listener on " + p.Addr().String())
-		n.front.Serve(p.Listener, secure, p.speak())
+		n.front.Serve(p, secure, p.speak())
 	}
+}
+
+// suspend closes the ports; existing connections stay open. n.gate is held.
+func (n *Node) suspend() {
+	n.directory.suspend()
+	n.front.Suspend()
 }
 
 func closeAll[C io.Closer](list []C) {

@@ -137,7 +137,7 @@ func (c *conn) open(cmd *wire.Command) {
 	c.sender = broker.NewSender(c.access(), nil)
 	c.sender.Stop = c.Dismissed()
 	c.phase = open
-	self := c.srv.opt.Directory.Self(c.Local, c.secure)
+	self := c.srv.opt.Directory.Self(c.Conn)
 	c.send(wire.Respond(nil, cmd, wire.OK).Properties(wire.Properties{
 		{Name: "advertised_host", Value: self.Host}, {Name: "advertised_port", Value: strconv.Itoa(self.Port)},
 	}))

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"log/slog"
-	"net"
 	"sync/atomic"
 	"time"
 
@@ -37,14 +36,14 @@ type Address struct {
 	Port int
 }
 
-// A Directory tells clients where the nodes of the cluster are. local is the address that the client has connected to,
-// and secure is true if it uses TLS. Any goroutine may call its methods, which do not wait.
+// A Directory tells clients where the nodes of the cluster are. The addresses depend on how the client c has
+// connected. Any goroutine may call its methods, which do not wait.
 type Directory interface {
 	// Self returns the address of this node.
-	Self(local net.Addr, secure bool) Address
+	Self(c *front.Conn) Address
 	// Locate returns the leader of a stream, and the other nodes that are up and have a current copy. ok is false if
 	// the stream has no leader now.
-	Locate(q *broker.Queue, local net.Addr, secure bool) (leader Address, ok bool, replicas []Address)
+	Locate(q *broker.Queue, c *front.Conn) (leader Address, ok bool, replicas []Address)
 }
 
 // A Server implements the stream protocol for the clients that a Front accepts.

@@ -130,7 +130,7 @@ func (c *conn) metadata(cmd *wire.Command) {
 		if q == nil {
 			continue
 		}
-		leader, ok, replicas := c.srv.opt.Directory.Locate(q, c.Local, c.secure)
+		leader, ok, replicas := c.locate(q)
 		if p.code = wire.StreamNotAvailable; !ok {
 			continue
 		}

@@ -15,7 +15,7 @@ var Built = []string{
 	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
 	"rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_management",
 	"rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_sharding",
-	"rabbitmq_shovel", "rabbitmq_shovel_management",
+	"rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_stream", "rabbitmq_stream_management",
 }
 
 // idle are plugins that may be enabled but change nothing. Other plugins depend on them, or they only add settings,
@@ -30,13 +30,11 @@ var idle = []string{
 
 // absent are plugins for protocols that Warren does not support.
 var absent = map[string]string{
-	"rabbitmq_amqp1_0":           "AMQP 1.0 on port 5672",
-	"rabbitmq_mqtt":              "MQTT on port 1883",
-	"rabbitmq_stomp":             "STOMP on port 61613",
-	"rabbitmq_stream":            "streams on port 5552",
-	"rabbitmq_stream_management": "streams on port 5552",
-	"rabbitmq_web_mqtt":          "MQTT on port 15675",
-	"rabbitmq_web_stomp":         "STOMP on port 15674",
+	"rabbitmq_amqp1_0":   "AMQP 1.0 on port 5672",
+	"rabbitmq_mqtt":      "MQTT on port 1883",
+	"rabbitmq_stomp":     "STOMP on port 61613",
+	"rabbitmq_web_mqtt":  "MQTT on port 15675",
+	"rabbitmq_web_stomp": "STOMP on port 15674",
 }
 
 // AllPlugins returns the plugins that may be enabled.

@@ -1,0 +1,115 @@
+package config
+
+import (
+	"math"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// StreamPort is the usual port of the stream protocol.
+const StreamPort = 5552
+
+// Stream configures the stream protocol, apart from its ports.
+type Stream struct {
+	FollowsAMQP bool // there are default listeners, unless StreamPorts has its own: see DefaultStreamListeners
+
+	Advertised, AdvertisedTLS Advertised
+
+	FrameMax        uint32        // bytes, offered in Tune; 0: no limit
+	Heartbeat       time.Duration // offered in Tune, whole seconds; 0: no heartbeats
+	Credits         int           // unconfirmed messages of a connection at which it is no longer read
+	Unblock         int           // free credits at which it is read again
+	VerifyChecksums bool
+}
+
+// Advertised is the address at which clients are told to reach a node. Zero values are chosen by the node.
+type Advertised struct {
+	Host string
+	Port int
+}
+
+// DefaultStreamListeners returns the stream listeners of a node for which none are configured: one for each AMQP
+// listener without TLS, on the same interface, so that no client gains access that it did not have. The ports 5672 to
+// 5679 give 5552 to 5559. Others give port 0, because any fixed one might belong to a program that starts later.
+func (c *Config) DefaultStreamListeners() (out []Listener) {
+	if !c.Stream.FollowsAMQP || len(c.StreamPorts.Listeners) > 0 {
+		return nil
+	}
+	web := []string{c.Management.Port, c.Management.TLSPort, c.Prometheus.Port, c.Prometheus.TLSPort}
+	for _, l := range c.Listeners {
+		host, amqp, _ := net.SplitHostPort(l.Addr)
+		n, _ := strconv.Atoi(amqp)
+		port := strconv.Itoa(StreamPort + n - 5672)
+		if n < 5672 || n > 5679 || slices.Contains(web, port) {
+			port = "0"
+		}
+		out = append(out, Listener{l.Name, net.JoinHostPort(host, port)})
+	}
+	return out
+}
+
+func streamProtocol() []Setting {
+	return []Setting{
+		{Key: "stream.advertised_host",
+			Doc: "Host name or address at which stream clients are told to reach this node. " +
+				"Unset, it [depends on how they connect](stream-protocol.md#addresses).",
+			Set: advertisedHost(func(c *Config) *string { return &c.Stream.Advertised.Host })},
+		{Key: "stream.advertised_port",
+			Doc: "Port that they are told. Unset, the listener's.",
+			Set: advertisedPort(func(c *Config) *int { return &c.Stream.Advertised.Port })},
+		{Key: "stream.advertised_tls_host",
+			Doc: "The host for clients with TLS. Unset, `stream.advertised_host`.",
+			Set: advertisedHost(func(c *Config) *string { return &c.Stream.AdvertisedTLS.Host })},
+		{Key: "stream.advertised_tls_port",
+			Doc: "The port for clients with TLS. Unset, that of the TLS listener.",
+			Set: advertisedPort(func(c *Config) *int { return &c.Stream.AdvertisedTLS.Port })},
+		{Key: "stream.frame_max", Default: "1048576",
+			Doc: "Maximum size in bytes of a client's frames, and so of its messages; 0 is no limit. " +
+				"A client may choose less.",
+			Set: bytes(0, math.MaxInt32, func(c *Config) *uint32 { return &c.Stream.FrameMax })},
+		{Key: "stream.heartbeat", Default: "60",
+			Doc: "Heartbeat interval in seconds that is proposed to clients; 0 proposes none. " +
+				"The client's answer decides.",
+			Set: seconds16(func(c *Config) *time.Duration { return &c.Stream.Heartbeat })},
+		{Key: "stream.initial_credits", Default: "50000",
+			Doc: "Number of unconfirmed messages at which a connection's publishers have to wait.",
+			Set: count(func(c *Config) *int { return &c.Stream.Credits })},
+		{Key: "stream.credits_required_for_unblocking", Default: "12500",
+			Doc: "They continue when this many of the messages are confirmed, or all of them.",
+			Set: count(func(c *Config) *int { return &c.Stream.Unblock })},
+		{Key: "stream.verify_checksums", Default: "false",
+			Doc: "`true`: the broker reads and verifies every chunk that it sends, which costs CPU. " +
+				"`false`: chunks may go from the file to the socket with `sendfile`, and only clients verify them. " +
+				"RabbitMQ has no such setting.",
+			Set: boolean(func(c *Config) *bool { return &c.Stream.VerifyChecksums })},
+	}
+}
+
+// advertisedHost accepts a host, or RabbitMQ's word for an unset value.
+func advertisedHost(field func(*Config) *string) setter {
+	return func(c *Config, _, value string) error {
+		if value == "undefined" {
+			value = ""
+		}
+		*field(c) = value
+		return nil
+	}
+}
+
+// advertisedPort accepts a port, or RabbitMQ's word for an unset value.
+func advertisedPort(field func(*Config) *int) setter {
+	return orInfinity(limit(0, math.MaxUint16, field))
+}
+
+// count accepts a positive number; infinity is the largest.
+func count(field func(*Config) *int) setter {
+	some := limit(1, math.MaxInt32, field)
+	return func(c *Config, part, value string) error {
+		if value == "infinity" {
+			value = strconv.Itoa(math.MaxInt32)
+		}
+		return some(c, part, value)
+	}
+}

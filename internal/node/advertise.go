@@ -1,0 +1,132 @@
+package node
+
+import (
+	"cmp"
+	"net/netip"
+
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/stream"
+)
+
+// This file decides which addresses stream clients are told; docs/stream-protocol.md has the rules for operators.
+//
+// A client takes a node's address from Metadata, connects to it, and compares it with the address in the answer to
+// Open. If they differ it connects again, for ever. So a node may name another one only by an address that the other
+// gives itself on a connection to that address: a fixed host, or an IP address that it listens on. In case of doubt a
+// node names only itself, which is always correct because it serves all streams.
+
+// A site is what a node tells the others about its stream listeners.
+type site struct {
+	IP         netip.Addr // at which the other nodes reach it; zero on a single node
+	Plain, TLS entrance
+}
+
+// An entrance is a node's stream listeners with TLS, or those without.
+type entrance struct {
+	config.Advertised // Host is fixed if it is set
+	Listeners         []netip.AddrPort
+	Closed            bool // the listeners are suspended
+}
+
+func (s *site) entrance(secure bool) *entrance {
+	if secure {
+		return &s.TLS
+	}
+	return &s.Plain
+}
+
+// A route is the way by which a client has reached this node.
+type route struct {
+	local, remote netip.AddrPort // from the PROXY header, if there is one
+	proxied       bool
+	secure        bool
+	serverName    string // from the TLS handshake
+}
+
+// An advertiser chooses addresses for the clients of one node. It is immutable.
+type advertiser struct {
+	site
+	host      string     // from the node's name
+	container *container // nil if the node is not in one
+}
+
+// self returns this node's address for a client. only means that the client probably reaches no other node.
+func (a *advertiser) self(r route) (at stream.Address, only bool) {
+	e, ip, single := a.entrance(r.secure), r.local.Addr(), !a.IP.IsValid()
+	at = stream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(r.local.Port()))}
+	switch {
+	case e.Host != "":
+		return e.fixed(), false
+	case r.proxied, single && r.serverName != "":
+		at.Host = cmp.Or(r.serverName, at.Host)
+		return at, true
+	case a.published(r):
+		at.Host = "localhost"
+		return at, true
+	case single && a.translated(r), r.secure && at.Host != "localhost": // Java sends no SNI for names without a dot
+		at.Host = a.host
+	}
+	return at, false
+}
+
+// published reports whether a client has come from the container's host, through a published port.
+func (a *advertiser) published(r route) bool {
+	from := r.remote.Addr()
+	if a.container == nil || !a.entrance(r.secure).Listeners[0].Addr().IsUnspecified() {
+		return false
+	}
+	// Without root, Podman connects from the container's own address. So does a client inside the container, to which
+	// another node of a cluster may have named this address.
+	return from == a.container.gateway || from == r.local.Addr() && !a.IP.IsValid()
+}
+
+// translated reports whether a client has probably connected to another address than the node sees, because of NAT.
+func (a *advertiser) translated(r route) bool {
+	from := r.remote.Addr()
+	if a.container != nil {
+		return !a.container.neighbour(from)
+	}
+	return r.local.Addr().IsPrivate() && from.IsGlobalUnicast() && !from.IsPrivate() && !sharedSpace.Contains(from)
+}
+
+// sharedSpace has the addresses of RFC 6598, which many clusters of Kubernetes and VPNs use like private ones.
+var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
+
+// other returns another node's address for a client of this one. ok is false if the client might not reach it.
+func (a *advertiser) other(s *site, r route) (at stream.Address, ok bool) {
+	e, local := s.entrance(r.secure), r.local.Addr()
+	if e.Closed || len(e.Listeners) == 0 {
+		return at, false
+	}
+	if e.Host != "" {
+		return e.fixed(), true
+	}
+	sameMachine := s.IP == a.IP || s.IP.IsLoopback()
+	sameNetwork := local == a.IP && !local.IsLoopback() // the client reaches this node as the others do
+	for _, l := range e.Listeners {
+		ip := l.Addr()
+		switch {
+		case ip.IsUnspecified() && sameMachine:
+			ip = local
+		case ip.IsUnspecified():
+			ip = s.IP
+		}
+		if sameMachine && (ip == local || ip.IsLoopback() && local.IsLoopback()) || sameNetwork && ip == s.IP {
+			return stream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(l.Port()))}, true
+		}
+	}
+	return at, false
+}
+
+// fixed returns the address of an entrance that has a Host and a listener.
+func (e *entrance) fixed() stream.Address {
+	return stream.Address{Host: e.Host, Port: cmp.Or(e.Port, int(e.Listeners[0].Port()))}
+}
+
+// hostText returns the text of ip. Both addresses of localhost get that name, since a client may connect to either.
+func hostText(ip netip.Addr) string {
+	if ip == netip.IPv6Loopback() || ip == netip.AddrFrom4([4]byte{127, 0, 0, 1}) {
+		return "localhost"
+	}
+	return ip.String()
+}

@@ -1,0 +1,131 @@
+package node
+
+import (
+	"cmp"
+	"net"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/front"
+	"github.com/warrenmq/warren/internal/stream"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// openStreams creates the server of the stream protocol.
+func (n *Node) openStreams(users *auth.Store) {
+	cfg := &n.cfg.Stream
+	n.directory = &directory{member: n.member.Load()}
+	n.streams = stream.New(stream.Options{
+		Broker: n.broker, Users: users, Log: n.log, Directory: n.directory, Product: "RabbitMQ",
+		Version: CompatibleVersion, FrameMax: cfg.FrameMax, Heartbeat: cfg.Heartbeat,
+		MaxMessageSize: n.cfg.MaxMessageSize, Credits: cfg.Credits, Unblock: min(cfg.Unblock, cfg.Credits),
+		VerifyChecksums: cfg.VerifyChecksums,
+	})
+}
+
+// advertiser describes the node with the stream listeners among ports.
+func (n *Node) advertiser(ports []port) *advertiser {
+	a := &advertiser{host: hostOf(nodeName(n.cfg)), container: findContainer()}
+	a.Plain.Advertised, a.TLS.Advertised = n.cfg.Stream.Advertised, n.cfg.Stream.AdvertisedTLS
+	a.TLS.Host = cmp.Or(a.TLS.Host, a.Plain.Host)
+	for _, p := range ports {
+		if e := a.entrance(p.overTLS); p.name == streamProtocol {
+			e.Listeners = append(e.Listeners, addrPort(p.Addr()))
+		}
+	}
+	if m := n.member.Load(); m != nil {
+		at, _ := netip.ParseAddrPort(m.address()) // gossip has only IP addresses
+		a.IP = at.Addr().Unmap()
+		a.TLS.Host = cmp.Or(a.TLS.Host, a.host) // certificates have names
+		own := func(p netip.Prefix) bool { return p.Addr() == a.IP }
+		if !a.IP.IsLoopback() && !slices.ContainsFunc(ownNetworks(), own) { // behind NAT
+			a.Plain.Host = cmp.Or(a.Plain.Host, a.host)
+		}
+	}
+	return a
+}
+
+// A directory implements stream.Directory.
+type directory struct {
+	member *member                    // nil on a single node
+	now    atomic.Pointer[advertiser] // set before the first client is accepted
+}
+
+// publish makes a the description of this node, for its own clients and for the other nodes.
+func (d *directory) publish(a *advertiser) {
+	d.now.Store(a)
+	if d.member != nil {
+		d.member.sites.publish(a.site)
+	}
+}
+
+// suspend stops all nodes from sending clients to this one, until the next publish.
+func (d *directory) suspend() {
+	a := *d.now.Load()
+	a.Plain.Closed, a.TLS.Closed = true, true
+	d.publish(&a)
+}
+
+// Self implements stream.Directory.
+func (d *directory) Self(c *front.Conn) stream.Address {
+	at, _ := d.now.Load().self(routeOf(c))
+	return at
+}
+
+// Locate implements stream.Directory. This node stands in for a leader that it cannot name; if its own listeners are
+// suspended, a replica does.
+func (d *directory) Locate(q *broker.Queue, c *front.Conn) (leader stream.Address, ok bool, replicas []stream.Address) {
+	a, r, m := d.now.Load(), routeOf(c), d.member
+	self, only := a.self(r)
+	if m == nil {
+		return self, true, nil
+	}
+	decision := m.group.Decision(group(q.Number()))
+	if decision == nil || !m.group.Up(decision.Leader.Node) {
+		return leader, false, nil
+	}
+	if only {
+		return self, true, nil
+	}
+	open, me := !a.Plain.Closed, m.Self()
+	var all []stream.Address // the first is named as the leader
+	add := func(n mirror.NodeID) {
+		at, ok := self, n == me && open
+		if s := m.sites.of(m.book.id(n)); s != nil && m.group.Up(n) {
+			at, ok = a.other(s, r)
+		}
+		if ok && !slices.Contains(all, at) {
+			all = append(all, at)
+		}
+	}
+	if add(decision.Leader.Node); all == nil {
+		add(me)
+	}
+	for _, one := range decision.InSync {
+		if slices.Contains(decision.Targets, one.Node) {
+			add(one.Node)
+		}
+	}
+	if all == nil {
+		return self, true, nil
+	}
+	return all[0], true, all[1:]
+}
+
+func routeOf(c *front.Conn) route {
+	r := route{local: addrPort(c.Local), remote: addrPort(c.Remote)}
+	r.proxied = r.remote != addrPort(c.Socket().RemoteAddr())
+	if t := c.TLS(); t != nil {
+		r.secure, r.serverName = true, t.ServerName
+	}
+	return r
+}
+
+// addrPort converts a TCP address, with IPv4 in its short form.
+func addrPort(a net.Addr) netip.AddrPort {
+	t, _ := a.(*net.TCPAddr) // nil gives zero
+	return netip.AddrPortFrom(t.AddrPort().Addr().Unmap(), t.AddrPort().Port())
+}

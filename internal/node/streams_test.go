@@ -1,0 +1,171 @@
+package node
+
+import (
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"testing"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/internal/test/freeport"
+)
+
+// A locator is a stream client that only asks for addresses.
+type locator struct {
+	net.Conn
+	t    *testing.T
+	rest []byte // of the last frame
+	self string // from the answer to Open
+}
+
+func request(key wire.Key) wire.Frame { return wire.Begin(nil, key).U32(1) }
+
+// openLocator logs in on c, with the given name of the connection.
+func openLocator(t *testing.T, c net.Conn, name string) *locator {
+	t.Cleanup(func() { c.Close() })
+	l := &locator{Conn: c, t: t}
+	l.ask(request(wire.PeerProperties).Properties(wire.Properties{{Name: "connection_name", Value: name}}))
+	l.ask(request(wire.SaslHandshake))
+	l.ask(request(wire.SaslAuthenticate).Text("PLAIN").U16(0).Text("\x00guest\x00guest"))
+	l.read() // Tune
+	l.ask(request(wire.Open).Text("/"))
+	l.number(2 + 4) // code, count
+	p := map[string]string{l.text(): l.text(), l.text(): l.text()}
+	l.self = p["advertised_host"] + ":" + p["advertised_port"]
+	return l
+}
+
+func (l *locator) ask(f wire.Frame) {
+	_, err := l.Write(f.End())
+	must(l.t, err)
+	l.read()
+	l.number(2 + 2 + 4) // key, version, correlation
+}
+
+func (l *locator) read() {
+	var size uint32
+	must(l.t, binary.Read(l, binary.BigEndian, &size))
+	l.rest = make([]byte, size)
+	_, err := io.ReadFull(l, l.rest)
+	must(l.t, err)
+}
+
+func (l *locator) number(size int) (n int) {
+	for _, b := range l.rest[:size] {
+		n = n<<8 | int(b)
+	}
+	l.rest = l.rest[size:]
+	return n
+}
+
+func (l *locator) text() string {
+	size := l.number(2)
+	s := string(l.rest[:size])
+	l.rest = l.rest[size:]
+	return s
+}
+
+// await waits until Metadata names these nodes for the stream "s", the leader first.
+func (l *locator) await(what string, want ...string) {
+	l.t.Helper()
+	eventually(l.t, what, func() bool {
+		l.ask(request(wire.Metadata).Texts([]string{"s"}))
+		var nodes []string // for one stream they are in this order
+		for range l.number(4) {
+			l.number(2)
+			nodes = append(nodes, fmt.Sprint(l.text(), ":", l.number(4)))
+		}
+		return fmt.Sprint(nodes) == fmt.Sprint(want)
+	})
+}
+
+func dialTCP(t *testing.T, addr string) net.Conn {
+	c, err := net.Dial("tcp", addr)
+	must(t, err)
+	return c
+}
+
+// listener returns the address of a node's first listener for a protocol.
+func listener(t *testing.T, n *Node, protocol string) string {
+	for _, l := range n.Listeners() {
+		if l.Protocol == protocol {
+			return l.Addr.String()
+		}
+	}
+	t.Fatalf("there is no listener for %s", protocol)
+	return ""
+}
+
+// onLocalhost returns the address that n should advertise on this machine.
+func onLocalhost(t *testing.T, n *Node, protocol string) string {
+	_, port, _ := net.SplitHostPort(listener(t, n, protocol))
+	return "localhost:" + port
+}
+
+func TestStreamAddressesInCluster(t *testing.T) {
+	nodes := two(t, func(c *config.Config) { c.ProxyTrusted = []string{"127.0.0.1/32"} })
+	_, err := dial(t, nodes[0]).QueueDeclare("s", true, false, false, false,
+		client.Table{"x-queue-type": "stream", "x-queue-leader-locator": "client-local"})
+	must(t, err)
+	leader, replica := nodes[0], nodes[1]
+	first, second := onLocalhost(t, leader, "stream"), onLocalhost(t, replica, "stream")
+	atLeader, atReplica := openLocator(t, dialTCP(t, first), ""), openLocator(t, dialTCP(t, second), "")
+	if atLeader.self != first || atReplica.self != second {
+		t.Errorf("Open gives %s and %s, want %s and %s", atLeader.self, atReplica.self, first, second)
+	}
+	atLeader.await("the leader names both", first, second)
+	atReplica.await("the replica names both", first, second)
+
+	openLocator(t, dialTCP(t, second), "rabbitmq-stream-locator-0").await("Java stays at its node", second)
+	c := dialTCP(t, second)
+	fmt.Fprint(c, "PROXY TCP4 127.0.0.9 10.0.0.10 40000 5552\r\n")
+	openLocator(t, c, "").await("a load balancer's client stays there", "10.0.0.10:5552")
+
+	leader.Suspend()
+	atReplica.await("the replica stands in for the leader", second)
+	atLeader.await("the leader sends its clients away", second)
+	taken, err := net.Listen("tcp", listener(t, leader, "stream"))
+	if err == nil { // otherwise another test has taken the port
+		defer taken.Close()
+	}
+	must(t, leader.Resume())
+	atReplica.await("the leader has another port", onLocalhost(t, leader, "stream"), second)
+
+	must(t, replica.StopApp())
+	replica.Settings().Stream.Advertised = config.Advertised{Host: "moved", Port: 1}
+	must(t, replica.StartApp())
+	eventually(t, "the restarted node's address is known", func() bool {
+		s := leader.member.Load().sites.of(replica.member.Load().net.Self().Node)
+		return s != nil && s.Plain.Host == "moved"
+	})
+}
+
+func TestStreamListeners(t *testing.T) {
+	cfg := secure(t)
+	if n := start(t, cfg); len(n.Addrs()) != 1 {
+		t.Errorf("with AMQP over TLS only, it listens on %v", n.Addrs())
+	}
+
+	cfg = secure(t)
+	cfg.StreamPorts.TLSListeners = []config.Listener{{Addr: freeport.Addr()}}
+	n := start(t, cfg)
+	trusted := trust(t)
+	trusted.ServerName = "localhost"
+	c := tls.Client(dialTCP(t, listener(t, n, "stream/ssl")), trusted)
+	if got, want := openLocator(t, c, "").self, onLocalhost(t, n, "stream/ssl"); got != want {
+		t.Errorf("Open over TLS gives %s, want %s", got, want)
+	}
+
+	cfg = settings(t)
+	cfg.StreamPorts.Listeners = []config.Listener{{Addr: listener(t, n, "stream/ssl")}}
+	if n, err := Start(t.Context(), cfg, logging.New()); err == nil {
+		n.Close()
+		t.Error("it starts although a configured port is in use")
+	}
+}
