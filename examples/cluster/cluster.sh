@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Starts three nodes on this machine that are one broker, says where they listen, and stops them when it is interrupted.
 # Their data stay in ./data/cluster, or in the folder that is given, so that the next time goes on where this one ended.
-# WARREN is the program; PORT is the first of three for AMQP, those for management and between nodes are 10000 and 20000 above.
+# WARREN is the program; PORT is the first of three for AMQP, those for management and between nodes are 10000 and 20000 above,
+# those for the stream protocol 120 below.
 set -euo pipefail
 
 warren=${WARREN:-bin/warren}
@@ -32,6 +33,7 @@ cluster_formation.classic_config.nodes.1 = 127.0.0.1:$((port + 20001))
 cluster_formation.classic_config.nodes.2 = 127.0.0.1:$((port + 20002))
 
 listeners.tcp.local = 127.0.0.1:$((port + i))
+stream.listeners.tcp.local = 127.0.0.1:$((port - 120 + i))
 management.tcp.ip = 127.0.0.1
 management.tcp.port = $((port + 10000 + i))
 warren.health.port = none
@@ -54,7 +56,8 @@ done
 
 echo "Three nodes are one broker, and every queue is on all of them:"
 for i in 0 1 2; do
-  echo "  node$i  amqp://guest:guest@localhost:$((port + i))  http://localhost:$((port + 10000 + i))/  process ${nodes[i]}, log $data/node$i.log"
+  echo "  node$i  amqp://guest:guest@localhost:$((port + i))  rabbitmq-stream://guest:guest@localhost:$((port - 120 + i))"
+  echo "         http://localhost:$((port + 10000 + i))/  process ${nodes[i]}, log $data/node$i.log"
 done
 echo "'${warren%warren}mqctl --data $data/node0 cluster_status' shows them. Kill one with 'kill -9': the others go on."
 echo "Ctrl-C stops all three. Their data stay in $data."

@@ -47,6 +47,13 @@ func TestCluster(t *testing.T) {
 		if _, rest, ok := strings.Cut(lines.Text(), "amqp://"); ok {
 			addresses = append(addresses, "amqp://"+strings.Fields(rest)[0])
 		}
+		if _, addr, ok := strings.Cut(lines.Text(), "rabbitmq-stream://guest:guest@"); ok {
+			c, err := net.Dial("tcp", addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.Close()
+		}
 	}
 	if len(addresses) != 3 {
 		t.Fatalf("three nodes should listen: %v", addresses)
@@ -78,13 +85,13 @@ func TestCluster(t *testing.T) {
 	t.Error("it does not say that all have stopped")
 }
 
-// freePorts returns the first of three ports such that the ports 10000 and 20000 higher are free too. No other test
-// uses any of them, see internal/test/freeport.
+// freePorts returns the first of three ports such that the ports 120 lower, and 10000 and 20000 higher, are free too.
+// No other test uses any of them, see internal/test/freeport.
 func freePorts(t *testing.T) int {
 	for port := 12000; port < 12700; port += 3 {
 		free := true
-		for i := range 9 {
-			l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+i%3+i/3*10000))
+		for i := range 12 {
+			l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+i%3+[]int{-120, 0, 10000, 20000}[i/3]))
 			if err != nil {
 				free = false
 				break

@@ -75,8 +75,8 @@ func settings(version, revision string, created time.Time) v1.Config {
 		},
 		Volumes: map[string]struct{}{"/var/lib/rabbitmq": {}},
 		ExposedPorts: map[string]struct{}{
-			"4369/tcp": {}, "5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {}, "15672/tcp": {},
-			"15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "25672/udp": {},
+			"4369/tcp": {}, "5551/tcp": {}, "5552/tcp": {}, "5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {},
+			"15672/tcp": {}, "15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "25672/udp": {},
 		},
 		// The check succeeds when clients can connect, the condition that dependent services wait for. Docker checks
 		// more often until then.
