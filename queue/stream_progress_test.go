@@ -37,8 +37,8 @@ func TestGroupConsumerContinuesAtTheOldestUnsettled(t *testing.T) {
 		n.want("the other", b.offsets, "")
 		n.want("served", []bool{a.queue.Serves(&a.Consumer), b.queue.Serves(&b.Consumer)}, "[true false]")
 		n.want("stored", markOf(n.nodes[0], chunk.Offset, "g"), "2")
-		n.nodes[1].Recover(a)
 		a.unacked = nil
+		n.nodes[1].Recover(a)
 		rest()
 		n.want("after basic.recover", a.offsets, "2-6 3-5")
 		a.ackAt(0)
