@@ -44,7 +44,7 @@ var drawn = map[string]string{
 	"internal/metrics/health": "",
 	"internal/metrics":        leaves + " " + parts + " internal/broker",
 	"internal/mgmt": leaves + " " + parts +
-		" internal/broker internal/mgmt/view internal/mgmt/graph internal/mgmt/ui",
+		" internal/broker queue/chunk internal/mgmt/view internal/mgmt/graph internal/mgmt/ui",
 
 	"federation": leaves + " " + parts + " internal/broker",
 	"shovel":     leaves + " " + parts + " internal/broker",
@@ -93,6 +93,8 @@ var drawn = map[string]string{
 	"internal/stats/process":         "",
 	"internal/pulse":                 "",
 	"internal/config/rabbitmq":       "internal/config/erlang",
+
+	"internal/test/streamclient": "internal/config internal/stream/wire",
 
 	// Tools. They speak the protocol and know nothing of the broker.
 	"amqp/gen":                  "",

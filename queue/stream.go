@@ -101,6 +101,7 @@ type Copies interface {
 type tally struct {
 	Consumers                                  int
 	Delivered, Acked, Read, Overtaken, Skipped uint64
+	DeliveredNoAck                             uint64 // to subscriptions
 }
 
 // contact is the state of a stream that another node serves.
@@ -356,6 +357,7 @@ func (g *Guest) reported(n *note.Note) {
 // add adds the counters of t.
 func (c *Counters) add(t *tally) {
 	c.Delivered += t.Delivered
+	c.DeliveredNoAck += t.DeliveredNoAck
 	c.Acked += t.Acked
 	c.DiskReads += t.Read
 	c.Overtaken += t.Overtaken
@@ -373,6 +375,9 @@ func (st *stream) consumers() int {
 
 func (st *stream) glance(g *glance) {
 	if g.Consumers = st.consumers(); st.q.away == nil {
+		if st.groups != nil {
+			g.Consumers += st.groups.waiting
+		}
 		g.Stream = st.extent()
 		g.Ready, g.ReadyBytes = int(g.Stream.Next-g.Stream.First), g.Stream.Bytes
 		g.Persistent, g.PersistentBytes = g.Ready, g.ReadyBytes

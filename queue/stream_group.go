@@ -23,6 +23,8 @@ type Member struct {
 	// reading and call Yield; until then no other member becomes active.
 	Elected func(active bool)
 
+	reads bool // it belongs to a consumer that is one of the stream's readers even while it waits
+
 	// owned by the runner
 	id     uint32 // identifies it between the nodes
 	joined int64  // Unix nanoseconds
@@ -43,6 +45,7 @@ type seat struct {
 	group     string
 	partition int
 	joined    int64
+	reads     bool
 	state     memberState
 }
 
@@ -60,6 +63,7 @@ type groups struct {
 	seats   map[seatID]*seat
 	byName  map[string][]*seat // in order of joining
 	changed map[string]bool    // groups that need an election
+	waiting int                // seats that are neither active nor counted as readers
 
 	cutOff int64 // since when this node has had no valid serving node; 0: it has one
 	lookAt int64 // when that is checked again; 0: never
@@ -121,7 +125,7 @@ func (st *stream) openGroups() *groups {
 func (st *stream) announce(kind note.Kind, m *Member) {
 	n := note.Note{Kind: kind, Consumer: m.id}
 	if kind == note.Join {
-		n.Number, n.Amount = uint64(m.state), uint64(m.joined)
+		n.Number, n.Amount, n.Flags = uint64(m.state), uint64(m.joined), note.Reads.If(m.reads)
 		n.More = &note.More{Name: []byte(m.Group), Partition: m.Partition}
 	}
 	if a := st.q.away; a == nil {
@@ -136,19 +140,39 @@ func (st *stream) heardMember(from *Guest, n *note.Note) {
 	g, id := st.openGroups(), seatID{from, n.Consumer}
 	switch s := g.seats[id]; {
 	case n.Kind == note.Join && s == nil && n.More != nil:
-		s = &seat{id, string(n.More.Name), n.More.Partition, int64(n.Amount), memberState(n.Number)}
+		s = &seat{
+			seatID: id, group: string(n.More.Name), partition: n.More.Partition, joined: int64(n.Amount),
+			reads: n.Has(note.Reads), state: memberState(n.Number),
+		}
+		g.waiting += s.waits()
 		list := g.byName[s.group]
 		i := sort.Search(len(list), func(i int) bool { return list[i].joined > s.joined })
 		g.seats[id], g.byName[s.group], g.changed[s.group] = s, slices.Insert(list, i, s), true
 	case s == nil:
 	case n.Kind == note.Yield:
-		s.state, g.changed[s.group] = standby, true
+		g.setState(s, standby)
+		g.changed[s.group] = true
 	case n.Kind == note.Quit:
 		g.remove(s)
 	}
 }
 
+// waits returns the share of s in groups.waiting.
+func (s *seat) waits() int {
+	if s.reads || s.state == active {
+		return 0
+	}
+	return 1
+}
+
+func (g *groups) setState(s *seat, to memberState) {
+	g.waiting -= s.waits()
+	s.state = to
+	g.waiting += s.waits()
+}
+
 func (g *groups) remove(s *seat) {
+	g.waiting -= s.waits()
 	delete(g.seats, s.seatID)
 	list := slices.DeleteFunc(g.byName[s.group], func(o *seat) bool { return o == s })
 	if g.byName[s.group], g.changed[s.group] = list, true; len(list) == 0 {
@@ -175,6 +199,7 @@ func (st *stream) reseat() {
 	if g == nil {
 		return
 	}
+	g.waiting = 0
 	clear(g.seats)
 	clear(g.byName)
 	clear(g.changed)
@@ -272,7 +297,7 @@ func (st *stream) depose(list []*seat, except *seat) (vacant bool) {
 
 // notify changes the state of a seat, and tells its member.
 func (st *stream) notify(s *seat, to memberState) {
-	if s.state = to; s.guest == nil {
+	if st.groups.setState(s, to); s.guest == nil {
 		st.heardElected(s.id, to == active)
 	} else {
 		s.guest.send(note.Note{Kind: note.Elected, Consumer: s.id, Flags: note.Accepted.If(to == active)})

@@ -188,6 +188,21 @@ func (q *Queue) Mark(ctx context.Context, key chunk.Key) (value uint64, ok bool,
 	return w.value, w.got, w.err
 }
 
+// Marks returns the committed marks of a stream, by kind and reference. served is false if this node does not serve it.
+// Marks waits for the events that were submitted before, but not for their commit.
+func (q *Queue) Marks() (all map[chunk.Kind]map[string]uint64, served bool) {
+	var committed map[chunk.Key]marked
+	q.do(inTurn, func(int64) { committed, served = maps.Clone(q.stream().writer.marks.committed), q.away == nil })
+	all = map[chunk.Kind]map[string]uint64{}
+	for key, m := range committed {
+		if all[key.Kind] == nil {
+			all[key.Kind] = map[string]uint64{}
+		}
+		all[key.Kind][key.Reference] = m.value
+	}
+	return all, served
+}
+
 // lookup returns the committed value of a mark.
 func (m *marks) lookup(key chunk.Key) (value uint64, ok bool) {
 	v, ok := m.committed[key]

@@ -64,7 +64,7 @@ func (st *stream) parseGroup(r *reader, start Start) (*progress, error) {
 	} else if group == "" {
 		return nil, nil
 	}
-	p := &progress{start: start, member: Member{Group: group, Partition: -1}}
+	p := &progress{start: start, member: Member{Group: group, Partition: -1, reads: true}}
 	if super != "" {
 		p.member.Partition = st.owner.PartitionIndex(super, q.cfg.Name)
 	}
@@ -213,3 +213,9 @@ func (st *stream) storeProgress(now int64, r *reader) {
 
 // InGroup reports whether c, which has started, is a consumer of a stream in a group.
 func (c *Consumer) InGroup() bool { return c.reader != nil && c.reader.progress != nil }
+
+// Group describes the place of c in its group. c must be InGroup.
+func (c *Consumer) Group() (name string, partition int, joined time.Time) {
+	m := &c.reader.progress.member
+	return m.Group, m.Partition, time.Unix(0, m.joined)
+}

@@ -115,7 +115,7 @@ func (st *stream) feedChunk(c *cached, r *reader, v *views, out *effects) bool {
 		v.room -= int(c.Size)
 		r.checked += c.Size
 		r.credit--
-		st.tally.Delivered += uint64(c.Count)
+		st.tally.DeliveredNoAck += uint64(c.Count)
 	}
 	r.seq, r.offset = r.seq+1, max(r.offset, c.End())
 	return true

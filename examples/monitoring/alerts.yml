@@ -77,7 +77,7 @@ groups:
           summary: "Full queues of {{ $labels.instance }} drop messages, and have no dead-letter exchange"
 
       - alert: WarrenManyRedeliveries
-        expr: sum by (instance) (rate(rabbitmq_global_messages_redelivered_total{job="warren"}[5m])) / sum by (instance) (rate(rabbitmq_global_messages_delivered_total{job="warren"}[5m])) > 0.5
+        expr: sum by (instance) (rate(rabbitmq_global_messages_redelivered_total{job="warren"}[5m])) / sum by (instance) (rate(rabbitmq_global_messages_delivered_total{job="warren",protocol="amqp091"}[5m])) > 0.5
         for: 15m
         labels: {severity: warning}
         annotations:

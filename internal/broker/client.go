@@ -48,6 +48,8 @@ type ConnectionInfo struct {
 	FrameMax, ChannelMax int           // 0: no limit
 	Properties           amqp.Table    // sent by the client; read-only
 	Channels             int
+	Publishers           int // of a StreamClient
+	Subscriptions        int // of a StreamClient
 	WaitingBytes         int // buffered for writing
 	Numbers              stats.Look
 }
@@ -74,14 +76,18 @@ type ChannelInfo struct {
 // Name returns RabbitMQ's name for the channel: the connection's name with the channel number in parentheses.
 func (c *ChannelInfo) Name() string { return channelName(c.Connection, c.Number) }
 
-// ConsumerInfo describes a consumer, with its channel and queue.
-type ConsumerInfo struct {
+// A Peer identifies the connection of a publisher or a consumer.
+type Peer struct {
 	Connection  string // name of the connection
-	Channel     int    // number of the channel
-	User        string
+	VHost, User string
 	PeerHost    string
 	PeerPort    int
-	VHost       string
+}
+
+// ConsumerInfo describes a consumer, with its channel and queue.
+type ConsumerInfo struct {
+	Peer
+	Channel     int // number of the channel; 0 in the stream protocol
 	Queue       string
 	Tag         string
 	Exclusive   bool
@@ -93,13 +99,26 @@ type ConsumerInfo struct {
 	Arguments   amqp.Table
 	Stream      bool // the queue is a stream
 	Position    Position
+	Group       Membership // of a single active consumer of a stream
+}
+
+// A Membership is the place of a consumer in a group, see queue.Member.
+type Membership struct {
+	Name      string
+	Partition int
+	Joined    time.Time
 }
 
 // A Position is the place of a consumer in a stream, see queue.Consumer.Position.
 type Position struct{ Offset, Lag uint64 }
 
-// ChannelName returns the name of the consumer's channel.
-func (c *ConsumerInfo) ChannelName() string { return channelName(c.Connection, c.Channel) }
+// ChannelName returns the name of the consumer's channel; that of its connection if it has none.
+func (c *ConsumerInfo) ChannelName() string {
+	if c.Channel == 0 {
+		return c.Connection
+	}
+	return channelName(c.Connection, c.Channel)
+}
 
 func channelName(connection string, number int) string {
 	return connection + " (" + strconv.Itoa(number) + ")"

@@ -33,8 +33,11 @@ type numbers struct {
 	syncTimes    *stats.Times     // in microseconds
 	messageSizes *stats.Histogram // in bytes
 
-	mu     sync.Mutex // guards levels
-	levels stats.Values
+	streamCounts StreamCounts
+
+	mu           sync.Mutex // guards the fields below
+	levels       stats.Values
+	amqp, stream stats.Values // see ByProtocol
 }
 
 func (n *numbers) init(syncTimes *stats.Histogram) {
@@ -143,10 +146,45 @@ func (n *numbers) look(m *stats.Member) stats.Look {
 func (v *VHost) Numbers() stats.Look { return v.broker.numbers.look(v.numbers) }
 
 // Sum adds a change to the totals of the vhost and the node.
-func (v *VHost) Sum(change *stats.Values) {
+func (v *VHost) Sum(change *stats.Values) { v.sum(change, &v.broker.numbers.amqp) }
+
+// SumStream is like Sum, for the traffic of the stream protocol.
+func (v *VHost) SumStream(change *stats.Values) { v.sum(change, &v.broker.numbers.stream) }
+
+func (v *VHost) sum(change, protocol *stats.Values) {
 	n := &v.broker.numbers
 	n.Add(v.numbers, change)
 	n.Add(n.node, change)
+	n.mu.Lock()
+	protocol.Add(change)
+	n.mu.Unlock()
+}
+
+// ByProtocol divides the totals of all vhosts since the node's start into the traffic of the stream protocol, and the
+// rest.
+func (b *Broker) ByProtocol() (amqp, stream stats.Values) {
+	n := &b.numbers
+	n.Collect()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.amqp, n.stream
+}
+
+// Logins counts the attempts to log in with one protocol.
+type Logins struct {
+	Protocol     string // as in RabbitMQ's metrics
+	All, Refused int64
+}
+
+// Logins returns the attempts since the node's start, with the protocols in a fixed order.
+func (b *Broker) Logins() []Logins {
+	v, s := b.Numbers().Values, b.StreamCounts()
+	refused := s.Refused.Load() // first, so that it does not exceed All
+	return []Logins{
+		{"http", v[stats.HTTPLogins], v[stats.HTTPRefused]},
+		{"amqp091", v[stats.AMQPLogins], v[stats.AMQPRefused]},
+		{"stream", s.Logins.Load(), refused},
+	}
 }
 
 // Active implements queue.Owner.
@@ -202,6 +240,12 @@ func (q *Queue) record(st *queue.Stats) {
 	change := n.Set(q.numbers.Load(), &v)
 	n.Add(n.types[q.Config().Type], &change)
 	change[stats.Publish] = 0 // already counted by the connections
+
+	// Only the stream protocol reads a stream without acknowledgements.
+	if sent := change[stats.DeliverNoAck]; sent != 0 && q.IsStream() {
+		q.vhost.SumStream(&stats.Values{stats.DeliverNoAck: sent})
+		change[stats.DeliverNoAck] = 0
+	}
 	q.vhost.Sum(&change)
 }
 

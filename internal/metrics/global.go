@@ -4,11 +4,15 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
 
-const protocol = `protocol="amqp091"`
+const (
+	protocol       = `protocol="amqp091"`
+	streamProtocol = `protocol="stream"`
+)
 
 // global writes the metrics from which dashboards derive message rates: by protocol, and for some by the type of queue.
 func (h *Handler) global(p *page, l *look) {
@@ -16,7 +20,7 @@ func (h *Handler) global(p *page, l *look) {
 		name, kind, help string
 		field            stats.Field
 	}{
-		{"publishers", gauge, "Channels that have published.", stats.Publishers},
+		{"publishers", gauge, "Channels that have published; publishers of the stream protocol.", stats.Publishers},
 		{"consumers", gauge, "Consumers.", stats.Consumers},
 		{"messages_received_total", counter, "Messages published.", stats.Publish},
 		{"messages_received_confirm_total", counter, "Messages published by those who want a confirm.",
@@ -29,7 +33,8 @@ func (h *Handler) global(p *page, l *look) {
 			stats.ReturnUnroutable},
 	} {
 		p.family("rabbitmq_global_"+f.name, f.kind, f.help)
-		p.sample(protocol, float64(l.node.Values[f.field]))
+		p.sample(protocol, float64(l.amqp[f.field]))
+		p.sample(streamProtocol, float64(l.stream[f.field]))
 	}
 	for _, f := range []struct {
 		name, help string
@@ -48,6 +53,11 @@ func (h *Handler) global(p *page, l *look) {
 		for t := range l.types {
 			p.sample(join(protocol, typeLabel(t)), float64(l.types[t].Get(f.field)))
 		}
+		var sent int64 // as in RabbitMQ, chunks count only in the sum
+		if f.field == stats.DeliverGet {
+			sent = l.stream.Get(f.field)
+		}
+		p.sample(join(streamProtocol, typeLabel(int(queue.Stream))), float64(sent))
 	}
 	for i, why := range []struct{ name, help string }{ // in the order of the fields
 		{"rejected", "Messages that died of basic.reject or basic.nack."},
@@ -128,20 +138,20 @@ func truth(b bool) float64 {
 }
 
 // logins writes the numbers of successful and failed logins.
-func (h *Handler) logins(p *page, prefix string, l *look) {
-	v := &l.node.Values
+func (h *Handler) logins(p *page, prefix string) {
+	all := h.opt.Broker.Logins()
 	for _, f := range []struct {
 		name, help string
-		amqp, http int64
+		of         func(broker.Logins) int64
 	}{
-		{"", "Attempts to log in.", v[stats.AMQPLogins], v[stats.HTTPLogins]},
-		{"_succeeded", "Attempts to log in that succeeded.",
-			v[stats.AMQPLogins] - v[stats.AMQPRefused], v[stats.HTTPLogins] - v[stats.HTTPRefused]},
-		{"_failed", "Attempts to log in that were refused.", v[stats.AMQPRefused], v[stats.HTTPRefused]},
+		{"", "Attempts to log in.", func(l broker.Logins) int64 { return l.All }},
+		{"_succeeded", "Attempts to log in that succeeded.", func(l broker.Logins) int64 { return l.All - l.Refused }},
+		{"_failed", "Attempts to log in that were refused.", func(l broker.Logins) int64 { return l.Refused }},
 	} {
 		p.family(prefix+"auth_attempts"+f.name+"_total", counter, f.help)
-		p.sample(protocol, float64(f.amqp))
-		p.sample(`protocol="http"`, float64(f.http))
+		for _, l := range all {
+			p.labelled(float64(f.of(l)), "protocol", l.Protocol)
+		}
 	}
 }
 
@@ -161,7 +171,7 @@ var special = []struct {
 	name  string
 	write func(h *Handler, p *page, in filter)
 }{
-	{"auth_attempt_metrics", func(h *Handler, p *page, _ filter) { h.logins(p, "rabbitmq_detailed_", h.look()) }},
+	{"auth_attempt_metrics", func(h *Handler, p *page, _ filter) { h.logins(p, "rabbitmq_detailed_") }},
 	{"warren_link_metrics", func(h *Handler, p *page, in filter) { h.links(p, true, in) }},
 	{"vhost_status", func(h *Handler, p *page, in filter) {
 		p.family("rabbitmq_cluster_vhost_status", gauge, "1 for each vhost that runs.")

@@ -97,19 +97,21 @@ func (h *Handler) all(p *page, perObject bool) {
 	// Needed for totals too: the number of queues and the age of the oldest message.
 	q := h.objects(queues, each[queues], nil)
 	l.queues, l.oldest = len(q.ends), q.oldest
-	for _, g := range totals {
-		g.total(p, prefix, l)
-	}
-	h.logins(p, prefix, l)
-	h.totals(p, l)
-	h.global(p, l)
-	h.own(p, l)
-	h.links(p, perObject, nil)
-	h.runtime(p)
 	lags := &matrix{families: each[readers]}
 	if q.read { // otherwise a second pass over all channels would find nothing
 		lags = h.objects(readers, each[readers], nil)
 	}
+	l.countReaders(lags.onChannels, h.opt.Broker.StreamCounts().Subscriptions.Load())
+	for _, g := range totals {
+		g.total(p, prefix, l)
+	}
+	h.logins(p, prefix)
+	h.totals(p, l)
+	h.global(p, l)
+	h.streamErrors(p)
+	h.own(p, l)
+	h.links(p, perObject, nil)
+	h.runtime(p)
 	if !perObject {
 		h.identity(p, "aggregated")
 		q.total(p, prefix)
@@ -140,9 +142,12 @@ func (g *group) total(p *page, prefix string, l *look) {
 			continue
 		}
 		p.family(f.fullName(prefix), f.kind, f.help)
-		if f.node != nil {
+		switch {
+		case f.node != nil:
 			p.sample("", f.node(l))
-		} else {
+		case g.of == channels:
+			p.sample("", float64(l.amqp.Get(f.field)))
+		default:
 			p.sample("", float64(l.node.Get(f.field)))
 		}
 	}

@@ -13,6 +13,8 @@ import (
 // A look is the state of the node at the time of a scrape.
 type look struct {
 	node      stats.Look
+	amqp      stats.Values // the part of node that is not traffic of the stream protocol
+	stream    stats.Values // the part that is
 	types     [queue.Types]stats.Look
 	missed    broker.Missed
 	resources broker.Resources
@@ -32,12 +34,21 @@ func (h *Handler) look() *look {
 	for t := range l.types {
 		l.types[t] = b.NumbersOfType(queue.Type(t))
 	}
+	l.amqp, l.stream = b.ByProtocol()
+	l.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // they are in l.stream
 	if h.opt.Log != nil {
 		l.log = h.opt.Log.Stats()
 	}
 	_, n, sum := b.SyncTimes().Read()
 	l.syncs, l.syncTime = n, time.Duration(sum)*time.Microsecond
 	return l
+}
+
+// countReaders divides the consumers of streams by protocol. Streams count them all alike, on the serving node, so they
+// are counted again on their own nodes.
+func (l *look) countReaders(amqp, stream int64) {
+	l.amqp[stats.Consumers] = amqp + max(0, l.amqp[stats.Consumers]-l.types[queue.Stream].Values[stats.Consumers])
+	l.stream[stats.Consumers] = stream
 }
 
 func (l *look) channels() float64 {

@@ -37,6 +37,8 @@ type matrix struct {
 	types  []queue.Type
 	read   bool  // a stream has consumers, which may be on this node
 	oldest int64 // arrival of the message that has waited longest, in Unix milliseconds; 0: none waits
+
+	onChannels int64 // for readers only: those that speak AMQP
 }
 
 // add adds the values of an object, whose labels have just been appended.
@@ -195,9 +197,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 		}
 	case readers:
 		for _, c := range h.clients(in) {
-			for _, info := range c.Channels() {
-				m.addReaders(&info, r)
-			}
+			m.addReaders(c, r)
 		}
 	}
 	return m

@@ -52,16 +52,40 @@ var readerFamilies = []family{
 // retained returns the number of messages in the streams that the node leads.
 func (l *look) retained() float64 { return float64(l.types[queue.Stream].Values[stats.Ready]) }
 
-// addReaders adds the consumers of streams on a channel.
-func (m *matrix) addReaders(ch *broker.ChannelInfo, r *row) {
-	for i := range ch.Consumers {
-		if c := &ch.Consumers[i]; c.Stream {
-			m.label("vhost", c.VHost)
-			m.label("queue", c.Queue)
-			m.label("channel", ch.Name())
-			m.label("consumer_tag", c.Tag)
-			*r = row{position: c.Position}
-			m.add(r)
+// addReaders adds a client's consumers of streams, except for those that wait for their turn: they have no offset.
+func (m *matrix) addReaders(client broker.Client, r *row) {
+	for _, c := range broker.ConsumersOf(client) {
+		if c.Stream && c.Channel != 0 {
+			m.onChannels++
 		}
+		if !c.Stream || !c.Active {
+			continue
+		}
+		m.label("vhost", c.VHost)
+		m.label("queue", c.Queue)
+		m.label("channel", c.ChannelName())
+		m.label("consumer_tag", c.Tag)
+		*r = row{position: c.Position}
+		m.add(r)
+	}
+}
+
+// errorNames are RabbitMQ's names for the response codes of the stream protocol, from firstError on.
+var errorNames = []string{
+	"stream_does_not_exist", "subscription_id_already_exists", "subscription_id_does_not_exist",
+	"stream_already_exists", "stream_not_available", "sasl_mechanism_not_supported", "authentication_failure",
+	"sasl_error", "sasl_challenge", "sasl_authentication_failure_loopback", "vhost_access_failure", "unknown_frame",
+	"frame_too_large", "internal_error", "access_refused", "precondition_failed", "publisher_does_not_exist",
+}
+
+const firstError = 2
+
+// streamErrors writes how often clients of the stream protocol got each error.
+func (h *Handler) streamErrors(p *page) {
+	codes := &h.opt.Broker.StreamCounts().Codes
+	for i, name := range errorNames {
+		p.family("rabbitmq_global_stream_error_"+name+"_total", counter,
+			"Frames with this response code that went to clients of the stream protocol.")
+		p.sample(streamProtocol, float64(codes[firstError+i].Load()))
 	}
 }

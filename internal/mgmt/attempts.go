@@ -1,31 +1,30 @@
 package mgmt
 
 import (
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/stats"
 )
-
-var loginCounts = []struct {
-	protocol     string
-	all, refused stats.Field
-}{{"http", stats.HTTPLogins, stats.HTTPRefused}, {"amqp091", stats.AMQPLogins, stats.AMQPRefused}}
 
 // loginAttempts lists the logins by protocol since the last reset.
 func (r *request) loginAttempts() error {
-	from, now := r.srv.attemptsReset.Load(), r.srv.opt.Broker.Numbers()
-	return list(r, view.Source[int]{Items: []int{0, 1}, Put: func(e *view.Encoder, i int) {
-		c := loginCounts[i]
-		all, refused := now.Values[c.all]-from[c.all], now.Values[c.refused]-from[c.refused]
-		e.String("protocol", c.protocol)
-		e.Int("auth_attempts", all)
-		e.Int("auth_attempts_failed", refused)
-		e.Int("auth_attempts_succeeded", all-refused)
+	from, all := r.srv.attemptsReset.Load(), r.srv.opt.Broker.Logins()
+	if from != nil {
+		for i, before := range *from {
+			all[i].All -= before.All
+			all[i].Refused -= before.Refused
+		}
+	}
+	return list(r, view.Source[broker.Logins]{Items: all, Put: func(e *view.Encoder, l broker.Logins) {
+		e.String("protocol", l.Protocol)
+		e.Int("auth_attempts", l.All)
+		e.Int("auth_attempts_failed", l.Refused)
+		e.Int("auth_attempts_succeeded", l.All-l.Refused)
 	}})
 }
 
 // forgetLoginAttempts resets the counts that loginAttempts shows, without affecting the metrics.
 func (r *request) forgetLoginAttempts() error {
-	now := r.srv.opt.Broker.Numbers().Values
+	now := r.srv.opt.Broker.Logins()
 	r.srv.attemptsReset.Store(&now)
 	return r.done()
 }

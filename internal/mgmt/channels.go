@@ -90,9 +90,7 @@ func (r *request) putChannel(e *view.Encoder, c *broker.ChannelInfo) {
 func (r *request) consumers() error {
 	all := []broker.ConsumerInfo{}
 	for _, c := range r.clients() {
-		for _, ch := range c.Channels() {
-			all = append(all, ch.Consumers...)
-		}
+		all = append(all, broker.ConsumersOf(c)...)
 	}
 	return merged(r, view.Source[broker.ConsumerInfo]{Items: all, Put: r.putConsumer})
 }
@@ -100,18 +98,16 @@ func (r *request) consumers() error {
 // consumersOf returns the consumers of a queue.
 func (r *request) consumersOf(q *broker.Queue) (out []broker.ConsumerInfo) {
 	cfg := q.Config()
-	if q.Look().Consumers == 0 {
+	if q.Look().Consumers == 0 && !q.IsStream() { // a stream counts those that wait only on the serving node
 		return nil
 	}
 	for _, c := range r.srv.opt.Broker.Clients() {
 		if c.VHost() != cfg.VHost {
 			continue
 		}
-		for _, ch := range c.Channels() {
-			for _, cons := range ch.Consumers {
-				if cons.Queue == cfg.Name {
-					out = append(out, cons)
-				}
+		for _, cons := range broker.ConsumersOf(c) {
+			if cons.Queue == cfg.Name {
+				out = append(out, cons)
 			}
 		}
 	}
@@ -137,18 +133,16 @@ func (r *request) putConsumers(e *view.Encoder, all []broker.ConsumerInfo, far .
 func (r *request) putConsumer(e *view.Encoder, c broker.ConsumerInfo) {
 	e.Table("arguments", c.Arguments)
 	e.Bool("ack_required", c.AckRequired)
-	e.Bool("active", c.Active && !c.Stream) // a quirk of RabbitMQ's, whose activity_status is "up" all the same
-	status := "up"
-	switch {
-	case !c.Active:
-		status = "waiting"
-	case c.Single:
-		status = "single_active"
-	}
-	e.String("activity_status", status)
+	// A quirk of RabbitMQ's: an AMQP consumer of a stream is never active, though its activity_status is "up".
+	e.Bool("active", c.Active && (!c.Stream || c.Channel == 0))
+	e.String("activity_status", activityStatus(&c))
 	if e.Object("channel_details") {
 		e.String("connection_name", c.Connection)
-		e.String("name", c.ChannelName())
+		if c.Channel == 0 {
+			e.String("name", "")
+		} else {
+			e.String("name", c.ChannelName())
+		}
 		e.String("node", r.srv.opt.Node)
 		e.Int("number", int64(c.Channel))
 		e.String("peer_host", c.PeerHost)
@@ -164,13 +158,33 @@ func (r *request) putConsumer(e *view.Encoder, c broker.ConsumerInfo) {
 	}
 	e.Bool("exclusive", c.Exclusive)
 	if c.Stream { // Warren's own
+		if c.Single && e.Object("group") {
+			e.Int("joined_at", c.Group.Joined.UnixMicro())
+			e.String("name", c.Group.Name)
+			e.Int("partition_index", int64(c.Group.Partition))
+			e.End()
+		}
 		e.Int("offset", int64(c.Position.Offset))
 		e.Int("offset_lag", int64(c.Position.Lag))
 	}
 	e.Int("prefetch_count", int64(c.Prefetch))
+	putQueueName(e, c.VHost, c.Queue)
+}
+
+func activityStatus(c *broker.ConsumerInfo) string {
+	switch {
+	case !c.Active:
+		return "waiting"
+	case c.Single:
+		return "single_active"
+	}
+	return "up"
+}
+
+func putQueueName(e *view.Encoder, vhost, name string) {
 	if e.Object("queue") {
-		e.String("name", c.Queue)
-		e.String("vhost", c.VHost)
+		e.String("name", name)
+		e.String("vhost", vhost)
 		e.End()
 	}
 }

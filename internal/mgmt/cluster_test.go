@@ -19,6 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
 // three starts a cluster of three nodes, named 0@test to 2@test.
@@ -36,6 +37,7 @@ func three(t *testing.T) (hosts [3]*host) {
 		cfg.Listeners = []config.Listener{{Name: "test", Addr: "127.0.0.1:0"}}
 		cfg.Management.IP, cfg.Management.Port = "127.0.0.1", "0"
 		cfg.Prometheus.Port, cfg.Health.Port = "", ""
+		streamclient.Listen(cfg)
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i],
 			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3}
 		all.Go(func() {

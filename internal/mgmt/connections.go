@@ -76,6 +76,10 @@ func (r *request) putConnection(e *view.Encoder, client broker.Client) {
 	e.Int("peer_port", int64(c.PeerPort))
 	e.Int("port", int64(c.Port))
 	e.String("protocol", c.Protocol.Name)
+	if _, ok := client.(broker.StreamClient); ok { // Warren's own
+		e.Int("publishers", int64(c.Publishers))
+		e.Int("subscriptions", int64(c.Subscriptions))
+	}
 	e.Int("recv_cnt", c.Numbers.Values[stats.Reads])
 	e.Int("send_cnt", c.Numbers.Values[stats.Writes])
 	putNumbers(e, &c.Numbers, r.past.data, traffic)

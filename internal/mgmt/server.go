@@ -15,7 +15,6 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/stats"
 )
 
 // Options are the parameters of New.
@@ -39,8 +38,8 @@ type Server struct {
 	guard  guard
 	mqctl  program
 
-	sessionKey    func() []byte                // loaded at the first use, so that a node without logins writes no key
-	attemptsReset atomic.Pointer[stats.Values] // the node's counters when the login attempts were last reset
+	sessionKey    func() []byte                   // loaded on first use, so that a node without logins writes no key
+	attemptsReset atomic.Pointer[[]broker.Logins] // at their last reset, if any
 
 	changing sync.Mutex // held during changes that require a certain version of an object, see unchanged
 
@@ -64,7 +63,6 @@ func New(opt Options) *Server {
 	s.life, s.end = context.WithCancel(context.Background())
 	s.http = newHTTP(s, opt.Log)
 	s.sessionKey = sync.OnceValue(s.loadSessionKey)
-	s.attemptsReset.Store(new(stats.Values))
 	return s
 }
 

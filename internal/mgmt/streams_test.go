@@ -85,6 +85,7 @@ func TestStreamFields(t *testing.T) {
 // TestStreamInCluster checks that every node shows a stream with its consumers on all nodes, also after maintenance
 // mode has moved its leader.
 func TestStreamInCluster(t *testing.T) {
+	t.Parallel()
 	all := three(t)
 	hosts := all[:]
 	const path = "/api/queues/%2F/s"

@@ -5,11 +5,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
 // awaitMetrics waits until a page of a node's metrics has all the lines, and returns it.
@@ -91,6 +95,47 @@ func TestStreamMetrics(t *testing.T) {
 	if missed == 0 {
 		t.Error("the consumer was not overtaken")
 	}
+}
+
+// TestMetricsOfStreamProtocol checks that the traffic of each protocol is in its own series.
+func TestMetricsOfStreamProtocol(t *testing.T) {
+	cfg := monitored(t)
+	streamclient.Listen(cfg)
+	n, _ := begin(t, cfg)
+	names := streamclient.Fill(t, n.Addrs()[1].String())
+	ch := dial(t, n)
+	fillStream(t, ch, client.Table{"x-queue-type": "stream"}, "a", "b")
+	<-readStream(t, ch, "amqp")
+	const ofStreams = `,queue_type="rabbit_stream_queue"`
+	for _, tt := range []struct {
+		name, labels string
+		amqp, stream int
+	}{
+		{"global_publishers", "", 1, 2},
+		{"global_consumers", "", 1, 3},
+		{"global_messages_received_total", "", 2, 25},
+		{"global_messages_received_confirm_total", "", 2, 25},
+		{"global_messages_confirmed_total", "", 2, 25},
+		{"global_messages_delivered_total", ofStreams, 1, 35},
+		{"global_messages_delivered_consume_auto_ack_total", ofStreams, 0, 0},
+		{"auth_attempts_succeeded_total", "", 1, 3},
+	} {
+		awaitMetrics(t, n, "/metrics",
+			fmt.Sprintf(`rabbitmq_%s{protocol="amqp091"%s} %d`, tt.name, tt.labels, tt.amqp),
+			fmt.Sprintf(`rabbitmq_%s{protocol="stream"%s} %d`, tt.name, tt.labels, tt.stream))
+	}
+	awaitMetrics(t, n, "/metrics", "rabbitmq_consumers 4", "rabbitmq_channel_consumers 1",
+		"rabbitmq_channel_messages_published_total 2", "rabbitmq_channel_messages_delivered_total 0",
+		"warren_stream_consumer_offset_lag 15",
+		`rabbitmq_global_stream_error_publisher_does_not_exist_total{protocol="stream"} 1`)
+	lag := `warren_stream_consumer_offset_lag{vhost="/",queue="log",channel="` + names[1] + `",consumer_tag=`
+	page := awaitMetrics(t, n, "/metrics/per-object", lag+`"stream.subid-0"} 15`, lag+`"stream.subid-1"} 0`)
+	if strings.Contains(page, "stream.subid-2") {
+		t.Error("a consumer that waits has an offset")
+	}
+	n.broker.CloseClients("test", func(c broker.Client) bool { return slices.Contains(names[:], c.Name()) })
+	awaitMetrics(t, n, "/metrics", `global_publishers{protocol="stream"} 0`, `global_consumers{protocol="stream"} 0`,
+		`global_messages_received_total{protocol="stream"} 25`)
 }
 
 func TestMetricOfUnreadableMessages(t *testing.T) {

@@ -102,6 +102,9 @@ func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*
 	for _, cons := range ch.consumers {
 		i := ch.consumerInfo(cons)
 		i.PeerHost, i.PeerPort = info.PeerHost, info.PeerPort
+		if cons.InGroup() {
+			i.Group.Name, i.Group.Partition, i.Group.Joined = cons.Group()
+		}
 		info.Consumers = append(info.Consumers, i)
 		consumers = append(consumers, cons)
 	}
@@ -112,8 +115,8 @@ func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*
 func (ch *channel) consumerInfo(c *consumer) broker.ConsumerInfo {
 	q := c.queue.Config()
 	return broker.ConsumerInfo{
-		Connection: ch.conn.name, Channel: int(ch.id), User: ch.conn.user.UserName,
-		VHost: q.VHost, Queue: q.Name, Tag: c.Tag,
+		Peer:    broker.Peer{Connection: ch.conn.name, VHost: q.VHost, User: ch.conn.user.UserName},
+		Channel: int(ch.id), Queue: q.Name, Tag: c.Tag,
 		Exclusive: c.Exclusive, AckRequired: !c.NoAck, Prefetch: c.Prefetch, Arguments: c.Args,
 		Single:  q.SingleActive || c.InGroup(),
 		Timeout: ch.timeout(c.timeout, c.queue.Queue, ch.conn.srv.opt.ConsumerTimeout),

@@ -78,7 +78,12 @@ func (c *conn) unknownFrame(cmd *wire.Command) {
 }
 
 // respond sends a response that has only a code.
-func (c *conn) respond(cmd *wire.Command, code wire.Code) { c.send(wire.Respond(nil, cmd, code)) }
+func (c *conn) respond(cmd *wire.Command, code wire.Code) { c.send(c.response(cmd, code)) }
+
+// response begins a response.
+func (c *conn) response(cmd *wire.Command, code wire.Code) wire.Frame {
+	return wire.Respond(nil, cmd, c.counted(code))
+}
 
 // codeOf returns the response code for an error of the broker. NOT_FOUND becomes StreamNotAvailable, because it also
 // means that a stream's nodes are down: the caller checks first whether the stream exists.
@@ -114,7 +119,7 @@ func (c *conn) exchangeVersions(cmd *wire.Command) {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(commands)), func(k wire.Key) bool {
 		return commands[k].versions == 0
 	})
-	f := wire.Respond(nil, cmd, wire.OK).Count(len(keys))
+	f := c.response(cmd, wire.OK).Count(len(keys))
 	for _, k := range keys {
 		f = f.U16(uint16(k)).U16(1).U16(commands[k].versions)
 	}

@@ -124,7 +124,7 @@ func (c *conn) appendAnswers(publisher uint8, ids []idRange, code wire.Code) {
 		return
 	}
 	key, perFrame := wire.PublishConfirm, max(1, (c.frameMax-overhead)/idBytes)
-	if code != wire.OK {
+	if c.counted(code) != wire.OK {
 		key = wire.PublishError
 	}
 	c.Out.Ready()

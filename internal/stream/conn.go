@@ -236,7 +236,7 @@ func (c *conn) fail(code wire.Code, reason, detail string) {
 		c.lost, c.phase = reason+": "+detail, closing
 		c.release()
 		c.CloseIn(closeTimeout)
-		c.send(wire.Begin(nil, wire.Close).U32(1).Code(code).Text(reason))
+		c.send(wire.Begin(nil, wire.Close).U32(1).Code(c.counted(code)).Text(reason))
 	}
 }
 

@@ -26,13 +26,13 @@ var heartbeat = string(wire.Begin(nil, wire.Heartbeat).End())
 func (c *conn) handshake(cmd *wire.Command) {
 	switch {
 	case cmd.Key == wire.PeerProperties:
-		c.send(wire.Respond(nil, cmd, wire.OK).Properties(c.srv.properties()))
+		c.send(c.response(cmd, wire.OK).Properties(c.srv.properties()))
 		if c.phase == peerProperties {
 			c.properties, c.phase = cmd.Properties, saslHandshake
 			return
 		}
 	case cmd.Key == wire.SaslHandshake:
-		c.send(wire.Respond(nil, cmd, wire.OK).Texts(c.mechanisms()))
+		c.send(c.response(cmd, wire.OK).Texts(c.mechanisms()))
 		if c.phase == saslHandshake || c.phase == saslAuthenticate {
 			c.phase = saslAuthenticate
 			return
@@ -138,7 +138,7 @@ func (c *conn) open(cmd *wire.Command) {
 	c.sender.Stop = c.Dismissed()
 	c.phase = open
 	self := c.srv.opt.Directory.Self(c.Conn)
-	c.send(wire.Respond(nil, cmd, wire.OK).Properties(wire.Properties{
+	c.send(c.response(cmd, wire.OK).Properties(wire.Properties{
 		{Name: "advertised_host", Value: self.Host}, {Name: "advertised_port", Value: strconv.Itoa(self.Port)},
 	}))
 	// A client of this protocol may be silent for three times its value; the front allows twice.

@@ -164,9 +164,9 @@ func (c *conn) refuseItems(publisher uint8, items []byte, filtered bool, code wi
 	}
 	c.Out.Lock()
 	defer c.Out.Unlock()
-	c.counts.published += messages
-	c.counts.errored += messages
 	if p := c.publishers[publisher]; p != nil {
+		c.counts.published += messages
+		c.counts.errored += messages
 		p.counts.published += messages
 		p.counts.errored += messages
 	}

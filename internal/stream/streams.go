@@ -156,19 +156,19 @@ func (c *conn) metadata(cmd *wire.Command) {
 func (c *conn) streamStats(cmd *wire.Command) {
 	q, code := c.findFor(broker.Access.MayRead, cmd.Stream)
 	if q == nil {
-		c.send(wire.Respond(nil, cmd, code).Count(0))
+		c.send(c.response(cmd, code).Count(0))
 		return
 	}
 	st, ok, err := q.Touch()
 	if !ok || err != nil {
-		c.send(wire.Respond(nil, cmd, wire.StreamNotAvailable).Count(0))
+		c.send(c.response(cmd, wire.StreamNotAvailable).Count(0))
 		return
 	}
 	first, last := st.Stream.First, st.Stream.Tail
 	if first == st.Stream.Next {
 		first, last = math.MaxUint64, math.MaxUint64 // -1
 	}
-	c.send(wire.Respond(nil, cmd, wire.OK).Count(3).
+	c.send(c.response(cmd, wire.OK).Count(3).
 		Text("committed_chunk_id").U64(last).Text("first_chunk_id").U64(first).Text("last_chunk_id").U64(last))
 }
 
@@ -204,5 +204,5 @@ func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 			code = missing
 		}
 	}
-	c.send(wire.Respond(nil, cmd, code).U64(value))
+	c.send(c.response(cmd, code).U64(value))
 }

@@ -16,6 +16,7 @@ type subscription struct {
 	c          *conn
 	use        *use
 	id         uint8
+	since      time.Time
 	offset     wire.Offset
 	properties wire.Properties
 	member     *queue.Member // nil unless it is a single active consumer
@@ -51,11 +52,12 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	}
 	s := &subscription{
 		c: c, use: c.use(q), id: cmd.ID, offset: cmd.Offset, properties: cmd.Properties, credit: int64(cmd.Credit),
+		since: time.Now(),
 	}
 	if s.use == nil {
 		return wire.StreamNotAvailable
 	}
-	response := wire.Respond(nil, cmd, wire.OK)
+	response := c.response(cmd, wire.OK)
 	if single == "true" {
 		s.member = &queue.Member{Group: group, Partition: -1, Elected: s.onElected}
 		if super, ok := cmd.Properties.Lookup("super-stream"); ok {
@@ -66,6 +68,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	} else if err := s.start(s.offset, response.End()); err != nil {
 		return codeOf(err)
 	}
+	s.tell(true)
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	if c.subscriptions == nil {
@@ -139,6 +142,7 @@ func (c *conn) removeSubscription(s *subscription) {
 	if s.stop(); s.member != nil {
 		s.use.q.Quit(s.member)
 	}
+	s.tell(false)
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	delete(c.subscriptions, s.id)
@@ -155,7 +159,7 @@ func (c *conn) credit(cmd *wire.Command) {
 	}
 	switch {
 	case s == nil || s.reading == nil:
-		c.send(wire.Begin(nil, wire.Credit|wire.Response).Code(code).U8(cmd.ID))
+		c.send(wire.Begin(nil, wire.Credit|wire.Response).Code(c.counted(code)).U8(cmd.ID))
 	case cmd.Credit > 0:
 		c.sender.Add(s.use.q.Queue, s.reading.Grant(int(cmd.Credit)))
 	}
@@ -182,7 +186,6 @@ func (s *subscription) Deliver(ch *queue.Chunk) {
 	}
 	s.credit--
 	s.delivered += int64(ch.Count)
-	c.counts.delivered += int64(ch.Count)
 	o.Ready()
 	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, ch.Head, ch.Len())
 	o.AppendEntries(ch)

@@ -24,7 +24,7 @@ func (c *conn) respondStreams(cmd *wire.Command, streams []string, err error) {
 	if err != nil {
 		code = wire.StreamDoesNotExist
 	}
-	c.send(wire.Respond(nil, cmd, code).Texts(streams))
+	c.send(c.response(cmd, code).Texts(streams))
 }
 
 func (c *conn) createSuperStream(cmd *wire.Command) {

@@ -95,7 +95,7 @@ func (c *conn) evictDeleted() {
 func (u *use) evict() {
 	if c := u.c; c.uses[u.q] == u {
 		c.drop(u)
-		c.send(wire.Begin(nil, wire.MetadataUpdate).Code(wire.StreamNotAvailable).Text(u.q.Config().Name))
+		c.send(wire.Begin(nil, wire.MetadataUpdate).Code(c.counted(wire.StreamNotAvailable)).Text(u.q.Config().Name))
 	}
 }
 

@@ -88,6 +88,9 @@ const (
 	Envelope Flags = 1 << 3 // the message stands for a command of the stream protocol
 )
 
+// Reads is the flag of a Join whose member counts as a consumer in Report even while it waits.
+const Reads Flags = 1 << 0
+
 // Flags of Consume, Get and Delete, as in AMQP's methods.
 const (
 	NoAck     Flags = 1 << 3
