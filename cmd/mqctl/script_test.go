@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what the commands of testdata/*.txt print, and docs/mqctl.md")
@@ -24,7 +25,8 @@ var rewrite = flag.Bool("rewrite", false, "write what the commands of testdata/*
 // TestScripts plays the files of testdata. Each is a session with a node of its own: "$ " and a command line, its
 // output, with "2> " in front of the lines on standard error, and "=> " with the exit status unless that is 0. The
 // output was compared with that of RabbitMQ 3.13.7's tools line by line; comments give the reasons for Warren's
-// differences. A line "! " connects the client described at holder, and a line "!stream " the one at streamReader.
+// differences. A line "! " connects the client described at holder, a line "!stream " the one at streamReader, and
+// "!stream-protocol" those of streamclient.Fill.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -89,6 +91,9 @@ func play(t *testing.T, script string) string {
 			}
 			if name, is := strings.CutPrefix(line, "!stream "); is {
 				streamReader(t, uri, strings.TrimSpace(name))
+			}
+			if line == "!stream-protocol\n" {
+				streamclient.Fill(t, n.Addrs()[1].String())
 			}
 			continue
 		}

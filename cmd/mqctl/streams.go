@@ -42,8 +42,12 @@ func streamStatus(c *call) error {
 	p.heading("Consumers")
 	var consumers []string
 	for _, o := range objects(q["consumer_details"]) {
-		consumers = append(consumers, fmt.Sprintf("Tag: %v, node: %v, offset: %v, lag: %v",
-			o["consumer_tag"], member(o, "channel_details.node"), o["offset"], o["offset_lag"]))
+		place := fmt.Sprintf("offset: %v, lag: %v", o["offset"], o["offset_lag"])
+		if o["activity_status"] == "waiting" {
+			place = "waiting"
+		}
+		consumers = append(consumers,
+			fmt.Sprintf("Tag: %v, node: %v, %s", o["consumer_tag"], member(o, "channel_details.node"), place))
 	}
 	slices.Sort(consumers)
 	p.items("", consumers)
