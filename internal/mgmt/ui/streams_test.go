@@ -6,11 +6,13 @@ import (
 
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
 // TestStreams declares a stream, browses it, and copies a range to a queue that fills up on the way.
 func TestStreams(t *testing.T) {
-	n, at := start(t, nil)
+	n, at := start(t, streamclient.Listen)
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	ask(t, at, "PUT", "queues/%2F/retry", `{"arguments": {"x-max-length": 20, "x-overflow": "reject-publish"}}`)
@@ -68,7 +70,26 @@ func TestStreams(t *testing.T) {
 	b.click("Go")
 	b.shows("1 messages copied.")
 	checkBounds(b)
+	checkStreamClients(b, n.Addrs()[1].String())
 	b.quiet()
+}
+
+// checkStreamClients replaces the stream by one that has clients of the stream protocol, and visits their pages.
+func checkStreamClients(b *browser, addr string) {
+	ask(b.t, b.url, "DELETE", "queues/%2F/log", "")
+	names := streamclient.Fill(b.t, addr)
+	b.visit("/stream-connections")
+	b.shows("1–3 of 3")
+	b.click("reader")
+	b.shows("10\t10\t15\t0\tactive") // delivered, offset, lag and credit
+	b.shows("25\t25\t0\t7\tactive")
+	b.click("log")
+	b.shows("7\t17")     // stored offset and its lag
+	b.shows("20\t20\t0") // published, confirmed and refused
+	b.shows("Publishing ids")
+	b.usable()
+	b.click(names[2])
+	b.shows("0\t–\t–\t10\twaiting")
 }
 
 // checkBounds checks the conversion of typed ranges. Times are expected in the browser's time zone.

@@ -10,7 +10,8 @@ const reason = text => ({ headers: text ? { 'X-Reason': text.replace(/[^ -~]/g, 
 
 export function close(c) {
   ask({
-    title: t('Close connection'), danger: true, action: t('Close'), done: t('Closed.'), fields: [why()],
+    title: t('Close connection'), danger: true, action: t('Close'), done: t('Closed.'),
+    fields: c.protocol === 'stream' ? [] : [why()], // that protocol's client just loses its socket
     text: t('Closes the connection of {user} from {name}. What it has not acknowledged is delivered again. Most clients connect anew.', c),
     run: v => call('DELETE', path`connections/${c.name}`, undefined, reason(v.reason)), leads: () => '#/connections',
   });

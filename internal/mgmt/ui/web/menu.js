@@ -1,7 +1,7 @@
 // The table of pages: the entries of the menu with the rights that they require, and the component for each address.
 import { Channel, Channels } from './pages/channels.js';
 import { Cluster } from './pages/cluster.js';
-import { Connection, Connections } from './pages/connections.js';
+import { Connection, Connections, StreamConnections } from './pages/connections.js';
 import { Definitions } from './pages/definitions.js';
 import { Exchange } from './pages/exchange.js';
 import { Exchanges } from './pages/exchanges.js';
@@ -28,6 +28,7 @@ export const menu = () => [
     { path: 'topology', title: t('Topology') },
     { path: 'connections', title: t('Connections') },
     { path: 'channels', title: t('Channels') },
+    { path: 'stream-connections', title: t('Stream connections') },
     may.monitor && { path: 'traces', title: t('Traces') },
   ].filter(Boolean) },
   { title: t('Administration'), pages: [
@@ -49,6 +50,7 @@ const pages = {
   topology: [Topology],
   connections: [Connections, name => [Connection, { name }]],
   channels: [Channels, name => [Channel, { name }]],
+  'stream-connections': [StreamConnections],
   traces: [Traces, (vhost, id) => [Traced, { vhost, id }]],
   users: [Users, name => [User, { name }]],
   vhosts: [VHosts, name => [VHost, { name }]],

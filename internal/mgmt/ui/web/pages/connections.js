@@ -8,6 +8,7 @@ import { to } from '../route.js';
 import { may, shared, useShared } from '../state.js';
 import { t } from '../text.js';
 import { close, closeAll } from '../close.js';
+import { ConsumerTable, PublisherTable } from '../streamclients.js';
 import { ChannelTable } from './channels.js';
 
 const state = c => (c.state === 'running' ? html`<${State} kind="good">${t('running')}<//>` : c.state === 'blocked' || c.state === 'blocking' ? html`<${State} kind="bad">${t('blocked')}<//>`
@@ -15,43 +16,69 @@ const state = c => (c.state === 'running' ? html`<${State} kind="good">${t('runn
 
 const program = c => [c.client_properties?.product, c.client_properties?.version].filter(v => typeof v === 'string').join(' ');
 
+const isStream = c => c?.protocol === 'stream';
+
+const fields = 'name,user_provided_name,vhost,user,state,ssl,node,connected_at,recv_oct_details.rate,send_oct_details.rate,client_properties';
+
+// columns returns the columns of a list of connections, with those that only this list has.
+const columns = (...own) => [
+  { name: 'name', label: t('Name'), sort: 'name', get: c => html`<${Name} href=${to('connections', c.name)}>${c.user_provided_name || c.name}<//>` },
+  { name: 'user', label: t('User'), sort: 'user', width: 110, get: c => html`<bdi class="name" title=${c.user}>${c.user}</bdi>` },
+  { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 90, narrow: false, get: c => html`<bdi class="name" title=${c.vhost}>${c.vhost}</bdi>` },
+  { name: 'client', label: t('Program'), width: 150, extra: true, get: c => html`<bdi class="name" title=${program(c)}>${program(c)}</bdi>` },
+  { name: 'state', label: t('State'), sort: 'state', width: 100, narrow: false, get: state },
+  { name: 'tls', label: 'TLS', sort: 'ssl', width: 52, narrow: false, get: c => (c.ssl ? t('yes') : t('no')) },
+  ...own,
+  { name: 'in', label: t('From client /s'), sort: 'recv_oct_details.rate', num: true, width: 124, narrow: false, get: c => bytes(c.recv_oct_details?.rate) },
+  { name: 'out', label: t('To client /s'), sort: 'send_oct_details.rate', num: true, width: 112, narrow: false, get: c => bytes(c.send_oct_details?.rate) },
+  { name: 'age', label: t('Since'), sort: 'connected_at', num: true, width: 100, narrow: false, get: c => length(Date.now() - c.connected_at) },
+];
+
 export const Connections = () => html`
   <${Page} title=${t('Connections')}>
     <${List} where=${vhost => (vhost ? path`vhosts/${vhost}/connections` : 'connections')} id=${c => c.node + c.name} label=${t('Connections')} search=${t('Find connections by address')}
-      fields="name,user_provided_name,vhost,user,state,ssl,channels,node,connected_at,recv_oct_details.rate,send_oct_details.rate,client_properties"
-      empty=${t('No client is connected.')}
-      columns=${[
-        { name: 'name', label: t('Name'), sort: 'name', get: c => html`<${Name} href=${to('connections', c.name)}>${c.user_provided_name || c.name}<//>` },
-        { name: 'user', label: t('User'), sort: 'user', width: 110, get: c => html`<bdi class="name" title=${c.user}>${c.user}</bdi>` },
-        { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 90, narrow: false, get: c => html`<bdi class="name" title=${c.vhost}>${c.vhost}</bdi>` },
-        { name: 'client', label: t('Program'), width: 150, extra: true, get: c => html`<bdi class="name" title=${program(c)}>${program(c)}</bdi>` },
-        { name: 'state', label: t('State'), sort: 'state', width: 100, narrow: false, get: state },
-        { name: 'tls', label: 'TLS', sort: 'ssl', width: 52, narrow: false, get: c => (c.ssl ? t('yes') : t('no')) },
-        { name: 'channels', label: t('Channels'), sort: 'channels', num: true, width: 92, get: c => count(c.channels) },
-        { name: 'in', label: t('From client /s'), sort: 'recv_oct_details.rate', num: true, width: 124, narrow: false, get: c => bytes(c.recv_oct_details?.rate) },
-        { name: 'out', label: t('To client /s'), sort: 'send_oct_details.rate', num: true, width: 112, narrow: false, get: c => bytes(c.send_oct_details?.rate) },
-        { name: 'age', label: t('Since'), sort: 'connected_at', num: true, width: 100, narrow: false, get: c => length(Date.now() - c.connected_at) },
-      ]} />
+      fields=${fields + ',channels,protocol'} empty=${t('No client is connected.')}
+      columns=${columns({ name: 'channels', label: t('Channels'), sort: 'channels', num: true, width: 92, get: c => (isStream(c) ? html`<${Badge}>${t('stream')}<//>` : count(c.channels)) })} />
   <//>`;
+
+export const StreamConnections = () => html`
+  <${Page} title=${t('Stream connections')}>
+    <${List} where=${vhost => (vhost ? path`stream/connections/${vhost}` : 'stream/connections')} id=${c => c.node + c.name} label=${t('Stream connections')} search=${t('Find connections by address')}
+      fields=${fields + ',publishers,subscriptions'} empty=${t('No client of the stream protocol is connected.')}
+      columns=${columns(
+        { name: 'publishers', label: t('Publishers'), sort: 'publishers', num: true, width: 98, get: c => count(c.publishers) },
+        { name: 'consumers', label: t('Consumers'), sort: 'subscriptions', num: true, width: 98, get: c => count(c.subscriptions) },
+      )} />
+  <//>`;
+
+// StreamParts shows the publishers and the consumers of a connection of the stream protocol.
+function StreamParts({ c }) {
+  const own = path`stream/connections/${c.vhost}/${c.name}`;
+  const { data: publishers } = usePoll(own + '/publishers'), { data: consumers } = usePoll(own + '/consumers');
+  return html`
+    <${Section} title=${t('Publishers')}><${PublisherTable} rows=${publishers} /><//>
+    <${Section} title=${t('Consumers')}><${ConsumerTable} rows=${consumers} /><//>`;
+}
 
 export function Connection({ name }) {
   const { span } = useShared(), own = path`connections/${name}`;
   const { data: c, error } = usePoll(own + '?' + past(span, 'data_rates'));
-  const { data: channels } = usePoll(error?.status === 404 ? '' : own + '/channels');
+  const { data: channels } = usePoll(error?.status === 404 || isStream(c) ? '' : own + '/channels');
   const gone = error?.status === 404, mine = c?.user === shared.user.name;
   return html`
-    <${Page} title=${c?.user_provided_name || name} kind=${c && !gone && html`${state(c)} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
+    <${Page} title=${c?.user_provided_name || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
       actions=${c && !gone && (may.rule || mine) && html`
         <${Button} danger onClick=${() => close(c)}>${t('Close')}<//>
         <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all of {name}', { name: c.user })}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such connection, or not any more.')}</p>` : html`
       <${Trouble} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
-        [t('Channels'), count(c?.channels)], [t('Heartbeat'), c ? t('{n} s', { n: c.timeout }) : '–'], [t('Since'), c ? length(Date.now() - c.connected_at) : '–']]} />
+        ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : [[t('Channels'), count(c?.channels)]]),
+        [t('Heartbeat'), c ? t('{n} s', { n: c.timeout }) : '–'], [t('Since'), c ? length(Date.now() - c.connected_at) : '–']]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one"><${Chart} title=${t('Bytes per second')} at=${times(c?.recv_oct_details)} write=${bytes}
         lines=${[{ label: t('From client'), colour: 'blue', values: rates(c?.recv_oct_details) }, { label: t('To client'), colour: 'teal', values: rates(c?.send_oct_details) }]} /></div>
-      <${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>
+      ${isStream(c) ? html`<${StreamParts} c=${c} />` : html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
       <${Section} title=${t('Details')}>
         ${c && html`<${Facts} items=${[[t('Address'), c.name], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
           [t('Login'), c.auth_mechanism], c.ssl && [t('Encryption'), [c.ssl_protocol, c.ssl_cipher].filter(Boolean).join(', ')], c.peer_cert_subject && [t('Certificate'), c.peer_cert_subject],

@@ -9,11 +9,17 @@ import { publish } from '../messages.js';
 import { Badge, Button, Figures, Name, Page, Section, State, Table, Trouble } from '../parts.js';
 import { to } from '../route.js';
 import { may, useShared } from '../state.js';
+import { StreamSections } from '../streamclients.js';
 import { extent } from '../streams.js';
 import { said, t } from '../text.js';
 import { transfer } from '../transfer.js';
 import { features, queueState } from './queues.js';
 import { toGraph } from './topology.js';
+
+// source returns the name of a consumer's channel; in the stream protocol, which has none, that of its connection.
+const source = c => c.channel_details.name || c.channel_details.connection_name;
+
+const waits = c => c.activity_status === 'waiting';
 
 export function Queue({ vhost, name }) {
   const { span } = useShared(), own = path`queues/${vhost}/${name}`;
@@ -56,21 +62,22 @@ export function Queue({ vhost, name }) {
         <${Chart} title=${t('Messages per second')} at=${at} lines=${[line(t('Published'), 'blue', 'publish'), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack'), line(t('Redelivered'), 'pink', 'redeliver')]} />
       </div>
       <${Section} title=${t('Consumers')} hint=${q?.stream?.overtaken > 0 && t('Retention has overtaken consumers: {n}', { n: count(q.stream.overtaken) })}>
-        <${Table} label=${t('Consumers')} rows=${q && (q.consumer_details || [])} id=${c => c.channel_details.name + '\n' + c.consumer_tag}
+        <${Table} label=${t('Consumers')} rows=${q && (q.consumer_details || [])} id=${c => source(c) + '\n' + c.consumer_tag}
           empty=${stream ? t('Nobody reads this stream.') : q?.messages ? t('Nobody takes messages from this queue. They wait until a consumer comes.') : t('Nobody takes messages from this queue.')} columns=${[
           { name: 'tag', label: t('Tag'), get: c => html`<bdi class="name" title=${c.consumer_tag}>${c.consumer_tag}</bdi>` },
-          { name: 'channel', label: t('Channel'), get: c => html`<${Name} href=${to('channels', c.channel_details.name)}>${c.channel_details.name}<//>` },
+          { name: 'channel', label: stream ? t('Channel or connection') : t('Channel'), get: c => html`<${Name} href=${to(c.channel_details.number ? 'channels' : 'connections', source(c))}>${source(c)}<//>` },
           { name: 'user', label: t('User'), width: 120, narrow: false, get: c => html`<bdi class="name" title=${c.channel_details.user}>${c.channel_details.user}</bdi>` },
-          { name: 'prefetch', label: t('Prefetch'), num: true, width: 76, get: c => (c.prefetch_count ? count(c.prefetch_count) : t('no limit')) },
+          { name: 'prefetch', label: t('Prefetch'), num: true, width: 76, get: c => (c.prefetch_count ? count(c.prefetch_count) : stream ? '–' : t('no limit')) },
           ...(stream ? [
-            { name: 'offset', label: t('Offset'), num: true, width: 120, narrow: false, get: c => count(c.offset) },
-            { name: 'lag', label: t('Lag'), num: true, width: 100, get: c => count(c.offset_lag), hint: t('Messages that it has yet to get') },
+            { name: 'offset', label: t('Offset'), num: true, width: 120, narrow: false, get: c => (waits(c) ? '–' : count(c.offset)) },
+            { name: 'lag', label: t('Lag'), num: true, width: 100, get: c => (waits(c) ? html`<${State}>${t('waiting')}<//>` : count(c.offset_lag)), hint: t('Messages that it has yet to get') },
           ] : [
             { name: 'acks', label: t('Acknowledges'), width: 120, narrow: false, get: c => (c.ack_required ? t('yes') : t('no')) },
             { name: 'state', label: t('State'), width: 88, get: c => (c.active ? html`<${State} kind="good">${t('active')}<//>` : html`<${State}>${t('waiting')}<//>`) },
           ]),
         ]} />
       <//>
+      ${stream && html`<${StreamSections} q=${q} />`}
       ${q?.members?.length > 1 && html`<${Mirrors} q=${q} own=${own} />`}
       <${Section} title=${t('Bindings')} hint=${t('Where its messages come from')} actions=${html`<a href=${toGraph(vhost, 'queue', name)}>${t('Topology')}</a> <${Button} onClick=${() => bind({ vhost, to: name, kind: 'q' })}>${t('Bind')}<//>`}>
         <${Bindings} all=${bindings} from />
