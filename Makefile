@@ -141,6 +141,7 @@ interop: go ## the suites of real clients; their libraries go to ./.cache
 conformance: go ## the wire scripts and random scenarios, against Warren and RabbitMQ: SEEDS=n only plays n of them, SEED=n replays one
 	go test -count=1 -timeout $(TIMEOUT) ./internal/test/conformance \
 	  $(if $(SEED),-run '^TestRandom$$' -seed $(SEED) -seeds 1,$(if $(SEEDS),-run '^TestRandom$$' -seeds $(SEEDS)))
+	$(if $(SEED)$(SEEDS),,go test -count=1 -timeout $(TIMEOUT) -parallel 3 ./internal/test/streamwire -full)
 
 crash: go ## kill the broker 200 times under load, fill its disk, pile up messages
 	WARREN_CRASH_ROUNDS=$${WARREN_CRASH_ROUNDS:-200} go test -count=1 -timeout 60m -v ./internal/test/crash

@@ -113,6 +113,8 @@ var drawn = map[string]string{
 		"internal/logging internal/mgmt/client internal/node",
 	"internal/test/crash":   "amqp",
 	"internal/test/torture": "",
+
+	"internal/test/streamwire": "",
 }
 
 // Every import of one of Warren's packages by another is a line of the picture.

@@ -30,6 +30,7 @@ const (
 type Broker struct {
 	Addr       string // address for AMQP
 	Management string // address of the management API
+	Stream     string // address for the stream protocol, see StartRabbitMQStreams
 
 	cmd    *exec.Cmd
 	output bytes.Buffer // written by the process until exited is closed
@@ -62,7 +63,18 @@ func startWarren(root, dir string, more ...string) (*Broker, error) {
 // test is skipped.
 func StartRabbitMQ(t testing.TB) *Broker {
 	t.Helper()
-	b, err := startRabbitMQ(t.TempDir())
+	return startOracle(t, "")
+}
+
+// StartRabbitMQStreams is StartRabbitMQ with the plugins for the stream protocol.
+func StartRabbitMQStreams(t testing.TB) *Broker {
+	t.Helper()
+	return startOracle(t, freeport.Addr())
+}
+
+func startOracle(t testing.TB, stream string) *Broker {
+	t.Helper()
+	b, err := startRabbitMQ(t.TempDir(), stream)
 	if errors.Is(err, ErrAbsent) {
 		t.Skip(err)
 	}
@@ -77,8 +89,9 @@ func StartRabbitMQ(t testing.TB) *Broker {
 	return b
 }
 
-// startRabbitMQ starts a RabbitMQ with its own name, ports, port mapper and folders, all under dir.
-func startRabbitMQ(dir string) (*Broker, error) {
+// startRabbitMQ starts a RabbitMQ with its own name, ports, port mapper and folders, all under dir. stream is
+// its address for the stream protocol, or "".
+func startRabbitMQ(dir, stream string) (*Broker, error) {
 	home, err := findRabbitMQ()
 	if err != nil {
 		return nil, err
@@ -88,13 +101,17 @@ func startRabbitMQ(dir string) (*Broker, error) {
 		addrs[i] = freeport.Addr()
 	}
 	port := func(i int) string { _, p, _ := net.SplitHostPort(addrs[i]); return p }
+	names, settings := plugins, "collect_statistics_interval = 1000\n"+
+		"management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = "+port(3)+"\n"
+	if stream != "" {
+		names += ", rabbitmq_stream_management"
+		settings += "stream.listeners.tcp.1 = " + stream + "\n"
+	}
 	enabled := filepath.Join(dir, "enabled_plugins")
-	if err := os.WriteFile(enabled, []byte(plugins), 0o600); err != nil {
+	if err := os.WriteFile(enabled, []byte("["+names+"].\n"), 0o600); err != nil {
 		return nil, err
 	}
 	config := filepath.Join(dir, "rabbitmq.conf")
-	settings := "collect_statistics_interval = 1000\n" +
-		"management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = " + port(3) + "\n"
 	if err := os.WriteFile(config, []byte(settings), 0o600); err != nil {
 		return nil, err
 	}
@@ -114,9 +131,19 @@ func startRabbitMQ(dir string) (*Broker, error) {
 		stop.Run()
 	})
 	if err == nil {
-		b.Management = addrs[3]
+		b.Management, b.Stream = addrs[3], stream
 	}
 	return b, err
+}
+
+// Ctl runs rabbitmqctl for a RabbitMQ.
+func (b *Broker) Ctl(args ...string) error {
+	cmd := exec.Command(filepath.Join(filepath.Dir(b.cmd.Path), "rabbitmqctl"), args...)
+	cmd.Env = b.cmd.Env
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("rabbitmqctl %s: %w\n%s", args[0], err, out)
+	}
+	return nil
 }
 
 // findRabbitMQ returns the folder of the RabbitMQ installed by "make fetch", with its Erlang.
@@ -134,11 +161,10 @@ func findRabbitMQ() (string, error) {
 	return "", ErrAbsent
 }
 
-// plugins are RabbitMQ's plugins for functions that Warren has too, in the format of the plugins file.
-const plugins = `[rabbitmq_consistent_hash_exchange, rabbitmq_random_exchange, rabbitmq_recent_history_exchange,
+// plugins are RabbitMQ's plugins for functions that Warren has too.
+const plugins = `rabbitmq_consistent_hash_exchange, rabbitmq_random_exchange, rabbitmq_recent_history_exchange,
 	rabbitmq_sharding, rabbitmq_management, rabbitmq_event_exchange,
-	rabbitmq_federation_management, rabbitmq_shovel_management].
-`
+	rabbitmq_federation_management, rabbitmq_shovel_management`
 
 // start runs cmd, and waits until addr accepts connections.
 func start(cmd *exec.Cmd, addr string, after func()) (*Broker, error) {

@@ -17,11 +17,16 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write what happens into the test scripts")
 
+// Rewriting reports whether the results are written into the scripts.
+func Rewriting() bool { return *rewrite }
+
 // A Scenario is a part of a script that begins with a new state.
 type Scenario struct {
 	Title string
 	// AnyOrder ignores the order of the lines in results. Then the script is not rewritten.
 	AnyOrder bool
+	// Want is the expected result of the block that is running, for commands whose effects arrive later.
+	Want []string
 
 	t      *testing.T
 	file   string
@@ -77,6 +82,7 @@ func (s *Scenario) Each(run func(commands []string) []string) {
 			return
 		}
 		commands := slices.DeleteFunc(slices.Clone(block), func(l string) bool { return strings.HasPrefix(l, "#") })
+		s.Want = want
 		got := run(commands)
 		s.played.WriteString(strings.Join(block, "\n") + "\n----\n")
 		for _, g := range got {
