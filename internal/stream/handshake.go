@@ -33,7 +33,7 @@ func (c *conn) handshake(cmd *wire.Command) {
 		}
 	case cmd.Key == wire.SaslHandshake:
 		c.send(c.response(cmd, wire.OK).Texts(c.mechanisms()))
-		if c.phase == saslHandshake || c.phase == saslAuthenticate {
+		if c.phase == saslHandshake {
 			c.phase = saslAuthenticate
 			return
 		}
@@ -43,6 +43,8 @@ func (c *conn) handshake(cmd *wire.Command) {
 	case cmd.Key == wire.Tune && c.phase == tuning:
 		c.tune(cmd.FrameMax, time.Duration(cmd.Heartbeat)*time.Second)
 		c.phase = opening
+		return
+	case cmd.Key == wire.Heartbeat && c.phase == opening: // a client may start its timer when it has tuned
 		return
 	case cmd.Key == wire.Open && c.phase >= tuning:
 		c.open(cmd)
