@@ -65,6 +65,7 @@ func (c *conn) deletePublisher(cmd *wire.Command) {
 		return
 	}
 	c.removePublisher(p)
+	p.use.dropIfIdle()
 	c.respond(cmd, wire.OK)
 }
 

@@ -135,6 +135,7 @@ func (c *conn) unsubscribe(cmd *wire.Command) {
 		return
 	}
 	c.removeSubscription(s)
+	s.use.dropIfIdle()
 	c.respond(cmd, wire.OK)
 }
 

@@ -7,8 +7,9 @@ import (
 	"github.com/warrenmq/warren/internal/stream/wire"
 )
 
-// A use is a connection's interest in a stream: it has had a publisher or a subscription there, or has stored or
-// queried an offset. It ends with a MetadataUpdate, after which the client asks for the stream's nodes again.
+// A use is a connection's interest in a stream: it has a publisher or a subscription there, or has stored or queried an
+// offset. It ends with the last of these publishers and subscriptions, or with a MetadataUpdate, after which the client
+// asks for the stream's nodes again.
 type use struct {
 	// immutable
 	c *conn
@@ -97,6 +98,21 @@ func (u *use) evict() {
 		c.drop(u)
 		c.send(wire.Begin(nil, wire.MetadataUpdate).Code(c.counted(wire.StreamNotAvailable)).Text(u.q.Config().Name))
 	}
+}
+
+// dropIfIdle ends u without an update if it has neither publishers nor subscriptions, as RabbitMQ does.
+func (u *use) dropIfIdle() {
+	for _, p := range u.c.publishers {
+		if p.use == u {
+			return
+		}
+	}
+	for _, s := range u.c.subscriptions {
+		if s.use == u {
+			return
+		}
+	}
+	u.c.drop(u)
 }
 
 // drop ends u with its publishers and subscriptions.
