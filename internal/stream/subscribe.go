@@ -63,8 +63,8 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 		if super, ok := cmd.Properties.Lookup("super-stream"); ok {
 			s.member.Partition = c.vhost.PartitionIndex(super, cmd.Stream)
 		}
+		q.Join(s.member) // first, so that a client that subscribes after the response is behind it in the group
 		c.send(response)
-		q.Join(s.member)
 	} else if err := s.start(s.offset, response.End()); err != nil {
 		return codeOf(err)
 	}
