@@ -33,13 +33,18 @@ func broker(t *testing.T) string {
 func startBroker(t *testing.T, settings ...string) (addr string) {
 	bin := t.TempDir()
 	build(t, bin, "./cmd/warren")
+	addr, _ = startBuilt(t, bin, settings...)
+	return addr
+}
+
+// startBuilt is startBroker for a Warren that was built into the folder bin.
+func startBuilt(t *testing.T, bin string, settings ...string) (addr string, kill func()) {
 	addr = freeport.Addr()
 	cmd := exec.Command(filepath.Join(bin, "warren"), "--data", t.TempDir(), "--listen", addr)
 	cmd.Env = append(withoutBrokerSettings(os.Environ()),
 		"WARREN_PROMETHEUS__TCP__PORT=none", "WARREN_HEALTH__PORT=none")
 	cmd.Env = append(cmd.Env, settings...)
-	serve(t, cmd, addr)
-	return addr
+	return addr, serve(t, cmd, addr)
 }
 
 // build compiles programs of this tree into dir, with the race detector if this test has it.
@@ -55,8 +60,9 @@ func build(t *testing.T, dir string, programs ...string) {
 	}
 }
 
-// serve starts a broker that accepts clients at addr. It runs until t ends, and must then stop with status 0.
-func serve(t *testing.T, cmd *exec.Cmd, addr string) {
+// serve starts a broker that accepts clients at addr. It runs until t ends, and must then stop with status 0, unless
+// it was ended by kill, which sends SIGKILL and waits for the exit.
+func serve(t *testing.T, cmd *exec.Cmd, addr string) (kill func()) {
 	var log bytes.Buffer // read only after the process has ended
 	cmd.Stdout, cmd.Stderr = &log, &log
 	if err := cmd.Start(); err != nil {
@@ -86,6 +92,12 @@ func serve(t *testing.T, cmd *exec.Cmd, addr string) {
 		}
 	})
 	waitUntilAccepting(t, addr, exited)
+	return func() {
+		if cmd.Process.Kill() == nil {
+			<-exited
+			status = nil
+		}
+	}
 }
 
 // raceDetector reports whether this test was built with -race; then the broker is too.

@@ -30,7 +30,7 @@ type client struct {
 	needs  []need
 	keys   []string                            // files in the client's folder that the cached build depends on
 	build  func(t *testing.T, src, dir string) // fills dir, the client's folder in the cache; nil: nothing to build
-	argv   func(src, dir string) []string      // the program; the broker's URL and a prefix are appended
+	argv   func(src, dir string) []string      // the program, without its arguments
 	checks []string
 }
 
@@ -56,17 +56,7 @@ var clients = []client{
 		argv:   func(_, dir string) []string { return []string{"node", filepath.Join(dir, "client.js")} },
 		checks: append(without("tx"), "close-while-publishing"), // amqplib has no transactions
 	},
-	{
-		name:  "java",
-		needs: []need{javac, maven},
-		keys:  []string{"pom.xml", "Client.java"},
-		build: func(t *testing.T, src, dir string) {
-			fetchJars(t, src, dir)
-			must(t, dir, "javac", "-encoding", "UTF-8", "-cp", "jars/*", "-d", dir, filepath.Join(src, "Client.java"))
-		},
-		argv:   func(_, dir string) []string { return []string{"java", "-cp", dir + ":" + dir + "/jars/*", "Client"} },
-		checks: with(streams...),
-	},
+	javaClient("java", with(streams...), "Client.java"),
 	{
 		name:   "php-amqplib",
 		needs:  []need{php, phpSets, phpAMQP},
@@ -114,6 +104,24 @@ func pythonClient(name string, checks []string, more ...need) client {
 	}
 }
 
+// javaClient returns a client whose program consists of files, and has the main class Client.
+func javaClient(name string, checks []string, files ...string) client {
+	return client{
+		name:  name,
+		needs: []need{javac, maven},
+		keys:  append([]string{"pom.xml"}, files...),
+		build: func(t *testing.T, src, dir string) {
+			fetchJars(t, src, dir)
+			flags := []string{"-encoding", "UTF-8", "-cp", dir + "/jars/*", "-d", dir}
+			must(t, src, "javac", append(flags, files...)...)
+		},
+		argv: func(_, dir string) []string { // the programs are too short to gain from the optimizing compiler
+			return []string{"java", "-XX:TieredStopAtLevel=1", "-cp", dir + ":" + dir + "/jars/*", "Client"}
+		},
+		checks: checks,
+	}
+}
+
 // fetchJars copies the libraries named in src/pom.xml and their dependencies to dir/jars.
 func fetchJars(t *testing.T, src, dir string) {
 	must(t, dir, "mvn", "--quiet", "--batch-mode", "--file", filepath.Join(src, "pom.xml"),
@@ -128,6 +136,7 @@ func TestClients(t *testing.T) {
 		t.Skipf("less than %v until go test's timeout; make interop allows enough", coldStart)
 	}
 	addr := broker(t)
+	t.Run("stream protocol", func(t *testing.T) { t.Parallel(); runStreamProtocol(t) })
 	t.Run("amqp091-go", func(t *testing.T) { t.Parallel(); runOwnSuite(t, addr) })
 	t.Run("amqp091-go recovery", func(t *testing.T) { t.Parallel(); runRecoverySuite(t) })
 	t.Run("amqp091-go streams", func(t *testing.T) { t.Parallel(); runStreams(t, addr) })
@@ -137,12 +146,13 @@ func TestClients(t *testing.T) {
 	for _, c := range clients {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			c.run(t, addr)
+			c.run(t, append(c.prepare(t), amqpURL(addr), prefix(c.name))...)
 		})
 	}
 }
 
-func (c client) run(t *testing.T, addr string) {
+// prepare builds the client's program if necessary, and returns its command.
+func (c client) prepare(t *testing.T) []string {
 	require(t, c.needs...)
 	src := filepath.Join(sources, c.name)
 	dir := ""
@@ -153,8 +163,13 @@ func (c client) run(t *testing.T, addr string) {
 		}
 		dir = cached(t, c.name, digest(t, files...), func(dir string) { c.build(t, src, dir) })
 	}
-	argv := append(c.argv(src, dir), amqpURL(addr), prefix(c.name))
-	stdout, stderr, err := run(t.TempDir(), programTimeout, []string{"PYTHONDONTWRITEBYTECODE=1"}, argv)
+	return c.argv(src, dir)
+}
+
+var programEnv = []string{"PYTHONDONTWRITEBYTECODE=1"}
+
+func (c client) run(t *testing.T, argv ...string) {
+	stdout, stderr, err := run(t.TempDir(), programTimeout, programEnv, argv)
 	report(t, c.checks, stdout, stderr, err)
 }
 

@@ -5,7 +5,8 @@
 // program that gets the broker's URL and a prefix for names, and prints "ok <check>" or "FAIL <check>: <reason>" for
 // each check. The program does not depend on Warren: it runs unchanged against RabbitMQ, whose behaviour it expects.
 // The libraries are downloaded once, into a cache, by the tools of their languages. If the runtime for a language is
-// missing, its tests are skipped with a message.
+// missing, its tests are skipped with a message. The clients of the stream protocol take other arguments, and also go
+// through a failover in a cluster: see testdata/clients/README.md.
 //
 // Environment variables:
 //

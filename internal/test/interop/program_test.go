@@ -13,17 +13,22 @@ import (
 
 const programTimeout = 8 * time.Minute // for all checks of one client on a slow machine
 
-// run executes a program and returns its output. The program has a process group of its own, which is killed after the
-// timeout.
-func run(dir string, timeout time.Duration, env, argv []string) (stdout, stderr string, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
+// command returns a program with a process group of its own, which is killed when ctx ends.
+func command(ctx context.Context, dir string, env, argv []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Minute // for child processes that keep its output open
+	return cmd
+}
+
+// run executes a program, for at most timeout, and returns its output.
+func run(dir string, timeout time.Duration, env, argv []string) (stdout, stderr string, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	cmd := command(ctx, dir, env, argv)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err = cmd.Run()
