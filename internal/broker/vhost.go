@@ -73,6 +73,8 @@ type Queue struct {
 	used    atomic.Bool // see QueueSpec
 	policy  atomic.Pointer[Effective]
 	numbers atomic.Pointer[stats.Member] // nil until there is something to count
+
+	Publishers atomic.Int32 // of the stream protocol, on this node
 }
 
 // Connection returns the name of the connection that owns an exclusive queue, on any node, and the client's address.

@@ -3,6 +3,7 @@ package node
 import (
 	"sync"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -66,10 +67,14 @@ func (l *leaderships) Position(q group) (mirror.Position, bool) { return l.m.rep
 
 // HandOver implements consensus.Queues.
 func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) {
-	if one := l.m.broker.QueueNumbered(q); must || one == nil || one.Look().Unacked == 0 {
+	if one := l.m.broker.QueueNumbered(q); must || one == nil || !inUse(one) {
 		l.m.replicas.HandOver(q, to)
 	}
 }
+
+// inUse reports whether a move of the leader would disturb clients: unacknowledged messages are redelivered, and
+// publishers of the stream protocol reconnect, which takes the official clients many seconds.
+func inUse(q *broker.Queue) bool { return q.Look().Unacked > 0 || q.Publishers.Load() > 0 }
 
 // follow points a queue that is not served here to the node that serves it.
 func (l *leaderships) follow(q group) {

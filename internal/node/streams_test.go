@@ -10,6 +10,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/stream/wire"
@@ -144,6 +145,25 @@ func TestStreamAddressesInCluster(t *testing.T) {
 		s := leader.member.Load().sites.of(replica.member.Load().net.Self().Node)
 		return s != nil && s.Plain.Host == "moved"
 	})
+}
+
+// The leader of a stream is not moved for balance while that would make publishers reconnect.
+func TestStreamWithPublishersIsInUse(t *testing.T) {
+	n := two(t)[0]
+	l := openLocator(t, dialTCP(t, listener(t, n, "stream")), "")
+	l.ask(request(wire.Create).Text("s").Count(0))
+	v, _ := n.broker.VHost("/")
+	target, _ := v.Table().Queue("s")
+	q := target.Value.(*broker.Queue)
+	for id := range uint8(2) {
+		l.ask(request(wire.DeclarePublisher).U8(id).Text("").Text("s"))
+	}
+	l.ask(request(wire.DeletePublisher).U8(0))
+	if !inUse(q) {
+		t.Error("a stream with a publisher is not in use")
+	}
+	l.Close()
+	eventually(t, "it is free after the end of the connection", func() bool { return !inUse(q) })
 }
 
 func TestStreamListeners(t *testing.T) {

@@ -55,6 +55,7 @@ func (c *conn) addPublisher(q *broker.Queue, id uint8, reference string) wire.Co
 		c.publishers = map[uint8]*publisher{}
 	}
 	c.publishers[id] = &publisher{c: c, use: u, id: id, reference: reference}
+	q.Publishers.Add(1)
 	return wire.OK
 }
 
@@ -75,6 +76,7 @@ func (c *conn) removePublisher(p *publisher) {
 	defer c.Out.Unlock()
 	p.removed = true
 	delete(c.publishers, p.id)
+	p.use.q.Publishers.Add(-1)
 }
 
 func (c *conn) publish(cmd *wire.Command) {
