@@ -33,22 +33,38 @@ type Subscription struct {
 	reader reader
 }
 
-// A Chunk is a chunk in Format Stream on its way to a Subscriber. Either Data or Loan has its entries.
+// A Chunk is a chunk in Format Stream on its way to a Subscriber. Either Data or Loans have its entries.
 type Chunk struct {
-	*chunk.Head
+	chunk.Head
 	Committed uint64 // offset of the stream's last chunk with messages, as far as this node knows
 
 	Data   []byte
 	Buffer *amqp.Buffer // holds Data
-	Loan   *store.Loan
+	Loans  []*store.Loan
 }
 
 // Len returns the size of the entries in bytes.
 func (c *Chunk) Len() int {
-	if c.Loan != nil {
-		return c.Loan.Size
+	n := len(c.Data)
+	for _, l := range c.Loans {
+		n += l.Size
 	}
-	return len(c.Data)
+	return n
+}
+
+// joinedMax is the most bytes of lent chunks that are delivered as one. That saves the client's credit for each, which
+// wakes the node and costs as much as sending the chunk.
+const joinedMax = 1000 << 10
+
+// join adds the entries of next to c, if both are lent and a client cannot tell the result from one chunk.
+func (c *Chunk) join(next *cached) bool {
+	if len(c.Loans) == 0 || next.loan == nil || next.Offset != c.End() || next.Time != c.Time ||
+		c.Size+next.Size > joinedMax || c.Count+next.Count > chunk.MaxCount {
+		return false
+	}
+	c.Count, c.Entries, c.Size = c.Count+next.Count, c.Entries+next.Entries, c.Size+next.Size
+	c.CRC, c.Loans = chunk.JoinCRC(c.CRC, next.CRC, next.loan.Size), append(c.Loans, next.loan)
+	return true
 }
 
 // checkFirst is the number of bytes that a subscription gets from memory before any is lent. The broker cannot check
@@ -98,26 +114,35 @@ func lendable(rec *store.Message) bool {
 	return err == nil && head.Format == chunk.Stream
 }
 
-// feedChunk delivers c to a subscription, unless it has nothing for it. It returns false if there is no room.
+// feedChunk delivers c to a subscription, unless it has nothing for it, and perhaps the next chunks with it. It returns
+// false if there is no room.
 func (st *stream) feedChunk(c *cached, r *reader, v *views, out *effects) bool {
-	if c.End() > r.offset && r.filter.matchesChunk(c) {
-		to := r.sub.Subscriber
-		if v.room <= 0 {
-			if v.room = to.Room(); v.room <= 0 {
-				return false
-			}
-		}
-		v.chunk = Chunk{Head: &c.Head, Committed: max(st.tail, c.Offset), Loan: c.loan}
-		v.chunk.Buffer, v.chunk.Data = st.entries(r.block, c, chunk.Stream)
-		out.flusher.hold(to)
-		to.Deliver(&v.chunk)
-		v.chunk = Chunk{}
-		v.room -= int(c.Size)
-		r.checked += c.Size
-		r.credit--
-		st.tally.DeliveredNoAck += uint64(c.Count)
+	if c.End() <= r.offset || !r.filter.matchesChunk(c) {
+		r.seq, r.offset = r.seq+1, max(r.offset, c.End())
+		return true
 	}
-	r.seq, r.offset = r.seq+1, max(r.offset, c.End())
+	to, d := r.sub.Subscriber, &v.chunk
+	if v.room <= 0 {
+		if v.room = to.Room(); v.room <= 0 {
+			return false
+		}
+	}
+	d.Buffer, d.Data = st.entries(r.block, c, chunk.Stream)
+	if d.Head, d.Committed = c.Head, max(st.tail, c.Offset); c.loan != nil {
+		d.Loans = append(d.Loans, c.loan)
+	}
+	for r.seq++; r.seq <= r.block.to; r.seq++ {
+		if next := &r.block.chunks[r.seq-r.block.first()]; !r.filter.matchesChunk(next) || !d.join(next) {
+			break
+		}
+	}
+	out.flusher.hold(to)
+	to.Deliver(d)
+	v.room -= int(d.Size)
+	r.offset, r.checked, r.credit = d.End(), r.checked+d.Size, r.credit-1
+	st.tally.DeliveredNoAck += uint64(d.Count)
+	clear(d.Loans)
+	*d = Chunk{Loans: d.Loans[:0]}
 	return true
 }
 

@@ -187,10 +187,12 @@ func (o *Outbox) Keep(m *amqp.Message) {
 // AppendEntries adds the entries of c after the current contents of Buf. Unless they are few, it does not copy them.
 func (o *Outbox) AppendEntries(c *queue.Chunk) {
 	switch {
-	case c.Loan != nil:
-		c.Loan.Retain(1)
-		o.splices = append(o.splices, splice{at: len(o.Buf), loan: c.Loan, held: c.Loan})
-		o.spliced += c.Loan.Size
+	case len(c.Loans) > 0:
+		for _, l := range c.Loans {
+			l.Retain(1)
+			o.splices = append(o.splices, splice{at: len(o.Buf), loan: l, held: l})
+			o.spliced += l.Size
+		}
 	case len(c.Data) < spliceMin || o.held && len(o.Buf)+len(c.Data) < flushMax:
 		o.Buf = append(o.Buf, c.Data...)
 	default:

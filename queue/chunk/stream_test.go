@@ -2,6 +2,8 @@ package chunk
 
 import (
 	"bytes"
+	"hash/crc32"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"testing"
@@ -89,4 +91,15 @@ func FuzzItem(f *testing.F) {
 			t.Fatalf("%+v, rest %q", it, rest)
 		}
 	})
+}
+
+func TestJoinCRC(t *testing.T) {
+	data := make([]byte, 300_000)
+	rand.NewChaCha8([32]byte{}).Read(data)
+	for _, at := range []int{0, 1, 7, 4096, 177_123, len(data) - 1, len(data)} {
+		got := JoinCRC(crc32.ChecksumIEEE(data[:at]), crc32.ChecksumIEEE(data[at:]), len(data)-at)
+		if want := crc32.ChecksumIEEE(data); got != want {
+			t.Errorf("cut at %d: %08x, want %08x", at, got, want)
+		}
+	}
 }
