@@ -64,6 +64,7 @@ const (
 	opFollows                        // a Batch with Follows
 	opStore                          // no Batch: the envelope's number is an offset to store
 	opBarrier                        // no Batch: answered when the earlier publishes are
+	opBegin                          // no Batch: sets the mark chunk.Begun
 )
 
 // Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep it until the
@@ -111,6 +112,9 @@ func (st *stream) addEnvelope(m *amqp.Message, r *run, out *effects) {
 	case op == opStore:
 		d = w.anyDraft()
 		w.setMark(d, chunk.Offset, reference, number)
+	case op == opBegin:
+		d = w.anyDraft()
+		w.setMark(d, chunk.Begun, reference, 0)
 	case op != opBarrier:
 		highest, known := w.marks.latest(chunk.Sequence, reference)
 		if op&opFollows != 0 && (!known || highest < number) {

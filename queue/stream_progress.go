@@ -30,7 +30,7 @@ type progress struct {
 	reading   bool        // it is active, and its place is known
 	owns      bool        // the group's offset is its to store: it is reading, or was and has not yielded
 	unsettled []unsettled // in order of delivery; the first is not settled
-	stored    uint64      // 1 + the offset that was stored last; 0: none
+	stored    uint64      // offset at which the group continues according to its marks
 }
 
 // An unsettled is a delivery to a consumer in a group. Unlike other consumers' deliveries each has its own Handle.
@@ -100,6 +100,10 @@ func (st *stream) locate(r *reader, turn uint64) {
 	stored, found, err := q.Mark(ctx, chunk.Key{Kind: chunk.Offset, Reference: p.member.Group})
 	if found {
 		start = AtOffset(max(stored, stored+1))
+	} else if err == nil {
+		if _, found, err = q.Mark(ctx, chunk.Key{Kind: chunk.Begun, Reference: p.member.Group}); found {
+			start = AtOffset(0)
+		}
 	}
 	var at cursor
 	var e Extent
@@ -117,11 +121,10 @@ func (st *stream) locate(r *reader, turn uint64) {
 		default:
 			st.advance(e.LastChunk, e.Next)
 			r.cursor, r.at, r.passed, r.damaged = at, 0, 0, false
-			if p.reading, p.owns, p.stored = true, true, 0; found {
-				p.stored = stored + 1
+			if p.reading, p.owns, p.stored = true, true, at.offset; !found {
+				st.storeNext(now, p) // p.start may mean a later place for the next consumer
 			}
 			p.shown.Store(true)
-			st.progressed(now)
 			if r.waits == forChunk || r.waits == forElection {
 				rs.atEnd = slices.DeleteFunc(rs.atEnd, func(o *reader) bool { return o == r })
 				rs.wake(r)
@@ -197,13 +200,21 @@ func (st *stream) storeProgress(now int64, r *reader) {
 	if len(p.unsettled) > 0 {
 		next = p.unsettled[0].offset
 	}
-	if !p.owns || next == p.stored || next == 0 || st.q.state.closed() {
-		return
+	if p.owns && next != p.stored && !st.q.state.closed() {
+		p.stored = next
+		st.storeNext(now, p)
 	}
-	p.stored = next
+}
+
+// storeNext changes the marks of p's group, so that it continues at p.stored.
+func (st *stream) storeNext(now int64, p *progress) {
+	op, offset := opStore, p.stored-1
+	if p.stored == 0 {
+		op = opBegin
+	}
 	buf := amqp.TightBuffer(0)
 	defer buf.Release(1)
-	ev := new(Enveloper).StoreOffset(buf, p.member.Group, next-1)
+	ev := Event{msg: new(Enveloper).wrap(buf, op, offset, p.member.Group, nil), role: enveloped}
 	if out := &st.q.work.out; st.q.away != nil {
 		st.q.away.publish(&ev, out)
 	} else {

@@ -101,3 +101,26 @@ func TestGroupConsumerArguments(t *testing.T) {
 		}
 	})
 }
+
+// Offset 0 has none before it that could be stored, but x-stream-offset must not count a second time.
+func TestGroupRemembersThatItBeganAtZero(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		a := r.consume(r.q, 10, groupArgument, "g")
+		r.publish(1, 3, 20)
+		r.q.Recover(a)
+		rest()
+		r.want("after basic.recover", a.offsets, "0-2 0-2")
+		r.restart()
+		r.want("the next consumer", r.consume(r.q, 10, groupArgument, "g").offsets, "0-2")
+		r.want("for clients of the stream protocol", markOf(r.q, chunk.Offset, "g"), "none")
+	})
+}
+
+// The node may crash before the first regular store.
+func TestGroupStoresItsBeginningAtOnce(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		r.publish(1, 3, 20)
+		r.consume(r.q, 10, groupArgument, "g")
+		r.want("stored", markOf(r.q, chunk.Offset, "g"), "2")
+	})
+}

@@ -118,6 +118,7 @@ type Kind uint8
 const (
 	Sequence Kind = 1 // highest publishing id of a named publisher
 	Offset   Kind = 2 // offset that a consumer has stored
+	Begun    Kind = 3 // a group has begun at offset 0, so it had no earlier offset to store; the value is 0
 )
 
 // AppendMark appends the encoding of m.
