@@ -248,6 +248,11 @@ func (st *stream) advance(last, next uint64) {
 // rewind handles the loss of committed chunks, which happens only if all complete copies are gone. Their offsets will
 // be used again, so the consumers' positions mean nothing any more.
 func (st *stream) rewind(last, next uint64, out *effects) {
+	for _, r := range st.readers.slots {
+		if r != nil && r.progress != nil {
+			r.progress.owns = false // its offset would make the group skip new messages
+		}
+	}
 	st.cancelAll(out)
 	st.last, st.tail, st.contact.told, st.contact.pendingAt = last, min(st.tail, next), 0, 0
 	st.next.Store(next)

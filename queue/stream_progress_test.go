@@ -124,3 +124,23 @@ func TestGroupStoresItsBeginningAtOnce(t *testing.T) {
 		r.want("stored", markOf(r.q, chunk.Offset, "g"), "2")
 	})
 }
+
+// The offsets of lost messages are used again, so an offset from before the loss would skip new messages.
+func TestGroupStoresNoOffsetOfLostMessages(t *testing.T) {
+	for node := range 3 {
+		withStreamNodes(t, func(n *streamNodes) {
+			a := n.consume(n.nodes[node], 100, groupArgument, "g")
+			rest()
+			n.submit(n.nodes[0], 5, 20)
+			synctest.Wait()
+			a.drain()
+			n.nodes[0].Follow(nil)
+			n.store.Queue(1).Drop()
+			n.lead(1)
+			n.submit(n.nodes[1], 3, 20)
+			b := n.consume(n.nodes[2], 100, groupArgument, "g", offsetHeader, "first")
+			rest()
+			n.want("the next consumer", b.offsets, "0-2")
+		})
+	}
+}
