@@ -192,6 +192,14 @@ func (c *blocks) charge(b *block, n int64) {
 	}
 }
 
+// forgetOthers releases the converted entries of all chunks of b.
+func (c *blocks) forgetOthers(b *block) {
+	for i := range b.chunks {
+		c.charge(b, -int64(len(b.chunks[i].other)))
+		b.chunks[i].forgetOther()
+	}
+}
+
 // drop drops the blocks for which unwanted returns true.
 func (c *blocks) drop(unwanted func(*block) bool) {
 	c.list = slices.DeleteFunc(c.list, func(b *block) bool {

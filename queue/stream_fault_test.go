@@ -1,12 +1,16 @@
 package queue
 
 import (
+	"bytes"
+	"compress/gzip"
+	"encoding/binary"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/chunk"
 )
 
 func pass(milliseconds int) {
@@ -191,5 +195,30 @@ func TestStreamAfterClockWasSetBack(t *testing.T) {
 		n.publish(1, 10, 20)
 		pass(3 * tailDelay)
 		n.want("offsets", c.offsets, "10-19")
+	})
+}
+
+// One read has many chunks if they are well compressed, and its block stays in the cache whatever its size.
+func TestStreamBoundsUnpackedChunks(t *testing.T) {
+	const size, chunks = 2 << 20, 30
+	be := binary.BigEndian
+	var packed bytes.Buffer
+	z := gzip.NewWriter(&packed)
+	z.Write(append(be.AppendUint32(nil, size), make([]byte, size)...))
+	z.Close()
+	item := be.AppendUint32(be.AppendUint16(append(make([]byte, 8), 0x80|byte(chunk.Gzip)<<4), 1), 4+size)
+	item = append(be.AppendUint32(item, uint32(packed.Len())), packed.Bytes()...)
+	withStream(t, func(r *streamRig) {
+		for range chunks {
+			buf := amqp.NewBuffer(len(item))
+			r.q.Submit([]Event{new(Enveloper).Publish(buf, &Batch{Items: append(buf.Bytes()[:0], item...)}, nil, 0)})
+			buf.Release(1)
+		}
+		synctest.Wait()
+		c := r.consume(r.q, chunks-1, offsetHeader, "first")
+		r.want("delivered", c.offsets, "0-28")
+		if used := r.cache.Used(); used > blocksBytesMax+2*size {
+			t.Errorf("the cache has %d bytes", used)
+		}
 	})
 }

@@ -425,7 +425,10 @@ func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) boo
 			r.seq, r.offset = r.seq+1, max(r.offset, c.End())
 			return true
 		}
-		filter = nil
+		if filter = nil; c.otherBuf == nil && r.block.bytes > blocksBytesMax { // unpacked batches can be huge
+			st.flush(r, v, out)
+			st.cache.forgetOthers(r.block)
+		}
 	}
 	buf, data := st.entries(r.block, c, chunk.AMQP091)
 	var e chunk.Entry
