@@ -220,9 +220,15 @@ func (ch *channel) giveBack() {
 			ch.conn.add(d.queue, queue.Return(d.handle))
 		}
 	})
+	grouped := map[*broker.Queue]bool{} // Recover must void their handles, or the groups take a Return for progress
+	for _, cons := range ch.consumers {
+		if cons.InGroup() {
+			grouped[cons.queue] = true
+		}
+	}
 	out.Unlock()
-	if ch.mode != transactional {
-		for q := range ch.joined.queues {
+	for q := range ch.joined.queues {
+		if ch.mode != transactional || grouped[q] {
 			q.Recover(ch)
 		}
 	}
