@@ -194,7 +194,7 @@ func (g *Guest) receive(now int64, conversation uint64, notes []note.Note) {
 
 // answerLater answers a call once the earlier publishes are committed.
 func (g *Guest) answerLater(later <-chan struct{}, n note.Note) {
-	n.Message, n.More = nil, nil // they are borrowed, and calls have none
+	n.Message, n.More = nil, nil // they are borrowed; only calls of streams have a More, and those never wait
 	g.after(later, func(now int64) {
 		g.q.state.settled(now, g.q, &g.q.work.out)
 		g.answer(now, &n)

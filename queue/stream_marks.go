@@ -166,8 +166,9 @@ func (m *marks) load(f finder, oldest uint64, c found) {
 }
 
 // Mark returns a publisher's highest id or a consumer's stored offset; ok is false if the stream has none. The answer
-// covers everything that was submitted before, so Mark waits until that is committed, or until ctx ends. q must be a
-// stream, served by any node. The error is that of ctx, or one for the client.
+// covers everything that was submitted before, so Mark waits until that is committed, or until ctx ends. If the serving
+// node fails after that, Mark waits like any call. q must be a stream, served by any node. The error is that of ctx, or
+// one for the client.
 func (q *Queue) Mark(ctx context.Context, key chunk.Key) (value uint64, ok bool, err error) {
 	buf, passed := amqp.TightBuffer(0), make(barrier)
 	f := NewFlusher()

@@ -169,7 +169,8 @@ func (n *Note) Err() error {
 	return &amqp.Error{Code: n.More.Code, Text: n.More.Text}
 }
 
-// Waits reports whether k is a call that has to wait until earlier publishes are committed.
+// Waits reports whether k is a call that has to wait until earlier publishes are committed. It is also true for the
+// notes that only streams have, but a stream answers at once.
 func (k Kind) Waits() bool { return k >= Sync && k < endOfFront }
 
 // valid reports whether k is a defined kind.
