@@ -39,6 +39,8 @@ type process struct {
 	env      []string    // in addition to the environment of the tests
 	host     *hosts.Host // on which it runs; nil: this machine
 
+	streamAddr string // see listenForStreams
+
 	cmd     *exec.Cmd
 	exited  chan struct{}
 	status  error         // set before exited is closed

@@ -28,11 +28,12 @@ var soakFor = flag.Duration("soak", 0, "how long the clients of TestSoak work; 0
 // broker's use of memory, files and disk levels off while they work, and returns to the initial values afterwards.
 func TestSoak(t *testing.T) {
 	s := &soak{t: t, queues: 1000, stop: make(chan struct{})}
-	clients, visits := 60, math.MaxInt
+	clients, visits := 80, math.MaxInt
 	if *soakFor == 0 {
-		s.queues, clients, visits = 50, 8, 1
+		s.queues, clients, visits = 50, 12, 1
 	}
 	s.p = newProcess(t, t.TempDir(), "")
+	s.p.listenForStreams()
 	s.p.start()
 	api, err := mgmt.New(mgmt.Options{Dir: s.p.dir})
 	if err != nil {
@@ -50,10 +51,14 @@ func TestSoak(t *testing.T) {
 	s.each(s.declare)
 	began := time.Now()
 	var work sync.WaitGroup
-	for range clients {
+	for k := range clients {
+		visit := s.visit
+		if k%4 == 0 {
+			visit = s.visitStreams
+		}
 		work.Go(func() {
 			for i := 0; i < visits && !s.over(); i++ {
-				s.visit()
+				visit()
 			}
 		})
 	}
@@ -209,7 +214,7 @@ func soakQueue(i int) string { return fmt.Sprintf("soak.%d", i) }
 // declare declares queue i: there are many kinds, and all have a limit. Queue 0 gets the dead letters of the others.
 func (s *soak) declare(ch *client.Channel, i int) error {
 	if s.isStream(i) {
-		return declareSoakStream(ch, i)
+		return s.declareStream(ch, i)
 	}
 	args := client.Table{
 		"x-max-length-bytes": int32(300_000), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": soakQueue(0),

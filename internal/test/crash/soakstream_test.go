@@ -15,14 +15,22 @@ func (s *soak) isStream(i int) bool { return i >= s.firstStream() }
 // ordinary returns any queue that is not a stream.
 func (s *soak) ordinary() string { return soakQueue(rand.IntN(s.firstStream())) }
 
-// declareSoakStream declares queue i as a stream with a limit on its size, its age or both.
-func declareSoakStream(ch *client.Channel, i int) error {
+func (s *soak) anyStream() string {
+	return soakQueue(s.firstStream() + rand.IntN(s.queues-s.firstStream()))
+}
+
+// declareStream declares queue i as a stream with a limit on its size, its age or both. The first is so large that
+// subscriptions of the stream protocol get chunks straight from its files.
+func (s *soak) declareStream(ch *client.Channel, i int) error {
 	args := []client.Table{
 		{"x-max-length-bytes": int32(300_000)},
 		{"x-max-length-bytes": int32(5_000_000), "x-stream-max-segment-size-bytes": int32(100_000)},
 		{"x-max-age": "2s"},
 		{"x-max-age": "1m", "x-max-length-bytes": int32(2_000_000)},
 	}[i%4]
+	if i == s.firstStream() {
+		args = client.Table{"x-max-length-bytes": int32(40_000_000)}
+	}
 	args["x-queue-type"] = "stream"
 	_, err := ch.QueueDeclare(soakQueue(i), true, false, false, false, args)
 	return err
@@ -39,7 +47,6 @@ func (s *soak) read(ch *client.Channel) error {
 		if rand.IntN(10) == 0 {
 			args["x-stream-filter"] = "none"
 		}
-		name := soakQueue(s.firstStream() + rand.IntN(s.queues-s.firstStream()))
-		return ch.Consume(name, "", false, false, false, false, args)
+		return ch.Consume(s.anyStream(), "", false, false, false, false, args)
 	})
 }
