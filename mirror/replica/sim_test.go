@@ -52,7 +52,9 @@ func seeds(usual int) (first, last uint64) {
 	return *simFrom, *simFrom + uint64(cmp.Or(*simSeeds, usual)) - 1
 }
 
-type counts struct{ published, confirmed, refused, delivered, again, elections, compared, purged int }
+type counts struct {
+	published, confirmed, refused, delivered, again, elections, compared, purged, queried, activated int
+}
 
 func (c *counts) add(d counts) {
 	c.published += d.published
@@ -63,6 +65,8 @@ func (c *counts) add(d counts) {
 	c.elections += d.elections
 	c.compared += d.compared
 	c.purged += d.purged
+	c.queried += d.queried
+	c.activated += d.activated
 }
 
 // A crowd is the queues of a simulated cluster and their users.
@@ -81,7 +85,8 @@ type crowd struct {
 	seen   []loan
 	counts counts
 
-	diskFailed bool // a disk has returned an error, or is about to
+	diskFailed  bool      // a disk has returned an error, or is about to
+	partedUntil time.Time // when the last partition has ended and the nodes have met again
 }
 
 // A loan is memory that a process was given, with a reference of the test's.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"hash/crc32"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -12,14 +13,36 @@ import (
 // use starts the clients of a stream on one process. They end with it, or when all is calm.
 func (s *simStream) use(p *process, q *queue.Queue) {
 	go s.publish(p, q)
-	go s.visit(p, q, true)
-	go s.visit(p, q, false)
+	go s.track(p, q)
+	go s.inquire(p)
+	for _, stay := range []bool{true, false} {
+		go s.visit(p, q, stay)
+		for group := range simGroups {
+			go s.attend(p, q, group, stay)
+		}
+	}
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	s.users = append(s.users, p)
 }
 
 func (c *crowd) isCalm() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.calm
+}
+
+// newMessage returns the body of the next message. c.mu is held.
+func (s *simStream) newMessage(p *process, publisher any) []byte {
+	c := s.c
+	body := make([]byte, 8+c.intn(300))
+	if c.intn(50) == 0 {
+		body = make([]byte, 3000+c.intn(3000)) // it begins a chunk in the stream with a limit
+	}
+	binary.BigEndian.PutUint64(body, uint64(len(s.messages)))
+	s.messages = append(s.messages, streamMessage{by: p, publisher: publisher})
+	c.counts.published++
+	return body
 }
 
 // publish publishes in bursts, some of them so close that one is usually waiting for its commit.
@@ -31,14 +54,8 @@ func (s *simStream) publish(p *process, q *queue.Queue) {
 		for range 1 + c.intn(5) {
 			c.mu.Lock()
 			n := uint64(len(s.messages))
-			s.messages = append(s.messages, streamMessage{by: p})
-			c.counts.published++
+			body := s.newMessage(p, p)
 			c.mu.Unlock()
-			body := make([]byte, 8+c.intn(300))
-			if c.intn(50) == 0 {
-				body = make([]byte, 3000+c.intn(3000)) // it begins a chunk in the stream with a limit
-			}
-			binary.BigEndian.PutUint64(body, n)
 			m := amqp.Compose("", "q", &amqp.Properties{}, body)
 			c.lend(p, m)
 			messages, events = append(messages, m), append(events, queue.Publish(m, s, n))
@@ -60,15 +77,22 @@ func (s *simStream) Confirmed(seqs []uint64, ok bool) {
 		case m.by.dead.Load(): // its disk is a copy that no process will see again
 		case m.confirmed || m.refused:
 			c.fail("message %d of stream %d is answered twice", n, s.id)
-		case ok:
-			m.confirmed = true
-			c.counts.confirmed++
-		case !c.diskFailed:
+		case !ok && !c.diskFailed:
 			c.fail("message %d of stream %d is refused, and no disk has failed", n, s.id)
 		default:
-			m.refused = true
-			c.counts.refused++
+			s.answer(n, ok)
 		}
+	}
+}
+
+// answer records the answer for message n. c.mu is held.
+func (s *simStream) answer(n uint64, ok bool) {
+	if m := &s.messages[n]; ok {
+		m.confirmed = true
+		s.c.counts.confirmed++
+	} else {
+		m.refused = true
+		s.c.counts.refused++
 	}
 }
 
@@ -86,33 +110,72 @@ func (s *simStream) visit(p *process, q *queue.Queue, stay bool) {
 		if stay || !p.pause(1500) {
 			return
 		}
-		q.Cancel(r.consumer)
+		r.cancel()
 		c.mu.Lock()
 		delete(s.readers, r)
 		c.mu.Unlock()
 	}
 }
 
-// A simReader is a consumer of a stream.
+// A simReader is a consumer of a stream, or a subscription.
 type simReader struct {
-	taker    // for the methods that do nothing
-	s        *simStream
-	p        *process
-	q        *queue.Queue
-	consumer *queue.Consumer
-	next     uint64 // offset; guarded by the crowd's mu
+	taker  // for the methods that do nothing
+	s      *simStream
+	p      *process
+	q      *queue.Queue
+	cancel func()
+	next   uint64 // offset; guarded by the crowd's mu
 }
 
-// read starts a reader at an offset.
+// read starts a reader of either kind at an offset.
 func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, error) {
 	r := &simReader{s: s, p: p, q: q, next: from}
-	r.consumer = &queue.Consumer{Session: r, Tag: "c", Prefetch: 10 + s.c.intn(50),
-		Args: amqp.Table{{Name: "x-stream-offset", Value: int64(from)}}}
-	return r, q.Consume(r.consumer, func() {
+	started := func() {
 		s.c.mu.Lock()
 		s.readers[r] = true
 		s.c.mu.Unlock()
-	})
+	}
+	if s.c.intn(2) == 0 {
+		sub := &simSubscriber{r: r}
+		sub.Subscription = queue.Subscription{Subscriber: sub, Start: queue.AtOffset(from), Credit: 5 + s.c.intn(20)}
+		r.cancel = sub.Unsubscribe
+		return r, q.Subscribe(&sub.Subscription, started)
+	}
+	consumer := &queue.Consumer{Session: r, Tag: "c", Prefetch: 10 + s.c.intn(50),
+		Args: amqp.Table{{Name: "x-stream-offset", Value: int64(from)}}}
+	r.cancel = func() { q.Cancel(consumer) }
+	return r, q.Consume(consumer, started)
+}
+
+// A simSubscriber is the queue.Subscriber of a simReader.
+type simSubscriber struct {
+	queue.Subscription
+	r     *simReader
+	begun bool // it has got a chunk
+}
+
+func (*simSubscriber) Room() int { return 1 << 20 }
+
+func (u *simSubscriber) Deliver(ch *queue.Chunk) {
+	r, c := u.r, u.r.s.c
+	if r.p.dead.Load() {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !u.begun { // its offset may be inside the chunk, or beyond the end
+		u.begun, r.next = true, min(r.next, ch.Offset)
+	}
+	var e chunk.Entry
+	offset := ch.Offset
+	for rest, ok := e.Parse(chunk.ToAMQP091(nil, ch.Data, "q")); ok; rest, ok = e.Parse(rest) {
+		r.see(offset, binary.BigEndian.Uint64(e.Body))
+		offset++
+	}
+	if ch.Count == 0 || offset != ch.End() || ch.CRC != crc32.ChecksumIEEE(ch.Data) {
+		c.fail("the chunk %+v of stream %d has messages up to %d, or a wrong CRC", ch.Head, r.s.id, offset)
+	}
+	r.reply(u.Grant(1))
 }
 
 // Deliver implements queue.Session, like Cancelled.
@@ -128,12 +191,18 @@ func (r *simReader) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 		r.see(binary.BigEndian.Uint64(offset), binary.BigEndian.Uint64(d.Message.Body))
 		acks = append(acks, queue.Ack(d.Handle))
 	}
+	r.reply(acks...)
+	c.mu.Unlock()
+}
+
+// reply submits events after a while. c.mu is held.
+func (r *simReader) reply(events ...queue.Event) {
+	c := r.s.c
 	patience := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
 	if c.intn(40) == 0 && !c.calm {
 		patience *= 200 // so that retention overtakes it
 	}
-	c.mu.Unlock()
-	time.AfterFunc(patience, func() { r.q.Submit(acks) })
+	time.AfterFunc(patience, func() { r.q.Submit(events) })
 }
 
 func (r *simReader) Cancelled(*queue.Consumer) {

@@ -56,6 +56,11 @@ func (c *crowd) harm() {
 		}
 	case 6, 7, 8:
 		c.logf("node %d is cut off for %v", n.id, length)
+		c.mu.Lock()
+		if end := time.Now().Add(length + time.Second); end.After(c.partedUntil) {
+			c.partedUntil = end
+		}
+		c.mu.Unlock()
 		deaf := c.intn(2) == 0 // or it hears the others, and they do not hear it
 		for _, o := range c.nodes {
 			if o == n || what == 6 && o != other {

@@ -9,11 +9,15 @@ import (
 
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/chunk"
 )
 
 // Streams run on the clusters of TestSim, with publishers and readers on all nodes, also on those without a copy. An
 // offset has one message on all nodes and for ever, and a message one offset. Confirmed messages are there, in their
 // publisher's order and without gaps between offsets. Every publish is answered, and every reader reaches the end.
+//
+// Clients of the stream protocol take part: named publishers that repeat their unconfirmed ids on any node, stored
+// offsets, queries for both (simbatch_test.go), subscriptions, and single active consumers (simgroup_test.go).
 func TestSimStreams(t *testing.T) {
 	first, last := seeds(3)
 	var total counts
@@ -22,7 +26,8 @@ func TestSimStreams(t *testing.T) {
 	}
 	t.Logf("%+v", total)
 	if n := int(last - first + 1); n >= 8 && !t.Failed() &&
-		(total.confirmed < 100*n || total.elections < 3*n || total.delivered < 3*total.confirmed) {
+		(total.confirmed < 100*n || total.elections < 3*n || total.delivered < 3*total.confirmed ||
+			total.queried < 50*n || total.activated < 10*n) {
 		t.Error("the simulation has hardly seen anything")
 	}
 }
@@ -38,14 +43,18 @@ type simStream struct {
 	at       map[uint64]uint64 // numbers by offset
 	skipped  []span            // offsets that a reader has passed without a message
 	readers  map[*simReader]bool
-	gaps     bool // offsets may be unused
+	gaps     bool       // offsets may be unused
+	users    []*process // that have the stream
+	marks    []*simMark
+	members  []*simMember // in order of joining
 }
 
 // A span is the offsets in [from, to).
 type span struct{ from, to uint64 }
 
 type streamMessage struct {
-	by                       *process
+	by                       *process // that has sent it first
+	publisher                any      // its messages are in order
 	confirmed, refused, seen bool
 	offset                   uint64 // if seen
 }
@@ -77,6 +86,11 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 		trace = c.show
 		defer func() { trace = nil }()
 	}
+	for _, s := range streams {
+		for range 2 {
+			go s.publishNamed(s.newMark(chunk.Sequence))
+		}
+	}
 	c.begin()
 	go c.relink()
 	go c.adopt()
@@ -87,6 +101,7 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	time.Sleep(30 * time.Second)
 	for _, s := range streams {
 		s.checkReaders()
+		s.checkGroups()
 	}
 	c.spread()
 	time.Sleep(15 * time.Second)
@@ -114,6 +129,8 @@ func (s *simStream) finish() {
 	}
 	time.Sleep(30 * time.Second)
 	s.checkReaders()
+	s.checkGroups()
+	s.checkMarks()
 	c.world.mu.Lock()
 	d := *c.table.Decision(s.id)
 	c.world.mu.Unlock()
@@ -129,7 +146,7 @@ func (s *simStream) finish() {
 	c.mu.Unlock()
 	for _, r := range readers {
 		if !r.p.dead.Load() {
-			r.q.Cancel(r.consumer)
+			r.cancel()
 		}
 	}
 }
@@ -137,9 +154,9 @@ func (s *simStream) finish() {
 // checkMessages checks the fate of each message in a stream with the extent e. c.mu is held, as for the next.
 func (s *simStream) checkMessages(e queue.Extent) {
 	c := s.c
-	before := map[*process]streamMessage{} // a publisher's last message that was seen
+	before := map[any]streamMessage{} // a publisher's last message that was seen
 	for n, m := range s.messages {
-		last := before[m.by]
+		last := before[m.publisher]
 		switch cut := s.set.MaxBytes >= 0 && (!last.seen || last.offset < e.First); {
 		case n == 0:
 			continue
@@ -153,7 +170,7 @@ func (s *simStream) checkMessages(e queue.Extent) {
 		case m.seen && m.offset >= e.Next:
 			c.fail("message %d of stream %d was at %d, and the stream ends at %d", n, s.id, m.offset, e.Next)
 		case m.seen:
-			before[m.by] = m
+			before[m.publisher] = m
 			continue
 		default:
 			continue
