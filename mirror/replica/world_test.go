@@ -510,12 +510,15 @@ func (w *world) link(a, b *node) {
 	}
 	w.up[k] = true
 	w.mu.Unlock()
+	if a.id > b.id {
+		pa, pb = pb, pa // the order of the locks
+	}
 	for _, x := range []struct{ from, to *process }{{pa, pb}, {pb, pa}} {
 		l := w.wires[[2]mirror.NodeID{x.from.n.id, x.to.n.id}]
 		l.mu.Lock()
+		defer l.mu.Unlock() // a node that hears of the link must find its own direction open
 		l.items = append(l.items, item{linked: x.from.self, at: x.to})
 		l.open = true
-		l.mu.Unlock()
 		l.wake.Signal()
 	}
 }
