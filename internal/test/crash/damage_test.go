@@ -45,7 +45,17 @@ func fillStreams(p *process) {
 // flipVictims flips a byte of each victim in the files of a broker that does not run.
 func flipVictims(p *process) {
 	p.t.Helper()
-	flipped := map[string]bool{}
+	var bodies [][]byte
+	for name, n := range victims {
+		bodies = append(bodies, body(n, sizeOf(name)))
+	}
+	flipBodies(p, 1<<20, bodies...)
+}
+
+// flipBodies flips a byte of each body, wherever it is within the given number of bytes at the beginning of a file.
+func flipBodies(p *process, within int, bodies ...[]byte) {
+	p.t.Helper()
+	flipped, data := map[int]bool{}, make([]byte, within)
 	err := filepath.WalkDir(p.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
@@ -55,13 +65,15 @@ func flipVictims(p *process) {
 			return err
 		}
 		defer f.Close()
-		data := make([]byte, 1<<20) // the records are at the beginning of a file
 		size, _ := f.ReadAt(data, 0)
-		for name, n := range victims {
-			want := body(n, sizeOf(name))
-			for at := 0; at+len(want) < size; at++ {
-				if bytes.HasPrefix(data[at:], want) && data[at+len(want)] != want[len(want)-1] {
-					flipped[name] = true
+		for i, want := range bodies {
+			for at := 0; ; at++ {
+				n := bytes.Index(data[at:max(at, size-1)], want)
+				if n < 0 {
+					break
+				}
+				if at += n; data[at+len(want)] != want[len(want)-1] {
+					flipped[i] = true
 					if _, err := f.WriteAt([]byte{^want[100]}, int64(at+100)); err != nil {
 						return err
 					}
@@ -70,7 +82,7 @@ func flipVictims(p *process) {
 		}
 		return nil
 	})
-	if err != nil || len(flipped) != len(victims) {
+	if err != nil || len(flipped) != len(bodies) {
 		p.t.Fatalf("only %v are damaged: %v", flipped, err)
 	}
 }

@@ -1,0 +1,239 @@
+package crash
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/warrenmq/warren/internal/stream/wire"
+)
+
+// A ledger is a stream that has one named publisher, over all restarts. Message n has the publishing id n, so it must
+// have the offset n-1. Before each Publish its first id is stored as an offset, under the publisher's name.
+type ledger struct {
+	p    *process
+	size int // of a message, in bytes
+
+	sent, confirmed uint64 // highest ids
+}
+
+const (
+	ledgerName  = "ledger" // of the stream and the publisher
+	ledgerBatch = 3        // messages in a Publish
+)
+
+// newLedger starts the nodes, and creates the stream on the first, which its clients use.
+func newLedger(size int, arguments wire.Properties, nodes ...*process) *ledger {
+	p := nodes[0]
+	p.listenForStreams()
+	startAll(nodes)
+	c := p.openStream()
+	defer c.close()
+	p.must(c.demand(request(wire.Create).Text(ledgerName).Properties(arguments)))
+	return &ledger{p: p, size: size}
+}
+
+// openStream is dialStream for a broker that has to accept.
+func (p *process) openStream() *streamClient {
+	p.t.Helper()
+	c, err := p.dialStream()
+	p.must(nil, err)
+	return c
+}
+
+func (p *process) must(_ []byte, err error) {
+	p.t.Helper()
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+var errEvicted = errors.New("the publisher got a MetadataUpdate")
+
+// publish declares the publisher, and publishes from the first unconfirmed id on until id last is confirmed. It stays
+// ahead of the confirms by a window of messages, and calls then before it cuts its connection.
+func (l *ledger) publish(last, window uint64, then func()) error {
+	c := l.p.openStream()
+	defer c.close()
+	defer then()
+	c.handle = func(key wire.Key, fields []byte) error {
+		if key == wire.MetadataUpdate {
+			return errEvicted
+		}
+		for id := range slices.Chunk(fields[5:], 8) {
+			if l.confirmed++; key != wire.PublishConfirm || binary.BigEndian.Uint64(id) != l.confirmed {
+				return fmt.Errorf("frame %d has %x in place of the confirm of %d", key, id, l.confirmed)
+			}
+		}
+		return nil
+	}
+	_, err := c.demand(request(wire.DeclarePublisher).U8(0).Text(ledgerName).Text(ledgerName))
+	for next := l.confirmed + 1; err == nil && l.confirmed < last; next += ledgerBatch {
+		var bodies [][]byte
+		for n := range uint64(ledgerBatch) {
+			bodies = append(bodies, body(next+n, l.size))
+		}
+		c.send(wire.Begin(nil, wire.StoreOffset).Text(ledgerName).Text(ledgerName).U64(next))
+		c.publish(0, next, bodies...)
+		l.sent = max(l.sent, next+ledgerBatch-1)
+		err = c.readUntil(func() bool { return l.confirmed+window > next })
+	}
+	return err
+}
+
+// mark returns a publisher's highest id or a stored offset.
+func (l *ledger) mark(key wire.Key, reference string) uint64 {
+	l.p.t.Helper()
+	c := l.p.openStream()
+	defer c.close()
+	value, code, err := c.query(key, reference, ledgerName)
+	if err != nil || code != wire.OK {
+		l.p.t.Fatalf("query %d for %s: code %d, %v", key, reference, code, err)
+	}
+	return value
+}
+
+// read subscribes at an offset, and returns the numbers of the messages up to last. It ends before a chunk
+// with a wrong CRC.
+func (l *ledger) read(from, last uint64) (list []uint64) {
+	p := l.p
+	p.t.Helper()
+	c := p.openStream()
+	defer c.close()
+	done := false
+	c.handle = func(key wire.Key, fields []byte) error {
+		if key != wire.Deliver {
+			return fmt.Errorf("frame %d in place of a Deliver", key)
+		}
+		ch := c.take(fields)
+		if done = !ch.intact; done {
+			return nil
+		}
+		for i, b := range ch.bodies() {
+			n, ok := number(b)
+			if offset := ch.offset + uint64(i); !ok || n != offset+1 {
+				return fmt.Errorf("offset %d has %.40q", offset, b)
+			}
+			if !done {
+				list, done = append(list, n), n >= last
+			}
+		}
+		return nil
+	}
+	p.must(c.demand(subscribeAt(0, ledgerName, wire.Offset{Type: wire.AtOffset, Value: from}, 10)))
+	p.must(nil, c.readUntil(func() bool { return done }))
+	return list
+}
+
+// check checks that the publisher's highest id covers the confirms, and is that of the last message.
+func (l *ledger) check() {
+	t := l.p.t
+	t.Helper()
+	highest := l.mark(wire.QueryPublisherSequence, ledgerName)
+	if highest < l.confirmed || highest > l.sent {
+		t.Fatalf("the highest id is %d, want %d to %d", highest, l.confirmed, l.sent)
+	}
+	if list := l.read(0, highest); !slices.Contains(list, highest) {
+		t.Fatalf("the highest id is %d, and the stream has %v", highest, list)
+	}
+}
+
+// TestKillNamedPublisher kills the broker while a named publisher has unconfirmed messages, which it then repeats. Each
+// is stored once, and publishing ids and stored offsets survive, also those whose chunks retention has long removed.
+func TestKillNamedPublisher(t *testing.T) {
+	p := newProcess(t, t.TempDir(), "")
+	l := newLedger(500, wire.Properties{{Name: "max-length-bytes", Value: "100000"}}, p)
+	c := p.openStream()
+	c.send(wire.Begin(nil, wire.StoreOffset).Text("early").Text(ledgerName).U64(7))
+	p.must(c.demand(request(wire.QueryOffset).Text("early").Text(ledgerName)))
+	c.close()
+	for range rounds(t) / 2 {
+		p.must(nil, l.publish(l.confirmed+1+rand.Uint64N(2000), 200, p.kill))
+		p.start()
+		l.check()
+		if stored := l.mark(wire.QueryOffset, ledgerName); stored+ledgerBatch <= l.confirmed || stored > l.sent {
+			t.Fatalf("the stored offset is %d, with %d confirmed and %d sent", stored, l.confirmed, l.sent)
+		}
+		if stored := l.mark(wire.QueryOffset, "early"); stored != 7 {
+			t.Fatalf("the early offset is %d, want 7", stored)
+		}
+	}
+}
+
+// outlast publishes up to id last, while a fault of the disk sets an alarm and then is ended by cure. The publisher may
+// be held or evicted meanwhile. No message is missing or stored twice, also after a kill.
+func (l *ledger) outlast(last uint64, cure func()) {
+	p, first := l.p, make(chan error, 1)
+	go func() { first <- l.publish(last, 100, func() {}) }() // ends after the cure at the latest
+	until(p.t, "the disk alarm is set", func() bool { return strings.Contains(p.log.String(), "disk alarm set") })
+	cure()
+	if err := <-first; err != nil && err != errEvicted {
+		p.t.Fatal(err)
+	}
+	until(p.t, "publishes are taken again", func() bool { return l.publish(last, 100, func() {}) == nil })
+	l.check()
+	p.kill()
+	p.start()
+	l.check()
+}
+
+// TestNamedPublisherWhenWritesFail makes the broker's writes fail for a while, by a limit on the size of its files.
+func TestNamedPublisherWhenWritesFail(t *testing.T) {
+	p := newProcess(t, t.TempDir(), "")
+	l := newLedger(500, nil, p)
+	limit := func(bytes uint64) {
+		to := unix.Rlimit{Cur: bytes, Max: unix.RLIM_INFINITY}
+		p.must(nil, unix.Prlimit(p.cmd.Process.Pid, unix.RLIMIT_FSIZE, &to, nil))
+	}
+	p.must(nil, l.publish(1, 100, func() {}))
+	limit(1 << 20)
+	l.outlast(3000, func() { limit(unix.RLIM_INFINITY) })
+}
+
+func TestNamedPublisherOnFullDisk(t *testing.T) {
+	if os.Getenv("WARREN_CRASH_ROUNDS") == "" {
+		t.Skip("only in the long version: the alarm is the same for all types of queue")
+	}
+	p := newProcess(t, smallDisk(t, "400m"), "disk_free_limit.absolute = 1\n")
+	newLedger(50_000, nil, p).outlast(10_000, func() {
+		p.operate("set_policy", "cut", "^"+ledgerName+"$", `{"max-length-bytes":30000000}`)
+	})
+}
+
+// TestDamagedLentChunk flips a byte in a chunk that goes out straight from its file, so that only the client notices.
+// When it subscribes there again, a single node skips the chunk, and a node of a cluster gets it from another.
+func TestDamagedLentChunk(t *testing.T) {
+	const size, victim, last = 200_000, 100, 110 // a chunk for each message; the victim is 20 MB into the stream
+	for name, tt := range map[string]struct {
+		nodes func(*testing.T) []*process
+		first uint64 // message for the second subscription
+	}{
+		"single":  {func(t *testing.T) []*process { return []*process{newProcess(t, t.TempDir(), "")} }, victim + 1},
+		"cluster": {func(t *testing.T) []*process { return newCluster(t, 3, "") }, victim},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name == "cluster" && os.Getenv("WARREN_CRASH_ROUNDS") == "" {
+				t.Skip("only in the long version: TestDamagedCopy gets chunks from another node too")
+			}
+			l := newLedger(size, nil, tt.nodes(t)...)
+			p := l.p
+			p.must(nil, l.publish(last, 10, func() {}))
+			p.stop()
+			flipBodies(p, 64<<20, body(victim, size))
+			p.start()
+			if list := l.read(0, last); len(list) != victim-1 {
+				t.Fatalf("the first subscription gets %v, want a wrong CRC at %d", list, victim)
+			}
+			if list := l.read(victim-1, last); len(list) != int(last-tt.first+1) || list[0] != tt.first {
+				t.Errorf("the second subscription gets %v, want %d to %d", list, tt.first, last)
+			}
+		})
+	}
+}
