@@ -91,6 +91,23 @@ func TestStreamSkipsOnlyDamageOnLaggingCopy(t *testing.T) {
 	})
 }
 
+// A consumer that retention overtakes just after it has passed an unreadable chunk has met no further damage.
+func TestStreamOvertakesAfterDamage(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[0]
+		n.publish(2, 10, 20)
+		n.flip(13, 20)
+		c := n.consume(n.nodes[1], 1000, offsetHeader, "first")
+		n.copies[1].silent.Store(100)
+		n.limit(func(set *Settings) { set.MaxBytes = 2000 })
+		n.publish(10, 10, 20)
+		n.copies[1].silent.Store(0)
+		pass(10 * rereadAfter)
+		n.want("offsets", c.offsets, "0-9 80-119")
+		n.want("reported", n.skipped, "[10-19]")
+	})
+}
+
 // Without a leader only a current copy can tell where the stream ends.
 func TestStreamStartWithoutLeader(t *testing.T) {
 	withStreamNodes(t, func(n *streamNodes) {

@@ -386,7 +386,7 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 func (st *stream) enter(r *reader) *cached {
 	b := r.block
 	if first := b.first(); r.seq < first {
-		r.seq, r.at, r.passed, r.damaged = first, 0, 0, r.damaged || b.lost > 0
+		r.seq, r.at, r.passed, r.damaged = first, 0, 0, b.lost > 0 // else retention has removed them
 		return nil
 	}
 	c := &b.chunks[r.seq-b.first()]
