@@ -202,8 +202,8 @@ func (s *simStream) publishNamed(m *simMark) {
 }
 
 // connect is one connection of a named publisher, as in package stream. It repeats the unconfirmed ids and perhaps some
-// more, and goes on with new ones. It ends with a refusal, with the process, or at any time: then its batches may still
-// arrive, among those of the next connection.
+// more, and goes on with new ones. It ends some time after a refusal, with the process, or at any time: then its batches
+// may still arrive, among those of the next connection.
 func (s *simStream) connect(p *process, m *simMark) {
 	c := s.c
 	c.mu.Lock()
@@ -217,7 +217,7 @@ func (s *simStream) connect(p *process, m *simMark) {
 			m.items = append(m.items, s.newItem(p, m, m.sent+1))
 		}
 		upTo = min(upTo, m.sent)
-		items, over := m.items[last+1:upTo+1], refused
+		items, over := m.items[last+1:upTo+1], refused && c.intn(20) == 0
 		c.mu.Unlock()
 		if over {
 			return

@@ -106,6 +106,7 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	c.spread()
 	time.Sleep(15 * time.Second)
 	for _, s := range streams {
+		s.handOver()
 		s.finish()
 	}
 	time.Sleep(time.Second)
@@ -116,6 +117,17 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.counts
+}
+
+// handOver moves the stream to the next node, which has to find the marks in the chunks that retention has left.
+func (s *simStream) handOver() {
+	c := s.c
+	c.world.mu.Lock()
+	leader := c.table.Decision(s.id).Leader.Node
+	c.world.mu.Unlock()
+	if leader != 0 {
+		c.nodes[leader-1].run.r.HandOver(s.id, leader%3+1)
+	}
 }
 
 // finish checks the stream after a while without faults. On each node a new reader reads all of it.
