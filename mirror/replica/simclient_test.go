@@ -219,7 +219,7 @@ func (r *simReader) see(offset, n uint64) {
 	case c.Failed():
 	case other != 0 && other != n:
 		c.fail("offset %d of stream %d had message %d, and has %d on %v", offset, s.id, other, n, r.p.self)
-	case m.seen && m.offset != offset:
+	case m.seen && m.offset != offset && !s.mayDouble(m):
 		c.fail("message %d of stream %d is at offset %d and at %d", n, s.id, m.offset, offset)
 	case offset < r.next:
 		c.fail("a reader on %v gets offset %d of stream %d in place of %d", r.p.self, offset, s.id, r.next)

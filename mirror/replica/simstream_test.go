@@ -67,6 +67,12 @@ func (s *simStream) allowGaps() {
 	s.gaps = true
 }
 
+// mayDouble reports whether m may be stored twice: its named publisher repeats the whole of such a write. c.mu is held.
+func (s *simStream) mayDouble(m *streamMessage) bool {
+	mark, ok := m.publisher.(*simMark)
+	return s.gaps && ok && mark.Kind == chunk.Sequence
+}
+
 // retained is the limit of the second stream, in bytes. The first has none.
 const retained = 40_000
 
@@ -176,7 +182,7 @@ func (s *simStream) checkMessages(e queue.Extent) {
 			c.fail("message %d of stream %d from %v has no answer", n, s.id, m.by.self)
 		case m.confirmed && !m.seen && !cut:
 			c.fail("message %d of stream %d from %v was confirmed and is lost", n, s.id, m.by.self)
-		case m.seen && last.seen && m.offset < last.offset:
+		case m.seen && last.seen && m.offset < last.offset && !s.mayDouble(&m):
 			c.fail("message %d of stream %d is at %d, an earlier one of %v at %d", n, s.id, m.offset, m.by.self,
 				last.offset)
 		case m.seen && m.offset >= e.Next:
