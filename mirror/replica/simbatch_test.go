@@ -202,15 +202,15 @@ func (s *simStream) publishNamed(m *simMark) {
 }
 
 // connect is one connection of a named publisher, as in package stream. It repeats the unconfirmed ids and perhaps some
-// more, and goes on with new ones. It ends some time after a refusal, with the process, or at any time: then its batches
-// may still arrive, among those of the next connection.
+// more, and goes on with new ones. It ends some time after a refusal, with the process, or at any time: then its
+// batches may still arrive, among those of the next connection.
 func (s *simStream) connect(p *process, m *simMark) {
 	c := s.c
 	c.mu.Lock()
 	last := m.sure - min(m.sure, uint64(c.intn(3)))
 	c.mu.Unlock()
 	b, refused := queue.Batch{Reference: m.Reference}, false
-	for p.pause([]int{2, 2, 200}[c.intn(3)]) && c.intn(50) > 0 {
+	for p.pause([]int{2, 300}[c.intn(2)]) && c.intn(50) > 0 {
 		c.mu.Lock()
 		upTo := last + uint64(1+c.intn(4))
 		for ; m.sent < upTo && !c.calm; m.sent++ {
