@@ -356,7 +356,7 @@ func (st *stream) append(now int64) {
 		if d.Count > 0 { // so the last chunk has the time of the last message
 			d.Time = max(now, d.Time)
 		}
-		if d.Count > 0 || len(d.marks) > 0 {
+		if len(d.runs) > 0 { // also without messages, or offsets and duplicates could fill the disk
 			d.Size = uint64(len(d.data) + chunkOverhead)
 		}
 		if d.Format == chunk.Stream {
@@ -489,7 +489,7 @@ func (st *stream) takeOver(now int64, a *away, out *effects) {
 	if s.seq < st.last {
 		st.rewind(s.seq, w.end.Offset, out)
 	}
-	if st.contact = (contact{}); st.copies != nil && s.seq > 0 {
+	if st.contact = (contact{}); st.copies != nil && (s.seq > 0 || a.memory != 0) { // else the stream is new
 		st.electAt = now + electAfter
 	}
 	st.reseat()

@@ -151,13 +151,19 @@ func (rs *readers) handleFor(r *reader, offset uint64) Handle {
 	return Handle{r.handle.slot, rs.gen}
 }
 
-// settleProgress settles a delivery to r, a consumer in a group, and reports whether it was unsettled.
-func (st *stream) settleProgress(now int64, r *reader, h Handle) bool {
+// settleProgress settles a delivery to r, a consumer in a group, and reports whether that returns its credit. A stream
+// cannot put one message back, so a requeue goes back to the oldest unsettled one.
+func (st *stream) settleProgress(now int64, r *reader, h Handle, v verdict) bool {
 	p := r.progress
 	i, ok := slices.BinarySearchFunc(p.unsettled, h.gen, func(u unsettled, gen uint32) int {
 		return int(int32(u.gen - gen)) // the numbers wrap around
 	})
 	if !ok || p.unsettled[i].settled {
+		return false
+	}
+	if v == failed || v == returned {
+		st.readers.renew(r)
+		st.recoverProgress(now, r)
 		return false
 	}
 	p.unsettled[i].settled = true

@@ -75,6 +75,18 @@ func TestGroupConsumerHandsOverWhenItHasSettled(t *testing.T) {
 	})
 }
 
+// pika, for one, requeues the messages that it has not passed on when its consumer is cancelled.
+func TestGroupConsumerGetsRequeuedMessagesAgain(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		r.publish(1, 6, 20)
+		c := r.consume(r.q, 3, groupArgument, "g", offsetHeader, "first")
+		c.settle(1, func(h Handle) Event { return Reject(h, false) })
+		c.settle(3, Return)
+		rest()
+		r.want("delivered", c.offsets, "0-3 1-3")
+	})
+}
+
 func TestGroupConsumerForgetsSettledDeliveries(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(1, 500, 20)

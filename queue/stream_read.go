@@ -246,7 +246,7 @@ func (st *stream) recoverAll(now int64, sess Session) {
 	}
 }
 
-// settle returns the credit of n deliveries, whatever the verdict.
+// settle returns the credit of n deliveries. Except in a group the verdict makes no difference.
 func (st *stream) settle(now int64, h Handle, v verdict, n uint64) {
 	rs := &st.readers
 	if v == acked {
@@ -255,7 +255,7 @@ func (st *stream) settle(now int64, h Handle, v verdict, n uint64) {
 	if int(h.slot) >= len(rs.slots) {
 		return
 	}
-	if r := rs.slots[h.slot]; r != nil && (r.handle == h || r.progress != nil && st.settleProgress(now, r, h)) {
+	if r := rs.slots[h.slot]; r != nil && (r.handle == h || r.progress != nil && st.settleProgress(now, r, h, v)) {
 		if r.credit = int(min(uint64(r.credit)+n, creditLimit)); r.waits == forCredit {
 			rs.wake(r)
 		}

@@ -54,6 +54,10 @@ func (set *Settings) expiry(appended int64) int64 {
 	return appended + set.MaxAge.Milliseconds() + max(time.Second, min(set.MaxAge/16, time.Minute)).Milliseconds()
 }
 
+// emptyMax is the number of chunks at which a stream without messages is cut. They have only marks, and each cut needs
+// a snapshot of all.
+const emptyMax = 256
+
 // retain begins a cut if the stream exceeds a limit, or plans one for the time when it will.
 func (st *stream) retain(now int64) {
 	w, set := &st.writer, st.q.state.set
@@ -66,6 +70,7 @@ func (st *stream) retain(now int64) {
 	expiry, several := set.expiry(w.oldest.Time), w.oldest.seq < w.newest.seq
 	expired := expiry != 0 && now >= expiry
 	switch {
+	case w.oldest.Offset == w.newest.End() && w.newest.seq-w.oldest.seq < emptyMax:
 	case several && (expired || w.oldest.Count == 0 || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
 		st.cut(now)
 	case w.oldest.Count == 0 || expiry == 0:
