@@ -79,6 +79,7 @@ func (p *publisher) Confirmed(numbers []uint64, ok bool) {
 		c.throttled = false
 		c.rouse()
 	}
+	c.checkOwing()
 	if len(p.batches) == 0 && !p.use.movedAt.IsZero() {
 		c.poke(func() { c.checkMoves(time.Now()) })
 	}

@@ -56,6 +56,7 @@ type conn struct {
 	unconfirmed    int  // entries of all publishers
 	throttled      bool // unconfirmed has reached Options.Credits, and has not fallen enough since
 	counts         counts
+	owing          bool // the connection is leaving, and the client has not got all its answers
 
 	// atomics
 	reported atomic.Bool // the collector has been notified that the numbers have changed
@@ -73,6 +74,7 @@ const (
 	tuning // Tune or Open
 	opening
 	open
+	leaving // the node ends the connection, and ignores all input: see leave
 	closing // Close was sent; everything but the response is ignored
 	closed
 )
@@ -138,7 +140,7 @@ func (c *conn) read() error {
 // lose ends the connection after an error of its socket.
 func (c *conn) lose(err error) {
 	switch {
-	case c.phase >= closing:
+	case c.phase > open:
 	case c.Silent():
 		c.lost = fmt.Sprintf("missed heartbeats from client, timeout: %ds", c.heartbeat/time.Second)
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -169,10 +171,10 @@ func (c *conn) pause() {
 	c.Heard()
 }
 
-// poke schedules f to run on the reader, unless the connection is closing by then. Any goroutine may call it.
+// poke schedules f to run on the reader, unless the connection is ending by then. Any goroutine may call it.
 func (c *conn) poke(f func()) {
 	c.Poke(func() {
-		if c.phase < closing {
+		if c.phase <= open {
 			f()
 		}
 	})
@@ -220,7 +222,7 @@ func (c *conn) frameLimit() int {
 // all input is discarded until the client hangs up: closing the socket at once could destroy the Close on its way.
 func (c *conn) tooLarge(size uint32) {
 	c.fail(wire.FrameTooLarge, "frame too large", fmt.Sprintf("frame of %d bytes, limit %d", size, c.frameLimit()))
-	for c.phase == closing {
+	for c.phase != closed {
 		c.In.Close()
 		c.read()
 	}
@@ -312,22 +314,5 @@ func (c *conn) Sweep(now time.Time) {
 			c.checkMoves(now)
 			c.checkUpdates(now)
 		})
-	}
-}
-
-// Shutdown implements front.Handler.
-func (c *conn) Shutdown() { c.Close("shutdown") }
-
-// Close implements broker.Client. As in RabbitMQ the client just loses its socket, which makes it reconnect.
-func (c *conn) Close(reason string) {
-	c.Poke(func() {
-		if c.phase >= open {
-			c.say(slog.LevelInfo, "forced close of a stream connection", "reason", logging.Clean(reason))
-		}
-		c.phase = closed
-	})
-	c.rouse()
-	if !c.Closing() {
-		c.CloseIn(closeTimeout) // a reader that waits for a stream does not run the poke
 	}
 }

@@ -163,6 +163,7 @@ func (c *conn) Wrote(n int) {
 	if n > len(heartbeat) {
 		c.active()
 	}
+	c.checkOwing()
 }
 
 // active notifies the collector that the numbers have changed, unless that is already done.

@@ -40,6 +40,10 @@ func (c *conn) subscribe(cmd *wire.Command) {
 	}
 }
 
+// propertiesMax is the size limit of a subscription's properties, which stay in memory. It is enough for some thousand
+// filter values.
+const propertiesMax = 128 << 10
+
 // addSubscription adds a subscription. If that succeeds it responds, before the first delivery.
 func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	single, _ := cmd.Properties.Lookup("single-active-consumer")
@@ -47,7 +51,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	switch {
 	case c.subscriptions[cmd.ID] != nil:
 		return wire.SubscriptionIDAlreadyExists
-	case single == "true" && (!named || len(group) > wire.ReferenceMax):
+	case cmd.Properties.Size() > propertiesMax, single == "true" && (!named || len(group) > wire.ReferenceMax):
 		return wire.PreconditionFailed
 	}
 	s := &subscription{

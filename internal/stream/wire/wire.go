@@ -108,6 +108,14 @@ func (ps Properties) Lookup(name string) (value string, ok bool) {
 	return value, ok
 }
 
+// Size returns the approximate memory of ps, in bytes.
+func (ps Properties) Size() (n int) {
+	for _, p := range ps {
+		n += 32 + len(p.Name) + len(p.Value)
+	}
+	return n
+}
+
 // Versions are the versions of a command that a peer supports.
 type Versions struct {
 	Key      Key
