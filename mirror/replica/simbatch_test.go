@@ -185,20 +185,22 @@ func (s *simStream) checkMarks() {
 // publishNamed is a publisher with a name, which outlives processes. It ends when all is calm and confirmed.
 func (s *simStream) publishNamed(m *simMark) {
 	c := s.c
-	for time.Since(c.begun) < troubled+30*time.Second {
+	for {
 		time.Sleep(time.Duration(1+c.intn(100)) * time.Millisecond)
 		c.mu.Lock()
 		s.users = slices.DeleteFunc(s.users, func(p *process) bool { return p.dead.Load() })
 		users, done := slices.Clone(s.users), c.calm && m.sure == m.sent
 		c.mu.Unlock()
-		if done {
+		switch {
+		case done:
 			return
-		}
-		if len(users) > 0 {
+		case time.Since(c.begun) > troubled+30*time.Second:
+			c.fail("%+v of stream %d never gets all its confirms", m.Key, s.id)
+			return
+		case len(users) > 0:
 			s.connect(users[c.intn(len(users))], m)
 		}
 	}
-	c.fail("%+v of stream %d never gets all its confirms", m.Key, s.id)
 }
 
 // connect is one connection of a named publisher, as in package stream. It repeats the unconfirmed ids and perhaps some
@@ -217,7 +219,7 @@ func (s *simStream) connect(p *process, m *simMark) {
 			m.items = append(m.items, s.newItem(p, m, m.sent+1))
 		}
 		upTo = min(upTo, m.sent)
-		items, over := m.items[last+1:upTo+1], refused && c.intn(20) == 0
+		items, over := m.items[last+1:upTo+1], refused && c.intn(20) == 0 || c.calm && m.sure == m.sent
 		c.mu.Unlock()
 		if over {
 			return
