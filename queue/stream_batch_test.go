@@ -149,25 +149,28 @@ func TestStreamDeduplicates(t *testing.T) {
 
 // If later ids were stored after a refusal, the repeat of the refused ones would be confirmed and dropped.
 func TestStreamRefusesIDsAfterAGap(t *testing.T) {
-	withStream(t, func(r *streamRig) {
-		a := r.publisher(r.q, "a")
+	withStreamNodes(t, func(n *streamNodes) {
+		q := n.nodes[0]
+		a := n.publisher(q, "a")
 		a.batch(1, 2)
 		fails := make(chan struct{})
-		r.disk.Hook(func(storetest.Op) error { <-fails; return storetest.ErrInjected })
+		n.disk.Hook(func(storetest.Op) error { <-fails; return storetest.ErrInjected })
 		a.batch(3, 4)
 		a.batch(5, 6)
-		r.publisher(r.q, "a").batch(4) // a duplicate of one that is about to be refused
+		n.publisher(q, "a").batch(4) // a duplicate of one that is about to be refused
+		n.paused.Store(true)         // so that the disk works again when these two could be appended
 		close(fails)
 		synctest.Wait()
-		r.disk.Hook(nil)
+		n.disk.Hook(nil)
 		time.Sleep(time.Minute)
+		n.paused.Store(false)
 		a.batch(7)
-		r.want("refused", r.nacks, "3 5 4 7")
-		r.want("sequence", markOf(r.q, chunk.Sequence, "a"), "2")
-		r.publisher(r.q, "a").batch(3, 4, 5, 6, 7)
-		r.restart()
-		r.want("stored", r.everything(r.q).numbers, "1-7")
-		r.want("sequence after a restart", markOf(r.q, chunk.Sequence, "a"), "7")
+		n.want("refused", n.nacks, "3 5 4 7")
+		n.want("sequence", markOf(q, chunk.Sequence, "a"), "2")
+		n.publisher(q, "a").batch(3, 4, 5, 6, 7)
+		n.lead(1)
+		n.want("stored", n.everything(q).numbers, "1-7")
+		n.want("sequence at the next leader", markOf(q, chunk.Sequence, "a"), "7")
 	})
 }
 
