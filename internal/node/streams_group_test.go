@@ -16,6 +16,7 @@ func TestStreamGroupRecoversInTransaction(t *testing.T) {
 	got, err := ch.Consume("s", "", false, false, false, false, args)
 	must(t, err)
 	<-got
+	//lint:ignore SA1019 clients still send it
 	must(t, ch.Recover(true))
 	if d := <-got; string(d.Body) != "first" {
 		t.Errorf("after basic.recover: %q", d.Body)
