@@ -66,8 +66,8 @@ func streamProtocol() []Setting {
 			Doc: "The port for clients with TLS. Unset, that of the TLS listener.",
 			Set: advertisedPort(func(c *Config) *int { return &c.Stream.AdvertisedTLS.Port })},
 		{Key: "stream.frame_max", Default: "1048576",
-			Doc: "Maximum size in bytes of a client's frames, and so of its messages; 0 is no limit. " +
-				"A client may choose less.",
+			Doc: "Maximum size in bytes of a client's frames, and so of its messages; " +
+				"with 0 `max_message_size` decides. A client may choose less.",
 			Set: bytes(0, math.MaxInt32, func(c *Config) *uint32 { return &c.Stream.FrameMax })},
 		{Key: "stream.heartbeat", Default: "60",
 			Doc: "Heartbeat interval in seconds that is proposed to clients; 0 proposes none. " +
