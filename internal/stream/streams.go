@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -40,8 +39,8 @@ func (c *conn) findFor(may func(broker.Access, auth.Kind, string) error, name st
 
 // validName returns the name of a new stream without CR and LF, as RabbitMQ does. ok is false if it is not allowed.
 func validName(name string) (_ string, ok bool) {
-	name = strings.NewReplacer("\r", "", "\n", "").Replace(name)
-	return name, name != "" && len(name) <= math.MaxUint8 && !strings.HasPrefix(name, "amq.")
+	name = broker.StripName(name)
+	return name, name != "" && len(name) <= math.MaxUint8 && !broker.System(name)
 }
 
 // createArguments are the arguments of Create, which are queue arguments without "x-", and whether each is a number.
