@@ -159,7 +159,7 @@ func (e *encoder) field(kind string) {
 		}
 	case "offset":
 		name, value, has := strings.Cut(e.next(), "=")
-		e.u16(slices.Index([]string{"none", "first", "last", "next", "offset", "time", "unknown"}, name))
+		e.u16(slices.Index([]string{"none", "first", "last", "next", "offset", "time"}, name))
 		if has {
 			e.u64(number(value))
 		}
