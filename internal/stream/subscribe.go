@@ -40,9 +40,9 @@ func (c *conn) subscribe(cmd *wire.Command) {
 	}
 }
 
-// propertiesMax is the size limit of a subscription's properties, which stay in memory. It is enough for some thousand
-// filter values.
-const propertiesMax = 128 << 10
+// propertiesMax is the size limit of a subscription's properties, which stay in memory. They are also headers of the
+// event consumer.created, which have to fit a frame of AMQP. It is enough for a thousand filter values.
+const propertiesMax = 64 << 10
 
 // addSubscription adds a subscription. If that succeeds it responds, before the first delivery.
 func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
