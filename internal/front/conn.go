@@ -233,8 +233,8 @@ func (c *Conn) ReadFor(d time.Duration) {
 // CloseIn schedules the socket to be closed after d, unless the client closes it first. Any goroutine may call it.
 func (c *Conn) CloseIn(d time.Duration) { c.closeBy.Store(time.Now().Add(d).UnixNano()) }
 
-// CloseWrite ends the output, so that the client reads the end of the file after all that was written. Closing a socket
-// with unread input would reset the connection instead, and destroy the output on its way. The Outbox must be empty.
+// CloseWrite ends the output, so that the client reads the end of the file after all that was written. Input can
+// still be read. The Outbox must be Empty.
 func (c *Conn) CloseWrite() {
 	nc := c.nc
 	if c.plain() {

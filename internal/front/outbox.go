@@ -83,6 +83,9 @@ const outBufferMax = 4 << 20
 // Size returns the number of bytes not yet written.
 func (o *Outbox) Size() int { return len(o.Buf) + o.spliced + o.flying }
 
+// Empty reports whether the socket has taken all output.
+func (o *Outbox) Empty() bool { return o.Size() == 0 && !o.backlog }
+
 // Limit returns the Size at which consumers have to wait. o need not be locked.
 func (o *Outbox) Limit() int { return o.conn.front.opt.OutboxMax }
 

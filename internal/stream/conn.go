@@ -74,7 +74,7 @@ const (
 	tuning // Tune or Open
 	opening
 	open
-	leaving // the node ends the connection, and ignores all input: see leave
+	leaving // all input is ignored until the client has its output and disconnects: see linger
 	closing // Close was sent; everything but the response is ignored
 	closed
 )
@@ -241,9 +241,6 @@ func (c *conn) fail(code wire.Code, reason, detail string) {
 		c.send(wire.Begin(nil, wire.Close).U32(1).Code(c.counted(code)).Text(reason))
 	}
 }
-
-// hangUp ends the connection after the output so far. why is for the log.
-func (c *conn) hangUp(why string) { c.lost, c.phase = why, closed }
 
 // flush submits the collected events. It must be called before the read buffer is filled again.
 func (c *conn) flush() {

@@ -30,22 +30,38 @@ func (c *conn) leave(reason string) {
 	case c.phase != open || len(c.publishers) == 0:
 		c.phase = closed
 	default:
-		c.phase = leaving
 		c.flush()
 		for _, s := range c.subscriptions {
 			s.stop()
 		}
-		c.Out.Lock()
-		defer c.Out.Unlock()
-		c.owing = true
-		c.checkOwing()
+		c.linger()
 	}
+}
+
+// hangUp ends the connection after the output so far. why is for the log.
+func (c *conn) hangUp(why string) {
+	c.lost = why
+	c.release()
+	c.srv.opt.Broker.CloseClient(c) // its next connection may come before this one's socket is closed
+	c.linger()
+}
+
+// linger ends the connection when the client has read everything. Clients go on sending, credit above all, and a socket
+// that is closed before that input is read resets the connection, which destroys the output on its way.
+func (c *conn) linger() {
+	if c.phase = leaving; !c.Closing() {
+		c.CloseIn(closeTimeout)
+	}
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	c.owing = true
+	c.checkOwing()
 }
 
 // checkOwing ends the output of a connection that is leaving, once its last answer is written. The client then hangs
 // up. c.Out is locked.
 func (c *conn) checkOwing() {
-	if c.owing && c.unconfirmed == 0 && c.Out.Size() == 0 {
+	if c.owing && c.unconfirmed == 0 && c.Out.Empty() {
 		c.owing = false
 		c.Poke(c.CloseWrite)
 	}

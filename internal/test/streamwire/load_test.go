@@ -68,3 +68,22 @@ func TestSubscriptionWithTooManyProperties(t *testing.T) {
 	p.send("subscribe 1 s next 1" + strings.Repeat(" filter.0=v", 4000))
 	p.expect("subscribe precondition-failed")
 }
+
+// A client returns credit for the chunks that come before the response to its Close. That must not reset the
+// connection.
+func TestCloseWhileChunksAreOnTheirWay(t *testing.T) {
+	s := newScene(t)
+	s.fill(4)
+	p := s.open()
+	p.do("subscribe 1 s first 10")
+	p.expect("deliver")
+	p.send(`close 1 OK`)
+	f := p.next()
+	for ; f.key == keyDeliver; f = p.next() {
+		p.send("credit 1 1")
+	}
+	if f.text != "close ok" {
+		t.Errorf("got %q, want the response", f.text)
+	}
+	p.expect("closed")
+}
