@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"sync/atomic"
 	"time"
@@ -145,7 +146,7 @@ func (c *conn) lose(err error) {
 		c.lost = fmt.Sprintf("missed heartbeats from client, timeout: %ds", c.heartbeat/time.Second)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.lost = "handshake timeout"
-	case !front.Gone(err):
+	case !front.Gone(err) && !errors.Is(err, net.ErrClosed): // the writer closes the socket if the client is gone
 		c.lost = err.Error()
 	case c.phase > peerProperties: // else it is a load balancer's check of the port
 		c.lost = hungUp
