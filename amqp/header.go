@@ -30,6 +30,18 @@ func Headers(header []byte) RawTable {
 // AppendHeaderWith appends the payload of a valid content header, with a 64-bit integer as the last of its headers.
 // Earlier headers of that name are left out; all other bytes stay as they are. It allocates only to grow b.
 func AppendHeaderWith(b, header []byte, name string, value int64) []byte {
+	var field [9]byte
+	return appendHeaderWith(b, header, name, appendLonglong(append(field[:0], 'l'), uint64(value)), nil)
+}
+
+// AppendHeaderWithText is like AppendHeaderWith, for a string.
+func AppendHeaderWithText(b, header []byte, name string, value []byte) []byte {
+	var field [5]byte
+	return appendHeaderWith(b, header, name, appendLong(append(field[:0], 'S'), uint32(len(value))), value)
+}
+
+// appendHeaderWith implements both. The encoded value consists of head and tail.
+func appendHeaderWith(b, header []byte, name string, head, tail []byte) []byte {
 	before, table, after := splitHeader(header)
 	if len(before) < headFixed+2 {
 		return append(b, header...)
@@ -46,7 +58,7 @@ func AppendHeaderWith(b, header []byte, name string, value int64) []byte {
 			b = append(b, field[:len(field)-len(r.rest)]...)
 		}
 	}
-	b = appendLonglong(append(appendShortstr(b, name), 'l'), uint64(value))
+	b = append(append(appendShortstr(b, name), head...), tail...)
 	binary.BigEndian.PutUint32(b[start-4:], uint32(len(b)-start))
 	return append(b, after...)
 }

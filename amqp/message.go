@@ -3,6 +3,7 @@ package amqp
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"strings"
 )
 
@@ -18,6 +19,7 @@ type Message struct {
 	Flags      uint16 // the property flags: which properties are present
 	Persistent bool   // delivery-mode 2
 	Priority   uint8  // 0 if absent
+	Features   Features
 
 	buf    *Buffer // contains Address, Header and, unless spread is set, Body
 	spread *spread // nil for all but large bodies
@@ -226,7 +228,7 @@ func (m *Message) AddBody(part []byte, b *Buffer) {
 func (m *Message) Hide(keys []string) { m.hidden = keys }
 
 // Hidden returns the data that accompanies m to disk and to other nodes but is not sent to clients: the trace name set
-// by SetTrace, if any, then the HiddenKeys.
+// by SetTrace, if any, then the HiddenKeys, then the Stamp.
 func (m *Message) Hidden() []string {
 	m.check()
 	return m.hidden
@@ -235,7 +237,36 @@ func (m *Message) Hidden() []string {
 // HiddenKeys returns the routing keys stored by Hide.
 func (m *Message) HiddenKeys() []string {
 	if m.Trace() != "" {
-		return m.hidden[1:]
+		return m.unstamped()[1:]
+	}
+	return m.unstamped()
+}
+
+// stamped is the prefix of the hidden key that holds a message's stamp.
+const stamped = "\x00stamp:"
+
+// Reserved reports whether a routing key has the form of the broker's own hidden data, and must not be passed to Hide.
+func Reserved(key string) bool { return strings.HasPrefix(key, stamped) || traceIn(key) != "" }
+
+// SetStamp sets text that package queue attaches to a message for another queue, in UTF-8; "" removes it. Only m's
+// maker may call it.
+func (m *Message) SetStamp(text string) {
+	if m.hidden = slices.Clip(m.unstamped()); text != "" {
+		m.hidden = append(m.hidden, stamped+text)
+	}
+}
+
+// Stamp returns the text set by SetStamp, "" if there is none.
+func (m *Message) Stamp() string {
+	if n := len(m.unstamped()); n < len(m.hidden) {
+		return m.hidden[n][len(stamped):]
+	}
+	return ""
+}
+
+func (m *Message) unstamped() []string {
+	if last := len(m.hidden) - 1; last >= 0 && strings.HasPrefix(m.hidden[last], stamped) {
+		return m.hidden[:last]
 	}
 	return m.hidden
 }
@@ -246,9 +277,14 @@ const followed = "\x00trace:"
 // SetTrace marks m as traced under the given name, by which its events are recorded. Only m's maker may call it; ""
 // changes nothing.
 func (m *Message) SetTrace(id string) {
-	if id != "" {
-		m.hidden = append([]string{followed + id}, m.HiddenKeys()...)
+	if id == "" {
+		return
 	}
+	rest := m.hidden
+	if m.Trace() != "" {
+		rest = rest[1:]
+	}
+	m.hidden = append([]string{followed + id}, rest...)
 }
 
 // Trace returns the name set by SetTrace, "" if m is not traced. For nearly all messages that costs one comparison.
@@ -298,7 +334,7 @@ func (m *Message) CopyTo(b *Buffer, dst []byte) *Message {
 	c.Body = dst[:n:n]
 	c.Size = m.Size
 	c.Expiration, c.Flags, c.Persistent, c.Priority = m.Expiration, m.Flags, m.Persistent, m.Priority
-	c.hidden = m.hidden
+	c.Features, c.hidden = m.Features, m.hidden
 	return c
 }
 
@@ -340,7 +376,7 @@ func (m *Message) Derive(address, header []byte) (*Message, error) {
 // SetFacts copies the properties in f that travel with the message. An expiration that is not a number counts as
 // absent.
 func (m *Message) SetFacts(f *Facts) {
-	m.Flags, m.Persistent, m.Priority = f.Flags, f.Mode == 2, f.Priority
+	m.Flags, m.Persistent, m.Priority, m.Features = f.Flags, f.Mode == 2, f.Priority, f.Features
 	m.Expiration = -1
 	if f.Expiration != nil {
 		if ms, ok := parseExpiration(f.Expiration); ok {

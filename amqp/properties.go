@@ -51,6 +51,7 @@ type Facts struct {
 	MessageID   []byte
 	Timestamp   uint64 // seconds since the Unix epoch; valid if Flags has FlagTimestamp
 	Headers     RawTable
+	Features    Features
 }
 
 // Plain reports whether the message has no properties that need a closer look: nothing but a content type, a delivery
@@ -87,7 +88,9 @@ func (f *Facts) Parse(header []byte) error {
 	}
 	if f.Flags&FlagHeaders != 0 {
 		f.Headers = RawTable(r.take(uint64(r.long())))
-		r.fail(f.Headers.Check())
+		features, err := f.Headers.features()
+		f.Features = features
+		r.fail(err)
 	}
 	if f.Flags&FlagDeliveryMode != 0 {
 		f.Mode = r.octet()

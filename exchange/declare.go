@@ -27,7 +27,7 @@ func (t *Table) Declare(s Spec) (*Table, error) {
 	}
 	k := kinds[s.Type]
 	alternate, err := t.stringArg(&s, alternateArg)
-	if err == nil && k.delays {
+	if err == nil && s.Delays() {
 		k, err = delayedKind(&s)
 	}
 	if err == nil && k.check != nil {

@@ -18,12 +18,12 @@ func delayedKind(s *Spec) (*kind, error) {
 		return nil, err
 	}
 	k := *kinds[typ]
-	if k.delays {
+	if (&Spec{Type: typ}).HasQueue() {
 		return nil, amqp.Errorf(amqp.PreconditionFailed,
 			"Invalid argument, '%s' must be another exchange type", delayedTypeArg)
 	}
 	empty := k.empty
-	k.delays, k.keyOnly = true, false
+	k.keyOnly = false
 	k.empty = func(s *Spec) matcher { return delayedMatcher{empty(s)} }
 	return &k, nil
 }
@@ -36,7 +36,7 @@ func (d delayedMatcher) with(list links, n int64) matcher {
 
 func (d delayedMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	if d.holds(x, m) {
-		r.find(x.delayQueue)
+		r.find(x.ownQueue)
 		return true
 	}
 	return d.inner.match(r, x, m)
@@ -45,26 +45,8 @@ func (d delayedMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 // holds reports whether m is to be delayed.
 func (delayedMatcher) holds(x *Exchange, m *Msg) bool {
 	ms, _ := m.Headers.Delay()
-	return ms > 0 && x.delayQueue != nil
+	return ms > 0 && x.ownQueue != nil
 }
 
 // Delays reports whether s declares an x-delayed-message exchange.
-func (s *Spec) Delays() bool {
-	k := kinds[s.Type]
-	return k != nil && k.delays
-}
-
-// Delays reports whether x is an x-delayed-message exchange.
-func (x *Exchange) Delays() bool { return x.kind.delays }
-
-// DelayQueue returns the queue set by SetDelayQueue.
-func (x *Exchange) DelayQueue() *Queue { return x.delayQueue }
-
-// SetDelayQueue sets the queue that stores the delayed messages of an x-delayed-message exchange. That queue is not
-// listed anywhere and has no bindings. When a message is due the caller takes it out and routes it again, with an
-// x-delay header that is not positive.
-func (t *Table) SetDelayQueue(exchange string, q *Queue) *Table {
-	e := edit{Table: *t}
-	e.changeExchange(exchange, func(x *Exchange) { x.delayQueue = q })
-	return &e.Table
-}
+func (s *Spec) Delays() bool { return s.Type == DelayedType }

@@ -22,14 +22,14 @@ type Spec struct {
 type Exchange struct {
 	Spec
 
-	vhost      string
-	kind       *kind
-	id         uint32         // small, unique in a Table, kept across changes: the index of Router.exchanges
-	alternate  string         // from the argument; "" if there is none
-	policy     Policy         // see SetPolicy
-	from, to   hamt[*Binding] // by Binding.identity
-	matcher    matcher        // index of the bindings from x, specific to the type
-	delayQueue *Queue         // see SetDelayQueue
+	vhost     string
+	kind      *kind
+	id        uint32         // small, unique in a Table, kept across changes: the index of Router.exchanges
+	alternate string         // from the argument; "" if there is none
+	policy    Policy         // see SetPolicy
+	from, to  hamt[*Binding] // by Binding.identity
+	matcher   matcher        // index of the bindings from x, specific to the type
+	ownQueue  *Queue         // see SetOwnQueue
 }
 
 // Alternate returns the name of the alternate exchange, which gets the messages that match no binding, or "". The
@@ -75,7 +75,6 @@ type kind struct {
 	check        func(*Table, *Spec) error // validates arguments; nil: accept all
 	checkBinding func(*Binding) error      // validates keys and arguments of bindings; nil: accept all
 	empty        func(*Spec) matcher       // matcher of an exchange without bindings
-	delays       bool                      // a delayed exchange around another kind: see delayedKind
 }
 
 // kinds are all exchange types. A new type needs a row here and a matcher.
@@ -87,7 +86,11 @@ var kinds = map[string]*kind{
 		empty: func(*Spec) matcher { return topicMatcher{&topicNode{}} }},
 	"headers": {about: "to the queues whose arguments the headers match", checkBinding: checkHeadersBinding,
 		empty: func(*Spec) matcher { return headersMatcher{} }},
-	"x-delayed-message": {about: "later, as another type would", delays: true},
+	DelayedType: {about: "later, as another type would"}, // see delayedKind
+	DeduplicationType: {about: "to all queues bound, but each id only once", check: checkCacheArgs,
+		empty: func(*Spec) matcher { return dedupMatcher{} }},
+	TransactionsType: {about: "nowhere: it holds the messages of transactions", check: checkOwnName,
+		empty: func(*Spec) matcher { return noMatcher{} }},
 	"x-consistent-hash": {about: "to one queue, chosen by a hash, in proportion to weights", check: checkHashArgs,
 		checkBinding: checkWeight, empty: newConsistentMatcher},
 	"x-modulus-hash": {about: "to one queue, chosen by a hash", empty: func(*Spec) matcher { return modulusMatcher{} }},
@@ -103,9 +106,9 @@ var kinds = map[string]*kind{
 // About describes in a few words where exchanges of a type send messages.
 func About(typ string) string { return kinds[typ].about }
 
-// Types returns the names of all exchange types, sorted.
+// Types returns the names of all exchange types that clients can declare, sorted.
 func Types() []string {
-	return slices.Sorted(maps.Keys(kinds))
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), func(t string) bool { return t == TransactionsType })
 }
 
 // CheckType returns PRECONDITION_FAILED if there is no such exchange type. RabbitMQ checks the type before everything

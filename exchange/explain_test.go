@@ -77,7 +77,7 @@ func TestExplain(t *testing.T) {
 		}
 		tab = next
 	}
-	tab = tab.SetDelayQueue("late", &Queue{ID: 9})
+	tab = tab.SetOwnQueue("late", &Queue{ID: 9})
 	for _, tt := range []struct {
 		name, exchange, key string
 		headers             amqp.Table

@@ -14,6 +14,10 @@ type Msg struct {
 	MessageID     string
 	Timestamp     uint64 // seconds since the Unix epoch
 	HasTimestamp  bool
+
+	// Deduplicate is set for a publisher's message that no x-message-deduplication exchange has checked yet. For
+	// others, such as dead letters, that type is a fanout.
+	Deduplicate bool
 }
 
 // keys returns the number of routing keys of m. key returns the i-th; the first is the message's own.

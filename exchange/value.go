@@ -92,23 +92,12 @@ func appendFloat(b []byte, f float64) []byte {
 // raw. It allocates only for tables and arrays.
 func appendCanonicalField(b []byte, h amqp.RawTable, name []byte, kind byte, raw []byte) []byte {
 	be := binary.BigEndian
+	if n, ok := amqp.RawInt(kind, raw); ok {
+		return appendInt(b, n)
+	}
 	switch kind {
 	case 't':
 		return append(b, 't', min(raw[0], 1))
-	case 'b':
-		return appendInt(b, int64(int8(raw[0])))
-	case 'B':
-		return appendInt(b, int64(raw[0]))
-	case 's':
-		return appendInt(b, int64(int16(be.Uint16(raw))))
-	case 'u':
-		return appendInt(b, int64(be.Uint16(raw)))
-	case 'I':
-		return appendInt(b, int64(int32(be.Uint32(raw))))
-	case 'i':
-		return appendInt(b, int64(be.Uint32(raw)))
-	case 'l', 'L':
-		return appendInt(b, int64(be.Uint64(raw)))
 	case 'T':
 		return appendUint(b, be.Uint64(raw))
 	case 'f':

@@ -23,7 +23,7 @@ type load struct {
 	delivered int
 	last      map[route]uint32 // the newest message delivered
 	bySession map[*loadSession][]Handle
-	kept      ledger
+	kept      memories
 }
 
 // A route leads from one publisher to one session, which receives that publisher's messages in order.
@@ -283,15 +283,15 @@ func deleteUnderLoad(t *testing.T) {
 	}
 }
 
-// A gate is an owner whose DeadLetter lets a test act while the queue is being run.
-type gate struct {
+// A hook is an owner whose DeadLetter lets a test act while the queue is being run.
+type hook struct {
 	enter func(q *Queue, m *amqp.Message)
 }
 
-func (g *gate) DeadLetter(q *Queue, d *Dropped) {
+func (g *hook) DeadLetter(q *Queue, d *Dropped) {
 	g.enter(q, d.Message)
 }
-func (g *gate) Expired(*Queue) {}
+func (g *hook) Expired(*Queue) {}
 
 // full makes a queue that dead-letters every message published to it.
 func full(owner Owner, inboxMax int) *Queue {
@@ -313,7 +313,7 @@ func TestSubmitterIsRelieved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest detects deadlocks
 		returned := make(chan struct{})
 		rounds := 0
-		q := full(&gate{func(q *Queue, m *amqp.Message) {
+		q := full(&hook{func(q *Queue, m *amqp.Message) {
 			rounds++
 			switch {
 			case rounds == 100:
@@ -341,7 +341,7 @@ func TestSubmitterIsRelieved(t *testing.T) {
 // A publisher that finds the inbox full waits until it is emptied; settlements and calls that hold nothing do not.
 func TestFullInbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &gate{}
+		g := &hook{}
 		q := full(g, 10)
 		release := make(chan struct{})
 		first := true
@@ -393,7 +393,7 @@ func TestFullInbox(t *testing.T) {
 func TestDeadLetterToItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		left := 1000
-		q := full(&gate{func(q *Queue, m *amqp.Message) {
+		q := full(&hook{func(q *Queue, m *amqp.Message) {
 			if left--; left > 0 {
 				q.Post(Publish(m, nil, 0))
 			}
@@ -411,7 +411,7 @@ func TestDeadLetterToEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p, q *Queue
 		var n atomic.Int32
-		g := &gate{func(from *Queue, m *amqp.Message) {
+		g := &hook{func(from *Queue, m *amqp.Message) {
 			to := p
 			if from == p {
 				to = q
@@ -435,7 +435,7 @@ func TestDeadLetterToEachOther(t *testing.T) {
 // When a call returns, earlier dead letters are in their destination queues.
 func TestDeadLettersComeBeforeAnswers(t *testing.T) {
 	died, seen := 0, 0
-	q := full(&gate{func(*Queue, *amqp.Message) { died++ }}, 1<<20)
+	q := full(&hook{func(*Queue, *amqp.Message) { died++ }}, 1<<20)
 	m := letter{body: "m", key: "q"}.message()
 	defer m.Release(1)
 	q.Submit([]Event{Publish(m, nil, 0), {kind: kindCall, call: &call{f: func(int64) { seen = died }}}})
@@ -446,19 +446,19 @@ func TestDeadLettersComeBeforeAnswers(t *testing.T) {
 
 func (l *load) Lost(*Queue, int) {}
 
-func (g *gate) Lost(*Queue, int) {}
+func (g *hook) Lost(*Queue, int) {}
 
 func (*load) Active(*Queue)                               {}
 func (*load) TraceStep(*Queue, *amqp.Message, trace.What) {}
 func (*load) Deleted(*Queue)                              {}
 
-func (*gate) Active(*Queue)                               {}
-func (*gate) TraceStep(*Queue, *amqp.Message, trace.What) {}
-func (*gate) Deleted(*Queue)                              {}
+func (*hook) Active(*Queue)                               {}
+func (*hook) TraceStep(*Queue, *amqp.Message, trace.What) {}
+func (*hook) Deleted(*Queue)                              {}
 
 // passing records the dead letter that a queue passes to its owner.
 type passing struct {
-	gate
+	hook
 	from    *store.Origin
 	arrived func(ok bool)
 }

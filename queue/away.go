@@ -142,7 +142,7 @@ func (a *away) finish(now int64, out *effects) {
 	case a.hurried() && a.since == 0:
 		a.since = now
 	}
-	if a.conversation == 0 && a.remote != nil && (waits || a.unused || a.consumed()) {
+	if a.conversation == 0 && a.remote != nil && (waits || a.unused || a.consumed() || a.holdsKeys()) {
 		a.conversation = conversations.Add(1)
 		a.send(note.Note{Kind: note.Open, Number: a.front})
 	}
@@ -170,6 +170,9 @@ func (a *away) consumed() bool {
 	st := a.q.stream()
 	return len(a.q.state.consumers.all) > 0 || st != nil && (st.readers.n > 0 || st.groups != nil)
 }
+
+// holdsKeys reports whether clients of this node may have deliveries with keys.
+func (a *away) holdsKeys() bool { return a.q.state.unacked.n > 0 && a.q.state.set.Group.InFlight > 0 }
 
 // patient reports whether publishes wait without a limit. Those to a stream do, because the next leader recognises the
 // ones that it has. After a refusal the client could not know whether to publish them again.
@@ -252,6 +255,10 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 			a.flushNotes() // unsent notes may refer to the messages
 			from, to := n.Outcome()
 			for k := max(from, a.sent.first+1); k <= min(to, a.sent.last()); k++ {
+				if p := a.sent.at(k); n.Consumer != 0 && p.msg != nil {
+					out.refuseFor(&Event{from: p.from, seq: p.seq}, Refusal(n.Consumer))
+					p.from = nil
+				}
 				a.resolve(k, n.Has(note.Accepted), out)
 			}
 			a.sent.trim()
@@ -292,6 +299,11 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 func (a *away) opened(now int64, memory uint64, out *effects) {
 	moved := a.memory != 0 && a.memory != memory
 	a.open, a.since, a.down, a.memory = true, 0, false, memory
+	for i := range a.q.state.unacked.slots {
+		if key := a.q.state.unacked.slots[i].key; key != 0 {
+			a.send(note.Note{Kind: note.Hold, Number: uint64(key)})
+		}
+	}
 	for _, c := range slices.Clone(a.q.state.consumers.all) {
 		if moved && c.endsWithLeader() {
 			a.drop(now, c, out)
@@ -453,9 +465,7 @@ func (p *publishes) trim() {
 // publish forwards a borrowed message, and keeps it until it is answered.
 func (a *away) publish(ev *Event, out *effects) {
 	if a.down && (!a.patient() || ev.role == lettered) || a.q.state.halted {
-		if ev.from != nil {
-			out.confirms = append(out.confirms, confirm{ev.from, ev.seq, false})
-		}
+		out.refuse(ev)
 		return
 	}
 	k := a.sent.add(publish{msg: a.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, role: ev.role})

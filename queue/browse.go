@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sort"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -217,7 +216,7 @@ func (f *fifo) from(seq uint64, g func(*item) bool) {
 			back = back[1:]
 			continue
 		}
-		if !g(f.at(i)) {
+		if it := f.at(i); it.msg != nil && !g(it) {
 			return
 		}
 		i++
@@ -226,6 +225,7 @@ func (f *fifo) from(seq uint64, g func(*item) bool) {
 
 // nth returns the item that has n others before it. There must be more than n items.
 func (f *fifo) nth(n int) *item {
+	f.compact()
 	back := f.returned(0)
 	for i := range back {
 		older := f.search(back[i].seq)
@@ -237,11 +237,6 @@ func (f *fifo) nth(n int) *item {
 		}
 	}
 	return f.at(n - len(back))
-}
-
-// search returns the position in the ring of the first item with that number or a higher one.
-func (f *fifo) search(seq uint64) int {
-	return sort.Search(f.n, func(i int) bool { return f.at(i).seq >= seq })
 }
 
 // nth returns the number of the message that has n others before it in the cold part of a level. It counts the log up

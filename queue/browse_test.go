@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/warrenmq/warren/internal/store"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // Browse returns all messages in delivery order, in memory or on disk, and does not change the queue.
@@ -67,7 +69,7 @@ func TestFifoNth(t *testing.T) {
 	for back := range 1 << 6 { // a bit for each item that was taken out and came back
 		var f fifo
 		for seq := range uint64(6) {
-			f.push(&item{seq: seq})
+			f.push(&item{msg: new(amqp.Message), seq: seq})
 		}
 		for seq := range uint64(6) {
 			if back>>seq&1 == 1 {

@@ -1,6 +1,9 @@
 package queue
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // A mirrored queue claims messages before it delivers them, so that the next serving node can mark them as redelivered.
 // New messages that clients are waiting for are claimed in the batch that appends them to the log, and can be delivered
@@ -53,6 +56,9 @@ func (s *state) claim() {
 			next = l.cold.first
 		}
 		next = max(next, s.shelf.out)
+		if s.order != nil {
+			next = max(next, slices.Max(s.order.cursors))
+		}
 	}
 	if upTo := ahead(next, s.seq, d.claimed); upTo > d.claimed {
 		d.claimed = upTo

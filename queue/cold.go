@@ -57,7 +57,7 @@ func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s
 
 // keeps reports whether m must be in the log before it is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
-	return m.Persistent && s.cfg.Durable && s.depot.open != nil
+	return (m.Persistent || s.firm) && s.cfg.Durable && s.depot.open != nil
 }
 
 // freezes reports whether a new message of the given level goes to the cold part.
@@ -99,7 +99,9 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	if it.redeliver {
 		rec.Flags |= flagOut // another node may have delivered it
 	}
-	if !m.Persistent || !s.cfg.Durable {
+	if s.firm {
+		rec.Flags |= flagFirm
+	} else if !m.Persistent || !s.cfg.Durable {
 		rec.Flags |= store.FlagTransient // it is on disk only to save memory
 	}
 	if it.expires != 0 && s.set.ExpireAnywhere {
@@ -135,6 +137,7 @@ func (s *state) wentOut(it *item) {
 
 // done settles a message in the log, if it is there.
 func (s *state) done(it *item) {
+	s.unqueue(it.seq)
 	if it.logged {
 		s.ready.levels[it.level].cold.settled(it.seq)
 		s.shelf.done(it.seq)
@@ -202,6 +205,7 @@ func (s *state) tally(level uint8) {
 	c := l.cold
 	if c.n <= 0 {
 		c.amount, l.cold = amount{}, nil
+		c.picks.clear()
 	}
 	s.disk.change(c.tallied, c.amount)
 	c.tallied = c.amount
@@ -236,7 +240,24 @@ func (s *state) submit(out *effects) (slow <-chan struct{}) {
 
 // durable confirms the publishes up to upTo if ok, which means that their messages are on disk. Otherwise it refuses
 // them.
-func (s *state) durable(now int64, upTo uint64, ok bool, out *effects) {
+func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *effects) {
+	d := s.dedup
+	if d == nil {
+		s.resolve(now, upTo, ok, out)
+		return
+	}
+	if s.resolveLedger(upTo, ok); ok {
+		upTo = d.ledger.covered(upTo)
+	} else if stored := d.ledger.stored; stored > s.shelf.pending.safe { // they have waited for their ids only
+		s.resolve(now, stored, true, out)
+		s.resolveIDs(now, stored, true, q, out)
+	}
+	s.resolve(now, upTo, ok, out)
+	s.resolveIDs(now, upTo, ok, q, out)
+}
+
+// resolve implements durable, apart from deduplication.
+func (s *state) resolve(now int64, upTo uint64, ok bool, out *effects) {
 	s.takeIn(now, upTo, ok, out)
 	sh := s.shelf
 	if !ok {
@@ -262,6 +283,7 @@ func (s *state) gone(out *effects) {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, true})
 		}
 	})
+	s.dedup.takeRepeats(math.MaxInt, out.answer)
 }
 
 // wake retries the consumers and gets that were waiting for messages from the disk.
@@ -309,10 +331,10 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 		}
 		q.post(inTurn, func(now int64) { s.haveRead(now, level, r, list, next, q) }, func() { release(list) })
 	}
-	if r.due == nil {
-		sh.read(level, c, c.first, c.last, maxBytes, done)
+	if r.seqs == nil {
+		sh.read(level, c, max(c.first, r.from), c.last, maxBytes, done)
 	} else {
-		sh.log.ReadEach(r.due, maxBytes, func(list []store.Message, err error) { done(list, 0, err) })
+		sh.log.ReadEach(r.seqs, maxBytes, func(list []store.Message, err error) { done(list, 0, err) })
 	}
 }
 
@@ -323,11 +345,17 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	switch {
 	case !fresh:
 		release(list)
-		s.stillDue(now, r.due)
-	case r.due == nil:
+		if r.purpose == toExpire {
+			s.stillDue(now, r.seqs)
+		}
+	case r.purpose == toThaw:
 		s.thaw(now, c, list, next, q)
+	case r.purpose == toExpire:
+		s.expired(now, c, r.seqs, list, q)
+	case r.purpose == toScan:
+		s.scanned(level, c, r, list, next, q)
 	default:
-		s.expired(now, c, r.due, list, q)
+		s.picked(c, r, list, q, func(*item) bool { return true })
 	}
 	store.Recycle(list)
 	if fresh {
@@ -345,7 +373,7 @@ func (s *state) thaw(now int64, c *cold, list []store.Message, next uint64, q *Q
 		rec := &list[i]
 		var it item
 		if _, detached := c.detached[rec.Seq]; detached {
-			rec.Memory.Release(1)
+			release(list[i : i+1])
 		} else if s.takeCold(c, rec, &it) {
 			s.enqueue(now, &it)
 		} else {
@@ -362,17 +390,26 @@ func (s *state) thaw(now int64, c *cold, list []store.Message, next uint64, q *Q
 // takeCold removes a message that was read from the cold part, and fills the item from it. ok is false if the record is
 // damaged.
 func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
-	c.n--
-	if s.itemOf(rec, it) {
-		c.bytes -= int64(it.msg.Size)
-		c.persistent.add(it.msg, -1)
-		return true
+	if !s.itemOf(rec, it) {
+		s.loseCold(c, rec.Seq)
+		return false
 	}
-	_, size := s.shelf.log.Count(rec.Seq, rec.Seq)
+	if pick := c.picks.take(rec.Seq); pick.msg != nil { // it may have been requeued during the read
+		it.deliveries, it.redeliver = pick.deliveries, pick.redeliver
+		pick.msg.Release(1)
+	}
+	c.count(it, it.msg, -1)
+	return true
+}
+
+// loseCold removes a message whose record is damaged from the cold part.
+func (s *state) loseCold(c *cold, seq uint64) {
+	_, size := s.shelf.log.Count(seq, seq)
+	c.n--
 	c.bytes -= size
 	c.persistent.atMost(c.n, c.bytes)
-	s.doneWith(rec.Seq)
-	return false
+	c.picks.drop(seq)
+	s.doneWith(seq)
 }
 
 // itemOf fills a zero item from a record that was read. If the record is damaged, it returns false, and the caller must
@@ -422,6 +459,7 @@ func (s *state) recover() (unread int) {
 	s.seq = max(s.seq, last)
 	sh.pending.safe = last
 	found := sh.log.Recovered()
+	records := s.loadLedger(s.lastUsed, &found)
 	if found.Messages == 0 {
 		return 0
 	}
@@ -439,7 +477,8 @@ func (s *state) recover() (unread int) {
 		add(0, found.Messages, found.Bytes)
 	} else {
 		sh.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
-			if level := s.ready.level(priority); sh.levels.put(seq, level) {
+			_, record := records[seq]
+			if level := s.ready.level(priority); !record && sh.levels.put(seq, level) {
 				add(level, 1, bytes)
 			}
 		})
@@ -448,6 +487,12 @@ func (s *state) recover() (unread int) {
 		if s.ready.levels[l].cold != nil {
 			s.tally(uint8(l))
 		}
+	}
+	for seq, size := range records {
+		s.detachRecord(seq, size)
+	}
+	if s.set.Dedup.Queued {
+		s.loadQueued(s.lastUsed)
 	}
 	s.openHistory().arrivals = []arrival{{1, s.lastUsed}} // their real age is unknown
 	if s.set.ExpireAnywhere {

@@ -48,6 +48,8 @@ type Settings struct {
 	// ExpireAnywhere drops an expired message at any position in the queue. Otherwise it is dropped only when it
 	// reaches the head, as in RabbitMQ.
 	ExpireAnywhere bool
+	Group          Grouping      // must be zero for a queue with a single active consumer
+	Dedup          Deduplication // must not change
 
 	// Of the other fields a stream obeys MaxBytes, which limits Extent.Bytes, and Flush.
 	MaxAge       time.Duration // of the messages in a stream; 0: no limit
@@ -81,4 +83,5 @@ const (
 	Expired        Reason = "expired"
 	MaxLen         Reason = "maxlen"
 	DeliveryLimits Reason = "delivery_limit"
+	Undecided      Reason = "undecided" // its transaction was given up
 )

@@ -155,22 +155,23 @@ func (cs *consumers) elect() {
 func (s *state) nextConsumer(out *effects) *Consumer {
 	for {
 		c := s.consumers.turn(s.cfg.SingleActive)
-		if c == nil {
-			return nil
+		if c == nil || s.hasRoom(c, out) {
+			return c
 		}
-		if c.room <= 0 {
-			out.flushConsumer(c)
-			if c.room = c.Session.Room(c); c.room <= 0 {
-				s.consumers.starve(c)
-				continue
-			}
-		}
-		if !c.NoAck && !c.Session.Acquire(c) {
-			s.consumers.starve(c)
-			continue
-		}
-		return c
 	}
+}
+
+// hasRoom reports whether c, which has left its group's list, can take a message now. If not, c is starved.
+func (s *state) hasRoom(c *Consumer, out *effects) bool {
+	if c.room <= 0 {
+		out.flushConsumer(c)
+		c.room = c.Session.Room(c)
+	}
+	if c.room <= 0 || !c.NoAck && !c.Session.Acquire(c) {
+		s.consumers.starve(c)
+		return false
+	}
+	return true
 }
 
 // unblock returns c to its group's list if its own prefetch allows it.
@@ -179,6 +180,9 @@ func (s *state) unblock(c *Consumer) {
 		c.blocked = false
 		s.consumers.enter(c)
 		s.dirty = true
+		if len(c.keys) > 0 {
+			s.order.offer(c)
+		}
 	}
 }
 

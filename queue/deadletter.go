@@ -69,6 +69,7 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 		l.Message.SetTrace(m.Trace())
 	} else {
 		l.Message.Hide(m.Hidden())
+		l.Message.SetStamp("")
 	}
 	return l, nil
 }

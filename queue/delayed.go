@@ -37,7 +37,7 @@ type delayed struct {
 	landed atomic.Pointer[chan struct{}] // made by land; closed when flying is 0, or the log is given up
 }
 
-// DelayedOwner receives the due messages of a queue made by NewDelayed. Its methods are called by the queue's runner
+// DelayedOwner receives the due messages of a queue with the task Delay. Its methods are called by the queue's runner
 // and must not wait for a queue.
 type DelayedOwner interface {
 	Owner
@@ -56,26 +56,9 @@ const (
 	clockEvery = 60_000
 )
 
-// NewDelayed creates a queue that delays messages, with those that st already has. Call Start to begin releasing them.
-// The queue cannot be consumed from.
-func NewDelayed(cfg Config, owner DelayedOwner, inboxMax int, st Storage) *Queue {
-	q := newDelayed(cfg, owner, inboxMax)
-	q.use(st)
-	return q
-}
-
-// NewDelayedAway is like NewDelayed, for a queue whose serving node is not known yet, see NewAway.
-func NewDelayedAway(cfg Config, owner DelayedOwner, inboxMax int) *Queue {
-	q := newDelayed(cfg, owner, inboxMax)
-	q.away = newAway(q)
-	return q
-}
-
-func newDelayed(cfg Config, owner DelayedOwner, inboxMax int) *Queue {
-	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax, reported: true}
-	q.rules = &delayed{q: q, owner: owner, together: togetherMax}
-	q.state = fresh(&q.cfg, noSettings)
-	return q
+// Delay returns the task of delaying messages.
+func Delay(owner DelayedOwner) Task {
+	return Task{owner, func(q *Queue) rules { return &delayed{q: q, owner: owner, together: togetherMax} }}
 }
 
 func (h *delayed) recover() {
@@ -197,9 +180,7 @@ func (h *delayed) step(now int64, events []Event, out *effects) {
 		case s.closed():
 			refuse(events[i:i+1], s.final)
 		case ev.kind == kindPublish && s.halted:
-			if ev.from != nil {
-				out.confirms = append(out.confirms, confirm{ev.from, ev.seq, false})
-			}
+			out.refuse(ev)
 		case ev.kind == kindPublish:
 			h.take(now, ev, out)
 		case ev.kind == kindCall:
@@ -456,9 +437,10 @@ func (h *delayed) deadline() int64 {
 	if h.stays() {
 		return 0
 	}
-	next := h.line.next()
-	if next == 0 {
-		return 0
-	}
-	return min(next, (time.Now().UnixMilli()/clockEvery+2)*clockEvery)
+	return byTheClock(h.line.next())
+}
+
+// byTheClock returns the deadline for waiting until a time, which is earlier if that is far away: see clockEvery.
+func byTheClock(at int64) int64 {
+	return min(at, (time.Now().UnixMilli()/clockEvery+2)*clockEvery)
 }

@@ -35,7 +35,7 @@ func newWaitingRoom(t *testing.T) *waitingRoom {
 	r.log.eager, r.log.prompt = true, true
 	st := r.log.storage()
 	st.Cache.Limit = 1 << 20
-	r.h = NewDelayed(Config{VHost: "/", Durable: true}, r, 0, st)
+	r.h = NewUnlisted(Config{VHost: "/", Durable: true}, Delay(r), 0, st)
 	return r
 }
 
@@ -108,7 +108,7 @@ func (r *waitingRoom) restart() {
 	r.h.Stop()
 	st := r.log.again()
 	st.Cache.Limit = 1 << 20
-	r.h = NewDelayed(r.h.cfg, r, 0, st)
+	r.h = NewUnlisted(r.h.cfg, Delay(r), 0, st)
 	r.h.Start()
 }
 
@@ -280,7 +280,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		}
 		r.h.Remove()
 		r.log.dropped = false
-		r.h = NewDelayedAway(r.h.cfg, r, DefaultInboxMax)
+		r.h = NewUnlistedAway(r.h.cfg, Delay(r), DefaultInboxMax)
 		r.publish("a", 100, "b", 300)
 		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.fates, " "), "")
 		r.h.Serve(mirrored())
@@ -319,7 +319,7 @@ func TestDelayedStartsWhileServed(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.h.Remove()
 		r.log.dropped = false
-		r.h = NewDelayedAway(r.h.cfg, r, DefaultInboxMax)
+		r.h = NewUnlistedAway(r.h.cfg, Delay(r), DefaultInboxMax)
 		r.h.Serve(r.log.again())
 		r.h.Start()
 		synctest.Wait()

@@ -16,14 +16,14 @@ func BenchmarkDrain(b *testing.B) {
 	for _, size := range []int{16, 1024} {
 		for _, priorities := range []uint8{1, 3, 10} {
 			b.Run(fmt.Sprintf("%d/priorities=%d", size, priorities), func(b *testing.B) {
-				drain(b, backlog(b, size, priorities))
+				drain(b, filled(b, size, priorities))
 			})
 		}
 	}
 }
 
-// backlog returns a queue that has b.N messages on disk.
-func backlog(b *testing.B, size int, priorities uint8) *Queue {
+// filled returns a queue that has b.N messages on disk.
+func filled(b *testing.B, size int, priorities uint8) *Queue {
 	opt := store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}
 	disk, _, err := store.Open(store.OS, b.TempDir(), opt)
 	if err != nil {

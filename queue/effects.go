@@ -63,6 +63,13 @@ func (out *effects) answer(ev *Event) {
 	}
 }
 
+// refuse refuses an event to its sender.
+func (out *effects) refuse(ev *Event) {
+	if ev.from != nil {
+		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, false})
+	}
+}
+
 type deadLetter struct {
 	msg      *amqp.Message // with a reference, which flushDead releases
 	reason   Reason

@@ -63,6 +63,12 @@ func (s *state) deadline() int64 {
 	if r := s.retries; r != nil && r.asked == nil && !r.full {
 		sooner(r.times.next())
 	}
+	if s.order != nil {
+		sooner(s.order.until)
+	}
+	if s.dedup != nil {
+		sooner(s.dedup.sweepAt)
+	}
 	if s.strays != nil {
 		sooner(s.strays.at)
 	}
@@ -72,8 +78,12 @@ func (s *state) deadline() int64 {
 	return at
 }
 
-// tick drops expired messages, and checks whether the queue itself has expired.
+// tick ends the grace, drops expired messages, and checks whether the queue itself has expired.
 func (s *state) tick(now int64, out *effects) {
+	if o := s.order; o != nil && o.until != 0 && o.until <= now {
+		o.until = 0
+		s.wake()
+	}
 	s.expire(now, out)
 	if s.set.Expires > 0 && len(s.consumers.all) == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {
 		out.expired = true
@@ -163,7 +173,7 @@ func (s *state) fetch(now int64, q *Queue) {
 		return
 	}
 	slices.Sort(seqs)
-	s.read(level, &read{due: slices.Compact(seqs)}, loadBytes, q)
+	s.read(level, &read{purpose: toExpire, seqs: slices.Compact(seqs)}, loadBytes, q)
 }
 
 // stillDue puts expired messages back into the timeline, if they are still cold.
@@ -194,7 +204,7 @@ func (s *state) expired(now int64, c *cold, asked []uint64, list []store.Message
 			continue
 		}
 		if s.set.DeadLetter {
-			c.detach(&it)
+			c.detach(it.seq, it.msg.Size)
 		}
 		s.drop(it, Expired, &q.work.out)
 	}

@@ -1,6 +1,13 @@
 package queue
 
-import "github.com/warrenmq/warren/amqp"
+import (
+	"cmp"
+	"math/bits"
+	"slices"
+	"sort"
+
+	"github.com/warrenmq/warren/amqp"
+)
 
 // An item is a message's entry in a queue.
 type item struct {
@@ -21,17 +28,22 @@ func (p *item) set(it *item) {
 }
 
 // A fifo holds ready items in order of arrival. New items are appended to a ring. Requeued items are kept in a heap by
-// seq, so that each gets its old position whatever the order of requeuing.
+// seq, so that each gets its old position whatever the order of requeuing. An item that is removed from the middle of
+// the ring leaves a hole, which has its number but no message.
 type fifo struct {
-	ring []item // the length is a power of two
-	head int
-	n    int
-	back []item // min-heap by seq
+	ring  []item // the length is a power of two
+	head  int
+	n     int    // entries in the ring
+	holes int    // part of n; the first entry is never one
+	back  []item // min-heap by seq
 }
 
-const fifoFirst = 8 // initial size of a ring
+const (
+	fifoFirst = 8  // initial size of a ring
+	backMax   = 32 // requeued items that seek searches one by one
+)
 
-func (f *fifo) len() int { return f.n + len(f.back) }
+func (f *fifo) len() int { return f.n - f.holes + len(f.back) }
 
 func (f *fifo) at(i int) *item { return &f.ring[(f.head+i)&(len(f.ring)-1)] }
 
@@ -73,7 +85,35 @@ func (f *fifo) pop(it *item) {
 	p.msg = nil
 	f.head = (f.head + 1) & (len(f.ring) - 1)
 	f.n--
+	if f.holes > 0 {
+		f.skipHoles()
+	}
 	f.shrink()
+}
+
+// skipHoles removes the holes at the beginning of the ring.
+func (f *fifo) skipHoles() {
+	for f.holes > 0 && f.at(0).msg == nil {
+		f.head = (f.head + 1) & (len(f.ring) - 1)
+		f.n--
+		f.holes--
+	}
+}
+
+// compact removes all holes.
+func (f *fifo) compact() {
+	if f.holes == 0 {
+		return
+	}
+	to := 0
+	for i := range f.n {
+		if it := *f.at(i); it.msg != nil {
+			f.at(i).msg = nil
+			*f.at(to) = it
+			to++
+		}
+	}
+	f.n, f.holes = to, 0
 }
 
 // shrink frees memory when little of the ring is in use.
@@ -94,7 +134,9 @@ func (f *fifo) each(g func(*item)) {
 		g(&f.back[i])
 	}
 	for i := range f.n {
-		g(f.at(i))
+		if it := f.at(i); it.msg != nil {
+			g(it)
+		}
 	}
 }
 
@@ -137,10 +179,72 @@ func (f *fifo) popBack() item {
 	return it
 }
 
-// remove removes the item with the given seq, at any position.
-func (f *fifo) remove(seq uint64) (item, bool) {
-	if got := f.take([]uint64{seq}); len(got) > 0 {
-		return got[0], true
+// search returns the position in the ring of the first entry with that number or a higher one.
+func (f *fifo) search(seq uint64) int {
+	if f.n == 0 || seq <= f.at(0).seq {
+		return 0
 	}
-	return item{}, false
+	last := f.at(f.n - 1).seq
+	if seq > last {
+		return f.n
+	}
+	// Numbers are mostly consecutive, so the distances to both ends leave little to search.
+	low, high := f.n-1-int(min(last-seq, uint64(f.n-1))), int(min(seq-f.at(0).seq, uint64(f.n-1)))
+	switch {
+	case f.at(low).seq >= seq:
+		return low
+	case f.at(high-1).seq < seq:
+		return high
+	}
+	return low + sort.Search(high-low, func(i int) bool { return f.at(low+i).seq >= seq })
+}
+
+// seek returns the first item with that number or a higher one; nil if there is none. It is valid until the next
+// change or seek.
+func (f *fifo) seek(seq uint64) (first *item) {
+	if len(f.back) > backMax {
+		f.merge()
+	}
+	for i := f.search(seq); i < f.n && first == nil; i++ {
+		if it := f.at(i); it.msg != nil {
+			first = it
+		}
+	}
+	for i := range f.back {
+		if it := &f.back[i]; it.seq >= seq && (first == nil || it.seq < first.seq) {
+			first = it
+		}
+	}
+	return first
+}
+
+// merge moves the requeued items into the ring.
+func (f *fifo) merge() {
+	all := fifo{ring: make([]item, 1<<bits.Len(uint(f.len())))}
+	f.from(0, func(it *item) bool {
+		all.push(it)
+		return true
+	})
+	*f = all
+}
+
+// remove removes the item with the given seq, at any position.
+func (f *fifo) remove(seq uint64) (it item, ok bool) {
+	p := f.seek(seq)
+	if p == nil || p.seq != seq {
+		return it, false
+	}
+	it = *p
+	if i := slices.IndexFunc(f.back, func(b item) bool { return b.seq == seq }); i >= 0 {
+		f.back = slices.Delete(f.back, i, i+1)
+		slices.SortFunc(f.back, func(a, b item) int { return cmp.Compare(a.seq, b.seq) }) // which makes it a heap
+		return it, true
+	}
+	p.msg = nil
+	f.holes++
+	if f.skipHoles(); f.holes > 64 && f.holes > f.n-f.n/4 {
+		f.compact()
+	}
+	f.shrink()
+	return it, true
 }

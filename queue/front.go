@@ -191,6 +191,7 @@ func (a *away) deliver(n *note.Note, out *effects) {
 			return
 		}
 		d.Handle = a.q.state.unacked.add(&item{seq: n.Number}, c.member, c)
+		a.q.state.unacked.at(d.Handle).key = a.q.state.set.Group.idOf(n.Message)
 		c.unacked++
 	}
 	if len(c.batch) == 0 {
@@ -229,6 +230,9 @@ func (a *away) settle(h Handle, v verdict) {
 		a.send(note.Note{Kind: verdictKinds[v], Number: d.seq})
 	case a.open && c != nil && !c.gone: // the delivery is from an earlier conversation
 		a.send(note.Note{Kind: note.Free, Consumer: c.far.number})
+	}
+	if a.open && d.seq == 0 && d.key != 0 {
+		a.send(note.Note{Kind: note.Release, Number: uint64(d.key)})
 	}
 	if c != nil {
 		c.unacked--
@@ -314,6 +318,7 @@ func (a *away) answered(now int64, n *note.Note) {
 		noAck := w.flags&note.NoAck != 0
 		if !noAck {
 			d.Handle = s.unacked.add(&item{seq: delivery}, s.member(w.session), nil)
+			s.unacked.at(d.Handle).key = s.set.Group.idOf(n.Message)
 		}
 		a.q.work.out.flusher.hold(w.session)
 		w.session.Got(d, noAck, ready)

@@ -20,11 +20,12 @@ type Guest struct {
 	open         bool   // the queue is served here, and note.Opened was sent
 	memory       *memory
 	consumers    map[uint32]*Consumer
-	active       uint32      // single active consumer last reported to the other node; 0: none of its own
-	getting      uint64      // number of the call that Got answers
-	used         bool        // it had consumers when its conversation ended
-	unflushed    bool        // notes were sent since the last flush
-	asked        []*Consumer // consumers for which note.Next arrived in this batch
+	active       uint32        // single active consumer last reported to the other node; 0: none of its own
+	getting      uint64        // number of the call that Got answers
+	used         bool          // it had consumers when its conversation ended
+	unflushed    bool          // notes were sent since the last flush
+	asked        []*Consumer   // consumers for which note.Next arrived in this batch
+	holds        map[keyID]int // deliveries from earlier conversations that its clients have not settled, by key
 	one          [1]note.Note
 
 	readers int    // consumers of a stream on the other node
@@ -47,7 +48,7 @@ type fate uint8
 const (
 	waits fate = iota
 	kept
-	lost
+	lost // plus the Refusal, if there is one
 )
 
 // NewGuest creates the Guest for r's node.
@@ -139,7 +140,14 @@ func (g *Guest) leave(now int64) {
 	}
 	if g.open {
 		g.used = len(g.consumers) > 0
+		if m := q.state.members[g]; m != nil && m.unacked > 0 || len(g.holds) > 0 {
+			q.state.suspend(now)
+		}
 		q.state.leave(now, g, &q.work.out)
+	}
+	for key := range g.holds {
+		for g.release(key) {
+		}
 	}
 	if st := q.stream(); st != nil {
 		st.unseat(now, g)
@@ -257,6 +265,14 @@ func (g *Guest) obey(now int64, n *note.Note) {
 			c.unacked--
 			s.unblock(c)
 		}
+	case note.Hold:
+		if g.holds == nil {
+			g.holds = map[keyID]int{}
+		}
+		g.holds[keyID(n.Number)]++
+		s.order.hold(keyID(n.Number), nil)
+	case note.Release:
+		g.release(keyID(n.Number))
 	case note.Credit:
 		if c != nil {
 			c.far.allowed = n.Amount
@@ -271,12 +287,24 @@ func (g *Guest) obey(now int64, n *note.Note) {
 	}
 }
 
+// release undoes one note.Hold of a key, and reports whether there was one.
+func (g *Guest) release(key keyID) bool {
+	if g.holds[key] == 0 {
+		return false
+	}
+	if g.holds[key]--; g.holds[key] == 0 {
+		delete(g.holds, key)
+	}
+	g.q.state.letGo(key, false)
+	return true
+}
+
 // put handles a publish, unless it is a duplicate.
 func (g *Guest) put(now int64, n *note.Note) {
 	q, m := g.q, g.memory
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.fates)) {
 		if n.Number > m.first && m.fates[i] != waits {
-			g.sendOutcome(n.Number, n.Number, m.fates[i] == kept)
+			g.sendOutcome(n.Number, n.Number, m.fates[i])
 		}
 		return
 	}
@@ -311,13 +339,20 @@ func (m *memory) forget(number uint64) {
 
 // Confirmed implements Publisher.
 func (m *memory) Confirmed(seqs []uint64, ok bool) {
+	if ok {
+		m.answer(seqs, kept)
+	} else {
+		m.answer(seqs, lost)
+	}
+}
+
+// Refused implements Appellant.
+func (m *memory) Refused(seq uint64, why Refusal) { m.answer([]uint64{seq}, lost+fate(why)) }
+
+func (m *memory) answer(seqs []uint64, f fate) {
 	g := m.guest
 	if g.memory != m {
 		return
-	}
-	f := lost
-	if ok {
-		f = kept
 	}
 	for i := 0; i < len(seqs); {
 		from := seqs[i]
@@ -330,16 +365,18 @@ func (m *memory) Confirmed(seqs []uint64, ok bool) {
 				m.fates[k-m.first-1] = f
 			}
 		}
-		g.sendOutcome(from, to, ok)
+		g.sendOutcome(from, to, f)
 	}
 }
 
 // Origin implements Mover. It returns nil, because the original is on the other node.
 func (*memory) Origin() *store.Origin { return nil }
 
-func (g *Guest) sendOutcome(from, to uint64, ok bool) {
+func (g *Guest) sendOutcome(from, to uint64, f fate) {
 	if g.open {
-		g.send(note.NewOutcome(from, to, note.Accepted.If(ok)))
+		n := note.NewOutcome(from, to, note.Accepted.If(f == kept))
+		n.Consumer = uint32(max(f, lost) - lost)
+		g.send(n)
 	}
 }
 
@@ -376,6 +413,7 @@ func (g *Guest) bounced(now int64, h Handle) {
 		return
 	}
 	s.restore(now, d.item)
+	s.letGo(d.key, true)
 	if c := d.consumer; c != nil {
 		if f := c.far; !f.paused {
 			f.careful, f.paused, f.next = true, true, 0

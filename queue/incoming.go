@@ -156,11 +156,12 @@ func (s *state) enter(now int64, it item, out *effects) {
 		s.pump(now, out) // earlier events may have made room for it
 	}
 	if s.total() == 0 && s.mayDeliver(&it) {
-		if c := s.nextConsumer(out); c != nil {
-			s.send(c, &it, true, out)
+		if c, key := s.idleConsumer(it.msg, out); c != nil {
+			s.holdKey(s.send(c, &it, true, out), key, c)
 			return
 		}
 	}
+	s.dirty = s.dirty || s.order != nil // it may pass the messages of other keys
 	if s.freezes(it.msg, it.level) {
 		s.leaveCold(now, it.msg, &it)
 		it.msg.Release(1)

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -112,7 +113,9 @@ func (q *Queue) serve(now int64, st Storage) {
 		s.consumers.enter(c)
 	}
 	s.consumers.elect()
-	s.dirty = true
+	if s.regroup(); s.total() > 0 {
+		s.suspend(now)
+	}
 	for _, g := range a.guests {
 		g.admit()
 		g.flush()
@@ -176,6 +179,10 @@ func (q *Queue) cease(now int64) {
 	}
 	for _, g := range slices.Clone(guests) {
 		g.cease(now)
+	}
+	if s.order != nil {
+		s.order.forgetBacklogs()
+		s.order = nil // the deliveries still know their keys
 	}
 	s.consumers.starved = nil
 	for _, c := range s.consumers.all {
@@ -243,6 +250,21 @@ func (s *state) unanswered(a *away, out *effects) {
 	slices.SortFunc(all, func(a, b late) int { return cmp.Compare(a.seq, b.seq) })
 	for _, l := range all {
 		a.sent.add(l.publish)
+	}
+	s.dedup.takeRepeats(math.MaxInt, func(ev *Event) {
+		if ev.msg != nil {
+			a.adopt(ev)
+		} else {
+			out.refuse(ev)
+		}
+	})
+}
+
+// adopt adds a publish that this node's queue has not answered to a.sent. Its message is borrowed.
+func (a *away) adopt(ev *Event) {
+	if _, guest := ev.from.(*memory); !guest { // a guest's node repeats it itself
+		ev.msg.Retain(1)
+		a.sent.add(publish{msg: ev.msg, from: ev.from, seq: ev.seq, memory: servedHere, role: ev.role})
 	}
 }
 

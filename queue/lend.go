@@ -1,10 +1,6 @@
 package queue
 
-import (
-	"slices"
-
-	"github.com/warrenmq/warren/internal/store"
-)
+import "github.com/warrenmq/warren/internal/store"
 
 // A Loan is a message that is being moved to another queue. It counts as unacknowledged until a Moved or Kept event
 // ends the loan. Without either, the message is ready again after a restart of the node or a change of the serving
@@ -58,14 +54,11 @@ func (s *state) lend(now int64, list []Found) []Loan {
 
 // lendOf lends messages of one level.
 func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
-	seqs := make([]uint64, len(list))
 	for i := range list {
-		seqs[i] = list[i].Place.Seq
-	}
-	for _, it := range s.ready.levels[level].take(seqs) {
-		s.ready.removed(&it)
-		i, _ := slices.BinarySearch(seqs, it.seq)
-		loans[i] = s.loan(it, m)
+		if it, ok := s.ready.levels[level].remove(list[i].Place.Seq); ok {
+			s.ready.removed(&it)
+			loans[i] = s.loan(it, m)
+		}
 	}
 	c := s.ready.levels[level].cold
 	if c == nil {
@@ -88,7 +81,7 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 			logged: true, level: level,
 		}
 		c.count(&it, it.msg, -1)
-		c.detach(&it)
+		c.detach(seq, it.msg.Size)
 		loans[i] = s.loan(it, m)
 	}
 	if s.tally(level); s.ready.levels[level].cold == nil {
@@ -98,76 +91,9 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 
 func (s *state) loan(it item, m *member) Loan {
 	l := Loan{Handle: s.unacked.add(&it, m, nil)}
+	s.holdKey(s.unacked.at(l.Handle), s.set.Group.idOf(it.msg), nil)
 	if it.logged {
 		l.Origin = s.shelf.origin(it.seq)
 	}
 	return l
-}
-
-// putBack makes a message ready at its old position, which may be in the cold part.
-func (s *state) putBack(now int64, it item) {
-	c := s.ready.levels[it.level].cold
-	if !it.logged || !c.holds(it.seq) {
-		s.restore(now, it)
-		return
-	}
-	delete(c.detached, it.seq)
-	c.count(&it, it.msg, 1)
-	s.tally(it.level)
-	s.willExpire(now, &it)
-	s.dirty = true
-	it.msg.Release(1)
-}
-
-// take removes the items whose numbers are in seqs, which is ascending, and returns them in any order. Missing numbers
-// are ignored. It costs a shift of the items before or after them.
-func (f *fifo) take(seqs []uint64) (out []item) {
-	wanted := func(seq uint64) bool {
-		_, ok := slices.BinarySearch(seqs, seq)
-		return ok
-	}
-	if slices.ContainsFunc(f.back, func(it item) bool { return wanted(it.seq) }) {
-		back := f.back
-		f.back = nil
-		for _, it := range back {
-			if wanted(it.seq) {
-				out = append(out, it)
-			} else {
-				f.restore(it)
-			}
-		}
-	}
-	first, end := f.search(seqs[0]), f.search(seqs[len(seqs)-1]+1)
-	to := first // next position for an item that stays
-	for i := first; i < end; i++ {
-		if it := *f.at(i); wanted(it.seq) {
-			out = append(out, it)
-		} else {
-			*f.at(to) = it
-			to++
-		}
-	}
-	gap := end - to
-	if gap == 0 {
-		return out
-	}
-	if to < f.n-end {
-		for i := to - 1; i >= 0; i-- {
-			*f.at(i + gap) = *f.at(i)
-		}
-		for i := range gap {
-			*f.at(i) = item{}
-		}
-		f.head = (f.head + gap) & (len(f.ring) - 1)
-	} else {
-		for i := end; i < f.n; i++ {
-			*f.at(i - gap) = *f.at(i)
-		}
-		for i := f.n - gap; i < f.n; i++ {
-			*f.at(i) = item{}
-		}
-	}
-	f.n -= gap
-	f.shrink()
-	return out
 }

@@ -16,10 +16,13 @@ type live struct {
 	times    *timeline  // when messages expire, only with Settings.ExpireAnywhere
 	retries  *retries   // nil if no message waits for a retry
 	strays   *strays    // nil if no dead letter has to be sent again
+	order    *order     // nil without order by key
+	dedup    *dedup     // nil if the queue knows no ids
 	disk     disk
 	incoming incoming      // messages that wait to be committed
 	rec      store.Message // scratch: the record being passed to the log
 	from     *store.Origin // record on disk that the current message replaces, if it came from another queue
+	id       identity      // of the current message
 
 	consumers consumers
 	members   map[Session]*member
@@ -28,6 +31,7 @@ type live struct {
 	redone  bool // another node may have delivered the current message
 	stays   bool // the source of the current message keeps it if it is refused
 	mayWait bool // see Event.MayWait
+	firm    bool // the current message is stored whatever its delivery mode, because the ledger has its ids
 
 	one [1]level // the ready messages of a queue without priorities
 }
@@ -54,7 +58,7 @@ func (s *state) begin() {
 		return
 	}
 	s.live = newLive(s.cfg.MaxPriority)
-	s.unacked.gen, s.incoming.entered = s.gen, s.seq
+	s.unacked.gen, s.incoming.entered, s.order = s.gen, s.seq, s.newOrder()
 }
 
 // end returns the live state to the pool if the queue no longer needs it, and reports whether it did.
@@ -62,7 +66,8 @@ func (s *state) end() bool {
 	l := s.live
 	if l == nothing || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
 		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.incoming.len() > 0 ||
-		l.retries != nil || l.strays != nil || !l.arena.Empty() {
+		l.retries != nil || l.strays != nil || l.dedup != nil || !l.arena.Empty() ||
+		l.order != nil && len(l.order.keys) > 0 {
 		return false
 	}
 	s.gen, s.live = l.unacked.gen, nothing

@@ -55,6 +55,7 @@ type Log interface {
 const (
 	flagHidden = 1 // the result of Message.Hidden is appended to the address
 	flagOut    = 2 // it was delivered on arrival, or another node may have delivered it
+	flagFirm   = 4 // see live.firm
 )
 
 // MarkDelivered flags a message that is about to be appended to a log, so that it is read back as redelivered.

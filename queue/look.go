@@ -12,6 +12,7 @@ type Counters struct {
 	Published, Delivered, DeliveredNoAck, Got, GotNoAck, GotEmpty, Redelivered, Acked uint64
 
 	DiskReads, DiskWrites uint64 // messages that were read from the log, or written to it
+	Duplicates            uint64 // publishes that were left out because the queue knew their ids; not part of Published
 
 	// Messages of a stream that consumers have missed, counted for each consumer: retention had removed them, or they
 	// were unreadable on all nodes.
@@ -21,10 +22,10 @@ type Counters struct {
 }
 
 // Reasons is the number of Reason values.
-const Reasons = 4
+const Reasons = 5
 
 // reasons lists the reasons in the order of Index.
-var reasons = [Reasons]Reason{Rejected, Expired, MaxLen, DeliveryLimits}
+var reasons = [Reasons]Reason{Rejected, Expired, MaxLen, DeliveryLimits, Undecided}
 
 // Index numbers the reasons from 0.
 func (r Reason) Index() int { return slices.Index(reasons[:], r) }
@@ -60,16 +61,20 @@ type Stats struct {
 	Persistent                int // part of Ready and Unacked that survives a restart
 	PersistentBytes           int64
 	Counters                  Counters
-	Oldest                    int64         // rough arrival of the oldest ready message, Unix milliseconds; 0: none
-	Timestamp                 uint64        // timestamp property of the next message, seconds; 0: none, or on disk
-	Open                      bool          // a consumer could take a message now
-	OpenFor                   time.Duration // total time for which Open was true
-	Local                     bool          // it has consumers of priority 0 or more: clients, not brokers' links
-	Hungry                    bool          // one of those could take a message now
-	ActiveTag                 string        // of the single active consumer, if the queue has one
-	ExclusiveTag              string        // of the exclusive consumer
-	DiskBytes                 int64         // size of the queue's messages in the log
-	Stream                    Extent        // of a stream, whose messages all count as Ready
+	Oldest                    int64            // rough arrival of the oldest ready message, Unix milliseconds; 0: none
+	Timestamp                 uint64           // timestamp property of the next message, seconds; 0: none, or on disk
+	Open                      bool             // a consumer could take a message now
+	OpenFor                   time.Duration    // total time for which Open was true
+	Local                     bool             // it has consumers of priority 0 or more: clients, not brokers' links
+	Hungry                    bool             // one of those could take a message now
+	ActiveTag                 string           // of the single active consumer, if the queue has one
+	ExclusiveTag              string           // of the exclusive consumer
+	DiskBytes                 int64            // size of the queue's messages in the log
+	Keys                      int              // with order by key: keys that are in use
+	HeldBack                  int              // part of Ready: messages that were found to wait for their keys
+	IDs, Producers            int              // that the queue knows for deduplication
+	Transactions              TransactionStats // only of the queue with the task Transact
+	Stream                    Extent           // of a stream, whose messages all count as Ready
 }
 
 // A glance is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for other
@@ -110,6 +115,14 @@ func (s *state) glance(g *glance) {
 		g.Open, g.openSince, g.OpenFor = n.openSince != 0, n.openSince, n.openFor
 	} else {
 		g.Counters, g.Open, g.openSince, g.OpenFor = Counters{}, false, 0, 0
+	}
+	g.Keys, g.HeldBack = 0, 0
+	if o := s.order; o != nil {
+		g.Keys, g.HeldBack = len(o.keys), min(o.waiting, g.Ready)
+	}
+	g.IDs, g.Producers = 0, 0
+	if d := s.dedup; d != nil {
+		g.IDs, g.Producers = d.ids(), len(d.producers)
 	}
 	g.Oldest = s.oldest()
 	g.Timestamp = 0
@@ -157,7 +170,7 @@ func (q *Queue) Collect() Stats { return q.look(true) }
 // and q.mu is held.
 func (q *Queue) glance(g *glance) {
 	q.state.glance(g)
-	g.Away, g.Stream = q.away != nil, Extent{}
+	g.Away, g.Stream, g.Transactions = q.away != nil, Extent{}, TransactionStats{}
 	q.rules.glance(g)
 }
 
@@ -295,13 +308,21 @@ func arrivalOf(a []arrival, seq uint64) int {
 func (s *state) head() uint64 {
 	first := ^uint64(0)
 	for l := s.ready.top(); l >= 0; l = s.ready.below(l) {
-		if p := s.ready.levels[l].peek(); p != nil {
-			first = min(first, p.seq)
-		} else {
-			first = min(first, s.ready.levels[l].cold.first)
-		}
+		first = min(first, s.headOf(l))
 	}
 	return first
+}
+
+// headOf returns a number below which a level has no ready message.
+func (s *state) headOf(level int) uint64 {
+	l := &s.ready.levels[level]
+	if p := l.peek(); p != nil {
+		return p.seq
+	}
+	if l.cold != nil {
+		return l.cold.first
+	}
+	return math.MaxUint64
 }
 
 // oldest returns the arrival time of the oldest ready message; 0 if there is none.

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"math"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/note"
@@ -186,8 +188,10 @@ func (q *Queue) set(now int64, set Settings) {
 	if set.Flush != s.set.Flush && s.shelf != nil {
 		s.shelf.log.Handle(q.handler(), set.Flush)
 	}
-	anywhere := s.set.ExpireAnywhere
-	s.set = set.keep()
+	anywhere, group := s.set.ExpireAnywhere, s.set.Group
+	if s.set = set.keep(); set.Group != group && q.away == nil {
+		s.regroup()
+	}
 	if set.ExpireAnywhere != anywhere {
 		s.indexTimes(now, nil)
 		s.learnTimes(q)
@@ -258,6 +262,7 @@ func (q *Queue) Stop() {
 	q.do(q.shutdownTurn(), func(int64) {
 		q.state.final = stopped
 		q.state.incoming.drop()
+		q.state.dedup.takeRepeats(math.MaxInt, func(*Event) {})
 		if q.away != nil {
 			q.away.release()
 		}

@@ -94,7 +94,7 @@ type model struct {
 	dropped  int             // for the length limit
 	expired  int
 
-	kept ledger
+	kept memories
 }
 
 type modelMessage struct {

@@ -232,18 +232,18 @@ func (q *Queue) Post(ev Event) {
 	}
 }
 
-// enter leaves an event in the inbox, and reports whether the caller has become the runner.
-func (q *Queue) enter(ev Event) (runner bool) {
+// enter leaves events in the inbox, and reports whether the caller has become the runner.
+func (q *Queue) enter(events ...Event) (runner bool) {
 	q.mu.Lock()
 	if p := q.phase; p >= deleted {
 		q.mu.Unlock()
-		refuse([]Event{ev}, p)
+		refuse(events, p)
 		return false
 	}
 	if runner = q.phase == idle; runner {
 		q.begin()
 	}
-	q.leave([]Event{ev})
+	q.leave(events)
 	q.mu.Unlock()
 	return runner
 }

@@ -62,6 +62,7 @@ func (s *state) putOff(now int64, it item, wait int64) {
 	r.bytes += int64(it.msg.Size)
 	r.persistent.add(it.msg, 1)
 	r.times.add(now, due{at, it.seq})
+	s.order.delay(&it)
 	if it.logged {
 		it.msg.Release(1)
 		return
@@ -84,13 +85,14 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 			break
 		}
 		it, kept := r.kept[d.seq]
-		if r.full = !kept && s.crowded(); r.full {
+		if r.full = !kept && s.crowded() && !s.passes(); r.full {
 			break
 		}
 		r.times.pop()
 		if kept {
 			delete(r.kept, d.seq)
 			s.again(now, it)
+			s.order.undelay(d.seq)
 			some = true
 		} else {
 			r.asked = append(r.asked, d.seq)
@@ -113,6 +115,12 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 func (s *state) crowded() bool {
 	hot := s.hot()
 	return hot > int64(loadBytes) && (hot >= hotMax || s.depot.cache.Full())
+}
+
+// passes reports whether due messages are needed although memory is crowded: with order by key the messages there may
+// all be waiting for their keys.
+func (s *state) passes() bool {
+	return s.order != nil && (!s.order.RetryPass || s.consumers.open(false))
 }
 
 // retryRead makes the messages that were read ready. A requested number that is missing before the end of list belongs
@@ -140,6 +148,10 @@ func (s *state) retryRead(now int64, list []store.Message, q *Queue) {
 		r.bytes -= size
 		s.doneWith(list[i].Seq)
 		lost++
+	}
+	for _, seq := range asked {
+		s.order.undelay(seq)
+		s.dirty = true
 	}
 	if unwritten := len(asked) - len(list); unwritten > 0 {
 		r.n -= unwritten
@@ -195,6 +207,11 @@ func (s *state) dropRetries() *retries {
 		s.retries = nil
 		for _, it := range r.kept {
 			it.msg.Release(1)
+		}
+	}
+	if o := s.order; o != nil {
+		for seq := range o.retrying {
+			o.undelay(seq)
 		}
 	}
 	return r

@@ -2,8 +2,9 @@ package queue
 
 import "github.com/warrenmq/warren/internal/trace"
 
-// rules process events while this node serves the queue. The implementations are classic, stream and delayed, and a
-// queue never changes its rules. The runner calls the methods, one at a time.
+// rules process events while this node serves the queue. The implementations are classic, stream and those of
+// the unlisted queues (see Task), and a queue never changes its rules.
+// The runner calls the methods, one at a time.
 //
 // Consumers and unsettled deliveries are kept in state, because they survive a change of the serving node. Only a
 // stream has its own.
@@ -63,9 +64,7 @@ func (c classic) step(now int64, events []Event, out *effects) {
 			continue
 		}
 		if s.halted && ev.kind <= kindTick {
-			if ev.from != nil {
-				out.confirms = append(out.confirms, confirm{ev.from, ev.seq, false})
-			}
+			out.refuse(ev)
 			continue
 		}
 		switch ev.kind {
@@ -80,7 +79,7 @@ func (c classic) step(now int64, events []Event, out *effects) {
 			s.tick(now, out)
 		case kindDurable, kindFailed:
 			if ev.term == s.term {
-				s.durable(now, ev.seq, ev.kind == kindDurable, out)
+				s.durable(now, ev.seq, ev.kind == kindDurable, q, out)
 			}
 		case kindArrived, kindStrayed:
 			if ev.term == s.term {
@@ -95,6 +94,10 @@ func (c classic) step(now int64, events []Event, out *effects) {
 		}
 	}
 	s.finish(now, q, out)
+	if s.dedup != nil {
+		s.flushLedger()
+		s.sweep(now)
+	}
 	s.cameIn(last, now)
 	s.trackOpen(now)
 	q.slowBy(s.submit(out))
@@ -107,12 +110,33 @@ func (c classic) step(now int64, events []Event, out *effects) {
 }
 
 func (c classic) take(now int64, ev *Event, out *effects) {
+	s := &c.q.state
+	if !mayHaveIDs(ev.msg) {
+		c.admit(now, ev, out)
+	} else {
+		if !s.screen(now, ev, out) {
+			c.admit(now, ev, out)
+		}
+		s.id, s.firm = identity{}, false
+	}
+	if d := s.dedup; d != nil && d.ledger.first != 0 && s.seq-d.ledger.first >= ledgerReach/2 {
+		s.flushLedger()
+	}
+}
+
+// admit implements take for a message that is no duplicate.
+func (c classic) admit(now int64, ev *Event, out *effects) {
 	q, s := c.q, &c.q.state
 	if ev.role != plain {
 		s.from = ev.origin()
 	}
 	s.redone, s.stays, s.mayWait = ev.again, ev.role == carried, ev.mayWait
-	result := s.publish(now, ev.msg, out)
+	var result outcome
+	if s.id.stamp.kind == abandoned {
+		result = s.turnAway(ev.msg, Undecided, out)
+	} else {
+		result = s.publish(now, ev.msg, out)
+	}
 	from := s.from
 	s.from = nil
 	switch {
@@ -123,7 +147,7 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 	case result == coming:
 		s.incoming.answer(ev.from, ev.seq)
 	case result == pending:
-		s.shelf.pending.add(s.seq, ev.from, ev.seq)
+		s.shelf.pending.add(s.seq, ev.from, ev.seq, s.firm)
 	default:
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, result == accepted || ev.role == lettered})
 	}

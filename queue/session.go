@@ -89,6 +89,7 @@ type Consumer struct {
 	gone    bool // it was cancelled
 	ready   bool // it is in its group's list of ready consumers
 	next    *Consumer
+	keys    keyHeap // keys that it owns and that have another message for it
 	reader  *reader // nil unless queue is a stream, which uses no other field
 	far     *far    // nil unless c's client and the queue are on different nodes
 }

@@ -64,10 +64,11 @@ type cold struct {
 	tallied amount // the amount that the queue's totals include
 	expires bool   // some of its messages may expire
 	reading *read  // the read in progress; nil if there is none, or if its result is obsolete
+	picks   picks
 
 	// detached holds the body sizes of messages that have left the middle of the cold part but are still in the log:
-	// they are lent, or their dead letters are in flight. The extent may have moved past them since. A message that is
-	// settled during a read is listed in landed, and removed from detached after the read.
+	// they are lent, delivered out of turn, or their dead letters are in flight. The extent may have moved past them
+	// since. A message that is settled during a read is listed in landed, and removed from detached after the read.
 	detached map[uint64]int
 	landed   []uint64
 }
@@ -94,8 +95,19 @@ func (a *amount) change(from, to amount) {
 
 // A read is a request to load messages of a cold part into memory.
 type read struct {
-	due []uint64 // numbers of expired messages to drop; nil: read the beginning, for consumers
+	purpose purpose
+	seqs    []uint64 // of the messages, ascending; nil: all from the number from on, or from the beginning
+	from    uint64
 }
+
+type purpose uint8
+
+const (
+	toThaw   purpose = iota // move the beginning to the hot part
+	toExpire                // drop the messages
+	toScan                  // find their keys
+	toPick                  // deliver them out of turn
+)
 
 // holds reports whether seq is within the extent. A ready message of the same level is then in the cold part.
 func (c *cold) holds(seq uint64) bool { return c != nil && seq >= c.first && seq <= c.last }
@@ -109,11 +121,12 @@ func (c *cold) count(it *item, m *amqp.Message, n int) {
 }
 
 // detach records that a message within the extent has left the cold part, and will be settled later.
-func (c *cold) detach(it *item) {
+func (c *cold) detach(seq uint64, size int) {
 	if c.detached == nil {
 		c.detached = make(map[uint64]int)
 	}
-	c.detached[it.seq] = it.msg.Size
+	c.detached[seq] = size
+	c.picks.drop(seq)
 }
 
 // settled records that message seq, which may be detached, is settled.
@@ -169,6 +182,7 @@ func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
 func (sh *shelf) recount(level uint8, c *cold) {
 	sh.flushSettled()
 	c.unread()
+	c.picks.clear()
 	sh.levels.runs(level, max(c.first, sh.pending.safe+1), c.last, func(from, to uint64) bool {
 		for ; from <= to; from++ {
 			if there, _ := sh.log.Count(from, from); there == 0 {

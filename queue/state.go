@@ -64,14 +64,18 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for m
 	}
-	if s.set.Overflow != DropHead && s.overflows(m) {
+	if s.set.Overflow != DropHead && s.overflows(m) && s.id.stamp.kind != committed {
 		out.traceStep(m, trace.Refused)
+		if s.id.has != 0 {
+			s.openDedup().disown(&s.id, 0)
+		}
 		if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
-			s.died(MaxLen)
-			out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: MaxLen, settings: *s.set})
-			return passed
+			return s.turnAway(m, MaxLen, out)
 		}
 		return refused
+	}
+	if s.id.has != 0 {
+		s.accept(now, m)
 	}
 	s.seq++
 	it := item{msg: m, seq: s.seq, expires: s.expiry(now, m), level: s.ready.level(m.Priority)}
@@ -84,20 +88,22 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	}
 	out.traceStep(m, trace.Queued)
 	result := accepted
-	if s.total() == 0 {
-		if c := s.nextConsumer(out); c != nil {
-			if !c.NoAck {
-				it.msg = s.adopt(m)
-				if s.keeps(m) {
-					it.msg.Retain(1)
-					s.record(it.msg, &it, flagOut)
-					result = pending
-				}
-			}
-			s.send(c, &it, false, out)
-			return result
-		}
+	if s.firm {
+		result = pending
 	}
+	if c, key := s.idleConsumer(m, out); c != nil {
+		if !c.NoAck {
+			it.msg = s.adopt(m)
+			if s.keeps(m) {
+				it.msg.Retain(1)
+				s.record(it.msg, &it, flagOut)
+				result = pending
+			}
+		}
+		s.holdKey(s.send(c, &it, false, out), key, c)
+		return result
+	}
+	s.dirty = s.dirty || s.order != nil // it may pass the messages of other keys
 	if s.keeps(m) {
 		result = pending
 	}
@@ -120,14 +126,37 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	return result
 }
 
+// turnAway dead-letters a borrowed message that does not enter the queue.
+func (s *state) turnAway(m *amqp.Message, why Reason, out *effects) outcome {
+	if s.died(why); !s.set.DeadLetter {
+		return refused
+	}
+	out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: why, settings: *s.set})
+	return passed
+}
+
+// idleConsumer returns a consumer that takes a new message at once, and the ID of the message's key. c is nil if the
+// message has to wait.
+func (s *state) idleConsumer(m *amqp.Message, out *effects) (c *Consumer, key keyID) {
+	if s.total() > 0 {
+		return nil, 0
+	}
+	if o := s.order; o != nil {
+		if key = o.idOf(m); !o.admits(key) {
+			return nil, 0
+		}
+	}
+	return s.nextConsumer(out), key
+}
+
 func (s *state) enqueue(now int64, it *item) {
 	s.ready.push(it)
 	s.willExpire(now, it)
 }
 
 // send delivers an item to c. held is true if the queue holds a reference to the message; a delivery that needs no
-// acknowledgement releases that reference.
-func (s *state) send(c *Consumer, it *item, held bool, out *effects) {
+// acknowledgement releases that reference, and the result is then nil.
+func (s *state) send(c *Consumer, it *item, held bool, out *effects) (unsettled *delivery) {
 	if len(c.batch) == 0 {
 		out.touched = append(out.touched, c)
 	}
@@ -145,10 +174,12 @@ func (s *state) send(c *Consumer, it *item, held bool, out *effects) {
 		}
 		s.try(it)
 		d.Handle = s.unacked.add(it, c.member, c)
+		unsettled = s.unacked.at(d.Handle)
 		c.unacked++
 		c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
 	}
 	s.consumers.enter(c)
+	return unsettled
 }
 
 // deliver fills the zero Delivery d from an item. last is true if the queue's reference ends with this delivery. If the
@@ -157,6 +188,9 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	d.Message, d.Queue, d.Redelivered, d.release = it.msg, q, it.redeliver, last
 	if it.redeliver {
 		s.count().Redelivered++
+	}
+	if it.msg.Features&amqp.Transactional != 0 {
+		q.reportCheck(it.msg)
 	}
 	if types[s.cfg.Type].counts || s.set.DeliveryLimit >= 0 {
 		if counted := countDelivery(it.msg, it.deliveries); counted != nil {
@@ -177,15 +211,14 @@ func (s *state) pump(now int64, out *effects) {
 	s.trim(out) // requeued messages over a limit are dropped even if a consumer waits, as in RabbitMQ
 	var it item
 	for p := s.ready.peek(); p != nil; p = s.ready.peek() {
-		if p.expires != 0 && p.expires <= now {
+		if why := s.spoilt(now, p); why != "" {
 			s.ready.pop(&it)
-			s.drop(it, Expired, out)
+			s.drop(it, why, out)
 			continue
 		}
-		if s.ended(p) {
-			s.ready.pop(&it)
-			s.drop(it, DeliveryLimits, out)
-			continue
+		if s.order != nil {
+			s.pumpByKey(now, out)
+			return
 		}
 		if !s.mayDeliver(p) {
 			return
@@ -197,6 +230,20 @@ func (s *state) pump(now int64, out *effects) {
 		s.ready.pop(&it)
 		s.send(c, &it, true, out)
 	}
+	if s.order != nil && s.disk.n > 0 {
+		s.pumpByKey(now, out) // the head need not be read first
+	}
+}
+
+// spoilt returns why a ready message has to be dropped instead of delivered; "" if it need not.
+func (s *state) spoilt(now int64, it *item) Reason {
+	switch {
+	case it.expires != 0 && it.expires <= now:
+		return Expired
+	case s.ended(it):
+		return DeliveryLimits
+	}
+	return ""
 }
 
 // overflows reports whether adding m would exceed a length limit.
@@ -234,6 +281,7 @@ func (s *state) drop(it item, why Reason, out *effects) {
 		s.done(&it)
 		return
 	}
+	s.unqueue(it.seq)
 	out.dead = append(out.dead, deadLetter{msg: it.msg, reason: why, settings: *s.set, seq: it.seq, logged: it.logged})
 }
 
@@ -278,7 +326,10 @@ func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
 		d.msg.Release(1)
 		s.done(&d.item)
 	case unmoved:
-		s.putBack(now, d.item)
+		s.restore(now, d.item)
+	}
+	if d.key != 0 {
+		s.letGo(d.key, v == failed || v == returned)
 	}
 	if c := d.consumer; c != nil {
 		c.unacked--
@@ -343,9 +394,22 @@ func (s *state) giveBack(now int64, it item, why verdict) {
 	s.restore(now, it)
 }
 
-// restore puts an item back at its old position.
+// restore makes an item ready at its old position, which may be in the cold part.
 func (s *state) restore(now int64, it item) {
-	s.ready.restore(it)
+	if o := s.order; o != nil && it.seq < o.cursors[it.level] {
+		s.lineUp(&it)
+	}
+	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
+		delete(c.detached, it.seq)
+		c.count(&it, it.msg, 1)
+		if s.tally(it.level); s.order != nil {
+			c.picks.put(it)
+		} else {
+			it.msg.Release(1)
+		}
+	} else {
+		s.ready.restore(it)
+	}
 	s.willExpire(now, &it)
 	s.dirty = true
 }
@@ -370,6 +434,11 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 			s.fetch(now, q)
 		}
 	}
+	if s.order != nil {
+		if s.readWanted(q); s.total() == 0 {
+			s.order.tidy()
+		}
+	}
 	if s.ready.n == 0 && s.unacked.n == 0 {
 		s.arena.Shrink()
 		if len(s.members) == 0 {
@@ -391,10 +460,9 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 	s.lastUsed, s.disk.gets = now, true
 	s.pump(now, out)
 	s.expire(now, out)
-	first := s.ready.peek()
-	if first != nil && s.mayDeliver(first) {
-		var it item
-		s.ready.pop(&it)
+	var it item
+	k, got, waits := s.takeNext(now, &it, out)
+	if got {
 		s.expire(now, out) // the next one may have expired behind it
 		var d Delivery
 		s.deliver(&d, &it, q, noAck)
@@ -405,6 +473,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 			s.wentOut(&it)
 			s.try(&it)
 			d.Handle = s.unacked.add(&it, s.member(sess), nil)
+			s.holdKey(s.unacked.at(d.Handle), k, nil)
 		}
 		out.flusher.hold(sess)
 		sess.Got(d, noAck, s.total())
@@ -416,7 +485,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 		}
 		return true, nil
 	}
-	if first != nil || s.disk.n > 0 {
+	if waits {
 		if s.disk.loaded == nil {
 			s.disk.loaded = make(chan struct{})
 		}
@@ -424,6 +493,26 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 	}
 	s.count().GotEmpty++
 	return false, nil
+}
+
+// takeNext removes the message for a basic.get, and returns the ID of its key. If there is none, waits reports whether
+// one has to be read or claimed first.
+func (s *state) takeNext(now int64, it *item, out *effects) (key keyID, ok, waits bool) {
+	if s.order == nil {
+		if first := s.ready.peek(); first == nil || !s.mayDeliver(first) {
+			return 0, false, s.total() > 0
+		}
+		s.ready.pop(it)
+		return 0, true, false
+	}
+	k, waits := s.choose(now, false, it, out)
+	if k == nil {
+		return 0, false, waits
+	}
+	key = k.id
+	s.takeFirst(k, it)
+	s.order.schedule(k)
+	return key, true, false
 }
 
 // purge drops all messages that no consumer has, and returns their number.
@@ -436,6 +525,7 @@ func (s *state) purge() int {
 		}
 	}
 	s.empty(func(it *item) { s.done(it) })
+	s.unqueuePurged()
 	s.wake()
 	return n
 }
@@ -465,7 +555,7 @@ func (s *state) leaveLog() {
 func (s *state) clear() {
 	s.depot.cache.Add(-s.disk.counted)
 	s.wake()
-	s.disk, s.depot, s.shelf = disk{}, &nowhere, nil
+	s.disk, s.depot, s.shelf, s.dedup = disk{}, &nowhere, nil, nil
 }
 
 // close drops everything, and returns the consumers for the caller to notify. The log is dropped as a whole, so a deep
@@ -489,7 +579,7 @@ func (s *state) close() []*Consumer {
 	}
 	s.arena.Shrink()
 	s.final = deleted
-	s.members = nil
+	s.members, s.order = nil, nil
 	all := s.consumers.all
 	s.consumers = consumers{}
 	return all

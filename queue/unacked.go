@@ -18,6 +18,7 @@ type delivery struct {
 	item
 	consumer   *Consumer // nil for basic.get
 	member     *member
+	key        keyID // that it holds; a void delivery keeps it
 	gen        uint32
 	prev, next uint32 // 1 + a slot, in the member's list; next also links unused slots
 	used       bool
@@ -62,6 +63,9 @@ func (u *unacked) add(it *item, m *member, c *Consumer) Handle {
 	}
 	return Handle{slot, gen}
 }
+
+// at returns the delivery that add has just returned h for. It is valid until the next change.
+func (u *unacked) at(h Handle) *delivery { return &u.slots[h.slot-1] }
 
 const slotsFirst = 8 // slots that an unused queue keeps
 

@@ -37,7 +37,7 @@ type world struct {
 	given  []given // deliveries, by number less one
 	log    []string
 	deads  bool // headers are written down
-	kept   ledger
+	kept   memories
 }
 
 type given struct {
@@ -282,11 +282,11 @@ func (w *world) see(m *amqp.Message) {
 	w.kept.see(m)
 }
 
-// A ledger records the memory of messages, to check that it was released: the build tag checked fills released memory
+// memories records the memory of messages, to check that it was released: the build tag checked fills released memory
 // with 0xDD. Memory that was reused and released again counts as released too.
-type ledger struct{ headers map[*byte][]byte }
+type memories struct{ headers map[*byte][]byte }
 
-func (l *ledger) see(m *amqp.Message) {
+func (l *memories) see(m *amqp.Message) {
 	if !checked {
 		return
 	}
@@ -297,7 +297,7 @@ func (l *ledger) see(m *amqp.Message) {
 }
 
 // leaked returns how many of the messages seen are still held by somebody.
-func (l *ledger) leaked() int {
+func (l *memories) leaked() int {
 	n := 0
 	for _, h := range l.headers {
 		for _, b := range h {

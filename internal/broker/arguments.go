@@ -56,14 +56,20 @@ var queueArguments = []queueArgument{
 		oneOf(`"unsupported queue master locator '%s'"`, "min-masters", "client-local", "random"), ofClassic},
 	{"x-max-age", checkAge, ofStream},
 	{"x-stream-max-segment-size-bytes", checkNonNegative, ofStream},
-	{"x-initial-cluster-size", checkGroupSize, ofStream},
+	{"x-initial-cluster-size", checkPositive, ofStream},
 	{"x-queue-leader-locator", checkLocator, ofAll},
 	{"x-expire-anywhere", checkBool, notStream},
+	{"x-message-group", checkGroup, notStream},
+	{"x-group-in-flight", checkPositive, notStream},
+	{"x-group-retry", oneOf("invalid_group_retry", "hold", "pass"), notStream},
+	{"x-message-deduplication", checkBool, notStream},
+	{"x-cache-size", checkPositive, notStream},
+	{"x-cache-ttl", checkExpires, notStream},
 	{"x-flush", oneOf("invalid_flush", "sync", "interval", "none"), ofAll},
 	{"x-dead-letter-strategy", oneOf(`invalid_dlx_strategy`, "at-most-once", "at-least-once"), notStream},
 	{"x-max-in-memory-length", checkNonNegative, ofQuorum},
 	{"x-max-in-memory-bytes", checkNonNegative, ofQuorum},
-	{"x-quorum-initial-group-size", checkGroupSize, ofQuorum},
+	{"x-quorum-initial-group-size", checkPositive, ofQuorum},
 }
 
 // configure validates the declaration of a new queue, and returns the resulting configuration. Of several faults it
@@ -202,7 +208,7 @@ func checkExpires(v any, args amqp.Table) string {
 	return checkTTL(v, args)
 }
 
-func checkGroupSize(v any, args amqp.Table) string {
+func checkPositive(v any, args amqp.Table) string {
 	if n, ok := amqp.Int(v); ok && n == 0 {
 		return "{value_zero,0}"
 	}
@@ -231,6 +237,16 @@ func checkString(v any, _ amqp.Table) string {
 		return fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v))
 	}
 	return ""
+}
+
+// checkGroup accepts a boolean, or the name of a header.
+func checkGroup(v any, args amqp.Table) string {
+	if name, ok := v.(string); ok && (name == "" || len(name) > 255) {
+		return "invalid_header_name"
+	} else if ok {
+		return ""
+	}
+	return checkBool(v, args)
 }
 
 func checkDLKey(v any, args amqp.Table) string {

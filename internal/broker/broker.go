@@ -15,13 +15,14 @@ import (
 
 // Options are the parameters of New.
 type Options struct {
-	ClusterName string
-	Version     string // of the compatible RabbitMQ, for exported definitions
-	Node        string // this node's name
-	InboxMax    int    // bytes of messages in a queue's inbox at which publishers wait
-	Log         *slog.Logger
-	Users       *auth.Store // nil: there are none
-	Messages    *Messages   // nil: messages are kept in memory only
+	ClusterName    string
+	Version        string // of the compatible RabbitMQ, for exported definitions
+	Node           string // this node's name
+	NoTransactions bool   // x-transaction-id is an ordinary header
+	InboxMax       int    // bytes of messages in a queue's inbox at which publishers wait
+	Log            *slog.Logger
+	Users          *auth.Store // nil: there are none
+	Messages       *Messages   // nil: messages are kept in memory only
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
 	SyncTimes *stats.Histogram
 	Cluster   Cluster  // nil: a single node whose definitions are not persistent

@@ -60,7 +60,9 @@ func (v *VHost) post(
 	}
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
-	found := r.Route(t, x, routing(f, key, extra), nil)
+	msg := routing(f, key, extra)
+	msg.Deduplicate = w != nil && w.published
+	found := r.Route(t, x, msg, nil)
 	if skip != nil {
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(q.Name) })
 	}
@@ -69,12 +71,7 @@ func (v *VHost) post(
 		w.missed() // the letter will be sent again; until then no other queue gets a copy
 		return true
 	}
-	if len(r.History) > 0 {
-		v.history.store(r.History, m)
-	}
-	if id := m.Trace(); id != "" {
-		v.record(id, m, routedTo(trace.Routed, name, key, found))
-	}
+	v.passedOn(r, x, m, found)
 	if w != nil && len(found) > 1 {
 		w.from = nil // with several queues, the original must stay until all of them have a copy
 	}
@@ -87,6 +84,16 @@ func (v *VHost) post(
 		}
 	}
 	return len(found) > 0
+}
+
+// passedOn updates histories and traces after r has routed a message that no client is publishing.
+func (v *VHost) passedOn(r *exchange.Router, x *exchange.Exchange, m *amqp.Message, found []*exchange.Queue) {
+	if len(r.History) > 0 {
+		v.history.store(r.History, m)
+	}
+	if id := m.Trace(); id != "" {
+		v.record(id, m, routedTo(trace.Routed, x.Name, string(m.RoutingKey()), found))
+	}
 }
 
 // Skipped implements queue.StreamOwner.
@@ -106,6 +113,8 @@ type arrival struct {
 	done  func(ok bool) // may be nil; ok is false if one of the queues could not store the letter
 	from  *store.Origin // see queue.Mover
 	again bool          // the letter is sent again, because one of the queues could not store it
+
+	published bool // it is no letter but a delayed message, see exchange.Msg.Deduplicate
 
 	mu   sync.Mutex // guards the fields below
 	left int

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -74,6 +75,11 @@ func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc 
 	if err := checkHeader(m); err != nil {
 		return nil, err
 	}
+	if f.Features&amqp.Sequenced != 0 {
+		if err := checkSequence(f.Headers); err != nil {
+			return nil, err
+		}
+	}
 	if _, ok := f.Headers.Delay(); !ok && delays(a.VHost, m) {
 		v, _ := f.Headers.Value(amqp.DelayHeader)
 		return nil, amqp.Errorf(amqp.PreconditionFailed,
@@ -92,7 +98,7 @@ func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc 
 		}
 		msg.ExtraKeys = append(msg.ExtraKeys, keys...)
 		if name == "BCC" {
-			bcc = append([]string{}, keys...)
+			bcc = slices.DeleteFunc(append([]string{}, keys...), amqp.Reserved)
 		}
 	}
 	return bcc, nil

@@ -123,7 +123,7 @@ func (m *merger) place() {
 			place = m.env.adopted
 		}
 		for _, name := range d.added {
-			if x, _ := d.table.Exchange(name); x.DelayQueue() != nil {
+			if x, _ := d.table.Exchange(name); x.OwnQueue() != nil {
 				place(heldBy(x))
 			}
 		}

@@ -19,6 +19,7 @@ type Publishing struct {
 	ReplyTo   string          // name for direct replies to the client, see OpenReply; "" if it takes none
 	From      queue.Publisher // gets an answer from each of Queues; may be nil
 	Number    uint64          // of the message, in these answers
+	Back      Returner        // takes the message back if its transaction refuses it; may be nil
 	MayWait   bool            // see queue.Event.MayWait
 
 	// Set by Route.
@@ -26,6 +27,7 @@ type Publishing struct {
 	Queues []*exchange.Queue // destinations, valid until the next Route
 	keys   []string          // of CC and BCC
 	needed bool              // From gets a refusal if the only queue is deleted: see queue.PublishNeeded
+	part   txPart
 }
 
 // Unbounded reports whether the answer to p, which is routed, may never come, because it goes to a stream in a cluster.
@@ -61,7 +63,7 @@ func (s *Sender) Route(p *Publishing) error {
 		return err
 	}
 	s.msg = exchange.Msg{} // and then field by field: a literal is built on the stack and copied, which stalls the CPU
-	s.msg.Key, s.msg.Headers = view(key), f.Headers
+	s.msg.Key, s.msg.Headers, s.msg.Deduplicate = view(key), f.Headers, true
 	s.msg.Timestamp, s.msg.HasTimestamp = f.Timestamp, f.Flags&amqp.FlagTimestamp != 0
 	if !f.Plain() {
 		if m, err = s.access.accept(m, &f, &s.msg, p.ReplyTo); err != nil {
@@ -71,14 +73,26 @@ func (s *Sender) Route(p *Publishing) error {
 			s.made = append(s.made, m)
 			p.Message = m
 		}
+		if m.Features&amqp.Transactional != 0 && !s.vhost.broker.opt.NoTransactions {
+			if held, err := s.routeTransactional(p, r); held || err != nil {
+				return err
+			}
+		}
 	}
 	p.Queues, p.keys = s.targets(r, m), s.msg.ExtraKeys
+	if len(p.Queues) == 0 && isDecision(m) {
+		return s.vhost.broker.errDecision()
+	}
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
 }
 
 // Send collects p for the queues that Route has found, and delivers it to clients as a direct reply.
 func (s *Sender) Send(p *Publishing) (routed bool) {
+	if p.part != noPart {
+		s.sendTransactional(p)
+		return true
+	}
 	m := p.Message
 	ev := queue.Publish(m, p.From, p.Number)
 	if p.needed {
@@ -105,7 +119,7 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
 	defer m.Release(1)
 	s := NewSender(a, Tap{Connection: name, User: a.User.UserName})
-	out := Publishing{Message: m, Mandatory: true, From: &w}
+	out := Publishing{Message: m, Mandatory: true, From: &w, Back: &w}
 	routed, err = s.Publish(&out)
 	w.left = len(out.Queues)
 	if s.Unbounded(&out) {
@@ -121,6 +135,9 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 			return false, amqp.Errorf(amqp.ResourceError, "not confirmed by a stream in time; it may still be stored")
 		}
 	}
+	if w.why != nil {
+		return false, w.why
+	}
 	if w.refused {
 		return false, ErrQueueFull
 	}
@@ -131,8 +148,16 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 type confirmWaiter struct {
 	mu      sync.Mutex // guards the fields below
 	left    int
-	refused bool // by a queue
+	refused bool        // by a queue
+	why     *amqp.Error // nil unless a transaction has refused it
 	done    chan struct{}
+}
+
+// Return implements Returner.
+func (w *confirmWaiter) Return(_ *amqp.Message, why *amqp.Error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.why = why
 }
 
 // Confirmed implements queue.Publisher.

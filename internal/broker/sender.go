@@ -102,12 +102,17 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 // targets returns the queues that m goes to, valid until the next call. s.msg is what routing looks at in it.
 func (s *Sender) targets(r *route, m *amqp.Message) []*exchange.Queue {
 	to := s.find(r, m)
+	s.counted(r, m, to)
+	return to
+}
+
+// counted counts a message that goes to the given queues, and offers it to the traces.
+func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
 	s.count(r.traffic, len(to))
 	s.sizes.Add(s.vhost.broker.numbers.messageSizes, int64(m.Size))
 	if r.traces != nil {
 		s.vhost.sample(r.traces, s.tapped, m, to)
 	}
-	return to
 }
 
 func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {

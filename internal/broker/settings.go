@@ -77,6 +77,23 @@ func (s sources) retry() (r queue.Retry) {
 	return r
 }
 
+// grouping returns the settings for order by key.
+func (s sources) grouping() (g queue.Grouping) {
+	switch key := s.value("message-group"); key {
+	case nil, false:
+		return g
+	case true:
+		g.Header = "JMSXGroupID"
+	case "routing_key":
+		g.RoutingKey = true
+	default:
+		g.Header, _ = key.(string)
+	}
+	n, _ := s.number("group-in-flight")
+	g.InFlight, g.RetryPass = int(min(max(n, 1), math.MaxInt32)), s.value("group-retry") == "pass"
+	return g
+}
+
 // settings returns a queue's settings, from its arguments and the policies that apply.
 func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
 	from := sourcesOf(cfg, rules)
@@ -101,6 +118,10 @@ func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
 	}
 	set.SegmentBytes, _ = from.number("stream-max-segment-size-bytes")
 	set.Retry = from.retry()
+	if cfg.Type != queue.Stream && !cfg.SingleActive {
+		set.Group = from.grouping()
+	}
+	set.Dedup = deduplication(cfg.Args)
 	switch from.value("overflow") {
 	case "reject-publish":
 		set.Overflow = queue.RejectPublish

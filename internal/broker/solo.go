@@ -144,8 +144,8 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 		if next, err = next.Declare(x.Spec); err != nil {
 			return err
 		}
-		if next = next.SetPolicy(x.Name, v.exchangePolicy(x.Name)); x.DelayQueue() != nil {
-			next = next.SetDelayQueue(x.Name, x.DelayQueue())
+		if next = next.SetPolicy(x.Name, v.exchangePolicy(x.Name)); x.OwnQueue() != nil {
+			next = next.SetOwnQueue(x.Name, x.OwnQueue())
 		}
 	}
 	transient := func(b exchange.Binding) bool { return !lasting(old, &b) }

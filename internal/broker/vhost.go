@@ -110,7 +110,7 @@ func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 		if ok && x.Durable {
 			env.durable()
 		}
-		if ok && x.DelayQueue() != nil {
+		if ok && x.OwnQueue() != nil {
 			env.forget(heldBy(x))
 		}
 	}

@@ -84,10 +84,11 @@ type Config struct {
 	Log              Log
 	Cluster          Cluster
 
-	DataDir    string // folder of all data of the node
-	PIDFile    string // contains the process's ID while the node runs; "": none
-	CacheBytes int64  // messages kept in memory, in all queues together
-	InboxBytes int64  // message bodies in one queue's inbox; above it publishers wait
+	DataDir               string // folder of all data of the node
+	PIDFile               string // contains the process's ID while the node runs; "": none
+	CacheBytes            int64  // messages kept in memory, in all queues together
+	TransactionalMessages bool
+	InboxBytes            int64 // message bodies in one queue's inbox; above it publishers wait
 	// Message bodies waiting to be written to one connection; above it consumers without prefetch wait.
 	OutboxBytes int64
 	CommitDelay int // milliseconds that a write of messages may wait for more; 0: none

@@ -34,6 +34,10 @@ func protocolLimits() []Setting {
 			Doc: "Size of a queue's inbox in bytes of message bodies. " +
 				"While it is full, publishers to the queue are slowed down by TCP.",
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.InboxBytes })},
+		{Key: "warren.transactional_messages", Default: "true",
+			Doc: "Whether a message with the header `x-transaction-id` waits for a decision. " +
+				"Turn it off on all nodes if applications use that header for something else.",
+			Set: boolean(func(c *Config) *bool { return &c.TransactionalMessages })},
 		{Key: "warren.cache_bytes", Default: "64MiB",
 			Doc: "Bytes of memory for the waiting messages of all queues. " +
 				"When it is full, queues keep only some messages at their head in memory, and the rest on disk.",

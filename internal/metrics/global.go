@@ -64,6 +64,7 @@ func (h *Handler) global(p *page, l *look) {
 		{"expired", "Messages whose time was up."},
 		{"maxlen", "Messages for which a queue had no room."},
 		{"delivery_limit", "Messages that came back too often."},
+		{"undecided", "Messages whose transactions were given up."},
 	} {
 		p.family("rabbitmq_global_messages_dead_lettered_"+why.name+"_total", counter, why.help)
 		for t := range l.types {

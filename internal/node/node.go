@@ -238,7 +238,8 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 	}
 	opt := broker.Options{
 		ClusterName: cmp.Or(cfg.ClusterName, name), Version: CompatibleVersion, Node: name,
-		InboxMax: int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
+		NoTransactions: !cfg.TransactionalMessages,
+		InboxMax:       int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
 		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
 		Defaults: n.vhostDefaults, DefaultQueueType: cfg.DefaultQueueType, Changed: n.definitionsChanged,
 	}

@@ -146,7 +146,7 @@ func (ch *channel) complete() error {
 // route passes a publish to its queues or, in a transaction, keeps it for the commit.
 func (ch *channel) route(m *amqp.Message, mandatory bool) error {
 	sender := ch.conn.ownSender()
-	p := broker.Publishing{Message: m, Mandatory: mandatory}
+	p := broker.Publishing{Message: m, Mandatory: mandatory, Back: ch}
 	if ch.reply != nil {
 		p.ReplyTo = ch.reply.name
 	}
@@ -185,14 +185,17 @@ func (ch *channel) routed(p *broker.Publishing, taken bool) {
 	switch {
 	case taken:
 	case p.Mandatory:
-		ch.returned(p.Message)
+		ch.returned(p.Message, amqp.NoRoute, "NO_ROUTE")
 	default:
 		ch.dropped++
 	}
 }
 
-// returned sends back a mandatory message.
-func (ch *channel) returned(m *amqp.Message) {
+// Return implements broker.Returner.
+func (ch *channel) Return(m *amqp.Message, why *amqp.Error) { ch.returned(m, why.Code, why.Error()) }
+
+// returned sends back a message.
+func (ch *channel) returned(m *amqp.Message, code amqp.Code, text string) {
 	out := &ch.conn.Out
 	out.Lock()
 	defer out.Unlock()
@@ -201,7 +204,7 @@ func (ch *channel) returned(m *amqp.Message) {
 		return
 	}
 	out.Ready()
-	out.Buf = amqp.AppendReturn(out.Buf, ch.id, amqp.NoRoute, "NO_ROUTE", m.Address)
+	out.Buf = amqp.AppendReturn(out.Buf, ch.id, code, text, m.Address)
 	ch.conn.content(ch.id, m)
 	out.Wake()
 }

@@ -46,11 +46,13 @@ const (
 	LetteredExpired
 	LetteredMaxLen
 	LetteredDeliveryLimit
+	LetteredUndecided
 	// The same for messages that were dropped because there was no dead-letter exchange:
 	DroppedRejected
 	DroppedExpired
 	DroppedMaxLen
 	DroppedDeliveryLimit
+	DroppedUndecided
 
 	ReadBytes // from clients
 	WrittenBytes

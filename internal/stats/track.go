@@ -68,7 +68,7 @@ func (t *Track) add(now Tick, change *Values) (past bool) {
 
 // seal appends the open record to the log.
 func (t *Track) seal() {
-	if t.open.mask != 0 {
+	if len(t.open.values) > 0 {
 		t.newest = len(t.log)
 		t.log = t.open.append(t.log, t.end)
 		t.end = t.open.at
@@ -89,7 +89,7 @@ func (t *Track) tidy(now Tick, keep time.Duration) int {
 	var r, joined record
 	out := make([]byte, 0, len(old)+len(old)/8+16)
 	flush := func() {
-		if joined.mask != 0 {
+		if len(joined.values) > 0 {
 			t.newest = len(out)
 			out = joined.append(out, t.end)
 			t.end = joined.at
@@ -135,7 +135,7 @@ func (t *Track) Lately(now Tick) (change Values) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case t.open.at == now-1 && t.open.mask != 0:
+	case t.open.at == now-1 && len(t.open.values) > 0:
 		t.open.addTo(&change, 1)
 	case t.end == now-1 && len(t.log) > 0:
 		var r record

@@ -18,6 +18,7 @@ const (
 	Queued    What = "queued"    // the queue accepted it
 	Refused   What = "refused"   // the queue refused it, because it was full or the message could not be stored
 	Delivered What = "delivered" // the queue sent it to a client
+	Duplicate What = "duplicate" // the queue left it out, because it knew its id
 	Acked     What = "acked"     //
 	Requeued  What = "requeued"  // it was returned to the queue
 	Rejected  What = "rejected"  // this and the next three are the values of queue.Reason

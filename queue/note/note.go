@@ -56,6 +56,8 @@ const (
 	Join                    // a member of a group; no call. Number: its state. Amount: when it joined. More
 	Yield                   // the member has stopped reading; no call
 	Quit                    // the member has left its group; no call
+	Hold                    // Number: hash of the key of a delivery from an earlier conversation; no call
+	Release                 // that delivery is settled; no call
 	endOfFront
 )
 
@@ -64,7 +66,7 @@ const (
 	Opened  Kind = iota + 64 // Number: identifies its record of publishes; a new record lacks earlier outcomes
 	Ceased                   // the node does not serve the queue any more, and the conversation ends
 	Gone                     // the queue is deleted
-	Outcome                  // outcome of a range of publishes, see NewOutcome. Flags: Accepted
+	Outcome                  // outcome of a range of publishes, see NewOutcome. Flags: Accepted. Consumer: a Refusal
 	Deliver                  // Number: the delivery, 0 if it needs no acknowledgement. Flags: Redelivered
 	Got                      // answer to a Get that has found a message, see NewGot. Flags: Redelivered
 	Paused                   // no more deliveries before Next; usually after a Bounce. Flags: Short
@@ -171,7 +173,7 @@ func (n *Note) Err() error {
 
 // Waits reports whether k is a call that has to wait until earlier publishes are committed. It is also true for the
 // notes that only streams have, but a stream answers at once.
-func (k Kind) Waits() bool { return k >= Sync && k < endOfFront }
+func (k Kind) Waits() bool { return k >= Sync && k <= Quit }
 
 // valid reports whether k is a defined kind.
 func (k Kind) valid() bool { return k >= Open && k < endOfFront || k >= Opened && k < endOfGuest }

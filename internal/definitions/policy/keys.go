@@ -61,6 +61,10 @@ var keys = map[string]key{
 	"min-in-sync":     {atLeast(1), "is not a valid number of mirrors in sync", true},
 	"ha-disk-sync":    {word("preferred", "required"), "is not a valid ha-disk-sync value", true},
 
+	"message-group":   {group, "is not true, false or the name of a header", false},
+	"group-in-flight": {atLeast(1), "is not a valid number of messages in flight", false},
+	"group-retry":     {word("hold", "pass"), "is not a valid group-retry value", false},
+
 	"super-stream-routing": {word("key", "hash"), "is not a valid super-stream-routing value", false},
 }
 
@@ -80,6 +84,12 @@ func age(v any) bool {
 func boolean(v any) bool {
 	_, ok := v.(bool)
 	return ok
+}
+
+// group accepts a boolean, or the name of a header.
+func group(v any) bool {
+	name, _ := v.(string)
+	return boolean(v) || name != "" && len(name) <= 255
 }
 
 func integer(v any) bool {

@@ -1,0 +1,380 @@
+package queue
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/trace"
+)
+
+// dedup holds the ids by which a queue recognises repeated messages. An id counts from the moment at which the queue
+// accepts its message, and is taken back if that message cannot be stored. The ledger keeps the ids in the queue's log.
+type dedup struct {
+	windows   map[uint64]*window // by scope
+	producers map[digest]*producer
+	weight    int // of producers
+	queued    queued
+	clock     uint64 // counts additions
+	sweepAt   int64  // when to forget expired ids, Unix milliseconds; 0: none will expire
+
+	unsafe  []identified // messages whose outcome the log has not reported, in order
+	repeats []repeat     // in order of after
+	held    int          // bytes of the messages in repeats
+	ledger  ledger
+}
+
+const (
+	ownScope = 0 // of the ids in x-deduplication-header
+	txScope  = 1 // of the stamps of transactions
+
+	windowsMax       = 64       // beyond it the window that was used longest ago is forgotten
+	producerBytesMax = 16 << 20 // bytes; beyond it the producers that were heard longest ago are forgotten
+	repeatsMax       = 16 << 20 // bytes of repeated messages that are kept in case the first copy fails
+	sweepDelay       = 10_000   // milliseconds for which an expired id may still take memory
+)
+
+// An identity is the ids of one message. It is a duplicate if the queue knows any of them.
+type identity struct {
+	has      identifiers
+	header   knownID
+	producer digest
+	sequence uint64
+	stamp    stamp
+}
+
+type identifiers uint8
+
+const (
+	byWindow   identifiers = 1 << iota // header is in the window of ownScope
+	byQueued                           // header is in queued
+	bySequence                         // producer and sequence
+	byStamp                            // stamp.id is in the window of stamp.scope
+
+	lasting = byWindow | bySequence | byStamp // ids that outlive their messages
+)
+
+// An identified is a message with ids.
+type identified struct {
+	seq uint64
+	identity
+}
+
+// A repeat is a duplicate whose confirm waits, because its first copy may not be safe yet.
+type repeat struct {
+	Event        // msg is nil if there was no room for it
+	after uint64 // the first copy is this message, or an earlier one
+}
+
+// mayHaveIDs reports whether identify could find any. It is false for nearly all messages.
+func mayHaveIDs(m *amqp.Message) bool { return m.Features != 0 || len(m.Hidden()) > 0 }
+
+// identify fills the zero identity id for m.
+func (s *state) identify(now int64, m *amqp.Message, id *identity) {
+	headers := amqp.Headers(m.Header)
+	switch id.stamp = stampOf(m); id.stamp.kind {
+	case relayed, committed:
+		id.has |= byStamp
+	case check:
+		id.has, id.header.id = byQueued, id.stamp.id
+		return
+	}
+	var ok bool
+	if m.Features&amqp.Sequenced != 0 {
+		n, valid := headers.Count(amqp.SequenceHeader)
+		if id.producer, ok = headerDigest(headers, amqp.ProducerHeader); ok && valid {
+			id.has, id.sequence = id.has|bySequence, uint64(n)
+		}
+	}
+	if rule := &s.set.Dedup; m.Features&amqp.Deduplicated != 0 && *rule != (Deduplication{}) {
+		switch id.header.id, ok = headerDigest(headers, amqp.DeduplicationHeader); {
+		case ok && rule.Queued:
+			id.has |= byQueued
+		case ok:
+			id.has, id.header.expires = id.has|byWindow, rule.expiry(now, headers)
+		}
+	}
+}
+
+// TTLHeader is the header, and the argument, with the milliseconds for which an id counts.
+const TTLHeader = "x-cache-ttl"
+
+// expiry returns until when the id of a message with these headers counts; 0: no limit.
+func (rule *Deduplication) expiry(now int64, headers amqp.RawTable) int64 {
+	ttl, ok := headers.Count(TTLHeader)
+	if !ok || ttl == 0 {
+		ttl = rule.TTL
+	}
+	if ttl == 0 {
+		return 0
+	}
+	return now + min(ttl, amqp.MaxExpiration)
+}
+
+// IsLetter reports whether m has been dead-lettered. A letter has the ids of its original, and may well return to the
+// queue that knows them.
+func IsLetter(m *amqp.Message) bool {
+	_, _, died := amqp.Headers(m.Header).Lookup("x-death")
+	return died
+}
+
+// screen identifies a new message, and reports whether it has dealt with it because it is a duplicate. Otherwise s.id
+// is set for publish. Dead letters and moved messages are not repeats of a publisher, and always pass.
+func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
+	if ev.role == carried || ev.role == lettered && ev.msg.Stamp() == "" && IsLetter(ev.msg) {
+		return false
+	}
+	s.identify(now, ev.msg, &s.id)
+	d := s.dedup
+	if d == nil || !d.knows(now, &s.id) {
+		return false
+	}
+	if s.id.stamp.kind != check {
+		s.count().Duplicates++
+	}
+	out.traceStep(ev.msg, trace.Duplicate)
+	if len(d.unsafe) == 0 {
+		out.answer(ev)
+		return true
+	}
+	r := repeat{*ev, d.unsafe[len(d.unsafe)-1].seq}
+	if r.msg = nil; d.held < repeatsMax {
+		r.msg = s.adopt(ev.msg)
+		d.held += r.msg.Footprint() + itemOverhead
+	}
+	if r.msg != nil || r.from != nil {
+		d.repeats = append(d.repeats, r)
+	}
+	return true
+}
+
+func (d *dedup) knows(now int64, id *identity) bool {
+	return id.has&bySequence != 0 && d.producers[id.producer].has(id.sequence) ||
+		id.has&byWindow != 0 && d.windows[ownScope].has(now, id.header.id) ||
+		id.has&byQueued != 0 && d.queued.has(id.header.id) ||
+		id.has&byStamp != 0 && d.windows[id.stamp.scope].has(now, id.stamp.id)
+}
+
+func (s *state) openDedup() *dedup {
+	if s.dedup == nil {
+		s.dedup = &dedup{windows: map[uint64]*window{}, producers: map[digest]*producer{}}
+	}
+	return s.dedup
+}
+
+// accept makes the ids of m count, which gets the next number afterwards.
+func (s *state) accept(now int64, m *amqp.Message) {
+	d, id := s.openDedup(), &s.id
+	if s.firm = id.has&lasting != 0 && s.keepsLedger(); s.firm {
+		s.openLedger()
+	}
+	seq := s.seq + 1
+	s.learn(now, id, seq)
+	if s.firm || s.disk.committed || s.keeps(m) {
+		d.unsafe = append(d.unsafe, identified{seq, *id})
+	}
+}
+
+// learn adds the ids of message seq, to the ledger too.
+func (s *state) learn(now int64, id *identity, seq uint64) {
+	d, stored := s.openDedup(), s.keepsLedger()
+	if id.has&byQueued != 0 {
+		d.queued.add(id.header.id, seq)
+	}
+	if id.has&byWindow != 0 {
+		d.remember(now, ownScope, s.set.Dedup.Size, id.header, stored)
+	}
+	if st := &id.stamp; id.has&byStamp != 0 {
+		d.remember(now, st.scope, st.size, knownID{st.id, st.expires}, stored)
+	}
+	if id.has&bySequence != 0 {
+		if d.hear(id.producer, span{id.sequence, id.sequence}, true); stored {
+			d.ledger.addSequence(id.producer, id.sequence)
+		}
+	}
+}
+
+// remember adds an id to the window of a scope, and to the ledger if stored is true.
+func (d *dedup) remember(now int64, scope uint64, size int, e knownID, stored bool) {
+	w := d.windows[scope]
+	if w == nil {
+		if len(d.windows) == windowsMax {
+			delete(d.windows, slices.MinFunc(slices.Collect(maps.Keys(d.windows)), func(a, b uint64) int {
+				return cmp.Compare(d.windows[a].used, d.windows[b].used)
+			}))
+		}
+		w = new(window)
+		d.windows[scope] = w
+	}
+	d.clock++
+	w.size, w.used = size, d.clock
+	w.add(now, e)
+	if d.sweepAt == 0 && e.expires != 0 {
+		d.sweepAt = e.expires + sweepDelay
+	}
+	if stored {
+		d.ledger.addID(scope, size, e)
+	}
+}
+
+// hear records that the queue has the messages of a producer with the given numbers, or that it has refused them.
+func (d *dedup) hear(id digest, numbers span, has bool) {
+	p := d.producers[id]
+	if p == nil {
+		p = new(producer)
+		d.producers[id] = p
+	} else {
+		d.weight -= p.weight()
+	}
+	if has {
+		p.seen, p.refused = p.seen.with(numbers), p.refused.without(numbers)
+	} else {
+		p.refused = p.refused.with(numbers)
+	}
+	d.clock++
+	p.used = d.clock
+	if d.weight += p.weight(); d.weight <= producerBytesMax {
+		return
+	}
+	for _, id := range d.producersByAge()[:len(d.producers)/8] {
+		d.weight -= d.producers[id].weight()
+		delete(d.producers, id)
+	}
+}
+
+// producersByAge returns the producers' ids, in the order in which they were last heard.
+func (d *dedup) producersByAge() []digest {
+	return slices.SortedFunc(maps.Keys(d.producers), func(a, b digest) int {
+		return cmp.Compare(d.producers[a].used, d.producers[b].used)
+	})
+}
+
+// disown takes back the ids of message seq, which the queue does not have. seq is 0 if they never counted.
+func (d *dedup) disown(id *identity, seq uint64) {
+	if id.has&bySequence != 0 {
+		d.hear(id.producer, span{id.sequence, id.sequence}, false)
+	}
+	if seq == 0 {
+		return
+	}
+	d.queued.remove(seq)
+	if w := d.windows[ownScope]; w != nil && id.has&byWindow != 0 {
+		delete(w.at, id.header.id)
+	}
+	if w := d.windows[id.stamp.scope]; w != nil && id.has&byStamp != 0 {
+		delete(w.at, id.stamp.id)
+	}
+}
+
+// resolveIDs applies the outcome of the messages up to upTo to their ids and their repeats. If the messages have
+// failed, all waiting repeats are published again, because any of them may now be the first copy.
+func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *effects) {
+	d := s.dedup
+	n := 0
+	for ; n < len(d.unsafe) && d.unsafe[n].seq <= upTo; n++ {
+		if a := &d.unsafe[n]; !ok {
+			d.disown(&a.identity, a.seq)
+			d.ledger.wrong = d.ledger.wrong || a.has&lasting != 0
+		}
+	}
+	if d.unsafe = d.unsafe[:copy(d.unsafe, d.unsafe[n:])]; len(d.unsafe) == 0 {
+		d.unsafe = trimmed(d.unsafe)
+	}
+	n = 0
+	for n < len(d.repeats) && (!ok || d.repeats[n].after <= upTo) {
+		n++
+	}
+	d.takeRepeats(n, func(ev *Event) {
+		switch {
+		case ok:
+			out.answer(ev)
+		case ev.msg != nil && !s.halted:
+			q.rules.take(now, ev, out)
+			out.flushDeliveries() // a message that was delivered at once is still borrowed
+		default:
+			out.refuse(ev)
+		}
+	})
+}
+
+// takeRepeats removes the first n repeats, and calls f for each. Their messages are borrowed. d may be nil.
+func (d *dedup) takeRepeats(n int, f func(*Event)) {
+	if d == nil {
+		return
+	}
+	n = min(n, len(d.repeats))
+	list := d.repeats[:n:n]
+	if d.repeats = d.repeats[n:]; len(d.repeats) == 0 {
+		d.repeats = nil
+	}
+	for i := range list {
+		ev := &list[i].Event
+		if ev.msg == nil {
+			f(ev)
+		} else {
+			d.held -= ev.msg.Footprint() + itemOverhead
+			f(ev)
+			ev.msg.Release(1)
+		}
+		*ev = Event{}
+	}
+}
+
+// unqueue ends the id of a message that leaves the queue, if it counts only until then.
+func (s *state) unqueue(seq uint64) {
+	if s.dedup != nil {
+		s.dedup.queued.remove(seq)
+	}
+}
+
+// unqueuePurged is unqueue for all messages that a purge has dropped.
+func (s *state) unqueuePurged() {
+	if s.dedup == nil {
+		return
+	}
+	old := s.dedup.queued
+	s.dedup.queued = queued{}
+	stays := func(seq uint64) {
+		if id, ok := old.bySeq[seq]; ok {
+			s.dedup.queued.add(id, seq)
+		}
+	}
+	for i := range s.unacked.slots {
+		stays(s.unacked.slots[i].seq)
+	}
+	s.incoming.each(func(c *arriving) { stays(c.seq) })
+}
+
+// sweep forgets expired ids when that is due, and frees the memory of those that are gone.
+func (s *state) sweep(now int64) {
+	d := s.dedup
+	if d.sweepAt != 0 && d.sweepAt <= now {
+		d.sweepAt = 0
+		for scope, w := range d.windows {
+			before := len(w.at)
+			switch w.trim(now); {
+			case len(w.at) == 0:
+				delete(d.windows, scope)
+				continue
+			case len(w.at) < before/2:
+				w.compact()
+			}
+			if at := w.entries[0].expires + sweepDelay; at != sweepDelay && (d.sweepAt == 0 || at < d.sweepAt) {
+				d.sweepAt = at
+			}
+		}
+	}
+	if len(d.windows)+len(d.producers)+len(d.queued.ids)+len(d.unsafe)+len(d.ledger.flying)+len(s.members) == 0 {
+		s.settleLedger(len(d.ledger.records))
+		s.dedup = nil
+	}
+}
+
+// ids returns how many ids count, apart from sequence numbers and stamps.
+func (d *dedup) ids() int {
+	if w := d.windows[ownScope]; w != nil {
+		return len(w.at)
+	}
+	return len(d.queued.ids)
+}

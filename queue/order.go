@@ -1,0 +1,458 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// order is the state of a queue that keeps order by key. A cursor runs over the ready messages, but only as far as
+// consumers have room, and puts each into the backlog of its key. A key's first message is delivered when the key is
+// free, or when its owner may have more. So messages beyond the cursor cost nothing, whatever their keys. Nothing of
+// this is stored: after a restart the order follows from the messages that are left.
+type order struct {
+	Grouping
+	keys    map[keyID]*key
+	keyless key      // the messages without a key, which never occupy it
+	cursors []uint64 // by level: lowest number that is not in a backlog yet
+	waiting int      // numbers in all backlogs
+
+	free     keyHeap         // keys whose next message may go to any consumer
+	owners   []*Consumer     // consumers that may have both room and keys with a next message for them
+	retrying map[uint64]*key // by the numbers of the messages that hold their keys until a retry
+
+	wanted Place // of a message that has to be read; Seq is 0 if there is none
+	until  int64 // end of the grace, Unix milliseconds; 0: there is none
+
+	unused  *key
+	nUnused int
+}
+
+const (
+	// grace is how long, in milliseconds, nothing is delivered after a change of the serving node or the loss of a
+	// link. Clients of other nodes may still be working on deliveries, and those nodes get time to report the keys:
+	// note.Hold.
+	grace = 1000
+
+	unusedKeysMax = 4096 // that are kept for reuse
+	keyReadAhead  = 16   // messages of one key that are read from the cold part before their turn
+)
+
+// newOrder returns an empty order; nil if the queue has no order by key.
+func (s *state) newOrder() *order {
+	if s.set.Group.InFlight == 0 {
+		return nil
+	}
+	return &order{Grouping: s.set.Group, cursors: make([]uint64, len(s.ready.levels))}
+}
+
+// regroup starts order by key anew, after a change of the settings or of the serving node. All unsettled deliveries
+// hold their keys until they are settled.
+func (s *state) regroup() {
+	until := int64(0)
+	if o := s.order; o != nil {
+		o.forgetBacklogs()
+		until = o.until
+	}
+	o := s.newOrder()
+	if s.order, s.dirty = o, true; o == nil {
+		return
+	}
+	o.until = until
+	for i := range s.unacked.slots {
+		d := &s.unacked.slots[i]
+		if d.msg != nil {
+			d.key = o.idOf(d.msg)
+		}
+		o.hold(d.key, nil)
+	}
+	for _, g := range s.guests {
+		for id, n := range g.holds {
+			for range n {
+				o.hold(id, nil)
+			}
+		}
+	}
+}
+
+// suspend begins the grace, if the queue has order by key.
+func (s *state) suspend(now int64) {
+	if s.order != nil {
+		s.order.until = now + grace
+	}
+}
+
+// key returns the state of a key, and creates it if necessary. The caller must schedule it.
+func (o *order) key(id keyID) *key {
+	if id == 0 {
+		return &o.keyless
+	}
+	k := o.keys[id]
+	if k != nil {
+		return k
+	}
+	if k = o.unused; k != nil {
+		o.unused, k.next = k.next, nil
+		o.nUnused--
+	} else {
+		k = new(key)
+	}
+	if o.keys == nil {
+		o.keys = make(map[keyID]*key)
+	}
+	k.id, o.keys[id] = id, k
+	return k
+}
+
+// schedule puts a key that has changed into the heap where it belongs, or forgets it if it is no longer in use.
+func (o *order) schedule(k *key) {
+	switch c := k.owner; {
+	case len(k.backlogs) == 0 || k.delayed > 0:
+		k.move(nil)
+	case k.unsettled == 0:
+		k.move(&o.free)
+	case c != nil && k.unsettled < o.InFlight:
+		had := len(c.keys)
+		if k.move(&c.keys); had == 0 {
+			o.offer(c)
+		}
+	default:
+		k.move(nil)
+	}
+	if len(k.backlogs)+k.delayed+k.unsettled > 0 || k.id == 0 {
+		return
+	}
+	delete(o.keys, k.id)
+	if o.nUnused < unusedKeysMax {
+		k.name, k.next, o.unused = "", o.unused, k
+		o.nUnused++
+	}
+}
+
+// offer notes that c has got room, or a key with a message for it.
+func (o *order) offer(c *Consumer) {
+	if c.ready && len(c.keys) > 0 {
+		o.owners = append(o.owners, c)
+	}
+}
+
+// occupy counts an unsettled message of k. Further ones may go to owner, if that is not nil.
+func (o *order) occupy(k *key, owner *Consumer) {
+	if k.id != 0 {
+		k.unsettled++
+		k.owner = owner
+	}
+	o.schedule(k)
+}
+
+// hold is occupy for the ID of a key. o may be nil.
+func (o *order) hold(id keyID, owner *Consumer) {
+	if o != nil && id != 0 {
+		o.occupy(o.key(id), owner)
+	}
+}
+
+// holdKey makes a new delivery hold its key. d is nil if it needs no acknowledgement.
+func (s *state) holdKey(d *delivery, id keyID, owner *Consumer) {
+	if d != nil && id != 0 {
+		d.key = id
+		s.order.hold(id, owner)
+	}
+}
+
+// letGo undoes hold. If the message has come back, its key waits until the others are settled too, and then begins
+// with the oldest one.
+func (s *state) letGo(id keyID, back bool) {
+	o := s.order
+	if o == nil || id == 0 {
+		return
+	}
+	k := o.keys[id]
+	if k == nil {
+		return // the node has ceased to serve the queue
+	}
+	if k.unsettled--; k.unsettled == 0 || back {
+		k.owner = nil
+	}
+	o.schedule(k)
+	s.dirty = true
+}
+
+// admits reports whether a new message with the given key may go to any consumer, if no other one is ready.
+func (o *order) admits(id keyID) bool { return o.until == 0 && o.keys[id] == nil }
+
+// lineUp puts a ready message into the backlog of its key, and returns the length of that backlog.
+func (s *state) lineUp(it *item) int {
+	o := s.order
+	k := o.key(o.idOf(it.msg))
+	l := k.backlog(it.level)
+	l.add(it.seq)
+	o.waiting++
+	if l.len()%1024 == 0 { // limits and expiry drop messages from the head of the queue while their key is held
+		for head := min(s.headOf(int(it.level)), it.seq); l.peek() < head; o.waiting-- {
+			l.pop()
+		}
+	}
+	n := l.len()
+	if o.schedule(k); k.id == 0 {
+		return 1
+	}
+	return n
+}
+
+// delay makes a message that waits for a retry hold its key, unless later ones may pass it.
+func (o *order) delay(it *item) {
+	if o == nil || o.RetryPass {
+		return
+	}
+	id := o.idOf(it.msg)
+	if id == 0 {
+		return
+	}
+	if o.retrying == nil {
+		o.retrying = make(map[uint64]*key)
+	}
+	k := o.key(id)
+	k.name = string(o.keyOf(it.msg, nil))
+	k.delayed++
+	o.retrying[it.seq] = k
+	o.schedule(k)
+}
+
+// undelay undoes delay, once the message is ready again or lost. o may be nil.
+func (o *order) undelay(seq uint64) {
+	if o == nil {
+		return
+	}
+	if k := o.retrying[seq]; k != nil {
+		delete(o.retrying, seq)
+		k.delayed--
+		o.schedule(k)
+	}
+}
+
+// forgetBacklogs empties all backlogs, because the queue has no ready messages any more.
+func (o *order) forgetBacklogs() {
+	for _, k := range o.keys {
+		k.backlogs = nil
+		o.schedule(k)
+	}
+	o.keyless.backlogs = nil
+	o.schedule(&o.keyless)
+	o.waiting = 0
+}
+
+// pumpByKey is pump for a queue with order by key.
+func (s *state) pumpByKey(now int64, out *effects) {
+	var it item
+	for s.consumers.open(false) {
+		k, _ := s.choose(now, true, &it, out)
+		if k == nil {
+			return
+		}
+		c := k.owner
+		if c == nil {
+			c = s.nextConsumer(out)
+		} else if s.consumers.leave(c); !s.hasRoom(c, out) {
+			continue
+		}
+		if c == nil {
+			return
+		}
+		s.takeFirst(k, &it)
+		if d := s.send(c, &it, true, out); d != nil {
+			d.key = k.id
+			s.order.occupy(k, c)
+		} else {
+			s.order.schedule(k)
+		}
+	}
+}
+
+// takeFirst removes the message that choose has found. The caller must schedule k.
+func (s *state) takeFirst(k *key, it *item) {
+	s.extract(it)
+	k.pop()
+	s.order.waiting--
+}
+
+// choose finds the message to deliver next, and returns its key. That is free, unless owned is true: then it may have
+// an owner with room. If there is no such message k is nil, and waits reports whether one may turn up by itself, after
+// a read, a claim or the grace.
+func (s *state) choose(now int64, owned bool, it *item, out *effects) (k *key, waits bool) {
+	o := s.order
+	for o.until == 0 {
+		k = o.best(owned)
+		above := -1
+		if k != nil {
+			above = int(k.first.Level)
+		}
+		switch s.advance(above) {
+		case present:
+			continue
+		case unread:
+			return nil, true
+		}
+		if k == nil {
+			return nil, false
+		}
+		switch found := s.locate(k.first, it); {
+		case found == unread:
+			o.wanted = k.first
+			return nil, true
+		case found == absent:
+			k.pop()
+			o.waiting--
+		case s.spoilt(now, it) != "":
+			s.takeFirst(k, it)
+			s.drop(*it, s.spoilt(now, it), out)
+		case s.mayDeliver(it):
+			return k, false
+		default:
+			return nil, true
+		}
+		o.schedule(k)
+	}
+	return nil, s.total() > 0
+}
+
+// best returns the key to deliver from next, among those with a backlog; nil if there is none.
+func (o *order) best(owned bool) *key {
+	for n := len(o.owners); owned && n > 0; n-- {
+		if c := o.owners[n-1]; c.ready && len(c.keys) > 0 {
+			return c.keys[0]
+		}
+		o.owners[n-1] = nil
+		o.owners = o.owners[:n-1]
+	}
+	if len(o.free) > 0 {
+		return o.free[0]
+	}
+	return nil
+}
+
+// advance moves a cursor past one message, in the highest level that has one and is above the given one.
+func (s *state) advance(above int) presence {
+	o := s.order
+	for l := s.ready.top(); l > above; l = s.ready.below(l) {
+		level := &s.ready.levels[l]
+		if it := level.seek(o.cursors[l]); it != nil {
+			o.cursors[l] = it.seq + 1
+			s.lineUp(it)
+			return present
+		}
+		if c := level.cold; c != nil && c.last >= o.cursors[l] {
+			o.wanted = Place{uint8(l), max(c.first, o.cursors[l])}
+			return unread
+		}
+	}
+	return absent
+}
+
+// readWanted starts reading the message that choose has missed, together with others that will be needed soon.
+func (s *state) readWanted(q *Queue) {
+	o := s.order
+	p := o.wanted
+	if p.Seq == 0 {
+		return
+	}
+	o.wanted.Seq = 0
+	switch c := s.ready.levels[p.Level].cold; {
+	case !c.holds(p.Seq):
+		s.wake()
+	case c.reading != nil: // its result makes the queue try again
+	case p.Seq == c.first && !s.crowded():
+		s.read(p.Level, &read{}, loadBytes, q)
+	case p.Seq >= o.cursors[p.Level]:
+		s.readPicks(p.Level, &read{purpose: toScan, from: p.Seq}, q)
+	default:
+		s.readPicks(p.Level, &read{purpose: toPick, seqs: o.nextOf(p, c)}, q)
+	}
+}
+
+// nextOf returns the number of the message at p, and those of later unread ones in c that are near the heads of the
+// backlogs which may move now.
+func (o *order) nextOf(p Place, c *cold) []uint64 {
+	seqs := []uint64{p.Seq}
+	add := func(keys keyHeap) {
+		for _, k := range keys[:min(len(keys), fetchMax/keyReadAhead)] {
+			if k.backlogs[0].level != p.Level || len(seqs) >= fetchMax {
+				continue
+			}
+			v := k.backlogs[0].numbers
+			for range min(v.len(), keyReadAhead) {
+				if _, known := c.picks.items[v.peek()]; !known && v.peek() > p.Seq {
+					seqs = append(seqs, v.peek())
+				}
+				v.skip()
+			}
+		}
+	}
+	add(o.free)
+	for _, owner := range o.owners {
+		add(owner.keys)
+	}
+	return seqs
+}
+
+// scanned moves a level's cursor past the messages that were read from its cold part, up to next.
+func (s *state) scanned(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
+	o := s.order
+	if o == nil || r.from != max(c.first, o.cursors[level]) || s.ready.levels[level].seek(o.cursors[level]) != nil {
+		release(list) // the cursor has been reset
+		return
+	}
+	s.picked(c, r, list, q, func(it *item) bool { return s.lineUp(it) <= keyReadAhead })
+	o.cursors[level] = next
+}
+
+// tidy forgets the backlogs of a queue without ready messages, and frees the memory of a past burst.
+func (o *order) tidy() {
+	if o.waiting > 0 {
+		o.forgetBacklogs()
+	}
+	if len(o.keys) == 0 && o.nUnused == unusedKeysMax {
+		o.keys, o.free, o.retrying, o.unused, o.nUnused = nil, nil, nil, nil, 0
+	}
+}
+
+// A HeldKey is a key whose messages wait, because an earlier one is unsettled or waits for a retry.
+type HeldKey struct {
+	Key       string
+	Unsettled int    // messages that are delivered or being moved
+	Retrying  int    // messages that wait for a retry
+	Waiting   int    // ready messages that others have overtaken; there may be more further back
+	Consumer  string // tag of a consumer that has the unsettled ones; "" after basic.get, or if there are none
+}
+
+// HeldKeys returns the n held keys with the most waiting messages. It leaves out those that only deliveries of an
+// earlier leader hold. The queue must be served by this node.
+func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
+	err = q.here(func(int64) {
+		o := q.state.order
+		if o == nil {
+			return
+		}
+		holders := map[keyID]*delivery{}
+		for i := range q.state.unacked.slots {
+			if d := &q.state.unacked.slots[i]; d.msg != nil {
+				holders[d.key] = d
+			}
+		}
+		for id, k := range o.keys {
+			h := HeldKey{Key: k.name, Unsettled: k.unsettled, Retrying: k.delayed, Waiting: k.waiting()}
+			if d := holders[id]; d != nil {
+				if h.Key = string(o.keyOf(d.msg, make([]byte, 0, amqp.TextMax))); d.consumer != nil {
+					h.Consumer = d.consumer.Tag
+				}
+			}
+			if h.Key != "" && h.Unsettled+h.Retrying > 0 {
+				list = append(list, h)
+			}
+		}
+	})
+	slices.SortFunc(list, func(a, b HeldKey) int { return cmp.Or(b.Waiting-a.Waiting, cmp.Compare(a.Key, b.Key)) })
+	return list[:min(n, len(list))], err
+}

@@ -1,0 +1,152 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// This file takes ready messages from any place in the queue, not only from its head. A message that is passed over
+// stays where it is, so limits, expiry, browsing and purging need not know about it.
+
+// A presence is the result of looking for a ready message.
+type presence uint8
+
+const (
+	absent  presence = iota // it is not ready any more
+	unread                  // it may be in the cold part, and has to be read: see readPicks
+	present                 // it is in memory
+)
+
+// picks holds copies of messages of a cold part that were read ahead of their turn. They still count as cold. An item
+// without a message stands for a number that the log does not have.
+type picks struct {
+	items map[uint64]item
+	bytes int64 // approximate memory of items
+}
+
+func (it *item) weight() int64 {
+	if it.msg == nil {
+		return itemOverhead
+	}
+	return int64(it.msg.Footprint()) + itemOverhead
+}
+
+// put adds an item, and takes over its reference.
+func (p *picks) put(it item) {
+	p.drop(it.seq)
+	if p.items == nil {
+		p.items = make(map[uint64]item)
+	}
+	p.items[it.seq] = it
+	p.bytes += it.weight()
+}
+
+// take removes an item, whose reference becomes the caller's.
+func (p *picks) take(seq uint64) (it item) {
+	it, ok := p.items[seq]
+	if ok {
+		delete(p.items, seq)
+		p.bytes -= it.weight()
+	}
+	return it
+}
+
+func (p *picks) drop(seq uint64) {
+	if it := p.take(seq); it.msg != nil {
+		it.msg.Release(1)
+	}
+}
+
+func (p *picks) clear() {
+	for seq := range p.items {
+		p.drop(seq)
+	}
+}
+
+// locate looks for the ready message at a place. If it is present, *it is a copy of its item, without a reference.
+func (s *state) locate(p Place, it *item) presence {
+	l := &s.ready.levels[p.Level]
+	c := l.cold
+	if !c.holds(p.Seq) {
+		found := l.seek(p.Seq)
+		if found == nil || found.seq != p.Seq {
+			return absent
+		}
+		it.set(found)
+		return present
+	}
+	if _, detached := c.detached[p.Seq]; detached {
+		return absent
+	}
+	var known bool
+	switch *it, known = c.picks.items[p.Seq]; {
+	case !known:
+		return unread
+	case it.msg == nil:
+		c.picks.drop(p.Seq)
+		return absent
+	}
+	return present
+}
+
+// extract removes a message that locate has just found from the ready ones. *it gets the queue's reference.
+func (s *state) extract(it *item) {
+	l := &s.ready.levels[it.level]
+	c := l.cold
+	if !c.holds(it.seq) {
+		l.remove(it.seq)
+		s.ready.removed(it)
+		return
+	}
+	c.picks.take(it.seq)
+	c.count(it, it.msg, -1)
+	c.detach(it.seq, it.msg.Size)
+	s.tally(it.level)
+}
+
+// readPicks starts reading messages of a level's cold part without removing them from it: those in seqs, or else all
+// from r.from on. No other read of that part may be in progress.
+func (s *state) readPicks(level uint8, r *read, q *Queue) {
+	load, most := loadBytes, hotMax
+	if s.depot.cache.Full() {
+		load, most = min(load, int(hotMin)), hotMin
+	}
+	if c := s.ready.levels[level].cold; c.picks.bytes > most {
+		c.picks.clear()
+	}
+	slices.Sort(r.seqs)
+	r.seqs = slices.Compact(r.seqs)
+	s.read(level, r, load, q)
+}
+
+// picked applies the result of readPicks. It calls wanted for each ready message, in order, and keeps a copy of those
+// for which that returns true.
+func (s *state) picked(c *cold, r *read, list []store.Message, q *Queue, wanted func(*item) bool) {
+	for _, seq := range r.seqs {
+		if i, found := find(list, seq); !found && (i < len(list) || i == 0) { // else it did not fit in the read
+			c.picks.put(item{seq: seq})
+		}
+	}
+	lost := 0
+	for i := range list {
+		rec := &list[i]
+		var it item
+		if _, detached := c.detached[rec.Seq]; detached {
+			release(list[i : i+1])
+			continue
+		}
+		if !s.itemOf(rec, &it) {
+			s.loseCold(c, rec.Seq)
+			lost++
+			continue
+		}
+		read := it.msg
+		if wanted(&it) && c.picks.items[it.seq].msg == nil { // a requeued copy has the newer delivery count
+			it.msg = s.adopt(read) // or a few messages would retain the memory of the whole read
+			c.picks.put(it)
+		}
+		read.Release(1)
+	}
+	q.lost(lost)
+}

@@ -1,0 +1,168 @@
+package queue
+
+import (
+	"math"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// A Task is the purpose of an unlisted queue. Such a queue belongs to an exchange, has no consumers, and passes its
+// messages on to other queues. It is stored, mirrored and served by one node like any other.
+type Task struct {
+	owner Owner
+	rules func(*Queue) rules
+}
+
+// NewUnlisted creates a queue for a task, with the messages that st already has. Call Start to begin passing them on.
+func NewUnlisted(cfg Config, t Task, inboxMax int, st Storage) *Queue {
+	q := newUnlisted(cfg, t, inboxMax)
+	q.state.begin()
+	q.use(st)
+	q.state.end()
+	return q
+}
+
+// NewUnlistedAway is like NewUnlisted, for a queue whose serving node is not known yet, see NewAway.
+func NewUnlistedAway(cfg Config, t Task, inboxMax int) *Queue {
+	q := newUnlisted(cfg, t, inboxMax)
+	q.away = newAway(q)
+	return q
+}
+
+func newUnlisted(cfg Config, t Task, inboxMax int) *Queue {
+	q := &Queue{cfg: cfg, owner: t.owner, inboxMax: inboxMax, reported: true}
+	q.rules = t.rules(q)
+	q.state = fresh(&q.cfg, noSettings)
+	return q
+}
+
+// A RelayOwner finds the destinations of the messages that an unlisted queue passes on. Its methods are called by the
+// queue's runner and must not wait for a queue.
+type RelayOwner interface {
+	Owner
+	// Route appends the queues for m to list. m is borrowed.
+	Route(m *amqp.Message, list []*Queue) []*Queue
+}
+
+// relayMax is how many messages a relay has in flight to one queue, at most.
+const relayMax = 1024
+
+// A relay is the rules of an unlisted queue that publishes to its destinations itself, in batches and in order.
+type relay interface {
+	rules
+	// stored applies the outcome of the log's records up to upTo.
+	stored(now int64, upTo uint64, ok bool, out *effects)
+	// proceed completes the work that the events of a batch have left.
+	proceed(now int64, out *effects)
+}
+
+// relaying has the methods that all relays share.
+type relaying struct {
+	q     *Queue
+	owner RelayOwner
+	found []*Queue // scratch
+}
+
+func (*relaying) logged() bool { return true } // the runner may be opening the log
+func (*relaying) land()        {}              // destinations recognise the messages that are sent again
+
+// purge does nothing: the messages are not the queue's own.
+func (*relaying) purge(done func(error)) int {
+	done(nil)
+	return 0
+}
+
+func (r *relaying) step(now int64, events []Event, out *effects) {
+	q, s, self := r.q, &r.q.state, r.q.rules.(relay)
+	for i := range events {
+		switch ev := &events[i]; {
+		case s.closed():
+			refuse(events[i:i+1], s.final)
+		case ev.kind == kindPublish && s.halted:
+			out.refuse(ev)
+		case ev.kind == kindPublish:
+			self.take(now, ev, out)
+		case (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term:
+			self.stored(now, ev.seq, ev.kind == kindDurable, out)
+		case ev.kind == kindCall && !s.putsOff(ev.call):
+			ev.call.run(now)
+		}
+	}
+	if !s.closed() {
+		self.proceed(now, out)
+		q.slowBy(s.submit(out))
+		q.slowBy(s.incoming.slow())
+	}
+	out.flush(q)
+	for _, g := range s.guests {
+		g.flush()
+	}
+}
+
+// A courier publishes a relay's messages to one queue, and brings the answers back to the relay's runner.
+type courier struct {
+	from, to *Queue
+	term     uint32
+	answered func(now int64, numbers []uint64, ok bool)
+
+	batch  []Event // owned by the relay's runner, like flying
+	flying int
+}
+
+func newCourier(from, to *Queue, answered func(now int64, numbers []uint64, ok bool)) *courier {
+	return &courier{from: from, to: to, term: from.state.term, answered: answered}
+}
+
+// letterCourier is a courier in the role of a Mover.
+type letterCourier struct{ *courier }
+
+// Origin implements Mover. It returns nil, because a stamp does the same for any number of queues and nodes.
+func (letterCourier) Origin() *store.Origin { return nil }
+
+// add adds a publish of m, which is borrowed, to the next flush. A letter is answered as by PublishLetter.
+func (c *courier) add(m *amqp.Message, number uint64, letter bool) {
+	ev := Publish(m, c, number)
+	if letter || c.to.cfg.Type == Stream { // other publishes to a stream may wait forever
+		ev.from, ev.role = letterCourier{c}, lettered
+	}
+	m.Retain(1)
+	c.batch = append(c.batch, ev)
+	c.flying++
+}
+
+// flush posts the publishes.
+func (c *courier) flush() {
+	if len(c.batch) > 0 && c.to.enter(c.batch...) {
+		go c.to.runFor(math.MaxInt) // ends when the inbox is empty
+	}
+	for i := range c.batch {
+		c.batch[i].msg.Release(1)
+	}
+	clear(c.batch)
+	c.batch = c.batch[:0]
+}
+
+// Confirmed implements Publisher.
+func (c *courier) Confirmed(numbers []uint64, ok bool) {
+	numbers = slices.Clone(numbers)
+	c.from.post(inTurn, func(now int64) {
+		if q := c.from; q.away == nil && q.state.term == c.term {
+			c.flying -= len(numbers)
+			c.answered(now, numbers, ok)
+		}
+	}, nil)
+}
+
+// own returns a copy of the borrowed message m whose hidden data the caller may change, with one reference.
+func (s *state) own(m *amqp.Message) *amqp.Message {
+	c := s.adopt(m)
+	if c != m {
+		return c
+	}
+	defer m.Release(1)
+	c, _ = m.Derive(m.Address, m.Header) // cannot fail: the header is valid
+	c.Hide(m.Hidden())
+	return c
+}

@@ -1,0 +1,95 @@
+package queue
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A digest stands for an id of any length. It is the same on all nodes, and is stored.
+type digest struct{ hi, lo uint64 }
+
+func digestOf(text []byte) digest {
+	h := xxh3.Hash128(text)
+	return digest{h.Hi, h.Lo}
+}
+
+// headerDigest returns the digest of a header's text; ok is false if that is empty.
+func headerDigest(headers amqp.RawTable, name string) (id digest, ok bool) {
+	var scratch [amqp.TextMax]byte
+	text := headers.Text(name, scratch[:0])
+	return digestOf(text), len(text) > 0
+}
+
+func (d digest) append(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, d.hi), d.lo)
+}
+
+func readDigest(r *amqp.Cursor) (d digest) {
+	if b := r.Take(16); b != nil {
+		d = digest{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}
+	}
+	return d
+}
+
+// A stamp is hidden data by which one queue instructs another about a message: see amqp.Message.Stamp. Clients cannot
+// set or see it. The queues that relay messages may have to send one again after a failure, and its stamp makes the
+// destination recognise it.
+type stamp struct {
+	kind    stampKind
+	id      digest
+	scope   uint64 // names the destination's window for id
+	size    int    // of that window
+	expires int64  // Unix milliseconds; 0: never
+}
+
+type stampKind uint8
+
+// The values are stored.
+const (
+	unstamped stampKind = iota
+
+	// For ordinary queues:
+	relayed   // from an x-message-deduplication exchange
+	committed // of a transaction; its publisher has its confirm, so no length limit refuses it
+	abandoned // of a transaction that was given up: it is dead-lettered
+	check     // a question about a transaction: only one of its id waits in a queue, and its delivery is reported
+
+	// For the queue of transactions, which takes a message with the stamp committed as undecided:
+	commits
+	rollsBack
+	givesUp
+	received // a check has reached a consumer
+)
+
+// stampWindow is the most ids that a queue remembers for one scope. It has to cover those that are in flight, see
+// relayMax, and those whose arrival the sender has not stored yet.
+const stampWindow = 4096
+
+// put stamps m. Only m's maker may call it.
+func (st stamp) put(m *amqp.Message) {
+	var scratch [48]byte
+	b := binary.AppendUvarint(st.id.append(append(scratch[:0], byte(st.kind))), st.scope)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(st.size)), uint64(st.expires))
+	m.SetStamp(base64.RawStdEncoding.EncodeToString(b))
+}
+
+// stampOf returns m's stamp; the zero value if it has none.
+func stampOf(m *amqp.Message) (st stamp) {
+	text := m.Stamp()
+	var scratch [48]byte
+	if text == "" || base64.RawStdEncoding.DecodedLen(len(text)) > len(scratch) {
+		return st
+	}
+	n, err := base64.RawStdEncoding.Decode(scratch[:], []byte(text))
+	r := amqp.Cursor{Rest: scratch[:n]}
+	st.kind, st.id, st.scope = stampKind(r.Octet()), readDigest(&r), r.Uvarint()
+	st.size, st.expires = int(min(r.Uvarint(), stampWindow)), int64(r.Uvarint())
+	if err != nil || r.Bad {
+		return stamp{}
+	}
+	return st
+}

@@ -1,0 +1,337 @@
+package queue
+
+import (
+	"container/list"
+	"math"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// transactions implements the rules of the queue that holds all transactional messages of a vhost until they are
+// decided. Messages and decisions are records of its one log, so a decision holds for all messages before it, or is not
+// made at all. The messages of a committed transaction are then routed, and stay in the log until their queues have
+// them: see outbound. The record of a decision stays for as long as the decision is remembered.
+//
+// In the log, Expires is a message's time of arrival, and the time until which a decision is remembered. The delivery
+// count of a transaction's first message is the number of its checks.
+type transactions struct {
+	relaying
+	owner TransactionOwner
+	TransactionStats
+
+	open      map[digest]*transaction
+	undecided list.List // of the open ones with a stored message and no stored decision, by age
+	decided   map[digest]stampKind
+	times     timeline          // next checks by the number of the first message, and the ends of decisions by theirs
+	timed     map[uint64]digest // the transactions for these numbers
+	outbound
+}
+
+// A TransactionOwner is the owner of a queue of transactions.
+type TransactionOwner interface {
+	RelayOwner
+	// RouteAbandoned is like Route, for a message that is given up. It finds the queues that dead-letter it, without
+	// delays and side effects.
+	RouteAbandoned(m *amqp.Message, list []*Queue) []*Queue
+	// GaveUp reports that a transaction with n messages is given up after its checks.
+	GaveUp(id string, n, checks int)
+}
+
+const (
+	rememberMin = 60_000 // milliseconds for which a decision is remembered at least
+	resendMax   = 60_000 // milliseconds up to which the interval grows at which an undelivered check is sent again
+	checksMax   = 1024   // in one batch
+)
+
+// transactionsMax limits the messages and decisions in a queue of transactions together. Tests make it small.
+var transactionsMax = 1 << 22
+
+// Transact returns the task of holding messages until their transactions are decided. The queue takes the messages of
+// NewHalf and NewDecision, and those for CheckOwner.Checked. It needs a Storage, and a durable Config.
+func Transact(owner TransactionOwner) Task {
+	return Task{owner, func(q *Queue) rules {
+		h := &transactions{relaying: relaying{q: q, owner: owner}, owner: owner}
+		h.forget()
+		return h
+	}}
+}
+
+// forget drops everything that is in memory, except for the counters.
+func (h *transactions) forget() {
+	h.outbound.forget()
+	h.open, h.decided, h.timed = map[digest]*transaction{}, map[digest]stampKind{}, map[uint64]digest{}
+	h.undecided.Init()
+	h.times, h.UndecidedMessages, h.Releasing = timeline{}, 0, 0
+}
+
+func (h *transactions) cease(int64, *away) { h.drop() }
+
+func (h *transactions) drop() {
+	h.answerDecided(&h.q.work.out)
+	h.forget()
+}
+
+func (h *transactions) recover() {
+	s := &h.q.state
+	log := s.openShelf().log
+	s.seq = max(s.seq, log.Last())
+	log.Recovered()
+	counters := h.TransactionStats
+	damaged := s.scan(1, func(rec *store.Message, m *amqp.Message) {
+		it := item{msg: m, seq: rec.Seq, expires: rec.Expires, deliveries: rec.Deliveries, logged: true}
+		h.apply(s.lastUsed, h.transactionOf(m), &it, stampOf(m).kind)
+	})
+	h.Committed, h.RolledBack, h.GivenUp = counters.Committed, counters.RolledBack, counters.GivenUp
+	for _, seq := range damaged {
+		s.shelf.done(seq)
+	}
+	h.q.lost(len(damaged))
+}
+
+// transactionOf returns the open transaction of a message or notice. If there is none it opens one: see close.
+func (h *transactions) transactionOf(m *amqp.Message) *transaction {
+	headers := amqp.Headers(m.Header)
+	key, _ := headerDigest(headers, amqp.TransactionHeader)
+	t := h.open[key]
+	if t == nil {
+		t = &transaction{key: key, verdict: h.decided[key]}
+		t.terms, _ = termsOf(headers) // they were valid when it was published
+		h.open[key] = t
+	}
+	return t
+}
+
+// close forgets t if it has nothing in the log or on its way there, apart from its decision.
+func (h *transactions) close(t *transaction) {
+	if t.left+t.unstored+t.deciding == 0 {
+		delete(h.open, t.key)
+	}
+}
+
+func (h *transactions) take(now int64, ev *Event, out *effects) {
+	t, kind := h.transactionOf(ev.msg), stampOf(ev.msg).kind
+	defer h.close(t)
+	switch {
+	case kind == received:
+		h.checked(now, t, ev.msg)
+		out.answer(ev)
+	case kind == committed && t.verdict != 0 && ev.again: // it was sent before its decision, whose answer was lost too
+		out.answer(ev)
+	case t.verdict != 0 && kind != t.verdict:
+		out.refuseFor(ev, WasCommitted+Refusal(t.verdict-commits))
+	case kind == committed && h.UndecidedMessages+h.Releasing+len(h.decided) >= transactionsMax:
+		out.refuseFor(ev, TooMany)
+	case kind == committed:
+		t.unstored++
+		h.append(ev, now)
+	case h.decided[t.key] != 0 && t.routed == len(t.halves):
+		out.answer(ev)
+	case t.left+t.unstored == 0 && t.verdict == 0:
+		out.refuseFor(ev, Unknown)
+	default: // a repeated decision is appended too, because the first may still fail
+		t.verdict = kind
+		t.deciding++
+		h.append(ev, now+max(rememberMin, min(t.after*(int64(t.limit)+1), amqp.MaxExpiration)))
+	}
+}
+
+// append appends a publish to the log, with the given time as its expiry.
+func (h *transactions) append(ev *Event, at int64) {
+	s := &h.q.state
+	s.seq++
+	s.firm = true
+	s.receive(item{msg: ev.msg, seq: s.seq, expires: at})
+	s.firm = false
+	s.incoming.answer(ev.from, ev.seq)
+}
+
+func (h *transactions) stored(now int64, upTo uint64, ok bool, out *effects) {
+	s := &h.q.state
+	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
+		t, kind := h.transactionOf(c.msg), stampOf(c.msg).kind
+		if kind == committed {
+			t.unstored--
+		} else if t.deciding--; !ok && t.deciding == 0 {
+			t.verdict = h.decided[t.key]
+			h.schedule(now, t, t.due) // its time may have passed meanwhile
+		}
+		if ok {
+			h.apply(now, t, &c.item, kind)
+		}
+		switch answer := (confirm{c.from, c.pub, ok}); {
+		case c.from == nil:
+		case ok && kind == commits && t.routed < len(t.halves):
+			t.waiting = append(t.waiting, answer)
+		default:
+			out.confirms = append(out.confirms, answer)
+		}
+		if ok && kind == committed && t.place != nil && h.hasRoom() {
+			h.keep(c.seq, c.msg)
+		} else {
+			c.msg.Release(1)
+		}
+		h.close(t)
+	}
+}
+
+// apply applies a record that is stored, at a start too. Its message is borrowed.
+func (h *transactions) apply(now int64, t *transaction, it *item, kind stampKind) {
+	switch {
+	case h.decided[t.key] != 0:
+		h.q.state.shelf.done(it.seq)
+	case kind == committed:
+		h.addHalf(now, t, it)
+	default:
+		h.decide(now, t, it, kind)
+	}
+	h.close(t)
+}
+
+func (h *transactions) addHalf(now int64, t *transaction, it *item) {
+	t.halves = append(t.halves, it.seq)
+	t.bytes += int64(it.msg.Size)
+	t.left++
+	h.UndecidedMessages++
+	if t.place == nil {
+		t.place, t.began, t.checks = h.undecided.PushBack(t), it.expires, it.deliveries
+		if t.due = t.began + t.after + 1; t.checks > 0 { // rounded up: the millisecond of arrival is not over
+			t.due = now + t.after
+		}
+	}
+	if t.replyTo == "" && it.msg.Flags&amqp.FlagReplyTo != 0 {
+		f, _ := amqp.ParseFacts(it.msg.Header)
+		t.replyTo = string(f.ReplyTo)
+		h.schedule(now, t, t.due)
+	}
+}
+
+func (h *transactions) decide(now int64, t *transaction, it *item, verdict stampKind) {
+	t.verdict, h.decided[t.key], h.timed[it.seq] = verdict, verdict, t.key
+	h.times.add(now, due{it.expires, it.seq})
+	if t.place == nil {
+		return // its messages have failed, or had left before the start
+	}
+	h.undecided.Remove(t.place)
+	t.place = nil
+	delete(h.timed, t.halves[0])
+	h.UndecidedMessages -= len(t.halves)
+	h.Releasing += len(t.halves)
+	switch verdict {
+	case commits:
+		h.Committed++
+	case givesUp:
+		h.GivenUp++
+	case rollsBack:
+		h.RolledBack++
+		for _, seq := range t.halves {
+			h.settle(t, seq)
+		}
+		t.routed = len(t.halves)
+		return
+	}
+	h.line = append(h.line, t)
+}
+
+// schedule sets the time of t's next check. Without reply_to nobody can be asked, so it waits for its decision forever.
+func (h *transactions) schedule(now int64, t *transaction, at int64) {
+	if t.due = at; t.place != nil && t.replyTo != "" {
+		h.timed[t.halves[0]] = t.key
+		h.times.add(now, due{at, t.halves[0]})
+	}
+}
+
+// checked counts a check that has reached a consumer, once.
+func (h *transactions) checked(now int64, t *transaction, receipt *amqp.Message) {
+	count, _ := amqp.Headers(receipt.Header).Count(CheckCountHeader)
+	if t.place == nil || count != int64(t.checks)+1 {
+		return
+	}
+	h.Checks++
+	t.checks, t.resends = t.checks+1, 0
+	h.q.state.setDeliveries(&item{seq: t.halves[0], logged: true}, t.checks)
+	h.schedule(now, t, now+t.after)
+}
+
+// tick sends the checks that are due, and forgets old decisions.
+func (h *transactions) tick(now int64, out *effects) {
+	for range checksMax {
+		d, ok := h.times.peek(now)
+		if !ok {
+			return
+		}
+		h.times.pop()
+		key, ok := h.timed[d.seq]
+		switch t := h.open[key]; {
+		case !ok:
+		case h.decided[key] == 0:
+			if d.at == t.due && t.verdict == 0 {
+				h.ask(now, t, out)
+			}
+		case t != nil: // without the decision its messages would be undecided after a restart
+			h.times.add(now, due{now + rememberMin, d.seq})
+		default:
+			delete(h.timed, d.seq)
+			delete(h.decided, key)
+			h.q.state.shelf.done(d.seq)
+		}
+	}
+}
+
+// ask sends the next check of t, or gives t up after the last one. A check is sent again until it has been delivered,
+// because its queue may have lost it; a queue that still has it drops the copy.
+func (h *transactions) ask(now int64, t *transaction, out *effects) {
+	wait := min(t.after<<min(t.resends, 16), max(t.after, resendMax))
+	t.resends = uint8(min(int(t.resends)+1, math.MaxUint8))
+	h.schedule(now, t, now+wait)
+	if t.checks >= t.limit {
+		m := notice(givesUp, "", t.id)
+		h.take(now, &Event{msg: m}, out)
+		m.Release(1)
+		h.owner.GaveUp(t.id, len(t.halves), int(t.checks))
+		return
+	}
+	m := notice(check, t.replyTo, t.id,
+		amqp.Field{Name: CheckCountHeader, Value: int64(t.checks) + 1}, amqp.Field{Name: ReleasedHeader, Value: t.id})
+	for _, to := range h.owner.Route(m, nil) {
+		if to.cfg.Type != Stream { // it would keep all copies, and report no delivery
+			to.Post(Publish(m, nil, 0))
+		}
+	}
+	m.Release(1)
+}
+
+func (h *transactions) proceed(now int64, out *effects) {
+	s := &h.q.state
+	if s.halted {
+		h.answerDecided(out)
+		return
+	}
+	h.tick(now, out)
+	h.pass(now, out)
+	if len(h.open) == 0 {
+		s.arena.Shrink()
+		if len(h.decided) == 0 && h.times.n > 0 || len(h.decided)+h.times.n == 0 && h.used {
+			h.forget() // maps do not shrink
+		}
+	}
+}
+
+func (h *transactions) glance(g *glance) {
+	g.Transactions = h.TransactionStats
+	g.Transactions.Undecided, g.Transactions.Remembered = h.undecided.Len(), len(h.decided)
+	if first := h.undecided.Front(); first != nil {
+		g.Transactions.Oldest = first.Value.(*transaction).began
+	}
+}
+
+func (h *transactions) deadline() int64 {
+	if h.q.state.halted {
+		return 0
+	}
+	at := h.times.next()
+	if h.retryAt != 0 && (at == 0 || h.retryAt < at) {
+		at = h.retryAt
+	}
+	return byTheClock(at)
+}

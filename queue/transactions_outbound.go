@@ -1,0 +1,263 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// outbound is the part of transactions that brings the messages of decided transactions to their queues. Each queue
+// gets them in the order of the decisions. A queue that is down or slow holds up its own messages only, which wait in
+// the log. After a restart all unsettled messages are routed again, and queues recognise those that they have by the
+// stamps.
+type outbound struct {
+	line         []*transaction // decided, and not completely routed
+	parcels      map[uint64]*parcel
+	destinations map[*Queue]*destination
+	retryAt      int64 // when the first stalled destination is tried again, Unix milliseconds; 0: none is stalled
+
+	kept    map[uint64]*amqp.Message // messages in memory, by number; nil for one that is lost
+	memory  int64                    // bytes of kept
+	reading *[]uint64                // numbers of the messages being read; nil if there is no read
+	used    bool                     // there have been parcels since forget
+}
+
+// A parcel is a routed message.
+type parcel struct {
+	of   *transaction
+	left int // destinations that do not have it
+}
+
+// A destination is a queue with parcels to get.
+type destination struct {
+	*courier
+	seqs    []uint64 // numbers of the messages, in order; 0 for one that has arrived
+	first   uint64   // number of the publish of seqs[0]
+	next    int      // index of the next one to send
+	retryAt int64    // 0 unless the queue has refused one
+}
+
+// keptMax is the size of the messages that a queue of transactions keeps in memory, in bytes.
+const keptMax = 16 << 20
+
+func (r *outbound) forget() {
+	r.dropKept()
+	*r = outbound{parcels: map[uint64]*parcel{}, destinations: map[*Queue]*destination{}}
+}
+
+func (r *outbound) dropKept() {
+	for seq := range r.kept {
+		r.unkeep(seq)
+	}
+	r.kept = nil
+}
+
+func (h *transactions) hasRoom() bool { return h.memory < keptMax && !h.q.state.depot.cache.Full() }
+
+// keep takes over a reference to message seq. m is nil if the message is lost.
+func (r *outbound) keep(seq uint64, m *amqp.Message) {
+	if r.unkeep(seq); r.kept == nil {
+		r.kept = make(map[uint64]*amqp.Message)
+	}
+	r.kept[seq] = m
+	r.memory += (&item{msg: m}).weight()
+}
+
+func (r *outbound) unkeep(seq uint64) {
+	m, ok := r.kept[seq]
+	if !ok {
+		return
+	}
+	delete(r.kept, seq)
+	if r.memory -= (&item{msg: m}).weight(); m != nil {
+		m.Release(1)
+	}
+}
+
+// settle removes a message of t from the log.
+func (h *transactions) settle(t *transaction, seq uint64) {
+	h.unkeep(seq)
+	h.q.state.shelf.done(seq)
+	h.Releasing--
+	t.left--
+}
+
+// answerDecided confirms the stored decisions whose messages this node will not route.
+func (h *transactions) answerDecided(out *effects) {
+	for _, t := range h.line {
+		out.confirms, t.waiting = append(out.confirms, t.waiting...), nil
+	}
+}
+
+// pass routes and sends all that it can, and starts reading the next messages that are not in memory.
+func (h *transactions) pass(now int64, out *effects) {
+	missing := h.route(out)
+	h.retryAt = 0
+	for to, d := range h.destinations {
+		if more := h.send(now, d); more != nil {
+			missing = more
+		}
+		d.flush()
+		if len(d.seqs) == 0 {
+			delete(h.destinations, to)
+		} else if d.retryAt != 0 && d.flying == 0 && (h.retryAt == 0 || d.retryAt < h.retryAt) {
+			h.retryAt = d.retryAt
+		}
+	}
+	if missing != nil && h.reading == nil {
+		h.read(missing)
+	}
+}
+
+// route gives the messages of the line to their destinations. If it has to stop at one that is not in memory, it
+// returns the numbers of that one and of some that follow.
+func (h *transactions) route(out *effects) (missing []uint64) {
+	for len(h.line) > 0 {
+		t := h.line[0]
+		for ; t.routed < len(t.halves); t.routed++ {
+			m, ok := h.kept[t.halves[t.routed]]
+			if ok {
+				h.address(t, t.halves[t.routed], m)
+				continue
+			}
+			for _, t := range h.line[:min(len(h.line), relayMax)] {
+				rest := t.halves[t.routed:]
+				missing = append(missing, rest[:min(len(rest), relayMax-len(missing))]...)
+			}
+			return missing
+		}
+		out.confirms, t.waiting = append(out.confirms, t.waiting...), nil
+		h.line[0] = nil
+		h.line = h.line[1:]
+		h.close(t)
+	}
+	return nil
+}
+
+// address finds the destinations of a message. m is nil if it is lost.
+func (h *transactions) address(t *transaction, seq uint64, m *amqp.Message) {
+	switch {
+	case m == nil:
+		h.found = h.found[:0]
+	case t.verdict == givesUp:
+		h.found = h.owner.RouteAbandoned(m, h.found[:0])
+	default:
+		h.found = h.owner.Route(m, h.found[:0])
+	}
+	if h.used = true; len(h.found) == 0 {
+		h.settle(t, seq)
+		return
+	}
+	h.parcels[seq] = &parcel{t, len(h.found)}
+	for _, to := range h.found {
+		d := h.destinations[to]
+		if d == nil {
+			d = new(destination)
+			d.courier = newCourier(h.q, to, func(now int64, numbers []uint64, ok bool) {
+				h.answered(now, d, numbers, ok)
+			})
+			h.destinations[to] = d
+		}
+		d.seqs = append(d.seqs, seq)
+	}
+	clear(h.found)
+}
+
+// send sends the next messages to d. Its result is that of route.
+func (h *transactions) send(now int64, d *destination) (missing []uint64) {
+	if d.retryAt != 0 {
+		if d.flying > 0 || now < d.retryAt {
+			return nil
+		}
+		d.retryAt, d.next = 0, 0
+	}
+	defer d.trim()
+	for ; d.next < len(d.seqs) && d.flying < relayMax; d.next++ {
+		seq := d.seqs[d.next]
+		switch m, ok := h.kept[seq]; {
+		case seq == 0:
+		case !ok:
+			return slices.Clone(d.seqs[d.next:min(len(d.seqs), d.next+relayMax)])
+		case m == nil:
+			h.arrived(d, d.next)
+		case h.parcels[seq].of.verdict == givesUp:
+			letter := h.q.state.own(m)
+			stamp{kind: abandoned}.put(letter)
+			d.add(letter, d.first+uint64(d.next), true)
+			letter.Release(1)
+		default:
+			d.add(m, d.first+uint64(d.next), false)
+		}
+	}
+	return nil
+}
+
+// trim removes the messages that have arrived from the front.
+func (d *destination) trim() {
+	for len(d.seqs) > 0 && d.seqs[0] == 0 {
+		d.seqs, d.first, d.next = d.seqs[1:], d.first+1, d.next-1
+	}
+}
+
+func (h *transactions) answered(now int64, d *destination, numbers []uint64, ok bool) {
+	if !ok {
+		d.retryAt = now + retry
+		return
+	}
+	for _, number := range numbers {
+		h.arrived(d, int(number-d.first))
+	}
+	d.trim()
+}
+
+// arrived records that d has its message i.
+func (h *transactions) arrived(d *destination, i int) {
+	seq := d.seqs[i]
+	d.seqs[i] = 0
+	p := h.parcels[seq]
+	if p.left--; p.left == 0 {
+		delete(h.parcels, seq)
+		h.settle(p.of, seq)
+		h.close(p.of)
+	}
+}
+
+// read starts reading message seqs[0], and those of the others that fit into the same read. None of them is settled
+// before the result arrives, because each still has to be routed or sent.
+func (h *transactions) read(seqs []uint64) {
+	if !h.hasRoom() {
+		h.dropKept()
+	}
+	first := seqs[0]
+	seqs = slices.DeleteFunc(seqs, func(seq uint64) bool {
+		_, kept := h.kept[seq]
+		return kept || seq < first
+	})
+	h.reading = &seqs
+	s := &h.q.state
+	s.readBack(seqs, h.q, func(_ int64, list []store.Message) bool {
+		if h.reading != &seqs {
+			return false
+		}
+		h.reading = nil
+		h.haveRead(seqs, list)
+		return true
+	})
+}
+
+func (h *transactions) haveRead(seqs []uint64, list []store.Message) {
+	lost := 0
+	for _, seq := range seqs {
+		i, found := find(list, seq)
+		if !found && i == len(list) && i > 0 {
+			break // the rest did not fit
+		}
+		var it item
+		if !found || !h.q.state.itemOf(&list[i], &it) {
+			lost++
+		}
+		h.keep(seq, it.msg)
+	}
+	h.q.lost(lost)
+}
