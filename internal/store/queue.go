@@ -137,9 +137,10 @@ func (q *Queue) stir() {
 
 // found holds the results of recovery for a queue, other than its messages.
 type found struct {
-	timed []Timed // kept until Recovered is called
-	marks []Mark  // of a replicated queue; kept until Marks is called
-	gap   gap     // of a replicated queue, see Whole
+	timed []Timed  // kept until Recovered is called
+	torn  []uint64 // likewise
+	marks []Mark   // of a replicated queue; kept until Marks is called
+	gap   gap      // of a replicated queue, see Whole
 }
 
 // atStart returns q.found for writing, and allocates it if necessary.
@@ -410,6 +411,10 @@ type Found struct {
 	Expires   bool    // some of them may expire
 	Delivered uint64  // messages up to this number may have been delivered
 	Timed     []Timed // messages with FlagTimed, in order
+
+	// Torn lists the messages with FlagTimed, live or not, that lie behind a torn write, in order. They were never
+	// reported as durable, and earlier messages may be missing. A disk fault near the end of a file looks the same.
+	Torn []uint64
 }
 
 // Timed is the expiry time of a message, for a queue that needs it regardless of the message's position.
@@ -429,7 +434,7 @@ func (q *Queue) Recovered() Found {
 				all.Timed = append(all.Timed, t)
 			}
 		}
-		f.timed = nil
+		all.Torn, f.timed, f.torn = f.torn, nil, nil
 		q.asked()
 	}
 	return all

@@ -405,6 +405,12 @@ func (r *recovery) segment(f *file, last bool) error {
 	var q *Queue
 	var hole int64 // offset of the latest damage; 0: none
 	var behind []*Queue
+	type suspect struct {
+		q    *Queue
+		seq  uint64
+		hole int64
+	}
+	var suspects []suspect // see Found.Torn
 	err := r.read(f, last, func(e *entry) {
 		if e.typ == typeHole {
 			hole = int64(e.off)
@@ -423,6 +429,9 @@ func (r *recovery) segment(f *file, last bool) error {
 				}
 				if q.last = e.seq; e.typ == typeMessage {
 					r.insert(q, f, e)
+					if hole > 0 && e.flags&FlagTimed != 0 {
+						suspects = append(suspects, suspect{q, e.seq, hole})
+					}
 				}
 			}
 		case typeSettle:
@@ -450,6 +459,12 @@ func (r *recovery) segment(f *file, last bool) error {
 			q = nil
 		}
 	})
+	for _, m := range suspects {
+		if f.end-m.hole <= s.doubtful() {
+			at := m.q.atStart()
+			at.torn = append(at.torn, m.seq)
+		}
+	}
 	for _, q := range behind {
 		if at := q.found; f.end-at.gap.off > s.doubtful() {
 			at.gap = gap{}
