@@ -195,6 +195,7 @@ func (s *state) coldFrom(level uint8, first uint64) *cold {
 	l := &s.ready.levels[level]
 	if l.cold == nil {
 		l.cold = &cold{extent: extent{first: first}}
+		s.detachRecords(first) // with mirrors, records are appended before their messages enter the queue
 	}
 	return l.cold
 }
@@ -459,7 +460,7 @@ func (s *state) recover() (unread int) {
 	s.seq = max(s.seq, last)
 	sh.pending.safe = last
 	found := sh.log.Recovered()
-	records := s.loadLedger(s.lastUsed, &found)
+	s.loadLedger(s.lastUsed, &found)
 	if found.Messages == 0 {
 		return 0
 	}
@@ -477,8 +478,7 @@ func (s *state) recover() (unread int) {
 		add(0, found.Messages, found.Bytes)
 	} else {
 		sh.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
-			_, record := records[seq]
-			if level := s.ready.level(priority); !record && sh.levels.put(seq, level) {
+			if level := s.ready.level(priority); !s.dedup.isRecord(seq) && sh.levels.put(seq, level) {
 				add(level, 1, bytes)
 			}
 		})
@@ -487,9 +487,6 @@ func (s *state) recover() (unread int) {
 		if s.ready.levels[l].cold != nil {
 			s.tally(uint8(l))
 		}
-	}
-	for seq, size := range records {
-		s.detachRecord(seq, size)
 	}
 	if s.set.Dedup.Queued {
 		s.loadQueued(s.lastUsed)

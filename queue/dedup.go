@@ -29,7 +29,7 @@ const (
 	ownScope = 0 // of the ids in x-deduplication-header
 	txScope  = 1 // of the stamps of transactions
 
-	windowsMax       = 64       // beyond it the window that was used longest ago is forgotten
+	windowsMax       = 64       // beyond it the exchange that was heard longest ago is forgotten
 	producerBytesMax = 16 << 20 // bytes; beyond it the producers that were heard longest ago are forgotten
 	repeatsMax       = 16 << 20 // bytes of repeated messages that are kept in case the first copy fails
 	sweepDelay       = 10_000   // milliseconds for which an expired id may still take memory
@@ -90,7 +90,7 @@ func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 	if rule := &s.set.Dedup; m.Features&amqp.Deduplicated != 0 && *rule != (Deduplication{}) {
 		switch id.header.id, ok = headerDigest(headers, amqp.DeduplicationHeader); {
 		case ok && rule.Queued:
-			id.has |= byQueued
+			id.has, id.header.expires = id.has|byQueued, s.expiry(now, m)
 		case ok:
 			id.has, id.header.expires = id.has|byWindow, rule.expiry(now, headers)
 		}
@@ -103,11 +103,10 @@ const TTLHeader = "x-cache-ttl"
 // expiry returns until when the id of a message with these headers counts; 0: no limit.
 func (rule *Deduplication) expiry(now int64, headers amqp.RawTable) int64 {
 	ttl, ok := headers.Count(TTLHeader)
-	if !ok || ttl == 0 {
-		ttl = rule.TTL
-	}
-	if ttl == 0 {
-		return 0
+	if !ok {
+		if ttl = rule.TTL; ttl == 0 {
+			return 0
+		}
 	}
 	return now + min(ttl, amqp.MaxExpiration)
 }
@@ -120,22 +119,21 @@ func IsLetter(m *amqp.Message) bool {
 }
 
 // screen identifies a new message, and reports whether it has dealt with it because it is a duplicate. Otherwise s.id
-// is set for publish. Dead letters and moved messages are not repeats of a publisher, and always pass.
+// is set for publish. Moved messages always pass. So do dead letters, which are not repeats of a publisher, unless
+// the queue holds another message with their id.
 func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
-	if ev.role == carried || ev.role == lettered && ev.msg.Stamp() == "" && IsLetter(ev.msg) {
+	if ev.role == carried {
 		return false
 	}
-	s.identify(now, ev.msg, &s.id)
+	if s.identify(now, ev.msg, &s.id); ev.role == lettered && s.id.stamp.kind == unstamped && IsLetter(ev.msg) {
+		s.id.has &^= lasting
+	}
 	d := s.dedup
 	if d == nil || !d.knows(now, &s.id) {
 		return false
 	}
-	if s.id.stamp.kind != check {
-		s.count().Duplicates++
-	}
-	out.traceStep(ev.msg, trace.Duplicate)
 	if len(d.unsafe) == 0 {
-		out.answer(ev)
+		s.leaveOut(ev, out)
 		return true
 	}
 	r := repeat{*ev, d.unsafe[len(d.unsafe)-1].seq}
@@ -145,14 +143,27 @@ func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
 	}
 	if r.msg != nil || r.from != nil {
 		d.repeats = append(d.repeats, r)
+	} else {
+		s.leaveOut(ev, out)
 	}
 	return true
+}
+
+// leaveOut confirms and counts a duplicate. Its message may be nil.
+func (s *state) leaveOut(ev *Event, out *effects) {
+	out.answer(ev)
+	if ev.msg != nil {
+		if out.traceStep(ev.msg, trace.Duplicate); stampOf(ev.msg).kind == check {
+			return
+		}
+	}
+	s.count().Duplicates++
 }
 
 func (d *dedup) knows(now int64, id *identity) bool {
 	return id.has&bySequence != 0 && d.producers[id.producer].has(id.sequence) ||
 		id.has&byWindow != 0 && d.windows[ownScope].has(now, id.header.id) ||
-		id.has&byQueued != 0 && d.queued.has(id.header.id) ||
+		id.has&byQueued != 0 && d.queued.has(now, id.header.id) ||
 		id.has&byStamp != 0 && d.windows[id.stamp.scope].has(now, id.stamp.id)
 }
 
@@ -179,8 +190,11 @@ func (s *state) accept(now int64, m *amqp.Message) {
 // learn adds the ids of message seq, to the ledger too.
 func (s *state) learn(now int64, id *identity, seq uint64) {
 	d, stored := s.openDedup(), s.keepsLedger()
+	if !stored && id.has&lasting != 0 {
+		d.ledger.due = true // the queue may gain mirrors
+	}
 	if id.has&byQueued != 0 {
-		d.queued.add(id.header.id, seq)
+		d.queued.add(id.header, seq)
 	}
 	if id.has&byWindow != 0 {
 		d.remember(now, ownScope, s.set.Dedup.Size, id.header, stored)
@@ -200,7 +214,8 @@ func (d *dedup) remember(now int64, scope uint64, size int, e knownID, stored bo
 	w := d.windows[scope]
 	if w == nil {
 		if len(d.windows) == windowsMax {
-			delete(d.windows, slices.MinFunc(slices.Collect(maps.Keys(d.windows)), func(a, b uint64) int {
+			gates := slices.DeleteFunc(slices.Collect(maps.Keys(d.windows)), func(n uint64) bool { return n <= txScope })
+			delete(d.windows, slices.MinFunc(gates, func(a, b uint64) int {
 				return cmp.Compare(d.windows[a].used, d.windows[b].used)
 			}))
 		}
@@ -250,13 +265,26 @@ func (d *dedup) producersByAge() []digest {
 	})
 }
 
-// disown takes back the ids of message seq, which the queue does not have. seq is 0 if they never counted.
+// turnDown records the sequence number of the current message, which the queue refuses. So the number does not count
+// even when its gap closes.
+func (s *state) turnDown() {
+	if s.id.has&bySequence == 0 {
+		return
+	}
+	d, n := s.openDedup(), span{s.id.sequence, s.id.sequence}
+	if p := d.producers[s.id.producer]; p != nil && p.refused.has(n.from) {
+		return
+	}
+	if d.hear(s.id.producer, n, false); s.keepsLedger() {
+		d.ledger.endRun()
+		d.ledger.addSpan(entryRefused, s.id.producer, n)
+	}
+}
+
+// disown takes back the ids of message seq, which the log has failed to store.
 func (d *dedup) disown(id *identity, seq uint64) {
 	if id.has&bySequence != 0 {
 		d.hear(id.producer, span{id.sequence, id.sequence}, false)
-	}
-	if seq == 0 {
-		return
 	}
 	d.queued.remove(seq)
 	if w := d.windows[ownScope]; w != nil && id.has&byWindow != 0 {
@@ -276,6 +304,9 @@ func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *effec
 		if a := &d.unsafe[n]; !ok {
 			d.disown(&a.identity, a.seq)
 			d.ledger.wrong = d.ledger.wrong || a.has&lasting != 0
+			if it, ready := s.ready.remove(a.seq); ready { // its repeat will take its place
+				it.msg.Release(1)
+			}
 		}
 	}
 	if d.unsafe = d.unsafe[:copy(d.unsafe, d.unsafe[n:])]; len(d.unsafe) == 0 {
@@ -288,7 +319,7 @@ func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *effec
 	d.takeRepeats(n, func(ev *Event) {
 		switch {
 		case ok:
-			out.answer(ev)
+			s.leaveOut(ev, out)
 		case ev.msg != nil && !s.halted:
 			q.rules.take(now, ev, out)
 			out.flushDeliveries() // a message that was delivered at once is still borrowed
@@ -336,8 +367,8 @@ func (s *state) unqueuePurged() {
 	old := s.dedup.queued
 	s.dedup.queued = queued{}
 	stays := func(seq uint64) {
-		if id, ok := old.bySeq[seq]; ok {
-			s.dedup.queued.add(id, seq)
+		if id, ok := old.bySeq[seq]; ok && old.ids[id].seq == seq {
+			s.dedup.queued.add(knownID{id, old.ids[id].expires}, seq)
 		}
 	}
 	for i := range s.unacked.slots {
@@ -349,7 +380,7 @@ func (s *state) unqueuePurged() {
 // sweep forgets expired ids when that is due, and frees the memory of those that are gone.
 func (s *state) sweep(now int64) {
 	d := s.dedup
-	if d.sweepAt != 0 && d.sweepAt <= now {
+	if s.retryLedger(now); d.sweepAt != 0 && d.sweepAt <= now {
 		d.sweepAt = 0
 		for scope, w := range d.windows {
 			before := len(w.at)

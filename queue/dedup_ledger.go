@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -11,8 +12,9 @@ import (
 
 // A ledger keeps the ids that outlive their messages in the queue's own log, so that they are stored and mirrored with
 // them. Each batch of messages is followed by a record with their ids, and is confirmed only together with it. If a
-// crash separates the two, the messages are the last ones in the log, and the next start takes the ids from them. Now
-// and then a record is a snapshot with all ids, and replaces the earlier ones.
+// crash separates the two, the messages are the last ones in the log, and the next start takes the ids from them. It
+// does the same behind a torn write, where a record may lack its messages. Now and then a record is a snapshot with all
+// ids, and replaces the earlier ones.
 //
 // The records have numbers like messages. Within a cold part they count as detached.
 type ledger struct {
@@ -23,16 +25,39 @@ type ledger struct {
 	run    sequences // not in draft yet, if running
 	runs   bool
 
-	records []uint64 // numbers of the live records, ascending
+	records []liveRecord // ascending
+	bytes   int64        // of records
 	flying  []covering
 	stored  uint64 // highest number that the log has reported as durable
 
 	whole int  // bytes of the last snapshot
 	since int  // bytes of the records after it, with their overhead
-	due   bool // a record has failed, so the next one has to be a snapshot
+	due   bool // the log lacks some ids, so the next record has to be a snapshot
 	wrong bool // records may have ids that were taken back, so a snapshot is needed at once
 
 	unsure func(digest) bool // reports the ids of ownScope that must not be stored yet; may be nil
+}
+
+type liveRecord struct {
+	seq  uint64
+	size int
+}
+
+// find returns the index of the first live record with a number of at least seq.
+func (l *ledger) find(seq uint64) int {
+	return sort.Search(len(l.records), func(i int) bool { return l.records[i].seq >= seq })
+}
+
+func (l *ledger) add(seq uint64, size int) {
+	l.records, l.bytes = append(l.records, liveRecord{seq, size}), l.bytes+int64(size)
+}
+
+// remove removes the records from index i to before end.
+func (l *ledger) remove(i, end int) {
+	for _, r := range l.records[i:end] {
+		l.bytes -= int64(r.size)
+	}
+	l.records = slices.Delete(l.records, i, end)
 }
 
 type sequences struct {
@@ -61,6 +86,7 @@ const (
 	ledgerReach    = 4096 // most numbers from a message to the record with its ids
 	recordOverhead = 256  // approximate cost of a live record besides its entries, in bytes
 	snapshotMin    = 256 << 10
+	ledgerRetry    = 1000 // milliseconds from a record that has failed to the next attempt
 )
 
 // keepsLedger reports whether the queue's messages can outlive this node's process.
@@ -105,6 +131,17 @@ func (s *state) openLedger() {
 	}
 }
 
+// retryLedger appends a snapshot some time after a record has failed, in case no further message causes one.
+func (s *state) retryLedger(now int64) {
+	switch d := s.dedup; {
+	case !d.ledger.due || !s.keepsLedger() || s.closed():
+	case d.sweepAt == 0 || d.sweepAt > now+ledgerRetry:
+		d.sweepAt = now + ledgerRetry
+	case d.sweepAt <= now:
+		s.appendLedger()
+	}
+}
+
 // flushLedger appends a record if there is anything to store.
 func (s *state) flushLedger() {
 	if l := &s.dedup.ledger; len(l.draft) > 0 || l.runs || l.wrong {
@@ -128,18 +165,22 @@ func (s *state) appendLedger() {
 	s.rec = store.Message{Seq: s.seq, Expires: ledgerTime, Flags: store.FlagTimed, Body: body, Memory: buf}
 	sh.log.Message(&s.rec)
 	s.rec, sh.appended = store.Message{}, true
-	s.detachRecord(s.seq, len(body))
-	l.records, l.flying = append(l.records, s.seq), append(l.flying, covering{s.seq, l.first, snapshot})
+	l.add(s.seq, len(body))
+	s.detachRecords(s.seq)
+	l.flying = append(l.flying, covering{s.seq, l.first, snapshot})
 	if l.draft, l.first, l.scoped = l.draft[:0], 0, false; cap(l.draft) > snapshotMin {
 		l.draft = nil
 	}
 }
 
-// detachRecord keeps a record out of the cold part. With priorities that is not needed, because the record has no
-// level.
-func (s *state) detachRecord(seq uint64, size int) {
-	if c := s.ready.levels[0].cold; c != nil && s.shelf.levels == nil {
-		c.detach(seq, size)
+// detachRecords keeps the records from a number on out of the cold part. With priorities that is not needed, because a
+// record has no level.
+func (s *state) detachRecords(from uint64) {
+	if c := s.ready.levels[0].cold; c != nil && s.dedup != nil && s.shelf.levels == nil {
+		l := &s.dedup.ledger
+		for _, r := range l.records[l.find(from):] {
+			c.detach(r.seq, r.size)
+		}
 	}
 }
 
@@ -181,9 +222,10 @@ func (s *state) resolveLedger(upTo uint64, ok bool) {
 	n := 0
 	for ; n < len(l.flying) && l.flying[n].seq <= upTo; n++ {
 		c := l.flying[n]
-		switch i, _ := slices.BinarySearch(l.records, c.seq); {
+		switch i := l.find(c.seq); {
 		case !ok:
-			l.records, l.due = slices.Delete(l.records, i, i+1), true
+			l.remove(i, i+1)
+			l.due = true
 			s.ready.levels[0].cold.settled(c.seq)
 		case c.snapshot:
 			s.settleLedger(i)
@@ -195,15 +237,15 @@ func (s *state) resolveLedger(upTo uint64, ok bool) {
 // settleLedger settles the first n records.
 func (s *state) settleLedger(n int) {
 	l := &s.dedup.ledger
-	for _, seq := range l.records[:n] {
-		s.done(&item{seq: seq, logged: true})
+	for _, r := range l.records[:n] {
+		s.done(&item{seq: r.seq, logged: true})
 	}
-	l.records = slices.Delete(l.records, 0, n)
+	l.remove(0, n)
 }
 
-// loadLedger reads the ids from the records that found lists, and removes these from its counts. It returns the sizes
-// of the records, by number. The ids in a damaged record are lost.
-func (s *state) loadLedger(now int64, found *store.Found) (sizes map[uint64]int) {
+// loadLedger reads the ids from the records that found lists, and removes these from its counts. The ids in a damaged
+// record are lost.
+func (s *state) loadLedger(now int64, found *store.Found) {
 	var records []uint64
 	found.Timed = slices.DeleteFunc(found.Timed, func(t store.Timed) bool {
 		if t.Expires == ledgerTime {
@@ -212,25 +254,50 @@ func (s *state) loadLedger(now int64, found *store.Found) (sizes map[uint64]int)
 		return t.Expires == ledgerTime
 	})
 	if records == nil {
-		return nil
+		return
 	}
 	slices.Sort(records)
 	records = slices.Compact(records)
 	d, log := s.openDedup(), s.shelf.log
-	d.ledger.records, sizes = records, make(map[uint64]int, len(records))
+	l := &d.ledger
 	for _, seq := range records {
 		_, size := log.Count(seq, seq)
-		sizes[seq] = int(size)
-		found.Messages--
-		found.Bytes -= size
-		d.ledger.since += int(size) + recordOverhead
+		l.add(seq, int(size))
 	}
-	for rest := records; len(rest) > 0; {
+	found.Messages -= len(records)
+	found.Bytes -= l.bytes
+	l.since = int(l.bytes) + len(records)*recordOverhead
+
+	// The first record always counts: it is empty, or it has replaced the earlier ones, and so was durable.
+	first, end := records[0], s.seq
+	records = slices.DeleteFunc(records, func(seq uint64) bool {
+		_, torn := slices.BinarySearch(found.Torn, seq)
+		return torn && seq != first
+	})
+	last := records[len(records)-1]
+	if i := l.find(last + 1); i < len(l.records) {
+		l.wrong, end = true, l.records[i].seq
+	}
+	s.replayRecords(now, records)
+	s.scan(max(last, end-min(end, ledgerReach))+1, func(rec *store.Message, m *amqp.Message) {
+		if rec.Flags&flagFirm != 0 {
+			var id identity
+			s.identify(now, m, &id)
+			id.has &= lasting
+			s.learn(now, &id, rec.Seq)
+			l.wrong = true
+		}
+	})
+}
+
+// replayRecords reads the records with the given numbers, and applies them.
+func (s *state) replayRecords(now int64, rest []uint64) {
+	for len(rest) > 0 {
 		last := readNow(func(done func([]store.Message, error)) {
-			log.ReadEach(rest[:min(len(rest), fetchMax)], loadBytes, done)
+			s.shelf.log.ReadEach(rest[:min(len(rest), fetchMax)], loadBytes, done)
 		}, func(rec *store.Message) {
 			if rec.Err == nil {
-				d.replay(now, rec.Body)
+				s.dedup.replay(now, rec.Body)
 			}
 		})
 		if last == 0 {
@@ -239,16 +306,15 @@ func (s *state) loadLedger(now int64, found *store.Found) (sizes map[uint64]int)
 		i, _ := slices.BinarySearch(rest, last+1)
 		rest = rest[i:]
 	}
-	s.scan(max(records[len(records)-1], s.seq-min(s.seq, ledgerReach))+1, func(rec *store.Message, m *amqp.Message) {
-		if rec.Flags&flagFirm != 0 {
-			var id identity
-			s.identify(now, m, &id)
-			id.has &= lasting
-			s.learn(now, &id, rec.Seq)
-			d.ledger.wrong = true
-		}
-	})
-	return sizes
+}
+
+// isRecord reports whether a number in the log belongs to the ledger. d may be nil.
+func (d *dedup) isRecord(seq uint64) bool {
+	if d == nil {
+		return false
+	}
+	i := d.ledger.find(seq)
+	return i < len(d.ledger.records) && d.ledger.records[i].seq == seq
 }
 
 // replay applies the entries of a record.
@@ -284,8 +350,8 @@ func (d *dedup) replay(now int64, body []byte) {
 func (s *state) loadQueued(now int64) {
 	s.scan(1, func(rec *store.Message, m *amqp.Message) {
 		var id identity
-		if s.identify(now, m, &id); id.has&byQueued != 0 && !IsLetter(m) && !s.openDedup().queued.has(id.header.id) {
-			s.dedup.queued.add(id.header.id, rec.Seq)
+		if s.identify(now, m, &id); id.has&byQueued != 0 {
+			s.openDedup().queued.add(knownID{id.header.id, rec.Expires}, rec.Seq)
 		}
 	})
 }

@@ -90,29 +90,36 @@ func (w *window) compact() {
 
 // queued holds the ids that count while their messages are in the queue.
 type queued struct {
-	ids   map[digest]struct{}
+	ids   map[digest]carrier
 	bySeq map[uint64]digest
 }
 
-func (v *queued) has(id digest) bool {
-	_, ok := v.ids[id]
-	return ok
+// A carrier is the latest message with an id. It may expire long before it reaches the head and is dropped.
+type carrier struct {
+	seq     uint64
+	expires int64 // Unix milliseconds; 0: never
+}
+
+func (v *queued) has(now int64, id digest) bool {
+	c, ok := v.ids[id]
+	return ok && (c.expires == 0 || c.expires > now)
 }
 
 // add adds the id of message seq. Beyond WindowMax it does not, so duplicates pass.
-func (v *queued) add(id digest, seq uint64) {
+func (v *queued) add(e knownID, seq uint64) {
 	if v.ids == nil {
-		v.ids, v.bySeq = make(map[digest]struct{}), make(map[uint64]digest)
+		v.ids, v.bySeq = make(map[digest]carrier), make(map[uint64]digest)
 	}
-	if len(v.ids) < WindowMax {
-		v.ids[id], v.bySeq[seq] = struct{}{}, id
+	if len(v.bySeq) < WindowMax {
+		v.ids[e.id], v.bySeq[seq] = carrier{seq, e.expires}, e.id
 	}
 }
 
 func (v *queued) remove(seq uint64) {
 	if id, ok := v.bySeq[seq]; ok {
-		delete(v.bySeq, seq)
-		delete(v.ids, id)
+		if delete(v.bySeq, seq); v.ids[id].seq == seq {
+			delete(v.ids, id)
+		}
 	}
 }
 

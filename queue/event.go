@@ -69,7 +69,7 @@ func PublishNeeded(m *amqp.Message, from Publisher, seq uint64) Event {
 }
 
 // PublishLetter returns the event for a dead letter. It is refused only if the queue should have stored the message and
-// could not.
+// could not. from may be nil.
 func PublishLetter(m *amqp.Message, from Mover) Event {
 	return Event{kind: kindPublish, msg: m, from: from, role: lettered}
 }
@@ -85,7 +85,9 @@ func PublishMoved(m *amqp.Message, from Carrier, seq uint64) Event {
 func (ev *Event) origin() *store.Origin {
 	switch ev.role {
 	case lettered:
-		return ev.from.(Mover).Origin()
+		if m, ok := ev.from.(Mover); ok {
+			return m.Origin()
+		}
 	case carried:
 		if c, ok := ev.from.(Carrier); ok { // else it comes from another node
 			return c.OriginOf(ev.seq)

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"cmp"
+
 	"github.com/warrenmq/warren/amqp"
 )
 
@@ -10,7 +12,7 @@ import (
 // passed on too, and the queues that have the first copy recognise its stamp.
 type gate struct {
 	relaying
-	rule  Deduplication
+	rule  func() Deduplication
 	scope uint64
 
 	passages []*passage // in order of arrival, from the first that is not answered
@@ -33,9 +35,10 @@ type passage struct {
 	repeats []Event // later publishes of the id, with copies of their messages
 }
 
-// Deduplicate returns the task of passing on each id once. rule must have a Size. scope distinguishes the exchange from
-// all others that the destinations may have heard of, and is the same on all nodes.
-func Deduplicate(owner RelayOwner, rule Deduplication, scope uint64) Task {
+// Deduplicate returns the task of passing on each id once. The queue's runner calls rule for each message, and the
+// result must have a Size. scope distinguishes the exchange from all others that the destinations may have heard of,
+// and is the same on all nodes.
+func Deduplicate(owner RelayOwner, rule func() Deduplication, scope uint64) Task {
 	return Task{owner, func(q *Queue) rules {
 		return &gate{relaying: relaying{q: q, owner: owner}, rule: rule, scope: scope + txScope + 1}
 	}}
@@ -60,22 +63,22 @@ func (g *gate) take(now int64, ev *Event, out *effects) {
 	}
 	d := s.openDedup()
 	if d.windows[ownScope].has(now, p.entry.id) {
-		s.count().Duplicates++
 		if first := g.unsure[p.entry.id]; first != nil {
 			p.msg = g.hold(s.adopt(ev.msg))
 			first.repeats = append(first.repeats, p.Event)
 		} else {
-			out.answer(ev)
+			s.leaveOut(ev, out)
 		}
 		return
 	}
-	p.entry.expires = g.rule.expiry(now, headers)
-	d.remember(now, ownScope, g.rule.Size, p.entry, false)
+	rule := g.rule()
+	p.entry.expires = rule.expiry(now, headers)
+	d.remember(now, ownScope, rule.Size, p.entry, false)
 	if g.unsure == nil {
 		g.unsure = make(map[digest]*passage)
 	}
 	g.unsure[p.entry.id] = p
-	st := stamp{relayed, p.entry.id, g.scope, min(g.rule.Size, stampWindow), p.entry.expires}
+	st := stamp{relayed, p.entry.id, g.scope, min(rule.Size, stampWindow), p.entry.expires}
 	if stampOf(ev.msg).kind == committed {
 		st.kind = committed
 	}
@@ -108,7 +111,7 @@ func (g *gate) proceed(now int64, out *effects) {
 			g.passages[0] = nil
 			g.passages, g.first, g.sent = g.passages[1:], g.first+1, g.sent-1
 		}
-		if g.sent == min(len(g.passages), relayMax) {
+		if g.sent >= min(len(g.passages), relayMax, stampWindow-g.unstored()) {
 			break
 		}
 		g.send(now, out)
@@ -130,6 +133,25 @@ func (g *gate) proceed(now int64, out *effects) {
 		s.arena.Shrink()
 	}
 	g.slowDown()
+}
+
+// unstored returns the number of ended passages, from the first whose id the log has not stored. If the gate fails,
+// only the destinations recognise these.
+func (g *gate) unstored() int {
+	d := g.q.state.dedup
+	if d == nil {
+		return 0
+	}
+	from := g.first + 1
+	if l := &d.ledger; l.first != 0 {
+		from = min(from, l.first)
+	}
+	for _, c := range d.ledger.flying {
+		if c.first != 0 {
+			return int(g.first + 1 - min(from, c.first))
+		}
+	}
+	return int(g.first + 1 - from)
 }
 
 // slowDown makes publishers wait while the destinations are behind.
@@ -188,7 +210,8 @@ func (g *gate) end(now int64, p *passage, arrived bool, out *effects) {
 	if p.hasID && g.unsure[p.entry.id] == p {
 		delete(g.unsure, p.entry.id)
 		if d := s.openDedup(); arrived && s.keepsLedger() {
-			d.ledger.addID(ownScope, g.rule.Size, p.entry)
+			d.ledger.addID(ownScope, g.rule().Size, p.entry)
+			d.ledger.first = cmp.Or(d.ledger.first, g.first+1) // in passages, see unstored
 		} else if w := d.windows[ownScope]; !arrived && w != nil {
 			delete(w.at, p.entry.id)
 		}
@@ -196,9 +219,8 @@ func (g *gate) end(now int64, p *passage, arrived bool, out *effects) {
 	for i := range p.repeats {
 		ev := &p.repeats[i]
 		if arrived {
-			out.answer(ev)
+			s.leaveOut(ev, out)
 		} else {
-			s.count().Duplicates--
 			g.take(now, ev, out)
 		}
 		g.letGo(ev.msg)

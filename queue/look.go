@@ -84,6 +84,7 @@ type glance struct {
 	active, first *Consumer
 	openSince     int64
 	shelf         *shelf
+	ledger        share // records in the log that are not messages
 }
 
 func (s *state) glance(g *glance) {
@@ -120,9 +121,10 @@ func (s *state) glance(g *glance) {
 	if o := s.order; o != nil {
 		g.Keys, g.HeldBack = len(o.keys), min(o.waiting, g.Ready)
 	}
-	g.IDs, g.Producers = 0, 0
+	g.IDs, g.Producers, g.ledger = 0, 0, share{}
 	if d := s.dedup; d != nil {
 		g.IDs, g.Producers = d.ids(), len(d.producers)
+		g.ledger = share{len(d.ledger.records), d.ledger.bytes}
 	}
 	g.Oldest = s.oldest()
 	g.Timestamp = 0
@@ -200,16 +202,19 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 		st := q.Look()
 		return st.Persistent, st.PersistentBytes
 	}
+	var g glance
 	q.mu.Lock()
-	sh := q.state.shelf
 	if q.work != nil {
-		sh = q.work.seen.shelf
+		g = q.work.seen
+	} else {
+		q.glance(&g)
 	}
 	q.mu.Unlock()
-	if sh == nil {
+	if g.shelf == nil {
 		return 0, 0
 	}
-	return sh.log.Count(0, math.MaxUint64)
+	n, bytes = g.shelf.log.Count(0, math.MaxUint64)
+	return max(n-g.ledger.n, 0), max(bytes-g.ledger.bytes, 0)
 }
 
 // Serves reports whether c gets messages: in a queue with a single active consumer only that one does.

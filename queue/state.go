@@ -66,9 +66,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	}
 	if s.set.Overflow != DropHead && s.overflows(m) && s.id.stamp.kind != committed {
 		out.traceStep(m, trace.Refused)
-		if s.id.has != 0 {
-			s.openDedup().disown(&s.id, 0)
-		}
+		s.turnDown()
 		if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
 			return s.turnAway(m, MaxLen, out)
 		}

@@ -76,11 +76,14 @@ func (v *VHost) post(
 		w.from = nil // with several queues, the original must stay until all of them have a copy
 	}
 	for _, q := range found {
-		if w == nil || w.done == nil {
-			q.Value.(*Queue).Post(queue.Publish(m, nil, 0))
-		} else {
+		switch to := q.Value.(*Queue); {
+		case w != nil && w.done != nil:
 			w.expect()
-			q.Value.(*Queue).Post(queue.PublishLetter(m, w))
+			to.Post(queue.PublishLetter(m, w))
+		case w != nil && m.Features != 0: // it must not be taken for a duplicate of its original
+			to.Post(queue.PublishLetter(m, nil))
+		default:
+			to.Post(queue.Publish(m, nil, 0))
 		}
 	}
 	return len(found) > 0

@@ -49,7 +49,8 @@ type gateOwner struct{ heldOwner }
 
 // task returns the task of that queue. number is the queue's; 0 if it exists on this node only, and not for long.
 func (o gateOwner) task(s *exchange.Spec, number uint64) queue.Task {
-	return queue.Deduplicate(o, cacheRule(s.Cache()), cmp.Or(number, 1<<62|rand.Uint64()>>2))
+	rule := cacheRule(s.Cache())
+	return queue.Deduplicate(o, func() queue.Deduplication { return rule }, cmp.Or(number, 1<<62|rand.Uint64()>>2))
 }
 
 // Route implements queue.RelayOwner. Further such exchanges on the message's way do not check it again: in a cycle it

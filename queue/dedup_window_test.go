@@ -1,0 +1,151 @@
+package queue
+
+import (
+	"bytes"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A window agrees with a plain list while ids are added, expire and are taken back, and its memory stays bounded.
+func TestWindowModel(t *testing.T) {
+	for seed := range uint64(20) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		w, now := &window{size: 1 + rng.IntN(20)}, int64(1)
+		var model []knownID
+		for range 1000 {
+			now += rng.Int64N(3)
+			e := knownID{id: digest{lo: rng.Uint64N(30)}}
+			if rng.IntN(8) > 0 {
+				e.expires = now + rng.Int64N(40)
+			}
+			same := func(o knownID) bool { return o.id == e.id }
+			i := slices.IndexFunc(model, same)
+			has := i >= 0 && !model[i].expired(now)
+			switch {
+			case w.has(now, e.id) != has:
+				t.Fatalf("seed %d: has(%v) is not %v at %d in %v", seed, e.id, has, now, model)
+			case !has:
+				w.add(now, e)
+				model = append(slices.DeleteFunc(model, same), e)
+				for len(model) > 0 && (len(model) > w.size || model[0].expired(now)) {
+					model = model[1:]
+				}
+			case e.expires != 0 && rng.IntN(2) == 0:
+				delete(w.at, e.id)
+				model = slices.DeleteFunc(model, same)
+			}
+			if len(w.at) != len(model) || len(w.entries) > 2*w.size+64 {
+				t.Fatalf("seed %d: %d ids in %d entries, want %d", seed, len(w.at), len(w.entries), len(model))
+			}
+		}
+	}
+}
+
+// A spanSet agrees with a bit for each number, at both ends of the range of numbers.
+func TestSpanSetModel(t *testing.T) {
+	const n = 64
+	rng := rand.New(rand.NewPCG(1, 1))
+	for _, base := range []uint64{0, math.MaxInt64 - n + 1} {
+		var v spanSet
+		var model [n]bool
+		for range 3000 {
+			from, add := rng.Uint64N(n), rng.IntN(2) == 0
+			to := min(from+rng.Uint64N(4)*rng.Uint64N(4), n-1)
+			for i := from; i <= to; i++ {
+				model[i] = add
+			}
+			if s := (span{base + from, base + to}); add {
+				v = v.with(s)
+			} else {
+				v = v.without(s)
+			}
+			runs := 0
+			for i, has := range model {
+				if v.has(base+uint64(i)) != has {
+					t.Fatalf("has(%d) is not %v in %v", base+uint64(i), has, v)
+				}
+				if has && (i == 0 || !model[i-1]) {
+					runs++
+				}
+			}
+			if len(v) != runs {
+				t.Fatalf("%v is not in %d spans", v, runs)
+			}
+		}
+	}
+}
+
+func TestSpanSetClosesLowestGaps(t *testing.T) {
+	var v spanSet
+	for n := range uint64(spansMax + 2) {
+		v = v.with(span{2 * n, 2 * n})
+	}
+	if len(v) != spansMax || v[0] != (span{0, 4}) || v.has(5) {
+		t.Errorf("%d spans, beginning with %v", len(v), v[:2])
+	}
+}
+
+// The stamps of many exchanges do not push out the queue's own window, nor that of transactions.
+func TestWindowsLimit(t *testing.T) {
+	d := newTestDedup()
+	for scope := range uint64(2 * windowsMax) {
+		d.remember(0, scope, 1, knownID{}, false)
+	}
+	if len(d.windows) != windowsMax || d.windows[ownScope] == nil || d.windows[txScope] == nil {
+		t.Errorf("windows: %v", slices.Sorted(maps.Keys(d.windows)))
+	}
+}
+
+func newTestDedup() *dedup { return (&state{live: new(live)}).openDedup() }
+
+// FuzzLedger reads any bytes as a record of a ledger, and as a stamp. A snapshot of the result has the same ids, and so
+// has a copy of the stamp.
+func FuzzLedger(f *testing.F) {
+	d := newTestDedup()
+	d.remember(0, ownScope, 2, knownID{digest{1, 2}, 0}, false)
+	d.remember(0, 9, 2, knownID{digest{3, 4}, 2000}, false)
+	d.hear(digest{5, 6}, span{1, math.MaxInt64}, true)
+	d.hear(digest{5, 6}, span{3, 4}, false)
+	d.draftSnapshot()
+	f.Add(d.ledger.draft)
+	f.Add(d.ledger.draft[:30])
+	f.Add(slices.Concat([]byte{entryID}, make([]byte, 17)))
+	f.Add(slices.Concat([]byte{entrySeen}, make([]byte, 16), bytes.Repeat([]byte{0xff}, 9), []byte{1, 9}))
+	m := withID("a")
+	stamp{relayed, digest{1, 2}, math.MaxUint64, stampWindow, math.MaxInt64}.put(m)
+	f.Add([]byte(m.Stamp()))
+	m.Release(1)
+	f.Fuzz(func(t *testing.T, data []byte) {
+		const now = 1000
+		a, b := newTestDedup(), newTestDedup()
+		a.replay(now, data)
+		a.draftSnapshot()
+		b.replay(now, a.ledger.draft)
+		for scope, w := range a.windows {
+			for id := range w.at {
+				if w.has(now, id) != b.windows[scope].has(now, id) {
+					t.Errorf("id %v of scope %d is lost", id, scope)
+				}
+			}
+		}
+		for id, p := range a.producers {
+			o := b.producers[id]
+			if o == nil || !slices.Equal(p.seen, o.seen) || !slices.Equal(p.refused, o.refused) {
+				t.Errorf("producer %+v has become %+v", p, o)
+			}
+		}
+
+		m := amqp.Compose("", "q", &amqp.Properties{}, nil)
+		defer m.Release(1)
+		m.SetStamp(string(data))
+		st := stampOf(m)
+		if st.put(m); stampOf(m) != st || st.size > stampWindow {
+			t.Errorf("stamp %+v has become %+v", st, stampOf(m))
+		}
+	})
+}
