@@ -52,22 +52,21 @@ func (d dedupMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	return true
 }
 
-// Cache returns the arguments x-cache-size and x-cache-ttl (milliseconds; 0: no limit) of a valid
-// x-message-deduplication exchange.
-func (s *Spec) Cache() (size, ttl int64) {
-	args := rawArgs(s)
-	size, _ = args.Count("x-cache-size")
-	ttl, _ = args.Count("x-cache-ttl")
+// CacheArgs returns the valid arguments x-cache-size and x-cache-ttl (milliseconds); 0 for a missing one.
+func CacheArgs(args amqp.Table) (size, ttl int64) {
+	raw := rawArgs(args)
+	size, _ = raw.Count("x-cache-size")
+	ttl, _ = raw.Count("x-cache-ttl")
 	return size, ttl
 }
 
-func rawArgs(s *Spec) amqp.RawTable { return amqp.AppendTable(nil, s.Args)[4:] }
+func rawArgs(args amqp.Table) amqp.RawTable { return amqp.AppendTable(nil, args)[4:] }
 
 // checkCacheArgs follows the plugin rabbitmq-message-deduplication, which also takes numbers as strings.
 func checkCacheArgs(_ *Table, s *Spec) error {
 	for _, name := range []string{"x-cache-size", "x-cache-ttl"} {
 		_, has := s.Args.Lookup(name)
-		if n, ok := rawArgs(s).Count(name); (has || name == "x-cache-size") && (!ok || n == 0) {
+		if n, ok := rawArgs(s.Args).Count(name); (has || name == "x-cache-size") && (!ok || n == 0) {
 			return amqp.Errorf(amqp.PreconditionFailed,
 				"Missing or invalid argument, '%s' must be an integer greater than 0", name)
 		}

@@ -3,9 +3,11 @@ package broker
 import (
 	"cmp"
 	"math/rand/v2"
+	"strconv"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -14,16 +16,44 @@ const cacheSizeElse = 1_000_000
 
 // deduplication returns the rule for the ids of a queue's messages. Without a size and a time an id counts while its
 // message is in the queue, as with the plugin rabbitmq-message-deduplication.
-func deduplication(args amqp.Table) queue.Deduplication {
-	if !boolArg(args, "x-message-deduplication") {
+//
+// As there, a policy overrides the argument, and its x-cache-size and x-cache-ttl are for exchanges only.
+func deduplication(args amqp.Table, rules map[string]any) queue.Deduplication {
+	on, ok := rules[deduplicationArg]
+	if !ok {
+		on, _ = args.Lookup(deduplicationArg)
+	}
+	if on != true && on != "true" {
 		return queue.Deduplication{}
 	}
-	size, _ := intArg(args, "x-cache-size")
-	ttl, _ := intArg(args, "x-cache-ttl")
+	size, ttl := exchange.CacheArgs(args)
 	if size == 0 && ttl == 0 {
 		return queue.Deduplication{Queued: true}
 	}
 	return cacheRule(cmp.Or(size, cacheSizeElse), ttl)
+}
+
+const deduplicationArg = "x-message-deduplication"
+
+// checkSwitch accepts a boolean, also as a string: the plugin takes any type, and a string is the default of the
+// management UI's forms.
+func checkSwitch(v any, args amqp.Table) string {
+	if v == "true" || v == "false" {
+		return ""
+	}
+	return checkBool(v, args)
+}
+
+// orDigits extends the check of a number to strings of digits, which the plugin takes too.
+func orDigits(check func(any, amqp.Table) string) func(any, amqp.Table) string {
+	return func(v any, args amqp.Table) string {
+		if s, ok := v.(string); ok {
+			if n, err := strconv.ParseUint(s, 10, 63); err == nil {
+				v = int64(n)
+			}
+		}
+		return check(v, args)
+	}
 }
 
 func cacheRule(size, ttl int64) queue.Deduplication {
@@ -49,8 +79,19 @@ type gateOwner struct{ heldOwner }
 
 // task returns the task of that queue. number is the queue's; 0 if it exists on this node only, and not for long.
 func (o gateOwner) task(s *exchange.Spec, number uint64) queue.Task {
-	rule := cacheRule(s.Cache())
-	return queue.Deduplicate(o, func() queue.Deduplication { return rule }, cmp.Or(number, 1<<62|rand.Uint64()>>2))
+	var obeyed *rules // owned by the queue's runner, like rule
+	var rule queue.Deduplication
+	current := func() queue.Deduplication {
+		if r := o.vhost.rules.Load(); r != obeyed {
+			keys := r.effective(o.exchange, policy.Exchange).Definition
+			size, _ := keys["x-cache-size"].(int64)
+			ttl, _ := keys["x-cache-ttl"].(int64)
+			ownSize, ownTTL := exchange.CacheArgs(s.Args)
+			obeyed, rule = r, cacheRule(cmp.Or(size, ownSize), cmp.Or(ttl, ownTTL))
+		}
+		return rule
+	}
+	return queue.Deduplicate(o, current, cmp.Or(number, 1<<62|rand.Uint64()>>2))
 }
 
 // Route implements queue.RelayOwner. Further such exchanges on the message's way do not check it again: in a cycle it

@@ -121,7 +121,7 @@ func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
 	if cfg.Type != queue.Stream && !cfg.SingleActive {
 		set.Group = from.grouping()
 	}
-	set.Dedup = deduplication(cfg.Args)
+	set.Dedup = deduplication(cfg.Args, rules)
 	switch from.value("overflow") {
 	case "reject-publish":
 		set.Overflow = queue.RejectPublish

@@ -65,6 +65,12 @@ var keys = map[string]key{
 	"group-in-flight": {atLeast(1), "is not a valid number of messages in flight", false},
 	"group-retry":     {word("hold", "pass"), "is not a valid group-retry value", false},
 
+	// those of the plugin rabbitmq-message-deduplication, which have a prefix
+	"x-message-deduplication": {boolean, "is not true or false", false},
+	"x-cache-size":            {atLeast(1), "is not a valid cache size", false},
+	"x-cache-ttl":             {atLeast(1), "is not a valid cache TTL", false},
+	"x-cache-persistence":     {word("memory", "disk"), "is not a valid cache persistence", false},
+
 	"super-stream-routing": {word("key", "hash"), "is not a valid super-stream-routing value", false},
 }
 
