@@ -21,6 +21,7 @@ type front struct {
 	hub     *remote.Hub
 	streams map[mirror.GroupID]*simStream
 	queues  map[mirror.GroupID]*queue.Queue
+	fill    func(*front) // adds queues that are not streams; may be nil
 
 	// turns are the locks of the streams' leads. They are channels because their holders wait, and synctest
 	// does not advance the time while a goroutine waits for a mutex.
@@ -44,6 +45,11 @@ func (f *front) open(p *process) {
 	for id, s := range f.streams {
 		cfg := queue.Config{Name: fmt.Sprint(id), Durable: true, Type: queue.Stream}
 		f.queues[id] = queue.NewAway(cfg, s.set, &streamOwner{f.keeper, s, p}, queue.DefaultInboxMax)
+	}
+	if f.fill != nil {
+		f.fill(f)
+	}
+	for id := range f.queues {
 		f.turns[id] = make(chan *lead, 1)
 		f.turns[id] <- new(lead)
 	}
@@ -54,6 +60,9 @@ func (f *front) decided(index uint64, changes []mirror.Change, all bool) {
 	for _, c := range changes {
 		q := f.queues[c.Group]
 		f.hub.Add(uint64(c.Group), q)
+		if f.streams[c.Group] == nil {
+			continue
+		}
 		if copies, fresh := f.p.r.Copies(c.Group); fresh {
 			q.UseCopies(copies)
 			if f.p.torn && !c.Decision.Shared {
