@@ -28,6 +28,7 @@ type Group struct {
 	claimed   Index // last entry that may have been delivered: claims.go
 
 	broken bool   // the log stores nothing at present
+	firm   bool   // see Firm
 	leader NodeID // leader of epoch, once it has greeted
 	round  uint32 // its newest one
 	lead   *lead  // nil unless this node leads
@@ -127,9 +128,10 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 		g.truncate(g.stored, out)
 		return
 	}
-	if g.decision.Policy.Stream {
-		// Settled entries would be a gap in the offsets, and the next leader may commit them after all. So this log
-		// commits nothing more, and is truncated when the epoch ends.
+	if g.decision.Policy.Stream || g.firm && g.others() {
+		// The next leader may commit the entries after all. If they were settled here, they would be a gap in a
+		// stream's offsets, or a message that is confirmed and not mirrored: see Firm. So this log commits nothing
+		// more, and is truncated when the epoch ends.
 		g.lead.torn = true
 		g.pause(0, out)
 		if !again { // else after Options.Retry, or nodes with full disks would hand over as fast as they can
@@ -148,6 +150,11 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 	g.commit(now, out)
 	g.HandOver(now, 0, out)
 }
+
+// Firm reports that the next leader may confirm any entry that it finds in its log, because it recognises the message
+// when its publisher repeats it. A leader whose log breaks then leaves its entries to that one instead of refusing
+// them.
+func (g *Group) Firm() { g.firm = true }
 
 // Mended reports that the log can store again.
 func (g *Group) Mended(out *Effects) {

@@ -25,7 +25,7 @@ type lead struct {
 	live     int  // messages left in the queue; -1 if not known
 	syncing  bool // sync_queue was requested
 	handing  bool // the queue pauses so that another node can lead
-	torn     bool // the log of a stream has lost the entries behind stored, and they wait for the next epoch
+	torn     bool // the log has lost the entries behind stored, and they wait for the next epoch
 	to       NodeID
 	handedAt time.Duration // when the hand-over was requested; 0: not yet
 }

@@ -81,8 +81,10 @@ const (
 	entryRefused             // the same
 )
 
+// LedgerTime is the Expires of a ledger's records, by which store.Found lists them.
+const LedgerTime = 1
+
 const (
-	ledgerTime     = 1    // Expires of a record, by which store.Found lists it
 	ledgerReach    = 4096 // most numbers from a message to the record with its ids
 	recordOverhead = 256  // approximate cost of a live record besides its entries, in bytes
 	snapshotMin    = 256 << 10
@@ -162,7 +164,7 @@ func (s *state) appendLedger() {
 	buf, body := s.arena.Take(len(l.draft), s.depot.cache)
 	copy(body, l.draft)
 	s.seq++
-	s.rec = store.Message{Seq: s.seq, Expires: ledgerTime, Flags: store.FlagTimed, Body: body, Memory: buf}
+	s.rec = store.Message{Seq: s.seq, Expires: LedgerTime, Flags: store.FlagTimed, Body: body, Memory: buf}
 	sh.log.Message(&s.rec)
 	s.rec, sh.appended = store.Message{}, true
 	l.add(s.seq, len(body))
@@ -248,10 +250,10 @@ func (s *state) settleLedger(n int) {
 func (s *state) loadLedger(now int64, found *store.Found) {
 	var records []uint64
 	found.Timed = slices.DeleteFunc(found.Timed, func(t store.Timed) bool {
-		if t.Expires == ledgerTime {
+		if t.Expires == LedgerTime {
 			records = append(records, t.Seq)
 		}
-		return t.Expires == ledgerTime
+		return t.Expires == LedgerTime
 	})
 	if records == nil {
 		return
@@ -363,7 +365,7 @@ func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damage
 		last := readNow(func(done func([]store.Message, error)) {
 			s.shelf.log.Read(from, s.seq, loadBytes, done)
 		}, func(rec *store.Message) {
-			if rec.Expires == ledgerTime {
+			if rec.Expires == LedgerTime {
 				return
 			}
 			if m, err := restored(rec); err == nil {

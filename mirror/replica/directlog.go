@@ -75,9 +75,7 @@ func (d *directLog) Recovered() (found store.Found) {
 
 // Message appends a message.
 func (d *directLog) Message(m *store.Message) {
-	if m.Flags&store.FlagTimed != 0 {
-		d.l.p.local.timed = true
-	}
+	d.l.p.local.notice(m)
 	d.base.Message(m)
 }
 

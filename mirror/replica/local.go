@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"slices"
+	"sync/atomic"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
@@ -33,8 +36,9 @@ type local struct {
 	bare     bool // the last entries have no messages, so that the base reports nothing for them
 	volatile bool
 	chained  bool
-	expires  bool // some messages may expire
-	timed    bool // some have store.FlagTimed
+	expires  bool        // some messages may expire
+	timed    bool        // some have store.FlagTimed
+	ledger   atomic.Bool // the queue has stored ids, see mirror.Group.Firm
 	found    *store.Found
 	arena    amqp.Arena // for nodes that keep the entries in memory
 }
@@ -67,6 +71,8 @@ func (p *part) open(w *work) {
 		}
 		if found := q.Recovered(); found.Messages > 0 {
 			lo.expires, lo.timed = found.Expires, len(found.Timed) > 0
+			isRecord := func(t store.Timed) bool { return t.Expires == queue.LedgerTime }
+			lo.ledger.Store(slices.ContainsFunc(found.Timed, isRecord))
 			if d == nil || !d.Shared { // a mirror has no use for it, and it may be large
 				lo.found = &found
 			}
@@ -144,12 +150,21 @@ func (lo *local) append(e mirror.Epoch, last mirror.Index, entries []store.Messa
 		m.Origin = store.Origin{}       // it belongs to another node's log, which may restart alone
 		m.Flags &^= store.FlagTransient // a mirror keeps what its leader keeps
 		lo.expires = lo.expires || m.Expires != 0
-		lo.timed = lo.timed || m.Flags&store.FlagTimed != 0
+		lo.notice(m)
 		lo.base.Message(m)
 		lo.top = m.Seq
 	}
 	lo.dirty = true
 	lo.bare = len(entries) == 0 || entries[len(entries)-1].Seq < lo.journal.Number(last)
+}
+
+// notice records the kind of a message that is appended.
+func (lo *local) notice(m *store.Message) {
+	if m.Flags&store.FlagTimed != 0 {
+		if lo.timed = true; m.Expires == queue.LedgerTime {
+			lo.ledger.Store(true)
+		}
+	}
 }
 
 // settle settles the entries in r.
@@ -354,6 +369,9 @@ func (p *part) lose(w *work) {
 	lo.journal.Lose()
 	if lo.disk != nil {
 		lo.disk.Mend()
+	}
+	if lo.ledger.Load() {
+		p.group.Firm()
 	}
 	p.group.Broken(p.r.now(), lo.journal.Last(), &w.out)
 	p.carryOut(w)
