@@ -214,7 +214,8 @@ func (d *dedup) remember(now int64, scope uint64, size int, e knownID, stored bo
 	w := d.windows[scope]
 	if w == nil {
 		if len(d.windows) == windowsMax {
-			gates := slices.DeleteFunc(slices.Collect(maps.Keys(d.windows)), func(n uint64) bool { return n <= txScope })
+			gates := slices.Collect(maps.Keys(d.windows))
+			gates = slices.DeleteFunc(gates, func(scope uint64) bool { return scope <= txScope })
 			delete(d.windows, slices.MinFunc(gates, func(a, b uint64) int {
 				return cmp.Compare(d.windows[a].used, d.windows[b].used)
 			}))

@@ -80,8 +80,8 @@ func (v *VHost) post(
 		case w != nil && w.done != nil:
 			w.expect()
 			to.Post(queue.PublishLetter(m, w))
-		case w != nil && m.Features != 0: // it must not be taken for a duplicate of its original
-			to.Post(queue.PublishLetter(m, nil))
+		case w != nil && m.Features != 0 && to.Config().Type != queue.Stream:
+			to.Post(queue.PublishLetter(m, nil)) // it must not be taken for a duplicate of its original
 		default:
 			to.Post(queue.Publish(m, nil, 0))
 		}

@@ -121,7 +121,8 @@ func TestDeduplicationWindow(t *testing.T) {
 				for id := range strings.FieldsSeq(tx[1]) {
 					r.publish("x", "", id, client.Table{amqp.DeduplicationHeader: id, amqp.TransactionHeader: tx[0]})
 				}
-				r.publish("", "amq.transactions", "", client.Table{amqp.TransactionHeader: tx[0], "x-transaction": tx[0]})
+				decision := client.Table{amqp.TransactionHeader: tx[0], "x-transaction": tx[0]}
+				r.publish("", "amq.transactions", "", decision)
 			}
 			got, err := r.ch.Consume("q", "", true, false, false, false, nil)
 			must(r, err)
@@ -188,7 +189,8 @@ func TestDeduplicationRefusals(t *testing.T) {
 	}{
 		{nil, "Missing or invalid argument, 'x-cache-size" + number},
 		{client.Table{"x-cache-size": 0}, "Missing or invalid argument, 'x-cache-size" + number},
-		{client.Table{"x-cache-size": "1", "x-cache-ttl": "soon"}, "Missing or invalid argument, 'x-cache-ttl" + number},
+		{client.Table{"x-cache-size": "1", "x-cache-ttl": "soon"},
+			"Missing or invalid argument, 'x-cache-ttl" + number},
 		{client.Table{"x-cache-size": 1, "x-cache-persistence": "tape"},
 			`Invalid argument <<"tape">>, 'x-cache-persistence' must be either 'disk' or 'memory'`},
 	} {
@@ -208,7 +210,8 @@ func TestDeduplicationRefusals(t *testing.T) {
 		ch := r.h.channel()
 		closed := ch.NotifyClose(make(chan *client.Error, 1))
 		must(t, ch.Publish("", "q", false, false, client.Publishing{Headers: headers}))
-		refusedWith(t, next(t, "the end of the channel", closed), amqp.PreconditionFailed, "PRECONDITION_FAILED - "+text)
+		err := next(t, "the end of the channel", closed)
+		refusedWith(t, err, amqp.PreconditionFailed, "PRECONDITION_FAILED - "+text)
 	}
 }
 
@@ -224,7 +227,8 @@ func TestDeduplicationDefinitions(t *testing.T) {
 		"bindings": [{"vhost": "/", "source": "x", "destination": "bound", "destination_type": "queue",
 			"routing_key": ""}],
 		"policies": [{"vhost": "/", "name": "p", "pattern": "^(x|ruled)$", "apply-to": "all", "definition":
-			{"x-message-deduplication": true, "x-cache-size": 1, "x-cache-ttl": 60000, "x-cache-persistence": "disk"}}]}`))
+			{"x-message-deduplication": true, "x-cache-size": 1, "x-cache-ttl": 60000,
+				"x-cache-persistence": "disk"}}]}`))
 	must(t, err)
 	_, err = r.h.broker.Import(doc, "", true)
 	must(t, err)
