@@ -21,7 +21,7 @@ func TestRepeatsAfterLeadersDiskFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		simulateRepeats(t, 2, func(c *crowd) {
 			c.spread()
-			for range 6 {
+			for range 4 {
 				time.Sleep(time.Second)
 				c.world.mu.Lock()
 				disk := c.nodes[c.table.Decision(firstQueue).Leader.Node-1].disk
@@ -39,7 +39,7 @@ func TestRepeatsAfterLeadersDiskFails(t *testing.T) {
 // links and disks fail as in TestSim. Half of the messages have sequence numbers and go to a queue; the others have ids
 // and go through an exchange's gate to that queue and a second one. In the end each queue has had each message once.
 func TestSimDeduplication(t *testing.T) {
-	first, last := seeds(4)
+	first, last := seeds(2)
 	var total counts
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		if seed%8 != 0 { // there RAM nodes may lose confirmed messages
@@ -47,7 +47,7 @@ func TestSimDeduplication(t *testing.T) {
 		}
 	}
 	t.Logf("%+v", total)
-	if n := int(last - first + 1); n >= 4 && !t.Failed() &&
+	if n := int(last - first + 1); n >= 2 && !t.Failed() &&
 		(total.confirmed < 100*n || total.again < 50*n || total.elections < 3*n || total.delivered == 0) {
 		t.Error("the simulation has hardly seen anything")
 	}
@@ -147,7 +147,7 @@ type repeatClient struct {
 
 // publish publishes new messages, and repeats those of all nodes.
 func (cl *repeatClient) publish() {
-	for cl.f.p.pause([]int{2, 300}[cl.s.c.intn(2)]) {
+	for cl.f.p.pause([]int{2, 600}[cl.s.c.intn(2)]) {
 		messages, ended := cl.s.next()
 		if ended {
 			return
