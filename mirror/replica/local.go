@@ -2,7 +2,6 @@ package replica
 
 import (
 	"slices"
-	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -20,7 +19,7 @@ type base interface {
 }
 
 // A local is the entries of a queue in this node's log. The part's runner owns it. While the queue uses the directLog,
-// its runner has base and timed.
+// its runner has base, timed and ledger.
 type local struct {
 	base    base
 	disk    *store.Queue // the base, if it is on disk
@@ -36,9 +35,9 @@ type local struct {
 	bare     bool // the last entries have no messages, so that the base reports nothing for them
 	volatile bool
 	chained  bool
-	expires  bool        // some messages may expire
-	timed    bool        // some have store.FlagTimed
-	ledger   atomic.Bool // the queue has stored ids, see mirror.Group.Firm
+	expires  bool // some messages may expire
+	timed    bool // some have store.FlagTimed
+	ledger   bool // the queue has stored ids, see mirror.Group.Firm
 	found    *store.Found
 	arena    amqp.Arena // for nodes that keep the entries in memory
 }
@@ -72,7 +71,7 @@ func (p *part) open(w *work) {
 		if found := q.Recovered(); found.Messages > 0 {
 			lo.expires, lo.timed = found.Expires, len(found.Timed) > 0
 			isRecord := func(t store.Timed) bool { return t.Expires == queue.LedgerTime }
-			lo.ledger.Store(slices.ContainsFunc(found.Timed, isRecord))
+			lo.ledger = slices.ContainsFunc(found.Timed, isRecord)
 			if d == nil || !d.Shared { // a mirror has no use for it, and it may be large
 				lo.found = &found
 			}
@@ -162,7 +161,7 @@ func (lo *local) append(e mirror.Epoch, last mirror.Index, entries []store.Messa
 func (lo *local) notice(m *store.Message) {
 	if m.Flags&store.FlagTimed != 0 {
 		if lo.timed = true; m.Expires == queue.LedgerTime {
-			lo.ledger.Store(true)
+			lo.ledger = true
 		}
 	}
 }
@@ -370,7 +369,7 @@ func (p *part) lose(w *work) {
 	if lo.disk != nil {
 		lo.disk.Mend()
 	}
-	if lo.ledger.Load() {
+	if lo.ledger {
 		p.group.Firm()
 	}
 	p.group.Broken(p.r.now(), lo.journal.Last(), &w.out)
