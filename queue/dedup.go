@@ -182,7 +182,7 @@ func (s *state) accept(now int64, m *amqp.Message) {
 	}
 	seq := s.seq + 1
 	s.learn(now, id, seq)
-	if s.firm || s.disk.committed || s.keeps(m) {
+	if s.firm || s.entersLater() || s.keeps(m) {
 		d.unsafe = append(d.unsafe, identified{seq, *id})
 	}
 }

@@ -92,6 +92,7 @@ func (out *effects) flushConsumer(c *Consumer) {
 	c.Session.Deliver(c, c.batch)
 	for i := range c.batch {
 		d := &c.batch[i]
+		out.queue.reportCheck(c.Session, d.Message)
 		if d.release {
 			d.Message.Release(1)
 		}

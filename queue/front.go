@@ -322,6 +322,7 @@ func (a *away) answered(now int64, n *note.Note) {
 		}
 		a.q.work.out.flusher.hold(w.session)
 		w.session.Got(d, noAck, ready)
+		a.q.reportCheck(w.session, d.Message)
 		w.got = true
 	case w.kind == note.Query:
 		w.value, w.got = n.Amount, n.Has(note.Accepted)

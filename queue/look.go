@@ -272,6 +272,9 @@ func (s *state) newest() uint64 {
 	if s.disk.committed {
 		return s.incoming.entered
 	}
+	if in := &s.incoming; in.len() > 0 {
+		return in.list[in.head].seq - 1
+	}
 	return s.seq
 }
 

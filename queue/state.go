@@ -80,7 +80,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	if s.redone { // a branch is cheaper than an unconditional store
 		it.redeliver = true
 	}
-	if s.disk.committed {
+	if s.entersLater() {
 		s.receive(it)
 		return coming
 	}
@@ -186,9 +186,6 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	d.Message, d.Queue, d.Redelivered, d.release = it.msg, q, it.redeliver, last
 	if it.redeliver {
 		s.count().Redelivered++
-	}
-	if it.msg.Features&amqp.Transactional != 0 {
-		q.reportCheck(it.msg)
 	}
 	if types[s.cfg.Type].counts || s.set.DeliveryLimit >= 0 {
 		if counted := countDelivery(it.msg, it.deliveries); counted != nil {
@@ -475,6 +472,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 		}
 		out.flusher.hold(sess)
 		sess.Got(d, noAck, s.total())
+		q.reportCheck(sess, d.Message)
 		if d.release {
 			d.Message.Release(1)
 		}

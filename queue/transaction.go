@@ -115,10 +115,19 @@ type CheckOwner interface {
 	Checked(receipt *amqp.Message)
 }
 
-// reportCheck notifies the owner that m is being delivered, if it is a check.
-func (q *Queue) reportCheck(m *amqp.Message) {
+// reportCheck notifies the owner that a session gets m, if that is a check. A delivery to another node may still be
+// lost, so that node reports it.
+func (q *Queue) reportCheck(to Session, m *amqp.Message) {
+	if m.Features&amqp.Transactional != 0 {
+		q.reportIfCheck(to, m)
+	}
+}
+
+// reportIfCheck is the slow path of reportCheck.
+func (q *Queue) reportIfCheck(to Session, m *amqp.Message) {
+	_, far := to.(*Guest)
 	owner, ok := q.owner.(CheckOwner)
-	if !ok || m.Size > 0 || stampOf(m).kind != check {
+	if far || !ok || m.Size > 0 || stampOf(m).kind != check {
 		return
 	}
 	headers := amqp.Headers(m.Header)

@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/store"
 )
 
 // transactions implements the rules of the queue that holds all transactional messages of a vhost until they are
@@ -25,7 +24,20 @@ type transactions struct {
 	decided   map[digest]stampKind
 	times     timeline          // next checks by the number of the first message, and the ends of decisions by theirs
 	timed     map[uint64]digest // the transactions for these numbers
+
+	inherited  []uint64    // sorted halves of the ids in the stamps that recover has found
+	objections []objection // in order of after
+	used       bool        // there have been transactions since forget
 	outbound
+}
+
+// An objection is a publish that contradicts a decision which is not stored yet. Its refusal waits, because its reason
+// would tell the client an outcome that may still change.
+type objection struct {
+	from  Publisher
+	pub   uint64
+	key   digest
+	after uint64 // the decision is this record, or an earlier one
 }
 
 // A TransactionOwner is the owner of a queue of transactions.
@@ -42,6 +54,8 @@ const (
 	rememberMin = 60_000 // milliseconds for which a decision is remembered at least
 	resendMax   = 60_000 // milliseconds up to which the interval grows at which an undelivered check is sent again
 	checksMax   = 1024   // in one batch
+
+	objectionsMax = 4096 // further ones are refused at once, without a reason
 )
 
 // transactionsMax limits the messages and decisions in a queue of transactions together. Tests make it small.
@@ -63,30 +77,22 @@ func (h *transactions) forget() {
 	h.open, h.decided, h.timed = map[digest]*transaction{}, map[digest]stampKind{}, map[uint64]digest{}
 	h.undecided.Init()
 	h.times, h.UndecidedMessages, h.Releasing = timeline{}, 0, 0
+	h.inherited, h.used = nil, false
 }
 
 func (h *transactions) cease(int64, *away) { h.drop() }
 
 func (h *transactions) drop() {
-	h.answerDecided(&h.q.work.out)
+	h.answerAll(&h.q.work.out)
 	h.forget()
 }
 
-func (h *transactions) recover() {
-	s := &h.q.state
-	log := s.openShelf().log
-	s.seq = max(s.seq, log.Last())
-	log.Recovered()
-	counters := h.TransactionStats
-	damaged := s.scan(1, func(rec *store.Message, m *amqp.Message) {
-		it := item{msg: m, seq: rec.Seq, expires: rec.Expires, deliveries: rec.Deliveries, logged: true}
-		h.apply(s.lastUsed, h.transactionOf(m), &it, stampOf(m).kind)
-	})
-	h.Committed, h.RolledBack, h.GivenUp = counters.Committed, counters.RolledBack, counters.GivenUp
-	for _, seq := range damaged {
-		s.shelf.done(seq)
+// answerAll answers the publishes that wait for anything but their own record, because this node stops serving.
+func (h *transactions) answerAll(out *effects) {
+	h.answerObjections(math.MaxUint64, out)
+	for _, t := range h.line {
+		out.confirms, t.waiting = append(out.confirms, t.waiting...), nil
 	}
-	h.q.lost(len(damaged))
 }
 
 // transactionOf returns the open transaction of a message or notice. If there is none it opens one: see close.
@@ -97,7 +103,7 @@ func (h *transactions) transactionOf(m *amqp.Message) *transaction {
 	if t == nil {
 		t = &transaction{key: key, verdict: h.decided[key]}
 		t.terms, _ = termsOf(headers) // they were valid when it was published
-		h.open[key] = t
+		h.open[key], h.used = t, true
 	}
 	return t
 }
@@ -110,16 +116,18 @@ func (h *transactions) close(t *transaction) {
 }
 
 func (h *transactions) take(now int64, ev *Event, out *effects) {
-	t, kind := h.transactionOf(ev.msg), stampOf(ev.msg).kind
+	t, st := h.transactionOf(ev.msg), stampOf(ev.msg)
 	defer h.close(t)
-	switch {
+	switch kind := st.kind; {
 	case kind == received:
 		h.checked(now, t, ev.msg)
 		out.answer(ev)
-	case kind == committed && t.verdict != 0 && ev.again: // it was sent before its decision, whose answer was lost too
+	case kind == committed && ev.again && h.inherits(st):
 		out.answer(ev)
+	case kind == committed && ev.again && t.verdict == commits: // it was either late, or has left the log already
+		out.refuse(ev)
 	case t.verdict != 0 && kind != t.verdict:
-		out.refuseFor(ev, WasCommitted+Refusal(t.verdict-commits))
+		h.object(t, ev, out)
 	case kind == committed && h.UndecidedMessages+h.Releasing+len(h.decided) >= transactionsMax:
 		out.refuseFor(ev, TooMany)
 	case kind == committed:
@@ -133,6 +141,33 @@ func (h *transactions) take(now int64, ev *Event, out *effects) {
 		t.verdict = kind
 		t.deciding++
 		h.append(ev, now+max(rememberMin, min(t.after*(int64(t.limit)+1), amqp.MaxExpiration)))
+	}
+}
+
+// object refuses a publish that contradicts the decision on t.
+func (h *transactions) object(t *transaction, ev *Event, out *effects) {
+	if h.decided[t.key] == 0 && len(h.objections) < objectionsMax {
+		h.objections = append(h.objections, objection{ev.from, ev.seq, t.key, h.q.state.seq})
+	} else {
+		h.overrule(t.key, ev, out)
+	}
+}
+
+// overrule refuses a publish. The reason is the stored decision on its transaction, if there is one.
+func (h *transactions) overrule(key digest, ev *Event, out *effects) {
+	if verdict := h.decided[key]; verdict != 0 {
+		out.refuseFor(ev, WasCommitted+Refusal(verdict-commits))
+	} else {
+		out.refuse(ev)
+	}
+}
+
+// answerObjections refuses the objections to the decisions up to a record.
+func (h *transactions) answerObjections(upTo uint64, out *effects) {
+	for ; len(h.objections) > 0 && h.objections[0].after <= upTo; h.objections = h.objections[1:] {
+		o := &h.objections[0]
+		h.overrule(o.key, &Event{from: o.from, seq: o.pub}, out)
+		o.from = nil
 	}
 }
 
@@ -156,6 +191,9 @@ func (h *transactions) stored(now int64, upTo uint64, ok bool, out *effects) {
 			t.verdict = h.decided[t.key]
 			h.schedule(now, t, t.due) // its time may have passed meanwhile
 		}
+		if ok && kind == givesUp && t.place != nil {
+			h.owner.GaveUp(t.id, len(t.halves), int(t.checks))
+		}
 		if ok {
 			h.apply(now, t, &c.item, kind)
 		}
@@ -173,6 +211,7 @@ func (h *transactions) stored(now int64, upTo uint64, ok bool, out *effects) {
 		}
 		h.close(t)
 	}
+	h.answerObjections(upTo, out)
 }
 
 // apply applies a record that is stored, at a start too. Its message is borrowed.
@@ -288,7 +327,6 @@ func (h *transactions) ask(now int64, t *transaction, out *effects) {
 		m := notice(givesUp, "", t.id)
 		h.take(now, &Event{msg: m}, out)
 		m.Release(1)
-		h.owner.GaveUp(t.id, len(t.halves), int(t.checks))
 		return
 	}
 	m := notice(check, t.replyTo, t.id,
@@ -304,14 +342,14 @@ func (h *transactions) ask(now int64, t *transaction, out *effects) {
 func (h *transactions) proceed(now int64, out *effects) {
 	s := &h.q.state
 	if s.halted {
-		h.answerDecided(out)
+		h.answerAll(out)
 		return
 	}
 	h.tick(now, out)
 	h.pass(now, out)
 	if len(h.open) == 0 {
 		s.arena.Shrink()
-		if len(h.decided) == 0 && h.times.n > 0 || len(h.decided)+h.times.n == 0 && h.used {
+		if len(h.decided) == 0 && h.used {
 			h.forget() // maps do not shrink
 		}
 	}

@@ -20,7 +20,6 @@ type outbound struct {
 	kept    map[uint64]*amqp.Message // messages in memory, by number; nil for one that is lost
 	memory  int64                    // bytes of kept
 	reading *[]uint64                // numbers of the messages being read; nil if there is no read
-	used    bool                     // there have been parcels since forget
 }
 
 // A parcel is a routed message.
@@ -83,13 +82,6 @@ func (h *transactions) settle(t *transaction, seq uint64) {
 	t.left--
 }
 
-// answerDecided confirms the stored decisions whose messages this node will not route.
-func (h *transactions) answerDecided(out *effects) {
-	for _, t := range h.line {
-		out.confirms, t.waiting = append(out.confirms, t.waiting...), nil
-	}
-}
-
 // pass routes and sends all that it can, and starts reading the next messages that are not in memory.
 func (h *transactions) pass(now int64, out *effects) {
 	missing := h.route(out)
@@ -145,7 +137,7 @@ func (h *transactions) address(t *transaction, seq uint64, m *amqp.Message) {
 	default:
 		h.found = h.owner.Route(m, h.found[:0])
 	}
-	if h.used = true; len(h.found) == 0 {
+	if len(h.found) == 0 {
 		h.settle(t, seq)
 		return
 	}
@@ -196,7 +188,7 @@ func (h *transactions) send(now int64, d *destination) (missing []uint64) {
 // trim removes the messages that have arrived from the front.
 func (d *destination) trim() {
 	for len(d.seqs) > 0 && d.seqs[0] == 0 {
-		d.seqs, d.first, d.next = d.seqs[1:], d.first+1, d.next-1
+		d.seqs, d.first, d.next = d.seqs[1:], d.first+1, max(d.next-1, 0)
 	}
 }
 

@@ -1,0 +1,64 @@
+package queue
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// A foundDecision is the record of a decision at a start.
+type foundDecision struct {
+	key     digest
+	verdict stampKind
+	seq     uint64
+	expires int64
+}
+
+// recover applies the decisions only after it has read the whole log. A record whose write has failed may be there all
+// the same. Nothing that contradicts a decision is appended unless that has failed, so the later record counts.
+func (h *transactions) recover() {
+	s := &h.q.state
+	log := s.openShelf().log
+	s.seq = max(s.seq, log.Last())
+	log.Recovered()
+	found := map[digest]foundDecision{}
+	damaged := s.scan(1, func(rec *store.Message, m *amqp.Message) {
+		t, st := h.transactionOf(m), stampOf(m)
+		defer h.close(t)
+		switch earlier, ok := found[t.key]; {
+		case ok && earlier.verdict == st.kind:
+			s.shelf.done(rec.Seq)
+			return
+		case ok:
+			s.shelf.done(earlier.seq)
+			delete(found, t.key)
+		}
+		if st.kind != committed {
+			found[t.key] = foundDecision{t.key, st.kind, rec.Seq, rec.Expires}
+			return
+		}
+		h.inherited = append(h.inherited, st.id.lo)
+		h.addHalf(s.lastUsed, t, &item{msg: m, seq: rec.Seq, expires: rec.Expires, deliveries: rec.Deliveries})
+	})
+	slices.Sort(h.inherited)
+	counters := h.TransactionStats
+	bySeq := func(a, b foundDecision) int { return cmp.Compare(a.seq, b.seq) }
+	for _, d := range slices.SortedFunc(maps.Values(found), bySeq) {
+		t := cmp.Or(h.open[d.key], &transaction{key: d.key})
+		h.apply(s.lastUsed, t, &item{seq: d.seq, expires: d.expires}, d.verdict)
+	}
+	h.Committed, h.RolledBack, h.GivenUp = counters.Committed, counters.RolledBack, counters.GivenUp
+	for _, seq := range damaged {
+		s.shelf.done(seq)
+	}
+	h.q.lost(len(damaged))
+}
+
+// inherits reports whether the message with this stamp was in the log when this node began to serve the queue.
+func (h *transactions) inherits(st stamp) bool {
+	_, ok := slices.BinarySearch(h.inherited, st.id.lo)
+	return ok
+}
