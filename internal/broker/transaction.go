@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -73,6 +74,10 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 		return false, err
 	} else if part = half; p.Mandatory && !s.routable(r) {
 		return false, nil // it is returned now, because the publisher may be gone at the commit
+	} else if m.Flags&amqp.FlagReplyTo != 0 { // the checks are published on its behalf
+		if err := s.access.MayWrite(auth.Exchange, ""); err != nil {
+			return false, err
+		}
 	}
 	q, err := s.vhost.openTransactions()
 	if err != nil {
