@@ -1,0 +1,375 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/config"
+)
+
+// A txClient is a channel with confirms, whose queues and transactions have names that begin with prefix.
+type txClient struct {
+	*client.Channel
+	t       *testing.T
+	prefix  string
+	returns chan client.Return
+}
+
+func newTxClient(t *testing.T, ch *client.Channel, prefix string) *txClient {
+	must(t, ch.Confirm(false))
+	return &txClient{ch, t, prefix, ch.NotifyReturn(make(chan client.Return, 16))}
+}
+
+func (c *txClient) declare(name string, args client.Table) {
+	c.t.Helper()
+	_, err := c.QueueDeclare(c.prefix+name, true, false, false, false, args)
+	must(c.t, err)
+}
+
+// send publishes a message and checks the answer: "ack" or "nack", after the code and the end of the text of a return.
+func (c *txClient) send(want, exchange, key string, mandatory bool, p client.Publishing) {
+	c.t.Helper()
+	confirm, err := c.PublishWithDeferredConfirm(exchange, key, mandatory, false, p)
+	must(c.t, err)
+	got := map[bool]string{true: "ack", false: "nack"}[confirm.Wait()]
+	if len(c.returns) > 0 { // the client passes on a return before it reads the confirm
+		r := <-c.returns
+		got = fmt.Sprint(r.ReplyCode, " ", r.ReplyText[strings.LastIndex(r.ReplyText, "' ")+1:], " ", got)
+		if string(r.Body) != string(p.Body) || len(r.Headers) != len(p.Headers) || r.RoutingKey != key {
+			c.t.Errorf("%+v was returned for %+v", r, p)
+		}
+	}
+	if got = strings.Join(strings.Fields(got), " "); got != want || c.IsClosed() {
+		c.t.Fatalf("%s %v: got %q, want %q; closed: %v", key, p.Headers, got, want, c.IsClosed())
+	}
+}
+
+// message returns a message whose transaction is the first letter of its body. more are names and values of headers.
+func (c *txClient) message(body string, more ...any) client.Publishing {
+	p := client.Publishing{Body: []byte(body), Headers: client.Table{"x-transaction-id": c.prefix + body[:1]}}
+	for pair := range slices.Chunk(more, 2) {
+		p.Headers[pair[0].(string)] = pair[1]
+	}
+	return p
+}
+
+func (c *txClient) half(queue, body string, more ...any) {
+	c.t.Helper()
+	c.send("ack", "", c.prefix+queue, false, c.message(body, more...))
+}
+
+func (c *txClient) decide(id, verdict, want string) {
+	c.t.Helper()
+	c.send(want, "", broker.Transactions, false, c.message(id, "x-transaction", verdict))
+}
+
+// next waits for the next message of a queue.
+func (c *txClient) next(queue string) (d client.Delivery) {
+	c.t.Helper()
+	eventually(c.t, "a message in "+queue, func() (ok bool) {
+		var err error
+		d, ok, err = c.Get(c.prefix+queue, true)
+		must(c.t, err)
+		return ok
+	})
+	return d
+}
+
+// has takes all messages from a queue and compares their bodies. A transaction that is committed last marks the end.
+func (c *txClient) has(queue, want string) {
+	c.t.Helper()
+	end := fmt.Sprint(c.prefix, "end", c.GetNextPublishSeqNo())
+	c.half(queue, "$", "x-transaction-id", end)
+	c.send("ack", "", broker.Transactions, false, c.message("$", "x-transaction-id", end, "x-transaction", "commit"))
+	var got []string
+	for d := c.next(queue); string(d.Body) != "$"; d = c.next(queue) {
+		got = append(got, string(d.Body))
+	}
+	if strings.Join(got, " ") != want {
+		c.t.Errorf("queue %s has %v, want %s", queue, got, want)
+	}
+}
+
+const (
+	wasCommitted  = "406 is already committed nack"
+	wasRolledBack = "406 is already rolled back nack"
+	wasGivenUp    = "406 was given up, and its messages were dead-lettered nack"
+	isUnknown     = "406 is unknown: it has no messages, or was decided too long ago nack"
+)
+
+// txCases run with a queue q. The tests of package queue check times, with their own clock.
+var txCases = map[string]func(c *txClient, n *Node){
+	"together over all queues, in the order of the commits": func(c *txClient, _ *Node) {
+		c.declare("quorum", client.Table{"x-queue-type": "quorum"})
+		for _, body := range []string{"A1", "B1", "C1", "A2"} {
+			c.half("q", body)
+			c.half("quorum", body)
+		}
+		c.has("q", "")
+		c.decide("B", "commit", "ack")
+		c.decide("C", "rollback", "ack")
+		c.decide("A", "commit", "ack")
+		c.has("q", "B1 A1 A2")
+		c.has("quorum", "B1 A1 A2")
+	},
+	"repeated and contradicted": func(c *txClient, _ *Node) {
+		c.half("q", "A1")
+		c.half("q", "B1")
+		for range 3 {
+			c.decide("A", "commit", "ack")
+			c.decide("B", "rollback", "ack")
+		}
+		c.decide("A", "rollback", wasCommitted)
+		c.decide("B", "commit", wasRolledBack)
+		c.decide("C", "commit", isUnknown)
+		c.decide("C", "rollback", isUnknown)
+		c.send(wasCommitted, "", c.prefix+"q", false, c.message("A2"))
+		c.has("q", "A1")
+	},
+	"a check is answered while the publisher still works": func(c *txClient, _ *Node) {
+		c.declare("checks", nil)
+		p := c.message("A1", "x-check-after", 1, "x-check-limit", 1000)
+		p.ReplyTo = c.prefix + "checks"
+		c.send("ack", "", c.prefix+"q", false, p)
+		check := c.next("checks")
+		if check.Headers["x-transaction-id"] != c.prefix+"A" || check.Headers["x-check-count"] != int64(1) {
+			c.t.Errorf("the check has %v", check.Headers)
+		}
+		check.Headers["x-transaction"] = "commit"
+		c.send("ack", "", broker.Transactions, false, client.Publishing{Headers: check.Headers})
+		c.decide("A", "commit", "ack")
+		c.has("q", "A1")
+	},
+	"given up, and moved back": func(c *txClient, n *Node) {
+		c.declare("checks", nil)
+		c.declare("dead", nil)
+		c.declare("mortal", client.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": c.prefix + "dead"})
+		p := c.message("A1", "x-check-after", 1, "x-check-limit", 2)
+		p.ReplyTo = c.prefix + "checks"
+		c.half("q", "A0", "x-check-after", 1, "x-check-limit", 2) // its queue drops it
+		c.send("ack", "", c.prefix+"mortal", false, p)
+		for c.next("checks").Headers["x-check-count"] != int64(2) { // one may come twice
+		}
+		eventually(c.t, "a dead letter", func() bool {
+			q, err := c.QueueDeclarePassive(c.prefix+"dead", true, false, false, false, nil)
+			return err != nil || q.Messages == 1
+		})
+		c.decide("A", "commit", wasGivenUp)
+		c.has("q", "")
+		c.has("mortal", "")
+		move := json.RawMessage(`{"filter": {"reason": "undecided"}, "to": {"origin": "exchange"}}`)
+		must(c.t, operator(c.t, n).Post(c.t.Context(), "/queues/%2F/"+c.prefix+"dead/move", move, nil))
+		c.has("mortal", "A1")
+	},
+	"delayed": func(c *txClient, _ *Node) {
+		x := c.prefix + "later"
+		must(c.t, c.ExchangeDeclare(x, "x-delayed-message", true, false, false, false,
+			client.Table{"x-delayed-type": "fanout"}), c.QueueBind(c.prefix+"q", "", x, false, nil))
+		c.send("ack", x, "", true, c.message("A1", "x-delay", 50))
+		c.has("q", "")
+		begin := time.Now()
+		c.decide("A", "commit", "ack")
+		if d := c.next("q"); string(d.Body) != "A1" || time.Since(begin) < 50*time.Millisecond {
+			c.t.Errorf("%s came %v after the commit", d.Body, time.Since(begin))
+		}
+	},
+	"deduplicated": func(c *txClient, _ *Node) {
+		x := c.prefix + "once"
+		must(c.t, c.ExchangeDeclare(x, "x-message-deduplication", true, false, false, false,
+			client.Table{"x-cache-size": 10}), c.QueueBind(c.prefix+"q", "", x, false, nil))
+		for _, body := range []string{"A1", "B1", "B2", "B1"} {
+			c.send("ack", x, "", true, c.message(body, "x-deduplication-header", body[1:]))
+		}
+		c.send("ack", x, "", true, c.message("B3"))
+		c.decide("A", "rollback", "ack")
+		c.decide("B", "commit", "ack")
+		for _, want := range []string{"B1", "B2", "B3"} {
+			if d := c.next("q"); string(d.Body) != want {
+				c.t.Errorf("got %s, want %s", d.Body, want)
+			}
+		}
+	},
+	"to a stream": func(c *txClient, _ *Node) {
+		c.declare("stream", client.Table{"x-queue-type": "stream"})
+		c.half("stream", "A1")
+		c.half("stream", "B1")
+		c.decide("B", "commit", "ack")
+		must(c.t, c.Qos(10, 0, false))
+		list, err := c.Consume(c.prefix+"stream", "", false, false, false, false, client.Table{"x-stream-offset": 0})
+		must(c.t, err)
+		if d := <-list; string(d.Body) != "B1" {
+			c.t.Errorf("got %s", d.Body)
+		}
+	},
+	"routed at the commit": func(c *txClient, _ *Node) {
+		c.declare("gone", nil)
+		c.declare("full", client.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+		c.send("312 NO_ROUTE ack", "", c.prefix+"new", true, c.message("A0"))
+		c.half("new", "A1")
+		c.half("gone", "A2")
+		c.half("full", "A3")
+		c.declare("new", nil)
+		_, err := c.QueueDelete(c.prefix+"gone", false, false, false)
+		must(c.t, err)
+		c.decide("A", "commit", "ack")
+		c.has("new", "A1")
+		c.has("full", "A3")
+	},
+	"published again, as by a shovel": func(c *txClient, _ *Node) {
+		c.half("q", "A1")
+		c.decide("A", "commit", "ack")
+		d := c.next("q")
+		c.send("ack", "", c.prefix+"q", false, client.Publishing{Headers: d.Headers, Body: d.Body})
+		c.half("q", "B1", "x-transaction-released", c.prefix+"A")
+		c.has("q", "A1")
+	},
+	"ordinary messages behind a committed one": func(c *txClient, _ *Node) {
+		for _, id := range strings.Fields("A B C D E") {
+			c.half("q", id)
+			c.decide(id, "commit", "ack")
+			c.send("ack", "", c.prefix+"q", false, client.Publishing{Body: []byte("-")})
+		}
+		var got []string
+		for range 10 {
+			got = append(got, strings.Trim(string(c.next("q").Body), "-"))
+		}
+		if all := strings.Join(got, ""); all != "ABCDE" {
+			c.t.Errorf("got %s", all)
+		}
+	},
+	"without confirms, and on a channel that closes": func(c *txClient, n *Node) {
+		ch := dial(c.t, n)
+		returns := ch.NotifyReturn(make(chan client.Return, 2))
+		commit := c.message("A", "x-transaction", "commit")
+		must(c.t, ch.Publish("", broker.Transactions, false, false, commit))
+		if r := <-returns; r.ReplyCode != 406 {
+			c.t.Errorf("got %+v", r)
+		}
+		must(c.t, ch.Publish("", c.prefix+"q", false, false, c.message("A1")),
+			ch.Publish("", broker.Transactions, false, false, commit),
+			ch.Publish("", broker.Transactions, false, false, c.message("A", "x-transaction", "rollback")), ch.Close())
+		c.decide("A", "rollback", wasCommitted)
+		c.has("q", "A1")
+	},
+	"in tx mode": func(c *txClient, n *Node) {
+		ch := dial(c.t, n)
+		returns := ch.NotifyReturn(make(chan client.Return, 1))
+		must(c.t, ch.Tx(), ch.Publish("", c.prefix+"q", false, false, c.message("A1")), ch.TxRollback(),
+			ch.Publish("", c.prefix+"q", false, false, c.message("A2")),
+			ch.Publish("", broker.Transactions, false, false, c.message("A", "x-transaction", "commit")), ch.TxCommit(),
+			ch.Publish("", broker.Transactions, false, false, c.message("A", "x-transaction", "rollback")))
+		if err := ch.TxCommit(); err == nil || !strings.Contains((<-returns).ReplyText, "already committed") {
+			c.t.Errorf("a contradiction: %v", err)
+		}
+		c.has("q", "A2")
+	},
+	"by HTTP": func(c *txClient, n *Node) {
+		publish := func(key, verdict string) error {
+			headers := map[string]any{"x-transaction-id": c.prefix + "A", "x-transaction": verdict}
+			return operator(c.t, n).Post(c.t.Context(), "/exchanges/%2F/amq.default/publish", map[string]any{
+				"routing_key": key, "payload": "A1", "payload_encoding": "string",
+				"properties": map[string]any{"headers": headers},
+			}, nil)
+		}
+		must(c.t, publish(c.prefix+"q", ""))
+		c.has("q", "")
+		must(c.t, publish(broker.Transactions, "commit"))
+		if err := publish(broker.Transactions, "rollback"); !strings.Contains(fmt.Sprint(err), "already committed") {
+			c.t.Errorf("a contradiction: %v", err)
+		}
+		c.has("q", "A1")
+	},
+}
+
+// The cases run on a single node, and on both nodes of a cluster: one of these leads the transactions.
+func TestTransactionalMessages(t *testing.T) {
+	for i, n := range append(two(t), start(t, settings(t))) {
+		for k, name := range slices.Sorted(maps.Keys(txCases)) {
+			t.Run([]string{"first/", "second/", "single/"}[i]+name, func(t *testing.T) {
+				c := newTxClient(t, dial(t, n), fmt.Sprint(i, "-", k, "-"))
+				c.declare("q", nil)
+				txCases[name](c, n)
+			})
+		}
+	}
+}
+
+func TestTransactionHeadersRefused(t *testing.T) {
+	on := start(t, settings(t))
+	cfg := settings(t)
+	cfg.TransactionalMessages = false
+	off := start(t, cfg)
+	for _, tt := range []struct {
+		n       *Node
+		key     string
+		headers client.Table
+		want    string
+	}{
+		{on, "q", client.Table{"x-transaction-id": ""}, "invalid header 'x-transaction-id'"},
+		{on, "q", client.Table{"x-transaction-id": strings.Repeat("x", 129)}, "1 to 128 bytes"},
+		{on, "q", client.Table{"x-transaction-id": 1, "x-check-after": 0}, "invalid header 'x-check-after'"},
+		{on, "q", client.Table{"x-transaction-id": 1, "x-check-limit": "x"}, "invalid header 'x-check-limit'"},
+		{on, broker.Transactions, client.Table{"x-transaction-id": 1}, "'commit' or 'rollback'"},
+		{on, broker.Transactions, client.Table{"x-transaction": "commit"}, "needs the header 'x-transaction-id'"},
+		{off, broker.Transactions, client.Table{"x-transaction-id": 1, "x-transaction": "commit"}, "are off"},
+	} {
+		ch := dial(t, tt.n)
+		closed := ch.NotifyClose(make(chan *client.Error, 1))
+		must(t, ch.Publish("", tt.key, false, false, client.Publishing{Headers: tt.headers}))
+		if e := <-closed; e.Code != 406 || !strings.Contains(e.Reason, tt.want) {
+			t.Errorf("%v: %v", tt.headers, e)
+		}
+	}
+	c := newTxClient(t, dial(t, off), "")
+	c.declare("q", nil)
+	c.half("q", "A1")
+	if d := c.next("q"); len(d.Headers) != 1 {
+		t.Errorf("an ordinary message has the headers %v", d.Headers)
+	}
+}
+
+// Messages and decisions survive a restart, an import of the exported definitions, and the founding of a cluster. They
+// end with their vhost.
+func TestTransactionsLast(t *testing.T) {
+	cfg := settings(t)
+	n, stop := begin(t, cfg)
+	c := newTxClient(t, dial(t, n), "")
+	c.declare("q", nil)
+	for _, body := range []string{"A1", "B1", "C1", "D1"} {
+		c.half("q", body)
+	}
+	c.decide("A", "rollback", "ack")
+	var export json.RawMessage
+	must(t, operator(t, n).Get(t.Context(), "/definitions", &export))
+	if strings.Contains(string(export), "transactions") {
+		t.Errorf("the export has the broker's own exchange: %s", export)
+	}
+	must(t, operator(t, n).Post(t.Context(), "/definitions", export, nil))
+	for _, id := range []string{"B", "C"} {
+		stop()
+		if id == "C" {
+			cfg.Cluster = config.Cluster{
+				Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", TLS: config.ClusterSecretTLS,
+				Role: config.DiskNode, Size: 1,
+			}
+		}
+		n, stop = begin(t, cfg)
+		c = newTxClient(t, dial(t, n), "")
+		c.decide("A", "commit", wasRolledBack)
+		c.decide(id, "commit", "ack")
+		if d := c.next("q"); string(d.Body) != id+"1" {
+			t.Errorf("got %s", d.Body)
+		}
+	}
+	op := operator(t, n)
+	must(t, op.Delete(t.Context(), "/vhosts/%2F"), op.Post(t.Context(), "/definitions", export, nil))
+	newTxClient(t, dial(t, n), "").decide("D", "commit", isUnknown)
+}
