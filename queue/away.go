@@ -381,6 +381,7 @@ func (a *away) end(out *effects) {
 
 // release drops all waiting publishes and calls. The calls end as if the queue were deleted.
 func (a *away) release() {
+	a.dropNotes() // or the next queue that uses this runner's memory would send them
 	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
 		a.resolve(k, false, nil)
 	}

@@ -1,0 +1,32 @@
+package queue
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// The runner's memory goes to other queues, so a queue that stops must not leave notes in it.
+func TestStopDropsNotes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		served := New(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
+		defer served.Remove()
+		q := NewAway(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
+		q.Follow(connect(t, q, served).ends[0])
+		q.Stats() // opens the conversation
+		m := amqp.Compose("", "q", &amqp.Properties{}, nil)
+		defer m.Release(1)
+		q.do(inTurn, func(int64) {
+			q.Post(Publish(m, nil, 0))
+			go q.Stop()
+			synctest.Wait() // all three are in the next batch
+			q.post(inTurn, func(int64) {}, func() {
+				if n := len(q.work.notes); n > 0 {
+					t.Errorf("%d notes are left", n)
+				}
+			})
+		})
+		synctest.Wait()
+	})
+}
