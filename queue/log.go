@@ -61,6 +61,9 @@ const (
 // MarkDelivered flags a message that is about to be appended to a log, so that it is read back as redelivered.
 func MarkDelivered(m *store.Message) { m.Flags |= flagOut }
 
+// IsFirm reports whether the next node that serves the queue may confirm a record that it finds in the log.
+func IsFirm(m *store.Message) bool { return m.Flags&flagFirm != 0 }
+
 // Storage describes where a queue can store messages. With the zero value all messages stay in memory.
 type Storage struct {
 	// Open opens the queue's log. It is called once, when the log is first needed.
