@@ -122,12 +122,15 @@ func (g *Guest) flush() {
 }
 
 // admit opens the conversation: the queue is served here.
-func (g *Guest) admit() {
+func (g *Guest) admit(now int64) {
 	g.open = true
 	if m, term := g.memory, g.q.state.term; m == nil || m.front != g.front || m.term != term {
 		g.memory = &memory{guest: g, front: g.front, term: term, number: rand.Uint64() | 2}
 	}
-	g.q.state.guests = append(g.q.state.guests, g)
+	s := &g.q.state
+	if s.guests = append(s.guests, g); s.order != nil && s.order.until != 0 {
+		s.suspend(now) // the other node could not report its keys any earlier
+	}
 	g.send(note.Note{Kind: note.Opened, Number: g.memory.number})
 }
 
@@ -177,7 +180,7 @@ func (g *Guest) receive(now int64, conversation uint64, notes []note.Note) {
 			if q.away != nil {
 				q.away.guests = append(q.away.guests, g)
 			} else {
-				g.admit()
+				g.admit(now)
 			}
 			continue
 		}

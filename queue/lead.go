@@ -113,11 +113,11 @@ func (q *Queue) serve(now int64, st Storage) {
 		s.consumers.enter(c)
 	}
 	s.consumers.elect()
-	if s.regroup(); s.total() > 0 {
+	if s.regroup(); s.seq > 0 { // even if it is empty: a message that a client holds may have expired
 		s.suspend(now)
 	}
 	for _, g := range a.guests {
-		g.admit()
+		g.admit(now)
 		g.flush()
 	}
 	if a.unused && len(s.consumers.all) == 0 {

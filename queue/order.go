@@ -23,8 +23,9 @@ type order struct {
 	owners   []*Consumer     // consumers that may have both room and keys with a next message for them
 	retrying map[uint64]*key // by the numbers of the messages that hold their keys until a retry
 
-	wanted Place // of a message that has to be read; Seq is 0 if there is none
-	until  int64 // end of the grace, Unix milliseconds; 0: there is none
+	wanted  Place // of a message that has to be read; Seq is 0 if there is none
+	lacking bool  // a client has found no message since the last retry was due
+	until   int64 // end of the grace, Unix milliseconds; 0: there is none
 
 	unused  *key
 	nUnused int
@@ -51,16 +52,17 @@ func (s *state) newOrder() *order {
 // regroup starts order by key anew, after a change of the settings or of the serving node. All unsettled deliveries
 // hold their keys until they are settled.
 func (s *state) regroup() {
-	until := int64(0)
-	if o := s.order; o != nil {
-		o.forgetBacklogs()
-		until = o.until
+	old, o := s.order, s.newOrder()
+	if old != nil {
+		old.forgetBacklogs()
 	}
-	o := s.newOrder()
-	if s.order, s.dirty = o, true; o == nil {
+	s.order = o
+	if s.wake(); o == nil {
 		return
 	}
-	o.until = until
+	if old != nil {
+		o.inherit(old)
+	}
 	for i := range s.unacked.slots {
 		d := &s.unacked.slots[i]
 		if d.msg != nil {
@@ -74,6 +76,18 @@ func (s *state) regroup() {
 				o.hold(id, nil)
 			}
 		}
+	}
+}
+
+// inherit takes over the grace, and the keys that wait for a retry if they still have their meaning. The messages of
+// these are on disk only, so their keys cannot be computed again.
+func (o *order) inherit(old *order) {
+	o.until = old.until
+	if o.RetryPass || o.Header != old.Header || o.RoutingKey != old.RoutingKey {
+		return
+	}
+	for seq, k := range old.retrying {
+		o.delayKey(seq, k.id, k.name)
 	}
 }
 
@@ -133,7 +147,8 @@ func (o *order) schedule(k *key) {
 
 // offer notes that c has got room, or a key with a message for it.
 func (o *order) offer(c *Consumer) {
-	if c.ready && len(c.keys) > 0 {
+	if c.ready && len(c.keys) > 0 && !c.offered {
+		c.offered = true
 		o.owners = append(o.owners, c)
 	}
 }
@@ -207,17 +222,19 @@ func (o *order) delay(it *item) {
 	if o == nil || o.RetryPass {
 		return
 	}
-	id := o.idOf(it.msg)
-	if id == 0 {
-		return
+	if id := o.idOf(it.msg); id != 0 {
+		o.delayKey(it.seq, id, string(o.keyOf(it.msg, nil)))
 	}
+}
+
+func (o *order) delayKey(seq uint64, id keyID, name string) {
 	if o.retrying == nil {
 		o.retrying = make(map[uint64]*key)
 	}
 	k := o.key(id)
-	k.name = string(o.keyOf(it.msg, nil))
+	k.name = name
 	k.delayed++
-	o.retrying[it.seq] = k
+	o.retrying[seq] = k
 	o.schedule(k)
 }
 
@@ -229,6 +246,7 @@ func (o *order) undelay(seq uint64) {
 	if k := o.retrying[seq]; k != nil {
 		delete(o.retrying, seq)
 		k.delayed--
+		o.lacking = false
 		o.schedule(k)
 	}
 }
@@ -236,12 +254,15 @@ func (o *order) undelay(seq uint64) {
 // forgetBacklogs empties all backlogs, because the queue has no ready messages any more.
 func (o *order) forgetBacklogs() {
 	for _, k := range o.keys {
-		k.backlogs = nil
+		k.backlogs, k.one[0] = nil, backlog{}
 		o.schedule(k)
 	}
-	o.keyless.backlogs = nil
+	o.keyless.backlogs, o.keyless.one[0] = nil, backlog{}
 	o.schedule(&o.keyless)
-	o.waiting = 0
+	for _, c := range o.owners {
+		c.offered = false
+	}
+	o.owners, o.waiting = nil, 0
 }
 
 // pumpByKey is pump for a queue with order by key.
@@ -296,6 +317,7 @@ func (s *state) choose(now int64, owned bool, it *item, out *effects) (k *key, w
 			return nil, true
 		}
 		if k == nil {
+			o.lacking = true
 			return nil, false
 		}
 		switch found := s.locate(k.first, it); {
@@ -319,18 +341,22 @@ func (s *state) choose(now int64, owned bool, it *item, out *effects) (k *key, w
 }
 
 // best returns the key to deliver from next, among those with a backlog; nil if there is none.
-func (o *order) best(owned bool) *key {
+func (o *order) best(owned bool) (k *key) {
+	if len(o.free) > 0 {
+		k = o.free[0]
+	}
 	for n := len(o.owners); owned && n > 0; n-- {
-		if c := o.owners[n-1]; c.ready && len(c.keys) > 0 {
-			return c.keys[0]
+		c := o.owners[n-1]
+		if c.ready && len(c.keys) > 0 {
+			if k == nil || c.keys[0].first.Compare(k.first) < 0 {
+				k = c.keys[0]
+			}
+			break
 		}
-		o.owners[n-1] = nil
+		c.offered, o.owners[n-1] = false, nil
 		o.owners = o.owners[:n-1]
 	}
-	if len(o.free) > 0 {
-		return o.free[0]
-	}
-	return nil
+	return k
 }
 
 // advance moves a cursor past one message, in the highest level that has one and is above the given one.

@@ -118,9 +118,11 @@ func (s *state) crowded() bool {
 }
 
 // passes reports whether due messages are needed although memory is crowded: with order by key the messages there may
-// all be waiting for their keys.
+// all be waiting for their keys. Due messages get as much room again. Beyond that they are read only for a client that
+// has found nothing else, and only if they hold their keys: others may all belong to one key that is busy.
 func (s *state) passes() bool {
-	return s.order != nil && (!s.order.RetryPass || s.consumers.open(false))
+	o := s.order
+	return o != nil && (s.hot() < 2*hotMax || o.lacking && !o.RetryPass)
 }
 
 // retryRead makes the messages that were read ready. A requested number that is missing before the end of list belongs

@@ -19,11 +19,13 @@ import (
 //	queue [q] ttl=20ms expires=1s max-length=2 max-bytes=9 overflow=reject-publish dlx= dlkey=k delivery-limit=2
 //	    priorities=9 single quorum expire-anywhere    makes a queue
 //	    retry=failed,returned,10ms,25ms,x2    which requeues wait; first and longest delay; growth factor
+//	    group=k in-flight=2 pass     order by the header k, or by routing_key
 //	set [q] ...                      changes its settings: those not named are as if never given
 //	consume tag [queue=q] [session=tag] [prefetch=2] [no-ack] [exclusive] [priority=1]
 //	cancel tag; leave session; recover session
 //	publish m1 m2 [queue=q] [confirm] [key=q] [exchange=] [priority=1] [expiration=20] [size=100] [cc=a,b] [bcc=a,b]
 //	    [x-death=mangled]            as one batch; or publish 3*m for m1 m2 m3
+//	    [k=x]                        sets the header k, see keyValue
 //	ack 1 2; reject 1 2 [requeue]; return 1 2    deliveries, by number
 //	hold; submit                     what is published and settled between them is one batch
 //	get [queue=q] [session=g] [no-ack]
@@ -249,6 +251,8 @@ func (w *world) publish(a *args) {
 	if x := a.value("x-death", ""); x != "" {
 		l.headers = append(l.headers, amqp.Field{Name: "x-death", Value: mangled[x]})
 	}
+	k, keyed := a.values["k"]
+	delete(a.values, "k")
 	confirm := a.flag("confirm")
 	var bodies []string
 	for _, word := range a.words {
@@ -262,7 +266,10 @@ func (w *world) publish(a *args) {
 	}
 	a.words = nil
 	for _, body := range bodies {
-		l.body = body
+		l := l
+		if l.body = body; keyed {
+			l.headers = append(slices.Clip(l.headers), amqp.Field{Name: "k", Value: keyValue(k, body)})
+		}
 		m := l.message()
 		w.see(m)
 		ev := Publish(m, nil, 0)
@@ -375,7 +382,7 @@ type args struct {
 }
 
 var flags = []string{
-	"no-ack", "exclusive", "requeue", "confirm", "if-unused", "if-empty", "single", "quorum", "expire-anywhere",
+	"no-ack", "exclusive", "requeue", "confirm", "if-unused", "if-empty", "single", "quorum", "expire-anywhere", "pass",
 }
 
 func parseArgs(words []string) *args {
@@ -455,6 +462,9 @@ func (a *args) config(name string) (Config, Settings) {
 	_, set.HasDLKey = a.values["dlkey"]
 	set.DLKey = a.value("dlkey", "")
 	set.ExpireAnywhere = a.flag("expire-anywhere")
+	if h := a.value("group", ""); h != "" {
+		set.Group = Grouping{h, h == "routing_key", int(number(a.value("in-flight", "1"))), a.flag("pass")}
+	}
 	for _, word := range strings.Split(a.value("retry", ""), ",") {
 		r := &set.Retry
 		d, _ := time.ParseDuration(word)

@@ -88,6 +88,7 @@ type Consumer struct {
 	starved bool // its session had no room or no prefetch place for it
 	gone    bool // it was cancelled
 	ready   bool // it is in its group's list of ready consumers
+	offered bool // it is in order.owners
 	next    *Consumer
 	keys    keyHeap // keys that it owns and that have another message for it
 	reader  *reader // nil unless queue is a stream, which uses no other field

@@ -397,7 +397,10 @@ func (s *state) restore(now int64, it item) {
 	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
 		delete(c.detached, it.seq)
 		c.count(&it, it.msg, 1)
-		if s.tally(it.level); s.order != nil {
+		if s.tally(it.level); s.order != nil || c.reading != nil { // that read may miss the new delivery count
+			if c.reading == nil && c.picks.bytes > hotMax {
+				c.picks.clear()
+			}
 			c.picks.put(it)
 		} else {
 			it.msg.Release(1)
