@@ -1,0 +1,138 @@
+package queue
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// A fifo behaves like a sorted slice when items leave from anywhere and come back, and its holes are bounded.
+func TestFifoWithHoles(t *testing.T) {
+	for seed := range uint64(6) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		var f fifo
+		var want, away []uint64
+		last := uint64(0)
+		for op := range 9000 {
+			switch k, phase := r.IntN(12), op/1000%3; {
+			case k < 2 || k < 8 && phase == 0:
+				last += 1 + r.Uint64N(1+seed%3)
+				it := entry(last, 0, 0)
+				f.push(&it)
+				want = append(want, last)
+			case len(want) < 2:
+			case k < 3 || k < 11 && phase == 1: // the first stays, like that of a held key
+				i := 1 + r.IntN(len(want)-1)
+				if it, ok := f.remove(want[i]); !ok || it.seq != want[i] || it.msg == nil {
+					t.Fatalf("seed %d: removing %d gives %+v", seed, want[i], it)
+				}
+				if _, ok := f.remove(want[i]); ok {
+					t.Fatalf("seed %d: %d is removed twice", seed, want[i])
+				}
+				away, want = append(away, want[i]), slices.Delete(want, i, i+1)
+			case k < 4:
+				var it item
+				if f.pop(&it); it.seq != want[0] {
+					t.Fatalf("seed %d: %d is first, want %d", seed, it.seq, want[0])
+				}
+				away, want = append(away, want[0]), want[1:]
+			case k < 9 && len(away) > 0:
+				j := r.IntN(len(away))
+				f.restore(entry(away[j], 0, 0))
+				i, _ := slices.BinarySearch(want, away[j])
+				want, away = slices.Insert(want, i, away[j]), slices.Delete(away, j, j+1)
+			case k == 9:
+				if i := r.IntN(len(want)); f.nth(i).seq != want[i] {
+					t.Fatalf("seed %d: item %d is %d, want %d", seed, i, f.nth(i).seq, want[i])
+				}
+			default:
+				from := r.Uint64N(last + 2)
+				i, _ := slices.BinarySearch(want, from)
+				var got []uint64
+				f.from(from, func(it *item) bool {
+					got = append(got, it.seq)
+					return true
+				})
+				it := f.seek(from)
+				if !slices.Equal(got, want[i:]) || (it == nil) != (i == len(want)) || it != nil && it.seq != want[i] {
+					t.Fatalf("seed %d: from %d on come %+v and %v, want %v", seed, from, it, got, want[i:])
+				}
+			}
+			if f.len() != len(want) || len(want) > 0 && f.peek().seq != want[0] {
+				t.Fatalf("seed %d: %d items from %+v on, want %v", seed, f.len(), f.peek(), want)
+			}
+		}
+	}
+}
+
+// The ring does not grow with the messages that pass its first one.
+func TestFifoStaysSmallBehindItsHead(t *testing.T) {
+	var f fifo
+	for seq := range uint64(10_000) {
+		it := entry(1+seq, 0, 0)
+		if f.push(&it); seq > 0 {
+			f.remove(1 + seq)
+		}
+	}
+	if len(f.ring) > 128 {
+		t.Errorf("a ring of %d for %d item", len(f.ring), f.len())
+	}
+}
+
+// picks accounts for its items, and releases those that it replaces or drops.
+func TestPicks(t *testing.T) {
+	var p picks
+	var kept memories
+	for _, seq := range []uint64{1, 2, 2, 3} {
+		m := letter{body: "m", size: 100}.message()
+		kept.see(m)
+		p.put(item{seq: seq, msg: m})
+	}
+	p.put(item{seq: 4})
+	it := p.take(1)
+	if want := 2*it.weight() + itemOverhead; p.bytes != want || p.take(1).msg != nil {
+		t.Errorf("%d bytes, want %d", p.bytes, want)
+	}
+	p.clear()
+	if it.msg.Release(1); p.bytes != 0 || len(p.items) > 0 || kept.leaked() > 0 {
+		t.Errorf("%+v and %d messages are left", p, kept.leaked())
+	}
+}
+
+// A number that a read does not return is absent, unless the read may have ended before it.
+func TestPicked(t *testing.T) {
+	const a, u, p = absent, unread, present
+	for name, c := range map[string]struct {
+		read     []uint64
+		detached uint64
+		want     []presence // of 1 to 4
+	}{
+		"nothing":            {nil, 0, []presence{a, a, a, a}},
+		"the read was short": {[]uint64{1, 3}, 0, []presence{p, a, p, u}},
+		"one has left":       {[]uint64{2, 3, 4}, 3, []presence{a, p, a, p}},
+	} {
+		q := newStage(t, byKey(1), nil).q
+		q.here(func(int64) {
+			s := &q.state
+			s.openShelf()
+			part := s.coldFrom(0, 1)
+			part.last = 4
+			part.detach(c.detached, 1)
+			var list []store.Message
+			for _, seq := range c.read {
+				m := letter{body: "m"}.message()
+				list = append(list, readBack(recordOf(m, seq, 0)))
+				m.Release(1)
+			}
+			s.picked(part, &read{seqs: []uint64{1, 2, 3, 4}}, list, q, func(*item) bool { return true })
+			for i, want := range c.want {
+				if got := s.locate(Place{Seq: uint64(i + 1)}, new(item)); got != want {
+					t.Errorf("%s: presence of message %d is %d, want %d", name, i+1, got, want)
+				}
+			}
+			s.tally(0)
+		})
+	}
+}
