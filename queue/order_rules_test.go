@@ -1,0 +1,104 @@
+package queue
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+var (
+	orderRules   = flag.Bool("order-rules", false, "run TestOrderRules, which builds the package again")
+	orderWithout = flag.Int("order-without", -1, "for TestOrderRules: index of the rule that its build leaves out")
+)
+
+// The rules of order by key. TestOrderRules replaces the text in the file by the switch, in which $ stands for that
+// text, and ON is false while the rule is left out. Then TestOrderSim must report the invariant.
+var keyRules = []struct{ name, invariant, file, text, switched string }{
+	{"a new message waits for its key", "shared", "order.go", "o.keys[id] == nil", "($ || !ON)"},
+	{"an owner has a limit", "shared", "order.go", "k.unsettled < o.InFlight", "($ || !ON)"},
+	{"a get holds its key", "shared", "state.go", "s.holdKey(s.unacked.at(d.Handle), k, nil)", ifOn},
+	{"a loan holds its key", "shared|order", "lend.go",
+		"s.holdKey(s.unacked.at(l.Handle), s.set.Group.idOf(it.msg), nil)", ifOn},
+	{"a new policy counts deliveries", "shared", "order.go", "o.hold(d.key, nil)", "if !ON { d.key = 0 }; $"},
+	{"a new leader waits", "shared", "lead.go", "s.suspend(now)", ifOn},
+	{"a broken link makes the leader wait", "shared", "guest.go", "q.state.suspend(now)", ifOn},
+	{"other nodes report their keys", "shared", "away.go",
+		"a.send(note.Note{Kind: note.Hold, Number: uint64(key)})", ifOn},
+	{"a retry holds its key", "order", "retry.go", "s.order.delay(&it)", ifOn},
+	{"a new policy keeps the retries", "order", "order.go", "o.delayKey(seq, k.id, k.name)", ifOn},
+	{"a returned message is first", "order", "numbers.go", "v.late[0] < v.first", "$ && ON"},
+	{"a read skips delivered messages", "marked|lost", "pick.go", "c.detach(it.seq, it.msg.Size)", ifOn},
+	{"a returned message stays", "lost", "state.go", "s.giveBack(now, d.item, v)",
+		"if ON { $ } else { d.msg.Release(1); s.done(&d.item) }"},
+	{"a returned message is lined up", "stuck|order", "state.go", "s.lineUp(&it)", ifOn},
+	{"an owner with room is offered more", "stuck", "consumers.go", "s.order.offer(c)", ifOn},
+	{"a new message may pass", "stuck", "state.go", "s.dirty = s.dirty || s.order != nil", ifOn},
+	{"other nodes release their keys", "stuck", "front.go", "d.seq == 0 && d.key != 0", "$ && ON"},
+	{"an unused key is forgotten", "leaked", "order.go", "k.unsettled > 0 || k.id == 0", "$ || !ON"},
+	{"an owner is listed once", "leaked", "order.go", "!c.offered", "($ || !ON)"},
+	{"copies end with their cold part", "leaked", "cold.go", "c.picks.clear()", ifOn},
+}
+
+const ifOn = "if ON { $ }"
+
+// TestOrderRules shows that TestOrderSim notices the absence of each rule. Without its flag it only checks that the
+// table matches the source.
+func TestOrderRules(t *testing.T) {
+	sources := map[string]string{}
+	for i, r := range keyRules {
+		if sources[r.file] == "" {
+			text, _ := os.ReadFile(r.file)
+			sources[r.file] = string(text)
+		}
+		if n := strings.Count(sources[r.file], r.text); n != 1 {
+			t.Fatalf("%s has %q %d times", r.file, r.text, n)
+		}
+		switched := strings.NewReplacer("$", r.text, "ON", fmt.Sprintf("(*orderWithout != %d)", i)).Replace(r.switched)
+		sources[r.file] = strings.Replace(sources[r.file], r.text, switched, 1)
+	}
+	if !*orderRules {
+		return
+	}
+	bin := buildWith(t, sources)
+	for i, r := range keyRules {
+		out, _ := exec.Command(bin, "-test.run", "^TestOrderSim$", "-test.timeout", "10m", "-order-seeds", "3000",
+			"-order-without", strconv.Itoa(i)).CombinedOutput()
+		broken := regexp.MustCompile(`(?s)go:\d+: ((?:` + r.invariant + `): [^\n]*).*-order-seed (\d+)`)
+		if found := broken.FindSubmatch(out); found != nil {
+			t.Logf("%s: seed %s: %.100s", r.name, found[2], found[1])
+		} else {
+			t.Errorf("%s: %q is not broken:\n%.1000s", r.name, r.invariant, out)
+		}
+	}
+}
+
+// buildWith builds the package's tests with other texts for some files, and returns the program.
+func buildWith(t *testing.T, sources map[string]string) string {
+	dir := t.TempDir()
+	write := func(name, text string) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	paths := map[string]string{}
+	for name, text := range sources {
+		paths[name] = write(name, text)
+	}
+	overlay, _ := json.Marshal(map[string]any{"Replace": paths})
+	bin := filepath.Join(dir, "test")
+	out, err := exec.Command("go", "test", "-c", "-o", bin, "-overlay", write("overlay.json", string(overlay)),
+		"-tags", "checked", "-vet", "off").CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return bin
+}
