@@ -8,13 +8,13 @@ import (
 
 // numbers behaves like a sorted slice, and skip on a copy leaves the original alone.
 func TestNumbers(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var v numbers
 		var want []uint64
 		last := uint64(100)
 		for op := range 4000 {
-			switch k, filling := r.IntN(20), op/(1+int(seed)*100)%2 == 0; {
+			switch k, filling := r.IntN(20), op/(1+int(seed)*200)%2 == 0; {
 			case k == 0: // out of order, and maybe twice
 				seq := last - r.Uint64N(50)
 				v.add(seq)

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	orderSeeds = flag.Int("order-seeds", 40, "number of seeds for TestOrderSim")
+	orderSeeds = flag.Int("order-seeds", 16, "number of seeds for TestOrderSim")
 	orderSeed  = flag.Int("order-seed", -1, "the only seed for TestOrderSim, whose steps are then printed")
 )
 

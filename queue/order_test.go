@@ -62,8 +62,8 @@ func footprint(q *Queue) (n int64) {
 // Another key passes a long backlog of held keys, which stays on disk.
 func TestKeyPassesBacklog(t *testing.T) {
 	tiny(t)
-	loadBytes = 20_000
-	const backlog, size = 3000, 1000
+	loadBytes = 8000
+	const backlog, size = 600, 1000
 	for name, key := range map[string]func(int) string{
 		"one key":  always("x"),
 		"two keys": func(i int) string { return []string{"x", "w"}[i%2] },

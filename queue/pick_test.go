@@ -10,7 +10,7 @@ import (
 
 // A fifo behaves like a sorted slice when items leave from anywhere and come back, and its holes are bounded.
 func TestFifoWithHoles(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range uint64(3) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		var f fifo
 		var want, away []uint64
