@@ -190,6 +190,11 @@ func (a Access) mayBind(b exchange.Binding) error {
 	if err := NotDefault(b.Destination, b.Source); err != nil {
 		return err
 	}
+	// Such a binding would carry nothing, and an export would have it without its exchange.
+	if b.Source == Transactions || b.ToExchange && b.Destination == Transactions {
+		return amqp.Errorf(amqp.AccessRefused, "exchange '%s' in vhost '%s' cannot have bindings",
+			Transactions, a.VHost.Name)
+	}
 	if err := a.MayRead(auth.Exchange, b.Source); err != nil {
 		return err
 	}

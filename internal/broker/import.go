@@ -421,6 +421,12 @@ func (m *merger) contents(doc *definitions.Document) error {
 	}
 	for _, x := range doc.Exchanges {
 		err := m.in(x.VHost, func(d *draft) error {
+			switch name, kind := x.Name == Transactions, x.Type == exchange.TransactionsType; {
+			case name && kind:
+				return nil // lists of all exchanges include it; the broker creates it when it is needed
+			case name || kind:
+				return errors.New("its name or type is reserved for transactional messages")
+			}
 			args, err := term.Table(x.Arguments)
 			if err != nil {
 				return err
