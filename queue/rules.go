@@ -133,6 +133,7 @@ func (c classic) admit(now int64, ev *Event, out *effects) {
 	s.redone, s.stays, s.mayWait = ev.again, ev.role == carried, ev.mayWait
 	var result outcome
 	if s.id.stamp.kind == abandoned {
+		out.traceStep(ev.msg, trace.Undecided)
 		result = s.turnAway(ev.msg, Undecided, out)
 	} else {
 		result = s.publish(now, ev.msg, out)

@@ -180,6 +180,9 @@ func describeStep(s object) string {
 	if s["delayed"] == true {
 		to = "wait there"
 	}
+	if what := text(s, "awaits"); what != "" {
+		to = "await " + what
+	}
 	exchange := "exchange '" + text(s, "exchange") + "'"
 	line := ""
 	switch what := text(s, "what"); what {
@@ -191,7 +194,9 @@ func describeStep(s object) string {
 		line = fmt.Sprintf("delivered from %s (to %s)", text(s, "queue"), who)
 	case "moved":
 		line = "moved from " + text(s, "queue")
-	case "maxlen", "delivery_limit":
+	case "duplicate":
+		line = "left out as a duplicate by " + cmp.Or(text(s, "queue"), exchange)
+	case "maxlen", "delivery_limit", "undecided":
 		line = fmt.Sprintf("dropped from %s: %s", text(s, "queue"), what)
 	case "deleted":
 		line = "gone with " + text(s, "queue") + ", which was deleted"

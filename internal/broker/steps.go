@@ -66,13 +66,18 @@ func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found
 }
 
 // routedTo returns a step for a message with the given destinations.
-func routedTo(what trace.What, exchange, key string, found []*exchange.Queue) trace.Step {
-	s := trace.Step{What: what, Exchange: exchange, Key: key}
+func routedTo(what trace.What, x, key string, found []*exchange.Queue) trace.Step {
+	s := trace.Step{What: what, Exchange: x, Key: key}
 	for _, q := range found {
-		if q.Value.(*Queue).held != nil {
-			s.Held = true
-		} else {
+		switch h := q.Value.(*Queue).held; {
+		case h == nil:
 			s.Queues = append(s.Queues, q.Name)
+		case h.spec.Delays():
+			s.Held = true
+		case h.spec.Type == exchange.TransactionsType:
+			s.Awaits = trace.Decision
+		default:
+			s.Awaits = trace.Deduplication
 		}
 	}
 	return s
@@ -97,6 +102,13 @@ func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
 		v.record(m.Trace(), m, trace.Step{What: what, Queue: name})
 	} else if v.Table().Value() != nil {
 		v.recorder.Emptied(name, v.broker.opt.Node, what)
+	}
+}
+
+// TraceStep implements queue.Owner. Of the steps in an exchange's queue only the end of a duplicate is recorded.
+func (o gateOwner) TraceStep(_ *queue.Queue, m *amqp.Message, what trace.What) {
+	if what == trace.Duplicate {
+		o.vhost.record(m.Trace(), m, trace.Step{What: what, Exchange: o.exchange, Key: string(m.RoutingKey())})
 	}
 }
 

@@ -194,12 +194,15 @@ func putStep(e *view.Encoder, s *trace.Step) {
 	e.Int("at_us", s.At)
 	e.String("what", string(s.What))
 	e.String("node", s.Node)
-	if s.What == trace.Published || s.What == trace.Routed {
+	if s.What == trace.Published || s.What == trace.Routed || s.What == trace.Duplicate && s.Queue == "" {
 		e.String("exchange", s.Exchange)
 		e.String("routing_key", s.Key)
 		e.Strings("queues", s.Queues)
 		if s.Held {
 			e.Bool("delayed", true)
+		}
+		if s.Awaits != "" {
+			e.String("awaits", s.Awaits)
 		}
 	} else {
 		e.String("queue", s.Queue)

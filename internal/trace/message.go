@@ -18,21 +18,30 @@ const (
 	Queued    What = "queued"    // the queue accepted it
 	Refused   What = "refused"   // the queue refused it, because it was full or the message could not be stored
 	Delivered What = "delivered" // the queue sent it to a client
-	Duplicate What = "duplicate" // the queue left it out, because it knew its id
+	Duplicate What = "duplicate" // the queue, or else Exchange, left it out because it knew its id
 	Acked     What = "acked"     //
 	Requeued  What = "requeued"  // it was returned to the queue
-	Rejected  What = "rejected"  // this and the next three are the values of queue.Reason
+	Rejected  What = "rejected"  // this and the next four are the values of queue.Reason
 	Expired   What = "expired"   //
 	MaxLen    What = "maxlen"    //
 	TooOften  What = "delivery_limit"
+	Undecided What = "undecided"
 	Moved     What = "moved" // an operator moved it to another queue
 	Purged    What = "purged"
 	Deleted   What = "deleted" // its queue was deleted
-	Routed    What = "routed"  // the broker published it to Exchange: a dead letter, or a delayed message
+	Routed    What = "routed"  // the broker published it to Exchange: a dead letter, or a message that had waited
+)
+
+// The values of Step.Awaits.
+const (
+	Decision      = "decision"      // of its transaction
+	Deduplication = "deduplication" // by an exchange
 )
 
 // begins reports whether a node starts recording a message with an event of type w.
-func (w What) begins() bool { return w == Published || w == Queued || w == Delivered || w == Routed }
+func (w What) begins() bool {
+	return w == Published || w == Queued || w == Delivered || w == Routed || w == Duplicate || w == Undecided
+}
 
 // A Step is one event in a message's history. The fields that are set depend on What.
 type Step struct {
@@ -45,6 +54,7 @@ type Step struct {
 	Key      string   `json:"key,omitempty"`
 	Queues   []string `json:"queues,omitempty"` // destinations
 	Held     bool     `json:"held,omitempty"`   // the exchange delays it first
+	Awaits   string   `json:"awaits,omitempty"` // it is routed again after that
 
 	Connection  string `json:"connection,omitempty"`
 	Client      string `json:"client,omitempty"` // connection name set by the client, such as a link
@@ -198,6 +208,8 @@ func (r *Message) Places() (out []Place) {
 			state = "ready"
 		case s.What == Delivered && p.State != "" && !p.Holds():
 			continue // the clock of the client's node is behind the clock of the queue's node
+		case s.What == Duplicate && p.State != "":
+			continue // it was sent again after a failover, and the first copy counts
 		case s.What == Delivered && !s.NoAck:
 			state = "unacked"
 		case (s.What == Acked || s.What == Delivered) && p.forwarded():
