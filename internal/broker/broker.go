@@ -100,7 +100,7 @@ func (b *Broker) Node() string { return b.opt.Node }
 // so that none is in two queues after a restart.
 func (b *Broker) Stop() {
 	b.shared.stop()
-	// Delayed queues wait for the messages that they have released. A stream without a leader answers only when it
+	// Unlisted queues wait for the messages that they have released. A stream without a leader answers only when it
 	// halts.
 	late := time.AfterFunc(time.Second, func() {
 		for _, q := range b.numbered(func(q *Queue) bool { return q.Config().Type == queue.Stream }) {

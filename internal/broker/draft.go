@@ -72,7 +72,7 @@ func (d *draft) parameter(r parameterRecord) error {
 	return nil
 }
 
-// exchange adds an exchange. at identifies the queues for its delayed messages.
+// exchange adds an exchange. at identifies the storage of its own queue.
 func (d *draft) exchange(s exchange.Spec, at kept) error {
 	var next *exchange.Table
 	err := d.fits(func(c *codec) { c.exchange(&s, new(bool)) })

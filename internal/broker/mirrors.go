@@ -86,17 +86,12 @@ func haMode(p *mirror.Policy, rules map[string]any, named func(string) mirror.No
 
 // mirrors returns the policy for the placement of the mirrors of q.
 func (q *Queue) mirrors(named func(string) mirror.NodeID) *mirror.Policy {
-	cfg, rules := q.Config(), q.rules()
-	// By default delayed messages are as safe as those in a quorum queue.
-	if q.held != nil && rules["ha-mode"] == nil {
-		like := *cfg
-		like.Type = queue.Quorum
-		cfg = &like
-	}
-	return mirrors(cfg, rules, named)
+	like := *q.Config()
+	like.Type = q.MirroredAs()
+	return mirrors(&like, q.rules(), named)
 }
 
-// rules returns the policy definition that applies to q. For a queue of delayed messages that is the one for a classic
+// rules returns the policy definition that applies to q. For the queue of an exchange that is the one for a classic
 // queue with the exchange's name.
 func (q *Queue) rules() map[string]any {
 	cfg := q.Config()

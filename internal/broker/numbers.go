@@ -283,7 +283,7 @@ func Capacity(l *stats.Look, st *queue.Stats) float64 {
 func QueueValues(st *queue.Stats) stats.Values {
 	c := &st.Counters
 	v := stats.Values{
-		stats.Publish: int64(c.Published),
+		stats.Publish: int64(c.Published), stats.Duplicates: int64(c.Duplicates),
 		stats.Deliver: int64(c.Delivered), stats.DeliverNoAck: int64(c.DeliveredNoAck),
 		stats.Get: int64(c.Got), stats.GetNoAck: int64(c.GotNoAck), stats.GetEmpty: int64(c.GotEmpty),
 		stats.Redeliver: int64(c.Redelivered), stats.Ack: int64(c.Acked),

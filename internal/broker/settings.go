@@ -77,8 +77,11 @@ func (s sources) retry() (r queue.Retry) {
 	return r
 }
 
-// grouping returns the settings for order by key.
-func (s sources) grouping() (g queue.Grouping) {
+// groupingOf returns a queue's settings for order by key.
+func (s sources) groupingOf(cfg *queue.Config) (g queue.Grouping) {
+	if cfg.Type == queue.Stream || cfg.SingleActive {
+		return g
+	}
 	switch key := s.value("message-group"); key {
 	case nil, false:
 		return g
@@ -118,9 +121,7 @@ func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
 	}
 	set.SegmentBytes, _ = from.number("stream-max-segment-size-bytes")
 	set.Retry = from.retry()
-	if cfg.Type != queue.Stream && !cfg.SingleActive {
-		set.Group = from.grouping()
-	}
+	set.Group = from.groupingOf(cfg)
 	set.Dedup = deduplication(cfg.Args, rules)
 	switch from.value("overflow") {
 	case "reject-publish":

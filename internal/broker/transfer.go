@@ -250,7 +250,7 @@ func (s *shipment) arrived(p *parcel) {
 	for _, to := range p.to {
 		name := to.Name
 		if to.Value.(*Queue).held != nil {
-			name = "(delayed)"
+			name = "(delayed)" // moved messages pass neither deduplication nor transactions
 		}
 		s.o.Queues[name]++
 	}

@@ -65,7 +65,7 @@ type Owner any
 // A Queue is a queue of a vhost.
 type Queue struct {
 	*queue.Queue
-	held    *held // set for a queue of delayed messages
+	held    *held // set for the unlisted queue of an exchange
 	owner   Owner // set for an exclusive queue
 	target  exchange.Queue
 	vhost   *VHost

@@ -32,15 +32,18 @@ func checkCritical(t queue.Type) func(*request) error {
 
 // without fails if there are queues in vhosts for which bad returns true. It looks at those that get their mirrors as
 // type t does, by type or by policy, so that the two checks of RabbitMQ leave no type out. names selects queues by
-// name; nil selects all.
+// name; nil selects all. The unlisted queues of exchanges count too.
 func (r *request) without(
 	reason string, vhosts []*broker.VHost, t queue.Type, names *pattern.Pattern, bad func(*Copies) bool,
 ) error {
 	var found []*broker.Queue
 	for _, v := range vhosts {
+		all := v.Unlisted()
 		for x := range v.Table().Queues() {
-			q := x.Value.(*broker.Queue)
-			if q.Config().Type.Replicated() != t.Replicated() || names != nil && !names.Match(x.Name) {
+			all = append(all, x.Value.(*broker.Queue))
+		}
+		for _, q := range all {
+			if q.MirroredAs().Replicated() != t.Replicated() || names != nil && !names.Match(q.Config().Name) {
 				continue
 			}
 			if at := r.copies(q); bad(&at) {
@@ -59,8 +62,8 @@ func (r *request) without(
 			cfg := q.Config()
 			e.Object("")
 			e.String("name", cfg.Name)
-			e.String("readable_name", fmt.Sprintf("queue '%s' in vhost '%s'", cfg.Name, cfg.VHost))
-			e.String("type", cfg.Type.String())
+			e.String("readable_name", q.ReadableName())
+			e.String("type", q.MirroredAs().String())
 			e.String("virtual_host", cfg.VHost)
 			e.End()
 		}

@@ -36,6 +36,7 @@ var (
 	}
 	disk         = []number{named("disk_reads", stats.DiskReads), named("disk_writes", stats.DiskWrites)}
 	queueCame    = []number{named("publish", stats.Publish)}
+	duplicates   = []number{named("duplicates", stats.Duplicates)} // Warren's own
 	exchangeFlow = []number{named("publish_in", stats.PublishIn), named("publish_out", stats.PublishOut)}
 
 	churn = []number{

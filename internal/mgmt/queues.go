@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
@@ -191,10 +190,11 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 		r.putStream(e, q, &st)
 	} else {
 		putBacklog(e, q, &st, &l)
+		putKeysAndIDs(e, q, &st)
 	}
 	putIdle(e, &l)
 	putNumbers(e, &l, r.past.lengths, lengths)
-	r.putMessageStats(e, &l, queueCame, deliveries, disk)
+	r.putMessageStats(e, &l, queueCame, deliveries, disk, duplicates)
 }
 
 // putBacklog writes the columns about waiting messages and their consumers, which streams lack.
@@ -256,19 +256,14 @@ func (r *request) putCommon(e *view.Encoder, q *broker.Queue) {
 	if !e.Found() && !st.Away && e.Object("message_stats") { // compute the statistics only if they are requested
 		e.End()
 		l := q.NumbersOf(&st)
-		if r.putMessageStats(e, &l, queueCame, deliveries, disk); !e.Found() {
+		if r.putMessageStats(e, &l, queueCame, deliveries, disk, duplicates); !e.Found() {
 			e.Int("message_stats", 0)
 		}
 	}
 }
 
 // waits returns the time in milliseconds that the oldest ready message has waited, 0 if there is none.
-func waits(st *queue.Stats) int64 {
-	if st.Oldest == 0 {
-		return 0
-	}
-	return max(0, time.Since(time.UnixMilli(st.Oldest)).Milliseconds())
-}
+func waits(st *queue.Stats) int64 { return since(st.Oldest) }
 
 // sortedArgs returns args in the order in which RabbitMQ shows them.
 func sortedArgs(args amqp.Table) amqp.Table {

@@ -188,6 +188,7 @@ var routes = []route{
 	{"GET", "queues/{vhost}/{queue}/peek/{position}", worker, atLeader((*request).peek)},
 	{"GET", "queues/{vhost}/{queue}/messages", worker, atLeader((*request).browse)},
 	{"GET", "queues/{vhost}/{queue}/dead-letters", worker, atLeader((*request).deadLetters)},
+	{"GET", "queues/{vhost}/{queue}/keys", worker, atLeader((*request).heldKeys)},
 	{"POST", "queues/{vhost}/{queue}/move", worker, atLeader(transfer(false))},
 	{"POST", "queues/{vhost}/{queue}/copy", worker, atLeader(transfer(true))},
 	{"GET", "queues/{vhost}/{queue}/bindings", reader, (*request).bindingsToQueue},
@@ -196,6 +197,11 @@ var routes = []route{
 	{"DELETE", "queues/quorum/{vhost}/{queue}/replicas/delete", admin, (*request).placeByHand},
 	{"POST", "queues/quorum/replicas/on/{node}/grow", admin, (*request).placeByHand},
 	{"DELETE", "queues/quorum/replicas/on/{node}/shrink", admin, (*request).placeByHand},
+
+	{"GET", "transactions", member, (*request).transactions},
+	{"GET", "transactions/{vhost}", reader, atTransactions((*request).transactions)},
+	{"GET", "transactions/{vhost}/{id}", reader, atTransactions((*request).oneTransaction)},
+	{"POST", "transactions/{vhost}/{id}", worker, atTransactions((*request).decide)},
 
 	{"GET", "bindings", member, (*request).bindings},
 	{"GET", "bindings/{vhost}", reader, (*request).bindings},

@@ -46,7 +46,7 @@ func (r *request) oneVHost() error {
 var vhostNumbers = []string{
 	"messages", "messages_details", "messages_ready", "messages_ready_details",
 	"messages_unacknowledged", "messages_unacknowledged_details",
-	"recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats",
+	"recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats", "transactions",
 }
 
 func (r *request) putVHostFields(e *view.Encoder, v *broker.VHost, more sums) {
@@ -83,7 +83,8 @@ func (r *request) putVHostFields(e *view.Encoder, v *broker.VHost, more sums) {
 		l := v.Numbers()
 		putNumbers(e, &l, r.past.data, traffic)
 		putNumbers(e, &l, r.past.lengths, lengths)
-		r.putMessageStats(e, &l, publishes, deliveries)
+		r.putMessageStats(e, &l, publishes, deliveries, duplicates)
+		putTransactionStats(e, v)
 	})
 }
 

@@ -25,6 +25,7 @@ const (
 	PublishOut       // messages that an exchange has routed to queues
 	DiskReads        // messages read from disk
 	DiskWrites       // messages written to disk
+	Duplicates       // messages that queues left out because they knew their ids
 
 	// Levels:
 	ReadyBytes    // bodies of ready messages
