@@ -142,3 +142,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Consumers of {{ $labels.queue }} ({{ $labels.vhost }}) missed about {{ $value | humanize }} messages that no node can read; the log has their offsets"
+
+  - name: warren-transactions
+    rules:
+      - alert: WarrenTransactionUndecided
+        expr: warren_transactions_oldest_age_seconds{job="warren"} > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction in {{ $labels.vhost }} has been undecided for {{ $value | humanizeDuration }}: see mqctl list_transactions"
+
+      - alert: WarrenTransactionsGivenUp
+        expr: increase(warren_transactions_given_up_total{job="warren"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "About {{ $value | humanize }} transactions in {{ $labels.vhost }} were given up; their messages were dead-lettered or dropped"

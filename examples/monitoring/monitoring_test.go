@@ -92,6 +92,10 @@ func traffic(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
+	undecided := client.Publishing{Headers: client.Table{"x-transaction-id": "open"}}
+	if err := ch.Publish("", "waiting", false, false, undecided); err != nil {
+		return err
+	}
 	if err := ch.Qos(1, 0, false); err != nil {
 		return err
 	}

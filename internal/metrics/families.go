@@ -186,7 +186,7 @@ var groups = []group{
 		{name: "queue_messages_published_total", kind: counter, help: "Messages that came to queues, dead letters too.",
 			node: published, field: stats.Publish},
 	}},
-	{"warren_queue_metrics", queues, []family{
+	{"warren_queue_metrics", queues, append([]family{
 		{own: true, name: "queue_oldest_message_age_seconds", kind: gauge, scope: noStreams,
 			help: "How long the message has been waiting that waits longest; 0 if none waits.",
 			node: func(l *look) float64 { return age(l.oldest) }, each: func(r *row) float64 { return age(r.oldest) }},
@@ -197,13 +197,14 @@ var groups = []group{
 		{own: true, name: "queue_messages_dead_total", kind: counter,
 			help: "Messages that died in queues, whether they were dead-lettered or dropped.",
 			node: fields(dead...), each: each(dead...)},
-	}},
+	}, keyAndIDFamilies...)},
 	{"warren_stream_metrics", queues, streamFamilies},
 	{"warren_stream_consumer_metrics", readers, readerFamilies},
 	{"exchange_metrics", exchanges, []family{
 		{name: "exchange_messages_published_total", kind: counter,
 			help: "Messages published to the exchange.", field: stats.PublishIn},
 	}},
+	{"warren_exchange_metrics", exchanges, exchangeFamilies},
 	{"channel_metrics", channels, []family{
 		{name: "channel_consumers", kind: gauge, help: "Consumers of the channel.", field: stats.Consumers},
 		{name: "channel_messages_unacked", kind: gauge,
@@ -283,8 +284,9 @@ func raft(term, written, committed, snapshot, latency string) []family {
 
 // dead are the counters of dead-lettered messages.
 var dead = []stats.Field{stats.LetteredRejected, stats.LetteredExpired,
-	stats.LetteredMaxLen, stats.LetteredDeliveryLimit,
-	stats.DroppedRejected, stats.DroppedExpired, stats.DroppedMaxLen, stats.DroppedDeliveryLimit}
+	stats.LetteredMaxLen, stats.LetteredDeliveryLimit, stats.LetteredUndecided,
+	stats.DroppedRejected, stats.DroppedExpired, stats.DroppedMaxLen, stats.DroppedDeliveryLimit,
+	stats.DroppedUndecided}
 
 func none(*look) float64 { return 0 }
 

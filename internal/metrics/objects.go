@@ -23,6 +23,8 @@ type row struct {
 	segments int64
 	missed   broker.Missed
 	position broker.Position // of a stream's consumer
+
+	uses
 }
 
 // A matrix contains the values of several families for many objects. The text is ordered by family, but each object is
@@ -155,6 +157,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 					r.stream, r.segments, r.missed = st.Stream, q.Segments(&st), broker.MissedOf(&st)
 				} else {
 					r.persistent, r.persistentBytes = q.Persistent()
+					r.uses = usesOf(q, &st)
 				}
 				if st.Consumers > 0 {
 					l := q.NumbersOf(&st)
@@ -171,6 +174,9 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 				m.label("vhost", v.Name)
 				m.label("exchange", x.Name)
 				*r = row{Values: v.ExchangeNumbers(x.Name).Values}
+				if ids, dropped, ok := v.Deduplicated(x.Name); ok {
+					r.deduplicates, r.ids, r.Values[stats.Duplicates] = true, ids, int64(dropped)
+				}
 				m.add(r)
 			}
 		}

@@ -41,6 +41,7 @@ func (h *Handler) own(p *page, l *look) {
 			p.labelled(float64(n.Get(f.field)), "vhost", v.Name)
 		}
 	}
+	transactions(p, vhosts)
 }
 
 // age returns the seconds since a time in Unix milliseconds. 0 stands for no time, and its age is 0.

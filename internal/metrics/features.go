@@ -1,0 +1,96 @@
+package metrics
+
+import (
+	"math"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Only the queues, exchanges and vhosts that use order by key, deduplication or transactional messages have series
+// about them, so that these cost the others nothing in Prometheus.
+
+// uses is the part of a row about order by key and deduplication.
+type uses struct {
+	grouped, deduplicates          bool
+	keys, heldBack, ids, producers int
+}
+
+func usesOf(q *broker.Queue, st *queue.Stats) uses {
+	_, grouped := q.Grouping()
+	return uses{grouped, q.Deduplicates(), st.Keys, st.HeldBack, st.IDs, st.Producers}
+}
+
+// valueIf returns n, or no value if has is false.
+func valueIf[T int | int64](has bool, n T) float64 {
+	if !has {
+		return math.NaN()
+	}
+	return float64(n)
+}
+
+func knownIDs(r *row) float64 { return valueIf(r.deduplicates, r.ids) }
+
+func duplicates(r *row) float64 {
+	n := r.Values[stats.Duplicates]
+	return valueIf(r.deduplicates || r.producers > 0 || n > 0, n)
+}
+
+var keyAndIDFamilies = []family{
+	{own: true, name: "queue_keys", kind: gauge, help: "Keys in use in queues with order by key.",
+		added: true, each: func(r *row) float64 { return valueIf(r.grouped, r.keys) }},
+	{own: true, name: "queue_messages_held_back", kind: gauge,
+		help:  "Ready messages that were found to wait for earlier ones of their keys.",
+		added: true, each: func(r *row) float64 { return valueIf(r.grouped, r.heldBack) }},
+	{own: true, name: "queue_deduplication_ids", kind: gauge, help: "Ids that queues know for deduplication.",
+		added: true, each: knownIDs},
+	{own: true, name: "queue_deduplication_producers", kind: gauge,
+		help:  "Producers whose sequence numbers queues know.",
+		added: true, each: func(r *row) float64 { return valueIf(r.producers > 0, r.producers) }},
+	{own: true, name: "queue_duplicates_total", kind: counter, help: "Messages that queues left out as duplicates.",
+		field: stats.Duplicates, each: duplicates},
+}
+
+var exchangeFamilies = []family{
+	{own: true, name: "exchange_deduplication_ids", kind: gauge, noTotal: true,
+		help: "Ids that an x-message-deduplication exchange knows.", each: knownIDs},
+	{own: true, name: "exchange_duplicates_total", kind: counter, noTotal: true,
+		help: "Messages that an x-message-deduplication exchange left out as duplicates.", each: duplicates},
+}
+
+// transactions writes the metrics of transactional messages. In a cluster the values of all nodes add up.
+func transactions(p *page, vhosts []*broker.VHost) {
+	type figures struct {
+		queue.TransactionStats
+		vhost string
+	}
+	var all []figures
+	for _, v := range vhosts {
+		if v.TransactionQueue() != nil {
+			all = append(all, figures{v.TransactionStats(), v.Name})
+		}
+	}
+	write := func(name, kind, help string, value func(*figures) float64) {
+		p.family("warren_transactions_"+name, kind, help)
+		for i := range all {
+			p.labelled(value(&all[i]), "vhost", all[i].vhost)
+		}
+	}
+	write("undecided", gauge, "Transactions that wait for a decision.",
+		func(f *figures) float64 { return float64(f.Undecided) })
+	write("messages_undecided", gauge, "Their messages.",
+		func(f *figures) float64 { return float64(f.UndecidedMessages) })
+	write("oldest_age_seconds", gauge, "Age of the oldest undecided transaction; 0 if there is none.",
+		func(f *figures) float64 { return age(f.Oldest) })
+	write("messages_releasing", gauge, "Messages of decided transactions that are not in all their queues yet.",
+		func(f *figures) float64 { return float64(f.Releasing) })
+	write("committed_total", counter, "Transactions that were committed.",
+		func(f *figures) float64 { return float64(f.Committed) })
+	write("rolled_back_total", counter, "Transactions that were rolled back.",
+		func(f *figures) float64 { return float64(f.RolledBack) })
+	write("given_up_total", counter, "Transactions that were given up after their last check.",
+		func(f *figures) float64 { return float64(f.GivenUp) })
+	write("checks_total", counter, "Checks of undecided transactions that have reached a consumer.",
+		func(f *figures) float64 { return float64(f.Checks) })
+}
