@@ -33,7 +33,7 @@ func TestComplete(t *testing.T) {
 		want  string
 	}{
 		{"list_q", "list_queues"},
-		{"com", "completion"},
+		{"comp", "completion"},
 		{"pol", "policy"},
 		{"policy _", "explain"},
 		{"-p _", "/ shop"},

@@ -18,6 +18,7 @@ var listVerbs = []verb{
 		columns: queueColumns, usual: queueUsual,
 		more: `
 Only streams have segments, offsets, retained_bytes, and retained_seconds, the age of the oldest message.
+Only queues with order by key have message_group, keys_in_use and messages_held_back.
 
     $ mqctl list_queues name messages_ready consumers --vhost shop`,
 		flags: []cli.Flag{
@@ -85,7 +86,8 @@ var queueColumns = append(members(`
 	messages messages_ready messages_unacknowledged
 	messages_ready_ram messages_unacknowledged_ram messages_ram messages_persistent message_bytes message_bytes_ready
 	message_bytes_unacknowledged message_bytes_ram message_bytes_persistent head_message_timestamp
-	consumers consumer_utilisation consumer_capacity exclusive_consumer_tag memory leader members online waits_for`),
+	consumers consumer_utilisation consumer_capacity exclusive_consumer_tag memory leader members online waits_for
+	keys_in_use messages_held_back deduplication_ids deduplication_producers`),
 	column{"arguments", table("arguments")},
 	column{"pid", func(o object) any { return pid(o, "queue", text(o, "vhost")+"\x00"+text(o, "name"), 0) }},
 	column{"owner_pid", func(o object) any { return connectionPID(o, text(o, "owner_pid_details.name")) }},
@@ -94,6 +96,8 @@ var queueColumns = append(members(`
 	column{"synchronised_slave_pids", from("synchronised_slave_nodes")},
 	column{"disk_reads", from("message_stats.disk_reads")},
 	column{"disk_writes", from("message_stats.disk_writes")},
+	column{"message_group", from("message_group.key")},
+	column{"duplicates", from("message_stats.duplicates")},
 	column{"segments", nil},
 	column{"first_offset", from("stream.first_offset")},
 	column{"last_offset", from("stream.last_offset")},
@@ -102,7 +106,8 @@ var queueColumns = append(members(`
 	column{"retained_seconds", retainedSeconds},
 )
 
-var exchangeColumns = append(members("name type durable auto_delete internal policy messages_delayed"),
+var exchangeColumns = append(members(`
+	name type durable auto_delete internal policy messages_delayed deduplication_ids duplicates`),
 	column{"arguments", table("arguments")})
 
 var bindingColumns = []column{
@@ -251,4 +256,5 @@ var queueMembers = map[string]string{
 	"disk_reads": "message_stats.disk_reads", "disk_writes": "message_stats.disk_writes",
 	"first_offset": "stream", "last_offset": "stream", "next_offset": "stream",
 	"retained_bytes": "stream", "retained_seconds": "stream",
+	"message_group": "message_group.key", "duplicates": "message_stats.duplicates",
 }

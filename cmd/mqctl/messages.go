@@ -42,7 +42,7 @@ var filterFlags = []cli.Flag{
 		Usage: "only messages with this header: `NAME=VALUE`, or NAME for any value"},
 	&cli.StringFlag{Name: "died-in", Usage: "only messages last dead-lettered from this `QUEUE`"},
 	&cli.StringFlag{Name: "reason",
-		Usage: "only messages dead-lettered for this `REASON`: rejected, expired, maxlen or delivery_limit"},
+		Usage: "only messages dead-lettered for this `REASON`: rejected, expired, maxlen, delivery_limit or undecided"},
 }
 
 // transferFlags are the options that call.transferRequest reads.
