@@ -14,6 +14,7 @@ import { Queue } from './pages/queue.js';
 import { Queues } from './pages/queues.js';
 import { Topology } from './pages/topology.js';
 import { Traced, Traces } from './pages/traces.js';
+import { Transactions } from './pages/transactions.js';
 import { User, Users } from './pages/users.js';
 import { VHost, VHosts } from './pages/vhosts.js';
 import { may } from './state.js';
@@ -25,6 +26,7 @@ export const menu = () => [
     { path: '', title: t('Overview') },
     { path: 'queues', title: t('Queues') },
     { path: 'exchanges', title: t('Exchanges') },
+    { path: 'transactions', title: t('Transactions') },
     { path: 'topology', title: t('Topology') },
     { path: 'connections', title: t('Connections') },
     { path: 'channels', title: t('Channels') },
@@ -47,6 +49,7 @@ export const menu = () => [
 const pages = {
   queues: [Queues, (vhost, name, inside) => [inside ? Messages : Queue, { vhost, name }]],
   exchanges: [Exchanges, (vhost, name) => [Exchange, { vhost, name: name === 'amq.default' ? '' : name }]],
+  transactions: [Transactions],
   topology: [Topology],
   connections: [Connections, name => [Connection, { name }]],
   channels: [Channels, name => [Channel, { name }]],

@@ -29,12 +29,13 @@ export function Exchange({ vhost, name }) {
       <${Trouble} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('In'), rate(now('publish_in')), { unit: t('/s') }], [t('Out'), rate(now('publish_out')), { unit: t('/s') }],
         [t('In, altogether'), count(x && (m?.publish_in ?? 0))], [t('Out, altogether'), count(x && (m?.publish_out ?? 0))],
-        x?.messages_delayed != null && [t('Held back'), count(x.messages_delayed)]]} />
+        x?.messages_delayed != null && [t('Held back'), count(x.messages_delayed)],
+        x?.deduplication_ids != null && [t('Known ids'), count(x.deduplication_ids)], x?.duplicates != null && [t('Duplicates'), count(x.duplicates)]]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one">
         <${Chart} title=${t('Messages per second')} at=${times(m?.publish_in_details)} lines=${[{ label: t('In'), colour: 'blue', values: rates(m?.publish_in_details) }, { label: t('Out'), colour: 'teal', values: rates(m?.publish_out_details) }]} />
       </div>
-      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
+      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && name !== 'amq.transactions' && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
         <${Bindings} all=${out} />
       <//>
       ${into?.length > 0 && html`<${Section} title=${t('Other exchanges')} hint=${t('that send their messages here')}><${Bindings} all=${into} from /><//>`}

@@ -32,6 +32,7 @@ export function Exchanges() {
 }
 
 function declare(vhosts, types) {
+  const deduplicates = v => v.type === 'x-message-deduplication';
   ask({
     title: t('New exchange'), action: t('Create exchange'),
     fields: [
@@ -39,11 +40,15 @@ function declare(vhosts, types) {
       { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true },
       { name: 'type', label: t('Type'), type: 'select', options: types.filter(x => !x.internal_purpose).map(x => x.name), half: true },
       { name: 'durable', label: t('Survives a restart'), type: 'check', value: true, half: true },
+      { name: 'ids', label: t('Ids remembered at most'), type: 'number', value: 100000, required: true, half: true, when: deduplicates },
+      { name: 'window', label: t('Ids remembered for, milliseconds'), type: 'number', half: true, when: deduplicates },
       { name: 'alternate', label: t('Alternate exchange'), hint: t('Gets what no queue here takes') },
       { name: 'more', label: t('More arguments'), type: 'json' },
     ],
     async run(v) {
       const args = { ...v.more };
+      if (v.ids) args['x-cache-size'] = Number(v.ids);
+      if (v.window) args['x-cache-ttl'] = Number(v.window);
       if (v.alternate) args['alternate-exchange'] = v.alternate;
       await call('PUT', path`exchanges/${v.vhost}/${v.name}`, { type: v.type, durable: v.durable, auto_delete: false, internal: false, arguments: args });
     },

@@ -181,4 +181,5 @@ function Deaths({ vhost, name, own, stream, range }) {
 
 const reasons = () => ({
   rejected: t('A consumer rejected it.'), expired: t('It waited for too long.'), maxlen: t('The queue was full.'), delivery_limit: t('It came back too often.'),
+  undecided: t('Its transaction was given up.'),
 });

@@ -12,7 +12,8 @@ import { t } from '../text.js';
 const kinds = () => [['all', t('queues and exchanges')], ['queues', t('queues')], ['classic_queues', t('classic queues')], ['quorum_queues', t('quorum queues')], ['streams', t('streams')], ['exchanges', t('exchanges')]];
 
 // example returns settings for the kind of objects that a policy is for.
-const example = (where, to) => (to !== 'streams' ? '{"max-length": 100000, "message-ttl": 3600000, "dead-letter-exchange": "dead"}'
+const example = (where, to) => (to !== 'streams' ? '{"max-length": 100000, "message-ttl": 3600000, "dead-letter-exchange": "dead"' +
+  (where === 'policies' ? ', "message-group": "order-id", "group-in-flight": 1, "group-retry": "hold"}' : '}')
   : where === 'policies' ? '{"max-age": "7D", "max-length-bytes": 20000000000, "stream-max-segment-size-bytes": 100000000}' : '{"max-length-bytes": 20000000000}');
 
 export function Policies() {

@@ -54,6 +54,11 @@ export function Queue({ vhost, name }) {
         !stream && [t('Acknowledged'), rate(now('ack')), { unit: t('/s') }],
         [t('Consumers'), count(q?.consumers)],
         !stream && [t('Capacity'), q?.consumers ? Math.round(q.consumer_capacity * 100) + ' %' : '–'],
+        q?.message_group && [t('Keys in use'), count(q.keys_in_use)],
+        q?.message_group && [t('Held back'), count(q.messages_held_back)],
+        q?.deduplication_ids != null && [t('Known ids'), count(q.deduplication_ids)],
+        q?.deduplication_producers != null && [t('Known producers'), count(q.deduplication_producers)],
+        (q?.deduplication_ids ?? q?.deduplication_producers ?? m?.duplicates) != null && [t('Duplicates'), count(m?.duplicates ?? 0)],
       ]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts">
@@ -77,6 +82,7 @@ export function Queue({ vhost, name }) {
           ]),
         ]} />
       <//>
+      ${q?.message_group && html`<${HeldKeys} q=${q} own=${own} />`}
       ${stream && html`<${StreamSections} q=${q} />`}
       ${q?.members?.length > 1 && html`<${Mirrors} q=${q} own=${own} />`}
       <${Section} title=${t('Bindings')} hint=${t('Where its messages come from')} actions=${html`<a href=${toGraph(vhost, 'queue', name)}>${t('Topology')}</a> <${Button} onClick=${() => bind({ vhost, to: name, kind: 'q' })}>${t('Bind')}<//>`}>
@@ -101,6 +107,21 @@ const Rules = ({ rules }) => html`
     const p = rules?.[kind]?.find(p => p.holds);
     return p && html`<p class="soft" key=${kind}>${label}: <b><bdi>${p.name}</bdi></b> <code>${p.pattern}</code></p>`;
   })}`;
+
+function HeldKeys({ q, own }) {
+  const { data, error } = usePoll(own + '/keys?count=20');
+  return html`
+    <${Section} title=${t('Held keys')} hint=${t('By {key}; the 20 with the most messages held back', q.message_group)}>
+      <${Trouble} error=${error?.status ? error : null} />
+      <${Table} label=${t('Held keys')} rows=${data} id=${k => k.key} empty=${t('No key is held.')} columns=${[
+        { name: 'key', label: t('Message key'), get: k => html`<bdi class="name" title=${k.key}>${k.key}</bdi>` },
+        { name: 'consumer', label: t('Held by'), get: k => html`<bdi class="name" title=${k.consumer_tag}>${k.consumer_tag ?? '–'}</bdi>` },
+        { name: 'unacked', label: t('Unacked'), num: true, width: 84, narrow: false, get: k => count(k.messages_unacknowledged) },
+        { name: 'retry', label: t('Awaiting retry'), num: true, width: 120, narrow: false, get: k => count(k.messages_delayed) },
+        { name: 'back', label: t('Held back'), num: true, width: 94, get: k => count(k.messages_held_back) },
+      ]} />
+    <//>`;
+}
 
 function Mirrors({ q, own }) {
   const has = n => n === q.leader || !q.synchronised_slave_nodes || q.synchronised_slave_nodes.includes(n);

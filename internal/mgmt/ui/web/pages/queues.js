@@ -79,6 +79,12 @@ function declare(vhosts, types) {
       { name: 'most', label: t('Messages at most'), type: 'number', half: true, when: other },
       { name: 'dlx', label: t('Exchange for dead letters'), half: true, when: other },
       { name: 'dlk', label: t('Their routing key'), hint: t('Empty: as each message came'), half: true, when: other },
+      { name: 'group', label: t('Order by key'), hint: t('The header that has the key, or routing_key'), half: true, when: other },
+      { name: 'unique', label: t('Leave out duplicates'), type: 'check', hint: t('By the header x-deduplication-header'), half: true, when: other },
+      { name: 'flight', label: t('Unacknowledged messages per key'), type: 'number', hint: t('Empty: 1, for strict order'), half: true, when: v => other(v) && !!v.group },
+      { name: 'retry', label: t('While a message awaits a retry'), type: 'select', options: [['', t('its key is held')], ['pass', t('later ones pass')]], half: true, when: v => other(v) && !!v.group },
+      { name: 'ids', label: t('Ids remembered at most'), type: 'number', hint: t('Both empty: while the message is in the queue'), half: true, when: v => other(v) && v.unique },
+      { name: 'window', label: t('Ids remembered for, milliseconds'), type: 'number', half: true, when: v => other(v) && v.unique },
       { name: 'more', label: t('More arguments'), type: 'json',
         hint: v => (stream(v) ? '{"x-stream-max-segment-size-bytes": 100000000, "x-queue-leader-locator": "balanced"}' : '{"x-overflow": "reject-publish", "x-max-priority": 5}') },
     ],
@@ -92,6 +98,12 @@ function declare(vhosts, types) {
       if (v.most) args['x-max-length'] = Number(v.most);
       if (v.dlx) args['x-dead-letter-exchange'] = v.dlx;
       if (v.dlk) args['x-dead-letter-routing-key'] = v.dlk;
+      if (v.group) args['x-message-group'] = v.group;
+      if (v.flight) args['x-group-in-flight'] = Number(v.flight);
+      if (v.retry) args['x-group-retry'] = v.retry;
+      if (v.unique) args['x-message-deduplication'] = true;
+      if (v.ids) args['x-cache-size'] = Number(v.ids);
+      if (v.window) args['x-cache-ttl'] = Number(v.window);
       await call('PUT', path`queues/${v.vhost}/${v.name}`, { durable: v.durable ?? true, auto_delete: false, arguments: args });
     },
     leads: v => to('queues', v.vhost, v.name),

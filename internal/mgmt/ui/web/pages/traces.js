@@ -14,6 +14,7 @@ const words = () => ({
   acked: [t('acknowledged'), 'good'], forwarded: [t('forwarded'), 'good'], ready: [t('waiting'), ''], unacked: [t('at a client'), 'warn'],
   refused: [t('not taken: the queue is full'), 'bad'], rejected: [t('rejected'), 'bad'], expired: [t('expired'), 'bad'], maxlen: [t('dropped: the queue was full'), 'bad'],
   delivery_limit: [t('delivered too often'), 'bad'], purged: [t('purged'), 'bad'], moved: [t('moved'), ''], deleted: [t('gone with the queue'), 'bad'],
+  duplicate: [t('left out: a duplicate'), 'warn'], undecided: [t('given up with its transaction'), 'bad'],
 });
 
 const Word = ({ of }) => { const [word, kind] = words()[of] || [of, '']; return html`<${State} kind=${kind}>${word}<//>`; };
@@ -117,7 +118,8 @@ export function Traced({ vhost, id }) {
             <span class="num">+${after(s.at_us - m.steps[0].at_us)}</span>
             <${Word} of=${s.what} />
             <div>${s.queue != null ? queueLink(vhost, s.queue) : html`${exchangeLink(vhost, s.exchange)} <code><bdi>${s.routing_key}</bdi></code> → ${
-              s.delayed ? t('held back') : s.queues.length ? s.queues.map((name, k) => html`${k > 0 && ', '}${queueLink(vhost, name)}`) : t('no queue')}`}
+              s.delayed ? t('held back') : s.awaits ? (s.awaits === 'decision' ? t('awaits the decision') : t('checked for duplicates')) :
+              s.queues.length ? s.queues.map((name, k) => html`${k > 0 && ', '}${queueLink(vhost, name)}`) : t('no queue')}`}
               ${s.connection && html` · ${client(s)} (<bdi>${s.user}</bdi>)`} ${s.redelivered && html`<small class="soft">${t('redelivered')}</small>`}</div>
             ${nodes.size > 1 && html`<bdi class="soft">${s.node}</bdi>`}
           </li>`)}</ol>

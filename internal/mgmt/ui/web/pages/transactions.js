@@ -1,0 +1,56 @@
+// Undecided transactions, and the dialogs that decide them by hand.
+import { html } from '../dom.js';
+import { call, path, usePoll } from '../api.js';
+import { ask, confirmed } from '../ask.js';
+import { bytes, count, span } from '../format.js';
+import { Button, Figures, List, Name, Page } from '../parts.js';
+import { to, useRoute } from '../route.js';
+import { t } from '../text.js';
+
+// most is the number of transactions that the broker lists.
+const most = 1000;
+
+export function Transactions() {
+  const chosen = useRoute().query.get('vhost'), vhosts = usePoll('vhosts?columns=name,transactions').data;
+  const sum = name => vhosts?.reduce((n, v) => n + (chosen && v.name !== chosen ? 0 : v.transactions?.[name] ?? 0), 0);
+  return html`
+    <${Page} title=${t('Transactions')}>
+      <${Figures} items=${[
+        [t('Undecided'), count(sum('undecided'))], [t('Being released'), count(sum('messages_releasing'))],
+        [t('Committed'), count(sum('committed'))], [t('Rolled back'), count(sum('rolled_back'))], [t('Given up'), count(sum('given_up'))],
+      ]} />
+      ${sum('undecided') > most && html`<p class="soft">${t('Only the oldest {n} are listed and searched.', { n: count(most) })}</p>`}
+      <${List} where=${vhost => (vhost ? path`transactions/${vhost}` : 'transactions')} id=${x => x.vhost + '\n' + x.id} label=${t('Transactions')}
+        search=${t('Find transactions by id')} empty=${t('No transaction waits for a decision.')} columns=${[
+          { name: 'id', label: t('Transaction'), sort: 'id', get: x => html`<bdi class="name" title=${x.id}>${x.id}</bdi>` },
+          vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 110, narrow: false, get: x => html`<bdi class="name" title=${x.vhost}>${x.vhost}</bdi>` },
+          { name: 'age', label: t('Waits for'), sort: 'age', num: true, width: 100, get: x => span(x.age) },
+          { name: 'messages', label: t('Messages'), sort: 'messages', num: true, width: 94, narrow: false, get: x => count(x.messages) },
+          { name: 'bytes', label: t('Size'), sort: 'message_bytes', num: true, width: 84, narrow: false, get: x => bytes(x.message_bytes) },
+          { name: 'checks', label: t('Checks'), sort: 'checks', num: true, width: 84, narrow: false, hint: t('Checks that have reached a consumer, and their limit'),
+            get: x => (x.reply_to ? `${count(x.checks)} / ${count(x.check_limit)}` : '–') },
+          { name: 'reply', label: t('Checks go to'), narrow: false, get: x => (x.reply_to ? html`<${Name} href=${to('queues', x.vhost, x.reply_to)}>${x.reply_to}<//>` : '–') },
+          { name: 'act', act: true, width: 180, get: x => html`
+            <${Button} aria-label=${t('Commit {id}', x)} onClick=${() => commit(x)}>${t('Commit')}<//>
+            <${Button} danger aria-label=${t('Roll back {id}', x)} onClick=${() => rollBack(x)}>${t('Roll back')}<//>` },
+        ].filter(Boolean)} />
+    <//>`;
+}
+
+const decide = (x, decision) => call('POST', path`transactions/${x.vhost}/${x.id}`, { decision });
+
+function commit(x) {
+  ask({
+    title: t('Commit {id}', x), action: t('Commit'), done: t('Committed.'),
+    text: t('Delivers its {n} messages. Its publisher can then no longer roll it back.', { n: count(x.messages) }),
+    run: () => decide(x, 'commit'),
+  });
+}
+
+function rollBack(x) {
+  ask({
+    title: t('Roll back {id}', x), danger: true, action: t('Roll back'), done: t('Rolled back.'),
+    text: t('Deletes its {n} messages, for good. Its publisher can then no longer commit it.', { n: count(x.messages) }),
+    fields: [confirmed(x.id)], run: () => decide(x, 'rollback'),
+  });
+}
