@@ -16,7 +16,9 @@ func (q *Queue) Grouping() (g queue.Grouping, ok bool) {
 }
 
 // Deduplicates reports whether q checks the header x-deduplication-header.
-func (q *Queue) Deduplicates() bool { return deduplication(q.Config().Args) != queue.Deduplication{} }
+func (q *Queue) Deduplicates() bool {
+	return deduplication(q.Config().Args, q.Effective().Definition) != queue.Deduplication{}
+}
 
 // TransactionQueue returns the vhost's queue of transactions; nil if it has never had any.
 func (v *VHost) TransactionQueue() *Queue { return v.transactions() }

@@ -160,7 +160,7 @@ func (lo *local) append(e mirror.Epoch, last mirror.Index, entries []store.Messa
 // notice records the kind of a message that is appended.
 func (lo *local) notice(m *store.Message) {
 	if queue.IsFirm(m) { // the queue of transactions has no ledger, and acts on all records that it finds
-		lo.ledger.Store(true)
+		lo.ledger = true
 	}
 	if m.Flags&store.FlagTimed != 0 {
 		if lo.timed = true; m.Expires == queue.LedgerTime {
