@@ -15,12 +15,10 @@ type pendingConfirm struct {
 	seq uint64 // of the message in the queue
 	to  Publisher
 	pub uint64 // the publisher's number
-
-	firm bool // it waits for the ledger, even if the message is settled
 }
 
-func (p *pendingConfirms) add(seq uint64, to Publisher, pub uint64, firm bool) {
-	p.list = append(p.list, pendingConfirm{seq, to, pub, firm})
+func (p *pendingConfirms) add(seq uint64, to Publisher, pub uint64) {
+	p.list = append(p.list, pendingConfirm{seq, to, pub})
 }
 
 // settled records that the messages in the range [from, to] are settled, so their confirms need not wait for the disk.
@@ -33,7 +31,7 @@ func (p *pendingConfirms) settled(from, to uint64) {
 		i += sort.Search(len(p.list)-i, func(k int) bool { return p.list[i+k].seq >= from })
 	}
 	for ; i < len(p.list) && p.list[i].seq <= to; i++ {
-		if c := &p.list[i]; c.to != nil && !c.firm {
+		if c := &p.list[i]; c.to != nil {
 			p.due = append(p.due, confirm{c.to, c.pub, true})
 			c.to = nil
 		}

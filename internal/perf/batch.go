@@ -2,6 +2,7 @@ package perf
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -19,8 +20,10 @@ type batch struct {
 	body  []int // start of each slot's body in buf
 	worth []int // total number of deliveries for all slots before i; has an extra element at the end
 
-	stamps int // size of the stamp at the start of bodies: 0, 8 or 16 bytes
-	most   int // number of slots in about writeSize bytes
+	stamps  int    // size of the stamp at the start of bodies: 0, 8 or 16 bytes
+	most    int    // number of slots in about writeSize bytes
+	counter int    // bytes from the value of Config.Counter to the body; 0: there is none
+	period  uint64 // Config.Period
 }
 
 // stampSize returns the size of the stamp in a body of the given size.
@@ -28,8 +31,11 @@ func stampSize(bodySize int) int { return min(bodySize/8*8, 16) }
 
 // newBatch encodes the publishes of one producer, for channel 1.
 func newBatch(c *Config, routes []route, frameMax int) *batch {
-	b := &batch{worth: []int{0}, stamps: stampSize(c.BodySize)}
-	header := contentHeader(c)
+	b := &batch{worth: []int{0}, stamps: stampSize(c.BodySize), period: c.Period}
+	header, behind := contentHeader(c)
+	if c.Counter != "" {
+		b.counter = 8 + behind + frameTail + frameHead
+	}
 	content := make([]byte, c.BodySize)
 	for i := range content {
 		content[i] = 'a' + byte(i%26)
@@ -52,17 +58,26 @@ func newBatch(c *Config, routes []route, frameMax int) *batch {
 	return b
 }
 
-// contentHeader returns the payload of the header frame, which is the same for all messages. Spec: 4.2.6.1.
-func contentHeader(c *Config) []byte {
+// contentHeader returns the payload of the header frame, and the number of its bytes behind the table of headers. The
+// counter is the last field of that table. Spec: 4.2.6.1.
+func contentHeader(c *Config) (h []byte, behind int) {
 	const basicClass = 60
-	h := binary.BigEndian.AppendUint16(nil, basicClass)
+	h = binary.BigEndian.AppendUint16(nil, basicClass)
 	h = binary.BigEndian.AppendUint16(h, 0)
 	h = binary.BigEndian.AppendUint64(h, uint64(c.BodySize))
-	if c.Persistent {
-		h = binary.BigEndian.AppendUint16(h, amqp.FlagDeliveryMode)
-		return append(h, 2)
+	var flags uint16
+	var values []byte
+	headers := slices.Clip(c.Headers)
+	if c.Counter != "" {
+		headers = append(headers, amqp.Field{Name: c.Counter, Value: int64(0)})
 	}
-	return binary.BigEndian.AppendUint16(h, 0)
+	if len(headers) > 0 {
+		flags, values = amqp.FlagHeaders, amqp.AppendTable(nil, headers)
+	}
+	if c.Persistent {
+		flags, values, behind = flags|amqp.FlagDeliveryMode, append(values, 2), 1
+	}
+	return append(binary.BigEndian.AppendUint16(h, flags), values...), behind
 }
 
 // slots returns the number of slots.
@@ -70,6 +85,15 @@ func (b *batch) slots() int { return len(b.end) }
 
 // stamp writes consecutive message numbers, beginning with id, and one time into k slots from pos.
 func (b *batch) stamp(pos, k int, id uint64, at int64) {
+	if b.counter > 0 {
+		for i, o := range b.body[pos : pos+k] {
+			n := id + uint64(i)
+			if b.period > 0 {
+				n %= b.period
+			}
+			binary.BigEndian.PutUint64(b.buf[o-b.counter:], n)
+		}
+	}
 	if b.stamps == 0 {
 		return
 	}

@@ -24,7 +24,9 @@ func (r *run) declare(c *conn) error {
 	if cfg.Exchange == "" {
 		return nil
 	}
-	x := &amqp.ExchangeDeclare{Exchange: cfg.exchangeName(), Type: cfg.Exchange, Durable: cfg.Durable}
+	x := &amqp.ExchangeDeclare{
+		Exchange: cfg.exchangeName(), Type: cfg.Exchange, Durable: cfg.Durable, Arguments: cfg.ExchangeArguments,
+	}
 	if _, err := call[*amqp.ExchangeDeclareOk](c, 1, x); err != nil {
 		return err
 	}

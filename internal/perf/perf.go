@@ -52,9 +52,16 @@ type Config struct {
 
 	// Exchange is the type of an exchange that is declared for the run. With "" messages go through the default
 	// exchange, and producer i publishes to the queues i, i+Producers, ... in turn.
-	Exchange string
-	Bindings []Binding // default: each queue, with its name as the key
-	Keys     []string  // routing keys that each producer uses in turn; default: its queues' names
+	Exchange          string
+	ExchangeArguments amqp.Table
+	Bindings          []Binding // default: each queue, with its name as the key
+	Keys              []string  // routing keys that each producer uses in turn; default: its queues' names
+
+	Headers amqp.Table // of all messages
+	// Counter is the name of a further header, with the message's number as a 64-bit integer. If Period is not 0, it
+	// has the number modulo Period.
+	Counter string
+	Period  uint64
 
 	BodySize int // bytes; at least 8 to verify deliveries, 16 to measure latency
 

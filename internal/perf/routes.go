@@ -48,7 +48,7 @@ func (c *Config) routes(producer int) ([]route, error) {
 	switch c.Exchange {
 	case "":
 		return c.defaultRoutes(keys)
-	case "fanout":
+	case "fanout", "x-message-deduplication":
 		leads = func(_, _ []string) bool { return true }
 	case "direct":
 		leads = slices.Equal[[]string]
