@@ -296,29 +296,30 @@ type RawTable []byte
 // string itself, for A and F the contents; lengths are left out. ok is false if there is no such field, or if t is
 // malformed before it.
 func (t RawTable) Lookup(name string) (kind byte, value []byte, ok bool) {
-	r := reader{rest: t}
-	for r.err == nil && len(r.rest) > 0 {
-		field := r.shortBytes()
-		kind, value = r.rawValue()
-		if r.err == nil && string(field) == name {
-			return kind, value, true
+	kind, value, _ = CutValue(t.seek(name))
+	return kind, value, kind != 0
+}
+
+// seek returns the rest of t after the name of the first field called name; nil if Lookup would find none.
+func (t RawTable) seek(name string) []byte {
+	for len(t) > 0 && int(t[0]) < len(t) {
+		end := 1 + int(t[0])
+		if string(t[1:end]) == name {
+			return t[end:]
 		}
+		_, _, t = CutValue(t[end:])
 	}
-	return 0, nil, false
+	return nil
 }
 
 // Value decodes the first field called name, into one of the Go types listed at Table.
 func (t RawTable) Value(name string) (any, bool) {
-	r := reader{rest: t}
-	for r.err == nil && len(r.rest) > 0 {
-		field := r.shortBytes()
-		if r.err == nil && string(field) == name {
-			v := r.value(0)
-			return v, r.err == nil
-		}
-		r.rawValue()
+	r := reader{rest: t.seek(name)}
+	if r.rest == nil {
+		return nil, false
 	}
-	return nil, false
+	v := r.value(0)
+	return v, r.err == nil
 }
 
 // Table decodes t. From a malformed table it returns the fields before the error.
@@ -391,34 +392,41 @@ func (r *reader) oneLong() {
 // CutValue returns the first value in b, in the form of RawTable.Lookup, and the bytes after it. b is the contents of
 // an array, or of a table after a field's name. If b is empty or malformed, kind is 0 and rest is empty.
 func CutValue(b []byte) (kind byte, value, rest []byte) {
-	r := reader{rest: b}
-	if kind, value = r.rawValue(); r.err != nil {
+	if len(b) == 0 {
 		return 0, nil, nil
 	}
-	return kind, value, r.rest
+	from, to := uint64(1), uint64(valueSizes[b[0]])
+	if to == counted && len(b) >= 5 {
+		from, to = 5, 5+uint64(binary.BigEndian.Uint32(b[1:]))
+	}
+	if to == 0 || to > uint64(len(b)) {
+		return 0, nil, nil
+	}
+	return b[0], b[from:to:to], b[to:]
 }
+
+// valueSizes has the size of a value with its type letter, by that letter; 0 for an unknown one.
+var valueSizes = [256]uint8{
+	'V': 1, 't': 2, 'b': 2, 'B': 2, 's': 3, 'u': 3, 'I': 5, 'i': 5, 'f': 5, 'D': 6, 'l': 9, 'L': 9, 'd': 9, 'T': 9,
+	'S': counted, 'x': counted, 'A': counted, 'F': counted,
+}
+
+// counted stands for the size of a value that begins with its length.
+const counted = 255
 
 // rawValue skips one value and returns its type letter and bytes.
 func (r *reader) rawValue() (kind byte, value []byte) {
-	kind = r.octet()
-	switch kind {
-	case 't', 'b', 'B':
-		return kind, r.take(1)
-	case 's', 'u':
-		return kind, r.take(2)
-	case 'I', 'i', 'f':
-		return kind, r.take(4)
-	case 'l', 'L', 'd', 'T':
-		return kind, r.take(8)
-	case 'D':
-		return kind, r.take(5)
-	case 'S', 'x', 'A', 'F':
-		return kind, r.take(uint64(r.long()))
-	case 'V':
-		return kind, nil
+	if r.err != nil {
+		return 0, nil
 	}
-	if r.err == nil {
-		r.fail(Errorf(SyntaxError, "unknown field type %d", kind))
+	kind, value, rest := CutValue(r.rest)
+	switch {
+	case kind != 0:
+		r.rest = rest
+	case len(r.rest) > 0 && valueSizes[r.rest[0]] == 0:
+		r.fail(Errorf(SyntaxError, "unknown field type %d", r.rest[0]))
+	default:
+		r.fail(errShort)
 	}
-	return kind, nil
+	return kind, value
 }
