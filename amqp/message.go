@@ -248,15 +248,35 @@ const stamped = "\x00stamp:"
 // Reserved reports whether a routing key has the form of the broker's own hidden data, and must not be passed to Hide.
 func Reserved(key string) bool { return strings.HasPrefix(key, stamped) || traceIn(key) != "" }
 
-// SetStamp sets text that package queue attaches to a message for another queue, in UTF-8; "" removes it. Only m's
-// maker may call it.
-func (m *Message) SetStamp(text string) {
-	if m.hidden = slices.Clip(m.unstamped()); text != "" {
-		m.hidden = append(m.hidden, stamped+text)
-	}
+// A Stamper attaches stamps to messages: text from package queue for another queue. It takes their memory from blocks
+// that some dozens of stamps share. The zero value is ready for use; a nil Stamper allocates each stamp alone.
+type Stamper struct {
+	texts strings.Builder
+	lists []string // unused
 }
 
-// Stamp returns the text set by SetStamp, "" if there is none.
+// Stamp sets the stamp of m to text, which is UTF-8 and not empty. Only m's maker may call it.
+func (st *Stamper) Stamp(m *Message, text []byte) {
+	const perBlock = 32
+	if m.Unstamp(); st == nil || len(m.hidden) > 0 {
+		m.hidden = append(m.hidden, stamped+string(text))
+		return
+	}
+	size := len(stamped) + len(text)
+	if len(st.lists) == 0 || st.texts.Cap()-st.texts.Len() < size {
+		*st = Stamper{lists: make([]string, perBlock)}
+		st.texts.Grow(perBlock * size)
+	}
+	st.texts.WriteString(stamped)
+	st.texts.Write(text)
+	st.lists[0] = st.texts.String()[st.texts.Len()-size:]
+	m.hidden, st.lists = st.lists[:1:1], st.lists[1:]
+}
+
+// Unstamp removes the stamp of m, if it has one. Only m's maker may call it.
+func (m *Message) Unstamp() { m.hidden = slices.Clip(m.unstamped()) }
+
+// Stamp returns the text set by a Stamper, "" if there is none.
 func (m *Message) Stamp() string {
 	if n := len(m.unstamped()); n < len(m.hidden) {
 		return m.hidden[n][len(stamped):]

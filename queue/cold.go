@@ -95,7 +95,8 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	rec := &s.rec
 	*rec = recordOf(m, it.seq, it.expires)
 	rec.Flags |= flags
-	rec.MayWait = s.mayWait && !s.entersLater() // or the consumers wait for the log too
+	rec.Stays = s.entersLater()
+	rec.MayWait = s.mayWait && !rec.Stays // or the consumers wait for the log too
 	if it.redeliver {
 		rec.Flags |= flagOut // another node may have delivered it
 	}

@@ -69,7 +69,7 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 		l.Message.SetTrace(m.Trace())
 	} else {
 		l.Message.Hide(m.Hidden())
-		l.Message.SetStamp("")
+		l.Message.Unstamp()
 	}
 	return l, nil
 }

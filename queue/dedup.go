@@ -12,17 +12,19 @@ import (
 // dedup holds the ids by which a queue recognises repeated messages. An id counts from the moment at which the queue
 // accepts its message, and is taken back if that message cannot be stored. The ledger keeps the ids in the queue's log.
 type dedup struct {
-	windows   map[uint64]*window // by scope
+	windows   []*window // one for each scope
 	producers map[digest]*producer
-	weight    int // of producers
-	queued    queued
-	clock     uint64 // counts additions
-	sweepAt   int64  // when to forget expired ids, Unix milliseconds; 0: none will expire
+	latest    *producer // the one that was heard last; it spares most messages the map
+	weight    int       // of producers
+	queued    window    // ids that count while their messages are in the queue; they expire with these
+	clock     uint64    // counts additions
+	sweepAt   int64     // when to forget expired ids, Unix milliseconds; 0: none will expire
 
 	unsafe  []identified // messages whose outcome the log has not reported, in order
 	repeats []repeat     // in order of after
 	held    int          // bytes of the messages in repeats
 	ledger  ledger
+	preview preview
 }
 
 const (
@@ -70,7 +72,7 @@ type repeat struct {
 // mayHaveIDs reports whether identify could find any. It is false for nearly all messages.
 func mayHaveIDs(m *amqp.Message) bool { return m.Features != 0 || len(m.Hidden()) > 0 }
 
-// identify fills the zero identity id for m.
+// identify fills id for m. It is zero, except for the result of preview.
 func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 	headers := amqp.Headers(m.Header)
 	switch id.stamp = stampOf(m); id.stamp.kind {
@@ -88,13 +90,54 @@ func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 		}
 	}
 	if rule := &s.set.Dedup; m.Features&amqp.Deduplicated != 0 && *rule != (Deduplication{}) {
-		switch id.header.id, ok = headerDigest(headers, amqp.DeduplicationHeader); {
+		switch ok = id.readHeader(headers); {
 		case ok && rule.Queued:
 			id.has, id.header.expires = id.has|byQueued, s.expiry(now, m)
 		case ok:
 			id.has, id.header.expires = id.has|byWindow, rule.expiry(now, headers)
 		}
 	}
+}
+
+// readHeader sets id.header.id unless preview has done so, and reports whether the message has such an id.
+func (id *identity) readHeader(headers amqp.RawTable) (ok bool) {
+	if id.header.id == (digest{}) {
+		id.header.id, _ = headerDigest(headers, amqp.DeduplicationHeader)
+	}
+	return id.header.id != digest{}
+}
+
+// A preview holds the ids in x-deduplication-header of some events of a batch.
+type preview struct {
+	ids        [32]digest // zero for an event without one
+	first, end int        // indexes of the events
+	loaded     chain      // keeps the compiler from dropping the loads
+}
+
+// preview sets s.id.header.id for publish i of a batch, if the queue has a window for such ids. It hashes the ids of
+// the next events too, and loads their chains: so the cache misses overlap, which otherwise cost more than all the
+// rest of deduplication.
+func (s *state) preview(events []Event, i int) {
+	w, p := s.dedup.window(ownScope), &s.dedup.preview
+	if w == nil {
+		return
+	}
+	if i >= p.end {
+		p.first, p.end = i, min(i+len(p.ids), len(events))
+		ids := p.ids[:p.end-i]
+		for k := range ids {
+			if ids[k] = (digest{}); events[i+k].kind == kindPublish {
+				if m := events[i+k].msg; m.Features&amqp.Deduplicated != 0 {
+					ids[k], _ = headerDigest(amqp.Headers(m.Header), amqp.DeduplicationHeader)
+				}
+			}
+		}
+		for _, id := range ids {
+			c, _ := w.chain(id)
+			p.loaded |= *c
+		}
+	}
+	s.id.header.id = p.ids[i-p.first]
 }
 
 // TTLHeader is the header, and the argument, with the milliseconds for which an id counts.
@@ -161,15 +204,33 @@ func (s *state) leaveOut(ev *Event, out *effects) {
 }
 
 func (d *dedup) knows(now int64, id *identity) bool {
-	return id.has&bySequence != 0 && d.producers[id.producer].has(id.sequence) ||
-		id.has&byWindow != 0 && d.windows[ownScope].has(now, id.header.id) ||
+	return id.has&bySequence != 0 && d.producer(id.producer).has(id.sequence) ||
+		id.has&byWindow != 0 && d.window(ownScope).has(now, id.header.id) ||
 		id.has&byQueued != 0 && d.queued.has(now, id.header.id) ||
-		id.has&byStamp != 0 && d.windows[id.stamp.scope].has(now, id.stamp.id)
+		id.has&byStamp != 0 && d.window(id.stamp.scope).has(now, id.stamp.id)
+}
+
+// producer returns the producer with the given id; nil if there is none.
+func (d *dedup) producer(id digest) *producer {
+	if d.latest != nil && d.latest.id == id {
+		return d.latest
+	}
+	return d.producers[id]
+}
+
+// window returns the window of a scope; nil if there is none.
+func (d *dedup) window(scope uint64) *window {
+	for _, w := range d.windows {
+		if w.scope == scope {
+			return w
+		}
+	}
+	return nil
 }
 
 func (s *state) openDedup() *dedup {
 	if s.dedup == nil {
-		s.dedup = &dedup{windows: map[uint64]*window{}, producers: map[digest]*producer{}}
+		s.dedup = &dedup{producers: map[digest]*producer{}, queued: window{size: WindowMax}}
 	}
 	return s.dedup
 }
@@ -182,7 +243,7 @@ func (s *state) accept(now int64, m *amqp.Message) {
 	}
 	seq := s.seq + 1
 	s.learn(now, id, seq)
-	if s.firm || s.entersLater() || s.keeps(m) {
+	if s.entersLater() || s.keeps(m) {
 		d.unsafe = append(d.unsafe, identified{seq, *id})
 	}
 }
@@ -194,13 +255,13 @@ func (s *state) learn(now int64, id *identity, seq uint64) {
 		d.ledger.due = true // the queue may gain mirrors
 	}
 	if id.has&byQueued != 0 {
-		d.queued.add(id.header, seq)
+		d.queued.add(now, id.header, seq)
 	}
 	if id.has&byWindow != 0 {
-		d.remember(now, ownScope, s.set.Dedup.Size, id.header, stored)
+		d.remember(now, ownScope, s.set.Dedup.Size, id.header, 0, stored)
 	}
 	if st := &id.stamp; id.has&byStamp != 0 {
-		d.remember(now, st.scope, st.size, knownID{st.id, st.expires}, stored)
+		d.remember(now, st.scope, st.size, knownID{st.id, st.expires}, 0, stored)
 	}
 	if id.has&bySequence != 0 {
 		if d.hear(id.producer, span{id.sequence, id.sequence}, true); stored {
@@ -209,23 +270,21 @@ func (s *state) learn(now int64, id *identity, seq uint64) {
 	}
 }
 
-// remember adds an id to the window of a scope, and to the ledger if stored is true.
-func (d *dedup) remember(now int64, scope uint64, size int, e knownID, stored bool) {
-	w := d.windows[scope]
+// remember adds an id to the window of a scope, and to the ledger if stored is true. seq is for windowEntry.
+func (d *dedup) remember(now int64, scope uint64, size int, e knownID, seq uint64, stored bool) {
+	w := d.window(scope)
 	if w == nil {
 		if len(d.windows) == windowsMax {
-			gates := slices.Collect(maps.Keys(d.windows))
-			gates = slices.DeleteFunc(gates, func(scope uint64) bool { return scope <= txScope })
-			delete(d.windows, slices.MinFunc(gates, func(a, b uint64) int {
-				return cmp.Compare(d.windows[a].used, d.windows[b].used)
-			}))
+			gates := slices.DeleteFunc(slices.Clone(d.windows), func(w *window) bool { return w.scope <= txScope })
+			oldest := slices.MinFunc(gates, func(a, b *window) int { return cmp.Compare(a.used, b.used) })
+			d.windows = slices.DeleteFunc(d.windows, func(w *window) bool { return w == oldest })
 		}
-		w = new(window)
-		d.windows[scope] = w
+		w = &window{scope: scope}
+		d.windows = append(d.windows, w)
 	}
 	d.clock++
 	w.size, w.used = size, d.clock
-	w.add(now, e)
+	w.add(now, e, seq)
 	if d.sweepAt == 0 && e.expires != 0 {
 		d.sweepAt = e.expires + sweepDelay
 	}
@@ -236,9 +295,9 @@ func (d *dedup) remember(now int64, scope uint64, size int, e knownID, stored bo
 
 // hear records that the queue has the messages of a producer with the given numbers, or that it has refused them.
 func (d *dedup) hear(id digest, numbers span, has bool) {
-	p := d.producers[id]
+	p := d.producer(id)
 	if p == nil {
-		p = new(producer)
+		p = &producer{id: id}
 		d.producers[id] = p
 	} else {
 		d.weight -= p.weight()
@@ -249,7 +308,7 @@ func (d *dedup) hear(id digest, numbers span, has bool) {
 		p.refused = p.refused.with(numbers)
 	}
 	d.clock++
-	p.used = d.clock
+	p.used, d.latest = d.clock, p
 	if d.weight += p.weight(); d.weight <= producerBytesMax {
 		return
 	}
@@ -273,7 +332,7 @@ func (s *state) turnDown() {
 		return
 	}
 	d, n := s.openDedup(), span{s.id.sequence, s.id.sequence}
-	if p := d.producers[s.id.producer]; p != nil && p.refused.has(n.from) {
+	if p := d.producer(s.id.producer); p != nil && p.refused.has(n.from) {
 		return
 	}
 	if d.hear(s.id.producer, n, false); s.keepsLedger() {
@@ -287,12 +346,12 @@ func (d *dedup) disown(id *identity, seq uint64) {
 	if id.has&bySequence != 0 {
 		d.hear(id.producer, span{id.sequence, id.sequence}, false)
 	}
-	d.queued.remove(seq)
-	if w := d.windows[ownScope]; w != nil && id.has&byWindow != 0 {
-		delete(w.at, id.header.id)
+	d.queued.strikeMessage(seq)
+	if w := d.window(ownScope); id.has&byWindow != 0 {
+		w.strike(w.find(id.header.id))
 	}
-	if w := d.windows[id.stamp.scope]; w != nil && id.has&byStamp != 0 {
-		delete(w.at, id.stamp.id)
+	if w := d.window(id.stamp.scope); id.has&byStamp != 0 {
+		w.strike(w.find(id.stamp.id))
 	}
 }
 
@@ -356,7 +415,7 @@ func (d *dedup) takeRepeats(n int, f func(*Event)) {
 // unqueue ends the id of a message that leaves the queue, if it counts only until then.
 func (s *state) unqueue(seq uint64) {
 	if s.dedup != nil {
-		s.dedup.queued.remove(seq)
+		s.dedup.queued.strikeMessage(seq)
 	}
 }
 
@@ -365,39 +424,39 @@ func (s *state) unqueuePurged() {
 	if s.dedup == nil {
 		return
 	}
-	old := s.dedup.queued
-	s.dedup.queued = queued{}
-	stays := func(seq uint64) {
-		if id, ok := old.bySeq[seq]; ok && old.ids[id].seq == seq {
-			s.dedup.queued.add(knownID{id, old.ids[id].expires}, seq)
+	stays := make(map[uint64]bool)
+	for i := range s.unacked.slots {
+		if d := &s.unacked.slots[i]; d.msg != nil {
+			stays[d.seq] = true
 		}
 	}
-	for i := range s.unacked.slots {
-		stays(s.unacked.slots[i].seq)
+	s.incoming.each(func(c *arriving) { stays[c.seq] = true })
+	for e := range s.dedup.queued.all() {
+		if !stays[e.seq] {
+			s.dedup.queued.strike(e)
+		}
 	}
-	s.incoming.each(func(c *arriving) { stays(c.seq) })
 }
 
-// sweep forgets expired ids when that is due, and frees the memory of those that are gone.
+// sweep ends a batch. It forgets expired ids when that is due, and frees the memory of those that are gone.
 func (s *state) sweep(now int64) {
 	d := s.dedup
+	d.preview.end = 0
 	if s.retryLedger(now); d.sweepAt != 0 && d.sweepAt <= now {
 		d.sweepAt = 0
-		for scope, w := range d.windows {
-			before := len(w.at)
-			switch w.trim(now); {
-			case len(w.at) == 0:
-				delete(d.windows, scope)
-				continue
-			case len(w.at) < before/2:
-				w.compact()
+		d.windows = slices.DeleteFunc(d.windows, func(w *window) bool {
+			if w.trim(now); w.ids == 0 {
+				return true
 			}
-			if at := w.entries[0].expires + sweepDelay; at != sweepDelay && (d.sweepAt == 0 || at < d.sweepAt) {
+			w.shrink()
+			if at := w.at(0).expires + sweepDelay; at != sweepDelay && (d.sweepAt == 0 || at < d.sweepAt) {
 				d.sweepAt = at
 			}
-		}
+			return false
+		})
 	}
-	if len(d.windows)+len(d.producers)+len(d.queued.ids)+len(d.unsafe)+len(d.ledger.flying)+len(s.members) == 0 {
+	d.queued.shrink()
+	if len(d.windows)+len(d.producers)+d.queued.ids+len(d.unsafe)+len(d.ledger.flying)+len(s.members) == 0 {
 		s.settleLedger(len(d.ledger.records))
 		s.dedup = nil
 	}
@@ -405,8 +464,8 @@ func (s *state) sweep(now int64) {
 
 // ids returns how many ids count, apart from sequence numbers and stamps.
 func (d *dedup) ids() int {
-	if w := d.windows[ownScope]; w != nil {
-		return len(w.at)
+	if w := d.window(ownScope); w != nil {
+		return w.ids
 	}
-	return len(d.queued.ids)
+	return d.queued.ids
 }

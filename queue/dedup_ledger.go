@@ -35,7 +35,7 @@ type ledger struct {
 	due   bool // the log lacks some ids, so the next record has to be a snapshot
 	wrong bool // records may have ids that were taken back, so a snapshot is needed at once
 
-	unsure func(digest) bool // reports the ids of ownScope that must not be stored yet; may be nil
+	unsure func(*windowEntry) bool // reports the ids that must not be stored yet; may be nil
 }
 
 type liveRecord struct {
@@ -164,7 +164,7 @@ func (s *state) appendLedger() {
 	buf, body := s.arena.Take(len(l.draft), s.depot.cache)
 	copy(body, l.draft)
 	s.seq++
-	s.rec = store.Message{Seq: s.seq, Expires: LedgerTime, Flags: store.FlagTimed, Body: body, Memory: buf}
+	s.rec = store.Message{Seq: s.seq, Expires: LedgerTime, Flags: store.FlagTimed, Stays: true, Body: body, Memory: buf}
 	sh.log.Message(&s.rec)
 	s.rec, sh.appended = store.Message{}, true
 	l.add(s.seq, len(body))
@@ -190,10 +190,10 @@ func (s *state) detachRecords(from uint64) {
 func (d *dedup) draftSnapshot() {
 	l := &d.ledger
 	l.draft, l.scoped = append(l.draft[:0], entrySnapshot), false
-	for scope, w := range d.windows {
-		for i, e := range w.entries {
-			if w.current(i) && (l.unsure == nil || !l.unsure(e.id)) {
-				l.addID(scope, w.size, e)
+	for _, w := range d.windows {
+		for e := range w.all() {
+			if l.unsure == nil || !l.unsure(e) {
+				l.addID(w.scope, w.size, e.knownID)
 			}
 		}
 	}
@@ -325,14 +325,14 @@ func (d *dedup) replay(now int64, body []byte) {
 	for r := (amqp.Cursor{Rest: body}); len(r.Rest) > 0; {
 		switch kind := r.Octet(); kind {
 		case entrySnapshot:
-			clear(d.windows)
+			d.windows = nil
 			clear(d.producers)
-			d.weight = 0
+			d.weight, d.latest = 0, nil
 		case entryScope:
 			scope, size = r.Uvarint(), min(r.Uvarint(), WindowMax)
 		case entryID:
 			if e := (knownID{readDigest(&r), int64(r.Uvarint())}); !r.Bad && !e.expired(now) {
-				d.remember(now, scope, int(size), e, false)
+				d.remember(now, scope, int(size), e, 0, false)
 			}
 		case entrySeen, entryRefused:
 			id, from, more := readDigest(&r), r.Uvarint(), r.Uvarint()
@@ -353,7 +353,7 @@ func (s *state) loadQueued(now int64) {
 	s.scan(1, func(rec *store.Message, m *amqp.Message) {
 		var id identity
 		if s.identify(now, m, &id); id.has&byQueued != 0 {
-			s.openDedup().queued.add(knownID{id.header.id, rec.Expires}, rec.Seq)
+			s.openDedup().queued.add(now, knownID{id.header.id, rec.Expires}, rec.Seq)
 		}
 	})
 }

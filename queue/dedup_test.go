@@ -135,6 +135,11 @@ func (s *idStage) play(script string) {
 			s.want(step, s.get(true), rest)
 		case "hold":
 			s.want(step, s.get(false), rest)
+		case "consume":
+			s.consume(0)
+		case "delivered":
+			s.want(step, strings.Join(s.sess.got, " "), rest)
+			s.sess.got = nil
 		case "ack":
 			s.settle(Ack)
 		case "browse":
@@ -187,6 +192,8 @@ func TestDeduplication(t *testing.T) {
 		{name: "a queue gains mirrors", direct: true,
 			script: "send 1 2 3; mirrors; send 4 2; send 5; commit; browse 1 2 3 4 5; crash; store 1 5; get 1 2 3 4 5"},
 		{name: "a confirm waits for the record", script: "send 1; commit 1; answers; commit; answers ack"},
+		{name: "and so does a consumer", script: `consume; send 1; delivered; fail; send 1; commit 1; delivered
+			commit; delivered 1`},
 		{name: "a lost record is made again",
 			script: "send 1 2; commit 1; crash; commit; get 1 2; crash; store 1 2 3; get 3"},
 		{name: "a repeat waits for the first copy", script: "send 1; send 1; answers; commit; answers ack ack; get 1"},
@@ -200,6 +207,8 @@ func TestDeduplication(t *testing.T) {
 			script: "store 1; answers ack; store 2 a 1; answers nack nack ack; get 1; store 2; get 2; store a; get a"},
 		{name: "nor when the gap closes", limit: spansMax + 1, script: "store" + sparse(0, spansMax+1) +
 			"; store 3; purge; store" + sparse(5000, 5) + "; purge; crash; store 3; get 3"},
+		{name: "a batch has more ids than a preview", rule: Deduplication{Size: 99},
+			script: "store a; get a; store b" + strings.Repeat(" a b 1", 30) + " c; get b 1 c"},
 		{name: "a window has a size", rule: window,
 			script: "store a b c a d a; get a b c d a; crash; store b c d; get b c d"},
 		{name: "which survives a restart", rule: window,
@@ -398,6 +407,7 @@ func TestGate(t *testing.T) {
 			g.to = nil
 			fresh := g.add(NoSettings())
 			g.send("a b")
+			fresh.log.commit()
 			g.want("messages", fresh.get(true), "b")
 		},
 		"destinations recognise all that a slow disk has not stored": func(g *gateStage) {

@@ -1,7 +1,9 @@
 package queue
 
 import (
-	"slices"
+	"iter"
+	"math/bits"
+	"math/rand/v2"
 	"sort"
 )
 
@@ -16,13 +18,26 @@ type Deduplication struct {
 // WindowMax is the most ids that a queue or an exchange remembers.
 const WindowMax = 1 << 22
 
-// A window remembers the latest ids.
+// A window holds ids in the order in which they were added. It is a ring with hash chains that run from newer entries
+// to older ones, like the dictionary of an LZ77 compressor. A chain ends where it leaves the ring, so forgetting the
+// oldest id touches no other memory. With a map that would be a cache miss for each message.
 type window struct {
-	size    int
-	entries []knownID         // oldest first; an entry is stale if at has another position for its id
-	at      map[digest]uint64 // positions in entries, plus dropped
-	dropped uint64            // entries that were removed from the front
-	used    uint64            // dedup.clock at the last addition
+	scope uint64
+	size  int    // most ids
+	used  uint64 // dedup.clock at the last addition
+
+	ring    []windowEntry // the length is a power of two, and the index is a position modulo that
+	chains  []chain       // by hash; twice as long as ring
+	first   uint32        // position of the oldest entry
+	entries int           // from first on
+	ids     int           // entries that are not struck
+}
+
+type windowEntry struct {
+	knownID
+	seq    uint64 // of the id's message, if that matters; never descends
+	older  uint32 // position of the next entry in the chain
+	struck bool   // the id was removed
 }
 
 type knownID struct {
@@ -32,170 +47,141 @@ type knownID struct {
 
 func (e *knownID) expired(now int64) bool { return e.expires != 0 && e.expires <= now }
 
+// A chain has the position of its newest entry in the low positionBits. The others are a Bloom filter of its ids, which
+// spares most new ids a cache miss in the ring.
+type chain uint32
+
+const (
+	positionBits = 24 // enough for a ring that holds WindowMax ids; positions wrap around
+	positionMask = 1<<positionBits - 1
+)
+
+// chainSeed keeps clients from choosing ids that share a chain.
+var chainSeed = digest{rand.Uint64() | 1, rand.Uint64() | 1}
+
+// chain returns the chain of id, and id's bit in it.
+func (w *window) chain(id digest) (c *chain, bit chain) {
+	i, _ := bits.Mul64(id.hi*chainSeed.hi+id.lo*chainSeed.lo, uint64(len(w.chains)))
+	return &w.chains[i], 1 << (positionBits + id.lo%(32-positionBits))
+}
+
+// index returns the number of entries before a position. It is at least w.entries if the position has left the ring,
+// until it wraps around. It then leads to ids of other chains, which does no harm.
+func (w *window) index(position uint32) int { return int((position - w.first) & positionMask) }
+
+// at returns entry i, counted from the oldest.
+func (w *window) at(i int) *windowEntry { return &w.ring[(int(w.first)+i)&(len(w.ring)-1)] }
+
+// find returns the entry of id, expired or not; nil if there is none. w may be nil. The result is valid until the next
+// change of w.
+func (w *window) find(id digest) *windowEntry {
+	if w == nil || w.ids == 0 {
+		return nil
+	}
+	c, bit := w.chain(id)
+	if *c&bit == 0 {
+		return nil
+	}
+	for i, end := w.index(uint32(*c)), w.entries; i < end; {
+		e := w.at(i)
+		if e.id == id && !e.struck {
+			return e
+		}
+		i, end = w.index(e.older), i
+	}
+	return nil
+}
+
 // has reports whether id counts. w may be nil.
 func (w *window) has(now int64, id digest) bool {
-	if w == nil {
-		return false
-	}
-	at, ok := w.at[id]
-	return ok && !w.entries[at-w.dropped].expired(now)
+	e := w.find(id)
+	return e != nil && !e.expired(now)
 }
 
-func (w *window) add(now int64, e knownID) {
-	if w.at == nil {
-		w.at = make(map[digest]uint64)
+// add makes an id the newest one.
+func (w *window) add(now int64, id knownID, seq uint64) {
+	w.strike(w.find(id.id))
+	w.ids++ // the new id pushes out an old one first, so that a full ring need not grow
+	if w.trim(now); w.entries == len(w.ring) {
+		w.resize()
 	}
-	w.at[e.id] = w.dropped + uint64(len(w.entries))
-	w.entries = append(w.entries, e)
-	w.trim(now)
-	if len(w.entries) > 2*len(w.at)+64 {
-		w.compact()
+	w.push(id, seq)
+}
+
+func (w *window) push(id knownID, seq uint64) {
+	c, filter := w.chain(id.id)
+	if w.index(uint32(*c)) < w.entries {
+		filter |= *c &^ positionMask
+	}
+	e := w.at(w.entries)
+	e.knownID, e.seq, e.older, e.struck = id, seq, uint32(*c), false
+	*c = filter | chain(w.first+uint32(w.entries))&positionMask
+	w.entries++
+}
+
+// strike removes the id of an entry, which may be nil.
+func (w *window) strike(e *windowEntry) {
+	if e != nil && !e.struck {
+		e.struck = true
+		w.ids--
 	}
 }
 
-// current reports whether entry i is not stale.
-func (w *window) current(i int) bool {
-	if len(w.at) == len(w.entries) {
-		return true
+// strikeMessage removes the id of message seq, if there is one.
+func (w *window) strikeMessage(seq uint64) {
+	if w.ids == 0 || seq < w.at(0).seq {
+		return
 	}
-	at, ok := w.at[w.entries[i].id]
-	return ok && at == w.dropped+uint64(i)
+	i := 0
+	if w.at(0).seq != seq {
+		i = sort.Search(w.entries, func(i int) bool { return w.at(i).seq >= seq })
+	}
+	if i < w.entries && w.at(i).seq == seq {
+		w.strike(w.at(i))
+		w.trim(0)
+	}
 }
 
 // trim forgets the oldest ids while there are too many, or they have expired.
 func (w *window) trim(now int64) {
-	for len(w.entries) > 0 {
-		if w.current(0) {
-			if len(w.at) <= w.size && !w.entries[0].expired(now) {
+	for ; w.entries > 0; w.first, w.entries = w.first+1, w.entries-1 {
+		e := w.at(0)
+		if !e.struck && w.ids <= w.size && !e.expired(now) {
+			return
+		}
+		w.strike(e)
+	}
+}
+
+// resize moves the ids to a ring that they fill to three quarters at most, without the struck entries.
+func (w *window) resize() {
+	old := *w
+	n := max(ringMin, 1<<bits.Len(uint(w.ids+w.ids/3)))
+	w.ring, w.chains, w.first, w.entries = make([]windowEntry, n), make([]chain, 2*n), 1, 0
+	for e := range old.all() {
+		w.push(e.knownID, e.seq)
+	}
+}
+
+const (
+	ringMin  = 8
+	ringKept = 1024 // entries up to which a ring does not shrink
+)
+
+// shrink frees memory if most of the ring is unused.
+func (w *window) shrink() {
+	if len(w.ring) > ringKept && w.ids < len(w.ring)/16 {
+		w.resize()
+	}
+}
+
+// all returns the entries that are not struck, oldest first. The caller may strike them.
+func (w *window) all() iter.Seq[*windowEntry] {
+	return func(yield func(*windowEntry) bool) {
+		for i := range w.entries {
+			if e := w.at(i); !e.struck && !yield(e) {
 				return
 			}
-			delete(w.at, w.entries[0].id)
-		}
-		w.entries = w.entries[1:]
-		w.dropped++
-	}
-}
-
-// compact removes the stale entries, and frees unused memory.
-func (w *window) compact() {
-	entries, at := make([]knownID, 0, len(w.at)), make(map[digest]uint64, len(w.at))
-	for i, e := range w.entries {
-		if w.current(i) {
-			at[e.id] = uint64(len(entries))
-			entries = append(entries, e)
 		}
 	}
-	w.entries, w.at, w.dropped = entries, at, 0
-}
-
-// queued holds the ids that count while their messages are in the queue.
-type queued struct {
-	ids   map[digest]carrier
-	bySeq map[uint64]digest
-}
-
-// A carrier is the latest message with an id. It may expire long before it reaches the head and is dropped.
-type carrier struct {
-	seq     uint64
-	expires int64 // Unix milliseconds; 0: never
-}
-
-func (v *queued) has(now int64, id digest) bool {
-	c, ok := v.ids[id]
-	return ok && (c.expires == 0 || c.expires > now)
-}
-
-// add adds the id of message seq. Beyond WindowMax it does not, so duplicates pass.
-func (v *queued) add(e knownID, seq uint64) {
-	if v.ids == nil {
-		v.ids, v.bySeq = make(map[digest]carrier), make(map[uint64]digest)
-	}
-	if len(v.bySeq) < WindowMax {
-		v.ids[e.id], v.bySeq[seq] = carrier{seq, e.expires}, e.id
-	}
-}
-
-func (v *queued) remove(seq uint64) {
-	if id, ok := v.bySeq[seq]; ok {
-		if delete(v.bySeq, seq); v.ids[id].seq == seq {
-			delete(v.ids, id)
-		}
-	}
-}
-
-// A producer holds the sequence numbers that a queue has from one x-producer-id. The highest one would not do: after
-// a refusal the producer repeats a number that later ones have passed.
-type producer struct {
-	seen    spanSet
-	refused spanSet // exceptions from seen
-	used    uint64  // dedup.clock at the last addition
-}
-
-// has reports whether the queue has accepted the sequence number. p may be nil.
-func (p *producer) has(n uint64) bool { return p != nil && p.seen.has(n) && !p.refused.has(n) }
-
-// weight returns the approximate memory of p, in bytes.
-func (p *producer) weight() int { return 128 + 16*(len(p.seen)+len(p.refused)) }
-
-// A spanSet is a set of numbers, as ascending ranges with gaps between them. It has at most spansMax, so its lowest
-// gaps close in time.
-type spanSet []span
-
-type span struct{ from, to uint64 }
-
-const spansMax = 1024
-
-// find returns the index of the first span that does not end below n.
-func (v spanSet) find(n uint64) int {
-	if len(v) == 0 || v[len(v)-1].to < n {
-		return len(v)
-	}
-	return sort.Search(len(v), func(i int) bool { return v[i].to >= n })
-}
-
-func (v spanSet) has(n uint64) bool {
-	i := v.find(n)
-	return i < len(v) && v[i].from <= n
-}
-
-// with returns v with the numbers of s, which are below 1<<63.
-func (v spanSet) with(s span) spanSet {
-	if last := len(v) - 1; last >= 0 && v[last].to+1 == s.from {
-		v[last].to = s.to
-		return v
-	}
-	i := v.find(max(s.from, 1) - 1)
-	end := i
-	for ; end < len(v) && v[end].from <= s.to+1; end++ {
-		s = span{min(s.from, v[end].from), max(s.to, v[end].to)}
-	}
-	return slices.Replace(v, i, end, s).limited()
-}
-
-// without returns v without the numbers of s.
-func (v spanSet) without(s span) spanSet {
-	i := v.find(s.from)
-	end := i
-	for end < len(v) && v[end].from <= s.to {
-		end++
-	}
-	if end == i {
-		return v
-	}
-	rest := make(spanSet, 0, 2)
-	if v[i].from < s.from {
-		rest = append(rest, span{v[i].from, s.from - 1})
-	}
-	if v[end-1].to > s.to {
-		rest = append(rest, span{s.to + 1, v[end-1].to})
-	}
-	return slices.Replace(v, i, end, rest...).limited()
-}
-
-func (v spanSet) limited() spanSet {
-	if len(v) <= spansMax {
-		return v
-	}
-	v[1].from = v[0].from
-	return v[1:]
 }

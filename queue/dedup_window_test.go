@@ -2,7 +2,6 @@ package queue
 
 import (
 	"bytes"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -16,8 +15,10 @@ func TestWindowModel(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w, now := &window{size: 1 + rng.IntN(20)}, int64(1)
+		w.resize()
+		w.first = math.MaxUint32 - uint32(seed) // positions soon wrap around
 		var model []knownID
-		for range 1000 {
+		for step := range 1000 {
 			now += rng.Int64N(3)
 			e := knownID{id: digest{lo: rng.Uint64N(30)}}
 			if rng.IntN(8) > 0 {
@@ -30,17 +31,18 @@ func TestWindowModel(t *testing.T) {
 			case w.has(now, e.id) != has:
 				t.Fatalf("seed %d: has(%v) is not %v at %d in %v", seed, e.id, has, now, model)
 			case !has:
-				w.add(now, e)
-				model = append(slices.DeleteFunc(model, same), e)
-				for len(model) > 0 && (len(model) > w.size || model[0].expired(now)) {
+				w.add(now, e, uint64(step))
+				model = slices.DeleteFunc(model, same)
+				for len(model) > 0 && (len(model) >= w.size || model[0].expired(now)) {
 					model = model[1:]
 				}
+				model = append(model, e)
 			case e.expires != 0 && rng.IntN(2) == 0:
-				delete(w.at, e.id)
+				w.strikeMessage(w.find(e.id).seq)
 				model = slices.DeleteFunc(model, same)
 			}
-			if len(w.at) != len(model) || len(w.entries) > 2*w.size+64 {
-				t.Fatalf("seed %d: %d ids in %d entries, want %d", seed, len(w.at), len(w.entries), len(model))
+			if w.ids != len(model) || len(w.ring) > 3*w.size+ringMin {
+				t.Fatalf("seed %d: %d ids in %d entries, want %d", seed, w.ids, len(w.ring), len(model))
 			}
 		}
 	}
@@ -94,10 +96,10 @@ func TestSpanSetClosesLowestGaps(t *testing.T) {
 func TestWindowsLimit(t *testing.T) {
 	d := newTestDedup()
 	for scope := range uint64(2 * windowsMax) {
-		d.remember(0, scope, 1, knownID{}, false)
+		d.remember(0, scope, 1, knownID{}, 0, false)
 	}
-	if len(d.windows) != windowsMax || d.windows[ownScope] == nil || d.windows[txScope] == nil {
-		t.Errorf("windows: %v", slices.Sorted(maps.Keys(d.windows)))
+	if len(d.windows) != windowsMax || d.window(ownScope) == nil || d.window(txScope) == nil {
+		t.Errorf("%d windows, beginning with the scopes %d and %d", len(d.windows), d.windows[0].scope, d.windows[1].scope)
 	}
 }
 
@@ -107,8 +109,8 @@ func newTestDedup() *dedup { return (&state{live: new(live)}).openDedup() }
 // has a copy of the stamp.
 func FuzzLedger(f *testing.F) {
 	d := newTestDedup()
-	d.remember(0, ownScope, 2, knownID{digest{1, 2}, 0}, false)
-	d.remember(0, 9, 2, knownID{digest{3, 4}, 2000}, false)
+	d.remember(0, ownScope, 2, knownID{digest{1, 2}, 0}, 0, false)
+	d.remember(0, 9, 2, knownID{digest{3, 4}, 2000}, 0, false)
 	d.hear(digest{5, 6}, span{1, math.MaxInt64}, true)
 	d.hear(digest{5, 6}, span{3, 4}, false)
 	d.draftSnapshot()
@@ -117,7 +119,7 @@ func FuzzLedger(f *testing.F) {
 	f.Add(slices.Concat([]byte{entryID}, make([]byte, 17)))
 	f.Add(slices.Concat([]byte{entrySeen}, make([]byte, 16), bytes.Repeat([]byte{0xff}, 9), []byte{1, 9}))
 	m := withID("a")
-	stamp{relayed, digest{1, 2}, math.MaxUint64, stampWindow, math.MaxInt64}.put(m)
+	stamp{relayed, digest{1, 2}, math.MaxUint64, stampWindow, math.MaxInt64}.put(m, nil)
 	f.Add([]byte(m.Stamp()))
 	m.Release(1)
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -126,10 +128,10 @@ func FuzzLedger(f *testing.F) {
 		a.replay(now, data)
 		a.draftSnapshot()
 		b.replay(now, a.ledger.draft)
-		for scope, w := range a.windows {
-			for id := range w.at {
-				if w.has(now, id) != b.windows[scope].has(now, id) {
-					t.Errorf("id %v of scope %d is lost", id, scope)
+		for _, w := range a.windows {
+			for e := range w.all() {
+				if w.has(now, e.id) != b.window(w.scope).has(now, e.id) {
+					t.Errorf("id %v of scope %d is lost", e.id, w.scope)
 				}
 			}
 		}
@@ -142,9 +144,9 @@ func FuzzLedger(f *testing.F) {
 
 		m := amqp.Compose("", "q", &amqp.Properties{}, nil)
 		defer m.Release(1)
-		m.SetStamp(string(data))
+		new(amqp.Stamper).Stamp(m, data)
 		st := stampOf(m)
-		if st.put(m); stampOf(m) != st || st.size > stampWindow {
+		if st.put(m, new(amqp.Stamper)); stampOf(m) != st || st.size > stampWindow {
 			t.Errorf("stamp %+v has become %+v", st, stampOf(m))
 		}
 	})

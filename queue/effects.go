@@ -42,6 +42,7 @@ func (out *effects) traceHidden(m *amqp.Message, what trace.What) {
 //   - A message that need not survive a restart is confirmed in the batch that publishes it.
 //   - On one node (Direct) a persistent message is delivered at once, but its publish waits in shelf.pending until the
 //     log reports it as durable. If it is acknowledged first there is nothing left to lose, and it is confirmed then.
+//     A message whose ids go into the ledger is an exception: it waits as with mirrors.
 //   - With mirrors (Committed) the message itself waits in state.incoming until enough nodes have it: a client must not
 //     see a message that the next leader may lack. Then the queue accepts and confirms it in one step.
 //   - If another node serves the queue, the publish waits in away.sent, and is sent again if that node changes. On the

@@ -20,11 +20,11 @@ type item struct {
 	level      uint8 // effective priority
 }
 
-// set copies *it to *p field by field. A copy of the whole struct would stall the processor until the fields that were
+// set copies *from to *it field by field. A copy of the whole struct would stall the processor until the fields that were
 // just set one by one have been stored.
-func (p *item) set(it *item) {
-	p.msg, p.seq, p.expires, p.deliveries = it.msg, it.seq, it.expires, it.deliveries
-	p.redeliver, p.logged, p.level = it.redeliver, it.logged, it.level
+func (it *item) set(from *item) {
+	it.msg, it.seq, it.expires, it.deliveries = from.msg, from.seq, from.expires, from.deliveries
+	it.redeliver, it.logged, it.level = from.redeliver, from.logged, from.level
 }
 
 // A fifo holds ready items in order of arrival. New items are appended to a ring. Requeued items are kept in a heap by

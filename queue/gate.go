@@ -12,14 +12,16 @@ import (
 // passed on too, and the queues that have the first copy recognise its stamp.
 type gate struct {
 	relaying
-	rule  func() Deduplication
-	scope uint64
+	rule    func() Deduplication
+	scope   uint64
+	stamper amqp.Stamper
 
-	passages []*passage // in order of arrival, from the first that is not answered
-	first    uint64     // number of passages[0]
-	sent     int        // passages that have been routed
-	unsure   map[digest]*passage
+	passages []passage // in order of arrival, from the first that is not answered; a slice of space
+	space    []passage
+	ended    uint64 // passages before these; they are numbered from 1
+	sent     int    // passages that have been routed
 	couriers map[*Queue]*courier
+	restAt   int64         // when to free the buffers, Unix milliseconds; 0: they are in use, or free
 	held     int           // bytes of all unanswered messages
 	room     chan struct{} // made when held exceeds its limit, closed when it has fallen to half
 }
@@ -54,37 +56,58 @@ func (g *gate) recover() {
 
 func (g *gate) take(now int64, ev *Event, out *effects) {
 	s := &g.q.state
-	p := &passage{Event: *ev}
 	headers := amqp.Headers(ev.msg.Header)
-	if p.entry.id, p.hasID = headerDigest(headers, amqp.DeduplicationHeader); !p.hasID {
-		p.msg = g.hold(s.adopt(ev.msg))
-		g.passages = append(g.passages, p)
+	hasID := s.id.readHeader(headers)
+	id := s.id.header.id
+	if s.id.header.id = (digest{}); !hasID {
+		g.admit(ev, s.adopt(ev.msg))
 		return
 	}
 	d := s.openDedup()
-	if d.windows[ownScope].has(now, p.entry.id) {
-		if first := g.unsure[p.entry.id]; first != nil {
-			p.msg = g.hold(s.adopt(ev.msg))
-			first.repeats = append(first.repeats, p.Event)
+	if e := d.window(ownScope).find(id); e != nil && !e.expired(now) {
+		if first := g.unsure(e); first != nil {
+			first.repeats = append(first.repeats, *ev)
+			first.repeats[len(first.repeats)-1].msg = g.hold(s.adopt(ev.msg))
 		} else {
 			s.leaveOut(ev, out)
 		}
 		return
 	}
 	rule := g.rule()
-	p.entry.expires = rule.expiry(now, headers)
-	d.remember(now, ownScope, rule.Size, p.entry, false)
-	if g.unsure == nil {
-		g.unsure = make(map[digest]*passage)
-	}
-	g.unsure[p.entry.id] = p
-	st := stamp{relayed, p.entry.id, g.scope, min(rule.Size, stampWindow), p.entry.expires}
+	p := g.admit(ev, s.own(ev.msg))
+	p.entry, p.hasID = knownID{id, rule.expiry(now, headers)}, true
+	d.remember(now, ownScope, rule.Size, p.entry, g.ended+uint64(len(g.passages)), false)
+	st := stamp{relayed, id, g.scope, min(rule.Size, stampWindow), p.entry.expires}
 	if stampOf(ev.msg).kind == committed {
 		st.kind = committed
 	}
-	p.msg = g.hold(s.own(ev.msg))
-	st.put(p.msg)
-	g.passages = append(g.passages, p)
+	st.put(p.msg, &g.stamper)
+}
+
+// admit appends a passage for a publish, and takes over m, the copy of its message. Earlier passages may move.
+func (g *gate) admit(ev *Event, m *amqp.Message) *passage {
+	if n := len(g.passages); n == cap(g.passages) {
+		if n >= len(g.space)/2 {
+			g.space = make([]passage, 2*n+8)
+		}
+		g.passages = g.space[:copy(g.space, g.passages)]
+		clear(g.space[n:])
+	}
+	g.passages = append(g.passages, passage{Event: *ev})
+	p := &g.passages[len(g.passages)-1]
+	p.msg = g.hold(m)
+	return p
+}
+
+// passage returns the passage with the given number, which is not among the ended ones.
+func (g *gate) passage(number uint64) *passage { return &g.passages[number-g.ended-1] }
+
+// unsure returns the passage of an id if that is not over, otherwise nil.
+func (g *gate) unsure(e *windowEntry) *passage {
+	if e.seq > g.ended && g.passage(e.seq).msg != nil {
+		return g.passage(e.seq)
+	}
+	return nil
 }
 
 // hold counts a message that the gate keeps, and letGo releases it.
@@ -108,8 +131,7 @@ func (g *gate) proceed(now int64, out *effects) {
 	s := &g.q.state
 	for {
 		for len(g.passages) > 0 && g.passages[0].msg == nil {
-			g.passages[0] = nil
-			g.passages, g.first, g.sent = g.passages[1:], g.first+1, g.sent-1
+			g.passages, g.ended, g.sent = g.passages[1:], g.ended+1, g.sent-1
 		}
 		if g.sent >= min(len(g.passages), relayMax, stampWindow-g.unstored()) {
 			break
@@ -117,23 +139,38 @@ func (g *gate) proceed(now int64, out *effects) {
 		g.send(now, out)
 	}
 	for to, c := range g.couriers {
-		if c.flush(); c.flying == 0 {
+		if c.flying > 0 {
+			c.usedAt = now
+			c.flush()
+		} else if now-c.usedAt > gateRest {
 			delete(g.couriers, to)
 		}
 	}
 	if d := s.dedup; d != nil {
 		if d.ledger.unsure == nil {
-			d.ledger.unsure = func(id digest) bool { return g.unsure[id] != nil }
+			d.ledger.unsure = func(e *windowEntry) bool { return g.unsure(e) != nil }
 		}
 		s.flushLedger()
 		s.sweep(now)
 	}
-	if len(g.passages) == 0 {
-		g.passages, g.unsure = nil, nil
-		s.arena.Shrink()
-	}
+	g.rest(now)
 	g.slowDown()
 }
+
+// rest frees the gate's buffers once it has been without messages for a while. A busy gate is often empty for a moment.
+func (g *gate) rest(now int64) {
+	switch {
+	case len(g.passages) > 0 || g.space == nil:
+		g.restAt = 0
+	case g.restAt == 0:
+		g.restAt = now + gateRest
+	case g.restAt <= now:
+		g.passages, g.space, g.couriers, g.stamper, g.restAt = nil, nil, nil, amqp.Stamper{}, 0
+		g.q.state.arena.Shrink()
+	}
+}
+
+const gateRest = 1000 // milliseconds
 
 // unstored returns the number of ended passages, from the first whose id the log has not stored. If the gate fails,
 // only the destinations recognise these.
@@ -142,16 +179,16 @@ func (g *gate) unstored() int {
 	if d == nil {
 		return 0
 	}
-	from := g.first + 1
+	from := g.ended + 1
 	if l := &d.ledger; l.first != 0 {
 		from = min(from, l.first)
 	}
 	for _, c := range d.ledger.flying {
 		if c.first != 0 {
-			return int(g.first + 1 - min(from, c.first))
+			return int(g.ended + 1 - min(from, c.first))
 		}
 	}
-	return int(g.first + 1 - from)
+	return int(g.ended + 1 - from)
 }
 
 // slowDown makes publishers wait while the destinations are behind.
@@ -168,11 +205,12 @@ func (g *gate) slowDown() {
 
 // send passes on the next message.
 func (g *gate) send(now int64, out *effects) {
-	p, number := g.passages[g.sent], g.first+uint64(g.sent)
 	g.sent++
+	number := g.ended + uint64(g.sent)
+	p := g.passage(number)
 	g.found = g.owner.Route(p.msg, g.found[:0])
 	if p.left = len(g.found); p.left == 0 {
-		g.end(now, p, false, out)
+		g.end(now, number, false, out)
 	}
 	for _, to := range g.found {
 		c := g.couriers[to]
@@ -189,35 +227,38 @@ func (g *gate) send(now int64, out *effects) {
 
 func (g *gate) answered(now int64, numbers []uint64, ok bool) {
 	for _, number := range numbers {
-		p := g.passages[number-g.first]
+		p := g.passage(number)
 		p.refused = p.refused || !ok
 		if p.left--; p.left == 0 {
-			g.end(now, p, !p.refused, &g.q.work.out)
+			g.end(now, number, !p.refused, &g.q.work.out)
 		}
 	}
 }
 
 // end answers the publisher of a passage. Its id counts if the message has arrived; otherwise a repeat takes its place.
-func (g *gate) end(now int64, p *passage, arrived bool, out *effects) {
-	s := &g.q.state
+func (g *gate) end(now int64, number uint64, arrived bool, out *effects) {
+	s, p := &g.q.state, g.passage(number)
 	if p.refused {
 		out.refuse(&p.Event)
 	} else {
 		out.answer(&p.Event)
 	}
 	g.letGo(p.msg)
-	p.msg = nil
-	if p.hasID && g.unsure[p.entry.id] == p {
-		delete(g.unsure, p.entry.id)
-		if d := s.openDedup(); arrived && s.keepsLedger() {
-			d.ledger.addID(ownScope, g.rule().Size, p.entry)
-			d.ledger.first = cmp.Or(d.ledger.first, g.first+1) // in passages, see unstored
-		} else if w := d.windows[ownScope]; !arrived && w != nil {
-			delete(w.at, p.entry.id)
+	switch d := s.dedup; {
+	case !p.hasID || d == nil:
+	case !arrived:
+		w := d.window(ownScope)
+		if e := w.find(p.entry.id); e != nil && e.seq == number {
+			w.strike(e)
 		}
+	case s.keepsLedger():
+		d.ledger.addID(ownScope, g.rule().Size, p.entry)
+		d.ledger.first = cmp.Or(d.ledger.first, g.ended+1) // in passages, see unstored
 	}
-	for i := range p.repeats {
-		ev := &p.repeats[i]
+	repeats := p.repeats
+	*p = passage{}
+	for i := range repeats {
+		ev := &repeats[i]
 		if arrived {
 			s.leaveOut(ev, out)
 		} else {
@@ -225,7 +266,6 @@ func (g *gate) end(now int64, p *passage, arrived bool, out *effects) {
 		}
 		g.letGo(ev.msg)
 	}
-	p.repeats = nil
 }
 
 // abandon ends all passages, and lends each unanswered publish to f.
@@ -239,7 +279,8 @@ func (g *gate) abandon(f func(*Event)) {
 			g.letGo(ev.msg)
 		}
 	}
-	g.passages, g.sent, g.unsure, g.couriers = nil, 0, nil, nil
+	g.ended += uint64(len(g.passages))
+	g.passages, g.space, g.sent, g.couriers, g.restAt = nil, nil, 0, nil, 0
 	g.slowDown()
 }
 
@@ -249,8 +290,11 @@ func (g *gate) drop()                  { g.abandon(g.q.work.out.refuse) }
 func (g *gate) glance(v *glance) { v.Waiting = len(g.passages) }
 
 func (g *gate) deadline() int64 {
-	if d := g.q.state.dedup; d != nil && !g.q.state.halted {
-		return d.sweepAt
+	switch s := &g.q.state; {
+	case s.halted:
+		return 0
+	case s.dedup != nil && s.dedup.sweepAt != 0:
+		return min(s.dedup.sweepAt, cmp.Or(g.restAt, s.dedup.sweepAt))
 	}
-	return 0
+	return g.restAt
 }

@@ -5,7 +5,11 @@ package queue
 // too long for the log.
 func packKeys(address []byte, keys []string) []byte {
 	const longest = 1<<16 - 1
-	b := append([]byte(nil), address...)
+	size := len(address)
+	for _, k := range keys {
+		size += 1 + len(k)
+	}
+	b := append(make([]byte, 0, min(size, longest)), address...)
 	for _, k := range keys {
 		if len(k) <= 255 && len(b)+1+len(k) <= longest {
 			b = append(append(b, byte(len(k))), k...)

@@ -14,7 +14,8 @@ import (
 )
 
 var (
-	orderRules   = flag.Bool("order-rules", false, "run TestOrderRules, which builds the package again")
+	orderRules = flag.Bool("order-rules", false, "run TestOrderRules, which builds the package again")
+	//lint:ignore U1000 only the sources that TestOrderRules makes refer to it
 	orderWithout = flag.Int("order-without", -1, "for TestOrderRules: index of the rule that its build leaves out")
 )
 

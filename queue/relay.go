@@ -83,6 +83,9 @@ func (r *relaying) step(now int64, events []Event, out *effects) {
 		case ev.kind == kindPublish && s.halted:
 			out.refuse(ev)
 		case ev.kind == kindPublish:
+			if s.dedup != nil {
+				s.preview(events, i)
+			}
 			self.take(now, ev, out)
 		case (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term:
 			self.stored(now, ev.seq, ev.kind == kindDurable, out)
@@ -107,8 +110,10 @@ type courier struct {
 	term     uint32
 	answered func(now int64, numbers []uint64, ok bool)
 
-	batch  []Event // owned by the relay's runner, like flying
+	// Owned by the relay's runner:
+	batch  []Event
 	flying int
+	usedAt int64 // when a gate last had messages in flight with it, Unix milliseconds
 }
 
 func newCourier(from, to *Queue, answered func(now int64, numbers []uint64, ok bool)) *courier {

@@ -69,6 +69,9 @@ func (c classic) step(now int64, events []Event, out *effects) {
 		}
 		switch ev.kind {
 		case kindPublish:
+			if s.dedup != nil {
+				s.preview(events, i)
+			}
 			q.rules.take(now, ev, out) // not c.take: rules that embed classic may have their own
 		case kindSettle, kindLent:
 			s.settle(now, ev.handle, ev.verdict, out)
@@ -148,7 +151,7 @@ func (c classic) admit(now int64, ev *Event, out *effects) {
 	case result == coming:
 		s.incoming.answer(ev.from, ev.seq)
 	case result == pending:
-		s.shelf.pending.add(s.seq, ev.from, ev.seq, s.firm)
+		s.shelf.pending.add(s.seq, ev.from, ev.seq)
 	default:
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, result == accepted || ev.role == lettered})
 	}

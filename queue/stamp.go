@@ -17,11 +17,13 @@ func digestOf(text []byte) digest {
 	return digest{h.Hi, h.Lo}
 }
 
-// headerDigest returns the digest of a header's text; ok is false if that is empty.
+// headerDigest returns the digest of a header's text. If that is empty, ok is false and id is zero.
 func headerDigest(headers amqp.RawTable, name string) (id digest, ok bool) {
 	var scratch [amqp.TextMax]byte
-	text := headers.Text(name, scratch[:0])
-	return digestOf(text), len(text) > 0
+	if text := headers.Text(name, scratch[:0]); len(text) > 0 {
+		return digestOf(text), true
+	}
+	return digest{}, false
 }
 
 func (d digest) append(b []byte) []byte {
@@ -69,19 +71,25 @@ const (
 // relayMax, and those whose arrival the sender has not stored yet.
 const stampWindow = 4096
 
-// put stamps m. Only m's maker may call it.
-func (st stamp) put(m *amqp.Message) {
-	var scratch [48]byte
+// put stamps m. Only m's maker may call it. by may be nil.
+func (st stamp) put(m *amqp.Message, by *amqp.Stamper) {
+	var scratch [stampMax]byte
+	var text [stampMax * 4 / 3]byte
 	b := binary.AppendUvarint(st.id.append(append(scratch[:0], byte(st.kind))), st.scope)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(st.size)), uint64(st.expires))
-	m.SetStamp(base64.RawStdEncoding.EncodeToString(b))
+	by.Stamp(m, base64.RawStdEncoding.AppendEncode(text[:0], b))
 }
+
+const stampMax = 48 // bytes, before base64
 
 // stampOf returns m's stamp; the zero value if it has none.
 func stampOf(m *amqp.Message) (st stamp) {
 	text := m.Stamp()
-	var scratch [48]byte
-	if text == "" || base64.RawStdEncoding.DecodedLen(len(text)) > len(scratch) {
+	if text == "" {
+		return st
+	}
+	var scratch [stampMax]byte
+	if base64.RawStdEncoding.DecodedLen(len(text)) > len(scratch) {
 		return st
 	}
 	n, err := base64.RawStdEncoding.Decode(scratch[:], []byte(text))

@@ -86,9 +86,6 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	}
 	out.traceStep(m, trace.Queued)
 	result := accepted
-	if s.firm {
-		result = pending
-	}
 	if c, key := s.idleConsumer(m, out); c != nil {
 		if !c.NoAck {
 			it.msg = s.adopt(m)

@@ -74,7 +74,7 @@ func NewHalf(m *amqp.Message) *amqp.Message {
 	id := amqp.Headers(m.Header).Text(amqp.TransactionHeader, nil)
 	half, _ := m.Derive(m.Address, amqp.AppendHeaderWithText(nil, m.Header, ReleasedHeader, id)) // the header is valid
 	half.Hide(m.Hidden())
-	stamp{kind: committed, id: digest{rand.Uint64(), rand.Uint64()}, scope: txScope, size: stampWindow}.put(half)
+	stamp{kind: committed, id: digest{rand.Uint64(), rand.Uint64()}, scope: txScope, size: stampWindow}.put(half, nil)
 	return half
 }
 
@@ -105,7 +105,7 @@ func notice(kind stampKind, key, id string, more ...amqp.Field) *amqp.Message {
 	if kind == check {
 		st.id = digestOf(m.Header)
 	}
-	st.put(m)
+	st.put(m, nil)
 	return m
 }
 

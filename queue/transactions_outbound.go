@@ -175,7 +175,7 @@ func (h *transactions) send(now int64, d *destination) (missing []uint64) {
 			h.arrived(d, d.next)
 		case h.parcels[seq].of.verdict == givesUp:
 			letter := h.q.state.own(m)
-			stamp{kind: abandoned}.put(letter)
+			stamp{kind: abandoned}.put(letter, nil)
 			d.add(letter, d.first+uint64(d.next), true)
 			letter.Release(1)
 		default:

@@ -62,7 +62,7 @@ func (q *Queue) holds(now time.Time) bool {
 	here := float64(q.index.count + len(q.inFlight) + len(waiting))
 	soon := here <= p.rate*limit.Seconds() && q.s.pending.Load() < q.s.opt.PendingMax/4
 	switch {
-	case len(waiting) == 0 || !soon || q.chained || now.Before(p.until):
+	case len(waiting) == 0 || waiting[0].m.Seq <= q.staying || !soon || q.chained || now.Before(p.until):
 		p.held = false
 	case !p.held:
 		p.held, p.upTo, p.since = true, q.last, now

@@ -88,6 +88,31 @@ func TestPatienceInVain(t *testing.T) {
 	})
 }
 
+// A message that stays is not held back, however fast the others are settled.
+func TestPatienceWithMessagesThatStay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.opt.Patience = 8 * time.Millisecond
+		r.open()
+		q := r.queue(1)
+		for seq := uint64(1); seq <= 1000; seq++ {
+			m := message(1, seq)
+			m.Stays = seq%100 == 0
+			q.Message(&m)
+			q.Submit()
+			if begin := time.Now(); m.Stays {
+				if r.events.durable(seq); time.Since(begin) > 0 {
+					t.Fatalf("message %d was held back", seq)
+				}
+			}
+			time.Sleep(100 * time.Microsecond)
+			q.Settle(seq, seq)
+			q.Submit()
+		}
+		r.close()
+	})
+}
+
 // A tally is a handler that counts how it is called.
 type tally struct {
 	*recorder

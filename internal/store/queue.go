@@ -15,6 +15,9 @@ type Message struct {
 	Flags      uint8 // FlagTransient, FlagTimed, FlagFleeting; the other bits are the queue's own
 	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
 	MayWait bool
+	// Stays means that the message is not settled before it is written, so that holding it back would be in vain: see
+	// Options.Patience. It is not stored.
+	Stays bool
 
 	// Origin is the message that this one replaces, if it was moved from another queue. The origin must be on disk.
 	// Recovery finds only the new message, even after a crash before the origin was settled.
@@ -116,6 +119,7 @@ type traffic struct {
 	inFlight []op   // messages in the current commit
 	elided   uint64 // highest number settled before its write and not yet reported; 0: none
 	awaited  uint64 // highest number of a message without MayWait
+	staying  uint64 // highest number of a message with Stays
 	settles  []Range
 	recounts []Range        // changed delivery counts, as pairs of seq and count
 	syncs    []func(error)  // see Sync
@@ -192,6 +196,9 @@ func (q *Queue) Message(m *Message) {
 	q.stir()
 	if !m.MayWait {
 		q.awaited = m.Seq
+	}
+	if m.Stays {
+		q.staying = m.Seq
 	}
 	q.line.add(m, size, &q.s.ops)
 	q.mu.Unlock()

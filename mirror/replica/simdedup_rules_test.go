@@ -30,7 +30,7 @@ func TestDeduplicationRules(t *testing.T) {
 		{"a repeat waits at the gate", "queue/gate.go",
 			"first != nil {", "first != nil && false {"},
 		{"the gate takes back the id of a refused message", "queue/gate.go",
-			"g.end(now, p, !p.refused,", "g.end(now, p, true,"},
+			"g.end(now, number, !p.refused,", "g.end(now, number, true,"},
 		{"a leader with a broken disk leaves its entries to the next", "mirror/group.go",
 			"g.firm && g.others()", "false"},
 	} {
