@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -74,6 +76,7 @@ func TestSoak(t *testing.T) {
 	work.Wait()
 	s.levels(taken)
 
+	s.rollBack()
 	s.each(s.remove)
 	after, late := s.look(), time.Now().Add(5*time.Minute)
 	for ; !after.within(before, 1.2); after = s.look() {
@@ -93,6 +96,8 @@ type soak struct {
 	api    *mgmt.Client
 	queues int
 	stop   chan struct{} // ends the clients
+
+	numbers atomic.Int64 // for sequence numbers and the ids of transactions
 }
 
 func (s *soak) over() bool {
@@ -235,11 +240,19 @@ func (s *soak) declare(ch *client.Channel, i int) error {
 	case 6:
 		args["x-overflow"] = "reject-publish"
 	}
-	_, err := ch.QueueDeclare(soakQueue(i), i%3 != 0, false, false, false, args)
-	return err
+	maps.Copy(args, soakFeatures[i/7%len(soakFeatures)])
+	if _, err := ch.QueueDeclare(soakQueue(i), i%3 != 0, false, false, false, args); err != nil {
+		return err
+	}
+	return s.bindToGate(ch, i)
 }
 
 func (s *soak) remove(ch *client.Channel, i int) error {
+	if i%perGate == 0 {
+		if err := ch.ExchangeDelete(soakGate(i), false, false); err != nil {
+			return err
+		}
+	}
 	_, err := ch.QueueDelete(soakQueue(i), false, false, false)
 	return err
 }
@@ -287,6 +300,7 @@ func (s *soak) visit() {
 		}
 		acts := []func(ch *client.Channel) error{
 			s.publish, s.publish, s.publish, s.transact, s.consume, s.consume, s.consume, s.read, s.get, s.renew,
+			s.publishWithIDs, s.decide,
 		}
 		if acts[rand.IntN(len(acts))](ch) == nil && rand.IntN(2) == 0 {
 			ch.Close()
