@@ -285,6 +285,7 @@ func (d *dedup) remember(now int64, scope uint64, size int, e knownID, seq uint6
 	d.clock++
 	w.size, w.used = size, d.clock
 	w.add(now, e, seq)
+	w.shrink() // a policy may have lowered the size
 	if d.sweepAt == 0 && e.expires != 0 {
 		d.sweepAt = e.expires + sweepDelay
 	}
