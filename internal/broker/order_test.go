@@ -17,6 +17,9 @@ func TestGroupingSettings(t *testing.T) {
 	}{
 		"a header": {queue.Config{Args: group("k")}, nil, queue.Grouping{Header: "k", InFlight: 1}},
 		"true":     {queue.Config{Args: group(true)}, nil, queue.Grouping{Header: "JMSXGroupID", InFlight: 1}},
+		"true as a string": {queue.Config{Args: group("true")}, nil,
+			queue.Grouping{Header: "JMSXGroupID", InFlight: 1}},
+		"false as a string": {queue.Config{Args: group("false")}, policy, queue.Grouping{}},
 		"the routing key": {queue.Config{Args: group("routing_key")}, nil,
 			queue.Grouping{RoutingKey: true, InFlight: 1}},
 		"a policy":      {queue.Config{}, policy, queue.Grouping{Header: "p", InFlight: 3, RetryPass: true}},

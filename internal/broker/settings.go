@@ -83,9 +83,9 @@ func (s sources) groupingOf(cfg *queue.Config) (g queue.Grouping) {
 		return g
 	}
 	switch key := s.value("message-group"); key {
-	case nil, false:
+	case nil, false, "false": // forms and command lines send booleans as strings
 		return g
-	case true:
+	case true, "true":
 		g.Header = "JMSXGroupID"
 	case "routing_key":
 		g.RoutingKey = true
