@@ -73,7 +73,7 @@ func (s *Sender) Route(p *Publishing) error {
 			s.made = append(s.made, m)
 			p.Message = m
 		}
-		if m.Features&amqp.Transactional != 0 && !s.vhost.broker.opt.NoTransactions {
+		if m.Features&amqp.Transactional != 0 && s.vhost.transacts(x, key) {
 			if held, err := s.routeTransactional(p, r); held || err != nil {
 				return err
 			}
@@ -85,6 +85,12 @@ func (s *Sender) Route(p *Publishing) error {
 	}
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
+}
+
+// transacts reports whether the header x-transaction-id has a meaning at an address. When transactional messages are
+// off, those that were stored before can still be decided.
+func (v *VHost) transacts(x, key []byte) bool {
+	return !v.broker.opt.NoTransactions || len(x) == 0 && string(key) == Transactions && v.transactions() != nil
 }
 
 // Send collects p for the queues that Route has found, and delivers it to clients as a direct reply.

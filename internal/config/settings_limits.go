@@ -36,7 +36,8 @@ func protocolLimits() []Setting {
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.InboxBytes })},
 		{Key: "warren.transactional_messages", Default: "true",
 			Doc: "Whether a message with the header `x-transaction-id` waits for a decision. " +
-				"Turn it off on all nodes if applications use that header for something else.",
+				"Turn it off on all nodes if applications use that header for something else. " +
+				"Messages that already wait can still be decided.",
 			Set: boolean(func(c *Config) *bool { return &c.TransactionalMessages })},
 		{Key: "warren.cache_bytes", Default: "64MiB",
 			Doc: "Bytes of memory for the waiting messages of all queues. " +
