@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 )
 
@@ -88,7 +89,7 @@ func (c *call) rows(head []string, rows [][]any) error {
 			w.WriteString(strings.Join(head, "\t") + "\n")
 		}
 		for _, r := range rows {
-			w.WriteString(strings.Join(plainRow(r), "\t") + "\n")
+			w.WriteString(strings.Join(screenRow(r), "\t") + "\n")
 		}
 	}
 	return w.Flush()
@@ -98,6 +99,29 @@ func plainRow(r []any) []string {
 	out := make([]string, len(r))
 	for i, v := range r {
 		out[i] = plain(v)
+	}
+	return out
+}
+
+// screenRow is like plainRow, but writes control characters as octal escapes. Names, keys and ids come from clients,
+// and could otherwise forge columns and rows, or send commands to the terminal.
+func screenRow(r []any) []string {
+	out := plainRow(r)
+	for i, cell := range out {
+		if !strings.ContainsFunc(cell, unicode.IsControl) {
+			continue
+		}
+		var b strings.Builder
+		for _, c := range cell {
+			if !unicode.IsControl(c) {
+				b.WriteRune(c)
+				continue
+			}
+			for _, octet := range []byte(string(c)) {
+				fmt.Fprintf(&b, `\%03o`, octet)
+			}
+		}
+		out[i] = b.String()
 	}
 	return out
 }
@@ -154,7 +178,7 @@ func prettyTable(w io.Writer, head []string, rows [][]any) {
 	width := make([]int, len(head))
 	cells := [][]string{head}
 	for _, r := range rows {
-		cells = append(cells, plainRow(r))
+		cells = append(cells, screenRow(r))
 	}
 	for _, r := range cells {
 		for i, cell := range r {
