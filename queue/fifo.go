@@ -1,9 +1,7 @@
 package queue
 
 import (
-	"cmp"
 	"math/bits"
-	"slices"
 	"sort"
 
 	"github.com/warrenmq/warren/amqp"
@@ -34,13 +32,13 @@ type fifo struct {
 	ring  []item // the length is a power of two
 	head  int
 	n     int    // entries in the ring
-	holes int    // part of n; the first entry is never one
+	holes int    // part of n; the first and the last entry are never holes
 	back  []item // min-heap by seq
 }
 
 const (
 	fifoFirst = 8  // initial size of a ring
-	backMax   = 32 // requeued items that seek searches one by one
+	backMax   = 32 // requeued items that are searched one by one however short the ring is
 )
 
 func (f *fifo) len() int { return f.n - f.holes + len(f.back) }
@@ -200,25 +198,47 @@ func (f *fifo) search(seq uint64) int {
 }
 
 // seek returns the first item with that number or a higher one; nil if there is none. It is valid until the next
-// change or seek.
+// change, seek or find.
 func (f *fifo) seek(seq uint64) (first *item) {
-	if len(f.back) > backMax {
-		f.merge()
-	}
-	for i := f.search(seq); i < f.n && first == nil; i++ {
-		if it := f.at(i); it.msg != nil {
-			first = it
-		}
-	}
+	f.limitBack()
 	for i := range f.back {
 		if it := &f.back[i]; it.seq >= seq && (first == nil || it.seq < first.seq) {
 			first = it
 		}
 	}
+	for i := f.search(seq); i < f.n && (first == nil || f.at(i).seq < first.seq); i++ {
+		if it := f.at(i); it.msg != nil {
+			return it
+		}
+	}
 	return first
 }
 
-// merge moves the requeued items into the ring.
+// find returns the item with that number; nil if there is none. It is valid as long as a result of seek. inBack is its
+// index in back, or -1.
+func (f *fifo) find(seq uint64) (it *item, inBack int) {
+	f.limitBack()
+	if i := f.search(seq); i < f.n {
+		if it := f.at(i); it.seq == seq && it.msg != nil {
+			return it, -1
+		}
+	}
+	for i := range f.back {
+		if f.back[i].seq == seq {
+			return &f.back[i], i
+		}
+	}
+	return nil, -1
+}
+
+// limitBack merges the requeued items into the ring if they are too many to search one by one. That copies the ring, so
+// the limit grows with the square root of its length, which keeps both costs low.
+func (f *fifo) limitBack() {
+	if n := len(f.back); n > backMax && n > 4*f.n/n {
+		f.merge()
+	}
+}
+
 func (f *fifo) merge() {
 	all := fifo{ring: make([]item, 1<<bits.Len(uint(f.len())))}
 	f.from(0, func(it *item) bool {
@@ -230,19 +250,25 @@ func (f *fifo) merge() {
 
 // remove removes the item with the given seq, at any position.
 func (f *fifo) remove(seq uint64) (it item, ok bool) {
-	p := f.seek(seq)
-	if p == nil || p.seq != seq {
+	p, i := f.find(seq)
+	if p == nil {
 		return it, false
 	}
-	it = *p
-	if i := slices.IndexFunc(f.back, func(b item) bool { return b.seq == seq }); i >= 0 {
-		f.back = slices.Delete(f.back, i, i+1)
-		slices.SortFunc(f.back, func(a, b item) int { return cmp.Compare(a.seq, b.seq) }) // which makes it a heap
-		return it, true
+	if i >= 0 {
+		for ; i > 0; i = (i - 1) / 2 { // to the top of the heap
+			f.back[i], f.back[(i-1)/2] = f.back[(i-1)/2], f.back[i]
+		}
+		return f.popBack(), true
 	}
+	it = *p
 	p.msg = nil
 	f.holes++
-	if f.skipHoles(); f.holes > 64 && f.holes > f.n-f.n/4 {
+	f.skipHoles()
+	for f.holes > 0 && f.at(f.n-1).msg == nil { // or each seek for a new item would walk over them
+		f.n--
+		f.holes--
+	}
+	if f.holes > 64 && f.holes > f.n-f.n/4 {
 		f.compact()
 	}
 	f.shrink()

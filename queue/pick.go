@@ -69,8 +69,8 @@ func (s *state) locate(p Place, it *item) presence {
 	l := &s.ready.levels[p.Level]
 	c := l.cold
 	if !c.holds(p.Seq) {
-		found := l.seek(p.Seq)
-		if found == nil || found.seq != p.Seq {
+		found, _ := l.find(p.Seq)
+		if found == nil {
 			return absent
 		}
 		it.set(found)

@@ -72,12 +72,38 @@ func TestFifoStaysSmallBehindItsHead(t *testing.T) {
 	var f fifo
 	for seq := range uint64(10_000) {
 		it := entry(1+seq, 0, 0)
-		if f.push(&it); seq > 0 {
-			f.remove(1 + seq)
+		if f.push(&it); seq > 1 {
+			f.remove(seq)
 		}
 	}
 	if len(f.ring) > 128 {
-		t.Errorf("a ring of %d for %d item", len(f.ring), f.len())
+		t.Errorf("a ring of %d for %d items", len(f.ring), f.len())
+	}
+	if f.remove(10_000); f.n != 1 {
+		t.Errorf("%d holes are left at the end", f.n-1)
+	}
+}
+
+// A long ring is not copied each time that a consumer returns its deliveries.
+func TestFifoIsNotCopiedForRequeues(t *testing.T) {
+	var f fifo
+	first := entry(1, 0, 0)
+	for seq := range uint64(10_000) {
+		f.push(&item{msg: first.msg, seq: 1 + seq})
+	}
+	ring := &f.ring[0]
+	for range 3 {
+		var out []item
+		for seq := range uint64(100) {
+			it, _ := f.remove(5000 + seq)
+			out = append(out, it)
+		}
+		for _, it := range out {
+			f.restore(it)
+		}
+	}
+	if &f.ring[0] != ring || f.len() != 10_000 {
+		t.Errorf("the ring was copied, or %d items are left", f.len())
 	}
 }
 
