@@ -16,7 +16,7 @@ type numbers struct {
 	gaps              []byte
 	at                int
 
-	late []uint64 // the numbers that were added out of order, ascending
+	late lateHeap // the numbers that were added out of order
 }
 
 func (v *numbers) len() int { return v.n + len(v.late) }
@@ -27,8 +27,7 @@ func (v *numbers) add(seq uint64) {
 	case v.n == 0:
 		v.first = seq
 	case seq <= v.last:
-		i, _ := slices.BinarySearch(v.late, seq)
-		v.late = slices.Insert(v.late, i, seq)
+		v.late.push(seq)
 		return
 	case seq == v.last+1:
 		v.trailing++
@@ -56,6 +55,10 @@ func (v *numbers) peek() uint64 {
 
 // pop removes the lowest number, and frees the memory that is no longer needed.
 func (v *numbers) pop() {
+	if v.lateFirst() {
+		v.late.pop()
+		return
+	}
 	v.skip()
 	if v.at <= len(v.gaps)/2 {
 		return
@@ -68,14 +71,20 @@ func (v *numbers) pop() {
 	v.at = 0
 }
 
-// skip removes the lowest number without writing to shared memory, so it can be used on a copy of v.
-func (v *numbers) skip() {
-	if v.lateFirst() {
-		if v.late = v.late[1:]; len(v.late) == 0 {
-			v.late = nil
-		}
-		return
+// soon calls f with numbers that will be taken out soon, in no order: up to n late ones, and up to n others.
+func (v *numbers) soon(n int, f func(seq uint64)) {
+	for _, seq := range v.late[:min(len(v.late), n)] {
+		f(seq)
 	}
+	rest := *v
+	for range min(v.n, n) {
+		f(rest.first)
+		rest.skip()
+	}
+}
+
+// skip removes first. It does not write to gaps, so it can be used on a copy of v.
+func (v *numbers) skip() {
 	step := uint64(1)
 	switch v.n--; {
 	case v.n == 0:
@@ -95,4 +104,35 @@ func (v *numbers) next() uint64 {
 	x, size := binary.Uvarint(v.gaps[v.at:])
 	v.at += size
 	return x
+}
+
+// A lateHeap is a min-heap of numbers. A sorted slice would take quadratic time when several consumers return long runs
+// of messages, and container/heap would allocate for each number.
+type lateHeap []uint64
+
+func (h *lateHeap) push(seq uint64) {
+	v := append(*h, seq)
+	for i := len(v) - 1; i > 0 && v[i] < v[(i-1)/2]; i = (i - 1) / 2 {
+		v[i], v[(i-1)/2] = v[(i-1)/2], v[i]
+	}
+	*h = v
+}
+
+// pop removes the lowest number.
+func (h *lateHeap) pop() {
+	v, last := *h, len(*h)-1
+	v[0] = v[last]
+	v = v[:last]
+	for i, child := 0, 1; child < last; i, child = child, 2*child+1 {
+		if child+1 < last && v[child+1] < v[child] {
+			child++
+		}
+		if v[i] <= v[child] {
+			break
+		}
+		v[i], v[child] = v[child], v[i]
+	}
+	if *h = v; last == 0 {
+		*h = nil
+	}
 }

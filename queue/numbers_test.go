@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// numbers behaves like a sorted slice, and skip on a copy leaves the original alone.
+// numbers behaves like a sorted slice, and soon leaves it alone.
 func TestNumbers(t *testing.T) {
 	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -21,12 +21,10 @@ func TestNumbers(t *testing.T) {
 				i, _ := slices.BinarySearch(want, seq)
 				want = slices.Insert(want, i, seq)
 			case k == 1:
-				c := v
-				for _, seq := range want {
-					if c.peek() != seq {
-						t.Fatalf("seed %d: a copy has %d, want %d", seed, c.peek(), seq)
-					}
-					c.skip()
+				var got []uint64
+				v.soon(len(want), func(seq uint64) { got = append(got, seq) })
+				if slices.Sort(got); !slices.Equal(got, want) {
+					t.Fatalf("seed %d: %v come soon, want %v", seed, got, want)
 				}
 			case k < 6 || filling && k < 16:
 				last += []uint64{1, 1, 1, 2, 300, 1 << 40}[r.IntN(6)]

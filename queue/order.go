@@ -407,13 +407,11 @@ func (o *order) nextOf(p Place, c *cold) []uint64 {
 			if k.backlogs[0].level != p.Level || len(seqs) >= fetchMax {
 				continue
 			}
-			v := k.backlogs[0].numbers
-			for range min(v.len(), keyReadAhead) {
-				if _, known := c.picks.items[v.peek()]; !known && v.peek() > p.Seq {
-					seqs = append(seqs, v.peek())
+			k.backlogs[0].soon(keyReadAhead, func(seq uint64) {
+				if _, known := c.picks.items[seq]; !known && seq > p.Seq {
+					seqs = append(seqs, seq)
 				}
-				v.skip()
-			}
+			})
 		}
 	}
 	add(o.free)
