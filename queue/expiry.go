@@ -63,8 +63,11 @@ func (s *state) deadline() int64 {
 	if r := s.retries; r != nil && r.asked == nil && !r.full {
 		sooner(r.times.next())
 	}
-	if s.order != nil {
-		sooner(s.order.until)
+	if o := s.order; o != nil {
+		sooner(o.until)
+		for i := range o.absences {
+			sooner(o.absences[i].until)
+		}
 	}
 	if s.dedup != nil {
 		sooner(s.dedup.sweepAt)
@@ -80,10 +83,7 @@ func (s *state) deadline() int64 {
 
 // tick ends the grace, drops expired messages, and checks whether the queue itself has expired.
 func (s *state) tick(now int64, out *effects) {
-	if o := s.order; o != nil && o.until != 0 && o.until <= now {
-		o.until = 0
-		s.wake()
-	}
+	s.endGrace(now)
 	s.expire(now, out)
 	if s.set.Expires > 0 && len(s.consumers.all) == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {
 		out.expired = true

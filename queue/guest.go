@@ -124,13 +124,13 @@ func (g *Guest) flush() {
 // admit opens the conversation: the queue is served here.
 func (g *Guest) admit(now int64) {
 	g.open = true
-	if m, term := g.memory, g.q.state.term; m == nil || m.front != g.front || m.term != term {
-		g.memory = &memory{guest: g, front: g.front, term: term, number: rand.Uint64() | 2}
+	s, m := &g.q.state, g.memory
+	first := m == nil || m.front != g.front || m.term != s.term
+	if first {
+		g.memory = &memory{guest: g, front: g.front, term: s.term, number: rand.Uint64() | 2}
 	}
-	s := &g.q.state
-	if s.guests = append(s.guests, g); s.order != nil && s.order.until != 0 {
-		s.suspend(now) // the other node could not report its keys any earlier
-	}
+	s.guests = append(s.guests, g)
+	s.awaitKeys(now, g, first)
 	g.send(note.Note{Kind: note.Opened, Number: g.memory.number})
 }
 
@@ -143,9 +143,7 @@ func (g *Guest) leave(now int64) {
 	}
 	if g.open {
 		g.used = len(g.consumers) > 0
-		if m := q.state.members[g]; m != nil && m.unacked > 0 || len(g.holds) > 0 {
-			q.state.suspend(now)
-		}
+		q.state.reserveKeys(now, g)
 		q.state.leave(now, g, &q.work.out)
 	}
 	for key := range g.holds {

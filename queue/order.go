@@ -25,18 +25,15 @@ type order struct {
 
 	wanted  Place // of a message that has to be read; Seq is 0 if there is none
 	lacking bool  // a client has found no message since the last retry was due
-	until   int64 // end of the grace, Unix milliseconds; 0: there is none
+
+	until    int64 // end of the grace after a change of the serving node, Unix milliseconds; 0: there is none
+	absences []absence
 
 	unused  *key
 	nUnused int
 }
 
 const (
-	// grace is how long, in milliseconds, nothing is delivered after a change of the serving node or the loss of a
-	// link. Clients of other nodes may still be working on deliveries, and those nodes get time to report the keys:
-	// note.Hold.
-	grace = 1000
-
 	unusedKeysMax = 4096 // that are kept for reuse
 	keyReadAhead  = 16   // messages of one key that are read from the cold part before their turn
 )
@@ -79,22 +76,20 @@ func (s *state) regroup() {
 	}
 }
 
-// inherit takes over the grace, and the keys that wait for a retry if they still have their meaning. The messages of
-// these are on disk only, so their keys cannot be computed again.
+// inherit takes over the grace, the absences, and the keys that wait for a retry if they still have their meaning. The
+// messages of these are on disk only, so their keys cannot be computed again.
 func (o *order) inherit(old *order) {
-	o.until = old.until
+	o.until, o.absences = old.until, old.absences
+	for _, a := range o.absences {
+		for _, id := range a.keys {
+			o.hold(id, nil)
+		}
+	}
 	if o.RetryPass || o.Header != old.Header || o.RoutingKey != old.RoutingKey {
 		return
 	}
 	for seq, k := range old.retrying {
 		o.delayKey(seq, k.id, k.name)
-	}
-}
-
-// suspend begins the grace, if the queue has order by key.
-func (s *state) suspend(now int64) {
-	if s.order != nil {
-		s.order.until = now + grace
 	}
 }
 
@@ -451,8 +446,8 @@ type HeldKey struct {
 	Consumer  string // tag of a consumer that has the unsettled ones; "" after basic.get, or if there are none
 }
 
-// HeldKeys returns the n held keys with the most waiting messages. It leaves out those that only deliveries of an
-// earlier leader hold. The queue must be served by this node.
+// HeldKeys returns the n held keys with the most waiting messages. It leaves out those that are held only for
+// deliveries from before a change of the serving node or a broken link. The queue must be served by this node.
 func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
 	err = q.here(func(int64) {
 		o := q.state.order

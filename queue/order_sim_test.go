@@ -505,6 +505,11 @@ func (s *keySim) audit() {
 				unsettled[id] += n
 			}
 		}
+		for _, a := range o.absences {
+			for _, id := range a.keys {
+				unsettled[id]++
+			}
+		}
 		for id, k := range o.keys {
 			if k.unsettled != unsettled[id] || k.unsettled+k.delayed+k.waiting() == 0 {
 				s.t.Errorf("leaked: key %+v has %d unsettled messages", *k, unsettled[id])

@@ -269,6 +269,22 @@ func TestKeyIsHeldElsewhere(t *testing.T) {
 		"the link breaks":    {func(p *pair) { p.line.sever(false) }, true},
 		"the link stays cut": {func(p *pair) { p.line.sever(true) }, false},
 		"the leader changes": {(*pair).serve, true},
+		"the link returns at the last moment": {func(p *pair) {
+			p.line.sever(true)
+			time.Sleep(grace * time.Millisecond * 9 / 10)
+			p.line.delay()
+			p.line.sever(false)
+			synctest.Wait()
+			p.line.move(0, 100)
+			time.Sleep(grace * time.Millisecond / 2)
+		}, true},
+		"the link breaks again, and the policy changes": {func(p *pair) {
+			p.line.sever(false)
+			time.Sleep(time.Minute)
+			p.line.delay()
+			p.line.sever(false)
+			p.q.Set(byKey(2))
+		}, true},
 		"the leader of an empty queue changes": {func(p *pair) {
 			p.line.sever(false)
 			synctest.Wait()
@@ -311,12 +327,45 @@ func TestKeyIsHeldElsewhere(t *testing.T) {
 	}
 }
 
+// A link that keeps breaking holds up only the keys that the clients behind it still have.
+func TestKeysWhileLinkFlaps(t *testing.T) {
+	for name, c := range map[string]struct {
+		before func(*pair)
+		flaps  int
+		want   string
+	}{
+		"it breaks once":         {func(*pair) {}, 1, "[y]"},
+		"it keeps breaking":      {func(*pair) {}, 10, "[y]"},
+		"after a change of term": {(*pair).serve, 10, "[y]"},
+		"the client has settled meanwhile": {func(p *pair) {
+			p.line.sever(true)
+			p.far.settle(Ack)
+			go p.far.q.Consume(&Consumer{Session: new(borrower)}, func() {}) // a reason to reconnect; ends with that
+		}, 10, "[y x+]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPair(t)
+			c.before(p)
+			for i := range c.flaps {
+				p.line.sever(false)
+				if synctest.Wait(); i == 0 {
+					publishKeys(p.q, 1, 0, always("y"))
+				}
+				time.Sleep(grace * time.Millisecond / 2)
+			}
+			synctest.Wait()
+			p.want(name, fmt.Sprint(p.sess.got), c.want)
+		})
+	}
+}
+
 // A get that waits for the end of the grace goes on when the policy is removed.
 func TestGetDuringGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		p.q.Leave(p.sess)
 		p.line.sever(true)
+		p.serve()
 		var got atomic.Bool
 		go func() { // ends with the get
 			ok, _ := p.q.Get(p.sess, true)

@@ -64,7 +64,7 @@ func (u *unacked) add(it *item, m *member, c *Consumer) Handle {
 	return Handle{slot, gen}
 }
 
-// at returns the delivery that add has just returned h for. It is valid until the next change.
+// at returns an unsettled delivery. It is valid until the next change.
 func (u *unacked) at(h Handle) *delivery { return &u.slots[h.slot-1] }
 
 const slotsFirst = 8 // slots that an unused queue keeps
