@@ -168,6 +168,30 @@ func TestLentOnce(t *testing.T) {
 	})
 }
 
+// Messages that a move gives back to a cold part do not stay in memory, even if that part is being read.
+func TestKeptDuringRead(t *testing.T) {
+	for name, set := range map[string]Settings{"plain": NoSettings(), "with order by key": byKey(1)} {
+		onStage(t, set, func(s *stage) {
+			s.log.prompt = true
+			s.publish(names(20)...)
+			found, _ := s.q.Browse(Front, math.MaxUint64, 20, math.MaxInt)
+			loans, _ := s.q.Lend(append(found[:2:2], found[10:]...))
+			Forget(found)
+			s.log.prompt = false
+			s.consume(1)
+			synctest.Wait()
+			for _, l := range loans[2:] {
+				s.q.Submit([]Event{Kept(l.Handle)})
+			}
+			s.log.answer()
+			synctest.Wait()
+			if n := len(s.q.state.ready.levels[0].cold.picks.items); n > 0 {
+				t.Errorf("%s: %d messages stay in memory", name, n)
+			}
+		})
+	}
+}
+
 // If a message is out when its write fails, it is not subtracted from the messages that were written.
 func TestLentAndLost(t *testing.T) {
 	onStage(t, NoSettings(), func(s *stage) {

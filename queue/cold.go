@@ -362,6 +362,10 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	store.Recycle(list)
 	if fresh {
 		c.unread()
+		// Messages that came back during the read were copied. Reads for picks limit the copies when they begin.
+		if s.order == nil || r.purpose == toThaw && c.picks.bytes > hotMax {
+			c.picks.clear()
+		}
 		s.tally(level)
 	}
 	s.wake()

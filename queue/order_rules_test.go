@@ -45,7 +45,8 @@ var keyRules = []struct{ name, invariant, file, text, switched string }{
 	{"other nodes release their keys", "stuck", "front.go", "d.seq == 0 && d.key != 0", "$ && ON"},
 	{"an unused key is forgotten", "leaked", "order.go", "k.unsettled > 0 || k.id == 0", "$ || !ON"},
 	{"an owner is listed once", "leaked", "order.go", "!c.offered", "($ || !ON)"},
-	{"copies end with their cold part", "leaked", "cold.go", "c.picks.clear()", ifOn},
+	{"copies end with their cold part", "leaked", "cold.go",
+		"c.amount, l.cold = amount{}, nil", "$; if !ON { c.picks = picks{} }"},
 }
 
 const ifOn = "if ON { $ }"
