@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -218,7 +217,7 @@ func (o *order) delay(it *item) {
 		return
 	}
 	if id := o.idOf(it.msg); id != 0 {
-		o.delayKey(it.seq, id, string(o.keyOf(it.msg, nil)))
+		o.delayKey(it.seq, id, o.nameOf(it.msg))
 	}
 }
 
@@ -439,7 +438,7 @@ func (o *order) tidy() {
 
 // A HeldKey is a key whose messages wait, because an earlier one is unsettled or waits for a retry.
 type HeldKey struct {
-	Key       string
+	Key       string // its first keyNameMax bytes
 	Unsettled int    // messages that are delivered or being moved
 	Retrying  int    // messages that wait for a retry
 	Waiting   int    // ready messages that others have overtaken; there may be more further back
@@ -463,7 +462,7 @@ func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
 		for id, k := range o.keys {
 			h := HeldKey{Key: k.name, Unsettled: k.unsettled, Retrying: k.delayed, Waiting: k.waiting()}
 			if d := holders[id]; d != nil {
-				if h.Key = string(o.keyOf(d.msg, make([]byte, 0, amqp.TextMax))); d.consumer != nil {
+				if h.Key = o.nameOf(d.msg); d.consumer != nil {
 					h.Consumer = d.consumer.Tag
 				}
 			}

@@ -25,6 +25,17 @@ func (g *Grouping) keyOf(m *amqp.Message, scratch []byte) []byte {
 	return amqp.Headers(m.Header).Text(g.Header, scratch)
 }
 
+// keyNameMax is the number of bytes of a key that are kept to show it. A key may be as long as a frame, and the
+// messages that wait for a retry are on disk.
+const keyNameMax = 255
+
+// nameOf returns the key of m, for an operator.
+func (g *Grouping) nameOf(m *amqp.Message) string {
+	var scratch [amqp.TextMax]byte
+	k := g.keyOf(m, scratch[:0])
+	return string(k[:min(len(k), keyNameMax)])
+}
+
 // A keyID is the hash of a key, the same on all nodes; 0 stands for no key. Two keys with one hash would wait for each
 // other, which breaks no order.
 type keyID uint64

@@ -138,6 +138,23 @@ func TestKeyStateDoesNotGrow(t *testing.T) {
 	})
 }
 
+// A long key is not kept in memory while its message waits for a retry on disk.
+func TestLongKeyIsShortened(t *testing.T) {
+	set := NoSettings()
+	set.Group, set.Retry = Grouping{Header: "k", InFlight: 1}, Retry{Returned: true, First: time.Second}
+	onStage(t, set, func(s *stage) {
+		s.consume(0)
+		headers := amqp.Table{{Name: "k", Value: strings.Repeat("x", 9000)}}
+		m := letter{body: "m", persistent: true, headers: headers}.message()
+		s.q.Submit([]Event{Publish(m, nil, 0)})
+		m.Release(1)
+		s.settle(Return)
+		if list, _ := s.q.HeldKeys(9); len(list) != 1 || len(list[0].Key) != keyNameMax {
+			t.Errorf("held keys: %.300v", list)
+		}
+	})
+}
+
 // Retries that are due stay on disk while no consumer can take them.
 func TestDueRetriesStayOnDisk(t *testing.T) {
 	tiny(t)
@@ -283,7 +300,9 @@ func TestKeyIsHeldElsewhere(t *testing.T) {
 			time.Sleep(time.Minute)
 			p.line.delay()
 			p.line.sever(false)
-			p.q.Set(byKey(2))
+			set := byKey(1)
+			set.Group.RetryPass = true
+			p.q.Set(set)
 		}, true},
 		"the leader of an empty queue changes": {func(p *pair) {
 			p.line.sever(false)
