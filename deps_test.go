@@ -105,6 +105,7 @@ var drawn = map[string]string{
 	"internal/test/interop":     "amqp",
 	"internal/test/script":      "",
 	"internal/test/leak":        "",
+	"internal/test/mutant":      "",
 	"internal/test/freeport":    "",
 	"internal/cluster/kube":     "",
 	"internal/test/hosts":       "",

@@ -1,13 +1,12 @@
 package mirror
 
 import (
-	"encoding/json"
 	"flag"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/mutant"
 )
 
 var breakRules = flag.Bool("rules", false, "break each rule of testdata/rules.txt and see the simulation find it")
@@ -54,37 +53,13 @@ func TestRules(t *testing.T) {
 	}
 	for _, b := range list {
 		t.Run(b.rule, func(t *testing.T) {
-			source, err := os.ReadFile(b.file)
-			if err != nil {
-				t.Fatal(err)
+			run := mutant.Sources{}.Replace(t, b.file, b.old, b.new).Build(t)
+			_, line, noticed := strings.Cut(run("-test.run", "^TestSim$", "-seeds", "10000"), "seed ")
+			if !noticed {
+				t.Fatal("nobody noticed")
 			}
-			dir := t.TempDir()
-			broken := filepath.Join(dir, b.file)
-			here, err := filepath.Abs(b.file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{here: broken}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			for name, data := range map[string]string{broken: strings.Replace(string(source), b.old, b.new, 1),
-				filepath.Join(dir, "overlay"): string(overlay)} {
-				if err := os.WriteFile(name, []byte(data), 0o666); err != nil {
-					t.Fatal(err)
-				}
-			}
-			out, err := exec.Command("go", "test", "-count=1", "-vet=off", "-overlay", filepath.Join(dir, "overlay"),
-				"-run", "^TestSim$", "-seeds", "10000", ".").CombinedOutput()
-			switch {
-			case strings.Contains(string(out), "[build failed]"), strings.Contains(string(out), "[setup failed]"):
-				t.Fatalf("%s", out)
-			case err == nil:
-				t.Error("nobody noticed")
-			default:
-				line, _, _ := strings.Cut(string(out[strings.Index(string(out), "seed ")+0:]), "\n")
-				t.Log(line)
-			}
+			line, _, _ = strings.Cut(line, "\n")
+			t.Log("seed", line)
 		})
 	}
 }

@@ -1,22 +1,20 @@
 package queue
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/mutant"
 )
 
 var (
-	orderRules = flag.Bool("order-rules", false, "run TestOrderRules, which builds the package again")
+	orderRules = flag.Bool("rules", false, "run TestOrderRules, which builds the package again")
 	//lint:ignore U1000 only the sources that TestOrderRules makes refer to it
-	orderWithout = flag.Int("order-without", -1, "for TestOrderRules: index of the rule that its build leaves out")
+	orderWithout = flag.Int("without", -1, "for TestOrderRules: index of the rule that its build leaves out")
 )
 
 // The rules of order by key. TestOrderRules replaces the text in the file by the switch, in which $ stands for that
@@ -54,54 +52,22 @@ const ifOn = "if ON { $ }"
 // TestOrderRules shows that TestOrderSim notices the absence of each rule. Without its flag it only checks that the
 // table matches the source.
 func TestOrderRules(t *testing.T) {
-	sources := map[string]string{}
+	sources := mutant.Sources{}
 	for i, r := range keyRules {
-		if sources[r.file] == "" {
-			text, _ := os.ReadFile(r.file)
-			sources[r.file] = string(text)
-		}
-		if n := strings.Count(sources[r.file], r.text); n != 1 {
-			t.Fatalf("%s has %q %d times", r.file, r.text, n)
-		}
 		switched := strings.NewReplacer("$", r.text, "ON", fmt.Sprintf("(*orderWithout != %d)", i)).Replace(r.switched)
-		sources[r.file] = strings.Replace(sources[r.file], r.text, switched, 1)
+		sources.Replace(t, r.file, r.text, switched)
 	}
 	if !*orderRules {
 		return
 	}
-	bin := buildWith(t, sources)
+	run := sources.Build(t)
 	for i, r := range keyRules {
-		out, _ := exec.Command(bin, "-test.run", "^TestOrderSim$", "-test.timeout", "10m", "-order-seeds", "3000",
-			"-order-without", strconv.Itoa(i)).CombinedOutput()
-		broken := regexp.MustCompile(`(?s)go:\d+: ((?:` + r.invariant + `): [^\n]*).*-order-seed (\d+)`)
-		if found := broken.FindSubmatch(out); found != nil {
+		out := run("-test.run", "^TestOrderSim$", "-seeds", "3000", "-without", strconv.Itoa(i))
+		broken := regexp.MustCompile(`(?s)go:\d+: ((?:` + r.invariant + `): [^\n]*).*-seed (\d+)`)
+		if found := broken.FindStringSubmatch(out); found != nil {
 			t.Logf("%s: seed %s: %.100s", r.name, found[2], found[1])
 		} else {
 			t.Errorf("%s: %q is not broken:\n%.1000s", r.name, r.invariant, out)
 		}
 	}
-}
-
-// buildWith builds the package's tests with other texts for some files, and returns the program.
-func buildWith(t *testing.T, sources map[string]string) string {
-	dir := t.TempDir()
-	write := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	paths := map[string]string{}
-	for name, text := range sources {
-		paths[name] = write(name, text)
-	}
-	overlay, _ := json.Marshal(map[string]any{"Replace": paths})
-	bin := filepath.Join(dir, "test")
-	out, err := exec.Command("go", "test", "-c", "-o", bin, "-overlay", write("overlay.json", string(overlay)),
-		"-tags", "checked", "-vet", "off").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return bin
 }

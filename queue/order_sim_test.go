@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	orderSeeds = flag.Int("order-seeds", 16, "number of seeds for TestOrderSim")
-	orderSeed  = flag.Int("order-seed", -1, "the only seed for TestOrderSim, whose steps are then printed")
+	orderSeeds = flag.Int("seeds", 16, "number of seeds for TestOrderSim")
+	orderSeed  = flag.Int("seed", -1, "the only seed for TestOrderSim, whose steps are then printed")
 )
 
 // TestOrderSim runs clients of a queue with order by key, on one node or three. Consumers fail, reads are late, links
@@ -39,7 +39,7 @@ func TestOrderSim(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			t.Cleanup(func() {
 				if t.Failed() {
-					t.Logf("replay with -order-seed %d", seed)
+					t.Logf("replay with -seed %d", seed)
 				}
 			})
 			s := newKeySim(t, uint64(seed))

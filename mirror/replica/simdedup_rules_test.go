@@ -1,19 +1,16 @@
 package replica
 
 import (
-	"encoding/json"
 	"flag"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/mutant"
 )
 
-var breakDeduplication = flag.Bool("dedup-rules", false, "break each rule of deduplication and see the simulation fail")
+var breakRules = flag.Bool("rules", false, "break each rule of deduplication and transactions, and see a test fail")
 
-// Each rule of deduplication can still be broken as this table says. With -dedup-rules each is, and the simulation must
+// Each rule of deduplication can still be broken as this table says. With -rules each is, and the simulation must
 // notice.
 func TestDeduplicationRules(t *testing.T) {
 	for _, r := range []struct{ rule, file, old, new string }{
@@ -35,33 +32,22 @@ func TestDeduplicationRules(t *testing.T) {
 			"g.firm && g.others()", "false"},
 	} {
 		t.Run(r.rule, func(t *testing.T) {
-			file, err := filepath.Abs(filepath.Join("..", "..", r.file))
-			if err != nil {
-				t.Fatal(err)
-			}
-			source, err := os.ReadFile(file)
-			if err != nil || strings.Count(string(source), r.old) != 1 {
-				t.Fatalf("not once in %s: %s (%v)", r.file, r.old, err)
-			}
-			if !*breakDeduplication {
-				return
-			}
-			broken, overlay := filepath.Join(t.TempDir(), "broken.go"), filepath.Join(t.TempDir(), "overlay")
-			list, _ := json.Marshal(map[string]any{"Replace": map[string]string{file: broken}})
-			for name, data := range map[string]string{
-				broken: strings.Replace(string(source), r.old, r.new, 1), overlay: string(list),
-			} {
-				if err := os.WriteFile(name, []byte(data), 0o666); err != nil {
-					t.Fatal(err)
-				}
-			}
-			out, _ := exec.Command("go", "test", "-count=1", "-vet=off", "-failfast", "-overlay", overlay, "-run",
-				"^TestRepeatsAfterLeadersDiskFails$|^TestSimDeduplication$", "-seeds", "200", ".").CombinedOutput()
-			found := regexp.MustCompile(`seed \d+ at .*`).Find(out)
-			if found == nil {
-				t.Fatalf("the simulation has not noticed: %s", out)
-			}
-			t.Logf("%s", found)
+			breakRule(t, r.file, r.old, r.new, "^TestRepeatsAfterLeadersDiskFails$|^TestSimDeduplication$", "")
 		})
+	}
+}
+
+// breakRule checks that a text is once in a file, whose path begins at the root of the module. With -rules it replaces
+// the text, and requires one of the tests to fail with a complaint that matches the regular expression.
+func breakRule(t *testing.T, file, old, new, tests, complaint string) {
+	sources := mutant.Sources{}.Replace(t, "../../"+file, old, new)
+	if !*breakRules {
+		return
+	}
+	out := sources.Build(t)("-test.run", tests, "-seeds", "200")
+	if line := regexp.MustCompile(`seed \d+.*` + complaint + ".*").FindString(out); line != "" {
+		t.Log(line)
+	} else {
+		t.Errorf("no complaint with %q:\n%s", complaint, out)
 	}
 }
