@@ -64,7 +64,8 @@ const (
 	commits
 	rollsBack
 	givesUp
-	received // a check has reached a consumer
+	received     // a check has reached a consumer
+	checkpointed // the body is a checkpoint
 )
 
 // stampWindow is the most ids that a queue remembers for one scope. It has to cover those that are in flight, see

@@ -200,9 +200,10 @@ type transaction struct {
 	resends uint8  // of the next check
 	due     int64  // of the next check, Unix milliseconds
 
-	routed  int       // halves that have been routed after the decision
-	left    int       // halves that are not settled yet
-	waiting []confirm // for decisions: sent when all halves are routed
+	decision uint64    // number of its stored decision
+	routed   int       // halves that have been routed after the decision
+	left     int       // halves that are not settled yet
+	waiting  []confirm // for decisions: sent when all halves are routed
 }
 
 // A Transaction describes an undecided transaction.

@@ -13,7 +13,7 @@ import (
 // them: see outbound. The record of a decision stays for as long as the decision is remembered.
 //
 // In the log, Expires is a message's time of arrival, and the time until which a decision is remembered. The delivery
-// count of a transaction's first message is the number of its checks.
+// count of a transaction's first message is the number of its checks. After the decision it may be a fingerprint.
 type transactions struct {
 	relaying
 	owner TransactionOwner
@@ -29,6 +29,7 @@ type transactions struct {
 	objections []objection // in order of after
 	used       bool        // there have been transactions since forget
 	outbound
+	checkpoints
 }
 
 // An objection is a publish that contradicts a decision which is not stored yet. Its refusal waits, because its reason
@@ -77,7 +78,7 @@ func (h *transactions) forget() {
 	h.open, h.decided, h.timed = map[digest]*transaction{}, map[digest]stampKind{}, map[uint64]digest{}
 	h.undecided.Init()
 	h.times, h.UndecidedMessages, h.Releasing = timeline{}, 0, 0
-	h.inherited, h.used = nil, false
+	h.inherited, h.used, h.checkpoints = nil, false, checkpoints{}
 }
 
 func (h *transactions) cease(int64, *away) { h.drop() }
@@ -184,7 +185,13 @@ func (h *transactions) append(ev *Event, at int64) {
 func (h *transactions) stored(now int64, upTo uint64, ok bool, out *effects) {
 	s := &h.q.state
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
-		t, kind := h.transactionOf(c.msg), stampOf(c.msg).kind
+		kind := stampOf(c.msg).kind
+		if kind == checkpointed {
+			h.checkpointStored(now, c.seq, ok)
+			c.msg.Release(1)
+			continue
+		}
+		t := h.transactionOf(c.msg)
 		if kind == committed {
 			t.unstored--
 		} else if t.deciding--; !ok && t.deciding == 0 {
@@ -247,6 +254,7 @@ func (h *transactions) addHalf(now int64, t *transaction, it *item) {
 
 func (h *transactions) decide(now int64, t *transaction, it *item, verdict stampKind) {
 	t.verdict, h.decided[t.key], h.timed[it.seq] = verdict, verdict, t.key
+	t.decision = it.seq
 	h.times.add(now, due{it.expires, it.seq})
 	if t.place == nil {
 		return // its messages have failed, or had left before the start
@@ -347,6 +355,7 @@ func (h *transactions) proceed(now int64, out *effects) {
 	}
 	h.tick(now, out)
 	h.pass(now, out)
+	h.takeCheckpoint(now)
 	if len(h.open) == 0 {
 		s.arena.Shrink()
 		if len(h.decided) == 0 && h.used {
@@ -368,8 +377,10 @@ func (h *transactions) deadline() int64 {
 		return 0
 	}
 	at := h.times.next()
-	if h.retryAt != 0 && (at == 0 || h.retryAt < at) {
-		at = h.retryAt
+	for _, other := range [...]int64{h.retryAt, h.dueAt} {
+		if other != 0 && (at == 0 || other < at) {
+			at = other
+		}
 	}
 	return byTheClock(at)
 }

@@ -9,8 +9,8 @@ import (
 
 // outbound is the part of transactions that brings the messages of decided transactions to their queues. Each queue
 // gets them in the order of the decisions. A queue that is down or slow holds up its own messages only, which wait in
-// the log. After a restart all unsettled messages are routed again, and queues recognise those that they have by the
-// stamps.
+// the log. After a restart all unsettled messages are routed again. They skip the queues that had them at the last
+// checkpoint, and the others recognise a repeat by its stamp.
 type outbound struct {
 	line         []*transaction // decided, and not completely routed
 	parcels      map[uint64]*parcel
@@ -33,7 +33,7 @@ type destination struct {
 	*courier
 	seqs    []uint64 // numbers of the messages, in order; 0 for one that has arrived
 	first   uint64   // number of the publish of seqs[0]
-	next    int      // index of the next one to send
+	next    int      // index of the next one to send, at most relayMax
 	retryAt int64    // 0 unless the queue has refused one
 }
 
@@ -137,7 +137,7 @@ func (h *transactions) address(t *transaction, seq uint64, m *amqp.Message) {
 	default:
 		h.found = h.owner.Route(m, h.found[:0])
 	}
-	if len(h.found) == 0 {
+	if h.found = h.owed(position{t.decision, seq}, h.found); len(h.found) == 0 {
 		h.settle(t, seq)
 		return
 	}
@@ -164,15 +164,14 @@ func (h *transactions) send(now int64, d *destination) (missing []uint64) {
 		}
 		d.retryAt, d.next = 0, 0
 	}
-	defer d.trim()
-	for ; d.next < len(d.seqs) && d.flying < relayMax; d.next++ {
+	for ; d.next < min(len(d.seqs), relayMax) && h.maySend(); h.trim(d) {
 		seq := d.seqs[d.next]
 		switch m, ok := h.kept[seq]; {
 		case seq == 0:
 		case !ok:
 			return slices.Clone(d.seqs[d.next:min(len(d.seqs), d.next+relayMax)])
 		case m == nil:
-			h.arrived(d, d.next)
+			h.arrived(now, d, d.next)
 		case h.parcels[seq].of.verdict == givesUp:
 			letter := h.q.state.own(m)
 			stamp{kind: abandoned}.put(letter, nil)
@@ -181,14 +180,16 @@ func (h *transactions) send(now int64, d *destination) (missing []uint64) {
 		default:
 			d.add(m, d.first+uint64(d.next), false)
 		}
+		d.next++
 	}
 	return nil
 }
 
-// trim removes the messages that have arrived from the front.
-func (d *destination) trim() {
+// trim removes the messages that have arrived from the front of d.
+func (h *transactions) trim(d *destination) {
 	for len(d.seqs) > 0 && d.seqs[0] == 0 {
 		d.seqs, d.first, d.next = d.seqs[1:], d.first+1, max(d.next-1, 0)
+		h.passed++
 	}
 }
 
@@ -198,21 +199,23 @@ func (h *transactions) answered(now int64, d *destination, numbers []uint64, ok 
 		return
 	}
 	for _, number := range numbers {
-		h.arrived(d, int(number-d.first))
+		h.arrived(now, d, int(number-d.first))
 	}
-	d.trim()
+	h.trim(d)
 }
 
 // arrived records that d has its message i.
-func (h *transactions) arrived(d *destination, i int) {
+func (h *transactions) arrived(now int64, d *destination, i int) {
 	seq := d.seqs[i]
 	d.seqs[i] = 0
 	p := h.parcels[seq]
-	if p.left--; p.left == 0 {
-		delete(h.parcels, seq)
-		h.settle(p.of, seq)
-		h.close(p.of)
+	if p.left--; p.left > 0 {
+		h.soon(now)
+		return
 	}
+	delete(h.parcels, seq)
+	h.settle(p.of, seq)
+	h.close(p.of)
 }
 
 // read starts reading message seqs[0], and those of the others that fit into the same read. None of them is settled

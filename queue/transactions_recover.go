@@ -25,8 +25,15 @@ func (h *transactions) recover() {
 	s.seq = max(s.seq, log.Last())
 	log.Recovered()
 	found := map[digest]foundDecision{}
+	h.routes = map[uint64]uint32{}
 	damaged := s.scan(1, func(rec *store.Message, m *amqp.Message) {
-		t, st := h.transactionOf(m), stampOf(m)
+		st := stampOf(m)
+		if st.kind == checkpointed {
+			h.replaceCheckpoint(rec.Seq)
+			h.former = parseCheckpoint(m.AppendBody(nil))
+			return
+		}
+		t := h.transactionOf(m)
 		defer h.close(t)
 		switch earlier, ok := found[t.key]; {
 		case ok && earlier.verdict == st.kind:
@@ -41,7 +48,11 @@ func (h *transactions) recover() {
 			return
 		}
 		h.inherited = append(h.inherited, st.id.lo)
-		h.addHalf(s.lastUsed, t, &item{msg: m, seq: rec.Seq, expires: rec.Expires, deliveries: rec.Deliveries})
+		it := item{msg: m, seq: rec.Seq, expires: rec.Expires, deliveries: rec.Deliveries}
+		if it.deliveries&fingerprinted != 0 {
+			h.routes[it.seq], it.deliveries = it.deliveries, 0
+		}
+		h.addHalf(s.lastUsed, t, &it)
 	})
 	slices.Sort(h.inherited)
 	counters := h.TransactionStats

@@ -21,6 +21,7 @@ type txRig struct {
 	t        *testing.T
 	tx       *Queue
 	to, ask  *Queue
+	others   []*Queue // further destinations of all messages
 	log      *fakeLog // of tx
 	toLog    *fakeLog
 	messages map[string]*amqp.Message // by body, so that one can be sent again
@@ -51,7 +52,7 @@ func (r *txRig) Route(m *amqp.Message, list []*Queue) []*Queue {
 	if string(m.RoutingKey()) == "ask" {
 		return append(list, r.ask)
 	}
-	return append(list, r.to)
+	return append(append(list, r.to), r.others...)
 }
 
 func (r *txRig) RouteAbandoned(m *amqp.Message, list []*Queue) []*Queue { return r.Route(m, list) }
@@ -138,6 +139,22 @@ func (r *txRig) do(word string) {
 		r.toLog.commit()
 	case "fail-queue":
 		r.toLog.fail()
+	case "down": // all messages go to one more queue, which no node serves
+		r.others = append(r.others, NewAway(Config{Name: arg}, NoSettings(), r, DefaultInboxMax))
+	case "up":
+		r.others[0].Serve(Storage{})
+	case "rebind": // the messages go to another queue instead of the first of these
+		r.others[0].Remove()
+		r.others[0] = New(Config{Name: arg}, NoSettings(), r, DefaultInboxMax, Storage{})
+	case "forget-stamps": // as if the queue had taken many other messages
+		m := amqp.Compose("", "to", &amqp.Properties{}, []byte("other"))
+		stamp{kind: committed, scope: txScope, size: 1}.put(m)
+		r.to.Submit([]Event{Publish(m, nil, 0)})
+		m.Release(1)
+	case "get-other":
+		for got := true; got; {
+			got, _ = r.others[0].Get(&txSession{r: r}, true)
+		}
 	case "delete-queue":
 		r.to.Remove()
 	case "get", "answer":
@@ -158,7 +175,7 @@ func (r *txRig) do(word string) {
 }
 
 func (r *txRig) end() {
-	for _, q := range []*Queue{r.tx, r.to, r.ask} {
+	for _, q := range append(r.others, r.tx, r.to, r.ask) {
 		q.Remove()
 	}
 	for _, m := range r.messages {
@@ -200,6 +217,20 @@ func TestTransactions(t *testing.T) {
 			fail-queue wait:1000 fail-queue wait:1000 sync-queue get log > A1 log:1`,
 		"a queue that is deleted holds up nothing": `
 			half:A1 commit:A sync > +A1 +commit | fail-queue log delete-queue wait:1000 log > log:2 log:1`,
+		"a queue that is down causes no repeats at the others": `
+			down:far half:A1 half:A2 commit:A sync sync-queue get > +A1 +A2 +commit A1 A2 |
+			wait:1000 sync forget-stamps restart sync-queue wait:1000 sync restart sync-queue get > other |
+			up wait:1000 sync get get-other log > A1 A2 log:1`,
+		"a checkpoint that fails is written again": `
+			down:far half:A1 commit:A sync sync-queue get > +A1 +commit A1 |
+			wait:1000 fail wait:1000 sync forget-stamps restart sync-queue get > other`,
+		"a checkpoint does not hold for other destinations": `
+			down:far half:A1 commit:A sync sync-queue get > +A1 +commit A1 |
+			wait:1000 sync rebind:near restart sync-queue get get-other > A1`,
+		"a checkpoint does not hold for a commit that had failed": `
+			down:far half:A1 half:B1 sync commit:A fail-but-keep > +A1 +B1 -commit |
+			commit:B sync sync-queue get > +commit B1 | commit:A sync fail-queue > +commit |
+			wait:1000 sync fail-queue restart sync-queue get > A1`,
 		"the first check comes after x-check-after, exactly": `
 			half:Q1 sync > +Q1 | wait:1000 answer > | wait:1 answer > check:Q1 | commit:Q sync > +commit |
 			wait:5000 sync-queue answer get > Q1`,
@@ -253,6 +284,29 @@ func TestLargeTransaction(t *testing.T) {
 		r.heard = nil
 		if r.do("get"); !slices.Equal(r.heard, want) {
 			t.Errorf("got %d messages, want %d in order", len(r.heard), len(want))
+		}
+	})
+}
+
+// A queue gets no more messages than its stamps cover until a checkpoint is stored, so it gets each once although
+// another queue is down and the leader changes.
+func TestCheckpointsLimitSending(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTxRig(t)
+		defer r.end()
+		r.to.Remove()
+		r.to = New(Config{Name: "to"}, NoSettings(), r, DefaultInboxMax, Storage{})
+		r.do("down:far")
+		var events []Event
+		for i := range stampWindow + 10 {
+			events = append(events, Publish(r.half(fmt.Sprint("A", i)), nil, 0))
+		}
+		r.tx.Submit(events)
+		for _, word := range strings.Fields("commit:A sync restart sync sync sync restart sync sync") {
+			r.do(word)
+		}
+		if got := r.to.Look().Ready; got != len(events) {
+			t.Errorf("the queue has %d messages, want %d", got, len(events))
 		}
 	})
 }

@@ -1,0 +1,171 @@
+package queue
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// checkpoints is the part of transactions that stores how far each queue has got. A message stays in the log until its
+// slowest queue has it, and the others remember only stampWindow stamps. So without a checkpoint the next leader would
+// deliver it to them again. Sending pauses if the stored checkpoint falls so far behind that the stamps would not cover
+// the rest. Its record also makes the earlier settlements durable.
+type checkpoints struct {
+	front position // of the last message that was routed
+
+	passed   uint64 // counts the messages that have left the fronts of the destinations
+	covering uint64 // passed when the last checkpoint was appended
+	covered  uint64 // the same for the last one that is stored
+	dueAt    int64  // of the next checkpoint, Unix milliseconds; 0: it depends on passed alone
+
+	live, flying uint64 // numbers of the stored record, and of the one that waits for the log; 0: none
+
+	former checkpoint        // found by recover
+	routes map[uint64]uint32 // found by recover: the fingerprints of the messages that are not routed yet
+}
+
+// A checkpoint states that the queues have all messages up to front, except for those in behind.
+type checkpoint struct {
+	front  position
+	behind map[uint64]position // the first message that a queue lacks, by its nameDigest
+}
+
+// A position is the place of a message in the order of release. It is the same on all nodes.
+type position struct{ decision, half uint64 }
+
+func (p position) before(o position) bool {
+	return cmp.Or(cmp.Compare(p.decision, o.decision), cmp.Compare(p.half, o.half)) < 0
+}
+
+func (p position) append(b []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(b, p.decision), p.half)
+}
+
+func readPosition(r *amqp.Cursor) position { return position{r.Uvarint(), r.Uvarint()} }
+
+func parseCheckpoint(body []byte) checkpoint {
+	r := amqp.Cursor{Rest: body}
+	c := checkpoint{readPosition(&r), map[uint64]position{}}
+	for len(r.Rest) > 0 && !r.Bad {
+		name := r.Uvarint()
+		c.behind[name] = readPosition(&r)
+	}
+	if r.Bad {
+		return checkpoint{}
+	}
+	return c
+}
+
+// has reports whether a queue had the message at a position.
+func (c *checkpoint) has(q *Queue, at position) bool {
+	first, behind := c.behind[nameDigest(q)]
+	return !c.front.before(at) && (!behind || at.before(first))
+}
+
+// nameDigest identifies a queue of the vhost on all nodes.
+func nameDigest(q *Queue) uint64 {
+	d := digestOf([]byte(q.cfg.Name))
+	switch q.rules.(type) {
+	case relay, *delayed: // it has the name of its exchange, which a queue may have too
+		return d.hi
+	}
+	return d.lo
+}
+
+// fingerprinted is set in each fingerprint, and in no number of checks.
+const fingerprinted = 1 << 31
+
+// fingerprint returns the delivery count for a message with several destinations. A checkpoint holds for the message
+// only if the next leader arrives at the same value. Otherwise it is routed to a queue that has never had it, or by a
+// decision whose write had failed.
+func fingerprint(decision uint64, to []*Queue) uint32 {
+	if len(to) < 2 {
+		return 0 // it is settled as soon as it arrives
+	}
+	var sum uint64
+	for _, q := range to {
+		sum += nameDigest(q)
+	}
+	var scratch [16]byte
+	return uint32(digestOf(digest{decision, sum}.append(scratch[:0])).lo) | fingerprinted
+}
+
+// owed removes the queues that have a message already from its destinations, and stores its fingerprint.
+func (h *transactions) owed(at position, to []*Queue) []*Queue {
+	h.front = at
+	was, is := h.routes[at.half], fingerprint(at.decision, to)
+	if delete(h.routes, at.half); len(h.routes) == 0 {
+		h.routes = nil
+	}
+	if is != 0 && is == was {
+		return slices.DeleteFunc(to, func(q *Queue) bool { return h.former.has(q, at) })
+	}
+	if !h.former.front.before(at) {
+		is = 0 // that checkpoint may outlive the next start, and is wrong about the new destinations
+	}
+	if is != was {
+		h.q.state.setDeliveries(&item{seq: at.half, logged: true}, is)
+	}
+	return to
+}
+
+// maySend reports whether the stamps of a queue would still reach back to the stored checkpoint after relayMax more
+// messages.
+func (c *checkpoints) maySend() bool { return c.passed-c.covered+relayMax <= stampWindow }
+
+// soon requests a checkpoint within a second.
+func (c *checkpoints) soon(now int64) { c.dueAt = cmp.Or(c.dueAt, now+retry) }
+
+// takeCheckpoint appends a checkpoint if one is due, and settles the last one when no message needs it.
+func (h *transactions) takeCheckpoint(now int64) {
+	if h.Releasing == 0 {
+		h.replaceCheckpoint(0)
+	}
+	late := h.dueAt != 0 && h.dueAt <= now
+	if late {
+		h.dueAt = 0
+	}
+	switch {
+	case h.passed-h.covering < relayMax && (!late || h.Releasing == 0 && h.covered == h.covering):
+	case h.flying != 0 || len(h.line) > 0 && h.front.before(h.former.front): // the former one still knows more
+		h.soon(now)
+	default:
+		h.appendCheckpoint(now)
+	}
+}
+
+func (h *transactions) appendCheckpoint(now int64) {
+	body := h.front.append(nil)
+	for to, d := range h.destinations {
+		first := position{h.parcels[d.seqs[0]].of.decision, d.seqs[0]}
+		body = first.append(binary.AppendUvarint(body, nameDigest(to)))
+	}
+	m := amqp.Compose("", "", &amqp.Properties{}, body)
+	stamp{kind: checkpointed}.put(m)
+	h.append(&Event{msg: m}, now)
+	m.Release(1)
+	h.flying, h.covering, h.dueAt = h.q.state.seq, h.passed, 0
+}
+
+// checkpointStored applies the outcome of a checkpoint's record.
+func (h *transactions) checkpointStored(now int64, seq uint64, ok bool) {
+	if seq == h.flying {
+		if h.flying = 0; ok {
+			h.covered = h.covering
+		} else {
+			h.soon(now)
+		}
+	}
+	if ok {
+		h.replaceCheckpoint(seq)
+	}
+}
+
+func (h *transactions) replaceCheckpoint(seq uint64) {
+	if h.live != 0 {
+		h.q.state.shelf.done(h.live)
+	}
+	h.live = seq
+}
