@@ -195,6 +195,7 @@ type transaction struct {
 	unstored int       // its messages that wait for the log
 	verdict  stampKind // commits, rollsBack or givesUp, from the moment at which a decision is appended; else 0
 	deciding int       // its decisions that wait for the log
+	spoilt   uint64    // commits up to this record fail, because they were sent before a message was refused
 
 	checks  uint32 // that have reached a consumer
 	resends uint8  // of the next check

@@ -185,40 +185,50 @@ func (h *transactions) append(ev *Event, at int64) {
 func (h *transactions) stored(now int64, upTo uint64, ok bool, out *effects) {
 	s := &h.q.state
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
-		kind := stampOf(c.msg).kind
-		if kind == checkpointed {
+		if kind := stampOf(c.msg).kind; kind == checkpointed {
 			h.checkpointStored(now, c.seq, ok)
 			c.msg.Release(1)
-			continue
-		}
-		t := h.transactionOf(c.msg)
-		if kind == committed {
-			t.unstored--
-		} else if t.deciding--; !ok && t.deciding == 0 {
-			t.verdict = h.decided[t.key]
-			h.schedule(now, t, t.due) // its time may have passed meanwhile
-		}
-		if ok && kind == givesUp && t.place != nil {
-			h.owner.GaveUp(t.id, len(t.halves), int(t.checks))
-		}
-		if ok {
-			h.apply(now, t, &c.item, kind)
-		}
-		switch answer := (confirm{c.from, c.pub, ok}); {
-		case c.from == nil:
-		case ok && kind == commits && t.routed < len(t.halves):
-			t.waiting = append(t.waiting, answer)
-		default:
-			out.confirms = append(out.confirms, answer)
-		}
-		if ok && kind == committed && t.place != nil && h.hasRoom() {
-			h.keep(c.seq, c.msg)
 		} else {
-			c.msg.Release(1)
+			h.recordStored(now, &c, kind, ok, out)
 		}
-		h.close(t)
 	}
 	h.answerObjections(upTo, out)
+}
+
+// recordStored applies the outcome of a message or decision, and takes over its reference.
+func (h *transactions) recordStored(now int64, c *arriving, kind stampKind, ok bool, out *effects) {
+	s, t := &h.q.state, h.transactionOf(c.msg)
+	if ok && kind == commits && c.seq <= t.spoilt && c.seq > s.incoming.known { // else it is confirmed already
+		ok = false
+		s.shelf.done(c.seq)
+	}
+	if kind == committed {
+		if t.unstored--; !ok {
+			t.spoilt = s.seq
+		}
+	} else if t.deciding--; !ok && t.deciding == 0 {
+		t.verdict = h.decided[t.key]
+		h.schedule(now, t, t.due) // its time may have passed meanwhile
+	}
+	if ok && kind == givesUp && t.place != nil {
+		h.owner.GaveUp(t.id, len(t.halves), int(t.checks))
+	}
+	if ok {
+		h.apply(now, t, &c.item, kind)
+	}
+	switch answer := (confirm{c.from, c.pub, ok}); {
+	case c.from == nil:
+	case ok && kind == commits && t.routed < len(t.halves):
+		t.waiting = append(t.waiting, answer)
+	default:
+		out.confirms = append(out.confirms, answer)
+	}
+	if ok && kind == committed && t.place != nil && h.hasRoom() {
+		h.keep(c.seq, c.msg)
+	} else {
+		c.msg.Release(1)
+	}
+	h.close(t)
 }
 
 // apply applies a record that is stored, at a start too. Its message is borrowed.

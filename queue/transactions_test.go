@@ -2,6 +2,7 @@ package queue
 
 import (
 	"fmt"
+	"io"
 	"reflect"
 	"slices"
 	"strconv"
@@ -126,6 +127,10 @@ func (r *txRig) do(word string) {
 		r.log.commit()
 	case "fail":
 		r.log.fail()
+	case "fail-first": // only the first record that is not durable fails
+		r.log.safe++
+		r.log.Settle(r.log.safe, r.log.safe)
+		r.log.handler.Failed(r.log.safe, io.ErrShortWrite)
 	case "fail-but-keep": // the disk reports an error, and the next start finds the records all the same
 		live := slices.Clone(r.log.live)
 		r.log.fail()
@@ -206,6 +211,9 @@ func TestTransactions(t *testing.T) {
 		"a failed commit does not return to drop a later message": `
 			half:A1 sync > +A1 | commit:A fail-but-keep > -commit | half:A2 sync > +A2 |
 			restart commit:A sync sync-queue get > +commit A1 A2`,
+		"a commit fails with a message that it has not waited for": `
+			half:A1 sync > +A1 | half:A2 commit:A fail-first sync sync-queue get > -A2 -commit |
+			restart half:A2 commit:A sync sync-queue get > +A2 +commit A1 A2`,
 		"a message that is repeated to the next leader is stored once": `
 			half:A1 sync > +A1 | restart again:A1 again:A2 sync log > +A1 +A2 log:2`,
 		"a repeated message that missed its commit is not confirmed": `
