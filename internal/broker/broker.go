@@ -22,7 +22,7 @@ type Options struct {
 	InboxMax       int    // bytes of messages in a queue's inbox at which publishers wait
 	Log            *slog.Logger
 	Users          *auth.Store // nil: there are none
-	Messages       *Messages   // nil: messages are kept in memory only
+	Messages       *Messages   // nil: messages are kept in memory only, and transactional ones are refused
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
 	SyncTimes *stats.Histogram
 	Cluster   Cluster  // nil: a single node whose definitions are not persistent

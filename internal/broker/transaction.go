@@ -28,6 +28,9 @@ func (v *VHost) openTransactions() (*Queue, error) {
 	if q := v.transactions(); q != nil {
 		return q, nil
 	}
+	if v.broker.opt.Messages == nil {
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "transactional messages need a message log")
+	}
 	spec := exchange.Spec{Name: Transactions, Type: exchange.TransactionsType, Durable: true, Internal: true}
 	if _, err := agree(v.broker, &newExchange{v: v, spec: spec}, nil); err != nil && err != errTaken {
 		return nil, err

@@ -31,3 +31,13 @@ func TestTransactionPermissions(t *testing.T) {
 		}
 	}
 }
+
+// This broker has no message log, which transactions need.
+func TestTransactionWithoutLog(t *testing.T) {
+	ch := start(t, nil).channel()
+	closed := ch.NotifyClose(make(chan *client.Error, 1))
+	must(t, ch.Publish("", "q", false, false, client.Publishing{Headers: client.Table{"x-transaction-id": "A"}}))
+	if e := next(t, "channel.close", closed); !strings.Contains(e.Reason, "need a message log") {
+		t.Error(e)
+	}
+}
