@@ -79,10 +79,10 @@ func (s *Sender) Route(p *Publishing) error {
 			}
 		}
 	}
-	p.Queues, p.keys = s.targets(r, m), s.msg.ExtraKeys
-	if len(p.Queues) == 0 && isDecision(m) {
+	if len(x) == 0 && string(key) == Transactions {
 		return s.vhost.broker.errDecision()
 	}
+	p.Queues, p.keys = s.targets(r, m), s.msg.ExtraKeys
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
 }

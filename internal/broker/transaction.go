@@ -50,9 +50,9 @@ const (
 	decision
 )
 
-// isDecision reports whether m is addressed like a decision.
-func isDecision(m *amqp.Message) bool {
-	x, key := amqp.SplitAddress(m.Address)
+// IsDecision reports whether a publish has the address of decisions. Such a publish adds no message to any queue.
+func IsDecision(address []byte) bool {
+	x, key := amqp.SplitAddress(address)
 	return len(x) == 0 && string(key) == Transactions
 }
 
@@ -69,7 +69,7 @@ func (b *Broker) errDecision() error {
 func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	m := p.Message
 	headers, part := amqp.Headers(m.Header), decision
-	if isDecision(m) {
+	if IsDecision(m.Address) {
 		if _, _, err := queue.ParseDecision(headers); err != nil {
 			return false, err
 		}

@@ -132,8 +132,8 @@ func (r *request) oneTransaction() error {
 	return r.object(func(e *view.Encoder) { r.putTransaction(e, t) })
 }
 
-// decide commits or rolls back a transaction, with the rights that a client needs for it. Unlike a publish it works
-// during an alarm, which undecided messages may have caused.
+// decide commits or rolls back a transaction, with the rights that a client needs for it. It works during an
+// alarm, which undecided messages may have caused.
 func (r *request) decide() error {
 	b, err := r.body(maxBody)
 	if err != nil {

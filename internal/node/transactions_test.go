@@ -271,6 +271,17 @@ var txCases = map[string]func(c *txClient, n *Node){
 		}
 		c.has("q", "A2")
 	},
+	"decided during an alarm": func(c *txClient, n *Node) {
+		c.half("q", "A1")
+		c.half("q", "B1")
+		n.broker.Alarms.SetMemory(true)
+		defer n.broker.Alarms.SetMemory(false)
+		c.decide("A", "rollback", "ack")
+		c.decide("B", "commit", "ack")
+		if d := c.next("q"); string(d.Body) != "B1" {
+			c.t.Errorf("got %s", d.Body)
+		}
+	},
 	"by HTTP": func(c *txClient, n *Node) {
 		publish := func(key, verdict string) error {
 			headers := map[string]any{"x-transaction-id": c.prefix + "A", "x-transaction": verdict}
@@ -307,6 +318,7 @@ func TestTransactionHeadersRefused(t *testing.T) {
 	cfg := settings(t)
 	cfg.TransactionalMessages = false
 	off := start(t, cfg)
+	newTxClient(t, dial(t, on), "").declare("q", nil)
 	for _, tt := range []struct {
 		n       *Node
 		key     string
@@ -319,6 +331,7 @@ func TestTransactionHeadersRefused(t *testing.T) {
 		{on, "q", client.Table{"x-transaction-id": 1, "x-check-limit": "x"}, "invalid header 'x-check-limit'"},
 		{on, broker.Transactions, client.Table{"x-transaction-id": 1}, "'commit' or 'rollback'"},
 		{on, broker.Transactions, client.Table{"x-transaction": "commit"}, "needs the header 'x-transaction-id'"},
+		{on, broker.Transactions, client.Table{"CC": []any{"q"}}, "needs the header"}, // it would evade alarms
 		{off, broker.Transactions, client.Table{"x-transaction-id": 1, "x-transaction": "commit"}, "are off"},
 	} {
 		ch := dial(t, tt.n)

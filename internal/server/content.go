@@ -37,10 +37,10 @@ func (p part) missing() string {
 // publish begins a publish: its content follows.
 func (ch *channel) publish(payload []byte) error {
 	c := ch.conn
-	if c.blocked() {
+	p, ok := amqp.ParsePublish(payload)
+	if c.srv.opt.Broker.Alarms.Blocked() && !(ok && broker.IsDecision(p.Address)) && c.blocked() {
 		return c.hold(ch, payload)
 	}
-	p, ok := amqp.ParsePublish(payload)
 	if !ok {
 		return &amqp.Error{Code: amqp.SyntaxError, Text: "payload ends early", Method: amqp.IDBasicPublish}
 	}
