@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"container/list"
 	"fmt"
 	"math/rand/v2"
@@ -64,8 +65,12 @@ func errHeader(name, expected string, args ...any) error {
 // IsHalf reports whether a message with amqp.TransactionHeader has to wait for a decision, and validates its headers.
 // The error is for the client.
 func IsHalf(headers amqp.RawTable) (bool, error) {
-	t, err := termsOf(headers)
-	return err == nil && t.id != string(headers.Text(ReleasedHeader, nil)), err
+	if _, _, has := headers.Lookup(ReleasedHeader); has &&
+		bytes.Equal(headers.Text(ReleasedHeader, nil), headers.Text(amqp.TransactionHeader, nil)) {
+		return false, nil // its headers need not be valid: it may come from another kind of broker
+	}
+	_, err := termsOf(headers)
+	return err == nil, err
 }
 
 // NewHalf returns the message to publish to the queue of transactions for m, with one reference for the caller. IsHalf

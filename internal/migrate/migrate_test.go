@@ -123,6 +123,27 @@ func TestOldNumbers(t *testing.T) {
 	}
 }
 
+// TestTransactions checks that messages with an x-transaction-id of their own are not held back, and that undecided
+// transactions are reported on the way back.
+func TestTransactions(t *testing.T) {
+	old, here := linktest.Start(t, "old", "warren.transactional_messages", "false"), linktest.Start(t, "here")
+	old.Queue("q")
+	ids := []any{"trace-1", int32(2), ""}
+	for _, id := range ids {
+		old.PutWith("", "q", amqp.Table{"x-transaction-id": id})
+	}
+	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
+	defer end()
+	if err := m.From(t.Context()); err != nil || here.Ready("q") != len(ids) {
+		t.Fatalf("%d messages have arrived: %v\n%s", here.Ready("q"), err, said)
+	}
+	here.PutWith("", "q", amqp.Table{"x-transaction-id": "A"})
+	if err := m.Back(t.Context()); err != migrate.ErrLeft || old.Ready("q") != len(ids) {
+		t.Errorf("%d messages are back: %v", old.Ready("q"), err)
+	}
+	says(t, said, "undecided transactions stay at this broker; the oldest is 'A' in vhost '/'")
+}
+
 // TestCircular checks that a migration from a broker to itself is detected.
 func TestCircular(t *testing.T) {
 	one, two := linktest.Start(t, "one"), linktest.Start(t, "two")

@@ -132,6 +132,9 @@ func (j *job) address(d *amqp.Delivery, m *link.Message) bool {
 	if _, cc := d.Headers["CC"]; d.Exchange == "" && d.RoutingKey == j.queue.Name && !cc {
 		m.Exchange = ""
 	}
+	if id, ok := d.Headers["x-transaction-id"]; ok && j.to == j.New { // or Warren would wait for a commit
+		m.Headers["x-transaction-released"] = id
+	}
 	j.Progress(j.queue.String(), j.moved.Load(), j.total)
 	return true
 }

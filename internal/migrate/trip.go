@@ -227,10 +227,33 @@ func (t *trip) left(ctx context.Context) error {
 		}
 		left++
 	}
-	if left > 0 {
+	undecided, err := t.undecided(ctx)
+	if err == nil && left+undecided > 0 {
 		return ErrLeft
 	}
-	return nil
+	return err
+}
+
+// undecided reports the transactions whose messages wait at the source, and returns their number. They are in no queue
+// yet, and RabbitMQ could not hold them back.
+func (t *trip) undecided(ctx context.Context) (int, error) {
+	if t.from != t.New || t.Queues != nil {
+		return 0, nil
+	}
+	at := "/transactions"
+	if t.VHost != "" {
+		at += client.Path(t.VHost)
+	}
+	var all []struct{ ID, VHost string }
+	if err := t.from.API.Get(ctx, at+"?columns=id,vhost", &all); err != nil {
+		return 0, fmt.Errorf("%s: %w", t.from.Name, err)
+	}
+	if len(all) > 0 {
+		t.Say("the messages of undecided transactions stay at %s; the oldest is '%s' in vhost '%s'. "+
+			"They can be moved when they are committed: see mqctl list_transactions",
+			t.from.Name, all[0].ID, all[0].VHost)
+	}
+	return len(all), nil
 }
 
 var errStuck = errors.New("its messages do not come: another consumer is its only active one. " +

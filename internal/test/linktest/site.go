@@ -223,6 +223,17 @@ func (s *Site) Put(exchange, key string, first, n int) {
 	}
 }
 
+// PutWith publishes a message with the given headers and no body, and waits for its confirm.
+func (s *Site) PutWith(exchange, key string, headers amqp.Table) {
+	s.T.Helper()
+	ch := s.Channel()
+	s.Must(ch.Confirm(false))
+	c, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{Headers: headers})
+	if s.Must(err); !c.Wait() {
+		s.T.Fatal("the message is not confirmed")
+	}
+}
+
 // Arrived consumes from a queue, which may not exist yet, until it has received n different messages. It returns how
 // often each arrived.
 func (s *Site) Arrived(queue string, n int) map[string]int {
