@@ -114,8 +114,16 @@ func TestExchange(t *testing.T) {
 		t.Error("a message has crossed the link that nobody here is bound for")
 	}
 
-	// A binding that is removed downstream is removed upstream, and a removed link leaves nothing behind.
+	// The message of a committed transaction does not wait for another commit downstream.
 	ch := down.Channel()
+	up.PutWith("x", "a.b", amqp.Table{"x-transaction-id": "A"})
+	up.PutWith("", "amq.transactions", amqp.Table{"x-transaction-id": "A", "x-transaction": "commit"})
+	down.Eventually("the committed message arrives", func() bool {
+		d, ok, err := ch.Get("here", true)
+		return err == nil && ok && d.Headers["x-transaction-id"] == "A"
+	})
+
+	// A binding that is removed downstream is removed upstream, and a removed link leaves nothing behind.
 	down.Must(ch.QueueUnbind("here", "a.#", "x", nil))
 	down.Must(ch.QueueBind("here", "c", "x", false, nil))
 	bound(up, "c")

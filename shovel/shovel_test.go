@@ -101,6 +101,16 @@ func TestWays(t *testing.T) {
 	}
 }
 
+// TestCommitted checks that the message of a committed transaction does not wait for another commit at the destination.
+func TestCommitted(t *testing.T) {
+	s := linktest.Start(t, "here")
+	s.Queue("from")
+	s.PutWith("", "from", amqp.Table{"x-transaction-id": int32(1)})
+	s.PutWith("", "amq.transactions", amqp.Table{"x-transaction-id": "1", "x-transaction": "commit"})
+	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"})
+	s.Arrived("to", 1)
+}
+
 // TestLetterL checks that a shovel forwards a message with a large number in a header whose publisher encodes it with
 // the letter L, as Celery does.
 func TestLetterL(t *testing.T) {
