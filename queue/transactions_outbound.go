@@ -34,11 +34,13 @@ type destination struct {
 	seqs    []uint64 // numbers of the messages, in order; 0 for one that has arrived
 	first   uint64   // number of the publish of seqs[0]
 	next    int      // index of the next one to send, at most relayMax
+	bytes   int64    // of the messages sent since none was in flight
 	retryAt int64    // 0 unless the queue has refused one
 }
 
-// keptMax is the size of the messages that a queue of transactions keeps in memory, in bytes.
-const keptMax = 16 << 20
+// keptMax is the size of the messages that a queue of transactions keeps in memory, in bytes. It also limits those in
+// flight to one queue, which cannot slow their sender down. Tests make it small.
+var keptMax int64 = 16 << 20
 
 func (r *outbound) forget() {
 	r.dropKept()
@@ -164,7 +166,10 @@ func (h *transactions) send(now int64, d *destination) (missing []uint64) {
 		}
 		d.retryAt, d.next = 0, 0
 	}
-	for ; d.next < min(len(d.seqs), relayMax) && h.maySend(); h.trim(d) {
+	if d.flying == 0 {
+		d.bytes = 0
+	}
+	for ; d.next < min(len(d.seqs), relayMax) && d.bytes < keptMax && h.maySend(); h.trim(d) {
 		seq := d.seqs[d.next]
 		switch m, ok := h.kept[seq]; {
 		case seq == 0:
@@ -175,14 +180,19 @@ func (h *transactions) send(now int64, d *destination) (missing []uint64) {
 		case h.parcels[seq].of.verdict == givesUp:
 			letter := h.q.state.own(m)
 			stamp{kind: abandoned}.put(letter, nil)
-			d.add(letter, d.first+uint64(d.next), true)
+			d.addNext(letter, true)
 			letter.Release(1)
 		default:
-			d.add(m, d.first+uint64(d.next), false)
+			d.addNext(m, false)
 		}
 		d.next++
 	}
 	return nil
+}
+
+func (d *destination) addNext(m *amqp.Message, letter bool) {
+	d.add(m, d.first+uint64(d.next), letter)
+	d.bytes += int64(m.Footprint())
 }
 
 // trim removes the messages that have arrived from the front of d.

@@ -149,7 +149,7 @@ func (r *txRig) do(word string) {
 	case "up":
 		r.others[0].Serve(Storage{})
 	case "rebind": // the messages go to another queue instead of the first of these
-		r.others[0].Remove()
+		r.t.Cleanup(r.others[0].Remove)
 		r.others[0] = New(Config{Name: arg}, NoSettings(), r, DefaultInboxMax, Storage{})
 	case "forget-stamps": // as if the queue had taken many other messages
 		m := amqp.Compose("", "to", &amqp.Properties{}, []byte("other"))
@@ -292,6 +292,30 @@ func TestLargeTransaction(t *testing.T) {
 		r.heard = nil
 		if r.do("get"); !slices.Equal(r.heard, want) {
 			t.Errorf("got %d messages, want %d in order", len(r.heard), len(want))
+		}
+	})
+}
+
+// Large messages wait in the log, not in memory, while their queue is slow.
+func TestCommittedBytesInFlight(t *testing.T) {
+	defer func(was int64) { keptMax = was }(keptMax)
+	keptMax = 10_000
+	synctest.Test(t, func(t *testing.T) {
+		r := newTxRig(t)
+		defer r.end()
+		for _, name := range []string{"A1", "A2", "A3"} {
+			r.tx.Post(Publish(r.half(name+strings.Repeat(".", 5000)), nil, 0))
+			synctest.Wait()
+			r.do("sync")
+		}
+		r.do("commit:A")
+		for _, step := range []struct {
+			word string
+			want uint64
+		}{{"sync", 2}, {"sync-queue", 3}} {
+			if r.do(step.word); r.to.Look().Counters.Published != step.want {
+				t.Errorf("after %s the queue has %d messages", step.word, r.to.Look().Counters.Published)
+			}
 		}
 	})
 }
