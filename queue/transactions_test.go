@@ -215,7 +215,7 @@ func TestTransactions(t *testing.T) {
 			half:A1 sync > +A1 | half:A2 commit:A fail-first sync sync-queue get > -A2 -commit |
 			restart half:A2 commit:A sync sync-queue get > +A2 +commit A1 A2`,
 		"a message that is repeated to the next leader is stored once": `
-			half:A1 sync > +A1 | restart again:A1 again:A2 sync log > +A1 +A2 log:2`,
+			half:A1 sync > +A1 | restart again:A1 half:A1 again:A2 sync log > +A1 +A1 +A2 log:2`,
 		"a repeated message that missed its commit is not confirmed": `
 			half:A1 commit:A sync > +A1 +commit | restart again:A1 again:A2 sync-queue get > +A1 -A2 A1`,
 		"a queue recognises the messages that the next leader sends again": `
