@@ -24,6 +24,8 @@ var txRules = []struct{ rule, file, old, new, complaint string }{
 		"p := h.parcels[seq]", "p := h.parcels[seq]; h.q.state.shelf.done(seq)", "(not decided together|has lost)"},
 	{"queues remember stamps", "transaction.go",
 		"size: stampWindow}", "size: 1}", "not once"},
+	{"a checkpoint names the queues that are behind", "transactions_checkpoint.go",
+		"at.before(first)", "at.before(first) || true", "not decided together"},
 	{"a new leader keeps the order of the commits", "transactions_recover.go",
 		"cmp.Compare(a.seq, b.seq)", "cmp.Compare(b.seq, a.seq)", "out of order"},
 	{"a check counts when it is delivered", "transactions.go",
