@@ -51,6 +51,9 @@ func (g *Group) Leads() bool { return g.lead != nil }
 // Last returns the last entry of the node's log.
 func (g *Group) Last() Index { return g.last }
 
+// Safe returns the last entry that the node's log cannot lose any more.
+func (g *Group) Safe() Index { return g.stored }
+
 // Committed returns the last entry that is known to be committed. More may be.
 func (g *Group) Committed() Index { return g.committed }
 

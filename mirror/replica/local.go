@@ -314,6 +314,7 @@ func (p *part) stored(number uint64, w *work) {
 	}
 	p.group.Stored(p.r.now(), last, oldest, &w.out)
 	p.carryOut(w)
+	p.readStored(w)
 }
 
 // awaitSettled asks for an event when the last entries are stored, if they have no messages: such entries stand for the
@@ -377,6 +378,7 @@ func (p *part) lose(w *work) {
 	}
 	p.group.Broken(p.r.now(), lo.journal.Last(), &w.out)
 	p.carryOut(w)
+	p.readStored(w)
 	p.r.care.broken(p)
 }
 

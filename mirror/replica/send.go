@@ -12,6 +12,7 @@ import (
 type lane struct {
 	to      mirror.NodeID
 	feeding bool           // false: the lane is at its end
+	early   bool           // the log has yet to store the entries of feed, see unsafe
 	feed    mirror.Message // Ship whose entries are being read, from Prev on
 	waiting []sending      // messages behind it
 	news    int            // bytes that were published since the last read
@@ -69,6 +70,9 @@ func (p *part) send(e *mirror.Effect, w *work) {
 		s.m.Ranges = []mirror.Range{{From: min(p.retained(), m.Last), To: m.Last}}
 	case m.Kind == mirror.Keep:
 		s.m.Ranges, s.m.Tries = p.local.live(m.Last), p.local.tries(m.Last)
+		if safe := p.group.Safe(); p.unsafe(m.Last) { // none of the others is committed, and so none is settled
+			s.m.Ranges = append(p.local.live(safe), mirror.Range{From: safe + 1, To: m.Last})
+		}
 	case e.Fresh:
 		if w.sent.buf == nil {
 			w.sent = encode(m.Prev, w.fresh.messages, w.fresh.size)
@@ -192,8 +196,24 @@ func (p *part) appended(b *batch, w *work) {
 	}
 }
 
+// unsafe reports whether this log may lose entries up to last that the next leader confirms: see mirror.Group.Firm. A
+// mirror would take the gap for settled entries.
+func (p *part) unsafe(last mirror.Index) bool { return p.local.ledger && last > p.group.Safe() }
+
+// readStored goes on with the lanes that were early.
+func (p *part) readStored(w *work) {
+	for i := len(p.lanes) - 1; i >= 0; i-- { // a lane may end
+		if ln := p.lanes[i]; ln.early {
+			p.read(ln, w)
+		}
+	}
+}
+
 // read asks for a turn to read the next entries of a lane.
 func (p *part) read(ln *lane, w *work) {
+	if ln.early = p.unsafe(ln.feed.Last); ln.early {
+		return
+	}
 	if !p.local.some(ln.feed.Prev+1, ln.feed.Last) {
 		p.ship(ln, ln.feed.Last, nil, w)
 		return

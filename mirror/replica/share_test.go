@@ -159,3 +159,38 @@ func TestTimesSurviveSharing(t *testing.T) {
 		}
 	})
 }
+
+// A mirror that is fed from its leader's log does not take an entry that this log loses for a settled one. Another
+// mirror has the entry, and may confirm it as the next leader.
+func TestFedFromFailingLog(t *testing.T) {
+	inShare(t, 3, func(w *world, ready chan served) {
+		w.create(1, &mirror.Policy{Mode: mirror.All}, 1)
+		log := (<-ready).st.Open()
+		log.Handle(new(fates), store.FlushSync)
+		time.Sleep(time.Second) // until the mirrors are in sync
+		leader, fed, hangs := w.nodes[0], w.nodes[2], make(chan struct{})
+		leader.disk.Hook(func(storetest.Op) error {
+			<-hangs
+			return storetest.ErrInjected
+		})
+		w.unlink(leader, fed)
+		synctest.Wait()
+		log.Message(&store.Message{Seq: 1, Expires: queue.LedgerTime, Flags: store.FlagTimed, Body: []byte("ids")})
+		log.Submit()
+		time.Sleep(storeDelay)
+		w.link(leader, fed)
+		time.Sleep(storeDelay)
+		close(hangs)
+		time.Sleep(storeDelay)
+		leader.disk.Hook(nil)
+		time.Sleep(5 * time.Second)
+		for _, n := range w.nodes {
+			p := n.run.r.part(1)
+			p.call(func() {
+				if live, _ := p.local.count(1, 1); live != int(p.local.journal.Last()) {
+					t.Errorf("node %d has %d of %d entries", n.id, live, p.local.journal.Last())
+				}
+			})
+		}
+	})
+}
