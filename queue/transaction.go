@@ -80,7 +80,18 @@ func NewHalf(m *amqp.Message) *amqp.Message {
 	half, _ := m.Derive(m.Address, amqp.AppendHeaderWithText(nil, m.Header, ReleasedHeader, id)) // the header is valid
 	half.Hide(m.Hidden())
 	stamp{kind: committed, id: digest{rand.Uint64(), rand.Uint64()}, scope: txScope, size: stampWindow}.put(half, nil)
-	return half
+	return tight(half)
+}
+
+// tight takes over the reference to a new message, and returns it in a buffer of about its size. The smallest pooled
+// buffer has 4 KiB, so an inbox full of decisions would take sixty times its limit.
+func tight(m *amqp.Message) *amqp.Message {
+	if m.Footprint() > 1<<10 {
+		return m
+	}
+	defer m.Release(1)
+	b := amqp.TightBuffer(m.Footprint())
+	return m.CopyTo(b, b.Bytes())
 }
 
 // ParseDecision returns the contents of a client's decision. The error is for the client.
@@ -111,7 +122,7 @@ func notice(kind stampKind, key, id string, more ...amqp.Field) *amqp.Message {
 		st.id = digestOf(m.Header)
 	}
 	st.put(m, nil)
-	return m
+	return tight(m)
 }
 
 // A CheckOwner is an Owner whose queues may get the checks of transactions.

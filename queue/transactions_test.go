@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -365,6 +366,27 @@ func TestTransactionsAreBounded(t *testing.T) {
 			t.Error("the decisions still take memory")
 		}
 	})
+}
+
+// Limits on inboxes count the bytes of messages, so small ones must not take much more while they wait there.
+func TestTransactionalMessagesAreSmall(t *testing.T) {
+	heap := func() int64 {
+		var st runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties the pools
+		runtime.ReadMemStats(&st)
+		return int64(st.HeapAlloc)
+	}
+	before := heap()
+	var all []*amqp.Message
+	for range 1000 {
+		m := NewDecision("A", true)
+		all = append(all, m, NewHalf(m))
+	}
+	if each := (heap() - before) / int64(len(all)); each > 1024 {
+		t.Errorf("each takes %d bytes", each)
+	}
+	runtime.KeepAlive(all)
 }
 
 // A check counts when the consumer's own node passes it on, not when it is sent to that node.
