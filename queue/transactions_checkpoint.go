@@ -143,7 +143,7 @@ func (h *transactions) appendCheckpoint(now int64) {
 		body = first.append(binary.AppendUvarint(body, nameDigest(to)))
 	}
 	m := amqp.Compose("", "", &amqp.Properties{}, body)
-	stamp{kind: checkpointed}.put(m)
+	stamp{kind: checkpointed}.put(m, nil)
 	h.append(&Event{msg: m}, now)
 	m.Release(1)
 	h.flying, h.covering, h.dueAt = h.q.state.seq, h.passed, 0
