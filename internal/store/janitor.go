@@ -39,9 +39,10 @@ func (s *Store) maintain() error {
 		}
 		next.free()
 		uncache(next.log)
-		err := s.moveOut(&next)
+		hurry := s.logBytes(&next) > 2*s.opt.LogMax
+		err := s.moveOut(&next, hurry)
 		if err == nil {
-			err = s.merge(&next)
+			err = s.merge(&next, hurry)
 		}
 		if !next.changed {
 			return errors.Join(err, s.recycle(), s.keepSpare())
@@ -49,8 +50,9 @@ func (s *Store) maintain() error {
 		if perr := s.put(&next); perr != nil {
 			return errors.Join(err, perr, s.keepSpare())
 		}
-		if err != nil {
-			return errors.Join(err, s.recycle(), s.keepSpare())
+		// Recycle in each round: while the disk is busy there is always another one.
+		if err = errors.Join(err, s.recycle()); err != nil {
+			return errors.Join(err, s.keepSpare())
 		}
 	}
 }
@@ -132,39 +134,64 @@ func (s *Store) logBytes(p *plan) int64 {
 // queue's messages are too scattered for sequential reads, so they are copied and grouped by queue.
 const adoptRun = 32 << 10
 
+// adoptable reports whether a segment can become an extent as it is.
+func (f *file) adoptable() bool {
+	live := f.live.Load()
+	return f.sealed && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
+}
+
 // moveOut removes the oldest segments while the log exceeds its limit, or while only marks keep them. A segment that is
 // mostly live becomes an extent as it is. From any other, the live messages are copied to a new extent.
-func (s *Store) moveOut(p *plan) error {
-	for len(p.log) > 0 && (s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks()) {
-		f := p.log[0]
-		live := f.live.Load()
-		adopt := f.sealed && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
-		if !adopt {
-			hurry := s.logBytes(p) > 2*s.opt.LogMax
-			made, err := s.copyLive([]*file{f}, hurry)
-			if err != nil && !errors.Is(err, errUnreadable) {
+//
+// No file is freed before the next manifest, and the log grows meanwhile. So a call ends when it has removed as much as
+// the limit.
+func (s *Store) moveOut(p *plan, hurry bool) error {
+	floor := s.logBytes(p) - s.opt.LogMax
+	for len(p.log) > 0 && s.logBytes(p) > floor && (s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks()) {
+		from := p.log[:1]
+		if from[0].adoptable() {
+			p.extents = append(p.extents, from[0])
+		} else {
+			from = s.sparseRun(p)
+			made, err := s.copyLive(from, hurry)
+			switch unreadable := errors.Is(err, errUnreadable); {
+			case unreadable && len(from) > 1:
+				continue // the next run ends before the file that is stuck now
+			case err != nil && !unreadable:
 				return err
+			case made != nil:
+				p.made, p.extents = append(p.made, made), append(p.extents, made)
 			}
-			if made != nil {
-				p.made = append(p.made, made)
-				p.extents = append(p.extents, made)
-			}
-			adopt = f.stuck // keep the file, so that its readable records stay available
-			if !adopt {
-				p.gone = append(p.gone, f)
+			for _, f := range from {
+				if f.stuck { // keep the file, so that its readable records stay available
+					p.extents = append(p.extents, f)
+				} else {
+					p.gone = append(p.gone, f)
+				}
 			}
 		}
-		if adopt {
-			p.extents = append(p.extents, f)
-		}
-		p.log = p.log[1:]
-		p.changed = true
+		p.log, p.changed = p.log[len(from):], true
 	}
 	return nil
 }
 
+// sparseRun returns the oldest segment, and the next ones that are beyond the log's limit and can be copied to the same
+// extent. A new file costs several syncs, so with one for each segment the janitor could not keep up with a busy disk.
+func (s *Store) sparseRun(p *plan) []*file {
+	excess := min(s.logBytes(p)-s.opt.LogMax, s.opt.LogMax)
+	var live int64
+	for n, f := range p.log {
+		live += f.live.Load()
+		if n > 0 && (excess <= 0 || live > s.opt.SegmentSize || f.adoptable() || f.stuck || p.log[0].stuck) {
+			return p.log[:n]
+		}
+		excess -= f.size
+	}
+	return p.log
+}
+
 // merge copies the live messages of sparse or small extents to one new extent.
-func (s *Store) merge(p *plan) error {
+func (s *Store) merge(p *plan, hurry bool) error {
 	var sparse, small []*file
 	for _, f := range p.extents {
 		switch live := f.live.Load(); {
@@ -188,7 +215,7 @@ func (s *Store) merge(p *plan) error {
 	if 2*extentSize(total) > size && len(from) < smallExtents {
 		return nil // it would not save much
 	}
-	made, err := s.copyLive(from, false)
+	made, err := s.copyLive(from, hurry)
 	if errors.Is(err, errUnreadable) {
 		return nil
 	}

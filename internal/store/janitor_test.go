@@ -193,3 +193,44 @@ func TestFreedFileIsUsedFirst(t *testing.T) {
 		}
 	})
 }
+
+// A janitor that is far behind copies several segments to one extent, and frees files before it has caught up.
+func TestJanitorCatchesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const segments = 40
+		r := newRig(t)
+		limit := r.opt.LogMax
+		r.opt.LogMax = 2 * segments * r.opt.SegmentSize
+		r.open()
+		q := r.queue(1)
+		for range segments {
+			r.write(q, 1, false)
+			r.write(q, int(r.opt.SegmentSize>>10), true)
+		}
+		q.Submit()
+		r.close()
+
+		var created, createdAtRemoval atomic.Int32
+		r.disk.Hook(func(op storetest.Op) error {
+			switch op.Kind {
+			case "allocate":
+				created.Add(1)
+			case "remove":
+				createdAtRemoval.CompareAndSwap(0, created.Load())
+			}
+			return nil
+		})
+		r.opt.LogMax = limit
+		r.open()
+		time.Sleep(time.Minute)
+		if all, early := created.Load(), createdAtRemoval.Load(); all > segments/2 || early == 0 || early > all/2 {
+			t.Errorf("%d files were created, %d of them before the first was removed", all, early)
+		}
+		r.close()
+		r.open()
+		defer r.close()
+		if n := r.queue(1).Len(); n != segments {
+			t.Errorf("%d of %d messages are left", n, segments)
+		}
+	})
+}
