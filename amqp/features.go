@@ -12,6 +12,10 @@ const (
 	ProducerHeader      = "x-producer-id"
 	SequenceHeader      = "x-producer-sequence" // the message's number among those of its producer
 	TransactionHeader   = "x-transaction-id"
+
+	// SkipHeader, with any value, exempts a message from deduplication. It is for programs that take a message out of
+	// a queue and publish it again.
+	SkipHeader = "x-deduplication-skip"
 )
 
 // Features tells which of these headers a message has. They are noticed while the headers are validated, so that other
@@ -28,6 +32,7 @@ const (
 // features validates t like Check, and returns the features that its fields ask for.
 func (t RawTable) features() (f Features, err error) {
 	r := reader{rest: t}
+	var skipped Features
 	for r.err == nil && len(r.rest) > 0 {
 		switch string(r.shortBytes()) {
 		case DeduplicationHeader:
@@ -36,10 +41,12 @@ func (t RawTable) features() (f Features, err error) {
 			f |= Sequenced
 		case TransactionHeader:
 			f |= Transactional
+		case SkipHeader:
+			skipped = Deduplicated | Sequenced
 		}
 		r.checkValue(0)
 	}
-	return f, r.err
+	return f &^ skipped, r.err
 }
 
 // TextMax is the capacity that Text needs for a value that is not a string.

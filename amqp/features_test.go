@@ -43,6 +43,9 @@ func TestFeatures(t *testing.T) {
 	for want, headers := range map[Features]Table{
 		0:            {{Name: ProducerHeader, Value: "p"}, {Name: "inner", Value: Table{{Name: SequenceHeader}}}},
 		Deduplicated: {{Name: "a", Value: Array{"b"}}, {Name: DeduplicationHeader, Value: "a"}},
+		Transactional: {
+			{Name: SequenceHeader}, {Name: SkipHeader}, {Name: TransactionHeader}, {Name: DeduplicationHeader},
+		},
 
 		Sequenced | Transactional: {{Name: TransactionHeader, Value: "t"}, {Name: SequenceHeader, Value: int32(1)}},
 	} {

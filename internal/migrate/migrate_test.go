@@ -123,6 +123,21 @@ func TestOldNumbers(t *testing.T) {
 	}
 }
 
+// TestIDs checks that a message which comes to Warren for the second time is not taken for a duplicate of itself.
+func TestIDs(t *testing.T) {
+	old, here := linktest.Start(t, "old"), linktest.Start(t, "here")
+	old.Queue("q")
+	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
+	defer end()
+	if err := m.From(t.Context()); err != nil {
+		t.Fatalf("%v\n%s", err, said)
+	}
+	here.PutWith("", "q", amqp.Table{"x-producer-id": "p", "x-producer-sequence": int64(1)})
+	if err := errors.Join(m.Back(t.Context()), m.From(t.Context())); err != nil || here.Ready("q") != 1 {
+		t.Errorf("%d messages have returned: %v\n%s", here.Ready("q"), err, said)
+	}
+}
+
 // TestTransactions checks that messages with an x-transaction-id of their own are not held back, and that undecided
 // transactions are reported on the way back.
 func TestTransactions(t *testing.T) {

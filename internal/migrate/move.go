@@ -135,6 +135,9 @@ func (j *job) address(d *amqp.Delivery, m *link.Message) bool {
 	if id, ok := d.Headers["x-transaction-id"]; ok && j.to == j.New { // or Warren would wait for a commit
 		m.Headers["x-transaction-released"] = id
 	}
+	if j.from == j.New && (d.Headers["x-deduplication-header"] != nil || d.Headers["x-producer-sequence"] != nil) {
+		m.Headers["x-deduplication-skip"] = true // the queue knows the id, and would drop the message if it returned
+	}
 	j.Progress(j.queue.String(), j.moved.Load(), j.total)
 	return true
 }
