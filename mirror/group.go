@@ -131,7 +131,7 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 		g.truncate(g.stored, out)
 		return
 	}
-	if g.decision.Policy.Stream || g.firm && g.others() {
+	if g.decision.Policy.Stream || g.firm && (g.others() || g.lead.asked != nil) {
 		// The next leader may commit the entries after all. If they were settled here, they would be a gap in a
 		// stream's offsets, or a message that is confirmed and not mirrored: see Firm. So this log commits nothing
 		// more, and is truncated when the epoch ends.
