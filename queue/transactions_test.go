@@ -154,7 +154,7 @@ func (r *txRig) do(word string) {
 		r.others[0] = New(Config{Name: arg}, NoSettings(), r, DefaultInboxMax, Storage{})
 	case "forget-stamps": // as if the queue had taken many other messages
 		m := amqp.Compose("", "to", &amqp.Properties{}, []byte("other"))
-		stamp{kind: committed, scope: txScope, size: 1}.put(m)
+		stamp{kind: committed, scope: txScope, size: 1}.put(m, nil)
 		r.to.Submit([]Event{Publish(m, nil, 0)})
 		m.Release(1)
 	case "get-other":
