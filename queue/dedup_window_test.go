@@ -99,7 +99,7 @@ func TestWindowsLimit(t *testing.T) {
 		d.remember(0, scope, 1, knownID{}, 0, false)
 	}
 	if len(d.windows) != windowsMax || d.window(ownScope) == nil || d.window(txScope) == nil {
-		t.Errorf("%d windows, beginning with the scopes %d and %d", len(d.windows), d.windows[0].scope, d.windows[1].scope)
+		t.Errorf("%d windows, the first with the scopes %d, %d", len(d.windows), d.windows[0].scope, d.windows[1].scope)
 	}
 }
 

@@ -18,8 +18,8 @@ type item struct {
 	level      uint8 // effective priority
 }
 
-// set copies *from to *it field by field. A copy of the whole struct would stall the processor until the fields that were
-// just set one by one have been stored.
+// set copies *from to *it field by field. A copy of the whole struct would stall the processor until the fields that
+// were just set one by one have been stored.
 func (it *item) set(from *item) {
 	it.msg, it.seq, it.expires, it.deliveries = from.msg, from.seq, from.expires, from.deliveries
 	it.redeliver, it.logged, it.level = from.redeliver, from.logged, from.level

@@ -122,8 +122,9 @@ func (in *incoming) slow() <-chan struct{} {
 	return in.room
 }
 
-// entersLater reports whether the message at hand has to wait in incoming. Without mirrors that is so for a firm message,
-// and for those behind it. It is sent again until it is stored, so a copy that may still fail must not be delivered.
+// entersLater reports whether the message at hand has to wait in incoming. Without mirrors that is so for a firm
+// message, and for those behind it. It is sent again until it is stored, so a copy that may still fail must not be
+// delivered.
 func (s *state) entersLater() bool {
 	return s.disk.committed || s.incoming.len() > 0 || s.firm
 }

@@ -31,7 +31,7 @@ type live struct {
 	redone  bool // another node may have delivered the current message
 	stays   bool // the source of the current message keeps it if it is refused
 	mayWait bool // see Event.MayWait
-	firm    bool // the current message is stored whatever its delivery mode, because the ledger has its ids
+	firm    bool // the ledger has the current message's ids: it is stored whatever its mode, and waits for that
 
 	one [1]level // the ready messages of a queue without priorities
 }
