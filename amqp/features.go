@@ -27,6 +27,7 @@ const (
 	Deduplicated  Features = 1 << iota // DeduplicationHeader
 	Sequenced                          // SequenceHeader
 	Transactional                      // TransactionHeader
+	Died                               // x-death, if the message is Deduplicated or Sequenced
 )
 
 // features validates t like Check, and returns the features that its fields ask for.
@@ -41,12 +42,17 @@ func (t RawTable) features() (f Features, err error) {
 			f |= Sequenced
 		case TransactionHeader:
 			f |= Transactional
+		case "x-death":
+			f |= Died
 		case SkipHeader:
 			skipped = Deduplicated | Sequenced
 		}
 		r.checkValue(0)
 	}
-	return f &^ skipped, r.err
+	if f &^= skipped; f&(Deduplicated|Sequenced) == 0 {
+		f &^= Died
+	}
+	return f, r.err
 }
 
 // TextMax is the capacity that Text needs for a value that is not a string.

@@ -45,7 +45,9 @@ func TestFeatures(t *testing.T) {
 		Deduplicated: {{Name: "a", Value: Array{"b"}}, {Name: DeduplicationHeader, Value: "a"}},
 		Transactional: {
 			{Name: SequenceHeader}, {Name: SkipHeader}, {Name: TransactionHeader}, {Name: DeduplicationHeader},
+			{Name: "x-death"},
 		},
+		Sequenced | Died: {{Name: "x-death"}, {Name: SequenceHeader}},
 
 		Sequenced | Transactional: {{Name: TransactionHeader, Value: "t"}, {Name: SequenceHeader, Value: int32(1)}},
 	} {

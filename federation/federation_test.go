@@ -316,6 +316,31 @@ func TestQueue(t *testing.T) {
 	}
 }
 
+// TestQueueWithIDs checks that a message is no duplicate when it returns to the queue where it was published.
+func TestQueueWithIDs(t *testing.T) {
+	a, b := linktest.Start(t, "a"), linktest.Start(t, "b")
+	a.Queue("q")
+	b.Queue("q")
+	upstream(a, "u", object{"uri": b.URI})
+	upstream(b, "u", object{"uri": a.URI})
+	a.PutWith("", "q", amqp.Table{"x-producer-id": "p", "x-producer-sequence": int64(1)})
+	for _, s := range []*linktest.Site{b, a} {
+		federate(s, "^q$", object{"federation-upstream": "u"})
+		ch := s.Channel()
+		in, err := ch.Consume("q", "", false, false, false, false, nil)
+		s.Must(err)
+		s.Eventually("the message arrives", func() bool {
+			select {
+			case <-in:
+				return true
+			default:
+				return false
+			}
+		})
+		ch.Close()
+	}
+}
+
 // TestCheck checks that an upstream can be tested before there are links.
 func TestCheck(t *testing.T) {
 	s, far, namesake := linktest.Start(t, "here"), linktest.Start(t, "far"), linktest.Start(t, "here")

@@ -189,6 +189,8 @@ func (q *queueLink) bring(far *link.Conn) func(*client.Delivery, *link.Message) 
 		been, again := m.Headers[exchange.ReceivedFrom].([]any)
 		if !again {
 			m.Headers[originalExchange], m.Headers[originalKey] = d.Exchange, d.RoutingKey
+		} else if d.Headers[amqp.DeduplicationHeader] != nil || d.Headers[amqp.SequenceHeader] != nil {
+			m.Headers[amqp.SkipHeader] = true // it may be on its way back to a queue that knows its id
 		}
 		visits := int64(1)
 		way := []any{nil}

@@ -97,6 +97,11 @@ func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 			id.has, id.header.expires = id.has|byWindow, rule.expiry(now, headers)
 		}
 	}
+	// A dead letter has the ids of its original, and may well return to the queue that knows them: by an exchange, a
+	// shovel or a client. It is no publisher's repeat.
+	if m.Features&amqp.Died != 0 {
+		id.has &^= byWindow | bySequence
+	}
 }
 
 // readHeader sets id.header.id unless preview has done so, and reports whether the message has such an id.
@@ -154,23 +159,13 @@ func (rule *Deduplication) expiry(now int64, headers amqp.RawTable) int64 {
 	return now + min(ttl, amqp.MaxExpiration)
 }
 
-// IsLetter reports whether m has been dead-lettered. A letter has the ids of its original, and may well return to the
-// queue that knows them.
-func IsLetter(m *amqp.Message) bool {
-	_, _, died := amqp.Headers(m.Header).Lookup("x-death")
-	return died
-}
-
 // screen identifies a new message, and reports whether it has dealt with it because it is a duplicate. Otherwise s.id
-// is set for publish. Moved messages always pass. So do dead letters, which are not repeats of a publisher, unless
-// the queue holds another message with their id.
+// is set for publish. Moved messages always pass.
 func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
 	if ev.role == carried {
 		return false
 	}
-	if s.identify(now, ev.msg, &s.id); ev.role == lettered && s.id.stamp.kind == unstamped && IsLetter(ev.msg) {
-		s.id.has &^= lasting
-	}
+	s.identify(now, ev.msg, &s.id)
 	d := s.dedup
 	if d == nil || !d.knows(now, &s.id) {
 		return false

@@ -57,7 +57,7 @@ func (g *gate) recover() {
 func (g *gate) take(now int64, ev *Event, out *effects) {
 	s := &g.q.state
 	headers := amqp.Headers(ev.msg.Header)
-	hasID := ev.msg.Features&amqp.Deduplicated != 0 && s.id.readHeader(headers)
+	hasID := ev.msg.Features&(amqp.Deduplicated|amqp.Died) == amqp.Deduplicated && s.id.readHeader(headers)
 	id := s.id.header.id
 	if s.id.header.id = (digest{}); !hasID {
 		g.admit(ev, s.adopt(ev.msg))

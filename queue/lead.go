@@ -218,10 +218,6 @@ func (s *state) unanswered(a *away, out *effects) {
 			r = lettered
 		case Carrier:
 			r = carried
-		case nil:
-			if mayHaveIDs(m) && IsLetter(m) {
-				r = lettered // or the next node would take it for a duplicate
-			}
 		}
 		all = append(all, late{publish{msg: m, from: to, seq: pub, memory: servedHere, role: r}, seq})
 	}

@@ -155,6 +155,20 @@ func TestDeduplicationWindow(t *testing.T) {
 			r.send("x", "", "a 1")
 			r.want("q", "")
 		},
+		"a client or shovel may bring a message back": func(r *repeater, _ bool) {
+			r.send("x", "", "a 1")
+			for _, mark := range []string{"x-death", "x-death", amqp.SkipHeader, amqp.SkipHeader} {
+				d, _, err := r.ch.Get("q", true)
+				must(r, err)
+				delete(d.Headers, "x-death")
+				d.Headers[mark] = []any{}
+				done, err := r.ch.PublishWithDeferredConfirm("x", "", false, false,
+					client.Publishing{Headers: d.Headers, Body: d.Body})
+				must(r, err)
+				done.Wait()
+			}
+			r.want("q", "a 1")
+		},
 		"a queue's ids end with it": func(r *repeater, atQueue bool) {
 			r.send("x", "", "a 1")
 			_, err := r.ch.QueueDelete("q", false, false, false)
