@@ -16,6 +16,7 @@ export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
 	@echo "  FUZZTIME=$(FUZZTIME) (or a count: 10000x) is for each fuzz target, TIMEOUT=$(TIMEOUT) for each package's tests."
+	@echo "  PACKAGES=n tests that many packages at a time, instead of one for each CPU."
 
 # Says plainly what is missing, before a compiler says it in its own words.
 go:
@@ -61,7 +62,7 @@ cluster: build ## three nodes on this machine that are one broker, until Ctrl-C;
 
 test: go ## every test, real clients and conformance too, with the race detector
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
-	CGO_ENABLED=1 go test -race -tags checked -timeout $(TIMEOUT) ./...
+	CGO_ENABLED=1 go test -race -tags checked -timeout $(TIMEOUT) $(PACKAGES:%=-p %) ./...
 
 race: test ## the same: tests always run with it
 
