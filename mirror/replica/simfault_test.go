@@ -165,8 +165,8 @@ func (n *node) startAgain() {
 	}
 	w.mu.Unlock()
 	if down {
+		defer n.changed() // also after a Fatal, or the simulation would wait forever instead of reporting it
 		n.start()
-		n.changed()
 	}
 }
 

@@ -160,9 +160,11 @@ func (n *node) open() *process {
 		p.ram, err = ram.Open(storetest.New(1), "ram", 1<<30, storeOptions())
 		opt.RAM = p.ram
 	} else {
-		p.disk.Hook(nil) // a node does not start on a disk that fails
 		var report *store.Report
-		p.store, report, err = store.Open(p.disk, "data", storeOptions())
+		for again := true; again; again = errors.Is(err, storetest.ErrInjected) { // a fault may begin at this instant
+			p.disk.Hook(nil) // a node does not start on a disk that fails
+			p.store, report, err = store.Open(p.disk, "data", storeOptions())
+		}
 		p.torn = err == nil && len(report.Damaged) > 0
 		opt.Store = p.store
 	}
