@@ -44,6 +44,7 @@ type Facts struct {
 	Flags       uint16 // the property flags: which properties are present
 	Mode        uint8  // delivery-mode, 0 if absent: 1 transient, 2 persistent
 	Priority    uint8  // 0 if absent
+	Features    Features
 	Expiration  []byte // nil if absent, like the slices below
 	UserID      []byte
 	ReplyTo     []byte
@@ -51,7 +52,6 @@ type Facts struct {
 	MessageID   []byte
 	Timestamp   uint64 // seconds since the Unix epoch; valid if Flags has FlagTimestamp
 	Headers     RawTable
-	Features    Features
 }
 
 // Plain reports whether the message has no properties that need a closer look: nothing but a content type, a delivery

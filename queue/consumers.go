@@ -155,7 +155,7 @@ func (cs *consumers) elect() {
 func (s *state) nextConsumer(out *effects) *Consumer {
 	for {
 		c := s.consumers.turn(s.cfg.SingleActive)
-		if c == nil || s.hasRoom(c, out) {
+		if c == nil || c.NoAck && c.room > 0 || s.hasRoom(c, out) { // the second only spares a call
 			return c
 		}
 	}

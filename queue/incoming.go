@@ -162,8 +162,8 @@ func (s *state) enter(now int64, it item, out *effects) {
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for it
 	}
-	if s.total() == 0 && s.mayDeliver(&it) {
-		if c, key := s.idleConsumer(it.msg, out); c != nil {
+	if key := keyID(0); s.total() == 0 && s.mayDeliver(&it) && (s.order == nil || s.order.admits(it.msg, &key)) {
+		if c := s.nextConsumer(out); c != nil {
 			s.holdKey(s.send(c, &it, true, out), key, c)
 			return
 		}

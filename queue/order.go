@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -189,8 +190,12 @@ func (s *state) letGo(id keyID, back bool) {
 	s.dirty = true
 }
 
-// admits reports whether a new message with the given key may go to any consumer, if no other one is ready.
-func (o *order) admits(id keyID) bool { return o.until == 0 && o.keys[id] == nil }
+// admits sets *id to the ID of a new message's key, and reports whether the message may go to any consumer if no other
+// one is ready.
+func (o *order) admits(m *amqp.Message, id *keyID) bool {
+	*id = o.idOf(m)
+	return o.until == 0 && o.keys[*id] == nil
+}
 
 // lineUp puts a ready message into the backlog of its key, and returns the length of that backlog.
 func (s *state) lineUp(it *item) int {

@@ -20,7 +20,7 @@ var (
 // The rules of order by key. TestOrderRules replaces the text in the file by the switch, in which $ stands for that
 // text, and ON is false while the rule is left out. Then TestOrderSim must report the invariant.
 var keyRules = []struct{ name, invariant, file, text, switched string }{
-	{"a new message waits for its key", "shared", "order.go", "o.keys[id] == nil", "($ || !ON)"},
+	{"a new message waits for its key", "shared", "order.go", "o.keys[*id] == nil", "($ || !ON)"},
 	{"an owner has a limit", "shared", "order.go", "k.unsettled < o.InFlight", "($ || !ON)"},
 	{"a get holds its key", "shared", "state.go", "s.holdKey(s.unacked.at(d.Handle), k, nil)", ifOn},
 	{"a loan holds its key", "shared|order", "lend.go",

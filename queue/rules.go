@@ -113,23 +113,12 @@ func (c classic) step(now int64, events []Event, out *effects) {
 }
 
 func (c classic) take(now int64, ev *Event, out *effects) {
-	s := &c.q.state
-	if !mayHaveIDs(ev.msg) {
-		c.admit(now, ev, out)
-	} else {
-		if !s.screen(now, ev, out) {
-			c.admit(now, ev, out)
-		}
-		s.id, s.firm = identity{}, false
-	}
-	if d := s.dedup; d != nil && d.ledger.first != 0 && s.seq-d.ledger.first >= ledgerReach/2 {
-		s.flushLedger()
-	}
-}
-
-// admit implements take for a message that is no duplicate.
-func (c classic) admit(now int64, ev *Event, out *effects) {
 	q, s := c.q, &c.q.state
+	identified := mayHaveIDs(ev.msg)
+	if identified && s.screen(now, ev, out) {
+		s.id = identity{}
+		return
+	}
 	if ev.role != plain {
 		s.from = ev.origin()
 	}
@@ -154,6 +143,12 @@ func (c classic) admit(now int64, ev *Event, out *effects) {
 		s.shelf.pending.add(s.seq, ev.from, ev.seq)
 	default:
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, result == accepted || ev.role == lettered})
+	}
+	if identified {
+		s.id, s.firm = identity{}, false
+	}
+	if d := s.dedup; d != nil && d.ledger.first != 0 && s.seq-d.ledger.first >= ledgerReach/2 {
+		s.flushLedger()
 	}
 }
 

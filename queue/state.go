@@ -86,17 +86,19 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	}
 	out.traceStep(m, trace.Queued)
 	result := accepted
-	if c, key := s.idleConsumer(m, out); c != nil {
-		if !c.NoAck {
-			it.msg = s.adopt(m)
-			if s.keeps(m) {
-				it.msg.Retain(1)
-				s.record(it.msg, &it, flagOut)
-				result = pending
+	if key := keyID(0); s.total() == 0 && (s.order == nil || s.order.admits(m, &key)) {
+		if c := s.nextConsumer(out); c != nil {
+			if !c.NoAck {
+				it.msg = s.adopt(m)
+				if s.keeps(m) {
+					it.msg.Retain(1)
+					s.record(it.msg, &it, flagOut)
+					result = pending
+				}
 			}
+			s.holdKey(s.send(c, &it, false, out), key, c)
+			return result
 		}
-		s.holdKey(s.send(c, &it, false, out), key, c)
-		return result
 	}
 	s.dirty = s.dirty || s.order != nil // it may pass the messages of other keys
 	if s.keeps(m) {
@@ -128,20 +130,6 @@ func (s *state) turnAway(m *amqp.Message, why Reason, out *effects) outcome {
 	}
 	out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: why, settings: *s.set})
 	return passed
-}
-
-// idleConsumer returns a consumer that takes a new message at once, and the ID of the message's key. c is nil if the
-// message has to wait.
-func (s *state) idleConsumer(m *amqp.Message, out *effects) (c *Consumer, key keyID) {
-	if s.total() > 0 {
-		return nil, 0
-	}
-	if o := s.order; o != nil {
-		if key = o.idOf(m); !o.admits(key) {
-			return nil, 0
-		}
-	}
-	return s.nextConsumer(out), key
 }
 
 func (s *state) enqueue(now int64, it *item) {

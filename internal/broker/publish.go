@@ -82,7 +82,8 @@ func (s *Sender) Route(p *Publishing) error {
 	if len(x) == 0 && string(key) == Transactions {
 		return s.vhost.broker.errDecision()
 	}
-	p.Queues, p.keys = s.targets(r, m), s.msg.ExtraKeys
+	p.Queues, p.keys = s.find(r, m), s.msg.ExtraKeys
+	s.counted(r, m, p.Queues)
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
 }

@@ -99,13 +99,6 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 	return r, nil
 }
 
-// targets returns the queues that m goes to, valid until the next call. s.msg is what routing looks at in it.
-func (s *Sender) targets(r *route, m *amqp.Message) []*exchange.Queue {
-	to := s.find(r, m)
-	s.counted(r, m, to)
-	return to
-}
-
 // counted counts a message that goes to the given queues, and offers it to the traces.
 func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
 	s.count(r.traffic, len(to))
@@ -115,6 +108,7 @@ func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
 	}
 }
 
+// find returns the queues that m goes to, valid until the next call. s.msg is what routing looks at in it.
 func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 	msg := &s.msg
 	if r.keyOnly && msg.ExtraKeys == nil {

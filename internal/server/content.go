@@ -34,13 +34,19 @@ func (p part) missing() string {
 	return "expected content header for class 60, got non content header frame instead"
 }
 
+// isDecision reports whether a basic.publish decides a transaction. It passes alarms, because it may free resources.
+func isDecision(payload []byte) bool {
+	p, ok := amqp.ParsePublish(payload)
+	return ok && broker.IsDecision(p.Address)
+}
+
 // publish begins a publish: its content follows.
 func (ch *channel) publish(payload []byte) error {
 	c := ch.conn
-	p, ok := amqp.ParsePublish(payload)
-	if c.srv.opt.Broker.Alarms.Blocked() && !(ok && broker.IsDecision(p.Address)) && c.blocked() {
+	if c.srv.opt.Broker.Alarms.Blocked() && !isDecision(payload) && c.blocked() {
 		return c.hold(ch, payload)
 	}
+	p, ok := amqp.ParsePublish(payload)
 	if !ok {
 		return &amqp.Error{Code: amqp.SyntaxError, Text: "payload ends early", Method: amqp.IDBasicPublish}
 	}
