@@ -52,7 +52,7 @@ type stampKind uint8
 
 // The values are stored.
 const (
-	unstamped stampKind = iota
+	_ stampKind = iota // no stamp
 
 	// For ordinary queues:
 	relayed   // from an x-message-deduplication exchange
