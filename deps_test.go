@@ -18,7 +18,7 @@ import (
 const (
 	module = "github.com/warrenmq/warren/"
 
-	leaves = "amqp queue/note internal/store internal/config internal/stats internal/stats/process " +
+	leaves = "amqp selector queue/note internal/store internal/config internal/stats internal/stats/process " +
 		"internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions " +
 		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket"
 	parts = "exchange queue mirror internal/cluster " +
@@ -31,7 +31,7 @@ const (
 // else.
 var drawn = map[string]string{
 	"cmd/warren": "internal/node internal/config internal/logging internal/config/rabbitmq",
-	"cmd/mqctl": "amqp internal/definitions internal/perf internal/migrate internal/mgmt/client " +
+	"cmd/mqctl": "amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client " +
 		"internal/config internal/config/secret internal/config/rabbitmq",
 
 	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica " +
@@ -71,6 +71,7 @@ var drawn = map[string]string{
 	"internal/definitions/policy": leaves,
 
 	"amqp":                           "",
+	"selector":                       "amqp",
 	"amqp/amqp10":                    "amqp",
 	"internal/store":                 "amqp",
 	"internal/store/storetest":       "internal/store",

@@ -1,0 +1,141 @@
+package selector
+
+// A truth is a value of SQL's logic. In this order AND is the minimum of its operands, and OR the maximum.
+type truth int8
+
+const (
+	no truth = iota - 1
+	unknown
+	yes
+)
+
+func truthOf(b bool) truth {
+	if b {
+		return yes
+	}
+	return no
+}
+
+// An evaluation applies one selector to one message.
+type evaluation struct {
+	m       *Message
+	convert bool
+}
+
+// test evaluates a condition.
+func (e evaluation) test(n *node) truth {
+	switch n.op {
+	case opOr:
+		t := no
+		for i := 0; i < len(n.args) && t != yes; i++ {
+			t = max(t, e.test(n.args[i]))
+		}
+		return t
+	case opAnd:
+		t := yes
+		for i := 0; i < len(n.args) && t != no; i++ {
+			t = min(t, e.test(n.args[i]))
+		}
+		return t
+	case opNot:
+		return -e.test(n.args[0])
+	case opIsNull:
+		return truthOf((e.m.lookup(n.args[0]).kind == null) != n.negated)
+	case opIn, opLike:
+		switch letter, b := e.m.field(n.args[0]); {
+		case letter == 'S' && n.op == opIn:
+			return truthOf(n.list.has(b) != n.negated)
+		case letter == 'S':
+			return truthOf(n.pattern.matches(b) != n.negated)
+		case e.m.lookup(n.args[0]).isKnown():
+			return truthOf(n.negated)
+		}
+		return unknown
+	case opEqual, opUnequal:
+		// A name and a string are the usual case, which takes half the time without values.
+		if name, literal := n.args[0], &n.args[1].literal; name.op == opName && literal.kind == text {
+			switch letter, b := e.m.field(name); {
+			case letter == 'S':
+				return truthOf((string(b) == string(literal.text)) == (n.op == opEqual))
+			case letter == 0 && name.property == 0:
+				return unknown
+			}
+		}
+	case opBetween:
+		// Spec: 3.8.1.1 defines both forms by comparisons. So a string is neither between two numbers nor outside them.
+		v, low, high := e.converted(n.args[0]), e.converted(n.args[1]), e.converted(n.args[2])
+		if n.negated {
+			return max(compare(opLess, &v, &low), compare(opGreater, &v, &high))
+		}
+		return min(compare(opGreaterOrEqual, &v, &low), compare(opLessOrEqual, &v, &high))
+	case opName, opLiteral:
+		v := e.converted(n)
+		if !v.isKnown() {
+			return unknown
+		}
+		return truthOf(v.kind == boolean && v.n != 0)
+	}
+	a, b := e.value(n.args[0]), e.value(n.args[1])
+	if e.convert && (a.kind != b.kind || n.op > opUnequal) {
+		a, b = a.converted(), b.converted()
+	}
+	return compare(n.op, &a, &b)
+}
+
+// value evaluates an operand.
+func (e evaluation) value(n *node) value {
+	switch {
+	case n.op == opName:
+		return e.m.lookup(n)
+	case n.op == opLiteral:
+		return n.literal
+	case n.op >= opPlus:
+		return sign(n.op, e.converted(n.args[0]))
+	case n.op >= opAdd:
+		return calculate(n.op, e.converted(n.args[0]), e.converted(n.args[1]))
+	}
+	if t := e.test(n); t != unknown {
+		return booleanValue(t == yes)
+	}
+	return value{}
+}
+
+// converted evaluates an operand in a place where a string is of no use.
+func (e evaluation) converted(n *node) value {
+	if e.convert {
+		return e.value(n).converted()
+	}
+	return e.value(n)
+}
+
+// compare applies a comparison. Values of unlike types are unequal, and only numbers have an order.
+func compare(op operator, a, b *value) truth {
+	switch {
+	case !a.isKnown() || !b.isKnown():
+		return unknown
+	case a.kind == whole && b.kind == whole:
+		return truthOf(holds(op, a.n, b.n))
+	case a.isNumber() && b.isNumber():
+		return truthOf(holds(op, a.float(), b.float()))
+	case op > opUnequal:
+		return no
+	}
+	equal := a.kind == b.kind && a.kind != joined && a.n == b.n && string(a.text) == string(b.text)
+	return truthOf(equal == (op == opEqual))
+}
+
+func holds[T int64 | float64](op operator, x, y T) bool {
+	switch op {
+	case opEqual:
+		return x == y
+	case opUnequal:
+		return x != y
+	case opLess:
+		return x < y
+	case opLessOrEqual:
+		return x <= y
+	case opGreater:
+		return x > y
+	}
+	return x >= y
+}

@@ -1,0 +1,126 @@
+// Package selector decides whether a message meets a condition on its headers and properties. The language is that of
+// JMS message selectors, a subset of SQL-92's conditions: see docs/selectors.md. Bindings, consumers and the operators'
+// tools all use it.
+//
+// Parse reads the SQL, and ParseTerm the Erlang term into which rabbitmq-jms translates it. Both build the same tree,
+// and find every mistake: an accepted selector cannot fail. Match walks the tree over the bytes of a content header.
+//
+// The package keeps no state. It does not look at bodies, and does not know where a selector is used.
+//
+// Spec: Jakarta Messaging 3.1, 3.8.1.
+package selector
+
+import (
+	"fmt"
+	"strings"
+	"unicode/utf8"
+)
+
+const (
+	// maxLength limits a selector as it is given and as String returns it, in bytes.
+	maxLength = 64 << 10
+	// maxDepth limits the levels of operators within operators. A run of AND, or of OR, is one level.
+	maxDepth = 100
+)
+
+// A Selector is a parsed condition. It does not change, so any number of goroutines may use it. A nil Selector matches
+// every message.
+type Selector struct {
+	root    *node
+	text    string // canonical
+	convert bool   // it begins with convertPrefix
+	history bool
+}
+
+// A Message is the part of a message that a Selector can ask about. Match keeps no reference to it.
+type Message struct {
+	Address     []byte // as amqp.Message.Address: exchange and routing key
+	Header      []byte // as amqp.Message.Header: the payload of the content header
+	Redelivered bool
+	Deliveries  uint32 // so far; JMSXDeliveryCount is one more
+}
+
+// Match reports whether the condition is true for m, rather than false or unknown. It does not allocate. At worst its
+// time is proportional to the length of the selector times that of the header. Fields after a malformed part of the
+// header count as missing.
+func (s *Selector) Match(m *Message) bool {
+	if s == nil {
+		return true
+	}
+	e := evaluation{m: m, convert: s.convert}
+	return e.test(s.root) == yes
+}
+
+// String returns the canonical text, which Parse reads as the same selector; "" for nil. Spacing, the case of keywords,
+// redundant parentheses, the notation of numbers and the order within an IN list make no difference to it.
+func (s *Selector) String() string {
+	if s == nil {
+		return ""
+	}
+	return s.text
+}
+
+// AsksHistory reports whether s names JMSRedelivered or JMSXDeliveryCount. Only then can its answer for one message
+// change.
+func (s *Selector) AsksHistory() bool { return s != nil && s.history }
+
+// A mistake is a reason to refuse a selector. The parsers panic with it, and compile recovers.
+type mistake struct {
+	at  int // offset in the text, in bytes
+	why string
+}
+
+func refuse(at int, format string, args ...any) { panic(mistake{at, fmt.Sprintf(format, args...)}) }
+
+// compile does what Parse and ParseTerm have in common. parse fills in the root.
+func compile(text string, parse func(*Selector)) (s *Selector, err error) {
+	if len(text) > maxLength {
+		return nil, fmt.Errorf("it has %d bytes, and the limit is %d", len(text), maxLength)
+	}
+	if strings.Trim(text, spaces) == "" {
+		return nil, nil
+	}
+	defer func() {
+		switch m := recover().(type) {
+		case nil:
+		case mistake:
+			s, err = nil, fmt.Errorf("%s: %s", place(text, m.at), m.why)
+		default:
+			panic(m)
+		}
+	}()
+	for at, r := range text {
+		if r == utf8.RuneError && !strings.HasPrefix(text[at:], "\uFFFD") {
+			refuse(at, "this is not UTF-8")
+		}
+	}
+	s = new(Selector)
+	parse(s)
+	needCondition(s.root)
+	var b []byte
+	if s.convert {
+		b = append(b, convertPrefix...)
+	}
+	if b = s.root.appendText(b); len(b) > maxLength {
+		return nil, fmt.Errorf("it has %d bytes in its canonical form, and the limit is %d", len(b), maxLength)
+	}
+	s.text, s.history = string(b), s.root.asksHistory()
+	return s, nil
+}
+
+// place describes an offset in text. Columns count characters from 1, across line ends. The excerpt is short, so that
+// the whole error fits in the 255 bytes of an AMQP reply.
+func place(text string, at int) string {
+	column := utf8.RuneCountInString(text[:at]) + 1
+	if at == len(text) {
+		return fmt.Sprintf("column %d, at the end", column)
+	}
+	const excerpt = 16 // bytes
+	rest := text[at:]
+	for i := range rest {
+		if i >= excerpt {
+			return fmt.Sprintf("column %d, at %q...", column, rest[:i])
+		}
+	}
+	return fmt.Sprintf("column %d, at %q", column, rest)
+}

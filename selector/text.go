@@ -1,0 +1,88 @@
+package selector
+
+import (
+	"bytes"
+	"strconv"
+	"strings"
+)
+
+// appendText appends the canonical text of n.
+func (n *node) appendText(b []byte) []byte {
+	word, level := operators[n.op].text, operators[n.op].level
+	switch n.op {
+	case opLiteral:
+		return n.literal.appendText(b)
+	case opName:
+		if isPlainName(n.name) {
+			return append(b, n.name...)
+		}
+		return appendQuoted(b, n.name, `"`)
+	case opNot:
+		return n.args[0].appendAt(append(b, "NOT "...), level)
+	case opPlus, opMinus:
+		return n.args[0].appendAt(append(b, word...), level)
+	}
+
+	// Comparisons do not chain; the others group from the left.
+	if level == levelComparison {
+		b = n.args[0].appendAt(b, level+1)
+	} else {
+		b = n.args[0].appendAt(b, level)
+	}
+	switch {
+	case n.negated && n.op == opIsNull:
+		word = "IS NOT NULL"
+	case n.negated:
+		word = "NOT " + word
+	}
+	switch n.op {
+	case opIsNull:
+		return append(b, " "+word...)
+	case opLike:
+		return n.pattern.appendText(append(b, " "+word+" "...))
+	case opIn:
+		before := " " + word + " ("
+		for _, s := range n.list.sorted {
+			b, before = appendQuoted(append(b, before...), s, "'"), ", "
+		}
+		return append(b, ')')
+	}
+	for _, a := range n.args[1:] {
+		b = a.appendAt(append(b, " "+word+" "...), level+1)
+		if n.op == opBetween {
+			word = "AND"
+		}
+	}
+	return b
+}
+
+// appendAt appends n, in parentheses if it binds more weakly than level.
+func (n *node) appendAt(b []byte, level int) []byte {
+	if operators[n.op].level < level {
+		return append(n.appendText(append(b, '(')), ')')
+	}
+	return n.appendText(b)
+}
+
+func (v value) appendText(b []byte) []byte {
+	switch v.kind {
+	case text:
+		return appendQuoted(b, string(v.text), "'")
+	case whole:
+		return strconv.AppendInt(b, v.n, 10)
+	case fraction:
+		start := len(b)
+		if b = strconv.AppendFloat(b, v.float(), 'G', -1, 64); !bytes.ContainsAny(b[start:], ".E") {
+			b = append(b, ".0"...)
+		}
+		return b
+	}
+	if v.n != 0 {
+		return append(b, "TRUE"...)
+	}
+	return append(b, "FALSE"...)
+}
+
+func appendQuoted(b []byte, s, quote string) []byte {
+	return append(b, quote+strings.ReplaceAll(s, quote, quote+quote)+quote...)
+}
