@@ -55,7 +55,7 @@ func (s *state) claim() {
 		} else {
 			next = l.cold.first
 		}
-		next = max(next, s.shelf.out)
+		next = max(next, s.shelf.out, s.selections.furthest())
 		if s.order != nil {
 			next = max(next, slices.Max(s.order.cursors))
 		}

@@ -121,13 +121,14 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 // wentOut records that a message which had to wait is now delivered and not yet settled, so that it is marked as
 // redelivered after a restart.
 //
-// Usually one position in the log covers all such messages. But it would also cover older messages of lower priorities
-// that still wait, so a message that overtakes any gets a delivery count instead. Queues with mirrors or a delivery
-// limit always use the position, because claims and ended depend on it.
+// Usually one position in the log covers all such messages. But it would also cover older messages that still wait, for
+// their lower priority or because no consumer selects them, so a message that may overtake any gets a delivery count
+// instead. Queues with mirrors or a delivery limit always use the position, because claims and ended depend on it.
 func (s *state) wentOut(it *item) {
 	switch {
 	case !it.logged:
-	case s.shelf.levels != nil && s.ready.below(int(it.level)) >= 0 && !s.disk.committed && s.set.DeliveryLimit < 0:
+	case (s.selecting() || s.shelf.levels != nil && s.ready.below(int(it.level)) >= 0) &&
+		!s.disk.committed && s.set.DeliveryLimit < 0:
 		if it.deliveries == 0 {
 			s.setDeliveries(it, 1)
 		}
@@ -180,8 +181,13 @@ func (s *state) freeze(now int64, m *amqp.Message, it item) {
 
 // leaveCold appends a message that is already in the log to the cold part of its level.
 func (s *state) leaveCold(now int64, m *amqp.Message, it *item) {
+	selected := s.selecting() && s.order == nil && s.siftCold(m, *it)
 	c := s.coldFrom(it.level, it.seq)
-	c.last = it.seq
+	if c.last = it.seq; selected && (c.picks.bytes < hotMin || c.picks.bytes < hotMax && !s.depot.cache.Full()) {
+		pick := *it
+		pick.msg = s.adopt(m)
+		c.picks.put(pick)
+	}
 	c.count(it, m, 1)
 	if v := s.shelf.levels; v != nil {
 		v.put(it.seq, it.level)
@@ -269,6 +275,7 @@ func (s *state) resolve(now int64, upTo uint64, ok bool, out *effects) {
 				s.tally(uint8(l))
 			}
 		}
+		s.reconsider()
 		s.wake()
 	}
 	sh.pending.answer(upTo, ok, out)
@@ -356,6 +363,8 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 		s.expired(now, c, r.seqs, list, q)
 	case r.purpose == toScan:
 		s.scanned(level, c, r, list, next, q)
+	case r.purpose == toSift:
+		s.sifted(level, c, r, list, next, q)
 	default:
 		s.picked(c, r, list, q, func(*item) bool { return true })
 	}
@@ -363,7 +372,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	if fresh {
 		c.unread()
 		// Messages that came back during the read were copied. Reads for picks limit the copies when they begin.
-		if s.order == nil || r.purpose == toThaw && c.picks.bytes > hotMax {
+		if !s.overtaking() || r.purpose == toThaw && c.picks.bytes > hotMax {
 			c.picks.clear()
 		}
 		s.tally(level)
@@ -444,6 +453,7 @@ func (sh *shelf) wasOut(rec *store.Message) bool {
 // lost reports n messages that could not be read, if there are any.
 func (q *Queue) lost(n int) {
 	if n > 0 {
+		q.state.reconsider()
 		q.owner.Lost(q, n)
 	}
 }

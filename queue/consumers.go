@@ -47,6 +47,14 @@ func (cs *consumers) enter(c *Consumer) {
 	g.last = c
 }
 
+// enterFirst returns c, which turn has removed, to the front of its group's list.
+func (cs *consumers) enterFirst(c *Consumer) {
+	g := c.group
+	if c.ready, c.next, g.first = true, g.first, c; g.last == nil {
+		g.last = c
+	}
+}
+
 // leave removes c from its group's list.
 func (cs *consumers) leave(c *Consumer) {
 	if !c.ready {
@@ -212,6 +220,7 @@ func (s *state) consume(c *Consumer) error {
 		return amqp.Errorf(amqp.AccessRefused, "%s in exclusive use", s.cfg)
 	}
 	s.enlist(c)
+	s.openSelection(c)
 	s.consumers.enter(c)
 	s.dirty = true
 	return nil
@@ -235,6 +244,7 @@ func (s *state) cancel(now int64, c *Consumer) (last bool) {
 		return false
 	}
 	s.consumers.remove(c)
+	s.closeSelection(c)
 	c.member.consumers--
 	s.forget(c.member)
 	s.lastUsed = now

@@ -71,7 +71,10 @@ func (a *away) begin(c *Consumer, number uint64) {
 		Consumer: f.number,
 		Number:   number,
 		Amount:   uint64(max(c.Prefetch, 0)),
-		More:     &note.More{Tag: c.Tag, Priority: c.Priority, Held: c.unacked, Credit: f.allowed},
+		More: &note.More{
+			Tag: c.Tag, Priority: c.Priority, Held: c.unacked, Credit: f.allowed,
+			Selector: []byte(selectorText(c.Args)),
+		},
 	})
 }
 

@@ -391,7 +391,10 @@ func (g *Guest) consume(n *note.Note) {
 		Priority: more.Priority, queue: g.q, far: &far{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
-	err := g.q.state.consume(c)
+	sel, err := g.q.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
+	if c.selector = sel; err == nil {
+		err = g.q.state.consume(c)
+	}
 	if err == nil {
 		if g.consumers == nil {
 			g.consumers = map[uint32]*Consumer{}

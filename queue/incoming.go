@@ -163,12 +163,12 @@ func (s *state) enter(now int64, it item, out *effects) {
 		s.pump(now, out) // earlier events may have made room for it
 	}
 	if key := keyID(0); s.total() == 0 && s.mayDeliver(&it) && (s.order == nil || s.order.admits(it.msg, &key)) {
-		if c := s.nextConsumer(out); c != nil {
+		if c := s.consumerFor(&it, out); c != nil {
 			s.holdKey(s.send(c, &it, true, out), key, c)
 			return
 		}
 	}
-	s.dirty = s.dirty || s.order != nil // it may pass the messages of other keys
+	s.dirty = s.dirty || s.overtaking() // it may pass other messages
 	if s.freezes(it.msg, it.level) {
 		s.leaveCold(now, it.msg, &it)
 		it.msg.Release(1)

@@ -109,6 +109,7 @@ func (q *Queue) serve(now int64, st Storage) {
 			continue
 		}
 		c.far, c.room, c.starved = nil, 0, false
+		s.openSelection(c)
 		c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
 		s.consumers.enter(c)
 	}
@@ -184,10 +185,10 @@ func (q *Queue) cease(now int64) {
 		s.order.forgetBacklogs()
 		s.order = nil // the deliveries still know their keys
 	}
-	s.consumers.starved = nil
+	s.consumers.starved, s.selections = nil, selections{}
 	for _, c := range s.consumers.all {
 		s.consumers.leave(c)
-		c.starved, c.blocked, c.room = false, false, 0
+		c.starved, c.blocked, c.room, c.selection = false, false, 0, nil
 		a.name(c)
 		a.register(c)
 	}

@@ -24,8 +24,9 @@ type live struct {
 	from     *store.Origin // record on disk that the current message replaces, if it came from another queue
 	id       identity      // of the current message
 
-	consumers consumers
-	members   map[Session]*member
+	consumers  consumers
+	selections selections
+	members    map[Session]*member
 
 	dirty   bool // deliveries may have become possible: call pump
 	redone  bool // another node may have delivered the current message

@@ -13,6 +13,7 @@ type Counters struct {
 
 	DiskReads, DiskWrites uint64 // messages that were read from the log, or written to it
 	Duplicates            uint64 // publishes that were left out because the queue knew their ids; not part of Published
+	Examined              uint64 // evaluations of consumers' selectors
 
 	// Messages of a stream that consumers have missed, counted for each consumer: retention had removed them, or they
 	// were unreadable on all nodes.

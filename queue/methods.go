@@ -46,6 +46,10 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 // Consume adds c. It calls started before the first delivery, so anything that started sends to the client precedes the
 // deliveries. The error is for the client.
 func (q *Queue) Consume(c *Consumer, started func()) error {
+	var err error
+	if c.selector, err = q.parseSelector(c.Args); err != nil {
+		return err
+	}
 	c.queue = q
 	if st := q.stream(); st != nil {
 		return st.consume(c, started)

@@ -18,6 +18,8 @@ type order struct {
 	keyless key      // the messages without a key, which never occupy it
 	cursors []uint64 // by level: lowest number that is not in a backlog yet
 	waiting int      // numbers in all backlogs
+	parked  int      // keys, see selection_order.go
+	passed  bool     // some message was passed over since the cursors began
 
 	free     keyHeap         // keys whose next message may go to any consumer
 	owners   []*Consumer     // consumers that may have both room and keys with a next message for them
@@ -54,6 +56,7 @@ func (s *state) regroup() {
 		old.forgetBacklogs()
 	}
 	s.order = o
+	s.selections.reset()
 	if s.wake(); o == nil {
 		return
 	}
@@ -117,8 +120,12 @@ func (o *order) key(id keyID) *key {
 
 // schedule puts a key that has changed into the heap where it belongs, or forgets it if it is no longer in use.
 func (o *order) schedule(k *key) {
+	if k.parked.Seq != 0 && (len(k.backlogs) == 0 || k.unsettled+k.delayed > 0 || k.head() != k.parked) {
+		k.parked = Place{}
+		o.parked--
+	}
 	switch c := k.owner; {
-	case len(k.backlogs) == 0 || k.delayed > 0:
+	case len(k.backlogs) == 0 || k.delayed > 0 || k.parked.Seq != 0:
 		k.move(nil)
 	case k.unsettled == 0:
 		k.move(&o.free)
@@ -273,12 +280,22 @@ func (s *state) pumpByKey(now int64, out *effects) {
 			return
 		}
 		c := k.owner
-		if c == nil {
-			c = s.nextConsumer(out)
-		} else if s.consumers.leave(c); !s.hasRoom(c, out) {
+		switch {
+		case c == nil:
+			c = s.consumerFor(&it, out)
+		case !s.selects(c.selection, &it): // another consumer may get it when the earlier ones are settled
+			k.owner = nil
+			s.order.schedule(k)
 			continue
+		default:
+			if s.consumers.leave(c); !s.hasRoom(c, out) {
+				continue
+			}
 		}
 		if c == nil {
+			if s.consumers.open(false) && s.passOver(k, &it) {
+				continue
+			}
 			return
 		}
 		s.takeFirst(k, &it)

@@ -64,10 +64,11 @@ type key struct {
 	backlogs []backlog // the ready messages that the cursors have passed, by descending level; no backlog is empty
 	one      [1]backlog
 
-	first Place    // of the next message, while the key is in a heap
-	heap  *keyHeap // nil if no message of the key may be delivered now
-	at    int      // index in heap
-	next  *key     // in the list of unused keys
+	parked Place    // of its first message, while that waits for a consumer which selects it; else Seq is 0
+	first  Place    // of the next message, while the key is in a heap
+	heap   *keyHeap // nil if no message of the key may be delivered now
+	at     int      // index in heap
+	next   *key     // in the list of unused keys
 }
 
 // A backlog holds the numbers of a key's waiting messages of one level. Some may have left the queue meanwhile.
@@ -91,6 +92,9 @@ func (k *key) backlog(level uint8) *backlog {
 	}
 	return &k.backlogs[i]
 }
+
+// head returns the place of the first of the key's waiting messages.
+func (k *key) head() Place { return Place{k.backlogs[0].level, k.backlogs[0].peek()} }
 
 // pop removes the first of the key's waiting messages.
 func (k *key) pop() {
@@ -116,7 +120,7 @@ func (k *key) move(h *keyHeap) {
 	if h == nil {
 		return
 	}
-	k.first = Place{k.backlogs[0].level, k.backlogs[0].peek()}
+	k.first = k.head()
 	if k.heap == nil {
 		k.heap = h
 		heap.Push(h, k)

@@ -39,7 +39,7 @@ var keyRules = []struct{ name, invariant, file, text, switched string }{
 		"if ON { $ } else { d.msg.Release(1); s.done(&d.item) }"},
 	{"a returned message is lined up", "stuck|order", "state.go", "s.lineUp(&it)", ifOn},
 	{"an owner with room is offered more", "stuck", "consumers.go", "s.order.offer(c)", ifOn},
-	{"a new message may pass", "stuck", "state.go", "s.dirty = s.dirty || s.order != nil", ifOn},
+	{"a new message may pass", "stuck", "state.go", "s.dirty = s.dirty || s.overtaking()", ifOn},
 	{"other nodes release their keys", "stuck", "front.go", "d.seq == 0 && d.key != 0", "$ && ON"},
 	{"an unused key is forgotten", "leaked", "order.go", "k.unsettled > 0 || k.id == 0", "$ || !ON"},
 	{"an owner is listed once", "leaked", "order.go", "!c.offered", "($ || !ON)"},

@@ -142,7 +142,9 @@ func (s *state) picked(c *cold, r *read, list []store.Message, q *Queue, wanted 
 			continue
 		}
 		read := it.msg
-		if wanted(&it) && c.picks.items[it.seq].msg == nil { // a requeued copy has the newer delivery count
+		if known := c.picks.items[it.seq]; known.msg != nil { // a requeued copy has the newer delivery count
+			wanted(&known)
+		} else if wanted(&it) {
 			it.msg = s.adopt(read) // or a few messages would retain the memory of the whole read
 			c.picks.put(it)
 		}

@@ -118,11 +118,14 @@ func (s *state) crowded() bool {
 }
 
 // passes reports whether due messages are needed although memory is crowded: with order by key the messages there may
-// all be waiting for their keys. Due messages get as much room again. Beyond that they are read only for a client that
-// has found nothing else, and only if they hold their keys: others may all belong to one key that is busy.
+// all be waiting for their keys, and with selectors no consumer may want them. Due messages get as much room again.
+// Beyond that they are read for selecting consumers while the cache has room. With order by key they are read only for
+// a client that has found nothing else, and only if they hold their keys: others may all belong to one key that is
+// busy.
 func (s *state) passes() bool {
 	o := s.order
-	return o != nil && (s.hot() < 2*hotMax || o.lacking && !o.RetryPass)
+	return s.overtaking() && s.hot() < 2*hotMax || o != nil && o.lacking && !o.RetryPass ||
+		s.selecting() && !s.depot.cache.Full()
 }
 
 // retryRead makes the messages that were read ready. A requested number that is missing before the end of list belongs

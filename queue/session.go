@@ -3,6 +3,7 @@ package queue
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/selector"
 )
 
 // A Session is a queue's interface to a channel. The queue's runner calls its methods. They hold a lock only briefly,
@@ -78,21 +79,23 @@ type Consumer struct {
 
 	// owned by the queue's runner
 
-	queue   *Queue
-	member  *member
-	group   *group
-	unacked int
-	room    int // bytes that this batch may still deliver without asking the session
-	batch   []Delivery
-	blocked bool // gets no turns: its prefetch is used up, or it is starved
-	starved bool // its session had no room or no prefetch place for it
-	gone    bool // it was cancelled
-	ready   bool // it is in its group's list of ready consumers
-	offered bool // it is in order.owners
-	next    *Consumer
-	keys    keyHeap // keys that it owns and that have another message for it
-	reader  *reader // nil unless queue is a stream, which uses no other field
-	far     *far    // nil unless c's client and the queue are on different nodes
+	queue     *Queue
+	member    *member
+	group     *group
+	unacked   int
+	room      int // bytes that this batch may still deliver without asking the session
+	batch     []Delivery
+	blocked   bool // gets no turns: its prefetch is used up, or it is starved
+	starved   bool // its session had no room or no prefetch place for it
+	gone      bool // it was cancelled
+	ready     bool // it is in its group's list of ready consumers
+	offered   bool // it is in order.owners
+	next      *Consumer
+	keys      keyHeap            // keys that it owns and that have another message for it
+	selector  *selector.Selector // nil: it takes any message
+	selection *selection         // nil without a selector, or unless this node serves the queue
+	reader    *reader            // nil unless queue is a stream, which uses no other field
+	far       *far               // nil unless c's client and the queue are on different nodes
 }
 
 // Queue returns the queue that c consumes from.

@@ -106,6 +106,7 @@ const (
 	toThaw   purpose = iota // move the beginning to the hot part
 	toExpire                // drop the messages
 	toScan                  // find their keys
+	toSift                  // find those that consumers select
 	toPick                  // deliver them out of turn
 )
 

@@ -87,7 +87,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	out.traceStep(m, trace.Queued)
 	result := accepted
 	if key := keyID(0); s.total() == 0 && (s.order == nil || s.order.admits(m, &key)) {
-		if c := s.nextConsumer(out); c != nil {
+		if c := s.consumerFor(&it, out); c != nil {
 			if !c.NoAck {
 				it.msg = s.adopt(m)
 				if s.keeps(m) {
@@ -100,7 +100,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 			return result
 		}
 	}
-	s.dirty = s.dirty || s.order != nil // it may pass the messages of other keys
+	s.dirty = s.dirty || s.overtaking() // it may pass other messages
 	if s.keeps(m) {
 		result = pending
 	}
@@ -196,8 +196,8 @@ func (s *state) pump(now int64, out *effects) {
 			s.drop(it, why, out)
 			continue
 		}
-		if s.order != nil {
-			s.pumpByKey(now, out)
+		if s.overtaking() {
+			s.pumpOvertaking(now, out)
 			return
 		}
 		if !s.mayDeliver(p) {
@@ -210,8 +210,18 @@ func (s *state) pump(now int64, out *effects) {
 		s.ready.pop(&it)
 		s.send(c, &it, true, out)
 	}
-	if s.order != nil && s.disk.n > 0 {
-		s.pumpByKey(now, out) // the head need not be read first
+	if s.disk.n > 0 && s.overtaking() {
+		s.pumpOvertaking(now, out) // the head need not be read first
+	}
+}
+
+// pumpOvertaking is pump for a queue whose messages may overtake each other.
+func (s *state) pumpOvertaking(now int64, out *effects) {
+	if s.selecting() {
+		s.pumpSelected(now, out)
+	}
+	if s.order != nil {
+		s.pumpByKey(now, out)
 	}
 }
 
@@ -254,6 +264,7 @@ func (s *state) drop(it item, why Reason, out *effects) {
 		it.msg.Release(1)
 		return
 	}
+	s.order.unpark(&it)
 	s.died(why)
 	out.traceStep(it.msg, trace.What(why))
 	if !s.set.DeadLetter {
@@ -379,10 +390,11 @@ func (s *state) restore(now int64, it item) {
 	if o := s.order; o != nil && it.seq < o.cursors[it.level] {
 		s.lineUp(&it)
 	}
+	s.siftAgain(&it)
 	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
 		delete(c.detached, it.seq)
 		c.count(&it, it.msg, 1)
-		if s.tally(it.level); s.order != nil || c.reading != nil { // that read may miss the new delivery count
+		if s.tally(it.level); s.overtaking() || c.reading != nil { // that read may miss the new delivery count
 			if c.reading == nil && c.picks.bytes > hotMax {
 				c.picks.clear()
 			}
@@ -416,6 +428,9 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 		if s.disk.overdue {
 			s.fetch(now, q)
 		}
+	}
+	if s.selecting() || s.selections.idle != nil {
+		s.tendSelections(q)
 	}
 	if s.order != nil {
 		if s.readWanted(q); s.total() == 0 {
@@ -482,12 +497,14 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 // takeNext removes the message for a basic.get, and returns the ID of its key. If there is none, waits reports whether
 // one has to be read or claimed first.
 func (s *state) takeNext(now int64, it *item, out *effects) (key keyID, ok, waits bool) {
-	if s.order == nil {
-		if first := s.ready.peek(); first == nil || !s.mayDeliver(first) {
-			return 0, false, s.total() > 0
-		}
-		s.ready.pop(it)
-		return 0, true, false
+	s.selections.round++
+	plain := s.selections.plain
+	found := s.nextFor(now, plain, it, out)
+	if found == present {
+		return s.takeSelected(plain, it), true, false
+	}
+	if found == unread || s.order == nil {
+		return 0, false, found == unread
 	}
 	k, waits := s.choose(now, false, it, out)
 	if k == nil {
@@ -510,7 +527,7 @@ func (s *state) purge() int {
 	}
 	s.empty(func(it *item) { s.done(it) })
 	s.unqueuePurged()
-	s.wake()
+	s.startOver()
 	return n
 }
 
@@ -563,7 +580,7 @@ func (s *state) close() []*Consumer {
 	}
 	s.arena.Shrink()
 	s.final = deleted
-	s.members, s.order = nil, nil
+	s.members, s.order, s.selections = nil, nil, selections{}
 	all := s.consumers.all
 	s.consumers = consumers{}
 	return all

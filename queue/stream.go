@@ -102,6 +102,7 @@ type tally struct {
 	Consumers                                  int
 	Delivered, Acked, Read, Overtaken, Skipped uint64
 	DeliveredNoAck                             uint64 // to subscriptions
+	Examined                                   uint64
 }
 
 // contact is the state of a stream that another node serves.
@@ -364,6 +365,7 @@ func (c *Counters) add(t *tally) {
 	c.Delivered += t.Delivered
 	c.DeliveredNoAck += t.DeliveredNoAck
 	c.Acked += t.Acked
+	c.Examined += t.Examined
 	c.DiskReads += t.Read
 	c.Overtaken += t.Overtaken
 	c.Skipped += t.Skipped

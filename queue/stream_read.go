@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/selector"
 )
 
 // Headers of messages in streams, and arguments of their consumers.
@@ -23,11 +25,12 @@ const (
 
 // A reader is a consumer or a subscription of a stream.
 type reader struct {
-	c        *Consumer
-	sub      *Subscription // in place of c
-	filter   *filter       // nil: all messages
-	progress *progress     // nil unless c is in a group
-	shown    atomic.Uint64 // cursor.offset, for other goroutines
+	c          *Consumer
+	sub        *Subscription // in place of c
+	filter     *filter       // nil: all messages
+	asksOffset bool          // the selector of c may name x-stream-offset
+	progress   *progress     // nil unless c is in a group
+	shown      atomic.Uint64 // cursor.offset, for other goroutines
 
 	cursor
 	at      int    // bytes of chunk seq that it has passed
@@ -129,7 +132,7 @@ func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
 			return nil, start, q.errArgument(offsetHeader, reason)
 		}
 	}
-	r = &reader{c: c, credit: c.Prefetch}
+	r = &reader{c: c, credit: c.Prefetch, asksOffset: strings.Contains(c.selector.String(), offsetHeader)}
 	if r.filter, err = q.parseFilter(c.Args); err == nil {
 		err = q.checkArguments(c.Args)
 	}
@@ -348,7 +351,7 @@ func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait 
 	v.room, r.room = r.room, 0
 	if p := r.progress; p != nil && !p.reading {
 		return forElection
-	} else if p != nil && r.filter != nil {
+	} else if p != nil && (r.filter != nil || r.c.selector != nil) {
 		st.progressed(now) // it may pass messages without a delivery
 	}
 	defer st.flush(r, v, out)
@@ -441,7 +444,7 @@ func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) boo
 		offset := c.Offset + uint64(r.passed)
 		if offset >= r.offset && e.Absent() {
 			st.tally.Skipped++
-		} else if offset >= r.offset && filter.matches(e.Header) {
+		} else if offset >= r.offset && filter.matches(e.Header) && st.selects(r.c, &e, offset, v) {
 			if v.room <= 0 || len(v.batch) == len(v.messages) {
 				st.flush(r, v, out)
 				if v.room = r.c.Session.Room(r.c); v.room <= 0 {
@@ -461,4 +464,19 @@ func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) boo
 		r.seq, r.at, r.passed = r.seq+1, 0, 0
 	}
 	return true
+}
+
+// selects reports whether the selector of c, if any, selects the message at an offset. It sees the message as the
+// consumer would, with the header x-stream-offset.
+func (st *stream) selects(c *Consumer, e *chunk.Entry, offset uint64, v *views) bool {
+	if c.selector == nil {
+		return true
+	}
+	st.tally.Examined++
+	m, from := selector.Message{Address: e.Address, Header: e.Header}, len(v.headers)
+	if c.reader.asksOffset {
+		v.headers = amqp.AppendHeaderWith(v.headers, e.Header, offsetHeader, int64(offset))
+		m.Header, v.headers = v.headers[from:], v.headers[:from]
+	}
+	return c.selector.Match(&m)
 }

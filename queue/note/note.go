@@ -154,6 +154,7 @@ type More struct {
 	Priority int32  `json:",omitempty"`
 	Held     int    `json:",omitempty"` // earlier deliveries that count for the consumer's prefetch
 	Credit   uint64 `json:",omitempty"` // initial credit, see the kind Credit
+	Selector []byte `json:",omitempty"` // its literals need not be UTF-8
 
 	Name      []byte `json:",omitempty"` // of a mark or a group; not a string, because it need not be UTF-8
 	Partition int    `json:",omitempty"` // see queue.Member

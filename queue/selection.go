@@ -1,0 +1,461 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/selector"
+)
+
+// selectorArgument is the argument of basic.consume with the consumer's selector.
+const selectorArgument = "x-selector"
+
+// A selection is the state that the consumers with one selector share. Its cursors run over the ready messages, but
+// only as far as these consumers have room, so it looks at each message once. The messages that it passes stay where
+// they are, see pick.go. With order by key it has no cursors of its own: see selection_order.go.
+type selection struct {
+	selector  *selector.Selector
+	text      string // canonical
+	consumers int
+	sieves    []sieve // by level
+	examined  uint64  // messages that it has looked at
+
+	wanted Place  // of a message that has to be read; Seq is 0 if there is none
+	readAt uint64 // selections.round of the last read for it
+	dryAt  uint64 // last selections.round in which it had no message
+
+	last    item // the last message that it has looked at, without msg
+	matched bool // the result for last
+}
+
+// A sieve is a selection's progress in one level.
+type sieve struct {
+	cursor  uint64  // lowest number that it has not looked at
+	matches numbers // selected messages below cursor. Some may have left the queue meanwhile
+}
+
+// selections holds the selections of a queue that this node serves.
+type selections struct {
+	used  []*selection // have consumers
+	idle  []*selection // wait for a consumer to come back, oldest first
+	plain *selection   // for the clients without a selector; nil unless order by key needs it
+
+	round uint64      // counts the pumps
+	spent int         // messages that were looked at in this batch
+	aside []*Consumer // scratch: consumers that have left their lists for a moment
+}
+
+const (
+	idleSelectionsMax = 16
+	examineMax        = 8192 // messages in memory that one batch looks at, so that other clients get their turn
+)
+
+// parseSelector returns the selector in a consumer's arguments; nil if there is none.
+func (q *Queue) parseSelector(args amqp.Table) (*selector.Selector, error) {
+	v, _ := args.Lookup(selectorArgument)
+	text, ok := v.(string)
+	if !ok && v != nil {
+		return nil, q.errArgument(selectorArgument, "{unacceptable_type,"+amqp.TypeName(v)+"}")
+	}
+	sel, err := selector.Parse(text)
+	if err != nil {
+		return nil, q.errArgument(selectorArgument, err.Error())
+	}
+	return sel, nil
+}
+
+// selectorText returns the selector in a consumer's arguments as the client wrote it. The canonical text may exceed the
+// limit on its length.
+func selectorText(args amqp.Table) string {
+	v, _ := args.Lookup(selectorArgument)
+	text, _ := v.(string)
+	return text
+}
+
+// selecting reports whether any consumer has a selector.
+func (s *state) selecting() bool { return len(s.selections.used) > 0 }
+
+// overtaking reports whether messages may be delivered from other places than the head of the queue.
+func (s *state) overtaking() bool { return s.order != nil || s.selecting() }
+
+func (s *state) newSelection(sel *selector.Selector) *selection {
+	return &selection{selector: sel, text: sel.String(), sieves: make([]sieve, len(s.ready.levels))}
+}
+
+// openSelection gives c the selection for its selector, if it has one.
+func (s *state) openSelection(c *Consumer) {
+	if c.selector == nil {
+		return
+	}
+	all, text := &s.selections, c.selector.String()
+	same := func(sel *selection) bool { return sel.text == text }
+	if i := slices.IndexFunc(all.used, same); i >= 0 {
+		c.selection = all.used[i]
+		c.selection.consumers++
+		return
+	}
+	if i := slices.IndexFunc(all.idle, same); i >= 0 {
+		c.selection = all.idle[i]
+		all.idle = slices.Delete(all.idle, i, i+1)
+	} else {
+		c.selection = s.newSelection(c.selector)
+	}
+	c.selection.consumers++
+	all.used = append(all.used, c.selection)
+	s.reconsider()
+}
+
+// closeSelection undoes openSelection.
+func (s *state) closeSelection(c *Consumer) {
+	all, sel := &s.selections, c.selection
+	if c.selection = nil; sel == nil {
+		return
+	}
+	if sel.consumers--; sel.consumers > 0 {
+		return
+	}
+	all.used = slices.DeleteFunc(all.used, func(o *selection) bool { return o == sel })
+	if s.order == nil {
+		all.idle = append(slices.Delete(all.idle, 0, len(all.idle)/idleSelectionsMax), sel)
+	} else if len(all.used) == 0 {
+		s.reconsider()
+	}
+}
+
+// reset makes the selections look at all messages again.
+func (all *selections) reset() {
+	all.idle, all.plain = nil, nil
+	for _, sel := range all.used {
+		clear(sel.sieves)
+		sel.wanted, sel.last = Place{}, item{}
+	}
+}
+
+// selects reports whether sel selects a message. A nil selection selects all.
+func (s *state) selects(sel *selection, it *item) bool {
+	if sel == nil || sel.selector == nil {
+		return true
+	}
+	if l := &sel.last; l.seq != it.seq || l.deliveries != it.deliveries || l.redeliver != it.redeliver {
+		l.seq, l.deliveries, l.redeliver = it.seq, it.deliveries, it.redeliver
+		sel.matched = sel.selector.Match(&selector.Message{
+			Address: it.msg.Address, Header: it.msg.Header, Redelivered: it.redeliver, Deliveries: it.deliveries,
+		})
+		sel.examined++
+		s.count().Examined++
+	}
+	return sel.matched
+}
+
+// consumerFor is like nextConsumer, for the consumers that select a message.
+func (s *state) consumerFor(it *item, out *effects) *Consumer {
+	if !s.selecting() {
+		return s.nextConsumer(out)
+	}
+	defer s.putBack()
+	for {
+		switch c := s.consumers.turn(s.cfg.SingleActive); {
+		case c == nil:
+			return nil
+		case !s.selects(c.selection, it):
+			s.selections.aside = append(s.selections.aside, c)
+		case s.hasRoom(c, out):
+			return c
+		}
+	}
+}
+
+// putBack returns the consumers that were set aside to their lists. They have got nothing, so they keep their turns.
+func (s *state) putBack() {
+	all := &s.selections
+	for _, c := range slices.Backward(all.aside) {
+		s.consumers.enterFirst(c)
+	}
+	clear(all.aside)
+	all.aside = all.aside[:0]
+}
+
+// pumpSelected is pump for a queue with selecting consumers. Each consumer in turn gets the first message that it
+// selects.
+func (s *state) pumpSelected(now int64, out *effects) {
+	all := &s.selections
+	all.round++
+	var it item
+	for c := s.consumers.turn(s.cfg.SingleActive); c != nil; c = s.consumers.turn(s.cfg.SingleActive) {
+		sel := cmp.Or(c.selection, all.plain)
+		if s.nextFor(now, sel, &it, out) != present {
+			all.aside = append(all.aside, c)
+		} else if s.hasRoom(c, out) {
+			key := s.takeSelected(sel, &it)
+			s.holdKey(s.send(c, &it, true, out), key, c)
+		}
+	}
+	s.putBack()
+}
+
+// nextFor finds the message to deliver next to a selection's consumers; sel is nil for those without a selector. If
+// it is present, *it is as for locate. unread means that one may turn up by itself, after a read or a claim.
+func (s *state) nextFor(now int64, sel *selection, it *item, out *effects) presence {
+	switch {
+	case sel == nil && s.order != nil:
+		return absent // no message has been passed over
+	case sel == nil:
+		return s.first(now, it, out)
+	case sel.dryAt == s.selections.round:
+		return absent
+	}
+	found := absent
+	for l := s.ready.top(); l >= 0 && found == absent; l = s.ready.below(l) {
+		found = s.nextIn(now, sel, uint8(l), it, out)
+	}
+	if found == present && !s.mayDeliver(it) {
+		found = unread
+	}
+	if found != present {
+		sel.dryAt = s.selections.round
+	}
+	return found
+}
+
+// first is nextFor for the head of the queue.
+func (s *state) first(now int64, it *item, out *effects) presence {
+	for p := s.ready.peek(); p != nil; p = s.ready.peek() {
+		if why := s.spoilt(now, p); why != "" {
+			s.ready.pop(it)
+			s.drop(*it, why, out)
+			continue
+		}
+		if !s.mayDeliver(p) {
+			break
+		}
+		it.set(p)
+		return present
+	}
+	if s.total() > 0 {
+		return unread
+	}
+	return absent
+}
+
+// nextIn is nextFor for one level.
+func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *effects) presence {
+	v := &sel.sieves[level]
+	for {
+		if v.matches.len() == 0 {
+			if found := s.sift(sel, level); found != present {
+				return found
+			}
+		}
+		p := Place{level, v.matches.peek()}
+		switch found := s.locate(p, it); {
+		case found == unread:
+			sel.wanted = p
+			return unread
+		case found == absent || sel.selector.AsksHistory() && !s.selects(sel, it) || !s.order.offers(it):
+		case s.spoilt(now, it) != "":
+			s.extract(it)
+			s.drop(*it, s.spoilt(now, it), out)
+		default:
+			return present
+		}
+		v.matches.pop()
+	}
+}
+
+// sift moves a selection's cursor past the next match in memory.
+func (s *state) sift(sel *selection, level uint8) presence {
+	if s.order != nil {
+		return absent
+	}
+	v, l := &sel.sieves[level], &s.ready.levels[level]
+	for it := l.seek(v.cursor); it != nil; it = l.seek(v.cursor) {
+		if s.selections.spent >= examineMax {
+			return unread
+		}
+		if v.cursor = it.seq + 1; s.selects(sel, it) {
+			v.matches.add(it.seq)
+			return present
+		}
+		s.selections.spent++
+	}
+	if c := l.cold; c != nil && c.last >= v.cursor {
+		sel.wanted = Place{level, max(c.first, v.cursor)}
+		return unread
+	}
+	return absent
+}
+
+// takeSelected removes the message that nextFor has found, and returns the ID of its key. The caller must make the
+// delivery hold that.
+func (s *state) takeSelected(sel *selection, it *item) keyID {
+	if sel == nil {
+		s.ready.pop(it)
+		return 0
+	}
+	sel.sieves[it.level].matches.pop()
+	s.extract(it)
+	return s.order.unpark(it)
+}
+
+// siftCold lets the selections that have seen all ready messages of a level look at a borrowed one that is about to
+// join its cold part. That saves reading it back.
+func (s *state) siftCold(m *amqp.Message, it item) (selected bool) {
+	l := &s.ready.levels[it.level]
+	it.msg = m
+	for _, sel := range s.selections.used {
+		v := &sel.sieves[it.level]
+		if l.cold != nil && l.cold.last >= v.cursor || l.seek(v.cursor) != nil {
+			continue
+		}
+		if v.cursor = it.seq + 1; s.selects(sel, &it) {
+			v.matches.add(it.seq)
+			selected = true
+		}
+	}
+	return selected
+}
+
+// siftAgain offers a message that has become ready again to the selections that have passed its place.
+func (s *state) siftAgain(it *item) {
+	for _, list := range [...][]*selection{s.selections.used, s.selections.idle} {
+		for _, sel := range list {
+			if v := &sel.sieves[it.level]; it.seq < v.cursor && s.selects(sel, it) {
+				v.matches.add(it.seq)
+			}
+		}
+	}
+}
+
+// tendSelections is called after each batch. It starts the reads that selections wait for, and limits their memory.
+func (s *state) tendSelections(q *Queue) {
+	all := &s.selections
+	if s.total() == 0 {
+		all.idle = nil
+	}
+	if all.spent >= examineMax {
+		q.post(inTurn, func(int64) { s.dirty = true }, nil)
+	}
+	all.spent = 0
+	var next *selection // the one that has waited longest for a read
+	tend := func(sel *selection) {
+		if sel.waiting() > 2*s.total()+1024 { // most of its matches have gone to other consumers
+			clear(sel.sieves)
+			s.reconsider()
+		}
+		if sel.wanted.Seq != 0 && (next == nil || sel.readAt < next.readAt) {
+			next = sel
+		}
+	}
+	for _, sel := range all.used {
+		tend(sel)
+	}
+	if all.plain != nil {
+		tend(all.plain)
+	}
+	all.idle = slices.DeleteFunc(all.idle, func(sel *selection) bool { return sel.waiting() > 2*s.total()+1024 })
+	if next != nil {
+		s.readSelected(next, q)
+	}
+}
+
+// waiting returns the number of matches that the selection knows.
+func (sel *selection) waiting() (n int) {
+	for i := range sel.sieves {
+		n += sel.sieves[i].matches.len()
+	}
+	return n
+}
+
+// readSelected starts reading the message that nextFor has missed, together with others that will be needed soon.
+func (s *state) readSelected(sel *selection, q *Queue) {
+	p := sel.wanted
+	v, c := &sel.sieves[p.Level], s.ready.levels[p.Level].cold
+	if c != nil && c.reading != nil {
+		return // its result makes the queue try again
+	}
+	sel.wanted, sel.readAt = Place{}, s.selections.round
+	switch {
+	case !c.holds(p.Seq):
+		q.post(inTurn, func(int64) { s.wake() }, nil)
+	case p.Seq == c.first && !s.crowded():
+		s.read(p.Level, &read{}, loadBytes, q)
+	case p.Seq >= v.cursor && s.order == nil:
+		s.readPicks(p.Level, &read{purpose: toSift, from: p.Seq}, q)
+	default:
+		seqs := []uint64{p.Seq}
+		v.matches.soon(fetchMax/4, func(seq uint64) {
+			if _, known := c.picks.items[seq]; !known && seq > p.Seq {
+				seqs = append(seqs, seq)
+			}
+		})
+		s.readPicks(p.Level, &read{purpose: toPick, seqs: seqs}, q)
+	}
+}
+
+// sifted moves cursors past the messages that were read from a level's cold part, up to next. One read serves all
+// selections that have got as far as its beginning.
+func (s *state) sifted(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
+	var there []*selection
+	for _, sel := range s.selections.used {
+		at := sel.sieves[level].cursor
+		if max(at, c.first) >= r.from && at < next && s.ready.levels[level].seek(at) == nil && s.order == nil {
+			there = append(there, sel)
+		}
+	}
+	s.picked(c, r, list, q, func(it *item) (selected bool) {
+		for _, sel := range there {
+			if v := &sel.sieves[level]; it.seq >= v.cursor && s.selects(sel, it) {
+				v.matches.add(it.seq)
+				selected = true
+			}
+		}
+		return selected
+	})
+	for _, sel := range there {
+		sel.sieves[level].cursor = next
+	}
+}
+
+// furthest returns the highest number that a selection has looked at, plus one.
+func (all *selections) furthest() (seq uint64) {
+	for _, sel := range all.used {
+		for i := range sel.sieves {
+			seq = max(seq, sel.sieves[i].cursor)
+		}
+	}
+	return seq
+}
+
+// A Selection describes the cost of a selector that consumers of a queue have.
+type Selection struct {
+	Selector  string // canonical text
+	Consumers int
+	Examined  uint64 // messages that it has looked at
+	Matches   int    // selected messages that wait for its consumers, at most
+	Ahead     int    // ready messages that it has not looked at yet, at most
+}
+
+// Selections returns the selectors in use, in the order of their first consumers. The queue must be served by this
+// node. The result is empty for a stream, whose consumers do not share their work.
+func (q *Queue) Selections() (list []Selection, err error) {
+	err = q.here(func(int64) {
+		s := &q.state
+		for _, sel := range s.selections.used {
+			one := Selection{sel.text, sel.consumers, sel.examined, min(sel.waiting(), s.total()), 0}
+			for i := range s.ready.levels {
+				l, cursor := &s.ready.levels[i], sel.sieves[i].cursor
+				if s.order != nil {
+					cursor = s.order.cursors[i]
+				}
+				one.Ahead += min(l.len(), l.n-l.search(cursor)+len(l.returned(cursor)))
+				if c := l.cold; c != nil && c.last >= cursor {
+					one.Ahead += int(min(uint64(c.n), c.last+1-cursor))
+				}
+			}
+			list = append(list, one)
+		}
+	})
+	return list, err
+}

@@ -1,0 +1,80 @@
+package queue
+
+// This file combines selectors with order by key. Only the first message of a free key may be delivered, so the order's
+// cursor proposes the messages, and the selections have none. If no consumer with room selects a proposed message, its
+// key is parked and the message becomes a match of all selections that select it. Later messages of the key wait.
+
+// parkedMax is the number of parked keys at which the order's cursor stops. Each takes about 200 bytes.
+const parkedMax = 1 << 20
+
+// passOver leaves the first message of a free key to the consumers that select it, and reports whether it did.
+func (s *state) passOver(k *key, it *item) bool {
+	o, all := s.order, &s.selections
+	if o.parked >= parkedMax || all.spent >= examineMax {
+		return false
+	}
+	all.spent++
+	if o.passed = true; all.plain == nil {
+		all.plain = s.newSelection(nil)
+	}
+	all.plain.sieves[it.level].matches.add(it.seq)
+	for _, sel := range all.used {
+		if s.selects(sel, it) {
+			sel.sieves[it.level].matches.add(it.seq)
+		}
+	}
+	if k.id == 0 { // nothing has to wait for a message without a key
+		k.pop()
+		o.waiting--
+	} else {
+		k.parked = k.first
+		o.parked++
+	}
+	o.schedule(k)
+	return true
+}
+
+// offers reports whether a message that was passed over may still be delivered. o may be nil.
+func (o *order) offers(it *item) bool {
+	if o == nil {
+		return true
+	}
+	id := o.idOf(it.msg)
+	return id == 0 || o.keys[id] != nil && o.keys[id].parked.Seq == it.seq
+}
+
+// unpark frees the key of a message that has left the ready ones, if it was parked for it, and returns its ID. o may
+// be nil.
+func (o *order) unpark(it *item) keyID {
+	if o == nil || o.parked == 0 {
+		return 0
+	}
+	k := o.keys[o.idOf(it.msg)]
+	if k == nil || k.parked.Seq != it.seq {
+		return 0
+	}
+	id := k.id
+	k.pop()
+	o.waiting--
+	o.schedule(k)
+	return id
+}
+
+// reconsider starts order by key from the head of the queue again, if any message was passed over. That is needed for
+// a new selector, and when messages are gone whose keys are unknown.
+func (s *state) reconsider() {
+	if o := s.order; o != nil && o.passed {
+		s.startOver()
+	}
+}
+
+// startOver resets all cursors that run over the ready messages.
+func (s *state) startOver() {
+	if o := s.order; o != nil {
+		o.forgetBacklogs()
+		clear(o.cursors)
+		o.passed = false
+	}
+	s.selections.reset()
+	s.wake()
+}
