@@ -174,6 +174,10 @@ func (t *Table) destination(b *Binding) (destination, error) {
 	if !ok {
 		return destination{}, amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", b.Destination, t.vhost)
 	}
+	if q.Subscription {
+		return destination{}, amqp.Errorf(amqp.PreconditionFailed,
+			"queue '%s' in vhost '%s' is a subscription: bind its stream instead", q.Name, t.vhost)
+	}
 	return destination{queue: q}, nil
 }
 

@@ -8,11 +8,12 @@ import (
 
 // A Queue is a destination for messages. It belongs to the broker and must not change once it is in a Table.
 type Queue struct {
-	Name    string
-	ID      uint32 // small, and unique among the vhost's present queues: a Router allocates memory up to the largest
-	Durable bool
-	Stream  bool // it can be a partition of a super stream
-	Value   any  // the broker's own data
+	Name         string
+	ID           uint32 // small, and unique among the vhost's present queues: a Router allocates memory up to the largest
+	Durable      bool
+	Stream       bool // it can be a partition of a super stream
+	Subscription bool // it takes no messages, and so no bindings
+	Value        any  // the broker's own data
 }
 
 // A Table is one version of a vhost's exchanges, queues and bindings. It never changes. The methods that make changes

@@ -66,7 +66,7 @@ var conversations atomic.Uint64
 // wait for a limited time.
 func NewAway(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.rules = cfg.Type.rules(q)
+	q.rules = rulesOf(q)
 	q.state = fresh(&q.cfg, set)
 	q.away = newAway(q)
 	return q
@@ -168,7 +168,7 @@ func (a *away) finish(now int64, out *effects) {
 // consumed reports whether the queue has consumers on this node.
 func (a *away) consumed() bool {
 	st := a.q.stream()
-	return len(a.q.state.consumers.all) > 0 || st != nil && (st.readers.n > 0 || st.groups != nil)
+	return len(a.q.state.consumers.all) > 0 || st != nil && (st.readers.n+st.followers() > 0 || st.groups != nil)
 }
 
 // holdsKeys reports whether clients of this node may have deliveries with keys.
@@ -280,7 +280,7 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 				c.far.paused = true
 				a.next(c)
 			}
-		case note.Tail, note.Elected:
+		case note.Tail, note.First, note.Elected:
 			if st := a.q.stream(); st != nil {
 				st.heardLeader(n, out)
 			}

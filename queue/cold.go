@@ -57,7 +57,7 @@ func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s
 
 // keeps reports whether m must be in the log before it is confirmed.
 func (s *state) keeps(m *amqp.Message) bool {
-	return (m.Persistent || s.firm) && s.cfg.Durable && s.depot.open != nil
+	return ((m.Persistent || s.firm) && s.cfg.Durable || s.set.KeepAcked > 0) && s.depot.open != nil
 }
 
 // freezes reports whether a new message of the given level goes to the cold part.
@@ -97,12 +97,13 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	rec.Flags |= flags
 	rec.Stays = s.entersLater()
 	rec.MayWait = s.mayWait && !rec.Stays // or the consumers wait for the log too
+	rec.Stays = rec.Stays || sh.archive != nil
 	if it.redeliver {
 		rec.Flags |= flagOut // another node may have delivered it
 	}
 	if s.firm {
 		rec.Flags |= flagFirm
-	} else if !m.Persistent || !s.cfg.Durable {
+	} else if !m.Persistent && sh.archive == nil || !s.cfg.Durable {
 		rec.Flags |= store.FlagTransient // it is on disk only to save memory
 	}
 	if it.expires != 0 && s.set.ExpireAnywhere {
@@ -150,6 +151,7 @@ func (s *state) done(it *item) {
 func (s *state) doneWith(seq uint64) {
 	level, _ := s.coldLevel(seq) // it may be detached from a cold part
 	s.done(&item{seq: seq, level: level, logged: true})
+	delete(s.shelf.letters, seq)
 }
 
 // coldLevel returns the level whose cold part covers message seq; ok is false if none does. It does not check that the
@@ -222,7 +224,7 @@ func (s *state) tally(level uint8) {
 
 // submit submits the batch's changes to the log. If the disk is behind, it returns a channel for publishers to wait
 // for.
-func (s *state) submit(out *effects) (slow <-chan struct{}) {
+func (s *state) submit(now int64, out *effects) (slow <-chan struct{}) {
 	s.claim()
 	d := &s.disk
 	if items := int64(s.ready.n) * itemOverhead; items != d.counted { // the messages' own memory is counted elsewhere
@@ -239,6 +241,12 @@ func (s *state) submit(out *effects) (slow <-chan struct{}) {
 		sh.log.Delivered(sh.out)
 		sh.outLogged, sh.appended = sh.out, true
 	}
+	if sh.archive != nil && !s.halted {
+		s.tendArchive(now)
+	}
+	if sh.journal != nil {
+		s.writeJournal(now, s.halted)
+	}
 	if !sh.appended {
 		return nil
 	}
@@ -249,6 +257,12 @@ func (s *state) submit(out *effects) (slow <-chan struct{}) {
 // durable confirms the publishes up to upTo if ok, which means that their messages are on disk. Otherwise it refuses
 // them.
 func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *effects) {
+	if s.shelf.journal != nil {
+		if s.resolveJournal(now, upTo, ok); s.cfg.Subscribed != nil { // the numbers are those of records alone
+			s.learnGranted()
+			return
+		}
+	}
 	d := s.dedup
 	if d == nil {
 		s.resolve(now, upTo, ok, out)
@@ -343,7 +357,7 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	if r.seqs == nil {
 		sh.read(level, c, max(c.first, r.from), c.last, maxBytes, done)
 	} else {
-		sh.log.ReadEach(r.seqs, maxBytes, func(list []store.Message, err error) { done(list, 0, err) })
+		sh.log.ReadEach(sh.unhidden(r.seqs), maxBytes, func(list []store.Message, err error) { done(list, 0, err) })
 	}
 }
 
@@ -452,7 +466,11 @@ func (sh *shelf) wasOut(rec *store.Message) bool {
 
 // lost reports n messages that could not be read, if there are any.
 func (q *Queue) lost(n int) {
-	if n > 0 {
+	switch sub := q.subscription(); {
+	case n <= 0:
+	case sub != nil:
+		sub.skipped(n)
+	default:
 		q.state.reconsider()
 		q.owner.Lost(q, n)
 	}
@@ -476,6 +494,7 @@ func (s *state) recover() (unread int) {
 	sh.pending.safe = last
 	found := sh.log.Recovered()
 	s.loadLedger(s.lastUsed, &found)
+	s.loadArchive(s.lastUsed, &found)
 	if found.Messages == 0 {
 		return 0
 	}
@@ -493,7 +512,8 @@ func (s *state) recover() (unread int) {
 		add(0, found.Messages, found.Bytes)
 	} else {
 		sh.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
-			if level := s.ready.level(priority); !s.dedup.isRecord(seq) && sh.levels.put(seq, level) {
+			level := s.ready.level(priority)
+			if !s.dedup.isRecord(seq) && !sh.hidden.has(seq) && sh.levels.put(seq, level) {
 				add(level, 1, bytes)
 			}
 		})

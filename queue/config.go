@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/selector"
 )
 
 // Config is a queue's declaration. It is immutable.
@@ -18,6 +19,7 @@ type Config struct {
 	SingleActive bool
 	MaxPriority  uint8 // x-max-priority; 0: not a priority queue
 	Args         amqp.Table
+	Subscribed   *Subscribed // nil unless it is a subscription
 }
 
 // Overflow is the behaviour of a queue when a new message would exceed a length limit.
@@ -50,10 +52,15 @@ type Settings struct {
 	ExpireAnywhere bool
 	Group          Grouping      // must be zero for a queue with a single active consumer
 	Dedup          Deduplication // must not change
+	// KeepAcked is how long acknowledged messages stay in the log, for Rewind; 0: not at all. All messages are then
+	// stored like persistent ones. It must be 0 for a subscription, like Overflow, ExpireAnywhere and Dedup.
+	KeepAcked time.Duration
+	Selector  *selector.Selector // of a subscription: it passes the other messages
 
 	// Of the other fields a stream obeys MaxBytes, which limits Extent.Bytes, and Flush.
 	MaxAge       time.Duration // of the messages in a stream; 0: no limit
 	SegmentBytes int64         // how far below MaxBytes a stream is cut at most; 0: an eighth of it
+	HoldBytes    int64         // size up to which a stream keeps the messages that subscriptions need; 0: it does not
 }
 
 // NoSettings returns the settings of a queue without arguments and policies.

@@ -280,7 +280,7 @@ func (s *state) loadLedger(now int64, found *store.Found) {
 	if i := l.find(last + 1); i < len(l.records) {
 		l.wrong, end = true, l.records[i].seq
 	}
-	s.replayRecords(now, records)
+	readRecords(log, records, func(body []byte) { d.replay(now, body) })
 	s.scan(max(last, end-min(end, ledgerReach))+1, func(rec *store.Message, m *amqp.Message) {
 		if rec.Flags&flagFirm != 0 {
 			var id identity
@@ -292,14 +292,14 @@ func (s *state) loadLedger(now int64, found *store.Found) {
 	})
 }
 
-// replayRecords reads the records with the given numbers, and applies them.
-func (s *state) replayRecords(now int64, rest []uint64) {
+// readRecords calls f with the body of each readable record with one of the given numbers. It waits for the disk.
+func readRecords(log Log, rest []uint64, f func(body []byte)) {
 	for len(rest) > 0 {
 		last := readNow(func(done func([]store.Message, error)) {
-			s.shelf.log.ReadEach(rest[:min(len(rest), fetchMax)], loadBytes, done)
+			log.ReadEach(rest[:min(len(rest), fetchMax)], loadBytes, done)
 		}, func(rec *store.Message) {
 			if rec.Err == nil {
-				s.dedup.replay(now, rec.Body)
+				f(rec.Body)
 			}
 		})
 		if last == 0 {
@@ -352,7 +352,7 @@ func (d *dedup) replay(now int64, body []byte) {
 func (s *state) loadQueued(now int64) {
 	s.scan(1, func(rec *store.Message, m *amqp.Message) {
 		var id identity
-		if s.identify(now, m, &id); id.has&byQueued != 0 {
+		if s.identify(now, m, &id); id.has&byQueued != 0 && !s.shelf.hidden.has(rec.Seq) {
 			s.openDedup().queued.add(now, knownID{id.header.id, rec.Expires}, rec.Seq)
 		}
 	})
@@ -365,7 +365,7 @@ func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damage
 		last := readNow(func(done func([]store.Message, error)) {
 			s.shelf.log.Read(from, s.seq, loadBytes, done)
 		}, func(rec *store.Message) {
-			if rec.Expires == LedgerTime {
+			if rec.Expires == LedgerTime || rec.Expires == journalTime {
 				return
 			}
 			if m, err := restored(rec); err == nil {

@@ -75,6 +75,11 @@ func (s *state) deadline() int64 {
 	if s.strays != nil {
 		sooner(s.strays.at)
 	}
+	if sh := s.shelf; sh != nil && sh.journal != nil {
+		if sooner(sh.journal.dueAt); sh.archive != nil {
+			sooner(sh.archive.deadline())
+		}
+	}
 	if s.set.Expires > 0 && len(s.consumers.all) == 0 {
 		sooner(s.lastUsed + s.set.Expires.Milliseconds())
 	}

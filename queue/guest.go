@@ -28,8 +28,10 @@ type Guest struct {
 	holds        map[keyID]int // deliveries from earlier conversations that its clients have not settled, by key
 	one          [1]note.Note
 
-	readers int    // consumers of a stream on the other node
-	told    uint64 // 1 + the last chunk that it was told of; 0: none
+	readers   int    // consumers of a stream on the other node
+	told      uint64 // 1 + the last chunk that it was told of; 0: none
+	followed  bool   // some of them are subscriptions
+	toldFirst uint64 // see note.First
 }
 
 // A memory is a Guest's record of its node's publishes. It ensures that a publish which is sent again after a broken
@@ -153,7 +155,7 @@ func (g *Guest) leave(now int64) {
 	if st := q.stream(); st != nil {
 		st.unseat(now, g)
 	}
-	g.conversation, g.open, g.consumers, g.active, g.readers = 0, false, nil, 0, 0
+	g.conversation, g.open, g.consumers, g.active, g.readers, g.followed = 0, false, nil, 0, 0, false
 	g.flush()
 }
 

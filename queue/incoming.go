@@ -15,6 +15,7 @@ type incoming struct {
 	held    int64         // memory in use, bytes
 	room    chan struct{} // made when held exceeds its limit, closed when it has fallen to half
 	looks   looks         // calls that wait for these messages
+	opening chan struct{} // closed when a subscription has heard of its stream; else nil
 }
 
 // looks holds the channels of waiting calls, keyed by the last message published before the call. Each is closed when
@@ -25,7 +26,7 @@ type looks map[uint64]chan struct{}
 // look returns a channel that a call has to wait for; nil if all publishes are committed.
 func (in *incoming) look() <-chan struct{} {
 	if in.len() == 0 {
-		return nil
+		return in.opening
 	}
 	last := in.list[len(in.list)-1].seq
 	may := in.looks[last]
@@ -45,6 +46,15 @@ func (in *incoming) letLook() {
 		close(may)
 	}
 	in.looks = nil
+	in.open()
+}
+
+// open wakes the calls that wait for a subscription's stream.
+func (in *incoming) open() {
+	if in.opening != nil {
+		close(in.opening)
+		in.opening = nil
+	}
 }
 
 type arriving struct {

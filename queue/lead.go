@@ -162,8 +162,9 @@ func (q *Queue) cease(now int64) {
 	a := newAway(q)
 	a.memory = servedHere
 	q.rules.cease(now, a)
-	out.flush(q)  // dead letters still need the log
-	s.submit(out) // records in the log what was delivered
+	out.flush(q) // dead letters still need the log
+	s.flushJournal(now)
+	s.submit(now, out) // records in the log what was delivered
 	s.unanswered(a, out)
 	s.incoming.drop()
 	s.dropRetries()

@@ -67,6 +67,7 @@ func (s *state) end() bool {
 	l := s.live
 	if l == nothing || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
 		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.incoming.len() > 0 ||
+		l.incoming.opening != nil ||
 		l.retries != nil || l.strays != nil || l.dedup != nil || !l.arena.Empty() ||
 		l.order != nil && (len(l.order.keys) > 0 || l.order.until != 0) {
 		return false

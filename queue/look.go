@@ -16,7 +16,7 @@ type Counters struct {
 	Examined              uint64 // evaluations of consumers' selectors
 
 	// Messages of a stream that consumers have missed, counted for each consumer: retention had removed them, or they
-	// were unreadable on all nodes.
+	// were unreadable on all nodes. A subscription counts both as Overtaken.
 	Overtaken, Skipped uint64
 
 	Lettered, Dropped [Reasons]uint64 // dead messages by Reason.Index, with and without a dead-letter exchange
@@ -75,7 +75,10 @@ type Stats struct {
 	HeldBack                  int              // part of Ready: messages that were found to wait for their keys
 	IDs, Producers            int              // that the queue knows for deduplication
 	Transactions              TransactionStats // only of the queue with the task Transact
-	Stream                    Extent           // of a stream, whose messages all count as Ready
+	Kept                      int              // acknowledged messages, see Settings.KeepAcked
+	KeptBytes                 int64
+	Subscription              SubscriptionStats // only of a subscription
+	Stream                    Extent            // of a stream, whose messages all count as Ready
 }
 
 // A glance is a snapshot of the state that Stats is computed from. The runner takes one before each batch, for other
@@ -86,6 +89,7 @@ type glance struct {
 	openSince     int64
 	shelf         *shelf
 	ledger        share // records in the log that are not messages
+	hides         bool  // see shelf.hidden
 }
 
 func (s *state) glance(g *glance) {
@@ -127,6 +131,14 @@ func (s *state) glance(g *glance) {
 		g.IDs, g.Producers = d.ids(), len(d.producers)
 		g.ledger = share{len(d.ledger.records), d.ledger.bytes}
 	}
+	g.Kept, g.KeptBytes = 0, 0
+	if sh := s.shelf; sh != nil && sh.archive != nil {
+		g.Kept, g.KeptBytes = sh.archive.kept.n, sh.archive.kept.bytes
+		if s.cfg.Durable {
+			g.Persistent, g.PersistentBytes = g.Ready+g.Unacked, g.ReadyBytes+g.UnackedBytes
+		}
+	}
+	g.hides = s.shelf != nil && s.shelf.hidden != nil
 	g.Oldest = s.oldest()
 	g.Timestamp = 0
 	if next := s.ready.peek(); next != nil {
@@ -174,6 +186,7 @@ func (q *Queue) Collect() Stats { return q.look(true) }
 func (q *Queue) glance(g *glance) {
 	q.state.glance(g)
 	g.Away, g.Stream, g.Transactions = q.away != nil, Extent{}, TransactionStats{}
+	g.Subscription = SubscriptionStats{}
 	q.rules.glance(g)
 }
 
@@ -213,6 +226,9 @@ func (q *Queue) Persistent() (n int, bytes int64) {
 	q.mu.Unlock()
 	if g.shelf == nil {
 		return 0, 0
+	}
+	if g.hides {
+		return g.Persistent, g.PersistentBytes
 	}
 	n, bytes = g.shelf.log.Count(0, math.MaxUint64)
 	return max(n-g.ledger.n, 0), max(bytes-g.ledger.bytes, 0)

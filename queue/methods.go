@@ -200,6 +200,12 @@ func (q *Queue) set(now int64, set Settings) {
 		s.indexTimes(now, nil)
 		s.learnTimes(q)
 	}
+	if s.archives() && q.away == nil && s.shelf != nil {
+		s.openArchive(now)
+	}
+	if c := s.ready.levels[0].cold; c != nil && q.subscription() != nil {
+		c.expires = c.expires || set.TTL >= 0
+	}
 	s.trim(&q.work.out)
 }
 
@@ -254,6 +260,7 @@ func (q *Queue) shutdownTurn() turn {
 func (q *Queue) Halt() {
 	q.do(q.shutdownTurn(), func(now int64) {
 		q.state.takeBackTries(now)
+		q.state.flushJournal(now)
 		q.state.halted = true
 	})
 	q.do(q.shutdownTurn(), func(int64) {}) // waits until the effects of earlier events are flushed
@@ -266,6 +273,13 @@ func (q *Queue) Stop() {
 	q.do(q.shutdownTurn(), func(int64) {
 		q.state.final = stopped
 		q.state.incoming.drop()
+		q.state.incoming.open()
+		if sh := q.state.shelf; sh != nil {
+			sh.journal.end(q.errGone())
+		}
+		if sub := q.subscription(); sub != nil {
+			sub.detach()
+		}
 		q.state.dedup.takeRepeats(math.MaxInt, func(*Event) {})
 		if q.away != nil {
 			q.away.release()

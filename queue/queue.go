@@ -97,7 +97,7 @@ const DefaultInboxMax = 16 << 20
 // Any queue uses st for messages that do not fit in the cache. st may be the zero Storage.
 func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.rules = cfg.Type.rules(q)
+	q.rules = rulesOf(q)
 	q.state = fresh(&q.cfg, set)
 	q.state.begin()
 	q.use(st)
@@ -115,6 +115,9 @@ func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue
 func (q *Queue) use(st Storage) {
 	if st.Open == nil {
 		return
+	}
+	if sub := q.subscription(); sub != nil {
+		st = sub.wrap(st)
 	}
 	q.mu.Lock()
 	q.mirrors = st.Mode != nil
@@ -221,7 +224,10 @@ func (q *Queue) Wake() { q.post(atOnce, func(int64) {}, nil) }
 // batches depend on Storage.Mode. A delayed queue also waits until the messages that it has released are safe at their
 // destinations.
 func (q *Queue) Hold() {
-	q.do(atOnce, q.state.takeBackTries)
+	q.do(atOnce, func(now int64) {
+		q.state.takeBackTries(now)
+		q.state.flushJournal(now)
+	})
 	q.rules.land()
 }
 

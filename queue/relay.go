@@ -95,7 +95,7 @@ func (r *relaying) step(now int64, events []Event, out *effects) {
 	}
 	if !s.closed() {
 		self.proceed(now, out)
-		q.slowBy(s.submit(out))
+		q.slowBy(s.submit(now, out))
 		q.slowBy(s.incoming.slow())
 	}
 	out.flush(q)

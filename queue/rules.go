@@ -103,7 +103,7 @@ func (c classic) step(now int64, events []Event, out *effects) {
 	}
 	s.cameIn(last, now)
 	s.trackOpen(now)
-	q.slowBy(s.submit(out))
+	q.slowBy(s.submit(now, out))
 	q.slowBy(s.incoming.slow())
 	out.flush(q)
 	for _, g := range s.guests {

@@ -20,6 +20,44 @@ type shelf struct {
 
 	out, outLogged uint64 // highest number delivered after a wait, and the highest passed to the log
 	seen           uint64 // highest number that may have been delivered before a restart
+
+	// These are set if the log keeps settled messages, so that the queue can be rewound.
+
+	hidden  *bitset // numbers that the log may have, but that are no messages of the queue
+	journal *journal
+	archive *archive            // nil in a subscription
+	changed bool                // the journal's subject has changed in this batch
+	letters map[uint64]struct{} // messages whose dead letters are not safe yet
+}
+
+// leaves records that a message stays in the log until its dead letter is safe.
+func (sh *shelf) leaves(seq uint64) {
+	if sh.hidden == nil {
+		return
+	}
+	if sh.letters == nil {
+		sh.letters = map[uint64]struct{}{}
+	}
+	sh.letters[seq] = struct{}{}
+}
+
+// shown calls yield for each run of numbers within [from, to] that are not hidden.
+func (sh *shelf) shown(from, to uint64, yield func(from, to uint64)) {
+	if sh.hidden == nil {
+		yield(from, to)
+		return
+	}
+	for from, to := range sh.hidden.runs(from, to, false) {
+		yield(from, to)
+	}
+}
+
+// unhidden returns those of seqs that are not hidden.
+func (sh *shelf) unhidden(seqs []uint64) []uint64 {
+	if sh.hidden == nil {
+		return seqs
+	}
+	return slices.DeleteFunc(slices.Clone(seqs), sh.hidden.has)
 }
 
 // done settles message seq. Consecutive numbers are collected and passed to the log as one range, see flushSettled.
@@ -152,10 +190,10 @@ func (c *cold) unread() {
 }
 
 // runs calls yield for each range of a level's message numbers within [from, to]. A range may include detached or
-// settled messages.
+// settled messages, but no hidden ones.
 func (sh *shelf) runs(level uint8, from, to uint64, yield func(from, to uint64)) {
 	if sh.levels == nil {
-		yield(from, to)
+		sh.shown(from, to, yield)
 		return
 	}
 	sh.levels.runs(level, from, to, func(from, to uint64) bool {
@@ -166,11 +204,13 @@ func (sh *shelf) runs(level uint8, from, to uint64, yield func(from, to uint64))
 
 // live returns how many messages the cold part of a level has in the range [from, to].
 func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
-	if sh.levels == nil {
-		n, _ = sh.log.Count(from, to)
-	} else {
-		sh.runs(level, from, to, func(from, to uint64) { n += int(to - from + 1) })
-	}
+	sh.runs(level, from, to, func(from, to uint64) {
+		there := int(to - from + 1)
+		if sh.levels == nil {
+			there, _ = sh.log.Count(from, to)
+		}
+		n += there
+	})
 	for seq := range c.detached {
 		if seq >= from && seq <= to && !slices.Contains(c.landed, seq) {
 			n--
@@ -208,11 +248,11 @@ func (sh *shelf) recount(level uint8, c *cold) {
 	c.persistent.atMost(c.n, c.bytes)
 }
 
-// purge settles all messages in the cold part of a level.
-func (sh *shelf) purge(level uint8, c *cold) {
+// discard settles the messages in the cold part of a level up to number last. The caller must update the amount.
+func (sh *shelf) discard(level uint8, c *cold, last uint64) {
 	sh.flushSettled()
 	detached := slices.Sorted(maps.Keys(c.detached))
-	sh.runs(level, c.first, c.last, func(from, to uint64) {
+	sh.runs(level, c.first, last, func(from, to uint64) {
 		for ; len(detached) > 0 && detached[0] <= to; detached = detached[1:] {
 			if seq := detached[0]; seq >= from {
 				if seq > from {
@@ -225,7 +265,6 @@ func (sh *shelf) purge(level uint8, c *cold) {
 			sh.settle(from, to)
 		}
 	})
-	c.n = 0
 }
 
 // read reads the first messages of a level's cold part in the range [from, to], as Log.Read does. It may request only
@@ -240,13 +279,24 @@ func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int,
 		}
 		done(list, to+1, err)
 	}
-	if sh.levels == nil {
+	most, runs := fetchMax, func(yield func(from, to uint64) bool) { sh.hidden.runs(from, to, false)(yield) }
+	switch {
+	case sh.levels != nil:
+		most = min(most, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as fit in maxBytes
+		runs = func(yield func(from, to uint64) bool) { sh.levels.runs(level, from, to, yield) }
+	case sh.hidden == nil:
 		sh.log.Read(from, to, maxBytes, answer)
 		return
+	default:
+		from = sh.hidden.next(from, false)
+		if end := min(to, sh.hidden.next(from, true)-1); from <= to && (end == to || end-from >= fetchMax) {
+			to = end
+			sh.log.Read(from, to, maxBytes, answer)
+			return
+		}
 	}
-	most := min(fetchMax, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as fit in maxBytes
 	seqs := make([]uint64, 0, most)
-	sh.levels.runs(level, from, to, func(from, to uint64) bool {
+	runs(func(from, to uint64) bool {
 		for ; from <= to && len(seqs) < most; from++ {
 			seqs = append(seqs, from)
 		}

@@ -77,6 +77,9 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	}
 	s.seq++
 	it := item{msg: m, seq: s.seq, expires: s.expiry(now, m), level: s.ready.level(m.Priority)}
+	if s.archives() {
+		s.openArchive(now).arrived(now, s.seq)
+	}
 	if s.redone { // a branch is cheaper than an unconditional store
 		it.redeliver = true
 	}
@@ -88,7 +91,8 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	result := accepted
 	if key := keyID(0); s.total() == 0 && (s.order == nil || s.order.admits(m, &key)) {
 		if c := s.consumerFor(&it, out); c != nil {
-			if !c.NoAck {
+			kept := c.NoAck && s.archives()
+			if !c.NoAck || kept {
 				it.msg = s.adopt(m)
 				if s.keeps(m) {
 					it.msg.Retain(1)
@@ -96,7 +100,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 					result = pending
 				}
 			}
-			s.holdKey(s.send(c, &it, false, out), key, c)
+			s.holdKey(s.send(c, &it, kept, out), key, c)
 			return result
 		}
 	}
@@ -146,10 +150,11 @@ func (s *state) send(c *Consumer, it *item, held bool, out *effects) (unsettled 
 	c.batch = append(c.batch, Delivery{})
 	d := &c.batch[len(c.batch)-1]
 	c.room -= it.msg.Footprint() + deliverOverhead // deliver may release the message
+	size := it.msg.Size
 	s.deliver(d, it, c.queue, c.NoAck && held)
 	if c.NoAck {
 		s.count().DeliveredNoAck++
-		s.done(it)
+		s.acked(it, size)
 	} else {
 		s.count().Delivered++
 		if held {
@@ -191,7 +196,9 @@ func (s *state) pump(now int64, out *effects) {
 	s.trim(out) // requeued messages over a limit are dropped even if a consumer waits, as in RabbitMQ
 	var it item
 	for p := s.ready.peek(); p != nil; p = s.ready.peek() {
-		if why := s.spoilt(now, p); why != "" {
+		if why := s.spoilt(now, p); why == unselected && !s.consumers.open(s.cfg.SingleActive) {
+			return // the next consumer may come with another selector
+		} else if why != "" {
 			s.ready.pop(&it)
 			s.drop(it, why, out)
 			continue
@@ -232,6 +239,8 @@ func (s *state) spoilt(now int64, it *item) Reason {
 		return Expired
 	case s.ended(it):
 		return DeliveryLimits
+	case s.set.Selector != nil && s.excludes(it):
+		return unselected
 	}
 	return ""
 }
@@ -265,6 +274,11 @@ func (s *state) drop(it item, why Reason, out *effects) {
 		return
 	}
 	s.order.unpark(&it)
+	if why == unselected || (why == Expired || why == MaxLen) && s.excludes(&it) {
+		it.msg.Release(1)
+		s.done(&it)
+		return
+	}
 	s.died(why)
 	out.traceStep(it.msg, trace.What(why))
 	if !s.set.DeadLetter {
@@ -273,6 +287,9 @@ func (s *state) drop(it item, why Reason, out *effects) {
 		return
 	}
 	s.unqueue(it.seq)
+	if it.logged {
+		s.shelf.leaves(it.seq)
+	}
 	out.dead = append(out.dead, deadLetter{msg: it.msg, reason: why, settings: *s.set, seq: it.seq, logged: it.logged})
 }
 
@@ -302,8 +319,8 @@ func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
 	case acked:
 		s.count().Acked++
 		out.traceStep(d.msg, trace.Acked)
+		s.acked(&d.item, d.msg.Size)
 		d.msg.Release(1)
-		s.done(&d.item)
 	case rejected:
 		s.drop(d.item, Rejected, out)
 	case failed, returned:
@@ -394,6 +411,9 @@ func (s *state) restore(now int64, it item) {
 	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
 		delete(c.detached, it.seq)
 		c.count(&it, it.msg, 1)
+		if v := s.shelf.levels; v != nil {
+			v.put(it.seq, it.level) // a rewind may have put the cold part around it
+		}
 		if s.tally(it.level); s.overtaking() || c.reading != nil { // that read may miss the new delivery count
 			if c.reading == nil && c.picks.bytes > hotMax {
 				c.picks.clear()
@@ -463,6 +483,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 	if got {
 		s.expire(now, out) // the next one may have expired behind it
 		var d Delivery
+		size := it.msg.Size
 		s.deliver(&d, &it, q, noAck)
 		if noAck {
 			s.count().GotNoAck++
@@ -480,7 +501,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 			d.Message.Release(1)
 		}
 		if noAck {
-			s.done(&it)
+			s.acked(&it, size)
 		}
 		return true, nil
 	}
@@ -521,7 +542,8 @@ func (s *state) purge() int {
 	n := s.total() + s.purgeRetries()
 	for l := range s.ready.levels {
 		if c := s.ready.levels[l].cold; c != nil {
-			s.shelf.purge(uint8(l), c)
+			s.shelf.discard(uint8(l), c, c.last)
+			c.n = 0
 			s.tally(uint8(l))
 		}
 	}
@@ -556,6 +578,10 @@ func (s *state) leaveLog() {
 func (s *state) clear() {
 	s.depot.cache.Add(-s.disk.counted)
 	s.wake()
+	s.incoming.open()
+	if s.shelf != nil {
+		s.shelf.journal.end(ErrCeased)
+	}
 	s.disk, s.depot, s.shelf, s.dedup = disk{}, &nowhere, nil, nil
 }
 

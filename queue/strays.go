@@ -120,7 +120,7 @@ func (s *state) resendRead(list []store.Message, q *Queue) {
 		}
 		if !s.set.DeadLetter { // the dead-letter exchange was removed meanwhile
 			it.msg.Release(1)
-			s.done(&it)
+			s.doneWith(it.seq)
 			continue
 		}
 		x.flying++

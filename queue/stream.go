@@ -38,6 +38,7 @@ type stream struct {
 	cache   blocks
 	tally   tally // of this node's consumers, until it is added to the serving node's counters
 	contact contact
+	feed    *feed // nil unless subscriptions follow the stream on this node
 
 	watchers map[Watcher]struct{}
 	leader   string // last serving node that was known
@@ -56,6 +57,8 @@ type StreamOwner interface {
 	Skipped(q *Queue, from, to uint64)
 	// PartitionIndex returns the Member.Partition for a stream of a super stream. Any goroutine may call it.
 	PartitionIndex(super, stream string) int
+	// Subscriptions returns the subscriptions of the stream q. Any goroutine may call it.
+	Subscriptions(q *Queue) []*Queue
 }
 
 // A Source reads chunks, like Log.Read. Any goroutine may call it.
@@ -99,7 +102,8 @@ type Copies interface {
 
 // A tally is a node's report about its consumers of a stream. The counters are increments.
 type tally struct {
-	Consumers                                  int
+	Consumers                                  int // including Followers
+	Followers                                  int `json:",omitempty"`
 	Delivered, Acked, Read, Overtaken, Skipped uint64
 	DeliveredNoAck                             uint64 // to subscriptions
 	Examined                                   uint64
@@ -109,6 +113,7 @@ type tally struct {
 type contact struct {
 	conversation uint64 // away.conversation in which the consumers were reported; 0: none
 	consumers    int    // number that was reported
+	followers    int    // likewise
 	reportAt     int64  // when the tally is due; 0: it is empty
 	known        uint64 // stream.last at the first report, until the answer; else 0
 
@@ -116,6 +121,8 @@ type contact struct {
 	// then read it there. So it acts on the serving node's word only after tailDelay.
 	told, pending uint64
 	pendingAt     int64 // when pending becomes stream.last; 0: never
+
+	first, next uint64 // offset of the serving node's oldest message, and after the chunk told
 }
 
 const (
@@ -207,7 +214,9 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		s.count().add(&st.tally)
 		st.tally = tally{}
 	}
-	st.watchLeader()
+	if st.watchLeader(); st.feed != nil {
+		st.runFeed(now)
+	}
 	out.flush(q)
 	for _, g := range s.guests {
 		st.tell(g)
@@ -218,6 +227,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 func (st *stream) deadline() int64 {
 	at := sooner(st.cache.deadline(), sooner(st.writer.cutAt, st.writer.refuseAt))
 	at = sooner(at, sooner(st.groupsDeadline(), st.storeAt))
+	at = sooner(at, st.feed.deadline())
 	if a := st.q.away; a != nil {
 		at = sooner(sooner(at, a.deadline()), sooner(st.contact.pendingAt, st.contact.reportAt))
 	}
@@ -256,11 +266,15 @@ func (st *stream) rewind(last, next uint64, out *effects) {
 	}
 	st.cancelAll(out)
 	st.last, st.tail, st.contact.told, st.contact.pendingAt = last, min(st.tail, next), 0, 0
-	st.next.Store(next)
+	st.contact.first, st.contact.next = 0, 0
+	if st.next.Store(next); st.feed != nil {
+		st.feed.rewind(last, next)
+	}
 }
 
 // tell sends the end of the stream to a guest that has consumers, if it has changed.
 func (st *stream) tell(g *Guest) {
+	st.tellFirst(g)
 	if g.readers > 0 && g.told != st.last+1 {
 		g.told = st.last + 1
 		g.send(note.NewTail(st.last, st.tail, st.next.Load()))
@@ -287,12 +301,16 @@ func (st *stream) heardLeader(n *note.Note, out *effects) {
 		return
 	}
 	c := &st.contact
+	if n.Kind == note.First {
+		c.first = n.Number
+		return
+	}
 	last, tail, next := n.Tail()
 	local, copied := st.committedHere()
 	if last < c.known && local <= last { // with more in the local copy, the sender is a former leader
 		st.rewind(last, next, out)
 	}
-	c.known, c.told, st.tail = 0, last, tail
+	c.known, c.told, c.next, st.tail = 0, last, next, tail
 	if !copied {
 		st.advance(last, next)
 	} else {
@@ -324,7 +342,7 @@ func (st *stream) followTail(now int64) {
 
 // report sends the tally to the serving node: at once if the number of consumers has changed, else now and then.
 func (st *stream) report(now int64) {
-	c, a, n := &st.contact, st.q.away, st.readers.n+st.joining
+	c, a, n := &st.contact, st.q.away, st.readers.n+st.joining+st.followers()
 	if !a.open {
 		c.reportAt = 0
 		return
@@ -332,7 +350,7 @@ func (st *stream) report(now int64) {
 	if c.conversation != a.conversation {
 		c.conversation, c.consumers = a.conversation, 0
 	}
-	if n == c.consumers && (c.reportAt == 0 || now < c.reportAt) {
+	if n == c.consumers && st.followers() == c.followers && (c.reportAt == 0 || now < c.reportAt) {
 		if c.reportAt == 0 && st.tally != (tally{}) {
 			c.reportAt = now + reportEvery
 		}
@@ -341,10 +359,10 @@ func (st *stream) report(now int64) {
 	if c.consumers == 0 {
 		c.known = st.last
 	}
-	st.tally.Consumers = n
+	st.tally.Consumers, st.tally.Followers = n, st.followers()
 	data, _ := json.Marshal(&st.tally) // cannot fail: only numbers
 	a.send(note.Note{Kind: note.Report, More: &note.More{Stats: data}})
-	c.consumers, c.reportAt, st.tally = n, 0, tally{}
+	c.consumers, c.followers, c.reportAt, st.tally = n, st.followers(), 0, tally{}
 }
 
 // reported handles a note.Report.
@@ -354,9 +372,9 @@ func (g *Guest) reported(n *note.Note) {
 		return
 	}
 	if g.readers == 0 {
-		g.told = 0
+		g.told, g.toldFirst = 0, 0
 	}
-	g.readers = t.Consumers
+	g.readers, g.followed = t.Consumers, t.Followers > 0
 	g.q.state.count().add(&t)
 }
 
@@ -373,7 +391,7 @@ func (c *Counters) add(t *tally) {
 
 // consumers returns the number of consumers on this node and, if it serves the stream, on all others.
 func (st *stream) consumers() int {
-	n := st.readers.n
+	n := st.readers.n + st.followers()
 	for _, g := range st.q.state.guests {
 		n += g.readers
 	}
@@ -430,5 +448,6 @@ func (st *stream) close(out *effects) {
 		st.cancelAll(out)
 	}
 	st.cache.clear()
+	st.closeFeed()
 	st.groups, st.watchers = nil, nil
 }

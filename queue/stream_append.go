@@ -27,6 +27,7 @@ type writer struct {
 	begun          bool       // this node has appended since it began to serve the stream
 	failed         bool       // a chunk was refused, and end still counts it
 
+	hold      hold
 	marks     marks
 	producers producers
 	numbered  uint64 // highest number of a publish by this node's clients
@@ -345,7 +346,7 @@ func (st *stream) append(now int64) {
 	w.size = w.bytes
 	w.producers.prune(now)
 	var flags uint8
-	if st.consumers() > 0 && st.readers.slowest() > s.seq-min(s.seq, nearEnd) {
+	if st.consumers() > st.followers() && st.readers.slowest() > s.seq-min(s.seq, nearEnd) {
 		flags = store.FlagFleeting // consumers here are about to read them; those elsewhere are assumed to
 	}
 	for i, d := range w.waiting {
@@ -384,12 +385,17 @@ func (st *stream) append(now int64) {
 // stored answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
 func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 	w, n := &st.writer, 0
-	var fresh []cached
+	var fresh, fed []cached
+	near := ok && st.feed.near()
 	if !ok && len(w.marks.pending) > 0 && len(w.flying) > 0 && w.flying[0].seq <= upTo {
 		defer st.refuseWaiting(out)
 	}
 	for ; n < len(w.flying) && w.flying[n].seq <= upTo; n++ {
 		d, keep := w.flying[n], ok && st.readers.n > 0
+		if near {
+			d.buf.Retain(1)
+			fed = append(fed, cached{label: d.label, buf: d.buf, data: d.data})
+		}
 		if st.resolve(d, ok, keep, out); keep {
 			fresh = append(fresh, cached{label: d.label, trailer: d.trailer, buf: d.buf, data: d.data})
 		}
@@ -406,6 +412,9 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 		st.advance(d.seq, d.End())
 	}
 	w.flying = slices.Delete(w.flying, 0, n)
+	if fed != nil {
+		st.feed.take(&block{from: fed[0].seq, to: fed[len(fed)-1].seq, chunks: fed}, st.feed.extent().epoch).release()
+	}
 	if fresh != nil {
 		b := &block{from: fresh[0].seq, to: fresh[len(fresh)-1].seq, chunks: fresh}
 		st.cache.add(now, b, st.budget())

@@ -74,7 +74,7 @@ func markOf(q *Queue, kind chunk.Kind, reference string) string {
 
 // A chunkClient is a Subscriber and a Watcher.
 type chunkClient struct {
-	Subscription
+	ChunkSubscription
 	t *testing.T
 
 	mu               sync.Mutex // guards the fields below
@@ -84,11 +84,11 @@ type chunkClient struct {
 	events           []string
 }
 
-func (r *streamRig) subscribe(q *Queue, s *Subscription) *chunkClient {
+func (r *streamRig) subscribe(q *Queue, s *ChunkSubscription) *chunkClient {
 	r.t.Helper()
 	c := &chunkClient{t: r.t}
 	c.Subscriber, c.Start, c.Credit, c.Filters, c.Unfiltered = c, s.Start, s.Credit, s.Filters, s.Unfiltered
-	if err := q.Subscribe(&c.Subscription, func() {}); err != nil || !q.Watch(c) {
+	if err := q.Subscribe(&c.ChunkSubscription, func() {}); err != nil || !q.Watch(c) {
 		r.t.Fatal(err)
 	}
 	synctest.Wait()
@@ -97,7 +97,7 @@ func (r *streamRig) subscribe(q *Queue, s *Subscription) *chunkClient {
 
 // everything returns a subscription that has read q from the beginning.
 func (r *streamRig) everything(q *Queue) *chunkClient {
-	return r.subscribe(q, &Subscription{Start: AtFirst(), Credit: 1 << 20})
+	return r.subscribe(q, &ChunkSubscription{Start: AtFirst(), Credit: 1 << 20})
 }
 
 func (*chunkClient) Room() int { return 64 << 10 }
@@ -188,7 +188,7 @@ func TestStreamStoresOffsets(t *testing.T) {
 		r.want("after a restart", markOf(r.q, chunk.Offset, "c")+markOf(r.q, chunk.Offset, "before any message"), "23")
 		e := r.q.Look().Stream
 		r.want("first, tail, next", []any{e.First, e.Tail, e.Next, e.Newest == stored}, "[0 5 10 true]")
-		last := r.subscribe(r.q, &Subscription{Start: AtLast(), Credit: 10})
+		last := r.subscribe(r.q, &ChunkSubscription{Start: AtLast(), Credit: 10})
 		r.publish(1, 1, 20)
 		r.want("from the last chunk, without a gap", last.offsets, "5-10")
 	})
@@ -280,7 +280,7 @@ func TestSubscriptionCredit(t *testing.T) {
 		for i := range uint64(6) {
 			p.batch(2*i, 2*i+1)
 		}
-		c := r.subscribe(r.q, &Subscription{Start: AtOffset(3), Credit: 1})
+		c := r.subscribe(r.q, &ChunkSubscription{Start: AtOffset(3), Credit: 1})
 		r.want("the whole chunk with the offset", c.offsets, "2-3")
 		r.want("committed", c.committed, "10")
 		grant := c.Grant(1)
@@ -291,7 +291,7 @@ func TestSubscriptionCredit(t *testing.T) {
 		r.want("after three more", c.offsets, "2-9")
 		offset, lag := c.Position()
 		r.want("offset and lag", []any{offset, lag}, "[10 2]")
-		beyond := r.subscribe(r.q, &Subscription{Start: AtOffset(99), Credit: 1})
+		beyond := r.subscribe(r.q, &ChunkSubscription{Start: AtOffset(99), Credit: 1})
 		c.Unsubscribe()
 		r.q.Submit([]Event{c.Grant(5)})
 		p.batch(12)
@@ -324,7 +324,7 @@ func TestStreamOfBothFormats(t *testing.T) {
 			{"green blue", false, "2 7-8", "2 7-8"},
 			{"blue", true, "0-2 5-8", "1-2 5-8"},
 		} {
-			s := &Subscription{Start: AtFirst(), Credit: 9}
+			s := &ChunkSubscription{Start: AtFirst(), Credit: 9}
 			s.Filters, s.Unfiltered = strings.Fields(tt.values), tt.unfiltered
 			r.want("subscription with "+tt.values, r.subscribe(r.q, s).numbers, tt.chunks)
 			args := []any{offsetHeader, "first", unfilteredArgument, tt.unfiltered}

@@ -26,11 +26,11 @@ const (
 // A reader is a consumer or a subscription of a stream.
 type reader struct {
 	c          *Consumer
-	sub        *Subscription // in place of c
-	filter     *filter       // nil: all messages
-	asksOffset bool          // the selector of c may name x-stream-offset
-	progress   *progress     // nil unless c is in a group
-	shown      atomic.Uint64 // cursor.offset, for other goroutines
+	sub        *ChunkSubscription // in place of c
+	filter     *filter            // nil: all messages
+	asksOffset bool               // the selector of c may name x-stream-offset
+	progress   *progress          // nil unless c is in a group
+	shown      atomic.Uint64      // cursor.offset, for other goroutines
 
 	cursor
 	at      int    // bytes of chunk seq that it has passed
@@ -217,7 +217,7 @@ func (st *stream) cancel(which func(*reader) bool) {
 	}
 	if rs.n == 0 {
 		*rs = readers{gen: rs.gen, reported: rs.reported}
-		st.watching.Store(false)
+		st.watching.Store(st.feed != nil)
 		st.cache.clear()
 		return
 	}
@@ -293,7 +293,7 @@ func (st *stream) deliver(now int64, out *effects) {
 		v, moved := allViews.Get().(*views), false
 		for _, r := range rs.ready {
 			if before := r.block; r.waits == forTurn {
-				r.waits = st.feed(now, r, v, out)
+				r.waits = st.serve(now, r, v, out)
 				r.starved = r.waits == forRoom
 				r.shown.Store(r.offset)
 				moved = moved || r.block != before || !before.covers(r.seq)
@@ -345,8 +345,8 @@ func (st *stream) flush(r *reader, v *views, out *effects) {
 	v.batch, v.headers = v.batch[:0], v.headers[:0]
 }
 
-// feed delivers to r until it has to wait, and returns the reason.
-func (st *stream) feed(now int64, r *reader, v *views, out *effects) readerWait {
+// serve delivers to r until it has to wait, and returns the reason.
+func (st *stream) serve(now int64, r *reader, v *views, out *effects) readerWait {
 	rs := &st.readers
 	v.room, r.room = r.room, 0
 	if p := r.progress; p != nil && !p.reading {

@@ -72,7 +72,11 @@ func (st *stream) retain(now int64) {
 	switch {
 	case w.oldest.Offset == w.newest.End() && w.newest.seq-w.oldest.seq < emptyMax:
 	case several && (expired || w.oldest.Count == 0 || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
-		st.cut(now)
+		if needed := st.needed(now); needed >= w.oldest.End() || st.extent().Bytes > set.HoldBytes {
+			st.cut(now, needed)
+		} else {
+			w.cutAt = sooner(w.cutAt, now+holdEvery)
+		}
 	case w.oldest.Count == 0 || expiry == 0:
 	case !expired:
 		w.cutAt = sooner(w.cutAt, min(expiry, (now/clockEvery+2)*clockEvery))
@@ -108,12 +112,17 @@ func (st *stream) settleCut(now int64) {
 	}
 }
 
-// cut looks for the first chunk to keep, on another goroutine, and then settles all before it.
-func (st *stream) cut(now int64) {
+// cut looks for the first chunk to keep, on another goroutine, and then settles all before it. Messages from the offset
+// needed on stay as far as Settings.HoldBytes allows.
+func (st *stream) cut(now int64, needed uint64) {
 	q, w, set := st.q, &st.writer, st.q.state.set
-	var position uint64
-	if end := int64(w.newest.Position + w.newest.Size); set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes {
+	var position, held uint64
+	end, size := int64(w.newest.Position+w.newest.Size), st.extent().Bytes
+	if set.MaxBytes >= 0 && size > set.MaxBytes {
 		position = uint64(end - set.MaxBytes + set.cutBytes())
+	}
+	if size > set.HoldBytes {
+		held = uint64(end - set.HoldBytes + set.HoldBytes/8)
 	}
 	since := int64(math.MinInt64)
 	if set.MaxAge > 0 {
@@ -123,7 +132,8 @@ func (st *stream) cut(now int64) {
 	f, term, oldest, keep := finder{source: st.source()}, q.state.term, w.oldest, w.newest
 	go func() { // ends after some reads
 		_, first, err := f.search(oldest.seq+1, keep.seq-1, func(h *chunk.Head) bool {
-			return h.Position >= position && h.Time >= since && h.End() > oldest.Offset
+			retained := h.Position >= position && h.Time >= since
+			return (retained || h.Position >= held && h.End() > needed) && h.End() > oldest.Offset
 		})
 		if first.seq != 0 {
 			keep = first.label
@@ -138,4 +148,43 @@ func (st *stream) cut(now int64) {
 			}
 		}, nil)
 	}()
+}
+
+// holdEvery is how often a stream that is held back asks its subscriptions for their progress, in milliseconds.
+const holdEvery = 1000
+
+// A hold is the knowledge of a stream's serving node about the progress of its subscriptions.
+type hold struct {
+	needed  uint64 // lowest offset that one of them has not settled
+	askedAt int64  // when the question for needed began, Unix milliseconds
+	asking  bool
+}
+
+// needed returns the lowest offset that retention has to keep for subscriptions, as long as the stream is within
+// Settings.HoldBytes. Without a recent answer from all of them that is 0.
+func (st *stream) needed(now int64) uint64 {
+	q, h := st.q, &st.writer.hold
+	if q.state.set.HoldBytes == 0 {
+		return math.MaxUint64
+	}
+	if !h.asking && waited(now, h.askedAt+holdEvery, holdEvery) {
+		h.asking = true
+		term, needed := q.state.term, st.next.Load() // a new subscription may begin there
+		go func() {                                  // ends when all have answered, or run out of patience
+			for _, sub := range st.owner.Subscriptions(q) {
+				if stats, ok := sub.Stats(); ok {
+					needed = min(needed, stats.Subscription.Stored)
+				}
+			}
+			q.post(inTurn, func(int64) {
+				if q.away == nil && q.state.term == term {
+					*h = hold{needed: needed, askedAt: now}
+				}
+			}, nil)
+		}()
+	}
+	if waited(now, h.askedAt+2*holdEvery, 2*holdEvery) {
+		return 0
+	}
+	return h.needed
 }

@@ -28,6 +28,8 @@ type streamRig struct {
 	reads atomic.Int64 // records read from the log
 	sent  uint64       // number of the next message
 
+	subscriptions []*Queue
+
 	mu               sync.Mutex // guards the fields below
 	confirmed, nacks []uint64
 	skipped          []string
@@ -140,6 +142,8 @@ func (*streamRig) PartitionIndex(super, _ string) int {
 	n, _ := strconv.Atoi(super)
 	return n
 }
+
+func (r *streamRig) Subscriptions(*Queue) []*Queue { return r.subscriptions }
 
 // flip damages the record of the message with the given number and size.
 func (r *streamRig) flip(number, size int) {

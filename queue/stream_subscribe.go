@@ -17,8 +17,9 @@ type Subscriber interface {
 	Deliver(*Chunk)
 }
 
-// A Subscription reads a stream in whole chunks. The caller fills it in for Queue.Subscribe, and uses it only once.
-type Subscription struct {
+// A ChunkSubscription reads a stream in whole chunks. The caller fills it in for Queue.Subscribe, and uses it only
+// once.
+type ChunkSubscription struct {
 	Subscriber Subscriber
 	Start      Start // an offset beyond the end means the next message
 	Credit     int   // chunks that may be delivered at first
@@ -77,7 +78,7 @@ const checkFirst = 16 << 20
 // waits for the disk and for other nodes; the error is for the client.
 //
 // A subscription ends with Unsubscribe, or when the stream tells its watchers that it is gone.
-func (q *Queue) Subscribe(s *Subscription, started func()) error {
+func (q *Queue) Subscribe(s *ChunkSubscription, started func()) error {
 	s.q, s.reader = q, reader{sub: s, credit: s.Credit}
 	if len(s.Filters) > 0 {
 		s.reader.filter = newFilter(s.Filters, s.Unfiltered)
@@ -86,17 +87,17 @@ func (q *Queue) Subscribe(s *Subscription, started func()) error {
 }
 
 // Unsubscribe ends s; no delivery begins afterwards.
-func (s *Subscription) Unsubscribe() {
+func (s *ChunkSubscription) Unsubscribe() {
 	s.q.do(inTurn, func(int64) { s.q.stream().cancel(func(r *reader) bool { return r.sub == s }) })
 }
 
 // Grant returns the event that allows n more chunks, at least one.
-func (s *Subscription) Grant(n int) Event {
+func (s *ChunkSubscription) Grant(n int) Event {
 	return Event{kind: kindSettle, handle: s.reader.handle, verdict: returned, seq: uint64(n - 1)}
 }
 
 // Position is like Consumer.Position.
-func (s *Subscription) Position() (offset, lag uint64) { return s.reader.position(s.q) }
+func (s *ChunkSubscription) Position() (offset, lag uint64) { return s.reader.position(s.q) }
 
 // creditLimit is the most credit that a reader accumulates.
 const creditLimit = math.MaxInt32 / 2

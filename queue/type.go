@@ -29,8 +29,13 @@ var types = [Types]struct {
 // ofStreams are the arguments of basic.consume that only streams take.
 var ofStreams = []string{offsetHeader, groupArgument}
 
-// rules returns the rules of a queue of the type.
-func (t Type) rules(q *Queue) rules { return types[t].rules(q) }
+// rulesOf returns the rules for a new queue.
+func rulesOf(q *Queue) rules {
+	if q.cfg.Subscribed != nil {
+		return &subscription{classic: classic{q}}
+	}
+	return types[q.cfg.Type].rules(q)
+}
 
 // TypeNamed returns the type with the given x-queue-type name; ok is false if there is none.
 func TypeNamed(name string) (t Type, ok bool) {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
@@ -99,7 +100,9 @@ func (a Access) mayDeclareQueue(s QueueSpec) error {
 }
 
 func (a Access) mayMakeQueue(s QueueSpec) func() error {
-	return func() error { return a.mayLead(auth.Queue, s.Name, s.Args, "x-dead-letter-exchange") }
+	return func() error {
+		return cmp.Or(a.mayLead(auth.Queue, s.Name, s.Args, "x-dead-letter-exchange"), a.maySubscribe(s.Args))
+	}
 }
 
 // DeleteQueue deletes the queue called name. It returns the queue with the number of messages that were ready. If the

@@ -65,6 +65,9 @@ var queueArguments = []queueArgument{
 	{deduplicationArg, checkSwitch, notStream},
 	{"x-cache-size", orDigits(checkPositive), notStream},
 	{"x-cache-ttl", orDigits(checkExpires), notStream},
+	{subscribeArg, checkString, notStream},
+	{"x-keep-acked", checkAge, notStream},
+	{"x-subscription-hold-bytes", checkNonNegative, ofStream},
 	{"x-flush", oneOf("invalid_flush", "sync", "interval", "none"), ofAll},
 	{"x-dead-letter-strategy", oneOf(`invalid_dlx_strategy`, "at-most-once", "at-least-once"), notStream},
 	{"x-max-in-memory-length", checkNonNegative, ofQuorum},
@@ -80,7 +83,7 @@ func (v *VHost) configure(s QueueSpec) (queue.Config, error) {
 		return cfg, amqp.Errorf(amqp.PreconditionFailed, "Cannot declare a server-named queue for type %s",
 			cfg.Type.Module())
 	}
-	return cfg, cmp.Or(checkArguments(&cfg), checkProperties(&cfg), checkStreamSizes(&cfg))
+	return cfg, cmp.Or(checkArguments(&cfg), checkProperties(&cfg), checkStreamSizes(&cfg), checkSubscription(&cfg))
 }
 
 // checkArguments returns an error for an invalid value, or else for the first argument that is for other types.
@@ -94,7 +97,7 @@ func checkArguments(cfg *queue.Config) error {
 	for _, a := range queueArguments {
 		if val, ok := cfg.Args.Lookup(a.name); ok && a.types.has(cfg.Type) {
 			if reason := a.check(val, cfg.Args); reason != "" {
-				return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", a.name, cfg, reason)
+				return errArgument(cfg, a.name, reason)
 			}
 		}
 	}
@@ -156,6 +159,9 @@ func configOf(vhost string, s QueueSpec) queue.Config {
 	}
 	if n, ok := intArg(s.Args, "x-max-priority"); ok {
 		cfg.MaxPriority = uint8(n)
+	}
+	if stream, _ := streamArg(s.Args); s.Subscribes {
+		cfg.Subscribed = &queue.Subscribed{Stream: stream, Start: s.Start}
 	}
 	return cfg
 }

@@ -42,6 +42,7 @@ func init() {
 		kindFor[dropTransient](),
 		kindFor[newSuperStream](),
 		kindFor[deleteSuperStream](),
+		kindFor[setSelector](),
 	}
 }
 
@@ -65,8 +66,10 @@ func (c *codec) binding(b *exchange.Binding) {
 
 func (c *codec) queueSpec(s *QueueSpec) {
 	c.string(&s.Name)
-	c.flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used)
-	c.table(&s.Args)
+	c.flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes)
+	if c.table(&s.Args); s.Subscribes {
+		c.number(&s.Start)
+	}
 }
 
 func (c *codec) queue(cfg *queue.Config) {
@@ -78,7 +81,11 @@ func (c *codec) queue(cfg *queue.Config) {
 }
 
 func specOf(c *queue.Config) QueueSpec {
-	return QueueSpec{Name: c.Name, Durable: c.Durable, Exclusive: c.Exclusive, AutoDelete: c.AutoDelete, Args: c.Args}
+	s := QueueSpec{Name: c.Name, Durable: c.Durable, Exclusive: c.Exclusive, AutoDelete: c.AutoDelete, Args: c.Args}
+	if c.Subscribed != nil {
+		s.Subscribes, s.Start = true, c.Subscribed.Start
+	}
+	return s
 }
 
 func (r *vhostRecord) code(c *codec) {

@@ -97,6 +97,9 @@ func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 		return nil
 	}
 	cfg, err := d.v.configure(s)
+	if err == nil && s.Subscribes {
+		_, err = streamOf(&cfg, d.table)
+	}
 	if err == nil && !d.restored {
 		err = cmp.Or(d.room, d.rules).room(d.table, s.Name)
 	}
@@ -108,7 +111,9 @@ func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 	}
 	if d.plan != nil {
 		d.plan.queues = append(d.plan.queues, queueItem{vhost: d.v.Name, spec: s})
-		d.table = d.table.AddQueue(&exchange.Queue{Name: s.Name, Durable: s.Durable})
+		d.table = d.table.AddQueue(&exchange.Queue{
+			Name: s.Name, Durable: s.Durable, Stream: cfg.Type == queue.Stream, Subscription: s.Subscribes,
+		})
 		return nil
 	}
 	q := d.v.place(&cfg, owner, number)
@@ -164,6 +169,9 @@ func (d *draft) publish(by Owner) {
 		}
 	}
 	v.table.Store(table)
+	for _, m := range d.made {
+		m.queue.joinStream()
+	}
 	if d.restored || quiet(by) {
 		return
 	}

@@ -444,8 +444,7 @@ func (m *merger) contents(doc *definitions.Document) error {
 			return err
 		}
 	}
-	for i := range doc.Queues {
-		q := &doc.Queues[i]
+	for _, q := range streamsFirst(doc.Queues) {
 		err := m.in(q.VHost, func(d *draft) error { return m.queue(d, q) })
 		if err := m.refuse(entry(err, "queue '%s' in vhost '%s'", q.Name, q.VHost)); err != nil {
 			return err
@@ -567,6 +566,19 @@ func (m *merger) parameter(p *definitions.Parameter) error {
 	return entry(err, "parameter '%s' of component '%s' in vhost '%s'", p.Name, p.Component, p.VHost)
 }
 
+// streamsFirst returns the queues of a document with the subscriptions at the end, behind their streams.
+func streamsFirst(list []definitions.Queue) []*definitions.Queue {
+	queues, subscriptions := make([]*definitions.Queue, 0, len(list)), []*definitions.Queue(nil)
+	for i := range list {
+		if _, subscribes := list[i].Arguments[subscribeArg]; subscribes {
+			subscriptions = append(subscriptions, &list[i])
+		} else {
+			queues = append(queues, &list[i])
+		}
+	}
+	return append(queues, subscriptions...)
+}
+
 func (m *merger) queue(d *draft, q *definitions.Queue) error {
 	args, err := term.Table(q.TypedArguments())
 	if err != nil {
@@ -585,6 +597,9 @@ func (m *merger) queue(d *draft, q *definitions.Queue) error {
 	}
 	if q.Type == "" {
 		s.Args = d.typed(s)
+	}
+	if err := d.v.subscribe(&s, d.table); err != nil {
+		return err
 	}
 	return d.queue(s, 0, nil)
 }

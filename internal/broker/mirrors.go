@@ -20,6 +20,8 @@ const groupSize = 3
 // which does not interrupt the queue, and a node without all messages becomes the leader only if ha-promote-on-failure
 // is always.
 //
+// A durable subscription has as many copies of its progress as a quorum queue, unless ha-mode says otherwise.
+//
 // A stream is on all nodes, unless ha-mode or else its initial cluster size says otherwise. It obeys neither
 // ha-sync-mode nor ha-promote-on-failure, because a leader without all messages would use offsets again.
 func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.NodeID) *mirror.Policy {
@@ -54,6 +56,8 @@ func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.
 	case haMode(p, rules, named):
 		p.Manual = rules["ha-sync-mode"] == "manual"
 		p.PromoteStale = rules["ha-promote-on-failure"] == "always"
+	case cfg.Subscribed != nil && cfg.Durable:
+		p.Mode, p.Count = mirror.Exactly, groupSize
 	default:
 		p.Min, p.RequireDisk = 0, false // there is only one replica
 	}

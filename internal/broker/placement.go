@@ -42,6 +42,7 @@ func (env changeEnv) adopted(q *Queue) {
 // forget removes a queue from the placement.
 func (env changeEnv) forget(q *Queue) {
 	q.vhost.broker.shared.unregister(q)
+	q.leaveStream()
 	if env.place != nil && q.number != 0 {
 		env.place.Delete(mirror.GroupID(q.number))
 	}

@@ -19,8 +19,10 @@ type QueueSpec struct {
 	Exclusive  bool
 	AutoDelete bool
 	Args       amqp.Table
-	Generated  bool // the broker has chosen the name
-	Used       bool // the queue has had a consumer; set for auto-delete queues of a cluster
+	Generated  bool   // the broker has chosen the name
+	Used       bool   // the queue has had a consumer; set for auto-delete queues of a cluster
+	Subscribes bool   // the queue is a subscription; set by the broker, like Start
+	Start      uint64 // see queue.Subscribed
 }
 
 // DeclareQueue declares a queue, and returns it with its numbers. If the queue exists, the declaration must be
@@ -42,6 +44,9 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 				like.Args = q.sameType(given.Args)
 			}
 			if err := q.equivalent(like, owner); err != nil {
+				return nil, queue.Stats{}, err
+			}
+			if err := q.reselect(s.Args, o, may); err != nil {
 				return nil, queue.Stats{}, err
 			}
 			st, ok, err := q.Touch()
@@ -78,7 +83,13 @@ func (v *VHost) wantQueue(s QueueSpec, may func() error, more int) (*newQueue, e
 			return nil, err
 		}
 	}
+	if err := v.subscribe(&s, v.Table()); err != nil {
+		return nil, err
+	}
 	cfg, err := v.configure(s)
+	if _, selects := s.Args.Lookup(selectorArg); err == nil && selects && !s.Subscribes {
+		err = errArgument(&cfg, selectorArg, "only a subscription has a selector; give it to a binding or a consumer")
+	}
 	if err == nil {
 		err = v.broker.roomForQueue(cfg.Name, more)
 	}
@@ -137,6 +148,11 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	if err := v.rules.Load().room(v.Table(), cfg.Name); err != nil {
 		return err
 	}
+	if cfg.Subscribed != nil {
+		if _, err := streamOf(cfg, v.Table()); err != nil {
+			return err
+		}
+	}
 	var owner Owner
 	if cfg.Exclusive {
 		if owner = env.by; quiet(owner) {
@@ -146,6 +162,7 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	q := v.place(cfg, owner, number)
 	q.open(cfg)
 	v.table.Store(v.Table().AddQueue(&q.target))
+	q.joinStream()
 	env.placed(q)
 	env.count(b, stats.QueuesDeclared, 1)
 	env.count(b, stats.QueuesCreated, 1)
@@ -167,7 +184,7 @@ func typed(s *QueueSpec, typ string) amqp.Table {
 	if _, has := s.Args.Lookup("x-queue-type"); typ == "" || has {
 		return s.Args
 	}
-	if !s.Durable || s.AutoDelete {
+	if _, subscribes := streamArg(s.Args); !s.Durable || s.AutoDelete || subscribes && typ == queue.Stream.String() {
 		typ = queue.Classic.String()
 	}
 	return append(slices.Clip(s.Args), amqp.Field{Name: "x-queue-type", Value: typ})
@@ -185,7 +202,8 @@ func (q *Queue) sameType(args amqp.Table) amqp.Table {
 func (v *VHost) place(cfg *queue.Config, owner Owner, number uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
 	q.target = exchange.Queue{
-		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream, Value: q,
+		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream,
+		Subscription: cfg.Subscribed != nil, Value: q,
 	}
 	return q
 }
@@ -234,14 +252,16 @@ func (o *removeQueue) code(c *codec) { c.existing(&o.v, &o.queue) }
 
 func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	v, q := o.v, o.queue
-	table := v.Table()
 	if q == nil {
 		return nil
 	}
-	if now, ok := table.Queue(q.target.Name); !ok || now != &q.target {
+	if now, ok := v.Table().Queue(q.target.Name); !ok || now != &q.target {
 		return nil
 	}
-	next, removed, gone := table.RemoveQueue(q.target.Name)
+	if err := q.removeSubscriptions(b, env); err != nil {
+		return err
+	}
+	next, removed, gone := v.Table().RemoveQueue(q.target.Name)
 	v.replace(env, next, gone)
 	v.ids = append(v.ids, q.target.ID)
 	q.gone()

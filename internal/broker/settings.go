@@ -138,6 +138,17 @@ func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
 	case "none":
 		set.Flush = store.FlushNone
 	}
+	if age, ok := from.value("keep-acked").(string); ok && cfg.Type != queue.Stream {
+		set.KeepAcked, _ = queue.ParseAge(age)
+	}
+	set.HoldBytes, _ = from.number("subscription-hold-bytes")
+	if cfg.Subscribed != nil {
+		if set.Overflow != queue.DropHead { // the policy's limits are not meant to lose messages
+			set.MaxLength, set.MaxBytes, set.Overflow = -1, -1, queue.DropHead
+		}
+		set.ExpireAnywhere, set.Dedup, set.KeepAcked = false, queue.Deduplication{}, 0
+		set.Selector, _ = selectorOf(cfg, cfg.Args)
+	}
 	return set
 }
 

@@ -86,7 +86,10 @@ func (b *Broker) beginAlone() {
 	b.each(func(q *Queue) { q.open(q.Config()) })
 	b.eachHeld(func(q *Queue) { q.openHeld(*q.Config()) })
 	b.opt.Messages.dropUnknown(b)
-	b.each(func(q *Queue) { q.Start() })
+	b.each(func(q *Queue) {
+		q.Start()
+		q.joinStream()
+	})
 }
 
 func (v *VHost) hasTransient() bool {

@@ -74,6 +74,9 @@ type Queue struct {
 	policy  atomic.Pointer[Effective]
 	numbers atomic.Pointer[stats.Member] // nil until there is something to count
 
+	redeclared    atomic.Pointer[queue.Config] // set once a subscription has got another selector
+	subscriptions atomic.Pointer[[]*Queue]     // of a stream
+
 	Publishers atomic.Int32 // of the stream protocol, on this node
 }
 

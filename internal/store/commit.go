@@ -303,7 +303,9 @@ func (s *Store) complete() {
 			if o.m.Flags&FlagFleeting != 0 {
 				f.fleeting += int64(o.size)
 			}
-			if _, noted := q.counts[o.m.Seq]; !noted && o.m.cameBack() {
+			if n, noted := q.counts[o.m.Seq]; noted {
+				q.count(o.m.Seq, n)
+			} else if o.m.cameBack() {
 				q.count(o.m.Seq, o.m.Deliveries)
 			}
 			if q.inFile != f.id {

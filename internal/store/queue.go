@@ -328,10 +328,22 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 	}
 	q.stir()
 	q.recounts = append(q.recounts, Range{seq, uint64(deliveries)})
-	q.count(seq, deliveries)
+	if q.count(seq, deliveries); taken {
+		q.note(seq, deliveries) // even 0, or the commit would note the count that the record has
+	}
 }
 
+// count sets the delivery count of a written message. A count of 0 takes no memory: a queue may keep millions of
+// acknowledged messages.
 func (q *Queue) count(seq uint64, deliveries uint32) {
+	if deliveries == 0 {
+		delete(q.counts, seq)
+	} else {
+		q.note(seq, deliveries)
+	}
+}
+
+func (q *Queue) note(seq uint64, deliveries uint32) {
 	if q.counts == nil {
 		q.counts = make(map[uint64]uint32)
 	}

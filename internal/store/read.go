@@ -108,8 +108,8 @@ func Recycle(list []Message) {
 	}
 }
 
-// listFor returns an empty list with room for n messages.
-func listFor(n int) []Message {
+// NewList returns an empty list with room for n messages, which may be passed to Recycle.
+func NewList(n int) []Message {
 	if l, _ := lists.Get().(*[]Message); l != nil && cap(*l) >= n {
 		return *l
 	}
@@ -173,7 +173,7 @@ func (s *Store) reader() {
 
 // fetchAll returns the messages at places. For Lend it may leave out the last ones.
 func (r *readRequest) fetchAll(places []place) []Message {
-	out := listFor(len(places))
+	out := NewList(len(places))
 	for copied := 0; len(places) > 0 && (r.may == nil || copied < r.copyMax); {
 		n, lent := 1, false
 		if out, lent = r.lend(places[0], out); !lent {

@@ -25,7 +25,7 @@ type subscription struct {
 	elected bool // the last ConsumerUpdate has made it active
 
 	// Guarded by c.Out. Only the reader changes reading, so it may read it without the lock.
-	reading   *queue.Subscription // nil while a single active consumer waits
+	reading   *queue.ChunkSubscription // nil while a single active consumer waits
 	credit    int64               // chunks
 	delivered int64               // messages
 }
@@ -85,7 +85,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 // start begins to read at an offset. If that succeeds, it sends the frame first before any delivery.
 func (s *subscription) start(at wire.Offset, first []byte) error {
 	c := s.c
-	reading := &queue.Subscription{
+	reading := &queue.ChunkSubscription{
 		Subscriber: s, Start: startOf(at), Loans: c.SendsFiles() && !c.srv.opt.VerifyChecksums,
 		Credit: int(min(s.credit, math.MaxInt32)), // no runner changes it now
 	}

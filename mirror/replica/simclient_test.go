@@ -137,9 +137,9 @@ func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, e
 	}
 	if s.c.intn(2) == 0 {
 		sub := &simSubscriber{r: r}
-		sub.Subscription = queue.Subscription{Subscriber: sub, Start: queue.AtOffset(from), Credit: 5 + s.c.intn(20)}
+		sub.ChunkSubscription = queue.ChunkSubscription{Subscriber: sub, Start: queue.AtOffset(from), Credit: 5 + s.c.intn(20)}
 		r.cancel = sub.Unsubscribe
-		return r, q.Subscribe(&sub.Subscription, started)
+		return r, q.Subscribe(&sub.ChunkSubscription, started)
 	}
 	consumer := &queue.Consumer{Session: r, Tag: "c", Prefetch: 10 + s.c.intn(50),
 		Args: amqp.Table{{Name: "x-stream-offset", Value: int64(from)}}}
@@ -149,7 +149,7 @@ func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, e
 
 // A simSubscriber is the queue.Subscriber of a simReader.
 type simSubscriber struct {
-	queue.Subscription
+	queue.ChunkSubscription
 	r     *simReader
 	begun bool // it has got a chunk
 }
@@ -251,4 +251,5 @@ func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
 	}
 }
 
-func (*streamOwner) PartitionIndex(_, _ string) int { return -1 }
+func (*streamOwner) PartitionIndex(_, _ string) int            { return -1 }
+func (*streamOwner) Subscriptions(*queue.Queue) []*queue.Queue { return nil }

@@ -65,6 +65,9 @@ var keys = map[string]key{
 	"group-in-flight": {atLeast(1), "is not a valid number of messages in flight", false},
 	"group-retry":     {word("hold", "pass"), "is not a valid group-retry value", false},
 
+	"keep-acked":              {age, "is not a valid age, such as 24h", false},
+	"subscription-hold-bytes": {atLeast(0), "is not a valid size in bytes", false},
+
 	// those of the plugin rabbitmq-message-deduplication, which have a prefix
 	"x-message-deduplication": {boolean, "is not true or false", false},
 	"x-cache-size":            {atLeast(1), "is not a valid cache size", false},

@@ -15,7 +15,7 @@ const (
 var (
 	// streamKeys are the settings of streams for which a policy replaces the argument.
 	streamKeys = []string{
-		"max-length-bytes", "max-age", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
+		"max-length-bytes", "max-age", "subscription-hold-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
 		"initial-cluster-size", "queue-leader-locator",
 	}
 	// placementKeys decide where the replicas of a stream are, and how many must have a message.

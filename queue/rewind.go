@@ -1,0 +1,236 @@
+package queue
+
+import (
+	"context"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/selector"
+)
+
+// A Target is the place to which a queue is rewound. The zero Target is the oldest message that can come again.
+type Target struct {
+	// Time, unless it is zero, selects the messages that arrived then or later.
+	Time time.Time
+	// Offset is one of a subscription's stream. In another queue it counts the kept messages, from 0. A negative
+	// one counts back from the end: -1 is the newest message.
+	Offset int64
+}
+
+// A Rewound describes the effect of a rewind.
+type Rewound struct {
+	Messages int    // that come again
+	From     uint64 // offset of a subscription's stream from which they do
+	Gone     uint64 // messages between the target's offset and From, which the stream no longer has
+}
+
+// Rewind makes the settled messages from a target on ready again, at their old places and marked as redelivered.
+// Messages that are ready or unacknowledged stay so. It works for a subscription, and for a queue with
+// Settings.KeepAcked. With dry nothing changes.
+//
+// Rewind waits until no crash can undo it. The queue must be served by this node. The error is for the client; the
+// messages may come again all the same.
+func (q *Queue) Rewind(ctx context.Context, to Target, dry bool) (r Rewound, err error) {
+	if sub := q.subscription(); sub != nil {
+		return sub.rewind(ctx, to, dry)
+	}
+	err = q.rewindWith(dry, func(now int64) error {
+		s := &q.state
+		if !s.archives() {
+			return amqp.Errorf(amqp.PreconditionFailed,
+				"%s cannot be rewound: it is no subscription, and has no policy keep-acked", &q.cfg)
+		}
+		r.Messages = s.rewindArchive(now, to, dry, q)
+		return nil
+	})
+	return r, err
+}
+
+// rewindWith calls rewind on the runner. Unless dry is set, it then waits for a snapshot of the queue's journal.
+func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
+	result := make(chan error, 1)
+	if err := q.here(func(now int64) {
+		if err := rewind(now); err != nil || dry {
+			result <- err
+			return
+		}
+		j := q.state.shelf.journal
+		j.anew = true
+		j.hurry(func(err error) { result <- err })
+	}); err != nil {
+		return err
+	}
+	if err := <-result; err != ErrCeased {
+		return err
+	}
+	return amqp.Errorf(amqp.InternalError, "another node serves %s now, which may lack the rewind: ask again", &q.cfg)
+}
+
+// rewindArchive implements Rewind for a queue with an archive, and returns the number of messages.
+func (s *state) rewindArchive(now int64, to Target, dry bool, q *Queue) int {
+	a := s.openArchive(now)
+	sh := s.shelf
+	sh.flushSettled()
+	sh.log.Submit() // or Count would include the records that were just retired
+	sets := []*bitset{&a.recent}
+	for i := range a.periods {
+		sets = append(sets, &a.periods[i].messages)
+	}
+	keptFrom := func(seq uint64) int {
+		var all bitset
+		for _, set := range sets {
+			all.include(set, seq)
+		}
+		return sh.amountOf(&all).n
+	}
+	var from uint64
+	if !to.Time.IsZero() {
+		from = a.firstSince(to.Time.UnixMilli())
+	} else if to.Offset != 0 {
+		most := -max(to.Offset, -lastNumber)
+		if to.Offset > 0 {
+			most = max(int64(keptFrom(0))-to.Offset, 0)
+		}
+		from = uint64(sort.Search(int(s.seq)+1, func(seq int) bool { return int64(keptFrom(uint64(seq))) <= most }))
+	}
+	n := keptFrom(from)
+	if dry || n == 0 {
+		return n
+	}
+	var back bitset
+	for _, set := range sets {
+		back.include(new(a.take(set, from)), 0)
+	}
+	first := make([]uint64, len(s.ready.levels)) // by level: lowest number that comes again; 0: there is none
+	for from, to := range back.all() {
+		if first[0] == 0 && a.levels == nil {
+			first[0] = from
+		}
+		for seq := from; seq <= to && a.levels != nil; seq++ {
+			if level, ok := a.levels.find(seq); ok {
+				if sh.levels.put(seq, level); first[level] == 0 {
+					first[level] = seq
+				}
+			}
+		}
+		a.levels.clear(from, to)
+		sh.seen = max(sh.seen, to)
+	}
+	sh.out = max(sh.out, sh.seen)
+	for level, seq := range first {
+		if seq != 0 {
+			s.revive(uint8(level), seq)
+		}
+	}
+	s.indexTimes(now, nil)
+	s.learnTimes(q)
+	return n
+}
+
+// revive extends the cold part of a level back to message first, after messages from there on have ceased to be hidden.
+// Later messages in memory return to the cold part, or they would be delivered out of order.
+func (s *state) revive(level uint8, first uint64) {
+	sh, l := s.shelf, &s.ready.levels[level]
+	c := s.coldFrom(level, first)
+	c.unread()
+	c.first, c.last, c.expires, c.detached = min(c.first, first), max(c.last, s.newest()), true, nil
+	var later []uint64
+	l.from(c.first, func(it *item) bool {
+		later = append(later, it.seq)
+		return true
+	})
+	for _, seq := range slices.Backward(later) {
+		it, _ := l.remove(seq)
+		s.ready.removed(&it)
+		if it.msg.Release(1); sh.levels != nil {
+			sh.levels.put(seq, level)
+		}
+	}
+	// A message that is out would be read as a ready one. With priorities only those that have a level there would.
+	detach := func(seq uint64) {
+		if at, ok := sh.levels.find(seq); seq >= c.first && (sh.levels == nil || ok && at == level) {
+			_, size := sh.log.Count(seq, seq)
+			c.detach(seq, int(size))
+		}
+	}
+	for i := range s.unacked.slots {
+		if d := &s.unacked.slots[i]; d.msg != nil && d.logged {
+			detach(d.seq)
+		}
+	}
+	if r := s.retries; r != nil {
+		r.times.each(func(d due) { detach(d.seq) })
+		for _, seq := range r.asked {
+			detach(seq)
+		}
+	}
+	for seq := range sh.letters {
+		detach(seq)
+	}
+	s.detachRecords(c.first)
+	sh.recount(level, c)
+	c.persistent = share{c.n, c.bytes}
+	s.tally(level)
+	s.startOver()
+}
+
+// rewind implements Queue.Rewind.
+func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rewound, err error) {
+	q := sub.q
+	stream := sub.stream.Load()
+	if stream == nil {
+		return r, sub.errUnattached()
+	}
+	start := AtOffset(uint64(to.Offset))
+	if !to.Time.IsZero() {
+		start = AtTime(to.Time)
+	} else if to.Offset < 0 {
+		next, err := stream.Offset(Start{})
+		if err != nil {
+			return r, err
+		}
+		start = AtOffset(uint64(max(int64(next)+to.Offset, 0)))
+	}
+	if r.From, err = stream.Offset(start); err != nil {
+		return r, err
+	}
+	var back bitset
+	var only *selector.Selector
+	err = q.rewindWith(dry, func(int64) error {
+		s, v := &q.state, sub.view
+		if !v.attached {
+			return sub.errUnattached()
+		}
+		s.shelf.flushSettled()
+		r.From, only = max(r.From, v.first), s.set.Selector
+		if back.include(&v.settled, r.From+1); !dry {
+			sub.unsettle(&back)
+		}
+		return nil
+	})
+	if to.Offset > 0 {
+		r.Gone = r.From - min(r.From, start.offset)
+	}
+	if r.Messages = back.count(0, lastNumber); err == nil && only != nil && r.Messages > 0 {
+		r.Messages, err = countSelected(ctx, stream, &back, only)
+	}
+	return r, err
+}
+
+// countSelected returns how many messages of a stream with their numbers in set a selector selects.
+func countSelected(ctx context.Context, stream *Queue, set *bitset, sel *selector.Selector) (n int, err error) {
+	var header []byte
+	err = stream.Scan(ctx, AtOffset(set.next(0, true)-1), func(r *Record) bool {
+		next := set.next(r.Offset+1, true)
+		if next == r.Offset+1 {
+			header = amqp.AppendHeaderWith(header[:0], r.Message.Header, offsetHeader, int64(r.Offset))
+			if sel.Match(&selector.Message{Address: r.Message.Address, Header: header}) {
+				n++
+			}
+		}
+		return next != noNumber
+	})
+	return n, err
+}

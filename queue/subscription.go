@@ -1,0 +1,318 @@
+package queue
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/selector"
+)
+
+// Subscribed is the part of a Config that makes a queue a subscription (x-subscribe).
+type Subscribed struct {
+	Stream string // its name, in the same vhost
+	Start  uint64 // offset of the subscription's first message
+}
+
+// subscription implements the rules of a queue that holds no messages of its own, but is a view of a stream. They are
+// the classic ones, on a log that reads the stream (subscription_log.go). A message's number is its offset plus one.
+// New messages of the stream just extend the cold part, so a subscription without consumers costs nothing for them.
+type subscription struct {
+	classic
+	stream atomic.Pointer[Queue] // nil until UseStream
+
+	// owned by the runner
+	view *view // nil while another node serves the queue
+}
+
+// SubscriptionStats describe the place of a subscription in its stream.
+type SubscriptionStats struct {
+	Offset  uint64 // of the oldest unsettled message, or else Next
+	Stored  uint64 // the same, according to the progress that would survive a crash
+	Next    uint64 // after the stream's last message, as far as the subscription knows
+	Skipped uint64 // messages that retention removed before their delivery, or that were unreadable
+	Known   bool   // false until the stream has answered
+}
+
+// unselected is the Reason for passing a message that a subscription's selector excludes. It never dies of that.
+const unselected Reason = "unselected"
+
+// restEvery is how often a subscription that no consumer waits at looks for new messages, in milliseconds.
+const restEvery = 1000
+
+// subscription returns the rules of a subscription, nil for any other queue.
+func (q *Queue) subscription() *subscription {
+	sub, _ := q.rules.(*subscription)
+	return sub
+}
+
+// UseStream gives a subscription this node's Queue of its stream. It has no messages before.
+func (q *Queue) UseStream(stream *Queue) {
+	sub := q.subscription()
+	sub.stream.Store(stream)
+	q.post(atOnce, func(int64) { sub.attach() }, nil)
+}
+
+func (sub *subscription) errUnattached() error {
+	return amqp.Errorf(amqp.NotFound, "the stream of %s cannot be read now", &sub.q.cfg)
+}
+
+// wrap returns the Storage for the rules, whose log is a view of the stream. The log in st takes the progress.
+func (sub *subscription) wrap(st Storage) Storage {
+	v := newView(sub.q, st)
+	sub.view = v
+	return Storage{Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode, Claim: v.claim}
+}
+
+func (sub *subscription) recover() {
+	s, v := &sub.q.state, sub.view
+	sh := s.openShelf()
+	sh.journal, sh.hidden = &v.journal, &v.settled
+	v.load()
+	s.incoming.opening = make(chan struct{})
+	sub.attach()
+}
+
+// attach makes the subscription follow its stream, once that is known.
+func (sub *subscription) attach() {
+	q, v, stream := sub.q, sub.view, sub.stream.Load()
+	if v == nil || v.follower != nil || stream == nil || q.state.closed() {
+		return
+	}
+	f := stream.follow(q)
+	v.follower = f
+	go func() { // ends when the stream has answered, or the subscription has left it
+		for ; !f.left.Load(); time.Sleep(rereadAfter * time.Millisecond) {
+			err := stream.prime(f)
+			q.post(inTurn, func(now int64) {
+				if sub.view == v && v.follower == f {
+					sub.begin(now, err == nil)
+				}
+			}, func() { f.leave() })
+			if err == nil {
+				return
+			}
+		}
+	}()
+}
+
+// begin lets calls proceed after the first attempt to reach the stream, and starts the subscription if ok.
+func (sub *subscription) begin(now int64, ok bool) {
+	s, v := &sub.q.state, sub.view
+	if s.incoming.open(); !ok {
+		return
+	}
+	v.attached = true
+	e := v.follower.feed.extent()
+	v.epoch = e.epoch
+	if v.settled.next(e.next+1, true) != noNumber { // the stream has lost its end, and will use these offsets again
+		v.settled.remove(e.next+1, lastNumber)
+		v.journal.anew, s.shelf.changed = true, true
+	}
+	v.delivered = min(v.delivered, e.next)
+	s.shelf.seen, s.seq = v.delivered, v.settled.next(1, false)-1
+	if s.shelf.seen > 0 && s.disk.committed {
+		s.suspend(now)
+	}
+	sub.catchUp(now)
+}
+
+// detach ends the use of the stream and of the storage.
+func (sub *subscription) detach() {
+	if v := sub.view; v != nil && v.follower != nil {
+		v.follower.leave()
+	}
+	sub.view = nil
+}
+
+func (sub *subscription) step(now int64, events []Event, out *effects) {
+	sub.catchUp(now)
+	sub.classic.step(now, events, out)
+	s, v := &sub.q.state, sub.view
+	if v == nil || !v.attached || s.halted {
+		return
+	}
+	if s.closed() {
+		sub.detach()
+		return
+	}
+	// Each commit of the stream wakes only the subscriptions that need it now.
+	consumed := len(s.consumers.all) > 0
+	v.follower.near.Store(consumed && s.disk.n < nearMessages)
+	if v.restUntil = 0; consumed && (s.disk.n == 0 || s.overtaking()) || waited(now, v.grownAt+restEvery, restEvery) {
+		v.follower.await(v.version)
+	} else {
+		v.restUntil = (v.grownAt/restEvery + 2) * restEvery
+	}
+}
+
+// catchUp applies the changes of the stream.
+func (sub *subscription) catchUp(now int64) {
+	s, v := &sub.q.state, sub.view
+	if v == nil || !v.attached || s.halted || s.closed() {
+		return
+	}
+	e := v.follower.feed.extent()
+	if e.epoch != v.epoch {
+		sub.restart(now)
+		return
+	}
+	if v.version != e.version {
+		v.version, v.grownAt = e.version, now
+	}
+	v.average = e.average
+	if s.set.MaxBytes < 0 {
+		sub.grow(now, e.next, 0)
+	} else {
+		sub.grow(now, e.first, 0)
+	}
+	if v.first < e.first {
+		v.first = e.first
+		sub.skipGone()
+	}
+	if s.set.MaxBytes >= 0 {
+		sub.weigh(e.next)
+	} else if c := s.ready.levels[0].cold; c != nil {
+		c.bytes = int64(c.n) * v.average
+		s.tally(0)
+	}
+}
+
+// grow appends the unsettled messages up to a number to the cold part. bytes is the size of their bodies.
+func (sub *subscription) grow(now int64, last uint64, bytes int64) {
+	s := &sub.q.state
+	if last <= s.seq {
+		return
+	}
+	if n := int(last-s.seq) - sub.view.settled.count(s.seq+1, last); n > 0 {
+		c := s.coldFrom(0, s.seq+1)
+		c.last, c.n, c.bytes, c.expires = last, c.n+n, c.bytes+bytes, c.expires || s.set.TTL >= 0
+		s.tally(0)
+		s.arrived(s.seq+1, now)
+		s.dirty = true
+	}
+	s.seq, s.incoming.entered = last, last
+}
+
+// weigh reads the messages up to a number before they join the cold part. A limit on bytes needs their sizes, which
+// the stream does not know.
+func (sub *subscription) weigh(last uint64) {
+	q, s, v := sub.q, &sub.q.state, sub.view
+	if v.weighing || last <= s.seq {
+		return
+	}
+	v.weighing = true
+	from, changes := s.seq+1, v.rewinds
+	s.shelf.read(0, nil, from, last, loadBytes, func(list []store.Message, next uint64, err error) {
+		var bytes int64
+		for i := range list {
+			if m, ok := list[i].Memory.(*amqp.Message); ok {
+				bytes += int64(m.Size)
+			}
+		}
+		release(list)
+		store.Recycle(list)
+		q.post(inTurn, func(now int64) {
+			if v.weighing = false; err != nil || sub.view != v {
+				return
+			}
+			if s.seq+1 == from && v.rewinds == changes {
+				sub.grow(now, next-1, bytes)
+			}
+			sub.catchUp(now)
+		}, nil)
+	})
+}
+
+// skipGone settles the cold messages that retention has removed from the stream.
+func (sub *subscription) skipGone() {
+	s, v := &sub.q.state, sub.view
+	c := s.ready.levels[0].cold
+	if c == nil || c.first > v.first {
+		return
+	}
+	last := min(v.first, c.last)
+	s.shelf.flushSettled()
+	c.unread()
+	c.picks.clear()
+	n := s.shelf.live(0, c, c.first, last)
+	s.shelf.discard(0, c, last)
+	c.bytes -= int64(float64(c.bytes) * float64(n) / float64(c.n))
+	c.first, c.n = last+1, c.n-n
+	s.tally(0)
+	sub.skipped(n)
+	s.wake()
+}
+
+// skipped counts messages that the subscription can no longer get.
+func (sub *subscription) skipped(n int) {
+	s := &sub.q.state
+	sub.view.skipped += uint64(n)
+	s.count().Overtaken += uint64(n)
+	s.reconsider()
+}
+
+// unsettle makes settled messages ready again.
+func (sub *subscription) unsettle(back *bitset) {
+	s, v := &sub.q.state, sub.view
+	for from, to := range back.all() {
+		v.settled.remove(from, to)
+		v.delivered = max(v.delivered, to)
+		s.shelf.seen = max(s.shelf.seen, to)
+	}
+	v.rewinds++
+	if first := back.next(0, true); first <= s.seq {
+		v.stored = min(v.stored, first-1)
+		s.revive(0, first)
+	}
+}
+
+// restart forgets all messages, because the stream has lost committed ones and will use their offsets again.
+func (sub *subscription) restart(now int64) {
+	s, v := &sub.q.state, sub.view
+	s.shelf.flushSettled()
+	s.dropRetries()
+	s.leaveLog()
+	s.unacked.void()
+	s.empty(func(*item) {})
+	s.startOver()
+	v.settled.remove(v.follower.feed.extent().kept+1, lastNumber)
+	v.journal.anew, s.shelf.changed, v.counts, v.first = true, true, nil, 0
+	v.rewinds++
+	sub.begin(now, true)
+}
+
+// excludes reports whether the selector of a subscription excludes a message. Like that of a binding it knows nothing
+// of deliveries.
+func (s *state) excludes(it *item) bool {
+	sel := s.set.Selector
+	return sel != nil && !sel.Match(&selector.Message{Address: it.msg.Address, Header: it.msg.Header})
+}
+
+// take refuses all publishes: a message would have no place in the stream.
+func (sub *subscription) take(_ int64, ev *Event, out *effects) { out.refuse(ev) }
+
+func (sub *subscription) deadline() int64 {
+	at := sub.classic.deadline()
+	if v := sub.view; v != nil && !sub.q.state.halted {
+		at = sooner(at, v.restUntil)
+	}
+	return at
+}
+
+func (sub *subscription) glance(g *glance) {
+	v := sub.view
+	if v == nil {
+		return
+	}
+	if sub.q.cfg.Durable {
+		g.Persistent, g.PersistentBytes = g.Ready+g.Unacked, g.ReadyBytes+g.UnackedBytes
+	}
+	g.Subscription = SubscriptionStats{v.offset(), v.stored, sub.q.state.seq, v.skipped, v.attached}
+}
+
+func (*subscription) logged() bool { return false } // UseStream starts it
+
+func (sub *subscription) cease(int64, *away) { sub.detach() }
+func (sub *subscription) drop()              { sub.detach() }

@@ -1,0 +1,249 @@
+package queue
+
+import (
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// A view is the Log of a subscription, for one time of serving it. Reads go to the stream. Settlements, delivery counts
+// and claims are its progress, which a journal stores in the subscription's own log. The runner owns it.
+type view struct {
+	// immutable
+	q         *Queue
+	own       Log
+	recovered bool // own may have records
+
+	// The progress.
+	settled   bitset
+	counts    map[uint64]uint32 // delivery counts of unsettled messages
+	delivered uint64            // messages up to this number may have been delivered
+	skipped   uint64            // see SubscriptionStats
+
+	journal   journal
+	last      uint64   // number of the last record
+	recent    bitset   // settled since that record
+	recounted []uint64 // messages whose counts have changed since then
+	stored    uint64   // see SubscriptionStats
+	claimed   uint64   // highest number in a claim
+	granted   uint64   // highest number whose claim is committed
+
+	// The stream.
+	follower  *follower // nil until the stream is known
+	attached  bool      // the stream has answered
+	first     uint64    // offset of its oldest message
+	average   int64     // size of its bodies, in bytes
+	epoch     uint32    // as in feedExtent, like version
+	version   uint64
+	grownAt   int64  // when version last changed, Unix milliseconds
+	restUntil int64  // when to look at the stream again; 0: the feed wakes the queue
+	weighing  bool   // see subscription.weigh
+	rewinds   uint32 // counts the times that settled messages became ready again
+}
+
+// errMissing is the store.Message.Err of a message that the stream does not have.
+var errMissing = errors.New("queue: the stream does not have the message")
+
+func newView(q *Queue, st Storage) *view {
+	v := &view{q: q, own: st.Open(), recovered: st.Recovered}
+	v.journal = journal{log: v.own, subject: v}
+	return v
+}
+
+// load reads the progress. It waits for the disk.
+func (v *view) load() {
+	v.settled.add(1, v.q.cfg.Subscribed.Start)
+	if v.recovered {
+		v.last = v.own.Last()
+		v.journal.load(new(v.own.Recovered()))
+	}
+	v.stored = v.offset()
+}
+
+// offset returns the offset of the oldest unsettled message.
+func (v *view) offset() uint64 { return v.settled.next(1, false) - 1 }
+
+// claim is the Storage.Claim. It claims beyond the end of the stream, so that new messages wait for no commit.
+func (v *view) claim(upTo uint64) (granted uint64) {
+	if upTo > 0 && upTo+claimAhead/2 > v.claimed {
+		v.claimed = upTo + claimAhead
+		v.journal.hurry(nil)
+	}
+	return v.granted
+}
+
+// draft implements journaled, like the next three. A record has settled, delivered, skipped, and then counts.
+func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
+	settled, counted := &v.recent, v.recounted
+	if snapshot {
+		settled, counted = &v.settled, slices.Collect(maps.Keys(v.counts))
+	}
+	b = settled.append(b)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, max(v.delivered, v.claimed)), v.skipped)
+	slices.Sort(counted)
+	var before uint64
+	for _, seq := range slices.Compact(counted) {
+		if !v.settled.has(seq) {
+			b = binary.AppendUvarint(binary.AppendUvarint(b, seq-before), uint64(v.counts[seq]))
+			before = seq
+		}
+	}
+	v.recent, v.recounted = bitset{}, nil
+	claimed, offset, rewinds := v.claimed, v.offset(), v.rewinds
+	v.journal.waiters = append(v.journal.waiters, func(err error) {
+		if err != nil {
+			return
+		}
+		if v.granted = claimed; v.rewinds == rewinds && !v.journal.anew {
+			v.stored = offset
+		}
+	})
+	return b
+}
+
+func (v *view) replay(r *amqp.Cursor, snapshot bool) {
+	if snapshot {
+		v.settled, v.counts = bitset{}, nil
+	}
+	var settled bitset
+	settled.read(r)
+	for from, to := range settled.all() {
+		v.settle(from, to)
+	}
+	v.delivered, v.skipped = r.Uvarint(), r.Uvarint()
+	for seq := uint64(0); len(r.Rest) > 0 && !r.Bad; {
+		seq += r.Uvarint()
+		v.count(seq, uint32(r.Uvarint()))
+	}
+}
+
+func (v *view) number() uint64 {
+	v.last++
+	return v.last
+}
+
+func (v *view) retire(seq uint64) { v.own.Settle(seq, seq) }
+
+func (v *view) settle(from, to uint64) {
+	v.settled.add(from, to)
+	if to-from >= uint64(len(v.counts)) {
+		maps.DeleteFunc(v.counts, func(seq uint64, _ uint32) bool { return seq >= from && seq <= to })
+		return
+	}
+	for ; from <= to; from++ {
+		delete(v.counts, from)
+	}
+}
+
+func (v *view) count(seq uint64, deliveries uint32) {
+	if v.counts == nil {
+		v.counts = map[uint64]uint32{}
+	}
+	v.counts[seq] = deliveries
+}
+
+// changed plans the next record. The view may have lost its shelf, if the node has just ceased to serve the queue.
+func (v *view) changed() {
+	if sh := v.q.state.shelf; sh != nil {
+		sh.changed = true
+	}
+}
+
+// Settle implements Log, like all exported methods.
+func (v *view) Settle(from, to uint64) {
+	v.settle(from, to)
+	v.recent.add(from, to)
+	v.changed()
+}
+
+func (v *view) SetDeliveries(seq uint64, deliveries uint32) {
+	v.count(seq, deliveries)
+	v.recounted = append(v.recounted, seq)
+	v.changed()
+}
+
+func (v *view) Delivered(upTo uint64) {
+	v.delivered = max(v.delivered, upTo)
+	v.changed()
+}
+
+func (v *view) Sync(done func(error))                 { v.journal.hurry(done) }
+func (v *view) Handle(h store.Handler, f store.Flush) { v.own.Handle(h, f) }
+func (v *view) Bytes() int64                          { return v.own.Bytes() }
+func (v *view) Drop()                                 { v.own.Drop() }
+
+// Submit slows nobody down: a subscription has no publishers.
+func (v *view) Submit() <-chan struct{} {
+	v.own.Submit()
+	return nil
+}
+
+// Count estimates the bytes. Settled messages count too, because the shelf hides them.
+func (v *view) Count(from, to uint64) (n int, bytes int64) {
+	n = int(max(to+1, from) - from)
+	return n, int64(n) * v.average
+}
+
+// These have nothing to do: a subscription takes no messages, and has neither priorities nor Settings.ExpireAnywhere.
+func (*view) Message(*store.Message)                {}
+func (*view) Last() uint64                          { return 0 }
+func (*view) Recovered() store.Found                { return store.Found{} }
+func (*view) Times() []store.Timed                  { return nil }
+func (*view) Priorities(func(uint64, uint8, int64)) {}
+func (*view) Origin(uint64) store.Origin            { return store.Origin{} }
+
+func (v *view) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	n := int(min(to-from+1, fetchMax))
+	v.read(n, func(i int) uint64 { return from + uint64(i) }, maxBytes, nil, done)
+}
+
+func (v *view) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
+	v.read(len(seqs), func(i int) uint64 { return seqs[i] }, maxBytes, nil, done)
+}
+
+// read reads the first of n messages whose numbers seq returns: as many as the feed has in memory, and at least one. It
+// takes over a reference to p, which is the page of the first one, or nil. done may be called at once.
+func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done func([]store.Message, error)) {
+	f, s := v.follower.feed, &v.q.state
+	if p == nil && n > 0 {
+		if p = f.cached(seq(0) - 1); p == nil {
+			f.fetch(seq(0)-1, func(p *page) {
+				if p == nil {
+					done(nil, store.ErrClosed)
+					return
+				}
+				v.q.post(inTurn, func(int64) { v.read(n, seq, maxBytes, p, done) }, func() {
+					p.release()
+					done(nil, store.ErrClosed)
+				})
+			})
+			return
+		}
+	}
+	list := store.NewList(min(n, maxBytes/itemOverhead+1))
+	for i := 0; i < n && maxBytes > 0; i++ {
+		number := seq(i)
+		if !p.covers(number - 1) {
+			p.release()
+			if p = f.cached(number - 1); p == nil {
+				break
+			}
+		}
+		list = append(list, store.Message{})
+		rec, e := &list[len(list)-1], p.entry(number-1)
+		rec.Seq, maxBytes = number, maxBytes-itemOverhead
+		if e.msg == nil {
+			rec.Err = errMissing
+			continue
+		}
+		e.msg.Retain(1)
+		rec.Memory, rec.Expires, rec.Deliveries = e.msg, s.expiry(e.time, e.msg), v.counts[number]
+		maxBytes -= e.msg.Footprint()
+	}
+	p.release()
+	done(list, nil)
+}
