@@ -84,17 +84,13 @@ func (r *termReader) term(nesting int) *node {
 	case r.accept("'false'"):
 		return newLiteral(at, booleanValue(false))
 	}
-	sign := ""
-	if r.accept("-") {
-		sign = "-" // the client reads a hexadecimal number as 64 bits with a sign
-	}
 	rest := r.text[r.at:]
 	if rest == "" || !isDigit(rest[0]) {
 		refuse(at, "expected a tuple, a binary, a number, 'true' or 'false'")
 	}
 	number := rest[:numberSize(rest)]
 	r.at += len(number)
-	return newLiteral(at, parseNumber(at, sign, number))
+	return newLiteral(at, parseNumber(at, "", number))
 }
 
 // tuple reads the elements of a tuple that begins at the offset at.
