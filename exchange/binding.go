@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/selector"
 )
 
 // A Binding leads messages from an exchange to a queue or to another exchange. Two bindings are the same if all fields
@@ -66,6 +67,8 @@ type link struct {
 	to    destination
 	known bool // the binding already existed
 
+	selector *selector.Selector // nil if it has none, or one that is ignored: see Table.CheckSelector
+
 	rest string // part of the key that a topicMatcher has not read yet; valid if more is set
 	more bool
 }
@@ -120,6 +123,9 @@ func (e *edit) atSources(list links, n int64) {
 			return b, true
 		})
 		if list, _ = split(list, isNew); len(list) > 0 {
+			for i := range list {
+				list[i].item.selector, _ = x.Selector(list[i].item.Binding)
+			}
 			x.matcher = x.matcher.with(list, n)
 		}
 		return &x, true
@@ -180,7 +186,7 @@ func (t *Table) destination(b *Binding) (destination, error) {
 // Bind adds a binding; added is false if it already existed. The error is NOT_FOUND if the source or destination does
 // not exist, PRECONDITION_FAILED if the source's type refuses the key or the arguments, and ACCESS_REFUSED if either
 // end is the default exchange. If the source is an x-recent-history exchange, the caller must send its stored messages
-// to the destination of an added binding. Spec: 1.7.2.3, and RabbitMQ's exchange.bind.
+// to the destination of an added binding. See CheckSelector too. Spec: 1.7.2.3, and RabbitMQ's exchange.bind.
 func (t *Table) Bind(b Binding) (_ *Table, added bool, err error) {
 	l, err := t.link(b)
 	if err != nil {

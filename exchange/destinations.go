@@ -3,7 +3,7 @@ package exchange
 import "slices"
 
 // A destination is the queue or exchange that a binding leads to, with the number of equivalent bindings. Bindings are
-// equivalent if they differ only in fields that the exchange's type ignores, such as the arguments in a direct
+// equivalent if they differ only in fields that the exchange's type ignores, such as most arguments in a direct
 // exchange.
 type destination struct {
 	queue    *Queue // nil if the destination is an exchange
@@ -37,8 +37,9 @@ func (d destination) same(e destination) bool {
 // destinations is an immutable set of destinations. A few are kept in a slice, which is fastest to iterate; many are
 // kept in a hamt, so that changes stay cheap.
 type destinations struct {
-	few  []destination
-	many hamt[destination]
+	few      []destination
+	many     hamt[destination]
+	selected *hamt[*selection] // of the bindings with selectors, by canonical text; nil if there are none
 }
 
 const (
@@ -46,11 +47,23 @@ const (
 	manyMin = 8  // a hamt that shrinks to this becomes a slice
 )
 
-func (d destinations) empty() bool { return len(d.few) == 0 && d.many.size == 0 }
+func (d destinations) empty() bool { return len(d.few) == 0 && d.many.size == 0 && d.selected == nil }
 
 // with adds n to the number of bindings of each destination in list, or subtracts if n is negative. A destination may
 // occur more than once.
 func (d destinations) with(list links, n int64) destinations {
+	selecting, plain := split(list, func(l *keyed[*link]) bool { return l.item.selector != nil })
+	if len(selecting) > 0 {
+		d.selected = withSelections(d.selected, selecting, n)
+	}
+	if len(plain) > 0 {
+		d = d.withPlain(plain, n)
+	}
+	return d
+}
+
+// withPlain is with without regard to selectors.
+func (d destinations) withPlain(list links, n int64) destinations {
 	if d.many.size == 0 {
 		if len(d.few)+len(list) <= fewMax || len(list) == 1 {
 			for i := range list {

@@ -44,6 +44,8 @@ func (defaultMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 // A fanoutMatcher routes every message to all bindings. Spec: 3.1.3.2.
 type fanoutMatcher struct{ all destinations }
 
+func newFanoutMatcher(*Spec) matcher { return fanoutMatcher{} }
+
 func (f fanoutMatcher) with(list links, n int64) matcher { return fanoutMatcher{f.all.with(list, n)} }
 
 func (f fanoutMatcher) match(r *Router, _ *Exchange, _ *Msg) bool { return r.sendAll(&f.all) }

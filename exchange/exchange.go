@@ -71,7 +71,9 @@ type matcher interface {
 // A kind is an exchange type.
 type kind struct {
 	about        string                    // description for users: where messages go
-	keyOnly      bool                      // the destinations depend on nothing but the routing keys
+	keyOnly      bool                      // the routing keys alone decide, apart from selectors
+	selects      bool                      // bindings may have SelectorArg
+	readsTerms   bool                      // or jmsSelectorArg
 	check        func(*Table, *Spec) error // validates arguments; nil: accept all
 	checkBinding func(*Binding) error      // validates keys and arguments of bindings; nil: accept all
 	empty        func(*Spec) matcher       // matcher of an exchange without bindings
@@ -79,13 +81,15 @@ type kind struct {
 
 // kinds are all exchange types. A new type needs a row here and a matcher.
 var kinds = map[string]*kind{
-	"direct": {about: "to the queues bound with the routing key", keyOnly: true, check: checkSuperArgs,
-		empty: newDirectMatcher},
-	"fanout": {about: "to all queues bound", keyOnly: true, empty: func(*Spec) matcher { return fanoutMatcher{} }},
-	"topic": {about: "to the queues whose pattern the routing key matches", keyOnly: true,
+	"direct": {about: "to the queues bound with the routing key", keyOnly: true, selects: true,
+		check: checkSuperArgs, empty: newDirectMatcher},
+	"fanout": {about: "to all queues bound", keyOnly: true, selects: true, empty: newFanoutMatcher},
+	"topic": {about: "to the queues whose pattern the routing key matches", keyOnly: true, selects: true,
 		empty: func(*Spec) matcher { return topicMatcher{&topicNode{}} }},
-	"headers": {about: "to the queues whose arguments the headers match", checkBinding: checkHeadersBinding,
-		empty: func(*Spec) matcher { return headersMatcher{} }},
+	"headers": {about: "to the queues whose arguments the headers match", selects: true,
+		checkBinding: checkHeadersBinding, empty: func(*Spec) matcher { return headersMatcher{} }},
+	jmsType: {about: "to the queues whose JMS selector the message meets", keyOnly: true, selects: true,
+		readsTerms: true, empty: newFanoutMatcher},
 	DelayedType: {about: "later, as another type would"}, // see delayedKind
 	DeduplicationType: {about: "to all queues bound, but each id only once", check: checkCacheArgs,
 		empty: func(*Spec) matcher { return dedupMatcher{} }},

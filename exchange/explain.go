@@ -105,7 +105,7 @@ func Explain(t *Table, x *Exchange, m *Msg) *Way {
 // ask fills in the exchange's decision.
 func (s *Step) ask() {
 	x, r := s.Exchange, s.router
-	r.begin(s.table, nil)
+	r.begin(s.table, s.msg, nil)
 	own := x.matcher
 	if d, ok := own.(delayedMatcher); ok {
 		own = d.inner
@@ -160,7 +160,9 @@ func (s *Step) Matches(b *Binding) bool {
 	if err != nil {
 		return false
 	}
-	s.router.begin(s.table, nil)
-	alone := links{{item: &link{Binding: b, to: to}}}
+	s.router.begin(s.table, s.msg, nil)
+	l := &link{Binding: b, to: to}
+	l.selector, _ = s.Exchange.Selector(b)
+	alone := links{{item: l}}
 	return s.Exchange.kind.empty(&s.Exchange.Spec).with(alone, 1).match(s.router, s.Exchange, s.msg)
 }

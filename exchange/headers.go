@@ -64,7 +64,7 @@ func (h headersMatcher) with(list links, n int64) matcher {
 		withX := match == matchAllX || match == matchAnyX
 		var fields amqp.Table
 		for _, f := range l.Args {
-			if f.Name != matchArg && (withX || !strings.HasPrefix(f.Name, xPrefix)) {
+			if f.Name != matchArg && f.Name != SelectorArg && (withX || !strings.HasPrefix(f.Name, xPrefix)) {
 				fields = append(fields, f)
 			}
 		}

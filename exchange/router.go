@@ -8,6 +8,7 @@ type Msg struct {
 	Key       string
 	ExtraKeys []string      // from the headers CC and BCC
 	Headers   amqp.RawTable // nil if the message has none
+	Message   *amqp.Message // selectors read its Address and Header; nil if only a key is known
 
 	// Properties that x-consistent-hash can hash.
 	CorrelationID string
@@ -40,9 +41,10 @@ type Router struct {
 	// Exchange.HistoryLength. It is valid until the next Route.
 	History []*Exchange
 
-	table *Table
-	found []*Queue
-	work  []*Exchange // exchanges reached so far; those before the current one are done
+	table   *Table
+	message *amqp.Message // Msg.Message
+	found   []*Queue
+	work    []*Exchange // exchanges reached so far; those before the current one are done
 
 	// A queue or exchange was found in this Route if its entry equals mark. The indexes are Queue.ID and Exchange.id.
 	mark      uint32
@@ -57,7 +59,7 @@ type Router struct {
 // to other exchanges. If no binding of an exchange matches it continues with the alternate exchange. x must belong to
 // t.
 func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
-	r.begin(t, dst)
+	r.begin(t, m, dst)
 	r.reach(x)
 	for i := 0; i < len(r.work); i++ {
 		x := r.work[i]
@@ -72,17 +74,17 @@ func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 		}
 	}
 	dst = r.found
-	r.table, r.found = nil, nil
+	r.table, r.message, r.found = nil, nil, nil
 	clear(r.work)
 	r.headers.reset() // drops the references to the message
 	return dst
 }
 
 // begin resets the Router for the next message.
-func (r *Router) begin(t *Table, dst []*Queue) {
+func (r *Router) begin(t *Table, m *Msg, dst []*Queue) {
 	r.KeyOnly = true
 	r.History = r.History[:0]
-	r.table, r.found = t, dst
+	r.table, r.message, r.found = t, m.Message, dst
 	r.headers.reset()
 	if r.mark++; r.mark == 0 { // wrapped: old entries could equal new marks
 		clear(r.queues)
@@ -120,7 +122,7 @@ func (r *Router) find(q *Queue) {
 	}
 }
 
-// send adds one destination. sendAll adds a set, and reports whether it had any.
+// send adds one destination. sendAll adds a set, and reports whether it had any for the message.
 func (r *Router) send(d *destination) {
 	if d.queue != nil {
 		r.find(d.queue)
@@ -139,5 +141,6 @@ func (r *Router) sendAll(d *destinations) bool {
 			return true
 		})
 	}
-	return !d.empty()
+	selected := d.selected != nil && r.sendSelected(d.selected)
+	return selected || len(d.few) > 0 || d.many.size > 0
 }

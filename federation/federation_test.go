@@ -1,6 +1,8 @@
 package federation_test
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -226,6 +228,47 @@ func TestHeaders(t *testing.T) {
 		}
 		separate(down)
 		left(up, 0)
+	}
+}
+
+// TestSelectors checks that an upstream gets the selectors of bindings, unless they could give another answer there.
+func TestSelectors(t *testing.T) {
+	selecting(linktest.Start(t, "up"), linktest.Start(t, "down"))
+}
+
+// selecting federates the exchange x from up, with selectors at its bindings, and checks which messages arrive.
+func selecting(up, down *linktest.Site) {
+	down.T.Helper()
+	queue(up, "unused", "unused")
+	queue(down, "selected", "unused")
+	ch := down.Channel()
+	for key, text := range map[string]string{"big": "n > 5", "far": `"x-received-from" IS NOT NULL AND n = 1`} {
+		down.Must(ch.QueueBind("selected", key, "x", false, amqp.Table{"x-selector": text}))
+	}
+	down.Parameter("federation-upstream", "u", object{"uri": up.URI + up.Path(), "reconnect-delay": 1})
+	federate(down, "^x$", all)
+	bound(up, "big")
+	bound(up, "far")
+	var bindings json.RawMessage
+	up.Must(up.API.Get(up.T.Context(), linktest.Path("exchanges", up.VHost, "x", "bindings", "source"), &bindings))
+	if n := bytes.Count(bindings, []byte("x-selector")); n != 1 {
+		up.T.Errorf("%d selectors have reached the upstream, want 1: %s", n, bindings)
+	}
+	for _, key := range []string{"far", "big"} {
+		up.PutWith("x", key, amqp.Table{"n": 1})
+		up.PutWith("x", key, amqp.Table{"n": 9})
+	}
+	for _, want := range []string{"far 1", "big 9"} {
+		var d amqp.Delivery
+		down.Eventually("a message comes", func() (ok bool) {
+			var err error
+			d, ok, err = ch.Get("selected", true)
+			down.Must(err)
+			return ok
+		})
+		if got := fmt.Sprint(d.RoutingKey, " ", d.Headers["n"]); got != want {
+			down.T.Errorf("there came %s, want %s", got, want)
+		}
 	}
 }
 
@@ -529,6 +572,7 @@ func TestRabbitMQ(t *testing.T) {
 		}
 		separate(way.down)
 	}
+	selecting(rabbit, warren) // RabbitMQ ignores selectors, and sends all that the keys match
 	for member := range status[rabbit] {
 		if _, ok := status[warren][member]; !ok {
 			t.Errorf("a link's status has no %s, which RabbitMQ's has: %v", member, status[rabbit])

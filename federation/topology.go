@@ -150,7 +150,7 @@ func (t *topology) syncBindings() error {
 	want := make(map[string]*amqp.ExchangeBind)
 	var methods []amqp.Method
 	for b := range bindings {
-		args, ok := t.carry(b.Args)
+		args, ok := t.carry(upstreamArgs(x, &b))
 		if !ok {
 			continue
 		}
@@ -193,6 +193,18 @@ func (t *topology) command(methods []amqp.Method) error {
 		}
 	}
 	return link.ExchangeExists(t.Up.Exchange)(t.commands) // fails if one of the methods has closed the channel
+}
+
+// upstreamArgs returns the arguments of b, a binding from x. Its selector stays among them, so that an upstream which
+// knows selectors sends less; x applies it in any case. It is left out if the upstream would refuse it, or if it may
+// name something that the link changes: the upstream could then hold back messages that match here.
+func upstreamArgs(x *exchange.Exchange, b *exchange.Binding) amqp.Table {
+	s, err := x.Selector(b)
+	mentions := func(name string) bool { return strings.Contains(s.String(), name) }
+	if err != nil || mentions("exchange") || mentions("user_id") || mentions(exchange.ReceivedFrom) {
+		return b.Args.Without(exchange.SelectorArg)
+	}
+	return b.Args
 }
 
 // boundFrom is the argument that lists the clusters a federated binding was made for, the latest first.

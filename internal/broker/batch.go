@@ -68,7 +68,7 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) (read
 
 // Bind adds a binding from an exchange that exists.
 func (x *Batch) Bind(a Access, b exchange.Binding) bool {
-	return x.mayBind(a, b) && x.add(a, &bind{a.VHost, b})
+	return x.mayBind(a, b) && a.VHost.Table().CheckSelector(&b) == nil && x.add(a, &bind{a.VHost, b})
 }
 
 // Unbind adds the removal of a binding from an exchange that exists.

@@ -60,7 +60,7 @@ func (v *VHost) post(
 	}
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
-	msg := routing(f, key, extra)
+	msg := routing(m, f, key, extra)
 	msg.Deduplicate = w != nil && w.published
 	found := r.Route(t, x, msg, nil)
 	if skip != nil {
@@ -152,10 +152,10 @@ func (a *arrival) Confirmed(seqs []uint64, ok bool) {
 	}
 }
 
-// routing returns the input for routing a message with the properties f.
-func routing(f amqp.Facts, key string, extra []string) *exchange.Msg {
+// routing returns the input for routing m, which has the properties f.
+func routing(m *amqp.Message, f amqp.Facts, key string, extra []string) *exchange.Msg {
 	return &exchange.Msg{
-		Key: key, ExtraKeys: extra, Headers: f.Headers,
+		Key: key, ExtraKeys: extra, Headers: f.Headers, Message: m,
 		CorrelationID: string(f.Correlation), MessageID: string(f.MessageID),
 		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
 	}

@@ -127,6 +127,9 @@ func (v *VHost) Bind(b exchange.Binding, o Owner) error {
 	if err := v.access(b, o); err != nil {
 		return err
 	}
+	if err := v.Table().CheckSelector(&b); err != nil {
+		return err
+	}
 	_, err := agree(v.broker, &bind{v, b}, o)
 	return err
 }

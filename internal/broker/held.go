@@ -182,7 +182,7 @@ type heldOwner struct {
 func relayed(m *amqp.Message) exchange.Msg {
 	f, _ := amqp.ParseFacts(m.Header) // it was valid when it was published
 	msg := exchange.Msg{
-		Key: view(m.RoutingKey()), ExtraKeys: m.HiddenKeys(), Headers: f.Headers,
+		Key: view(m.RoutingKey()), ExtraKeys: m.HiddenKeys(), Headers: f.Headers, Message: m,
 		CorrelationID: view(f.Correlation), MessageID: view(f.MessageID),
 		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
 	}

@@ -526,10 +526,14 @@ func (m *merger) binding(x *definitions.Binding) (*draft, *exchange.Binding, err
 	default:
 		return d, nil, fmt.Errorf("its destination_type is '%s', not queue or exchange", x.DestinationType)
 	}
-	return d, &exchange.Binding{
+	b := &exchange.Binding{
 		Source: x.Source, Destination: x.Destination, ToExchange: x.DestinationType == "exchange",
 		Key: x.RoutingKey, Args: args,
-	}, nil
+	}
+	if err := d.table.CheckSelector(b); err != nil {
+		return d, nil, err
+	}
+	return d, b, nil
 }
 
 // priorityOf returns a policy's priority, 0 if it is missing. Some tools write 1 as 1.0.

@@ -101,7 +101,7 @@ func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (
 	}
 	m.Hide(l.hidden)
 	f, err := amqp.ParseFacts(m.Header)
-	return m, routing(f, l.key, append(queue.Keys(props.Headers, "CC"), l.hidden...)), err
+	return m, routing(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.hidden...)), err
 }
 
 // rewrite creates the message that replaces an edited one, as published by the user.
@@ -121,7 +121,7 @@ func (a Access) compose(x, key string, p *amqp.Properties, body []byte) (*amqp.M
 	if err != nil {
 		return nil, nil, err
 	}
-	msg := routing(f, key, nil)
+	msg := routing(given, f, key, nil)
 	m, err := a.accept(given, &f, msg, "")
 	if err != nil {
 		return nil, nil, err
@@ -131,7 +131,7 @@ func (a Access) compose(x, key string, p *amqp.Properties, body []byte) (*amqp.M
 		return m, msg, nil
 	}
 	f, err = amqp.ParseFacts(m.Header) // msg has parts of the other one
-	return m, routing(f, key, msg.ExtraKeys), err
+	return m, routing(m, f, key, msg.ExtraKeys), err
 }
 
 // route determines the destinations of a message through exchange x.

@@ -114,6 +114,7 @@ func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 	if r.keyOnly && msg.ExtraKeys == nil {
 		return r.targets
 	}
+	msg.Message = m
 	s.found = s.router.Route(s.table, r.exchange, msg, s.found[:0])
 	traced := s.table.Traced()
 	if traced {

@@ -75,7 +75,7 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 		}
 	} else if waits, err := queue.IsHalf(headers); !waits {
 		return false, err
-	} else if part = half; p.Mandatory && !s.routable(r) {
+	} else if part = half; p.Mandatory && !s.routable(r, m) {
 		return false, nil // it is returned now, because the publisher may be gone at the commit
 	} else if m.Flags&amqp.FlagReplyTo != 0 { // the checks are published on its behalf
 		if err := s.access.MayWrite(auth.Exchange, ""); err != nil {
@@ -92,8 +92,9 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	return true, nil
 }
 
-// routable reports whether the message at hand has a destination, without any effect.
-func (s *Sender) routable(r *route) bool {
+// routable reports whether m, the message at hand, has a destination, without any effect.
+func (s *Sender) routable(r *route, m *amqp.Message) bool {
+	s.msg.Message = m
 	s.found = s.router.Route(s.table, r.exchange, &s.msg, s.found[:0])
 	if len(s.found) > 0 || len(s.router.History) > 0 {
 		return true

@@ -41,15 +41,16 @@ func (a Access) Explain(x, key string, p *amqp.Properties) (*Way, error) {
 	if !ok {
 		return nil, a.VHost.errNoExchange(x)
 	}
-	anyone := *p
-	anyone.Flags &^= amqp.FlagUserID
-	m := amqp.Compose(x, key, &anyone, nil)
+	m := amqp.Compose(x, key, p, nil)
 	defer m.Release(1)
-	f, err := amqp.ParseFacts(slices.Clone(m.Header)) // a copy, because the Way refers to it after m is released
+	// A copy, because the Way refers to it after m is released.
+	kept := &amqp.Message{Address: slices.Clone(m.Address), Header: slices.Clone(m.Header)}
+	f, err := amqp.ParseFacts(kept.Header)
 	if err != nil {
 		return nil, err
 	}
-	msg := routing(f, key, nil)
+	f.UserID = nil // examine would compare it with the user who asks
+	msg := routing(kept, f, key, nil)
 	if _, err := a.examine(m, &f, msg); err != nil {
 		return nil, err
 	}
@@ -59,8 +60,10 @@ func (a Access) Explain(x, key string, p *amqp.Properties) (*Way, error) {
 	}
 	ms, _ := f.Headers.Delay()
 	w.Delay = time.Duration(ms) * time.Millisecond
-	due := *msg
-	due.Headers = amqp.RawTable(amqp.AppendTable(nil, passed(p.Headers))[4:])
+	due, then := *msg, *p
+	then.Headers = passed(p.Headers)
+	due.Message = &amqp.Message{Address: kept.Address, Header: amqp.AppendHeader(nil, &then, 0)}
+	due.Headers = amqp.Headers(due.Message.Header)
 	for _, held := range w.Held {
 		later := exchange.Explain(t, held.Exchange, &due)
 		if !held.Sure {

@@ -13,9 +13,10 @@ import (
 // Built are the plugins whose functions are part of Warren.
 var Built = []string{
 	"rabbitmq_consistent_hash_exchange", "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange",
-	"rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_management", "rabbitmq_message_deduplication",
-	"rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_recent_history_exchange", "rabbitmq_sharding",
-	"rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_stream", "rabbitmq_stream_management",
+	"rabbitmq_federation", "rabbitmq_federation_management", "rabbitmq_jms_topic_exchange", "rabbitmq_management",
+	"rabbitmq_message_deduplication", "rabbitmq_prometheus", "rabbitmq_random_exchange",
+	"rabbitmq_recent_history_exchange", "rabbitmq_sharding", "rabbitmq_shovel", "rabbitmq_shovel_management",
+	"rabbitmq_stream", "rabbitmq_stream_management",
 }
 
 // idle are plugins that may be enabled but change nothing. Other plugins depend on them, or they only add settings,

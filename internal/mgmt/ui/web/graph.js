@@ -7,9 +7,10 @@ import { t } from './text.js';
 
 export const kinds = () => ({ binding: t('binding'), alternate: t('alternate exchange'), 'dead-letter': t('dead letters'), federation: t('federation'), shovel: t('shovel') });
 
-// headersOf formats the arguments of a headers exchange's binding, as a = 1 & b = 2.
-export function headersOf({ 'x-match': match = 'all', ...rest }) {
-  return Object.entries(rest).map(([k, v]) => (v === null ? k : `${k}=${value(v)}`)).join(String(match).startsWith('any') ? ' | ' : ' & ');
+// headersOf formats the arguments of a binding: those for a headers exchange as a=1 & b=2, a selector as [a > 1].
+export function headersOf({ 'x-match': match = 'all', 'x-selector': selector, ...rest }) {
+  const headers = Object.entries(rest).map(([k, v]) => (v === null ? k : `${k}=${value(v)}`)).join(String(match).startsWith('any') ? ' | ' : ' & ');
+  return [headers, selector && `[${selector}]`].filter(Boolean).join(' ');
 }
 
 // keysOf returns the label of an edge: its keys and arguments.

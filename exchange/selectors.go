@@ -1,0 +1,115 @@
+package exchange
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/selector"
+)
+
+const (
+	// SelectorArg is the argument of a binding that lets only some of the messages pass that its key matches.
+	SelectorArg = "x-selector"
+
+	// jmsType is the exchange type that rabbitmq-jms declares for subscribers with selectors, and jmsSelectorArg the
+	// argument of their bindings. As in RabbitMQ's plugin, the keys of those bindings do not count.
+	jmsType        = "x-jms-topic"
+	jmsSelectorArg = "rjms_erlang_selector"
+)
+
+// Selector returns the selector of b, a binding from x; nil if it has none. The error is PRECONDITION_FAILED if the
+// selector is wrong, or if x takes none.
+func (x *Exchange) Selector(b *Binding) (*selector.Selector, error) {
+	name, parse := SelectorArg, selector.Parse
+	v, ok := b.Args.Lookup(name)
+	if term, isJMS := b.Args.Lookup(jmsSelectorArg); isJMS && x.kind.readsTerms {
+		if ok {
+			return nil, errSelector(name, "the binding has '"+jmsSelectorArg+"' too")
+		}
+		name, parse, v, ok = jmsSelectorArg, selector.ParseTerm, term, true
+	}
+	if !ok {
+		return nil, nil
+	}
+	text, ok := v.(string)
+	if !ok {
+		return nil, errSelector(name, "expected longstr, got "+amqp.TypeName(v))
+	}
+	s, err := parse(text)
+	switch {
+	case err != nil:
+		return nil, errSelector(name, err.Error())
+	case s != nil && x.IsSuperStream():
+		return nil, errSelector(name, "a super stream takes no selectors")
+	case s != nil && !x.kind.selects:
+		return nil, errSelector(name, "only direct, topic, fanout, headers and x-jms-topic exchanges take selectors")
+	}
+	return s, nil
+}
+
+// errSelector leaves out the names of the binding's ends, which could push the reason out of a reply's 255 bytes.
+func errSelector(arg, why string) error {
+	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for binding: %s", arg, why)
+}
+
+// CheckSelector returns the error of Exchange.Selector for a binding that t does not have yet. Call it for every
+// binding that a user asks for. Bind and BindAll ignore a wrong selector instead, because they also restore bindings
+// that were stored when the argument had no meaning.
+func (t *Table) CheckSelector(b *Binding) error {
+	if len(b.Args) == 0 {
+		return nil
+	}
+	x, ok := t.Exchange(b.Source)
+	if !ok {
+		return nil // Bind reports that
+	}
+	_, err := x.Selector(b)
+	if err != nil {
+		if _, there := x.from.at(b.identity()); there {
+			return nil
+		}
+	}
+	return err
+}
+
+// A selection holds the destinations of the bindings that have the same key and the same selector. A message is tested
+// once for all of them.
+type selection struct {
+	selector *selector.Selector
+	to       destinations // without selections of its own
+}
+
+// withSelections is destinations.with for links that have selectors. The result is nil if none are left.
+func withSelections(old *hamt[*selection], list links, n int64) *hamt[*selection] {
+	var all hamt[*selection]
+	if old != nil {
+		all = *old
+	}
+	list = under(list, func(l *link) (uint64, string) { text := l.selector.String(); return hashOf(text), text })
+	all = merge(all, list, func(old *selection, there bool, same links) (*selection, bool) {
+		s := selection{selector: same[0].item.selector}
+		if there {
+			s = *old
+		}
+		s.to = s.to.withPlain(same, n)
+		return &s, !s.to.empty()
+	})
+	if all.size == 0 {
+		return nil
+	}
+	return &all
+}
+
+// sendSelected adds the destinations whose selectors the message meets, and reports whether there were any.
+func (r *Router) sendSelected(all *hamt[*selection]) (matched bool) {
+	r.KeyOnly = false
+	var m selector.Message
+	if r.message != nil {
+		m.Address, m.Header = r.message.Address, r.message.Header
+	}
+	all.each(func(s *selection) bool {
+		if s.selector.Match(&m) {
+			matched = r.sendAll(&s.to)
+		}
+		return true
+	})
+	return matched
+}

@@ -1,0 +1,37 @@
+package broker
+
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+)
+
+// Earlier versions stored any x-selector, and ignored it. Such a binding survives a start, and still routes everything.
+// It may be declared again, so that neither its application nor a file of definitions that is loaded at each start
+// fails.
+func TestWrongSelectorOfEarlierVersion(t *testing.T) {
+	d := &disk{dir: t.TempDir()}
+	b := restarted(t, d)
+	v, err := b.AddVHost("/")
+	must(t, err)
+	_, _, err = v.DeclareQueue(QueueSpec{Name: "q", Durable: true}, nil, nil)
+	must(t, err)
+	old := exchange.Binding{
+		Source: "amq.fanout", Destination: "q", Args: amqp.Table{{Name: exchange.SelectorArg, Value: "a ==="}},
+	}
+	if v.Bind(old, nil) == nil {
+		t.Fatal("the selector is accepted")
+	}
+	_, err = agree(b, &bind{v, old}, nil)
+	must(t, err)
+
+	b = restarted(t, d.killed(t))
+	v = b.find("/")
+	if w, err := root(v).Explain("amq.fanout", "", &amqp.Properties{}); err != nil || len(w.Queues) != 1 {
+		t.Errorf("the binding does not route: %+v, %v", w, err)
+	}
+	must(t, v.Bind(old, nil))
+	_, err = b.Import(b.Export(), "", true)
+	must(t, err)
+}
