@@ -40,11 +40,16 @@ func startBroker(t *testing.T, settings ...string) (addr string) {
 // startBuilt is startBroker for a Warren that was built into the folder bin.
 func startBuilt(t *testing.T, bin string, settings ...string) (addr string, kill func()) {
 	addr = freeport.Addr()
-	cmd := exec.Command(filepath.Join(bin, "warren"), "--data", t.TempDir(), "--listen", addr)
+	return addr, startAt(t, bin, t.TempDir(), addr, settings...)
+}
+
+// startAt is startBuilt with a given data directory and address, which a former broker may have had.
+func startAt(t *testing.T, bin, data, addr string, settings ...string) (kill func()) {
+	cmd := exec.Command(filepath.Join(bin, "warren"), "--data", data, "--listen", addr)
 	cmd.Env = append(withoutBrokerSettings(os.Environ()),
 		"WARREN_PROMETHEUS__TCP__PORT=none", "WARREN_HEALTH__PORT=none")
 	cmd.Env = append(cmd.Env, settings...)
-	return addr, serve(t, cmd, addr)
+	return serve(t, cmd, addr)
 }
 
 // build compiles programs of this tree into dir, with the race detector if this test has it.

@@ -140,6 +140,7 @@ func TestClients(t *testing.T) {
 	t.Run("amqp091-go", func(t *testing.T) { t.Parallel(); runOwnSuite(t, addr) })
 	t.Run("amqp091-go recovery", func(t *testing.T) { t.Parallel(); runRecoverySuite(t) })
 	t.Run("amqp091-go streams", func(t *testing.T) { t.Parallel(); runStreams(t, addr) })
+	t.Run("jms", func(t *testing.T) { t.Parallel(); runJMS(t) })
 	t.Run("perftest", func(t *testing.T) { t.Parallel(); runPerfTest(t, addr) })
 	t.Run("ansible", func(t *testing.T) { t.Parallel(); runAnsible(t) })
 	t.Run("rabbitmq_exporter", func(t *testing.T) { t.Parallel(); runExporter(t) })

@@ -84,8 +84,8 @@ func runStreamProtocol(t *testing.T) {
 				argv, name := c.prepare(t), c.name+"."+leader.name
 				isBuilt()
 				built.Wait()
-				results := startFailover(t, slices.Concat(argv, []string{"failover", name, "127.0.0.1"}, nodes.ports()),
-					func() { isPublishing(); fault() })
+				failover := slices.Concat(argv, []string{"failover", name, "127.0.0.1"}, nodes.ports())
+				results := startFailover(t, failover, failoverChecks, func() { isPublishing(); fault() })
 				c.run(t, append(argv, "checks", name, "127.0.0.1", port(plain), port(secure), port(addr),
 					filepath.Join(certificates, "ca_cert.pem"))...)
 				t.Run("failover", results)
@@ -97,7 +97,7 @@ func runStreamProtocol(t *testing.T) {
 
 // startFailover starts a program, calls fault when it publishes, and then closes its input. results waits for the
 // program's end and reports its checks.
-func startFailover(t *testing.T, argv []string, fault func()) (results func(*testing.T)) {
+func startFailover(t *testing.T, argv, checks []string, fault func()) (results func(*testing.T)) {
 	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
 	t.Cleanup(cancel)
 	cmd := command(ctx, t.TempDir(), programEnv, argv)
@@ -119,7 +119,7 @@ func startFailover(t *testing.T, argv []string, fault func()) (results func(*tes
 			fmt.Fprintln(&stdout, lines.Text())
 		}
 		err := cmd.Wait()
-		report(t, failoverChecks, stdout.String(), stderr.String(), err)
+		report(t, checks, stdout.String(), stderr.String(), err)
 	}
 }
 

@@ -1,0 +1,30 @@
+package interop
+
+import (
+	"os"
+	"testing"
+
+	"github.com/warrenmq/warren/internal/test/freeport"
+)
+
+var jms = javaClient("jms",
+	[]string{"queue", "browser", "request-reply", "topic", "selectors", "shared", "durable"}, "Client.java")
+
+// runJMS runs RabbitMQ's JMS client. Its broker is killed and started again while a durable subscriber is away, unless
+// the environment names the broker.
+func runJMS(t *testing.T) {
+	argv := jms.prepare(t)
+	addr, restart := os.Getenv("WARREN_INTEROP_ADDR"), func() {}
+	if addr == "" {
+		const noAPI = "WARREN_MANAGEMENT__TCP__PORT=none"
+		bin, data := t.TempDir(), t.TempDir()
+		build(t, bin, "./cmd/warren")
+		addr = freeport.Addr()
+		kill := startAt(t, bin, data, addr, noAPI)
+		restart = func() {
+			kill()
+			startAt(t, bin, data, addr, noAPI)
+		}
+	}
+	startFailover(t, append(argv, amqpURL(addr), prefix(jms.name)), jms.checks, restart)(t)
+}
