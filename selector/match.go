@@ -52,7 +52,7 @@ func (e evaluation) test(n *node) truth {
 		}
 		return unknown
 	case opEqual, opUnequal:
-		// A name and a string are the usual case, which takes half the time without values.
+		// A name and a string are the usual case: it is worth saving the conversion to values.
 		if name, literal := n.args[0], &n.args[1].literal; name.op == opName && literal.kind == text {
 			switch letter, b := e.m.field(name); {
 			case letter == 'S':

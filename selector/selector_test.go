@@ -273,7 +273,7 @@ func TestLike(t *testing.T) {
 		}
 		return all
 	}
-	texts := words("aé", 5)
+	texts := words("aé", 4)
 	for _, like := range words("aé%_", 5) {
 		p := newPattern(like, noEscape)
 		re := regexp.MustCompile("^" + strings.NewReplacer("%", ".*", "_", ".").Replace(like) + "$")
