@@ -22,7 +22,8 @@ type selection struct {
 	sieves    []sieve // by level
 	examined  uint64  // messages that it has looked at
 
-	wanted Place  // of a message that has to be read; Seq is 0 if there is none
+	wants  bool // a read from the cold part of level wanted
+	wanted uint8
 	readAt uint64 // selections.round of the last read for it
 	dryAt  uint64 // last selections.round in which it had no message
 
@@ -129,7 +130,7 @@ func (all *selections) reset() {
 	all.idle, all.plain = nil, nil
 	for _, sel := range all.used {
 		clear(sel.sieves)
-		sel.wanted, sel.last = Place{}, item{}
+		sel.wants, sel.last = false, item{}
 	}
 }
 
@@ -207,6 +208,7 @@ func (s *state) nextFor(now int64, sel *selection, it *item, out *effects) prese
 		return absent
 	}
 	found := absent
+	sel.wants = false
 	for l := s.ready.top(); l >= 0 && found == absent; l = s.ready.below(l) {
 		found = s.nextIn(now, sel, uint8(l), it, out)
 	}
@@ -251,7 +253,7 @@ func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *ef
 		p := Place{level, v.matches.peek()}
 		switch found := s.locate(p, it); {
 		case found == unread:
-			sel.wanted = p
+			sel.wants, sel.wanted = true, level
 			return unread
 		case found == absent || sel.selector.AsksHistory() && !s.selects(sel, it) || !s.order.offers(it):
 		case s.spoilt(now, it) != "":
@@ -281,7 +283,7 @@ func (s *state) sift(sel *selection, level uint8) presence {
 		s.selections.spent++
 	}
 	if c := l.cold; c != nil && c.last >= v.cursor {
-		sel.wanted = Place{level, max(c.first, v.cursor)}
+		sel.wants, sel.wanted = true, level
 		return unread
 	}
 	return absent
@@ -344,7 +346,7 @@ func (s *state) tendSelections(q *Queue) {
 			clear(sel.sieves)
 			s.reconsider()
 		}
-		if sel.wanted.Seq != 0 && (next == nil || sel.readAt < next.readAt) {
+		if sel.wants && (next == nil || sel.readAt < next.readAt) {
 			next = sel
 		}
 	}
@@ -370,27 +372,33 @@ func (sel *selection) waiting() (n int) {
 
 // readSelected starts reading the message that nextFor has missed, together with others that will be needed soon.
 func (s *state) readSelected(sel *selection, q *Queue) {
-	p := sel.wanted
-	v, c := &sel.sieves[p.Level], s.ready.levels[p.Level].cold
+	level := sel.wanted
+	v, c := &sel.sieves[level], s.ready.levels[level].cold
 	if c != nil && c.reading != nil {
 		return // its result makes the queue try again
 	}
-	sel.wanted, sel.readAt = Place{}, s.selections.round
+	sel.wants, sel.readAt = false, s.selections.round
+	seq, scans := uint64(0), v.matches.len() == 0
+	if !scans {
+		seq = v.matches.peek()
+	} else if c != nil && s.order == nil {
+		seq = max(c.first, v.cursor)
+	}
 	switch {
-	case !c.holds(p.Seq):
+	case !c.holds(seq):
 		q.post(inTurn, func(int64) { s.wake() }, nil)
-	case p.Seq == c.first && !s.crowded():
-		s.read(p.Level, &read{}, loadBytes, q)
-	case p.Seq >= v.cursor && s.order == nil:
-		s.readPicks(p.Level, &read{purpose: toSift, from: p.Seq}, q)
+	case seq == c.first && !s.crowded():
+		s.read(level, &read{}, loadBytes, q)
+	case scans:
+		s.readPicks(level, &read{purpose: toSift, from: seq}, q)
 	default:
-		seqs := []uint64{p.Seq}
-		v.matches.soon(fetchMax/4, func(seq uint64) {
-			if _, known := c.picks.items[seq]; !known && seq > p.Seq {
-				seqs = append(seqs, seq)
+		seqs := []uint64{seq}
+		v.matches.soon(fetchMax/4, func(later uint64) {
+			if _, known := c.picks.items[later]; !known && later > seq {
+				seqs = append(seqs, later)
 			}
 		})
-		s.readPicks(p.Level, &read{purpose: toPick, seqs: seqs}, q)
+		s.readPicks(level, &read{purpose: toPick, seqs: seqs}, q)
 	}
 }
 

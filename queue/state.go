@@ -273,7 +273,9 @@ func (s *state) drop(it item, why Reason, out *effects) {
 		it.msg.Release(1)
 		return
 	}
-	s.order.unpark(&it)
+	if s.order.unpark(&it) != 0 {
+		s.dirty = true
+	}
 	if why == unselected || (why == Expired || why == MaxLen) && s.excludes(&it) {
 		it.msg.Release(1)
 		s.done(&it)
@@ -411,8 +413,8 @@ func (s *state) restore(now int64, it item) {
 	if c := s.ready.levels[it.level].cold; it.logged && c.holds(it.seq) {
 		delete(c.detached, it.seq)
 		c.count(&it, it.msg, 1)
-		if v := s.shelf.levels; v != nil {
-			v.put(it.seq, it.level) // a rewind may have put the cold part around it
+		if v := s.shelf.levels; v != nil && v.put(it.seq, it.level) {
+			c.unread() // a rewind has put the cold part around it, so a read would miss it
 		}
 		if s.tally(it.level); s.overtaking() || c.reading != nil { // that read may miss the new delivery count
 			if c.reading == nil && c.picks.bytes > hotMax {
@@ -434,11 +436,7 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 	if s.halted {
 		return
 	}
-	if s.dirty {
-		s.pump(now, out)
-		s.expire(now, out)
-	}
-	for s.retry(now, q) {
+	for s.dirty || s.retry(now, q) {
 		s.pump(now, out)
 		s.expire(now, out)
 	}
@@ -481,7 +479,8 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 	var it item
 	k, got, waits := s.takeNext(now, &it, out)
 	if got {
-		s.expire(now, out) // the next one may have expired behind it
+		s.dirty = s.dirty || s.selecting() // a consumer may select the next message of the key
+		s.expire(now, out)                 // the next one may have expired behind it
 		var d Delivery
 		size := it.msg.Size
 		s.deliver(&d, &it, q, noAck)
