@@ -115,7 +115,7 @@ func (g *Group) currentChair(c *chair) *chair {
 	if c != nil && c.term == term {
 		return c
 	}
-	if g.raft.Barrier(0).Error() != nil || g.raft.CurrentTerm() != term {
+	if g.await(g.raft.Barrier(0)) != nil || g.raft.CurrentTerm() != term {
 		return nil
 	}
 	select {
@@ -215,7 +215,7 @@ func (c *chair) early(body []byte) bool {
 // apply commits an entry, and returns when it is applied on this node.
 func (c *chair) apply(entry []byte) ([]error, error) {
 	f := c.g.raft.Apply(entry, 0)
-	if err := f.Error(); err != nil {
+	if err := c.g.await(f); err != nil {
 		return nil, err
 	}
 	c.herald(f.Index())

@@ -116,6 +116,7 @@ type Group struct {
 	log       *slog.Logger
 	store     *logStore
 	raft      *raft.Raft
+	raftEnded chan struct{}          // closed when raft answers no more futures; see await
 	streams   *raft.NetworkTransport // underlies transport
 	transport *transport
 	state     *state
@@ -153,7 +154,7 @@ func Open(o Options) (*Group, error) {
 		options: o, opened: now(), self: o.Net.Self(), net: o.Net, log: o.Log,
 		proposals: make(chan *proposal), requests: make(chan *request), renewals: make(chan *request),
 		ended: make(chan mirror.Member), ready: make(chan struct{}), gone: map[cluster.ID]time.Duration{},
-		elected: make(chan struct{}, 1),
+		elected: make(chan struct{}, 1), raftEnded: make(chan struct{}),
 	}
 	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}, has: g.decided, done: g.carried}
 	g.ctx, g.stop = context.WithCancel(context.Background())
@@ -285,6 +286,7 @@ func (g *Group) Close() error {
 	}
 	stopped := g.raft.Shutdown()
 	err := errors.Join(g.streams.Close(), stopped.Error()) // a pending call to another node would block the shutdown
+	close(g.raftEnded)
 	g.tasks.Wait()
 	return errors.Join(err, g.store.Close())
 }

@@ -28,7 +28,7 @@ func (c *chair) vote() {
 			c.proposeOut(servers)
 			return
 		}
-		if err := change().Error(); err != nil {
+		if err := c.g.await(change()); err != nil {
 			c.g.log.Debug("voters not changed", "error", err)
 			return
 		}
