@@ -73,6 +73,10 @@ func TestPowerCut(t *testing.T) {
 // littleMemory limits the memory for messages, so that some are on disk only.
 const littleMemory = "warren.cache_bytes = 256KiB\n"
 
+// roundMessages is the least number of messages in a round. With 2 kB on average, ten rounds fill a segment of the log
+// however slow the machine is.
+const roundMessages = 4000
+
 func killAgain(t *testing.T, p *process, rounds int, kill func()) {
 	p.start()
 	s := newScene(t, p)
@@ -80,6 +84,7 @@ func killAgain(t *testing.T, p *process, rounds int, kill func()) {
 	var slowest, slowestClean time.Duration
 	for round := 1; round <= rounds && !t.Failed(); round++ {
 		s.begin()
+		s.await(roundMessages)
 		<-time.After(time.Duration(100+rand.IntN(2000)) * time.Millisecond)
 		clean := round%orderly == 0
 		if clean {
@@ -103,10 +108,6 @@ func killAgain(t *testing.T, p *process, rounds int, kill func()) {
 			t.Logf("in round %d", round)
 		}
 	}
-	published := uint64(0)
-	for _, p := range s.topics {
-		published += p.next - 1
-	}
-	t.Logf("%d messages; slowest start %v after a kill, %v after SIGTERM", published, slowest, slowestClean)
+	t.Logf("%d messages; slowest start %v after a kill, %v after SIGTERM", s.published(), slowest, slowestClean)
 	p.stop()
 }

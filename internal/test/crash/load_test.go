@@ -178,9 +178,12 @@ func (s *scene) check(end time.Time, clean, drain bool) {
 	}
 }
 
-// begin starts publishers and consumers.
+// begin starts publishers and consumers. The publishers wait until all are connected: under load that takes seconds
+// with the race detector, which would multiply the messages of a round.
 func (s *scene) begin() {
 	s.stop, s.leave = make(chan struct{}), make(chan struct{})
+	connected := make(chan struct{})
+	defer close(connected)
 	publish := func(f func(ch *client.Channel)) {
 		c := s.p.dial()
 		s.conns = append(s.conns, c)
@@ -188,6 +191,7 @@ func (s *scene) begin() {
 		s.writers.Add(1)
 		go func() { // ends when stop is closed and all messages are confirmed, or with the connection
 			defer s.writers.Done()
+			<-connected
 			f(ch)
 		}()
 	}
@@ -213,6 +217,27 @@ func (s *scene) begin() {
 		}
 		if p.name != "held" {
 			consume(func(ch *client.Channel) { s.consume(ch, p) })
+		}
+	}
+}
+
+// published returns the number of messages that were published to queues in all rounds.
+func (s *scene) published() (n uint64) {
+	for _, p := range s.topics {
+		p.mu.Lock()
+		n += p.next - 1
+		p.mu.Unlock()
+	}
+	return n
+}
+
+// await returns when n more messages are published.
+func (s *scene) await(n uint64) {
+	for goal := s.published() + n; s.published() < goal; {
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-s.p.exited: // after lifeTimeout at the latest
+			s.t.Fatalf("warren ended under load: %v", s.p.status)
 		}
 	}
 }

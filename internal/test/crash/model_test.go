@@ -58,7 +58,8 @@ func body(n uint64, size int) []byte {
 func number(b []byte) (n uint64, ok bool) {
 	head, rest, found := bytes.Cut(b, []byte{' '})
 	n, err := strconv.ParseUint(string(head), 10, 64)
-	return n, found && err == nil && len(bytes.Trim(rest, string(rune('a'+n%26)))) == 0
+	// Count is in assembly: a loop over the bytes is slow under the race detector.
+	return n, found && err == nil && bytes.Count(rest, []byte{'a' + byte(n%26)}) == len(rest)
 }
 
 // published assigns a number to a message that is about to be sent.
