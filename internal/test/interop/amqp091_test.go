@@ -82,7 +82,8 @@ type outcome struct {
 // them wait one second for things that can take longer on a busy machine: tests that fail are tried again.
 func runAMQP091(t *testing.T, addr string, least int, only string, without []string) {
 	dir := cached(t, "amqp091-go", amqp091Version, func(dir string) { unpackModule(t, dir) })
-	env := []string{"AMQP_URL=amqp://guest:guest@" + addr + "/", "GOWORK=off", "GOFLAGS=", "CGO_ENABLED=1"}
+	// With -trimpath, as in the Makefile, the standard library is not compiled again.
+	env := []string{"AMQP_URL=amqp://guest:guest@" + addr + "/", "GOWORK=off", "GOFLAGS=-trimpath", "CGO_ENABLED=1"}
 	o := testAMQP091(dir, env, only, without)
 	if o.err != nil {
 		t.Logf("again, because of %v: %q failed, %d of %d have ended",
@@ -113,8 +114,8 @@ func runAMQP091(t *testing.T, addr string, least int, only string, without []str
 // testAMQP091 runs the tests once.
 func testAMQP091(dir string, env []string, only string, without []string) (o outcome) {
 	argv := []string{
-		"go", "test", "-json", "-race", "-tags", "integration", "-count=1", "-timeout", amqp091Timeout.String(),
-		"-run", "^" + only, "-skip", "^(" + strings.Join(without, "|") + ")$", ".",
+		"go", "test", "-json", "-race", "-vet=off", "-tags", "integration", "-count=1",
+		"-timeout", amqp091Timeout.String(), "-run", "^" + only, "-skip", "^(" + strings.Join(without, "|") + ")$", ".",
 	}
 	var stdout string
 	stdout, o.stderr, o.err = run(filepath.Join(dir, "src"), amqp091Timeout+time.Minute, env, argv)

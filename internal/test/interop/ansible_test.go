@@ -95,10 +95,9 @@ func transcript(stdout string) string {
 // find it.
 func startInstalled(t *testing.T, amqp, api string) (env []string) {
 	base, bin := t.TempDir(), t.TempDir()
-	build(t, bin, "./cmd/warren", "./cmd/mqctl")
 	for name, program := range map[string]string{"rabbitmq-server": "warren", "rabbitmqctl": "mqctl",
 		"rabbitmq-plugins": "mqctl", "rabbitmq-diagnostics": "mqctl", "rabbitmq-upgrade": "mqctl"} {
-		if err := os.Symlink(program, filepath.Join(bin, name)); err != nil {
+		if err := os.Symlink(filepath.Join(built(t), program), filepath.Join(bin, name)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -2,12 +2,14 @@ package interop
 
 import (
 	"bytes"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -31,9 +33,7 @@ func broker(t *testing.T) string {
 
 // startBroker starts a Warren with additional settings, given as environment variables.
 func startBroker(t *testing.T, settings ...string) (addr string) {
-	bin := t.TempDir()
-	build(t, bin, "./cmd/warren")
-	addr, _ = startBuilt(t, bin, settings...)
+	addr, _ = startBuilt(t, built(t), settings...)
 	return addr
 }
 
@@ -47,17 +47,37 @@ func startBuilt(t *testing.T, bin string, settings ...string) (addr string, kill
 	return addr, serve(t, cmd, addr)
 }
 
-// build compiles programs of this tree into dir, with the race detector if this test has it.
-func build(t *testing.T, dir string, programs ...string) {
-	args := []string{"build", "-o", dir + "/"}
+// binFolder has the programs of this tree while the tests run.
+var binFolder string
+
+func TestMain(m *testing.M) {
+	m.Run()
+	os.RemoveAll(binFolder)
+}
+
+// build compiles warren and mqctl once for all tests, with the race detector if the tests have it.
+var build = sync.OnceValue(func() (err error) {
+	if binFolder, err = os.MkdirTemp("", "interop-bin-"); err != nil {
+		return err
+	}
+	args := []string{"build", "-o", binFolder + "/"}
 	if raceDetector() {
 		args = append(args, "-race", "-tags", "checked")
 	}
-	cmd := exec.Command("go", append(args, programs...)...)
+	cmd := exec.Command("go", append(args, "./cmd/warren", "./cmd/mqctl")...)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("go build %v: %v\n%s", programs, err, out)
+		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
+	return nil
+})
+
+// built returns the folder with warren and mqctl, which all tests share.
+func built(t *testing.T) string {
+	if err := build(); err != nil {
+		t.Fatal(err)
+	}
+	return binFolder
 }
 
 // serve starts a broker that accepts clients at addr. It runs until t ends, and must then stop with status 0, unless

@@ -104,6 +104,9 @@ func pythonClient(name string, checks []string, more ...need) client {
 	}
 }
 
+// quickJava turns off the JVM's optimizing compiler, which costs short programs more than it saves.
+const quickJava = "-XX:TieredStopAtLevel=1"
+
 // javaClient returns a client whose program consists of files, and has the main class Client.
 func javaClient(name string, checks []string, files ...string) client {
 	return client{
@@ -112,11 +115,11 @@ func javaClient(name string, checks []string, files ...string) client {
 		keys:  append([]string{"pom.xml"}, files...),
 		build: func(t *testing.T, src, dir string) {
 			fetchJars(t, src, dir)
-			flags := []string{"-encoding", "UTF-8", "-cp", dir + "/jars/*", "-d", dir}
+			flags := []string{"-J" + quickJava, "-encoding", "UTF-8", "-cp", dir + "/jars/*", "-d", dir}
 			must(t, src, "javac", append(flags, files...)...)
 		},
-		argv: func(_, dir string) []string { // the programs are too short to gain from the optimizing compiler
-			return []string{"java", "-XX:TieredStopAtLevel=1", "-cp", dir + ":" + dir + "/jars/*", "Client"}
+		argv: func(_, dir string) []string {
+			return []string{"java", quickJava, "-cp", dir + ":" + dir + "/jars/*", "Client"}
 		},
 		checks: checks,
 	}
@@ -124,7 +127,8 @@ func javaClient(name string, checks []string, files ...string) client {
 
 // fetchJars copies the libraries named in src/pom.xml and their dependencies to dir/jars.
 func fetchJars(t *testing.T, src, dir string) {
-	must(t, dir, "mvn", "--quiet", "--batch-mode", "--file", filepath.Join(src, "pom.xml"),
+	must(t, dir, "env", "MAVEN_OPTS="+quickJava+" "+os.Getenv("MAVEN_OPTS"),
+		"mvn", "--quiet", "--batch-mode", "--file", filepath.Join(src, "pom.xml"),
 		"dependency:copy-dependencies", "-DoverWriteReleases=true", "-DoutputDirectory="+filepath.Join(dir, "jars"))
 }
 

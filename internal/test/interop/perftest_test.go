@@ -26,7 +26,8 @@ func runPerfTest(t *testing.T, addr string) {
 	for _, r := range perfRuns {
 		t.Run(r.name, func(t *testing.T) {
 			argv := []string{
-				"java", "-cp", filepath.Join(dir, "jars", "*"), "com.rabbitmq.perf.PerfTest", "--uri", amqpURL(addr),
+				"java", quickJava, "-cp", filepath.Join(dir, "jars", "*"), "com.rabbitmq.perf.PerfTest",
+				"--uri", amqpURL(addr),
 			}
 			args := strings.ReplaceAll(r.args, "PREFIX", prefix("perftest"))
 			if !strings.Contains(args, "-qp ") && !strings.Contains(args, "--exclusive") {

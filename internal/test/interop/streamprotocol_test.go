@@ -45,8 +45,7 @@ var streamClients = []client{
 // runStreamProtocol runs the official clients of the stream protocol, side by side. Each publishes to a stream in a
 // cluster, whose leader is then killed. While they wait to reconnect, they make their other checks at a single node.
 func runStreamProtocol(t *testing.T) {
-	bin := t.TempDir()
-	build(t, bin, "./cmd/warren")
+	bin := built(t)
 	certificates := filepath.Join(root, "testdata", "tls")
 	plain, secure := freeport.Addr(), freeport.Addr()
 	addr, _ := startBuilt(t, bin, "WARREN_MANAGEMENT__TCP__PORT=none",
