@@ -145,7 +145,7 @@ func build(work, arch string, packages []string, version, revision string, creat
 // compile builds the programs in a folder. The binaries are reproducible on any machine, and need no C library.
 func compile(dir, arch, version string) error {
 	c := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w -X main.version="+version,
-		"-o", dir+string(filepath.Separator), "./cmd/...")
+		"-o", dir+string(filepath.Separator), "./cmd/warren", "./cmd/mqctl")
 	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch,
 		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFLAGS=")
 	return run(c)
