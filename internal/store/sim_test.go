@@ -115,11 +115,18 @@ func body(id, seq uint64) []byte {
 	b := make([]byte, 16+n)
 	binary.LittleEndian.PutUint64(b, id)
 	binary.LittleEndian.PutUint64(b[8:], seq)
-	for i := 16; i < len(b); i++ {
-		b[i] = byte(id*7 + seq*13 + uint64(i))
-	}
+	copy(b[16:], ramp[byte(id*7+seq*13+16):])
 	return b
 }
+
+// ramp is rising bytes, from which bodies are copied: a loop over bytes is slow under the race detector.
+var ramp = func() []byte {
+	b := make([]byte, 41<<10)
+	for i := range b {
+		b[i] = byte(i)
+	}
+	return b
+}()
 
 func message(id, seq uint64) store.Message {
 	b := body(id, seq)

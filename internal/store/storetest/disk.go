@@ -225,7 +225,10 @@ func (f *file) block(i int) []byte {
 // settle makes b the durable content of block i.
 func (f *file) settle(i int, b []byte) {
 	if end := (i + 1) * block; len(f.synced) < end {
-		f.synced = append(f.synced, make([]byte, end-len(f.synced))...)
+		if cap(f.synced) < end { // doubling: append grows by a quarter, and copies are slow under the race detector
+			f.synced = append(make([]byte, 0, 2*end), f.synced...)
+		}
+		f.synced = f.synced[:end]
 	}
 	copy(f.synced[i*block:], b)
 }
@@ -269,14 +272,15 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	n := 0
 	for n < len(p) {
 		i := int(off / block)
-		b := f.dirty[i]
-		if b == nil {
-			b = append([]byte(nil), f.block(i)...)
-		}
 		k := min(block-int(off%block), len(p)-n)
 		if err == nil || d.rng.IntN(2) == 0 {
-			b = append([]byte(nil), b...)
-			copy(b[off%block:], p[n:n+k])
+			var b []byte
+			if k == block {
+				b = slices.Clone(p[n : n+k])
+			} else {
+				b = slices.Clone(f.block(i))
+				copy(b[off%block:], p[n:n+k])
+			}
 			f.dirty[i] = b
 			f.size = max(f.size, off+int64(k))
 		}
