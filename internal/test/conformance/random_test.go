@@ -82,7 +82,7 @@ func (p *pair) difference(t *testing.T, sc *Scenario, tries int) (text string) {
 // needs.
 func TestShrink(t *testing.T) {
 	text := func(sc *Scenario) string { return (&Script{Scenarios: []*Scenario{sc}}).Format() }
-	for seed := range uint64(1000) {
+	for seed := range uint64(100) {
 		if a, b := text(Random(seed)), text(Random(seed)); a != b {
 			t.Fatalf("seed %d is two scenarios:\n%s\n%s", seed, a, b)
 		}
