@@ -2,6 +2,7 @@
 
 STATICCHECK = .cache/staticcheck-0.8.2/$(GOVERSION)/staticcheck
 FUZZTIME   ?= 10s
+FUZZSLOW   ?= $(FUZZTIME)
 TIMEOUT    ?= 25m
 VERSION    := $(shell git describe --tags --always --dirty --abbrev=12 2>/dev/null || echo devel)
 GOVERSION  := $(firstword $(shell go env GOVERSION 2>/dev/null))
@@ -16,6 +17,7 @@ export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
 	@echo "  FUZZTIME=$(FUZZTIME) (or a count: 10000x) is for each fuzz target, TIMEOUT=$(TIMEOUT) for each package's tests."
+	@echo "  FUZZSLOW is FUZZTIME for the few targets whose inputs take a millisecond or more."
 	@echo "  PACKAGES=n tests that many packages at a time, instead of one for each CPU."
 
 # Says plainly what is missing, before a compiler says it in its own words.
@@ -60,18 +62,29 @@ run: build ## start the broker on port 5672 with its data in ./data
 cluster: build ## three nodes on this machine that are one broker, until Ctrl-C; their data are in ./data/cluster
 	@examples/cluster/cluster.sh
 
+# go test starts packages in the order of its arguments. These take longest: begun last, they would end alone.
+LONGEST = ./internal/test/crash ./internal/test/interop ./mirror/replica
+
+# The programs that tests build need no debug information, and with the race detector none needs to sleep for a second
+# before it exits. Vet is part of the gate.
+test: GOFLAGS += -ldflags=-w
+test: export GORACE ?= atexit_sleep_ms=0
 test: go ## every test, real clients and conformance too, with the race detector
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
-	CGO_ENABLED=1 go test -race -tags checked -timeout $(TIMEOUT) $(PACKAGES:%=-p %) ./...
+	CGO_ENABLED=1 go test -race -vet=off -tags checked -timeout $(TIMEOUT) $(PACKAGES:%=-p %) $(LONGEST) ./...
 
 race: test ## the same: tests always run with it
+
+SLOW_TARGETS = exchange/FuzzChanges exchange/FuzzMerge internal/config/FuzzLoad internal/store/FuzzRecovery \
+  internal/test/streamwire/FuzzConnection
 
 fuzz: go ## each fuzz target for FUZZTIME
 	@set -e; git grep --untracked -E '^func Fuzz[A-Za-z0-9_]*\(' -- '*_test.go' | \
 	  sed -E 's,^(.*)/[^/]*:func (Fuzz[A-Za-z0-9_]*).*,\1 \2,' | \
 	  while read -r dir name; do \
-	    echo "go test -run '^$$' -fuzz '^$$name$$' -fuzztime $(FUZZTIME) ./$$dir"; \
-	    go test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) "./$$dir"; \
+	    case " $(SLOW_TARGETS) " in *" $$dir/$$name "*) limit=$(FUZZSLOW);; *) limit=$(FUZZTIME);; esac; \
+	    echo "go test -vet=off -run '^$$' -fuzz '^$$name$$' -fuzztime $$limit ./$$dir"; \
+	    go test -vet=off -run '^$$' -fuzz "^$$name\$$" -fuzztime $$limit "./$$dir"; \
 	  done
 
 # The simulations: the package, its test, the test that breaks each rule, and the default number of seeds.
