@@ -387,6 +387,7 @@ func (s *state) readSelected(sel *selection, q *Queue) {
 	switch {
 	case !c.holds(seq):
 		q.post(inTurn, func(int64) { s.wake() }, nil)
+	case !scans && c.picks.items[seq].seq != 0: // another read has brought it, and a new one might drop it unused
 	case seq == c.first && !s.crowded():
 		s.read(level, &read{}, loadBytes, q)
 	case scans:
