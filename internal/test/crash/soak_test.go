@@ -79,7 +79,8 @@ func TestSoak(t *testing.T) {
 	s.rollBack()
 	s.each(s.remove)
 	after, late := s.look(), time.Now().Add(5*time.Minute)
-	for ; !after.within(before, 1.2); after = s.look() {
+	// The overview's numbers are some seconds old, which the short run does not wait for.
+	for ; !after.within(before, 1.2) || *soakFor > 0 && after.messages != 0; after = s.look() {
 		if time.Now().After(late) {
 			t.Error("it does not go back to what it was")
 			break
@@ -221,6 +222,9 @@ func (s *soak) declare(ch *client.Channel, i int) error {
 	if s.isStream(i) {
 		return s.declareStream(ch, i)
 	}
+	if s.isSubscription(i) {
+		return s.declareSubscription(ch, i)
+	}
 	args := client.Table{
 		"x-max-length-bytes": int32(300_000), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": soakQueue(0),
 	}
@@ -239,6 +243,9 @@ func (s *soak) declare(ch *client.Channel, i int) error {
 		args["x-single-active-consumer"] = true
 	case 6:
 		args["x-overflow"] = "reject-publish"
+	}
+	if s.keepsAcked(i) {
+		args["x-keep-acked"] = "3s"
 	}
 	maps.Copy(args, soakFeatures[i/7%len(soakFeatures)])
 	if _, err := ch.QueueDeclare(soakQueue(i), i%3 != 0, false, false, false, args); err != nil {
@@ -300,7 +307,7 @@ func (s *soak) visit() {
 		}
 		acts := []func(ch *client.Channel) error{
 			s.publish, s.publish, s.publish, s.transact, s.consume, s.consume, s.consume, s.read, s.get, s.renew,
-			s.publishWithIDs, s.decide,
+			s.publishWithIDs, s.decide, s.choose, s.rewind,
 		}
 		if acts[rand.IntN(len(acts))](ch) == nil && rand.IntN(2) == 0 {
 			ch.Close()
@@ -482,7 +489,7 @@ func (s *soak) renew(ch *client.Channel) error {
 		if err := s.remove(ch, i); err != nil {
 			return err
 		}
-		return s.declare(ch, i)
+		return s.redeclare(ch, i)
 	}
 	q, err := ch.QueueDeclare("", false, false, true, false, nil)
 	if err != nil {

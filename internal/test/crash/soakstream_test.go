@@ -31,6 +31,9 @@ func (s *soak) declareStream(ch *client.Channel, i int) error {
 	if i == s.firstStream() {
 		args = client.Table{"x-max-length-bytes": int32(40_000_000)}
 	}
+	if i%2 == 1 {
+		args["x-subscription-hold-bytes"] = int32(6_000_000)
+	}
 	args["x-queue-type"] = "stream"
 	_, err := ch.QueueDeclare(soakQueue(i), true, false, false, false, args)
 	return err
