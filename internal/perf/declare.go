@@ -15,8 +15,17 @@ func (r *run) declare(c *conn) error {
 	if err := r.delete(c); err != nil {
 		return err
 	}
+	args := cfg.Arguments
+	if cfg.Subscribe {
+		args = args.With("x-subscribe", cfg.streamName())
+		stream := amqp.Table{{Name: "x-queue-type", Value: "stream"}}
+		declare := &amqp.QueueDeclare{Queue: cfg.streamName(), Durable: true, Arguments: stream}
+		if _, err := call[*amqp.QueueDeclareOk](c, 1, declare); err != nil {
+			return fmt.Errorf("declare the stream: %w", err)
+		}
+	}
 	err := callAll[*amqp.QueueDeclareOk](c, 1, cfg.Queues, func(i int) amqp.Method {
-		return &amqp.QueueDeclare{Queue: cfg.queueName(i), Durable: cfg.Durable, Arguments: cfg.Arguments}
+		return &amqp.QueueDeclare{Queue: cfg.queueName(i), Durable: cfg.Durable, Arguments: args}
 	})
 	if err != nil {
 		return fmt.Errorf("declare queues: %w", err)
@@ -28,6 +37,10 @@ func (r *run) declare(c *conn) error {
 		Exchange: cfg.exchangeName(), Type: cfg.Exchange, Durable: cfg.Durable, Arguments: cfg.ExchangeArguments,
 	}
 	if _, err := call[*amqp.ExchangeDeclareOk](c, 1, x); err != nil {
+		return err
+	}
+	if cfg.Subscribe {
+		_, err := call[*amqp.QueueBindOk](c, 1, &amqp.QueueBind{Queue: cfg.streamName(), Exchange: cfg.exchangeName()})
 		return err
 	}
 	bindings := cfg.bindings()
@@ -47,6 +60,9 @@ func (r *run) delete(c *conn) error {
 	err := callAll[*amqp.QueueDeleteOk](c, 1, cfg.Queues, func(i int) amqp.Method {
 		return &amqp.QueueDelete{Queue: cfg.queueName(i)}
 	})
+	if err == nil && cfg.Subscribe {
+		_, err = call[*amqp.QueueDeleteOk](c, 1, &amqp.QueueDelete{Queue: cfg.streamName()})
+	}
 	if err == nil && cfg.Exchange != "" {
 		_, err = call[*amqp.ExchangeDeleteOk](c, 1, &amqp.ExchangeDelete{Exchange: cfg.exchangeName()})
 	}

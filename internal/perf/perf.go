@@ -56,6 +56,9 @@ type Config struct {
 	ExchangeArguments amqp.Table
 	Bindings          []Binding // default: each queue, with its name as the key
 	Keys              []string  // routing keys that each producer uses in turn; default: its queues' names
+	// Subscribe makes the queues subscriptions of one stream, which is bound in their place. Exchange must be a fanout.
+	Subscribe bool
+	Selector  string // of the consumers; it must select all messages
 
 	Headers amqp.Table // of all messages
 	// Counter is the name of a further header, with the message's number as a 64-bit integer. If Period is not 0, it
@@ -182,6 +185,8 @@ func (c *Config) streams() bool {
 // consumerArguments returns the arguments of consumer id.
 func (c *Config) consumerArguments(id int) amqp.Table {
 	switch {
+	case c.Selector != "":
+		return amqp.Table{{Name: "x-selector", Value: c.Selector}}
 	case !c.streams():
 		return nil
 	case c.Offsets == nil:
@@ -192,6 +197,9 @@ func (c *Config) consumerArguments(id int) amqp.Table {
 
 // queueName returns the name of queue i.
 func (c *Config) queueName(i int) string { return fmt.Sprintf("%s-%d", c.Queue, i) }
+
+// streamName returns the name of the stream, with Subscribe.
+func (c *Config) streamName() string { return c.Queue + "-stream" }
 
 // exchangeName returns the exchange's name in publishes.
 func (c *Config) exchangeName() string {

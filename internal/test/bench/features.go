@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -53,6 +52,13 @@ var features = []feature{
 			c.Headers, c.Counter = amqp.Table{{Name: amqp.ProducerHeader, Value: "bench"}}, "x-producer-anything"
 		},
 		with: func(c *perf.Config) { c.Counter = amqp.SequenceHeader },
+	}, {
+		name: "selector", about: "a consumer whose selector selects every message",
+		without: func(c *perf.Config) { c.Headers = amqp.Table{{Name: "tag", Value: "b"}} },
+		with:    func(c *perf.Config) { c.Selector = "tag IN ('a', 'b')" },
+	}, {
+		name: "keep-acked", about: "a queue that keeps acknowledged messages for a second",
+		without: func(*perf.Config) {}, with: withArguments(amqp.Field{Name: "x-keep-acked", Value: "1s"}),
 	},
 }
 
@@ -97,7 +103,7 @@ func featureCases() (list []benchCase) {
 func (f feature) compare(cfg perf.Config) runFunc {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		if b.name == rabbitName {
-			return slices.Repeat([]figure{{value: math.NaN()}}, 3), nil
+			return noFigures(3), nil
 		}
 		cfg := cfg
 		var list []figure
