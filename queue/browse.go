@@ -33,9 +33,9 @@ type Found struct {
 	Message     *amqp.Message // as it was published; the caller holds a reference
 	Place       Place
 	Redelivered bool
+	Deliveries  uint32 // times that it was requeued
 
-	deliveries uint32
-	expires    int64
+	expires int64
 }
 
 // At returns the place of the ready message that has n others before it; ok is false if there are not that many. last
@@ -107,7 +107,7 @@ func Forget(list []Found) {
 // The result has its own reference, which the caller must release.
 func (q *Queue) Shown(f *Found) *amqp.Message {
 	if types[q.cfg.Type].counts {
-		if c := countDelivery(f.Message, f.deliveries); c != nil {
+		if c := countDelivery(f.Message, f.Deliveries); c != nil {
 			return c
 		}
 	}

@@ -77,7 +77,7 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 		}
 		f.Message.Retain(1)
 		it := item{
-			msg: f.Message, seq: seq, expires: f.expires, deliveries: f.deliveries, redeliver: f.Redelivered,
+			msg: f.Message, seq: seq, expires: f.expires, deliveries: f.Deliveries, redeliver: f.Redelivered,
 			logged: true, level: level,
 		}
 		c.count(&it, it.msg, -1)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +22,7 @@ var messageVerbs = append([]verb{
 			{"oldest", since("oldest")}, {"newest", since("newest")},
 		},
 		usual: "queue reason messages oldest newest",
+		flags: []cli.Flag{selectorFlag},
 		run:   listDeadLetters},
 	{name: "move_messages", group: "Queues", args: "<queue> [<destination>]",
 		about: "Moves or copies messages from one queue to another",
@@ -29,13 +31,18 @@ A message is removed only after the other queue has stored it. Unacknowledged me
 ones if the other queue is full. Dead letters can return to their original queues. For streams, see replay_stream.
 
     $ mqctl move_messages orders orders.parked --key 'order.eu.#'
+    $ mqctl move_messages orders orders.parked --selector "region = 'eu' AND amount > 100"
     $ mqctl move_messages dead --to-origin --died-in orders --reason rejected --dry-run`,
 		flags: append([]cli.Flag{&cli.BoolFlag{Name: "copy", Usage: "copy instead of moving"}}, transferFlags...),
 		run:   moveMessages},
 }, replayVerbs...)
 
-// filterFlags are the options that call.filter reads.
+var selectorFlag = &cli.StringFlag{Name: "selector",
+	Usage: "only messages whose headers and properties meet this `CONDITION`, a JMS selector"}
+
+// filterFlags are the options that select messages. Apart from the selector, call.filter reads them.
 var filterFlags = []cli.Flag{
+	selectorFlag,
 	&cli.StringFlag{Name: "key",
 		Usage: "only messages with this routing `KEY`; * and # match words, as in a topic exchange"},
 	&cli.StringSliceFlag{Name: "header",
@@ -79,7 +86,8 @@ func listDeadLetters(c *call) error {
 	known := map[kind]object{}
 	var all []object
 	for next := ""; ; {
-		a, err := get[object](c, path("queues", c.vhost, name, "dead-letters")+"?next="+next)
+		query := url.Values{"selector": {c.flags.String("selector")}, "next": {next}}
+		a, err := get[object](c, path("queues", c.vhost, name, "dead-letters")+"?"+query.Encode())
 		if err != nil {
 			return notFound(err)
 		}
@@ -127,6 +135,9 @@ func (c *call) transferRequest() (object, error) {
 		to["routing_key"] = f.String("routing-key")
 	}
 	what := object{"to": to, "filter": c.filter(), "dry_run": f.Bool("dry-run")}
+	if f.IsSet("selector") {
+		what["selector"] = f.String("selector")
+	}
 	if f.IsSet("limit") {
 		what["count"] = f.Int("limit")
 	}
@@ -182,6 +193,33 @@ func moveMessages(c *call) error {
 		return failed(exitUnavailable, "queue '%s' in vhost '%s' is a stream: use replay_stream", name, c.vhost)
 	}
 	return c.transfer(path("queues", c.vhost, name, verb), what, done)
+}
+
+func purgeQueue(c *call) error {
+	c.say("Purging queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
+	if !c.flags.IsSet("selector") {
+		return notFound(c.api.Delete(c, path("queues", c.vhost, c.args[0], "contents")))
+	}
+	p := c.progress("Purged", 0)
+	defer p.end()
+	var purged int64
+	for query := (url.Values{"selector": {c.flags.String("selector")}}); ; {
+		// Not contents: a broker without selectors would purge everything.
+		where := path("queues", c.vhost, c.args[0], "messages") + "?" + query.Encode()
+		var a object
+		if err := c.api.Do(c, client.Request{Method: http.MethodDelete, Path: where, Out: &a}); err != nil {
+			if purged == 0 {
+				return notFound(err)
+			}
+			return fmt.Errorf("purged %d messages, then: %w", purged, err)
+		}
+		purged += number(a["purged"])
+		p.add(number(a["purged"]))
+		if query.Set("next", text(a, "next")); a["next"] == nil {
+			p.end()
+			return c.print("Purged %d messages", purged)
+		}
+	}
 }
 
 // transfer repeats a request until the node has moved all messages, and prints their number.

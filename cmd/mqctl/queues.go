@@ -17,11 +17,12 @@ import (
 
 var queueVerbs = []verb{
 	{name: "purge_queue", tools: ctl, group: "Queues", args: "<queue>", about: "Deletes all ready messages of a queue",
-		more: "Unacknowledged messages stay.",
-		run: func(c *call) error {
-			c.say("Purging queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
-			return notFound(c.api.Delete(c, path("queues", c.vhost, c.args[0], "contents")))
-		}},
+		more: `
+Unacknowledged messages stay. With --selector only the matching messages are deleted, and their number is printed.
+
+    $ mqctl purge_queue orders --selector "region = 'test'"`,
+		flags: []cli.Flag{selectorFlag},
+		run:   purgeQueue},
 	{name: "delete_queue", tools: ctl, group: "Queues", args: "<queue>", about: "Deletes a queue with its messages",
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "if-empty", Aliases: []string{"e"}, Usage: "only if it has no ready messages"},

@@ -120,7 +120,7 @@ func browseStream(c *call) error {
 	}
 	from, until := bounds(f.String("from"), f.String("until"), time.Now())
 	query := url.Values{"from": {from}, "until": {until}, "filter": {compact(c.filter())},
-		"truncate": {strconv.Itoa(f.Int("truncate"))}}
+		"selector": {f.String("selector")}, "truncate": {strconv.Itoa(f.Int("truncate"))}}
 	var all []object
 	for {
 		query.Set("count", strconv.Itoa(f.Int("limit")-len(all)))

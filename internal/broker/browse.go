@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/selector"
 )
 
 // An ID identifies one message of a queue. The place alone does not, because it may be reused, if the queue is deleted
@@ -119,7 +120,15 @@ func (c *Cursor) search(
 		for i := range list {
 			c.At = list[i].Place.Next()
 			c.Position++
-			if h.Found = list[i]; filter.picks(h.Message) && !f(&h) {
+			if !filter.picks(&list[i]) {
+				continue
+			}
+			if m := list[i].Message; !filter.all() && !m.Fills() {
+				// Otherwise each of a few scattered matches would retain a whole read from the disk.
+				list[i].Message = m.Clone()
+				m.Release(1)
+			}
+			if h.Found = list[i]; !f(&h) {
 				queue.Forget(list)
 				return false, nil
 			}
@@ -132,15 +141,22 @@ func (c *Cursor) search(
 	return false, nil
 }
 
-// A Filter selects messages. The zero Filter selects all.
+// A Filter selects the messages that meet all of its fields. The zero Filter selects all.
 type Filter struct {
-	Key     string             // pattern with the wildcards of topic exchanges; "": any
-	Headers map[string]*string // values as text; nil: any value
-	Queue   string             // queue in which the message was last dead-lettered; "": any or none
-	Reason  queue.Reason       // reason for that; "": any or none
+	Selector *selector.Selector // nil: any
+	Key      string             // pattern with the wildcards of topic exchanges; "": any
+	Headers  map[string]*string // values as text; nil: any value
+	Queue    string             // queue in which the message was last dead-lettered; "": any or none
+	Reason   queue.Reason       // reason for that; "": any or none
 }
 
-func (f *Filter) picks(m *amqp.Message) bool {
+func (f *Filter) picks(found *queue.Found) bool {
+	m := found.Message
+	if f.Selector != nil && !f.Selector.Match(&selector.Message{
+		Address: m.Address, Header: m.Header, Redelivered: found.Redelivered, Deliveries: found.Deliveries,
+	}) {
+		return false
+	}
 	if f.Key != "" && !matchesTopic(f.Key, view(m.RoutingKey())) {
 		return false
 	}
@@ -241,7 +257,7 @@ func (a Access) Browse(
 }
 
 func (f *Filter) all() bool {
-	return f.Key == "" && len(f.Headers) == 0 && f.Queue == "" && f.Reason == ""
+	return f.Selector == nil && f.Key == "" && len(f.Headers) == 0 && f.Queue == "" && f.Reason == ""
 }
 
 // Peek returns the ready message at a position, from 1, without consuming it. Message is nil if there is none.
@@ -273,10 +289,12 @@ type Deaths struct {
 
 const maxDeaths = 1000 // maximum number of groups in an answer
 
-// Deaths groups the messages of q from c on by the queue and reason of their last death, and advances c. others is the
-// number of messages that were never dead-lettered. If end is false there are more messages, and the caller must add up
-// the results.
-func (a Access) Deaths(ctx context.Context, q *Queue, c *Cursor) (list []Deaths, others int, end bool, err error) {
+// Deaths groups the messages of q from c on that match f by the queue and reason of their last death, and advances c.
+// others is the number of those that were never dead-lettered. If end is false there are more messages, and the caller
+// must add up the results.
+func (a Access) Deaths(
+	ctx context.Context, q *Queue, c *Cursor, f *Filter,
+) (list []Deaths, others int, end bool, err error) {
 	if err := a.MayBrowse(q); err != nil {
 		return nil, 0, false, err
 	}
@@ -285,7 +303,7 @@ func (a Access) Deaths(ctx context.Context, q *Queue, c *Cursor) (list []Deaths,
 		reason queue.Reason
 	}
 	known := map[kind]int{}
-	end, err = c.search(ctx, q, &Filter{}, searchCount, time.Now().Add(searchTime), func(m *hit) bool {
+	end, err = c.search(ctx, q, f, searchCount, time.Now().Add(searchTime), func(m *hit) bool {
 		var d queue.Death
 		facts, err := amqp.ParseFacts(m.Message.Header)
 		ok := err == nil

@@ -15,6 +15,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
+var errUnserved = &fault{http.StatusServiceUnavailable, "unavailable", "no node serves the queue"}
+
 // atLeader executes a request about the path's queue on the node that leads the queue. Any node can read a stream.
 func atLeader(do func(*request, *broker.Queue) error) func(*request) error {
 	return func(r *request) error {
@@ -27,7 +29,7 @@ func atLeader(do func(*request, *broker.Queue) error) func(*request) error {
 		case leader == r.srv.opt.Node || r.near || q.IsStream():
 			return do(r, q)
 		case leader == "":
-			return &fault{http.StatusServiceUnavailable, "unavailable", "no node serves the queue"}
+			return errUnserved
 		}
 		return r.relay(leader)
 	}
@@ -228,11 +230,15 @@ func putNext(e *view.Encoder, c *broker.Cursor, end bool) {
 	e.String("next", c.String())
 }
 
-// filter parses the filter in the query, which is JSON.
+// filter parses the selector in the query, and the filter, which is JSON.
 func (r *request) filter() (*broker.Filter, error) {
+	sel, err := parseSelector(r.URL.Query().Get("selector"))
+	if err != nil {
+		return nil, err
+	}
 	text := r.URL.Query().Get("filter")
 	if text == "" {
-		return &broker.Filter{}, nil
+		return &broker.Filter{Selector: sel}, nil
 	}
 	v, err := term.Parse([]byte(text))
 	if err != nil {
@@ -240,6 +246,7 @@ func (r *request) filter() (*broker.Filter, error) {
 	}
 	b := body{members: map[string]any{"filter": v}}
 	f := b.filter()
+	f.Selector = sel
 	return &f, b.err
 }
 
@@ -271,13 +278,17 @@ func (b *body) filter() (f broker.Filter) {
 
 // deadLetters groups a queue's messages by where and why they were dead-lettered.
 func (r *request) deadLetters(q *broker.Queue) error {
+	filter, err := r.filter()
+	if err != nil {
+		return err
+	}
 	c, err := r.cursor(q)
 	if err != nil {
 		return err
 	}
 	ctx, done := r.whileWanted()
 	defer done()
-	list, others, end, err := r.access().Deaths(ctx, q, c)
+	list, others, end, err := r.access().Deaths(ctx, q, c, filter)
 	if err != nil {
 		return err
 	}

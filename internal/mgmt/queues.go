@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -385,23 +384,6 @@ func (r *request) deleteQueue() error {
 		return errNotFound
 	}
 	if err != nil {
-		return err
-	}
-	return r.done()
-}
-
-func (r *request) purgeQueue() error {
-	q, err := r.queue()
-	if err != nil {
-		return err
-	}
-	if err := r.access().MayRead(auth.Queue, q.Config().Name); err != nil {
-		return err
-	}
-	if _, err := r.vhost.Queue(q.Config().Name, nil); err != nil {
-		return err
-	}
-	if _, err := q.Purge(); err != nil {
 		return err
 	}
 	return r.done()

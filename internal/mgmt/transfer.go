@@ -95,13 +95,16 @@ func (b *body) bound(name string) string {
 
 // transfer parses the messages to move and their destination.
 func (b *body) transfer() *broker.Transfer {
-	b.only("messages", "filter", "count", "from", "until", "to", "forget_deaths",
+	b.only("messages", "filter", "selector", "count", "from", "until", "to", "forget_deaths",
 		"properties", "payload", "payload_encoding", "dry_run", "next")
 	t := &broker.Transfer{Filter: b.filter(), To: b.destination(), Dry: b.bool("dry_run", false)}
 	t.Fresh = b.bool("forget_deaths", t.To.Back != 0)
 	t.IDs = b.ids()
 	if t.IDs != nil && b.members["filter"] != nil {
 		b.fail("messages and filter exclude each other")
+	}
+	if t.Filter.Selector = b.selector(); t.IDs != nil && t.Filter.Selector != nil {
+		b.fail("messages and selector exclude each other")
 	}
 	if _, edited := b.members["payload"]; edited || b.members["properties"] != nil {
 		b.need("payload", "payload_encoding", "properties")

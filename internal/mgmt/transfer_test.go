@@ -469,4 +469,5 @@ func TestMoveInCluster(t *testing.T) {
 	s.want("mirrored", len(strings.Fields(s.drain("mirrored"))), 17)
 	s.toFull()
 	replayInCluster(t, hosts)
+	purgeInCluster(t, hosts)
 }

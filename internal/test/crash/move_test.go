@@ -66,3 +66,33 @@ func TestKillWhileMoving(t *testing.T) {
 		t.Errorf("%d messages, want %d", len(all), n)
 	}
 }
+
+// TestKillAfterSelectivePurge kills a broker right after a purge with a selector: exactly the other messages are left.
+func TestKillAfterSelectivePurge(t *testing.T) {
+	const each = 1500
+	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
+	p.start()
+	ch := p.channel(p.dial())
+	if _, err := ch.QueueDeclare("q", true, false, false, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, kind := range []string{"old", "kept", "old"} {
+		fill(t, p.channel(p.dial()), "q", each, client.Publishing{DeliveryMode: client.Persistent, Type: kind})
+	}
+	p.mqctl("purge_queue", "q", "--selector", "JMSType = 'old'")
+	p.kill()
+	p.start()
+	ch = p.channel(p.dial())
+	if n := ready(t, ch, "q", true); n != each {
+		t.Fatalf("%d messages are left, want %d", n, each)
+	}
+	list, err := ch.Consume("q", "", true, false, false, false, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range each {
+		if d := <-list; d.Type != "kept" {
+			t.Fatalf("a message of type %q is back", d.Type)
+		}
+	}
+}

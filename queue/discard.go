@@ -1,0 +1,30 @@
+package queue
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/trace"
+)
+
+// Discard drops messages that Browse has found, as Purge does, and returns the number of those that were still ready.
+// It waits until no crash can bring them back; after an error they may come back. list must be in order, and the caller
+// keeps its references. The queue must be served by this node.
+func (q *Queue) Discard(list []Found) (n int, err error) {
+	safe := make(chan error, 1)
+	err = q.here(func(now int64) {
+		for i, l := range q.state.lend(now, list) {
+			if l.Handle != (Handle{}) {
+				q.owner.TraceStep(q, list[i].Message, trace.Purged)
+				q.state.settle(now, l.Handle, moved, nil) // this verdict has no effects
+				n++
+			}
+		}
+		q.state.sync(func(err error) { safe <- err })
+	})
+	if err != nil {
+		return 0, err
+	}
+	if err = <-safe; err == ErrCeased {
+		err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", &q.cfg)
+	}
+	return n, err
+}
