@@ -62,6 +62,8 @@ func TestMessages(t *testing.T) {
 		"!document.querySelector('dialog').innerText.includes('x-death')")
 	b.sees("!document.querySelector('img[src=x]') && document.title !== 'taken'")
 
+	useSelectors(b)
+
 	// The x-death header of a client may have any content.
 	ask(t, at, "PUT", "queues/%2F/odd", "{}")
 	publishOddDeath(t, n.Addrs()[0].String())
@@ -128,6 +130,42 @@ func moveFound(b *browser) {
 	b.sees("!document.querySelector('dialog')")
 	b.shows("Move or copy all that match …") // the selection is gone
 	b.click("Show all again")
+}
+
+// useSelectors searches, moves and purges with selectors. The queue dead has one message, parked has another.
+func useSelectors(b *browser) {
+	b.visit("/queues/%2F/parked/messages")
+	b.fill("selector", "tenant = acme'")
+	b.click("Find")
+	b.shows("invalid selector: column 14")
+	b.fill("selector", "tenant = 'other'")
+	b.click("Find")
+	b.shows("Nothing matches.")
+	b.fill("selector", "tenant = 'acme'")
+	b.click("Find")
+	b.shows("1–1 of 1")
+	b.click("Move or copy all that match …")
+	b.sees(`document.querySelector('dialog [name=selector]')?.value === "tenant = 'acme'"`)
+	b.script("const s = document.querySelector('[name=kind]'); s.value = 'queue'; " +
+		"s.dispatchEvent(new Event('input', {bubbles: true}))")
+	b.fill("target", "dead")
+	b.shows("1 messages would go")
+	b.click("Go")
+	b.sees("!document.querySelector('dialog')")
+
+	b.visit("/queues/%2F/dead")
+	b.shows("Ready\n2")
+	b.click("Purge")
+	b.fill("confirm", "dead")
+	const purge = "document.querySelector('dialog [type=submit]:enabled')"
+	b.fill("selector", " ")
+	b.with(purge, "e.click()")
+	b.shows("the selector is empty")
+	b.fill("selector", "tenant IS NULL")
+	b.usable()
+	b.with(purge, "e.click()")
+	b.shows("1 messages purged.")
+	b.shows("Ready\n1")
 }
 
 // publishOddDeath publishes a message with an unusual x-death header. The connection stays open until the test ends.

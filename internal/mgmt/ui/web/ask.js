@@ -100,3 +100,6 @@ function Field({ name, label, type = 'text', options, hint, required, half, text
 
 // confirmed returns the field that dialogs for destructive actions need.
 export const confirmed = text => ({ name: 'confirm', type: 'confirm', text });
+
+// selecting returns the field for a selector. The broker checks it.
+export const selecting = value => ({ name: 'selector', label: t('Selector'), value, hint: t('Only messages that meet a condition, such as {example}. Empty: all', { example: "region = 'eu' AND amount > 100" }) });

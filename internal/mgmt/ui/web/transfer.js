@@ -2,7 +2,7 @@
 // destination in advance.
 import { html, useEffect, useState } from './dom.js';
 import { call, path } from './api.js';
-import { ask, parse, still } from './ask.js';
+import { ask, parse, selecting, still } from './ask.js';
 import { bytes, count, when } from './format.js';
 import { change, shared, useShared } from './state.js';
 import { bounds, rangeHint } from './streams.js';
@@ -21,6 +21,7 @@ export function transfer({ vhost, name, what, dead, edited, stream, from, until 
       ranged && { name: 'from', label: t('Start'), value: from, half: true, hint: rangeHint() },
       ranged && { name: 'until', label: t('End'), value: until, half: true, hint: t('An offset is included, a time is not. Empty: the newest message') },
       ranged && { name: 'pattern', label: t('Only with routing key'), value: what.filter?.routing_key, hint: t('* and # match words. Empty: all') },
+      !what.messages && selecting(what.selector),
       { name: 'kind', label: t('Where to'), value: dead ? 'origin' : 'queue', options: [
         ...(dead ? [['origin', t('the queue in which each has died')], ['again', t('the exchange that each came through before it died')]] : []),
         ['queue', t('a queue')], ['exchange', t('an exchange')]], type: 'select' },
@@ -67,6 +68,7 @@ function order(v, what, edited) {
   if (v.key) to.routing_key = v.key;
   const o = { ...what, to, forget_deaths: !!to.origin && !v.deaths };
   if ('pattern' in v) Object.assign(o, bounds(v.from, v.until), { filter: { ...what.filter, routing_key: v.pattern } });
+  if ('selector' in v) o.selector = v.selector.trim() || undefined;
   if (edited) Object.assign(o, { payload: v.payload, payload_encoding: edited.encoding, properties: typeof v.properties === 'string' ? parse(v.properties, t('Properties and headers')) : v.properties });
   return o;
 }

@@ -1,7 +1,7 @@
 // Shovels and federation links: their status, and dialogs for creating, checking and deleting them.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { ask } from '../ask.js';
+import { ask, selecting } from '../ask.js';
 import { revise } from '../revise.js';
 import { count, value } from '../format.js';
 import { Button, Name, Page, Section, State, Table, Trouble } from '../parts.js';
@@ -65,6 +65,7 @@ const shovel = vhosts => revise(null, () => ({
     { name: 'dest', label: t('To broker'), value: 'amqp://', required: true, half: true, hint: 'amqps://user:password@host/vhost' }, { name: 'into', label: t('To'), type: 'select', options: [['dest-queue', t('a queue')], ['dest-exchange', t('an exchange')]], half: true },
     { name: 'target', label: t('Called'), required: true, half: true },
     { name: 'after', label: t('Ends'), type: 'select', options: [['never', t('never')], ['queue-length', t('when it has moved what is there now')]], half: true },
+    selecting(),
     { name: 'more', label: t('Other parameters'), type: 'json', hint: '{"src-prefetch-count": 500, "ack-mode": "on-publish"}' },
     check(),
   ],
@@ -72,7 +73,7 @@ const shovel = vhosts => revise(null, () => ({
   save: v => [path`parameters/shovel/${v.vhost}/${v.name}`, { value: moves(v) }],
 }));
 
-const moves = v => ({ 'src-protocol': 'amqp091', 'dest-protocol': 'amqp091', 'src-uri': v.src, 'src-queue': v.queue, 'dest-uri': v.dest, [v.into]: v.target, 'src-delete-after': v.after, ...v.more });
+const moves = v => ({ 'src-protocol': 'amqp091', 'dest-protocol': 'amqp091', 'src-uri': v.src, 'src-queue': v.queue, 'dest-uri': v.dest, [v.into]: v.target, 'src-delete-after': v.after, 'src-selector': v.selector.trim() || undefined, ...v.more });
 
 export function Federation() {
   const { data: links, error } = usePoll('federation-links'), { data: ups } = usePoll(may.police && 'parameters/federation-upstream', 10), vhosts = usePoll('vhosts?columns=name', 60).data;
@@ -110,9 +111,12 @@ const upstream = vhosts => revise(null, () => ({
   fields: [
     { name: 'name', label: t('Name'), required: true, half: true }, { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name), half: true },
     { name: 'uri', label: t('Broker'), required: true, hint: 'amqps://user:password@host/vhost' },
+    selecting(),
     { name: 'more', label: t('Other parameters'), type: 'json', hint: '{"max-hops": 1, "prefetch-count": 1000}' },
     check(),
   ],
-  before: v => v.check && tried('federation-upstream', v.vhost, { uri: v.uri, ...v.more }),
-  save: v => [path`parameters/federation-upstream/${v.vhost}/${v.name}`, { value: { uri: v.uri, ...v.more } }],
+  before: v => v.check && tried('federation-upstream', v.vhost, brings(v)),
+  save: v => [path`parameters/federation-upstream/${v.vhost}/${v.name}`, { value: brings(v) }],
 }));
+
+const brings = v => ({ uri: v.uri, selector: v.selector.trim() || undefined, ...v.more });

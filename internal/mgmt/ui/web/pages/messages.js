@@ -14,21 +14,22 @@ const some = 50; // messages per page
 
 export function Messages({ vhost, name }) {
   const { query: q } = useRoute(), own = path`queues/${vhost}/${name}`;
-  const filter = filterOf(q), position = Number(q.get('position')) || 1, range = { from: q.get('from') || '', until: q.get('until') || '' };
+  const filter = filterOf(q), selector = q.get('selector')?.trim() || '', narrowed = filter || selector;
+  const position = Number(q.get('position')) || 1, range = { from: q.get('from') || '', until: q.get('until') || '' };
   const { data: queue } = usePoll(own + '?columns=type,messages,stream'), stream = queue?.type === 'stream';
-  const place = [filter, position, range.from, range.until].join('\n');
+  const place = [filter, selector, position, range.from, range.until].join('\n');
   const [trail, go] = useState([]); // values for requesting each page, from the answers for the previous ones
   const [picked, pick] = useState(new Set());
   useEffect(() => { go([]); pick(new Set()); }, [place]);
   useChanged(() => pick(new Set())); // the selected messages may have been moved
-  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, trail.at(-1), { position, ...range });
+  const { messages, next, ready, reached, busy, error, old } = useMessages(own, filter, selector, trail.at(-1), { position, ...range });
   const gone = error?.status === 404, dead = messages?.some(death) || q.get('dead');
-  const what = picked.size ? { messages: [...picked] } : filter ? { filter: JSON.parse(filter) } : {};
+  const what = picked.size ? { messages: [...picked] } : { ...(filter && { filter: JSON.parse(filter) }), ...(selector && { selector }) };
   const toggle = id => { const now = new Set(picked); now.delete(id) || now.add(id); pick(now); };
   const here = messages?.map(m => m.id) || [], all = here.length > 0 && here.every(id => picked.has(id));
   const top = messages?.[0]?.offset, oldest = queue?.stream?.first_offset;
   const before = trail.length ? () => go(trail.slice(0, -1))
-    : stream ? !filter && top > oldest && (() => refine({ from: String(Math.max(oldest, top - some)) }))
+    : stream ? !narrowed && top > oldest && (() => refine({ from: String(Math.max(oldest, top - some)) }))
     : position > 1 && (() => refine({ position: position > some + 1 ? String(position - some) : '' }));
   const shown = messages?.length > 0 && { from: count(number(messages[0])), to: count(number(messages.at(-1))), all: count(ready) };
   return html`
@@ -36,13 +37,13 @@ export function Messages({ vhost, name }) {
       actions=${queue && !gone && (stream ? html`
         <${Button} main onClick=${() => transfer({ vhost, name, stream, what, dead, ...range })}>${picked.size ? t('Copy {n} …', { n: count(picked.size) }) : t('Copy a range …')}<//>` : html`
         <${Button} main disabled=${!here.length} onClick=${() => transfer({ vhost, name, what, dead })}>
-          ${picked.size ? t('Move or copy {n} …', { n: count(picked.size) }) : filter ? t('Move or copy all that match …') : t('Move or copy all …')}<//>
+          ${picked.size ? t('Move or copy {n} …', { n: count(picked.size) }) : narrowed ? t('Move or copy all that match …') : t('Move or copy all …')}<//>
         <${Button} danger onClick=${() => take(vhost, name)}>${t('Take from the front …')}<//>`)}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       ${stream && html`<${Figures} items=${extent(queue)} />`}
-      ${(stream ? q.get('dead') : queue && dead) && html`<${Deaths} vhost=${vhost} name=${name} own=${own} stream=${stream} range=${range} />`}
+      ${(stream ? q.get('dead') : queue && dead) && html`<${Deaths} vhost=${vhost} name=${name} own=${own} stream=${stream} range=${range} selector=${selector} />`}
       <${Section} title=${t('Messages')} hint=${stream ? `${t('Start')}, ${t('End')}: ${rangeHint()}` : t('The next to be delivered comes first. Looking changes nothing.')}>
-        <${Search} q=${q} position=${position} filter=${filter} range=${stream && range} key=${place} />
+        <${Search} q=${q} position=${position} narrowed=${narrowed} range=${stream && range} key=${place} />
         <div class="tools">
           ${stream && html`<${Button} onClick=${() => { refine({ from: String(-some), until: '' }); go([]); dispatchEvent(new Event('changed')); }}>${t('Show the newest')}<//>`}
           ${!(stream ? q.get('dead') : dead) && html`<${Button} onClick=${() => refine({ dead: '1' })}>${t('Find dead letters')}<//>`}
@@ -54,7 +55,7 @@ export function Messages({ vhost, name }) {
           </span>
         </div>
         <${Trouble} error=${error} />
-        <${Table} label=${t('Messages')} rows=${messages} id=${m => m.id} old=${old} empty=${busy ? t('Searching …') : filter || stream ? t('Nothing matches.') : t('No message is ready.')} columns=${[
+        <${Table} label=${t('Messages')} rows=${messages} id=${m => m.id} old=${old} empty=${busy ? t('Searching …') : narrowed || stream ? t('Nothing matches.') : t('No message is ready.')} columns=${[
           { name: 'pick', width: 40, label: html`<input type="checkbox" aria-label=${t('All on this page')} checked=${all} onChange=${() => pick(new Set(all ? [...picked].filter(id => !here.includes(id)) : [...picked, ...here]))} />`,
             get: m => html`<input type="checkbox" aria-label=${t('Message {n}', { n: count(number(m)) })} checked=${picked.has(m.id)} onChange=${() => toggle(m.id)} />` },
           { name: 'position', label: stream ? t('Offset') : t('No.'), num: true, width: stream ? 110 : 84, get: m => count(number(m)) },
@@ -83,9 +84,9 @@ function filterOf(q) {
 }
 
 // useMessages requests a page of messages. A request has a time limit, so it may take several to find enough.
-function useMessages(own, filter, page, start) {
+function useMessages(own, filter, selector, page, start) {
   const [got, take] = useState({}), [turn, again] = useState(0);
-  const key = [own, filter, page, ...Object.values(start)].join('\n');
+  const key = [own, filter, selector, page, ...Object.values(start)].join('\n');
   useChanged(() => again(n => n + 1));
   useEffect(() => {
     const own_ = new AbortController();
@@ -94,7 +95,7 @@ function useMessages(own, filter, page, start) {
       let messages = [], next = page, busy = true;
       try {
         while (busy) {
-          const a = await call('GET', own + '/messages' + query({ count: some - messages.length, truncate: 300, filter, ...(next ? { next } : { position: start.position, ...bounds(start.from, start.until) }) }), undefined, { signal: own_.signal, exact: true });
+          const a = await call('GET', own + '/messages' + query({ count: some - messages.length, truncate: 300, filter, selector, ...(next ? { next } : { position: start.position, ...bounds(start.from, start.until) }) }), undefined, { signal: own_.signal, exact: true });
           messages = [...messages, ...a.messages];
           next = a.next;
           busy = !!next && messages.length < some;
@@ -102,7 +103,7 @@ function useMessages(own, filter, page, start) {
         }
       } catch (error) {
         if (own_.signal.aborted) return;
-        take(was => ({ ...was, key, busy: false, error }));
+        take(was => ({ ...(error.status === 400 ? { messages: [] } : was), key, busy: false, error })); // earlier messages do not answer a wrong search
         if (!error.status) later = setTimeout(again, 2000, n => n + 1); // the broker does not answer
       }
     })();
@@ -112,28 +113,29 @@ function useMessages(own, filter, page, start) {
 }
 
 // Search is the form for the filter. The selection is stored in the address. Only a stream has a range.
-function Search({ q, position, filter, range }) {
+function Search({ q, position, narrowed, range }) {
   const find = e => {
     e.preventDefault();
     const v = Object.fromEntries(new FormData(e.target));
-    refine({ key: v.key, header: v.header, from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
+    refine({ key: v.key, header: v.header, selector: v.selector.trim(), from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
   };
   return html`
     <form class="tools" role="search" onSubmit=${find}>
       <label>${t('Routing key')} <input name="key" defaultValue=${q.get('key') || ''} placeholder="order.*.#" /></label>
       <label>${t('Header')} <input name="header" defaultValue=${q.get('header') || ''} placeholder="tenant=acme" /></label>
+      <label>${t('Selector')} <input name="selector" size="28" spellcheck="false" defaultValue=${q.get('selector') || ''} placeholder="region = 'eu' AND amount > 100" /></label>
       ${range ? html`
         <label>${t('Start')} <input name="from" size="15" defaultValue=${range.from} placeholder=${t('yesterday 14:00')} /></label>
         <label>${t('End')} <input name="until" size="15" defaultValue=${range.until} placeholder="14:20" /></label>`
         : html`<label>${t('From no.')} <input name="position" type="number" min="1" defaultValue=${position} /></label>`}
       <${Button} type="submit">${t('Find')}<//>
       ${['died', 'reason'].map(k => q.get(k) && html`<span class="filters" key=${k}><button type="button" aria-pressed="true" title=${t('Show all again')} onClick=${() => refine({ [k]: '' })}><bdi>${q.get(k)}</bdi> ×</button></span>`)}
-      ${(filter || range.from || range.until) && html`<${Button} onClick=${() => refine({ key: '', header: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Show all again')}<//>`}
+      ${(narrowed || range.from || range.until) && html`<${Button} onClick=${() => refine({ key: '', header: '', selector: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Show all again')}<//>`}
     </form>`;
 }
 
 // Deaths shows where and why the dead letters in a queue, or in a range of a stream, have died.
-function Deaths({ vhost, name, own, stream, range }) {
+function Deaths({ vhost, name, own, stream, range, selector }) {
   const [got, take] = useState({}), [turn, again] = useState(0);
   useChanged(() => again(n => n + 1));
   useEffect(() => {
@@ -144,7 +146,7 @@ function Deaths({ vhost, name, own, stream, range }) {
       let next = '', others = 0;
       try {
         do {
-          const a = await call('GET', own + '/dead-letters' + query({ next, ...bounds(range.from, range.until) }), undefined, { signal: own_.signal });
+          const a = await call('GET', own + '/dead-letters' + query({ next, selector, ...bounds(range.from, range.until) }), undefined, { signal: own_.signal });
           for (const d of a.dead_letters) {
             const id = d.queue + '\n' + d.reason, was = groups.get(id);
             groups.set(id, was ? { ...was, messages: was.messages + d.messages, message_bytes: was.message_bytes + d.message_bytes,
@@ -156,12 +158,12 @@ function Deaths({ vhost, name, own, stream, range }) {
         } while (next);
       } catch (error) {
         if (own_.signal.aborted) return;
-        take(was => ({ ...was, error }));
+        take(was => (error.status === 400 ? { rows: [] } : { ...was, error })); // the list of messages shows a wrong search
         if (!error.status) later = setTimeout(again, 2000, n => n + 1);
       }
     })();
     return () => { clearTimeout(later); own_.abort(); };
-  }, [own, turn, range.from, range.until]);
+  }, [own, turn, selector, range.from, range.until]);
   return html`
     <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('{n} other messages have not died anywhere', { n: count(got.others) }) : ''}>
       <${Trouble} error=${got.error} />
@@ -174,7 +176,7 @@ function Deaths({ vhost, name, own, stream, range }) {
         { name: 'newest', label: t('Newest'), width: 212, narrow: false, extra: true, get: d => d.newest > 0 && html`<${Time} at=${d.newest * 1000} />` },
         { name: 'act', act: true, width: 150, get: d => html`
           <${Button} aria-label=${t('Show those of {name}', { name: d.queue })} onClick=${() => refine({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
-          <${Button} aria-label=${t('Return those of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason } } })}>${t('Return')}<//>` },
+          <${Button} aria-label=${t('Return those of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
       ]} />
     <//>`;
 }

@@ -1,7 +1,7 @@
 // A single queue: its state, consumers, bindings, and effective settings.
 import { html } from '../dom.js';
-import { call, path, usePoll } from '../api.js';
-import { ask, confirmed } from '../ask.js';
+import { call, path, query, usePoll } from '../api.js';
+import { ask, confirmed, selecting, still } from '../ask.js';
 import { Bindings, bind } from '../bindings.js';
 import { Chart, Spans, levels, past, rates, times } from '../chart.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
@@ -144,9 +144,25 @@ function purge(q) {
   ask({
     title: t('Purge {name}', q), danger: true, action: t('Purge'), done: t('Purged.'),
     text: t('Drops the {n} messages that are ready, for good. Those that consumers have stay with them.', { n: count(q.messages_ready) }),
-    fields: q.messages_ready ? [confirmed(q.name)] : [],
-    run: () => call('DELETE', path`queues/${q.vhost}/${q.name}/contents`),
+    fields: q.messages_ready ? [selecting(), confirmed(q.name)] : [],
+    run: v => (v.selector ? purgeMatching(q, v.selector) : call('DELETE', path`queues/${q.vhost}/${q.name}/contents`)),
   });
+}
+
+// purgeMatching repeats the request until all messages are examined. It stops when the dialog is closed.
+async function purgeMatching(q, selector) {
+  const here = still(), done = () => t('{n} messages purged.', { n: count(purged) });
+  let purged = 0, next = '';
+  try {
+    do {
+      const a = await call('DELETE', path`queues/${q.vhost}/${q.name}/messages` + query({ selector, next }));
+      purged += a.purged;
+      next = a.next;
+    } while (next && here());
+  } catch (e) {
+    throw purged ? new Error(`${done()} ${e.message}`) : e;
+  }
+  return next ? `${done()} ${t('The rest was not examined.')}` : done();
 }
 
 function remove(q) {
