@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	client "github.com/rabbitmq/amqp091-go"
 
@@ -24,6 +25,9 @@ func Check(ctx context.Context, dial *link.Dialer, vhost, cluster string, value 
 		err = fmt.Errorf("both are called '%s': change one with mqctl set_cluster_name", cluster)
 	}
 	t.Try("tell the upstream's cluster from this one by its name", err)
+	if text, _ := value["selector"].(string); strings.TrimSpace(text) != "" && value["queue"] != nil {
+		t.Try(atUpstream+": consume with a selector", far.CheckSelects()) // links of exchanges do without
+	}
 	name := "federation: check -> " + cluster
 	exchange, named := value["exchange"].(string)
 	made := t.Try(atUpstream+": declare a queue called 'federation: …'", far.On(func(ch *client.Channel) error {

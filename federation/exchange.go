@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/selector"
 )
 
 // An exchangeConfig is the configuration of an exchange link.
@@ -87,7 +88,11 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 			return err
 		}
 	}
-	pump := link.Pump{Ack: x.Up.Ack, Moved: &l.Moved, Make: x.bring(far)}
+	sel, err := selector.Parse(x.Up.Selector)
+	if err != nil {
+		return err
+	}
+	pump := link.Pump{Ack: x.Up.Ack, Moved: &l.Moved, Make: x.bring(far), Sieve: far.Sieve(sel)}
 	if pump.From, pump.To, err = openChannels(far, near); err != nil {
 		return err
 	}
@@ -102,7 +107,7 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 	defer cancel(nil)
 	during, cancel = link.Until(during, here, pump.To)
 	defer cancel(nil)
-	if err := t.setUp(); err != nil {
+	if err := t.setUp(sel); err != nil {
 		return link.At(atUpstream, err)
 	}
 	if err := pump.Start(x.Up.Prefetch); err != nil {

@@ -210,6 +210,7 @@ func status(l *link.Link) link.Status {
 		}
 	}
 	add("uri", s.From)
+	add("selector", u.Selector)
 	add("timestamp", link.Timestamp(s.Since))
 	return s
 }

@@ -534,4 +534,5 @@ func TestRabbitMQ(t *testing.T) {
 			t.Errorf("a link's status has no %s, which RabbitMQ's has: %v", member, status[rabbit])
 		}
 	}
+	selectFromRabbitMQ(warren, rabbit)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/selector"
 )
 
 // A queueConfig is the configuration of a queue link.
@@ -67,6 +68,10 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	if !far.Can("consumer_priorities") {
 		return link.At(atUpstream, errors.New("it has no consumer priorities"))
 	}
+	args, err := q.consumerArgs(far)
+	if err != nil {
+		return link.At(atUpstream, err)
+	}
 	near, err := q.dial.OpenHere(ctx, q.VHost, name)
 	if err != nil {
 		return link.At(here, err)
@@ -101,15 +106,25 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 		if err := q.wait(ctx, false); err != nil {
 			return err
 		}
-		if err := q.pull(ctx, &pump); err != nil {
+		if err := q.pull(ctx, &pump, args); err != nil {
 			return err
 		}
 	}
 }
 
-// pull moves messages until the consumers here are busy.
-func (q *queueLink) pull(ctx context.Context, pump *link.Pump) error {
+// consumerArgs returns the arguments of the link's consumer, or an error if the upstream would ignore its selector.
+func (q *queueLink) consumerArgs(far *link.Conn) (client.Table, error) {
 	args := client.Table{"x-priority": int64(-1)}
+	sel, err := selector.Parse(q.Up.Selector)
+	if sel == nil {
+		return args, err
+	}
+	args[link.SelectorArg] = sel.String()
+	return args, far.CheckSelects()
+}
+
+// pull moves messages until the consumers here are busy.
+func (q *queueLink) pull(ctx context.Context, pump *link.Pump, args client.Table) error {
 	in, err := pump.From.Consume(q.Up.Queue, q.Up.ConsumerTag, false, false, false, false, args)
 	if err != nil {
 		return link.At(atUpstream, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/selector"
 )
 
 // A topology is the set of objects that an exchange link has declared at its upstream. After setUp it belongs to the
@@ -30,8 +31,8 @@ var letters = [4]string{"A", "B", "C", "D"}
 
 func (t *topology) internal(letter string) string { return t.queue + " " + letter }
 
-// setUp declares the link's objects at the upstream.
-func (t *topology) setUp() error {
+// setUp declares the link's objects at the upstream. sel is the upstream's selector, and may be nil.
+func (t *topology) setUp(sel *selector.Selector) error {
 	exists := link.ExchangeExists(t.Up.Exchange)
 	declare := &amqp.ExchangeDeclare{
 		Exchange: t.Up.Exchange, Type: t.Type, Durable: t.Durable, AutoDelete: t.AutoDelete,
@@ -50,7 +51,7 @@ func (t *topology) setUp() error {
 	if err := t.declareInternal(); err != nil {
 		return err
 	}
-	if err := t.commands.QueueBind(t.queue, "", t.internal(t.letter), false, nil); err != nil {
+	if err := t.far.BindOwn(t.queue, "", t.internal(t.letter), sel); err != nil {
 		return err
 	}
 	if err := t.syncBindings(); err != nil {

@@ -29,6 +29,7 @@ type upstream struct {
 	URIs            []string
 	Exchange, Queue string // names at the upstream
 	ConsumerTag     string
+	Selector        string // as it is written; "": none
 	Prefetch        int
 	Delay           time.Duration // pause between attempts to connect
 	MaxHops         int64
@@ -126,6 +127,7 @@ func newUpstream(upstreamName, name string, own, shared map[string]any) upstream
 		Exchange:    text("exchange", name),
 		Queue:       text("queue", name),
 		ConsumerTag: text("consumer-tag", "federation-link-"+upstreamName),
+		Selector:    text("selector", ""),
 		Prefetch:    int(number("prefetch-count", 1000)),
 		Delay:       max(leastDelay, time.Duration(number("reconnect-delay", 5)*float64(time.Second))),
 		MaxHops:     int64(number("max-hops", 1)),

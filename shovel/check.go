@@ -21,6 +21,9 @@ func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.
 	}
 	if from := t.Open(ctx, dial, atSource, d.uris("src-uri"), defaultVHost); from != nil {
 		defer from.Close()
+		if selected, err := d.selection(from); selected.consumer != nil {
+			t.Try(atSource+": consume with a selector", err)
+		}
 		if name, ok := d.text("src-queue"); ok {
 			s.find(&t, from, atSource, name, "src")
 		} else {

@@ -82,7 +82,11 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	defer from.Close()
-	ch, queue, err := s.source(from)
+	selected, err := s.Definition.selection(from)
+	if err != nil {
+		return link.At(atSource, err)
+	}
+	ch, queue, err := s.source(from, selected.own)
 	if err == nil {
 		err = s.measure(from, queue)
 	}
@@ -103,16 +107,22 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	if err := ch.Qos(requests, 0, false); err != nil {
 		return link.At(atSource, err)
 	}
-	in, err := ch.Consume(queue, "", false, false, false, false, s.Definition.table("src-consumer-args"))
+	sieve := from.Sieve(selected.own)
+	in, err := ch.Consume(queue, "", false, false, false, false, selected.args(s.Definition.table("src-consumer-args")))
 	if err != nil {
 		return link.At(atSource, err)
 	}
-	p := poster{link: l, from: ch, in: in, to: s.endpoint(to, requests), change: s.change(from.URI.Safe, safeURL(to))}
+	p := poster{
+		link: l, from: ch, in: in, sieve: sieve, to: s.endpoint(to, requests),
+		change: s.change(from.URI.Safe, safeURL(to)),
+	}
 	defer p.to.client.CloseIdleConnections()
 	p.runs = func() { l.Runs(from.URI.Safe, safeURL(to), "") }
 	p.runs()
-	if look, err := from.Channel(); err == nil {
-		tasks.Go(func() { new(link.Lag).Watch(during, l, look, queue) }) // ends with during
+	if selected.consumer == nil { // otherwise the length of the queue is no lag
+		if look, err := from.Channel(); err == nil {
+			tasks.Go(func() { new(link.Lag).Watch(during, l, look, queue) }) // ends with during
+		}
 	}
 	var posting sync.WaitGroup
 	for range requests {
@@ -136,10 +146,40 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 type poster struct {
 	link   *link.Link
 	from   *client.Channel
-	in     <-chan client.Delivery
 	to     *endpoint
 	change func(*client.Delivery, *link.Message) bool
 	runs   func() // sets the link's state to running
+
+	taking sync.Mutex // guards in and sieve, so that the sieve sees the deliveries in order; held while waiting
+	in     <-chan client.Delivery
+	sieve  *link.Sieve
+}
+
+// take waits for the next delivery that passes the sieve, and acknowledges the others.
+func (p *poster) take(ctx context.Context) (d client.Delivery, err error) {
+	p.taking.Lock()
+	defer p.taking.Unlock()
+	for {
+		var ok bool
+		select {
+		case d, ok = <-p.in:
+		case <-ctx.Done():
+			return d, context.Cause(ctx)
+		}
+		if !ok {
+			if p.from.IsClosed() {
+				<-ctx.Done() // wait for the cause
+				return d, context.Cause(ctx)
+			}
+			return d, link.ErrNoConsumer
+		}
+		if passes, err := p.sieve.Passes(&d); passes || err != nil {
+			return d, err
+		}
+		if err := p.from.Ack(d.DeliveryTag, false); err != nil {
+			return d, link.At(atSource, err)
+		}
+	}
 }
 
 // move returns when one message has been delivered. A message that the endpoint refuses goes back to its queue, which
@@ -148,19 +188,9 @@ type poster struct {
 func (p *poster) move(ctx context.Context) error {
 	pause := postPause
 	for {
-		var d client.Delivery
-		var ok bool
-		select {
-		case d, ok = <-p.in:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-		if !ok {
-			if p.from.IsClosed() {
-				<-ctx.Done() // wait for the cause
-				return context.Cause(ctx)
-			}
-			return link.ErrNoConsumer
+		d, err := p.take(ctx)
+		if err != nil {
+			return err
 		}
 		m := link.MessageOf(&d)
 		p.change(&d, &m)

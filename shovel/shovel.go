@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/selector"
 )
 
 // defaultVHost is used for a URI without a vhost. As in RabbitMQ, the shovel's own vhost does not matter.
@@ -60,14 +61,21 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return err
 	}
-	pump := link.Pump{Ack: s.Definition.ack(), Moved: &l.Moved, Make: s.change(from.URI.Safe, to.URI.Safe)}
+	selected, err := s.Definition.selection(from)
+	if err != nil {
+		return link.At(atSource, err)
+	}
+	pump := link.Pump{
+		Ack: s.Definition.ack(), Moved: &l.Moved, Make: s.change(from.URI.Safe, to.URI.Safe),
+		Sieve: from.Sieve(selected.own),
+	}
 	if pump.To, err = s.destination(to); err != nil {
 		return link.At(atDestination, err)
 	}
 	s.checkPosition(from)
 	pump.Position = s.position
 	var queue string
-	if pump.From, queue, err = s.source(from); err != nil {
+	if pump.From, queue, err = s.source(from, selected.own); err != nil {
 		return link.At(atSource, err)
 	}
 	if name, _ := s.Definition.text("dest-queue"); name == queue {
@@ -90,12 +98,12 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	if err := pump.Start(int(s.Definition.number(1000, "src-prefetch-count", "prefetch-count"))); err != nil {
 		return err
 	}
-	in, err := pump.From.Consume(queue, "", false, false, false, false, s.consumerArgs())
+	in, err := pump.From.Consume(queue, "", false, false, false, false, selected.args(s.consumerArgs()))
 	if err != nil {
 		return link.At(atSource, err)
 	}
 	l.Up(from, to)
-	if s.position == nil { // the length of a stream is no lag
+	if s.position == nil && selected.consumer == nil { // otherwise the length of the queue is no lag
 		if look, err := from.Channel(); err == nil {
 			tasks.Go(func() { new(link.Lag).Watch(during, l, look, queue) }) // ends with during
 		}
@@ -179,7 +187,8 @@ func (s *shovel) destination(c *link.Conn) (*client.Channel, error) {
 }
 
 // source makes the declarations at the source, and returns a channel for the consumer and the queue to consume from.
-func (s *shovel) source(c *link.Conn) (*client.Channel, string, error) {
+// sel is for the binding of the shovel's own queue.
+func (s *shovel) source(c *link.Conn, sel *selector.Selector) (*client.Channel, string, error) {
 	ch, err := c.Channel()
 	if err != nil {
 		return nil, "", err
@@ -200,7 +209,7 @@ func (s *shovel) source(c *link.Conn) (*client.Channel, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	return ch, q.Name, ch.QueueBind(q.Name, key, exchange, false, nil)
+	return ch, q.Name, c.BindOwn(q.Name, key, exchange, sel)
 }
 
 // ensure declares a queue unless it exists. A predeclared queue must exist.

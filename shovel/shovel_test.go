@@ -422,6 +422,7 @@ func TestRabbitMQ(t *testing.T) {
 			t.Errorf("a shovel's status has no %s, which RabbitMQ's has: %v", member, theirs[0])
 		}
 	}
+	selectFromRabbitMQ(warren, rabbit)
 }
 
 // TestCluster checks that any node of a cluster lists each shovel once, and can restart it wherever it runs.

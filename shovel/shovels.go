@@ -143,6 +143,9 @@ func status(l *link.Link) link.Status {
 			}
 		}
 	}
+	if text := c.Definition.selectorText(); text != "" {
+		add("src_selector", text)
+	}
 	return s
 }
 

@@ -38,6 +38,8 @@ type Pump struct {
 	Make  func(*client.Delivery, *Message) bool // prepares a message; may change its headers; false: drop it
 	Moved *atomic.Uint64                        // settled messages
 	Limit int64                                 // number of messages to move; 0: no limit
+	// Sieve, if not nil, excludes messages. They are acknowledged, and count neither as Moved nor for the Limit.
+	Sieve *Sieve
 	// Fail if the destination refuses a message. Otherwise it is requeued and tried again, after others.
 	Ordered bool
 	// Position, if not nil, follows the acknowledgements. It is for a source that is a stream, and implies Ordered.
@@ -63,8 +65,9 @@ var ErrNoConsumer = errors.New("consumer cancelled by the source: its queue is g
 
 // A sent message waits for its confirm.
 type sent struct {
-	tag     uint64                       // delivery tag at the source
-	confirm *client.DeferredConfirmation // nil: no confirm is expected
+	tag      uint64                       // delivery tag at the source
+	excluded bool                         // by the Sieve
+	confirm  *client.DeferredConfirmation // nil: no confirm is expected
 }
 
 func (s *sent) accepted() bool { return s.confirm == nil || s.confirm.Acked() }
@@ -162,11 +165,17 @@ func (p *Pump) forward(ctx context.Context, in <-chan client.Delivery, sents cha
 
 // publish prepares and publishes d, and passes it on to settle.
 func (p *Pump) publish(d *client.Delivery, sents chan<- sent) error {
-	if p.Limit > 0 {
-		p.left.Add(-1)
-	}
 	if p.Position != nil {
 		p.Position.arrived(Offset(d))
+	}
+	if passes, err := p.Sieve.Passes(d); err != nil {
+		return err
+	} else if !passes {
+		p.hand(sents, sent{tag: d.DeliveryTag, excluded: true})
+		return nil
+	}
+	if p.Limit > 0 {
+		p.left.Add(-1)
 	}
 	m := MessageOf(d)
 	goes := p.Make(d, &m)
@@ -178,7 +187,7 @@ func (p *Pump) publish(d *client.Delivery, sents chan<- sent) error {
 	}
 	confirm, err := p.To.PublishWithDeferredConfirm(m.Exchange, m.Key, m.Mandatory, false, m.Publishing)
 	if err == nil && p.Ack != NoAck {
-		p.hand(sents, sent{d.DeliveryTag, confirm})
+		p.hand(sents, sent{tag: d.DeliveryTag, confirm: confirm})
 	}
 	return err
 }
@@ -224,9 +233,12 @@ func (p *Pump) settle(sents <-chan sent) error {
 			pause = min(2*pause, refusedMax)
 			continue
 		}
-		pause = refusedPause
 		acks.last = s.tag
 		acks.due++
+		if !s.excluded {
+			pause = refusedPause
+			acks.moved++
+		}
 		if len(sents) == 0 {
 			if err := p.acknowledge(&acks); err != nil {
 				return err
@@ -238,9 +250,10 @@ func (p *Pump) settle(sents <-chan sent) error {
 
 // acks counts the messages that the destination has accepted.
 type acks struct {
-	last uint64 // delivery tag of the latest one
-	due  int64  // not yet acknowledged at the source
-	done int64  // acknowledged
+	last  uint64 // delivery tag of the latest one
+	due   int64  // not yet acknowledged at the source
+	moved int64  // part of due that was not excluded
+	done  int64  // moved and acknowledged
 }
 
 // acknowledge sends one acknowledgement for all messages that are due. It returns errDone at the Limit.
@@ -257,8 +270,8 @@ func (p *Pump) acknowledge(a *acks) error {
 	if p.Position != nil {
 		p.Position.settled(a.due)
 	}
-	p.Moved.Add(uint64(a.due))
-	a.due, a.done = 0, a.done+a.due
+	p.Moved.Add(uint64(a.moved))
+	a.due, a.moved, a.done = 0, 0, a.done+a.moved
 	if p.Limit > 0 && a.done >= p.Limit {
 		return errDone
 	}

@@ -309,6 +309,7 @@ var capabilities any = amqp.Table{
 	{Name: "authentication_failure_close", Value: true},
 	{Name: "per_consumer_qos", Value: true},
 	{Name: "direct_reply_to", Value: true},
+	{Name: "consumer_selectors", Value: true}, // Warren's own: RabbitMQ ignores x-selector without an error
 }
 
 // properties returns the server properties for connection.start.

@@ -46,6 +46,7 @@ var linkRules = []Rule{
 	{Key: "exchange", Check: String},
 	{Key: "queue", Check: String},
 	{Key: "consumer-tag", Check: String},
+	{Key: "selector", Check: isSelector}, // Warren's own
 	{Key: "prefetch-count", Check: Number},
 	{Key: "reconnect-delay", Check: Number},
 	{Key: "max-hops", Check: Number},

@@ -76,3 +76,34 @@ func TestPasswordsAreMasked(t *testing.T) {
 		}
 	}
 }
+
+// TestSelectors checks the selectors of links, which RabbitMQ does not have.
+func TestSelectors(t *testing.T) {
+	const (
+		shovel = `shovel {"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://", `
+		place  = `is invalid: column 7, at "ADN b"`
+	)
+	for question, want := range map[string]string{
+		shovel + `"src-selector": "a = 1", "src-delete-after": 3}`:                           "",
+		shovel + `"src-selector": "", "src-delete-after": "queue-length"}`:                   "",
+		shovel + `"src-selector": "a = 1 ADN b"}`:                                            "src-selector " + place,
+		shovel + `"src-selector": 1}`:                                                        "should be binary",
+		shovel + `"src-consumer-args": {"x-selector": "a = 1 ADN b"}}`:                       "x-selector " + place,
+		shovel + `"src-consumer-args": {"x-selector": "a"}, "src-selector": "b"}`:            "Cannot specify",
+		shovel + `"src-consumer-args": {"x-selector": "a"}, "delete-after": "queue-length"}`: "Cannot specify",
+		shovel + `"src-selector": "a", "src-delete-after": "queue-length"}`:                  "Cannot specify",
+		`federation-upstream {"uri": "amqp://", "selector": "a = 1"}`:                        "",
+		`federation-upstream {"uri": "amqp://", "selector": "a = 1 ADN b"}`:                  "selector " + place,
+		`federation-upstream-set [{"upstream": "u", "selector": "a = 1 ADN b"}]`:             "selector " + place,
+	} {
+		component, body, _ := strings.Cut(question, " ")
+		v, err := term.Parse([]byte(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = Check(component, "p", v)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", question, err, want)
+		}
+	}
+}

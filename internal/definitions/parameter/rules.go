@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/selector"
 )
 
 // A Rule validates one member of an object. Check returns the faults of its value; key is for the texts.
@@ -56,6 +57,18 @@ func String(key string, v any) []string {
 		return nil
 	}
 	return wrong(key, "binary", v)
+}
+
+// isSelector accepts a selector. A blank one selects all messages.
+func isSelector(key string, v any) []string {
+	text, ok := v.(string)
+	if !ok {
+		return String(key, v)
+	}
+	if _, err := selector.Parse(text); err != nil {
+		return []string{fmt.Sprintf("%s is invalid: %v", key, err)}
+	}
+	return nil
 }
 
 // Boolean accepts true or false.

@@ -21,6 +21,7 @@ func checkShovel(name string, m map[string]any) (faults []string) {
 	} else {
 		rules = append(rules, sourceRules...)
 		faults = append(faults, ends(m, "src-exchange", "src-queue", true)...)
+		faults = append(faults, selectorFaults(m)...)
 		for _, key := range []string{"delete-after", "src-delete-after"} {
 			if _, number := m[key].(int64); number && m["ack-mode"] == "no-ack" {
 				faults = append(faults, "Cannot specify 'no-ack' and numerical 'delete-after'")
@@ -39,6 +40,26 @@ func checkShovel(name string, m map[string]any) (faults []string) {
 		faults = append(faults, ends(m, "dest-exchange", "dest-queue", false)...)
 	}
 	return append(faults, Object(name, rules, m)...)
+}
+
+// selectorFaults returns the faults of a selector among the consumer's arguments, and the conflicts of either selector
+// with other members.
+func selectorFaults(m map[string]any) (faults []string) {
+	given, has := m["src-selector"]
+	args, _ := members(m["src-consumer-args"])
+	if arg, ok := args["x-selector"]; ok {
+		if has {
+			return []string{"Cannot specify 'src-selector' and 'x-selector' in 'src-consumer-args'"}
+		}
+		given, faults = arg, isSelector("x-selector", arg)
+	}
+	text, _ := given.(string)
+	byLength := m["src-delete-after"] == "queue-length" || m["delete-after"] == "queue-length"
+	if byLength && strings.TrimSpace(text) != "" {
+		// The length includes the other messages, so the shovel would not end.
+		faults = append(faults, "Cannot specify a selector and 'delete-after' of 'queue-length'")
+	}
+	return faults
 }
 
 // ends reports a fault if one end has both an exchange and a queue, or neither although one is needed.
@@ -63,8 +84,9 @@ var sourceRules = []Rule{
 	{Key: "src-queue", Check: String},
 	{Key: "src-queue-args", Check: known(queueArguments)},
 	{Key: "src-consumer-args", Check: known([]string{
-		"x-priority", "x-cancel-on-ha-failover", "x-credit", "x-stream-offset",
+		"x-priority", "x-cancel-on-ha-failover", "x-credit", "x-stream-offset", "x-selector",
 	})},
+	{Key: "src-selector", Check: isSelector}, // Warren's own
 	{Key: "src-predeclared", Check: Boolean}, // since 4.1
 	{Key: "prefetch-count", Check: Number},
 	{Key: "src-prefetch-count", Check: Number},
