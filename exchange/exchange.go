@@ -104,7 +104,7 @@ var kinds = map[string]*kind{
 	"x-recent-history": {about: "to all queues bound, and the last messages to those bound later",
 		check: checkHistoryArgs, empty: newHistoryMatcher},
 	"x-federation-upstream": {about: "to all queues bound, but for messages that have been where these lead",
-		check: checkFederationArgs, empty: newFederationMatcher},
+		selects: true, check: checkFederationArgs, empty: newFederationMatcher},
 }
 
 // About describes in a few words where exchanges of a type send messages.
