@@ -79,7 +79,7 @@ func TestKillAfterSelectivePurge(t *testing.T) {
 	for _, kind := range []string{"old", "kept", "old"} {
 		fill(t, p.channel(p.dial()), "q", each, client.Publishing{DeliveryMode: client.Persistent, Type: kind})
 	}
-	p.mqctl("purge_queue", "q", "--selector", "JMSType = 'old'")
+	p.operate("purge_queue", "q", "--selector", "JMSType = 'old'")
 	p.kill()
 	p.start()
 	ch = p.channel(p.dial())
