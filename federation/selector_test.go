@@ -88,6 +88,8 @@ func TestSelectedQueue(t *testing.T) {
 // selectFromRabbitMQ checks selectors with an upstream that ignores them.
 func selectFromRabbitMQ(warren, rabbit *linktest.Site) {
 	warren.T.Helper()
+	separate(warren)
+	rabbit.Eventually("earlier links are gone, with their queue", func() bool { return len(ways(rabbit)) == 0 })
 	queue(warren, "odd", "odd")
 	uri := rabbit.URI + rabbit.Path()
 	upstream(warren, "picky", object{"uri": uri, "selector": "n % 2 = 1", "prefetch-count": 1})

@@ -161,7 +161,7 @@ func useSelectors(b *browser) {
 	b.fill("selector", " ")
 	b.with(purge, "e.click()")
 	b.shows("the selector is empty")
-	b.fill("selector", "tenant IS NULL")
+	b.fill("selector", `"x-death" IS NULL`)
 	b.usable()
 	b.with(purge, "e.click()")
 	b.shows("1 messages purged.")
