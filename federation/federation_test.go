@@ -578,4 +578,5 @@ func TestRabbitMQ(t *testing.T) {
 			t.Errorf("a link's status has no %s, which RabbitMQ's has: %v", member, status[rabbit])
 		}
 	}
+	selectFromRabbitMQ(warren, rabbit)
 }
