@@ -441,7 +441,7 @@ func (s *state) loseCold(c *cold, seq uint64) {
 	s.doneWith(seq)
 }
 
-// itemOf fills a zero item from a record that was read. If the record is damaged, it returns false, and the caller must
+// itemOf fills an item from a record that was read. If the record is damaged, it returns false, and the caller must
 // settle the message.
 func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.seq, it.expires, it.deliveries, it.logged = rec.Seq, rec.Expires, rec.Deliveries, true

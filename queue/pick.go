@@ -129,9 +129,9 @@ func (s *state) picked(c *cold, r *read, list []store.Message, q *Queue, wanted 
 		}
 	}
 	lost := 0
+	var it item // escapes, so there is one for all
 	for i := range list {
 		rec := &list[i]
-		var it item
 		if _, detached := c.detached[rec.Seq]; detached {
 			release(list[i : i+1])
 			continue
@@ -143,7 +143,8 @@ func (s *state) picked(c *cold, r *read, list []store.Message, q *Queue, wanted 
 		}
 		read := it.msg
 		if known := c.picks.items[it.seq]; known.msg != nil { // a requeued copy has the newer delivery count
-			wanted(&known)
+			it = known
+			wanted(&it)
 		} else if wanted(&it) {
 			it.msg = s.adopt(read) // or a few messages would retain the memory of the whole read
 			c.picks.put(it)

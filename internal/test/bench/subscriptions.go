@@ -32,7 +32,7 @@ var subscriptionCases = []benchCase{
 		name: "groups-live", about: "the same, with consumers that keep up",
 		rows: groupRows, run: compareGroups(false, true),
 	}, {
-		name:  "selector-backlog",
+		name:  "selector-deep",
 		about: "a selecting consumer of a durable queue with ten times the backlog, 16 B: time to its first message",
 		rows: []row{
 			{name: "1 in 1,000", unit: "s", goal: goal{limit: 1}},
