@@ -211,7 +211,8 @@ func (c *crowd) show(p *part, what any) {
 // policy returns any policy for q.
 func (c *crowd) policy(q *simQueue) *mirror.Policy {
 	p := &mirror.Policy{Mode: mirror.All, RequireDisk: c.seed%8 != 0 || c.intn(4) == 0, Manual: c.intn(5) == 0}
-	if c.stream { // without a disk the offsets of lost messages are used again
+	p.RequireDisk = p.RequireDisk || q.onDisk
+	if c.stream || q.stream { // without a disk the offsets of lost messages are used again
 		p.Stream, p.RequireDisk, p.Manual = true, true, false
 	}
 	switch c.intn(7) {

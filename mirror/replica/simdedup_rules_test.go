@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/mutant"
 )
 
-var breakRules = flag.Bool("rules", false, "break each rule of deduplication and transactions, and see a test fail")
+var breakRules = flag.Bool("rules", false, "break each rule in the simulations' tables, and see a test fail")
 
 // Each rule of deduplication can still be broken as this table says. With -rules each is, and the simulation must
 // notice.

@@ -231,9 +231,9 @@ func (c *crowd) heal() {
 
 // spread gives all nodes a copy of each queue.
 func (c *crowd) spread() {
-	for id := range c.queues {
+	for id, q := range c.queues {
 		c.apply(nil, func(t *mirror.Table) []mirror.Change {
-			return t.SetPolicy(id, &mirror.Policy{Mode: mirror.All, RequireDisk: true, Stream: c.stream})
+			return t.SetPolicy(id, &mirror.Policy{Mode: mirror.All, RequireDisk: true, Stream: c.stream || q.stream})
 		})
 	}
 }

@@ -21,7 +21,7 @@ type front struct {
 	hub     *remote.Hub
 	streams map[mirror.GroupID]*simStream
 	queues  map[mirror.GroupID]*queue.Queue
-	fill    func(*front) // adds queues that are not streams; may be nil
+	fill    func(*front) // adds other queues; may be nil
 
 	// turns are the locks of the streams' leads. They are channels because their holders wait, and synctest
 	// does not advance the time while a goroutine waits for a mutex.
@@ -60,15 +60,19 @@ func (f *front) decided(index uint64, changes []mirror.Change, all bool) {
 	for _, c := range changes {
 		q := f.queues[c.Group]
 		f.hub.Add(uint64(c.Group), q)
-		if f.streams[c.Group] == nil {
+		if q.Config().Type != queue.Stream {
 			continue
 		}
 		if copies, fresh := f.p.r.Copies(c.Group); fresh {
 			q.UseCopies(copies)
-			if f.p.torn && !c.Decision.Shared {
-				f.streams[c.Group].allowGaps()
+			s := f.streams[c.Group]
+			if s == nil { // fill has made it
+				continue
 			}
-			defer f.streams[c.Group].use(f.p, q)
+			if f.p.torn && !c.Decision.Shared {
+				s.allowGaps()
+			}
+			defer s.use(f.p, q)
 		}
 	}
 	f.p.r.Decided(index, changes, all)

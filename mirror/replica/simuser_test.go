@@ -12,8 +12,10 @@ import (
 
 // A simQueue is a queue with a publisher, and the fate of each message.
 type simQueue struct {
-	c  *crowd
-	id mirror.GroupID
+	c      *crowd
+	id     mirror.GroupID
+	stream bool // it is one, although the crowd's other queues are not
+	onDisk bool // its policies always require a disk
 
 	// guarded by the crowd's mu
 	loose    bool               // it was on one node only for a time: after a crash not all marks are there

@@ -1,0 +1,337 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/selector"
+)
+
+// A stream, five kinds of subscriptions and a queue that keeps acknowledged messages run on clusters that fail as in
+// TestSim, with clients on all nodes (simsubclient_test.go). Each group gets each confirmed message that it selects, in
+// order per key, and at most once without the mark; messages that retention removes first are counted, and there are
+// none while the stream is held back. Rewinds are in simrewind_test.go. TestSubscriptionRules shows that these checks
+// can fail.
+func TestSimSubscriptions(t *testing.T) {
+	first, last := seeds(3)
+	var total subCounts
+	for seed := first; seed <= last && !t.Failed(); seed++ {
+		synctest.Test(t, func(t *testing.T) { simulateSubscriptions(t, seed, &total) })
+	}
+	t.Logf("%+v", total)
+	if n := int(last - first + 1); n >= 3 && !t.Failed() &&
+		min(total.confirmed/20, total.delivered/100, total.owed/10, total.rewinds, total.elections/3) < 3*n {
+		t.Error("the simulation has hardly seen anything")
+	}
+}
+
+type subCounts struct{ confirmed, delivered, skipped, rewinds, owed, elections int }
+
+// subStream is the stream. The groups have the following numbers, in an order that depends on the seed, because most
+// faults aim at the first two queues.
+const subStream mirror.GroupID = 1
+
+// A subSim is the messages of a simulation as its clients have seen them.
+type subSim struct {
+	c      *crowd
+	set    queue.Settings // of the stream
+	groups []*subGroup
+
+	// guarded by the crowd's mu
+	messages []*subMessage
+	at       map[uint64]*subMessage // by offset
+	clock    int                    // orders events across goroutines
+	gaps     bool                   // offsets of the stream may be unused, see simStream.allowGaps
+	counts   *subCounts
+}
+
+// A subGroup is a subscription, or the queue that keeps acknowledged messages.
+type subGroup struct {
+	name      string
+	id        mirror.GroupID
+	set       queue.Settings
+	top       uint8    // its highest priority
+	selectors []string // of its consumers; together they select all
+	rewound   bool     // it is rewound during the faults too
+
+	fates map[*subMessage]*subFate // guarded by the crowd's mu
+}
+
+type subMessage struct {
+	number    int
+	kept      bool // it is published to the queue instead of the stream
+	sent      time.Time
+	confirmed bool
+	offset    uint64
+	placed    bool // offset is known
+}
+
+func (m *subMessage) key() int    { return m.number % 7 }
+func (m *subMessage) colour() int { return m.number % 3 }
+
+// A subFate is the history of a message in a group.
+type subFate struct {
+	deliveries, unmarked int
+	owed                 int       // deliveries that it must reach, because of rewinds
+	came, acked          int       // clock at the first delivery, and at the first acknowledgement; 0: never
+	touched              time.Time // of the last delivery or settlement; may be in the future
+}
+
+func (g *subGroup) keeps() bool { return g.set.KeepAcked > 0 }
+
+// wants reports whether m is meant for the group.
+func (g *subGroup) wants(m *subMessage) bool {
+	return m.kept == g.keeps() && (g.set.Selector == nil || m.colour() != 0)
+}
+
+// fate returns the history of m. The crowd's mu is held.
+func (g *subGroup) fate(m *subMessage) *subFate {
+	if g.fates[m] == nil {
+		g.fates[m] = new(subFate)
+	}
+	return g.fates[m]
+}
+
+func newSubSim(c *crowd, counts *subCounts) *subSim {
+	s := &subSim{c: c, set: queue.NoSettings(), at: map[uint64]*subMessage{}, counts: counts}
+	switch c.seed % 5 {
+	case 0, 1:
+		s.set.MaxBytes, s.set.HoldBytes = 20_000, 1<<30
+	case 2:
+		s.set.MaxBytes = 20_000
+	}
+	add := func(name string) *subGroup {
+		s.groups = append(s.groups, &subGroup{name: name, set: queue.NoSettings(), selectors: []string{""},
+			rewound: c.intn(2) == 0, fates: map[*subMessage]*subFate{}})
+		return s.groups[len(s.groups)-1]
+	}
+	retry := queue.Retry{Failed: true, Returned: true, First: 30 * time.Millisecond, Longest: 200 * time.Millisecond}
+	add("plain")
+	add("filtered").set.Selector, _ = selector.Parse("colour <> 0")
+	add("retried").set.Retry = retry
+	add("chosen").selectors = []string{"colour = 0", "colour > 0"}
+	ordered, kept := add("ordered"), add("kept")
+	if ordered.set.Group = (queue.Grouping{Header: "key", InFlight: 1}); c.intn(2) == 0 {
+		ordered.set.Retry = retry
+	}
+	kept.set.KeepAcked, kept.top = time.Hour, uint8(c.intn(2)*2)
+	if c.intn(2) == 0 {
+		kept.set.Retry = retry
+	}
+	c.queues[subStream].stream = true
+	for i, g := range s.groups {
+		g.id = subStream + 1 + mirror.GroupID((i+int(c.seed/2))%len(s.groups))
+		c.queues[g.id] = &simQueue{c: c, id: g.id, onDisk: true}
+	}
+	return s
+}
+
+func simulateSubscriptions(t testing.TB, seed uint64, counts *subCounts) {
+	c := anyCrowd(t, seed)
+	defer func() { trace = nil }()
+	s := newSubSim(c, counts)
+	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.fill} }
+	c.begin()
+	go c.relink()
+	go c.adopt()
+	for id, q := range c.queues {
+		p := c.policy(q)
+		c.logf("queue %d has the policy %+v", id, p)
+		c.create(id, p, mirror.NodeID(1+c.intn(3)))
+	}
+	go s.handOvers()
+	c.trouble()
+	time.Sleep(20 * time.Second)
+	s.check()
+	c.spread()
+	time.Sleep(5 * time.Second)
+	for _, step := range []func(){s.rewindQuietly, s.rewindAndCrash, s.check, s.checkMemory} {
+		if !c.Failed() {
+			step()
+		}
+	}
+	c.end(true)
+	time.Sleep(time.Minute) // until all reads have given up
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	counts.elections += c.counts.elections
+}
+
+// fill makes a process's queues, and starts its clients.
+func (s *subSim) fill(f *front) {
+	owner := &subOwner{repeatOwner{f.keeper, f}, s}
+	cfg := queue.Config{Name: "stream", Durable: true, Type: queue.Stream}
+	stream := queue.NewAway(cfg, s.set, owner, queue.DefaultInboxMax)
+	f.queues[subStream] = stream
+	for _, g := range s.groups {
+		cfg := queue.Config{Name: g.name, Durable: true, MaxPriority: g.top}
+		if !g.keeps() {
+			cfg.Subscribed = &queue.Subscribed{Stream: "stream"}
+		}
+		if f.queues[g.id] = queue.NewAway(cfg, g.set, owner, queue.DefaultInboxMax); !g.keeps() {
+			f.queues[g.id].UseStream(stream)
+		}
+	}
+	s.c.mu.Lock()
+	s.gaps = s.gaps || f.p.torn && s.c.queues[subStream].loose
+	s.c.mu.Unlock()
+	(&subClient{s, f}).start()
+}
+
+// A subOwner is the queue.StreamOwner of a process's queues.
+type subOwner struct {
+	repeatOwner
+	s *subSim
+}
+
+func (*subOwner) Skipped(*queue.Queue, uint64, uint64) {}
+func (*subOwner) PartitionIndex(_, _ string) int       { return -1 }
+
+func (o *subOwner) Subscriptions(*queue.Queue) (list []*queue.Queue) {
+	for _, g := range o.s.groups {
+		if !g.keeps() {
+			list = append(list, o.f.queues[g.id])
+		}
+	}
+	return list
+}
+
+// leader returns the process that leads a queue; nil if there is none.
+func (s *subSim) leader(id mirror.GroupID) *process {
+	w := s.c.world
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n := w.table.Decision(id).Leader.Node; n != 0 {
+		return w.nodes[n-1].run
+	}
+	return nil
+}
+
+// handOvers moves the groups between the nodes, until all is calm.
+func (s *subSim) handOvers() {
+	for c := s.c; !c.isCalm(); time.Sleep(time.Duration(1+c.intn(1500)) * time.Millisecond) {
+		g := s.groups[c.intn(len(s.groups))]
+		if p := s.leader(g.id); p != nil {
+			c.logf("node %d is to hand %s over", p.n.id, g.name)
+			p.r.HandOver(g.id, mirror.NodeID(1+c.intn(3)))
+		}
+	}
+}
+
+// place checks that message m is at an offset of the stream. The crowd's mu is held.
+func (s *subSim) place(m *subMessage, offset uint64) {
+	switch other := s.at[offset]; {
+	case s.c.Failed():
+	case other != nil && other != m:
+		s.c.fail("offset %d had message %d, and has %d", offset, other.number, m.number)
+	case m.placed && m.offset != offset:
+		s.c.fail("message %d is at offset %d and at %d", m.number, m.offset, offset)
+	}
+	s.at[offset], m.offset, m.placed = m, offset, true
+}
+
+// check checks the stream and all groups after a while without faults.
+func (s *subSim) check() {
+	c := s.c
+	stats := map[mirror.GroupID]queue.Stats{}
+	for id := range c.queues {
+		p := s.leader(id)
+		if p == nil {
+			c.fail("queue %d has no leader", id)
+			return
+		}
+		stats[id], _ = p.front.queues[id].Stats()
+	}
+	err := s.leader(subStream).front.queues[subStream].Scan(context.Background(), queue.AtOffset(0),
+		func(r *queue.Record) bool {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			s.place(s.messages[binary.BigEndian.Uint64(r.Message.Body)], r.Offset)
+			return true
+		})
+	if err != nil {
+		c.fail("the stream cannot be read: %v", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.gaps = s.gaps || c.diskFailed && c.queues[subStream].loose
+	e := stats[subStream].Stream
+	for _, g := range s.groups {
+		if s.checkGroup(g, stats[g.id], e); g.set.Group.InFlight > 0 {
+			s.checkOrder(g, stats[g.id].Subscription.Skipped > 0)
+		}
+	}
+	if !c.Failed() && s.set.MaxBytes >= 0 && e.Bytes > s.set.MaxBytes {
+		c.fail("the stream is not cut: %+v", e)
+	}
+}
+
+// checkGroup checks a group with the statistics st, at a stream with the extent e. The crowd's mu is held, as for the
+// next.
+func (s *subSim) checkGroup(g *subGroup, st queue.Stats, e queue.Extent) {
+	c, sub := s.c, st.Subscription
+	if st.Ready+st.Unacked > 0 || !g.keeps() && (sub.Next != e.Next || sub.Offset != e.Next || sub.Stored != e.Next) {
+		c.fail("%s is stuck: %d ready, %d unacknowledged, %+v of %+v", g.name, st.Ready, st.Unacked, sub, e)
+		return
+	}
+	// A rewind may come too late for a cut that is under way.
+	whole := s.set.MaxBytes < 0 || s.set.HoldBytes > 0 && !g.rewound
+	if whole && sub.Skipped > 0 && !s.gaps {
+		c.fail("%s has skipped %d messages, which the stream had to keep", g.name, sub.Skipped)
+	}
+	var missed uint64
+	for _, m := range s.messages {
+		f := g.fate(m)
+		cut := !m.kept && s.set.MaxBytes >= 0 && (!m.placed || m.offset < e.First)
+		switch {
+		case c.Failed():
+		case m.placed && m.offset >= e.Next:
+			c.fail("message %d was at offset %d, and the stream ends at %d", m.number, m.offset, e.Next)
+		case !g.wants(m) || !m.confirmed && !m.placed:
+		case f.acked == 0 && cut && s.set.HoldBytes == 0:
+			missed++
+		case f.acked == 0:
+			c.fail("%s has lost message %s: %+v", g.name, m, *f)
+		case f.deliveries < f.owed && !cut:
+			c.fail("%s has forgotten a rewind for message %s: %+v", g.name, m, *f)
+		}
+	}
+	if s.counts.skipped += int(missed); missed > sub.Skipped {
+		c.fail("%s has missed %d messages, and counts %d", g.name, missed, sub.Skipped)
+	}
+}
+
+func (m *subMessage) String() string { return fmt.Sprintf("%d (offset %d)", m.number, m.offset) }
+
+// checkOrder checks that no message came before its key's previous one was acknowledged. That cannot be required if some
+// were skipped: a client may have had the previous one then.
+func (s *subSim) checkOrder(g *subGroup, skipped bool) {
+	list := slices.DeleteFunc(slices.Clone(s.messages), func(m *subMessage) bool { return g.fate(m).came == 0 })
+	slices.SortFunc(list, func(a, b *subMessage) int { return int(a.offset) - int(b.offset) })
+	before := map[int]*subMessage{}
+	for _, m := range list {
+		if b := before[m.key()]; b != nil && !skipped && g.fate(m).came < g.fate(b).acked && !s.c.Failed() {
+			s.c.fail("%s gets message %s out of order, before %s is acknowledged", g.name, m, b)
+		}
+		before[m.key()] = m
+	}
+}
+
+// checkMemory checks that the idle nodes have released all messages.
+func (s *subSim) checkMemory() {
+	c := s.c
+	synctest.Wait()
+	c.checkLoans()
+	for _, n := range c.nodes {
+		if used := n.run.r.opt.Cache.Used(); used != 0 {
+			c.fail("node %d is idle, and has %d bytes in its cache", n.id, used)
+		}
+	}
+}
