@@ -112,6 +112,7 @@ func (sub *subscription) begin(now int64, ok bool) {
 	}
 	v.delivered = min(v.delivered, e.next)
 	s.shelf.seen, s.seq = v.delivered, v.settled.next(1, false)-1
+	s.incoming.entered = s.seq
 	if s.shelf.seen > 0 && s.disk.committed {
 		s.suspend(now)
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -31,7 +32,7 @@ func (s *subSim) anyTarget(g *subGroup) (to queue.Target, p promise) {
 	p = promise{}
 	for m, f := range g.fates {
 		within := byOffset && m.offset >= from.offset || !byOffset && !m.sent.Before(from.sent)
-		if within && m.confirmed && f.deliveries > 0 && time.Since(f.touched) > atRest {
+		if within && g.set.KeepAcked != briefly && m.confirmed && f.deliveries > 0 && time.Since(f.touched) > atRest {
 			p[m] = f.deliveries
 		}
 	}
@@ -96,20 +97,24 @@ func (s *subSim) rewindIdle(g *subGroup) (n int) {
 	return r.Messages
 }
 
-// rewindQuietly rewinds all groups while nothing else happens. Exactly the announced number of messages comes.
+// rewindQuietly rewinds all groups while nothing else happens, most of them on a node that has just taken over.
+// Exactly the announced number of messages comes.
 func (s *subSim) rewindQuietly() {
 	var all sync.WaitGroup
 	for _, g := range s.groups {
 		all.Go(func() {
 			before := s.deliveries(g)
+			s.leader(g.id).r.HandOver(g.id, mirror.NodeID(1+s.c.intn(3)))
+			time.Sleep(2 * time.Second)
 			announced, came := s.rewindIdle(g), 0
 			time.Sleep(10 * time.Second)
 			for m, n := range s.deliveries(g) {
 				came += n - before[m]
 			}
+			skipped := s.leader(g.id).front.queues[g.id].Look().Subscription.Skipped
 			s.c.mu.Lock()
 			defer s.c.mu.Unlock()
-			if came != announced && (!s.gaps || g.keeps()) {
+			if came != announced && (!s.gaps || skipped == 0) { // unused offsets count as messages
 				s.c.fail("the rewind of %s has announced %d messages, and %d have come", g.name, announced, came)
 			}
 		})

@@ -99,6 +99,9 @@ func (g *subGroup) fate(m *subMessage) *subFate {
 	return g.fates[m]
 }
 
+// briefly is a KeepAcked that ends during the faults. Rewinds promise nothing then.
+const briefly = time.Second
+
 func newSubSim(c *crowd, counts *subCounts) *subSim {
 	s := &subSim{c: c, set: queue.NoSettings(), at: map[uint64]*subMessage{}, counts: counts}
 	switch c.seed % 5 {
@@ -124,6 +127,9 @@ func newSubSim(c *crowd, counts *subCounts) *subSim {
 	kept.set.KeepAcked, kept.top = time.Hour, uint8(c.intn(2)*2)
 	if c.intn(2) == 0 {
 		kept.set.Retry = retry
+	}
+	if c.seed%4 == 3 {
+		kept.set.KeepAcked = briefly
 	}
 	c.queues[subStream].stream = true
 	for i, g := range s.groups {
@@ -152,7 +158,7 @@ func simulateSubscriptions(t testing.TB, seed uint64, counts *subCounts) {
 	s.check()
 	c.spread()
 	time.Sleep(5 * time.Second)
-	for _, step := range []func(){s.rewindQuietly, s.rewindAndCrash, s.check, s.checkMemory} {
+	for _, step := range []func(){s.rewindQuietly, s.rewindAndCrash, s.check, s.checkIdle} {
 		if !c.Failed() {
 			step()
 		}
@@ -281,6 +287,9 @@ func (s *subSim) checkGroup(g *subGroup, st queue.Stats, e queue.Extent) {
 		c.fail("%s is stuck: %d ready, %d unacknowledged, %+v of %+v", g.name, st.Ready, st.Unacked, sub, e)
 		return
 	}
+	if g.set.KeepAcked == briefly && st.Kept > 0 {
+		c.fail("%s still keeps %d messages", g.name, st.Kept)
+	}
 	// A rewind may come too late for a cut that is under way.
 	whole := s.set.MaxBytes < 0 || s.set.HoldBytes > 0 && !g.rewound
 	if whole && sub.Skipped > 0 && !s.gaps {
@@ -324,13 +333,25 @@ func (s *subSim) checkOrder(g *subGroup, skipped bool) {
 	}
 }
 
-// checkMemory checks that the idle nodes have released all messages.
-func (s *subSim) checkMemory() {
+// checkIdle checks that the idle groups write nothing, and that the nodes have released all messages.
+func (s *subSim) checkIdle() {
 	c := s.c
+	ends := func() (list []mirror.Index) {
+		for _, g := range s.groups {
+			p := s.leader(g.id).r.part(g.id)
+			p.call(func() { list = append(list, p.local.journal.Last()) })
+		}
+		return list
+	}
+	before := ends()
+	time.Sleep(10 * time.Second)
 	synctest.Wait()
+	if after := ends(); !slices.Equal(before, after) {
+		c.fail("the logs of idle groups grow from %v to %v", before, after)
+	}
 	c.checkLoans()
 	for _, n := range c.nodes {
-		if used := n.run.r.opt.Cache.Used(); used != 0 {
+		if used := n.run.r.opt.Cache.Used(); used != 0 && n.role == mirror.Disk { // a RAM node's log is there
 			c.fail("node %d is idle, and has %d bytes in its cache", n.id, used)
 		}
 	}
