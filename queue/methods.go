@@ -251,6 +251,12 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 // might never come.
 func (q *Queue) shutdownTurn() turn {
 	q.mu.Lock()
+	unsure := q.work != nil && !q.mirrors
+	q.mu.Unlock()
+	if unsure {
+		q.do(atOnce, func(int64) {}) // a Serve may be pending
+	}
+	q.mu.Lock()
 	defer q.mu.Unlock()
 	return turn(q.mirrors)
 }

@@ -3,6 +3,7 @@ package queue
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -28,5 +29,27 @@ func TestStopDropsNotes(t *testing.T) {
 			})
 		})
 		synctest.Wait()
+	})
+}
+
+// Serve does not wait. If it has not taken effect when the node stops, the queue may be paused a moment later.
+func TestStopWhileServeIsPending(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		q, busy := NewAway(Config{Name: "q", Durable: true}, NoSettings(), r, DefaultInboxMax), make(chan struct{})
+		q.post(atOnce, func(int64) { <-busy }, nil)
+		open := func() Log { return r.store.Queue(2) }
+		q.Serve(Storage{Open: open, Cache: &r.cache, Mode: func() Mode { return Paused }})
+		stopped := make(chan struct{})
+		go func() { // ends with Stop
+			q.Stop()
+			close(stopped)
+		}()
+		synctest.Wait()
+		close(busy)
+		select {
+		case <-stopped:
+		case <-time.After(time.Minute):
+			t.Fatal("Stop waits for a turn that never comes")
+		}
 	})
 }
