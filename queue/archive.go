@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -24,6 +25,8 @@ type archive struct {
 	// The messages up to this number are not kept. Some of them were in memory only when the archive began, and a cold
 	// part can only be put behind those.
 	floor uint64
+	// Writes have failed within this range. Without mirrors these messages may be delivered all the same.
+	failedFrom, failedTo uint64
 
 	times  []arrivalTime // ascending
 	stored int           // of times that have not changed since the last record
@@ -88,7 +91,7 @@ func (s *state) acked(it *item, size int) {
 	}
 	sh := s.shelf
 	a := sh.archive
-	if a == nil || it.seq <= a.floor {
+	if a == nil || it.seq <= a.floor || a.lacks(it.seq) {
 		s.done(it)
 		return
 	}
@@ -104,6 +107,45 @@ func (s *state) acked(it *item, size int) {
 	a.recent.add(it.seq, it.seq)
 	sh.hidden.add(it.seq, it.seq)
 	a.kept.n, a.kept.bytes, sh.changed = a.kept.n+1, a.kept.bytes+int64(size), true
+}
+
+// lacks reports whether a message is not in the log, because it could not be written.
+func (a *archive) lacks(seq uint64) bool {
+	if seq < a.failedFrom || seq > a.failedTo {
+		return false
+	}
+	n, _ := a.s.shelf.log.Count(seq, seq)
+	return n == 0
+}
+
+// failed handles the failure of the writes up to a number. Some of these messages may be acknowledged already.
+func (a *archive) failed(upTo uint64) {
+	sh := a.s.shelf
+	a.failedFrom, a.failedTo = cmp.Or(a.failedFrom, sh.pending.safe+1), upTo
+	if sh.hidden.count(sh.pending.safe+1, upTo) > 0 {
+		a.kept = a.amountFrom(0)
+	}
+}
+
+// sets returns the parts of the archive. They have the numbers of some records too, which the log no longer has.
+func (a *archive) sets() []*bitset {
+	sets := []*bitset{&a.recent}
+	for i := range a.periods {
+		sets = append(sets, &a.periods[i].messages)
+	}
+	return sets
+}
+
+// amountFrom returns the kept messages from a number on.
+func (a *archive) amountFrom(seq uint64) share {
+	sh := a.s.shelf
+	sh.flushSettled()
+	sh.log.Submit() // or Count would include the records that were just retired
+	var all bitset
+	for _, set := range a.sets() {
+		all.include(set, seq)
+	}
+	return sh.amountOf(&all)
 }
 
 // arrived records the arrival of the newest message.

@@ -283,6 +283,9 @@ func (s *state) resolve(now int64, upTo uint64, ok bool, out *effects) {
 	s.takeIn(now, upTo, ok, out)
 	sh := s.shelf
 	if !ok {
+		if sh.archive != nil {
+			sh.archive.failed(upTo)
+		}
 		for l := range s.ready.levels {
 			if c := s.ready.levels[l].cold; c != nil && c.last > sh.pending.safe {
 				sh.recount(uint8(l), c)

@@ -72,19 +72,7 @@ func (q *Queue) rewindWith(dry bool, rewind func(now int64) error) error {
 func (s *state) rewindArchive(now int64, to Target, dry bool, q *Queue) int {
 	a := s.openArchive(now)
 	sh := s.shelf
-	sh.flushSettled()
-	sh.log.Submit() // or Count would include the records that were just retired
-	sets := []*bitset{&a.recent}
-	for i := range a.periods {
-		sets = append(sets, &a.periods[i].messages)
-	}
-	keptFrom := func(seq uint64) int {
-		var all bitset
-		for _, set := range sets {
-			all.include(set, seq)
-		}
-		return sh.amountOf(&all).n
-	}
+	keptFrom := func(seq uint64) int { return a.amountFrom(seq).n }
 	var from uint64
 	if !to.Time.IsZero() {
 		from = a.firstSince(to.Time.UnixMilli())
@@ -100,7 +88,7 @@ func (s *state) rewindArchive(now int64, to Target, dry bool, q *Queue) int {
 		return n
 	}
 	var back bitset
-	for _, set := range sets {
+	for _, set := range a.sets() {
 		back.include(new(a.take(set, from)), 0)
 	}
 	first := make([]uint64, len(s.ready.levels)) // by level: lowest number that comes again; 0: there is none
@@ -170,6 +158,9 @@ func (s *state) revive(level uint8, first uint64) {
 		detach(seq)
 	}
 	s.detachRecords(c.first)
+	if a := sh.archive; a != nil {
+		sh.forgetUnwritten(level, max(c.first, a.failedFrom), min(c.last, a.failedTo))
+	}
 	sh.recount(level, c)
 	c.persistent = share{c.n, c.bytes}
 	s.tally(level)

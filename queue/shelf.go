@@ -219,12 +219,9 @@ func (sh *shelf) live(level uint8, c *cold, from, to uint64) (n int) {
 	return n
 }
 
-// recount recomputes the amount of a level's cold part after some of its messages could not be written.
-func (sh *shelf) recount(level uint8, c *cold) {
-	sh.flushSettled()
-	c.unread()
-	c.picks.clear()
-	sh.levels.runs(level, max(c.first, sh.pending.safe+1), c.last, func(from, to uint64) bool {
+// forgetUnwritten removes the messages of a level within [from, to] from levels, if the log does not have them.
+func (sh *shelf) forgetUnwritten(level uint8, from, to uint64) {
+	sh.levels.runs(level, from, to, func(from, to uint64) bool {
 		for ; from <= to; from++ {
 			if there, _ := sh.log.Count(from, from); there == 0 {
 				sh.levels.clear(from, from)
@@ -232,6 +229,14 @@ func (sh *shelf) recount(level uint8, c *cold) {
 		}
 		return true
 	})
+}
+
+// recount recomputes the amount of a level's cold part after some of its messages could not be written.
+func (sh *shelf) recount(level uint8, c *cold) {
+	sh.flushSettled()
+	c.unread()
+	c.picks.clear()
+	sh.forgetUnwritten(level, max(c.first, sh.pending.safe+1), c.last)
 	c.bytes = 0
 	sh.runs(level, c.first, c.last, func(from, to uint64) {
 		_, bytes := sh.log.Count(from, to)
