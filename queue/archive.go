@@ -19,6 +19,7 @@ type archive struct {
 
 	periods []period // ascending
 	recent  bitset   // acknowledged since the last record; in no period yet
+	fresh   bool     // recent has messages, not only retired records
 	kept    share    // all these messages
 	levels  levels   // of the same; nil if the queue has no priorities
 
@@ -105,6 +106,7 @@ func (s *state) acked(it *item, size int) {
 		a.levels.put(it.seq, it.level)
 	}
 	a.recent.add(it.seq, it.seq)
+	a.fresh = true
 	sh.hidden.add(it.seq, it.seq)
 	a.kept.n, a.kept.bytes, sh.changed = a.kept.n+1, a.kept.bytes+int64(size), true
 }
@@ -180,19 +182,24 @@ func (a *archive) thinTimes(now int64) {
 	a.times = out
 }
 
-// file moves the recent messages to the period of a time.
+// file moves the recent messages to the period of a time. Retired records alone neither begin nor prolong a period: its
+// end causes another record, so an idle queue would write for ever.
 func (a *archive) file(now int64) {
-	if a.recent.empty() {
-		return
+	n, length := len(a.periods), a.s.set.KeepAcked.Milliseconds()/periodsMax
+	if a.fresh && (n == 0 || now-a.periods[n-1].begun > length) {
+		a.periods, n = append(a.periods, period{begun: now}), n+1
 	}
-	length := a.s.set.KeepAcked.Milliseconds() / periodsMax
-	if n := len(a.periods); n == 0 || now-a.periods[n-1].begun > length {
-		a.periods = append(a.periods, period{begun: now})
+	if n == 0 {
+		for from, to := range a.recent.all() {
+			a.s.shelf.hidden.remove(from, to)
+		}
+	} else {
+		p := &a.periods[n-1]
+		if p.messages.include(&a.recent, 0); a.fresh {
+			p.ended = max(p.ended, now)
+		}
 	}
-	p := &a.periods[len(a.periods)-1]
-	p.ended = max(p.ended, now)
-	p.messages.include(&a.recent, 0)
-	a.recent = bitset{}
+	a.recent, a.fresh = bitset{}, false
 }
 
 // deadline returns when the oldest period has to be settled; 0: never.
@@ -259,7 +266,7 @@ func (a *archive) draft(b []byte, now int64, snapshot bool) []byte {
 	case snapshot:
 		a.thinTimes(now)
 		a.stored = 0
-	case recent.empty():
+	case recent.empty() || len(periods) == 0:
 		periods = nil
 	default:
 		last := periods[len(periods)-1]

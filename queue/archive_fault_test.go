@@ -20,19 +20,26 @@ func (r *keptRig) Room(*Consumer) int                    { return 1 << 20 }
 func (r *keptRig) Acquire(*Consumer) bool                { return true }
 func (r *keptRig) Deliver(_ *Consumer, batch []Delivery) { r.came += len(batch) }
 
+// open returns the queue, with a consumer that needs no acknowledgements.
+func (r *keptRig) open(top uint8, keep time.Duration) *Queue {
+	set := NoSettings()
+	set.KeepAcked = keep
+	st := Storage{Open: func() Log { return r.store.Queue(2) }, OnDisk: true, Cache: &r.cache}
+	q := New(Config{Name: "q", Durable: true, MaxPriority: top}, set, r, DefaultInboxMax, st)
+	q.Start()
+	if err := q.Consume(&Consumer{Session: r, NoAck: true}, func() {}); err != nil {
+		r.t.Fatal(err)
+	}
+	return q
+}
+
 // A queue without mirrors delivers messages before they are stored. Those that the disk then refuses are not kept.
 func TestRewindAfterFailedWrites(t *testing.T) {
 	for _, top := range []uint8{0, 2} {
 		withStream(t, func(stream *streamRig) {
-			r, set := &keptRig{streamRig: stream}, NoSettings()
-			set.KeepAcked = time.Hour
-			st := Storage{Open: func() Log { return r.store.Queue(2) }, OnDisk: true, Cache: &r.cache}
-			q := New(Config{Name: "q", Durable: true, MaxPriority: top}, set, r, DefaultInboxMax, st)
-			q.Start()
+			r := &keptRig{streamRig: stream}
+			q := r.open(top, time.Hour)
 			defer q.Delete(false, false)
-			if err := q.Consume(&Consumer{Session: r, NoAck: true}, func() {}); err != nil {
-				t.Fatal(err)
-			}
 			for _, outcome := range []error{nil, storetest.ErrInjected, nil} {
 				r.disk.Hook(func(storetest.Op) error { return outcome })
 				time.Sleep(time.Minute)
@@ -48,4 +55,23 @@ func TestRewindAfterFailedWrites(t *testing.T) {
 			r.want("error, announced, delivered and lost", got, "[<nil> 6 6 0]")
 		})
 	}
+}
+
+// The journal's records leave the archive like messages, but their end must not cause further records for ever.
+func TestArchiveComesToRest(t *testing.T) {
+	withStream(t, func(stream *streamRig) {
+		r := &keptRig{streamRig: stream}
+		q := r.open(0, time.Second)
+		defer q.Delete(false, false)
+		for range 10 {
+			r.submit(q, 3, 10)
+			time.Sleep(300 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		last := r.store.Queue(2).Last()
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		r.want("kept messages and further records", []any{q.Look().Kept, r.store.Queue(2).Last() - last}, "[0 0]")
+	})
 }
