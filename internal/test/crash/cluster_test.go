@@ -161,8 +161,9 @@ func TestFounding(t *testing.T) {
 	later.await(nodes[1], true)
 }
 
-// A record is what the clients of a cluster have observed about the queue q.
+// A record is what the clients of a cluster have observed about a queue.
 type record struct {
+	to, from   string // the queues that they publish to and consume from; q unless changed
 	stopping   chan struct{}
 	publishers sync.WaitGroup
 	consumers  sync.WaitGroup
@@ -180,6 +181,8 @@ type record struct {
 
 func newRecord() *record {
 	return &record{
+		to:        "q",
+		from:      "q",
 		stopping:  make(chan struct{}),
 		confirmed: map[string]bool{},
 		fresh:     map[string]int{},
@@ -230,7 +233,7 @@ func (r *record) publish(n *process, name string) {
 				return
 			}
 			m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte(id)}
-			if err := ch.Publish("", "q", false, false, m); err != nil {
+			if err := ch.Publish("", r.to, false, false, m); err != nil {
 				r.fail("publish: %v", err)
 				return
 			}
@@ -246,7 +249,7 @@ func (r *record) consume(n *process) {
 	if err := ch.Qos(50, 0, false); err != nil {
 		n.t.Fatal(err)
 	}
-	messages, err := ch.Consume("q", "", false, false, false, false, nil)
+	messages, err := ch.Consume(r.from, "", false, false, false, false, nil)
 	if err != nil {
 		n.t.Fatal(err)
 	}
