@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -18,12 +19,15 @@ type archive struct {
 
 	periods []period // ascending
 	recent  bitset   // acknowledged since the last record; in no period yet
+	fresh   bool     // recent has messages, not only retired records
 	kept    share    // all these messages
 	levels  levels   // of the same; nil if the queue has no priorities
 
 	// The messages up to this number are not kept. Some of them were in memory only when the archive began, and a cold
 	// part can only be put behind those.
 	floor uint64
+	// Writes have failed within this range. Without mirrors these messages may be delivered all the same.
+	failedFrom, failedTo uint64
 
 	times  []arrivalTime // ascending
 	stored int           // of times that have not changed since the last record
@@ -88,7 +92,7 @@ func (s *state) acked(it *item, size int) {
 	}
 	sh := s.shelf
 	a := sh.archive
-	if a == nil || it.seq <= a.floor {
+	if a == nil || it.seq <= a.floor || a.lacks(it.seq) {
 		s.done(it)
 		return
 	}
@@ -102,8 +106,48 @@ func (s *state) acked(it *item, size int) {
 		a.levels.put(it.seq, it.level)
 	}
 	a.recent.add(it.seq, it.seq)
+	a.fresh = true
 	sh.hidden.add(it.seq, it.seq)
 	a.kept.n, a.kept.bytes, sh.changed = a.kept.n+1, a.kept.bytes+int64(size), true
+}
+
+// lacks reports whether a message is not in the log, because it could not be written.
+func (a *archive) lacks(seq uint64) bool {
+	if seq < a.failedFrom || seq > a.failedTo {
+		return false
+	}
+	n, _ := a.s.shelf.log.Count(seq, seq)
+	return n == 0
+}
+
+// failed handles the failure of the writes up to a number. Some of these messages may be acknowledged already.
+func (a *archive) failed(upTo uint64) {
+	sh := a.s.shelf
+	a.failedFrom, a.failedTo = cmp.Or(a.failedFrom, sh.pending.safe+1), upTo
+	if sh.hidden.count(sh.pending.safe+1, upTo) > 0 {
+		a.kept = a.amountFrom(0)
+	}
+}
+
+// sets returns the parts of the archive. They have the numbers of some records too, which the log no longer has.
+func (a *archive) sets() []*bitset {
+	sets := []*bitset{&a.recent}
+	for i := range a.periods {
+		sets = append(sets, &a.periods[i].messages)
+	}
+	return sets
+}
+
+// amountFrom returns the kept messages from a number on.
+func (a *archive) amountFrom(seq uint64) share {
+	sh := a.s.shelf
+	sh.flushSettled()
+	sh.log.Submit() // or Count would include the records that were just retired
+	var all bitset
+	for _, set := range a.sets() {
+		all.include(set, seq)
+	}
+	return sh.amountOf(&all)
 }
 
 // arrived records the arrival of the newest message.
@@ -138,19 +182,24 @@ func (a *archive) thinTimes(now int64) {
 	a.times = out
 }
 
-// file moves the recent messages to the period of a time.
+// file moves the recent messages to the period of a time. Retired records alone neither begin nor prolong a period: its
+// end causes another record, so an idle queue would write for ever.
 func (a *archive) file(now int64) {
-	if a.recent.empty() {
-		return
+	n, length := len(a.periods), a.s.set.KeepAcked.Milliseconds()/periodsMax
+	if a.fresh && (n == 0 || now-a.periods[n-1].begun > length) {
+		a.periods, n = append(a.periods, period{begun: now}), n+1
 	}
-	length := a.s.set.KeepAcked.Milliseconds() / periodsMax
-	if n := len(a.periods); n == 0 || now-a.periods[n-1].begun > length {
-		a.periods = append(a.periods, period{begun: now})
+	if n == 0 {
+		for from, to := range a.recent.all() {
+			a.s.shelf.hidden.remove(from, to)
+		}
+	} else {
+		p := &a.periods[n-1]
+		if p.messages.include(&a.recent, 0); a.fresh {
+			p.ended = max(p.ended, now)
+		}
 	}
-	p := &a.periods[len(a.periods)-1]
-	p.ended = max(p.ended, now)
-	p.messages.include(&a.recent, 0)
-	a.recent = bitset{}
+	a.recent, a.fresh = bitset{}, false
 }
 
 // deadline returns when the oldest period has to be settled; 0: never.
@@ -217,7 +266,7 @@ func (a *archive) draft(b []byte, now int64, snapshot bool) []byte {
 	case snapshot:
 		a.thinTimes(now)
 		a.stored = 0
-	case recent.empty():
+	case recent.empty() || len(periods) == 0:
 		periods = nil
 	default:
 		last := periods[len(periods)-1]
