@@ -123,6 +123,7 @@ func (sub *subscription) begin(now int64, ok bool) {
 func (sub *subscription) detach() {
 	if v := sub.view; v != nil && v.follower != nil {
 		v.follower.leave()
+		sub.turnAwayHomecomings()
 	}
 	sub.view = nil
 }
@@ -138,6 +139,7 @@ func (sub *subscription) step(now int64, events []Event, out *effects) {
 		sub.detach()
 		return
 	}
+	sub.welcome()
 	// Each commit of the stream wakes only the subscriptions that need it now.
 	consumed := len(s.consumers.all) > 0
 	v.follower.near.Store(consumed && s.disk.n < nearMessages)
@@ -290,9 +292,6 @@ func (s *state) excludes(it *item) bool {
 	sel := s.set.Selector
 	return sel != nil && !sel.Match(&selector.Message{Address: it.msg.Address, Header: it.msg.Header})
 }
-
-// take refuses all publishes: a message would have no place in the stream.
-func (sub *subscription) take(_ int64, ev *Event, out *effects) { out.refuse(ev) }
 
 func (sub *subscription) deadline() int64 {
 	at := sub.classic.deadline()

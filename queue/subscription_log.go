@@ -43,6 +43,9 @@ type view struct {
 	restUntil int64  // when to look at the stream again; 0: the feed wakes the queue
 	weighing  bool   // see subscription.weigh
 	rewinds   uint32 // counts the times that settled messages became ready again
+
+	homecomings []homecoming
+	welcomed    int // of these whose originals are being read
 }
 
 // errMissing is the store.Message.Err of a message that the stream does not have.

@@ -112,6 +112,7 @@ func (c *Cursor) search(
 		return c.scan(ctx, q, filter, late, f)
 	}
 	var h hit
+	only := q.Selector() // a subscription has the other messages too, until its consumers get that far
 	for ctx.Err() == nil {
 		list, err := q.Browse(c.At, c.Last, together, searchBytes)
 		if err != nil || len(list) == 0 {
@@ -120,10 +121,11 @@ func (c *Cursor) search(
 		for i := range list {
 			c.At = list[i].Place.Next()
 			c.Position++
-			if !filter.picks(&list[i]) {
+			m := list[i].Message
+			if !only.Match(&selector.Message{Address: m.Address, Header: m.Header}) || !filter.picks(&list[i]) {
 				continue
 			}
-			if m := list[i].Message; !filter.all() && !m.Fills() {
+			if !filter.all() && !m.Fills() {
 				// Otherwise each of a few scattered matches would retain a whole read from the disk.
 				list[i].Message = m.Clone()
 				m.Release(1)
@@ -238,7 +240,7 @@ func (a Access) Browse(
 		return nil, false, err
 	}
 	together := searchCount
-	if f.all() {
+	if f.all() && q.Selector() == nil {
 		together = min(n, together)
 	}
 	end, err = c.search(ctx, q, f, together, time.Now().Add(searchTime), func(m *hit) bool {

@@ -121,6 +121,14 @@ func (q *Queue) Config() *queue.Config {
 	return q.Queue.Config()
 }
 
+// Selector returns the present selector of a subscription; nil if it has none, and for any other queue.
+func (q *Queue) Selector() (sel *selector.Selector) {
+	if cfg := q.Config(); cfg.Subscribed != nil {
+		sel, _ = selectorOf(cfg, cfg.Args) // it was validated
+	}
+	return sel
+}
+
 // Stream returns the stream of a subscription; nil for any other queue, or if the stream is deleted.
 func (q *Queue) Stream() *Queue {
 	if cfg := q.Config(); cfg.Subscribed != nil {
@@ -192,7 +200,7 @@ func (q *Queue) reselect(args amqp.Table, o Owner, may func() error) error {
 		return nil
 	}
 	wanted, err := selectorOf(cfg, args)
-	if have, _ := selectorOf(cfg, cfg.Args); err != nil || wanted.String() == have.String() {
+	if err != nil || wanted.String() == q.Selector().String() {
 		return err
 	}
 	if may != nil {

@@ -223,8 +223,13 @@ func (s *shipment) ship(c *Cursor) error {
 // is unchanged.
 func (s *shipment) prepare() error {
 	for i := range s.items {
-		if err := s.address(&s.items[i]); err != nil {
+		p := &s.items[i]
+		if err := s.address(p); err != nil {
 			return err
+		}
+		if s.t.Edit != nil && len(p.to) == 1 && p.to[0].Subscription {
+			return amqp.Errorf(amqp.PreconditionFailed,
+				"queue '%s' is a subscription, which takes its messages back only as they were", p.to[0].Name)
 		}
 	}
 	if err := s.mayTransfer(s.t); err != nil || s.t.Dry { // again, because the destination may be gone by now
@@ -358,7 +363,8 @@ func (s *shipment) settle(c *Cursor) error {
 			why = append(why, fmt.Sprintf("%d messages %s", n, what))
 		}
 	}
-	note(refused, "refused by their destination: a queue is full, or cannot store messages now")
+	note(refused, "refused by their destination: a queue is full, or cannot store messages now, "+
+		"or is a subscription that no longer has them")
 	note(unconfirmed, "not confirmed by a stream in time, which may still store them")
 	note(ahead, "after the first of them were stored, and will be copied again")
 	return errors.New(strings.Join(why, "; "))

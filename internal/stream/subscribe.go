@@ -26,8 +26,8 @@ type subscription struct {
 
 	// Guarded by c.Out. Only the reader changes reading, so it may read it without the lock.
 	reading   *queue.ChunkSubscription // nil while a single active consumer waits
-	credit    int64               // chunks
-	delivered int64               // messages
+	credit    int64                    // chunks
+	delivered int64                    // messages
 }
 
 func (c *conn) subscribe(cmd *wire.Command) {
