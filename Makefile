@@ -93,10 +93,11 @@ SIM_replica       = ./mirror/replica TestSim(Streams)? - 500
 SIM_order         = ./queue TestOrderSim TestOrderRules 10000
 SIM_deduplication = ./mirror/replica TestSimDeduplication TestDeduplicationRules 200
 SIM_transactions  = ./mirror/replica TestSimTransactions TestTransactionRules 200
+SIM_selectors     = ./queue TestSelectionSim - 1000
 SIM_subscriptions = ./mirror/replica TestSimSubscriptions TestSubscriptionRules 200
 OF ?= mirror
 
-sim: go ## failures by seed, OF=mirror, replica, order, deduplication, transactions or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
+sim: go ## failures by seed, OF=mirror, replica, order, deduplication, transactions, selectors or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
 	$(if $(SIM_$(OF)),,$(error There is no simulation of $(OF)))
 	$(if $(and $(RULES),$(filter -,$(SIM_$(OF)))),$(error The simulation of $(OF) has no table of rules))
 	go test -count=1 -tags checked -timeout $(TIMEOUT) -v -run '^$(word $(if $(RULES),3,2),$(SIM_$(OF)))$$' $(word 1,$(SIM_$(OF))) \

@@ -9,7 +9,7 @@ import (
 // A Queue is a destination for messages. It belongs to the broker and must not change once it is in a Table.
 type Queue struct {
 	Name         string
-	ID           uint32 // small, and unique among the vhost's present queues: a Router allocates memory up to the largest
+	ID           uint32 // small, and unique among the vhost's present queues: a Router's memory grows with it
 	Durable      bool
 	Stream       bool // it can be a partition of a super stream
 	Subscription bool // it takes no messages, and so no bindings

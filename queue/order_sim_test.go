@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	orderSeeds = flag.Int("seeds", 16, "number of seeds for TestOrderSim")
+	orderSeeds = flag.Int("seeds", 16, "number of seeds for TestOrderSim and TestSelectionSim")
 	orderSeed  = flag.Int("seed", -1, "the only seed for TestOrderSim, whose steps are then printed")
 )
 

@@ -279,7 +279,8 @@ func (s *pickSim) rest() {
 	for _, c := range s.clients {
 		held := len(slices.DeleteFunc(slices.Clone(c.unacked), func(d pickDelivery) bool { return d.got }))
 		for i := range s.messages {
-			if m := &s.messages[i]; !c.cancelled && held < c.Prefetch && m.place == isReady && c.selects(m) && !s.barred(i) {
+			m := &s.messages[i]
+			if !c.cancelled && held < c.Prefetch && m.place == isReady && c.selects(m) && !s.barred(i) {
 				s.fail("message %d is stuck", i)
 				break
 			}
@@ -532,7 +533,7 @@ func newPickSim(t *testing.T, seed uint64) *pickSim {
 
 func TestSelectionSim(t *testing.T) {
 	tiny(t)
-	first, end := 0, 2**orderSeeds
+	first, end := 0, *orderSeeds
 	if *orderSeed >= 0 {
 		first, end = *orderSeed, *orderSeed+1
 	}

@@ -76,6 +76,12 @@ func (r *streamRig) start() {
 }
 
 func (r *streamRig) stop() {
+	for _, q := range r.subscriptions {
+		q.Halt()
+		q.Follow(nil) // Stop leaves the messages in memory
+		q.Stop()
+	}
+	r.subscriptions = nil
 	r.q.Halt()
 	r.q.Stop()
 	if err := r.store.Close(); err != nil {

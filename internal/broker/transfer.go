@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -363,8 +364,10 @@ func (s *shipment) settle(c *Cursor) error {
 			why = append(why, fmt.Sprintf("%d messages %s", n, what))
 		}
 	}
-	note(refused, "refused by their destination: a queue is full, or cannot store messages now, "+
-		"or is a subscription that no longer has them")
+	note(refused, "refused by their destination: a queue is full, or cannot store messages now")
+	if slices.ContainsFunc(s.items, func(p parcel) bool { return p.refused && p.to[0].Subscription }) {
+		why = append(why, "a subscription takes back only its own messages, as long as its stream has them")
+	}
 	note(unconfirmed, "not confirmed by a stream in time, which may still store them")
 	note(ahead, "after the first of them were stored, and will be copied again")
 	return errors.New(strings.Join(why, "; "))

@@ -75,7 +75,7 @@ const (
 	Answer                   // answer to call Number
 	Tail                     // end of a stream, see NewTail
 	Elected                  // a member of a group is active if Accepted, and else has to yield
-	First                    // Number: offset of a stream's oldest message; only for a node whose Report has subscriptions
+	First                    // Number: a stream's first offset; only for a node whose Report has subscriptions
 	endOfGuest
 )
 

@@ -15,8 +15,8 @@ const (
 var (
 	// streamKeys are the settings of streams for which a policy replaces the argument.
 	streamKeys = []string{
-		"max-length-bytes", "max-age", "subscription-hold-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
-		"initial-cluster-size", "queue-leader-locator",
+		"max-length-bytes", "max-age", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
+		"initial-cluster-size", "queue-leader-locator", "subscription-hold-bytes",
 	}
 	// placementKeys decide where the replicas of a stream are, and how many must have a message.
 	placementKeys = []string{"ha-mode", "ha-params", "min-in-sync", "ha-disk-sync"}

@@ -78,7 +78,9 @@ func compareGroups(away, consumed bool) runFunc {
 				written[i] += float64(res.BrokerWritten)
 			}
 		}
-		return []figure{{value: cpu[0]}, {value: cpu[1]}, {value: cpu[1] / cpu[0]}, {value: written[1] / written[0]}}, nil
+		return []figure{
+			{value: cpu[0]}, {value: cpu[1]}, {value: cpu[1] / cpu[0]}, {value: written[1] / written[0]},
+		}, nil
 	}
 }
 
