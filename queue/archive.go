@@ -331,6 +331,9 @@ func (s *state) loadArchive(now int64, found *store.Found) {
 	a.times = nil
 	sh.journal.load(found)
 	for i := range a.periods {
+		for _, r := range sh.journal.records { // it was retired, but this copy of the log has missed that
+			a.periods[i].messages.remove(r.seq, r.seq)
+		}
 		sh.hidden.include(&a.periods[i].messages, 0)
 	}
 	if a.kept = sh.amountOf(sh.hidden); a.levels != nil {

@@ -21,10 +21,10 @@ func (r *keptRig) Acquire(*Consumer) bool                { return true }
 func (r *keptRig) Deliver(_ *Consumer, batch []Delivery) { r.came += len(batch) }
 
 // open returns the queue, with a consumer that needs no acknowledgements.
-func (r *keptRig) open(top uint8, keep time.Duration) *Queue {
+func (r *keptRig) open(log Log, top uint8, keep time.Duration) *Queue {
 	set := NoSettings()
 	set.KeepAcked = keep
-	st := Storage{Open: func() Log { return r.store.Queue(2) }, OnDisk: true, Cache: &r.cache}
+	st := Storage{Open: func() Log { return log }, Recovered: true, OnDisk: true, Cache: &Cache{Limit: 1 << 20}}
 	q := New(Config{Name: "q", Durable: true, MaxPriority: top}, set, r, DefaultInboxMax, st)
 	q.Start()
 	if err := q.Consume(&Consumer{Session: r, NoAck: true}, func() {}); err != nil {
@@ -38,7 +38,7 @@ func TestRewindAfterFailedWrites(t *testing.T) {
 	for _, top := range []uint8{0, 2} {
 		withStream(t, func(stream *streamRig) {
 			r := &keptRig{streamRig: stream}
-			q := r.open(top, time.Hour)
+			q := r.open(r.store.Queue(2), top, time.Hour)
 			defer q.Delete(false, false)
 			for _, outcome := range []error{nil, storetest.ErrInjected, nil} {
 				r.disk.Hook(func(storetest.Op) error { return outcome })
@@ -61,7 +61,7 @@ func TestRewindAfterFailedWrites(t *testing.T) {
 func TestArchiveComesToRest(t *testing.T) {
 	withStream(t, func(stream *streamRig) {
 		r := &keptRig{streamRig: stream}
-		q := r.open(0, time.Second)
+		q := r.open(r.store.Queue(2), 0, time.Second)
 		defer q.Delete(false, false)
 		for range 10 {
 			r.submit(q, 3, 10)
@@ -73,5 +73,41 @@ func TestArchiveComesToRest(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		r.want("kept messages and further records", []any{q.Look().Kept, r.store.Queue(2).Last() - last}, "[0 0]")
+	})
+}
+
+// unsettledLog ignores settlements, like a copy that has missed them.
+type unsettledLog struct{ Log }
+
+func (unsettledLog) Settle(uint64, uint64) {}
+
+// A record may still be in the log although a later one lists it as retired. It counts as no message of any kind.
+func TestArchiveWithRetiredRecords(t *testing.T) {
+	withStream(t, func(stream *streamRig) {
+		r := &keptRig{streamRig: stream}
+		q := r.open(unsettledLog{r.store.Queue(2)}, 0, time.Hour)
+		for range 3 {
+			r.submit(q, 2, 10)
+			time.Sleep(time.Second)
+			if _, err := q.Rewind(t.Context(), Target{Offset: 1000}, false); err != nil { // for its snapshot
+				t.Fatal(err)
+			}
+		}
+		q.Leave(r)
+		r.submit(q, 2, 10)
+		time.Sleep(time.Second)
+		q.Halt()
+		q.Stop()
+		r.restart()
+
+		r.came = 0
+		q = r.open(r.store.Queue(2), 0, time.Hour)
+		defer q.Delete(false, false)
+		synctest.Wait()
+		r.want("delivered and kept", []int{r.came, q.Look().Kept}, "[2 8]")
+		rewound, err := q.Rewind(t.Context(), Target{}, false)
+		synctest.Wait()
+		got := []any{err, rewound.Messages, r.came - 2, r.lost}
+		r.want("error, announced, delivered and lost", got, "[<nil> 8 8 0]")
 	})
 }
