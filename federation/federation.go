@@ -78,10 +78,10 @@ func (f *Federation) jobs() (out []link.Job) {
 }
 
 // federable reports whether a queue may have links. As in RabbitMQ a stream has none: it is never empty, so its
-// consumers cannot show that they want more.
+// consumers cannot show that they want more. A subscription takes no messages.
 func federable(cfg *queue.Config) bool {
 	_, internal := cfg.Args.Lookup(purposeArg)
-	return !internal && !cfg.Exclusive && cfg.Type != queue.Stream
+	return !internal && !cfg.Exclusive && cfg.Type != queue.Stream && cfg.Subscribed == nil
 }
 
 // clusterNames is the global parameter that records the names of this cluster since it has had exchange links, the

@@ -8,13 +8,15 @@ import (
 	"github.com/warrenmq/warren/internal/test/linktest"
 )
 
-// TestStreams checks that a stream gets no link of its own, and that the queue of an exchange link is no stream even if
-// that is the upstream's default type: it would not keep the link's place while the link is down.
+// TestStreams checks that streams and subscriptions get no links, and that the queue of an exchange link is no stream
+// even if that is the upstream's default type: it would not keep the link's place while the link is down.
 func TestStreams(t *testing.T) {
 	up, down := linktest.Start(t, "up", "default_queue_type", "stream"), linktest.Start(t, "down")
 	queue(up, "there", "none")
 	queue(down, "q", "k")
 	_, err := down.Channel().QueueDeclare("x-log", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
+	down.Must(err)
+	_, err = down.Channel().QueueDeclare("x-group", true, false, false, false, amqp.Table{"x-subscribe": "x-log"})
 	down.Must(err)
 	upstream(down, "up", object{"uri": up.URI})
 	federate(down, "^x", all)
