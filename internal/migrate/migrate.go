@@ -243,6 +243,8 @@ type queue struct {
 	Ready      int64 `json:"messages_ready"`
 	Unacked    int64 `json:"messages_unacknowledged"`
 	Consumers  int64
+
+	Subscription *struct{ Stream string } // nil for other queues
 }
 
 func (q *queue) stream() bool { return q.Type == "stream" }
@@ -254,7 +256,8 @@ func (m *Migration) queues(ctx context.Context, b *Broker) ([]queue, error) {
 		at += client.Path(m.VHost)
 	}
 	var all []queue
-	const columns = "vhost,name,type,exclusive,auto_delete,messages,messages_ready,messages_unacknowledged,consumers"
+	const columns = "vhost,name,type,exclusive,auto_delete,subscription," +
+		"messages,messages_ready,messages_unacknowledged,consumers"
 	err := b.API.Get(ctx, at+"?columns="+columns, &all)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", b.Name, err)

@@ -159,6 +159,24 @@ func TestTransactions(t *testing.T) {
 	says(t, said, "undecided transactions stay at this broker; the oldest is 'A' in vhost '/'")
 }
 
+// TestSubscriptions checks that a subscription is reported on the way back, and keeps its messages.
+func TestSubscriptions(t *testing.T) {
+	old, here := linktest.Start(t, "old"), linktest.Start(t, "here")
+	old.Queue("sub")
+	_, err := here.Channel().QueueDeclare("log", true, false, false, false, amqp.Table{"x-queue-type": "stream"})
+	here.Must(err)
+	here.PutWith("", "log", nil)
+	_, err = here.Channel().QueueDeclare("sub", true, false, false, false,
+		amqp.Table{"x-subscribe": "log", "x-stream-offset": "first"})
+	here.Must(err)
+	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
+	defer end()
+	if err := m.Back(t.Context()); err != migrate.ErrLeft || here.Ready("sub") != 1 {
+		t.Errorf("%d messages have stayed: %v", here.Ready("sub"), err)
+	}
+	says(t, said, "a subscription of the stream 'log', which cannot be migrated; its 1 messages stay")
+}
+
 // TestCircular checks that a migration from a broker to itself is detected.
 func TestCircular(t *testing.T) {
 	one, two := linktest.Start(t, "one"), linktest.Start(t, "two")

@@ -49,7 +49,7 @@ func (t *trip) all(ctx context.Context, only map[place]bool) (moved uint64, err 
 		return 0, err
 	}
 	for _, q := range queues {
-		if q.Exclusive || q.stream() && !t.copiesStreams() || only != nil && !only[q.place] {
+		if q.Exclusive || q.Subscription != nil || q.stream() && !t.copiesStreams() || only != nil && !only[q.place] {
 			continue
 		}
 		if ok, err := t.leads(ctx, q.VHost); err != nil {
@@ -193,7 +193,7 @@ func (t *trip) left(ctx context.Context) error {
 		}
 		old := false // the numbers may be older than the migration
 		for _, q := range queues {
-			old = old || q.Messages > 0 && !q.Exclusive && !q.stream() && t.said[q.place] == ""
+			old = old || q.Messages > 0 && !q.Exclusive && !q.stream() && q.Subscription == nil && t.said[q.place] == ""
 		}
 		if !old || time.Now().After(end) {
 			break
@@ -206,6 +206,12 @@ func (t *trip) left(ctx context.Context) error {
 	}
 	for _, q := range queues {
 		switch {
+		case q.Subscription != nil && !q.Exclusive:
+			t.Say("%s: a subscription of the stream '%s', which cannot be migrated; its %d messages stay at %s",
+				q, q.Subscription.Stream, q.Messages, t.from.Name)
+			if q.Messages == 0 {
+				continue
+			}
 		case q.Messages == 0 || t.said[q.place] != "":
 			continue
 		case q.Exclusive:
