@@ -35,6 +35,9 @@ type SubscriptionStats struct {
 	Known   bool   // false until the stream has answered
 }
 
+// Lag returns the number of messages from Offset to the end of the stream, including settled ones in between.
+func (s *SubscriptionStats) Lag() uint64 { return s.Next - min(s.Next, s.Offset) }
+
 // unselected is the Reason for passing a message that a subscription's selector excludes. It never dies of that.
 const unselected Reason = "unselected"
 

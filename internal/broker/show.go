@@ -20,6 +20,20 @@ func (q *Queue) Deduplicates() bool {
 	return deduplication(q.Config().Args, q.Effective().Definition) != queue.Deduplication{}
 }
 
+// KeepsAcked reports whether q keeps acknowledged messages, see queue.Settings.KeepAcked.
+func (q *Queue) KeepsAcked() bool {
+	cfg := q.Config()
+	return cfg.Type != queue.Stream && cfg.Subscribed == nil &&
+		sourcesOf(cfg, q.Effective().Definition).value("keep-acked") != nil
+}
+
+// Selector returns the selector of a subscription as it was declared; "" if there is none.
+func (q *Queue) Selector() string {
+	v, _ := q.Config().Args.Lookup(selectorArg)
+	text, _ := v.(string)
+	return text
+}
+
 // TransactionQueue returns the vhost's queue of transactions; nil if it has never had any.
 func (v *VHost) TransactionQueue() *Queue { return v.transactions() }
 

@@ -28,6 +28,11 @@ func (r *request) queues() error {
 			all = append(all, q.Value.(*broker.Queue))
 		}
 	}
+	return r.listQueues(all)
+}
+
+// listQueues answers with a list of queues, and may reorder all.
+func (r *request) listQueues(all []*broker.Queue) error {
 	return list(r, view.Source[*broker.Queue]{
 		Items: all,
 		Order: func(a, b *broker.Queue) int {
@@ -44,7 +49,7 @@ func (r *request) queues() error {
 var defined = []string{
 	"arguments", "auto_delete", "durable", "exclusive", "name", "node", "type", "vhost",
 	"policy", "operator_policy", "effective_policy_definition", "leader", "members", "online",
-	"recoverable_slaves", "slave_nodes", "synchronised_slave_nodes", "mirrors_behind", "waits_for",
+	"recoverable_slaves", "slave_nodes", "synchronised_slave_nodes", "mirrors_behind", "waits_for", "subscriptions",
 }
 
 // fetchQueues requests the columns of queues from the nodes that lead them.
@@ -151,6 +156,7 @@ func (r *request) putQueueFields(e *view.Encoder, q *broker.Queue) {
 		e.Int("peer_port", int64(port))
 		e.End()
 	}
+	putSubscription(e, q)
 	r.putQueueStats(e, q)
 }
 
@@ -190,6 +196,10 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 	} else {
 		putBacklog(e, q, &st, &l)
 		putKeysAndIDs(e, q, &st)
+		putKept(e, q, &st)
+	}
+	if n := st.Counters.Examined; n > 0 {
+		e.Int("selector_evaluations", int64(n)) // Warren's own
 	}
 	putIdle(e, &l)
 	putNumbers(e, &l, r.past.lengths, lengths)

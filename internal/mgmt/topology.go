@@ -45,7 +45,8 @@ func (r *request) topology() error {
 			steps = append(steps, s)
 		}
 	}
-	p := graph.Draw(&graph.VHost{Table: t, DeadLetters: deadLetters, Links: r.leads()}, around, steps)
+	links := append(r.leads(), subscribed(t)...)
+	p := graph.Draw(&graph.VHost{Table: t, DeadLetters: deadLetters, Links: links}, around, steps)
 	return r.object(func(e *view.Encoder) {
 		e.Int("exchange_count", int64(t.ExchangeCount()))
 		e.Int("queue_count", int64(t.QueueCount()))
@@ -60,6 +61,18 @@ func (r *request) topology() error {
 
 func deadLetters(q *exchange.Queue) (x, key string, ok bool) {
 	return q.Value.(*broker.Queue).DeadLetters()
+}
+
+// subscribed returns a lead to each subscription from its stream.
+func subscribed(t *exchange.Table) (out []graph.Lead) {
+	for to := range t.Queues() {
+		if q := to.Value.(*broker.Queue); to.Subscription {
+			out = append(out, graph.Lead{By: graph.Subscribed, Key: q.Selector(),
+				From: graph.Object{Kind: graph.Queue, Name: q.Config().Subscribed.Stream},
+				To:   graph.Object{Kind: graph.Queue, Name: to.Name}})
+		}
+	}
+	return out
 }
 
 func putPicture(e *view.Encoder, p *graph.Picture) {

@@ -41,7 +41,7 @@ type Object struct {
 type Lead struct {
 	By       By
 	From, To Object
-	Key      string // of a binding; the new key of dead letters; the name of a link
+	Key      string // of a binding; the new key of dead letters; the name of a link; the selector of a subscription
 	Args     amqp.Table
 }
 
@@ -55,6 +55,7 @@ const (
 	DeadLetter By = "dead-letter"
 	Federation By = "federation"
 	Shovel     By = "shovel"
+	Subscribed By = "subscription"
 )
 
 // A VHost is the input for a picture.
@@ -63,7 +64,7 @@ type VHost struct {
 	// DeadLetters returns the dead-letter exchange of a queue and the routing key; "" means that messages keep their
 	// own. ok is false if there is no dead-letter exchange.
 	DeadLetters func(*exchange.Queue) (exchange, key string, ok bool)
-	Links       []Lead // shovels and federation links
+	Links       []Lead // shovels, federation links and subscriptions
 }
 
 // A Picture is a graph of nodes and edges.
