@@ -143,6 +143,12 @@ groups:
         annotations:
           summary: "Consumers of {{ $labels.queue }} ({{ $labels.vhost }}) missed about {{ $value | humanize }} messages that no node can read; the log has their offsets"
 
+      - alert: WarrenSubscriptionSkips
+        expr: increase(warren_subscription_messages_skipped_total{job="warren-queues"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The subscription {{ $labels.queue }} ({{ $labels.vhost }}) missed about {{ $value | humanize }} messages that its stream no longer has"
+
   - name: warren-transactions
     rules:
       - alert: WarrenTransactionUndecided

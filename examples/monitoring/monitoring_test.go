@@ -88,6 +88,9 @@ func traffic(ctx context.Context, addr string) error {
 			return err
 		}
 	}
+	if _, err := ch.QueueDeclare("group", true, false, false, false, client.Table{"x-subscribe": "log"}); err != nil {
+		return err
+	}
 	deliveries, err := ch.Consume("busy", "", false, false, false, false, nil)
 	if err != nil {
 		return err

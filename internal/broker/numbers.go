@@ -28,6 +28,7 @@ type numbers struct {
 	happened [stats.Fields]atomic.Int64 // counts since the last round; see Count
 
 	overtaken, skipped atomic.Uint64 // see Missed
+	passed, examined   atomic.Uint64 // see Plain
 
 	confirmTimes *stats.Times     // in microseconds
 	syncTimes    *stats.Times     // in microseconds
@@ -136,6 +137,19 @@ func (b *Broker) Missed() Missed {
 	return Missed{n.overtaken.Load(), n.skipped.Load()}
 }
 
+// Plain are further counters without a history.
+type Plain struct {
+	Skipped  uint64 // messages that subscriptions have missed
+	Examined uint64 // evaluations of consumers' selectors
+}
+
+// Plain returns the totals since the node's start, of the queues that it has led.
+func (b *Broker) Plain() Plain {
+	n := &b.numbers
+	n.Collect()
+	return Plain{n.passed.Load(), n.examined.Load()}
+}
+
 // look collects all changes and returns the numbers of m.
 func (n *numbers) look(m *stats.Member) stats.Look {
 	n.Collect()
@@ -198,7 +212,7 @@ func (q *Queue) active() {
 	n := &q.vhost.broker.numbers
 	m := q.numbers.Load()
 	if m == nil {
-		if st := q.Collect(); QueueValues(&st) == (stats.Values{}) {
+		if st := q.Collect(); QueueValues(&st) == (stats.Values{}) && st.Counters.Overtaken == 0 {
 			return // nothing to count yet
 		}
 		q.numbers.CompareAndSwap(nil, stats.NewMember(pastOfObject, q.source()))
@@ -216,21 +230,37 @@ func (q *Queue) gone() {
 
 // source returns the function that collects the queue's numbers.
 func (q *Queue) source() source {
-	if !q.IsStream() {
-		return func() {
-			st := q.Collect()
-			q.record(&st)
-		}
+	var before struct {
+		Missed
+		examined uint64
 	}
-	var before Missed
+	var warnedAt int64 // Unix seconds
 	return func() {
 		st, n := q.Collect(), &q.vhost.broker.numbers
 		q.record(&st)
 		now := MissedOf(&st)
-		n.overtaken.Add(now.Overtaken - before.Overtaken)
-		n.skipped.Add(now.Skipped - before.Skipped)
-		before = now
+		n.examined.Add(st.Counters.Examined - before.examined)
+		if overtaken := now.Overtaken - before.Overtaken; q.IsStream() {
+			n.overtaken.Add(overtaken)
+			n.skipped.Add(now.Skipped - before.Skipped)
+		} else if overtaken > 0 && q.Config().Subscribed != nil {
+			n.passed.Add(overtaken)
+			if at := time.Now().Unix(); at-warnedAt >= skipWarningEvery {
+				warnedAt = at
+				q.warnOfSkipping(&st.Subscription)
+			}
+		}
+		before.Missed, before.examined = now, st.Counters.Examined
 	}
+}
+
+// skipWarningEvery is the least time between two warnings about one subscription, in seconds.
+const skipWarningEvery = 60
+
+func (q *Queue) warnOfSkipping(s *queue.SubscriptionStats) {
+	cfg := q.Config()
+	q.vhost.broker.opt.Log.Warn("subscription skips messages that its stream no longer has", "queue", cfg.Name,
+		"vhost", cfg.VHost, "stream", cfg.Subscribed.Stream, "offset", s.Offset, "skipped_total", s.Skipped)
 }
 
 // record records the queue's numbers.

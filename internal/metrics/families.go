@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"slices"
+
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -186,7 +188,7 @@ var groups = []group{
 		{name: "queue_messages_published_total", kind: counter, help: "Messages that came to queues, dead letters too.",
 			node: published, field: stats.Publish},
 	}},
-	{"warren_queue_metrics", queues, append([]family{
+	{"warren_queue_metrics", queues, slices.Concat([]family{
 		{own: true, name: "queue_oldest_message_age_seconds", kind: gauge, scope: noStreams,
 			help: "How long the message has been waiting that waits longest; 0 if none waits.",
 			node: func(l *look) float64 { return age(l.oldest) }, each: func(r *row) float64 { return age(r.oldest) }},
@@ -197,7 +199,7 @@ var groups = []group{
 		{own: true, name: "queue_messages_dead_total", kind: counter,
 			help: "Messages that died in queues, whether they were dead-lettered or dropped.",
 			node: fields(dead...), each: each(dead...)},
-	}, keyAndIDFamilies...)},
+	}, keyAndIDFamilies, progressFamilies)},
 	{"warren_stream_metrics", queues, streamFamilies},
 	{"warren_stream_consumer_metrics", readers, readerFamilies},
 	{"exchange_metrics", exchanges, []family{

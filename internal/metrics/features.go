@@ -23,7 +23,7 @@ func usesOf(q *broker.Queue, st *queue.Stats) uses {
 }
 
 // valueIf returns n, or no value if has is false.
-func valueIf[T int | int64](has bool, n T) float64 {
+func valueIf[T int | int64 | uint64](has bool, n T) float64 {
 	if !has {
 		return math.NaN()
 	}

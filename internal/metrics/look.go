@@ -17,6 +17,7 @@ type look struct {
 	stream    stats.Values // the part that is
 	types     [queue.Types]stats.Look
 	missed    broker.Missed
+	plain     broker.Plain
 	resources broker.Resources
 	process   process.Usage
 	log       store.Stats
@@ -29,7 +30,7 @@ type look struct {
 
 func (h *Handler) look() *look {
 	b := h.opt.Broker
-	l := &look{node: b.Numbers(), missed: b.Missed(), resources: b.Alarms.Resources(),
+	l := &look{node: b.Numbers(), missed: b.Missed(), plain: b.Plain(), resources: b.Alarms.Resources(),
 		process: process.Read(), uptime: time.Since(process.Started)}
 	for t := range l.types {
 		l.types[t] = b.NumbersOfType(queue.Type(t))

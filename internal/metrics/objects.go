@@ -25,6 +25,7 @@ type row struct {
 	position broker.Position // of a stream's consumer
 
 	uses
+	progress
 }
 
 // A matrix contains the values of several families for many objects. The text is ordered by family, but each object is
@@ -159,6 +160,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 					r.persistent, r.persistentBytes = q.Persistent()
 					r.uses = usesOf(q, &st)
 				}
+				r.progress = progressOf(q, &st)
 				if st.Consumers > 0 {
 					l := q.NumbersOf(&st)
 					r.capacity = broker.Capacity(&l, &st)
