@@ -19,6 +19,8 @@ var listVerbs = []verb{
 		more: `
 Only streams have segments, offsets, retained_bytes, and retained_seconds, the age of the oldest message.
 Only queues with order by key have message_group, keys_in_use and messages_held_back.
+Only subscriptions have stream, offset, lag, skipped and selector; a stream has their number in subscriptions.
+Only queues with keep-acked have messages_kept and message_bytes_kept.
 
     $ mqctl list_queues name messages_ready consumers --vhost shop`,
 		flags: []cli.Flag{
@@ -87,7 +89,8 @@ var queueColumns = append(members(`
 	messages_ready_ram messages_unacknowledged_ram messages_ram messages_persistent message_bytes message_bytes_ready
 	message_bytes_unacknowledged message_bytes_ram message_bytes_persistent head_message_timestamp
 	consumers consumer_utilisation consumer_capacity exclusive_consumer_tag memory leader members online waits_for
-	keys_in_use messages_held_back deduplication_ids deduplication_producers`),
+	keys_in_use messages_held_back deduplication_ids deduplication_producers
+	messages_kept message_bytes_kept selector_evaluations subscriptions`),
 	column{"arguments", table("arguments")},
 	column{"pid", func(o object) any { return pid(o, "queue", text(o, "vhost")+"\x00"+text(o, "name"), 0) }},
 	column{"owner_pid", func(o object) any { return connectionPID(o, text(o, "owner_pid_details.name")) }},
@@ -104,6 +107,11 @@ var queueColumns = append(members(`
 	column{"next_offset", from("stream.next_offset")},
 	column{"retained_bytes", from("stream.bytes")},
 	column{"retained_seconds", retainedSeconds},
+	column{"stream", from("subscription.stream")},
+	column{"offset", from("subscription.offset")},
+	column{"lag", from("subscription.lag")},
+	column{"skipped", from("subscription.skipped")},
+	column{"selector", from("subscription.selector")},
 )
 
 var exchangeColumns = append(members(`
@@ -257,4 +265,6 @@ var queueMembers = map[string]string{
 	"first_offset": "stream", "last_offset": "stream", "next_offset": "stream",
 	"retained_bytes": "stream", "retained_seconds": "stream",
 	"message_group": "message_group.key", "duplicates": "message_stats.duplicates",
+	"stream": "subscription", "offset": "subscription", "lag": "subscription", "skipped": "subscription",
+	"selector": "subscription",
 }

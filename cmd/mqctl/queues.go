@@ -24,6 +24,7 @@ Unacknowledged messages stay. With --selector only the matching messages are del
 		flags: []cli.Flag{selectorFlag},
 		run:   purgeQueue},
 	{name: "delete_queue", tools: ctl, group: "Queues", args: "<queue>", about: "Deletes a queue with its messages",
+		more: "The subscriptions of a stream are deleted with it. For --if-unused each of them is a consumer.",
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "if-empty", Aliases: []string{"e"}, Usage: "only if it has no ready messages"},
 			&cli.BoolFlag{Name: "if-unused", Aliases: []string{"u"}, Usage: "only if it has no consumer"},
@@ -126,6 +127,9 @@ func deleteQueue(c *call) error {
 		ready = "0"
 	}
 	c.say("Queue was successfully deleted with %s ready messages", ready)
+	if n := number(q["subscriptions"]); n > 0 {
+		c.say("Deleted with the stream: %s", counted(n, "subscription"))
+	}
 	return nil
 }
 

@@ -8,7 +8,7 @@ import (
 
 var streamVerbs = []verb{
 	{name: "stream_status", tools: diagnostics | queues | streams, group: "Cluster", args: "<queue>",
-		about: "Shows a stream's replicas, its retained messages, and the lag of its consumers",
+		about: "Shows a stream's replicas, its retained messages, and the lag of its consumers and subscriptions",
 		more: `
 The offset of a replica is that of its last message, -1 if it has had none. With --formatter json, csv or erlang only
 the replicas are printed; list_queues and list_consumers have the other figures.`,
@@ -51,6 +51,14 @@ func streamStatus(c *call) error {
 	}
 	slices.Sort(consumers)
 	p.items("", consumers)
+	if q["subscriptions"] != nil {
+		lines, err := c.subscriptionLines(c.args[0])
+		if err != nil {
+			return err
+		}
+		p.heading("Subscriptions")
+		p.items("", lines)
+	}
 	_, err = fmt.Fprint(c.out, "\n", p)
 	return err
 }

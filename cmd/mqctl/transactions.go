@@ -53,14 +53,19 @@ func countFlag(what string) cli.Flag {
 	return &cli.IntFlag{Name: "count", Value: 1000, Usage: "list at most `N` " + what + ", up to 10000"}
 }
 
-// listFirst is like listOf, for a list that --count limits. A missing queue or vhost is an error.
+// listFirst is like listExisting, for a list that --count limits.
 func (c *call) listFirst(title, where string) error {
+	return c.listExisting(title, fmt.Sprintf("%s?count=%d", where, c.flags.Int("count")))
+}
+
+// listExisting is like listOf, but a missing queue or vhost is an error.
+func (c *call) listExisting(title, where string) error {
 	columns, err := c.choose()
 	if err != nil {
 		return err
 	}
 	c.say("%s", title)
-	objects, err := get[[]object](c, fmt.Sprintf("%s?count=%d", where, c.flags.Int("count")))
+	objects, err := get[[]object](c, where)
 	if err != nil {
 		return notFound(err)
 	}

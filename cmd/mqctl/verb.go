@@ -59,7 +59,7 @@ func verbs(program string) []verb {
 	all := slices.Concat(nodeVerbs, userVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs, linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
-		streamClientVerbs, seeingVerbs, traceVerbs, transactionVerbs, objectVerbs)
+		streamClientVerbs, seeingVerbs, traceVerbs, transactionVerbs, rewindVerbs, objectVerbs)
 	as, ok := tools[program]
 	if !ok {
 		return all

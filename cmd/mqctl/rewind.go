@@ -1,0 +1,90 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/warrenmq/warren/internal/mgmt/client"
+)
+
+var rewindVerbs = []verb{
+	{name: "rewind_queue", tools: ctl | queues, group: "Queues", args: "<queue>",
+		about: "Makes acknowledged messages come again, in a subscription or a queue with keep-acked",
+		more: `
+Consumers may stay attached. In a subscription an offset is one of its stream; in another queue it counts the kept
+messages from 0. A negative offset counts from the end: -1 is the newest message.
+
+    $ mqctl rewind_queue billing --to 20m --dry-run
+    $ mqctl rewind_queue billing --to 2026-12-25T14:00:00Z`,
+		flags: []cli.Flag{
+			&cli.StringFlag{Name: "to", Usage: "`PLACE`: first, an offset, a time as in RFC 3339, or an age like 20m"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only count the messages that would come again"},
+		},
+		run: rewindQueue},
+	{name: "list_selectors", tools: ctl | diagnostics, group: "Queues", args: "<queue> [<column>] ...",
+		about:   "Lists the selectors of a queue's consumers, with their cost",
+		columns: members(selectorUsual), usual: selectorUsual,
+		more: `
+A selector has looked at some messages (examined), has found some that wait for its consumers (matches), and has yet to
+look at others (unexamined). The consumers of a stream are not listed: see list_consumers.`,
+		run: func(c *call) error {
+			queue := c.args[0]
+			c.args = c.args[1:]
+			return c.listExisting(fmt.Sprintf("Listing selectors of queue '%s' in vhost '%s' ...", queue, c.vhost),
+				path("queues", c.vhost, queue, "selectors"))
+		}},
+}
+
+const selectorUsual = "selector consumers examined matches unexamined"
+
+func rewindQueue(c *call) error {
+	name, to, dry := c.args[0], c.flags.String("to"), c.flags.Bool("dry-run")
+	if to == "" {
+		return c.badArguments(exitUsage, "--to is missing: first, an offset, a time or an age")
+	}
+	come := "would come"
+	if !dry {
+		c.say("Rewinding queue '%s' in vhost '%s' ...", name, c.vhost)
+		come = "will come"
+	}
+	var did object
+	err := c.api.Post(c, path("queues", c.vhost, name, "rewind"), object{"to": to, "dry_run": dry}, &did)
+	if r := client.Refused(err); r == http.StatusNotFound && err.Error() == "Not Found" {
+		return failed(exitData, "no queue '%s' in vhost '%s'", name, c.vhost)
+	} else if r == http.StatusBadRequest {
+		return failed(exitData, "%v", err)
+	} else if err != nil {
+		return err
+	}
+	sentence := fmt.Sprintf("%s %s again", counted(number(did["messages"]), "message"), come)
+	if offset := did["offset"]; offset != nil {
+		sentence += fmt.Sprintf(", from offset %v on", offset)
+	}
+	if gone := number(did["gone"]); gone > 0 {
+		sentence += fmt.Sprintf("; the stream no longer has the %s before that", counted(gone, "message"))
+	}
+	return c.answer(sentence, did)
+}
+
+// counted returns a number with a noun, in the plural if necessary.
+func counted(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// subscriptionLines describes the subscriptions of a stream.
+func (c *call) subscriptionLines(stream string) (lines []string, err error) {
+	all, err := get[[]object](c, path("queues", c.vhost, stream, "subscriptions")+"?columns=name,subscription")
+	for _, q := range all {
+		place := "its leader does not answer"
+		if s, _ := q["subscription"].(object); s["offset"] != nil {
+			place = fmt.Sprintf("offset: %v, lag: %v, skipped: %v", s["offset"], s["lag"], s["skipped"])
+		}
+		lines = append(lines, fmt.Sprintf("Name: %v, %s", q["name"], place))
+	}
+	return lines, err
+}
