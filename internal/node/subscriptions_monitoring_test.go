@@ -42,9 +42,9 @@ func TestMetricsOfSubscriptions(t *testing.T) {
 
 	var rewound struct{ Offset, Gone int }
 	op := operator(t, n)
-	must(t, op.Post(t.Context(), "/queues/%2F/sub/rewind", map[string]any{"to": 0}, &rewound))
-	if rewound.Offset != 3 || rewound.Gone != 3 {
-		t.Errorf("a rewind to offset 0 answers %+v", rewound)
+	must(t, op.Post(t.Context(), "/queues/%2F/sub/rewind", map[string]any{"to": 1}, &rewound))
+	if rewound.Offset != 3 || rewound.Gone != 2 {
+		t.Errorf("a rewind to offset 1 answers %+v", rewound)
 	}
 	var log strings.Builder
 	must(t, op.Get(t.Context(), "/warren/log", &log))

@@ -5,7 +5,7 @@ import { count, exchange, value } from './format.js';
 import { layout } from './layout.js';
 import { t } from './text.js';
 
-export const kinds = () => ({ binding: t('binding'), alternate: t('alternate exchange'), 'dead-letter': t('dead letters'), federation: t('federation'), shovel: t('shovel') });
+export const kinds = () => ({ binding: t('binding'), alternate: t('alternate exchange'), 'dead-letter': t('dead letters'), federation: t('federation'), shovel: t('shovel'), subscription: t('subscription') });
 
 // headersOf formats the arguments of a binding: those for a headers exchange as a=1 & b=2, a selector as [a > 1].
 export function headersOf({ 'x-match': match = 'all', 'x-selector': selector, ...rest }) {

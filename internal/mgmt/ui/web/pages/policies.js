@@ -13,8 +13,8 @@ const kinds = () => [['all', t('queues and exchanges')], ['queues', t('queues')]
 
 // example returns settings for the kind of objects that a policy is for.
 const example = (where, to) => (to !== 'streams' ? '{"max-length": 100000, "message-ttl": 3600000, "dead-letter-exchange": "dead"' +
-  (where === 'policies' ? ', "message-group": "order-id", "group-in-flight": 1, "group-retry": "hold"}' : '}')
-  : where === 'policies' ? '{"max-age": "7D", "max-length-bytes": 20000000000, "stream-max-segment-size-bytes": 100000000}' : '{"max-length-bytes": 20000000000}');
+  (where === 'policies' ? ', "message-group": "order-id", "group-in-flight": 1, "group-retry": "hold", "keep-acked": "24h"}' : '}')
+  : where === 'policies' ? '{"max-age": "7D", "max-length-bytes": 20000000000, "stream-max-segment-size-bytes": 100000000, "subscription-hold-bytes": 50000000000}' : '{"max-length-bytes": 20000000000}');
 
 export function Policies() {
   const vhosts = usePoll('vhosts?columns=name', 60).data, free = usePoll('overview?columns=is_op_policy_updating_enabled', 60).data?.is_op_policy_updating_enabled;

@@ -11,6 +11,7 @@ import { to } from '../route.js';
 import { may, useShared } from '../state.js';
 import { StreamSections } from '../streamclients.js';
 import { extent } from '../streams.js';
+import { Selectors, Source, Subscriptions, progress, rewind, selectorColumn, selectorOf } from '../subscriptions.js';
 import { said, t } from '../text.js';
 import { transfer } from '../transfer.js';
 import { features, queueState } from './queues.js';
@@ -27,14 +28,17 @@ export function Queue({ vhost, name }) {
   const { data: bindings } = usePoll(own + '/bindings', 15);
   const { data: rules } = usePoll(path`warren/explain/queues/${vhost}/${name}`, 15);
   const gone = error?.status === 404, stream = q?.type === 'stream';
+  const sub = q?.subscription, keeps = q?.messages_kept != null, selects = q?.consumer_details?.some(selectorOf);
+  const graph = html`<a href=${toGraph(vhost, 'queue', name)}>${t('Topology')}</a>`;
   const m = q?.message_stats, at = times(q?.messages_details), now = n => (q ? m?.[n + '_details']?.rate ?? 0 : null);
   const line = (label, colour, n) => ({ label, colour, values: rates(m?.[n + '_details']) });
   return html`
     <${Page} title=${name} kind=${q && !gone && html`${queueState(q)} ${features(q)}`}
       path=${html`<a href="#/queues">${t('Queues')}</a> › <a href=${'#/queues?vhost=' + encodeURIComponent(vhost)}><bdi>${vhost}</bdi></a>`}
       actions=${q && !gone && html`
-        <${Button} onClick=${() => publish({ vhost, exchange: '', key: name, fixed: true })}>${t('Publish')}<//>
+        ${!sub && html`<${Button} onClick=${() => publish({ vhost, exchange: '', key: name, fixed: true })}>${t('Publish')}<//>`}
         <${Button} onClick=${() => { location.hash = to('queues', vhost, name, 'messages'); }}>${t('Messages')}<//>
+        ${(sub || keeps) && html`<${Button} onClick=${() => rewind(q)}>${t('Rewind …')}<//>`}
         ${stream ? html`<${Button} onClick=${() => transfer({ vhost, name, stream, what: {} })}>${t('Copy a range …')}<//>`
           : html`<${Button} danger onClick=${() => purge(q)}>${t('Purge')}<//>`}
         <${Button} danger onClick=${() => remove(q)}>${t('Delete')}<//>`}>
@@ -42,6 +46,7 @@ export function Queue({ vhost, name }) {
       <${Trouble} error=${error?.status ? error : null} />
       ${q?.waits_for && html`<p class="trouble" role="alert">${t('It waits for {nodes}: no node that runs has all of its messages.', { nodes: q.waits_for.join(', ') })}</p>`}
       ${q?.stream?.skipped > 0 && html`<p class="trouble" role="alert">${t('Consumers have skipped {n} messages that no node can read. The log has their offsets.', { n: count(q.stream.skipped) })}</p>`}
+      ${sub?.skipped > 0 && html`<p class="trouble" role="alert">${t('It has skipped {n} messages that its stream no longer had.', { n: count(sub.skipped) })}</p>`}
       <${Figures} items=${[
         ...(stream ? extent(q) : [
           [t('Ready'), count(q?.messages_ready)],
@@ -49,11 +54,15 @@ export function Queue({ vhost, name }) {
           [t('Size'), bytes(q?.message_bytes)],
           [t('Waits for'), q?.oldest_message_age == null ? '–' : length(q.oldest_message_age)],
         ]),
-        [t('Published'), rate(now('publish')), { unit: t('/s') }],
+        ...(sub ? progress(sub) : []),
+        keeps && [t('Kept'), count(q.messages_kept)],
+        keeps && [t('Size of those kept'), bytes(q.message_bytes_kept)],
+        !sub && [t('Published'), rate(now('publish')), { unit: t('/s') }],
         [t('Delivered'), rate(now('deliver_get')), { unit: t('/s') }],
         !stream && [t('Acknowledged'), rate(now('ack')), { unit: t('/s') }],
         [t('Consumers'), count(q?.consumers)],
         !stream && [t('Capacity'), q?.consumers ? Math.round(q.consumer_capacity * 100) + ' %' : '–'],
+        q?.selector_evaluations && [t('Examined by selectors'), count(q.selector_evaluations)],
         q?.message_group && [t('Keys in use'), count(q.keys_in_use)],
         q?.message_group && [t('Held back'), count(q.messages_held_back)],
         q?.deduplication_ids != null && [t('Known ids'), count(q.deduplication_ids)],
@@ -64,14 +73,15 @@ export function Queue({ vhost, name }) {
       <div class="charts">
         ${stream ? html`<${Chart} key="stream" title=${t('Messages')} at=${at} lines=${[{ label: t('Retained'), colour: 'blue', values: levels(q.messages_details) }]} />`
           : html`<${Chart} title=${t('Backlog')} at=${at} lines=${[{ label: t('Ready'), colour: 'blue', values: levels(q?.messages_ready_details) }, { label: t('Unacknowledged'), colour: 'amber', values: levels(q?.messages_unacknowledged_details) }]} />`}
-        <${Chart} title=${t('Messages per second')} at=${at} lines=${[line(t('Published'), 'blue', 'publish'), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack'), line(t('Redelivered'), 'pink', 'redeliver')]} />
+        <${Chart} key=${sub ? 'out' : 'in and out'} title=${t('Messages per second')} at=${at} lines=${[...(sub ? [] : [line(t('Published'), 'blue', 'publish')]), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack'), line(t('Redelivered'), 'pink', 'redeliver')]} />
       </div>
       <${Section} title=${t('Consumers')} hint=${q?.stream?.overtaken > 0 && t('Retention has overtaken consumers: {n}', { n: count(q.stream.overtaken) })}>
         <${Table} label=${t('Consumers')} rows=${q && (q.consumer_details || [])} id=${c => source(c) + '\n' + c.consumer_tag}
-          empty=${stream ? t('Nobody reads this stream.') : q?.messages ? t('Nobody takes messages from this queue. They wait until a consumer comes.') : t('Nobody takes messages from this queue.')} columns=${[
+          empty=${q?.subscriptions ? t('Only its subscriptions read this stream.') : stream ? t('Nobody reads this stream.') : q?.messages ? t('Nobody takes messages from this queue. They wait until a consumer comes.') : t('Nobody takes messages from this queue.')} columns=${[
           { name: 'tag', label: t('Tag'), get: c => html`<bdi class="name" title=${c.consumer_tag}>${c.consumer_tag}</bdi>` },
           { name: 'channel', label: stream ? t('Channel or connection') : t('Channel'), get: c => html`<${Name} href=${to(c.channel_details.number ? 'channels' : 'connections', source(c))}>${source(c)}<//>` },
           { name: 'user', label: t('User'), width: 120, narrow: false, get: c => html`<bdi class="name" title=${c.channel_details.user}>${c.channel_details.user}</bdi>` },
+          ...(selects ? [selectorColumn()] : []),
           { name: 'prefetch', label: t('Prefetch'), num: true, width: 76, get: c => (c.prefetch_count ? count(c.prefetch_count) : stream ? '–' : t('no limit')) },
           ...(stream ? [
             { name: 'offset', label: t('Offset'), num: true, width: 120, narrow: false, get: c => (waits(c) ? '–' : count(c.offset)) },
@@ -82,12 +92,15 @@ export function Queue({ vhost, name }) {
           ]),
         ]} />
       <//>
+      ${selects && !stream && html`<${Selectors} own=${own} />`}
+      ${q?.subscriptions && html`<${Subscriptions} own=${own} />`}
       ${q?.message_group && html`<${HeldKeys} q=${q} own=${own} />`}
       ${stream && html`<${StreamSections} q=${q} />`}
       ${q?.members?.length > 1 && html`<${Mirrors} q=${q} own=${own} />`}
-      <${Section} title=${t('Bindings')} hint=${t('Where its messages come from')} actions=${html`<a href=${toGraph(vhost, 'queue', name)}>${t('Topology')}</a> <${Button} onClick=${() => bind({ vhost, to: name, kind: 'q' })}>${t('Bind')}<//>`}>
+      ${sub ? html`<${Source} q=${q} actions=${graph} />` : html`
+      <${Section} title=${t('Bindings')} hint=${t('Where its messages come from')} actions=${html`${graph} <${Button} onClick=${() => bind({ vhost, to: name, kind: 'q' })}>${t('Bind')}<//>`}>
         <${Bindings} all=${bindings} from />
-      <//>
+      <//>`}
       <${Section} title=${t('Settings in force')} hint=${t('From its arguments and the policies that match it')}>
         <${Rules} rules=${rules} />
       <//>`}
@@ -143,7 +156,8 @@ function Mirrors({ q, own }) {
 function purge(q) {
   ask({
     title: t('Purge {name}', q), danger: true, action: t('Purge'), done: t('Purged.'),
-    text: t('Drops the {n} messages that are ready, for good. Those that consumers have stay with them.', { n: count(q.messages_ready) }),
+    text: q.subscription ? t('Passes over the {n} messages that are ready. They stay in the stream.', { n: count(q.messages_ready) })
+      : t('Drops the {n} messages that are ready, for good. Those that consumers have stay with them.', { n: count(q.messages_ready) }),
     fields: q.messages_ready ? [selecting(), confirmed(q.name)] : [],
     run: v => (v.selector ? purgeMatching(q, v.selector) : call('DELETE', path`queues/${q.vhost}/${q.name}/contents`)),
   });
@@ -166,10 +180,16 @@ async function purgeMatching(q, selector) {
 }
 
 function remove(q) {
+  const what = q.subscription ? t('Deletes the subscription and its progress. The messages stay in the stream.')
+    : q.messages ? t('Deletes the queue, its bindings and its {n} messages, for good.', { n: count(q.messages) }) : t('Deletes the queue, which is empty, and its bindings.');
   ask({
     title: t('Delete {name}', q), danger: true, action: t('Delete'), done: t('Deleted.'),
-    text: q.messages ? t('Deletes the queue, its bindings and its {n} messages, for good.', { n: count(q.messages) }) : t('Deletes the queue, which is empty, and its bindings.'),
-    fields: q.messages ? [confirmed(q.name)] : [],
+    text: [
+      what,
+      q.subscriptions && t('Its subscriptions are deleted with it: {n}.', { n: count(q.subscriptions) }),
+      q.messages_kept && t('The acknowledged messages that it keeps are deleted too: {n}.', { n: count(q.messages_kept) }),
+    ].filter(Boolean).join(' '),
+    fields: q.messages || q.subscriptions || q.messages_kept ? [confirmed(q.name)] : [],
     run: () => call('DELETE', path`queues/${q.vhost}/${q.name}` + (q.messages ? '' : '?if-empty=true')), leads: () => '#/queues',
   });
 }
