@@ -225,6 +225,10 @@ func (q *Queue) active() {
 func (q *Queue) gone() {
 	if m := q.numbers.Load(); m != nil {
 		q.vhost.broker.numbers.Gone(m)
+		// A subscription that goes with its stream still has messages and consumers, which must leave the totals.
+		st := q.Look()
+		st.Away = true
+		q.record(&st)
 	}
 }
 

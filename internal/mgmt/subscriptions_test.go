@@ -25,8 +25,12 @@ func TestSubscriptions(t *testing.T) {
 		}
 		rewinds(t, h)
 		showsSelectors(t, h)
+		h[1].must(201, "PUT", "/api/queues/%2F/idle", `{"arguments":{"x-subscribe":"log","x-stream-offset":"first"}}`)
 		h[2].must(204, "DELETE", "/api/queues/%2F/log", "")
 		agree(t, h[:], map[string]string{"/api/queues?columns=name": `[{"name":"kept"}]`})
+		agree(t, h[:], map[string]string{
+			"/api/overview?columns=queue_totals.messages": `{"queue_totals":{"messages":5}}`,
+		})
 	}
 	t.Run("one", func(t *testing.T) {
 		h := start(t, nil)

@@ -55,5 +55,6 @@ func TestMetricsOfSubscriptions(t *testing.T) {
 		_, err = c.QueueDelete(name, false, false, false)
 		must(t, err)
 	}
-	awaitMetrics(t, n, "/metrics", append(totals, "warren_subscription_offset_lag 0")...)
+	awaitMetrics(t, n, "/metrics", append(totals, "warren_subscription_offset_lag 0",
+		"rabbitmq_queue_messages_ready 0")...)
 }
