@@ -29,7 +29,26 @@ type Ruling struct {
 // ExplainQueue explains the settings of q.
 func (v *VHost) ExplainQueue(q *Queue) Explanation {
 	cfg := q.Config()
-	return v.explain(cfg.Name, kind(cfg), cfg.Args)
+	e := v.explain(cfg.Name, kind(cfg), cfg.Args)
+	if cfg.Subscribed != nil {
+		e.forSubscription()
+	}
+	return e
+}
+
+// forSubscription takes the values from the keys that the function settings ignores for a subscription.
+func (e *Explanation) forSubscription() {
+	refuses := slices.ContainsFunc(e.Keys, func(r Ruling) bool { return r.Key == "overflow" && r.Value != "drop-head" })
+	for i := range e.Keys {
+		switch r := &e.Keys[i]; strings.TrimPrefix(r.Key, "x-") {
+		case "keep-acked", "expire-anywhere", "message-deduplication", "cache-size", "cache-ttl":
+			r.Value, r.Why = nil, "a subscription has no messages of its own"
+		case "overflow", "max-length", "max-length-bytes":
+			if refuses {
+				r.Value, r.Why = nil, "a subscription cannot refuse messages"
+			}
+		}
+	}
 }
 
 // ExplainExchange explains the settings of the exchange called name, declared with args.

@@ -169,6 +169,24 @@ func TestRightsToSubscriptions(t *testing.T) {
 	}
 }
 
+// TestExplainSubscription checks that the keys of a policy that a subscription ignores are not shown as in force.
+func TestExplainSubscription(t *testing.T) {
+	h := start(t, nil)
+	h.must(201, "PUT", "/api/queues/%2F/log", `{"durable":true,"arguments":{"x-queue-type":"stream"}}`)
+	h.must(201, "PUT", "/api/queues/%2F/sub", `{"arguments":{"x-subscribe":"log"}}`)
+	for overflow, want := range map[string]string{
+		"drop-head":      `[{"value":null},{"value":9},{"value":"drop-head"},{"value":"log"}]`,
+		"reject-publish": `[{"value":null},{"value":null},{"value":null},{"value":"log"}]`,
+	} {
+		h.do("PUT", "/api/policies/%2F/p",
+			`{"pattern":"sub","definition":{"keep-acked":"1h","max-length":9,"overflow":"`+overflow+`"}}`)
+		got := h.must(200, "GET", "/api/warren/explain/queues/%2F/sub?columns=settings.value", "").body
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", overflow, got, want)
+		}
+	}
+}
+
 // TestDefinitionsOfSubscriptions imports subscriptions that come before their stream, or have none.
 func TestDefinitionsOfSubscriptions(t *testing.T) {
 	h := start(t, nil)

@@ -16,6 +16,8 @@ const broker = {
   'the policy is within what the operator policy allows': '策略在运维策略允许的范围内',
   'the operator policy limits the policy': '运维策略限制了策略',
   'it was declared so': '声明时如此设定',
+  'a subscription has no messages of its own': '订阅没有自己的消息',
+  'a subscription cannot refuse messages': '订阅无法拒收消息',
   'of a limit that is set twice the lower one counts': '限制设定了两次时，取较低者',
   'an argument goes before a policy': '参数优先于策略',
   'for a stream a policy goes before an argument': '对于流，策略优先于参数',
