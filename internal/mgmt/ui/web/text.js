@@ -762,7 +762,6 @@ const chinese = {
   'awaits the decision': '等待事务决定',
   'checked for duplicates': '检查是否重复',
   'Messages from its oldest unacknowledged one to the end of the stream': '从其最早的未确认消息到流末尾的消息数',
-  'Selector': '选择器',
   'Selectors': '选择器',
   'Skipped': '已跳过',
   'Subscription': '订阅',
