@@ -27,8 +27,8 @@ func (q *Queue) KeepsAcked() bool {
 		sourcesOf(cfg, q.Effective().Definition).value("keep-acked") != nil
 }
 
-// Selector returns the selector of a subscription as it was declared; "" if there is none.
-func (q *Queue) Selector() string {
+// SelectorText returns the selector of a subscription as it was declared; "" if there is none.
+func (q *Queue) SelectorText() string {
 	v, _ := q.Config().Args.Lookup(selectorArg)
 	text, _ := v.(string)
 	return text

@@ -21,7 +21,7 @@ func putSubscription(e *view.Encoder, q *broker.Queue) {
 		return
 	}
 	e.String("stream", of.Stream)
-	putTag(e, "selector", q.Selector())
+	putTag(e, "selector", q.SelectorText())
 	e.Int("start_offset", int64(of.Start))
 	if s := q.Look().Subscription; s.Known {
 		e.Int("offset", int64(s.Offset))

@@ -67,7 +67,7 @@ func deadLetters(q *exchange.Queue) (x, key string, ok bool) {
 func subscribed(t *exchange.Table) (out []graph.Lead) {
 	for to := range t.Queues() {
 		if q := to.Value.(*broker.Queue); to.Subscription {
-			out = append(out, graph.Lead{By: graph.Subscribed, Key: q.Selector(),
+			out = append(out, graph.Lead{By: graph.Subscribed, Key: q.SelectorText(),
 				From: graph.Object{Kind: graph.Queue, Name: q.Config().Subscribed.Stream},
 				To:   graph.Object{Kind: graph.Queue, Name: to.Name}})
 		}
