@@ -195,7 +195,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 			return sub.errUnattached()
 		}
 		s.shelf.flushSettled()
-		r.From, only = max(r.From, v.first), s.set.Selector
+		r.From, only = min(max(r.From, v.first), v.follower.feed.extent().next), s.set.Selector
 		if back.include(&v.settled, r.From+1); !dry {
 			sub.unsettle(&back)
 		}

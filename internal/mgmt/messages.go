@@ -39,6 +39,9 @@ func (r *request) publish() error {
 	case errors.As(err, &refused):
 		return badRequest("%d %s", refused.Code, refused.ReplyText())
 	case errors.Is(err, broker.ErrQueueFull):
+		if q, ok := r.access().VHost.Table().Queue(key); ok && exchange == "" && q.Subscription {
+			return badRequest("rejected Queue '%s' is a subscription: publish to its stream instead.", key)
+		}
 		return badRequest("rejected Unable to publish message. Check queue limits.")
 	case err != nil:
 		return err
