@@ -319,8 +319,8 @@ func (s *subSim) checkGroup(g *subGroup, st queue.Stats, e queue.Extent) {
 
 func (m *subMessage) String() string { return fmt.Sprintf("%d (offset %d)", m.number, m.offset) }
 
-// checkOrder checks that no message came before its key's previous one was acknowledged. That cannot be required if some
-// were skipped: a client may have had the previous one then.
+// checkOrder checks that no message came before its key's previous one was acknowledged. That cannot be required if
+// some were skipped: a client may have had the previous one then.
 func (s *subSim) checkOrder(g *subGroup, skipped bool) {
 	list := slices.DeleteFunc(slices.Clone(s.messages), func(m *subMessage) bool { return g.fate(m).came == 0 })
 	slices.SortFunc(list, func(a, b *subMessage) int { return int(a.offset) - int(b.offset) })
