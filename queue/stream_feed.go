@@ -64,20 +64,25 @@ func (q *Queue) follow(subscription *Queue) *follower {
 	return f
 }
 
-// prime makes the feed of f cover all messages that were confirmed so far. It waits for the serving node.
-func (q *Queue) prime(f *follower) error {
+// prime makes the feed of f cover all messages that were confirmed so far. It waits for the serving node. Without
+// that node sure is false: a copy may not know that its last chunks are committed. It has to reach the offset seen
+// then.
+func (q *Queue) prime(f *follower, seen uint64) (sure bool, err error) {
 	stats, _, err := q.survey(true)
 	if err != nil {
-		return err
+		return false, err
+	}
+	if stats.Away && stats.Stream.Next < seen {
+		return false, errMissing
 	}
 	st, e := q.stream(), &stats.Stream
 	if !q.do(inTurn, func(int64) {
 		st.advance(e.LastChunk, e.Next)
 		f.feed.show(e, st.source())
 	}) {
-		return q.errGone()
+		return false, q.errGone()
 	}
-	return nil
+	return !stats.Away, nil
 }
 
 // leave undoes follow. Any goroutine may call it, any number of times.

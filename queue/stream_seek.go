@@ -216,8 +216,8 @@ func (f finder) seek(e *Extent, s Start) (cursor, error) {
 const surveyPatience = time.Second
 
 // survey returns a stream's statistics, and a finder for its chunks. They come from the serving node, so that they
-// cover all confirmed messages. If that node does not answer, they come from this node's copy; with toEnd only if that
-// is current. The error is for the client.
+// cover all confirmed messages. If that node does not answer, they come from this node's copy, and have Away set; with
+// toEnd only if that is current. The error is for the client.
 func (q *Queue) survey(toEnd bool) (stats Stats, f finder, err error) {
 	st, copied := q.stream(), false
 	var last uint64
@@ -254,6 +254,7 @@ func (q *Queue) survey(toEnd bool) (stats Stats, f finder, err error) {
 	}
 	oldest, newest, tail, err := f.ends(last)
 	stats = Stats{Stream: extentOf(oldest.label, newest.label, last, tail, newest.End()), Consumers: q.Look().Consumers}
+	stats.Away = true
 	stats.Ready, stats.ReadyBytes = int(stats.Stream.Next-stats.Stream.First), stats.Stream.Bytes
 	return stats, f, q.errUnreadable(err)
 }

@@ -85,12 +85,18 @@ func (sub *subscription) attach() {
 	}
 	f := stream.follow(q)
 	v.follower = f
+	var seen uint64 // offset after the last settled message
+	for _, seen = range v.settled.all() {
+	}
 	go func() { // ends when the stream has answered, or the subscription has left it
 		for ; !f.left.Load(); time.Sleep(rereadAfter * time.Millisecond) {
-			err := stream.prime(f)
+			sure, err := stream.prime(f, seen)
 			q.post(inTurn, func(now int64) {
-				if sub.view == v && v.follower == f {
-					sub.begin(now, err == nil)
+				if sub.view != v || v.follower != f {
+					return
+				}
+				if q.state.incoming.open(); err == nil { // calls wait for the first attempt only
+					sub.begin(now, sure)
 				}
 			}, func() { f.leave() })
 			if err == nil {
@@ -100,12 +106,9 @@ func (sub *subscription) attach() {
 	}()
 }
 
-// begin lets calls proceed after the first attempt to reach the stream, and starts the subscription if ok.
-func (sub *subscription) begin(now int64, ok bool) {
+// begin starts the subscription. sure is as for prime.
+func (sub *subscription) begin(now int64, sure bool) {
 	s, v := &sub.q.state, sub.view
-	if s.incoming.open(); !ok {
-		return
-	}
 	v.attached = true
 	e := v.follower.feed.extent()
 	v.epoch = e.epoch
@@ -113,7 +116,9 @@ func (sub *subscription) begin(now int64, ok bool) {
 		v.settled.remove(e.next+1, lastNumber)
 		v.journal.anew, s.shelf.changed = true, true
 	}
-	v.delivered = min(v.delivered, e.next)
+	if sure { // claims reach beyond the end
+		v.delivered = min(v.delivered, e.next)
+	}
 	s.shelf.seen, s.seq = v.delivered, v.settled.next(1, false)-1
 	s.incoming.entered = s.seq
 	if s.shelf.seen > 0 && s.disk.committed {
