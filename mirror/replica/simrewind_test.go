@@ -32,7 +32,8 @@ func (s *subSim) anyTarget(g *subGroup) (to queue.Target, p promise) {
 	p = promise{}
 	for m, f := range g.fates {
 		within := byOffset && m.offset >= from.offset || !byOffset && !m.sent.Before(from.sent)
-		if within && g.set.KeepAcked != briefly && m.confirmed && f.deliveries > 0 && time.Since(f.touched) > atRest {
+		rests := f.deliveries > 0 && !f.rejected && time.Since(f.touched) > atRest
+		if within && g.set.KeepAcked != briefly && m.confirmed && rests {
 			p[m] = f.deliveries
 		}
 	}

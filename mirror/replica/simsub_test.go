@@ -80,7 +80,8 @@ func (m *subMessage) colour() int { return m.number % 3 }
 type subFate struct {
 	deliveries, unmarked int
 	owed                 int       // deliveries that it must reach, because of rewinds
-	came, acked          int       // clock at the first delivery, and at the first acknowledgement; 0: never
+	came, acked          int       // clock at the first delivery, and at the first acknowledgement or dead letter; 0: never
+	rejected             bool      // its dead letter may be under way, and a rewind leaves it alone then
 	touched              time.Time // of the last delivery or settlement; may be in the future
 }
 
@@ -133,6 +134,9 @@ func newSubSim(c *crowd, counts *subCounts) *subSim {
 	}
 	c.queues[subStream].stream = true
 	for i, g := range s.groups {
+		if g.set.DeadLetter = g != ordered && c.intn(3) == 0; c.intn(3) == 0 {
+			g.set.DeliveryLimit = 1 << 20 // each delivery is counted in the log
+		}
 		g.id = subStream + 1 + mirror.GroupID((i+int(c.seed/2))%len(s.groups))
 		c.queues[g.id] = &simQueue{c: c, id: g.id, onDisk: true}
 	}
@@ -195,6 +199,25 @@ func (s *subSim) fill(f *front) {
 type subOwner struct {
 	repeatOwner
 	s *subSim
+}
+
+// DeadLetter takes a while, and sometimes fails. A letter that arrives counts as an acknowledgement.
+func (o *subOwner) DeadLetter(q *queue.Queue, d *queue.Dropped) {
+	s, c := o.s, o.s.c
+	n, arrived := binary.BigEndian.Uint64(d.Message.AppendBody(nil)), d.Arrived
+	g := s.groups[slices.IndexFunc(s.groups, func(g *subGroup) bool { return g.name == q.Config().Name })]
+	time.AfterFunc(time.Duration(1+c.intn(300))*time.Millisecond, func() {
+		c.mu.Lock()
+		ok := !o.f.p.dead.Load() && (c.calm || c.intn(5) > 0)
+		if f := g.fate(s.messages[n]); ok && f.acked == 0 {
+			s.clock++
+			f.acked = s.clock
+		}
+		c.mu.Unlock()
+		if arrived != nil {
+			arrived(ok)
+		}
+	})
 }
 
 func (*subOwner) Skipped(*queue.Queue, uint64, uint64) {}

@@ -90,7 +90,7 @@ func (cl *subClient) consume(g *subGroup, selector string) {
 	}
 }
 
-// A subTaker is a consumer that acknowledges most deliveries, and requeues the others.
+// A subTaker is a consumer that acknowledges most deliveries, and requeues or rejects the others.
 type subTaker struct {
 	taker // for the methods that do nothing
 	*subClient
@@ -162,12 +162,14 @@ func (t *subTaker) settle(f *subFate, h queue.Handle, ack bool) {
 	if s.clock++; ack && !gone && f.acked == 0 {
 		f.acked = s.clock
 	}
+	requeue := ack || !t.g.set.DeadLetter || s.c.intn(2) == 0
+	f.rejected = f.rejected || !requeue
 	s.c.mu.Unlock()
 	switch q := t.f.queues[t.g.id]; {
 	case gone:
 	case ack:
 		q.Submit([]queue.Event{queue.Ack(h)})
 	default:
-		q.Submit([]queue.Event{queue.Reject(h, true)})
+		q.Submit([]queue.Event{queue.Reject(h, requeue)})
 	}
 }
