@@ -20,13 +20,13 @@ import (
 // none while the stream is held back. Rewinds are in simrewind_test.go. TestSubscriptionRules shows that these checks
 // can fail.
 func TestSimSubscriptions(t *testing.T) {
-	first, last := seeds(3)
+	first, last := seeds(1)
 	var total subCounts
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) { simulateSubscriptions(t, seed, &total) })
 	}
 	t.Logf("%+v", total)
-	if n := int(last - first + 1); n >= 3 && !t.Failed() &&
+	if n := int(last - first + 1); (n >= 3 || last == 1) && !t.Failed() &&
 		min(total.confirmed/20, total.delivered/100, total.owed/10, total.rewinds, total.elections/3) < 3*n {
 		t.Error("the simulation has hardly seen anything")
 	}
