@@ -137,7 +137,8 @@ func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, e
 	}
 	if s.c.intn(2) == 0 {
 		sub := &simSubscriber{r: r}
-		sub.ChunkSubscription = queue.ChunkSubscription{Subscriber: sub, Start: queue.AtOffset(from), Credit: 5 + s.c.intn(20)}
+		sub.ChunkSubscription = queue.ChunkSubscription{Subscriber: sub, Start: queue.AtOffset(from),
+			Credit: 5 + s.c.intn(20)}
 		r.cancel = sub.Unsubscribe
 		return r, q.Subscribe(&sub.ChunkSubscription, started)
 	}

@@ -80,7 +80,7 @@ func (m *subMessage) colour() int { return m.number % 3 }
 type subFate struct {
 	deliveries, unmarked int
 	owed                 int       // deliveries that it must reach, because of rewinds
-	came, acked          int       // clock at the first delivery, and at the first acknowledgement or dead letter; 0: never
+	came, acked          int       // clock at the first delivery, and acknowledgement or dead letter; 0: never
 	rejected             bool      // its dead letter may be under way, and a rewind leaves it alone then
 	touched              time.Time // of the last delivery or settlement; may be in the future
 }
