@@ -15,7 +15,7 @@ var breakRules = flag.Bool("rules", false, "break each rule in the simulations' 
 func TestDeduplicationRules(t *testing.T) {
 	for _, r := range []struct{ rule, file, old, new string }{
 		{"ids are read from the log", "queue/dedup_ledger.go",
-			"s.dedup.replay(now, rec.Body)", "_ = now"},
+			"d.replay(now, body) })", "_ = now })"},
 		{"records are no messages", "queue/cold.go",
 			"s.detachRecords(first)", "_ = first"},
 		{"a repeat waits for its first copy", "queue/dedup.go",
