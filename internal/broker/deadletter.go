@@ -35,14 +35,17 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 		v.broker.opt.Log.Error("message not dead-lettered", "queue", q.Config().Name, "vhost", v.Name, "error", err)
 		return
 	}
-	v.post(d.Settings.DLX, l.Message, l.Key, l.Extra, l.Cycles, w)
+	// A message in a stream is in its subscriptions too, so a cycle may lead through one of them.
+	diedIn := func(q *Queue) bool { return l.Cycles(q.Config().Name) }
+	cycles := func(q *Queue) bool { return diedIn(q) || slices.ContainsFunc(q.Subscriptions(), diedIn) }
+	v.post(d.Settings.DLX, l.Message, l.Key, l.Extra, cycles, w)
 	l.Message.Release(1)
 }
 
 // post routes m and adds it to the inboxes of the resulting queues, except those for which skip returns true. It does
 // not block.
 func (v *VHost) post(
-	name string, m *amqp.Message, key string, extra []string, skip func(queue string) bool, w *arrival,
+	name string, m *amqp.Message, key string, extra []string, skip func(*Queue) bool, w *arrival,
 ) (routed bool) {
 	t := v.Table()
 	x, ok := t.Exchange(name)
@@ -64,7 +67,7 @@ func (v *VHost) post(
 	msg.Deduplicate = w != nil && w.published
 	found := r.Route(t, x, msg, nil)
 	if skip != nil {
-		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(q.Name) })
+		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(q.Value.(*Queue)) })
 	}
 	down := func(q *exchange.Queue) bool { return q.Value.(*Queue).Down() }
 	if w != nil && w.again && slices.ContainsFunc(found, down) {

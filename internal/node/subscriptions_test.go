@@ -91,6 +91,19 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 		c.gets("q", "0", "1")
 		c.gets("other", "1")
 	},
+	"a dead letter does not return to its subscription through the stream": func(c *txClient, _ *mgmt.Client) {
+		x := c.prefix + "dead"
+		c.declare("dead", nil)
+		must(c.t, c.ExchangeDeclare(x, "fanout", true, false, false, false, nil),
+			c.QueueBind(c.prefix+"s", "", x, false, nil), c.QueueBind(c.prefix+"dead", "", x, false, nil))
+		c.subscribe("q", "x-max-length", 0, "x-dead-letter-exchange", x)
+		c.subscribe("other")
+		for n := range 3 {
+			c.fill("s", n)
+			c.gets("dead", fmt.Sprint(n))
+		}
+		c.gets("other", "0", "1", "2")
+	},
 	"deleting the stream cancels the consumers": func(c *txClient, _ *mgmt.Client) {
 		c.subscribe("q")
 		c.fill("s", 0)
