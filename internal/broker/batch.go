@@ -21,9 +21,9 @@ func (x *Batch) add(a Access, o change) bool {
 	return true
 }
 
-// DeclareQueue adds the declaration of a new queue that is not exclusive.
+// DeclareQueue adds the declaration of a new queue that is not exclusive, and begins empty.
 func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
-	if s.Exclusive || a.mayDeclareQueue(s) != nil {
+	if s.Exclusive || mayHaveBacklog(s.Args) || a.mayDeclareQueue(s) != nil {
 		return false
 	}
 	v := a.VHost

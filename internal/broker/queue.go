@@ -70,7 +70,11 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 			return nil, queue.Stats{}, err
 		}
 		if q, err := v.add(wanted, o); q != nil || err != nil {
-			return q, queue.Stats{}, err
+			var st queue.Stats
+			if err == nil && mayHaveBacklog(s.Args) {
+				st, _, _ = q.Touch() // the queue exists, even if it cannot count now
+			}
+			return q, st, err
 		}
 	}
 }

@@ -33,6 +33,13 @@ func streamArg(args amqp.Table) (name string, ok bool) {
 	return name, ok
 }
 
+// mayHaveBacklog reports whether a new queue with these arguments can have messages from the start.
+func mayHaveBacklog(args amqp.Table) bool {
+	_, subscribes := streamArg(args)
+	_, starts := args.Lookup(startArg)
+	return subscribes && starts
+}
+
 func errArgument(cfg *queue.Config, name, reason string) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", name, cfg, reason)
 }

@@ -104,6 +104,12 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 		}
 		c.gets("other", "0", "1", "2")
 	},
+	"the declaration tells the backlog": func(c *txClient, _ *mgmt.Client) {
+		c.fill("s", 0, 1, 2)
+		if q := c.subscribe("q", "x-stream-offset", 1); q.Messages != 2 {
+			c.t.Errorf("declare-ok has %d messages, want 2", q.Messages)
+		}
+	},
 	"deleting the stream cancels the consumers": func(c *txClient, _ *mgmt.Client) {
 		c.subscribe("q")
 		c.fill("s", 0)
