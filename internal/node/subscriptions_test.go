@@ -110,6 +110,14 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 			c.t.Errorf("declare-ok has %d messages, want 2", q.Messages)
 		}
 	},
+	"the stream's deletion is still on its way": func(c *txClient, _ *mgmt.Client) {
+		_, err := c.QueueDelete(c.prefix+"s", false, false, true)
+		must(c.t, err)
+		_, err = c.QueueDeclare(c.prefix+"q", true, false, false, false, client.Table{"x-subscribe": c.prefix + "s"})
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != 404 {
+			c.t.Errorf("got %v, want 404", err)
+		}
+	},
 	"deleting the stream cancels the consumers": func(c *txClient, _ *mgmt.Client) {
 		c.subscribe("q")
 		c.fill("s", 0)
@@ -132,6 +140,7 @@ func TestSubscriptionsOverAMQP(t *testing.T) {
 	for i, n := range two(t) {
 		for k, name := range slices.Sorted(maps.Keys(subscriptionCases)) {
 			t.Run(fmt.Sprint(i, "/", name), func(t *testing.T) {
+				t.Parallel() // a subscription without consumers takes up to a second to see a message
 				c := newTxClient(t, dial(t, n), fmt.Sprint(i, "-", k, "-"))
 				c.declare("s", client.Table{"x-queue-type": "stream"})
 				subscriptionCases[name](c, operator(t, n))
