@@ -99,6 +99,7 @@ var drawn = map[string]string{
 
 	// Tools. They speak the protocol and know nothing of the broker.
 	"amqp/gen":                  "",
+	"examples/patterns":         "",
 	"internal/perf":             "amqp internal/stream/wire",
 	"internal/migrate":          "internal/link internal/mgmt/client",
 	"internal/test/bench":       "amqp internal/perf",

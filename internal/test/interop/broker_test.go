@@ -60,7 +60,7 @@ func TestMain(m *testing.M) {
 	os.RemoveAll(binFolder)
 }
 
-// build compiles warren and mqctl once for all tests, with the race detector if the tests have it.
+// build compiles warren, mqctl and patterns once for all tests, with the race detector if the tests have it.
 var build = sync.OnceValue(func() (err error) {
 	if binFolder, err = os.MkdirTemp("", "interop-bin-"); err != nil {
 		return err
@@ -69,7 +69,7 @@ var build = sync.OnceValue(func() (err error) {
 	if raceDetector() {
 		args = append(args, "-race", "-tags", "checked")
 	}
-	cmd := exec.Command("go", append(args, "./cmd/warren", "./cmd/mqctl")...)
+	cmd := exec.Command("go", append(args, "./cmd/warren", "./cmd/mqctl", "./examples/patterns")...)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)
@@ -77,7 +77,7 @@ var build = sync.OnceValue(func() (err error) {
 	return nil
 })
 
-// built returns the folder with warren and mqctl, which all tests share.
+// built returns the folder with these programs, which all tests share.
 func built(t *testing.T) string {
 	if err := build(); err != nil {
 		t.Fatal(err)
