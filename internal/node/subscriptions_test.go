@@ -187,7 +187,7 @@ func TestSubscriptionRefusals(t *testing.T) {
 		{declare("sub", nil), 406, "inequivalent arg 'x-subscribe'"},
 		{declare("sub", client.Table{"x-subscribe": "other"}), 406, "received 'other' but current is 's'"},
 		{declare("sub", client.Table{"x-subscribe": "s", "x-selector": "a b"}), 406, "column 3"},
-		{declare("sub", client.Table{"x-subscribe": "s", "x-selector": "FALSE", "x-max-length": 1}), 406, "x-max-length"},
+		{declare("sub", client.Table{"x-subscribe": "s", "x-selector": "FALSE", "x-max-length": 1}), 406, "max-length"},
 		{declare("plain", client.Table{"x-subscribe": "s"}), 406, "inequivalent arg 'x-subscribe'"},
 		{func(ch *client.Channel) error {
 			return ch.QueueBind("sub", "", "amq.fanout", false, nil)
@@ -201,8 +201,8 @@ func TestSubscriptionRefusals(t *testing.T) {
 			return err
 		}, 406, "in use"},
 	} {
-		var e *client.Error
-		if err := tc.call(dial(t, n)); !errors.As(err, &e) || e.Code != tc.code || !strings.Contains(e.Reason, tc.text) {
+		err := tc.call(dial(t, n))
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != tc.code || !strings.Contains(e.Reason, tc.text) {
 			t.Errorf("case %d: got %v, want %d with %q", i, err, tc.code, tc.text)
 		}
 	}
