@@ -17,8 +17,7 @@ func runJMS(t *testing.T) {
 	addr, restart := os.Getenv("WARREN_INTEROP_ADDR"), func() {}
 	if addr == "" {
 		const noAPI = "WARREN_MANAGEMENT__TCP__PORT=none"
-		bin, data := t.TempDir(), t.TempDir()
-		build(t, bin, "./cmd/warren")
+		bin, data := built(t), t.TempDir()
 		addr = freeport.Addr()
 		kill := startAt(t, bin, data, addr, noAPI)
 		restart = func() {
