@@ -202,7 +202,8 @@ func TestSubscriptionRefusals(t *testing.T) {
 		}, 406, "in use"},
 	} {
 		err := tc.call(dial(t, n))
-		if e, ok := errors.AsType[*client.Error](err); !ok || e.Code != tc.code || !strings.Contains(e.Reason, tc.text) {
+		e, ok := errors.AsType[*client.Error](err)
+		if !ok || e.Code != tc.code || !strings.Contains(e.Reason, tc.text) {
 			t.Errorf("case %d: got %v, want %d with %q", i, err, tc.code, tc.text)
 		}
 	}
