@@ -55,7 +55,7 @@ type Settings struct {
 	// KeepAcked is how long acknowledged messages stay in the log, for Rewind; 0: not at all. All messages are then
 	// stored like persistent ones. It must be 0 for a subscription, like Overflow, ExpireAnywhere and Dedup.
 	KeepAcked time.Duration
-	Selector  *selector.Selector // of a subscription: it passes the other messages
+	Selector  *selector.Selector // of a subscription: it leaves out the other messages
 
 	// Of the other fields a stream obeys MaxBytes, which limits Extent.Bytes, and Flush.
 	MaxAge       time.Duration // of the messages in a stream; 0: no limit

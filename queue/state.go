@@ -193,7 +193,9 @@ const deliverOverhead = 64
 // pump delivers ready messages to consumers that can take them.
 func (s *state) pump(now int64, out *effects) {
 	s.dirty = false
-	s.trim(out) // requeued messages over a limit are dropped even if a consumer waits, as in RabbitMQ
+	if s.cfg.Subscribed == nil {
+		s.trim(out) // requeued messages over a limit are dropped even if a consumer waits, as in RabbitMQ
+	}
 	var it item
 	for p := s.ready.peek(); p != nil; p = s.ready.peek() {
 		if why := s.spoilt(now, p); why == unselected && !s.consumers.open(s.cfg.SingleActive) {
@@ -439,6 +441,9 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 	for s.dirty || s.retry(now, q) {
 		s.pump(now, out)
 		s.expire(now, out)
+		if s.cfg.Subscribed != nil && !s.disk.barred { // a burst arrives at once, so consumers get their share first
+			s.trim(out)
+		}
 	}
 	s.resend(now, q)
 	if s.disk.n > 0 {

@@ -38,7 +38,7 @@ type SubscriptionStats struct {
 // Lag returns the number of messages from Offset to the end of the stream, including settled ones in between.
 func (s *SubscriptionStats) Lag() uint64 { return s.Next - min(s.Next, s.Offset) }
 
-// unselected is the Reason for passing a message that a subscription's selector excludes. It never dies of that.
+// unselected is the Reason for leaving out a message that a subscription's selector excludes. It never dies of that.
 const unselected Reason = "unselected"
 
 // restEvery is how often a subscription that no consumer waits at looks for new messages, in milliseconds.

@@ -110,6 +110,20 @@ func TestSubscriptionLimits(t *testing.T) {
 	}
 }
 
+func TestSubscriptionLimitSparesWaitingConsumer(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		q := r.view(2, 0, func(set *Settings) { set.MaxLength = 2 })
+		c := new(subscriber)
+		c.Session, c.Prefetch = c, 50
+		if err := q.Consume(&c.Consumer, func() {}); err != nil {
+			t.Fatal(err)
+		}
+		r.publish(1, 200, 20)
+		c.drain()
+		r.want("offsets", c.offsets, "0-49 198-199")
+	})
+}
+
 func TestSubscriptionAndRetention(t *testing.T) {
 	for name, tt := range map[string]struct {
 		hold int64
