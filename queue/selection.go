@@ -345,6 +345,7 @@ func (s *state) tendSelections(q *Queue) {
 		if sel.waiting() > 2*s.total()+1024 { // most of its matches have gone to other consumers
 			clear(sel.sieves)
 			s.reconsider()
+			q.post(inTurn, func(int64) { s.wake() }, nil) // the batch is over, and the others have to ask again
 		}
 		if sel.wants && (next == nil || sel.readAt < next.readAt) {
 			next = sel
@@ -385,9 +386,8 @@ func (s *state) readSelected(sel *selection, q *Queue) {
 		seq = max(c.first, v.cursor)
 	}
 	switch {
-	case !c.holds(seq):
-		q.post(inTurn, func(int64) { s.wake() }, nil)
-	case !scans && c.picks.items[seq].seq != 0: // another read has brought it, and a new one might drop it unused
+	case !c.holds(seq), !scans && c.picks.items[seq].seq != 0: // a new read might drop the copy unused
+		q.post(inTurn, func(int64) { s.wake() }, nil) // other selections may be waiting for their turn
 	case seq == c.first && !s.crowded():
 		s.read(level, &read{}, loadBytes, q)
 	case scans:
