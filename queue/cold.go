@@ -168,6 +168,17 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	return level, s.ready.levels[level].cold.holds(seq)
 }
 
+// isCold reports whether message seq is ready in a cold part. The log must have got all settlements.
+func (s *state) isCold(seq uint64) bool {
+	level, covered := s.coldLevel(seq)
+	if !covered || s.shelf.hidden.has(seq) {
+		return false
+	}
+	_, detached := s.ready.levels[level].cold.detached[seq]
+	n, _ := s.shelf.log.Count(seq, seq)
+	return n > 0 && !detached
+}
+
 // freeze writes a borrowed message to the log and appends it to the cold part of its level. A log on disk needs
 // the message only until the next commit, so it gets no copy while the cache has room for the buffer that it came in.
 func (s *state) freeze(now int64, m *amqp.Message, it item) {

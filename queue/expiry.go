@@ -121,13 +121,19 @@ func (s *state) indexTimes(now int64, old *timeline) {
 	for l := range s.ready.levels {
 		s.ready.levels[l].each(func(it *item) { s.willExpire(now, it) })
 	}
-	if old != nil {
-		old.each(func(d due) {
-			if _, cold := s.coldLevel(d.seq); cold {
-				s.times.add(now, d)
-			}
-		})
+	if old == nil || s.disk.n == 0 {
+		return
 	}
+	if s.shelf.flushSettled(); s.shelf.appended {
+		s.shelf.log.Submit() // or Count would include the messages that were just settled
+	}
+	var added bitset // a message that was requeued has several entries
+	old.each(func(d due) {
+		if !added.has(d.seq) && s.isCold(d.seq) {
+			added.add(d.seq, d.seq)
+			s.times.add(now, d)
+		}
+	})
 }
 
 // learnTimes loads the expiry times of the cold messages from the log, if Settings.ExpireAnywhere is set.
