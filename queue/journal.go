@@ -96,8 +96,8 @@ func (s *state) writeJournal(now int64, all bool) {
 	waiters, urgent := j.waiters, j.dueAt == 1
 	j.waiters, j.dueAt, j.anew = nil, 0, false
 	if !s.keepsLedger() { // nothing outlives this process
-		j.anew = true
 		notify(waiters, nil)
+		j.anew = true // only now, or the waiters would take the record for outdated
 		return
 	}
 	if j.since += len(body) + recordOverhead; snapshot {

@@ -176,8 +176,9 @@ func (s *state) syncLog(log Log, done func(error)) {
 	}
 }
 
-// Set changes the settings of the running queue. A new TTL applies to future messages only, and a new Expires counts
-// from now. All other settings take effect at once, also for the messages in the queue.
+// Set changes the settings of the running queue. A new TTL applies to future messages only, in a subscription to all
+// that it has not read yet. A new Expires counts from now. All other settings take effect at once, also for the
+// messages in the queue.
 func (q *Queue) Set(set Settings) { q.do(inTurn, func(now int64) { q.set(now, set) }) }
 
 // SetSoon is like Set, but does not wait. Events that are submitted later see the new settings.
@@ -200,8 +201,12 @@ func (q *Queue) set(now int64, set Settings) {
 		s.indexTimes(now, nil)
 		s.learnTimes(q)
 	}
-	if s.archives() && q.away == nil && s.shelf != nil {
+	switch sh := s.shelf; {
+	case sh == nil:
+	case s.archives():
 		s.openArchive(now)
+	case sh.archive != nil && !s.halted:
+		s.tendArchive(now) // it must not continue after messages that are not in the log
 	}
 	if c := s.ready.levels[0].cold; c != nil && q.subscription() != nil {
 		c.expires = c.expires || set.TTL >= 0

@@ -191,7 +191,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 	var only *selector.Selector
 	err = q.rewindWith(dry, func(int64) error {
 		s, v := &q.state, sub.view
-		if !v.attached {
+		if v == nil || !v.attached {
 			return sub.errUnattached()
 		}
 		s.shelf.flushSettled()

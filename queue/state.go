@@ -22,7 +22,7 @@ type state struct {
 	seq      uint64
 	lastUsed int64  // time of the last cancel, get or declare
 	gen      uint32 // saves unacked.gen while live is the shared nothing
-	term     uint32 // changes whenever the node begins to serve the queue
+	term     uint32 // changes whenever the node begins to serve the queue, and see subscription.restart
 	final    phase  // deleted or stopped once the queue has ended; idle before
 	halted   bool   // no more messages are accepted or delivered, see Queue.Halt
 }

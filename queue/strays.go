@@ -42,6 +42,7 @@ func (s *state) landed(ev *Event) {
 		s.strays = &strays{pause: strayFirst}
 	}
 	s.strays.failed = append(s.strays.failed, stray{ev.seq, ev.why})
+	s.shelf.leaves(ev.seq) // the archive may have begun while the letter was in flight
 }
 
 // resend starts sending the next strays again, if they are due and none is in flight. The second condition limits how

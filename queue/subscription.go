@@ -284,12 +284,16 @@ func (sub *subscription) restart(now int64) {
 	s, v := &sub.q.state, sub.view
 	s.shelf.flushSettled()
 	s.dropRetries()
+	s.term++ // dead letters in flight must not settle the new messages
+	s.strays, s.shelf.letters = nil, nil
+	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()
 	s.empty(func(*item) {})
 	s.startOver()
 	v.settled.remove(v.follower.feed.extent().kept+1, lastNumber)
 	v.journal.anew, s.shelf.changed, v.counts, v.first = true, true, nil, 0
+	v.stored = min(v.stored, v.offset())
 	v.rewinds++
 	sub.begin(now, true)
 }

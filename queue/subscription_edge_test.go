@@ -1,0 +1,140 @@
+package queue
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A letterRig owns a queue whose dead letters stay in flight until the test answers them. It is a session too.
+type letterRig struct {
+	*streamRig
+	borrower
+	arrived []func(ok bool)
+	handles []Handle // of basic.get
+}
+
+func (r *letterRig) DeadLetter(_ *Queue, d *Dropped) { r.arrived = append(r.arrived, d.Arrived) }
+func (r *letterRig) Got(d Delivery, _ bool, _ int)   { r.handles = append(r.handles, d.Handle) }
+
+// open returns a queue with a dead-letter exchange. It stops with the rig.
+func (r *letterRig) open(cfg Config) *Queue {
+	open := func() Log { return r.store.Queue(2) }
+	q := New(cfg, lettering(0), r, DefaultInboxMax, Storage{Open: open, Recovered: true, Cache: &r.cache})
+	if r.subscriptions = append(r.subscriptions, q); cfg.Subscribed != nil {
+		q.UseStream(r.q)
+	}
+	synctest.Wait()
+	return q
+}
+
+func lettering(keep time.Duration) Settings {
+	set := NoSettings()
+	set.DeadLetter, set.KeepAcked = true, keep
+	return set
+}
+
+// get returns the handle of the next message.
+func (r *letterRig) get(q *Queue) Handle {
+	if got, err := q.Get(r, false); !got {
+		r.t.Fatalf("no message: %v", err)
+	}
+	return r.handles[len(r.handles)-1]
+}
+
+func apply(q *Queue, events ...Event) {
+	q.Submit(events)
+	synctest.Wait()
+}
+
+func TestTransientSubscriptionLetsItsStreamGoOn(t *testing.T) {
+	withStream(t, func(stream *streamRig) {
+		r := &letterRig{streamRig: stream}
+		r.limit(func(set *Settings) { set.MaxAge, set.HoldBytes = time.Minute, 1<<20 })
+		q := r.open(Config{Name: "sub", Subscribed: &Subscribed{Stream: "s"}})
+		r.publish(3, 5, 20)
+		r.take(q, 10)
+		time.Sleep(2 * time.Minute)
+		st, _ := r.q.Stats()
+		r.want("messages in the stream", st.Ready, "5")
+	})
+}
+
+// The feed may still have a message that retention has removed, but not for long.
+func TestSubscriptionTakesNothingBackAfterRetention(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		q := r.view(2, 0, asItIs)
+		r.publish(5, 1, 1)
+		r.take(q, 100)
+		r.limit(func(set *Settings) { set.MaxBytes = 1 })
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: offsetHeader, Value: int64(0)}}}
+		m := amqp.Compose("", "sub", &p, []byte("0"))
+		defer m.Release(1)
+		apply(q, PublishMoved(m, mover{r}, 100))
+		r.want("refused", r.nacks, "100")
+	})
+}
+
+// A stream that has lost its end uses the offsets again. A late dead letter must not settle the new message.
+func TestDeadLetterOfLostOffset(t *testing.T) {
+	for _, ok := range []bool{true, false} {
+		withStream(t, func(stream *streamRig) {
+			r := &letterRig{streamRig: stream}
+			q := r.open(Config{Name: "sub", Durable: true, Subscribed: &Subscribed{Stream: "s"}})
+			r.publish(1, 3, 20)
+			apply(q, Reject(r.get(q), false))
+			r.q.do(inTurn, func(int64) { r.q.stream().feed.rewind(0, 0) }) // the same messages stand for the new ones
+			q.Stats()
+			r.arrived[0](ok)
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			r.want("dead letters", len(r.arrived), "1")
+			r.want("offsets", r.take(q, 100), "0-2")
+		})
+	}
+}
+
+// A message whose dead letter has to be sent again is in the log, but neither ready nor kept.
+func TestRewindPassesEarlierStrays(t *testing.T) {
+	for _, failsFirst := range []bool{true, false} {
+		withStream(t, func(stream *streamRig) {
+			r := &letterRig{streamRig: stream}
+			q := r.open(Config{Name: "q", Durable: true})
+			m := letter{body: "m", persistent: true}.message()
+			defer m.Release(1)
+			apply(q, Publish(m, r, 0), Publish(m, r, 1))
+			first := r.get(q)
+			if apply(q, Reject(r.get(q), false)); failsFirst {
+				r.arrived[0](false)
+			}
+			if q.Set(lettering(time.Hour)); !failsFirst {
+				r.arrived[0](false)
+			}
+			apply(q, Ack(first))
+			_, err := q.Rewind(t.Context(), Target{}, false)
+			st, _ := q.Stats()
+			r.want("error and ready messages", []any{err, st.Ready}, "[<nil> 1]")
+		})
+	}
+}
+
+// A busy queue may lose keep-acked and get it again in one batch. A transient message in between is not in the log.
+func TestRewindAfterBriefLossOfSetting(t *testing.T) {
+	withStream(t, func(stream *streamRig) {
+		r := &letterRig{streamRig: stream}
+		q := r.open(Config{Name: "q", Durable: true})
+		q.Set(lettering(time.Hour))
+		r.submit(q, 1, 20)
+		apply(q, Ack(r.get(q)))
+		q.do(inTurn, func(int64) { // so that these share the next batch
+			q.SetSoon(lettering(0))
+			r.submit(q, 1, 20)
+			q.SetSoon(lettering(time.Hour))
+		})
+		again, err := q.Rewind(t.Context(), Target{}, false)
+		st, _ := q.Stats()
+		r.want("error, and ready messages besides the rewound", []any{err, st.Ready - again.Messages}, "[<nil> 1]")
+	})
+}
