@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"

@@ -205,7 +205,9 @@ func (o heldOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list [
 	found := r.Route(t, x, msg, nil)
 	v.passedOn(r, x, m, found)
 	for _, to := range found {
-		list = append(list, to.Value.(*Queue).Queue)
+		if !to.Subscription { // it would refuse the message, which would then be sent again for ever
+			list = append(list, to.Value.(*Queue).Queue)
+		}
 	}
 	return list
 }

@@ -77,6 +77,8 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 		return false, err
 	} else if part = half; p.Mandatory && !s.routable(r, m) {
 		return false, nil // it is returned now, because the publisher may be gone at the commit
+	} else if s.toSubscription(r) {
+		return false, nil // it is refused now, like any publish
 	} else if m.Flags&amqp.FlagReplyTo != 0 { // the checks are published on its behalf
 		if err := s.access.MayWrite(auth.Exchange, ""); err != nil {
 			return false, err
@@ -100,6 +102,15 @@ func (s *Sender) routable(r *route, m *amqp.Message) bool {
 		return true
 	}
 	return r.exchange.Name == "" && strings.HasPrefix(s.msg.Key, replyPrefix)
+}
+
+// toSubscription reports whether the message at hand is addressed to a subscription alone.
+func (s *Sender) toSubscription(r *route) bool {
+	if r.exchange.Name != "" || s.msg.ExtraKeys != nil {
+		return false
+	}
+	q, ok := s.table.Queue(s.msg.Key)
+	return ok && q.Subscription
 }
 
 // sendTransactional implements Send for a publish that has a part in a transaction.
@@ -210,8 +221,8 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
 	for _, to := range r.Route(t, x, &msg, nil) {
-		if q := to.Value.(*Queue); q.Config().Type != queue.Stream { // a stream has no dead letters
-			list = append(list, q.Queue)
+		if !to.Stream && !to.Subscription { // a stream has no dead letters, and a subscription takes no messages
+			list = append(list, to.Value.(*Queue).Queue)
 		}
 	}
 	return list

@@ -120,6 +120,17 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.has("q", "B1 A1 A2")
 		c.has("quorum", "B1 A1 A2")
 	},
+	"for a subscription, which takes no messages": func(c *txClient, n *Node) {
+		c.half("view", "A1")
+		c.declare("stream", client.Table{"x-queue-type": "stream"})
+		c.declare("view", client.Table{"x-subscribe": c.prefix + "stream"})
+		c.send("nack", "", c.prefix+"view", false, c.message("A2"))
+		c.decide("A", "commit", "ack")
+		c.has("q", "")
+		eventually(c.t, "the end of the transaction", func() bool {
+			return n.broker.VHosts()[0].TransactionStats().Releasing == 0
+		})
+	},
 	"repeated and contradicted": func(c *txClient, _ *Node) {
 		c.half("q", "A1")
 		c.half("q", "B1")
