@@ -17,8 +17,8 @@ import (
 )
 
 // A pickSim runs random steps on one queue of a single node, and compares every delivery and all counts with a model.
-// The seed also chooses the queue: ordinary, with an archive, or a subscription; with priorities, order by key, retries
-// or a ledger. Reads take time, so steps happen while they are in flight.
+// The seed also chooses the queue: ordinary, with an archive, or a subscription; with priorities, order by key, retries,
+// a ledger, expiry or a length limit. Reads take time, so steps happen while they are in flight.
 type pickSim struct {
 	nobody
 	t   *testing.T
@@ -30,11 +30,13 @@ type pickSim struct {
 	cfg       Config
 	set       Settings
 	ledger    bool
+	expiring  bool // some messages have an expiration
 	stream, q *Queue
 
 	messages []pickMessage // by number
 	clients  []*pickClient
 	letters  []func(ok bool) // dead letters in flight
+	loans    []pickDelivery
 	story    []string
 	racing   bool // the deliveries at hand may be from before the last step, which had to read the stream first
 
@@ -42,6 +44,7 @@ type pickSim struct {
 	delays  *rand.Rand
 	arrived []pickDelivery
 	dying   []func(ok bool)
+	dropped []int // numbers of the messages among them that were ready
 }
 
 type pickMessage struct {
@@ -108,6 +111,9 @@ func (s *pickSim) DeadLetter(_ *Queue, d *Dropped) {
 	if d.Arrived != nil {
 		s.dying = append(s.dying, d.Arrived)
 	}
+	if n, _ := strconv.Atoi(string(d.Message.Body)); d.Reason != Rejected {
+		s.dropped = append(s.dropped, n)
+	}
 }
 
 func (s *pickSim) Lost(_ *Queue, n int)           { s.fail("%d messages are lost", n) }
@@ -162,8 +168,9 @@ func (s *pickSim) stop() {
 	for len(s.clients) > 0 {
 		s.leave(s.clients[0])
 	}
-	s.land()
+	s.endLoans()
 	s.rest()
+	s.land()
 	s.q.Halt()
 	if s.q.Stop(); s.stream != nil {
 		s.stream.Halt()
@@ -219,10 +226,16 @@ func (s *pickSim) barrier(n int, c *pickClient) int {
 func (s *pickSim) check() {
 	synctest.Wait()
 	s.mu.Lock()
-	arrived := s.arrived
+	arrived, dropped := s.arrived, s.dropped
 	s.letters = append(s.letters, s.dying...)
-	s.arrived, s.dying = nil, nil
+	s.arrived, s.dying, s.dropped = nil, nil, nil
 	s.mu.Unlock()
+	for _, n := range dropped {
+		if place := s.messages[n].place; place != isReady && place != isRetrying {
+			s.fail("message %d was dropped from place %d", n, place)
+		}
+		s.messages[n].place = isDying
+	}
 	for _, d := range arrived {
 		m := &s.messages[d.number]
 		switch {
@@ -290,6 +303,9 @@ func (s *pickSim) rest() {
 	if st.Ready != ready || st.Unacked != out {
 		s.fail("%d ready and %d unacknowledged, want %d and %d", st.Ready, st.Unacked, ready, out)
 	}
+	if s.set.MaxLength >= 0 && int64(st.Ready) > s.set.MaxLength {
+		s.fail("%d ready, which is over the limit", st.Ready)
+	}
 	if want := s.count(isKept); s.set.KeepAcked > 0 && st.Kept != want {
 		s.fail("%d kept, want %d", st.Kept, want)
 	}
@@ -316,6 +332,9 @@ func (s *pickSim) publish() {
 		p.Priority, p.Headers = uint8(m.priority), amqp.Table{{Name: "colour", Value: int64(m.colour)}}
 		if s.set.KeepAcked > 0 && s.rnd.IntN(2) == 0 {
 			p.DeliveryMode = 1
+		}
+		if s.expiring && s.rnd.IntN(2) == 0 {
+			p.Flags, p.Expiration = p.Flags|amqp.FlagExpiration, strconv.Itoa(1<<s.rnd.IntN(16))
 		}
 		if m.key != 0 {
 			p.Headers = p.Headers.With("key", int64(m.key))
@@ -442,6 +461,49 @@ func (s *pickSim) rewind() {
 	}
 }
 
+// lend begins to move some messages from the middle of the queue.
+func (s *pickSim) lend() {
+	_, last, _, _ := s.q.At(0)
+	from := Place{Level: uint8(s.rnd.IntN(int(s.cfg.MaxPriority) + 1)), Seq: s.rnd.Uint64N(last + 1)}
+	list, _ := s.q.Browse(from, last, 1+s.rnd.IntN(5), 1<<20)
+	defer Forget(list)
+	s.check()
+	loans, _ := s.q.Lend(list)
+	for i, l := range loans {
+		n, _ := strconv.Atoi(string(list[i].Message.Body))
+		if m := &s.messages[n]; l.Handle != (Handle{}) {
+			if m.place != isReady && m.place != isRetrying {
+				s.fail("message %d was lent from place %d", n, m.place)
+			}
+			m.place, m.holder, s.loans = isOut, nil, append(s.loans, pickDelivery{number: n, handle: l.Handle})
+		}
+	}
+}
+
+func (s *pickSim) endLoans() {
+	var events []Event
+	for _, l := range s.loans {
+		if m := &s.messages[l.number]; s.rnd.IntN(2) == 0 {
+			events, m.place = append(events, Moved(l.handle)), s.settled(false)
+		} else {
+			events, m.place = append(events, Kept(l.handle)), isReady
+		}
+	}
+	s.loans = nil
+	s.q.Submit(events)
+}
+
+// regroup switches order by key, as a policy does.
+func (s *pickSim) regroup() {
+	s.set.Group = Grouping{}
+	if n := s.rnd.IntN(4); n < 2 {
+		s.set.Group = Grouping{Header: "key", InFlight: 1 + 2*n}
+	}
+	if s.q != nil {
+		s.q.Set(s.set)
+	}
+}
+
 func (s *pickSim) purge() {
 	s.rest() // a subscription may not have seen the last messages
 	for i := range s.messages {
@@ -496,6 +558,15 @@ func (s *pickSim) step() string {
 		s.stop()
 		s.start()
 		return "restart"
+	case n == 85 || n == 86:
+		s.lend()
+		return "lend"
+	case n == 87 || n == 88:
+		s.endLoans()
+		return "end loans"
+	case n == 89 && !s.set.Retry.Failed: // the keys of messages that wait for a retry would be unknown
+		s.regroup()
+		return "regroup"
 	}
 	time.Sleep(time.Duration(s.rnd.IntN(int(3 * time.Millisecond))))
 	return "wait"
@@ -519,8 +590,12 @@ func newPickSim(t *testing.T, seed uint64) *pickSim {
 	} else if s.rnd.IntN(3) == 0 {
 		s.set.MaxBytes = 1 << 40
 	}
-	if n := s.rnd.IntN(4); n < 2 {
-		s.set.Group = Grouping{Header: "key", InFlight: 1 + 2*n}
+	s.regroup()
+	if s.expiring = s.rnd.IntN(3) == 0; s.cfg.Subscribed == nil {
+		s.set.ExpireAnywhere = s.rnd.IntN(2) == 0
+	}
+	if s.rnd.IntN(4) == 0 {
+		s.set.MaxLength = int64(5 + s.rnd.IntN(100))
 	}
 	if s.rnd.IntN(3) == 0 {
 		s.set.Retry = Retry{Failed: true, First: time.Millisecond, Longest: 10 * time.Millisecond}
