@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -136,5 +138,37 @@ func TestRewindAfterBriefLossOfSetting(t *testing.T) {
 		again, err := q.Rewind(t.Context(), Target{}, false)
 		st, _ := q.Stats()
 		r.want("error, and ready messages besides the rewound", []any{err, st.Ready - again.Messages}, "[<nil> 1]")
+	})
+}
+
+func TestSubscriptionSkipsDamagedChunks(t *testing.T) {
+	for damaged, want := range map[int]string{0: "2-9", 4: "0-3 6-9", 8: "0-7"} {
+		withStream(t, func(r *streamRig) {
+			r.publish(5, 2, 20)
+			r.flip(damaged, 20)
+			q := r.view(2, 0, asItIs)
+			r.want("offsets", r.take(q, 100), want)
+			r.publish(1, 1, 20)
+			r.want("a later one", r.take(q, 100), "10")
+			r.want("place", r.place(q), "0 ready from 11, 2 skipped")
+		})
+	}
+}
+
+func TestRewindToExtremeOffsets(t *testing.T) {
+	withStream(t, func(stream *streamRig) {
+		r := &letterRig{streamRig: stream}
+		kept, sub := r.open(Config{Name: "q", Durable: true}), r.view(3, 0, asItIs)
+		kept.Set(lettering(time.Hour))
+		r.submit(kept, 1, 20)
+		apply(kept, Ack(r.get(kept)))
+		r.publish(1, 1, 20)
+		r.take(sub, 1)
+		for offset, want := range map[int64]string{math.MinInt64: "[1 <nil>]", math.MaxInt64: "[0 <nil>]"} {
+			for _, q := range []*Queue{kept, sub} {
+				again, err := q.Rewind(t.Context(), Target{Offset: offset}, true)
+				r.want(fmt.Sprint(q.cfg.Name, " to ", offset), []any{again.Messages, err}, want)
+			}
+		}
 	})
 }
