@@ -193,7 +193,7 @@ func (q *Queue) set(now int64, set Settings) {
 	if set.Flush != s.set.Flush && s.shelf != nil {
 		s.shelf.log.Handle(q.handler(), set.Flush)
 	}
-	anywhere, group := s.set.ExpireAnywhere, s.set.Group
+	anywhere, group, unlimited := s.set.ExpireAnywhere, s.set.Group, s.set.MaxBytes < 0
 	if s.set = set.keep(); set.Group != group && q.away == nil {
 		s.regroup()
 	}
@@ -209,7 +209,9 @@ func (q *Queue) set(now int64, set Settings) {
 		s.tendArchive(now) // it must not continue after messages that are not in the log
 	}
 	if c := s.ready.levels[0].cold; c != nil && q.subscription() != nil {
-		c.expires = c.expires || set.TTL >= 0
+		if c.expires = c.expires || set.TTL >= 0; unlimited {
+			q.subscription().reweigh()
+		}
 	}
 	s.trim(&q.work.out)
 }

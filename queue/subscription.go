@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -206,36 +205,6 @@ func (sub *subscription) grow(now int64, last uint64, bytes int64) {
 	s.seq, s.incoming.entered = last, last
 }
 
-// weigh reads the messages up to a number before they join the cold part. A limit on bytes needs their sizes, which
-// the stream does not know.
-func (sub *subscription) weigh(last uint64) {
-	q, s, v := sub.q, &sub.q.state, sub.view
-	if v.weighing || last <= s.seq {
-		return
-	}
-	v.weighing = true
-	from, changes := s.seq+1, v.rewinds
-	s.shelf.read(0, nil, from, last, loadBytes, func(list []store.Message, next uint64, err error) {
-		var bytes int64
-		for i := range list {
-			if m, ok := list[i].Memory.(*amqp.Message); ok {
-				bytes += int64(m.Size)
-			}
-		}
-		release(list)
-		store.Recycle(list)
-		q.post(inTurn, func(now int64) {
-			if v.weighing = false; err != nil || sub.view != v {
-				return
-			}
-			if s.seq+1 == from && v.rewinds == changes {
-				sub.grow(now, next-1, bytes)
-			}
-			sub.catchUp(now)
-		}, nil)
-	})
-}
-
 // skipGone settles the cold messages that retention has removed from the stream.
 func (sub *subscription) skipGone() {
 	s, v := &sub.q.state, sub.view
@@ -276,6 +245,7 @@ func (sub *subscription) unsettle(back *bitset) {
 	if first := back.next(0, true); first <= s.seq {
 		v.stored = min(v.stored, first-1)
 		s.revive(0, first)
+		sub.reweigh()
 	}
 }
 
@@ -293,7 +263,7 @@ func (sub *subscription) restart(now int64) {
 	s.startOver()
 	v.settled.remove(v.follower.feed.extent().kept+1, lastNumber)
 	v.journal.anew, s.shelf.changed, v.counts, v.first = true, true, nil, 0
-	v.stored = min(v.stored, v.offset())
+	v.stored, v.lightTo = min(v.stored, v.offset()), 0
 	v.rewinds++
 	sub.begin(now, true)
 }

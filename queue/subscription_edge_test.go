@@ -172,3 +172,30 @@ func TestRewindToExtremeOffsets(t *testing.T) {
 		}
 	})
 }
+
+// The size of a backlog is an estimate from the newest messages. A limit on bytes must not drop messages for that.
+func TestByteLimitWeighsTheBacklog(t *testing.T) {
+	tiny(t)
+	for _, rewound := range []bool{false, true} {
+		for limit, want := range map[int64]string{200_000: "0-100", 100_500: "50-100"} {
+			withStream(t, func(r *streamRig) {
+				set := NoSettings()
+				set.MaxBytes = limit
+				q := r.view(2, 0, asItIs)
+				r.publish(1, 100, 10)
+				if rewound {
+					r.take(q, 1000)
+				}
+				r.publish(1, 1, 100_000)
+				if rewound {
+					r.take(q, 1000)
+				}
+				if q.Set(set); rewound {
+					q.Rewind(t.Context(), Target{}, false)
+				}
+				time.Sleep(time.Minute)
+				r.want(fmt.Sprint("rewound ", rewound, ", limit ", limit), r.take(q, 1000), want)
+			})
+		}
+	}
+}

@@ -41,8 +41,10 @@ type view struct {
 	version   uint64
 	grownAt   int64  // when version last changed, Unix milliseconds
 	restUntil int64  // when to look at the stream again; 0: the feed wakes the queue
-	weighing  bool   // see subscription.weigh
 	rewinds   uint32 // counts the times that settled messages became ready again
+
+	weighing           bool   // a read of subscription.weigh is in flight
+	lightFrom, lightTo uint64 // range of the cold messages that still count as empty
 
 	homecomings []homecoming
 	welcomed    int // of these whose originals are being read

@@ -1,0 +1,84 @@
+package queue
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// A stream does not know the sizes of its messages, so a subscription estimates the size of its backlog. That is not
+// good enough for a limit on bytes: an estimate that is too high would drop the whole backlog. With such a limit the
+// subscription reads each message once to weigh it.
+
+// reweigh replaces the estimate for the cold part, if there is a limit on bytes. Its messages count as empty until they
+// are weighed, so the limit may be late but is never too strict.
+func (sub *subscription) reweigh() {
+	s, v := &sub.q.state, sub.view
+	if c := s.ready.levels[0].cold; c != nil && s.set.MaxBytes >= 0 {
+		v.lightFrom, v.lightTo, c.bytes = c.first, c.last, 0
+		s.tally(0)
+		sub.weigh(s.seq)
+	}
+}
+
+// weigh reads the next messages whose sizes are unknown: those that reweigh has left, and then those up to the number
+// last, which join the cold part only then.
+func (sub *subscription) weigh(last uint64) {
+	q, s, v := sub.q, &sub.q.state, sub.view
+	c, from := s.ready.levels[0].cold, s.seq+1
+	light := c != nil && max(v.lightFrom, c.first) <= v.lightTo
+	if light {
+		v.lightFrom = max(v.lightFrom, c.first)
+		from, last = v.lightFrom, v.lightTo
+	}
+	if v.weighing || last < from {
+		return
+	}
+	v.weighing = true
+	rewinds := v.rewinds
+	s.shelf.read(0, nil, from, last, loadBytes, func(list []store.Message, next uint64, err error) {
+		q.post(inTurn, func(now int64) {
+			defer store.Recycle(list)
+			defer release(list)
+			if v.weighing = false; err != nil || sub.view != v {
+				return
+			}
+			switch {
+			case v.rewinds != rewinds:
+			case light && v.lightFrom == from:
+				sub.weighed(list)
+				v.lightFrom = next
+			case !light && s.seq+1 == from:
+				sub.grow(now, next-1, bodyBytes(list))
+			}
+			sub.catchUp(now)
+		}, func() { release(list) })
+	})
+}
+
+// weighed adds the sizes of those messages in list that are still in the cold part. The others have taken their sizes
+// from it all the same, so it may stay too light until it is empty.
+func (sub *subscription) weighed(list []store.Message) {
+	s := &sub.q.state
+	c := s.ready.levels[0].cold
+	if c == nil {
+		return
+	}
+	s.shelf.flushSettled()
+	for i := range list {
+		if s.isCold(list[i].Seq) {
+			c.bytes += bodyBytes(list[i : i+1])
+		}
+	}
+	c.bytes, s.dirty = max(c.bytes, 0), true
+	s.tally(0)
+}
+
+// bodyBytes returns the size of the bodies that a view has read.
+func bodyBytes(list []store.Message) (n int64) {
+	for i := range list {
+		if m, ok := list[i].Memory.(*amqp.Message); ok {
+			n += int64(m.Size)
+		}
+	}
+	return n
+}
