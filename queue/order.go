@@ -257,7 +257,7 @@ func (o *order) undelay(seq uint64) {
 	}
 }
 
-// forgetBacklogs empties all backlogs, because the queue has no ready messages any more.
+// forgetBacklogs empties all backlogs, because the queue has no ready messages any more, or the cursors start over.
 func (o *order) forgetBacklogs() {
 	for _, k := range o.keys {
 		k.backlogs, k.one[0] = nil, backlog{}

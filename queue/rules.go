@@ -2,9 +2,9 @@ package queue
 
 import "github.com/warrenmq/warren/internal/trace"
 
-// rules process events while this node serves the queue. The implementations are classic, stream and those of
-// the unlisted queues (see Task), and a queue never changes its rules.
-// The runner calls the methods, one at a time.
+// rules process events while this node serves the queue. The implementations are classic, stream, subscription and
+// those of the unlisted queues (see Task), and a queue never changes its rules. The runner calls the methods, one at a
+// time.
 //
 // Consumers and unsettled deliveries are kept in state, because they survive a change of the serving node. Only a
 // stream has its own.
