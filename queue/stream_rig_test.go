@@ -28,11 +28,10 @@ type streamRig struct {
 	reads atomic.Int64 // records read from the log
 	sent  uint64       // number of the next message
 
-	subscriptions []*Queue
-
 	mu               sync.Mutex // guards the fields below
 	confirmed, nacks []uint64
 	skipped          []string
+	subscriptions    []*Queue
 }
 
 var streamConfig = Config{VHost: "/", Name: "s", Durable: true, Type: Stream}
@@ -76,12 +75,14 @@ func (r *streamRig) start() {
 }
 
 func (r *streamRig) stop() {
-	for _, q := range r.subscriptions {
+	for _, q := range r.Subscriptions(r.q) {
 		q.Halt()
 		q.Follow(nil) // Stop leaves the messages in memory
 		q.Stop()
 	}
+	r.mu.Lock()
 	r.subscriptions = nil
+	r.mu.Unlock()
 	r.q.Halt()
 	r.q.Stop()
 	if err := r.store.Close(); err != nil {
@@ -149,7 +150,18 @@ func (*streamRig) PartitionIndex(super, _ string) int {
 	return n
 }
 
-func (r *streamRig) Subscriptions(*Queue) []*Queue { return r.subscriptions }
+func (r *streamRig) Subscriptions(*Queue) []*Queue {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.subscriptions
+}
+
+// adopt makes q a subscription of the stream, which stops with the rig.
+func (r *streamRig) adopt(q *Queue) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.subscriptions = append(r.subscriptions, q)
+}
 
 // flip damages the record of the message with the given number and size.
 func (r *streamRig) flip(number, size int) {

@@ -25,7 +25,7 @@ func (r *letterRig) Got(d Delivery, _ bool, _ int)   { r.handles = append(r.hand
 func (r *letterRig) open(cfg Config) *Queue {
 	open := func() Log { return r.store.Queue(2) }
 	q := New(cfg, lettering(0), r, DefaultInboxMax, Storage{Open: open, Recovered: true, Cache: &r.cache})
-	if r.subscriptions = append(r.subscriptions, q); cfg.Subscribed != nil {
+	if r.adopt(q); cfg.Subscribed != nil {
 		q.UseStream(r.q)
 	}
 	synctest.Wait()

@@ -25,7 +25,7 @@ func (r *streamRig) view(id, start uint64, change func(*Settings)) *Queue {
 	open := func() Log { return r.store.Queue(id) }
 	q := New(cfg, set, r, DefaultInboxMax, Storage{Open: open, Recovered: true, Cache: &r.cache})
 	q.UseStream(r.q)
-	r.subscriptions = append(r.subscriptions, q)
+	r.adopt(q)
 	synctest.Wait()
 	return q
 }
@@ -224,7 +224,7 @@ func TestArchive(t *testing.T) {
 			log := func() Log { return r.store.Queue(2) }
 			q = New(Config{Name: "q", Durable: true}, set, r, DefaultInboxMax,
 				Storage{Open: log, Recovered: true, Cache: &r.cache})
-			r.subscriptions = append(r.subscriptions, q)
+			r.adopt(q)
 		}
 		drain := func() {
 			for got := true; got; got, _ = q.Get(borrower{}, true) {
