@@ -58,10 +58,13 @@ func TestTimelineForgetsSelectedMessages(t *testing.T) {
 			r.submit(q, 1, 20, "a")
 			synctest.Wait()
 		}
-		if n := q.state.times.n; c.n != 300 || n > 150 {
-			t.Errorf("%d times are known after %d deliveries", n, c.n)
-		}
+		q.do(inTurn, func(int64) {
+			if n := q.state.times.n; c.n != 300 || n > 150 {
+				t.Errorf("%d times are known after %d deliveries", n, c.n)
+			}
+		})
 		time.Sleep(2 * time.Hour)
-		r.want("ready after their time", q.Look().Ready, "0")
+		st, _ := q.Stats()
+		r.want("ready after their time", st.Ready, "0")
 	})
 }

@@ -17,8 +17,8 @@ import (
 )
 
 // A pickSim runs random steps on one queue of a single node, and compares every delivery and all counts with a model.
-// The seed also chooses the queue: ordinary, with an archive, or a subscription; with priorities, order by key, retries,
-// a ledger, expiry or a length limit. Reads take time, so steps happen while they are in flight.
+// The seed also chooses the queue: ordinary, with an archive, or a subscription; with priorities, order by key,
+// retries, a ledger, expiry or a length limit. Reads take time, so steps happen while they are in flight.
 type pickSim struct {
 	nobody
 	t   *testing.T
