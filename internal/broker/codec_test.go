@@ -60,6 +60,7 @@ func samples(v *VHost) []change {
 		&dropTransient{},
 		&newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-0", "0"}, {"s-b", "b"}}, "hash", args}},
 		&deleteSuperStream{v, "s", []string{"s-0", "s-b"}},
+		&setSelector{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, text: "n > 1"},
 	}
 }
 
@@ -123,6 +124,10 @@ func FuzzOperation(f *testing.F) {
 				return
 			}
 		case *useQueue:
+			if o.queue == nil {
+				return
+			}
+		case *setSelector:
 			if o.queue == nil {
 				return
 			}
