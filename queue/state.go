@@ -441,7 +441,8 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 	for s.dirty || s.retry(now, q) {
 		s.pump(now, out)
 		s.expire(now, out)
-		if s.cfg.Subscribed != nil && !s.disk.barred { // a burst arrives at once, so consumers get their share first
+		// A burst reaches a subscription at once, so its consumers get their share first, if need be after a claim.
+		if s.cfg.Subscribed != nil && !(s.disk.barred && s.consumers.open(s.cfg.SingleActive)) {
 			s.trim(out)
 		}
 	}
