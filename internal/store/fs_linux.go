@@ -9,7 +9,23 @@ import (
 
 // Allocate uses fallocate(2), so the blocks are reserved even if other files fill the disk.
 func (f osFile) Allocate(size int64) error {
-	return f.control("fallocate", func(fd int) error { return syscall.Fallocate(fd, 0, 0, size) })
+	return f.control("fallocate", func(fd int) error {
+		if lacksSpace(fd, size) {
+			return syscall.ENOSPC
+		}
+		return syscall.Fallocate(fd, 0, 0, size)
+	})
+}
+
+// lacksSpace reports whether a file certainly cannot grow to a size. A fallocate that fails takes all free space for a
+// moment. The log tries again and again, so a change of the definitions that would free the disk could find it full.
+func lacksSpace(fd int, size int64) bool {
+	var disk syscall.Statfs_t
+	var file syscall.Stat_t
+	if syscall.Fstatfs(fd, &disk) != nil || syscall.Fstat(fd, &file) != nil || disk.Blocks == 0 {
+		return false
+	}
+	return int64(disk.Bfree)*int64(disk.Bsize)+file.Blocks*512 < size
 }
 
 // Sync uses fdatasync(2), which does not flush timestamps.
