@@ -161,7 +161,7 @@ func (f *feed) show(e *Extent, source Source) {
 	if changed {
 		n.version++
 	}
-	if e.Bytes > 0 && f.pages.weighed == 0 {
+	if e.Bytes > 0 && !f.pages.sampled { // too high, because it includes the properties
 		n.average = e.Bytes / int64(e.Next-e.First)
 	}
 	f.mu.Unlock()

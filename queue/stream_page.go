@@ -105,7 +105,7 @@ type pages struct {
 	list    []*page // by first; they may overlap
 	bytes   int64
 	sweepAt int64 // when unused pages are dropped; 0: there are none
-	weighed int   // pages that were added
+	sampled bool  // a page has set the feed's average
 
 	loads  []*pageLoad
 	starts []cursor // the offsets at which some chunks begin, ascending
@@ -160,7 +160,7 @@ func (f *feed) add(p *page, from, to uint64, epoch uint32) (first bool) {
 	p.refs.Add(1)
 	p.used = time.Now().UnixMilli()
 	i := sort.Search(len(c.list), func(i int) bool { return c.list[i].first > p.first })
-	c.list, c.bytes, c.weighed = slices.Insert(c.list, i, p), c.bytes+p.bytes, c.weighed+1
+	c.list, c.bytes, c.sampled = slices.Insert(c.list, i, p), c.bytes+p.bytes, true
 	f.now.average = p.bodies / int64(len(p.entries))
 	for len(c.list) > pagesMax || len(c.list) > 1 && (c.bytes > blocksBytesMax || f.budget.Full()) {
 		oldest := slices.MinFunc(c.list, func(a, b *page) int { return cmp.Compare(a.used, b.used) })
