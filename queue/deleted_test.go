@@ -20,6 +20,7 @@ func TestPublishToDeletedQueue(t *testing.T) {
 			defer m.Release(1)
 			end(s.q)
 			s.q.Submit([]Event{Publish(m, s, 1), PublishNeeded(m, s, 2)})
+			synctest.Wait() // the runner of the deletion may still be active, and then takes the publishes
 			s.want(name, strings.Join(s.fates, " "), "ack nack")
 		})
 	}
