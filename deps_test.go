@@ -35,7 +35,8 @@ var drawn = map[string]string{
 		"internal/config internal/config/secret internal/config/rabbitmq",
 
 	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica " +
-		"internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges,
+		"internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges +
+		" internal/auth/ldap internal/auth/oauth internal/auth/httpauth",
 
 	"internal/server": leaves + " " + parts + " internal/broker internal/front",
 	"internal/stream": leaves + " " + parts +
@@ -44,7 +45,7 @@ var drawn = map[string]string{
 	"internal/metrics/health": "",
 	"internal/metrics":        leaves + " " + parts + " internal/broker",
 	"internal/mgmt": leaves + " " + parts +
-		" internal/broker queue/chunk internal/mgmt/view internal/mgmt/graph internal/mgmt/ui",
+		" internal/broker queue/chunk internal/mgmt/view internal/mgmt/graph internal/mgmt/ui internal/auth/oauth",
 
 	"federation": leaves + " " + parts + " internal/broker",
 	"shovel":     leaves + " " + parts + " internal/broker",
@@ -70,17 +71,23 @@ var drawn = map[string]string{
 	"internal/logging":            leaves,
 	"internal/definitions/policy": leaves,
 
-	"amqp":                           "",
-	"selector":                       "amqp",
-	"amqp/amqp10":                    "amqp",
-	"internal/store":                 "amqp",
-	"internal/store/storetest":       "internal/store",
-	"internal/store/ram":             "internal/store",
-	"mirror/replica":                 "amqp internal/store internal/store/ram mirror queue queue/chunk",
-	"queue/logtest":                  "amqp internal/store internal/trace queue",
-	"queue/note":                     "amqp",
-	"queue/chunk":                    "amqp amqp/amqp10",
-	"internal/config":                "internal/definitions/pattern internal/config/secret internal/config/erlang",
+	"internal/auth/ldap":     "internal/auth internal/config internal/config/query internal/definitions/pattern",
+	"internal/auth/oauth":    "internal/auth internal/config",
+	"internal/auth/httpauth": "internal/auth internal/config",
+	"internal/config/query":  "internal/config/erlang internal/definitions/pattern",
+
+	"amqp":                     "",
+	"selector":                 "amqp",
+	"amqp/amqp10":              "amqp",
+	"internal/store":           "amqp",
+	"internal/store/storetest": "internal/store",
+	"internal/store/ram":       "internal/store",
+	"mirror/replica":           "amqp internal/store internal/store/ram mirror queue queue/chunk",
+	"queue/logtest":            "amqp internal/store internal/trace queue",
+	"queue/note":               "amqp",
+	"queue/chunk":              "amqp amqp/amqp10",
+	"internal/config": "internal/definitions/pattern internal/config/secret internal/config/erlang " +
+		"internal/config/query",
 	"internal/config/secret":         "internal/config/erlang",
 	"internal/config/erlang":         "",
 	"internal/definitions/parameter": "selector internal/term",
@@ -118,6 +125,7 @@ var drawn = map[string]string{
 	"internal/test/torture": "",
 
 	"internal/test/streamwire": "",
+	"internal/test/providers":  "internal/config internal/test/freeport",
 }
 
 // Every import of one of Warren's packages by another is a line of the picture.

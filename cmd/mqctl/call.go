@@ -195,7 +195,14 @@ func (c *call) connect() (*client.Client, error) {
 		return nil, err
 	}
 	opt := client.Options{URL: flags.String("url"), User: flags.String("username"), Password: flags.String("password")}
-	if opt.URL == "" && opt.User != "" {
+	if opt.Token = flags.String("token"); flags.String("token-file") != "" {
+		token, err := os.ReadFile(flags.String("token-file"))
+		if err != nil {
+			return nil, err
+		}
+		opt.Token = strings.TrimSpace(string(token))
+	}
+	if opt.URL == "" && (opt.User != "" || opt.Token != "") {
 		opt.URL = "http://localhost:15672"
 	}
 	if opt.URL != "" {

@@ -71,8 +71,8 @@ func (c *call) failureOf(err error) *failure {
 			"Stop it with '" + c.program + " stop_app'.", true}
 	case errors.As(err, &refused) && refused.Status == 401:
 		hint := "Most commands need a user with the tag administrator."
-		if refused.Reason == "Login failed" {
-			hint = "Give --username, and the password in MQCTL_PASSWORD."
+		if refused.Kind == "not_authorized" {
+			hint = "Give --username and the password in MQCTL_PASSWORD, or a valid token in MQCTL_TOKEN."
 		}
 		return &failure{exitNoPerm, "Error:\n" + c.api.Where() + " refuses: " + refused.Reason + "\n" + hint, true}
 	case errors.As(err, &away):

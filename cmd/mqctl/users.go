@@ -42,9 +42,6 @@ New users need permissions:
 			c.say(`Clearing password for user "%s" ...`, c.args[0])
 			return c.changeUser(func(u object) error { setPassword(u, ""); return nil })
 		}},
-	{name: "authenticate_user", tools: ctl, group: "Users", args: "<username> [<password>]",
-		about: "Checks a user's password; exits with 65 if it is wrong",
-		run:   authenticateUser},
 	{name: "set_user_tags", tools: ctl, group: "Users", args: "<username> [<tag>] ...",
 		about: "Replaces a user's tags",
 		more: `
@@ -163,23 +160,6 @@ func (c *call) password() (string, error) {
 		return "", failed(exitData, "Password is not provided via argument or stdin")
 	}
 	return s, nil
-}
-
-func authenticateUser(c *call) error {
-	name := c.args[0]
-	c.say(`Authenticating user "%s" ...`, name)
-	password, err := c.password()
-	if err != nil {
-		return err
-	}
-	err = c.api.Post(c, "/warren/authenticate", object{"username": name, "password": password}, nil)
-	if client.Refused(err) == http.StatusForbidden {
-		return failed(exitData, "Error: failed to authenticate user \"%s\"\n%s", name, err)
-	}
-	if err == nil {
-		c.say("Success")
-	}
-	return err
 }
 
 // asJSON parses an argument that must be JSON.

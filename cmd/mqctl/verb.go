@@ -56,7 +56,8 @@ var tools = map[string]tool{
 
 // verbs returns the verbs available under the given program name: all of them for mqctl.
 func verbs(program string) []verb {
-	all := slices.Concat(nodeVerbs, userVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs, linkVerbs,
+	all := slices.Concat(nodeVerbs, userVerbs, accessVerbs, permissionVerbs, vhostVerbs, policyVerbs, parameterVerbs,
+		linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		streamClientVerbs, seeingVerbs, traceVerbs, transactionVerbs, rewindVerbs, objectVerbs)
@@ -138,6 +139,9 @@ var common = []cli.Flag{
 	&cli.StringFlag{Name: "password",
 		Usage:   "password for --url; safer in the environment, because other users can see arguments",
 		EnvVars: []string{"MQCTL_PASSWORD"}},
+	&cli.StringFlag{Name: "token", Usage: "OAuth 2 access token for --url, instead of a name and a password",
+		EnvVars: []string{"MQCTL_TOKEN"}},
+	&cli.StringFlag{Name: "token-file", Usage: "`FILE` with that token", EnvVars: []string{"MQCTL_TOKEN_FILE"}},
 	&cli.StringFlag{Name: "cacert", Usage: "`FILE` with CA certificates for verifying the node's certificate"},
 	&cli.BoolFlag{Name: "insecure", Usage: "do not verify the node's certificate"},
 }

@@ -183,6 +183,9 @@ func printConfig(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := node.CheckBackends(cfg); err != nil {
+		return err
+	}
 	for _, w := range node.InvalidShovels(cfg) {
 		fmt.Fprintln(c.App.ErrWriter, w)
 	}

@@ -1,19 +1,22 @@
-// Package auth manages users: their passwords, their permissions per vhost, and the SASL mechanisms by which
-// connections authenticate.
+// Package auth decides who may log in, and what users may do. It has the broker's own users with their permissions, the
+// SASL mechanisms, and the chain of back ends that are asked at a login. The back ends for LDAP, OAuth 2 and HTTP
+// services are packages below it.
 //
-// A Store publishes an immutable snapshot of all users and permissions through an atomic pointer. Each change produces
-// a new snapshot. Login returns a Session for the connection, which caches the results of permission checks until the
-// snapshot changes. So the check for a publish costs one pointer comparison and at most one map look-up.
+// A Store publishes an immutable snapshot of its users and permissions through an atomic pointer. Each change produces
+// a new snapshot. Login returns a Session for the connection, which remembers the answers to its checks: the Store's
+// until the snapshot changes, those of other back ends for some seconds. So a publish never takes a lock.
 //
-// internal/node creates the Store, internal/server authenticates connections and checks permissions with their
-// Sessions, and callers that manage users use the Store's Put, Set and Delete methods. Changes take effect through the
-// log of definitions (see Share). The package itself stores nothing on disk, and does not know which vhosts, queues or
-// exchanges exist. Refusals and their texts are as in RabbitMQ; its quirks are marked as such.
+// internal/node creates the Store and opens its back ends, the protocols authenticate connections and check permissions
+// with their Sessions, and callers that manage users use the Store's Put, Set and Delete methods. Changes take effect
+// through the log of definitions (see Share). The package itself stores nothing on disk, and does not know which
+// vhosts, queues or exchanges exist. Refusals and their texts are as in RabbitMQ; its quirks are marked as such.
 package auth
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -29,6 +32,7 @@ type Store struct {
 	mechanisms []string
 	certLogin  config.CertLogin
 	agree      Agree // see Share
+	backends   backends
 
 	credentials atomic.Pointer[config.Credentials]
 
@@ -58,13 +62,17 @@ type topicGrant struct {
 	may [operations]pattern // for Write and Read
 }
 
-// New returns a Store without users, with the rules for logins in c.
+// New returns a Store without users, with the rules for logins in c. See also OpenBackends.
 func New(c *config.Config) *Store {
 	s := &Store{
 		mechanisms: slices.Clone(c.Mechanisms),
 		certLogin:  c.CertLogin,
 	}
 	s.agree = s.Apply
+	own, b := source{ownUsers{s}, &tally{name: config.BackendInternal}}, &s.backends
+	b.open, b.chain, b.log = map[string]source{own.name: own}, []link{{own, own}}, slog.New(slog.DiscardHandler)
+	b.recent = b.chain
+	b.life, b.end = context.WithCancel(context.Background())
 	s.SetLoopbackUsers(c.LoopbackUsers)
 	s.SetCredentials(c.Credentials)
 	s.snap.Store(&snapshot{users: map[string]*User{}, grants: map[place]*grant{}})

@@ -50,6 +50,18 @@ func login(t testing.TB, s *Store) *Session {
 	return session
 }
 
+func (s *Session) mayConfigure(vhost, name string) bool {
+	return s.Check(Configure, Queue, vhost, name) == nil
+}
+func (s *Session) mayWrite(vhost, name string) bool {
+	return s.Check(Write, Exchange, vhost, name) == nil
+}
+func (s *Session) mayRead(vhost, name string) bool { return s.Check(Read, Queue, vhost, name) == nil }
+
+func (s *Session) mayTopic(op Operation, vhost, exchange, key string) bool {
+	return s.CheckKey(op, vhost, exchange, key) == nil
+}
+
 func TestDefaultUser(t *testing.T) {
 	s := newStore(t)
 	guest, err := s.Login("PLAIN", []byte("\x00guest\x00guest"), here)
@@ -57,11 +69,11 @@ func TestDefaultUser(t *testing.T) {
 	if !guest.HasTag("administrator") || guest.HasTag("x") || guest.UserName != "guest" {
 		t.Errorf("guest is %q with tags %q", guest.UserName, guest.Tags)
 	}
-	if !guest.MayOpen("/") || !guest.MayConfigure("/", "q") || !guest.MayWrite("/", "") ||
-		!guest.MayRead("/", "amq.topic") {
+	if !guest.MayOpen("/") || !guest.mayConfigure("/", "q") || !guest.mayWrite("/", "") ||
+		!guest.mayRead("/", "amq.topic") {
 		t.Error("guest may not do everything in /")
 	}
-	if guest.MayOpen("other") || guest.MayRead("other", "q") {
+	if guest.MayOpen("other") || guest.mayRead("other", "q") {
 		t.Error("guest may do something in another vhost")
 	}
 }
@@ -89,7 +101,7 @@ func TestPermissions(t *testing.T) {
 		u := login(t, s)
 		for range 2 { // the second answer comes from the cache
 			checks := map[string]func(vhost, name string) bool{
-				"configure": u.MayConfigure, "write": u.MayWrite, "read": u.MayRead,
+				"configure": u.mayConfigure, "write": u.mayWrite, "read": u.mayRead,
 			}
 			for op, may := range checks {
 				if got := may("/", tt.name); got != tt.want {
@@ -106,8 +118,8 @@ func TestPermissionsChange(t *testing.T) {
 	s := newStore(t)
 	u := login(t, s)
 	ask := func() string {
-		return fmt.Sprint(u.MayOpen("/"), u.MayConfigure("/", "q"), u.MayWrite("/", "q"), u.MayRead("/", "q"),
-			u.MayTopic(Write, "/", "x", "k"))
+		return fmt.Sprint(u.MayOpen("/"), u.mayConfigure("/", "q"), u.mayWrite("/", "q"), u.mayRead("/", "q"),
+			u.mayTopic(Write, "/", "x", "k"))
 	}
 	for _, step := range []struct {
 		what string
@@ -166,14 +178,14 @@ func TestTopicPermissions(t *testing.T) {
 		u, err := s.Login("PLAIN", []byte("\x00"+tt.user+"\x00p"), there)
 		must(t, err)
 		for range 2 {
-			if got := u.MayTopic(Write, tt.vhost, "x", tt.key); got != tt.want {
+			if got := u.mayTopic(Write, tt.vhost, "x", tt.key); got != tt.want {
 				t.Errorf("user %q, vhost %q: %q with %q: %v, want %v",
 					tt.user, tt.vhost, tt.key, tt.pattern, got, tt.want)
 			}
-			if !u.MayTopic(Read, tt.vhost, "x", "read") || u.MayTopic(Read, tt.vhost, "x", "write") {
+			if !u.mayTopic(Read, tt.vhost, "x", "read") || u.mayTopic(Read, tt.vhost, "x", "write") {
 				t.Error("reading goes by the expression for writing")
 			}
-			if !u.MayTopic(Write, tt.vhost, "other", tt.key) {
+			if !u.mayTopic(Write, tt.vhost, "other", tt.key) {
 				t.Error("an exchange without topic permission is limited")
 			}
 		}
@@ -186,12 +198,12 @@ func TestCacheIsBounded(t *testing.T) {
 	must(t, s.SetPermission("u", "/", Permission{Write: "[02468]$"}))
 	u := login(t, s)
 	for i := range 3 * cacheMax {
-		if got := u.MayWrite("/", fmt.Sprint(i)); got != (i%2 == 0) {
+		if got := u.mayWrite("/", fmt.Sprint(i)); got != (i%2 == 0) {
 			t.Fatalf("write of %d: %v", i, got)
 		}
 	}
-	if len(u.cache) > cacheMax {
-		t.Errorf("%d answers are kept, want at most %d", len(u.cache), cacheMax)
+	if len(u.own.answers) > cacheMax {
+		t.Errorf("%d answers are kept, want at most %d", len(u.own.answers), cacheMax)
 	}
 }
 
@@ -257,20 +269,18 @@ func TestListings(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	for _, tt := range []struct {
-		err  *amqp.Error
-		want string
-	}{
-		{Refused(Configure, Queue, "q", "/", "u"),
-			"ACCESS_REFUSED - configure access to queue 'q' in vhost '/' refused for user 'u'"},
-		{Refused(Write, Exchange, "", "/", "u"),
-			"ACCESS_REFUSED - write access to exchange 'amq.default' in vhost '/' refused for user 'u'"},
-		{RefusedTopic(Read, "b.k", "amq.topic", "/", "u"),
-			"ACCESS_REFUSED - read access to topic 'b.k' in exchange 'amq.topic' in vhost '/' refused for user 'u'"},
-		{RefusedVhost("v", "u"), "NOT_ALLOWED - access to vhost 'v' refused for user 'u'"},
+	s := newStore(t)
+	must(t, s.SetTopicPermission("u", "/", "amq.topic", TopicPermission{}))
+	u := login(t, s)
+	for want, err := range map[string]error{
+		"ACCESS_REFUSED - configure access to queue 'q' in vhost '/'":          u.Check(Configure, Queue, "/", "q"),
+		"ACCESS_REFUSED - write access to exchange 'amq.default' in vhost '/'": u.Check(Write, Exchange, "/", ""),
+		"ACCESS_REFUSED - read access to topic 'k' in exchange 'amq.topic' in vhost '/'": u.CheckKey(
+			Read, "/", "amq.topic", "k"),
+		"NOT_ALLOWED - access to vhost 'v'": u.CheckVhost("v"),
 	} {
-		if got := tt.err.ReplyText(); got != tt.want {
-			t.Errorf("got %s, want %s", got, tt.want)
+		if got := err.(*amqp.Error).ReplyText(); got != want+" refused for user 'u'" {
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }
@@ -284,7 +294,7 @@ func TestChangesBesideReaders(t *testing.T) {
 		u := login(t, s)
 		wg.Go(func() {
 			for range 1000 {
-				if !u.MayWrite("/", "ab") || u.MayRead("/", "c") || !u.MayTopic(Read, "/", "x", "k") {
+				if !u.mayWrite("/", "ab") || u.mayRead("/", "c") || !u.mayTopic(Read, "/", "x", "k") {
 					t.Error("an answer that no picture gives")
 				}
 			}
@@ -303,7 +313,7 @@ func TestMayAllocatesNothing(t *testing.T) {
 	must(t, s.SetTopicPermission("u", "/", "x", TopicPermission{Write: "^{username}"}))
 	u := login(t, s)
 	if n := testing.AllocsPerRun(100, func() {
-		if !u.MayConfigure("/", "q") || !u.MayWrite("/", "x") || !u.MayTopic(Write, "/", "x", "u.k") {
+		if !u.mayConfigure("/", "q") || !u.mayWrite("/", "x") || !u.mayTopic(Write, "/", "x", "u.k") {
 			t.Error("refused")
 		}
 	}); n != 0 {
@@ -318,7 +328,7 @@ func BenchmarkMayWrite(b *testing.B) {
 			must(b, s.SetPermission("u", "/", Permission{Write: pattern}))
 			u := login(b, s)
 			for b.Loop() {
-				u.MayWrite("/", "xchange")
+				u.mayWrite("/", "xchange")
 			}
 		})
 	}

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/config"
 )
 
 // A Peer describes a client before its login.
@@ -30,8 +32,9 @@ func (p Peer) cert() *x509.Certificate {
 type LoginError struct {
 	Reply     *amqp.Error
 	Mechanism string
-	User      string // as sent by the client; "" if the login failed before
+	User      string // as sent by the client, see Shown; "" if the login failed before
 	Reason    string
+	Undecided bool // all back ends have failed, so the refusal says nothing about the credentials
 	Remote    bool // the credentials are right, but the user may connect only from loopback
 }
 
@@ -67,90 +70,128 @@ func (s *Store) Mechanisms(p Peer) string {
 }
 
 func (s *Store) offers(mechanism string, p Peer) bool {
-	return slices.Contains(s.mechanisms, mechanism) && (mechanism != external || p.cert() != nil)
+	return slices.Contains(s.mechanisms, mechanism) && (mechanism != external || p.TLS != nil)
 }
 
-const external = "EXTERNAL"
+const plain, external = "PLAIN", "EXTERNAL"
 
 // Login processes a connection.start-ok from the client p. response is in the mechanism's format. The error is a
-// *LoginError. Login does not block or log anything.
+// *LoginError. Login may wait for back ends, for 30 seconds each at most. It does not log a refusal.
 func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, error) {
 	if !s.offers(mechanism, p) {
 		reason := fmt.Sprintf("unknown authentication mechanism '%s'", mechanism)
 		return nil, &LoginError{Reply: amqp.Errorf(amqp.CommandInvalid, "%s", reason), Reason: reason}
 	}
-	var user *User
+	var c Credentials
 	var err *LoginError
 	switch mechanism {
-	case "PLAIN":
-		user, err = s.plain(response)
+	case plain:
+		c, err = parsePlain(response)
 	case "AMQPLAIN":
-		user, err = s.amqplain(response)
+		c, err = parseAMQPlain(response)
 	case external:
-		user, err = s.external(p.cert())
+		c, err = s.certified(p.cert())
 	}
 	if err != nil {
 		return nil, err
 	}
-	if slices.Contains(s.LoopbackUsers(), user.Name) && !p.Addr.Unmap().IsLoopback() {
-		err = refuse(mechanism, user.Name, fmt.Sprintf("user '%s' can only connect via localhost", user.Name))
+	return s.admit(s.backends.chain, mechanism, c, p.Addr)
+}
+
+// Admit is like Login, for a client at addr that does not use SASL.
+func (s *Store) Admit(c Credentials, addr netip.Addr) (*Session, error) {
+	return s.admit(s.backends.chain, plain, c, addr)
+}
+
+// AdmitToken is like Admit, but asks only the back ends for tokens, so that no other one gets to see it.
+func (s *Store) AdmitToken(token string, addr netip.Addr) (*Session, error) {
+	return s.admit(forTokens(s.backends.chain), plain, Credentials{Password: token}, addr)
+}
+
+// Resume is like Admit, for credentials that were admitted before and come again with each request of a browser. The
+// answers of back ends may be 10 seconds old. A token has no name.
+func (s *Store) Resume(c Credentials, addr netip.Addr) (*Session, error) {
+	if c.Name == "" {
+		return s.admit(forTokens(s.backends.recent), plain, c, addr)
+	}
+	return s.admit(s.backends.recent, plain, c, addr)
+}
+
+func forTokens(chain []link) []link {
+	return slices.DeleteFunc(slices.Clone(chain), func(l link) bool { return l.authn.name != config.BackendOAuth })
+}
+
+func (s *Store) admit(chain []link, mechanism string, c Credentials, addr netip.Addr) (*Session, error) {
+	id, steps := s.backends.login(chain, c)
+	if id == nil {
+		err := refuse(mechanism, Shown(c.Name), cmp.Or(Said(steps), "no back end takes tokens"))
+		err.Undecided = !slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Denied })
+		return nil, err
+	}
+	if slices.Contains(s.LoopbackUsers(), id.name) && !addr.Unmap().IsLoopback() {
+		err := refuse(mechanism, id.name, fmt.Sprintf("user '%s' can only connect via localhost", id.name))
 		err.Remote = true
 		return nil, err
 	}
-	return &Session{UserName: user.Name, Tags: user.Tags, store: s, mechanism: mechanism}, nil
+	return s.newSession(id, mechanism, addr), nil
 }
 
-// plain parses NUL, user, NUL, password. An authorization identity before the first NUL is refused, and so is a third
-// NUL. RFC 4616.
-func (s *Store) plain(response []byte) (*User, *LoginError) {
+// Shown returns a name that a client has sent, as it may appear in the log. Some clients send their token as the name
+// too. A long name is cut, because the cache keeps the reasons of refusals that anybody can cause.
+func Shown(name string) string {
+	const most = 256 // bytes
+	if IsToken(name) {
+		return "(a token)"
+	}
+	if len(name) > most {
+		return strings.ToValidUTF8(name[:most], "") + "..."
+	}
+	return name
+}
+
+// IsToken reports whether text has the form of a signed JSON Web Token: three parts, of which the first is a JSON
+// object in base64. RFC 7515, 7.1.
+func IsToken(text string) bool {
+	return (strings.HasPrefix(text, "ey") || strings.HasPrefix(text, "ew")) && len(text) >= 24 &&
+		strings.Count(text, ".") == 2 && !strings.ContainsAny(text, "@ ,\\")
+}
+
+// parsePlain parses NUL, user, NUL, password. An authorization identity before the first NUL is refused, and so is a
+// third NUL. RFC 4616.
+func parsePlain(response []byte) (Credentials, *LoginError) {
 	rest, ok := bytes.CutPrefix(response, []byte{0})
 	name, password, ok2 := bytes.Cut(rest, []byte{0})
 	if !ok || !ok2 || bytes.IndexByte(password, 0) >= 0 {
-		return nil, malformed("response of mechanism PLAIN is not NUL, user, NUL, password")
+		return Credentials{}, malformed("response of mechanism PLAIN is not NUL, user, NUL, password")
 	}
-	return s.byPassword("PLAIN", string(name), string(password))
+	return Credentials{Name: string(name), Password: string(password)}, nil
 }
 
-// amqplain parses a field table without its length, with the fields LOGIN and PASSWORD.
-func (s *Store) amqplain(response []byte) (*User, *LoginError) {
+// parseAMQPlain parses a field table without its length, with the fields LOGIN and PASSWORD.
+func parseAMQPlain(response []byte) (Credentials, *LoginError) {
 	t, err := amqp.ParseTable(response)
 	if err != nil {
-		return nil, malformed("response of mechanism AMQPLAIN is not a table")
+		return Credentials{}, malformed("response of mechanism AMQPLAIN is not a table")
 	}
 	login, _ := t.Lookup("LOGIN")
 	secret, _ := t.Lookup("PASSWORD")
 	name, ok := login.(string)
 	password, ok2 := secret.(string)
 	if !ok || !ok2 {
-		return nil, malformed("AMQPLAIN auth info is missing LOGIN or PASSWORD field")
+		return Credentials{}, malformed("AMQPLAIN auth info is missing LOGIN or PASSWORD field")
 	}
-	return s.byPassword("AMQPLAIN", name, password)
+	return Credentials{Name: name, Password: password}, nil
 }
 
-func (s *Store) byPassword(mechanism, name, password string) (*User, *LoginError) {
-	user, known := s.snap.Load().users[name]
-	if !known {
-		user = &nobody
+// certified takes the user name from the client's certificate, whose key the TLS handshake has verified. cert may be
+// nil.
+func (s *Store) certified(cert *x509.Certificate) (Credentials, *LoginError) {
+	if cert == nil {
+		return Credentials{}, refuse(external, "", "the client has no verified certificate")
 	}
-	switch right := user.hasPassword(password); {
-	case password == "":
-		return nil, refuse(mechanism, name, fmt.Sprintf("user '%s' attempted to log in with a blank password", name))
-	case !known || !right:
-		return nil, refuse(mechanism, name, fmt.Sprintf("user '%s' - invalid credentials", name))
-	}
-	return user, nil
-}
-
-// external takes the user name from the client's certificate, whose key the TLS handshake has verified.
-func (s *Store) external(cert *x509.Certificate) (*User, *LoginError) {
 	name, err := certUser(cert, s.certLogin)
 	if err != nil {
-		return nil, refuse(external, "", err.Error())
+		return Credentials{}, refuse(external, "", err.Error())
 	}
-	user, known := s.snap.Load().users[name]
-	if !known {
-		why := fmt.Sprintf("user '%s', named by a client certificate, does not exist", name)
-		return nil, refuse(external, name, why)
-	}
-	return user, nil
+	return Credentials{Name: name, Verified: true}, nil
 }

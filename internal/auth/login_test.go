@@ -97,7 +97,8 @@ func TestLogin(t *testing.T) {
 		{"EXTERNAL in the clear", "EXTERNAL", "u", there, "",
 			"COMMAND_INVALID - unknown authentication mechanism 'EXTERNAL'", ""},
 		{"EXTERNAL without a certificate", "EXTERNAL", "u", Peer{TLS: &tls.ConnectionState{}}, "",
-			"COMMAND_INVALID - unknown authentication mechanism 'EXTERNAL'", ""},
+			"ACCESS_REFUSED - Login was refused using authentication mechanism EXTERNAL. " +
+				"For details see the broker logfile.", "the client has no verified certificate"},
 		{"an unknown mechanism", "ANONYMOUS", "", here, "",
 			"COMMAND_INVALID - unknown authentication mechanism 'ANONYMOUS'", ""},
 	} {
@@ -244,7 +245,7 @@ func TestPasswordHash(t *testing.T) {
 		{Hashing: MD5, PasswordHash: "c2FsdNx76ggKI4dTMW+A9Ya+WjY="},
 	} {
 		must(t, u.parseHash())
-		if !u.hasPassword("test12") || u.hasPassword("test1") || u.hasPassword("") {
+		if !u.HasPassword("test12") || u.HasPassword("test1") || u.HasPassword("") {
 			t.Errorf("%s: the wrong passwords are right", u.Hashing)
 		}
 		if got, err := ParseHashing(u.Hashing.String()); got != u.Hashing || err != nil {
@@ -265,10 +266,10 @@ func TestPasswordHash(t *testing.T) {
 func TestRenew(t *testing.T) {
 	s := newStore(t)
 	u := login(t, s)
-	must(t, u.Renew([]byte("anything")))
+	must(t, u.Renew("anything", "/"))
 	s.DeleteUser("u")
 	var refused *LoginError
-	if err := u.Renew([]byte("p")); !errors.As(err, &refused) || refused.Reply.Code != amqp.AccessRefused {
+	if err := u.Renew("p", "/"); !errors.As(err, &refused) || refused.Reply.Code != amqp.AccessRefused {
 		t.Errorf("a deleted user's secret is taken: %v", err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/warrenmq/warren/amqp"
 	regular "github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
@@ -77,9 +76,14 @@ func compile(source string) (pattern, error) {
 	return pattern{re: re}, nil
 }
 
+// of returns the expression for an operation.
+func (p Permission) of(op Operation) string {
+	return [operations]string{p.Configure, p.Write, p.Read}[op]
+}
+
 func (p Permission) compile() (may [operations]pattern, err error) {
-	for op, source := range [operations]string{Configure: p.Configure, Write: p.Write, Read: p.Read} {
-		if may[op], err = compile(source); err != nil {
+	for op := range operations {
+		if may[op], err = compile(p.of(op)); err != nil {
 			return may, err
 		}
 	}
@@ -100,6 +104,16 @@ func (p TopicPermission) compile() (may [operations]pattern, err error) {
 	return may, nil
 }
 
+// expanded returns p with its variables replaced.
+func (p pattern) expanded(user, vhost string) pattern {
+	if p.source != "" {
+		// This cannot fail: the store has compiled the expression with other values, and these are quoted. If it does,
+		// the zero pattern refuses everything.
+		p, _ = compile(expand(p.source, user, vhost))
+	}
+	return p
+}
+
 // expand replaces the variables by a session's values.
 func expand(source, user, vhost string) string {
 	return strings.NewReplacer("{username}", regexp.QuoteMeta(user), "{vhost}", regexp.QuoteMeta(vhost)).Replace(source)
@@ -108,34 +122,13 @@ func expand(source, user, vhost string) string {
 // A Kind is the type of the object that a permission is checked for, as named in reply texts.
 type Kind string
 
-// The kinds of objects.
+// The kinds of objects. A Topic is a key at an exchange of type topic.
 const (
+	Vhost    Kind = "vhost"
+	Topic    Kind = "topic"
 	Queue    Kind = "queue"
 	Exchange Kind = "exchange"
 )
 
 // defaultExchange is the name of the default exchange in permissions.
 const defaultExchange = "amq.default"
-
-// Refused returns the error for an operation on a queue or exchange that the session's user may not perform. It closes
-// the channel.
-func Refused(op Operation, kind Kind, name, vhost, user string) *amqp.Error {
-	if name == "" {
-		name = defaultExchange
-	}
-	return amqp.Errorf(amqp.AccessRefused, "%s access to %s '%s' in vhost '%s' refused for user '%s'",
-		op, kind, name, vhost, user)
-}
-
-// RefusedTopic returns the error for a routing or binding key that the session's user may not use. It closes the
-// channel.
-func RefusedTopic(op Operation, key, exchange, vhost, user string) *amqp.Error {
-	return amqp.Errorf(amqp.AccessRefused,
-		"%s access to topic '%s' in exchange '%s' in vhost '%s' refused for user '%s'",
-		op, key, exchange, vhost, user)
-}
-
-// RefusedVhost returns the error for a vhost that the session's user may not open. It closes the connection.
-func RefusedVhost(vhost, user string) *amqp.Error {
-	return amqp.Errorf(amqp.NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, user)
-}

@@ -1,153 +1,241 @@
 package auth
 
-import "slices"
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
 
-// cacheMax is the size of a session's caches: results of checks, and expanded topic expressions. A full cache is
-// emptied.
-const cacheMax = 1024
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/config"
+)
 
-// A Session is one connection's login. Only the connection's reader calls its methods. Changes of permissions take
-// effect with the next call. Names and keys in arguments are stored in the cache, so they must not be slices of a
-// reused buffer.
+// A Session is one connection's login. Unless stated otherwise, only the connection's reader calls its methods. Checks
+// may wait for a back end, and do not retain their arguments. Changes of the broker's own permissions take effect with
+// the next check, those of other back ends within 10 seconds.
 type Session struct {
-	// Immutable after Login:
-	UserName string
-	Tags     []string // at the time of the login
+	UserName string   // immutable
+	Tags     []string // at the time of the login or of the last Renew
 
+	// Immutable:
 	store     *Store
 	mechanism string
-	root      bool // everything is allowed, see Root
+	addr      netip.Addr
 
-	// Cached for vhost and snap; see look:
-	snap   *snapshot
-	vhost  string
-	grant  *grant // nil if look was not called yet; constant if root is set
-	cache  map[question]bool
-	topics map[topicQuestion]pattern // with variables replaced
+	id atomic.Pointer[identity] // nil for Root
+
+	// One of these answers the checks: permits, unless it is nil.
+	permits *permits
+	own     ownCache
+
+	vhosts  map[string]bool // see MayOpen
+	logged  *Question       // the last refusal in the log
+	expired func()          // see OnExpiry
+	expiry  *time.Timer
 }
 
-type question struct {
-	op   Operation
-	name string // of the queue or exchange
-	key  string // routing or binding key, for a topic
-	// topic distinguishes a check of an exchange's empty key from a check of the exchange.
-	topic bool
+func (s *Store) newSession(id *identity, mechanism string, addr netip.Addr) *Session {
+	session := &Session{UserName: id.name, store: s, mechanism: mechanism, addr: addr}
+	session.own.store, session.own.user = s, id.name
+	session.become(id)
+	return session
 }
 
-type topicQuestion struct {
-	op       Operation
-	exchange string
+func (s *Session) become(id *identity) {
+	s.id.Store(id)
+	s.Tags, s.permits, s.vhosts = id.tags, nil, nil
+	if _, own := id.account.Rights.(ownRights); !own {
+		s.permits = newPermits(&s.store.backends, id)
+	}
+	s.OnExpiry(s.expired)
 }
 
 // Mechanism returns the SASL mechanism of the login.
 func (s *Session) Mechanism() string { return s.mechanism }
 
-// HasTag reports whether the user had the tag at login.
+// HasTag reports whether the tag is among Tags.
 func (s *Session) HasTag(tag string) bool { return slices.Contains(s.Tags, tag) }
 
-// MayOpen reports whether the user may use vhost at all. If not, reply with RefusedVhost.
-func (s *Session) MayOpen(vhost string) bool { return s.look(vhost).open }
-
-// MayConfigure reports whether the user may declare or delete the queue or exchange called name. If not, reply with
-// Refused. The empty name is the default exchange's.
-func (s *Session) MayConfigure(vhost, name string) bool { return s.may(Configure, vhost, name) }
-
-// MayWrite reports whether the user may publish to the exchange called name, or bind the queue or exchange called name
-// to a source. The empty name is the default exchange's.
-func (s *Session) MayWrite(vhost, name string) bool { return s.may(Write, vhost, name) }
-
-// MayRead reports whether the user may consume, get or purge the queue called name, or bind something to the exchange
-// called name. The empty name is the default exchange's.
-func (s *Session) MayRead(vhost, name string) bool { return s.may(Read, vhost, name) }
-
-// MayTopic reports whether the user may publish to (op Write) or bind to (op Read) a topic exchange with the given key.
-// If not, reply with RefusedTopic. It does not include MayWrite or MayRead. Call it only for exchanges of type topic,
-// as others have no such permissions.
-func (s *Session) MayTopic(op Operation, vhost, exchange, key string) bool {
-	g := s.look(vhost)
-	if len(g.topics) == 0 {
-		return true
+// Backends returns the names of the back ends that have accepted the login, both "" for Root. Any goroutine may call
+// it.
+func (s *Session) Backends() config.Link {
+	id := s.id.Load()
+	if id == nil {
+		return config.Link{}
 	}
-	q := question{op: op, name: exchange, key: key, topic: true}
-	if answer, ok := s.cache[q]; ok {
-		return answer
-	}
-	t, limited := g.topics[exchange]
-	if !limited {
-		return s.remember(q, true)
-	}
-	p := s.topic(op, exchange, t.may[op])
-	return s.remember(q, p.match(key))
+	return config.Link{Authn: id.link.authn.name, Authz: id.link.authz.name}
 }
 
-func (s *Session) may(op Operation, vhost, name string) bool {
-	g := s.look(vhost)
-	if g.may[op].all {
-		return true
+// IsOwn reports whether the broker's own users have decided both the login and the permissions.
+func (s *Session) IsOwn() bool {
+	return s.Backends() == config.Link{Authn: config.BackendInternal, Authz: config.BackendInternal}
+}
+
+// Expires returns the end of the session's token; zero: there is none. Any goroutine may call it.
+func (s *Session) Expires() time.Time {
+	if id := s.id.Load(); id != nil {
+		return id.expires
 	}
-	q := question{op: op, name: name}
-	if answer, ok := s.cache[q]; ok {
-		return answer
+	return time.Time{}
+}
+
+// Expired is the reason with which a connection is closed when its token ends.
+const Expired = "token expired"
+
+// OnExpiry arranges for f to be called, on a goroutine of its own, when the session's token expires. Renew postpones
+// that, and OnExpiry(nil) cancels it.
+func (s *Session) OnExpiry(f func()) {
+	if s.expiry != nil {
+		s.expiry.Stop()
 	}
+	s.expired, s.expiry = f, nil
+	if end := s.Expires(); f != nil && !end.IsZero() {
+		s.expiry = time.AfterFunc(max(time.Until(end), 1), f)
+	}
+}
+
+// CheckVhost returns nil if the user may open vhost, else an *amqp.Error that closes the connection.
+func (s *Session) CheckVhost(vhost string) error {
+	q := s.about(vhost)
+	if s.permits != nil {
+		return s.refusal(q, s.permits.ask(q))
+	}
+	if s.own.look(vhost).open {
+		return nil
+	}
+	return s.refusal(q, Verdict{})
+}
+
+// MayOpen is like CheckVhost, for a request that filters lists by vhost: it asks a back end once for each vhost, and
+// logs nothing.
+func (s *Session) MayOpen(vhost string) bool {
+	if s.permits == nil {
+		return s.own.look(vhost).open
+	}
+	open, known := s.vhosts[vhost]
+	if !known {
+		if s.vhosts == nil {
+			s.vhosts = map[string]bool{}
+		}
+		q := s.about(vhost).clone()
+		open = s.permits.ask(q).Outcome == Allowed
+		s.vhosts[q.Vhost] = open
+	}
+	return open
+}
+
+// about returns the question for a vhost.
+func (s *Session) about(vhost string) Question {
+	q := Question{Kind: Vhost, Vhost: vhost}
+	if id := s.id.Load(); id != nil && id.account.ByAddress {
+		q.Addr = s.addr
+	}
+	return q
+}
+
+// Check returns nil if the user may perform op on the queue or exchange called name, else an *amqp.Error that closes
+// the channel. The empty name is the default exchange's.
+func (s *Session) Check(op Operation, kind Kind, vhost, name string) error {
 	if name == "" {
 		name = defaultExchange
 	}
-	return s.remember(q, g.may[op].match(name))
+	if s.permits == nil && s.own.may(op, vhost, name) || s.permits != nil && s.permits.repeats(op, kind, vhost, name) {
+		return nil
+	}
+	return s.decide(Question{Kind: kind, Op: op, Vhost: vhost, Name: name})
 }
 
-func (s *Session) remember(q question, answer bool) bool {
-	if len(s.cache) >= cacheMax {
-		clear(s.cache)
+// CheckKey does the same for publishing to (op Write) or binding to (op Read) a topic exchange with the given key. It
+// does not include Check. Other types of exchange have no such permissions.
+func (s *Session) CheckKey(op Operation, vhost, exchange, key string) error {
+	if s.permits == nil && s.own.mayKey(op, vhost, exchange, key) || s.permits != nil && s.permits.id.account.AllKeys {
+		return nil
 	}
-	s.cache[q] = answer
-	return answer
+	return s.decide(Question{Kind: Topic, Op: op, Vhost: vhost, Name: exchange, Key: key})
 }
 
-// look returns the user's grant in vhost. It empties the caches if they are for another vhost, or outdated.
-func (s *Session) look(vhost string) *grant {
-	if s.root {
-		return s.grant
+// decide is the slow part of a check. For the broker's own permissions the answer is already known to be no.
+func (s *Session) decide(q Question) error {
+	if s.permits == nil {
+		return s.refusal(q, Verdict{})
 	}
-	if now := s.store.snap.Load(); now != s.snap || vhost != s.vhost {
-		s.snap, s.vhost, s.grant = now, vhost, now.grants[place{s.UserName, vhost}]
-		if s.grant == nil {
-			s.grant = new(grant)
+	return s.refusal(q, s.permits.check(q))
+}
+
+// silence has the end of a refusal for each back end that may fail.
+var silence = map[string]string{
+	config.BackendLDAP: ", the directory did not answer",
+	config.BackendHTTP: ", the HTTP service did not answer",
+}
+
+// refusal returns the client's error for a verdict, nil if that allows q. The reason goes to the log only.
+func (s *Session) refusal(q Question, v Verdict) error {
+	if v.Outcome == Allowed {
+		return nil
+	}
+	backend, code, end := s.Backends().Authz, amqp.AccessRefused, ""
+	if q.Kind == Vhost {
+		code = amqp.NotAllowed
+	}
+	if v.Outcome == Failed {
+		end = silence[backend]
+	}
+	if v.Reason != "" && (s.logged == nil || *s.logged != q) { // a stream's publisher may go on after a refusal
+		s.logged = new(q.clone())
+		s.store.backends.log.Warn("access refused", "user", s.UserName, "request", q.String(),
+			"backend", backend, "outcome", v.Outcome.String(), "reason", v.Reason)
+	}
+	return amqp.Errorf(code, "%s refused for user '%s'%s", q.String(), s.UserName, end)
+}
+
+// Renew takes the secret of a connection.update-secret, on a connection to vhost. A token's scopes, tags and expiry
+// replace the old ones; it must be for the same user, and open the vhost. Passwords do not expire, so as in RabbitMQ
+// any secret is accepted for them, unless the user was one of the broker's own and is deleted. The error is a
+// *LoginError.
+func (s *Session) Renew(secret, vhost string) error {
+	old := s.id.Load()
+	if old == nil {
+		return nil
+	}
+	if by := s.Backends(); by.Authn != config.BackendOAuth && by.Authz != config.BackendOAuth {
+		if _, ok := s.store.User(s.UserName); !ok && by.Authz == config.BackendInternal {
+			return refuse(s.mechanism, s.UserName, "user '"+s.UserName+"' does not exist any more")
 		}
-		if s.cache == nil {
-			s.cache = make(map[question]bool)
-		}
-		clear(s.cache)
-		s.topics = nil
+		return nil
 	}
-	return s.grant
+	id, steps := s.store.backends.ask(old.link, Credentials{Name: s.UserName, Password: secret})
+	if id == nil {
+		return s.notRenewed(Said(steps))
+	}
+	return s.replace(id, vhost)
 }
 
-// topic returns p with its variables replaced.
-func (s *Session) topic(op Operation, exchange string, p pattern) pattern {
-	if p.source == "" {
-		return p
-	}
-	q := topicQuestion{op, exchange}
-	expanded, ok := s.topics[q]
-	if !ok {
-		// This cannot fail: the store has compiled the expression with other values, and these are quoted. If it does,
-		// the zero pattern refuses everything.
-		expanded, _ = compile(expand(p.source, s.UserName, s.vhost))
-		if s.topics == nil || len(s.topics) >= cacheMax {
-			s.topics = make(map[topicQuestion]pattern)
-		}
-		s.topics[q] = expanded
-	}
-	return expanded
-}
+// Adopt is like Renew, for a protocol whose clients log in again: next is the session of the new login.
+func (s *Session) Adopt(next *Session, vhost string) error { return s.replace(next.id.Load(), vhost) }
 
-// Renew checks the secret of a connection.update-secret. Passwords in RabbitMQ's internal database do not expire, so
-// RabbitMQ accepts any secret without checking it. Warren does the same, unless the user has been deleted.
-func (s *Session) Renew([]byte) error {
-	if _, ok := s.store.User(s.UserName); !ok {
-		return refuse(s.mechanism, s.UserName, "user '"+s.UserName+"' does not exist any more")
+func (s *Session) replace(id *identity, vhost string) error {
+	if id.name != s.UserName {
+		return s.notRenewed("the new secret is for user '" + id.name + "'")
 	}
+	// Consumers are not checked again, so a token without any rights would keep them going. And another link has
+	// never been asked about the vhost, which may be all that it guards.
+	if id.account.Fixed || id.link != s.id.Load().link {
+		q := Question{Kind: Vhost, Vhost: vhost, Tags: strings.Join(id.tags, " ")}
+		if id.account.ByAddress {
+			q.Addr = s.addr
+		}
+		if v := s.store.backends.check(id, q); v.Outcome != Allowed {
+			return s.notRenewed(v.Reason)
+		}
+	}
+	s.become(id)
 	return nil
+}
+
+func (s *Session) notRenewed(reason string) error {
+	return &LoginError{Reply: amqp.Errorf(amqp.NotAllowed, "New secret was refused by one of the backends"),
+		Mechanism: s.mechanism, User: s.UserName, Reason: reason}
 }
 
 // Root returns a Session called name for a user authenticated by the operating system: an administrator with all
@@ -157,18 +245,19 @@ func (s *Store) Root(name string) *Session {
 	for op := range g.may {
 		g.may[op].all = true
 	}
-	return &Session{UserName: name, Tags: []string{"administrator"}, store: s, root: true, grant: g}
+	return &Session{UserName: name, Tags: []string{"administrator"}, store: s, own: ownCache{grant: g}}
 }
 
 // IsRoot reports whether the Session was made by Root.
-func (s *Session) IsRoot() bool { return s.root }
+func (s *Session) IsRoot() bool { return s.id.Load() == nil }
 
-// Trusted returns a Session for actions of the broker on behalf of a user, without a password. ok is false if the user
-// does not exist.
+// Trusted returns a Session for actions of the broker on behalf of one of its own users, without a password. ok is
+// false if the user does not exist, or if the chain does not let the broker's own users log in.
 func (s *Store) Trusted(name string) (_ *Session, ok bool) {
-	u, ok := s.snap.Load().users[name]
-	if !ok {
+	own := s.backends.open[config.BackendInternal]
+	a, _ := own.Login(s.backends.life, Credentials{Name: name, Verified: true})
+	if a == nil || !slices.Contains(s.backends.chain, link{own, own}) {
 		return nil, false
 	}
-	return &Session{UserName: u.Name, Tags: u.Tags, store: s}, true
+	return s.newSession(&identity{name: a.Name, tags: a.Tags, link: link{own, own}, account: a}, "", netip.Addr{}), true
 }

@@ -113,8 +113,9 @@ func (u *User) parseHash() error {
 // nobody takes the place of an unknown user, so that refusing it takes as long as refusing a wrong password.
 var nobody = User{sum: make([]byte, saltBytes+sha256.Size)}
 
-// hasPassword compares in constant time, so that the duration does not reveal how much of the password is right.
-func (u *User) hasPassword(password string) bool {
+// HasPassword checks the password of a user from a Store. It compares in constant time, so that the duration does not
+// reveal how much of the password is right.
+func (u *User) HasPassword(password string) bool {
 	sum := u.sum
 	if sum == nil {
 		sum = nobody.sum

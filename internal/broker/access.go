@@ -27,26 +27,19 @@ func (a Access) actor() Owner {
 
 // MayConfigure returns an error if the user may not declare or delete the queue or exchange called name.
 func (a Access) MayConfigure(kind auth.Kind, name string) error {
-	return a.refuse(a.User.MayConfigure(a.VHost.Name, name), auth.Configure, kind, name)
+	return a.User.Check(auth.Configure, kind, a.VHost.Name, name)
 }
 
 // MayWrite returns an error if the user may not publish to the exchange called name, or use the queue or exchange
 // called name as the destination of a binding.
 func (a Access) MayWrite(kind auth.Kind, name string) error {
-	return a.refuse(a.User.MayWrite(a.VHost.Name, name), auth.Write, kind, name)
+	return a.User.Check(auth.Write, kind, a.VHost.Name, name)
 }
 
 // MayRead returns an error if the user may not consume from the queue called name, or use the exchange called name as
 // the source of a binding.
 func (a Access) MayRead(kind auth.Kind, name string) error {
-	return a.refuse(a.User.MayRead(a.VHost.Name, name), auth.Read, kind, name)
-}
-
-func (a Access) refuse(ok bool, op auth.Operation, kind auth.Kind, name string) error {
-	if ok {
-		return nil
-	}
-	return auth.Refused(op, kind, name, a.VHost.Name, a.User.UserName)
+	return a.User.Check(auth.Read, kind, a.VHost.Name, name)
 }
 
 // MayPublish returns an error if the user may not publish to x with the given routing key.
@@ -62,11 +55,10 @@ func (a Access) MayPublish(x *exchange.Exchange, key []byte) error {
 }
 
 func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) error {
-	vhost := a.VHost.Name
-	if x.Type == "topic" && a.User.LimitsTopics(vhost) && !a.User.MayTopic(op, vhost, x.Name, string(key)) {
-		return auth.RefusedTopic(op, string(key), x.Name, vhost, a.User.UserName)
+	if x.Type != "topic" {
+		return nil
 	}
-	return nil
+	return a.User.CheckKey(op, a.VHost.Name, x.Name, view(key))
 }
 
 // mayLead checks a new queue or exchange with an argument that names another exchange to forward messages to. It

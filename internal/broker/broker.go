@@ -41,6 +41,7 @@ type Options struct {
 // A Broker contains the vhosts.
 type Broker struct {
 	opt     Options
+	audit   *slog.Logger
 	Alarms  Alarms
 	replies replies
 	clients clients
@@ -76,7 +77,8 @@ func New(opt Options) *Broker {
 	if opt.Changed == nil {
 		opt.Changed = func() {}
 	}
-	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), shared: newShared()}
+	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), shared: newShared(),
+		audit: opt.Log.With("category", "audit")}
 	if opt.Cluster == nil {
 		b.opt.Cluster, b.serving = &forgetful{b: b}, true
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/stats"
 )
@@ -40,8 +41,9 @@ type ConnectionInfo struct {
 	Name, VHost, User    string
 	PeerHost, Host       string
 	PeerPort, Port       int
-	State                string // in the management API's spelling: running, blocking, blocked or closing
-	Mechanism            string // SASL mechanism: PLAIN, AMQPLAIN, EXTERNAL
+	State                string        // in the management API's spelling: running, blocking, blocked or closing
+	Mechanism            string        // SASL mechanism: PLAIN, AMQPLAIN, EXTERNAL
+	Login                *auth.Session // only for its methods that any goroutine may call
 	TLS                  *tls.ConnectionState
 	ConnectedAt          time.Time
 	Heartbeat            time.Duration // 0: none

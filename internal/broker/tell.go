@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"log/slog"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/term"
@@ -41,6 +43,7 @@ func (v *VHost) tellQueue(cfg *queue.Config, o Owner) {
 	if quiet(o) {
 		return
 	}
+	v.Audit(o, cfg.Durable && !cfg.AutoDelete, "queue.created", cfg.Name)
 	v.broker.Event("queue.created", func() amqp.Table {
 		owner := ""
 		if c, ok := o.(Client); ok && cfg.Exclusive {
@@ -64,6 +67,7 @@ func (v *VHost) tellExchange(x *exchange.Exchange, o Owner) {
 	if quiet(o) {
 		return
 	}
+	v.Audit(o, x.Durable && !x.AutoDelete, "exchange.created", x.Name)
 	v.broker.Event("exchange.created", func() amqp.Table {
 		policy := ""
 		if p := v.EffectiveExchange(x.Name).User; p != nil {
@@ -92,6 +96,7 @@ func (v *VHost) tellQueueGone(cfg *queue.Config, o Owner) {
 	if quiet(o) {
 		return
 	}
+	v.Audit(o, cfg.Durable && !cfg.AutoDelete, "queue.deleted", cfg.Name)
 	v.broker.Event("queue.deleted", func() amqp.Table {
 		return amqp.Table{{Name: "name", Value: cfg.Name}, {Name: "vhost", Value: v.Name}, eventType(cfg), by(o)}
 	})
@@ -102,6 +107,7 @@ func (v *VHost) tellExchangesGone(names []string, o Owner) {
 		return
 	}
 	for _, name := range names {
+		v.Audit(o, true, "exchange.deleted", name)
 		v.broker.Event("exchange.deleted", func() amqp.Table {
 			return amqp.Table{{Name: "name", Value: name}, {Name: "vhost", Value: v.Name}, by(o)}
 		})
@@ -114,6 +120,9 @@ func (v *VHost) tellBindings(event string, bindings []exchange.Binding, o Owner)
 	}
 	for i := range bindings {
 		b := &bindings[i]
+		if v.broker.audits(slog.LevelDebug) {
+			v.Audit(o, false, event, b.Source+" -> "+b.Destination+", key "+b.Key)
+		}
 		v.broker.Event(event, func() amqp.Table {
 			kind := "queue"
 			if b.ToExchange {

@@ -26,7 +26,7 @@ func BenchmarkLink(b *testing.B) {
 	s := &sink{recorder: *newRecorder(), rest: b.N * size, all: make(chan struct{})}
 	var ends []*Net
 	for id := range 2 {
-		n, err := Listen(Options{Self: Identity{Node: ID{byte(id + 1)}, process: NewID()}, Secret: secret,
+		n, err := Listen(Options{Self: Identity{Node: ID{byte(id + 1)}, process: NewID()}, Keys: Keys{Secret: secret},
 			Listen: "127.0.0.1:0", Handler: s, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			b.Fatal(err)

@@ -24,6 +24,9 @@ import (
 //
 // So a dialing end that does not know the secret receives nothing derived from it, and neither proof can be replayed on
 // another connection.
+//
+// An end that has TLS begins its nonce with hasTLS. If two such ends meet without TLS, somebody in between has made the
+// handshake fail, and they refuse each other. The mark cannot be removed, because the HMAC covers it.
 
 // A purpose is the use of a connection.
 type purpose uint8
@@ -40,7 +43,9 @@ const (
 // The format of the hail never changes, so that nodes of any two versions can report that they are incompatible.
 const (
 	hailMagic = "WARREN/N"
-	hailSize  = len(hailMagic) + 2 + 2 + 1 + 32
+	hailSize  = len(hailMagic) + 2 + 2 + 1 + nonceSize
+	nonceSize = 32
+	hasTLS    = "HAS TLS."
 )
 
 const (
@@ -54,11 +59,13 @@ const (
 	greetingTimeout  = 5 * time.Second
 )
 
-// A greeter performs the greeting for a node.
+// A greeter performs the greeting for a node. It is immutable.
 type greeter struct {
-	key  []byte
-	tls  *tls.Config     // nil: no TLS
-	self func() Identity // the node's present identity
+	key     []byte
+	other   []byte          // a second key that dialing ends may use; nil: none
+	tls     *tls.Config     // nil: no TLS
+	orPlain bool            // see Keys.OrPlain
+	self    func() Identity // the node's present identity
 
 	version, oldest uint16
 }
@@ -71,6 +78,9 @@ func (g *greeter) hail(what purpose) (h hail) {
 	b = binary.BigEndian.AppendUint16(b, g.version)
 	b = binary.BigEndian.AppendUint16(b, g.oldest)
 	b = append(b, byte(what))
+	if g.tls != nil {
+		b = append(b, hasTLS...)
+	}
 	rand.Read(h[len(b):]) // never fails
 	return h
 }
@@ -79,6 +89,19 @@ func (h *hail) valid() bool      { return string(h[:len(hailMagic)]) == hailMagi
 func (h *hail) version() uint16  { return binary.BigEndian.Uint16(h[len(hailMagic):]) }
 func (h *hail) oldest() uint16   { return binary.BigEndian.Uint16(h[len(hailMagic)+2:]) }
 func (h *hail) purpose() purpose { return purpose(h[len(hailMagic)+4]) }
+
+func (h *hail) hasTLS() bool { return strings.HasPrefix(string(h[hailSize-nonceSize:]), hasTLS) }
+
+// errDowngrade is the refusal of a connection without TLS between two nodes that have it.
+var errDowngrade error = Refused("both nodes have TLS, but the connection does not: something in between prevents it")
+
+// hailsMeet returns an error if the two ends must not go on. session is nil without TLS.
+func hailsMeet(own, other *hail, session []byte) error {
+	if session == nil && own.hasTLS() && other.hasTLS() {
+		return errDowngrade
+	}
+	return versionsMeet(own, other)
+}
 
 func (i Identity) introduction() []byte {
 	b := append(make([]byte, 0, introductionSize+sha256.Size), i.Node[:]...)
@@ -96,8 +119,8 @@ func parseIntroduction(b []byte) (i Identity) {
 }
 
 // prove returns an HMAC of the arguments, which proves knowledge of the secret.
-func (g *greeter) prove(said ...[]byte) []byte {
-	m := hmac.New(sha256.New, g.key)
+func prove(key []byte, said ...[]byte) []byte {
+	m := hmac.New(sha256.New, key)
 	for _, s := range said {
 		m.Write(binary.BigEndian.AppendUint32(nil, uint32(len(s))))
 		m.Write(s)
@@ -105,34 +128,73 @@ func (g *greeter) prove(said ...[]byte) []byte {
 	return m.Sum(nil)
 }
 
-// secure starts TLS on a connection, if it is configured. It also returns an identifier of the TLS session that only
-// the two ends know.
+// noTLS is the error of a TLS handshake.
+type noTLS struct{ error }
+
+func (e noTLS) Unwrap() error { return e.error }
+
+// secure starts TLS on a connection. It also returns an identifier of the TLS session that only the two ends know.
 func (g *greeter) secure(ctx context.Context, conn net.Conn, dialed bool) (net.Conn, []byte, error) {
-	if g.tls == nil {
-		return conn, nil, nil
-	}
 	s := tls.Server(conn, g.tls)
 	if dialed {
 		s = tls.Client(conn, g.tls)
 	}
 	if err := s.HandshakeContext(ctx); err != nil {
-		return nil, nil, fmt.Errorf(
+		return nil, nil, noTLS{fmt.Errorf(
 			"no TLS with the node at %s, which must have it too, with certificates of the same authority: %w",
-			conn.RemoteAddr(), cause(err))
+			conn.RemoteAddr(), cause(err))}
 	}
 	state := s.ConnectionState()
 	session, err := state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32)
 	return s, session, err
 }
 
-// dial performs the greeting as the dialing end. fits may refuse the other node. After an error conn is closed.
+// A peeked is a connection whose first byte was read, to tell TLS from a hail.
+type peeked struct {
+	net.Conn
+	first []byte
+}
+
+func (p *peeked) Read(b []byte) (int, error) {
+	if n := copy(b, p.first); n > 0 {
+		p.first = nil
+		return n, nil
+	}
+	return p.Conn.Read(b)
+}
+
+// NetConn returns the socket, as tls.Conn does.
+func (p *peeked) NetConn() net.Conn { return p.Conn }
+
+// hear starts TLS on an accepted connection if that is required or offered, and reads the other end's hail.
+func (g *greeter) hear(ctx context.Context, conn net.Conn) (c net.Conn, session []byte, other hail, err error) {
+	if _, err := io.ReadFull(conn, other[:1]); err != nil {
+		return nil, nil, other, notANode(conn, err)
+	}
+	c, rest := conn, other[1:]
+	if g.tls != nil && !(g.orPlain && other[0] == hailMagic[0]) {
+		if c, session, err = g.secure(ctx, &peeked{conn, []byte{other[0]}}, false); err != nil {
+			return nil, nil, other, err
+		}
+		rest = other[:]
+	}
+	if _, err := io.ReadFull(c, rest); err != nil || !other.valid() {
+		return nil, nil, other, notANode(conn, err)
+	}
+	return c, session, other, nil
+}
+
+// dial performs the greeting as the dialing end; with plain it omits TLS. fits may refuse the other node. After an
+// error conn is closed.
 func (g *greeter) dial(
-	ctx context.Context, conn net.Conn, what purpose, fits func(Identity) error,
+	ctx context.Context, conn net.Conn, plain bool, what purpose, fits func(Identity) error,
 ) (_ net.Conn, peer Identity, err error) {
 	defer g.limit(ctx, conn, &err)()
-	c, session, err := g.secure(ctx, conn, true)
-	if err != nil {
-		return nil, peer, err
+	c, session := conn, []byte(nil)
+	if g.tls != nil && !plain {
+		if c, session, err = g.secure(ctx, conn, true); err != nil {
+			return nil, peer, err
+		}
 	}
 	own := g.hail(what)
 	if _, err := c.Write(own[:]); err != nil {
@@ -142,11 +204,11 @@ func (g *greeter) dial(
 	if _, err := io.ReadFull(c, other[:]); err != nil || !other.valid() {
 		return nil, peer, notANode(conn, err)
 	}
-	if err := versionsMeet(&own, &other); err != nil {
+	if err := hailsMeet(&own, &other, session); err != nil {
 		return nil, peer, err
 	}
 	intro := g.self().introduction()
-	intro = append(intro, g.prove([]byte("dialed"), session, own[:], other[:], intro)...)
+	intro = append(intro, prove(g.key, []byte("dialed"), session, own[:], other[:], intro)...)
 	if _, err := c.Write(intro); err != nil {
 		return nil, peer, err
 	}
@@ -167,7 +229,7 @@ func (g *greeter) dial(
 		return nil, peer, notANode(conn, err)
 	}
 	who, proof := answer[:introductionSize], answer[introductionSize:]
-	if !hmac.Equal(proof, g.prove([]byte("accepted"), session, own[:], other[:], intro, who)) {
+	if !hmac.Equal(proof, prove(g.key, []byte("accepted"), session, own[:], other[:], intro, who)) {
 		return nil, peer, ErrSecret
 	}
 	peer = parseIntroduction(who)
@@ -187,20 +249,16 @@ func (g *greeter) accept(
 	ctx context.Context, conn net.Conn, admit func(purpose, Identity) error,
 ) (_ net.Conn, what purpose, peer Identity, err error) {
 	defer g.limit(ctx, conn, &err)()
-	c, session, err := g.secure(ctx, conn, false)
+	c, session, other, err := g.hear(ctx, conn)
 	if err != nil {
 		return nil, what, peer, err
-	}
-	var other hail
-	if _, err := io.ReadFull(c, other[:]); err != nil || !other.valid() {
-		return nil, what, peer, notANode(conn, err)
 	}
 	what = other.purpose()
 	own := g.hail(what)
 	if _, err := c.Write(own[:]); err != nil {
 		return nil, what, peer, err
 	}
-	if err := versionsMeet(&own, &other); err != nil {
+	if err := hailsMeet(&own, &other, session); err != nil {
 		return nil, what, peer, err // the other end finds the same fault in the hails, and reports it
 	}
 	said := make([]byte, introductionSize+sha256.Size)
@@ -208,7 +266,14 @@ func (g *greeter) accept(
 		return nil, what, peer, notANode(conn, err)
 	}
 	who, proof := said[:introductionSize], said[introductionSize:]
-	if hmac.Equal(proof, g.prove([]byte("dialed"), session, other[:], own[:], who)) {
+	proves := func(key []byte) bool {
+		return key != nil && hmac.Equal(proof, prove(key, []byte("dialed"), session, other[:], own[:], who))
+	}
+	key := g.key
+	if proves(g.other) {
+		key = g.other
+	}
+	if proves(key) {
 		peer = parseIntroduction(who)
 		switch err = g.self().meets(peer); err {
 		case nil:
@@ -227,7 +292,7 @@ func (g *greeter) accept(
 		return nil, what, peer, err
 	}
 	intro := g.self().introduction()
-	proof = g.prove([]byte("accepted"), session, other[:], own[:], said, intro)
+	proof = prove(key, []byte("accepted"), session, other[:], own[:], said, intro)
 	if _, err := c.Write(append(append([]byte{0, 0}, intro...), proof...)); err != nil {
 		return nil, what, peer, err
 	}

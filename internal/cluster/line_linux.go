@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"crypto/tls"
 	"net"
 	"syscall"
 	"time"
@@ -14,8 +13,9 @@ type line struct{ conn syscall.RawConn } // nil if it is not a TCP connection
 
 // lineOf also limits the unsent data that the system buffers for the connection.
 func lineOf(conn net.Conn) line {
-	if s, ok := conn.(*tls.Conn); ok {
-		conn = s.NetConn()
+	type wrapper interface{ NetConn() net.Conn } // TLS, and peeked below it
+	for w, ok := conn.(wrapper); ok; w, ok = conn.(wrapper) {
+		conn = w.NetConn()
 	}
 	c, ok := conn.(*net.TCPConn)
 	if !ok {

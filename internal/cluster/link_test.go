@@ -106,7 +106,7 @@ func connect(t *testing.T, to node, self Identity) (net.Conn, error) {
 	}
 	t.Cleanup(func() { conn.Close() })
 	g := greeter{key: proof, self: func() Identity { return self }, version: version, oldest: oldestVersion}
-	c, _, err := g.dial(t.Context(), conn, forLink, nil)
+	c, _, err := g.dial(t.Context(), conn, false, forLink, nil)
 	return c, err
 }
 

@@ -50,10 +50,6 @@ const updateTimeout = 5 * time.Second
 // OpenMembers starts with this node only; see Join. advertise is the address for other nodes. If it is nil, the address
 // on which the Net listens is used, or the machine's first one.
 func OpenMembers(n *Net, facts Facts, advertise net.IP) (*Members, error) {
-	secret, err := key(n.options.Secret, "gossip")
-	if err != nil {
-		return nil, err
-	}
 	m := &Members{n: n, changed: make(chan struct{}, 1), alive: map[ID]Member{}}
 	if err := m.encode(facts); err != nil {
 		return nil, err
@@ -61,7 +57,7 @@ func OpenMembers(n *Net, facts Facts, advertise net.IP) (*Members, error) {
 	c := memberlist.DefaultLANConfig()
 	c.Name = n.Self().Node.String()
 	c.Transport = newGossipTransport(n, advertise)
-	c.SecretKey = secret
+	c.Keyring = n.keyring
 	c.Delegate = (*gossip)(m)
 	c.Events = (*gossip)(m)
 	c.Alive = (*gossip)(m)
@@ -69,6 +65,7 @@ func OpenMembers(n *Net, facts Facts, advertise net.IP) (*Members, error) {
 	c.EnableCompression = false              // compressing a few bytes is not worth a compressor's 16 KiB
 	c.DeadNodeReclaimTime = time.Millisecond // a node may return with another address at once; 0 would mean never
 	c.Logger = log.New(libraryLog{n.options.Log.With("part", "memberlist"), "memberlist"}, "", 0)
+	var err error
 	if m.list, err = memberlist.Create(c); err != nil {
 		c.Transport.Shutdown()
 		return nil, fmt.Errorf("start the search for other nodes: %w", err)

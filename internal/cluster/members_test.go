@@ -72,7 +72,7 @@ func TestMembers(t *testing.T) {
 }
 
 func TestJoinIsRefused(t *testing.T) {
-	a, b := start(t, nil), start(t, func(o *Options) { o.Secret = "some other secret" })
+	a, b := start(t, nil), start(t, func(o *Options) { o.Keys.Secret = "some other secret" })
 	open(t, a, "a")
 	m := open(t, b, "b")
 	if err := m.Join(t.Context(), []string{a.Addr().String()}); err == nil ||

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,8 +9,11 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -32,11 +34,8 @@ type Handler interface {
 
 // Options are the parameters of Listen.
 type Options struct {
-	Self   Identity
-	Secret string // the join secret: the same in the whole cluster, random, at least 16 bytes
-	// From SecretTLS or FileTLS. With nil nodes authenticate each other, but the traffic can be read and changed in
-	// transit.
-	TLS     *tls.Config
+	Self    Identity
+	Keys    Keys
 	Listen  string // host:port, TCP and UDP
 	Handler Handler
 	Log     *slog.Logger
@@ -59,7 +58,8 @@ const (
 // A Net is a node's port for other nodes, with the links to them.
 type Net struct {
 	options   Options
-	greeter   greeter
+	greeter   atomic.Pointer[greeter]
+	keyring   *memberlist.Keyring // for gossip
 	listener  net.Listener
 	packets   net.PacketConn // for gossip, on the same port
 	consensus inlet
@@ -82,19 +82,19 @@ type Net struct {
 // Listen opens the port. The Net connects to other nodes as soon as it gets their addresses, through Link or from
 // Members.
 func Listen(o Options) (*Net, error) {
-	secret, err := key(o.Secret, "greeting")
-	if err != nil {
-		return nil, err
-	}
 	if o.Waiting == 0 {
 		o.Waiting = defaultWaiting
 	}
 	n := &Net{
 		options: o, self: o.Self, peers: map[ID]*peer{}, refusals: map[string]time.Time{},
 		consensus: newInlet(), gossip: newInlet(), requests: newInlet(), broken: make(chan struct{}, 1),
+		keyring: new(memberlist.Keyring),
 	}
 	n.web = n.transport()
-	n.greeter = greeter{key: secret, tls: o.TLS, self: n.Self, version: version, oldest: oldestVersion}
+	err := n.SetKeys(o.Keys)
+	if err != nil {
+		return nil, err
+	}
 	if n.listener, n.packets, err = listen(o.Listen); err != nil {
 		return nil, fmt.Errorf("listen for other nodes: %w", err)
 	}
@@ -178,7 +178,7 @@ func (n *Net) accept() {
 // answer performs the greeting on an accepted connection, and passes it on according to its purpose. greeted is called
 // after the greeting.
 func (n *Net) answer(conn net.Conn, greeted func()) {
-	c, what, from, err := n.greeter.accept(n.ctx, conn, n.admit)
+	c, what, from, err := n.greeter.Load().accept(n.ctx, conn, n.admit)
 	greeted()
 	if err != nil {
 		level := slog.LevelDebug
@@ -255,11 +255,17 @@ func (n *Net) open(
 	ctx, stop := context.WithTimeout(ctx, greetingTimeout)
 	defer stop()
 	defer context.AfterFunc(n.ctx, stop)()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, Identity{}, err
+	g := n.greeter.Load()
+	for plain := false; ; plain = true {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		if err != nil {
+			return nil, Identity{}, err
+		}
+		conn, who, err := g.dial(ctx, conn, plain, what, fits)
+		if !g.orPlain || !errors.As(err, new(noTLS)) || ctx.Err() != nil {
+			return conn, who, err
+		}
 	}
-	return n.greeter.dial(ctx, conn, what, fits)
 }
 
 // Ask returns the identity of the node at an address. The error explains why the two nodes cannot be in one cluster.

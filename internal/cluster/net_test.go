@@ -92,7 +92,7 @@ func start(t *testing.T, change func(*Options)) node {
 	t.Helper()
 	n := node{recorder: newRecorder(), dir: t.TempDir()}
 	o := Options{
-		Self: identity(t, n.dir), Secret: secret, Listen: "127.0.0.1:0",
+		Self: identity(t, n.dir), Keys: Keys{Secret: secret}, Listen: "127.0.0.1:0",
 		Handler: n.recorder, Log: slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
@@ -181,7 +181,7 @@ func TestSecurity(t *testing.T) {
 		{"TLS by files", func() *tls.Config { return files }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			a, b := pair(t, func(o *Options) { o.TLS = tt.tls() })
+			a, b := pair(t, func(o *Options) { o.Keys.TLS = tt.tls() })
 			long := strings.Repeat("long", spliceFrom)
 			for _, ends := range [][2]node{{a, b}, {b, a}} {
 				from, to := ends[0], ends[1]
@@ -196,8 +196,8 @@ func TestSecurity(t *testing.T) {
 		})
 	}
 	t.Run("one end alone", func(t *testing.T) {
-		plain, secured := start(t, nil), start(t, func(o *Options) { o.TLS = made() })
-		certified := start(t, func(o *Options) { o.TLS = files })
+		plain, secured := start(t, nil), start(t, func(o *Options) { o.Keys.TLS = made() })
+		certified := start(t, func(o *Options) { o.Keys.TLS = files })
 		for _, ends := range [][2]node{{plain, secured}, {secured, plain}, {secured, certified}, {certified, secured}} {
 			_, err := ends[0].Ask(t.Context(), ends[1].Addr().String())
 			if err == nil || !strings.Contains(err.Error(), "TLS") {
@@ -214,7 +214,8 @@ func TestRefusals(t *testing.T) {
 		change func(*Options)
 		want   string
 	}{
-		{"another secret", func(o *Options) { o.Secret = "some other secret" }, "join secrets of the two nodes differ"},
+		{"another secret", func(o *Options) { o.Keys.Secret = "some other secret" },
+			"join secrets of the two nodes differ"},
 		{"another cluster", func(o *Options) { o.Self.Cluster = ID{2} }, "two clusters cannot be merged"},
 		{"a copied id", func(o *Options) { o.Self.Node = first.Self().Node }, "its data folder was copied"},
 		{"the same cluster", func(o *Options) { o.Self.Cluster = ID{1} }, ""},
@@ -250,7 +251,8 @@ func TestRefusals(t *testing.T) {
 		}
 	})
 	t.Run("a short secret", func(t *testing.T) {
-		if _, err := Listen(Options{Secret: "guess me"}); err == nil || !strings.Contains(err.Error(), "at least 16") {
+		if _, err := Listen(Options{Keys: Keys{Secret: "guess me"}}); err == nil || !strings.Contains(err.Error(),
+			"at least 16") {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -281,7 +283,7 @@ func TestVersions(t *testing.T) {
 				_, _, _, err := accepts.accept(t.Context(), there, func(purpose, Identity) error { return nil })
 				accepted <- err
 			}()
-			_, _, err := dials.dial(t.Context(), here, forAsking, nil)
+			_, _, err := dials.dial(t.Context(), here, false, forAsking, nil)
 			for _, err := range []error{err, <-accepted} {
 				const tooOld = "one node is too old for the other: " +
 					"it speaks version 1 of the protocol between nodes, and 2 is needed"

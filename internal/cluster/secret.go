@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/hkdf"
@@ -12,12 +13,63 @@ import (
 	"fmt"
 	"math/big"
 	"os"
+	"slices"
 	"time"
 )
 
 // minSecret is the minimum length in bytes. An attacker who pretends to be a node receives proofs derived from the
 // secret, and can test guesses against them offline. So the secret must be impossible to guess.
 const minSecret = 16
+
+// Keys are the means by which nodes recognise each other and protect their traffic.
+type Keys struct {
+	Secret      string // the join secret: the same in the whole cluster, random, at least 16 bytes
+	OtherSecret string // accepted from other nodes too, while the secret is being replaced; "": none
+
+	// From SecretTLS or FileTLS. With nil nodes authenticate each other, but the traffic can be read and changed in
+	// transit.
+	TLS     *tls.Config
+	OrPlain bool // do without TLS towards nodes that have none
+}
+
+// SetKeys replaces the keys for new connections, and for gossip. After an error the old ones remain.
+func (n *Net) SetKeys(k Keys) error {
+	var greeting, gossip [2][]byte
+	for i, secret := range []string{k.Secret, k.OtherSecret} {
+		if i > 0 && secret == "" {
+			break
+		}
+		var err error
+		if greeting[i], err = key(secret, "greeting"); err != nil {
+			return err
+		}
+		gossip[i], _ = key(secret, "gossip") // fails only as the first call does
+	}
+	n.greeter.Store(&greeter{key: greeting[0], other: greeting[1], tls: k.TLS, orPlain: k.OrPlain,
+		self: n.Self, version: version, oldest: oldestVersion})
+	// The keyring refuses only keys of a wrong size, and the removal of the one in use.
+	n.keyring.AddKey(gossip[0])
+	n.keyring.UseKey(gossip[0])
+	if gossip[1] != nil {
+		n.keyring.AddKey(gossip[1])
+	}
+	for _, old := range slices.Clone(n.keyring.GetKeys()) {
+		if !bytes.Equal(old, gossip[0]) && !bytes.Equal(old, gossip[1]) {
+			n.keyring.RemoveKey(old)
+		}
+	}
+	return nil
+}
+
+// IsPlain reports whether there is a link to a node, and that has no TLS.
+func (n *Net) IsPlain(node ID) bool {
+	l := n.linked(node)
+	if l == nil {
+		return false
+	}
+	_, secured := l.conn.(*tls.Conn)
+	return !secured
+}
 
 // key derives the key for one use of the secret. Keys for different uses reveal nothing about each other.
 func key(secret, use string) ([]byte, error) {

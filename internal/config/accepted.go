@@ -4,9 +4,9 @@ import "strings"
 
 // Reasons for keys of features that Warren lacks. Users may depend on these, so they are logged as warnings.
 const (
-	noProtocol  = "Warren speaks only AMQP 0-9-1 and the stream protocol"
-	noBackEnd   = "the only authentication back end is internal"
-	noDiscovery = "the available discovery back ends are classic_config, dns and k8s"
+	noProtocol   = "Warren speaks only AMQP 0-9-1 and the stream protocol"
+	noTrustStore = "client certificates are verified by the authorities of ssl_options.cacertfile alone"
+	noDiscovery  = "the available discovery back ends are classic_config, dns and k8s"
 )
 
 // accepted lists the keys of a rabbitmq.conf that have no effect in Warren. Each entry is a reason and the keys it
@@ -87,17 +87,22 @@ var accepted = []struct{ why, keys string }{
 		management.ssl.secure_renegotiate management.ssl.client_renegotiation prometheus.ssl.honor_cipher_order
 		prometheus.ssl.honor_ecc_order prometheus.ssl.reuse_sessions prometheus.ssl.secure_renegotiate
 		prometheus.ssl.client_renegotiation`},
-	{noBackEnd, `
-		auth_ldap.* auth_http.* auth_oauth2.* auth_cache.* trust_store.* management.uaa_client_id
-		management.uaa_location management.enable_uaa management.oauth_*`},
+	{noTrustStore, "trust_store.*"},
+	{"there is only one kind of cache", "auth_cache.cache_module auth_cache.cache_module_args"},
+	{"the log always has the directory's reasons, and 'mqctl explain_access' shows more", "auth_ldap.log"},
+	{"an empty password is always refused", "auth_ldap.anon_auth"},
+	{"it concerns servers, and the broker is the client here", `
+		auth_ldap.ssl_options.fail_if_no_peer_cert auth_http.ssl_options.fail_if_no_peer_cert
+		auth_oauth2.https.fail_if_no_peer_cert`},
+	{"management.oauth_* has replaced it", "management.uaa_client_id management.uaa_location management.enable_uaa"},
+	{"the web pages always use the authorization code flow", "management.oauth_response_type"},
 	{noProtocol, `
 		mqtt.* stomp.* web_mqtt.* web_stomp.* amqp1_0.* anonymous_login_user anonymous_login_pass
 		session_max_per_connection link_max_per_session`},
 	{"statistics are kept for a day, with decreasing resolution", "management.sample_retention_policies.*"},
 	{"HTTP requests are not logged", "management.http_log_dir http_dispatch.*"},
-	{"the web pages support only logins by name and password, and store neither", `
-		management.credential_encryption_secret management.oauth_* management.enable_uaa
-		management.disable_basic_auth`},
+	{"the web pages' cookies are encrypted with a key of the node or the cluster",
+		"management.credential_encryption_secret"},
 	{"responses are compressed on request, and idle connections are closed after a minute", `
 		management.tcp.compress management.tcp.idle_timeout management.tcp.inactivity_timeout
 		management.tcp.request_timeout management.tcp.shutdown_timeout management.tcp.max_keepalive
@@ -131,6 +136,11 @@ func why(key string) string {
 	rest, ok := strings.CutPrefix(key, "stream.")
 	if ok && (strings.HasPrefix(rest, "tcp_listen_options") || strings.HasPrefix(rest, "num_acceptors.")) {
 		return why(rest) // as for AMQP
+	}
+	for _, backend := range []string{"auth_ldap.", "auth_http."} {
+		if rest, ok := strings.CutPrefix(key, backend); ok && strings.HasPrefix(rest, "ssl_options") {
+			return why(rest) // as for listeners
+		}
 	}
 	return ""
 }

@@ -62,6 +62,7 @@ type Config struct {
 	LoopbackUsers []string // may log in only from this machine; sorted
 	Mechanisms    []string // SASL mechanisms, in the order in which they are offered
 	CertLogin     CertLogin
+	Backends      Backends
 
 	Credentials     Credentials
 	DefaultUsers    []DefaultUser
@@ -96,7 +97,6 @@ type Config struct {
 	sources  Sources
 	assigned []Assignment // from the sources, in order
 	values   []Value      // in the table's order
-	backends struct{ internal, others bool }
 	decoder  decoder
 }
 
@@ -210,6 +210,7 @@ const Unlimited = math.MaxInt
 func Default() *Config {
 	c := new(Config)
 	c.Stream.FollowsAMQP = true
+	c.Backends.Chain = []Link{{BackendInternal, BackendInternal}}
 	for _, s := range all() {
 		if s.Default == "" {
 			continue

@@ -298,10 +298,7 @@ func TestLoadRefuses(t *testing.T) {
 			`warren.conf:2: heartbeat: "soon" is neither a whole number of seconds nor a duration such as 90s`},
 		{"heartbeat = 500ms", `warren.conf:1: heartbeat: "500ms" is not a whole number of seconds`},
 		{"auth_backends.1 = ldap",
-			"auth_backends: without internal nobody could log in: add auth_backends.N = internal"},
-		{"auth_backends.1.authn = internal\nauth_backends.1.authz = http",
-			`warren.conf:2: auth_backends.1.authz: there is no back end "http" to ask what a user may do, ` +
-				`and Warren's own permissions may allow more`},
+			"auth_backends: nobody could log in: add auth_backends.N = internal"},
 		{"ssl_options.crl_check = peer",
 			`warren.conf:1: ssl_options.crl_check: "peer" is not one of false, best_effort`},
 		{"ssl_options.ciphers.1 = DHE-RSA-AES128-SHA",
@@ -388,7 +385,7 @@ func TestLoadWarns(t *testing.T) {
 			"warren.conf:1: unknown setting default_user.app.password is ignored; " +
 				"did you mean default_users.app.password?"},
 		{"auth_backends.1 = ldap\nauth_backends.2 = internal",
-			"warren.conf:1: auth_backends.1 has no effect in Warren: the only back end is internal, not ldap"},
+			"warren.conf:1: auth_backends.1: it is skipped, because ldap needs auth_ldap.servers.1"},
 		{"auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = ANONYMOUS",
 			"warren.conf:2: auth_mechanisms.2 has no effect in Warren: anonymous logins are not supported"},
 		{"mqtt.listeners.tcp.default = 1883",

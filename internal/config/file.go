@@ -53,6 +53,11 @@ func (l *loader) readFile(name string, f io.Reader) {
 			continue
 		}
 		key, value, err := splitLine(lines.Text())
+		if m := longValue.FindStringSubmatch(lines.Text()); m != nil && err == nil {
+			var more int
+			value, more, err = readLongValue(m[1], lines)
+			n, size = n+more, size+len(value)
+		}
 		if err != nil {
 			l.fault(where, err)
 		} else if key != "" {
@@ -64,6 +69,23 @@ func (l *loader) readFile(name string, f io.Reader) {
 	}
 	if size > maxFileBytes+1 {
 		l.fault(name, fmt.Errorf("longer than %d bytes", maxFileBytes))
+	}
+}
+
+// longValue matches the first line of a value between two lines of three single quotes, as in RabbitMQ 4.
+var longValue = regexp.MustCompile(`^[^=#]+=\s*'''(.*)$`)
+
+// readLongValue returns such a value, and the number of lines that it has read. first is the rest of the first line.
+func readLongValue(first string, lines *bufio.Scanner) (value string, n int, err error) {
+	var text strings.Builder
+	for line := first; ; line, n = lines.Text(), n+1 {
+		inside, _, closed := strings.Cut(line, "'''")
+		if text.WriteString(inside + "\n"); closed {
+			return strings.TrimSpace(text.String()), n, nil
+		}
+		if !lines.Scan() {
+			return "", n, errors.New("the value begins with ''' and has no end")
+		}
 	}
 }
 

@@ -163,6 +163,8 @@ func (l *loader) give(where, key, value string) {
 func (l *loader) assign(a Assignment) {
 	s, part := l.find(a.Key)
 	switch {
+	case s == nil && strings.HasPrefix(a.Key, "auth_ldap.queries."): // the query's default would allow everything
+		l.fault(a.Where, fmt.Errorf("unknown query %s%s", a.Key, l.proposal(a.Key)))
 	case s == nil:
 		if why := why(a.Key); why != "" {
 			l.ignore(a.Where, a.Key, why)
@@ -254,9 +256,8 @@ func (l *loader) check() {
 		}
 		l.checkTLS(h.prefix, *t)
 	}
-	if c.backends.others && !c.backends.internal {
-		l.fault("auth_backends", errors.New("without internal nobody could log in: add auth_backends.N = internal"))
-	}
+	l.checkBackends()
+	l.checkSignOn()
 	if len(c.Mechanisms) == 0 && len(l.faults) == 0 {
 		l.fault("auth_mechanisms", errors.New("nobody could log in: add auth_mechanisms.N = PLAIN"))
 	}
@@ -293,7 +294,7 @@ func (l *loader) warn(where, text string, known bool) {
 
 // ignore reports a key of the list accepted.
 func (l *loader) ignore(where, key, why string) {
-	l.warn(where, key+" "+noEffect{why}.Error(), why != noProtocol && why != noBackEnd && why != noDiscovery)
+	l.warn(where, key+" "+noEffect{why}.Error(), why != noProtocol && why != noTrustStore && why != noDiscovery)
 }
 
 func (l *loader) fault(where string, err error) {

@@ -18,6 +18,8 @@ var refused = regexp.MustCompile(strings.Join([]string{
 	`\.rotation\.date\t|^definitions\.import_backend\t`, // RabbitMQ ends when it reads them
 	// would permit more than was configured
 	`\.crl_check\t|^prometheus\.authentication|^auth_backends\.1|^credential_validator\.val`,
+	// RabbitMQ starts, but nobody can log in
+	`^auth_cache\.cached_backend|^auth_http\.\w+_path|_(endpoint|uri|url)\t|\.issuer\t`,
 	`bytes\t\d\.5$|frame_max\t\d\.5$`, // half an octet
 }, "|"))
 

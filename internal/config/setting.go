@@ -8,15 +8,16 @@ import (
 // A Setting is an entry in the table of settings.
 type Setting struct {
 	// Key is the name in the file. One word of it may begin with $: then the setting is a list, and the word stands for
-	// any text. listeners.tcp.$name has an entry for each key listeners.tcp.something.
+	// any text. listeners.tcp.$name has an entry for each key listeners.tcp.something. A list within a list has two
+	// such words.
 	Key string
 	// Default is the default value as written in the file. For a list it is "part = value" pairs, separated by commas,
 	// or "".
 	Default string
 	// Doc describes the setting in full sentences, with the unit.
 	Doc string
-	// Set stores value. part is the word in place of the one with $, else "". The error describes valid values; the
-	// caller adds the place.
+	// Set stores value. part is the word in place of the one with $, else ""; two are joined by wordBreak. The error
+	// describes valid values; the caller adds the place.
 	Set func(c *Config, part, value string) error
 	// Clear, if not nil, removes the default of a list. It is called before the first entry is set.
 	Clear func(c *Config)
@@ -43,9 +44,14 @@ func groups() []group {
 		{"Stream protocol", streamProtocol()},
 		{"Limits of the node", nodeLimits()},
 		{"Users and logins", logins()},
+		{"Back ends for logins", chainAndCache()},
+		{"LDAP", ldapBackend()},
+		{"OAuth 2", oauthBackend()},
+		{"HTTP service for logins", httpBackend()},
 		{"What a new vhost gets", vhostDefaults()},
 		{"Definitions", definitionsFiles()},
 		{"Management, metrics and health", append(services(), managementAPI()...)},
+		{"Single sign-on", singleSignOn()},
 		{"Memory and disk", resources()},
 		{"Shovels", shovels()},
 		{"Node", node()},
@@ -100,6 +106,9 @@ func (s *Setting) around() (before, after string, list bool) {
 	return before, after, list
 }
 
+// wordBreak separates the two variable words of a key. No key contains it.
+const wordBreak = "\n"
+
 // match reports whether key belongs to this setting, and returns the variable word.
 func (s *Setting) match(key string) (part string, ok bool) {
 	before, after, list := s.around()
@@ -107,6 +116,11 @@ func (s *Setting) match(key string) (part string, ok bool) {
 		return "", s.Key == key
 	}
 	part, ok = strings.CutPrefix(key, before)
+	if between, _, two := strings.Cut(after, ".$"); ok && two {
+		first, rest, found := strings.Cut(part, between+".")
+		second, ok := (&Setting{Key: after}).match(between + "." + rest)
+		return first + wordBreak + second, found && ok && first != ""
+	}
 	if ok && after != "" {
 		part, ok = strings.CutSuffix(part, after)
 	}

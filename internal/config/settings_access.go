@@ -44,15 +44,9 @@ func logins() []Setting {
 			Set: none(func(c *Config) { c.LoopbackUsers = nil })},
 		{Key: "auth_mechanisms.$n", Default: "1 = PLAIN, 2 = AMQPLAIN",
 			Doc: "SASL mechanisms offered to clients: `PLAIN`, `AMQPLAIN`, `EXTERNAL`. " +
-				"`EXTERNAL` uses client certificates, " +
-				"and is offered only over TLS to clients with a verified certificate.",
+				"`EXTERNAL` uses client certificates, and is offered only over TLS.",
 			Set:   mechanism,
 			Clear: func(c *Config) { c.Mechanisms = nil }},
-		{Key: "auth_backends.$n", Default: "1 = internal",
-			Doc: "Authentication back ends. Only `internal` is supported, Warren's own users. " +
-				"Others in the list are ignored with a warning; a list without `internal` prevents the start.",
-			Set:   backend,
-			Clear: func(c *Config) { c.backends.internal = false }},
 		{Key: "credential_validator.validation_backend",
 			Default: "rabbit_credential_validator_accept_everything", Live: true,
 			Doc: "Check for new passwords: `rabbit_credential_validator_min_password_length`, " +
@@ -244,19 +238,4 @@ func mechanism(c *Config, _, value string) error {
 		c.Mechanisms = append(c.Mechanisms, value)
 	}
 	return nil
-}
-
-// backend records whether Warren's own users are among the configured authentication back ends. part is the position in
-// the list, with .authn or .authz if RabbitMQ uses different back ends for authentication and authorisation.
-func backend(c *Config, part, value string) error {
-	if value == "internal" || value == "rabbit_auth_backend_internal" {
-		c.backends.internal = true
-		return nil
-	}
-	if strings.HasSuffix(part, ".authz") {
-		return fmt.Errorf("there is no back end %q to ask what a user may do, "+
-			"and Warren's own permissions may allow more", value)
-	}
-	c.backends.others = true
-	return noEffect{"the only back end is internal, not " + value}
 }

@@ -20,6 +20,7 @@ func IsNodeType(role string) bool { return role == DiskNode || role == RAMNode |
 // Kinds of encryption between nodes. Without TLS the traffic can be read and changed in transit.
 const (
 	ClusterPlain     = "none"
+	ClusterAutoTLS   = "auto"         // like ClusterSecretTLS, except with nodes that have no TLS
 	ClusterSecretTLS = "secret"       // keys are derived from the secret
 	ClusterFileTLS   = "certificates" // keys are those in the field TLS
 )
@@ -27,11 +28,12 @@ const (
 // Cluster configures the cluster that the node belongs to. Without a Secret the node is alone, and the other fields are
 // ignored.
 type Cluster struct {
-	Secret  string // shared by all nodes
-	Listen  string // host:port for other nodes, TCP and UDP
-	Address string // host name or address at which others reach this node; "": detected
-	TLS     string // ClusterPlain, ClusterSecretTLS or ClusterFileTLS
-	Role    string // DiskNode, RAMNode or WitnessNode; used when the node joins a cluster
+	Secret      string // shared by all nodes
+	OtherSecret string // accepted too, while the secret is being replaced
+	Listen      string // host:port for other nodes, TCP and UDP
+	Address     string // host name or address at which others reach this node; "": detected
+	TLS         string // ClusterPlain, ClusterAutoTLS, ClusterSecretTLS or ClusterFileTLS
+	Role        string // DiskNode, RAMNode or WitnessNode; used when the node joins a cluster
 
 	PauseMinority bool // without a majority the node closes its clients, and accepts none
 
@@ -71,10 +73,14 @@ func clustering() []Setting {
 		return text(func(c *Config) *string { return field(&c.Cluster) })
 	}
 	return []Setting{
-		{Key: "warren.cluster_secret", Secret: true,
+		{Key: "warren.cluster_secret", Secret: true, Live: true,
 			Doc: "Secret of the cluster: the same random text on all nodes, at least 16 characters. " +
 				"Unset, the node is not clustered, and the other settings of this group have no effect.",
 			Set: in(func(c *Cluster) *string { return &c.Secret })},
+		{Key: "warren.cluster_other_secret", Secret: true, Live: true,
+			Doc: "A second secret that other nodes may use, for [replacing the secret](security.md#between-nodes) " +
+				"while the cluster runs.",
+			Set: in(func(c *Cluster) *string { return &c.OtherSecret })},
 		{Key: "warren.cluster_listen", Default: fmt.Sprint(":", ClusterPort),
 			Doc: "Address for connections from other nodes, TCP and UDP.",
 			Set: func(c *Config, _, value string) error {
@@ -88,11 +94,12 @@ func clustering() []Setting {
 			Doc: "Host name or address by which the other nodes reach this one. " +
 				"Unset, that of `warren.cluster_listen`, or the machine's first.",
 			Set: in(func(c *Cluster) *string { return &c.Address })},
-		{Key: "warren.cluster_tls", Default: ClusterPlain,
-			Doc: "TLS between nodes. `secret`: needs no certificates; " +
-				"`certificates`: uses those of `ssl_options`, verified by both sides. Must be the same on all nodes.",
+		{Key: "warren.cluster_tls", Default: ClusterAutoTLS,
+			Doc: "TLS between nodes. `secret` needs no certificates. `auto` is the same, but does without TLS " +
+				"towards nodes that have `none`, the default of older versions. " +
+				"`certificates` uses those of `ssl_options`, verified by both sides, and must be set on all nodes.",
 			Set: oneOf(func(c *Config, v string) { c.Cluster.TLS = v },
-				ClusterPlain, ClusterSecretTLS, ClusterFileTLS)},
+				ClusterPlain, ClusterAutoTLS, ClusterSecretTLS, ClusterFileTLS)},
 		{Key: "cluster_partition_handling", Default: "ignore",
 			Doc: "What becomes of the clients of a node without a majority, which never confirms anything. " +
 				"`ignore`: they stay connected, and wait; `pause_minority`: they are disconnected within 5 seconds, " +

@@ -17,7 +17,9 @@ type API struct {
 	QueueTotals  bool          // with DisableStats, include the numbers of messages nevertheless
 	MaxBody      int64         // bytes of a request's body
 	SessionTime  time.Duration // duration of a login to the web pages
+	SignOn       SignOn
 
+	NoPasswords           bool // the API takes tokens only, except at the operator's Unix socket
 	FixedOperatorPolicies bool // operator policies can be changed only through the operator's Unix socket
 }
 

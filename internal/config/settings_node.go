@@ -106,7 +106,8 @@ func logs() []Setting {
 }
 
 // categories are the log's categories, including those that only RabbitMQ has.
-var categories = []string{"connection", "channel", "queue", "mirroring", "federation", "shovel", "upgrade", "ra"}
+var categories = []string{"connection", "channel", "queue", "mirroring", "federation", "shovel", "upgrade", "ra",
+	"audit"}
 
 func rotation(prefix string, field func(c *Config, part string) *Rotation) []Setting {
 	return []Setting{

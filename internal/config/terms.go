@@ -84,8 +84,18 @@ rabbitmq_stream stream
 rabbitmq_web_mqtt web_mqtt
 rabbitmq_web_stomp web_stomp
 rabbitmq_amqp1_0 amqp1_0
+rabbitmq_auth_backend_ldap.pool_size auth_ldap.connection_pool_size
+rabbitmq_auth_backend_ldap.tag_queries auth_ldap.queries.tags
+rabbitmq_auth_backend_ldap.vhost_access_query auth_ldap.queries.vhost_access
+rabbitmq_auth_backend_ldap.resource_access_query auth_ldap.queries.resource_access
+rabbitmq_auth_backend_ldap.topic_access_query auth_ldap.queries.topic_access
 rabbitmq_auth_backend_ldap auth_ldap
 rabbitmq_auth_backend_http auth_http
+rabbitmq_auth_backend_oauth2.key_config.signing_keys auth_oauth2.signing_keys
+rabbitmq_auth_backend_oauth2.key_config.default_key auth_oauth2.default_key
+rabbitmq_auth_backend_oauth2.key_config.jwks_url auth_oauth2.jwks_url
+rabbitmq_auth_backend_oauth2.key_config.algorithms auth_oauth2.algorithms
+rabbitmq_auth_backend_oauth2.key_config auth_oauth2.https
 rabbitmq_auth_backend_oauth2 auth_oauth2
 rabbitmq_auth_backend_cache auth_cache
 rabbitmq_trust_store trust_store
@@ -119,7 +129,7 @@ var rotationNames = strings.NewReplacer(".rotate_on_date", ".rotation.date",
 func confKey(path string) string {
 	for _, r := range renamed {
 		if rest, ok := strings.CutPrefix(path, r[0]); ok && (rest == "" || rest[0] == '.') {
-			return r[1] + rotationNames.Replace(rest)
+			return r[1] + backendNames.Replace(rotationNames.Replace(rest))
 		}
 	}
 	return strings.TrimPrefix(path, "rabbit.")
@@ -212,6 +222,14 @@ func arguments(text string) (all [][]string) {
 
 // readTerm adds the lines for one {name, value}.
 func (l *loader) readTerm(where, path string, value erlang.Term) {
+	if path == keyConfig {
+		for _, item := range value.Items {
+			if name, value, ok := pair(item); ok {
+				l.readTerm(where, path+"."+name, value)
+			}
+		}
+		return
+	}
 	key := confKey(path)
 	within := func(k string) bool { return k == key || strings.HasPrefix(k, key+".") }
 	covers := func(s Setting) bool { return within(s.Key) || strings.HasPrefix(key, s.Key+".") }
@@ -270,15 +288,13 @@ func (t *terms) add(path string, v erlang.Term) {
 	case key == "cluster_formation.classic_config.nodes" && v.Kind == erlang.Tuple && len(v.Items) == 2:
 		t.line("cluster_formation.node_type", v.Items[1].Text)
 		t.addPlain(path, v.Items[0])
-	case key == "auth_backends":
-		t.addBackends(key, v.Items)
 	case key == "config_entry_decoder.passphrase" && tagged && tag == "file":
 		t.line(key+".file", value.Text)
 	case key == "warren.shovel":
 		t.addShovels(key, v.Items)
 	case key == "cluster_partition_handling" && v.Kind == erlang.Tuple && len(v.Items) > 0:
 		t.addPlain(path, v.Items[0])
-	default:
+	case !t.addBackend(path, v):
 		t.addPlain(path, v)
 	}
 }
@@ -319,23 +335,6 @@ func (t *terms) addLimit(path string, v erlang.Term) {
 		t.line(key+".absolute", v.Text)
 	default:
 		t.addPlain(path, v)
-	}
-}
-
-// addBackends adds authentication backends. Each is a name, or {authn, authz} with one name or a list for authz.
-func (t *terms) addBackends(key string, backends []erlang.Term) {
-	for i, b := range backends {
-		n := fmt.Sprint(key, ".", i+1)
-		if b.Kind != erlang.Tuple || len(b.Items) != 2 {
-			t.line(n, b.Text)
-			continue
-		}
-		t.line(n+".authn", b.Items[0].Text)
-		for _, z := range append(b.Items[1].Items, b.Items[1]) {
-			if z.Kind == erlang.Atom {
-				t.line(n+".authz", z.Text)
-			}
-		}
 	}
 }
 

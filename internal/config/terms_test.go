@@ -225,7 +225,7 @@ func TestMissingFeaturesAreWarnings(t *testing.T) {
 	}{
 		{"rabbitmq.conf", "hipe_compile = true", true},
 		{"rabbitmq.conf", "mqtt.listeners.tcp.1 = 1883", false},
-		{"rabbitmq.conf", "auth_ldap.servers.1 = directory", false},
+		{"rabbitmq.conf", "trust_store.directory = certificates", false},
 		{"rabbitmq.conf", "cluster_formation.consul.host = consul", false},
 		{"rabbitmq.conf", "cluster_formation.classic_config.nodes.1 = rabbit@other", false}, // without a secret
 		{"advanced.config", "[{rabbitmq_stomp, [{tcp_listeners, [61613]}]}].", false},

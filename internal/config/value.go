@@ -1,5 +1,7 @@
 package config
 
+import "net/url"
+
 // A Value is the current value of a setting.
 type Value struct {
 	Key   string
@@ -29,6 +31,10 @@ func (v Value) masked() Value {
 		v.Value = "********"
 	case v.written != "": // variables may contain secrets
 		v.Value = v.written
+	default:
+		if u, err := url.Parse(v.Value); err == nil && u.User != nil { // such as that of an HTTP service with a login
+			v.Value = u.Redacted()
+		}
 	}
 	return v
 }

@@ -36,8 +36,9 @@ type Conn struct {
 
 	Remote, Local net.Addr // from the PROXY header, if there is one
 
-	In  amqp.Reader // input that has been read
-	Out Outbox      // output that waits to be written
+	In    amqp.Reader // input that has been read
+	Out   Outbox      // output that waits to be written
+	ready bool        // the handshake is over
 
 	// atomics
 	readBytes atomic.Int64
@@ -117,9 +118,21 @@ func (c *Conn) Begin() error {
 	return nil
 }
 
+// Login is auth.Store.Login for this client. The time that back ends take does not count against HandshakeTimeout.
+func (c *Conn) Login(users *auth.Store, mechanism string, response []byte) (*auth.Session, error) {
+	socket.WakeMonitor() // verifying a token takes a while
+	began := time.Now()
+	user, err := users.Login(mechanism, response, c.Peer())
+	if limit := c.front.opt.HandshakeTimeout; limit > 0 && !c.ready && time.Since(began) > limit/100 {
+		c.ReadFor(limit - began.Sub(c.Since))
+	}
+	return user, err
+}
+
 // Ready ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected after twice
 // that time without input, and beat is written to it after half that time without other output.
 func (c *Conn) Ready(heartbeat time.Duration, beat string) {
+	c.ready = true
 	c.Out.beats = beat // the sweeper reads it once there is a heartbeat
 	c.heartbeat.Store(int64(heartbeat))
 	c.pokes.Lock()

@@ -24,7 +24,7 @@ import (
 type Dialer struct {
 	// Near returns the client's end of a connection to this node, and the connection's name in the node. The connection
 	// is authenticated as user, or with "" as the node itself, with all permissions.
-	Near func(user string) (nc net.Conn, name string, err error)
+	Near func(*URI) (nc net.Conn, name string, err error)
 }
 
 // A Conn is a connection to a broker.
@@ -75,7 +75,7 @@ func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
 	var nc net.Conn
 	var err error
 	if u.Host == "" {
-		nc, c.Name, err = d.Near(u.User)
+		nc, c.Name, err = d.Near(u)
 	} else {
 		nc, err = u.dial(ctx)
 	}

@@ -42,6 +42,7 @@ func (h *Handler) own(p *page, l *look) {
 		}
 	}
 	transactions(p, vhosts)
+	logins(p, h.opt.Broker.Users().Stats())
 }
 
 // age returns the seconds since a time in Unix milliseconds. 0 stands for no time, and its age is 0.

@@ -14,14 +14,18 @@ const (
 	watcher                   // the tag monitoring, and reader if the path has a vhost: the route shows messages
 	policymaker               // the tag policymaker, and reader if the path has a vhost
 	admin                     // the tag administrator
+	anybody                   // no login
 )
 
 // allowed returns an error with RabbitMQ's text if the user may not use a route.
 func (r *request) allowed(may access) error {
 	const object = "User not authorised to access object"
+	if may == anybody {
+		return nil
+	}
 	isAdmin, isPolicymaker := r.user.HasTag("administrator"), r.user.HasTag("policymaker")
 	switch {
-	case !r.monitors() && !isPolicymaker && !r.user.HasTag("management"):
+	case !r.isMember():
 		return notAuthorised("Not management user")
 	case may == admin && !isAdmin:
 		return notAuthorised("Not administrator user")
@@ -34,6 +38,11 @@ func (r *request) allowed(may access) error {
 		return notAuthorised("User not authorised to access virtual host")
 	}
 	return nil
+}
+
+// isMember reports whether the user has any tag that gives access to the API.
+func (r *request) isMember() bool {
+	return r.monitors() || r.user.HasTag("policymaker") || r.user.HasTag("management")
 }
 
 // shut reports whether the path's vhost exists but the user has no permissions in it.

@@ -44,6 +44,7 @@ type ClusterNode struct {
 	Type     string // disc, ram or witness
 	Running  bool
 	Draining bool
+	Plain    bool // the link to it has no TLS
 
 	Lease  bool // the node may deliver and confirm messages
 	Leads  int  // number of queues that it leads

@@ -37,13 +37,14 @@ type Application interface {
 // A Door serves the node's operator on the Unix socket in the data folder. It exists as long as the process, so that
 // the application can be stopped and started through it. It passes all other requests on to the application's API.
 type Door struct {
-	app  Application
-	http *httpServer
+	app   Application
+	http  *httpServer
+	audit *slog.Logger
 }
 
 // OpenDoor starts serving requests on l.
 func OpenDoor(l net.Listener, app Application, log *slog.Logger) *Door {
-	d := &Door{app: app}
+	d := &Door{app: app, audit: auditLog(log)}
 	d.http = newHTTP(d, log)
 	d.http.serve(l, func(err error) { log.Error("operator's socket failed", "error", err) })
 	return d
@@ -83,6 +84,7 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 	case "POST /api/warren/recover":
 		var done *Recovery
 		if done, err = d.app.Recover(h.Context(), h.URL.Query().Get("lost")); err == nil {
+			d.note(h, nil)
 			writeJSON(w, done)
 			return
 		}
@@ -91,7 +93,7 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 		writeNode(w, d.app.Name())
 		return
 	case "POST /api/warren/shutdown":
-		d.app.Shutdown()
+		defer d.app.Shutdown() // after the line in the audit log
 	default:
 		if api := d.app.API(); api != nil {
 			api.ServeHTTP(w, h)
@@ -99,11 +101,19 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 		}
 		err = errStopped
 	}
+	if h.Method == http.MethodPost {
+		d.note(h, err)
+	}
 	if err != nil {
 		writeFault(w, h, asFault(err))
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+// note writes a request to the audit log.
+func (d *Door) note(h *http.Request, err error) {
+	writeAudit(d.audit, h.Method+" "+h.URL.EscapedPath(), err, "user", operator, "peer", "socket")
 }
 
 // change executes the operations that require a stopped application.

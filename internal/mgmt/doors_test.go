@@ -82,7 +82,7 @@ func TestSocket(t *testing.T) {
 		{"http://node/api/whoami", 200, `{"name":"rmq-cli","tags":["administrator"],"is_internal_user":false}`},
 		{"http://node/api/queues/%2F", 200, "[]"},
 		{"http://guest:guest@node/api/whoami", 200, `"guest"`},
-		{"http://guest:wrong@node/api/whoami", 401, "Login failed"},
+		{"http://guest:wrong@node/api/whoami", 401, "Not_Authorized"},
 	} {
 		if status, body := fetch(t, way, tt.url); status != tt.status || !strings.Contains(body, tt.want) {
 			t.Errorf("%s: %d %s, want %d with %s", tt.url, status, body, tt.status, tt.want)

@@ -6,9 +6,10 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
-// tell publishes an event about an action of the user, if there are bindings for events. pairs are names and values of
-// headers.
+// tell publishes an event about an action of the user, if there are bindings for events, and notes it for the audit
+// log. pairs are names and values of headers.
 func (r *request) tell(event string, pairs ...any) {
+	r.noteChange(event, pairs)
 	r.srv.opt.Broker.Event(event, func() amqp.Table {
 		t := make(amqp.Table, 0, len(pairs)/2+2)
 		for i := 0; i < len(pairs); i += 2 {

@@ -1,7 +1,9 @@
 package mgmt
 
 import (
+	"crypto/sha256"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 )
@@ -16,6 +18,12 @@ type guard struct {
 type suspect struct {
 	addr netip.Addr
 	user string
+}
+
+// newSuspect ignores case and spaces in the name, as directories do. It keeps a hash, because the name may be long.
+func newSuspect(addr netip.Addr, name string) suspect {
+	sum := sha256.Sum256([]byte(strings.ToLower(strings.Join(strings.Fields(name), " "))))
+	return suspect{addr, string(sum[:])}
 }
 
 type suspicion struct {

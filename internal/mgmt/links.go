@@ -1,8 +1,10 @@
 package mgmt
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -168,4 +170,20 @@ func (r *request) mayLink(value any) error {
 		}
 	}
 	return parameter.Invalid(faults...)
+}
+
+// askFirst asks the user's back end about the vhosts in a parameter before it calls change, which may hold a lock that
+// other users need. The session remembers the answers for mayLink.
+func askFirst(change func(*request) error) func(*request) error {
+	return func(r *request) error {
+		raw, err := r.read(maxBody)
+		if err != nil {
+			return err
+		}
+		if b, err := parseBody(raw); err == nil {
+			r.mayLink(b.members["value"]) // change reports the faults, in its own order
+		}
+		r.Body = io.NopCloser(bytes.NewReader(raw))
+		return change(r)
+	}
 }

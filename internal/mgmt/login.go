@@ -18,15 +18,27 @@ const operator = "rmq-cli"
 
 var errTooManyFailures = &fault{http.StatusTooManyRequests, "not_authorized", "Too many failed logins: try again later"}
 
-var errLogin = &fault{http.StatusUnauthorized, "not_authorized", "Login failed"}
+var (
+	errLogin   = &fault{http.StatusUnauthorized, "not_authorized", "Login failed"} // there are no credentials
+	errRefused = &fault{http.StatusUnauthorized, "not_authorized", "Not_Authorized"}
+)
+
+// local reports whether the request has come through the operator's Unix socket.
+func (r *request) local() bool { return r.Context().Value(localKey{}) != nil }
 
 // address returns the client's address. For the Unix socket it is the loopback address.
 func (r *request) address() netip.Addr {
-	if r.Context().Value(localKey{}) != nil {
+	if r.local() {
 		return netip.IPv6Loopback()
 	}
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr)
 	return peer.Addr().Unmap()
+}
+
+// bearer returns the token in the header Authorization. RFC 6750, 2.1.
+func (r *request) bearer() (token string, ok bool) {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	return strings.TrimSpace(token), strings.EqualFold(scheme, "Bearer")
 }
 
 // credentials returns the user name and password in the request. Browsers cannot send a header with a link or a form.
@@ -44,45 +56,63 @@ func (r *request) credentials() (name, password string, ok bool) {
 	return (&http.Request{Header: http.Header{"Authorization": {"Basic " + in}}}).BasicAuth()
 }
 
-// login authenticates the user by name and password, or by a cookie of the web pages.
-func (r *request) login() (*auth.Session, error) {
+// login sets r.user and r.proof: by a token, by name and password, or by a cookie of the web pages.
+func (r *request) login() error {
 	if r.near {
 		return r.vouched()
 	}
-	challenge := func(err error) (*auth.Session, error) {
-		// The web pages ask for the password themselves, instead of the browser.
-		if r.Header.Get(pageHeader) == "" && r.path.segments[0] != "login" {
-			r.out.Header().Set("WWW-Authenticate", `Basic realm="RabbitMQ Management"`)
+	var err error
+	name, password, byPassword := r.credentials()
+	switch token, byToken := r.bearer(); {
+	case byToken:
+		err = r.loginByToken(token)
+	case byPassword && r.srv.opt.API.NoPasswords && !r.local():
+		err = r.loginByToken(password)
+	case byPassword:
+		err = r.loginByPassword(name, password)
+	case r.local():
+		r.user = r.srv.opt.Users.Root(operator)
+	default:
+		err = r.resume()
+	}
+	// The web pages ask for the password themselves, instead of the browser.
+	if (err == errLogin || err == errRefused) && r.Header.Get(pageHeader) == "" && r.path.segments[0] != "login" {
+		scheme := "Basic"
+		if r.srv.opt.API.NoPasswords {
+			scheme = "Bearer"
 		}
-		return nil, err
+		r.out.Header().Set("WWW-Authenticate", scheme+` realm="RabbitMQ Management"`)
 	}
-	name, password, ok := r.credentials()
-	local := r.Context().Value(localKey{}) != nil
-	if !ok && local {
-		return r.srv.opt.Users.Root(operator), nil
-	}
-	if !ok {
-		if user, _ := r.session(); user != nil {
-			return user, nil
-		}
-		return challenge(errLogin)
-	}
-	addr := r.address()
-	who := suspect{addr, name}
+	return err
+}
+
+// loginByToken needs no guard: tokens cannot be guessed.
+func (r *request) loginByToken(token string) error {
+	user, err := r.srv.opt.Users.AdmitToken(token, r.address())
+	return r.admitted(user, auth.Credentials{Password: token}, err)
+}
+
+func (r *request) loginByPassword(name, password string) error {
+	who, with := newSuspect(r.address(), name), auth.Credentials{Name: name, Password: password}
 	if wait := r.srv.guard.wait(who); wait > 0 {
 		r.out.Header().Set("Retry-After", strconv.Itoa(int(wait/time.Second)+1))
-		return nil, errTooManyFailures
+		return errTooManyFailures
 	}
+	user, err := r.srv.opt.Users.Admit(with, who.addr)
+	if refused := (*auth.LoginError)(nil); !errors.As(err, &refused) || !refused.Undecided {
+		r.srv.guard.tried(who, err == nil)
+	}
+	return r.admitted(user, with, err)
+}
+
+// admitted records the outcome of a login with credentials.
+func (r *request) admitted(user *auth.Session, with auth.Credentials, err error) error {
 	r.srv.opt.Broker.Count(stats.HTTPLogins, 1)
-	user, err := r.srv.opt.Users.Login("PLAIN", []byte("\x00"+name+"\x00"+password), auth.Peer{Addr: addr, TLS: r.TLS})
-	r.srv.guard.tried(who, err == nil)
 	if err != nil {
 		r.srv.opt.Broker.Count(stats.HTTPRefused, 1)
-		var refused *auth.LoginError
-		if errors.As(err, &refused) {
-			r.srv.opt.Log.Warn("HTTP access denied: "+logging.Clean(refused.Reason), "peer", r.RemoteAddr)
-		}
-		return challenge(errLogin)
+		r.srv.opt.Log.Warn("HTTP access denied: "+logging.Clean(err.Error()), "peer", r.RemoteAddr)
+		return errRefused
 	}
-	return user, nil
+	r.user, r.proof = user, with
+	return nil
 }

@@ -1,12 +1,10 @@
 package mgmt
 
 import (
-	"errors"
 	"net/http"
-	"net/netip"
 	"strconv"
+	"time"
 
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
@@ -41,6 +39,8 @@ var operations = []route{
 	{"PUT", "warren/alarms/{resource}", admin, func(r *request) error { return r.setAlarm(true) }},
 	{"DELETE", "warren/alarms/{resource}", admin, func(r *request) error { return r.setAlarm(false) }},
 	{"POST", "warren/authenticate", admin, (*request).authenticate},
+	{"POST", "warren/explain/access/{vhost}", admin, (*request).explainAccess},
+	{"GET", "warren/security", admin, (*request).checkSecurity},
 	{"PUT", "warren/log-level", admin, (*request).setLogLevel},
 	{"POST", "warren/reopen-logs", admin, func(r *request) error { return r.after(r.srv.opt.Host.Logs().Reopen()) }},
 	{"POST", "warren/reload", admin, (*request).reload},
@@ -175,23 +175,6 @@ func (r *request) setAlarm(on bool) error {
 	return r.done()
 }
 
-// authenticate checks another user's name and password. The status is 403 if they are wrong.
-func (r *request) authenticate() error {
-	b, err := r.body(maxBody)
-	if err != nil {
-		return err
-	}
-	name, password := b.string("username", ""), b.string("password", "")
-	if b.need("username", "password"); b.err != nil {
-		return b.err
-	}
-	_, err = r.srv.opt.Users.Login("PLAIN", []byte("\x00"+name+"\x00"+password), auth.Peer{Addr: netip.IPv6Loopback()})
-	if refused := (*auth.LoginError)(nil); errors.As(err, &refused) {
-		return &fault{http.StatusForbidden, "not_authorised", refused.Reason}
-	}
-	return r.after(err)
-}
-
 func (r *request) setLogLevel() error {
 	b, err := r.body(maxBody)
 	if err != nil {
@@ -204,6 +187,7 @@ func (r *request) setLogLevel() error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
+	r.audit("log level "+b.string("level", ""), nil) // now, because the new level may suppress the request's own line
 	r.srv.opt.Host.Logs().SetLevel(b.string("category", ""), level)
 	return r.after(b.err)
 }
@@ -237,6 +221,10 @@ func (r *request) log() error {
 	if !r.flag("follow") {
 		return nil
 	}
+	var expired <-chan time.Time
+	if end := r.user.Expires(); !end.IsZero() {
+		expired = time.After(time.Until(end))
+	}
 	flush := http.NewResponseController(r.out)
 	for {
 		if flush.Flush() != nil {
@@ -248,6 +236,8 @@ func (r *request) log() error {
 				return nil
 			}
 		case <-r.Context().Done():
+			return nil
+		case <-expired:
 			return nil
 		case <-r.srv.life.Done():
 			return nil

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"sync"
@@ -31,7 +32,14 @@ const (
 const (
 	userHeader     = "Warren-User"     // percent-encoded
 	operatorHeader = "Warren-Operator" // used instead for a session of auth.Root
+	proofHeader    = "Warren-Proof"    // used instead for a user of another back end than internal: a sealed voucher
 )
+
+// A voucher lets another node ask a user's back end, which alone knows the user's permissions.
+type voucher struct {
+	Proof auth.Credentials
+	Addr  netip.Addr // of the client
+}
 
 // nearKey marks the context of requests from other nodes.
 type nearKey struct{}
@@ -45,19 +53,21 @@ func (l nearListener) Accept() (net.Conn, error) {
 	return nearConn{c}, err
 }
 
-// vouched returns the session of a user whom another node has authenticated.
-func (r *request) vouched() (*auth.Session, error) {
+// vouched logs in a user whom another node has authenticated.
+func (r *request) vouched() error {
+	var v voucher
+	users := r.srv.opt.Users
 	if name := r.Header.Get(operatorHeader); name != "" {
-		return r.srv.opt.Users.Root(name), nil
+		r.user = users.Root(name)
+	} else if r.srv.unseal(proofHeader, r.Header.Get(proofHeader), &v) {
+		r.user, _ = users.Resume(v.Proof, v.Addr)
+	} else if name, err := url.PathUnescape(r.Header.Get(userHeader)); err == nil {
+		r.user, _ = users.Trusted(name)
 	}
-	name, err := url.PathUnescape(r.Header.Get(userHeader))
-	if err != nil {
-		return nil, errLogin
+	if r.user == nil {
+		return errLogin
 	}
-	if user, ok := r.srv.opt.Users.Trusted(name); ok {
-		return user, nil
-	}
-	return nil, errLogin
+	return nil
 }
 
 // A question is a request to another node.
@@ -145,10 +155,13 @@ func (r *request) send(ctx context.Context, node string, q question, body io.Rea
 	if err != nil {
 		return nil, err
 	}
-	if r.user.IsRoot() {
+	switch {
+	case r.user.IsRoot():
 		h.Header.Set(operatorHeader, r.user.UserName)
-	} else {
+	case r.user.IsOwn():
 		h.Header.Set(userHeader, url.PathEscape(r.user.UserName))
+	default:
+		h.Header.Set(proofHeader, r.srv.seal(proofHeader, voucher{r.proof, r.address()}))
 	}
 	for _, name := range []string{"Content-Type", "X-Reason"} {
 		if v := r.Header.Get(name); v != "" {
@@ -169,6 +182,7 @@ func (r *request) pass(status int, header http.Header, body io.Reader) error {
 			r.out.Header().Set(name, v)
 		}
 	}
+	r.relayed = status
 	r.out.WriteHeader(status)
 	io.Copy(r.out, body) // fails only if the client or the node is gone
 	return nil

@@ -5,6 +5,7 @@ import (
 	"runtime"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
@@ -17,8 +18,7 @@ func (r *request) whoami() error {
 	return r.object(func(e *view.Encoder) {
 		e.String("name", r.user.UserName)
 		e.Strings("tags", r.user.Tags)
-		_, kept := r.srv.opt.Users.User(r.user.UserName) // the operator on the Unix socket is not a stored user
-		e.Bool("is_internal_user", kept)
+		e.Bool("is_internal_user", r.user.Backends().Authz == config.BackendInternal)
 	})
 }
 

@@ -392,9 +392,8 @@ func (r *request) deleteQueue() error {
 	q, _, err := r.access().DeleteQueue(r.arg("queue"), r.flag("if-unused"), r.flag("if-empty"))
 	if e, ok := err.(*amqp.Error); ok && e.Code == amqp.NotFound && q == nil {
 		return errNotFound
+	} else if ok && e.Code == amqp.AccessRefused {
+		return notAuthorised("Access refused.")
 	}
-	if err != nil {
-		return err
-	}
-	return r.done()
+	return r.after(err)
 }

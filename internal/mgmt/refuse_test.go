@@ -85,7 +85,7 @@ func TestRefusals(t *testing.T) {
 		{"a protected vhost", "guest", "DELETE", "/api/vhosts/kept", "",
 			412, "Refusing to delete virtual host 'kept' because it is protected from deletion"},
 		{"protecting no vhost", "guest", "POST", "/api/vhosts/nope/deletion/protection", "", 404, "Not Found"},
-		{"a wrong password", "nobody", "GET", "/api/whoami", "", 401, "Login failed"},
+		{"a wrong password", "nobody", "GET", "/api/whoami", "", 401, "Not_Authorized"},
 		{"the default exchange", "guest", "DELETE", "/api/exchanges/%2F/amq.default", "", 401, "default exchange"},
 		{"up and out", "guest", "DELETE", "/api/queues/%2F/../../vhosts/v", "", 404, "Not Found"},
 		{"the same, quoted", "guest", "DELETE", "/api/queues/%2F/%2E%2E%2F%2E%2E%2Fvhosts%2Fv", "", 404, "Not Found"},

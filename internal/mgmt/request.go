@@ -29,7 +29,10 @@ type request struct {
 	near  bool     // the request comes from another node, and concerns only this one
 	args  []string // values of path's {words}
 
-	user  *auth.Session
+	user   *auth.Session    // nil for a route that needs no login
+	proof  auth.Credentials // with which user has logged in, if any
+	ticket *ticket          // nil unless user has logged in by a cookie
+
 	query *view.Query
 	past  ranges
 
@@ -40,6 +43,10 @@ type request struct {
 	rows map[uint64][]byte // columns of queues, by number, from the nodes that lead them
 
 	status int // of an answer with a body; 0: 200
+
+	// For the audit log:
+	changes []string
+	relayed int // status of another node's answer that was passed on; 0: none
 }
 
 // aboutVHosts lists the first segments of paths that administrators may use with a vhost that does not exist: in order
@@ -50,6 +57,9 @@ var aboutVHosts = []string{"vhosts", "vhost-limits", "permissions", "topic-permi
 func (r *request) serve(escaped string) error {
 	if escaped == "" || escaped == "/" || strings.HasPrefix(escaped, "/ui/") {
 		return r.show(escaped)
+	}
+	if r.signOn(escaped) {
+		return nil
 	}
 	if name, ok := strings.CutPrefix(escaped, "/cli/"); ok {
 		return r.download(name)
@@ -73,11 +83,21 @@ func (r *request) serve(escaped string) error {
 	if err := r.foreign(); err != nil {
 		return err
 	}
-	var err error
-	if r.user, err = r.login(); err != nil {
-		return err
+	if rt.may != anybody {
+		if err := r.login(); err != nil {
+			return err
+		}
+		http.NewResponseController(r.out).SetReadDeadline(time.Time{}) // see Server.ServeHTTP
 	}
-	http.NewResponseController(r.out).SetReadDeadline(time.Time{}) // see Server.ServeHTTP
+	err := r.execute(rt)
+	if rt.audited() && !r.near {
+		r.audit(r.Method+" "+escaped, err)
+	}
+	return err
+}
+
+// execute checks the user's rights, and calls the route's function.
+func (r *request) execute(rt *route) (err error) {
 	if err := r.allowed(rt.may); err != nil {
 		text := fmt.Sprintf("HTTP access denied: user '%s' - %v", logging.Clean(r.user.UserName), err)
 		r.srv.opt.Log.Warn(text, "peer", r.RemoteAddr)

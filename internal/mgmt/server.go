@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/auth/oauth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 )
@@ -24,6 +25,7 @@ type Options struct {
 	Log    *slog.Logger
 	Host   Host
 	API    config.API
+	SignOn []*oauth.Client // nil: there is no single sign-on
 
 	Node    string // this node's name
 	Version string // of the compatible RabbitMQ
@@ -36,9 +38,10 @@ type Server struct {
 	routes router
 	http   *httpServer
 	guard  guard
+	audit  *slog.Logger
 	mqctl  program
 
-	sessionKey    func() []byte                   // loaded on first use, so that a node without logins writes no key
+	ownKey        func() []byte                   // loaded on first use, so that a node without logins writes no key
 	attemptsReset atomic.Pointer[[]broker.Logins] // at their last reset, if any
 
 	changing sync.Mutex // held during changes that require a certain version of an object, see unchanged
@@ -62,7 +65,7 @@ func New(opt Options) *Server {
 	s := &Server{opt: opt, prefix: opt.API.PathPrefix, routes: newRouter(slices.Concat(routes, operations, clustering))}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.http = newHTTP(s, opt.Log)
-	s.sessionKey = sync.OnceValue(s.loadSessionKey)
+	s.ownKey, s.audit = sync.OnceValue(s.loadKey), auditLog(opt.Log)
 	return s
 }
 

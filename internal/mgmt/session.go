@@ -7,8 +7,6 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,141 +14,175 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// Users of the web pages log in once with name and password, at /api/session, and then use a cookie. It contains the
-// user's name and the expiry, and is signed. So it remains valid after a restart of the broker, and on all nodes of a
-// cluster. Changing the password invalidates it.
+// Users of the web pages log in once, at /api/session or by single sign-on, and then use a cookie with a sealed ticket.
+// So a session survives a restart of the broker, and is valid on all nodes of a cluster.
 //
 // The cookie is only accepted together with pageHeader. Browsers do not allow pages of other origins to send that.
 
 const pageHeader = "Warren-Page"
 
-// keyFile is the file in the data folder with the key of a single node. In a cluster the key is derived from the
-// secret.
-const keyFile = "session.key"
+// A ticket is the state of a session. It ends when the user's password changes.
+type ticket struct {
+	User string
+	ID   string // random, for logging out
+	End  int64  // Unix seconds
 
-// loadSessionKey returns the 32 bytes that sign cookies, and creates them if necessary.
-func (s *Server) loadSessionKey() []byte {
-	cfg := s.opt.Host.Settings()
-	if secret := cfg.Cluster.Secret; secret != "" {
-		return sign([]byte(secret), "sessions of the web pages")
-	}
-	path := filepath.Join(cfg.DataDir, keyFile)
-	if key, err := os.ReadFile(path); err == nil && len(key) == sha256.Size {
-		return key
-	}
-	key := make([]byte, sha256.Size)
-	rand.Read(key) // never fails
-	if err := os.WriteFile(path, key, 0o600); err != nil {
-		s.opt.Log.Warn("web session key not saved: logins end with the broker", "error", err)
-	}
-	return key
+	// For one of the broker's own users, a digest of the password's hash. For the others, the credentials: only their
+	// back end can say whether these still count, and what the user may do.
+	Digest []byte           `json:",omitempty"`
+	Proof  auth.Credentials `json:",omitzero"`
+
+	SignOn signedOn `json:",omitzero"`
 }
 
-func sign(key []byte, parts ...string) []byte {
-	h := hmac.New(sha256.New, key)
-	for _, p := range parts {
-		h.Write([]byte(strconv.Itoa(len(p)) + ":" + p))
-	}
-	return h.Sum(nil)
+func (t *ticket) webLogin() broker.WebLogin {
+	return broker.WebLogin{User: base64.RawURLEncoding.EncodeToString([]byte(t.User)), ID: t.ID, Expires: t.End}
 }
 
-// cookieName returns a name that differs between brokers on the same host, because browsers share cookies between
-// ports.
-func cookieName(key []byte) string { return "warren-" + hex.EncodeToString(sign(key, "name")[:4]) }
-
-// newToken returns the value of a new cookie: expiry, a random ID, the user's name, and the signature.
-func newToken(key []byte, user *auth.User, end time.Time) string {
-	name := base64.RawURLEncoding.EncodeToString([]byte(user.Name))
-	about := strconv.FormatInt(end.Unix(), 10) + "." + rand.Text() + "." + name
-	return about + "." + base64.RawURLEncoding.EncodeToString(sign(key, about, user.PasswordHash))
+func digest(u auth.User) []byte {
+	sum := sha256.Sum256([]byte(u.PasswordHash))
+	return sum[:]
 }
 
-// session returns the session and the login for the request's cookie. The session is nil if there is no valid cookie.
-func (r *request) session() (*auth.Session, broker.WebLogin) {
-	none := broker.WebLogin{}
-	if r.Header.Get(pageHeader) == "" {
-		return nil, none
-	}
-	key := r.srv.sessionKey()
-	c, err := r.Cookie(cookieName(key))
-	if err != nil {
-		return nil, none
-	}
-	parts := strings.Split(c.Value, ".")
-	if len(parts) != 4 {
-		return nil, none
-	}
-	end, err1 := strconv.ParseInt(parts[0], 10, 64)
-	name, err2 := base64.RawURLEncoding.DecodeString(parts[2])
-	signature, err3 := base64.RawURLEncoding.DecodeString(parts[3])
-	if err1 != nil || err2 != nil || err3 != nil || time.Now().Unix() >= end {
-		return nil, none
+// resume logs the user in by the request's cookie.
+func (r *request) resume() error {
+	t := new(ticket)
+	if r.Header.Get(pageHeader) == "" || !r.srv.unseal(sessionCookie, r.cookie(sessionCookie), t) ||
+		time.Now().Unix() >= t.End || r.srv.opt.Broker.LoggedOut(t.webLogin()) {
+		return errLogin
 	}
 	users := r.srv.opt.Users
-	user, known := users.User(string(name))
-	if !known || !hmac.Equal(signature, sign(key, strings.Join(parts[:3], "."), user.PasswordHash)) {
-		return nil, none
+	if t.Digest != nil {
+		u, known := users.User(t.User)
+		if !known || !hmac.Equal(t.Digest, digest(u)) ||
+			slices.Contains(users.LoopbackUsers(), u.Name) && !r.address().IsLoopback() {
+			return errLogin
+		}
+		r.user, _ = users.Trusted(u.Name)
+	} else {
+		r.refresh(t)
+		user, err := users.Resume(t.Proof, r.address())
+		if err != nil {
+			r.srv.opt.Log.Info("web session ended", "user", t.User, "reason", logging.Clean(err.Error()))
+		} else if user.UserName == t.User {
+			r.user, r.proof = user, t.Proof
+		}
 	}
-	if slices.Contains(users.LoopbackUsers(), user.Name) && !r.address().IsLoopback() {
-		return nil, none
+	if r.user == nil {
+		return errLogin
 	}
-	login := broker.WebLogin{User: parts[2], ID: parts[1], Expires: end}
-	if r.srv.opt.Broker.LoggedOut(login) {
-		return nil, none
-	}
-	found, _ := users.Trusted(user.Name)
-	return found, login
+	r.ticket = t
+	return nil
 }
 
-// openSession sets the cookie for a user authenticated by name and password.
+// openSession sets the cookie for a user who has sent credentials.
 func (r *request) openSession() error {
-	if _, _, byPassword := r.BasicAuth(); !byPassword {
-		return badRequest("a session begins with a name and a password")
-	}
-	user, err := r.newSession()
-	if err != nil {
+	if err := r.newSession(signedOn{}); err != nil {
 		return err
 	}
 	return r.object(func(e *view.Encoder) {
-		e.String("name", user.Name)
-		e.Strings("tags", user.Tags)
+		e.String("name", r.user.UserName)
+		e.Strings("tags", r.user.Tags)
 	})
 }
 
-// logIn does the same for a form, as on RabbitMQ's pages. Their cookie contains the password, this one does not.
+// logIn does the same for a form, as on RabbitMQ's pages.
 func (r *request) logIn() error {
-	if _, err := r.newSession(); err != nil {
+	if err := r.newSession(signedOn{}); err != nil {
 		return err
 	}
 	return r.text("ok")
 }
 
-func (r *request) newSession() (*auth.User, error) {
-	user, ok := r.srv.opt.Users.User(r.user.UserName)
-	if !ok {
-		return nil, errLogin
+func (r *request) newSession(by signedOn) error {
+	if r.ticket != nil || r.user.IsRoot() || r.near { // a cookie must not prolong itself
+		return badRequest("a session begins with a name and a password")
 	}
-	end := time.Now().Add(r.srv.opt.API.SessionTime)
-	r.setCookie(newToken(r.srv.sessionKey(), &user, end), end)
-	return &user, nil
+	t := &ticket{User: r.user.UserName, ID: rand.Text(), End: time.Now().Add(r.srv.opt.API.SessionTime).Unix(),
+		SignOn: by}
+	if !r.user.IsOwn() {
+		t.Proof = r.proof
+	} else if u, ok := r.srv.opt.Users.User(t.User); ok {
+		t.Digest = digest(u)
+	} else {
+		return errRefused
+	}
+	r.keep(t)
+	return nil
 }
 
-// closeSession invalidates the cookie on all nodes, and deletes it in the browser.
+// keep stores a ticket in the browser.
+func (r *request) keep(t *ticket) {
+	r.setCookie(sessionCookie, r.srv.seal(sessionCookie, t), time.Unix(t.End, 0), http.SameSiteStrictMode)
+}
+
+// closeSession invalidates the cookie on all nodes, and deletes it in the browser. After single sign-on the answer
+// names the page at which the provider's own session ends.
 func (r *request) closeSession() error {
-	if user, login := r.session(); user != nil {
-		if err := r.srv.opt.Broker.Logout(login, time.Now().Add(r.srv.opt.API.SessionTime).Unix()); err != nil {
+	t := r.ticket
+	if t != nil {
+		if err := r.srv.opt.Broker.Logout(t.webLogin(), time.Now().Add(r.srv.opt.API.SessionTime).Unix()); err != nil {
 			return err
 		}
 	}
-	r.setCookie("", time.Unix(1, 0))
+	r.deleteCookie(sessionCookie)
+	if t != nil {
+		if next := r.signOffURL(t.SignOn); next != "" {
+			return r.object(func(e *view.Encoder) { e.String("next", next) })
+		}
+	}
 	return r.done()
 }
 
-func (r *request) setCookie(value string, end time.Time) {
-	http.SetCookie(r.out, &http.Cookie{Name: cookieName(r.srv.sessionKey()), Value: value,
-		Path: r.srv.prefix + "/", Expires: end,
-		HttpOnly: true, SameSite: http.SameSiteStrictMode, Secure: r.TLS != nil})
+// The uses of cookies, which are also the ends of their names.
+const (
+	sessionCookie = ""
+	attemptCookie = "-attempt"
+)
+
+// cookieMax is the size of a cookie's value in bytes. Browsers allow 4096 with the name; a longer value is split.
+const cookieMax = 4000
+
+// cookieName returns a name that differs between brokers on the same host, because browsers share cookies between
+// ports.
+func (r *request) cookieName(use string, part int) string {
+	name := "warren-" + hex.EncodeToString(sign(r.srv.keys()[0], "name")[:4]) + use
+	if part > 0 {
+		name += "-" + strconv.Itoa(part)
+	}
+	return name
+}
+
+// cookieParts returns the parts of a cookie's value.
+func (r *request) cookieParts(use string) (parts []string) {
+	for {
+		c, err := r.Cookie(r.cookieName(use, len(parts)))
+		if err != nil {
+			return parts
+		}
+		parts = append(parts, c.Value)
+	}
+}
+
+func (r *request) cookie(use string) string { return strings.Join(r.cookieParts(use), "") }
+
+func (r *request) setCookie(use, value string, end time.Time, site http.SameSite) {
+	had := len(r.cookieParts(use))
+	for part := 0; part == 0 || value != "" || part < had; part++ {
+		c := &http.Cookie{Name: r.cookieName(use, part), Value: value[:min(len(value), cookieMax)],
+			Path: r.srv.prefix + "/", Expires: end, HttpOnly: true, SameSite: site,
+			Secure: r.TLS != nil || strings.HasPrefix(r.publicURL(), "https:")}
+		if value = value[len(c.Value):]; c.Value == "" {
+			c.Expires = time.Unix(1, 0)
+		}
+		http.SetCookie(r.out, c)
+	}
+}
+
+func (r *request) deleteCookie(use string) {
+	r.setCookie(use, "", time.Time{}, http.SameSiteStrictMode)
 }

@@ -115,10 +115,10 @@ func fromPage(cookie string, more ...string) http.Header {
 // misuseCookie checks that a cookie is refused if it was changed, or does not come from the web pages.
 func misuseCookie(t *testing.T, h *host, cookie string) {
 	name, token, _ := strings.Cut(cookie, "=")
-	parts := strings.Split(token, ".")
-	parts[2] = "Ym9i" // bob
-	later := strings.Split(token, ".")
-	later[0] = "99999999999"
+	changed := []byte(token)
+	if changed[30] = 'A'; token[30] == 'A' {
+		changed[30] = 'B'
+	}
 	for _, tt := range []struct {
 		what   string
 		head   http.Header
@@ -128,8 +128,8 @@ func misuseCookie(t *testing.T, h *host, cookie string) {
 		{"the cookie, from no page of ours", http.Header{"Cookie": {cookie}}, 401},
 		{"the cookie, from another site",
 			fromPage(cookie, "Origin", "https://evil.example.com", "Sec-Fetch-Site", "cross-site"), 403},
-		{"another's name", fromPage(name + "=" + strings.Join(parts, ".")), 401},
-		{"a later end", fromPage(name + "=" + strings.Join(later, ".")), 401},
+		{"a changed cookie", fromPage(name + "=" + string(changed)), 401},
+		{"a part of the cookie", fromPage(cookie[:len(cookie)-4]), 401},
 		{"no token", fromPage(name + "=x"), 401},
 	} {
 		method, path := "GET", "/api/whoami"

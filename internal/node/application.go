@@ -109,6 +109,7 @@ func (n *Node) stopApp() {
 	m := n.member.Load()
 	endHurry := m.hurry()
 	n.directory.suspend()
+	n.users.Close() // so that no client waits for a silent back end
 	n.stopLinks()
 	close(n.stop)
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
@@ -189,6 +190,10 @@ func (n *Node) API() http.Handler {
 
 // release closes the application's files. stopped means that the application was running, as opposed to a failed start.
 func (n *Node) release(stopped bool) {
+	if n.users != nil {
+		n.users.Close()
+		n.users = nil
+	}
 	m := n.member.Swap(nil)
 	if m != nil {
 		if !stopped {

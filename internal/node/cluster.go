@@ -3,7 +3,6 @@ package node
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -166,7 +165,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 
 // listen opens the node's port for other nodes.
 func (m *member) listen(o replica.Options) error {
-	secured, err := clusterTLS(m.node.cfg)
+	keys, err := clusterKeys(m.node.Settings())
 	if err != nil {
 		return err
 	}
@@ -175,7 +174,7 @@ func (m *member) listen(o replica.Options) error {
 		return err
 	}
 	m.net, err = cluster.Listen(cluster.Options{
-		Self: self, Secret: m.settings.Secret, TLS: secured, Listen: m.settings.Listen, Handler: m, Log: m.log,
+		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log,
 		Admit: m.admit,
 	})
 	if err != nil {
@@ -190,15 +189,30 @@ func (m *member) listen(o replica.Options) error {
 	return nil
 }
 
-func clusterTLS(cfg *config.Config) (*tls.Config, error) {
-	switch cfg.Cluster.TLS {
-	case config.ClusterSecretTLS:
-		return cluster.SecretTLS()
+// clusterKeys reads the certificates for TLS between nodes, or makes a new one.
+func clusterKeys(cfg *config.Config) (k cluster.Keys, err error) {
+	c, t := cfg.Cluster, cfg.TLS
+	k = cluster.Keys{Secret: c.Secret, OtherSecret: c.OtherSecret, OrPlain: c.TLS == config.ClusterAutoTLS}
+	switch c.TLS {
+	case config.ClusterAutoTLS, config.ClusterSecretTLS:
+		k.TLS, err = cluster.SecretTLS()
 	case config.ClusterFileTLS:
-		t := cfg.TLS
-		return cluster.FileTLS(t.CertFile, t.KeyFile, t.CAFile)
+		k.TLS, err = cluster.FileTLS(t.CertFile, t.KeyFile, t.CAFile)
 	}
-	return nil, nil
+	return k, err
+}
+
+// setClusterKeys gives a running member the keys of new settings.
+func (n *Node) setClusterKeys(cfg *config.Config) error {
+	m := n.member.Load()
+	if m == nil || m.running() == nil {
+		return nil
+	}
+	keys, err := clusterKeys(cfg)
+	if err != nil {
+		return err
+	}
+	return m.net.SetKeys(keys)
 }
 
 // running returns the group, nil if it is not open.

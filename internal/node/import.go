@@ -2,8 +2,6 @@ package node
 
 import (
 	"crypto/sha256"
-	"crypto/tls"
-	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -89,7 +87,8 @@ const (
 
 // fetch gets definitions from a URL.
 func (n *Node) fetch(from *url.URL) ([]byte, error) {
-	c, err := clientTLS(n.cfg.Definitions.TLS)
+	t := n.cfg.Definitions.TLS
+	c, err := config.ClientTLS{TLS: t, SkipVerify: !t.VerifyPeer}.Open()
 	if err != nil {
 		return nil, err
 	}
@@ -108,27 +107,4 @@ func (n *Node) fetch(from *url.URL) ([]byte, error) {
 		return nil, fmt.Errorf("get %s: %w", from.Redacted(), err)
 	}
 	return data, nil
-}
-
-// clientTLS returns the client-side TLS configuration for t.
-func clientTLS(t config.TLS) (*tls.Config, error) {
-	c := &tls.Config{InsecureSkipVerify: !t.VerifyPeer}
-	if t.CAFile != "" {
-		pem, err := os.ReadFile(t.CAFile)
-		if err != nil {
-			return nil, err
-		}
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s holds no certificate", t.CAFile)
-		}
-	}
-	if t.CertFile != "" {
-		cert, err := tls.LoadX509KeyPair(t.CertFile, t.KeyFile)
-		if err != nil {
-			return nil, err
-		}
-		c.Certificates = []tls.Certificate{cert}
-	}
-	return c, nil
 }

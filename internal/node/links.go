@@ -22,7 +22,7 @@ type links struct {
 
 // startLinks is called once the node serves clients, because links are clients too.
 func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
-	dial := link.Dialer{Near: func(user string) (net.Conn, string, error) { return n.join(users, user) }}
+	dial := link.Dialer{Near: func(u *link.URI) (net.Conn, string, error) { return n.join(users, u) }}
 	l := &links{
 		dial: dial,
 		federation: federation.New(federation.Options{
@@ -141,15 +141,22 @@ func InvalidShovels(cfg *config.Config) (warnings []config.Warning) {
 	return warnings
 }
 
-// join connects a link to this node, with the permissions of user. Without a user the link acts as the node itself,
-// which has all permissions and may impersonate any user.
-func (n *Node) join(users *auth.Store, user string) (net.Conn, string, error) {
-	session := users.Root(broker.InternalUser)
-	session.Tags = append(session.Tags, "impersonator")
-	if user != "" {
-		var ok bool
-		if session, ok = users.Trusted(user); !ok {
-			return nil, "", fmt.Errorf("there is no user '%s'", user)
+// join connects a link to this node, with the permissions of the URI's user. Only a user of another back end than
+// internal may need the URI's password. Without a user the link acts as the node itself, which has all permissions and
+// may impersonate any user.
+func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
+	if u.User == "" {
+		session := users.Root(broker.InternalUser)
+		session.Tags = append(session.Tags, "impersonator")
+		return n.server.Join(session)
+	}
+	session, own := users.Trusted(u.User)
+	if !own {
+		var steps []auth.Step
+		session, steps = users.Authenticate(auth.Credentials{Name: u.User, Password: u.Password,
+			Verified: u.Password == ""})
+		if session == nil {
+			return nil, "", fmt.Errorf("there is no user '%s': %s", u.User, auth.Said(steps))
 		}
 	}
 	return n.server.Join(session)

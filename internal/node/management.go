@@ -19,6 +19,7 @@ func (n *Node) openManagement(name string, users *auth.Store, before []service) 
 	}
 	n.mgmt = mgmt.New(mgmt.Options{
 		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
+		SignOn: signOnClients(n.cfg, users),
 	})
 	return ports, nil
 }

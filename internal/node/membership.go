@@ -124,12 +124,12 @@ func expelled(ctx context.Context, port *cluster.Net, address string) (bool, err
 
 // dialOnly returns a Net for outgoing requests while the application is stopped. It serves no requests of other nodes.
 func (n *Node) dialOnly(cfg *config.Config, self cluster.Identity) (*cluster.Net, error) {
-	secured, err := clusterTLS(cfg)
+	keys, err := clusterKeys(cfg)
 	if err != nil {
 		return nil, err
 	}
 	return cluster.Listen(cluster.Options{
-		Self: self, Secret: cfg.Cluster.Secret, TLS: secured, Listen: ":0", Handler: mute{}, Log: n.log,
+		Self: self, Keys: keys, Listen: ":0", Handler: mute{}, Log: n.log,
 	})
 }
 

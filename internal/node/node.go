@@ -77,6 +77,7 @@ type Node struct {
 
 	reserved  bool     // the reserve exists; owned by watch
 	shrinker  shrinker // owned by watch
+	users     *auth.Store
 	broker    *broker.Broker
 	front     *front.Front
 	server    *server.Server
@@ -171,7 +172,10 @@ func (n *Node) start(ctx context.Context) error {
 	if err = n.certificates.open(cfg); err != nil {
 		return err
 	}
-	name, users := nodeName(cfg), auth.New(cfg)
+	if n.users, err = openUsers(cfg, n.log.With("category", "connection")); err != nil {
+		return err
+	}
+	name, users := nodeName(cfg), n.users
 	if err := n.openBroker(ctx, name, users); err != nil {
 		return err
 	}

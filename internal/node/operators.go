@@ -34,6 +34,7 @@ func (m *member) Nodes() (out []mgmt.ClusterNode) {
 		out = append(out, mgmt.ClusterNode{
 			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Draining,
 			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies,
+			Plain: m.net.IsPlain(n.Who.Node),
 		})
 	}
 	return out

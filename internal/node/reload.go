@@ -18,6 +18,9 @@ func (n *Node) Reload() error {
 	if err == nil {
 		err = n.certificates.open(next)
 	}
+	if err == nil {
+		err = n.setClusterKeys(next)
+	}
 	if err != nil {
 		n.log.Error("settings not reloaded", "error", err)
 		return err

@@ -297,6 +297,9 @@ func (c *conn) dropPartial() {
 
 // end cleans up after the reader.
 func (c *conn) end() {
+	if c.user != nil {
+		c.user.OnExpiry(nil)
+	}
 	c.closeChannels()
 	c.dropPartial()
 	c.End(c.phase == parting) // the writer may still be writing connection.close-ok

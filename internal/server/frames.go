@@ -101,7 +101,9 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 		}
 		return nil
 	case *amqp.ConnectionUpdateSecret:
-		if err := c.user.Renew([]byte(m.NewSecret)); err != nil {
+		if err := c.user.Renew(m.NewSecret, c.vhost.Name); err != nil {
+			c.say(slog.LevelWarn, c.srv.log,
+				"connection "+c.called()+": new secret refused: "+logging.Clean(err.Error()))
 			return err
 		}
 		user, reason := logging.Clean(c.user.UserName), logging.Clean(m.Reason)

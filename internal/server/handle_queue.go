@@ -104,6 +104,7 @@ func (ch *channel) queuePurge(m *amqp.QueuePurge) error {
 	}
 	n, err := q.Purge()
 	if err == nil {
+		ch.conn.vhost.Audit(ch.conn, q.Config().Durable, "queue.purged", q.Config().Name)
 		ch.answer(m.NoWait, &amqp.QueuePurgeOk{MessageCount: uint32(n)})
 	}
 	return err

@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/front"
-	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
@@ -196,7 +195,6 @@ func (c *conn) negotiate() error {
 	c.canCancel = capable(c.properties, "consumer_cancel_notify")
 	c.canBlock = capable(c.properties, "connection.blocked")
 	if c.user == nil {
-		socket.WakeMonitor() // some password hashes are slow on purpose
 		if err := c.login(start); err != nil {
 			return err
 		}
@@ -221,7 +219,7 @@ func (c *conn) negotiate() error {
 
 func (c *conn) login(start *amqp.ConnectionStartOk) (err error) {
 	c.srv.opt.Broker.Count(stats.AMQPLogins, 1)
-	c.user, err = c.srv.opt.Users.Login(start.Mechanism, []byte(start.Response), c.Peer())
+	c.user, err = c.Login(c.srv.opt.Users, start.Mechanism, []byte(start.Response))
 	c.tellLogin(start.Mechanism, err)
 	if err != nil {
 		c.srv.opt.Broker.Count(stats.AMQPRefused, 1)
@@ -235,8 +233,8 @@ func (c *conn) enter(name string) *amqp.Error {
 	if err != nil {
 		return err.(*amqp.Error)
 	}
-	if !c.user.MayOpen(name) {
-		return auth.RefusedVhost(name, c.user.UserName)
+	if err := c.user.CheckVhost(name); err != nil {
+		return err.(*amqp.Error)
 	}
 	c.vhost = v
 	c.Out.Lock() // from now on other goroutines may inspect c
@@ -246,6 +244,7 @@ func (c *conn) enter(name string) *amqp.Error {
 		return err.(*amqp.Error)
 	}
 	c.srv.opt.Broker.TellConnection(c)
+	c.user.OnExpiry(func() { c.Close(auth.Expired) })
 	return nil
 }
 

@@ -27,7 +27,7 @@ func (c *conn) User() string { return c.user.UserName }
 func (c *conn) Connection() broker.ConnectionInfo {
 	info := broker.ConnectionInfo{
 		Protocol: protocol, ID: c.ID, Name: c.name, VHost: c.vhost.Name, User: c.user.UserName,
-		State: c.state(), Mechanism: c.user.Mechanism(),
+		State: c.state(), Mechanism: c.user.Mechanism(), Login: c.user,
 		ConnectedAt: c.Since, Heartbeat: c.heartbeat, FrameMax: c.frameMax, ChannelMax: c.channelMax,
 		Properties: c.properties,
 	}

@@ -271,6 +271,9 @@ func (c *conn) release() {
 
 // end cleans up after the reader.
 func (c *conn) end() {
+	if c.user != nil {
+		c.user.OnExpiry(nil)
+	}
 	c.release()
 	c.Socket().SetWriteDeadline(time.Now().Add(closeTimeout))
 	c.End(true)

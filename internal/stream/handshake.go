@@ -14,7 +14,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stream/wire"
 )
 
@@ -70,8 +69,7 @@ func (c *conn) mechanisms() []string { return strings.Fields(c.srv.opt.Users.Mec
 // login checks the credentials in a SaslAuthenticate. After a refusal it responds, closes the connection and returns
 // nil.
 func (c *conn) login(cmd *wire.Command) *auth.Session {
-	socket.WakeMonitor() // some password hashes are slow on purpose
-	user, err := c.srv.opt.Users.Login(cmd.Text, cmd.Data, c.Peer())
+	user, err := c.Login(c.srv.opt.Users, cmd.Text, cmd.Data)
 	c.tellLogin(cmd.Text, user, err)
 	var refused *auth.LoginError
 	if !errors.As(err, &refused) {
@@ -118,6 +116,10 @@ func (c *conn) reauthenticate(cmd *wire.Command) {
 	case user.UserName != c.user.UserName:
 		c.refuse(cmd, wire.SaslCannotChangeUsername, "login as another user")
 	default:
+		if err := c.user.Adopt(user, c.vhost.Name); err != nil {
+			c.refuse(cmd, wire.VirtualHostAccessFailure, err.Error())
+			return
+		}
 		c.respond(cmd, wire.OK)
 	}
 }
@@ -155,8 +157,8 @@ func (c *conn) enter(name string) error {
 	if err != nil {
 		return err
 	}
-	if !c.user.MayOpen(name) {
-		return auth.RefusedVhost(name, c.user.UserName)
+	if err := c.user.CheckVhost(name); err != nil {
+		return err
 	}
 	c.vhost = v
 	c.Out.Lock() // from now on other goroutines may inspect c
@@ -164,6 +166,7 @@ func (c *conn) enter(name string) error {
 	c.Out.Unlock()
 	if err == nil {
 		b.TellConnection(c)
+		c.user.OnExpiry(func() { c.Close(auth.Expired) })
 	}
 	return err
 }

@@ -39,7 +39,7 @@ func (c *conn) Connection() broker.ConnectionInfo {
 	info := broker.ConnectionInfo{
 		Protocol: protocol, ID: c.ID, Name: c.name, VHost: c.vhost.Name, User: c.user.UserName, State: "running",
 		Mechanism: c.user.Mechanism(), TLS: c.TLS(), ConnectedAt: c.Since, Heartbeat: c.heartbeat, FrameMax: c.frameMax,
-		Properties: tableOf(c.properties),
+		Properties: tableOf(c.properties), Login: c.user,
 	}
 	if c.Closing() {
 		info.State = "closing"

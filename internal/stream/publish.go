@@ -2,6 +2,7 @@ package stream
 
 import (
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stream/wire"
 	"github.com/warrenmq/warren/queue"
@@ -94,7 +95,7 @@ func (c *conn) publish(cmd *wire.Command) {
 	case n == 0:
 	case p == nil:
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.PublisherDoesNotExist)
-	case !c.user.MayWrite(c.vhost.Name, p.use.q.Config().Name):
+	case c.access().MayWrite(auth.Queue, p.use.q.Config().Name) != nil:
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.AccessRefused)
 	case !c.hold(p, cmd.Data, filtered):
 		p.submit(c.In.Buffer(), cmd.Data, filtered)

@@ -63,7 +63,8 @@ func newBench(t testing.TB, nodes int) *bench {
 				b.commands <- func(t *mirror.Table) []mirror.Change { return t.Ask(q, &c) }
 			}})
 		b.nodes = append(b.nodes, n)
-		if n.net, err = cluster.Listen(cluster.Options{Self: self, Secret: "a secret of the tests alone",
+		if n.net, err = cluster.Listen(cluster.Options{Self: self,
+			Keys:   cluster.Keys{Secret: "a secret of the tests alone"},
 			Listen: "127.0.0.1:0", Handler: n, Log: slog.New(slog.DiscardHandler)}); err != nil {
 			t.Fatal(err)
 		}

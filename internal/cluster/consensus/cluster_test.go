@@ -170,7 +170,8 @@ func TestCopied(t *testing.T) {
 		t.Errorf("a former start is admitted: %v", err)
 	}
 	copied, err := cluster.Listen(cluster.Options{
-		Self: old, Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Handler: &node{}, Log: g.log,
+		Self: old, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0", Handler: &node{},
+		Log: g.log,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -200,8 +200,9 @@ func (w *world) start(n *node) {
 	handler := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})
 	log := slog.New(handler).With("n", n.id.String()[:4])
 	link := cluster.Options{
-		Self: self, Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Handler: n, Admit: n.admit,
-		Log: log,
+		Self: self, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0", Handler: n,
+		Admit: n.admit,
+		Log:   log,
 	}
 	if n.net, err = cluster.Listen(link); err != nil {
 		w.t.Fatal(err)

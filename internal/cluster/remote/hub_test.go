@@ -46,7 +46,7 @@ func nodes(t testing.TB, count int) []*node {
 			t.Fatal(err)
 		}
 		n := &node{made: make(chan struct{})}
-		n.Net, err = cluster.Listen(cluster.Options{Self: self, Secret: "a secret of sixteen bytes",
+		n.Net, err = cluster.Listen(cluster.Options{Self: self, Keys: cluster.Keys{Secret: "a secret of sixteen bytes"},
 			Listen: "127.0.0.1:0", Handler: n, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)

@@ -25,6 +25,7 @@ type Options struct {
 
 	URL            string // such as http://host:15672, with the node's path prefix, but without /api
 	User, Password string // those in URL take precedence
+	Token          string // used instead of them, unless it is ""
 	TLS            *tls.Config
 }
 
@@ -34,13 +35,14 @@ type Client struct {
 	where          string // description for messages
 	dir            string // of a node on this machine, else ""
 	user, password string
+	token          string
 	http           *http.Client
 }
 
 // New returns a Client, without connecting yet.
 func New(opt Options) (*Client, error) {
 	transport := &http.Transport{TLSClientConfig: opt.TLS}
-	c := &Client{http: &http.Client{Transport: transport}, user: opt.User, password: opt.Password}
+	c := &Client{http: &http.Client{Transport: transport}, user: opt.User, password: opt.Password, token: opt.Token}
 	if opt.URL == "" {
 		c.dir, c.base, c.where = opt.Dir, "http://node", "the node with its data in "+opt.Dir
 		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -164,7 +166,9 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 	if body != nil && h.Header.Get("Content-Type") == "" {
 		h.Header.Set("Content-Type", "application/json")
 	}
-	if c.user != "" {
+	if c.token != "" {
+		h.Header.Set("Authorization", "Bearer "+c.token)
+	} else if c.user != "" {
 		h.SetBasicAuth(c.user, c.password)
 	}
 	answer, err := c.http.Do(h)

@@ -55,7 +55,8 @@ func open(t *testing.T, url string) *browser {
 	}
 	ctx, stop := chromedp.NewContext(context.Background(),
 		chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
-			chromedp.StartTimeout(patience), chromedp.Flag("lang", "en")))
+			chromedp.StartTimeout(patience), chromedp.Flag("lang", "en"),
+			chromedp.Flag("ignore-certificate-errors", true))) // of the provider for single sign-on
 	t.Cleanup(stop)
 	b := &browser{t: t, ctx: ctx, url: url, far: make(chan struct{}, 1)}
 	console := chromedp.Console(ctx) // starts the browser

@@ -1,6 +1,6 @@
-// The login form: for the first login, or on top of a page whose session has ended.
+// The login form, or the buttons for single sign-on: for the first login, or on top of a page whose session has ended.
 import { html, useLayoutEffect, useRef, useState } from './dom.js';
-import { call } from './api.js';
+import { call, query } from './api.js';
 import { Looks } from './looks.js';
 import { change, shared } from './state.js';
 import { t } from './text.js';
@@ -8,14 +8,35 @@ import { t } from './text.js';
 // basic returns the value of an HTTP header for basic authentication.
 const basic = (name, password) => 'Basic ' + btoa(String.fromCharCode(...new TextEncoder().encode(`${name}:${password}`)));
 
+// refusal returns the text for the broker's reason why single sign-on has failed.
+const refusal = why => ({
+  provider: t('The login provider does not answer, or does not accept this broker. The broker’s log has the details.'),
+  attempt: t('The login has taken too long, or began in another browser. Try again.'),
+  user: t('The login provider has refused the login.'),
+  token: t('The broker does not accept the provider’s token. Its log has the reason.'),
+  tag: t('This user has no tag that opens these pages, such as management.'),
+})[why] ?? '';
+
+// The reason is shown once, and must not stay in the address.
+let refused = new URLSearchParams(location.search).get('refused');
+if (refused) history.replaceState(null, '', location.pathname + location.hash);
+
+// The provider remembers a user whom the broker has refused, and would send the same one back without asking.
+const anew = refused === 'tag' || refused === 'token';
+
+// signOn leaves for the provider of a resource server. The user comes back to the present page.
+const signOn = server => location.assign(new URL('oauth/begin' + query({ server, anew, place: location.hash.slice(1) }), document.baseURI));
+
 export function Login({ again }) {
-  const [error, fail] = useState('');
+  const [error, fail] = useState(refusal(refused));
+  const providers = Object.values(shared.signOn.oauth_resource_servers ?? {}), byPassword = !shared.signOn.oauth_disable_basic_auth;
   const [busy, work] = useState(false);
   const form = useRef(), box = useRef();
   useLayoutEffect(() => {
     if (again) box.current.showModal();
     else document.title = 'Warren';
-    form.current.elements[again ? 'password' : 'name'].focus();
+    refused = null;
+    form.current.elements[byPassword ? again ? 'password' : 'name' : 0].focus();
   }, []);
   const submit = async e => {
     e.preventDefault();
@@ -27,7 +48,7 @@ export function Login({ again }) {
       if (again && user.name !== shared.user.name) location.hash = '';
       change({ user, expired: false });
     } catch (e) {
-      fail(e.status === 429 ? t('Too many wrong passwords. Wait a minute.') : e.message === 'Login failed' ? t('The name or the password is wrong.')
+      fail(e.status === 429 ? t('Too many wrong passwords. Wait a minute.') : e.message === 'Not_Authorized' ? t('The name or the password is wrong.')
         : e.message === 'Not management user' ? t('This user has no tag that opens these pages, such as management.') : e.message);
       work(false);
       password.select();
@@ -37,10 +58,13 @@ export function Login({ again }) {
     <form ref=${form} class="login" onSubmit=${submit}>
       <h1><img src="ui/icon.svg" alt="" width="32" height="32" />Warren</h1>
       ${again && html`<p>${t('The session has ended. Log in again to go on where you were.')}</p>`}
+      ${providers.map(p => html`<button type="button" class="main" onClick=${() => signOn(p.id)}>
+        ${providers.length > 1 || p.label !== p.id ? t('Log in with {provider}', { provider: p.label }) : t('Log in with single sign-on')}</button>`)}
+      ${byPassword && html`
       <label>${t('Name')}<input name="name" autocomplete="username" required defaultValue=${again ? shared.user.name : ''} spellcheck="false" autocapitalize="none" /></label>
-      <label>${t('Password')}<input name="password" type="password" autocomplete="current-password" required /></label>
+      <label>${t('Password')}<input name="password" type="password" autocomplete="current-password" required /></label>`}
       <p class="trouble" role="alert">${error}</p>
-      <button type="submit" class="main" disabled=${busy}>${t('Log in')}</button>
+      ${byPassword && html`<button type="submit" class=${providers.length ? '' : 'main'} disabled=${busy}>${t('Log in')}</button>`}
       ${!again && html`<${Looks} />`}
     </form>`;
   return again ? html`<dialog ref=${box} onCancel=${e => e.preventDefault()} aria-label=${t('Log in')}>${inside}</dialog>` : html`<div class="door">${inside}</div>`;

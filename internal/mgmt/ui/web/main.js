@@ -13,7 +13,8 @@ import { t } from './text.js';
 // leave ends the session.
 async function leave() {
   try {
-    await call('DELETE', 'session');
+    const ended = await call('DELETE', 'session');
+    if (ended?.next) return location.assign(ended.next); // the provider has a session too
   } catch (e) {
     // Status 401 means that the session has already ended.
     if (e.status !== 401) return ask({ title: t('That did not work'), text: e.message });
@@ -88,7 +89,10 @@ render(html`<${App} />`, document.body);
 // who checks whether there is a session already. It tries again while the broker does not answer.
 async function who() {
   try {
-    change({ user: await call('GET', 'whoami') });
+    const [user, signOn] = await Promise.allSettled([call('GET', 'whoami'), call('GET', 'auth')]);
+    if (signOn.value) change({ signOn: signOn.value });
+    if (user.reason) throw user.reason;
+    change({ user: user.value });
   } catch (e) {
     if (e.status) change({ user: null });
     else setTimeout(who, 2000);

@@ -6,6 +6,7 @@ const kept = name => { try { return localStorage.getItem('warren.' + name); } ca
 
 export const shared = {
   user: undefined, // {name, tags}; null: not logged in, undefined: unknown yet
+  signOn: {}, // how users log in: the answer of /api/auth
   expired: false, // the session has ended while the page was open
   online: true,
   fault: '', // error in these scripts

@@ -801,6 +801,12 @@ const chinese = {
   'The queue then reads that stream, and holds no copies': '队列将读取该流，不保存副本',
   'Keep acknowledged messages for': '已确认消息保留时长',
   'For rewinding; an age like 24h': '用于回溯；时长，如 24h',
+  'Log in with single sign-on': '通过单点登录',
+  'Log in with {provider}': '通过 {provider} 登录',
+  'The login provider does not answer, or does not accept this broker. The broker’s log has the details.': '登录提供方没有响应，或不接受此消息代理。详情见消息代理的日志。',
+  'The login has taken too long, or began in another browser. Try again.': '登录耗时过长，或是在另一个浏览器中发起的。请重试。',
+  'The login provider has refused the login.': '登录提供方拒绝了此次登录。',
+  'The broker does not accept the provider’s token. Its log has the reason.': '消息代理不接受提供方的令牌。原因见其日志。',
   'Begin at': '起始位置',
   'first, last, an offset, or an age like 20m. Empty: the next message': 'first、last、偏移量或时长（如 20m）。留空则从下一条消息开始',
 };

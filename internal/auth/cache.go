@@ -1,0 +1,178 @@
+package auth
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/internal/config"
+)
+
+// memoMax is the number of logins, and that of permissions, that a cache remembers. Beyond it arbitrary ones are
+// forgotten.
+const memoMax = 100_000
+
+// A cache is the back end that remembers the answers of another one.
+type cache struct {
+	Backend
+	ttl      time.Duration
+	refusals bool
+	counts   *cacheCounts
+	salt     string
+
+	logins memo[loginKey]
+	checks memo[checkKey]
+}
+
+type cacheCounts struct{ hits, misses atomic.Int64 }
+
+// A loginKey is a hash of credentials, so that a wrong password never profits from a right one.
+type loginKey [sha256.Size]byte
+
+type checkKey struct {
+	login loginKey
+	Question
+}
+
+// newCaches returns a function that puts a source behind a cache, the same one each time. The Store's own users need
+// none, and so their changes take effect at once.
+func newCaches(ttl time.Duration, refusals bool, counts *cacheCounts) func(source) source {
+	made := map[source]*cache{}
+	return func(s source) source {
+		if s.name == config.BackendInternal {
+			return s
+		}
+		if made[s] == nil {
+			made[s] = &cache{Backend: s.Backend, ttl: ttl, refusals: refusals, counts: counts, salt: rand.Text()}
+		}
+		return source{made[s], s.tally}
+	}
+}
+
+func (c *cache) Login(ctx context.Context, with Credentials) (*Account, Verdict) {
+	h := hmac.New(sha256.New, []byte(c.salt))
+	fmt.Fprintf(h, "%t %d %s%s", with.Verified, len(with.Name), with.Name, with.Password)
+	key := loginKey(h.Sum(nil))
+	return c.logins.get(ctx, c, key, func() (*Account, Verdict) {
+		a, v := c.Backend.Login(ctx, with)
+		if a == nil || a.Fixed {
+			return a, v
+		}
+		cached := *a
+		cached.Rights = cachedRights{c, key, a.Rights}
+		return &cached, v
+	})
+}
+
+type cachedRights struct {
+	cache *cache
+	login loginKey
+	Rights
+}
+
+func (r cachedRights) Check(ctx context.Context, q Question) Verdict {
+	_, v := r.cache.checks.get(ctx, r.cache, checkKey{r.login, q.clone()}, func() (*Account, Verdict) {
+		return nil, r.Rights.Check(ctx, q)
+	})
+	return v
+}
+
+// clone returns q with strings that may be retained.
+func (q Question) clone() Question {
+	q.Vhost, q.Name, q.Key = strings.Clone(q.Vhost), strings.Clone(q.Name), strings.Clone(q.Key)
+	return q
+}
+
+// A memo holds answers by their questions. An answer that is still awaited is shared too: so a thousand connections of
+// one user that log in together cause one question.
+type memo[K comparable] struct {
+	mu      sync.Mutex // guards answers
+	answers map[K]*answer
+}
+
+type answer struct {
+	known   chan struct{} // closed when the fields below are set
+	account *Account
+	verdict Verdict
+	until   time.Time
+	timer   *time.Timer // forgets the answer; guarded by the memo's mutex
+}
+
+// get returns the answer for key, and calls ask if there is none.
+func (m *memo[K]) get(ctx context.Context, c *cache, key K, ask func() (*Account, Verdict)) (*Account, Verdict) {
+	a, isNew := m.find(key)
+	if !isNew {
+		c.counts.hits.Add(1)
+		select {
+		case <-a.known:
+			return a.account, a.verdict
+		case <-ctx.Done():
+			return nil, Fail(ErrTimeout)
+		}
+	}
+	c.counts.misses.Add(1)
+	a.account, a.verdict = ask()
+	a.until = time.Now()
+	if o := a.verdict.Outcome; o == Allowed || o == Denied && c.refusals {
+		a.until = a.until.Add(c.ttl)
+	}
+	if u := a.account; u != nil && !u.Expires.IsZero() && u.Expires.Before(a.until) {
+		a.until = u.Expires
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	close(a.known)
+	if left := time.Until(a.until); m.answers[key] == a && left > 0 {
+		a.timer = time.AfterFunc(left, func() {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.forget(key, a)
+		})
+	} else {
+		m.forget(key, a)
+	}
+	return a.account, a.verdict
+}
+
+// find returns the answer for key. If it is new, the caller must complete it.
+func (m *memo[K]) find(key K) (a *answer, isNew bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if a = m.answers[key]; a != nil {
+		if a.timer == nil || time.Now().Before(a.until) {
+			return a, false
+		}
+		m.forget(key, a)
+	}
+	for other, old := range m.answers {
+		if len(m.answers) < memoMax {
+			break
+		}
+		m.forget(other, old)
+	}
+	if m.answers == nil {
+		m.answers = map[K]*answer{}
+	}
+	a = &answer{known: make(chan struct{})}
+	m.answers[key] = a
+	return a, true
+}
+
+// forget removes a, unless another answer has replaced it. m.mu is held.
+func (m *memo[K]) forget(key K, a *answer) {
+	if m.answers[key] != a {
+		return
+	}
+	if a.timer != nil {
+		a.timer.Stop()
+	}
+	if delete(m.answers, key); len(m.answers) == 0 {
+		m.answers = nil // a map does not shrink
+	}
+}

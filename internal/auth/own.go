@@ -1,0 +1,142 @@
+package auth
+
+import (
+	"context"
+	"strings"
+)
+
+// ownUsers is the back end internal: the users in a Store.
+type ownUsers struct{ store *Store }
+
+func (ownUsers) Close() {}
+
+func (o ownUsers) Login(_ context.Context, c Credentials) (*Account, Verdict) {
+	user, known := o.store.snap.Load().users[c.Name]
+	if !known {
+		user = &nobody
+	}
+	switch right := c.Verified || user.HasPassword(c.Password); {
+	case c.Verified && !known:
+		return nil, Deny("user '%s' does not exist", Shown(c.Name))
+	case !c.Verified && c.Password == "":
+		return nil, Deny("user '%s' attempted to log in with a blank password", Shown(c.Name))
+	case !known || !right:
+		return nil, Deny("user '%s' - invalid credentials", Shown(c.Name))
+	}
+	return &Account{Name: user.Name, Tags: user.Tags, Rights: ownRights{o.store, user.Name}},
+		Verdict{Allowed, "the user is one of the broker's own"}
+}
+
+// ownRights are the permissions of a user in a Store. A Session reads these from the snapshot itself, which is faster;
+// Check is for explanations.
+type ownRights struct {
+	store *Store
+	user  string
+}
+
+func (r ownRights) Check(_ context.Context, q Question) Verdict {
+	g := r.store.snap.Load().grants[place{r.user, q.Vhost}]
+	if g == nil || !g.open {
+		return Deny("the user has no permissions in this vhost")
+	}
+	if q.Kind == Vhost {
+		return Allow("the user has permissions in this vhost")
+	}
+	source, p, subject := g.as.of(q.Op), g.may[q.Op], q.Name
+	if q.Kind == Topic {
+		t, limited := g.topics[q.Name]
+		if !limited {
+			return Allow("the user has no topic permission for this exchange, which allows all keys")
+		}
+		source, subject = Permission{Write: t.as.Write, Read: t.as.Read}.of(q.Op), q.Key
+		p = t.may[q.Op].expanded(r.user, q.Vhost)
+	}
+	if p.match(subject) {
+		return Allow("the %s expression '%s' matches", q.Op, source)
+	}
+	return Deny("the %s expression '%s' does not match '%s'", q.Op, source, subject)
+}
+
+// cacheMax is the size of a session's caches: results of checks, and expanded topic expressions. A full cache is
+// emptied.
+const cacheMax = 1024
+
+// An ownCache answers a session's checks from the permissions in a Store. It keeps its results until the snapshot
+// changes. So the check for a publish costs one pointer comparison and at most one map look-up.
+type ownCache struct {
+	store *Store // nil for Root, whose grant is constant
+	user  string
+
+	// For vhost and snap; see look:
+	snap    *snapshot
+	vhost   string
+	grant   *grant
+	answers map[ownQuestion]bool
+	topics  map[ownQuestion]pattern // with variables replaced
+}
+
+type ownQuestion struct {
+	op   Operation
+	name string // of the queue or exchange
+	key  string // routing or binding key, for a topic
+	// topic distinguishes a check of an exchange's empty key from a check of the exchange.
+	topic bool
+}
+
+func (c *ownCache) may(op Operation, vhost, name string) bool {
+	p := &c.look(vhost).may[op]
+	if p.all {
+		return true
+	}
+	q := ownQuestion{op: op, name: name}
+	if answer, ok := c.answers[q]; ok {
+		return answer
+	}
+	return c.remember(q, p.match(name))
+}
+
+func (c *ownCache) mayKey(op Operation, vhost, exchange, key string) bool {
+	t, limited := c.look(vhost).topics[exchange]
+	if !limited {
+		return true
+	}
+	q := ownQuestion{op: op, name: exchange, key: key, topic: true}
+	if answer, ok := c.answers[q]; ok {
+		return answer
+	}
+	p, ok := c.topics[ownQuestion{op: op, name: exchange}]
+	if !ok {
+		if c.topics == nil || len(c.topics) >= cacheMax {
+			c.topics = make(map[ownQuestion]pattern)
+		}
+		p = t.may[op].expanded(c.user, vhost)
+		c.topics[ownQuestion{op: op, name: strings.Clone(exchange)}] = p
+	}
+	return c.remember(q, p.match(key))
+}
+
+func (c *ownCache) remember(q ownQuestion, answer bool) bool {
+	if c.answers == nil || len(c.answers) >= cacheMax {
+		c.answers = make(map[ownQuestion]bool)
+	}
+	q.name, q.key = strings.Clone(q.name), strings.Clone(q.key)
+	c.answers[q] = answer
+	return answer
+}
+
+// look returns the user's grant in vhost. It empties the caches if they are for another vhost, or outdated.
+func (c *ownCache) look(vhost string) *grant {
+	if c.store == nil {
+		return c.grant
+	}
+	if now := c.store.snap.Load(); now != c.snap || vhost != c.vhost {
+		c.snap, c.vhost, c.grant, c.answers, c.topics = now, vhost, now.grants[place{c.user, vhost}], nil, nil
+		if c.grant == nil {
+			c.grant = &noGrant
+		}
+	}
+	return c.grant
+}
+
+// noGrant allows nothing.
+var noGrant grant

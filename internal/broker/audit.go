@@ -1,0 +1,22 @@
+package broker
+
+import (
+	"context"
+	"log/slog"
+)
+
+// Audit writes a client's change of a queue, an exchange or a binding to the audit log; the management API writes its
+// own lines. Lasting changes have the level info. The others, of which a busy application makes thousands, have debug.
+func (v *VHost) Audit(o Owner, lasting bool, action, name string) {
+	c, ok := o.(Client)
+	level := slog.LevelDebug
+	if lasting {
+		level = slog.LevelInfo
+	}
+	if ok && v.broker.audits(level) {
+		v.broker.audit.Log(context.Background(), level, "audit: done",
+			"action", action, "user", c.User(), "connection", c.Name(), "vhost", v.Name, "name", name)
+	}
+}
+
+func (b *Broker) audits(level slog.Level) bool { return b.audit.Enabled(context.Background(), level) }

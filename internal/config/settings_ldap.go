@@ -1,0 +1,171 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/warrenmq/warren/internal/config/query"
+)
+
+// LDAP configures the back end that asks a directory.
+type LDAP struct {
+	Servers     Numbered // host names or addresses
+	Port        uint16
+	Timeout     time.Duration // for connecting, and for each answer; 0: no limit of its own
+	PoolSize    int           // connections
+	IdleTimeout time.Duration // after which an unused connection is closed; 0: never
+
+	UseTLS, StartTLS bool
+	TLS              ClientTLS
+
+	UserDNPattern   string
+	UserBindPattern string // "": UserDNPattern
+	LookupAttribute string // "": the user's DN is UserDNPattern, and not searched for
+	LookupBase      string
+	LookupBind      Bind   // for that search
+	OtherBind       Bind   // for the queries
+	GroupBase       string // "": LookupBase
+
+	Tags                   []query.Tag
+	Vhost, Resource, Topic *query.Query
+}
+
+// A Bind names the account with which the broker reads the directory.
+type Bind struct {
+	Anonymous    bool
+	DN, Password string // of a service account
+}
+
+// AsUser reports whether the account is that of the user who logs in.
+func (b Bind) AsUser() bool { return !b.Anonymous && b.DN == "" }
+
+func ldapBackend() []Setting {
+	of := func(c *Config) *LDAP { return &c.Backends.LDAP }
+	optional := func(field func(*LDAP) *string) setter {
+		return func(c *Config, _, value string) error {
+			if *field(of(c)) = value; value == "none" {
+				*field(of(c)) = ""
+			}
+			return nil
+		}
+	}
+	out := []Setting{
+		{Key: "auth_ldap.servers.$n",
+			Doc: "Host names of the directory's servers, tried in the order of $n. See [LDAP](ldap.md).",
+			Set: func(c *Config, n, value string) error {
+				put(&of(c).Servers, n, value)
+				return nil
+			}},
+		{Key: "auth_ldap.servers",
+			Doc: "`none`: there are no servers.",
+			Set: none(func(c *Config) { of(c).Servers = nil })},
+		{Key: "auth_ldap.port", Default: "389",
+			Doc: "Port of the servers. It is usually 636 with `auth_ldap.use_ssl`.",
+			Set: limit(1, math.MaxUint16, func(c *Config) *uint16 { return &of(c).Port })},
+		{Key: "auth_ldap.timeout", Default: "5000",
+			Doc: "Milliseconds for connecting, and for each answer. All answers for one question together get " +
+				"30 seconds at most, even with `infinity`, RabbitMQ's default.",
+			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &of(c).Timeout }))},
+		{Key: "auth_ldap.connection_pool_size", Default: "64",
+			Doc: "Maximum number of connections to the directory.",
+			Set: limit(1, 4096, func(c *Config) *int { return &of(c).PoolSize })},
+		{Key: "auth_ldap.idle_timeout", Default: "300000",
+			Doc: "Milliseconds after which an unused connection is closed, or `infinity`.",
+			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &of(c).IdleTimeout }))},
+		{Key: "auth_ldap.user_dn_pattern", Default: "${username}",
+			Doc: "The user's DN, such as `uid=${username},ou=people,dc=example,dc=org`. " +
+				"With `auth_ldap.dn_lookup_attribute`, the value to search for.",
+			Set: text(func(c *Config) *string { return &of(c).UserDNPattern })},
+		{Key: "auth_ldap.user_bind_pattern",
+			Doc: "Name for the user's bind if it is not the DN, such as `${username}@example.org`.",
+			Set: optional(func(l *LDAP) *string { return &l.UserBindPattern })},
+		{Key: "auth_ldap.dn_lookup_attribute",
+			Doc: "Attribute by which the user's entry is searched for, such as `sAMAccountName`.",
+			Set: optional(func(l *LDAP) *string { return &l.LookupAttribute })},
+		{Key: "auth_ldap.dn_lookup_base",
+			Doc: "DN below which the entry is searched for.",
+			Set: optional(func(l *LDAP) *string { return &l.LookupBase })},
+		{Key: "auth_ldap.group_lookup_base",
+			Doc: "DN below which `in_group_nested` searches. Unset, `auth_ldap.dn_lookup_base`.",
+			Set: optional(func(l *LDAP) *string { return &l.GroupBase })},
+	}
+	out = append(out, bindSettings("auth_ldap.dn_lookup_bind", "searches for the user's entry",
+		func(c *Config) *Bind { return &of(c).LookupBind })...)
+	out = append(out, bindSettings("auth_ldap.other_bind", "asks the queries",
+		func(c *Config) *Bind { return &of(c).OtherBind })...)
+	out = append(out, ldapQueries(of)...)
+	out = append(out, []Setting{
+		{Key: "auth_ldap.use_ssl", Default: "false",
+			Doc: "Connect with TLS.",
+			Set: boolean(func(c *Config) *bool { return &of(c).UseTLS })},
+		{Key: "auth_ldap.use_starttls", Default: "false",
+			Doc: "Connect without TLS, and switch to it before anything else is sent.",
+			Set: boolean(func(c *Config) *bool { return &of(c).StartTLS })},
+	}...)
+	return append(out, clientTLSOptions("auth_ldap.ssl_options", "the directory",
+		func(c *Config, _ string) *ClientTLS { return &of(c).TLS })...)
+}
+
+func bindSettings(key, task string, field func(*Config) *Bind) []Setting {
+	return []Setting{
+		{Key: key, Default: "as_user",
+			Doc: "Account that " + task + ": `as_user`, the user who logs in, or `anon`, none.",
+			Set: oneOf(func(c *Config, v string) { field(c).Anonymous = v == "anon" }, "as_user", "anon")},
+		{Key: key + ".user_dn",
+			Doc: "Instead of that: the DN of a service account.",
+			Set: text(func(c *Config) *string { return &field(c).DN })},
+		{Key: key + ".password", Secret: true,
+			Doc: "Its password.",
+			Set: text(func(c *Config) *string { return &field(c).Password })},
+	}
+}
+
+func ldapQueries(of func(*Config) *LDAP) []Setting {
+	const prefix = "auth_ldap.queries."
+	access := func(name, doc string, field func(*LDAP) **query.Query) Setting {
+		return Setting{Key: prefix + name, Default: "{constant, true}", Doc: doc,
+			Set: func(c *Config, _, value string) (err error) {
+				*field(of(c)), err = query.Parse(value)
+				return err
+			}}
+	}
+	return []Setting{
+		{Key: prefix + "tags",
+			Doc: "Tags, each with the [query](ldap.md#queries) that decides whether a user has it: " +
+				"`[{TAG, QUERY}, ...]`. A value of several lines stands between two lines of `'''`. Unset, no tags.",
+			Set: func(c *Config, _, value string) (err error) {
+				of(c).Tags, err = query.ParseTags(value)
+				return err
+			}},
+		access("vhost_access", "Query that decides whether a user may open a vhost.",
+			func(l *LDAP) **query.Query { return &l.Vhost }),
+		access("resource_access", "Query that decides on queues and exchanges.",
+			func(l *LDAP) **query.Query { return &l.Resource }),
+		access("topic_access", "Query that decides on keys of topic exchanges.",
+			func(l *LDAP) **query.Query { return &l.Topic }),
+	}
+}
+
+func (l *loader) checkLDAP() {
+	c := &l.c.Backends.LDAP
+	if c.LookupAttribute != "" && c.LookupBase == "" {
+		l.fault(l.where("auth_ldap.dn_lookup_attribute"), errors.New("needs auth_ldap.dn_lookup_base"))
+	}
+	if c.UseTLS && c.StartTLS {
+		l.fault(l.where("auth_ldap.use_starttls"), errors.New("it cannot be combined with auth_ldap.use_ssl"))
+	}
+	for key, b := range map[string]Bind{"auth_ldap.dn_lookup_bind": c.LookupBind, "auth_ldap.other_bind": c.OtherBind} {
+		if (b.DN == "") != (b.Password == "") { // a directory takes an empty password as an anonymous login
+			l.fault(key, fmt.Errorf("needs both %s.user_dn and %s.password", key, key))
+		}
+	}
+	nested := c.Vhost.Nested() || c.Resource.Nested() || c.Topic.Nested()
+	for _, t := range c.Tags {
+		nested = nested || t.Query.Nested()
+	}
+	if nested && c.GroupBase+c.LookupBase == "" {
+		l.fault("auth_ldap.queries", errors.New("in_group_nested needs auth_ldap.group_lookup_base"))
+	}
+}

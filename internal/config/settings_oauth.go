@@ -1,0 +1,251 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// OAuth configures the back end that takes tokens.
+type OAuth struct {
+	RequireExpiry bool // tokens without exp are refused
+	VerifyIssuer  bool // iss must name the provider's Issuer, if that is set
+
+	// By the variable word of their keys; "" is for the keys directly below auth_oauth2.
+	servers   map[string]*serverLines
+	providers map[string]*Provider
+}
+
+// A ResourceServer is an audience of tokens.
+type ResourceServer struct {
+	ID             string
+	ScopePrefix    string
+	Type           string              // of the authorization_details that count; "": none do
+	ScopeClaims    []string            // further claims with scopes
+	UsernameClaims []string            // preferred to sub and client_id
+	Aliases        map[string][]string // scopes by their aliases
+	VerifyAudience bool
+	Provider       *Provider // shared by the resource servers that name the same one
+}
+
+func (s ResourceServer) hasKeys() bool {
+	p := s.Provider
+	return p != nil && (p.Issuer != "" || p.KeysURL != "" || p.Keys != nil)
+}
+
+// A Provider issues tokens.
+type Provider struct {
+	Name       string            // "" for the keys directly below auth_oauth2
+	Issuer     string            // URL
+	KeysURL    string            // of the key set; "": the issuer names it
+	Keys       map[string]string // by kid: a file's path, or the key itself as PEM or JWK
+	DefaultKey string            // kid for tokens without one
+	Algorithms Numbered          // accepted; empty: all that fit the key
+	TLS        ClientTLS
+
+	// For the web pages; "": the issuer names it.
+	AuthorizationURL, TokenURL, EndSessionURL string
+}
+
+// serverLines are the values of the keys that define a ResourceServer.
+type serverLines struct {
+	id, kind, provider string
+	prefix             *string
+	scopeClaims        []string
+	verifyAudience     *bool
+	usernameClaims     Numbered
+	aliasNames         map[string]string // by the variable word
+	aliasScopes        map[string]string // likewise
+}
+
+// ResourceServers returns the audiences, that of auth_oauth2.resource_server_id first. The others inherit the settings
+// that they lack from it. Provider is nil if there is none of the given name.
+func (o *OAuth) ResourceServers() (out []ResourceServer) {
+	root, yes := cmp.Or(o.servers[""], new(serverLines)), true
+	for _, name := range slices.Sorted(maps.Keys(o.servers)) {
+		s := o.servers[name]
+		id := cmp.Or(s.id, name)
+		if id == "" {
+			continue
+		}
+		prefix := id + "."
+		r := ResourceServer{ID: id, ScopePrefix: *cmp.Or(s.prefix, root.prefix, &prefix),
+			Type: cmp.Or(s.kind, root.kind), VerifyAudience: *cmp.Or(s.verifyAudience, root.verifyAudience, &yes),
+			ScopeClaims: s.scopeClaims, UsernameClaims: s.usernameClaims.List(), Aliases: s.aliases(),
+			Provider: o.providers[cmp.Or(s.provider, root.provider)]}
+		if r.ScopeClaims == nil {
+			r.ScopeClaims = root.scopeClaims
+		}
+		if r.UsernameClaims == nil {
+			r.UsernameClaims = root.usernameClaims.List()
+		}
+		if r.Aliases == nil {
+			r.Aliases = root.aliases()
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+func (s *serverLines) aliases() (out map[string][]string) {
+	for word, scopes := range s.aliasScopes {
+		name := cmp.Or(s.aliasNames[word], word)
+		put(&out, name, append(out[name], strings.Fields(scopes)...))
+	}
+	return out
+}
+
+// partOf returns the entry of a map, and adds it if necessary.
+func partOf[T any](m *map[string]*T, name string, blank T) *T {
+	if (*m)[name] == nil {
+		put(m, name, &blank)
+	}
+	return (*m)[name]
+}
+
+func oauthBackend() []Setting {
+	server := func(c *Config, name string) *serverLines {
+		return partOf(&c.Backends.OAuth.servers, name, serverLines{})
+	}
+	provider := func(c *Config, name string) *Provider {
+		return partOf(&c.Backends.OAuth.providers, name, Provider{Name: name})
+	}
+	const root, servers, providers = "auth_oauth2.", "auth_oauth2.resource_servers.$name.",
+		"auth_oauth2.oauth_providers.$name."
+	id := textOf(func(c *Config, name string) *string { return &server(c, name).id })
+	providerOf := textOf(func(c *Config, name string) *string { return &server(c, name).provider })
+	return slices.Concat(
+		[]Setting{{Key: root + "resource_server_id", Set: id,
+			Doc: "Audience that tokens must have. See [OAuth 2](oauth.md)."}},
+		resourceServerSettings(root, server),
+		providerSettings(root, provider),
+		[]Setting{
+			{Key: "warren.oauth_require_exp", Default: "false",
+				Doc: "Refuse tokens without `exp`, which are valid for ever.",
+				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.RequireExpiry })},
+			{Key: "warren.oauth_verify_iss", Default: "true",
+				Doc: "Refuse tokens whose `iss` is not their provider's `issuer`, if that is set. RabbitMQ takes them.",
+				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.VerifyIssuer })},
+			{Key: root + "default_oauth_provider", Set: providerOf,
+				Doc: "Provider for the resource servers that name none. Unset, that of the settings above."},
+			{Key: servers + "id", Set: id, Doc: "A further audience. Unset, $name."},
+			{Key: servers + "oauth_provider_id", Set: providerOf, Doc: "Provider of its tokens."},
+		},
+		likeRoot(resourceServerSettings(servers, server), servers, "for this audience. Unset, the same."),
+		likeRoot(providerSettings(providers, provider), providers, "for the provider $name."))
+}
+
+// likeRoot replaces the documentation of settings below prefix by a reference to those directly below auth_oauth2.
+func likeRoot(settings []Setting, prefix, end string) []Setting {
+	for i, s := range settings {
+		settings[i].Doc = "Like `auth_oauth2." + strings.TrimPrefix(s.Key, prefix) + "`, " + end
+	}
+	return settings
+}
+
+// entryOf returns the setter of a list that may belong to a named resource server or provider.
+func entryOf(store func(c *Config, name, word, value string)) setter {
+	return func(c *Config, part, value string) error {
+		name, word, named := strings.Cut(part, wordBreak)
+		if !named {
+			name, word = "", part
+		}
+		store(c, name, word, value)
+		return nil
+	}
+}
+
+func resourceServerSettings(prefix string, of func(c *Config, name string) *serverLines) []Setting {
+	scopes := entryOf(func(c *Config, name, word, v string) { put(&of(c, name).aliasScopes, word, v) })
+	return []Setting{
+		{Key: prefix + "scope_prefix",
+			Doc: "Text with which scopes begin; `''`: none. Unset, the audience and a dot.",
+			Set: func(c *Config, name, value string) error {
+				of(c, name).prefix = &value
+				return nil
+			}},
+		{Key: prefix + "verify_aud",
+			Doc: "`false` accepts tokens for any audience, or for none. Unset, `true`.",
+			Set: booleanOf(func(c *Config, name string, b bool) { of(c, name).verifyAudience = &b })},
+		{Key: prefix + "additional_scopes_key",
+			Doc: "Further claims with scopes, separated by spaces. Dots lead into objects: `realm_access.roles`.",
+			Set: func(c *Config, name, value string) error {
+				of(c, name).scopeClaims = strings.Fields(value)
+				return nil
+			}},
+		{Key: prefix + "resource_server_type",
+			Doc: "The `type` of the `authorization_details` that give permissions. Unset, none do.",
+			Set: textOf(func(c *Config, name string) *string { return &of(c, name).kind })},
+		{Key: prefix + "preferred_username_claims.$n",
+			Doc: "Claims with the user's name, in the order of $n. After them come `sub` and `client_id`.",
+			Set: entryOf(func(c *Config, name, n, v string) { put(&of(c, name).usernameClaims, n, v) })},
+		{Key: prefix + "scope_aliases.$alias", Set: scopes,
+			Doc: "Scopes, with their prefix and separated by spaces, that a token with the scope $alias gets too."},
+		{Key: prefix + "scope_aliases.$n.alias",
+			Doc: "The same for an alias that cannot be part of a key: the alias.",
+			Set: entryOf(func(c *Config, name, n, v string) { put(&of(c, name).aliasNames, n, v) })},
+		{Key: prefix + "scope_aliases.$n.scope", Set: scopes, Doc: "Its scopes."},
+	}
+}
+
+func providerSettings(prefix string, of func(c *Config, name string) *Provider) []Setting {
+	secure := func(field func(*Provider) *string) setter {
+		return address(func(c *Config, name string) *string { return field(of(c, name)) }, "https")
+	}
+	keys := secure(func(p *Provider) *string { return &p.KeysURL })
+	tls := func(c *Config, name string) *ClientTLS { return &of(c, name).TLS }
+	out := []Setting{
+		{Key: prefix + "issuer", Set: secure(func(p *Provider) *string { return &p.Issuer }),
+			Doc: "URL of the OpenID provider, below which `/.well-known/openid-configuration` describes it."},
+		{Key: prefix + "jwks_url", Set: keys, Doc: "URL of its key set. Unset, the issuer names it."},
+		{Key: prefix + "jwks_uri", Set: keys, Doc: "The same, by RabbitMQ 4's name."},
+		{Key: prefix + "signing_keys.$kid", Secret: true,
+			Doc: "File with the key $kid: a public key or certificate as PEM, or a JWK. " +
+				"These keys count besides the downloaded ones.",
+			Set: entryOf(func(c *Config, name, kid, v string) { put(&of(c, name).Keys, kid, v) })},
+		{Key: prefix + "default_key",
+			Doc: "The `kid` for tokens without one. Unset, they are refused.",
+			Set: textOf(func(c *Config, name string) *string { return &of(c, name).DefaultKey })},
+		{Key: prefix + "algorithms.$n",
+			Doc: "Accepted algorithms of signatures, such as `RS256`. Unset, all that fit the key.",
+			Set: entryOf(func(c *Config, name, n, v string) { put(&of(c, name).Algorithms, n, v) })},
+		{Key: prefix + "authorization_endpoint", Set: secure(func(p *Provider) *string { return &p.AuthorizationURL }),
+			Doc: "URL at which users of the web pages log in. Unset, the issuer names it."},
+		{Key: prefix + "token_endpoint", Set: secure(func(p *Provider) *string { return &p.TokenURL }),
+			Doc: "URL at which the broker gets their tokens. Unset, the issuer names it."},
+		{Key: prefix + "end_session_endpoint", Set: secure(func(p *Provider) *string { return &p.EndSessionURL }),
+			Doc: "URL at which they log out. Unset, the issuer names it."},
+		{Key: prefix + "https.peer_verification", Set: verification(tls),
+			Doc: "Older name of `auth_oauth2.https.verify`."},
+	}
+	return append(out, serverTrust(prefix+"https", "the provider", tls)...)
+}
+
+func (l *loader) checkOAuth() {
+	o := &l.c.Backends.OAuth
+	for _, p := range o.providers { // so that naming a provider does not lift the limit
+		if root := o.providers[""]; root != nil && p.Algorithms == nil {
+			p.Algorithms = root.Algorithms
+		}
+	}
+	servers := o.ResourceServers()
+	for i, s := range servers {
+		about := fmt.Sprintf("auth_oauth2: resource server %q", s.ID)
+		if !s.hasKeys() {
+			l.fault(about, errors.New("it has no provider with an issuer, a jwks_url or signing_keys"))
+		}
+		if slices.ContainsFunc(servers[:i], func(o ResourceServer) bool { return o.ID == s.ID }) {
+			l.fault(about, errors.New("it is defined twice"))
+		}
+	}
+	for _, s := range o.servers {
+		for word, alias := range s.aliasNames {
+			if _, ok := s.aliasScopes[word]; !ok {
+				l.fault("auth_oauth2", fmt.Errorf("the alias %q has no scope_aliases.%s.scope", alias, word))
+			}
+		}
+	}
+}

@@ -1,0 +1,163 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// SignOn configures logins to the web pages by OpenID Connect.
+type SignOn struct {
+	Enabled   bool
+	Form      bool   // the login page also has the form for name and password
+	PublicURL string // of the web pages, as browsers reach them; "": taken from each request
+
+	clients    map[string]*SignOnClient // by the variable word of their keys; "" is for those directly below management
+	onlyTokens bool
+}
+
+// A SignOnClient is the web pages' registration at a provider, for one resource server.
+type SignOnClient struct {
+	Server      ResourceServer
+	Label       string            // of the button
+	ID, Secret  string            // of the client; Secret is "" for a public one
+	Scopes      string            // requested, separated by spaces
+	ProviderURL string            // the issuer; with ByProvider, the page at which logins begin
+	MetadataURL string            // "": below ProviderURL
+	ByProvider  bool              // the provider posts a token to /login (idp_initiated)
+	LoginParams map[string]string // for the authorization endpoint
+	TokenParams map[string]string // for the token endpoint
+
+	server, logon string
+	disabled      bool
+}
+
+// SignOnClients returns the clients with which users can sign on, one for each resource server that is not disabled.
+// They inherit the settings that they lack from those directly below management.
+func (c *Config) SignOnClients() (out []SignOnClient) {
+	s := &c.API.SignOn
+	if !s.Enabled {
+		return nil
+	}
+	root := cmp.Or(s.clients[""], new(SignOnClient))
+	for _, server := range c.Backends.OAuth.ResourceServers() {
+		own := SignOnClient{}
+		for _, name := range slices.Sorted(maps.Keys(s.clients)) {
+			if name != "" && cmp.Or(s.clients[name].server, name) == server.ID {
+				own = *s.clients[name]
+			}
+		}
+		if own.disabled || server.Provider == nil {
+			continue
+		}
+		if own.ID == "" { // a secret must not be sent for another client
+			own.ID, own.Secret = root.ID, cmp.Or(own.Secret, root.Secret)
+		}
+		if own.LoginParams == nil {
+			own.LoginParams = root.LoginParams
+		}
+		if own.TokenParams == nil {
+			own.TokenParams = root.TokenParams
+		}
+		own.Server, own.Label = server, cmp.Or(own.Label, server.ID)
+		own.Scopes = cmp.Or(own.Scopes, root.Scopes, "openid profile")
+		own.ProviderURL = cmp.Or(own.ProviderURL, root.ProviderURL, server.Provider.Issuer)
+		own.MetadataURL = cmp.Or(own.MetadataURL, root.MetadataURL)
+		own.ByProvider = cmp.Or(own.logon, root.logon) == "idp_initiated"
+		out = append(out, own)
+	}
+	return out
+}
+
+func singleSignOn() []Setting {
+	client := func(c *Config, name string) *SignOnClient { return partOf(&c.API.SignOn.clients, name, SignOnClient{}) }
+	const root, servers = "management.", "management.oauth_resource_servers.$name."
+	further := signOnClientSettings(servers, client)
+	for i, s := range further {
+		further[i].Doc = "Like `" + root + s.Key[len(servers):] + "`, for this resource server. Unset, the same."
+	}
+	return slices.Concat([]Setting{
+		{Key: root + "oauth_enabled", Default: "false",
+			Doc: "Users log in to the web pages at an OpenID provider. See [OAuth 2](oauth.md#single-sign-on).",
+			Set: boolean(func(c *Config) *bool { return &c.API.SignOn.Enabled })},
+		{Key: root + "oauth_disable_basic_auth",
+			Doc: "With single sign-on: `false` keeps the form for name and password on the login page, and " +
+				"`true` acts like the next setting. Unset, there is no form, but the API takes passwords.",
+			Set: booleanOf(func(c *Config, _ string, b bool) { c.API.SignOn.Form, c.API.SignOn.onlyTokens = !b, b })},
+		{Key: root + "disable_basic_auth", Default: "false",
+			Doc: "The management API takes only tokens, not passwords. `mqctl` on the broker's machine needs neither.",
+			Set: boolean(func(c *Config) *bool { return &c.API.NoPasswords })},
+		{Key: "warren.management_url",
+			Doc: "URL of the web pages as browsers reach them, to which the provider sends them back. " +
+				"Unset, it is taken from the request, with `X-Forwarded-Proto` and `X-Forwarded-Host`.",
+			Set: address(func(c *Config, _ string) *string { return &c.API.SignOn.PublicURL }, "http", "https")},
+	}, signOnClientSettings(root, client), []Setting{
+		{Key: servers + "id", Doc: "Resource server to which the settings with this $name apply. Unset, $name.",
+			Set: textOf(func(c *Config, name string) *string { return &client(c, name).server })},
+		{Key: servers + "label", Doc: "Text on its button.",
+			Set: textOf(func(c *Config, name string) *string { return &client(c, name).Label })},
+		{Key: servers + "disabled", Doc: "`true`: it has no button.",
+			Set: booleanOf(func(c *Config, name string, b bool) { client(c, name).disabled = b })},
+	}, further)
+}
+
+func signOnClientSettings(prefix string, of func(c *Config, name string) *SignOnClient) []Setting {
+	return []Setting{
+		{Key: prefix + "oauth_client_id", Doc: "ID of the web pages' client at the provider.",
+			Set: textOf(func(c *Config, name string) *string { return &of(c, name).ID })},
+		{Key: prefix + "oauth_client_secret", Secret: true,
+			Doc: "Its secret, if it has one. Unlike RabbitMQ, Warren does not give it to browsers.",
+			Set: textOf(func(c *Config, name string) *string { return &of(c, name).Secret })},
+		{Key: prefix + "oauth_scopes", Doc: "Scopes to request, separated by spaces. Unset, `openid profile`.",
+			Set: textOf(func(c *Config, name string) *string { return &of(c, name).Scopes })},
+		{Key: prefix + "oauth_provider_url", Doc: "URL of the provider. Unset, the resource server's `issuer`.",
+			Set: address(func(c *Config, name string) *string { return &of(c, name).ProviderURL }, "https", "http")},
+		{Key: prefix + "oauth_metadata_url",
+			Doc: "URL of its description. Unset, `/.well-known/openid-configuration` below that URL.",
+			Set: address(func(c *Config, name string) *string { return &of(c, name).MetadataURL }, "https", "http")},
+		{Key: prefix + "oauth_initiated_logon_type",
+			Doc: "`idp_initiated`: the button leads to the provider's URL, and the provider posts a token " +
+				"to `/login`. Unset, `sp_initiated`: the authorization code flow.",
+			Set: func(c *Config, name, value string) error {
+				return oneOf(func(c *Config, v string) { of(c, name).logon = v },
+					"sp_initiated", "idp_initiated")(c, name, value)
+			}},
+		{Key: prefix + "oauth_authorization_endpoint_params.$param",
+			Doc: "Further parameter for the authorization endpoint, such as Auth0's `audience`.",
+			Set: entryOf(func(c *Config, name, param, v string) { put(&of(c, name).LoginParams, param, v) })},
+		{Key: prefix + "oauth_token_endpoint_params.$param",
+			Doc: "Further parameter for the token endpoint.",
+			Set: entryOf(func(c *Config, name, param, v string) { put(&of(c, name).TokenParams, param, v) })},
+	}
+}
+
+// checkSignOn turns single sign-on off if it cannot work, as RabbitMQ does.
+func (l *loader) checkSignOn() {
+	api, tokens := &l.c.API, l.c.Backends.Uses(BackendOAuth)
+	if len(l.faults) > 0 {
+		return
+	}
+	lacks := ""
+	if api.SignOn.Enabled && !tokens {
+		lacks = "oauth2 among auth_backends"
+	}
+	for _, c := range l.c.SignOnClients() {
+		p := c.Server.Provider
+		endpoints := c.MetadataURL != "" || p.AuthorizationURL != "" && p.TokenURL != ""
+		if c.ID == "" && !c.ByProvider {
+			lacks = fmt.Sprintf("management.oauth_client_id for resource server %q", c.Server.ID)
+		} else if c.ProviderURL == "" && (c.ByProvider || !endpoints) {
+			lacks = fmt.Sprintf("management.oauth_provider_url for resource server %q", c.Server.ID)
+		}
+	}
+	api.NoPasswords = api.NoPasswords || api.SignOn.Enabled && api.SignOn.onlyTokens
+	if lacks != "" {
+		api.SignOn.Enabled = false
+		l.warn(l.where("management.oauth_enabled"), "single sign-on is off, because it needs "+lacks, false)
+	}
+	if api.NoPasswords && !tokens {
+		l.warn("management", "only mqctl on this machine can use the API: it takes no passwords, "+
+			"and oauth2 is not among auth_backends", false)
+	}
+}

@@ -1,0 +1,108 @@
+package config
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+)
+
+// ClientTLS holds the options for connections that the broker makes. The zero value verifies the server against the
+// system's authorities.
+type ClientTLS struct {
+	TLS               // CAFile: for the server's certificate; CertFile: the broker's own. VerifyPeer is not used
+	SkipVerify bool   // accept any certificate
+	ServerName string // expected in the certificate; "": the host; "none": any name
+}
+
+// Open reads the files and returns the configuration for a TLS client.
+func (t ClientTLS) Open() (*tls.Config, error) {
+	c := &tls.Config{InsecureSkipVerify: t.SkipVerify, ServerName: t.ServerName,
+		MinVersion: t.MinVersion, MaxVersion: t.MaxVersion}
+	if t.CAFile != "" {
+		authorities, err := os.ReadFile(t.CAFile)
+		if err != nil {
+			return nil, fmt.Errorf("load the authorities: %w", err)
+		}
+		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(authorities) {
+			return nil, fmt.Errorf("load the authorities: %s holds no certificate", t.CAFile)
+		}
+	}
+	if t.CertFile != "" {
+		cert, err := t.certificate()
+		if err != nil {
+			return nil, fmt.Errorf("load the client certificate: %w", err)
+		}
+		c.Certificates = []tls.Certificate{cert}
+	}
+	if t.ServerName == "none" {
+		c.ServerName, c.InsecureSkipVerify = "", true // crypto/tls cannot verify a chain without a name
+		if !t.SkipVerify {
+			c.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, c.RootCAs) }
+		}
+	}
+	return c, nil
+}
+
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+	if len(chain) == 0 {
+		return errors.New("the server has no certificate")
+	}
+	o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		o.Intermediates.AddCert(c)
+	}
+	_, err := chain[0].Verify(o)
+	return err
+}
+
+// serverTrust returns the settings below prefix that say how the server called whom is verified.
+func serverTrust(prefix, whom string, field func(c *Config, part string) *ClientTLS) []Setting {
+	return []Setting{
+		{Key: prefix + ".cacertfile",
+			Doc: "PEM file with the authorities for the certificate of " + whom + ". Unset, the system's.",
+			Set: textOf(func(c *Config, part string) *string { return &field(c, part).CAFile })},
+		{Key: prefix + ".verify",
+			Doc: "`verify_none` accepts any certificate. Unset, `verify_peer`.",
+			Set: verification(field)},
+		{Key: prefix + ".crl_check",
+			Doc: "`false` or `best_effort`: revocation lists are not supported.",
+			Set: oneOf(func(*Config, string) {}, "false", "best_effort")},
+		{Key: prefix + ".hostname_verification",
+			Doc: "`wildcard` or `none`. With both, the name in the certificate is checked, and may have a wildcard.",
+			Set: oneOf(func(*Config, string) {}, "wildcard", "none")},
+		{Key: prefix + ".depth",
+			Doc: "Accepted for RabbitMQ's sake: the chain may have any length.",
+			Set: limit(0, 255, func(*Config) *int { return new(int) })},
+	}
+}
+
+func verification(field func(c *Config, part string) *ClientTLS) setter {
+	return func(c *Config, part, value string) error {
+		return oneOf(func(c *Config, v string) { field(c, part).SkipVerify = v == "verify_none" },
+			"verify_none", "verify_peer")(c, part, value)
+	}
+}
+
+// clientTLSOptions returns serverTrust's settings, and those for a client certificate, versions and the server's name.
+func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *ClientTLS) []Setting {
+	of := func(c *Config) *ClientTLS { return field(c, "") }
+	return append(serverTrust(prefix, whom, field), []Setting{
+		{Key: prefix + ".sni",
+			Doc: "Name that the certificate must have; `none`: any. Unset, the name by which " + whom + " is reached.",
+			Set: text(func(c *Config) *string { return &of(c).ServerName })},
+		{Key: prefix + ".certfile",
+			Doc: "PEM file with the broker's client certificate, if " + whom + " asks for one.",
+			Set: text(func(c *Config) *string { return &of(c).CertFile })},
+		{Key: prefix + ".keyfile",
+			Doc: "PEM file with its private key.",
+			Set: text(func(c *Config) *string { return &of(c).KeyFile })},
+		{Key: prefix + ".password", Secret: true,
+			Doc: "Password of that key, if it is encrypted.",
+			Set: text(func(c *Config) *string { return &of(c).Password })},
+		{Key: prefix + ".versions.$n",
+			Doc: "Allowed TLS versions, `tlsv1.2` or `tlsv1.3`. Unset, both.",
+			Set: tlsVersion(func(c *Config) *TLS { return &of(c).TLS })},
+	}...)
+}
