@@ -22,11 +22,20 @@ func (s *sink) Received(_ ID, _ Kind, body []byte, _ *amqp.Buffer) {
 
 // BenchmarkLink sends frames of 64 KiB, as busy queues do.
 func BenchmarkLink(b *testing.B) {
+	secured, err := SecretTLS()
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Run("plain", func(b *testing.B) { benchmarkLink(b, Keys{Secret: secret}) })
+	b.Run("TLS", func(b *testing.B) { benchmarkLink(b, Keys{Secret: secret, TLS: secured}) })
+}
+
+func benchmarkLink(b *testing.B, keys Keys) {
 	const size = 64 << 10
 	s := &sink{recorder: *newRecorder(), rest: b.N * size, all: make(chan struct{})}
 	var ends []*Net
 	for id := range 2 {
-		n, err := Listen(Options{Self: Identity{Node: ID{byte(id + 1)}, process: NewID()}, Keys: Keys{Secret: secret},
+		n, err := Listen(Options{Self: Identity{Node: ID{byte(id + 1)}, process: NewID()}, Keys: keys,
 			Listen: "127.0.0.1:0", Handler: s, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			b.Fatal(err)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -134,7 +135,7 @@ type noTLS struct{ error }
 func (e noTLS) Unwrap() error { return e.error }
 
 // secure starts TLS on a connection. It also returns an identifier of the TLS session that only the two ends know.
-func (g *greeter) secure(ctx context.Context, conn net.Conn, dialed bool) (net.Conn, []byte, error) {
+func (g *greeter) secure(ctx context.Context, conn *carrier, dialed bool) (net.Conn, []byte, error) {
 	s := tls.Server(conn, g.tls)
 	if dialed {
 		s = tls.Client(conn, g.tls)
@@ -149,23 +150,6 @@ func (g *greeter) secure(ctx context.Context, conn net.Conn, dialed bool) (net.C
 	return s, session, err
 }
 
-// A peeked is a connection whose first byte was read, to tell TLS from a hail.
-type peeked struct {
-	net.Conn
-	first []byte
-}
-
-func (p *peeked) Read(b []byte) (int, error) {
-	if n := copy(b, p.first); n > 0 {
-		p.first = nil
-		return n, nil
-	}
-	return p.Conn.Read(b)
-}
-
-// NetConn returns the socket, as tls.Conn does.
-func (p *peeked) NetConn() net.Conn { return p.Conn }
-
 // hear starts TLS on an accepted connection if that is required or offered, and reads the other end's hail.
 func (g *greeter) hear(ctx context.Context, conn net.Conn) (c net.Conn, session []byte, other hail, err error) {
 	if _, err := io.ReadFull(conn, other[:1]); err != nil {
@@ -173,7 +157,8 @@ func (g *greeter) hear(ctx context.Context, conn net.Conn) (c net.Conn, session 
 	}
 	c, rest := conn, other[1:]
 	if g.tls != nil && !(g.orPlain && other[0] == hailMagic[0]) {
-		if c, session, err = g.secure(ctx, &peeked{conn, []byte{other[0]}}, false); err != nil {
+		whole := io.MultiReader(bytes.NewReader([]byte{other[0]}), conn)
+		if c, session, err = g.secure(ctx, &carrier{Conn: conn, in: whole}, false); err != nil {
 			return nil, nil, other, err
 		}
 		rest = other[:]
@@ -192,7 +177,7 @@ func (g *greeter) dial(
 	defer g.limit(ctx, conn, &err)()
 	c, session := conn, []byte(nil)
 	if g.tls != nil && !plain {
-		if c, session, err = g.secure(ctx, conn, true); err != nil {
+		if c, session, err = g.secure(ctx, &carrier{Conn: conn, in: conn}, true); err != nil {
 			return nil, peer, err
 		}
 	}

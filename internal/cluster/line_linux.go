@@ -13,9 +13,8 @@ type line struct{ conn syscall.RawConn } // nil if it is not a TCP connection
 
 // lineOf also limits the unsent data that the system buffers for the connection.
 func lineOf(conn net.Conn) line {
-	type wrapper interface{ NetConn() net.Conn } // TLS, and peeked below it
-	for w, ok := conn.(wrapper); ok; w, ok = conn.(wrapper) {
-		conn = w.NetConn()
+	if below := carrierOf(conn); below != nil {
+		conn = below.Conn
 	}
 	c, ok := conn.(*net.TCPConn)
 	if !ok {

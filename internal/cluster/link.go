@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -241,8 +240,8 @@ func (l *link) end(why error) {
 	if !first {
 		return
 	}
-	if s, ok := l.conn.(*tls.Conn); ok {
-		s.NetConn().Close() // a TLS connection would try to send a closing alert first, which may take seconds
+	if below := carrierOf(l.conn); below != nil {
+		below.Close() // a TLS connection would try to send a closing alert first, which may take seconds
 	}
 	l.conn.Close()
 	if lane := l.lane.Load(); lane != nil {
@@ -269,6 +268,9 @@ func (l *link) run(unlist func()) {
 }
 
 func (l *link) read() error {
+	if below := carrierOf(l.conn); below != nil {
+		below.readAhead()
+	}
 	frames := newFrameReader(patient{l.conn}, MaxFrame)
 	defer frames.close()
 	for {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"net"
 	"time"
 )
@@ -61,12 +62,28 @@ func (p *pacer) write(v net.Buffers) error {
 			}
 			p.piece = append(p.piece, part)
 		}
-		piece := p.piece // a copy, because WriteTo consumes it
-		if _, err := piece.WriteTo(p.conn); err != nil {
+		if err := p.writePiece(); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// writePiece writes p.piece with one system call, unless the socket's buffer is full.
+func (p *pacer) writePiece() error {
+	below := carrierOf(p.conn)
+	if below == nil {
+		piece := p.piece // a copy, because WriteTo consumes it
+		_, err := piece.WriteTo(p.conn)
+		return err
+	}
+	below.gather()
+	for _, part := range p.piece {
+		if _, err := p.conn.Write(part); err != nil {
+			return errors.Join(err, below.flush())
+		}
+	}
+	return below.flush()
 }
 
 // room returns how many of size bytes may be written now. It waits until the limit allows some, but returns early

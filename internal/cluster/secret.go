@@ -64,11 +64,7 @@ func (n *Net) SetKeys(k Keys) error {
 // IsPlain reports whether there is a link to a node, and that has no TLS.
 func (n *Net) IsPlain(node ID) bool {
 	l := n.linked(node)
-	if l == nil {
-		return false
-	}
-	_, secured := l.conn.(*tls.Conn)
-	return !secured
+	return l != nil && carrierOf(l.conn) == nil
 }
 
 // key derives the key for one use of the secret. Keys for different uses reveal nothing about each other.
