@@ -36,7 +36,7 @@ func (n *Node) launch(ctx context.Context) error {
 	defer stop(nil)
 	n.waits.Store(&stop)
 	defer n.waits.Store(nil)
-	n.cfg, n.stop = n.now.Load(), make(chan struct{})
+	n.cfg, n.stop, n.resuming = n.now.Load(), make(chan struct{}), false
 	n.reserved = false // the start may delete the reserve
 	n.full.Store(false)
 	n.failed.Store(false)
@@ -77,6 +77,7 @@ func (n *Node) StopApp() error {
 	return inTime(func() {
 		n.change.Lock()
 		defer n.change.Unlock()
+		n.resuming = false
 		n.stopApp()
 	})
 }
@@ -152,11 +153,11 @@ func (n *Node) startAgain(why error) {
 	n.relaunch()
 }
 
-// goOn starts an application that was stopped temporarily.
+// goOn starts an application that pause has stopped, unless the operator has started or stopped it meanwhile.
 func (n *Node) goOn() {
 	n.change.Lock()
 	defer n.change.Unlock()
-	if n.api.Load() == nil {
+	if n.resuming {
 		n.relaunch()
 	}
 }
@@ -172,10 +173,13 @@ func (n *Node) relaunch() {
 // errGivenUp cancels the start of an application that waits for its cluster.
 var errGivenUp = errors.New("the wait for the cluster was given up")
 
-func (n *Node) giveUp() {
-	if stop := n.waits.Load(); stop != nil {
+// giveUp cancels a start of the application, and reports whether there was one.
+func (n *Node) giveUp() bool {
+	stop := n.waits.Load()
+	if stop != nil {
 		(*stop)(errGivenUp)
 	}
+	return stop != nil
 }
 
 var errClosing = errors.New("the node is stopping")

@@ -156,6 +156,26 @@ func TestOutdatedNodeLeaves(t *testing.T) {
 	}
 }
 
+// A recovery that follows its report at once must know that the application will start again, and wait for it.
+func TestPauseBeforeResumption(t *testing.T) {
+	nodes := two(t)
+	n := nodes[0]
+	nodes[1].Close()
+	_, resume, err := n.pause(t.Context())
+	for ; err != nil; _, resume, err = n.pause(t.Context()) { // until the lease has ended
+	}
+	n.gate.Lock() // holds goOn back
+	var first sync.WaitGroup
+	first.Go(resume)
+	ran, resume, err := n.pause(t.Context())
+	n.gate.Unlock()
+	first.Wait()
+	must(t, err)
+	if resume(); !ran {
+		t.Error("the application counts as stopped by its operator")
+	}
+}
+
 // A local queue that is never empty and a queue of another node share a channel's prefetch: both make progress.
 func TestSharedPrefetchAcrossNodes(t *testing.T) {
 	nodes := two(t)

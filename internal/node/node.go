@@ -54,6 +54,7 @@ type Node struct {
 	change     sync.Mutex                              // held by Reload, StopApp and StartApp
 	closing    atomic.Bool                             // the application must not start again
 	waits      atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
+	resuming   bool                                    // pause has stopped the application; guarded by change
 	restarts   sync.WaitGroup                          // see restart
 	ended      chan struct{}                           // closed by end
 	end        func()

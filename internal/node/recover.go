@@ -163,21 +163,19 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 		}
 	}
 	for !n.change.TryLock() { // a start that waits for the cluster holds it
-		ran = ran || n.waits.Load() != nil
-		n.giveUp()
+		ran = n.giveUp() || ran
 		select {
 		case <-ctx.Done():
 			return false, nil, ctx.Err()
 		case <-time.After(foundedEvery):
 		}
 	}
-	ran = ran || n.api.Load() != nil
+	// A recovery pauses twice, and the second time may come before goOn has had its turn.
+	n.resuming = n.resuming || ran || n.api.Load() != nil
 	n.stopApp()
-	return ran, func() {
+	return n.resuming, func() {
 		n.change.Unlock()
-		if ran {
-			n.background(n.goOn)
-		}
+		n.background(n.goOn)
 	}, nil
 }
 
