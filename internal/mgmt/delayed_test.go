@@ -14,10 +14,13 @@ func TestDelayedMessages(t *testing.T) {
 		`{"routing_key":"","payload":"x","payload_encoding":"string","properties":{"headers":{"x-delay":3600000}}}`)
 	has := func(want string) {
 		t.Helper()
-		a := h.must(200, "GET", "/api/exchanges/%2F/later?columns=messages_delayed", "")
-		if !strings.Contains(a.body, want) {
-			t.Errorf("got %s, want %s", a.body, want)
-		}
+		until(t, func() string { // the count is published after the batch, the confirm within it
+			a := h.must(200, "GET", "/api/exchanges/%2F/later?columns=messages_delayed", "")
+			if strings.Contains(a.body, want) {
+				return ""
+			}
+			return "got " + a.body + ", want " + want
+		})
 	}
 	has(`{"messages_delayed":1}`)
 	h.must(204, "DELETE", "/api/exchanges/%2F/later/contents", "")
