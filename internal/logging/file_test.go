@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -174,5 +175,38 @@ func TestOpen(t *testing.T) {
 	cfg.Dir = filepath.Join(dir, "main", "below")
 	if _, err := Open(cfg); err == nil {
 		t.Error("a directory that cannot be made is no fault")
+	}
+}
+
+// A disk takes as many bytes as it has room for.
+type disk struct {
+	strings.Builder
+	room int
+}
+
+func (d *disk) Write(b []byte) (int, error) {
+	n, _ := d.Builder.Write(b[:min(len(b), d.room)])
+	if d.room -= n; n < len(b) {
+		return n, io.ErrShortWrite
+	}
+	return n, nil
+}
+
+func TestFullDisk(t *testing.T) {
+	for format, want := range map[Format]string{
+		Plain: `^one\ntw\n.* \[error\] <0.0.0> log entries lost count=2\nfour\nfive\n$`,
+		JSON:  `^one\ntw\n\{.*"msg":"log entries lost",.*"count":2\}\nfour\nfive\n$`,
+	} {
+		d := &disk{room: len("one\ntw")}
+		write := New().toFile(d, format)
+		for _, text := range []string{"one", "two", "three", "four", "five"} {
+			if text == "four" {
+				d.room = 1000
+			}
+			write(Line{Text: []byte(text)})
+		}
+		if !regexp.MustCompile(want).MatchString(d.String()) {
+			t.Errorf("got %q, want %s", d.String(), want)
+		}
 	}
 }

@@ -1,8 +1,10 @@
 package logging
 
 import (
+	"io"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/warrenmq/warren/internal/config"
 )
@@ -55,8 +57,44 @@ func (l *Log) openFile(path, category string, cfg config.Log, r config.Rotation)
 	l.files = append(l.files, f)
 	l.places = append(l.places, path)
 	level := func(c config.Log) config.Level { return c.File.Level }
-	l.attach(&sink{format: format(cfg.File), category: category, setting: level}, Unset, writer(f))
+	l.attach(&sink{format: format(cfg.File), category: category, setting: level}, Unset, l.toFile(f, format(cfg.File)))
 	return nil
+}
+
+// toFile is like writer, but tells how many entries it could not write, as soon as it can write again. Otherwise a full
+// disk would leave a gap in the audit log that nobody notices.
+func (l *Log) toFile(w io.Writer, format Format) func(Line) {
+	h := &handler{log: l, category: l.category("default")}
+	var buf []byte
+	var lost int
+	var torn bool // the file ends within a line
+	write := func(text []byte) bool {
+		if buf = buf[:0]; torn {
+			buf = append(buf, '\n')
+		}
+		buf = append(append(buf, text...), '\n')
+		n, err := w.Write(buf)
+		if n > 0 {
+			torn = buf[n-1] != '\n'
+		}
+		return err == nil
+	}
+	return func(line Line) {
+		if lost > 0 {
+			r := slog.NewRecord(time.Now(), slog.LevelError, "log entries lost", 0)
+			r.Add("count", lost)
+			encode := h.plain
+			if format == JSON {
+				encode = h.json
+			}
+			if write(encode(&r)) {
+				lost = 0
+			}
+		}
+		if lost > 0 || !write(line.Text) {
+			lost++
+		}
+	}
 }
 
 func format(o config.Output) Format {
