@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
@@ -78,20 +78,15 @@ func connectAdmin(f *cli.Context, env func(string) string) (api *client.Client, 
 	if uri := f.String("base-uri"); uri != "" {
 		opt.URL = uri
 	}
-	ca := a.get("ssl-ca-cert-file", "ssl_ca_cert_file", "")
-	if opt.TLS, err = tlsConfig(ca, a.is("ssl-insecure", "ssl_insecure")); err != nil {
-		return nil, "", err
-	}
+	secure := config.ClientTLS{SkipVerify: a.is("ssl-insecure", "ssl_insecure")}
+	secure.CAFile = a.get("ssl-ca-cert-file", "ssl_ca_cert_file", "")
+	secure.CertFile = a.get("ssl-cert-file", "ssl_cert_file", "")
+	secure.KeyFile = a.get("ssl-key-file", "ssl_key_file", secure.CertFile)
 	if a.is("ssl-disable-hostname-verification", "ssl_disable_hostname_verification") {
-		opt.TLS.InsecureSkipVerify = true
-		opt.TLS.VerifyConnection = verifyChainOnly(opt.TLS.RootCAs)
+		secure.ServerName = "none"
 	}
-	if cert := a.get("ssl-cert-file", "ssl_cert_file", ""); cert != "" {
-		pair, err := tls.LoadX509KeyPair(cert, a.get("ssl-key-file", "ssl_key_file", cert))
-		if err != nil {
-			return nil, "", err
-		}
-		opt.TLS.Certificates = []tls.Certificate{pair}
+	if opt.TLS, err = secure.Open(); err != nil {
+		return nil, "", err
 	}
 	api, err = client.New(opt)
 	return api, a.get("vhost", "vhost", a.file["declare_vhost"]), err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
@@ -243,19 +243,7 @@ func (c *call) connect() (*client.Client, error) {
 }
 
 func tlsConfig(authorities string, insecure bool) (*tls.Config, error) {
-	t := &tls.Config{InsecureSkipVerify: insecure}
-	if authorities == "" {
-		return t, nil
-	}
-	pem, err := os.ReadFile(authorities)
-	if err != nil {
-		return nil, err
-	}
-	t.RootCAs = x509.NewCertPool()
-	if !t.RootCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s holds no certificate", authorities)
-	}
-	return t, nil
+	return config.ClientTLS{TLS: config.TLS{CAFile: authorities}, SkipVerify: insecure}.Open()
 }
 
 // otherMachine fails if the named node cannot be on this machine. The part before the @ may be anything, as scripts use
@@ -275,16 +263,4 @@ func otherMachine(node string) error {
 		"Error: unable to perform an operation on node '%s': it is not on this machine, which is %s."+
 			"\nReach it by the address of its management API: --url http://%s:15672 --username USER.",
 		node, here, host)}
-}
-
-// verifyChainOnly checks who signed a certificate, but not the host name in it.
-func verifyChainOnly(authorities *x509.CertPool) func(tls.ConnectionState) error {
-	return func(s tls.ConnectionState) error {
-		between := x509.NewCertPool()
-		for _, c := range s.PeerCertificates[1:] {
-			between.AddCert(c)
-		}
-		_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: authorities, Intermediates: between})
-		return err
-	}
 }

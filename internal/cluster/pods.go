@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +16,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/config"
 )
 
 // A Pod is one of the pods that belong to a Kubernetes service.
@@ -93,26 +94,16 @@ func (k *Kubernetes) question(ctx context.Context) (*http.Request, error) {
 }
 
 func (k *Kubernetes) tls() (*tls.Config, error) {
-	c := &tls.Config{InsecureSkipVerify: k.Insecure}
 	if strings.HasPrefix(k.URL, "http:") {
 		return nil, nil
 	}
+	t := config.ClientTLS{TLS: config.TLS{CertFile: k.Cert, KeyFile: cmp.Or(k.Key, k.Cert)}, SkipVerify: k.Insecure}
 	if !k.Insecure {
-		pem, err := os.ReadFile(k.CA)
-		if err != nil {
-			return nil, fmt.Errorf("read the certificate of Kubernetes' authority: %w", err)
-		}
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s has no certificate", k.CA)
-		}
+		t.CAFile = k.CA
 	}
-	if k.Cert != "" {
-		pair, err := tls.LoadX509KeyPair(k.Cert, cmp.Or(k.Key, k.Cert))
-		if err != nil {
-			return nil, err
-		}
-		c.Certificates = []tls.Certificate{pair}
+	c, err := t.Open()
+	if err != nil {
+		return nil, fmt.Errorf("TLS towards Kubernetes: %w", err)
 	}
 	return c, nil
 }

@@ -9,12 +9,12 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"math/big"
-	"os"
 	"slices"
 	"time"
+
+	"github.com/warrenmq/warren/internal/config"
 )
 
 // minSecret is the minimum length in bytes. An attacker who pretends to be a node receives proofs derived from the
@@ -103,31 +103,15 @@ func FileTLS(certificate, private, authorities string) (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the certificate for TLS between nodes: %w", err)
 	}
-	pem, err := os.ReadFile(authorities)
+	roots, err := config.ReadAuthorities(authorities)
 	if err != nil {
 		return nil, fmt.Errorf("read the authorities for TLS between nodes: %w", err)
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%s has no certificate of an authority", authorities)
 	}
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		Certificates:       []tls.Certificate{own},
 		ClientAuth:         tls.RequireAnyClientCert,
 		InsecureSkipVerify: true, // names only; VerifyConnection checks the rest
-		VerifyConnection: func(s tls.ConnectionState) error {
-			if len(s.PeerCertificates) == 0 {
-				return errors.New("the other node shows no certificate")
-			}
-			between := x509.NewCertPool()
-			for _, c := range s.PeerCertificates[1:] {
-				between.AddCert(c)
-			}
-			_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{
-				Roots: roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
-			})
-			return err
-		},
+		VerifyConnection:   config.VerifyChain(roots, x509.ExtKeyUsageAny),
 	}, nil
 }

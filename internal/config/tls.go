@@ -43,13 +43,8 @@ func (t TLS) Open() (*tls.Config, error) {
 	if !t.VerifyPeer {
 		return c, nil
 	}
-	authorities, err := os.ReadFile(t.CAFile)
-	if err != nil {
+	if c.ClientCAs, err = ReadAuthorities(t.CAFile); err != nil {
 		return nil, fmt.Errorf("load the clients' authorities: %w", err)
-	}
-	c.ClientCAs = x509.NewCertPool()
-	if !c.ClientCAs.AppendCertsFromPEM(authorities) {
-		return nil, fmt.Errorf("load the clients' authorities: %s holds no certificate", t.CAFile)
 	}
 	c.ClientAuth = tls.VerifyClientCertIfGiven
 	if t.RequirePeerCert {

@@ -21,12 +21,9 @@ func (t ClientTLS) Open() (*tls.Config, error) {
 	c := &tls.Config{InsecureSkipVerify: t.SkipVerify, ServerName: t.ServerName,
 		MinVersion: t.MinVersion, MaxVersion: t.MaxVersion}
 	if t.CAFile != "" {
-		authorities, err := os.ReadFile(t.CAFile)
-		if err != nil {
+		var err error
+		if c.RootCAs, err = ReadAuthorities(t.CAFile); err != nil {
 			return nil, fmt.Errorf("load the authorities: %w", err)
-		}
-		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM(authorities) {
-			return nil, fmt.Errorf("load the authorities: %s holds no certificate", t.CAFile)
 		}
 	}
 	if t.CertFile != "" {
@@ -39,22 +36,39 @@ func (t ClientTLS) Open() (*tls.Config, error) {
 	if t.ServerName == "none" {
 		c.ServerName, c.InsecureSkipVerify = "", true // crypto/tls cannot verify a chain without a name
 		if !t.SkipVerify {
-			c.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s.PeerCertificates, c.RootCAs) }
+			c.VerifyConnection = VerifyChain(c.RootCAs, x509.ExtKeyUsageServerAuth)
 		}
 	}
 	return c, nil
 }
 
-func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
-	if len(chain) == 0 {
-		return errors.New("the server has no certificate")
+// ReadAuthorities reads a PEM file with at least one certificate.
+func ReadAuthorities(path string) (*x509.CertPool, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
 	}
-	o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-	for _, c := range chain[1:] {
-		o.Intermediates.AddCert(c)
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s holds no certificate", path)
 	}
-	_, err := chain[0].Verify(o)
-	return err
+	return pool, nil
+}
+
+// VerifyChain returns a function for tls.Config.VerifyConnection that checks the signer and the usage of the other
+// end's certificate, but not the names in it. With nil roots the system's authorities count.
+func VerifyChain(roots *x509.CertPool, usage x509.ExtKeyUsage) func(tls.ConnectionState) error {
+	return func(s tls.ConnectionState) error {
+		if len(s.PeerCertificates) == 0 {
+			return errors.New("the other end shows no certificate")
+		}
+		o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage}}
+		for _, c := range s.PeerCertificates[1:] {
+			o.Intermediates.AddCert(c)
+		}
+		_, err := s.PeerCertificates[0].Verify(o)
+		return err
+	}
 }
 
 // serverTrust returns the settings below prefix that say how the server called whom is verified.
