@@ -4,6 +4,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/go-ldap/ldap/v3"
 
@@ -206,7 +207,11 @@ func TestSilentServer(t *testing.T) {
 			t.Errorf("%s: %s", tls, got)
 		}
 	}
-	b := open(t, d, "servers.1 = 127.0.0.2", "servers.2 = 127.0.0.1", "timeout = 300")
+	b := open(t, d, "servers.1 = 127.0.0.3", "servers.2 = 127.0.0.2", "timeout = 20", "use_ssl = true")
+	if got := login(t, b, "ada", "adaada"); !strings.Contains(got, "127.0.0.3: ") {
+		t.Errorf("the last server's timeout hides the fault of the first: %s", got)
+	}
+	b = open(t, d, "servers.1 = 127.0.0.2", "servers.2 = 127.0.0.1", "timeout = 300")
 	for login(t, b, "ada", "adaada") != "as ada []" { // on a busy machine the second may be too slow too
 	}
 	if b.pool.first.Load() != 1 {
@@ -234,4 +239,18 @@ func TestChangedPassword(t *testing.T) {
 	if second := reads(t, ada, "q"); first.Outcome != auth.Denied || second != first {
 		t.Errorf("%v, then %v", first, second)
 	}
+}
+
+func TestIdleConnectionEnds(t *testing.T) {
+	b := open(t, providers.StartDirectory(t), "idle_timeout = 1")
+	var used *conn
+	if err := b.pool.use(t.Context(), func(c *conn) error { used = c; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	for late := time.Now().Add(3 * time.Minute); !used.ldap.IsClosing(); time.Sleep(time.Millisecond) {
+		if time.Now().After(late) {
+			t.Fatal("the connection stays open")
+		}
+	}
+	account(t, b, "ada")
 }

@@ -61,15 +61,20 @@ func (p *pool) use(ctx context.Context, f func(*conn) error) (err error) {
 		return fmt.Errorf("all connections are busy: %w", context.Cause(wait))
 	}
 	first, tried := int(p.first.Load()), 0
+	var before string // the failures of the servers that were tried already
+	failed := func(server int) {
+		err = fmt.Errorf("%s%s: %w", before, p.servers[server], err)
+		before = err.Error() + "; "
+	}
 	if c := p.takeIdle(); c != nil {
 		if err = p.try(ctx, c, f); !errors.As(err, new(lostError)) {
 			return err
 		}
 		if errors.Is(err, auth.ErrTimeout) { // a new connection to this server would only double the wait
 			first, tried = c.server, 1
+			failed(first)
 		}
 	}
-	var before string // the failures of the servers that were tried already
 	for ; tried < len(p.servers) && ctx.Err() == nil; tried++ {
 		at := (first + tried) % len(p.servers)
 		var c *conn
@@ -80,8 +85,7 @@ func (p *pool) use(ctx context.Context, f func(*conn) error) (err error) {
 			p.first.Store(int64(at))
 			return err
 		}
-		err = fmt.Errorf("%s%s: %w", before, p.servers[at], err)
-		before = err.Error() + "; "
+		failed(at)
 	}
 	if err == nil {
 		return ctx.Err()
@@ -163,11 +167,18 @@ func (p *pool) dial(ctx context.Context, server int) (_ *conn, err error) {
 	host := p.servers[server]
 	connecting, stop := p.limited(ctx)
 	defer stop()
+	// auth.Ask replaces an error with a timeout of package net in it, and with it the faults of the servers before.
+	lost := func(err error) error {
+		if t := net.Error(nil); errors.As(err, &t) && t.Timeout() {
+			err = auth.ErrTimeout
+		}
+		return lostError{err}
+	}
 	c := &conn{pool: p, server: server, bound: &config.Bind{Anonymous: true}}
 	c.socket, err = new(net.Dialer).DialContext(connecting, "tcp", net.JoinHostPort(host,
 		strconv.Itoa(int(p.cfg.Port))))
 	if err != nil {
-		return nil, lostError{err}
+		return nil, lost(err)
 	}
 	secure := p.secure.Clone()
 	if secure.ServerName == "" {
@@ -178,7 +189,7 @@ func (p *pool) dial(ctx context.Context, server int) (_ *conn, err error) {
 		t := tls.Client(socket, secure)
 		if err := t.HandshakeContext(connecting); err != nil {
 			socket.Close()
-			return nil, lostError{err}
+			return nil, lost(err)
 		}
 		socket = t
 	}
