@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -292,6 +293,25 @@ func TestRotation(t *testing.T) {
 		b.Close()
 		time.Sleep(time.Minute) // for a download that has begun
 	})
+}
+
+// TestKeysNeedTLS checks that a key set is not taken from an address without TLS, where anybody could replace it.
+func TestKeysNeedTLS(t *testing.T) {
+	keys := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"keys":[`+jwk(k2.Public())+"]}")
+	})
+	plain, secured := httptest.NewServer(keys), httptest.NewTLSServer(keys)
+	defer plain.Close()
+	defer secured.Close()
+	for to, want := range map[string]string{secured.URL: "as app", plain.URL: "without TLS"} {
+		moved := httptest.NewTLSServer(http.RedirectHandler(to, http.StatusFound))
+		defer moved.Close()
+		b := open(t, "auth_oauth2.https.verify = verify_none\nauth_oauth2.jwks_url = "+moved.URL)
+		b.servers[0].issuer.client.Timeout = 0
+		if got := login(t, b, providers.Sign(k2, nil)); !strings.Contains(got, want) {
+			t.Errorf("redirected to %s: %s, want %s", to, got, want)
+		}
+	}
 }
 
 func FuzzGlob(f *testing.F) {
