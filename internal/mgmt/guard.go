@@ -17,17 +17,20 @@ type guard struct {
 
 type suspect struct {
 	addr netip.Addr
-	user string
+	user nameHash
 }
 
-// newSuspect ignores case and spaces in the name, as directories do. It keeps a hash, because the name may be long.
+// A nameHash stands for a name, which may be long.
+type nameHash [sha256.Size]byte
+
+// newSuspect ignores case and spaces in the name, as directories do.
 func newSuspect(addr netip.Addr, name string) suspect {
-	sum := sha256.Sum256([]byte(strings.ToLower(strings.Join(strings.Fields(name), " "))))
-	return suspect{addr, string(sum[:])}
+	return suspect{addr, sha256.Sum256([]byte(strings.ToLower(strings.Join(strings.Fields(name), " "))))}
 }
 
 type suspicion struct {
 	failures int
+	spelling nameHash  // of the name in all failures; zero if they differ
 	until    time.Time // time until which attempts are refused
 	last     time.Time
 }
@@ -49,20 +52,28 @@ func (g *guard) wait(s suspect) time.Duration {
 	return 0
 }
 
-// tried records the result of an attempt.
-func (g *guard) tried(s suspect, ok bool) {
+// acquit forgets the failures after a login with the name's password. Another spelling may be another of the broker's
+// own users, so its password proves nothing.
+func (g *guard) acquit(s suspect, name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if ok {
+	if w := g.wrong[s]; w != nil && w.spelling == sha256.Sum256([]byte(name)) {
 		delete(g.wrong, s)
-		return
 	}
-	now := time.Now()
+}
+
+// failed records a wrong password.
+func (g *guard) failed(s suspect, name string) {
+	now, spelling := time.Now(), nameHash(sha256.Sum256([]byte(name)))
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	w := g.wrong[s]
 	if w == nil || now.Sub(w.last) > forgiveAfter {
 		g.makeRoom(now)
-		w = &suspicion{}
+		w = &suspicion{spelling: spelling}
 		g.wrong[s] = w
+	} else if w.spelling != spelling {
+		w.spelling = nameHash{}
 	}
 	w.last = now
 	if w.failures++; w.failures >= freeFailures {

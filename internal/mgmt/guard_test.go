@@ -11,10 +11,10 @@ import (
 func TestGuard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g guard
-		who := suspect{netip.MustParseAddr("192.0.2.1"), "guest"}
+		who := newSuspect(netip.MustParseAddr("192.0.2.1"), "guest")
 		fail := func(n int) {
 			for range n {
-				g.tried(who, false)
+				g.failed(who, "guest")
 			}
 		}
 		check := func(when string, want time.Duration) {
@@ -27,7 +27,7 @@ func TestGuard(t *testing.T) {
 		check("after the free ones", 0)
 		fail(1)
 		check("after one more", time.Second)
-		if w := g.wait(suspect{who.addr, "other"}); w > 0 {
+		if w := g.wait(newSuspect(who.addr, "other")); w > 0 {
 			t.Errorf("another user has to wait %v", w)
 		}
 		time.Sleep(time.Second)
@@ -37,7 +37,7 @@ func TestGuard(t *testing.T) {
 		fail(100)
 		check("after a hundred", longestWait)
 		time.Sleep(longestWait)
-		g.tried(who, true)
+		g.acquit(who, "guest")
 		fail(1)
 		check("after the right password and a wrong one", 0)
 		fail(freeFailures)
@@ -50,7 +50,7 @@ func TestGuard(t *testing.T) {
 func TestGuardHasLimits(t *testing.T) {
 	var g guard
 	for i := range suspectsMax + 10 {
-		g.tried(suspect{user: strconv.Itoa(i)}, false)
+		g.failed(newSuspect(netip.Addr{}, strconv.Itoa(i)), "")
 	}
 	if len(g.wrong) > suspectsMax {
 		t.Errorf("it remembers %d", len(g.wrong))

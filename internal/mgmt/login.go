@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/stats"
 )
@@ -99,10 +100,20 @@ func (r *request) loginByPassword(name, password string) error {
 		return errTooManyFailures
 	}
 	user, err := r.srv.opt.Users.Admit(with, who.addr)
-	if refused := (*auth.LoginError)(nil); !errors.As(err, &refused) || !refused.Undecided {
-		r.srv.guard.tried(who, err == nil)
+	if refused := (*auth.LoginError)(nil); errors.As(err, &refused) && !refused.Undecided {
+		r.srv.guard.failed(who, name)
+	} else if err == nil && r.provesPassword(user, name) {
+		r.srv.guard.acquit(who, name)
 	}
 	return r.admitted(user, with, err)
+}
+
+// provesPassword reports whether a login shows that the client knows the password that goes with name. A token is
+// accepted under any name, and another back end may have a namesake of one of the broker's own users.
+func (r *request) provesPassword(user *auth.Session, name string) bool {
+	_, own := r.srv.opt.Users.User(name)
+	by := user.Backends().Authn
+	return by == config.BackendInternal || by != config.BackendOAuth && !own
 }
 
 // admitted records the outcome of a login with credentials.

@@ -140,6 +140,39 @@ func TestGuessing(t *testing.T) {
 	t.Error("the attempts are not slowed down")
 }
 
+// TestGuessingBetweenLogins checks that only a user's own password ends the count of wrong ones.
+func TestGuessingBetweenLogins(t *testing.T) {
+	t.Parallel()
+	i := providers.StartIssuer(t)
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, map[bool]string{true: "allow", false: "deny"}[r.PostFormValue("password") == "namesake"])
+	}))
+	defer service.Close()
+	b := start(t, tokensFirst+i.Settings()+"auth_backends.3 = http\nauth_http.user_path = "+service.URL+"\n")
+	for _, name := range []string{"ann", "bob", "Bob", "cy"} {
+		b.want(b.call(nil, guest, "PUT users/"+name+` {"password":"`+name+`","tags":""}`), "201")
+	}
+	for _, tt := range []struct {
+		name    string
+		between credential
+		slowed  bool
+	}{
+		{"ann", password("ann", "ann"), false},
+		{"bob", password("Bob", "Bob"), true},
+		{"cy", password("cy", "namesake"), true},
+		{"dan", password("dan", i.Token(nil)), true},
+	} {
+		slowed := false
+		for try := 0; try < 40 && !slowed; try++ {
+			slowed = strings.HasPrefix(b.call(nil, password(tt.name, "guess"), "GET whoami"), "429")
+			b.call(nil, tt.between, "GET whoami")
+		}
+		if slowed != tt.slowed {
+			t.Errorf("guesses for %s are slowed down: %v", tt.name, slowed)
+		}
+	}
+}
+
 // TestSilentServiceHoldsNoLock has a conditional change wait for the HTTP service, while another user makes one.
 func TestSilentServiceHoldsNoLock(t *testing.T) {
 	t.Parallel()
