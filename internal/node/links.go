@@ -155,8 +155,10 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 		var steps []auth.Step
 		session, steps = users.Authenticate(auth.Credentials{Name: u.User, Password: u.Password,
 			Verified: u.Password == ""})
-		if session == nil {
-			return nil, "", fmt.Errorf("there is no user '%s': %s", u.User, auth.Said(steps))
+		if session == nil { // policymakers see the error, and are not told why a login fails
+			name := auth.Shown(u.User)
+			n.log.Warn("login of a link refused", "user", name, "reason", auth.Said(steps))
+			return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
 		}
 	}
 	return n.server.Join(session)

@@ -61,6 +61,9 @@ func TestDirectory(t *testing.T) {
 	b.want(b.call(nil, ada, `PUT parameters/shovel/%2F/s {"value":{"src-uri":"amqp://bob:bobbob@","src-queue":"bob-1",`+
 		`"dest-uri":"amqp://","dest-queue":"moved"}}`), "201")
 	b.until(`"running"`, func() string { return b.call(nil, guest, "GET shovels") })
+	b.want(b.call(nil, ada, `POST warren/check/shovel/%2F {"value":{"src-uri":"amqp://eve:mistyped@","src-queue":"q",`+
+		`"dest-uri":"amqp://","dest-queue":"moved"}}`), `its login was refused: the log has the reason"`)
+	b.want(b.log("warren"), `login of a link refused user=eve reason="ldap: user 'eve' - the directory refuses`)
 
 	d.Stop()
 	_, err = b.dial("bob", "bobbob")
