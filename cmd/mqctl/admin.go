@@ -83,7 +83,7 @@ func connectAdmin(f *cli.Context, env func(string) string) (api *client.Client, 
 	secure.CertFile = a.get("ssl-cert-file", "ssl_cert_file", "")
 	secure.KeyFile = a.get("ssl-key-file", "ssl_key_file", secure.CertFile)
 	if a.is("ssl-disable-hostname-verification", "ssl_disable_hostname_verification") {
-		secure.ServerName = "none"
+		secure.ServerName = config.AnyName
 	}
 	if opt.TLS, err = secure.Open(); err != nil {
 		return nil, "", err

@@ -76,7 +76,7 @@ auth_ldap.connection_pool_size = 3
 auth_ldap.other_bind.user_dn = cn=broker
 auth_ldap.other_bind.password = secret
 auth_ldap.dn_lookup_bind = anon
-auth_ldap.ssl_options.sni = none
+auth_ldap.ssl_options.sni = disable
 auth_ldap.queries.tags = '''
   [{administrator, {in_group, "cn=a\\,b # c"}}, % a comment
    {management, {constant, true}}]

@@ -32,8 +32,6 @@ func (t *terms) addBackend(path string, v erlang.Term) bool {
 	case (key == "auth_ldap.other_bind" || key == "auth_ldap.dn_lookup_bind") && len(v.Items) == 2:
 		t.addPlain(path+".user_dn", v.Items[0])
 		t.addPlain(path+".password", v.Items[1])
-	case strings.HasSuffix(key, ".ssl_options.sni") && v.Text == "disable":
-		t.line(key, "none")
 	case oauth && strings.HasSuffix(key, ".scope_aliases") && v.Kind == erlang.Map:
 		for i := 0; i+1 < len(v.Items); i += 2 {
 			t.line(fmt.Sprint(key, ".", i/2+1, ".alias"), v.Items[i].Text)

@@ -13,8 +13,11 @@ import (
 type ClientTLS struct {
 	TLS               // CAFile: for the server's certificate; CertFile: the broker's own. VerifyPeer is not used
 	SkipVerify bool   // accept any certificate
-	ServerName string // expected in the certificate; "": the host; "none": any name
+	ServerName string // expected in the certificate; "": the host; or AnyName
 }
+
+// AnyName is the ServerName that turns the check of the name off, as in Erlang's server_name_indication.
+const AnyName = "disable"
 
 // Open reads the files and returns the configuration for a TLS client.
 func (t ClientTLS) Open() (*tls.Config, error) {
@@ -33,7 +36,7 @@ func (t ClientTLS) Open() (*tls.Config, error) {
 		}
 		c.Certificates = []tls.Certificate{cert}
 	}
-	if t.ServerName == "none" {
+	if t.ServerName == AnyName {
 		c.ServerName, c.InsecureSkipVerify = "", true // crypto/tls cannot verify a chain without a name
 		if !t.SkipVerify {
 			c.VerifyConnection = VerifyChain(c.RootCAs, x509.ExtKeyUsageServerAuth)
@@ -104,8 +107,14 @@ func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *C
 	of := func(c *Config) *ClientTLS { return field(c, "") }
 	return append(serverTrust(prefix, whom, field), []Setting{
 		{Key: prefix + ".sni",
-			Doc: "Name that the certificate must have; `none`: any. Unset, the name by which " + whom + " is reached.",
-			Set: text(func(c *Config) *string { return &of(c).ServerName })},
+			Doc: "Name that the certificate must have; `disable`: any. Unset or `none`, the name by which " + whom +
+				" is reached.",
+			Set: func(c *Config, _, value string) error {
+				if of(c).ServerName = value; value == "none" { // RabbitMQ takes it as unset, and so checks the name
+					of(c).ServerName = ""
+				}
+				return nil
+			}},
 		{Key: prefix + ".certfile",
 			Doc: "PEM file with the broker's client certificate, if " + whom + " asks for one.",
 			Set: text(func(c *Config) *string { return &of(c).CertFile })},

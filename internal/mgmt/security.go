@@ -197,6 +197,9 @@ func (in *inspection) backends() {
 	unverified := func(check, prefix string, t config.ClientTLS) {
 		if t.SkipVerify {
 			in.add(warning, check, "set "+prefix+".cacertfile, and verify_peer", "%s accepts any certificate", prefix)
+		} else if t.ServerName == config.AnyName {
+			in.add(warning, check, "set "+prefix+".sni to the name in the server's certificate",
+				"%s accepts a certificate for any name", prefix)
 		}
 	}
 	if l := &b.LDAP; b.Uses(config.BackendLDAP) {

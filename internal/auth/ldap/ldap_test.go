@@ -98,8 +98,10 @@ func TestLogin(t *testing.T) {
 		{ldaps(ca), "ada", "adaada", "as ada"},
 		{ldaps(), "ada", "adaada", "unknown authority"},
 		{ldaps(ca, "ssl_options.sni = other.test"), "ada", "adaada", "not other.test"},
-		{ldaps(ca, "ssl_options.sni = none"), "ada", "adaada", "as ada"},
-		{ldaps("ssl_options.sni = none"), "ada", "adaada", "unknown authority"},
+		{ldaps(ca, "servers.1 = 127.0.0.2"), "ada", "adaada", "not 127.0.0.2"},
+		{ldaps(ca, "servers.1 = 127.0.0.2", "ssl_options.sni = none"), "ada", "adaada", "not 127.0.0.2"},
+		{ldaps(ca, "servers.1 = 127.0.0.2", "ssl_options.sni = disable"), "ada", "adaada", "as ada"},
+		{ldaps("ssl_options.sni = disable"), "ada", "adaada", "unknown authority"},
 		{ldaps("ssl_options.verify = verify_none"), "ada", "adaada", "as ada"},
 	} {
 		if got := login(t, open(t, d, tt.settings...), tt.name, tt.password); !strings.Contains(got, tt.want) {

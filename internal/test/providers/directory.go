@@ -30,7 +30,7 @@ const (
 
 // A Directory is a slapd with the entries of directory.ldif.
 type Directory struct {
-	Port, TLSPort string // on 127.0.0.1; the first offers StartTLS
+	Port, TLSPort string // on 127.0.0.1; the first offers StartTLS, the second is on 127.0.0.2 too
 
 	// Binds and Searches count the operations in slapd's log. They may lag behind the answers.
 	Binds, Searches atomic.Int64
@@ -96,7 +96,7 @@ access to * by * read
 func (d *Directory) Start() {
 	d.t.Helper()
 	cmd := exec.Command("/usr/sbin/slapd", "-f", d.conf, "-d", "stats",
-		"-h", "ldap://127.0.0.1:"+d.Port+" ldaps://127.0.0.1:"+d.TLSPort)
+		"-h", "ldap://127.0.0.1:"+d.Port+" ldaps://127.0.0.2:"+d.TLSPort+" ldaps://127.0.0.1:"+d.TLSPort)
 	log, err := cmd.StderrPipe()
 	if err == nil {
 		err = cmd.Start()
