@@ -34,6 +34,7 @@ type LoginError struct {
 	Mechanism string
 	User      string // as sent by the client, see Shown; "" if the login failed before
 	Reason    string
+	Outage    bool // a back end has failed, which might have accepted the credentials
 	Undecided bool // all back ends have failed, so the refusal says nothing about the credentials
 	Remote    bool // the credentials are right, but the user may connect only from loopback
 }
@@ -125,6 +126,7 @@ func (s *Store) admit(chain []link, mechanism string, c Credentials, addr netip.
 	id, steps := s.backends.login(chain, c)
 	if id == nil {
 		err := refuse(mechanism, Shown(c.Name), cmp.Or(Said(steps), "no back end takes tokens"))
+		err.Outage = slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Failed })
 		err.Undecided = !slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Denied })
 		return nil, err
 	}

@@ -19,12 +19,13 @@ var unaudited = []string{
 	"warren/preview/operator-policies/{vhost}/{name}",
 }
 
-// audited reports whether a route is in the audit log. Exports are, because they contain the hashes of passwords.
+// audited reports whether a route is in the audit log. Exports are, because they contain the hashes of passwords. A
+// route without a login has no user, and writes its line itself.
 func (rt *route) audited() bool {
 	if rt.method == http.MethodGet {
 		return strings.HasPrefix(rt.path, "definitions") || rt.path == "all-configuration"
 	}
-	return !slices.Contains(unaudited, rt.path)
+	return rt.may != anybody && !slices.Contains(unaudited, rt.path)
 }
 
 // auditedValues are the headers of events that the audit log shows besides the path. The values of parameters are not

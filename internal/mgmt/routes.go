@@ -25,7 +25,7 @@ var routes = []route{
 	{"GET", "auth", anybody, (*request).describeSignOn},
 	{"POST", "login", member, (*request).logIn},
 	{"POST", "session", member, (*request).openSession},
-	{"DELETE", "session", member, (*request).closeSession},
+	{"DELETE", "session", anybody, (*request).closeSession},
 
 	{"GET", "definitions", admin, (*request).exportDefinitions},
 	{"POST", "definitions", admin, (*request).importDefinitions},

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -48,11 +49,23 @@ func digest(u auth.User) []byte {
 	return sum[:]
 }
 
-// resume logs the user in by the request's cookie.
-func (r *request) resume() error {
+// readTicket returns the ticket in the request's cookie, nil if there is none or it has ended.
+func (r *request) readTicket() *ticket {
 	t := new(ticket)
 	if r.Header.Get(pageHeader) == "" || !r.srv.unseal(sessionCookie, r.cookie(sessionCookie), t) ||
 		time.Now().Unix() >= t.End || r.srv.opt.Broker.LoggedOut(t.webLogin()) {
+		return nil
+	}
+	return t
+}
+
+// errOutage is not a 401, after which the page would tell the user that the session has ended.
+var errOutage = &fault{http.StatusServiceUnavailable, "unavailable", "The login provider does not answer"}
+
+// resume logs the user in by the request's cookie.
+func (r *request) resume() error {
+	t := r.readTicket()
+	if t == nil {
 		return errLogin
 	}
 	users := r.srv.opt.Users
@@ -66,7 +79,9 @@ func (r *request) resume() error {
 	} else {
 		r.refresh(t)
 		user, err := users.Resume(t.Proof, r.address())
-		if err != nil {
+		if refused := new(auth.LoginError); errors.As(err, &refused) && refused.Outage {
+			return errOutage
+		} else if err != nil {
 			r.srv.opt.Log.Info("web session ended", "user", t.User, "reason", logging.Clean(err.Error()))
 		} else if user.UserName == t.User {
 			r.user, r.proof = user, t.Proof
@@ -121,19 +136,20 @@ func (r *request) keep(t *ticket) {
 }
 
 // closeSession invalidates the cookie on all nodes, and deletes it in the browser. After single sign-on the answer
-// names the page at which the provider's own session ends.
+// names the page at which the provider's own session ends. It asks no back end: a user must be able to log out during
+// an outage, after which the cookie would count again.
 func (r *request) closeSession() error {
-	t := r.ticket
-	if t != nil {
-		if err := r.srv.opt.Broker.Logout(t.webLogin(), time.Now().Add(r.srv.opt.API.SessionTime).Unix()); err != nil {
-			return err
-		}
+	t := r.readTicket()
+	if t == nil {
+		return errLogin
+	}
+	err := r.srv.opt.Broker.Logout(t.webLogin(), time.Now().Add(r.srv.opt.API.SessionTime).Unix())
+	if writeAudit(r.srv.audit, "web logout", err, "user", t.User, "peer", r.RemoteAddr); err != nil {
+		return err
 	}
 	r.deleteCookie(sessionCookie)
-	if t != nil {
-		if next := r.signOffURL(t.SignOn); next != "" {
-			return r.object(func(e *view.Encoder) { e.String("next", next) })
-		}
+	if next := r.signOffURL(t.SignOn); next != "" {
+		return r.object(func(e *view.Encoder) { e.String("next", next) })
 	}
 	return r.done()
 }

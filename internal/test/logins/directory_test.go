@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -79,6 +80,25 @@ func TestDirectory(t *testing.T) {
 	b.want(b.log("audit"), "audit: done action=queue.created user=bob connection=",
 		`action="PUT /api/parameters/shovel/%2F/s" user=ada peer=127.0.0.1:`)
 	b.keeps("adaada", "bobbob", "eveeve", "mistyped")
+}
+
+// TestLogoutDuringOutage checks that an outage neither ends a session nor keeps its user from ending it.
+func TestLogoutDuringOutage(t *testing.T) {
+	t.Parallel()
+	d := providers.StartDirectory(t)
+	b := start(t, "auth_backends.1 = ldap\nauth_backends.2 = internal\n"+d.Settings()+queries)
+	stays, leaves, copied := browser(t), browser(t), browser(t)
+	b.want(b.call(stays, password("ada", "adaada"), "POST session"), "200")
+	b.want(b.call(leaves, password("bob", "bobbob"), "POST session"), "200")
+	home, _ := url.Parse(b.url)
+	copied.Jar.SetCookies(home, leaves.Jar.Cookies(home))
+	d.Stop()
+	b.want(b.call(stays, page, "GET whoami"), "503", "The login provider does not answer")
+	b.want(b.call(leaves, page, "DELETE session"), "204")
+	d.Start()
+	b.want(b.call(stays, page, "GET whoami"), `"name":"ada"`)
+	b.want(b.call(copied, page, "GET whoami"), "401")
+	b.want(b.log("audit"), `audit: done action="web logout" user=bob`)
 }
 
 // TestCrowd has many connections of two users log in at once, behind the cache.
