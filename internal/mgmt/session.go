@@ -173,26 +173,27 @@ func (r *request) cookieName(use string, part int) string {
 	return name
 }
 
-// cookieParts returns the parts of a cookie's value.
-func (r *request) cookieParts(use string) (parts []string) {
-	for {
-		c, err := r.Cookie(r.cookieName(use, len(parts)))
-		if err != nil {
-			return parts
+// cookie returns a cookie's value. That ends with the first part that is not full: the browser may still have further
+// parts of an earlier value, because it does not show them when it comes from another site.
+func (r *request) cookie(use string) (value string) {
+	for part := 0; len(value) == part*cookieMax; part++ {
+		if c, err := r.Cookie(r.cookieName(use, part)); err == nil {
+			value += c.Value
 		}
-		parts = append(parts, c.Value)
 	}
+	return value
 }
 
-func (r *request) cookie(use string) string { return strings.Join(r.cookieParts(use), "") }
-
+// setCookie also deletes the further parts that the request has brought.
 func (r *request) setCookie(use, value string, end time.Time, site http.SameSite) {
-	had := len(r.cookieParts(use))
-	for part := 0; part == 0 || value != "" || part < had; part++ {
+	for part, full := 0, true; ; part++ {
 		c := &http.Cookie{Name: r.cookieName(use, part), Value: value[:min(len(value), cookieMax)],
 			Path: r.srv.prefix + "/", Expires: end, HttpOnly: true, SameSite: site,
 			Secure: r.TLS != nil || strings.HasPrefix(r.publicURL(), "https:")}
-		if value = value[len(c.Value):]; c.Value == "" {
+		if !full && len(r.CookiesNamed(c.Name)) == 0 {
+			return
+		}
+		if value, full = value[len(c.Value):], len(c.Value) == cookieMax; c.Value == "" {
 			c.Expires = time.Unix(1, 0)
 		}
 		http.SetCookie(r.out, c)

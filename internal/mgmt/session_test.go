@@ -128,6 +128,7 @@ func misuseCookie(t *testing.T, h *host, cookie string) {
 		{"the cookie, from no page of ours", http.Header{"Cookie": {cookie}}, 401},
 		{"the cookie, from another site",
 			fromPage(cookie, "Origin", "https://evil.example.com", "Sec-Fetch-Site", "cross-site"), 403},
+		{"the cookie, and the rest of a longer one", fromPage(cookie + "; " + name + "-1=rest"), 200},
 		{"a changed cookie", fromPage(name + "=" + string(changed)), 401},
 		{"a part of the cookie", fromPage(cookie[:len(cookie)-4]), 401},
 		{"no token", fromPage(name + "=x"), 401},
