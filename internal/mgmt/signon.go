@@ -202,7 +202,8 @@ func (r *request) openByToken(token string, by signedOn) error {
 	return nil
 }
 
-// refresh replaces a token that is about to end, in t and in the browser. After a failure t keeps the old one.
+// refresh replaces a token that is about to end, in t and in the browser. After a failure the cookie is left
+// alone: another node may have spent the refresh token just now, and have set a better one.
 func (r *request) refresh(t *ticket) {
 	by := &t.SignOn
 	c := r.srv.client(by.Server)
@@ -212,10 +213,6 @@ func (r *request) refresh(t *ticket) {
 	tokens, err := c.Refresh(r.Context(), by.RefreshToken)
 	if err != nil {
 		r.srv.opt.Log.Info("token of a web session not refreshed", "user", t.User, "error", err)
-		if err == oauth.ErrGrant { // further attempts would fail too
-			by.RefreshToken = ""
-			r.keep(t)
-		}
 		return
 	}
 	user, err := r.srv.opt.Users.AdmitToken(tokens.Access, r.address())

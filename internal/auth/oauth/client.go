@@ -20,8 +20,8 @@ import (
 // has several requests on their way, and some providers end the session when a refresh token is used twice.
 const refreshMemory = 10 * time.Second
 
-// ErrGrant means that a code or a refresh token is spent, or has ended. RFC 6749, 5.2.
-var ErrGrant = errors.New("the token endpoint answers with error 'invalid_grant'")
+// errGrant means that a code or a refresh token is spent, or has ended. RFC 6749, 5.2.
+var errGrant = errors.New("the token endpoint answers with error 'invalid_grant'")
 
 // A Client gets tokens for the users of the web pages, by the authorization code flow with PKCE: RFC 6749, 4.1, and RFC
 // 7636. Any goroutine may use it. Its errors contain no secrets.
@@ -33,7 +33,13 @@ type Client struct {
 	mu        sync.Mutex // guards the fields below
 	metadata  metadata
 	fetched   time.Time
-	refreshed map[string]Tokens // by the refresh token
+	refreshed map[string]grant // by the refresh token
+}
+
+// A grant is the final answer to a refresh: tokens, or errGrant.
+type grant struct {
+	tokens Tokens
+	err    error
 }
 
 // Tokens are a provider's answer. Refresh and ID may be empty.
@@ -43,7 +49,7 @@ type Tokens struct{ Access, Refresh, ID string }
 func (b *Backend) Client(c config.SignOnClient) *Client {
 	for _, s := range b.servers {
 		if s.ID == c.Server.ID {
-			return &Client{SignOnClient: c, issuer: s.issuer, refreshed: map[string]Tokens{}}
+			return &Client{SignOnClient: c, issuer: s.issuer, refreshed: map[string]grant{}}
 		}
 	}
 	panic("oauth: no resource server " + c.Server.ID)
@@ -140,25 +146,25 @@ func (c *Client) Refresh(ctx context.Context, refreshToken string) (Tokens, erro
 	}
 	got, err, _ := c.requests.Do("refresh "+refreshToken, func() (any, error) {
 		c.mu.Lock()
-		t, known := c.refreshed[refreshToken]
+		g, known := c.refreshed[refreshToken]
 		c.mu.Unlock()
 		if known {
-			return t, nil
+			return g.tokens, g.err
 		}
 		ctx := context.WithValue(context.WithoutCancel(ctx), oauth2.HTTPClient, c.issuer.client)
 		t, err := tokens(c.flow(m, "").TokenSource(ctx, &oauth2.Token{RefreshToken: refreshToken}).Token())
-		if err == nil {
-			c.remember(refreshToken, t)
+		if err == nil || err == errGrant {
+			c.remember(refreshToken, grant{t, err})
 		}
 		return t, err
 	})
 	return got.(Tokens), err
 }
 
-func (c *Client) remember(refreshToken string, t Tokens) {
+func (c *Client) remember(refreshToken string, g grant) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.refreshed[refreshToken] = t
+	c.refreshed[refreshToken] = g
 	time.AfterFunc(refreshMemory, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -169,7 +175,7 @@ func (c *Client) remember(refreshToken string, t Tokens) {
 func tokens(t *oauth2.Token, err error) (Tokens, error) {
 	if refused := new(oauth2.RetrieveError); errors.As(err, &refused) { // its text may repeat the request
 		if refused.ErrorCode == "invalid_grant" {
-			return Tokens{}, ErrGrant
+			return Tokens{}, errGrant
 		}
 		return Tokens{}, fmt.Errorf("the token endpoint answers with status %d, error %s",
 			refused.Response.StatusCode, quoted(refused.ErrorCode))

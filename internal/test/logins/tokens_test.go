@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -223,6 +224,28 @@ func TestSignOn(t *testing.T) {
 	b.want(answer.Request.URL.RawQuery, "refused=attempt")
 	b.want(b.log("audit"), `action="web login" user=ada`)
 	b.keeps("unlogged")
+}
+
+// TestRefreshRefused checks that a failed refresh leaves the cookie alone, which another node may just have renewed.
+func TestRefreshRefused(t *testing.T) {
+	t.Parallel()
+	i := providers.StartIssuer(t)
+	b := start(t, tokensFirst+i.Settings()+signOn)
+	home, _ := url.Parse(b.url)
+	for said, next := range map[string]providers.Claims{
+		"token of a web session not refreshed user=ada":     nil,
+		"refreshed token of a web session refused user=ada": {"aud": "account"},
+	} {
+		c := browser(t)
+		i.SetUser(providers.Claims{"sub": "ada", "scope": "warren.tag:management"}, 14*time.Second)
+		b.until("/#/queues", func() string { return b.visit(c, b.url+"/oauth/begin?server=warren&place=/queues") })
+		before := fmt.Sprint(c.Jar.Cookies(home))
+		i.SetUser(next, time.Hour)
+		b.call(c, page, "GET whoami")
+		if b.want(b.log("warren"), said); fmt.Sprint(c.Jar.Cookies(home)) != before {
+			t.Errorf("%s: the cookie was replaced", said)
+		}
+	}
 }
 
 func TestProviderBeginsSignOn(t *testing.T) {
