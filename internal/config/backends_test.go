@@ -149,6 +149,23 @@ auth_oauth2.oauth_providers.two.algorithms.1 = RS256
 	}
 }
 
+// TestServerWithoutClient checks that a resource server for applications leaves the others their single sign-on.
+func TestServerWithoutClient(t *testing.T) {
+	c, said := loadBoth(t, `auth_backends.1 = oauth2
+auth_oauth2.issuer = https://id.test
+auth_oauth2.resource_servers.1.id = apps
+auth_oauth2.resource_servers.2.id = ui
+management.oauth_enabled = true
+management.oauth_resource_servers.ui.oauth_client_id = pages
+`, "")
+	if !strings.Contains(said, `off for resource server "apps", because it needs management.oauth_client_id`) {
+		t.Fatal(said)
+	}
+	if all := c.SignOnClients(); len(all) != 1 || all[0].ID != "pages" {
+		t.Errorf("the clients are %+v", all)
+	}
+}
+
 func TestPasswordInURLIsMasked(t *testing.T) {
 	c, _ := loadBoth(t, "auth_http.user_path = https://broker:unlogged@auth.test/user", "")
 	for _, v := range c.Values() {

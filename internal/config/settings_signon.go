@@ -33,9 +33,32 @@ type SignOnClient struct {
 	disabled      bool
 }
 
-// SignOnClients returns the clients with which users can sign on, one for each resource server that is not disabled.
-// They inherit the settings that they lack from those directly below management.
+// lacks returns the setting without which the client cannot work, "" if it has all.
+func (c *SignOnClient) lacks() string {
+	p := c.Server.Provider
+	endpoints := c.MetadataURL != "" || p.AuthorizationURL != "" && p.TokenURL != ""
+	switch {
+	case c.ID == "" && !c.ByProvider:
+		return "management.oauth_client_id"
+	case c.ProviderURL == "" && (c.ByProvider || !endpoints):
+		return "management.oauth_provider_url"
+	}
+	return ""
+}
+
+// SignOnClients returns the clients with which users can sign on; nil if there is none.
 func (c *Config) SignOnClients() (out []SignOnClient) {
+	for _, client := range c.allSignOnClients() {
+		if client.lacks() == "" {
+			out = append(out, client)
+		}
+	}
+	return out
+}
+
+// allSignOnClients returns a client for each resource server that is not disabled. They inherit the settings that they
+// lack from those directly below management.
+func (c *Config) allSignOnClients() (out []SignOnClient) {
 	s := &c.API.SignOn
 	if !s.Enabled {
 		return nil
@@ -132,29 +155,23 @@ func signOnClientSettings(prefix string, of func(c *Config, name string) *SignOn
 	}
 }
 
-// checkSignOn turns single sign-on off if it cannot work, as RabbitMQ does.
+// checkSignOn warns of the clients that cannot work. As in RabbitMQ these are left out, and the others remain.
 func (l *loader) checkSignOn() {
 	api, tokens := &l.c.API, l.c.Backends.Uses(BackendOAuth)
 	if len(l.faults) > 0 {
 		return
 	}
-	lacks := ""
-	if api.SignOn.Enabled && !tokens {
-		lacks = "oauth2 among auth_backends"
-	}
-	for _, c := range l.c.SignOnClients() {
-		p := c.Server.Provider
-		endpoints := c.MetadataURL != "" || p.AuthorizationURL != "" && p.TokenURL != ""
-		if c.ID == "" && !c.ByProvider {
-			lacks = fmt.Sprintf("management.oauth_client_id for resource server %q", c.Server.ID)
-		} else if c.ProviderURL == "" && (c.ByProvider || !endpoints) {
-			lacks = fmt.Sprintf("management.oauth_provider_url for resource server %q", c.Server.ID)
-		}
-	}
+	where := l.where("management.oauth_enabled")
 	api.NoPasswords = api.NoPasswords || api.SignOn.Enabled && api.SignOn.onlyTokens
-	if lacks != "" {
+	if api.SignOn.Enabled && !tokens {
 		api.SignOn.Enabled = false
-		l.warn(l.where("management.oauth_enabled"), "single sign-on is off, because it needs "+lacks, false)
+		l.warn(where, "single sign-on is off, because it needs oauth2 among auth_backends", false)
+	}
+	for _, c := range l.c.allSignOnClients() {
+		if lacks := c.lacks(); lacks != "" {
+			l.warn(where, fmt.Sprintf("single sign-on is off for resource server %q, because it needs %s",
+				c.Server.ID, lacks), false)
+		}
 	}
 	if api.NoPasswords && !tokens {
 		l.warn("management", "only mqctl on this machine can use the API: it takes no passwords, "+
