@@ -44,6 +44,8 @@ func TestChain(t *testing.T) {
 		{"auth_cache.cached_backend = cache", "", "", "the cache cannot be behind itself"},
 		{"", "{rabbit, [{auth_backends, [{internal, [internal, http]}]}]}", "", "only one back end can decide"},
 		{"auth_ldap.queries.vhost_acces = {constant, false}", "", "", "did you mean auth_ldap.queries.vhost_access?"},
+		{"", "{rabbitmq_auth_backend_ldap, [{vhost_acces_query, {constant, false}}]}", "", "unknown query"},
+		{"", `{rabbitmq_auth_backend_ldap, [{other_bind, {encrypted, <<"AAAA">>}}]}`, "", "encrypted"},
 		{"auth_ldap.queries.tags = '''\n[]\n'''\nauth_ldap.port = x", "", "", "a.conf:4: auth_ldap.port"},
 		{"auth_ldap.queries.tags = '''\n[]", "", "", "a.conf:1: the value begins with ''' and has no end"},
 		{"", "{rabbitmq_auth_backend_ldap, [{vhost_access_query, {ingroup, \"a\"}}]}", "", "is not a query"},
@@ -166,11 +168,18 @@ management.oauth_resource_servers.ui.oauth_client_id = pages
 	}
 }
 
-func TestPasswordInURLIsMasked(t *testing.T) {
-	c, _ := loadBoth(t, "auth_http.user_path = https://broker:unlogged@auth.test/user", "")
-	for _, v := range c.Values() {
-		if v.Key == "auth_http.user_path" && v.Value != "https://broker:xxxxx@auth.test/user" {
-			t.Errorf("%s is shown as %s", v.Key, v.Value)
+func TestSecretsInURLsAreMasked(t *testing.T) {
+	for url, want := range map[string]string{
+		"https://auth.test/user":                 "https://auth.test/user",
+		"https://broker:unlogged@auth.test/user": "https://broker:xxxxx@auth.test/user",
+		"https://unlogged@auth.test/user":        "https://xxxxx@auth.test/user",
+		"https://auth.test/user?key=unlogged":    "https://auth.test/user?xxxxx",
+	} {
+		c, _ := loadBoth(t, "auth_http.user_path = "+url, "")
+		for _, v := range c.Values() {
+			if v.Key == "auth_http.user_path" && v.Value != want {
+				t.Errorf("%s is shown as %s", url, v.Value)
+			}
 		}
 	}
 }

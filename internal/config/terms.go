@@ -237,6 +237,8 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 		if s, _ := l.find(key); s == nil {
 			if why := why(key); why != "" {
 				l.ignore(where, path, why)
+			} else if strings.HasPrefix(key, "auth_ldap.") && strings.Contains(key, "quer") {
+				l.fault(where, fmt.Errorf("unknown query %s", path)) // the query's default would allow everything
 			} else {
 				l.warn(where, "unknown setting "+path+" is ignored", false)
 			}

@@ -29,7 +29,8 @@ func (t *terms) addBackend(path string, v erlang.Term) bool {
 		t.addLink(key, v)
 	case strings.HasPrefix(key, "auth_ldap.queries."):
 		t.line(key, v.String())
-	case (key == "auth_ldap.other_bind" || key == "auth_ldap.dn_lookup_bind") && len(v.Items) == 2:
+	case (key == "auth_ldap.other_bind" || key == "auth_ldap.dn_lookup_bind") && len(v.Items) == 2 &&
+		v.Items[0].Kind != erlang.Atom: // not {encrypted, …}
 		t.addPlain(path+".user_dn", v.Items[0])
 		t.addPlain(path+".password", v.Items[1])
 	case oauth && strings.HasSuffix(key, ".scope_aliases") && v.Kind == erlang.Map:

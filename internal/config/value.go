@@ -32,11 +32,24 @@ func (v Value) masked() Value {
 	case v.written != "": // variables may contain secrets
 		v.Value = v.written
 	default:
-		if u, err := url.Parse(v.Value); err == nil && u.User != nil { // such as that of an HTTP service with a login
-			v.Value = u.Redacted()
-		}
+		v.Value = maskedURL(v.Value)
 	}
 	return v
+}
+
+// maskedURL hides the parts of a URL in which a service may take its key: the login and the query.
+func maskedURL(text string) string {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" || u.User == nil && u.RawQuery == "" {
+		return text
+	}
+	if _, hasPassword := u.User.Password(); u.User != nil && !hasPassword {
+		u.User = url.User("xxxxx")
+	}
+	if u.RawQuery != "" {
+		u.RawQuery = "xxxxx"
+	}
+	return u.Redacted()
 }
 
 // Reload reads the sources again. In next, live settings have their new values and all others those of c. changed lists
