@@ -58,8 +58,11 @@ type AuthHTTP struct {
 }
 
 // Uses reports whether the chain has the named back end, directly or behind the cache.
-func (b *Backends) Uses(name string) bool {
-	return b.Decides(name) || slices.ContainsFunc(b.Chain, func(l Link) bool {
+func (b *Backends) Uses(name string) bool { return b.Authenticates(name) || b.Decides(name) }
+
+// Authenticates reports whether the chain has the named back end for credentials.
+func (b *Backends) Authenticates(name string) bool {
+	return slices.ContainsFunc(b.Chain, func(l Link) bool {
 		return l.Authn == name || l.Authn == BackendCache && b.Cache.Of.Authn == name
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rsa"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"net"
@@ -34,6 +35,7 @@ const (
 type inspection struct {
 	node     string
 	cfg      *config.Config
+	soon     time.Duration // a certificate that ends within this time is a finding
 	findings []finding
 }
 
@@ -48,12 +50,12 @@ func (r *request) checkSecurity() error {
 		return badRequest("days must be a whole number from 0 to 65535")
 	}
 	opt := &r.srv.opt
-	in := inspection{cfg: opt.Host.Settings()}
-	if !r.near {
+	in := inspection{cfg: opt.Host.Settings(), soon: time.Duration(days) * 24 * time.Hour}
+	if !r.near && in.cfg.Backends.Authenticates(config.BackendInternal) { // else these passwords open nothing
 		in.users(opt.Users)
 	}
 	in.node = opt.Node
-	in.listeners(opt.Host.Listeners(), time.Duration(days)*24*time.Hour)
+	in.listeners(opt.Host.Listeners())
 	in.ciphers()
 	in.nodes(r.otherNodes())
 	in.backends()
@@ -86,9 +88,6 @@ func (r *request) checkSecurity() error {
 
 func (in *inspection) users(users *auth.Store) {
 	for _, u := range users.Users() {
-		if _, counts := users.Trusted(u.Name); !counts {
-			return // the chain has no use for these passwords
-		}
 		guessable := u.HasPassword(u.Name) || u.HasPassword("guest")
 		switch {
 		case guessable && slices.Contains(users.LoopbackUsers(), u.Name):
@@ -104,14 +103,14 @@ func (in *inspection) users(users *auth.Store) {
 	}
 }
 
-func (in *inspection) listeners(all []Listener, soon time.Duration) {
+func (in *inspection) listeners(all []Listener) {
 	for _, l := range all {
 		tcp, ok := l.Addr.(*net.TCPAddr)
 		name := fmt.Sprintf("the %s listener at %s", l.Protocol, l.Addr)
 		switch {
-		case !ok || l.Protocol == "clustering":
+		case !ok:
 		case l.Certificates != nil:
-			in.certificates(name, l, soon)
+			in.certificates(name, l.Certificates)
 		case tcp.IP.IsLoopback():
 		case strings.Contains(l.Protocol, "prometheus"):
 			in.add(notice, "listener", "bind it to an internal address",
@@ -127,14 +126,15 @@ func (in *inspection) listeners(all []Listener, soon time.Duration) {
 	}
 }
 
-func (in *inspection) certificates(listener string, l Listener, soon time.Duration) {
-	for _, c := range l.Certificates {
-		const renew = "replace the files, and run 'mqctl reload'"
-		name, day := fmt.Sprintf("the certificate '%s' of %s", c.Subject,
-			listener), c.NotAfter.UTC().Format(time.DateOnly)
+// certificates inspects a chain. owner names the one that shows it.
+func (in *inspection) certificates(owner string, chain []*x509.Certificate) {
+	const renew = "replace the files, and run 'mqctl reload'"
+	for _, c := range chain {
+		name := fmt.Sprintf("the certificate '%s' of %s", c.Subject, owner)
+		day := c.NotAfter.UTC().Format(time.DateOnly)
 		if left := time.Until(c.NotAfter); left <= 0 {
 			in.add(warning, "certificate", renew, "%s expired on %s", name, day)
-		} else if left < soon {
+		} else if left < in.soon {
 			in.add(warning, "certificate", renew, "%s expires on %s", name, day)
 		}
 		if key, ok := c.PublicKey.(*rsa.PublicKey); ok && key.N.BitLen() < 2048 {
@@ -147,12 +147,15 @@ func (in *inspection) ciphers() {
 	for _, o := range []struct {
 		prefix string
 		config.TLS
-	}{{"ssl_options", in.cfg.TLS}, {"management.ssl", in.cfg.Management.TLS}, {"prometheus.ssl",
-		in.cfg.Prometheus.TLS}} {
+	}{
+		{"ssl_options", in.cfg.TLS},
+		{"management.ssl", in.cfg.Management.TLS},
+		{"prometheus.ssl", in.cfg.Prometheus.TLS},
+	} {
 		for _, id := range o.Ciphers {
 			name := tls.CipherSuiteName(id)
-			if o.MinVersion < tls.VersionTLS13 && (strings.Contains(name, "_CBC_") || strings.HasPrefix(name,
-				"TLS_RSA_")) {
+			weak := strings.Contains(name, "_CBC_") || strings.HasPrefix(name, "TLS_RSA_")
+			if weak && o.MinVersion < tls.VersionTLS13 {
 				in.add(warning, "cipher", "keep only suites with GCM or CHACHA20", "%s.ciphers has the weak %s",
 					o.prefix, name)
 			}
@@ -168,6 +171,14 @@ func (in *inspection) nodes(others []ClusterNode) {
 	if c.TLS == config.ClusterPlain {
 		in.add(warning, "cluster", "remove warren.cluster_tls = none", "the traffic to other nodes is not encrypted")
 		return
+	}
+	if c.TLS == config.ClusterFileTLS {
+		if own, err := in.cfg.TLS.Open(); err != nil {
+			in.add(warning, "certificate", "mend the files of ssl_options",
+				"the next start has no certificate for the links to other nodes: %v", err)
+		} else {
+			in.certificates("the links to other nodes", []*x509.Certificate{own.Certificates[0].Leaf})
+		}
 	}
 	for _, n := range others {
 		if n.Plain {

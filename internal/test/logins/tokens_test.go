@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/cookiejar"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -261,6 +262,13 @@ func TestProviderBeginsSignOn(t *testing.T) {
 	b.connect("guest", "guest")
 }
 
+// allowAll returns the URL of an HTTP service that refuses nothing.
+func allowAll(t *testing.T) string {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "allow") }))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
 func TestSecurity(t *testing.T) {
 	t.Parallel()
 	b := start(t, `auth_backends.1 = internal
@@ -290,6 +298,18 @@ auth_oauth2.verify_aud = false
 	if n := strings.Count(got, `"warning"`); n != 11 {
 		t.Errorf("%d warnings, want 11: %s", n, got)
 	}
+
+	split := start(t, `auth_backends.1.authn = internal
+auth_backends.1.authz = http
+auth_http.user_path = `+allowAll(t)+`
+auth_http.ssl_options.sni = disable
+log.audit.level = error
+`)
+	split.want(split.call(nil, guest, `PUT users/old {"password_hash":"c2FsdNx76ggKI4dTMW+A9Ya+WjY=","tags":"",`+
+		`"hashing_algorithm":"rabbit_password_hashing_md5"}`), "201")
+	split.want(split.call(nil, guest, "GET warren/security"), "user 'guest' has a well-known password, for logins from",
+		"user 'old' is hashed with MD5", "accepts a certificate for any name", "turns the audit log off")
+
 	closed := start(t, "default_user = admin\ndefault_pass = not well known\n")
 	closed.want(closed.call(nil, password("admin", "not well known"), "GET warren/security"), "200 []")
 }
