@@ -170,9 +170,11 @@ func (n *Node) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err = n.certificates.open(cfg); err != nil {
+	useCertificates, err := n.certificates.read(cfg)
+	if err != nil {
 		return err
 	}
+	useCertificates()
 	if n.users, err = openUsers(cfg, n.log.With("category", "connection")); err != nil {
 		return err
 	}

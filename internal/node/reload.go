@@ -15,8 +15,9 @@ func (n *Node) Reload() error {
 	defer n.change.Unlock()
 	was := n.now.Load()
 	next, changed, warnings, err := was.Reload()
+	var useCertificates func()
 	if err == nil {
-		err = n.certificates.open(next)
+		useCertificates, err = n.certificates.read(next)
 	}
 	if err == nil {
 		err = n.setClusterKeys(next)
@@ -25,6 +26,7 @@ func (n *Node) Reload() error {
 		n.log.Error("settings not reloaded", "error", err)
 		return err
 	}
+	useCertificates()
 	LogWarnings(n.log, warnings)
 	n.now.Store(next)
 	n.logs.Configure(next.Log)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
 // certify writes a certificate of name and its key to file.
@@ -128,4 +129,33 @@ func TestReload(t *testing.T) {
 	c, _, err := dial("guest:new")
 	must(t, err)
 	must(t, c.Close())
+}
+
+// A reload that fails for the cluster's secret keeps the old certificate too.
+func TestReloadWithBadSecret(t *testing.T) {
+	dir := t.TempDir()
+	conf, cert := filepath.Join(dir, "warren.conf"), filepath.Join(dir, "server.pem")
+	text := strings.NewReplacer("DIR", dir, "NODE", freeport.Addr()).Replace(`
+		warren.data_dir = DIR/data
+		warren.cluster_listen = NODE
+		warren.cluster_secret = a secret of the tests alone
+		management.tcp.port = none
+		prometheus.tcp.port = none
+		warren.health.port = none
+		listeners.tcp = none
+		listeners.ssl.test = 127.0.0.1:0
+		ssl_options.certfile = DIR/server.pem
+		ssl_options.keyfile = DIR/server.pem
+		`)
+	certify(t, cert, "first")
+	must(t, os.WriteFile(conf, []byte(text), 0o600))
+	cfg, _, err := config.Sources{Files: []string{conf}}.Load()
+	must(t, err)
+	n := start(t, cfg)
+	certify(t, cert, "second")
+	must(t, os.WriteFile(conf, []byte(text+"warren.cluster_other_secret = short"), 0o600))
+	err = n.Reload()
+	if name := n.certificates.clients.chain()[0].Subject.CommonName; err == nil || name != "first" {
+		t.Errorf("the reload says %v, and the certificate is %s", err, name)
+	}
 }

@@ -22,8 +22,8 @@ func (c *certificate) config() *tls.Config {
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.now.Load(), nil }}
 }
 
-// open reads the files that the settings name. After an error the current certificates stay in use.
-func (c *certificates) open(cfg *config.Config) error {
+// read reads the files that the settings name. The current certificates stay in use until use is called.
+func (c *certificates) read(cfg *config.Config) (use func(), err error) {
 	uses := []struct {
 		to   *certificate
 		used bool
@@ -37,16 +37,16 @@ func (c *certificates) open(cfg *config.Config) error {
 	}
 	for i := range uses {
 		if u := &uses[i]; u.used {
-			var err error
 			if u.read, err = u.as.Open(); err != nil {
-				return fmt.Errorf("%s: %w", u.name, err)
+				return nil, fmt.Errorf("%s: %w", u.name, err)
 			}
 		}
 	}
-	for _, u := range uses {
-		u.to.now.Store(u.read)
-	}
-	return nil
+	return func() {
+		for _, u := range uses {
+			u.to.now.Store(u.read)
+		}
+	}, nil
 }
 
 // chain returns the certificates that are shown to clients, the node's own first.
