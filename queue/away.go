@@ -469,7 +469,8 @@ func (a *away) publish(ev *Event, out *effects) {
 		out.refuse(ev)
 		return
 	}
-	k := a.sent.add(publish{msg: a.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, role: ev.role})
+	// The event is a repeat if this node began to serve the queue, and ceased before it took the message: see waiting.
+	k := a.sent.add(publish{msg: a.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
 	if a.open {
 		a.put(k, a.sent.at(k))
 	}

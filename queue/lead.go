@@ -139,7 +139,8 @@ func (q *Queue) serve(now int64, st Storage) {
 func (a *away) waiting() (events []Event) {
 	for _, p := range a.sent.list[a.sent.head:] {
 		if p.msg != nil {
-			ev := Event{kind: kindPublish, msg: p.msg, from: p.from, seq: p.seq, role: p.role, again: p.memory != 0}
+			again := p.again || p.memory != 0
+			ev := Event{kind: kindPublish, msg: p.msg, from: p.from, seq: p.seq, role: p.role, again: again}
 			events = append(events, ev)
 		}
 	}

@@ -123,7 +123,7 @@ func (h *transactions) take(now int64, ev *Event, out *effects) {
 	case kind == received:
 		h.checked(now, t, ev.msg)
 		out.answer(ev)
-	case kind == committed && h.inherits(st): // ev.again is lost if the queue moves on before it takes the repeat
+	case kind == committed && h.inherits(st):
 		out.answer(ev)
 	case kind == committed && ev.again && t.verdict == commits: // it was either late, or has left the log already
 		out.refuse(ev)
