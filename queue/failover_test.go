@@ -194,7 +194,7 @@ func (f *failover) lead() {
 // serve makes the leader serve the queue.
 func (f *failover) serve() {
 	lease, st := new(atomic.Bool), f.log.again()
-	lease.Store(true)
+	lease.Store(f.pick(3) > 0) // a leader may begin without a lease, or while it hands over
 	st.Mode = func() Mode {
 		if !lease.Load() {
 			return Paused
