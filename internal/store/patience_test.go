@@ -194,6 +194,8 @@ func TestCommitDelay(t *testing.T) {
 						}
 					}()
 					time.Sleep(tt.gap)
+					// A commit may be due at this instant, and a message that arrives while it gathers gets another.
+					synctest.Wait()
 				}
 				r.events.durable(100)
 				if n := r.st.Stats().Syncs - before; n+1 < tt.syncs || n > tt.syncs+1 {
