@@ -262,6 +262,18 @@ func TestPermitAfterOutage(t *testing.T) {
 	})
 }
 
+func TestKeyIsWithdrawn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := withChain(t, "http", false)
+		s := p.session(t, "http")
+		must(t, s.CheckKey(Write, "/", "x", "k"))
+		p.http.check.Store(uint32(Denied))
+		if time.Sleep(maxAge); s.mayTopic(Write, "/", "x", "k") {
+			t.Error("the last key's permit does not age")
+		}
+	})
+}
+
 // TestPermitsAreDistinct checks that a permit answers only its own question.
 func TestPermitsAreDistinct(t *testing.T) {
 	p := withChain(t, "http", false)
@@ -273,6 +285,7 @@ func TestPermitsAreDistinct(t *testing.T) {
 	for i, err := range []error{
 		s.Check(Read, Exchange, "/", "x"), s.Check(Write, Queue, "/", "x"), s.Check(Write, Exchange, "v", "x"),
 		s.Check(Write, Exchange, "/", "y"), s.CheckKey(Write, "/", "x", ""), s.CheckKey(Read, "/", "x", "k"),
+		s.CheckKey(Write, "v", "x", "k"), s.CheckKey(Write, "/", "y", "k"),
 	} {
 		if err == nil {
 			t.Errorf("question %d is allowed by another one's permit", i)

@@ -32,8 +32,9 @@ type permits struct {
 	id       *identity
 	tags     string
 
-	all  map[Question]*permit
-	last *permit // of a queue or exchange: a publisher asks the same again and again
+	all map[Question]*permit
+	// The last ones for a queue or exchange, and for a topic's key: a publisher asks the same again and again.
+	last, lastKey *permit
 }
 
 func newPermits(b *backends, id *identity) *permits {
@@ -48,6 +49,16 @@ func (ps *permits) repeats(op Operation, kind Kind, vhost, name string) bool {
 	}
 	q := &p.question
 	return q.Op == op && q.Name == name && q.Kind == kind && q.Vhost == vhost && !p.due.Load()
+}
+
+// repeatsKey does the same for a key of a topic exchange.
+func (ps *permits) repeatsKey(op Operation, vhost, exchange, key string) bool {
+	p := ps.lastKey
+	if p == nil {
+		return false
+	}
+	q := &p.question
+	return q.Key == key && q.Op == op && q.Name == exchange && q.Vhost == vhost && !p.due.Load()
 }
 
 // check answers q, and asks the back end if necessary. The reason is empty if a permit has answered.
@@ -65,7 +76,9 @@ func (ps *permits) check(q Question) Verdict {
 		}
 		p = ps.add(q, v)
 	}
-	if q.Kind != Topic {
+	if q.Kind == Topic {
+		ps.lastKey = p
+	} else {
 		ps.last = p
 	}
 	return Verdict{Outcome: Allowed}

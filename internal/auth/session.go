@@ -149,7 +149,8 @@ func (s *Session) Check(op Operation, kind Kind, vhost, name string) error {
 // CheckKey does the same for publishing to (op Write) or binding to (op Read) a topic exchange with the given key. It
 // does not include Check. Other types of exchange have no such permissions.
 func (s *Session) CheckKey(op Operation, vhost, exchange, key string) error {
-	if s.permits == nil && s.own.mayKey(op, vhost, exchange, key) || s.permits != nil && s.permits.id.account.AllKeys {
+	if ps := s.permits; ps == nil && s.own.mayKey(op, vhost, exchange, key) ||
+		ps != nil && (ps.id.account.AllKeys || ps.repeatsKey(op, vhost, exchange, key)) {
 		return nil
 	}
 	return s.decide(Question{Kind: Topic, Op: op, Vhost: vhost, Name: exchange, Key: key})
