@@ -39,23 +39,26 @@ func certify(t *testing.T, file, name string) {
 	must(t, os.WriteFile(file, text, 0o600))
 }
 
+// writeTLSOnly writes the settings of a node with one listener, whose certificate is server.pem beside conf.
+func writeTLSOnly(t *testing.T, conf, more string) {
+	t.Helper()
+	must(t, os.WriteFile(conf, []byte(strings.ReplaceAll(`
+		warren.data_dir = DIR/data
+		management.tcp.port = none
+		prometheus.tcp.port = none
+		warren.health.port = none
+		listeners.tcp = none
+		listeners.ssl.test = 127.0.0.1:0
+		ssl_options.certfile = DIR/server.pem
+		ssl_options.keyfile = DIR/server.pem
+		`, "DIR", filepath.Dir(conf))+more), 0o600))
+}
+
 // A reload changes certificates, levels, limits and users, and no client notices. One that fails changes nothing.
 func TestReload(t *testing.T) {
 	dir := t.TempDir()
 	conf, cert := filepath.Join(dir, "warren.conf"), filepath.Join(dir, "server.pem")
-	write := func(more string) {
-		t.Helper()
-		must(t, os.WriteFile(conf, []byte(strings.ReplaceAll(`
-			warren.data_dir = DIR/data
-			management.tcp.port = none
-			prometheus.tcp.port = none
-			warren.health.port = none
-			listeners.tcp = none
-			listeners.ssl.test = 127.0.0.1:0
-			ssl_options.certfile = DIR/server.pem
-			ssl_options.keyfile = DIR/server.pem
-			`, "DIR", dir)+more), 0o600))
-	}
+	write := func(more string) { writeTLSOnly(t, conf, more) }
 	certify(t, cert, "first")
 	write("")
 	cfg, warnings, err := config.Sources{Files: []string{conf}}.Load()
@@ -135,25 +138,14 @@ func TestReload(t *testing.T) {
 func TestReloadWithBadSecret(t *testing.T) {
 	dir := t.TempDir()
 	conf, cert := filepath.Join(dir, "warren.conf"), filepath.Join(dir, "server.pem")
-	text := strings.NewReplacer("DIR", dir, "NODE", freeport.Addr()).Replace(`
-		warren.data_dir = DIR/data
-		warren.cluster_listen = NODE
-		warren.cluster_secret = a secret of the tests alone
-		management.tcp.port = none
-		prometheus.tcp.port = none
-		warren.health.port = none
-		listeners.tcp = none
-		listeners.ssl.test = 127.0.0.1:0
-		ssl_options.certfile = DIR/server.pem
-		ssl_options.keyfile = DIR/server.pem
-		`)
+	inCluster := "warren.cluster_secret = a secret of the tests alone\nwarren.cluster_listen = " + freeport.Addr()
 	certify(t, cert, "first")
-	must(t, os.WriteFile(conf, []byte(text), 0o600))
+	writeTLSOnly(t, conf, inCluster)
 	cfg, _, err := config.Sources{Files: []string{conf}}.Load()
 	must(t, err)
 	n := start(t, cfg)
 	certify(t, cert, "second")
-	must(t, os.WriteFile(conf, []byte(text+"warren.cluster_other_secret = short"), 0o600))
+	writeTLSOnly(t, conf, inCluster+"\nwarren.cluster_other_secret = short")
 	err = n.Reload()
 	if name := n.certificates.clients.chain()[0].Subject.CommonName; err == nil || name != "first" {
 		t.Errorf("the reload says %v, and the certificate is %s", err, name)
