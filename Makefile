@@ -12,7 +12,7 @@ export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster test race fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance crash soak torture deployments generate lint clean
+.PHONY: help go fetch check build image lock run cluster quick test race fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance crash soak torture deployments generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
@@ -25,10 +25,11 @@ go:
 	@command -v go >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer, and there is no go command in the PATH."; exit 1; }
 	@go env GOVERSION >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer; this is $$(GOTOOLCHAIN=local go version 2>/dev/null || echo unusable)."; exit 1; }
 
-check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod
+check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod, a build for macOS
 	go test -count=1 .
 	go test -count=1 -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
 	go mod tidy -diff
+	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build ./cmd/warren ./cmd/mqctl
 
 # It reads what this version of Go writes. As a program it needs no network, which 'go run' with a version asks each time.
 $(STATICCHECK):
@@ -42,7 +43,7 @@ lint: go $(STATICCHECK) ## gofmt, go vet and staticcheck
 
 build: go ## bin/warren, the broker, bin/mqctl, its command line, and links with RabbitMQ's names for them
 	@mkdir -p bin
-	go build -ldflags "-X main.version=$(VERSION)" -o bin/ ./cmd/warren ./cmd/mqctl
+	CGO_ENABLED=0 go build -ldflags "-X main.version=$(VERSION)" -o bin/ ./cmd/warren ./cmd/mqctl
 	@ln -sf warren bin/rabbitmq-server
 	@for name in rabbitmqctl rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-streams rabbitmq-upgrade rabbitmqadmin; do ln -sf mqctl bin/$$name; done
 
@@ -61,6 +62,10 @@ run: build ## start the broker on port 5672 with its data in ./data
 
 cluster: build ## three nodes on this machine that are one broker, until Ctrl-C; their data are in ./data/cluster
 	@examples/cluster/cluster.sh
+
+quick: GOFLAGS += -ldflags=-w
+quick: go ## the short tests: no race detector, no network, no other language
+	CGO_ENABLED=0 go test -short -vet=off -tags checked -timeout $(TIMEOUT) $(PACKAGES:%=-p %) ./...
 
 # go test starts packages in the order of its arguments. These take longest: begun last, they would end alone.
 LONGEST = ./internal/test/crash ./internal/test/interop ./mirror/replica

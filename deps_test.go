@@ -114,6 +114,7 @@ var drawn = map[string]string{
 	"internal/test/interop":     "amqp",
 	"internal/test/script":      "",
 	"internal/test/leak":        "",
+	"internal/test/long":        "",
 	"internal/test/mutant":      "",
 	"internal/test/freeport":    "",
 	"internal/cluster/kube":     "",

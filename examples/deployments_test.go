@@ -20,6 +20,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var only = flag.String("fault", "",
@@ -179,7 +181,7 @@ func (l *lab) say(format string, args ...any) {
 }
 
 func TestMain(m *testing.M) {
-	flag.Parse()
+	long.SkipIfShort()
 	status := m.Run()
 	os.RemoveAll(binFolder)
 	os.Exit(status)

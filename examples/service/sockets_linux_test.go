@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // familiesVariable limits the brokers started by a test to sockets of these address families.
@@ -21,6 +22,7 @@ func TestMain(m *testing.M) {
 	if names := os.Getenv(familiesVariable); names != "" {
 		restrictAddressFamilies(strings.Fields(names))
 	}
+	long.SkipIfShort()
 	linktest.Main(m)
 }
 

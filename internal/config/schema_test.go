@@ -26,6 +26,9 @@ var refused = regexp.MustCompile(strings.Join([]string{
 // TestTakesWhatRabbitMQTakes checks that Warren accepts the values with which RabbitMQ 3.13.7 starts, except for
 // refused ones.
 func TestTakesWhatRabbitMQTakes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs Erlang")
+	}
 	home, err := filepath.Abs("../../.cache/rabbitmq-" + conformance.Version)
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,9 @@ func findAdmin(t *testing.T) string {
 	if len(found) == 0 {
 		t.Skip(conformance.ErrAbsent)
 	}
+	if testing.Short() {
+		t.Skip("runs Python")
+	}
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip(err)
 	}

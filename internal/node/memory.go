@@ -7,7 +7,6 @@ import (
 	"path"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
@@ -33,15 +32,6 @@ func (n *Node) setLimits(cfg *config.Config) {
 		disk = broker.Limit{Relative: cfg.DiskFreeLimitRelative}
 	}
 	a.SetDiskLimit(disk)
-}
-
-// machineMemory returns the machine's memory in bytes, 0 if it is unknown.
-func machineMemory() int64 {
-	var info syscall.Sysinfo_t
-	if err := syscall.Sysinfo(&info); err != nil {
-		return 0
-	}
-	return int64(info.Totalram) * int64(info.Unit)
 }
 
 // availableMemory returns the smallest of machine and the memory limits of this process's control group and its

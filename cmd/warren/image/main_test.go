@@ -18,6 +18,9 @@ import (
 
 // TestImage builds the image once for all subtests, because the build takes longer than they do.
 func TestImage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("fetches Debian's packages")
+	}
 	for _, program := range []string{helper, "dpkg-deb"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("no image is built here: it is made of Debian's packages, which need %s", program)

@@ -24,6 +24,9 @@ var links = map[string]string{
 // TestPrograms plays the scenarios of testdata. Each is a shell session with the programs under RabbitMQ's names, in a
 // folder with an empty installation: etc, data, log. The last line is the exit status, unless that is 0.
 func TestPrograms(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds and starts the programs")
+	}
 	bin := t.TempDir()
 	build := exec.Command("go", "build", "-o", bin+"/", "../../../cmd/warren", "../../../cmd/mqctl")
 	if out, err := build.CombinedOutput(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // TestMain lets the test's program be the yardstick, as the bench's is.
@@ -13,6 +14,7 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == sendfileName {
 		main()
 	}
+	long.SkipIfShort()
 	m.Run()
 }
 

@@ -74,6 +74,9 @@ func StartRabbitMQStreams(t testing.TB) *Broker {
 
 func startOracle(t testing.TB, stream string) *Broker {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts a RabbitMQ")
+	}
 	b, err := startRabbitMQ(t.TempDir(), stream)
 	if errors.Is(err, ErrAbsent) {
 		t.Skip(err)

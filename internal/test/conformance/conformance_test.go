@@ -69,9 +69,6 @@ func rabbitMQ(t *testing.T) Runner {
 
 // TestWarrenFromElsewhere does the same through a cluster node without queues: the other node serves all of them.
 func TestWarrenFromElsewhere(t *testing.T) {
-	if testing.Short() {
-		t.Skip("TestWarren plays the same scripts")
-	}
 	t.Parallel()
 	dir := t.TempDir()
 	addrs := []string{freeport.Addr(), freeport.Addr()}
@@ -188,9 +185,6 @@ func judge(t *testing.T, s *Script, b *Block, d *Difference, golden []string, li
 
 // TestRabbitMQ checks that the golden answers are RabbitMQ's.
 func TestRabbitMQ(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes a minute and a half")
-	}
 	t.Parallel()
 	r, spares := rabbitMQ(t), oracleSpares
 	replace := func() {

@@ -21,10 +21,7 @@ func rounds(t *testing.T) int {
 		}
 		return n
 	}
-	switch {
-	case testing.Short():
-		return 5
-	case raceDetector():
+	if raceDetector() {
 		return 10 // the test is slow
 	}
 	return 20

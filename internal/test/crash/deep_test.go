@@ -18,7 +18,7 @@ const (
 
 // depth returns the number of messages for the tests of deep queues: few with the race detector, which is slow.
 func depth() int {
-	if raceDetector() || testing.Short() {
+	if raceDetector() {
 		return deep / 10
 	}
 	return deep

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/socket"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/hosts"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 const (
@@ -85,6 +86,7 @@ var build = sync.OnceValues(func() (string, error) {
 })
 
 func TestMain(m *testing.M) {
+	long.SkipIfShort()
 	status := m.Run()
 	if bin, err := build(); err == nil {
 		os.RemoveAll(filepath.Dir(bin))

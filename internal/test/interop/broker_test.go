@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 const (
@@ -56,6 +57,7 @@ func startAt(t *testing.T, bin, data, addr string, settings ...string) (kill fun
 var binFolder string
 
 func TestMain(m *testing.M) {
+	long.SkipIfShort()
 	m.Run()
 	os.RemoveAll(binFolder)
 }

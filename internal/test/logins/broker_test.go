@@ -22,10 +22,14 @@ import (
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/providers"
 )
 
-func TestMain(m *testing.M) { leak.Main(m) }
+func TestMain(m *testing.M) {
+	long.SkipIfShort()
+	leak.Main(m)
+}
 
 // A broker is a node whose whole log is in files.
 type broker struct {

@@ -54,6 +54,9 @@ func Certificate(name string) string {
 // StartDirectory starts slapd, or skips the test unless that is installed as on Debian.
 func StartDirectory(t testing.TB) *Directory {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts slapd")
+	}
 	if _, err := os.Stat("/usr/sbin/slapd"); err != nil || runtime.GOOS != "linux" {
 		t.Skip("there is no slapd here")
 	}

@@ -124,7 +124,7 @@ func TestClientNeverReads(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "confirms" && name != "versions" {
-				long(t)
+				onlyFull(t)
 			}
 			s := newScene(t)
 			p := s.open()
@@ -161,7 +161,7 @@ func TestPublisherFloodsDuringAlarm(t *testing.T) {
 
 // The references have 50 MB together. A stream forgets the oldest ones.
 func TestReferencesWithoutEnd(t *testing.T) {
-	long(t)
+	onlyFull(t)
 	s := newScene(t)
 	p := s.open()
 	for round := range 200 {

@@ -15,18 +15,22 @@ import (
 	"github.com/warrenmq/warren/internal/test/conformance"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var full = flag.Bool("full", false, "also run the tests that take long: RabbitMQ, a cluster, and larger floods")
 
-// long skips a test unless -full is set.
-func long(t testing.TB) {
+// onlyFull skips a test unless -full is set.
+func onlyFull(t testing.TB) {
 	if !*full {
 		t.Skip("make conformance runs this test")
 	}
 }
 
-func TestMain(m *testing.M) { leak.Main(m) }
+func TestMain(m *testing.M) {
+	long.SkipIfShort()
+	leak.Main(m)
+}
 
 // A broker is a Warren or a RabbitMQ.
 type broker struct {

@@ -27,7 +27,7 @@ func TestWarren(t *testing.T) {
 		all.Go(func() {
 			t.Run(filepath.Base(file), func(t *testing.T) {
 				if marked(file, "slow") {
-					long(t)
+					onlyFull(t)
 				}
 				startWarren(t, settings...).playFile(t, file)
 			})
@@ -37,7 +37,7 @@ func TestWarren(t *testing.T) {
 
 // TestWarrenFromElsewhere plays the scripts to a node of a cluster that forwards publishes and fetches chunks.
 func TestWarrenFromElsewhere(t *testing.T) {
-	long(t)
+	onlyFull(t)
 	t.Parallel()
 	b := startWitness(t, settings...)
 	for _, file := range must(filepath.Glob(scripts)) {
@@ -47,7 +47,7 @@ func TestWarrenFromElsewhere(t *testing.T) {
 
 // TestRabbitMQ checks that the results in the scripts are RabbitMQ's.
 func TestRabbitMQ(t *testing.T) {
-	long(t)
+	onlyFull(t)
 	t.Parallel()
 	b := startRabbitMQ(t)
 	for _, file := range must(filepath.Glob(scripts)) {

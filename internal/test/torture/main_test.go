@@ -10,6 +10,8 @@ import (
 	"testing"
 	"text/tabwriter"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var (
@@ -82,7 +84,7 @@ func TestFaults(t *testing.T) {
 }
 
 func TestMain(m *testing.M) {
-	flag.Parse()
+	long.SkipIfShort()
 	status := m.Run()
 	os.RemoveAll(binFolder)
 	os.Exit(status)

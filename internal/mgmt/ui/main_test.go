@@ -1,0 +1,12 @@
+package ui_test
+
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
+)
+
+func TestMain(m *testing.M) {
+	long.SkipIfShort()
+	m.Run()
+}

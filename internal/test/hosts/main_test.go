@@ -1,0 +1,12 @@
+package hosts
+
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
+)
+
+func TestMain(m *testing.M) {
+	long.SkipIfShort()
+	m.Run()
+}
