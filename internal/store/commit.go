@@ -296,7 +296,13 @@ func (s *Store) complete() {
 			if o.state == opSettled {
 				elided++
 			}
-			if o.skip || t.err != nil || o.state != opWaiting || q.dropped {
+			if o.skip || t.err != nil || q.dropped {
+				continue
+			}
+			if c.sync {
+				q.tip = tip{o.m.Seq, f.id}
+			}
+			if o.state != opWaiting {
 				continue
 			}
 			q.index.insert(o.m.Seq, f, o.off, o.size, o.head)
@@ -324,7 +330,12 @@ func (s *Store) complete() {
 			q.spilling = true
 			parked = append(parked, &readRequest{q: q})
 		}
+		track := !q.tracked && f != nil && q.tip.file == f.id && q.flush == FlushSync
+		q.tracked = q.tracked || track
 		q.mu.Unlock()
+		if track {
+			s.track(q)
+		}
 		for k := range t.ops {
 			t.ops[k].m.release()
 		}

@@ -21,14 +21,17 @@ type encoder struct {
 	buf []byte // the unwritten bytes
 	at  int64  // file offset of buf
 	err error  // of the first write that failed; nothing is written after it
+
+	synced bool // no record is encoded yet, and the earlier records of f are synced
 }
 
 // encode writes the commit's records to f, from f.end, and sets f.off to their end. It does not sync.
 func (c *commit) encode(f *file) error {
 	f.off = f.end
-	w := encoder{f: f, buf: c.buf[:0], at: f.end}
+	w := encoder{f: f, buf: c.buf[:0], at: f.end, synced: f.synced.Load() == f.end}
 	for _, id := range c.drops {
 		w.buf = appendPairs(w.buf, f.salt, id, typeDrop, nil)
+		w.flagFirst()
 		w.note(&entry{typ: typeDrop, queue: id}, recordHeader)
 	}
 	for i := range c.batches {
@@ -74,6 +77,7 @@ func (w *encoder) message(queue uint64, o *op) {
 	}
 	h.put(b[at:], w.f.salt)
 	w.buf = b
+	w.flagFirst()
 	if large {
 		w.flush(len(b))
 		w.write(m.Body)
@@ -100,8 +104,18 @@ func (w *encoder) pairs(queue uint64, typ uint8, all []Range) {
 	for len(all) > 0 {
 		n := min(len(all), pairsMax)
 		w.buf = appendPairs(w.buf, w.f.salt, queue, typ, all[:n])
+		w.flagFirst()
 		w.note(&entry{typ: typ, queue: queue, pairs: all[:n]}, recordHeader+16*n)
 		all = all[n:]
+	}
+}
+
+// flagFirst is called after each header is encoded. It sets afterSync in the commit's first header, if that is true.
+func (w *encoder) flagFirst() {
+	if w.synced {
+		w.synced = false
+		w.buf[32] |= afterSync
+		stamp(w.buf, w.f.salt)
 	}
 }
 

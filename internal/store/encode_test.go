@@ -62,7 +62,7 @@ func TestLargeCommitIsWrittenInPieces(t *testing.T) {
 			t.Fatalf("message %d is at %d, want %d at %d", e.seq, e.off, o.m.Seq, o.off)
 		}
 		found++
-	}, func(damage) {})
+	})
 	if found != 2000 {
 		t.Errorf("%d messages are found", found)
 	}

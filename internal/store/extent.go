@@ -36,6 +36,7 @@ func (s *Store) look(f *file) (extentState, error) {
 	st := extentState{id: f.id}
 	var live, out runBuilder
 	var q *Queue
+	found := int64(0)
 	err := f.entries(func(e *entry) {
 		if e.typ != typeMessage {
 			return
@@ -47,13 +48,18 @@ func (s *Store) look(f *file) (extentState, error) {
 		}
 		at := uint64(e.off) / recordAlign
 		lives, was, count := q.status(e.seq, f)
-		live.next(at, lives)
+		if live.next(at, lives); lives {
+			found++
+		}
 		out.next(at, was)
 		if lives && count != e.deliveries && e.flags&FlagMark == 0 {
 			st.counts = append(st.counts, Range{at, uint64(count)})
 		}
 	})
 	st.live, st.out = live.end(), out.end()
+	if err == nil && found < f.count.Load() { // the footer and some records are damaged
+		err = errUnreadable
+	}
 	return st, err
 }
 

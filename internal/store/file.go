@@ -21,8 +21,9 @@ type file struct {
 	salt uint64
 	kind uint8
 	size int64 // allocated bytes
-	// bounds is a copy of fileHead.bounds.
+	// bounds and prev are copies of those in fileHead.
 	bounds []bound
+	prev   bound
 
 	// owned by the committer, or by the janitor for an extent; not changed once the file is sealed
 	off    int64 // offset of the next record
@@ -42,6 +43,7 @@ type file struct {
 	active  atomic.Bool  // the committer appends to it
 	touched atomic.Bool  // a message's delivery state has changed, so state is out of date
 	written atomic.Int64 // copy of end for other goroutines
+	synced  atomic.Int64 // end of the records that are known to be durable; 0 while not even the head is
 	live    atomic.Int64 // bytes of live messages' records
 	count   atomic.Int64 // live messages
 	pins    atomic.Int64 // readers and loans that are using the file
@@ -67,6 +69,11 @@ type fileHead struct {
 	// bounds lists earlier segments that were abandoned, each with the end of its valid records. Data beyond that end
 	// was either written again elsewhere, or reported as failed.
 	bounds []bound
+	// prev is the previous segment of the log, with the end of its synced records; zero if there is none. So a missing
+	// or shortened segment is noticed even before a manifest lists it.
+	prev bound
+	// linked is false for a file of an earlier build, whose head has no prev.
+	linked bool
 }
 
 type bound struct{ id, end uint64 }
@@ -75,11 +82,12 @@ type bound struct{ id, end uint64 }
 const boundsMax = 64
 
 // An encoded head consists of the magic, the CRC32C of the remainder, the kind, five numbers, and the bounds preceded
-// by their count.
+// by their count. prev follows at headSize, behind a CRC32C of its own that is seeded with the salt.
 const (
 	headMagic = "WARRENLOG1\r\n\x1a\n\x00\x00"
 	headFixed = 16 + 4 + 4 + 5*8 + 8
 	headSize  = headFixed + 16*boundsMax
+	linkSize  = 4 + 2*8
 )
 
 func (h *fileHead) put(b []byte) {
@@ -94,11 +102,15 @@ func (h *fileHead) put(b []byte) {
 		le.PutUint64(b[headFixed+16*i+8:], x.end)
 	}
 	le.PutUint32(b[16:], crc32.Checksum(b[20:headSize], castagnoli))
+	link := b[headSize:][:linkSize]
+	le.PutUint64(link[4:], h.prev.id)
+	le.PutUint64(link[12:], h.prev.end)
+	le.PutUint32(link, crc32.Update(uint32(h.salt), castagnoli, link[4:]))
 }
 
 func (h *fileHead) parse(b []byte) (ok bool) {
 	le := binary.LittleEndian
-	if len(b) < headSize || string(b[:16]) != headMagic ||
+	if len(b) < headSize+linkSize || string(b[:16]) != headMagic ||
 		le.Uint32(b[16:]) != crc32.Checksum(b[20:headSize], castagnoli) {
 		return false
 	}
@@ -110,6 +122,12 @@ func (h *fileHead) parse(b []byte) (ok bool) {
 	h.footerCRC = uint32(crc)
 	for i := range min(n, boundsMax) {
 		h.bounds = append(h.bounds, bound{le.Uint64(b[headFixed+16*i:]), le.Uint64(b[headFixed+16*i+8:])})
+	}
+	link := b[headSize:][:linkSize]
+	if h.linked = le.Uint32(link) == crc32.Update(uint32(h.salt), castagnoli, link[4:]); h.linked {
+		h.prev = bound{le.Uint64(link[4:]), le.Uint64(link[12:])}
+	} else if !allZero(link) {
+		return false
 	}
 	return h.kind == kindSegment || h.kind == kindExtent
 }
@@ -129,8 +147,8 @@ func readHead(f File) (h fileHead, ok bool, err error) {
 	return h, ok, nil
 }
 
-// claim assigns f the next id. If active is set, it also publishes f as the active segment, and returns the bounds for
-// its head.
+// claim assigns f the next id. If active is set, it also publishes f as the active segment, links it to the
+// previous segment, and returns the bounds for its head.
 func (s *Store) claim(f *file, active bool) (bounds []bound) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,6 +165,12 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 			bounds = append(bounds, bound{f.id, uint64(f.end)})
 		}
 	}
+	for _, prev := range slices.Backward(s.log) {
+		if end := prev.synced.Load(); end > 0 {
+			f.prev = bound{prev.id, uint64(end)}
+			break
+		}
+	}
 	return bounds
 }
 
@@ -154,7 +178,7 @@ func (s *Store) claim(f *file, active bool) (bounds []bound) {
 func (f *file) begin(kind uint8, bounds []bound) error {
 	f.kind, f.salt, f.bounds = kind, rand.Uint64(), bounds
 	f.off, f.end = dataStart, dataStart
-	h := fileHead{kind: kind, id: f.id, salt: f.salt, bounds: bounds}
+	h := fileHead{kind: kind, id: f.id, salt: f.salt, bounds: bounds, prev: f.prev}
 	b := make([]byte, dataStart)
 	h.put(b)
 	h.put(b[blockSize:])
@@ -171,7 +195,7 @@ func (f *file) seal() error {
 	}
 	b := f.footer.b
 	h := fileHead{
-		kind: f.kind, id: f.id, salt: f.salt, bounds: f.bounds,
+		kind: f.kind, id: f.id, salt: f.salt, bounds: f.bounds, prev: f.prev,
 		end: uint64(f.end), footerSize: uint64(len(b)), footerCRC: crc32.Update(uint32(f.salt), castagnoli, b),
 	}
 	if _, err := f.f.WriteAt(b, f.end); err != nil {
@@ -186,6 +210,7 @@ func (f *file) seal() error {
 		return fmt.Errorf("seal %s: %w", f.name, err)
 	}
 	f.sealed = true
+	f.synced.Store(f.end)
 	return nil
 }
 
@@ -219,8 +244,8 @@ func (f *file) entries(yield func(*entry)) error {
 			return eachFooter(b, dataStart, yield)
 		}
 	}
-	sc := scanner{f: f.f, salt: f.salt, limit: f.written.Load()}
-	sc.run(yield, func(damage) {})
+	sc := scanner{f: f.f, salt: f.salt, limit: f.written.Load(), synced: f.written.Load()}
+	sc.run(yield)
 	return sc.err
 }
 
@@ -244,3 +269,5 @@ func (s *Store) newFile(size int64) (*file, error) {
 }
 
 const fileSuffix = ".log"
+
+func allZero(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }

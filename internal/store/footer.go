@@ -18,6 +18,7 @@ type entry struct {
 	flags      uint8
 	deliveries uint32
 	pairs      []Range // borrowed
+	fault      bool    // of a hole: the data had been synced, so it is not a torn write
 }
 
 // settlement returns the entry that a message with origin o implies: a settlement of o, with no record of its own.
@@ -40,6 +41,7 @@ const (
 	withExpiry = 0x20
 	withMeta   = 0x40 // priority and flags follow
 	withCount  = 0x80 // deliveries follow
+	isFault    = 0x40 // for a hole, in place of withMeta
 )
 
 func (f *footer) add(e *entry) {
@@ -54,6 +56,9 @@ func (f *footer) add(e *entry) {
 	}
 	switch e.typ {
 	case typeHole:
+		if e.fault {
+			tag |= isFault
+		}
 	case typeMessage:
 		if tag&sameQueue != 0 && e.seq == f.seq+1 {
 			tag |= nextSeq
@@ -104,7 +109,9 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 			e.queue = c.Uvarint()
 		}
 		switch e.typ {
-		case typeHole, typeDrop:
+		case typeDrop:
+		case typeHole:
+			e.fault = tag&isFault != 0
 		case typeMessage:
 			if tag&nextSeq != 0 {
 				seq++

@@ -12,6 +12,7 @@ func TestFooter(t *testing.T) {
 		{typ: typeMessage, queue: 7, seq: 1, size: 100, head: 20},
 		{typ: typeMessage, queue: 7, seq: 2, size: 101, head: 20, expires: 1_700_000_000_000},
 		{typ: typeHole, queue: 9, size: 48},
+		{typ: typeHole, size: 512, fault: true},
 		{typ: typeSettle, queue: 7, size: 72, pairs: []Range{{1, 1}, {5, 900}}},
 		{typ: typeMessage, queue: 7, seq: 4, size: 41, priority: 9, flags: 3, deliveries: 12},
 		{typ: typeCounts, queue: 1 << 40, size: 56, pairs: []Range{{4, 2}}},
@@ -41,6 +42,9 @@ func TestManifest(t *testing.T) {
 		{id: 3, live: runs, out: runs[:3], counts: []Range{{1024, 2}}},
 		{id: 1 << 40, all: true},
 		{id: 5, live: runs, out: numbers{}},
+	}, checked: 7, closedBy: 1 << 33, files: []bound{{3, 9000}, {8, 8192}}, queues: []queueState{
+		{id: 1, tip: tip{40, 8}, numbered: true, missing: numbers{}},
+		{id: 2, missing: runs},
 	}}
 	var got manifest
 	b := want.encode(nil)

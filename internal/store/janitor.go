@@ -32,6 +32,7 @@ func (s *Store) maintain() error {
 		s.mu.Lock()
 		next := plan{log: slices.Clone(s.log), extents: slices.Clone(s.extents), changed: s.stale}
 		s.mu.Unlock()
+		next.changed = s.checkpointDue.Swap(false) || next.changed
 		// Bury after copying the lists: a segment with a drop record may be freed only when the extents' counts reflect
 		// the drop.
 		if err := s.bury(); err != nil {
@@ -264,14 +265,21 @@ func (p *plan) moved(f *file) bool {
 // snapshot returns the manifest of p.
 func (s *Store) snapshot(p *plan) *manifest {
 	s.mu.Lock()
-	m := &manifest{lastID: s.lastID, logStart: s.lastID + 1}
+	m := &manifest{lastID: s.lastID, logStart: s.lastID + 1, checked: s.checked, closedBy: s.closedBy}
+	log := slices.DeleteFunc(slices.Clone(s.log), p.moved)
 	if f := s.activeAt.Load(); f != nil {
-		m.logStart = f.id
-	}
-	if i := slices.IndexFunc(s.log, func(f *file) bool { return !p.moved(f) }); i >= 0 {
-		m.logStart = s.log[i].id
+		log = append(log, f)
 	}
 	s.mu.Unlock()
+	if len(log) > 0 {
+		m.logStart = log[0].id
+	}
+	m.queues = s.describeQueues(m.logStart)
+	for _, f := range slices.Concat(p.extents, log) {
+		if end := f.synced.Load(); end > 0 {
+			m.files = append(m.files, bound{f.id, uint64(end)})
+		}
+	}
 	for _, f := range p.extents {
 		m.extents = append(m.extents, s.describe(f))
 	}

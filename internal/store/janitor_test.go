@@ -1,7 +1,6 @@
 package store_test
 
 import (
-	"bytes"
 	"encoding/binary"
 	"strings"
 	"sync"
@@ -71,30 +70,25 @@ func TestReusedFileIsMerged(t *testing.T) {
 	})
 }
 
-// hide flips a bit of text, and one of the footer of its file, so that the file does not list the message with that
+// hide flips a bit in the header of the record with text, and one of the footer of its file, so that the file does not list the message with that
 // text. It returns a function that repairs both.
 func (r *rig) hide(text string) (repair func()) {
 	r.Helper()
-	for _, name := range r.disk.Names() {
-		f, err := r.disk.Open(name)
-		if err != nil {
-			r.Fatal(err)
-		}
-		b := make([]byte, r.opt.SegmentSize)
-		n, _ := f.ReadAt(b, 0)
-		f.Close()
-		if at := bytes.Index(b[:n], []byte(text)); at >= 0 && strings.HasSuffix(name, ".log") {
-			footer := binary.LittleEndian.Uint64(b[4096+40:]) // fileHead.end in the second block
-			flip := func() {
-				r.disk.Flip(name, 8*int64(at))
-				r.disk.Flip(name, 8*int64(footer))
-			}
-			flip()
-			return flip
-		}
+	name, at := r.find(text)
+	f, err := r.disk.Open(name)
+	if err != nil {
+		r.Fatal(err)
 	}
-	r.Fatalf("no file has %q", text)
-	return nil
+	var end [8]byte // fileHead.end in the second block
+	if _, err := f.ReadAt(end[:], 4096+40); err != nil {
+		r.Fatal(err)
+	}
+	flip := func() {
+		r.disk.Flip(name, 8*(at-20)) // in the record's header
+		r.disk.Flip(name, 8*int64(binary.LittleEndian.Uint64(end[:])))
+	}
+	flip()
+	return flip
 }
 
 // A damaged file that lists none of its live messages is not freed: they can be read if the fault passes, and a restart

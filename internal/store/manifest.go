@@ -5,19 +5,29 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 
 	"github.com/warrenmq/warren/amqp"
 )
 
 // The manifest records the start of the log, the extents, and the live messages in the extents, whose settlements may
-// have been in segments that are now freed. It is always written completely and in place, alternating between two
-// files: a torn write leaves the previous version intact, and a full disk cannot prevent the write. A file is reused
+// have been in segments that are now freed. It also records what the store should have, so that recovery notices what
+// is missing.
+//
+// The manifest is always written completely and in place, so a full disk cannot prevent the write. It goes to two
+// files, one after the other: a torn write leaves one file intact, and so does damage to one file. A log file is reused
 // only after a manifest without it is on disk.
 type manifest struct {
 	gen      uint64 // incremented with each write
 	lastID   uint64 // highest file id at the time of the write
 	logStart uint64 // segments with a lower id are free
 	extents  []extentState
+
+	// These fields follow the others on disk. The manifests of earlier builds lack them.
+	files    []bound      // segments and extents, each with the end of its synced records
+	queues   []queueState // see Store.tracked
+	checked  uint64       // queues accounts for the holes in all segments up to this id
+	closedBy uint64       // see Store.Sign
 }
 
 // An encoded manifest consists of the magic, the CRC32C of the remainder, the length of the body, the generation, and a
@@ -53,6 +63,17 @@ func (m *manifest) encode(b []byte) []byte {
 			u(c.To)
 		}
 	}
+	u(m.checked)
+	u(m.closedBy)
+	u(uint64(len(m.files)))
+	for _, f := range m.files {
+		u(f.id)
+		u(f.end)
+	}
+	u(uint64(len(m.queues)))
+	for i := range m.queues {
+		b = m.queues[i].append(b)
+	}
 	le := binary.LittleEndian
 	le.PutUint32(b[12:], uint32(len(b)-manifestHead))
 	le.PutUint64(b[16:], m.gen)
@@ -78,6 +99,15 @@ func (m *manifest) decode(b []byte) error {
 	for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
 		m.extents = append(m.extents, decodeExtent(&c))
 	}
+	if len(c.Rest) > 0 {
+		m.checked, m.closedBy = c.Uvarint(), c.Uvarint()
+		for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
+			m.files = append(m.files, bound{c.Uvarint(), c.Uvarint()})
+		}
+		for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
+			m.queues = append(m.queues, decodeQueue(&c))
+		}
+	}
 	if c.Bad {
 		return errManifest
 	}
@@ -98,10 +128,11 @@ func decodeExtent(c *amqp.Cursor) extentState {
 	return x
 }
 
-// manifestFiles are the two files that manifests are written to alternately.
+// manifestFiles are the two files that hold the manifest.
 type manifestFiles struct {
 	files [2]File
-	made  bool // created by this process
+	room  int64 // allocated bytes of the smaller file
+	first int   // the file to write first: the other one has the newest manifest
 	gen   uint64
 	buf   []byte
 }
@@ -111,6 +142,7 @@ var manifestNames = [2]string{"manifest-a", "manifest-b"}
 // open opens or creates both files, and returns the newest valid manifest. found is false if there is none. damaged
 // reports that a file has data, but no valid manifest.
 func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged bool, err error) {
+	mf.room = math.MaxInt64
 	for i, name := range manifestNames {
 		f, err := fs.Open(dir + "/" + name)
 		if err != nil {
@@ -121,13 +153,13 @@ func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged boo
 		if err != nil {
 			return m, false, false, err
 		}
-		mf.made = size == 0
 		if size < manifestRoom {
 			if err := f.Allocate(manifestRoom); err != nil {
 				return m, false, false, fmt.Errorf("preallocate the manifest: %w", err)
 			}
 			size = manifestRoom
 		}
+		mf.room = min(mf.room, size)
 		b := make([]byte, size)
 		if n, err := f.ReadAt(b, 0); n < len(b) {
 			return m, false, false, fmt.Errorf("read the manifest: %w", err)
@@ -138,7 +170,7 @@ func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged boo
 			continue
 		}
 		if !found || x.gen > m.gen {
-			m, found = x, true
+			m, found, mf.first = x, true, 1-i
 		}
 	}
 	mf.gen = m.gen
@@ -147,17 +179,29 @@ func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged boo
 
 // write writes and syncs m as the next generation.
 func (mf *manifestFiles) write(m *manifest) error {
-	m.gen = mf.gen + 1
+	mf.gen++ // also if the write fails, because a part of it may be on disk
+	m.gen = mf.gen
 	mf.buf = m.encode(mf.buf)
-	f := mf.files[m.gen%2]
-	if _, err := f.WriteAt(mf.buf, 0); err != nil {
-		return fmt.Errorf("write the manifest: %w", err)
+	mf.grow()
+	for range mf.files {
+		f := mf.files[mf.first]
+		if _, err := f.WriteAt(mf.buf, 0); err != nil {
+			return fmt.Errorf("write the manifest: %w", err)
+		}
+		if err := f.Sync(); err != nil {
+			return fmt.Errorf("sync the manifest: %w", err)
+		}
+		mf.first = 1 - mf.first
 	}
-	if err := f.Sync(); err != nil {
-		return fmt.Errorf("sync the manifest: %w", err)
-	}
-	mf.gen = m.gen
 	return nil
+}
+
+// grow keeps the files at least twice as large as the manifest, so that it can still grow when the disk is full.
+func (mf *manifestFiles) grow() {
+	size := 4 * int64(len(mf.buf))
+	if 2*mf.room < size && mf.files[0].Allocate(size) == nil && mf.files[1].Allocate(size) == nil {
+		mf.room = size
+	}
 }
 
 func (mf *manifestFiles) close() error {

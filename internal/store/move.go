@@ -15,8 +15,7 @@ type move struct {
 	q    *Queue
 	from *file
 	entry
-	to   uint32 // offset of the copy
-	lost bool   // its record is damaged
+	to uint32 // offset of the copy
 }
 
 // errUnreadable is wrapped by the error of a copy whose source cannot be read.
@@ -26,7 +25,8 @@ var errStopped = errors.New("store: closing")
 
 // copyLive copies the live messages in files to a new extent, sorted by queue and number, and updates the indexes. It
 // returns nil if it finds none. A file that is unreadable, or does not list all its live messages, keeps them and is
-// marked as stuck. The copy is rate-limited unless hurry is set.
+// marked as stuck. A damaged record is copied as it is, because another node may have the message. The copy is
+// rate-limited unless hurry is set.
 func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 	var moves []move
 	total := int64(0)
@@ -143,10 +143,8 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 			m := &moves[i+k]
 			rec := in[m.off-first.off:][:padded(int(m.size))]
 			var h header
-			if !h.parse(rec, m.from.salt) || h.queue != m.q.id || h.seq != m.seq || h.size() != int(m.size) ||
-				crc32.Checksum(rec[recordHeader:m.size], castagnoli) != h.bodyCRC {
-				m.lost = true
-				continue
+			if !h.parse(rec, m.from.salt) || h.queue != m.q.id || h.seq != m.seq || h.size() != int(m.size) {
+				m.restoreHeader(rec)
 			}
 			stamp(rec, to.salt)
 			m.to = uint32(to.off)
@@ -170,33 +168,24 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 	return flush()
 }
 
-// point updates the indexes with the messages' locations in the extent to. Lost messages are removed and reported.
-func (s *Store) point(to *file, moves []move) {
-	lost := map[*Queue]int{}
-	for i := range moves {
-		if m := &moves[i]; m.lost {
-			m.q.lose(m.seq)
-			lost[m.q]++
-		}
+// restoreHeader replaces the damaged header of rec, so that the copy keeps the message's place and size until Rewrite
+// fills it. The body's checksum is wrong on purpose: the lengths of its parts are unknown.
+func (m *move) restoreHeader(rec []byte) {
+	h := header{
+		typ: typeMessage, queue: m.q.id, seq: m.seq, priority: m.priority, flags: m.flags, props: min(m.head, maxProps),
+		body: m.size - recordHeader, bodyCRC: ^crc32.Checksum(rec[recordHeader:m.size], castagnoli),
 	}
+	h.put(rec, 0)
+}
+
+// point updates the indexes with the messages' locations in the extent to.
+func (s *Store) point(to *file, moves []move) {
 	for i := 0; i < len(moves); {
 		n, paged := moves[i].q.point(to, moves[i:])
 		if paged != nil {
 			s.load(moves[i].q, paged)
 		}
 		i += n
-	}
-	for q, n := range lost {
-		s.opt.Damaged(Damage{Queue: q.id, Known: true, Messages: n, File: moves[0].from.name, Err: ErrDamaged})
-	}
-}
-
-// lose removes a message from the index.
-func (q *Queue) lose(seq uint64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if n, _ := q.index.settle(seq, seq); n > 0 {
-		delete(q.counts, seq)
 	}
 }
 

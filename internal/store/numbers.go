@@ -73,3 +73,24 @@ func (ns numbers) without(from, to uint64, gone func(Range)) numbers {
 	}
 	return left
 }
+
+// with returns ns plus the numbers in r.
+func (ns numbers) with(r Range) numbers {
+	var all numbers
+	last, placed := uint64(0), false
+	add := func(r Range) {
+		all = all.appendRun(last, r)
+		last = r.To
+	}
+	for old := range ns.without(r.From, r.To, func(Range) {}).runs() {
+		if !placed && old.From > r.To {
+			add(r)
+			placed = true
+		}
+		add(old)
+	}
+	if !placed {
+		add(r)
+	}
+	return all
+}

@@ -29,7 +29,7 @@ type Options struct {
 	Alarm func(Alarm)
 	// Synced is called with the duration of each sync; it must not block.
 	Synced func(time.Duration)
-	// Damaged is called when live records are found to be lost after Open; it must not block.
+	// Damaged is called when live records are found to be gone after Open; it must not block.
 	Damaged func(Damage)
 }
 

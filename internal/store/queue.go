@@ -31,7 +31,8 @@ type Message struct {
 	// Memory holds the parts; it is nil if they are not reference-counted. Queue.Message takes over one reference, and
 	// releases it when the message is on disk or no longer needs to be written. After Read the caller releases it.
 	Memory Memory
-	// Err is set by Read if the record is unreadable or damaged. The message is lost, and of its data only Seq is set.
+	// Err is set by Read if the record is unreadable or damaged. Of the message's data only Seq is set. The
+	// message stays live until it is settled: see Rewrite.
 	Err error
 }
 
@@ -102,6 +103,7 @@ type Queue struct {
 	counted int               // index.deep as last added to Store.indexBytes
 	counts  map[uint64]uint32 // delivery counts of live messages; an unwritten one has its own in its op
 	found   *found            // results of recovery; nil when all have been collected
+	tip     tip
 
 	flush    Flush
 	outSaid  bool // out is on disk, or in a commit
@@ -110,6 +112,8 @@ type Queue struct {
 	spilling bool // a spill of the index is requested or running
 	expires  bool // some recovered messages have an expiry time
 	chained  bool // see Chain
+	numbered bool // the queue has been chained, in any process: the manifest keeps its highest number
+	tracked  bool // the queue is in Store.tracked
 }
 
 // traffic is the state that a queue needs only while it has data to write, and for a moment afterwards. Store.cool
@@ -145,6 +149,8 @@ type found struct {
 	torn  []uint64 // likewise
 	marks []Mark   // of a replicated queue; kept until Marks is called
 	gap   gap      // of a replicated queue, see Whole
+
+	missing numbers // see Missing; kept until they are settled
 }
 
 // atStart returns q.found for writing, and allocates it if necessary.
@@ -157,7 +163,7 @@ func (q *Queue) atStart() *found {
 
 // asked frees q.found if nothing in it is needed any more. q.mu is held.
 func (q *Queue) asked() {
-	if f := q.found; f != nil && f.timed == nil && f.marks == nil && !f.gap.known {
+	if f := q.found; f != nil && f.timed == nil && f.marks == nil && !f.gap.known && len(f.missing) == 0 {
 		q.found = nil
 	}
 }
@@ -227,6 +233,9 @@ func (q *Queue) Settle(from, to uint64) {
 		n, emptied = q.index.settle(from, to)
 		freed, q.index.freed = q.index.freed, nil
 		q.account()
+	}
+	if q.found != nil && q.settleMissing(from, to) {
+		n++
 	}
 	for i := opFrom(q.inFlight, from); i < len(q.inFlight) && q.inFlight[i].m.Seq <= to; i++ {
 		if o := &q.inFlight[i]; o.state == opWaiting {

@@ -24,6 +24,8 @@ type readRequest struct {
 	// for Lend
 	may     func(*Message) bool
 	copyMax int // bytes of the messages that are not lent
+
+	rewrite func() // for Rewrite, in place of all the above
 }
 
 // readQueue holds the requests that wait for a reader.
@@ -145,6 +147,10 @@ func (s *Store) reader() {
 		req := s.reads.next()
 		if req == nil {
 			return
+		}
+		if req.rewrite != nil {
+			req.rewrite()
+			continue
 		}
 		if req.done == nil {
 			s.spill(req.q, false)

@@ -13,7 +13,7 @@ import (
 //	12  bodyCRC  uint32  CRC32C of the body
 //	16  queue    uint64
 //	24  seq      uint64  of the message, or the first number of the first pair
-//	32  type     uint8   low half: record type; high half: hasExpiry, hasDeliveries, hasOrigin
+//	32  type     uint8   low half: record type; high half: hasExpiry, hasDeliveries, hasOrigin, afterSync
 //	33  priority uint8
 //	34  address  uint16  bytes of the body's first part
 //	36  props    uint32  low 24 bits: bytes of its second part; high 8: the queue's flags
@@ -37,6 +37,7 @@ const (
 	hasExpiry     = 0x10
 	hasDeliveries = 0x20
 	hasOrigin     = 0x40
+	afterSync     = 0x80 // all earlier records of the segment were synced before this record was written
 
 	maxAddress = 1<<16 - 1
 	maxProps   = 1<<24 - 1

@@ -17,23 +17,31 @@ type Report struct {
 	Bytes    int64 // size of their records
 	Sealed   int   // files of which only the footer was read
 	Scanned  int   // files read record by record
-	Torn     int   // writes at the end of a file that a crash cut short; none of them was confirmed
-	// ManifestLost reports that both manifests are damaged. Messages that were settled long ago may reappear.
+	Torn     int   // damaged parts behind the last sync that is known: writes that a crash cut short
+	// ManifestLost reports that both manifests are damaged, gone or outdated. Messages that were settled long ago may
+	// reappear.
 	ManifestLost bool
 	Damaged      []Damage
 	New          bool // there was no store in dir
-	Took         time.Duration
+	// ClosedBy is the value of the last Sign that a successful Close followed, or 0 if anything was found missing or
+	// damaged since.
+	ClosedBy uint64
+	Took     time.Duration
 }
 
-// Damage describes data that was lost in one place.
+// Damage describes a fault of the disk: either in a file, or as it affects one queue.
 type Damage struct {
 	Queue    uint64
 	Known    bool  // Queue and Messages are valid; otherwise the lost Bytes may belong to any queue
-	Messages int   // lost messages; lost settlements are not counted, and their messages reappear
-	Bytes    int64 // bytes of the file that fail their checksum
+	Messages int   // unreadable or missing messages; lost settlements are not counted, and their messages reappear
+	Inexact  bool  // Messages is an upper bound: see Queue.Missing
+	Bytes    int64 // bytes of the file that fail their checksum, or are gone
 	File     string
 	Err      error
 }
+
+// ErrMissing is wrapped by Damage.Err if data that had been synced is gone.
+var ErrMissing = errors.New("data is missing")
 
 // Open opens the store in dir, or creates an empty one. Damaged records are not an error: the report lists the losses.
 // An error means that the disk cannot be read or written.
@@ -47,7 +55,10 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	s.reads.wake.L = &s.reads.mu
 	s.scratch = scratch{fs: fs, name: dir + "/scratch"}
 	s.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}
-	r := recovery{s: s, report: &Report{}, bounds: map[uint64]uint64{}, dropped: map[uint64]bool{}}
+	r := recovery{
+		s: s, report: &Report{}, bounds: map[uint64]uint64{}, synced: map[uint64]int64{}, dropped: map[uint64]bool{},
+		scans: map[*file][]damage{}, passed: map[*Queue]int{},
+	}
 	if err := r.run(); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("open the message log: %w", err), r.close())
 	}
@@ -68,18 +79,24 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 //     freed only from its oldest end, so a settlement cannot be gone while its message is still there.
 //   - Of a sealed segment only the footer is read. Any other segment is read record by record; the salt distinguishes
 //     its records from those of an earlier use of the file.
-//   - Damage at the end of the last segment is a write that a crash cut short. Its sync had not returned, so none of it
-//     was confirmed. Damage elsewhere is a disk fault: it loses messages, and is reported. The number of such a
-//     message is not used again, if its header is whole.
+//   - The manifest, the next segment's head and later records each say how far a segment was synced. Damage behind that
+//     is a write that a crash cut short, and none of it was confirmed. Damage before it is a fault of the disk, and so
+//     is a file that is gone or ends too early. A fault is reported, and the queues remember it: see Queue.Missing.
 //   - Scanned data may exist only in the page cache, so it is synced before it counts as stored.
 type recovery struct {
 	s        *Store
 	report   *Report
 	manifest manifest
 	heads    map[*file]*fileHead
-	bounds   map[uint64]uint64
+	bounds   map[uint64]uint64 // by file id: the end of an abandoned segment's records
+	synced   map[uint64]int64  // by file id: how far the file is known to have been synced
+	absent   []uint64          // ids of the files that should be there and are not, ascending
 	dropped  map[uint64]bool
 	all      []*file
+	scans    map[*file][]damage // files that were scanned; their footers are in memory until they are sealed
+
+	faults int            // faults so far in the replay that may have hit any queue
+	passed map[*Queue]int // value of faults at each queue's latest message
 }
 
 func (r *recovery) run() error {
@@ -92,38 +109,47 @@ func (r *recovery) run() error {
 		return err
 	}
 	r.manifest = m
-	r.report.ManifestLost = damaged && !found
-	r.report.New = s.manifest.made
 	s.lastID = m.lastID
 	if err := r.openFiles(); err != nil {
 		return err
 	}
-	for _, f := range s.extents {
-		if err := r.extent(f); err != nil {
-			return err
-		}
+	r.report.New = !found && !damaged && len(r.all) == 0
+	r.findAbsent()
+	r.report.ManifestLost = !found && (damaged || r.anyLinked()) || r.outdated()
+	if err := r.sortFiles(); err != nil {
+		return err
 	}
-	for _, q := range s.queues {
-		r.arrange(q)
-	}
-	for i, f := range s.log {
-		if err := r.segment(f, i == len(s.log)-1); err != nil {
-			return err
-		}
+	if err := r.index(); err != nil {
+		return err
 	}
 	for _, q := range s.queues {
 		s.spill(q, true)
 		r.report.Messages += q.index.count
 		r.report.Bytes += q.index.bytes
+		r.conclude(q)
 	}
 	r.report.Queues = len(s.queues)
-	if r.report.ManifestLost {
-		return s.manifest.write(s.snapshot(&plan{log: s.log, extents: s.extents}))
+	s.checked = s.lastID
+	faulty := r.report.ManifestLost || len(r.report.Damaged) > 0
+	if !faulty {
+		s.closedBy, r.report.ClosedBy = m.closedBy, m.closedBy
+	}
+	// The manifest comes before the footers: once a file has a new footer, no later recovery finds its faults anew.
+	if faulty || !found {
+		if err := s.manifest.write(s.snapshot(&plan{log: s.log, extents: s.extents})); err != nil {
+			return err
+		}
+	} else {
+		s.stale = damaged || len(r.scans) > 0 || len(m.files) < len(s.log)+len(s.extents)
+	}
+	for f := range r.scans {
+		f.broken = f.seal() != nil || f.broken
+		f.footer = footer{}
 	}
 	return nil
 }
 
-// openFiles opens and classifies all files.
+// openFiles opens all files, and reads their heads.
 func (r *recovery) openFiles() error {
 	s := r.s
 	names, err := s.fs.List(s.dir)
@@ -149,131 +175,173 @@ func (r *recovery) openFiles() error {
 		if f.size, err = f.f.Size(); err != nil {
 			return err
 		}
-		if err := r.sort(f); err != nil {
-			return err
+		h, ok, err := readHead(f.f)
+		if err != nil && f.size >= dataStart {
+			return fmt.Errorf("read %s: %w", f.name, err)
+		}
+		if ok {
+			f.id, f.salt, f.kind, f.bounds, f.prev = h.id, h.salt, h.kind, h.bounds, h.prev
+			r.heads[f] = &h
+			s.lastID = max(s.lastID, h.id)
 		}
 	}
-	byID := func(a, b *file) int { return cmp.Compare(a.id, b.id) }
-	slices.SortFunc(s.log, byID)
-	slices.SortFunc(s.extents, byID)
-	for _, f := range s.log {
-		for _, b := range r.heads[f].bounds {
+	slices.SortStableFunc(r.all, func(a, b *file) int { return cmp.Compare(a.id, b.id) })
+	return nil
+}
+
+// sortFiles classifies each file as an extent, a segment of the log, or obsolete.
+func (r *recovery) sortFiles() error {
+	s := r.s
+	for _, f := range r.all {
+		h := r.heads[f]
+		if h == nil {
+			if err := r.headless(f); err != nil {
+				return err
+			}
+			continue
+		}
+		i := slices.IndexFunc(r.manifest.extents, func(x extentState) bool { return x.id == h.id })
+		switch {
+		case r.report.ManifestLost && (h.kind == kindSegment || h.end != 0):
+			// A segment may have become an extent, and be older than other extents. So none can be replayed.
+			s.extents = append(s.extents, f)
+		case i >= 0:
+			f.state = r.manifest.extents[i]
+			s.extents = append(s.extents, f)
+		case h.kind == kindSegment && h.id >= r.manifest.logStart:
+			s.log = append(s.log, f)
+		default:
+			s.gone = append(s.gone, f)
+			continue
+		}
+		for _, b := range h.bounds {
 			r.bounds[b.id] = b.end
 		}
 	}
 	return nil
 }
 
-// sort classifies f as an extent, a segment of the log, or an obsolete file.
-func (r *recovery) sort(f *file) error {
-	s := r.s
-	h, ok, err := readHead(f.f)
-	if err != nil && f.size >= dataStart {
+// headless classifies a file without a valid head. If it may hold messages, it is reported and left untouched.
+func (r *recovery) headless(f *file) error {
+	size := int64(dataStart)
+	if len(r.absent) > 0 {
+		size += blockSize // it may be an absent file whose head is zeroed, rather than one whose first write was torn
+	}
+	b := make([]byte, min(size, f.size))
+	if n, err := f.f.ReadAt(b, 0); n < len(b) {
 		return fmt.Errorf("read %s: %w", f.name, err)
 	}
-	if !ok {
-		if used, err := hasData(f); err != nil {
-			return err
-		} else if used {
-			err := errors.New("no valid file header")
-			r.report.Damaged = append(r.report.Damaged, Damage{File: f.name, Bytes: f.size, Err: err})
-			return nil // leave the file untouched
-		}
-		s.gone = append(s.gone, f)
+	if allZero(b) {
+		r.s.gone = append(r.s.gone, f)
 		return nil
 	}
-	f.id, f.salt, f.kind, f.bounds = h.id, h.salt, h.kind, h.bounds
-	r.heads[f] = &h
-	s.lastID = max(s.lastID, h.id)
-	i := slices.IndexFunc(r.manifest.extents, func(x extentState) bool { return x.id == h.id })
-	if i >= 0 {
-		f.state = r.manifest.extents[i]
-	}
-	switch {
-	case i >= 0, r.report.ManifestLost && h.kind == kindExtent && h.end != 0:
-		s.extents = append(s.extents, f)
-	case h.kind == kindSegment && h.id >= r.manifest.logStart:
-		s.log = append(s.log, f)
-	default:
-		s.gone = append(s.gone, f)
-	}
+	r.reportFile(f.name, f.size, errors.New("no valid file header"))
 	return nil
 }
 
-// hasData reports whether a file without a valid head was ever used.
-func hasData(f *file) (bool, error) {
-	b := make([]byte, min(dataStart, f.size))
-	if n, err := f.f.ReadAt(b, 0); n < len(b) {
-		return false, fmt.Errorf("read %s: %w", f.name, err)
-	}
-	for _, c := range b {
-		if c != 0 {
-			return true, nil
+// index builds the indexes from the extents and the log.
+func (r *recovery) index() error {
+	s := r.s
+	for _, f := range s.extents {
+		if err := r.extent(f); err != nil {
+			return err
 		}
 	}
-	return false, nil
+	for _, q := range s.queues {
+		r.arrange(q)
+	}
+	r.restoreQueues()
+	replayed := s.log
+	if r.report.ManifestLost {
+		replayed = s.extents // for their settlements
+	}
+	for _, f := range replayed {
+		r.passAbsent(f.id)
+		if err := r.segment(f); err != nil {
+			return err
+		}
+	}
+	r.passAbsent(math.MaxUint64)
+	r.checkTips()
+	return nil
 }
 
-// read calls yield for each record of f, from its footer if it has one. It seals an unsealed file if possible.
-func (r *recovery) read(f *file, last bool, yield func(*entry)) error {
+// read calls yield for each entry of f, from its footer if it has one. With a hole that this recovery has found, yield
+// also gets the damaged part; otherwise that is nil.
+func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
+	b, err := r.footer(f)
+	if err != nil {
+		return err
+	}
+	damaged := r.scans[f]
+	return eachFooter(b, dataStart, func(e *entry) {
+		for e.typ == typeHole && len(damaged) > 0 {
+			d := &damaged[0]
+			if damaged = damaged[1:]; d.off == int64(e.off) {
+				yield(e, d)
+				return
+			}
+		}
+		yield(e, nil)
+	})
+}
+
+// footer reads the footer of f, or makes one from the records.
+func (r *recovery) footer(f *file) ([]byte, error) {
+	if _, scanned := r.scans[f]; scanned {
+		return f.footer.b, nil
+	}
 	h := r.heads[f]
-	if h.end != 0 {
-		if b, err := readFooter(f.f, h); err == nil {
-			f.end, f.off, f.sealed = int64(h.end), int64(h.end), true
-			f.written.Store(f.end)
+	b, err := readFooter(f.f, h)
+	if err == nil && int64(h.end) >= r.synced[f.id] {
+		if !f.sealed {
 			r.report.Sealed++
-			return eachFooter(b, dataStart, yield)
 		}
-	}
-	r.report.Scanned++
-	limit := f.size
-	if end := r.bounds[f.id]; end != 0 {
-		limit = min(limit, int64(end))
-	} else if h.end != 0 {
-		limit = min(limit, int64(h.end))
-	}
-	sc := scanner{f: f.f, salt: f.salt, limit: limit}
-	torn := sc.run(func(e *entry) {
-		f.footer.add(e)
-		yield(e)
-	}, func(d damage) { r.damaged(f, d) })
-	if sc.err != nil {
-		r.report.Damaged = append(r.report.Damaged, Damage{File: f.name, Bytes: limit - sc.end, Err: sc.err})
-	}
-	if last {
-		r.report.Torn += len(torn)
+		f.end, f.sealed = int64(h.end), true
 	} else {
-		for _, d := range torn {
-			r.damaged(f, d)
-		}
+		b = r.scan(f)
 	}
-	f.end, f.off = sc.end, sc.end
+	f.off = f.end
 	f.written.Store(f.end)
-	// The data may be in the page cache only. From now on it counts as stored.
-	if err := f.f.Sync(); err != nil {
-		return fmt.Errorf("sync %s: %w", f.name, err)
-	}
-	if sc.err == nil {
-		if err := f.seal(); err != nil {
-			f.broken = true
+	if !f.sealed || f.end > r.synced[f.id] { // the data may be in the page cache only
+		if err := f.f.Sync(); err != nil {
+			return nil, fmt.Errorf("sync %s: %w", f.name, err)
 		}
 	}
-	f.footer = footer{}
-	return nil
+	f.synced.Store(f.end)
+	return b, nil
 }
 
-func (r *recovery) damaged(f *file, d damage) {
-	x := Damage{Queue: d.queue, Known: d.known, Bytes: d.size, File: f.name, Err: ErrDamaged}
-	if d.typ == typeMessage {
-		x.Messages = 1
+// scan reads the records of f, reports their damage, and returns their footer.
+func (r *recovery) scan(f *file) []byte {
+	r.report.Scanned++
+	h := r.heads[f]
+	sc := scanner{f: f.f, salt: f.salt, limit: f.size, synced: r.synced[f.id]}
+	if end := cmp.Or(r.bounds[f.id], h.end); end != 0 {
+		sc.limit = min(sc.limit, max(int64(end), sc.synced))
 	}
-	ds := r.report.Damaged
-	if n := len(ds); n > 0 && ds[n-1].Queue == x.Queue && ds[n-1].Known == x.Known && ds[n-1].File == x.File {
-		ds[n-1].Messages += x.Messages
-		ds[n-1].Bytes += x.Bytes
-		return
+	sc.run(f.footer.add)
+	if len(sc.damaged) > 0 { // only now is it known how far the file was synced
+		if !h.linked {
+			sc.synced = max(sc.synced, sc.end-r.s.doubtful())
+		}
+		f.footer = footer{}
+		sc.run(f.footer.add)
 	}
-	r.report.Damaged = append(ds, x)
+	for _, d := range sc.damaged {
+		if d.fault {
+			r.reportDamage(f, &d)
+		} else {
+			r.report.Torn++
+		}
+	}
+	if sc.err != nil {
+		r.reportFile(f.name, sc.limit-sc.end, sc.err)
+		f.broken = true
+	}
+	f.end, f.size = sc.end, max(f.size, sc.end)
+	r.scans[f] = sc.damaged
+	return f.footer.b
 }
 
 // extent indexes the messages of an extent that the manifest lists as live.
@@ -281,7 +349,10 @@ func (r *recovery) extent(f *file) error {
 	all := r.report.ManifestLost || f.state.all
 	live, out := newCursor(f.state.live), newCursor(f.state.out)
 	counts := f.state.counts
-	err := r.read(f, false, func(e *entry) {
+	err := r.read(f, func(e *entry, d *damage) {
+		if r.isNewFault(f, e, d) {
+			r.faults++
+		}
 		at := uint64(e.off) / recordAlign
 		if e.typ != typeMessage || !all && !live.holds(at) {
 			return
@@ -348,6 +419,9 @@ func (r *recovery) settle(q *Queue, p Range) {
 	}
 	x.settle(p.From, p.To)
 	q.account()
+	if q.found != nil {
+		q.settleMissing(p.From, p.To)
+	}
 }
 
 // arrange sorts the chunks that were inserted file by file. If they overlap, because extents were merged, all messages
@@ -400,81 +474,151 @@ func (r *recovery) arrange(q *Queue) {
 }
 
 // segment replays a segment of the log.
-func (r *recovery) segment(f *file, last bool) error {
-	s := r.s
-	var q *Queue
-	var hole int64 // offset of the latest damage; 0: none
-	var behind []*Queue
-	type suspect struct {
-		q    *Queue
-		seq  uint64
-		hole int64
-	}
-	var suspects []suspect // see Found.Torn
-	err := r.read(f, last, func(e *entry) {
-		if e.typ == typeHole {
-			hole = int64(e.off)
-		}
-		if e.typ == typeHole && (e.seq == 0 || e.flags&FlagMark != 0) || r.dropped[e.queue] {
-			return
-		}
-		if q == nil || q.id != e.queue {
-			q = s.queueLocked(e.queue)
-		}
-		switch e.typ {
-		case typeMessage, typeHole: // a damaged message may have been confirmed, so its number stays in use
-			if e.seq > q.last {
-				if q.checkGap(e, f, hole) {
-					behind = append(behind, q)
-				}
-				if q.last = e.seq; e.typ == typeMessage {
-					r.insert(q, f, e)
-					if hole > 0 && e.flags&FlagTimed != 0 {
-						suspects = append(suspects, suspect{q, e.seq, hole})
-					}
-				}
-			}
-		case typeSettle:
-			for _, p := range e.pairs {
-				q.last = max(q.last, p.To)
-				if p.From == 0 {
-					q.out = max(q.out, p.To)
-					continue
-				}
-				r.settle(q, p)
-				if len(q.counts) > 0 && p.From <= p.To {
-					q.uncount(p.From, p.To)
-				}
-			}
-		case typeCounts:
-			for _, p := range e.pairs {
-				if _, ok := q.index.find(p.From); ok {
-					q.count(p.From, uint32(p.To))
-				}
-			}
-		case typeDrop:
-			r.dropped[q.id] = true
-			delete(s.queues, q.id)
-			s.dead = append(s.dead, q.index.chunks[q.index.head:])
-			q = nil
-		}
-	})
-	for _, m := range suspects {
-		if f.end-m.hole <= s.doubtful() {
+func (r *recovery) segment(f *file) error {
+	p := replay{recovery: r, f: f}
+	err := r.read(f, p.entry)
+	for _, m := range p.suspects {
+		if f.end-m.torn <= r.s.doubtful() {
 			at := m.q.atStart()
 			at.torn = append(at.torn, m.seq)
 		}
 	}
-	for _, q := range behind {
-		if at := q.found; f.end-at.gap.off > s.doubtful() {
+	for _, q := range p.gaps {
+		if at := q.found; !r.heads[f].linked && f.end-at.gap.off > r.s.doubtful() {
 			at.gap = gap{}
 		}
 	}
-	if err != nil && errors.Is(err, errFooter) {
-		r.report.Damaged = append(r.report.Damaged, Damage{File: f.name, Bytes: f.size, Err: err})
+	if errors.Is(err, errFooter) {
+		r.reportFile(f.name, f.size, err)
+		r.faults++
 		return nil
 	}
 	return err
+}
+
+// A replay applies the entries of one segment.
+type replay struct {
+	*recovery
+	f        *file
+	q        *Queue   // of the latest entry
+	torn     int64    // offset of the latest torn write; 0: none
+	gaps     []*Queue // queues that have a gap in f
+	suspects []suspect
+}
+
+// A suspect is a message behind a torn write: see Found.Torn.
+type suspect struct {
+	q    *Queue
+	seq  uint64
+	torn int64
+}
+
+func (p *replay) entry(e *entry, d *damage) {
+	if e.typ == typeHole {
+		p.hole(e, d)
+		return
+	}
+	q := p.queue(e.queue)
+	if q == nil {
+		return
+	}
+	switch e.typ {
+	case typeMessage:
+		if e.seq <= q.last {
+			return
+		}
+		p.skip(q, e.seq-1)
+		if e.flags&FlagMark != 0 {
+			q.closeGap(p.f)
+		}
+		p.reach(q, e.seq)
+		p.insert(q, p.f, e)
+		if p.torn > 0 && e.flags&FlagTimed != 0 {
+			p.suspects = append(p.suspects, suspect{q, e.seq, p.torn})
+		}
+	case typeSettle:
+		for _, r := range e.pairs {
+			p.skip(q, r.To)
+			if r.From == 0 {
+				q.out = max(q.out, r.To)
+				continue
+			}
+			p.settle(q, r)
+			if len(q.counts) > 0 && r.From <= r.To {
+				q.uncount(r.From, r.To)
+			}
+		}
+	case typeCounts:
+		for _, r := range e.pairs {
+			if _, ok := q.index.find(r.From); ok {
+				q.count(r.From, uint32(r.To))
+			}
+		}
+	case typeDrop:
+		p.dropped[q.id] = true
+		delete(p.s.queues, q.id)
+		p.s.dead = append(p.s.dead, q.index.chunks[q.index.head:])
+		p.q = nil
+	}
+}
+
+// queue returns the queue with an id, nil if it is dropped.
+func (p *replay) queue(id uint64) *Queue {
+	if p.q == nil || p.q.id != id {
+		if p.q = nil; !p.dropped[id] {
+			p.q = p.s.queueLocked(id)
+		}
+	}
+	return p.q
+}
+
+// hole handles a part of the segment without a valid record. If the header of the record is valid, no other queue is
+// affected, and the record's number is not used again.
+func (p *replay) hole(e *entry, d *damage) {
+	if !e.fault {
+		p.torn = int64(e.off)
+	}
+	if d == nil || !d.isRecord() {
+		if p.isNewFault(p.f, e, d) {
+			p.faults++
+		}
+		return
+	}
+	h := &d.header
+	q := p.queue(h.queue)
+	switch {
+	case q == nil || !d.isMessage() || h.seq <= q.last:
+	case e.fault:
+		p.skip(q, h.seq-1)
+		q.miss(Range{h.seq, h.seq})
+		p.reach(q, h.seq)
+	case h.flags&FlagMark == 0:
+		p.skip(q, h.seq)
+	}
+}
+
+// skip passes over the numbers of q up to last, for which the segments have no records. Usually their messages were
+// never written. After a fault or a torn write they may be missing.
+func (p *replay) skip(q *Queue, last uint64) {
+	if last <= q.last {
+		return
+	}
+	if p.faults > 0 && p.passed[q] < p.faults {
+		q.miss(Range{q.last + 1, last})
+	}
+	if p.torn > 0 && !q.atStart().gap.known {
+		q.found.gap = gap{true, q.last, p.f.id, p.torn}
+		p.gaps = append(p.gaps, q)
+	}
+	q.last = last
+}
+
+// reach notes the record of q's next message. Earlier faults cannot have hit its later messages.
+func (p *replay) reach(q *Queue, seq uint64) {
+	q.last, q.tip = seq, tip{seq, p.f.id}
+	if p.faults > 0 {
+		p.passed[q] = p.faults
+	}
 }
 
 // close closes the files that Open has opened, after an error.

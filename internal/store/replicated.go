@@ -54,7 +54,8 @@ func (q *Queue) Marks() (out []Mark) {
 }
 
 // Whole returns the sequence number up to which recovery found every unsettled message. It can be lower than Last,
-// because a crash may keep a later part of the last commit and lose an earlier one.
+// because a crash may keep a later part of the last commit and lose an earlier one. Whole is about torn writes only;
+// for faults of the disk see Missing.
 func (q *Queue) Whole() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -64,7 +65,7 @@ func (q *Queue) Whole() uint64 {
 	return q.last
 }
 
-// A gap is a damaged part of a file in which messages may be missing.
+// A gap is a torn write in which messages of a queue may be missing.
 type gap struct {
 	known  bool
 	before uint64 // last sequence number before the gap
@@ -72,29 +73,29 @@ type gap struct {
 	off    int64
 }
 
-// doubtful returns the distance in bytes from the end of a file within which damage may be a torn write: two commits.
-// Earlier data was synced, so damage there is a disk fault that has lost only the affected messages.
+// doubtful returns the distance in bytes from the end of a file within which a write can be torn: two commits. It
+// matters for the files of earlier builds, which do not say how far they were synced.
 func (s *Store) doubtful() int64 { return 2 * int64(s.opt.CommitMax) }
 
-// checkGap updates q's gap for e, its next message in f. hole is the offset of damage earlier in f, or 0. It reports
-// whether it has recorded a new gap.
-func (q *Queue) checkGap(e *entry, f *file, hole int64) (new bool) {
-	known := q.found != nil && q.found.gap.known
-	switch {
-	case known && q.found.gap.file != f.id && e.flags&FlagMark != 0:
-		q.found.gap = gap{} // the mark was written after a recovery that saw the gap
-	case !known && hole > 0:
-		q.atStart().gap = gap{true, q.last, f.id, hole}
-		return true
+// closeGap is called for a mark in f. A mark that was written after the recovery that saw the gap has truncated the
+// queue's log.
+func (q *Queue) closeGap(f *file) {
+	if at := q.found; at != nil && at.gap.known && at.gap.file != f.id {
+		at.gap = gap{}
 	}
-	return false
 }
 
-// Chain sets the queue to fail all messages after a failed one, until Mend is called.
+// Chain sets the queue to fail all messages after a failed one, until Mend is called. From now on the store also
+// remembers the queue's highest number across restarts, even when all its messages are settled and their files are
+// freed: other nodes compare their copies by it.
 func (q *Queue) Chain() {
 	q.mu.Lock()
-	q.chained = true
+	track := !q.tracked
+	q.chained, q.numbered, q.tracked = true, true, true
 	q.mu.Unlock()
+	if track {
+		q.s.track(q)
+	}
 }
 
 // Mend ends a chain of failures: messages appended from now on are written again. Earlier ones that are not written yet

@@ -7,14 +7,20 @@ import (
 	"io"
 )
 
-// A scanner walks the records of a file without a valid footer. It reports and skips data that fails its checksum: by
-// the record's length if the header is valid, otherwise by searching for the next header.
+// A scanner walks the records of a file without a valid footer. It skips data that fails its checksum: by the record's
+// length if the header is valid, otherwise by searching for the next header.
 type scanner struct {
 	f     File
 	salt  uint64
 	limit int64 // upper bound of the records' end
-	end   int64 // end of the last valid record, set by run
-	err   error // the first read error
+	// synced is the offset before which the file is known to have been synced. Damage there is a fault of the disk;
+	// behind it, damage may be a torn write. run raises synced when it finds a record with afterSync.
+	synced int64
+
+	// results of run
+	end     int64    // end of the last entry
+	damaged []damage // in file order; those from end on have no entry
+	err     error    // the first read error
 
 	buf []byte // file contents from offset at
 	at  int64
@@ -22,10 +28,30 @@ type scanner struct {
 
 // damage is a part of a file that fails its checksum.
 type damage struct {
-	queue, seq uint64 // set if known is true
-	known      bool   // the header was valid, so this is a single record
-	typ, flags uint8
-	off, size  int64
+	off, size int64
+	header    header // zero, unless the part is a single record with a valid header
+	fault     bool   // the part had been synced
+}
+
+func (d *damage) isRecord() bool  { return d.header.typ != 0 }
+func (d *damage) isMessage() bool { return d.header.typ&typeMask == typeMessage }
+
+// indexable reports whether the header says all that the index needs of the damaged record. The message then stays
+// in its queue as unreadable, and another copy can replace it. Recovery needs the times of the other kinds.
+func (d *damage) indexable() bool {
+	return d.fault && d.isMessage() && d.header.flags&(FlagMark|FlagTimed) == 0
+}
+
+// entry returns the footer's entry for the damaged part.
+func (d *damage) entry() entry {
+	h := &d.header
+	if !d.indexable() {
+		return entry{typ: typeHole, queue: h.queue, off: uint32(d.off), size: uint32(d.size), fault: d.fault}
+	}
+	return entry{
+		typ: typeMessage, queue: h.queue, seq: h.seq, off: uint32(d.off), size: uint32(h.size()),
+		head: uint32(h.prefix()) + uint32(h.address) + h.props, priority: h.priority, flags: h.flags,
+	}
 }
 
 const scanWindow = 1 << 20
@@ -47,43 +73,43 @@ func (sc *scanner) view(off int64, n int) []byte {
 	return b[:min(n, len(b))]
 }
 
-// run calls yield for each valid record, and bad for each damaged part that precedes a valid record, in file order. It
-// returns the damaged parts after the last valid record.
-func (sc *scanner) run(yield func(*entry), bad func(damage)) (torn []damage) {
+// run calls yield, in file order, for each valid record and for each damaged part, except for a torn write at the end.
+func (sc *scanner) run(yield func(*entry)) {
+	sc.end, sc.damaged = dataStart, nil
 	var ps []Range
-	for off := int64(dataStart); off+recordHeader <= sc.limit; {
+	listed := 0 // damaged parts that have their entry
+	listDamage := func(before int64) {
+		for ; listed < len(sc.damaged) && sc.damaged[listed].off < before; listed++ {
+			d := &sc.damaged[listed]
+			d.fault = d.off < sc.synced
+			e := d.entry()
+			yield(&e)
+			sc.end = d.off + d.size
+		}
+	}
+	off := int64(dataStart)
+	for off+recordHeader <= sc.limit {
 		var h header
 		if !h.parse(sc.view(off, recordHeader), sc.salt) || off+int64(h.size()) > sc.limit {
 			next := sc.find(off + recordAlign)
 			if next < 0 {
-				if b := sc.view(off, 4); len(b) == 4 && binary.LittleEndian.Uint32(b) == uint32(sc.salt) {
-					torn = append(torn, damage{off: off})
-				}
 				break
 			}
-			torn = append(torn, damage{off: off, size: next - off})
+			sc.damaged = append(sc.damaged, damage{off: off, size: next - off})
 			off = next
 			continue
+		}
+		if h.typ&afterSync != 0 {
+			sc.synced = max(sc.synced, off)
 		}
 		size := h.size()
 		rec := sc.view(off, size)
 		if len(rec) < size || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
-			torn = append(torn, damage{
-				queue: h.queue, seq: h.seq, known: true, typ: h.typ & typeMask, flags: h.flags,
-				off: off, size: int64(padded(size)),
-			})
+			sc.damaged = append(sc.damaged, damage{off: off, size: int64(padded(size)), header: h})
 			off += int64(padded(size))
 			continue
 		}
-		for _, d := range torn {
-			bad(d)
-			hole := entry{typ: typeHole, queue: d.queue, off: uint32(d.off), size: uint32(d.size)}
-			if d.known && d.typ == typeMessage {
-				hole.seq, hole.flags = d.seq, d.flags
-			}
-			yield(&hole)
-		}
-		torn = torn[:0]
+		listDamage(off)
 		e := entry{typ: h.typ & typeMask, queue: h.queue, seq: h.seq, off: uint32(off), size: uint32(size)}
 		var origin Origin
 		switch e.typ {
@@ -106,10 +132,12 @@ func (sc *scanner) run(yield func(*entry), bad func(damage)) (torn []damage) {
 		}
 		sc.end = off
 	}
-	if sc.end == 0 {
-		sc.end = dataStart
+	if off < sc.synced {
+		sc.damaged = append(sc.damaged, damage{off: off, size: sc.synced - off})
+	} else if b := sc.view(off, 4); off < sc.limit && len(b) == 4 && binary.LittleEndian.Uint32(b) == uint32(sc.salt) {
+		sc.damaged = append(sc.damaged, damage{off: off}) // a torn header
 	}
-	return torn
+	listDamage(sc.synced)
 }
 
 // find returns the offset of the next valid header at or after off, or -1 if there is none.

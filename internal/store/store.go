@@ -27,6 +27,9 @@ type Store struct {
 	counters  counters
 	closeOnce sync.Once
 	closeErr  error
+	checked   uint64 // see manifest.checked; immutable after Open
+
+	checkpointDue atomic.Bool // the janitor is to write the manifest, see checkpoint
 
 	// guarded by mu, which is held for a few instructions
 	mu       sync.Mutex
@@ -47,6 +50,11 @@ type Store struct {
 	stale    bool    // the manifest on disk is out of date
 	lastName int     // highest number in a file name
 	lastID   uint64  // highest file id; each reuse of a file gets a new one
+	closedBy uint64  // for the manifest, see Sign
+	signer   uint64  // becomes closedBy if Close succeeds
+	// tracked has the queues that the manifest describes: replicated queues, queues with missing messages, and queues
+	// with messages in the log's segments. A million idle queues are not among them, and cost a manifest nothing.
+	tracked []*Queue
 
 	reads      readQueue
 	scratch    scratch
@@ -63,6 +71,8 @@ type Store struct {
 	activeAt atomic.Pointer[file] // copy of active for other goroutines
 	warm     []*Queue             // queues that have their own traffic struct
 	coolAt   time.Time            // time of the next call of cool
+	listed   bound                // the active segment and its synced end at the last checkpoint
+	listedAt time.Time
 
 	// owned by the janitor
 	manifest manifestFiles
@@ -238,7 +248,7 @@ func (s *Store) Close() error {
 		close(s.stop)
 		s.reads.close()
 		s.others.Wait()
-		s.closeErr = s.closeFiles(s.failure)
+		s.closeErr = s.closeFiles(s.lastCheckpoint())
 	})
 	return s.closeErr
 }
@@ -262,6 +272,7 @@ func (s *Store) cool(now time.Time) {
 		return true
 	})
 	s.coolAt = now.Add(coolEvery)
+	s.checkpoint(now)
 	if len(s.warm) <= all/2 {
 		s.commit = commit{}
 		s.ops.drop()

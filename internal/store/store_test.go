@@ -350,7 +350,8 @@ func TestFlippedBit(t *testing.T) {
 			r := newRig(t)
 			r.open()
 			q := r.queue(3)
-			r.fill(q, 1, 20)
+			r.fill(q, 1, 19)
+			r.fill(q, 20, 20) // a later commit proves that the damage is not a torn write
 			if sealed {
 				r.close()
 			} else {

@@ -248,6 +248,7 @@ func (s *Store) sync() error {
 		return fmt.Errorf("sync %s: %w", s.active.name, err)
 	}
 	s.unsynced = false
+	s.active.synced.Store(s.active.off)
 	return nil
 }
 

@@ -1,0 +1,316 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// This file has the store's knowledge of what it should have. An absent number usually means a settled message, so a
+// lost record or file would otherwise look like an acknowledgement.
+//
+// The manifest lists all files with their synced ends, and the latest record of each queue. A queue's numbers rise in
+// the order of the log. So the messages that a fault can have taken from a queue are those between the queue's last
+// record before the fault and its first record behind it.
+
+// Missing returns the numbers of the messages that faults of the disk may have taken from the queue, in order. Some of
+// these messages may have been settled, or never written. A number stays missing until it is settled, also across
+// restarts. It is not live, and not higher than Last.
+func (q *Queue) Missing() []Range {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.found == nil {
+		return nil
+	}
+	return slices.Collect(q.found.missing.runs())
+}
+
+// miss adds to the missing numbers. Only recovery calls it.
+func (q *Queue) miss(r Range) {
+	at := q.atStart()
+	at.missing = at.missing.with(r)
+}
+
+// settleMissing removes [from, to] from the missing numbers, and reports whether there was any. q.found is not nil.
+func (q *Queue) settleMissing(from, to uint64) (some bool) {
+	if f := q.found; len(f.missing) > 0 {
+		f.missing = f.missing.without(from, to, func(Range) { some = true })
+	}
+	return some
+}
+
+// A tip is the latest message record of a queue that is known to be synced.
+type tip struct {
+	seq  uint64
+	file uint64 // id of its segment; 0 if that has left the log
+}
+
+// A queueState is the manifest's entry for a queue.
+type queueState struct {
+	id       uint64
+	tip      tip
+	numbered bool
+	missing  numbers
+}
+
+func (st *queueState) append(b []byte) []byte {
+	length := uint64(len(st.missing)) << 1
+	if st.numbered {
+		length |= 1
+	}
+	for _, n := range [...]uint64{st.id, st.tip.seq, st.tip.file, length} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return append(b, st.missing...)
+}
+
+func decodeQueue(c *amqp.Cursor) queueState {
+	st := queueState{id: c.Uvarint(), tip: tip{c.Uvarint(), c.Uvarint()}}
+	length := c.Uvarint()
+	st.numbered, st.missing = length&1 != 0, c.Take(length>>1)
+	c.Bad = c.Bad || !st.missing.sound()
+	return st
+}
+
+// track adds q to the tracked queues. The caller has set q.tracked.
+func (s *Store) track(q *Queue) {
+	s.mu.Lock()
+	s.tracked = append(s.tracked, q)
+	s.mu.Unlock()
+}
+
+// describeQueues returns the states of the tracked queues, for a manifest with the given start of the log. It stops
+// tracking the queues that the manifest need not describe.
+func (s *Store) describeQueues(logStart uint64) (states []queueState) {
+	s.mu.Lock()
+	tracked := s.tracked
+	s.tracked = nil
+	s.mu.Unlock()
+	tracked = slices.DeleteFunc(tracked, func(q *Queue) bool {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		st := queueState{id: q.id, tip: q.tip, numbered: q.numbered}
+		if q.found != nil {
+			st.missing = q.found.missing // never changed in place
+		}
+		if st.tip.file < logStart {
+			st.tip.file = 0
+		}
+		q.tracked = !q.dropped && (st.numbered || st.tip.file != 0 || len(st.missing) > 0)
+		if q.tracked && (st.tip.seq > 0 || len(st.missing) > 0) {
+			states = append(states, st)
+		}
+		return !q.tracked
+	})
+	s.mu.Lock()
+	s.tracked = append(tracked, s.tracked...)
+	s.mu.Unlock()
+	return states
+}
+
+// checkpointEvery is the longest time for which the manifest lags behind the synced end of a busy log.
+const checkpointEvery = 10 * time.Second
+
+// checkpoint has the janitor write the manifest if the log has a new segment, has come to rest, or has grown for a
+// while. Without that, nothing would prove that the last commit was synced, or that the last segment existed. The
+// committer calls it once in coolEvery while it has work.
+func (s *Store) checkpoint(now time.Time) {
+	f := s.active
+	if f == nil {
+		return
+	}
+	at := bound{f.id, uint64(f.synced.Load())}
+	due := at.id != s.listed.id || len(s.warm) == 0 || now.Sub(s.listedAt) >= checkpointEvery
+	if due && at.end > 0 && at != s.listed {
+		s.listed, s.listedAt = at, now
+		s.checkpointDue.Store(true)
+		s.wakeJanitor()
+	}
+}
+
+// Sign makes a successful Close record value, which the next Open reports as ClosedBy if it finds every file as Close
+// has left it. With a value that identifies the process, the caller can tell the latest state of the store from an
+// earlier state.
+func (s *Store) Sign(value uint64) {
+	s.mu.Lock()
+	s.signer = value
+	s.mu.Unlock()
+}
+
+// lastCheckpoint writes the manifest when all goroutines have ended. It returns the error of the last write.
+func (s *Store) lastCheckpoint() error {
+	s.mu.Lock()
+	if s.failure == nil && s.signer != 0 {
+		s.closedBy = s.signer
+	}
+	last := plan{log: s.log, extents: s.extents}
+	s.mu.Unlock()
+	return errors.Join(s.failure, s.manifest.write(s.snapshot(&last)))
+}
+
+// findAbsent finds out which files there should be and how far they were synced, and reports those that are absent.
+func (r *recovery) findAbsent() {
+	m := &r.manifest
+	for _, f := range m.files {
+		r.synced[f.id] = int64(f.end)
+	}
+	for _, x := range m.extents {
+		r.synced[x.id] = max(r.synced[x.id], dataStart)
+	}
+	for _, h := range r.heads {
+		if h.id > m.checked && h.prev.id >= max(m.logStart, 1) && m.gen > 0 {
+			r.synced[h.prev.id] = max(r.synced[h.prev.id], int64(h.prev.end))
+		}
+	}
+	there := make(map[uint64]bool, len(r.heads))
+	for _, h := range r.heads {
+		there[h.id] = true
+	}
+	for id := range r.synced {
+		if !there[id] {
+			r.absent = append(r.absent, id)
+		}
+		r.s.lastID = max(r.s.lastID, id)
+	}
+	slices.Sort(r.absent)
+	for _, id := range r.absent {
+		err := fmt.Errorf("%w: the file with the id %d is gone, has no valid header, or is an older file", ErrMissing, id)
+		r.reportFile(r.s.dir, r.synced[id], err)
+	}
+}
+
+// anyLinked reports whether a file was written by a version that makes the manifest before the first segment.
+func (r *recovery) anyLinked() bool {
+	return slices.ContainsFunc(r.all, func(f *file) bool { return r.heads[f] != nil && r.heads[f].linked })
+}
+
+// outdated reports whether the manifest may be older than the files: the messages of absent files may be in extents
+// that it does not list.
+func (r *recovery) outdated() bool {
+	return len(r.absent) > 0 && slices.ContainsFunc(r.all, func(f *file) bool {
+		return f.kind == kindExtent && f.id > r.manifest.lastID && r.heads[f].end != 0
+	})
+}
+
+// isNewFault reports whether e is a hole from a fault that the manifest does not account for. d is as in read.
+func (r *recovery) isNewFault(f *file, e *entry, d *damage) bool {
+	return e.fault && (d != nil || f.id > r.manifest.checked)
+}
+
+// restoreQueues applies the manifest's states of queues, between the extents and the log. Extents have no order, so
+// after a fault among them every number that is not live may be missing.
+func (r *recovery) restoreQueues() {
+	for _, st := range r.manifest.queues {
+		q := r.s.queueLocked(st.id)
+		q.numbered = st.numbered
+		if st.tip.file == 0 {
+			q.last, q.tip = max(q.last, st.tip.seq), st.tip
+		}
+		if len(st.missing) > 0 {
+			q.atStart().missing = slices.Clone(st.missing)
+		}
+	}
+	isExtent := func(id uint64) bool {
+		return slices.ContainsFunc(r.manifest.extents, func(x extentState) bool { return x.id == id })
+	}
+	if r.report.ManifestLost || slices.ContainsFunc(r.absent, isExtent) {
+		r.faults++
+	}
+	if r.absent = slices.DeleteFunc(r.absent, isExtent); r.faults == 0 {
+		return
+	}
+	for _, q := range r.s.queues {
+		if q.last > 0 {
+			q.miss(Range{1, q.last})
+		}
+	}
+}
+
+// passAbsent passes over the absent segments before the segment with an id.
+func (r *recovery) passAbsent(id uint64) {
+	for len(r.absent) > 0 && r.absent[0] < id {
+		r.absent = r.absent[1:]
+		r.faults++
+	}
+}
+
+// checkTips finds the messages that are missing behind the last record of each queue.
+func (r *recovery) checkTips() {
+	for _, st := range r.manifest.queues {
+		if q := r.s.queues[st.id]; q != nil && st.tip.seq > q.last {
+			q.miss(Range{q.last + 1, st.tip.seq})
+			q.last = st.tip.seq
+		}
+	}
+}
+
+// conclude ends the recovery of q: it reports the missing messages, and tracks q if necessary.
+func (r *recovery) conclude(q *Queue) {
+	missing := 0
+	if at := q.found; at != nil && len(at.missing) > 0 {
+		at.missing = q.notLive(at.missing)
+		for m := range at.missing.runs() {
+			missing += int(m.To - m.From + 1)
+			q.last = max(q.last, m.To)
+		}
+	}
+	if missing > 0 {
+		d := Damage{Queue: q.id, Known: true, Messages: missing, Inexact: true, File: r.s.dir, Err: ErrMissing}
+		r.report.Damaged = append(r.report.Damaged, d)
+	}
+	if q.tip.seq < q.last && q.tip.file == 0 {
+		q.tip.seq = q.last
+	}
+	if q.tracked = q.numbered || q.tip.file != 0 || missing > 0; q.tracked {
+		r.s.tracked = append(r.s.tracked, q)
+	}
+}
+
+// notLive returns the numbers in ns that are not live.
+func (q *Queue) notLive(ns numbers) numbers {
+	var out runBuilder
+	for r := range ns.runs() {
+		next := r.From
+		absentUpTo := func(last uint64) {
+			if next <= last {
+				out.next(next, true)
+				out.next(last, true)
+				out.end()
+			}
+		}
+		q.each(r.From, func(live Range) bool {
+			if live.From > r.To {
+				return false
+			}
+			absentUpTo(live.From - 1)
+			next = live.To + 1
+			return true
+		})
+		absentUpTo(r.To)
+	}
+	return out.end()
+}
+
+// reportFile reports a fault whose bytes may belong to any queue.
+func (r *recovery) reportFile(name string, bytes int64, err error) {
+	r.report.Damaged = append(r.report.Damaged, Damage{File: name, Bytes: bytes, Err: err})
+}
+
+// reportDamage reports a damaged part of f, together with the previous part if that is of the same queue.
+func (r *recovery) reportDamage(f *file, d *damage) {
+	x := Damage{Queue: d.header.queue, Known: d.isRecord(), Bytes: d.size, File: f.name, Err: ErrDamaged}
+	if d.indexable() { // conclude reports the other messages
+		x.Messages = 1
+	}
+	ds := r.report.Damaged
+	if n := len(ds); n > 0 && ds[n-1].Queue == x.Queue && ds[n-1].Known == x.Known && ds[n-1].File == x.File {
+		ds[n-1].Messages += x.Messages
+		ds[n-1].Bytes += x.Bytes
+		return
+	}
+	r.report.Damaged = append(ds, x)
+}

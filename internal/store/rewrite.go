@@ -1,0 +1,103 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+)
+
+// errOtherSize is the error of Rewrite for a message that cannot be the one whose record it is to replace.
+var errOtherSize = errors.New("store: the message does not have the size of its record")
+
+// Rewrite writes messages over their damaged records. Each must be the live message with its Seq, from another copy;
+// messages that are no longer live are skipped. The list and its memory are borrowed until done is called, on another
+// goroutine, with the number of records written and the first error.
+//
+// A record in the active segment becomes durable with the next commit. If a crash comes first, or the janitor is just
+// moving the record, the message is damaged as before.
+func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
+	if !q.s.reads.add(&readRequest{rewrite: func() { done(q.rewrite(list)) }}) {
+		done(0, ErrClosed)
+	}
+}
+
+func (q *Queue) rewrite(list []Message) (n int, err error) {
+	var files []*file // with a pin each
+	for i := range list {
+		p, live := q.locate(list[i].Seq)
+		if !live {
+			continue
+		}
+		if slices.Contains(files, p.file) {
+			q.s.unpin(p.file)
+		} else {
+			files = append(files, p.file)
+		}
+		rec, werr := recordAt(q.id, &list[i], p)
+		if werr == nil {
+			_, werr = p.file.f.WriteAt(rec, int64(p.off))
+		}
+		if werr == nil {
+			n++
+		} else if err == nil {
+			err = fmt.Errorf("rewrite message %d of queue %d in %s: %w", p.seq, q.id, p.file.name, werr)
+		}
+	}
+	for _, f := range files {
+		// A sync of the active segment could take an error that is meant for the committer.
+		if !f.active.Load() {
+			if serr := f.f.Sync(); serr != nil && err == nil {
+				err = fmt.Errorf("sync %s: %w", f.name, serr)
+			}
+		}
+		q.s.unpin(f)
+	}
+	return n, err
+}
+
+// locate returns the place of a message that is live and on disk, with a pin on its file.
+func (q *Queue) locate(seq uint64) (_ place, ok bool) {
+	for {
+		room := 0
+		q.mu.Lock()
+		places, paged := q.index.places(Range{seq, seq}, &room, nil, q.counts)
+		q.mu.Unlock()
+		switch {
+		case len(places) > 0:
+			return places[0], true
+		case paged == nil:
+			return place{}, false
+		}
+		q.s.load(q, paged)
+	}
+}
+
+// recordAt returns a record of m that fills the place p. The copies of a message differ in whether their records have a
+// delivery count and an origin, so the size of the place decides on these.
+func recordAt(queue uint64, m *Message, p place) ([]byte, error) {
+	plain := *m
+	plain.Deliveries, plain.Origin = 0, Origin{}
+	var h header
+	h.describe(queue, &plain)
+	rec := plain.appendPrefix(make([]byte, recordHeader, p.size))
+	spare := int(p.size) - h.size()
+	if spare == 4 || spare == 20 {
+		h.typ |= hasDeliveries
+		rec = binary.LittleEndian.AppendUint32(rec, p.deliveries)
+	}
+	if spare == 16 || spare == 20 {
+		h.typ |= hasOrigin
+		rec = append(rec, zeros[:16]...)
+	}
+	for _, part := range slices.Concat([][]byte{m.Address, m.Props, m.Body}, m.More) {
+		rec = append(rec, part...)
+	}
+	if len(rec) != int(p.size) {
+		return nil, errOtherSize
+	}
+	h.body, h.bodyCRC = p.size-recordHeader, crc32.Checksum(rec[recordHeader:], castagnoli)
+	h.put(rec, p.file.salt)
+	return rec, nil
+}
