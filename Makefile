@@ -95,6 +95,7 @@ fuzz: go ## each fuzz target for FUZZTIME
 # The simulations: the package, its test, the test that breaks each rule, and the default number of seeds.
 SIM_mirror        = ./mirror TestSim TestRules 10000
 SIM_replica       = ./mirror/replica TestSim(Streams)? - 500
+SIM_damage        = ./mirror/replica TestSimDamage - 500
 SIM_order         = ./queue TestOrderSim TestOrderRules 10000
 SIM_deduplication = ./mirror/replica TestSimDeduplication TestDeduplicationRules 200
 SIM_transactions  = ./mirror/replica TestSimTransactions TestTransactionRules 200
@@ -102,7 +103,7 @@ SIM_selectors     = ./queue TestSelectionSim - 1000
 SIM_subscriptions = ./mirror/replica TestSimSubscriptions TestSubscriptionRules 200
 OF ?= mirror
 
-sim: go ## failures by seed, OF=mirror, replica, order, deduplication, transactions, selectors or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
+sim: go ## failures by seed, OF=mirror, replica, damage, order, deduplication, transactions, selectors or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
 	$(if $(SIM_$(OF)),,$(error There is no simulation of $(OF)))
 	$(if $(and $(RULES),$(filter -,$(SIM_$(OF)))),$(error The simulation of $(OF) has no table of rules))
 	go test -count=1 -tags checked -timeout $(TIMEOUT) -v -run '^$(word $(if $(RULES),3,2),$(SIM_$(OF)))$$' $(word 1,$(SIM_$(OF))) \

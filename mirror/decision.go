@@ -7,6 +7,9 @@ import (
 
 // A Decision is the cluster's present decision about one queue. It never changes: a new one takes its place, on each
 // node as soon as that has applied the entry of the consensus group's log.
+//
+// A member in InSync or Eligible is unproven if its node has restarted since: the node should have all confirmed
+// messages, but its disk may have lost some. An unproven member acknowledges nothing, and leads only by Table.Promote.
 type Decision struct {
 	Version uint64 // rises by one with each decision about the queue
 	Epoch   Epoch  // rises with each new leader
@@ -18,6 +21,7 @@ type Decision struct {
 	Eligible []Member // former members with all confirmed messages, since none was confirmed after they left
 	Partial  []Copy   // other copies on disk, which count if all complete ones are lost
 	Served   uint64   // Version of the last decision with a leader: none was confirmed under later ones
+	Lossy    Epoch    // the latest epoch that began with an unclean election: entries of earlier ones may be given up
 
 	Open   bool // enough members are in sync: entries may be confirmed
 	OnDisk bool // a disk node is in sync
@@ -121,6 +125,20 @@ func (d *Decision) Holders() []NodeID {
 	})
 }
 
+// Keepers returns the nodes that are known to have stored entries, whether they run or not.
+func (d *Decision) Keepers() (nodes []NodeID) {
+	for _, m := range d.complete() {
+		nodes = append(nodes, m.Node)
+	}
+	for _, c := range d.Partial {
+		nodes = append(nodes, c.Node)
+	}
+	return nodes
+}
+
+// complete returns the members that have all confirmed messages, unless a disk has lost some.
+func (d *Decision) complete() []Member { return slices.Concat(d.InSync, d.Eligible) }
+
 // find returns the position of a node in list, or -1.
 func find(list []Member, n NodeID) int {
 	return slices.IndexFunc(list, func(m Member) bool { return m.Node == n })
@@ -138,6 +156,9 @@ type Request struct {
 	Version  uint64
 	InSync   []Member // new in-sync set
 	HandOver bool     // or: another node should lead, To if it can. The leader pauses until the answer
-	To       NodeID
-	Torn     bool // with HandOver: the leader needs a new epoch even if it stays, because its log has lost entries
+	To       NodeID   // without HandOver: a mirror whose copy is wrong, and must not stay eligible
+	Torn     bool     // with HandOver: the leader needs a new epoch even if it stays, because its log has lost entries
+	// Yield, with HandOver: the only member of InSync has all that the leader has, and entries that the leader lacks.
+	// It should lead, and no other copy is complete.
+	Yield bool
 }

@@ -19,6 +19,10 @@ func describe(e *Effect) string {
 		fmt.Fprintf(&b, "done %v", e.Ranges)
 	case KeepOnly:
 		fmt.Fprintf(&b, "keep-only last=%d", e.Last)
+	case Lose:
+		fmt.Fprintf(&b, "lose what is missing behind %d", e.Prev)
+	case Diverge:
+		fmt.Fprintf(&b, "%d has diverged", e.To)
 	case Grant:
 		fmt.Fprintf(&b, "grant %d", e.Claimed)
 	case Lead, Commit, Fail, Truncate:
@@ -39,6 +43,12 @@ func describeMessage(b *strings.Builder, m *Message, fresh bool) {
 	switch m.Kind {
 	case Greet:
 		fmt.Fprintf(b, " epoch=%d log=%v last=%d", m.Epoch, m.Runs, m.Last)
+		if m.Damaged {
+			b.WriteString(" damaged")
+		}
+		if m.Rebuild {
+			b.WriteString(" rebuild")
+		}
 	case Match:
 		fmt.Fprintf(b, " last=%d stored=%d", m.Last, m.Stored)
 	case Ship:
@@ -52,7 +62,7 @@ func describeMessage(b *strings.Builder, m *Message, fresh bool) {
 		fmt.Fprintf(b, " epoch=%d", m.Epoch)
 	case Settle:
 		fmt.Fprintf(b, " %v", m.Ranges)
-	case Keep:
+	case Keep, Ahead:
 		fmt.Fprintf(b, " last=%d", m.Last)
 	case Claim, Heard:
 		fmt.Fprintf(b, " %d", m.Claimed)

@@ -12,10 +12,12 @@
 //	lead.go     events of a leader; ship.go: how it feeds its mirrors
 //	insync.go   changes of the in-sync set, and deadlines
 //	follow.go   the mirror's side
+//	repair.go   logs that have lost entries: a damaged leader or mirror, and a mirror that is ahead of its leader
 //	claims.go   how far entries may have been delivered, for the next leader
 //	history.go  epochs of a log's entries, and the common part of two logs
 //	journal.go  places of the entries in a node's message log
 //	table.go    Table: the decisions, as a state machine that every node applies
+//	election.go the election of a leader among copies that have to be compared
 //	placement.go which nodes have and lead each queue
 //	lease.go    until when a node may deliver
 //	wire.go     bytes between nodes and in the consensus group's log; tablewire.go: Table in snapshots

@@ -3,8 +3,8 @@ package mirror
 import "slices"
 
 // greeted begins to follow a leader, or goes on with a new round. Entries that contradict the leader's log are
-// forgotten.
-func (g *Group) greeted(from NodeID, m *Message, out *Effects) {
+// forgotten, unless they are committed.
+func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	if m.Epoch < g.epoch {
 		g.refuse(from, out)
 		return
@@ -17,11 +17,21 @@ func (g *Group) greeted(from NodeID, m *Message, out *Effects) {
 	}
 	g.hear(m.Epoch)
 	g.leader, g.round, g.version, g.claimed = from, m.Round, max(g.version, m.Version), m.Claimed
-	if g.broken {
+	switch {
+	case g.broken:
 		return // until the log is mended
+	case g.damage != nil && m.Damaged:
+		g.answer(Message{Kind: Match}, out) // this log cannot help, but stays until there is a better one
+		return
+	case g.damage != nil || m.Rebuild:
+		g.discard(out)
 	}
-	// Committed entries are in both logs, because the leader was in sync when it was chosen.
 	if same := common(g.history, g.last, m.Runs, m.Last); same < g.last {
+		if g.protects(same, m.Lossy, log) {
+			g.claimed = g.last
+			g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
+			return
+		}
 		g.truncate(same, out)
 	}
 	// From now on the leader decides which entries are the same. All before its history begins is settled, also entries
@@ -71,6 +81,13 @@ func (g *Group) obey(m *Message, out *Effects) {
 	switch m.Kind {
 	case Keep:
 		out.add(Effect{Do: KeepOnly, Last: m.Last, Ranges: m.Ranges, Tries: m.Tries})
+		oldest := m.Last
+		if len(m.Ranges) > 0 {
+			oldest = m.Ranges[0].From
+		}
+		if g.history.trim(oldest); m.Last == g.last {
+			out.add(Effect{Do: Level, Of: g.epoch})
+		}
 		g.match(out)
 	case Settle:
 		out.add(Effect{Do: Done, Ranges: m.Ranges, Tries: m.Tries})

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -11,7 +10,7 @@ import (
 // appended to out.
 //
 // An idle group needs no time and no message: it asks for a Tick by Deadline, and only while something waits. It takes
-// 120 bytes, and a leader's 160 more and 64 for each mirror.
+// 136 bytes, and a leader's 160 more and 64 for each mirror.
 type Group struct {
 	// immutable
 	self Member
@@ -22,10 +21,12 @@ type Group struct {
 	epoch    Epoch     // the newest heard of: leaders of older ones are refused
 
 	history   history
-	last      Index // last entry of the log
-	stored    Index // last entry that the log has stored
-	committed Index // last entry known to be committed. More may be
-	claimed   Index // last entry that may have been delivered: claims.go
+	last      Index  // last entry of the log
+	stored    Index  // last entry that the log has stored
+	committed Index  // last entry known to be committed. More may be
+	claimed   Index  // last entry that may have been delivered: claims.go
+	inherited Index  // last entry that the log, when it was opened, recorded as committed
+	damage    *Range // first and last entry that the disk may have lost; nil if the log is intact: repair.go
 
 	broken bool   // the log stores nothing at present
 	firm   bool   // see Firm
@@ -63,25 +64,21 @@ func (g *Group) Claimed() Index { return g.claimed }
 // Epoch returns the newest epoch that the group knows.
 func (g *Group) Epoch() Epoch { return g.epoch }
 
-// Position is the length of a log. A log that ends in a newer epoch counts as longer, then one with more entries.
-type Position struct {
-	Epoch Epoch
-	Last  Index
-}
+// EpochOf returns the epoch in which a live entry was made. Entries with the same index and epoch are the same on all
+// nodes.
+func (g *Group) EpochOf(i Index) Epoch { return g.history.at(i) }
 
-// Position returns the length of this node's log.
-func (g *Group) Position() Position { return Position{g.history.at(g.last), g.last} }
-
-// Compare returns 1 if p is longer than q, -1 if it is shorter.
-func (p Position) Compare(q Position) int {
-	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Last, q.Last))
+// A Log tells a group which entries are not settled.
+type Log interface {
+	// Live reports whether any of the entries from from to to is live.
+	Live(from, to Index) bool
 }
 
 // Received takes a message of another member. m is borrowed, but its slices may be kept and must not change.
-func (g *Group) Received(now time.Duration, from Member, m *Message, out *Effects) {
+func (g *Group) Received(now time.Duration, from Member, m *Message, log Log, out *Effects) {
 	switch m.Kind {
 	case Greet:
-		g.greeted(from.Node, m, out)
+		g.greeted(from.Node, m, log, out)
 	case Ship, Keep, Settle:
 		if g.follows(from.Node, m, out) {
 			g.obey(m, out)
@@ -93,7 +90,7 @@ func (g *Group) Received(now time.Duration, from Member, m *Message, out *Effect
 			g.stepDown(out)
 			g.hear(m.Epoch)
 		}
-	case Match, Heard, Ack, Again:
+	case Match, Heard, Ack, Again, Ahead:
 		if p := g.peer(from.Node); p != nil && m.Epoch == g.lead.epoch && m.Round == p.round {
 			g.answered(now, p, from.Boot, m, out)
 		}
@@ -166,17 +163,10 @@ func (g *Group) Mended(out *Effects) {
 	}
 }
 
-// Discard reports that a mirror's log may lack entries behind last. It forgets them, so that they are shipped again.
-// Call it before the group receives a Greet.
-func (g *Group) Discard(last Index, out *Effects) {
-	if g.lead == nil && last < g.last {
-		g.truncate(last, out)
-	}
-}
-
 // truncate forgets the entries behind last.
 func (g *Group) truncate(last Index, out *Effects) {
 	g.last, g.stored, g.committed = last, min(g.stored, last), min(g.committed, last)
+	g.inherited = min(g.inherited, last)
 	g.history.cut(last)
 	out.add(Effect{Do: Truncate, Last: last})
 }

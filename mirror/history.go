@@ -27,6 +27,15 @@ func (h history) run(i Index) int {
 // at returns the epoch of entry i. For an entry before the first run that is the latest possible one.
 func (h history) at(i Index) Epoch { return h[max(h.run(i), 0)].Epoch }
 
+// of is like at, but returns 0 for an entry before the first run. A mirror adds such entries to its own last run. So
+// only runs that are wholly settled can have a wrong epoch, and every other run begins where it does on its leader.
+func (h history) of(i Index) Epoch {
+	if i < h[0].First {
+		return 0
+	}
+	return h.at(i)
+}
+
 // end returns the last entry of the run that i is in, of a log that ends with last.
 func (h history) end(i, last Index) Index {
 	if k := h.run(i) + 1; k < len(h) {
@@ -35,9 +44,9 @@ func (h history) end(i, last Index) Index {
 	return last
 }
 
-// add notes that the entries from first on, behind all others, are of epoch e.
+// add notes that the entries from first on, behind all others, are of epoch e. See of for 0.
 func (h *history) add(e Epoch, first Index) {
-	if (*h)[len(*h)-1].Epoch != e {
+	if e != 0 && (*h)[len(*h)-1].Epoch != e {
 		*h = append(*h, Run{e, first})
 	}
 }

@@ -19,7 +19,7 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 	switch {
 	case l.asked != nil:
 		want(l.askedAt + g.opt.Retry)
-	case g.joins():
+	case g.changes():
 		want(l.quiet)
 	}
 	if l.handing {
@@ -86,7 +86,11 @@ func (g *Group) pause(to NodeID, out *Effects) {
 
 func (g *Group) askToHandOver(now time.Duration, out *Effects) {
 	g.lead.handedAt = now
-	g.request(Request{HandOver: true, To: g.lead.to, Torn: g.lead.torn}, out)
+	r := Request{HandOver: true, To: g.lead.to, Torn: g.lead.torn}
+	if heir := g.lead.heir; heir.Node != 0 {
+		r.Yield, r.InSync = true, []Member{heir}
+	}
+	g.request(r, out)
 }
 
 // others reports whether another member is in sync, and could lead.
@@ -99,14 +103,16 @@ func (g *Group) others() bool {
 func (g *Group) propose(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	leaves := func(m Member) bool { return g.overdue(now, m) }
-	if l.asked != nil || now < l.quiet || !g.joins() && !slices.ContainsFunc(d.InSync, leaves) {
+	if l.asked != nil || now < l.quiet || !g.changes() && !slices.ContainsFunc(d.InSync, leaves) {
 		return
 	}
 	var set []Member
 	for _, m := range d.InSync {
-		if g.overdue(now, m) {
+		switch {
+		case g.obsolete(m):
+		case g.overdue(now, m):
 			g.peer(m.Node).goal = g.last // so that it does not come back before it has caught up with this
-		} else {
+		default:
 			set = append(set, m)
 		}
 	}
@@ -130,24 +136,37 @@ func (g *Group) lacks(m Member) bool {
 	return g.committed < g.last && g.has(m) < g.last || g.lead.granted < g.claimed && g.heard(m) < g.claimed
 }
 
-func (g *Group) joins() bool {
+// changes reports whether the in-sync set should change for another reason than a mirror's delay.
+func (g *Group) changes() bool {
 	for i := range g.lead.peers {
-		if g.mayJoin(&g.lead.peers[i]) {
+		if p := &g.lead.peers[i]; g.mayJoin(p) || p.rebuild == wanted && g.decision.Trusts(p.Node) {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(g.decision.InSync, g.obsolete)
+}
+
+// obsolete reports whether a member of the in-sync set is to be rebuilt, or has restarted. If the new incarnation is
+// about to be level, a single request can exchange the two.
+func (g *Group) obsolete(m Member) bool {
+	p := g.peer(m.Node)
+	return p != nil && (p.rebuild == wanted || p.Boot > m.Boot && p.mode != settling)
 }
 
 // mayJoin reports whether p should join the in-sync set. It needs all entries that were ever confirmed, not only by
 // this leader: its predecessor may have confirmed any that the epoch began with, which is where goal starts.
 func (g *Group) mayJoin(p *peer) bool {
 	d := g.decision
-	return p.mode == level && p.acked >= max(p.goal, g.committed) && p.heard >= g.lead.granted &&
-		find(d.InSync, p.Node) < 0 && slices.Contains(d.Targets, p.Node)
+	return p.mode == level && p.acked >= max(p.goal, g.committed) && p.heard >= g.lead.granted && p.rebuild == kept &&
+		!slices.ContainsFunc(d.InSync, p.within) && slices.Contains(d.Targets, p.Node)
 }
 
 func (g *Group) request(r Request, out *Effects) {
 	r.From, r.Epoch, r.Version = g.self, g.lead.epoch, g.decision.Version
+	for i := range g.lead.peers {
+		if p := &g.lead.peers[i]; p.rebuild == wanted && !r.HandOver && g.decision.Trusts(p.Node) {
+			r.To = p.Node
+		}
+	}
 	out.Requests = append(out.Requests, r)
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 )
@@ -38,10 +39,11 @@ type Void struct {
 	after    uint64 // number to be stored before they are settled: until then a restart needs them
 }
 
-// OpenJournal returns the journal of a log with these marks, in order. last is the highest number ever used.
-func OpenJournal(marks []Mark, last uint64) *Journal {
+// OpenJournal returns the journal of a log with these marks, in order. first is the lowest number that is not settled,
+// and last the highest number ever used.
+func OpenJournal(marks []Mark, first, last uint64) *Journal {
 	j := &Journal{next: last + 1}
-	if len(marks) == 0 || marks[0].Number > 1 {
+	if len(marks) == 0 || first < marks[0].Number { // else the epochs before the first mark are unknown
 		j.runs = []place{{unshared[0], 1}}
 	}
 	for _, m := range marks {
@@ -70,10 +72,36 @@ func (j *Journal) Runs() []Run {
 	return runs
 }
 
-// Extend makes room for the entries behind the last one up to last, made in epoch e. If it returns a mark, the mark
-// must be appended to the log first. Settled entries among them leave their numbers unused.
+// Proof returns the length and the epochs of the log. The last run is empty if the log is level with the start of a
+// later epoch than that of its last entry.
+func (j *Journal) Proof() Proof {
+	runs := history(j.Runs())
+	runs.cut(j.last + 1)
+	return Proof{Runs: runs, Last: j.last}
+}
+
+// Level records that the log has all that the leader of epoch e has. top is the highest number in the log. If Level
+// returns a mark, the mark must be appended to the log.
+//
+// A restart then finds the epoch, and the log's length even if the last entries have no records. Without the epoch,
+// entries that the leader of e has inherited and committed could lose an election to the uncommitted entries of a
+// leader in between (figure 8 of the Raft paper).
+func (j *Journal) Level(e Epoch, top uint64) (mark Mark, needed bool) {
+	j.cut = j.cut || top < j.Number(j.last)
+	return j.Begin(e)
+}
+
+// Reset forgets all entries. The mark must be appended to the log.
+func (j *Journal) Reset() Mark {
+	j.last, j.cut = 0, true
+	mark, _ := j.Begin(unshared[0].Epoch)
+	return mark
+}
+
+// Extend makes room for the entries behind the last one up to last, made in epoch e (0: as in Message.Of). If it
+// returns a mark, the mark must be appended to the log first. Settled entries among them leave their numbers unused.
 func (j *Journal) Extend(e Epoch, last Index) (mark Mark, needed bool) {
-	if mark, needed = j.Begin(e); needed {
+	if mark, needed = j.Begin(cmp.Or(e, j.Epoch())); needed {
 		j.last = last
 		j.next = j.Number(last) + 1
 		return mark, true
@@ -104,9 +132,9 @@ func (j *Journal) begin(m Mark) {
 			}
 			break
 		}
-		if r.number > 1 {
+		if r.number > 1 && (n > 1 || m.First > 1) {
 			j.void = append(j.void, Void{r.number - 1, m.Number - 1, m.Number})
-		} else if m.Number > 1 {
+		} else if m.Number > 1 { // nothing is left
 			j.void = append(j.void, Void{1, m.Number - 1, m.Number})
 		}
 		j.runs = j.runs[:n-1]

@@ -23,10 +23,12 @@ type lead struct {
 	failed []Range       // entries refused to their publishers, and not committed yet
 
 	live     int  // messages left in the queue; -1 if not known
+	lost     bool // the log is damaged, and has reported what its donor lacks too
 	syncing  bool // sync_queue was requested
 	handing  bool // the queue pauses so that another node can lead
 	torn     bool // the log has lost the entries behind stored, and they wait for the next epoch
 	to       NodeID
+	heir     Member        // the mirror that the leader yields to; nothing is committed meanwhile
 	handedAt time.Duration // when the hand-over was requested; 0: not yet
 }
 
@@ -46,7 +48,14 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 		l.handing, l.handedAt = false, 0
 		out.add(Effect{Do: Resume})
 	}
+	if p := g.peer(l.heir.Node); p != nil {
+		g.greet(p, out) // the cluster has refused it: it is down or has restarted
+	}
+	l.heir = Member{}
 	members := d.members()
+	if g.damage != nil {
+		members = append(members, d.Keepers()...)
+	}
 	l.peers = slices.DeleteFunc(l.peers, func(p peer) bool { return !slices.Contains(members, p.Node) })
 	for _, n := range members {
 		if n != g.self.Node && g.peer(n) == nil {
@@ -54,7 +63,9 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 			g.greet(&l.peers[len(l.peers)-1], out)
 		}
 	}
+	g.rebuildAll(out)
 	g.feedAll(out) // the new policy may not hold mirrors back any more
+	g.repair(now, out)
 	g.commit(now, out)
 	g.propose(now, out)
 }
@@ -130,12 +141,19 @@ func (g *Group) Unlinked(now time.Duration, n NodeID) {
 	}
 }
 
-// Synchronise feeds mirrors that policy holds back (sync_queue), or stops doing so.
-func (g *Group) Synchronise(on bool, out *Effects) {
-	if g.lead != nil {
-		g.lead.syncing = on
-		g.feedAll(out)
+// Synchronise feeds mirrors that policy holds back (sync_queue), or stops doing so. It also rebuilds the mirrors that
+// have diverged, which loses the entries that only they have.
+func (g *Group) Synchronise(now time.Duration, on bool, out *Effects) {
+	if g.lead == nil {
+		return
 	}
+	g.lead.syncing = on
+	for i := range g.lead.peers {
+		if p := &g.lead.peers[i]; on && p.mode == ahead {
+			g.Rebuild(now, p.Node, out)
+		}
+	}
+	g.feedAll(out)
 }
 
 // commit finds the last entry that the whole in-sync set has. A member of a requested set counts already, because the
@@ -143,7 +161,7 @@ func (g *Group) Synchronise(on bool, out *Effects) {
 func (g *Group) commit(now time.Duration, out *Effects) {
 	l := g.lead
 	g.grant(out)
-	if !g.decision.Open {
+	if !g.decision.Open || g.damage != nil || l.heir.Node != 0 {
 		return
 	}
 	n := g.stored // the leader's own log counts like any other

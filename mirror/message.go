@@ -13,7 +13,11 @@ type Message struct {
 	Epoch Epoch
 	Round uint32 // counts the greetings of the leader; later messages belong to the last one
 
-	Of         Epoch  // epoch in which the entries were made
+	Damaged bool  // the leader's log has lost entries, and the leader looks for a mirror that has them
+	Rebuild bool  // the mirror is to discard its whole log
+	Lossy   Epoch // as in Decision
+
+	Of         Epoch  // epoch in which the entries were made; 0 if they are settled and the leader has forgotten it
 	Version    uint64 // version of the leader's decision
 	Prev, Last Index
 	Stored     Index // last entry that the mirror has stored
@@ -39,6 +43,7 @@ const (
 	Ack                     // mirror: a higher Stored
 	Again                   // mirror: something is missing; the leader has to greet again
 	Refuse                  // mirror: the leader is deposed, for Epoch is newer
+	Ahead                   // mirror: answer to Greet. It has committed entries behind Last that the leader lacks
 )
 
 // An Effect is a task for the engine. It may keep the slices, which nobody changes.
@@ -72,7 +77,10 @@ const (
 	Truncate               // Last: forget the entries behind it
 	Done                   // Ranges, Tries: settle Ranges in the log, and note Tries
 	KeepOnly               // Last, Ranges, Tries: settle all entries up to Last but Ranges, and replace all Tries
-	Forget                 // delete the log: this node has no part in the queue any more
+	Forget                 // delete the log: this node has no part in the queue any more, or is filled anew
+	Level                  // Of: the log has all that the leader of that epoch has. See Journal.Level
+	Lose                   // Prev: no copy has the missing entries behind it. Settle them if Damage has ended
+	Diverge                // To: that mirror keeps committed entries which this log lacks, and cannot follow it
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
@@ -119,11 +127,12 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
-var kindNames = [...]string{"greet", "match", "ship", "keep", "settle", "claim", "heard", "ack", "again", "refuse"}
+var kindNames = [...]string{"greet", "match", "ship", "keep", "settle", "claim", "heard", "ack", "again", "refuse",
+	"ahead"}
 
 func (k Kind) String() string { return kindNames[k-Greet] }
 
 var actionNames = [...]string{"send", "lead", "rest", "resume", "follow", "commit", "grant", "fail", "append",
-	"truncate", "done", "keep-only", "forget"}
+	"truncate", "done", "keep-only", "forget", "level", "lose", "diverge"}
 
 func (a Action) String() string { return actionNames[a] }

@@ -72,14 +72,16 @@ func (t *Table) forgets(d *Decision) bool {
 
 // tidy removes members from the in-sync set of a queue with a leader if they are down or should not have the queue any
 // more. As many members stay as there should be copies.
+//
+// An unproven member stays until the leader asks otherwise. The leader may be dead as well, after a power cut, and then
+// the member's copy is needed for the election.
 func (t *Table) tidy(d *Decision) {
 	if d.Leader.Node == 0 {
 		return
 	}
 	set := d.InSync
 	for _, m := range d.InSync {
-		n := t.node(m.Node)
-		if m != d.Leader && (!n.Up || n.Member != m) {
+		if m != d.Leader && !t.node(m.Node).Up {
 			set = without(set, m.Node)
 		}
 	}

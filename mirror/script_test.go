@@ -15,6 +15,9 @@ import (
 // nodes arrive at the end of each block, decisions at once. The commands:
 //
 //	node 1 2 3:ram 4:witness    starts nodes, or starts them again
+//	restart 2 [clean] [last=3] [missing=2-3]    starts a node again: after a clean stop, or with less than it had
+//	elect                       the cluster compares the copies of a queue without a leader
+//	rebuild 2                   the leader fills a mirror anew
 //	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale] [stream]    makes the queue, or sets its policy
 //	publish 3 [at=1] [claimed]  the leader appends as many entries, which clients wait for
 //	claim 5                     clients may want entries up to this one soon
@@ -23,7 +26,7 @@ import (
 //	broken 2; mended 2          its disk fails and forgets; works again
 //	cut 1 2; join 1 2           the connection between them
 //	deaf 2; hears 2             it does not learn of decisions for now
-//	down 2; promote 3           what the cluster does about a lost lease, and about a queue that nobody can lead
+//	down 1 2; promote 3         what the cluster does about a lost lease, and about a queue that nobody can lead
 //	hand-over [2]; sync; cancel-sync
 //	advance 1s                  the leader gets the ticks that it asks for
 //	show                        what is decided, and what the nodes have
@@ -84,9 +87,14 @@ func (w *scriptWorld) arrive() {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		w.step(f.to, func(g *Group, out *Effects) { g.Received(w.now, f.from, &m, out) })
+		w.step(f.to, func(g *Group, out *Effects) { g.Received(w.now, f.from, &m, allLive{}, out) })
 	}
 }
+
+// allLive is the Log of a node that has settled nothing.
+type allLive struct{}
+
+func (allLive) Live(_, _ Index) bool { return true }
 
 // step has f tell a node's group something.
 func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
@@ -98,7 +106,9 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 	f(x.g, &out)
 	var appended []Index
 	for _, e := range out.List {
-		w.say("%d: %s", id, describe(&e))
+		if e.Do != Level { // it follows every keep-only
+			w.say("%d: %s", id, describe(&e))
+		}
 		switch e.Do {
 		case Send:
 			if !w.cut[[2]NodeID{min(id, e.To), max(id, e.To)}] {
@@ -114,7 +124,9 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 		}
 	}
 	for _, r := range out.Requests {
-		if r.HandOver {
+		if r.Yield {
+			w.say("%d: yields to %v", id, r.InSync[0])
+		} else if r.HandOver {
 			w.say("%d: asks for another leader", id)
 		} else {
 			w.say("%d: asks for %v in sync", id, r.InSync)
@@ -194,8 +206,14 @@ func (w *scriptWorld) command(verb string, args []string) {
 	case "node":
 		for _, a := range args {
 			id, role, _ := strings.Cut(a, ":")
-			w.boot(NodeID(number(id)), map[string]Role{"": Disk, "ram": RAM, "witness": Witness}[role])
+			w.boot(NodeID(number(id)), map[string]Role{"": Disk, "ram": RAM, "witness": Witness}[role], nil)
 		}
+	case "restart":
+		w.boot(node, Disk, args[1:])
+	case "elect":
+		w.elect()
+	case "rebuild":
+		w.step(leader, func(g *Group, out *Effects) { g.Rebuild(w.now, node, out) })
 	case "queue":
 		if p := w.policy(args); w.table.Decision(1) == nil {
 			w.decide(w.table.Create(1, p, 1))
@@ -257,13 +275,17 @@ func (w *scriptWorld) command(verb string, args []string) {
 		}
 		x.missed = nil
 	case "down":
-		w.decide(w.table.Down(node))
+		var nodes []NodeID
+		for _, a := range args {
+			nodes = append(nodes, NodeID(number(a)))
+		}
+		w.decide(w.table.Down(nodes...))
 	case "promote":
-		w.decide(w.table.Promote(1, w.members[node].self))
+		w.decide(w.table.Promote(1, w.members[node].self, 0))
 	case "hand-over":
 		w.step(leader, func(g *Group, out *Effects) { g.HandOver(w.now, node, out) })
 	case "sync", "cancel-sync":
-		w.step(leader, func(g *Group, out *Effects) { g.Synchronise(verb == "sync", out) })
+		w.step(leader, func(g *Group, out *Effects) { g.Synchronise(w.now, verb == "sync", out) })
 	case "advance":
 		d, err := time.ParseDuration(args[0])
 		if err != nil {
@@ -291,23 +313,56 @@ func (t *Table) leader() NodeID {
 	return 0
 }
 
-// boot starts a node. A disk node keeps its stored entries.
-func (w *scriptWorld) boot(id NodeID, r Role) {
+// elect does what the cluster does about a queue without a leader.
+func (w *scriptWorld) elect() {
+	d := w.table.Decision(1)
+	var proofs []Proof
+	for _, m := range w.table.Candidates(d) {
+		g := w.members[m.Node].g
+		proofs = append(proofs, Proof{Member: m, Runs: g.history, Last: g.last, Damaged: g.damage != nil})
+	}
+	best, awaited := Member{}, w.table.Awaited(d)
+	if len(awaited) == 0 {
+		best, awaited = w.table.Choose(1, proofs)
+	}
+	if len(awaited) > 0 {
+		w.say("waits for %v", awaited)
+		return
+	}
+	w.decide(w.table.Promote(1, best, d.Version))
+}
+
+// boot starts a node. A disk node keeps its stored entries, unless the options of the command restart say otherwise.
+func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 	x := &scriptMember{self: Member{Node: id, Boot: 1}}
-	runs, last := []Run(unshared), Index(0)
+	runs, last, committed := history(unshared), Index(0), Index(0)
 	if old := w.members[id]; old != nil {
 		x.self.Boot = old.self.Boot + 1
 		if r == Disk {
-			runs, last = old.g.history, old.g.stored
+			runs, last, committed = old.g.history, old.g.stored, max(old.g.committed, old.g.inherited)
 		}
 	}
+	var past Past
+	var missing Range
+	for _, o := range options {
+		fmt.Sscanf(o, "last=%d", &last)
+		fmt.Sscanf(o, "missing=%d-%d", &missing.From, &missing.To)
+		if o == "clean" {
+			past = Past{Clean: true, ClosedBy: Member{id, x.self.Boot - 1}}
+		}
+	}
+	runs.cut(last)
 	x.g = NewGroup(x.self, &Options{Batch: 4}, runs, last)
+	if missing.From > 0 {
+		x.g.Damaged(missing)
+	}
+	x.g.Inherit(0, committed)
 	*x.g.opt = x.g.opt.WithDefaults()
 	delete(w.members, id)
 	for _, other := range w.ids() {
 		w.linked(other, id, false)
 	}
-	changes := w.table.Boot(x.self, r, false)
+	changes := w.table.Boot(x.self, r, past)
 	w.members[id] = x
 	if d := w.table.Decision(1); d != nil && len(changes) == 0 {
 		w.decided(id, d)

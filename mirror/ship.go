@@ -4,22 +4,28 @@ import "time"
 
 // A peer is another member as the leader sees it.
 type peer struct {
-	Member // Boot is 0 until it has answered
-	mode   mode
-	round  uint32
-	next   Index         // next entry to ship
-	acked  Index         // last entry of the leader's log that it has stored
-	heard  Index         // last claim that it knows of
-	goal   Index         // entry that it needs before it may join the in-sync set
-	flying int           // bytes on the way, about
-	since  time.Duration // time of its last progress, or when it last had everything
+	Member  // Boot is 0 until it has answered
+	mode    mode
+	rebuild rebuild
+	round   uint32
+	next    Index         // next entry to ship
+	acked   Index         // last entry of the leader's log that it has stored
+	matched Index         // end of its log when it answered the greeting
+	heard   Index         // last claim that it knows of
+	goal    Index         // entry that it needs before it may join the in-sync set
+	flying  int           // bytes on the way, about
+	since   time.Duration // time of its last progress, or when it last had everything
 }
+
+// within reports whether m is the peer, or a later incarnation that has not answered yet.
+func (p *peer) within(m Member) bool { return m.Node == p.Node && m.Boot >= p.Boot }
 
 type mode uint8
 
 const (
 	disconnected mode = iota // not connected
 	greeted                  // has not said yet where its log ends
+	ahead                    // keeps committed entries that the leader lacks, and gets nothing
 	behind                   // fed from the log, a batch at a time, and not told of settlements
 	settling                 // gets everything as it happens, but has yet to catch up with earlier settlements
 	level                    // has done so
@@ -30,7 +36,9 @@ func (g *Group) greet(p *peer, out *Effects) {
 	l := g.lead
 	l.rounds++
 	p.round, p.mode, p.flying = l.rounds, greeted, 0
-	g.tell(p, false, Message{Kind: Greet, Last: g.last, Runs: g.history, Version: g.decision.Version}, out)
+	d := g.decision
+	g.tell(p, false, Message{Kind: Greet, Last: g.last, Runs: g.history, Version: d.Version, Lossy: d.Lossy,
+		Damaged: g.damage != nil, Rebuild: p.rebuild == ordered}, out)
 }
 
 // tell sends m as a part of p's round. fresh is for a Ship: see Effect.
@@ -61,11 +69,16 @@ func (g *Group) answered(now time.Duration, p *peer, boot uint32, m *Message, ou
 	case Again:
 		g.greet(p, out)
 		return
+	case Ahead:
+		g.lags(now, p, boot, m.Last, out)
 	case Match:
 		switch p.mode {
 		case greeted:
-			p.Boot = boot
+			if p.Boot = boot; p.rebuild == ordered {
+				p.rebuild = kept
+			}
 			p.mode, p.next, p.acked, p.heard = behind, m.Last+1, m.Stored, min(m.Claimed, g.claimed)
+			p.matched = m.Last
 		case settling: // answer to the last Keep: all behind the one before was stored before the mirror was fed again
 			p.mode = level
 		default:
@@ -77,7 +90,7 @@ func (g *Group) answered(now time.Duration, p *peer, boot uint32, m *Message, ou
 		g.propose(now, out)
 		return
 	case Ack:
-		if g.heardClaim(now, p, boot, m); m.Stored <= p.acked {
+		if g.heardClaim(now, p, boot, m); m.Stored <= p.acked || p.mode == ahead {
 			return
 		}
 		way := p.next - 1 - p.acked // entries that the bytes on the way belong to
@@ -88,6 +101,7 @@ func (g *Group) answered(now time.Duration, p *peer, boot uint32, m *Message, ou
 		}
 	}
 	g.feed(p, out)
+	g.repair(now, out)
 	g.commit(now, out)
 	g.propose(now, out)
 }
@@ -112,12 +126,13 @@ func (g *Group) feed(p *peer, out *Effects) {
 	}
 	for budget := Index(g.opt.Batch); p.next <= end && budget > 0; {
 		last := min(g.history.end(p.next, g.last), p.next+budget-1, end)
-		g.tell(p, false, Message{Kind: Ship, Prev: p.next - 1, Last: last, Of: g.history.at(p.next)}, out)
+		g.tell(p, false, Message{Kind: Ship, Prev: p.next - 1, Last: last, Of: g.history.of(p.next)}, out)
 		budget -= min(budget, last+1-p.next)
 		p.next = last + 1
 	}
 	switch {
 	case p.next <= g.last || end < g.last:
+	case g.damage != nil: // a Keep would settle the missing entries
 	case g.last == 0:
 		p.mode = level
 	default:
@@ -130,6 +145,9 @@ func (g *Group) feed(p *peer, out *Effects) {
 // operator requests it, until there is next to nothing to copy, or until the queue needs it to confirm anything.
 func (g *Group) mayFeed(p *peer) bool {
 	l, d := g.lead, g.decision
+	if g.damage != nil {
+		return p == g.donor()
+	}
 	return !d.Manual || !d.Open || l.syncing || l.live >= 0 && l.live <= g.opt.Batch ||
 		d.Trusts(p.Node) || p.acked >= g.last
 }

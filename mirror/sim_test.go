@@ -34,7 +34,7 @@ func TestSim(t *testing.T) {
 	}
 	t.Logf("%+v", total)
 	if n >= 300 && !t.Failed() && (total.Elections < 100 || total.Confirmed < 10000 || total.Redelivered < 100 ||
-		total.Truncated < 20 || total.Forgotten < 10) {
+		total.Truncated < 20 || total.Forgotten < 10 || total.Damaged < 50 || total.Compared < 50) {
 		t.Error("the simulation has hardly seen anything")
 	}
 }
@@ -42,6 +42,8 @@ func TestSim(t *testing.T) {
 // simCounts are the totals of a run.
 type simCounts struct {
 	Events, Confirmed, Refused, Delivered, Redelivered, Elections, Truncated, Forgotten, Given int
+
+	Damaged, Compared, Yielded, Diverged int
 }
 
 func (c *simCounts) add(d simCounts) {
@@ -54,6 +56,10 @@ func (c *simCounts) add(d simCounts) {
 	c.Truncated += d.Truncated
 	c.Forgotten += d.Forgotten
 	c.Given += d.Given
+	c.Damaged += d.Damaged
+	c.Compared += d.Compared
+	c.Yielded += d.Yielded
+	c.Diverged += d.Diverged
 }
 
 // A simWorld is a cluster. Its time is virtual, and all that is left to chance comes from one seed.
@@ -66,7 +72,8 @@ type simWorld struct {
 	seq    int
 	events simQueue
 	opt    Options
-	calm   bool // no more faults
+	calm   bool     // no more faults
+	faulty *simNode // its disk loses stored data; nil if none does
 	counts simCounts
 
 	nodes []*simNode
@@ -114,6 +121,9 @@ func runSim(t testing.TB, seed uint64, say bool) simCounts {
 			w.links[[2]int{k, i}], w.links[[2]int{i, k}] = &simLink{}, &simLink{}
 		}
 	}
+	if seed%2 == 0 {
+		w.faulty = w.nodes[w.rng.IntN(nodes-rams)]
+	}
 	for q := range 1 + w.rng.IntN(2) {
 		w.addQueue(q)
 	}
@@ -129,7 +139,9 @@ func runSim(t testing.TB, seed uint64, say bool) simCounts {
 	w.trouble()
 	w.run(10 * time.Second)
 	w.heal()
-	w.run(w.now + 10*time.Second)
+	w.run(w.now + 6*time.Second)
+	w.resolve()
+	w.run(w.now + 6*time.Second)
 	w.finish()
 	return w.counts
 }
@@ -154,6 +166,9 @@ func (n *simNode) start() {
 	n.up, n.paused, n.backlog = true, false, nil
 	n.boot++
 	n.lease = Lease{}
+	if n == n.w.faulty && n.boot > 1 && !n.w.calm {
+		n.damage()
+	}
 	for range n.w.queues {
 		if n.boot == 1 {
 			n.logs = append(n.logs, &simLog{volatil: n.role == RAM})
@@ -175,7 +190,7 @@ func (n *simNode) register() {
 		if n.member() != m || !n.up {
 			return nil
 		}
-		changes := t.Boot(m, n.role, n.clean)
+		changes := t.Boot(m, n.role, Past{Clean: n.clean, ClosedBy: n.closedBy})
 		n.w.schedule(w.delay(), func() {
 			if n.member() == m && n.up && !n.ready {
 				n.ready = true
@@ -293,7 +308,7 @@ func (n *simNode) renew() {
 			}
 		})
 		if known, ok := t.Node(n.id()); ok && !known.Up && n.ready {
-			return t.Boot(n.member(), n.role, false) // it was only cut off
+			return t.Boot(n.member(), n.role, Past{}) // it was only cut off
 		}
 		return nil
 	})
@@ -345,30 +360,39 @@ func (w *simWorld) grant() {
 	w.schedule(200*time.Millisecond, w.grant)
 }
 
-// promote makes the most advanced mirror lead, once all have reported their positions.
+// promote makes the best copy lead, once all nodes have shown their proofs.
 func (w *simWorld) promote(q *simQueueState, d *Decision) {
-	var best *simNode
+	var proofs []Proof
 	for _, m := range w.table.Candidates(d) {
 		n := w.nodes[m.Node-1]
 		if !n.ready || !w.quorate(n) || n.member() != m {
 			return
 		}
-		if best == nil || best.part(q).g.Position().Compare(n.part(q).g.Position()) < 0 {
-			best = n
-		}
+		p := n.part(q)
+		proof := p.j.Proof()
+		proof.Member, proof.Live, proof.Damaged = m, len(q.holds(n)), p.g.damage != nil
+		proofs = append(proofs, proof)
 	}
-	if best != nil {
-		m := best.member()
-		w.logf("promote %v", m)
+	m, _ := w.table.Choose(q.id, proofs)
+	if m.Node == 0 {
+		return
+	}
+	best := w.nodes[m.Node-1]
+	w.logf("promote %v of %+v", m, proofs)
+	intact := func(m Member) bool { n := w.nodes[m.Node-1]; return n.role == Disk && !n.harmed(q, m) }
+	if unclean := w.table.Unclean(d); !unclean && slices.ContainsFunc(d.complete(), intact) {
+		w.counts.Compared++
+	} else {
 		there := slices.Clone(q.holds(best))
-		if !d.Policy.PromoteStale {
+		if unclean && !d.Policy.PromoteStale && !q.damaged {
 			q.compare(best, there)
 		}
 		q.giveUp(there)
+		q.mayDiverge = q.mayDiverge || !unclean
 		for _, id := range there { // nothing else was promised: mirrors may have settled entries with the same indexes
 			m := &q.messages[id]
-			m.given = m.given || !m.confirmed && m.delivered == 0
+			m.given = m.given || !m.confirmed && m.delivered == 0 || !unclean
 		}
-		w.apply(func(t *Table) []Change { return t.Promote(q.id, m) })
 	}
+	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, d.Version) })
 }

@@ -25,6 +25,8 @@ type simQueueState struct {
 	top        Index            // last entry that any leader has committed
 	committed  map[Index]int    // messages of a stream that could be read on some node
 	forgets    bool             // committed entries may have been lost, as the policy allows
+	damaged    bool             // a disk has lost stored entries
+	mayDiverge bool             // and its copy has led, because there was no other complete one
 	reach      Index            // last entry that any leader has delivered, or was about to deliver
 }
 
@@ -162,6 +164,10 @@ func (q *simQueueState) joins(leader *simPart, r *Request) {
 	if q.w.table.Decision(q.id).Epoch != r.Epoch {
 		return // it will not be granted
 	}
+	if r.Version == leader.askedFor {
+		return // it is repeated, and its members have counted as in sync since the first time
+	}
+	leader.askedFor = r.Version
 	for _, m := range r.InSync {
 		n := q.w.nodes[m.Node-1]
 		if slices.Contains(leader.g.decision.InSync, m) || n.member() != m || !n.ready || n.part(q).g.epoch != r.Epoch {
@@ -229,6 +235,14 @@ func (q *simQueueState) readable(p *simPart, from Index) {
 	}
 }
 
+// discards checks the truncation of a log behind last: the node knows none of the live entries there to be committed,
+// unless an election has given them up, or its own disk has failed to store them.
+func (q *simQueueState) discards(p *simPart, last Index) {
+	if d := q.w.table.Decision(q.id); d.Lossy == 0 && !p.g.broken && last < p.vouched && p.Live(last+1, p.vouched) {
+		q.w.fail("%v discards committed entries behind %d", p.n.member(), last)
+	}
+}
+
 // done reports whether a message may be gone.
 func (q *simQueueState) done(id int) bool {
 	m := &q.messages[id]
@@ -273,7 +287,7 @@ func (q *simQueueState) holds(n *simNode) []int {
 	if n.ready {
 		j = n.part(q).j
 	} else {
-		j = OpenJournal(l.marks(), l.top)
+		j = l.journal()
 	}
 	for _, r := range l.recs {
 		if _, ok := j.Entry(r.number); ok && r.id != 0 && !r.settled {
@@ -307,7 +321,8 @@ func (q *simQueueState) check() {
 	for _, list := range [][]Member{d.InSync, d.Eligible} {
 		for _, m := range list {
 			n := q.w.nodes[m.Node-1]
-			if n.boot != m.Boot && (n.role == RAM || q.volatil) || !n.up && (n.role == RAM || q.volatil) {
+			if n.boot != m.Boot && (n.role == RAM || q.volatil) || !n.up && (n.role == RAM || q.volatil) ||
+				n.harmed(q, m) {
 				continue // that one is no more
 			}
 			ids := q.holds(n)

@@ -14,6 +14,9 @@ type simLog struct {
 	synced  uint64   // numbers up to here are durable, or settled before they were written
 	written uint64   // the highest number that a restart will find a trace of
 	volatil bool     // nothing survives
+
+	committed uint64   // the last number that is recorded as committed
+	missing   []uint64 // numbers that the disk is known to have lost
 }
 
 type simRec struct {
@@ -32,6 +35,8 @@ func (l *simLog) append(r simRec) {
 	l.recs = append(l.recs, r)
 }
 
+func (l *simLog) noteCommitted(number uint64) { l.committed = max(l.committed, number) }
+
 func (l *simLog) find(number uint64) int {
 	i, _ := slices.BinarySearchFunc(l.recs, number, func(r simRec, n uint64) int { return cmp.Compare(r.number, n) })
 	return i
@@ -48,8 +53,8 @@ func (l *simLog) sync(number uint64) {
 	l.synced = max(l.synced, number)
 	keep := l.recs[:0]
 	for _, r := range l.recs {
-		if !r.settled && r.number <= l.synced {
-			l.written = r.number
+		if r.number <= l.synced && (!r.settled || r.id == 0) {
+			l.written = max(l.written, r.number)
 		}
 		if r.settled && r.number <= l.synced {
 			if r.durably {
@@ -73,7 +78,7 @@ func (l *simLog) crash(rng *rand.Rand) *simLog {
 	if l.volatil {
 		return c
 	}
-	c.top = l.written
+	c.top, c.missing = l.written, l.missing
 	tail := rng.IntN(len(l.recs) + 1)
 	for _, r := range l.recs {
 		if r.number > l.synced {
@@ -93,17 +98,36 @@ func (l *simLog) crash(rng *rand.Rand) *simLog {
 		c.recs = append(c.recs, r)
 		c.top = max(c.top, r.number)
 	}
-	c.synced, c.written = c.top, c.top
+	c.synced, c.written, c.committed = c.top, c.top, min(l.committed, c.top)
 	return c
 }
 
-// marks returns the marks that are there.
-func (l *simLog) marks() []Mark {
+// lose removes a run of records, as a fault of the disk does that the store notices.
+func (l *simLog) lose(rng *rand.Rand) {
+	from := rng.IntN(len(l.recs) + 1)
+	to := from + rng.IntN(len(l.recs)-from+1)
+	l.missing = slices.Clone(l.missing)
+	for _, r := range l.recs[from:to] {
+		l.missing = append(l.missing, r.number)
+	}
+	slices.Sort(l.missing)
+	l.recs = slices.Delete(l.recs, from, to)
+}
+
+// journal returns the journal that a start makes of the log.
+func (l *simLog) journal() *Journal {
 	var marks []Mark
+	first := l.top + 1
 	for _, r := range l.recs {
+		if !r.settled {
+			first = min(first, r.number)
+		}
 		if r.id == 0 && !r.settled {
 			marks = append(marks, r.mark)
 		}
 	}
-	return marks
+	if len(l.missing) > 0 {
+		first = min(first, l.missing[0])
+	}
+	return OpenJournal(marks, first, l.top)
 }

@@ -25,6 +25,12 @@ func (w *simWorld) harm() {
 			n = w.nodes[d.Leader.Node-1]
 		}
 	}
+	if f := w.faulty; f != nil && f.boot > 0 {
+		f.snapshot()
+		if w.rng.IntN(4) == 0 {
+			n = f
+		}
+	}
 	other := pick(w.rng, w.nodes)
 	length := time.Duration(w.rng.IntN(5000)) * time.Millisecond
 	switch w.rng.IntN(13) {
@@ -32,7 +38,7 @@ func (w *simWorld) harm() {
 		n.crash()
 		w.restart(n, length)
 	case 2: // all do
-		if w.rng.IntN(3) == 0 {
+		if w.rng.IntN(3) == 0 || w.faulty != nil {
 			for _, n := range w.nodes {
 				n.crash()
 				w.restart(n, length/2+time.Duration(w.rng.IntN(1000))*time.Millisecond)
@@ -128,8 +134,65 @@ func (n *simNode) stop() {
 		l.sync(l.top) // settlements too
 	}
 	clean := n.clean || n.ready // a process that was never registered has the state of the one before it
+	if n.ready {
+		n.closedBy = n.member()
+	}
 	n.crash()
 	n.clean = clean
+}
+
+// snapshot keeps the state of the node's disk.
+func (n *simNode) snapshot() {
+	var logs []*simLog
+	for _, l := range n.logs {
+		logs = append(logs, l.crash(n.w.rng))
+	}
+	n.past = append(n.past, logs)
+}
+
+// damage makes the disk of a node that is about to start lose data. Its logs come from a snapshot, which the node
+// cannot notice, or lack records.
+func (n *simNode) damage() {
+	w := n.w
+	kind := w.rng.IntN(4)
+	if kind == 0 || len(n.past) == 0 {
+		return
+	}
+	w.counts.Damaged++
+	n.closedBy, n.clean = Member{}, false
+	past := pick(w.rng, n.past)
+	for i, q := range w.queues {
+		if kind&1 != 0 {
+			n.logs[i] = past[i].crash(w.rng)
+		}
+		if kind&2 != 0 {
+			n.logs[i].lose(w.rng)
+		}
+		w.logf("the disk of %v has lost data of queue %d: it has %v, and misses %v", n.member(), q.id, q.holds(n),
+			n.logs[i].missing)
+		if n.harmedUpTo == nil {
+			n.harmedUpTo = map[GroupID]uint32{}
+		}
+		n.harmedUpTo[q.id], q.damaged = n.boot-1, true
+		if d := w.table.Decision(q.id); d != nil && !d.Shared && d.Has(n.id()) {
+			q.giveUp(q.holds(n))
+		}
+	}
+}
+
+// harmed reports whether the copy of q that the incarnation m had has lost data since.
+func (n *simNode) harmed(q *simQueueState, m Member) bool { return m.Boot <= n.harmedUpTo[q.id] }
+
+// resolve is the operator who gives up the entries that only diverged mirrors have.
+func (w *simWorld) resolve() {
+	for _, q := range w.queues {
+		for _, n := range w.nodes {
+			if q.mayDiverge && n.ready {
+				p := n.part(q)
+				p.step(nil, func(now time.Duration, out *Effects) { p.g.Synchronise(now, true, out) })
+			}
+		}
+	}
 }
 
 func (n *simNode) wake() {

@@ -11,19 +11,22 @@ type simNode struct {
 	i    int
 	role Role
 
-	up      bool // the process runs
-	ready   bool // it has applied its own start, and serves
-	paused  bool // it sleeps
-	boot    uint32
-	backlog []func() // calls that reach it while it sleeps
-	rate    float64  // of its clock
-	lease   Lease
-	applied int           // decisions
-	stuck   time.Duration // its disk hangs until then
-	broken  time.Duration // its disk fails until then
-	clean   bool          // its process stopped in order
-	parts   []*simPart
-	logs    []*simLog
+	up         bool // the process runs
+	ready      bool // it has applied its own start, and serves
+	paused     bool // it sleeps
+	boot       uint32
+	backlog    []func() // calls that reach it while it sleeps
+	rate       float64  // of its clock
+	lease      Lease
+	applied    int                // decisions
+	stuck      time.Duration      // its disk hangs until then
+	broken     time.Duration      // its disk fails until then
+	clean      bool               // its process stopped in order
+	closedBy   Member             // that process, unless the disk has lost data since
+	past       [][]*simLog        // earlier states of its disk
+	harmedUpTo map[GroupID]uint32 // the last incarnation whose copy of a queue has lost data
+	parts      []*simPart
+	logs       []*simLog
 }
 
 func (n *simNode) id() NodeID         { return NodeID(n.i + 1) }
@@ -87,6 +90,9 @@ type simPart struct {
 	informed bool      // a leader has said how far the claims go
 	sure     bool      // this member knows all claims from before the last decision
 
+	vouched  Index  // last entry that the group knew to be committed before the present event
+	askedFor uint64 // version of the decision that its last request was based on
+
 	greeted int   // how many messages there were when the leader's newest round began
 	there   []int // those of them that the leader had
 }
@@ -110,8 +116,15 @@ type simSends struct {
 
 func newSimPart(n *simNode, q *simQueueState) *simPart {
 	log := n.logs[q.n]
-	p := &simPart{n: n, q: q, log: log, j: OpenJournal(log.marks(), log.top), sends: map[NodeID]*simSends{}}
+	p := &simPart{n: n, q: q, log: log, j: log.journal(), sends: map[NodeID]*simSends{}}
 	p.g = NewGroup(n.member(), &n.w.opt, p.j.Runs(), p.j.Last())
+	if d := n.w.table.Decision(q.id); len(log.missing) > 0 && d != nil && d.Shared {
+		from := p.j.Index(log.missing[0]-1) + 1
+		p.g.Damaged(Range{from, max(from, p.j.Index(log.missing[len(log.missing)-1]))})
+	} else {
+		log.missing = nil
+	}
+	p.g.Inherit(p.oldest(), p.j.Index(log.committed))
 	return p
 }
 
@@ -128,13 +141,18 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 		t := p.todo[0]
 		p.todo = p.todo[1:]
 		committed := p.g.Committed()
+		p.vouched = max(committed, p.g.inherited)
 		t.f(p.n.now(), &out)
 		for i := range out.List {
 			p.carryOut(&out.List[i], t.payload)
 		}
 		p.q.readable(p, committed)
 		for _, r := range out.Requests {
-			p.q.joins(p, &r)
+			if r.Yield {
+				p.n.w.counts.Yielded++
+			} else {
+				p.q.joins(p, &r)
+			}
 			p.n.w.command(p.n, func(t *Table) []Change { return t.Ask(p.q.id, &r) })
 		}
 		out.Reset()
@@ -163,7 +181,7 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 			p.q.dirty = true
 			p.informed = p.informed || m.Epoch >= p.g.epoch
 		}
-		p.g.Received(now, from, m, out)
+		p.g.Received(now, from, m, p, out)
 		if m.Kind == Greet && p.g.epoch == m.Epoch && p.g.round == m.Round {
 			p.greeted, p.there = len(p.q.messages), slices.Clone(p.q.holds(p.n.w.nodes[from.Node-1]))
 		}
@@ -221,7 +239,21 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 			p.n.w.fail("%v refuses entries of a stream", p.n.member())
 		}
 		p.serve.fail(e.Last)
+	case Level:
+		if mark, needed := p.j.Level(e.Of, p.log.top); needed {
+			p.log.append(simRec{number: mark.Number, mark: mark})
+			p.store()
+		}
+	case Lose:
+		if p.g.damage == nil {
+			p.log.missing = nil
+		}
+	case Diverge:
+		if p.n.w.counts.Diverged++; !p.q.mayDiverge {
+			p.n.w.fail("node %d has diverged from %v, which has lost nothing", e.To, p.n.member())
+		}
 	case Append:
+		p.log.noteCommitted(p.j.Number(min(p.g.committed, p.g.stored)))
 		if mark, needed := p.j.Extend(e.Of, e.Last); needed {
 			p.log.append(simRec{number: mark.Number, mark: mark})
 		}
@@ -231,6 +263,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.store()
 	case Truncate:
 		p.n.w.counts.Truncated++
+		p.q.discards(p, e.Last)
 		p.j.Truncate(e.Last)
 	case Done:
 		for _, r := range e.Ranges {
@@ -247,7 +280,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 	case Forget:
 		p.n.w.counts.Forgotten++
 		p.n.logs[p.q.n] = &simLog{volatil: p.log.volatil}
-		p.log, p.j = p.n.logs[p.q.n], OpenJournal(nil, 0)
+		p.log, p.j = p.n.logs[p.q.n], OpenJournal(nil, 0, 0)
 		p.storing = false
 	}
 }
@@ -292,6 +325,9 @@ func (p *simPart) send(e *Effect, fresh []simEntry) {
 	}
 	next()
 }
+
+// Live implements Log.
+func (p *simPart) Live(from, to Index) bool { return len(p.live(from, to)) > 0 }
 
 // live returns the entries from from to to that the log has.
 func (p *simPart) live(from, to Index) []simEntry {
@@ -352,18 +388,25 @@ func (p *simPart) fails() {
 	})
 }
 
+// oldest returns the first entry that is not settled.
+func (p *simPart) oldest() Index {
+	for _, r := range p.log.recs {
+		if i, ok := p.j.Entry(r.number); ok && r.id != 0 && !r.settled {
+			return i
+		}
+	}
+	return p.j.Last()
+}
+
 // stored tells the group, and settles records that were kept only for a restart.
 func (p *simPart) stored(number uint64) {
 	last := p.j.Index(number)
 	if number == p.log.top {
 		last = p.j.Last() // the entries behind it were settled before they came
 	}
-	oldest := p.j.Last()
-	for _, r := range p.log.recs {
-		if i, ok := p.j.Entry(r.number); ok && r.id != 0 && !r.settled {
-			oldest = i
-			break
-		}
+	oldest := p.oldest()
+	if p.g.damage != nil {
+		oldest = 0
 	}
 	for _, v := range p.j.Stored(number, oldest) {
 		p.log.settle(v.From, v.To)
@@ -408,6 +451,7 @@ func (s *simServe) publish(id int) {
 		p.log.append(simRec{number: mark.Number, mark: mark})
 	}
 	p.log.append(simRec{number: p.j.Number(x.i), id: id})
+	p.log.noteCommitted(p.j.Number(min(p.g.committed, p.g.stored)))
 	s.items = append(s.items, &simItem{simEntry: x, asked: true})
 	s.claimed = max(s.claimed, s.wants())
 	b := Batch{Last: x.i, Of: p.j.Epoch(), Bytes: 100, Claimed: s.claimed}

@@ -176,14 +176,27 @@ func (t *Table) SetPolicy(id GroupID, p *Policy) []Change {
 	return t.publish(nil, e, d)
 }
 
+// A Past is what a node that starts can say about its former process.
+type Past struct {
+	Clean bool // the process has stopped in order
+	// ClosedBy is the process that has closed the node's message log, if the log is provably as that process has left
+	// it. A folder from a snapshot names an earlier process than the last, or none.
+	ClosedBy Member
+	// Believed is for the starts that earlier builds have recorded. These took a node's word for its copies, and the
+	// later entries of the consensus group's log depend on that.
+	Believed bool
+}
+
 // Boot registers a node, or a new start of its process. Messages that the former process had only in memory do not
-// count any more. clean: the former process has stopped in order.
-func (t *Table) Boot(m Member, r Role, clean bool) []Change {
+// count any more. Its copies on disk are unproven, see Decision, unless the former process has closed them.
+func (t *Table) Boot(m Member, r Role, past Past) []Change {
 	i, known := slices.BinarySearchFunc(t.nodes, m.Node, func(n Node, id NodeID) int { return cmp.Compare(n.Node, id) })
 	if !known {
 		t.nodes = slices.Insert(t.nodes, i, Node{})
 	}
 	kept := t.nodes[i].Role == Disk && r == Disk // it may have been a RAM node until now
+	former := t.nodes[i].Member
+	closed := past.Believed || past.ClosedBy == former
 	t.nodes[i] = Node{Member: m, Role: r, Up: true, Leads: t.nodes[i].Leads, Copies: t.nodes[i].Copies}
 	var out []Change
 	for _, e := range t.groups {
@@ -191,14 +204,19 @@ func (t *Table) Boot(m Member, r Role, clean bool) []Change {
 		if !known || t.forgets(&d) {
 			d.Targets = t.place(d.Policy, d.Targets)
 		}
-		keeps := kept && (clean || !d.Policy.Volatile) || !d.Shared // without other copies, this is all there is
+		keeps := kept && (past.Clean || !d.Policy.Volatile) || !d.Shared // without other copies, this is all there is
 		switch {
 		case !kept:
 			d.drop(func(c Copy) bool { return c.Node == m.Node })
 		case !keeps && d.Trusts(m.Node):
 			d.keep(m.Node, max(d.Served, 1)-1) // without the last entries
 		}
-		d.InSync, d.Eligible = reborn(d.InSync, m, keeps), reborn(d.Eligible, m, keeps)
+		switch proven := !d.Shared || closed && slices.Contains(d.complete(), former); {
+		case !keeps:
+			d.InSync, d.Eligible = outlived(d.InSync, m), outlived(d.Eligible, m)
+		case proven:
+			d.InSync, d.Eligible = reborn(d.InSync, m), reborn(d.Eligible, m)
+		}
 		d.Open = d.Open && len(d.InSync) == len(e.d.InSync)
 		t.setInSync(&d, d.InSync)
 		if d.Leader.Node == 0 || d.Leader.Node == m.Node && d.Leader != m {
@@ -209,18 +227,23 @@ func (t *Table) Boot(m Member, r Role, clean bool) []Change {
 	return out
 }
 
-// reborn returns list with the new incarnation of a node in place of the old one, or without it.
-func reborn(list []Member, m Member, keeps bool) []Member {
+// reborn returns list with the new incarnation of a node in place of the old one.
+func reborn(list []Member, m Member) []Member {
 	i := find(list, m.Node)
 	if i < 0 || list[i] == m {
 		return list
 	}
-	if !keeps {
-		return without(list, m.Node)
-	}
 	list = slices.Clone(list)
 	list[i] = m
 	return list
+}
+
+// outlived returns list without the former incarnations of a node.
+func outlived(list []Member, m Member) []Member {
+	if i := find(list, m.Node); i < 0 || list[i] == m {
+		return list
+	}
+	return without(list, m.Node)
 }
 
 // Down reports that the leases of nodes have ended. Their queues get new leaders and go on without them.
@@ -298,6 +321,7 @@ func (t *Table) Recover(id NodeID) []Change {
 	for _, e := range t.groups {
 		d := *e.d
 		d.Epoch += unheard
+		d.Lossy = d.Epoch
 		d.Leader, d.Eligible = Member{}, nil // the node is elected when it starts
 		d.Targets = t.place(d.Policy, []NodeID{id})
 		t.setInSync(&d, []Member{self.Member})
@@ -348,90 +372,43 @@ func (t *Table) Ask(id GroupID, r *Request) []Change {
 	if r.From != d.Leader || r.Epoch != d.Epoch || r.Version != d.Version {
 		return nil
 	}
-	if r.HandOver {
+	switch {
+	case r.Yield && t.runs(r.InSync[0]):
+		t.restrict(&d, r.InSync[0])
+		t.elect(&d, 0)
+	case r.Yield && r.Torn:
+		d.Epoch++
+	case r.Yield:
+	case r.HandOver:
 		if t.elect(&d, r.To); d.Leader.Node == 0 {
 			if d.Leader = r.From; r.Torn {
 				d.Epoch++
 			}
 		}
-	} else {
-		var set []Member
-		for _, m := range r.InSync {
-			if n := t.node(m.Node); m == r.From || n != nil && n.Up && n.Member == m {
-				set = append(set, m)
-			}
-		}
+	default:
+		set := slices.DeleteFunc(slices.Clone(r.InSync), func(m Member) bool {
+			return m != r.From && !t.runs(m) && !slices.Contains(d.InSync, m)
+		})
 		if slices.Contains(set, r.From) {
 			t.setInSync(&d, set)
+			d.Eligible = without(d.Eligible, r.To)
 		}
 	}
 	t.tidy(&d)
 	return t.decide(nil, e, d)
 }
 
-// Leaderless calls yield for each queue without a leader, with the nodes that the queue waits for. A queue that waits
-// for none is an orphan: ask its Candidates for their positions, and Promote the best.
-func (t *Table) Leaderless(yield func(id GroupID, d *Decision, awaited []NodeID) bool) {
-	for _, e := range t.groups {
-		if e.d.Leader.Node == 0 && !yield(e.id, e.d, t.Awaited(e.d)) {
-			return
-		}
-	}
+// runs reports whether m is the present incarnation of a node with a lease.
+func (t *Table) runs(m Member) bool {
+	n := t.node(m.Node)
+	return n != nil && n.Up && n.Member == m
 }
 
-// Awaited returns the nodes that a queue without a leader waits for; none if its policy prefers losing messages. Any
-// one of them is enough if they have all confirmed messages. Otherwise all complete copies are lost, and these are disk
-// nodes whose partial copies may be better than those of the nodes that run.
-func (t *Table) Awaited(d *Decision) (nodes []NodeID) {
-	if d.Leader.Node != 0 || d.Policy.PromoteStale {
-		return nil
-	}
-	for _, m := range slices.Concat(d.InSync, d.Eligible) {
-		nodes = append(nodes, m.Node)
-	}
-	if len(nodes) > 0 {
-		return nodes
-	}
-	var there, anywhere uint64 // last decision up to which a copy is complete
-	for _, c := range d.Partial {
-		if anywhere = max(anywhere, c.All); t.node(c.Node).Up {
-			there = max(there, c.All)
-		}
-	}
-	for _, c := range d.Partial {
-		if !t.node(c.Node).Up && c.Some > there && c.Some >= anywhere {
-			nodes = append(nodes, c.Node)
-		}
-	}
-	return nodes
-}
-
-// Candidates returns the members that may lead an orphan. The best is known only when each has reported its position.
-func (t *Table) Candidates(d *Decision) (list []Member) {
-	for _, n := range t.nodes {
-		if n.Up && d.Has(n.Node) {
-			list = append(list, n.Member)
-		}
-	}
-	return list
-}
-
-// Promote elects a member whose copy is incomplete. The missing messages are lost.
-func (t *Table) Promote(id GroupID, m Member) []Change {
-	i, ok := t.find(id)
-	if !ok {
-		return nil
-	}
-	e := t.groups[i]
-	d := *e.d
-	if n := t.node(m.Node); d.Leader.Node != 0 || len(t.Awaited(&d)) > 0 || n == nil || n.Member != m || !n.Up {
-		return nil
-	}
-	t.setInSync(&d, []Member{m})
-	t.leave(&d, d.Eligible)
+// restrict makes m's copy the only complete one.
+func (t *Table) restrict(d *Decision, m Member) {
+	t.setInSync(d, []Member{m})
+	t.leave(d, d.Eligible)
 	d.Eligible = nil
-	t.elect(&d, m.Node)
-	return t.publish(nil, e, d)
 }
 
 // setInSync changes the in-sync set. While it is too small nothing is confirmed, so members that leave it meanwhile
@@ -579,7 +556,7 @@ func (t *Table) count(d *Decision, k int) {
 }
 
 func same(a, b *Decision) bool {
-	return a.Policy == b.Policy && a.Epoch == b.Epoch && a.Leader == b.Leader &&
+	return a.Policy == b.Policy && a.Epoch == b.Epoch && a.Lossy == b.Lossy && a.Leader == b.Leader &&
 		a.Open == b.Open && a.OnDisk == b.OnDisk && slices.Equal(a.Targets, b.Targets) &&
 		slices.Equal(a.InSync, b.InSync) && slices.Equal(a.Eligible, b.Eligible) && slices.Equal(a.Partial, b.Partial)
 }

@@ -13,7 +13,7 @@ import (
 func cluster(n, queues int, p *Policy) *Table {
 	t := &Table{}
 	for i := range n {
-		t.Boot(Member{NodeID(i + 1), 1}, Disk, true)
+		t.Boot(Member{NodeID(i + 1), 1}, Disk, Past{Clean: true})
 	}
 	for i := range queues {
 		t.Create(GroupID(i+1), p, 1)
@@ -107,8 +107,9 @@ func TestRecover(t *testing.T) {
 		t.Errorf("%d queues have a new decision, want 3", n)
 	}
 	self := Member{1, 2}
-	c.Boot(self, Disk, false)
+	c.Boot(self, Disk, Past{})
 	for id, open := range map[GroupID]bool{1: true, 2: true, 3: false} {
+		c.Promote(id, self, 0) // if the queue has had mirrors, its copy is unproven
 		d := c.Decision(id)
 		if d.Leader != self || !slices.Equal(d.Targets, []NodeID{1}) || !slices.Equal(d.InSync, []Member{self}) ||
 			len(d.Eligible)+len(d.Partial) > 0 || d.Open != open {
@@ -120,7 +121,7 @@ func TestRecover(t *testing.T) {
 	if !g.Leads() || g.Last() != 7 {
 		t.Errorf("the mirror does not lead with the entries that it has: %+v", g)
 	}
-	c.Boot(Member{4, 1}, Disk, true)
+	c.Boot(Member{4, 1}, Disk, Past{Clean: true})
 	if d := c.Decision(1); !slices.Equal(d.Targets, []NodeID{1, 4}) {
 		t.Errorf("a new node gets no mirror: %+v", d)
 	}
@@ -129,7 +130,7 @@ func TestRecover(t *testing.T) {
 // A restarted node leaves its queues to nodes that know the deliveries, though it leads fewer than they do.
 func TestRestartedLeader(t *testing.T) {
 	c := cluster(3, 12, &Policy{Mode: All})
-	c.Boot(Member{1, 2}, Disk, false)
+	c.Boot(Member{1, 2}, Disk, Past{})
 	if got := leads(c); !slices.Equal(got, []int{0, 6, 6}) {
 		t.Errorf("the nodes lead %v queues after a restart of the first", got)
 	}
@@ -164,18 +165,18 @@ func TestGone(t *testing.T) {
 // Messages that a node had only in memory are gone when it comes back as a disk node.
 func TestNoRAMNodeAnyMore(t *testing.T) {
 	c := cluster(3, 1, &Policy{Mode: All})
-	c.Boot(Member{2, 2}, RAM, true)
+	c.Boot(Member{2, 2}, RAM, Past{Clean: true})
 	d := c.Decision(1)
 	c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version,
 		InSync: append(slices.Clone(d.InSync), Member{2, 2})})
 	if d = c.Decision(1); find(d.InSync, 2) < 0 {
 		t.Fatalf("the RAM node is not in sync: %+v", d)
 	}
-	c.Boot(Member{2, 3}, Disk, true)
+	c.Boot(Member{2, 3}, Disk, Past{Clean: true})
 	if d = c.Decision(1); d.Trusts(2) {
 		t.Errorf("the node counts as one that has all messages: %+v", d)
 	}
-	c.Boot(Member{3, 2}, Disk, false)
+	c.Boot(Member{3, 2}, Disk, Past{})
 	if d = c.Decision(1); !d.Trusts(3) {
 		t.Errorf("a disk node has lost its messages: %+v", d)
 	}
@@ -199,8 +200,8 @@ func TestMoreCopies(t *testing.T) {
 		c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: set})
 	}
 	open("while the first mirrors are filled", true, false)
-	c.Boot(Member{4, 1}, Disk, true)
-	c.Boot(Member{3, 2}, Disk, false)
+	c.Boot(Member{4, 1}, Disk, Past{Clean: true})
+	c.Boot(Member{3, 2}, Disk, Past{})
 	open("after a node has come and one has started again", true, false)
 	join(Member{1, 1}, Member{2, 1})
 	open("with two of four", true)
@@ -234,9 +235,9 @@ func TestPlace(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := cluster(3, 0, nil)
 			for _, n := range tt.ram {
-				c.Boot(Member{n, 2}, RAM, true)
+				c.Boot(Member{n, 2}, RAM, Past{Clean: true})
 			}
-			c.Boot(Member{4, 1}, Witness, true)
+			c.Boot(Member{4, 1}, Witness, Past{Clean: true})
 			if got := c.place(&tt.policy, tt.now); !slices.Equal(got, tt.want) {
 				t.Errorf("place(%+v, %v) = %v, want %v", tt.policy, tt.now, got, tt.want)
 			}
@@ -247,13 +248,13 @@ func TestPlace(t *testing.T) {
 // A queue whose node is away when it is declared begins on another one, and is to be on its own when that is back.
 func TestCreateElsewhere(t *testing.T) {
 	c := cluster(1, 0, nil)
-	c.Boot(Member{2, 1}, RAM, true)
+	c.Boot(Member{2, 1}, RAM, Past{Clean: true})
 	c.Down(1)
 	c.Create(1, &Policy{}, 2)
 	if d := c.Decision(1); d.Leader.Node != 2 || !d.Open || !slices.Equal(d.Targets, []NodeID{1}) {
 		t.Errorf("while the disk node is away: %+v", d)
 	}
-	c.Boot(Member{1, 2}, Disk, true)
+	c.Boot(Member{1, 2}, Disk, Past{Clean: true})
 	d := c.Decision(1)
 	c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: []Member{{2, 1}, {1, 2}}})
 	if m := c.Moves(9); !slices.Equal(m, []Move{{1, 2, 1, true}}) {
@@ -265,7 +266,7 @@ func TestCreateElsewhere(t *testing.T) {
 func TestBecomesRAMNode(t *testing.T) {
 	c := cluster(2, 1, &Policy{})
 	at := c.Decision(1).Leader.Node
-	c.Boot(Member{at, 2}, RAM, true)
+	c.Boot(Member{at, 2}, RAM, Past{Clean: true})
 	if d := c.Decision(1); !slices.Equal(d.Targets, []NodeID{3 - at}) {
 		t.Errorf("the queue of node %d is to be on %v", at, d.Targets)
 	}
@@ -290,7 +291,7 @@ func TestOnly(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := cluster(2, 0, nil)
-			c.Boot(Member{3, 1}, RAM, true)
+			c.Boot(Member{3, 1}, RAM, Past{Clean: true})
 			c.Create(1, &tt.policy, 1)
 			c.Down(tt.down...)
 			if n := c.Only(1); n != tt.want {
@@ -322,8 +323,8 @@ func TestAlone(t *testing.T) {
 			c.Ask(1, &Request{From: Member{1, 1}, Epoch: c.Decision(1).Epoch, Version: c.Decision(1).Version,
 				InSync: []Member{{1, 1}}})
 			if tt.back {
-				c.Boot(Member{2, 2}, RAM, false)
-				c.Boot(Member{3, 2}, RAM, false)
+				c.Boot(Member{2, 2}, RAM, Past{})
+				c.Boot(Member{3, 2}, RAM, Past{})
 			}
 			if n := c.Alone(1, false); n != tt.want {
 				t.Errorf("%d queues, want %d: %+v", n, tt.want, c.Decision(1))
@@ -377,7 +378,7 @@ func TestAwaited(t *testing.T) {
 			boots := map[NodeID]uint32{}
 			boot := func(n NodeID) {
 				boots[n]++
-				c.Boot(Member{n, boots[n]}, map[byte]Role{'d': Disk, 'r': RAM}[tt.roles[n-1]], false)
+				c.Boot(Member{n, boots[n]}, map[byte]Role{'d': Disk, 'r': RAM}[tt.roles[n-1]], Past{})
 			}
 			for i := range tt.roles {
 				boot(NodeID(i + 1))
@@ -426,7 +427,7 @@ func TestAwaited(t *testing.T) {
 			for _, m := range c.Candidates(d) {
 				up = m
 			}
-			if c.Promote(1, up); (c.Decision(1).Leader.Node != 0) != (len(tt.want) == 0) {
+			if c.Promote(1, up, 0); (c.Decision(1).Leader.Node != 0) != (len(tt.want) == 0) {
 				t.Errorf("node %v was to lead, and %v does", up, c.Decision(1).Leader)
 			}
 		})
@@ -476,7 +477,7 @@ func (x *trio) settle(g *Group) {
 		if e.Do == Append {
 			g.Stored(time.Second, e.Last, 0, &x.out)
 		} else {
-			g.Received(time.Second, from, &e.Message, &x.out)
+			g.Received(time.Second, from, &e.Message, allLive{}, &x.out)
 		}
 		x.carryOut(g)
 	}
@@ -519,7 +520,7 @@ func TestStrayEntries(t *testing.T) {
 	breaks := func(g *Group, out *Effects) { g.Broken(time.Second, 2, out) }
 	greeted := func(g *Group, out *Effects) {
 		g.Received(time.Second, Member{2, 1}, &Message{Kind: Greet, Epoch: 2, Round: 1, Last: 9,
-			Runs: []Run{{2, 5}}}, out)
+			Runs: []Run{{2, 5}}}, allLive{}, out)
 	}
 	for _, tt := range []struct {
 		name  string

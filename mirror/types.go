@@ -14,6 +14,12 @@ type Member struct {
 
 func (m Member) String() string { return fmt.Sprintf("%d.%d", m.Node, m.Boot) }
 
+// Number packs the member into one number, which MemberOf unpacks. The zero Member is 0.
+func (m Member) Number() uint64 { return uint64(m.Node)<<32 | uint64(m.Boot) }
+
+// MemberOf returns the member with a Number.
+func MemberOf(number uint64) Member { return Member{NodeID(number >> 32), uint32(number)} }
+
 // An Epoch is the term of one leader. It rises with each new one. An entry carries the epoch in which it was made.
 type Epoch uint32
 

@@ -37,11 +37,9 @@ func (m *Message) code(c *coder, id *GroupID) {
 		numbers(c, &m.Committed, &m.Claimed)
 		numbers(c, &m.Version)
 		numbers(c, &m.Last)
-		for i := range items(c, &m.Runs, 2) {
-			numbers(c, &m.Runs[i].Epoch)
-			numbers(c, &m.Runs[i].First)
-		}
-		c.check(len(m.Runs) > 0)
+		numbers(c, &m.Lossy)
+		c.flags(&m.Damaged, &m.Rebuild)
+		c.runs(&m.Runs)
 	case Match:
 		numbers(c, &m.Last, &m.Stored, &m.Claimed)
 	case Ship:
@@ -58,10 +56,20 @@ func (m *Message) code(c *coder, id *GroupID) {
 		numbers(c, &m.Claimed)
 	case Ack:
 		numbers(c, &m.Stored, &m.Claimed)
+	case Ahead:
+		numbers(c, &m.Last)
 	case Again, Refuse:
 	default:
 		c.check(false)
 	}
+}
+
+func (c *coder) runs(list *[]Run) {
+	for i := range items(c, list, 2) {
+		numbers(c, &(*list)[i].Epoch)
+		numbers(c, &(*list)[i].First)
+	}
+	c.check(len(*list) > 0)
 }
 
 func (c *coder) settlement(m *Message) {
@@ -98,8 +106,31 @@ func (r *Request) code(c *coder) {
 	numbers(c, &r.Epoch)
 	numbers(c, &r.Version)
 	numbers(c, &r.To)
-	c.flags(&r.HandOver, &r.Torn)
+	c.flags(&r.HandOver, &r.Torn, &r.Yield)
 	c.members(&r.InSync)
+	c.check(!r.Yield || len(r.InSync) == 1)
+}
+
+// AppendProof appends a node's proof of its copy of queue id, without the Member.
+func AppendProof(b []byte, id GroupID, p *Proof) []byte {
+	c := coder{out: b}
+	p.code(&c, &id)
+	return c.out
+}
+
+// ParseProof takes a proof from the beginning of b, and returns the bytes that follow it.
+func ParseProof(b []byte) (id GroupID, p Proof, rest []byte, err error) {
+	c := reader(b)
+	p.code(&c, &id)
+	return id, p, c.in.Rest, c.err()
+}
+
+func (p *Proof) code(c *coder, id *GroupID) {
+	numbers(c, id)
+	numbers(c, &p.Last)
+	numbers(c, &p.Live)
+	c.flags(&p.Damaged)
+	c.runs(&p.Runs)
 }
 
 func (d *Decision) append(b []byte) []byte {
@@ -115,8 +146,11 @@ func (d *Decision) code(c *coder) {
 	c.nodes(&d.Targets)
 	c.members(&d.InSync)
 	c.members(&d.Eligible)
-	copies := !c.reading // older snapshots have no copies
-	if c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies); copies {
+	copies, lossy := !c.reading, d.Lossy != 0 // older snapshots have neither
+	if c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy); lossy {
+		numbers(c, &d.Lossy)
+	}
+	if copies {
 		numbers(c, &d.Served)
 		for i := range items(c, &d.Partial, 3) {
 			numbers(c, &d.Partial[i].Node)

@@ -12,8 +12,8 @@ var someMessages = []struct {
 	want string
 }{
 	{Message{Kind: Greet, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Version: 300, Last: 12,
-		Runs: []Run{{1, 1}, {3, 11}}},
-		"204d03040907ac020c020101030b"},
+		Lossy: 2, Rebuild: true, Runs: []Run{{1, 1}, {3, 11}}},
+		"204d03040907ac020c0202020101030b"},
 	{Message{Kind: Match, Epoch: 3, Round: 4, Last: 12, Stored: 10, Claimed: 7}, "214d03040c0a07"},
 	{Message{Kind: Ship, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Prev: 12, Last: 1 << 40, Of: 2},
 		"224d030409070c80808080802002"},
@@ -28,6 +28,7 @@ var someMessages = []struct {
 	{Message{Kind: Ack, Epoch: 3, Round: 4, Stored: 12, Claimed: 7}, "274d03040c07"},
 	{Message{Kind: Again, Epoch: 3, Round: 4}, "284d0304"},
 	{Message{Kind: Refuse, Epoch: 4}, "294d0400"},
+	{Message{Kind: Ahead, Epoch: 3, Round: 4, Last: 12}, "2a4d03040c"},
 }
 
 var (

@@ -203,6 +203,9 @@ func (n *Node) release(stopped bool) {
 		if !stopped {
 			n.broker.Stop() // first, because it may still propose changes
 		}
+		if stopped {
+			n.store.Sign(m.self().Number())
+		}
 		m.close()
 		defer m.markClean(stopped)
 	}

@@ -133,7 +133,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	g, err := consensus.Open(consensus.Options{
 		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
 		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: agreed{b.Agreed(), m}, Queues: &m.queues,
-		Log: m.log,
+		ClosedBy: m.node.closedBy, Log: m.log,
 	})
 	if err != nil {
 		return err

@@ -62,8 +62,8 @@ func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
 	}
 }
 
-// Position implements consensus.Queues.
-func (l *leaderships) Position(q group) (mirror.Position, bool) { return l.m.replicas.Position(q) }
+// Proof implements consensus.Queues.
+func (l *leaderships) Proof(q group) (mirror.Proof, bool) { return l.m.replicas.Proof(q) }
 
 // HandOver implements consensus.Queues.
 func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) {

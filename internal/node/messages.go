@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
 )
 
 // openMessages opens the message log, and also returns the damage that it found.
@@ -23,6 +24,7 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	}
 	n.store = s
 	n.wiped = n.wiped || report.New
+	n.closedBy = mirror.MemberOf(report.ClosedBy)
 	if report.ManifestLost {
 		n.log.Error("message log manifest lost: messages acknowledged long ago may reappear")
 	}

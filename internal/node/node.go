@@ -32,6 +32,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/internal/stream"
+	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
 
@@ -65,16 +66,17 @@ type Node struct {
 
 	// The application. Each start creates all of it anew.
 
-	cfg    *config.Config         // settings at the time of the start
-	solo   *consensus.Solo        // nil in a cluster
-	member atomic.Pointer[member] // nil on a single node
-	store  *store.Store
-	wiped  bool                          // there was no message log
-	syncs  *stats.Histogram              // durations of the message log's syncs, microseconds
-	full   atomic.Bool                   // the message log has reported that it is out of space
-	failed atomic.Bool                   // the message log cannot be written
-	slow   atomic.Bool                   // writes to the message log are far too slow
-	owners atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
+	cfg      *config.Config         // settings at the time of the start
+	solo     *consensus.Solo        // nil in a cluster
+	member   atomic.Pointer[member] // nil on a single node
+	store    *store.Store
+	closedBy mirror.Member                 // the process that has closed the message log, if the log is as it was left
+	wiped    bool                          // there was no message log
+	syncs    *stats.Histogram              // durations of the message log's syncs, microseconds
+	full     atomic.Bool                   // the message log has reported that it is out of space
+	failed   atomic.Bool                   // the message log cannot be written
+	slow     atomic.Bool                   // writes to the message log are far too slow
+	owners   atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
 
 	reserved  bool     // the reserve exists; owned by watch
 	shrinker  shrinker // owned by watch

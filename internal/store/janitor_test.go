@@ -70,8 +70,8 @@ func TestReusedFileIsMerged(t *testing.T) {
 	})
 }
 
-// hide flips a bit in the header of the record with text, and one of the footer of its file, so that the file does not list the message with that
-// text. It returns a function that repairs both.
+// hide flips a bit in the header of the record with text, and one of the footer of its file, so that the file does not
+// list the message with that text. It returns a function that repairs both.
 func (r *rig) hide(text string) (repair func()) {
 	r.Helper()
 	name, at := r.find(text)

@@ -29,6 +29,18 @@ func (q *Queue) Missing() []Range {
 	return slices.Collect(q.found.missing.runs())
 }
 
+// Unreadable returns the numbers of the live messages whose records recovery has found damaged, in order, and forgets
+// them. Recovery reads few records, so Read may find more.
+func (q *Queue) Unreadable() (seqs []uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if f := q.found; f != nil {
+		seqs, f.unreadable = f.unreadable, nil
+	}
+	slices.Sort(seqs)
+	return slices.DeleteFunc(slices.Compact(seqs), func(seq uint64) bool { return q.index.fileOf(seq) == nil })
+}
+
 // miss adds to the missing numbers. Only recovery calls it.
 func (q *Queue) miss(r Range) {
 	at := q.atStart()
@@ -178,7 +190,7 @@ func (r *recovery) findAbsent() {
 	}
 	slices.Sort(r.absent)
 	for _, id := range r.absent {
-		err := fmt.Errorf("%w: the file with the id %d is gone, has no valid header, or is an older file", ErrMissing, id)
+		err := fmt.Errorf("%w: the file with id %d is gone, outdated or without a valid header", ErrMissing, id)
 		r.reportFile(r.s.dir, r.synced[id], err)
 	}
 }
@@ -303,8 +315,10 @@ func (r *recovery) reportFile(name string, bytes int64, err error) {
 // reportDamage reports a damaged part of f, together with the previous part if that is of the same queue.
 func (r *recovery) reportDamage(f *file, d *damage) {
 	x := Damage{Queue: d.header.queue, Known: d.isRecord(), Bytes: d.size, File: f.name, Err: ErrDamaged}
-	if d.indexable() { // conclude reports the other messages
+	if d.indexable() && !r.dropped[x.Queue] { // conclude reports the other messages
 		x.Messages = 1
+		at := r.s.queueLocked(x.Queue).atStart()
+		at.unreadable = append(at.unreadable, d.header.seq)
 	}
 	ds := r.report.Damaged
 	if n := len(ds); n > 0 && ds[n-1].Queue == x.Queue && ds[n-1].Known == x.Known && ds[n-1].File == x.File {

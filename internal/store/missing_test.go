@@ -3,6 +3,7 @@ package store_test
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -77,7 +78,8 @@ func damageStore(t *testing.T, seed uint64) {
 			}
 		}
 		q.Submit()
-		if time.Sleep(time.Duration(rng.IntN(400)) * time.Millisecond); rng.IntN(rounds-round) == 0 && round < rounds-1 {
+		time.Sleep(time.Duration(rng.IntN(400)) * time.Millisecond)
+		if rng.IntN(rounds-round) == 0 && round < rounds-1 {
 			past = r.disk.Crash(seed)
 		}
 	}
@@ -158,7 +160,7 @@ func TestDamageStaysWithItsQueue(t *testing.T) {
 					for id := uint64(3); id > 0; id-- {
 						r.events = newRecorder()
 						q := r.queue(id)
-						q.Message(&store.Message{Seq: seq, Body: []byte{'<', '0' + byte(id), ' ', '0' + byte(seq), '>'}})
+						q.Message(&store.Message{Seq: seq, Body: fmt.Appendf(nil, "<%d %d>", id, seq)})
 						q.Submit()
 						r.events.durable(seq)
 					}
@@ -178,7 +180,7 @@ func TestDamageStaysWithItsQueue(t *testing.T) {
 				}
 				for id := uint64(2); id <= 3; id++ {
 					if q := r.st.Queue(id); q.Len() != 3 || q.Whole() != 3 || q.Missing() != nil {
-						t.Errorf("queue %d has %v, is whole up to %d, and misses %v", id, q.Live(), q.Whole(), q.Missing())
+						t.Errorf("queue %d: live %v, whole %d, missing %v", id, q.Live(), q.Whole(), q.Missing())
 					}
 				}
 				q := r.st.Queue(1)

@@ -150,7 +150,8 @@ type found struct {
 	marks []Mark   // of a replicated queue; kept until Marks is called
 	gap   gap      // of a replicated queue, see Whole
 
-	missing numbers // see Missing; kept until they are settled
+	missing    numbers  // see Missing; kept until they are settled
+	unreadable []uint64 // kept until Unreadable is called
 }
 
 // atStart returns q.found for writing, and allocates it if necessary.
@@ -163,7 +164,8 @@ func (q *Queue) atStart() *found {
 
 // asked frees q.found if nothing in it is needed any more. q.mu is held.
 func (q *Queue) asked() {
-	if f := q.found; f != nil && f.timed == nil && f.marks == nil && !f.gap.known && len(f.missing) == 0 {
+	f := q.found
+	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && len(f.missing)+len(f.unreadable) == 0 {
 		q.found = nil
 	}
 }

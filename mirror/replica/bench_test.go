@@ -100,7 +100,7 @@ func (b *bench) decide(done chan struct{}) {
 	defer close(done)
 	t := &mirror.Table{}
 	for _, n := range b.nodes {
-		t.Boot(n.self, mirror.Disk, true)
+		t.Boot(n.self, mirror.Disk, mirror.Past{Clean: true})
 	}
 	for _, n := range b.nodes {
 		n.r.Decided(0, nil, true)

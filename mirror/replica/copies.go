@@ -24,6 +24,7 @@ type copies struct {
 	here      atomic.Bool
 	current   atomic.Bool
 	changed   atomic.Pointer[func()]
+	repairs   atomic.Bool // a repair that a reader has caused is running
 }
 
 // Copies returns the copies of a stream's log. Call it before Decided gets the stream's first decision. fresh is false
@@ -64,30 +65,6 @@ func (p *part) announce() {
 	if changed := c.changed.Load(); moved && changed != nil && p.log == nil {
 		(*changed)()
 	}
-}
-
-// repair takes over entries that were read for a mirror, and calls done with the first of them, at least one. A damaged
-// entry of a stream is replaced with another node's, if one answers.
-func (r *Replicas) repair(id mirror.GroupID, list []store.Message, done func([]store.Message)) {
-	r.mu.RLock()
-	c := r.copies[id]
-	r.mu.RUnlock()
-	i := slices.IndexFunc(list, func(m store.Message) bool { return m.Err != nil })
-	if c == nil || i < 0 {
-		done(list)
-		return
-	}
-	if release(list[i:]); i > 0 {
-		done(list[:i])
-		return
-	}
-	seq := list[0].Seq
-	c.Read(seq, seq, 1, func(good []store.Message, _ error) {
-		if len(good) == 0 {
-			good = []store.Message{{Seq: seq, Err: errUnavailable}}
-		}
-		done(good)
-	})
 }
 
 // An excerpt is one node's answer to a read of committed entries.
@@ -153,7 +130,7 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, req request, done func(excerpt)
 			done(excerpt{})
 			return
 		}
-		x.first = max(from, min(uint64(p.retained()), x.last+1))
+		x.first = max(from, min(uint64(p.local.oldest()), x.last+1))
 		p.local.readFrom(source, mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, req.maxBytes, have)
 	}})
 }
@@ -182,6 +159,9 @@ func (c *copies) Lend(from, to uint64, maxBytes int, done func([]store.Message, 
 
 func (c *copies) fetch(f *fetch) {
 	c.r.excerpt(c.id, f.request, func(x excerpt) {
+		if bad := unreadable(x.list); len(bad) > 0 && c.repairs.CompareAndSwap(false, true) {
+			c.r.Repair(c.id, bad, func(_, _, _ int) { c.repairs.Store(false) })
+		}
 		if !f.take(x) {
 			go c.ask(f) // ends with an answer, or after fetchTimeout
 		}
@@ -333,6 +313,7 @@ func (s *fetches) cancel(n mirror.NodeID) {
 const (
 	fetchFrame   = 3 // queue, number of the fetch, from, to, bytes
 	excerptFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
+	repairFrame  = 5 // queue, number of the fetch; then index and epoch of each entry
 )
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
@@ -352,21 +333,26 @@ func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 	req := request{from: from, to: last, maxBytes: int(min(maxBytes, fetchMax))}
 	r.excerpt(mirror.GroupID(id), req, func(x excerpt) {
 		defer release(x.list)
-		list, n := x.list, 0
-		if i := slices.IndexFunc(list, func(m store.Message) bool { return m.Err != nil }); i >= 0 {
-			list, x.last = list[:i], list[i].Seq
+		if i := slices.IndexFunc(x.list, func(m store.Message) bool { return m.Err != nil }); i >= 0 {
+			x.list, x.last = x.list[:i], x.list[i].Seq
 		}
-		for i := range list {
-			n += size(&list[i])
-		}
-		sent := encode(0, list, n)
-		defer sent.release()
-		head := appendNumbers([]byte{excerptFrame}, number, x.first, x.last)
-		if err := r.opt.Net.Send(to, [][]byte{head, sent.b}, sent.buf); err != nil {
-			r.opt.Log.Debug("chunks of a stream not sent", "queue", id, "node", to, "error", err) // it asks again
-		}
+		r.sendExcerpt(to, number, x)
 	})
 	return nil
+}
+
+// sendExcerpt answers the fetch with a number. The entries are borrowed.
+func (r *Replicas) sendExcerpt(to mirror.NodeID, number uint64, x excerpt) {
+	n := 0
+	for i := range x.list {
+		n += size(&x.list[i])
+	}
+	sent := encode(0, x.list, n)
+	defer sent.release()
+	head := appendNumbers([]byte{excerptFrame}, number, x.first, x.last)
+	if err := r.opt.Net.Send(to, [][]byte{head, sent.b}, sent.buf); err != nil {
+		r.opt.Log.Debug("fetched entries not sent", "node", to, "error", err) // it asks again
+	}
 }
 
 // fetchMax is the size of the entries in an excerptFrame, in bytes, unless it has only one: they fit a pooled buffer.

@@ -90,7 +90,7 @@ func (s shelf) move(nodes ...mirror.NodeID) {
 	time.Sleep(5 * time.Second)
 }
 
-// powerCut restarts all nodes with a chunk damaged on node 1, which leads again because it is back first.
+// powerCut restarts all nodes with a chunk damaged on node 1, which then leads again.
 func (s shelf) powerCut(seq uint64) {
 	for _, n := range slices.Backward(s.nodes) {
 		n.stop(false)
@@ -98,6 +98,10 @@ func (s shelf) powerCut(seq uint64) {
 	s.damage(seq, 1)
 	time.Sleep(5 * time.Second)
 	s.startAll()
+	time.Sleep(5 * time.Second)
+	for _, n := range s.nodes[1:] {
+		n.run.r.HandOver(1, 1)
+	}
 	time.Sleep(5 * time.Second)
 	if !s.nodes[0].run.r.part(1).leads.Load() {
 		s.Error("node 1 does not lead")

@@ -22,11 +22,11 @@ func TestOldDecisionComesLate(t *testing.T) {
 	}
 }
 
-// A node may have very many idle parts. The allocator rounds each up to 352 bytes.
+// A node may have very many idle parts. The allocator rounds each up to 384 bytes.
 func TestIdlePartIsSmall(t *testing.T) {
 	p := &part{r: New(Options{}), gone: true}
 	p.post(event{kind: ticked})
-	if size := unsafe.Sizeof(part{}); size > 352 || p.pending != nil {
+	if size := unsafe.Sizeof(part{}); size > 384 || p.pending != nil {
 		t.Errorf("an idle part has %d bytes, and %v", size, p.pending)
 	}
 }

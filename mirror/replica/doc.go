@@ -15,7 +15,8 @@
 //	send.go      messages to other nodes, in order
 //	care.go      parts that wait for the lease or the disk, and turns to read for mirrors that are behind
 //	copies.go    reading the committed entries of a stream, from this node or another
-//	damage.go    a stream's log with damage near its end
+//	damage.go    a log from which the disk has lost entries
+//	repair.go    unreadable entries, replaced with those of other nodes
 //	frame.go     entries as bytes
 //
 // It knows neither definitions nor sessions, and decides nothing.

@@ -44,9 +44,9 @@ type local struct {
 
 // open opens the log, and makes the part's group from it.
 func (p *part) open(w *work) {
-	lo, r, alone := &p.local, p.r, false
+	lo, r, alone, committed := &p.local, p.r, false, mirror.Index(0)
 	if r.opt.Store == nil {
-		lo.base, lo.journal = r.opt.RAM.Log(uint64(p.id)), *mirror.OpenJournal(nil, 0)
+		lo.base, lo.journal = r.opt.RAM.Log(uint64(p.id)), *mirror.OpenJournal(nil, 0, 0)
 	} else {
 		q := r.opt.Store.Queue(uint64(p.id))
 		lo.base, lo.disk = q, q
@@ -55,20 +55,25 @@ func (p *part) open(w *work) {
 			run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
 			marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
 		}
+		first, _ := q.First(1)
+		if missing := q.Missing(); len(missing) > 0 {
+			first = min(first, missing[0].From)
+		}
 		last := q.Last()
-		lo.journal, lo.top, lo.safe = *mirror.OpenJournal(marks, last), last, last
+		lo.journal, lo.top, lo.safe = *mirror.OpenJournal(marks, first, last), last, last
 		r.mu.RLock()
 		d := r.decisions[p.id]
 		r.mu.RUnlock()
 		alone = d != nil && !d.Shared
 		if whole := q.Whole(); whole < last && !alone { // without mirrors there is no better copy
-			if d != nil && d.Policy.Stream && d.Trusts(r.self.Node) {
-				p.flaw = &flaw{first: lo.journal.Index(whole) + 1}
-				whole = lo.untorn(whole)
-			}
+			// The mark is written at once, because the janitor may soon remove the segment that shows the torn write.
 			lo.journal.Truncate(lo.journal.Index(whole))
+			runs := lo.journal.Proof().Runs
+			lo.begin(runs[len(runs)-1].Epoch)
 		}
-		if found := q.Recovered(); found.Messages > 0 {
+		found := q.Recovered()
+		committed = lo.journal.Index(found.Delivered) // see part.append
+		if found.Messages > 0 {
 			lo.expires, lo.timed = found.Expires, len(found.Timed) > 0
 			isRecord := func(t store.Timed) bool { return t.Expires == queue.LedgerTime }
 			lo.ledger = slices.ContainsFunc(found.Timed, isRecord)
@@ -82,6 +87,8 @@ func (p *part) open(w *work) {
 	if alone && lo.found != nil {
 		p.group.Undelivered(mirror.Index(lo.found.Delivered))
 	}
+	p.findDamage(alone)
+	p.group.Inherit(lo.oldest(), committed)
 }
 
 // handle makes the base report to h.
@@ -105,6 +112,14 @@ func (lo *local) chain() {
 func (lo *local) begin(e mirror.Epoch) {
 	lo.chain()
 	if mark, needed := lo.journal.Begin(e); needed {
+		lo.mark(mark)
+	}
+}
+
+// level records that the log has all that the leader of epoch e has.
+func (lo *local) level(e mirror.Epoch) {
+	lo.chain()
+	if mark, needed := lo.journal.Level(e, lo.top); needed {
 		lo.mark(mark)
 	}
 }
@@ -137,8 +152,14 @@ func (lo *local) hold(entries []store.Message) {
 }
 
 // append appends entries up to last of epoch e, whose numbers are indexes. It takes over one reference of each.
-func (lo *local) append(e mirror.Epoch, last mirror.Index, entries []store.Message) {
-	lo.chain()
+//
+// The same commit records how far the log is committed, for mirror.Group.Inherit. A shared log uses the store's
+// delivery position for that: its deliveries are tracked by claims.
+func (p *part) append(e mirror.Epoch, last mirror.Index, entries []store.Message) {
+	lo := &p.local
+	if lo.chain(); lo.disk != nil {
+		lo.disk.Delivered(lo.journal.Number(min(p.group.Committed(), p.group.Safe())))
+	}
 	if mark, needed := lo.journal.Extend(e, last); needed {
 		lo.mark(mark)
 	}
@@ -250,14 +271,14 @@ func (lo *local) live(last mirror.Index) (out []mirror.Range) {
 // forget forgets all entries. A mark records that for a restart, because the messages are settled only when the mark is
 // stored.
 func (lo *local) forget() {
-	if lo.journal.Last() == 0 {
+	if lo.journal.Last() == 0 && len(lo.missing()) == 0 {
 		return
 	}
-	lo.journal.Truncate(0)
 	if lo.disk == nil {
 		lo.base.Settle(1, lo.top)
 	}
-	lo.begin(lo.journal.Epoch())
+	lo.chain()
+	lo.mark(lo.journal.Reset())
 	lo.dirty, lo.bare = true, true
 }
 
@@ -306,7 +327,9 @@ func (p *part) stored(number uint64, w *work) {
 	number = lo.safe
 	last, oldest := lo.journal.Index(number), mirror.Index(0)
 	if !lo.journal.Plain() {
-		oldest = lo.oldest()
+		if _, damaged := p.group.Damage(); !damaged { // else the oldest entry may be a missing one
+			oldest = lo.oldest()
+		}
 		for _, v := range lo.journal.Stored(number, oldest) {
 			lo.base.Settle(v.From, v.To)
 			lo.dirty = true
@@ -355,7 +378,7 @@ func (p *part) sync(ev *event, w *work) {
 		l.waits = append(l.waits, waiting{last, ev.done})
 		p.group.Appended(p.r.now(), mirror.Batch{Last: last, Of: p.local.journal.Epoch()}, &w.out)
 		p.carryOut(w)
-		p.local.append(p.local.journal.Epoch(), last, nil)
+		p.append(p.local.journal.Epoch(), last, nil)
 	}
 }
 
@@ -462,4 +485,24 @@ func (lo *local) readFrom(source queue.Source, r mirror.Range, maxBytes int, don
 		})
 	}
 	next()
+}
+
+// readEach is like read, for the entries with the given indexes, which are ascending.
+func (lo *local) readEach(indexes []uint64, maxBytes int, done func([]store.Message, error)) {
+	var numbers, there []uint64
+	for _, i := range indexes {
+		lo.journal.Numbers(mirror.Range{From: mirror.Index(i), To: mirror.Index(i)}, func(number, _ uint64) {
+			numbers, there = append(numbers, number), append(there, i)
+		})
+	}
+	lo.base.ReadEach(numbers, maxBytes, func(list []store.Message, err error) {
+		k := 0
+		for i := range list {
+			for numbers[k] != list[i].Seq {
+				k++
+			}
+			list[i].Seq = there[k]
+		}
+		done(list, err)
+	})
 }

@@ -122,7 +122,7 @@ func TestConsumedWithoutMirror(t *testing.T) {
 			d.until("the third node has no part in the queue", func() bool { return !d.inSync(3) })
 			d.freeze()
 			d.put(100)
-			d.nodes[1].stop(false)
+			d.nodes[1].stop(true) // after a crash its copy would have to be compared with that of the leader
 			d.thaw()
 			d.until("all is consumed", d.consumed)
 			time.Sleep(tt.downtime)

@@ -27,6 +27,7 @@ type part struct {
 	holds    bool // the queue's runner has yet to give up the directLog: see log
 	broken   bool // the log has lost entries, and the disk has failed since
 	gone     bool // the queue is deleted
+	refills  bool // the log was damaged, and is being filled anew
 	local    local
 	group    mirror.Group
 	decision *mirror.Decision
@@ -41,14 +42,13 @@ type pending struct {
 	cut    []mirror.NodeID // nodes that had no room for a frame, and lack it
 	timer  *time.Timer
 	tickAt time.Duration // when timer fires, 0 if it does not
-	flaw   *flaw         // of a stream's log; nil if there is none
 }
 
 var pendings = sync.Pool{New: func() any { return new(pending) }}
 
 // rest returns the part's pending to the pool if it is empty.
 func (p *part) rest() {
-	if len(p.lanes)+len(p.later)+len(p.cut) == 0 && p.timer == nil && p.flaw == nil {
+	if len(p.lanes)+len(p.later)+len(p.cut) == 0 && p.timer == nil {
 		pendings.Put(p.pending)
 		p.pending = nil
 	}
@@ -83,6 +83,7 @@ const (
 	unlinked                // node
 	handOver                // node: it should lead, if it can (0: any other)
 	synchronise             // on: feed mirrors that policy holds back, or stop it
+	rebuild                 // node: its copy is to be filled anew
 	// While the part holds, the events above wait.
 
 	appended  // log, batch: the queue has appended and settled messages
@@ -262,7 +263,7 @@ func (p *part) step(ev *event, w *work) {
 		p.open(w)
 	}
 	switch ev.kind {
-	case decided, received, linked, unlinked, handOver, synchronise:
+	case decided, received, linked, unlinked, handOver, synchronise, rebuild:
 		if p.holds {
 			p.later = append(p.later, *ev)
 			return
@@ -334,8 +335,11 @@ func (p *part) hear(ev *event, w *work) {
 				w.entries[i].Memory = ev.buf
 			}
 		}
-		p.discardFlaw(&ev.m, w)
-		p.group.Received(now, ev.from, &ev.m, &w.out)
+		_, damaged := p.group.Damage()
+		p.group.Received(now, ev.from, &ev.m, &p.local, &w.out)
+		if _, still := p.group.Damage(); damaged && !still && !p.group.Leads() {
+			p.refills = true
+		}
 	case linked:
 		p.group.Linked(now, ev.node, &w.out)
 	case unlinked:
@@ -343,7 +347,9 @@ func (p *part) hear(ev *event, w *work) {
 	case handOver:
 		p.group.HandOver(now, ev.node, &w.out)
 	case synchronise:
-		p.group.Synchronise(ev.on, &w.out)
+		p.group.Synchronise(now, ev.on, &w.out)
+	case rebuild:
+		p.group.Rebuild(now, ev.node, &w.out)
 	}
 	p.carryOut(w)
 }
@@ -453,21 +459,27 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		w.fates = append(w.fates, fate{e.Last, false})
 	case mirror.Append:
 		p.local.hold(w.entries)
-		p.local.append(e.Of, e.Last, w.entries)
+		p.append(e.Of, e.Last, w.entries)
 	case mirror.Truncate:
 		p.local.journal.Truncate(e.Last)
 	case mirror.Done:
 		p.local.setTries(e.Tries)
 		for _, r := range e.Ranges {
 			p.local.settle(r)
-			p.flaw.settle(r)
 		}
 	case mirror.KeepOnly:
 		p.local.keepOnly(e.Last, e.Ranges)
 		p.local.replaceTries(e.Last, e.Tries)
 	case mirror.Forget:
 		p.local.forget()
-		p.flaw = nil
+	case mirror.Level:
+		p.local.level(e.Of)
+		p.refilled()
+		p.repairKnown()
+	case mirror.Lose:
+		p.giveUp(e.Prev)
+	case mirror.Diverge:
+		p.r.opt.Report(Incident{Queue: p.id, Kind: Diverged, Node: e.To})
 	}
 }
 
@@ -475,9 +487,6 @@ func (p *part) do(e *mirror.Effect, w *work) {
 func (p *part) lead(begun, given mirror.Index) {
 	if p.decision.Shared {
 		p.local.begin(p.decision.Epoch)
-	}
-	if f := p.flaw; f != nil {
-		f.kept = true
 	}
 	p.log = newLog(p, begun, given, !p.decision.Shared)
 	p.leads.Store(true)
@@ -557,6 +566,7 @@ func (p *part) finish(w *work) {
 		if !l.asked && (l.direct != nil || p.group.Committed() >= l.begun) { // without mirrors all is committed
 			l.asked = true
 			p.host(l.serve)
+			p.repairKnown()
 		}
 	}
 	if r := w.handOver; r != nil {

@@ -28,6 +28,8 @@ type Options struct {
 	Ask func(mirror.GroupID, *mirror.Request)
 	// Valid reports whether the node may deliver and confirm now.
 	Valid func() bool
+	// Report is told of damage and its outcome. It must not block, and may be nil.
+	Report func(Incident)
 
 	Mirror mirror.Options
 }
@@ -98,6 +100,9 @@ func New(o Options) *Replicas {
 		}
 	}
 	r.opt.Mirror = o.Mirror.WithDefaults()
+	if o.Report == nil {
+		r.opt.Report = func(Incident) {}
+	}
 	r.care.r, r.feeds.r = r, r
 	return r
 }
@@ -208,16 +213,21 @@ func (r *Replicas) each(f func(*part)) {
 	}
 }
 
-// Position returns the length of this node's log of a queue; false if it has no part in it.
-func (r *Replicas) Position(id mirror.GroupID) (at mirror.Position, ok bool) {
+// Proof returns what this node can show of its copy of a queue; false if it has no part in the queue.
+func (r *Replicas) Proof(id mirror.GroupID) (proof mirror.Proof, ok bool) {
 	r.mu.RLock()
-	p := r.parts[id]
+	p, self := r.parts[id], r.self
 	r.mu.RUnlock()
 	if p == nil {
-		return at, false
+		return proof, false
 	}
-	ok = p.call(func() { at = p.group.Position() })
-	return at, ok
+	ok = p.call(func() {
+		proof = p.local.journal.Proof()
+		proof.Member = self
+		proof.Live, _ = p.local.count(1, uint64(proof.Last))
+		_, proof.Damaged = p.group.Damage()
+	})
+	return proof, ok
 }
 
 // Copied returns how many messages of a queue a mirror has that is being fed, the one with the fewest. ok is false if
@@ -279,6 +289,11 @@ func (r *Replicas) HandOver(id mirror.GroupID, to mirror.NodeID) {
 // Synchronise feeds mirrors of a queue that ha-sync-mode holds back, or stops that. This node must lead the queue.
 func (r *Replicas) Synchronise(id mirror.GroupID, on bool) {
 	r.tell(id, event{kind: synchronise, on: on})
+}
+
+// Rebuild takes a mirror out of the in-sync set, and fills it anew. This node must lead the queue.
+func (r *Replicas) Rebuild(id mirror.GroupID, node mirror.NodeID) {
+	r.tell(id, event{kind: rebuild, node: node})
 }
 
 func (r *Replicas) tell(id mirror.GroupID, ev event) {
@@ -368,6 +383,8 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 	switch body[0] {
 	case fetchFrame:
 		err = r.serveFetch(from, body[1:])
+	case repairFrame:
+		err = r.serveRepair(from, body[1:])
 	case excerptFrame:
 		err = r.fetched(from, body[1:])
 	default:

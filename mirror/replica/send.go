@@ -67,7 +67,7 @@ func (p *part) send(e *mirror.Effect, w *work) {
 	switch {
 	case m.Kind == mirror.Keep && p.decision.Policy.Stream:
 		// Retention removes only the oldest entries. Later ones that this log lacks are damaged, and mirrors keep them.
-		s.m.Ranges = []mirror.Range{{From: min(p.retained(), m.Last), To: m.Last}}
+		s.m.Ranges = []mirror.Range{{From: min(p.local.oldest(), m.Last), To: m.Last}}
 	case m.Kind == mirror.Keep:
 		s.m.Ranges, s.m.Tries = p.local.live(m.Last), p.local.tries(m.Last)
 		if safe := p.group.Safe(); p.unsafe(m.Last) { // none of the others is committed, and so none is settled
@@ -178,7 +178,7 @@ func (p *part) appended(b *batch, w *work) {
 		w.fresh = nil
 		w.sent.release()
 		w.sent = payload{}
-		p.local.append(p.local.journal.Epoch(), last, b.messages)
+		p.append(p.local.journal.Epoch(), last, b.messages)
 		clear(b.messages)
 		b.messages = b.messages[:0]
 	}
@@ -214,7 +214,7 @@ func (p *part) read(ln *lane, w *work) {
 	if ln.early = p.unsafe(ln.feed.Last); ln.early {
 		return
 	}
-	if !p.local.some(ln.feed.Prev+1, ln.feed.Last) {
+	if !p.local.Live(ln.feed.Prev+1, ln.feed.Last) {
 		p.ship(ln, ln.feed.Last, nil, w)
 		return
 	}
@@ -236,7 +236,15 @@ func (p *part) turn(ln *lane) {
 		}
 		p.r.feeds.done(max(bytes, 0))
 		if err == nil {
-			p.r.repair(p.id, list, func(list []store.Message) { p.post(event{kind: fed, lane: ln, list: list}) })
+			wanted := func() (is bool) {
+				p.call(func() { is = slices.Contains(p.lanes, ln) })
+				return is
+			}
+			p.complete(list, wanted, func(list []store.Message, err error) {
+				if err == nil {
+					p.post(event{kind: fed, lane: ln, list: list})
+				}
+			})
 		}
 	})
 }
@@ -245,7 +253,7 @@ func (p *part) turn(ln *lane) {
 func (p *part) fed(ln *lane, list []store.Message, w *work) {
 	if slices.Contains(p.lanes, ln) {
 		last := ln.feed.Last
-		if n := len(list); n > 0 && p.local.some(mirror.Index(list[n-1].Seq)+1, last) {
+		if n := len(list); n > 0 && p.local.Live(mirror.Index(list[n-1].Seq)+1, last) {
 			last = mirror.Index(list[n-1].Seq)
 		}
 		p.ship(ln, last, list, w)
@@ -259,7 +267,7 @@ func (p *part) ship(ln *lane, last mirror.Index, list []store.Message, w *work) 
 		if m.Err != nil && m.Memory != nil {
 			m.Memory.Release(1)
 		}
-		return m.Err != nil // this log has lost it
+		return m.Err != nil // no node has it any more
 	})
 	m := ln.feed
 	m.Last = last
@@ -284,8 +292,8 @@ func (p *part) ship(ln *lane, last mirror.Index, list []store.Message, w *work) 
 	}
 }
 
-// some reports whether any of the entries from from to to is live.
-func (lo *local) some(from, to mirror.Index) (some bool) {
+// Live implements mirror.Log.
+func (lo *local) Live(from, to mirror.Index) (some bool) {
 	lo.journal.Numbers(mirror.Range{From: from, To: to}, func(from, to uint64) {
 		n, ok := lo.base.First(from)
 		some = some || ok && n <= to

@@ -110,43 +110,35 @@ func (s *sharedLog) Submit() (slow <-chan struct{}) {
 	return nil
 }
 
-// Origin names nothing: see local.append.
+// Origin names nothing: see part.append.
 func (s *sharedLog) Origin(uint64) store.Origin { return store.Origin{} }
 
 // Read reads messages back.
 func (s *sharedLog) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	s.read(done, func(lo *local) {
-		lo.read(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, maxBytes, done)
+	s.read(done, func(lo *local, have func([]store.Message, error)) {
+		lo.read(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, maxBytes, have)
 	})
 }
 
 // ReadEach reads certain messages back.
 func (s *sharedLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
-	s.read(done, func(lo *local) {
-		var numbers, there []uint64
-		for _, seq := range seqs {
-			lo.journal.Numbers(mirror.Range{From: mirror.Index(seq), To: mirror.Index(seq)}, func(number, _ uint64) {
-				numbers, there = append(numbers, number), append(there, seq)
-			})
-		}
-		lo.base.ReadEach(numbers, maxBytes, func(list []store.Message, err error) {
-			k := 0
-			for i := range list {
-				for numbers[k] != list[i].Seq {
-					k++
-				}
-				list[i].Seq = there[k]
-			}
-			done(list, err)
-		})
-	})
+	s.read(done, func(lo *local, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
 }
 
-// read has the part's runner call f, which calls done in time.
-func (s *sharedLog) read(done func([]store.Message, error), f func(*local)) {
+// read has the part's runner call f, which calls have in time. An unreadable message comes from another node instead:
+// the queue settles a message that it gets with an error, on all nodes.
+func (s *sharedLog) read(done func([]store.Message, error), f func(lo *local, have func([]store.Message, error))) {
 	s.hand() // settled messages must not come back
-	if !s.l.p.call(func() { f(&s.l.p.local) }) {
-		s.l.ended(done)
+	l := s.l
+	have := func(list []store.Message, err error) {
+		if err != nil {
+			done(list, err)
+			return
+		}
+		l.p.complete(list, func() bool { return l.phase.Load() != over }, done)
+	}
+	if !l.p.call(func() { f(&l.p.local, have) }) {
+		l.ended(done)
 	}
 }
 

@@ -54,6 +54,8 @@ func seeds(usual int) (first, last uint64) {
 
 type counts struct {
 	published, confirmed, refused, delivered, again, elections, compared, purged, queried, activated int
+
+	damaged, repaired int
 }
 
 func (c *counts) add(d counts) {
@@ -67,6 +69,8 @@ func (c *counts) add(d counts) {
 	c.purged += d.purged
 	c.queried += d.queried
 	c.activated += d.activated
+	c.damaged += d.damaged
+	c.repaired += d.repaired
 }
 
 // A crowd is the queues of a simulated cluster and their users.
@@ -76,6 +80,7 @@ type crowd struct {
 	begun  time.Time
 	queues map[mirror.GroupID]*simQueue // immutable
 	stream bool                         // the policies are those of streams
+	faulty *faultyDisk                  // nil if no disk loses stored data
 	absent atomic.Bool                  // queues that are served from now on have no consumers
 
 	mu     sync.Mutex // guards the fields below
@@ -148,13 +153,17 @@ const troubled = 8 * time.Second
 // anyCrowd returns a crowd with the roles and limits that a seed says.
 func anyCrowd(t testing.TB, seed uint64) *crowd {
 	roles := []mirror.Role{mirror.Disk, mirror.Disk, mirror.Disk}
-	if seed%4 == 0 {
+	damaged := seed >= damagedSeeds
+	if seed%4 == 0 && !damaged {
 		roles[2] = mirror.RAM
 	}
-	if seed%8 == 0 {
+	if seed%8 == 0 && !damaged {
 		roles[1] = mirror.RAM
 	}
 	c := newCrowd(t, seed, roles...)
+	if damaged {
+		c.breakDisk()
+	}
 	c.received = func(to *process, b *amqp.Buffer) { c.lend(to, b) }
 	if seed%3 == 0 {
 		c.cache = 50_000
@@ -173,7 +182,6 @@ func simulate(t testing.TB, seed uint64) counts {
 	c := anyCrowd(t, seed)
 	c.begin()
 	go c.relink()
-	go c.adopt()
 	for id, q := range c.queues {
 		c.create(id, c.policy(q), mirror.NodeID(1+c.intn(3)))
 		go q.publish()
@@ -214,6 +222,9 @@ func (c *crowd) policy(q *simQueue) *mirror.Policy {
 	p.RequireDisk = p.RequireDisk || q.onDisk
 	if c.stream || q.stream { // without a disk the offsets of lost messages are used again
 		p.Stream, p.RequireDisk, p.Manual = true, true, false
+	}
+	if c.faulty != nil {
+		return p
 	}
 	switch c.intn(7) {
 	case 0, 1:
@@ -286,6 +297,9 @@ func (c *crowd) compare(id mirror.GroupID) {
 		c.fail("queue %d is not whole again: %+v", id, d)
 		return
 	}
+	if c.faulty != nil {
+		c.scrub(id)
+	}
 	want := c.nodes[d.Leader.Node-1].run.r.part(id).contents()
 	c.counts.compared += len(want)
 	for _, n := range c.nodes {
@@ -317,6 +331,19 @@ type copied struct {
 // contents returns a node's messages of a queue.
 func (p *part) contents() map[mirror.Index]copied {
 	all := map[mirror.Index]copied{}
+	p.each(func(m *store.Message) {
+		c := copied{err: m.Err}
+		if m.Err == nil {
+			sum := crc32.ChecksumIEEE(slices.Concat(m.Address, m.Props, m.Body))
+			c = copied{binary.BigEndian.Uint64(m.Body), sum, m.Priority, nil}
+		}
+		all[mirror.Index(m.Seq)] = c
+	})
+	return all
+}
+
+// each lends each live entry of the node's log to f.
+func (p *part) each(f func(*store.Message)) {
 	for from := mirror.Index(1); ; {
 		got := make(chan []store.Message, 1)
 		p.call(func() {
@@ -325,13 +352,11 @@ func (p *part) contents() map[mirror.Index]copied {
 		})
 		list := <-got
 		if len(list) == 0 {
-			return all
+			return
 		}
 		for i := range list {
-			m := &list[i]
-			sum := crc32.ChecksumIEEE(slices.Concat(m.Address, m.Props, m.Body))
-			all[mirror.Index(m.Seq)] = copied{binary.BigEndian.Uint64(m.Body), sum, m.Priority, m.Err}
-			from = mirror.Index(m.Seq) + 1
+			f(&list[i])
+			from = mirror.Index(list[i].Seq) + 1
 		}
 		release(list)
 	}

@@ -80,7 +80,6 @@ func simulateRepeats(t testing.TB, seed uint64, trouble func(*crowd)) counts {
 	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.fill} }
 	c.begin()
 	go c.relink()
-	go c.adopt()
 	for id := firstQueue; id <= secondQueue; id++ {
 		p := c.policy(c.queues[id])
 		c.logf("queue %d has the policy %+v", id, p)

@@ -29,6 +29,9 @@ func (c *crowd) harm() {
 	other := c.nodes[c.intn(3)]
 	length := time.Duration(1+c.intn(3000)) * time.Millisecond
 	after := func(f func()) { time.AfterFunc(length, f) }
+	if c.faulty != nil {
+		c.harmDisk(length)
+	}
 	what := c.intn(17)
 	switch what {
 	case 0, 1, 2:
@@ -122,7 +125,7 @@ func (c *crowd) harm() {
 			}
 		}()
 	case 14, 15:
-		if c.seed%8 == 0 {
+		if c.nodes[1].role == mirror.RAM {
 			c.logf("the disk node is away with messages that wait, and meanwhile the RAM nodes lose their power")
 			c.freeze()
 			time.Sleep(500 * time.Millisecond)

@@ -99,7 +99,6 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	}
 	c.begin()
 	go c.relink()
-	go c.adopt()
 	for id, q := range c.queues {
 		c.create(id, c.policy(q), mirror.NodeID(1+c.intn(3)))
 	}

@@ -150,7 +150,6 @@ func simulateSubscriptions(t testing.TB, seed uint64, counts *subCounts) {
 	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.fill} }
 	c.begin()
 	go c.relink()
-	go c.adopt()
 	for id, q := range c.queues {
 		p := c.policy(q)
 		c.logf("queue %d has the policy %+v", id, p)

@@ -91,7 +91,6 @@ func simulateTransactions(t testing.TB, seed uint64, counts *txCounts) {
 	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, fill: s.open} }
 	c.begin()
 	go c.relink()
-	go c.adopt()
 	for id := txQueue; id <= txChecks; id++ {
 		c.create(id, c.policy(new(simQueue)), mirror.NodeID(1+c.intn(3)))
 	}

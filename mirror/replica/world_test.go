@@ -30,6 +30,8 @@ type world struct {
 	cache    int64                        // bytes that the queues of a node keep in memory
 	limit    int                          // bytes that wait for a node before no more are taken
 	received func(*process, *amqp.Buffer) // sees each frame; may be nil
+	starting func(*node, *storetest.Disk) // sees the disk before each start; may be nil
+	report   func(*process, Incident)     // may be nil
 	host     func(*node) Host
 	nodes    []*node
 	wires    map[[2]mirror.NodeID]*wire // immutable
@@ -74,8 +76,8 @@ type process struct {
 	host    Host
 	front   *front // the host, if clients use the node whichever one leads; else nil
 	begun   time.Time
-	clean   bool // the process before this one has stopped in order
-	torn    bool // the store has found damage before whole records
+	past    mirror.Past
+	torn    bool // the store has found a torn write
 	dead    atomic.Bool
 	decided chan struct{} // there is news; capacity 1
 	done    chan struct{}
@@ -136,7 +138,7 @@ func (w *world) startAll() {
 }
 
 func (p *process) boot(t *mirror.Table) []mirror.Change {
-	return t.Boot(p.self, p.n.role, p.clean)
+	return t.Boot(p.self, p.n.role, p.past)
 }
 
 // open starts a node's process, which is not registered yet.
@@ -145,7 +147,7 @@ func (n *node) open() *process {
 	w.mu.Lock()
 	n.boot++
 	p := &process{n: n, self: mirror.Member{Node: n.id, Boot: n.boot}, disk: n.disk, begun: time.Now(), first: true,
-		clean: n.clean, decided: make(chan struct{}, 1), done: make(chan struct{})}
+		past: mirror.Past{Clean: n.clean}, decided: make(chan struct{}, 1), done: make(chan struct{})}
 	w.mu.Unlock()
 	opt := Options{
 		Cache: &queue.Cache{Limit: w.cache}, Net: sender{p}, Log: slog.New(slog.DiscardHandler), Mirror: w.opt,
@@ -154,6 +156,12 @@ func (n *node) open() *process {
 			c := *r
 			p.command(func(t *mirror.Table) []mirror.Change { return t.Ask(q, &c) })
 		},
+	}
+	if w.report != nil {
+		opt.Report = func(i Incident) { w.report(p, i) }
+	}
+	if w.starting != nil {
+		w.starting(n, p.disk)
 	}
 	var err error
 	if n.role == mirror.RAM {
@@ -165,7 +173,9 @@ func (n *node) open() *process {
 			p.disk.Hook(nil) // a node does not start on a disk that fails
 			p.store, report, err = store.Open(p.disk, "data", storeOptions())
 		}
-		p.torn = err == nil && len(report.Damaged) > 0
+		if err == nil {
+			p.torn, p.past.ClosedBy = report.Torn > 0, mirror.MemberOf(report.ClosedBy)
+		}
 		opt.Store = p.store
 	}
 	if err != nil {
@@ -337,50 +347,54 @@ func (w *world) renew() {
 			w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.Down(over...) })
 		}
 		for _, p := range back {
-			p.propose(func(t *mirror.Table) []mirror.Change { return t.Boot(p.self, p.n.role, false) })
+			p.propose(func(t *mirror.Table) []mirror.Change { return t.Boot(p.self, p.n.role, mirror.Past{}) })
 		}
 		time.Sleep(mirror.LeaseRenew)
 	}
 }
 
-// adopt gives orphans to the node that has most of their messages, until the world ends.
+// adopt elects leaders for the queues whose copies have to be compared, until the world ends.
 func (w *world) adopt() {
+	type orphan struct {
+		id         mirror.GroupID
+		version    uint64
+		candidates []*process
+	}
 	for ; ; time.Sleep(200 * time.Millisecond) {
-		orphans := map[mirror.GroupID][]*process{}
+		var orphans []orphan
 		w.mu.Lock()
 		if w.ended {
 			w.mu.Unlock()
 			return
 		}
 		w.table.Leaderless(func(id mirror.GroupID, d *mirror.Decision, awaited []mirror.NodeID) bool {
-			var list []*process
+			o := orphan{id: id, version: d.Version}
 			for _, m := range w.table.Candidates(d) {
 				p := w.nodes[m.Node-1].run
 				if p == nil || p.self != m || !w.quorate(p.n) {
 					return true // later
 				}
-				list = append(list, p)
+				o.candidates = append(o.candidates, p)
 			}
-			if len(awaited) == 0 && len(list) > 0 {
-				orphans[id] = list
+			if len(awaited) == 0 {
+				orphans = append(orphans, o)
 			}
 			return true
 		})
 		w.mu.Unlock()
-		for id, list := range orphans {
-			var best mirror.Member
-			var most mirror.Position
-			for _, p := range list {
-				has, ok := p.r.Position(id)
-				if !ok {
-					best = mirror.Member{} // it does not know its position yet
-					break
-				}
-				if best.Node == 0 || has.Compare(most) > 0 {
-					best, most = p.self, has
+		for _, o := range orphans {
+			var proofs []mirror.Proof
+			for _, p := range o.candidates {
+				if proof, ok := p.r.Proof(o.id); ok {
+					proofs = append(proofs, proof)
 				}
 			}
-			w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.Promote(id, best) })
+			if len(proofs) == len(o.candidates) { // else a node has no proof yet
+				w.apply(nil, func(t *mirror.Table) []mirror.Change {
+					best, _ := t.Choose(o.id, proofs)
+					return t.Promote(o.id, best, o.version)
+				})
+			}
 		}
 	}
 }
@@ -414,6 +428,7 @@ func (n *node) stop(clean bool) {
 		h.stop()
 	}
 	if p.store != nil {
+		p.store.Sign(p.self.Number())
 		if err := p.store.Close(); err != nil && clean { // the disk fails just now
 			clean = false
 			after = p.disk.Crash(1)
@@ -599,6 +614,7 @@ func (w *world) begin() {
 	}
 	w.startAll()
 	go w.renew()
+	go w.adopt()
 }
 
 func (w *world) linkAll() {

@@ -19,7 +19,7 @@ const (
 	isBundle   byte = iota + 1 // to the leader: commit a bundle
 	isRenewal                  // to the leader: renew the lease of this process
 	isOut                      // to the leader: is this node out of raft's configuration?
-	isPosition                 // to any node: report its positions in queues
+	isProof                    // to any node: show its copies of queues
 	isHandOver                 // to any node: hand a queue over
 	isApplied                  // to any node: answer when the log is applied up to an index
 	isBalance                  // to any node: hand a queue over unless it is in use
@@ -119,8 +119,8 @@ func (g *Group) Called(ctx context.Context, _ cluster.ID, body []byte) ([]byte, 
 	var answer []byte
 	var err error
 	switch leader := g.leader(); {
-	case what == isPosition:
-		answer, err = g.positions(body)
+	case what == isProof:
+		answer, err = g.proofs(body)
 	case what == isHandOver, what == isBalance:
 		err = g.handOver(body, what == isHandOver)
 	case what == isApplied:

@@ -303,7 +303,7 @@ func TestChangeOfRole(t *testing.T) {
 	boot := func(who cluster.Identity, role mirror.Role, name string) error {
 		n, err := r.boot(who, role, name, "", table)
 		if err == nil {
-			table.Boot(n.Member(), role, true)
+			table.Boot(n.Member(), role, mirror.Past{Clean: true})
 		}
 		return err
 	}

@@ -29,7 +29,26 @@ const (
 	unclean uint64 = iota // it may have been killed
 	clean                 // it shut down cleanly
 	wiped                 // its data on disk is gone
+
+	// checked is a flag: the command ends with the member that has closed the node's message log. Earlier builds did
+	// not set it; see mirror.Past.Believed.
+	checked = 1 << 2
 )
+
+// parsePast decodes what a boot command says about the previous process. rest is the items behind name and address.
+func parsePast(was uint64, rest [][]byte) (past mirror.Past, err error) {
+	past.Clean, past.Believed = was&^checked == clean, was&checked == 0
+	if past.Believed {
+		return past, nil
+	}
+	if len(rest) != 1 {
+		return past, errDamaged
+	}
+	var closedBy uint64
+	_, err = take(rest[0], &closedBy)
+	past.ClosedBy = mirror.MemberOf(closedBy)
+	return past, err
+}
 
 // Define returns a command that passes entry to Definitions. If the result is an error, the rest of the proposal is
 // skipped.
@@ -51,8 +70,8 @@ func Drain(n mirror.NodeID, on bool) Command {
 
 // The remaining commands are internal to the group.
 
-func promoteTo(q mirror.GroupID, m mirror.Member) Command {
-	return numbers(promote, uint64(q), uint64(m.Node), uint64(m.Boot))
+func promoteTo(q mirror.GroupID, m mirror.Member, version uint64) Command {
+	return numbers(promote, uint64(q), uint64(m.Node), uint64(m.Boot), version)
 }
 
 func numbers(kind byte, list ...uint64) Command {

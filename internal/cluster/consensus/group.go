@@ -70,8 +70,8 @@ type Queues interface {
 	// and comes when this incarnation of the node is admitted. Nothing may be served before it.
 	Decided(index uint64, changes []mirror.Change, all bool)
 
-	// Position returns the position of this node's copy of a queue, or false if it has none.
-	Position(mirror.GroupID) (mirror.Position, bool)
+	// Proof returns what this node can show of its copy of a queue, or false if it has none.
+	Proof(mirror.GroupID) (mirror.Proof, bool)
 
 	// HandOver transfers the leadership of a queue from this node to another one. Unless must is set, the queue stays
 	// while it has unacknowledged deliveries, because they would be redelivered.
@@ -80,13 +80,14 @@ type Queues interface {
 
 // Options configure a Group.
 type Options struct {
-	Dir     string       // the data folder, which is locked
-	Net     *cluster.Net // its Handler and Options.Admit must forward to Called and Admit
-	Name    string       // node name for operators and policies; unique in the cluster
-	Address string       // where other nodes reach this one
-	Role    mirror.Role
-	Clean   bool // the previous process shut down cleanly
-	Wiped   bool // the data that earlier processes had on disk is gone
+	Dir      string       // the data folder, which is locked
+	Net      *cluster.Net // its Handler and Options.Admit must forward to Called and Admit
+	Name     string       // node name for operators and policies; unique in the cluster
+	Address  string       // where other nodes reach this one
+	Role     mirror.Role
+	Clean    bool          // the previous process shut down cleanly
+	Wiped    bool          // the data that earlier processes had on disk is gone
+	ClosedBy mirror.Member // as in mirror.Past
 
 	// A node without a group either founds one, or joins the group of any node in Join. Their addresses must have been
 	// passed to Net.Link.

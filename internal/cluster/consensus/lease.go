@@ -59,7 +59,9 @@ func (g *Group) live() {
 }
 
 func (g *Group) boot(ctx context.Context, was uint64) error {
-	command := pack(numbers(boot, uint64(g.options.Role), was), []byte(g.options.Name), []byte(g.options.Address))
+	o := &g.options
+	closedBy := numbers(0, o.ClosedBy.Number())[1:]
+	command := pack(numbers(boot, uint64(o.Role), was|checked), []byte(o.Name), []byte(o.Address), closedBy)
 	_, err := g.propose(ctx, command)
 	return err
 }

@@ -239,8 +239,12 @@ func (s *state) decide(
 			return nil, nil, errDamaged
 		}
 		text, err := unpack(c)
-		if err != nil || len(text) != 2 {
+		if err != nil || len(text) < 2 {
 			return nil, nil, errDamaged
+		}
+		past, err := parsePast(b, text[2:])
+		if err != nil {
+			return nil, nil, err
 		}
 		former := s.reg.find(from.Node)
 		starts, founds := former == nil || !former.Who.Is(from), len(s.reg.Nodes) == 0
@@ -254,10 +258,10 @@ func (s *state) decide(
 		} else if starts {
 			after = func(p Placement) { s.defs.Restarted(m, p) }
 		}
-		if b == wiped {
+		if b&^checked == wiped {
 			changes = s.table.Wipe(m.Node)
 		}
-		return append(changes, s.table.Boot(m, node.Role, b == clean)...), after, nil
+		return append(changes, s.table.Boot(m, node.Role, past)...), after, nil
 	case forget:
 		var id cluster.ID
 		if err := id.UnmarshalText(c); err != nil {
@@ -306,10 +310,15 @@ func (s *state) decide(
 		_, err = take(c, &a)
 		return s.table.GiveUp(mirror.NodeID(a)), nil, err
 	case promote:
-		if _, err = take(c, &a, &b, &n); err != nil {
+		var version uint64 // earlier builds have none
+		if c, err = take(c, &a, &b, &n); err == nil && len(c) > 0 {
+			_, err = take(c, &version)
+		}
+		if err != nil {
 			return nil, nil, err
 		}
-		return s.table.Promote(mirror.GroupID(a), mirror.Member{Node: mirror.NodeID(b), Boot: uint32(n)}), nil, nil
+		m := mirror.Member{Node: mirror.NodeID(b), Boot: uint32(n)}
+		return s.table.Promote(mirror.GroupID(a), m, version), nil, nil
 	case recovery:
 		ids, err := unpack(c)
 		if err != nil || len(ids) != 2 {

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"context"
-	"encoding/binary"
 	"math"
 	"slices"
 	"time"
@@ -16,14 +15,13 @@ import (
 
 const (
 	giveUpAfter    = 10 * time.Minute // downtime after which a node's mirrors move to other nodes
-	maxOrphans     = 10_000           // leaderless queues whose positions are requested in one round
 	maxMoves       = 100              // moves attempted in one round, including those of queues in use
 	superviseTime  = 2 * time.Second  // timeout for one round of requests
 	superviseAgain = time.Second      // pause between two rounds, if the first has changed nothing
 )
 
-// supervise is the leader's second loop. It looks for nodes whose processes have ended, for queues that no node can
-// lead without losing messages, and for queues whose leader should move. It waits for other nodes, so it runs apart
+// supervise is the leader's second loop. It looks for nodes whose processes have ended, for queues whose copies have
+// to be compared, and for queues whose leader should move. It waits for other nodes, so it runs apart
 // from lead. On the other nodes it only looks for the end of the leader's process.
 func (g *Group) supervise() {
 	var seen uint64        // log index at the last check
@@ -48,7 +46,9 @@ func (g *Group) supervise() {
 		g.state.mu.RUnlock()
 		if index != seen || next != 0 && now() >= next {
 			orphans, moves := g.adopt(ctx), g.move(ctx, maxMoves, false)
-			if seen, next = index, 0; orphans+moves > 0 {
+			if seen, next = index, 0; orphans > 0 {
+				next = now()
+			} else if moves > 0 {
 				next = now() + superviseAgain
 			}
 		}
@@ -102,86 +102,6 @@ func (g *Group) hastenElection(ctx context.Context) {
 	}
 }
 
-// adopt handles queues that no node can lead without losing messages: it promotes the copy that is furthest ahead. It
-// returns the number of such queues. Queues that wait for a particular node are left alone.
-func (g *Group) adopt(ctx context.Context) int {
-	orphans := map[mirror.GroupID][]mirror.Member{} // with their candidates for leader
-	waiting := map[mirror.NodeID]int{}
-	s := g.state
-	s.mu.RLock()
-	s.table.Leaderless(func(q mirror.GroupID, d *mirror.Decision, awaited []mirror.NodeID) bool {
-		for _, n := range awaited {
-			waiting[n]++
-		}
-		if len(awaited) == 0 && len(orphans) < maxOrphans {
-			orphans[q] = s.table.Candidates(d)
-		}
-		return true
-	})
-	up := g.upNodes(false)
-	s.mu.RUnlock()
-	g.logWaiting(waiting)
-	if len(orphans) == 0 {
-		return 0
-	}
-	type position struct {
-		mirror.Position
-		of mirror.Member
-	}
-	said := map[mirror.GroupID][]position{}
-	for m, id := range up {
-		var question []byte
-		for q, candidates := range orphans {
-			if slices.Contains(candidates, m) {
-				question = binary.AppendUvarint(question, uint64(q))
-			}
-		}
-		if len(question) == 0 {
-			continue
-		}
-		answer, err := g.askNode(ctx, id, isPosition, question)
-		if err != nil {
-			g.log.Warn("node not reporting its copies of leaderless queues", "node", id.String(), "error", err)
-			return len(orphans) // this node may have the best copy: retry later
-		}
-		for len(answer) > 0 {
-			var q, epoch, last uint64
-			if answer, err = take(answer, &q, &epoch, &last); err != nil {
-				return len(orphans)
-			}
-			has := mirror.Position{Epoch: mirror.Epoch(epoch), Last: mirror.Index(last)}
-			said[mirror.GroupID(q)] = append(said[mirror.GroupID(q)], position{has, m})
-		}
-	}
-	var commands []Command
-	for q, candidates := range orphans {
-		// An answer is missing if a candidate has just started and has not read its position yet.
-		if list := said[q]; len(list) > 0 && len(list) == len(candidates) {
-			best := slices.MaxFunc(list, func(a, b position) int { return a.Compare(b.Position) })
-			commands = append(commands, promoteTo(q, best.of))
-			g.log.Warn("unsynchronised mirror promoted: confirmed messages may be lost",
-				"queue", uint64(q), "node", best.of.String())
-		}
-	}
-	if len(commands) > 0 {
-		if _, err := g.Propose(ctx, commands...); err != nil {
-			g.log.Warn("queues remain without a leader", "error", err)
-		}
-	}
-	return len(orphans)
-}
-
-// logWaiting logs the nodes that queues wait for, each only once.
-func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
-	for n, queues := range waiting {
-		if _, logged := g.awaited[n]; !logged {
-			g.log.Warn("queues waiting for the only node with all of their messages",
-				"node", g.names([]uint64{uint64(n)}), "queues", queues)
-		}
-	}
-	g.awaited = waiting
-}
-
 // Rebalance spreads the leaders of queues evenly over the nodes now, even if that causes redeliveries.
 func (g *Group) Rebalance(ctx context.Context) { g.move(ctx, math.MaxInt, true) }
 
@@ -213,23 +133,10 @@ func (g *Group) askNode(ctx context.Context, id cluster.ID, what byte, body []by
 	switch {
 	case id != g.self.Node:
 		return g.ask(ctx, id, append([]byte{Mark, what}, body...))
-	case what == isPosition:
-		return g.positions(body)
+	case what == isProof:
+		return g.proofs(body)
 	}
 	return nil, g.handOver(body, what == isHandOver)
-}
-
-func (g *Group) positions(question []byte) (answer []byte, err error) {
-	for len(question) > 0 {
-		var q uint64
-		if question, err = take(question, &q); err != nil {
-			return nil, err
-		}
-		if p, ok := g.options.Queues.Position(mirror.GroupID(q)); ok {
-			answer = append(answer, numbers(0, q, uint64(p.Epoch), uint64(p.Last))[1:]...)
-		}
-	}
-	return answer, nil
 }
 
 func (g *Group) handOver(body []byte, must bool) error {

@@ -2,50 +2,75 @@ package storetest
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 )
 
-// Damage applies one fault, chosen by seed, to a disk from Crash that no store has opened yet. It flips a bit, zeroes a
-// range, or deletes or shortens a file; or it puts a file or the whole disk back to past, an earlier result of Crash.
-// It returns a description of the fault.
-func (d *Disk) Damage(seed uint64, past *Disk) string {
+// Rot flips a bit or zeroes a range of one file, as seed says, and returns a description of the fault. The disk may be
+// in use.
+func (d *Disk) Rot(seed uint64) string {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	names := d.Names()
-	if len(names) == 0 {
-		return "nothing to damage"
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f, at := d.anyPlace(rng)
+	switch {
+	case f == nil:
+		return "nothing is damaged"
+	case rng.IntN(2) == 0:
+		f.synced[at] ^= 1 << rng.IntN(8)
+		return fmt.Sprintf("a bit of %s is flipped at %d", f.name, at)
 	}
-	name := names[rng.IntN(len(names))]
+	at &^= 511
+	end := min(len(f.synced), at+512<<rng.IntN(8))
+	clear(f.synced[at:end])
+	return fmt.Sprintf("%s is zeroed from %d to %d", f.name, at, end)
+}
+
+// Damage is like Rot, for a disk that no store has open. It may also delete or shorten a file, or put a file or the
+// whole disk back to past, an earlier result of Crash.
+func (d *Disk) Damage(seed uint64, past *Disk) string {
+	rng := rand.New(rand.NewPCG(seed, 2))
+	kind := rng.IntN(8)
+	if kind < 4 {
+		return d.Rot(seed)
+	}
 	past = past.Crash(seed) // a copy
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	f := d.files[name]
-	at := rng.IntN(len(f.synced) + 1)
-	switch kind := rng.IntN(9); {
-	case kind < 3 && at < len(f.synced):
-		f.synced[at] ^= 1 << rng.IntN(8)
-		return fmt.Sprintf("a bit of %s is flipped at %d", name, at)
-	case kind < 5:
-		at &^= 511
-		end := min(len(f.synced), at+512<<rng.IntN(8))
-		clear(f.synced[at:end])
-		return fmt.Sprintf("%s is zeroed from %d to %d", name, at, end)
-	case kind == 5:
-		f.synced = slices.Clip(f.synced[:at])
-		f.size, f.alloc = int64(at), int64(at)
-		return fmt.Sprintf("%s is shortened to %d", name, at)
-	case kind == 6 && past.files[name] != nil:
-		d.adopt(past.files[name])
-		return name + " is an older file"
-	case kind == 7:
+	f, at := d.anyPlace(rng)
+	switch {
+	case kind == 4 || f == nil:
 		clear(d.files)
 		for _, old := range past.files {
 			d.adopt(old)
 		}
 		return "all files are from the past"
+	case kind == 5:
+		f.synced, f.dirty, f.doubt = slices.Clip(f.synced[:at]), nil, nil
+		f.size, f.alloc = int64(at), int64(at)
+		return fmt.Sprintf("%s is shortened to %d", f.name, at)
+	case kind == 6 && past.files[f.name] != nil:
+		d.adopt(past.files[f.name])
+		return f.name + " is an older file"
 	}
-	delete(d.files, name)
-	return name + " is deleted"
+	delete(d.files, f.name)
+	return f.name + " is deleted"
+}
+
+// anyPlace returns a file with synced data, nil if there is none, and an offset in that data. Larger files are chosen
+// more often. d.mu is held.
+func (d *Disk) anyPlace(rng *rand.Rand) (chosen *file, at int) {
+	total := 0
+	for _, name := range slices.Sorted(maps.Keys(d.files)) {
+		if f := d.files[name]; len(f.synced) > 0 {
+			weight := 1 + min(len(f.synced)/(4*block), 3)
+			if total += weight; rng.IntN(total) < weight {
+				chosen, at = f, rng.IntN(len(f.synced))
+			}
+		}
+	}
+	return chosen, at
 }
 
 // adopt makes a file of another disk one of d. d.mu is held.

@@ -1,0 +1,145 @@
+package consensus
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// maxOrphans is the number of leaderless queues whose proofs are requested at once.
+const maxOrphans = 10_000
+
+// An orphan is a queue without a leader that waits for no node.
+type orphan struct {
+	id         mirror.GroupID
+	decision   *mirror.Decision
+	candidates []mirror.Member
+	proofs     []mirror.Proof
+}
+
+// adopt elects leaders for the queues that have no proven copy on a running node, by comparing their copies: see
+// mirror.Table.Choose. It returns the number of such queues that are worth another attempt.
+func (g *Group) adopt(ctx context.Context) (again int) {
+	var orphans []orphan
+	waiting := map[mirror.NodeID]int{}
+	s := g.state
+	s.mu.RLock()
+	s.table.Leaderless(func(q mirror.GroupID, d *mirror.Decision, awaited []mirror.NodeID) bool {
+		for _, n := range awaited {
+			waiting[n]++
+		}
+		if len(awaited) > 0 {
+			return true
+		}
+		if candidates := s.table.Candidates(d); len(candidates) > 0 {
+			orphans = append(orphans, orphan{id: q, decision: d, candidates: candidates})
+		}
+		return true
+	})
+	up := g.upNodes(false)
+	s.mu.RUnlock()
+	for some := range slices.Chunk(orphans, maxOrphans) {
+		if !g.collectProofs(ctx, up, some) {
+			return len(orphans) // a silent node may have the best copy
+		}
+		again += g.promote(ctx, some, waiting)
+	}
+	g.logWaiting(waiting)
+	return again
+}
+
+// collectProofs asks the nodes for their proofs, and reports whether all have answered.
+func (g *Group) collectProofs(ctx context.Context, up map[mirror.Member]cluster.ID, orphans []orphan) bool {
+	byID := make(map[mirror.GroupID]*orphan, len(orphans))
+	for i := range orphans {
+		byID[orphans[i].id] = &orphans[i]
+	}
+	for m, id := range up {
+		var question []byte
+		for _, o := range orphans {
+			if slices.Contains(o.candidates, m) {
+				question = binary.AppendUvarint(question, uint64(o.id))
+			}
+		}
+		if len(question) == 0 {
+			continue
+		}
+		answer, err := g.askNode(ctx, id, isProof, question)
+		for err == nil && len(answer) > 0 {
+			var q mirror.GroupID
+			var proof mirror.Proof
+			if q, proof, answer, err = mirror.ParseProof(answer); err == nil && byID[q] != nil {
+				proof.Member = m
+				byID[q].proofs = append(byID[q].proofs, proof)
+			}
+		}
+		if err != nil {
+			g.log.Debug("node not showing its copies of leaderless queues", "node", id.String(), "error", err)
+			return false
+		}
+	}
+	return true
+}
+
+// promote proposes leaders for the orphans that have all their proofs, and returns the number of those that lack any: a
+// candidate that has just started may have none yet. It counts the nodes that others wait for in waiting.
+func (g *Group) promote(ctx context.Context, orphans []orphan, waiting map[mirror.NodeID]int) (again int) {
+	var commands []Command
+	s := g.state
+	s.mu.RLock()
+	for _, o := range orphans {
+		if len(o.proofs) < len(o.candidates) || s.table.Decision(o.id) != o.decision {
+			again++
+			continue
+		}
+		best, awaited := s.table.Choose(o.id, o.proofs)
+		for _, n := range awaited {
+			waiting[n]++
+		}
+		if len(awaited) > 0 {
+			continue
+		}
+		commands = append(commands, promoteTo(o.id, best, o.decision.Version))
+		if s.table.Unclean(o.decision) {
+			g.log.Warn("unsynchronised mirror promoted: confirmed messages may be lost",
+				"queue", uint64(o.id), "node", best.String())
+		}
+	}
+	s.mu.RUnlock()
+	if len(commands) == 0 {
+		return again
+	}
+	if _, err := g.Propose(ctx, commands...); err != nil {
+		g.log.Warn("queues remain without a leader", "error", err)
+		return len(orphans)
+	}
+	return again
+}
+
+// logWaiting logs the nodes that queues wait for, each only once.
+func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
+	for n, queues := range waiting {
+		if _, logged := g.awaited[n]; !logged {
+			g.log.Warn("queues waiting for a node: no running node can prove that it has all of their messages",
+				"node", g.names([]uint64{uint64(n)}), "queues", queues)
+		}
+	}
+	g.awaited = waiting
+}
+
+// proofs answers isProof.
+func (g *Group) proofs(question []byte) (answer []byte, err error) {
+	for len(question) > 0 {
+		var q uint64
+		if question, err = take(question, &q); err != nil {
+			return nil, err
+		}
+		if p, ok := g.options.Queues.Proof(mirror.GroupID(q)); ok {
+			answer = mirror.AppendProof(answer, mirror.GroupID(q), &p)
+		}
+	}
+	return answer, nil
+}

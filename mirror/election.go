@@ -1,0 +1,183 @@
+package mirror
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A running member that is in sync leads at once, by Table.elect. This file is about the queues that have no such
+// member. Their copies are on nodes that have restarted, or are incomplete, and none is believed by itself: a disk that
+// comes back from a snapshot looks intact.
+//
+// Each confirmed entry is in every complete copy whose disk has not failed. So if fewer than half of the complete
+// copies have lost entries unnoticed, any majority of them has an intact copy, and the longest log of that majority has
+// all confirmed entries. A copy that knows of its damage does not count towards the majority.
+
+// A Proof is what a node can show of its copy of a queue.
+type Proof struct {
+	Member  Member
+	Runs    []Run // never empty; see Journal.Proof
+	Last    Index
+	Live    int  // entries that are not settled
+	Damaged bool // the disk has lost entries up to Last
+}
+
+// compare returns 1 if p's log is longer than q's, -1 if it is shorter. A log that ends in a newer epoch counts as
+// longer, then one with more entries.
+func (p *Proof) compare(q *Proof) int {
+	return cmp.Or(cmp.Compare(p.Runs[len(p.Runs)-1].Epoch, q.Runs[len(q.Runs)-1].Epoch), cmp.Compare(p.Last, q.Last))
+}
+
+// extends reports whether p's log is longer than q's, and has all of its entries.
+func (p *Proof) extends(q *Proof) bool {
+	return p.compare(q) > 0 && common(q.Runs, q.Last, p.Runs, p.Last) == q.Last
+}
+
+// Leaderless calls yield for each queue without a leader, with the nodes that the queue waits for. If a queue waits for
+// none, ask its Candidates for their proofs, and Promote the member that Choose returns.
+func (t *Table) Leaderless(yield func(id GroupID, d *Decision, awaited []NodeID) bool) {
+	for _, e := range t.groups {
+		if e.d.Leader.Node == 0 && !yield(e.id, e.d, t.Awaited(e.d)) {
+			return
+		}
+	}
+}
+
+// Awaited returns the nodes that a queue without a leader waits for; none if its policy prefers losing messages. These
+// are the absent nodes with complete copies, until most of the complete copies are there. If all complete copies are
+// lost, they are disk nodes whose partial copies may be better than those of the nodes that run.
+func (t *Table) Awaited(d *Decision) (nodes []NodeID) {
+	if d.Leader.Node != 0 || d.Policy.PromoteStale {
+		return nil
+	}
+	if all := d.complete(); len(all) > 0 {
+		if nodes = t.absent(d); t.most(d, len(all)-len(nodes)) {
+			return nil
+		}
+		return nodes
+	}
+	var there, anywhere uint64 // last decision up to which a copy is complete
+	for _, c := range d.Partial {
+		if anywhere = max(anywhere, c.All); t.node(c.Node).Up {
+			there = max(there, c.All)
+		}
+	}
+	for _, c := range d.Partial {
+		if !t.node(c.Node).Up && c.Some > there && c.Some >= anywhere {
+			nodes = append(nodes, c.Node)
+		}
+	}
+	return nodes
+}
+
+// absent returns the nodes with complete copies that are down.
+func (t *Table) absent(d *Decision) (nodes []NodeID) {
+	for _, m := range d.complete() {
+		if !t.node(m.Node).Up {
+			nodes = append(nodes, m.Node)
+		}
+	}
+	return nodes
+}
+
+// most reports whether n copies are more than half of the complete copies on disk.
+func (t *Table) most(d *Decision, n int) bool {
+	disks := 0
+	for _, m := range d.complete() {
+		if t.node(m.Node).keeps() {
+			disks++
+		}
+	}
+	return 2*n > disks
+}
+
+// Candidates returns the members that may lead a queue without a leader. The best is known only when each has shown
+// its proof.
+func (t *Table) Candidates(d *Decision) (list []Member) {
+	for _, n := range t.nodes {
+		if n.Up && d.Has(n.Node) {
+			list = append(list, n.Member)
+		}
+	}
+	return list
+}
+
+// Choose returns the member that should lead queue id, by the proofs of all its Candidates. If too many of them are
+// damaged, it returns the nodes to wait for instead.
+func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeID) {
+	d := t.Decision(id)
+	if d == nil || len(proofs) == 0 {
+		return Member{}, nil
+	}
+	var intact, damaged, partial []*Proof
+	for i := range proofs {
+		p := &proofs[(i+int(id%GroupID(len(proofs))))%len(proofs)] // equal copies take turns in leading
+		switch {
+		case !d.Trusts(p.Member.Node):
+			partial = append(partial, p)
+		case p.Damaged:
+			damaged = append(damaged, p)
+		default:
+			intact = append(intact, p)
+		}
+	}
+	if awaited = t.absent(d); len(awaited) > 0 && !t.most(d, len(intact)) && !d.Policy.PromoteStale {
+		return Member{}, awaited
+	}
+	switch {
+	case len(intact) > 0:
+		p := longest(intact)
+		for _, other := range partial { // the complete copies may all be from the past
+			if !other.Damaged && other.extends(p) {
+				p = other
+			}
+		}
+		return p.Member, nil
+	case len(damaged) > 0:
+		return longest(damaged).Member, nil // it looks for its missing entries before it serves
+	}
+	return longest(partial).Member, nil
+}
+
+// longest returns the proof with the longest log. Of equal logs it prefers an intact one, then the one that knows most
+// settlements.
+func longest(proofs []*Proof) *Proof {
+	return slices.MaxFunc(proofs, func(p, q *Proof) int {
+		if c := p.compare(q); c != 0 || p.Damaged == q.Damaged {
+			return cmp.Or(c, cmp.Compare(q.Live, p.Live))
+		}
+		if p.Damaged {
+			return -1
+		}
+		return 1
+	})
+}
+
+// Unclean reports whether a Promote would give up confirmed messages that the new leader may lack.
+func (t *Table) Unclean(d *Decision) bool {
+	there := len(d.complete()) - len(t.absent(d))
+	return there == 0 || !t.most(d, there)
+}
+
+// Promote elects the member that Choose has returned for a queue without a leader. version is that of the decision for
+// which the proofs were collected, or 0 in the entries of earlier builds.
+func (t *Table) Promote(id GroupID, m Member, version uint64) []Change {
+	i, ok := t.find(id)
+	if !ok {
+		return nil
+	}
+	e := t.groups[i]
+	d := *e.d
+	if d.Leader.Node != 0 || len(t.Awaited(&d)) > 0 || !t.runs(m) || version != 0 && version != d.Version {
+		return nil
+	}
+	if t.Unclean(&d) {
+		d.Lossy = d.Epoch + 1
+	}
+	if d.Lossy > d.Epoch || !d.Trusts(m.Node) {
+		t.restrict(&d, m)
+	}
+	d.InSync, d.Eligible = reborn(d.InSync, m), reborn(d.Eligible, m)
+	t.elect(&d, m.Node)
+	return t.publish(nil, e, d)
+}

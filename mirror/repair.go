@@ -1,0 +1,155 @@
+package mirror
+
+import (
+	"slices"
+	"time"
+)
+
+// This file is about logs that have lost entries to a fault of the disk. In a log an absent entry means a settled
+// message, so such a log must never be the model for another one.
+//
+// A damaged log, which knows of its loss, is discarded and filled anew when a leader greets it. The loss may include a
+// Mark, and then even the indexes of the remaining entries are wrong. A damaged log leads only if no complete copy is
+// intact. It then commits nothing and settles nothing. It ships its later entries to the mirror that has most of the
+// missing ones, the donor, and yields to that mirror. Only if no mirror has any, it accepts the loss and serves.
+//
+// A log that has lost its end may not know that. The election compares it with others, see election.go. If there was
+// no other, a mirror that returns later finds out: it has committed entries that the leader lacks, and keeps them.
+
+// Damaged reports that the disk may have lost entries within r. Call it before any event.
+func (g *Group) Damaged(r Range) { g.damage = &r }
+
+// Damage returns the entries among which the disk has lost some, until the log is discarded or the loss is accepted.
+func (g *Group) Damage() (r Range, damaged bool) {
+	if g.damage == nil {
+		return Range{}, false
+	}
+	return *g.damage, true
+}
+
+// Inherit reports what the former process has recorded: the entries before oldest are settled, and those up to
+// committed are committed. Call it before any event, and after Damaged.
+func (g *Group) Inherit(oldest, committed Index) {
+	if g.inherited = min(committed, g.last); g.damage == nil {
+		g.history.trim(oldest)
+	}
+}
+
+// protects reports whether the log has live entries behind same that are committed, and that no unclean election has
+// given up. lossy is as in Decision.
+func (g *Group) protects(same Index, lossy Epoch, log Log) bool {
+	k := slices.IndexFunc(g.history, func(r Run) bool { return r.Epoch >= lossy })
+	if k < 0 {
+		return false
+	}
+	from, to := max(same+1, g.history[k].First), max(g.committed, g.inherited)
+	return from <= to && log.Live(from, to)
+}
+
+// discard forgets the whole log of a mirror.
+func (g *Group) discard(out *Effects) {
+	g.history, g.damage = unshared, nil
+	g.last, g.stored, g.committed, g.inherited = 0, 0, 0, 0
+	out.add(Effect{Do: Forget})
+}
+
+// lags handles a mirror that has committed entries which the leader lacks. Both logs are the same up to the entry same.
+// If nothing behind that can have been confirmed by this log, the mirror has everything. Otherwise each log has
+// confirmed messages that the other lacks, and both stay until an operator decides.
+func (g *Group) lags(now time.Duration, p *peer, boot uint32, same Index, out *Effects) {
+	if p.mode != greeted {
+		return
+	}
+	p.Boot, p.mode, p.acked = boot, ahead, 0
+	if same >= max(g.lead.begun, g.committed) {
+		g.yield(now, p, out)
+		return
+	}
+	out.add(Effect{Do: Diverge, To: p.Node})
+}
+
+// yield asks the cluster to make p the leader, unless the leader has asked for another mirror.
+func (g *Group) yield(now time.Duration, p *peer, out *Effects) {
+	if l := g.lead; l.heir.Node == 0 {
+		l.heir = p.Member
+		g.pause(p.Node, out)
+		g.askToHandOver(now, out)
+	}
+}
+
+// donor returns the mirror of a damaged leader that has most of the missing entries; nil if none has any, or while a
+// mirror that may have more has not answered.
+func (g *Group) donor() (best *peer) {
+	for i := range g.lead.peers {
+		p := &g.lead.peers[i]
+		if p.mode == behind && p.matched >= g.damage.From && (best == nil || p.matched > best.matched) {
+			best = p
+		}
+	}
+	if best != nil && best.matched < g.damage.To && g.awaits() {
+		return nil
+	}
+	return best
+}
+
+// awaits reports whether a damaged leader waits for the answer of a node that has a copy.
+func (g *Group) awaits() bool {
+	d := g.decision
+	return !d.Policy.PromoteStale && slices.ContainsFunc(d.Keepers(), func(n NodeID) bool {
+		p := g.peer(n)
+		return p != nil && p.mode <= greeted
+	})
+}
+
+// repair takes a damaged leader's next step.
+func (g *Group) repair(now time.Duration, out *Effects) {
+	if g.damage == nil || g.lead.heir.Node != 0 {
+		return
+	}
+	p := g.donor()
+	if p != nil && p.matched < g.damage.To && !g.lead.lost {
+		g.lead.lost = true
+		out.add(Effect{Do: Lose, Prev: p.matched})
+	}
+	switch {
+	case p != nil && p.acked < g.last:
+		g.feed(p, out)
+	case p != nil:
+		g.yield(now, p, out)
+	case !g.awaits():
+		g.damage = nil
+		out.add(Effect{Do: Lose})
+		for i := range g.lead.peers {
+			g.greet(&g.lead.peers[i], out)
+		}
+	}
+}
+
+// A rebuild is the state of a request to fill a mirror anew.
+type rebuild uint8
+
+const (
+	kept    rebuild = iota // there is no request
+	wanted                 // the mirror must first cease to count as complete
+	ordered                // the leader's greeting tells the mirror to discard its log
+)
+
+// Rebuild makes a mirror discard its log, and fills it anew.
+func (g *Group) Rebuild(now time.Duration, n NodeID, out *Effects) {
+	if p := g.peer(n); p != nil && p.rebuild == kept && g.damage == nil && g.lead.heir.Node == 0 {
+		p.rebuild = wanted
+		g.rebuildAll(out)
+		g.propose(now, out)
+	}
+}
+
+// rebuildAll orders the rebuilds of the mirrors that cannot become the leader any more.
+func (g *Group) rebuildAll(out *Effects) {
+	for i := range g.lead.peers {
+		p := &g.lead.peers[i]
+		if p.rebuild == wanted && !g.decision.Trusts(p.Node) && find(g.lead.asked, p.Node) < 0 {
+			p.rebuild = ordered
+			g.greet(p, out)
+		}
+	}
+}

@@ -1,0 +1,278 @@
+package replica
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// An unreadable entry still has its place in the log. Any node's entry with the same index and epoch is the same
+// message, committed or not, and is written over the damaged record.
+
+const (
+	repairMax   = 4096        // entries in one repairFrame
+	repairAgain = time.Second // pause before a read asks again for an entry that a silent node may have
+)
+
+// unreadable returns the indexes of the entries in list that have an error.
+func unreadable(list []store.Message) (indexes []mirror.Index) {
+	for i := range list {
+		if list[i].Err != nil {
+			indexes = append(indexes, mirror.Index(list[i].Seq))
+		}
+	}
+	return indexes
+}
+
+// Repair replaces unreadable entries of this node's copy, whose indexes are ascending, with those of other nodes. It
+// returns at once, and calls done on another goroutine. lost counts the entries that no node can read, and pending
+// those that a silent node may have or that could not be written.
+func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(repaired, lost, pending int)) {
+	r.mu.RLock()
+	p := r.parts[id]
+	r.mu.RUnlock()
+	if p == nil {
+		go done(0, 0, 0) // the queue is gone
+		return
+	}
+	r.opt.Report(Incident{Queue: id, Kind: Found, Messages: len(entries)})
+	go func() { done(p.repair(entries)) }() // ends after a round for each entry, at the latest
+}
+
+// repair is Repair, and waits for the outcome.
+func (p *part) repair(entries []mirror.Index) (repaired, lost, pending int) {
+	for rest := entries; len(rest) > 0; {
+		round := p.replace(rest)
+		release(round.good)
+		if repaired += round.written; round.conclusive {
+			lost += round.asked - len(round.good)
+		}
+		rest = rest[round.asked:]
+	}
+	return repaired, lost, len(entries) - repaired - lost
+}
+
+// repairKnown repairs the entries that the store has found unreadable at its start. The runner calls it when the other
+// nodes are in reach. An entry that stays unreadable is left to the next read.
+func (p *part) repairKnown() {
+	lo := &p.local
+	if lo.disk == nil || p.decision == nil || !p.decision.Shared {
+		return
+	}
+	var entries []mirror.Index
+	for _, number := range lo.disk.Unreadable() {
+		if i, ok := lo.journal.Entry(number); ok {
+			entries = append(entries, i)
+		}
+	}
+	if len(entries) > 0 {
+		go p.repair(entries) // ends as in Repair
+	}
+}
+
+// complete takes over entries that were read, and calls done with the first of them, at least one. Unreadable entries
+// are replaced. An entry keeps its error only if no node can read it. While a node that may have the first entry is
+// silent, complete waits, for as long as the entries are wanted.
+func (p *part) complete(list []store.Message, wanted func() bool, done func([]store.Message, error)) {
+	bad := unreadable(list)
+	if len(bad) == 0 {
+		done(list, nil)
+		return
+	}
+	p.r.opt.Report(Incident{Queue: p.id, Kind: Found, Messages: len(bad)})
+	go func() { // ends when the entries are not wanted any more, at the latest
+		for try := 0; wanted() && !p.r.closed.Load(); try++ {
+			if n := substitute(list, bad, p.replace(bad)); n > 0 {
+				release(list[n:])
+				clear(list[n:])
+				done(list[:n], nil)
+				return
+			}
+			if try == 0 {
+				p.r.opt.Log.Warn("unreadable message waiting for a node that may have a copy", "queue", p.id)
+			}
+			time.Sleep(repairAgain)
+		}
+		release(list)
+		done(nil, errClosed)
+	}()
+}
+
+// substitute moves the good entries of a round into list, whose unreadable entries are bad. It returns how many of the
+// list's first entries are final.
+func substitute(list []store.Message, bad []mirror.Index, round round) (final int) {
+	good := round.good
+	defer func() { release(good) }()
+	for i := range list {
+		switch m := &list[i]; {
+		case m.Err == nil:
+		case len(good) > 0 && good[0].Seq == m.Seq:
+			release(list[i : i+1])
+			*m, good = good[0], good[1:]
+		case !round.conclusive || mirror.Index(m.Seq) > bad[round.asked-1]:
+			return i
+		}
+	}
+	return len(list)
+}
+
+// A round is the outcome of one question to the other nodes.
+type round struct {
+	asked      int             // number of entries that the round covers: the first ones, at least one
+	good       []store.Message // those that a node has sent, in order, with a reference each
+	written    int             // those that are in this node's log again
+	conclusive bool            // every node that may have the others has answered
+}
+
+// replace asks the other nodes for the first of the entries, and writes those that they have to this node's log.
+func (p *part) replace(entries []mirror.Index) round {
+	entries = entries[:min(len(entries), repairMax)]
+	var d *mirror.Decision
+	var wanted []uint64
+	p.call(func() {
+		d = p.decision
+		for _, i := range entries {
+			wanted = append(wanted, uint64(i), uint64(p.group.EpochOf(i)))
+		}
+	})
+	if d == nil {
+		return round{asked: len(entries)}
+	}
+	good, covered, conclusive := p.r.collect(p.id, d, wanted)
+	asked, _ := slices.BinarySearch(entries, covered+1)
+	return round{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
+}
+
+// collect asks all other nodes with a part in a queue for entries, which wanted lists by index and epoch. Each answer
+// is limited in size, so all of them cover only the entries up to covered.
+func (r *Replicas) collect(id mirror.GroupID, d *mirror.Decision, wanted []uint64) (
+	good []store.Message, covered mirror.Index, conclusive bool,
+) {
+	isSelf := func(n mirror.NodeID) bool { return n == r.opt.Self().Node }
+	silent := slices.DeleteFunc(d.Keepers(), isSelf)
+	nodes := slices.DeleteFunc(slices.Concat(d.Holders(), silent), isSelf)
+	slices.Sort(nodes)
+	nodes = slices.Compact(nodes)
+	number, answers := r.fetches.open(2 * len(nodes))
+	defer r.fetches.close(number)
+	question := appendNumbers(appendNumbers([]byte{repairFrame}, uint64(id), number), wanted...)
+	nodes = slices.DeleteFunc(nodes, func(n mirror.NodeID) bool {
+		return !r.isReady(n) || r.opt.Net.Send(n, [][]byte{question}) != nil
+	})
+	last, timeout := wanted[len(wanted)-2], time.After(fetchTimeout)
+	complete := func() bool { return len(good) > 0 && 2*len(good) <= len(wanted) && wanted[2*len(good)-2] == last }
+	for len(nodes) > 0 && !complete() && !r.closed.Load() {
+		select {
+		case x := <-answers:
+			from := func(n mirror.NodeID) bool { return n == x.node }
+			if nodes = slices.DeleteFunc(nodes, from); x.last != 0 {
+				silent, last = slices.DeleteFunc(silent, from), min(last, x.last)
+			}
+			good = merge(good, x.list, last)
+		case <-timeout:
+			nodes = nil
+		}
+	}
+	return good, mirror.Index(last), len(silent) == 0
+}
+
+// merge returns the entries of two lists up to the index last, in order and each once. It releases the others.
+func merge(a, b []store.Message, last uint64) (all []store.Message) {
+	both := slices.Concat(a, b)
+	slices.SortFunc(both, func(x, y store.Message) int { return cmp.Compare(x.Seq, y.Seq) })
+	for i, m := range both {
+		if m.Seq > last || i > 0 && both[i-1].Seq == m.Seq {
+			release(both[i : i+1])
+		} else {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// rewrite writes entries of other nodes over the damaged records of this node's log, and returns how many it has
+// written. The entries are borrowed.
+func (p *part) rewrite(entries []store.Message) (n int) {
+	if len(entries) == 0 {
+		return 0
+	}
+	var disk *store.Queue
+	var records []store.Message
+	p.call(func() {
+		disk = p.local.disk
+		for _, m := range entries {
+			if i := mirror.Index(m.Seq); p.local.Live(i, i) {
+				m.Seq = p.local.journal.Number(i)
+				records = append(records, m)
+			}
+		}
+	})
+	if disk == nil {
+		return 0
+	}
+	result := make(chan error, 1)
+	disk.Rewrite(records, func(written int, err error) {
+		n = written
+		result <- err
+	})
+	if err := <-result; err != nil {
+		p.r.opt.Log.Error("damaged messages not repaired", "queue", p.id, "error", err)
+	}
+	if n > 0 {
+		p.r.opt.Report(Incident{Queue: p.id, Kind: Repaired, Messages: n})
+	}
+	return n
+}
+
+// serveRepair answers a repairFrame, of which b is the rest.
+func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
+	c := amqp.Cursor{Rest: b}
+	id, number := mirror.GroupID(c.Uvarint()), c.Uvarint()
+	var indexes, epochs []uint64
+	for last := uint64(0); len(c.Rest) > 0 && !c.Bad; last = indexes[len(indexes)-1] {
+		indexes, epochs = append(indexes, c.Uvarint()), append(epochs, c.Uvarint())
+		c.Bad = c.Bad || indexes[len(indexes)-1] <= last
+	}
+	if c.Bad || len(indexes) == 0 {
+		return errEntries
+	}
+	answer := func(list []store.Message, err error) {
+		x := excerpt{last: math.MaxUint64}
+		if err != nil {
+			x.last = 0
+		} else if n := len(list); n > 0 {
+			x.last = list[n-1].Seq
+		}
+		x.list = slices.DeleteFunc(slices.Clone(list), func(m store.Message) bool { return m.Err != nil })
+		r.sendExcerpt(to, number, x)
+		release(list)
+	}
+	r.mu.RLock()
+	p := r.parts[id]
+	r.mu.RUnlock()
+	if p == nil {
+		answer(nil, nil)
+		return nil
+	}
+	p.post(event{kind: called, f: func() {
+		if r.closed.Load() || p.gone {
+			answer(nil, errClosed)
+			return
+		}
+		var same []uint64
+		damage, damaged := p.group.Damage()
+		for k, i := range indexes {
+			// Behind damage the indexes may be wrong.
+			if i := mirror.Index(i); uint64(p.group.EpochOf(i)) == epochs[k] && (!damaged || i < damage.From) {
+				same = append(same, uint64(i))
+			}
+		}
+		p.local.readEach(same, fetchMax, answer)
+	}})
+	return nil
+}

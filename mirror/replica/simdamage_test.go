@@ -1,0 +1,118 @@
+package replica
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// damagedSeeds is the first of the seeds in which a disk loses stored data.
+const damagedSeeds = 1_000_000
+
+// All simulations run with three disk nodes, one of which has a disk that loses stored data, beside the usual faults.
+// Bits flip and ranges are zeroed at any time. While the node is down its files are also deleted, shortened and put
+// back to earlier states, singly or all together. Every queue has a copy on each node, so an intact copy always exists,
+// and each simulation must keep all its promises.
+func TestSimDamage(t *testing.T) {
+	first, last := seeds(len(damageSimulations))
+	var total counts
+	for seed := first; seed <= last && !t.Failed(); seed++ {
+		simulation := damageSimulations[seed%uint64(len(damageSimulations))]
+		synctest.Test(t, func(t *testing.T) { total.add(simulation(t, damagedSeeds+seed%damagedSeeds)) })
+	}
+	t.Logf("%+v", total)
+	if n := int(last - first + 1); n >= 50 && !t.Failed() && (total.damaged < n || total.repaired < n) {
+		t.Error("the simulation has hardly seen anything")
+	}
+}
+
+var damageSimulations = []func(testing.TB, uint64) counts{
+	simulate,
+	simulateStreams,
+	func(t testing.TB, seed uint64) counts { return simulateRepeats(t, seed, (*crowd).trouble) },
+	func(t testing.TB, seed uint64) counts { simulateTransactions(t, seed, new(txCounts)); return counts{} },
+	func(t testing.TB, seed uint64) counts {
+		simulateSubscriptions(t, seed, new(subCounts))
+		return counts{}
+	},
+}
+
+// A faultyDisk is the node whose disk loses stored data.
+type faultyDisk struct {
+	*node
+	past []*storetest.Disk // guarded by the crowd's mu
+}
+
+// breakDisk chooses the faulty disk, and has it damaged before most starts of its node.
+func (c *crowd) breakDisk() {
+	f := &faultyDisk{node: c.nodes[c.intn(3)]}
+	c.faulty = f
+	c.starting = func(n *node, disk *storetest.Disk) {
+		c.mu.Lock()
+		past := f.past
+		c.mu.Unlock()
+		for n == f.node && len(past) > 0 && c.intn(3) > 0 {
+			c.noteDamage(disk.Damage(uint64(c.intn(1<<30)), past[c.intn(len(past))]))
+		}
+	}
+	c.report = func(p *process, i Incident) {
+		c.logf("node %v reports %+v", p.self, i)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		switch i.Kind {
+		case Repaired:
+			c.counts.repaired += i.Messages
+		case Lost, Diverged:
+			c.fail("node %v reports %+v, and two disks are intact", p.self, i)
+		}
+	}
+}
+
+func (c *crowd) noteDamage(what string) {
+	c.logf("on node %d, %s", c.faulty.id, what)
+	c.mu.Lock()
+	c.counts.damaged++
+	c.mu.Unlock()
+}
+
+// harmDisk takes a snapshot of the faulty disk, and may damage the disk while it is in use, or cut the power.
+func (c *crowd) harmDisk(restartAfter time.Duration) {
+	f := c.faulty
+	c.world.mu.Lock()
+	disk := f.disk
+	c.world.mu.Unlock()
+	snapshot := disk.Crash(uint64(c.intn(1 << 30)))
+	c.mu.Lock()
+	f.past = append(f.past, snapshot)
+	c.mu.Unlock()
+	switch what := c.intn(8); what {
+	case 0, 1:
+		c.noteDamage(disk.Rot(uint64(c.intn(1 << 30))))
+	case 2, 3, 4:
+		for _, n := range c.nodes {
+			if n == f.node || what > 2 {
+				c.logf("node %d crashes", n.id)
+				n.stop(false)
+				time.AfterFunc(restartAfter*time.Duration(1+c.intn(4))/4, n.startAgain)
+			}
+		}
+	}
+}
+
+// scrub repairs the unreadable entries of the faulty disk, as the scrubber of a node does.
+func (c *crowd) scrub(id mirror.GroupID) {
+	r := c.faulty.run.r
+	var bad []mirror.Index
+	r.part(id).each(func(m *store.Message) {
+		if m.Err != nil {
+			bad = append(bad, mirror.Index(m.Seq))
+		}
+	})
+	done := make(chan struct{})
+	r.Repair(id, bad, func(_, _, _ int) { close(done) })
+	<-done
+}
