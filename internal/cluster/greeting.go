@@ -26,8 +26,8 @@ import (
 // So a dialing end that does not know the secret receives nothing derived from it, and neither proof can be replayed on
 // another connection.
 //
-// An end that has TLS begins its nonce with hasTLS. If two such ends meet without TLS, somebody in between has made the
-// handshake fail, and they refuse each other. The mark cannot be removed, because the HMAC covers it.
+// An end that has TLS begins its nonce with hasTLS. If two such ends meet without TLS, the network or somebody in it
+// has made the handshake fail, and they close the connection. The mark cannot be removed, because the HMAC covers it.
 
 // A purpose is the use of a connection.
 type purpose uint8
@@ -93,8 +93,9 @@ func (h *hail) purpose() purpose { return purpose(h[len(hailMagic)+4]) }
 
 func (h *hail) hasTLS() bool { return strings.HasPrefix(string(h[hailSize-nonceSize:]), hasTLS) }
 
-// errDowngrade is the refusal of a connection without TLS between two nodes that have it.
-var errDowngrade error = Refused("both nodes have TLS, but the connection does not: something in between prevents it")
+// errDowngrade ends a connection without TLS between two nodes that have it. It is not a Refused, because the next
+// handshake may succeed.
+var errDowngrade = errors.New("both nodes have TLS, but the connection does not: something in between prevents it")
 
 // hailsMeet returns an error if the two ends must not go on. session is nil without TLS.
 func hailsMeet(own, other *hail, session []byte) error {
@@ -169,27 +170,59 @@ func (g *greeter) hear(ctx context.Context, conn net.Conn) (c net.Conn, session 
 	return c, session, other, nil
 }
 
+// connect dials a node and calls greet, which closes the connection after an error; all within greetingTimeout.
+//
+// A failed TLS handshake does not show whether the other node has no TLS or the connection was lost. So an end that may
+// do without TLS asks without it, and returns to TLS if the other node's hail has the mark.
+func (g *greeter) connect(
+	ctx context.Context, address string, greet func(ctx context.Context, conn net.Conn, plain bool) error,
+) error {
+	ctx, stop := context.WithTimeout(ctx, greetingTimeout)
+	defer stop()
+	attempt := func(plain bool) error {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		if err != nil {
+			return err
+		}
+		return greet(ctx, conn, plain)
+	}
+	err := attempt(false)
+	if g.orPlain && errors.As(err, new(noTLS)) && ctx.Err() == nil {
+		if err = attempt(true); err == errDowngrade {
+			return attempt(false)
+		}
+	}
+	return err
+}
+
+// call is the dialing end's counterpart of hear: it starts TLS unless plain is set, and exchanges the hails.
+func (g *greeter) call(
+	ctx context.Context, conn net.Conn, plain bool, own *hail,
+) (c net.Conn, session []byte, other hail, err error) {
+	c = conn
+	if g.tls != nil && !plain {
+		if c, session, err = g.secure(ctx, &carrier{Conn: conn, in: conn}, true); err != nil {
+			return nil, nil, other, err
+		}
+	}
+	if _, err := c.Write(own[:]); err != nil {
+		return nil, nil, other, err
+	}
+	if _, err := io.ReadFull(c, other[:]); err != nil || !other.valid() {
+		return nil, nil, other, notANode(conn, err)
+	}
+	return c, session, other, hailsMeet(own, &other, session)
+}
+
 // dial performs the greeting as the dialing end; with plain it omits TLS. fits may refuse the other node. After an
 // error conn is closed.
 func (g *greeter) dial(
 	ctx context.Context, conn net.Conn, plain bool, what purpose, fits func(Identity) error,
 ) (_ net.Conn, peer Identity, err error) {
 	defer g.limit(ctx, conn, &err)()
-	c, session := conn, []byte(nil)
-	if g.tls != nil && !plain {
-		if c, session, err = g.secure(ctx, &carrier{Conn: conn, in: conn}, true); err != nil {
-			return nil, peer, err
-		}
-	}
 	own := g.hail(what)
-	if _, err := c.Write(own[:]); err != nil {
-		return nil, peer, err
-	}
-	var other hail
-	if _, err := io.ReadFull(c, other[:]); err != nil || !other.valid() {
-		return nil, peer, notANode(conn, err)
-	}
-	if err := hailsMeet(&own, &other, session); err != nil {
+	c, session, other, err := g.call(ctx, conn, plain, &own)
+	if err != nil {
 		return nil, peer, err
 	}
 	intro := g.self().introduction()

@@ -182,7 +182,7 @@ func (n *Net) answer(conn net.Conn, greeted func()) {
 	greeted()
 	if err != nil {
 		level := slog.LevelDebug
-		if errors.As(err, new(Refused)) && n.news(err.Error()) {
+		if (errors.As(err, new(Refused)) || err == errDowngrade) && n.news(err.Error()) {
 			level = slog.LevelWarn
 		}
 		n.options.Log.Log(n.ctx, level, "a connection of another node was refused",
@@ -251,21 +251,16 @@ func (n *Net) admit(what purpose, from Identity) error {
 // open dials a node and performs the greeting. fits may refuse the node.
 func (n *Net) open(
 	ctx context.Context, address string, what purpose, fits func(Identity) error,
-) (net.Conn, Identity, error) {
-	ctx, stop := context.WithTimeout(ctx, greetingTimeout)
+) (c net.Conn, who Identity, err error) {
+	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(n.ctx, stop)()
 	g := n.greeter.Load()
-	for plain := false; ; plain = true {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-		if err != nil {
-			return nil, Identity{}, err
-		}
-		conn, who, err := g.dial(ctx, conn, plain, what, fits)
-		if !g.orPlain || !errors.As(err, new(noTLS)) || ctx.Err() != nil {
-			return conn, who, err
-		}
-	}
+	err = g.connect(ctx, address, func(ctx context.Context, conn net.Conn, plain bool) (err error) {
+		c, who, err = g.dial(ctx, conn, plain, what, fits)
+		return err
+	})
+	return c, who, err
 }
 
 // Ask returns the identity of the node at an address. The error explains why the two nodes cannot be in one cluster.

@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"errors"
+	"io"
 	"net"
+	"sync"
 	"testing"
 )
 
@@ -47,6 +49,43 @@ func TestOrPlain(t *testing.T) {
 	_, _, err = start(t, withTLS(t, true)).greeter.Load().dial(t.Context(), conn, true, forAsking, nil)
 	if err != errDowngrade {
 		t.Errorf("two nodes that have TLS meet without it: %v", err)
+	}
+}
+
+// lossy returns the address of a proxy for a node. It closes each connection whose number, from 1, lose accepts.
+func lossy(t *testing.T, to node, lose func(int) bool) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var tasks sync.WaitGroup
+	t.Cleanup(func() { l.Close(); tasks.Wait() })
+	tasks.Go(func() {
+		for i := 1; ; i++ {
+			in, err := l.Accept()
+			if err != nil {
+				return
+			}
+			if lose(i) {
+				in.Close()
+			} else if out, err := net.Dial("tcp", to.Addr().String()); err == nil {
+				tasks.Go(func() { io.Copy(in, out); in.Close() })
+				tasks.Go(func() { io.Copy(out, in); out.Close() })
+			}
+		}
+	})
+	return l.Addr().String()
+}
+
+// A lost handshake is repeated. However many are lost, the node is not refused, which would end it.
+func TestLostHandshake(t *testing.T) {
+	a, b := start(t, withTLS(t, true)), start(t, withTLS(t, true))
+	if _, err := a.Ask(t.Context(), lossy(t, b, func(i int) bool { return i == 1 })); err != nil {
+		t.Errorf("after one lost handshake: %v", err)
+	}
+	_, err := a.Ask(t.Context(), lossy(t, b, func(i int) bool { return i%2 == 1 }))
+	if err == nil || errors.As(err, new(Refused)) {
+		t.Errorf("when all handshakes are lost: %#v", err)
 	}
 }
 
