@@ -69,6 +69,42 @@ func TestDeletedFromElsewhere(t *testing.T) {
 	})
 }
 
+// A consumer starts although its session had no room when it asked the serving node, whenever the room comes back and
+// whichever node answers.
+func TestConsumerWithoutRoomStarts(t *testing.T) {
+	for _, takesOver := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			here := NewAway(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
+			there := NewAway(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
+			l := connect(t, here, there)
+			there.Serve(Storage{})
+			here.Follow(l.ends[0])
+			here.Stats() // opens the conversation
+			l.delay()
+			w := newWorld(t)
+			s := w.session("s")
+			s.full = true
+			go here.Consume(&Consumer{Session: s, Tag: "c", NoAck: true}, func() {}) // ends with the answer
+			synctest.Wait()
+			if takesOver {
+				here.Serve(Storage{})
+				synctest.Wait()
+			}
+			s.change(func(s *fakeSession) { s.full = false })
+			here.Resume()
+			submit(here, "m")
+			for synctest.Wait(); l.move(0, 100)+l.move(1, 100) > 0; {
+				synctest.Wait()
+			}
+			if len(w.log) != 1 {
+				t.Errorf("its own node takes over: %v; the consumer got %q", takesOver, w.log)
+			}
+			here.Remove()
+			there.Remove()
+		})
+	}
+}
+
 const failoverNodes = 3
 
 type failover struct {

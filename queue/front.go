@@ -315,6 +315,7 @@ func (a *away) answered(now int64, n *note.Note) {
 	case w.kind == note.Consume && w.err == nil:
 		a.enlist(w.consumer)
 		w.started()
+		a.invite(w.consumer) // its session may have resumed the queue while the answer was on its way
 	case w.kind == note.Get && n.Kind == note.Got:
 		d := Delivery{Message: n.Message, Queue: a.q, Redelivered: n.Has(note.Redelivered)}
 		delivery, ready := n.Got()

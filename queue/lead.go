@@ -146,7 +146,7 @@ func (a *away) waiting() (events []Event) {
 	}
 	for _, c := range a.calls {
 		if consumer := c.question.consumer; consumer != nil {
-			consumer.far = nil
+			consumer.far, consumer.starved, consumer.blocked = nil, false, false // see away.begin
 		}
 		events = append(events, Event{kind: kindCall, call: c})
 	}
