@@ -17,7 +17,8 @@ import (
 // The lock also guards state that has to change in the same order as the output, such as delivery tags. Unless stated
 // otherwise, methods require the lock.
 //
-// One goroutine at a time is the writer: a caller of Flush for one small write, or else a goroutine of the outbox.
+// One goroutine at a time is the writer: a caller of Flush for one small write, or else a goroutine of the outbox. Only
+// heartbeats may bypass it: see beatAhead.
 //
 // Large bodies are not copied into Buf but spliced: see Splices.
 type Outbox struct {
@@ -37,7 +38,9 @@ type Outbox struct {
 	line    Line          // queues that wait for room; a unit is RoomStep bytes
 	drained chan struct{} // created by the reader when it waits for room
 
-	beats     string // encoded heartbeat
+	wire      sync.Mutex // held, without the outbox's lock, to write to the socket
+	beating   bool       // beatAhead runs
+	beats     string     // encoded heartbeat
 	lastWrote time.Time
 	bytes     int64 // written
 	writes    int64
@@ -152,7 +155,7 @@ func (o *Outbox) Release() {
 	o.Unlock()
 }
 
-// Cork stops the writer until Uncork, so that output accumulates. o must not be locked.
+// Cork stops the writer until Uncork, so that output accumulates. Heartbeats continue. o must not be locked.
 func (o *Outbox) Cork() {
 	o.Lock()
 	o.corked = true
@@ -211,14 +214,34 @@ func (c *Conn) SendsFiles() bool { return socket.CanSendFile && c.plain() }
 // beat sends a heartbeat if nothing has been written for the time idle. o must not be locked.
 func (o *Outbox) beat(now time.Time, idle time.Duration) {
 	o.Lock()
-	due := !o.writing && now.Sub(o.lastWrote) >= idle-SweepEvery/2
-	if due {
+	due := o.flying == 0 && !o.beating && !o.dead && now.Sub(o.lastWrote) >= idle-SweepEvery/2
+	stalled := o.corked || o.writing
+	switch {
+	case due && stalled:
+		o.beating = true
+		o.conn.front.tasks.Go(o.conn.beatAhead) // ends with the write, or with the connection
+	case due:
 		o.Ready()
 		o.Buf = append(o.Buf, o.beats...)
 	}
 	o.Unlock()
-	if due {
+	if due && !stalled {
 		o.Flush()
+	}
+}
+
+// beatAhead writes a heartbeat ahead of output that depends on a queue: the outbox is corked, or its writer is running
+// a queue in shareRoom. Each write of an outbox ends with a complete frame, so a heartbeat fits between any two.
+func (c *Conn) beatAhead() {
+	o := &c.Out
+	_, err := c.writeOut([]byte(o.beats), nil, true)
+	o.Lock()
+	o.beating, o.lastWrote = false, time.Now()
+	o.bytes += int64(len(o.beats))
+	o.writes++
+	o.Unlock()
+	if err != nil {
+		c.abort() // the reader notices
 	}
 }
 
@@ -295,7 +318,7 @@ func (c *Conn) write(wait bool) {
 // nor run queues. first is false if that caller has written already.
 func (o *Outbox) needsGoroutine(first bool) bool {
 	switch {
-	case o.backlog || len(o.line.Waiting) > 0:
+	case o.backlog || o.beating || len(o.line.Waiting) > 0:
 		return true
 	case len(o.Buf) == 0:
 		return false
@@ -376,6 +399,8 @@ func (o *Outbox) shrink() {
 // writeOut writes buf with the splices inserted at their offsets. Without wait it reports whether the socket is left
 // with a backlog.
 func (c *Conn) writeOut(buf []byte, splices []splice, wait bool) (backlog bool, err error) {
+	c.Out.wire.Lock()
+	defer c.Out.wire.Unlock()
 	if !wait {
 		_, err := c.nc.Write(buf)
 		return c.sock.Backlog() > 0, err

@@ -212,3 +212,27 @@ func (d *deadlines) SetWriteDeadline(t time.Time) error {
 	}
 	return d.Conn.SetWriteDeadline(t)
 }
+
+// Heartbeats do not wait for output that depends on a queue.
+func TestHeartbeatOvertakes(t *testing.T) {
+	bothKinds(t, func(t *testing.T, client net.Conn, c *Conn) {
+		o := &c.Out
+		o.beats = "beat"
+		for name, stalled := range map[string]*bool{"corked": &o.corked, "the writer runs a queue": &o.writing} {
+			for writing, beating := true, true; writing || beating; runtime.Gosched() { // the previous round
+				o.Lock()
+				writing, beating = o.writing, o.beating
+				*stalled = *stalled || !writing && !beating
+				o.Unlock()
+			}
+			add(c, []byte(name))
+			o.beat(time.Now().Add(time.Hour), time.Second)
+			receive(t, client, []byte("beat"))
+			o.Lock()
+			*stalled = false
+			o.Wake()
+			o.Unlock()
+			receive(t, client, []byte(name))
+		}
+	})
+}

@@ -228,7 +228,7 @@ func (ch *channel) answer(noWait bool, m amqp.Method) {
 // that acts on the answer is ordered after the effect.
 func (ch *channel) answerAhead(m amqp.Method, effect func()) {
 	c := ch.conn
-	c.flush() // may wait for the disk; the steps below do not
+	c.flush() // may wait for the disk; the steps below only wait for a queue that is paused or on another node
 	c.Out.Cork()
 	defer c.Out.Uncork()
 	ch.send(m)
