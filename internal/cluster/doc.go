@@ -8,6 +8,7 @@
 //
 //	identity.go  the node's ID and incarnation
 //	greeting.go  the handshake on each connection; refusal.go: reasons for refusing one
+//	version.go   the version between nodes, and how a starting node compares it
 //	secret.go    keys derived from the join secret, TLS with and without certificates
 //	net.go       Net: the port; links.go: the links to other nodes
 //	link.go      one connection between two nodes: its writer, its reader, its heartbeats

@@ -50,11 +50,6 @@ const (
 )
 
 const (
-	version       = 2 // of the protocol between nodes, and of the log that they share
-	oldestVersion = 2 // oldest supported version
-)
-
-const (
 	introductionSize = 16 + 16 + 4 + 16
 	maxRefusal       = 1000 // bytes
 	greetingTimeout  = 5 * time.Second

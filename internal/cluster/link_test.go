@@ -105,7 +105,7 @@ func connect(t *testing.T, to node, self Identity) (net.Conn, error) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	g := greeter{key: proof, self: func() Identity { return self }, version: version, oldest: oldestVersion}
+	g := greeter{key: proof, self: func() Identity { return self }, version: Version, oldest: oldestVersion}
 	c, _, err := g.dial(t.Context(), conn, false, forLink, nil)
 	return c, err
 }

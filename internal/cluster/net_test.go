@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
 )
 
@@ -285,8 +286,7 @@ func TestVersions(t *testing.T) {
 			}()
 			_, _, err := dials.dial(t.Context(), here, false, forAsking, nil)
 			for _, err := range []error{err, <-accepted} {
-				const tooOld = "one node is too old for the other: " +
-					"it speaks version 1 of the protocol between nodes, and 2 is needed"
+				const tooOld = "start all of them with the same version"
 				if tt.fits != (err == nil) || err != nil && !strings.Contains(err.Error(), tooOld) {
 					t.Errorf("got %v", err)
 				}
@@ -294,6 +294,32 @@ func TestVersions(t *testing.T) {
 			here.Close()
 			there.Close()
 		})
+	}
+}
+
+// Nodes that check versions at the same time answer each other, but do not take their own answers for another node's.
+func TestCheckVersions(t *testing.T) {
+	addresses := []string{freeport.Addr(), freeport.Addr()}
+	first := make(chan error, 1)
+	go func() { first <- CheckVersions(t.Context(), Keys{}, addresses[0], addresses, time.Hour) }() // ends with second
+	g := &greeter{version: Version, oldest: oldestVersion}
+	for answered, own := false, g.hail(forAsking); !answered; {
+		select {
+		case err := <-first:
+			t.Fatalf("a node that is alone does not wait: %v", err)
+		default:
+			answered, _ = g.askVersions(t.Context(), addresses, &own)
+		}
+	}
+	second := start(t, func(o *Options) { o.Listen = addresses[1] })
+	if err := <-first; err != nil {
+		t.Errorf("beside the same version: %v", err)
+	}
+	old := *second.greeter.Load()
+	old.version, old.oldest = 2, 2
+	second.greeter.Store(&old)
+	if err := CheckVersions(t.Context(), Keys{}, addresses[0], addresses, 0); !errors.As(err, new(Refused)) {
+		t.Errorf("beside an earlier version: %v", err)
 	}
 }
 
@@ -318,7 +344,7 @@ func TestSilentStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
-		g := greeter{key: []byte(secret), version: version, oldest: oldestVersion}
+		g := greeter{key: []byte(secret), version: Version, oldest: oldestVersion}
 		began := time.Now()
 		if _, _, _, err := g.accept(t.Context(), here, nil); err == nil || time.Since(began) != greetingTimeout {
 			t.Errorf("after %v: %v", time.Since(began), err)

@@ -23,18 +23,6 @@ var ErrRecovered error = Refused("the cluster was recovered without this node af
 // ErrSelf means that a node has dialed itself. That happens if all nodes are given the same list of addresses.
 var ErrSelf = errors.New("this address is the node's own")
 
-func versionsMeet(own, other *hail) error {
-	old, needed := own.version(), other.oldest()
-	if other.version() < own.oldest() {
-		old, needed = other.version(), own.oldest()
-	}
-	if old < needed {
-		return Refused(fmt.Sprintf("one node is too old for the other: "+
-			"it speaks version %d of the protocol between nodes, and %d is needed; upgrade it first", old, needed))
-	}
-	return nil
-}
-
 // meets returns an error if two nodes must not connect at all. Both ends get the same result.
 func (i Identity) meets(other Identity) error {
 	switch {

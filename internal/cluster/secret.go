@@ -46,7 +46,7 @@ func (n *Net) SetKeys(k Keys) error {
 		gossip[i], _ = key(secret, "gossip") // fails only as the first call does
 	}
 	n.greeter.Store(&greeter{key: greeting[0], other: greeting[1], tls: k.TLS, orPlain: k.OrPlain,
-		self: n.Self, version: version, oldest: oldestVersion})
+		self: n.Self, version: Version, oldest: oldestVersion})
 	// The keyring refuses only keys of a wrong size, and the removal of the one in use.
 	n.keyring.AddKey(gossip[0])
 	n.keyring.UseKey(gossip[0])

@@ -95,10 +95,16 @@ func (n *Node) leave(ctx context.Context) error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return errors.New("no quorum: the node cannot leave its cluster without a majority of the voters")
-	case errors.As(err, new(cluster.Refused)) && !errors.Is(err, cluster.ErrSecret):
+	case errors.As(err, new(cluster.Refused)) && !incompatible(err):
 		return nil // the others have already removed it
 	}
 	return err
+}
+
+// incompatible reports whether a refusal came before the other node knew who this one is. Such a refusal says nothing
+// about this node's membership.
+func incompatible(err error) bool {
+	return errors.Is(err, cluster.ErrSecret) || errors.Is(err, cluster.ErrVersion)
 }
 
 // tryLeave makes one attempt to leave. errOutdated means that the node had to catch up first; the caller should retry.
@@ -113,10 +119,10 @@ func (n *Node) tryLeave(ctx context.Context) error {
 }
 
 // expelled reports whether the node at address refuses this node's identity, in which case the two are not in one
-// cluster. An error means that their secrets differ.
+// cluster. An error means that their secrets or versions differ.
 func expelled(ctx context.Context, port *cluster.Net, address string) (bool, error) {
 	_, err := port.Ask(ctx, address)
-	if errors.Is(err, cluster.ErrSecret) {
+	if incompatible(err) {
 		return false, err
 	}
 	return errors.As(err, new(cluster.Refused)), nil

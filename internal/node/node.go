@@ -237,6 +237,9 @@ const overflowDir = "overflow"
 // openBroker creates the broker with all its definitions and messages. In a cluster it waits for the node's admission.
 func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) error {
 	cfg := n.cfg
+	if err := n.claimFolder(ctx); err != nil {
+		return err
+	}
 	n.syncs, n.wiped = newSyncTimes(), false
 	messages, damage, err := n.openMessages()
 	if err == nil {

@@ -1,0 +1,118 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Version is the version of the protocol between nodes, and of the log that they share. It must be raised whenever a
+// node of the previous version would misread a frame or apply a change differently.
+const Version = 3
+
+const oldestVersion = Version // oldest supported version
+
+// ErrVersion matches the refusals of a node of another version. Their texts name both versions, and end with this one.
+var ErrVersion = errors.New("stop all nodes of the cluster, and start all of them with the same version of Warren")
+
+// Is makes errors.Is recognise ErrVersion.
+func (r Refused) Is(target error) bool {
+	return target == ErrVersion && strings.HasSuffix(string(r), ErrVersion.Error())
+}
+
+func versionsMeet(own, other *hail) error {
+	if own.version() >= other.oldest() && other.version() >= own.oldest() {
+		return nil
+	}
+	return Refused(fmt.Sprintf("this node speaks version %d of the protocol between nodes, and the other node "+
+		"version %d: %v", own.version(), other.version(), ErrVersion))
+}
+
+// askVersionsEvery is the pause between two rounds of CheckVersions.
+const askVersionsEvery = 100 * time.Millisecond
+
+// CheckVersions asks the nodes at addresses for their versions. The error is ErrVersion if any of them cannot be in
+// one cluster with this node. While none answers it asks again, for the time patience; then it returns nil.
+//
+// It is for a node that has not opened its data folder yet, so it needs no identity. Meanwhile it answers the same
+// question at the address listen, because the other nodes may be starting too. addresses may include that address.
+func CheckVersions(ctx context.Context, k Keys, listen string, addresses []string, patience time.Duration) error {
+	l, err := net.Listen("tcp", listen)
+	if err != nil {
+		return fmt.Errorf("listen for other nodes: %w", err)
+	}
+	g := &greeter{tls: k.TLS, orPlain: k.OrPlain, version: Version, oldest: oldestVersion}
+	own := g.hail(forAsking)
+	ctx, stop := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	defer func() { stop(); l.Close(); tasks.Wait() }()
+	tasks.Go(func() { g.answerHails(ctx, l, &own) }) // ends with l and ctx
+	for end := time.Now().Add(patience); ; {
+		answered, err := g.askVersions(ctx, addresses, &own)
+		if err != nil {
+			return err
+		}
+		if ctx.Err() == nil && (answered || !time.Now().Before(end)) {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(askVersionsEvery):
+		}
+	}
+}
+
+// answerHails answers each hail with own, and closes the connection. A node that wants more takes that for a lost
+// connection.
+func (g *greeter) answerHails(ctx context.Context, l net.Listener, own *hail) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	greetings := make(chan struct{}, maxGreetings)
+	for {
+		greetings <- struct{}{}
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		tasks.Go(func() { // ends with ctx, or after greetingTimeout
+			defer func() { conn.Close(); <-greetings }()
+			defer g.limit(ctx, conn, new(error))()
+			if c, _, _, err := g.hear(ctx, conn); err == nil {
+				c.Write(own[:]) // after an error the other end asks again
+			}
+		})
+	}
+}
+
+// askVersions exchanges hails with all addresses at once, and reports whether another node has answered. This node
+// recognises its own answer by the nonce.
+func (g *greeter) askVersions(ctx context.Context, addresses []string, own *hail) (answered bool, refusal error) {
+	errs := make([]error, len(addresses))
+	var asked sync.WaitGroup
+	for i, address := range addresses {
+		asked.Go(func() { // ends after greetingTimeout at the latest
+			errs[i] = g.connect(ctx, address, func(ctx context.Context, conn net.Conn, plain bool) (err error) {
+				defer conn.Close()
+				defer g.limit(ctx, conn, &err)()
+				_, _, other, err := g.call(ctx, conn, plain, own)
+				if other == *own {
+					return ErrSelf
+				}
+				return err
+			})
+		})
+	}
+	asked.Wait()
+	for i, err := range errs {
+		if errors.Is(err, ErrVersion) {
+			return true, fmt.Errorf("the node at %s: %w", addresses[i], err)
+		}
+		answered = answered || err == nil
+	}
+	return answered, nil
+}
