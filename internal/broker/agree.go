@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -92,7 +93,7 @@ func consequence(o Owner) Owner {
 
 // shared is the state that belongs to the log of changes.
 type shared struct {
-	next uint64 // the next queue's number; owned by the goroutine that applies changes
+	next atomic.Uint64 // lower queue numbers are taken; changed only by the goroutine that applies changes
 
 	stopped chan struct{} // closed by Stop
 	tasks   sync.WaitGroup
@@ -110,8 +111,10 @@ type shared struct {
 
 func newShared() *shared {
 	// Tokens begin at the time, so that they differ from those of former processes.
-	return &shared{next: 1, stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
+	s := &shared{stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
 		asking: make(map[uint64]*request), queues: make(map[mirror.GroupID]*Queue)}
+	s.next.Store(1)
+	return s
 }
 
 // background runs f on a goroutine that Stop waits for.
@@ -194,10 +197,10 @@ func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
 		delete(s.asking, token)
 	}()
 	ops := make([][]byte, len(list))
-	var tooLarge error
+	var unfit error
 	for i, o := range list {
 		ops[i] = encode(o, token)
-		if tooLarge = checkSize(o, ops[i]); tooLarge != nil {
+		if unfit = b.checkProposal(o, ops[i]); unfit != nil {
 			list, ops = list[:i], ops[:i]
 			break
 		}
@@ -209,16 +212,7 @@ func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
 	default:
 		done, err = b.agreeInCluster(list[0], ops)
 	}
-	return done, cmp.Or(asError(err), tooLarge)
-}
-
-// checkSize returns an error if o, encoded as op, adds a definition that is too large.
-func checkSize(o change, op []byte) error {
-	switch o.(type) {
-	case *newQueue, *newExchange, *bind, *setParameter, *setGlobal:
-		return fitsBytes(len(op))
-	}
-	return nil // imports and users are checked entry by entry
+	return done, cmp.Or(asError(err), unfit)
 }
 
 // asError converts an error of Cluster.Agree to one for the client. The error of a change is passed on as it is.
@@ -231,34 +225,6 @@ func asError(err error) error {
 
 // refused is the error of a change, as opposed to one of the cluster.
 type refused struct{ error }
-
-// version is the first byte of an encoded change. A node must not propose a version that another node of its cluster
-// cannot read.
-const version = 1
-
-func encode(o change, token uint64) []byte {
-	kind := slices.IndexFunc(changeKinds, func(k changeKind) bool { return k.is(o) })
-	c := codec{b: append(make([]byte, 0, 96), version, byte(kind))}
-	c.number(&token)
-	o.code(&c)
-	return c.b
-}
-
-// decode is the inverse of encode. lost is set if the change's vhost does not exist any more.
-func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost, err error) {
-	if len(op) < 2 || op[0] != version || int(op[1]) >= len(changeKinds) {
-		return nil, 0, nil, errDamaged
-	}
-	c := decoder(op[2:])
-	c.vhosts = vhosts
-	c.number(&token)
-	o = changeKinds[op[1]].make()
-	o.code(c)
-	if !c.complete() {
-		return nil, 0, nil, errDamaged
-	}
-	return o, token, c.lost, nil
-}
 
 // find returns a vhost, nil if there is none of that name.
 func (b *Broker) find(vhost string) *VHost {
@@ -274,12 +240,14 @@ type Agreed struct{ b *Broker }
 func (b *Broker) Agreed() Agreed { return Agreed{b} }
 
 // Apply executes a change that node by has proposed. The result is an error, or the change with its results, for the
-// proposing broker.
+// proposing broker. After an error that wraps errors.ErrUnsupported no further change may be applied.
 func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (result any) {
-	b := a.b
-	o, token, lost, err := decode(op, b.find)
+	return a.b.shared.withNumbers(rangeOf(op), func() any { return a.b.apply(by, op, p) })
+}
+
+func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
+	o, token, lost, err := b.decodeAgreed(op, p != nil)
 	if err != nil {
-		b.opt.Log.Error("unknown definitions command: this node now differs from the others", "error", err)
 		return err
 	}
 	if lost != nil {
@@ -325,7 +293,7 @@ const unheard = 1 << 20
 
 // Recovered handles the recovery of a cluster from one node. That node may have missed the latest queues, so their
 // numbers are skipped.
-func (a Agreed) Recovered() { a.b.shared.next += unheard }
+func (a Agreed) Recovered() { a.b.shared.next.Add(unheard) }
 
 func (a Agreed) gone(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: elsewhere{node: n}, node: n, place: p}

@@ -2,13 +2,16 @@ package broker
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/test/script"
+	"github.com/warrenmq/warren/queue"
 )
 
 // samples are a change of each kind.
@@ -75,7 +78,14 @@ func TestOperationFormat(t *testing.T) {
 	script.Run(t, "testdata/changes.txt", func(s *script.Scenario) {
 		s.Each(func([]string) (out []string) {
 			for _, o := range samples(v) {
-				out = append(out, fmt.Sprintf("%T %q", o, encode(o, 300)))
+				op := encode(o, 300)
+				if s.Title == "version 1" {
+					op = asUnnumbered(op)
+				}
+				if _, _, _, err := decode(op, b.find); err != nil {
+					t.Errorf("%T cannot be read: %v", o, err)
+				}
+				out = append(out, fmt.Sprintf("%T %q", o, op))
 			}
 			return out
 		})
@@ -141,4 +151,109 @@ func FuzzOperation(f *testing.F) {
 			t.Errorf("%q is written as %q, and that as %q", data, once, twice)
 		}
 	})
+}
+
+// asUnnumbered returns an encoded change as the version before would have written it.
+func asUnnumbered(op []byte) []byte { return append([]byte{unnumbered, op[1]}, op[headSize:]...) }
+
+// declarations are changes that create queues in each way, and two that are refused.
+func declarations(v *VHost) []change {
+	delayed := amqp.Table{{Name: "x-delayed-type", Value: "direct"}}
+	stream := amqp.Table{{Name: "x-queue-type", Value: "stream"}}
+	return []change{
+		&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: "a"})},
+		&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: "a"})},
+		&newQueue{v: &VHost{Name: "gone"}, cfg: configOf("gone", QueueSpec{Name: "a"})},
+		&newExchange{v: v, spec: exchange.Spec{Name: "x", Type: "x-delayed-message", Args: delayed}},
+		&newExchange{v: v, spec: exchange.Spec{Name: "y", Type: "direct"}},
+		&importSnapshot{snapshot{
+			exchanges: []exchangeItem{{vhost: "/", spec: exchange.Spec{Name: "z", Type: "direct"}}},
+			queues:    []queueItem{{vhost: "/", spec: QueueSpec{Name: "b"}}},
+		}},
+		&newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-0", "0"}, {"s-1", "1"}}, "", stream}},
+		&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: "c"})},
+	}
+}
+
+// numbersAfter applies each change to a new member with the vhost "/", and lists its queues with their numbers.
+func numbersAfter(ops [][]byte) (list string) {
+	m := new(world).member(1)
+	defer m.b.Stop()
+	vhost := encode(&importSnapshot{snapshot{vhosts: []vhostRecord{{Name: "/"}}}}, 1)
+	for _, op := range append([][]byte{vhost}, ops...) {
+		m.apply(&entryOf{by: 2, ops: [][]byte{op}})
+	}
+	for _, q := range m.b.numbered(func(*Queue) bool { return true }) {
+		list += fmt.Sprintf("%s=%d ", q.Config().Name, q.number)
+	}
+	return list
+}
+
+// A queue has the number that its change carries, even on a node that has treated earlier changes differently. The
+// changes of the version before get the numbers that it gave them, because messages are stored under those.
+func TestNumbersOfQueues(t *testing.T) {
+	var ops, former [][]byte
+	for _, o := range declarations(&VHost{Name: "/"}) {
+		op := encode(o, 1)
+		ops, former = append(ops, op), append(former, asUnnumbered(op))
+	}
+	New(Options{}).Agreed().Assign(ops)
+	for _, tt := range []struct {
+		name string
+		ops  [][]byte
+		want string
+	}{
+		{"all changes", ops, "a=1 x=4 b=5 s-0=7 s-1=8 c=9 "},
+		{"the first ones skipped", ops[4:], "b=5 s-0=7 s-1=8 c=9 "},
+		{"numbers that are taken", [][]byte{ops[7], ops[0]}, "c=9 "},
+		{"the version before", former, "a=1 x=3 b=4 s-0=5 s-1=6 c=7 "},
+	} {
+		if got := numbersAfter(tt.ops); got != tt.want {
+			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+// A change that a node cannot apply is reported as such, and no client can cause one.
+func TestUnsupportedChange(t *testing.T) {
+	m := newWorld(t).nodes[0]
+	v, err := m.b.AddVHost("/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var deep amqp.Table
+	for range amqp.MaxTableDepth + 1 {
+		deep = amqp.Table{{Name: "t", Value: deep}}
+	}
+	novel := amqp.Table{{Name: "x-queue-type", Value: "novel"}}
+	other := new(world).member(2)
+	defer other.b.Stop()
+	for _, o := range []change{
+		&newExchange{v: v, spec: exchange.Spec{Name: "x", Type: "x-novel"}},
+		&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: "q", Args: novel})},
+		&newExchange{v: v, spec: exchange.Spec{Name: "x", Type: "direct", Args: deep}},
+	} {
+		entries := len(m.w.log)
+		if _, err := m.b.ask(nil, o); code(err) == 0 || len(m.w.log) > entries {
+			t.Errorf("%T is proposed: %v", o, err)
+		}
+		unsupported := func(op []byte) bool {
+			err, _ := other.b.Agreed().Apply(0, 1, op, placing{other.table, other.b}).(error)
+			return errors.Is(err, errors.ErrUnsupported)
+		}
+		if op := encode(o, 1); !unsupported(op) || unsupported(asUnnumbered(op)) {
+			t.Errorf("%T stops a node: %v; from the version before, which refused it on all nodes: %v",
+				o, unsupported(op), unsupported(asUnnumbered(op)))
+		}
+	}
+}
+
+// Nodes of one version must know the same kinds of changes, exchanges and queues.
+func TestVersionBetweenNodes(t *testing.T) {
+	known := map[int][4]int{3: {2, 19, 13, 3}}
+	got := [4]int{version, len(changeKinds), len(exchange.Types()), int(queue.Types)}
+	if want := known[cluster.Version]; got != want {
+		t.Errorf("format, kinds of change, types of exchange and types of queue are %v, and version %d has %v: "+
+			"raise cluster.Version, and add it here", got, cluster.Version, want)
+	}
 }

@@ -74,7 +74,7 @@ func TestFounding(t *testing.T) {
 		}
 	}
 	want := durable(v)
-	next := alone.shared.next
+	next := alone.shared.next.Load()
 	w := newWorld(t)
 	w.found(t, s)
 	v = w.nodes[0].b.find("/")

@@ -9,11 +9,9 @@ import (
 
 // This file assigns queues to nodes while changes are applied, and repeats changes that found no quorum.
 
-// number returns a queue number that was never used. All nodes count alike.
-func (b *Broker) number() uint64 {
-	b.shared.next++
-	return b.shared.next - 1
-}
+// number returns the number for a new queue: the next of those that the change carries, see withNumbers. For a change
+// without numbers it continues the count, as the version that wrote the change did.
+func (b *Broker) number() uint64 { return b.shared.next.Add(1) - 1 }
 
 // count adds to a counter of this node, if the change comes from one of its clients.
 func (env changeEnv) count(b *Broker, f stats.Field, n int64) {

@@ -6,7 +6,7 @@ import "testing"
 // know: there may still be messages with these numbers.
 func TestNumbersAfterRecovery(t *testing.T) {
 	m := new(world).member(1)
-	heard := m.b.shared.next
+	heard := m.b.shared.next.Load()
 	m.b.Agreed().Recovered()
 	if n := m.b.number(); n < heard+1000 {
 		t.Errorf("the next queue gets number %d; the last that is known had %d", n, heard-1)

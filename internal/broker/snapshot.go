@@ -171,7 +171,7 @@ type importSnapshot struct{ snapshot }
 
 func (o *importSnapshot) do(b *Broker, env changeEnv) error {
 	m := &merger{b: b, env: env}
-	b.shared.next = max(b.shared.next, o.next)
+	b.shared.next.Store(max(b.shared.next.Load(), o.next))
 	return m.run(func(m *merger) error {
 		for _, r := range o.vhosts {
 			d, err := m.vhost(r.Name)

@@ -35,7 +35,7 @@ type vhostState struct {
 const chunkItems = 1 << 12
 
 func (b *Broker) snapshotWriter() *snapshotWriter {
-	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.shared.next, users: b.entries()}}
+	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.shared.next.Load(), users: b.entries()}}
 	globals := *b.global.Load()
 	for _, name := range slices.Sorted(maps.Keys(globals)) {
 		p.first.globals = append(p.first.globals, globalRecord{Name: name, Value: term.JSON(globals[name])})
@@ -189,7 +189,7 @@ func (a Agreed) Restore(_ uint64, from io.Reader) error {
 	if err := b.load(&all); err != nil {
 		return err
 	}
-	b.shared.next = max(b.shared.next, all.next)
+	b.shared.next.Store(max(b.shared.next.Load(), all.next))
 	b.each(b.register)
 	b.eachHeld(b.register)
 	return nil

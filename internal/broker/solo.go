@@ -29,6 +29,7 @@ func (f *forgetful) AgreeLazily(ops ...[]byte) ([]any, error) { return f.Agree(o
 func (f *forgetful) Agree(ops ...[]byte) (results []any, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.b.Agreed().Assign(ops)
 	for _, op := range ops {
 		result := f.b.Agreed().Apply(0, 0, op, nil)
 		if err, failed := result.(error); failed {

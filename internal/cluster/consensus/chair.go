@@ -214,6 +214,7 @@ func (c *chair) early(body []byte) bool {
 
 // apply commits an entry, and returns when it is applied on this node.
 func (c *chair) apply(entry []byte) ([]error, error) {
+	c.g.state.assign(entry)
 	f := c.g.raft.Apply(entry, 0)
 	if err := c.g.await(f); err != nil {
 		return nil, err

@@ -89,6 +89,35 @@ func TestProposals(t *testing.T) {
 	}
 }
 
+// What the appending node assigns is part of the log, whichever node has proposed the entry.
+func TestAssign(t *testing.T) {
+	numbered := Define([]byte("number ?"))
+	w := newWorld(t, mirror.Disk, mirror.Disk)
+	for _, n := range w.nodes {
+		w.propose(n, numbered, numbered)
+	}
+	want := []string{"number 0", "number 1", "number 2", "number 3"}
+	for _, n := range w.nodes {
+		if w.propose(n); !slices.Equal(n.defs.all(), want) {
+			t.Errorf("a member has %q", n.defs.all())
+		}
+	}
+	dir, replayed := t.TempDir(), new(list)
+	s, err := OpenSolo(dir, new(list), quiet)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	s.Propose(true, numbered, numbered)
+	if s, err = OpenSolo(killed(t, dir), replayed, quiet); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if !slices.Equal(replayed.all(), want[:2]) {
+		t.Errorf("a single node has %q", replayed.all())
+	}
+}
+
 // After all three nodes have stopped, any two continue with the decided state. A minority returns an error.
 func TestRestart(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.RAM)

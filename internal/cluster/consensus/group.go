@@ -23,8 +23,14 @@ import (
 type Definitions interface {
 	// Apply applies an entry, which it may keep; by is the proposing node. After a restart the entries since the last
 	// snapshot are applied again. If the result is an error, the rest of the entry's proposal is skipped; it wraps
-	// errors.ErrUnsupported if the entry cannot be decoded. For the entries of a Solo, by is 0 and p is nil.
+	// errors.ErrUnsupported if this node cannot apply the entry, and then nothing more is applied. For the entries of a
+	// Solo, by is 0 and p is nil.
 	Apply(index uint64, by mirror.NodeID, entry []byte, p Placement) (result any)
+
+	// Assign may change entries in place, to add what all nodes must take from the log. It is called only on the node
+	// that is about to append them, once it has applied all earlier ones. If that node has just lost the leadership,
+	// the other methods may run at the same time.
+	Assign(entries [][]byte)
 
 	// Founded reports that node n has founded the cluster. It has the messages of all queues that exist so far.
 	Founded(n mirror.NodeID, p Placement)

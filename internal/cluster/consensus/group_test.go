@@ -56,6 +56,15 @@ func (l *list) Apply(_ uint64, _ mirror.NodeID, entry []byte, p Placement) any {
 	return len(l.entries)
 }
 
+// Assign replaces the entry "number ?" by one with the count of the entries before it.
+func (l *list) Assign(entries [][]byte) {
+	for i, e := range entries {
+		if string(e) == "number ?" {
+			e[len(e)-1] = '0' + byte(len(l.all())+i)
+		}
+	}
+}
+
 func (l *list) fate(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

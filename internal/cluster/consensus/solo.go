@@ -192,6 +192,7 @@ func (s *Solo) entry(list []*motion) (*bundle, *raft.Log) {
 	for _, m := range list {
 		b.proposals = append(b.proposals, m.body)
 	}
+	s.state.defs.Assign(appendDefines(nil, b.proposals))
 	return b, &raft.Log{Index: s.state.index + 1, Term: soloTerm, Type: raft.LogCommand, Data: pack(nil, b.encode())}
 }
 

@@ -341,3 +341,27 @@ func (s *state) decide(
 	}
 	return nil, nil, fmt.Errorf("unknown command %d: made by a newer version", kind)
 }
+
+// assign passes the commands for Definitions in a log entry to its Assign. It skips malformed parts.
+func (s *state) assign(entry []byte) {
+	var entries [][]byte
+	bundles, _ := unpack(entry)
+	for _, data := range bundles {
+		b, _ := parseBundle(data)
+		entries = appendDefines(entries, b.proposals)
+	}
+	s.defs.Assign(entries)
+}
+
+// appendDefines appends the entries for Definitions that proposals contain, without copying them.
+func appendDefines(entries, proposals [][]byte) [][]byte {
+	for _, p := range proposals {
+		commands, _ := unpack(p)
+		for _, c := range commands {
+			if len(c) > 0 && c[0] == define {
+				entries = append(entries, c[1:])
+			}
+		}
+	}
+	return entries
+}
