@@ -168,6 +168,9 @@ func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
 	}
 	notify("STOPPING=1")
 	n.Close()
+	if err := n.Failure(); err != nil {
+		return cannotStart{err}
+	}
 	return nil
 }
 

@@ -166,6 +166,7 @@ func (n *Node) goOn() {
 func (n *Node) relaunch() {
 	if err := n.launch(context.Background()); err != nil && err != errClosing && !errors.Is(err, errGivenUp) {
 		n.log.Error("application restart failed", "error", err)
+		n.failure.Store(&err)
 		n.end()
 	}
 }

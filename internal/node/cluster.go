@@ -64,7 +64,7 @@ type member struct {
 	group  *consensus.Group
 	uptime atomic.Pointer[uptime]
 
-	ctx   context.Context // ends with close, or with errOutdated
+	ctx   context.Context // ends with close, or with the reason for a restart
 	stop  context.CancelCauseFunc
 	tasks sync.WaitGroup
 }
@@ -133,7 +133,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	g, err := consensus.Open(consensus.Options{
 		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
 		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: agreed{b.Agreed(), m}, Queues: &m.queues,
-		ClosedBy: m.node.closedBy, Log: m.log,
+		ClosedBy: m.node.closedBy, Log: m.log, Halted: m.stop,
 	})
 	if err != nil {
 		return err
@@ -156,7 +156,9 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 		return err
 	}
 	context.AfterFunc(m.ctx, func() {
-		if why := context.Cause(m.ctx); errors.Is(why, errOutdated) || leftBehind(why) {
+		// A restart applies the log again. If the same entry fails again, the process ends.
+		why := context.Cause(m.ctx)
+		if errors.Is(why, errOutdated) || leftBehind(why) || errors.Is(why, consensus.ErrCannotApply) {
 			m.node.restart(why)
 		}
 	})

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -85,6 +87,24 @@ func TestFirstOfCluster(t *testing.T) {
 		}
 	}
 	check(n, "alone", "first")
+}
+
+// A node that cannot apply an agreed change ends, and says why.
+func TestUnknownChangeEndsNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for two elections")
+	}
+	cfg := local(t.TempDir())
+	cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: "127.0.0.1:0",
+		Role: config.DiskNode, Size: 1}
+	n, _ := begin(t, cfg)
+	if _, err := n.member.Load().Agree([]byte("of a later version")); err == nil {
+		t.Error("the change is applied")
+	}
+	<-n.Ended()
+	if !errors.Is(n.Failure(), consensus.ErrCannotApply) {
+		t.Errorf("the node ends with %v", n.Failure())
+	}
 }
 
 // two starts a cluster of two nodes. changes are applied to the settings of each.

@@ -59,6 +59,7 @@ type Node struct {
 	restarts   sync.WaitGroup                          // see restart
 	ended      chan struct{}                           // closed by end
 	end        func()
+	failure    atomic.Pointer[error]       // see Failure
 	api        atomic.Pointer[mgmt.Server] // nil while the application is stopped
 	health     *http.Server                // nil if it has no port
 	healthAddr net.Addr

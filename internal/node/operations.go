@@ -6,6 +6,14 @@ import "github.com/warrenmq/warren/internal/logging"
 // restart. The caller of Start must then close the node.
 func (n *Node) Ended() <-chan struct{} { return n.ended }
 
+// Failure returns the error that has ended the node, nil if there is none or the operator has ended the node.
+func (n *Node) Failure() error {
+	if err := n.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
 // Name implements mgmt.Application.
 func (n *Node) Name() string { return nodeName(n.Settings()) }
 

@@ -111,11 +111,15 @@ func (g *Group) currentChair(c *chair) *chair {
 	if g.raft.State() != raft.Leader {
 		return nil
 	}
+	if g.state.faulted() != nil {
+		g.raft.LeadershipTransfer() // repeated with each check until it has succeeded
+		return nil
+	}
 	term := g.raft.CurrentTerm()
 	if c != nil && c.term == term {
 		return c
 	}
-	if g.await(g.raft.Barrier(0)) != nil || g.raft.CurrentTerm() != term {
+	if g.await(g.raft.Barrier(0)) != nil || g.raft.CurrentTerm() != term || g.state.faulted() != nil {
 		return nil
 	}
 	select {
@@ -220,7 +224,11 @@ func (c *chair) apply(entry []byte) ([]error, error) {
 		return nil, err
 	}
 	c.herald(f.Index())
-	return f.Response().([]error), nil
+	refused, applied := f.Response().([]error)
+	if !applied {
+		return nil, errNoLeader // the proposers turn to the next leader
+	}
+	return refused, nil
 }
 
 // propose commits the leader's own commands.

@@ -118,6 +118,28 @@ func TestAssign(t *testing.T) {
 	}
 }
 
+// A node that cannot apply an entry applies nothing more and loses its lease, even as the leader. The others continue.
+func TestCannotApply(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for a lease to end")
+	}
+	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
+	odd := w.leader()
+	other := w.nodes[(slices.Index(w.nodes, odd)+1)%3]
+	odd.defs.mu.Lock()
+	odd.defs.unknown = "new"
+	odd.defs.mu.Unlock()
+	w.propose(other, Define([]byte("new")), Define([]byte("same entry")))
+	w.propose(other, Define([]byte("next entry")))
+	g := odd.group.Load()
+	if g.Valid() || len(odd.defs.all()) > 0 || g.raft.Snapshot().Error() == nil {
+		t.Errorf("the node continues: lease %v, entries %q", g.Valid(), odd.defs.all())
+	}
+	if got := other.defs.all(); len(got) != 3 {
+		t.Errorf("the other nodes have %q", got)
+	}
+}
+
 // After all three nodes have stopped, any two continue with the decided state. A minority returns an error.
 func TestRestart(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.RAM)

@@ -3,6 +3,7 @@ package consensus
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/mirror"
@@ -82,7 +83,7 @@ func numbers(kind byte, list ...uint64) Command {
 	return c
 }
 
-var errDamaged = errors.New("malformed command, or one of a newer version")
+var errDamaged = fmt.Errorf("malformed command, or one of a newer version: %w", errors.ErrUnsupported)
 
 // take reads one number from the start of b for each element of list.
 func take(b []byte, list ...*uint64) (rest []byte, err error) {

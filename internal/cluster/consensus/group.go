@@ -103,6 +103,10 @@ type Options struct {
 	Definitions Definitions
 	Queues      Queues
 	Log         *slog.Logger
+
+	// Halted is called once if the node cannot apply an entry; why wraps ErrCannotApply. The node has lost its lease by
+	// then, and gets none again: the Group should be closed. Halted must not block; nil: not called.
+	Halted func(why error)
 }
 
 // Raft's timeouts for a silent leader. A node's lease takes longer to expire, so they do not determine the failover
@@ -164,6 +168,7 @@ func Open(o Options) (*Group, error) {
 		elected: make(chan struct{}, 1), raftEnded: make(chan struct{}),
 	}
 	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}, has: g.decided, done: g.carried}
+	g.state.halted = g.halt
 	g.ctx, g.stop = context.WithCancel(context.Background())
 	if err := g.openRaft(); err != nil {
 		g.stop()

@@ -41,7 +41,10 @@ func (l *list) Apply(_ uint64, _ mirror.NodeID, entry []byte, p Placement) any {
 	if string(entry) == "no" {
 		return errors.New("as you wish")
 	}
-	if l.unknown != "" && string(entry) == l.unknown {
+	l.mu.Lock()
+	unknown := l.unknown
+	l.mu.Unlock()
+	if unknown != "" && string(entry) == unknown {
 		return errors.ErrUnsupported
 	}
 	var q mirror.GroupID

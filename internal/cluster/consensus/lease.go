@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -127,4 +128,14 @@ func (g *Group) decided(index uint64, changes []mirror.Change, all bool) {
 		g.options.Queues.Decided(index, changes, all)
 	}
 	g.changeLease(func(l *mirror.Lease) { l.Applied(index) })
+}
+
+// halt ends the lease for good, because the node's state differs from that of the others.
+func (g *Group) halt(fault error) {
+	g.changeLease(func(*mirror.Lease) { g.retired = true })
+	why := fmt.Errorf("%w: %w", ErrCannotApply, fault)
+	g.log.Error(why.Error())
+	if g.options.Halted != nil {
+		g.options.Halted(why)
+	}
 }

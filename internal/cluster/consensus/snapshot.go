@@ -22,6 +22,9 @@ type snapshot struct {
 
 // Snapshot is called between two entries. The definitions are written later, while further entries are applied.
 func (s *state) Snapshot() (raft.FSMSnapshot, error) {
+	if err := s.faulted(); err != nil {
+		return nil, err
+	}
 	write, err := s.defs.Snapshot()
 	if err != nil {
 		return nil, err
@@ -56,10 +59,15 @@ func (s *snapshot) Release() {}
 // Restore replaces the state with a snapshot: at startup, or after a long absence of this node.
 func (s *state) Restore(from io.ReadCloser) error {
 	defer from.Close()
-	return s.restore(from)
+	err := s.restore(from)
+	s.haltOn(s.index+1, err)
+	return err
 }
 
 func (s *state) restore(from io.Reader) error {
+	if err := s.faulted(); err != nil {
+		return err
+	}
 	r := bufio.NewReaderSize(from, 64<<10)
 	var at [8]byte
 	if _, err := io.ReadFull(r, at[:]); err != nil {

@@ -105,9 +105,8 @@ func (s *state) replay(store *logStore) (snapshot, entries int, err error) {
 		var l raft.Log
 		if err = store.GetLog(i, &l); err == nil && l.Type == raft.LogCommand {
 			s.Apply(&l)
-			entries, err = entries+len(l.Data), s.unreadable
-		}
-		if err != nil {
+			entries, err = entries+len(l.Data), s.faulted()
+		} else if err != nil {
 			err = fmt.Errorf("apply entry %d of the log of definitions: %w", i, err)
 		}
 	}
@@ -156,6 +155,8 @@ func (s *Solo) commit(list []*motion) {
 	durable := func(m *motion) bool { return m.durable }
 	if s.closed {
 		fail(ErrClosed, func(*motion) bool { return true })
+	} else if err := s.state.faulted(); err != nil {
+		fail(err, func(*motion) bool { return true })
 	}
 	if len(list) == 0 {
 		return
@@ -174,7 +175,11 @@ func (s *Solo) commit(list []*motion) {
 		return
 	}
 	began := now()
-	results, _ := s.state.bundle(entry.Index, b, &placement{s: s.state}) // only bundles of a node can be refused
+	results, err := s.state.bundle(entry.Index, b, &placement{s: s.state})
+	if err != nil { // the state's fault: only bundles of a node can be refused
+		fail(err, func(*motion) bool { return true })
+		return
+	}
 	s.state.index = entry.Index
 	s.bytes, s.work = s.bytes+len(entry.Data), s.work+now()-began
 	if !onDisk {

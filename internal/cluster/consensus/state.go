@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -18,10 +19,14 @@ type state struct {
 	has  func(index uint64, changes []mirror.Change, all bool) // called after each entry, in log order
 	// done is called when a bundle of this process was applied; results is nil if that was by a snapshot.
 	done func(number uint64, index uint64, results []result)
+	// halted is called once, when fault is set; it may be nil.
+	halted func(error)
 
-	// owned by raft's goroutine
-	serves     bool  // this process is admitted, so decisions are reported
-	unreadable error // Definitions could not decode an entry
+	serves bool // this process is admitted, so decisions are reported; owned by raft's goroutine
+
+	// fault is the reason why an entry could not be applied; nil if all were. The state is incomplete from then on, so
+	// it takes no further entries, and makes no snapshot that would replace that entry.
+	fault atomic.Pointer[error]
 
 	mu       sync.RWMutex // guards the fields below; only raft's goroutine changes them, except moved
 	index    uint64       // last applied entry
@@ -62,7 +67,10 @@ func parseBundle(data []byte) (b bundle, err error) {
 		return b, errDamaged
 	}
 	b.proposals = items[1:]
-	return b, b.from.UnmarshalText(items[0])
+	if b.from.UnmarshalText(items[0]) != nil {
+		return b, errDamaged
+	}
+	return b, nil
 }
 
 // A placement implements Placement for the duration of one entry.
@@ -103,22 +111,24 @@ func (p *placement) change(f func(*mirror.Table) []mirror.Change) {
 }
 
 // Apply applies a log entry. It returns a []error with an element for each bundle: the reason why it was refused as a
-// whole, or nil.
+// whole, or nil. If the state has a fault, it returns that instead.
 func (s *state) Apply(l *raft.Log) any {
 	items, err := unpack(l.Data)
-	if err != nil {
-		return []error{err}
+	if s.haltOn(l.Index, err) {
+		return s.faulted()
 	}
 	refused := make([]error, len(items))
 	place := &placement{s: s}
 	var own []func()
 	for i, item := range items {
 		b, err := parseBundle(item)
-		if err != nil {
-			refused[i] = err
-			continue
+		if s.haltOn(l.Index, err) {
+			return s.faulted()
 		}
 		results, err := s.bundle(l.Index, &b, place)
+		if s.faulted() != nil {
+			return s.faulted()
+		}
 		refused[i] = err
 		if results != nil && b.from.Is(s.self) {
 			own = append(own, func() { s.done(b.number, l.Index, results) })
@@ -129,6 +139,29 @@ func (s *state) Apply(l *raft.Log) any {
 		f()
 	}
 	return refused
+}
+
+// ErrCannotApply is the error of a node that cannot apply an entry that the cluster has agreed on.
+var ErrCannotApply = errors.New("this node cannot apply a change that its cluster has agreed on, and stops serving")
+
+// haltOn sets the fault if err means that this node cannot apply the entry at index, as opposed to a refusal that all
+// nodes share. It reports whether the state has a fault.
+func (s *state) haltOn(index uint64, err error) bool {
+	if s.faulted() == nil && errors.Is(err, errors.ErrUnsupported) {
+		err = fmt.Errorf("entry %d of the log of definitions: %w", index, err)
+		if s.fault.Store(&err); s.halted != nil {
+			s.halted(err)
+		}
+	}
+	return s.faulted() != nil
+}
+
+// faulted returns the fault, or nil. Any goroutine may call it.
+func (s *state) faulted() error {
+	if err := s.fault.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // report records that an entry was applied, and passes its changes on. Nothing is passed on until this process is
@@ -168,9 +201,14 @@ func (s *state) bundle(index uint64, b *bundle, place *placement) ([]result, err
 	results := make([]result, len(b.proposals))
 	for i, p := range b.proposals {
 		commands, err := unpack(p)
-		results[i].err = err
+		if s.haltOn(index, err) {
+			return nil, s.faulted()
+		}
 		for _, c := range commands {
 			v, err := s.command(index, b.from, c, place)
+			if s.haltOn(index, err) {
+				return nil, s.faulted()
+			}
 			if err != nil {
 				results[i].err = err
 				if !leader && s.reg.find(b.from.Node) == nil {
@@ -212,9 +250,6 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 		}
 		v := s.defs.Apply(index, by, c[1:], p)
 		err, _ := v.(error)
-		if errors.Is(err, errors.ErrUnsupported) {
-			s.unreadable = err
-		}
 		return v, err
 	}
 	s.mu.Lock()
@@ -285,7 +320,7 @@ func (s *state) decide(
 		}
 		r, _, err := mirror.ParseRequest(c)
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, fmt.Errorf("%v: %w", err, errDamaged)
 		}
 		return s.table.Ask(mirror.GroupID(a), &r), nil, nil
 	case drain:
@@ -339,7 +374,7 @@ func (s *state) decide(
 			s.defs.Recovered()
 		}, nil
 	}
-	return nil, nil, fmt.Errorf("unknown command %d: made by a newer version", kind)
+	return nil, nil, fmt.Errorf("unknown command %d: %w", kind, errDamaged)
 }
 
 // assign passes the commands for Definitions in a log entry to its Assign. It skips malformed parts.
