@@ -26,7 +26,7 @@ type Cluster interface {
 	// Self returns this node's number, 0 while it has none.
 	Self() mirror.NodeID
 	// Ready returns nil if Agree can be expected to work. An *amqp.Error goes to clients at once; after any other
-	// error they wait a while for a quorum.
+	// error they wait a while for a quorum. In a cluster nil also means that the node has a lease: see KnowsRoutes.
 	Ready() error
 }
 

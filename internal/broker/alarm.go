@@ -104,7 +104,8 @@ func (a *Alarms) SetTotalMemory(bytes int64) {
 	a.r.DiskLimit = a.limits.disk.of(bytes)
 }
 
-// Watch calls f after each change of an alarm, with the reason for blocking publishers, or "". f must not block.
+// Watch calls f after each change of an alarm, with the reason for blocking publishers, or "". It also calls f when
+// publishes that wait for the routes should be tried again. f must not block.
 func (a *Alarms) Watch(f func(reason string)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -114,7 +115,8 @@ func (a *Alarms) Watch(f func(reason string)) {
 // Blocked reports whether publishers are blocked.
 func (a *Alarms) Blocked() bool { return a.blocked.Load() }
 
-// Reason returns RabbitMQ's text for the resources that are low, or "". The channel is closed when it changes.
+// Reason returns RabbitMQ's text for the resources that are low, or "". The channel is closed whenever the
+// functions of Watch are called.
 func (a *Alarms) Reason() (string, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -149,13 +151,7 @@ func (a *Alarms) set(resource string, which *bool, on bool) {
 		return
 	}
 	*which = on
-	reason := a.reason()
-	a.blocked.Store(reason != "")
-	if a.changed != nil {
-		close(a.changed)
-		a.changed = nil
-	}
-	watch := a.watch
+	a.blocked.Store(a.reason() != "")
 	a.mu.Unlock()
 	if a.log != nil {
 		// The text is RabbitMQ's, because alerts search for it.
@@ -171,6 +167,18 @@ func (a *Alarms) set(resource string, which *bool, on bool) {
 			return amqp.Table{{Name: "source", Value: resource}, {Name: "node", Value: a.node}}
 		})
 	}
+	a.retry()
+}
+
+// retry notifies the connections that may have held publishes.
+func (a *Alarms) retry() {
+	a.mu.Lock()
+	if a.changed != nil {
+		close(a.changed)
+		a.changed = nil
+	}
+	reason, watch := a.reason(), a.watch
+	a.mu.Unlock()
 	for _, f := range watch {
 		f(reason)
 	}

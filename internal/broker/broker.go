@@ -49,6 +49,7 @@ type Broker struct {
 	maxima  atomic.Pointer[Maxima]
 	letters sync.WaitGroup // dead letters that have not reached their destinations yet
 	events  atomic.Pointer[VHost]
+	outage  outage
 
 	shared  *shared
 	solo    Solo // opt.Cluster on a single node, otherwise nil

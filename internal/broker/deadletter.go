@@ -17,7 +17,26 @@ var routers = sync.Pool{New: func() any { return new(exchange.Router) }}
 
 // DeadLetter implements queue.Owner. It publishes the message to the dead-letter exchange, if there is one. It leaves
 // out queues where that would cause an endless cycle.
+//
+// A queue may drop messages while it pauses or ceases, when this node does not know the routes. The queue then sends
+// the letter again, or if the queue cannot, the broker keeps the letter until the routes are known.
 func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
+	switch {
+	case v.broker.KnowsRoutes():
+		v.deadLetter(q, d)
+	case d.Arrived != nil:
+		d.Arrived(false)
+	default:
+		settings := *d.Settings
+		kept := queue.Dropped{Message: d.Message.Clone(), Reason: d.Reason, Settings: &settings}
+		v.broker.noticeOutage(func() {
+			v.DeadLetter(q, &kept)
+			kept.Message.Release(1)
+		})
+	}
+}
+
+func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 	w := &arrival{left: 1, from: d.From, again: d.Again}
 	if arrived := d.Arrived; arrived != nil {
 		v.broker.letters.Add(1)

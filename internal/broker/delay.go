@@ -42,6 +42,10 @@ type delayOwner struct{ heldOwner }
 
 // Due implements queue.DelayedOwner. The exchange routes m as if it were published now.
 func (o delayOwner) Due(m *amqp.Message, from *store.Origin, again bool, done func(ok bool)) {
+	if !o.vhost.broker.KnowsRoutes() {
+		done(false)
+		return
+	}
 	_, _, died := amqp.Headers(m.Header).Lookup("x-death")
 	w := &arrival{left: 1, done: done, from: from, again: again, published: !died}
 	defer w.Confirmed([]uint64{0}, true)

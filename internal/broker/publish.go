@@ -47,7 +47,14 @@ func (s *Sender) Publish(p *Publishing) (routed bool, err error) {
 }
 
 // Route checks p and finds its queues. From here on the message counts as published, for statistics and traces.
+//
+// After ErrRoutesUnknown the caller may keep the message, and try again when the watchers of the Alarms are called.
 func (s *Sender) Route(p *Publishing) error {
+	if !s.current {
+		if err := s.checkRoutes(); err != nil {
+			return err
+		}
+	}
 	m := p.Message
 	var f amqp.Facts
 	if err := f.Parse(m.Header); err != nil {
@@ -123,6 +130,9 @@ var ErrQueueFull = errors.New("a queue is full and refused the message")
 //
 // It is for occasional messages, by HTTP; connections have a Sender.
 func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name string) (routed bool, err error) {
+	if err := a.VHost.broker.AwaitRoutes(); err != nil {
+		return false, err
+	}
 	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
 	defer m.Release(1)
 	s := NewSender(a, Tap{Connection: name, User: a.User.UserName})

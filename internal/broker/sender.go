@@ -19,13 +19,14 @@ type Sender struct {
 	// Stop, if it is not nil, keeps Flush from waiting once it is closed. The caller must then stop publishing.
 	Stop <-chan struct{}
 
-	access Access
-	vhost  *VHost // access.VHost
-	tapped Tapped
-	router exchange.Router
-	found  []*exchange.Queue
-	msg    exchange.Msg    // of the message at hand: scratch
-	made   []*amqp.Message // replacements for messages since the last Flush, which releases them
+	access  Access
+	vhost   *VHost // access.VHost
+	tapped  Tapped
+	current bool // see checkRoutes
+	router  exchange.Router
+	found   []*exchange.Queue
+	msg     exchange.Msg    // of the message at hand: scratch
+	made    []*amqp.Message // replacements for messages since the last Flush, which releases them
 
 	routes  []route         // by hash of the address; nil until the first publish
 	table   *exchange.Table // the last one that was published by
@@ -178,9 +179,11 @@ func (s *Sender) slot(q *queue.Queue) int {
 	return i
 }
 
-// Flush submits all events. It may run the queues, and it waits where a queue's inbox is full.
+// Flush submits all events. It may run the queues, and it waits where a queue's inbox is full. It must be called
+// before further publishes are read from the client.
 func (s *Sender) Flush() {
 	s.submit()
+	s.current = false
 	for i, m := range s.made {
 		m.Release(1)
 		s.made[i] = nil

@@ -223,6 +223,9 @@ func (s *shipment) ship(c *Cursor) error {
 // prepare determines the destinations of all messages, and lends the messages from the queue. After an error the queue
 // is unchanged.
 func (s *shipment) prepare() error {
+	if err := s.VHost.broker.AwaitRoutes(); err != nil {
+		return err
+	}
 	for i := range s.items {
 		p := &s.items[i]
 		if err := s.address(p); err != nil {

@@ -11,6 +11,8 @@ import (
 // even if it shares its connection or channel with a publisher. So the connection is still read, and a publish and the
 // later frames of its channel are held until the alarm ends. RabbitMQ stops reading instead, which stops the consumers
 // too. Decisions on transactions are not held: undecided messages may be the cause of the alarm.
+//
+// Publishes are held in the same way while the node does not know the routes: see channel.awaitRoutes.
 
 // held contains the frames that a connection holds back during an alarm.
 type held struct {
@@ -68,13 +70,28 @@ func (c *conn) hold(ch *channel, payload []byte) error {
 	if c.phase != open {
 		return amqp.Errorf(amqp.ResourceError, "publishing is blocked")
 	}
+	c.holdChannel(ch).add(c, amqp.Frame{Type: amqp.FrameMethod, Channel: ch.id, Payload: payload})
+	return nil
+}
+
+// holdMessage holds a publish whose content has arrived.
+func (c *conn) holdMessage(ch *channel, m *amqp.Message, mandatory bool) {
+	h := c.holdChannel(ch)
+	before := len(h.frames)
+	x, key := amqp.SplitAddress(m.Address)
+	method := amqp.BasicPublish{Exchange: string(x), RoutingKey: string(key), Mandatory: mandatory}
+	h.frames = amqp.AppendContent(amqp.AppendMethod(h.frames, ch.id, &method), ch.id, m, c.frameMax)
+	c.srv.held.Add(int64(len(h.frames) - before))
+}
+
+// holdChannel begins to hold the frames of ch.
+func (c *conn) holdChannel(ch *channel) *held {
 	if c.held == nil {
 		c.held = &held{}
 		c.parked.Store(true)
 	}
 	c.held.channels = append(c.held.channels, heldChannel{id: ch.id})
-	c.held.add(c, amqp.Frame{Type: amqp.FrameMethod, Channel: ch.id, Payload: payload})
-	return nil
+	return c.held
 }
 
 // blocked reports whether publishing is blocked now, and if so notifies the client.
@@ -105,8 +122,8 @@ func (h *held) forget(c *conn, id amqp.ChannelID) {
 	}
 }
 
-// alarmChanged is called after an alarm has begun or ended. It reads the current reason itself, because alarms may
-// change faster than readers are poked.
+// alarmChanged is called after an alarm has begun or ended, and when the routes may be known again. It reads the
+// current reason itself, because alarms may change faster than readers are poked.
 func (c *conn) alarmChanged() {
 	reason, _ := c.srv.opt.Broker.Alarms.Reason()
 	if c.phase != open {

@@ -18,7 +18,7 @@ type confirms struct {
 
 const refused = 1 << 31
 
-// register adds the next publish, which went to n queues.
+// register adds the next publish, which went to n queues. n is refused for a publish that was not routed.
 func (c *confirms) register(n uint32) {
 	if c.n == len(c.window) {
 		ring := make([]uint32, max(16, 2*len(c.window)))
@@ -29,7 +29,7 @@ func (c *confirms) register(n uint32) {
 	}
 	c.window[(c.head+c.n)&(len(c.window)-1)] = n
 	c.n++
-	if n == 0 {
+	if n&^refused == 0 {
 		c.advance()
 	}
 }

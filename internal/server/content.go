@@ -143,8 +143,11 @@ func (ch *channel) complete() error {
 		ch.conn.published.Store(true)
 	}
 	err := ch.route(ct.msg, ct.mandatory)
+	if err == broker.ErrRoutesUnknown {
+		err = ch.awaitRoutes(ct.msg, ct.mandatory)
+	}
 	if e, ok := err.(*amqp.Error); ok {
-		return &amqp.Error{Code: e.Code, Text: e.Text, Method: amqp.IDBasicPublish}
+		return &amqp.Error{Code: e.Code, Text: e.Text, Soft: e.Soft, Method: amqp.IDBasicPublish}
 	}
 	return err
 }
@@ -178,6 +181,28 @@ func (ch *channel) route(m *amqp.Message, mandatory bool) error {
 	if ch.mode == confirming {
 		ch.publishes++
 		ch.registers = append(ch.registers, uint32(len(p.Queues)))
+	}
+	return nil
+}
+
+// awaitRoutes handles a publish on a node that does not know the routes. The publish is held as during an alarm. When
+// that has taken too long it is refused, unless the channel has no way to report that.
+func (ch *channel) awaitRoutes(m *amqp.Message, mandatory bool) error {
+	c := ch.conn
+	switch {
+	case c.phase != open: // the connection would not wait for held frames
+		if err := c.srv.opt.Broker.AwaitRoutes(); err != nil {
+			return err
+		}
+		return ch.route(m, mandatory)
+	case ch.mode == plain || !c.sender.Overdue(m):
+		c.holdMessage(ch, m, mandatory)
+	case ch.mode == transactional:
+		return broker.ErrRoutesUnknown
+	default:
+		ch.routed(nil, true)
+		ch.publishes++
+		ch.registers = append(ch.registers, refused)
 	}
 	return nil
 }

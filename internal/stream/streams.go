@@ -34,7 +34,16 @@ func (c *conn) findFor(may func(broker.Access, auth.Kind, string) error, name st
 	if q := c.find(name); q != nil {
 		return q, wire.OK
 	}
-	return nil, wire.StreamDoesNotExist
+	return nil, c.missing()
+}
+
+// missing returns the code for a stream that this node does not have in its definitions. A node that is cut off cannot
+// tell whether the stream exists, and clients give up a stream that does not.
+func (c *conn) missing() wire.Code {
+	if c.srv.opt.Broker.KnowsRoutes() {
+		return wire.StreamDoesNotExist
+	}
+	return wire.StreamNotAvailable
 }
 
 // validName returns the name of a new stream without CR and LF, as RabbitMQ does. ok is false if it is not allowed.
@@ -124,9 +133,10 @@ func (c *conn) metadata(cmd *wire.Command) {
 	places := make([]place, len(names))
 	for i, name := range names {
 		p := &places[i]
-		p.code, p.leader = wire.StreamDoesNotExist, noLeader
+		p.leader = noLeader
 		q := c.find(name)
 		if q == nil {
+			p.code = c.missing()
 			continue
 		}
 		leader, ok, replicas := c.locate(q)

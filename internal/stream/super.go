@@ -18,11 +18,12 @@ func (c *conn) partitions(cmd *wire.Command) {
 	c.respondStreams(cmd, streams, err)
 }
 
-// respondStreams responds with streams of a super stream. The only error is that its exchange does not exist.
+// respondStreams responds with streams of a super stream. The only error is that its exchange does not exist. An
+// empty list makes a client treat its message as unroutable, so only a node that knows the routes sends one.
 func (c *conn) respondStreams(cmd *wire.Command, streams []string, err error) {
 	code := wire.OK
-	if err != nil {
-		code = wire.StreamDoesNotExist
+	if err != nil || len(streams) == 0 && !c.srv.opt.Broker.KnowsRoutes() {
+		code = c.missing()
 	}
 	c.send(c.response(cmd, code).Texts(streams))
 }

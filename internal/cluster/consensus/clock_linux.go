@@ -2,15 +2,18 @@ package consensus
 
 import (
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
 // now reads a clock that keeps running during suspend: a lease must have expired when the machine wakes up.
+// It is called for each batch of messages. A raw system call bypasses the scheduler, and leaves its monitor asleep.
 func now() time.Duration {
 	var t unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-		panic(err) // Linux has had it since 2.6.39
+	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0)
+	if errno != 0 {
+		panic(errno) // Linux has had the clock since 2.6.39
 	}
 	return time.Duration(t.Nano())
 }

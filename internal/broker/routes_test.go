@@ -1,0 +1,65 @@
+package broker
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Without a lease the broker routes nothing on behalf of an operator, a queue or an exchange, and loses nothing.
+func TestNoRoutingWithoutLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &unsteady{member: newWorld(t).nodes[0]}
+		b := u.b
+		b.opt.Cluster = u
+		v, err := b.AddVHost("/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := Access{VHost: v, User: b.Users().Root("operator")}
+		source, _, err := v.DeclareQueue(QueueSpec{Name: "source"}, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.Publish("", "source", new(amqp.Properties), nil, "test")
+		cursor, err := NewCursor(source, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		u.off.Store(true)
+
+		if _, err := a.Publish("", "new", new(amqp.Properties), nil, "test"); err != ErrRoutesUnknown {
+			t.Errorf("publish: %v", err)
+		}
+		copied := &Transfer{To: Destination{Exchange: new("amq.fanout")}, Copy: true}
+		if o, _, err := a.Transfer(t.Context(), source, copied, cursor); err == nil && o.Why == "" {
+			t.Errorf("copy: %+v", o)
+		}
+		m := amqp.Compose("", "new", new(amqp.Properties), nil)
+		arrived := func(ok bool) {
+			if ok {
+				t.Error("a message without a known destination counts as arrived")
+			}
+		}
+		delayOwner{heldOwner{v, "amq.fanout"}}.Due(m, nil, false, arrived)
+		letter := queue.Dropped{Message: m, Reason: queue.Rejected, Settings: new(queue.Settings)}
+		v.DeadLetter(source.Queue, &letter) // the queue has no record from which to send it again
+		letter.Arrived = arrived
+		v.DeadLetter(source.Queue, &letter)
+		m.Release(1)
+
+		time.Sleep(time.Minute + time.Millisecond) // so that the node notices the lease only after the declaration
+		u.off.Store(false)
+		q, _, err := v.DeclareQueue(QueueSpec{Name: "new"}, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if st, _ := q.Stats(); st.Ready != 1 {
+			t.Errorf("%d dead letters were kept, want 1", st.Ready)
+		}
+	})
+}
