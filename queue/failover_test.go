@@ -105,6 +105,35 @@ func TestConsumerWithoutRoomStarts(t *testing.T) {
 	}
 }
 
+// An expirer counts how often a queue has asked for its deletion.
+type expirer struct {
+	nobody
+	expired atomic.Int32
+}
+
+func (e *expirer) Expired(*Queue) { e.expired.Add(1) }
+
+// An auto-delete queue outlasts the silence of its consumer's node, but not that node's end.
+func TestAutoDeleteWaitsForSilentNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg, owner := Config{VHost: "/", Name: "q", AutoDelete: true}, new(expirer)
+		here, there := NewAway(cfg, NoSettings(), nobody{}, 0), NewAway(cfg, NoSettings(), owner, 0)
+		l := connect(t, here, there)
+		there.Serve(Storage{})
+		here.Follow(l.ends[0])
+		if err := here.Consume(&Consumer{Session: newWorld(t).session("s"), Tag: "c"}, func() {}); err != nil {
+			t.Fatal(err)
+		}
+		l.sever(true)
+		for want, happens := range []func(){l.guest.Interrupt, l.guest.End} {
+			happens()
+			if synctest.Wait(); int(owner.expired.Load()) != want {
+				t.Errorf("the queue has expired %d times, want %d", owner.expired.Load(), want)
+			}
+		}
+	})
+}
+
 const failoverNodes = 3
 
 type failover struct {

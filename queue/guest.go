@@ -70,14 +70,22 @@ func (g *Guest) Receive(conversation uint64, notes []note.Note, done func()) {
 // Unlinked reports that the link with the other node broke. Its clients' unacknowledged deliveries are requeued.
 func (g *Guest) Unlinked() { g.q.post(inTurn, g.leave, nil) }
 
+// Interrupt ends the conversation because the other node is silent. Its clients' unacknowledged deliveries are
+// requeued. If the node continues, it opens a new conversation; an auto-delete queue waits for that, or for End.
+func (g *Guest) Interrupt() { g.q.post(inTurn, g.interrupt, nil) }
+
+func (g *Guest) interrupt(now int64) {
+	if g.conversation != 0 {
+		g.send(note.Note{Kind: note.Ceased})
+	}
+	g.leave(now)
+}
+
 // End reports that the other node's process has ended for good. An auto-delete queue is deleted if that node had its
 // last consumers.
 func (g *Guest) End() {
 	g.q.post(inTurn, func(now int64) {
-		if g.conversation != 0 {
-			g.send(note.Note{Kind: note.Ceased}) // in case the node is alive after all
-		}
-		g.leave(now)
+		g.interrupt(now) // the node may be alive after all
 		if q := g.q; g.used && q.away == nil && q.cfg.AutoDelete && len(q.state.consumers.all) == 0 {
 			q.owner.Expired(q)
 		}

@@ -283,8 +283,12 @@ func (a Agreed) Restarted(m mirror.Member, p Placement) {
 	a.b.relocate(p, nil) // a policy may name a node that is new
 }
 
-// Down handles a node that is down for now. It deletes the same queues as Restarted, so that clients can declare them
-// again elsewhere.
+// Silent handles a node without a lease. Its queues stay, because its clients may still be connected.
+func (Agreed) Silent(mirror.NodeID) {}
+
+// Down handles a node that has stopped, or has been silent for long. It deletes the same queues as Restarted, so that
+// clients can declare them again elsewhere. If the node's process continues after all, it closes the connections that
+// have lost exclusive queues: their clients would not notice the loss otherwise.
 func (a Agreed) Down(n mirror.NodeID, p Placement) { a.gone(n, p) }
 
 // unheard is an upper bound for the queues that may have been declared without the knowledge of a cluster's survivor.
@@ -302,6 +306,9 @@ func (a Agreed) gone(n mirror.NodeID, p Placement) {
 		o := removeQueue{v: q.vhost, queue: q}
 		if err := o.do(a.b, env); err != nil { // removeQueue never fails
 			panic(fmt.Sprintf("broker: a queue cannot go: %v", err))
+		}
+		if c, ok := q.owner.(Client); ok {
+			c.Close(fmt.Sprintf("exclusive %s was deleted while this node was cut off from its cluster", q.Config()))
 		}
 	}
 	if n == a.b.opt.Cluster.Self() {

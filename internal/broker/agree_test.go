@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -209,8 +210,11 @@ func (m *member) everything(t *testing.T) (definitions, places []byte) {
 // connected is the owner of exclusive queues.
 type connected struct {
 	Client
-	name string
+	name   string
+	closed atomic.Bool
 }
+
+func (c *connected) Close(string) { c.closed.Store(true) }
 
 func (c *connected) Name() string { return c.name }
 func (c *connected) User() string { return "guest" }
@@ -415,6 +419,24 @@ func TestExclusiveElsewhere(t *testing.T) {
 	w.level()
 	if _, _, err := v.DeclareQueue(QueueSpec{Name: "q"}, o, nil); err != nil {
 		t.Errorf("its name is not free: %v", err)
+	}
+}
+
+// A connection whose exclusive queue is deleted because its node counts as stopped is closed.
+func TestExclusiveLostClosesConnection(t *testing.T) {
+	w := newWorld(t)
+	v, err := w.nodes[0].b.AddVHost("/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	owner := &connected{name: "c"}
+	if _, _, err := v.DeclareQueue(QueueSpec{Name: "q", Exclusive: true}, owner, nil); err != nil {
+		t.Fatal(err)
+	}
+	w.append(entryOf{happens: func(a Agreed, t *mirror.Table, p Placement) { t.Down(1); a.Down(1, p) }})
+	w.level()
+	if v.Table().QueueCount() != 0 || !owner.closed.Load() {
+		t.Errorf("%d queues are left; connection closed: %v", v.Table().QueueCount(), owner.closed.Load())
 	}
 }
 

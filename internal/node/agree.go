@@ -119,6 +119,11 @@ func (d agreed) Restarted(who mirror.Member, p consensus.Placement) {
 	}
 }
 
+func (d agreed) Silent(n mirror.NodeID) {
+	d.m.node.definitionsChanged()
+	d.m.hub.Silent(d.m.book.id(n))
+}
+
 func (d agreed) Down(n mirror.NodeID, p consensus.Placement) {
 	d.Agreed.Down(n, p)
 	d.m.node.definitionsChanged()

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -366,13 +367,25 @@ func (p *part) decided(d *mirror.Decision, w *work) {
 		p.host(func() { p.r.opt.Host.Pause(p.id, false) })
 		return
 	}
+	// A queue without mirrors only pauses while this node has no lease, because no other node can lead it. If it
+	// ceased, it would lose the messages that it has only in memory.
+	stays := p.log != nil && p.log.direct != nil && p.log.phase.Load() == serves && d.Trusts(p.r.self.Node)
+	if stays && d.Leader.Node == 0 {
+		return
+	}
 	if v := d.Policy.Volatile; v != p.local.volatile {
 		if p.local.volatile = v; p.log == nil || p.log.direct == nil {
 			p.local.handle(p)
 		}
 	}
+	stays = stays && d.Leader == p.r.self && d.Epoch != p.decision.Epoch
 	p.decision = d
 	p.group.Decided(p.r.now(), d, &w.out)
+	if stays { // the group begins the new epoch, and the queue keeps its log
+		w.out.List = slices.DeleteFunc(w.out.List, func(e mirror.Effect) bool {
+			return e.Do == mirror.Follow || e.Do == mirror.Lead
+		})
+	}
 	p.carryOut(w)
 	if p.log != nil && !d.Open {
 		p.log.makeDo()

@@ -194,3 +194,32 @@ func TestFedFromFailingLog(t *testing.T) {
 		}
 	})
 }
+
+// A queue without mirrors is served without a break although its node loses and regains the lease, so it keeps the
+// messages that it has only in memory. It can get mirrors afterwards.
+func TestOnlyCopyOutlastsLease(t *testing.T) {
+	inShare(t, 3, func(w *world, ready chan served) {
+		w.create(1, &mirror.Policy{}, 1)
+		st := (<-ready).st
+		log, told := st.Open(), new(fates)
+		log.Handle(told, store.FlushSync)
+		log.Message(&store.Message{Seq: 1, Body: []byte("m")})
+		log.Submit()
+		w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.Down(1) })
+		time.Sleep(time.Second) // the node is admitted again
+		if m := st.Mode(); m != queue.Direct || len(ready) > 0 {
+			t.Fatalf("the queue has the mode %d, and is served anew %d times", m, len(ready))
+		}
+		all := &mirror.Policy{Mode: mirror.All, Min: 3}
+		w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(1, all) })
+		synctest.Wait()
+		st.Mode()
+		time.Sleep(time.Second)
+		log.Message(&store.Message{Seq: 2, Body: []byte("m")})
+		log.Submit()
+		time.Sleep(time.Second)
+		if !strings.HasSuffix(told.String(), "durable 2") {
+			t.Errorf("with mirrors the queue is told %q", told)
+		}
+	})
+}

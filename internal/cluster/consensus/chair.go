@@ -14,6 +14,10 @@ import (
 // broken link and the end of a lease each cause a check at once.
 const lookAround = mirror.LeaseRenew
 
+// silentFor is how long a node without a lease keeps what belongs to its clients, such as their exclusive queues. A
+// longer time would keep clients that have turned to another node from declaring these queues again.
+const silentFor = 30 * time.Second
+
 // A request is a bundle or a lease renewal that waits for the leader's loop.
 type request struct {
 	what byte
@@ -37,6 +41,7 @@ type chair struct {
 	heard     map[mirror.NodeID]time.Duration // time of each node's last successful renewal
 	callers   map[mirror.NodeID]caller        // each node's last renewal request, granted or not
 	downSince map[mirror.NodeID]time.Duration // for nodes that are down
+	silent    map[mirror.NodeID]bool          // those of them that this chair has not reported as stopped
 	looked    time.Duration                   // time of the last call of look
 	asking    []*request                      // renewals that wait until this node's leadership is confirmed
 	polls     polls
@@ -131,6 +136,7 @@ func (g *Group) currentChair(c *chair) *chair {
 		g: g, term: term, grants: mirror.NewGrants(t), looked: t, up: map[mirror.NodeID]mirror.Member{},
 		heard: map[mirror.NodeID]time.Duration{}, callers: map[mirror.NodeID]caller{},
 		downSince: map[mirror.NodeID]time.Duration{}, heralds: map[cluster.ID]chan struct{}{}, polls: newPolls(),
+		silent: map[mirror.NodeID]bool{},
 	}
 }
 
@@ -275,14 +281,17 @@ func (c *chair) end(m mirror.Member) {
 	}
 }
 
-// look marks nodes with expired leases as down, and gives up on nodes that have been down for so long that their
-// mirrors should move. Then it updates the voters.
+// look marks nodes with expired leases as down, and reports them as stopped after silentFor. It gives up on nodes that
+// have been down for so long that their mirrors should move. Then it updates the voters.
 func (c *chair) look() {
 	var over []uint64
 	var gone []Command
 	s, t := c.g.state, now()
 	if t-c.looked > mirror.LeaseHeld { // this process or the machine was suspended, and perhaps all other nodes too
 		c.grants = mirror.NewGrants(t)
+		for n := range c.silent {
+			c.downSince[n] += t - c.looked
+		}
 	}
 	c.looked = t
 	if len(c.asking) > 0 {
@@ -295,7 +304,10 @@ func (c *chair) look() {
 		case !n.Up:
 			delete(c.up, n.Node)
 			if since, ok := c.downSince[n.Node]; !ok {
-				c.downSince[n.Node] = t
+				c.downSince[n.Node], c.silent[n.Node] = t, !n.Gone
+			} else if t-since > silentFor && c.silent[n.Node] {
+				delete(c.silent, n.Node)
+				gone = append(gone, numbers(down, uint64(n.Node)))
 			} else if t-since > giveUpAfter && !n.Gone {
 				gone = append(gone, numbers(giveUp, uint64(n.Node)))
 			}
@@ -303,6 +315,7 @@ func (c *chair) look() {
 			c.up[n.Node] = n.Member
 			c.grants.Renew(n.Node, t)
 			delete(c.downSince, n.Node)
+			delete(c.silent, n.Node)
 		case c.grants.Over(n.Node, t):
 			over = append(over, uint64(n.Node))
 		}
@@ -316,7 +329,7 @@ func (c *chair) look() {
 			}
 			c.g.log.Warn(why, "node", c.g.names([]uint64{n}))
 		}
-		gone = append(gone, numbers(down, over...))
+		gone = append(gone, numbers(silent, over...))
 	}
 	if len(gone) > 0 {
 		c.propose(gone...)

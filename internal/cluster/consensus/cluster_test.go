@@ -269,17 +269,36 @@ func TestLease(t *testing.T) {
 	w.until(cut, cut.group.Load().Valid)
 	w.propose(cut)
 	want := []string{
-		"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprint("down ", number),
+		"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprint("silent ", number),
 		fmt.Sprintf("restarted %d.2", number),
 	}
 	cut.defs.mu.Lock()
 	defer cut.defs.mu.Unlock()
 	// A disk that hangs for seconds costs other nodes their leases.
 	got := slices.DeleteFunc(slices.Clone(cut.defs.fates), func(s string) bool {
-		return strings.HasPrefix(s, "down") && s != fmt.Sprint("down ", number)
+		return strings.HasPrefix(s, "silent") && s != fmt.Sprint("silent ", number)
 	})
 	if !slices.Equal(got, want) {
 		t.Errorf("definitions were told %q, want %q", cut.defs.fates, want)
+	}
+}
+
+// A node without a lease counts as stopped only after silentFor.
+func TestSilentNodeStops(t *testing.T) {
+	w := newWorld(t, mirror.Disk)
+	n := w.nodes[0]
+	g := n.group.Load()
+	g.changeLease(func(*mirror.Lease) { g.retired = true }) // it asks for no readmission
+	w.propose(n, numbers(silent, 1))
+	c := g.currentChair(nil)
+	for _, want := range []string{"silent 1", "silent 1", "down 1"} {
+		c.look()
+		n.defs.mu.Lock()
+		if got := n.defs.fates[len(n.defs.fates)-1]; got != want {
+			t.Errorf("definitions were told %q, want %q", got, want)
+		}
+		n.defs.mu.Unlock()
+		c.downSince[1] -= silentFor * 2 / 3
 	}
 }
 

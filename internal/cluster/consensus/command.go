@@ -23,6 +23,7 @@ const (
 	ask
 	promote
 	recovery
+	silent // like down, but the processes may continue
 )
 
 // The fate of the node's previous process, as given in a boot command.

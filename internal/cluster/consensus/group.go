@@ -39,7 +39,11 @@ type Definitions interface {
 	// the node was removed.
 	Restarted(n mirror.Member, p Placement)
 
-	// Down reports that a node no longer serves: its lease has expired, or it has stopped.
+	// Silent reports that a node's lease has expired. Its process may continue, with all of its clients.
+	Silent(n mirror.NodeID)
+
+	// Down reports that a node's process has stopped, or has been silent for so long that it counts as stopped. It may
+	// be reported more than once.
 	Down(n mirror.NodeID, p Placement)
 
 	// Recovered reports that the cluster continues from a single node, which may have missed the last entries. Numbers

@@ -75,6 +75,7 @@ func (l *list) fate(text string) {
 }
 
 func (l *list) Restarted(m mirror.Member, _ Placement) { l.fate("restarted " + m.String()) }
+func (l *list) Silent(n mirror.NodeID)                 { l.fate(fmt.Sprint("silent ", n)) }
 func (l *list) Down(n mirror.NodeID, _ Placement)      { l.fate(fmt.Sprint("down ", n)) }
 
 func (*list) Founded(mirror.NodeID, Placement)                   {}

@@ -328,7 +328,7 @@ func (s *state) decide(
 			s.table.Drain(mirror.NodeID(a), b == 1)
 		}
 		return nil, nil, err
-	case down:
+	case down, silent:
 		var nodes []mirror.NodeID
 		for len(c) > 0 {
 			if c, err = take(c, &a); err != nil {
@@ -338,7 +338,11 @@ func (s *state) decide(
 		}
 		return s.table.Down(nodes...), func(p Placement) {
 			for _, n := range nodes {
-				s.defs.Down(n, p)
+				if kind == silent {
+					s.defs.Silent(n)
+				} else {
+					s.defs.Down(n, p)
+				}
 			}
 		}, nil
 	case giveUp:

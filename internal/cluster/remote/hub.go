@@ -160,6 +160,20 @@ func (h *Hub) Unlinked(who cluster.Identity) {
 	h.relinked(p)
 }
 
+// Silent reports that a node has lost its lease. The deliveries to its clients are requeued.
+func (h *Hub) Silent(node cluster.ID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.peer(node)
+	for _, pl := range h.places {
+		for _, g := range pl.guests {
+			if g.peer == p {
+				g.Interrupt()
+			}
+		}
+	}
+}
+
 // Gone reports that a node's process has ended, or counts as ended. Auto-delete queues without other users are deleted.
 func (h *Hub) Gone(node cluster.ID) {
 	h.mu.Lock()
