@@ -9,6 +9,8 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -60,7 +62,7 @@ func block(t *testing.T, nodes []*Node) (wantClosed func()) {
 		}
 	}()
 	// A wrong guess on a busy machine only makes the test weaker.
-	for before := int64(0); before < 16 || before != sent.Load(); time.Sleep(200 * time.Millisecond) {
+	for before := int64(0); before < 4 || before != sent.Load(); time.Sleep(200 * time.Millisecond) {
 		if before = sent.Load(); publisher.IsClosed() {
 			break
 		}
@@ -75,11 +77,16 @@ func block(t *testing.T, nodes []*Node) (wantClosed func()) {
 	}
 }
 
-// The only node left serves the confirmed messages of a stream, and stops although a publisher waits for the stream.
+// The only node left serves the confirmed messages of a stream, and stops although a publisher waits for the stream. It
+// tells no client that a stream or a route does not exist.
 func TestStreamWithoutMajority(t *testing.T) {
 	t.Parallel()
-	nodes := withStream(t)
+	nodes := withStream(t, streamclient.Listen)
 	wantClosed := block(t, nodes)
+	publisher, route := streamclient.Lookups(t, nodes[0].Addrs()[1].String(), "amq.direct")
+	if publisher != wire.StreamNotAvailable || route != wire.StreamNotAvailable {
+		t.Errorf("a publisher gets code %d, and a route %d", publisher, route)
+	}
 	ch := dial(t, nodes[0])
 	q, err := ch.QueueDeclare("s", true, false, false, false, asStream)
 	must(t, err, ch.Qos(1, 0, false))

@@ -109,6 +109,12 @@ func (ch *channel) txCommit() error {
 	}
 	c := ch.conn
 	t := ch.tx
+	if slices.ContainsFunc(t.publishes, func(p broker.Publishing) bool { return len(p.Queues) == 0 }) {
+		// No queue checks the lease for this message.
+		if err := c.srv.opt.Broker.AwaitRoutes(); err != nil {
+			return err
+		}
+	}
 	w := &txWaiter{}
 	stop := c.Stopped() // the connection was cut
 	for i := range t.publishes {

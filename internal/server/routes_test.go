@@ -29,7 +29,7 @@ func (l *leased) Ready() error {
 // cutOff returns a host that has the stream "s" and no lease, and a client with channel 1 that has sent mode.
 func cutOff(t *testing.T, mode, answer amqp.Method) (*host, *leased, *raw) {
 	l := new(leased)
-	l.table.Boot(mirror.Member{Node: 1, Boot: 1}, mirror.Disk, true)
+	l.table.Boot(mirror.Member{Node: 1, Boot: 1}, mirror.Disk, mirror.Past{Clean: true})
 	h := startDeaf(t, func(o *options) {
 		l.b = broker.New(broker.Options{Users: o.Users, Log: slog.New(slog.DiscardHandler), Cluster: l})
 		_, err := l.b.AddVHost("/")
@@ -102,6 +102,22 @@ func TestPublishWithoutRoutesIsRefused(t *testing.T) {
 		r.flush()
 		if m, ok := r.parse(r.frame()).(*amqp.ChannelClose); !ok || m.ReplyCode != uint16(amqp.ResourceError) {
 			t.Errorf("transaction: %+v", m)
+		}
+	})
+}
+
+// A node without a lease commits no message, even one that it has found unroutable before.
+func TestCommitWithoutRoutesIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, l, r := cutOff(t, &amqp.TxSelect{}, &amqp.TxSelectOk{})
+		l.lost.Store(false)
+		r.publish(1, "", "unknown", true, "m")
+		r.call(1, &amqp.BasicQos{}, &amqp.BasicQosOk{})
+		l.lost.Store(true)
+		r.send(1, &amqp.TxCommit{})
+		r.flush()
+		if m, ok := r.parse(r.frame()).(*amqp.ChannelClose); !ok || m.ReplyCode != uint16(amqp.ResourceError) {
+			t.Errorf("the answer is %+v", m)
 		}
 	})
 }

@@ -67,6 +67,15 @@ func Fill(t testing.TB, addrs ...string) (names [3]string) {
 	return names
 }
 
+// Lookups connects as guest, and returns the codes of the responses to two requests about a name: for a publisher on
+// the stream of that name, and for the route of a key through the exchange of that name.
+func Lookups(t testing.TB, addr, name string) (publisher, route wire.Code) {
+	c := dial(t, addr)
+	c.open("lookups")
+	publisher = c.ask(request(wire.DeclarePublisher).U8(0).Text("").Text(name))
+	return publisher, c.ask(request(wire.Route).Text("k").Text(name))
+}
+
 // first is the type of offset that means the beginning of a stream.
 const first = uint16(wire.First)
 
@@ -124,11 +133,15 @@ func (c *client) send(f wire.Frame) wire.Key {
 	return wire.Key(binary.BigEndian.Uint16(b[wire.SizeBytes:]))
 }
 
+// ask sends a request, and returns the code of its response.
+func (c *client) ask(f wire.Frame) wire.Code {
+	return wire.Code(binary.BigEndian.Uint16(c.await(c.send(f) | wire.Response)[4:]))
+}
+
 // call sends a request, whose response must be OK.
 func (c *client) call(f wire.Frame) {
-	key := c.send(f)
-	if code := wire.Code(binary.BigEndian.Uint16(c.await(key | wire.Response)[4:])); code != wire.OK {
-		c.t.Fatalf("command %d: code %d", key, code)
+	if code := c.ask(f); code != wire.OK {
+		c.t.Fatalf("request %q: code %d", f.End(), code)
 	}
 }
 
