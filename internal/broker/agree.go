@@ -60,7 +60,8 @@ type changeEnv struct {
 // A request is a proposal of this process that is pending.
 type request struct {
 	by      Owner
-	durable bool // see changeEnv.durable
+	durable bool   // see changeEnv.durable
+	next    uint64 // shared.next after the changes; guarded by shared.mu
 }
 
 // durable records that the change has a durable effect, in case that was not foreseen.
@@ -103,6 +104,8 @@ type shared struct {
 	token  uint64                    // latest token; a token identifies a proposal of this process
 	asking map[uint64]*request       // by token
 	queues map[mirror.GroupID]*Queue // all queues, by number; empty on a single node
+	newest time.Time                 // when the latest of them was created, after Begin
+	known  uint64                    // all nodes with a lease have the queues with lower numbers
 	ending bool                      // no task may begin
 
 	waits    context.Context // parent of the waits for streams since the last GiveUp; nil before the first
@@ -159,6 +162,9 @@ func (b *Broker) register(q *Queue) {
 	b.shared.mu.Lock()
 	defer b.shared.mu.Unlock()
 	b.shared.queues[mirror.GroupID(q.number)] = q
+	if b.shared.begun {
+		b.shared.newest = time.Now()
+	}
 }
 
 func (s *shared) unregister(q *Queue) {
@@ -211,6 +217,11 @@ func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
 		done, err = b.agreeAlone(r, list, ops)
 	default:
 		done, err = b.agreeInCluster(list[0], ops)
+		if _, agreed := err.(refused); agreed || err == nil {
+			s.mu.Lock()
+			s.known = max(s.known, r.next)
+			s.mu.Unlock()
+		}
 	}
 	return done, cmp.Or(asError(err), unfit)
 }
@@ -263,7 +274,13 @@ func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
 			env.by = env.asked.by
 		}
 	}
-	if err := o.do(b, env); err != nil {
+	err = o.do(b, env)
+	if env.asked != nil {
+		b.shared.mu.Lock()
+		env.asked.next = b.shared.next.Load()
+		b.shared.mu.Unlock()
+	}
+	if err != nil {
 		return refused{err}
 	}
 	if n, ok := o.(*newQueue); ok && own && n.made != nil && n.cfg.Exclusive && b.shared.late(token) {

@@ -43,6 +43,7 @@ func init() {
 		kindFor[newSuperStream](),
 		kindFor[deleteSuperStream](),
 		kindFor[setSelector](),
+		kindFor[barrier](),
 	}
 }
 

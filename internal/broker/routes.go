@@ -8,6 +8,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A change of definitions is answered only when every node has applied it or has lost its lease, and a node gets a
@@ -119,3 +121,24 @@ func (s *Sender) Overdue(m *amqp.Message) bool {
 	s.found = s.router.Route(t, x, &msg, s.found[:0])
 	return !slices.ContainsFunc(s.found, func(q *exchange.Queue) bool { return q.Stream })
 }
+
+// Touch does the same as queue.Queue.Touch. Its caller tells a client that q exists, so it first makes sure that no
+// node routes without q: the client that has created q may still be waiting for that.
+func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
+	b := q.vhost.broker
+	b.shared.mu.Lock()
+	recent := q.number >= b.shared.known && time.Since(b.shared.newest) < mirror.LeaseGiven
+	b.shared.mu.Unlock()
+	if recent && q.owner == nil && b.KnowsRoutes() {
+		if _, err := agree(b, &barrier{}, nil); err != nil {
+			return st, true, err
+		}
+	}
+	return q.Queue.Touch()
+}
+
+// A barrier is the change without any effect. When it is agreed, all nodes with a lease have the changes before it.
+type barrier struct{}
+
+func (*barrier) code(*codec)                 {}
+func (*barrier) do(*Broker, changeEnv) error { return nil }

@@ -63,3 +63,28 @@ func TestNoRoutingWithoutLease(t *testing.T) {
 		}
 	})
 }
+
+// The declaration of a queue that another node has just created waits for the other nodes too, but only once.
+func TestRedeclarationWaitsForAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		if _, err := w.nodes[0].b.AddVHost("/"); err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range w.nodes {
+			m.b.Begin()
+		}
+		for i, step := range []struct {
+			node, entries int
+			after         time.Duration
+		}{{0, 1, 0}, {0, 0, 0}, {1, 1, 0}, {1, 0, 0}, {2, 0, time.Minute}} {
+			time.Sleep(step.after)
+			w.level()
+			before := len(w.log)
+			_, _, err := w.nodes[step.node].b.find("/").DeclareQueue(QueueSpec{Name: "q"}, nil, nil)
+			if err != nil || len(w.log)-before != step.entries {
+				t.Errorf("declaration %d: %d entries, want %d; %v", i, len(w.log)-before, step.entries, err)
+			}
+		}
+	})
+}
