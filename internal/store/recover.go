@@ -62,6 +62,7 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	if err := r.run(); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("open the message log: %w", err), r.close())
 	}
+	s.dropped = r.dropped
 	r.report.Took = time.Since(begin)
 	s.others.Add(1 + s.opt.Readers)
 	go s.run()  // ends when the store closes

@@ -16,6 +16,8 @@ type Store struct {
 	dir string
 	opt Options
 
+	dropped map[uint64]bool // see Dropped; constant after Open
+
 	ops       opPool
 	pending   atomic.Int64 // bytes appended whose commit is not complete
 	wake      chan struct{}
@@ -120,7 +122,7 @@ func (s *Store) queueLocked(id uint64) *Queue {
 	return q
 }
 
-// Queues yields the ids of all queues in ascending order. After Open the caller uses it to drop the queues that have no
+// Queues yields the ids of all queues in ascending order. After Open the caller uses it to find the queues that have no
 // definition.
 func (s *Store) Queues() iter.Seq[uint64] {
 	s.mu.Lock()

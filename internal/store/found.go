@@ -1,0 +1,22 @@
+package store
+
+import (
+	"iter"
+	"maps"
+	"slices"
+)
+
+// Dropped yields the ids of the queues whose drop records Open has found, in any order. These ids must not be used
+// again: the next recovery would discard their messages.
+func (s *Store) Dropped() iter.Seq[uint64] { return maps.Keys(s.dropped) }
+
+// FoundTimed returns the messages with FlagTimed that recovery found, live or not, in order. Unlike Recovered it leaves
+// them for a later caller.
+func (q *Queue) FoundTimed() []Timed {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.found == nil {
+		return nil
+	}
+	return slices.Clone(q.found.timed)
+}

@@ -1,0 +1,193 @@
+package queue
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue/chunk"
+)
+
+// Contents are the messages in a log that no queue has opened. They are not the same as the log's records: a chunk of a
+// stream has many messages, and ledgers, journals and archives have none that a consumer would get.
+type Contents struct {
+	log    *store.Queue
+	others bitset // records without messages
+}
+
+// Inspect returns the contents of a log, without the records in skip. It waits for the disk. It leaves the log as it
+// is, so that a queue can still open the log afterwards.
+func Inspect(log *store.Queue, skip []store.Range) *Contents {
+	c := &Contents{log: log}
+	for _, r := range skip {
+		c.others.add(r.From, r.To)
+	}
+	var kept archive
+	var journal []uint64
+	for _, t := range log.FoundTimed() {
+		if isJournal(t) && !c.others.has(t.Seq) {
+			journal = append(journal, t.Seq)
+		}
+		if isJournal(t) || t.Expires == LedgerTime {
+			c.others.add(t.Seq, t.Seq)
+		}
+	}
+	if c.records() == 0 { // as of a subscription, whose journal has another format
+		return c
+	}
+	for _, seq := range journal {
+		c.visit(seq, func(rec *store.Message) {
+			if len(rec.Body) > 0 {
+				kept.replay(&amqp.Cursor{Rest: rec.Body[1:]}, rec.Body[0] == recordOfAll)
+			}
+		})
+	}
+	for i := range kept.periods {
+		c.others.include(&kept.periods[i].messages, 0)
+	}
+	return c
+}
+
+// records returns the number of live records that have messages.
+func (c *Contents) records() int {
+	n := c.log.Len()
+	for from, to := range c.others.all() {
+		less, _ := c.log.Count(from, to)
+		n -= less
+	}
+	return n
+}
+
+// Len returns the number of messages. It waits for the disk, but reads only the first and the last chunk of a stream.
+func (c *Contents) Len() int {
+	var live []store.Range
+	for _, r := range c.log.Live() {
+		for from, to := range c.others.runs(r.From, r.To, false) {
+			live = append(live, store.Range{From: from, To: to})
+		}
+	}
+	first, isChunk := c.edge(live, false)
+	if !isChunk {
+		return c.records()
+	}
+	last, _ := c.edge(live, true)
+	return int(max(last.End(), first.Offset) - first.Offset)
+}
+
+// edge returns the result of headOf for the first readable record in live or, with last, for the last one.
+func (c *Contents) edge(live []store.Range, last bool) (head chunk.Head, isChunk bool) {
+	ranges := slices.All(live)
+	if last {
+		ranges = slices.Backward(live)
+	}
+	for _, r := range ranges {
+		for i := range r.To - r.From + 1 {
+			seq := r.From + i
+			if last {
+				seq = r.To - i
+			}
+			if c.visit(seq, func(rec *store.Message) { head, isChunk = headOf(rec) }) {
+				return head, isChunk
+			}
+		}
+	}
+	return head, false
+}
+
+// headOf returns the head of a record that is a chunk. Any other record with a message has a content header, which
+// begins with the class basic and ends its first twelve bytes with the size of the body.
+func headOf(rec *store.Message) (h chunk.Head, isChunk bool) {
+	if p := rec.Props; len(p) >= 12 && bytes.HasPrefix(p, []byte{0, 60}) &&
+		binary.BigEndian.Uint64(p[4:]) == uint64(len(rec.Body)) {
+		return h, false
+	}
+	h, _, err := chunk.ParseHead(rec.Address)
+	return h, err == nil
+}
+
+// visit calls f with a record, and reports whether the record is readable.
+func (c *Contents) visit(seq uint64, f func(*store.Message)) (readable bool) {
+	list, _ := c.read(seq, seq) // a log that is closed has nothing readable
+	for i := range list {
+		if readable = list[i].Err == nil; readable {
+			f(&list[i])
+		}
+		releaseRecord(&list[i])
+	}
+	return readable
+}
+
+// contentsBytes is the size of the records that Contents read at once.
+const contentsBytes = 1 << 20
+
+func (c *Contents) read(from, to uint64) (list []store.Message, err error) {
+	done := make(chan struct{})
+	c.log.Read(from, to, contentsBytes, func(l []store.Message, e error) {
+		list, err = l, e
+		close(done)
+	})
+	<-done
+	return list, err
+}
+
+func releaseRecord(rec *store.Message) {
+	if rec.Memory != nil {
+		rec.Memory.Release(1)
+	}
+}
+
+// A DecodedRecord is a record of a log with its messages.
+type DecodedRecord struct {
+	Seq        uint64
+	Messages   []*amqp.Message // the caller must release them
+	Unreadable bool            // its messages are missing from Messages
+}
+
+// Read returns the next records, beginning with the number from; none at the end. It waits for the disk. stream is the
+// routing key for a stream's messages that have none.
+func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
+	list, err := c.read(from, math.MaxUint64)
+	out := make([]DecodedRecord, len(list))
+	for i := range list {
+		rec, r := &list[i], &out[i]
+		r.Seq = rec.Seq
+		switch head, isChunk := headOf(rec); {
+		case c.others.has(rec.Seq):
+		case rec.Err != nil:
+			r.Unreadable = true
+		case isChunk:
+			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, stream)
+		default:
+			m, err := restored(rec)
+			if r.Unreadable = err != nil; err == nil {
+				r.Messages = []*amqp.Message{m}
+				continue // the message has the record's reference
+			}
+		}
+		releaseRecord(rec)
+	}
+	return out, err
+}
+
+// unpackChunk returns copies of the messages in a chunk, or none if any of them is unreadable.
+func unpackChunk(head *chunk.Head, entries []byte, stream string) (list []*amqp.Message, unreadable bool) {
+	if head.Format == chunk.Stream {
+		entries = chunk.ToAMQP091(nil, entries, stream)
+	}
+	var e chunk.Entry
+	var m amqp.Message
+	for rest, ok := e.Parse(entries); ok && !e.Absent(); rest, ok = e.Parse(rest) {
+		m.View(nil, e.Address, e.Header, e.Body)
+		list = append(list, m.Clone())
+	}
+	if len(list) == int(head.Count) {
+		return list, false
+	}
+	for _, m := range list {
+		m.Release(1)
+	}
+	return nil, true
+}
