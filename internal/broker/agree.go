@@ -274,6 +274,7 @@ func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
 			env.by = env.asked.by
 		}
 	}
+	defer b.applied()
 	err = o.do(b, env)
 	if env.asked != nil {
 		b.shared.mu.Lock()

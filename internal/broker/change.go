@@ -44,6 +44,7 @@ func init() {
 		kindFor[deleteSuperStream](),
 		kindFor[setSelector](),
 		kindFor[barrier](),
+		kindFor[renumber](),
 	}
 }
 

@@ -160,6 +160,13 @@ func (d *draft) publish(by Owner) {
 	for _, m := range d.made {
 		m.queue.open(&m.cfg)
 	}
+	for _, name := range d.added {
+		// Only an import reclaims the log of an exchange: it brings the bindings, which due messages need at once.
+		x, _ := d.table.Exchange(name)
+		if q := heldBy(x); q != nil && v.broker.serving && v.broker.opt.Messages.reclaim(q) {
+			q.openHeld(*q.Config())
+		}
+	}
 	table := d.table
 	if d.ruled || d.fresh || d.restored {
 		table = v.ruled(table)
@@ -238,17 +245,22 @@ func (b *Broker) load(x *snapshot) error {
 
 // Begin starts the queues with the messages from before the start. Call it once, when all definitions are loaded, so
 // that messages that have expired meanwhile find their dead letter exchanges. Messages of queues without a definition
-// are dropped.
+// are quarantined.
 func (b *Broker) Begin() {
 	if b.solo != nil {
 		b.beginAlone()
 	} else { // a queue starts when this node becomes its leader
-		b.opt.Messages.dropUnknown(b)
+		b.sortUnclaimed()
 	}
 	b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Start) })
 	b.shared.mu.Lock()
 	b.shared.begun = true
 	b.shared.mu.Unlock()
+	if len(b.Quarantined()) > 0 {
+		for _, q := range b.withLogs() {
+			b.returnMessages(q)
+		}
+	}
 	if b.solo != nil {
 		b.dropOwnExchanges()
 		b.declareOwnExchanges()

@@ -74,6 +74,7 @@ func (q *Queue) task() queue.Task {
 // openHeld is like open, for an unlisted queue.
 func (q *Queue) openHeld(cfg queue.Config) {
 	b := q.vhost.broker
+	b.opt.Messages.define(q)
 	task, most := q.task(), b.opt.InboxMax
 	here := func(number uint64) *queue.Queue {
 		return queue.NewUnlisted(cfg, task, most, b.opt.Messages.storage(number))

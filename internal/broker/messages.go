@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -18,15 +17,32 @@ type Messages struct {
 	cache *queue.Cache
 	spill atomic.Uint64 // last number given to a log of a transient queue
 
-	mu    sync.Mutex      // guards known
-	known map[uint64]bool // logs with messages that no queue has claimed yet; nil after dropUnknown
+	mu         sync.Mutex      // guards the fields below
+	known      map[uint64]bool // logs from before the start that no queue has claimed yet; nil after sortUnclaimed
+	startup    *startup        // likewise nil
+	catalog    catalog
+	highest    uint64                         // highest queue number in the store or the catalog
+	next       uint64                         // shared.next after the last change
+	quarantine map[uint64]*quarantinedLog     // by the log's id
+	byOwner    map[logOwner][]*quarantinedLog // the same, oldest first
+	returned   map[uint64]uint64              // ids of logs that were quarantined, by the numbers of their new queues
 }
 
 // NewMessages returns a Messages that uses s. cacheBytes is the memory for waiting messages in all queues together.
 func NewMessages(s *store.Store, cacheBytes int64) *Messages {
-	m := &Messages{store: s, cache: &queue.Cache{Limit: cacheBytes}, known: make(map[uint64]bool)}
+	m := &Messages{
+		store: s, cache: &queue.Cache{Limit: cacheBytes}, known: map[uint64]bool{}, next: 1,
+		startup:    &startup{dropped: map[uint64]bool{}, defined: map[uint64]bool{}},
+		quarantine: map[uint64]*quarantinedLog{}, byOwner: map[logOwner][]*quarantinedLog{},
+		returned: map[uint64]uint64{},
+	}
 	for id := range s.Queues() {
 		m.known[id] = true
+		m.use(id)
+	}
+	for id := range s.Dropped() {
+		m.startup.dropped[id] = true
+		m.use(id)
 	}
 	// Numbers for transient queues. They must differ from those of durable queues, and from those used before a
 	// restart.
@@ -42,24 +58,31 @@ func (m *Messages) storage(number uint64) queue.Storage {
 	if m == nil {
 		return queue.Storage{}
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	log := m.logOf(number)
 	st := queue.Storage{Cache: m.cache, OnDisk: true, Open: func() queue.Log {
 		if number == 0 {
 			return m.store.Queue(m.spill.Add(1))
 		}
-		return m.store.Queue(number)
+		return m.store.Queue(log)
 	}}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if number != 0 && m.known[number] {
+	if log != number || number != 0 && m.known[number] {
 		st.Recovered = true
 		delete(m.known, number)
 	}
 	return st
 }
 
+// spilled reports whether a log is that of a transient queue.
+func spilled(log uint64) bool { return log>>63 != 0 }
+
+// numberMask selects the queue's number from the id of a log: see levelled.
+const numberMask = 1<<48 - 1
+
 // levelled reports whether a log is for a priority above the lowest: its number is that of the queue, with the priority
 // above bit 48. Queue numbers count up from 1, and stay far below 1<<48.
-func levelled(log uint64) bool { return log>>48 != 0 && log>>63 == 0 }
+func levelled(log uint64) bool { return log>>48 != 0 && !spilled(log) }
 
 // uniteBytes is the number of bytes that Unite moves with one sync.
 const uniteBytes = 4 << 20
@@ -74,7 +97,7 @@ func (m *Messages) Unite() (moved, lost int, err error) {
 		if !levelled(id) || from.Len() == 0 {
 			continue
 		}
-		to, written := m.store.Queue(id&(1<<48-1)), newWritten()
+		to, written := m.store.Queue(id&numberMask), newWritten()
 		to.Handle(written, store.FlushSync)
 		last, delivered := to.Last(), from.Recovered().Delivered
 		for next := uint64(1); ; {
@@ -147,34 +170,23 @@ func (w *written) wait(upTo uint64) error {
 
 // OwnerOf returns the owner of the log with the given number, in the form "queue 'q' in vhost '/'".
 func (b *Broker) OwnerOf(log uint64) string {
-	number := log & (1<<48 - 1)
+	number := log & numberMask
 	for _, v := range b.VHosts() {
 		for q := range v.Table().Queues() {
-			if q.Value.(*Queue).number == number {
+			if q.Value.(*Queue).Log() == number {
 				return fmt.Sprintf("queue '%s' in vhost '%s'", q.Name, v.Name)
 			}
 		}
 		for x := range v.Table().Exchanges() {
-			if q := heldBy(x); q != nil && (q.number == number || q.held.apart == number) {
+			if q := heldBy(x); q != nil && (q.Log() == number || q.held.apart == number) {
 				return fmt.Sprintf("exchange '%s' in vhost '%s'", x.Name, v.Name)
 			}
 		}
 	}
-	return "a queue that is gone"
-}
-
-// dropUnknown deletes the messages of queues that no longer exist. Call it when all definitions are loaded. In a
-// cluster queues do not claim their logs, but are recognised by their numbers.
-func (m *Messages) dropUnknown(b *Broker) {
-	if m == nil {
-		return
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for id := range m.known {
-		if b.QueueNumbered(mirror.GroupID(id)) == nil {
-			m.store.Queue(id).Drop()
+	for _, l := range b.Quarantined() {
+		if l.ID == log {
+			return fmt.Sprintf("quarantined log %d", log)
 		}
 	}
-	m.known = nil
+	return "a queue that is gone"
 }

@@ -218,6 +218,12 @@ func (q *Queue) open(cfg *queue.Config) {
 	by := v.rules.Load().effective(cfg.Name, kind(cfg))
 	q.policy.Store(by)
 	set, most := settings(cfg, by.Definition), v.broker.opt.InboxMax
+	if cfg.Durable && v.broker.serving {
+		v.broker.opt.Messages.reclaim(q)
+	}
+	if q.hasNumberedLog() {
+		v.broker.opt.Messages.define(q)
+	}
 	if v.broker.serving {
 		var log uint64 // a crash may undo the number of a transient queue, so no messages are stored under it
 		if cfg.Durable {

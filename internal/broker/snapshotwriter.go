@@ -192,6 +192,7 @@ func (a Agreed) Restore(_ uint64, from io.Reader) error {
 	b.shared.next.Store(max(b.shared.next.Load(), all.next))
 	b.each(b.register)
 	b.eachHeld(b.register)
+	b.applied()
 	return nil
 }
 

@@ -59,6 +59,8 @@ func changesDurable(o change) bool {
 		return lasting(o.v.Table(), &o.binding)
 	case *dropTransient:
 		return false
+	case *renumber:
+		return !o.lazy
 	}
 	return true
 }
@@ -83,10 +85,11 @@ func (b *Broker) beginAlone() {
 	if slices.ContainsFunc(b.VHosts(), (*VHost).hasTransient) {
 		agree(b, &dropTransient{}, elsewhere{}) // never fails
 	}
+	b.matchLogs()
 	b.serving = true
 	b.each(func(q *Queue) { q.open(q.Config()) })
 	b.eachHeld(func(q *Queue) { q.openHeld(*q.Config()) })
-	b.opt.Messages.dropUnknown(b)
+	b.sortUnclaimed()
 	b.each(func(q *Queue) {
 		q.Start()
 		q.joinStream()

@@ -8,6 +8,10 @@ import (
 
 // own writes the metrics that RabbitMQ lacks.
 func (h *Handler) own(p *page, l *look) {
+	quarantined := 0
+	for _, q := range h.opt.Broker.Quarantined() {
+		quarantined += q.Messages
+	}
 	for _, f := range []struct {
 		name, kind, help string
 		value            float64
@@ -17,6 +21,7 @@ func (h *Handler) own(p *page, l *look) {
 		{"disk_pending_bytes", gauge, "Messages on their way to the disk.", float64(l.log.PendingBytes)},
 		{"disk_fault", gauge, "1 while nothing can be written to the disk.", truth(l.resources.DiskFault != "")},
 		{"disk_slow", gauge, "1 while a write takes far too long.", truth(l.resources.DiskSlow)},
+		{"quarantined_messages", gauge, "Messages on disk whose queues are not defined.", float64(quarantined)},
 	} {
 		p.family("warren_"+f.name, f.kind, f.help)
 		p.sample("", f.value)

@@ -131,6 +131,9 @@ func (r *request) putNode(e *view.Encoder) {
 	e.String("mem_calculation_strategy", "allocated")
 	e.Int("disk_free_limit", res.DiskLimit)
 	e.Bool("disk_free_alarm", res.DiskAlarm)
+	if n := len(b.Quarantined()); n > 0 {
+		e.Int("queues_quarantined", int64(n))
+	}
 	e.Int("proc_total", goroutinesMax)
 	e.String("rates_mode", cfg.API.RatesMode)
 	e.Int("uptime", time.Since(process.Started).Milliseconds())

@@ -110,7 +110,16 @@ func TestUnknownChangeEndsNode(t *testing.T) {
 // two starts a cluster of two nodes. changes are applied to the settings of each.
 func two(t *testing.T, changes ...func(*config.Config)) []*Node {
 	t.Helper()
-	seeds := []string{freeport.Addr(), freeport.Addr()}
+	return several(t, 2, changes...)
+}
+
+// several is like two, for any number of nodes.
+func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
+	t.Helper()
+	seeds := make([]string, size)
+	for i := range seeds {
+		seeds[i] = freeport.Addr()
+	}
 	nodes := make([]*Node, len(seeds))
 	var all sync.WaitGroup
 	for i := range nodes {
@@ -118,7 +127,7 @@ func two(t *testing.T, changes ...func(*config.Config)) []*Node {
 		cfg.NodeName = fmt.Sprintf("%d@test", i)
 		cfg.Cluster = config.Cluster{
 			Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS,
-			Role: config.DiskNode, Seeds: seeds, Size: 2,
+			Role: config.DiskNode, Seeds: seeds, Size: size,
 		}
 		for _, change := range changes {
 			change(cfg)

@@ -28,8 +28,15 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	if report.ManifestLost {
 		n.log.Error("message log manifest lost: messages acknowledged long ago may reappear")
 	}
-	return broker.NewMessages(s, n.cfg.CacheBytes), report.Damaged, nil
+	m := broker.NewMessages(s, n.cfg.CacheBytes)
+	if err := m.UseCatalog(catalogFile(n.cfg.DataDir)); err != nil {
+		return nil, nil, fmt.Errorf("read the names of the queues in the message log: %w", err)
+	}
+	return m, report.Damaged, nil
 }
+
+// catalogFile returns the file that names the owners of the messages in a data folder.
+func catalogFile(dir string) string { return filepath.Join(dir, "messages", "catalog") }
 
 // uniteMessages converts a message log of an earlier build; see broker.Messages.Unite.
 func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {

@@ -237,11 +237,46 @@ const overflowDir = "overflow"
 
 // openBroker creates the broker with all its definitions and messages. In a cluster it waits for the node's admission.
 func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) error {
-	cfg := n.cfg
 	if err := n.claimFolder(ctx); err != nil {
 		return err
 	}
 	n.syncs, n.wiped = newSyncTimes(), false
+	if n.cfg.Cluster.Secret == "" {
+		return n.openBrokerAs(name, users, func(opt broker.Options) error {
+			if err := n.startAlone(opt); err != nil {
+				return err
+			}
+			return n.begin(n.solo.Fresh())
+		})
+	}
+	if err := n.prepareFounding(name); err != nil {
+		return err
+	}
+	return n.openBrokerAs(name, users, func(opt broker.Options) error { return n.startMember(ctx, opt) })
+}
+
+// prepareFounding starts the broker of a former single node once more, without clients. In a cluster a queue's log has
+// the queue's number, and only the start of a single node can change the numbers to fit the logs.
+func (n *Node) prepareFounding(name string) error {
+	dir := n.cfg.DataDir
+	if _, err := os.Stat(catalogFile(dir)); err != nil || InCluster(dir) ||
+		!errors.Is(consensus.MayJoin(dir), consensus.ErrOwnDefinitions) {
+		return nil
+	}
+	users := auth.New(n.cfg)
+	defer users.Close()
+	if err := n.openBrokerAs(name, users, n.startAlone); err != nil {
+		return err
+	}
+	n.broker.Stop()
+	err := errors.Join(n.store.Close(), n.solo.Close())
+	n.store, n.solo = nil, nil
+	return err
+}
+
+// openBrokerAs opens the message log, and calls start to create the broker.
+func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Options) error) error {
+	cfg := n.cfg
 	messages, damage, err := n.openMessages()
 	if err == nil {
 		messages, err = n.uniteMessages(messages)
@@ -256,11 +291,7 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
 		Defaults: n.vhostDefaults, DefaultQueueType: cfg.DefaultQueueType, Changed: n.definitionsChanged,
 	}
-	if cfg.Cluster.Secret == "" {
-		err = n.startAlone(opt)
-	} else {
-		err = n.startMember(ctx, opt)
-	}
+	err = start(opt)
 	n.owners.Store(n.broker)
 	for _, d := range damage { // only now do the queues have names
 		n.damaged(d)
@@ -282,7 +313,7 @@ func (n *Node) startAlone(opt broker.Options) (err error) {
 	}
 	n.solo = a.solo
 	n.broker.Begin()
-	return n.begin(n.solo.Fresh())
+	return nil
 }
 
 // InCluster reports whether the node with its data in dir belongs to a cluster.

@@ -21,7 +21,8 @@ type DamageError struct {
 // Error describes the damage, its location and the possible remedies.
 func (e *DamageError) Error() string {
 	s := fmt.Sprintf("the definitions in %s are damaged: %s. Nothing was loaded. "+
-		"Restore that directory from a backup, or move it away to start without definitions", e.Dir, e.Reason)
+		"Restore that directory from a backup, or move it away to start without definitions; "+
+		"the messages are kept, and return when their queues are imported or declared", e.Dir, e.Reason)
 	if e.Found != "" {
 		s += "; the files as they were found are kept in " + e.Found
 	}

@@ -266,6 +266,8 @@ const chinese = {
   'Gets what no queue here takes': '接收没有队列接收的消息',
   'More arguments': '更多参数',
   'Node {name} does not answer.': '节点 {name} 没有响应。',
+  'Node {name} has quarantined messages, whose queues are not defined. Queues: {n}.': '节点 {name} 上有被隔离的消息，其队列没有定义。队列数：{n}。',
+  'Import or declare these queues, and the messages return. To see them: mqctl quarantine list': '导入或声明这些队列后，消息即会恢复。查看命令：mqctl quarantine list',
   'Start it again. If it will not come back, remove it with: mqctl forget_cluster_node {name}': '请重新启动该节点。如果不再恢复，请执行：mqctl forget_cluster_node {name}',
   'Memory alarm on {name}: {used} of {limit} are used, and publishers wait.': '{name} 内存告警：已用 {used}，上限 {limit}，发布者被阻塞。',
   'Let consumers catch up with the largest queues. If the machine has more memory, raise vm_memory_high_watermark.': '让消费者处理最大的队列。如果机器还有内存，可调高 vm_memory_high_watermark。',

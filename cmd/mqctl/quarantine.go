@@ -1,0 +1,40 @@
+package main
+
+const quarantineUsual = "id kind vhost name messages"
+
+var quarantineVerbs = []verb{
+	{name: "quarantine list", group: "Queues", args: "[<column>] ...",
+		about:   "Lists the node's messages whose queues are not defined",
+		columns: members(quarantineUsual + " disk_bytes"), usual: quarantineUsual,
+		more: `
+A node that starts without its definitions, or with older ones, keeps the messages of the queues that it does not know.
+They return when a durable queue with the same name is imported or declared in the same virtual host.`,
+		run: func(c *call) error {
+			return c.listOf("Listing quarantined messages on node "+c.asked()+" ...", "/warren/quarantine")
+		}},
+	{name: "quarantine restore", group: "Queues", args: "<id> [<queue>]",
+		about: "Moves quarantined messages to the end of a durable queue",
+		more: `
+Without a queue they go to the queue or the delayed exchange that they came from. Their delays and times to live begin
+again. If the command is interrupted, run it again: some messages may arrive twice, and none is lost.`,
+		run: func(c *call) error {
+			to := object{}
+			if len(c.args) > 1 {
+				to = object{"vhost": c.vhost, "queue": c.args[1]}
+			}
+			c.say("Restoring quarantined messages %s on node %s ...", c.args[0], c.asked())
+			var done object
+			if err := c.api.Post(c, path("warren", "quarantine", c.args[0]), to, &done); err != nil {
+				return err
+			}
+			c.say("Messages restored: %d", number(done["messages"]))
+			return nil
+		}},
+	{name: "quarantine discard", group: "Queues", args: "<id>",
+		about: "Deletes quarantined messages",
+		more:  "This cannot be undone. 'quarantine list' shows the ids.",
+		run: func(c *call) error {
+			c.say("Discarding quarantined messages %s on node %s ...", c.args[0], c.asked())
+			return c.api.Delete(c, path("warren", "quarantine", c.args[0]))
+		}},
+}

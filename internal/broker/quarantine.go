@@ -1,0 +1,342 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A log whose queue the definitions do not know is quarantined: it stays in the store, and no queue uses it. Its
+// messages return in one of two ways. A new queue of a single node opens the log as its own, so that nothing changes,
+// not even a stream's offsets. Any other queue has a log already, and gets the messages published to it.
+
+// A Quarantined describes a quarantined log.
+type Quarantined struct {
+	ID uint64
+	// Kind is queue, stream or subscription, or for the log of an exchange delayed, deduplication or transactions.
+	// Kind, VHost and Name are "" if the owner is unknown.
+	Kind, VHost, Name string
+	Messages          int
+	Bytes             int64 // on disk
+}
+
+type quarantinedLog struct {
+	log      *store.Queue
+	owner    logOwner
+	mirrors  []store.Range // see mirrorRecords
+	contents *queue.Contents
+
+	// guarded by Messages.mu
+	messages int
+	busy     bool // its messages are being published
+}
+
+// newQuarantinedLog inspects a log that no queue has opened. It returns nil if the log has nothing to keep.
+func newQuarantinedLog(log *store.Queue, owner logOwner) *quarantinedLog {
+	l := &quarantinedLog{log: log, owner: owner, mirrors: mirrorRecords(log)}
+	if !slices.ContainsFunc(log.Live(), func(r store.Range) bool { return !covered(r, l.mirrors) }) {
+		return nil
+	}
+	l.contents = queue.Inspect(log, l.mirrors)
+	l.messages = l.contents.Len()
+	return l
+}
+
+// covered reports whether all numbers of r are in the ranges of by, which are sorted by their beginnings.
+func covered(r store.Range, by []store.Range) bool {
+	for _, o := range by {
+		if o.From <= r.From {
+			r.From = max(r.From, o.To+1)
+		}
+	}
+	return r.From > r.To
+}
+
+// mirrorRecords returns the records that only a mirrored queue can interpret, sorted: its marks, and the entries that
+// it has truncated. Call it once, for a log that no queue has opened.
+func mirrorRecords(log *store.Queue) (list []store.Range) {
+	var marks []mirror.Mark
+	for _, m := range log.Marks() {
+		run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
+		marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
+		list = append(list, store.Range{From: m.Seq, To: m.Seq})
+	}
+	for _, v := range mirror.OpenJournal(marks, 1, log.Last()).Stored(math.MaxUint64, 0) {
+		list = append(list, store.Range{From: v.From, To: v.To})
+	}
+	slices.SortFunc(list, func(a, b store.Range) int { return cmp.Compare(a.From, b.From) })
+	return list
+}
+
+// unshare settles the mirrorRecords of a log, so that a queue of a single node can open it.
+func unshare(log *store.Queue, records []store.Range) {
+	for _, r := range records {
+		log.Settle(r.From, r.To)
+	}
+	log.Submit()
+}
+
+// CountMessages returns the number of messages in a log that no queue has opened, and that none will open before the
+// store is closed. It waits for the disk.
+func CountMessages(log *store.Queue) int { return queue.Inspect(log, mirrorRecords(log)).Len() }
+
+// Quarantined returns the quarantined logs of this node, sorted by ID.
+func (b *Broker) Quarantined() (list []Quarantined) {
+	m := b.opt.Messages
+	if m == nil {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, l := range m.quarantine {
+		list = append(list, Quarantined{id, l.owner.kind, l.owner.vhost, l.owner.name, l.messages, l.log.Bytes()})
+	}
+	slices.SortFunc(list, func(a, b Quarantined) int { return cmp.Compare(a.ID, b.ID) })
+	return list
+}
+
+// maxReported is the number of quarantined logs that a start logs individually.
+const maxReported = 100
+
+func (b *Broker) reportQuarantine() {
+	list, messages := b.Quarantined(), 0
+	for i, l := range list {
+		if messages += l.Messages; i < maxReported {
+			b.opt.Log.Warn("messages quarantined: the definitions do not have their queue",
+				"id", l.ID, "kind", l.Kind, "vhost", l.VHost, "name", l.Name, "messages", l.Messages)
+		}
+	}
+	if len(list) > 0 {
+		b.opt.Log.Warn("quarantined messages return when their queues are imported or declared again: "+
+			"'mqctl quarantine list' shows them", "queues", len(list), "messages", messages)
+	}
+}
+
+// release ends the quarantine of l. m.mu is held.
+func (m *Messages) release(l *quarantinedLog) {
+	delete(m.quarantine, l.log.ID())
+	rest := slices.DeleteFunc(m.byOwner[l.owner], func(o *quarantinedLog) bool { return o == l })
+	if m.byOwner[l.owner] = rest; len(rest) == 0 {
+		delete(m.byOwner, l.owner)
+	}
+}
+
+// reclaim makes the newest quarantined log of q's owner the log of q, and reports whether there is one. q is a new
+// durable queue of a single node, which is about to be opened.
+func (m *Messages) reclaim(q *Queue) bool {
+	if m == nil || q.number == 0 {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	list := m.byOwner[q.logOwner()]
+	if len(list) == 0 || list[len(list)-1].busy {
+		return false
+	}
+	l := list[len(list)-1]
+	m.release(l)
+	unshare(l.log, l.mirrors)
+	m.returned[q.number] = l.log.ID()
+	q.vhost.broker.opt.Log.Info("quarantined messages returned to their queue",
+		"id", l.log.ID(), "kind", l.owner.kind, "vhost", l.owner.vhost, "name", l.owner.name, "messages", l.messages)
+	return true
+}
+
+// returnMessages completes the return of quarantined messages to q, which is in its vhost's table. It starts q if q has
+// reclaimed a log, and publishes the messages of any other log of q's owner in the background.
+func (b *Broker) returnMessages(q *Queue) {
+	m := b.opt.Messages
+	if m == nil || !q.target.Durable {
+		return
+	}
+	m.mu.Lock()
+	_, reclaimed := m.returned[q.number]
+	list := slices.Clone(m.byOwner[q.logOwner()])
+	m.mu.Unlock()
+	if reclaimed {
+		q.Start()
+	}
+	// Delayed messages wait for the operator, who knows when their exchange has its bindings.
+	if len(list) == 0 || q.held != nil || q.target.Subscription {
+		return
+	}
+	b.shared.background(func() { // ends when it is done, or with Stop
+		ctx, stop := b.shared.untilStop()
+		defer stop()
+		for _, l := range list {
+			if _, err := b.RestoreQuarantined(ctx, l.log.ID(), "", ""); err != nil {
+				b.opt.Log.Warn("quarantined messages not returned to their queue: "+
+					"'mqctl quarantine restore' tries again", "id", l.log.ID(), "reason", err)
+			}
+		}
+	})
+}
+
+// untilStop returns a context that ends with Stop.
+func (s *shared) untilStop() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() { // ends with ctx
+		select {
+		case <-s.stopped:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
+// ErrNotQuarantined is the error for an ID that no quarantined log has.
+var ErrNotQuarantined = errors.New("this node has no quarantined messages with that id")
+
+// quarantined returns a quarantined log that is not in use. m.mu is held.
+func (m *Messages) quarantined(id uint64) (*quarantinedLog, error) {
+	switch l := m.quarantine[id]; {
+	case l == nil:
+		return nil, ErrNotQuarantined
+	case l.busy:
+		return nil, errors.New("these messages are being restored")
+	default:
+		return l, nil
+	}
+}
+
+// DiscardQuarantined deletes a quarantined log for good.
+func (b *Broker) DiscardQuarantined(id uint64) error {
+	m := b.opt.Messages
+	if m == nil {
+		return ErrNotQuarantined
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l, err := m.quarantined(id)
+	if err != nil {
+		return err
+	}
+	m.release(l)
+	l.log.Drop()
+	b.opt.Log.Warn("quarantined messages discarded",
+		"id", id, "kind", l.owner.kind, "vhost", l.owner.vhost, "name", l.owner.name, "messages", l.messages)
+	return nil
+}
+
+// RestoreQuarantined publishes the messages of a quarantined log to a durable queue, in order, and returns their
+// number. If name is "", they go to their owner. A message leaves the log when the queue has confirmed it, so a failure
+// or a crash can repeat messages, and loses none. The call blocks until it is done or ctx ends.
+func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name string) (restored int, err error) {
+	m := b.opt.Messages
+	if m == nil {
+		return 0, ErrNotQuarantined
+	}
+	m.mu.Lock()
+	l, err := m.quarantined(id)
+	if err == nil {
+		l.busy = true
+	}
+	m.mu.Unlock()
+	if err != nil {
+		return 0, err
+	}
+	to, err := b.destination(l.owner, vhost, name)
+	if err == nil {
+		restored, err = l.publish(ctx, to)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l.busy, l.messages = false, max(l.messages-restored, 0)
+	if err != nil {
+		return restored, err
+	}
+	m.release(l)
+	l.log.Drop()
+	b.opt.Log.Info("quarantined messages restored", "id", id, "to", to.ReadableName(), "messages", restored)
+	return restored, nil
+}
+
+// destination returns the queue for the messages of o: the one that vhost and name specify, or else o itself.
+func (b *Broker) destination(o logOwner, vhost, name string) (*Queue, error) {
+	held := name == "" && o.kind == kindDelayed
+	switch {
+	case o.kind == kindSubscription || o.kind == kindIDs || o.kind == kindTransactions:
+		return nil, fmt.Errorf("a log of the kind %s cannot be published: "+
+			"it returns when a single node starts with its owner in the definitions", o.kind)
+	case name == "" && o == logOwner{}:
+		return nil, errors.New("the queue of these messages is unknown: name a queue for them")
+	case name == "":
+		vhost, name = o.vhost, o.name
+	}
+	q := b.owner(vhost, name, held)
+	if q == nil || !q.target.Durable || q.target.Subscription || held && q.logOwner() != o {
+		what := map[bool]string{false: "queue", true: "delayed exchange"}[held]
+		return nil, fmt.Errorf("there is no durable %s '%s' in vhost '%s': declare it first", what, name, vhost)
+	}
+	return q, nil
+}
+
+// publish moves the messages of l to a queue, and returns the number of those that have left l.
+func (l *quarantinedLog) publish(ctx context.Context, to *Queue) (moved int, err error) {
+	unreadable := 0
+	for from := uint64(1); ; {
+		if reason, _ := to.vhost.broker.Alarms.Reason(); reason != "" {
+			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
+		}
+		records, err := l.contents.Read(from, l.owner.name)
+		if err != nil {
+			return moved, err
+		}
+		if len(records) == 0 {
+			break
+		}
+		from = records[len(records)-1].Seq + 1
+		n, complete := l.publishBatch(ctx, records, to)
+		if moved += n; !complete {
+			return moved, cmp.Or(ctx.Err(), fmt.Errorf("%s is full, or cannot store messages now", to.ReadableName()))
+		}
+		for _, r := range records {
+			if r.Unreadable {
+				unreadable++
+			}
+		}
+	}
+	if unreadable > 0 {
+		return moved, fmt.Errorf("%d records are unreadable, and stay in quarantine", unreadable)
+	}
+	return moved, nil
+}
+
+// publishBatch publishes the messages of records, and releases them. It settles each record whose messages are all
+// confirmed, and reports whether that is true of every record.
+func (l *quarantinedLog) publishBatch(
+	ctx context.Context, records []queue.DecodedRecord, to *Queue,
+) (n int, complete bool) {
+	var items []parcel
+	for _, r := range records {
+		for _, m := range r.Messages {
+			items = append(items, parcel{m: m})
+			defer m.Release(1)
+		}
+	}
+	d := newDispatch(items)
+	for i := range items {
+		d.add(&to.target, i)
+	}
+	d.run(ctx)
+	complete = true
+	for _, r := range records {
+		own := cut(&items, len(r.Messages))
+		if slices.ContainsFunc(own, func(p parcel) bool { return p.refused || p.unconfirmed }) {
+			complete = false
+		} else if len(own) > 0 {
+			l.log.Settle(r.Seq, r.Seq)
+			n += len(own)
+		}
+	}
+	l.log.Submit()
+	return n, complete
+}

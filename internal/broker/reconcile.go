@@ -1,0 +1,325 @@
+package broker
+
+import (
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/warrenmq/warren/mirror"
+)
+
+// This file matches the logs in the store with the queues in the definitions. Either can be older than the other, or
+// belong to another past. These rules hold whatever the two contain:
+//
+//   - A log with messages is dropped only if its queue is known to be deleted. Any other log without a queue is
+//     quarantined.
+//   - A queue never opens the log of another owner, nor a log that was dropped.
+//   - A new queue never gets a number that the store or the catalog has seen.
+
+// A startup is what Messages knows from its creation until the definitions are loaded.
+type startup struct {
+	entries map[uint64]catalogEntry
+	dropped map[uint64]bool
+	defined map[uint64]bool // logs whose queues were in the definitions that this start has applied, if only for a time
+}
+
+// fits reports whether the catalog allows that o owns a log.
+func (s *startup) fits(log uint64, o logOwner) bool {
+	named := s.entries[log].owner
+	return named == o || named == logOwner{}
+}
+
+// UseCatalog makes m record the owners of logs in the file at path, and reads what earlier starts have recorded. Call
+// it before New. Without a catalog, messages return from quarantine only with the number of their queue.
+func (m *Messages) UseCatalog(path string) (err error) {
+	m.catalog.path = path
+	m.startup.entries, err = m.catalog.read()
+	for log := range m.startup.entries {
+		m.use(log)
+	}
+	return err
+}
+
+// use records that a log's number was used.
+func (m *Messages) use(log uint64) {
+	if !spilled(log) {
+		m.highest = max(m.highest, log&numberMask)
+	}
+}
+
+// Log returns the id of the queue's log in the store. That is its Number, unless a single node has returned a
+// quarantined log to the queue since its start.
+func (q *Queue) Log() uint64 {
+	if m := q.vhost.broker.opt.Messages; m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return m.logOf(q.number)
+	}
+	return q.number
+}
+
+// logOf is Queue.Log; m.mu is held.
+func (m *Messages) logOf(number uint64) uint64 {
+	if log, ok := m.returned[number]; ok {
+		return log
+	}
+	return number
+}
+
+// define records that the definitions have q, which is about to be opened.
+func (m *Messages) define(q *Queue) {
+	if m == nil || q.number == 0 {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch s := m.startup; {
+	case s == nil:
+		m.use(q.number)
+		m.catalog.add(m.logOf(q.number), q.catalogEntry())
+	case m.known[q.number] && s.fits(q.number, q.logOwner()):
+		s.defined[q.number] = true
+	}
+}
+
+// applied brings the catalog up to date. The goroutine that applies changes calls it after each change.
+func (b *Broker) applied() {
+	m := b.opt.Messages
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	m.next = b.shared.next.Load()
+	c := &m.catalog
+	var err error
+	due := len(c.pending) > 0 && (c.outdated || c.lines > c.limit)
+	if len(c.pending) > 0 {
+		err = c.flush()
+	}
+	m.mu.Unlock()
+	if due {
+		queues := b.withLogs()
+		m.mu.Lock()
+		err = c.rewrite(m.entries(queues))
+		m.mu.Unlock()
+	}
+	if err != nil {
+		b.opt.Log.Warn("names of queues not recorded beside their messages", "error", err)
+	}
+}
+
+// hasNumberedLog reports whether q stores messages under its number. In a cluster transient queues do that too.
+func (q *Queue) hasNumberedLog() bool {
+	return q.number != 0 && (q.target.Durable || q.vhost.broker.solo == nil)
+}
+
+// withLogs returns the queues with numbered logs, including the unlisted ones.
+func (b *Broker) withLogs() (list []*Queue) {
+	add := func(q *Queue) {
+		if q.hasNumberedLog() {
+			list = append(list, q)
+		}
+	}
+	b.each(add)
+	b.eachHeld(add)
+	return list
+}
+
+// entries returns what the catalog should contain. m.mu is held.
+func (m *Messages) entries(queues []*Queue) map[uint64]catalogEntry {
+	entries := make(map[uint64]catalogEntry, len(queues))
+	for _, q := range queues {
+		m.use(q.number)
+		entries[m.logOf(q.number)] = q.catalogEntry()
+	}
+	for log, l := range m.quarantine {
+		entries[log] = catalogEntry{l.owner, stateQuarantined}
+	}
+	if _, ok := entries[m.highest]; !ok && m.highest > 0 {
+		entries[m.highest] = catalogEntry{state: stateHighest}
+	}
+	return entries
+}
+
+// matchLogs gives each durable queue of a single node the number of the log that it is to open.
+func (b *Broker) matchLogs() {
+	m := b.opt.Messages
+	if m == nil || m.startup == nil {
+		return
+	}
+	s, queues := m.startup, b.withLogs()
+	o := &renumber{next: m.firstFree(b.shared.next.Load())}
+	free := map[logOwner]uint64{} // the newest log of each owner that is not deleted, and not in use
+	for log := range m.known {
+		if owner := s.entries[log].owner; !s.defined[log] && m.store.Queue(log).Len() > 0 {
+			free[owner] = max(free[owner], log)
+		}
+	}
+	for _, q := range queues {
+		owner, number := q.logOwner(), q.number
+		usable := s.fits(number, owner) && !s.dropped[number]
+		switch other := free[owner]; {
+		case usable && (other == 0 || m.known[number] && m.store.Queue(number).Len() > 0):
+			continue
+		case other != 0:
+			number = other
+			unshare(m.store.Queue(other), mirrorRecords(m.store.Queue(other)))
+			b.opt.Log.Info("messages returned to their queue", "queue", q.ReadableName())
+		default:
+			number = o.next
+			o.next++
+		}
+		o.queues = append(o.queues, renumbered{q.vhost.Name, owner.name, q.held != nil, number})
+	}
+	if o.next == b.shared.next.Load() && len(o.queues) == 0 {
+		return
+	}
+	if _, err := agree(b, o, elsewhere{}); err != nil { // the disk is full; the next start comes to the same result
+		o.lazy = true
+		agree(b, o, elsewhere{}) // never fails
+	}
+}
+
+// firstFree returns next, the number for the next queue, unless the definitions are older than the store. Newer
+// definitions may be put back later, so the result also leaves room for those of their queues that have no log.
+func (m *Messages) firstFree(next uint64) uint64 {
+	if m.highest < next {
+		return next
+	}
+	return m.highest + unheard
+}
+
+// renumber is the change that makes the definitions fit the store. In a cluster it has no queues.
+type renumber struct {
+	next   uint64 // numbers below it are taken
+	queues []renumbered
+	lazy   bool // it need not wait for the disk
+}
+
+type renumbered struct {
+	vhost, name string
+	held        bool // name is that of an exchange
+	number      uint64
+}
+
+func (o *renumber) code(c *codec) {
+	c.number(&o.next)
+	items(c, &o.queues, func(c *codec, r *renumbered) {
+		c.strings(&r.vhost, &r.name)
+		c.flags(&r.held)
+		c.number(&r.number)
+	})
+}
+
+// do changes queues that have no storage yet: a single node proposes the change before it opens its queues.
+func (o *renumber) do(b *Broker, _ changeEnv) error {
+	b.shared.next.Store(max(b.shared.next.Load(), o.next))
+	var changed []*Queue
+	for _, r := range o.queues {
+		if q := b.owner(r.vhost, r.name, r.held); q != nil {
+			b.shared.unregister(q)
+			q.number, changed = r.number, append(changed, q)
+		}
+	}
+	for _, q := range changed { // only now, because one may have taken the number of another
+		b.register(q)
+		b.opt.Messages.define(q)
+	}
+	return nil
+}
+
+// owner returns a queue or, with held, the queue of an exchange; nil if there is none.
+func (b *Broker) owner(vhost, name string, held bool) *Queue {
+	v := b.find(vhost)
+	if v == nil {
+		return nil
+	}
+	if x, ok := v.Table().Exchange(name); held && ok {
+		return heldBy(x)
+	}
+	if t, ok := v.Table().Queue(name); !held && ok {
+		return t.Value.(*Queue)
+	}
+	return nil
+}
+
+// sortUnclaimed drops the logs of deleted queues, and quarantines all others that no queue has. Call it when all
+// definitions are loaded. In a cluster queues do not claim their logs, but are recognised by their numbers.
+func (b *Broker) sortUnclaimed() {
+	m := b.opt.Messages
+	if m == nil || m.startup == nil {
+		return
+	}
+	m.mu.Lock()
+	s, unclaimed, next := m.startup, slices.Sorted(maps.Keys(m.known)), m.next
+	defined := maps.Clone(s.defined) // a cluster applies changes meanwhile
+	m.mu.Unlock()
+	var found []*quarantinedLog
+	for _, id := range unclaimed {
+		if b.QueueNumbered(mirror.GroupID(id)) != nil {
+			continue
+		}
+		// A node of a cluster may get a snapshot in place of the deletion. But the log of a cluster only advances: a
+		// queue that this node has had, with a number that the definitions have assigned, can only be deleted.
+		log, e := m.store.Queue(id), s.entries[id]
+		deleted := defined[id] || b.solo == nil && e.state == stateDefined && id < next
+		if deleted || spilled(id) || e.state == stateTransient {
+			log.Drop()
+		} else if l := newQuarantinedLog(log, e.owner); l != nil {
+			found = append(found, l)
+		} else {
+			log.Drop()
+		}
+	}
+	m.mu.Lock()
+	m.known, m.startup = nil, nil
+	for _, l := range found {
+		m.quarantine[l.log.ID()] = l
+		m.byOwner[l.owner] = append(m.byOwner[l.owner], l)
+	}
+	m.mu.Unlock()
+	b.saveCatalog(s.entries)
+	b.reportQuarantine()
+	if free := m.firstFreeNow(); b.solo == nil && free != 0 {
+		skip := func() error {
+			_, err := agree(b, &renumber{next: free}, nil)
+			return err
+		}
+		if skip() != nil {
+			b.later(skip)
+		}
+	}
+}
+
+// firstFreeNow returns the number from which queues must be numbered so that none gets a used log; 0 if they are.
+func (m *Messages) firstFreeNow() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if free := m.firstFree(m.next); free != m.next {
+		return free
+	}
+	return 0
+}
+
+// saveCatalog rewrites the catalog at the end of a start, unless it has the right entries, which are in had.
+func (b *Broker) saveCatalog(had map[uint64]catalogEntry) {
+	m, queues := b.opt.Messages, b.withLogs()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	entries := m.entries(queues)
+	m.catalog.allow(len(entries))
+	if !m.catalog.outdated && maps.Equal(entries, had) {
+		return
+	}
+	err := m.catalog.rewrite(entries)
+	if err == nil {
+		return
+	}
+	b.opt.Log.Warn("names of queues not recorded beside their messages", "error", err)
+	for log := range m.quarantine {
+		if b.solo == nil && had[log].state == stateDefined {
+			os.Remove(m.catalog.path) // or a later start could take the log for that of a deleted queue
+			return
+		}
+	}
+}
