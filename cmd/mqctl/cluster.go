@@ -24,7 +24,7 @@ var clusterVerbs = []verb{
 		about: "Waits until this number of nodes is running", run: awaitNodes},
 	{name: "join_cluster", tools: ctl, group: "Cluster", args: "<node>", about: "Joins the cluster of another node",
 		more: `
-The node's own data is deleted. All nodes need the same warren.cluster_secret, and the broker must be stopped first:
+The node is reset first, as by reset. All nodes need the same warren.cluster_secret, and the broker must be stopped:
 
     $ mqctl stop_app && mqctl join_cluster rabbit@other && mqctl start_app`,
 		flags: []cli.Flag{
@@ -46,10 +46,15 @@ The node's own data is deleted. All nodes need the same warren.cluster_secret, a
 		more: `
 The node must be stopped. It cannot return with its data, but only join again as a new node after a reset.
 
+If the node has the last copy of any durable queue, the command refuses and names these queues. With --force they go on
+without the messages that only that node has.
+
 Without a majority, run it with --offline on a remaining node, running or stopped, for each lost node. After the last
-one the cluster is recovered from the remaining node as by recover_cluster, without confirmation.`,
+one the cluster is recovered from the remaining node as by recover_cluster, without confirmation. If a majority
+returns before that, a node with a last copy stays in the cluster, and the log names the queues.`,
 		flags: []cli.Flag{
 			&cli.BoolFlag{Name: "offline", Usage: "without a majority: the other nodes are lost or stopped"},
+			&cli.BoolFlag{Name: "force", Usage: "even if messages that only this node has are lost"},
 		},
 		offline: func(c *call) bool { return c.flags.Bool("offline") },
 		run: func(c *call) error {
@@ -57,7 +62,7 @@ one the cluster is recovered from the remaining node as by recover_cluster, with
 				return c.lose(c.args[0])
 			}
 			c.say("Removing node %s from the cluster", c.args[0])
-			return c.api.Delete(c, path("warren", "nodes", c.args[0]))
+			return c.api.Delete(c, fmt.Sprint(path("warren", "nodes", c.args[0]), "?force=", c.flags.Bool("force")))
 		}},
 	{name: "recover_cluster", group: "Cluster",
 		about: "Recovers the cluster from a single node after most nodes are lost",
@@ -150,13 +155,10 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 		run:   needless(placed)},
 
 	{name: "drain", tools: upgrade, group: "Nodes", about: "Puts the node into maintenance mode",
-		more: "The node's queue leaders move to other nodes, client connections are closed, " +
-			"and new ones are refused until revive or the next start.",
-		run: func(c *call) error {
-			c.say("Will put node %s into maintenance mode. The node will no longer serve any client traffic!",
-				c.asked())
-			return c.api.Post(c, "/warren/drain", nil, nil)
-		}},
+		more: `
+Client connections are closed, and new ones are refused until revive or the next start. The command returns when the
+node's queue leaders have moved to other nodes. It names the queues that stay, because no other node can lead them.`,
+		run: drain},
 	{name: "revive", tools: upgrade, group: "Nodes", about: "Ends the node's maintenance mode",
 		run: func(c *call) error {
 			c.say("Will put node %s back into regular operating mode. "+
@@ -188,6 +190,16 @@ stopped last. If most nodes are permanently lost, use recover_cluster.`,
 			c.say("Executing post upgrade tasks...")
 			return nil
 		}},
+}
+
+func drain(c *call) error {
+	c.say("Will put node %s into maintenance mode. The node will no longer serve any client traffic!", c.asked())
+	var done struct{ Staying []string }
+	if err := c.api.Post(c, "/warren/drain", nil, &done); err != nil || len(done.Staying) == 0 {
+		return err
+	}
+	return c.print("No other node can lead these queues. They are unavailable while this node is stopped:\n  %s",
+		strings.Join(done.Staying, "\n  "))
 }
 
 // growFlags are options of the commands that needless refuses.

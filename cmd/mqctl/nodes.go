@@ -57,12 +57,19 @@ Clients are notified, and all ports close. The broker can only be started again 
 		run: func(c *call) error { return c.application("stop-app", "Stopping rabbit application on node %s ...") }},
 	{name: "start_app", tools: ctl, group: "Nodes", about: "Starts the broker after stop_app",
 		run: func(c *call) error { return c.application("start-app", "Starting node %s ...") }},
-	{name: "reset", tools: ctl, group: "Nodes", about: "Deletes all definitions and messages of a stopped broker",
-		more: "This cannot be undone. A node of a cluster leaves it, and the other nodes keep their data. " +
-			"The broker must be stopped first:\n\n    $ mqctl stop_app && mqctl reset && mqctl start_app",
+	{name: "reset", tools: ctl, group: "Nodes", about: "Removes all definitions and messages from a stopped broker",
+		more: `
+A node of a cluster leaves it, and the other nodes keep their data. If the node has the last copy of a queue's messages,
+the command waits for new copies, or refuses and names the queues.
+
+A node that has messages, and no cluster to confirm other copies, moves its data to a folder former-TIME in its data
+directory. Everything else is deleted for good. The broker must be stopped first:
+
+    $ mqctl stop_app && mqctl reset && mqctl start_app`,
 		run: func(c *call) error { return c.application("reset", "Resetting node %s ...") }},
 	{name: "force_reset", tools: ctl, group: "Nodes",
 		about: "Resets a stopped broker without contacting the other nodes of its cluster",
+		more:  "If the node has messages, it moves its data to a folder former-TIME in its data directory.",
 		run:   func(c *call) error { return c.application("force-reset", "Forcefully resetting node %s ...") }},
 	{name: "stop", tools: ctl, group: "Nodes", args: "[<pidfile>]",
 		about: "Stops the node's process and waits until it has ended",
@@ -125,7 +132,15 @@ func (c *call) stoppedOnly(what string, about object) error {
 	if about != nil {
 		in = about
 	}
-	return onlyHere(c.api.Post(c, "/warren/"+what, in, nil))
+	var done struct{ Kept []string }
+	if err := c.api.Post(c, "/warren/"+what, in, &done); err != nil {
+		return onlyHere(err)
+	}
+	for _, folder := range done.Kept {
+		c.say("The node had messages that no other node is known to have. Its data were moved to %s: "+
+			"a broker can be started on that folder. It takes disk space until it is deleted.", folder)
+	}
+	return nil
 }
 
 // onlyHere explains the error for a function that exists on the node's Unix socket only.

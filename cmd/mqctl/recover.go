@@ -76,7 +76,7 @@ func recoverCluster(c *call) error {
 
 // lose declares another node permanently lost.
 func (c *call) lose(name string) error {
-	c.say("Removing node %s from the cluster. Warning: messages that only this node has are lost", name)
+	c.say("Removing node %s from the cluster. Warning: messages that only this node has may be lost", name)
 	var done recovery
 	if err := c.api.Post(c, "/warren/recover?lost="+url.QueryEscape(name), nil, &done); err != nil {
 		return onlyHere(err)

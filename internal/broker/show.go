@@ -47,6 +47,12 @@ func (v *VHost) Unlisted() (list []*Queue) {
 	return list
 }
 
+// IsUnlisted reports whether q is the queue of an exchange.
+func (q *Queue) IsUnlisted() bool { return q.held != nil }
+
+// Delays reports whether q is the unlisted queue with the delayed messages of an exchange.
+func (q *Queue) Delays() bool { return q.held != nil && q.held.spec.Delays() }
+
 // MirroredAs returns the type of queue whose rules for mirrors apply to q. The queue of an exchange is as safe as a
 // quorum queue, unless a policy gives it an ha-mode.
 func (q *Queue) MirroredAs() queue.Type {

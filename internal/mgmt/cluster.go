@@ -13,8 +13,8 @@ import (
 // A Cluster provides information about the other nodes, and operations on them.
 type Cluster interface {
 	Nodes() []ClusterNode // including this one
-	// Forget removes a node that has stopped for good.
-	Forget(ctx context.Context, name string) error
+	// Forget removes a node that has stopped for good. Without force it refuses if queues depend on the node's copies.
+	Forget(ctx context.Context, name string, force bool) error
 	// Leader returns the node that leads the queue with the given Number, "" if there is none.
 	Leader(queue uint64) string
 	// Copies returns the nodes that have the queue with the given Number.
@@ -85,7 +85,7 @@ func (r *request) cluster() (Cluster, error) {
 func (r *request) forgetNode() error {
 	c, err := r.cluster()
 	if err == nil {
-		err = c.Forget(r.Context(), r.arg("node"))
+		err = c.Forget(r.Context(), r.arg("node"), r.flag("force"))
 	}
 	if err != nil {
 		return refusedByCluster(err)

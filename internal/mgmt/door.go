@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -18,8 +19,12 @@ type Application interface {
 	StartApp() error
 	Name() string
 	Shutdown() // ends the process, soon after returning
-	// Reset deletes all definitions and messages, and removes the node from its cluster. With force it does not contact
-	// the other nodes. Like the following methods it requires that the application is stopped.
+	// Former returns the folders with data that the node has set aside.
+	Former() []string
+	// Reset makes the node a new one, and removes it from its cluster. It refuses if queues depend on the node's
+	// copies. With force it does not contact the other nodes. It deletes the node's data only if there are no messages,
+	// or if the cluster has them; otherwise it sets the data aside. Like the following methods it requires that the
+	// application is stopped.
 	Reset(ctx context.Context, force bool) error
 	// Join makes the node, after a Reset, join the cluster of another node at the next start. kind is the same as for
 	// Become.
@@ -73,7 +78,14 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 			err = errRunning
 			break
 		}
+		before := d.app.Former()
 		err = d.change(h)
+		kept := slices.DeleteFunc(d.app.Former(), func(f string) bool { return slices.Contains(before, f) })
+		if err == nil && len(kept) > 0 {
+			d.note(h, nil)
+			writeJSON(w, map[string][]string{"kept": kept})
+			return
+		}
 	case "GET /api/warren/remains":
 		var left *Remains
 		if left, err = d.app.Remains(h.Context()); err == nil {

@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"context"
 	"net/http"
 	"strconv"
 	"time"
@@ -17,13 +18,16 @@ type Operations interface {
 	Shutdown()                 // ends the process, soon after returning
 	Suspend()                  // stops accepting clients
 	Resume() error             // accepts clients again
-	Drain()                    // starts maintenance: closes clients' connections and accepts no new ones
 	Revive() error             // ends maintenance
 	Draining() bool            // reports whether the node is in maintenance
 	ChannelMax() uint16        // value offered to clients; 0: no limit
 	SetChannelMax(most uint16) // for new connections
 	Logs() *logging.Log        // for reading the log
 	Reload() error             // reads the settings again, as on SIGHUP
+
+	// Drain starts maintenance: it closes clients' connections and accepts no new ones. It returns when the node's
+	// queue leaders have moved, with the names of the queues that no other node can lead.
+	Drain(context.Context) (staying []string, err error)
 }
 
 // operations are the routes for these functions.
@@ -32,7 +36,7 @@ var operations = []route{
 	{"POST", "warren/shutdown", admin, (*request).shutdown},
 	{"POST", "warren/suspend-listeners", admin, func(r *request) error { r.srv.opt.Host.Suspend(); return r.done() }},
 	{"POST", "warren/resume-listeners", admin, func(r *request) error { return r.after(r.srv.opt.Host.Resume()) }},
-	{"POST", "warren/drain", admin, func(r *request) error { r.srv.opt.Host.Drain(); return r.done() }},
+	{"POST", "warren/drain", admin, (*request).drain},
 	{"POST", "warren/revive", admin, func(r *request) error { return r.after(r.srv.opt.Host.Revive()) }},
 	{"PUT", "warren/memory-high-watermark", admin, (*request).setMemoryLimit},
 	{"PUT", "warren/disk-free-limit", admin, (*request).setDiskLimit},
@@ -88,6 +92,29 @@ func (r *request) messageSizes() error {
 		}
 		e.Int("count", b.count)
 	}})
+}
+
+func (r *request) drain() error {
+	ctx, stop := r.untilStopped()
+	defer stop()
+	staying, err := r.srv.opt.Host.Drain(ctx)
+	if err != nil {
+		return refusedByCluster(err)
+	}
+	if len(staying) == 0 {
+		return r.done()
+	}
+	return r.object(func(e *view.Encoder) { e.Strings("staying", staying) })
+}
+
+// untilStopped returns a context that ends with the request, or when the application is being stopped.
+func (r *request) untilStopped() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(r.Context())
+	forget := context.AfterFunc(r.srv.life, cancel)
+	return ctx, func() {
+		forget()
+		cancel()
+	}
 }
 
 func (r *request) shutdown() error {

@@ -1,7 +1,6 @@
 package mgmt
 
 import (
-	"context"
 	"errors"
 	"net/http"
 	"strconv"
@@ -33,9 +32,8 @@ func (r *request) restoreQuarantined() error {
 	if b.err != nil {
 		return b.err
 	}
-	ctx, stop := context.WithCancel(r.Context())
+	ctx, stop := r.untilStopped()
 	defer stop()
-	defer context.AfterFunc(r.srv.life, stop)()
 	n, err := r.srv.opt.Broker.RestoreQuarantined(ctx, r.quarantineID(), vhost, name)
 	if err != nil {
 		return quarantineFault(err)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
@@ -30,10 +31,14 @@ type removal struct {
 
 const removalFile = "removal.json"
 
+// errForeignMessages means that a new node has a message log from before. The queues of the cluster that it joins would
+// take those records for their own.
+var errForeignMessages = errors.New("the message log belongs to another broker than the cluster that this node joins")
+
 // leftBehind reports whether an error means that the cluster has continued without this node, which can only join it as
 // a new node.
 func leftBehind(why error) bool {
-	return errors.Is(why, cluster.ErrRecovered) || errors.Is(why, errForgotten)
+	return errors.Is(why, cluster.ErrRecovered) || errors.Is(why, errForgotten) || errors.Is(why, errForeignMessages)
 }
 
 // setAside moves the data of a node that was left behind to a separate folder, and prepares the node to join its
@@ -48,12 +53,37 @@ func (n *Node) setAside() error {
 	if err != nil {
 		return err
 	}
-	r := removal{To: "former-" + time.Now().UTC().Format("20060102-150405"), Then: membership{Role: said.Role}}
+	then := membership{Role: said.Role}
 	for _, address := range others {
-		r.Then.Join = append(r.Then.Join, address)
+		then.Join = append(then.Join, address)
 	}
-	slices.Sort(r.Then.Join)
-	r.Then.Join = append(r.Then.Join, said.Join...)
+	slices.Sort(then.Join)
+	then.Join = append(then.Join, said.Join...)
+	return n.remove(then)
+}
+
+// formerPrefix begins the names of the folders with data that was set aside.
+const formerPrefix = "former-"
+
+// Former implements mgmt.Application.
+func (n *Node) Former() (folders []string) {
+	dir := n.Settings().DataDir
+	entries, _ := os.ReadDir(dir) // a folder that cannot be read has nothing to show
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), formerPrefix) {
+			folders = append(folders, filepath.Join(dir, e.Name()))
+		}
+	}
+	return folders
+}
+
+// remove moves the node's contents to a new folder, and gives the new node a membership.
+func (n *Node) remove(then membership) error {
+	dir, name := n.Settings().DataDir, formerPrefix+time.Now().UTC().Format("20060102-150405")
+	r := removal{To: name, Then: then}
+	for i := 2; slices.Contains(n.Former(), filepath.Join(dir, r.To)); i++ {
+		r.To = fmt.Sprint(name, "-", i)
+	}
 	data, err := json.Marshal(r)
 	if err == nil {
 		err = cluster.WriteFile(filepath.Join(dir, removalFile), data)
@@ -94,12 +124,12 @@ func (n *Node) finishRemoval() error {
 			return err
 		}
 	}
-	if err := consensus.Recover(to); err != nil { // so that a broker can be started on it
+	if err := consensus.Recover(to); err != nil && InCluster(to) { // so that a broker can be started on it
 		n.log.Warn("former data not usable as a cluster of its own", "folder", to, "reason", err)
 	}
 	if err := r.Then.write(dir); err != nil {
 		return err
 	}
-	n.log.Warn("joining as a new node, former data kept", "folder", to)
+	n.log.Warn("continuing as a new node, former data kept", "folder", to)
 	return cluster.RemoveFile(filepath.Join(dir, removalFile))
 }

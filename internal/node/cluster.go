@@ -84,7 +84,9 @@ func (n *Node) newMember() (*member, error) {
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
 	m.beginUptime()
 	var err error
-	m.said, err = readMembership(m.dir)
+	if m.said, err = readMembership(m.dir); err == nil && n.leaving {
+		m.said.Role = n.admittedAs(m.said.Role)
+	}
 	return m, err
 }
 
@@ -116,9 +118,12 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	}
 	if len(join) > 0 {
 		if err := consensus.MayJoin(m.dir); errors.Is(err, consensus.ErrOwnDefinitions) {
-			return fmt.Errorf("%w: 'mqctl join_cluster' deletes them, and so does an empty data folder", err)
+			return fmt.Errorf("%w: 'mqctl join_cluster' resets the node, and sets its messages aside", err)
 		} else if err != nil {
 			return err
+		}
+		if m.node.store.WasUsed() && consensus.IsNew(m.dir) {
+			return errForeignMessages
 		}
 	}
 	if len(join) > 0 && m.settings.ByPods() {
@@ -146,7 +151,10 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if !founds && len(join) == 0 {
 		m.tasks.Go(m.warn)
 	}
-	if err := m.started(); err != nil {
+	var refusal *consensus.LastCopyError
+	if err := m.started(); errors.As(err, &refusal) {
+		return fmt.Errorf("%w: %s", err, m.listCopies(refusal.Queues))
+	} else if err != nil {
 		return m.podRefusal(err)
 	}
 	if err := m.found(); err != nil {

@@ -8,12 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 )
 
@@ -52,71 +49,7 @@ func (m membership) write(dir string) error {
 	return nil
 }
 
-const leaveTimeout = 20 * time.Second // for the other nodes to remove this one
-
 var errRuns = errors.New("the application runs")
-
-// Reset implements mgmt.Application.
-func (n *Node) Reset(ctx context.Context, force bool) error {
-	n.change.Lock()
-	defer n.change.Unlock()
-	if n.api.Load() != nil {
-		return errRuns
-	}
-	return n.reset(ctx, force)
-}
-
-func (n *Node) reset(ctx context.Context, force bool) error {
-	dir := n.Settings().DataDir
-	if !force {
-		if err := n.leave(ctx); err != nil {
-			return fmt.Errorf("%w ('mqctl force_reset' does not ask the other nodes)", err)
-		}
-	}
-	n.log.Warn("deleting all definitions and messages")
-	var faults []error
-	for _, name := range contents {
-		faults = append(faults, os.RemoveAll(filepath.Join(dir, name)))
-	}
-	return errors.Join(faults...)
-}
-
-// leave removes the node from its cluster, if that has other nodes. To do so it rejoins once more, without clients,
-// because a cluster of two cannot decide anything while one node is stopped.
-func (n *Node) leave(ctx context.Context) error {
-	others, err := consensus.Places(n.Settings().DataDir)
-	if err != nil || len(others) == 0 {
-		return err
-	}
-	n.cfg = n.now.Load()
-	for err = n.tryLeave(ctx); errors.Is(err, errOutdated); {
-		err = n.tryLeave(ctx)
-	}
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return errors.New("no quorum: the node cannot leave its cluster without a majority of the voters")
-	case errors.As(err, new(cluster.Refused)) && !incompatible(err):
-		return nil // the others have already removed it
-	}
-	return err
-}
-
-// incompatible reports whether a refusal came before the other node knew who this one is. Such a refusal says nothing
-// about this node's membership.
-func incompatible(err error) bool {
-	return errors.Is(err, cluster.ErrSecret) || errors.Is(err, cluster.ErrVersion)
-}
-
-// tryLeave makes one attempt to leave. errOutdated means that the node had to catch up first; the caller should retry.
-func (n *Node) tryLeave(ctx context.Context) error {
-	ctx, stop := context.WithTimeout(ctx, leaveTimeout)
-	defer stop()
-	defer n.release(false)
-	if err := n.openBroker(ctx, nodeName(n.cfg), auth.New(n.cfg)); err != nil {
-		return err
-	}
-	return n.member.Load().group.Leave(ctx)
-}
 
 // expelled reports whether the node at address refuses this node's identity, in which case the two are not in one
 // cluster. An error means that their secrets or versions differ.
@@ -176,7 +109,7 @@ func (n *Node) Join(ctx context.Context, node, kind string) error {
 }
 
 // mayJoin checks, under a temporary identity, that the node at address has a cluster that this node can join. The
-// node's data is deleted only after this check.
+// node is reset only after this check.
 func (n *Node) mayJoin(ctx context.Context, cfg *config.Config, node, address string) error {
 	port, err := n.dialOnly(cfg, cluster.Identity{Node: cluster.NewID()})
 	if err != nil {
@@ -233,4 +166,10 @@ func (n *Node) Become(kind string) error {
 
 func errNoType(kind string) error {
 	return fmt.Errorf("a node is of the type disc, ram or witness, not %q", kind)
+}
+
+// incompatible reports whether a refusal came before the other node knew who this one is. Such a refusal says nothing
+// about this node's membership.
+func incompatible(err error) bool {
+	return errors.Is(err, cluster.ErrSecret) || errors.Is(err, cluster.ErrVersion)
 }

@@ -56,6 +56,7 @@ type Node struct {
 	closing    atomic.Bool                             // the application must not start again
 	waits      atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
 	resuming   bool                                    // pause has stopped the application; guarded by change
+	leaving    bool                                    // the node rejoins only to leave; guarded by change
 	restarts   sync.WaitGroup                          // see restart
 	ended      chan struct{}                           // closed by end
 	end        func()

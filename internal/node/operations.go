@@ -1,6 +1,11 @@
 package node
 
-import "github.com/warrenmq/warren/internal/logging"
+import (
+	"context"
+	"fmt"
+
+	"github.com/warrenmq/warren/internal/logging"
+)
 
 // Ended returns a channel that is closed when the process should end: at the operator's request, or after a failed
 // restart. The caller of Start must then close the node.
@@ -61,18 +66,28 @@ func (n *Node) reopen() error {
 }
 
 // Drain implements mgmt.Operations.
-func (n *Node) Drain() {
+func (n *Node) Drain(ctx context.Context) (staying []string, err error) {
 	n.draining.Store(true)
-	if m := n.member.Load(); m != nil {
-		if err := m.drain(true); err != nil {
-			n.log.Warn("queue leaders not transferred", "error", err)
-		}
+	m := n.member.Load()
+	if m != nil {
+		err = m.drain(true)
 	}
 	n.Suspend()
 	for _, c := range n.broker.Clients() {
 		c.Close("Node was put into maintenance mode")
 	}
 	n.log.Warn("maintenance mode on: no clients are served")
+	if err != nil {
+		err = fmt.Errorf("the node is in maintenance mode, but its queue leaders cannot move: %w", err)
+	} else if m != nil {
+		staying, err = m.moveLeaders(ctx)
+	}
+	if err != nil {
+		n.log.Warn("queue leaders not transferred", "error", err)
+	} else if len(staying) > 0 {
+		n.log.Warn("queue leaders stay: no other node can lead these queues", "queues", listed(staying))
+	}
+	return staying, err
 }
 
 // Revive implements mgmt.Operations.

@@ -59,7 +59,7 @@ func (m *member) named(name string) (consensus.Node, error) {
 }
 
 // Forget implements mgmt.Cluster.
-func (m *member) Forget(ctx context.Context, name string) error {
+func (m *member) Forget(ctx context.Context, name string, force bool) error {
 	n, err := m.named(name)
 	if err != nil {
 		return err
@@ -69,7 +69,16 @@ func (m *member) Forget(ctx context.Context, name string) error {
 	}
 	ctx, stop := context.WithTimeout(ctx, agreeTimeout)
 	defer stop()
-	if err = m.group.Forget(ctx, n.Who.Node); errors.Is(err, consensus.ErrNoMajority) {
+	forget := m.group.Forget
+	if force {
+		forget = m.group.ForceForget
+	}
+	var refusal *consensus.LastCopyError
+	if err = forget(ctx, n.Who.Node); errors.As(err, &refusal) {
+		err = fmt.Errorf("%w: %s. Start that node, and mirror these queues on another one first. "+
+			"If its disk is gone for good, so are these messages: 'mqctl forget_cluster_node --force %s' accepts that",
+			err, m.listCopies(refusal.Queues), name)
+	} else if errors.Is(err, consensus.ErrNoMajority) {
 		err = fmt.Errorf("%w. If most nodes are gone for good, 'mqctl recover_cluster' has one go on alone", err)
 	}
 	return err
@@ -234,14 +243,6 @@ func (m *member) runs(key string) bool {
 		}
 	}
 	return best == uint64(m.Self())
-}
-
-// drain bars the node from leading queues, or allows it again.
-func (m *member) drain(on bool) error {
-	ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
-	defer stop()
-	_, err := m.group.Propose(ctx, consensus.Drain(m.Self(), on))
-	return err
 }
 
 // hostOf returns the host of a node name such as rabbit@host, including the port if there is one.

@@ -307,17 +307,25 @@ func TestDeletedQueueIsNotQuarantined(t *testing.T) {
 // A node of a cluster frees the messages of a queue that was deleted in its absence. It quarantines those of another
 // cluster, and returns them without the records of their mirrors.
 func TestQuarantineOfMirroredQueues(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts clusters")
-	}
+	needsClusters(t)
 	nodes := several(t, 3)
 	for _, name := range []string{"orders", "deleted"} {
 		deposit(t, nodes[0], name, asQuorum, "a", "b")
 	}
 	deposit(t, nodes[0], "events", asStream, "c", "d")
-	must(t, nodes[0].StopApp())
-	_, err := dial(t, nodes[1]).QueueDelete("deleted", false, false, false)
+	must(t, operator(t, nodes[0]).Put(t.Context(), "/policies/%2F/ha",
+		map[string]any{"pattern": "^transient$", "definition": map[string]any{"ha-mode": "all"}}))
+	ch := dial(t, nodes[1])
+	_, err := ch.QueueDeclare("transient", false, false, false, false, nil)
+	must(t, err, ch.Confirm(false))
+	c, err := ch.PublishWithDeferredConfirm("", "transient", false, false, client.Publishing{})
 	must(t, err)
+	c.Wait()
+	must(t, nodes[0].StopApp())
+	for _, name := range []string{"deleted", "transient"} {
+		_, err := ch.QueueDelete(name, false, false, false)
+		must(t, err)
+	}
 	deposit(t, nodes[1], "events", asStream, "e")
 	must(t, nodes[0].StartApp())
 	quarantines(t, nodes[0])

@@ -104,12 +104,12 @@ func (m *member) forgetLost() error {
 		if _, err := m.named(name); err != nil {
 			continue // already removed, or the cluster was recovered
 		}
-		err := m.Forget(m.ctx, name)
-		for err != nil && patience.Err() == nil {
+		err := m.Forget(m.ctx, name, false)
+		for err != nil && !errors.As(err, new(*consensus.LastCopyError)) && patience.Err() == nil {
 			select {
 			case <-patience.Done():
 			case <-time.After(time.Second / 4):
-				err = m.Forget(m.ctx, name)
+				err = m.Forget(m.ctx, name, false)
 			}
 		}
 		if m.ctx.Err() != nil {
@@ -210,6 +210,15 @@ func recoverable(name, kind string) error {
 		"'mqctl stop_app', 'mqctl change_cluster_node_type disc', then recover again", name, why)
 }
 
+// offlineBroker returns an empty broker that can only show definitions.
+func (n *Node) offlineBroker() *broker.Broker {
+	cfg := n.Settings()
+	return broker.New(broker.Options{
+		Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg), Defaults: n.vhostDefaults,
+		Cluster: nobody{}, EventVHost: cfg.EventVhost,
+	})
+}
+
 // remains reads the nodes and queues recorded in the data folder. The application's files must be closed.
 func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	cfg := n.Settings()
@@ -217,10 +226,7 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := broker.New(broker.Options{
-		Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg), Defaults: n.vhostDefaults,
-		Cluster: nobody{}, EventVHost: cfg.EventVhost,
-	})
+	b := n.offlineBroker()
 	defer b.Stop()
 	past, err := consensus.ReadPast(cfg.DataDir, b.Agreed())
 	if err != nil {
@@ -249,16 +255,19 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	}
 	defer s.Close()
 	for _, v := range b.VHosts() {
+		queues := slices.DeleteFunc(v.Unlisted(), func(q *broker.Queue) bool { return !q.Delays() })
 		for q := range v.Table().Queues() {
-			known := q.Value.(*broker.Queue)
+			queues = append(queues, q.Value.(*broker.Queue))
+		}
+		for _, known := range queues {
 			if !known.Config().Durable { // it does not survive the restart
 				continue
 			}
 			number := known.Number()
-			one := mgmt.RemainingQueue{VHost: v.Name, Name: q.Name, Copy: mgmt.NoCopy}
+			one := mgmt.RemainingQueue{VHost: v.Name, Name: known.Config().Name, Copy: mgmt.NoCopy}
 			d := past.Table.Decision(mirror.GroupID(number))
 			if d != nil && d.Has(self.Number) && self.Role == mirror.Disk {
-				one.Copy, one.Messages = mgmt.PartialCopy, live(s.Queue(number))
+				one.Copy, one.Messages = mgmt.PartialCopy, broker.CountMessages(s.Queue(number))
 				if d.Trusts(self.Number) {
 					one.Copy = mgmt.WholeCopy
 				}
@@ -271,9 +280,6 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	})
 	return out, nil
 }
-
-// live returns the number of messages in a mirrored queue's log.
-func live(q *store.Queue) int { return q.Len() - len(q.Marks()) }
 
 // others returns the other nodes of the cluster, and checks which of them are alive.
 func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensus.Node) ([]mgmt.LostNode, error) {

@@ -95,7 +95,7 @@ func (m *member) makeRoom(ctx context.Context, name string, who cluster.ID) erro
 		if n.Name != name || n.Who.Node == who {
 			continue
 		}
-		if err := m.Forget(ctx, name); err != nil {
+		if err := m.Forget(ctx, name, true); err != nil { // its disk is gone
 			return fmt.Errorf("forget the former %s: %w", name, err)
 		}
 		m.log.Warn("replacing a node that lost its disk", "node", name)

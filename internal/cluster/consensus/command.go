@@ -24,6 +24,7 @@ const (
 	promote
 	recovery
 	silent // like down, but the processes may continue
+	dispensable
 )
 
 // The fate of the node's previous process, as given in a boot command.

@@ -450,17 +450,11 @@ func (g *Group) HandOver(ctx context.Context, q mirror.GroupID, to mirror.NodeID
 	return err
 }
 
-// Forget removes a node that has stopped for good.
-func (g *Group) Forget(ctx context.Context, id cluster.ID) error {
-	_, err := g.Propose(ctx, append(Command{forget}, id.String()...))
-	return err
-}
-
 // Leave removes this node, which must no longer serve. It returns when the others no longer need the node's vote; then
-// the Group may be closed.
-func (g *Group) Leave(ctx context.Context) error {
+// the Group may be closed. The error is a *LastCopyError if queues depend on the node, other than those in empty.
+func (g *Group) Leave(ctx context.Context, empty ...mirror.GroupID) error {
 	// The node may have been removed already without having learned of it.
-	if err := g.Forget(ctx, g.self.Node); err != nil && !errors.Is(err, cluster.Refused(errStranger.Error())) {
+	if err := g.forget(ctx, g.self.Node, empty); err != nil && !errors.Is(err, cluster.Refused(errStranger.Error())) {
 		return err
 	}
 	for {

@@ -75,11 +75,12 @@ func (r *registry) boot(who cluster.Identity, role mirror.Role, name, address st
 		return nil, cluster.Refused("a witness cannot become a node with queues, nor the other way: " +
 			"reset the node and let it join again")
 	case n != nil && n.Role == mirror.Disk && role == mirror.RAM && t.Only(n.Number) > 0:
-		return nil, cluster.Refused(fmt.Sprintf(
+		return nil, &LastCopyError{cluster.Refused(fmt.Sprintf(
 			"no disk node but %s has the messages of some durable queues (%d), "+
-				"and as a RAM node it would forget them: start it as a disk node, "+
-				"and mirror these queues on another one first, or delete them",
-			name, t.Only(n.Number)))
+				"and as a RAM node it would forget them: start it as a disk node "+
+				"('mqctl change_cluster_node_type disc', after 'warren --stopped' if its process has ended), "+
+				"and mirror these queues on another one first",
+			name, t.Only(n.Number))), t.LastCopies(n.Number)}
 	case slices.ContainsFunc(r.Nodes, func(o Node) bool { return o.Who.Node != who.Node && o.Name == name }):
 		return nil, cluster.Refused(fmt.Sprintf(
 			"the cluster has another node that is named %s: give this one a name of its own (warren.node_name), "+
@@ -106,20 +107,30 @@ func (r *registry) disk(beside cluster.ID) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Who.Node != beside && n.Role == mirror.Disk })
 }
 
-// forget removes a node at the request of node by. A running node can only be removed by itself.
-func (r *registry) forget(id, by cluster.ID, t *mirror.Table) (mirror.NodeID, error) {
+// removable returns a node if it may be removed at the request of node by. A running node can only be removed by
+// itself.
+func (r *registry) removable(id, by cluster.ID, t *mirror.Table) (*Node, error) {
 	n := r.find(id)
 	if n == nil {
-		return 0, fmt.Errorf("node %s is not in the cluster", id)
+		return nil, fmt.Errorf("node %s is not in the cluster", id)
 	}
 	if state, _ := t.Node(n.Number); state.Up && id != by {
-		return 0, fmt.Errorf("node %s is running: stop it first", n.Name)
+		return nil, fmt.Errorf("node %s is running: stop it first", n.Name)
 	}
 	switch {
 	case len(r.Nodes) == 1:
-		return 0, fmt.Errorf("node %s is the only one of its cluster", n.Name)
+		return nil, fmt.Errorf("node %s is the only one of its cluster", n.Name)
 	case !r.disk(id):
-		return 0, fmt.Errorf("node %s is the last disk node of its cluster: let another one join first", n.Name)
+		return nil, fmt.Errorf("node %s is the last disk node of its cluster: let another one join first", n.Name)
+	}
+	return n, nil
+}
+
+// forget removes a node at the request of node by.
+func (r *registry) forget(id, by cluster.ID, t *mirror.Table) (mirror.NodeID, error) {
+	n, err := r.removable(id, by, t)
+	if err != nil {
+		return 0, err
 	}
 	number := n.Number
 	r.Nodes = slices.DeleteFunc(r.Nodes, func(o Node) bool { return o.Number == number })
@@ -128,7 +139,13 @@ func (r *registry) forget(id, by cluster.ID, t *mirror.Table) (mirror.NodeID, er
 }
 
 // recover makes a node the only member of a cluster with a new ID, and returns the nodes that it removes.
-func (r *registry) recover(id, cluster cluster.ID) (self mirror.NodeID, gone []mirror.NodeID, err error) {
+func (r *registry) recover(id, own cluster.ID) (self mirror.NodeID, gone []mirror.NodeID, err error) {
+	if slices.Contains(r.Leaving, id) || slices.Contains(r.Forgotten, id) {
+		// The node has heard of its removal before it set its data aside. Those data may have the last copy of a queue.
+		r.Forgotten = slices.DeleteFunc(r.Forgotten, func(o cluster.ID) bool { return o == id })
+		r.Next++
+		r.Nodes = append(r.Nodes, Node{Number: r.Next, Who: cluster.Identity{Node: id}})
+	}
 	n := r.find(id)
 	if n == nil {
 		return 0, nil, errStranger
@@ -141,7 +158,7 @@ func (r *registry) recover(id, cluster cluster.ID) (self mirror.NodeID, gone []m
 	}
 	n.Role = mirror.Disk
 	r.Former = append(r.Former, r.Cluster)
-	r.Cluster, r.Nodes, r.Leaving = cluster, []Node{*n}, nil
+	r.Cluster, r.Nodes, r.Leaving = own, []Node{*n}, nil
 	return n.Number, gone, nil
 }
 

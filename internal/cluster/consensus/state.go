@@ -307,6 +307,8 @@ func (s *state) decide(
 			return nil, nil, err
 		}
 		return s.table.Remove(number), func(p Placement) { s.defs.Restarted(mirror.Member{Node: number}, p) }, nil
+	case dispensable:
+		return nil, nil, s.checkDispensable(from.Node, c)
 	case out:
 		var id cluster.ID
 		if err := id.UnmarshalText(c); err != nil {
@@ -371,7 +373,10 @@ func (s *state) decide(
 		if err != nil {
 			return nil, nil, err
 		}
-		return s.table.Recover(self), func(p Placement) {
+		if _, known := s.table.Node(self); !known {
+			changes = s.table.Boot(mirror.Member{Node: self}, mirror.Disk, mirror.Past{})
+		}
+		return append(changes, s.table.Recover(self)...), func(p Placement) {
 			for _, n := range gone {
 				s.defs.Restarted(mirror.Member{Node: n}, p)
 			}

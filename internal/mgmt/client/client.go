@@ -138,7 +138,7 @@ type Request struct {
 	Header http.Header
 	In     any // an io.Reader is sent unchanged, any other value except nil as JSON
 	// An io.Writer receives the answer as it arrives. Any other value except nil is decoded from JSON, with numbers as
-	// json.Number.
+	// json.Number, unless the answer has no content.
 	Out any
 }
 
@@ -191,6 +191,9 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 	case io.Writer:
 		_, err = io.Copy(out, answer.Body)
 	default:
+		if answer.StatusCode == http.StatusNoContent {
+			break
+		}
 		d := json.NewDecoder(answer.Body)
 		d.UseNumber()
 		err = d.Decode(out)

@@ -1,0 +1,63 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/mirror"
+)
+
+const (
+	moveTimeout = 30 * time.Second // for the next leader to move away from a draining node
+	moveEvery   = 50 * time.Millisecond
+	movesAtOnce = 256 // a queue pauses while it moves, and a larger entry would take longer to decide
+)
+
+// drain bars the node from leading queues, or allows it again. It returns when all nodes that serve know that, and all
+// earlier decisions.
+func (m *member) drain(on bool) error {
+	ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
+	defer stop()
+	_, err := m.group.Propose(ctx, consensus.Drain(m.Self(), on))
+	return err
+}
+
+// moveLeaders hands over the queues that a draining node leads. It returns when no other node can lead any of the rest,
+// with the names of these.
+func (m *member) moveLeaders(ctx context.Context) (staying []string, err error) {
+	fewest, late := -1, time.Time{}
+	for {
+		moves, stay := m.group.Led(m.Self())
+		if !m.node.Draining() {
+			return nil, fmt.Errorf("the node was revived while %d of its queues had not moved", len(moves))
+		}
+		if len(moves) == 0 {
+			stay = slices.DeleteFunc(stay, func(id mirror.GroupID) bool { // these end with their connections
+				q := m.broker.QueueNumbered(id)
+				return q == nil || q.Config().Exclusive
+			})
+			return m.queueNames(stay), m.drain(true) // so that every node shows the new leaders
+		}
+		if fewest < 0 || len(moves) < fewest {
+			fewest, late = len(moves), time.Now().Add(moveTimeout)
+		}
+		if time.Now().After(late) {
+			var stuck []mirror.GroupID
+			for _, move := range moves {
+				stuck = append(stuck, move.Group)
+			}
+			return nil, fmt.Errorf("the node is in maintenance mode, but still leads %s", listed(m.queueNames(stuck)))
+		}
+		for _, move := range moves[:min(len(moves), movesAtOnce)] {
+			m.replicas.HandOver(move.Group, move.To)
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(moveEvery):
+		}
+	}
+}
