@@ -4,9 +4,10 @@
 // A node is identified by an ID in its data folder, not by a host name, and each start of its process is a new
 // incarnation. A node has one port for other nodes. On each connection both ends prove that they know the join secret.
 // The dialing end also states the purpose: the one link between the two nodes, the link's lane, the consensus group,
-// gossip, HTTP requests, or just a question for the node's identity.
+// gossip, HTTP requests, a repair, or just a question for the node's identity.
 //
-//	identity.go  the node's ID and incarnation
+//	identity.go  the node's ID and incarnation; statefile.go: its file, with a checksum and a backup
+//	repair.go    the connections of a starting node that checks its data folder against the other nodes
 //	greeting.go  the handshake on each connection; refusal.go: reasons for refusing one
 //	version.go   the version between nodes, and how a starting node compares it
 //	secret.go    keys derived from the join secret, TLS with and without certificates

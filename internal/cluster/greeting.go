@@ -38,7 +38,8 @@ const (
 	forGossip
 	forAsking // get the node's identity; the connection ends after the greeting
 	forRequests
-	forCalls // a link's lane
+	forCalls  // a link's lane
+	forRepair // see repair.go
 )
 
 // The format of the hail never changes, so that nodes of any two versions can report that they are incompatible.

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 )
 
 // An ID consists of 16 random bytes that permanently identify a node or a cluster. The zero ID means none.
@@ -72,8 +72,8 @@ func (i *Identity) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// IdentityFile is a file in the data folder. Copying the folder copies the node's identity, which other nodes detect:
-// see refusal.go.
+// IdentityFile is a state file in the data folder. Copying the folder copies the node's identity, which other nodes
+// detect: see refusal.go.
 const IdentityFile = "node.json"
 
 type identityRecord struct {
@@ -81,36 +81,51 @@ type identityRecord struct {
 	Cluster ID     `json:"cluster"`
 	Former  []ID   `json:"former,omitempty"`
 	Start   uint32 `json:"start"`
+	Checkpoint
+}
+
+// A Checkpoint is what a node needs in order to notice and to repair a loss in its log of definitions. It is stored
+// with the identity, apart from that log.
+type Checkpoint struct {
+	Applied uint64        `json:"applied,omitempty"` // index of a committed entry that the log has had
+	Peers   map[ID]string `json:"peers,omitempty"`   // addresses of the other nodes
+	Inode   uint64        `json:"inode,omitempty"`   // of the log's folder; a copy of the folder has another
+}
+
+// readIdentity reads the record of a data folder. The error wraps fs.ErrNotExist if the folder has none.
+func readIdentity(dir string) (identityRecord, error) {
+	r, err := ReadState[identityRecord](dir, IdentityFile)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return r, fmt.Errorf("read the node's identity: %w", err)
+	}
+	if err != nil || r.Node == (ID{}) {
+		return r, fmt.Errorf(`%s does not say who this node is: restore the file from a backup of any age, `+
+			`or write {"node":"ID"} into it, with the ID that the node has logged with "accepting cluster connections"`,
+			filepath.Join(dir, IdentityFile))
+	}
+	return r, nil
 }
 
 // ReadIdentity returns the identity of the node with the given data folder, without counting a start.
 func ReadIdentity(dir string) (Identity, error) {
-	data, err := os.ReadFile(filepath.Join(dir, IdentityFile))
-	if err != nil {
-		return Identity{}, err
-	}
-	var r identityRecord
-	err = json.Unmarshal(data, &r)
+	r, err := readIdentity(dir)
 	return Identity{Node: r.Node, Cluster: r.Cluster, Former: r.Former}, err
 }
 
+// RepairIdentity is RepairState for the identity.
+func RepairIdentity(dir string) (fault string, err error) {
+	return RepairState[identityRecord](dir, IdentityFile)
+}
+
 // OpenIdentity returns the identity for a new start of the node with the given data folder, or creates a new node. The
-// caller must have locked the folder. The new count is on disk when it returns, so two starts never have the same
-// number.
+// caller must have locked the folder. The new count is on disk when it returns, so two starts have the same number only
+// if the folder was copied or restored; see Net.Release.
 func OpenIdentity(dir string) (Identity, error) {
-	var r identityRecord
-	name := filepath.Join(dir, IdentityFile)
-	data, err := os.ReadFile(name)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	r, err := readIdentity(dir)
+	if errors.Is(err, fs.ErrNotExist) {
 		r.Node = NewID()
-	case err != nil:
-		return Identity{}, fmt.Errorf("read the node's identity: %w", err)
-	default:
-		if err := json.Unmarshal(data, &r); err != nil || r.Node == (ID{}) {
-			return Identity{}, fmt.Errorf(
-				"%s does not say who this node is: restore it, or remove it to make this a new node", name)
-		}
+	} else if err != nil {
+		return Identity{}, err
 	}
 	r.Start++
 	if err := r.save(dir); err != nil {
@@ -119,13 +134,32 @@ func OpenIdentity(dir string) (Identity, error) {
 	return Identity{Node: r.Node, Cluster: r.Cluster, Former: r.Former, Start: r.Start, process: NewID()}, nil
 }
 
-// save atomically replaces the file.
-func (r identityRecord) save(dir string) error {
-	data, err := json.Marshal(r)
+// ReadCheckpoint returns the checkpoint of the node with the given data folder. It is zero if none was saved.
+func ReadCheckpoint(dir string) (Checkpoint, error) {
+	r, err := readIdentity(dir)
+	return r.Checkpoint, err
+}
+
+// UpdateCheckpoint changes the checkpoint of the node with the given data folder, and returns when it is on disk.
+func UpdateCheckpoint(dir string, change func(*Checkpoint)) error {
+	return updateIdentity(dir, func(r *identityRecord) { change(&r.Checkpoint) })
+}
+
+var updating sync.Mutex // held by updateIdentity
+
+func updateIdentity(dir string, change func(*identityRecord)) error {
+	updating.Lock()
+	defer updating.Unlock()
+	r, err := readIdentity(dir)
 	if err != nil {
 		return err
 	}
-	if err := WriteFile(filepath.Join(dir, IdentityFile), append(data, '\n')); err != nil {
+	change(&r)
+	return r.save(dir)
+}
+
+func (r identityRecord) save(dir string) error {
+	if err := WriteState(dir, IdentityFile, r); err != nil {
 		return fmt.Errorf("write the node's identity: %w", err)
 	}
 	return nil

@@ -149,7 +149,7 @@ func TestCheckSuccessor(t *testing.T) {
 		{"the same process again", was, true, ""},
 		{"a restart", Identity{Node: ID{1}, Start: 6, process: ID{6}}, false, ""},
 		{"a later start while the node lives", Identity{Node: ID{1}, Start: 6, process: ID{6}}, true, "was copied"},
-		{"a copy started as often", Identity{Node: ID{1}, Start: 5, process: ID{6}}, false, "was copied"},
+		{"a copy started as often", Identity{Node: ID{1}, Start: 5, process: ID{6}}, false, "restored or copied"},
 		{"an old data folder", Identity{Node: ID{1}, Start: 4, process: ID{4}}, false, "restored or copied"},
 	} {
 		err := was.checkSuccessor(tt.comes, tt.alive)

@@ -173,6 +173,9 @@ func (n *Net) peer(id ID) *peer {
 
 // keep keeps a node linked by dialing it.
 func (n *Net) keep(ctx context.Context, id ID, p *peer) {
+	if n.awaitRelease(ctx) != nil {
+		return
+	}
 	pause, said := firstPause, ""
 	for {
 		l, err := n.dial(ctx, id)

@@ -43,6 +43,12 @@ type Options struct {
 	// Admit may refuse nodes that know the secret, because they were removed from the cluster; nil accepts all.
 	Admit func(Identity) error
 
+	// Repair serves a connection of DialRepair, which is closed afterwards; nil serves none. Admit is not asked.
+	Repair func(from Identity, conn net.Conn)
+
+	// Held makes all links wait for Release.
+	Held bool
+
 	// Waiting is the maximum size of the frames of each kind that are buffered for a node, in bytes. Beyond it Send
 	// returns ErrBehind. 0 means 32 MiB.
 	Waiting int
@@ -67,6 +73,7 @@ type Net struct {
 	requests  inlet
 	web       *http.Transport // for requests to other nodes
 	broken    chan struct{}   // capacity 1: see Broken
+	released  chan struct{}   // closed when links may be made
 
 	ctx   context.Context // ends with Close
 	stop  context.CancelFunc
@@ -88,7 +95,10 @@ func Listen(o Options) (*Net, error) {
 	n := &Net{
 		options: o, self: o.Self, peers: map[ID]*peer{}, refusals: map[string]time.Time{},
 		consensus: newInlet(), gossip: newInlet(), requests: newInlet(), broken: make(chan struct{}, 1),
-		keyring: new(memberlist.Keyring),
+		keyring: new(memberlist.Keyring), released: make(chan struct{}),
+	}
+	if !o.Held {
+		close(n.released)
 	}
 	n.web = n.transport()
 	err := n.SetKeys(o.Keys)
@@ -206,6 +216,8 @@ func (n *Net) answer(conn net.Conn, greeted func()) {
 		n.gossip.put(c)
 	case forRequests:
 		n.requests.put(c)
+	case forRepair:
+		n.serveRepair(from, c)
 	default:
 		c.Close()
 	}
@@ -232,6 +244,16 @@ func (n *Net) news(refusal string) bool {
 
 // admit decides whether to accept another node, for connections in both directions.
 func (n *Net) admit(what purpose, from Identity) error {
+	switch what {
+	case forRepair:
+		return nil
+	case forLink: // the greeting must have the final number of starts
+		ctx, stop := context.WithTimeout(n.ctx, greetingTimeout)
+		defer stop()
+		if err := n.awaitRelease(ctx); err != nil {
+			return errors.New("the node is still checking its definitions")
+		}
+	}
 	if n.options.Admit != nil {
 		if err := n.options.Admit(from); err != nil {
 			return err
@@ -277,9 +299,7 @@ func (n *Net) Ask(ctx context.Context, address string) (Identity, error) {
 // cluster had before it was recovered. dir is the data folder. All links are made again, so that both ends check
 // whether they still belong together.
 func (n *Net) SetCluster(dir string, cluster ID, former ...ID) error {
-	self := n.Self()
-	record := identityRecord{Node: self.Node, Cluster: cluster, Former: former, Start: self.Start}
-	if err := record.save(dir); err != nil {
+	if err := updateIdentity(dir, func(r *identityRecord) { r.Cluster, r.Former = cluster, former }); err != nil {
 		return err
 	}
 	n.mu.Lock()

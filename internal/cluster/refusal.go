@@ -29,7 +29,7 @@ func (i Identity) meets(other Identity) error {
 	case i.Node == other.Node && i.process == other.process:
 		return ErrSelf
 	case i.Node == other.Node:
-		return copied(i.Node)
+		return Copied(i.Node)
 	case slices.Contains(i.Former, other.Cluster):
 		return ErrRecovered
 	case i.Cluster != other.Cluster && i.Cluster != ID{} && other.Cluster != ID{}:
@@ -46,18 +46,23 @@ func (i Identity) checkSuccessor(other Identity, alive bool) error {
 	switch {
 	case i.Node == ID{} || i.process == other.process:
 		return nil
-	case alive || i.Start == other.Start:
-		return copied(i.Node)
-	case other.Start < i.Start:
-		return Refused(fmt.Sprintf(
-			"node %s comes back with an old data folder, of start %d, when %d was seen already: "+
-				"it was restored or copied; reset it, so that it joins as a new node",
-			i.Node, other.Start, i.Start))
+	case alive:
+		return Copied(i.Node)
+	case other.Start <= i.Start:
+		return Restored(i.Node)
 	}
 	return nil
 }
 
-func copied(id ID) error {
+// Restored returns the refusal for a process whose number of starts was seen before. The node overcomes the refusal by
+// itself: see Net.Release.
+func Restored(id ID) error {
+	return Refused(fmt.Sprintf("node %s comes back with an old data folder, which was restored or copied: "+
+		"it is accepted when it has repaired itself from the other nodes", id))
+}
+
+// Copied returns the refusal for a second process with the identity of a running node.
+func Copied(id ID) error {
 	return Refused(fmt.Sprintf("two processes say that they are node %s: its data folder was copied; "+
 		"reset the copy, so that it becomes a node of its own", id))
 }
