@@ -53,6 +53,8 @@ const tidyTables = 5
 // Tidy merges tables if there are many, which frees the space of deleted values. It takes a fraction of a second for
 // each 20 MB written, and does not block other calls.
 func (s *Store) Tidy() {
+	s.tidying.Lock()
+	defer s.tidying.Unlock()
 	var bytes int64
 	levels := s.db.Levels()
 	for _, l := range levels {

@@ -38,7 +38,7 @@ func (s *Store) blame(err error) error {
 	case errors.As(err, &newer) || err == ErrFormer:
 		dropBefore(s.dir)
 		return err
-	case errors.As(err, &errno):
+	case errors.As(err, &errno) && errno != syscall.EIO:
 		dropBefore(s.dir)
 		return fmt.Errorf("open the definitions in %s: %w", s.dir, err)
 	}

@@ -88,7 +88,7 @@ var ErrNotFound = errors.New("not found")
 
 // Get returns the value of a key, which the caller owns, or ErrNotFound.
 func (s *Store) Get(key []byte) (value []byte, err error) {
-	err = s.db.View(func(tx *badger.Txn) error {
+	err = s.view(func(tx *badger.Txn) error {
 		first, parts, err := readHead(tx, key)
 		if err != nil {
 			return err
@@ -150,9 +150,14 @@ func valueOf(item *badger.Item) ([]byte, error) {
 	return value, nil
 }
 
+// view calls f with a transaction that reads. Badger's panic on a damaged table becomes an error.
+func (s *Store) view(f func(*badger.Txn) error) error {
+	return rescue(func() error { return s.db.View(f) })
+}
+
 // each calls f with every record whose key begins with prefix, in order.
 func (s *Store) each(prefix []byte, f func(*badger.Item) error) error {
-	return s.db.View(func(tx *badger.Txn) error {
+	return s.view(func(tx *badger.Txn) error {
 		it := tx.NewIterator(badger.IteratorOptions{Prefix: prefix})
 		defer it.Close()
 		for it.Rewind(); it.Valid(); it.Next() {

@@ -33,6 +33,8 @@ type Store struct {
 
 	err atomic.Pointer[error] // prevents further writes; nil: none
 
+	tidying sync.Mutex // held to merge tables, and to verify them
+
 	mu       sync.Mutex // held to write; guards the fields below
 	progress progress
 	logFile  logFile
