@@ -52,7 +52,7 @@ func (n *Node) launch(ctx context.Context) error {
 	if err == nil {
 		err = n.start(ctx)
 	}
-	for errors.Is(err, errOutdated) || leftBehind(err) {
+	for needsRestart(err) || leftBehind(err) {
 		n.log.Warn(err.Error())
 		n.release(false)
 		if leftBehind(err) {

@@ -62,6 +62,7 @@ type member struct {
 	cut    bool          // the loss of the lease has been logged; owned by Node.watch
 	opened chan struct{} // closed when group is set, or never will be
 	group  *consensus.Group
+	stored atomic.Pointer[consensus.Log] // nil until the log of definitions is open
 	uptime atomic.Pointer[uptime]
 
 	ctx   context.Context // ends with close, or with the reason for a restart
@@ -83,7 +84,10 @@ func (n *Node) newMember() (*member, error) {
 	m.queues.m = m
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
 	m.beginUptime()
-	var err error
+	err := m.repairFiles()
+	if err != nil {
+		return m, err
+	}
 	if m.said, err = readMembership(m.dir); err == nil && n.leaving {
 		m.said.Role = n.admittedAs(m.said.Role)
 	}
@@ -126,6 +130,9 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 			return errForeignMessages
 		}
 	}
+	if err := m.openLog(join); err != nil {
+		return m.podRefusal(err)
+	}
 	if len(join) > 0 && m.settings.ByPods() {
 		m.replaceFormer(m.ctx, join)
 	}
@@ -138,7 +145,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	g, err := consensus.Open(consensus.Options{
 		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
 		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: agreed{b.Agreed(), m}, Queues: &m.queues,
-		ClosedBy: m.node.closedBy, Log: m.log, Halted: m.stop,
+		ClosedBy: m.node.closedBy, Stored: m.stored.Load(), Log: m.log, Halted: m.stop,
 	})
 	if err != nil {
 		return err
@@ -166,7 +173,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	context.AfterFunc(m.ctx, func() {
 		// A restart applies the log again. If the same entry fails again, the process ends.
 		why := context.Cause(m.ctx)
-		if errors.Is(why, errOutdated) || leftBehind(why) || errors.Is(why, consensus.ErrCannotApply) {
+		if needsRestart(why) || leftBehind(why) || errors.Is(why, consensus.ErrCannotApply) {
 			m.node.restart(why)
 		}
 	})
@@ -185,7 +192,7 @@ func (m *member) listen(o replica.Options) error {
 	}
 	m.net, err = cluster.Listen(cluster.Options{
 		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log,
-		Admit: m.admit,
+		Admit: m.admit, Repair: m.serveRepair, Held: true,
 	})
 	if err != nil {
 		return fmt.Errorf("%w (warren.cluster_listen moves it)", err)
@@ -448,6 +455,11 @@ func (m *member) close() {
 	if m.group != nil {
 		if err := m.group.Close(); err != nil {
 			m.log.Error("closing the consensus group failed", "error", err)
+		}
+	}
+	if l := m.stored.Load(); l != nil {
+		if err := l.Close(); err != nil {
+			m.log.Error("closing the definitions failed", "error", err)
 		}
 	}
 	if m.gossip != nil {

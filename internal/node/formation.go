@@ -59,7 +59,7 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 func (m *member) look(ctx context.Context, p places) (founds bool, join []cluster.ID, why error) {
 	there := 0
 	for _, a := range p.addresses {
-		who, err := m.net.Ask(ctx, a)
+		who, err := m.identify(ctx, a)
 		switch {
 		case errors.Is(err, cluster.ErrSelf):
 			there++

@@ -2,12 +2,9 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
@@ -22,28 +19,23 @@ type membership struct {
 	Lost []string `json:"lost,omitempty"` // names of nodes that are gone for good and must be removed
 }
 
+// membershipFile is a state file; see cluster.ReadState.
 const membershipFile = "membership.json"
 
 func readMembership(dir string) (m membership, err error) {
-	data, err := os.ReadFile(filepath.Join(dir, membershipFile))
-	if errors.Is(err, fs.ErrNotExist) {
+	m, err = cluster.ReadState[membership](dir, membershipFile)
+	switch {
+	case err == nil || errors.Is(err, fs.ErrNotExist):
 		return m, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(data, &m)
-	}
-	if err != nil {
+	case errors.Is(err, fs.ErrPermission):
 		return m, fmt.Errorf("read the node's membership: %w", err)
 	}
-	return m, nil
+	return m, fmt.Errorf("read the node's membership: %w: remove the file, and set cluster_formation.node_type "+
+		"if a command has changed the node's type", err)
 }
 
 func (m membership) write(dir string) error {
-	data, err := json.Marshal(m)
-	if err == nil {
-		err = cluster.WriteFile(filepath.Join(dir, membershipFile), append(data, '\n'))
-	}
-	if err != nil {
+	if err := cluster.WriteState(dir, membershipFile, m); err != nil {
 		return fmt.Errorf("write the node's membership: %w", err)
 	}
 	return nil
@@ -58,7 +50,7 @@ func expelled(ctx context.Context, port *cluster.Net, address string) (bool, err
 	if incompatible(err) {
 		return false, err
 	}
-	return errors.As(err, new(cluster.Refused)), nil
+	return errors.As(err, new(cluster.Refused)) && !errors.Is(err, cluster.Restored(port.Self().Node)), nil
 }
 
 // dialOnly returns a Net for outgoing requests while the application is stopped. It serves no requests of other nodes.

@@ -95,7 +95,7 @@ func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, er
 	}
 	n.cfg, n.leaving = n.now.Load(), true
 	defer func() { n.leaving = false }()
-	for err = errOutdated; errors.Is(err, errOutdated); {
+	for err = errOutdated; needsRestart(err); {
 		elsewhere, err = n.tryLeave(ctx)
 	}
 	switch {
@@ -121,7 +121,7 @@ func (n *Node) admittedAs(otherwise string) string {
 	return kindOf(past.Nodes[i].Role)
 }
 
-// tryLeave makes one attempt to leave. errOutdated means that the node had to catch up first; the caller should retry.
+// tryLeave makes one attempt to leave. If needsRestart holds for the error, the caller should retry.
 func (n *Node) tryLeave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, err error) {
 	admission, stop := context.WithTimeout(ctx, leaveTimeout)
 	defer stop()

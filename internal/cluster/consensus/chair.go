@@ -225,7 +225,7 @@ func (c *chair) early(body []byte) bool {
 // apply commits an entry, and returns when it is applied on this node.
 func (c *chair) apply(entry []byte) ([]error, error) {
 	c.g.state.assign(entry)
-	f := c.g.raft.Apply(entry, 0)
+	f := c.g.raft.ApplyLog(raft.Log{Data: entry, Extensions: c.g.store.history.encodeStored(c.g.Registry())}, 0)
 	if err := c.g.await(f); err != nil {
 		return nil, err
 	}
@@ -261,6 +261,7 @@ func (c *chair) renew(body []byte) reply {
 	if n == nil || !n.Who.Is(who) {
 		return reply{err: errDown}
 	}
+	c.g.store.history.noteStored(who.Node, min(applied, s.index))
 	t := now()
 	if c.called(n.Number, applied, has, missing, t); c.aside(n.Number, t) {
 		return reply{err: errNoLeader}

@@ -91,6 +91,7 @@ type Queues interface {
 // Options configure a Group.
 type Options struct {
 	Dir      string       // the data folder, which is locked
+	Stored   *Log         // the log in Dir, after its CatchUp; the Group closes it
 	Net      *cluster.Net // its Handler and Options.Admit must forward to Called and Admit
 	Name     string       // node name for operators and policies; unique in the cluster
 	Address  string       // where other nodes reach this one
@@ -206,16 +207,13 @@ func MayJoin(dir string) error {
 }
 
 func (g *Group) openRaft() (err error) {
-	if g.store, err = openLogStore(g.options.Dir, g.options.Definitions, g.log); err != nil {
-		return err
-	}
+	g.store = g.options.Stored.store
 	if err = g.prepareLog(); err == nil {
 		err = g.ownCluster()
 	}
 	if err != nil {
-		return errors.Join(err, g.store.Close())
+		return errors.Join(err, g.options.Stored.Close())
 	}
-	g.store.member = true
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(g.self.Node.String())
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = leaderSilent, leaderSilent, leaderLease
@@ -225,8 +223,10 @@ func (g *Group) openRaft() (err error) {
 	g.streams = g.net.Consensus()
 	g.transport = newTransport(g.ctx, g.streams, g.net, g.store)
 	if g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, g.store, g.transport); err != nil {
-		return errors.Join(fmt.Errorf("start the consensus group: %w", err), g.streams.Close(), g.store.Close())
+		err = fmt.Errorf("start the consensus group: %w", err)
+		return errors.Join(err, g.streams.Close(), g.options.Stored.Close())
 	}
+	g.options.Stored.raft.Store(g.raft)
 	return nil
 }
 
@@ -240,9 +240,7 @@ func (g *Group) prepareLog() error {
 	case err != nil:
 		return err
 	case g.self.Cluster != (cluster.ID{}):
-		return cluster.Refused(fmt.Sprintf(
-			"node %s belongs to a cluster, but what it knew of it is gone from its data folder: "+
-				"reset it, so that it joins as a new node", g.self.Node))
+		return errLogMissing // CatchUp has repaired the log, or has failed
 	case g.options.Found:
 		return g.store.leadAlone(g.self.Node, pastIDs(cluster.NewID(), nil))
 	case index > 0:
@@ -304,7 +302,10 @@ func (g *Group) Close() error {
 	err := errors.Join(g.streams.Close(), stopped.Error()) // a pending call to another node would block the shutdown
 	close(g.raftEnded)
 	g.tasks.Wait()
-	return errors.Join(err, g.store.Close())
+	if g.isReady() && g.refused == nil {
+		g.saveCheckpoint()
+	}
+	return errors.Join(err, g.options.Stored.Close())
 }
 
 // Started waits until the group has admitted this incarnation of the node. A cluster.Refused error is final, and its

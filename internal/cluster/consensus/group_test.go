@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"slices"
 	"sync"
@@ -143,10 +144,13 @@ type node struct {
 	id   cluster.ID
 	cut  atomic.Pointer[cluster.ID] // another node that this one refuses
 
-	group atomic.Pointer[Group] // nil while it does not run
-	net   *cluster.Net
-	defs  *list
-	queue *engine
+	checks bool // its starts call CatchUp, and so wait for other nodes
+
+	stored atomic.Pointer[Log]
+	group  atomic.Pointer[Group] // nil while it does not run
+	net    *cluster.Net
+	defs   *list
+	queue  *engine
 }
 
 // The node is the cluster.Handler.
@@ -158,6 +162,12 @@ func (n *node) Called(ctx context.Context, from cluster.ID, b []byte) ([]byte, e
 		return g.Called(ctx, from, b)
 	}
 	return nil, errors.New("not yet")
+}
+
+func (n *node) serveRepair(from cluster.Identity, conn net.Conn) {
+	if l := n.stored.Load(); l != nil {
+		l.Serve(from, conn)
+	}
 }
 
 func (n *node) admit(who cluster.Identity) error {
@@ -214,8 +224,8 @@ func (w *world) start(n *node) {
 	log := slog.New(handler).With("n", n.id.String()[:4])
 	link := cluster.Options{
 		Self: self, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0", Handler: n,
-		Admit: n.admit,
-		Log:   log,
+		Admit: n.admit, Repair: n.serveRepair, Held: n.checks,
+		Log: log,
 	}
 	if n.net, err = cluster.Listen(link); err != nil {
 		w.t.Fatal(err)
@@ -229,6 +239,18 @@ func (w *world) start(n *node) {
 			other.net.Link(n.id, n.net.Addr().String())
 			n.net.Link(other.id, other.net.Addr().String())
 			o.Join = append(o.Join, other.id)
+		}
+	}
+	o.Stored, err = OpenLog(LogOptions{
+		Dir: n.dir, Net: n.net, Definitions: n.defs, Log: log, Failed: func(err error) { w.t.Error(err) },
+	})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	n.stored.Store(o.Stored)
+	if n.checks {
+		if _, err := o.Stored.CatchUp(w.ctx, nil, func(context.Context) []string { return nil }); err != nil {
+			w.t.Fatal(err)
 		}
 	}
 	g, err := Open(o)

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,8 +41,12 @@ func (g *Group) live() {
 		err = refusal
 	}
 	stop(nil)
-	if err == nil {
+	switch {
+	case err == nil:
 		err = g.belong()
+		g.saveCheckpoint()
+	case errors.Is(err, cluster.Restored(g.self.Node)): // Log.CatchUp has not reached the nodes that could tell
+		err = cmp.Or(g.store.markIncomplete(), fmt.Errorf("%w: %s", ErrRepair, errRestored))
 	}
 	g.refused = err
 	close(g.ready)
@@ -124,6 +129,7 @@ func (g *Group) changeLease(f func(*mirror.Lease)) {
 // decided is called by the state machine after each entry. The queues are notified first; only then does the entry
 // count for the lease.
 func (g *Group) decided(index uint64, changes []mirror.Change, all bool) {
+	g.store.history.noteStored(g.self.Node, index)
 	if len(changes) > 0 || all {
 		g.options.Queues.Decided(index, changes, all)
 	}

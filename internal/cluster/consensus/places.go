@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 )
 
 // farewell is how long the link to a removed node is kept, so that the node can learn that it may stop.
@@ -17,32 +18,33 @@ const farewell = 10 * time.Second
 // the group's decisions.
 var places = []byte("places")
 
-// Places returns the addresses of the other nodes, as recorded in a data folder. The folder's node must not be running.
+// Places returns the addresses of the other nodes, as recorded in a data folder. If the log is missing or damaged, they
+// are those of the checkpoint. The folder's node must not be running.
 func Places(dir string) (map[cluster.ID]string, error) {
 	_, s, err := openPast(dir)
-	if err == errNoPast {
-		return nil, nil
+	if err == errNoPast || errors.As(err, new(*kv.DamageError)) {
+		return checkpointPeers(dir), nil
 	} else if err != nil {
 		return nil, err
 	}
 	defer s.Close()
 	data, err := s.Get(places)
 	if err != nil {
-		return nil, nil // the node has never had peers
+		return checkpointPeers(dir), nil
 	}
 	var found map[cluster.ID]string
 	err = json.Unmarshal(data, &found)
 	return found, err
 }
 
+// checkpointPeers returns the addresses in the checkpoint of a data folder, nil if the folder has no identity.
+func checkpointPeers(dir string) map[cluster.ID]string {
+	c, _ := cluster.ReadCheckpoint(dir)
+	return c.Peers
+}
+
 func (g *Group) linkPlaces() {
-	data, err := g.store.Get(places)
-	if err != nil {
-		return // the node has never been part of a group
-	}
-	if err := json.Unmarshal(data, &g.places); err != nil {
-		g.log.Warn("damaged file of cluster addresses", "error", err)
-	}
+	g.places = g.options.Stored.places()
 	for id, address := range g.places {
 		if g.net.Address(id) == "" {
 			g.net.Link(id, address)
@@ -53,17 +55,10 @@ func (g *Group) linkPlaces() {
 // updatePlaces links with nodes that are new or have moved. It does nothing until this incarnation is admitted, because
 // the old log entries that are replayed after a start contain old addresses.
 func (g *Group) updatePlaces() {
-	if !g.isReady() {
+	if !g.isReady() || g.refused != nil {
 		return
 	}
-	known := map[cluster.ID]string{}
-	g.state.mu.RLock()
-	for _, n := range g.state.reg.Nodes {
-		if n.Address != "" && n.Who.Node != g.self.Node {
-			known[n.Who.Node] = n.Address
-		}
-	}
-	g.state.mu.RUnlock()
+	known := g.knownPlaces()
 	for id, since := range g.gone {
 		if now()-since > farewell {
 			g.net.Unlink(id)
@@ -90,6 +85,29 @@ func (g *Group) updatePlaces() {
 	}
 	if err != nil {
 		g.log.Warn("cluster addresses not saved", "error", err)
+	}
+	g.saveCheckpoint()
+}
+
+// knownPlaces returns the addresses of the other nodes, according to the registry.
+func (g *Group) knownPlaces() map[cluster.ID]string {
+	known := map[cluster.ID]string{}
+	for _, n := range g.Registry() {
+		if n.Address != "" && n.Who.Node != g.self.Node {
+			known[n.Who.Node] = n.Address
+		}
+	}
+	return known
+}
+
+// saveCheckpoint records the other nodes and the extent of the log beside the node's identity. The node must have been
+// admitted.
+func (g *Group) saveCheckpoint() {
+	newest := cluster.Checkpoint{
+		Applied: g.store.history.committed(), Peers: g.knownPlaces(), Inode: inode(g.options.Dir),
+	}
+	if err := cluster.UpdateCheckpoint(g.options.Dir, func(c *cluster.Checkpoint) { *c = newest }); err != nil {
+		g.log.Warn("checkpoint of the definitions not saved", "error", err)
 	}
 }
 

@@ -82,6 +82,10 @@ func Recover(dir string) error {
 	if err != nil && self.Cluster != (cluster.ID{}) {
 		ids = pastIDs(self.Cluster, self.Former)
 	}
+	// The log is complete from now on, whatever it lacks.
+	if err := cluster.UpdateCheckpoint(dir, func(c *cluster.Checkpoint) { *c = cluster.Checkpoint{} }); err != nil {
+		return err
+	}
 	own := cluster.NewID()
 	id, _ := self.Node.MarshalText() // never fails
 	named, _ := own.MarshalText()
@@ -99,6 +103,7 @@ func (s *logStore) leadAlone(node cluster.ID, ids []byte, entries ...[]byte) err
 	term = max(term, soloTerm) + 1
 	changes := []kv.Change{
 		putStable(currentTerm, binary.BigEndian.AppendUint64(nil, term)), putStable(places, nil), putStable(ownID, ids),
+		putStable(incomplete, nil),
 	}
 	add := func(kind raft.LogType, data []byte) {
 		index++

@@ -111,6 +111,9 @@ func (c *chair) herald(index uint64) {
 			for range heraldTries { // the entry itself may still be in flight
 				var answer raft.AppendEntriesResponse
 				err := g.streams.AppendEntries(raft.ServerID(name), raft.ServerAddress(name), &message, &answer)
+				if err == nil && answer.Success {
+					g.store.history.noteStored(id, index)
+				}
 				if err != nil || answer.Success || answer.Term > c.term || g.ctx.Err() != nil {
 					return
 				}

@@ -69,26 +69,18 @@ func (s *state) restore(from io.Reader) error {
 		return err
 	}
 	r := bufio.NewReaderSize(from, 64<<10)
-	var at [8]byte
-	if _, err := io.ReadFull(r, at[:]); err != nil {
-		return fmt.Errorf("read a snapshot: %w", err)
-	}
-	var reg registry
-	data, err := readItem(r)
-	if err == nil {
-		err = json.Unmarshal(data, &reg)
-	}
+	index, reg, err := readRegistry(r)
 	if err != nil {
-		return fmt.Errorf("read a snapshot's nodes: %w", err)
+		return err
 	}
-	if data, err = readItem(r); err != nil {
+	data, err := readItem(r)
+	if err != nil {
 		return fmt.Errorf("read a snapshot's decisions: %w", err)
 	}
 	table, _, err := mirror.ParseTable(data)
 	if err != nil {
 		return fmt.Errorf("read a snapshot's decisions: %w", err)
 	}
-	index := binary.BigEndian.Uint64(at[:])
 	if err := s.defs.Restore(index, r); err != nil {
 		return fmt.Errorf("read a snapshot's definitions: %w", err)
 	}
@@ -103,6 +95,22 @@ func (s *state) restore(from io.Reader) error {
 	s.report(index, nil)
 	s.done(last, index, nil)
 	return nil
+}
+
+// readRegistry reads the start of a snapshot: the index of its last entry, and the registry.
+func readRegistry(r *bufio.Reader) (index uint64, reg registry, err error) {
+	var at [8]byte
+	if _, err := io.ReadFull(r, at[:]); err != nil {
+		return 0, reg, fmt.Errorf("read a snapshot: %w", err)
+	}
+	data, err := readItem(r)
+	if err == nil {
+		err = json.Unmarshal(data, &reg)
+	}
+	if err != nil {
+		return 0, reg, fmt.Errorf("read a snapshot's nodes: %w", err)
+	}
+	return binary.BigEndian.Uint64(at[:]), reg, nil
 }
 
 func readItem(r *bufio.Reader) ([]byte, error) {

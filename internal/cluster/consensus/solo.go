@@ -119,6 +119,9 @@ func (s *Solo) Fresh() bool { return s.fresh }
 // Ready returns nil if a durable proposal can be expected to work.
 func (s *Solo) Ready() error { return s.store.db.Ready(0) }
 
+// Verify checks the log on disk; see kv.Store.Verify. It must not be called during or after Close.
+func (s *Solo) Verify() error { return s.store.db.Verify() }
+
 // Propose commits commands together and returns their results, like Group.Propose. If durable is set, they and all
 // earlier commands are on disk before they are applied. Proposals that wait at the same time share one entry and one
 // sync.

@@ -25,7 +25,7 @@ const Folder = "definitions"
 const (
 	entryKey    = 'e' // followed by the index
 	snapshotKey = 's' // followed by the index of the snapshot's last entry
-	stableKey   = 'v' // followed by a name: raft's term and vote, ownID, places
+	stableKey   = 'v' // followed by a name: raft's term and vote, ownID, places, incomplete
 )
 
 func key(kind byte, index uint64) []byte { return binary.BigEndian.AppendUint64([]byte{kind}, index) }
@@ -39,8 +39,12 @@ type logStore struct {
 	// its disk, so it may use up the space that the store has allocated.
 	member bool
 
+	history *history    // nil unless the store is a Log's
+	failed  func(error) // called when the store proves damaged; nil: nothing is
+
 	mu          sync.Mutex    // held to write
 	first, last atomic.Uint64 // indexes of entries; 0 if there are none
+	deletions   atomic.Uint64 // grows before and after entries are deleted, so it is odd meanwhile
 
 	began   atomic.Int64 // start time of the running write of entries; 0 if there is none
 	patient atomic.Int64 // time that a leader is allowed for a write
@@ -118,6 +122,15 @@ func openLogStore(dir string, defs Definitions, log *slog.Logger) (*logStore, er
 
 func (s *logStore) Close() error { return s.db.Close() }
 
+// get is kv.Store.Get, and reports damage.
+func (s *logStore) get(key []byte) ([]byte, error) {
+	v, err := s.db.Get(key)
+	if err != nil && err != kv.ErrNotFound && s.failed != nil {
+		s.failed(err)
+	}
+	return v, err
+}
+
 // indexes returns those of the entries, or of the snapshots, in order.
 func (s *logStore) indexes(kind byte) (list []uint64, err error) {
 	keys, err := s.db.Keys([]byte{kind})
@@ -156,7 +169,7 @@ func putEntry(l *raft.Log) kv.Change {
 }
 
 func (s *logStore) GetLog(index uint64, l *raft.Log) error {
-	v, err := s.db.Get(key(entryKey, index))
+	v, err := s.get(key(entryKey, index))
 	switch {
 	case err == kv.ErrNotFound:
 		return raft.ErrLogNotFound
@@ -193,6 +206,9 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	}
 	s.first.CompareAndSwap(0, logs[0].Index)
 	s.last.Store(max(s.last.Load(), logs[len(logs)-1].Index))
+	if s.history != nil {
+		s.history.addEntries(logs...)
+	}
 	return nil
 }
 
@@ -208,10 +224,22 @@ func (s *logStore) write(changes ...kv.Change) error {
 	return s.db.Write(changes...)
 }
 
-// DeleteRange deletes the entries from first to last, both included. They are at one end of the log.
+// DeleteRange deletes the entries from first to last, both included. They are at one end of the log. It refuses to
+// delete committed entries that no snapshot replaces. Only a leader that has lost those entries asks for that.
 func (s *logStore) DeleteRange(first, last uint64) error {
+	if h := s.history; h != nil && last > h.newestSnapshot().Index && first <= h.committed() {
+		err := errors.Join(fmt.Errorf("%w: entry %d", errDiverged, first), s.markIncomplete())
+		s.failed(err)
+		return err
+	}
+	return s.deleteEntries(first, last)
+}
+
+func (s *logStore) deleteEntries(first, last uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.deletions.Add(1)
+	defer s.deletions.Add(1)
 	list, err := s.indexes(entryKey)
 	if err != nil {
 		return err
@@ -239,7 +267,7 @@ func (s *logStore) Set(name, value []byte) error {
 	return s.db.Write(putStable(name, value))
 }
 
-func (s *logStore) Get(name []byte) ([]byte, error) { return s.db.Get(putStable(name, nil).Key) }
+func (s *logStore) Get(name []byte) ([]byte, error) { return s.get(putStable(name, nil).Key) }
 
 func (s *logStore) SetUint64(name []byte, n uint64) error {
 	return s.Set(name, binary.BigEndian.AppendUint64(nil, n))
@@ -256,8 +284,12 @@ func (s *logStore) GetUint64(name []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(v), nil
 }
 
-// currentTerm is the name under which raft stores its term.
-var currentTerm = []byte("CurrentTerm")
+// The names under which raft stores its term and its vote.
+var (
+	currentTerm   = []byte("CurrentTerm")
+	voteTerm      = []byte("LastVoteTerm")
+	voteCandidate = []byte("LastVoteCand")
+)
 
 // clustered reports whether the log is that of a cluster. A Solo stores no term.
 func (s *logStore) clustered() bool {
@@ -297,7 +329,10 @@ func (s *logStore) saveSnapshot(m *raft.SnapshotMeta, state []byte) error {
 	for _, index := range older {
 		changes = append(changes, kv.Change{Key: key(snapshotKey, index)})
 	}
-	return s.write(changes...)
+	if err := s.write(changes...); err != nil || s.history == nil {
+		return err
+	}
+	return s.history.addSnapshot(m, state)
 }
 
 // snapshot returns the snapshot; m is nil if there is none.
@@ -307,7 +342,7 @@ func (s *logStore) snapshot() (m *raft.SnapshotMeta, state []byte, err error) {
 		return nil, nil, err
 	}
 	m = &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: snapshotID, Index: slices.Max(list)}
-	v, err := s.db.Get(key(snapshotKey, m.Index))
+	v, err := s.get(key(snapshotKey, m.Index))
 	var n uint64
 	if err == nil {
 		v, err = take(v, &m.Term, &m.ConfigurationIndex, &n)

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"io"
 	"sync"
 	"time"
 
@@ -120,6 +121,26 @@ func (t *transport) AppendEntries(
 		a.NoRetryBackoff = true
 	}
 	return err
+}
+
+// InstallSnapshot sends a snapshot, unless the node has its last entry already. Raft remembers how far behind a node
+// was, and does not know that the node has copied the log by itself (Log.CatchUp).
+func (t *transport) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress, r *raft.InstallSnapshotRequest, a *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
+	probe := raft.AppendEntriesRequest{
+		RPCHeader: r.RPCHeader, Term: r.Term, PrevLogEntry: r.LastLogIndex, PrevLogTerm: r.LastLogTerm,
+	}
+	var answer raft.AppendEntriesResponse
+	if err := t.NetworkTransport.AppendEntries(id, to, &probe, &answer); err != nil {
+		return err
+	}
+	if answer.Success {
+		a.Term, a.Success = answer.Term, true
+		return nil
+	}
+	return t.NetworkTransport.InstallSnapshot(id, to, r, a, data)
 }
 
 // await blocks while a write to this node's own log hangs.
