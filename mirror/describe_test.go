@@ -21,8 +21,8 @@ func describe(e *Effect) string {
 		fmt.Fprintf(&b, "keep-only last=%d", e.Last)
 	case Lose:
 		fmt.Fprintf(&b, "lose what is missing behind %d", e.Prev)
-	case Diverge:
-		fmt.Fprintf(&b, "%d has diverged", e.To)
+	case Salvage:
+		fmt.Fprintf(&b, "salvage %d-%d", e.Prev+1, e.Last)
 	case Grant:
 		fmt.Fprintf(&b, "grant %d", e.Claimed)
 	case Lead, Commit, Fail, Truncate:

@@ -17,21 +17,25 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	}
 	g.hear(m.Epoch)
 	g.leader, g.round, g.version, g.claimed = from, m.Round, max(g.version, m.Version), m.Claimed
+	same := common(g.history, g.last, m.Runs, m.Last)
 	switch {
 	case g.broken:
 		return // until the log is mended
 	case g.damage != nil && m.Damaged:
 		g.answer(Message{Kind: Match}, out) // this log cannot help, but stays until there is a better one
 		return
-	case g.damage != nil || m.Rebuild:
+	case g.damage != nil:
 		g.discard(out)
-	}
-	if same := common(g.history, g.last, m.Runs, m.Last); same < g.last {
-		if g.protects(same, m.Lossy, log) {
-			g.claimed = g.last
-			g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
-			return
-		}
+	case g.protects(same, m.Lossy, log) && m.Rebuild:
+		out.add(Effect{Do: Salvage, Of: g.epoch, Prev: same, Last: g.last})
+		return
+	case g.protects(same, m.Lossy, log):
+		g.claimed = g.last
+		g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
+		return
+	case m.Rebuild:
+		g.discard(out)
+	case same < g.last:
 		g.truncate(same, out)
 	}
 	// From now on the leader decides which entries are the same. All before its history begins is settled, also entries

@@ -72,12 +72,12 @@ func (j *Journal) Runs() []Run {
 	return runs
 }
 
-// Proof returns the length and the epochs of the log. The last run is empty if the log is level with the start of a
-// later epoch than that of its last entry.
-func (j *Journal) Proof() Proof {
+// Proof returns the length and the epochs of the log's stored part, which ends with the entry stored. The last run is
+// empty if the log is level with the start of a later epoch than that of its last entry.
+func (j *Journal) Proof(stored Index) Proof {
 	runs := history(j.Runs())
-	runs.cut(j.last + 1)
-	return Proof{Runs: runs, Last: j.last}
+	runs.cut(stored + 1)
+	return Proof{Runs: runs, Last: stored}
 }
 
 // Level records that the log has all that the leader of epoch e has. top is the highest number in the log. If Level

@@ -141,19 +141,12 @@ func (g *Group) Unlinked(now time.Duration, n NodeID) {
 	}
 }
 
-// Synchronise feeds mirrors that policy holds back (sync_queue), or stops doing so. It also rebuilds the mirrors that
-// have diverged, which loses the entries that only they have.
-func (g *Group) Synchronise(now time.Duration, on bool, out *Effects) {
-	if g.lead == nil {
-		return
+// Synchronise feeds mirrors that policy holds back (sync_queue), or stops doing so.
+func (g *Group) Synchronise(on bool, out *Effects) {
+	if g.lead != nil {
+		g.lead.syncing = on
+		g.feedAll(out)
 	}
-	g.lead.syncing = on
-	for i := range g.lead.peers {
-		if p := &g.lead.peers[i]; on && p.mode == ahead {
-			g.Rebuild(now, p.Node, out)
-		}
-	}
-	g.feedAll(out)
 }
 
 // commit finds the last entry that the whole in-sync set has. A member of a requested set counts already, because the

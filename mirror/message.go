@@ -80,7 +80,7 @@ const (
 	Forget                 // delete the log: this node has no part in the queue any more, or is filled anew
 	Level                  // Of: the log has all that the leader of that epoch has. See Journal.Level
 	Lose                   // Prev: no copy has the missing entries behind it. Settle them if Damage has ended
-	Diverge                // To: that mirror keeps committed entries which this log lacks, and cannot follow it
+	Salvage                // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
@@ -133,6 +133,6 @@ var kindNames = [...]string{"greet", "match", "ship", "keep", "settle", "claim",
 func (k Kind) String() string { return kindNames[k-Greet] }
 
 var actionNames = [...]string{"send", "lead", "rest", "resume", "follow", "commit", "grant", "fail", "append",
-	"truncate", "done", "keep-only", "forget", "level", "lose", "diverge"}
+	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage"}
 
 func (a Action) String() string { return actionNames[a] }

@@ -14,7 +14,8 @@ import (
 // missing ones, the donor, and yields to that mirror. Only if no mirror has any, it accepts the loss and serves.
 //
 // A log that has lost its end may not know that. The election compares it with others, see election.go. If there was
-// no other, a mirror that returns later finds out: it has committed entries that the leader lacks, and keeps them.
+// no other, a mirror that returns later finds out: it has committed entries that the leader lacks, and keeps them. It
+// becomes the leader if it has everything. Otherwise its entries are published to the queue again.
 
 // Damaged reports that the disk may have lost entries within r. Call it before any event.
 func (g *Group) Damaged(r Range) { g.damage = &r }
@@ -55,7 +56,7 @@ func (g *Group) discard(out *Effects) {
 
 // lags handles a mirror that has committed entries which the leader lacks. Both logs are the same up to the entry same.
 // If nothing behind that can have been confirmed by this log, the mirror has everything. Otherwise each log has
-// confirmed messages that the other lacks, and both stay until an operator decides.
+// confirmed messages that the other lacks. The mirror is then rebuilt, and first salvages its entries.
 func (g *Group) lags(now time.Duration, p *peer, boot uint32, same Index, out *Effects) {
 	if p.mode != greeted {
 		return
@@ -65,7 +66,15 @@ func (g *Group) lags(now time.Duration, p *peer, boot uint32, same Index, out *E
 		g.yield(now, p, out)
 		return
 	}
-	out.add(Effect{Do: Diverge, To: p.Node})
+	g.Rebuild(now, p.Node, out)
+}
+
+// Salvaged reports that the entries of a Salvage in epoch e are safe outside the log. The log may now be discarded.
+func (g *Group) Salvaged(e Epoch, out *Effects) {
+	if e == g.epoch && g.lead == nil && g.round != 0 {
+		g.committed, g.inherited = 0, 0
+		g.answer(Message{Kind: Again}, out)
+	}
 }
 
 // yield asks the cluster to make p the leader, unless the leader has asked for another mirror.

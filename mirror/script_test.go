@@ -17,7 +17,7 @@ import (
 //	node 1 2 3:ram 4:witness    starts nodes, or starts them again
 //	restart 2 [clean] [last=3] [missing=2-3]    starts a node again: after a clean stop, or with less than it had
 //	elect                       the cluster compares the copies of a queue without a leader
-//	rebuild 2                   the leader fills a mirror anew
+//	rebuild 2; salvaged 2       the leader fills a mirror anew; the mirror has copied the entries that only it has
 //	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale] [stream]    makes the queue, or sets its policy
 //	publish 3 [at=1] [claimed]  the leader appends as many entries, which clients wait for
 //	claim 5                     clients may want entries up to this one soon
@@ -212,6 +212,8 @@ func (w *scriptWorld) command(verb string, args []string) {
 		w.boot(node, Disk, args[1:])
 	case "elect":
 		w.elect()
+	case "salvaged":
+		w.step(node, func(g *Group, out *Effects) { g.Salvaged(g.epoch, out) })
 	case "rebuild":
 		w.step(leader, func(g *Group, out *Effects) { g.Rebuild(w.now, node, out) })
 	case "queue":
@@ -285,7 +287,7 @@ func (w *scriptWorld) command(verb string, args []string) {
 	case "hand-over":
 		w.step(leader, func(g *Group, out *Effects) { g.HandOver(w.now, node, out) })
 	case "sync", "cancel-sync":
-		w.step(leader, func(g *Group, out *Effects) { g.Synchronise(w.now, verb == "sync", out) })
+		w.step(leader, func(g *Group, out *Effects) { g.Synchronise(verb == "sync", out) })
 	case "advance":
 		d, err := time.ParseDuration(args[0])
 		if err != nil {

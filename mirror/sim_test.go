@@ -139,9 +139,7 @@ func runSim(t testing.TB, seed uint64, say bool) simCounts {
 	w.trouble()
 	w.run(10 * time.Second)
 	w.heal()
-	w.run(w.now + 6*time.Second)
-	w.resolve()
-	w.run(w.now + 6*time.Second)
+	w.run(w.now + 10*time.Second)
 	w.finish()
 	return w.counts
 }
@@ -369,7 +367,7 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 			return
 		}
 		p := n.part(q)
-		proof := p.j.Proof()
+		proof := p.j.Proof(p.g.stored)
 		proof.Member, proof.Live, proof.Damaged = m, len(q.holds(n)), p.g.damage != nil
 		proofs = append(proofs, proof)
 	}

@@ -183,18 +183,6 @@ func (n *simNode) damage() {
 // harmed reports whether the copy of q that the incarnation m had has lost data since.
 func (n *simNode) harmed(q *simQueueState, m Member) bool { return m.Boot <= n.harmedUpTo[q.id] }
 
-// resolve is the operator who gives up the entries that only diverged mirrors have.
-func (w *simWorld) resolve() {
-	for _, q := range w.queues {
-		for _, n := range w.nodes {
-			if q.mayDiverge && n.ready {
-				p := n.part(q)
-				p.step(nil, func(now time.Duration, out *Effects) { p.g.Synchronise(now, true, out) })
-			}
-		}
-	}
-}
-
 func (n *simNode) wake() {
 	if !n.paused {
 		return

@@ -248,10 +248,14 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		if p.g.damage == nil {
 			p.log.missing = nil
 		}
-	case Diverge:
+	case Salvage:
 		if p.n.w.counts.Diverged++; !p.q.mayDiverge {
-			p.n.w.fail("node %d has diverged from %v, which has lost nothing", e.To, p.n.member())
+			p.n.w.fail("%v has diverged from a leader that has lost nothing", p.n.member())
 		}
+		epoch := e.Of
+		p.n.later(p.n.w.delay(), func() {
+			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Salvaged(epoch, out) })
+		})
 	case Append:
 		p.log.noteCommitted(p.j.Number(min(p.g.committed, p.g.stored)))
 		if mark, needed := p.j.Extend(e.Of, e.Last); needed {

@@ -263,7 +263,7 @@ func (b *Broker) sortUnclaimed() {
 		// queue that this node has had, with a number that the definitions have assigned, can only be deleted.
 		log, e := m.store.Queue(id), s.entries[id]
 		deleted := defined[id] || b.solo == nil && e.state == stateDefined && id < next
-		if deleted || spilled(id) || e.state == stateTransient {
+		if deleted || spilled(id) && e.state != stateQuarantined || e.state == stateTransient {
 			log.Drop()
 		} else if l := newQuarantinedLog(log, e.owner); l != nil {
 			found = append(found, l)

@@ -199,6 +199,7 @@ func (m *member) listen(o replica.Options) error {
 	}
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
 	o.Self, o.Valid, o.Ask = m.self, m.valid, m.ask
+	o.Salvage = m.broker.Salvage
 	m.replicas = replica.New(o)
 	m.hub = remote.New(remote.Options{Net: m.net, Log: m.log, Reply: m.replied})
 	close(m.made)

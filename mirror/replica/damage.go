@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"time"
+
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -9,9 +11,8 @@ import (
 type Incident struct {
 	Queue    mirror.GroupID
 	Kind     IncidentKind
-	Messages int           // entries concerned; an entry of a stream is a chunk
-	Inexact  bool          // Messages is an upper bound
-	Node     mirror.NodeID // the mirror that has diverged
+	Messages int  // entries concerned; an entry of a stream is a chunk
+	Inexact  bool // Messages is an upper bound
 }
 
 // An IncidentKind says what has happened.
@@ -25,8 +26,7 @@ const (
 	// Lost: entries are missing from this node's copy, and no other copy has them. An unreadable entry is given up by
 	// the queue that reads it.
 	Lost
-	// Diverged: a mirror has committed entries that this node, the leader, lacks. The mirror keeps its copy and stays
-	// out of sync until Synchronise.
+	// Diverged: this node's copy had committed entries that the leader lacks, and Options.Salvage has taken them.
 	Diverged
 )
 
@@ -76,4 +76,44 @@ func (p *part) refilled() {
 		n, _ := p.local.count(1, uint64(p.group.Last()))
 		p.r.opt.Report(Incident{Queue: p.id, Kind: Repaired, Messages: n})
 	}
+}
+
+// salvage carries out mirror.Salvage. It tries again until it succeeds: the log is not discarded before.
+func (p *part) salvage(e mirror.Epoch, r mirror.Range) {
+	if p.salvages {
+		return // the end of the running one makes the leader greet again
+	}
+	p.salvages = true
+	go func() { // ends with the copy, the part or the node
+		for ; p.call(func() {}); time.Sleep(repairAgain) {
+			rest, n := r, 0
+			err := p.r.opt.Salvage(p.id, func() ([]store.Message, error) {
+				list, err := p.readNow(rest)
+				if n += len(list); len(list) > 0 {
+					rest.From = mirror.Index(list[len(list)-1].Seq) + 1
+				}
+				return list, err
+			})
+			if err == nil {
+				p.r.opt.Report(Incident{Queue: p.id, Kind: Diverged, Messages: n})
+				p.post(event{kind: salvaged, number: uint64(e)})
+				return
+			}
+			p.r.opt.Log.Warn("messages that the leader lacks not salvaged yet", "queue", p.id, "error", err)
+		}
+	}()
+}
+
+// readNow reads the first live entries in r, and waits for them. The runner must not call it.
+func (p *part) readNow(r mirror.Range) (list []store.Message, err error) {
+	done := make(chan struct{})
+	have := func(l []store.Message, e error) {
+		list, err = l, e
+		close(done)
+	}
+	if !p.call(func() { p.local.read(r, frameMax, have) }) {
+		return nil, errClosed
+	}
+	<-done
+	return list, err
 }

@@ -68,7 +68,7 @@ func (p *part) open(w *work) {
 		if whole := q.Whole(); whole < last && !alone { // without mirrors there is no better copy
 			// The mark is written at once, because the janitor may soon remove the segment that shows the torn write.
 			lo.journal.Truncate(lo.journal.Index(whole))
-			runs := lo.journal.Proof().Runs
+			runs := lo.journal.Proof(lo.journal.Last()).Runs
 			lo.begin(runs[len(runs)-1].Epoch)
 		}
 		found := q.Recovered()

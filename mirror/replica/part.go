@@ -28,6 +28,7 @@ type part struct {
 	holds    bool // the queue's runner has yet to give up the directLog: see log
 	broken   bool // the log has lost entries, and the disk has failed since
 	gone     bool // the queue is deleted
+	salvages bool // a goroutine copies entries that the leader lacks
 	refills  bool // the log was damaged, and is being filled anew
 	local    local
 	group    mirror.Group
@@ -99,9 +100,10 @@ const (
 	fed       // lane, list: messages read for it
 	roomy     // node: it has room for frames again
 	ticked
-	mended  // the disk can be written again
-	called  // f
-	deleted // the queue is gone
+	salvaged // number: the epoch of a Salvage that is complete
+	mended   // the disk can be written again
+	called   // f
+	deleted  // the queue is gone
 )
 
 // work is the scratch memory of a runner.
@@ -305,6 +307,10 @@ func (p *part) step(ev *event, w *work) {
 		}
 		p.group.Tick(p.r.now(), &w.out)
 		p.carryOut(w)
+	case salvaged:
+		p.salvages = false
+		p.group.Salvaged(mirror.Epoch(ev.number), &w.out)
+		p.carryOut(w)
 	case mended:
 		p.broken = false
 		p.mend(w)
@@ -348,7 +354,7 @@ func (p *part) hear(ev *event, w *work) {
 	case handOver:
 		p.group.HandOver(now, ev.node, &w.out)
 	case synchronise:
-		p.group.Synchronise(now, ev.on, &w.out)
+		p.group.Synchronise(ev.on, &w.out)
 	case rebuild:
 		p.group.Rebuild(now, ev.node, &w.out)
 	}
@@ -491,8 +497,8 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.repairKnown()
 	case mirror.Lose:
 		p.giveUp(e.Prev)
-	case mirror.Diverge:
-		p.r.opt.Report(Incident{Queue: p.id, Kind: Diverged, Node: e.To})
+	case mirror.Salvage:
+		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last})
 	}
 }
 
@@ -500,6 +506,9 @@ func (p *part) do(e *mirror.Effect, w *work) {
 func (p *part) lead(begun, given mirror.Index) {
 	if p.decision.Shared {
 		p.local.begin(p.decision.Epoch)
+	}
+	if _, damaged := p.group.Damage(); damaged {
+		p.r.opt.Log.Warn("damaged queue asking all nodes with a copy for its missing messages", "queue", p.id)
 	}
 	p.log = newLog(p, begun, given, !p.decision.Shared)
 	p.leads.Store(true)

@@ -28,6 +28,9 @@ type Options struct {
 	Ask func(mirror.GroupID, *mirror.Request)
 	// Valid reports whether the node may deliver and confirm now.
 	Valid func() bool
+	// Salvage takes the committed entries of a queue that only this node has, and returns when they are durable
+	// elsewhere. It calls next until that returns no entries, and takes over their references. It may block.
+	Salvage func(q mirror.GroupID, next func() ([]store.Message, error)) error
 	// Report is told of damage and its outcome. It must not block, and may be nil.
 	Report func(Incident)
 
@@ -222,7 +225,7 @@ func (r *Replicas) Proof(id mirror.GroupID) (proof mirror.Proof, ok bool) {
 		return proof, false
 	}
 	ok = p.call(func() {
-		proof = p.local.journal.Proof()
+		proof = p.local.journal.Proof(p.group.Safe())
 		proof.Member = self
 		proof.Live, _ = p.local.count(1, uint64(proof.Last))
 		_, proof.Damaged = p.group.Damage()

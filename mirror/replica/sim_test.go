@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -345,12 +346,7 @@ func (p *part) contents() map[mirror.Index]copied {
 // each lends each live entry of the node's log to f.
 func (p *part) each(f func(*store.Message)) {
 	for from := mirror.Index(1); ; {
-		got := make(chan []store.Message, 1)
-		p.call(func() {
-			p.local.read(mirror.Range{From: from, To: p.local.journal.Last()}, 1<<20,
-				func(list []store.Message, _ error) { got <- list })
-		})
-		list := <-got
+		list, _ := p.readNow(mirror.Range{From: from, To: math.MaxUint64})
 		if len(list) == 0 {
 			return
 		}

@@ -157,6 +157,10 @@ func (n *node) open() *process {
 			p.command(func(t *mirror.Table) []mirror.Change { return t.Ask(q, &c) })
 		},
 	}
+	opt.Salvage = func(q mirror.GroupID, _ func() ([]store.Message, error)) error {
+		w.Errorf("%v has committed entries of queue %d that its leader lacks", p.self, q)
+		return nil
+	}
 	if w.report != nil {
 		opt.Report = func(i Incident) { w.report(p, i) }
 	}
