@@ -23,6 +23,8 @@ type Decision struct {
 	Served   uint64   // Version of the last decision with a leader: none was confirmed under later ones
 	Lossy    Epoch    // the latest epoch that began with an unclean election: entries of earlier ones may be given up
 
+	Refused []Refusal // the latest entries that were refused to their publishers
+
 	Open   bool // enough members are in sync: entries may be confirmed
 	OnDisk bool // a disk node is in sync
 	Manual bool // new mirrors are filled only on request (ha-sync-mode)
@@ -161,4 +163,6 @@ type Request struct {
 	// Yield, with HandOver: the only member of InSync has all that the leader has, and entries that the leader lacks.
 	// It should lead, and no other copy is complete.
 	Yield bool
+
+	Refused []Refusal // replaces the decision's list. A request may have nothing else
 }

@@ -25,6 +25,9 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 	if l.handing {
 		want(max(l.handedAt, l.oldest) + g.opt.Retry)
 	}
+	if t, due := g.refusalDue(); due {
+		want(t)
+	}
 	if g.committed == g.last && l.granted == g.claimed {
 		return at, ok
 	}
@@ -35,9 +38,6 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 	}
 	if g.stored < g.last && !l.handing && g.others() {
 		want(l.since + 2*g.opt.Patience)
-	}
-	if g.answeredFor() < g.last && !g.decision.Policy.Stream {
-		want(l.oldest + g.opt.Hold)
 	}
 	return at, ok
 }
@@ -58,8 +58,8 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 	if l.handing && now-max(l.handedAt, l.oldest) >= g.opt.Retry {
 		g.askToHandOver(now, out)
 	}
-	if now-l.oldest >= g.opt.Hold && !g.decision.Policy.Stream {
-		g.fail(now, g.last, out)
+	if at, due := g.refusalDue(); due && now >= at {
+		g.askToRefuse(now, out)
 	}
 	g.propose(now, out)
 }
@@ -168,5 +168,6 @@ func (g *Group) request(r Request, out *Effects) {
 			r.To = p.Node
 		}
 	}
+	r.Refused = g.refusals()
 	out.Requests = append(out.Requests, r)
 }

@@ -22,6 +22,9 @@ type lead struct {
 	oldest time.Duration // when the first entry without an answer was appended, or the last progress
 	failed []Range       // entries refused to their publishers, and not committed yet
 
+	refusing   Index // last entry of a requested refusal, which may be decided any moment; 0: there is no request
+	refusingAt time.Duration
+
 	live     int  // messages left in the queue; -1 if not known
 	lost     bool // the log is damaged, and has reported what its donor lacks too
 	syncing  bool // sync_queue was requested
@@ -35,7 +38,9 @@ type lead struct {
 // begin takes over the leadership.
 func (g *Group) begin(now time.Duration, out *Effects) {
 	g.lead = &lead{epoch: g.epoch, begun: g.last, since: now, oldest: now, live: -1}
+	g.lead.failed = g.refused()
 	out.add(Effect{Do: Lead, Last: g.last, Claimed: g.claimed})
+	g.withdraw(out)
 	g.redecided(now, out)
 }
 
@@ -44,6 +49,7 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	// A request names the version of the decision that it is based on, so it cannot be granted any more.
 	l.asked = nil
+	g.concludeRefusal(now, out)
 	if l.handedAt != 0 && !l.torn {
 		l.handing, l.handedAt = false, 0
 		out.add(Effect{Do: Resume})
@@ -164,6 +170,9 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 	for _, m := range l.asked {
 		n = min(n, g.has(m))
 	}
+	if l.refusing != 0 {
+		n = min(n, g.answeredFor())
+	}
 	if n <= g.committed {
 		return
 	}
@@ -209,40 +218,4 @@ func (g *Group) tellCurrent(m Message, out *Effects) {
 			g.tell(p, false, m, out)
 		}
 	}
-}
-
-// withdraw settles refused entries as soon as they are committed. They cannot be taken back before: a mirror may lead
-// with them.
-func (g *Group) withdraw(out *Effects) {
-	l := g.lead
-	var done []Range
-	for len(l.failed) > 0 && l.failed[0].From <= g.committed {
-		r := &l.failed[0]
-		done = append(done, Range{r.From, min(r.To, g.committed)})
-		if r.To > g.committed {
-			r.From = g.committed + 1
-			break
-		}
-		l.failed = l.failed[1:]
-	}
-	g.settle(done, nil, out)
-}
-
-// fail refuses the entries up to last whose publishers have no answer.
-func (g *Group) fail(now time.Duration, last Index, out *Effects) {
-	if n := g.answeredFor(); n < last {
-		out.add(Effect{Do: Fail, Last: last})
-		g.lead.failed = append(g.lead.failed, Range{n + 1, last})
-		g.lead.oldest = now
-	}
-}
-
-// answeredFor returns the last entry whose publisher has an answer, or will have one without waiting. Entries from
-// before the epoch are not this leader's to refuse: a former one may have confirmed them.
-func (g *Group) answeredFor() Index {
-	n := max(g.committed, g.lead.begun)
-	if k := len(g.lead.failed); k > 0 {
-		n = max(n, g.lead.failed[k-1].To)
-	}
-	return n
 }

@@ -124,11 +124,14 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 		}
 	}
 	for _, r := range out.Requests {
-		if r.Yield {
+		switch {
+		case r.Yield:
 			w.say("%d: yields to %v", id, r.InSync[0])
-		} else if r.HandOver {
+		case r.HandOver:
 			w.say("%d: asks for another leader", id)
-		} else {
+		case r.InSync == nil:
+			w.say("%d: asks to refuse %v", id, r.Refused)
+		default:
 			w.say("%d: asks for %v in sync", id, r.InSync)
 		}
 		w.decide(w.table.Ask(1, &r))
@@ -172,6 +175,9 @@ func show(d *Decision) string {
 	s := fmt.Sprintf("epoch %d, leader %v, in sync %v", d.Epoch, d.Leader, d.InSync)
 	if len(d.Eligible) > 0 {
 		s += fmt.Sprintf(", eligible %v", d.Eligible)
+	}
+	if len(d.Refused) > 0 {
+		s += fmt.Sprintf(", refused %v", d.Refused)
 	}
 	if !d.Open {
 		s += ", closed"

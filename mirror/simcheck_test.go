@@ -32,6 +32,7 @@ type simQueueState struct {
 
 type simMessage struct {
 	confirmed, acked, refused bool
+	final                     bool // it is refused for good
 	delivered                 int
 	at                        Index // where it was delivered from
 	dropped                   bool  // pushed out by a newer one
@@ -124,8 +125,9 @@ func (q *simQueueState) confirmed(id int) {
 	q.w.counts.Confirmed++
 }
 
-func (q *simQueueState) refused(id int) {
-	q.messages[id].refused = true
+// refused is told of a refusal. final is false if the leader's disk fails, which leaves no time for a decision.
+func (q *simQueueState) refused(id int, final bool) {
+	q.messages[id].refused, q.messages[id].final = true, final
 	q.w.counts.Refused++
 }
 
@@ -196,6 +198,9 @@ func (q *simQueueState) delivered(p *simPart, x simEntry, redelivered bool) {
 	}
 	if m.delivered > 0 && !redelivered {
 		w.fail("message %d is delivered twice, and the second time not flagged", x.id)
+	}
+	if m.final {
+		w.fail("message %d was refused, and is delivered", x.id)
 	}
 	if e < q.delivering {
 		w.fail("node %v delivers in epoch %d after somebody did in epoch %d", p.n.member(), e, q.delivering)
@@ -363,10 +368,15 @@ func (w *simWorld) finish() {
 		for id := 1; id < len(q.messages); id++ {
 			if m := &q.messages[id]; m.confirmed && m.delivered == 0 && !q.done(id) {
 				w.fail("message %d of queue %d was confirmed and never delivered", id, q.id)
+			} else if m.confirmed && m.final {
+				w.fail("message %d of queue %d was refused, and some leader has taken it in", id, q.id)
 			}
 		}
 		leader := w.nodes[d.Leader.Node-1]
 		want := slices.Clone(q.holds(leader))
+		if i := slices.IndexFunc(want, func(id int) bool { return q.messages[id].final }); i >= 0 {
+			w.fail("message %d of queue %d was refused, and its leader %v has it", want[i], q.id, leader.member())
+		}
 		for _, n := range w.nodes {
 			if at, ok := n.part(q).g.Deadline(); ok {
 				w.fail("queue %d is idle, and node %v waits for %v", q.id, n.member(), at)

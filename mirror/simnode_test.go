@@ -438,7 +438,11 @@ type simItem struct {
 func newSimServe(p *simPart, claimed Index) *simServe {
 	s := &simServe{p: p, claimed: claimed}
 	p.q.leads(p, claimed)
+	refused := p.g.refused()
 	for _, x := range p.live(1, p.g.Last()) {
+		if slices.ContainsFunc(refused, func(r Range) bool { return r.From <= x.i && x.i <= r.To }) {
+			continue // a real queue begins when these are committed and settled
+		}
 		s.items = append(s.items, &simItem{simEntry: x, committed: x.i <= p.g.Committed(), redelivered: x.i <= claimed})
 	}
 	p.n.later(0, s.pump)
@@ -491,7 +495,7 @@ func (s *simServe) fail(last Index) {
 		case it.committed || it.i > last:
 			return false
 		case it.asked:
-			s.p.q.refused(it.id)
+			s.p.q.refused(it.id, s.p.n.broken <= s.p.n.w.now)
 			return true
 		case len(s.p.live(it.i, it.i)) > 0:
 			return false // a former leader may have confirmed it

@@ -372,6 +372,7 @@ func (t *Table) Ask(id GroupID, r *Request) []Change {
 	if r.From != d.Leader || r.Epoch != d.Epoch || r.Version != d.Version {
 		return nil
 	}
+	d.Refused = r.Refused
 	switch {
 	case r.Yield && t.runs(r.InSync[0]):
 		t.restrict(&d, r.InSync[0])

@@ -106,8 +106,12 @@ func (r *Request) code(c *coder) {
 	numbers(c, &r.Epoch)
 	numbers(c, &r.Version)
 	numbers(c, &r.To)
-	c.flags(&r.HandOver, &r.Torn, &r.Yield)
+	refusals := len(r.Refused) > 0
+	c.flags(&r.HandOver, &r.Torn, &r.Yield, &refusals)
 	c.members(&r.InSync)
+	if refusals {
+		c.refusals(&r.Refused)
+	}
 	c.check(!r.Yield || len(r.InSync) == 1)
 }
 
@@ -147,7 +151,8 @@ func (d *Decision) code(c *coder) {
 	c.members(&d.InSync)
 	c.members(&d.Eligible)
 	copies, lossy := !c.reading, d.Lossy != 0 // older snapshots have neither
-	if c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy); lossy {
+	refusals := len(d.Refused) > 0
+	if c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals); lossy {
 		numbers(c, &d.Lossy)
 	}
 	if copies {
@@ -158,6 +163,9 @@ func (d *Decision) code(c *coder) {
 		}
 	} else {
 		d.Served = d.Version
+	}
+	if refusals {
+		c.refusals(&d.Refused)
 	}
 	if c.reading {
 		d.Policy = new(Policy)
@@ -259,6 +267,15 @@ func (c *coder) members(list *[]Member) {
 	for i := range items(c, list, 2) {
 		c.member(&(*list)[i])
 	}
+}
+
+func (c *coder) refusals(list *[]Refusal) {
+	for i := range items(c, list, 3) {
+		r := &(*list)[i]
+		numbers(c, &r.Epoch)
+		numbers(c, &r.From, &r.To)
+	}
+	c.check(len(*list) > 0)
 }
 
 func (c *coder) nodes(list *[]NodeID) {

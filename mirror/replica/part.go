@@ -306,7 +306,9 @@ func (p *part) step(ev *event, w *work) {
 			p.timer = nil
 		}
 		p.group.Tick(p.r.now(), &w.out)
-		p.carryOut(w)
+		if p.carryOut(w); p.group.Refusing() {
+			p.log.makeDo() // a node that is cut off gets no decision
+		}
 	case salvaged:
 		p.salvages = false
 		p.group.Salvaged(mirror.Epoch(ev.number), &w.out)

@@ -1,0 +1,27 @@
+package mirror
+
+import (
+	"reflect"
+	"testing"
+)
+
+// Refusals reach the consensus group's log and its snapshots.
+func TestRefusalsAreStored(t *testing.T) {
+	var table Table
+	self, want := Member{1, 1}, []Refusal{{1, Range{4, 9}}, {3, Range{12, 12}}}
+	table.Boot(self, Disk, Past{})
+	d := table.Create(1, &Policy{}, 1)[0].Decision
+	sent := Request{From: self, Epoch: d.Epoch, Version: d.Version, Refused: want}
+	r, _, err := ParseRequest(AppendRequest(nil, &sent))
+	if err != nil {
+		t.Fatal(err)
+	}
+	table.Ask(1, &r)
+	restored, _, err := ParseTable(AppendTable(nil, &table))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := restored.Decision(1); !reflect.DeepEqual(got.Refused, want) || !got.Open {
+		t.Errorf("got %+v, want an open queue with the refusals %v", got, want)
+	}
+}
