@@ -142,6 +142,7 @@ func (s *state) wentOut(it *item) {
 func (s *state) done(it *item) {
 	s.unqueue(it.seq)
 	if it.logged {
+		s.dedup.forgetOwed(it.seq)
 		s.ready.levels[it.level].cold.settled(it.seq)
 		s.shelf.done(it.seq)
 	}

@@ -16,12 +16,11 @@ type Dropped struct {
 	Reason   Reason
 	Settings *Settings     // of the queue at the time: DLX and DLKey
 	From     *store.Origin // the message's record on disk; nil if it has none
-	Again    bool          // the letter was sent before, and one of its queues could not store it
+	Attempt  *Attempt      // nil if the queue does not keep the message
 
 	// Arrived may be called by any goroutine: with true when the letter is safe in all its destination queues, or has
-	// none; with false if one of them could not store it. In that case the letter is sent again later, and the other
-	// queues get it twice, so it should not be passed on before all of them are likely to store it. Arrived is nil if
-	// the outcome is not needed.
+	// none; with false if one of them could not store it. In that case the letter is sent again later. Arrived is nil
+	// if the outcome is not needed.
 	Arrived func(ok bool)
 }
 

@@ -20,6 +20,8 @@ type dedup struct {
 	clock     uint64    // counts additions
 	sweepAt   int64     // when to forget expired ids, Unix milliseconds; 0: none will expire
 
+	owed map[uint64]string // Attempt.Owed, by the number of the message; nil if there is none
+
 	unsafe  []identified // messages whose outcome the log has not reported, in order
 	repeats []repeat     // in order of after
 	held    int          // bytes of the messages in repeats
@@ -452,7 +454,8 @@ func (s *state) sweep(now int64) {
 		})
 	}
 	d.queued.shrink()
-	if len(d.windows)+len(d.producers)+d.queued.ids+len(d.unsafe)+len(d.ledger.flying)+len(s.members) == 0 {
+	known := len(d.windows) + len(d.producers) + d.queued.ids + len(d.owed)
+	if known+len(d.unsafe)+len(d.ledger.flying)+len(s.members) == 0 {
 		s.settleLedger(len(d.ledger.records))
 		s.dedup = nil
 	}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"encoding/binary"
+	"maps"
 	"math"
 	"slices"
 	"sort"
@@ -79,6 +80,7 @@ const (
 	entryID                  // a digest and its expiry
 	entrySeen                // a producer's digest, a sequence number, and the count of further ones
 	entryRefused             // the same
+	entryOwed                // the number of a message, and its Attempt.Owed with the length in front
 )
 
 // LedgerTime is the Expires of a ledger's records, by which store.Found lists them.
@@ -205,6 +207,9 @@ func (d *dedup) draftSnapshot() {
 			l.addSpan(entryRefused, id, s)
 		}
 	}
+	for _, seq := range slices.Sorted(maps.Keys(d.owed)) {
+		l.addOwed(seq, d.owed[seq])
+	}
 }
 
 // covered returns the highest number up to upTo, which is durable, whose ids are durable too.
@@ -281,6 +286,11 @@ func (s *state) loadLedger(now int64, found *store.Found) {
 		l.wrong, end = true, l.records[i].seq
 	}
 	readRecords(log, records, func(body []byte) { d.replay(now, body) })
+	for seq := range d.owed {
+		if live, _ := log.Count(seq, seq); live == 0 {
+			d.forgetOwed(seq)
+		}
+	}
 	s.scan(max(last, end-min(end, ledgerReach))+1, func(rec *store.Message, m *amqp.Message) {
 		if rec.Flags&flagFirm != 0 {
 			var id identity
@@ -325,7 +335,7 @@ func (d *dedup) replay(now int64, body []byte) {
 	for r := (amqp.Cursor{Rest: body}); len(r.Rest) > 0; {
 		switch kind := r.Octet(); kind {
 		case entrySnapshot:
-			d.windows = nil
+			d.windows, d.owed = nil, nil
 			clear(d.producers)
 			d.weight, d.latest = 0, nil
 		case entryScope:
@@ -338,6 +348,10 @@ func (d *dedup) replay(now int64, body []byte) {
 			id, from, more := readDigest(&r), r.Uvarint(), r.Uvarint()
 			if !r.Bad && from <= math.MaxInt64 && more <= math.MaxInt64-from {
 				d.hear(id, span{from, from + more}, kind == entrySeen)
+			}
+		case entryOwed:
+			if seq, queues := r.Uvarint(), r.Take(r.Uvarint()); !r.Bad {
+				d.setOwed(seq, string(queues))
 			}
 		default:
 			return

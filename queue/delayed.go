@@ -22,11 +22,9 @@ type delayed struct {
 	owner DelayedOwner
 
 	// owned by the queue's runner
-	line     timeline
-	near     map[uint64]*amqp.Message // messages in memory, by number, with a reference each
-	counted  int64                    // bytes of overhead for near charged to the cache
-	log      Log                      // nil until it is needed
-	appended bool                     // the log has something to submit
+	line    timeline
+	near    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
+	counted int64                    // bytes of overhead for near charged to the cache
 
 	flying     int             // released messages that are not yet safe at their destinations
 	strays     map[uint64]bool // messages that a destination could not store, to be released again
@@ -41,8 +39,8 @@ type delayed struct {
 // and must not wait for a queue.
 type DelayedOwner interface {
 	Owner
-	// Due routes m, which is borrowed. from, again and done correspond to From, Again and Arrived of Dropped.
-	Due(m *amqp.Message, from *store.Origin, again bool, done func(ok bool))
+	// Due routes m, which is borrowed. from, a and done correspond to From, Attempt and Arrived of Dropped.
+	Due(m *amqp.Message, from *store.Origin, a *Attempt, done func(ok bool))
 }
 
 const (
@@ -62,17 +60,13 @@ func Delay(owner DelayedOwner) Task {
 }
 
 func (h *delayed) recover() {
-	h.useLog()
-	h.q.state.seq = h.log.Last()
-	now := time.Now().UnixMilli()
-	for _, t := range h.log.Recovered().Timed {
+	s := &h.q.state
+	log := s.openShelf().log
+	s.seq = log.Last()
+	now, found := time.Now().UnixMilli(), log.Recovered()
+	s.loadLedger(now, &found)
+	for _, t := range found.Timed {
 		h.line.add(now, due{t.Expires, t.Seq})
-	}
-}
-
-func (h *delayed) useLog() {
-	if h.log == nil {
-		h.log = h.q.state.depot.open()
 	}
 }
 
@@ -80,20 +74,23 @@ func (*delayed) logged() bool { return true } // the runner may be opening the l
 
 func (h *delayed) glance(g *glance) { g.Waiting = h.line.n }
 
-// purge skips messages that are not committed yet.
+// purge skips messages that are not committed yet, and the records of the ledger.
 func (h *delayed) purge(done func(error)) int {
-	n := h.line.n
+	s, n := &h.q.state, h.line.n
 	h.forget()
-	last := h.q.state.seq
-	if in := &h.q.state.incoming; in.len() > 0 {
+	from, last := uint64(1), s.seq
+	if in := &s.incoming; in.len() > 0 {
 		last = in.list[in.head].seq - 1
 	}
-	if h.log != nil && last > 0 {
-		h.settle(1, last)
-		h.q.state.syncLog(h.log, done)
-	} else {
-		done(nil)
+	if d := s.dedup; d != nil {
+		d.owed = nil
+		for _, r := range d.ledger.records[:d.ledger.find(last+1)] {
+			h.settle(from, r.seq-1)
+			from = r.seq + 1
+		}
 	}
+	h.settle(from, last)
+	s.sync(done)
 	return n
 }
 
@@ -107,23 +104,16 @@ func (h *delayed) forget() {
 	h.generation++
 }
 
-func (h *delayed) drop() {
-	if h.log != nil {
-		h.log.Drop()
-	}
-	h.letGo()
-}
-
 func (h *delayed) cease(now int64, _ *away) {
 	h.catchUp(now)
-	h.letGo()
+	h.drop()
 }
 
-// letGo stops using the log, which has been dropped or handed over to another node.
-func (h *delayed) letGo() {
+// drop frees the memory. The log is left to state, which drops it or hands it over.
+func (h *delayed) drop() {
 	h.forget()
 	h.count()
-	h.log, h.appended, h.flying = nil, false, 0
+	h.flying = 0
 	h.haveLanded()
 }
 
@@ -168,7 +158,7 @@ func (h *delayed) catchUp(now int64) {
 	for i := range events {
 		h.receive(now, &events[i], &q.work.out)
 	}
-	h.submit()
+	h.submit(now)
 	h.haveLanded()
 }
 
@@ -193,7 +183,7 @@ func (h *delayed) step(now int64, events []Event, out *effects) {
 	}
 	if !s.closed() {
 		h.release(now)
-		h.q.slowBy(h.submit())
+		h.q.slowBy(h.submit(now))
 		h.q.slowBy(s.incoming.slow())
 	}
 	out.flush(h.q)
@@ -213,12 +203,10 @@ func (h *delayed) receive(now int64, ev *Event, out *effects) {
 		h.committed(now, ev.seq, ev.kind == kindDurable, out)
 	case kindArrived:
 		h.flying--
-		if h.log != nil {
-			h.settle(ev.seq, ev.seq)
-		}
+		h.settle(ev.seq, ev.seq)
 	case kindStrayed:
 		h.flying--
-		if h.strays == nil {
+		if ev.call.f(now); h.strays == nil {
 			h.strays = make(map[uint64]bool)
 		}
 		h.strays[ev.seq] = true
@@ -254,6 +242,9 @@ func (h *delayed) take(now int64, ev *Event, out *effects) {
 // committed adds the incoming messages up to upTo to the timeline and confirms them if ok. Otherwise it refuses them.
 func (h *delayed) committed(now int64, upTo uint64, ok bool, out *effects) {
 	s := &h.q.state
+	if s.dedup != nil {
+		s.resolveLedger(upTo, ok)
+	}
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
 		if c.from != nil {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
@@ -285,14 +276,14 @@ func (h *delayed) enter(now int64, it *item) {
 
 // record appends a message to the log, which takes over one reference.
 func (h *delayed) record(it *item, from *store.Origin) {
-	h.useLog()
+	sh := h.q.state.openShelf()
 	rec := recordOf(it.msg, it.seq, it.expires)
 	rec.Flags |= store.FlagTimed
 	if from != nil {
 		rec.Origin = *from
 	}
-	h.log.Message(&rec)
-	h.appended = true
+	sh.log.Message(&rec)
+	sh.appended = true
 }
 
 // stays reports whether no message may be released now.
@@ -313,7 +304,7 @@ func (h *delayed) release(now int64) {
 			delete(h.near, d.seq)
 			h.pass(d.seq, m)
 			m.Release(1)
-		} else if h.log != nil {
+		} else if h.q.state.shelf != nil {
 			h.read(now, d)
 		}
 	}
@@ -321,22 +312,18 @@ func (h *delayed) release(now int64) {
 
 func (h *delayed) pass(seq uint64, m *amqp.Message) {
 	h.flying++
+	s := &h.q.state
 	var from *store.Origin
-	if h.log != nil {
-		o := h.log.Origin(seq)
+	if s.shelf != nil {
+		o := s.shelf.log.Origin(seq)
 		from = &o
 	}
-	again := h.strays[seq]
+	term, a := s.term, s.attempt(seq, h.strays[seq])
 	if delete(h.strays, seq); len(h.strays) == 0 {
 		h.strays = nil
 	}
-	term := h.q.state.term
-	h.owner.Due(m, from, again, func(ok bool) {
-		kind := kindArrived
-		if !ok {
-			kind = kindStrayed
-		}
-		h.q.Post(Event{kind: kind, term: term, seq: seq})
+	h.owner.Due(m, from, a, func(ok bool) {
+		h.q.Post(a.outcome(h.q, term, seq, ok))
 		if h.landed.Load() != nil {
 			h.q.post(atOnce, h.catchUp, nil)
 		}
@@ -361,7 +348,7 @@ func (h *delayed) read(now int64, first due) {
 	slices.Sort(seqs)
 	h.reading = true
 	generation := h.generation
-	h.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
+	h.q.state.shelf.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
 		if err != nil {
 			return // the node stops
 		}
@@ -390,6 +377,7 @@ func (h *delayed) passAll(now int64, batch []due, list []store.Message) {
 		}
 		k, ok := find(list, d.seq)
 		if !ok {
+			h.q.state.dedup.forgetOwed(d.seq)
 			continue
 		}
 		m, err := restored(&list[k])
@@ -406,17 +394,25 @@ func (h *delayed) passAll(now int64, batch []due, list []store.Message) {
 }
 
 // submit submits the batch's changes to the log.
-func (h *delayed) submit() (slow <-chan struct{}) {
-	h.count()
-	if s := &h.q.state; len(h.near) == 0 && s.incoming.len() == 0 {
+func (h *delayed) submit(now int64) (slow <-chan struct{}) {
+	s := &h.q.state
+	if s.dedup != nil {
+		s.flushLedger()
+		s.sweep(now)
+	}
+	if h.count(); len(h.near) == 0 && s.incoming.len() == 0 {
 		h.near = nil
 		s.arena.Shrink()
 	}
-	if !h.appended {
+	sh := s.shelf
+	if sh == nil {
 		return nil
 	}
-	h.appended = false
-	return h.log.Submit()
+	if sh.flushSettled(); !sh.appended {
+		return nil
+	}
+	sh.appended = false
+	return sh.log.Submit()
 }
 
 // count updates the overhead charged to the cache for near. The messages' buffers are charged separately.
@@ -427,10 +423,12 @@ func (h *delayed) count() {
 	}
 }
 
-// settle settles messages in the log.
+// settle settles messages in the log, if there is one.
 func (h *delayed) settle(from, to uint64) {
-	h.log.Settle(from, to)
-	h.appended = true
+	s := &h.q.state
+	if s.dedup.forgetOwed(from); s.shelf != nil && from <= to {
+		s.shelf.settle(from, to)
+	}
 }
 
 func (h *delayed) deadline() int64 {

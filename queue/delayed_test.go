@@ -28,6 +28,8 @@ type waitingRoom struct {
 	done  []func(bool)
 	fates []string
 	lost  int
+
+	attempts []*Attempt
 }
 
 func newWaitingRoom(t *testing.T) *waitingRoom {
@@ -39,13 +41,17 @@ func newWaitingRoom(t *testing.T) *waitingRoom {
 	return r
 }
 
-func (r *waitingRoom) Due(m *amqp.Message, _ *store.Origin, again bool, done func(bool)) {
+func (r *waitingRoom) Due(m *amqp.Message, _ *store.Origin, a *Attempt, done func(bool)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.out = append(r.out, fmt.Sprintf("%s@%d", m.AppendBody(nil), time.Since(r.begin).Milliseconds()))
-	if again {
+	if a.Again {
 		r.out = append(r.out, "again")
 	}
+	if a.Owed != "" {
+		r.out = append(r.out, "to "+a.Owed)
+	}
+	r.attempts = append(r.attempts, a)
 	if r.hold {
 		r.done = append(r.done, done)
 	} else {

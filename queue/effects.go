@@ -161,10 +161,12 @@ func (out *effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
 		from, arrived := d.from, d.arrived
+		var a *Attempt
 		if d.logged {
-			from, arrived = q.state.shelf.origin(d.seq), q.arrived(d)
+			a = q.state.attempt(d.seq, d.again)
+			from, arrived = q.state.shelf.origin(d.seq), q.arrived(d, a)
 		}
-		q.owner.DeadLetter(q, &Dropped{d.msg, d.reason, &d.settings, from, d.again, arrived})
+		q.owner.DeadLetter(q, &Dropped{d.msg, d.reason, &d.settings, from, a, arrived})
 		d.msg.Release(1)
 		*d = deadLetter{}
 	}

@@ -16,7 +16,7 @@ type Event struct {
 	msg  *amqp.Message
 	from Publisher // gets the answer for seq; may be nil
 	seq  uint64    // in a settlement: the number of further ones, see Absorb
-	call *call
+	call *call     // with kindStrayed it records the Attempt
 
 	role    role
 	again   bool // the message may be a duplicate after a failover; or the dead letter was sent before

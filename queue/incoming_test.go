@@ -165,7 +165,7 @@ func TestPausedWhenServed(t *testing.T) {
 		s.publish("m1")
 		time.Sleep(2 * patience * time.Millisecond)
 		synctest.Wait()
-		if !s.q.Down() {
+		if !s.q.away.down {
 			t.Error("the queue is not down")
 		}
 		mode.Store(uint32(Paused))
@@ -173,7 +173,7 @@ func TestPausedWhenServed(t *testing.T) {
 		st.Mode = func() Mode { return Mode(mode.Load()) }
 		s.q.Serve(st)
 		synctest.Wait()
-		if s.q.Down() {
+		if s.q.hopeless {
 			t.Error("the queue is down, though it has just begun to rest")
 		}
 		s.publish("m2")

@@ -28,6 +28,7 @@ type stage struct {
 
 	dead    []string
 	arrived []func(ok bool)
+	attempt *Attempt // of the last dead letter
 	lost    int
 	fates   []string
 }
@@ -171,7 +172,7 @@ func (s *stage) Confirmed(seqs []uint64, ok bool) {
 func (s *stage) DeadLetter(_ *Queue, d *Dropped) {
 	s.dead = append(s.dead, strings.TrimRight(string(d.Message.AppendBody(nil)), ".")+":"+string(d.Reason))
 	if d.Arrived != nil {
-		s.arrived = append(s.arrived, d.Arrived)
+		s.arrived, s.attempt = append(s.arrived, d.Arrived), d.Attempt
 	}
 }
 

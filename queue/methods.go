@@ -157,11 +157,6 @@ func (s *state) sync(done func(error)) {
 		return
 	}
 	s.shelf.flushSettled()
-	s.syncLog(s.shelf.log, done)
-}
-
-// syncLog is like sync, for any log of the queue: a delayed queue has no shelf.
-func (s *state) syncLog(log Log, done func(error)) {
 	synced := func(err error) {
 		if err != nil && err != ErrCeased {
 			err = amqp.Errorf(amqp.InternalError, "%s: settled messages not on disk: %v", s.cfg, err)
@@ -172,7 +167,7 @@ func (s *state) syncLog(log Log, done func(error)) {
 		s.seq++
 		s.depot.sync(s.seq, synced)
 	} else {
-		log.Sync(synced)
+		s.shelf.log.Sync(synced)
 	}
 }
 

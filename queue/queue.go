@@ -41,7 +41,6 @@ type Queue struct {
 	mu       sync.Mutex
 	phase    phase
 	hopeless bool            // paused for too long: new requests fail at once, see giveUp
-	down     bool            // the same for a queue that no node serves, see away
 	mirrors  bool            // Storage.Mode is set, so the queue may be paused
 	reported bool            // Owner.Active was called since the last Collect
 	slow     <-chan struct{} // publishers wait for it while the disk is behind; else nil
@@ -210,13 +209,6 @@ func (q *Queue) mayGoOn() bool {
 	return true
 }
 
-// Down reports whether the queue has been unavailable for so long that it refuses new messages.
-func (q *Queue) Down() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.down || q.hopeless
-}
-
 // Wake makes the queue call Storage.Mode again, even if its inbox is empty.
 func (q *Queue) Wake() { q.post(atOnce, func(int64) {}, nil) }
 
@@ -349,7 +341,6 @@ func (q *Queue) run(f *Flusher, rounds int) {
 		goOn := q.mayGoOn()
 		q.mu.Lock()
 		q.hopeless = q.hopeless && !goOn
-		q.down = q.away != nil && q.away.down
 		news := !q.reported
 		if used != nil {
 			w.spare = used[:0]
@@ -444,14 +435,12 @@ func (q *Queue) diskBehind(events []Event) <-chan struct{} {
 }
 
 // arrived returns the callback that reports the outcome of a dead letter whose message is in the log.
-func (q *Queue) arrived(d *deadLetter) func(ok bool) {
+func (q *Queue) arrived(d *deadLetter, a *Attempt) func(ok bool) {
 	term, seq, why, again := q.state.term, d.seq, uint8(d.reason.Index()), d.again
 	return func(ok bool) {
-		what := kindArrived
-		if !ok {
-			what = kindStrayed
-		}
-		q.Post(Event{kind: what, why: why, term: term, seq: seq, again: again})
+		ev := a.outcome(q, term, seq, ok)
+		ev.why, ev.again = why, again
+		q.Post(ev)
 	}
 }
 

@@ -86,7 +86,7 @@ func (c classic) step(now int64, events []Event, out *effects) {
 			}
 		case kindArrived, kindStrayed:
 			if ev.term == s.term {
-				s.landed(ev)
+				s.landed(now, ev)
 			}
 		case kindCall:
 			if s.putsOff(ev.call) {

@@ -10,7 +10,8 @@ import (
 // while. The letters are sent again in rounds, in the order in which they failed: a round sends all of them, and after
 // a pause the next round sends those that failed again. The messages are in the log; only their numbers are here.
 //
-// After a restart of the node, or a change of the serving node, they are ready messages again.
+// After a restart of the node, or a change of the serving node, they are ready messages again. If they die again,
+// their letters go only to the queues that lack them: see state.owe.
 type strays struct {
 	failed []stray // to be sent in the next round
 	round  []stray // to be sent in this one
@@ -30,7 +31,7 @@ const (
 )
 
 // landed handles the outcome of a dead letter whose message is in the log.
-func (s *state) landed(ev *Event) {
+func (s *state) landed(now int64, ev *Event) {
 	if ev.again {
 		s.strays.flying--
 	}
@@ -38,7 +39,7 @@ func (s *state) landed(ev *Event) {
 		s.doneWith(ev.seq)
 		return
 	}
-	if s.strays == nil {
+	if ev.call.f(now); s.strays == nil {
 		s.strays = &strays{pause: strayFirst}
 	}
 	s.strays.failed = append(s.strays.failed, stray{ev.seq, ev.why})

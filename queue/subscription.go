@@ -256,6 +256,9 @@ func (sub *subscription) restart(now int64) {
 	s.dropRetries()
 	s.term++ // dead letters in flight must not settle the new messages
 	s.strays, s.shelf.letters = nil, nil
+	if s.dedup != nil {
+		s.dedup.owed = nil
+	}
 	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()

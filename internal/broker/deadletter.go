@@ -7,7 +7,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
 )
@@ -37,7 +36,7 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
-	w := &arrival{left: 1, from: d.From, again: d.Again}
+	w := &arrival{left: 1, from: d.From, attempt: d.Attempt}
 	if arrived := d.Arrived; arrived != nil {
 		v.broker.letters.Add(1)
 		w.done = func(ok bool) {
@@ -45,8 +44,8 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 			v.broker.letters.Done()
 		}
 	}
-	defer w.Confirmed([]uint64{0}, true)
-	if _, ok := v.Table().Exchange(d.Settings.DLX); !ok {
+	defer w.answered(nil, true)
+	if _, ok := v.Table().Exchange(d.Settings.DLX); !ok && w.owed() == "" {
 		return
 	}
 	l, err := queue.NewLetter(d.Message, q.Config().Name, d.Settings, d.Reason, time.Now())
@@ -62,11 +61,15 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 // post routes m and adds it to the inboxes of the resulting queues, except those for which skip returns true. It does
-// not block.
+// not block. A message that some queues have already is not routed again: it goes to the queues that lack it.
 func (v *VHost) post(
 	name string, m *amqp.Message, key string, extra []string, skip func(*Queue) bool, w *arrival,
 ) (routed bool) {
 	t := v.Table()
+	if owed := w.owed(); owed != "" {
+		w.send(m, namedQueues(t, owed))
+		return true
+	}
 	x, ok := t.Exchange(name)
 	if !ok {
 		return false
@@ -83,31 +86,16 @@ func (v *VHost) post(
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
 	msg := routing(m, f, key, extra)
-	msg.Deduplicate = w != nil && w.published
+	// A deduplicating exchange would repeat a message without an id to all its queues when one of them fails.
+	msg.Deduplicate = w != nil && w.published && m.Features&amqp.Deduplicated != 0
 	found := r.Route(t, x, msg, nil)
 	if skip != nil {
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(q.Value.(*Queue)) })
 	}
-	down := func(q *exchange.Queue) bool { return q.Value.(*Queue).Down() }
-	if w != nil && w.again && slices.ContainsFunc(found, down) {
-		w.missed() // the letter will be sent again; until then no other queue gets a copy
-		return true
+	if w == nil || w.attempt == nil || !w.attempt.Again {
+		v.passedOn(r, x, m, found)
 	}
-	v.passedOn(r, x, m, found)
-	if w != nil && len(found) > 1 {
-		w.from = nil // with several queues, the original must stay until all of them have a copy
-	}
-	for _, q := range found {
-		switch to := q.Value.(*Queue); {
-		case w != nil && w.done != nil:
-			w.expect()
-			to.Post(queue.PublishLetter(m, w))
-		case w != nil && m.Features != 0 && to.Config().Type != queue.Stream:
-			to.Post(queue.PublishLetter(m, nil)) // it must not be taken for a duplicate of its original
-		default:
-			to.Post(queue.Publish(m, nil, 0))
-		}
-	}
+	w.send(m, found)
 	return len(found) > 0
 }
 
@@ -131,47 +119,6 @@ func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 func (v *VHost) Lost(q *queue.Queue, n int) {
 	v.broker.opt.Log.Error("messages lost: unreadable on disk",
 		"queue", q.Config().Name, "vhost", v.Name, "messages", n)
-}
-
-// An arrival waits until a dead letter is safe in all of its destinations.
-type arrival struct {
-	done  func(ok bool) // may be nil; ok is false if one of the queues could not store the letter
-	from  *store.Origin // see queue.Mover
-	again bool          // the letter is sent again, because one of the queues could not store it
-
-	published bool // it is no letter but a delayed message, see exchange.Msg.Deduplicate
-
-	mu   sync.Mutex // guards the fields below
-	left int
-	lost bool // one of the queues could not store the letter
-}
-
-// Origin implements queue.Mover.
-func (a *arrival) Origin() *store.Origin { return a.from }
-
-// missed records that one of the queues does not get the letter.
-func (a *arrival) missed() {
-	a.mu.Lock()
-	a.lost = true
-	a.mu.Unlock()
-}
-
-func (a *arrival) expect() {
-	a.mu.Lock()
-	a.left++
-	a.mu.Unlock()
-}
-
-// Confirmed implements queue.Publisher.
-func (a *arrival) Confirmed(seqs []uint64, ok bool) {
-	a.mu.Lock()
-	a.left -= len(seqs)
-	a.lost = a.lost || !ok
-	last, lost := a.left == 0, a.lost
-	a.mu.Unlock()
-	if last && a.done != nil {
-		a.done(!lost)
-	}
 }
 
 // routing returns the input for routing m, which has the properties f.

@@ -13,6 +13,12 @@ import (
 // TestDeadLetterForQueueThatIsDown dead-letters a message to two queues, one of which no node serves. The other queue
 // must get it at once, but not again with each further attempt, and the exchange must not record it again either.
 func TestDeadLetterForQueueThatIsDown(t *testing.T) {
+	t.Run("the source keeps the message", func(t *testing.T) { testDeadLetterRepeats(t, new(queue.Attempt), 1, 1) })
+	t.Run("the source has refused a letter", func(t *testing.T) { testDeadLetterRepeats(t, nil, 2, 4) })
+}
+
+// testDeadLetterRepeats wants the given number of copies in the healthy queue, and in the exchange's history.
+func testDeadLetterRepeats(t *testing.T, a *queue.Attempt, copies, recorded int) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(Options{Log: slog.New(slog.DiscardHandler), InboxMax: 1 << 16})
 		if _, err := b.PutVHost("/", &Metadata{}, ""); err != nil {
@@ -43,9 +49,12 @@ func TestDeadLetterForQueueThatIsDown(t *testing.T) {
 		m := amqp.Compose("", "source", &amqp.Properties{}, nil)
 		defer m.Release(1)
 		send := func(again bool) (kept bool) {
+			if a != nil {
+				a.Again = again
+			}
 			arrived := make(chan bool, 1)
 			v.DeadLetter(source.Queue, &queue.Dropped{
-				Message: m, Reason: queue.Expired, Settings: &set, Again: again,
+				Message: m, Reason: queue.Expired, Settings: &set, Attempt: a,
 				Arrived: func(ok bool) { arrived <- ok },
 			})
 			kept = <-arrived
@@ -69,6 +78,9 @@ func TestDeadLetterForQueueThatIsDown(t *testing.T) {
 		if st, _ := down.Stats(); st.Ready != 1 {
 			t.Errorf("it has %d messages", st.Ready)
 		}
+		if st, _ := up.Stats(); st.Ready != copies {
+			t.Errorf("the other one has %d messages in the end", st.Ready)
+		}
 		late, _, err := v.DeclareQueue(QueueSpec{Name: "late"}, nil, nil)
 		if err == nil {
 			err = v.Bind(exchange.Binding{Source: "dlx", Destination: "late"}, nil)
@@ -76,8 +88,8 @@ func TestDeadLetterForQueueThatIsDown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if st, _ := late.Stats(); st.Ready != 2 {
-			t.Errorf("the exchange has seen it %d times, but sent it twice", st.Ready)
+		if st, _ := late.Stats(); st.Ready != recorded {
+			t.Errorf("the exchange has recorded it %d times", st.Ready)
 		}
 	})
 }

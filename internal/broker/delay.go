@@ -41,14 +41,14 @@ func (v *VHost) PurgeDelayed(name string) (n int, err error) {
 type delayOwner struct{ heldOwner }
 
 // Due implements queue.DelayedOwner. The exchange routes m as if it were published now.
-func (o delayOwner) Due(m *amqp.Message, from *store.Origin, again bool, done func(ok bool)) {
+func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, done func(ok bool)) {
 	if !o.vhost.broker.KnowsRoutes() {
 		done(false)
 		return
 	}
 	_, _, died := amqp.Headers(m.Header).Lookup("x-death")
-	w := &arrival{left: 1, done: done, from: from, again: again, published: !died}
-	defer w.Confirmed([]uint64{0}, true)
+	w := &arrival{left: 1, done: done, from: from, attempt: a, published: !died}
+	defer w.answered(nil, true)
 	p, err := amqp.ParseProperties(m.Header)
 	if err != nil {
 		return // cannot happen: it was valid when it was published

@@ -44,7 +44,7 @@ func TestNoRoutingWithoutLease(t *testing.T) {
 				t.Error("a message without a known destination counts as arrived")
 			}
 		}
-		delayOwner{heldOwner{v, "amq.fanout"}}.Due(m, nil, false, arrived)
+		delayOwner{heldOwner{v, "amq.fanout"}}.Due(m, nil, new(queue.Attempt), arrived)
 		letter := queue.Dropped{Message: m, Reason: queue.Rejected, Settings: new(queue.Settings)}
 		v.DeadLetter(source.Queue, &letter) // the queue has no record from which to send it again
 		letter.Arrived = arrived

@@ -77,7 +77,8 @@ type Queue struct {
 	redeclared    atomic.Pointer[queue.Config] // set once a subscription has got another selector
 	subscriptions atomic.Pointer[[]*Queue]     // of a stream
 
-	Publishers atomic.Int32 // of the stream protocol, on this node
+	Publishers   atomic.Int32 // of the stream protocol, on this node
+	letterFailed atomic.Bool  // it could not store the last dead letter or delayed message
 }
 
 // Connection returns the name of the connection that owns an exclusive queue, on any node, and the client's address.

@@ -1,0 +1,66 @@
+package queue
+
+import (
+	"encoding/binary"
+	"unique"
+)
+
+// An Attempt is one try to pass on a dead letter or a delayed message. The queue's owner may change it before it
+// reports a failure, and gets the changed value with the next try.
+type Attempt struct {
+	// Again is true if an earlier attempt has failed.
+	Again bool
+	// Owed names the queues that lack the message while other queues have it, in a format that the owner defines. The
+	// message goes to these queues only. Owed is empty while no queue has the message, which is then routed.
+	Owed string
+}
+
+// attempt returns the next Attempt for message seq.
+func (s *state) attempt(seq uint64, again bool) *Attempt {
+	a := &Attempt{Again: again}
+	if s.dedup != nil {
+		a.Owed = s.dedup.owed[seq]
+	}
+	return a
+}
+
+// outcome returns the event that reports the end of an attempt for message seq. Any goroutine may call it.
+func (a *Attempt) outcome(q *Queue, term uint32, seq uint64, ok bool) Event {
+	if ok {
+		return Event{kind: kindArrived, term: term, seq: seq}
+	}
+	return Event{kind: kindStrayed, term: term, seq: seq, call: &call{f: func(int64) { q.state.owe(seq, a.Owed) }}}
+}
+
+// owe records the queues that lack message seq. The ledger stores them, so that they are known after a restart and to
+// the next node that serves the queue. A subscription has no ledger.
+func (s *state) owe(seq uint64, queues string) {
+	if queues == "" || s.dedup != nil && s.dedup.owed[seq] == queues {
+		return
+	}
+	d := s.openDedup()
+	if d.setOwed(seq, queues); s.keepsLedger() && s.cfg.Subscribed == nil {
+		d.ledger.addOwed(seq, queues)
+	}
+}
+
+func (d *dedup) setOwed(seq uint64, queues string) {
+	if d.owed == nil {
+		d.owed = make(map[uint64]string)
+	}
+	d.owed[seq] = unique.Make(queues).Value() // most messages wait for the same queues
+}
+
+// forgetOwed is called when message seq is settled. d may be nil. The ledger need not record that: see loadLedger.
+func (d *dedup) forgetOwed(seq uint64) {
+	if d != nil && d.owed != nil {
+		if delete(d.owed, seq); len(d.owed) == 0 {
+			d.owed = nil
+		}
+	}
+}
+
+func (l *ledger) addOwed(seq uint64, queues string) {
+	l.draft = binary.AppendUvarint(append(l.draft, entryOwed), seq)
+	l.draft = append(binary.AppendUvarint(l.draft, uint64(len(queues))), queues...)
+}
