@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 )
 
@@ -75,6 +76,9 @@ func (d *Decision) Has(n NodeID) bool {
 
 // Trusts reports whether a node has all confirmed messages.
 func (d *Decision) Trusts(n NodeID) bool { return find(d.InSync, n) >= 0 || find(d.Eligible, n) >= 0 }
+
+// least returns the number of in-sync members that a confirm needs.
+func (d *Decision) least() int { return cmp.Or(d.Policy.Min, max((len(d.Targets)+1)/2, 1)) }
 
 // partial returns the incomplete copy on a node's disk, if there is one.
 func (d *Decision) partial(n NodeID) Copy {

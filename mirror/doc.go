@@ -11,6 +11,7 @@
 //	message.go  messages between groups, and effects
 //	lead.go     events of a leader; ship.go: how it feeds its mirrors
 //	insync.go   changes of the in-sync set, and deadlines
+//	lag.go      members that are far slower than the others
 //	refuse.go   entries that are refused to their publishers
 //	follow.go   the mirror's side
 //	repair.go   logs that have lost entries: a damaged leader or mirror, and a mirror that is ahead of its leader

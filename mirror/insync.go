@@ -99,10 +99,12 @@ func (g *Group) others() bool {
 }
 
 // propose requests another in-sync set if the present one should change: mirrors that keep the others waiting leave,
-// and those that have caught up join.
+// and those that have caught up join. A slow mirror is in the set only if the queue needs it, or is idle.
 func (g *Group) propose(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
-	leaves := func(m Member) bool { return g.overdue(now, m) }
+	leaves := func(m Member) bool {
+		return g.overdue(now, m) || m != g.self && g.spares(d.InSync, m.Node) && g.lacks(m)
+	}
 	if l.asked != nil || now < l.quiet || !g.changes() && !slices.ContainsFunc(d.InSync, leaves) {
 		return
 	}
@@ -119,6 +121,11 @@ func (g *Group) propose(now time.Duration, out *Effects) {
 	for i := range l.peers {
 		if p := &l.peers[i]; g.mayJoin(p) {
 			set = append(set, p.Member)
+		}
+	}
+	for _, m := range set {
+		if m != g.self && g.spares(set, m.Node) {
+			set = without(set, m.Node)
 		}
 	}
 	l.asked, l.askedAt = set, now
@@ -139,7 +146,8 @@ func (g *Group) lacks(m Member) bool {
 // changes reports whether the in-sync set should change for another reason than a mirror's delay.
 func (g *Group) changes() bool {
 	for i := range g.lead.peers {
-		if p := &g.lead.peers[i]; g.mayJoin(p) || p.rebuild == wanted && g.decision.Trusts(p.Node) {
+		p := &g.lead.peers[i]
+		if g.mayJoin(p) && !g.spares(g.decision.InSync, p.Node) || p.rebuild == wanted && g.decision.Trusts(p.Node) {
 			return true
 		}
 	}

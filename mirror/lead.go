@@ -25,6 +25,8 @@ type lead struct {
 	refusing   Index // last entry of a requested refusal, which may be decided any moment; 0: there is no request
 	refusingAt time.Duration
 
+	watch stopwatch // of the own log
+
 	live     int  // messages left in the queue; -1 if not known
 	lost     bool // the log is damaged, and has reported what its donor lacks too
 	syncing  bool // sync_queue was requested
@@ -109,6 +111,8 @@ func (g *Group) Appended(now time.Duration, b Batch, out *Effects) {
 		}
 		g.ship(p, prev, &b, out)
 	}
+	g.startStopwatches(now)
+	g.shunSlow(now, out)
 }
 
 // Claim reports that clients may be given entries up to upTo soon, or have been.
@@ -132,7 +136,7 @@ func (g *Group) Settled(ranges []Range, tries []Tries, live int, out *Effects) {
 // Linked reports a new connection to a node.
 func (g *Group) Linked(now time.Duration, n NodeID, out *Effects) {
 	if p := g.peer(n); p != nil {
-		p.since = now
+		p.since, p.watch = now, stopwatch{}
 		g.greet(p, out)
 	}
 }
@@ -143,7 +147,7 @@ func (g *Group) Unlinked(now time.Duration, n NodeID) {
 		if p.acked == g.last {
 			p.since = now
 		}
-		p.mode = disconnected
+		p.mode, p.watch = disconnected, stopwatch{}
 	}
 }
 
@@ -159,6 +163,7 @@ func (g *Group) Synchronise(on bool, out *Effects) {
 // decision may be made any moment. A member that is to leave counts until the leader has learned of the decision.
 func (g *Group) commit(now time.Duration, out *Effects) {
 	l := g.lead
+	g.readStopwatches(now)
 	g.grant(out)
 	if !g.decision.Open || g.damage != nil || l.heir.Node != 0 {
 		return

@@ -106,6 +106,8 @@ type Options struct {
 	Hold     time.Duration // longest wait of a publish for enough mirrors before it is refused; default 10 s
 	Batch    int           // entries read and shipped at once to a mirror that has fallen behind; default 4,096
 	Flight   int           // bytes on the way to one mirror of one queue before it is left behind; default 16 MiB
+
+	Lag *Lag // nil: no member counts as slow
 }
 
 // WithDefaults returns o with defaults in place of zeros. Groups need such Options.

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,8 @@ import (
 //	cut 1 2; join 1 2           the connection between them
 //	deaf 2; hears 2             it does not learn of decisions for now
 //	down 1 2; promote 3         what the cluster does about a lost lease, and about a queue that nobody can lead
+//	lagging 5 800ms 2 3         as many publishes, one after the other, take that long on these nodes
+//	probes 3 10                 for as many seconds probes find it as fast as the others
 //	hand-over [2]; sync; cancel-sync
 //	advance 1s                  the leader gets the ticks that it asks for
 //	show                        what is decided, and what the nodes have
@@ -259,6 +262,15 @@ func (w *scriptWorld) command(verb string, args []string) {
 			ranges = append(ranges, Range{Index(number(from)), Index(number(to))})
 		}
 		w.step(leader, func(g *Group, out *Effects) { g.Settled(ranges, tries, 1000, out) })
+	case "lagging":
+		took, _ := time.ParseDuration(args[1])
+		w.lagging(number(args[0]), took, args[2:])
+	case "probes":
+		for range number(args[1]) {
+			w.advance(w.now + time.Second)
+			w.members[leader].g.opt.Lag.Observe(w.now, node, time.Millisecond, time.Millisecond)
+		}
+		w.step(leader, func(g *Group, out *Effects) { g.Tick(w.now, out) })
 	case "full":
 		w.members[node].full = true
 	case "empty":
@@ -313,6 +325,32 @@ func (w *scriptWorld) command(verb string, args []string) {
 	}
 }
 
+// lagging publishes n entries, each of which takes some nodes a while. It reports how long each commit has taken, and
+// leaves out the messages between nodes.
+func (w *scriptWorld) lagging(n int, took time.Duration, nodes []string) {
+	from := len(w.out)
+	for range n {
+		for _, node := range nodes {
+			w.command("full", []string{node})
+		}
+		g := w.members[w.table.leader()].g
+		w.command("publish", []string{"1"})
+		w.arrive()
+		if g.committed == g.last {
+			w.say("entry %d: at once", g.last)
+		} else {
+			w.say("entry %d: waits", g.last)
+		}
+		w.advance(w.now + took)
+		for _, node := range nodes {
+			w.command("empty", []string{node})
+		}
+		w.arrive()
+	}
+	noise := regexp.MustCompile(`^\d: (->|append|commit|keep-only)`)
+	w.out = append(w.out[:from], slices.DeleteFunc(w.out[from:], noise.MatchString)...)
+}
+
 // leader returns the leader of queue 1.
 func (t *Table) leader() NodeID {
 	if d := t.Decision(1); d != nil {
@@ -360,7 +398,11 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 		}
 	}
 	runs.cut(last)
-	x.g = NewGroup(x.self, &Options{Batch: 4}, runs, last)
+	lag := &Lag{
+		OnDisk:  func(n NodeID) bool { return w.table.node(n).Role == Disk },
+		Changed: func(n NodeID, slow bool) { w.say("%d: node %d is slow: %v", id, n, slow) },
+	}
+	x.g = NewGroup(x.self, &Options{Batch: 4, Lag: lag}, runs, last)
 	if missing.From > 0 {
 		x.g.Damaged(missing)
 	}

@@ -15,6 +15,7 @@ type peer struct {
 	goal    Index         // entry that it needs before it may join the in-sync set
 	flying  int           // bytes on the way, about
 	since   time.Duration // time of its last progress, or when it last had everything
+	watch   stopwatch
 }
 
 // within reports whether m is the peer, or a later incarnation that has not answered yet.

@@ -449,11 +449,7 @@ func (t *Table) leave(d *Decision, list []Member) {
 
 // enough reports whether entries may be confirmed that all of set have.
 func (t *Table) enough(d *Decision, set []Member) bool {
-	least := d.Policy.Min
-	if least == 0 {
-		least = (len(d.Targets) + 1) / 2
-	}
-	return len(set) >= max(least, 1) &&
+	return len(set) >= d.least() &&
 		(!d.Policy.RequireDisk || slices.ContainsFunc(set, func(m Member) bool { return t.node(m.Node).Role == Disk }))
 }
 

@@ -160,12 +160,24 @@ func alarms(c *call) error {
 	if err != nil {
 		return err
 	}
-	lines := alarmLines(nodes...)
+	lines := append(alarmLines(nodes...), slowMirrorLines(nodes)...)
 	if len(lines) == 0 {
 		lines = []string{"Node " + text(f.node, "name") + " reported no alarms, local or clusterwide"}
 	}
 	result := object{"alarms": nonNil(alarmsOf(f.node)), "node": f.node["name"], "result": "ok"}
 	return c.answer(strings.Join(lines, "\n"), result)
+}
+
+// slowMirrorLines returns a line for each node that any of nodes has found slow.
+func slowMirrorLines(nodes []object) (lines []string) {
+	for _, n := range nodes {
+		names, _ := n["slow_mirrors"].([]any)
+		for _, name := range names {
+			lines = append(lines, fmt.Sprint("Slow mirror alarm on node ", name))
+		}
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines)
 }
 
 func (c *call) checkAlarms(all bool, which string) error {
@@ -175,12 +187,14 @@ func (c *call) checkAlarms(all bool, which string) error {
 		return err
 	}
 	nodes := []object{f.node}
+	var slow []string
 	if all {
 		if nodes, err = get[[]object](c, "/nodes"); err != nil {
 			return err
 		}
+		slow = slowMirrorLines(nodes)
 	}
-	if lines := alarmLines(nodes...); len(lines) > 0 {
+	if lines := append(alarmLines(nodes...), slow...); len(lines) > 0 {
 		return failed(exitUnavailable, "%s", strings.Join(lines, "\n"))
 	}
 	s := "Node " + text(f.node, "name") + " reported no " + which

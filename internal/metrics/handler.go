@@ -23,6 +23,7 @@ type Options struct {
 
 	Links       func() []link.Status // nil: none
 	Unreachable func() int           // number of the cluster's nodes that this one cannot reach; nil: not in a cluster
+	Members     func() []Member      // the cluster's nodes, including this one; nil: not in a cluster
 
 	Node      string // this node's name
 	ClusterID string

@@ -46,6 +46,7 @@ func (h *Handler) own(p *page, l *look) {
 			p.labelled(float64(n.Get(f.field)), "vhost", v.Name)
 		}
 	}
+	h.members(p)
 	transactions(p, vhosts)
 	logins(p, h.opt.Broker.Users().Stats())
 }

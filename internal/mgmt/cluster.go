@@ -45,6 +45,7 @@ type ClusterNode struct {
 	Running  bool
 	Draining bool
 	Plain    bool // the link to it has no TLS
+	Slow     bool // the queues that this node leads find it far slower than the other nodes
 
 	Lease  bool // the node may deliver and confirm messages
 	Leads  int  // number of queues that it leads
@@ -138,11 +139,24 @@ func (r *request) putMembership(e *view.Encoder) {
 			if n.Name == r.srv.opt.Node {
 				e.String("type", n.Type)
 				putDuties(e, c, &n)
+				e.Strings("slow_mirrors", r.slowMirrors())
 				return
 			}
 		}
 	}
 	e.String("type", "disc")
+}
+
+// slowMirrors returns the nodes that this node has found slow.
+func (r *request) slowMirrors() (names []string) {
+	if c := r.srv.opt.Host.Cluster(); c != nil {
+		for _, n := range c.Nodes() {
+			if n.Slow {
+				names = append(names, n.Name)
+			}
+		}
+	}
+	return names
 }
 
 // putDuties writes a node's responsibilities for queues. These members are Warren's own.

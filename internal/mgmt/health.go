@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"net/http"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,13 +35,23 @@ func (r *request) unhealthy(reason string, more func(*view.Encoder)) error {
 	})
 }
 
-// checkAlarms fails while any node of the cluster has an alarm.
+// slowMirror is the resource of the only alarm that blocks no publisher.
+const slowMirror = "slow_mirror"
+
+// checkAlarms fails while any node of the cluster has an alarm, or is a slow mirror.
 func (r *request) checkAlarms() error {
 	var far []any
+	for _, name := range r.slowMirrors() {
+		far = append(far, map[string]any{"node": name, "resource": slowMirror})
+	}
 	for _, a := range r.ask(r.peers(), r.same()) {
 		for _, m := range a.failed() {
 			list, _ := m["alarms"].([]any)
-			far = append(far, list...)
+			for _, alarm := range list { // several nodes may report the same slow mirror
+				if !slices.ContainsFunc(far, func(known any) bool { return reflect.DeepEqual(known, alarm) }) {
+					far = append(far, alarm)
+				}
+			}
 		}
 	}
 	return r.alarms(far)
@@ -61,7 +72,12 @@ func (r *request) alarms(far []any) error {
 	if short == nil && far == nil {
 		return r.healthy(nil)
 	}
-	return r.unhealthy("There are alarms in effect in the cluster", func(e *view.Encoder) {
+	reason := "There are slow mirrors in the cluster"
+	blocks := func(alarm any) bool { m, _ := alarm.(map[string]any); return m["resource"] != slowMirror }
+	if short != nil || slices.ContainsFunc(far, blocks) {
+		reason = "There are alarms in effect in the cluster"
+	}
+	return r.unhealthy(reason, func(e *view.Encoder) {
 		if e.Array("alarms") {
 			for _, s := range short {
 				e.Object("")

@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/store/ram"
+	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
 
@@ -59,6 +60,9 @@ type member struct {
 	queues   leaderships
 	asks     chan consensus.Command
 
+	lag        mirror.Lag
+	lagChanged chan struct{} // capacity 1
+
 	cut    bool          // the loss of the lease has been logged; owned by Node.watch
 	opened chan struct{} // closed when group is set, or never will be
 	group  *consensus.Group
@@ -82,6 +86,7 @@ func (n *Node) newMember() (*member, error) {
 		asks: make(chan consensus.Command, maxAsks),
 	}
 	m.queues.m = m
+	m.lag.OnDisk, m.lag.Changed, m.lagChanged = m.book.onDisk, m.slowChanged, make(chan struct{}, 1)
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
 	m.beginUptime()
 	err := m.repairFiles()
@@ -155,6 +160,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	close(m.opened)
 	m.tasks.Go(m.carryAsks) // all end with ctx
 	m.tasks.Go(m.meet)
+	m.tasks.Go(m.watchSlow)
 	if !founds && len(join) == 0 {
 		m.tasks.Go(m.warn)
 	}
@@ -200,6 +206,7 @@ func (m *member) listen(o replica.Options) error {
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
 	o.Self, o.Valid, o.Ask = m.self, m.valid, m.ask
 	o.Salvage = m.broker.Salvage
+	o.Mirror.Lag = &m.lag
 	m.replicas = replica.New(o)
 	m.hub = remote.New(remote.Options{Net: m.net, Log: m.log, Reply: m.replied})
 	close(m.made)

@@ -27,7 +27,7 @@ func (n *Node) openMetrics(name string, before []service) error {
 	}
 	n.metrics = n.monitor(metrics.New(metrics.Options{
 		Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
-		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject,
+		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject, Members: n.members,
 	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed
@@ -45,6 +45,16 @@ func (n *Node) unreachable() (count int) {
 		}
 	}
 	return count
+}
+
+// members returns the nodes of the cluster for the metrics.
+func (n *Node) members() (list []metrics.Member) {
+	if c := n.Cluster(); c != nil {
+		for _, one := range c.Nodes() {
+			list = append(list, metrics.Member{Name: one.Name, Slow: one.Slow})
+		}
+	}
+	return list
 }
 
 // openHealth starts serving health checks, unless they are disabled. They answer for the lifetime of the process.

@@ -29,12 +29,13 @@ func (n *Node) Cluster() mgmt.Cluster {
 // Nodes implements mgmt.Cluster.
 func (m *member) Nodes() (out []mgmt.ClusterNode) {
 	valid := m.valid() // without a lease, this node's view of the others may be outdated
+	slow := m.lag.Slow()
 	for _, n := range m.group.Nodes() {
 		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.book.isLinked(n.Who.Node))
 		out = append(out, mgmt.ClusterNode{
 			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Draining,
 			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies,
-			Plain: m.net.IsPlain(n.Who.Node),
+			Plain: m.net.IsPlain(n.Who.Node), Slow: running && slices.Contains(slow, n.Number),
 		})
 	}
 	return out
@@ -189,6 +190,7 @@ const (
 	askPlace  = 'p' // remove the node whose name the sender has taken over; followed by the name
 	askReply  = 'r' // check that a channel waits for direct replies; followed by its name for replies
 	askSite   = 'l' // return the stream listeners when they have changed; followed by the previous answer
+	askProbe  = 'w' // write and sync a block
 )
 
 // Synchronise implements mgmt.Cluster.

@@ -27,6 +27,7 @@ type names struct {
 	ids     map[mirror.NodeID]cluster.ID
 	numbers map[cluster.ID]mirror.NodeID
 	texts   map[mirror.NodeID]string // node names for operators
+	disks   map[mirror.NodeID]bool
 }
 
 func newBook() *book {
@@ -41,13 +42,18 @@ func (b *book) id(n mirror.NodeID) cluster.ID { return b.names.Load().ids[n] }
 // name returns a node's name, "" if it is not known.
 func (b *book) name(n mirror.NodeID) string { return b.names.Load().texts[n] }
 
+// onDisk reports whether a node keeps its messages on disk.
+func (b *book) onDisk(n mirror.NodeID) bool { return b.names.Load().disks[n] }
+
 // number returns a node's number, 0 if it has none yet.
 func (b *book) number(id cluster.ID) mirror.NodeID { return b.names.Load().numbers[id] }
 
 // learn replaces the names with those from the group's registry.
 func (b *book) learn(nodes []consensus.Node) {
-	n := &names{map[mirror.NodeID]cluster.ID{}, map[cluster.ID]mirror.NodeID{}, map[mirror.NodeID]string{}}
+	n := &names{map[mirror.NodeID]cluster.ID{}, map[cluster.ID]mirror.NodeID{}, map[mirror.NodeID]string{},
+		map[mirror.NodeID]bool{}}
 	for _, one := range nodes {
+		n.disks[one.Number] = one.Role == mirror.Disk
 		n.ids[one.Number], n.numbers[one.Who.Node], n.texts[one.Number] = one.Who.Node, one.Number, one.Name
 	}
 	b.names.Store(n)
@@ -136,6 +142,8 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 		return nil, errNotYet
 	case body[0] == consensus.Mark:
 		return g.Called(ctx, from, body)
+	case body[0] == askProbe:
+		return nil, m.writeProbe()
 	case body[0] == askPlace:
 		return nil, m.makeRoom(ctx, string(body[1:]), from)
 	}

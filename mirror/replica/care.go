@@ -92,6 +92,12 @@ func (c *care) stop() {
 	}
 }
 
+// Now returns the time that the node's groups have, for mirror.Lag.Observe.
+func (r *Replicas) Now() time.Duration { return r.now() }
+
+// Reconsider makes the queues that this node leads check their in-sync sets, after a change of mirror.Options.Lag.
+func (r *Replicas) Reconsider() { r.toLeaders(event{kind: ticked}) }
+
 // feeds limits how many parts read from their logs at once for mirrors that are behind, and lets the nodes take turns.
 // While clients use queues of this node it keeps to a rate, to leave them the disks and the links.
 type feeds struct {

@@ -273,6 +273,8 @@ const chinese = {
   'Let consumers catch up with the largest queues. If the machine has more memory, raise vm_memory_high_watermark.': '让消费者处理最大的队列。如果机器还有内存，可调高 vm_memory_high_watermark。',
   'Disk alarm on {name}: {free} are free, less than {limit}, and publishers wait.': '{name} 磁盘告警：剩余 {free}，低于 {limit}，发布者被阻塞。',
   'Make room on the disk of {dir}, or let consumers empty the largest queues.': '请清理 {dir} 所在的磁盘，或让消费者清空最大的队列。',
+  'Node {name} stores messages far more slowly than the others.': '节点 {name} 存储消息的速度远低于其他节点。',
+  'Check its disk and its network. Until it recovers, queues go on with fewer copies where they can.': '请检查该节点的磁盘和网络。在其恢复之前，队列会尽可能以较少的副本继续运行。',
   'Node {name} is in maintenance and takes no clients.': '节点 {name} 处于维护状态，不接受客户端。',
   'When the work is done: mqctl revive': '维护完成后执行：mqctl revive',
   'The broker is short of memory or disk, and publishers wait.': '消息代理内存或磁盘不足，发布者被阻塞。',

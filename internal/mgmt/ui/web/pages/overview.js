@@ -34,9 +34,12 @@ function findings(nodes, alarms, stuck) {
       out.push({ bad: true, what: t('Node {name} has quarantined messages, whose queues are not defined. Queues: {n}.', { name: n.name, n: count(n.queues_quarantined) }),
         todo: t('Import or declare these queues, and the messages return. To see them: mqctl quarantine list') });
     }
+    if (nodes.some(other => other.slow_mirrors?.includes(n.name))) {
+      out.push({ bad: true, what: t('Node {name} stores messages far more slowly than the others.', n), todo: t('Check its disk and its network. Until it recovers, queues go on with fewer copies where they can.') });
+    }
     if (n.being_drained) out.push({ what: t('Node {name} is in maintenance and takes no clients.', n), todo: t('When the work is done: mqctl revive') });
   }
-  if (!nodes && alarms?.status === 503) out.push({ bad: true, what: t('The broker is short of memory or disk, and publishers wait.'), todo: t('Whoever runs it has to make room, or consumers have to catch up.') });
+  if (!nodes && alarms?.status === 503 && !alarms.message.includes('slow mirrors')) out.push({ bad: true, what: t('The broker is short of memory or disk, and publishers wait.'), todo: t('Whoever runs it has to make room, or consumers have to catch up.') });
   if (stuck?.filtered_count) {
     out.push({ href: '#/queues?only=stuck', what: t('Queues with messages but without a consumer: {n}.', { n: count(stuck.filtered_count) }), todo: t('Start their consumers, or purge what nobody needs.') });
   }
@@ -49,7 +52,7 @@ const tops = () => [{ name: t('by backlog'), sort: 'messages', has: 'messages' }
 
 // Columns that the page needs. Samples of the others would be most of the answer.
 const counted = 'queue_totals,object_totals,message_stats.publish_details,message_stats.deliver_get_details,message_stats.ack_details';
-const measured = 'name,type,running,being_drained,lease,queues_led,queues_behind,queues_quarantined,uptime,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,disk_free_alarm,db_dir,' +
+const measured = 'name,type,running,being_drained,lease,queues_led,queues_behind,queues_quarantined,uptime,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,disk_free_alarm,db_dir,slow_mirrors,' +
   'mem_used_details.samples,disk_free_details.samples,confirm_latency,disk_sync_latency';
 
 export function Overview() {

@@ -1,0 +1,22 @@
+package metrics
+
+// A Member is a node of the cluster, as this node sees it.
+type Member struct {
+	Name string
+	Slow bool // it stores messages far more slowly than the others
+}
+
+// members writes the metrics about each node of the cluster.
+func (h *Handler) members(p *page) {
+	if h.opt.Members == nil {
+		return
+	}
+	all := h.opt.Members()
+	if len(all) == 0 {
+		return
+	}
+	p.family("warren_slow_mirror", gauge, "1 while a node stores messages far more slowly than the others.")
+	for _, m := range all {
+		p.labelled(truth(m.Slow), "peer", m.Name)
+	}
+}
