@@ -20,7 +20,7 @@ const (
 
 	leaves = "amqp selector queue/note internal/store internal/config internal/stats internal/stats/process " +
 		"internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions " +
-		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket"
+		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket internal/clock"
 	parts = "exchange queue mirror internal/cluster " +
 		"internal/auth internal/definitions/policy internal/logging"
 	edges = "internal/server internal/stream internal/metrics internal/metrics/health internal/mgmt federation shovel"
@@ -58,7 +58,7 @@ var drawn = map[string]string{
 
 	"internal/broker": leaves + " " + parts,
 	"internal/front": "amqp queue internal/auth internal/logging internal/pulse internal/socket " +
-		"internal/store",
+		"internal/store internal/clock",
 	"internal/cluster/consensus":    leaves + " mirror internal/cluster internal/cluster/consensus/kv",
 	"internal/cluster/consensus/kv": "amqp internal/store",
 	"internal/cluster/remote":       leaves + " queue internal/cluster",
@@ -94,13 +94,15 @@ var drawn = map[string]string{
 	"internal/definitions":           "internal/term",
 	"internal/link":                  "amqp selector",
 	"internal/definitions/pattern":   "",
-	"internal/trace":                 "amqp internal/definitions/parameter internal/definitions/pattern",
-	"internal/term":                  "amqp",
-	"internal/stats":                 "amqp",
-	"internal/socket":                "",
-	"internal/stats/process":         "",
-	"internal/pulse":                 "",
-	"internal/config/rabbitmq":       "internal/config/erlang",
+	"internal/trace": "amqp internal/clock internal/definitions/parameter " +
+		"internal/definitions/pattern",
+	"internal/term":            "amqp",
+	"internal/stats":           "amqp",
+	"internal/socket":          "",
+	"internal/stats/process":   "",
+	"internal/clock":           "",
+	"internal/pulse":           "",
+	"internal/config/rabbitmq": "internal/config/erlang",
 
 	"internal/test/streamclient": "internal/config internal/stream/wire",
 

@@ -3,9 +3,9 @@ package queue
 import (
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -50,7 +50,7 @@ const (
 	togetherMax = 1024
 	retry       = 1000 // milliseconds until a message that a destination could not store is released again
 	// clockEvery is the interval, in milliseconds, for checking the clock while messages wait: a timer does not notice
-	// that the clock was set, or that the machine slept.
+	// that package clock corrects the time.
 	clockEvery = 60_000
 )
 
@@ -63,7 +63,7 @@ func (h *delayed) recover() {
 	s := &h.q.state
 	log := s.openShelf().log
 	s.seq = log.Last()
-	now, found := time.Now().UnixMilli(), log.Recovered()
+	now, found := clock.Millis(), log.Recovered()
 	s.loadLedger(now, &found)
 	for _, t := range found.Timed {
 		h.line.add(now, due{t.Expires, t.Seq})
@@ -440,5 +440,5 @@ func (h *delayed) deadline() int64 {
 
 // byTheClock returns the deadline for waiting until a time, which is earlier if that is far away: see clockEvery.
 func byTheClock(at int64) int64 {
-	return min(at, (time.Now().UnixMilli()/clockEvery+2)*clockEvery)
+	return min(at, (clock.Millis()/clockEvery+2)*clockEvery)
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 	"time"
+
+	"github.com/warrenmq/warren/internal/clock"
 )
 
 // Counters count a queue's operations since its creation.
@@ -154,7 +156,7 @@ func (g *glance) forget() { g.active, g.first, g.shelf = nil, nil, nil }
 func (g *glance) stats(cfg *Config) Stats {
 	st := g.Stats
 	if g.openSince != 0 {
-		st.OpenFor += time.Since(time.UnixMilli(g.openSince))
+		st.OpenFor += clock.Since(time.UnixMilli(g.openSince))
 	}
 	if g.shelf != nil {
 		st.DiskBytes = g.shelf.log.Bytes()

@@ -2,9 +2,9 @@ package queue
 
 import (
 	"slices"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 )
 
 // patience is how long, in milliseconds, publishes and calls wait for a queue that is paused or has no known serving
@@ -14,7 +14,7 @@ const patience = 10_000
 // park pauses the queue, and leaves its inbox unprocessed. q.mu is held.
 func (q *Queue) park() {
 	q.phase = paused
-	q.wakeAt(time.Now().UnixMilli() + patience)
+	q.wakeAt(clock.Millis() + patience)
 }
 
 // GiveUp ends the patience of a queue that is paused or has no serving node: requests that wait for it fail now. It

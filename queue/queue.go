@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/note"
 )
@@ -350,7 +351,7 @@ func (q *Queue) run(f *Flusher, rounds int) {
 			q.mu.Unlock()
 			f.end(Outbox.Release)
 			for _, do := range aside {
-				do(time.Now().UnixMilli())
+				do(clock.Millis())
 			}
 			if q.mayGoOn() {
 				q.step(nil, f) // the changes may have effects
@@ -408,7 +409,7 @@ func (q *Queue) run(f *Flusher, rounds int) {
 func (q *Queue) step(events []Event, f *Flusher) {
 	out := &q.work.out
 	out.flusher = f
-	q.acting().step(time.Now().UnixMilli(), events, out)
+	q.acting().step(clock.Millis(), events, out)
 	out.flusher = nil
 }
 
@@ -480,7 +481,7 @@ func (q *Queue) wakeAt(at int64) {
 		q.timer.Stop()
 		return
 	}
-	wait := time.Until(time.UnixMilli(at))
+	wait := clock.Until(time.UnixMilli(at))
 	if q.timer == nil {
 		q.timer = time.AfterFunc(wait, q.tick)
 	} else {

@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
 )
 
 // state is a queue's data, and its methods are the rules. They are pure, except that they ask sessions for room. Times
-// are Unix milliseconds.
+// are Unix milliseconds by package clock, here and in the whole package.
 type state struct {
 	cfg     *Config
 	set     *Settings // replaced, never changed; shared by queues that have none
@@ -32,7 +33,7 @@ func (s *state) closed() bool { return s.final != idle }
 
 // fresh returns the state of an empty, unused queue.
 func fresh(cfg *Config, set Settings) state {
-	return state{cfg: cfg, set: set.keep(), depot: &nowhere, live: nothing, lastUsed: time.Now().UnixMilli()}
+	return state{cfg: cfg, set: set.keep(), depot: &nowhere, live: nothing, lastUsed: clock.Millis()}
 }
 
 // history is the data behind a queue's statistics.

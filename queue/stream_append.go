@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"hash/crc32"
 	"slices"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/chunk"
@@ -483,7 +483,7 @@ func (st *stream) recover() {
 		from = max(from, oldest.seq)
 	}
 	if together, _ := log.Count(from, newest.seq); uint64(together) > newest.seq-from || st.mode() == Committed {
-		w.producers.load(time.Now().UnixMilli(), newest.producers)
+		w.producers.load(clock.Millis(), newest.producers)
 	} else {
 		newest, _ = f.last(oldest.seq, max(from, 1)-1)
 	}

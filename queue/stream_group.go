@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"sort"
-	"time"
 
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue/note"
 )
 
@@ -90,7 +90,7 @@ func (q *Queue) Quit(m *Member) { q.post(inTurn, func(int64) { q.stream().quit(m
 
 func (st *stream) join(m *Member) {
 	st.named++
-	m.id, m.joined = st.named, time.Now().UnixNano()
+	m.id, m.joined = st.named, clock.Now().UnixNano()
 	st.openGroups().members[m.id] = m
 	st.announce(note.Join, m)
 }

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sort"
 	"sync/atomic"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/chunk"
 )
@@ -131,7 +131,7 @@ func (f *feed) cached(offset uint64) *page {
 	for _, p := range slices.Backward(list[max(0, after-8):after]) {
 		if p.covers(offset) {
 			p.refs.Add(1)
-			p.used = time.Now().UnixMilli()
+			p.used = clock.Millis()
 			return p
 		}
 	}
@@ -158,7 +158,7 @@ func (f *feed) add(p *page, from, to uint64, epoch uint32) (first bool) {
 		return false
 	}
 	p.refs.Add(1)
-	p.used = time.Now().UnixMilli()
+	p.used = clock.Millis()
 	i := sort.Search(len(c.list), func(i int) bool { return c.list[i].first > p.first })
 	c.list, c.bytes, c.sampled = slices.Insert(c.list, i, p), c.bytes+p.bytes, true
 	f.now.average = p.bodies / int64(len(p.entries))

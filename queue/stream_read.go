@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue/chunk"
 	"github.com/warrenmq/warren/selector"
@@ -127,7 +127,7 @@ func (q *Queue) checkArguments(args amqp.Table) error {
 func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
 	if v, given := c.Args.Lookup(offsetHeader); given {
 		var ok bool
-		if start, ok = ParseStart(v, time.Now()); !ok {
+		if start, ok = ParseStart(v, clock.Now()); !ok {
 			reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(v), term.Erlang(v))
 			return nil, start, q.errArgument(offsetHeader, reason)
 		}
@@ -208,7 +208,7 @@ func (st *stream) cancel(which func(*reader) bool) {
 	for i, r := range rs.slots {
 		if r != nil && which(r) {
 			if r.progress != nil {
-				st.storeProgress(time.Now().UnixMilli(), r)
+				st.storeProgress(clock.Millis(), r)
 				st.quit(&r.progress.member)
 			}
 			rs.slots[i], r.waits, r.block = nil, forEver, nil

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
+
+	"github.com/warrenmq/warren/internal/clock"
 )
 
 // A WebLogin is a login to the web pages, represented by a cookie that every node of the cluster accepts until it
@@ -42,7 +43,7 @@ func (b *Broker) LoggedOut(l WebLogin) bool {
 
 // Logout ends l on all nodes, and returns when the change is safe. newest is the expiry of a login that started now.
 func (b *Broker) Logout(l WebLogin, newest int64) error {
-	now, kept := time.Now().Unix(), 0
+	now, kept := clock.Now().Unix(), 0
 	var expired []string
 	for name, value := range *b.global.Load() {
 		if !strings.HasPrefix(name, logoutPrefix) {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -53,7 +54,7 @@ func (n *numbers) init(syncTimes *stats.Histogram) {
 	n.syncTimes = stats.NewTimes(syncTimes, pastOfNode)
 	// The buckets are those of RabbitMQ.
 	n.messageSizes = stats.NewHistogram(100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
-	n.Turn(time.Now())
+	n.Turn(clock.Now())
 }
 
 // A source is a function that records an object's numbers.
@@ -249,7 +250,7 @@ func (q *Queue) source() source {
 			n.skipped.Add(now.Skipped - before.Skipped)
 		} else if overtaken > 0 && q.Config().Subscribed != nil {
 			n.passed.Add(overtaken)
-			if at := time.Now().Unix(); at-warnedAt >= skipWarningEvery {
+			if at := clock.Now().Unix(); at-warnedAt >= skipWarningEvery {
 				warnedAt = at
 				q.warnOfSkipping(&st.Subscription)
 			}

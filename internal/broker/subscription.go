@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
@@ -99,7 +100,7 @@ func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
 	}
 	var start queue.Start
 	if given, ok := s.Args.Lookup(startArg); ok {
-		if start, ok = queue.ParseStart(given, time.Now()); !ok {
+		if start, ok = queue.ParseStart(given, clock.Now()); !ok {
 			reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(given), term.Erlang(given))
 			return errArgument(&cfg, startArg, reason)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/socket"
 )
 
@@ -244,7 +245,7 @@ func (c *Conn) ReadFor(d time.Duration) {
 }
 
 // CloseIn schedules the socket to be closed after d, unless the client closes it first. Any goroutine may call it.
-func (c *Conn) CloseIn(d time.Duration) { c.closeBy.Store(time.Now().Add(d).UnixNano()) }
+func (c *Conn) CloseIn(d time.Duration) { c.closeBy.Store(clock.Now().Add(d).UnixNano()) }
 
 // CloseWrite ends the output, so that the client reads the end of the file after all that was written. Input can
 // still be read. The Outbox must be Empty.

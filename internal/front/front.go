@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/socket"
 )
 
@@ -89,7 +90,7 @@ func newFront(opt Options) *Front {
 		dismissed: make(chan struct{}),
 	}
 	f.log = opt.Log.With("category", "connection")
-	f.clock.Store(time.Now().UnixNano())
+	f.clock.Store(clock.Now().UnixNano())
 	f.SetSocketMax(opt.SocketMax)
 	return f
 }

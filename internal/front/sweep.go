@@ -3,6 +3,7 @@ package front
 import (
 	"time"
 
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/pulse"
 )
 
@@ -27,7 +28,7 @@ func (f *Front) sweep() {
 
 // look sweeps all connections once.
 func (f *Front) look(now time.Time) {
-	f.clock.Store(now.UnixNano())
+	f.clock.Store(clock.At(now).UnixNano())
 	at := int64(now.Sub(f.began))
 	f.missed.Add(max(0, at-f.swept.Swap(at)-int64(SweepEvery)))
 	f.each(func(c *Conn) {
@@ -39,14 +40,14 @@ func (f *Front) look(now time.Time) {
 			c.tire()
 		}
 	})
-	f.floods.sweep(now.UnixNano(), f.log)
+	f.floods.sweep(f.clock.Load(), f.log)
 }
 
 // sweep sends a heartbeat if one is due, and disconnects a client that has missed its heartbeats or its deadline for
 // closing. It reports whether the connection stays open.
 func (c *Conn) sweep(now time.Time) bool {
 	if by := c.closeBy.Load(); by != 0 {
-		if now.UnixNano() <= by {
+		if clock.At(now).UnixNano() <= by {
 			return true
 		}
 		c.abort() // the client did not close in time
@@ -77,8 +78,8 @@ func (f *Front) awake(now time.Time) time.Duration {
 	return now.Sub(f.began) - time.Duration(f.missed.Load())
 }
 
-// Seconds returns the time of the last sweep in Unix seconds, which is cheaper than reading the system clock. Any
-// goroutine may call it.
+// Seconds returns the time of the last sweep in Unix seconds by package clock, which is cheaper than reading the
+// time. Any goroutine may call it.
 func (c *Conn) Seconds() uint32 { return uint32(c.front.clock.Load() / int64(time.Second)) }
 
 // Heard restarts the heartbeat timeout. Call it after input, and after the reader has waited for something other than

@@ -1,9 +1,12 @@
 package metrics
 
+import "time"
+
 // A Member is a node of the cluster, as this node sees it.
 type Member struct {
 	Name string
-	Slow bool // it stores messages far more slowly than the others
+	Slow bool          // it stores messages far more slowly than the others
+	Skew time.Duration // how far its time is ahead of this node's
 }
 
 // members writes the metrics about each node of the cluster.
@@ -18,5 +21,9 @@ func (h *Handler) members(p *page) {
 	p.family("warren_slow_mirror", gauge, "1 while a node stores messages far more slowly than the others.")
 	for _, m := range all {
 		p.labelled(truth(m.Slow), "peer", m.Name)
+	}
+	p.family("warren_clock_skew_seconds", gauge, "How far a node's time is ahead of this node's.")
+	for _, m := range all {
+		p.labelled(m.Skew.Seconds(), "peer", m.Name)
 	}
 }

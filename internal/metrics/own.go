@@ -3,6 +3,7 @@ package metrics
 import (
 	"time"
 
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
@@ -22,6 +23,8 @@ func (h *Handler) own(p *page, l *look) {
 		{"disk_fault", gauge, "1 while nothing can be written to the disk.", truth(l.resources.DiskFault != "")},
 		{"disk_slow", gauge, "1 while a write takes far too long.", truth(l.resources.DiskSlow)},
 		{"quarantined_messages", gauge, "Messages on disk whose queues are not defined.", float64(quarantined)},
+		{"clock_offset_seconds", gauge, "How far the system clock is ahead of the node's time.",
+			clock.Offset().Round(time.Millisecond).Seconds()},
 	} {
 		p.family("warren_"+f.name, f.kind, f.help)
 		p.sample("", f.value)
@@ -56,5 +59,5 @@ func age(since int64) float64 {
 	if since == 0 {
 		return 0
 	}
-	return max(0, time.Since(time.UnixMilli(since)).Seconds())
+	return max(0, clock.Since(time.UnixMilli(since)).Seconds())
 }

@@ -7,9 +7,9 @@ import (
 	"math"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue"
@@ -196,7 +196,7 @@ func (r *request) cursorAt(q *broker.Queue, s startingPoint) (*broker.Cursor, er
 	case s.position != 1:
 		return nil, badRequest("position excludes from and until")
 	}
-	now := time.Now()
+	now := clock.Now()
 	from, errFrom := broker.ParseBound(s.from, now)
 	until, errUntil := broker.ParseBound(s.until, now)
 	if err := cmp.Or(errFrom, errUntil); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -46,6 +47,8 @@ type ClusterNode struct {
 	Draining bool
 	Plain    bool // the link to it has no TLS
 	Slow     bool // the queues that this node leads find it far slower than the other nodes
+
+	Skew time.Duration // how far its time is ahead of this node's, as last measured
 
 	Lease  bool // the node may deliver and confirm messages
 	Leads  int  // number of queues that it leads

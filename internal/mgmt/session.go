@@ -15,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -53,7 +54,7 @@ func digest(u auth.User) []byte {
 func (r *request) readTicket() *ticket {
 	t := new(ticket)
 	if r.Header.Get(pageHeader) == "" || !r.srv.unseal(sessionCookie, r.cookie(sessionCookie), t) ||
-		time.Now().Unix() >= t.End || r.srv.opt.Broker.LoggedOut(t.webLogin()) {
+		clock.Now().Unix() >= t.End || r.srv.opt.Broker.LoggedOut(t.webLogin()) {
 		return nil
 	}
 	return t
@@ -117,7 +118,7 @@ func (r *request) newSession(by signedOn) error {
 	if r.ticket != nil || r.user.IsRoot() || r.near { // a cookie must not prolong itself
 		return badRequest("a session begins with a name and a password")
 	}
-	t := &ticket{User: r.user.UserName, ID: rand.Text(), End: time.Now().Add(r.srv.opt.API.SessionTime).Unix(),
+	t := &ticket{User: r.user.UserName, ID: rand.Text(), End: clock.Now().Add(r.srv.opt.API.SessionTime).Unix(),
 		SignOn: by}
 	if !r.user.IsOwn() {
 		t.Proof = r.proof
@@ -143,7 +144,7 @@ func (r *request) closeSession() error {
 	if t == nil {
 		return errLogin
 	}
-	err := r.srv.opt.Broker.Logout(t.webLogin(), time.Now().Add(r.srv.opt.API.SessionTime).Unix())
+	err := r.srv.opt.Broker.Logout(t.webLogin(), clock.Now().Add(r.srv.opt.API.SessionTime).Unix())
 	if writeAudit(r.srv.audit, "web logout", err, "user", t.User, "peer", r.RemoteAddr); err != nil {
 		return err
 	}

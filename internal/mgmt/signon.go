@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth/oauth"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -140,7 +141,7 @@ func (r *request) beginSignOn() error {
 	}
 	const placeMax = 1000
 	a := attempt{Server: c.Server.ID, State: rand.Text(), Verifier: rand.Text() + rand.Text(),
-		End: time.Now().Add(attemptTime).Unix()}
+		End: clock.Now().Add(attemptTime).Unix()}
 	if place := q.Get("place"); len(place) <= placeMax {
 		a.Place = place
 	}
@@ -160,7 +161,7 @@ func (r *request) finishSignOn() (place string, err error) {
 	q := r.URL.Query()
 	genuine := r.srv.unseal(attemptCookie, r.cookie(attemptCookie), &a)
 	c := r.srv.client(a.Server)
-	if !genuine || c == nil || time.Now().Unix() >= a.End ||
+	if !genuine || c == nil || clock.Now().Unix() >= a.End ||
 		subtle.ConstantTimeCompare([]byte(q.Get("state")), []byte(a.State)) != 1 {
 		return "", r.signOnFailed(faultAttempt, "the browser has not begun this login, or too long ago")
 	}

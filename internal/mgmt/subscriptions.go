@@ -1,9 +1,8 @@
 package mgmt
 
 import (
-	"time"
-
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue"
 )
@@ -106,7 +105,7 @@ func (b *body) target(name string) (to queue.Target) {
 		to.Offset = v
 	case string:
 		var err error
-		if to, err = broker.ParseTarget(v, time.Now()); err != nil {
+		if to, err = broker.ParseTarget(v, clock.Now()); err != nil {
 			b.fail("%s: %v", name, err)
 		}
 	default:

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue"
@@ -116,7 +116,7 @@ func since(at int64) int64 {
 	if at == 0 {
 		return 0
 	}
-	return max(0, time.Now().UnixMilli()-at)
+	return max(0, clock.Millis()-at)
 }
 
 func (r *request) oneTransaction() error {

@@ -62,6 +62,7 @@ type member struct {
 
 	lag        mirror.Lag
 	lagChanged chan struct{} // capacity 1
+	skews      skews
 
 	cut    bool          // the loss of the lease has been logged; owned by Node.watch
 	opened chan struct{} // closed when group is set, or never will be
@@ -161,6 +162,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	m.tasks.Go(m.carryAsks) // all end with ctx
 	m.tasks.Go(m.meet)
 	m.tasks.Go(m.watchSlow)
+	m.tasks.Go(m.watchClocks)
 	if !founds && len(join) == 0 {
 		m.tasks.Go(m.warn)
 	}

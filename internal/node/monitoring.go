@@ -51,7 +51,7 @@ func (n *Node) unreachable() (count int) {
 func (n *Node) members() (list []metrics.Member) {
 	if c := n.Cluster(); c != nil {
 		for _, one := range c.Nodes() {
-			list = append(list, metrics.Member{Name: one.Name, Slow: one.Slow})
+			list = append(list, metrics.Member{Name: one.Name, Slow: one.Slow, Skew: one.Skew})
 		}
 	}
 	return list

@@ -20,6 +20,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
@@ -216,7 +217,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
-	n.broker.Turn(time.Now(), n.levels())
+	n.broker.Turn(clock.Now(), n.levels())
 	n.gate.Lock()       // so that Suspend finds all listeners
 	n.api.Store(n.mgmt) // before any client is served, so that it can be listed and stopped
 	n.serveManagement(web)
@@ -429,25 +430,27 @@ func (n *Node) writePID() error {
 	return nil
 }
 
-// watch raises and clears the memory and disk alarms, and ends the intervals of the statistics.
+// watch raises and clears the memory and disk alarms, checks the clock, and ends the intervals of the statistics.
 func (n *Node) watch() {
 	defer n.tasks.Done()
 	t := time.NewTimer(pulse.Until(alarmEvery))
 	defer t.Stop()
-	turn := time.NewTimer(untilTurn(time.Now()))
+	turn := time.NewTimer(untilTurn(clock.Now()))
 	defer turn.Stop()
 	for {
 		select {
 		case <-t.C:
 			n.broker.Alarms.CheckMemory()
 			n.checkDisk()
+			n.checkClock()
 			TuneCollector()
 			n.shrink()
 			if m := n.member.Load(); m != nil {
 				m.reportLease()
 			}
 			t.Reset(pulse.Until(alarmEvery))
-		case now := <-turn.C:
+		case <-turn.C:
+			now := clock.Now()
 			n.broker.Turn(now, n.levels())
 			turn.Reset(untilTurn(now))
 		case <-n.stop:

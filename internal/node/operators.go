@@ -29,13 +29,14 @@ func (n *Node) Cluster() mgmt.Cluster {
 // Nodes implements mgmt.Cluster.
 func (m *member) Nodes() (out []mgmt.ClusterNode) {
 	valid := m.valid() // without a lease, this node's view of the others may be outdated
-	slow := m.lag.Slow()
+	slow, skews := m.lag.Slow(), m.skews.all()
 	for _, n := range m.group.Nodes() {
 		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.book.isLinked(n.Who.Node))
 		out = append(out, mgmt.ClusterNode{
 			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Draining,
 			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies,
 			Plain: m.net.IsPlain(n.Who.Node), Slow: running && slices.Contains(slow, n.Number),
+			Skew: skews[n.Number].ahead,
 		})
 	}
 	return out
@@ -191,6 +192,7 @@ const (
 	askReply  = 'r' // check that a channel waits for direct replies; followed by its name for replies
 	askSite   = 'l' // return the stream listeners when they have changed; followed by the previous answer
 	askProbe  = 'w' // write and sync a block
+	askTime   = 't' // return a reading of the clocks
 )
 
 // Synchronise implements mgmt.Cluster.

@@ -142,6 +142,8 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 		return nil, errNotYet
 	case body[0] == consensus.Mark:
 		return g.Called(ctx, from, body)
+	case body[0] == askTime:
+		return readClocks().encode(), nil
 	case body[0] == askProbe:
 		return nil, m.writeProbe()
 	case body[0] == askPlace:

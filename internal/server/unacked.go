@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -177,7 +178,7 @@ type lateChannel struct {
 
 // Sweep implements front.Handler: it closes channels whose deliveries have waited too long.
 func (c *conn) Sweep(now time.Time) {
-	for _, ch := range c.overdue(now, c.srv.opt.ConsumerTimeout) {
+	for _, ch := range c.overdue(clock.At(now), c.srv.opt.ConsumerTimeout) {
 		c.Poke(func() {
 			ch.fail(amqp.Errorf(amqp.PreconditionFailed,
 				"delivery acknowledgement on channel %d timed out. Timeout value used: "+

@@ -3,9 +3,9 @@ package trace
 import (
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
 )
 
 // A Recorder contains the traced messages of a vhost that this node has recorded. The zero Recorder is empty.
@@ -43,7 +43,7 @@ func (l *log) add(to *Message, s Step) {
 // Record records a step of the message called id, which belongs to t. m is needed only for the message's first step on
 // this node; it is not retained.
 func (r *Recorder) Record(t *Trace, id string, m *amqp.Message, s Step) {
-	s.At = time.Now().UnixMicro()
+	s.At = clock.Now().UnixMicro()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.logs[t.tag]
@@ -85,7 +85,7 @@ func (l *log) trim(t *Trace) {
 
 // Emptied records that the ready messages of a queue were removed, or all its messages if the queue was deleted.
 func (r *Recorder) Emptied(queue, node string, what What) {
-	now := time.Now().UnixMicro()
+	now := clock.Now().UnixMicro()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range r.logs {

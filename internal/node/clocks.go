@@ -1,0 +1,124 @@
+package node
+
+import (
+	"context"
+	"encoding/binary"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/pulse"
+	"github.com/warrenmq/warren/mirror"
+)
+
+const (
+	compareClocksEvery = 5 * time.Second
+	// skewMax is the difference between two nodes' times that causes a warning. The warning ends at half of it.
+	skewMax = 2 * time.Second
+)
+
+// checkClock lets the steady time follow the wall clock, and warns of a jump.
+func (n *Node) checkClock() {
+	if jump := clock.Check(); jump != 0 {
+		n.log.Warn("the system clock has jumped: running timers are not affected, but a restart adopts its time",
+			"by", jump.Round(time.Millisecond), "ahead_of_node_time", clock.Offset().Round(time.Millisecond))
+	}
+}
+
+// A reading is a node's two times. The steady time is in the messages that the node stores. The wall clock's time
+// takes its place at the node's next start.
+type reading struct{ steady, wall time.Time }
+
+func readClocks() reading { return reading{clock.Now(), time.Now().Round(0)} }
+
+func (r reading) encode() []byte {
+	b := binary.BigEndian.AppendUint64(nil, uint64(r.steady.UnixNano()))
+	return binary.BigEndian.AppendUint64(b, uint64(r.wall.UnixNano()))
+}
+
+func parseReading(b []byte) (r reading, ok bool) {
+	if len(b) != 16 {
+		return r, false
+	}
+	at := func(b []byte) time.Time { return time.Unix(0, int64(binary.BigEndian.Uint64(b))) }
+	return reading{at(b), at(b[8:])}, true
+}
+
+// aheadOf returns how far r is ahead of own, by the time that differs more. r was read within trip before own, and that
+// uncertainty does not count.
+func (r reading) aheadOf(own reading, trip time.Duration) time.Duration {
+	beyondTrip := func(d time.Duration) time.Duration { return max(d, min(d+trip, 0)) }
+	steady, wall := beyondTrip(r.steady.Sub(own.steady)), beyondTrip(r.wall.Sub(own.wall))
+	if steady.Abs() > wall.Abs() {
+		return steady
+	}
+	return wall
+}
+
+// skews holds how far the other nodes' times are ahead of this node's.
+type skews struct {
+	mu     sync.Mutex // guards byNode
+	byNode map[mirror.NodeID]skew
+}
+
+type skew struct {
+	ahead  time.Duration
+	warned bool
+}
+
+func (s *skews) all() map[mirror.NodeID]skew {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.byNode)
+}
+
+// record stores a measurement, and reports whether the warning about the node has begun or ended with it.
+func (s *skews) record(n mirror.NodeID, ahead time.Duration) (now skew, changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byNode == nil {
+		s.byNode = map[mirror.NodeID]skew{}
+	}
+	before := s.byNode[n]
+	now = skew{ahead, ahead.Abs() >= skewMax || before.warned && ahead.Abs() >= skewMax/2}
+	s.byNode[n] = now
+	return now, now.warned != before.warned
+}
+
+// watchClocks compares this node's time with that of the others.
+func (m *member) watchClocks() {
+	for {
+		select {
+		case <-m.ctx.Done():
+			return
+		case <-time.After(pulse.Until(compareClocksEvery)):
+			m.compareClocks(readClocks)
+		}
+	}
+}
+
+// compareClocks asks each linked node for its time, and compares that with the result of own.
+func (m *member) compareClocks(own func() reading) {
+	for _, n := range m.group.Registry() {
+		if !m.book.isLinked(n.Who.Node) {
+			continue
+		}
+		ctx, stop := context.WithTimeout(m.ctx, askTimeout)
+		began := time.Now()
+		answer, err := m.net.Call(ctx, n.Who.Node, []byte{askTime})
+		stop()
+		theirs, ok := parseReading(answer)
+		if err != nil || !ok {
+			continue // the last measurement stays
+		}
+		ours := own()
+		switch s, changed := m.skews.record(n.Number, theirs.aheadOf(ours, time.Since(began))); {
+		case changed && s.warned:
+			m.log.Warn("clocks disagree: after a change of leader messages expire or become due too early or too late",
+				"node", n.Name, "ahead_by", s.ahead.Round(time.Millisecond))
+		case changed:
+			m.log.Info("clocks agree again", "node", n.Name)
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package node
+
+import (
+	"flag"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/mutant"
+)
+
+func TestReadingAheadOf(t *testing.T) {
+	const s = time.Second
+	now := time.Unix(1<<31, 0)
+	for _, tt := range []struct{ steady, wall, trip, want time.Duration }{
+		{0, 0, s, 0},
+		{-s, -s, s, 0}, // the answer was on its way
+		{-3 * s, -3 * s, s, -2 * s},
+		{3 * s, 0, s, 3 * s},
+		{s, -time.Hour, 0, -time.Hour},
+	} {
+		theirs, _ := parseReading(reading{now.Add(tt.steady), now.Add(tt.wall)}.encode())
+		if got := theirs.aheadOf(reading{now, now}, tt.trip); got != tt.want {
+			t.Errorf("%+v: got %v", tt, got)
+		}
+	}
+}
+
+// A node whose clock is an hour slow finds the other node ahead.
+func TestClocksDisagree(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts a cluster")
+	}
+	t.Parallel()
+	nodes := two(t, watched)
+	m := nodes[0].member.Load()
+	metrics := nodes[0].address(t, "http/prometheus") + "/metrics"
+	for late, page := time.Now().Add(5*time.Minute), ""; ; { // the node's own comparisons may come between
+		m.compareClocks(func() reading {
+			r := readClocks()
+			return reading{r.steady, r.wall.Add(-time.Hour - time.Minute)}
+		})
+		if _, page = get(t, metrics); strings.Contains(page, `warren_clock_skew_seconds{peer="1@test"} 36`) {
+			break
+		} else if time.Now().After(late) {
+			t.Fatal(page)
+		}
+	}
+	m.compareClocks(readClocks)
+	awaitMetrics(t, nodes[0], "/metrics", `warren_clock_skew_seconds{peer="1@test"} 0`)
+}
+
+var jumps = flag.Bool("jumps", false, "build the tests with a wall clock that can be set, and let it jump")
+
+// setWallClock makes time.Now wrong by the given time. It is nil except in the build of TestWallClockJumps.
+var setWallClock func(time.Duration)
+
+// TestWallClockJumps lets the wall clock of a process jump, and leaves that of the machine alone: it runs again in a
+// build with a changed package time. That build takes a minute.
+func TestWallClockJumps(t *testing.T) {
+	if setWallClock == nil {
+		if !*jumps {
+			t.Skip("it needs -jumps")
+		}
+		root, err := exec.Command("go", "env", "GOROOT").Output()
+		must(t, err)
+		source := filepath.Join(strings.TrimSpace(string(root)), "src", "time", "time.go")
+		run := mutant.Sources{}.
+			Replace(t, source, "\nfunc Now() Time {\n\tsec, nsec, mono := runtimeNow()\n",
+				"\nfunc Now() Time {\n\tsec, nsec, mono := runtimeNow()\n\tsec += Wrong\n").
+			Replace(t, source, "\nfunc unixTime(", "\nvar Wrong int64\n\nfunc unixTime(").
+			Replace(t, "clocks_test.go", "\nvar setWallClock func(time.Duration)\n",
+				"\nvar setWallClock = func(d time.Duration) { time.Wrong = int64(d / time.Second) }\n").
+			Build(t)
+		if failure := run("-test.run", "^TestWallClockJumps$"); failure != "" {
+			t.Fatal(failure)
+		}
+		return
+	}
+	n, _ := begin(t, monitored(t))
+	ch := dial(t, n)
+	declare := func(name string, args client.Table) {
+		_, err := ch.QueueDeclare(name, true, false, false, false, args)
+		must(t, err)
+	}
+	receive := func(queue string) {
+		t.Helper()
+		deliveries, err := ch.Consume(queue, "", false, false, false, false, nil)
+		must(t, err)
+		select {
+		case _, open := <-deliveries:
+			if !open {
+				t.Fatalf("the channel is closed at %s", queue)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("%s has no message", queue)
+		}
+	}
+	const halfHour = 30 * 60_000
+	declare("fresh", client.Table{"x-message-ttl": halfHour, "x-expires": halfHour})
+	declare("unacked", nil)
+	declare("dead", nil)
+	declare("brief", client.Table{"x-message-ttl": 2000, "x-dead-letter-exchange": "",
+		"x-dead-letter-routing-key": "dead"})
+	publish := func(queue string) {
+		must(t, ch.Publish("", queue, false, false, client.Publishing{}))
+		_, err := ch.QueueDeclarePassive(queue, true, false, false, false, nil)
+		must(t, err)
+	}
+	publish("fresh")
+	publish("unacked")
+	receive("unacked")
+
+	setWallClock(2 * time.Hour)
+	publish("brief")
+	setWallClock(time.Hour)
+	receive("dead") // meanwhile the consumer timeout is checked
+	receive("fresh")
+}
