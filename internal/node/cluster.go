@@ -62,6 +62,7 @@ type member struct {
 
 	lag        mirror.Lag
 	lagChanged chan struct{} // capacity 1
+	reported   suspects
 	skews      skews
 
 	cut    bool          // the loss of the lease has been logged; owned by Node.watch

@@ -191,7 +191,7 @@ const (
 	askPlace  = 'p' // remove the node whose name the sender has taken over; followed by the name
 	askReply  = 'r' // check that a channel waits for direct replies; followed by its name for replies
 	askSite   = 'l' // return the stream listeners when they have changed; followed by the previous answer
-	askProbe  = 'w' // write and sync a block
+	askProbe  = 'w' // write and sync a block; followed by the nodes that the sender finds slow
 	askTime   = 't' // return a reading of the clocks
 )
 

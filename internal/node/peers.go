@@ -145,7 +145,7 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 	case body[0] == askTime:
 		return readClocks().encode(), nil
 	case body[0] == askProbe:
-		return nil, m.writeProbe()
+		return nil, m.answerProbe(body[1:])
 	case body[0] == askPlace:
 		return nil, m.makeRoom(ctx, string(body[1:]), from)
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/binary"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,7 +13,8 @@ import (
 )
 
 // Leaders of queues find slow nodes by timing their own writes: see mirror.Lag. Queues may be idle afterwards, so a
-// node that knows of a slow one probes all nodes, and learns when the slow one has recovered.
+// node that knows of a slow one probes all nodes, and learns when the slow one has recovered. A probe names the
+// slow nodes. Its receivers then probe these too, and so know of them before a queue's leader moves there.
 
 const (
 	probeEvery   = time.Second
@@ -28,35 +30,87 @@ func (m *member) slowChanged(n mirror.NodeID, slow bool) {
 	} else {
 		m.log.Warn("slow mirror alarm cleared: the node rejoins its queues", "node", m.book.name(n))
 	}
+	m.wakeWatchSlow()
+}
+
+func (m *member) wakeWatchSlow() {
 	select {
 	case m.lagChanged <- struct{}{}:
 	default: // watchSlow has yet to take the previous signal
 	}
 }
 
-// watchSlow probes while a node is slow, and lets recovered nodes rejoin their queues.
+// watchSlow probes while a node is slow or reported as slow, and lets recovered nodes rejoin their queues.
 func (m *member) watchSlow() {
+	var (
+		slow []mirror.NodeID
+		next <-chan time.Time // nil while there is nothing to probe
+	)
 	for {
-		var again <-chan time.Time
-		if slow := m.lag.Slow(); len(slow) > 0 {
-			m.probe(slow)
-			again = time.After(probeEvery)
-		}
 		select {
 		case <-m.ctx.Done():
 			return
 		case <-m.lagChanged:
+		case <-next:
+			next = nil
+			m.probe(slow, m.reported.take())
+		}
+		if now := m.lag.Slow(); !slices.Equal(now, slow) {
+			slow = now
 			m.replicas.Reconsider()
-		case <-again:
+		}
+		if next == nil && (len(slow) > 0 || m.reported.any()) {
+			next = time.After(probeEvery)
 		}
 	}
 }
 
-// probe times a synced write on all nodes that have queues, and records the times of the slow nodes.
-func (m *member) probe(slow []mirror.NodeID) {
+// suspects are the nodes that other nodes have reported as slow since this node's last probe.
+type suspects struct {
+	mu    sync.Mutex // guards nodes
+	nodes []mirror.NodeID
+}
+
+func (s *suspects) add(n mirror.NodeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Contains(s.nodes, n) {
+		s.nodes = append(s.nodes, n)
+	}
+}
+
+func (s *suspects) any() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.nodes) > 0
+}
+
+func (s *suspects) take() (nodes []mirror.NodeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	nodes, s.nodes = s.nodes, nil
+	return nodes
+}
+
+// answerProbe answers another node's probe. slow has the numbers of the nodes that it has found slow.
+func (m *member) answerProbe(slow []byte) error {
+	for ; len(slow) >= 4; slow = slow[4:] {
+		m.reported.add(mirror.NodeID(binary.BigEndian.Uint32(slow)))
+	}
+	m.wakeWatchSlow()
+	return m.writeProbe()
+}
+
+// probe times a synced write on all nodes that have queues, and records the times of the slow and the reported nodes.
+func (m *member) probe(slow, reported []mirror.NodeID) {
+	question := []byte{askProbe}
+	for _, n := range slow {
+		question = binary.BigEndian.AppendUint32(question, uint32(n))
+	}
+	watched := slices.Concat(slow, reported)
 	self := m.Self()
 	reached := func(n mirror.NodeID) bool { return n == self || m.book.isLinked(m.book.id(n)) }
-	if !slices.ContainsFunc(slow, reached) {
+	if !slices.ContainsFunc(watched, reached) {
 		return
 	}
 	ctx, stop := context.WithTimeout(m.ctx, probeTimeout)
@@ -80,7 +134,7 @@ func (m *member) probe(slow []mirror.NodeID) {
 			if n.Number == self {
 				err = m.writeProbe()
 			} else {
-				_, err = m.net.Call(ctx, n.Who.Node, []byte{askProbe})
+				_, err = m.net.Call(ctx, n.Who.Node, question)
 			}
 			if mu.Lock(); err == nil {
 				results = append(results, result{n.Number, time.Since(began)})
@@ -90,7 +144,7 @@ func (m *member) probe(slow []mirror.NodeID) {
 	}
 	probes.Wait()
 	for _, r := range results {
-		if slices.Contains(slow, r.node) {
+		if slices.Contains(watched, r.node) {
 			m.lag.Observe(m.replicas.Now(), r.node, r.took, results[(len(results)-1)/2].took)
 		}
 	}
