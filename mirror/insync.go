@@ -58,10 +58,8 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 	if l.handing && now-max(l.handedAt, l.oldest) >= g.opt.Retry {
 		g.askToHandOver(now, out)
 	}
-	if at, due := g.refusalDue(); due && now >= at {
-		g.askToRefuse(now, out)
-	}
 	g.propose(now, out)
+	g.tendRefusal(now, out)
 }
 
 // HandOver asks for another leader: node to, if it can lead (0: any). The queue pauses first, until nothing waits to be

@@ -22,8 +22,8 @@ type lead struct {
 	oldest time.Duration // when the first entry without an answer was appended, or the last progress
 	failed []Range       // entries refused to their publishers, and not committed yet
 
-	refusing   Index // last entry of a requested refusal, which may be decided any moment; 0: there is no request
-	refusingAt time.Duration
+	refusalAsked   bool // the beginning or the end of an open refusal is requested, and may be decided any moment
+	refusalAskedAt time.Duration
 
 	watch stopwatch // of the own log
 
@@ -50,8 +50,7 @@ func (g *Group) begin(now time.Duration, out *Effects) {
 func (g *Group) redecided(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	// A request names the version of the decision that it is based on, so it cannot be granted any more.
-	l.asked = nil
-	g.concludeRefusal(now, out)
+	l.asked, l.refusalAsked = nil, false
 	if l.handedAt != 0 && !l.torn {
 		l.handing, l.handedAt = false, 0
 		out.add(Effect{Do: Resume})
@@ -175,7 +174,7 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 	for _, m := range l.asked {
 		n = min(n, g.has(m))
 	}
-	if l.refusing != 0 {
+	if l.refusalAsked || g.refusalOpen() {
 		n = min(n, g.answeredFor())
 	}
 	if n <= g.committed {

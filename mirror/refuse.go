@@ -1,78 +1,104 @@
 package mirror
 
 import (
+	"math"
 	"slices"
 	"time"
 )
 
 // A leader cannot take back an entry that it has appended: a mirror that it does not reach may have the entry, and may
-// lead next. So the refusal of entries that wait too long is a decision. The leader requests the refusal, commits none
-// of the entries meanwhile, and tells their publishers when it has learned of the decision. Every later leader finds
-// the refusal in the decision that elects it.
+// lead next. So refusals are part of the decision, where every later leader finds them.
+//
+// When entries cannot be committed, the leader requests an open refusal, which has no end: it covers all entries of the
+// epoch that have no answer, and all future ones. While that is requested or decided the leader commits none of them.
+// While it is decided the leader may refuse them to their publishers. If the leader fails, none of them enters the
+// queue, whether or not its publisher has an answer yet. When the queue can commit again, the leader requests the end
+// of the refusal, behind the last entry that it has refused.
 //
 // A leader whose own log fails refuses at once, because the consensus group may be unable to write too. Its next
 // request records that refusal.
 
-// A Refusal is a range of entries, made in one epoch, that no leader may take into the queue.
+// A Refusal is a range of entries that no later leader takes into the queue, as far as they were made in Epoch.
 type Refusal struct {
 	Epoch Epoch
 	Range
 }
 
-// refusalsMax is the number of refusals that a decision keeps. Between two refusals an entry is committed, so the
-// in-sync set has settled the entries of older ones.
+// endless is the To of an open refusal.
+const endless = Index(math.MaxUint64)
+
+// refusalsMax is the number of refusals that a decision keeps. A leader appends entries only when it has committed and
+// settled those that its predecessors have refused, so the oldest refusals are not needed.
 const refusalsMax = 8
 
-// Refusing reports whether the leader waits for the decision to refuse entries.
-func (g *Group) Refusing() bool { return g.lead != nil && g.lead.refusing != 0 }
+// Refusing reports whether the leader has requested an open refusal, and waits for the decision.
+func (g *Group) Refusing() bool { return g.lead != nil && g.lead.refusalAsked && !g.refusalOpen() }
 
-// refusalDue returns when the leader has to request a refusal, or to repeat the request.
+// Adopted reports that the queue has taken in all entries so far by itself, while it had no mirrors. It may have
+// confirmed them, so they are never refused.
+func (g *Group) Adopted() {
+	if g.lead != nil {
+		g.lead.begun = g.last
+	}
+}
+
+// withoutOpen returns list without its open refusals, for a node that may have missed their end.
+func withoutOpen(list []Refusal) []Refusal {
+	return slices.DeleteFunc(slices.Clone(list), func(r Refusal) bool { return r.To == endless })
+}
+
+// refusalOpen reports whether the decision has an open refusal of this leader.
+func (g *Group) refusalOpen() bool {
+	list := g.decision.Refused
+	return len(list) > 0 && list[len(list)-1].Epoch == g.lead.epoch && list[len(list)-1].To == endless
+}
+
+// unanswered reports whether there are entries that the leader may have to refuse.
+func (g *Group) unanswered() bool { return g.answeredFor() < g.last && !g.decision.Policy.Stream }
+
+// refusalDue returns when tendRefusal has something to do.
 func (g *Group) refusalDue() (at time.Duration, ok bool) {
-	l := g.lead
-	if l.refusing != 0 {
-		return l.refusingAt + g.opt.Retry, true
+	switch l, open := g.lead, g.refusalOpen(); {
+	case l.refusalAsked:
+		return l.refusalAskedAt + g.opt.Retry, true
+	case l.asked == nil && (open && g.decision.Open || !open && !g.decision.Open && g.unanswered()):
+		return 0, true // with l.asked the two requests would compete, and one would be lost
 	}
-	return l.oldest + g.opt.Hold, g.answeredFor() < g.last && !g.decision.Policy.Stream
+	return g.lead.oldest + g.opt.Hold, g.unanswered()
 }
 
-// askToRefuse requests the refusal of the entries whose publishers have no answer.
-func (g *Group) askToRefuse(now time.Duration, out *Effects) {
-	l := g.lead
-	if l.refusingAt = now; l.refusing == 0 {
-		l.refusing = g.last
+// tendRefusal refuses the entries that have waited too long, and requests the beginning or the end of an open refusal.
+func (g *Group) tendRefusal(now time.Duration, out *Effects) {
+	l, open := g.lead, g.refusalOpen()
+	if at, due := g.refusalDue(); !due || now < at {
+		return
 	}
-	g.request(Request{}, out)
-}
-
-// concludeRefusal ends the wait for a requested refusal, since a new decision has granted it or made it obsolete.
-func (g *Group) concludeRefusal(now time.Duration, out *Effects) {
-	last := g.lead.refusing
-	g.lead.refusing = 0
-	if last != 0 && refuses(g.decision.Refused, g.history.at(last), last) {
-		g.fail(now, last, out)
+	if open && !l.refusalAsked && now-l.oldest >= g.opt.Hold {
+		g.fail(now, g.last, out)
+	}
+	if !open || g.decision.Open {
+		l.refusalAsked, l.refusalAskedAt = true, now
+		g.request(Request{}, out)
 	}
 }
 
-// refuses reports whether list has entry i of epoch e.
-func refuses(list []Refusal, e Epoch, i Index) bool {
-	return slices.ContainsFunc(list, func(r Refusal) bool { return r.Epoch == e && r.From <= i && i <= r.To })
-}
-
-// refusals returns the refusals for the next decision: those of the present decision, and this leader's own.
+// refusals returns the refusals for the next decision: those of the present decision, and the leader's own.
 func (g *Group) refusals() []Refusal {
-	l, list := g.lead, slices.Clone(g.decision.Refused)
-	for _, r := range append(slices.Clone(l.failed), Range{g.answeredFor() + 1, l.refusing}) {
-		for from := max(r.From, l.begun+1); from <= r.To; {
-			e, to := g.history.at(from), min(g.history.end(from, g.last), r.To)
-			switch n := len(list); {
-			case refuses(list, e, to):
-			case n > 0 && refuses(list[n-1:], e, from-1):
-				list[n-1].To = to
-			default:
-				list = append(list, Refusal{e, Range{from, to}})
-			}
-			from = to + 1
+	l, open, list := g.lead, g.refusalOpen(), slices.Clone(g.decision.Refused)
+	if open {
+		list = list[:len(list)-1]
+	}
+	for _, r := range l.failed {
+		switch n := len(list) - 1; {
+		case r.To <= l.begun:
+		case n >= 0 && list[n].Epoch == l.epoch && r.From <= list[n].To+1:
+			list[n].To = max(list[n].To, r.To)
+		default:
+			list = append(list, Refusal{l.epoch, r})
 		}
+	}
+	if open != l.refusalAsked {
+		list = append(list, Refusal{l.epoch, Range{g.answeredFor() + 1, endless}})
 	}
 	return list[max(len(list)-refusalsMax, 0):]
 }

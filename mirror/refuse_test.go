@@ -8,7 +8,7 @@ import (
 // Refusals reach the consensus group's log and its snapshots.
 func TestRefusalsAreStored(t *testing.T) {
 	var table Table
-	self, want := Member{1, 1}, []Refusal{{1, Range{4, 9}}, {3, Range{12, 12}}}
+	self, want := Member{1, 1}, []Refusal{{1, Range{4, 9}}, {3, Range{12, endless}}}
 	table.Boot(self, Disk, Past{})
 	d := table.Create(1, &Policy{}, 1)[0].Decision
 	sent := Request{From: self, Epoch: d.Epoch, Version: d.Version, Refused: want}
@@ -23,5 +23,9 @@ func TestRefusalsAreStored(t *testing.T) {
 	}
 	if got := restored.Decision(1); !reflect.DeepEqual(got.Refused, want) || !got.Open {
 		t.Errorf("got %+v, want an open queue with the refusals %v", got, want)
+	}
+	// The survivor of a cluster may have confirmed entries from after the end of the open refusal.
+	if got := restored.Recover(1)[0].Decision.Refused; !reflect.DeepEqual(got, want[:1]) {
+		t.Errorf("after a recovery: got %v, want %v", got, want[:1])
 	}
 }

@@ -133,7 +133,7 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 		case r.HandOver:
 			w.say("%d: asks for another leader", id)
 		case r.InSync == nil:
-			w.say("%d: asks to refuse %v", id, r.Refused)
+			w.say("%d: asks for the refusals %s", id, showRefusals(r.Refused))
 		default:
 			w.say("%d: asks for %v in sync", id, r.InSync)
 		}
@@ -174,13 +174,17 @@ func (w *scriptWorld) decide(changes []Change) {
 	}
 }
 
+func showRefusals(list []Refusal) string {
+	return strings.ReplaceAll(fmt.Sprint(list), fmt.Sprint(endless), "endless")
+}
+
 func show(d *Decision) string {
 	s := fmt.Sprintf("epoch %d, leader %v, in sync %v", d.Epoch, d.Leader, d.InSync)
 	if len(d.Eligible) > 0 {
 		s += fmt.Sprintf(", eligible %v", d.Eligible)
 	}
 	if len(d.Refused) > 0 {
-		s += fmt.Sprintf(", refused %v", d.Refused)
+		s += ", refused " + showRefusals(d.Refused)
 	}
 	if !d.Open {
 		s += ", closed"

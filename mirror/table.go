@@ -322,6 +322,7 @@ func (t *Table) Recover(id NodeID) []Change {
 		d := *e.d
 		d.Epoch += unheard
 		d.Lossy = d.Epoch
+		d.Refused = withoutOpen(d.Refused)
 		d.Leader, d.Eligible = Member{}, nil // the node is elected when it starts
 		d.Targets = t.place(d.Policy, []NodeID{id})
 		t.setInSync(&d, []Member{self.Member})

@@ -547,6 +547,7 @@ func (p *part) share(delivered uint64, w *work) {
 		p.group.Appended(p.r.now(), mirror.Batch{Last: last, Of: p.local.journal.Epoch()}, &w.out)
 		p.carryOut(w)
 	}
+	p.group.Adopted()
 	p.stored(safe, w)
 	p.group.Claim(p.r.now(), mirror.Index(delivered), &w.out)
 	p.carryOut(w)

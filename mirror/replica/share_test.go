@@ -109,6 +109,36 @@ func TestSharedWhileWriting(t *testing.T) {
 	}
 }
 
+// A message that was confirmed while the queue had no mirrors is not refused, however long the new mirrors take.
+func TestConfirmedAloneIsNotRefused(t *testing.T) {
+	inShare(t, 3, func(w *world, ready chan served) {
+		w.create(1, &mirror.Policy{Mode: mirror.Exactly, Count: 1, Min: 2}, 1)
+		st := (<-ready).st
+		synctest.Wait()
+		log, told := st.Open(), new(fates)
+		log.Handle(told, store.FlushSync)
+		log.Message(&store.Message{Seq: 1, Body: []byte("m")})
+		log.Submit()
+		time.Sleep(time.Second)
+		hold := func(on bool) {
+			for _, wire := range w.wires {
+				wire.hold(on)
+			}
+		}
+		hold(true)
+		all := &mirror.Policy{Mode: mirror.All, Min: 2}
+		w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(1, all) })
+		synctest.Wait()
+		st.Mode()
+		time.Sleep(time.Minute)
+		hold(false)
+		time.Sleep(time.Minute)
+		if n, _ := log.Count(1, 1); n != 1 || !strings.HasPrefix(told.String(), "durable 1") {
+			t.Errorf("the queue is told %q, and its log has %d messages", told, n)
+		}
+	})
+}
+
 // A queue that is on one node alone is served after a restart, also if its policy asks for more copies than there are
 // nodes.
 func TestAloneIsServed(t *testing.T) {
