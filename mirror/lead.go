@@ -23,6 +23,7 @@ type lead struct {
 	failed []Range       // entries refused to their publishers, and not committed yet
 
 	refusalAsked   bool // the beginning or the end of an open refusal is requested, and may be decided any moment
+	renumbered     bool // the log was damaged, so the refusals of earlier epochs may not fit its entries
 	refusalAskedAt time.Duration
 
 	watch stopwatch // of the own log

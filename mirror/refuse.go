@@ -47,6 +47,14 @@ func withoutOpen(list []Refusal) []Refusal {
 	return slices.DeleteFunc(slices.Clone(list), func(r Refusal) bool { return r.To == endless })
 }
 
+// dropRefusals is called when a damaged log becomes the model for all others. Earlier refusals could hit its confirmed
+// entries, so this request and all later ones leave them out.
+func (g *Group) dropRefusals(out *Effects) {
+	if g.lead.renumbered = true; len(g.decision.Refused) > 0 {
+		g.request(Request{}, out)
+	}
+}
+
 // refusalOpen reports whether the decision has an open refusal of this leader.
 func (g *Group) refusalOpen() bool {
 	list := g.decision.Refused
@@ -88,6 +96,9 @@ func (g *Group) refusals() []Refusal {
 	if open {
 		list = list[:len(list)-1]
 	}
+	if l.renumbered {
+		list = slices.DeleteFunc(list, func(r Refusal) bool { return r.Epoch != l.epoch })
+	}
 	for _, r := range l.failed {
 		switch n := len(list) - 1; {
 		case r.To <= l.begun:
@@ -103,8 +114,12 @@ func (g *Group) refusals() []Refusal {
 	return list[max(len(list)-refusalsMax, 0):]
 }
 
-// refused returns the entries of this log that the decision refuses, in order.
+// refused returns the entries of this log that the decision refuses, in order. A damaged log may be wrong about the
+// epochs and indexes of its entries, and refuses none.
 func (g *Group) refused() (list []Range) {
+	if g.damage != nil {
+		return nil
+	}
 	for _, run := range g.history {
 		for _, r := range g.decision.Refused {
 			from, to := max(r.From, run.First), min(r.To, g.history.end(run.First, g.last), g.last)

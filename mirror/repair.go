@@ -128,6 +128,7 @@ func (g *Group) repair(now time.Duration, out *Effects) {
 	case !g.awaits():
 		g.damage = nil
 		out.add(Effect{Do: Lose})
+		g.dropRefusals(out)
 		for i := range g.lead.peers {
 			g.greet(&g.lead.peers[i], out)
 		}
