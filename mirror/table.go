@@ -211,7 +211,8 @@ func (t *Table) Boot(m Member, r Role, past Past) []Change {
 		case !keeps && d.Trusts(m.Node):
 			d.keep(m.Node, max(d.Served, 1)-1) // without the last entries
 		}
-		switch proven := !d.Shared || closed && slices.Contains(d.complete(), former); {
+		rival := func(n Node) bool { return n.Node != m.Node && d.Has(n.Node) } // a node to compare the copy with
+		switch proven := !slices.ContainsFunc(t.nodes, rival) || closed && slices.Contains(d.complete(), former); {
 		case !keeps:
 			d.InSync, d.Eligible = outlived(d.InSync, m), outlived(d.Eligible, m)
 		case proven:

@@ -109,7 +109,6 @@ func TestRecover(t *testing.T) {
 	self := Member{1, 2}
 	c.Boot(self, Disk, Past{})
 	for id, open := range map[GroupID]bool{1: true, 2: true, 3: false} {
-		c.Promote(id, self, 0) // if the queue has had mirrors, its copy is unproven
 		d := c.Decision(id)
 		if d.Leader != self || !slices.Equal(d.Targets, []NodeID{1}) || !slices.Equal(d.InSync, []Member{self}) ||
 			len(d.Eligible)+len(d.Partial) > 0 || d.Open != open {

@@ -19,6 +19,9 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
+// identityBackup is the second copy of a node's identity, by which the node would repair the first.
+const identityBackup = "messages/" + cluster.IdentityFile
+
 var asQuorum = client.Table{"x-queue-type": "quorum"}
 
 // deposit declares a durable queue, and returns when it has confirmed messages with the given bodies.
@@ -335,7 +338,7 @@ func TestQuarantineOfMirroredQueues(t *testing.T) {
 		if found {
 			clustered(s.cfg)
 		}
-		s.restart(removing(consensus.Folder), removing(cluster.IdentityFile))
+		s.restart(removing(consensus.Folder), removing(cluster.IdentityFile), removing(identityBackup))
 		deposit(t, s.Node, "new", nil, "f")
 		s.restart()
 		quarantines(t, s.Node, "queue orders 2", "stream events 3")

@@ -248,7 +248,7 @@ func TestAdviceToReset(t *testing.T) {
 	})
 	t.Run("old messages of a new node", func(t *testing.T) {
 		cfg := filled(t, clustered)
-		for _, name := range []string{consensus.Folder, cluster.IdentityFile} {
+		for _, name := range []string{consensus.Folder, cluster.IdentityFile, identityBackup} {
 			must(t, os.RemoveAll(filepath.Join(cfg.DataDir, name)))
 		}
 		n := start(t, joining(cfg))
