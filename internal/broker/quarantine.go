@@ -141,6 +141,10 @@ func (m *Messages) reclaim(q *Queue) bool {
 		return false
 	}
 	l := list[len(list)-1]
+	endsLog := func(r store.Range) bool { return r.To == l.log.Last() }
+	if q.target.Stream && slices.ContainsFunc(l.mirrors, endsLog) {
+		return false // the stream would take a mirror's last record for a lost chunk, and skip 65,535 offsets
+	}
 	m.release(l)
 	unshare(l.log, l.mirrors)
 	m.returned[q.number] = l.log.ID()
