@@ -20,7 +20,8 @@ const (
 
 	leaves = "amqp selector queue/note internal/store internal/config internal/stats internal/stats/process " +
 		"internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions " +
-		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket internal/clock"
+		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket internal/clock " +
+		"internal/integrity"
 	parts = "exchange queue mirror internal/cluster " +
 		"internal/auth internal/definitions/policy internal/logging"
 	edges = "internal/server internal/stream internal/metrics internal/metrics/health internal/mgmt federation shovel"
@@ -101,6 +102,7 @@ var drawn = map[string]string{
 	"internal/socket":          "",
 	"internal/stats/process":   "",
 	"internal/clock":           "",
+	"internal/integrity":       "",
 	"internal/pulse":           "",
 	"internal/config/rabbitmq": "internal/config/erlang",
 

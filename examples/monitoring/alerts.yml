@@ -27,6 +27,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write to its disk"
 
+      - alert: WarrenMessagesLost
+        expr: warren_losses{job="warren"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports lost messages: see the overview of the web UI"
+
       - alert: WarrenDiskFillsUp
         expr: predict_linear(rabbitmq_disk_space_available_bytes{job="warren"}[6h], 24 * 3600) < rabbitmq_disk_space_available_limit_bytes{job="warren"}
         for: 30m

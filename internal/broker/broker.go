@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -23,6 +24,8 @@ type Options struct {
 	Log            *slog.Logger
 	Users          *auth.Store // nil: there are none
 	Messages       *Messages   // nil: messages are kept in memory only, and transactional ones are refused
+	// Incidents gets the messages that queues give up; nil: a recorder that only logs and counts.
+	Incidents *integrity.Recorder
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
 	SyncTimes *stats.Histogram
 	Cluster   Cluster  // nil: a single node whose definitions are not persistent
@@ -72,6 +75,9 @@ func New(opt Options) *Broker {
 	if opt.Log == nil {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
+	if opt.Incidents == nil {
+		opt.Incidents = integrity.New(opt.Log, nil, nil)
+	}
 	if opt.SyncTimes == nil {
 		opt.SyncTimes = stats.NewHistogram()
 	}
@@ -95,6 +101,9 @@ func New(opt Options) *Broker {
 
 // Users returns the users and their permissions.
 func (b *Broker) Users() *auth.Store { return b.opt.Users }
+
+// Incidents returns the record of damaged, repaired and lost messages.
+func (b *Broker) Incidents() *integrity.Recorder { return b.opt.Incidents }
 
 // Node returns this node's name.
 func (b *Broker) Node() string { return b.opt.Node }

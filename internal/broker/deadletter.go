@@ -1,12 +1,14 @@
 package broker
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
 )
@@ -111,14 +113,18 @@ func (v *VHost) passedOn(r *exchange.Router, x *exchange.Exchange, m *amqp.Messa
 
 // Skipped implements queue.StreamOwner.
 func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
-	v.broker.opt.Log.Error("messages of a stream skipped: unreadable on all nodes",
-		"queue", q.Config().Name, "vhost", v.Name, "first_offset", from, "last_offset", to-1)
+	v.broker.opt.Incidents.Record(integrity.Incident{
+		Kind: integrity.Lost, Subject: integrity.Subject{VHost: v.Name, Queue: q.Config().Name},
+		Messages: int64(to - from), Offsets: &integrity.Range{First: from, Last: to - 1},
+		// At the start, the range includes what retention has removed. At the end, it is the size of a full chunk.
+		Inexact: from == 0 || to-from >= math.MaxUint16,
+		Cause:   "unreadable on all nodes",
+	})
 }
 
 // Lost implements queue.Owner.
 func (v *VHost) Lost(q *queue.Queue, n int) {
-	v.broker.opt.Log.Error("messages lost: unreadable on disk",
-		"queue", q.Config().Name, "vhost", v.Name, "messages", n)
+	v.broker.unreadable(integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n)
 }
 
 // routing returns the input for routing m, which has the properties f.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
 )
@@ -215,8 +216,7 @@ func (o heldOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list [
 
 // Lost implements queue.Owner.
 func (o heldOwner) Lost(_ *queue.Queue, n int) {
-	o.vhost.broker.opt.Log.Error("messages of an exchange lost: unreadable on disk",
-		"exchange", o.exchange, "vhost", o.vhost.Name, "messages", n)
+	o.vhost.broker.unreadable(integrity.Subject{VHost: o.vhost.Name, Exchange: o.exchange}, n)
 }
 
 // The other methods of queue.Owner are not called for this kind of queue.

@@ -7,7 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -168,25 +170,41 @@ func (w *written) wait(upTo uint64) error {
 	return w.err
 }
 
-// OwnerOf returns the owner of the log with the given number, in the form "queue 'q' in vhost '/'".
-func (b *Broker) OwnerOf(log uint64) string {
-	number := log & numberMask
-	for _, v := range b.VHosts() {
-		for q := range v.Table().Queues() {
-			if q.Value.(*Queue).Log() == number {
-				return fmt.Sprintf("queue '%s' in vhost '%s'", q.Name, v.Name)
+// OwnerOf returns the queue or exchange that owns the log with the given id. If no definition has that log, the
+// subject's File names it.
+func (b *Broker) OwnerOf(log uint64) integrity.Subject {
+	number := log
+	if levelled(log) {
+		number &= numberMask
+	}
+	q := b.QueueNumbered(mirror.GroupID(number))
+	if q == nil || q.Log() != number {
+		q = nil
+		find := func(one *Queue) {
+			if one.Log() == number || one.held != nil && one.held.apart == number {
+				q = one
 			}
 		}
-		for x := range v.Table().Exchanges() {
-			if q := heldBy(x); q != nil && (q.Log() == number || q.held.apart == number) {
-				return fmt.Sprintf("exchange '%s' in vhost '%s'", x.Name, v.Name)
-			}
-		}
+		b.each(find)
+		b.eachHeld(find)
+	}
+	switch {
+	case q != nil && q.held != nil:
+		return integrity.Subject{VHost: q.vhost.Name, Exchange: q.Config().Name}
+	case q != nil:
+		return integrity.Subject{VHost: q.vhost.Name, Queue: q.Config().Name}
 	}
 	for _, l := range b.Quarantined() {
 		if l.ID == log {
-			return fmt.Sprintf("quarantined log %d", log)
+			return integrity.Subject{File: fmt.Sprintf("(quarantined log %d)", log)}
 		}
 	}
-	return "a queue that is gone"
+	return integrity.Subject{File: fmt.Sprintf("(log %d, of no durable queue)", log)}
+}
+
+// unreadable reports n messages that a queue has given up.
+func (b *Broker) unreadable(of integrity.Subject, n int) {
+	b.opt.Incidents.Record(integrity.Incident{
+		Kind: integrity.Lost, Subject: of, Messages: int64(n), Cause: "unreadable on disk",
+	})
 }

@@ -50,6 +50,7 @@ func (h *Handler) own(p *page, l *look) {
 		}
 	}
 	h.members(p)
+	damage(p, h.opt.Broker.Incidents().Totals())
 	transactions(p, vhosts)
 	logins(p, h.opt.Broker.Users().Stats())
 }

@@ -203,6 +203,11 @@ var routes = []route{
 	{"POST", "queues/quorum/replicas/on/{node}/grow", admin, (*request).placeByHand},
 	{"DELETE", "queues/quorum/replicas/on/{node}/shrink", admin, (*request).placeByHand},
 
+	{"GET", "damage", member, (*request).damage},
+	{"DELETE", "damage", admin, (*request).dismissDamage},
+	{"GET", "damage/{vhost}/{queue}", visible, (*request).damage},
+	{"DELETE", "damage/{vhost}/{queue}", admin, (*request).dismissDamage},
+
 	{"GET", "transactions", member, (*request).transactions},
 	{"GET", "transactions/{vhost}", reader, atTransactions((*request).transactions)},
 	{"GET", "transactions/{vhost}/{id}", reader, atTransactions((*request).oneTransaction)},

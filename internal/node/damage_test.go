@@ -2,15 +2,18 @@ package node
 
 import (
 	"bytes"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
 )
 
-// A node starts despite a damaged message on disk, logs its queue, and keeps all other messages.
+// A node starts despite a damaged message on disk, and keeps all other messages. The loss is reported with
+// its queue until an operator dismisses it.
 func TestDamagedMessage(t *testing.T) {
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
@@ -38,12 +41,7 @@ func TestDamagedMessage(t *testing.T) {
 			must(t, os.WriteFile(name, data, 0o600))
 		}
 	}
-	n, _ = begin(t, cfg)
-	log := strings.Join(n.logs.Tail(100), "\n")
-	if !strings.Contains(log, "damaged message log") ||
-		!strings.Contains(log, "messages=1 of=\"queue 'orders' in vhost '/'\"") {
-		t.Errorf("the log says:\n%s", log)
-	}
+	n, stop = begin(t, cfg)
 	ch = dial(t, n)
 	for _, want := range []string{"first", "third"} {
 		if d, ok, err := ch.Get("orders", true); err != nil || !ok || string(d.Body) != want {
@@ -53,4 +51,34 @@ func TestDamagedMessage(t *testing.T) {
 	if _, ok, err := ch.Get("orders", true); ok || err != nil {
 		t.Errorf("there is more: %v, %v", ok, err)
 	}
+	if log := strings.Join(n.logs.Tail(100), "\n"); !regexp.MustCompile(
+		`messages lost.* queue=orders vhost=/ messages=1`).MatchString(log) {
+		t.Errorf("the log says:\n%s", log)
+	}
+	if got := n.incidents.Totals(); got.Lost != 1 {
+		t.Errorf("the counters are %+v", got)
+	}
+
+	stop()
+	n, _ = begin(t, cfg)
+	const want = `[{"vhost":"/","queue":"orders","lost":1}]`
+	if got := operate(t, n, "GET", "/api/damage/%2F/orders?columns=vhost,queue,lost"); got != want {
+		t.Errorf("after a restart the API says %s, want %s", got, want)
+	}
+	operate(t, n, "DELETE", "/api/damage")
+	if got := operate(t, n, "GET", "/api/damage"); got != "[]" {
+		t.Errorf("after the dismissal the API says %s", got)
+	}
+}
+
+// operate sends a request to a node's management API as an administrator, and returns the answer.
+func operate(t *testing.T, n *Node, method, path string) string {
+	t.Helper()
+	r, w := httptest.NewRequest(method, path, nil), httptest.NewRecorder()
+	r.RemoteAddr = "127.0.0.1:1"
+	r.SetBasicAuth("guest", "guest")
+	if n.API().ServeHTTP(w, r); w.Code >= 300 {
+		t.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
+	}
+	return strings.TrimSpace(w.Body.String())
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -43,7 +44,10 @@ func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {
 	for {
 		moved, lost, err := m.Unite()
 		if lost > 0 {
-			n.log.Error("messages lost: unreadable on disk", "messages", lost)
+			n.incidents.Record(integrity.Incident{
+				Kind: integrity.Lost, Subject: integrity.Subject{File: "(logs of queues with priorities)"},
+				Messages: int64(lost), Cause: "unreadable on disk",
+			})
 		}
 		if err != nil {
 			return nil, fmt.Errorf("move the messages of queues with priorities into one log: %w", err)
@@ -64,18 +68,6 @@ func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {
 
 func storeOptions() store.Options {
 	return store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}
-}
-
-// damaged logs records that are lost.
-func (n *Node) damaged(d store.Damage) {
-	args := []any{"file", d.File, "bytes", d.Bytes, "error", d.Err}
-	if d.Known {
-		args = append(args, "messages", d.Messages)
-		if b := n.owners.Load(); b != nil {
-			args = append(args, "of", b.OwnerOf(d.Queue))
-		}
-	}
-	n.log.Error("damaged message log", args...)
 }
 
 // diskAlarm is called when writes begin to fail or to be slow, and when that is over. Publishers are blocked while the

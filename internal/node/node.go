@@ -25,6 +25,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/front"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/pulse"
@@ -53,6 +54,7 @@ type Node struct {
 	lock       *os.File
 	pidFile    string // "" if there is none
 	door       *mgmt.Door
+	incidents  *integrity.Recorder
 	change     sync.Mutex                              // held by Reload, StopApp and StartApp
 	closing    atomic.Bool                             // the application must not start again
 	waits      atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
@@ -150,6 +152,9 @@ func StartStopped(_ context.Context, cfg *config.Config, logs *logging.Log) (*No
 // open acquires the resources that the process holds whether or not its application runs.
 func (n *Node) open(door bool) error {
 	err := n.lockData()
+	if err == nil {
+		err = n.openIncidents()
+	}
 	if err == nil {
 		err = n.writePID()
 	}
@@ -288,8 +293,8 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 	}
 	opt := broker.Options{
 		ClusterName: cmp.Or(cfg.ClusterName, name), Version: CompatibleVersion, Node: name,
-		NoTransactions: !cfg.TransactionalMessages,
-		InboxMax:       int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
+		NoTransactions: !cfg.TransactionalMessages, Incidents: n.incidents,
+		InboxMax: int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
 		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
 		Defaults: n.vhostDefaults, DefaultQueueType: cfg.DefaultQueueType, Changed: n.definitionsChanged,
 	}
@@ -366,6 +371,7 @@ func (n *Node) Close() {
 		n.stopApp()
 		n.change.Unlock()
 		n.restarts.Wait()
+		n.closeIncidents()
 	})
 	if n.health != nil {
 		n.health.Close() // last, so that /readyz reports the shutdown

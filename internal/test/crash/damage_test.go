@@ -121,7 +121,7 @@ func checkSkipped(p *process, stream string, got []streamRecord) {
 			return
 		}
 	}
-	if victim == 1 && regexp.MustCompile("damaged message log.*queue '"+stream).MatchString(p.log.String()) {
+	if victim == 1 && regexp.MustCompile("damaged message log.*queue="+stream).MatchString(p.log.String()) {
 		return // the store has dropped the chunk at the start, and its offsets cannot be told from those of retention
 	}
 	p.t.Errorf("the log does not report offset %d of %s", victim-1, stream)

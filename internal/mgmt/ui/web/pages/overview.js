@@ -2,6 +2,7 @@
 import { html, useState } from '../dom.js';
 import { query, usePoll } from '../api.js';
 import { Chart, Spans, known, levels, past, rates, times } from '../chart.js';
+import { Damage } from '../damage.js';
 import { brief, bytes, count, rate, span as length } from '../format.js';
 import { Figures, Meter, Name, Page, Section, State, Table, Trouble } from '../parts.js';
 import { to } from '../route.js';
@@ -64,6 +65,7 @@ export function Overview() {
   const { data: deep, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort, sort_reverse: 'true', has,
     columns: 'name,vhost,oldest_message_age,messages,messages_ready,messages_unacknowledged,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate' }));
   const { data: stuck } = usePoll('queues' + query({ page: 1, page_size: 1, ...unread, columns: 'name' }), 10);
+  const { data: damage } = usePoll('damage', 15);
   const found = findings(nodes, alarms, stuck);
   const m = o?.message_stats, q = o?.queue_totals, all = o?.object_totals;
   const at = times(q?.messages_details), now = name => m?.[name + '_details']?.rate;
@@ -80,8 +82,9 @@ export function Overview() {
     <${Page} title=${t('Overview')} actions=${html`<${Spans} />`}>
       <${Trouble} error=${error?.status ? error : null} />
       <ul class="findings" aria-label=${t('What needs attention')}>
+        <${Damage} entries=${damage} />
         ${found.map(f => html`<li key=${f.what} class=${f.bad ? 'bad' : 'warn'}><b>${f.href ? html`<a href=${f.href}>${f.what}</a>` : f.what}</b> <span>${f.todo}</span></li>`)}
-        ${o && !found.length && html`<li class="good"><b>${t('No alarms.')}</b> <span>${t('Publishers are let in, and every queue with messages has a consumer.')}</span></li>`}
+        ${o && !found.length && !damage?.length && html`<li class="good"><b>${t('No alarms.')}</b> <span>${t('Publishers are let in, and every queue with messages has a consumer.')}</span></li>`}
         ${!o && html`<li> </li>`}
       </ul>
       <${Figures} items=${[

@@ -4,6 +4,7 @@ import { call, path, query, usePoll } from '../api.js';
 import { ask, confirmed, selecting, still } from '../ask.js';
 import { Bindings, bind } from '../bindings.js';
 import { Chart, Spans, levels, past, rates, times } from '../chart.js';
+import { Damage } from '../damage.js';
 import { bytes, count, rate, span as length, value } from '../format.js';
 import { publish } from '../messages.js';
 import { Badge, Button, Figures, Name, Page, Section, State, Table, Trouble } from '../parts.js';
@@ -27,6 +28,7 @@ export function Queue({ vhost, name }) {
   const { data: q, error } = usePoll(own + '?' + past(span, 'lengths', 'msg_rates'));
   const { data: bindings } = usePoll(own + '/bindings', 15);
   const { data: rules } = usePoll(path`warren/explain/queues/${vhost}/${name}`, 15);
+  const { data: damage } = usePoll(path`damage/${vhost}/${name}`, 15);
   const gone = error?.status === 404, stream = q?.type === 'stream';
   const sub = q?.subscription, keeps = q?.messages_kept != null, selects = q?.consumer_details?.some(selectorOf);
   const graph = html`<a href=${toGraph(vhost, 'queue', name)}>${t('Topology')}</a>`;
@@ -44,6 +46,7 @@ export function Queue({ vhost, name }) {
         <${Button} danger onClick=${() => remove(q)}>${t('Delete')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       <${Trouble} error=${error?.status ? error : null} />
+      ${damage?.length > 0 && html`<ul class="findings" aria-label=${t('What needs attention')}><${Damage} entries=${damage} vhost=${vhost} name=${name} /></ul>`}
       ${q?.waits_for && html`<p class="trouble" role="alert">${t('It waits for {nodes}: no node that runs has all of its messages.', { nodes: q.waits_for.join(', ') })}</p>`}
       ${q?.stream?.skipped > 0 && html`<p class="trouble" role="alert">${t('Consumers have skipped {n} messages that no node can read. The log has their offsets.', { n: count(q.stream.skipped) })}</p>`}
       ${sub?.skipped > 0 && html`<p class="trouble" role="alert">${t('It has skipped {n} messages that its stream no longer had.', { n: count(sub.skipped) })}</p>`}

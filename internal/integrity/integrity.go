@@ -1,0 +1,170 @@
+// Package integrity records what happens to the messages on a node's disk: damage that is found, messages that are
+// repaired, and messages that are lost. Each incident becomes a line in the log, a part of the counters for metrics,
+// and a part of an entry that stays until an operator dismisses it.
+//
+// internal/node makes the Recorder. The broker, the mirrors and the scrubber report to it; the management API and the
+// metrics read it. The package finds and repairs nothing itself.
+package integrity
+
+import (
+	"context"
+	"log/slog"
+	"time"
+)
+
+// A Kind is the type of an incident.
+type Kind uint8
+
+const (
+	// Found means that messages, or a file, of this node are damaged or missing. Repaired or Lost may follow.
+	Found Kind = iota
+	// Repaired means that this node has good data again.
+	Repaired
+	// Lost means that no copy of the messages is left.
+	Lost
+	// Diverged means that a mirror keeps confirmed messages which its leader lacks.
+	Diverged
+)
+
+// A Subject is what an incident concerns: a queue, the messages that an exchange holds, or else a file.
+type Subject struct {
+	VHost    string `json:"vhost,omitempty"`
+	Queue    string `json:"queue,omitempty"`
+	Exchange string `json:"exchange,omitempty"`
+	File     string `json:"file,omitempty"`
+}
+
+// An Incident is one event.
+type Incident struct {
+	Kind Kind
+	Subject
+	// Messages is the number of messages. It is 0 for an incident of a file, whose messages are unknown.
+	Messages int64
+	Inexact  bool   // Messages is an upper bound
+	Offsets  *Range // of a stream's lost messages. Offsets that were reported before are not counted again
+	Peer     string // name of the other node that is concerned, if any
+	Cause    string // a few words, such as "unreadable on disk"
+	Err      error  // for the log only; may be nil
+}
+
+// A Range is the offsets from First to Last, inclusive.
+type Range struct{ First, Last uint64 }
+
+// An Entry is the sum of the incidents of one subject. For a file each incident counts as 1.
+type Entry struct {
+	Subject
+	Found    int64 `json:"found,omitempty"`
+	Repaired int64 `json:"repaired,omitempty"`
+	Lost     int64 `json:"lost,omitempty"`
+	// PossiblyLost is the upper bound of the losses whose size is unknown, in addition to Lost.
+	PossiblyLost int64 `json:"possibly_lost,omitempty"`
+	// UnknownLoss means that a file has lost data which may have been messages of any queue.
+	UnknownLoss bool `json:"unknown_loss,omitempty"`
+	// Diverged is the number of confirmed messages that a mirror keeps and its leader lacks, as last reported.
+	Diverged int64 `json:"diverged,omitempty"`
+
+	Peer    string    `json:"peer,omitempty"`  // of the last incident that named a node
+	Cause   string    `json:"cause,omitempty"` // of the last loss; without a loss, of the last damage
+	First   time.Time `json:"first"`
+	Last    time.Time `json:"last"`
+	Offsets []Range   `json:"offsets,omitempty"` // counted as lost; the newest offsetsMax
+}
+
+// IsLoss reports whether messages are lost, may be lost, or are missing on their queue's leader.
+func (e *Entry) IsLoss() bool { return e.Lost+e.PossiblyLost+e.Diverged > 0 || e.UnknownLoss }
+
+// Totals count the incidents since the process began. Dismissing an entry does not change them.
+type Totals struct {
+	FoundMessages, RepairedMessages int64
+	FoundFiles, RepairedFiles       int64
+	Lost, PossiblyLost              int64 // messages
+	Losses                          int   // present entries for which IsLoss is true
+}
+
+// offsetsMax limits Entry.Offsets.
+const offsetsMax = 16
+
+// count adds an incident to e and to t. It returns false if the incident was counted before.
+func (e *Entry) count(in *Incident, t *Totals) bool {
+	n, found, repaired := in.Messages, &t.FoundMessages, &t.RepairedMessages
+	if n == 0 && in.Queue == "" && in.Exchange == "" {
+		n, found, repaired = 1, &t.FoundFiles, &t.RepairedFiles
+	}
+	if r := in.Offsets; r != nil {
+		for _, old := range e.Offsets {
+			if from, to := max(r.First, old.First), min(r.Last, old.Last); from <= to {
+				n -= int64(to - from + 1)
+			}
+		}
+		if n <= 0 {
+			return false
+		}
+		e.Offsets = append(e.Offsets[max(0, len(e.Offsets)+1-offsetsMax):], *r)
+	}
+	switch {
+	case in.Kind == Found:
+		e.Found, *found = e.Found+n, *found+n
+	case in.Kind == Repaired:
+		e.Repaired, *repaired = e.Repaired+n, *repaired+n
+	case in.Kind == Diverged:
+		e.Diverged = n
+	case in.Messages == 0:
+		e.UnknownLoss = true
+	case in.Inexact:
+		e.PossiblyLost, t.PossiblyLost = e.PossiblyLost+n, t.PossiblyLost+n
+	default:
+		e.Lost, t.Lost = e.Lost+n, t.Lost+n
+	}
+	if in.Peer != "" {
+		e.Peer = in.Peer
+	}
+	if in.Kind == Lost || in.Kind == Found && !e.IsLoss() {
+		e.Cause = in.Cause
+	}
+	return true
+}
+
+// write writes the incident's line.
+func (in *Incident) write(log *slog.Logger) {
+	level, text := slog.LevelError, "messages lost"
+	switch {
+	case in.Kind == Found:
+		text = "damaged message log"
+	case in.Kind == Repaired:
+		level, text = slog.LevelWarn, "message log repaired"
+	case in.Kind == Diverged:
+		text = "a mirror keeps confirmed messages that its leader lacks"
+	case in.Offsets != nil:
+		text = "messages of a stream skipped"
+	case in.Messages == 0:
+		text = "messages of unknown queues may be lost"
+	case in.Inexact:
+		text = "messages may be lost"
+	}
+	if in.Cause != "" {
+		text += ": " + in.Cause
+	}
+	var args []any
+	add := func(key, value string) {
+		if value != "" {
+			args = append(args, key, value)
+		}
+	}
+	add("queue", in.Queue)
+	add("exchange", in.Exchange)
+	add("vhost", in.VHost)
+	if r := in.Offsets; r != nil {
+		args = append(args, "first_offset", r.First, "last_offset", r.Last)
+	}
+	if in.Inexact && in.Messages > 0 {
+		args = append(args, "messages_at_most", in.Messages)
+	} else if in.Messages > 0 {
+		args = append(args, "messages", in.Messages)
+	}
+	add("node", in.Peer)
+	add("file", in.File)
+	if in.Err != nil {
+		args = append(args, "error", in.Err)
+	}
+	log.Log(context.Background(), level, text, args...)
+}

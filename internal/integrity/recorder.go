@@ -1,0 +1,188 @@
+package integrity
+
+import (
+	"encoding/json"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+)
+
+// entriesMax limits the entries of a node, and so the size of their file.
+const entriesMax = 1000
+
+// others is the subject of the entry that sums up the losses for which there is no room.
+var others = Subject{File: "(others)"}
+
+const (
+	saveEvery  = 100 * time.Millisecond // least time between two writes, so that a burst of incidents needs few
+	retryEvery = 10 * time.Second       // after a failed write
+)
+
+// A Recorder keeps the incidents of a node. Its methods may be called by any goroutine, and only Close waits for the
+// disk.
+type Recorder struct {
+	// immutable
+	log    *slog.Logger
+	save   func([]byte) error
+	closed chan struct{}
+	end    func() // closes closed
+
+	saver sync.WaitGroup
+
+	mu      sync.Mutex // guards the fields below
+	entries []*Entry   // oldest first
+	totals  Totals
+	dirty   bool // entries differ from what was saved
+	saving  bool // the saver runs, or there is none
+}
+
+// New returns a Recorder that writes its lines to log. save replaces the stored entries, and may be nil; saved is what
+// an earlier process has passed to it last.
+func New(log *slog.Logger, saved []byte, save func([]byte) error) *Recorder {
+	r := &Recorder{log: log, save: save, closed: make(chan struct{}), saving: save == nil}
+	r.end = sync.OnceFunc(func() { close(r.closed) })
+	var entries []Entry
+	if err := json.Unmarshal(saved, &entries); err != nil && len(saved) > 0 {
+		log.Error("the record of earlier damage and losses is unreadable: see the older log files", "error", err)
+		return r
+	}
+	for i := range entries {
+		r.entries = append(r.entries, &entries[i])
+	}
+	return r
+}
+
+// Record logs and counts an incident.
+func (r *Recorder) Record(in Incident) {
+	subject := in.Subject
+	if subject.Queue != "" || subject.Exchange != "" {
+		subject.File = ""
+	}
+	r.mu.Lock()
+	e := r.entry(subject)
+	fresh := e.count(&in, &r.totals)
+	if fresh {
+		e.Last = time.Now()
+		r.changed()
+	}
+	r.mu.Unlock()
+	if fresh {
+		in.write(r.log)
+	}
+}
+
+// entry returns the entry of a subject, and adds it if necessary. The oldest entry without a loss makes room; a loss is
+// never dropped. r.mu is held.
+func (r *Recorder) entry(s Subject) *Entry {
+	if i := slices.IndexFunc(r.entries, func(e *Entry) bool { return e.Subject == s }); i >= 0 {
+		return r.entries[i]
+	}
+	if len(r.entries) >= entriesMax && s != others {
+		i := slices.IndexFunc(r.entries, func(e *Entry) bool { return !e.IsLoss() })
+		if i < 0 {
+			return r.entry(others)
+		}
+		r.entries = slices.Delete(r.entries, i, i+1)
+	}
+	e := &Entry{Subject: s, First: time.Now()}
+	r.entries = append(r.entries, e)
+	return e
+}
+
+// Entries returns a copy of the entries, the oldest first.
+func (r *Recorder) Entries() []Entry {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	out := make([]Entry, len(r.entries))
+	for i, e := range r.entries {
+		out[i] = *e
+		out[i].Offsets = slices.Clone(e.Offsets)
+	}
+	return out
+}
+
+// Totals returns the counters.
+func (r *Recorder) Totals() Totals {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := r.totals
+	for _, e := range r.entries {
+		if e.IsLoss() {
+			t.Losses++
+		}
+	}
+	return t
+}
+
+// Dismiss deletes the entries of the subjects that which selects.
+func (r *Recorder) Dismiss(which func(Subject) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before := len(r.entries)
+	r.entries = slices.DeleteFunc(r.entries, func(e *Entry) bool { return which(e.Subject) })
+	if len(r.entries) < before {
+		r.changed()
+	}
+}
+
+// changed has the entries saved. r.mu is held.
+func (r *Recorder) changed() {
+	if r.dirty = true; !r.saving {
+		r.saving = true
+		r.saver.Go(r.keepSaving) // ends when the entries are saved, or with Close
+	}
+}
+
+func (r *Recorder) keepSaving() {
+	for failed := false; ; {
+		wait := saveEvery
+		err := r.flush()
+		if err != nil {
+			if wait = retryEvery; !failed {
+				r.log.Error("the record of damage and losses is not saved", "error", err)
+			}
+		}
+		failed = err != nil
+		select {
+		case <-r.closed:
+			return
+		case <-time.After(wait):
+		}
+		r.mu.Lock()
+		r.saving = r.dirty
+		done := !r.saving
+		r.mu.Unlock()
+		if done {
+			return
+		}
+	}
+}
+
+// flush saves the entries if they have changed. One goroutine at a time calls it.
+func (r *Recorder) flush() error {
+	r.mu.Lock()
+	dirty := r.dirty && r.save != nil
+	r.dirty = false
+	r.mu.Unlock()
+	if !dirty {
+		return nil
+	}
+	data, err := json.Marshal(r.Entries())
+	if err == nil {
+		err = r.save(data)
+	}
+	if err != nil {
+		r.mu.Lock()
+		r.dirty = true
+		r.mu.Unlock()
+	}
+	return err
+}
+
+// Close saves the entries. It is called after the last call of Record and Dismiss.
+func (r *Recorder) Close() error {
+	r.end()
+	r.saver.Wait()
+	return r.flush()
+}
