@@ -49,6 +49,7 @@ func (s *Store) run() {
 	defer timer.Stop()
 	var settleAt time.Time
 	for {
+		s.leaveFaulty()
 		now := time.Now()
 		plan := s.schedule()
 		if plan.work && settleAt.IsZero() {

@@ -47,6 +47,7 @@ type file struct {
 	live    atomic.Int64 // bytes of live messages' records
 	count   atomic.Int64 // live messages
 	pins    atomic.Int64 // readers and loans that are using the file
+	faulty  atomic.Bool  // see CheckFiles: the janitor is to remove it
 	lent    atomic.Bool  // sockets may refer to its pages for any time, so it must not be overwritten
 }
 

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"io/fs"
 	"math"
 	"slices"
 	"time"
@@ -21,6 +22,8 @@ func (s *Store) tidy() {
 		case <-s.stop:
 			return
 		case <-s.janitor:
+		case check := <-s.checks:
+			check()
 		case <-retry.C:
 		}
 	}
@@ -42,6 +45,9 @@ func (s *Store) maintain() error {
 		uncache(next.log)
 		hurry := s.logBytes(&next) > 2*s.opt.LogMax
 		err := s.moveOut(&next, hurry)
+		if err == nil {
+			err = s.evacuate(&next, hurry)
+		}
 		if err == nil {
 			err = s.merge(&next, hurry)
 		}
@@ -138,17 +144,19 @@ const adoptRun = 32 << 10
 // adoptable reports whether a segment can become an extent as it is.
 func (f *file) adoptable() bool {
 	live := f.live.Load()
-	return f.sealed && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
+	return f.sealed && !f.faulty.Load() && 2*live >= f.end-dataStart && live >= adoptRun*int64(f.queues)
 }
 
-// moveOut removes the oldest segments while the log exceeds its limit, or while only marks keep them. A segment that is
-// mostly live becomes an extent as it is. From any other, the live messages are copied to a new extent.
+// moveOut removes the oldest segments while the log exceeds its limit or has a faulty file, or while only marks keep
+// them. A segment that is mostly live becomes an extent as it is. From any other, the live messages are copied to a new
+// extent.
 //
 // No file is freed before the next manifest, and the log grows meanwhile. So a call ends when it has removed as much as
 // the limit.
 func (s *Store) moveOut(p *plan, hurry bool) error {
 	floor := s.logBytes(p) - s.opt.LogMax
-	for len(p.log) > 0 && s.logBytes(p) > floor && (s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks()) {
+	due := func() bool { return s.logBytes(p) > s.opt.LogMax || p.log[0].onlyMarks() || anyFaulty(p.log) }
+	for len(p.log) > 0 && s.logBytes(p) > floor && due() {
 		from := p.log[:1]
 		if from[0].adoptable() {
 			p.extents = append(p.extents, from[0])
@@ -296,7 +304,7 @@ func (s *Store) recycle() error {
 		switch {
 		case f.pins.Load() > 0:
 			kept = append(kept, f)
-		case f.size == s.opt.SegmentSize && !f.broken && !f.lent.Load() && len(s.spares) < s.opt.Spares:
+		case f.size == s.opt.SegmentSize && f.reusable() && len(s.spares) < s.opt.Spares:
 			s.spares = append(s.spares, &file{f: f.f, name: f.name, size: f.size})
 		default:
 			remove = append(remove, f)
@@ -307,10 +315,15 @@ func (s *Store) recycle() error {
 	s.mu.Unlock()
 	var errs []error
 	for _, f := range remove {
-		errs = append(errs, f.f.Close(), s.fs.Remove(f.name))
+		errs = append(errs, f.f.Close())
+		if err := s.fs.Remove(f.name); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
 	}
 	return errors.Join(errs...)
 }
+
+func (f *file) reusable() bool { return !f.broken && !f.lent.Load() && !f.faulty.Load() }
 
 // keepSpare creates a spare file if there is none, so that the committer need not wait for one, and a full disk is
 // detected before the space is needed.

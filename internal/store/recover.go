@@ -50,7 +50,7 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	s := &Store{
 		fs: fs, dir: dir, opt: opt.withDefaults(), queues: map[uint64]*Queue{},
 		wake: make(chan struct{}, 1), janitor: make(chan struct{}, 1),
-		done: make(chan struct{}), stop: make(chan struct{}),
+		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
 	}
 	s.reads.wake.L = &s.reads.mu
 	s.scratch = scratch{fs: fs, name: dir + "/scratch"}

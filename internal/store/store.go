@@ -22,6 +22,7 @@ type Store struct {
 	pending   atomic.Int64 // bytes appended whose commit is not complete
 	wake      chan struct{}
 	janitor   chan struct{} // wakes the janitor
+	checks    chan func()   // calls for the janitor, see onJanitor
 	done      chan struct{} // closed when the committer has ended
 	stop      chan struct{} // closed to end the janitor
 	others    sync.WaitGroup
@@ -30,6 +31,9 @@ type Store struct {
 	closeOnce sync.Once
 	closeErr  error
 	checked   uint64 // see manifest.checked; immutable after Open
+
+	faults  []fault                       // owned by the caller of CheckFiles
+	leaving atomic.Pointer[chan struct{}] // see leaveFaulty
 
 	checkpointDue atomic.Bool // the janitor is to write the manifest, see checkpoint
 

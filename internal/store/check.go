@@ -1,0 +1,343 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"slices"
+)
+
+// This file checks the files of a running store. The process has them open, and has their metadata in memory. So it can
+// still heal a deleted file or a damaged head, which would cost messages after the next start.
+//
+// A segment or an extent is healed in one way, whatever its fault: the janitor copies its live messages to a new
+// extent, and removes it. That also gives up the blocks of the disk that have failed once.
+
+// A Fault is a file that a restart would not find as the store has written it.
+type Fault struct {
+	File   string
+	Err    error
+	Fresh  bool // no earlier call of CheckFiles has returned it
+	Healed bool // the store no longer depends on the file, or has written it again; no later call returns it
+}
+
+var (
+	errDeleted   = errors.New("the file was deleted or replaced")
+	errShortened = errors.New("the file was shortened")
+	errHead      = errors.New("the head of the file is damaged")
+)
+
+// CheckFiles checks that each file still has its name and its size, heals those that do not, and waits for that. With
+// pace it also reads the manifest, the heads and the footers from the disk, and the records of segments without a
+// footer; pace gets a function for each file, which it must call unless it returns an error. The records of messages
+// are left to Queue.Verify: a file whose messages are not all listed any more is healed only when they are rewritten
+// or settled.
+//
+// The error is that of ctx or of pace. Calls must not overlap each other, or Close.
+func (s *Store) CheckFiles(ctx context.Context, pace func(read func()) error) ([]Fault, error) {
+	s.mu.Lock()
+	files := slices.Concat(s.log, s.extents)
+	if f := s.activeAt.Load(); f != nil && f.written.Load() > 0 { // otherwise its head may not be written yet
+		files = append(files, f)
+	}
+	s.mu.Unlock()
+	for _, f := range files {
+		if !f.faulty.Load() {
+			if err := s.checkFile(f, pace); err != nil {
+				return nil, err
+			}
+		}
+	}
+	s.checkSpares()
+	// Only checkManifest replaces the manifest's files, so they can be looked at without waiting for the janitor.
+	var err error
+	misplaced := func(f File) bool { return inPlace(f, manifestRoom) != nil }
+	if pace != nil || slices.ContainsFunc(s.manifest.files[:], misplaced) {
+		err = s.onJanitor(ctx, func() { s.checkManifest(pace != nil) })
+	}
+	if err == nil && len(s.faults) > 0 {
+		err = s.heal(ctx, pace != nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.reportFaults(), nil
+}
+
+// A fault is a Fault that has not been returned as healed yet.
+type fault struct {
+	Fault
+	file     *file // nil for a manifest
+	reopened bool  // of a manifest: the next write heals it
+}
+
+// holds reports whether f is a part of the store that the manifest on disk may refer to. s.mu is held.
+func (s *Store) holds(f *file) bool {
+	return s.activeAt.Load() == f || slices.Contains(s.log, f) || slices.Contains(s.extents, f) ||
+		slices.Contains(s.owed, f)
+}
+
+// checkFile checks a segment or an extent, unless the janitor has freed it meanwhile.
+func (s *Store) checkFile(f *file, pace func(func()) error) (err error) {
+	var found error
+	check := func() {
+		s.mu.Lock()
+		// Only a file without live messages can be free, which saves searching the lists.
+		held, active := f.count.Load() > 0 || s.holds(f), f.active.Load()
+		if held {
+			f.pins.Add(1)
+		}
+		s.mu.Unlock()
+		if !held {
+			return
+		}
+		defer s.unpin(f)
+		if found = inPlace(f.f, f.size); found == nil && pace != nil {
+			found = f.readMetadata(!active && f.sealed)
+			if found != nil && active { // the committer may have sealed it during the read
+				found = f.readMetadata(false)
+			}
+		}
+		if found == errShortened {
+			f.f.Allocate(f.size) // so that the lost records are damaged ones, which can be copied and rewritten
+		}
+		f.faulty.Store(found != nil)
+	}
+	if pace == nil {
+		check()
+	} else {
+		err = pace(check)
+	}
+	if found != nil {
+		s.faults = append(s.faults, fault{Fault: Fault{File: f.name, Err: found, Fresh: true}, file: f})
+	}
+	return err
+}
+
+// inPlace returns an error if f no longer has its name, or has less than size bytes. If the system cannot tell, that is
+// no fault of the file.
+func inPlace(f File, size int64) error {
+	if own, ok := f.(osFile); ok {
+		open, err := own.Stat()
+		named, nerr := os.Stat(own.Name())
+		if errors.Is(nerr, fs.ErrNotExist) || err == nil && nerr == nil && !os.SameFile(open, named) {
+			return errDeleted
+		}
+	}
+	if n, err := f.Size(); err == nil && n < size {
+		return errShortened
+	}
+	return nil
+}
+
+// readMetadata reads what recovery would read of f, and returns an error if some of it is damaged.
+func (f *file) readMetadata(sealed bool) error {
+	disk, b := direct{f.f}, make([]byte, dataStart)
+	if n, err := disk.ReadAt(b, 0); n < len(b) {
+		return fmt.Errorf("%w: %w", errHead, err)
+	}
+	var h fileHead
+	for block := range slices.Chunk(b, blockSize) {
+		if !h.parse(block) || h.id != f.id || h.salt != f.salt {
+			return errHead
+		}
+	}
+	if sealed {
+		_, err := readFooter(disk, &h)
+		return err
+	}
+	sc := scanner{f: disk}
+	for off, end := int64(dataStart), f.written.Load(); off < end; {
+		var h header
+		if !h.parse(sc.view(off, recordHeader), f.salt) {
+			return errors.Join(ErrDamaged, sc.err)
+		}
+		rec := sc.view(off, h.size())
+		if len(rec) < h.size() || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
+			return errors.Join(ErrDamaged, sc.err)
+		}
+		off += int64(padded(len(rec)))
+	}
+	return nil
+}
+
+// checkSpares gives up the spare files that are not in place, before they get messages.
+func (s *Store) checkSpares() {
+	s.mu.Lock()
+	spares := slices.Clone(s.spares)
+	s.mu.Unlock()
+	for _, f := range spares {
+		if inPlace(f.f, f.size) == nil {
+			continue
+		}
+		s.fs.MkdirAll(s.dir) // if this fails, so does the next new file
+		s.mu.Lock()
+		if i := slices.Index(s.spares, f); i >= 0 { // otherwise the next check finds it in the log
+			f.faulty.Store(true)
+			s.spares, s.gone = slices.Delete(s.spares, i, i+1), append(s.gone, f)
+		}
+		s.mu.Unlock()
+		s.wakeJanitor()
+	}
+}
+
+// checkManifest checks both files of the manifest, and has a faulty one written again. The janitor calls it.
+func (s *Store) checkManifest(contents bool) {
+	mf := &s.manifest
+	s.mu.Lock()
+	contents = contents && !s.stale && mf.gen > 0 // otherwise the files need not have the newest manifest
+	s.mu.Unlock()
+	for i, name := range manifestNames {
+		name = s.dir + "/" + name
+		found := inPlace(mf.files[i], manifestRoom)
+		if found == nil && contents {
+			found = readManifest(mf.files[i], mf.gen)
+		}
+		if found == nil {
+			continue
+		}
+		at := slices.IndexFunc(s.faults, func(f fault) bool { return f.File == name })
+		if at < 0 {
+			at, s.faults = len(s.faults), append(s.faults, fault{Fault: Fault{File: name, Err: found, Fresh: true}})
+		}
+		s.faults[at].reopened = s.reopenManifest(i, name) == nil
+	}
+}
+
+// readManifest returns an error unless f has the manifest of a generation on disk.
+func readManifest(f File, gen uint64) error {
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	b := make([]byte, size)
+	if n, err := (direct{f}).ReadAt(b, 0); n < len(b) {
+		return fmt.Errorf("%w: %w", errManifest, err)
+	}
+	if m := new(manifest); m.decode(b) != nil || m.gen != gen {
+		return errManifest
+	}
+	return nil
+}
+
+// reopenManifest opens or creates a file of the manifest anew, for the next write. After a failure the old file stays
+// in use, and the next check finds it again.
+func (s *Store) reopenManifest(i int, name string) error {
+	mf := &s.manifest
+	if err := s.fs.MkdirAll(s.dir); err != nil {
+		return err
+	}
+	f, err := s.fs.Open(name)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Allocate(mf.room), s.fs.SyncDir(s.dir)); err != nil {
+		return errors.Join(err, f.Close())
+	}
+	mf.files[i].Close()
+	mf.files[i], mf.first = f, i // the intact file is overwritten last
+	s.mu.Lock()
+	s.stale = true
+	s.mu.Unlock()
+	return nil
+}
+
+// heal has the committer leave a faulty segment, and waits for the janitor to remove the faulty files. With again the
+// janitor also tries those that it could not copy before.
+func (s *Store) heal(ctx context.Context, again bool) error {
+	if f := s.activeAt.Load(); f != nil && f.faulty.Load() {
+		left := make(chan struct{})
+		s.leaving.Store(&left)
+		s.wakeCommitter()
+		select {
+		case <-left:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	err := s.onJanitor(ctx, func() {
+		for _, f := range s.faults {
+			if f.file != nil && (again || f.Fresh) {
+				f.file.stuck = false
+				s.fs.MkdirAll(s.dir) // if this fails, so does the copy
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return s.onJanitor(ctx, func() {}) // the janitor does its work between two calls
+}
+
+// leaveFaulty seals the active segment if heal asks for it. The next commit starts a new segment.
+func (s *Store) leaveFaulty() {
+	if s.leaving.Load() == nil {
+		return
+	}
+	defer close(*s.leaving.Swap(nil))
+	switch f := s.active; {
+	case f == nil || !f.faulty.Load():
+	case f.seal() != nil:
+		s.abandon()
+	default:
+		f.footer = footer{}
+		s.retire()
+	}
+}
+
+// onJanitor has the janitor call f between two rounds of its work, and waits for that.
+func (s *Store) onJanitor(ctx context.Context, f func()) error {
+	done := make(chan struct{})
+	select {
+	case s.checks <- func() { f(); close(done) }:
+		<-done
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// reportFaults returns the faults, and forgets those that are healed.
+func (s *Store) reportFaults() (out []Fault) {
+	kept := s.faults[:0]
+	for _, f := range s.faults {
+		s.mu.Lock()
+		f.Healed = f.reopened && !s.stale || f.file != nil && !s.holds(f.file)
+		s.mu.Unlock()
+		if out = append(out, f.Fault); !f.Healed {
+			f.Fresh = false
+			kept = append(kept, f)
+		}
+	}
+	s.faults = kept
+	return out
+}
+
+// anyFaulty reports whether a check has found a fault in one of the files.
+func anyFaulty(files []*file) bool {
+	return slices.ContainsFunc(files, func(f *file) bool { return f.faulty.Load() })
+}
+
+// evacuate copies the live messages of a faulty extent to a new one. The next round takes the next faulty extent.
+func (s *Store) evacuate(p *plan, hurry bool) error {
+	i := slices.IndexFunc(p.extents, func(f *file) bool { return f.faulty.Load() && !f.stuck })
+	if i < 0 {
+		return nil
+	}
+	f := p.extents[i]
+	made, err := s.copyLive([]*file{f}, hurry)
+	if err != nil && !errors.Is(err, errUnreadable) {
+		return err
+	}
+	if !f.stuck {
+		p.extents, p.gone = slices.Delete(p.extents, i, i+1), append(p.gone, f)
+	}
+	if made != nil {
+		p.made, p.extents = append(p.made, made), append(p.extents, made)
+	}
+	p.changed = true
+	return nil
+}
