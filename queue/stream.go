@@ -53,7 +53,7 @@ type stream struct {
 type StreamOwner interface {
 	Owner
 	// Skipped reports that the messages with offsets in [from, to) are unreadable on all nodes. At either end of the
-	// stream the range may be wider than the loss.
+	// stream the range may be wider than the loss. Any goroutine may call it, also again for the same offsets.
 	Skipped(q *Queue, from, to uint64)
 	// PartitionIndex returns the Member.Partition for a stream of a super stream. Any goroutine may call it.
 	PartitionIndex(super, stream string) int

@@ -274,8 +274,10 @@ func (f *feed) load(offset uint64) (*page, error) {
 	for search := from.offset != offset; from.seq < end.seq; search = true {
 		if search {
 			_, c, err := find.search(from.seq, end.seq-1, func(h *chunk.Head) bool { return h.End() > offset })
-			if err != nil || c.seq == 0 {
-				return missing(offset, end.offset, err)
+			if err != nil {
+				return nil, err
+			} else if c.seq == 0 {
+				break
 			}
 			from.seq = c.seq
 		}
@@ -291,16 +293,21 @@ func (f *feed) load(offset uint64) (*page, error) {
 			return p, nil
 		}
 		if p.release(); p.first > offset {
-			return missing(offset, p.first, nil)
+			return f.missing(find, last, offset, p.first)
 		}
 	}
-	return missing(offset, end.offset, nil)
+	return f.missing(find, last, offset, end.offset)
 }
 
-// missing returns the page for offsets that the stream does not have, unless there is an error.
-func missing(first, end uint64, err error) (*page, error) {
+// missing returns the page for offsets that the stream does not have, and reports them unless retention has removed
+// them. Retention leaves no earlier chunk behind, readable or not. last is the stream's last chunk.
+func (f *feed) missing(find finder, last, first, end uint64) (*page, error) {
+	oldest, err := find.first(1, last)
 	if err != nil {
 		return nil, err
+	}
+	if oldest.lost > 0 || oldest.seq != 0 && oldest.Offset < first {
+		f.stream.owner.(StreamOwner).Skipped(f.stream, first, end)
 	}
 	return newPage(first, end), nil
 }

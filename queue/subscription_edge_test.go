@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"math"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,6 +152,10 @@ func TestSubscriptionSkipsDamagedChunks(t *testing.T) {
 			r.publish(1, 1, 20)
 			r.want("a later one", r.take(q, 100), "10")
 			r.want("place", r.place(q), "0 ready from 11, 2 skipped")
+			r.mu.Lock()
+			reported := slices.Compact(slices.Clone(r.skipped))
+			r.mu.Unlock()
+			r.want("losses", reported, fmt.Sprintf("[%d-%d]", damaged, damaged+1))
 		})
 	}
 }
