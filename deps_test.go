@@ -23,7 +23,7 @@ const (
 		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket internal/clock " +
 		"internal/integrity"
 	parts = "exchange queue mirror internal/cluster " +
-		"internal/auth internal/definitions/policy internal/logging"
+		"internal/auth internal/definitions/policy internal/logging internal/scrub"
 	edges = "internal/server internal/stream internal/metrics internal/metrics/health internal/mgmt federation shovel"
 )
 
@@ -69,6 +69,7 @@ var drawn = map[string]string{
 	"mirror":                      leaves,
 	"internal/cluster":            leaves,
 	"internal/auth":               leaves,
+	"internal/scrub":              leaves,
 	"internal/logging":            leaves,
 	"internal/definitions/policy": leaves,
 

@@ -60,7 +60,8 @@ func verbs(program string) []verb {
 		linkVerbs,
 		listVerbs, routeVerbs, queueVerbs, messageVerbs, connectionVerbs, clusterVerbs, streamVerbs,
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
-		streamClientVerbs, seeingVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, objectVerbs)
+		streamClientVerbs, seeingVerbs, traceVerbs, transactionVerbs, rewindVerbs, quarantineVerbs, verifyVerbs,
+		objectVerbs)
 	as, ok := tools[program]
 	if !ok {
 		return all

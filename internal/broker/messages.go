@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -200,6 +201,22 @@ func (b *Broker) OwnerOf(log uint64) integrity.Subject {
 		}
 	}
 	return integrity.Subject{File: fmt.Sprintf("(log %d, of no durable queue)", log)}
+}
+
+// LogsOf returns the numbers of the logs of the queue with a name, and of the exchange with that name. It returns nil
+// if neither has a log that other nodes, or a restart, would find.
+func (v *VHost) LogsOf(name string) (logs []uint64) {
+	t := v.Table()
+	if q, ok := t.Queue(name); ok {
+		logs = append(logs, q.Value.(*Queue).Log())
+	}
+	if x, ok := t.Exchange(name); ok && heldBy(x) != nil {
+		logs = append(logs, heldBy(x).Log(), heldBy(x).held.apart)
+	}
+	if logs = slices.DeleteFunc(logs, func(n uint64) bool { return n == 0 }); len(logs) == 0 {
+		return nil
+	}
+	return logs
 }
 
 // unreadable reports n messages that a queue has given up.

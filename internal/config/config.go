@@ -94,6 +94,9 @@ type Config struct {
 	OutboxBytes int64
 	CommitDelay int // milliseconds that a write of messages may wait for more; 0: none
 
+	ScrubInterval   time.Duration // 0: no scrub in the background
+	ScrubCPUPercent float64       // of one core
+
 	sources  Sources
 	assigned []Assignment // from the sources, in order
 	values   []Value      // in the table's order

@@ -105,6 +105,13 @@ func resources() []Setting {
 		{Key: "disk_free_limit.relative", Live: true,
 			Doc: "The same as a multiple of the available memory, such as `1.0`. Overrides the bytes.",
 			Set: ratio(0, 100, func(c *Config) *float64 { return &c.DiskFreeLimitRelative })},
+		{Key: "warren.scrub_interval", Default: "168h",
+			Doc: "Time in which the scrubber reads all stored messages once, compares their copies and repairs them: " +
+				"seconds, or a duration such as `24h`. `0` turns the background passes off.",
+			Set: duration(time.Second, func(c *Config) *time.Duration { return &c.ScrubInterval })},
+		{Key: "warren.scrub_cpu_percent", Default: "2",
+			Doc: "Percent of one core that the scrubber may use in the background. Its waits for the disk count too.",
+			Set: ratio(0.01, 100, func(c *Config) *float64 { return &c.ScrubCPUPercent })},
 	}
 }
 

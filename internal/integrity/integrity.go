@@ -22,7 +22,7 @@ const (
 	Repaired
 	// Lost means that no copy of the messages is left.
 	Lost
-	// Diverged means that a mirror keeps confirmed messages which its leader lacks.
+	// Diverged means that this node had confirmed messages which their queue's leader lacks, and has saved them.
 	Diverged
 )
 
@@ -34,11 +34,22 @@ type Subject struct {
 	File     string `json:"file,omitempty"`
 }
 
+// Attrs returns the keys and values that name s in a line of the log.
+func (s Subject) Attrs() (args []any) {
+	all := [...][2]string{{"queue", s.Queue}, {"exchange", s.Exchange}, {"vhost", s.VHost}, {"file", s.File}}
+	for _, a := range all {
+		if a[1] != "" {
+			args = append(args, a[0], a[1])
+		}
+	}
+	return args
+}
+
 // An Incident is one event.
 type Incident struct {
 	Kind Kind
 	Subject
-	// Messages is the number of messages. It is 0 for an incident of a file, whose messages are unknown.
+	// Messages is the number of messages. It is 0 if the number is unknown, as for a file.
 	Messages int64
 	Inexact  bool   // Messages is an upper bound
 	Offsets  *Range // of a stream's lost messages. Offsets that were reported before are not counted again
@@ -60,18 +71,18 @@ type Entry struct {
 	PossiblyLost int64 `json:"possibly_lost,omitempty"`
 	// UnknownLoss means that a file has lost data which may have been messages of any queue.
 	UnknownLoss bool `json:"unknown_loss,omitempty"`
-	// Diverged is the number of confirmed messages that a mirror keeps and its leader lacks, as last reported.
+	// Diverged is the number of confirmed messages that the leader lacked, and that this node has saved.
 	Diverged int64 `json:"diverged,omitempty"`
 
-	Peer    string    `json:"peer,omitempty"`  // of the last incident that named a node
+	Peer    string    `json:"peer,omitempty"`  // the other node that was concerned last
 	Cause   string    `json:"cause,omitempty"` // of the last loss; without a loss, of the last damage
 	First   time.Time `json:"first"`
 	Last    time.Time `json:"last"`
 	Offsets []Range   `json:"offsets,omitempty"` // counted as lost; the newest offsetsMax
 }
 
-// IsLoss reports whether messages are lost, may be lost, or are missing on their queue's leader.
-func (e *Entry) IsLoss() bool { return e.Lost+e.PossiblyLost+e.Diverged > 0 || e.UnknownLoss }
+// IsLoss reports whether messages are lost, or may be lost.
+func (e *Entry) IsLoss() bool { return e.Lost+e.PossiblyLost > 0 || e.UnknownLoss }
 
 // Totals count the incidents since the process began. Dismissing an entry does not change them.
 type Totals struct {
@@ -107,7 +118,7 @@ func (e *Entry) count(in *Incident, t *Totals) bool {
 	case in.Kind == Repaired:
 		e.Repaired, *repaired = e.Repaired+n, *repaired+n
 	case in.Kind == Diverged:
-		e.Diverged = n
+		e.Diverged += n
 	case in.Messages == 0:
 		e.UnknownLoss = true
 	case in.Inexact:
@@ -133,7 +144,7 @@ func (in *Incident) write(log *slog.Logger) {
 	case in.Kind == Repaired:
 		level, text = slog.LevelWarn, "message log repaired"
 	case in.Kind == Diverged:
-		text = "a mirror keeps confirmed messages that its leader lacks"
+		text = "confirmed messages that the leader lacks are saved from this mirror"
 	case in.Offsets != nil:
 		text = "messages of a stream skipped"
 	case in.Messages == 0:
@@ -144,15 +155,7 @@ func (in *Incident) write(log *slog.Logger) {
 	if in.Cause != "" {
 		text += ": " + in.Cause
 	}
-	var args []any
-	add := func(key, value string) {
-		if value != "" {
-			args = append(args, key, value)
-		}
-	}
-	add("queue", in.Queue)
-	add("exchange", in.Exchange)
-	add("vhost", in.VHost)
+	args := in.Attrs()
 	if r := in.Offsets; r != nil {
 		args = append(args, "first_offset", r.First, "last_offset", r.Last)
 	}
@@ -161,8 +164,9 @@ func (in *Incident) write(log *slog.Logger) {
 	} else if in.Messages > 0 {
 		args = append(args, "messages", in.Messages)
 	}
-	add("node", in.Peer)
-	add("file", in.File)
+	if in.Peer != "" {
+		args = append(args, "node", in.Peer)
+	}
 	if in.Err != nil {
 		args = append(args, "error", in.Err)
 	}

@@ -28,7 +28,7 @@ func TestLines(t *testing.T) {
 			`"messages may be lost" queue=orders vhost=/ messages_at_most=3`},
 		{Incident{Kind: Lost, Subject: Subject{File: "1.log"}}, `"messages of unknown queues may be lost" file=1.log`},
 		{Incident{Kind: Diverged, Subject: orders, Messages: 4, Peer: "b"},
-			`lacks" queue=orders vhost=/ messages=4 node=b`},
+			`mirror" queue=orders vhost=/ messages=4 node=b`},
 	} {
 		var log strings.Builder
 		r := New(slog.New(slog.NewTextHandler(&log, nil)), nil, nil)
@@ -36,7 +36,7 @@ func TestLines(t *testing.T) {
 		if !strings.HasSuffix(log.String(), tt.want+"\n") {
 			t.Errorf("the log says %s, want %s", log.String(), tt.want)
 		}
-		if loss := tt.in.Kind >= Lost; r.Entries()[0].IsLoss() != loss {
+		if loss := tt.in.Kind == Lost; r.Entries()[0].IsLoss() != loss {
 			t.Errorf("%s: IsLoss is %v", tt.want, !loss)
 		}
 	}

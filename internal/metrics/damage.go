@@ -1,6 +1,9 @@
 package metrics
 
-import "github.com/warrenmq/warren/internal/integrity"
+import (
+	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/scrub"
+)
 
 // damage writes the metrics of damaged, repaired and lost messages.
 func damage(p *page, t integrity.Totals) {
@@ -16,4 +19,13 @@ func damage(p *page, t integrity.Totals) {
 	p.sample("", float64(t.PossiblyLost))
 	p.family("warren_losses", gauge, "Queues and files with a loss that no operator has dismissed.")
 	p.sample("", float64(t.Losses))
+}
+
+// scrubbing writes the metrics of the scrubber.
+func scrubbing(p *page, s *scrub.Scrubber) {
+	bytes, completed := s.Stats()
+	p.family("warren_scrub_read_bytes_total", counter, "Messages that the scrubber has read.")
+	p.sample("", float64(bytes))
+	p.family("warren_scrub_completed_timestamp_seconds", gauge, "End of the last complete background pass; 0: none.")
+	p.sample("", float64(max(0, completed.Unix())))
 }

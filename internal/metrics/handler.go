@@ -13,13 +13,15 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/store"
 )
 
 // Options are the parameters of New.
 type Options struct {
-	Broker *broker.Broker
-	Log    *store.Store // the message log; nil: none
+	Broker   *broker.Broker
+	Log      *store.Store    // the message log; nil: none
+	Scrubber *scrub.Scrubber // nil: none
 
 	Links       func() []link.Status // nil: none
 	Unreachable func() int           // number of the cluster's nodes that this one cannot reach; nil: not in a cluster

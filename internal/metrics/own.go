@@ -51,6 +51,9 @@ func (h *Handler) own(p *page, l *look) {
 	}
 	h.members(p)
 	damage(p, h.opt.Broker.Incidents().Totals())
+	if s := h.opt.Scrubber; s != nil {
+		scrubbing(p, s)
+	}
 	transactions(p, vhosts)
 	logins(p, h.opt.Broker.Users().Stats())
 }

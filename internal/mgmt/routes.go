@@ -207,6 +207,8 @@ var routes = []route{
 	{"DELETE", "damage", admin, (*request).dismissDamage},
 	{"GET", "damage/{vhost}/{queue}", visible, (*request).damage},
 	{"DELETE", "damage/{vhost}/{queue}", admin, (*request).dismissDamage},
+	{"POST", "verify", admin, (*request).verify},
+	{"POST", "verify/{vhost}/{queue}", admin, (*request).verify},
 
 	{"GET", "transactions", member, (*request).transactions},
 	{"GET", "transactions/{vhost}", reader, atTransactions((*request).transactions)},

@@ -16,16 +16,18 @@ import (
 	"github.com/warrenmq/warren/internal/auth/oauth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/scrub"
 )
 
 // Options are the parameters of New.
 type Options struct {
-	Broker *broker.Broker
-	Users  *auth.Store
-	Log    *slog.Logger
-	Host   Host
-	API    config.API
-	SignOn []*oauth.Client // nil: there is no single sign-on
+	Broker   *broker.Broker
+	Users    *auth.Store
+	Log      *slog.Logger
+	Host     Host
+	API      config.API
+	Scrubber *scrub.Scrubber
+	SignOn   []*oauth.Client // nil: there is no single sign-on
 
 	Node    string // this node's name
 	Version string // of the compatible RabbitMQ

@@ -119,6 +119,7 @@ func (n *Node) stopApp() {
 	n.metrics.Shutdown(ctx)
 	n.front.Close(ctx)
 	endHurry()
+	n.stopScrubber()
 	n.tasks.Wait()
 	if m != nil {
 		m.retire()

@@ -207,7 +207,7 @@ func (m *member) listen(o replica.Options) error {
 		return fmt.Errorf("%w (warren.cluster_listen moves it)", err)
 	}
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
-	o.Self, o.Valid, o.Ask = m.self, m.valid, m.ask
+	o.Self, o.Valid, o.Ask, o.Report = m.self, m.valid, m.ask, m.report
 	o.Salvage = m.broker.Salvage
 	o.Mirror.Lag = &m.lag
 	m.replicas = replica.New(o)

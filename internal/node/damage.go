@@ -1,15 +1,18 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror/replica"
 )
 
 // damageFile is the file in the data folder with the entries of integrity.Recorder. A reset keeps it: only an operator
@@ -37,17 +40,58 @@ func (n *Node) closeIncidents() {
 	}
 }
 
-// damaged reports records that are gone from the message log.
+// damaged reports a fault of the message log. An unreadable message is not lost yet: another node may have it, and
+// otherwise its queue gives it up. Whether missing messages of a queue are lost is decided by the mirrors in a cluster.
 func (n *Node) damaged(d store.Damage) {
-	in := integrity.Incident{Kind: integrity.Found, Cause: "records are missing or damaged", Err: d.Err}
-	if b := n.owners.Load(); b != nil && d.Known {
+	in := integrity.Incident{Kind: integrity.Found, Cause: "unreadable on disk", Inexact: d.Inexact, Err: d.Err}
+	if b := n.owners.Load(); b != nil && d.Known && d.Messages > 0 {
 		in.Subject, in.Messages = b.OwnerOf(d.Queue), int64(d.Messages)
 	}
-	in.File = d.File
+	if in.File = cmp.Or(in.File, d.File); d.Inexact || !d.Known {
+		in.Cause = "missing on disk"
+	}
 	n.incidents.Record(in)
-	// In a cluster the mirrors find out whether another node has the messages.
-	if n.cfg.Cluster.Secret == "" && (!d.Known || d.Messages > 0) {
-		in.Kind = integrity.Lost
+	n.wasDamaged.Store(true)
+	in.Kind = integrity.Lost
+	switch m := n.member.Load(); {
+	case !d.Known && (m == nil || m.hasOnlyCopies()):
 		n.incidents.Record(in)
+	case d.Inexact && m == nil:
+		n.incidents.Record(in)
+		if q := n.store.Find(d.Queue); q != nil { // so that the next start does not count them again
+			for _, r := range q.Missing() {
+				q.Settle(r.From, r.To)
+			}
+			q.Submit()
+		}
+	}
+}
+
+// hasOnlyCopies reports whether this node may have a durable queue without mirrors. Mirrors notice what a copy lacks.
+func (m *member) hasOnlyCopies() bool {
+	g := m.running()
+	return g == nil || slices.ContainsFunc(m.replicas.Groups(), func(id group) bool {
+		d := g.Decision(id)
+		return d != nil && !d.Shared && !d.Policy.Transient
+	})
+}
+
+// report is replica.Options.Report.
+func (m *member) report(what replica.Incident) {
+	in := integrity.Incident{
+		Subject: m.broker.OwnerOf(uint64(what.Queue)), Messages: int64(what.Messages), Inexact: what.Inexact,
+	}
+	switch what.Kind {
+	case replica.Found:
+		in.Kind, in.Cause = integrity.Found, "unreadable on disk"
+	case replica.Repaired:
+		in.Kind, in.Cause = integrity.Repaired, "copied from another node"
+	case replica.Lost:
+		in.Kind, in.Cause = integrity.Lost, "missing on all nodes"
+	case replica.Diverged:
+		in.Kind = integrity.Diverged
+	}
+	if in.Kind == integrity.Repaired || in.Messages > 0 {
+		m.node.incidents.Record(in)
 	}
 }

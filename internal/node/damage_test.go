@@ -52,7 +52,7 @@ func TestDamagedMessage(t *testing.T) {
 		t.Errorf("there is more: %v, %v", ok, err)
 	}
 	if log := strings.Join(n.logs.Tail(100), "\n"); !regexp.MustCompile(
-		`messages lost.* queue=orders vhost=/ messages=1`).MatchString(log) {
+		`messages lost.* queue=orders vhost=/ .*messages=1`).MatchString(log) {
 		t.Errorf("the log says:\n%s", log)
 	}
 	if got := n.incidents.Totals(); got.Lost != 1 {

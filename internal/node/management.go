@@ -8,18 +8,21 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/scrub"
 )
 
 // openManagement creates the management API and opens its ports, unless they are disabled. No request is answered
 // before serveManagement.
-func (n *Node) openManagement(name string, users *auth.Store, before []service) ([]net.Listener, error) {
+func (n *Node) openManagement(
+	name string, users *auth.Store, scrubber *scrub.Scrubber, before []service,
+) ([]net.Listener, error) {
 	ports, err := n.openServices("management", n.cfg.Management, &n.certificates.management, before, "http", "https")
 	if err != nil {
 		return nil, err
 	}
 	n.mgmt = mgmt.New(mgmt.Options{
 		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
-		SignOn: signOnClients(n.cfg, users),
+		SignOn: signOnClients(n.cfg, users), Scrubber: scrubber,
 	})
 	return ports, nil
 }

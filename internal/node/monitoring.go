@@ -11,11 +11,12 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/metrics"
 	"github.com/warrenmq/warren/internal/metrics/health"
+	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
 // openMetrics starts serving Prometheus metrics, unless their ports are disabled.
-func (n *Node) openMetrics(name string, before []service) error {
+func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []service) error {
 	id, err := clusterID(n.broker)
 	if err != nil {
 		return err
@@ -28,6 +29,7 @@ func (n *Node) openMetrics(name string, before []service) error {
 	n.metrics = n.monitor(metrics.New(metrics.Options{
 		Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
 		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject, Members: n.members,
+		Scrubber: scrubber,
 	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed

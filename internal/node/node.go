@@ -29,6 +29,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/pulse"
+	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/server"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/store"
@@ -82,6 +83,9 @@ type Node struct {
 	failed   atomic.Bool                   // the message log cannot be written
 	slow     atomic.Bool                   // writes to the message log are far too slow
 	owners   atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
+
+	scrubber   atomic.Pointer[scrub.Scrubber] // nil while the application does not run
+	wasDamaged atomic.Bool                    // the message log has reported a fault that no scrubber knows of
 
 	reserved  bool     // the reserve exists; owned by watch
 	shrinker  shrinker // owned by watch
@@ -198,12 +202,13 @@ func (n *Node) start(ctx context.Context) error {
 	}
 	before := n.services
 	n.services = nil
-	web, err := n.openManagement(name, users, before)
+	scrubber := n.newScrubber(name)
+	web, err := n.openManagement(name, users, scrubber, before)
 	if err != nil {
 		closeAll(ports)
 		return err
 	}
-	if err := n.openMetrics(name, before); err != nil {
+	if err := n.openMetrics(name, scrubber, before); err != nil {
 		closeAll(ports)
 		closeAll(web)
 		return err
@@ -223,8 +228,10 @@ func (n *Node) start(ctx context.Context) error {
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
 	n.broker.Turn(clock.Now(), n.levels())
-	n.gate.Lock()       // so that Suspend finds all listeners
-	n.api.Store(n.mgmt) // before any client is served, so that it can be listed and stopped
+	n.scrubber.Store(scrubber)
+	n.tasks.Go(scrubber.Run) // ends with stopScrubber
+	n.gate.Lock()            // so that Suspend finds all listeners
+	n.api.Store(n.mgmt)      // before any client is served, so that it can be listed and stopped
 	n.serveManagement(web)
 	n.alarms.Store(&n.broker.Alarms)
 	n.accept(ports)

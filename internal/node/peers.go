@@ -146,6 +146,8 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 		return readClocks().encode(), nil
 	case body[0] == askProbe:
 		return nil, m.answerProbe(body[1:])
+	case body[0] == askDigests || body[0] == askRebuild:
+		return m.answerScrubber(ctx, body[0], body[1:])
 	case body[0] == askPlace:
 		return nil, m.makeRoom(ctx, string(body[1:]), from)
 	}

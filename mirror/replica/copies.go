@@ -160,6 +160,7 @@ func (c *copies) Lend(from, to uint64, maxBytes int, done func([]store.Message, 
 func (c *copies) fetch(f *fetch) {
 	c.r.excerpt(c.id, f.request, func(x excerpt) {
 		if bad := unreadable(x.list); len(bad) > 0 && c.repairs.CompareAndSwap(false, true) {
+			c.r.opt.Report(Incident{Queue: c.id, Kind: Found, Messages: len(bad)})
 			c.r.Repair(c.id, bad, func(_, _, _ int) { c.repairs.Store(false) })
 		}
 		if !f.take(x) {

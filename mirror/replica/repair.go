@@ -31,7 +31,7 @@ func unreadable(list []store.Message) (indexes []mirror.Index) {
 
 // Repair replaces unreadable entries of this node's copy, whose indexes are ascending, with those of other nodes. It
 // returns at once, and calls done on another goroutine. lost counts the entries that no node can read, and pending
-// those that a silent node may have or that could not be written.
+// those that a silent node may have or that could not be written. The caller reports the damage as found.
 func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(repaired, lost, pending int)) {
 	r.mu.RLock()
 	p := r.parts[id]
@@ -40,7 +40,6 @@ func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(r
 		go done(0, 0, 0) // the queue is gone
 		return
 	}
-	r.opt.Report(Incident{Queue: id, Kind: Found, Messages: len(entries)})
 	go func() { done(p.repair(entries)) }() // ends after a round for each entry, at the latest
 }
 

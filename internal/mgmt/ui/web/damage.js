@@ -8,7 +8,7 @@ import { to } from './route.js';
 import { may } from './state.js';
 import { t } from './text.js';
 
-const isLoss = d => d.lost || d.possibly_lost || d.unknown_loss || d.diverged;
+const isLoss = d => d.lost || d.possibly_lost || d.unknown_loss;
 
 const subject = d => (d.queue ? t('Queue {queue} in {vhost}', d) : d.exchange ? t('Exchange {exchange} in {vhost}', d) : t('File {file}', d));
 
@@ -17,7 +17,7 @@ const facts = d => [
   d.lost > 0 && t('Messages lost: {n}.', { n: count(d.lost) }),
   d.possibly_lost > 0 && t('Up to {n} messages may be lost.', { n: count(d.possibly_lost) }),
   d.unknown_loss && t('Messages of unknown queues may be lost.'),
-  d.diverged > 0 && t('A mirror keeps {n} confirmed messages that the leader lacks.', { n: count(d.diverged) }),
+  d.diverged > 0 && t('The leader lacked {n} confirmed messages. This node has saved them, to publish them again.', { n: count(d.diverged) }),
   d.found + d.repaired > 0 && t('Damage found: {found}, repaired: {repaired}.', { found: count(d.found), repaired: count(d.repaired) }),
 ].filter(Boolean).join(' ');
 

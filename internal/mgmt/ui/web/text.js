@@ -817,7 +817,7 @@ const chinese = {
   'Messages lost: {n}.': '丢失的消息：{n}。',
   'Up to {n} messages may be lost.': '最多可能丢失 {n} 条消息。',
   'Messages of unknown queues may be lost.': '未知队列的消息可能已丢失。',
-  'A mirror keeps {n} confirmed messages that the leader lacks.': '某个镜像保留着主节点缺少的 {n} 条已确认消息。',
+  'The leader lacked {n} confirmed messages. This node has saved them, to publish them again.': '主节点缺少 {n} 条已确认的消息。本节点已将其保存，以便重新发布。',
   'Damage found: {found}, repaired: {repaired}.': '发现损坏：{found}，已修复：{repaired}。',
   'Dismiss the reports': '清除报告',
   'Dismiss': '清除',

@@ -1,0 +1,169 @@
+package node
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/scrub"
+)
+
+// storeOrders declares the queue orders, and stores ten messages in it.
+func storeOrders(t *testing.T, n *Node, args client.Table) {
+	t.Helper()
+	ch := dial(t, n)
+	must(t, ch.Confirm(false))
+	_, err := ch.QueueDeclare("orders", true, false, false, false, args)
+	must(t, err)
+	for i := range 10 {
+		m := client.Publishing{DeliveryMode: client.Persistent, Body: fmt.Appendf(nil, "order number %d", i)}
+		c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
+		if must(t, err); !c.Wait() {
+			t.Fatal("not confirmed")
+		}
+	}
+}
+
+// wantOrders checks that the queue has the messages of storeOrders, and takes them.
+func wantOrders(t *testing.T, n *Node) {
+	t.Helper()
+	ch := dial(t, n)
+	for i := range 10 {
+		if d, ok, err := ch.Get("orders", true); err != nil || !ok || string(d.Body) != fmt.Sprint("order number ", i) {
+			t.Fatalf("message %d: got %q, %v, %v", i, d.Body, ok, err)
+		}
+	}
+}
+
+// alterOrder changes a byte of a message on a running node's disk. With valid, the record gets matching checksums.
+func alterOrder(t *testing.T, n *Node, number int, valid bool) {
+	t.Helper()
+	names, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, "messages", "*.log"))
+	for _, name := range names {
+		f, err := os.OpenFile(name, os.O_RDWR, 0)
+		if err != nil {
+			continue // a spare file that is gone
+		}
+		defer f.Close()
+		data, _ := io.ReadAll(io.LimitReader(f, 64<<10))
+		at := bytes.LastIndex(data, fmt.Appendf(nil, "order number %d", number))
+		if at < 0 {
+			continue
+		}
+		data[at] ^= 0x20
+		le, table, salt := binary.LittleEndian, crc32.MakeTable(crc32.Castagnoli), data[32:40]
+		begin := bytes.LastIndex(data[:at], salt[:4])
+		if rec := data[begin:]; valid { // see docs/storage.md
+			le.PutUint32(rec[12:], crc32.Checksum(rec[40:][:le.Uint32(rec[8:])], table))
+			le.PutUint32(rec[4:], crc32.Update(le.Uint32(salt[4:]), table, rec[8:40]))
+		}
+		_, err = f.WriteAt(data[begin:at+1], int64(begin))
+		must(t, err)
+	}
+}
+
+// verifyAll asks n for a verification, and returns the sum of the nodes' results.
+func verifyAll(t *testing.T, n *Node, path string) (sum scrub.Report) {
+	t.Helper()
+	for line := range strings.Lines(operate(t, n, "POST", path)) {
+		var l struct {
+			Done  bool
+			Error string
+			scrub.Report
+		}
+		if must(t, json.Unmarshal([]byte(line), &l)); l.Error != "" {
+			t.Fatal(line)
+		} else if l.Done {
+			sum.Compared += l.Compared
+			sum.Damaged, sum.Repaired = sum.Damaged+l.Damaged, sum.Repaired+l.Repaired
+			sum.Problems = append(sum.Problems, l.Problems...)
+		}
+	}
+	return sum
+}
+
+func TestVerifyRepairsCopies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a cluster")
+	}
+	nodes := several(t, 3)
+	storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
+	m, q := nodes[0].member.Load(), nodes[0].broker.VHosts()[0].LogsOf("orders")[0]
+	intact := func() {
+		t.Helper()
+		eventually(t, "three copies", func() bool {
+			c := m.Copies(q)
+			return len(c.InSync) == 2 && verifyAll(t, nodes[2], "/api/verify").Compared == 10
+		})
+		if r := verifyAll(t, nodes[1], "/api/verify/%2F/orders"); r.Damaged > 0 || r.Problems != nil {
+			t.Fatalf("intact copies: %+v", r)
+		}
+	}
+	repaired := func(what string, n int64) {
+		t.Helper()
+		if r := verifyAll(t, nodes[2], "/api/verify"); r.Damaged < n || r.Repaired != r.Damaged || r.Problems != nil {
+			t.Fatalf("%s: %+v", what, r)
+		}
+		intact()
+	}
+	intact()
+	alterOrder(t, nodes[0], 3, false)
+	alterOrder(t, nodes[1], 3, false)
+	repaired("one readable copy", 2)
+	if got := nodes[1].incidents.Totals(); got.FoundMessages != 1 || got.RepairedMessages != 1 || got.Losses != 0 {
+		t.Errorf("the mirror counts %+v", got)
+	}
+	alterOrder(t, nodes[1], 5, true)
+	repaired("a wrong mirror", 1)
+	alterOrder(t, nodes[0], 7, true)
+	repaired("a wrong leader", 1)
+	if leader := m.Copies(q).Leader; leader == nodes[0].Name() {
+		t.Errorf("%s still leads", leader)
+	}
+	wantOrders(t, nodes[0])
+}
+
+// A file that is deleted under a running node costs no message, even if the node stops before its next check.
+func TestFilesDeletedWhileRunning(t *testing.T) {
+	cfg := settings(t)
+	n, stop := begin(t, cfg)
+	storeOrders(t, n, nil)
+	must(t, os.RemoveAll(filepath.Join(cfg.DataDir, "messages")))
+	stop()
+	n, _ = begin(t, cfg)
+	wantOrders(t, n)
+	if got := n.incidents.Totals(); got.Losses != 0 || len(n.incidents.Entries()) == 0 {
+		t.Errorf("the entries are %+v", n.incidents.Entries())
+	}
+}
+
+// A single node reports missing messages once: a dismissed loss does not return with the next start.
+func TestMissingMessages(t *testing.T) {
+	cfg := settings(t)
+	n, stop := begin(t, cfg)
+	storeOrders(t, n, nil)
+	stop()
+	names, _ := filepath.Glob(filepath.Join(cfg.DataDir, "messages", "*.log"))
+	for _, name := range names {
+		must(t, os.Remove(name))
+	}
+	n, stop = begin(t, cfg)
+	if got := operate(t, n, "GET", "/api/damage/%2F/orders?columns=possibly_lost"); got != `[{"possibly_lost":10}]` {
+		t.Errorf("the API says %s", got)
+	}
+	operate(t, n, "DELETE", "/api/damage")
+	stop()
+	n, _ = begin(t, cfg)
+	if got := operate(t, n, "GET", "/api/damage"); got != "[]" {
+		t.Errorf("after the dismissal and a restart the API says %s", got)
+	}
+}

@@ -1,0 +1,106 @@
+package replica
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// This file has what the scrubber needs of a shared log. Its methods wait for a part's runner and for the disk.
+
+// Groups returns the queues in which this node has a part, in any order.
+func (r *Replicas) Groups() []mirror.GroupID {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return slices.Collect(maps.Keys(r.parts))
+}
+
+// withShared calls f on the runner of a queue's part, and reports whether it did. It does not if the queue's own runner
+// has the log, or if no other node has ever had a part in it: then the numbers in the store are the indexes.
+func (r *Replicas) withShared(id mirror.GroupID, f func(*part)) (shared bool) {
+	r.mu.RLock()
+	p := r.parts[id]
+	r.mu.RUnlock()
+	if p == nil {
+		return false
+	}
+	p.call(func() {
+		direct := p.holds || p.log != nil && p.log.direct != nil
+		if shared = p.decision != nil && p.decision.Shared && !direct; shared {
+			f(p)
+		}
+	})
+	return shared
+}
+
+// Last returns the last entry of this node's copy of a queue. shared is false if the copy has no entries of other
+// nodes, so that its store.Queue can be read as it is.
+func (r *Replicas) Last(id mirror.GroupID) (last mirror.Index, shared bool) {
+	shared = r.withShared(id, func(p *part) { last = p.local.journal.Last() })
+	return last, shared
+}
+
+// Comparable returns the in-sync mirrors of a queue that this node leads, each with the last entry that is committed
+// and that the mirror has acknowledged. Up to there their entries must be the same as this node's.
+func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mirror.NodeID]mirror.Index) {
+	r.withShared(id, func(p *part) {
+		if p.log == nil {
+			return
+		}
+		e, mirrors = p.decision.Epoch, map[mirror.NodeID]mirror.Index{}
+		has := maps.Collect(p.group.Has)
+		for _, m := range p.decision.InSync {
+			if m.Node != r.self.Node {
+				mirrors[m.Node] = min(has[m.Node], p.group.Committed())
+			}
+		}
+	})
+	return e, mirrors
+}
+
+// Verify is store.Queue.Verify for the entries of a shared log: all numbers are indexes. It must not be called during
+// or after the store's Close.
+func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yield func(*store.Message)) store.Verified {
+	var disk *store.Queue
+	var numbers store.Range // of the first run with entries in the range
+	var first mirror.Index
+	read := make(chan []store.Message, 1)
+	shared := r.withShared(id, func(p *part) {
+		lo := &p.local
+		if disk = lo.disk; disk == nil {
+			lo.read(in, maxBytes, func(list []store.Message, _ error) { read <- list })
+			return
+		}
+		lo.journal.Numbers(in, func(from, to uint64) {
+			if i, ok := lo.journal.Entry(from); ok && first == 0 {
+				numbers, first = store.Range{From: from, To: to}, i
+			}
+		})
+	})
+	var v store.Verified
+	switch {
+	case shared && disk == nil:
+		list := <-read
+		for i := range list {
+			yield(&list[i])
+			v.Next = list[i].Seq + 1
+		}
+		release(list)
+	case first != 0:
+		index := func(number uint64) uint64 { return uint64(first) + number - numbers.From }
+		v = disk.Verify(numbers.From, numbers.To, maxBytes, func(m *store.Message) {
+			m.Seq = index(m.Seq)
+			yield(m)
+		})
+		if v.Next == 0 {
+			v.Next = numbers.To + 1
+		}
+		v.Next = index(v.Next)
+	}
+	if v.Next > uint64(in.To) {
+		v.Next = 0
+	}
+	return v
+}
