@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
@@ -34,12 +36,24 @@ func (n *Node) newScrubber(name string) *scrub.Scrubber {
 	opt := scrub.Options{
 		Store: n.store, Node: name, Owner: n.broker.OwnerOf, Incidents: n.incidents, Log: n.log,
 		Interval: n.cfg.ScrubInterval, Share: n.cfg.ScrubCPUPercent / 100, Damaged: n.wasDamaged.Swap(false),
-		Saved: saved, Save: func(data []byte) error { return cluster.WriteFile(file, data) },
+		Definitions: n.scrubDefinitions,
+		Saved:       saved, Save: func(data []byte) error { return cluster.WriteFile(file, data) },
 	}
 	if m := n.member.Load(); m != nil {
 		opt.Cluster = sharedLogs{m}
 	}
 	return scrub.New(opt)
+}
+
+// scrubDefinitions is scrub.Options.Definitions.
+func (n *Node) scrubDefinitions() error {
+	err := n.VerifyDefinitions()
+	if errors.Is(err, consensus.ErrCorrupt) {
+		n.incidents.Record(integrity.Incident{
+			Kind: integrity.Found, Subject: scrub.Definitions, Cause: "unreadable on disk", Err: err,
+		})
+	}
+	return err
 }
 
 // stopScrubber ends the scrubber's work, which must precede the closing of the message log.

@@ -14,6 +14,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/scrub"
 )
 
@@ -143,6 +144,21 @@ func TestFilesDeletedWhileRunning(t *testing.T) {
 	wantOrders(t, n)
 	if got := n.incidents.Totals(); got.Losses != 0 || len(n.incidents.Entries()) == 0 {
 		t.Errorf("the entries are %+v", n.incidents.Entries())
+	}
+}
+
+func TestVerifyChecksDefinitions(t *testing.T) {
+	cfg := settings(t)
+	n, _ := begin(t, cfg)
+	if r := verifyAll(t, n, "/api/verify"); r.Problems != nil {
+		t.Fatalf("intact definitions: %+v", r)
+	}
+	dir := filepath.Join(cfg.DataDir, consensus.Folder)
+	must(t, os.Rename(dir, dir+".away"))
+	r := verifyAll(t, n, "/api/verify")
+	must(t, os.Rename(dir+".away", dir)) // Badger cannot be closed without its folder
+	if len(r.Problems) != 1 || r.Problems[0].Subject != scrub.Definitions || n.incidents.Totals().FoundFiles != 1 {
+		t.Errorf("deleted definitions: %+v, %+v", r, n.incidents.Totals())
 	}
 }
 

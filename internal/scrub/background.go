@@ -115,6 +115,7 @@ func (b *background) scrub() {
 	b.at = position{Began: b.at.Began, Completed: time.Now()}
 	b.completed.Store(b.at.Completed.UnixMilli())
 	b.save()
+	p.checkDefinitions()
 	b.retries, b.retryAt = p.pending, time.Now().Add(retryEvery)
 	took, r := time.Since(b.at.Began).Round(time.Second), &p.report
 	b.opt.Log.Info("scrub complete", "took", took, "messages", r.Messages, "damaged", r.Damaged, "repaired", r.Repaired)

@@ -31,6 +31,8 @@ type Options struct {
 	Owner     func(log uint64) integrity.Subject
 	Incidents *integrity.Recorder
 	Log       *slog.Logger
+	// Definitions checks the log of definitions, and reports damage itself; nil: no check. It may restart the node.
+	Definitions func() error
 
 	Interval time.Duration // from the beginning of a background pass to that of the next; 0: no such passes
 	Share    float64       // fraction of one core that the background may use, above 0
@@ -150,13 +152,13 @@ func (s *Scrubber) Stats() (bytes int64, completed time.Time) {
 	return s.read.Load(), completed
 }
 
-// Verify checks some logs now, at full speed; nil means all. It checks the files in either case. progress is called
-// after each step, on the caller's goroutine. An error means that ctx has ended, or that the node stops.
+// Verify checks some logs now, at full speed; nil means all, and the definitions. It checks the files in either case.
+// progress is called after each step, on the caller's goroutine. An error means that ctx or the Scrubber has ended.
 func (s *Scrubber) Verify(ctx context.Context, logs []uint64, progress func(Report)) (Report, error) {
 	ctx, leave := s.enter(ctx)
 	defer leave()
-	p := &pass{Scrubber: s, ctx: ctx}
-	if logs == nil {
+	p, all := &pass{Scrubber: s, ctx: ctx}, logs == nil
+	if all {
 		logs = s.logs()
 	}
 	for _, log := range logs {
@@ -171,7 +173,11 @@ func (s *Scrubber) Verify(ctx context.Context, logs []uint64, progress func(Repo
 		progress(p.report)
 	}
 	p.checkFiles(true)
-	return p.report, ctx.Err()
+	err := ctx.Err()
+	if all {
+		p.checkDefinitions()
+	}
+	return p.report, err
 }
 
 // logs returns the logs of this node, in ascending order.
@@ -243,6 +249,17 @@ func (p *pass) checkFiles(thorough bool) {
 		}
 	}
 }
+
+// checkDefinitions comes last in a pass, because a node repairs its definitions by a restart.
+func (p *pass) checkDefinitions() {
+	var err error
+	if p.opt.Definitions != nil && p.work(func() { err = p.opt.Definitions() }) == nil && err != nil {
+		p.problem(Definitions, 0, err.Error())
+	}
+}
+
+// Definitions is the subject of incidents and problems of the log of definitions.
+var Definitions = integrity.Subject{File: "(definitions)"}
 
 // A replica is this node's copy of one log.
 type replica struct {
