@@ -17,7 +17,7 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	opt := storeOptions()
 	opt.CommitDelay = time.Duration(n.cfg.CommitDelay) * time.Millisecond
 	n.owners.Store(nil)
-	opt.Alarm, opt.Damaged = n.diskAlarm, n.damaged
+	opt.Alarm = n.diskAlarm
 	opt.Synced = func(took time.Duration) { n.syncs.Add(took.Microseconds()) }
 	s, report, err := store.Open(store.OS, filepath.Join(n.cfg.DataDir, "messages"), opt)
 	if err != nil {

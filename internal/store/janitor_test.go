@@ -129,7 +129,7 @@ func TestUnlistedMessageKeepsItsFile(t *testing.T) {
 					return
 				}
 				r.close()
-				if report := r.open(); len(report.Damaged)+len(r.events.damage) == 0 {
+				if report := r.open(); len(report.Damaged) == 0 {
 					t.Errorf("the loss is not reported: %+v", report)
 				}
 			})

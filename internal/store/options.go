@@ -29,8 +29,6 @@ type Options struct {
 	Alarm func(Alarm)
 	// Synced is called with the duration of each sync; it must not block.
 	Synced func(time.Duration)
-	// Damaged is called when live records are found to be gone after Open; it must not block.
-	Damaged func(Damage)
 }
 
 // A Buffer is reference-counted memory, such as an *amqp.Buffer.
@@ -105,9 +103,6 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Alarm == nil {
 		o.Alarm = func(Alarm) {}
-	}
-	if o.Damaged == nil {
-		o.Damaged = func(Damage) {}
 	}
 	return o
 }

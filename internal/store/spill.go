@@ -150,16 +150,13 @@ func (s *Store) load(q *Queue, c *chunk) {
 		q.mu.Unlock()
 		return // another goroutine has loaded the page, or all of it is settled
 	}
-	lost := q.index.unfold(i, found)
+	q.index.unfold(i, found)
 	q.account()
 	again := q.index.loads >= loadsMax
 	q.mu.Unlock()
 	s.freed(c.page)
 	if again {
 		s.spill(q, true)
-	}
-	if lost > 0 {
-		s.opt.Damaged(Damage{Queue: q.id, Known: true, Messages: lost, File: s.scratch.name, Err: ErrDamaged})
 	}
 }
 
@@ -188,7 +185,7 @@ func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 	}
 	q.mu.Unlock()
 	for _, t := range files {
-		// Messages that are missed because of a read error are lost, and reported like any others that are not found.
+		// Messages that are missed because of a read error become unreadable, like any others that are not found.
 		_ = t.file.entries(func(e *entry) {
 			if e.typ == typeMessage && e.queue == q.id && p.live.holds(e.seq) && p.part(e.seq).file == t.file {
 				found = append(found, placed{e.seq, e.off, e.size, e.head})
@@ -200,17 +197,24 @@ func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 	return slices.CompactFunc(found, func(a, b placed) bool { return a.seq == b.seq })
 }
 
-// unfold replaces the page at position i with chunks for the locations in found, and returns the number of live
-// messages that are not in found. It also corrects the sizes that settlePage has estimated.
-func (x *index) unfold(i int, found []placed) (lost int) {
+// unfold replaces the page at position i with chunks for the locations in found. It also corrects the sizes that
+// settlePage has estimated.
+//
+// A live message that is not in found stays as unreadable, or it would pass for a settled one. Its place is smaller than
+// a header, so that no read succeeds and no Rewrite fits.
+func (x *index) unfold(i int, found []placed) {
 	p := x.chunks[i].page
 	y := index{count: chunkMax} // makes insert use large chunks
 	for r := range p.live.runs() {
-		for len(found) > 0 && found[0].seq <= r.To {
-			if e := found[0]; e.seq >= r.From {
-				y.insert(e.seq, p.part(e.seq).file, e.off, e.size, e.head)
+		for seq := r.From; seq <= r.To; seq++ {
+			for len(found) > 0 && found[0].seq < seq {
+				found = found[1:]
 			}
-			found = found[1:]
+			e := placed{seq: seq, size: recordHeader - 1}
+			if len(found) > 0 && found[0].seq == seq {
+				e = found[0]
+			}
+			y.insert(seq, p.part(seq).file, e.off, e.size, e.head)
 		}
 	}
 	n, bytes := 0, int64(0)
@@ -232,7 +236,6 @@ func (x *index) unfold(i int, found []placed) (lost int) {
 	} else {
 		x.chunks = slices.Replace(x.chunks, i, i+1, y.chunks...)
 	}
-	return n - y.count
 }
 
 // freed hands obsolete pages to the janitor.

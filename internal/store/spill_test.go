@@ -1,13 +1,17 @@
 package store_test
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
 // A deep queue's index is on disk except for both ends, also after a restart. Pages are loaded on demand, and messages
@@ -75,4 +79,33 @@ func TestDeepIndex(t *testing.T) {
 	}
 	until(func(st store.Stats) bool { return st.IndexPages == 0 && st.IndexBytes == 0 && st.LiveBytes == 0 })
 	r.close()
+}
+
+// A message whose place is lost together with its page and its footer stays live, and is unreadable.
+func TestLostPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.opt.LogMax = 4 << 20
+		r.open()
+		defer r.close()
+		q := r.queue(1)
+		const count = 4000
+		for seq := uint64(1); seq <= count; seq++ {
+			q.Message(&store.Message{Seq: seq, Body: fmt.Appendf(nil, "<%d>", seq)})
+		}
+		q.Submit()
+		time.Sleep(time.Minute)
+		r.hide("<2000>")
+		r.disk.Hook(func(op storetest.Op) error {
+			if op.Kind == "read" && strings.HasSuffix(op.Name, "scratch") {
+				return storetest.ErrInjected
+			}
+			return nil
+		})
+		got := make(chan []store.Message, 1)
+		q.Read(2000, 2000, 1, func(list []store.Message, _ error) { got <- list })
+		if list := <-got; len(list) != 1 || list[0].Err == nil || q.Len() != count {
+			t.Errorf("%d messages are live, and a read returns %+v", q.Len(), list)
+		}
+	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// A recorder is a handler that records outcomes, alarms and damage, so that tests can wait for them.
+// A recorder is a handler that records outcomes and alarms, so that tests can wait for them.
 type recorder struct {
 	mu     sync.Mutex
 	cond   *sync.Cond
@@ -24,7 +24,6 @@ type recorder struct {
 	failed uint64
 	err    error
 	alarms []store.Alarm
-	damage []store.Damage
 }
 
 func newRecorder() *recorder {
@@ -43,7 +42,6 @@ func (h *recorder) set(f func()) {
 func (h *recorder) Durable(upTo uint64)           { h.set(func() { h.upTo = upTo }) }
 func (h *recorder) Failed(upTo uint64, err error) { h.set(func() { h.failed, h.err = upTo, err }) }
 func (h *recorder) alarm(a store.Alarm)           { h.set(func() { h.alarms = append(h.alarms, a) }) }
-func (h *recorder) damaged(d store.Damage)        { h.set(func() { h.damage = append(h.damage, d) }) }
 
 // until waits until ok returns true.
 func (h *recorder) until(ok func() bool) {
@@ -88,7 +86,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{T: t, disk: storetest.New(1), opt: small(), events: newRecorder()}
-	r.opt.Alarm, r.opt.Damaged = r.events.alarm, r.events.damaged
+	r.opt.Alarm = r.events.alarm
 	return r
 }
 
