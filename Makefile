@@ -106,7 +106,9 @@ OF ?= mirror
 sim: go ## failures by seed, OF=mirror, replica, damage, order, deduplication, transactions, selectors or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
 	$(if $(SIM_$(OF)),,$(error There is no simulation of $(OF)))
 	$(if $(and $(RULES),$(filter -,$(SIM_$(OF)))),$(error The simulation of $(OF) has no table of rules))
-	go test -count=1 -tags checked -timeout $(TIMEOUT) -v -run '^$(word $(if $(RULES),3,2),$(SIM_$(OF)))$$' $(word 1,$(SIM_$(OF))) \
+	go run ./internal/test/replay .cache/replay
+	go test -overlay .cache/replay/overlay.json -vet off -count=1 -tags checked -timeout $(TIMEOUT) -v \
+	  -run '^$(word $(if $(RULES),3,2),$(SIM_$(OF)))$$' $(word 1,$(SIM_$(OF))) \
 	  $(if $(RULES),-rules) $(if $(SEED),-seed $(SEED),-seeds $(or $(SEEDS),$(word 4,$(SIM_$(OF)))))
 
 TLC = .cache/tla/tlatools-1.1.0.jar

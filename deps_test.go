@@ -121,6 +121,7 @@ var drawn = map[string]string{
 	"internal/test/leak":        "",
 	"internal/test/long":        "",
 	"internal/test/mutant":      "",
+	"internal/test/replay":      "",
 	"internal/test/freeport":    "",
 	"internal/cluster/kube":     "",
 	"internal/test/hosts":       "",

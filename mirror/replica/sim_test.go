@@ -27,8 +27,11 @@ var (
 )
 
 // Queues with publishers and consumers run on clusters whose nodes, links and disks fail as a seed says. Time is
-// virtual; which goroutine runs first is not in the seed. No message that was confirmed is lost, none comes twice or
-// out of order without being marked, and when all is well again the nodes have the same and no memory is held.
+// virtual. No message that was confirmed is lost, none comes twice or out of order without being marked, and when all
+// is well again the nodes have the same and no memory is held.
+//
+// Under `make sim` a seed replays exactly, see internal/test/replay. A plain `go test` orders the goroutines
+// differently in each run.
 func TestSim(t *testing.T) {
 	first, last := seeds(8)
 	var total counts

@@ -3,6 +3,7 @@ package replica
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -112,7 +113,7 @@ func (s *simStream) visit(p *process, q *queue.Queue, stay bool) {
 		}
 		r.cancel()
 		c.mu.Lock()
-		delete(s.readers, r)
+		s.readers = slices.DeleteFunc(s.readers, func(other *simReader) bool { return other == r })
 		c.mu.Unlock()
 	}
 }
@@ -132,7 +133,7 @@ func (s *simStream) read(p *process, q *queue.Queue, from uint64) (*simReader, e
 	r := &simReader{s: s, p: p, q: q, next: from}
 	started := func() {
 		s.c.mu.Lock()
-		s.readers[r] = true
+		s.readers = append(s.readers, r)
 		s.c.mu.Unlock()
 	}
 	if s.c.intn(2) == 0 {

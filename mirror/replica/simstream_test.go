@@ -42,7 +42,7 @@ type simStream struct {
 	messages []streamMessage   // by number; the first is none
 	at       map[uint64]uint64 // numbers by offset
 	skipped  []span            // offsets that a reader has passed without a message
-	readers  map[*simReader]bool
+	readers  []*simReader
 	gaps     bool       // offsets may be unused
 	users    []*process // that have the stream
 	marks    []*simMark
@@ -82,7 +82,7 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 	streams := map[mirror.GroupID]*simStream{}
 	for id := range c.queues {
 		streams[id] = &simStream{c: c, id: id, set: queue.NoSettings(), messages: make([]streamMessage, 1),
-			at: map[uint64]uint64{}, readers: map[*simReader]bool{}}
+			at: map[uint64]uint64{}}
 	}
 	if streams[2].set.MaxBytes = retained; seed%5 == 0 {
 		streams[2].set.MaxAge = time.Second
@@ -157,7 +157,7 @@ func (s *simStream) finish() {
 	}
 	e := c.nodes[d.Leader.Node-1].run.front.queues[s.id].Look().Stream
 	c.mu.Lock()
-	readers := slices.Collect(maps.Keys(s.readers))
+	readers := slices.Clone(s.readers)
 	s.checkMessages(e)
 	s.checkOffsets(e)
 	c.mu.Unlock()
@@ -237,7 +237,7 @@ func (s *simStream) checkReaders() {
 	for offset := range s.at {
 		end = max(end, offset+1)
 	}
-	for r := range s.readers {
+	for _, r := range s.readers {
 		if !r.p.dead.Load() && r.next < end && s.set.MaxAge == 0 {
 			c.fail("a reader on %v waits at offset %d of stream %d, which has %d", r.p.self, r.next, s.id, end)
 		}
