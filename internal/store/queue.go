@@ -152,6 +152,7 @@ type found struct {
 
 	missing    numbers  // see Missing; kept until they are settled
 	unreadable []uint64 // kept until Unreadable is called
+	unlisted   []uint64 // see Unlisted; found after recovery
 }
 
 // atStart returns q.found for writing, and allocates it if necessary.
@@ -165,7 +166,8 @@ func (q *Queue) atStart() *found {
 // asked frees q.found if nothing in it is needed any more. q.mu is held.
 func (q *Queue) asked() {
 	f := q.found
-	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && len(f.missing)+len(f.unreadable) == 0 {
+	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known &&
+		len(f.missing)+len(f.unreadable)+len(f.unlisted) == 0 {
 		q.found = nil
 	}
 }

@@ -31,7 +31,42 @@ func (q *Queue) Priorities(yield func(seq uint64, priority uint8, bytes int64)) 
 	})
 }
 
-// look calls yield with the entry of each live message, written or not.
+// Unlisted returns the numbers of the live messages that a call of Times, Timed or Priorities has left out because a
+// file was damaged, in order. A file without a valid footer has a message's time and priority only in the record.
+func (q *Queue) Unlisted() []uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	f := q.found
+	if f == nil {
+		return nil
+	}
+	f.unlisted = slices.DeleteFunc(f.unlisted, func(seq uint64) bool { return q.index.fileOf(seq) == nil })
+	return slices.Clone(f.unlisted)
+}
+
+// noteUnlisted records the live messages that are not in listed.
+func (q *Queue) noteUnlisted(listed []uint64) {
+	slices.Sort(listed)
+	var unlisted []uint64
+	for _, r := range q.Live() {
+		for seq := r.From; seq <= r.To; seq++ {
+			if _, ok := slices.BinarySearch(listed, seq); !ok {
+				unlisted = append(unlisted, seq)
+			}
+		}
+	}
+	if len(unlisted) == 0 {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	f := q.atStart()
+	f.unlisted = append(f.unlisted, unlisted...)
+	slices.Sort(f.unlisted)
+	f.unlisted = slices.Compact(f.unlisted)
+}
+
+// look calls yield with the entry of each live message, written or not, except for those of Unlisted.
 func (q *Queue) look(yield func(e *entry)) {
 	files := map[*file]bool{}
 	var waiting []entry
@@ -62,18 +97,26 @@ func (q *Queue) look(yield func(e *entry)) {
 		f.pins.Add(1)
 	}
 	q.mu.Unlock()
+	var listed []uint64
+	damaged := false
 	for i := range waiting {
+		listed = append(listed, waiting[i].seq)
 		yield(&waiting[i])
 	}
 	for f := range files {
-		// The janitor may have moved a message meanwhile: its record here is as good as the copy. After a read error
-		// the caller finds fewer messages than Recovered has counted.
-		_ = f.entries(func(e *entry) {
+		// The janitor may have moved a message meanwhile: its record here is as good as the copy.
+		err := f.entries(func(e *entry) {
+			damaged = damaged || e.typ == typeHole
 			if e.typ == typeMessage && e.queue == q.id && q.has(e.seq) {
+				listed = append(listed, e.seq)
 				yield(e)
 			}
 		})
+		damaged = damaged || err != nil
 		q.s.unpin(f)
+	}
+	if damaged {
+		q.noteUnlisted(listed)
 	}
 }
 

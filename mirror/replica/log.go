@@ -1,7 +1,9 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -235,7 +237,20 @@ func (l *log) Times() (out []store.Timed) {
 			out = l.p.local.entries(out)
 		}
 	})
-	return out
+	return l.withUnlisted(out, func(*store.Message) bool { return true })
+}
+
+// withUnlisted adds the times of the wanted entries that the store could not list.
+func (l *log) withUnlisted(times []store.Timed, wanted func(*store.Message) bool) []store.Timed {
+	l.eachUnlisted(func(m *store.Message) {
+		i, listed := slices.BinarySearchFunc(times, m.Seq, func(t store.Timed, seq uint64) int {
+			return cmp.Compare(t.Seq, seq)
+		})
+		if !listed && m.Expires != 0 && wanted(m) {
+			times = slices.Insert(times, i, store.Timed{Seq: m.Seq, Expires: m.Expires})
+		}
+	})
+	return times
 }
 
 // Bytes returns about how much of the disk the messages take.
@@ -278,4 +293,5 @@ func (l *log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 		}
 	})
 	pass()
+	l.eachUnlisted(func(m *store.Message) { yield(m.Seq, m.Priority, int64(len(m.Body))) })
 }

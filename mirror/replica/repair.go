@@ -102,6 +102,40 @@ func (p *part) complete(list []store.Message, wanted func() bool, done func([]st
 	}()
 }
 
+// eachUnlisted lends f the entries that are missing from the store's lists of times and priorities, see
+// store.Queue.Unlisted. It waits as complete does, and leaves out the entries that no node can read.
+func (l *log) eachUnlisted(f func(*store.Message)) {
+	p := l.p
+	var rest []uint64
+	p.call(func() {
+		if p.local.disk == nil || l.direct != nil {
+			return
+		}
+		for _, number := range p.local.disk.Unlisted() {
+			if i, ok := p.local.journal.Entry(number); ok {
+				rest = append(rest, uint64(i))
+			}
+		}
+	})
+	for len(rest) > 0 {
+		result := make(chan []store.Message, 1)
+		l.read(func(list []store.Message, _ error) { result <- list },
+			func(lo *local, have func([]store.Message, error)) { lo.readEach(rest, fetchMax, have) })
+		list := <-result
+		if len(list) == 0 {
+			return
+		}
+		for i := range list {
+			if list[i].Err == nil {
+				f(&list[i])
+			}
+		}
+		n, _ := slices.BinarySearch(rest, list[len(list)-1].Seq+1)
+		rest = rest[n:]
+		release(list)
+	}
+}
+
 // substitute moves the good entries of a round into list, whose unreadable entries are bad. It returns how many of the
 // list's first entries are final.
 func substitute(list []store.Message, bad []mirror.Index, round round) (final int) {

@@ -64,6 +64,8 @@ func (s *sharedLog) Last() uint64 {
 // Recovered returns what the queue begins with.
 func (s *sharedLog) Recovered() (found store.Found) {
 	s.l.p.call(func() { found = s.l.p.local.recovered(s.l.given) })
+	// Without its time, a record of a ledger or of a subscription would pass for a message.
+	found.Timed = s.l.withUnlisted(found.Timed, func(m *store.Message) bool { return m.Flags&store.FlagTimed != 0 })
 	return found
 }
 
@@ -115,21 +117,21 @@ func (s *sharedLog) Origin(uint64) store.Origin { return store.Origin{} }
 
 // Read reads messages back.
 func (s *sharedLog) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	s.read(done, func(lo *local, have func([]store.Message, error)) {
+	s.hand() // settled messages must not come back
+	s.l.read(done, func(lo *local, have func([]store.Message, error)) {
 		lo.read(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, maxBytes, have)
 	})
 }
 
 // ReadEach reads certain messages back.
 func (s *sharedLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
-	s.read(done, func(lo *local, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
+	s.hand()
+	s.l.read(done, func(lo *local, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
 }
 
 // read has the part's runner call f, which calls have in time. An unreadable message comes from another node instead:
 // the queue settles a message that it gets with an error, on all nodes.
-func (s *sharedLog) read(done func([]store.Message, error), f func(lo *local, have func([]store.Message, error))) {
-	s.hand() // settled messages must not come back
-	l := s.l
+func (l *log) read(done func([]store.Message, error), f func(lo *local, have func([]store.Message, error))) {
 	have := func(list []store.Message, err error) {
 		if err != nil {
 			done(list, err)

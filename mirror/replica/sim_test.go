@@ -301,9 +301,7 @@ func (c *crowd) compare(id mirror.GroupID) {
 		c.fail("queue %d is not whole again: %+v", id, d)
 		return
 	}
-	if c.faulty != nil {
-		c.scrub(id)
-	}
+	c.scrub(id)
 	want := c.nodes[d.Leader.Node-1].run.r.part(id).contents()
 	c.counts.compared += len(want)
 	for _, n := range c.nodes {

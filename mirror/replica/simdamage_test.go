@@ -30,6 +30,29 @@ func TestSimDamage(t *testing.T) {
 	}
 }
 
+// A running mirror's active segment is damaged, and then the mirror leads. The new leader still tells the records of
+// ids from the messages, and knows the priority of each message.
+func TestLeaderWithDamagedActiveSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		simulateRepeats(t, damagedSeeds, func(c *crowd) {
+			handOver := func(to mirror.NodeID) {
+				for _, n := range c.nodes {
+					n.run.r.HandOver(firstQueue, to)
+					n.run.r.HandOver(secondQueue, to)
+				}
+			}
+			time.Sleep(time.Second)
+			handOver(c.faulty.id%3 + 1)
+			time.Sleep(2 * time.Second)
+			for seed := range uint64(20) {
+				c.noteDamage(c.faulty.disk.Rot(seed))
+			}
+			handOver(c.faulty.id)
+			c.heal()
+		})
+	})
+}
+
 var damageSimulations = []func(testing.TB, uint64) counts{
 	simulate,
 	simulateStreams,
@@ -103,8 +126,11 @@ func (c *crowd) harmDisk(restartAfter time.Duration) {
 	}
 }
 
-// scrub repairs the unreadable entries of the faulty disk, as the scrubber of a node does.
+// scrub repairs the unreadable entries of the faulty disk, if there is one, as the scrubber of a node does.
 func (c *crowd) scrub(id mirror.GroupID) {
+	if c.faulty == nil {
+		return
+	}
 	r := c.faulty.run.r
 	var bad []mirror.Index
 	r.part(id).each(func(m *store.Message) {

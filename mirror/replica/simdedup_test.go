@@ -281,6 +281,7 @@ func (s *repeatSim) check(id mirror.GroupID) {
 		c.fail("queue %d has no leader", id)
 		return
 	}
+	c.scrub(id)
 	p := c.nodes[leader-1].run
 	copies, total := p.r.part(id).copiesByNumber(), 0
 	for _, n := range copies {
