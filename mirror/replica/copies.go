@@ -130,7 +130,8 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, req request, done func(excerpt)
 			done(excerpt{})
 			return
 		}
-		x.first = max(from, min(uint64(p.local.oldest()), x.last+1))
+		// Behind the stored entries an absent entry need not be settled: a write may have failed just now.
+		x.first = max(from, min(uint64(p.local.oldest()), uint64(p.group.Safe())+1, x.last+1))
 		p.local.readFrom(source, mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, req.maxBytes, have)
 	}})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -134,6 +135,37 @@ func (s shelf) read(n mirror.NodeID, last uint64) (got []string) {
 		<-done
 	}
 	return got
+}
+
+// The first write of a new copy fails, and a read comes before the part hears of the failure. The forgotten chunks do
+// not pass for chunks that retention has removed.
+func TestReadWhileNewCopyFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShelf(t)
+		n, fail, resume, got := s.nodes[3], make(chan struct{}), make(chan struct{}), make(chan []string)
+		n.disk.Hook(func(op storetest.Op) error {
+			if op.Kind != "write" {
+				return nil
+			}
+			<-fail
+			return storetest.ErrInjected
+		})
+		s.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(1, onNodes(1, 2, 3, 4)) })
+		time.Sleep(100 * time.Millisecond)
+		go n.run.r.part(1).call(func() { <-resume })
+		synctest.Wait()
+		go func() { got <- s.read(4, 4) }()
+		synctest.Wait()
+		close(fail)
+		synctest.Wait()
+		close(resume)
+		if got := fmt.Sprint(<-got); got != "[1 2 3 4]" {
+			t.Errorf("the reader gets the chunks %s", got)
+		}
+		n.disk.Hook(nil)
+		s.end(false)
+		time.Sleep(time.Minute) // until all timers have fired
+	})
 }
 
 func TestCopies(t *testing.T) {
