@@ -95,7 +95,7 @@ fuzz: go ## each fuzz target for FUZZTIME
 # The simulations: the package, its test, the test that breaks each rule, and the default number of seeds.
 SIM_mirror        = ./mirror TestSim TestRules 10000
 SIM_replica       = ./mirror/replica TestSim(Streams)? - 500
-SIM_damage        = ./mirror/replica TestSimDamage - 500
+SIM_damage        = ./mirror/replica TestSimDamage TestDamageRules 500
 SIM_order         = ./queue TestOrderSim TestOrderRules 10000
 SIM_deduplication = ./mirror/replica TestSimDeduplication TestDeduplicationRules 200
 SIM_transactions  = ./mirror/replica TestSimTransactions TestTransactionRules 200

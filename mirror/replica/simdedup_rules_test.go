@@ -44,7 +44,7 @@ func breakRule(t *testing.T, file, old, new, tests, complaint string) {
 	if !*breakRules {
 		return
 	}
-	out := sources.Build(t)("-test.run", tests, "-seeds", "200")
+	out := sources.Build(t)("-test.run", tests, "-seeds", "1000")
 	if line := regexp.MustCompile(`seed \d+.*` + complaint + ".*").FindString(out); line != "" {
 		t.Log(line)
 	} else {
