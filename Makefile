@@ -184,7 +184,7 @@ crash: go ## kill the broker 200 times under load, fill its disk, pile up messag
 soak: go ## mixed work on 1,000 queues for an hour, or SOAK=20m: memory, files, goroutines and disk level off and go back to what they were
 	go test -count=1 -timeout 0 -v -run '^TestSoak$$' ./internal/test/crash -soak $(or $(SOAK),1h)
 
-torture: go ## break a cluster of three in all ways, and print a table: FAULT=kill|freeze chooses some, SEED=n replays one. It needs root
+torture: go ## break a cluster of three in all ways, and print a table: FAULT=kill|freeze chooses some, FAULT=damage the matrix of damaged files, SEED=n replays one. It needs root
 	go test -count=1 -timeout 60m -v ./internal/test/torture -fault '$(or $(FAULT),.)' -seed $(or $(SEED),0)
 
 deployments: go ## start the deployments of examples/, break them in all ways, and print a table: FAULT=HAProxy chooses some. It needs root

@@ -66,8 +66,16 @@ func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {
 	}
 }
 
+// smallFiles is empty, except in programs that tests build with the linker's flag -X. There a few megabytes of messages
+// fill segments and make extents.
+var smallFiles string
+
 func storeOptions() store.Options {
-	return store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}
+	opt := store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}
+	if smallFiles != "" {
+		opt.SegmentSize, opt.LogMax = 1<<20, 4<<20
+	}
+	return opt
 }
 
 // diskAlarm is called when writes begin to fail or to be slow, and when that is over. Publishers are blocked while the

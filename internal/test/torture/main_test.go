@@ -3,6 +3,7 @@ package torture
 import (
 	"flag"
 	"fmt"
+	"log"
 	"math/rand/v2"
 	"os"
 	"regexp"
@@ -47,9 +48,6 @@ func TestFaults(t *testing.T) {
 		s.finish()
 		return
 	}
-	if *seed == 0 {
-		*seed = rand.Uint64N(1_000_000) + 1
-	}
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "fault\tconfirmed\tlongest without a confirm: queues\tstreams\twhole again after\t")
 	for _, f := range slices.Concat(faults, streamFaults) {
@@ -85,6 +83,13 @@ func TestFaults(t *testing.T) {
 
 func TestMain(m *testing.M) {
 	long.SkipIfShort()
+	if *seed == 0 {
+		*seed = rand.Uint64N(1_000_000) + 1
+	}
+	var err error
+	if binFolder, err = os.MkdirTemp("", "torture-bin-"); err != nil {
+		log.Fatal(err)
+	}
 	status := m.Run()
 	os.RemoveAll(binFolder)
 	os.Exit(status)

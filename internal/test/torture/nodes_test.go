@@ -24,34 +24,41 @@ import (
 	"github.com/warrenmq/warren/internal/test/hosts"
 )
 
-// build builds the broker once for all tests, with the race detector if the tests have it.
-var build = sync.OnceValues(func() (string, error) {
-	var err error
-	if binFolder, err = os.MkdirTemp("", "torture-bin-"); err != nil {
-		return "", err
-	}
-	bin := filepath.Join(binFolder, "warren")
-	args := []string{"build", "-o", bin}
-	info, _ := debug.ReadBuildInfo()
-	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		args = append(args, "-race", "-tags", "checked")
-	}
-	if out, err := exec.Command("go", append(args, "../../../cmd/warren")...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build ./cmd/warren: %w\n%s", err, out)
-	}
-	return bin, nil
-})
+// The programs are built once for all tests.
+var (
+	warren = program("warren")
+	// smallWarren has segments of 1 MiB, and a log of 4 MiB. mqctl looks for warren in its own folder.
+	smallWarren = program("small/warren", "-ldflags=-X github.com/warrenmq/warren/internal/node.smallFiles=true")
+	mqctl       = program("small/mqctl")
+)
 
-var binFolder string // set by build
+var binFolder string // set by TestMain
+
+// program returns a function that builds a command of cmd/, with the race detector if the tests have it, and returns
+// the program's path. name is that path within binFolder.
+func program(name string, flags ...string) func() (string, error) {
+	return sync.OnceValues(func() (string, error) {
+		bin, command := filepath.Join(binFolder, name), filepath.Base(name)
+		args := append([]string{"build", "-o", bin}, flags...)
+		info, _ := debug.ReadBuildInfo()
+		if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+			args = append(args, "-race", "-tags", "checked")
+		}
+		if out, err := exec.Command("go", append(args, "../../../cmd/"+command)...).CombinedOutput(); err != nil {
+			return "", fmt.Errorf("go build ./cmd/%s: %w\n%s", command, err, out)
+		}
+		return bin, nil
+	})
+}
 
 // A node is a broker on a host. Its data outlive the process.
 type node struct {
 	host  *hosts.Host
 	name  string
-	bin   string
-	dir   string       // of the data
-	disk  *hosts.Disk  // that has the data, if its power can be cut
-	syncs *hosts.Syncs // if they can be slowed down
+	build func() (string, error) // returns the program
+	dir   string                 // of the data
+	disk  *hosts.Disk            // that has the data, if its power can be cut
+	syncs *hosts.Syncs           // if they can be slowed down
 	conf  string
 	log   *os.File
 	web   http.Client
@@ -68,12 +75,8 @@ const (
 // newNode returns the node number i, counted from 0, which is not started yet. more are settings.
 func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 	t.Helper()
-	bin, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
 	n := &node{
-		host: h, name: fmt.Sprintf("node%d@torture", i+1), bin: bin,
+		host: h, name: fmt.Sprintf("node%d@torture", i+1), build: warren,
 		dir: t.TempDir(), conf: filepath.Join(t.TempDir(), "warren.conf"),
 	}
 	settings := fmt.Sprintf("warren.node_name = %s\nwarren.cluster_listen = %s:25672\nlisteners.tcp.default = %s\n%s",
@@ -81,6 +84,7 @@ func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 	if err := os.WriteFile(n.conf, []byte(settings), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	var err error
 	if n.log, err = os.Create(filepath.Join(logs, fmt.Sprintf("node%d.log", i+1))); err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +99,11 @@ func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 
 // start starts the broker, and does not wait until it accepts clients.
 func (n *node) start() error {
-	cmd := exec.Command(n.bin, "--config", n.conf, "--data", n.dir)
+	bin, err := n.build()
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(bin, "--config", n.conf, "--data", n.dir)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "WARREN_") || strings.HasPrefix(v, "RABBITMQ_")
 	})
@@ -162,8 +170,11 @@ func (n *node) dial() (*client.Connection, error) {
 }
 
 // api sends a request to the node's management API, and decodes the response into v unless that is nil.
-func (n *node) api(method, path string, v any) error {
-	req, err := http.NewRequest(method, webURL+path, nil)
+func (n *node) api(method, path string, v any) error { return n.send(method, path, "", v) }
+
+// send is api with a body of JSON.
+func (n *node) send(method, path, body string, v any) error {
+	req, err := http.NewRequest(method, webURL+path, strings.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -179,4 +190,14 @@ func (n *node) api(method, path string, v any) error {
 		return nil
 	}
 	return json.NewDecoder(answer.Body).Decode(v)
+}
+
+// hasEnded reports whether the process has ended by itself.
+func (n *node) hasEnded() bool {
+	select {
+	case <-n.ended:
+		return n.cmd != nil
+	default:
+		return false
+	}
 }

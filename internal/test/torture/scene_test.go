@@ -41,8 +41,8 @@ type scene struct {
 	whole  time.Duration // longest time from the end of a fault until the cluster has recovered
 }
 
-// newScene starts a cluster as the fault requires it, and its clients.
-func newScene(t *testing.T, f *fault, seed uint64) *scene {
+// newHosts returns a scene with three hosts and the settings of a cluster on them, but without nodes.
+func newHosts(t *testing.T, name string, seed uint64) *scene {
 	net, err := hosts.NewNetwork()
 	if err != nil {
 		t.Skipf("this machine has no networks for tests: %v", err)
@@ -52,7 +52,7 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 		crowd: newCrowd(*pace), began: time.Now(),
 	}
 	if *logs != "" {
-		s.logs = filepath.Join(*logs, f.name)
+		s.logs = filepath.Join(*logs, name)
 		if err := os.MkdirAll(s.logs, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -63,12 +63,19 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 		_, err := s.addHost()
 		s.must(err)
 	}
-	s.settings = "warren.cluster_secret = a secret of tests only\n" +
-		"default_policies.operator.all.classic_queues.ha_mode = all\n"
+	s.settings = "warren.cluster_secret = a secret of tests only\n"
 	for i, h := range net.Hosts {
 		s.settings += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s:25672\n", i+1, h.IP)
 	}
-	for i, h := range net.Hosts {
+	return s
+}
+
+// newScene starts a cluster as the fault requires it, and its clients.
+func newScene(t *testing.T, f *fault, seed uint64) *scene {
+	s := newHosts(t, f.name, seed)
+	s.settings += "default_policies.operator.all.classic_queues.ha_mode = all\n"
+	var err error
+	for i, h := range s.net.Hosts {
 		more := ""
 		if i < len(f.settings) {
 			more = f.settings[i]
@@ -276,6 +283,14 @@ type place struct {
 
 // copies returns the number of nodes that have the queue.
 func (p *place) copies() int { return max(len(p.InSync)+1, len(p.Online)) }
+
+// holders returns the names of the nodes that have the queue in sync.
+func (p *place) holders() []string {
+	if p.Online != nil || p.Node == "" {
+		return slices.Clone(p.Online)
+	}
+	return append([]string{p.Node}, p.InSync...)
+}
 
 func (s *scene) places(at int) (list []place, err error) {
 	return list, s.nodes[at].api("GET", "queues/%2F?columns=name,node,synchronised_slave_nodes,online,messages", &list)
