@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
@@ -19,12 +20,18 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	n.owners.Store(nil)
 	opt.Alarm = n.diskAlarm
 	opt.Synced = func(took time.Duration) { n.syncs.Add(took.Microseconds()) }
-	s, report, err := store.Open(store.OS, filepath.Join(n.cfg.DataDir, "messages"), opt)
+	dir := filepath.Join(n.cfg.DataDir, "messages")
+	s, report, err := store.Open(store.OS, dir, opt)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the message log: %w", err)
 	}
 	n.store = s
 	n.wiped = n.wiped || report.New
+	// A node creates its message log before its definitions, so a new log beside definitions replaces a lost one.
+	if report.New && exists(n.cfg.DataDir, consensus.Folder) {
+		err := fmt.Errorf("%w: the folder is gone or empty", store.ErrMissing)
+		report.Damaged = append(report.Damaged, store.Damage{File: dir, Err: err})
+	}
 	n.closedBy = mirror.MemberOf(report.ClosedBy)
 	if report.ManifestLost {
 		n.log.Error("message log manifest lost: messages acknowledged long ago may reappear")

@@ -366,6 +366,23 @@ func TestVerifyDefinitionsOfSingleNode(t *testing.T) {
 	m.damageRunning()
 }
 
+// A node that has lost the whole folder of its messages says so. A new node does not.
+func TestMissingMessageFolder(t *testing.T) {
+	const report = "messages of unknown queues may be lost"
+	m := &testMember{t: t, cfg: local(t.TempDir())}
+	defer stopMembers(m)
+	startMembers(m)()
+	if m.said(report) {
+		t.Error("a new node reports a loss")
+	}
+	stopMembers(m)
+	must(t, os.RemoveAll(m.path("messages")))
+	startMembers(m)()
+	if !m.said(report) {
+		t.Errorf("the log lacks %q", report)
+	}
+}
+
 // Damage that is found in a running node is repaired without an operator.
 func TestRepairWhileRunning(t *testing.T) {
 	victim := newMembers(t, 3)[1]
