@@ -200,8 +200,8 @@ func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 // unfold replaces the page at position i with chunks for the locations in found. It also corrects the sizes that
 // settlePage has estimated.
 //
-// A live message that is not in found stays as unreadable, or it would pass for a settled one. Its place is smaller than
-// a header, so that no read succeeds and no Rewrite fits.
+// A live message that is not in found stays as unreadable, or it would pass for a settled one. Its place is smaller
+// than a header, so that no read succeeds and no Rewrite fits.
 func (x *index) unfold(i int, found []placed) {
 	p := x.chunks[i].page
 	y := index{count: chunkMax} // makes insert use large chunks
