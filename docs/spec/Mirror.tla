@@ -209,5 +209,8 @@ Agreed == \A e, f \in confirmed \ settled : e[1] = f[1] => e = f
 \* a sound disk keeps the entries that it knows to be committed
 NothingDiscarded == [][\A n \in Nodes \ Faulty : \A i \in 1..known[n] : <<i, log[n][i]>> \in settled \/ Has(log'[n], <<i, log[n][i]>>)]_vars
 
+\* a bound for the model with three nodes and a faulty disk: nodes restart only when something is confirmed, and in the first epoch
+LateRestarts == \A n \in Nodes : inc'[n] # inc[n] => confirmed # {} /\ cfg.epoch = 1
+
 Symmetry == Permutations(Nodes \ (Ram \cup Faulty)) \cup Permutations(Ram)
 =============================================================================
