@@ -163,9 +163,7 @@ func (d *draft) publish(by Owner) {
 	for _, name := range d.added {
 		// Only an import reclaims the log of an exchange: it brings the bindings, which due messages need at once.
 		x, _ := d.table.Exchange(name)
-		if q := heldBy(x); q != nil && v.broker.serving && v.broker.opt.Messages.reclaim(q) {
-			q.openHeld(*q.Config())
-		}
+		v.reclaimHeld(x)
 	}
 	table := d.table
 	if d.ruled || d.fresh || d.restored {

@@ -71,8 +71,11 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 	if next == v.Table() {
 		return errTaken
 	}
-	v.table.Store(next.SetPolicy(s.Name, v.exchangePolicy(s.Name)))
 	made, _ := next.Exchange(s.Name)
+	if s.Type == exchange.TransactionsType { // it has no bindings to wait for
+		v.reclaimHeld(made)
+	}
+	v.table.Store(next.SetPolicy(s.Name, v.exchangePolicy(s.Name)))
 	if q := heldBy(made); q != nil {
 		env.placed(q)
 	}

@@ -23,13 +23,22 @@ import (
 // After an error nothing has changed, except if it mentions parts, see parts.go. user, if not "", gets all permissions
 // in new vhosts.
 func (b *Broker) Import(doc *definitions.Document, user string, strict bool) (leftOut []error, err error) {
-	return b.merge(user, strict, func(m *merger) error { return m.document(doc, m.all) })
+	leftOut, err = b.merge(user, strict, func(m *merger) error { return m.document(doc, m.all) })
+	if err == nil {
+		b.reclaimTransactions(doc)
+	}
+	return leftOut, err
 }
 
 // Import merges the definitions of a vhost, whatever its name, into v. Users, permissions and global parameters are
 // ignored.
 func (v *VHost) Import(doc *definitions.Document, user string, strict bool) (leftOut []error, err error) {
-	return v.broker.merge(user, strict, func(m *merger) error { return m.document(doc.In(v.Name), m.contents) })
+	doc = doc.In(v.Name)
+	leftOut, err = v.broker.merge(user, strict, func(m *merger) error { return m.document(doc, m.contents) })
+	if err == nil {
+		v.broker.reclaimTransactions(doc)
+	}
+	return leftOut, err
 }
 
 // A merger prepares the changes of an import.

@@ -8,6 +8,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -153,6 +155,31 @@ func (m *Messages) reclaim(q *Queue) bool {
 	return true
 }
 
+// reclaimHeld is reclaim for the queue of a new exchange, which is not in the vhost's table yet.
+func (v *VHost) reclaimHeld(x *exchange.Exchange) {
+	if q := heldBy(x); q != nil && v.broker.serving && v.broker.opt.Messages.reclaim(q) {
+		q.openHeld(*q.Config())
+	}
+}
+
+// reclaimTransactions returns quarantined transactions to the vhosts whose queues a single node has imported. An import
+// does not create their exchange: the broker does when it is needed.
+func (b *Broker) reclaimTransactions(doc *definitions.Document) {
+	for _, l := range b.Quarantined() {
+		inVHost := func(q definitions.Queue) bool { return q.VHost == l.VHost }
+		if !b.serving || l.Kind != kindTransactions || !slices.ContainsFunc(doc.Queues, inVHost) {
+			continue
+		}
+		v, err := b.VHost(l.VHost)
+		if err == nil {
+			_, err = v.openTransactions()
+		}
+		if err != nil { // the next transactional message tries again
+			b.opt.Log.Warn("quarantined transactions not returned", "vhost", l.VHost, "reason", err)
+		}
+	}
+}
+
 // returnMessages completes the return of quarantined messages to q, which is in its vhost's table. It starts q if q has
 // reclaimed a log, and publishes the messages of any other log of q's owner in the background.
 func (b *Broker) returnMessages(q *Queue) {
@@ -269,7 +296,7 @@ func (b *Broker) destination(o logOwner, vhost, name string) (*Queue, error) {
 	switch {
 	case o.kind == kindSubscription || o.kind == kindIDs || o.kind == kindTransactions:
 		return nil, fmt.Errorf("a log of the kind %s cannot be published: "+
-			"it returns when a single node starts with its owner in the definitions", o.kind)
+			"it returns when a single node imports its definitions, or starts with them", o.kind)
 	case name == "" && o == logOwner{}:
 		return nil, errors.New("the queue of these messages is unknown: name a queue for them")
 	case name == "":

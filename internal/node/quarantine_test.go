@@ -349,3 +349,38 @@ func TestQuarantineOfMirroredQueues(t *testing.T) {
 		holds(t, s.Node, "new", "f")
 	}
 }
+
+// Exported definitions lack the exchange of transactions. Undecided messages return with the import, or with the first
+// decision.
+func TestQuarantinedTransactions(t *testing.T) {
+	for _, imports := range []bool{true, false} {
+		s := newRestartable(t)
+		c := newTxClient(t, dial(t, s.Node), "")
+		c.declare("orders", nil)
+		for _, body := range []string{"a", "b"} {
+			m := c.message(body)
+			m.DeliveryMode = client.Persistent
+			c.send("ack", "", "orders", false, m)
+		}
+		doc, err := definitions.Parse([]byte(operate(t, s.Node, "GET", "/api/definitions")))
+		must(t, err)
+
+		s.restart(removing(consensus.Folder))
+		quarantines(t, s.Node, "transactions amq.transactions 2")
+		if imports {
+			_, err = s.broker.Import(doc, "", true)
+			must(t, err)
+			quarantines(t, s.Node)
+		}
+		c = newTxClient(t, dial(t, s.Node), "")
+		c.declare("orders", nil)
+		c.decide("a", "commit", "ack")
+		holds(t, s.Node, "orders", "a")
+
+		s.restart()
+		quarantines(t, s.Node)
+		c = newTxClient(t, dial(t, s.Node), "")
+		c.decide("b", "commit", "ack")
+		holds(t, s.Node, "orders", "a", "b")
+	}
+}
