@@ -24,6 +24,9 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	case g.damage != nil && m.Damaged:
 		g.answer(Message{Kind: Match}, out) // this log cannot help, but stays until there is a better one
 		return
+	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
+		out.add(Effect{Do: Verify})
+		return
 	case g.damage != nil:
 		g.discard(out)
 	case g.protects(same, m.Lossy, log) && m.Rebuild:
@@ -38,6 +41,7 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	case same < g.last:
 		g.truncate(same, out)
 	}
+	g.verified = false
 	// From now on the leader decides which entries are the same. All before its history begins is settled, also entries
 	// that only this log has.
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {

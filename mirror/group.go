@@ -28,11 +28,12 @@ type Group struct {
 	inherited Index  // last entry that the log, when it was opened, recorded as committed
 	damage    *Range // first and last entry that the disk may have lost; nil if the log is intact: repair.go
 
-	broken bool   // the log stores nothing at present
-	firm   bool   // see Firm
-	leader NodeID // leader of epoch, once it has greeted
-	round  uint32 // its newest one
-	lead   *lead  // nil unless this node leads
+	broken   bool   // the log stores nothing at present
+	firm     bool   // see Firm
+	verified bool   // the next greeting may discard the log: see Verified
+	leader   NodeID // leader of epoch, once it has greeted
+	round    uint32 // its newest one
+	lead     *lead  // nil unless this node leads
 }
 
 // unshared is the history of an empty log, and of a log in which no other node ever had a part. Sharing it saves
@@ -200,11 +201,24 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 			g.claimed = g.last
 		}
 		g.begin(now, out)
-	case !d.Has(g.self.Node) && d.Version >= g.version && (g.last > 0 || old == nil || old.Has(g.self.Node)):
-		*g = Group{self: g.self, opt: g.opt, decision: d, version: g.version, epoch: g.epoch, broken: g.broken,
-			history: unshared}
-		out.add(Effect{Do: Forget})
+	case !g.dismissed():
+	case g.last > 0:
+		out.add(Effect{Do: Verify})
+	case old == nil || old.Has(g.self.Node):
+		g.forget(out)
 	}
+}
+
+// dismissed reports whether this node has no part in the queue any more, by the newest decision that it has heard of.
+func (g *Group) dismissed() bool {
+	return g.decision != nil && !g.decision.Has(g.self.Node) && g.decision.Version >= g.version
+}
+
+// forget deletes the log of a dismissed node.
+func (g *Group) forget(out *Effects) {
+	*g = Group{self: g.self, opt: g.opt, decision: g.decision, version: g.version, epoch: g.epoch, broken: g.broken,
+		history: unshared}
+	out.add(Effect{Do: Forget})
 }
 
 // hear notes a newer epoch: from now on, leaders of older ones are refused. It may come from the decision or from the

@@ -81,6 +81,7 @@ const (
 	Level                  // Of: the log has all that the leader of that epoch has. See Journal.Level
 	Lose                   // Prev: no copy has the missing entries behind it. Settle them if Damage has ended
 	Salvage                // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
+	Verify                 // have another node repair its complete copy from this log, and call Verified
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
@@ -135,6 +136,6 @@ var kindNames = [...]string{"greet", "match", "ship", "keep", "settle", "claim",
 func (k Kind) String() string { return kindNames[k-Greet] }
 
 var actionNames = [...]string{"send", "lead", "rest", "resume", "follow", "commit", "grant", "fail", "append",
-	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage"}
+	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage", "verify"}
 
 func (a Action) String() string { return actionNames[a] }

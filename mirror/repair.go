@@ -13,6 +13,9 @@ import (
 // intact. It then commits nothing and settles nothing. It ships its later entries to the mirror that has most of the
 // missing ones, the donor, and yields to that mirror. Only if no mirror has any, it accepts the loss and serves.
 //
+// No log is deleted before another node has verified its complete copy: that copy may have unreadable entries, which
+// nobody has met yet, and which only the log has. This also holds for a node that has no part in the queue any more.
+//
 // A log that has lost its end may not know that. The election compares it with others, see election.go. If there was
 // no other, a mirror that returns later finds out: it has committed entries that the leader lacks, and keeps them. It
 // becomes the leader if it has everything. Otherwise its entries are published to the queue again.
@@ -52,6 +55,18 @@ func (g *Group) discard(out *Effects) {
 	g.history, g.damage = unshared, nil
 	g.last, g.stored, g.committed, g.inherited = 0, 0, 0, 0
 	out.add(Effect{Do: Forget})
+}
+
+// Verified reports that a complete copy on another node has taken what it needs from this log, which may now be
+// deleted. The next greeting decides on the log of a member.
+func (g *Group) Verified(out *Effects) {
+	switch {
+	case g.dismissed():
+		g.forget(out)
+	case g.lead == nil && g.round != 0:
+		g.verified = true
+		g.answer(Message{Kind: Again}, out)
+	}
 }
 
 // lags handles a mirror that has committed entries which the leader lacks. Both logs are the same up to the entry same.
@@ -101,10 +116,10 @@ func (g *Group) donor() (best *peer) {
 	return best
 }
 
-// awaits reports whether a damaged leader waits for the answer of a node that has a copy.
+// awaits reports whether a damaged leader waits for the answer of a node that has a copy. It waits even if the policy
+// prefers losing messages: the leader's indexes may be wrong, and that node would later take them for its own.
 func (g *Group) awaits() bool {
-	d := g.decision
-	return !d.Policy.PromoteStale && slices.ContainsFunc(d.Keepers(), func(n NodeID) bool {
+	return slices.ContainsFunc(g.decision.Keepers(), func(n NodeID) bool {
 		p := g.peer(n)
 		return p != nil && p.mode <= greeted
 	})

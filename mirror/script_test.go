@@ -19,6 +19,7 @@ import (
 //	restart 2 [clean] [last=3] [missing=2-3]    starts a node again: after a clean stop, or with less than it had
 //	elect                       the cluster compares the copies of a queue without a leader
 //	rebuild 2; salvaged 2       the leader fills a mirror anew; the mirror has copied the entries that only it has
+//	unverified 2; verified 2    no other node verifies its own copy for this one, which is usually done at once; one has
 //	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale] [stream]    makes the queue, or sets its policy
 //	publish 3 [at=1] [claimed]  the leader appends as many entries, which clients wait for
 //	claim 5                     clients may want entries up to this one soon
@@ -55,6 +56,7 @@ type scriptMember struct {
 	g          *Group
 	self       Member
 	full, deaf bool
+	unverified bool
 	missed     []*Decision
 }
 
@@ -119,6 +121,10 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 			}
 		case Append:
 			appended = append(appended, e.Last)
+		case Verify:
+			if !x.unverified {
+				defer w.step(id, (*Group).Verified)
+			}
 		}
 	}
 	if !x.full {
@@ -227,6 +233,11 @@ func (w *scriptWorld) command(verb string, args []string) {
 		w.elect()
 	case "salvaged":
 		w.step(node, func(g *Group, out *Effects) { g.Salvaged(g.epoch, out) })
+	case "unverified":
+		w.members[node].unverified = true
+	case "verified":
+		w.members[node].unverified = false
+		w.step(node, (*Group).Verified)
 	case "rebuild":
 		w.step(leader, func(g *Group, out *Effects) { g.Rebuild(w.now, node, out) })
 	case "queue":

@@ -188,6 +188,7 @@ func (n *simNode) register() {
 		if n.member() != m || !n.up {
 			return nil
 		}
+		n.loseOnlyCopies()
 		changes := t.Boot(m, n.role, Past{Clean: n.clean, ClosedBy: n.closedBy})
 		n.w.schedule(w.delay(), func() {
 			if n.member() == m && n.up && !n.ready {
@@ -385,12 +386,7 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 		if unclean && !d.Policy.PromoteStale && !q.damaged {
 			q.compare(best, there)
 		}
-		q.giveUp(there)
-		q.mayDiverge = q.mayDiverge || !unclean
-		for _, id := range there { // nothing else was promised: mirrors may have settled entries with the same indexes
-			m := &q.messages[id]
-			m.given = m.given || !m.confirmed && m.delivered == 0 || !unclean
-		}
+		q.goOnWith(there, !unclean)
 	}
 	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, d.Version) })
 }

@@ -265,6 +265,17 @@ func (q *simQueueState) giveUp(there []int) {
 	}
 }
 
+// goOnWith accepts that the next leader has only the messages in there. unnoticed means that the cluster takes the
+// leader's copy for complete.
+func (q *simQueueState) goOnWith(there []int, unnoticed bool) {
+	q.giveUp(there)
+	q.mayDiverge = q.mayDiverge || unnoticed
+	for _, id := range there { // nothing else was promised: mirrors may have settled entries with the same indexes
+		m := &q.messages[id]
+		m.given = m.given || !m.confirmed && m.delivered == 0 || unnoticed
+	}
+}
+
 // compare checks that no disk has a message that is about to be given up, whether or not its node runs. Messages
 // without a sync may go.
 func (q *simQueueState) compare(leader *simNode, there []int) {

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"container/heap"
+	"slices"
 	"time"
 )
 
@@ -176,6 +177,19 @@ func (n *simNode) damage() {
 		n.harmedUpTo[q.id], q.damaged = n.boot-1, true
 		if d := w.table.Decision(q.id); d != nil && !d.Shared && d.Has(n.id()) {
 			q.giveUp(q.holds(n))
+		}
+	}
+}
+
+// loseOnlyCopies accepts the damage of a node that registers, in the queues that a policy has left without other
+// copies.
+func (n *simNode) loseOnlyCopies() {
+	for _, q := range n.w.queues {
+		d := n.w.table.Decision(q.id)
+		harmed := func(m Member) bool { return m.Node == n.id() && n.harmed(q, m) }
+		rival := func(o *simNode) bool { return o != n && d.Has(o.id()) }
+		if d != nil && slices.ContainsFunc(d.complete(), harmed) && !slices.ContainsFunc(n.w.nodes, rival) {
+			q.goOnWith(slices.Clone(q.holds(n)), true)
 		}
 	}
 }

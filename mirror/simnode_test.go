@@ -247,6 +247,9 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 	case Lose:
 		if p.g.damage == nil {
 			p.log.missing = nil
+			for _, id := range p.q.holds(p.n) { // see Group.dropRefusals
+				p.q.messages[id].final = false
+			}
 		}
 	case Salvage:
 		if p.n.w.counts.Diverged++; !p.q.mayDiverge {
@@ -255,6 +258,10 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		epoch := e.Of
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Salvaged(epoch, out) })
+		})
+	case Verify:
+		p.n.later(p.n.w.delay(), func() {
+			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Verified(out) })
 		})
 	case Append:
 		p.log.noteCommitted(p.j.Number(min(p.g.committed, p.g.stored)))

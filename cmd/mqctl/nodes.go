@@ -60,7 +60,8 @@ Clients are notified, and all ports close. The broker can only be started again 
 	{name: "reset", tools: ctl, group: "Nodes", about: "Removes all definitions and messages from a stopped broker",
 		more: `
 A node of a cluster leaves it, and the other nodes keep their data. If the node has the last copy of a queue's messages,
-the command waits for new copies, or refuses and names the queues.
+the command waits for new copies, or refuses and names the queues. It also waits until the other nodes have read their
+copies, and have repaired them from this node's.
 
 A node that has messages, and no cluster to confirm other copies, moves its data to a folder former-TIME in its data
 directory. Everything else is deleted for good. The broker must be stopped first:

@@ -87,7 +87,7 @@ func (m *member) report(what replica.Incident) {
 	case replica.Repaired:
 		in.Kind, in.Cause = integrity.Repaired, "copied from another node"
 	case replica.Lost:
-		in.Kind, in.Cause = integrity.Lost, "missing on all nodes"
+		in.Kind, in.Cause = integrity.Lost, "no node has a readable copy"
 	case replica.Diverged:
 		in.Kind = integrity.Diverged
 	}

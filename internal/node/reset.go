@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/mirror/replica"
 )
 
 // Many errors advise a reset, and their reader cannot know whether other nodes have this node's messages. So a reset
@@ -144,6 +145,9 @@ func (m *member) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, 
 	if err != nil {
 		return nil, err
 	}
+	if err := m.verifyOthers(ctx); err != nil {
+		return nil, err
+	}
 	ctx, stop := context.WithTimeout(ctx, leaveTimeout)
 	defer stop()
 	if len(ends) > 0 { // these queues must stay empty: without a lease they confirm nothing
@@ -195,6 +199,27 @@ func (m *member) awaitCopies(ctx context.Context) (ends map[mirror.GroupID]uint6
 		return ctx.Err() != nil || time.Now().After(late)
 	})
 	return ends, cmp.Or(err, ctx.Err())
+}
+
+// verifyOthers returns when this node has no message that only this node can read, among the queues that do not depend
+// on it. The time is not limited while the other nodes make progress: they read all messages.
+func (m *member) verifyOthers(ctx context.Context) error {
+	_, others := m.group.LastCopies(m.Self())
+	for id := range others {
+		if d := m.group.Decision(id); d == nil || d.Policy.Transient {
+			continue
+		}
+		err := m.replicas.VerifyOther(ctx, id, leaveTimeout)
+		if errors.Is(err, replica.ErrNotVerified) {
+			last := []mirror.LastCopy{{Group: id}}
+			return &consensus.LastCopyError{Queues: last, Reason: fmt.Errorf(
+				"%w of %s. Nothing was deleted. Start all nodes that have the queue, and run the command again",
+				err, m.listCopies(last))}
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // isEmpty reports whether a queue that depends on this node is known to have no messages.

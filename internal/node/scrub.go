@@ -89,7 +89,7 @@ func (s sharedLogs) Repair(ctx context.Context, log uint64, messages []uint64) (
 		entries[i] = mirror.Index(n)
 	}
 	done := make(chan bool, 1)
-	s.m.replicas.Repair(group(log), entries, func(_, _, pending int) { done <- pending > 0 })
+	s.m.replicas.Repair(group(log), entries, func(pending int) { done <- pending > 0 })
 	select {
 	case pending = <-done:
 		return pending

@@ -162,7 +162,7 @@ func (c *copies) fetch(f *fetch) {
 	c.r.excerpt(c.id, f.request, func(x excerpt) {
 		if bad := unreadable(x.list); len(bad) > 0 && c.repairs.CompareAndSwap(false, true) {
 			c.r.opt.Report(Incident{Queue: c.id, Kind: Found, Messages: len(bad)})
-			c.r.Repair(c.id, bad, func(_, _, _ int) { c.repairs.Store(false) })
+			c.r.Repair(c.id, bad, func(int) { c.repairs.Store(false) })
 		}
 		if !f.take(x) {
 			go c.ask(f) // ends with an answer, or after fetchTimeout
@@ -316,6 +316,7 @@ const (
 	fetchFrame   = 3 // queue, number of the fetch, from, to, bytes
 	excerptFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
 	repairFrame  = 5 // queue, number of the fetch; then index and epoch of each entry
+	verifyFrame  = 6 // queue, number of the fetch, from, to. The answer is an excerptFrame without entries
 )
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -23,8 +24,8 @@ const (
 	Found IncidentKind = iota
 	// Repaired: entries of this node's copy were replaced with those of another node.
 	Repaired
-	// Lost: entries are missing from this node's copy, and no other copy has them. An unreadable entry is given up by
-	// the queue that reads it.
+	// Lost: entries are missing from this node's copy, and no other copy has them. Or a mirror is fed without
+	// entries that no node can read. Other unreadable entries are given up by the queue that reads them.
 	Lost
 	// Diverged: this node's copy had committed entries that the leader lacks, and Options.Salvage has taken them.
 	Diverged
@@ -69,6 +70,16 @@ func (p *part) giveUp(prev mirror.Index) {
 	p.r.opt.Report(Incident{Queue: p.id, Kind: Lost, Messages: lost, Inexact: true})
 }
 
+// reportHoles reports entries that no node can read, and that a mirror is therefore fed without. The mirror takes them
+// for settled, so it would never report them as a leader. This leader's queue may still have them in memory.
+func (p *part) reportHoles(entries []mirror.Index) {
+	first, _ := slices.BinarySearch(entries, p.log.reported+1)
+	if fresh := entries[first:]; len(fresh) > 0 {
+		p.log.reported = fresh[len(fresh)-1]
+		p.r.opt.Report(Incident{Queue: p.id, Kind: Lost, Messages: len(fresh), Inexact: true})
+	}
+}
+
 // refilled is called when a mirror is level with its leader. If its log was damaged, that is the end of the repair.
 func (p *part) refilled() {
 	if p.refills {
@@ -99,7 +110,7 @@ func (p *part) salvage(e mirror.Epoch, r mirror.Range) {
 				p.post(event{kind: salvaged, number: uint64(e)})
 				return
 			}
-			p.r.opt.Log.Warn("messages that the leader lacks not salvaged yet", "queue", p.id, "error", err)
+			p.logWarning("messages that the leader lacks not salvaged yet", "error", err)
 		}
 	}()
 }

@@ -44,9 +44,10 @@ type log struct {
 	queue   atomic.Pointer[store.Handler] // nil until the queue has opened the log
 
 	// owned by the part's runner
-	direct *directLog // nil when the part has taken over
-	asked  bool       // the Host was told to serve the queue
-	waits  []waiting  // in the order of their entries
+	direct   *directLog   // nil when the part has taken over
+	asked    bool         // the Host was told to serve the queue
+	waits    []waiting    // in the order of their entries
+	reported mirror.Index // last entry of reportHoles
 }
 
 // Phases of a log. The queue delivers and appends nothing unless it serves.

@@ -29,6 +29,7 @@ type part struct {
 	broken   bool // the log has lost entries, and the disk has failed since
 	gone     bool // the queue is deleted
 	salvages bool // a goroutine copies entries that the leader lacks
+	verifies bool // a goroutine waits until another node has verified its copy
 	refills  bool // the log was damaged, and is being filled anew
 	local    local
 	group    mirror.Group
@@ -101,6 +102,7 @@ const (
 	roomy     // node: it has room for frames again
 	ticked
 	salvaged // number: the epoch of a Salvage that is complete
+	verified // a Verify is complete
 	mended   // the disk can be written again
 	called   // f
 	deleted  // the queue is gone
@@ -313,6 +315,10 @@ func (p *part) step(ev *event, w *work) {
 		p.salvages = false
 		p.group.Salvaged(mirror.Epoch(ev.number), &w.out)
 		p.carryOut(w)
+	case verified:
+		p.verifies = false
+		p.group.Verified(&w.out)
+		p.carryOut(w)
 	case mended:
 		p.broken = false
 		p.mend(w)
@@ -336,7 +342,7 @@ func (p *part) hear(ev *event, w *work) {
 		if ev.m.Kind == mirror.Ship {
 			var err error
 			if w.entries, err = parseEntries(w.entries[:0], ev.frame, ev.m.Prev, ev.m.Last); err != nil {
-				p.r.opt.Log.Error("malformed entries of a mirrored queue", "queue", p.id, "from", ev.from, "error", err)
+				p.logError("malformed entries of a mirrored queue", "from", ev.from, "error", err)
 				p.mend(w) // the leader begins anew
 				return
 			}
@@ -417,6 +423,15 @@ func (p *part) goOn(w *work) {
 		}
 		p.hear(&later[i], w)
 	}
+}
+
+// logWarning writes a line about the queue, like logError.
+func (p *part) logWarning(text string, args ...any) {
+	p.r.opt.Log.Warn(text, append(p.r.opt.Describe(p.id), args...)...)
+}
+
+func (p *part) logError(text string, args ...any) {
+	p.r.opt.Log.Error(text, append(p.r.opt.Describe(p.id), args...)...)
 }
 
 // trace is set by tests that show events and effects.
@@ -501,6 +516,8 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.giveUp(e.Prev)
 	case mirror.Salvage:
 		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last})
+	case mirror.Verify:
+		p.verify()
 	}
 }
 
@@ -510,7 +527,7 @@ func (p *part) lead(begun, given mirror.Index) {
 		p.local.begin(p.decision.Epoch)
 	}
 	if _, damaged := p.group.Damage(); damaged {
-		p.r.opt.Log.Warn("damaged queue asking all nodes with a copy for its missing messages", "queue", p.id)
+		p.logWarning("damaged queue asking all nodes with a copy for its missing messages")
 	}
 	p.log = newLog(p, begun, given, !p.decision.Shared)
 	p.leads.Store(true)

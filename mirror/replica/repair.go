@@ -30,30 +30,30 @@ func unreadable(list []store.Message) (indexes []mirror.Index) {
 }
 
 // Repair replaces unreadable entries of this node's copy, whose indexes are ascending, with those of other nodes. It
-// returns at once, and calls done on another goroutine. lost counts the entries that no node can read, and pending
-// those that a silent node may have or that could not be written. The caller reports the damage as found.
-func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(repaired, lost, pending int)) {
+// returns at once, and calls done on another goroutine. pending counts the entries that a silent node may have, or that
+// could not be written. The caller reports the damage as found.
+func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(pending int)) {
 	r.mu.RLock()
 	p := r.parts[id]
 	r.mu.RUnlock()
 	if p == nil {
-		go done(0, 0, 0) // the queue is gone
+		go done(0) // the queue is gone
 		return
 	}
-	go func() { done(p.repair(entries)) }() // ends after a round for each entry, at the latest
+	go func() { done(p.repair(entries, 0)) }() // ends after a round for each entry, at the latest
 }
 
-// repair is Repair, and waits for the outcome.
-func (p *part) repair(entries []mirror.Index) (repaired, lost, pending int) {
+// repair is Repair, and waits for the outcome. also is as in replace.
+func (p *part) repair(entries []mirror.Index, also mirror.NodeID) (pending int) {
 	for rest := entries; len(rest) > 0; {
-		round := p.replace(rest)
+		round := p.replace(rest, also)
 		release(round.good)
-		if repaired += round.written; round.conclusive {
-			lost += round.asked - len(round.good)
+		if pending += len(round.good) - round.written; !round.conclusive {
+			pending += round.asked - len(round.good)
 		}
 		rest = rest[round.asked:]
 	}
-	return repaired, lost, len(entries) - repaired - lost
+	return pending
 }
 
 // repairKnown repairs the entries that the store has found unreadable at its start. The runner calls it when the other
@@ -70,7 +70,7 @@ func (p *part) repairKnown() {
 		}
 	}
 	if len(entries) > 0 {
-		go p.repair(entries) // ends as in Repair
+		go p.repair(entries, 0) // ends as in Repair
 	}
 }
 
@@ -86,14 +86,14 @@ func (p *part) complete(list []store.Message, wanted func() bool, done func([]st
 	p.r.opt.Report(Incident{Queue: p.id, Kind: Found, Messages: len(bad)})
 	go func() { // ends when the entries are not wanted any more, at the latest
 		for try := 0; wanted() && !p.r.closed.Load(); try++ {
-			if n := substitute(list, bad, p.replace(bad)); n > 0 {
+			if n := substitute(list, bad, p.replace(bad, 0)); n > 0 {
 				release(list[n:])
 				clear(list[n:])
 				done(list[:n], nil)
 				return
 			}
 			if try == 0 {
-				p.r.opt.Log.Warn("unreadable message waiting for a node that may have a copy", "queue", p.id)
+				p.logWarning("unreadable message waiting for a node that may have a copy")
 			}
 			time.Sleep(repairAgain)
 		}
@@ -162,8 +162,9 @@ type round struct {
 	conclusive bool            // every node that may have the others has answered
 }
 
-// replace asks the other nodes for the first of the entries, and writes those that they have to this node's log.
-func (p *part) replace(entries []mirror.Index) round {
+// replace asks the other nodes for the first of the entries, and writes those that they have to this node's log. also
+// is a node with a copy that the decision may not list, or 0.
+func (p *part) replace(entries []mirror.Index, also mirror.NodeID) round {
 	entries = entries[:min(len(entries), repairMax)]
 	var d *mirror.Decision
 	var wanted []uint64
@@ -176,19 +177,19 @@ func (p *part) replace(entries []mirror.Index) round {
 	if d == nil {
 		return round{asked: len(entries)}
 	}
-	good, covered, conclusive := p.r.collect(p.id, d, wanted)
+	good, covered, conclusive := p.r.collect(p.id, d.Holders(), append(d.Keepers(), also), wanted)
 	asked, _ := slices.BinarySearch(entries, covered+1)
 	return round{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
 }
 
-// collect asks all other nodes with a part in a queue for entries, which wanted lists by index and epoch. Each answer
-// is limited in size, so all of them cover only the entries up to covered.
-func (r *Replicas) collect(id mirror.GroupID, d *mirror.Decision, wanted []uint64) (
+// collect asks other nodes for entries, which wanted lists by index and epoch. The outcome is conclusive if all keepers
+// have answered. Each answer is limited in size, so all of them cover only the entries up to covered.
+func (r *Replicas) collect(id mirror.GroupID, holders, keepers []mirror.NodeID, wanted []uint64) (
 	good []store.Message, covered mirror.Index, conclusive bool,
 ) {
-	isSelf := func(n mirror.NodeID) bool { return n == r.opt.Self().Node }
-	silent := slices.DeleteFunc(d.Keepers(), isSelf)
-	nodes := slices.DeleteFunc(slices.Concat(d.Holders(), silent), isSelf)
+	skip := func(n mirror.NodeID) bool { return n == 0 || n == r.opt.Self().Node }
+	silent := slices.DeleteFunc(keepers, skip)
+	nodes := slices.DeleteFunc(slices.Concat(holders, silent), skip)
 	slices.Sort(nodes)
 	nodes = slices.Compact(nodes)
 	number, answers := r.fetches.open(2 * len(nodes))
@@ -254,7 +255,7 @@ func (p *part) rewrite(entries []store.Message) (n int) {
 		result <- err
 	})
 	if err := <-result; err != nil {
-		p.r.opt.Log.Error("damaged messages not repaired", "queue", p.id, "error", err)
+		p.logError("damaged messages not repaired", "error", err)
 	}
 	if n > 0 {
 		p.r.opt.Report(Incident{Queue: p.id, Kind: Repaired, Messages: n})

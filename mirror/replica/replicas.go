@@ -33,6 +33,8 @@ type Options struct {
 	Salvage func(q mirror.GroupID, next func() ([]store.Message, error)) error
 	// Report is told of damage and its outcome. It must not block, and may be nil.
 	Report func(Incident)
+	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
+	Describe func(mirror.GroupID) []any
 
 	Mirror mirror.Options
 }
@@ -63,8 +65,9 @@ type Host interface {
 // Decided must not overlap, nor calls about one link.
 type Replicas struct {
 	// immutable
-	opt   Options
-	begun time.Time
+	opt       Options
+	begun     time.Time
+	verifying chan struct{} // semaphore for askToVerify
 
 	closed atomic.Bool
 	usedAt atomic.Int64   // time of the last use by a client, as of now
@@ -106,6 +109,10 @@ func New(o Options) *Replicas {
 	if o.Report == nil {
 		r.opt.Report = func(Incident) {}
 	}
+	if o.Describe == nil {
+		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }
+	}
+	r.verifying = make(chan struct{}, verifyMax)
 	r.care.r, r.feeds.r = r, r
 	return r
 }
@@ -388,6 +395,8 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 		err = r.serveFetch(from, body[1:])
 	case repairFrame:
 		err = r.serveRepair(from, body[1:])
+	case verifyFrame:
+		err = r.serveVerify(from, body[1:])
 	case excerptFrame:
 		err = r.fetched(from, body[1:])
 	default:

@@ -263,6 +263,7 @@ func (p *part) fed(ln *lane, list []store.Message, w *work) {
 
 // ship sends the entries of a lane's Ship up to last, and goes on with the lane.
 func (p *part) ship(ln *lane, last mirror.Index, list []store.Message, w *work) {
+	p.reportHoles(unreadable(list))
 	list = slices.DeleteFunc(list, func(m store.Message) bool {
 		if m.Err != nil && m.Memory != nil {
 			m.Memory.Release(1)

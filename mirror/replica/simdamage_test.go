@@ -139,6 +139,6 @@ func (c *crowd) scrub(id mirror.GroupID) {
 		}
 	})
 	done := make(chan struct{})
-	r.Repair(id, bad, func(_, _, _ int) { close(done) })
+	r.Repair(id, bad, func(int) { close(done) })
 	<-done
 }

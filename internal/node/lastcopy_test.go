@@ -1,0 +1,82 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// awaitInSync waits until the queue "orders" is in sync on the given number of nodes, and returns its number.
+func awaitInSync(t *testing.T, n *Node, copies int) uint64 {
+	t.Helper()
+	q := n.broker.VHosts()[0].LogsOf("orders")[0]
+	waitFor(t, fmt.Sprint(copies, " copies"), func() bool { return len(n.member.Load().Copies(q).InSync) == copies-1 })
+	return q
+}
+
+// loseOrders shortens a stopped node's log, so that its copy lacks the messages from a number on.
+func loseOrders(t *testing.T, n *Node, number int) {
+	t.Helper()
+	names, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, "messages", "*.log"))
+	for _, name := range names {
+		data, err := os.ReadFile(name)
+		must(t, err)
+		if at := bytes.LastIndex(data, fmt.Appendf(nil, "order number %d", number)); at >= 0 {
+			must(t, os.Truncate(name, int64(at)))
+		}
+	}
+}
+
+// A node's copy has a damaged message that nobody has read yet. The only other copy is deleted after that message is
+// repaired, whatever the reason for the deletion.
+func TestDeletedCopyRepairsTheOther(t *testing.T) {
+	needsClusters(t)
+	for name, remove := range map[string]func(t *testing.T, stays, goes *Node){
+		"reset": func(t *testing.T, _, goes *Node) { must(t, goes.StopApp(), goes.Reset(t.Context(), false)) },
+		"policy": func(t *testing.T, stays, goes *Node) {
+			log := goes.store.Queue(awaitInSync(t, stays, 2))
+			mirrorOn(t, stays, stays)
+			waitFor(t, "the copy is deleted", func() bool {
+				n, _ := log.Count(1, math.MaxUint64)
+				return n < 10
+			})
+		},
+		"damage": func(t *testing.T, stays, goes *Node) {
+			must(t, goes.StopApp())
+			loseOrders(t, goes, 7)
+			must(t, goes.StartApp())
+			waitFor(t, "the copy is refilled", func() bool { return goes.incidents.Totals().RepairedMessages > 1 })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodes := several(t, 3)
+			stays, goes := nodes[0], nodes[1]
+			mirrorOn(t, stays, stays, goes)
+			storeOrders(t, stays, nil)
+			awaitInSync(t, stays, 2)
+			alterOrder(t, stays, 3, false)
+			remove(t, stays, goes)
+			if r := verifyAll(t, stays, "/api/verify"); r.Damaged > 0 || r.Problems != nil {
+				t.Errorf("after the deletion: %+v", r)
+			}
+			wantOrders(t, stays)
+		})
+	}
+}
+
+// A message that no node can read is reported when new mirrors are filled without it, and only once.
+func TestMirrorsFilledWithoutMessage(t *testing.T) {
+	needsClusters(t)
+	nodes := several(t, 3)
+	storeOrders(t, nodes[0], nil)
+	alterOrder(t, nodes[0], 3, false)
+	mirrorOn(t, nodes[0], nodes...)
+	awaitInSync(t, nodes[0], 3)
+	if got := operate(t, nodes[1], "GET", "/api/damage/%2F/orders?columns=possibly_lost"); got != `[{"possibly_lost":1}]` {
+		t.Errorf("the API says %s", got)
+	}
+}

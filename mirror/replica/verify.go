@@ -1,0 +1,174 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// A complete copy may have unreadable entries that nobody has met yet. So before a node deletes its copy, a node that
+// stays reads its own copy, and repairs it from all others. The deleting node drives that work a step at a time, and
+// the other node keeps no state.
+
+const (
+	verifyMax     = 4                // steps that a node has requested at one time, for all its queues
+	verifyTimeout = 3 * fetchTimeout // for the answer to a step, which may include a repair
+)
+
+// ErrNotVerified means that no other node with a complete copy has answered, or that the node cannot repair its copy.
+var ErrNotVerified = errors.New("no other node has verified its copy")
+
+// VerifyOther makes another node read its complete copy of a queue, and repair it from this node's copy. When
+// VerifyOther returns nil, this node's copy has no entry that only this node can read. The error is ErrNotVerified
+// after patience without progress, or that of ctx.
+func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, patience time.Duration) error {
+	r.mu.RLock()
+	p := r.parts[id]
+	r.mu.RUnlock()
+	if p == nil {
+		return nil
+	}
+	return p.verifyOther(ctx, patience)
+}
+
+// verify carries out mirror.Verify. It tries until it succeeds: the log is not deleted before.
+func (p *part) verify() {
+	switch {
+	case p.verifies: // the end of the running verification is the answer
+	case p.liveEntries() == mirror.Range{}:
+		p.post(event{kind: verified})
+	default:
+		p.verifies = true
+		go func() { // ends with the verification, the part or the node
+			if p.verifyOther(context.Background(), math.MaxInt64) == nil {
+				p.post(event{kind: verified})
+			}
+		}()
+	}
+}
+
+// liveEntries returns a range with all live entries that another node may need; the zero Range if there are none.
+func (p *part) liveEntries() mirror.Range {
+	if last := p.group.Last(); p.decision != nil && p.decision.Shared && p.local.Live(1, last) {
+		return mirror.Range{From: p.local.oldest(), To: last}
+	}
+	return mirror.Range{}
+}
+
+// verifyOther is VerifyOther. The runner must not call it.
+func (p *part) verifyOther(ctx context.Context, patience time.Duration) error {
+	var all mirror.Range
+	if p.call(func() { all = p.liveEntries() }); all == (mirror.Range{}) {
+		return nil
+	}
+	var other mirror.NodeID
+	warned := false
+	for next, progress := all.From, time.Now(); next <= all.To; {
+		var now mirror.NodeID
+		if !p.call(func() { now = p.verifier(other) }) {
+			return nil // the queue is gone, or the node stops and deletes nothing
+		}
+		if now != other {
+			other, next = now, all.From
+		}
+		last := p.r.askToVerify(ctx, other, p.id, mirror.Range{From: next, To: all.To})
+		switch waited := time.Since(progress); {
+		case last >= next:
+			next, progress = last+1, time.Now()
+			continue
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case waited > patience:
+			return ErrNotVerified
+		case waited > verifyTimeout && !warned:
+			warned = true
+			p.logWarning("copy of a queue kept until another node has verified its own copy")
+		}
+		time.Sleep(repairAgain)
+	}
+	return nil
+}
+
+// verifier returns another node that runs and has a complete copy, or 0. It prefers the node former, then the leader.
+func (p *part) verifier(former mirror.NodeID) mirror.NodeID {
+	d := p.decision
+	for _, n := range slices.Insert(d.Holders(), 0, former) {
+		if d.Leader.Node != 0 && d.Trusts(n) && p.r.isReady(n) {
+			return n
+		}
+	}
+	return 0
+}
+
+// askToVerify has a node verify the first entries in a range, and returns the last of them; 0 if it has not.
+func (r *Replicas) askToVerify(ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range) mirror.Index {
+	r.verifying <- struct{}{}
+	defer func() { <-r.verifying }()
+	number, answers := r.fetches.open(1)
+	defer r.fetches.close(number)
+	question := appendNumbers([]byte{verifyFrame}, uint64(id), number, uint64(in.From), uint64(in.To))
+	if r.closed.Load() || !r.isReady(n) || r.opt.Net.Send(n, [][]byte{question}) != nil {
+		return 0
+	}
+	select {
+	case x := <-answers:
+		release(x.list)
+		return mirror.Index(x.last)
+	case <-time.After(verifyTimeout):
+	case <-ctx.Done():
+	}
+	return 0
+}
+
+// serveVerify answers a verifyFrame, of which b is the rest. The reads take turns with those for mirrors.
+func (r *Replicas) serveVerify(asker mirror.NodeID, b []byte) error {
+	c := amqp.Cursor{Rest: b}
+	id, number := mirror.GroupID(c.Uvarint()), c.Uvarint()
+	in := mirror.Range{From: mirror.Index(c.Uvarint()), To: mirror.Index(c.Uvarint())}
+	if c.Bad || in.From == 0 {
+		return errEntries
+	}
+	r.feeds.ask(asker, func() {
+		go func() { // ends with the read and its repair
+			r.sendExcerpt(asker, number, excerpt{last: uint64(r.verifyStep(id, in, asker))})
+		}()
+	})
+	return nil
+}
+
+// verifyStep reads and repairs the first entries in a range, and returns the last of them; 0 if this copy is not
+// complete, or the repair has to wait. It ends the caller's turn in feeds.
+func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.NodeID) (last mirror.Index) {
+	var p *part
+	r.withShared(id, func(own *part) {
+		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)
+		if _, damaged := own.group.Damage(); proven && !damaged {
+			p = own
+		}
+	})
+	list, err := []store.Message(nil), ErrNotVerified
+	if p != nil {
+		list, err = p.readNow(in)
+	}
+	last, bad, bytes := in.To, unreadable(list), 0
+	for i := range list {
+		last, bytes = mirror.Index(list[i].Seq), bytes+len(list[i].Body)
+	}
+	release(list)
+	if r.feeds.done(bytes); err != nil {
+		return 0
+	}
+	if len(bad) > 0 {
+		r.opt.Report(Incident{Queue: id, Kind: Found, Messages: len(bad)})
+		if p.repair(bad, asker) > 0 {
+			return 0
+		}
+	}
+	return last
+}
