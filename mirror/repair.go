@@ -116,13 +116,11 @@ func (g *Group) donor() (best *peer) {
 	return best
 }
 
-// awaits reports whether a damaged leader waits for the answer of a node that has a copy. It waits even if the policy
-// prefers losing messages: the leader's indexes may be wrong, and that node would later take them for its own.
+// awaits reports whether a damaged leader waits for the answer of a node that may have a copy. That includes a new
+// mirror: the decision does not say how far it was filled. The leader waits even if the policy prefers losing messages,
+// because its indexes may be wrong, and that node would later take them for its own.
 func (g *Group) awaits() bool {
-	return slices.ContainsFunc(g.decision.Keepers(), func(n NodeID) bool {
-		p := g.peer(n)
-		return p != nil && p.mode <= greeted
-	})
+	return slices.ContainsFunc(g.lead.peers, func(p peer) bool { return p.mode <= greeted })
 }
 
 // repair takes a damaged leader's next step.
