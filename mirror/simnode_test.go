@@ -162,6 +162,10 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 }
 
 func (p *simPart) decided(d *Decision) {
+	if !d.Shared && !d.Open { // a real queue without mirrors writes to its log directly, and refuses nothing
+		open := *d
+		open.Open, d = true, &open
+	}
 	p.step(nil, func(now time.Duration, out *Effects) {
 		if d.Leader == p.n.member() && d.Shared && p.g.Leads() {
 			p.begin(d.Epoch) // until now it may have been alone
