@@ -19,7 +19,7 @@ import (
 //	restart 2 [clean] [last=3] [missing=2-3]    starts a node again: after a clean stop, or with less than it had
 //	elect                       the cluster compares the copies of a queue without a leader
 //	rebuild 2; salvaged 2       the leader fills a mirror anew; the mirror has copied the entries that only it has
-//	unverified 2; verified 2    no other node verifies its own copy for this one, which is usually done at once; one has
+//	unverified 2; verified 2    another node delays the verification of its own copy; completes it
 //	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale] [stream]    makes the queue, or sets its policy
 //	publish 3 [at=1] [claimed]  the leader appends as many entries, which clients wait for
 //	claim 5                     clients may want entries up to this one soon

@@ -76,7 +76,8 @@ func TestMirrorsFilledWithoutMessage(t *testing.T) {
 	alterOrder(t, nodes[0], 3, false)
 	mirrorOn(t, nodes[0], nodes...)
 	awaitInSync(t, nodes[0], 3)
-	if got := operate(t, nodes[1], "GET", "/api/damage/%2F/orders?columns=possibly_lost"); got != `[{"possibly_lost":1}]` {
+	got := operate(t, nodes[1], "GET", "/api/damage/%2F/orders?columns=possibly_lost")
+	if got != `[{"possibly_lost":1}]` {
 		t.Errorf("the API says %s", got)
 	}
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,6 +69,8 @@ var damageSimulations = []func(testing.TB, uint64) counts{
 type faultyDisk struct {
 	*node
 	past []*storetest.Disk // guarded by the crowd's mu
+	// hitTail: damage has hit uncommitted entries that no other node had. Their loss breaks no promise.
+	hitTail atomic.Bool
 }
 
 // breakDisk chooses the faulty disk, and has it damaged before most starts of its node.
@@ -84,6 +87,12 @@ func (c *crowd) breakDisk() {
 	}
 	c.report = func(p *process, i Incident) {
 		c.logf("node %v reports %+v", p.self, i)
+		if i.Kind == Lost { // called by the part's runner
+			if part := p.r.part(i.Queue); part.log.reported > part.group.Committed() {
+				f.hitTail.Store(true)
+				return
+			}
+		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		switch i.Kind {
@@ -94,6 +103,9 @@ func (c *crowd) breakDisk() {
 		}
 	}
 }
+
+// mayLose reports whether a queue may give up unreadable messages. The checks of confirmed messages still apply.
+func (c *crowd) mayLose() bool { return c.faulty != nil && c.faulty.hitTail.Load() }
 
 func (c *crowd) noteDamage(what string) {
 	c.logf("on node %d, %s", c.faulty.id, what)

@@ -228,7 +228,9 @@ func (k *keeper) Answer(id mirror.GroupID) {
 func (k *keeper) DeadLetter(*queue.Queue, *queue.Dropped) {
 }
 func (k *keeper) Lost(_ *queue.Queue, n int) {
-	k.c.fail("node %d has lost %d messages", k.n.id, n)
+	if !k.c.mayLose() {
+		k.c.fail("node %d has lost %d messages", k.n.id, n)
+	}
 }
 func (k *keeper) Expired(*queue.Queue)                            {}
 func (k *keeper) Active(*queue.Queue)                             {}
