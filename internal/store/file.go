@@ -24,6 +24,7 @@ type file struct {
 	// bounds and prev are copies of those in fileHead.
 	bounds []bound
 	prev   bound
+	holes  []hole // found by this or an earlier recovery
 
 	// owned by the committer, or by the janitor for an extent; not changed once the file is sealed
 	off    int64 // offset of the next record

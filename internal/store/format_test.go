@@ -42,10 +42,11 @@ func TestManifest(t *testing.T) {
 		{id: 3, live: runs, out: runs[:3], counts: []Range{{1024, 2}}},
 		{id: 1 << 40, all: true},
 		{id: 5, live: runs, out: numbers{}},
-	}, checked: 7, closedBy: 1 << 33, files: []bound{{3, 9000}, {8, 8192}}, queues: []queueState{
-		{id: 1, tip: tip{40, 8}, numbered: true, missing: numbers{}},
-		{id: 2, missing: runs},
-	}}
+	}, holes: []hole{{3, 8200, 64}}, checked: 7, closedBy: 1 << 33,
+		files: []bound{{3, 9000}, {8, 8192}}, queues: []queueState{
+			{id: 1, tip: tip{40, 8}, numbered: true, missing: numbers{}},
+			{id: 2, missing: runs},
+		}}
 	var got manifest
 	b := want.encode(nil)
 	if err := got.decode(append(b, 1, 2, 3)); err != nil || !reflect.DeepEqual(got, want) {

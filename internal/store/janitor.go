@@ -287,6 +287,7 @@ func (s *Store) snapshot(p *plan) *manifest {
 		if end := f.synced.Load(); end > 0 {
 			m.files = append(m.files, bound{f.id, uint64(end)})
 		}
+		m.holes = append(m.holes, f.holes...)
 	}
 	for _, f := range p.extents {
 		m.extents = append(m.extents, s.describe(f))

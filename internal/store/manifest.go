@@ -26,9 +26,14 @@ type manifest struct {
 	// These fields follow the others on disk. The manifests of earlier builds lack them.
 	files    []bound      // segments and extents, each with the end of its synced records
 	queues   []queueState // see Store.tracked
-	checked  uint64       // queues accounts for the holes in all segments up to this id
+	checked  uint64       // queues accounts for the absent predecessors of all segments up to this id
 	closedBy uint64       // see Store.Sign
+	holes    []hole       // the faults in files for which queues accounts
 }
+
+// A hole is a part of a file that was synced, and that a recovery has found damaged. The file's footer lists it too.
+// The footer alone does not do: the manifest may be from before that recovery, and then lacks the missing numbers.
+type hole struct{ file, off, size uint64 }
 
 // An encoded manifest consists of the magic, the CRC32C of the remainder, the length of the body, the generation, and a
 // body of varints.
@@ -74,6 +79,11 @@ func (m *manifest) encode(b []byte) []byte {
 	for i := range m.queues {
 		b = m.queues[i].append(b)
 	}
+	for _, h := range m.holes {
+		u(h.file)
+		u(h.off)
+		u(h.size)
+	}
 	le := binary.LittleEndian
 	le.PutUint32(b[12:], uint32(len(b)-manifestHead))
 	le.PutUint64(b[16:], m.gen)
@@ -106,6 +116,9 @@ func (m *manifest) decode(b []byte) error {
 		}
 		for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
 			m.queues = append(m.queues, decodeQueue(&c))
+		}
+		for len(c.Rest) > 0 && !c.Bad {
+			m.holes = append(m.holes, hole{c.Uvarint(), c.Uvarint(), c.Uvarint()})
 		}
 	}
 	if c.Bad {

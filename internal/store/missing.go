@@ -210,8 +210,10 @@ func (r *recovery) outdated() bool {
 
 // isNewFault reports whether e is a hole from a fault that the manifest does not account for. d is as in read.
 func (r *recovery) isNewFault(f *file, e *entry, d *damage) bool {
-	return e.fault && (d != nil || f.id > r.manifest.checked)
+	return e.fault && (d != nil || !r.accounted[holeOf(f, e)])
 }
+
+func holeOf(f *file, e *entry) hole { return hole{f.id, uint64(e.off), uint64(e.size)} }
 
 // restoreQueues applies the manifest's states of queues, between the extents and the log. Extents have no order, so
 // after a fault among them every number that is not live may be missing.

@@ -267,3 +267,41 @@ func TestCloseAndOpenKeepTheState(t *testing.T) {
 		}
 	})
 }
+
+// A recovery seals a damaged file with a hole, and the manifest remembers the missing numbers. An older manifest knows
+// the file and not the hole, so the hole must count as a new fault.
+func TestHoleThatTheManifestDoesNotKnow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		r.write(r.queue(1), 10, false)
+		r.close()
+		r.open()
+		r.write(r.queue(1), 10, false)
+		r.close()
+		contents := func(name string) (store.File, []byte) {
+			f, err := r.disk.Open(name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b := make([]byte, 8192)
+			f.ReadAt(b, 0)
+			return f, b
+		}
+		_, older := contents("data/manifest-a")
+		f, _ := contents("data/00000001.log")
+		f.WriteAt(make([]byte, r.opt.SegmentSize), 8192+512) // the records' end and the footer
+		r.open()
+		missing := r.st.Queue(1).Missing()
+		r.close()
+		for _, name := range []string{"data/manifest-a", "data/manifest-b"} {
+			f, _ := contents(name)
+			f.WriteAt(older, 0)
+		}
+		r.open()
+		defer r.close()
+		if got := r.st.Queue(1).Missing(); len(missing) == 0 || !slices.Equal(got, missing) {
+			t.Errorf("missing: %v with the older manifest, %v before", got, missing)
+		}
+	})
+}

@@ -57,7 +57,7 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	s.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}
 	r := recovery{
 		s: s, report: &Report{}, bounds: map[uint64]uint64{}, synced: map[uint64]int64{}, dropped: map[uint64]bool{},
-		scans: map[*file][]damage{}, passed: map[*Queue]int{},
+		scans: map[*file][]damage{}, passed: map[*Queue]int{}, accounted: map[hole]bool{},
 	}
 	if err := r.run(); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("open the message log: %w", err), r.close())
@@ -96,6 +96,8 @@ type recovery struct {
 	all      []*file
 	scans    map[*file][]damage // files that were scanned; their footers are in memory until they are sealed
 
+	accounted map[hole]bool // the holes that the manifest lists
+
 	faults int            // faults so far in the replay that may have hit any queue
 	passed map[*Queue]int // value of faults at each queue's latest message
 }
@@ -110,6 +112,9 @@ func (r *recovery) run() error {
 		return err
 	}
 	r.manifest = m
+	for _, h := range m.holes {
+		r.accounted[h] = true
+	}
 	s.lastID = m.lastID
 	if err := r.openFiles(); err != nil {
 		return err
@@ -275,7 +280,11 @@ func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
 		return err
 	}
 	damaged := r.scans[f]
+	f.holes = nil // a file may be read twice
 	return eachFooter(b, dataStart, func(e *entry) {
+		if e.typ == typeHole && e.fault {
+			f.holes = append(f.holes, holeOf(f, e))
+		}
 		for e.typ == typeHole && len(damaged) > 0 {
 			d := &damaged[0]
 			if damaged = damaged[1:]; d.off == int64(e.off) {
