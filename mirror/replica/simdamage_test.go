@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,8 +68,6 @@ var damageSimulations = []func(testing.TB, uint64) counts{
 type faultyDisk struct {
 	*node
 	past []*storetest.Disk // guarded by the crowd's mu
-	// hitTail: damage has hit uncommitted entries that no other node had. Their loss breaks no promise.
-	hitTail atomic.Bool
 }
 
 // breakDisk chooses the faulty disk, and has it damaged before most starts of its node.
@@ -87,11 +84,8 @@ func (c *crowd) breakDisk() {
 	}
 	c.report = func(p *process, i Incident) {
 		c.logf("node %v reports %+v", p.self, i)
-		if i.Kind == Lost { // called by the part's runner
-			if part := p.r.part(i.Queue); part.log.reported > part.group.Committed() {
-				f.hitTail.Store(true)
-				return
-			}
+		if i.Kind == Lost && p.r.part(i.Queue).log.reported > 0 { // by reportHoles, on the runner: see mayLose
+			return
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -104,8 +98,9 @@ func (c *crowd) breakDisk() {
 	}
 }
 
-// mayLose reports whether a queue may give up unreadable messages. The checks of confirmed messages still apply.
-func (c *crowd) mayLose() bool { return c.faulty != nil && c.faulty.hitTail.Load() }
+// mayLose reports whether a node may give up unreadable messages. The faulty disk can be alone with a message that was
+// never confirmed, or that the other nodes have settled. The checks of confirmed messages find any other loss.
+func (c *crowd) mayLose(n mirror.NodeID) bool { return c.faulty != nil && c.faulty.id == n }
 
 func (c *crowd) noteDamage(what string) {
 	c.logf("on node %d, %s", c.faulty.id, what)

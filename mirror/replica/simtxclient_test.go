@@ -66,7 +66,7 @@ func (x *txProcess) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 func (x *txProcess) Lost(q *queue.Queue, n int) {
-	if !x.p.dead.Load() && !x.c.mayLose() { // the disk of a process that was killed cannot be read
+	if !x.p.dead.Load() && !x.c.mayLose(x.p.self.Node) { // the disk of a process that was killed cannot be read
 		x.c.fail("%v has lost %d messages of queue %q", x.p.self, n, q.Config().Name)
 	}
 }

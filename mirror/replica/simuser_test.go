@@ -228,7 +228,7 @@ func (k *keeper) Answer(id mirror.GroupID) {
 func (k *keeper) DeadLetter(*queue.Queue, *queue.Dropped) {
 }
 func (k *keeper) Lost(_ *queue.Queue, n int) {
-	if !k.c.mayLose() {
+	if !k.c.mayLose(k.n.id) {
 		k.c.fail("node %d has lost %d messages", k.n.id, n)
 	}
 }
