@@ -23,6 +23,7 @@ type Decision struct {
 	Partial  []Copy   // other copies on disk, which count if all complete ones are lost
 	Served   uint64   // Version of the last decision with a leader: none was confirmed under later ones
 	Lossy    Epoch    // the latest epoch that began with an unclean election: entries of earlier ones may be given up
+	Skipped  Epochs   // no committed log ends in these epochs: skipped.go
 
 	Refused []Refusal // the latest entries that were refused to their publishers
 
@@ -168,5 +169,6 @@ type Request struct {
 	// It should lead, and no other copy is complete.
 	Yield bool
 
+	Skipped Epochs    // replaces the decision's, unless it is empty
 	Refused []Refusal // replaces the decision's list. A request may have nothing else
 }

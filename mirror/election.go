@@ -126,7 +126,7 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeI
 	}
 	switch {
 	case len(intact) > 0:
-		p := longest(intact)
+		p := longest(intact, d.Skipped)
 		for _, other := range partial { // the complete copies may all be from the past
 			if !other.Damaged && other.extends(p) {
 				p = other
@@ -134,16 +134,16 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeI
 		}
 		return p.Member, nil
 	case len(damaged) > 0:
-		return longest(damaged).Member, nil // it looks for its missing entries before it serves
+		return longest(damaged, d.Skipped).Member, nil // it looks for its missing entries before it serves
 	}
-	return longest(partial).Member, nil
+	return longest(partial, d.Skipped).Member, nil
 }
 
-// longest returns the proof with the longest log. Of equal logs it prefers an intact one, then the one that knows most
-// settlements.
-func longest(proofs []*Proof) *Proof {
+// longest returns the proof with the longest log, in which skipped epochs do not count. Of equal logs it prefers an
+// intact one, then the one that knows most settlements.
+func longest(proofs []*Proof, skipped Epochs) *Proof {
 	return slices.MaxFunc(proofs, func(p, q *Proof) int {
-		if c := p.compare(q); c != 0 || p.Damaged == q.Damaged {
+		if c := p.ignoring(skipped).compare(q.ignoring(skipped)); c != 0 || p.Damaged == q.Damaged {
 			return cmp.Or(c, cmp.Compare(q.Live, p.Live))
 		}
 		if p.Damaged {

@@ -180,7 +180,7 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 	old := g.decision
 	g.decision = d
 	if g.lead != nil && d.Leader == g.self && d.Epoch == g.lead.epoch {
-		if g.lead.asked != nil && slices.Equal(d.InSync, old.InSync) {
+		if g.lead.asked != nil && slices.Equal(d.InSync, old.InSync) && d.Skipped == old.Skipped {
 			g.lead.quiet = now + g.opt.Retry // refused: the cluster takes a mirror for dead
 		}
 		if d.Version != old.Version+1 {

@@ -141,8 +141,11 @@ func (g *Group) lacks(m Member) bool {
 	return g.committed < g.last && g.has(m) < g.last || g.lead.granted < g.claimed && g.heard(m) < g.claimed
 }
 
-// changes reports whether the in-sync set should change for another reason than a mirror's delay.
+// changes reports whether the decision should change for another reason than a mirror's delay.
 func (g *Group) changes() bool {
+	if _, ok := g.skipped(); ok {
+		return true
+	}
 	for i := range g.lead.peers {
 		p := &g.lead.peers[i]
 		if g.mayJoin(p) && !g.spares(g.decision.InSync, p.Node) || p.rebuild == wanted && g.decision.Trusts(p.Node) {
@@ -174,6 +177,7 @@ func (g *Group) request(r Request, out *Effects) {
 			r.To = p.Node
 		}
 	}
+	r.Skipped, _ = g.skipped()
 	r.Refused = g.refusals()
 	out.Requests = append(out.Requests, r)
 }

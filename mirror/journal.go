@@ -83,9 +83,7 @@ func (j *Journal) Proof(stored Index) Proof {
 // Level records that the log has all that the leader of epoch e has. top is the highest number in the log. If Level
 // returns a mark, the mark must be appended to the log.
 //
-// A restart then finds the epoch, and the log's length even if the last entries have no records. Without the epoch,
-// entries that the leader of e has inherited and committed could lose an election to the uncommitted entries of a
-// leader in between (figure 8 of the Raft paper).
+// A restart then finds the epoch, and the log's length even if the last entries have no records.
 func (j *Journal) Level(e Epoch, top uint64) (mark Mark, needed bool) {
 	j.cut = j.cut || top < j.Number(j.last)
 	return j.Begin(e)

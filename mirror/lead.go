@@ -159,26 +159,16 @@ func (g *Group) Synchronise(on bool, out *Effects) {
 	}
 }
 
-// commit finds the last entry that the whole in-sync set has. A member of a requested set counts already, because the
-// decision may be made any moment. A member that is to leave counts until the leader has learned of the decision.
+// commit commits the entries that are replicated.
 func (g *Group) commit(now time.Duration, out *Effects) {
 	l := g.lead
 	g.readStopwatches(now)
 	g.grant(out)
-	if !g.decision.Open || g.damage != nil || l.heir.Node != 0 {
-		return
-	}
-	n := g.stored // the leader's own log counts like any other
-	for _, m := range g.decision.InSync {
-		n = min(n, g.has(m))
-	}
-	for _, m := range l.asked {
-		n = min(n, g.has(m))
-	}
+	n := g.replicated()
 	if l.refusalAsked || g.refusalOpen() {
 		n = min(n, g.answeredFor())
 	}
-	if n <= g.committed {
+	if n <= g.committed || n <= l.begun && g.skips(n) {
 		return
 	}
 	g.committed = n
@@ -191,6 +181,24 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 	if l.handing && l.handedAt == 0 && n == g.last {
 		g.askToHandOver(now, out)
 	}
+}
+
+// replicated returns the last entry that the whole in-sync set has; 0 while the leader may not commit. A member of a
+// requested set counts already, because the decision may be made any moment. A member that is to leave counts until
+// the leader has learned of the decision.
+func (g *Group) replicated() Index {
+	l := g.lead
+	if !g.decision.Open || g.damage != nil || l.heir.Node != 0 {
+		return 0
+	}
+	n := g.stored // the leader's own log counts like any other
+	for _, m := range g.decision.InSync {
+		n = min(n, g.has(m))
+	}
+	for _, m := range l.asked {
+		n = min(n, g.has(m))
+	}
+	return n
 }
 
 // has returns the last entry of the leader's log that m, in this incarnation, has stored.

@@ -17,6 +17,7 @@ import (
 //
 //	node 1 2 3:ram 4:witness    starts nodes, or starts them again
 //	restart 2 [clean] [last=3] [missing=2-3]    starts a node again: after a clean stop, or with less than it had
+//	snapshot 2; restart 2 snapshot    keeps the state of its disk; starts it again with that state
 //	elect                       the cluster compares the copies of a queue without a leader
 //	rebuild 2; salvaged 2       the leader fills a mirror anew; the mirror has copied the entries that only it has
 //	unverified 2; verified 2    another node delays the verification of its own copy; completes it
@@ -58,6 +59,7 @@ type scriptMember struct {
 	full, deaf bool
 	unverified bool
 	missed     []*Decision
+	snapshot   *Group
 }
 
 type scriptFlight struct {
@@ -189,6 +191,9 @@ func show(d *Decision) string {
 	if len(d.Eligible) > 0 {
 		s += fmt.Sprintf(", eligible %v", d.Eligible)
 	}
+	if d.Skipped != (Epochs{}) {
+		s += fmt.Sprintf(", skipped %v", d.Skipped)
+	}
 	if len(d.Refused) > 0 {
 		s += ", refused " + showRefusals(d.Refused)
 	}
@@ -229,6 +234,9 @@ func (w *scriptWorld) command(verb string, args []string) {
 		}
 	case "restart":
 		w.boot(node, Disk, args[1:])
+	case "snapshot":
+		g := *w.members[node].g
+		w.members[node].snapshot = &g
 	case "elect":
 		w.elect()
 	case "salvaged":
@@ -398,7 +406,10 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 	x := &scriptMember{self: Member{Node: id, Boot: 1}}
 	runs, last, committed := history(unshared), Index(0), Index(0)
 	if old := w.members[id]; old != nil {
-		x.self.Boot = old.self.Boot + 1
+		x.self.Boot, x.snapshot = old.self.Boot+1, old.snapshot
+		if slices.Contains(options, "snapshot") {
+			old.g = old.snapshot
+		}
 		if r == Disk {
 			runs, last, committed = old.g.history, old.g.stored, max(old.g.committed, old.g.inherited)
 		}

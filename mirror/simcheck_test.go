@@ -219,6 +219,30 @@ func (w *simWorld) committed(p *simPart) {
 	}
 	q.confirming[e] = p.n.id()
 	q.top = max(q.top, p.g.Committed())
+	if w.faulty != nil && p.g.committed <= p.g.lead.begun {
+		q.beatsSnapshots(p)
+	}
+}
+
+// beatsSnapshots checks that the inherited entries which a leader has just committed would win an election against any
+// snapshot of the faulty disk. A crash rarely comes soon enough to show that.
+func (q *simQueueState) beatsSnapshots(leader *simPart) {
+	g := leader.g
+	if g.decision.Lossy != 0 || q.mayDiverge || !g.decision.Shared {
+		return
+	}
+	mirror := &Proof{Runs: leader.j.Proof(g.committed).Runs, Last: g.committed}
+	(*history)(&mirror.Runs).cut(g.committed) // a mirror may not have stored the leader's epoch yet
+	for _, logs := range q.w.faulty.past {
+		j := logs[q.n].journal()
+		snapshot := j.Proof(j.Last())
+		same := common(snapshot.Runs, snapshot.Last, mirror.Runs, mirror.Last)
+		wins := longest([]*Proof{mirror, &snapshot}, g.decision.Skipped) == &snapshot
+		if wins && len(logs[q.n].missing) == 0 && leader.Live(same+1, g.committed) {
+			q.w.fail("%v has committed entries behind %d, and a snapshot without them would win: %v against %v",
+				leader.n.member(), same, snapshot, *mirror)
+		}
+	}
 }
 
 // readable checks the entries that a member of a stream has found committed since it knew of those up to from: they

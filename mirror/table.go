@@ -322,7 +322,7 @@ func (t *Table) Recover(id NodeID) []Change {
 	for _, e := range t.groups {
 		d := *e.d
 		d.Epoch += unheard
-		d.Lossy = d.Epoch
+		d.Lossy, d.Skipped = d.Epoch, Epochs{}
 		d.Refused = withoutOpen(d.Refused)
 		d.Leader, d.Eligible = Member{}, nil // the node is elected when it starts
 		d.Targets = t.place(d.Policy, []NodeID{id})
@@ -374,7 +374,7 @@ func (t *Table) Ask(id GroupID, r *Request) []Change {
 	if r.From != d.Leader || r.Epoch != d.Epoch || r.Version != d.Version {
 		return nil
 	}
-	d.Refused = r.Refused
+	d.Skipped, d.Refused = cmp.Or(r.Skipped, d.Skipped), r.Refused
 	switch {
 	case r.Yield && t.runs(r.InSync[0]):
 		t.restrict(&d, r.InSync[0])
@@ -407,8 +407,9 @@ func (t *Table) runs(m Member) bool {
 	return n != nil && n.Up && n.Member == m
 }
 
-// restrict makes m's copy the only complete one.
+// restrict makes m's copy the only complete one. That copy may have committed entries of skipped epochs.
 func (t *Table) restrict(d *Decision, m Member) {
+	d.Skipped = Epochs{}
 	t.setInSync(d, []Member{m})
 	t.leave(d, d.Eligible)
 	d.Eligible = nil

@@ -106,11 +106,14 @@ func (r *Request) code(c *coder) {
 	numbers(c, &r.Epoch)
 	numbers(c, &r.Version)
 	numbers(c, &r.To)
-	refusals := len(r.Refused) > 0
-	c.flags(&r.HandOver, &r.Torn, &r.Yield, &refusals)
+	refusals, skipped := len(r.Refused) > 0, r.Skipped != Epochs{}
+	c.flags(&r.HandOver, &r.Torn, &r.Yield, &refusals, &skipped)
 	c.members(&r.InSync)
 	if refusals {
 		c.refusals(&r.Refused)
+	}
+	if skipped {
+		numbers(c, &r.Skipped.From, &r.Skipped.To)
 	}
 	c.check(!r.Yield || len(r.InSync) == 1)
 }
@@ -151,8 +154,8 @@ func (d *Decision) code(c *coder) {
 	c.members(&d.InSync)
 	c.members(&d.Eligible)
 	copies, lossy := !c.reading, d.Lossy != 0 // older snapshots have neither
-	refusals := len(d.Refused) > 0
-	if c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals); lossy {
+	refusals, skipped := len(d.Refused) > 0, d.Skipped != Epochs{}
+	if c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals, &skipped); lossy {
 		numbers(c, &d.Lossy)
 	}
 	if copies {
@@ -166,6 +169,9 @@ func (d *Decision) code(c *coder) {
 	}
 	if refusals {
 		c.refusals(&d.Refused)
+	}
+	if skipped {
+		numbers(c, &d.Skipped.From, &d.Skipped.To)
 	}
 	if c.reading {
 		d.Policy = new(Policy)

@@ -46,6 +46,9 @@ const (
 	decisionBytes = "07020102020103010102010301190601040506" + "030002020103" + "0a"
 	oldDecision   = "0702010202010301010201030109" + "030002020103" + "0a" // of a snapshot without copies
 	requestBytes  = "0102020703010201020301"
+
+	skippingDecision = "07020102020103010102010301990601040506" + "0205" + "030002020103" + "0a"
+	skippingRequest  = "0102020703110201020301" + "0205"
 )
 
 func fromHex(t testing.TB, s string) []byte {
@@ -89,6 +92,13 @@ func TestWire(t *testing.T) {
 	check("old decision", nil, "", *d, old, rest, err)
 	r, rest, err := ParseRequest(append(fromHex(t, requestBytes), "rest"...))
 	check("request", AppendRequest(nil, &someRequest), requestBytes, r, someRequest, rest, err)
+
+	skipping, asking := someDecision, someRequest
+	skipping.Skipped, asking.Skipped = Epochs{2, 5}, Epochs{2, 5}
+	d, rest, err = parseDecision(append(fromHex(t, skippingDecision), "rest"...))
+	check("decision with skipped epochs", skipping.append(nil), skippingDecision, *d, skipping, rest, err)
+	r, rest, err = ParseRequest(append(fromHex(t, skippingRequest), "rest"...))
+	check("request with skipped epochs", AppendRequest(nil, &asking), skippingRequest, r, asking, rest, err)
 }
 
 // Parsing any bytes neither panics nor takes much memory; all that it accepts is written and parsed the same again.

@@ -1,0 +1,46 @@
+package mirror
+
+// An election prefers the log that ends in the latest epoch. That is wrong for entries which a leader has inherited
+// from an epoch before the previous one (figure 8 of the Raft paper). A leader in between may have had uncommitted
+// entries at the same indexes. They are truncated when the inherited entries are committed, but a snapshot of that
+// leader's disk brings them back.
+//
+// So a leader commits such entries only after the decision has recorded the epochs that its log skips. An election
+// ignores the entries of these epochs. Raft commits an empty entry of the new epoch instead. That would need room on
+// every disk before a queue could be drained.
+
+// Epochs is the epochs from From to To, both included. The zero value is empty, because epochs begin at 1.
+type Epochs struct{ From, To Epoch }
+
+func (s Epochs) has(e Epoch) bool { return s.From <= e && e <= s.To }
+
+// skips reports whether the leader's entry i may not be committed yet: an epoch lies between the entry's and the
+// leader's, and the decision does not record that.
+func (g *Group) skips(i Index) bool {
+	previous := g.lead.epoch - 1
+	return g.history.at(i) < previous && g.decision.Shared && g.decision.Skipped.To != previous
+}
+
+// skipped returns the epochs that the leader needs the decision to record. They replace the recorded epochs, so ok is
+// false until all complete copies have the inherited entries.
+func (g *Group) skipped() (s Epochs, ok bool) {
+	l := g.lead
+	if g.committed >= l.begun || !g.skips(l.begun) || g.replicated() < l.begun {
+		return Epochs{}, false
+	}
+	return Epochs{g.history.at(l.begun) + 1, l.epoch - 1}, true
+}
+
+// ignoring returns the proof of p's log without the entries of skipped epochs at its end.
+func (p *Proof) ignoring(skipped Epochs) *Proof {
+	q := *p
+	for n := len(q.Runs) - 1; skipped.has(q.Runs[n].Epoch); n-- {
+		q.Last = min(q.Last, q.Runs[n].First-1)
+		if n == 0 { // the entries before are settled, and their epochs are forgotten
+			q.Runs = []Run{{Epoch: skipped.From - 1}}
+			break
+		}
+		q.Runs = q.Runs[:n]
+	}
+	return &q
+}
