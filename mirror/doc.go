@@ -20,6 +20,7 @@
 //	journal.go  places of the entries in a node's message log
 //	table.go    Table: the decisions, as a state machine that every node applies
 //	election.go the election of a leader among copies that have to be compared
+//	skipped.go  epochs whose entries an election ignores
 //	placement.go which nodes have and lead each queue
 //	lease.go    until when a node may deliver
 //	wire.go     bytes between nodes and in the consensus group's log; tablewire.go: Table in snapshots
