@@ -59,6 +59,9 @@ func (s *simStream) submit(p *process, b queue.Batch, items []simItem, answered 
 	for _, it := range items {
 		b.Items = append(b.Items, it.encoded...)
 	}
+	c.mu.Lock()
+	s.largest = max(s.largest, len(b.Items))
+	c.mu.Unlock()
 	buf := amqp.NewBuffer(len(b.Items))
 	defer buf.Release(1)
 	c.lend(p, buf)

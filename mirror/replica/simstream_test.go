@@ -44,6 +44,7 @@ type simStream struct {
 	skipped  []span            // offsets that a reader has passed without a message
 	readers  []*simReader
 	gaps     bool       // offsets may be unused
+	largest  int        // bytes of the largest batch, which is never split into chunks
 	users    []*process // that have the stream
 	marks    []*simMark
 	members  []*simMember // in order of joining
@@ -194,8 +195,10 @@ func (s *simStream) checkMessages(e queue.Extent) {
 		}
 		return
 	}
-	switch limit := s.set.MaxBytes; {
-	case limit < 0 && e.First > 0 && !s.gaps, s.set.MaxAge == 0 && e.First > 0 && e.Bytes < limit*2/3 && !s.gaps:
+	limit := s.set.MaxBytes
+	least := limit - limit/8 - int64(max(s.largest, 6000)+200) // a cut removes whole chunks
+	switch {
+	case limit < 0 && e.First > 0 && !s.gaps, s.set.MaxAge == 0 && e.First > 0 && e.Bytes < least && !s.gaps:
 		c.fail("stream %d is cut too far: %+v", s.id, e)
 	case limit >= 0 && e.Bytes > limit, s.set.MaxAge > 0 && e.First < e.Next:
 		c.fail("stream %d is not cut: %+v", s.id, e)
