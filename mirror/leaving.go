@@ -36,7 +36,7 @@ func (t *Table) LastCopies(id NodeID) (list []LastCopy) {
 
 // Led returns the queues that a draining node leads: the moves for those that another node can lead, and the others.
 func (t *Table) Led(id NodeID) (moves []Move, staying []GroupID) {
-	moves = slices.DeleteFunc(t.Moves(len(t.groups)), func(m Move) bool { return m.From != id })
+	moves = slices.DeleteFunc(t.Moves(len(t.groups), 0), func(m Move) bool { return m.From != id })
 	rest := moves // in the order of t.groups
 	for _, e := range t.groups {
 		if len(rest) > 0 && rest[0].Group == e.id {

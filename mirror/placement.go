@@ -108,16 +108,20 @@ type Move struct {
 // Moves returns up to limit moves: away from nodes that should not have the queue, from drained nodes, and from nodes
 // that lead many queues to nodes that lead few. Repeated calls come to an end: no queue moves for a difference of less
 // than two.
-func (t *Table) Moves(limit int) []Move {
+//
+// The search skips start queues, and goes round. A caller whose moves may be declined varies start, because otherwise
+// it would get the same moves each time.
+func (t *Table) Moves(limit int, start uint32) []Move {
 	leads := map[NodeID]int{}
 	for _, n := range t.nodes {
 		leads[n.Node] = n.Leads
 	}
 	var moves []Move
-	for _, e := range t.groups {
+	for i := range t.groups {
 		if len(moves) >= limit {
 			break
 		}
+		e := t.groups[(uint64(i)+uint64(start))%uint64(len(t.groups))]
 		d := e.d
 		from := t.node(d.Leader.Node)
 		if from == nil {

@@ -347,7 +347,7 @@ func (w *simWorld) grant() {
 	for _, o := range orphans {
 		w.promote(w.queues[o.id-1], o.d)
 	}
-	for _, m := range w.table.Moves(1) {
+	for _, m := range w.table.Moves(1, 0) {
 		n := w.nodes[m.From-1]
 		if n.ready {
 			n.do(func() {

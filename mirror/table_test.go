@@ -77,7 +77,7 @@ func TestMoves(t *testing.T) {
 				c.Drain(tt.drain, true)
 			}
 			for range 20 {
-				for _, m := range c.Moves(2) {
+				for _, m := range c.Moves(2, 0) {
 					if m.Must != (m.From == tt.drain) {
 						t.Errorf("%+v with node %d drained", m, tt.drain)
 					}
@@ -89,10 +89,29 @@ func TestMoves(t *testing.T) {
 			if got := leads(c); !slices.Equal(got, tt.want) {
 				t.Errorf("the nodes lead %v queues, want %v", got, tt.want)
 			}
-			if m := c.Moves(1); len(m) > 0 {
+			if m := c.Moves(1, 0); len(m) > 0 {
 				t.Errorf("it does not come to rest: %+v", m)
 			}
 		})
+	}
+}
+
+// Queues in use decline their moves. Other queues then move in their place.
+func TestDeclinedMoves(t *testing.T) {
+	c := cluster(3, 12, &Policy{Mode: All})
+	var inUse []GroupID
+	for _, m := range c.Moves(12, 0)[:4] {
+		inUse = append(inUse, m.Group)
+	}
+	for start := range uint32(24) {
+		for _, m := range c.Moves(12, start) {
+			if d := c.Decision(m.Group); !slices.Contains(inUse, m.Group) {
+				c.Ask(m.Group, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, HandOver: true, To: m.To})
+			}
+		}
+	}
+	if got := leads(c); !slices.Equal(got, []int{4, 4, 4}) {
+		t.Errorf("the nodes lead %v queues", got)
 	}
 }
 
@@ -256,7 +275,7 @@ func TestCreateElsewhere(t *testing.T) {
 	c.Boot(Member{1, 2}, Disk, Past{Clean: true})
 	d := c.Decision(1)
 	c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: []Member{{2, 1}, {1, 2}}})
-	if m := c.Moves(9); !slices.Equal(m, []Move{{1, 2, 1, true}}) {
+	if m := c.Moves(9, 0); !slices.Equal(m, []Move{{1, 2, 1, true}}) {
 		t.Errorf("when it has the queue: %+v", m)
 	}
 }

@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -110,7 +111,7 @@ func (g *Group) Rebalance(ctx context.Context) { g.move(ctx, math.MaxInt, true) 
 func (g *Group) move(ctx context.Context, limit int, all bool) int {
 	s := g.state
 	s.mu.RLock()
-	moves := s.table.Moves(limit)
+	moves := s.table.Moves(limit, rand.Uint32()) // queues in use decline
 	ids := map[mirror.NodeID]cluster.ID{}
 	for _, n := range s.reg.Nodes {
 		ids[n.Number] = n.Who.Node
