@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // A Refused is the reason why two nodes do not connect: a sentence that tells the operator what to do. Trying again
@@ -12,6 +13,11 @@ type Refused string
 
 func (r Refused) Error() string { return string(r) }
 
+// Is makes errors.Is recognise ErrVersion and ErrOtherCluster.
+func (r Refused) Is(target error) bool {
+	return (target == ErrVersion || target == ErrOtherCluster) && strings.HasSuffix(string(r), target.Error())
+}
+
 // ErrSecret is the refusal of a node that does not know the join secret.
 var ErrSecret error = Refused(
 	"the join secrets of the two nodes differ: give the node that joins the secret of its cluster")
@@ -19,6 +25,10 @@ var ErrSecret error = Refused(
 // ErrRecovered is the refusal of a node that was left out when its cluster was recovered.
 var ErrRecovered error = Refused("the cluster was recovered without this node after most of its nodes were lost: " +
 	"this one can only join as a new node")
+
+// ErrOtherCluster matches the refusals of a node of another cluster. Their texts name both clusters, and end with this
+// one.
+var ErrOtherCluster = errors.New("reset the one that is to join")
 
 // ErrSelf means that a node has dialed itself. That happens if all nodes are given the same list of addresses.
 var ErrSelf = errors.New("this address is the node's own")
@@ -33,8 +43,8 @@ func (i Identity) meets(other Identity) error {
 	case slices.Contains(i.Former, other.Cluster):
 		return ErrRecovered
 	case i.Cluster != other.Cluster && i.Cluster != ID{} && other.Cluster != ID{}:
-		return Refused(fmt.Sprintf("two clusters cannot be merged: one node belongs to %s, the other to %s; "+
-			"reset the one that is to join", i.Cluster, other.Cluster))
+		return Refused(fmt.Sprintf("two clusters cannot be merged: one node belongs to %s, the other to %s; %v",
+			i.Cluster, other.Cluster, ErrOtherCluster))
 	}
 	return nil
 }

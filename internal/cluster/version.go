@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"time"
 )
@@ -18,11 +17,6 @@ const oldestVersion = Version // oldest supported version
 
 // ErrVersion matches the refusals of a node of another version. Their texts name both versions, and end with this one.
 var ErrVersion = errors.New("stop all nodes of the cluster, and start all of them with the same version of Warren")
-
-// Is makes errors.Is recognise ErrVersion.
-func (r Refused) Is(target error) bool {
-	return target == ErrVersion && strings.HasSuffix(string(r), ErrVersion.Error())
-}
 
 func versionsMeet(own, other *hail) error {
 	if own.version() >= other.oldest() && other.version() >= own.oldest() {

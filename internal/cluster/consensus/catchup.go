@@ -356,14 +356,14 @@ func (c *catchUp) triedAll() bool {
 // wait returns an error if waiting cannot help. Otherwise it logs now and then what the node waits for.
 func (c *catchUp) wait(discovered bool) error {
 	alone := discovered
-	var refusal cluster.Refused
-	for _, r := range c.results {
+	var known []error
+	for address, r := range c.results {
 		alone = alone && errors.Is(r.err, cluster.ErrSelf)
-		if slices.Contains(c.known, r.address) {
-			errors.As(r.err, &refusal)
+		if slices.Contains(c.known, address) {
+			known = append(known, r.err)
 		}
 	}
-	switch {
+	switch refusal := finalRefusal(known); {
 	case refusal != "" && len(c.reports) == 1 && now()-c.began > refusedTimeout:
 		return refusal
 	case alone && c.reports[c.self].Last.Index == 0:

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
@@ -120,22 +121,35 @@ func (g *Group) inquire(ctx context.Context, addresses []string, refuse context.
 			return
 		case <-time.After(time.Second):
 		}
-		refusal, friends := cluster.Refused(""), 0
+		var failures []error
 		for _, a := range addresses {
 			_, err := g.net.Ask(ctx, a)
 			if errors.Is(err, cluster.ErrRecovered) { // final, even if nodes that missed the recovery accept this one
 				refuse(err)
 				return
 			}
-			if err == nil {
-				friends++
-			} else {
-				errors.As(err, &refusal)
+			if err != nil {
+				failures = append(failures, err)
 			}
 		}
-		if refusal != "" && friends == 0 {
+		if refusal := finalRefusal(failures); refusal != "" && len(failures) == len(addresses) {
 			refuse(refusal)
 			return
 		}
 	}
+}
+
+// finalRefusal returns the refusal, among the results of asking the other nodes, that makes waiting pointless; "" if
+// there is none. A node of another cluster does not speak for the silent nodes: it may have lost its data folder, and
+// have founded a cluster at its old address.
+func finalRefusal(results []error) (final cluster.Refused) {
+	silent := slices.ContainsFunc(results, func(err error) bool {
+		return !errors.As(err, new(cluster.Refused)) && !errors.Is(err, cluster.ErrSelf)
+	})
+	for _, err := range results {
+		if !silent || !errors.Is(err, cluster.ErrOtherCluster) {
+			errors.As(err, &final)
+		}
+	}
+	return final
 }

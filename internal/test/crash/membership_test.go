@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -317,4 +318,28 @@ func TestMoved(t *testing.T) {
 		}
 	}
 	startAll(nodes)
+}
+
+// The first node has lost its data folder, and founds a cluster of its own. That must not end the second node, which
+// waits for the third.
+func TestOtherClusterAtMembersAddress(t *testing.T) {
+	nodes := newCluster(t, 3, "")
+	startAll(nodes)
+	for _, n := range nodes {
+		n.kill()
+	}
+	seeds := regexp.MustCompile(`cluster_formation.classic_config.*\n`)
+	stranger := newProcess(t, t.TempDir(), seeds.ReplaceAllString(nodes[0].settings, ""))
+	stranger.start()
+	nodes[1].exec()
+	within(t, "the refusal", func() error {
+		if !strings.Contains(stranger.log.String(), "two clusters cannot be merged") {
+			return errors.New("the second node has not been refused")
+		}
+		return nil
+	})
+	time.Sleep(2 * time.Second) // longer than a node takes to accept a final refusal
+	nodes[2].exec()
+	nodes[1].await()
+	nodes[2].await()
 }
