@@ -113,9 +113,10 @@ func (c *streamClient) ask(f wire.Frame) (wire.Code, []byte, error) {
 
 // demand is ask for a request that has to succeed.
 func (c *streamClient) demand(f wire.Frame) ([]byte, error) {
+	sent := f.End() // End writes to the frame, which the sending goroutine reads from now on
 	code, fields, err := c.ask(f)
 	if err == nil && code != wire.OK {
-		err = fmt.Errorf("code %d for %q", code, f.End())
+		err = fmt.Errorf("code %d for %q", code, sent)
 	}
 	return fields, err
 }
