@@ -136,7 +136,7 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeI
 	case len(damaged) > 0:
 		return longest(damaged, d.Skipped).Member, nil // it looks for its missing entries before it serves
 	}
-	return longest(partial, d.Skipped).Member, nil
+	return longest(partial, Epochs{}).Member, nil // the lost copy that skipped epochs may have been a snapshot
 }
 
 // longest returns the proof with the longest log, in which skipped epochs do not count. Of equal logs it prefers an

@@ -22,3 +22,18 @@ func TestIgnoring(t *testing.T) {
 		}
 	}
 }
+
+// The only complete copy came from a snapshot, recorded skipped epochs, and is lost. A partial copy has entries that
+// were confirmed in these epochs.
+func TestPartialCopiesKeepSkippedEpochs(t *testing.T) {
+	c := cluster(3, 1, &Policy{Mode: All})
+	id := c.groups[0].id
+	c.groups[0].d = &Decision{Epoch: 3, Policy: &Policy{Mode: All}, Targets: []NodeID{2, 3}, Skipped: Epochs{2, 2}}
+	best, _ := c.Choose(id, []Proof{
+		{Member: Member{2, 1}, Runs: []Run{{1, 1}}, Last: 5, Live: 5},
+		{Member: Member{3, 1}, Runs: []Run{{1, 1}, {2, 6}}, Last: 9, Live: 9},
+	})
+	if best.Node != 3 {
+		t.Errorf("%v leads, and node 3 has more", best)
+	}
+}
