@@ -96,6 +96,7 @@ fuzz: go ## each fuzz target for FUZZTIME
 SIM_mirror        = ./mirror TestSim TestRules 10000
 SIM_replica       = ./mirror/replica TestSim(Streams)? - 500
 SIM_damage        = ./mirror/replica TestSimDamage TestDamageRules 500
+SIM_merge         = ./mirror/replica TestSimMerge - 1000
 SIM_order         = ./queue TestOrderSim TestOrderRules 10000
 SIM_deduplication = ./mirror/replica TestSimDeduplication TestDeduplicationRules 200
 SIM_transactions  = ./mirror/replica TestSimTransactions TestTransactionRules 200
@@ -103,7 +104,7 @@ SIM_selectors     = ./queue TestSelectionSim - 1000
 SIM_subscriptions = ./mirror/replica TestSimSubscriptions TestSubscriptionRules 200
 OF ?= mirror
 
-sim: go ## failures by seed, OF=mirror, replica, damage, order, deduplication, transactions, selectors or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
+sim: go ## failures by seed, OF=mirror, replica, damage, merge, order, deduplication, transactions, selectors or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
 	$(if $(SIM_$(OF)),,$(error There is no simulation of $(OF)))
 	$(if $(and $(RULES),$(filter -,$(SIM_$(OF)))),$(error The simulation of $(OF) has no table of rules))
 	go run ./internal/test/replay .cache/replay

@@ -21,6 +21,8 @@ func describe(e *Effect) string {
 		fmt.Fprintf(&b, "keep-only last=%d", e.Last)
 	case Lose:
 		fmt.Fprintf(&b, "lose what is missing behind %d", e.Prev)
+	case Merge:
+		fmt.Fprintf(&b, "merge behind %d", e.Prev)
 	case Salvage:
 		fmt.Fprintf(&b, "salvage %d-%d", e.Prev+1, e.Last)
 	case Grant:

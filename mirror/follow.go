@@ -22,10 +22,10 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	case g.broken:
 		return // until the log is mended
 	case g.damage != nil && m.Damaged:
-		g.answer(Message{Kind: Match}, out) // this log cannot help, but stays until there is a better one
+		g.answer(Message{Kind: Match}, out) // this log cannot be the donor, and stays for the leader's merge
 		return
 	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
-		out.add(Effect{Do: Verify})
+		g.verify(same, m.Lossy, log, out)
 		return
 	case g.damage != nil:
 		g.discard(out)

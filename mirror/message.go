@@ -79,9 +79,10 @@ const (
 	KeepOnly               // Last, Ranges, Tries: settle all entries up to Last but Ranges, and replace all Tries
 	Forget                 // delete the log: this node has no part in the queue any more, or is filled anew
 	Level                  // Of: the log has all that the leader of that epoch has. See Journal.Level
-	Lose                   // Prev: no copy has the missing entries behind it. Settle them if Damage has ended
+	Lose                   // Prev: no log has the missing entries behind it. Settle them if Damage has ended
 	Salvage                // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
-	Verify                 // have another node repair its complete copy from this log, and call Verified
+	Verify                 // Last: have another node repair its copy from this log, and call Verified. See Group.verify
+	Merge                  // Of, Prev: salvage what damaged copies have behind Prev and this log lacks, and call Merged
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
@@ -136,6 +137,6 @@ var kindNames = [...]string{"greet", "match", "ship", "keep", "settle", "claim",
 func (k Kind) String() string { return kindNames[k-Greet] }
 
 var actionNames = [...]string{"send", "lead", "rest", "resume", "follow", "commit", "grant", "fail", "append",
-	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage", "verify"}
+	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage", "verify", "merge"}
 
 func (a Action) String() string { return actionNames[a] }

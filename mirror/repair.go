@@ -11,7 +11,8 @@ import (
 // A damaged log, which knows of its loss, is discarded and filled anew when a leader greets it. The loss may include a
 // Mark, and then even the indexes of the remaining entries are wrong. A damaged log leads only if no complete copy is
 // intact. It then commits nothing and settles nothing. It ships its later entries to the mirror that has most of the
-// missing ones, the donor, and yields to that mirror. Only if no mirror has any, it accepts the loss and serves.
+// missing ones, the donor, and yields to that mirror. If no mirror has any, it serves. In both cases it first
+// salvages what only damaged logs have, and accepts the loss of the rest.
 //
 // No log is deleted before another node has verified its complete copy: that copy may have unreadable entries, which
 // nobody has met yet, and which only the log has. This also holds for a node that has no part in the queue any more.
@@ -39,6 +40,9 @@ func (g *Group) Inherit(oldest, committed Index) {
 	}
 }
 
+// Inherited returns the last entry that the former process has recorded as committed.
+func (g *Group) Inherited() Index { return g.inherited }
+
 // protects reports whether the log has live entries behind same that are committed, and that no unclean election has
 // given up. lossy is as in Decision.
 func (g *Group) protects(same Index, lossy Epoch, log Log) bool {
@@ -55,6 +59,16 @@ func (g *Group) discard(out *Effects) {
 	g.history, g.damage = unshared, nil
 	g.last, g.stored, g.committed, g.inherited = 0, 0, 0, 0
 	out.add(Effect{Do: Forget})
+}
+
+// verify has a mirror's log verified. A damaged log cannot tell whether the leader really lacks its committed entries
+// behind same, because its indexes may be wrong. The effect's Last then asks the other node to compare the contents.
+func (g *Group) verify(same Index, lossy Epoch, log Log, out *Effects) {
+	e := Effect{Do: Verify}
+	if g.damage != nil && g.protects(same, lossy, log) {
+		e.Last = g.inherited
+	}
+	out.add(e)
 }
 
 // Verified reports that a complete copy on another node has taken what it needs from this log, which may now be
@@ -129,6 +143,9 @@ func (g *Group) repair(now time.Duration, out *Effects) {
 		return
 	}
 	p := g.donor()
+	if p == nil && g.awaits() || !g.merge(p, out) {
+		return
+	}
 	if p != nil && p.matched < g.damage.To && !g.lead.lost {
 		g.lead.lost = true
 		out.add(Effect{Do: Lose, Prev: p.matched})
@@ -138,13 +155,50 @@ func (g *Group) repair(now time.Duration, out *Effects) {
 		g.feed(p, out)
 	case p != nil:
 		g.yield(now, p, out)
-	case !g.awaits():
+	default:
 		g.damage = nil
 		out.add(Effect{Do: Lose})
 		g.dropRefusals(out)
 		for i := range g.lead.peers {
 			g.greet(&g.lead.peers[i], out)
 		}
+	}
+}
+
+// merge reports whether the damaged logs are merged behind the donor's entries, and otherwise starts that. donor may be
+// nil. The merge is not limited to the damaged range: a missing mark may have truncated any earlier entries.
+func (g *Group) merge(donor *peer, out *Effects) (done bool) {
+	l, prev := g.lead, Index(0)
+	if donor != nil {
+		prev = donor.matched
+	}
+	if done = l.hasMerged(prev); !done && !l.merging {
+		l.merging = true
+		for i := range l.peers {
+			p := &l.peers[i]
+			p.merged = p.merged || p.mode == ahead && prev < g.damage.To
+		}
+		out.add(Effect{Do: Merge, Of: l.epoch, Prev: prev})
+	}
+	return done
+}
+
+// Merges reports whether a Merge has to read a node's log although the log is intact. Such a mirror seems to be ahead,
+// as it does if the leader has lost the mark of an epoch. So it cannot be the donor, but may have the missing entries.
+func (g *Group) Merges(n NodeID) bool {
+	p := g.peer(n)
+	return p != nil && p.merged
+}
+
+func (l *lead) hasMerged(prev Index) bool { return l.merged != 0 && l.merged <= prev+1 }
+
+// Merged reports the end of a Merge, whose Of and Prev are e and prev.
+func (g *Group) Merged(now time.Duration, e Epoch, prev Index, out *Effects) {
+	if l := g.lead; l != nil && l.epoch == e {
+		l.merging, l.merged = false, prev+1
+		g.repair(now, out)
+		g.commit(now, out)
+		g.propose(now, out)
 	}
 }
 

@@ -123,6 +123,8 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 			}
 		case Append:
 			appended = append(appended, e.Last)
+		case Merge:
+			defer w.step(id, func(g *Group, out *Effects) { g.Merged(w.now, e.Of, e.Prev, out) })
 		case Verify:
 			if !x.unverified {
 				defer w.step(id, (*Group).Verified)

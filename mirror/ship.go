@@ -7,6 +7,7 @@ type peer struct {
 	Member  // Boot is 0 until it has answered
 	mode    mode
 	rebuild rebuild
+	merged  bool // see Merges
 	round   uint32
 	next    Index         // next entry to ship
 	acked   Index         // last entry of the leader's log that it has stored
@@ -38,7 +39,11 @@ func (g *Group) greet(p *peer, out *Effects) {
 	l.rounds++
 	p.round, p.mode, p.flying = l.rounds, greeted, 0
 	d := g.decision
-	g.tell(p, false, Message{Kind: Greet, Last: g.last, Runs: g.history, Version: d.Version, Lossy: d.Lossy,
+	lossy := d.Lossy
+	if p.merged && g.damage == nil && p.rebuild == ordered {
+		lossy = l.epoch // its entries are salvaged already
+	}
+	g.tell(p, false, Message{Kind: Greet, Last: g.last, Runs: g.history, Version: d.Version, Lossy: lossy,
 		Damaged: g.damage != nil, Rebuild: p.rebuild == ordered}, out)
 }
 
@@ -147,7 +152,7 @@ func (g *Group) feed(p *peer, out *Effects) {
 func (g *Group) mayFeed(p *peer) bool {
 	l, d := g.lead, g.decision
 	if g.damage != nil {
-		return p == g.donor()
+		return p == g.donor() && l.hasMerged(p.matched) // the merge may repair entries
 	}
 	return !d.Manual || !d.Open || l.syncing || l.live >= 0 && l.live <= g.opt.Batch ||
 		d.Trusts(p.Node) || p.acked >= g.last

@@ -263,6 +263,11 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Salvaged(epoch, out) })
 		})
+	case Merge:
+		epoch, prev := e.Of, e.Prev
+		p.n.later(p.n.w.delay(), func() {
+			p.step(nil, func(now time.Duration, out *Effects) { p.g.Merged(now, epoch, prev, out) })
+		})
 	case Verify:
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Verified(out) })

@@ -22,7 +22,7 @@ const (
 	Repaired
 	// Lost means that no copy of the messages is left.
 	Lost
-	// Diverged means that this node had confirmed messages which their queue's leader lacks, and has saved them.
+	// Diverged means that this node has saved confirmed messages which their queue's leader lacks.
 	Diverged
 )
 
@@ -144,7 +144,7 @@ func (in *Incident) write(log *slog.Logger) {
 	case in.Kind == Repaired:
 		level, text = slog.LevelWarn, "message log repaired"
 	case in.Kind == Diverged:
-		text = "confirmed messages that the leader lacks are saved from this mirror"
+		text = "confirmed messages that the leader lacks are saved from a mirror"
 	case in.Offsets != nil:
 		text = "messages of a stream skipped"
 	case in.Messages == 0:

@@ -3,10 +3,15 @@ package node
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
+	"time"
+
+	client "github.com/rabbitmq/amqp091-go"
 )
 
 // awaitInSync waits until the queue "orders" is in sync on the given number of nodes, and returns its number.
@@ -79,5 +84,65 @@ func TestMirrorsFilledWithoutMessage(t *testing.T) {
 	got := operate(t, nodes[1], "GET", "/api/damage/%2F/orders?columns=possibly_lost")
 	if got != `[{"possibly_lost":1}]` {
 		t.Errorf("the API says %s", got)
+	}
+}
+
+// eraseOrder zeroes the record of a message, with its header, in a stopped node's log.
+func eraseOrder(t *testing.T, n *Node, number int) {
+	t.Helper()
+	names, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, "messages", "*.log"))
+	for _, name := range names {
+		f, err := os.OpenFile(name, os.O_RDWR, 0)
+		must(t, err)
+		defer f.Close()
+		data, _ := io.ReadAll(io.LimitReader(f, 64<<10))
+		if at := bytes.LastIndex(data, fmt.Appendf(nil, "order number %d", number)); at >= 0 {
+			begin := bytes.LastIndex(data[:at], data[32:36]) // see docs/storage.md
+			_, err = f.WriteAt(make([]byte, at+1-begin), int64(begin))
+			must(t, err)
+		}
+	}
+}
+
+// Each copy has lost another message. A client gets all messages, and each once.
+func TestDamagedCopiesAreMerged(t *testing.T) {
+	needsClusters(t)
+	for _, kind := range []string{"quorum", "stream"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			nodes := several(t, 3)
+			storeOrders(t, nodes[0], client.Table{"x-queue-type": kind})
+			awaitInSync(t, nodes[0], 3)
+			var all sync.WaitGroup
+			for i, n := range nodes {
+				must(t, n.StopApp())
+				eraseOrder(t, n, 2+2*i)
+			}
+			errs := make([]error, len(nodes))
+			for i, n := range nodes {
+				all.Go(func() { errs[i] = n.StartApp() })
+			}
+			all.Wait()
+			must(t, errs...)
+			awaitInSync(t, nodes[0], 3)
+
+			ch := dial(t, nodes[0])
+			must(t, ch.Qos(100, 0, false))
+			args := map[string]client.Table{"stream": {"x-stream-offset": "first"}}[kind]
+			deliveries, err := ch.Consume("orders", "", false, false, false, false, args)
+			must(t, err)
+			got := map[string]bool{}
+			for len(got) < 10 {
+				select {
+				case d := <-deliveries:
+					if got[string(d.Body)] {
+						t.Fatalf("%q comes twice", d.Body)
+					}
+					got[string(d.Body)] = true
+				case <-time.After(time.Minute):
+					t.Fatalf("the consumer gets only %v", got)
+				}
+			}
+		})
 	}
 }

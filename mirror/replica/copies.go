@@ -143,6 +143,9 @@ type fetch struct {
 
 	hole    uint64          // last of the entries from from on that all answers lack; 0: no node has answered
 	lacking []mirror.NodeID // nodes of these answers
+
+	unreadable []mirror.Index // entries of this node's answer
+	repaired   bool           // their repair has ended
 }
 
 var (
@@ -160,9 +163,10 @@ func (c *copies) Lend(from, to uint64, maxBytes int, done func([]store.Message, 
 
 func (c *copies) fetch(f *fetch) {
 	c.r.excerpt(c.id, f.request, func(x excerpt) {
-		if bad := unreadable(x.list); len(bad) > 0 && c.repairs.CompareAndSwap(false, true) {
-			c.r.opt.Report(Incident{Queue: c.id, Kind: Found, Messages: len(bad)})
-			c.r.Repair(c.id, bad, func(int) { c.repairs.Store(false) })
+		f.unreadable = unreadable(x.list)
+		if len(f.unreadable) > 0 && !f.repaired && c.repairs.CompareAndSwap(false, true) {
+			c.r.opt.Report(Incident{Queue: c.id, Kind: Found, Messages: len(f.unreadable)})
+			c.r.Repair(c.id, f.unreadable, func(int) { c.repairs.Store(false) })
 		}
 		if !f.take(x) {
 			go c.ask(f) // ends with an answer, or after fetchTimeout
@@ -252,6 +256,15 @@ func (c *copies) ask(f *fetch) {
 		f.done(nil, store.ErrClosed)
 	case f.hole == 0 || slices.ContainsFunc(d.InSync, silent): // that node may have the entry
 		f.done(nil, errUnavailable)
+	case len(f.unreadable) > 0 && !f.repaired: // a damaged copy may have it
+		r.Repair(c.id, f.unreadable, func(pending int) {
+			if pending > 0 {
+				f.done(nil, errUnavailable)
+				return
+			}
+			f.repaired, f.hole, f.lacking = true, 0, nil
+			c.fetch(f)
+		})
 	default:
 		f.done([]store.Message{{Seq: f.hole, Err: errUnreadable}}, nil)
 	}
@@ -311,12 +324,39 @@ func (s *fetches) cancel(n mirror.NodeID) {
 	}
 }
 
+// askOne sends a frame about a queue to a node, and returns the answer; the zero excerpt if there is none within
+// patience, or before cancel is closed.
+func (r *Replicas) askOne(
+	cancel <-chan struct{}, n mirror.NodeID, patience time.Duration, frame byte, id mirror.GroupID, numbers ...uint64,
+) excerpt {
+	number, answers := r.fetches.open(4) // with room for the news of other nodes that are gone
+	defer r.fetches.close(number)
+	question := appendNumbers(appendNumbers([]byte{frame}, uint64(id), number), numbers...)
+	if r.closed.Load() || !r.isReady(n) || r.opt.Net.Send(n, [][]byte{question}) != nil {
+		return excerpt{}
+	}
+	for timeout := time.After(patience); !r.closed.Load(); {
+		select {
+		case x := <-answers:
+			if x.node == n {
+				return x
+			}
+		case <-timeout:
+			return excerpt{}
+		case <-cancel:
+			return excerpt{}
+		}
+	}
+	return excerpt{}
+}
+
 // First bytes of frames about fetches. Uvarints follow.
 const (
 	fetchFrame   = 3 // queue, number of the fetch, from, to, bytes
 	excerptFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
 	repairFrame  = 5 // queue, number of the fetch; then index and epoch of each entry
-	verifyFrame  = 6 // queue, number of the fetch, from, to. The answer is an excerptFrame without entries
+	verifyFrame  = 6 // queue, number of the fetch, from, to, 1 for mergeLonger or 0. The answer has no entries
+	damagedFrame = 7 // queue, number of the fetch, from, next, evenIntact: see part.readDamaged
 )
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
@@ -324,6 +364,14 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 		b = binary.AppendUvarint(b, n)
 	}
 	return b
+}
+
+// bit returns a flag as a number of a frame.
+func bit(on bool) uint64 {
+	if on {
+		return 1
+	}
+	return 0
 }
 
 // serveFetch answers a fetchFrame, of which b is the rest.

@@ -27,7 +27,7 @@ const (
 	// Lost: entries are missing from this node's copy, and no other copy has them. Or a mirror is fed without
 	// entries that no node can read. Other unreadable entries are given up by the queue that reads them.
 	Lost
-	// Diverged: this node's copy had committed entries that the leader lacks, and Options.Salvage has taken them.
+	// Diverged: a copy had entries that the leader's log lacks, and Options.Salvage has taken them.
 	Diverged
 )
 
@@ -39,21 +39,26 @@ func (lo *local) missing() []store.Range {
 	return lo.disk.Missing()
 }
 
+// entriesAt returns the entries at some missing numbers, at least one.
+func (lo *local) entriesAt(r store.Range) mirror.Range {
+	from := lo.journal.Index(r.From-1) + 1
+	return mirror.Range{From: from, To: max(from, lo.journal.Index(r.To))}
+}
+
 // findDamage tells a new group of the entries that the disk may have lost. A queue that is alone, without any other
 // copy, accepts the loss at once.
 func (p *part) findDamage(alone bool) {
-	missing, j := p.local.missing(), &p.local.journal
+	missing := p.local.missing()
 	switch {
 	case len(missing) == 0:
 	case alone:
 		p.giveUp(0)
 	default:
-		from := j.Index(missing[0].From-1) + 1
-		p.group.Damaged(mirror.Range{From: from, To: max(from, j.Index(missing[len(missing)-1].To))})
+		p.group.Damaged(p.local.entriesAt(store.Range{From: missing[0].From, To: missing[len(missing)-1].To}))
 	}
 }
 
-// giveUp carries out mirror.Lose: no copy has the missing entries behind prev.
+// giveUp carries out mirror.Lose: no intact copy has the missing entries behind prev.
 func (p *part) giveUp(prev mirror.Index) {
 	lo, lost := &p.local, 0
 	_, damaged := p.group.Damage()
@@ -67,7 +72,12 @@ func (p *part) giveUp(prev mirror.Index) {
 			lo.dirty = true
 		}
 	}
-	p.r.opt.Report(Incident{Queue: p.id, Kind: Lost, Messages: lost, Inexact: true})
+	if p.log != nil {
+		lost -= p.log.filled
+	}
+	if lost > 0 {
+		p.r.opt.Report(Incident{Queue: p.id, Kind: Lost, Messages: lost, Inexact: true})
+	}
 }
 
 // reportHoles reports entries that no node can read, and that a mirror is therefore fed without. The mirror takes them
@@ -116,13 +126,27 @@ func (p *part) salvage(e mirror.Epoch, r mirror.Range) {
 }
 
 // readNow reads the first live entries in r, and waits for them. The runner must not call it.
-func (p *part) readNow(r mirror.Range) (list []store.Message, err error) {
+func (p *part) readNow(r mirror.Range) ([]store.Message, error) {
+	return p.awaitRead(func(done func([]store.Message, error)) { p.local.read(r, frameMax, done) })
+}
+
+// readEachNow is like readNow, for the entries with the given indexes, which are ascending.
+func (p *part) readEachNow(entries []mirror.Index) ([]store.Message, error) {
+	indexes := make([]uint64, len(entries))
+	for k, i := range entries {
+		indexes[k] = uint64(i)
+	}
+	return p.awaitRead(func(done func([]store.Message, error)) { p.local.readEach(indexes, fetchMax, done) })
+}
+
+// awaitRead has the runner start a read, and waits for the result.
+func (p *part) awaitRead(start func(done func([]store.Message, error))) (list []store.Message, err error) {
 	done := make(chan struct{})
 	have := func(l []store.Message, e error) {
 		list, err = l, e
 		close(done)
 	}
-	if !p.call(func() { p.local.read(r, frameMax, have) }) {
+	if !p.call(func() { start(have) }) {
 		return nil, errClosed
 	}
 	<-done

@@ -326,10 +326,9 @@ func (p *part) stored(number uint64, w *work) {
 	}
 	number = lo.safe
 	last, oldest := lo.journal.Index(number), mirror.Index(0)
-	if !lo.journal.Plain() {
-		if _, damaged := p.group.Damage(); !damaged { // else the oldest entry may be a missing one
-			oldest = lo.oldest()
-		}
+	// In a damaged log the oldest entry may be a missing one, and a lost mark makes entries look truncated.
+	if _, damaged := p.group.Damage(); !damaged && !lo.journal.Plain() {
+		oldest = lo.oldest()
 		for _, v := range lo.journal.Stored(number, oldest) {
 			lo.base.Settle(v.From, v.To)
 			lo.dirty = true

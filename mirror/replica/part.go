@@ -101,11 +101,12 @@ const (
 	fed       // lane, list: messages read for it
 	roomy     // node: it has room for frames again
 	ticked
-	salvaged // number: the epoch of a Salvage that is complete
-	verified // a Verify is complete
-	mended   // the disk can be written again
-	called   // f
-	deleted  // the queue is gone
+	salvaged  // number: the epoch of a Salvage that is complete
+	verified  // a Verify is complete
+	mergeDone // number, top: the epoch and Prev of a Merge that is complete
+	mended    // the disk can be written again
+	called    // f
+	deleted   // the queue is gone
 )
 
 // work is the scratch memory of a runner.
@@ -319,6 +320,9 @@ func (p *part) step(ev *event, w *work) {
 		p.verifies = false
 		p.group.Verified(&w.out)
 		p.carryOut(w)
+	case mergeDone:
+		p.group.Merged(p.r.now(), mirror.Epoch(ev.number), mirror.Index(ev.top), &w.out)
+		p.carryOut(w)
 	case mended:
 		p.broken = false
 		p.mend(w)
@@ -517,7 +521,9 @@ func (p *part) do(e *mirror.Effect, w *work) {
 	case mirror.Salvage:
 		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last})
 	case mirror.Verify:
-		p.verify()
+		p.verify(e.Last > 0)
+	case mirror.Merge:
+		p.mergeMissing(e.Of, e.Prev)
 	}
 }
 

@@ -168,8 +168,10 @@ func (p *part) replace(entries []mirror.Index, also mirror.NodeID) round {
 	entries = entries[:min(len(entries), repairMax)]
 	var d *mirror.Decision
 	var wanted []uint64
+	var merges bool
 	p.call(func() {
-		d = p.decision
+		_, damaged := p.group.Damage()
+		d, merges = p.decision, !damaged || p.log != nil // a damaged mirror is discarded anyway
 		for _, i := range entries {
 			wanted = append(wanted, uint64(i), uint64(p.group.EpochOf(i)))
 		}
@@ -179,7 +181,42 @@ func (p *part) replace(entries []mirror.Index, also mirror.NodeID) round {
 	}
 	good, covered, conclusive := p.r.collect(p.id, d.Holders(), append(d.Keepers(), also), wanted)
 	asked, _ := slices.BinarySearch(entries, covered+1)
-	return round{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
+	x := round{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
+	if conclusive && merges && len(good) < x.asked {
+		p.lastResort(&x, entries[:x.asked], also)
+	}
+	return x
+}
+
+// lastResort looks in the damaged copies for the entries that a round has not found, and adds them to the round.
+func (p *part) lastResort(x *round, entries []mirror.Index, also mirror.NodeID) {
+	rest := slices.DeleteFunc(slices.Clone(entries), func(i mirror.Index) bool {
+		_, found := slices.BinarySearchFunc(x.good, uint64(i), func(m store.Message, seq uint64) int {
+			return cmp.Compare(m.Seq, seq)
+		})
+		return found
+	})
+	list, err := p.readEachNow(rest)
+	if bad := unreadable(list); len(bad) > 0 { // else an earlier merge has repaired them
+		release(list)
+		if list, err = nil, p.mergeUnreadable(bad, also); err == nil {
+			list, err = p.readEachNow(rest)
+		}
+	}
+	if x.conclusive = err == nil; len(list) == 0 {
+		return
+	}
+	last := list[len(list)-1].Seq
+	list = slices.DeleteFunc(list, func(m store.Message) bool {
+		if m.Err != nil {
+			release([]store.Message{m})
+		}
+		return m.Err != nil
+	})
+	failed := len(x.good) - x.written
+	x.asked, _ = slices.BinarySearch(entries, mirror.Index(last)+1)
+	x.good = union(x.good, list, last)
+	x.written = max(len(x.good)-failed, 0)
 }
 
 // collect asks other nodes for entries, which wanted lists by index and epoch. The outcome is conclusive if all keepers
@@ -207,7 +244,7 @@ func (r *Replicas) collect(id mirror.GroupID, holders, keepers []mirror.NodeID, 
 			if nodes = slices.DeleteFunc(nodes, from); x.last != 0 {
 				silent, last = slices.DeleteFunc(silent, from), min(last, x.last)
 			}
-			good = merge(good, x.list, last)
+			good = union(good, x.list, last)
 		case <-timeout:
 			nodes = nil
 		}
@@ -215,8 +252,8 @@ func (r *Replicas) collect(id mirror.GroupID, holders, keepers []mirror.NodeID, 
 	return good, mirror.Index(last), len(silent) == 0
 }
 
-// merge returns the entries of two lists up to the index last, in order and each once. It releases the others.
-func merge(a, b []store.Message, last uint64) (all []store.Message) {
+// union returns the entries of two lists up to the index last, in order and each once. It releases the others.
+func union(a, b []store.Message, last uint64) (all []store.Message) {
 	both := slices.Concat(a, b)
 	slices.SortFunc(both, func(x, y store.Message) int { return cmp.Compare(x.Seq, y.Seq) })
 	for i, m := range both {
@@ -301,7 +338,7 @@ func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
 		var same []uint64
 		damage, damaged := p.group.Damage()
 		for k, i := range indexes {
-			// Behind damage the indexes may be wrong.
+			// Behind damage the indexes may be wrong. The asker finds those entries by a merge.
 			if i := mirror.Index(i); uint64(p.group.EpochOf(i)) == epochs[k] && (!damaged || i < damage.From) {
 				same = append(same, uint64(i))
 			}

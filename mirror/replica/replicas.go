@@ -28,8 +28,8 @@ type Options struct {
 	Ask func(mirror.GroupID, *mirror.Request)
 	// Valid reports whether the node may deliver and confirm now.
 	Valid func() bool
-	// Salvage takes the committed entries of a queue that only this node has, and returns when they are durable
-	// elsewhere. It calls next until that returns no entries, and takes over their references. It may block.
+	// Salvage takes entries of a queue that the leader's log lacks, and returns when they are durable elsewhere.
+	// It calls next until that returns no entries, and takes over their references. It may block.
 	Salvage func(q mirror.GroupID, next func() ([]store.Message, error)) error
 	// Report is told of damage and its outcome. It must not block, and may be nil.
 	Report func(Incident)
@@ -68,6 +68,7 @@ type Replicas struct {
 	opt       Options
 	begun     time.Time
 	verifying chan struct{} // semaphore for askToVerify
+	merging   chan struct{} // see lockMerges
 
 	closed atomic.Bool
 	usedAt atomic.Int64   // time of the last use by a client, as of now
@@ -82,6 +83,7 @@ type Replicas struct {
 	known     map[mirror.GroupID]bool // logs that the store had at the start
 	peers     map[mirror.NodeID]*peer
 	copies    map[mirror.GroupID]*copies // of streams
+	merges    map[mirror.GroupID]merged
 
 	care    care
 	feeds   feeds
@@ -99,7 +101,7 @@ type peer struct {
 func New(o Options) *Replicas {
 	r := &Replicas{opt: o, begun: time.Now(), parts: map[mirror.GroupID]*part{}, known: map[mirror.GroupID]bool{},
 		decisions: map[mirror.GroupID]*mirror.Decision{}, peers: map[mirror.NodeID]*peer{},
-		copies: map[mirror.GroupID]*copies{}}
+		copies: map[mirror.GroupID]*copies{}, merges: map[mirror.GroupID]merged{}}
 	if o.Store != nil {
 		for id := range o.Store.Queues() {
 			r.known[mirror.GroupID(id)] = true
@@ -112,7 +114,7 @@ func New(o Options) *Replicas {
 	if o.Describe == nil {
 		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }
 	}
-	r.verifying = make(chan struct{}, verifyMax)
+	r.verifying, r.merging = make(chan struct{}, verifyMax), make(chan struct{}, 1)
 	r.care.r, r.feeds.r = r, r
 	return r
 }
@@ -168,6 +170,7 @@ func (r *Replicas) decided(c mirror.Change) {
 		delete(r.decisions, c.Group)
 		delete(r.parts, c.Group)
 		delete(r.copies, c.Group)
+		delete(r.merges, c.Group)
 		r.mu.Unlock()
 		if p != nil {
 			p.post(event{kind: deleted})
@@ -396,7 +399,9 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 	case repairFrame:
 		err = r.serveRepair(from, body[1:])
 	case verifyFrame:
-		err = r.serveVerify(from, body[1:])
+		err = r.serveVerify(who, body[1:])
+	case damagedFrame:
+		err = r.serveDamaged(from, body[1:])
 	case excerptFrame:
 		err = r.fetched(from, body[1:])
 	default:

@@ -34,11 +34,11 @@ func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, patience 
 	if p == nil {
 		return nil
 	}
-	return p.verifyOther(ctx, patience)
+	return p.verifyOther(ctx, patience, false)
 }
 
 // verify carries out mirror.Verify. It tries until it succeeds: the log is not deleted before.
-func (p *part) verify() {
+func (p *part) verify(longer bool) {
 	switch {
 	case p.verifies: // the end of the running verification is the answer
 	case p.liveEntries() == mirror.Range{}:
@@ -46,7 +46,7 @@ func (p *part) verify() {
 	default:
 		p.verifies = true
 		go func() { // ends with the verification, the part or the node
-			if p.verifyOther(context.Background(), math.MaxInt64) == nil {
+			if p.verifyOther(context.Background(), math.MaxInt64, longer) == nil {
 				p.post(event{kind: verified})
 			}
 		}()
@@ -55,14 +55,18 @@ func (p *part) verify() {
 
 // liveEntries returns a range with all live entries that another node may need; the zero Range if there are none.
 func (p *part) liveEntries() mirror.Range {
-	if last := p.group.Last(); p.decision != nil && p.decision.Shared && p.local.Live(1, last) {
-		return mirror.Range{From: p.local.oldest(), To: last}
+	last := p.group.Last()
+	if p.decision == nil || !p.decision.Shared || !p.local.Live(1, last) {
+		return mirror.Range{}
 	}
-	return mirror.Range{}
+	if _, damaged := p.group.Damage(); damaged { // its indexes may be too high
+		return mirror.Range{From: 1, To: last}
+	}
+	return mirror.Range{From: p.local.oldest(), To: last}
 }
 
-// verifyOther is VerifyOther. The runner must not call it.
-func (p *part) verifyOther(ctx context.Context, patience time.Duration) error {
+// verifyOther is VerifyOther. longer is as in askToVerify. The runner must not call it.
+func (p *part) verifyOther(ctx context.Context, patience time.Duration, longer bool) error {
 	var all mirror.Range
 	if p.call(func() { all = p.liveEntries() }); all == (mirror.Range{}) {
 		return nil
@@ -77,7 +81,7 @@ func (p *part) verifyOther(ctx context.Context, patience time.Duration) error {
 		if now != other {
 			other, next = now, all.From
 		}
-		last := p.r.askToVerify(ctx, other, p.id, mirror.Range{From: next, To: all.To})
+		last := p.r.askToVerify(ctx, other, p.id, mirror.Range{From: next, To: all.To}, longer)
 		switch waited := time.Since(progress); {
 		case last >= next:
 			next, progress = last+1, time.Now()
@@ -106,37 +110,30 @@ func (p *part) verifier(former mirror.NodeID) mirror.NodeID {
 	return 0
 }
 
-// askToVerify has a node verify the first entries in a range, and returns the last of them; 0 if it has not.
-func (r *Replicas) askToVerify(ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range) mirror.Index {
+// askToVerify has a node verify the first entries in a range, and returns the last of them; 0 if it has not. With
+// longer the node first calls mergeLonger.
+func (r *Replicas) askToVerify(
+	ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range, longer bool,
+) mirror.Index {
 	r.verifying <- struct{}{}
 	defer func() { <-r.verifying }()
-	number, answers := r.fetches.open(1)
-	defer r.fetches.close(number)
-	question := appendNumbers([]byte{verifyFrame}, uint64(id), number, uint64(in.From), uint64(in.To))
-	if r.closed.Load() || !r.isReady(n) || r.opt.Net.Send(n, [][]byte{question}) != nil {
-		return 0
-	}
-	select {
-	case x := <-answers:
-		release(x.list)
-		return mirror.Index(x.last)
-	case <-time.After(verifyTimeout):
-	case <-ctx.Done():
-	}
-	return 0
+	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To), bit(longer))
+	release(x.list)
+	return mirror.Index(x.last)
 }
 
 // serveVerify answers a verifyFrame, of which b is the rest. The reads take turns with those for mirrors.
-func (r *Replicas) serveVerify(asker mirror.NodeID, b []byte) error {
+func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 	c := amqp.Cursor{Rest: b}
 	id, number := mirror.GroupID(c.Uvarint()), c.Uvarint()
 	in := mirror.Range{From: mirror.Index(c.Uvarint()), To: mirror.Index(c.Uvarint())}
+	longer := c.Uvarint() != 0
 	if c.Bad || in.From == 0 {
 		return errEntries
 	}
-	r.feeds.ask(asker, func() {
+	r.feeds.ask(asker.Node, func() {
 		go func() { // ends with the read and its repair
-			r.sendExcerpt(asker, number, excerpt{last: uint64(r.verifyStep(id, in, asker))})
+			r.sendExcerpt(asker.Node, number, excerpt{last: uint64(r.verifyStep(id, in, asker, longer))})
 		}()
 	})
 	return nil
@@ -144,7 +141,7 @@ func (r *Replicas) serveVerify(asker mirror.NodeID, b []byte) error {
 
 // verifyStep reads and repairs the first entries in a range, and returns the last of them; 0 if this copy is not
 // complete, or the repair has to wait. It ends the caller's turn in feeds.
-func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.NodeID) (last mirror.Index) {
+func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.Member, longer bool) (last mirror.Index) {
 	var p *part
 	r.withShared(id, func(own *part) {
 		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)
@@ -161,12 +158,12 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.N
 		last, bytes = mirror.Index(list[i].Seq), bytes+len(list[i].Body)
 	}
 	release(list)
-	if r.feeds.done(bytes); err != nil {
+	if r.feeds.done(bytes); err != nil || longer && p.mergeLonger(asker) != nil {
 		return 0
 	}
 	if len(bad) > 0 {
 		r.opt.Report(Incident{Queue: id, Kind: Found, Messages: len(bad)})
-		if p.repair(bad, asker) > 0 {
+		if p.repair(bad, asker.Node) > 0 {
 			return 0
 		}
 	}

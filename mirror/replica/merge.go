@@ -1,0 +1,406 @@
+package replica
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// A merge is the last step before messages are given up: a node reads the damaged copies of a queue, and takes the
+// records that its own copy lacks. It writes them over its unreadable entries where it can, and salvages the others.
+// Nothing is given up or discarded before that is durable, so a crash repeats messages and loses none.
+//
+// A merge has one of three causes: missing entries (mergeMissing), unreadable entries (mergeUnreadable), or a damaged
+// copy that seems to be longer than the leader's (mergeLonger).
+
+var errNotMerged = errors.New("a node with a copy does not answer")
+
+// merged is what earlier merges of a queue have covered. A second merge would salvage the same records again.
+type merged struct {
+	unreadable []mirror.Index // ascending
+	longer     []mirror.Member
+}
+
+// A merge is the state of a running merge.
+type merge struct {
+	p      *part
+	from   mirror.Index    // first entry of interest
+	intact []mirror.NodeID // see mirror.Group.Merges
+	// needs reports whether the lacking records of a copy are to be salvaged; nil: always.
+	needs func(*damagedCopy, []match) bool
+
+	own      *inventory // nil while no damaged copy was found
+	salvaged digests    // with their places in own
+	filled   int        // salvaged records whose places are missing in own
+}
+
+// mergeMissing carries out mirror.Merge. It tries again until it succeeds, or the leadership ends.
+func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
+	l := p.log
+	damage, _ := p.group.Damage()
+	intact := slices.DeleteFunc(slices.Concat(p.decision.Holders(), p.decision.Keepers()),
+		func(n mirror.NodeID) bool { return !p.group.Merges(n) })
+	try := func() error {
+		defer p.r.lockMerges()()
+		m := merge{p: p, from: prev + 1, intact: intact}
+		// The own log is a source too: a lost mark makes its last entries before the next mark look truncated.
+		err := m.take(p.r.opt.Self().Node)
+		if err == nil && prev < damage.To {
+			if err = m.takeAll(0); err == nil {
+				m.remember()
+			}
+		}
+		if err == nil {
+			p.call(func() { l.filled = m.filled })
+		}
+		return err
+	}
+	go func() { // ends with the merge, the leadership or the node
+		for warned := false; l.phase.Load() != over && !p.r.closed.Load(); time.Sleep(repairAgain) {
+			err := try()
+			if err == nil {
+				p.post(event{kind: mergeDone, number: uint64(e), top: uint64(prev)})
+				return
+			}
+			if !warned {
+				warned = true
+				p.logWarning("damaged copies of a queue not merged yet", "error", err)
+			}
+		}
+	}()
+}
+
+// mergeUnreadable looks for entries that no node can supply by their indexes, which are ascending. also is as in
+// replace. The runner must not call it.
+func (p *part) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) error {
+	defer p.r.lockMerges()()
+	covered := p.r.merged(p.id).unreadable
+	entries = slices.DeleteFunc(slices.Clone(entries), func(i mirror.Index) bool {
+		_, found := slices.BinarySearch(covered, i)
+		return found
+	})
+	if len(entries) == 0 {
+		return nil
+	}
+	m, salvages := merge{p: p, from: entries[0]}, p.leads.Load() || also != 0
+	// A mirror leaves the salvage to its leader, which lacks the entries too, unless the other copy is about to go.
+	m.needs = func(*damagedCopy, []match) bool { return len(m.own.unreadable) > 0 && salvages }
+	err := m.takeAll(also)
+	if err == nil && salvages {
+		m.remember()
+	}
+	return err
+}
+
+// mergeLonger salvages the end of a damaged copy, if the copy proves that this node's copy has lost its end. The runner
+// must not call it.
+func (p *part) mergeLonger(holder mirror.Member) error {
+	defer p.r.lockMerges()()
+	done := p.r.merged(p.id)
+	if slices.Contains(done.longer, holder) {
+		return nil
+	}
+	m, proven := merge{p: p, from: 1}, false
+	m.needs = func(c *damagedCopy, matches []match) bool {
+		k, live := slices.BinarySearchFunc(c.records, c.committed, func(f fingerprint, i mirror.Index) int {
+			return cmp.Compare(f.index, i)
+		})
+		proven = proven || live && m.own.exceededBy(c.records, matches, k)
+		return proven
+	}
+	if err := m.take(holder.Node); err != nil {
+		return err
+	}
+	done.longer = append(done.longer, holder)
+	p.r.setMerged(p.id, done)
+	return nil
+}
+
+// lockMerges waits until no other merge runs on this node, because a merge needs memory for each entry.
+func (r *Replicas) lockMerges() (unlock func()) {
+	r.merging <- struct{}{}
+	return func() { <-r.merging }
+}
+
+func (r *Replicas) merged(id mirror.GroupID) merged {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.merges[id]
+}
+
+func (r *Replicas) setMerged(id mirror.GroupID, m merged) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.parts[id] != nil {
+		r.merges[id] = m
+	}
+}
+
+// takeAll merges the damaged copies of all other nodes. also is as in replace.
+func (m *merge) takeAll(also mirror.NodeID) error {
+	r := m.p.r
+	var d *mirror.Decision
+	if !m.p.call(func() { d = m.p.decision }) {
+		return errClosed
+	}
+	mayHave := slices.DeleteFunc(d.Holders(), func(n mirror.NodeID) bool { return !r.isReady(n) })
+	nodes := slices.Concat(d.Keepers(), mayHave, []mirror.NodeID{also})
+	nodes = slices.DeleteFunc(nodes, func(n mirror.NodeID) bool { return n == 0 || n == r.opt.Self().Node })
+	if slices.ContainsFunc(nodes, func(n mirror.NodeID) bool { return !r.isReady(n) }) {
+		return errNotMerged
+	}
+	slices.Sort(nodes)
+	for _, n := range slices.Compact(nodes) {
+		if err := m.take(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// remember records that the damaged copies have nothing more for the entries that are still unreadable.
+func (m *merge) remember() {
+	if r := m.p.r; m.own != nil {
+		done := r.merged(m.p.id)
+		done.unreadable = slices.Concat(done.unreadable, m.own.unreadable)
+		slices.Sort(done.unreadable)
+		r.setMerged(m.p.id, done)
+	}
+}
+
+// take merges the copy of a node, if that copy is damaged or listed in intact.
+func (m *merge) take(n mirror.NodeID) (err error) {
+	c := &damagedCopy{p: m.p, node: n, from: m.from, evenIntact: slices.Contains(m.intact, n)}
+	if err := c.list(); err != nil || len(c.records) == 0 {
+		return err
+	}
+	if m.own == nil {
+		if m.own, err = m.p.inventory(m.from); err != nil {
+			return err
+		}
+	}
+	matches := m.own.align(c.records)
+	if err := m.rewrite(c, matches); err != nil || m.needs != nil && !m.needs(c, matches) {
+		return err
+	}
+	return m.salvage(c, matches)
+}
+
+// rewrite writes records over the unreadable entries that they match. A record that cannot be written becomes unplaced.
+func (m *merge) rewrite(c *damagedCopy, matches []match) error {
+	var wanted []int
+	for k := range matches {
+		if matches[k].kind == replacing {
+			wanted = append(wanted, k)
+		}
+	}
+	for len(wanted) > 0 {
+		list, err := c.fetch(wanted)
+		if err != nil {
+			return err
+		}
+		for i, k := range wanted[:len(list)] {
+			index := matches[k].index
+			if list[i].Seq = uint64(index); m.p.rewrite(list[i:i+1]) == 0 {
+				matches[k].kind = unplaced
+				continue
+			}
+			m.own.repaired(fingerprint{index, c.records[k].digest})
+		}
+		wanted = wanted[len(list):]
+		release(list)
+	}
+	return nil
+}
+
+// salvage salvages the lacking records of a copy, except those that an earlier copy has supplied.
+func (m *merge) salvage(c *damagedCopy, matches []match) error {
+	var wanted []int
+	var fresh []fingerprint
+	all := byDigest(c.records)
+	for k, x := range matches {
+		f := fingerprint{x.index, c.records[k].digest}
+		_, onceBefore := m.salvaged.sole(f.digest)
+		_, onceHere := all.sole(f.digest)
+		if !x.lacking() || onceBefore && onceHere || m.salvaged.has(f) {
+			continue
+		}
+		wanted, fresh = append(wanted, k), append(fresh, f)
+		if x.kind == overhanging && m.own.misses(x.index, x.index) {
+			m.filled++
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	err := m.p.r.opt.Salvage(m.p.id, func() ([]store.Message, error) {
+		if len(wanted) == 0 {
+			return nil, nil
+		}
+		list, err := c.fetch(wanted)
+		wanted = wanted[len(list):]
+		return list, err
+	})
+	if err == nil {
+		m.salvaged = byDigest(append(fresh, m.salvaged...))
+		m.p.r.opt.Report(Incident{Queue: m.p.id, Kind: Diverged, Messages: len(fresh)})
+	}
+	return err
+}
+
+// inventory reads this node's copy, from the entry from on. The runner must not call it.
+func (p *part) inventory(from mirror.Index) (*inventory, error) {
+	inv := new(inventory)
+	p.call(func() {
+		inv.runs, inv.last = p.local.journal.Runs(), p.local.journal.Last()
+		for _, r := range p.local.missing() {
+			inv.missing = append(inv.missing, p.local.entriesAt(r))
+		}
+	})
+	for {
+		list, err := p.readNow(mirror.Range{From: from, To: inv.last})
+		if len(list) == 0 {
+			return inv, err
+		}
+		inv.entries, inv.unreadable = appendFingerprints(inv.entries, list), append(inv.unreadable, unreadable(list)...)
+		from = mirror.Index(list[len(list)-1].Seq) + 1
+		release(list)
+	}
+}
+
+// repaired records that an unreadable entry was written again.
+func (inv *inventory) repaired(f fingerprint) {
+	if at, found := slices.BinarySearch(inv.unreadable, f.index); found {
+		inv.unreadable = slices.Delete(inv.unreadable, at, at+1)
+		at, _ = inv.find(f.index, f.digest)
+		inv.entries = slices.Insert(inv.entries, at, f)
+	}
+}
+
+// appendFingerprints appends the fingerprints of the readable records in list.
+func appendFingerprints(out []fingerprint, list []store.Message) []fingerprint {
+	for i := range list {
+		if m := &list[i]; m.Err == nil {
+			digest := xxh3.HashSeed(m.Address, uint64(m.Expires))
+			digest = xxh3.HashSeed(m.Body, xxh3.HashSeed(m.Props, digest))
+			out = append(out, fingerprint{mirror.Index(m.Seq), digest})
+		}
+	}
+	return out
+}
+
+// A damagedCopy reads the records of a node's damaged copy, as part.readDamaged does.
+type damagedCopy struct {
+	p          *part
+	node       mirror.NodeID
+	from       mirror.Index
+	evenIntact bool // otherwise an intact copy has no records
+
+	records   []fingerprint
+	committed mirror.Index // last record that the node knows to be committed
+}
+
+// list reads all records, and keeps their fingerprints.
+func (c *damagedCopy) list() error {
+	for next := uint64(c.from); next != 0; { // it wraps around at the end
+		x := c.read(next)
+		if x.last == 0 {
+			return errNotMerged
+		}
+		c.records, c.committed, next = appendFingerprints(c.records, x.list), mirror.Index(x.first), x.last+1
+		release(x.list)
+	}
+	return nil
+}
+
+// fetch returns the records at the first of some positions in records, at least one. The caller releases them.
+func (c *damagedCopy) fetch(positions []int) (list []store.Message, err error) {
+	x := c.read(uint64(c.records[positions[0]].index))
+	for i, f := range appendFingerprints(nil, x.list) {
+		if len(list) < len(positions) && f == c.records[positions[len(list)]] {
+			list = append(list, x.list[i])
+		} else {
+			release(x.list[i : i+1])
+		}
+	}
+	if len(list) == 0 {
+		return nil, errNotMerged
+	}
+	return list, nil
+}
+
+func (c *damagedCopy) read(next uint64) excerpt {
+	r := c.p.r
+	if c.node != r.opt.Self().Node {
+		return r.askOne(nil, c.node, fetchTimeout, damagedFrame, c.p.id, uint64(c.from), next, bit(c.evenIntact))
+	}
+	answer := make(chan excerpt, 1)
+	c.p.readDamaged(c.from, next, c.evenIntact, func(x excerpt) { answer <- x })
+	return <-answer
+}
+
+// serveDamaged answers a damagedFrame, of which b is the rest.
+func (r *Replicas) serveDamaged(to mirror.NodeID, b []byte) error {
+	c := amqp.Cursor{Rest: b}
+	id, number, from, next := mirror.GroupID(c.Uvarint()), c.Uvarint(), c.Uvarint(), c.Uvarint()
+	evenIntact := c.Uvarint() != 0
+	if c.Bad || from == 0 || next < from {
+		return errEntries
+	}
+	answer := func(x excerpt) {
+		r.sendExcerpt(to, number, x)
+		release(x.list)
+	}
+	r.mu.RLock()
+	p := r.parts[id]
+	r.mu.RUnlock()
+	if p == nil {
+		answer(excerpt{last: math.MaxUint64})
+	} else {
+		p.readDamaged(mirror.Index(from), next, evenIntact, answer)
+	}
+	return nil
+}
+
+// readDamaged reads live and readable records of a damaged copy, whether they count as entries or not, and calls done
+// on any goroutine. The records are numbered as in the store, but so that the entry from has its index. The excerpt
+// covers the records from next to its last, which is the highest uint64 at the end. Its first is the last record that
+// is known to be committed.
+func (p *part) readDamaged(from mirror.Index, next uint64, evenIntact bool, done func(excerpt)) {
+	p.post(event{kind: called, f: func() {
+		if p.r.closed.Load() || p.gone {
+			done(excerpt{})
+			return
+		}
+		x, j := excerpt{last: math.MaxUint64}, &p.local.journal
+		if _, damaged := p.group.Damage(); !damaged && !evenIntact {
+			done(x)
+			return
+		}
+		from = max(from, j.Runs()[0].First)
+		shift := j.Number(from) - uint64(from)
+		x.first = max(j.Number(p.group.Inherited()), shift) - shift
+		p.local.base.Read(max(next, uint64(from))+shift, math.MaxUint64, fetchMax, func(list []store.Message, err error) {
+			for i := range list {
+				list[i].Seq -= shift
+				if x.last = list[i].Seq; list[i].Err == nil && list[i].Flags&store.FlagMark == 0 {
+					x.list = append(x.list, list[i])
+				} else {
+					release(list[i : i+1])
+				}
+			}
+			if err != nil {
+				x = excerpt{}
+			}
+			done(x)
+		})
+	}})
+}

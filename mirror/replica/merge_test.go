@@ -1,0 +1,359 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A logCluster has three nodes with one mirrored log, which a test uses in place of a queue.
+type logCluster struct {
+	*crowd
+
+	mu       sync.Mutex // guards the fields below
+	storage  queue.Storage
+	log      queue.Log
+	salvaged []int
+	lost     int
+}
+
+func newLogCluster(t testing.TB, seed uint64) *logCluster {
+	c := &logCluster{crowd: newCrowd(t, seed, mirror.Disk, mirror.Disk, mirror.Disk)}
+	c.host = func(*node) Host { return c }
+	c.report = func(_ *process, i Incident) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if i.Kind == Lost {
+			c.lost += i.Messages
+		}
+	}
+	c.salvage = func(_ mirror.GroupID, next func() ([]store.Message, error)) error {
+		var ids []int
+		for {
+			list, err := next()
+			if ids = append(ids, takeIDs(list)...); err != nil {
+				return err
+			}
+			if len(list) == 0 {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				c.salvaged = append(c.salvaged, ids...)
+				return nil
+			}
+		}
+	}
+	c.begin()
+	go c.relink()
+	c.create(1, &mirror.Policy{Mode: mirror.All}, 1)
+	time.Sleep(time.Second)
+	return c
+}
+
+func (c *logCluster) Serve(_ mirror.GroupID, st queue.Storage) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.storage, c.log = st, st.Open()
+}
+
+func (*logCluster) Cease(mirror.GroupID)       {}
+func (*logCluster) Pause(mirror.GroupID, bool) {}
+func (*logCluster) Answer(mirror.GroupID)      {}
+
+func (c *logCluster) leader() queue.Log {
+	c.mu.Lock()
+	st, log := c.storage, c.log
+	c.mu.Unlock()
+	if st.Mode() != queue.Committed {
+		c.Fatalf("seed %d: no node serves the queue", c.seed)
+	}
+	return log
+}
+
+func messageText(id int) []byte { return fmt.Appendf(nil, "message %06d", id) }
+
+// takeIDs releases records, and returns the ids of the readable messages among them.
+func takeIDs(list []store.Message) (ids []int) {
+	for _, m := range list {
+		id := 0
+		if _, err := fmt.Sscanf(string(m.Body[:min(len(m.Body), 14)]), "message %d", &id); err == nil && m.Err == nil {
+			ids = append(ids, id)
+		}
+	}
+	release(list)
+	return ids
+}
+
+// publish appends n messages with a size in bytes. The id of a message is its index.
+func (c *logCluster) publish(n, size int) {
+	log := c.leader()
+	for range n {
+		m := store.Message{Seq: log.Last() + 1}
+		buf := amqp.NewBuffer(size)
+		m.Memory, m.Body = buf, buf.Bytes()[:size]
+		clear(m.Body)
+		copy(m.Body, messageText(int(m.Seq)))
+		log.Message(&m)
+		if log.Submit(); m.Seq%10 == 0 {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	time.Sleep(time.Second)
+}
+
+func (c *logCluster) settle(from, to int) {
+	log := c.leader()
+	log.Settle(uint64(from), min(uint64(to), log.Last()))
+	log.Submit()
+	time.Sleep(time.Second)
+}
+
+func (c *logCluster) handOver(to mirror.NodeID) {
+	for _, n := range c.nodes {
+		n.run.r.HandOver(1, to)
+	}
+	time.Sleep(3 * time.Second)
+}
+
+// restart stops all nodes, calls damage, and starts them again. It returns when the copies are in sync.
+func (c *logCluster) restart(damage func()) {
+	time.Sleep(5 * time.Second) // the manifests catch up
+	for _, n := range c.nodes {
+		n.stop(false)
+	}
+	damage()
+	time.Sleep(5 * time.Second)
+	c.startAll()
+	time.Sleep(time.Minute)
+	c.world.mu.Lock()
+	defer c.world.mu.Unlock()
+	if d := c.table.Decision(1); len(d.InSync) != 3 {
+		c.Errorf("seed %d: the decision is %+v", c.seed, d)
+	}
+}
+
+// edit lends f each file of a node that has a message, and the message's offset.
+func (c *logCluster) edit(n mirror.NodeID, id int, f func(data []byte, at int)) {
+	disk := c.nodes[n-1].disk
+	for _, name := range disk.Names() {
+		file, _ := disk.Open(name)
+		size, _ := file.Size()
+		data := make([]byte, size)
+		file.ReadAt(data, 0)
+		if at := bytes.Index(data, messageText(id)); at >= 0 {
+			f(data, at)
+			file.WriteAt(data, 0)
+			file.Sync()
+		}
+		file.Close()
+	}
+}
+
+// erase zeroes the records of the messages from from to to on a node, and the marks before them. The messages are in
+// the active segment.
+func (c *logCluster) erase(n mirror.NodeID, from, to int) {
+	c.edit(n, to, func(data []byte, end int) {
+		begin := 8 << 10
+		if from > 1 {
+			begin = bytes.Index(data, messageText(from-1)) + 16
+		}
+		clear(data[begin : end+16])
+	})
+}
+
+// flip makes a message unreadable on some nodes.
+func (c *logCluster) flip(id int, nodes ...mirror.NodeID) {
+	for _, n := range nodes {
+		c.edit(n, id, func(data []byte, at int) { data[at] ^= 1 })
+	}
+}
+
+// readAll returns the ids of the readable messages of a log.
+func readAll(log queue.Source) (ids []int) {
+	for from := uint64(1); ; {
+		result := make(chan []store.Message, 1)
+		log.Read(from, math.MaxUint64, 1<<18, func(list []store.Message, _ error) { result <- list })
+		list := <-result
+		if len(list) == 0 {
+			return ids
+		}
+		from = list[len(list)-1].Seq + 1
+		ids = append(ids, takeIDs(list)...)
+	}
+}
+
+// finish ends the cluster, and returns the ids in the leader's log.
+func (c *logCluster) finish() (ids []int) {
+	ids = readAll(c.leader())
+	c.end(true)
+	time.Sleep(time.Minute) // until all timers have fired
+	return ids
+}
+
+// spans returns a text like "1-3 5".
+func spans(ids []int) string {
+	var parts []string
+	for len(ids) > 0 {
+		n := 1
+		for n < len(ids) && ids[n] == ids[0]+n {
+			n++
+		}
+		parts = append(parts, strings.TrimSuffix(fmt.Sprint(ids[0], "-", ids[n-1]), fmt.Sprint("-", ids[0])))
+		ids = ids[n:]
+	}
+	return strings.Join(parts, " ")
+}
+
+// Each case has 30 messages. The first five are settled, and the leader has changed behind the messages 10 and 20.
+func TestMerge(t *testing.T) {
+	for _, tt := range []struct {
+		name          string
+		damage        func(c *logCluster, past *storetest.Disk) // past is node 1 with 25 messages
+		log, salvaged string
+		lost          int // as reported, an upper bound
+	}{
+		{"one damaged copy needs no merge", func(c *logCluster, _ *storetest.Disk) { c.erase(1, 19, 22) }, "6-30", "", 0},
+		{"each copy lacks other messages", func(c *logCluster, _ *storetest.Disk) {
+			c.erase(1, 12, 14)
+			c.erase(2, 15, 30) // with the settlements
+			c.erase(3, 7, 12)
+		}, "6 13-19 21-30", "20 7-11 1-5 12", 6},
+		{"each copy has lost a mark", func(c *logCluster, _ *storetest.Disk) {
+			c.erase(1, 1, 7)
+			c.erase(2, 9, 12)
+			c.erase(3, 19, 22)
+		}, "6-8 13-19 21-30", "20 9-12", 3},
+		{"all copies lack one message", func(c *logCluster, _ *storetest.Disk) {
+			c.erase(1, 13, 15)
+			c.erase(2, 15, 17)
+			c.erase(3, 14, 16)
+		}, "6-14 18-30", "16-17", 1},
+		{"a message is readable only behind a lost mark", func(c *logCluster, _ *storetest.Disk) {
+			c.flip(25, 1, 2)
+			c.erase(3, 19, 22)
+		}, "6-30", "", 0},
+		{"the oldest message of a damaged copy is readable only there", func(c *logCluster, _ *storetest.Disk) {
+			c.flip(23, 1, 2)
+			c.erase(3, 1, 22)
+		}, "6-30", "", 0},
+		{"a message is readable only between two gaps", func(c *logCluster, _ *storetest.Disk) {
+			c.flip(25, 1, 2)
+			c.erase(3, 19, 24)
+			c.erase(3, 26, 27)
+		}, "6-24 26-30", "25", 1},
+		{"the only intact copy is from a snapshot", func(c *logCluster, past *storetest.Disk) {
+			c.nodes[0].disk = past
+			c.erase(2, 19, 22)
+			c.erase(3, 7, 30)
+		}, "6-25", "26-30", 0},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogCluster(t, 1)
+				for _, next := range []mirror.NodeID{2, 3} {
+					c.publish(10, 16)
+					c.handOver(next)
+				}
+				c.settle(1, 5)
+				c.publish(5, 16)
+				past := c.nodes[0].disk.Crash(1)
+				c.publish(4, 16)
+				c.publish(1, 16) // a mirror records a commit with its next entry
+				c.restart(func() { tt.damage(c, past) })
+				got := fmt.Sprintf("%q, %q, %d", spans(c.finish()), spans(c.salvaged), c.lost)
+				if want := fmt.Sprintf("%q, %q, %d", tt.log, tt.salvaged, tt.lost); got != want {
+					t.Errorf("log, salvaged and lost are %s, want %s", got, want)
+				}
+			})
+		})
+	}
+}
+
+// The copies in sync have lost their marks, so the only intact copy seems to be ahead. Its messages are salvaged once.
+func TestMergeOfMirrorOutOfSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.publish(10, 16)
+		c.handOver(2)
+		c.publish(9, 16)
+		c.publish(1, 16)
+		c.nodes[0].stop(true)
+		time.Sleep(5 * time.Second)
+		c.publish(10, 16)
+		c.restart(func() {
+			c.erase(2, 1, 14)
+			c.erase(3, 1, 14)
+		})
+		if log, salvaged := spans(c.finish()), spans(c.salvaged); log != "15-30" || salvaged != "1-14" {
+			t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
+		}
+	})
+}
+
+// All three disks are damaged at random. No message is given up that is still readable on any of them.
+func TestSimMerge(t *testing.T) {
+	first, last := seeds(10)
+	salvaged, repeated := 0, 0
+	defer func() { trace = nil }()
+	for seed := first; seed <= last && !t.Failed(); seed++ {
+		synctest.Test(t, func(t *testing.T) {
+			c, settled := newLogCluster(t, seed), 0
+			for range 1 + c.intn(4) {
+				c.publish(20+c.intn(200), 16+c.intn(10_000))
+				if c.intn(2) == 0 {
+					settled += 1 + c.intn(20)
+					c.settle(1, settled)
+				}
+				c.handOver(mirror.NodeID(1 + c.intn(3)))
+			}
+			if c.intn(3) == 0 { // a copy falls behind
+				c.handOver(2)
+				c.nodes[0].stop(true)
+				time.Sleep(5 * time.Second)
+				c.publish(1+c.intn(50), 100)
+			}
+			var readable []int
+			c.restart(func() {
+				if *simSeed != 0 {
+					trace = c.show
+				}
+				for _, n := range c.nodes {
+					for range 1 + c.intn(5) {
+						c.logf("on node %d, %s", n.id, n.disk.Damage(uint64(c.intn(1<<30)), n.disk.Crash(1)))
+					}
+					s, _, err := store.Open(n.disk.Crash(1), "data", storeOptions())
+					if err != nil {
+						t.Fatal(err)
+					}
+					ids := readAll(s.Queue(1))
+					c.logf("node %d can read %s, and misses %v", n.id, spans(ids), s.Queue(1).Missing())
+					readable = append(readable, ids...)
+					s.Close()
+				}
+			})
+			count := map[int]int{}
+			for _, id := range append(c.finish(), c.salvaged...) {
+				if count[id]++; count[id] > 1 {
+					repeated++
+				}
+			}
+			salvaged += len(c.salvaged)
+			for _, id := range readable {
+				if id > settled && count[id] == 0 {
+					t.Fatalf("seed %d: message %d is lost; salvaged: %s", seed, id, spans(c.salvaged))
+				}
+			}
+		})
+	}
+	t.Logf("%d messages salvaged, %d repeated", salvaged, repeated)
+}
