@@ -30,7 +30,9 @@ type Decision struct {
 	Open   bool // enough members are in sync: entries may be confirmed
 	OnDisk bool // a disk node is in sync
 	Manual bool // new mirrors are filled only on request (ha-sync-mode)
-	Shared bool // another node than the leader has, or had, a part in the queue
+	// Shared means that the leader's queue confirms only committed entries, from now on. Either another node has had a
+	// part in the queue, or the queue has had a leader and was not Open. Other queues write to their log directly.
+	Shared bool
 }
 
 // A Copy is an incomplete copy on a node's disk: with all messages that were confirmed up to one decision, and perhaps

@@ -36,7 +36,7 @@ type Group struct {
 	lead     *lead  // nil unless this node leads
 }
 
-// unshared is the history of an empty log, and of a log in which no other node ever had a part. Sharing it saves
+// unshared is the history of an empty log, and of a log whose queue is not Decision.Shared. Sharing it saves
 // each such queue 16 bytes, and is safe because the runs of a history are never changed.
 var unshared = history{{Epoch: 1, First: 1}}
 

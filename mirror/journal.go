@@ -11,8 +11,8 @@ import (
 // in the log in runs; within a run, number and index differ by a constant.
 //
 // Each run begins with a mark in the log, which has a number of its own and contains the epoch and index of the next
-// entry. A restart restores the runs from the marks. A queue in which no other node ever had a part (see
-// Decision.Shared) needs no marks: there the number of an entry is its index, and its epoch is 1.
+// entry. A restart restores the runs from the marks. A queue that is not shared (see Decision.Shared) needs no marks:
+// there the number of an entry is its index, and its epoch is 1.
 type Journal struct {
 	runs []place
 	last Index  // last entry

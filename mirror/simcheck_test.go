@@ -218,6 +218,9 @@ func (w *simWorld) committed(p *simPart) {
 		w.fail("nodes %d and %d both commit in epoch %d", n, p.n.id(), e)
 	}
 	q.confirming[e] = p.n.id()
+	if d := p.known; len(d.InSync) < d.Policy.Min || d.Policy.RequireDisk && !d.OnDisk {
+		w.fail("%v commits against the policy %+v: %s", p.n.member(), *d.Policy, q.describe(d))
+	}
 	q.top = max(q.top, p.g.Committed())
 	if w.faulty != nil && p.g.committed <= p.g.lead.begun {
 		q.beatsSnapshots(p)

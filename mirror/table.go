@@ -26,6 +26,7 @@ type Node struct {
 	Up       bool // its lease is valid
 	Draining bool // it should lead no queue (maintenance)
 	Gone     bool // it has been away so long that its mirrors move elsewhere
+	Strict   bool // its start was not Past.Believed, so the queues that only it has obey Decision.Open too
 	Leads    int  // number of queues that it leads
 	Copies   int  // number of queues that it should have
 }
@@ -197,7 +198,8 @@ func (t *Table) Boot(m Member, r Role, past Past) []Change {
 	kept := t.nodes[i].Role == Disk && r == Disk // it may have been a RAM node until now
 	former := t.nodes[i].Member
 	closed := past.Believed || past.ClosedBy == former
-	t.nodes[i] = Node{Member: m, Role: r, Up: true, Leads: t.nodes[i].Leads, Copies: t.nodes[i].Copies}
+	t.nodes[i] = Node{Member: m, Role: r, Up: true, Strict: !past.Believed,
+		Leads: t.nodes[i].Leads, Copies: t.nodes[i].Copies}
 	var out []Change
 	for _, e := range t.groups {
 		d := *e.d
@@ -513,7 +515,10 @@ func (t *Table) decide(out []Change, e *entry, d Decision) []Change {
 	if d.Leader.Node != 0 {
 		d.Served = d.Version
 	}
-	d.Shared = d.Shared || len(d.members()) > 1
+	// A queue that writes to its log directly cannot hold or refuse a message. Earlier builds let it confirm anyway,
+	// and their entries must lead to the same decisions as in their snapshots.
+	holds := !d.Open && d.Leader.Node != 0 && t.node(d.Leader.Node).Strict
+	d.Shared = d.Shared || holds || len(d.members()) > 1
 	e.d = t.share(d)
 	return append(out, Change{e.id, e.d})
 }

@@ -596,3 +596,64 @@ func BenchmarkDown(b *testing.B) {
 		})
 	}
 }
+
+// A queue on one node writes to its log directly, unless its policy forbids it to confirm.
+func TestSharedByPolicy(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		policy Policy
+		role   Role
+		open   bool
+	}{
+		{"ha-mode: all", Policy{Mode: All}, Disk, true},
+		{"a quorum queue", Policy{Mode: Exactly, Count: 3}, Disk, true},
+		{"one in sync, on disk", Policy{Mode: All, Min: 1, RequireDisk: true}, Disk, true},
+		{"two in sync", Policy{Mode: All, Min: 2}, Disk, false},
+		{"no disk", Policy{Mode: All, RequireDisk: true}, RAM, false},
+	} {
+		c := &Table{}
+		c.Boot(Member{1, 1}, tt.role, Past{})
+		c.Create(1, &tt.policy, 1)
+		c.Create(2, &Policy{}, 1)
+		c.SetPolicy(2, &tt.policy)
+		c.Down(1)
+		c.Boot(Member{1, 2}, tt.role, Past{})
+		for _, change := range c.Decisions() {
+			if d := change.Decision; d.Shared == tt.open || d.Leader.Node != 0 && d.Open != tt.open {
+				t.Errorf("%s: queue %d has the decision %+v", tt.name, change.Group, d)
+			}
+		}
+	}
+}
+
+// The entries of an earlier build are decided as that build did, whether or not a snapshot lies between them. The
+// policy holds from the leader's next start on.
+func TestSharedByPolicyAfterUpgrade(t *testing.T) {
+	c := &Table{}
+	c.Boot(Member{1, 1}, Disk, Past{Believed: true})
+	c.Create(1, &Policy{Mode: All, Min: 2, Volatile: true}, 1)
+	for boot, past := range []Past{{Believed: true}, {}} {
+		self := Member{1, uint32(boot + 2)}
+		c.Boot(self, Disk, past)
+		again, _, err := ParseTable(AppendTable(nil, c))
+		if err != nil {
+			t.Fatal(err)
+		}
+		again.Create(2, &Policy{Mode: All, Min: 2}, 1)
+		for _, d := range []*Decision{c.Decision(1), again.Decision(2)} {
+			if d.Leader != self || d.Shared == past.Believed {
+				t.Errorf("after a start with %+v the decision is %+v", past, d)
+			}
+		}
+	}
+}
+
+// A quorum queue that is declared while its other nodes are down confirms nothing.
+func TestCreateWithoutMirrors(t *testing.T) {
+	c := cluster(3, 0, nil)
+	c.Down(2, 3)
+	c.Create(1, &Policy{Mode: Exactly, Count: 3}, 1)
+	if d := c.Decision(1); d.Leader.Node != 1 || d.Open || !d.Shared {
+		t.Errorf("the decision is %+v", d)
+	}
+}

@@ -16,7 +16,7 @@ func AppendTable(b []byte, t *Table) []byte {
 func (n *Node) code(c *coder) {
 	c.member(&n.Member)
 	numbers(c, &n.Role)
-	c.flags(&n.Up, &n.Draining, &n.Gone)
+	c.flags(&n.Up, &n.Draining, &n.Gone, &n.Strict)
 	c.check(n.Role <= Witness)
 }
 

@@ -13,7 +13,7 @@ type directLog struct {
 	base
 	l         *log
 	delivered uint64      // last message that the queue has delivered; owned by the queue's runner
-	ended     atomic.Bool // other nodes are about to get a part in the queue
+	ended     atomic.Bool // the queue is about to be shared
 
 	mu         sync.Mutex // guards the fields below
 	safe       uint64     // last message with a known outcome

@@ -14,12 +14,12 @@ import (
 // A log is the queue.Log of a queue that this node leads, for one time of leadership. The numbers that the queue uses
 // are indexes.
 //
-// It has two forms. While no other node has a part in the queue, the queue's runner appends to this node's log by
+// It has two forms. Until the queue is mirror.Decision.Shared, the queue's runner appends to this node's log by
 // itself, as on a node without a cluster (directLog). Otherwise it leaves its messages to the part, which ships them
 // and appends them (sharedLog). The hand-over makes the second form of the first, in three steps, each on the goroutine
 // that owns the state:
 //
-//  1. A decision gives other nodes a part. The part's runner holds it back, marks the directLog as ended and wakes
+//  1. A decision makes the queue shared. The part's runner holds it back, marks the directLog as ended and wakes
 //     the queue.
 //  2. Before its next batch the queue's runner sees the mark (mode). It changes to the sharedLog and posts the event
 //     shared; all batches that it leaves to the part come behind that.

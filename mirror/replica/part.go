@@ -373,8 +373,7 @@ func (p *part) hear(ev *event, w *work) {
 	p.carryOut(w)
 }
 
-// decided applies a decision. If it gives other nodes a part in a queue without mirrors, the hand-over of log comes
-// first.
+// decided applies a decision. If it makes a queue with a directLog shared, the hand-over of log comes first.
 func (p *part) decided(d *mirror.Decision, w *work) {
 	if p.decision != nil && d.Version <= p.decision.Version {
 		return // a newer one has overtaken it

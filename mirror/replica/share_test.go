@@ -112,7 +112,7 @@ func TestSharedWhileWriting(t *testing.T) {
 // A message that was confirmed while the queue had no mirrors is not refused, however long the new mirrors take.
 func TestConfirmedAloneIsNotRefused(t *testing.T) {
 	inShare(t, 3, func(w *world, ready chan served) {
-		w.create(1, &mirror.Policy{Mode: mirror.Exactly, Count: 1, Min: 2}, 1)
+		w.create(1, &mirror.Policy{Mode: mirror.Exactly, Count: 1}, 1)
 		st := (<-ready).st
 		synctest.Wait()
 		log, told := st.Open(), new(fates)
@@ -139,22 +139,41 @@ func TestConfirmedAloneIsNotRefused(t *testing.T) {
 	})
 }
 
-// A queue that is on one node alone is served after a restart, also if its policy asks for more copies than there are
-// nodes.
-func TestAloneIsServed(t *testing.T) {
+// A queue on one node refuses messages while its policy asks for two replicas in sync. After a restart it waits for a
+// policy that can be met. It then has the confirmed message, and not the refused one.
+func TestAloneObeysPolicy(t *testing.T) {
 	inShare(t, 1, func(w *world, ready chan served) {
-		w.create(1, &mirror.Policy{Mode: mirror.All, Min: 2}, 1)
-		log, told := (<-ready).st.Open(), new(fates)
+		setMin := func(n int) {
+			p := &mirror.Policy{Mode: mirror.All, Min: n}
+			w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(1, p) })
+			time.Sleep(time.Second)
+		}
+		w.create(1, &mirror.Policy{Mode: mirror.All}, 1)
+		st := (<-ready).st
+		log, told := st.Open(), new(fates)
 		log.Handle(told, store.FlushSync)
-		log.Message(&store.Message{Seq: 1, Body: []byte("m")})
+		log.Message(&store.Message{Seq: 1, Body: []byte("confirmed")})
 		log.Submit()
-		synctest.Wait()
-		w.nodes[0].stop(true)
+		time.Sleep(time.Second)
+		setMin(2)
+		if m := st.Mode(); m != queue.Committed {
+			t.Errorf("the queue has the mode %d", m)
+		}
+		log.Message(&store.Message{Seq: 2, Body: []byte("refused")})
+		log.Submit()
+		time.Sleep(time.Minute)
+		if got := told.String(); !strings.HasSuffix(got, "durable 1, failed 2") {
+			t.Errorf("the queue is told %q", got)
+		}
+		w.nodes[0].stop(false)
 		w.startAll()
+		time.Sleep(time.Minute)
+		setMin(0)
 		select {
 		case s := <-ready:
-			if found := s.st.Open().Recovered(); found.Messages != 1 {
-				t.Errorf("%d messages are there after a restart, want 1", found.Messages)
+			log := s.st.Open()
+			if n, _ := log.Count(1, 1); n != 1 || log.Recovered().Messages != 1 {
+				t.Error("after a restart the queue has not just the confirmed message")
 			}
 		case <-time.After(time.Hour):
 			t.Error("the queue is not served after a restart")

@@ -187,6 +187,7 @@ func simulate(t testing.TB, seed uint64) counts {
 	c.begin()
 	go c.relink()
 	for id, q := range c.queues {
+		q.strict = seed%3 == 1
 		c.create(id, c.policy(q), mirror.NodeID(1+c.intn(3)))
 		go q.publish()
 	}
@@ -227,12 +228,15 @@ func (c *crowd) policy(q *simQueue) *mirror.Policy {
 	if c.stream || q.stream { // without a disk the offsets of lost messages are used again
 		p.Stream, p.RequireDisk, p.Manual = true, true, false
 	}
+	defer q.note(p)
 	if c.faulty != nil {
 		return p
 	}
 	switch c.intn(7) {
 	case 0, 1:
-		p.Mode = mirror.Single
+		if p.Mode = mirror.Single; q.strict {
+			p.Min = 2
+		}
 		c.mu.Lock()
 		q.loose = true
 		c.mu.Unlock()
@@ -240,6 +244,15 @@ func (c *crowd) policy(q *simQueue) *mirror.Policy {
 		p.Mode, p.Count = mirror.Exactly, 2
 	}
 	return p
+}
+
+// note is called before q gets the policy p.
+func (q *simQueue) note(p *mirror.Policy) {
+	if q.strict && p.Min < 2 {
+		q.c.mu.Lock()
+		defer q.c.mu.Unlock()
+		q.allowed = true
+	}
 }
 
 // finish checks the state after a while without faults: first while messages wait, then with all of them consumed.

@@ -235,8 +235,8 @@ func (c *crowd) heal() {
 // spread gives all nodes a copy of each queue.
 func (c *crowd) spread() {
 	for id, q := range c.queues {
-		c.apply(nil, func(t *mirror.Table) []mirror.Change {
-			return t.SetPolicy(id, &mirror.Policy{Mode: mirror.All, RequireDisk: true, Stream: c.stream || q.stream})
-		})
+		p := &mirror.Policy{Mode: mirror.All, RequireDisk: true, Stream: c.stream || q.stream}
+		q.note(p)
+		c.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(id, p) })
 	}
 }

@@ -16,9 +16,11 @@ type simQueue struct {
 	id     mirror.GroupID
 	stream bool // it is one, although the crowd's other queues are not
 	onDisk bool // its policies always require a disk
+	strict bool // its policies for one node ask for two replicas in sync
 
 	// guarded by the crowd's mu
 	loose    bool               // it was on one node only for a time: after a crash not all marks are there
+	allowed  bool               // one of its policies so far can be met
 	messages []simMessage       // by number, the first is none
 	newest   [simTop + 1]uint64 // that came without being marked, of each priority
 	serving  map[*keeper]*queue.Queue
@@ -144,6 +146,9 @@ func (q *simQueue) Confirmed(seqs []uint64, ok bool) {
 	defer c.mu.Unlock()
 	for _, n := range seqs {
 		if ok {
+			if q.strict && !q.allowed {
+				c.fail("queue %d confirms message %d against its policy", q.id, n)
+			}
 			q.messages[n].confirmed, q.messages[n].light = true, light
 			c.counts.confirmed++
 		} else {
