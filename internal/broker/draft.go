@@ -254,6 +254,8 @@ func (b *Broker) Begin() {
 	b.shared.mu.Lock()
 	b.shared.begun = true
 	b.shared.mu.Unlock()
+	b.each((*Queue).warnOfMinimum)
+	b.eachHeld((*Queue).warnOfMinimum)
 	if len(b.Quarantined()) > 0 {
 		for _, q := range b.withLogs() {
 			b.returnMessages(q)

@@ -59,7 +59,7 @@ func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.
 	case cfg.Subscribed != nil && cfg.Durable:
 		p.Mode, p.Count = mirror.Exactly, groupSize
 	default:
-		p.Min, p.RequireDisk = 0, false // there is only one replica
+		p.Min, p.RequireDisk = 0, false // the queue is not mirrored: see warnOfMinimum
 	}
 	return p
 }
@@ -93,6 +93,33 @@ func (q *Queue) mirrors(named func(string) mirror.NodeID) *mirror.Policy {
 	like := *q.Config()
 	like.Type = q.MirroredAs()
 	return mirrors(&like, q.rules(), named)
+}
+
+// warnOfMinimum logs a warning if q has a min-in-sync that cannot apply, because q is not a mirrored queue. It does so
+// for one queue of each policy, and not while the start applies old changes again.
+func (q *Queue) warnOfMinimum() {
+	b, by, cfg := q.vhost.broker, q.Effective(), q.Config()
+	if q.IsUnlisted() { // it keeps no Effective
+		by = q.vhost.rules.Load().effective(cfg.Name, kind(cfg))
+	}
+	least, _ := by.Definition["min-in-sync"].(int64)
+	if least < 2 || cfg.Exclusive || by.warned.Load() {
+		return
+	}
+	reason := "this node is not part of a cluster"
+	if b.solo == nil {
+		if q.mirrors(func(string) mirror.NodeID { return 0 }).Min > 0 {
+			return
+		}
+		reason = "the queue's policy has no ha-mode"
+	}
+	b.shared.mu.Lock()
+	begun := b.shared.begun
+	b.shared.mu.Unlock()
+	if begun && !by.warned.Swap(true) {
+		b.opt.Log.Warn("min-in-sync has no effect: messages are confirmed with one replica",
+			"vhost", q.vhost.Name, "queue", cfg.Name, "reason", reason)
+	}
 }
 
 // rules returns the policy definition that applies to q. For the queue of an exchange that is the one for a classic

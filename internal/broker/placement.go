@@ -27,6 +27,7 @@ func (env changeEnv) placed(q *Queue) {
 		policy := q.mirrors(env.place.Named)
 		env.place.Create(mirror.GroupID(q.number), policy, leader(q.Config(), q.rules(), env.node))
 	}
+	q.warnOfMinimum()
 	q.vhost.broker.returnMessages(q)
 }
 

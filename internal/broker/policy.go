@@ -82,6 +82,7 @@ func (v *VHost) applyPolicies(by Owner) {
 				q.SetSoon(set)
 			}
 			v.patience.learn(q)
+			q.warnOfMinimum()
 			if !quiet(by) {
 				v.tellPolicy(q, now)
 			}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/term"
@@ -158,12 +159,13 @@ func limitsFrom(value any) (map[string]int64, error) {
 	return out, nil
 }
 
-// An Effective contains the policies that apply to a queue or exchange. It is immutable.
+// An Effective contains the policies that apply to a queue or exchange. The policies never change.
 type Effective struct {
 	User, Operator *policy.Policy // nil: none
 	Definition     map[string]any // both merged; for a stream with the keys that place it, see policy.Set.Placing
 
 	user, operator *policy.Policy // the two sides of Definition
+	warned         atomic.Bool    // see Queue.warnOfMinimum
 }
 
 // effective returns the policies that apply to the queue or exchange called name.
@@ -175,7 +177,9 @@ func (r *rules) effective(name string, k policy.Kind) *Effective {
 		return e.(*Effective)
 	}
 	user, operator := policy.Placed(found[0], found[2]), policy.Placed(found[1], found[3])
-	e, _ := r.merged.LoadOrStore(found, &Effective{found[0], found[1], policy.Merge(user, operator), user, operator})
+	e, _ := r.merged.LoadOrStore(found, &Effective{
+		User: found[0], Operator: found[1], Definition: policy.Merge(user, operator), user: user, operator: operator,
+	})
 	return e.(*Effective)
 }
 
