@@ -162,7 +162,7 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 }
 
 func (p *simPart) decided(d *Decision) {
-	if !d.Shared && !d.Open { // a real queue then writes to its log directly, and refuses nothing: see simWorld.committed
+	if !d.Shared && !d.Open { // a real queue then writes to its log directly, and refuses nothing
 		open := *d
 		open.Open, d = true, &open
 	}
