@@ -72,7 +72,7 @@ func (m *member) hasOnlyCopies() bool {
 	g := m.running()
 	return g == nil || slices.ContainsFunc(m.replicas.Groups(), func(id group) bool {
 		d := g.Decision(id)
-		return d != nil && !d.Shared && !d.Policy.Transient
+		return d != nil && (!d.Shared || len(d.Keepers()) < 2) && !d.Policy.Transient
 	})
 }
 
