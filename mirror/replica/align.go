@@ -26,7 +26,7 @@ type inventory struct {
 	entries    []fingerprint // the live and readable ones
 	unreadable []mirror.Index
 	missing    []mirror.Range
-	runs       []mirror.Run
+	runs       []mirror.Run // one for each epoch; the first may have begun earlier than it says
 	last       mirror.Index
 }
 
@@ -153,7 +153,7 @@ func (inv *inventory) find(index mirror.Index, digest uint64) (at int, found boo
 // committed, and is at position k.
 func (inv *inventory) exceededBy(records []fingerprint, matches []match, k int) bool {
 	if m := matches[k]; m.kind != unplaced {
-		return m.kind == overhanging
+		return m.kind == overhanging && m.index > inv.runs[0].First
 	}
 	// Without an anchor, only the consecutive records before it show how high its index is at least.
 	n := inv.last

@@ -291,6 +291,9 @@ func FuzzFetchFrames(f *testing.F) {
 				t.Fatalf("the answer is %x", net.frames)
 			}
 		}
+		if net.frames = nil; r.serveDamaged(2, b) == nil && len(net.frames) != 1 {
+			t.Fatalf("the answer about a damaged copy is %x", net.frames)
+		}
 		answers := make(chan excerpt, 1)
 		r.fetches.waiting = map[uint64]chan excerpt{1: answers}
 		if err := r.fetched(2, b); err != nil || len(answers) == 0 {

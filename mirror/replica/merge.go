@@ -48,9 +48,9 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 	damage, _ := p.group.Damage()
 	intact := slices.DeleteFunc(slices.Concat(p.decision.Holders(), p.decision.Keepers()),
 		func(n mirror.NodeID) bool { return !p.group.Merges(n) })
+	m := merge{p: p, from: prev + 1, intact: intact} // all tries share it, so that nothing is salvaged twice
 	try := func() error {
 		defer p.r.lockMerges()()
-		m := merge{p: p, from: prev + 1, intact: intact}
 		// The own log is a source too: a lost mark makes its last entries before the next mark look truncated.
 		err := m.take(p.r.opt.Self().Node)
 		if err == nil && prev < damage.To {
@@ -108,13 +108,12 @@ func (p *part) mergeLonger(holder mirror.Member) error {
 	if slices.Contains(done.longer, holder) {
 		return nil
 	}
-	m, proven := merge{p: p, from: 1}, false
+	m := merge{p: p, from: 1}
 	m.needs = func(c *damagedCopy, matches []match) bool {
 		k, live := slices.BinarySearchFunc(c.records, c.committed, func(f fingerprint, i mirror.Index) int {
 			return cmp.Compare(f.index, i)
 		})
-		proven = proven || live && m.own.exceededBy(c.records, matches, k)
-		return proven
+		return live && m.own.exceededBy(c.records, matches, k)
 	}
 	if err := m.take(holder.Node); err != nil {
 		return err
@@ -225,7 +224,7 @@ func (m *merge) rewrite(c *damagedCopy, matches []match) error {
 func (m *merge) salvage(c *damagedCopy, matches []match) error {
 	var wanted []int
 	var fresh []fingerprint
-	all := byDigest(c.records)
+	all, filled := byDigest(c.records), 0
 	for k, x := range matches {
 		f := fingerprint{x.index, c.records[k].digest}
 		_, onceBefore := m.salvaged.sole(f.digest)
@@ -235,7 +234,7 @@ func (m *merge) salvage(c *damagedCopy, matches []match) error {
 		}
 		wanted, fresh = append(wanted, k), append(fresh, f)
 		if x.kind == overhanging && m.own.misses(x.index, x.index) {
-			m.filled++
+			filled++
 		}
 	}
 	if len(wanted) == 0 {
@@ -250,7 +249,7 @@ func (m *merge) salvage(c *damagedCopy, matches []match) error {
 		return list, err
 	})
 	if err == nil {
-		m.salvaged = byDigest(append(fresh, m.salvaged...))
+		m.salvaged, m.filled = byDigest(append(fresh, m.salvaged...)), m.filled+filled
 		m.p.r.opt.Report(Incident{Queue: m.p.id, Kind: Diverged, Messages: len(fresh)})
 	}
 	return err
@@ -260,7 +259,9 @@ func (m *merge) salvage(c *damagedCopy, matches []match) error {
 func (p *part) inventory(from mirror.Index) (*inventory, error) {
 	inv := new(inventory)
 	p.call(func() {
-		inv.runs, inv.last = p.local.journal.Runs(), p.local.journal.Last()
+		sameEpoch := func(a, b mirror.Run) bool { return a.Epoch == b.Epoch }
+		inv.runs = slices.CompactFunc(slices.Clone(p.local.journal.Runs()), sameEpoch)
+		inv.last = p.local.journal.Last()
 		for _, r := range p.local.missing() {
 			inv.missing = append(inv.missing, p.local.entriesAt(r))
 		}

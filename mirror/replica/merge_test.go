@@ -279,6 +279,31 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// A copy that is damaged and outdated does not bring back the messages that were settled meanwhile, although it seems
+// to be ahead.
+func TestOutdatedCopyIsNotMerged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.publish(10, 16)
+		c.handOver(2)
+		c.publish(5, 16)
+		leader := c.nodes[1].run.r.part(1)
+		leader.call(leader.local.journal.Lose) // the next entry gets a mark of the same epoch, on the leader alone
+		c.publish(9, 16)
+		c.publish(1, 16)
+		time.Sleep(5 * time.Second)
+		c.nodes[0].stop(true)
+		c.erase(1, 9, 11)
+		time.Sleep(5 * time.Second)
+		c.settle(15, 25)
+		c.nodes[0].start()
+		time.Sleep(time.Minute)
+		if log, salvaged := spans(c.finish()), spans(c.salvaged); log != "1-14" || salvaged != "" {
+			t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
+		}
+	})
+}
+
 // The copies in sync have lost their marks, so the only intact copy seems to be ahead. Its messages are salvaged once.
 func TestMergeOfMirrorOutOfSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
