@@ -292,7 +292,7 @@ func TestOutdatedCopyIsNotMerged(t *testing.T) {
 		c.publish(9, 16)
 		c.publish(1, 16)
 		time.Sleep(5 * time.Second)
-		c.nodes[0].stop(true)
+		c.nodes[0].stop(false)
 		c.erase(1, 9, 11)
 		time.Sleep(5 * time.Second)
 		c.settle(15, 25)
