@@ -389,7 +389,8 @@ func (p *part) readDamaged(from mirror.Index, next uint64, evenIntact bool, done
 		from = max(from, j.Runs()[0].First)
 		shift := j.Number(from) - uint64(from)
 		x.first = max(j.Number(p.group.Inherited()), shift) - shift
-		p.local.base.Read(max(next, uint64(from))+shift, math.MaxUint64, fetchMax, func(list []store.Message, err error) {
+		first := max(next, uint64(from)) + shift
+		p.local.base.Read(first, math.MaxUint64, fetchMax, func(list []store.Message, err error) {
 			for i := range list {
 				list[i].Seq -= shift
 				if x.last = list[i].Seq; list[i].Err == nil && list[i].Flags&store.FlagMark == 0 {

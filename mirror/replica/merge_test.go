@@ -222,7 +222,7 @@ func TestMerge(t *testing.T) {
 		log, salvaged string
 		lost          int // as reported, an upper bound
 	}{
-		{"one damaged copy needs no merge", func(c *logCluster, _ *storetest.Disk) { c.erase(1, 19, 22) }, "6-30", "", 0},
+		{"one damaged copy", func(c *logCluster, _ *storetest.Disk) { c.erase(1, 19, 22) }, "6-30", "", 0},
 		{"each copy lacks other messages", func(c *logCluster, _ *storetest.Disk) {
 			c.erase(1, 12, 14)
 			c.erase(2, 15, 30) // with the settlements

@@ -141,7 +141,7 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 
 // verifyStep reads and repairs the first entries in a range, and returns the last of them; 0 if this copy is not
 // complete, or the repair has to wait. It ends the caller's turn in feeds.
-func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.Member, longer bool) (last mirror.Index) {
+func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.Member, longer bool) mirror.Index {
 	var p *part
 	r.withShared(id, func(own *part) {
 		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)

@@ -25,17 +25,18 @@ type world struct {
 	rng      *rand.Rand // guarded by rngMu
 	rngMu    sync.Mutex
 	opt      mirror.Options
-	late     bool                                                        // frames take time
-	lenient  bool                                                        // no node is taken for dead, however long it is away
-	cache    int64                                                       // bytes that the queues of a node keep in memory
-	limit    int                                                         // bytes that wait for a node before no more are taken
-	received func(*process, *amqp.Buffer)                                // sees each frame; may be nil
-	starting func(*node, *storetest.Disk)                                // sees the disk before each start; may be nil
-	report   func(*process, Incident)                                    // may be nil
-	salvage  func(mirror.GroupID, func() ([]store.Message, error)) error // nil: no node may salvage
+	late     bool                         // frames take time
+	lenient  bool                         // no node is taken for dead, however long it is away
+	cache    int64                        // bytes that the queues of a node keep in memory
+	limit    int                          // bytes that wait for a node before no more are taken
+	received func(*process, *amqp.Buffer) // sees each frame; may be nil
+	starting func(*node, *storetest.Disk) // sees the disk before each start; may be nil
+	report   func(*process, Incident)     // may be nil
 	host     func(*node) Host
 	nodes    []*node
 	wires    map[[2]mirror.NodeID]*wire // immutable
+
+	salvage func(mirror.GroupID, func() ([]store.Message, error)) error // nil: no node may salvage
 
 	mu      sync.Mutex // guards the fields below
 	table   *mirror.Table
