@@ -18,7 +18,9 @@ type Attempt struct {
 // attempt returns the next Attempt for message seq.
 func (s *state) attempt(seq uint64, again bool) *Attempt {
 	a := &Attempt{Again: again}
-	if s.dedup != nil {
+	if v := s.view(); v != nil {
+		a.Owed = v.owed[seq]
+	} else if s.dedup != nil {
 		a.Owed = s.dedup.owed[seq]
 	}
 	return a
@@ -33,15 +35,43 @@ func (a *Attempt) outcome(q *Queue, term uint32, seq uint64, ok bool) Event {
 }
 
 // owe records the queues that lack message seq. The ledger stores them, so that they are known after a restart and to
-// the next node that serves the queue. A subscription has no ledger.
+// the next node that serves the queue. A subscription has no ledger, and stores them with its progress.
 func (s *state) owe(seq uint64, queues string) {
+	if v := s.view(); v != nil {
+		v.owe(seq, queues)
+		return
+	}
 	if queues == "" || s.dedup != nil && s.dedup.owed[seq] == queues {
 		return
 	}
 	d := s.openDedup()
-	if d.setOwed(seq, queues); s.keepsLedger() && s.cfg.Subscribed == nil {
+	if d.setOwed(seq, queues); s.keepsLedger() {
 		d.ledger.addOwed(seq, queues)
 	}
+}
+
+// view returns the log of a subscription that this node serves; nil for any other queue.
+func (s *state) view() (v *view) {
+	if s.shelf != nil {
+		v, _ = s.shelf.log.(*view)
+	}
+	return v
+}
+
+// owe is state.owe for a subscription. Its record does not wait, because a crash before it repeats the letter.
+func (v *view) owe(seq uint64, queues string) {
+	if queues != "" && v.owed[seq] != queues {
+		v.setOwed(seq, queues)
+		v.newlyOwed = append(v.newlyOwed, seq)
+		v.journal.hurry(nil)
+	}
+}
+
+func (v *view) setOwed(seq uint64, queues string) {
+	if v.owed == nil {
+		v.owed = make(map[uint64]string)
+	}
+	v.owed[seq] = unique.Make(queues).Value()
 }
 
 func (d *dedup) setOwed(seq uint64, queues string) {

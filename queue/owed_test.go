@@ -70,3 +70,53 @@ func TestDeadLetterIsOwed(t *testing.T) {
 		}
 	})
 }
+
+// A subscription keeps the message, and the names of the queues that lack its dead letter, through restarts. The names
+// end with the message: after a rewind its dead letter is routed anew.
+func TestDeadLetterOfSubscriptionIsOwed(t *testing.T) {
+	for _, purge := range []bool{false, true} {
+		withStream(t, func(stream *streamRig) {
+			r := &letterRig{streamRig: stream}
+			cfg := Config{Name: "sub", Durable: true, Subscribed: &Subscribed{Stream: "s"}}
+			q := r.open(cfg)
+			reject := func(what, owed string) {
+				t.Helper()
+				apply(q, Reject(r.get(q), false))
+				r.want(what, r.attempt.Owed, owed)
+			}
+			answer := func(ok bool) {
+				r.arrived[len(r.arrived)-1](ok)
+				time.Sleep(2 * journalEvery * time.Millisecond)
+				synctest.Wait()
+			}
+			restart := func() {
+				r.restart()
+				q = r.open(cfg)
+			}
+			r.publish(1, 2, 20)
+			reject("at first", "")
+			answer(true) // the first record is a snapshot, so the names get into a record of changes
+			reject("at first", "")
+			r.attempt.Owed = "strict"
+			answer(false)
+			for range 2 {
+				restart()
+				r.want("after a restart", r.place(q), "1 ready from 1, 0 skipped")
+				reject("after a restart the letter is for", "strict")
+				answer(false)
+			}
+			if restart(); purge {
+				q.Purge()
+			} else {
+				reject("at last", "strict")
+				answer(true)
+			}
+			if _, err := q.Rewind(t.Context(), Target{Offset: 1}, false); err != nil {
+				t.Fatal(err)
+			}
+			restart()
+			reject("after a rewind the letter is for", "")
+			answer(true)
+		})
+	}
+}

@@ -115,6 +115,11 @@ func (sub *subscription) begin(now int64, sure bool) {
 		v.settled.remove(e.next+1, lastNumber)
 		v.journal.anew, s.shelf.changed = true, true
 	}
+	if n := len(v.owed); n > 0 { // likewise: the letter of a new message must be routed
+		if deleteRange(v.owed, e.next+1, lastNumber); len(v.owed) < n {
+			v.journal.anew, s.shelf.changed = true, true
+		}
+	}
 	if sure { // claims reach beyond the end
 		v.delivered = min(v.delivered, e.next)
 	}
@@ -255,10 +260,7 @@ func (sub *subscription) restart(now int64) {
 	s.shelf.flushSettled()
 	s.dropRetries()
 	s.term++ // dead letters in flight must not settle the new messages
-	s.strays, s.shelf.letters = nil, nil
-	if s.dedup != nil {
-		s.dedup.owed = nil
-	}
+	s.strays, s.shelf.letters, v.owed = nil, nil, nil
 	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()

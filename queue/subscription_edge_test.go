@@ -16,11 +16,15 @@ type letterRig struct {
 	*streamRig
 	borrower
 	arrived []func(ok bool)
+	attempt *Attempt // of the last dead letter
 	handles []Handle // of basic.get
 }
 
-func (r *letterRig) DeadLetter(_ *Queue, d *Dropped) { r.arrived = append(r.arrived, d.Arrived) }
-func (r *letterRig) Got(d Delivery, _ bool, _ int)   { r.handles = append(r.handles, d.Handle) }
+func (r *letterRig) DeadLetter(_ *Queue, d *Dropped) {
+	r.arrived, r.attempt = append(r.arrived, d.Arrived), d.Attempt
+}
+
+func (r *letterRig) Got(d Delivery, _ bool, _ int) { r.handles = append(r.handles, d.Handle) }
 
 // open returns a queue with a dead-letter exchange. It stops with the rig.
 func (r *letterRig) open(cfg Config) *Queue {

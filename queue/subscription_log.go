@@ -21,6 +21,7 @@ type view struct {
 	// The progress.
 	settled   bitset
 	counts    map[uint64]uint32 // delivery counts of unsettled messages
+	owed      map[uint64]string // Attempt.Owed of unsettled messages
 	delivered uint64            // messages up to this number may have been delivered
 	skipped   uint64            // see SubscriptionStats
 
@@ -28,6 +29,7 @@ type view struct {
 	last      uint64   // number of the last record
 	recent    bitset   // settled since that record
 	recounted []uint64 // messages whose counts have changed since then
+	newlyOwed []uint64 // the same for owed
 	stored    uint64   // see SubscriptionStats
 	claimed   uint64   // highest number in a claim
 	granted   uint64   // highest number whose claim is committed
@@ -81,11 +83,12 @@ func (v *view) claim(upTo uint64) (granted uint64) {
 	return v.granted
 }
 
-// draft implements journaled, like the next three. A record has settled, delivered, skipped, and then counts.
+// draft implements journaled, like the next three. A record has settled, delivered, skipped, and then counts. If it has
+// entries of owed, they follow after a 0, with which no count begins.
 func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
-	settled, counted := &v.recent, v.recounted
+	settled, counted, owed := &v.recent, v.recounted, v.newlyOwed
 	if snapshot {
-		settled, counted = &v.settled, slices.Collect(maps.Keys(v.counts))
+		settled, counted, owed = &v.settled, slices.Collect(maps.Keys(v.counts)), slices.Sorted(maps.Keys(v.owed))
 	}
 	b = settled.append(b)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, max(v.delivered, v.claimed)), v.skipped)
@@ -97,7 +100,15 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 			before = seq
 		}
 	}
-	v.recent, v.recounted = bitset{}, nil
+	if len(owed) > 0 {
+		b = append(b, 0)
+	}
+	for _, seq := range owed {
+		if queues, ok := v.owed[seq]; ok {
+			b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(queues))), queues...)
+		}
+	}
+	v.recent, v.recounted, v.newlyOwed = bitset{}, nil, nil
 	claimed, offset, rewinds := v.claimed, v.offset(), v.rewinds
 	v.journal.waiters = append(v.journal.waiters, func(err error) {
 		if err != nil {
@@ -112,7 +123,7 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 
 func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 	if snapshot {
-		v.settled, v.counts = bitset{}, nil
+		v.settled, v.counts, v.owed = bitset{}, nil, nil
 	}
 	var settled bitset
 	settled.read(r)
@@ -121,8 +132,17 @@ func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 	}
 	v.delivered, v.skipped = r.Uvarint(), r.Uvarint()
 	for seq := uint64(0); len(r.Rest) > 0 && !r.Bad; {
-		seq += r.Uvarint()
+		step := r.Uvarint()
+		if step == 0 {
+			break
+		}
+		seq += step
 		v.count(seq, uint32(r.Uvarint()))
+	}
+	for len(r.Rest) > 0 && !r.Bad {
+		if seq, queues := r.Uvarint(), r.Take(r.Uvarint()); !r.Bad {
+			v.setOwed(seq, string(queues))
+		}
 	}
 }
 
@@ -135,12 +155,18 @@ func (v *view) retire(seq uint64) { v.own.Settle(seq, seq) }
 
 func (v *view) settle(from, to uint64) {
 	v.settled.add(from, to)
-	if to-from >= uint64(len(v.counts)) {
-		maps.DeleteFunc(v.counts, func(seq uint64, _ uint32) bool { return seq >= from && seq <= to })
+	deleteRange(v.counts, from, to)
+	deleteRange(v.owed, from, to)
+}
+
+// deleteRange deletes the keys in [from, to].
+func deleteRange[V any](m map[uint64]V, from, to uint64) {
+	if to-from >= uint64(len(m)) {
+		maps.DeleteFunc(m, func(seq uint64, _ V) bool { return seq >= from && seq <= to })
 		return
 	}
 	for ; from <= to; from++ {
-		delete(v.counts, from)
+		delete(m, from)
 	}
 }
 
