@@ -14,22 +14,43 @@ import (
 // Contents are the messages in a log that no queue has opened. They are not the same as the log's records: a chunk of a
 // stream has many messages, and ledgers, journals and archives have none that a consumer would get.
 type Contents struct {
-	log    *store.Queue
-	others bitset // records without messages
+	log     Records
+	others  bitset   // records without messages
+	ledger  []uint64 // numbers of the ledger's records
+	archive bool     // the journal lists acknowledged messages
 }
 
-// Inspect returns the contents of a log, without the records in skip. It waits for the disk. It leaves the log as it
-// is, so that a queue can still open the log afterwards.
-func Inspect(log *store.Queue, skip []store.Range) *Contents {
+// Records is the part of a log that Contents read.
+type Records interface {
+	Live() []store.Range
+	Count(from, to uint64) (n int, bytes int64)
+	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
+}
+
+// A Layout describes the records of a log.
+type Layout struct {
+	Timed []store.Timed // those with store.FlagTimed
+	Skip  []store.Range // those that are not the queue's
+	// Numbers calls yield for the numbers in the log of the messages that the queue has numbered from to to. Mirrors
+	// make the two differ. It may be nil if they do not.
+	Numbers func(from, to uint64, yield func(from, to uint64))
+}
+
+// Inspect returns the contents of a log. It waits for the disk. It leaves the log as it is, so that a queue can still
+// open the log afterwards.
+func Inspect(log Records, l Layout) *Contents {
 	c := &Contents{log: log}
-	for _, r := range skip {
+	for _, r := range l.Skip {
 		c.others.add(r.From, r.To)
 	}
 	var kept archive
 	var journal []uint64
-	for _, t := range log.FoundTimed() {
+	for _, t := range l.Timed {
 		if isJournal(t) && !c.others.has(t.Seq) {
 			journal = append(journal, t.Seq)
+		}
+		if t.Expires == LedgerTime && !c.others.has(t.Seq) {
+			c.ledger = append(c.ledger, t.Seq)
 		}
 		if isJournal(t) || t.Expires == LedgerTime {
 			c.others.add(t.Seq, t.Seq)
@@ -46,14 +67,30 @@ func Inspect(log *store.Queue, skip []store.Range) *Contents {
 		})
 	}
 	for i := range kept.periods {
-		c.others.include(&kept.periods[i].messages, 0)
+		for from, to := range kept.periods[i].messages.all() {
+			if c.archive = true; l.Numbers != nil {
+				l.Numbers(from, to, c.others.add)
+			} else {
+				c.others.add(from, to)
+			}
+		}
 	}
 	return c
 }
 
+// ListsMessages reports whether records refer to messages by their numbers: to acknowledged ones that are kept, or to
+// those that some queues lack. A queue must not open such a log if the numbers have changed. It waits for the disk.
+func (c *Contents) ListsMessages() bool {
+	d := &dedup{producers: map[digest]*producer{}}
+	for _, seq := range c.ledger {
+		c.visit(seq, func(rec *store.Message) { d.replay(0, rec.Body) })
+	}
+	return c.archive || len(d.owed) > 0
+}
+
 // records returns the number of live records that have messages.
 func (c *Contents) records() int {
-	n := c.log.Len()
+	n, _ := c.log.Count(1, math.MaxUint64)
 	for from, to := range c.others.all() {
 		less, _ := c.log.Count(from, to)
 		n -= less

@@ -16,7 +16,10 @@ They return when a durable queue with the same name is imported or declared in t
 		about: "Moves quarantined messages to the end of a durable queue",
 		more: `
 Without a queue they go to the queue or the delayed exchange that they came from. Their delays and times to live begin
-again. If the command is interrupted, run it again: some messages may arrive twice, and none is lost.`,
+again. Messages of undecided transactions wait for their decisions again. Committed ones go to their own queues or to
+the one named, and stay in quarantine while they have none.
+
+If the command is interrupted, run it again: some messages may arrive twice, and none is lost.`,
 		run: func(c *call) error {
 			to := object{}
 			if len(c.args) > 1 {

@@ -30,11 +30,15 @@ func newDispatch(items []parcel) *dispatch {
 
 // add adds a publish of item i.
 func (d *dispatch) add(to *exchange.Queue, i int) {
-	q := to.Value.(*Queue).Queue
+	d.addEvent(to.Value.(*Queue).Queue, i, queue.PublishMoved(d.items[i].m, d, uint64(i)))
+}
+
+// addEvent is add for another kind of publish.
+func (d *dispatch) addEvent(q *queue.Queue, i int, ev queue.Event) {
 	if d.events[q] == nil {
 		d.queues = append(d.queues, q)
 	}
-	d.events[q] = append(d.events[q], queue.PublishMoved(d.items[i].m, d, uint64(i)))
+	d.events[q] = append(d.events[q], ev)
 	d.left++
 	d.awaited[i]++
 }

@@ -35,7 +35,9 @@ type Messages struct {
 func NewMessages(s *store.Store, cacheBytes int64) *Messages {
 	m := &Messages{
 		store: s, cache: &queue.Cache{Limit: cacheBytes}, known: map[uint64]bool{}, next: 1,
-		startup:    &startup{dropped: map[uint64]bool{}, defined: map[uint64]bool{}},
+		startup: &startup{
+			dropped: map[uint64]bool{}, defined: map[uint64]bool{}, inspected: map[uint64]*quarantinedLog{},
+		},
 		quarantine: map[uint64]*quarantinedLog{}, byOwner: map[logOwner][]*quarantinedLog{},
 		returned: map[uint64]uint64{},
 	}

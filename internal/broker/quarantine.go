@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -32,8 +31,9 @@ type Quarantined struct {
 type quarantinedLog struct {
 	log      *store.Queue
 	owner    logOwner
-	mirrors  []store.Range // see mirrorRecords
+	mirrors  []store.Range // see layoutOf
 	contents *queue.Contents
+	reusable bool // a queue of a single node may open it
 
 	// guarded by Messages.mu
 	messages int
@@ -41,13 +41,21 @@ type quarantinedLog struct {
 }
 
 // newQuarantinedLog inspects a log that no queue has opened. It returns nil if the log has nothing to keep.
-func newQuarantinedLog(log *store.Queue, owner logOwner) *quarantinedLog {
-	l := &quarantinedLog{log: log, owner: owner, mirrors: mirrorRecords(log)}
+func newQuarantinedLog(log *store.Queue, layout queue.Layout, owner logOwner) *quarantinedLog {
+	l := &quarantinedLog{log: log, owner: owner, mirrors: layout.Skip}
 	if !slices.ContainsFunc(log.Live(), func(r store.Range) bool { return !covered(r, l.mirrors) }) {
 		return nil
 	}
-	l.contents = queue.Inspect(log, l.mirrors)
+	l.contents = queue.Inspect(log, layout)
 	l.messages = l.contents.Len()
+	// Without its mirrors a queue takes the numbers in the log for its own, and would mistake one message for another.
+	l.reusable = len(l.mirrors) == 0 || !l.contents.ListsMessages()
+	if owner.kind == kindTransactions {
+		d, err := l.contents.Decisions()
+		if l.reusable = err == nil && d.Decided == 0; err == nil { // see transactionsRestore
+			l.messages = d.Undecided + d.Decided
+		}
+	}
 	return l
 }
 
@@ -61,23 +69,29 @@ func covered(r store.Range, by []store.Range) bool {
 	return r.From > r.To
 }
 
-// mirrorRecords returns the records that only a mirrored queue can interpret, sorted: its marks, and the entries that
-// it has truncated. Call it once, for a log that no queue has opened.
-func mirrorRecords(log *store.Queue) (list []store.Range) {
+// layoutOf returns the layout of a log from before the start. It skips the records that only a mirrored queue can
+// interpret, sorted: its marks, and the entries that it has truncated. Call it once, for a log that no queue has
+// opened.
+func layoutOf(log *store.Queue) queue.Layout {
+	var list []store.Range
 	var marks []mirror.Mark
 	for _, m := range log.Marks() {
 		run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
 		marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
 		list = append(list, store.Range{From: m.Seq, To: m.Seq})
 	}
-	for _, v := range mirror.OpenJournal(marks, 1, log.Last()).Stored(math.MaxUint64, 0) {
+	j := mirror.OpenJournal(marks, 1, log.Last())
+	for _, v := range j.Stored(math.MaxUint64, 0) {
 		list = append(list, store.Range{From: v.From, To: v.To})
 	}
 	slices.SortFunc(list, func(a, b store.Range) int { return cmp.Compare(a.From, b.From) })
-	return list
+	numbers := func(from, to uint64, yield func(from, to uint64)) {
+		j.Numbers(mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}, yield)
+	}
+	return queue.Layout{Timed: log.FoundTimed(), Skip: list, Numbers: numbers}
 }
 
-// unshare settles the mirrorRecords of a log, so that a queue of a single node can open it.
+// unshare settles the records that layoutOf skips, so that a queue of a single node can open the log.
 func unshare(log *store.Queue, records []store.Range) {
 	for _, r := range records {
 		log.Settle(r.From, r.To)
@@ -87,7 +101,7 @@ func unshare(log *store.Queue, records []store.Range) {
 
 // CountMessages returns the number of messages in a log that no queue has opened, and that none will open before the
 // store is closed. It waits for the disk.
-func CountMessages(log *store.Queue) int { return queue.Inspect(log, mirrorRecords(log)).Len() }
+func CountMessages(log *store.Queue) int { return queue.Inspect(log, layoutOf(log)).Len() }
 
 // Quarantined returns the quarantined logs of this node, sorted by ID.
 func (b *Broker) Quarantined() (list []Quarantined) {
@@ -139,7 +153,7 @@ func (m *Messages) reclaim(q *Queue) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	list := m.byOwner[q.logOwner()]
-	if len(list) == 0 || list[len(list)-1].busy {
+	if len(list) == 0 || list[len(list)-1].busy || !list[len(list)-1].reusable {
 		return false
 	}
 	l := list[len(list)-1]
@@ -162,24 +176,6 @@ func (v *VHost) reclaimHeld(x *exchange.Exchange) {
 	}
 }
 
-// reclaimTransactions returns quarantined transactions to the vhosts whose queues a single node has imported. An import
-// does not create their exchange: the broker does when it is needed.
-func (b *Broker) reclaimTransactions(doc *definitions.Document) {
-	for _, l := range b.Quarantined() {
-		inVHost := func(q definitions.Queue) bool { return q.VHost == l.VHost }
-		if !b.serving || l.Kind != kindTransactions || !slices.ContainsFunc(doc.Queues, inVHost) {
-			continue
-		}
-		v, err := b.VHost(l.VHost)
-		if err == nil {
-			_, err = v.openTransactions()
-		}
-		if err != nil { // the next transactional message tries again
-			b.opt.Log.Warn("quarantined transactions not returned", "vhost", l.VHost, "reason", err)
-		}
-	}
-}
-
 // returnMessages completes the return of quarantined messages to q, which is in its vhost's table. It starts q if q has
 // reclaimed a log, and publishes the messages of any other log of q's owner in the background.
 func (b *Broker) returnMessages(q *Queue) {
@@ -189,13 +185,34 @@ func (b *Broker) returnMessages(q *Queue) {
 	}
 	m.mu.Lock()
 	_, reclaimed := m.returned[q.number]
-	list := slices.Clone(m.byOwner[q.logOwner()])
 	m.mu.Unlock()
 	if reclaimed {
 		q.Start()
 	}
-	// Delayed messages wait for the operator, who knows when their exchange has its bindings.
-	if len(list) == 0 || q.held != nil || q.target.Subscription {
+	b.publishQuarantined(q)
+}
+
+// publishQuarantined restores the quarantined logs of q's owner in the background, unless they need the operator.
+func (b *Broker) publishQuarantined(q *Queue) {
+	m, o := b.opt.Messages, q.logOwner()
+	m.mu.Lock()
+	list := slices.DeleteFunc(slices.Clone(m.byOwner[o]), func(l *quarantinedLog) bool { return l.busy })
+	m.mu.Unlock()
+	if len(list) == 0 {
+		return
+	}
+	if advice := o.withoutMessages(); advice != "" {
+		b.opt.Log.Warn("quarantined log not returned: "+advice,
+			"id", list[0].log.ID(), "vhost", o.vhost, "name", o.name)
+		return
+	}
+	// Only the operator knows when a delayed exchange has its bindings, and which node has the best copy of
+	// transactions.
+	if o.kind == kindDelayed || o.kind == kindTransactions && !b.serving {
+		for _, l := range list {
+			b.opt.Log.Warn("quarantined messages wait for 'mqctl quarantine restore'",
+				"id", l.log.ID(), "kind", o.kind, "vhost", o.vhost, "name", o.name)
+		}
 		return
 	}
 	b.shared.background(func() { // ends when it is done, or with Stop
@@ -274,9 +291,14 @@ func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name 
 	if err != nil {
 		return 0, err
 	}
-	to, err := b.destination(l.owner, vhost, name)
-	if err == nil {
-		restored, err = l.publish(ctx, to)
+	to := "their queues"
+	if l.owner.kind == kindTransactions {
+		restored, err = b.restoreTransactions(ctx, l, vhost, name)
+	} else if q, refusal := b.destination(l.owner, vhost, name); refusal != nil {
+		err = refusal
+	} else {
+		to = q.ReadableName()
+		restored, err = l.publish(b, func(r []queue.DecodedRecord) (int, error) { return l.publishBatch(ctx, r, q) })
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -286,35 +308,54 @@ func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name 
 	}
 	m.release(l)
 	l.log.Drop()
-	b.opt.Log.Info("quarantined messages restored", "id", id, "to", to.ReadableName(), "messages", restored)
+	b.opt.Log.Info("quarantined messages restored", "id", id, "to", to, "messages", restored)
 	return restored, nil
+}
+
+// withoutMessages returns the advice for a log that has no messages and that its owner has not opened. It is ""
+// for other logs.
+func (o logOwner) withoutMessages() string {
+	switch o.kind {
+	case kindIDs:
+		return "it has only deduplication ids, so messages with these ids pass once more. " +
+			"'mqctl quarantine discard' deletes it"
+	case kindSubscription:
+		return fmt.Sprintf("it has only the progress of a subscription. "+
+			"In vhost '%s', 'mqctl rewind_queue %s --to first' delivers all messages of its stream again. "+
+			"Then 'mqctl quarantine discard' deletes the log", o.vhost, o.name)
+	}
+	return ""
 }
 
 // destination returns the queue for the messages of o: the one that vhost and name specify, or else o itself.
 func (b *Broker) destination(o logOwner, vhost, name string) (*Queue, error) {
-	held := name == "" && o.kind == kindDelayed
 	switch {
-	case o.kind == kindSubscription || o.kind == kindIDs || o.kind == kindTransactions:
-		return nil, fmt.Errorf("a log of the kind %s cannot be published: "+
-			"it returns when a single node imports its definitions, or starts with them", o.kind)
-	case name == "" && o == logOwner{}:
+	case o.withoutMessages() != "":
+		return nil, errors.New("this log cannot be published: " + o.withoutMessages())
+	case name != "":
+		return b.durable(vhost, name, false)
+	case o == logOwner{}:
 		return nil, errors.New("the queue of these messages is unknown: name a queue for them")
-	case name == "":
-		vhost, name = o.vhost, o.name
 	}
+	return b.durable(o.vhost, o.name, o.kind == kindDelayed)
+}
+
+// durable returns a durable queue that takes messages or, with held, the queue of a delayed exchange.
+func (b *Broker) durable(vhost, name string, held bool) (*Queue, error) {
 	q := b.owner(vhost, name, held)
-	if q == nil || !q.target.Durable || q.target.Subscription || held && q.logOwner() != o {
+	if q == nil || !q.target.Durable || q.target.Subscription || held && q.logOwner().kind != kindDelayed {
 		what := map[bool]string{false: "queue", true: "delayed exchange"}[held]
 		return nil, fmt.Errorf("there is no durable %s '%s' in vhost '%s': declare it first", what, name, vhost)
 	}
 	return q, nil
 }
 
-// publish moves the messages of l to a queue, and returns the number of those that have left l.
-func (l *quarantinedLog) publish(ctx context.Context, to *Queue) (moved int, err error) {
+// publish passes the records of l to batch, which releases them and returns the number of messages that have left l. It
+// returns the sum.
+func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (int, error)) (moved int, err error) {
 	unreadable := 0
 	for from := uint64(1); ; {
-		if reason, _ := to.vhost.broker.Alarms.Reason(); reason != "" {
+		if reason, _ := b.Alarms.Reason(); reason != "" {
 			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
 		}
 		records, err := l.contents.Read(from, l.owner.name)
@@ -325,9 +366,9 @@ func (l *quarantinedLog) publish(ctx context.Context, to *Queue) (moved int, err
 			break
 		}
 		from = records[len(records)-1].Seq + 1
-		n, complete := l.publishBatch(ctx, records, to)
-		if moved += n; !complete {
-			return moved, cmp.Or(ctx.Err(), fmt.Errorf("%s is full, or cannot store messages now", to.ReadableName()))
+		n, err := batch(records)
+		if moved += n; err != nil {
+			return moved, err
 		}
 		for _, r := range records {
 			if r.Unreadable {
@@ -342,10 +383,10 @@ func (l *quarantinedLog) publish(ctx context.Context, to *Queue) (moved int, err
 }
 
 // publishBatch publishes the messages of records, and releases them. It settles each record whose messages are all
-// confirmed, and reports whether that is true of every record.
+// confirmed, and fails unless that is true of every record.
 func (l *quarantinedLog) publishBatch(
 	ctx context.Context, records []queue.DecodedRecord, to *Queue,
-) (n int, complete bool) {
+) (n int, err error) {
 	var items []parcel
 	for _, r := range records {
 		for _, m := range r.Messages {
@@ -358,16 +399,15 @@ func (l *quarantinedLog) publishBatch(
 		d.add(&to.target, i)
 	}
 	d.run(ctx)
-	complete = true
 	for _, r := range records {
 		own := cut(&items, len(r.Messages))
 		if slices.ContainsFunc(own, func(p parcel) bool { return p.refused || p.unconfirmed }) {
-			complete = false
+			err = cmp.Or(ctx.Err(), fmt.Errorf("%s is full, or cannot store messages now", to.ReadableName()))
 		} else if len(own) > 0 {
 			l.log.Settle(r.Seq, r.Seq)
 			n += len(own)
 		}
 	}
 	l.log.Submit()
-	return n, complete
+	return n, err
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -21,12 +22,24 @@ type startup struct {
 	entries map[uint64]catalogEntry
 	dropped map[uint64]bool
 	defined map[uint64]bool // logs whose queues were in the definitions that this start has applied, if only for a time
+
+	inspected map[uint64]*quarantinedLog // see inspect; owned by the goroutine that starts the node
 }
 
 // fits reports whether the catalog allows that o owns a log.
 func (s *startup) fits(log uint64, o logOwner) bool {
 	named := s.entries[log].owner
 	return named == o || named == logOwner{}
+}
+
+// inspect is newQuarantinedLog for a log from before the start. It may be called twice for a log.
+func (s *startup) inspect(log *store.Queue) *quarantinedLog {
+	l, ok := s.inspected[log.ID()]
+	if !ok {
+		l = newQuarantinedLog(log, layoutOf(log), s.entries[log.ID()].owner)
+		s.inspected[log.ID()] = l
+	}
+	return l
 }
 
 // UseCatalog makes m record the owners of logs in the file at path, and reads what earlier starts have recorded. Call
@@ -158,13 +171,20 @@ func (b *Broker) matchLogs() {
 	for _, q := range queues {
 		owner, number := q.logOwner(), q.number
 		usable := s.fits(number, owner) && !s.dropped[number]
-		switch other := free[owner]; {
-		case usable && (other == 0 || m.known[number] && m.store.Queue(number).Len() > 0):
+		if usable && m.known[number] && m.store.Queue(number).Len() > 0 {
 			continue
-		case other != 0:
-			number = other
-			unshare(m.store.Queue(other), mirrorRecords(m.store.Queue(other)))
+		}
+		var other *quarantinedLog
+		if free[owner] != 0 {
+			other = s.inspect(m.store.Queue(free[owner]))
+		}
+		switch {
+		case other != nil && other.reusable:
+			number = other.log.ID()
+			unshare(other.log, other.mirrors)
 			b.opt.Log.Info("messages returned to their queue", "queue", q.ReadableName())
+		case usable:
+			continue
 		default:
 			number = o.next
 			o.next++
@@ -265,7 +285,7 @@ func (b *Broker) sortUnclaimed() {
 		deleted := defined[id] || b.solo == nil && e.state == stateDefined && id < next
 		if deleted || spilled(id) && e.state != stateQuarantined || e.state == stateTransient {
 			log.Drop()
-		} else if l := newQuarantinedLog(log, e.owner); l != nil {
+		} else if l := s.inspect(log); l != nil {
 			found = append(found, l)
 		} else {
 			log.Drop()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
 )
 
 // Salvage quarantines messages of a mirrored queue that only this node's copy has, because the queue's leader has lost
@@ -21,7 +22,7 @@ func (b *Broker) Salvage(number mirror.GroupID, next func() ([]store.Message, er
 	var l *quarantinedLog
 	err := copyRecords(log, next)
 	if err == nil {
-		l = newQuarantinedLog(log, q.logOwner())
+		l = newQuarantinedLog(log, queue.Layout{Timed: log.Timed()}, q.logOwner())
 	}
 	if l != nil {
 		err = b.addToQuarantine(l)

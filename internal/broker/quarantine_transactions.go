@@ -1,0 +1,184 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A queue of transactions drops a committed message that has no queue. After a loss of definitions that queue may only
+// be undeclared yet. So the messages of decided transactions do not return to a queue of transactions. They go straight
+// to their queues, and stay in quarantine while they have none. Undecided messages and decisions are published to the
+// vhost's queue of transactions.
+
+// reclaimTransactions returns quarantined transactions to the vhosts whose queues a single node has imported. An import
+// does not create their exchange: the broker does when it is needed.
+func (b *Broker) reclaimTransactions(doc *definitions.Document) {
+	if !b.serving {
+		return
+	}
+	waiting := map[string]bool{}
+	for _, l := range b.Quarantined() {
+		waiting[l.VHost] = waiting[l.VHost] || l.Kind == kindTransactions
+	}
+	for _, imported := range doc.Queues {
+		if !waiting[imported.VHost] {
+			continue
+		}
+		delete(waiting, imported.VHost)
+		v, err := b.VHost(imported.VHost)
+		if err == nil && v.transactions() != nil {
+			b.publishQuarantined(v.transactions())
+		} else if err == nil {
+			_, err = v.openTransactions()
+		}
+		if err != nil { // the next transactional message tries again
+			b.opt.Log.Warn("quarantined transactions not returned", "vhost", imported.VHost, "reason", err)
+		}
+	}
+}
+
+// A transactionsRestore is one attempt to restore a quarantined log of transactions.
+type transactionsRestore struct {
+	log       *quarantinedLog
+	decisions *queue.Decisions
+	owner     transactionOwner
+	held      *Queue // the vhost's queue of transactions
+	named     *Queue // gets the messages of decided transactions in place of their own queues; may be nil
+	unrouted  int
+}
+
+// restoreTransactions implements RestoreQuarantined for a log of transactions.
+func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vhost, name string) (int, error) {
+	v := b.find(l.owner.vhost)
+	if v == nil {
+		return 0, fmt.Errorf("there is no vhost '%s': create it first", l.owner.vhost)
+	}
+	t := &transactionsRestore{log: l, owner: transactionOwner{heldOwner{v, Transactions}}}
+	var err error
+	if name != "" {
+		if t.named, err = b.durable(vhost, name, false); err != nil {
+			return 0, err
+		}
+	}
+	if t.held, err = v.openTransactions(); err != nil {
+		return 0, err
+	}
+	if t.decisions, err = l.contents.Decisions(); err != nil {
+		return 0, err
+	}
+	moved, err := l.publish(b, func(records []queue.DecodedRecord) (int, error) { return t.publish(ctx, records) })
+	if t.unrouted > 0 {
+		err = errors.Join(err, fmt.Errorf("%d messages of decided transactions have no queue, and stay in quarantine: "+
+			"declare their queues and bindings, or name a queue for them, and restore again", t.unrouted))
+	}
+	return moved, err
+}
+
+// publish passes on a batch of records, and releases them. It settles the messages that have arrived, and returns their
+// number. Decisions stay until the log is dropped, because the next attempt needs them for the remaining messages.
+func (t *transactionsRestore) publish(ctx context.Context, records []queue.DecodedRecord) (moved int, err error) {
+	var items []parcel
+	var seqs []uint64
+	var meanings []queue.TransactionRecord
+	for _, r := range records {
+		for _, m := range r.Messages {
+			defer m.Release(1)
+			items, seqs = append(items, parcel{m: m}), append(seqs, r.Seq)
+			meanings = append(meanings, t.decisions.Of(r.Seq, m))
+		}
+	}
+	if !t.owner.vhost.broker.KnowsRoutes() {
+		return 0, errors.New("this node cannot reach a majority of its cluster")
+	}
+	t.toTransactions(ctx, items, meanings)
+	d := newDispatch(items)
+	for i, meaning := range meanings {
+		if meaning != queue.CommittedMessage && meaning != queue.GivenUpMessage {
+			continue
+		}
+		found := t.route(items[i].m, meaning)
+		for _, q := range found {
+			d.addEvent(q, i, queue.PublishRecord(items[i].m, q, d, uint64(i)))
+		}
+		if len(found) == 0 {
+			t.unrouted++
+			meanings[i] = queue.ObsoleteRecord // for this attempt
+		}
+	}
+	d.run(ctx)
+	for i, p := range items {
+		switch {
+		case p.refused || p.unconfirmed:
+			err = cmp.Or(ctx.Err(), errors.New("a queue cannot store messages now"))
+		case meanings[i] != queue.ObsoleteRecord && meanings[i] != queue.DecisionRecord:
+			t.log.log.Settle(seqs[i], seqs[i])
+			moved++
+		}
+	}
+	t.log.log.Submit()
+	return moved, err
+}
+
+// toTransactions publishes the undecided messages and the decisions among items to the queue of transactions. If that
+// has a decision on a message, the decision changes the message's meaning.
+func (t *transactionsRestore) toTransactions(ctx context.Context, items []parcel, meanings []queue.TransactionRecord) {
+	d := &reasonedDispatch{newDispatch(items), make([]queue.Refusal, len(items))}
+	for i, meaning := range meanings {
+		if meaning == queue.UndecidedMessage || meaning == queue.DecisionRecord {
+			d.addEvent(t.held.Queue, i, queue.PublishRecord(items[i].m, t.held.Queue, d, uint64(i)))
+		}
+	}
+	d.run(ctx)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i, why := range d.reasons {
+		switch isDecision := meanings[i] == queue.DecisionRecord; {
+		case why == 0 || why == queue.TooMany:
+			continue
+		case isDecision && why == queue.Unknown: // all its messages were in the quarantined log
+		case isDecision:
+			id := string(amqp.Headers(items[i].m.Header).Text(amqp.TransactionHeader, nil))
+			t.owner.vhost.broker.opt.Log.Warn(
+				"quarantined decision contradicts a later one: each holds for its own messages",
+				"vhost", t.owner.vhost.Name, "reason", why.Err(id))
+		case why == queue.WasCommitted:
+			meanings[i] = queue.CommittedMessage
+		case why == queue.WasGivenUp:
+			meanings[i] = queue.GivenUpMessage
+		default: // rolled back: it counts as restored
+		}
+		items[i].refused = false
+	}
+}
+
+// route returns the queues for a message of a decided transaction.
+func (t *transactionsRestore) route(m *amqp.Message, meaning queue.TransactionRecord) []*queue.Queue {
+	switch {
+	case t.named != nil:
+		return []*queue.Queue{t.named.Queue}
+	case meaning == queue.GivenUpMessage:
+		queue.Abandon(m)
+		return t.owner.RouteAbandoned(m, nil)
+	}
+	return t.owner.Route(m, nil)
+}
+
+// A reasonedDispatch is a dispatch that also collects the reasons for refusals.
+type reasonedDispatch struct {
+	*dispatch
+	reasons []queue.Refusal // by item; guarded by mu
+}
+
+// Refused implements queue.Appellant.
+func (d *reasonedDispatch) Refused(i uint64, why queue.Refusal) {
+	d.mu.Lock()
+	d.reasons[i] = why
+	d.mu.Unlock()
+	d.Confirmed([]uint64{i}, false)
+}

@@ -1,0 +1,304 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// withoutDefinitions starts the data folder of a stopped member without its definitions, as a single node or as the
+// founder of a cluster.
+func withoutDefinitions(t *testing.T, n *Node, founds bool) *restartable {
+	s := &restartable{t: t, cfg: local(n.Settings().DataDir), stop: n.Close}
+	if founds {
+		clustered(s.cfg)
+	}
+	s.restart(removing(consensus.Folder), removing(cluster.IdentityFile), removing(identityBackup))
+	return s
+}
+
+// quarantined returns the path of the node's quarantined log of a kind, in the management API.
+func quarantined(t *testing.T, n *Node, kind string) string {
+	t.Helper()
+	list := n.broker.Quarantined()
+	i := slices.IndexFunc(list, func(q broker.Quarantined) bool { return q.Kind == kind })
+	if i < 0 {
+		t.Fatalf("no log of the kind %s among %v", kind, list)
+	}
+	return fmt.Sprint("/warren/quarantine/", list[i].ID)
+}
+
+// restore does what `mqctl quarantine restore` does. queue may be "".
+func restore(t *testing.T, n *Node, kind, queue string) error {
+	t.Helper()
+	return operator(t, n).Post(t.Context(), quarantined(t, n, kind), map[string]string{"queue": queue}, nil)
+}
+
+func fails(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Fatalf("got %v, want an error with %q", err, text)
+	}
+}
+
+func awaitQuarantined(t *testing.T, n *Node, logs int) {
+	t.Helper()
+	waitFor(t, "messages leave the quarantine", func() bool { return len(n.broker.Quarantined()) == logs })
+}
+
+// Two transactions are committed while their queue's node is down. The definitions are lost before it returns.
+func TestQuarantinedTransactionsOfCluster(t *testing.T) {
+	needsClusters(t)
+	nodes := several(t, 3)
+	deposit(t, nodes[2], "orders", nil)
+	deposit(t, nodes[2], "gone", nil)
+	c := newTxClient(t, dial(t, nodes[0]), "")
+	c.half("orders", "a1")
+	c.half("orders", "a2")
+	c.half("gone", "g")
+	c.half("orders", "r")
+	c.half("orders", "u")
+	nodes[2].Close()
+	c.decide("a", "commit", "ack")
+	c.decide("g", "commit", "ack")
+	c.decide("r", "rollback", "ack")
+	c.half("orders", "v") // its record makes the settlement of r durable
+	nodes[0].Close()
+
+	for i, founds := range []bool{true, false} {
+		s := withoutDefinitions(t, nodes[i], founds)
+		// A single node returns the transactions with the next transactional message, here before it has their queues.
+		deposit(t, s.Node, "other", nil)
+		c := newTxClient(t, dial(t, s.Node), "")
+		c.has("other", "")
+		if !founds {
+			waitFor(t, "the undecided messages return", func() bool {
+				list := s.broker.Quarantined()
+				return len(list) == 0 || list[0].Messages == 3
+			})
+			s.restart()
+			quarantines(t, s.Node, "transactions amq.transactions 3")
+		} else {
+			quarantines(t, s.Node, "transactions amq.transactions 5")
+		}
+		restored := func(queue string) (err error) {
+			waitFor(t, "no other restore runs", func() bool {
+				err = restore(t, s.Node, "transactions", queue)
+				return err == nil || !strings.Contains(err.Error(), "being restored")
+			})
+			return err
+		}
+		fails(t, restored(""), "3 messages of decided transactions have no queue")
+		deposit(t, s.Node, "orders", nil)
+		fails(t, restored(""), "declare their queues and bindings, or name a queue for them")
+		holds(t, s.Node, "orders", "a1", "a2")
+		quarantines(t, s.Node, "transactions amq.transactions 1")
+		must(t, restored("other"))
+		quarantines(t, s.Node)
+
+		s.restart()
+		c = newTxClient(t, dial(t, s.Node), "")
+		c.decide("u", "commit", "ack")
+		c.decide("v", "rollback", "ack")
+		c.decide("r", "commit", isUnknown)
+		c.has("orders", "a1 a2 u")
+		c.has("other", "g")
+	}
+}
+
+// A mirror's salvaged records are only the end of a log. So a message may be there whose decision the leader has, or
+// the other way round. The node that restores them need not be the leader.
+func TestSalvagedTransactions(t *testing.T) {
+	needsClusters(t)
+	nodes := two(t)
+	c := newTxClient(t, dial(t, nodes[0]), "")
+	c.declare("orders", client.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	c.declare("dead", nil)
+	c.declare("checks", nil)
+	asks := c.message("g1", "x-check-after", 1, "x-check-limit", 1)
+	asks.ReplyTo = "checks"
+	c.send("ack", "", "orders", false, asks)
+	c.next("checks")
+	holds(t, nodes[0], "dead", "g1")
+	for _, body := range []string{"a1", "b1", "c1", "d1"} {
+		c.half("orders", body)
+	}
+	c.decide("a", "commit", "ack")
+	c.decide("b", "rollback", "ack")
+	half := func(body string) *amqp.Message {
+		headers := amqp.Table{{Name: amqp.TransactionHeader, Value: body[:1]}}
+		m := amqp.Compose("", "orders", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, []byte(body))
+		defer m.Release(1)
+		return queue.NewHalf(m)
+	}
+	n := nodes[1]
+	holds(t, n, "orders", "a1")
+	salvage(t, n, recordsOf(half("a2"), half("b2"), half("g2"), half("e"), half("f"), queue.NewDecision("f", false)))
+	quarantines(t, n, "transactions amq.transactions 4")
+	must(t, restore(t, n, "transactions", ""))
+	salvage(t, n, recordsOf(queue.NewDecision("c", true), queue.NewDecision("d", false)))
+	must(t, restore(t, n, "transactions", ""))
+	quarantines(t, n)
+	c.decide("d", "commit", wasRolledBack)
+	c.decide("e", "commit", "ack")
+	c.has("orders", "a1 a2 c1 e")
+	holds(t, n, "dead", "g1", "g2")
+}
+
+// recordsOf returns the records that a queue writes for messages.
+func recordsOf(messages ...*amqp.Message) (records []store.Message) {
+	for i, m := range messages {
+		rec := store.Message{
+			Seq: uint64(i + 1), Address: slices.Clone(m.Address), Props: m.Header, Body: m.Body, Memory: m,
+		}
+		for _, key := range m.Hidden() {
+			rec.Address, rec.Flags = append(append(rec.Address, byte(len(key))), key...), 1
+		}
+		records = append(records, rec)
+	}
+	return records
+}
+
+// salvage quarantines records as those of the node's only unlisted queue.
+func salvage(t *testing.T, n *Node, records []store.Message) {
+	v, err := n.broker.VHost("/")
+	must(t, err)
+	must(t, n.broker.Salvage(mirror.GroupID(v.Unlisted()[0].Number()), func() (list []store.Message, _ error) {
+		list, records = records, nil
+		return list, nil
+	}))
+}
+
+var asDelayed = client.Table{"x-delayed-type": "fanout"}
+
+// The records of a ledger among salvaged messages are no messages, also before the next start.
+func TestSalvagedLedger(t *testing.T) {
+	cfg := settings(t)
+	clustered(cfg)
+	n := start(t, cfg)
+	deposit(t, n, "orders", nil)
+	ch := dial(t, n)
+	must(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, asDelayed),
+		ch.QueueBind("orders", "", "later", false, nil))
+	headers := amqp.Table{{Name: amqp.DelayHeader, Value: int32(1)}}
+	m := amqp.Compose("later", "", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, []byte("a"))
+	salvage(t, n, append(recordsOf(m),
+		store.Message{Seq: 2, Expires: queue.LedgerTime, Flags: store.FlagTimed, Body: []byte{1}}))
+	quarantines(t, n, "delayed later 1")
+	must(t, restore(t, n, "delayed", ""))
+	holds(t, n, "orders", "a")
+}
+
+// The ways back in docs/definitions.md for what a cluster has besides the messages of queues.
+func TestQuarantineOfDelaysIDsAndProgress(t *testing.T) {
+	needsClusters(t)
+	nodes := two(t)
+	deposit(t, nodes[0], "events", asStream, "e1", "e2")
+	deposit(t, nodes[0], "audit", client.Table{"x-subscribe": "events", "x-stream-offset": "first"})
+	c := newTxClient(t, dial(t, nodes[0]), "")
+	c.next("audit")
+	must(t, c.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, asDelayed),
+		c.ExchangeDeclare("once", "x-message-deduplication", true, false, false, false,
+			client.Table{"x-cache-size": 10, "x-cache-persistence": "disk"}))
+	c.declare("orders", nil)
+	must(t, c.QueueBind("orders", "", "once", false, nil))
+	c.send("ack", "once", "", false, client.Publishing{Headers: client.Table{"x-deduplication-header": "id"}})
+	c.send("ack", "later", "", false, client.Publishing{Body: []byte("d"), Headers: client.Table{"x-delay": 3_600_000}})
+	doc, err := definitions.Parse([]byte(operate(t, nodes[0], "GET", "/api/definitions")))
+	must(t, err)
+
+	s := withoutDefinitions(t, nodes[0], true)
+	deposit(t, s.Node, "events", asStream)
+	holds(t, s.Node, "events", "e1", "e2")
+	deposit(t, s.Node, "audit", client.Table{"x-subscribe": "events"}) // it begins behind these messages
+	_, err = s.broker.Import(doc, "", false)
+	must(t, err)
+	if log := strings.Join(s.logs.Tail(100), "\n"); !strings.Contains(log, "mqctl rewind_queue") {
+		t.Errorf("the log says:\n%s", log)
+	}
+	fails(t, restore(t, s.Node, "subscription", ""), "'mqctl rewind_queue audit --to first'")
+	op := operator(t, s.Node)
+	must(t, op.Post(t.Context(), "/queues/%2F/audit/rewind", map[string]string{"to": "first"}, nil))
+	holds(t, s.Node, "audit", "e1", "e2")
+	fails(t, restore(t, s.Node, "deduplication", ""), "'mqctl quarantine discard")
+	must(t, op.Delete(t.Context(), quarantined(t, s.Node, "subscription")),
+		op.Delete(t.Context(), quarantined(t, s.Node, "deduplication")))
+	awaitQuarantined(t, s.Node, 1)
+
+	s.restart()
+	quarantines(t, s.Node, "delayed later 1")
+	must(t, restore(t, s.Node, "delayed", ""))
+	s.restart()
+	quarantines(t, s.Node)
+	awaitDelayed(t, s.Node, "later", 1)
+}
+
+func awaitDelayed(t *testing.T, n *Node, exchange string, want int) {
+	t.Helper()
+	waitFor(t, "the delayed messages wait", func() bool {
+		v, _ := n.broker.VHost("/")
+		got, _ := v.Delayed(exchange)
+		return got == want
+	})
+}
+
+// A queue with keep-acked lists its acknowledged messages by their indexes, which the marks of a mirrored log shift.
+func TestQuarantineOfKeptMessages(t *testing.T) {
+	needsClusters(t)
+	nodes := several(t, 3)
+	args := client.Table{"x-queue-type": "quorum", "x-keep-acked": "1h"}
+	deposit(t, nodes[0], "orders", args, "a")
+	v, err := nodes[0].broker.VHost("/")
+	must(t, err)
+	number, m := v.LogsOf("orders")[0], nodes[0].member.Load()
+	next := map[bool]string{false: "1@test", true: "2@test"}[m.Leader(number) == "1@test"]
+	waitFor(t, "another node leads, and writes a mark", func() bool {
+		return m.Lead(t.Context(), number, next) == nil && m.Leader(number) == next
+	})
+	deposit(t, nodes[0], "orders", args, "b", "c", "d")
+	ch := dial(t, nodes[0])
+	for _, acks := range []bool{false, false, true} {
+		d, _, err := ch.Get("orders", false)
+		if must(t, err); acks {
+			must(t, d.Ack(false))
+		}
+	}
+	must(t, ch.Close())
+	doc := operate(t, nodes[0], "GET", "/api/definitions")
+	for _, n := range nodes {
+		waitFor(t, "the acknowledgement is stored", func() bool {
+			log := n.store.Queue(number)
+			return queue.Inspect(log, queue.Layout{Timed: log.Timed()}).ListsMessages()
+		})
+	}
+	for _, n := range nodes {
+		must(t, n.StopApp())
+	}
+	for i, way := range []string{"cluster", "declaration", "start"} {
+		s := withoutDefinitions(t, nodes[i], way == "cluster")
+		quarantines(t, s.Node, "queue orders 3")
+		if way == "start" { // the definitions have the queue under another number
+			s.restart(moving("messages", "away"))
+			parsed, err := definitions.Parse([]byte(doc))
+			must(t, err)
+			deposit(t, s.Node, "first", nil)
+			_, err = s.broker.Import(parsed, "", true)
+			must(t, err)
+			s.restart(moving("away", "messages"))
+		}
+		deposit(t, s.Node, "orders", args)
+		holds(t, s.Node, "orders", "a", "b", "d")
+	}
+}
