@@ -71,7 +71,9 @@ returns before that, a node with a last copy stays in the cluster, and the log n
     $ mqctl --data /var/lib/warren recover_cluster
 
 It shows the node's data and asks for confirmation. The other nodes must be permanently lost. If one returns, it joins
-as a new node; its old data is kept in its data directory, but is not part of any queue.`,
+as a new node; its old data is kept in its data directory, but is not part of any queue.
+
+Do not stop a ram node before. The command writes its messages to disk, and makes it a disc node.`,
 		flags:   []cli.Flag{&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"}},
 		offline: func(*call) bool { return true },
 		run:     recoverCluster},

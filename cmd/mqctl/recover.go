@@ -34,6 +34,7 @@ type remains struct {
 		Messages int    `json:"messages"`
 		Copy     string `json:"copy"`
 	} `json:"queues"`
+	InMemory bool `json:"in_memory,omitempty"`
 }
 
 // recoverCluster shows what the node has and, after a confirmation, makes it a cluster of its own.
@@ -126,6 +127,10 @@ func (r *remains) print(w io.Writer) {
 	fmt.Fprintf(w, "  messages: %d\n", messages)
 	fmt.Fprintf(w, "  queues: %d, synchronised here: %d\n", len(r.Queues), whole)
 	fmt.Fprintf(w, "It was last in its cluster at %s.\n", r.Seen.Local().Format(time.DateTime))
+	if r.InMemory {
+		fmt.Fprintln(w, "It is a ram node: do not stop it. "+
+			"The recovery writes its messages to disk, and makes it a disc node.")
+	}
 	if whole < len(r.Queues) {
 		fmt.Fprintln(w, "\nThese queues had messages elsewhere that are not here:")
 	}

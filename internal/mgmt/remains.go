@@ -8,6 +8,8 @@ type Remains struct {
 	Seen   time.Time        `json:"seen"` // last time that the node was in contact with its cluster
 	Others []LostNode       `json:"others"`
 	Queues []RemainingQueue `json:"queues"` // durable queues, sorted by vhost and name
+	// InMemory is true for a running RAM node. A recovery writes its messages to disk, and makes it a disk node.
+	InMemory bool `json:"in_memory,omitempty"`
 }
 
 // A LostNode is a node that would be left behind.

@@ -54,6 +54,7 @@ type member struct {
 	replicas *replica.Replicas
 	hub      *remote.Hub
 	ram      *ram.Store // of a RAM node
+	saved    bool       // a recovery has written ram to disk; guarded by Node.change
 	gossip   *cluster.Members
 	book     *book
 	sites    *sites
@@ -423,7 +424,7 @@ func (m *member) reportLease() {
 // retire lets other nodes take over this node's queues. Its clients have already disconnected.
 func (m *member) retire() {
 	g := m.running()
-	if g != nil && m.role() == config.RAMNode {
+	if g != nil && m.role() == config.RAMNode && !m.saved {
 		m.handDown(g)
 	}
 	if g != nil && g.Valid() {

@@ -29,6 +29,14 @@ const (
 
 // Remains implements mgmt.Application.
 func (n *Node) Remains(ctx context.Context) (*mgmt.Remains, error) {
+	if m := n.lockRAMNode(); m != nil {
+		defer n.change.Unlock()
+		left, err := m.remains(ctx)
+		if err == nil {
+			err = n.needless(left)
+		}
+		return left, err
+	}
 	_, resume, err := n.pause(ctx)
 	if err != nil {
 		return nil, err
@@ -43,6 +51,10 @@ func (n *Node) Remains(ctx context.Context) (*mgmt.Remains, error) {
 
 // Recover implements mgmt.Application.
 func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error) {
+	if m := n.lockRAMNode(); m != nil {
+		defer n.change.Unlock()
+		return m.recoverFromMemory(ctx, lost)
+	}
 	ran, resume, err := n.pause(ctx)
 	if err != nil {
 		return nil, err
@@ -53,16 +65,21 @@ func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error)
 		return nil, err
 	}
 	out := &mgmt.Recovery{Left: left, Starts: ran}
-	if lost != "" {
-		if out.Needed, err = n.lose(left, lost); err != nil || len(out.Needed) > 0 {
-			return out, err
-		}
-	}
-	if err := n.needless(left); err != nil {
-		return nil, err
+	if out.Needed, err = n.mayRecover(left, lost); err != nil || len(out.Needed) > 0 {
+		return out, err
 	}
 	n.warnOfLoss(left)
 	return out, consensus.Recover(n.Settings().DataDir)
+}
+
+// mayRecover returns neither an error nor needed nodes if the recovery is to happen now. lost is as for Recover.
+func (n *Node) mayRecover(left *mgmt.Remains, lost string) (needed []string, err error) {
+	if lost != "" {
+		if needed, err = n.lose(left, lost); err != nil || len(needed) > 0 {
+			return needed, err
+		}
+	}
+	return nil, n.needless(left)
 }
 
 // lose records that another node is gone for good, and returns the other nodes that are not marked as lost. The lost
@@ -145,6 +162,9 @@ func (n *Node) warnOfLoss(left *mgmt.Remains) {
 	}
 }
 
+var errHasMajority = errors.New("this node reaches a majority of its cluster: there is nothing to recover. " +
+	"'mqctl forget_cluster_node', without --offline, removes a node that is gone for good")
+
 // pause closes the application's files, whether it is running, waiting for its cluster or stopped. It fails without
 // touching a node that needs no recovery, or would lose messages by one. ran means that the application was not stopped
 // before; resume then starts it again in the background.
@@ -155,8 +175,7 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 	}
 	if m != nil {
 		if m.keepsLease(ctx) {
-			return false, nil, errors.New("this node reaches a majority of its cluster: there is nothing to recover. " +
-				"'mqctl forget_cluster_node', without --offline, removes a node that is gone for good")
+			return false, nil, errHasMajority
 		}
 		if err := recoverable(n.Name(), m.role()); err != nil {
 			return false, nil, err
@@ -196,10 +215,10 @@ func (m *member) keepsLease(ctx context.Context) bool {
 	return false
 }
 
-// recoverable fails for nodes that have no messages on disk.
+// recoverable fails for nodes that have no messages on disk. A running RAM node does not get here: see lockRAMNode.
 func recoverable(name, kind string) error {
 	why := map[string]string{
-		config.RAMNode:     "is a ram node, which has no messages on disk",
+		config.RAMNode:     "is a ram node, which has lost its messages when it stopped",
 		config.WitnessNode: "is a witness, which has no queues",
 	}[kind]
 	if why == "" {
@@ -241,44 +260,71 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	if err := recoverable(self.Name, kind); err != nil {
 		return nil, err
 	}
-	lock, err := n.lock.Stat()
-	if err != nil {
-		return nil, err
-	}
-	out := &mgmt.Remains{Node: self.Name, Seen: lock.ModTime()}
-	if out.Others, err = n.others(ctx, past.Nodes, self); err != nil {
-		return nil, err
-	}
 	s, _, err := store.Open(store.OS, filepath.Join(cfg.DataDir, "messages"), storeOptions())
 	if err != nil {
 		return nil, fmt.Errorf("open the message log: %w", err)
 	}
 	defer s.Close()
-	for _, v := range b.VHosts() {
-		queues := slices.DeleteFunc(v.Unlisted(), func(q *broker.Queue) bool { return !q.Delays() })
-		for q := range v.Table().Queues() {
-			queues = append(queues, q.Value.(*broker.Queue))
+	return n.describeRemains(ctx, b, past.Nodes, self, func(id mirror.GroupID) (string, int) {
+		log, state := s.Queue(uint64(id)), copyOf(past.Table.Decision(id), self.Number)
+		if state != mgmt.NoCopy && self.Role != mirror.Disk { // the log is old, or from an interrupted recovery
+			if state = mgmt.PartialCopy; log.Len() == 0 {
+				state = mgmt.NoCopy
+			}
 		}
-		for _, known := range queues {
-			if !known.Config().Durable { // it does not survive the restart
-				continue
+		if state == mgmt.NoCopy {
+			return state, 0
+		}
+		return state, broker.CountMessages(log)
+	})
+}
+
+// copyOf returns the state of a node's copy of a queue. d may be nil.
+func copyOf(d *mirror.Decision, node mirror.NodeID) string {
+	switch {
+	case d == nil || !d.Has(node):
+		return mgmt.NoCopy
+	case d.Trusts(node):
+		return mgmt.WholeCopy
+	}
+	return mgmt.PartialCopy
+}
+
+// describeRemains lists the other nodes, and the queues in b. inspect returns the state of this node's copy of a queue,
+// and its number of messages.
+func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []consensus.Node, self consensus.Node,
+	inspect func(mirror.GroupID) (state string, messages int),
+) (*mgmt.Remains, error) {
+	lock, err := n.lock.Stat()
+	if err != nil {
+		return nil, err
+	}
+	out := &mgmt.Remains{Node: self.Name, Seen: lock.ModTime()}
+	if out.Others, err = n.others(ctx, nodes, self); err != nil {
+		return nil, err
+	}
+	for _, v := range b.VHosts() {
+		for _, q := range durableQueues(v) {
+			if !q.IsUnlisted() || q.Delays() {
+				one := mgmt.RemainingQueue{VHost: v.Name, Name: q.Config().Name}
+				one.Copy, one.Messages = inspect(mirror.GroupID(q.Number()))
+				out.Queues = append(out.Queues, one)
 			}
-			number := known.Number()
-			one := mgmt.RemainingQueue{VHost: v.Name, Name: known.Config().Name, Copy: mgmt.NoCopy}
-			d := past.Table.Decision(mirror.GroupID(number))
-			if d != nil && d.Has(self.Number) && self.Role == mirror.Disk {
-				one.Copy, one.Messages = mgmt.PartialCopy, broker.CountMessages(s.Queue(number))
-				if d.Trusts(self.Number) {
-					one.Copy = mgmt.WholeCopy
-				}
-			}
-			out.Queues = append(out.Queues, one)
 		}
 	}
 	slices.SortFunc(out.Queues, func(a, b mgmt.RemainingQueue) int {
 		return slices.Compare([]string{a.VHost, a.Name}, []string{b.VHost, b.Name})
 	})
 	return out, nil
+}
+
+// durableQueues returns the queues of a vhost that survive the restart of a recovery, including the unlisted ones.
+func durableQueues(v *broker.VHost) []*broker.Queue {
+	queues := v.Unlisted()
+	for q := range v.Table().Queues() {
+		queues = append(queues, q.Value.(*broker.Queue))
+	}
+	return slices.DeleteFunc(queues, func(q *broker.Queue) bool { return !q.Config().Durable })
 }
 
 // others returns the other nodes of the cluster, and checks which of them are alive.

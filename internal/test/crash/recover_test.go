@@ -168,7 +168,7 @@ func TestMostNodesLost(t *testing.T) {
 // changed, which saves the definitions.
 func TestRecoverDefinitions(t *testing.T) {
 	for _, tt := range []struct{ kind, says string }{
-		{"ram", "is a ram node, which has no messages on disk"},
+		{"ram", "is a ram node, which has lost its messages when it stopped"},
 		{"witness", "is a witness, which has no queues"},
 	} {
 		t.Run(tt.kind, func(t *testing.T) {
@@ -182,7 +182,9 @@ func TestRecoverDefinitions(t *testing.T) {
 			}
 			fill(t, ch, "q", 10, client.Publishing{DeliveryMode: client.Persistent})
 			nodes[0].kill()
-			last.refused(tt.says, "recover_cluster", "--yes")
+			if tt.kind == "witness" { // see TestRecoverRAMNode
+				last.refused(tt.says, "recover_cluster", "--yes")
+			}
 			last.operate("stop_app")
 			last.refused(tt.says, "recover_cluster", "--yes")
 			last.operate("change_cluster_node_type", "disc")
@@ -194,6 +196,33 @@ func TestRecoverDefinitions(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestRecoverRAMNode checks that a running RAM node keeps its messages through a recovery, and through a question for
+// one that is answered with no.
+func TestRecoverRAMNode(t *testing.T) {
+	nodes := newCluster(t, 2, "")
+	last := nodes[1]
+	last.settings += "cluster_formation.node_type = ram\n"
+	startAll(nodes)
+	last.operate("set_policy", "--apply-to", "queues", "ha", "^q$", `{"ha-mode":"all"}`)
+	ch := last.channel(last.dial())
+	if _, err := ch.QueueDeclare("q", true, false, false, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	fill(t, ch, "q", 10, client.Publishing{DeliveryMode: client.Persistent})
+	last.refused("this node reaches a majority of its cluster", "recover_cluster", "--yes")
+	nodes[0].kill()
+	out, err := last.typed("no", "--data", last.dir, "recover_cluster")
+	if err == nil || !strings.Contains(out, "messages: 10\n") || !strings.Contains(out, "It is a ram node") {
+		t.Fatalf("the answer no: %v\n%s", err, out)
+	}
+	last.operate("recover_cluster", "--yes")
+	last.kill()
+	last.start()
+	within(t, "the queue", func() error {
+		return last.shows("q\t10\n", "list_queues", "name", "messages", "--no-table-headers")
+	})
 }
 
 // TestNothingToRecover checks that a cluster with a majority refuses to be recovered, and that the attempt loses

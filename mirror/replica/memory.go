@@ -1,0 +1,120 @@
+package replica
+
+import (
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/ram"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A Memory is the copy of a queue on a RAM node, for writing it to disk. It is valid while no entries are appended,
+// that is while the cluster has no majority. Its methods wait for the overflow files.
+type Memory struct {
+	// Shared is false if the queue's own runner has the log. Then the copy has no epochs.
+	Shared bool
+
+	log  *ram.Log
+	runs []memoryRun
+	end  mirror.Run // an empty run behind the last entry
+}
+
+// A memoryRun is a run of entries, with their numbers in the log.
+type memoryRun struct {
+	mirror.Run
+	store.Range
+}
+
+// Memory returns this RAM node's copy of a queue; nil if it has none, or one that has never had an entry.
+func (r *Replicas) Memory(id mirror.GroupID) *Memory {
+	r.mu.RLock()
+	p := r.parts[id]
+	r.mu.RUnlock()
+	m := new(Memory)
+	if p == nil || !p.call(func() { m.log, _ = p.local.base.(*ram.Log) }) || m.log == nil {
+		return nil
+	}
+	m.Shared = r.withShared(id, func(p *part) {
+		j := &p.local.journal
+		runs := j.Runs()
+		m.end = mirror.Run{Epoch: j.Epoch(), First: j.Last() + 1}
+		for i, run := range runs {
+			entries := mirror.Range{From: run.First, To: j.Last()}
+			if i+1 < len(runs) {
+				entries.To = runs[i+1].First - 1
+			}
+			j.Numbers(entries, func(from, to uint64) {
+				m.runs = append(m.runs, memoryRun{run, store.Range{From: from, To: to}})
+			})
+		}
+	})
+	if last := m.log.Last(); !m.Shared && last > 0 {
+		m.runs = []memoryRun{{mirror.Run{First: 1}, store.Range{From: 1, To: last}}}
+	}
+	if m.runs == nil && m.end.First <= 1 {
+		return nil
+	}
+	return m
+}
+
+// Messages returns the number of messages in the copy.
+func (m *Memory) Messages() int {
+	numbers := func(from, to uint64, yield func(from, to uint64)) {
+		for _, r := range m.runs {
+			first := uint64(r.First)
+			if a, b := max(from, first), min(to, first+r.To-r.From); a <= b {
+				yield(r.From+a-first, r.From+b-first)
+			}
+		}
+	}
+	return queue.Inspect(m.log, queue.Layout{Timed: m.log.Timed(), Numbers: numbers}).Len()
+}
+
+// Records returns a function like the argument of Options.Salvage. It returns the records with which a disk node's log
+// has this copy, numbered from behind after on. A shared copy has a mark for each run, and one that records its end.
+func (m *Memory) Records(after uint64) (next func() ([]store.Message, error)) {
+	runs, ended := m.runs, !m.Shared
+	var from uint64 // the next number to read in runs[0]; 0: the run has not begun
+	mark := func(r mirror.Run) []store.Message {
+		after++
+		rec := store.Message{Seq: after, Flags: store.FlagMark, Expires: int64(r.First), Deliveries: uint32(r.Epoch)}
+		return []store.Message{rec}
+	}
+	return func() ([]store.Message, error) {
+		for len(runs) > 0 {
+			r := runs[0]
+			if from == 0 {
+				if from = r.From; m.Shared {
+					return mark(r.Run), nil
+				}
+			}
+			list, err := m.read(from, r.To)
+			if len(list) == 0 && err == nil {
+				runs, from, after = runs[1:], 0, after+r.To-r.From+1
+				continue
+			}
+			for i := range list {
+				from = list[i].Seq + 1
+				list[i].Seq = after + 1 + list[i].Seq - r.From
+			}
+			return list, err
+		}
+		if ended {
+			return nil, nil
+		}
+		ended = true
+		return mark(m.end), nil
+	}
+}
+
+func (m *Memory) read(from, to uint64) (list []store.Message, err error) {
+	if from > to {
+		return nil, nil
+	}
+	done := make(chan struct{})
+	m.log.Read(from, to, frameMax, func(l []store.Message, e error) {
+		list, err = l, e
+		close(done)
+	})
+	<-done
+	return list, err
+}
