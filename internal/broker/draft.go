@@ -158,7 +158,7 @@ func (d *draft) publish(by Owner) {
 	v, old := d.v, d.v.Table()
 	v.rules.Store(d.rules)
 	for _, m := range d.made {
-		m.queue.open(&m.cfg)
+		m.queue.open(&m.cfg, d.table)
 	}
 	for _, name := range d.added {
 		// Only an import reclaims the log of an exchange: it brings the bindings, which due messages need at once.

@@ -144,9 +144,14 @@ func (m *Messages) release(l *quarantinedLog) {
 	}
 }
 
+// describes reports whether the progress in a subscription's log can be about the offsets in a stream's log; 0 is no
+// log. A subscription is younger than its stream, so it has the higher number. With the progress for an earlier stream
+// of the same name a subscription would skip messages.
+func describes(progress, stream uint64) bool { return stream != 0 && stream < progress }
+
 // reclaim makes the newest quarantined log of q's owner the log of q, and reports whether there is one. q is a new
-// durable queue of a single node, which is about to be opened.
-func (m *Messages) reclaim(q *Queue) bool {
+// durable queue of a single node, which is about to be opened. stream is the stream of a subscription, or nil.
+func (m *Messages) reclaim(q, stream *Queue) bool {
 	if m == nil || q.number == 0 {
 		return false
 	}
@@ -157,6 +162,9 @@ func (m *Messages) reclaim(q *Queue) bool {
 		return false
 	}
 	l := list[len(list)-1]
+	if q.target.Subscription && (stream == nil || !describes(l.log.ID(), m.returned[stream.number])) {
+		return false
+	}
 	endsLog := func(r store.Range) bool { return r.To == l.log.Last() }
 	if q.target.Stream && slices.ContainsFunc(l.mirrors, endsLog) {
 		return false // the stream would take a mirror's last record for a lost chunk, and skip 65,535 offsets
@@ -171,7 +179,7 @@ func (m *Messages) reclaim(q *Queue) bool {
 
 // reclaimHeld is reclaim for the queue of a new exchange, which is not in the vhost's table yet.
 func (v *VHost) reclaimHeld(x *exchange.Exchange) {
-	if q := heldBy(x); q != nil && v.broker.serving && v.broker.opt.Messages.reclaim(q) {
+	if q := heldBy(x); q != nil && v.broker.serving && v.broker.opt.Messages.reclaim(q, nil) {
 		q.openHeld(*q.Config())
 	}
 }

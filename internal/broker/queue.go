@@ -164,7 +164,7 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 		}
 	}
 	q := v.place(cfg, owner, number)
-	q.open(cfg)
+	q.open(cfg, v.Table())
 	v.table.Store(v.Table().AddQueue(&q.target))
 	q.joinStream()
 	env.placed(q)
@@ -212,14 +212,25 @@ func (v *VHost) place(cfg *queue.Config, owner Owner, number uint64) *Queue {
 	return q
 }
 
-// open starts q, with the current policies.
-func (q *Queue) open(cfg *queue.Config) {
+// subscribedStream is like streamOf. It returns nil if cfg is not that of a subscription, or the stream is gone.
+func subscribedStream(cfg *queue.Config, table *exchange.Table) *Queue {
+	if cfg.Subscribed == nil {
+		return nil
+	}
+	if t, err := streamOf(cfg, table); err == nil {
+		return t.Value.(*Queue)
+	}
+	return nil
+}
+
+// open starts q, with the current policies. table has the stream of a subscription.
+func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 	v := q.vhost
 	by := v.rules.Load().effective(cfg.Name, kind(cfg))
 	q.policy.Store(by)
 	set, most := settings(cfg, by.Definition), v.broker.opt.InboxMax
 	if cfg.Durable && v.broker.serving {
-		v.broker.opt.Messages.reclaim(q)
+		v.broker.opt.Messages.reclaim(q, subscribedStream(cfg, table))
 	}
 	if q.hasNumberedLog() {
 		v.broker.opt.Messages.define(q)

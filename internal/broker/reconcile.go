@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"maps"
 	"os"
 	"slices"
@@ -168,19 +169,24 @@ func (b *Broker) matchLogs() {
 			free[owner] = max(free[owner], log)
 		}
 	}
+	opened := map[*Queue]uint64{} // the logs from before this start that queues open
+	// A stream comes before its subscriptions.
+	slices.SortFunc(queues, func(a, b *Queue) int { return cmp.Compare(a.number, b.number) })
 	for _, q := range queues {
 		owner, number := q.logOwner(), q.number
 		usable := s.fits(number, owner) && !s.dropped[number]
 		if usable && m.known[number] && m.store.Queue(number).Len() > 0 {
+			opened[q] = number
 			continue
 		}
 		var other *quarantinedLog
-		if free[owner] != 0 {
-			other = s.inspect(m.store.Queue(free[owner]))
+		log, stream := free[owner], subscribedStream(q.Config(), q.vhost.Table())
+		if log != 0 && (!q.target.Subscription || describes(log, opened[stream])) {
+			other = s.inspect(m.store.Queue(log))
 		}
 		switch {
 		case other != nil && other.reusable:
-			number = other.log.ID()
+			number, opened[q] = log, log
 			unshare(other.log, other.mirrors)
 			b.opt.Log.Info("messages returned to their queue", "queue", q.ReadableName())
 		case usable:

@@ -87,7 +87,7 @@ func (b *Broker) beginAlone() {
 	}
 	b.matchLogs()
 	b.serving = true
-	b.each(func(q *Queue) { q.open(q.Config()) })
+	b.each(func(q *Queue) { q.open(q.Config(), q.vhost.Table()) })
 	b.eachHeld(func(q *Queue) { q.openHeld(*q.Config()) })
 	b.sortUnclaimed()
 	b.each(func(q *Queue) {

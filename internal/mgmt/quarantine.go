@@ -12,7 +12,7 @@ import (
 // quarantined lists the messages on this node whose queues are not defined.
 func (r *request) quarantined() error {
 	put := func(e *view.Encoder, q broker.Quarantined) {
-		e.Int("id", int64(q.ID))
+		e.Uint("id", q.ID)
 		e.String("kind", q.Kind)
 		e.String("vhost", q.VHost)
 		e.String("name", q.Name)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,7 +33,8 @@ func withoutDefinitions(t *testing.T, n *Node, founds bool) *restartable {
 // quarantined returns the path of the node's quarantined log of a kind, in the management API.
 func quarantined(t *testing.T, n *Node, kind string) string {
 	t.Helper()
-	list := n.broker.Quarantined()
+	var list []broker.Quarantined
+	must(t, json.Unmarshal([]byte(operate(t, n, "GET", "/api/warren/quarantine")), &list))
 	i := slices.IndexFunc(list, func(q broker.Quarantined) bool { return q.Kind == kind })
 	if i < 0 {
 		t.Fatalf("no log of the kind %s among %v", kind, list)
@@ -300,5 +302,33 @@ func TestQuarantineOfKeptMessages(t *testing.T) {
 		}
 		deposit(t, s.Node, "orders", args)
 		holds(t, s.Node, "orders", "a", "b", "d")
+	}
+}
+
+// The progress of a subscription is about the offsets of one stream. It does not return to a subscription of a new
+// stream with the same name, whose messages it would skip.
+func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
+	subscribes := client.Table{"x-subscribe": "events", "x-stream-offset": "first"}
+	for _, name := range []string{"declared", "imported", "discarded"} {
+		t.Run(name, func(t *testing.T) {
+			s := newRestartable(t)
+			deposit(t, s.Node, "events", asStream, "old")
+			deposit(t, s.Node, "audit", subscribes)
+			c := newTxClient(t, dial(t, s.Node), "")
+			c.next("audit")
+			doc, err := definitions.Parse([]byte(operate(t, s.Node, "GET", "/api/definitions")))
+			must(t, err)
+			s.restart(removing(consensus.Folder))
+			switch name {
+			case "imported":
+				_, err = s.broker.Import(doc, "", false)
+				must(t, err)
+			case "discarded":
+				must(t, operator(t, s.Node).Delete(t.Context(), quarantined(t, s.Node, "stream")))
+			}
+			deposit(t, s.Node, "events", asStream, "new")
+			deposit(t, s.Node, "audit", subscribes)
+			holds(t, s.Node, "audit", "new")
+		})
 	}
 }

@@ -128,6 +128,18 @@ func (e *Encoder) Int(name string, v int64) {
 	e.buf = strconv.AppendInt(e.buf, v, 10)
 }
 
+// Uint is Int for numbers that may need all 64 bits.
+func (e *Encoder) Uint(name string, v uint64) {
+	if _, ok := e.field(name); !ok {
+		return
+	}
+	if e.key != nil {
+		e.key.set(keyNumber, float64(v), "")
+		return
+	}
+	e.buf = strconv.AppendUint(e.buf, v, 10)
+}
+
 // Float writes a floating-point number. 1 is written as 1.0, NaN and infinity as null.
 func (e *Encoder) Float(name string, v float64) {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
