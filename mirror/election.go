@@ -11,7 +11,8 @@ import (
 //
 // Each confirmed entry is in every complete copy whose disk has not failed. So if fewer than half of the complete
 // copies have lost entries unnoticed, any majority of them has an intact copy, and the longest log of that majority has
-// all confirmed entries. A copy that knows of its damage does not count towards the majority.
+// all confirmed entries. A copy that knows of its damage does not count towards the majority. If most copies are
+// damaged, one that is longer than the intact ones leads, and takes its missing entries from the others.
 
 // A Proof is what a node can show of its copy of a queue.
 type Proof struct {
@@ -25,8 +26,11 @@ type Proof struct {
 // compare returns 1 if p's log is longer than q's, -1 if it is shorter. A log that ends in a newer epoch counts as
 // longer, then one with more entries.
 func (p *Proof) compare(q *Proof) int {
-	return cmp.Or(cmp.Compare(p.Runs[len(p.Runs)-1].Epoch, q.Runs[len(q.Runs)-1].Epoch), cmp.Compare(p.Last, q.Last))
+	return cmp.Or(cmp.Compare(p.epoch(), q.epoch()), cmp.Compare(p.Last, q.Last))
 }
+
+// epoch returns the epoch in which the log ends.
+func (p *Proof) epoch() Epoch { return p.Runs[len(p.Runs)-1].Epoch }
 
 // extends reports whether p's log is longer than q's, and has all of its entries.
 func (p *Proof) extends(q *Proof) bool {
@@ -127,6 +131,11 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeI
 	switch {
 	case len(intact) > 0:
 		p := longest(intact, d.Skipped)
+		if len(awaited) == 0 && len(damaged) > len(intact) { // most disks have failed, so the others may have too
+			if q := surpassing(p, damaged, d.Skipped); q != nil {
+				return q.Member, nil
+			}
+		}
 		for _, other := range partial { // the complete copies may all be from the past
 			if !other.Damaged && other.extends(p) {
 				p = other
@@ -151,6 +160,20 @@ func longest(proofs []*Proof, skipped Epochs) *Proof {
 		}
 		return 1
 	})
+}
+
+// surpassing returns the longest of the damaged logs that have more entries than an intact one; nil if none has. A log
+// that has lost the marks of epochs ends in too old an epoch, and each lost mark adds one to its indexes.
+func surpassing(intact *Proof, damaged []*Proof, skipped Epochs) *Proof {
+	p := intact.ignoring(skipped)
+	longer := slices.DeleteFunc(slices.Clone(damaged), func(other *Proof) bool {
+		q := other.ignoring(skipped)
+		return q.compare(p) <= 0 && q.Last <= p.Last+Index(p.epoch()-q.epoch())
+	})
+	if len(longer) == 0 {
+		return nil
+	}
+	return longest(longer, skipped)
 }
 
 // Unclean reports whether a Promote would give up confirmed messages that the new leader may lack.

@@ -25,14 +25,14 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 		g.answer(Message{Kind: Match}, out) // this log cannot be the donor, and stays for the leader's merge
 		return
 	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
-		g.verify(same, m.Lossy, log, out)
+		g.verify(same, m, log, out)
 		return
 	case g.damage != nil:
 		g.discard(out)
 	case g.protects(same, m.Lossy, log) && m.Rebuild:
 		out.add(Effect{Do: Salvage, Of: g.epoch, Prev: same, Last: g.last})
 		return
-	case g.protects(same, m.Lossy, log):
+	case g.protects(same, m.Lossy, log) || m.Damaged && g.isNewer(same, m.Runs, log):
 		g.claimed = g.last
 		g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 		return
@@ -47,7 +47,10 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {
 		out.add(Effect{Do: Done, Ranges: []Range{{1, min(first-1, g.last)}}})
 	}
-	if !slices.Equal(g.history, m.Runs) { // most queues are empty, and share a history
+	switch {
+	case m.Damaged: // the leader may have lost the marks of epochs
+		g.history.trim(m.Runs[0].First)
+	case !slices.Equal(g.history, m.Runs): // most queues are empty, and share a history
 		g.history = m.Runs
 	}
 	g.history.cut(g.last)

@@ -50,6 +50,7 @@ const (
 type Effect struct {
 	Do         Action
 	Fresh      bool  // of a Ship to send: the entries are those just appended. Otherwise they have to be read
+	Prefix     bool  // of Verify: the leader's log ends with Prev
 	Of         Epoch // epoch in which the entries were made
 	Prev, Last Index
 	Claimed    Index
@@ -81,7 +82,7 @@ const (
 	Level                  // Of: the log has all that the leader of that epoch has. See Journal.Level
 	Lose                   // Prev: no log has the missing entries behind it. Settle them if Damage has ended
 	Salvage                // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
-	Verify                 // Last: have another node repair its copy from this log, and call Verified. See Group.verify
+	Verify                 // Prev, Last, Prefix: have another node repair its copy from this log, and call Verified
 	Merge                  // Of, Prev: salvage what damaged copies have behind Prev and this log lacks, and call Merged
 )
 

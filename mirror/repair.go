@@ -9,8 +9,8 @@ import (
 // message, so such a log must never be the model for another one.
 //
 // A damaged log, which knows of its loss, is discarded and filled anew when a leader greets it. The loss may include a
-// Mark, and then even the indexes of the remaining entries are wrong. A damaged log leads only if no complete copy is
-// intact. It then commits nothing and settles nothing. It ships its later entries to the mirror that has most of the
+// Mark, and then even the indexes of the remaining entries are wrong. A damaged log leads only if no intact log
+// is sure to be complete. It then commits nothing. It ships its later entries to the mirror that has most of the
 // missing ones, the donor, and yields to that mirror. If no mirror has any, it serves. In both cases it first
 // salvages what only damaged logs have, and accepts the loss of the rest.
 //
@@ -54,6 +54,12 @@ func (g *Group) protects(same Index, lossy Epoch, log Log) bool {
 	return from <= to && log.Live(from, to)
 }
 
+// isNewer reports whether the log has live entries behind same, and of a later epoch than a damaged leader's. The
+// leader may have lost the mark of that epoch, and the entries may be committed without this node knowing it.
+func (g *Group) isNewer(same Index, leader history, log Log) bool {
+	return same < g.last && g.history.at(same+1) > leader.at(same+1) && log.Live(same+1, g.last)
+}
+
 // discard forgets the whole log of a mirror.
 func (g *Group) discard(out *Effects) {
 	g.history, g.damage = unshared, nil
@@ -62,11 +68,12 @@ func (g *Group) discard(out *Effects) {
 }
 
 // verify has a mirror's log verified. A damaged log cannot tell whether the leader really lacks its committed entries
-// behind same, because its indexes may be wrong. The effect's Last then asks the other node to compare the contents.
-func (g *Group) verify(same Index, lossy Epoch, log Log, out *Effects) {
+// behind same, because its indexes may be wrong. The effect then has these entries as Prev and Last, and the other node
+// compares the contents.
+func (g *Group) verify(same Index, greeting *Message, log Log, out *Effects) {
 	e := Effect{Do: Verify}
-	if g.damage != nil && g.protects(same, lossy, log) {
-		e.Last = g.inherited
+	if g.damage != nil && g.protects(same, greeting.Lossy, log) {
+		e.Prev, e.Last, e.Prefix = same, g.inherited, same == greeting.Last
 	}
 	out.add(e)
 }

@@ -64,6 +64,12 @@ func MarkDelivered(m *store.Message) { m.Flags |= flagOut }
 // IsFirm reports whether the next node that serves the queue may confirm a record that it finds in the log.
 func IsFirm(m *store.Message) bool { return m.Flags&flagFirm != 0 }
 
+// MayListMessages reports whether a record is of a ledger or a journal. Such a record may refer to the messages of its
+// log by their numbers. A queue that lacks the record may repeat messages, and loses none.
+func MayListMessages(m *store.Message) bool {
+	return m.Flags&store.FlagTimed != 0 && (m.Expires == LedgerTime || m.Expires == journalTime)
+}
+
 // Storage describes where a queue can store messages. With the zero value all messages stay in memory.
 type Storage struct {
 	// Open opens the queue's log. It is called once, when the log is first needed.

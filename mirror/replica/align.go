@@ -25,6 +25,7 @@ func (f fingerprint) compare(g fingerprint) int {
 type inventory struct {
 	entries    []fingerprint // the live and readable ones
 	unreadable []mirror.Index
+	references []mirror.Index // the entries that may refer to messages
 	missing    []mirror.Range
 	runs       []mirror.Run // one for each epoch; the first may have begun earlier than it says
 	last       mirror.Index

@@ -355,7 +355,7 @@ const (
 	fetchFrame   = 3 // queue, number of the fetch, from, to, bytes
 	excerptFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
 	repairFrame  = 5 // queue, number of the fetch; then index and epoch of each entry
-	verifyFrame  = 6 // queue, number of the fetch, from, to, 1 for mergeLonger or 0. The answer has no entries
+	verifyFrame  = 6 // queue, number of the fetch, from, to, a certainty. The answer has no entries
 	damagedFrame = 7 // queue, number of the fetch, from, next, evenIntact: see part.readDamaged
 )
 

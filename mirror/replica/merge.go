@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A merge is the last step before messages are given up: a node reads the damaged copies of a queue, and takes the
@@ -27,6 +28,7 @@ var errNotMerged = errors.New("a node with a copy does not answer")
 type merged struct {
 	unreadable []mirror.Index // ascending
 	longer     []mirror.Member
+	salvaged   digests // from these longer copies
 }
 
 // A merge is the state of a running merge.
@@ -59,7 +61,11 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 			}
 		}
 		if err == nil {
-			p.call(func() { l.filled = m.filled })
+			p.call(func() {
+				if l.filled = m.filled; p.log == l {
+					m.dropReferences()
+				}
+			})
 		}
 		return err
 	}
@@ -76,6 +82,18 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 			}
 		}
 	}()
+}
+
+// dropReferences settles the records of a damaged leader that refer to its messages by their indexes, because these may
+// have shifted. Without the records messages may be repeated. With them a message could pass for an acknowledged one.
+// The runner calls it.
+func (m *merge) dropReferences() {
+	if m.own == nil || len(m.own.references) == len(m.own.entries) {
+		return // a subscription or a deduplicating exchange has no messages to refer to
+	}
+	for _, i := range m.own.references {
+		m.p.local.settle(mirror.Range{From: i, To: i})
+	}
 }
 
 // mergeUnreadable looks for entries that no node can supply by their indexes, which are ascending. also is as in
@@ -102,23 +120,23 @@ func (p *part) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) error
 
 // mergeLonger salvages the end of a damaged copy, if the copy proves that this node's copy has lost its end. The runner
 // must not call it.
-func (p *part) mergeLonger(holder mirror.Member) error {
+func (p *part) mergeLonger(holder mirror.Member, longer certainty) error {
 	defer p.r.lockMerges()()
 	done := p.r.merged(p.id)
 	if slices.Contains(done.longer, holder) {
 		return nil
 	}
-	m := merge{p: p, from: 1}
+	m := merge{p: p, from: 1, salvaged: done.salvaged}
 	m.needs = func(c *damagedCopy, matches []match) bool {
 		k, live := slices.BinarySearchFunc(c.records, c.committed, func(f fingerprint, i mirror.Index) int {
 			return cmp.Compare(f.index, i)
 		})
-		return live && m.own.exceededBy(c.records, matches, k)
+		return longer == certain || live && m.own.exceededBy(c.records, matches, k)
 	}
 	if err := m.take(holder.Node); err != nil {
 		return err
 	}
-	done.longer = append(done.longer, holder)
+	done.longer, done.salvaged = append(done.longer, holder), m.salvaged
 	p.r.setMerged(p.id, done)
 	return nil
 }
@@ -229,7 +247,8 @@ func (m *merge) salvage(c *damagedCopy, matches []match) error {
 		f := fingerprint{x.index, c.records[k].digest}
 		_, onceBefore := m.salvaged.sole(f.digest)
 		_, onceHere := all.sole(f.digest)
-		if !x.lacking() || onceBefore && onceHere || m.salvaged.has(f) {
+		_, refers := slices.BinarySearch(c.references, c.records[k].index) // see dropReferences
+		if !x.lacking() || refers || onceBefore && onceHere || m.salvaged.has(f) {
 			continue
 		}
 		wanted, fresh = append(wanted, k), append(fresh, f)
@@ -272,6 +291,7 @@ func (p *part) inventory(from mirror.Index) (*inventory, error) {
 			return inv, err
 		}
 		inv.entries, inv.unreadable = appendFingerprints(inv.entries, list), append(inv.unreadable, unreadable(list)...)
+		inv.references = appendReferences(inv.references, list)
 		from = mirror.Index(list[len(list)-1].Seq) + 1
 		release(list)
 	}
@@ -298,6 +318,16 @@ func appendFingerprints(out []fingerprint, list []store.Message) []fingerprint {
 	return out
 }
 
+// appendReferences appends the indexes of the readable records in list that may refer to messages.
+func appendReferences(out []mirror.Index, list []store.Message) []mirror.Index {
+	for i := range list {
+		if m := &list[i]; m.Err == nil && queue.MayListMessages(m) {
+			out = append(out, mirror.Index(m.Seq))
+		}
+	}
+	return out
+}
+
 // A damagedCopy reads the records of a node's damaged copy, as part.readDamaged does.
 type damagedCopy struct {
 	p          *part
@@ -305,8 +335,9 @@ type damagedCopy struct {
 	from       mirror.Index
 	evenIntact bool // otherwise an intact copy has no records
 
-	records   []fingerprint
-	committed mirror.Index // last record that the node knows to be committed
+	records    []fingerprint
+	references []mirror.Index // the records that may refer to messages
+	committed  mirror.Index   // last record that the node knows to be committed
 }
 
 // list reads all records, and keeps their fingerprints.
@@ -317,6 +348,7 @@ func (c *damagedCopy) list() error {
 			return errNotMerged
 		}
 		c.records, c.committed, next = appendFingerprints(c.records, x.list), mirror.Index(x.first), x.last+1
+		c.references = appendReferences(c.references, x.list)
 		release(x.list)
 	}
 	return nil

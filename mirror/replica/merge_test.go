@@ -255,7 +255,17 @@ func TestMerge(t *testing.T) {
 			c.nodes[0].disk = past
 			c.erase(2, 19, 22)
 			c.erase(3, 7, 30)
-		}, "6-25", "26-30", 0},
+		}, "1-18 23-30", "19-22", 1},
+		{"the damaged copies are longer than the intact one", func(c *logCluster, past *storetest.Disk) {
+			c.nodes[0].disk = past
+			c.erase(2, 27, 27)
+			c.erase(3, 28, 28)
+		}, "6-26 28-30", "27", 0},
+		{"the intact copy has what the longer ones lack", func(c *logCluster, past *storetest.Disk) {
+			c.nodes[0].disk = past
+			c.erase(2, 13, 14)
+			c.erase(3, 14, 15)
+		}, "6-30", "", 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -273,6 +283,47 @@ func TestMerge(t *testing.T) {
 				got := fmt.Sprintf("%q, %q, %d", spans(c.finish()), spans(c.salvaged), c.lost)
 				if want := fmt.Sprintf("%q, %q, %d", tt.log, tt.salvaged, tt.lost); got != want {
 					t.Errorf("log, salvaged and lost are %s, want %s", got, want)
+				}
+			})
+		})
+	}
+}
+
+// Two copies come back from snapshots with 10 of 20 messages, and are a majority. The third is damaged, and shows what
+// they lack.
+func TestMergeOfLongerMirror(t *testing.T) {
+	for name, tt := range map[string]struct {
+		next     mirror.NodeID // leads after the snapshot
+		erased   []int
+		salvaged string
+	}{
+		"by an intact mark":            {3, []int{3}, "11-20"},
+		"by its contents":              {2, []int{3}, "11-20"},
+		"by its intact beginning":      {2, []int{14}, "11-13 15-20"},
+		"by the contents between gaps": {2, []int{3, 14}, "11-13 15-20"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogCluster(t, 1)
+				c.handOver(2)
+				c.publish(10, 16)
+				past := c.nodes[1].disk.Crash(1)
+				c.handOver(tt.next)
+				c.publish(9, 16)
+				c.publish(1, 16)
+				time.Sleep(5 * time.Second)
+				for _, n := range c.nodes {
+					n.stop(false)
+				}
+				c.nodes[1].disk, c.nodes[2].disk = past, past.Crash(1)
+				for _, id := range tt.erased {
+					c.erase(1, id, id)
+				}
+				time.Sleep(5 * time.Second)
+				c.startAll()
+				time.Sleep(time.Minute)
+				if log, salvaged := spans(c.finish()), spans(c.salvaged); log != "1-10" || salvaged != tt.salvaged {
+					t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
 				}
 			})
 		})
@@ -325,7 +376,8 @@ func TestMergeOfMirrorOutOfSync(t *testing.T) {
 	})
 }
 
-// All three disks are damaged at random. No message is given up that is still readable on any of them.
+// All three disks are damaged at random, and one may be from a snapshot. No message is given up that is still
+// readable on any of them.
 func TestSimMerge(t *testing.T) {
 	first, last := seeds(10)
 	salvaged, repeated := 0, 0
@@ -333,7 +385,11 @@ func TestSimMerge(t *testing.T) {
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			c, settled := newLogCluster(t, seed), 0
+			var past *storetest.Disk // of node 2
 			for range 1 + c.intn(4) {
+				if past == nil && c.intn(6) == 0 {
+					past = c.nodes[1].disk.Crash(1)
+				}
 				c.publish(20+c.intn(200), 16+c.intn(10_000))
 				if c.intn(2) == 0 {
 					settled += 1 + c.intn(20)
@@ -353,7 +409,12 @@ func TestSimMerge(t *testing.T) {
 					trace = c.show
 				}
 				for _, n := range c.nodes {
-					for range 1 + c.intn(5) {
+					faults := 1 + c.intn(5)
+					if n.id == 2 && past != nil {
+						c.logf("node 2 is from a snapshot")
+						n.disk, faults = past, c.intn(2)
+					}
+					for range faults {
 						c.logf("on node %d, %s", n.id, n.disk.Damage(uint64(c.intn(1<<30)), n.disk.Crash(1)))
 					}
 					s, _, err := store.Open(n.disk.Crash(1), "data", storeOptions())

@@ -520,7 +520,7 @@ func (p *part) do(e *mirror.Effect, w *work) {
 	case mirror.Salvage:
 		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last})
 	case mirror.Verify:
-		p.verify(e.Last > 0)
+		p.verify(p.local.longer(e))
 	case mirror.Merge:
 		p.mergeMissing(e.Of, e.Prev)
 	}

@@ -34,11 +34,46 @@ func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, patience 
 	if p == nil {
 		return nil
 	}
-	return p.verifyOther(ctx, patience, false)
+	return p.verifyOther(ctx, patience, unlikely)
+}
+
+// A certainty says whether a damaged copy has committed entries that the leader lacks.
+type certainty uint8
+
+const (
+	unlikely certainty = iota
+	possible           // by indexes that a lost mark may have shifted
+	certain
+)
+
+// longer judges a mirror.Verify.
+func (lo *local) longer(e *mirror.Effect) certainty {
+	switch {
+	case e.Last <= e.Prev:
+		return unlikely
+	case lo.isExact(e.Last):
+		return certain
+	case e.Prefix:
+		// Only a lost mark within the leader's last epoch would explain that otherwise. Such marks are rare, and a
+		// mistake only repeats messages.
+		return certain
+	}
+	return possible
+}
+
+// isExact reports whether the index of an entry is right: no number is missing between it and the mark of its run.
+func (lo *local) isExact(i mirror.Index) bool {
+	for _, run := range slices.Backward(lo.journal.Runs()) {
+		if run.First <= i {
+			from, to := lo.journal.Number(run.First), lo.journal.Number(i)
+			return !slices.ContainsFunc(lo.missing(), func(r store.Range) bool { return r.From <= to && r.To >= from })
+		}
+	}
+	return false
 }
 
 // verify carries out mirror.Verify. It tries until it succeeds: the log is not deleted before.
-func (p *part) verify(longer bool) {
+func (p *part) verify(longer certainty) {
 	switch {
 	case p.verifies: // the end of the running verification is the answer
 	case p.liveEntries() == mirror.Range{}:
@@ -66,7 +101,7 @@ func (p *part) liveEntries() mirror.Range {
 }
 
 // verifyOther is VerifyOther. longer is as in askToVerify. The runner must not call it.
-func (p *part) verifyOther(ctx context.Context, patience time.Duration, longer bool) error {
+func (p *part) verifyOther(ctx context.Context, patience time.Duration, longer certainty) error {
 	var all mirror.Range
 	if p.call(func() { all = p.liveEntries() }); all == (mirror.Range{}) {
 		return nil
@@ -110,14 +145,14 @@ func (p *part) verifier(former mirror.NodeID) mirror.NodeID {
 	return 0
 }
 
-// askToVerify has a node verify the first entries in a range, and returns the last of them; 0 if it has not. With
-// longer the node first calls mergeLonger.
+// askToVerify has a node verify the first entries in a range, and returns the last of them; 0 if it has not. If this
+// node's copy may be longer, the node first calls mergeLonger.
 func (r *Replicas) askToVerify(
-	ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range, longer bool,
+	ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range, longer certainty,
 ) mirror.Index {
 	r.verifying <- struct{}{}
 	defer func() { <-r.verifying }()
-	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To), bit(longer))
+	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To), uint64(longer))
 	release(x.list)
 	return mirror.Index(x.last)
 }
@@ -127,7 +162,7 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 	c := amqp.Cursor{Rest: b}
 	id, number := mirror.GroupID(c.Uvarint()), c.Uvarint()
 	in := mirror.Range{From: mirror.Index(c.Uvarint()), To: mirror.Index(c.Uvarint())}
-	longer := c.Uvarint() != 0
+	longer := certainty(c.Uvarint())
 	if c.Bad || in.From == 0 {
 		return errEntries
 	}
@@ -141,7 +176,7 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 
 // verifyStep reads and repairs the first entries in a range, and returns the last of them; 0 if this copy is not
 // complete, or the repair has to wait. It ends the caller's turn in feeds.
-func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.Member, longer bool) mirror.Index {
+func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member, longer certainty) mirror.Index {
 	var p *part
 	r.withShared(id, func(own *part) {
 		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)
@@ -158,12 +193,12 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, asker mirror.M
 		last, bytes = mirror.Index(list[i].Seq), bytes+len(list[i].Body)
 	}
 	release(list)
-	if r.feeds.done(bytes); err != nil || longer && p.mergeLonger(asker) != nil {
+	if r.feeds.done(bytes); err != nil || longer != unlikely && p.mergeLonger(by, longer) != nil {
 		return 0
 	}
 	if len(bad) > 0 {
 		r.opt.Report(Incident{Queue: id, Kind: Found, Messages: len(bad)})
-		if p.repair(bad, asker.Node) > 0 {
+		if p.repair(bad, by.Node) > 0 {
 			return 0
 		}
 	}
