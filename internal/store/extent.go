@@ -36,8 +36,11 @@ func (s *Store) look(f *file) (extentState, error) {
 	st := extentState{id: f.id}
 	var live, out runBuilder
 	var q *Queue
-	found := int64(0)
+	found, damaged := int64(0), false
 	err := f.entries(func(e *entry) {
+		if e.typ == typeHole && e.fault && !slices.Contains(f.holes, holeOf(f, e)) {
+			damaged = true // since recovery, so the index may have messages there
+		}
 		if e.typ != typeMessage {
 			return
 		}
@@ -57,7 +60,8 @@ func (s *Store) look(f *file) (extentState, error) {
 		}
 	})
 	st.live, st.out = live.end(), out.end()
-	if err == nil && found < f.count.Load() { // the footer and some records are damaged
+	// The count alone does not show damage: it includes the messages of a dropped queue until the next call of bury.
+	if err == nil && damaged && found < f.count.Load() {
 		err = errUnreadable
 	}
 	return st, err

@@ -228,3 +228,40 @@ func TestJanitorCatchesUp(t *testing.T) {
 		}
 	})
 }
+
+// A queue is dropped while the janitor moves a segment out of the log. The file's count still includes the queue's
+// messages. That must not pass for damage, or the manifest would list the settled messages of other queues as live.
+func TestDropDuringMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		q, dropped := r.queue(1), r.st.Queue(2)
+		dropped.Message(&store.Message{Seq: 1})
+		dropped.Submit()
+		r.write(q, 10, true)
+
+		cuts := make(chan *storetest.Disk, 100) // the disk after a power cut at each write of the manifest
+		r.disk.Hook(func(op storetest.Op) error {
+			switch {
+			case op.Kind == "read": // the janitor has begun to move the first segment
+				dropped.Drop()
+			case op.Kind == "write" && strings.Contains(op.Name, "manifest"):
+				cuts <- r.disk.Crash(1)
+			}
+			return nil
+		})
+		r.write(q, 300, true)
+		r.close()
+		close(cuts)
+		if dropped.Len() > 0 {
+			t.Fatal("the janitor did not move the first segment")
+		}
+		for r.disk = range cuts {
+			r.open()
+			if n, _ := r.queue(1).Count(1, 10); n > 0 {
+				t.Errorf("%d settled messages are back", n)
+			}
+			r.close()
+		}
+	})
+}
