@@ -46,7 +46,7 @@ type file struct {
 	written atomic.Int64 // copy of end for other goroutines
 	synced  atomic.Int64 // end of the records that are known to be durable; 0 while not even the head is
 	live    atomic.Int64 // bytes of live messages' records
-	count   atomic.Int64 // live messages
+	count   atomic.Int64 // live messages; never rises in an extent, see describe
 	pins    atomic.Int64 // readers and loans that are using the file
 	faulty  atomic.Bool  // see CheckFiles: the janitor is to remove it
 	lent    atomic.Bool  // sockets may refer to its pages for any time, so it must not be overwritten

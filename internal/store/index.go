@@ -92,6 +92,12 @@ type index struct {
 
 // insert appends a message. The caller ensures that seq is higher than all others in the index.
 func (x *index) insert(seq uint64, f *file, off, size, head uint32) {
+	x.place(seq, f, off, size, head)
+	f.count.Add(1)
+}
+
+// place is insert for a message that is in the count of f already.
+func (x *index) place(seq uint64, f *file, off, size, head uint32) {
 	var c *chunk
 	if n := len(x.chunks); n > x.head {
 		c = x.chunks[n-1]
@@ -119,7 +125,6 @@ func (x *index) insert(seq uint64, f *file, off, size, head uint32) {
 	c.live |= 1 << len(c.slots)
 	c.slots = append(c.slots, s)
 	f.live.Add(int64(padded(int(size))))
-	f.count.Add(1)
 	x.count++
 	x.bytes += int64(padded(int(size)))
 	x.body += s.content()

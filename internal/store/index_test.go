@@ -66,3 +66,37 @@ func TestIndex(t *testing.T) {
 		}
 	}
 }
+
+// Loading a page does not change a file's count, not even for a moment. The janitor reads the count without a lock, and
+// takes an earlier value as proof that no message was settled since.
+func TestUnfoldKeepsCount(t *testing.T) {
+	var f file
+	var x index
+	const n = 4 * chunkMax
+	for seq := range uint64(n) {
+		x.insert(seq+1, &f, 0, recordHeader, 0)
+	}
+	done := make(chan struct{})
+	go func() { // ends by itself
+		defer close(done)
+		for range 2000 {
+			p, buf := pageOf(x.chunks, nil)
+			var found []placed
+			p.entries(buf, func(e placed) { found = append(found, e) })
+			x.chunks = []*chunk{{base: 1, page: p}}
+			x.unfold(0, found)
+		}
+	}()
+	for count := int64(n); count == n; count = f.count.Load() {
+		select {
+		case <-done:
+			if f.live.Load() != x.bytes {
+				t.Errorf("the file has %d live bytes, the index %d", f.live.Load(), x.bytes)
+			}
+			return
+		default:
+		}
+	}
+	<-done
+	t.Error("the count has changed")
+}

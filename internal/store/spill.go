@@ -204,7 +204,7 @@ func (s *Store) search(q *Queue, c *chunk) (found []placed) {
 // than a header, so that no read succeeds and no Rewrite fits.
 func (x *index) unfold(i int, found []placed) {
 	p := x.chunks[i].page
-	y := index{count: chunkMax} // makes insert use large chunks
+	y := index{count: chunkMax} // makes place use large chunks
 	for r := range p.live.runs() {
 		for seq := r.From; seq <= r.To; seq++ {
 			for len(found) > 0 && found[0].seq < seq {
@@ -214,12 +214,12 @@ func (x *index) unfold(i int, found []placed) {
 			if len(found) > 0 && found[0].seq == seq {
 				e = found[0]
 			}
-			y.insert(seq, p.part(seq).file, e.off, e.size, e.head)
+			y.place(seq, p.part(seq).file, e.off, e.size, e.head)
 		}
 	}
 	n, bytes := 0, int64(0)
-	for _, t := range p.parts { // after counting the new chunks, so that no file appears empty
-		t.file.lose(t.n, t.bytes)
+	for _, t := range p.parts { // after adding the new chunks' bytes, so that no file appears empty
+		t.file.live.Add(-t.bytes)
 		n += t.n
 		bytes += t.bytes
 	}
