@@ -237,12 +237,14 @@ func (c *chair) apply(entry []byte) ([]error, error) {
 	return refused, nil
 }
 
-// propose commits the leader's own commands.
-func (c *chair) propose(commands ...Command) {
+// propose commits the leader's own commands, and reports success.
+func (c *chair) propose(commands ...Command) bool {
 	b := bundle{proposals: [][]byte{pack(nil, commands...)}}
-	if _, err := c.apply(pack(nil, b.encode())); err != nil {
+	_, err := c.apply(pack(nil, b.encode()))
+	if err != nil {
 		c.g.log.Debug("consensus leadership lost", "error", err)
 	}
+	return err == nil
 }
 
 // renew grants a lease.
@@ -332,8 +334,10 @@ func (c *chair) look() {
 		}
 		gone = append(gone, numbers(silent, over...))
 	}
-	if len(gone) > 0 {
-		c.propose(gone...)
+	if len(gone) > 0 && c.propose(gone...) {
+		for _, n := range over { // it may be readmitted before the next check, and then needs a new lease period
+			delete(c.up, mirror.NodeID(n))
+		}
 	}
 	c.vote()
 }

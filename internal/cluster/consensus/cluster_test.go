@@ -302,6 +302,25 @@ func TestSilentNodeStops(t *testing.T) {
 	}
 }
 
+// A node that is readmitted before the next check has a whole lease period to request a renewal, like any other.
+func TestReadmittedAtOnce(t *testing.T) {
+	w := newWorld(t, mirror.Disk)
+	g := w.nodes[0].group.Load()
+	g.changeLease(func(*mirror.Lease) { g.retired = true }) // it asks for no readmission by itself
+	c := g.currentChair(nil)
+	c.look()
+	c.grants, c.looked = mirror.NewGrants(now()-mirror.LeaseGiven), now() // all leases are over
+	c.look()
+	if err := g.boot(w.ctx, unclean); err != nil {
+		t.Fatal(err)
+	}
+	began := now()
+	c.look()
+	if c.grants.Over(1, began) && g.Up(1) { // on a slow machine the group's own chair may end the new lease
+		t.Error("the lease from before the readmission still counts")
+	}
+}
+
 // A node that is not admitted gets the reason.
 func TestRefused(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
