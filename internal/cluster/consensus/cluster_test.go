@@ -132,8 +132,10 @@ func TestCannotApply(t *testing.T) {
 	w.propose(other, Define([]byte("new")), Define([]byte("same entry")))
 	w.propose(other, Define([]byte("next entry")))
 	g := odd.group.Load()
-	if g.Valid() || len(odd.defs.all()) > 0 || g.raft.Snapshot().Error() == nil {
-		t.Errorf("the node continues: lease %v, entries %q", g.Valid(), odd.defs.all())
+	valid := g.Valid()
+	w.poll(func() bool { return g.state.faulted() != nil }) // a node whose disk hangs has not even got the entry
+	if valid || g.Valid() || len(odd.defs.all()) > 0 || g.raft.Snapshot().Error() == nil {
+		t.Errorf("the node continues: lease %v, entries %q", valid || g.Valid(), odd.defs.all())
 	}
 	if got := other.defs.all(); len(got) != 3 {
 		t.Errorf("the other nodes have %q", got)
@@ -241,12 +243,14 @@ func TestLease(t *testing.T) {
 	other := w.nodes[(slices.Index(w.nodes, cut)+1)%3]
 	number := mirror.NodeID(slices.Index(w.nodes, cut) + 1)
 	g := cut.group.Load()
-	w.until(cut, g.Valid)
-	w.propose(cut, create(1, mirror.All, number), create(2, mirror.Single, number))
-	if d := g.Decision(1); d.Leader.Node != number {
-		t.Fatalf("node %d should lead: %+v", number, d)
+	leads := func(q mirror.GroupID) bool { return other.group.Load().Decision(q).Leader.Node == number }
+	var mirrored, single mirror.GroupID
+	for mirrored == 0 || !leads(mirrored) || !leads(single) { // again if a disk that hangs has cost the node its lease
+		mirrored, single = single+1, single+2
+		w.until(cut, g.Valid)
+		w.propose(cut, create(mirrored, mirror.All, number), create(single, mirror.Single, number))
+		w.propose(other)
 	}
-	w.propose(other)
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // refused connections would show that the process has ended
 	if err != nil {
 		t.Fatal(err)
@@ -256,30 +260,30 @@ func TestLease(t *testing.T) {
 		n.net.Link(cut.id, silent.Addr().String())
 	}
 	cut.net.Close()
-	w.until(other, func() bool { return other.group.Load().Decision(1).Leader.Node != number })
+	w.until(other, func() bool { return !leads(mirrored) })
 	if g.Valid() {
 		t.Error("two nodes may deliver")
 	}
-	if d := other.group.Load().Decision(2); d.Leader.Node != 0 {
+	if d := other.group.Load().Decision(single); d.Leader.Node != 0 {
 		t.Errorf("a queue is led by a node that does not have it: %+v", d)
 	}
 	w.stop(cut)
 	w.start(cut)
-	w.until(other, func() bool { return other.group.Load().Decision(2).Leader.Node == number })
+	w.until(other, func() bool { return leads(single) })
 	w.until(cut, cut.group.Load().Valid)
 	w.propose(cut)
-	want := []string{
-		"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprint("silent ", number),
-		fmt.Sprintf("restarted %d.2", number),
-	}
 	cut.defs.mu.Lock()
 	defer cut.defs.mu.Unlock()
-	// A disk that hangs for seconds costs other nodes their leases.
-	got := slices.DeleteFunc(slices.Clone(cut.defs.fates), func(s string) bool {
-		return strings.HasPrefix(s, "silent") && s != fmt.Sprint("silent ", number)
-	})
+	// A disk that hangs for seconds costs any node its lease, at any time. So there may be further silences.
+	fates := cut.defs.fates
+	want := []string{"restarted 1.1", "restarted 2.1", "restarted 3.1", fmt.Sprintf("restarted %d.2", number)}
+	got := slices.DeleteFunc(slices.Clone(fates), func(s string) bool { return strings.HasPrefix(s, "silent") })
 	if !slices.Equal(got, want) {
-		t.Errorf("definitions were told %q, want %q", cut.defs.fates, want)
+		t.Fatalf("definitions were told %q, want %q and silences", fates, want)
+	}
+	between := fates[slices.Index(fates, want[2]):slices.Index(fates, want[3])]
+	if !slices.Contains(between, fmt.Sprint("silent ", number)) {
+		t.Errorf("definitions were told %q, and not that node %d was silent before its restart", fates, number)
 	}
 }
 
