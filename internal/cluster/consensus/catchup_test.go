@@ -151,8 +151,10 @@ func TestRepairFromSnapshot(t *testing.T) {
 	}
 	var answer raft.RequestVoteResponse
 	to := lost.id.String()
-	err := other.streams.RequestVote(raft.ServerID(to), raft.ServerAddress(to), &ask, &answer)
-	if err != nil || answer.Granted {
-		t.Errorf("a second vote in term %d: %v, %v", term, answer.Granted, err)
+	w.poll(func() bool { // a node that does not lead may still have idle connections to the former process
+		return other.streams.RequestVote(raft.ServerID(to), raft.ServerAddress(to), &ask, &answer) == nil
+	})
+	if answer.Granted {
+		t.Errorf("a second vote in term %d", term)
 	}
 }
