@@ -239,6 +239,7 @@ func TestDropDuringMove(t *testing.T) {
 		dropped.Message(&store.Message{Seq: 1})
 		dropped.Submit()
 		r.write(q, 10, true)
+		r.write(q, 1, true) // its sync makes the first ten settlements durable
 
 		cuts := make(chan *storetest.Disk, 100) // the disk after a power cut at each write of the manifest
 		r.disk.Hook(func(op storetest.Op) error {

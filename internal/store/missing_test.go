@@ -274,6 +274,7 @@ func TestHoleThatTheManifestDoesNotKnow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.open()
+		synctest.Wait() // for the spare file, so that the first segment gets the first name
 		r.write(r.queue(1), 10, false)
 		r.close()
 		r.open()
