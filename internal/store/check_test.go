@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"os"
 	"path/filepath"
 	"slices"
@@ -93,9 +94,15 @@ func TestCheckFiles(t *testing.T) {
 		"shortened":   func(name string, at int64) error { return os.Truncate(name, at+1) },
 		"first head":  func(name string, _ int64) error { return overwrite(name, 30, junk) },
 		"second head": func(name string, _ int64) error { return overwrite(name, 4096+30, junk) },
-		"end": func(name string, _ int64) error { // the footer, or the last record
+		// The footer, or the last record. The last bytes of a reused file may be from its former use.
+		"end": func(name string, at int64) error {
 			data, _ := os.ReadFile(name)
-			return overwrite(name, int64(len(bytes.TrimRight(data, "\x00"))-8), junk[:8])
+			if !strings.HasSuffix(name, ".log") {
+				at = int64(len(bytes.TrimRight(data, "\x00")) - 8)
+			} else if end := binary.LittleEndian.Uint64(data[4096+40:]); end != 0 { // fileHead.end in the second block
+				at = int64(end)
+			}
+			return overwrite(name, at, junk[:8])
 		},
 		"folder": func(name string, _ int64) error { return os.RemoveAll(filepath.Dir(name)) },
 	}
