@@ -72,8 +72,12 @@ func (g *Group) discard(out *Effects) {
 // compares the contents.
 func (g *Group) verify(same Index, greeting *Message, log Log, out *Effects) {
 	e := Effect{Do: Verify}
-	if g.damage != nil && g.protects(same, greeting.Lossy, log) {
+	switch {
+	case g.damage == nil:
+	case g.protects(same, greeting.Lossy, log):
 		e.Prev, e.Last, e.Prefix = same, g.inherited, same == greeting.Last
+	case greeting.Last == 0 && greeting.Lossy == 0: // the leader may have lost all its files, and this log its commits
+		e.Last, e.Prefix = g.last, true
 	}
 	out.add(e)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -385,23 +386,26 @@ func TestSimMerge(t *testing.T) {
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			c, settled := newLogCluster(t, seed), 0
-			var past *storetest.Disk // of node 2
-			for range 1 + c.intn(4) {
-				if past == nil && c.intn(6) == 0 {
+			rng := rand.New(rand.NewPCG(seed, 1)) // the world's numbers depend on the order of its goroutines
+			var past *storetest.Disk              // of node 2
+			for range 1 + rng.IntN(4) {
+				if past == nil && rng.IntN(6) == 0 {
 					past = c.nodes[1].disk.Crash(1)
 				}
-				c.publish(20+c.intn(200), 16+c.intn(10_000))
-				if c.intn(2) == 0 {
-					settled += 1 + c.intn(20)
+				c.publish(20+rng.IntN(200), 16+rng.IntN(10_000))
+				if rng.IntN(2) == 0 {
+					settled += 1 + rng.IntN(20)
 					c.settle(1, settled)
 				}
-				c.handOver(mirror.NodeID(1 + c.intn(3)))
+				c.handOver(mirror.NodeID(1 + rng.IntN(3)))
 			}
-			if c.intn(3) == 0 { // a copy falls behind
+			outdated := 0         // copies that look intact, and are not
+			if rng.IntN(3) == 0 { // a copy falls behind
+				outdated++
 				c.handOver(2)
 				c.nodes[0].stop(true)
 				time.Sleep(5 * time.Second)
-				c.publish(1+c.intn(50), 100)
+				c.publish(1+rng.IntN(50), 100)
 			}
 			var readable []int
 			c.restart(func() {
@@ -409,13 +413,13 @@ func TestSimMerge(t *testing.T) {
 					trace = c.show
 				}
 				for _, n := range c.nodes {
-					faults := 1 + c.intn(5)
+					faults := 1 + rng.IntN(5)
 					if n.id == 2 && past != nil {
 						c.logf("node 2 is from a snapshot")
-						n.disk, faults = past, c.intn(2)
+						n.disk, faults = past, rng.IntN(2)
 					}
 					for range faults {
-						c.logf("on node %d, %s", n.id, n.disk.Damage(uint64(c.intn(1<<30)), n.disk.Crash(1)))
+						c.logf("on node %d, %s", n.id, n.disk.Damage(uint64(rng.IntN(1<<30)), n.disk.Crash(1)))
 					}
 					s, _, err := store.Open(n.disk.Crash(1), "data", storeOptions())
 					if err != nil {
@@ -424,6 +428,9 @@ func TestSimMerge(t *testing.T) {
 					ids := readAll(s.Queue(1))
 					c.logf("node %d can read %s, and misses %v", n.id, spans(ids), s.Queue(1).Missing())
 					readable = append(readable, ids...)
+					if q := s.Queue(1); q.Missing() == nil && (q.Last() == 0 || n.disk == past) {
+						outdated++
+					}
 					s.Close()
 				}
 			})
@@ -435,7 +442,8 @@ func TestSimMerge(t *testing.T) {
 			}
 			salvaged += len(c.salvaged)
 			for _, id := range readable {
-				if id > settled && count[id] == 0 {
+				// With two outdated copies the third may be unable to show its commits: see docs/reliability.md.
+				if id > settled && count[id] == 0 && outdated < 2 {
 					t.Fatalf("seed %d: message %d is lost; salvaged: %s", seed, id, spans(c.salvaged))
 				}
 			}
