@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
 
@@ -72,7 +73,10 @@ func (m *member) hasOnlyCopies() bool {
 	g := m.running()
 	return g == nil || slices.ContainsFunc(m.replicas.Groups(), func(id group) bool {
 		d := g.Decision(id)
-		return d != nil && (!d.Shared || len(d.Keepers()) < 2) && !d.Policy.Transient
+		if d == nil || d.Policy.Transient {
+			return false
+		}
+		return !d.Shared || slices.Equal(d.Keepers(), []mirror.NodeID{m.self().Node})
 	})
 }
 
