@@ -72,6 +72,16 @@ func (j *Journal) Runs() []Run {
 	return runs
 }
 
+// Marks returns the marks of the runs. A log that has never been shared has a run without a mark.
+func (j *Journal) Marks() (marks []Mark) {
+	for _, r := range j.runs {
+		if r.number > 1 {
+			marks = append(marks, Mark{r.number - 1, r.Run})
+		}
+	}
+	return marks
+}
+
 // Proof returns the length and the epochs of the log's stored part, which ends with the entry stored. The last run is
 // empty if the log is level with the start of a later epoch than that of its last entry.
 func (j *Journal) Proof(stored Index) Proof {

@@ -85,6 +85,9 @@ func recordAt(queue uint64, m *Message, p place) ([]byte, error) {
 	spare := int(p.size) - h.size()
 	if spare == 4 || spare == 20 {
 		h.typ |= hasDeliveries
+		if m.Flags&FlagMark != 0 {
+			p.deliveries = m.Deliveries // see Mark
+		}
 		rec = binary.LittleEndian.AppendUint32(rec, p.deliveries)
 	}
 	if spare == 16 || spare == 20 {

@@ -128,9 +128,13 @@ func (lo *local) mark(m mirror.Mark) {
 	if lo.disk == nil {
 		return // marks are for a restart
 	}
-	rec := store.Message{Seq: m.Number, Flags: store.FlagMark, Expires: int64(m.First), Deliveries: uint32(m.Epoch)}
+	rec := markRecord(m)
 	lo.disk.Message(&rec)
 	lo.top, lo.dirty = m.Number, true
+}
+
+func markRecord(m mirror.Mark) store.Message {
+	return store.Message{Seq: m.Number, Flags: store.FlagMark, Expires: int64(m.First), Deliveries: uint32(m.Epoch)}
 }
 
 // hold takes a reference for each of entries, which lie in a link's buffer. That holds much else too, so entries that

@@ -76,8 +76,7 @@ func (m *Memory) Records(after uint64) (next func() ([]store.Message, error)) {
 	var from uint64 // the next number to read in runs[0]; 0: the run has not begun
 	mark := func(r mirror.Run) []store.Message {
 		after++
-		rec := store.Message{Seq: after, Flags: store.FlagMark, Expires: int64(r.First), Deliveries: uint32(r.Epoch)}
-		return []store.Message{rec}
+		return []store.Message{markRecord(mirror.Mark{Number: after, Run: r})}
 	}
 	return func() ([]store.Message, error) {
 		for len(runs) > 0 {

@@ -356,6 +356,29 @@ func TestOutdatedCopyIsNotMerged(t *testing.T) {
 	})
 }
 
+// A mark is damaged while its node runs. The scrubber writes it again, so that the next start has the right epochs.
+func TestVerifyRepairsMarks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.publish(2, 16)
+		c.handOver(2)
+		c.publish(2, 16)
+		c.edit(1, 2, func(data []byte, at int) { clear(data[at+16 : at+64]) })
+		c.nodes[0].run.r.Verify(1, mirror.Range{From: 1, To: 4}, 1<<20, func(*store.Message) {})
+		c.publish(1, 16) // its commit syncs the mark
+		s, report, err := store.Open(c.nodes[0].disk.Crash(1), "data", storeOptions())
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := store.Mark{Seq: 3, Value: 3, Count: 2}
+		if marks := s.Queue(1).Marks(); len(report.Damaged) > 0 || len(marks) != 1 || marks[0] != want {
+			t.Errorf("a start finds the marks %+v, and the damage %+v", marks, report.Damaged)
+		}
+		s.Close()
+		c.finish()
+	})
+}
+
 // The copies in sync have lost their marks, so the only intact copy seems to be ahead. Its messages are salvaged once.
 func TestMergeOfMirrorOutOfSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -60,9 +60,36 @@ func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mi
 	return e, mirrors
 }
 
-// Verify is store.Queue.Verify for the entries of a shared log: all numbers are indexes. It must not be called during
-// or after the store's Close.
+// repairMarks writes the unreadable marks of a log again. No other node has them, but the journal does. The store
+// cannot give up a damaged file while it has such a mark.
+func (r *Replicas) repairMarks(id mirror.GroupID) {
+	var disk *store.Queue
+	var marks []mirror.Mark
+	r.withShared(id, func(p *part) { disk, marks = p.local.disk, p.local.journal.Marks() })
+	if disk == nil {
+		return
+	}
+	for _, m := range marks {
+		damaged := false
+		disk.Verify(m.Number, m.Number, 1, func(rec *store.Message) { damaged = rec.Err != nil })
+		if !damaged {
+			continue
+		}
+		result := make(chan error, 1)
+		disk.Rewrite([]store.Message{markRecord(m)}, func(_ int, err error) { result <- err })
+		if err := <-result; err != nil {
+			r.opt.Log.Error("damaged mark of a queue not repaired", append(r.opt.Describe(id), "error", err)...)
+		}
+	}
+}
+
+// Verify is store.Queue.Verify for the entries of a shared log: all numbers are indexes. A range that begins with the
+// first entry includes the marks, which are repaired at once. Verify must not be called during or after the store's
+// Close.
 func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yield func(*store.Message)) store.Verified {
+	if in.From <= 1 {
+		r.repairMarks(id)
+	}
 	var disk *store.Queue
 	var numbers store.Range // of the first run with entries in the range
 	var first mirror.Index
