@@ -186,6 +186,8 @@ func (c *cell) strike() {
 		}
 		c.until("the node is forgotten", func() error { return c.mqctl(other, command...) })
 		c.verdict = append(c.verdict, verdict)
+		// If no other node answered its start, the first node has founded a cluster, which an operator would reset.
+		c.must(os.RemoveAll(victim.dir))
 	}
 	if victim.cmd == nil {
 		c.start(c.victim)
@@ -325,8 +327,9 @@ func (c *cell) judgeLogs() {
 		return
 	}
 	c.verdict = slices.Insert(c.verdict, 0, "silent")
-	// Nothing proves how far a killed node has written, so a shorter last segment looks like an interrupted write.
-	torn := c.file == activeSegment && c.damage == shortened && c.moment == allKilled
+	// Nothing proves how far a killed node has written, so a shorter last segment looks like an interrupted write. So
+	// does a deleted one that is too new for the manifest.
+	torn := c.file == activeSegment && (c.damage == shortened || c.damage == deleted) && c.moment == allKilled
 	if c.file.vital && c.damage != older && c.moment != running && !torn {
 		c.t.Error("the damaged node has not logged the damage")
 	}
