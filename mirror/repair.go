@@ -183,7 +183,8 @@ func (g *Group) merge(donor *peer, out *Effects) (done bool) {
 	if donor != nil {
 		prev = donor.matched
 	}
-	if done = l.hasMerged(prev); !done && !l.merging {
+	done = l.hasMerged(prev)
+	if !done && !l.merging {
 		l.merging = true
 		for i := range l.peers {
 			p := &l.peers[i]

@@ -268,7 +268,8 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	return n.describeRemains(ctx, b, past.Nodes, self, func(id mirror.GroupID) (string, int) {
 		log, state := s.Queue(uint64(id)), copyOf(past.Table.Decision(id), self.Number)
 		if state != mgmt.NoCopy && self.Role != mirror.Disk { // the log is old, or from an interrupted recovery
-			if state = mgmt.PartialCopy; log.Len() == 0 {
+			state = mgmt.PartialCopy
+			if log.Len() == 0 {
 				state = mgmt.NoCopy
 			}
 		}

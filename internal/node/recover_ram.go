@@ -102,7 +102,8 @@ func (m *member) save() error {
 		}
 	}
 	said, err := readMembership(m.dir)
-	if said.Role = config.DiskNode; err == nil {
+	said.Role = config.DiskNode
+	if err == nil {
 		err = said.write(m.dir)
 	}
 	m.saved = err == nil

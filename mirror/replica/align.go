@@ -62,7 +62,8 @@ func (inv *inventory) align(records []fingerprint) []match {
 	claim := func(k int, shift mirror.Index) bool {
 		index := records[k].index + shift
 		at, found := inv.find(index, records[k].digest)
-		if found = found && !used[at]; found {
+		found = found && !used[at]
+		if found {
 			used[at], matches[k] = true, match{redundant, index}
 		}
 		return found
@@ -76,7 +77,8 @@ func (inv *inventory) align(records []fingerprint) []match {
 		if slices.ContainsFunc(near, func(a anchor) bool { return claim(k, a.shift) }) || claim(k, 0) {
 			continue
 		}
-		if matches[k] = (match{unplaced, r.index}); len(near) > 0 {
+		matches[k] = match{unplaced, r.index}
+		if len(near) > 0 {
 			matches[k].index += near[0].shift
 		}
 		for _, a := range near {

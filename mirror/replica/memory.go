@@ -82,7 +82,8 @@ func (m *Memory) Records(after uint64) (next func() ([]store.Message, error)) {
 		for len(runs) > 0 {
 			r := runs[0]
 			if from == 0 {
-				if from = r.From; m.Shared {
+				from = r.From
+				if m.Shared {
 					return mark(r.Run), nil
 				}
 			}

@@ -62,7 +62,8 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 		}
 		if err == nil {
 			p.call(func() {
-				if l.filled = m.filled; p.log == l {
+				l.filled = m.filled
+				if p.log == l {
 					m.dropReferences()
 				}
 			})
@@ -226,7 +227,8 @@ func (m *merge) rewrite(c *damagedCopy, matches []match) error {
 		}
 		for i, k := range wanted[:len(list)] {
 			index := matches[k].index
-			if list[i].Seq = uint64(index); m.p.rewrite(list[i:i+1]) == 0 {
+			list[i].Seq = uint64(index)
+			if m.p.rewrite(list[i:i+1]) == 0 {
 				matches[k].kind = unplaced
 				continue
 			}
@@ -425,7 +427,8 @@ func (p *part) readDamaged(from mirror.Index, next uint64, evenIntact bool, done
 		p.local.base.Read(first, math.MaxUint64, fetchMax, func(list []store.Message, err error) {
 			for i := range list {
 				list[i].Seq -= shift
-				if x.last = list[i].Seq; list[i].Err == nil && list[i].Flags&store.FlagMark == 0 {
+				x.last = list[i].Seq
+				if list[i].Err == nil && list[i].Flags&store.FlagMark == 0 {
 					x.list = append(x.list, list[i])
 				} else {
 					release(list[i : i+1])

@@ -199,11 +199,13 @@ func (p *part) lastResort(x *round, entries []mirror.Index, also mirror.NodeID) 
 	list, err := p.readEachNow(rest)
 	if bad := unreadable(list); len(bad) > 0 { // else an earlier merge has repaired them
 		release(list)
-		if list, err = nil, p.mergeUnreadable(bad, also); err == nil {
+		list, err = nil, p.mergeUnreadable(bad, also)
+		if err == nil {
 			list, err = p.readEachNow(rest)
 		}
 	}
-	if x.conclusive = err == nil; len(list) == 0 {
+	x.conclusive = err == nil
+	if len(list) == 0 {
 		return
 	}
 	last := list[len(list)-1].Seq
