@@ -23,8 +23,8 @@ func describe(e *Effect) string {
 		fmt.Fprintf(&b, "lose what is missing behind %d", e.Prev)
 	case Merge:
 		fmt.Fprintf(&b, "merge behind %d", e.Prev)
-	case Salvage:
-		fmt.Fprintf(&b, "salvage %d-%d", e.Prev+1, e.Last)
+	case Salvage, Quarantine:
+		fmt.Fprintf(&b, "%v %d-%d", e.Do, e.Prev+1, e.Last)
 	case Grant:
 		fmt.Fprintf(&b, "grant %d", e.Claimed)
 	case Lead, Commit, Fail, Truncate:

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -106,12 +107,12 @@ func (t *Table) Candidates(d *Decision) (list []Member) {
 	return list
 }
 
-// Choose returns the member that should lead queue id, by the proofs of all its Candidates. If too many of them are
-// damaged, it returns the nodes to wait for instead.
-func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeID) {
+// Choose returns the proof of the member that should lead queue id, among the proofs of all its Candidates. If too many
+// of them are damaged, it returns nil and the nodes to wait for.
+func (t *Table) Choose(id GroupID, proofs []Proof) (best *Proof, awaited []NodeID) {
 	d := t.Decision(id)
 	if d == nil || len(proofs) == 0 {
-		return Member{}, nil
+		return nil, nil
 	}
 	var intact, damaged, partial []*Proof
 	for i := range proofs {
@@ -126,14 +127,14 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeI
 		}
 	}
 	if awaited = t.absent(d); len(awaited) > 0 && !t.most(d, len(intact)) && !d.Policy.PromoteStale {
-		return Member{}, awaited
+		return nil, awaited
 	}
 	switch {
 	case len(intact) > 0:
 		p := longest(intact, d.Skipped)
 		if len(awaited) == 0 && len(damaged) > len(intact) { // most disks have failed, so the others may have too
 			if q := surpassing(p, damaged, d.Skipped); q != nil {
-				return q.Member, nil
+				return q, nil
 			}
 		}
 		for _, other := range partial { // the complete copies may all be from the past
@@ -141,11 +142,11 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best Member, awaited []NodeI
 				p = other
 			}
 		}
-		return p.Member, nil
+		return p, nil
 	case len(damaged) > 0:
-		return longest(damaged, d.Skipped).Member, nil // it looks for its missing entries before it serves
+		return longest(damaged, d.Skipped), nil // it looks for its missing entries before it serves
 	}
-	return longest(partial, Epochs{}).Member, nil // the lost copy that skipped epochs may have been a snapshot
+	return longest(partial, Epochs{}), nil // the lost copy that skipped epochs may have been a snapshot
 }
 
 // longest returns the proof with the longest log, in which skipped epochs do not count. Of equal logs it prefers an
@@ -182,9 +183,13 @@ func (t *Table) Unclean(d *Decision) bool {
 	return there == 0 || !t.most(d, there)
 }
 
-// Promote elects the member that Choose has returned for a queue without a leader. version is that of the decision for
-// which the proofs were collected, or 0 in the entries of earlier builds.
-func (t *Table) Promote(id GroupID, m Member, version uint64) []Change {
+// UnknownLast is the Last of an elected proof in the entries of earlier builds.
+const UnknownLast = Index(math.MaxUint64)
+
+// Promote elects the member of the proof that Choose has returned for a queue without a leader. last is the Last of
+// that proof. version is that of the decision for which the proofs were collected, or 0 in the entries of earlier
+// builds.
+func (t *Table) Promote(id GroupID, m Member, last Index, version uint64) []Change {
 	i, ok := t.find(id)
 	if !ok {
 		return nil
@@ -195,7 +200,9 @@ func (t *Table) Promote(id GroupID, m Member, version uint64) []Change {
 		return nil
 	}
 	if t.Unclean(&d) {
-		d.Lossy = d.Epoch + 1
+		d.Lossy, d.Doubts = d.Epoch+1, nil
+	} else if last != UnknownLast {
+		d.addDoubts(m.Node, last)
 	}
 	if d.Lossy > d.Epoch || !d.Trusts(m.Node) {
 		t.restrict(&d, m)

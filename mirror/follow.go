@@ -3,7 +3,7 @@ package mirror
 import "slices"
 
 // greeted begins to follow a leader, or goes on with a new round. Entries that contradict the leader's log are
-// forgotten, unless they are committed.
+// forgotten, unless they are committed or in doubt.
 func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	if m.Epoch < g.epoch {
 		g.refuse(from, out)
@@ -17,7 +17,7 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	}
 	g.hear(m.Epoch)
 	g.leader, g.round, g.version, g.claimed = from, m.Round, max(g.version, m.Version), m.Claimed
-	same := common(g.history, g.last, m.Runs, m.Last)
+	same := g.commonWith(m)
 	switch {
 	case g.broken:
 		return // until the log is mended
@@ -36,12 +36,15 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 		g.claimed = g.last
 		g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 		return
+	case !g.quarantined && g.doubts(same, m, log):
+		out.add(Effect{Do: Quarantine, Of: g.epoch, Prev: same, Last: g.last})
+		return
 	case m.Rebuild:
 		g.discard(out)
 	case same < g.last:
 		g.truncate(same, out)
 	}
-	g.verified = false
+	g.verified, g.quarantined = false, false
 	// From now on the leader decides which entries are the same. All before its history begins is settled, also entries
 	// that only this log has.
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {

@@ -28,12 +28,13 @@ type Group struct {
 	inherited Index  // last entry that the log, when it was opened, recorded as committed
 	damage    *Range // first and last entry that the disk may have lost; nil if the log is intact: repair.go
 
-	broken   bool   // the log stores nothing at present
-	firm     bool   // see Firm
-	verified bool   // the next greeting may discard the log: see Verified
-	leader   NodeID // leader of epoch, once it has greeted
-	round    uint32 // its newest one
-	lead     *lead  // nil unless this node leads
+	broken      bool   // the log stores nothing at present
+	firm        bool   // see Firm
+	verified    bool   // the next greeting may discard the log: see Verified
+	quarantined bool   // the entries that are in doubt in this epoch are safe outside the log
+	leader      NodeID // leader of epoch, once it has greeted
+	round       uint32 // its newest one
+	lead        *lead  // nil unless this node leads
 }
 
 // unshared is the history of an empty log, and of a log whose queue is not Decision.Shared. Sharing it saves
@@ -225,7 +226,7 @@ func (g *Group) forget(out *Effects) {
 // new leader, whichever is first, since no decision of a leader depends on when a mirror learns of it.
 func (g *Group) hear(e Epoch) {
 	if e > g.epoch {
-		g.epoch, g.leader, g.round = e, 0, 0
+		g.epoch, g.leader, g.round, g.quarantined = e, 0, 0, false
 	}
 }
 

@@ -13,9 +13,10 @@ type Message struct {
 	Epoch Epoch
 	Round uint32 // counts the greetings of the leader; later messages belong to the last one
 
-	Damaged bool  // the leader's log has lost entries, and the leader looks for a mirror that has them
-	Rebuild bool  // the mirror is to discard its whole log
-	Lossy   Epoch // as in Decision
+	Damaged bool   // the leader's log has lost entries, and the leader looks for a mirror that has them
+	Rebuild bool   // the mirror is to discard its whole log
+	Lossy   Epoch  // as in Decision
+	Doubt   *Doubt // about the mirror's copy; nil if there is none
 
 	Of         Epoch  // epoch in which the entries were made; 0 if they are settled and the leader has forgotten it
 	Version    uint64 // version of the leader's decision
@@ -54,6 +55,7 @@ type Effect struct {
 	Of         Epoch // epoch in which the entries were made
 	Prev, Last Index
 	Claimed    Index
+	InDoubt    Index // of Verify: entries from this one on are quarantined if the other copy lacks them; 0: none
 	Ranges     []Range
 	Tries      []Tries
 
@@ -66,24 +68,25 @@ type Action uint8
 
 // Actions, with the fields that each has.
 const (
-	Send     Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
-	Lead                   // Last, Claimed: serve the queue from the log. Entries up to Claimed may have been delivered
-	Pause                  // append and deliver nothing for now
-	Resume                 // serve again
-	Follow                 // stop serving: another node leads
-	Commit                 // Last: confirm and deliver the entries up to it
-	Grant                  // Claimed: committed entries up to it may go to clients
-	Fail                   // Last: refuse the entries up to it to their publishers
-	Append                 // Prev, Last, Of: append the entries of the Ship at hand
-	Truncate               // Last: forget the entries behind it
-	Done                   // Ranges, Tries: settle Ranges in the log, and note Tries
-	KeepOnly               // Last, Ranges, Tries: settle all entries up to Last but Ranges, and replace all Tries
-	Forget                 // delete the log: this node has no part in the queue any more, or is filled anew
-	Level                  // Of: the log has all that the leader of that epoch has. See Journal.Level
-	Lose                   // Prev: no log has the missing entries behind it. Settle them if Damage has ended
-	Salvage                // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
-	Verify                 // Prev, Last, Prefix: have another node repair its copy from this log, and call Verified
-	Merge                  // Of, Prev: salvage what damaged copies have behind Prev and this log lacks, and call Merged
+	Send       Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
+	Lead                     // Last, Claimed: serve the queue from the log. Entries up to Claimed may have been delivered
+	Pause                    // append and deliver nothing for now
+	Resume                   // serve again
+	Follow                   // stop serving: another node leads
+	Commit                   // Last: confirm and deliver the entries up to it
+	Grant                    // Claimed: committed entries up to it may go to clients
+	Fail                     // Last: refuse the entries up to it to their publishers
+	Append                   // Prev, Last, Of: append the entries of the Ship at hand
+	Truncate                 // Last: forget the entries behind it
+	Done                     // Ranges, Tries: settle Ranges in the log, and note Tries
+	KeepOnly                 // Last, Ranges, Tries: settle all entries up to Last but Ranges, and replace all Tries
+	Forget                   // delete the log: this node has no part in the queue any more, or is filled anew
+	Level                    // Of: the log has all that the leader of that epoch has. See Journal.Level
+	Lose                     // Prev: no log has the missing entries behind it. Settle them if Damage has ended
+	Salvage                  // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
+	Verify                   // Prev, Last, Prefix, InDoubt: have another node repair its copy from this log. Call Verified
+	Merge                    // Of, Prev: salvage what damaged copies have behind Prev and this log lacks, and call Merged
+	Quarantine               // Of, Prev, Last: like Salvage, but the entries wait for the operator. Call Quarantined with Of
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
@@ -138,6 +141,7 @@ var kindNames = [...]string{"greet", "match", "ship", "keep", "settle", "claim",
 func (k Kind) String() string { return kindNames[k-Greet] }
 
 var actionNames = [...]string{"send", "lead", "rest", "resume", "follow", "commit", "grant", "fail", "append",
-	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage", "verify", "merge"}
+	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage", "verify", "merge",
+	"quarantine"}
 
 func (a Action) String() string { return actionNames[a] }

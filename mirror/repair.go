@@ -72,8 +72,12 @@ func (g *Group) discard(out *Effects) {
 // compares the contents.
 func (g *Group) verify(same Index, greeting *Message, log Log, out *Effects) {
 	e := Effect{Do: Verify}
+	if g.damage == nil {
+		out.add(e)
+		return
+	}
+	e.InDoubt = g.firstInDoubt(same, greeting, log)
 	switch {
-	case g.damage == nil:
 	case g.protects(same, greeting.Lossy, log):
 		e.Prev, e.Last, e.Prefix = same, g.inherited, same == greeting.Last
 	case greeting.Last == 0 && greeting.Lossy == 0: // the leader may have lost all its files, and this log its commits
@@ -112,7 +116,7 @@ func (g *Group) lags(now time.Duration, p *peer, boot uint32, same Index, out *E
 // Salvaged reports that the entries of a Salvage in epoch e are safe outside the log. The log may now be discarded.
 func (g *Group) Salvaged(e Epoch, out *Effects) {
 	if e == g.epoch && g.lead == nil && g.round != 0 {
-		g.committed, g.inherited = 0, 0
+		g.committed, g.inherited, g.quarantined = 0, 0, true
 		g.answer(Message{Kind: Again}, out)
 	}
 }

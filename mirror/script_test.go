@@ -125,6 +125,8 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 			appended = append(appended, e.Last)
 		case Merge:
 			defer w.step(id, func(g *Group, out *Effects) { g.Merged(w.now, e.Of, e.Prev, out) })
+		case Quarantine:
+			defer w.step(id, func(g *Group, out *Effects) { g.Quarantined(e.Of, out) })
 		case Verify:
 			if !x.unverified {
 				defer w.step(id, (*Group).Verified)
@@ -326,7 +328,7 @@ func (w *scriptWorld) command(verb string, args []string) {
 		}
 		w.decide(w.table.Down(nodes...))
 	case "promote":
-		w.decide(w.table.Promote(1, w.members[node].self, 0))
+		w.decide(w.table.Promote(1, w.members[node].self, w.members[node].g.stored, 0))
 	case "hand-over":
 		w.step(leader, func(g *Group, out *Effects) { g.HandOver(w.now, node, out) })
 	case "sync", "cancel-sync":
@@ -392,7 +394,8 @@ func (w *scriptWorld) elect() {
 		g := w.members[m.Node].g
 		proofs = append(proofs, Proof{Member: m, Runs: g.history, Last: g.last, Damaged: g.damage != nil})
 	}
-	best, awaited := Member{}, w.table.Awaited(d)
+	var best *Proof
+	awaited := w.table.Awaited(d)
 	if len(awaited) == 0 {
 		best, awaited = w.table.Choose(1, proofs)
 	}
@@ -400,7 +403,7 @@ func (w *scriptWorld) elect() {
 		w.say("waits for %v", awaited)
 		return
 	}
-	w.decide(w.table.Promote(1, best, d.Version))
+	w.decide(w.table.Promote(1, best.Member, best.Last, d.Version))
 }
 
 // boot starts a node. A disk node keeps its stored entries, unless the options of the command restart say otherwise.

@@ -39,12 +39,12 @@ func (g *Group) greet(p *peer, out *Effects) {
 	l.rounds++
 	p.round, p.mode, p.flying = l.rounds, greeted, 0
 	d := g.decision
-	lossy := d.Lossy
+	lossy, doubt := d.Lossy, d.doubt(p.Node)
 	if p.merged && g.damage == nil && p.rebuild == ordered {
-		lossy = l.epoch // its entries are salvaged already
+		lossy, doubt = l.epoch, nil // its entries are salvaged already
 	}
 	g.tell(p, false, Message{Kind: Greet, Last: g.last, Runs: g.history, Version: d.Version, Lossy: lossy,
-		Damaged: g.damage != nil, Rebuild: p.rebuild == ordered}, out)
+		Damaged: g.damage != nil, Rebuild: p.rebuild == ordered, Doubt: doubt}, out)
 }
 
 // tell sends m as a part of p's round. fresh is for a Ship: see Effect.

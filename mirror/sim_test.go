@@ -43,7 +43,7 @@ func TestSim(t *testing.T) {
 type simCounts struct {
 	Events, Confirmed, Refused, Delivered, Redelivered, Elections, Truncated, Forgotten, Given int
 
-	Damaged, Compared, Yielded, Diverged int
+	Damaged, Compared, Yielded, Diverged, InDoubt int
 }
 
 func (c *simCounts) add(d simCounts) {
@@ -60,6 +60,7 @@ func (c *simCounts) add(d simCounts) {
 	c.Compared += d.Compared
 	c.Yielded += d.Yielded
 	c.Diverged += d.Diverged
+	c.InDoubt += d.InDoubt
 }
 
 // A simWorld is a cluster. Its time is virtual, and all that is left to chance comes from one seed.
@@ -372,10 +373,11 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 		proof.Member, proof.Live, proof.Damaged = m, len(q.holds(n)), p.g.damage != nil
 		proofs = append(proofs, proof)
 	}
-	m, _ := w.table.Choose(q.id, proofs)
-	if m.Node == 0 {
+	chosen, _ := w.table.Choose(q.id, proofs)
+	if chosen == nil {
 		return
 	}
+	m := chosen.Member
 	best := w.nodes[m.Node-1]
 	w.logf("promote %v of %+v", m, proofs)
 	intact := func(m Member) bool { n := w.nodes[m.Node-1]; return n.role == Disk && !n.harmed(q, m) }
@@ -388,5 +390,5 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 		}
 		q.goOnWith(there, !unclean)
 	}
-	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, d.Version) })
+	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, chosen.Last, d.Version) })
 }

@@ -263,6 +263,12 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Salvaged(epoch, out) })
 		})
+	case Quarantine:
+		p.n.w.counts.InDoubt++
+		epoch := e.Of
+		p.n.later(p.n.w.delay(), func() {
+			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Quarantined(epoch, out) })
+		})
 	case Merge:
 		epoch, prev := e.Of, e.Prev
 		p.n.later(p.n.w.delay(), func() {

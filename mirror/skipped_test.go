@@ -33,7 +33,7 @@ func TestPartialCopiesKeepSkippedEpochs(t *testing.T) {
 		{Member: Member{2, 1}, Runs: []Run{{1, 1}}, Last: 5, Live: 5},
 		{Member: Member{3, 1}, Runs: []Run{{1, 1}, {2, 6}}, Last: 9, Live: 9},
 	})
-	if best.Node != 3 {
+	if best.Member.Node != 3 {
 		t.Errorf("%v leads, and node 3 has more", best)
 	}
 }

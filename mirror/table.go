@@ -324,7 +324,7 @@ func (t *Table) Recover(id NodeID) []Change {
 	for _, e := range t.groups {
 		d := *e.d
 		d.Epoch += unheard
-		d.Lossy, d.Skipped = d.Epoch, Epochs{}
+		d.Lossy, d.Skipped, d.Doubts = d.Epoch, Epochs{}, nil
 		d.Refused = withoutOpen(d.Refused)
 		d.Leader, d.Eligible = Member{}, nil // the node is elected when it starts
 		d.Targets = t.place(d.Policy, []NodeID{id})
@@ -512,6 +512,7 @@ func (t *Table) decide(out []Change, e *entry, d Decision) []Change {
 	t.count(e.d, -1)
 	t.count(&d, 1)
 	d.Version++
+	t.endDoubts(&d)
 	if d.Leader.Node != 0 {
 		d.Served = d.Version
 	}

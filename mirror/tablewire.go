@@ -1,8 +1,14 @@
 package mirror
 
+import "bytes"
+
+// tableHeader begins a table: a zero, and the version of the format. Earlier builds wrote no header. They would read it
+// as no nodes and one queue, which no table has.
+const tableHeader = "\x00\x01"
+
 // AppendTable appends all that is decided, for a snapshot of the consensus group.
 func AppendTable(b []byte, t *Table) []byte {
-	c := coder{out: b}
+	c := coder{out: append(b, tableHeader...)}
 	for i := range items(&c, &t.nodes, 4) {
 		t.nodes[i].code(&c)
 	}
@@ -23,7 +29,9 @@ func (n *Node) code(c *coder) {
 // ParseTable takes a table from the beginning of b, and returns the bytes that follow it.
 func ParseTable(b []byte) (t *Table, rest []byte, err error) {
 	t = &Table{}
+	b, versioned := bytes.CutPrefix(b, []byte(tableHeader))
 	c := reader(b)
+	c.unversioned = !versioned
 	for i := range items(&c, &t.nodes, 4) {
 		t.nodes[i].code(&c)
 		c.check(i == 0 || t.nodes[i-1].Node < t.nodes[i].Node)

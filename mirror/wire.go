@@ -38,8 +38,15 @@ func (m *Message) code(c *coder, id *GroupID) {
 		numbers(c, &m.Version)
 		numbers(c, &m.Last)
 		numbers(c, &m.Lossy)
-		c.flags(&m.Damaged, &m.Rebuild)
+		doubt := m.Doubt != nil
+		c.flags(&m.Damaged, &m.Rebuild, &doubt)
 		c.runs(&m.Runs)
+		if doubt && c.reading {
+			m.Doubt = new(Doubt)
+		}
+		if doubt {
+			m.Doubt.code(c)
+		}
 	case Match:
 		numbers(c, &m.Last, &m.Stored, &m.Claimed)
 	case Ship:
@@ -173,10 +180,22 @@ func (d *Decision) code(c *coder) {
 	if skipped {
 		numbers(c, &d.Skipped.From, &d.Skipped.To)
 	}
+	if !c.unversioned {
+		for i := range items(c, &d.Doubts, 4) {
+			d.Doubts[i].code(c)
+		}
+	}
 	if c.reading {
 		d.Policy = new(Policy)
 	}
 	d.Policy.code(c)
+}
+
+func (x *Doubt) code(c *coder) {
+	numbers(c, &x.Node)
+	numbers(c, &x.Last)
+	numbers(c, &x.Epoch)
+	c.flags(&x.Sole)
 }
 
 // AppendPolicy appends a policy.
@@ -199,6 +218,8 @@ type coder struct {
 	out     []byte      // bytes written so far
 	in      amqp.Cursor // bytes left to be read; also Bad if fields contradict each other
 	reading bool
+
+	unversioned bool // the bytes are a table without tableHeader
 }
 
 func reader(b []byte) coder { return coder{in: amqp.Cursor{Rest: b}, reading: true} }

@@ -1,14 +1,18 @@
 package main
 
-const quarantineUsual = "id kind vhost name messages"
+const quarantineUsual = "id kind vhost name messages in_doubt"
 
 var quarantineVerbs = []verb{
 	{name: "quarantine list", group: "Queues", args: "[<column>] ...",
-		about:   "Lists the node's messages whose queues are not defined",
+		about:   "Lists the node's messages that wait outside their queues",
 		columns: members(quarantineUsual + " disk_bytes"), usual: quarantineUsual,
 		more: `
 A node that starts without its definitions, or with older ones, keeps the messages of the queues that it does not know.
-They return when a durable queue with the same name is imported or declared in the same virtual host.`,
+They return when a durable queue with the same name is imported or declared in the same virtual host.
+
+Messages in doubt come from a copy that had more than the queue's leader, after a fault of a disk or a crash of the
+queue's only synchronised replica. They may be confirmed messages that the queue has lost, or refused, acknowledged or
+unconfirmed ones. They wait for 'quarantine restore' or 'quarantine discard'.`,
 		run: func(c *call) error {
 			return c.listOf("Listing quarantined messages on node "+c.asked()+" ...", "/warren/quarantine")
 		}},

@@ -70,6 +70,7 @@ func (q *Queue) catalogEntry() catalogEntry {
 const (
 	stateDefined     = "defined"     // the definitions had the owner when the line was written
 	stateQuarantined = "quarantined" // they did not
+	stateInDoubt     = "in-doubt"    // like stateQuarantined, but only the operator returns the messages
 	stateTransient   = "transient"   // the owner is a queue of a cluster that is not durable
 	stateHighest     = "highest"     // the log is gone, and the line only records that its number was used
 )

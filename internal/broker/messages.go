@@ -27,7 +27,7 @@ type Messages struct {
 	highest    uint64                         // highest queue number in the store or the catalog
 	next       uint64                         // shared.next after the last change
 	quarantine map[uint64]*quarantinedLog     // by the log's id
-	byOwner    map[logOwner][]*quarantinedLog // the same, oldest first
+	byOwner    map[logOwner][]*quarantinedLog // those that may return by themselves, oldest first
 	returned   map[uint64]uint64              // ids of logs that were quarantined, by the numbers of their new queues
 }
 

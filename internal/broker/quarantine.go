@@ -26,6 +26,7 @@ type Quarantined struct {
 	Kind, VHost, Name string
 	Messages          int
 	Bytes             int64 // on disk
+	InDoubt           bool  // the messages may be refused or acknowledged ones, and never return by themselves
 }
 
 type quarantinedLog struct {
@@ -34,6 +35,7 @@ type quarantinedLog struct {
 	mirrors  []store.Range // see layoutOf
 	contents *queue.Contents
 	reusable bool // a queue of a single node may open it
+	inDoubt  bool // as in Quarantined
 
 	// guarded by Messages.mu
 	messages int
@@ -41,8 +43,8 @@ type quarantinedLog struct {
 }
 
 // newQuarantinedLog inspects a log that no queue has opened. It returns nil if the log has nothing to keep.
-func newQuarantinedLog(log *store.Queue, layout queue.Layout, owner logOwner) *quarantinedLog {
-	l := &quarantinedLog{log: log, owner: owner, mirrors: layout.Skip}
+func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalogEntry) *quarantinedLog {
+	l := &quarantinedLog{log: log, owner: e.owner, mirrors: layout.Skip, inDoubt: e.state == stateInDoubt}
 	if !slices.ContainsFunc(log.Live(), func(r store.Range) bool { return !covered(r, l.mirrors) }) {
 		return nil
 	}
@@ -50,13 +52,20 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, owner logOwner) *q
 	l.messages = l.contents.Len()
 	// Without its mirrors a queue takes the numbers in the log for its own, and would mistake one message for another.
 	l.reusable = len(l.mirrors) == 0 || !l.contents.ListsMessages()
-	if owner.kind == kindTransactions {
+	if e.owner.kind == kindTransactions {
 		d, err := l.contents.Decisions()
 		if l.reusable = err == nil && d.Decided == 0; err == nil { // see transactionsRestore
 			l.messages = d.Undecided + d.Decided
 		}
 	}
 	return l
+}
+
+func (l *quarantinedLog) catalogEntry() catalogEntry {
+	if l.inDoubt {
+		return catalogEntry{l.owner, stateInDoubt}
+	}
+	return catalogEntry{l.owner, stateQuarantined}
 }
 
 // covered reports whether all numbers of r are in the ranges of by, which are sorted by their beginnings.
@@ -112,7 +121,8 @@ func (b *Broker) Quarantined() (list []Quarantined) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, l := range m.quarantine {
-		list = append(list, Quarantined{id, l.owner.kind, l.owner.vhost, l.owner.name, l.messages, l.log.Bytes()})
+		o := l.owner
+		list = append(list, Quarantined{id, o.kind, o.vhost, o.name, l.messages, l.log.Bytes(), l.inDoubt})
 	}
 	slices.SortFunc(list, func(a, b Quarantined) int { return cmp.Compare(a.ID, b.ID) })
 	return list
@@ -122,16 +132,30 @@ func (b *Broker) Quarantined() (list []Quarantined) {
 const maxReported = 100
 
 func (b *Broker) reportQuarantine() {
-	list, messages := b.Quarantined(), 0
-	for i, l := range list {
-		if messages += l.Messages; i < maxReported {
-			b.opt.Log.Warn("messages quarantined: the definitions do not have their queue",
+	queues, messages := 0, 0
+	for i, l := range b.Quarantined() {
+		reason := "they are in doubt, and wait for 'mqctl quarantine restore' or 'discard'"
+		if !l.InDoubt {
+			reason = "the definitions do not have their queue"
+			queues++
+			messages += l.Messages
+		}
+		if i < maxReported {
+			b.opt.Log.Warn("messages quarantined: "+reason,
 				"id", l.ID, "kind", l.Kind, "vhost", l.VHost, "name", l.Name, "messages", l.Messages)
 		}
 	}
-	if len(list) > 0 {
+	if queues > 0 {
 		b.opt.Log.Warn("quarantined messages return when their queues are imported or declared again: "+
-			"'mqctl quarantine list' shows them", "queues", len(list), "messages", messages)
+			"'mqctl quarantine list' shows them", "queues", queues, "messages", messages)
+	}
+}
+
+// hold begins the quarantine of l. m.mu is held.
+func (m *Messages) hold(l *quarantinedLog) {
+	m.quarantine[l.log.ID()] = l
+	if !l.inDoubt {
+		m.byOwner[l.owner] = append(m.byOwner[l.owner], l)
 	}
 }
 

@@ -37,7 +37,7 @@ func (s *startup) fits(log uint64, o logOwner) bool {
 func (s *startup) inspect(log *store.Queue) *quarantinedLog {
 	l, ok := s.inspected[log.ID()]
 	if !ok {
-		l = newQuarantinedLog(log, layoutOf(log), s.entries[log.ID()].owner)
+		l = newQuarantinedLog(log, layoutOf(log), s.entries[log.ID()])
 		s.inspected[log.ID()] = l
 	}
 	return l
@@ -147,7 +147,7 @@ func (m *Messages) entries(queues []*Queue) map[uint64]catalogEntry {
 		entries[m.logOf(q.number)] = q.catalogEntry()
 	}
 	for log, l := range m.quarantine {
-		entries[log] = catalogEntry{l.owner, stateQuarantined}
+		entries[log] = l.catalogEntry()
 	}
 	if _, ok := entries[m.highest]; !ok && m.highest > 0 {
 		entries[m.highest] = catalogEntry{state: stateHighest}
@@ -165,8 +165,8 @@ func (b *Broker) matchLogs() {
 	o := &renumber{next: m.firstFree(b.shared.next.Load())}
 	free := map[logOwner]uint64{} // the newest log of each owner that is not deleted, and not in use
 	for log := range m.known {
-		if owner := s.entries[log].owner; !s.defined[log] && m.store.Queue(log).Len() > 0 {
-			free[owner] = max(free[owner], log)
+		if e := s.entries[log]; !s.defined[log] && e.state != stateInDoubt && m.store.Queue(log).Len() > 0 {
+			free[e.owner] = max(free[e.owner], log)
 		}
 	}
 	opened := map[*Queue]uint64{} // the logs from before this start that queues open
@@ -289,7 +289,8 @@ func (b *Broker) sortUnclaimed() {
 		// queue that this node has had, with a number that the definitions have assigned, can only be deleted.
 		log, e := m.store.Queue(id), s.entries[id]
 		deleted := defined[id] || b.solo == nil && e.state == stateDefined && id < next
-		if deleted || spilled(id) && e.state != stateQuarantined || e.state == stateTransient {
+		salvaged := id&salvageBit != 0 || e.state == stateQuarantined // earlier builds did not set the bit
+		if deleted || spilled(id) && !salvaged || e.state == stateTransient {
 			log.Drop()
 		} else if l := s.inspect(log); l != nil {
 			found = append(found, l)
@@ -300,8 +301,7 @@ func (b *Broker) sortUnclaimed() {
 	m.mu.Lock()
 	m.known, m.startup = nil, nil
 	for _, l := range found {
-		m.quarantine[l.log.ID()] = l
-		m.byOwner[l.owner] = append(m.byOwner[l.owner], l)
+		m.hold(l)
 	}
 	m.mu.Unlock()
 	b.saveCatalog(s.entries)

@@ -8,15 +8,23 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
+// salvageBit tells the number of a log with salvaged messages from that of a transient queue. A start drops the logs of
+// transient queues, and must not depend on the catalog for the difference: the salvaged messages have no other copy.
+const salvageBit = 1 << 62
+
 // Salvage quarantines messages of a mirrored queue that only this node's copy has, because the queue's leader has lost
-// them and has gone on. They are then published to the queue again, like any quarantined messages.
+// them and has gone on. They are then published to the queue again, like any quarantined messages. Messages that are
+// inDoubt may be refused or acknowledged ones, so they wait for the operator.
 //
 // next returns the records in order, and none at the end; Salvage takes over their references. It returns nil when the
 // records are durable, or if the queue is gone. After an error nothing has changed.
-func (b *Broker) Salvage(number mirror.GroupID, next func() ([]store.Message, error)) error {
+func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error {
 	q := b.QueueNumbered(number)
 	if q == nil {
 		return nil
+	}
+	if inDoubt {
+		return q.quarantine(stateInDoubt, next)
 	}
 	err := q.Quarantine(next)
 	if err == nil {
@@ -27,13 +35,17 @@ func (b *Broker) Salvage(number mirror.GroupID, next func() ([]store.Message, er
 
 // Quarantine is Salvage without the return of the messages, which is left to the next start.
 func (q *Queue) Quarantine(next func() ([]store.Message, error)) error {
+	return q.quarantine(stateQuarantined, next)
+}
+
+func (q *Queue) quarantine(state string, next func() ([]store.Message, error)) error {
 	b := q.vhost.broker
 	m := b.opt.Messages
-	log := m.store.Queue(m.spill.Add(1)) // a start drops such a log, unless the catalog says that it is quarantined
+	log := m.store.Queue(m.spill.Add(1) | salvageBit)
 	var l *quarantinedLog
 	err := copyRecords(log, next)
 	if err == nil {
-		l = newQuarantinedLog(log, queue.Layout{Timed: log.Timed()}, q.logOwner())
+		l = newQuarantinedLog(log, queue.Layout{Timed: log.Timed()}, catalogEntry{q.logOwner(), state})
 	}
 	if l != nil {
 		err = b.addToQuarantine(l)
@@ -92,8 +104,7 @@ func (b *Broker) addToQuarantine(l *quarantinedLog) error {
 	if m.startup != nil {
 		return errors.New("the node is starting")
 	}
-	m.quarantine[l.log.ID()] = l
-	m.byOwner[l.owner] = append(m.byOwner[l.owner], l)
+	m.hold(l)
 	err := m.catalog.rewrite(m.entries(queues))
 	if err != nil {
 		m.release(l)

@@ -24,6 +24,9 @@ const (
 	Lost
 	// Diverged means that this node has saved confirmed messages which their queue's leader lacks.
 	Diverged
+	// InDoubt means that this node has quarantined messages which their queue's leader lacks, and which may or may not
+	// be confirmed ones.
+	InDoubt
 )
 
 // A Subject is what an incident concerns: a queue, the messages that an exchange holds, or else a file.
@@ -73,6 +76,8 @@ type Entry struct {
 	UnknownLoss bool `json:"unknown_loss,omitempty"`
 	// Diverged is the number of confirmed messages that the leader lacked, and that this node has saved.
 	Diverged int64 `json:"diverged,omitempty"`
+	// InDoubt is the number of messages that the leader lacked, and that wait in quarantine for the operator.
+	InDoubt int64 `json:"in_doubt,omitempty"`
 
 	Peer    string    `json:"peer,omitempty"`  // the other node that was concerned last
 	Cause   string    `json:"cause,omitempty"` // of the last loss; without a loss, of the last damage
@@ -119,6 +124,8 @@ func (e *Entry) count(in *Incident, t *Totals) bool {
 		e.Repaired, *repaired = e.Repaired+n, *repaired+n
 	case in.Kind == Diverged:
 		e.Diverged += n
+	case in.Kind == InDoubt:
+		e.InDoubt += n
 	case in.Messages == 0:
 		e.UnknownLoss = true
 	case in.Inexact:
@@ -145,6 +152,8 @@ func (in *Incident) write(log *slog.Logger) {
 		level, text = slog.LevelWarn, "message log repaired"
 	case in.Kind == Diverged:
 		text = "confirmed messages that the leader lacks are saved from a mirror"
+	case in.Kind == InDoubt:
+		text = "messages that the leader lacks are in doubt, and wait in quarantine: 'mqctl quarantine list' shows them"
 	case in.Offsets != nil:
 		text = "messages of a stream skipped"
 	case in.Messages == 0:

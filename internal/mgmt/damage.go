@@ -38,6 +38,7 @@ func (r *request) damage() error {
 		e.Int("possibly_lost", it.PossiblyLost)
 		e.Bool("unknown_loss", it.UnknownLoss)
 		e.Int("diverged", it.Diverged)
+		e.Int("in_doubt", it.InDoubt)
 		text("peer", it.Peer)
 		text("cause", it.Cause)
 		e.Int("first_at", it.First.UnixMilli())

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// quarantined lists the messages on this node whose queues are not defined.
+// quarantined lists the messages on this node that wait outside their queues.
 func (r *request) quarantined() error {
 	put := func(e *view.Encoder, q broker.Quarantined) {
 		e.Uint("id", q.ID)
@@ -18,6 +18,7 @@ func (r *request) quarantined() error {
 		e.String("name", q.Name)
 		e.Int("messages", int64(q.Messages))
 		e.Int("disk_bytes", q.Bytes)
+		e.Bool("in_doubt", q.InDoubt)
 	}
 	return list(r, view.Source[broker.Quarantined]{Items: r.srv.opt.Broker.Quarantined(), Put: put})
 }

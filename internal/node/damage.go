@@ -94,6 +94,8 @@ func (m *member) report(what replica.Incident) {
 		in.Kind, in.Cause = integrity.Lost, "no node has a readable copy"
 	case replica.Diverged:
 		in.Kind = integrity.Diverged
+	case replica.InDoubt:
+		in.Kind = integrity.InDoubt
 	}
 	if in.Kind == integrity.Repaired || in.Messages > 0 {
 		m.node.incidents.Record(in)

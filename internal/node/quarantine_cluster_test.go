@@ -177,7 +177,8 @@ func recordsOf(messages ...*amqp.Message) (records []store.Message) {
 func salvage(t *testing.T, n *Node, records []store.Message) {
 	v, err := n.broker.VHost("/")
 	must(t, err)
-	must(t, n.broker.Salvage(mirror.GroupID(v.Unlisted()[0].Number()), func() (list []store.Message, _ error) {
+	number := mirror.GroupID(v.Unlisted()[0].Number())
+	must(t, n.broker.Salvage(number, false, func() (list []store.Message, _ error) {
 		list, records = records, nil
 		return list, nil
 	}))

@@ -29,6 +29,8 @@ const (
 	Lost
 	// Diverged: a copy had entries that the leader's log lacks, and Options.Salvage has taken them.
 	Diverged
+	// InDoubt: like Diverged, but nobody knows whether the entries belong in the queue.
+	InDoubt
 )
 
 // missing returns the numbers that faults of the disk may have taken from the log.
@@ -99,16 +101,30 @@ func (p *part) refilled() {
 	}
 }
 
-// salvage carries out mirror.Salvage. It tries again until it succeeds: the log is not discarded before.
-func (p *part) salvage(e mirror.Epoch, r mirror.Range) {
+// reportSalvage reports n entries that Options.Salvage has taken.
+func (p *part) reportSalvage(n int, inDoubt bool) {
+	kind := Diverged
+	if inDoubt {
+		kind = InDoubt
+	}
+	p.r.opt.Report(Incident{Queue: p.id, Kind: kind, Messages: n})
+}
+
+// salvage carries out mirror.Salvage or, with inDoubt, mirror.Quarantine. It tries again until it succeeds: the log is
+// not discarded before.
+func (p *part) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
 	if p.salvages {
 		return // the end of the running one makes the leader greet again
 	}
 	p.salvages = true
+	done := event{kind: salvaged, number: uint64(e)}
+	if inDoubt {
+		done.kind = quarantined
+	}
 	go func() { // ends with the copy, the part or the node
 		for ; p.call(func() {}); time.Sleep(repairAgain) {
 			rest, n := r, 0
-			err := p.r.opt.Salvage(p.id, func() ([]store.Message, error) {
+			err := p.r.opt.Salvage(p.id, inDoubt, func() ([]store.Message, error) {
 				list, err := p.readNow(rest)
 				if n += len(list); len(list) > 0 {
 					rest.From = mirror.Index(list[len(list)-1].Seq) + 1
@@ -116,8 +132,8 @@ func (p *part) salvage(e mirror.Epoch, r mirror.Range) {
 				return list, err
 			})
 			if err == nil {
-				p.r.opt.Report(Incident{Queue: p.id, Kind: Diverged, Messages: n})
-				p.post(event{kind: salvaged, number: uint64(e)})
+				p.reportSalvage(n, inDoubt)
+				p.post(done)
 				return
 			}
 			p.logWarning("messages that the leader lacks not salvaged yet", "error", err)

@@ -38,6 +38,8 @@ type merge struct {
 	intact []mirror.NodeID // see mirror.Group.Merges
 	// needs reports whether the lacking records of a copy are to be salvaged; nil: always.
 	needs func(*damagedCopy, []match) bool
+	// inDoubt is the first of the lacking records that are quarantined if needs reports false; 0: none.
+	inDoubt mirror.Index
 
 	own      *inventory // nil while no damaged copy was found
 	salvaged digests    // with their places in own
@@ -119,20 +121,20 @@ func (p *part) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) error
 	return err
 }
 
-// mergeLonger salvages the end of a damaged copy, if the copy proves that this node's copy has lost its end. The runner
-// must not call it.
-func (p *part) mergeLonger(holder mirror.Member, longer certainty) error {
+// mergeLonger salvages the end of a damaged copy, if the copy proves that this node's copy has lost its end.
+// Otherwise it quarantines the records that are in doubt. The runner must not call it.
+func (p *part) mergeLonger(holder mirror.Member, more surplus) error {
 	defer p.r.lockMerges()()
 	done := p.r.merged(p.id)
 	if slices.Contains(done.longer, holder) {
 		return nil
 	}
-	m := merge{p: p, from: 1, salvaged: done.salvaged}
+	m := merge{p: p, from: 1, inDoubt: more.inDoubt, salvaged: done.salvaged}
 	m.needs = func(c *damagedCopy, matches []match) bool {
 		k, live := slices.BinarySearchFunc(c.records, c.committed, func(f fingerprint, i mirror.Index) int {
 			return cmp.Compare(f.index, i)
 		})
-		return longer == certain || live && m.own.exceededBy(c.records, matches, k)
+		return more.committed == certain || more.committed == possible && live && m.own.exceededBy(c.records, matches, k)
 	}
 	if err := m.take(holder.Node); err != nil {
 		return err
@@ -206,10 +208,14 @@ func (m *merge) take(n mirror.NodeID) (err error) {
 		}
 	}
 	matches := m.own.align(c.records)
-	if err := m.rewrite(c, matches); err != nil || m.needs != nil && !m.needs(c, matches) {
+	if err := m.rewrite(c, matches); err != nil {
 		return err
 	}
-	return m.salvage(c, matches)
+	inDoubt := m.needs != nil && !m.needs(c, matches)
+	if inDoubt && m.inDoubt == 0 {
+		return nil
+	}
+	return m.salvage(c, matches, inDoubt)
 }
 
 // rewrite writes records over the unreadable entries that they match. A record that cannot be written becomes unplaced.
@@ -241,11 +247,14 @@ func (m *merge) rewrite(c *damagedCopy, matches []match) error {
 }
 
 // salvage salvages the lacking records of a copy, except those that an earlier copy has supplied.
-func (m *merge) salvage(c *damagedCopy, matches []match) error {
+func (m *merge) salvage(c *damagedCopy, matches []match, inDoubt bool) error {
 	var wanted []int
 	var fresh []fingerprint
 	all, filled := byDigest(c.records), 0
 	for k, x := range matches {
+		if inDoubt && c.records[k].index < m.inDoubt {
+			continue
+		}
 		f := fingerprint{x.index, c.records[k].digest}
 		_, onceBefore := m.salvaged.sole(f.digest)
 		_, onceHere := all.sole(f.digest)
@@ -261,7 +270,7 @@ func (m *merge) salvage(c *damagedCopy, matches []match) error {
 	if len(wanted) == 0 {
 		return nil
 	}
-	err := m.p.r.opt.Salvage(m.p.id, func() ([]store.Message, error) {
+	err := m.p.r.opt.Salvage(m.p.id, inDoubt, func() ([]store.Message, error) {
 		if len(wanted) == 0 {
 			return nil, nil
 		}
@@ -269,11 +278,14 @@ func (m *merge) salvage(c *damagedCopy, matches []match) error {
 		wanted = wanted[len(list):]
 		return list, err
 	})
-	if err == nil {
-		m.salvaged, m.filled = byDigest(append(fresh, m.salvaged...)), m.filled+filled
-		m.p.r.opt.Report(Incident{Queue: m.p.id, Kind: Diverged, Messages: len(fresh)})
+	if err != nil {
+		return err
 	}
-	return err
+	if !inDoubt { // else the next copy may still prove that the records belong in the queue
+		m.salvaged, m.filled = byDigest(append(fresh, m.salvaged...)), m.filled+filled
+	}
+	m.p.reportSalvage(len(fresh), inDoubt)
+	return nil
 }
 
 // inventory reads this node's copy, from the entry from on. The runner must not call it.
@@ -405,6 +417,13 @@ func (r *Replicas) serveDamaged(to mirror.NodeID, b []byte) error {
 	return nil
 }
 
+// shift returns by how much an entry's number in the store exceeds its index. For an entry before the journal's first
+// run it returns the shift of that run.
+func (lo *local) shift(i mirror.Index) uint64 {
+	i = max(i, lo.journal.Runs()[0].First)
+	return lo.journal.Number(i) - uint64(i)
+}
+
 // readDamaged reads live and readable records of a damaged copy, whether they count as entries or not, and calls done
 // on any goroutine. The records are numbered as in the store, but so that the entry from has its index. The excerpt
 // covers the records from next to its last, which is the highest uint64 at the end. Its first is the last record that
@@ -421,7 +440,7 @@ func (p *part) readDamaged(from mirror.Index, next uint64, evenIntact bool, done
 			return
 		}
 		from = max(from, j.Runs()[0].First)
-		shift := j.Number(from) - uint64(from)
+		shift := p.local.shift(from)
 		x.first = max(j.Number(p.group.Inherited()), shift) - shift
 		first := max(next, uint64(from)) + shift
 		p.local.base.Read(first, math.MaxUint64, fetchMax, func(list []store.Message, err error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -26,10 +27,15 @@ type logCluster struct {
 	storage  queue.Storage
 	log      queue.Log
 	salvaged []int
+	inDoubt  []int
 	lost     int
 }
 
 func newLogCluster(t testing.TB, seed uint64) *logCluster {
+	return newLogClusterOf(t, seed, &mirror.Policy{Mode: mirror.All})
+}
+
+func newLogClusterOf(t testing.TB, seed uint64, policy *mirror.Policy) *logCluster {
 	c := &logCluster{crowd: newCrowd(t, seed, mirror.Disk, mirror.Disk, mirror.Disk)}
 	c.host = func(*node) Host { return c }
 	c.report = func(_ *process, i Incident) {
@@ -39,7 +45,7 @@ func newLogCluster(t testing.TB, seed uint64) *logCluster {
 			c.lost += i.Messages
 		}
 	}
-	c.salvage = func(_ mirror.GroupID, next func() ([]store.Message, error)) error {
+	c.salvage = func(_ mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error {
 		var ids []int
 		for {
 			list, err := next()
@@ -49,14 +55,18 @@ func newLogCluster(t testing.TB, seed uint64) *logCluster {
 			if len(list) == 0 {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				c.salvaged = append(c.salvaged, ids...)
+				if inDoubt {
+					c.inDoubt = append(c.inDoubt, ids...)
+				} else {
+					c.salvaged = append(c.salvaged, ids...)
+				}
 				return nil
 			}
 		}
 	}
 	c.begin()
 	go c.relink()
-	c.create(1, &mirror.Policy{Mode: mirror.All}, 1)
+	c.create(1, policy, 1)
 	time.Sleep(time.Second)
 	return c
 }
@@ -99,17 +109,31 @@ func takeIDs(list []store.Message) (ids []int) {
 func (c *logCluster) publish(n, size int) {
 	log := c.leader()
 	for range n {
-		m := store.Message{Seq: log.Last() + 1}
-		buf := amqp.NewBuffer(size)
-		m.Memory, m.Body = buf, buf.Bytes()[:size]
-		clear(m.Body)
-		copy(m.Body, messageText(int(m.Seq)))
-		log.Message(&m)
-		if log.Submit(); m.Seq%10 == 0 {
+		appendMessage(log, size)
+		if log.Submit(); log.Last()%10 == 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
 	time.Sleep(time.Second)
+}
+
+// publishAtOnce is like publish, and commits the messages together.
+func (c *logCluster) publishAtOnce(n int) {
+	log := c.leader()
+	for range n {
+		appendMessage(log, 16)
+	}
+	log.Submit()
+	time.Sleep(time.Second)
+}
+
+func appendMessage(log queue.Log, size int) {
+	m := store.Message{Seq: log.Last() + 1}
+	buf := amqp.NewBuffer(size)
+	m.Memory, m.Body = buf, buf.Bytes()[:size]
+	clear(m.Body)
+	copy(m.Body, messageText(int(m.Seq)))
+	log.Message(&m)
 }
 
 func (c *logCluster) settle(from, to int) {
@@ -404,7 +428,7 @@ func TestMergeOfMirrorOutOfSync(t *testing.T) {
 // readable on any of them.
 func TestSimMerge(t *testing.T) {
 	first, last := seeds(10)
-	salvaged, repeated := 0, 0
+	salvaged, inDoubt, repeated := 0, 0, 0
 	defer func() { trace = nil }()
 	for seed := first; seed <= last && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) {
@@ -464,13 +488,14 @@ func TestSimMerge(t *testing.T) {
 				}
 			}
 			salvaged += len(c.salvaged)
+			inDoubt += len(c.inDoubt)
 			for _, id := range readable {
-				// With two outdated copies the third may be unable to show its commits: see docs/reliability.md.
-				if id > settled && count[id] == 0 && outdated < 2 {
+				// With two outdated copies the third may be unable to show its commits.
+				if id > settled && count[id] == 0 && (outdated < 2 || !slices.Contains(c.inDoubt, id)) {
 					t.Fatalf("seed %d: message %d is lost; salvaged: %s", seed, id, spans(c.salvaged))
 				}
 			}
 		})
 	}
-	t.Logf("%d messages salvaged, %d repeated", salvaged, repeated)
+	t.Logf("%d messages salvaged, %d in doubt, %d repeated", salvaged, inDoubt, repeated)
 }

@@ -101,12 +101,13 @@ const (
 	fed       // lane, list: messages read for it
 	roomy     // node: it has room for frames again
 	ticked
-	salvaged  // number: the epoch of a Salvage that is complete
-	verified  // a Verify is complete
-	mergeDone // number, top: the epoch and Prev of a Merge that is complete
-	mended    // the disk can be written again
-	called    // f
-	deleted   // the queue is gone
+	salvaged    // number: the epoch of a Salvage that is complete
+	quarantined // number: the epoch of a Quarantine that is complete
+	verified    // a Verify is complete
+	mergeDone   // number, top: the epoch and Prev of a Merge that is complete
+	mended      // the disk can be written again
+	called      // f
+	deleted     // the queue is gone
 )
 
 // work is the scratch memory of a runner.
@@ -312,6 +313,10 @@ func (p *part) step(ev *event, w *work) {
 		if p.carryOut(w); p.group.Refusing() {
 			p.log.makeDo() // a node that is cut off gets no decision
 		}
+	case quarantined:
+		p.salvages = false
+		p.group.Quarantined(mirror.Epoch(ev.number), &w.out)
+		p.carryOut(w)
 	case salvaged:
 		p.salvages = false
 		p.group.Salvaged(mirror.Epoch(ev.number), &w.out)
@@ -517,10 +522,10 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.repairKnown()
 	case mirror.Lose:
 		p.giveUp(e.Prev)
-	case mirror.Salvage:
-		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last})
+	case mirror.Salvage, mirror.Quarantine:
+		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last}, e.Do == mirror.Quarantine)
 	case mirror.Verify:
-		p.verify(p.local.longer(e))
+		p.verify(p.local.surplus(e))
 	case mirror.Merge:
 		p.mergeMissing(e.Of, e.Prev)
 	}

@@ -29,8 +29,9 @@ type Options struct {
 	// Valid reports whether the node may deliver and confirm now.
 	Valid func() bool
 	// Salvage takes entries of a queue that the leader's log lacks, and returns when they are durable elsewhere.
-	// It calls next until that returns no entries, and takes over their references. It may block.
-	Salvage func(q mirror.GroupID, next func() ([]store.Message, error)) error
+	// It calls next until that returns no entries, and takes over their references. It may block. Entries that
+	// are inDoubt must not return to the queue without an operator.
+	Salvage func(q mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error
 	// Report is told of damage and its outcome. It must not block, and may be nil.
 	Report func(Incident)
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.

@@ -34,7 +34,22 @@ func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, patience 
 	if p == nil {
 		return nil
 	}
-	return p.verifyOther(ctx, patience, unlikely)
+	return p.verifyOther(ctx, patience, surplus{})
+}
+
+// A surplus describes the entries of a damaged copy that the leader may lack. The zero value stands for none.
+type surplus struct {
+	committed certainty
+	inDoubt   mirror.Index // first record that is in doubt, numbered as by readDamaged; 0: none
+}
+
+// surplus judges a mirror.Verify.
+func (lo *local) surplus(e *mirror.Effect) surplus {
+	s := surplus{committed: lo.longer(e)}
+	if e.InDoubt != 0 {
+		s.inDoubt = mirror.Index(max(lo.journal.Number(e.InDoubt), lo.shift(1)+1) - lo.shift(1))
+	}
+	return s
 }
 
 // A certainty says whether a damaged copy has committed entries that the leader lacks.
@@ -46,7 +61,7 @@ const (
 	certain
 )
 
-// longer judges a mirror.Verify.
+// longer judges the committed entries of a mirror.Verify.
 func (lo *local) longer(e *mirror.Effect) certainty {
 	switch {
 	case e.Last <= e.Prev:
@@ -73,7 +88,7 @@ func (lo *local) isExact(i mirror.Index) bool {
 }
 
 // verify carries out mirror.Verify. It tries until it succeeds: the log is not deleted before.
-func (p *part) verify(longer certainty) {
+func (p *part) verify(more surplus) {
 	switch {
 	case p.verifies: // the end of the running verification is the answer
 	case p.liveEntries() == mirror.Range{}:
@@ -81,7 +96,7 @@ func (p *part) verify(longer certainty) {
 	default:
 		p.verifies = true
 		go func() { // ends with the verification, the part or the node
-			if p.verifyOther(context.Background(), math.MaxInt64, longer) == nil {
+			if p.verifyOther(context.Background(), math.MaxInt64, more) == nil {
 				p.post(event{kind: verified})
 			}
 		}()
@@ -100,8 +115,8 @@ func (p *part) liveEntries() mirror.Range {
 	return mirror.Range{From: p.local.oldest(), To: last}
 }
 
-// verifyOther is VerifyOther. longer is as in askToVerify. The runner must not call it.
-func (p *part) verifyOther(ctx context.Context, patience time.Duration, longer certainty) error {
+// verifyOther is VerifyOther. more is as in askToVerify. The runner must not call it.
+func (p *part) verifyOther(ctx context.Context, patience time.Duration, more surplus) error {
 	var all mirror.Range
 	if p.call(func() { all = p.liveEntries() }); all == (mirror.Range{}) {
 		return nil
@@ -116,7 +131,7 @@ func (p *part) verifyOther(ctx context.Context, patience time.Duration, longer c
 		if now != other {
 			other, next = now, all.From
 		}
-		last := p.r.askToVerify(ctx, other, p.id, mirror.Range{From: next, To: all.To}, longer)
+		last := p.r.askToVerify(ctx, other, p.id, mirror.Range{From: next, To: all.To}, more)
 		switch waited := time.Since(progress); {
 		case last >= next:
 			next, progress = last+1, time.Now()
@@ -146,13 +161,14 @@ func (p *part) verifier(former mirror.NodeID) mirror.NodeID {
 }
 
 // askToVerify has a node verify the first entries in a range, and returns the last of them; 0 if it has not. If this
-// node's copy may be longer, the node first calls mergeLonger.
+// node's copy may have more, the node first calls mergeLonger.
 func (r *Replicas) askToVerify(
-	ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range, longer certainty,
+	ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range, more surplus,
 ) mirror.Index {
 	r.verifying <- struct{}{}
 	defer func() { <-r.verifying }()
-	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To), uint64(longer))
+	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To),
+		uint64(more.committed), uint64(more.inDoubt))
 	release(x.list)
 	return mirror.Index(x.last)
 }
@@ -162,13 +178,13 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 	c := amqp.Cursor{Rest: b}
 	id, number := mirror.GroupID(c.Uvarint()), c.Uvarint()
 	in := mirror.Range{From: mirror.Index(c.Uvarint()), To: mirror.Index(c.Uvarint())}
-	longer := certainty(c.Uvarint())
+	more := surplus{committed: certainty(c.Uvarint()), inDoubt: mirror.Index(c.Uvarint())}
 	if c.Bad || in.From == 0 {
 		return errEntries
 	}
 	r.feeds.ask(asker.Node, func() {
 		go func() { // ends with the read and its repair
-			r.sendExcerpt(asker.Node, number, excerpt{last: uint64(r.verifyStep(id, in, asker, longer))})
+			r.sendExcerpt(asker.Node, number, excerpt{last: uint64(r.verifyStep(id, in, asker, more))})
 		}()
 	})
 	return nil
@@ -176,7 +192,7 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 
 // verifyStep reads and repairs the first entries in a range, and returns the last of them; 0 if this copy is not
 // complete, or the repair has to wait. It ends the caller's turn in feeds.
-func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member, longer certainty) mirror.Index {
+func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member, more surplus) mirror.Index {
 	var p *part
 	r.withShared(id, func(own *part) {
 		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)
@@ -193,7 +209,7 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 		last, bytes = mirror.Index(list[i].Seq), bytes+len(list[i].Body)
 	}
 	release(list)
-	if r.feeds.done(bytes); err != nil || longer != unlikely && p.mergeLonger(by, longer) != nil {
+	if r.feeds.done(bytes); err != nil || more != (surplus{}) && p.mergeLonger(by, more) != nil {
 		return 0
 	}
 	if len(bad) > 0 {

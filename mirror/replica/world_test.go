@@ -36,7 +36,7 @@ type world struct {
 	nodes    []*node
 	wires    map[[2]mirror.NodeID]*wire // immutable
 
-	salvage func(mirror.GroupID, func() ([]store.Message, error)) error // nil: no node may salvage
+	salvage func(mirror.GroupID, bool, func() ([]store.Message, error)) error // nil: no node may salvage
 
 	mu      sync.Mutex // guards the fields below
 	table   *mirror.Table
@@ -159,8 +159,10 @@ func (n *node) open() *process {
 			p.command(func(t *mirror.Table) []mirror.Change { return t.Ask(q, &c) })
 		},
 	}
-	opt.Salvage = func(q mirror.GroupID, _ func() ([]store.Message, error)) error {
-		w.Errorf("%v has committed entries of queue %d that its leader lacks", p.self, q)
+	opt.Salvage = func(q mirror.GroupID, inDoubt bool, _ func() ([]store.Message, error)) error {
+		if !inDoubt {
+			w.Errorf("%v has committed entries of queue %d that its leader lacks", p.self, q)
+		}
 		return nil
 	}
 	if w.salvage != nil {
@@ -401,7 +403,10 @@ func (w *world) adopt() {
 			if len(proofs) == len(o.candidates) { // else a node has no proof yet
 				w.apply(nil, func(t *mirror.Table) []mirror.Change {
 					best, _ := t.Choose(o.id, proofs)
-					return t.Promote(o.id, best, o.version)
+					if best == nil {
+						return nil
+					}
+					return t.Promote(o.id, best.Member, best.Last, o.version)
 				})
 			}
 		}

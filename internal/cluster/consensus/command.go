@@ -73,8 +73,8 @@ func Drain(n mirror.NodeID, on bool) Command {
 
 // The remaining commands are internal to the group.
 
-func promoteTo(q mirror.GroupID, m mirror.Member, version uint64) Command {
-	return numbers(promote, uint64(q), uint64(m.Node), uint64(m.Boot), version)
+func promoteTo(q mirror.GroupID, p *mirror.Proof, version uint64) Command {
+	return numbers(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version, uint64(p.Last))
 }
 
 func numbers(kind byte, list ...uint64) Command {

@@ -99,13 +99,13 @@ func (g *Group) promote(ctx context.Context, orphans []orphan, waiting map[mirro
 		for _, n := range awaited {
 			waiting[n]++
 		}
-		if len(awaited) > 0 {
+		if best == nil {
 			continue
 		}
 		commands = append(commands, promoteTo(o.id, best, o.decision.Version))
 		if s.table.Unclean(o.decision) {
 			g.log.Warn("unsynchronised mirror promoted: confirmed messages may be lost",
-				"queue", uint64(o.id), "node", best.String())
+				"queue", uint64(o.id), "node", best.Member.String())
 		}
 	}
 	s.mu.RUnlock()

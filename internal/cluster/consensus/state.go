@@ -351,15 +351,18 @@ func (s *state) decide(
 		_, err = take(c, &a)
 		return s.table.GiveUp(mirror.NodeID(a)), nil, err
 	case promote:
-		var version uint64 // earlier builds have none
-		if c, err = take(c, &a, &b, &n); err == nil && len(c) > 0 {
-			_, err = take(c, &version)
+		version, last := uint64(0), uint64(mirror.UnknownLast)
+		c, err = take(c, &a, &b, &n)
+		for _, x := range []*uint64{&version, &last} { // earlier builds have neither, or only the version
+			if err == nil && len(c) > 0 {
+				c, err = take(c, x)
+			}
 		}
 		if err != nil {
 			return nil, nil, err
 		}
 		m := mirror.Member{Node: mirror.NodeID(b), Boot: uint32(n)}
-		return s.table.Promote(mirror.GroupID(a), m, version), nil, nil
+		return s.table.Promote(mirror.GroupID(a), m, mirror.Index(last), version), nil, nil
 	case recovery:
 		ids, err := unpack(c)
 		if err != nil || len(ids) != 2 {

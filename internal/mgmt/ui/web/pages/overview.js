@@ -32,8 +32,8 @@ function findings(nodes, alarms, stuck) {
         todo: t('Make room on the disk of {dir}, or let consumers empty the largest queues.', { dir: n.db_dir }) });
     }
     if (n.queues_quarantined) {
-      out.push({ bad: true, what: t('Node {name} has quarantined messages, whose queues are not defined. Queues: {n}.', { name: n.name, n: count(n.queues_quarantined) }),
-        todo: t('Import or declare these queues, and the messages return. To see them: mqctl quarantine list') });
+      out.push({ bad: true, what: t('Node {name} has quarantined messages. Queues: {n}.', { name: n.name, n: count(n.queues_quarantined) }),
+        todo: t('Import or declare missing queues, and their messages return. Restore or discard messages that are in doubt. To see them: mqctl quarantine list') });
     }
     if (nodes.some(other => other.slow_mirrors?.includes(n.name))) {
       out.push({ bad: true, what: t('Node {name} stores messages far more slowly than the others.', n), todo: t('Check its disk and its network. Until it recovers, queues go on with fewer copies where they can.') });

@@ -1,0 +1,111 @@
+package mirror
+
+import "slices"
+
+// An election by proofs can choose a snapshot: the snapshot was the only complete copy, or all others are faulty too.
+// Another copy shows that by its committed entries, see repair.go. But a copy does not know of its last commit, and a
+// damaged copy may have lost all records of commits. The entries that only such a copy has are in doubt. They may be
+// confirmed messages, or messages that were refused, acknowledged or never committed. They are neither deleted nor
+// delivered, but quarantined for the operator.
+//
+// The entries of an intact copy are not in doubt if the leader was compared with a second complete copy. Otherwise
+// every power cut would quarantine the uncommitted entries of the node that returns last.
+
+// A Doubt is what a decision remembers of an election by proofs, until a node's copy is in sync again.
+type Doubt struct {
+	Node NodeID
+	Last Index // of the elected log
+	// Epoch is the epoch that began with the election: the leader has no entry of an earlier epoch behind Last. It is 0
+	// if another log has taken the place of the elected log.
+	Epoch Epoch
+	Sole  bool // the elected log was the only complete copy
+}
+
+// doubt returns the doubt about a node's copy, or nil.
+func (d *Decision) doubt(n NodeID) *Doubt {
+	if i := slices.IndexFunc(d.Doubts, func(x Doubt) bool { return x.Node == n }); i >= 0 {
+		return &d.Doubts[i]
+	}
+	return nil
+}
+
+// addDoubts records an election that is about to make a log with last entries the leader's. The doubt of an earlier
+// election stays if its log was shorter.
+func (d *Decision) addDoubts(leader NodeID, last Index) {
+	var list []Doubt
+	nodes := slices.Concat(d.Holders(), d.Keepers())
+	slices.Sort(nodes)
+	for _, n := range slices.Compact(nodes) {
+		x := Doubt{Node: n, Last: last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
+		if old := d.doubt(n); old != nil {
+			x.Sole = x.Sole || old.Sole
+			if old.Last < last && d.doubt(leader) == nil {
+				x.Last, x.Epoch = old.Last, old.Epoch
+			}
+		}
+		if n != leader {
+			list = append(list, x)
+		}
+	}
+	d.Doubts = list
+}
+
+// endDoubts forgets the doubts about copies that are in sync, or that have no part in the queue any more.
+func (t *Table) endDoubts(d *Decision) {
+	var list []Doubt // former decisions share the old list
+	for _, x := range d.Doubts {
+		if d.doubt(d.Leader.Node) != nil {
+			x.Epoch = 0
+		}
+		if d.Has(x.Node) && !slices.Contains(d.InSync, t.node(x.Node).Member) {
+			list = append(list, x)
+		}
+	}
+	d.Doubts = list
+}
+
+// commonWith returns the last entry up to which the log is the same as that of the leader who greets it. A leader that
+// has settled the first entries of its election's epoch has forgotten where the elected log ended.
+func (g *Group) commonWith(greeting *Message) Index {
+	same := common(g.history, g.last, greeting.Runs, greeting.Last)
+	if x := greeting.Doubt; x != nil && greeting.Runs[0].First > x.Last && g.history.at(x.Last+1) < x.Epoch {
+		return min(same, x.Last)
+	}
+	return same
+}
+
+// doubts reports whether the entries behind same of an intact log are in doubt. They are not if the elected log had
+// entries of a later epoch in their place: an earlier leader has given them up.
+func (g *Group) doubts(same Index, greeting *Message, log Log) bool {
+	x := greeting.Doubt
+	if x == nil || !x.Sole && !greeting.Damaged || same == g.last || !log.Live(same+1, g.last) {
+		return false
+	}
+	return same >= x.Last || g.history.at(same+1) > history(greeting.Runs).at(same+1)
+}
+
+// firstInDoubt returns the first entry of a damaged log that is in doubt if the leader lacks it; 0 if there is none.
+func (g *Group) firstInDoubt(same Index, greeting *Message, log Log) Index {
+	if greeting.Doubt == nil {
+		return 0
+	}
+	leader, next := history(greeting.Runs), greeting.Epoch
+	if k := leader.run(same) + 1; k < len(leader) {
+		next = leader[k].Epoch
+	}
+	if next > leader.at(same)+1 { // this log may have an epoch that the leader lacks, and have lost its mark
+		same = min(same, g.damage.From-1)
+	}
+	if same == g.last || !log.Live(same+1, g.last) {
+		return 0
+	}
+	return same + 1
+}
+
+// Quarantined reports that the entries of a Quarantine in epoch e are safe outside the log.
+func (g *Group) Quarantined(e Epoch, out *Effects) {
+	if e == g.epoch && g.lead == nil && g.round != 0 {
+		g.quarantined = true
+		g.answer(Message{Kind: Again}, out)
+	}
+}

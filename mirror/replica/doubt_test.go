@@ -1,0 +1,99 @@
+package replica
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/mirror"
+)
+
+// outcome ends the cluster, and describes the leader's log, the salvaged messages and the messages in doubt.
+func (c *logCluster) outcome() string {
+	return fmt.Sprintf("log %s; salvaged %s; in doubt %s", spans(c.finish()), spans(c.salvaged), spans(c.inDoubt))
+}
+
+// Two copies come back from snapshots with 10 messages. The third is damaged, and cannot show that its later messages
+// are committed.
+func TestDamagedCopyInDoubt(t *testing.T) {
+	for name, tt := range map[string]struct {
+		later  []int // sizes of the commits behind the snapshot
+		next   mirror.NodeID
+		erased [][2]int
+		want   string
+	}{
+		"its last commit":            {[]int{5}, 2, [][2]int{{3, 3}}, "log 1-10; salvaged ; in doubt 11-15"},
+		"behind a lost mark and gap": {[]int{5, 1}, 3, [][2]int{{2, 12}}, "log 1-10; salvaged ; in doubt 13-16"},
+		"nothing later":              {nil, 2, [][2]int{{3, 3}}, "log 1-10; salvaged ; in doubt "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogCluster(t, 1)
+				c.handOver(2)
+				c.publish(10, 16)
+				past := c.nodes[1].disk.Crash(1)
+				c.handOver(tt.next)
+				for _, n := range tt.later {
+					c.publishAtOnce(n)
+				}
+				c.restart(func() {
+					c.nodes[1].disk, c.nodes[2].disk = past, past.Crash(1)
+					for _, r := range tt.erased {
+						c.erase(1, r[0], r[1])
+					}
+				})
+				if got := c.outcome(); got != tt.want {
+					t.Errorf("got %q, want %q", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+// The leader is left alone, and comes back from a snapshot with 10 messages. The mirrors return after it has gone on.
+func TestMirrorOfOnlyReplicaInSync(t *testing.T) {
+	for name, tt := range map[string]struct {
+		later  []int // sizes of the commits behind the snapshot
+		epochs int   // in which the leader takes 10 messages and settles all, before the mirrors return
+		want   string
+	}{
+		"the last commit is in doubt":        {[]int{5}, 0, "log 1-10; salvaged ; in doubt 11-15"},
+		"also after the leader has gone on":  {[]int{5}, 1, "log ; salvaged ; in doubt 11-15"},
+		"an earlier commit proves the loss":  {[]int{5, 1}, 1, "log ; salvaged 11-16; in doubt "},
+		"the leader has forgotten the epoch": {[]int{5, 1}, 2, "log ; salvaged 11-16; in doubt "},
+		"nothing later":                      {nil, 2, "log ; salvaged ; in doubt "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogClusterOf(t, 1, &mirror.Policy{Mode: mirror.Nodes, Nodes: []mirror.NodeID{1, 2}})
+				leader, other := c.nodes[0], c.nodes[1]
+				c.publish(10, 16)
+				past := leader.disk.Crash(1)
+				for _, n := range tt.later {
+					c.publishAtOnce(n)
+				}
+				other.stop(false)
+				time.Sleep(10 * time.Second)
+				for i := range max(tt.epochs, 1) {
+					leader.stop(i > 0)
+					if i == 0 {
+						leader.disk = past
+					}
+					time.Sleep(5 * time.Second)
+					leader.start()
+					time.Sleep(10 * time.Second)
+					if tt.epochs > 0 {
+						c.publish(10, 16)
+						c.settle(1, 100)
+					}
+				}
+				other.start()
+				time.Sleep(time.Minute)
+				if got := c.outcome(); got != tt.want {
+					t.Errorf("got %q, want %q", got, tt.want)
+				}
+			})
+		})
+	}
+}
