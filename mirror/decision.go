@@ -24,6 +24,7 @@ type Decision struct {
 	Served   uint64   // Version of the last decision with a leader: none was confirmed under later ones
 	Lossy    Epoch    // the latest epoch that began with an unclean election: entries of earlier ones may be given up
 	Skipped  Epochs   // no committed log ends in these epochs: skipped.go
+	Merged   Epoch    // the latest epoch that began with the election of a damaged log: doubt.go
 	Doubts   []Doubt  // copies that were not in sync since an election by proofs: doubt.go
 
 	Refused []Refusal // the latest entries that were refused to their publishers

@@ -10,6 +10,10 @@ import "slices"
 //
 // The entries of an intact copy are not in doubt if the leader was compared with a second complete copy. Otherwise
 // every power cut would quarantine the uncommitted entries of the node that returns last.
+//
+// A damaged leader leaves gaps in the log, for entries that are lost or published again, and may renumber entries. A
+// snapshot from before that has no such gaps. If the snapshot is elected, the other copies are filled anew, because
+// their gaps would count as settled entries.
 
 // A Doubt is what a decision remembers of an election by proofs, until a node's copy is in sync again.
 type Doubt struct {
@@ -17,8 +21,9 @@ type Doubt struct {
 	Last Index // of the elected log
 	// Epoch is the epoch that began with the election: the leader has no entry of an earlier epoch behind Last. It is 0
 	// if another log has taken the place of the elected log.
-	Epoch Epoch
-	Sole  bool // the elected log was the only complete copy
+	Epoch   Epoch
+	Sole    bool // the elected log was the only complete copy
+	Rebuild bool // the elected log was older than Decision.Merged
 }
 
 // doubt returns the doubt about a node's copy, or nil.
@@ -29,17 +34,18 @@ func (d *Decision) doubt(n NodeID) *Doubt {
 	return nil
 }
 
-// addDoubts records an election that is about to make a log with last entries the leader's. The doubt of an earlier
-// election stays if its log was shorter.
-func (d *Decision) addDoubts(leader NodeID, last Index) {
+// addDoubts records an election that is about to make a log the leader's. The doubt of an earlier election stays if its
+// log was shorter.
+func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	var list []Doubt
 	nodes := slices.Concat(d.Holders(), d.Keepers())
 	slices.Sort(nodes)
 	for _, n := range slices.Compact(nodes) {
-		x := Doubt{Node: n, Last: last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
+		x := Doubt{Node: n, Last: end.Last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
+		x.Rebuild = !end.Damaged && end.Epoch < d.Merged
 		if old := d.doubt(n); old != nil {
-			x.Sole = x.Sole || old.Sole
-			if old.Last < last && d.doubt(leader) == nil {
+			x.Sole, x.Rebuild = x.Sole || old.Sole, x.Rebuild || old.Rebuild
+			if old.Last < end.Last && d.doubt(leader) == nil {
 				x.Last, x.Epoch = old.Last, old.Epoch
 			}
 		}
@@ -78,7 +84,7 @@ func (g *Group) commonWith(greeting *Message) Index {
 // entries of a later epoch in their place: an earlier leader has given them up.
 func (g *Group) doubts(same Index, greeting *Message, log Log) bool {
 	x := greeting.Doubt
-	if x == nil || !x.Sole && !greeting.Damaged || same == g.last || !log.Live(same+1, g.last) {
+	if x == nil || !x.Sole && !x.Rebuild && !greeting.Damaged || same == g.last || !log.Live(same+1, g.last) {
 		return false
 	}
 	return same >= x.Last || g.history.at(same+1) > history(greeting.Runs).at(same+1)

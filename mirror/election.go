@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"cmp"
-	"math"
 	"slices"
 )
 
@@ -183,13 +182,19 @@ func (t *Table) Unclean(d *Decision) bool {
 	return there == 0 || !t.most(d, there)
 }
 
-// UnknownLast is the Last of an elected proof in the entries of earlier builds.
-const UnknownLast = Index(math.MaxUint64)
+// A LogEnd is the part of a Proof that Promote records. The entries of earlier builds have the zero value.
+type LogEnd struct {
+	Epoch   Epoch // in which the log ends
+	Last    Index
+	Damaged bool
+}
 
-// Promote elects the member of the proof that Choose has returned for a queue without a leader. last is the Last of
-// that proof. version is that of the decision for which the proofs were collected, or 0 in the entries of earlier
-// builds.
-func (t *Table) Promote(id GroupID, m Member, last Index, version uint64) []Change {
+// End returns the end of p's log.
+func (p *Proof) End() LogEnd { return LogEnd{p.epoch(), p.Last, p.Damaged} }
+
+// Promote elects the member of the proof that Choose has returned for a queue without a leader. version is that of the
+// decision for which the proofs were collected, or 0 in the entries of earlier builds.
+func (t *Table) Promote(id GroupID, m Member, end LogEnd, version uint64) []Change {
 	i, ok := t.find(id)
 	if !ok {
 		return nil
@@ -201,8 +206,11 @@ func (t *Table) Promote(id GroupID, m Member, last Index, version uint64) []Chan
 	}
 	if t.Unclean(&d) {
 		d.Lossy, d.Doubts = d.Epoch+1, nil
-	} else if last != UnknownLast {
-		d.addDoubts(m.Node, last)
+	} else if end != (LogEnd{}) {
+		d.addDoubts(m.Node, end)
+	}
+	if end.Damaged {
+		d.Merged = d.Epoch + 1
 	}
 	if d.Lossy > d.Epoch || !d.Trusts(m.Node) {
 		t.restrict(&d, m)

@@ -10,7 +10,7 @@ import (
 // appended to out.
 //
 // An idle group needs no time and no message: it asks for a Tick by Deadline, and only while something waits. It takes
-// 136 bytes, and a leader's 216 more and 96 for each mirror.
+// 136 bytes, and a leader's 224 more and 96 for each mirror.
 type Group struct {
 	// immutable
 	self Member

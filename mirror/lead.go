@@ -69,7 +69,11 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 	l.peers = slices.DeleteFunc(l.peers, func(p peer) bool { return !slices.Contains(members, p.Node) })
 	for _, n := range members {
 		if n != g.self.Node && g.peer(n) == nil {
-			l.peers = append(l.peers, peer{Member: Member{Node: n}, since: now, goal: l.begun})
+			p := peer{Member: Member{Node: n}, since: now, goal: l.begun}
+			if x := d.doubt(n); x != nil && x.Rebuild && g.damage == nil {
+				p.rebuild = wanted
+			}
+			l.peers = append(l.peers, p)
 			g.greet(&l.peers[len(l.peers)-1], out)
 		}
 	}

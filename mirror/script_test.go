@@ -328,7 +328,8 @@ func (w *scriptWorld) command(verb string, args []string) {
 		}
 		w.decide(w.table.Down(nodes...))
 	case "promote":
-		w.decide(w.table.Promote(1, w.members[node].self, w.members[node].g.stored, 0))
+		m := w.members[node]
+		w.decide(w.table.Promote(1, m.self, LogEnd{Epoch: m.g.history.at(m.g.stored), Last: m.g.stored}, 0))
 	case "hand-over":
 		w.step(leader, func(g *Group, out *Effects) { g.HandOver(w.now, node, out) })
 	case "sync", "cancel-sync":
@@ -403,7 +404,7 @@ func (w *scriptWorld) elect() {
 		w.say("waits for %v", awaited)
 		return
 	}
-	w.decide(w.table.Promote(1, best.Member, best.Last, d.Version))
+	w.decide(w.table.Promote(1, best.Member, best.End(), d.Version))
 }
 
 // boot starts a node. A disk node keeps its stored entries, unless the options of the command restart say otherwise.

@@ -390,5 +390,5 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 		}
 		q.goOnWith(there, !unclean)
 	}
-	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, chosen.Last, d.Version) })
+	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, chosen.End(), d.Version) })
 }

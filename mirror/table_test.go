@@ -445,7 +445,7 @@ func TestAwaited(t *testing.T) {
 			for _, m := range c.Candidates(d) {
 				up = m
 			}
-			if c.Promote(1, up, 0, 0); (c.Decision(1).Leader.Node != 0) != (len(tt.want) == 0) {
+			if c.Promote(1, up, LogEnd{}, 0); (c.Decision(1).Leader.Node != 0) != (len(tt.want) == 0) {
 				t.Errorf("node %v was to lead, and %v does", up, c.Decision(1).Leader)
 			}
 		})

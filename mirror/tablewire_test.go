@@ -36,3 +36,15 @@ func TestTableWire(t *testing.T) {
 		}
 	}
 }
+
+// The snapshots of earlier builds have no header, and their decisions have no doubts.
+func TestTableWithoutHeader(t *testing.T) {
+	const nodes = "02" + "01020001" + "03010001"
+	table, rest, err := ParseTable(fromHex(t, nodes+"01"+"07"+oldDecision))
+	if err != nil || len(rest) > 0 {
+		t.Fatalf("rest %x, error %v", rest, err)
+	}
+	if d := table.Decision(7); d == nil || d.Leader != someDecision.Leader || d.Policy.Min != 2 {
+		t.Errorf("the decision is %+v", d)
+	}
+}

@@ -181,6 +181,7 @@ func (d *Decision) code(c *coder) {
 		numbers(c, &d.Skipped.From, &d.Skipped.To)
 	}
 	if !c.unversioned {
+		numbers(c, &d.Merged)
 		for i := range items(c, &d.Doubts, 4) {
 			d.Doubts[i].code(c)
 		}
@@ -195,7 +196,7 @@ func (x *Doubt) code(c *coder) {
 	numbers(c, &x.Node)
 	numbers(c, &x.Last)
 	numbers(c, &x.Epoch)
-	c.flags(&x.Sole)
+	c.flags(&x.Sole, &x.Rebuild)
 }
 
 // AppendPolicy appends a policy.

@@ -333,3 +333,37 @@ func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 		})
 	}
 }
+
+// Messages in doubt may be refused or acknowledged ones. Neither a start nor a declaration returns them, and they
+// survive the loss of the catalog, which has their queue's name.
+func TestMessagesInDoubtWaitForOperator(t *testing.T) {
+	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
+	clustered(s.cfg)
+	s.restart()
+	deposit(t, s.Node, "orders", nil, "a")
+	quarantine := func(body string) {
+		v, err := s.broker.VHost("/")
+		must(t, err)
+		persistent := &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}
+		records := recordsOf(amqp.Compose("", "orders", persistent, []byte(body)))
+		must(t, s.broker.Salvage(mirror.GroupID(v.LogsOf("orders")[0]), true, func() (list []store.Message, _ error) {
+			list, records = records, nil
+			return list, nil
+		}))
+	}
+	quarantine("b")
+	s.restart()
+	deposit(t, s.Node, "orders", nil)
+	holds(t, s.Node, "orders", "a")
+	quarantines(t, s.Node, "queue orders 1")
+	if list := operate(t, s.Node, "GET", "/api/warren/quarantine"); !strings.Contains(list, `"in_doubt":true`) {
+		t.Errorf("the API lists %s", list)
+	}
+	must(t, restore(t, s.Node, "queue", ""))
+	holds(t, s.Node, "orders", "a", "b")
+
+	quarantine("c")
+	s.restart(removing("messages/catalog"))
+	must(t, restore(t, s.Node, s.broker.Quarantined()[0].Kind, "orders"))
+	holds(t, s.Node, "orders", "a", "b", "c")
+}

@@ -24,7 +24,7 @@ func TestDamagedCopyInDoubt(t *testing.T) {
 		want   string
 	}{
 		"its last commit":            {[]int{5}, 2, [][2]int{{3, 3}}, "log 1-10; salvaged ; in doubt 11-15"},
-		"behind a lost mark and gap": {[]int{5, 1}, 3, [][2]int{{2, 12}}, "log 1-10; salvaged ; in doubt 13-16"},
+		"behind a lost mark and gap": {[]int{5, 1}, 3, [][2]int{{2, 12}}, "log 1-10; salvaged 13-16; in doubt "},
 		"nothing later":              {nil, 2, [][2]int{{3, 3}}, "log 1-10; salvaged ; in doubt "},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -96,4 +96,42 @@ func TestMirrorOfOnlyReplicaInSync(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A merge leaves gaps in the log: message 15 is lost, and its neighbours are published again. Then two nodes come back
+// from snapshots that are older than the damage. The third node returns later, and its gaps look like settled messages.
+func TestSnapshotFromBeforeMerge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.publish(30, 16)
+		past := c.nodes[0].disk.Crash(1)
+		c.restart(func() {
+			c.erase(1, 13, 15)
+			c.erase(2, 15, 17)
+			c.erase(3, 14, 16)
+		})
+		for _, n := range c.nodes {
+			n.stop(false)
+		}
+		c.nodes[0].disk, c.nodes[1].disk = past, past.Crash(1)
+		time.Sleep(5 * time.Second)
+		c.nodes[0].start()
+		c.nodes[1].start()
+		time.Sleep(time.Minute)
+		c.nodes[2].start()
+		time.Sleep(time.Minute)
+		c.handOver(3)
+		if c.leaderNode() != 3 {
+			t.Error("node 3 does not lead")
+		}
+		if log := spans(c.finish()); log != "1-30" {
+			t.Errorf("the log has %s", log)
+		}
+	})
+}
+
+func (c *logCluster) leaderNode() mirror.NodeID {
+	c.world.mu.Lock()
+	defer c.world.mu.Unlock()
+	return c.table.Decision(1).Leader.Node
 }

@@ -406,7 +406,7 @@ func (w *world) adopt() {
 					if best == nil {
 						return nil
 					}
-					return t.Promote(o.id, best.Member, best.Last, o.version)
+					return t.Promote(o.id, best.Member, best.End(), o.version)
 				})
 			}
 		}

@@ -74,7 +74,12 @@ func Drain(n mirror.NodeID, on bool) Command {
 // The remaining commands are internal to the group.
 
 func promoteTo(q mirror.GroupID, p *mirror.Proof, version uint64) Command {
-	return numbers(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version, uint64(p.Last))
+	end, damaged := p.End(), uint64(0)
+	if end.Damaged {
+		damaged = 1
+	}
+	return numbers(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version,
+		uint64(end.Epoch), uint64(end.Last), damaged)
 }
 
 func numbers(kind byte, list ...uint64) Command {

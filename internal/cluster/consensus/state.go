@@ -351,9 +351,9 @@ func (s *state) decide(
 		_, err = take(c, &a)
 		return s.table.GiveUp(mirror.NodeID(a)), nil, err
 	case promote:
-		version, last := uint64(0), uint64(mirror.UnknownLast)
+		var version, epoch, last, damaged uint64
 		c, err = take(c, &a, &b, &n)
-		for _, x := range []*uint64{&version, &last} { // earlier builds have neither, or only the version
+		for _, x := range []*uint64{&version, &epoch, &last, &damaged} { // earlier builds have at most the version
 			if err == nil && len(c) > 0 {
 				c, err = take(c, x)
 			}
@@ -362,7 +362,8 @@ func (s *state) decide(
 			return nil, nil, err
 		}
 		m := mirror.Member{Node: mirror.NodeID(b), Boot: uint32(n)}
-		return s.table.Promote(mirror.GroupID(a), m, mirror.Index(last), version), nil, nil
+		end := mirror.LogEnd{Epoch: mirror.Epoch(epoch), Last: mirror.Index(last), Damaged: damaged != 0}
+		return s.table.Promote(mirror.GroupID(a), m, end, version), nil, nil
 	case recovery:
 		ids, err := unpack(c)
 		if err != nil || len(ids) != 2 {
