@@ -76,7 +76,7 @@ const (
 
 // Has reports whether a node has a part in the queue.
 func (d *Decision) Has(n NodeID) bool {
-	return d.Leader.Node == n && n != 0 || slices.Contains(d.Targets, n) || d.Trusts(n) || d.partial(n) != Copy{}
+	return d.Leader.Node == n && n != 0 || d.isMember(n) || d.partial(n) != Copy{}
 }
 
 // Trusts reports whether a node has all confirmed messages.
@@ -121,6 +121,9 @@ func (d *Decision) members() []NodeID {
 	}
 	return nodes
 }
+
+// isMember reports whether a node is one of the members.
+func (d *Decision) isMember(n NodeID) bool { return slices.Contains(d.Targets, n) || d.Trusts(n) }
 
 // Holders returns the nodes that may have a copy, the most complete first.
 func (d *Decision) Holders() []NodeID {
@@ -173,6 +176,7 @@ type Request struct {
 	// It should lead, and no other copy is complete.
 	Yield bool
 
-	Skipped Epochs    // replaces the decision's, unless it is empty
-	Refused []Refusal // replaces the decision's list. A request may have nothing else
+	Compared NodeID    // without HandOver: a former mirror whose copy is no longer in doubt
+	Skipped  Epochs    // replaces the decision's, unless it is empty
+	Refused  []Refusal // replaces the decision's list. A request may have nothing else
 }

@@ -34,6 +34,32 @@ func (d *Decision) doubt(n NodeID) *Doubt {
 	return nil
 }
 
+// mayBeAhead reports whether a node's copy may have confirmed entries that the elected log lacked. Such a copy keeps
+// its part in the queue until a leader has compared it, even if another node has taken its place.
+func (d *Decision) mayBeAhead(n NodeID) bool {
+	x := d.doubt(n)
+	return x != nil && (x.Sole || x.Rebuild)
+}
+
+// compared returns a former mirror that was kept by mayBeAhead, and has nothing left that the leader lacks; 0 if there
+// is none.
+func (g *Group) compared() NodeID {
+	for i := range g.lead.peers {
+		p, d := &g.lead.peers[i], g.decision
+		if p.mode >= behind && p.rebuild == kept && g.damage == nil && d.mayBeAhead(p.Node) && !d.isMember(p.Node) {
+			return p.Node
+		}
+	}
+	return 0
+}
+
+// endDoubt forgets the doubt about a node's copy, if there is one.
+func (d *Decision) endDoubt(n NodeID) {
+	if d.doubt(n) != nil { // former decisions share the list
+		d.Doubts = slices.DeleteFunc(slices.Clone(d.Doubts), func(x Doubt) bool { return x.Node == n })
+	}
+}
+
 // addDoubts records an election that is about to make a log the leader's. The doubt of an earlier election stays if its
 // log was shorter.
 func (d *Decision) addDoubts(leader NodeID, end LogEnd) {

@@ -143,7 +143,7 @@ func (g *Group) lacks(m Member) bool {
 
 // changes reports whether the decision should change for another reason than a mirror's delay.
 func (g *Group) changes() bool {
-	if _, ok := g.skipped(); ok {
+	if _, ok := g.skipped(); ok || g.compared() != 0 {
 		return true
 	}
 	for i := range g.lead.peers {
@@ -177,6 +177,7 @@ func (g *Group) request(r Request, out *Effects) {
 			r.To = p.Node
 		}
 	}
+	r.Compared = g.compared()
 	r.Skipped, _ = g.skipped()
 	r.Refused = g.refusals()
 	out.Requests = append(out.Requests, r)

@@ -63,8 +63,10 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 	}
 	l.heir = Member{}
 	members := d.members()
-	if g.damage != nil {
-		members = append(members, d.Keepers()...)
+	for _, c := range d.Partial {
+		if g.damage != nil || d.mayBeAhead(c.Node) {
+			members = append(members, c.Node)
+		}
 	}
 	l.peers = slices.DeleteFunc(l.peers, func(p peer) bool { return !slices.Contains(members, p.Node) })
 	for _, n := range members {

@@ -154,6 +154,9 @@ func (g *Group) mayFeed(p *peer) bool {
 	if g.damage != nil {
 		return p == g.donor() && l.hasMerged(p.matched) // the merge may repair entries
 	}
+	if !d.isMember(p.Node) {
+		return false // its copy is only compared
+	}
 	return !d.Manual || !d.Open || l.syncing || l.live >= 0 && l.live <= g.opt.Batch ||
 		d.Trusts(p.Node) || p.acked >= g.last
 }

@@ -395,6 +395,7 @@ func (t *Table) Ask(id GroupID, r *Request) []Change {
 			return m != r.From && !t.runs(m) && !slices.Contains(d.InSync, m)
 		})
 		if slices.Contains(set, r.From) {
+			d.endDoubt(r.Compared)
 			t.setInSync(&d, set)
 			d.Eligible = without(d.Eligible, r.To)
 		}
@@ -440,7 +441,9 @@ func (t *Table) setInSync(d *Decision, set []Member) {
 	}
 	d.Eligible = left
 	whole := d.OnDisk && len(set) >= len(d.Targets) // there are as many complete copies as wanted
-	d.drop(func(c Copy) bool { return d.Trusts(c.Node) || whole && !slices.Contains(d.Targets, c.Node) })
+	d.drop(func(c Copy) bool {
+		return d.Trusts(c.Node) || whole && !slices.Contains(d.Targets, c.Node) && !d.mayBeAhead(c.Node)
+	})
 }
 
 // leave notes the copies on disk of members that will not have all confirmed messages any more.

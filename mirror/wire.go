@@ -114,13 +114,17 @@ func (r *Request) code(c *coder) {
 	numbers(c, &r.Version)
 	numbers(c, &r.To)
 	refusals, skipped := len(r.Refused) > 0, r.Skipped != Epochs{}
-	c.flags(&r.HandOver, &r.Torn, &r.Yield, &refusals, &skipped)
+	compared := r.Compared != 0
+	c.flags(&r.HandOver, &r.Torn, &r.Yield, &refusals, &skipped, &compared)
 	c.members(&r.InSync)
 	if refusals {
 		c.refusals(&r.Refused)
 	}
 	if skipped {
 		numbers(c, &r.Skipped.From, &r.Skipped.To)
+	}
+	if compared {
+		numbers(c, &r.Compared)
 	}
 	c.check(!r.Yield || len(r.InSync) == 1)
 }

@@ -52,6 +52,7 @@ const (
 
 	skippingDecision = "07020102020103010102010301990601040506" + "0205" + "0000" + "030002020103" + "0a"
 	doubtingDecision = "07020102020103010102010301190601040506" + "0101030a0202" + "030002020103" + "0a"
+	comparingRequest = "0102020703210201020301" + "04"
 	skippingRequest  = "0102020703110201020301" + "0205"
 )
 
@@ -102,6 +103,11 @@ func TestWire(t *testing.T) {
 	check("decision with a doubt", doubting.append(nil), doubtingDecision, *d, doubting, rest, err)
 	r, rest, err := ParseRequest(append(fromHex(t, requestBytes), "rest"...))
 	check("request", AppendRequest(nil, &someRequest), requestBytes, r, someRequest, rest, err)
+
+	comparing := someRequest
+	comparing.Compared = 4
+	r, rest, err = ParseRequest(append(fromHex(t, comparingRequest), "rest"...))
+	check("request with a compared copy", AppendRequest(nil, &comparing), comparingRequest, r, comparing, rest, err)
 
 	skipping, asking := someDecision, someRequest
 	skipping.Skipped, asking.Skipped = Epochs{2, 5}, Epochs{2, 5}

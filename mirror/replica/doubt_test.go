@@ -121,7 +121,7 @@ func TestSnapshotFromBeforeMerge(t *testing.T) {
 		c.nodes[2].start()
 		time.Sleep(time.Minute)
 		c.handOver(3)
-		if c.leaderNode() != 3 {
+		if c.decided().Leader.Node != 3 {
 			t.Error("node 3 does not lead")
 		}
 		if log := spans(c.finish()); log != "1-30" {
@@ -130,8 +130,53 @@ func TestSnapshotFromBeforeMerge(t *testing.T) {
 	})
 }
 
-func (c *logCluster) leaderNode() mirror.NodeID {
+func (c *logCluster) decided() *mirror.Decision {
 	c.world.mu.Lock()
 	defer c.world.mu.Unlock()
-	return c.table.Decision(1).Leader.Node
+	return c.table.Decision(1)
+}
+
+// The only replica in sync comes back from a snapshot with 10 messages. Another node takes the place of its mirror,
+// which is down. The former mirror's copy is compared before it is deleted.
+func TestReplacedMirrorOfOnlyReplicaInSync(t *testing.T) {
+	for name, tt := range map[string]struct {
+		later []int // sizes of the commits behind the snapshot
+		after int   // messages that the leader takes before the former mirror returns
+		want  string
+	}{
+		"the former mirror has everything": {[]int{5, 1}, 0, "log 1-16; salvaged ; in doubt "},
+		"the leader has gone on":           {[]int{5, 1}, 2, "log 1-12; salvaged 11-16; in doubt "},
+		"the last commit is in doubt":      {[]int{5}, 0, "log 1-10; salvaged ; in doubt 11-15"},
+		"nothing later":                    {nil, 2, "log 1-12; salvaged ; in doubt "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogClusterOf(t, 1, &mirror.Policy{Mode: mirror.Exactly, Count: 2})
+				leader, other := c.nodes[0], c.nodes[c.decided().Targets[1]-1]
+				c.publish(10, 16)
+				past := leader.disk.Crash(1)
+				for _, n := range tt.later {
+					c.publishAtOnce(n)
+				}
+				other.stop(false)
+				time.Sleep(10 * time.Second)
+				leader.stop(false)
+				leader.disk = past
+				time.Sleep(5 * time.Second)
+				leader.start()
+				time.Sleep(10 * time.Second)
+				c.apply(nil, func(t *mirror.Table) []mirror.Change { return t.GiveUp(other.id) })
+				time.Sleep(10 * time.Second)
+				c.publish(tt.after, 16)
+				other.start()
+				time.Sleep(time.Minute)
+				if d := c.decided(); len(d.InSync) < 2 || len(d.Partial) > 0 || len(d.Doubts) > 0 {
+					t.Errorf("the decision is %+v", d)
+				}
+				if got := c.outcome(); got != tt.want {
+					t.Errorf("got %q, want %q", got, tt.want)
+				}
+			})
+		})
+	}
 }
