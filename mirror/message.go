@@ -69,7 +69,7 @@ type Action uint8
 // Actions, with the fields that each has.
 const (
 	Send       Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
-	Lead                     // Last, Claimed: serve the queue from the log. Entries up to Claimed may have been delivered
+	Lead                     // Last, Claimed: serve from the log. Entries up to Claimed may have been delivered
 	Pause                    // append and deliver nothing for now
 	Resume                   // serve again
 	Follow                   // stop serving: another node leads
@@ -84,9 +84,9 @@ const (
 	Level                    // Of: the log has all that the leader of that epoch has. See Journal.Level
 	Lose                     // Prev: no log has the missing entries behind it. Settle them if Damage has ended
 	Salvage                  // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
-	Verify                   // Prev, Last, Prefix, InDoubt: have another node repair its copy from this log. Call Verified
-	Merge                    // Of, Prev: salvage what damaged copies have behind Prev and this log lacks, and call Merged
-	Quarantine               // Of, Prev, Last: like Salvage, but the entries wait for the operator. Call Quarantined with Of
+	Verify                   // Prev, Last, Prefix, InDoubt: have another copy repaired from this log. Call Verified
+	Merge                    // Of, Prev: salvage what damaged copies have behind Prev and this log lacks. Call Merged
+	Quarantine               // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined with Of
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus

@@ -22,7 +22,7 @@ func (h *Handler) own(p *page, l *look) {
 		{"disk_pending_bytes", gauge, "Messages on their way to the disk.", float64(l.log.PendingBytes)},
 		{"disk_fault", gauge, "1 while nothing can be written to the disk.", truth(l.resources.DiskFault != "")},
 		{"disk_slow", gauge, "1 while a write takes far too long.", truth(l.resources.DiskSlow)},
-		{"quarantined_messages", gauge, "Messages on disk whose queues are not defined, or that are in doubt.", float64(quarantined)},
+		{"quarantined_messages", gauge, "Messages of undefined queues, and messages in doubt.", float64(quarantined)},
 		{"clock_offset_seconds", gauge, "How far the system clock is ahead of the node's time.",
 			clock.Offset().Round(time.Millisecond).Seconds()},
 	} {

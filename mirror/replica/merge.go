@@ -134,7 +134,8 @@ func (p *part) mergeLonger(holder mirror.Member, more surplus) error {
 		k, live := slices.BinarySearchFunc(c.records, c.committed, func(f fingerprint, i mirror.Index) int {
 			return cmp.Compare(f.index, i)
 		})
-		return more.committed == certain || more.committed == possible && live && m.own.exceededBy(c.records, matches, k)
+		return more.committed == certain ||
+			more.committed == possible && live && m.own.exceededBy(c.records, matches, k)
 	}
 	if err := m.take(holder.Node); err != nil {
 		return err
