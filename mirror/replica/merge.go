@@ -53,7 +53,7 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 	intact := slices.DeleteFunc(slices.Concat(p.decision.Holders(), p.decision.Keepers()),
 		func(n mirror.NodeID) bool { return !p.group.Merges(n) })
 	m := merge{p: p, from: prev + 1, intact: intact} // all tries share it, so that nothing is salvaged twice
-	try := func() error {
+	takeCopies := func() error {
 		defer p.r.lockMerges()()
 		// The own log is a source too: a lost mark makes its last entries before the next mark look truncated.
 		err := m.take(p.r.opt.Self().Node)
@@ -61,6 +61,13 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 			if err = m.takeAll(0); err == nil {
 				m.remember()
 			}
+		}
+		return err
+	}
+	try := func() error {
+		err := takeCopies()
+		if err == nil {
+			err = m.repairRest()
 		}
 		if err == nil {
 			p.call(func() {
@@ -85,6 +92,24 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 			}
 		}
 	}()
+}
+
+// repairRest repairs the entries that are still unreadable after a merge. Any of them may be a reference, which a later
+// repair would bring back after dropReferences. It may start another merge, so the caller must not hold lockMerges.
+func (m *merge) repairRest() error {
+	if m.own == nil {
+		return nil
+	}
+	for rest := slices.Clone(m.own.unreadable); len(rest) > 0; {
+		round := m.p.replace(rest, 0)
+		m.own.repaired(round.good)
+		release(round.good)
+		if !round.conclusive && len(round.good) < round.asked {
+			return errNotMerged
+		}
+		rest = rest[round.asked:]
+	}
+	return nil
 }
 
 // dropReferences settles the records of a damaged leader that refer to its messages by their indexes, because these may
@@ -239,7 +264,7 @@ func (m *merge) rewrite(c *damagedCopy, matches []match) error {
 				matches[k].kind = unplaced
 				continue
 			}
-			m.own.repaired(fingerprint{index, c.records[k].digest})
+			m.own.repaired(list[i : i+1])
 		}
 		wanted = wanted[len(list):]
 		release(list)
@@ -312,12 +337,20 @@ func (p *part) inventory(from mirror.Index) (*inventory, error) {
 	}
 }
 
-// repaired records that an unreadable entry was written again.
-func (inv *inventory) repaired(f fingerprint) {
-	if at, found := slices.BinarySearch(inv.unreadable, f.index); found {
+// repaired records that unreadable entries can be read again. list is borrowed.
+func (inv *inventory) repaired(list []store.Message) {
+	for i, f := range appendFingerprints(nil, list) {
+		at, found := slices.BinarySearch(inv.unreadable, f.index)
+		if !found {
+			continue
+		}
 		inv.unreadable = slices.Delete(inv.unreadable, at, at+1)
 		at, _ = inv.find(f.index, f.digest)
 		inv.entries = slices.Insert(inv.entries, at, f)
+		if queue.MayListMessages(&list[i]) {
+			at, _ = slices.BinarySearch(inv.references, f.index)
+			inv.references = slices.Insert(inv.references, at, f.index)
+		}
 	}
 }
 

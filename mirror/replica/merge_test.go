@@ -127,8 +127,20 @@ func (c *logCluster) publishAtOnce(n int) {
 	time.Sleep(time.Second)
 }
 
-func appendMessage(log queue.Log, size int) {
-	m := store.Message{Seq: log.Last() + 1}
+// publishReferences is like publish, for the records of a ledger.
+func (c *logCluster) publishReferences(n, size int) {
+	log := c.leader()
+	for range n {
+		appendRecord(log, store.Message{Expires: queue.LedgerTime, Flags: store.FlagTimed}, size)
+		log.Submit()
+		time.Sleep(time.Second)
+	}
+}
+
+func appendMessage(log queue.Log, size int) { appendRecord(log, store.Message{}, size) }
+
+func appendRecord(log queue.Log, m store.Message, size int) {
+	m.Seq = log.Last() + 1
 	buf := amqp.NewBuffer(size)
 	m.Memory, m.Body = buf, buf.Bytes()[:size]
 	clear(m.Body)
@@ -312,6 +324,61 @@ func TestMerge(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A damaged leader drops the records that may refer to messages by their indexes, whichever copy can read them. The
+// references are 5 and 15. They are in a sealed segment, because a start finds a damaged one missing in the active one.
+func TestMergeDropsReferences(t *testing.T) {
+	for name, unreadable := range map[string][]int{
+		"readable":              nil,
+		"repaired by the merge": {15},
+		"repaired by its index": {5}, // its neighbours are settled, so the merge cannot place it
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogCluster(t, 1)
+				c.publish(4, 16)
+				c.publishReferences(1, 16)
+				c.publish(9, 16)
+				c.publishReferences(1, 16)
+				c.publish(5, 300_000)
+				c.settle(4, 4)
+				c.settle(6, 6)
+				c.publish(19, 16)
+				c.publish(1, 16)
+				c.restart(func() {
+					c.erase(1, 24, 25) // one of the two copies with the fewest messages leads
+					c.erase(2, 24, 25)
+					c.erase(3, 32, 32)
+					for _, id := range unreadable {
+						c.flip(id, 1, 2)
+					}
+				})
+				log, salvaged := spans(c.finish()), spans(c.salvaged)
+				if log != "1-3 7-14 16-23 26-40" || salvaged != "24-25" {
+					t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
+				}
+			})
+		})
+	}
+}
+
+// The log of a subscription has only references. They refer to the messages of another log, so they stay.
+func TestMergeKeepsLogOfReferences(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.publishReferences(5, 300_000)
+		c.publishReferences(10, 16)
+		c.restart(func() {
+			c.erase(1, 10, 11)
+			c.erase(2, 10, 11)
+			c.erase(3, 10, 10)
+			c.flip(2, 1, 2)
+		})
+		if log := spans(c.finish()); log != "1-9 12-15" {
+			t.Errorf("the log has %s", log)
+		}
+	})
 }
 
 // Two copies come back from snapshots with 10 of 20 messages, and are a majority. The third is damaged, and shows what
