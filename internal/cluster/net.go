@@ -46,6 +46,10 @@ type Options struct {
 	// Repair serves a connection of DialRepair, which is closed afterwards; nil serves none. Admit is not asked.
 	Repair func(from Identity, conn net.Conn)
 
+	// OtherCluster is called when a connection was refused because its node belongs to another cluster. It must not
+	// block, and may be nil.
+	OtherCluster func()
+
 	// Held makes all links wait for Release.
 	Held bool
 
@@ -197,6 +201,9 @@ func (n *Net) answer(conn net.Conn, greeted func()) {
 		}
 		n.options.Log.Log(n.ctx, level, "a connection of another node was refused",
 			"address", conn.RemoteAddr().String(), "reason", err)
+		if errors.Is(err, ErrOtherCluster) && n.options.OtherCluster != nil {
+			n.options.OtherCluster()
+		}
 		return
 	}
 	switch what {

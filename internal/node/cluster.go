@@ -65,6 +65,7 @@ type member struct {
 	lagChanged chan struct{} // capacity 1
 	reported   suspects
 	skews      skews
+	strangers  chan struct{} // capacity 1: a node of another cluster has connected
 
 	cut    bool          // the loss of the lease has been logged; owned by Node.watch
 	opened chan struct{} // closed when group is set, or never will be
@@ -86,7 +87,7 @@ func (n *Node) newMember() (*member, error) {
 	m := &member{
 		node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}),
 		opened: make(chan struct{}), book: newBook(), sites: newSites(),
-		asks: make(chan consensus.Command, maxAsks),
+		asks: make(chan consensus.Command, maxAsks), strangers: make(chan struct{}, 1),
 	}
 	m.queues.m = m
 	m.lag.OnDisk, m.lag.Changed, m.lagChanged = m.book.onDisk, m.slowChanged, make(chan struct{}, 1)
@@ -165,9 +166,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	m.tasks.Go(m.meet)
 	m.tasks.Go(m.watchSlow)
 	m.tasks.Go(m.watchClocks)
-	if !founds && len(join) == 0 {
-		m.tasks.Go(m.warn)
-	}
+	m.tasks.Go(func() { m.watchSplit(founds || len(join) > 0) })
 	var refusal *consensus.LastCopyError
 	if err := m.started(); errors.As(err, &refusal) {
 		return fmt.Errorf("%w: %s", err, m.listCopies(refusal.Queues))
@@ -202,7 +201,7 @@ func (m *member) listen(o replica.Options) error {
 	}
 	m.net, err = cluster.Listen(cluster.Options{
 		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log,
-		Admit: m.admit, Repair: m.serveRepair, Held: true,
+		Admit: m.admit, Repair: m.serveRepair, OtherCluster: m.refusedOtherCluster, Held: true,
 	})
 	if err != nil {
 		return fmt.Errorf("%w (warren.cluster_listen moves it)", err)

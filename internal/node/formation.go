@@ -84,16 +84,3 @@ func (m *member) look(ctx context.Context, p places) (founds bool, join []cluste
 	}
 	return founds, nil, why
 }
-
-// warn logs the configured nodes that cannot be in the cluster that this node already belongs to.
-func (m *member) warn() {
-	p, err := m.places(m.ctx, new(search))
-	if err != nil {
-		return // a member does not depend on discovery
-	}
-	for _, a := range p.addresses {
-		if _, err := m.net.Ask(m.ctx, a); errors.As(err, new(cluster.Refused)) {
-			m.log.Error("configured node belongs to another cluster", "address", a, "reason", err)
-		}
-	}
-}

@@ -11,13 +11,14 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// awaitMirrors waits until all queues are synchronised on three nodes.
+// awaitMirrors waits until all queues are synchronised on all nodes.
 func awaitMirrors(t *testing.T, n *Node) {
 	t.Helper()
 	m := n.member.Load()
+	size := len(m.group.Registry())
 	waitFor(t, "the mirrors are synchronised", func() bool {
 		for _, id := range m.replicas.Groups() {
-			if d := m.group.Decision(id); d != nil && d.Shared && (len(d.InSync) != 3 || d.Leader.Node == 0) {
+			if d := m.group.Decision(id); d != nil && d.Shared && (len(d.InSync) != size || d.Leader.Node == 0) {
 				return false
 			}
 		}

@@ -354,6 +354,13 @@ func (g *Group) Registry() []Node {
 	return slices.Clone(g.state.reg.Nodes)
 }
 
+// AlwaysAlone reports whether the cluster has never had more than one node.
+func (g *Group) AlwaysAlone() bool {
+	g.state.mu.RLock()
+	defer g.state.mu.RUnlock()
+	return g.state.reg.Next == 1
+}
+
 // A Status is a node as the group sees it.
 type Status struct {
 	Node
