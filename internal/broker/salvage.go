@@ -57,19 +57,28 @@ func (q *Queue) quarantine(state string, next func() ([]store.Message, error)) e
 }
 
 // ReplaceRecords replaces the contents of a log that no queue has opened with the records from next, whose numbers are
-// above the log's. next is as for Salvage. The former records stay until the new ones are durable.
+// above the log's. next is as for Salvage, and returns a mark first. After an error the log has either its former
+// records or a beginning of the new ones.
 func ReplaceRecords(log *store.Queue, next func() ([]store.Message, error)) error {
+	log.Chain() // a restart would take the messages in a gap for acknowledged ones
+	log.Mend()
 	former := log.Last()
-	if err := copyRecords(log, next); err != nil || former == 0 {
+	err := copyRecords(log, func() ([]store.Message, error) {
+		if log.Last() > former { // the mark is durable and has superseded them, and the disk may need their room
+			log.Settle(1, former)
+		}
+		return next()
+	})
+	if err != nil {
 		return err
 	}
-	log.Settle(1, former)
 	synced := make(chan error, 1)
 	log.Sync(func(err error) { synced <- err })
 	return <-synced
 }
 
-// copyRecords appends the readable records from next to a log, and waits until they are durable.
+// copyRecords appends the readable records from next to a log, and waits until they are durable. It calls next only
+// when all earlier records are.
 func copyRecords(log *store.Queue, next func() ([]store.Message, error)) error {
 	written := newWritten()
 	log.Handle(written, store.FlushSync)
