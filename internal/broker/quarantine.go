@@ -81,10 +81,13 @@ func covered(r store.Range, by []store.Range) bool {
 // layoutOf returns the layout of a log from before the start. It skips the records that only a mirrored queue can
 // interpret, sorted: its marks, and the entries that it has truncated. Call it once, for a log that no queue has
 // opened.
-func layoutOf(log *store.Queue) queue.Layout {
+func layoutOf(log *store.Queue) queue.Layout { return layoutWith(log, log.Marks(), log.FoundTimed()) }
+
+// layoutWith is layoutOf for a log whose marks and timed records are given.
+func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue.Layout {
 	var list []store.Range
 	var marks []mirror.Mark
-	for _, m := range log.Marks() {
+	for _, m := range found {
 		run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
 		marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
 		list = append(list, store.Range{From: m.Seq, To: m.Seq})
@@ -97,7 +100,7 @@ func layoutOf(log *store.Queue) queue.Layout {
 	numbers := func(from, to uint64, yield func(from, to uint64)) {
 		j.Numbers(mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}, yield)
 	}
-	return queue.Layout{Timed: log.FoundTimed(), Skip: list, Numbers: numbers}
+	return queue.Layout{Timed: timed, Skip: list, Numbers: numbers}
 }
 
 // unshare settles the records that layoutOf skips, so that a queue of a single node can open the log.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
-	"github.com/warrenmq/warren/queue"
 )
 
 // salvageBit tells the number of a log with salvaged messages from that of a transient queue. A start drops the logs of
@@ -23,47 +22,46 @@ func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next func() ([]sto
 	if q == nil {
 		return nil
 	}
+	state := stateQuarantined
 	if inDoubt {
-		return q.quarantine(stateInDoubt, next)
+		state = stateInDoubt
 	}
-	err := q.Quarantine(next)
-	if err == nil {
+	_, err := q.quarantine(state, next)
+	if err == nil && !inDoubt {
 		b.returnMessages(q)
 	}
 	return err
 }
 
-// Quarantine is Salvage without the return of the messages, which is left to the next start.
-func (q *Queue) Quarantine(next func() ([]store.Message, error)) error {
-	return q.quarantine(stateQuarantined, next)
-}
-
-func (q *Queue) quarantine(state string, next func() ([]store.Message, error)) error {
+// quarantine copies the records from next to a new quarantined log of q. It returns the log's id, or 0 if there was
+// nothing to keep.
+func (q *Queue) quarantine(state string, next func() ([]store.Message, error)) (id uint64, err error) {
 	b := q.vhost.broker
 	m := b.opt.Messages
 	log := m.store.Queue(m.spill.Add(1) | salvageBit)
 	var l *quarantinedLog
-	err := copyRecords(log, next)
+	marks, err := copyRecords(log, next)
 	if err == nil {
-		l = newQuarantinedLog(log, queue.Layout{Timed: log.Timed()}, catalogEntry{q.logOwner(), state})
+		l = newQuarantinedLog(log, layoutWith(log, marks, log.Timed()), catalogEntry{q.logOwner(), state})
 	}
 	if l != nil {
 		err = b.addToQuarantine(l)
 	}
 	if err != nil || l == nil {
 		log.Drop()
+		return 0, err
 	}
-	return err
+	return log.ID(), nil
 }
 
-// ReplaceRecords replaces the contents of a log that no queue has opened with the records from next, whose numbers are
+// replaceRecords replaces the contents of a log that no queue has opened with the records from next, whose numbers are
 // above the log's. next is as for Salvage, and returns a mark first. After an error the log has either its former
 // records or a beginning of the new ones.
-func ReplaceRecords(log *store.Queue, next func() ([]store.Message, error)) error {
+func replaceRecords(log *store.Queue, next func() ([]store.Message, error)) error {
 	log.Chain() // a restart would take the messages in a gap for acknowledged ones
 	log.Mend()
 	former := log.Last()
-	err := copyRecords(log, func() ([]store.Message, error) {
+	_, err := copyRecords(log, func() ([]store.Message, error) {
 		if log.Last() > former { // the mark is durable and has superseded them, and the disk may need their room
 			log.Settle(1, former)
 		}
@@ -78,19 +76,22 @@ func ReplaceRecords(log *store.Queue, next func() ([]store.Message, error)) erro
 }
 
 // copyRecords appends the readable records from next to a log, and waits until they are durable. It calls next only
-// when all earlier records are.
-func copyRecords(log *store.Queue, next func() ([]store.Message, error)) error {
+// when all earlier records are. It returns the marks among them.
+func copyRecords(log *store.Queue, next func() ([]store.Message, error)) (marks []store.Mark, err error) {
 	written := newWritten()
 	log.Handle(written, store.FlushSync)
 	for {
 		list, err := next()
 		if len(list) == 0 {
-			return err
+			return marks, err
 		}
 		before := log.Last()
 		for i := range list {
 			if rec := &list[i]; rec.Err == nil {
 				rec.Origin, rec.Flags = store.Origin{}, rec.Flags&^store.FlagTransient
+				if rec.Flags&store.FlagMark != 0 {
+					marks = append(marks, store.Mark{Seq: rec.Seq, Value: rec.Expires, Count: rec.Deliveries})
+				}
 				log.Message(rec)
 			} else if rec.Memory != nil {
 				rec.Memory.Release(1)
@@ -100,7 +101,7 @@ func copyRecords(log *store.Queue, next func() ([]store.Message, error)) error {
 			continue
 		}
 		if err := written.wait(log.Last()); err != nil {
-			return err
+			return nil, err
 		}
 	}
 }

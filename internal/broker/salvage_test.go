@@ -50,7 +50,7 @@ func TestFailedReplacement(t *testing.T) {
 		first := log.Last() + 1
 		next := copyBehind(log.Last())
 		// Each message has a commit of its own. The disk is full for the second one only.
-		err := ReplaceRecords(log, func() ([]store.Message, error) {
+		err := replaceRecords(log, func() ([]store.Message, error) {
 			list, err := next()
 			if len(list) > 1 {
 				list[0].Memory = onRelease(func() { full.Store(true) })
@@ -64,7 +64,7 @@ func TestFailedReplacement(t *testing.T) {
 		}
 	}
 	first := log.Last() + 1
-	err = ReplaceRecords(log, copyBehind(log.Last()))
+	err = replaceRecords(log, copyBehind(log.Last()))
 	if got, want := log.Live(), []store.Range{{From: first, To: first + 4}}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("the last attempt leaves %v with the error %v, want %v", got, err, want)
 	}

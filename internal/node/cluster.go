@@ -53,8 +53,9 @@ type member struct {
 	net      *cluster.Net
 	replicas *replica.Replicas
 	hub      *remote.Hub
-	ram      *ram.Store // of a RAM node
-	saved    bool       // a recovery has written ram to disk; guarded by Node.change
+	ram      *ram.Store            // of a RAM node
+	saved    bool                  // a recovery has written ram to disk; guarded by Node.change
+	saves    map[uint64]*queueSave // by the queues' numbers; guarded by Node.change
 	gossip   *cluster.Members
 	book     *book
 	sites    *sites

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -21,7 +22,7 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	opt.Alarm = n.diskAlarm
 	opt.Synced = func(took time.Duration) { n.syncs.Add(took.Microseconds()) }
 	dir := filepath.Join(n.cfg.DataDir, "messages")
-	s, report, err := store.Open(store.OS, dir, opt)
+	s, report, err := store.Open(cmp.Or(n.disk, store.OS), dir, opt)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the message log: %w", err)
 	}

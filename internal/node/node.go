@@ -70,6 +70,8 @@ type Node struct {
 	healthAddr net.Addr
 	alarms     atomic.Pointer[broker.Alarms] // nil while the application is stopped
 
+	disk store.FS // of the message log; nil, except in tests: store.OS
+
 	// The application. Each start creates all of it anew.
 
 	cfg      *config.Config         // settings at the time of the start

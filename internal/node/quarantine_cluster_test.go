@@ -178,10 +178,7 @@ func salvage(t *testing.T, n *Node, records []store.Message) {
 	v, err := n.broker.VHost("/")
 	must(t, err)
 	number := mirror.GroupID(v.Unlisted()[0].Number())
-	must(t, n.broker.Salvage(number, false, func() (list []store.Message, _ error) {
-		list, records = records, nil
-		return list, nil
-	}))
+	must(t, n.broker.Salvage(number, false, once(records)))
 }
 
 var asDelayed = client.Table{"x-delayed-type": "fanout"}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/mirror/replica"
 )
 
 // A recovery stops the application, and a RAM node loses its messages by that. They may be the last copies. So such a
@@ -87,16 +89,7 @@ func (m *member) recoverFromMemory(ctx context.Context, lost string) (*mgmt.Reco
 func (m *member) save() error {
 	for _, v := range m.broker.VHosts() {
 		for _, q := range durableQueues(v) {
-			var err error
-			switch copied := m.replicas.Memory(mirror.GroupID(q.Number())); {
-			case copied == nil:
-			case copied.Shared:
-				log := m.node.store.Queue(q.Number())
-				err = broker.ReplaceRecords(log, copied.Records(log.Last()))
-			default: // a log without marks must have the queue's own numbers, which a failed attempt would use up
-				err = q.Quarantine(copied.Records(0))
-			}
-			if err != nil {
+			if err := m.saveQueue(q); err != nil {
 				return fmt.Errorf("write the messages of %s to disk: %w", q.ReadableName(), err)
 			}
 		}
@@ -108,4 +101,31 @@ func (m *member) save() error {
 	}
 	m.saved = err == nil
 	return err
+}
+
+// A queueSave is the state of the attempts to write the copy of one queue to disk.
+type queueSave struct {
+	broker.Save
+	of *replica.Memory // the copy at the last attempt
+}
+
+// saveQueue writes the copy of a queue to disk, unless an earlier attempt has done that. The copy changes if the
+// cluster has a majority between two attempts.
+func (m *member) saveQueue(q *broker.Queue) error {
+	copied := m.replicas.Memory(mirror.GroupID(q.Number()))
+	if copied == nil {
+		return nil
+	}
+	if m.saves == nil {
+		m.saves = map[uint64]*queueSave{}
+	}
+	s := cmp.Or(m.saves[q.Number()], new(queueSave))
+	if s.Complete(q) && copied.Same(s.of) {
+		return nil
+	}
+	m.saves[q.Number()], s.of = s, copied
+	if copied.Shared {
+		return s.Shared(q, copied.Records)
+	}
+	return s.Unshared(q, copied.Records(0))
 }

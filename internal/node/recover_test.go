@@ -1,24 +1,36 @@
 package node
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/store"
 )
 
 // awaitMirrors waits until all queues are synchronised on all nodes.
 func awaitMirrors(t *testing.T, n *Node) {
 	t.Helper()
+	awaitReplicas(t, n, len(n.member.Load().group.Registry()))
+}
+
+// awaitReplicas waits until all queues are synchronised on a number of nodes.
+func awaitReplicas(t *testing.T, n *Node, nodes int) {
+	t.Helper()
 	m := n.member.Load()
-	size := len(m.group.Registry())
 	waitFor(t, "the mirrors are synchronised", func() bool {
 		for _, id := range m.replicas.Groups() {
-			if d := m.group.Decision(id); d != nil && d.Shared && (len(d.InSync) != size || d.Leader.Node == 0) {
+			if d := m.group.Decision(id); d != nil && d.Shared && (len(d.InSync) != nodes || d.Leader.Node == 0) {
 				return false
 			}
 		}
@@ -64,13 +76,7 @@ func TestRecoverRAMNode(t *testing.T) {
 			t.Fatalf("the node has %v, want %s", left, want)
 		}
 	}
-	// A first attempt has failed after it has written a queue.
-	v, err := last.broker.VHost("/")
-	must(t, err)
-	m := last.member.Load()
-	log := last.store.Queue(v.LogsOf("orders")[0])
-	must(t, broker.ReplaceRecords(log, m.replicas.Memory(group(log.ID())).Records(log.Last())))
-	_, err = last.Recover(t.Context(), "")
+	_, err := last.Recover(t.Context(), "")
 	must(t, err)
 	waitFor(t, "the node serves", func() bool { return last.API() != nil })
 	if log := strings.Join(last.logs.Tail(200), "\n"); strings.Contains(log, "in-memory messages lost") {
@@ -86,4 +92,174 @@ func TestRecoverRAMNode(t *testing.T) {
 	c = newTxClient(t, dial(t, last), "")
 	c.decide("t", "commit", "ack")
 	c.has("orders", "a b t")
+}
+
+// A fillingDisk is the real file system, but refuses the writes that its function full chooses.
+type fillingDisk struct {
+	store.FS
+	mu   sync.Mutex // guards full, and is held while it runs
+	full func(data []byte) bool
+}
+
+// fillsAt refuses all writes of messages whose bodies have a text, after it has let some of them pass.
+func (d *fillingDisk) fillsAt(text string, passing int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.full = func(data []byte) bool {
+		if !bytes.Contains(data, []byte(text)) {
+			return false
+		}
+		passing--
+		return passing < 0
+	}
+}
+
+func (d *fillingDisk) empty() { d.fillsAt("no message has this text", 0) }
+
+func (d *fillingDisk) Open(name string) (store.File, error) {
+	f, err := d.FS.Open(name)
+	return fillingFile{f, d}, err
+}
+
+type fillingFile struct {
+	store.File
+	disk *fillingDisk
+}
+
+func (f fillingFile) WriteAt(p []byte, off int64) (int, error) {
+	f.disk.mu.Lock()
+	full := f.disk.full(p)
+	f.disk.mu.Unlock()
+	if full {
+		return 0, syscall.ENOSPC
+	}
+	return f.File.WriteAt(p, off)
+}
+
+// recovers repeats the recovery until it succeeds: a message log tries a failed disk only once in a second.
+func recovers(t *testing.T, n *Node) {
+	t.Helper()
+	waitFor(t, "the recovery succeeds", func() bool {
+		_, err := n.Recover(t.Context(), "")
+		return err == nil
+	})
+}
+
+// A RAM node stops after its disk was too full for a recovery. It still has all that its disk had before.
+func TestFailedSaveKeepsOlderCopy(t *testing.T) {
+	for passing := range 2 {
+		t.Run(fmt.Sprint(passing, " writes pass"), func(t *testing.T) {
+			needsClusters(t)
+			nodes := several(t, 3)
+			last, disk := nodes[1], &fillingDisk{FS: store.OS}
+			disk.empty()
+			deposit(t, nodes[0], "orders", asQuorum)
+			awaitMirrors(t, nodes[0])
+			deposit(t, nodes[0], "orders", asQuorum, "old one", "old two")
+			must(t, last.StopApp(), last.Become(config.RAMNode))
+			last.disk = disk
+			must(t, last.StartApp())
+			awaitMirrors(t, last)
+			deposit(t, last, "orders", asQuorum, "new one")
+			nodes[0].Close()
+			nodes[2].Close()
+
+			disk.fillsAt("old two", passing)
+			_, err := last.Recover(t.Context(), "")
+			fails(t, err, "make room on its disk")
+			must(t, last.StopApp(), last.Become(config.DiskNode))
+			disk.empty()
+			recovers(t, last)
+			must(t, last.StartApp())
+			if passing == 0 {
+				quarantines(t, last)
+				holds(t, last, "orders", "old one", "old two")
+				return
+			}
+			quarantines(t, last, "queue orders 3")
+			must(t, restore(t, last, "queue", ""))
+			holds(t, last, "orders", "old one", "old two", "new one")
+		})
+	}
+}
+
+// A recovery of a RAM node fails at its last step, and is repeated. It saves the messages that have come in between,
+// and does not write a queue again that has not changed.
+func TestRepeatedSave(t *testing.T) {
+	needsClusters(t)
+	nodes := two(t)
+	last, other, disk := nodes[0], nodes[1], &fillingDisk{FS: store.OS}
+	disk.empty()
+	must(t, last.StopApp(), last.Become(config.RAMNode))
+	last.disk = disk
+	must(t, last.StartApp())
+	deposit(t, last, "idle", asQuorum, "idle one")
+	deposit(t, last, "busy", asQuorum, "a")
+	awaitReplicas(t, last, 2)
+	failsAtTheEnd := func() {
+		obstacle := filepath.Join(last.Settings().DataDir, membershipFile+".new")
+		must(t, os.MkdirAll(filepath.Join(obstacle, "obstacle"), 0o700))
+		_, err := last.Recover(t.Context(), "")
+		fails(t, err, "write the node's membership")
+		must(t, os.RemoveAll(obstacle))
+	}
+	must(t, other.StopApp())
+	failsAtTheEnd()
+	must(t, other.StartApp())
+	awaitReplicas(t, last, 2)
+	deposit(t, last, "busy", asQuorum, "b")
+	other.Close()
+	failsAtTheEnd()
+	disk.fillsAt("idle one", 0)
+	failsAtTheEnd()
+	disk.empty()
+
+	recovers(t, last)
+	waitFor(t, "the node serves", func() bool { return last.API() != nil })
+	quarantines(t, last)
+	holds(t, last, "idle", "idle one")
+	holds(t, last, "busy", "a", "b")
+}
+
+// A copy without marks is saved in quarantine. A repeated save replaces it.
+func TestRepeatedSaveWithoutMarks(t *testing.T) {
+	n := start(t, settings(t))
+	q := declared(t, n, "orders")
+	var s broker.Save
+	must(t, s.Unshared(q, once(recordsWith("a"))), s.Unshared(q, once(recordsWith("a", "b"))))
+	quarantines(t, n, "queue orders 2")
+	if !s.Complete(q) {
+		t.Error("the save is not complete")
+	}
+	must(t, n.broker.DiscardQuarantined(n.broker.Quarantined()[0].ID))
+	if s.Complete(q) {
+		t.Error("the save is complete although its messages are discarded")
+	}
+}
+
+// declared returns a new durable queue.
+func declared(t *testing.T, n *Node, name string) *broker.Queue {
+	deposit(t, n, name, nil)
+	v, err := n.broker.VHost("/")
+	must(t, err)
+	q, err := v.Queue(name, nil)
+	must(t, err)
+	return q
+}
+
+// recordsWith returns the records of messages with the given bodies.
+func recordsWith(bodies ...string) []store.Message {
+	var messages []*amqp.Message
+	for _, body := range bodies {
+		messages = append(messages, amqp.Compose("", "orders", &amqp.Properties{}, []byte(body)))
+	}
+	return recordsOf(messages...)
+}
+
+// once returns a function like the argument of broker.Broker.Salvage.
+func once(records []store.Message) func() ([]store.Message, error) {
+	return func() (list []store.Message, _ error) {
+		list, records = records, nil
+		return list, nil
+	}
 }

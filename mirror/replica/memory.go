@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"slices"
+
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/mirror"
@@ -16,6 +18,7 @@ type Memory struct {
 	log  *ram.Log
 	runs []memoryRun
 	end  mirror.Run // an empty run behind the last entry
+	live int        // number of records
 }
 
 // A memoryRun is a run of entries, with their numbers in the log.
@@ -53,7 +56,14 @@ func (r *Replicas) Memory(id mirror.GroupID) *Memory {
 	if m.runs == nil && m.end.First <= 1 {
 		return nil
 	}
+	m.live, _ = m.log.Count(1, m.log.Last())
 	return m
+}
+
+// Same reports whether the copy has the same records as at an earlier time. earlier may be nil.
+func (m *Memory) Same(earlier *Memory) bool {
+	return earlier != nil && m.log == earlier.log && m.end == earlier.end && m.live == earlier.live &&
+		slices.Equal(m.runs, earlier.runs)
 }
 
 // Messages returns the number of messages in the copy.

@@ -1,0 +1,63 @@
+package broker
+
+import "github.com/warrenmq/warren/internal/store"
+
+// A Save writes a RAM node's copy of one queue to the node's disk. It remembers what earlier attempts have left there.
+// The zero value is ready for the first attempt.
+type Save struct {
+	quarantined uint64 // id of the quarantined log with a complete copy; 0: none
+	replacing   bool   // an attempt has failed after it had begun to replace the queue's log
+	complete    bool   // the last attempt has succeeded
+}
+
+// Complete reports whether the disk has all that the last attempt was given.
+func (s *Save) Complete(q *Queue) bool {
+	m := q.vhost.broker.opt.Messages
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return s.complete && (s.quarantined == 0 || m.quarantine[s.quarantined] != nil)
+}
+
+// Unshared quarantines the copy of a queue that has no marks, in place of that of an earlier attempt. The next start
+// returns the messages. The queue's log cannot take them: it would need the queue's own numbers, which a failed attempt
+// uses up. next is as for Salvage.
+func (s *Save) Unshared(q *Queue, next func() ([]store.Message, error)) error {
+	s.complete = false
+	id, err := q.quarantine(stateQuarantined, next)
+	if err == nil {
+		s.finish(q, id)
+	}
+	return err
+}
+
+// Shared replaces the log of a queue with a copy that has marks. records returns a function like the argument of
+// Salvage, whose records are numbered from behind after on.
+func (s *Save) Shared(q *Queue, records func(after uint64) func() ([]store.Message, error)) (err error) {
+	s.complete = false
+	log := q.vhost.broker.opt.Messages.store.Queue(q.number)
+	// The first mark supersedes the messages that the log has. So that a failure cannot lose them, a complete copy
+	// waits in quarantine meanwhile. It is in doubt, because the log may get the same messages.
+	if s.quarantined == 0 && !s.replacing && CountMessages(log) > 0 {
+		if s.quarantined, err = q.quarantine(stateInDoubt, records(0)); err != nil {
+			return err
+		}
+	}
+	s.replacing = true
+	if err = replaceRecords(log, records(log.Last())); err == nil {
+		s.finish(q, 0)
+	}
+	return err
+}
+
+// finish ends an attempt that has succeeded, and deletes the quarantined copy that it has made needless. id is that of
+// the log with the new copy, if that is quarantined.
+func (s *Save) finish(q *Queue, id uint64) {
+	m := q.vhost.broker.opt.Messages
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if l, err := m.quarantined(s.quarantined); err == nil {
+		m.release(l)
+		l.log.Drop()
+	}
+	*s = Save{quarantined: id, complete: true}
+}
