@@ -18,6 +18,7 @@ import "slices"
 // A Doubt is what a decision remembers of an election by proofs, until a node's copy is in sync again.
 type Doubt struct {
 	Node NodeID
+	Run  Run   // the last run of the elected log
 	Last Index // of the elected log
 	// Epoch is the epoch that began with the election: the leader has no entry of an earlier epoch behind Last. It is 0
 	// if another log has taken the place of the elected log.
@@ -61,18 +62,18 @@ func (d *Decision) endDoubt(n NodeID) {
 }
 
 // addDoubts records an election that is about to make a log the leader's. The doubt of an earlier election stays if its
-// log was shorter.
+// log was no longer.
 func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	var list []Doubt
 	nodes := slices.Concat(d.Holders(), d.Keepers())
 	slices.Sort(nodes)
 	for _, n := range slices.Compact(nodes) {
-		x := Doubt{Node: n, Last: end.Last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
-		x.Rebuild = !end.Damaged && end.Epoch < d.Merged
+		x := Doubt{Node: n, Run: end.Run, Last: end.Last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
+		x.Rebuild = !end.Damaged && end.Run.Epoch < d.Merged
 		if old := d.doubt(n); old != nil {
 			x.Sole, x.Rebuild = x.Sole || old.Sole, x.Rebuild || old.Rebuild
-			if old.Last < end.Last && d.doubt(leader) == nil {
-				x.Last, x.Epoch = old.Last, old.Epoch
+			if old.Last <= end.Last && d.doubt(leader) == nil {
+				x.Run, x.Last, x.Epoch = old.Run, old.Last, old.Epoch
 			}
 		}
 		if n != leader {
@@ -96,24 +97,25 @@ func (t *Table) endDoubts(d *Decision) {
 	d.Doubts = list
 }
 
-// commonWith returns the last entry up to which the log is the same as that of the leader who greets it. A leader that
-// has settled the first entries of its election's epoch has forgotten where the elected log ended.
+// commonWith returns the last entry up to which the log is the same as that of the leader who greets it. A leader
+// forgets the runs that it has settled. So entries from before its first run are compared with the elected log.
 func (g *Group) commonWith(greeting *Message) Index {
 	same := common(g.history, g.last, greeting.Runs, greeting.Last)
-	if x := greeting.Doubt; x != nil && greeting.Runs[0].First > x.Last && g.history.at(x.Last+1) < x.Epoch {
-		return min(same, x.Last)
+	if x := greeting.Doubt; x != nil && same < greeting.Runs[0].First && g.history.at(same) < x.Epoch {
+		return common(g.history, same, history{x.Run}, x.Last)
 	}
 	return same
 }
 
 // doubts reports whether the entries behind same of an intact log are in doubt. They are not if the elected log had
-// entries of a later epoch in their place: an earlier leader has given them up.
+// entries of a later epoch in their place, and ended in no earlier epoch: an earlier leader has given them up.
 func (g *Group) doubts(same Index, greeting *Message, log Log) bool {
 	x := greeting.Doubt
 	if x == nil || !x.Sole && !x.Rebuild && !greeting.Damaged || same == g.last || !log.Live(same+1, g.last) {
 		return false
 	}
-	return same >= x.Last || g.history.at(same+1) > history(greeting.Runs).at(same+1)
+	return same >= x.Last || g.history.at(g.last) > x.Run.Epoch ||
+		g.history.at(same+1) > history(greeting.Runs).at(same+1)
 }
 
 // firstInDoubt returns the first entry of a damaged log that is in doubt if the leader lacks it; 0 if there is none.

@@ -184,13 +184,13 @@ func (t *Table) Unclean(d *Decision) bool {
 
 // A LogEnd is the part of a Proof that Promote records. The entries of earlier builds have the zero value.
 type LogEnd struct {
-	Epoch   Epoch // in which the log ends
+	Run     Run // the last one
 	Last    Index
 	Damaged bool
 }
 
 // End returns the end of p's log.
-func (p *Proof) End() LogEnd { return LogEnd{p.epoch(), p.Last, p.Damaged} }
+func (p *Proof) End() LogEnd { return LogEnd{p.Runs[len(p.Runs)-1], p.Last, p.Damaged} }
 
 // Promote elects the member of the proof that Choose has returned for a queue without a leader. version is that of the
 // decision for which the proofs were collected, or 0 in the entries of earlier builds.

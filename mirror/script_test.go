@@ -329,7 +329,8 @@ func (w *scriptWorld) command(verb string, args []string) {
 		w.decide(w.table.Down(nodes...))
 	case "promote":
 		m := w.members[node]
-		w.decide(w.table.Promote(1, m.self, LogEnd{Epoch: m.g.history.at(m.g.stored), Last: m.g.stored}, 0))
+		proof := Proof{Runs: m.g.history, Last: m.g.stored}
+		w.decide(w.table.Promote(1, m.self, proof.End(), 0))
 	case "hand-over":
 		w.step(leader, func(g *Group, out *Effects) { g.HandOver(w.now, node, out) })
 	case "sync", "cancel-sync":

@@ -388,6 +388,11 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 		if unclean && !d.Policy.PromoteStale && !q.damaged {
 			q.compare(best, there)
 		}
+		if unclean {
+			q.giveUp(best.part(q).storedMessages()) // its disk may still fail to store the others
+		} else {
+			q.owe(d, there)
+		}
 		q.goOnWith(there, !unclean)
 	}
 	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, chosen.End(), d.Version) })

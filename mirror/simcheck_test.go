@@ -37,6 +37,7 @@ type simMessage struct {
 	at                        Index // where it was delivered from
 	dropped                   bool  // pushed out by a newer one
 	given                     bool  // it was lost as the policy allows
+	owed                      bool  // it was given up with a faulty leader, and an intact disk has to bring it back
 	early                     bool  // it came while a disk node was in sync
 	between                   bool  // and none was any more when it was confirmed: one may have it or not
 }
@@ -143,6 +144,9 @@ func (q *simQueueState) dropped(id int) { q.messages[id].dropped = true }
 
 // leads is called when a node begins to lead and takes entries up to claimed for delivered.
 func (q *simQueueState) leads(p *simPart, claimed Index) {
+	if !p.sure {
+		q.reach = max(q.reach, claimed) // that may be all
+	}
 	if d := q.w.table.Decision(q.id); d.Epoch != p.g.epoch {
 		return // it learns late of the decision, has no lease, and delivers nothing
 	}
@@ -152,9 +156,7 @@ func (q *simQueueState) leads(p *simPart, claimed Index) {
 				p.n.member(), claimed)
 		}
 	}
-	if !p.sure {
-		q.reach = max(q.reach, claimed) // that may be all
-	} else if claimed > q.reach+simWindow {
+	if claimed > q.reach+simWindow {
 		q.w.fail("node %v takes entries up to %d for delivered, and nobody can have claimed more than %d",
 			p.n.member(), claimed, q.reach+simWindow)
 	}
@@ -207,6 +209,7 @@ func (q *simQueueState) delivered(p *simPart, x simEntry, redelivered bool) {
 	}
 	q.promise(x.id)
 	m.delivered++
+	m.owed = false
 	m.at = x.i
 	q.delivering = e
 }
@@ -300,6 +303,26 @@ func (q *simQueueState) goOnWith(there []int, unnoticed bool) {
 	for _, id := range there { // nothing else was promised: mirrors may have settled entries with the same indexes
 		m := &q.messages[id]
 		m.given = m.given || !m.confirmed && m.delivered == 0 || unnoticed
+	}
+}
+
+// owe notes the confirmed messages that a leader from the faulty disk lacks, and that an intact copy has.
+func (q *simQueueState) owe(d *Decision, there []int) {
+	for _, n := range q.w.nodes {
+		if n.role != Disk || n == q.w.faulty || !d.Has(n.id()) || q.volatil {
+			continue
+		}
+		for _, id := range q.holds(n) {
+			m := &q.messages[id]
+			m.owed = m.owed || m.confirmed && !q.done(id) && !slices.Contains(there, id)
+		}
+	}
+}
+
+// saved is told of entries that are salvaged or quarantined.
+func (q *simQueueState) saved(entries []simEntry) {
+	for _, x := range entries {
+		q.messages[x.id].owed = false
 	}
 }
 
@@ -406,6 +429,8 @@ func (w *simWorld) finish() {
 		for id := 1; id < len(q.messages); id++ {
 			if m := &q.messages[id]; m.confirmed && m.delivered == 0 && !q.done(id) {
 				w.fail("message %d of queue %d was confirmed and never delivered", id, q.id)
+			} else if m.owed && !m.acked && !m.dropped && d.Lossy == 0 {
+				w.fail("message %d of queue %d was confirmed, and is gone although an intact disk had it", id, q.id)
 			} else if m.confirmed && m.final {
 				w.fail("message %d of queue %d was refused, and some leader has taken it in", id, q.id)
 			}

@@ -259,18 +259,25 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		if p.n.w.counts.Diverged++; !p.q.mayDiverge {
 			p.n.w.fail("%v has diverged from a leader that has lost nothing", p.n.member())
 		}
+		p.q.saved(p.live(e.Prev+1, e.Last))
 		epoch := e.Of
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Salvaged(epoch, out) })
 		})
 	case Quarantine:
 		p.n.w.counts.InDoubt++
+		p.q.saved(p.live(e.Prev+1, e.Last))
 		epoch := e.Of
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Quarantined(epoch, out) })
 		})
 	case Merge:
 		epoch, prev := e.Of, e.Prev
+		for _, n := range p.n.w.nodes {
+			if n.ready && p.g.Merges(n.id()) {
+				p.q.saved(n.part(p.q).live(prev+1, n.part(p.q).g.last))
+			}
+		}
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(now time.Duration, out *Effects) { p.g.Merged(now, epoch, prev, out) })
 		})
@@ -604,4 +611,12 @@ func addRange(list []Range, r Range) []Range {
 		}
 	}
 	return append(list, r)
+}
+
+// storedMessages returns the messages that the log has stored and not settled.
+func (p *simPart) storedMessages() (ids []int) {
+	for _, x := range p.live(1, p.g.stored) {
+		ids = append(ids, x.id)
+	}
+	return ids
 }

@@ -198,8 +198,8 @@ func (d *Decision) code(c *coder) {
 
 func (x *Doubt) code(c *coder) {
 	numbers(c, &x.Node)
-	numbers(c, &x.Last)
-	numbers(c, &x.Epoch)
+	numbers(c, &x.Run.First, &x.Last)
+	numbers(c, &x.Run.Epoch, &x.Epoch)
 	c.flags(&x.Sole, &x.Rebuild)
 }
 

@@ -15,8 +15,8 @@ var someMessages = []struct {
 		Lossy: 2, Rebuild: true, Runs: []Run{{1, 1}, {3, 11}}},
 		"204d03040907ac020c0202020101030b"},
 	{Message{Kind: Greet, Epoch: 3, Round: 4, Version: 5, Last: 12, Runs: []Run{{1, 1}},
-		Doubt: &Doubt{Node: 2, Last: 10, Epoch: 3, Sole: true}},
-		"204d03040000050c0004010101" + "020a0301"},
+		Doubt: &Doubt{Node: 2, Run: Run{2, 7}, Last: 10, Epoch: 3, Sole: true}},
+		"204d03040000050c0004010101" + "02070a020301"},
 	{Message{Kind: Match, Epoch: 3, Round: 4, Last: 12, Stored: 10, Claimed: 7}, "214d03040c0a07"},
 	{Message{Kind: Ship, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Prev: 12, Last: 1 << 40, Of: 2},
 		"224d030409070c80808080802002"},
@@ -51,7 +51,7 @@ const (
 	requestBytes  = "0102020703010201020301"
 
 	skippingDecision = "07020102020103010102010301990601040506" + "0205" + "0000" + "030002020103" + "0a"
-	doubtingDecision = "07020102020103010102010301190601040506" + "0101030a0202" + "030002020103" + "0a"
+	doubtingDecision = "07020102020103010102010301190601040506" + "010103010a010202" + "030002020103" + "0a"
 	comparingRequest = "0102020703210201020301" + "04"
 	skippingRequest  = "0102020703110201020301" + "0205"
 )
@@ -98,7 +98,7 @@ func TestWire(t *testing.T) {
 	d.code(&c)
 	check("old decision", nil, "", *d, old, c.in.Rest, c.err())
 	doubting := someDecision
-	doubting.Merged, doubting.Doubts = 1, []Doubt{{Node: 3, Last: 10, Epoch: 2, Rebuild: true}}
+	doubting.Merged, doubting.Doubts = 1, []Doubt{{Node: 3, Run: Run{1, 1}, Last: 10, Epoch: 2, Rebuild: true}}
 	d, rest, err = parseDecision(append(fromHex(t, doubtingDecision), "rest"...))
 	check("decision with a doubt", doubting.append(nil), doubtingDecision, *d, doubting, rest, err)
 	r, rest, err := ParseRequest(append(fromHex(t, requestBytes), "rest"...))

@@ -79,7 +79,7 @@ func promoteTo(q mirror.GroupID, p *mirror.Proof, version uint64) Command {
 		damaged = 1
 	}
 	return numbers(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version,
-		uint64(end.Epoch), uint64(end.Last), damaged)
+		uint64(end.Run.Epoch), uint64(end.Run.First), uint64(end.Last), damaged)
 }
 
 func numbers(kind byte, list ...uint64) Command {

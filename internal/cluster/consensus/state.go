@@ -351,9 +351,10 @@ func (s *state) decide(
 		_, err = take(c, &a)
 		return s.table.GiveUp(mirror.NodeID(a)), nil, err
 	case promote:
-		var version, epoch, last, damaged uint64
+		var version, epoch, first, last, damaged uint64
 		c, err = take(c, &a, &b, &n)
-		for _, x := range []*uint64{&version, &epoch, &last, &damaged} { // earlier builds have at most the version
+		// Earlier builds have at most the version.
+		for _, x := range []*uint64{&version, &epoch, &first, &last, &damaged} {
 			if err == nil && len(c) > 0 {
 				c, err = take(c, x)
 			}
@@ -362,7 +363,8 @@ func (s *state) decide(
 			return nil, nil, err
 		}
 		m := mirror.Member{Node: mirror.NodeID(b), Boot: uint32(n)}
-		end := mirror.LogEnd{Epoch: mirror.Epoch(epoch), Last: mirror.Index(last), Damaged: damaged != 0}
+		run := mirror.Run{Epoch: mirror.Epoch(epoch), First: mirror.Index(first)}
+		end := mirror.LogEnd{Run: run, Last: mirror.Index(last), Damaged: damaged != 0}
 		return s.table.Promote(mirror.GroupID(a), m, end, version), nil, nil
 	case recovery:
 		ids, err := unpack(c)
