@@ -208,9 +208,10 @@ func (f *feed) near() bool {
 	return f != nil && slices.ContainsFunc(f.followers, func(one *follower) bool { return one.near.Load() })
 }
 
-// tellFirst sends the offset of the oldest message to a guest that has subscriptions, if it has changed.
+// tellFirst sends the offset of the oldest message to a guest that has subscriptions, if it has changed. They
+// settle all earlier messages for good. So a stopped stream says nothing: its extent is empty, but its log is not.
 func (st *stream) tellFirst(g *Guest) {
-	if !g.followed {
+	if !g.followed || st.q.state.closed() {
 		return
 	}
 	if first := st.extent().First; first != g.toldFirst {

@@ -79,3 +79,22 @@ func TestSubscriptionAheadOfCopy(t *testing.T) {
 		})
 	}
 }
+
+// A stream that stops on its serving node forgets its chunks. Other nodes must not take that for retention.
+func TestSubscriptionOutlastsLeaderOfStream(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[1]
+		q := n.view(2, 0, asItIs)
+		n.publish(3, 1, 10)
+		time.Sleep(time.Minute)
+		n.want("at first", n.place(q), "3 ready from 0, 0 skipped")
+		n.nodes[0].Halt()
+		n.nodes[0].Stop()
+		time.Sleep(time.Minute)
+		n.want("without a leader", n.place(q), "3 ready from 0, 0 skipped")
+		n.lead(2)
+		n.publish(1, 1, 10)
+		time.Sleep(time.Minute)
+		n.want("offsets", n.take(q, 100), "0-3")
+	})
+}
