@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"hash/crc32"
+	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -460,7 +461,7 @@ func (st *stream) recover() {
 	s, w := &st.q.state, &st.writer
 	log := st.openLog().log
 	s.seq = log.Last()
-	f := finder{source: st.source(), skips: true}
+	f := finder{source: st.source(), log: log}
 	oldest, newest, tail, _ := f.ends(s.seq) // fails only if the log is gone
 	w.oldest, w.newest, st.tail = oldest.label, newest.label, tail
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
@@ -469,7 +470,9 @@ func (st *stream) recover() {
 		Position: newest.Position + newest.Size,
 		Time:     newest.Time,
 	}
-	if oldest.lost > 0 {
+	if oldest.awaited != 0 {
+		w.awaitOldest(oldest)
+	} else if oldest.lost > 0 && oldest.seq != 0 {
 		st.skipped(oldest.Offset-min(oldest.Offset, oldest.lost*chunk.MaxCount), oldest.Offset)
 	}
 	if newest.seq < s.seq {
@@ -489,6 +492,21 @@ func (st *stream) recover() {
 	}
 	w.marks.load(f, oldest.seq, newest)
 	st.advance(s.seq, w.end.Offset)
+}
+
+// awaitOldest makes the stream begin with a chunk that cannot be read yet, so that readers wait for it, and
+// subscriptions do not take it for a cut one. next is the first readable chunk, if there is one. Until the awaited
+// chunk is read, its label has the lowest offset that it can have.
+func (w *writer) awaitOldest(next found) {
+	end := next.Head
+	if next.seq == 0 {
+		end = chunk.Head{Offset: w.end.Offset, Time: clock.Millis()}
+	}
+	count := min(end.Offset, next.lost*chunk.MaxCount, math.MaxUint32)
+	head := chunk.Head{Offset: end.Offset - count, Count: uint32(count), Time: end.Time, Position: end.Position}
+	if w.oldest = (label{next.awaited, head}); next.seq == 0 {
+		w.newest = w.oldest
+	}
 }
 
 // takeOver continues a stream that another node has served. The unanswered publishes in a keep their numbers, by which

@@ -15,6 +15,7 @@ type block struct {
 	from, to  uint64   // numbers that it covers; those before the first chunk have no readable record
 	chunks    []cached // with consecutive numbers, up to to
 	lost      uint64   // unreadable records before the first chunk
+	awaited   bool     // no copy has answered for the record to, see finder.log
 	producers []byte   // of the first chunk, for chunk.ParseProducers
 	lent      bool     // some chunks have a loan
 
@@ -309,6 +310,9 @@ func (st *stream) haveRead(now int64, read *blockRead, b *block, err error) {
 	// A single node's log does not report records that were lost before the last start.
 	if oldest := st.writer.oldest.seq; oldest != 0 && b.from > oldest && b.first() > b.from {
 		b.lost = max(b.lost, 1)
+	}
+	if w := &st.writer; len(b.chunks) > 0 && b.chunks[0].seq == w.oldest.seq {
+		w.oldest = b.chunks[0].label // see awaitOldest
 	}
 	for k := range b.chunks {
 		st.advance(0, b.chunks[k].End())

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/binary"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,6 +56,24 @@ func TestStreamReadsPastFailingReads(t *testing.T) {
 		pass(10 * rereadAfter)
 		n.want("the first consumer", clients[0].offsets, "0-4")
 	})
+}
+
+// A new leader cannot read its oldest chunk, and the node with another copy is down. Readers wait for that node.
+func TestStreamKeepsOldestChunkWhileNoCopyAnswers(t *testing.T) {
+	for _, chunks := range []int{1, 3} {
+		withStreamNodes(t, func(n *streamNodes) {
+			n.q = n.nodes[0]
+			n.publish(chunks, 10, 20)
+			n.copies[1].silent.Store(1)
+			n.lead(1)
+			pass(10 * patience)
+			c := n.consume(n.nodes[1], 100, offsetHeader, "first")
+			n.want("meanwhile", c.offsets, "")
+			n.copies[1].silent.Store(0)
+			pass(10 * rereadAfter)
+			n.want("offsets", c.offsets, fmt.Sprint("0-", 10*chunks-1))
+		})
+	}
 }
 
 // A new leader's own repeats wait behind the empty chunk that follows a damaged one.

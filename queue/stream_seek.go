@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -86,7 +87,7 @@ func ParseStart(v any, now time.Time) (s Start, ok bool) {
 // A finder reads the committed chunks of a stream and waits for them. It is for goroutines other than the runner.
 type finder struct {
 	source Source
-	skips  bool // a chunk for which no copy answers in time counts as unreadable
+	log    Log // if not nil, a chunk of this log is passed if no copy answers for it in time
 }
 
 // read returns the first chunks in [from, to]. While no copy can answer it tries again, for a limited time.
@@ -104,18 +105,27 @@ func (f finder) read(from, to uint64, maxBytes int) (*block, error) {
 		case err == nil || errors.Is(err, store.ErrClosed):
 			return b, err
 		case time.Now().Before(end):
-		case f.skips:
-			return &block{from: from, to: from, lost: 1}, nil
+		case f.log != nil:
+			return &block{from: from, to: firstLive(f.log, from, to), lost: 1, awaited: true}, nil
 		default:
 			return nil, err
 		}
 	}
 }
 
+// firstLive returns the number of the first record of log in [from, to]; to if there is none.
+func firstLive(log Log, from, to uint64) uint64 {
+	return from + uint64(sort.Search(int(to-from), func(i int) bool {
+		n, _ := log.Count(from, from+uint64(i))
+		return n > 0
+	}))
+}
+
 // found is a chunk that a finder has found; the zero value if there was none.
 type found struct {
 	label
 	lost      uint64 // unreadable chunks that were passed on the way
+	awaited   uint64 // number of the first of them that a node which is down may have; 0: none
 	producers []chunk.Producer
 	back      uint64 // like marks, from its trailer
 	marks     []byte
@@ -127,6 +137,9 @@ func (f finder) first(from, to uint64) (c found, err error) {
 		b, err := f.read(from, to, 1)
 		if err != nil {
 			return found{}, err
+		}
+		if b.awaited && c.awaited == 0 {
+			c.awaited = b.to
 		}
 		if c.lost += b.lost; len(b.chunks) > 0 {
 			t := &b.chunks[0].trailer
@@ -173,7 +186,7 @@ func (f finder) last(from, to uint64) (c found, err error) {
 // ends returns the first and the last readable chunk up to last, and the offset of the last one with messages.
 func (f finder) ends(last uint64) (oldest, newest found, tail uint64, err error) {
 	if oldest, err = f.first(1, last); err != nil || oldest.seq == 0 {
-		return found{}, found{}, 0, err
+		return oldest, found{}, 0, err
 	}
 	newest, err = f.last(oldest.seq, last)
 	if err != nil || newest.Count > 0 || oldest.Offset == newest.Offset {
