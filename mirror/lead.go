@@ -21,6 +21,7 @@ type lead struct {
 	since  time.Duration // time of the own log's last progress, or when it last had stored everything
 	oldest time.Duration // when the first entry without an answer was appended, or the last progress
 	failed []Range       // entries refused to their publishers, and not committed yet
+	recent []Range       // the last refusalsMax ranges that this leader has refused, also those that are committed
 
 	refusalAsked   bool // the beginning or the end of an open refusal is requested, and may be decided any moment
 	renumbered     bool // the log was damaged, so the refusals of earlier epochs may not fit its entries

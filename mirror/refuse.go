@@ -99,7 +99,7 @@ func (g *Group) refusals() []Refusal {
 	if l.renumbered {
 		list = slices.DeleteFunc(list, func(r Refusal) bool { return r.Epoch != l.epoch })
 	}
-	for _, r := range l.failed {
+	for _, r := range l.recent { // a mirror may have missed the settlement of those that are committed
 		switch n := len(list) - 1; {
 		case r.To <= l.begun:
 		case n >= 0 && list[n].Epoch == l.epoch && r.From <= list[n].To+1:
@@ -149,10 +149,16 @@ func (g *Group) withdraw(out *Effects) {
 
 // fail refuses the entries up to last whose publishers have no answer.
 func (g *Group) fail(now time.Duration, last Index, out *Effects) {
-	if n := g.answeredFor(); n < last {
-		out.add(Effect{Do: Fail, Last: last})
-		g.lead.failed = append(g.lead.failed, Range{n + 1, last})
-		g.lead.oldest = now
+	l, r := g.lead, Range{g.answeredFor() + 1, last}
+	if r.From > r.To {
+		return
+	}
+	out.add(Effect{Do: Fail, Last: last})
+	l.failed, l.oldest = append(l.failed, r), now
+	if n := len(l.recent) - 1; n >= 0 && l.recent[n].To+1 == r.From {
+		l.recent[n].To = r.To
+	} else {
+		l.recent = append(l.recent[max(n+2-refusalsMax, 0):], r)
 	}
 }
 

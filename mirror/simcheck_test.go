@@ -244,7 +244,8 @@ func (q *simQueueState) beatsSnapshots(leader *simPart) {
 		snapshot := j.Proof(j.Last())
 		same := common(snapshot.Runs, snapshot.Last, mirror.Runs, mirror.Last)
 		wins := longest([]*Proof{mirror, &snapshot}, g.decision.Skipped) == &snapshot
-		if wins && len(logs[q.n].missing) == 0 && leader.Live(same+1, g.committed) {
+		needed := func(x simEntry) bool { return !q.done(x.id) }
+		if wins && len(logs[q.n].missing) == 0 && slices.ContainsFunc(leader.live(same+1, g.committed), needed) {
 			q.w.fail("%v has committed entries behind %d, and a snapshot without them would win: %v against %v",
 				leader.n.member(), same, snapshot, *mirror)
 		}

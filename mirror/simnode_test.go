@@ -195,7 +195,7 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 // arm sees to the Tick that the group wants.
 func (p *simPart) arm() {
 	at, ok := p.g.Deadline()
-	if !ok || at == p.tickAt {
+	if at = max(at, 1); !ok || at == p.tickAt { // tickAt is 0 without a timer
 		return
 	}
 	p.tickAt = at
