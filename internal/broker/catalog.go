@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/integrity"
 )
 
 // The catalog is a file beside the message log that names the owner of each log. The definitions have the same facts,
@@ -50,6 +51,15 @@ func (q *Queue) logOwner() logOwner {
 		o.kind, o.name = kindDelayed, q.held.spec.Name
 	}
 	return o
+}
+
+// subject returns the name of o in incidents.
+func (o logOwner) subject() integrity.Subject {
+	switch o.kind {
+	case kindDelayed, kindIDs, kindTransactions:
+		return integrity.Subject{VHost: o.vhost, Exchange: o.name}
+	}
+	return integrity.Subject{VHost: o.vhost, Queue: o.name}
 }
 
 // A catalogEntry is what the catalog says about a log.

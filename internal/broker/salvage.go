@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -16,7 +17,8 @@ const salvageBit = 1 << 62
 // inDoubt may be refused or acknowledged ones, so they wait for the operator.
 //
 // next returns the records in order, and none at the end; Salvage takes over their references. It returns nil when the
-// records are durable, or if the queue is gone. After an error nothing has changed.
+// records are durable, or if the queue is gone. After an error nothing has changed. Unreadable records are left out,
+// and reported.
 func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error {
 	q := b.QueueNumbered(number)
 	if q == nil {
@@ -26,11 +28,33 @@ func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next func() ([]sto
 	if inDoubt {
 		state = stateInDoubt
 	}
-	_, err := q.quarantine(state, next)
-	if err == nil && !inDoubt {
+	unreadable := 0
+	if _, err := q.quarantine(state, countUnreadable(next, &unreadable)); err != nil {
+		return err
+	}
+	if unreadable > 0 { // another mirror may salvage them
+		b.opt.Incidents.Record(integrity.Incident{
+			Kind: integrity.Lost, Subject: q.logOwner().subject(), Messages: int64(unreadable), Inexact: true,
+			Cause: "unreadable on disk",
+		})
+	}
+	if !inDoubt {
 		b.returnMessages(q)
 	}
-	return err
+	return nil
+}
+
+// countUnreadable returns the records from next, and adds the number of unreadable ones to n.
+func countUnreadable(next func() ([]store.Message, error), n *int) func() ([]store.Message, error) {
+	return func() ([]store.Message, error) {
+		list, err := next()
+		for i := range list {
+			if list[i].Err != nil {
+				*n++
+			}
+		}
+		return list, err
+	}
 }
 
 // quarantine copies the records from next to a new quarantined log of q. It returns the log's id, or 0 if there was
@@ -76,7 +100,7 @@ func replaceRecords(log *store.Queue, next func() ([]store.Message, error)) erro
 }
 
 // copyRecords appends the readable records from next to a log, and waits until they are durable. It calls next only
-// when all earlier records are. It returns the marks among them.
+// when all earlier records are. It returns the marks among them. The caller must report the unreadable records.
 func copyRecords(log *store.Queue, next func() ([]store.Message, error)) (marks []store.Mark, err error) {
 	written := newWritten()
 	log.Handle(written, store.FlushSync)

@@ -23,9 +23,10 @@ func (s *Save) Complete(q *Queue) bool {
 // uses up. next is as for Salvage.
 func (s *Save) Unshared(q *Queue, next func() ([]store.Message, error)) error {
 	s.complete = false
-	id, err := q.quarantine(stateQuarantined, next)
+	unreadable := 0
+	id, err := q.quarantine(stateQuarantined, countUnreadable(next, &unreadable))
 	if err == nil {
-		s.finish(q, id)
+		s.finish(q, id, unreadable)
 	}
 	return err
 }
@@ -43,15 +44,19 @@ func (s *Save) Shared(q *Queue, records func(after uint64) func() ([]store.Messa
 		}
 	}
 	s.replacing = true
-	if err = replaceRecords(log, records(log.Last())); err == nil {
-		s.finish(q, 0)
+	unreadable := 0
+	if err = replaceRecords(log, countUnreadable(records(log.Last()), &unreadable)); err == nil {
+		s.finish(q, 0, unreadable)
 	}
 	return err
 }
 
 // finish ends an attempt that has succeeded, and deletes the quarantined copy that it has made needless. id is that of
-// the log with the new copy, if that is quarantined.
-func (s *Save) finish(q *Queue, id uint64) {
+// the log with the new copy, if that is quarantined. unreadable is the number of records that the copy lacks.
+func (s *Save) finish(q *Queue, id uint64, unreadable int) {
+	if unreadable > 0 {
+		q.vhost.broker.unreadable(q.logOwner().subject(), unreadable)
+	}
 	m := q.vhost.broker.opt.Messages
 	m.mu.Lock()
 	defer m.mu.Unlock()
