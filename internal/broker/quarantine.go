@@ -51,7 +51,8 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalogEntry) *q
 	l.contents = queue.Inspect(log, layout)
 	l.messages = l.contents.Len()
 	// Without its mirrors a queue takes the numbers in the log for its own, and would mistake one message for another.
-	l.reusable = len(l.mirrors) == 0 || !l.contents.ListsMessages()
+	// Missing records may have been all the marks that the log had.
+	l.reusable = len(l.mirrors) == 0 && len(log.Missing()) == 0 || !l.contents.ListsMessages()
 	if e.owner.kind == kindTransactions {
 		d, err := l.contents.Decisions()
 		if l.reusable = err == nil && d.Decided == 0; err == nil { // see transactionsRestore
@@ -93,14 +94,48 @@ func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue
 		list = append(list, store.Range{From: m.Seq, To: m.Seq})
 	}
 	j := mirror.OpenJournal(marks, 1, log.Last())
+	doubtful := doubtfulIn(log, found)
 	for _, v := range j.Stored(math.MaxUint64, 0) {
-		list = append(list, store.Range{From: v.From, To: v.To})
+		outside(doubtful, v.From, v.To, func(from, to uint64) { list = append(list, store.Range{From: from, To: to}) })
 	}
 	slices.SortFunc(list, func(a, b store.Range) int { return cmp.Compare(a.From, b.From) })
 	numbers := func(from, to uint64, yield func(from, to uint64)) {
-		j.Numbers(mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}, yield)
+		entries := mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}
+		j.Numbers(entries, func(from, to uint64) { outside(doubtful, from, to, yield) })
 	}
 	return queue.Layout{Timed: timed, Skip: list, Numbers: numbers}
+}
+
+// doubtfulIn returns the numbers of the records whose indexes are unknown, in order. Any missing record may have been a
+// mark, so these are all from there up to the next mark. None of them may be taken for truncated or acknowledged: a
+// duplicate is better than a loss.
+func doubtfulIn(log *store.Queue, marks []store.Mark) (list []store.Range) {
+	for _, r := range log.Missing() {
+		if len(list) > 0 && r.To <= list[len(list)-1].To {
+			continue
+		}
+		end := log.Last()
+		if i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Seq > r.To }); i >= 0 {
+			end = marks[i].Seq - 1
+		}
+		list = append(list, store.Range{From: r.From, To: end})
+	}
+	return list
+}
+
+// outside calls yield for the parts of [from, to] that are in none of the ranges, which are sorted and disjoint.
+func outside(ranges []store.Range, from, to uint64, yield func(from, to uint64)) {
+	for _, r := range ranges {
+		if from < r.From && r.From <= to {
+			yield(from, r.From-1)
+		}
+		if r.From <= to {
+			from = max(from, r.To+1)
+		}
+	}
+	if from <= to {
+		yield(from, to)
+	}
 }
 
 // unshare settles the records that layoutOf skips, so that a queue of a single node can open the log.
@@ -129,6 +164,17 @@ func (b *Broker) Quarantined() (list []Quarantined) {
 	}
 	slices.SortFunc(list, func(a, b Quarantined) int { return cmp.Compare(a.ID, b.ID) })
 	return list
+}
+
+// IsQuarantined reports whether the log with the given id is in quarantine.
+func (b *Broker) IsQuarantined(id uint64) bool {
+	m := b.opt.Messages
+	if m == nil {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.quarantine[id] != nil
 }
 
 // maxReported is the number of quarantined logs that a start logs individually.

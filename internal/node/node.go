@@ -310,7 +310,7 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 	err = start(opt)
 	n.owners.Store(n.broker)
 	for _, d := range damage { // only now do the queues have names
-		n.damaged(d)
+		n.damaged(d, err == nil)
 	}
 	return err
 }

@@ -254,12 +254,14 @@ func awaitDelayed(t *testing.T, n *Node, exchange string, want int) {
 	})
 }
 
-// A queue with keep-acked lists its acknowledged messages by their indexes, which the marks of a mirrored log shift.
-func TestQuarantineOfKeptMessages(t *testing.T) {
+var keepsAcked = client.Table{"x-queue-type": "quorum", "x-keep-acked": "1h"}
+
+// withKeptMessage returns the stopped nodes of a cluster, and its definitions. Their queue orders has a, a mark, b, c
+// and d, of which one is acknowledged and kept.
+func withKeptMessage(t *testing.T, acked string) (nodes []*Node, doc string) {
 	needsClusters(t)
-	nodes := several(t, 3)
-	args := client.Table{"x-queue-type": "quorum", "x-keep-acked": "1h"}
-	deposit(t, nodes[0], "orders", args, "a")
+	nodes = several(t, 3)
+	deposit(t, nodes[0], "orders", keepsAcked, "a")
 	v, err := nodes[0].broker.VHost("/")
 	must(t, err)
 	number, m := v.LogsOf("orders")[0], nodes[0].member.Load()
@@ -267,16 +269,17 @@ func TestQuarantineOfKeptMessages(t *testing.T) {
 	waitFor(t, "another node leads, and writes a mark", func() bool {
 		return m.Lead(t.Context(), number, next) == nil && m.Leader(number) == next
 	})
-	deposit(t, nodes[0], "orders", args, "b", "c", "d")
+	deposit(t, nodes[0], "orders", keepsAcked, "b", "c", "d")
 	ch := dial(t, nodes[0])
-	for _, acks := range []bool{false, false, true} {
+	for range 4 {
 		d, _, err := ch.Get("orders", false)
-		if must(t, err); acks {
+		if must(t, err); string(d.Body) == acked {
 			must(t, d.Ack(false))
+			break
 		}
 	}
 	must(t, ch.Close())
-	doc := operate(t, nodes[0], "GET", "/api/definitions")
+	doc = operate(t, nodes[0], "GET", "/api/definitions")
 	for _, n := range nodes {
 		waitFor(t, "the acknowledgement is stored", func() bool {
 			log := n.store.Queue(number)
@@ -286,6 +289,12 @@ func TestQuarantineOfKeptMessages(t *testing.T) {
 	for _, n := range nodes {
 		must(t, n.StopApp())
 	}
+	return nodes, doc
+}
+
+// A queue with keep-acked lists its acknowledged messages by their indexes, which the marks of a mirrored log shift.
+func TestQuarantineOfKeptMessages(t *testing.T) {
+	nodes, doc := withKeptMessage(t, "c")
 	for i, way := range []string{"cluster", "declaration", "start"} {
 		s := withoutDefinitions(t, nodes[i], way == "cluster")
 		quarantines(t, s.Node, "queue orders 3")
@@ -298,7 +307,7 @@ func TestQuarantineOfKeptMessages(t *testing.T) {
 			must(t, err)
 			s.restart(moving("away", "messages"))
 		}
-		deposit(t, s.Node, "orders", args)
+		deposit(t, s.Node, "orders", keepsAcked)
 		holds(t, s.Node, "orders", "a", "b", "d")
 	}
 }

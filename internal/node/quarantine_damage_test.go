@@ -1,11 +1,18 @@
 package node
 
 import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -63,4 +70,93 @@ func TestUnreadableRecordIsReportedBySave(t *testing.T) {
 // firstMark returns the mark of a run that begins with the entry first.
 func firstMark(first int64) store.Message {
 	return store.Message{Flags: store.FlagMark, Expires: first, Deliveries: 1}
+}
+
+// The size of a mark's record in the message log, and the place of its body: the index, and then the epoch.
+const markBytes, markBody = 56, 40
+
+// damagingMarks passes the records of the marks to damage, which reports whether it has changed one. It also damages
+// the footers of their files, which have copies of the marks.
+func damagingMarks(damage func(record []byte, epoch uint32) bool) func(dir string) error {
+	return func(dir string) error {
+		names, _ := filepath.Glob(filepath.Join(dir, "messages", "*.log"))
+		result := errors.New("no mark is damaged")
+		for _, name := range names {
+			data, err := os.ReadFile(name)
+			if err != nil {
+				return err
+			}
+			changed := false
+			for at := 0; at+markBytes <= len(data); at += 8 {
+				r := data[at : at+markBytes]
+				if binary.LittleEndian.Uint32(r[8:]) == 12 && r[markBody-1] == store.FlagMark {
+					changed = damage(r, binary.LittleEndian.Uint32(r[markBody+8:])) || changed
+				}
+			}
+			if changed {
+				data[4096] ^= 1
+				if result = os.WriteFile(name, data, 0o600); result != nil {
+					break
+				}
+			}
+		}
+		return result
+	}
+}
+
+// Behind a lost mark the entries seem to have higher indexes, so that the next mark seems to truncate the last one. The
+// entries that other marks truncate stay away.
+func TestQuarantineWithLostMark(t *testing.T) {
+	ways := map[string]func([]byte){
+		"damaged": func(r []byte) { r[markBody] ^= 1 },
+		"missing": func(r []byte) { clear(r) },
+	}
+	for way, damage := range ways {
+		for lost, want := range map[uint32][]string{1: {"a", "x", "b", "c", "d"}, 3: {"a", "b", "c", "y", "d"}} {
+			t.Run(fmt.Sprint(way, " ", lost), func(t *testing.T) {
+				var records []store.Message
+				for i, bodies := range [][]string{{"a", "x"}, {"b"}, {"c", "y"}, {"d"}} { // x and y are truncated
+					mark := firstMark(int64(i + 1))
+					mark.Deliveries = uint32(i + 1)
+					records = append(append(records, mark), recordsWith(bodies...)...)
+				}
+				for i := range records {
+					records[i].Seq = uint64(i + 1)
+				}
+				s := newRestartable(t)
+				must(t, new(broker.Save).Shared(declared(t, s.Node, "orders"),
+					func(uint64) func() ([]store.Message, error) { return once(records) }))
+				s.stop()
+				must(t, damagingMarks(func(r []byte, epoch uint32) bool {
+					if epoch == lost {
+						damage(r)
+					}
+					return epoch == lost
+				})(s.cfg.DataDir), os.Remove(filepath.Join(s.cfg.DataDir, consensus.Folder, "MANIFEST")))
+				_, err := Start(t.Context(), s.cfg, logging.New())
+				fails(t, err, "move it away")
+				s.restart(removing(consensus.Folder))
+				quarantines(t, s.Node, "queue orders 5")
+				s.restart() // no start may forget the fault
+				quarantines(t, s.Node, "queue orders 5")
+				deposit(t, s.Node, "orders", nil)
+				holds(t, s.Node, "orders", want...)
+			})
+		}
+	}
+}
+
+// Without the marks, the index of the acknowledged d is the number of another message. So d has to come again.
+func TestQuarantineOfKeptMessagesWithLostMarks(t *testing.T) {
+	nodes, _ := withKeptMessage(t, "d")
+	must(t, damagingMarks(func(r []byte, _ uint32) bool {
+		r[markBody] ^= 1
+		return true
+	})(nodes[0].Settings().DataDir))
+	s := withoutDefinitions(t, nodes[0], false)
+	s.restart()
+	quarantines(t, s.Node, "queue orders 4")
+	deposit(t, s.Node, "orders", keepsAcked)
+	awaitQuarantined(t, s.Node, 0)
+	holds(t, s.Node, "orders", "a", "b", "c", "d")
 }
