@@ -104,7 +104,7 @@ func (g *Group) Received(now time.Duration, from Member, m *Message, log Log, ou
 func (g *Group) Stored(now time.Duration, last, oldest Index, out *Effects) {
 	g.history.trim(oldest)
 	last = min(last, g.last)
-	if last <= g.stored || g.lead != nil && g.lead.torn {
+	if last <= g.stored || g.Torn() {
 		return
 	}
 	g.stored = last
@@ -152,6 +152,10 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 	g.commit(now, out)
 	g.HandOver(now, 0, out)
 }
+
+// Torn reports whether the leader's log has lost entries that the next leader may commit. Until the epoch ends, nothing
+// may be written to the log: a restart would take the entries in the gap for settled ones.
+func (g *Group) Torn() bool { return g.lead != nil && g.lead.torn }
 
 // Firm reports that the next leader may confirm any entry that it finds in its log, because it recognises the message
 // when its publisher repeats it. A leader whose log breaks then leaves its entries to that one instead of refusing

@@ -375,8 +375,9 @@ func (q *simQueueState) check() {
 	}
 	for _, m := range d.InSync {
 		n := q.w.nodes[m.Node-1]
-		if chosen := m == d.Leader && n.ready && n.part(q).g.epoch < d.Epoch; d.Shared && n.boot == m.Boot &&
-			n.ready && !chosen {
+		// A member that has yet to learn of its election may have been out of sync, and will then flag all entries.
+		chosen := (m == d.Leader || d.Leader.Node == 0) && n.ready && n.part(q).g.epoch < d.Epoch
+		if d.Shared && n.boot == m.Boot && n.ready && !chosen {
 			for _, id := range q.promised {
 				if x, knows := &q.messages[id], n.part(q).g.claimed; x.delivered > 0 && x.at > knows {
 					q.w.fail("message %d at %d would not be flagged if %v leads, who knows of claims up to %d", id,

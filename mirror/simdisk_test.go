@@ -99,6 +99,9 @@ func (l *simLog) crash(rng *rand.Rand) *simLog {
 		c.top = max(c.top, r.number)
 	}
 	c.synced, c.written, c.committed = c.top, c.top, min(l.committed, c.top)
+	if l.committed > max(l.synced, c.top) { // the record of that commit lies behind a lost entry
+		c.committed = 0
+	}
 	return c
 }
 

@@ -167,7 +167,7 @@ func (p *simPart) decided(d *Decision) {
 		open.Open, d = true, &open
 	}
 	p.step(nil, func(now time.Duration, out *Effects) {
-		if d.Leader == p.n.member() && d.Shared && p.g.Leads() {
+		if d.Leader == p.n.member() && d.Shared && p.g.Leads() && !p.g.Torn() {
 			p.begin(d.Epoch) // until now it may have been alone
 		}
 		if p.known == nil || d.Version > p.known.Version {

@@ -161,6 +161,10 @@ func (lo *local) hold(entries []store.Message) {
 // delivery position for that: its deliveries are tracked by claims.
 func (p *part) append(e mirror.Epoch, last mirror.Index, entries []store.Message) {
 	lo := &p.local
+	if p.group.Torn() {
+		release(entries)
+		return
+	}
 	if lo.chain(); lo.disk != nil {
 		lo.disk.Delivered(lo.journal.Number(min(p.group.Committed(), p.group.Safe())))
 	}

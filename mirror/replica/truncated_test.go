@@ -69,6 +69,37 @@ func TestTruncatedStaysAway(t *testing.T) {
 	})
 }
 
+// A stream's leader has failed to write a chunk, which the next leader will commit. A batch that the stream has handed
+// over meanwhile must not be written behind the gap: a restart would take the lost chunk for a settled one.
+func TestLeaderWritesNothingBehindLostEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShelf(t)
+		disk, p := s.nodes[0].disk, s.nodes[0].run.r.part(1)
+		p.call(func() { p.r.opt.Ask = func(mirror.GroupID, *mirror.Request) {} }) // the hand-over takes a while
+		disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
+		s.publish(6)
+		time.Sleep(storeDelay)
+		disk.Hook(nil)
+		time.Sleep(5 * time.Second)
+		var l *log
+		p.call(func() { l = p.log })
+		p.post(event{kind: appended, log: l, batch: &batch{messages: []store.Message{{Seq: 7, Body: []byte("late")}}}})
+		time.Sleep(5 * time.Second)
+
+		r, restarted := openMirror(t, disk.Crash(1))
+		p = r.part(1)
+		p.call(func() {
+			if last := p.group.Last(); last >= 6 && !p.local.Live(6, 6) {
+				t.Errorf("the log ends with entry %d, and takes entry 6 for settled", last)
+			}
+		})
+		r.Close()
+		restarted.Close()
+		s.end(false)
+		time.Sleep(time.Minute)
+	})
+}
+
 // storeDelay is longer than settlements wait to be written, and shorter than they wait for a sync.
 const storeDelay = 100 * time.Millisecond
 
