@@ -89,7 +89,10 @@ func (g *Group) heard(m Member) Index {
 
 // knewClaims reports whether the node would have heard each claim under the decision old, which d follows.
 func (g *Group) knewClaims(old, d *Decision) bool {
-	return !d.Shared || old != nil && d.Version == old.Version+1 && slices.Contains(old.InSync, g.self)
+	if !d.Shared && (old == nil || !old.Shared) {
+		return true
+	}
+	return old != nil && d.Version == old.Version+1 && slices.Contains(old.InSync, g.self)
 }
 
 // Undelivered says that no entry behind last was delivered. A new group takes all for delivered.

@@ -200,11 +200,14 @@ func (g *Group) Decided(now time.Duration, d *Decision, out *Effects) {
 		g.stepDown(out)
 	}
 	g.hear(d.Epoch)
+	leads := d.Leader == g.self && d.Epoch == g.epoch && g.round == 0
+	// Without a leader no greeting will make up for missed claims, and this node may lead next.
+	if mayLead := leads || d.Leader.Node == 0 && d.Epoch == g.epoch; mayLead && !g.knewClaims(old, d) {
+		g.claimed = g.last
+	}
 	switch {
-	case d.Leader == g.self && d.Epoch == g.epoch && g.round == 0:
-		if g.claimed = min(g.claimed, g.last); !g.knewClaims(old, d) {
-			g.claimed = g.last
-		}
+	case leads:
+		g.claimed = min(g.claimed, g.last)
 		g.begin(now, out)
 	case !g.dismissed():
 	case g.last > 0:

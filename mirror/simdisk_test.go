@@ -25,6 +25,7 @@ type simRec struct {
 	mark    Mark // if id is 0
 	settled bool
 	durably bool // the settlement is on disk
+	prefix  bool // the mark was settled in one record with all before it
 }
 
 func (l *simLog) append(r simRec) {
@@ -44,7 +45,8 @@ func (l *simLog) find(number uint64) int {
 
 func (l *simLog) settle(from, to uint64) {
 	for i := l.find(from); i < len(l.recs) && l.recs[i].number <= to; i++ {
-		l.recs[i].settled = true
+		r := &l.recs[i]
+		r.settled, r.prefix = true, r.prefix || from == 1 && r.id == 0 && !r.settled
 	}
 }
 
@@ -91,10 +93,12 @@ func (l *simLog) crash(rng *rand.Rand) *simLog {
 			}
 		}
 		if r.settled && (r.durably || rng.IntN(2) == 0) {
-			c.top = max(c.top, r.number)
+			if c.top = max(c.top, r.number); r.prefix {
+				c.recs = nil
+			}
 			continue
 		}
-		r.settled, r.durably = false, false
+		r.settled, r.durably, r.prefix = false, false, false
 		c.recs = append(c.recs, r)
 		c.top = max(c.top, r.number)
 	}

@@ -172,7 +172,7 @@ func (p *simPart) decided(d *Decision) {
 		}
 		if p.known == nil || d.Version > p.known.Version {
 			p.sure = p.informed && p.known != nil && d.Version == p.known.Version+1 &&
-				slices.Contains(p.known.InSync, p.n.member())
+				slices.Contains(p.known.InSync, p.n.member()) && (p.sure || p.known.Leader.Node != 0)
 			p.known = d
 		}
 		p.g.Decided(now, d, out)
