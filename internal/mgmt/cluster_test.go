@@ -25,6 +25,9 @@ import (
 // three starts a cluster of three nodes, named 0@test to 2@test.
 func three(t *testing.T) (hosts [3]*host) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts a cluster")
+	}
 	var seeds []string
 	for range hosts {
 		seeds = append(seeds, freeport.Addr())

@@ -116,6 +116,9 @@ func two(t *testing.T, changes ...func(*config.Config)) []*Node {
 // several is like two, for any number of nodes.
 func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts a cluster")
+	}
 	seeds := make([]string, size)
 	for i := range seeds {
 		seeds[i] = freeport.Addr()

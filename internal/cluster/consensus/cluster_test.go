@@ -120,9 +120,6 @@ func TestAssign(t *testing.T) {
 
 // A node that cannot apply an entry applies nothing more and loses its lease, even as the leader. The others continue.
 func TestCannotApply(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for a lease to end")
-	}
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	odd := w.leader()
 	other := w.nodes[(slices.Index(w.nodes, odd)+1)%3]

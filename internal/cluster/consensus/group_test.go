@@ -189,6 +189,9 @@ type world struct {
 
 // newWorld starts a cluster, and waits until all may vote.
 func newWorld(t *testing.T, roles ...mirror.Role) *world {
+	if testing.Short() {
+		t.Skip("starts a cluster")
+	}
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute) // only reached when something is stuck
 	t.Cleanup(stop)
 	w := &world{t: t, ctx: ctx}
