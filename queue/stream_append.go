@@ -476,7 +476,9 @@ func (st *stream) recover() {
 		st.skipped(oldest.Offset-min(oldest.Offset, oldest.lost*chunk.MaxCount), oldest.Offset)
 	}
 	if newest.seq < s.seq {
-		st.skipped(newest.End(), w.end.Offset)
+		if newest.awaited == 0 { // else a reader reports the chunk if no node turns out to have it
+			st.skipped(newest.End(), w.end.Offset)
+		}
 		w.anyDraft() // an empty chunk records the offset: the log may forget the damaged one
 	}
 	// A power cut can keep the end of a commit and lose its beginning. Mirrors repair that; without them the last chunk

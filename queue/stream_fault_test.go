@@ -72,6 +72,7 @@ func TestStreamKeepsOldestChunkWhileNoCopyAnswers(t *testing.T) {
 			n.copies[1].silent.Store(0)
 			pass(10 * rereadAfter)
 			n.want("offsets", c.offsets, fmt.Sprint("0-", 10*chunks-1))
+			n.want("reported", n.skipped, "[]")
 		})
 	}
 }

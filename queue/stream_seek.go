@@ -178,7 +178,9 @@ func (f finder) last(from, to uint64) (c found, err error) {
 		return c, nil
 	}
 	if c, err = f.first(to, to); err == nil && c.seq == 0 {
+		awaited := c.awaited
 		c, _, err = f.search(from, to, func(*chunk.Head) bool { return false })
+		c.awaited = awaited
 	}
 	return c, err
 }
@@ -186,7 +188,7 @@ func (f finder) last(from, to uint64) (c found, err error) {
 // ends returns the first and the last readable chunk up to last, and the offset of the last one with messages.
 func (f finder) ends(last uint64) (oldest, newest found, tail uint64, err error) {
 	if oldest, err = f.first(1, last); err != nil || oldest.seq == 0 {
-		return oldest, found{}, 0, err
+		return oldest, found{awaited: oldest.awaited}, 0, err
 	}
 	newest, err = f.last(oldest.seq, last)
 	if err != nil || newest.Count > 0 || oldest.Offset == newest.Offset {

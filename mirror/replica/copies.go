@@ -24,7 +24,8 @@ type copies struct {
 	here      atomic.Bool
 	current   atomic.Bool
 	changed   atomic.Pointer[func()]
-	repairs   atomic.Bool // a repair that a reader has caused is running
+	repairs   atomic.Bool   // a repair that a reader has caused is running
+	awaited   atomic.Uint64 // first entry of the last repair, if that waits for a node; it is reported already
 }
 
 // Copies returns the copies of a stream's log. Call it before Decided gets the stream's first decision. fresh is false
@@ -165,12 +166,24 @@ func (c *copies) fetch(f *fetch) {
 	c.r.excerpt(c.id, f.request, func(x excerpt) {
 		f.unreadable = unreadable(x.list)
 		if len(f.unreadable) > 0 && !f.repaired && c.repairs.CompareAndSwap(false, true) {
-			c.r.opt.Report(Incident{Queue: c.id, Kind: Found, Messages: len(f.unreadable)})
-			c.r.Repair(c.id, f.unreadable, func(int) { c.repairs.Store(false) })
+			c.repair(f.unreadable)
 		}
 		if !f.take(x) {
 			go c.ask(f) // ends with an answer, or after fetchTimeout
 		}
+	})
+}
+
+// repair reports and repairs the unreadable entries that a reader has met. The caller has set c.repairs.
+func (c *copies) repair(entries []mirror.Index) {
+	if first := uint64(entries[0]); c.awaited.Swap(first) != first {
+		c.r.opt.Report(Incident{Queue: c.id, Kind: Found, Messages: len(entries)})
+	}
+	c.r.Repair(c.id, entries, func(pending int) {
+		if pending == 0 {
+			c.awaited.Store(0)
+		}
+		c.repairs.Store(false)
 	})
 }
 
@@ -250,11 +263,11 @@ func (c *copies) ask(f *fetch) {
 			}
 		}
 	}
-	silent := func(m mirror.Member) bool { return m.Node != self && !slices.Contains(f.lacking, m.Node) }
+	silent := func(n mirror.NodeID) bool { return n != self && !slices.Contains(f.lacking, n) }
 	switch {
 	case r.closed.Load():
 		f.done(nil, store.ErrClosed)
-	case f.hole == 0 || slices.ContainsFunc(d.InSync, silent): // that node may have the entry
+	case f.hole == 0 || slices.ContainsFunc(d.Keepers(), silent): // that node may have the entry
 		f.done(nil, errUnavailable)
 	case len(f.unreadable) > 0 && !f.repaired: // a damaged copy may have it
 		r.Repair(c.id, f.unreadable, func(pending int) {

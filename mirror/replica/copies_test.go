@@ -197,6 +197,11 @@ func TestCopies(t *testing.T) {
 		{"the shortest hole counts", func(s shelf) { s.remove(2, 4, 1, 3); s.remove(2, 3, 2) }, 4, 5, "[1 -3 4 5]"},
 		{"a silent node may have the chunk", func(s shelf) { s.damage(3, 1, 2); s.silence(2, 3) },
 			2, 5, "[1 2 " + unavailable + "]"},
+		{"a node that is down and out of sync may have the chunk", func(s shelf) {
+			s.nodes[2].stop(true)
+			time.Sleep(time.Minute)
+			s.damage(3, 1, 2)
+		}, 4, 5, "[1 2 " + unavailable + "]"},
 		{"mirrors keep a chunk that the leader has lost", func(s shelf) {
 			s.remove(3, 3, 1)
 			s.unlink(s.nodes[0], s.nodes[1])
