@@ -323,7 +323,10 @@ func (n *Node) startAlone(opt broker.Options) (err error) {
 	n.setLimits(n.cfg)
 	a.solo, err = consensus.OpenSolo(n.cfg.DataDir, n.broker.Agreed(), n.log)
 	if errors.Is(err, consensus.ErrClustered) {
-		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, or reset the node", err)
+		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, and it starts with its messages. "+
+			"A former-… folder needs that setting too. Reset the node only if it is to start empty: "+
+			"a reset deletes its definitions or, if it has messages, moves all its data to a former-… folder. "+
+			"See \"Messages in a former folder\" in docs/clustering.md", err)
 	} else if err != nil {
 		return err
 	}

@@ -191,7 +191,7 @@ func TestAdviceToReset(t *testing.T) {
 
 	t.Run("without the secret", func(t *testing.T) {
 		n := stopped(t, local(filled(t, clustered).DataDir))
-		says(t, n.StartApp(), "or reset the node")
+		says(t, n.StartApp(), "set warren.cluster_secret", "only if it is to start empty", "former-… folder")
 		must(t, n.Reset(t.Context(), false), n.StartApp())
 		keepsOrders(t, n)
 	})
