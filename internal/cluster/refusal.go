@@ -15,7 +15,8 @@ func (r Refused) Error() string { return string(r) }
 
 // Is makes errors.Is recognise ErrVersion and ErrOtherCluster.
 func (r Refused) Is(target error) bool {
-	return (target == ErrVersion || target == ErrOtherCluster) && strings.HasSuffix(string(r), target.Error())
+	return target == ErrVersion && strings.HasSuffix(string(r), target.Error()) ||
+		target == ErrOtherCluster && strings.HasPrefix(string(r), target.Error())
 }
 
 // ErrSecret is the refusal of a node that does not know the join secret.
@@ -26,9 +27,16 @@ var ErrSecret error = Refused(
 var ErrRecovered error = Refused("the cluster was recovered without this node after most of its nodes were lost: " +
 	"this one can only join as a new node")
 
-// ErrOtherCluster matches the refusals of a node of another cluster. Their texts name both clusters, and end with this
-// one.
-var ErrOtherCluster = errors.New("reset the one that is to join")
+// ErrOtherCluster matches the refusals of a node of another cluster. Their texts begin with this one, and name both
+// clusters.
+var ErrOtherCluster = errors.New("two clusters cannot be merged")
+
+// otherClusterAdvice is read on both nodes, and neither knows which of them is in the wrong cluster.
+const otherClusterAdvice = "Do not reset a node before you know which cluster is to stay: it may be this node's. " +
+	"If a node has lost its data folder and founded a second cluster, reset only that node. " +
+	"Otherwise reset the node that you are adding. " +
+	"Its messages are then in a former-… folder, and must be moved from there. " +
+	"See \"A second cluster by accident\" in docs/clustering.md"
 
 // ErrSelf means that a node has dialed itself. That happens if all nodes are given the same list of addresses.
 var ErrSelf = errors.New("this address is the node's own")
@@ -43,8 +51,8 @@ func (i Identity) meets(other Identity) error {
 	case slices.Contains(i.Former, other.Cluster):
 		return ErrRecovered
 	case i.Cluster != other.Cluster && i.Cluster != ID{} && other.Cluster != ID{}:
-		return Refused(fmt.Sprintf("two clusters cannot be merged: one node belongs to %s, the other to %s; %v",
-			i.Cluster, other.Cluster, ErrOtherCluster))
+		return Refused(fmt.Sprintf("%v: one node belongs to %s, the other to %s. %s",
+			ErrOtherCluster, i.Cluster, other.Cluster, otherClusterAdvice))
 	}
 	return nil
 }

@@ -204,7 +204,7 @@ func TestAdviceToReset(t *testing.T) {
 	t.Run("two clusters", func(t *testing.T) {
 		cfg := filled(t, clustered)
 		n := start(t, joining(cfg))
-		logged(t, n, "reset the one that is to join")
+		logged(t, n, "reset the node that you are adding")
 		must(t, n.StopApp(), n.Reset(t.Context(), false))
 		keepsOrders(t, n)
 	})

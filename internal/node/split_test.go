@@ -61,7 +61,8 @@ func TestSecondCluster(t *testing.T) {
 	together(t, others, (*Node).StartApp)
 	for _, n := range append(others, lone) {
 		awaitLog(t, n, "configured node belongs to another cluster",
-			"'mqctl stop_app' and 'mqctl reset'", "'mqctl forget_cluster_node'", "'mqctl start_app'")
+			"'mqctl stop_app' and 'mqctl reset'", "'mqctl forget_cluster_node'", "'mqctl start_app'",
+			"move the messages in the former-… folder")
 	}
 	awaitLog(t, lone, "maintenance mode on")
 	if lone.Unready() == "" || others[0].Draining() || others[1].Draining() {
@@ -90,7 +91,7 @@ func TestSecondClusterOfTwoNodes(t *testing.T) {
 	cfg.Cluster.Size = 1
 	lone, _ := begin(t, cfg)
 	deposit(t, lone, "orders", nil, "a")
-	says(t, others[0].StartApp(), "two clusters cannot be merged")
+	says(t, others[0].StartApp(), "two clusters cannot be merged", "Do not reset a node before", "docs/clustering.md")
 	awaitLog(t, lone, "maintenance mode on")
 
 	must(t, lone.StopApp(), lone.Reset(t.Context(), false))
