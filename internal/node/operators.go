@@ -78,7 +78,8 @@ func (m *member) Forget(ctx context.Context, name string, force bool) error {
 	var refusal *consensus.LastCopyError
 	if err = forget(ctx, n.Who.Node); errors.As(err, &refusal) {
 		err = fmt.Errorf("%w: %s. Start that node, and mirror these queues on another one first. "+
-			"If its disk is gone for good, so are these messages: 'mqctl forget_cluster_node --force %s' accepts that",
+			"If its disk is gone for good, these messages may be gone too: "+
+			"'mqctl forget_cluster_node --force %s' accepts that",
 			err, m.listCopies(refusal.Queues), name)
 	} else if errors.Is(err, consensus.ErrNoMajority) {
 		err = fmt.Errorf("%w. If most nodes are gone for good, 'mqctl recover_cluster' has one go on alone", err)
