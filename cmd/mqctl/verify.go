@@ -23,7 +23,7 @@ code is 69 if something is not repaired, a node does not answer, or a loss is no
 		run: verify},
 	{name: "list_damage", group: "Queues", args: "[<column>] ...",
 		about:   "Lists the damaged, repaired and lost messages that the nodes have recorded",
-		columns: members(damageUsual + " unknown_loss diverged in_doubt peer cause first_at last_at"),
+		columns: members(damageUsual + " unknown_loss peer cause first_at last_at"),
 		usual:   damageUsual,
 		run:     func(c *call) error { return c.listExisting("Listing damage ...", "/damage") }},
 	{name: "dismiss_damage", group: "Queues", args: "[<queue>]",
@@ -35,7 +35,7 @@ code is 69 if something is not repaired, a node does not answer, or a loss is no
 		}},
 }
 
-const damageUsual = "node vhost queue exchange file found repaired lost possibly_lost"
+const damageUsual = "node vhost queue exchange file found repaired lost possibly_lost diverged in_doubt"
 
 // forQueue returns an API path, followed by the vhost and the queue if there is an argument.
 func (c *call) forQueue(first string) string {

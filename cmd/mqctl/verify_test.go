@@ -46,6 +46,7 @@ func TestVerify(t *testing.T) {
 	run("get queue=orders", 0)
 	run("verify", exitUnavailable, "queue 'orders' in vhost '/': 1 message lost", "mqctl dismiss_damage")
 	run("list_damage queue lost", 0, "orders\t1")
+	run("list_damage", 0, "possibly_lost\tdiverged\tin_doubt")
 	run("dismiss_damage", 0)
 	run("verify --formatter json", 0, `"ok":true`)
 }
