@@ -35,7 +35,7 @@ var ErrOtherCluster = errors.New("two clusters cannot be merged")
 const otherClusterAdvice = "Do not reset a node before you know which cluster is to stay: it may be this node's. " +
 	"If a node has lost its data folder and founded a second cluster, reset only that node. " +
 	"Otherwise reset the node that you are adding. " +
-	"Its messages are then in a former-… folder, and must be moved from there. " +
+	"If the reset leaves a former-… folder, move the messages from there to the cluster. " +
 	"See \"A second cluster by accident\" in docs/clustering.md"
 
 // ErrSelf means that a node has dialed itself. That happens if all nodes are given the same list of addresses.
