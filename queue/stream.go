@@ -55,6 +55,9 @@ type StreamOwner interface {
 	// Skipped reports that the messages with offsets in [from, to) are unreadable on all nodes. At either end of the
 	// stream the range may be wider than the loss. Any goroutine may call it, also again for the same offsets.
 	Skipped(q *Queue, from, to uint64)
+	// Reused reports that the stream of the subscription q has lost the messages from an offset on, and has others in
+	// their place. The subscription's runner calls it.
+	Reused(q *Queue, from uint64)
 	// PartitionIndex returns the Member.Partition for a stream of a super stream. Any goroutine may call it.
 	PartitionIndex(super, stream string) int
 	// Subscriptions returns the subscriptions of the stream q. Any goroutine may call it.

@@ -19,6 +19,7 @@ type feed struct {
 	// owned by the stream's runner
 	followers []*follower
 	told      cursor // end of the stream according to the serving node, until this node's copy has got as far
+	leader    leadership
 
 	mu     sync.Mutex // guards the fields below
 	now    feedExtent
@@ -28,13 +29,20 @@ type feed struct {
 	pages  pages
 }
 
+// A leadership tells one time of serving a stream from the next. It is zero while this node knows of no leader.
+type leadership struct {
+	here         bool
+	conversation uint64 // with another node
+}
+
 // A feedExtent describes the messages that a feed has.
 type feedExtent struct {
 	first, next uint64 // offset of the oldest message, and after the newest
 	average     int64  // size of recent bodies, in bytes
-	version     uint64 // changes with first and next
+	version     uint64 // changes with first, next and leaders
 	epoch       uint32 // changes when the stream has lost committed messages
 	kept        uint64 // offset of the first message that was lost then
+	leaders     uint32 // changes when the stream gets or loses a leader
 }
 
 // A follower connects a subscription to a feed.
@@ -136,7 +144,7 @@ func (f *feed) extent() feedExtent {
 // sent, so a client finds a confirmed message in a subscription on the same node.
 func (st *stream) runFeed(now int64) {
 	f, c := st.feed, &st.contact
-	if st.q.away == nil {
+	if f.ledBy(st.q.away); st.q.away == nil {
 		f.show(new(st.extent()), st.source())
 	} else {
 		// The serving node's word usually comes just before the chunks. Under load a newer one has come by then.
@@ -150,6 +158,23 @@ func (st *stream) runFeed(now int64) {
 	f.mu.Lock()
 	f.pages.sweep(now)
 	f.mu.Unlock()
+}
+
+// ledBy tells the followers if the stream's leader has changed. a is nil if this node serves the stream.
+func (f *feed) ledBy(a *away) {
+	leader := leadership{here: a == nil}
+	if a != nil && a.open {
+		leader.conversation = a.conversation
+	}
+	if leader == f.leader {
+		return
+	}
+	f.leader = leader
+	f.mu.Lock()
+	f.now.leaders++
+	f.now.version++
+	f.mu.Unlock()
+	f.wake()
 }
 
 // show extends the feed to e, and wakes the followers that wait for that. The caller is the stream's runner.
@@ -201,6 +226,18 @@ func (f *feed) rewind(last, next uint64) {
 	f.pages.clear()
 	f.mu.Unlock()
 	f.wake()
+}
+
+// forget drops the pages, because a follower has found reused offsets. before is the feed as it was before the serving
+// node described the stream as e. The caller is the stream's runner.
+func (f *feed) forget(before *feedExtent, e *Extent) {
+	if e.Next < before.next && f.extent().epoch == before.epoch {
+		f.rewind(e.LastChunk, e.Next)
+		return
+	}
+	f.mu.Lock()
+	f.pages.clear()
+	f.mu.Unlock()
 }
 
 // near reports whether any follower is about to read the newest messages. f may be nil.

@@ -26,11 +26,13 @@ type streamRig struct {
 	set   Settings
 	q     *Queue
 	reads atomic.Int64 // records read from the log
+	shift uint64       // added to the number of the log, once a copy has replaced it
 	sent  uint64       // number of the next message
 
 	mu               sync.Mutex // guards the fields below
 	confirmed, nacks []uint64
 	skipped          []string
+	reused           []uint64
 	subscriptions    []*Queue
 }
 
@@ -59,7 +61,7 @@ func (l countedLog) Read(from, to uint64, maxBytes int, done func([]store.Messag
 	})
 }
 
-func (r *streamRig) log() Log { return countedLog{r.store.Queue(1), &r.reads} }
+func (r *streamRig) log() Log { return countedLog{r.store.Queue(1 + r.shift), &r.reads} }
 
 func (r *streamRig) start() {
 	var err error
@@ -142,6 +144,12 @@ func (r *streamRig) Skipped(_ *Queue, from, to uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.skipped = append(r.skipped, fmt.Sprintf("%d-%d", from, to-1))
+}
+
+func (r *streamRig) Reused(_ *Queue, from uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reused = append(r.reused, from)
 }
 
 // PartitionIndex takes the name of a super stream for the index.

@@ -110,7 +110,9 @@ func (sub *subscription) begin(now int64, sure bool) {
 	s, v := &sub.q.state, sub.view
 	v.attached = true
 	e := v.follower.feed.extent()
-	v.epoch = e.epoch
+	v.epoch, v.leaders = e.epoch, e.leaders
+	v.forgetFrom(e.next)
+	v.doubt()
 	if v.settled.next(e.next+1, true) != noNumber { // the stream has lost its end, and will use these offsets again
 		v.settled.remove(e.next+1, lastNumber)
 		v.journal.anew, s.shelf.changed = true, true
@@ -152,6 +154,7 @@ func (sub *subscription) step(now int64, events []Event, out *effects) {
 		return
 	}
 	sub.welcome()
+	sub.check(now)
 	// Each commit of the stream wakes only the subscriptions that need it now.
 	consumed := len(s.consumers.all) > 0
 	v.follower.near.Store(consumed && s.disk.n < nearMessages)
@@ -170,8 +173,12 @@ func (sub *subscription) catchUp(now int64) {
 	}
 	e := v.follower.feed.extent()
 	if e.epoch != v.epoch {
-		sub.restart(now)
+		sub.restart(now, e.kept)
 		return
+	}
+	if e.leaders != v.leaders {
+		v.leaders = e.leaders
+		v.doubt()
 	}
 	if v.version != e.version {
 		v.version, v.grownAt = e.version, now
@@ -254,8 +261,8 @@ func (sub *subscription) unsettle(back *bitset) {
 	}
 }
 
-// restart forgets all messages, because the stream has lost committed ones and will use their offsets again.
-func (sub *subscription) restart(now int64) {
+// restart forgets all messages, because the stream has lost those from the offset kept on, and reuses their offsets.
+func (sub *subscription) restart(now int64, kept uint64) {
 	s, v := &sub.q.state, sub.view
 	s.shelf.flushSettled()
 	s.dropRetries()
@@ -266,7 +273,8 @@ func (sub *subscription) restart(now int64) {
 	s.unacked.void()
 	s.empty(func(*item) {})
 	s.startOver()
-	v.settled.remove(v.follower.feed.extent().kept+1, lastNumber)
+	v.settled.remove(kept+1, lastNumber)
+	v.forgetFrom(kept)
 	v.journal.anew, s.shelf.changed, v.counts, v.first = true, true, nil, 0
 	v.stored, v.lightTo = min(v.stored, v.offset()), 0
 	v.rewinds++
@@ -283,7 +291,7 @@ func (s *state) excludes(it *item) bool {
 func (sub *subscription) deadline() int64 {
 	at := sub.classic.deadline()
 	if v := sub.view; v != nil && !sub.q.state.halted {
-		at = sooner(at, v.restUntil)
+		at = sooner(at, sooner(v.restUntil, v.checkAt))
 	}
 	return at
 }

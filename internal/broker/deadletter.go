@@ -111,6 +111,13 @@ func (v *VHost) passedOn(r *exchange.Router, x *exchange.Exchange, m *amqp.Messa
 	}
 }
 
+// Reused implements queue.StreamOwner.
+func (v *VHost) Reused(q *queue.Queue, from uint64) {
+	cfg := q.Config()
+	v.broker.opt.Log.Warn("subscription goes back: its stream has lost messages and reused their offsets",
+		"vhost", v.Name, "queue", cfg.Name, "stream", cfg.Subscribed.Stream, "offset", from)
+}
+
 // Skipped implements queue.StreamOwner.
 func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 	v.broker.opt.Incidents.Record(integrity.Incident{

@@ -240,6 +240,9 @@ type streamOwner struct {
 	p *process
 }
 
+// Reused implements queue.StreamOwner. These streams have no subscriptions.
+func (*streamOwner) Reused(*queue.Queue, uint64) {}
+
 // Skipped implements queue.StreamOwner.
 func (o *streamOwner) Skipped(_ *queue.Queue, from, to uint64) {
 	o.c.mu.Lock()

@@ -219,6 +219,12 @@ func (o *subOwner) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	})
 }
 
+func (o *subOwner) Reused(_ *queue.Queue, from uint64) {
+	o.s.c.mu.Lock()
+	defer o.s.c.mu.Unlock()
+	o.s.c.fail("a subscription takes the offsets from %d on for reused", from)
+}
+
 func (*subOwner) Skipped(*queue.Queue, uint64, uint64) {}
 func (*subOwner) PartitionIndex(_, _ string) int       { return -1 }
 

@@ -1,0 +1,113 @@
+package queue
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// loseEnd gives the stream's log the state of a snapshot with the first n chunks, of one message each. The chunks are
+// as old as they were. No node may serve the stream.
+func (r *streamRig) loseEnd(n uint64) {
+	log, done := r.store.Queue(1), make(chan []store.Message, 1)
+	log.Read(1, n, 1<<20, func(list []store.Message, _ error) { done <- slices.Clone(list) })
+	list := <-done
+	r.shift = 100
+	log = r.store.Queue(1 + r.shift)
+	for _, m := range list {
+		log.Message(&store.Message{Seq: m.Seq, Address: m.Address, Props: m.Props, Body: m.Body, Memory: m.Memory})
+	}
+	log.Submit()
+	time.Sleep(time.Second)
+}
+
+// The stream loses the offsets from 4 on, and uses them again while no node serves the subscription.
+func TestSubscriptionNoticesReusedOffsets(t *testing.T) {
+	consume := func(r *streamRig, q *Queue) { r.take(q, 8) }
+	for name, tt := range map[string]struct {
+		start        uint64
+		settle       func(*streamRig, *Queue)
+		kept         uint64
+		added        int
+		want, reused string
+	}{
+		"beyond the progress":  {0, consume, 4, 8, "4-11", "4"},
+		"not as far":           {0, consume, 4, 2, "4-5", "4"},
+		"purged":               {0, func(_ *streamRig, q *Queue) { q.Purge() }, 4, 8, "4-11", "4"},
+		"before the start":     {10, func(*streamRig, *Queue) {}, 4, 8, "4-11", "4"},
+		"nothing is lost":      {0, consume, 10, 2, "8-11", ""},
+		"nothing has happened": {0, consume, 10, 0, "8-9", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withStream(t, func(r *streamRig) {
+				for range 10 {
+					r.publish(1, 1, 20)
+					time.Sleep(time.Second)
+				}
+				tt.settle(r, r.view(2, tt.start, asItIs))
+				time.Sleep(time.Minute)
+				r.restart()
+				r.q.Stop()
+				r.loseEnd(tt.kept)
+				r.restart()
+				r.publish(tt.added, 1, 20)
+				r.want("offsets", r.take(r.view(2, tt.start, asItIs), 100), tt.want)
+				r.restart()
+				r.publish(1, 1, 20)
+				r.want("after another restart", len(r.take(r.view(2, tt.start, asItIs), 100)), "1")
+				r.want("warnings", r.reused, tt.reused)
+			})
+		})
+	}
+}
+
+// The subscription's node is cut off meanwhile. It has the lost messages in memory.
+func TestSubscriptionNoticesReuseByNewLeader(t *testing.T) {
+	for kept, reused := range map[uint64]string{4: "4", 10: ""} {
+		withStreamNodes(t, func(n *streamNodes) {
+			n.q = n.nodes[1]
+			q, c := n.view(2, 0, asItIs), new(subscriber)
+			c.Session, c.Prefetch = c, 100
+			if err := q.Consume(&c.Consumer, func() {}); err != nil {
+				t.Fatal(err)
+			}
+			n.publish(10, 1, 20)
+			c.drain()
+			c.numbers = nil
+			n.nodes[1].Follow(nil)
+			n.nodes[0].Follow(nil)
+			synctest.Wait()
+			n.loseEnd(kept)
+			n.nodes[2].Serve(Storage{Open: n.log, Recovered: true, Cache: &n.cache, Mode: n.mode})
+			for range 8 {
+				n.submit(n.nodes[2], 1, 20)
+				synctest.Wait()
+			}
+			n.nodes[1].Follow(n.lines[1][2].ends[0])
+			time.Sleep(time.Minute)
+			c.drain()
+			n.want("messages", slices.Compact(slices.Sorted(slices.Values(c.numbers))), "10-17")
+			n.want("warnings", n.reused, reused)
+		})
+	}
+}
+
+func TestJournalHasLandmarks(t *testing.T) {
+	v := &view{newest: landmark{9, 2000}, trusted: landmark{5, 1000}, doubts: true}
+	v.setOwed(3, "q")
+	got := new(view)
+	got.replay(&amqp.Cursor{Rest: v.draft(nil, 0, true)}, true)
+	if got.newest != v.newest || got.trusted != v.trusted || !maps.Equal(got.owed, v.owed) {
+		t.Errorf("landmarks %v and %v, owed %v", got.trusted, got.newest, got.owed)
+	}
+	got = new(view)
+	got.replay(&amqp.Cursor{Rest: append(new(bitset).append(nil), 7, 1)}, true) // of an earlier version
+	if got.delivered != 7 || got.newest != (landmark{}) {
+		t.Errorf("delivered %d, landmark %v", got.delivered, got.newest)
+	}
+}
