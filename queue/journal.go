@@ -120,6 +120,24 @@ func (s *state) flushJournal(now int64) {
 	}
 }
 
+// StoreProgress stores the progress of a subscription or of a queue with an archive now, if it has changed. It calls
+// done when that has succeeded or failed, which may be never for a paused queue. Neither may block.
+func (q *Queue) StoreProgress(done func()) {
+	q.post(inTurn, func(int64) {
+		sh := q.state.shelf
+		if sh == nil || sh.journal == nil || q.state.halted {
+			done()
+			return
+		}
+		sh.flushSettled()
+		if j := sh.journal; sh.changed || j.dueAt != 0 || len(j.flying) > 0 {
+			j.hurry(func(error) { done() })
+		} else {
+			done()
+		}
+	}, done)
+}
+
 func notify(waiters []func(error), err error) {
 	for _, done := range waiters {
 		done(err)

@@ -302,3 +302,18 @@ func TestSelectingConsumerOfStream(t *testing.T) {
 		r.want("offsets", c.offsets, "3 5-6 8-9 11")
 	})
 }
+
+func TestStoreProgress(t *testing.T) {
+	withStream(t, func(r *streamRig) {
+		q := r.view(2, 0, asItIs)
+		r.publish(1, 5, 20)
+		r.take(q, 3)
+		for range 2 { // the second time nothing has changed
+			done := make(chan struct{})
+			q.StoreProgress(func() { close(done) })
+			<-done
+			st, _ := q.Stats()
+			r.want("stored", st.Subscription.Stored, "3")
+		}
+	})
+}

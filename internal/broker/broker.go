@@ -108,6 +108,23 @@ func (b *Broker) Incidents() *integrity.Recorder { return b.opt.Incidents }
 // Node returns this node's name.
 func (b *Broker) Node() string { return b.opt.Node }
 
+// StoreProgress waits until the acknowledgements of subscriptions and of queues with keep-acked are stored, at most for
+// limit. A member of a cluster calls it before it returns its lease: what Stop writes no longer reaches the mirrors.
+func (b *Broker) StoreProgress(limit time.Duration) {
+	queues := b.numbered(func(q *Queue) bool { return q.Config().Durable && q.Config().Type != queue.Stream })
+	stored, late := make(chan struct{}, len(queues)), time.After(limit)
+	for _, q := range queues {
+		q.StoreProgress(func() { stored <- struct{}{} })
+	}
+	for range queues {
+		select {
+		case <-stored:
+		case <-late:
+			return
+		}
+	}
+}
+
 // Stop stops all queues, after which nothing is written to the message log. It waits for dead letters to arrive first,
 // so that none is in two queues after a restart.
 func (b *Broker) Stop() {

@@ -421,6 +421,9 @@ func (m *member) reportLease() {
 	m.cut = !m.cut
 }
 
+// progressTimeout is how long a node that stops waits for mirrors to store the progress of its subscriptions.
+const progressTimeout = time.Second
+
 // retire lets other nodes take over this node's queues. Its clients have already disconnected.
 func (m *member) retire() {
 	g := m.running()
@@ -428,6 +431,7 @@ func (m *member) retire() {
 		m.handDown(g)
 	}
 	if g != nil && g.Valid() {
+		m.broker.StoreProgress(progressTimeout)
 		ctx, stop := context.WithTimeout(m.ctx, retireTimeout)
 		defer stop()
 		if err := g.Retire(ctx); err != nil {
