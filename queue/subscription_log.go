@@ -45,15 +45,15 @@ type view struct {
 	restUntil int64  // when to look at the stream again; 0: the feed wakes the queue
 	rewinds   uint32 // counts the times that settled messages became ready again
 
-	// Reused offsets, see subscription_reuse.go. The landmarks are part of the progress.
-	newest    landmark
-	trusted   landmark // newest as it was when the doubts began
-	doubts    bool     // the stream may have changed since the last check
-	leaders   uint32   // as in feedExtent
-	surveyed  uint64   // end of the stream at the last check
-	checking  bool     // a check is in flight
-	checkedAt int64    // when the last one began, Unix milliseconds
-	checkAt   int64    // when the next one is due; 0: none waits
+	// Reused offsets, see subscription_reuse.go. The watermarks are part of the progress.
+	newest    watermark
+	trusted   watermark // newest as it was when the doubts began
+	doubts    bool      // the stream may have changed since the last check
+	leaders   uint32    // as in feedExtent
+	surveyed  uint64    // end of the stream at the last check
+	checking  bool      // a check is in flight
+	checkedAt int64     // when the last one began, Unix milliseconds
+	checkAt   int64     // when the next one is due; 0: none waits
 
 	weighing           bool   // a read of subscription.weigh is in flight
 	lightFrom, lightTo uint64 // range of the cold messages that still count as empty
@@ -94,7 +94,7 @@ func (v *view) claim(upTo uint64) (granted uint64) {
 }
 
 // draft implements journaled, like the next three. A record has settled, delivered, skipped, and then counts.
-// After a 0, with which no count begins, follow the landmarks (not from earlier versions) and the entries of owed.
+// After a 0, with which no count begins, follow the watermarks (not from earlier versions) and the entries of owed.
 func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 	settled, counted, owed := &v.recent, v.recounted, v.newlyOwed
 	if snapshot {
@@ -110,7 +110,7 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 			before = seq
 		}
 	}
-	b = v.appendLandmarks(append(b, 0))
+	b = v.appendWatermarks(append(b, 0))
 	for _, seq := range owed {
 		if queues, ok := v.owed[seq]; ok {
 			b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(queues))), queues...)
@@ -149,7 +149,7 @@ func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 	}
 	for len(r.Rest) > 0 && !r.Bad {
 		if seq, queues := r.Uvarint(), r.Take(r.Uvarint()); seq == 0 {
-			v.readLandmarks(queues)
+			v.readWatermarks(queues)
 		} else if !r.Bad {
 			v.setOwed(seq, string(queues))
 		}
@@ -282,7 +282,7 @@ func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done fun
 			continue
 		}
 		if number > v.newest.next {
-			v.newest = landmark{number, e.time}
+			v.newest = watermark{number, e.time}
 		}
 		e.msg.Retain(1)
 		rec.Memory, rec.Expires, rec.Deliveries = e.msg, s.expiry(e.time, e.msg), v.counts[number]

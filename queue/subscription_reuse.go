@@ -9,21 +9,21 @@ import (
 
 // A stream that has lost its end uses the offsets again. If it has grown back before a subscription looks, its length
 // tells nothing, and the progress would settle messages that nobody has had. But these are younger than the lost ones.
-// So the progress has a landmark, which is checked whenever the subscription starts or the stream's leader changes.
+// So the progress has a watermark, which is checked whenever the subscription starts or the stream's leader changes.
 // The subscription does not wait for that: a late answer only repeats more messages.
 
-// A landmark says that the messages of a stream below an offset were stored at a time or earlier. The zero landmark
+// A watermark says that the messages of a stream below an offset were stored at a time or earlier. The zero watermark
 // says nothing.
-type landmark struct {
+type watermark struct {
 	next uint64
 	time int64 // as in chunk.Head
 }
 
-// checkEvery is the least time between two checks of a subscription's landmarks, in milliseconds.
+// checkEvery is the least time between two checks of a subscription's watermarks, in milliseconds.
 const checkEvery = 1000
 
 // doubt asks for a check. Until its end the messages that are read may be those with reused offsets, which would move
-// the newest landmark past the evidence. So the present one is kept too.
+// the newest watermark past the evidence. So the present one is kept too.
 func (v *view) doubt() {
 	if !v.doubts {
 		v.doubts, v.trusted = true, v.newest
@@ -31,39 +31,39 @@ func (v *view) doubt() {
 	v.checkedAt = 0
 }
 
-// forgetFrom limits the landmarks to the offsets below next, because the progress beyond is gone.
+// forgetFrom limits the watermarks to the offsets below next, because the progress beyond is gone.
 func (v *view) forgetFrom(next uint64) {
 	v.trusted.next, v.newest.next, v.surveyed = min(v.trusted.next, next), min(v.newest.next, next), 0
 }
 
-// appendLandmarks appends them to a record, in the form of an entry of owed for the number 0. No message has that
+// appendWatermarks appends them to a record, in the form of an entry of owed for the number 0. No message has that
 // number, so earlier versions can read the record.
-func (v *view) appendLandmarks(b []byte) []byte {
+func (v *view) appendWatermarks(b []byte) []byte {
 	trusted := v.newest
 	if v.doubts {
 		trusted = v.trusted
 	}
 	var data []byte
-	for _, l := range [...]landmark{trusted, v.newest} {
+	for _, l := range [...]watermark{trusted, v.newest} {
 		data = binary.AppendUvarint(binary.AppendUvarint(data, l.next), uint64(l.time))
 	}
 	return append(binary.AppendUvarint(append(b, 0), uint64(len(data))), data...)
 }
 
-func (v *view) readLandmarks(data []byte) {
+func (v *view) readWatermarks(data []byte) {
 	r := amqp.Cursor{Rest: data}
-	trusted, newest := landmark{r.Uvarint(), int64(r.Uvarint())}, landmark{r.Uvarint(), int64(r.Uvarint())}
+	trusted, newest := watermark{r.Uvarint(), int64(r.Uvarint())}, watermark{r.Uvarint(), int64(r.Uvarint())}
 	if !r.Bad {
 		v.trusted, v.newest = trusted, newest
 	}
 }
 
-// unmarked reports whether messages beyond the newest landmark are settled. They were never read, as in a purge.
+// unmarked reports whether messages beyond the newest watermark are settled. They were never read, as in a purge.
 func (v *view) unmarked() bool {
 	return v.settled.next(max(v.newest.next, v.surveyed)+1, true) != noNumber
 }
 
-// check starts a check of the landmarks if one is due. It also brings a landmark for the end of the stream.
+// check starts a check of the watermarks if one is due. It also brings a watermark for the end of the stream.
 func (sub *subscription) check(now int64) {
 	q, v := sub.q, sub.view
 	if v.checkAt = 0; v.checking || !v.doubts && !v.unmarked() {
@@ -74,7 +74,7 @@ func (sub *subscription) check(now int64) {
 		return
 	}
 	v.checking, v.checkedAt = true, now
-	f, marks := v.follower, []landmark{v.newest}
+	f, marks := v.follower, []watermark{v.newest}
 	if v.doubts && v.trusted != v.newest {
 		marks = append(marks, v.trusted)
 	}
@@ -95,7 +95,7 @@ func (sub *subscription) check(now int64) {
 // checked applies the result of a check. before is the feed as it was at the beginning.
 func (sub *subscription) checked(now int64, before *feedExtent, found *reuse) {
 	v := sub.view
-	e, end := v.follower.feed.extent(), landmark{found.end.Next, found.end.Newest}
+	e, end := v.follower.feed.extent(), watermark{found.end.Next, found.end.Newest}
 	switch {
 	case found.reused:
 		sub.q.owner.(StreamOwner).Reused(sub.q, found.from)
@@ -124,9 +124,9 @@ type reuse struct {
 	end    Extent // of the stream, according to the serving node
 }
 
-// findReuse looks for a message of the stream q that is younger than a landmark allows. It waits for the disk and for
+// findReuse looks for a message of the stream q that is younger than a watermark allows. It waits for the disk and for
 // other nodes.
-func (q *Queue) findReuse(marks []landmark) (r reuse) {
+func (q *Queue) findReuse(marks []watermark) (r reuse) {
 	var current bool // else this node's copy may still have the lost chunks
 	q.do(inTurn, func(int64) {
 		st := q.stream()

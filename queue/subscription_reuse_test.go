@@ -97,17 +97,17 @@ func TestSubscriptionNoticesReuseByNewLeader(t *testing.T) {
 	}
 }
 
-func TestJournalHasLandmarks(t *testing.T) {
-	v := &view{newest: landmark{9, 2000}, trusted: landmark{5, 1000}, doubts: true}
+func TestJournalHasWatermarks(t *testing.T) {
+	v := &view{newest: watermark{9, 2000}, trusted: watermark{5, 1000}, doubts: true}
 	v.setOwed(3, "q")
 	got := new(view)
 	got.replay(&amqp.Cursor{Rest: v.draft(nil, 0, true)}, true)
 	if got.newest != v.newest || got.trusted != v.trusted || !maps.Equal(got.owed, v.owed) {
-		t.Errorf("landmarks %v and %v, owed %v", got.trusted, got.newest, got.owed)
+		t.Errorf("watermarks %v and %v, owed %v", got.trusted, got.newest, got.owed)
 	}
 	got = new(view)
 	got.replay(&amqp.Cursor{Rest: append(new(bitset).append(nil), 7, 1)}, true) // of an earlier version
-	if got.delivered != 7 || got.newest != (landmark{}) {
-		t.Errorf("delivered %d, landmark %v", got.delivered, got.newest)
+	if got.delivered != 7 || got.newest != (watermark{}) {
+		t.Errorf("delivered %d, watermark %v", got.delivered, got.newest)
 	}
 }
