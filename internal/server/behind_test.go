@@ -172,6 +172,27 @@ func TestCloseWhilePublishing(t *testing.T) {
 	}
 }
 
+// A library may answer the broker's connection.close while another thread still publishes. A reset of the socket would
+// fail that thread first, and the application would not learn why the broker has closed the connection.
+func TestPublishesBehindCloseOk(t *testing.T) {
+	h := start(t, nil)
+	r := h.raw()
+	r.open(1)
+	r.publish(1, "", "nowhere", false, "first")
+	r.send(0, &amqp.ConnectionOpen{}) // which is an error
+	r.flush()
+	r.until(0, &amqp.ConnectionClose{})
+	r.send(0, &amqp.ConnectionCloseOk{})
+	r.flush()
+	if f, err := r.tryFrame(); !errors.Is(err, io.EOF) {
+		t.Fatalf("after connection.close-ok came %+v, %v", f, err)
+	}
+	for range 100 {
+		r.publish(1, "", "nowhere", false, "late")
+		must(t, r.tryFlush())
+	}
+}
+
 // isOver closes the client's side of the connection and checks that the server closes its side without sending more.
 func (r *raw) isOver() {
 	r.t.Helper()

@@ -122,7 +122,11 @@ func (c *conn) run() (idle bool) {
 			continue
 		}
 		c.behind.answer(c)
-		if c.phase == closed || c.behind.full(c) {
+		if c.phase == closed {
+			c.linger()
+			return false
+		}
+		if c.behind.full(c) {
 			return false
 		}
 		if c.lively {
@@ -240,6 +244,18 @@ func (c *conn) fail(err error) {
 	c.send(0, &amqp.ConnectionClose{
 		ReplyCode: uint16(e.Code), ReplyText: e.ReplyText(), ClassID: e.Method.Class(), MethodID: e.Method.Method(),
 	})
+}
+
+// linger lets a publisher close the socket first. Its library may have sent connection.close-ok amid publishes. A reset
+// of the socket would fail these, and that error would hide the reason for the close.
+func (c *conn) linger() {
+	c.Out.Lock()
+	written := c.Out.Empty()
+	c.Out.Unlock()
+	if written && c.published.Load() {
+		c.CloseWrite()
+		c.drain(closeTimeout)
+	}
 }
 
 // drain discards input until the client closes the socket, for at most d.
