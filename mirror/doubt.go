@@ -62,7 +62,7 @@ func (d *Decision) endDoubt(n NodeID) {
 }
 
 // addDoubts records an election that is about to make a log the leader's. The doubt of an earlier election stays if its
-// log was no longer.
+// log was shorter, or of the same length.
 func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	var list []Doubt
 	nodes := slices.Concat(d.Holders(), d.Keepers())

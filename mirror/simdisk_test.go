@@ -93,7 +93,8 @@ func (l *simLog) crash(rng *rand.Rand) *simLog {
 			}
 		}
 		if r.settled && (r.durably || rng.IntN(2) == 0) {
-			if c.top = max(c.top, r.number); r.prefix {
+			c.top = max(c.top, r.number)
+			if r.prefix {
 				c.recs = nil
 			}
 			continue

@@ -195,7 +195,8 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 // arm sees to the Tick that the group wants.
 func (p *simPart) arm() {
 	at, ok := p.g.Deadline()
-	if at = max(at, 1); !ok || at == p.tickAt { // tickAt is 0 without a timer
+	at = max(at, 1) // tickAt is 0 without a timer
+	if !ok || at == p.tickAt {
 		return
 	}
 	p.tickAt = at

@@ -506,7 +506,8 @@ func (w *writer) awaitOldest(next found) {
 	}
 	count := min(end.Offset, next.lost*chunk.MaxCount, math.MaxUint32)
 	head := chunk.Head{Offset: end.Offset - count, Count: uint32(count), Time: end.Time, Position: end.Position}
-	if w.oldest = (label{next.awaited, head}); next.seq == 0 {
+	w.oldest = label{next.awaited, head}
+	if next.seq == 0 {
 		w.newest = w.oldest
 	}
 }

@@ -15,7 +15,7 @@ type block struct {
 	from, to  uint64   // numbers that it covers; those before the first chunk have no readable record
 	chunks    []cached // with consecutive numbers, up to to
 	lost      uint64   // unreadable records before the first chunk
-	awaited   bool     // no copy has answered for the record to, see finder.log
+	awaited   bool     // no copy has answered in time for the last record; see finder.log
 	producers []byte   // of the first chunk, for chunk.ParseProducers
 	lent      bool     // some chunks have a loan
 

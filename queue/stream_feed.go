@@ -144,7 +144,8 @@ func (f *feed) extent() feedExtent {
 // sent, so a client finds a confirmed message in a subscription on the same node.
 func (st *stream) runFeed(now int64) {
 	f, c := st.feed, &st.contact
-	if f.ledBy(st.q.away); st.q.away == nil {
+	f.ledBy(st.q.away)
+	if st.q.away == nil {
 		f.show(new(st.extent()), st.source())
 	} else {
 		// The serving node's word usually comes just before the chunks. Under load a newer one has come by then.

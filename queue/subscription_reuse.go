@@ -66,7 +66,8 @@ func (v *view) unmarked() bool {
 // check starts a check of the watermarks if one is due. It also brings a watermark for the end of the stream.
 func (sub *subscription) check(now int64) {
 	q, v := sub.q, sub.view
-	if v.checkAt = 0; v.checking || !v.doubts && !v.unmarked() {
+	v.checkAt = 0
+	if v.checking || !v.doubts && !v.unmarked() {
 		return
 	}
 	if at := v.checkedAt + checkEvery; !waited(now, at, checkEvery) {
@@ -85,7 +86,8 @@ func (sub *subscription) check(now int64) {
 			f.stream.do(inTurn, func(int64) { f.feed.forget(&before, &found.end) })
 		}
 		q.post(inTurn, func(now int64) {
-			if v.checking = false; sub.view == v && !q.state.halted && !q.state.closed() {
+			v.checking = false
+			if sub.view == v && !q.state.halted && !q.state.closed() {
 				sub.checked(now, &before, &found)
 			}
 		}, func() {})

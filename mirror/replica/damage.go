@@ -126,7 +126,8 @@ func (p *part) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
 			rest, n := r, 0
 			err := p.r.opt.Salvage(p.id, inDoubt, func() ([]store.Message, error) {
 				list, err := p.readNow(rest)
-				if n += len(list) - len(unreadable(list)); len(list) > 0 {
+				n += len(list) - len(unreadable(list))
+				if len(list) > 0 {
 					rest.From = mirror.Index(list[len(list)-1].Seq) + 1
 				}
 				return list, err
