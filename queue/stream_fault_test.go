@@ -77,6 +77,24 @@ func TestStreamKeepsOldestChunkWhileNoCopyAnswers(t *testing.T) {
 	}
 }
 
+// The same after retention has cut the stream. The leader waits for one chunk, not for each number before that chunk.
+func TestStreamAwaitsOldestChunkOfCutStream(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[0]
+		n.limit(func(set *Settings) { set.MaxBytes = 2000 })
+		n.publish(100, 10, 20)
+		pass(patience)
+		stats, _ := n.q.Stats()
+		n.copies[1].silent.Store(stats.Stream.FirstChunk)
+		n.lead(1)
+		n.confirmed = nil
+		n.submit(n.nodes[1], 1, 20)
+		pass(3 * patience)
+		n.want("confirmed", n.confirmed, "1000")
+		n.copies[1].silent.Store(0)
+	})
+}
+
 // A new leader's own repeats wait behind the empty chunk that follows a damaged one.
 func TestStreamAnswersRepeatsWhenItCeases(t *testing.T) {
 	withStreamNodes(t, func(n *streamNodes) {
