@@ -53,6 +53,12 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalogEntry) *q
 	// Without its mirrors a queue takes the numbers in the log for its own, and would mistake one message for another.
 	// Missing records may have been all the marks that the log had.
 	l.reusable = len(l.mirrors) == 0 && len(log.Missing()) == 0 || !l.contents.ListsMessages()
+	if e.owner.kind == kindStream {
+		// Without a mark, truncated chunks would hide the confirmed ones that have the same offsets. A stream would
+		// also take a mirror's last record for a lost chunk, and skip 65,535 offsets.
+		endsLog := func(r store.Range) bool { return r.To == log.Last() }
+		l.reusable = len(log.Missing()) == 0 && !slices.ContainsFunc(l.mirrors, endsLog)
+	}
 	if e.owner.kind == kindTransactions {
 		d, err := l.contents.Decisions()
 		if l.reusable = err == nil && d.Decided == 0; err == nil { // see transactionsRestore
@@ -237,10 +243,6 @@ func (m *Messages) reclaim(q, stream *Queue) bool {
 	l := list[len(list)-1]
 	if q.target.Subscription && (stream == nil || !describes(l.log.ID(), m.returned[stream.number])) {
 		return false
-	}
-	endsLog := func(r store.Range) bool { return r.To == l.log.Last() }
-	if q.target.Stream && slices.ContainsFunc(l.mirrors, endsLog) {
-		return false // the stream would take a mirror's last record for a lost chunk, and skip 65,535 offsets
 	}
 	m.release(l)
 	unshare(l.log, l.mirrors)

@@ -9,12 +9,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue/chunk"
 )
 
 // logSays checks that the node's log has a line that matches a pattern.
@@ -144,6 +147,42 @@ func TestQuarantineWithLostMark(t *testing.T) {
 			})
 		}
 	}
+}
+
+// chunkWith returns the record of a stream's chunk with one message.
+func chunkWith(offset uint64, body string) store.Message {
+	m := amqp.Compose("", "events", &amqp.Properties{}, []byte(body))
+	defer m.Release(1)
+	h := chunk.Head{Format: chunk.AMQP091, Offset: offset, Count: 1, Time: time.Now().UnixMilli()}
+	head := chunk.AppendHead(nil, &h, nil)
+	trailer := chunk.AppendTrailer(nil, head, new(chunk.Trailer))
+	entries := chunk.AppendEntry(nil, m)
+	buf := amqp.TightBuffer(len(entries))
+	return store.Message{Address: head, Props: trailer, Body: append(buf.Bytes()[:0], entries...), Memory: buf}
+}
+
+// Without the mark that truncates x, two chunks have the offset 1. A reader would pass the confirmed b.
+func TestQuarantineOfStreamWithLostMark(t *testing.T) {
+	second := firstMark(2)
+	second.Deliveries = 2
+	records := []store.Message{
+		firstMark(1), chunkWith(0, "a"), chunkWith(1, "x"), second, chunkWith(1, "b"), chunkWith(2, "c"),
+	}
+	for i := range records {
+		records[i].Seq = uint64(i + 1)
+	}
+	s := newRestartable(t)
+	must(t, new(broker.Save).Shared(declaredWith(t, s.Node, "events", asStream),
+		func(uint64) func() ([]store.Message, error) { return once(records) }))
+	s.restart(removing(consensus.Folder), damagingMarks(func(r []byte, epoch uint32) bool {
+		if epoch == 2 {
+			clear(r)
+		}
+		return epoch == 2
+	}))
+	deposit(t, s.Node, "events", asStream)
+	awaitQuarantined(t, s.Node, 0)
+	holds(t, s.Node, "events", "a", "x", "b", "c")
 }
 
 // Without the marks, the index of the acknowledged d is the number of another message. So d has to come again.

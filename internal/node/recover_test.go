@@ -238,8 +238,10 @@ func TestRepeatedSaveWithoutMarks(t *testing.T) {
 }
 
 // declared returns a new durable queue.
-func declared(t *testing.T, n *Node, name string) *broker.Queue {
-	deposit(t, n, name, nil)
+func declared(t *testing.T, n *Node, name string) *broker.Queue { return declaredWith(t, n, name, nil) }
+
+func declaredWith(t *testing.T, n *Node, name string, args client.Table) *broker.Queue {
+	deposit(t, n, name, args)
 	v, err := n.broker.VHost("/")
 	must(t, err)
 	q, err := v.Queue(name, nil)
