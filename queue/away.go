@@ -280,7 +280,7 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 				c.far.paused = true
 				a.next(c)
 			}
-		case note.Tail, note.First, note.Elected:
+		case note.Tail, note.First, note.Newest, note.Elected:
 			if st := a.q.stream(); st != nil {
 				st.heardLeader(n, out)
 			}

@@ -126,6 +126,7 @@ type contact struct {
 	pendingAt     int64 // when pending becomes stream.last; 0: never
 
 	first, next uint64 // offset of the serving node's oldest message, and after the chunk told
+	newest      int64  // see note.Newest
 }
 
 const (
@@ -280,6 +281,7 @@ func (st *stream) tell(g *Guest) {
 	st.tellFirst(g)
 	if g.readers > 0 && g.told != st.last+1 {
 		g.told = st.last + 1
+		g.send(note.Note{Kind: note.Newest, Number: uint64(st.writer.newest.Time)})
 		g.send(note.NewTail(st.last, st.tail, st.next.Load()))
 	}
 }
@@ -299,15 +301,21 @@ func (st *stream) heardGuest(g *Guest, n *note.Note) {
 
 // heardLeader handles the notes from the serving node that only streams have.
 func (st *stream) heardLeader(n *note.Note, out *effects) {
-	if n.Kind == note.Elected {
+	switch n.Kind {
+	case note.Elected:
 		st.heardElected(n.Consumer, n.Has(note.Accepted))
-		return
+	case note.First:
+		st.contact.first = n.Number
+	case note.Newest:
+		st.contact.newest = int64(n.Number)
+	case note.Tail:
+		st.heardTail(n, out)
 	}
+}
+
+// heardTail handles a note.Tail.
+func (st *stream) heardTail(n *note.Note, out *effects) {
 	c := &st.contact
-	if n.Kind == note.First {
-		c.first = n.Number
-		return
-	}
 	last, tail, next := n.Tail()
 	local, copied := st.committedHere()
 	if last < c.known && local <= last { // with more in the local copy, the sender is a former leader

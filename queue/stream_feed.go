@@ -37,12 +37,14 @@ type leadership struct {
 
 // A feedExtent describes the messages that a feed has.
 type feedExtent struct {
-	first, next uint64 // offset of the oldest message, and after the newest
-	average     int64  // size of recent bodies, in bytes
-	version     uint64 // changes with first, next and leaders
-	epoch       uint32 // changes when the stream has lost committed messages
-	kept        uint64 // offset of the first message that was lost then
-	leaders     uint32 // changes when the stream gets or loses a leader
+	first, next uint64    // offset of the oldest message, and after the newest
+	newest      int64     // no message was stored later, Unix milliseconds
+	average     int64     // size of recent bodies, in bytes
+	version     uint64    // changes with first, next and leaders
+	epoch       uint32    // changes when the stream has lost committed messages
+	kept        uint64    // offset of the first message that was lost then
+	leaders     uint32    // changes when the stream gets or loses a leader
+	former      watermark // end of the stream at that moment; the pages may have these messages
 }
 
 // A follower connects a subscription to a feed.
@@ -144,7 +146,7 @@ func (f *feed) extent() feedExtent {
 // sent, so a client finds a confirmed message in a subscription on the same node.
 func (st *stream) runFeed(now int64) {
 	f, c := st.feed, &st.contact
-	f.ledBy(st.q.away)
+	f.ledBy(st.q.away, watermark{c.next, c.newest})
 	if st.q.away == nil {
 		f.show(new(st.extent()), st.source())
 	} else {
@@ -153,7 +155,8 @@ func (st *stream) runFeed(now int64) {
 			if f.told = end; end.seq > st.last {
 				break
 			}
-			f.show(&Extent{First: min(c.first, end.offset), Next: end.offset, LastChunk: end.seq}, st.source())
+			e := Extent{First: min(c.first, end.offset), Next: end.offset, Newest: c.newest, LastChunk: end.seq}
+			f.show(&e, st.source())
 		}
 	}
 	f.mu.Lock()
@@ -161,8 +164,9 @@ func (st *stream) runFeed(now int64) {
 	f.mu.Unlock()
 }
 
-// ledBy tells the followers if the stream's leader has changed. a is nil if this node serves the stream.
-func (f *feed) ledBy(a *away) {
+// ledBy tells the followers if the stream's leader has changed. a is nil if this node serves the stream. told is the
+// last end that another node has announced: the feed may reach that end after the change.
+func (f *feed) ledBy(a *away, told watermark) {
 	leader := leadership{here: a == nil}
 	if a != nil && a.open {
 		leader.conversation = a.conversation
@@ -172,6 +176,7 @@ func (f *feed) ledBy(a *away) {
 	}
 	f.leader = leader
 	f.mu.Lock()
+	f.now.former = watermark{max(f.now.next, told.next), max(f.now.newest, told.time)}
 	f.now.leaders++
 	f.now.version++
 	f.mu.Unlock()
@@ -184,6 +189,7 @@ func (f *feed) show(e *Extent, source Source) {
 	n := &f.now
 	changed := e.First > n.first || e.Next > n.next
 	n.first, n.next, f.last, f.source = max(n.first, e.First), max(n.next, e.Next), max(f.last, e.LastChunk), source
+	n.newest = max(n.newest, e.Newest)
 	if changed {
 		n.version++
 	}
@@ -232,13 +238,13 @@ func (f *feed) rewind(last, next uint64) {
 // forget drops the pages, because a follower has found reused offsets. before is the feed as it was before the serving
 // node described the stream as e. The caller is the stream's runner.
 func (f *feed) forget(before *feedExtent, e *Extent) {
-	if e.Next < before.next && f.extent().epoch == before.epoch {
-		f.rewind(e.LastChunk, e.Next)
-		return
-	}
 	f.mu.Lock()
+	f.now.newest = max(f.now.newest, e.Newest)
 	f.pages.clear()
 	f.mu.Unlock()
+	if e.Next < before.next && f.extent().epoch == before.epoch {
+		f.rewind(e.LastChunk, e.Next)
+	}
 }
 
 // near reports whether any follower is about to read the newest messages. f may be nil.

@@ -108,11 +108,16 @@ func (sub *subscription) attach() {
 // begin starts the subscription. sure is as for prime.
 func (sub *subscription) begin(now int64, sure bool) {
 	s, v := &sub.q.state, sub.view
-	v.attached = true
 	e := v.follower.feed.extent()
-	v.epoch, v.leaders = e.epoch, e.leaders
+	if !v.attached {
+		v.attached, v.leaders = true, e.leaders
+	}
+	v.epoch = e.epoch
+	if v.settled.next(v.newest.next+1, true) != noNumber { // the messages before its start need a stored watermark too
+		v.journal.hurry(nil)
+	}
 	v.forgetFrom(e.next)
-	v.doubt()
+	v.doubt(v.newest)
 	if v.settled.next(e.next+1, true) != noNumber { // the stream has lost its end, and will use these offsets again
 		v.settled.remove(e.next+1, lastNumber)
 		v.journal.anew, s.shelf.changed = true, true
@@ -172,14 +177,16 @@ func (sub *subscription) catchUp(now int64) {
 		return
 	}
 	e := v.follower.feed.extent()
+	if e.leaders != v.leaders {
+		v.leaders = e.leaders
+		v.doubt(v.newest)
+		v.doubt(e.former)
+	}
 	if e.epoch != v.epoch {
 		sub.restart(now, e.kept)
 		return
 	}
-	if e.leaders != v.leaders {
-		v.leaders = e.leaders
-		v.doubt()
-	}
+	v.newest = watermark{e.next, max(v.newest.time, e.newest)}
 	if v.version != e.version {
 		v.version, v.grownAt = e.version, now
 	}

@@ -46,14 +46,12 @@ type view struct {
 	rewinds   uint32 // counts the times that settled messages became ready again
 
 	// Reused offsets, see subscription_reuse.go. The watermarks are part of the progress.
-	newest    watermark
-	trusted   watermark // newest as it was when the doubts began
-	doubts    bool      // the stream may have changed since the last check
-	leaders   uint32    // as in feedExtent
-	surveyed  uint64    // end of the stream at the last check
-	checking  bool      // a check is in flight
-	checkedAt int64     // when the last one began, Unix milliseconds
-	checkAt   int64     // when the next one is due; 0: none waits
+	newest    watermark   // end of the stream
+	unchecked []watermark // earlier ends, which the present leader may lack
+	leaders   uint32      // as in feedExtent
+	checking  bool        // a check is in flight
+	checkedAt int64       // when the last one began, Unix milliseconds
+	checkAt   int64       // when the next one is due; 0: none waits
 
 	weighing           bool   // a read of subscription.weigh is in flight
 	lightFrom, lightTo uint64 // range of the cold messages that still count as empty
@@ -78,7 +76,7 @@ func (v *view) load() {
 		v.last = v.own.Last()
 		v.journal.load(new(v.own.Recovered()))
 	}
-	v.stored, v.doubts = v.offset(), true
+	v.stored = v.offset()
 }
 
 // offset returns the offset of the oldest unsettled message.
@@ -280,9 +278,6 @@ func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done fun
 		if e.msg == nil {
 			rec.Err = errMissing
 			continue
-		}
-		if number > v.newest.next {
-			v.newest = watermark{number, e.time}
 		}
 		e.msg.Retain(1)
 		rec.Memory, rec.Expires, rec.Deliveries = e.msg, s.expiry(e.time, e.msg), v.counts[number]

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue/chunk"
@@ -9,7 +10,8 @@ import (
 
 // A stream that has lost its end uses the offsets again. If it has grown back before a subscription looks, its length
 // tells nothing, and the progress would settle messages that nobody has had. But these are younger than the lost ones.
-// So the progress has a watermark, which is checked whenever the subscription starts or the stream's leader changes.
+// So the progress has a watermark, which covers all offsets that the subscription knows of, read or not. Only a new
+// leader can lack messages, so the watermark is checked whenever the subscription starts or the leader changes.
 // The subscription does not wait for that: a late answer only repeats more messages.
 
 // A watermark says that the messages of a stream below an offset were stored at a time or earlier. The zero watermark
@@ -22,52 +24,57 @@ type watermark struct {
 // checkEvery is the least time between two checks of a subscription's watermarks, in milliseconds.
 const checkEvery = 1000
 
-// doubt asks for a check. Until its end the messages that are read may be those with reused offsets, which would move
-// the newest watermark past the evidence. So the present one is kept too.
-func (v *view) doubt() {
-	if !v.doubts {
-		v.doubts, v.trusted = true, v.newest
-	}
+// uncheckedMax limits the watermarks that wait for a check.
+const uncheckedMax = 8
+
+// doubt asks for a check of a watermark. The watermark is kept until then, because the newest one follows the stream,
+// and so moves past the evidence.
+func (v *view) doubt(w watermark) {
 	v.checkedAt = 0
+	if w.next == 0 || slices.Contains(v.unchecked, w) {
+		return
+	}
+	if u := v.unchecked; len(u) >= uncheckedMax { // a stricter watermark replaces two: it can only repeat messages
+		u[1] = watermark{max(u[0].next, u[1].next), min(u[0].time, u[1].time)}
+		v.unchecked = u[1:]
+	}
+	v.unchecked = append(v.unchecked, w)
 }
 
 // forgetFrom limits the watermarks to the offsets below next, because the progress beyond is gone.
 func (v *view) forgetFrom(next uint64) {
-	v.trusted.next, v.newest.next, v.surveyed = min(v.trusted.next, next), min(v.newest.next, next), 0
+	v.newest.next = min(v.newest.next, next)
+	for i := range v.unchecked {
+		v.unchecked[i].next = min(v.unchecked[i].next, next)
+	}
 }
 
-// appendWatermarks appends them to a record, in the form of an entry of owed for the number 0. No message has that
-// number, so earlier versions can read the record.
+// appendWatermarks appends them to a record, the newest last, in the form of an entry of owed for the number 0. No
+// message has that number, so earlier versions can read the record.
 func (v *view) appendWatermarks(b []byte) []byte {
-	trusted := v.newest
-	if v.doubts {
-		trusted = v.trusted
-	}
 	var data []byte
-	for _, l := range [...]watermark{trusted, v.newest} {
-		data = binary.AppendUvarint(binary.AppendUvarint(data, l.next), uint64(l.time))
+	for _, w := range append(slices.Clip(v.unchecked), v.newest) {
+		data = binary.AppendUvarint(binary.AppendUvarint(data, w.next), uint64(w.time))
 	}
 	return append(binary.AppendUvarint(append(b, 0), uint64(len(data))), data...)
 }
 
 func (v *view) readWatermarks(data []byte) {
+	var all []watermark
 	r := amqp.Cursor{Rest: data}
-	trusted, newest := watermark{r.Uvarint(), int64(r.Uvarint())}, watermark{r.Uvarint(), int64(r.Uvarint())}
-	if !r.Bad {
-		v.trusted, v.newest = trusted, newest
+	for len(r.Rest) > 0 && !r.Bad {
+		all = append(all, watermark{r.Uvarint(), int64(r.Uvarint())})
+	}
+	if last := len(all) - 1; last >= 0 && !r.Bad {
+		v.unchecked, v.newest = all[:last], all[last]
 	}
 }
 
-// unmarked reports whether messages beyond the newest watermark are settled. They were never read, as in a purge.
-func (v *view) unmarked() bool {
-	return v.settled.next(max(v.newest.next, v.surveyed)+1, true) != noNumber
-}
-
-// check starts a check of the watermarks if one is due. It also brings a watermark for the end of the stream.
+// check starts a check of the watermarks if one is due.
 func (sub *subscription) check(now int64) {
 	q, v := sub.q, sub.view
 	v.checkAt = 0
-	if v.checking || !v.doubts && !v.unmarked() {
+	if v.checking || len(v.unchecked) == 0 {
 		return
 	}
 	if at := v.checkedAt + checkEvery; !waited(now, at, checkEvery) {
@@ -75,10 +82,7 @@ func (sub *subscription) check(now int64) {
 		return
 	}
 	v.checking, v.checkedAt = true, now
-	f, marks := v.follower, []watermark{v.newest}
-	if v.doubts && v.trusted != v.newest {
-		marks = append(marks, v.trusted)
-	}
+	f, marks := v.follower, slices.Clone(v.unchecked)
 	before := f.feed.extent()
 	go func() { // ends when the stream has answered, or has failed to
 		found := f.stream.findReuse(marks)
@@ -88,16 +92,16 @@ func (sub *subscription) check(now int64) {
 		q.post(inTurn, func(now int64) {
 			v.checking = false
 			if sub.view == v && !q.state.halted && !q.state.closed() {
-				sub.checked(now, &before, &found)
+				sub.checked(now, marks, &before, &found)
 			}
 		}, func() {})
 	}()
 }
 
-// checked applies the result of a check. before is the feed as it was at the beginning.
-func (sub *subscription) checked(now int64, before *feedExtent, found *reuse) {
+// checked applies the result of a check of marks. before is the feed as it was at the beginning.
+func (sub *subscription) checked(now int64, marks []watermark, before *feedExtent, found *reuse) {
 	v := sub.view
-	e, end := v.follower.feed.extent(), watermark{found.end.Next, found.end.Newest}
+	e := v.follower.feed.extent()
 	switch {
 	case found.reused:
 		sub.q.owner.(StreamOwner).Reused(sub.q, found.from)
@@ -105,16 +109,9 @@ func (sub *subscription) checked(now int64, before *feedExtent, found *reuse) {
 		if e.epoch != v.epoch {
 			kept = min(kept, e.kept)
 		}
-		v.newest, v.doubts = end, false
 		sub.restart(now, kept)
 	case found.sure && e.epoch == before.epoch && e.leaders == before.leaders:
-		if end.next > v.newest.next && found.end.First < end.next {
-			if v.settled.next(v.newest.next+1, true) != noNumber {
-				v.changed()
-			}
-			v.newest = end
-		}
-		v.doubts, v.surveyed = false, max(end.next, before.next)
+		v.unchecked = slices.DeleteFunc(v.unchecked, func(w watermark) bool { return slices.Contains(marks, w) })
 	}
 }
 
@@ -140,14 +137,17 @@ func (q *Queue) findReuse(marks []watermark) (r reuse) {
 		return r
 	}
 	r.end, r.sure = stats.Stream, current
-	for _, l := range marks {
-		if l.next <= r.end.First || l.time >= r.end.Newest {
+	for _, w := range marks {
+		if w.next > r.end.Next { // the offsets may still be reused
+			r.sure = false
+		}
+		if w.next <= r.end.First || w.time >= r.end.Newest {
 			continue
 		}
-		_, c, err := f.search(r.end.FirstChunk, r.end.LastChunk, func(h *chunk.Head) bool { return h.Time > l.time })
+		_, c, err := f.search(r.end.FirstChunk, r.end.LastChunk, func(h *chunk.Head) bool { return h.Time > w.time })
 		if err != nil {
 			r.sure = false
-		} else if c.seq != 0 && c.Offset < l.next && (!r.reused || c.Offset < r.from) {
+		} else if c.seq != 0 && c.Offset < w.next && (!r.reused || c.Offset < r.from) {
 			r.reused, r.from = true, c.Offset
 		}
 	}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"testing"
@@ -24,6 +25,21 @@ func (r *streamRig) loseEnd(n uint64) {
 	}
 	log.Submit()
 	time.Sleep(time.Second)
+}
+
+// reuseFrom makes node 2 lead with the first kept chunks. It has 8 new messages before node 1 hears of it.
+func (n *streamNodes) reuseFrom(kept uint64) {
+	n.nodes[1].Follow(nil)
+	n.nodes[0].Follow(nil)
+	synctest.Wait()
+	n.loseEnd(kept)
+	n.nodes[2].Serve(Storage{Open: n.log, Recovered: true, Cache: &n.cache, Mode: n.mode})
+	for range 8 {
+		n.submit(n.nodes[2], 1, 20)
+		synctest.Wait()
+	}
+	n.nodes[1].Follow(n.lines[1][2].ends[0])
+	synctest.Wait()
 }
 
 // The stream loses the offsets from 4 on, and uses them again while no node serves the subscription.
@@ -79,16 +95,7 @@ func TestSubscriptionNoticesReuseByNewLeader(t *testing.T) {
 			n.publish(10, 1, 20)
 			c.drain()
 			c.numbers = nil
-			n.nodes[1].Follow(nil)
-			n.nodes[0].Follow(nil)
-			synctest.Wait()
-			n.loseEnd(kept)
-			n.nodes[2].Serve(Storage{Open: n.log, Recovered: true, Cache: &n.cache, Mode: n.mode})
-			for range 8 {
-				n.submit(n.nodes[2], 1, 20)
-				synctest.Wait()
-			}
-			n.nodes[1].Follow(n.lines[1][2].ends[0])
+			n.reuseFrom(kept)
 			time.Sleep(time.Minute)
 			c.drain()
 			n.want("messages", slices.Compact(slices.Sorted(slices.Values(c.numbers))), "10-17")
@@ -97,13 +104,104 @@ func TestSubscriptionNoticesReuseByNewLeader(t *testing.T) {
 	}
 }
 
+// The stream fails right after a purge, or again before the check of an earlier failover has ended. The subscription
+// is on another node, and the stream has grown back when that node hears of it.
+func TestSubscriptionNoticesReuseAtAnyMoment(t *testing.T) {
+	for name, settleTen := range map[string]func(*streamNodes, *Queue){
+		"after a purge": func(n *streamNodes, q *Queue) {
+			for range 2 {
+				n.publish(5, 1, 20)
+				q.Purge()
+			}
+		},
+		"during a check": func(n *streamNodes, q *Queue) {
+			n.publish(5, 1, 20)
+			n.take(q, 5)
+			n.nodes[1].Follow(nil)
+			time.Sleep(time.Millisecond)
+			for range 5 {
+				n.submit(n.nodes[0], 1, 20)
+				synctest.Wait()
+			}
+			n.copies[1].silent.Store(5) // the check cannot read the old chunks
+			n.nodes[1].Follow(n.lines[1][0].ends[0])
+			synctest.Wait()
+			n.take(q, 5)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withStreamNodes(t, func(n *streamNodes) {
+				n.q = n.nodes[1]
+				q := n.view(2, 0, asItIs)
+				settleTen(n, q)
+				n.want("before", n.place(q), "0 ready from 10, 0 skipped")
+				n.reuseFrom(7)
+				got := n.take(q, 100)
+				n.copies[1].silent.Store(0)
+				time.Sleep(time.Minute)
+				got = append(got, n.take(q, 100)...)
+				n.want("offsets", slices.Compact(slices.Sorted(slices.Values(got))), "7-14")
+				n.want("warnings", n.reused, "7")
+			})
+		})
+	}
+}
+
+// A subscription rests while the stream grows, fails and grows back. Another has left the lost messages in the pages.
+func TestSubscriptionNoticesReuseWhileItRests(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[1]
+		resting, other := n.view(2, 0, asItIs), n.view(3, 0, asItIs)
+		n.publish(10, 1, 20)
+		n.take(other, 10)
+		other.Stop()
+		n.reuseFrom(7)
+		c := new(subscriber)
+		c.Session, c.Prefetch = c, 100
+		if err := resting.Consume(&c.Consumer, func() {}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		c.drain()
+		n.want("messages", slices.Compact(slices.Sorted(slices.Values(c.numbers))), "0-17")
+	})
+}
+
+// Ordinary failovers repeat nothing, however quickly they follow each other.
+func TestSubscriptionFindsNoReuseAfterFailovers(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[1]
+		q := n.view(2, 0, asItIs)
+		var got []uint64
+		for i := range 3 * uncheckedMax {
+			n.lead(i % 3)
+			time.Sleep(time.Millisecond)
+			n.publish(2, 1, 20)
+			got = append(got, n.take(q, 2)...)
+		}
+		time.Sleep(time.Minute)
+		n.want("offsets", append(got, n.take(q, 100)...), fmt.Sprint("0-", 6*uncheckedMax-1))
+		n.want("warnings", n.reused, "")
+	})
+}
+
+func TestUncheckedWatermarksAreLimited(t *testing.T) {
+	v := new(view)
+	for i := range uint64(uncheckedMax + 2) {
+		v.doubt(watermark{10 + i, int64(1000 + i)})
+	}
+	if want := (watermark{12, 1000}); len(v.unchecked) != uncheckedMax || v.unchecked[0] != want {
+		t.Errorf("the watermarks are %v, want %d that begin with %v", v.unchecked, uncheckedMax, want)
+	}
+}
+
 func TestJournalHasWatermarks(t *testing.T) {
-	v := &view{newest: watermark{9, 2000}, trusted: watermark{5, 1000}, doubts: true}
+	v := &view{newest: watermark{9, 2000}, unchecked: []watermark{{5, 1000}, {7, 1500}}}
 	v.setOwed(3, "q")
 	got := new(view)
 	got.replay(&amqp.Cursor{Rest: v.draft(nil, 0, true)}, true)
-	if got.newest != v.newest || got.trusted != v.trusted || !maps.Equal(got.owed, v.owed) {
-		t.Errorf("watermarks %v and %v, owed %v", got.trusted, got.newest, got.owed)
+	if got.newest != v.newest || !slices.Equal(got.unchecked, v.unchecked) || !maps.Equal(got.owed, v.owed) {
+		t.Errorf("watermarks %v and %v, owed %v", got.unchecked, got.newest, got.owed)
 	}
 	got = new(view)
 	got.replay(&amqp.Cursor{Rest: append(new(bitset).append(nil), 7, 1)}, true) // of an earlier version

@@ -76,6 +76,7 @@ const (
 	Tail                     // end of a stream, see NewTail
 	Elected                  // a member of a group is active if Accepted, and else has to yield
 	First                    // Number: a stream's first offset; only for a node whose Report has subscriptions
+	Newest                   // Number: when a stream's newest message was stored, Unix milliseconds; precedes each Tail
 	endOfGuest
 )
 
