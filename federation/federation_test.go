@@ -72,6 +72,19 @@ func bound(s *linktest.Site, key string) {
 	s.Eventually("a link binds x with "+key, func() bool { return slices.Contains(ways(s), key) })
 }
 
+// routes is bound for the only link of down, whose upstream may be a RabbitMQ. RabbitMQ lists a binding of a topic
+// exchange before the binding routes (findings/rabbitmq-lists-topic-binding-early.sh). So routes also waits until the
+// link runs, which the link does only when the upstream has completed its bindings.
+func routes(up, down *linktest.Site, key string) {
+	up.T.Helper()
+	bound(up, key)
+	down.Eventually("the exchange's link runs", func() bool {
+		return slices.ContainsFunc(links(down), func(l object) bool {
+			return l["type"] == "exchange" && l["status"] == "running"
+		})
+	})
+}
+
 // left waits until removed links have deleted all their objects at an upstream, which has this number of queues itself.
 // Before that, the bindings of the next link could not be distinguished from theirs.
 func left(s *linktest.Site, queues int) {
@@ -184,7 +197,7 @@ func TestRename(t *testing.T) {
 			down.Must(ch.QueueBind("here", "k", "x", false, nil))
 			upstream(down, "u", object{"uri": "amqp://guest:guest@" + up.Addr + up.Path()})
 			federate(down, "^x$", all)
-			bound(up, "k")
+			routes(up, down, "k")
 			const n = 4
 			up.Put("x", "k", 0, n) // the queue has room for one of them
 			rename(down, "downstream")
@@ -247,8 +260,8 @@ func selecting(up, down *linktest.Site) {
 	}
 	down.Parameter("federation-upstream", "u", object{"uri": up.URI + up.Path(), "reconnect-delay": 1})
 	federate(down, "^x$", all)
-	bound(up, "big")
-	bound(up, "far")
+	routes(up, down, "big")
+	routes(up, down, "far")
 	var bindings json.RawMessage
 	up.Must(up.API.Get(up.T.Context(), linktest.Path("exchanges", up.VHost, "x", "bindings", "source"), &bindings))
 	if n := bytes.Count(bindings, []byte("x-selector")); n != 1 {
@@ -546,7 +559,7 @@ func TestRabbitMQ(t *testing.T) {
 		uri := "amqp://guest:guest@" + road.Addr + way.up.Path()
 		way.down.Parameter("federation-upstream", "u", object{"uri": uri, "reconnect-delay": 1})
 		federate(way.down, "^x$", all)
-		bound(way.up, "a.*")
+		routes(way.up, way.down, "a.*")
 		const n = 500
 		way.up.Put("x", "a.b", 0, n)
 		for body, times := range way.down.Arrived("here", n) {

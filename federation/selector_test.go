@@ -96,7 +96,7 @@ func selectFromRabbitMQ(warren, rabbit *linktest.Site) {
 	rabbit.Queue("whole")
 	warren.Queue("whole")
 	federate(warren, "^(x|whole)$", object{"federation-upstream": "picky"})
-	bound(rabbit, "odd")
+	routes(rabbit, warren, "odd")
 	putNumbers(rabbit, "x", "odd")
 	numbers(warren, "odd", 1, 3, 5)
 

@@ -252,7 +252,7 @@ func (s *Site) Arrived(queue string, n int) map[string]int {
 			}
 			got[string(d.Body)]++
 		case <-late:
-			s.T.Fatalf("there came %d messages, not %d", len(got), n)
+			s.T.Fatalf("there came %d messages, not %d: %.200s", len(got), n, fmt.Sprint(got))
 		}
 	}
 	s.Must(ch.Close())
