@@ -72,8 +72,8 @@ func (st *stream) retain(now int64) {
 	switch {
 	case w.oldest.Offset == w.newest.End() && w.newest.seq-w.oldest.seq < emptyMax:
 	case several && (expired || w.oldest.Count == 0 || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
-		if needed := st.needed(now); needed >= w.oldest.End() || st.extent().Bytes > set.HoldBytes {
-			st.cut(now, needed)
+		if released := st.released(now); released.covers(&w.oldest.Head) || st.extent().Bytes > set.HoldBytes {
+			st.cut(now, released)
 		} else {
 			w.cutAt = sooner(w.cutAt, now+holdEvery)
 		}
@@ -112,9 +112,9 @@ func (st *stream) settleCut(now int64) {
 	}
 }
 
-// cut looks for the first chunk to keep, on another goroutine, and then settles all before it. Messages from the offset
-// needed on stay as far as Settings.HoldBytes allows.
-func (st *stream) cut(now int64, needed uint64) {
+// cut looks for the first chunk to keep, on another goroutine, and then settles all before it. Messages that released
+// does not cover stay as far as Settings.HoldBytes allows.
+func (st *stream) cut(now int64, released watermark) {
 	q, w, set := st.q, &st.writer, st.q.state.set
 	var position, held uint64
 	end, size := int64(w.newest.Position+w.newest.Size), st.extent().Bytes
@@ -133,7 +133,8 @@ func (st *stream) cut(now int64, needed uint64) {
 	go func() { // ends after some reads
 		_, first, err := f.search(oldest.seq+1, keep.seq-1, func(h *chunk.Head) bool {
 			retained := h.Position >= position && h.Time >= since
-			return (retained || h.Position >= held && h.End() > needed) && h.End() > oldest.Offset
+			unsettled := h.End() > released.next || h.Time > released.time
+			return (retained || h.Position >= held && unsettled) && h.End() > oldest.Offset
 		})
 		if first.seq != 0 {
 			keep = first.label
@@ -155,36 +156,40 @@ const holdEvery = 1000
 
 // A hold is the knowledge of a stream's serving node about the progress of its subscriptions.
 type hold struct {
-	needed  uint64 // lowest offset that one of them has not settled
-	askedAt int64  // when the question for needed began, Unix milliseconds
-	asking  bool
+	released watermark // covers the messages that all of them have settled
+	askedAt  int64     // when the question for released began, Unix milliseconds
+	asking   bool
 }
 
-// needed returns the lowest offset that retention has to keep for subscriptions, as long as the stream is within
-// Settings.HoldBytes. Without a recent answer from all of them that is 0.
-func (st *stream) needed(now int64) uint64 {
+// released returns a watermark for the messages that all subscriptions have settled. Retention has to keep the others
+// while the stream is within Settings.HoldBytes. Without a recent answer from all subscriptions it covers nothing.
+//
+// An offset alone would not do: a subscription may not have noticed yet that the stream has reused offsets.
+func (st *stream) released(now int64) watermark {
 	q, h := st.q, &st.writer.hold
 	if q.state.set.HoldBytes == 0 {
-		return math.MaxUint64
+		return watermark{math.MaxUint64, math.MaxInt64}
 	}
 	if !h.asking && waited(now, h.askedAt+holdEvery, holdEvery) {
 		h.asking = true
-		term, needed := q.state.term, st.next.Load() // a new subscription may begin there
-		go func() {                                  // ends when all have answered, or run out of patience
+		term := q.state.term
+		released := watermark{st.next.Load(), math.MaxInt64} // a new subscription may begin there
+		go func() {                                          // ends when all have answered, or run out of patience
 			for _, sub := range st.owner.Subscriptions(q) {
 				if stats, ok := sub.Stats(); ok {
-					needed = min(needed, stats.Subscription.Stored)
+					released.next = min(released.next, stats.Subscription.Stored)
+					released.time = min(released.time, stats.Subscription.Watermark)
 				}
 			}
 			q.post(inTurn, func(int64) {
 				if q.away == nil && q.state.term == term {
-					*h = hold{needed: needed, askedAt: now}
+					*h = hold{released: released, askedAt: now}
 				}
 			}, nil)
 		}()
 	}
 	if waited(now, h.askedAt+2*holdEvery, 2*holdEvery) {
-		return 0
+		return watermark{}
 	}
-	return h.needed
+	return h.released
 }

@@ -32,6 +32,10 @@ type SubscriptionStats struct {
 	Next    uint64 // after the stream's last message, as far as the subscription knows
 	Skipped uint64 // messages that retention removed before their delivery, or that were unreadable
 	Known   bool   // false until the stream has answered
+
+	// Watermark is a time in Unix milliseconds. A message that the stream has stored later is not settled, whatever its
+	// offset: the stream may have reused the offset.
+	Watermark int64
 }
 
 // Lag returns the number of messages from Offset to the end of the stream, including settled ones in between.
@@ -122,6 +126,7 @@ func (sub *subscription) begin(now int64, sure bool) {
 		v.settled.remove(e.next+1, lastNumber)
 		v.journal.anew, s.shelf.changed = true, true
 	}
+	v.stored = min(v.stored, v.offset())
 	if n := len(v.owed); n > 0 { // likewise: the letter of a new message must be routed
 		if deleteRange(v.owed, e.next+1, lastNumber); len(v.owed) < n {
 			v.journal.anew, s.shelf.changed = true, true
@@ -283,7 +288,7 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	v.settled.remove(kept+1, lastNumber)
 	v.forgetFrom(kept)
 	v.journal.anew, s.shelf.changed, v.counts, v.first = true, true, nil, 0
-	v.stored, v.lightTo = min(v.stored, v.offset()), 0
+	v.lightTo = 0
 	v.rewinds++
 	sub.begin(now, true)
 }
@@ -311,7 +316,7 @@ func (sub *subscription) glance(g *glance) {
 	if sub.q.cfg.Durable {
 		g.Persistent, g.PersistentBytes = g.Ready+g.Unacked, g.ReadyBytes+g.UnackedBytes
 	}
-	g.Subscription = SubscriptionStats{v.offset(), v.stored, sub.q.state.seq, v.skipped, v.attached}
+	g.Subscription = SubscriptionStats{v.offset(), v.stored, sub.q.state.seq, v.skipped, v.attached, v.trustedTime()}
 }
 
 func (*subscription) logged() bool { return false } // UseStream starts it

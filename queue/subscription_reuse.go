@@ -21,6 +21,11 @@ type watermark struct {
 	time int64 // as in chunk.Head
 }
 
+// covers reports whether w is true of all messages of a chunk.
+func (w watermark) covers(h *chunk.Head) bool {
+	return h.End() <= w.next && (h.Time <= w.time || h.Count == 0)
+}
+
 // checkEvery is the least time between two checks of a subscription's watermarks, in milliseconds.
 const checkEvery = 1000
 
@@ -39,6 +44,15 @@ func (v *view) doubt(w watermark) {
 		v.unchecked = u[1:]
 	}
 	v.unchecked = append(v.unchecked, w)
+}
+
+// trustedTime returns the SubscriptionStats.Watermark.
+func (v *view) trustedTime() int64 {
+	at := v.newest.time
+	for _, w := range v.unchecked {
+		at = min(at, w.time)
+	}
+	return at
 }
 
 // forgetFrom limits the watermarks to the offsets below next, because the progress beyond is gone.

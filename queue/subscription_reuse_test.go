@@ -27,8 +27,8 @@ func (r *streamRig) loseEnd(n uint64) {
 	time.Sleep(time.Second)
 }
 
-// reuseFrom makes node 2 lead with the first kept chunks. It has 8 new messages before node 1 hears of it.
-func (n *streamNodes) reuseFrom(kept uint64) {
+// reuseUnheard makes node 2 lead with the first kept chunks, and publishes 8 messages there. Node 1 has no leader.
+func (n *streamNodes) reuseUnheard(kept uint64) {
 	n.nodes[1].Follow(nil)
 	n.nodes[0].Follow(nil)
 	synctest.Wait()
@@ -38,6 +38,11 @@ func (n *streamNodes) reuseFrom(kept uint64) {
 		n.submit(n.nodes[2], 1, 20)
 		synctest.Wait()
 	}
+}
+
+// reuseFrom is reuseUnheard, after which node 1 follows the new leader.
+func (n *streamNodes) reuseFrom(kept uint64) {
+	n.reuseUnheard(kept)
 	n.nodes[1].Follow(n.lines[1][2].ends[0])
 	synctest.Wait()
 }
@@ -164,6 +169,27 @@ func TestSubscriptionNoticesReuseWhileItRests(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.drain()
 		n.want("messages", slices.Compact(slices.Sorted(slices.Values(c.numbers))), "0-17")
+	})
+}
+
+// The subscription's node has not heard of the new leader, and reports its progress in the lost messages to retention.
+func TestHoldKeepsMessagesWithReusedOffsets(t *testing.T) {
+	withStreamNodes(t, func(n *streamNodes) {
+		n.q = n.nodes[1]
+		q := n.view(2, 0, asItIs)
+		n.publish(10, 1, 20)
+		n.take(q, 10)
+		time.Sleep(time.Second)
+		n.reuseUnheard(4)
+		n.set.MaxAge, n.set.HoldBytes = time.Second, 1<<20
+		n.nodes[2].Set(n.set)
+		time.Sleep(time.Minute)
+		n.nodes[1].Follow(n.lines[1][2].ends[0])
+		time.Sleep(time.Minute)
+		n.want("offsets", n.take(q, 100), "4-11")
+		time.Sleep(time.Minute)
+		stats, _ := n.nodes[2].Stats()
+		n.want("messages in the stream at the end", stats.Ready, "0")
 	})
 }
 
