@@ -45,7 +45,7 @@ func describeMessage(b *strings.Builder, m *Message, fresh bool) {
 	switch m.Kind {
 	case Greet:
 		fmt.Fprintf(b, " epoch=%d log=%v last=%d", m.Epoch, m.Runs, m.Last)
-		if m.Damaged {
+		if m.Damage != nil {
 			b.WriteString(" damaged")
 		}
 		if m.Rebuild {

@@ -11,9 +11,10 @@ import "slices"
 // The entries of an intact copy are not in doubt if the leader was compared with a second complete copy. Otherwise
 // every power cut would quarantine the uncommitted entries of the node that returns last.
 //
-// A damaged leader leaves gaps in the log, for entries that are lost or published again, and may renumber entries. A
-// snapshot from before that has no such gaps. If the snapshot is elected, the other copies are filled anew, because
-// their gaps would count as settled entries.
+// A damaged leader leaves gaps in the log, for entries that are lost or published again, and may renumber entries.
+// Another copy may then have different entries with the same indexes and epochs. Only the damaged leader can tell, see
+// provenWith, so a later leader fills all copies anew that have not been in sync since. A snapshot from before the damage
+// has no gaps. If it is elected, the other copies are filled anew too, because their gaps would count as settled entries.
 
 // A Doubt is what a decision remembers of an election by proofs, until a node's copy is in sync again.
 type Doubt struct {
@@ -24,7 +25,7 @@ type Doubt struct {
 	// if another log has taken the place of the elected log.
 	Epoch   Epoch
 	Sole    bool // the elected log was the only complete copy
-	Rebuild bool // the elected log was older than Decision.Merged
+	Rebuild bool // the elected log was damaged, or older than Decision.Merged
 }
 
 // doubt returns the doubt about a node's copy, or nil.
@@ -69,7 +70,7 @@ func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	slices.Sort(nodes)
 	for _, n := range slices.Compact(nodes) {
 		x := Doubt{Node: n, Run: end.Run, Last: end.Last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
-		x.Rebuild = !end.Damaged && end.Run.Epoch < d.Merged
+		x.Rebuild = end.Damaged || end.Run.Epoch < d.Merged
 		if old := d.doubt(n); old != nil {
 			x.Sole, x.Rebuild = x.Sole || old.Sole, x.Rebuild || old.Rebuild
 			if old.Last <= end.Last && d.doubt(leader) == nil {
@@ -111,7 +112,7 @@ func (g *Group) commonWith(greeting *Message) Index {
 // entries of a later epoch in their place, and ended in no earlier epoch: an earlier leader has given them up.
 func (g *Group) doubts(same Index, greeting *Message, log Log) bool {
 	x := greeting.Doubt
-	if x == nil || !x.Sole && !x.Rebuild && !greeting.Damaged || same == g.last || !log.Live(same+1, g.last) {
+	if x == nil || !x.Sole && !x.Rebuild || same == g.last || !log.Live(same+1, g.last) {
 		return false
 	}
 	return same >= x.Last || g.history.at(g.last) > x.Run.Epoch ||
@@ -123,11 +124,7 @@ func (g *Group) firstInDoubt(same Index, greeting *Message, log Log) Index {
 	if greeting.Doubt == nil {
 		return 0
 	}
-	leader, next := history(greeting.Runs), greeting.Epoch
-	if k := leader.run(same) + 1; k < len(leader) {
-		next = leader[k].Epoch
-	}
-	if next > leader.at(same)+1 { // this log may have an epoch that the leader lacks, and have lost its mark
+	if history(greeting.Runs).mayLackEpoch(same, greeting.Epoch) { // this log may have that epoch without its mark
 		same = min(same, g.damage.From-1)
 	}
 	if same == g.last || !log.Live(same+1, g.last) {

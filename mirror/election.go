@@ -204,9 +204,11 @@ func (t *Table) Promote(id GroupID, m Member, end LogEnd, version uint64) []Chan
 	if d.Leader.Node != 0 || len(t.Awaited(&d)) > 0 || !t.runs(m) || version != 0 && version != d.Version {
 		return nil
 	}
-	if t.Unclean(&d) {
+	unclean := t.Unclean(&d)
+	if unclean {
 		d.Lossy, d.Doubts = d.Epoch+1, nil
-	} else if end != (LogEnd{}) {
+	}
+	if end != (LogEnd{}) && (!unclean || end.Damaged) {
 		d.addDoubts(m.Node, end)
 	}
 	if end.Damaged {

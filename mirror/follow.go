@@ -21,7 +21,7 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	switch {
 	case g.broken:
 		return // until the log is mended
-	case g.damage != nil && m.Damaged:
+	case g.damage != nil && m.Damage != nil:
 		g.answer(Message{Kind: Match}, out) // this log cannot be the donor, and stays for the leader's merge
 		return
 	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
@@ -32,9 +32,11 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	case g.protects(same, m.Lossy, log) && m.Rebuild:
 		out.add(Effect{Do: Salvage, Of: g.epoch, Prev: same, Last: g.last})
 		return
-	case g.protects(same, m.Lossy, log) || m.Damaged && g.isNewer(same, m.Runs, log):
-		g.claimed = g.last
-		g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
+	case g.protects(same, m.Lossy, log) || m.Damage != nil && g.isNewer(same, m.Runs, log):
+		g.stayAhead(same, out)
+		return
+	case m.Damage != nil && g.provenWith(same, m) < same:
+		g.stayAhead(g.provenWith(same, m), out)
 		return
 	case !g.quarantined && g.doubts(same, m, log):
 		out.add(Effect{Do: Quarantine, Of: g.epoch, Prev: same, Last: g.last})
@@ -51,7 +53,7 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 		out.add(Effect{Do: Done, Ranges: []Range{{1, min(first-1, g.last)}}})
 	}
 	switch {
-	case m.Damaged: // the leader may have lost the marks of epochs
+	case m.Damage != nil: // the leader may have lost the marks of epochs
 		g.history.trim(m.Runs[0].First)
 	case !slices.Equal(g.history, m.Runs): // most queues are empty, and share a history
 		g.history = m.Runs
@@ -63,6 +65,12 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 // match tells the leader that this log is the same as its own, up to the last entry here.
 func (g *Group) match(out *Effects) {
 	g.answer(Message{Kind: Match, Last: g.last, Stored: g.stored, Claimed: g.claimed}, out)
+}
+
+// stayAhead tells the leader that this log keeps entries behind same, which the leader may lack.
+func (g *Group) stayAhead(same Index, out *Effects) {
+	g.claimed = g.last
+	g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 }
 
 // answer sends m to the leader as a part of its round.

@@ -13,7 +13,7 @@ type Message struct {
 	Epoch Epoch
 	Round uint32 // counts the greetings of the leader; later messages belong to the last one
 
-	Damaged bool   // the leader's log has lost entries, and the leader looks for a mirror that has them
+	Damage  *Range // the entries among which the leader's log has lost some; nil if the log is intact
 	Rebuild bool   // the mirror is to discard its whole log
 	Lossy   Epoch  // as in Decision
 	Doubt   *Doubt // about the mirror's copy; nil if there is none

@@ -60,6 +60,22 @@ func (g *Group) isNewer(same Index, leader history, log Log) bool {
 	return same < g.last && g.history.at(same+1) > leader.at(same+1) && log.Live(same+1, g.last)
 }
 
+// provenWith returns the last entry up to which the log is certainly the same as that of a damaged leader. By their
+// epochs the logs are the same up to the entry same. But the leader may have lost the mark of a later epoch, and then
+// takes the entries of that epoch for those of the epoch before. This log may have uncommitted entries in their place.
+func (g *Group) provenWith(same Index, greeting *Message) Index {
+	leader := history(greeting.Runs)
+	k := leader.run(same)
+	if k < 0 || !leader.mayLackEpoch(same, greeting.Epoch) {
+		return same
+	}
+	proven := max(g.committed, g.inherited, leader[k].First-1, greeting.Damage.From-1)
+	if greeting.Damage.To <= proven { // no mark of a later epoch lies before these entries
+		return same
+	}
+	return min(same, proven)
+}
+
 // discard forgets the whole log of a mirror.
 func (g *Group) discard(out *Effects) {
 	g.history, g.damage = unshared, nil
@@ -171,13 +187,24 @@ func (g *Group) repair(now time.Duration, out *Effects) {
 	case p != nil:
 		g.yield(now, p, out)
 	default:
-		g.damage = nil
-		out.add(Effect{Do: Lose})
-		g.dropRefusals(out)
-		for i := range g.lead.peers {
-			g.greet(&g.lead.peers[i], out)
+		g.acceptLoss(out)
+	}
+}
+
+// acceptLoss makes a damaged leader's log the model for all others. Mirrors that seem to be ahead are filled anew: the
+// epochs may not show where their logs differ. The logs of the other mirrors are damaged, or are proven to be the same.
+func (g *Group) acceptLoss(out *Effects) {
+	g.damage = nil
+	out.add(Effect{Do: Lose})
+	g.dropRefusals(out)
+	for i := range g.lead.peers {
+		if p := &g.lead.peers[i]; p.mode == ahead {
+			p.rebuild = wanted
+		} else {
+			g.greet(p, out)
 		}
 	}
+	g.rebuildAll(out)
 }
 
 // merge reports whether the damaged logs are merged behind the donor's entries, and otherwise starts that. donor may be

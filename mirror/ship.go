@@ -44,7 +44,7 @@ func (g *Group) greet(p *peer, out *Effects) {
 		lossy, doubt = l.epoch, nil // its entries are salvaged already
 	}
 	g.tell(p, false, Message{Kind: Greet, Last: g.last, Runs: g.history, Version: d.Version, Lossy: lossy,
-		Damaged: g.damage != nil, Rebuild: p.rebuild == ordered, Doubt: doubt}, out)
+		Damage: g.damage, Rebuild: p.rebuild == ordered, Doubt: doubt}, out)
 }
 
 // tell sends m as a part of p's round. fresh is for a Ship: see Effect.

@@ -38,9 +38,15 @@ func (m *Message) code(c *coder, id *GroupID) {
 		numbers(c, &m.Version)
 		numbers(c, &m.Last)
 		numbers(c, &m.Lossy)
-		doubt := m.Doubt != nil
-		c.flags(&m.Damaged, &m.Rebuild, &doubt)
+		damaged, doubt := m.Damage != nil, m.Doubt != nil
+		c.flags(&damaged, &m.Rebuild, &doubt)
 		c.runs(&m.Runs)
+		if damaged && c.reading {
+			m.Damage = new(Range)
+		}
+		if damaged {
+			numbers(c, &m.Damage.From, &m.Damage.To)
+		}
 		if doubt && c.reading {
 			m.Doubt = new(Doubt)
 		}

@@ -17,6 +17,8 @@ var someMessages = []struct {
 	{Message{Kind: Greet, Epoch: 3, Round: 4, Version: 5, Last: 12, Runs: []Run{{1, 1}},
 		Doubt: &Doubt{Node: 2, Run: Run{2, 7}, Last: 10, Epoch: 3, Sole: true}},
 		"204d03040000050c0004010101" + "02070a020301"},
+	{Message{Kind: Greet, Epoch: 3, Round: 4, Version: 5, Last: 12, Runs: []Run{{1, 1}}, Damage: &Range{6, 9}},
+		"204d03040000050c0001010101" + "0609"},
 	{Message{Kind: Match, Epoch: 3, Round: 4, Last: 12, Stored: 10, Claimed: 7}, "214d03040c0a07"},
 	{Message{Kind: Ship, Epoch: 3, Round: 4, Committed: 9, Claimed: 7, Prev: 12, Last: 1 << 40, Of: 2},
 		"224d030409070c80808080802002"},

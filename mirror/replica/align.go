@@ -147,6 +147,14 @@ func (inv *inventory) misses(from, to mirror.Index) bool {
 	return k < len(inv.missing) && inv.missing[k].From <= to
 }
 
+// isFilledBy reports whether a record that belongs at index is certainly a missing entry of this copy. If the mark of an
+// epoch may be missing, a record that is not committed may be one that the leader of that epoch has replaced.
+func (inv *inventory) isFilledBy(index mirror.Index, committed bool) bool {
+	next := slices.IndexFunc(inv.runs, func(r mirror.Run) bool { return r.First > index })
+	sameEpoch := next > 0 && inv.runs[next].Epoch == inv.runs[next-1].Epoch+1
+	return inv.misses(index, index) && (committed || sameEpoch)
+}
+
 // find returns the position of an entry in entries.
 func (inv *inventory) find(index mirror.Index, digest uint64) (at int, found bool) {
 	return slices.BinarySearchFunc(inv.entries, fingerprint{index, digest}, fingerprint.compare)

@@ -289,7 +289,7 @@ func (m *merge) salvage(c *damagedCopy, matches []match, inDoubt bool) error {
 			continue
 		}
 		wanted, fresh = append(wanted, k), append(fresh, f)
-		if x.kind == overhanging && m.own.misses(x.index, x.index) {
+		if x.kind == overhanging && m.own.isFilledBy(x.index, c.records[k].index <= c.committed) {
 			filled++
 		}
 	}

@@ -139,13 +139,46 @@ func (c *logCluster) publishReferences(n, size int) {
 
 func appendMessage(log queue.Log, size int) { appendRecord(log, store.Message{}, size) }
 
-func appendRecord(log queue.Log, m store.Message, size int) {
+func appendRecord(log queue.Log, m store.Message, size int) { appendWithID(log, m, size, int(log.Last()+1)) }
+
+func appendWithID(log queue.Log, m store.Message, size, id int) {
 	m.Seq = log.Last() + 1
 	buf := amqp.NewBuffer(size)
 	m.Memory, m.Body = buf, buf.Bytes()[:size]
 	clear(m.Body)
-	copy(m.Body, messageText(int(m.Seq)))
+	copy(m.Body, messageText(id))
 	log.Message(&m)
+}
+
+// unconfirmed is added to the index of a message that is never committed, to make its id.
+const unconfirmed = 100_000
+
+// crashAhead cuts the power of the leader n, when only its log has the records that write appends.
+func (c *logCluster) crashAhead(n mirror.NodeID, write func(queue.Log)) {
+	log, leader := c.leader(), c.nodes[n-1]
+	cut := func(on bool) {
+		for _, other := range c.nodes {
+			if other != leader {
+				c.sever(leader, other, on)
+			}
+		}
+	}
+	cut(true)
+	write(log)
+	log.Submit()
+	time.Sleep(200 * time.Millisecond)
+	leader.stop(false)
+	cut(false)
+	time.Sleep(10 * time.Second)
+}
+
+// unconfirmedMessages returns a function that appends n messages, for crashAhead.
+func unconfirmedMessages(n int) func(queue.Log) {
+	return func(log queue.Log) {
+		for range n {
+			appendWithID(log, store.Message{}, 16, unconfirmed+int(log.Last()+1))
+		}
+	}
 }
 
 func (c *logCluster) settle(from, to int) {
@@ -292,7 +325,7 @@ func TestMerge(t *testing.T) {
 			c.nodes[0].disk = past
 			c.erase(2, 19, 22)
 			c.erase(3, 7, 30)
-		}, "1-18 23-30", "19-22", 1},
+		}, "1-18 23-30", "19-22", 3},
 		{"the damaged copies are longer than the intact one", func(c *logCluster, past *storetest.Disk) {
 			c.nodes[0].disk = past
 			c.erase(2, 27, 27)
@@ -491,6 +524,37 @@ func TestMergeOfMirrorOutOfSync(t *testing.T) {
 	})
 }
 
+// The former leader has uncommitted messages behind the first 10. The other copies have lost the mark of the next epoch
+// and message 11, so by their epochs all logs are the same.
+func TestMirrorWithReplacedEntries(t *testing.T) {
+	for name, tt := range map[string]struct {
+		uncommitted int
+		salvaged    string
+	}{
+		"in place of missing entries":  {2, "100011-100012"},
+		"in place of readable entries": {5, "100011-100015"},
+		"beyond the end":               {15, "100011-100025"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogCluster(t, 1)
+				c.publish(10, 16)
+				c.crashAhead(1, unconfirmedMessages(tt.uncommitted))
+				c.publish(10, 16)
+				c.restart(func() {
+					c.erase(2, 11, 11)
+					c.erase(3, 11, 11)
+				})
+				c.handOver(1)
+				want := "log 1-10 12-20; salvaged " + tt.salvaged + "; in doubt "
+				if got := c.outcome(); got != want || c.lost == 0 {
+					t.Errorf("got %q, and %d messages reported as lost; want %q and a report", got, c.lost, want)
+				}
+			})
+		})
+	}
+}
+
 // All three disks are damaged at random, and one may be from a snapshot. No message is given up that is still
 // readable on any of them.
 func TestSimMerge(t *testing.T) {
@@ -513,12 +577,18 @@ func TestSimMerge(t *testing.T) {
 				}
 				c.handOver(mirror.NodeID(1 + rng.IntN(3)))
 			}
-			outdated := 0         // copies that look intact, and are not
-			if rng.IntN(3) == 0 { // a copy falls behind
+			outdated := 0              // copies that look intact, and are not
+			behind := rng.IntN(3) == 0 // the copy of node 1
+			if behind {
 				outdated++
-				c.handOver(2)
-				c.nodes[0].stop(true)
-				time.Sleep(5 * time.Second)
+				if rng.IntN(2) == 0 {
+					c.handOver(1)
+					c.crashAhead(1, unconfirmedMessages(1+rng.IntN(30)))
+				} else {
+					c.handOver(2)
+					c.nodes[0].stop(true)
+					time.Sleep(5 * time.Second)
+				}
 				c.publish(1+rng.IntN(50), 100)
 			}
 			var readable []int
@@ -528,6 +598,9 @@ func TestSimMerge(t *testing.T) {
 				}
 				for _, n := range c.nodes {
 					faults := 1 + rng.IntN(5)
+					if n.id == 1 && behind {
+						faults = rng.IntN(2)
+					}
 					if n.id == 2 && past != nil {
 						c.logf("node 2 is from a snapshot")
 						n.disk, faults = past, rng.IntN(2)
@@ -548,6 +621,7 @@ func TestSimMerge(t *testing.T) {
 					s.Close()
 				}
 			})
+			c.handOver(mirror.NodeID(1 + rng.IntN(3)))
 			count := map[int]int{}
 			for _, id := range append(c.finish(), c.salvaged...) {
 				if count[id]++; count[id] > 1 {
@@ -558,7 +632,8 @@ func TestSimMerge(t *testing.T) {
 			inDoubt += len(c.inDoubt)
 			for _, id := range readable {
 				// With two outdated copies the third may be unable to show its commits.
-				if id > settled && count[id] == 0 && (outdated < 2 || !slices.Contains(c.inDoubt, id)) {
+				excused := outdated >= 2 && slices.Contains(c.inDoubt, id)
+				if id > settled && id < unconfirmed && count[id] == 0 && !excused {
 					t.Fatalf("seed %d: message %d is lost; salvaged: %s", seed, id, spans(c.salvaged))
 				}
 			}
