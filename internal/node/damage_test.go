@@ -74,7 +74,13 @@ func TestDamagedMessage(t *testing.T) {
 // operate sends a request to a node's management API as an administrator, and returns the answer.
 func operate(t *testing.T, n *Node, method, path string) string {
 	t.Helper()
-	r, w := httptest.NewRequest(method, path, nil), httptest.NewRecorder()
+	return operateWith(t, n, method, path, "")
+}
+
+// operateWith is like operate, for a request with a body.
+func operateWith(t *testing.T, n *Node, method, path, body string) string {
+	t.Helper()
+	r, w := httptest.NewRequest(method, path, strings.NewReader(body)), httptest.NewRecorder()
 	r.RemoteAddr = "127.0.0.1:1"
 	r.SetBasicAuth("guest", "guest")
 	if n.API().ServeHTTP(w, r); w.Code >= 300 {

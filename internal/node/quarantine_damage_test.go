@@ -161,8 +161,9 @@ func chunkWith(offset uint64, body string) store.Message {
 	return store.Message{Address: head, Props: trailer, Body: append(buf.Bytes()[:0], entries...), Memory: buf}
 }
 
-// Without the mark that truncates x, two chunks have the offset 1. A reader would pass the confirmed b.
-func TestQuarantineOfStreamWithLostMark(t *testing.T) {
+// saveTruncatedStream writes the log of the stream events, whose second mark truncates x. Without that mark two chunks
+// have the offset 1, and a reader would pass the confirmed b.
+func saveTruncatedStream(t *testing.T, stream *broker.Queue) {
 	second := firstMark(2)
 	second.Deliveries = 2
 	records := []store.Message{
@@ -171,18 +172,42 @@ func TestQuarantineOfStreamWithLostMark(t *testing.T) {
 	for i := range records {
 		records[i].Seq = uint64(i + 1)
 	}
+	must(t, new(broker.Save).Shared(stream, func(uint64) func() ([]store.Message, error) { return once(records) }))
+}
+
+var clearingSecondMark = damagingMarks(func(r []byte, epoch uint32) bool {
+	if epoch == 2 {
+		clear(r)
+	}
+	return epoch == 2
+})
+
+func TestQuarantineOfStreamWithLostMark(t *testing.T) {
 	s := newRestartable(t)
-	must(t, new(broker.Save).Shared(declaredWith(t, s.Node, "events", asStream),
-		func(uint64) func() ([]store.Message, error) { return once(records) }))
-	s.restart(removing(consensus.Folder), damagingMarks(func(r []byte, epoch uint32) bool {
-		if epoch == 2 {
-			clear(r)
-		}
-		return epoch == 2
-	}))
+	saveTruncatedStream(t, declaredWith(t, s.Node, "events", asStream))
+	s.restart(removing(consensus.Folder), clearingSecondMark)
 	deposit(t, s.Node, "events", asStream)
 	awaitQuarantined(t, s.Node, 0)
 	holds(t, s.Node, "events", "a", "x", "b", "c")
+}
+
+// The same damage hits the last copy of a stream that the definitions know.
+func TestLastCopyOfStreamWithLostMark(t *testing.T) {
+	needsClusters(t)
+	s := &restartable{t: t, cfg: settings(t)}
+	clustered(s.cfg)
+	s.Node, s.stop = begin(t, s.cfg)
+	// A stream that once had to wait for mirrors keeps marks in its log for good.
+	const policy = "/api/policies/%2F/two"
+	stream := declaredWith(t, s.Node, "events", asStream)
+	operateWith(t, s.Node, "PUT", policy, `{"pattern": "", "definition": {"min-in-sync": 2}}`)
+	operate(t, s.Node, "DELETE", policy)
+	saveTruncatedStream(t, stream)
+	s.restart(clearingSecondMark)
+	holds(t, s.Node, "events", "a", "b", "c", "x")
+	s.restart()
+	deposit(t, s.Node, "events", asStream, "d")
+	holds(t, s.Node, "events", "a", "b", "c", "x", "d")
 }
 
 // Without the marks, the index of the acknowledged d is the number of another message. So d has to come again.

@@ -48,7 +48,7 @@ type merge struct {
 
 // mergeMissing carries out mirror.Merge. It tries again until it succeeds, or the leadership ends.
 func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
-	l := p.log
+	l, stream := p.log, p.decision.Policy.Stream
 	damage, _ := p.group.Damage()
 	intact := slices.DeleteFunc(slices.Concat(p.decision.Holders(), p.decision.Keepers()),
 		func(n mirror.NodeID) bool { return !p.group.Merges(n) })
@@ -68,6 +68,9 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 		err := takeCopies()
 		if err == nil {
 			err = m.repairRest()
+		}
+		if err == nil && stream { // after the repairs, which may make superseded chunks readable
+			err = p.salvageSuperseded(l)
 		}
 		if err == nil {
 			p.call(func() {
@@ -358,12 +361,15 @@ func (inv *inventory) repaired(list []store.Message) {
 func appendFingerprints(out []fingerprint, list []store.Message) []fingerprint {
 	for i := range list {
 		if m := &list[i]; m.Err == nil {
-			digest := xxh3.HashSeed(m.Address, uint64(m.Expires))
-			digest = xxh3.HashSeed(m.Body, xxh3.HashSeed(m.Props, digest))
-			out = append(out, fingerprint{mirror.Index(m.Seq), digest})
+			out = append(out, fingerprintOf(m))
 		}
 	}
 	return out
+}
+
+func fingerprintOf(m *store.Message) fingerprint {
+	digest := xxh3.HashSeed(m.Address, uint64(m.Expires))
+	return fingerprint{mirror.Index(m.Seq), xxh3.HashSeed(m.Body, xxh3.HashSeed(m.Props, digest))}
 }
 
 // appendReferences appends the indexes of the readable records in list that may refer to messages.
