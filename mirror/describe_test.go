@@ -23,7 +23,7 @@ func describe(e *Effect) string {
 		fmt.Fprintf(&b, "lose what is missing behind %d", e.Prev)
 	case Merge:
 		fmt.Fprintf(&b, "merge behind %d", e.Prev)
-	case Salvage, Quarantine:
+	case Salvage, Quarantine, Abandon:
 		fmt.Fprintf(&b, "%v %d-%d", e.Do, e.Prev+1, e.Last)
 	case Grant:
 		fmt.Fprintf(&b, "grant %d", e.Claimed)

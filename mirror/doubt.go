@@ -8,13 +8,14 @@ import "slices"
 // confirmed messages, or messages that were refused, acknowledged or never committed. They are neither deleted nor
 // delivered, but quarantined for the operator.
 //
-// The entries of an intact copy are not in doubt if the leader was compared with a second complete copy. Otherwise
-// every power cut would quarantine the uncommitted entries of the node that returns last.
+// There is one exception: the leader was compared with a second complete copy, and the node wrote the entries in the
+// seconds before it crashed. Every power cut leaves such entries on the node that returns last. They are deleted.
 //
 // A damaged leader leaves gaps in the log, for entries that are lost or published again, and may renumber entries.
 // Another copy may then have different entries with the same indexes and epochs. Only the damaged leader can tell, see
-// provenWith, so a later leader fills all copies anew that have not been in sync since. A snapshot from before the damage
-// has no gaps. If it is elected, the other copies are filled anew too, because their gaps would count as settled entries.
+// provenWith, so a later leader fills all copies anew that have not been in sync since. A snapshot from before the
+// damage has no gaps. If the snapshot is elected, the other copies are filled anew too, because their gaps would count
+// as settled entries.
 
 // A Doubt is what a decision remembers of an election by proofs, until a node's copy is in sync again.
 type Doubt struct {
@@ -38,10 +39,7 @@ func (d *Decision) doubt(n NodeID) *Doubt {
 
 // mayBeAhead reports whether a node's copy may have confirmed entries that the elected log lacked. Such a copy keeps
 // its part in the queue until a leader has compared it, even if another node has taken its place.
-func (d *Decision) mayBeAhead(n NodeID) bool {
-	x := d.doubt(n)
-	return x != nil && (x.Sole || x.Rebuild)
-}
+func (d *Decision) mayBeAhead(n NodeID) bool { return d.doubt(n) != nil }
 
 // compared returns a former mirror that was kept by mayBeAhead, and has nothing left that the leader lacks; 0 if there
 // is none.
@@ -112,11 +110,16 @@ func (g *Group) commonWith(greeting *Message) Index {
 // entries of a later epoch in their place, and ended in no earlier epoch: an earlier leader has given them up.
 func (g *Group) doubts(same Index, greeting *Message, log Log) bool {
 	x := greeting.Doubt
-	if x == nil || !x.Sole && !x.Rebuild || same == g.last || !log.Live(same+1, g.last) {
+	if x == nil || same == g.last || !log.Live(same+1, g.last) {
 		return false
 	}
 	return same >= x.Last || g.history.at(g.last) > x.Run.Epoch ||
 		g.history.at(same+1) > history(greeting.Runs).at(same+1)
+}
+
+// interrupted reports whether the entries behind same are the exception: a crash has probably prevented their commit.
+func (g *Group) interrupted(same Index, x *Doubt) bool {
+	return !x.Sole && !x.Rebuild && g.recent != 0 && g.recent <= same+1
 }
 
 // firstInDoubt returns the first entry of a damaged log that is in doubt if the leader lacks it; 0 if there is none.

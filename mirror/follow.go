@@ -18,6 +18,7 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	g.hear(m.Epoch)
 	g.leader, g.round, g.version, g.claimed = from, m.Round, max(g.version, m.Version), m.Claimed
 	same := g.commonWith(m)
+	inDoubt := g.damage == nil && !g.quarantined && g.doubts(same, m, log)
 	switch {
 	case g.broken:
 		return // until the log is mended
@@ -27,8 +28,7 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
 		g.verify(same, m, log, out)
 		return
-	case g.damage != nil:
-		g.discard(out)
+	case g.damage != nil: // its indexes prove nothing
 	case g.protects(same, m.Lossy, log) && m.Rebuild:
 		out.add(Effect{Do: Salvage, Of: g.epoch, Prev: same, Last: g.last})
 		return
@@ -38,15 +38,19 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	case m.Damage != nil && g.provenWith(same, m) < same:
 		g.stayAhead(g.provenWith(same, m), out)
 		return
-	case !g.quarantined && g.doubts(same, m, log):
+	case inDoubt && !g.interrupted(same, m.Doubt):
 		out.add(Effect{Do: Quarantine, Of: g.epoch, Prev: same, Last: g.last})
 		return
-	case m.Rebuild:
+	case inDoubt:
+		out.add(Effect{Do: Abandon, Prev: same, Last: g.last})
+	}
+	switch {
+	case g.damage != nil || m.Rebuild:
 		g.discard(out)
 	case same < g.last:
 		g.truncate(same, out)
 	}
-	g.verified, g.quarantined = false, false
+	g.verified, g.quarantined, g.recent = false, false, 0
 	// From now on the leader decides which entries are the same. All before its history begins is settled, also entries
 	// that only this log has.
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {

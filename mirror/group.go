@@ -10,7 +10,7 @@ import (
 // appended to out.
 //
 // An idle group needs no time and no message: it asks for a Tick by Deadline, and only while something waits. It takes
-// 136 bytes, and a leader's 224 more and 96 for each mirror.
+// 144 bytes, and a leader's 224 more and 96 for each mirror.
 type Group struct {
 	// immutable
 	self Member
@@ -26,6 +26,7 @@ type Group struct {
 	committed Index  // last entry known to be committed. More may be
 	claimed   Index  // last entry that may have been delivered: claims.go
 	inherited Index  // last entry that the log, when it was opened, recorded as committed
+	recent    Index  // as in Inherit, until the log has led or followed; then 0
 	damage    *Range // first and last entry that the disk may have lost; nil if the log is intact: repair.go
 
 	broken      bool   // the log stores nothing at present

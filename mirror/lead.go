@@ -45,6 +45,7 @@ type lead struct {
 func (g *Group) begin(now time.Duration, out *Effects) {
 	g.lead = &lead{epoch: g.epoch, begun: g.last, since: now, oldest: now, live: -1}
 	g.lead.failed = g.refused()
+	g.recent = 0
 	out.add(Effect{Do: Lead, Last: g.last, Claimed: g.claimed})
 	g.withdraw(out)
 	g.redecided(now, out)

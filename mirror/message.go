@@ -87,6 +87,7 @@ const (
 	Verify                   // Prev, Last, Prefix, InDoubt: have another copy repaired from this log. Call Verified
 	Merge                    // Of, Prev: salvage what damaged copies have behind Prev and this log lacks. Call Merged
 	Quarantine               // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined with Of
+	Abandon                  // Prev, Last: report that the entries behind Prev count as unconfirmed, before they go
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
@@ -142,6 +143,6 @@ func (k Kind) String() string { return kindNames[k-Greet] }
 
 var actionNames = [...]string{"send", "lead", "rest", "resume", "follow", "commit", "grant", "fail", "append",
 	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage", "verify", "merge",
-	"quarantine"}
+	"quarantine", "abandon"}
 
 func (a Action) String() string { return actionNames[a] }

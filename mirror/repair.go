@@ -33,8 +33,10 @@ func (g *Group) Damage() (r Range, damaged bool) {
 }
 
 // Inherit reports what the former process has recorded: the entries before oldest are settled, and those up to
-// committed are committed. Call it before any event, and after Damaged.
-func (g *Group) Inherit(oldest, committed Index) {
+// committed are committed. It wrote the entries from recent on in its last seconds (0: none). Call Inherit before any
+// event, and after Damaged.
+func (g *Group) Inherit(oldest, committed, recent Index) {
+	g.recent = recent
 	if g.inherited = min(committed, g.last); g.damage == nil {
 		g.history.trim(oldest)
 	}

@@ -439,7 +439,7 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 	if missing.From > 0 {
 		x.g.Damaged(missing)
 	}
-	x.g.Inherit(0, committed)
+	x.g.Inherit(0, committed, committed+1)
 	*x.g.opt = x.g.opt.WithDefaults()
 	delete(w.members, id)
 	for _, other := range w.ids() {

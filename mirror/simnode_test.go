@@ -124,7 +124,7 @@ func newSimPart(n *simNode, q *simQueueState) *simPart {
 	} else {
 		log.missing = nil
 	}
-	p.g.Inherit(p.oldest(), p.j.Index(log.committed))
+	p.g.Inherit(p.oldest(), p.j.Index(log.committed), Index(n.w.rng.IntN(int(p.j.Last())+1)))
 	return p
 }
 

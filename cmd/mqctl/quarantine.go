@@ -11,7 +11,7 @@ A node that starts without its definitions, or with older ones, keeps the messag
 They return when a durable queue with the same name is imported or declared in the same virtual host.
 
 Messages in doubt come from a copy that had more than the queue's leader, after a fault of a disk or a crash of the
-queue's only synchronised replica. They may be confirmed messages that the queue has lost, or refused, acknowledged or
+other synchronised replicas. They may be confirmed messages that the queue has lost, or refused, acknowledged or
 unconfirmed ones. They wait for 'quarantine restore' or 'quarantine discard'.`,
 		run: func(c *call) error {
 			return c.listOf("Listing quarantined messages on node "+c.asked()+" ...", "/warren/quarantine")

@@ -252,7 +252,7 @@ func TestUnsupportedChange(t *testing.T) {
 
 // Nodes of one version must know the same kinds of changes, exchanges and queues.
 func TestVersionBetweenNodes(t *testing.T) {
-	known := map[int][4]int{3: {2, 21, 13, 3}, 4: {2, 21, 13, 3}, 5: {2, 21, 13, 3}}
+	known := map[int][4]int{3: {2, 21, 13, 3}, 4: {2, 21, 13, 3}, 5: {2, 21, 13, 3}, 6: {2, 21, 13, 3}}
 	got := [4]int{version, len(changeKinds), len(exchange.Types()), int(queue.Types)}
 	if want := known[cluster.Version]; got != want {
 		t.Errorf("format, kinds of change, types of exchange and types of queue are %v, and version %d has %v: "+

@@ -11,7 +11,7 @@ import (
 
 // Version is the version of the protocol between nodes, and of the log that they share. It must be raised whenever a
 // node of the previous version would misread a frame or apply a change differently.
-const Version = 5
+const Version = 6
 
 const oldestVersion = Version // oldest supported version
 

@@ -150,6 +150,8 @@ type found struct {
 	marks []Mark   // of a replicated queue; kept until Marks is called
 	gap   gap      // of a replicated queue, see Whole
 
+	recent uint64 // kept until Recovered is called
+
 	missing    numbers  // see Missing; kept until they are settled
 	unreadable []uint64 // kept until Unreadable is called
 	unlisted   []uint64 // see Unlisted; found after recovery
@@ -166,7 +168,7 @@ func (q *Queue) atStart() *found {
 // asked frees q.found if nothing in it is needed any more. q.mu is held.
 func (q *Queue) asked() {
 	f := q.found
-	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known &&
+	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 &&
 		len(f.missing)+len(f.unreadable)+len(f.unlisted) == 0 {
 		q.found = nil
 	}
@@ -444,6 +446,10 @@ type Found struct {
 	Delivered uint64  // messages up to this number may have been delivered
 	Timed     []Timed // messages with FlagTimed, in order
 
+	// Recent is the first number that was written after the last checkpoint, so at most about checkpointEvery before a
+	// crash. It is 0 if there is none.
+	Recent uint64
+
 	// Torn lists the messages with FlagTimed, live or not, that lie behind a torn write, in order. They were never
 	// reported as durable, and earlier messages may be missing. A disk fault near the end of a file looks the same.
 	Torn []uint64
@@ -467,6 +473,7 @@ func (q *Queue) Recovered() Found {
 			}
 		}
 		all.Torn, f.timed, f.torn = f.torn, nil, nil
+		all.Recent, f.recent = f.recent, 0
 		q.asked()
 	}
 	return all

@@ -486,6 +486,9 @@ func (r *recovery) arrange(q *Queue) {
 // segment replays a segment of the log.
 func (r *recovery) segment(f *file) error {
 	p := replay{recovery: r, f: f}
+	if i := slices.IndexFunc(r.manifest.files, func(b bound) bool { return b.id == f.id }); i >= 0 {
+		p.listed = int64(r.manifest.files[i].end)
+	}
 	err := r.read(f, p.entry)
 	for _, m := range p.suspects {
 		if f.end-m.torn <= r.s.doubtful() {
@@ -510,6 +513,7 @@ func (r *recovery) segment(f *file) error {
 type replay struct {
 	*recovery
 	f        *file
+	listed   int64    // end of f at the last checkpoint
 	q        *Queue   // of the latest entry
 	torn     int64    // offset of the latest torn write; 0: none
 	gaps     []*Queue // queues that have a gap in f
@@ -543,6 +547,9 @@ func (p *replay) entry(e *entry, d *damage) {
 		}
 		p.reach(q, e.seq)
 		p.insert(q, p.f, e)
+		if int64(e.off) >= p.listed && q.atStart().recent == 0 {
+			q.found.recent = e.seq
+		}
 		if p.torn > 0 && e.flags&FlagTimed != 0 {
 			p.suspects = append(p.suspects, suspect{q, e.seq, p.torn})
 		}

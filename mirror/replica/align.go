@@ -147,8 +147,8 @@ func (inv *inventory) misses(from, to mirror.Index) bool {
 	return k < len(inv.missing) && inv.missing[k].From <= to
 }
 
-// isFilledBy reports whether a record that belongs at index is certainly a missing entry of this copy. If the mark of an
-// epoch may be missing, a record that is not committed may be one that the leader of that epoch has replaced.
+// isFilledBy reports whether a record that belongs at index is certainly a missing entry of this copy. If the mark of
+// an epoch may be missing, the leader of that epoch may have replaced a record that is not committed.
 func (inv *inventory) isFilledBy(index mirror.Index, committed bool) bool {
 	next := slices.IndexFunc(inv.runs, func(r mirror.Run) bool { return r.First > index })
 	sameEpoch := next > 0 && inv.runs[next].Epoch == inv.runs[next-1].Epoch+1

@@ -101,6 +101,13 @@ func (p *part) refilled() {
 	}
 }
 
+// reportAbandoned carries out mirror.Abandon. That is no incident, because it follows any power cut under load.
+func (p *part) reportAbandoned(r mirror.Range) {
+	n, _ := p.local.count(uint64(r.From), uint64(r.To))
+	p.r.opt.Log.Info("messages written just before a crash discarded as unconfirmed: the other replicas lack them",
+		append(p.r.opt.Describe(p.id), "messages", n)...)
+}
+
 // reportSalvage reports n entries that Options.Salvage has taken.
 func (p *part) reportSalvage(n int, inDoubt bool) {
 	kind := Diverged

@@ -17,6 +17,7 @@
 //	copies.go    reading the committed entries of a stream, from this node or another
 //	damage.go    a log from which the disk has lost entries
 //	repair.go    unreadable entries, replaced with those of other nodes
+//	merge.go     the search of damaged copies by their contents, with align.go and, for streams, superseded.go
 //	verify.go    before a copy is deleted, another node reads and repairs its own
 //	scrub.go     reading a whole copy for the scrubber, and which entries can be compared
 //	frame.go     entries as bytes

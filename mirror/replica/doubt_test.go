@@ -180,3 +180,64 @@ func TestReplacedMirrorOfOnlyReplicaInSync(t *testing.T) {
 		})
 	}
 }
+
+// Two copies with 10 messages are elected. The third node has five more in its last commit, and returns later. It
+// cannot tell whether the others are snapshots, or whether a crash has prevented that commit.
+func TestLateIntactCopy(t *testing.T) {
+	for name, tt := range map[string]struct {
+		uptime   time.Duration // after the commit
+		replaced bool
+		first    bool // it starts before the others, as the documentation advises
+		want     string
+	}{
+		"it wrote them as it crashed":    {0, false, false, "log 1-10; salvaged ; in doubt "},
+		"it wrote them earlier":          {5 * time.Second, false, false, "log 1-10; salvaged ; in doubt 11-15"},
+		"and another node has its place": {5 * time.Second, true, false, "log 1-10; salvaged ; in doubt 11-15"},
+		"it is not late":                 {0, false, true, "log 1-15; salvaged ; in doubt "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogCluster(t, 1)
+				c.publish(10, 16)
+				time.Sleep(5 * time.Second)
+				past := c.nodes[0].disk.Crash(1)
+				log := c.leader()
+				for range 5 {
+					appendMessage(log, 16)
+				}
+				log.Submit()
+				time.Sleep(tt.uptime + 100*time.Millisecond)
+				for _, n := range c.nodes {
+					n.stop(false)
+				}
+				c.nodes[0].disk, c.nodes[1].disk = past, past.Crash(1)
+				time.Sleep(5 * time.Second)
+				if tt.first {
+					c.nodes[2].start()
+					time.Sleep(5 * time.Second)
+				}
+				c.nodes[0].start()
+				c.nodes[1].start()
+				time.Sleep(time.Minute)
+				if tt.replaced {
+					c.apply(nil, func(t *mirror.Table) []mirror.Change {
+						return t.SetPolicy(1, &mirror.Policy{Mode: mirror.Nodes, Nodes: []mirror.NodeID{1, 2}})
+					})
+					c.publish(1, 16) // the third node leaves the in-sync set
+					c.settle(11, 11)
+					time.Sleep(time.Minute)
+				}
+				if !tt.first {
+					c.nodes[2].start()
+				}
+				time.Sleep(time.Minute)
+				if d := c.decided(); len(d.Partial) > 0 || len(d.Doubts) > 0 {
+					t.Errorf("the decision is %+v", d)
+				}
+				if got := c.outcome(); got != tt.want {
+					t.Errorf("got %q, want %q", got, tt.want)
+				}
+			})
+		})
+	}
+}

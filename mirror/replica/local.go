@@ -44,7 +44,8 @@ type local struct {
 
 // open opens the log, and makes the part's group from it.
 func (p *part) open(w *work) {
-	lo, r, alone, committed := &p.local, p.r, false, mirror.Index(0)
+	lo, r, alone := &p.local, p.r, false
+	var committed, recent mirror.Index
 	if r.opt.Store == nil {
 		lo.base, lo.journal = r.opt.RAM.Log(uint64(p.id)), *mirror.OpenJournal(nil, 0, 0)
 	} else {
@@ -73,6 +74,9 @@ func (p *part) open(w *work) {
 		}
 		found := q.Recovered()
 		committed = lo.journal.Index(found.Delivered) // see part.append
+		if found.Recent != 0 {
+			recent = lo.journal.Index(found.Recent-1) + 1
+		}
 		if found.Messages > 0 {
 			lo.expires, lo.timed = found.Expires, len(found.Timed) > 0
 			isRecord := func(t store.Timed) bool { return t.Expires == queue.LedgerTime }
@@ -88,7 +92,7 @@ func (p *part) open(w *work) {
 		p.group.Undelivered(mirror.Index(lo.found.Delivered))
 	}
 	p.findDamage(alone)
-	p.group.Inherit(lo.oldest(), committed)
+	p.group.Inherit(lo.oldest(), committed, recent)
 }
 
 // handle makes the base report to h.

@@ -139,7 +139,9 @@ func (c *logCluster) publishReferences(n, size int) {
 
 func appendMessage(log queue.Log, size int) { appendRecord(log, store.Message{}, size) }
 
-func appendRecord(log queue.Log, m store.Message, size int) { appendWithID(log, m, size, int(log.Last()+1)) }
+func appendRecord(log queue.Log, m store.Message, size int) {
+	appendWithID(log, m, size, int(log.Last()+1))
+}
 
 func appendWithID(log queue.Log, m store.Message, size, id int) {
 	m.Seq = log.Last() + 1

@@ -524,6 +524,8 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.giveUp(e.Prev)
 	case mirror.Salvage, mirror.Quarantine:
 		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last}, e.Do == mirror.Quarantine)
+	case mirror.Abandon:
+		p.reportAbandoned(mirror.Range{From: e.Prev + 1, To: e.Last})
 	case mirror.Verify:
 		p.verify(p.local.surplus(e))
 	case mirror.Merge:

@@ -36,8 +36,8 @@ func TestSupersededChunks(t *testing.T) {
 		base int // of the ids of the truncated chunks
 		want string
 	}{
-		"other chunks have the offsets": {unconfirmed, "log 1-10 100011-100012 13-20; salvaged 100013-100015; in doubt "},
-		"the same chunks come again":    {0, "log 1-20; salvaged ; in doubt "},
+		"other chunks follow": {unconfirmed, "log 1-10 100011-100012 13-20; salvaged 100013-100015; in doubt "},
+		"the same follow":     {0, "log 1-20; salvaged ; in doubt "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
