@@ -140,7 +140,11 @@ func runSim(t testing.TB, seed uint64, say bool) simCounts {
 	w.trouble()
 	w.run(10 * time.Second)
 	w.heal()
-	w.run(w.now + 10*time.Second)
+	w.run(w.now + 9*time.Second)
+	for before, end := -1, w.now+time.Minute; w.counts.Delivered > before && w.now < end; { // a consumer may be slow
+		before = w.counts.Delivered
+		w.run(w.now + time.Second)
+	}
 	w.finish()
 	return w.counts
 }

@@ -196,7 +196,8 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 func (p *simPart) arm() {
 	at, ok := p.g.Deadline()
 	at = max(at, 1) // tickAt is 0 without a timer
-	if !ok || at == p.tickAt {
+	// A real queue that is not shared writes to its log directly. Its group sees no entries, and refuses none.
+	if !ok || at == p.tickAt || !p.g.decision.Shared {
 		return
 	}
 	p.tickAt = at
