@@ -19,8 +19,6 @@ func describe(e *Effect) string {
 		fmt.Fprintf(&b, "done %v", e.Ranges)
 	case KeepOnly:
 		fmt.Fprintf(&b, "keep-only last=%d", e.Last)
-	case Lose:
-		fmt.Fprintf(&b, "lose what is missing behind %d", e.Prev)
 	case Merge:
 		fmt.Fprintf(&b, "merge behind %d", e.Prev)
 	case Salvage, Quarantine, Abandon:

@@ -32,7 +32,6 @@ type lead struct {
 	live     int   // messages left in the queue; -1 if not known
 	merged   Index // the log is damaged, and a Merge has covered the entries from this one on; 0: none
 	merging  bool  // a Merge is running
-	lost     bool  // the log is damaged, and has reported what its donor lacks too
 	syncing  bool  // sync_queue was requested
 	handing  bool  // the queue pauses so that another node can lead
 	torn     bool  // the log has lost the entries behind stored, and they wait for the next epoch

@@ -82,10 +82,10 @@ const (
 	KeepOnly                 // Last, Ranges, Tries: settle all entries up to Last but Ranges, and replace all Tries
 	Forget                   // delete the log: this node has no part in the queue any more, or is filled anew
 	Level                    // Of: the log has all that the leader of that epoch has. See Journal.Level
-	Lose                     // Prev: no log has the missing entries behind it. Settle them if Damage has ended
+	Lose                     // settle the missing entries: no other log has them
 	Salvage                  // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
 	Verify                   // Prev, Last, Prefix, InDoubt: have another copy repaired from this log. Call Verified
-	Merge                    // Of, Prev: salvage what damaged copies have behind Prev and this log lacks. Call Merged
+	Merge                    // Of, Prev: salvage what this log lacks behind Prev, report the rest as lost. Call Merged
 	Quarantine               // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined with Of
 	Abandon                  // Prev, Last: report that the entries behind Prev count as unconfirmed, before they go
 )

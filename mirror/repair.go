@@ -179,10 +179,6 @@ func (g *Group) repair(now time.Duration, out *Effects) {
 	if p == nil && g.awaits() || !g.merge(p, out) {
 		return
 	}
-	if p != nil && p.matched < g.damage.To && !g.lead.lost {
-		g.lead.lost = true
-		out.add(Effect{Do: Lose, Prev: p.matched})
-	}
 	switch {
 	case p != nil && p.acked < g.last:
 		g.feed(p, out)

@@ -251,11 +251,9 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 			p.store()
 		}
 	case Lose:
-		if p.g.damage == nil {
-			p.log.missing = nil
-			for _, id := range p.q.holds(p.n) { // see Group.dropRefusals
-				p.q.messages[id].final = false
-			}
+		p.log.missing = nil
+		for _, id := range p.q.holds(p.n) { // see Group.dropRefusals
+			p.q.messages[id].final = false
 		}
 	case Salvage:
 		if p.n.w.counts.Diverged++; !p.q.mayDiverge {

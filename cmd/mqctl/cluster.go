@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -421,7 +422,10 @@ func copies(c *call) error {
 	var rows [][]any
 	for _, m := range members {
 		state := "follower"
-		if leader := text(q, "leader"); m == leader || leader == "" && m == text(q, "node") {
+		switch leader := text(q, "leader"); {
+		case q["online"] != nil && !slices.Contains(list(q["online"]), m):
+			state = "nodedown"
+		case m == leader || leader == "" && m == text(q, "node"):
 			state = "leader"
 		}
 		rows = append(rows, []any{m, state})

@@ -189,9 +189,15 @@ const maxReported = 100
 func (b *Broker) reportQuarantine() {
 	queues, messages := 0, 0
 	for i, l := range b.Quarantined() {
-		reason := "they are in doubt, and wait for 'mqctl quarantine restore' or 'discard'"
-		if !l.InDoubt {
-			reason = "the definitions do not have their queue"
+		reason := "the definitions do not have their queue"
+		switch salvaged := l.ID&salvageBit != 0; {
+		case l.InDoubt:
+			reason = "they are in doubt, and wait for 'mqctl quarantine restore' or 'discard'"
+		case salvaged && l.Kind == "":
+			reason = "they are probably a copy that a crash has interrupted, and their queue has them too"
+		case salvaged && b.owner(l.VHost, l.Name, false) != nil:
+			reason = "they are saved from a copy of their queue, and not published again yet"
+		default:
 			queues++
 			messages += l.Messages
 		}

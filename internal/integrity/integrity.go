@@ -151,7 +151,7 @@ func (in *Incident) write(log *slog.Logger) {
 	case in.Kind == Repaired:
 		level, text = slog.LevelWarn, "message log repaired"
 	case in.Kind == Diverged:
-		text = "confirmed messages that the leader lacks are saved from a mirror"
+		text = "messages that the leader's log lacks are saved, and published again"
 	case in.Kind == InDoubt:
 		text = "messages that the leader lacks are in doubt, and wait in quarantine: 'mqctl quarantine list' shows them"
 	case in.Offsets != nil:

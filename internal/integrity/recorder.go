@@ -19,8 +19,8 @@ const (
 	retryEvery = 10 * time.Second       // after a failed write
 )
 
-// A Recorder keeps the incidents of a node. Its methods may be called by any goroutine, and only Close waits for the
-// disk.
+// A Recorder keeps the incidents of a node. Its methods may be called by any goroutine, and only Sync and Close
+// wait for the disk.
 type Recorder struct {
 	// immutable
 	log    *slog.Logger
@@ -28,7 +28,8 @@ type Recorder struct {
 	closed chan struct{}
 	end    func() // closes closed
 
-	saver sync.WaitGroup
+	saver    sync.WaitGroup
+	flushing sync.Mutex // held while the entries are saved
 
 	mu      sync.Mutex // guards the fields below
 	entries []*Entry   // oldest first
@@ -159,8 +160,20 @@ func (r *Recorder) keepSaving() {
 	}
 }
 
-// flush saves the entries if they have changed. One goroutine at a time calls it.
+// Sync returns when the incidents recorded so far are saved, or the attempt has failed. The saver logs a failure, and
+// tries again. Call Sync before you remove the evidence of a loss.
+func (r *Recorder) Sync() {
+	if r.flush() != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.changed()
+	}
+}
+
+// flush saves the entries if they have changed.
 func (r *Recorder) flush() error {
+	r.flushing.Lock()
+	defer r.flushing.Unlock()
 	r.mu.Lock()
 	dirty := r.dirty && r.save != nil
 	r.dirty = false

@@ -28,7 +28,7 @@ func TestLines(t *testing.T) {
 			`"messages may be lost" queue=orders vhost=/ messages_at_most=3`},
 		{Incident{Kind: Lost, Subject: Subject{File: "1.log"}}, `"messages of unknown queues may be lost" file=1.log`},
 		{Incident{Kind: Diverged, Subject: orders, Messages: 4, Peer: "b"},
-			`mirror" queue=orders vhost=/ messages=4 node=b`},
+			`again" queue=orders vhost=/ messages=4 node=b`},
 	} {
 		var log strings.Builder
 		r := New(slog.New(slog.NewTextHandler(&log, nil)), nil, nil)
@@ -96,4 +96,23 @@ func TestEntriesAreBounded(t *testing.T) {
 	if len(all) != entriesMax+1 || lost != entriesMax+50 {
 		t.Errorf("%d entries with %d losses", len(all), lost)
 	}
+}
+
+// The saver pauses between two writes. Sync does not.
+func TestSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var file []byte
+		r := New(quiet, nil, func(b []byte) error {
+			file = b
+			return nil
+		})
+		defer r.Close()
+		r.Record(Incident{Kind: Found, Subject: orders, Messages: 2})
+		synctest.Wait()
+		r.Record(Incident{Kind: Lost, Subject: orders, Messages: 2})
+		r.Sync()
+		if got := New(quiet, file, nil).Totals().Losses; got != 1 {
+			t.Errorf("a crash leaves %d losses on record, want 1", got)
+		}
+	})
 }

@@ -209,7 +209,7 @@ func (m *member) listen(o replica.Options) error {
 	}
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
 	o.Self, o.Valid, o.Ask, o.Report = m.self, m.valid, m.ask, m.report
-	o.Salvage = m.broker.Salvage
+	o.Salvage, o.SyncReports = m.broker.Salvage, m.node.incidents.Sync
 	o.Describe = func(id group) []any { return m.broker.OwnerOf(uint64(id)).Attrs() }
 	o.Mirror.Lag = &m.lag
 	m.replicas = replica.New(o)

@@ -43,8 +43,7 @@ func (n *Node) closeIncidents() {
 
 // damaged reports a fault of the message log. An unreadable message is not lost yet: another node may have it, and
 // otherwise its queue gives it up. Whether missing messages of a queue are lost is decided by the mirrors in a cluster.
-// started is false if the start has failed.
-func (n *Node) damaged(d store.Damage, started bool) {
+func (n *Node) damaged(d store.Damage) {
 	in := integrity.Incident{Kind: integrity.Found, Cause: "unreadable on disk", Inexact: d.Inexact, Err: d.Err}
 	if b := n.owners.Load(); b != nil && d.Known && d.Messages > 0 {
 		in.Subject, in.Messages = b.OwnerOf(d.Queue), int64(d.Messages)
@@ -60,10 +59,18 @@ func (n *Node) damaged(d store.Damage, started bool) {
 		n.incidents.Record(in)
 	case d.Inexact && m == nil:
 		n.incidents.Record(in)
-		// They are settled so that the next start does not count them again. But a quarantined log may be from a
-		// cluster, and then only they show that it may have lost a mark. After a failed start any log may yet be
-		// quarantined.
-		if q := n.store.Find(d.Queue); q != nil && started && !n.broker.IsQuarantined(d.Queue) {
+	}
+}
+
+// giveUpMissing settles the missing messages of a single node, so that the next start does not count them again. A
+// quarantined log keeps them: it may be from a cluster, and then only they show that it may have lost a mark.
+func (n *Node) giveUpMissing(damage []store.Damage) {
+	if n.member.Load() != nil {
+		return
+	}
+	n.incidents.Sync()
+	for _, d := range damage {
+		if q := n.store.Find(d.Queue); q != nil && d.Known && d.Inexact && !n.broker.IsQuarantined(d.Queue) {
 			for _, r := range q.Missing() {
 				q.Settle(r.From, r.To)
 			}

@@ -310,7 +310,10 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 	err = start(opt)
 	n.owners.Store(n.broker)
 	for _, d := range damage { // only now do the queues have names
-		n.damaged(d, err == nil)
+		n.damaged(d)
+	}
+	if err == nil { // after a failed start any log may yet be quarantined
+		n.giveUpMissing(damage)
 	}
 	return err
 }

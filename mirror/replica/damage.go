@@ -54,32 +54,36 @@ func (p *part) findDamage(alone bool) {
 	switch {
 	case len(missing) == 0:
 	case alone:
-		p.giveUp(0)
+		p.reportMissing(0, 0)
+		go func() { // ends when the report is saved
+			p.r.opt.SyncReports()
+			p.call(p.local.giveUp)
+		}()
 	default:
 		p.group.Damaged(p.local.entriesAt(store.Range{From: missing[0].From, To: missing[len(missing)-1].To}))
 	}
 }
 
-// giveUp carries out mirror.Lose: no intact copy has the missing entries behind prev.
-func (p *part) giveUp(prev mirror.Index) {
-	lo, lost := &p.local, 0
-	_, damaged := p.group.Damage()
-	first := lo.journal.Number(prev) + 1
-	for _, r := range lo.missing() {
+// reportMissing reports the missing entries behind prev as lost, except filled of them that a merge has salvaged. The
+// report must be durable before giveUp, or a crash would leave no trace of the loss.
+func (p *part) reportMissing(prev mirror.Index, filled int) {
+	first, lost := p.local.journal.Number(prev)+1, -filled
+	for _, r := range p.local.missing() {
 		if from := max(r.From, first); from <= r.To {
 			lost += int(r.To - from + 1)
 		}
-		if !damaged {
-			lo.base.Settle(r.From, r.To)
-			lo.dirty = true
-		}
-	}
-	if p.log != nil {
-		lost -= p.log.filled
 	}
 	if lost > 0 {
 		p.r.opt.Report(Incident{Queue: p.id, Kind: Lost, Messages: lost, Inexact: true})
 	}
+}
+
+// giveUp settles the missing numbers, so that the log counts as intact again.
+func (lo *local) giveUp() {
+	for _, r := range lo.missing() {
+		lo.base.Settle(r.From, r.To)
+	}
+	lo.base.Submit()
 }
 
 // reportHoles reports entries that no node can read, and that a mirror is therefore fed without. The mirror takes them

@@ -48,7 +48,6 @@ type log struct {
 	asked    bool         // the Host was told to serve the queue
 	waits    []waiting    // in the order of their entries
 	reported mirror.Index // last entry of reportHoles
-	filled   int          // missing entries that the last merge has salvaged
 }
 
 // Phases of a log. The queue delivers and appends nothing unless it serves.

@@ -74,11 +74,12 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 		}
 		if err == nil {
 			p.call(func() {
-				l.filled = m.filled
 				if p.log == l {
 					m.dropReferences()
+					p.reportMissing(prev, m.filled)
 				}
 			})
+			p.r.opt.SyncReports()
 		}
 		return err
 	}

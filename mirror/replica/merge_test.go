@@ -557,6 +557,44 @@ func TestMirrorWithReplacedEntries(t *testing.T) {
 	}
 }
 
+// A crash must leave either the report of a loss, or the missing numbers from which the next start makes the report.
+func TestLossIsGivenUpAfterItsReportIsSaved(t *testing.T) {
+	for name, policy := range map[string]*mirror.Policy{"mirrors": {Mode: mirror.All}, "one copy": {}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newLogClusterOf(t, 1, policy)
+				c.mu.Lock()
+				log := c.log // leader wants a shared log
+				c.mu.Unlock()
+				for range 3 {
+					appendMessage(log, 16)
+					log.Submit()
+					time.Sleep(5 * time.Second)
+				}
+				var saved []string
+				c.syncing = func(p *process) {
+					time.Sleep(time.Second)
+					c.mu.Lock()
+					defer c.mu.Unlock()
+					saved = append(saved, fmt.Sprint(c.lost, p.store.Queue(1).Missing()))
+				}
+				for _, n := range c.nodes {
+					n.stop(false)
+					c.erase(n.id, 2, 2)
+				}
+				c.startAll()
+				time.Sleep(time.Minute)
+				left := c.nodes[0].run.store.Queue(1).Missing()
+				c.end(true)
+				time.Sleep(time.Minute)
+				if got, want := fmt.Sprint(saved, left), "[1 [{2 2}]] []"; got != want {
+					t.Errorf("lost and missing at the save, and missing afterwards: %s, want %s", got, want)
+				}
+			})
+		})
+	}
+}
+
 // All three disks are damaged at random, and one may be from a snapshot. No message is given up that is still
 // readable on any of them.
 func TestSimMerge(t *testing.T) {

@@ -521,7 +521,7 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.refilled()
 		p.repairKnown()
 	case mirror.Lose:
-		p.giveUp(e.Prev)
+		p.local.giveUp()
 	case mirror.Salvage, mirror.Quarantine:
 		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last}, e.Do == mirror.Quarantine)
 	case mirror.Abandon:

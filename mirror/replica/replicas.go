@@ -34,6 +34,8 @@ type Options struct {
 	Salvage func(q mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error
 	// Report is told of damage and its outcome. It must not block, and may be nil.
 	Report func(Incident)
+	// SyncReports returns when the incidents reported so far survive a crash. It may be nil.
+	SyncReports func()
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
 	Describe func(mirror.GroupID) []any
 
@@ -111,6 +113,9 @@ func New(o Options) *Replicas {
 	r.opt.Mirror = o.Mirror.WithDefaults()
 	if o.Report == nil {
 		r.opt.Report = func(Incident) {}
+	}
+	if o.SyncReports == nil {
+		r.opt.SyncReports = func() {}
 	}
 	if o.Describe == nil {
 		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }

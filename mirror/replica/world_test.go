@@ -32,6 +32,7 @@ type world struct {
 	received func(*process, *amqp.Buffer) // sees each frame; may be nil
 	starting func(*node, *storetest.Disk) // sees the disk before each start; may be nil
 	report   func(*process, Incident)     // may be nil
+	syncing  func(*process)               // is its Options.SyncReports; may be nil
 	host     func(*node) Host
 	nodes    []*node
 	wires    map[[2]mirror.NodeID]*wire // immutable
@@ -170,6 +171,9 @@ func (n *node) open() *process {
 	}
 	if w.report != nil {
 		opt.Report = func(i Incident) { w.report(p, i) }
+	}
+	if w.syncing != nil {
+		opt.SyncReports = func() { w.syncing(p) }
 	}
 	if w.starting != nil {
 		w.starting(n, p.disk)
