@@ -290,8 +290,13 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		if mark, needed := p.j.Extend(e.Of, e.Last); needed {
 			p.log.append(simRec{number: mark.Number, mark: mark})
 		}
+		known, _ := p.n.w.table.Node(p.n.id())
+		d := p.n.w.table.Decision(p.q.id)
 		for _, x := range payload {
 			p.log.append(simRec{number: p.j.Number(x.i), id: x.id})
+			if !known.Up && d != nil && !d.OnDisk {
+				p.q.messages[x.id].unlisted = true
+			}
 		}
 		p.store()
 	case Truncate:

@@ -194,7 +194,7 @@ func (b *Broker) reportQuarantine() {
 		case l.InDoubt:
 			reason = "they are in doubt, and wait for 'mqctl quarantine restore' or 'discard'"
 		case salvaged && l.Kind == "":
-			reason = "they are probably a copy that a crash has interrupted, and their queue has them too"
+			reason = "they are probably a copy that a crash has interrupted"
 		case salvaged && b.owner(l.VHost, l.Name, false) != nil:
 			reason = "they are saved from a copy of their queue, and not published again yet"
 		default:
