@@ -27,6 +27,7 @@ type Doubt struct {
 	Epoch   Epoch
 	Sole    bool // the elected log was the only complete copy
 	Rebuild bool // the elected log was damaged, or older than Decision.Merged
+	Kept    bool // the election was not LogEnd.Legacy: see mayBeAhead
 }
 
 // doubt returns the doubt about a node's copy, or nil.
@@ -39,7 +40,10 @@ func (d *Decision) doubt(n NodeID) *Doubt {
 
 // mayBeAhead reports whether a node's copy may have confirmed entries that the elected log lacked. Such a copy keeps
 // its part in the queue until a leader has compared it, even if another node has taken its place.
-func (d *Decision) mayBeAhead(n NodeID) bool { return d.doubt(n) != nil }
+func (d *Decision) mayBeAhead(n NodeID) bool {
+	x := d.doubt(n)
+	return x != nil && (x.Kept || x.Sole || x.Rebuild)
+}
 
 // compared returns a former mirror that was kept by mayBeAhead, and has nothing left that the leader lacks; 0 if there
 // is none.
@@ -68,7 +72,10 @@ func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	slices.Sort(nodes)
 	for _, n := range slices.Compact(nodes) {
 		x := Doubt{Node: n, Run: end.Run, Last: end.Last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
-		x.Rebuild = end.Damaged || end.Run.Epoch < d.Merged
+		x.Rebuild, x.Kept = end.Run.Epoch < d.Merged, !end.Legacy
+		if end.Damaged {
+			x.Rebuild = !end.Legacy
+		}
 		if old := d.doubt(n); old != nil {
 			x.Sole, x.Rebuild = x.Sole || old.Sole, x.Rebuild || old.Rebuild
 			if old.Last <= end.Last && d.doubt(leader) == nil {

@@ -33,3 +33,29 @@ func TestEntriesInDoubt(t *testing.T) {
 		}
 	}
 }
+
+// Node 3 misses an election, is replaced, and is removed. A replay must give each decision its former version, or the
+// table would ignore the leader's later requests. The legacy figures were measured with version 5 between nodes.
+func TestReplayOfElection(t *testing.T) {
+	for _, tt := range []struct {
+		legacy, damaged bool
+		partial         int // copies that are kept after the replacement
+		version         uint64
+	}{{true, false, 0, 5}, {true, true, 0, 5}, {false, false, 1, 6}, {false, true, 1, 6}} {
+		c := cluster(3, 1, &Policy{Mode: All})
+		c.Down(1, 2, 3)
+		set := []Member{{1, 2}, {2, 2}}
+		for _, m := range set {
+			c.Boot(m, Disk, Past{})
+		}
+		c.Promote(1, set[0], LogEnd{Run: Run{1, 1}, Last: 5, Damaged: tt.damaged, Legacy: tt.legacy}, 0)
+		d := c.Decision(1)
+		c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: set})
+		c.SetPolicy(1, &Policy{Mode: Nodes, Nodes: []NodeID{1, 2}})
+		partial := len(c.Decision(1).Partial)
+		c.Remove(3)
+		if version := c.Decision(1).Version; partial != tt.partial || version != tt.version {
+			t.Errorf("%+v: %d copies are kept, and the version is %d", tt, partial, version)
+		}
+	}
+}

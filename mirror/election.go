@@ -187,10 +187,14 @@ type LogEnd struct {
 	Run     Run // the last one
 	Last    Index
 	Damaged bool
+	// Legacy is for the entries of the versions 4 and 5, which must lead to the same decisions as in their snapshots.
+	Legacy bool
 }
 
 // End returns the end of p's log.
-func (p *Proof) End() LogEnd { return LogEnd{p.Runs[len(p.Runs)-1], p.Last, p.Damaged} }
+func (p *Proof) End() LogEnd {
+	return LogEnd{Run: p.Runs[len(p.Runs)-1], Last: p.Last, Damaged: p.Damaged}
+}
 
 // Promote elects the member of the proof that Choose has returned for a queue without a leader. version is that of the
 // decision for which the proofs were collected, or 0 in the entries of earlier builds.
@@ -208,7 +212,7 @@ func (t *Table) Promote(id GroupID, m Member, end LogEnd, version uint64) []Chan
 	if unclean {
 		d.Lossy, d.Doubts = d.Epoch+1, nil
 	}
-	if end != (LogEnd{}) && (!unclean || end.Damaged) {
+	if end != (LogEnd{}) && (!unclean || end.Damaged && !end.Legacy) {
 		d.addDoubts(m.Node, end)
 	}
 	if end.Damaged {

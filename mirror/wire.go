@@ -206,7 +206,7 @@ func (x *Doubt) code(c *coder) {
 	numbers(c, &x.Node)
 	numbers(c, &x.Run.First, &x.Last)
 	numbers(c, &x.Run.Epoch, &x.Epoch)
-	c.flags(&x.Sole, &x.Rebuild)
+	c.flags(&x.Sole, &x.Rebuild, &x.Kept)
 }
 
 // AppendPolicy appends a policy.

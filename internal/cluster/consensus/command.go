@@ -73,13 +73,16 @@ func Drain(n mirror.NodeID, on bool) Command {
 
 // The remaining commands are internal to the group.
 
+// promoteRevision ends a promote command, unless the command is mirror.LogEnd.Legacy or older.
+const promoteRevision = 1
+
 func promoteTo(q mirror.GroupID, p *mirror.Proof, version uint64) Command {
 	end, damaged := p.End(), uint64(0)
 	if end.Damaged {
 		damaged = 1
 	}
 	return numbers(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version,
-		uint64(end.Run.Epoch), uint64(end.Run.First), uint64(end.Last), damaged)
+		uint64(end.Run.Epoch), uint64(end.Run.First), uint64(end.Last), damaged, promoteRevision)
 }
 
 func numbers(kind byte, list ...uint64) Command {

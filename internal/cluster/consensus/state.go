@@ -351,10 +351,10 @@ func (s *state) decide(
 		_, err = take(c, &a)
 		return s.table.GiveUp(mirror.NodeID(a)), nil, err
 	case promote:
-		var version, epoch, first, last, damaged uint64
+		var version, epoch, first, last, damaged, revision uint64
 		c, err = take(c, &a, &b, &n)
 		// Earlier builds have at most the version.
-		for _, x := range []*uint64{&version, &epoch, &first, &last, &damaged} {
+		for _, x := range []*uint64{&version, &epoch, &first, &last, &damaged, &revision} {
 			if err == nil && len(c) > 0 {
 				c, err = take(c, x)
 			}
@@ -365,6 +365,7 @@ func (s *state) decide(
 		m := mirror.Member{Node: mirror.NodeID(b), Boot: uint32(n)}
 		run := mirror.Run{Epoch: mirror.Epoch(epoch), First: mirror.Index(first)}
 		end := mirror.LogEnd{Run: run, Last: mirror.Index(last), Damaged: damaged != 0}
+		end.Legacy = epoch != 0 && revision < promoteRevision
 		return s.table.Promote(mirror.GroupID(a), m, end, version), nil, nil
 	case recovery:
 		ids, err := unpack(c)
