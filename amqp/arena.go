@@ -1,6 +1,9 @@
 package amqp
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"unsafe"
+)
 
 // An Arena holds copies of messages that outlive the read buffers they arrived in. A connection reads up to 256 KiB at
 // a time, and a waiting message of a few bytes would otherwise keep all of that allocated. Copies made one after the
@@ -80,6 +83,15 @@ func (a *Arena) Shrink() {
 		a.buf.Release(1)
 		*a = Arena{}
 	}
+}
+
+// Footprint returns the approximate memory of the buffer that is being filled, in bytes. The buffer keeps the Messages
+// of all its copies, also of those that are released.
+func (a *Arena) Footprint() int {
+	if a.buf == nil {
+		return 0
+	}
+	return len(a.buf.data) + a.buf.used*int(unsafe.Sizeof(Message{}))
 }
 
 // Empty reports whether a holds no memory.

@@ -1,6 +1,8 @@
 package amqp
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -92,14 +94,15 @@ func (m *Message) Charge(to *Budget) {
 }
 
 // Fills reports whether m fills at least half of the buffers that hold it.
-func (m *Message) Fills() bool {
-	held := len(m.buf.data)
-	if m.spread != nil {
-		for _, b := range m.spread.bufs {
-			held += len(b.data)
-		}
+func (m *Message) Fills() bool { return m.Pinned(0) <= 2*m.Footprint() }
+
+// Slack returns the bytes by which the buffers of a large message exceed its Footprint, but at most the Footprint. A
+// small message shares its buffer with others, and has no slack.
+func (m *Message) Slack() int {
+	if m.Size <= arenaMax/4 {
+		return 0
 	}
-	return held <= 2*m.Footprint()
+	return max(0, min(m.Pinned(0)-m.Footprint(), m.Footprint()))
 }
 
 // NewMessage starts a message in b. Only b's maker may call it; the caller fills in Address, Header and Body.
@@ -139,6 +142,20 @@ func (m *Message) Pin(held int) int {
 		}
 	}
 	return held
+}
+
+// Pinned returns the memory that Pin keeps allocated, in bytes. from is a result of an earlier Pin, or 0: the buffers
+// that were pinned by then are left out, so that a caller can sum up a large message step by step.
+func (m *Message) Pinned(from int) (bytes int) {
+	if from == 0 {
+		bytes, from = len(m.buf.data), 1
+	}
+	if m.spread != nil {
+		for _, b := range m.spread.bufs[from-1:] {
+			bytes += len(b.data)
+		}
+	}
+	return bytes
 }
 
 // Unpin releases the references that Pin took.
@@ -228,7 +245,7 @@ func (m *Message) AddBody(part []byte, b *Buffer) {
 func (m *Message) Hide(keys []string) { m.hidden = keys }
 
 // Hidden returns the data that accompanies m to disk and to other nodes but is not sent to clients: the trace name set
-// by SetTrace, if any, then the HiddenKeys, then the Stamp.
+// by SetTrace, if any, then the User, then the HiddenKeys, then the Stamp.
 func (m *Message) Hidden() []string {
 	m.check()
 	return m.hidden
@@ -236,17 +253,53 @@ func (m *Message) Hidden() []string {
 
 // HiddenKeys returns the routing keys stored by Hide.
 func (m *Message) HiddenKeys() []string {
+	keys := m.unstamped()
 	if m.Trace() != "" {
-		return m.unstamped()[1:]
+		keys = keys[1:]
 	}
-	return m.unstamped()
+	if m.User() != "" {
+		keys = keys[1:]
+	}
+	return keys
+}
+
+// publishedBy is the prefix of the hidden key that holds a UserID.
+const publishedBy = "\x00user:"
+
+// A UserID identifies the user who has published a message, on all nodes. All messages of a publisher can share its
+// memory.
+type UserID []string // one hidden key
+
+// NewUserID returns the UserID for the name of a user. It is a cryptographic hash, so its length is fixed.
+func NewUserID(name string) UserID {
+	sum := sha256.Sum256([]byte(name))
+	return UserID{publishedBy + base64.RawStdEncoding.EncodeToString(sum[:16])}
+}
+
+// SetUser records who has published m, which must have no trace name yet. Only m's maker may call it.
+func (m *Message) SetUser(id UserID) {
+	m.hidden = append(slices.Clip(id), m.HiddenKeys()...)
+}
+
+// User returns the text of the UserID set by SetUser, "" if there is none.
+func (m *Message) User() string {
+	keys := m.hidden
+	if m.Trace() != "" {
+		keys = keys[1:]
+	}
+	if len(keys) == 0 || !strings.HasPrefix(keys[0], publishedBy) {
+		return ""
+	}
+	return keys[0][len(publishedBy):]
 }
 
 // stamped is the prefix of the hidden key that holds a message's stamp.
 const stamped = "\x00stamp:"
 
 // Reserved reports whether a routing key has the form of the broker's own hidden data, and must not be passed to Hide.
-func Reserved(key string) bool { return strings.HasPrefix(key, stamped) || traceIn(key) != "" }
+func Reserved(key string) bool {
+	return strings.HasPrefix(key, stamped) || strings.HasPrefix(key, publishedBy) || traceIn(key) != ""
+}
 
 // A Stamper attaches stamps to messages: text from package queue for another queue. It takes their memory from blocks
 // that some dozens of stamps share. The zero value is ready for use; a nil Stamper allocates each stamp alone.

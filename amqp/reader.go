@@ -117,6 +117,28 @@ func (r *Reader) Shrink() {
 	}
 }
 
+// Footprint returns the bytes of memory that the next read keeps allocated for an incomplete frame; 0 if there is none.
+func (r *Reader) Footprint() int {
+	if r.r == r.w {
+		return 0
+	}
+	return max(len(r.buf.data), min(r.needs(), bufferSizes[len(bufferSizes)-1]))
+}
+
+// NextSize returns the size of the buffer that Space uses if no frame is incomplete, in bytes.
+func (r *Reader) NextSize() int {
+	if r.buf != nil {
+		return len(r.buf.data)
+	}
+	return max(r.size, bufferSizes[0])
+}
+
+// Economize makes the next buffer as small as the frames allow, whatever the load.
+func (r *Reader) Economize() {
+	r.size = bufferSizes[0]
+	r.Shrink()
+}
+
 // Close returns the buffer to the pool.
 func (r *Reader) Close() {
 	if r.buf != nil {

@@ -1,8 +1,10 @@
 package amqp
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // MaxTableDepth is the limit for nested tables and arrays. RabbitMQ has none. No honest client needs more; deeper
@@ -47,6 +49,32 @@ func (t Table) Lookup(name string) (any, bool) {
 	return nil, false
 }
 
+// Footprint returns the approximate memory of t, in bytes. A decoded table may need many times its size on the wire.
+func (t Table) Footprint() (bytes int) {
+	for _, f := range t {
+		bytes += 16 + len(f.Name) + valueFootprint(f.Value)
+	}
+	return bytes
+}
+
+func valueFootprint(v any) int {
+	const boxed = 48 // an interface, the header of a string or slice behind it, and spare capacity
+	bytes := boxed
+	switch v := v.(type) {
+	case string:
+		bytes += len(v)
+	case []byte:
+		bytes += len(v)
+	case Table:
+		bytes += v.Footprint()
+	case Array:
+		for _, item := range v {
+			bytes += valueFootprint(item)
+		}
+	}
+	return bytes
+}
+
 // With returns a copy of t in which name has the value v. An existing field keeps its place; a new one is appended.
 func (t Table) With(name string, v any) Table {
 	out := make(Table, len(t), len(t)+1)
@@ -69,6 +97,60 @@ func (t Table) Without(name string) Table {
 		}
 	}
 	return out
+}
+
+// Unique returns t with only the first field of each name, which is the one that Lookup finds. Without repeated names
+// the result is t itself. Nested tables are not changed.
+func (t Table) Unique() Table {
+	if len(t) < 2 {
+		return t
+	}
+	seen := make(map[string]bool)
+	repeats := func(f Field) bool {
+		before := seen[f.Name]
+		seen[f.Name] = true
+		return before
+	}
+	if !slices.ContainsFunc(t, repeats) {
+		return t
+	}
+	clear(seen)
+	return slices.DeleteFunc(slices.Clone(t), repeats)
+}
+
+// CheckArguments returns PRECONDITION_FAILED if t, or a table within t, has two different values for one name. JSON
+// cannot express that, so an export of such arguments would not define the same object.
+func (t Table) CheckArguments() error {
+	if name, found := conflict(t); found {
+		return Errorf(PreconditionFailed, "argument '%s' is given twice, with different values", name)
+	}
+	return nil
+}
+
+// conflict returns a name that has two different values in one of the tables in v.
+func conflict(v any) (name string, found bool) {
+	switch v := v.(type) {
+	case Table:
+		first := make(map[string]any)
+		for _, f := range v {
+			if earlier, ok := first[f.Name]; ok && !bytes.Equal(appendValue(nil, earlier), appendValue(nil, f.Value)) {
+				return f.Name, true
+			}
+			first[f.Name] = f.Value
+			name, found = conflict(f.Value)
+			if found {
+				return name, true
+			}
+		}
+	case Array:
+		for _, item := range v {
+			name, found = conflict(item)
+			if found {
+				return name, true
+			}
+		}
+	}
+	return "", false
 }
 
 // Int returns v as an int64 if it is an integer of any width.
