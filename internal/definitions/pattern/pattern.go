@@ -12,19 +12,46 @@ import (
 )
 
 // A Pattern is a compiled expression. Any goroutine may use it.
-type Pattern struct{ code uintptr }
+type Pattern struct {
+	code   uintptr
+	prefix string // every name that matches begins with it
+	costs  costs
+}
 
 // Compile compiles an expression. The error is an *Error.
 func Compile(source string) (*Pattern, error) {
 	c := take()
 	defer c.release()
-	code, err := c.compile(source)
+	code, err := c.compile(source, lib.DPCRE2_AUTO_CALLOUT)
+	counted := err == nil
+	if !counted { // the callouts take room, and the size of compiled code is limited
+		code, err = c.compile(source, 0)
+	}
 	if err != nil {
 		return nil, err
 	}
-	p := &Pattern{code}
+	p := &Pattern{code, literalPrefix(source), costsOf(source, counted)}
 	runtime.AddCleanup(p, free, code)
 	return p, nil
+}
+
+// literalPrefix returns the plain text after the ^ of an expression without alternatives; else "".
+func literalPrefix(source string) string {
+	rest, anchored := strings.CutPrefix(source, "^")
+	if !anchored || strings.Contains(rest, "|") {
+		return ""
+	}
+	var prefix []byte
+	for {
+		if len(rest) > 1 && rest[0] == '\\' && strings.IndexByte(".-/", rest[1]) >= 0 {
+			rest = rest[1:]
+		} else if rest == "" || strings.IndexByte(`\^$.[()?*+{`, rest[0]) >= 0 {
+			break
+		}
+		prefix, rest = append(prefix, rest[0]), rest[1:]
+	}
+	// A quantifier may follow, even behind a comment, and make the last character optional.
+	return string(prefix[:max(len(prefix)-1, 0)])
 }
 
 // MustCompile compiles an expression that is known to be valid. It panics if it is not.
@@ -36,14 +63,33 @@ func MustCompile(source string) *Pattern {
 	return p
 }
 
-// Match reports whether the expression matches anywhere in name. A match that takes more than a million steps counts as
-// none. Few expressions need that many, and the result is the same on all nodes.
-func (p *Pattern) Match(name string) bool {
+// Match reports whether the expression matches anywhere in name. A match that takes more than MaxSteps counts as none,
+// so the result must not be negated to grant something: use MatchWithin for that.
+func (p *Pattern) Match(name string) bool { return p.MatchWithin(name, NewBudget(MaxSteps)) }
+
+// MatchWithin is like Match, and takes its steps from b. It returns false if b is spent, now or before. With a nil
+// Budget only PCRE's own limit applies, which allows a million attempts at each position of the name.
+func (p *Pattern) MatchWithin(name string, b *Budget) bool {
+	if b != nil {
+		b.left--
+	}
+	if b.Spent() || !strings.HasPrefix(name, p.prefix) {
+		return false
+	}
 	c := take()
 	defer c.release()
 	defer runtime.KeepAlive(p)
-	return c.match(p.code, name)
+	if b == nil {
+		return c.match(p.code, name)
+	}
+	var matches bool
+	matches, b.left = c.matchCounted(p.code, name, b.left-p.costs.call, p.costs.item(name))
+	return matches
 }
+
+// Countable reports whether a Budget can bound the time of a match. It cannot if the expression has more than about
+// 8,000 characters. Then only PCRE's own limit applies.
+func (p *Pattern) Countable() bool { return p.costs.counted }
 
 // An Error describes a fault in an expression and its position in bytes.
 type Error struct {

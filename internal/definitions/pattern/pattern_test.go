@@ -46,6 +46,11 @@ func TestMatch(t *testing.T) {
 		{"^[[:alpha:]-]+$", "a-b", true},
 		{`^(?i)ORDERS$`, "orders", true},
 		{"x{,3}", "x{,3}", true},
+		{"^ab?", "a", true}, // not all of the text after ^ is needed
+		{"^ab(?#comment)*$", "a", true},
+		{`^a\.{0}b`, "ab", true},
+		{"^abc|x", "x", true},
+		{"^(" + strings.Repeat("queue|", 2000) + "x)$", "x", true}, // too long for callouts
 	} {
 		p, err := Compile(tt.source)
 		if err != nil {
@@ -67,6 +72,33 @@ func TestMatchEnds(t *testing.T) {
 	}
 	if p.Match(strings.Repeat("a", 200) + "b") {
 		t.Error("it matches")
+	}
+}
+
+// Steps decide whether a change in the log of definitions is refused, so a replay must count the same ones.
+func TestSteps(t *testing.T) {
+	const budget, givenUp = 100_000, -1
+	for _, tt := range []struct {
+		source, name string
+		want         int64
+	}{
+		{`^orders\.`, "billing.eu", 1},
+		{`^orders\.`, "orders.eu", 137},
+		{`^(?!amq\.).*`, "orders", 121},
+		{`.*\.(dlq|retry)$`, "orders.europe.west.created", 286},
+		{`^(a+)+$`, strings.Repeat("a", 30) + "!", givenUp},
+		{`a*a*[bc]`, strings.Repeat("a", 255), givenUp}, // cheap at each position, but not at all of them
+		{`(*LIMIT_MATCH=1)(a|b)(a|b)c`, "abc", givenUp},
+	} {
+		b := NewBudget(budget)
+		matches := MustCompile(tt.source).MatchWithin(tt.name, b)
+		got := budget - b.left
+		if b.Spent() {
+			got = givenUp
+		}
+		if got != tt.want || matches && b.Spent() {
+			t.Errorf("%s takes %d steps for %s, want %d; matches: %t", tt.source, got, tt.name, tt.want, matches)
+		}
 	}
 }
 
@@ -131,7 +163,11 @@ func FuzzPattern(f *testing.F) {
 	f.Fuzz(func(t *testing.T, source, name string) {
 		p, err := Compile(source)
 		if err == nil {
-			p.Match(name)
+			b := NewBudget(MaxSteps)
+			p.prefix = ""
+			if got := p.MatchWithin(name, b); got && !strings.HasPrefix(name, literalPrefix(source)) {
+				t.Errorf("%q matches %q, which lacks its prefix", source, name)
+			}
 		} else if e := err.(*Error); e.Position < 0 || e.Position > len(source) {
 			t.Errorf("%q: position %d", source, e.Position)
 		}

@@ -3,6 +3,7 @@ package pattern
 import (
 	"encoding/binary"
 	"sync"
+	"unsafe"
 
 	"go.elara.ws/pcre/lib"
 	"modernc.org/libc"
@@ -18,6 +19,8 @@ type caller struct {
 	thread  *libc.TLS
 	lenient uintptr // context in which unknown escapes stand for their letters, as in the first version of PCRE
 	limits  uintptr // limits of matches
+	counts  uintptr // the same limits, and the callout that counts steps
+	meter   uintptr // buffer for the callout: 8 bytes for the steps that are left, and 8 for those of an item
 	found   uintptr // buffer for a match's position, which is not used
 	fault   uintptr // buffer for an error: 4 bytes for the number, and 8 bytes at offset 8 for the position
 	text    uintptr // buffer for an expression, a name or a message
@@ -25,8 +28,10 @@ type caller struct {
 }
 
 const (
-	stepsMax  = 1_000_000 // a tenth of the limit in RabbitMQ's PCRE
-	memoryMax = 10 << 10  // memory limit of a match in KiB
+	meterSize = 16 // bytes
+
+	attemptsMax = 1_000_000 // a tenth of the limit in RabbitMQ's PCRE
+	memoryMax   = 10 << 10  // memory limit of a match in KiB
 
 	messageMax = 256 // bytes
 )
@@ -49,13 +54,32 @@ func take() *caller {
 		thread:  t,
 		lenient: lib.Xpcre2_compile_context_create_8(t, 0),
 		limits:  lib.Xpcre2_match_context_create_8(t, 0),
+		counts:  lib.Xpcre2_match_context_create_8(t, 0),
+		meter:   libc.Xmalloc(t, meterSize),
 		found:   lib.Xpcre2_match_data_create_8(t, 1, 0),
 		fault:   libc.Xmalloc(t, 16),
 	}
 	lib.Xpcre2_set_compile_extra_options_8(t, c.lenient, lib.DPCRE2_EXTRA_BAD_ESCAPE_IS_LITERAL)
-	lib.Xpcre2_set_match_limit_8(t, c.limits, stepsMax)
-	lib.Xpcre2_set_heap_limit_8(t, c.limits, memoryMax)
+	for _, context := range []uintptr{c.limits, c.counts} {
+		lib.Xpcre2_set_match_limit_8(t, context, attemptsMax)
+		lib.Xpcre2_set_heap_limit_8(t, context, memoryMax)
+	}
+	// The translated code takes the value of a Go function for a pointer to a C function. That of a declared function
+	// never moves.
+	callout := countItem
+	lib.Xpcre2_set_callout_8(t, c.counts, *(*uintptr)(unsafe.Pointer(&callout)), c.meter)
 	return c
+}
+
+// countItem is the callout before each item of an expression. It ends the match when no steps are left.
+func countItem(_ *libc.TLS, _, meter uintptr) int32 {
+	m := libc.GoBytes(meter, meterSize)
+	left := binary.NativeEndian.Uint64(m) - binary.NativeEndian.Uint64(m[8:])
+	binary.NativeEndian.PutUint64(m, left)
+	if int64(left) < 0 {
+		return lib.DPCRE2_ERROR_CALLOUT
+	}
+	return 0
 }
 
 // release makes c available to other goroutines.
@@ -77,12 +101,13 @@ func (c *caller) put(s string) (at uintptr, size lib.Tsize_t) {
 }
 
 // compile returns a compiled expression. Release it with free.
-func (c *caller) compile(source string) (code uintptr, err error) {
+func (c *caller) compile(source string, options uint32) (code uintptr, err error) {
 	at, size := c.put(source)
 	fault := libc.GoBytes(c.fault, 16)
 	var number int32
 	for _, dialect := range []uintptr{0, c.lenient} {
-		if code = lib.Xpcre2_compile_8(c.thread, at, size, 0, c.fault, c.fault+8, dialect); code != 0 {
+		code = lib.Xpcre2_compile_8(c.thread, at, size, options, c.fault, c.fault+8, dialect)
+		if code != 0 {
 			return code, nil
 		}
 		if number = int32(binary.NativeEndian.Uint32(fault)); number != lib.DPCRE2_ERROR_UNKNOWN_ESCAPE {
@@ -101,6 +126,21 @@ func (c *caller) compile(source string) (code uintptr, err error) {
 func (c *caller) match(code uintptr, name string) bool {
 	at, size := c.put(name)
 	return lib.Xpcre2_match_8(c.thread, code, at, size, 0, 0, c.found, c.limits) >= 0
+}
+
+// matchCounted is match with a number of steps, of which each item takes some. left is negative if the match was given
+// up, for whatever reason.
+func (c *caller) matchCounted(code uintptr, name string, steps, itemSteps int64) (matches bool, left int64) {
+	m := libc.GoBytes(c.meter, meterSize)
+	binary.NativeEndian.PutUint64(m, uint64(steps))
+	binary.NativeEndian.PutUint64(m[8:], uint64(itemSteps))
+	at, size := c.put(name)
+	result := lib.Xpcre2_match_8(c.thread, code, at, size, 0, 0, c.found, c.counts)
+	left = int64(binary.NativeEndian.Uint64(m))
+	if left < 0 || result < 0 && result != lib.DPCRE2_ERROR_NOMATCH {
+		return false, -1
+	}
+	return result >= 0, left
 }
 
 func free(code uintptr) {
