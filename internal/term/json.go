@@ -109,10 +109,11 @@ func field(v any, depth int) (any, error) {
 	return v, nil
 }
 
-// Object converts arguments to a JSON object, as in RabbitMQ's management API.
+// Object converts arguments to a JSON object, as in RabbitMQ's management API. Of a repeated name it keeps the first
+// value, because that is the one that the broker has checked and obeys.
 func Object(t amqp.Table) map[string]any {
 	m := make(map[string]any, len(t))
-	for _, f := range t {
+	for _, f := range slices.Backward(t) {
 		m[f.Name] = plain(f.Value)
 	}
 	return m
@@ -126,7 +127,11 @@ func plain(v any) any {
 	case nil:
 		return "undefined" // null could not be converted back
 	case float32:
-		return float64(v)
+		return plain(float64(v))
+	case float64:
+		if math.IsNaN(v) || math.IsInf(v, 0) {
+			return fmt.Sprint(v) // JSON has no such number
+		}
 	case []byte:
 		return string(v)
 	case amqp.Timestamp:
