@@ -2,6 +2,7 @@ package chunk
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
@@ -18,34 +19,80 @@ func ToStream(dst, entries []byte) []byte {
 	return dst
 }
 
+// MessageOverhead is the approximate memory that a converted message needs besides its own bytes.
+const MessageOverhead = 256
+
+// Weight returns the approximate memory that entries of Format Stream need in Format AMQP091, in bytes. It can be
+// thousands of times their own size.
+func Weight(entries []byte) (n int) {
+	var e StreamEntry
+	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
+		n += max(e.Unpacked, len(e.Data)) + e.Count*MessageOverhead
+	}
+	return n
+}
+
 // ToAMQP091 appends entries of Format Stream in Format AMQP091, exactly one for each offset. It stops at a malformed
 // one. The messages of a batch that cannot be unpacked, or is not as declared, are all Absent. stream is the routing
 // key of messages that have none.
 //
-// The output grows with the Unpacked sizes of the entries, which can be thousands of times their own. To bound its
-// memory, the caller passes only some of a chunk's entries at a time.
+// The output grows with the Weight of the entries. PartToAMQP091 bounds it.
 func ToAMQP091(dst, entries []byte, stream string) []byte {
-	var e StreamEntry
-	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
-		if e.Batch {
-			dst = appendBatch(dst, e, stream)
-		} else {
-			dst = appendConverted(dst, e.Data, stream)
-		}
-	}
+	dst, _ = PartToAMQP091(dst, entries, stream, 0, math.MaxInt)
 	return dst
 }
 
-func appendBatch(dst []byte, e StreamEntry, stream string) []byte {
-	if e.Compression != None {
-		u := unpackers.Get().(*unpacker)
-		defer u.release()
-		e.Data, e.Compression = u.unpack(&e), None
+// PartToAMQP091 is ToAMQP091 for some of the messages, and returns their number. It leaves out the first skip, and
+// stops after the message with which the part reaches a weight of maxBytes. Besides the part it needs memory for one
+// message and a decoder. A compressed batch is always read to its end, where its checksum is.
+func PartToAMQP091(dst, entries []byte, stream string, skip, maxBytes int) (_ []byte, count int) {
+	p := part{dst: dst, stream: stream, skip: skip, room: maxBytes}
+	p.addEntries(entries)
+	return p.dst, p.count
+}
+
+// A part collects converted messages.
+type part struct {
+	dst    []byte
+	stream string
+	skip   int // messages that are still to be left out
+	room   int // bytes of weight that may still be added
+	count  int // messages in dst
+}
+
+// wants reports whether the next message belongs to the part. If it is before the part, it counts as left out.
+func (p *part) wants() bool {
+	if p.skip > 0 {
+		p.skip--
+		return false
 	}
-	if !e.Sound() {
-		return append(dst, make([]byte, 3*e.Count)...) // three lengths of zero for each
+	return p.room > 0
+}
+
+func (p *part) add(message []byte) {
+	had := len(p.dst)
+	p.dst = appendConverted(p.dst, message, p.stream)
+	p.room -= len(p.dst) - had + MessageOverhead
+	p.count++
+}
+
+func (p *part) addEntries(entries []byte) {
+	var e StreamEntry
+	for rest, ok := e.Parse(entries); ok && p.room > 0; rest, ok = e.Parse(rest) {
+		switch before := *p; {
+		case e.Count <= p.skip:
+			p.skip -= e.Count
+		case !e.Batch:
+			p.add(e.Data)
+		case e.Compression == None && e.Sound():
+			p.addEntries(e.Data)
+		case e.Compression == None || !p.addCompressed(&e):
+			*p = before
+			n := e.Count - p.skip
+			p.dst = append(p.dst, make([]byte, 3*n)...) // three lengths of zero for each
+			p.skip, p.count = 0, p.count+n
+		}
 	}
-	return ToAMQP091(dst, e.Data, stream)
 }
 
 func appendConverted(dst, message []byte, stream string) []byte {

@@ -62,6 +62,22 @@ func clientBatches(t testing.TB) map[string]StreamEntry {
 	return batches
 }
 
+func TestPartsAddUpToTheWhole(t *testing.T) {
+	for name, e := range clientBatches(t) {
+		entries := slices.Concat(simple("a"), batch(e), simple("b"))
+		var joined []byte
+		for skip := range 5 {
+			var n int
+			if joined, n = PartToAMQP091(joined, entries, "s", skip, 1); n != 1 {
+				t.Errorf("%s: part %d has %d messages", name, skip, n)
+			}
+		}
+		if !bytes.Equal(joined, ToAMQP091(nil, entries, "s")) {
+			t.Errorf("%s: the parts differ from the whole", name)
+		}
+	}
+}
+
 func TestClientBatches(t *testing.T) {
 	for name, e := range clientBatches(t) {
 		list := parseAll(t, ToAMQP091(nil, batch(e), "s"))

@@ -99,6 +99,24 @@ func (f Filter) Has(hash uint32) bool {
 	return i < n && at(i) == hash
 }
 
+// HasAny reports whether f has any of the hashes in sorted. It walks the shorter list and searches the longer one, so a
+// reader with many values costs no more than the size of the chunk.
+func (f Filter) HasAny(sorted []uint32) bool {
+	if len(f) == 0 {
+		_, found := slices.BinarySearch(sorted, Unfiltered)
+		return found
+	}
+	if len(sorted) <= len(f)/hashSize {
+		return slices.ContainsFunc(sorted, f.Has)
+	}
+	for ; len(f) >= hashSize; f = f[hashSize:] {
+		if _, found := slices.BinarySearch(sorted, binary.BigEndian.Uint32(f)); found {
+			return true
+		}
+	}
+	return false
+}
+
 // A Mark is a number that a stream keeps under a name that a client has chosen.
 type Mark struct {
 	Key
@@ -109,6 +127,7 @@ type Mark struct {
 type Key struct {
 	Kind      Kind
 	Reference string // at most 255 bytes
+	Owner     string // user whose mark it is, at most 255 bytes; "": it is shared
 }
 
 // A Kind is the meaning of a Mark.
@@ -121,17 +140,29 @@ const (
 	Begun    Kind = 3 // a group has begun at offset 0, so it had no earlier offset to store; the value is 0
 )
 
+// owned is a bit in the encoding of a Kind: the Owner follows the Reference.
+const owned = 0x80
+
 // AppendMark appends the encoding of m.
 func AppendMark(b []byte, m Mark) []byte {
+	at := len(b)
 	b = append(append(b, byte(m.Kind), byte(len(m.Reference))), m.Reference...)
+	if m.Owner != "" {
+		b[at] |= owned
+		b = append(append(b, byte(len(m.Owner))), m.Owner...)
+	}
 	return binary.AppendUvarint(b, m.Value)
 }
 
 // ParseMark decodes the first Mark in b, and returns the marks after it. ok is false if b is empty or malformed.
 func ParseMark(b []byte) (m Mark, rest []byte, ok bool) {
 	c := amqp.Cursor{Rest: b}
-	m.Kind = Kind(c.Octet())
+	kind := c.Octet()
+	m.Kind = Kind(kind &^ owned)
 	m.Reference = string(c.Take(uint64(c.Octet())))
+	if kind&owned != 0 {
+		m.Owner = string(c.Take(uint64(c.Octet())))
+	}
 	m.Value = c.Uvarint()
 	return m, c.Rest, !c.Bad
 }

@@ -20,7 +20,7 @@ func TestGoldenTrailer(t *testing.T) {
 	want := Trailer{
 		Filter: NewFilter([]uint32{Hash([]byte("123456789")), Hash(nil)}),
 		Back:   3,
-		Marks:  AppendMark(AppendMark(nil, Mark{Key{Sequence, "p"}, 300}), Mark{Key{Offset, "c"}, 7}),
+		Marks:  AppendMark(AppendMark(nil, Mark{Key{Sequence, "p", ""}, 300}), Mark{Key{Offset, "c", ""}, 7}),
 	}
 	b := AppendTrailer([]byte("before"), head, &want)[len("before"):]
 	if hex.EncodeToString(b) != goldenTrailer {
@@ -91,7 +91,10 @@ func TestFilter(t *testing.T) {
 }
 
 func TestParseMark(t *testing.T) {
-	for _, want := range []Mark{{Key{Offset, ""}, 0}, {Key{Sequence, strings.Repeat("r", 255)}, math.MaxUint64}} {
+	for _, want := range []Mark{
+		{Key{Offset, "", ""}, 0}, {Key{Offset, "c", "user"}, 1},
+		{Key{Sequence, strings.Repeat("r", 255), ""}, math.MaxUint64},
+	} {
 		b := AppendMark(nil, want)
 		if got, rest, ok := ParseMark(append(b, "rest"...)); !ok || got != want || string(rest) != "rest" {
 			t.Errorf("%v came back as %v, rest %q, %t", want, got, rest, ok)

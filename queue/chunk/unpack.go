@@ -1,9 +1,13 @@
 package chunk
 
 import (
+	"bufio"
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
+	"math"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
@@ -19,13 +23,14 @@ const maxWindow = 8 << 20
 // An unpacker decompresses sub-entry batches. It makes each decoder when it is first needed. None has a goroutine, so
 // the garbage collector takes all of an idle unpacker.
 type unpacker struct {
-	in     bytes.Reader
-	out    bytes.Buffer
-	limit  io.LimitedReader
-	gzip   gzip.Reader
-	snappy *snappy.Reader
-	lz4    *lz4.Reader
-	zstd   *zstd.Decoder
+	in      bytes.Reader
+	out     bufio.Reader // of limit
+	message []byte       // scratch
+	limit   io.LimitedReader
+	gzip    gzip.Reader
+	snappy  *snappy.Reader
+	lz4     *lz4.Reader
+	zstd    *zstd.Decoder
 }
 
 var unpackers = sync.Pool{New: func() any { return new(unpacker) }}
@@ -33,26 +38,62 @@ var unpackers = sync.Pool{New: func() any { return new(unpacker) }}
 // release returns u to the pool. One large batch must not leave its buffer to a steady flow of small ones.
 func (u *unpacker) release() {
 	const maxKept = 4 << 20 // bytes
-	if u.in.Reset(nil); u.out.Cap() > maxKept {
-		u.out = bytes.Buffer{}
+	if u.in.Reset(nil); cap(u.message) > maxKept {
+		u.message = nil
 	}
 	unpackers.Put(u)
 }
 
-// unpack returns the Data of e without compression, valid until release; nil if it is corrupt or larger than
-// declared. Memory grows with the bytes that really come out.
-func (u *unpacker) unpack(e *StreamEntry) []byte {
+// addCompressed adds the wanted messages of a compressed batch. It returns false if the batch is corrupt, larger than
+// declared, or has other messages than it declares; p is garbage then.
+func (p *part) addCompressed(e *StreamEntry) (sound bool) {
+	u := unpackers.Get().(*unpacker)
+	defer u.release()
 	u.in.Reset(e.Data)
 	r, err := u.decoder(e.Compression)
 	if err != nil {
-		return nil
+		return false
 	}
-	u.out.Reset()
 	u.limit = io.LimitedReader{R: r, N: int64(e.Unpacked) + 1} // the decoder must reach its end, and its checksum
-	if _, err := u.out.ReadFrom(&u.limit); err != nil || u.limit.N == 0 {
-		return nil
+	u.out.Reset(&u.limit)
+	left := int64(e.Unpacked)
+	for range e.Count {
+		header, err := u.out.Peek(simpleHeader)
+		if err != nil {
+			return false
+		}
+		size := int64(binary.BigEndian.Uint32(header))
+		left -= simpleHeader + size
+		if size > math.MaxInt32 || left < 0 { // the highest bit marks a batch
+			return false
+		}
+		if p.wants() {
+			err = u.read(simpleHeader + int(size))
+			if err == nil {
+				p.add(u.message[simpleHeader:])
+			}
+		} else {
+			_, err = u.out.Discard(simpleHeader + int(size))
+		}
+		if err != nil {
+			return false
+		}
 	}
-	return u.out.Bytes()
+	_, err = u.out.ReadByte()
+	return err == io.EOF
+}
+
+// read reads n bytes into u.message. Memory grows with the bytes that really come out.
+func (u *unpacker) read(n int) error {
+	for u.message = u.message[:0]; len(u.message) < n; {
+		had := len(u.message)
+		more := min(n-had, max(7*had, 64<<10))
+		u.message = slices.Grow(u.message, more)[:had+more]
+		if _, err := io.ReadFull(&u.out, u.message[had:]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // decoder returns a reader that decompresses u.in.
