@@ -38,7 +38,7 @@ func members(v any) (map[string]any, bool) {
 }
 
 func notAList(name string, v any) []string {
-	return []string{fmt.Sprintf("%s not a list %s", name, term.JSONErlang(v))}
+	return []string{fmt.Sprintf("%s not a list %s", name, term.JSONErlang(Masked(v)))}
 }
 
 // linkRules are the rules for those members of an upstream that an upstream set can override.

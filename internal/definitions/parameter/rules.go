@@ -22,7 +22,7 @@ func Object(name string, rules []Rule, members map[string]any) (faults []string)
 	unknown := make(map[string]any)
 	for key, v := range members {
 		if !slices.ContainsFunc(rules, func(r Rule) bool { return r.Key == key }) {
-			unknown[key] = v
+			unknown[key] = Masked(v)
 		}
 	}
 	if len(unknown) > 0 {
@@ -39,7 +39,7 @@ func Object(name string, rules []Rule, members map[string]any) (faults []string)
 }
 
 func wrong(key, want string, v any) []string {
-	return []string{fmt.Sprintf("%s should be %s, actually was %s", key, want, term.JSONErlang(v))}
+	return []string{fmt.Sprintf("%s should be %s, actually was %s", key, want, term.JSONErlang(Masked(v)))}
 }
 
 // Number accepts an integer or a float.

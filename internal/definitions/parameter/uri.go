@@ -17,7 +17,7 @@ func URIs(key string, v any) (faults []string) {
 		if !ok {
 			faults = append(faults, wrong(key, "list", e)...)
 		} else if reason := checkURI(s); reason != "" {
-			s = masked(s)
+			s = maskURI(s) // the text of an error may be logged
 			text := fmt.Sprintf(`"%s"`, s)
 			if s == "" {
 				text = "[]" // an empty string in Erlang
@@ -43,22 +43,10 @@ func checkURI(s string) string {
 		return `{unable_to_parse_uri,"what is special in a user's name or password is written as %XX"}`
 	}
 	if vhost := strings.TrimPrefix(u.EscapedPath(), "/"); strings.Contains(vhost, "/") {
+		if MaskAmbiguous(s) != "" {
+			vhost = mask
+		}
 		return fmt.Sprintf(`{invalid_vhost,"%s"}`, vhost)
 	}
 	return ""
-}
-
-// masked returns s without its password, as the text of an error may be logged.
-func masked(s string) string {
-	scheme, rest, ok := strings.Cut(s, "://")
-	if ok {
-		scheme += "://"
-	} else {
-		scheme, rest = "", s
-	}
-	at := strings.LastIndexByte(rest, '@')
-	if user, _, ok := strings.Cut(rest[:max(at, 0)], ":"); ok {
-		return scheme + user + ":********" + rest[at:]
-	}
-	return s
 }
