@@ -21,7 +21,7 @@ const (
 	leaves = "amqp selector queue/note internal/store internal/config internal/stats internal/stats/process " +
 		"internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions " +
 		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket internal/clock " +
-		"internal/integrity"
+		"internal/integrity internal/budget internal/definitions/ignored internal/preauth internal/lograte"
 	parts = "exchange queue mirror internal/cluster " +
 		"internal/auth internal/definitions/policy internal/logging internal/scrub"
 	edges = "internal/server internal/stream internal/metrics internal/metrics/health internal/mgmt federation shovel"
@@ -33,7 +33,7 @@ const (
 var drawn = map[string]string{
 	"cmd/warren": "internal/node internal/config internal/logging internal/config/rabbitmq",
 	"cmd/mqctl": "amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client " +
-		"internal/config internal/config/secret internal/config/rabbitmq",
+		"internal/config internal/config/secret internal/config/rabbitmq internal/definitions/parameter",
 
 	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica " +
 		"internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges +
@@ -59,7 +59,7 @@ var drawn = map[string]string{
 
 	"internal/broker": leaves + " " + parts,
 	"internal/front": "amqp queue internal/auth internal/logging internal/pulse internal/socket " +
-		"internal/store internal/clock",
+		"internal/store internal/clock internal/budget internal/preauth",
 	"internal/cluster/consensus":    leaves + " mirror internal/cluster internal/cluster/consensus/kv",
 	"internal/cluster/consensus/kv": "amqp internal/store",
 	"internal/cluster/remote":       leaves + " queue internal/cluster",
@@ -89,13 +89,16 @@ var drawn = map[string]string{
 	"queue/note":               "amqp",
 	"queue/chunk":              "amqp amqp/amqp10",
 	"internal/config": "internal/definitions/pattern internal/config/secret internal/config/erlang " +
-		"internal/config/query",
+		"internal/config/query internal/config/keyfile",
+	"internal/config/keyfile":        "",
 	"internal/config/secret":         "internal/config/erlang",
 	"internal/config/erlang":         "",
 	"internal/definitions/parameter": "selector internal/term",
-	"internal/definitions":           "internal/term",
-	"internal/link":                  "amqp selector",
-	"internal/definitions/pattern":   "",
+	"internal/definitions":           "internal/term internal/definitions/parameter",
+	"internal/link": "amqp selector internal/definitions/parameter internal/config/keyfile " +
+		"internal/budget",
+	"internal/definitions/ignored": "",
+	"internal/definitions/pattern": "",
 	"internal/trace": "amqp internal/clock internal/definitions/parameter " +
 		"internal/definitions/pattern",
 	"internal/term":            "amqp",
@@ -103,7 +106,10 @@ var drawn = map[string]string{
 	"internal/socket":          "",
 	"internal/stats/process":   "",
 	"internal/clock":           "",
+	"internal/budget":          "internal/lograte",
+	"internal/lograte":         "",
 	"internal/integrity":       "",
+	"internal/preauth":         "internal/lograte",
 	"internal/pulse":           "",
 	"internal/config/rabbitmq": "internal/config/erlang",
 
@@ -113,12 +119,14 @@ var drawn = map[string]string{
 	"amqp/gen":                  "",
 	"examples/patterns":         "",
 	"internal/perf":             "amqp internal/stream/wire",
-	"internal/migrate":          "internal/link internal/mgmt/client",
+	"internal/migrate":          "internal/definitions/ignored internal/link internal/mgmt/client",
 	"internal/test/bench":       "amqp internal/perf",
 	"internal/test/conformance": "amqp internal/test/freeport internal/term",
 	"internal/test/interop":     "amqp",
 	"internal/test/script":      "",
 	"internal/test/leak":        "",
+	"internal/test/redelivery":  "",
+	"internal/test/program":     "",
 	"internal/test/long":        "",
 	"internal/test/mutant":      "",
 	"internal/test/replay":      "",
@@ -126,9 +134,10 @@ var drawn = map[string]string{
 	"internal/cluster/kube":     "",
 	"internal/test/hosts":       "",
 	"cmd/warren/image":          "",
-	"internal/test/linktest": "internal/config internal/test/conformance internal/test/freeport internal/test/leak " +
-		"internal/logging internal/mgmt/client internal/node",
+	"internal/test/linktest": "amqp internal/config internal/test/conformance internal/test/freeport " +
+		"internal/test/leak internal/logging internal/mgmt/client internal/node",
 	"internal/test/crash":   "amqp",
+	"internal/test/greedy":  "",
 	"internal/test/torture": "",
 
 	"internal/test/streamwire": "",

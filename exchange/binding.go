@@ -67,7 +67,7 @@ type link struct {
 	to    destination
 	known bool // the binding already existed
 
-	selector *selector.Selector // nil if it has none, or one that is ignored: see Table.CheckSelector
+	selector *selector.Selector // nil if it has none, or one that is ignored: see Table.CheckBinding
 
 	rest string // part of the key that a topicMatcher has not read yet; valid if more is set
 	more bool
@@ -119,12 +119,14 @@ func (e *edit) atSources(list links, n int64) {
 			}
 			if !there {
 				b = same[0].item.Binding
+				e.footprint += b.Footprint()
 			}
 			return b, true
 		})
 		if list, _ = split(list, isNew); len(list) > 0 {
 			for i := range list {
 				list[i].item.selector, _ = x.Selector(list[i].item.Binding)
+				e.longWords += int(n) * x.longWords(list[i].item.Binding)
 			}
 			x.matcher = x.matcher.with(list, n)
 		}
@@ -190,7 +192,7 @@ func (t *Table) destination(b *Binding) (destination, error) {
 // Bind adds a binding; added is false if it already existed. The error is NOT_FOUND if the source or destination does
 // not exist, PRECONDITION_FAILED if the source's type refuses the key or the arguments, and ACCESS_REFUSED if either
 // end is the default exchange. If the source is an x-recent-history exchange, the caller must send its stored messages
-// to the destination of an added binding. See CheckSelector too. Spec: 1.7.2.3, and RabbitMQ's exchange.bind.
+// to the destination of an added binding. See CheckBinding too. Spec: 1.7.2.3, and RabbitMQ's exchange.bind.
 func (t *Table) Bind(b Binding) (_ *Table, added bool, err error) {
 	l, err := t.link(b)
 	if err != nil {

@@ -81,13 +81,13 @@ func newConsistentMatcher(s *Spec) matcher {
 }
 
 func (c consistentMatcher) with(list links, n int64) matcher {
-	for i := range list {
-		w, err := weight(list[i].item.Binding)
+	c.list = c.list.with(list, func(b *Binding) int64 {
+		w, err := weight(b)
 		if err != nil {
 			panic("exchange: a binding has no weight: " + err.Error())
 		}
-		c.list = c.list.with(list[i].item.to, n*w)
-	}
+		return n * w
+	})
 	c.equal = true
 	for i := range c.list {
 		c.equal = c.equal && c.list[i].bindings == c.list[0].bindings
@@ -125,8 +125,8 @@ func (c consistentMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 func (c *consistentMatcher) hash(r *Router, m *Msg) uint64 {
 	switch {
 	case c.header != "":
-		if v, ok := r.headers.value(m.Headers, c.header); ok {
-			return stableHash(stableSeed, v)
+		if hash, ok := r.headers.hash(m.Headers, c.header); ok {
+			return hash
 		}
 		return stableSeed
 	case c.property == hashCorrelationID:

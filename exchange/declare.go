@@ -40,6 +40,7 @@ func (t *Table) Declare(s Spec) (*Table, error) {
 	x := &Exchange{Spec: s, kind: k, alternate: alternate, vhost: t.vhost, matcher: k.empty(&s)}
 	x.id, n.ids = n.ids.take()
 	n.exchanges = n.exchanges.set(s.Name, x)
+	n.footprint += s.Footprint()
 	return &n, nil
 }
 

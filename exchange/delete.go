@@ -9,9 +9,11 @@ func (t *Table) AddQueue(q *Queue) *Table {
 	if !ok {
 		next := *t
 		next.queues = t.queues.set(q.Name, &target{queue: q})
+		next.footprint += q.Footprint
 		return &next
 	}
 	e := edit{Table: *t}
+	e.footprint += q.Footprint - old.queue.Footprint
 	e.queues = e.queues.set(q.Name, &target{q, old.to})
 	sources := bySource(t.linked(old.to.list()))
 	e.exchanges = merge(e.exchanges, sources, func(x *Exchange, _ bool, list links) (*Exchange, bool) {
@@ -37,6 +39,7 @@ func (t *Table) RemoveQueue(name string) (_ *Table, removed []Binding, gone []st
 	e := edit{Table: *t}
 	e.unbind(q.to.list())
 	e.queues = e.queues.without(name)
+	e.footprint -= q.queue.Footprint
 	e.collapse()
 	return &e.Table, e.removed, e.gone
 }
@@ -69,6 +72,7 @@ func (e *edit) recordRemoved(bindings []hamtEntry[*Binding]) {
 	for i := range bindings {
 		b := bindings[i].value
 		e.removed = append(e.removed, *b)
+		e.footprint -= b.Footprint()
 		if n := len(e.sources); n == 0 || e.sources[n-1] != b.Source {
 			e.sources = append(e.sources, b.Source)
 		}
@@ -82,9 +86,13 @@ func (e *edit) delete(x *Exchange) {
 	}
 	e.unbind(slices.DeleteFunc(x.to.list(), itself))
 	from := x.from.list()
+	for i := range from {
+		e.longWords -= x.longWords(from[i].value)
+	}
 	e.recordRemoved(from)
 	e.atDestinations(e.linked(slices.DeleteFunc(from, itself)), -1)
 	e.exchanges = e.exchanges.without(x.Name)
+	e.footprint -= x.Spec.Footprint()
 	e.ids = e.ids.put(x.id)
 }
 

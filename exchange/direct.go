@@ -18,7 +18,7 @@ func (d directMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	matched := false
 	for i := range m.keys() {
 		if to, ok := d.byKey.at(m.key(i)); ok {
-			matched = r.sendAll(to) || matched
+			matched = r.sendOnce(to) || matched
 		}
 	}
 	return matched

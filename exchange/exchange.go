@@ -73,6 +73,7 @@ type kind struct {
 	about        string                    // description for users: where messages go
 	keyOnly      bool                      // the routing keys alone decide, apart from selectors
 	selects      bool                      // bindings may have SelectorArg
+	patterns     bool                      // binding keys are patterns with # and *
 	readsTerms   bool                      // or jmsSelectorArg
 	check        func(*Table, *Spec) error // validates arguments; nil: accept all
 	checkBinding func(*Binding) error      // validates keys and arguments of bindings; nil: accept all
@@ -85,7 +86,7 @@ var kinds = map[string]*kind{
 		check: checkSuperArgs, empty: newDirectMatcher},
 	"fanout": {about: "to all queues bound", keyOnly: true, selects: true, empty: newFanoutMatcher},
 	"topic": {about: "to the queues whose pattern the routing key matches", keyOnly: true, selects: true,
-		empty: func(*Spec) matcher { return topicMatcher{&topicNode{}} }},
+		patterns: true, empty: func(*Spec) matcher { return topicMatcher{&topicNode{}} }},
 	"headers": {about: "to the queues whose arguments the headers match", selects: true,
 		checkBinding: checkHeadersBinding, empty: func(*Spec) matcher { return headersMatcher{} }},
 	jmsType: {about: "to the queues whose JMS selector the message meets", keyOnly: true, selects: true,

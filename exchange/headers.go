@@ -1,8 +1,10 @@
 package exchange
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
+	"sort"
 	"strings"
 	"unsafe"
 
@@ -24,13 +26,15 @@ const (
 //
 // It looks bindings up instead of comparing a message with each. An all-binding is filed under its set of field names
 // (its shape), then under the canonical form of its values; an any-binding under each of its fields separately. So a
-// message costs one look-up per shape. There are few shapes, however many bindings there are.
+// message costs one look-up per shape. There are few shapes, however many bindings there are, and a look-up costs no
+// more than the size of the shape's bindings, however large the message is.
 type headersMatcher struct{ shapes hamt[*headerShape] }
 
 // A headerShape holds the bindings that test the same fields.
 type headerShape struct {
 	fields  []headerField
 	byValue hamt[*destinations]
+	longest int // no key of byValue is longer, in bytes
 }
 
 type headerField struct {
@@ -56,15 +60,27 @@ func checkHeadersBinding(b *Binding) error {
 		"Invalid x-match field value %s; expected all, any, all-with-x, or any-with-x", term.Erlang(s))
 }
 
+// comparesSelector reports whether SelectorArg is an ordinary field in the arguments of a binding. RabbitMQ compares it
+// with the header of that name under matchAllX and matchAnyX. So does Warren, unless the value looks like a condition.
+func comparesSelector(args amqp.Table) bool {
+	match, _ := args.Lookup(matchArg)
+	v, _ := args.Lookup(SelectorArg)
+	text, _ := v.(string)
+	return (match == matchAllX || match == matchAnyX) && !strings.ContainsAny(text, " \t\n=<>")
+}
+
 func (h headersMatcher) with(list links, n int64) matcher {
 	parts := make([]keyed[headerPart], 0, len(list))
 	for i := range list {
 		l := list[i].item
 		match, _ := l.Args.Lookup(matchArg)
-		withX := match == matchAllX || match == matchAnyX
+		withX, selectorIsField := match == matchAllX || match == matchAnyX, comparesSelector(l.Args)
 		var fields amqp.Table
 		for _, f := range l.Args {
-			if f.Name != matchArg && f.Name != SelectorArg && (withX || !strings.HasPrefix(f.Name, xPrefix)) {
+			if f.Name == matchArg || f.Name == SelectorArg && !selectorIsField {
+				continue
+			}
+			if withX || !strings.HasPrefix(f.Name, xPrefix) {
 				fields = append(fields, f)
 			}
 		}
@@ -96,6 +112,7 @@ func (h headersMatcher) with(list links, n int64) matcher {
 		for i := range same {
 			same[i].key = same[i].item.values
 			same[i].hash = hashOf(same[i].key)
+			shape.longest = max(shape.longest, len(same[i].key))
 		}
 		shape.byValue = merge(shape.byValue, same, mergeValues)
 		return &shape, shape.byValue.size > 0
@@ -133,7 +150,7 @@ func partOf(l *link, fields amqp.Table) keyed[headerPart] {
 func (h headersMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	matched := false
 	h.shapes.each(func(s *headerShape) bool {
-		values, ok := r.headers.values(m.Headers, s.fields)
+		values, ok := r.headers.values(m.Headers, s)
 		if !ok {
 			return true
 		}
@@ -151,6 +168,8 @@ func (h headersMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 type headerScratch struct {
 	split  bool
 	fields []messageField
+	passed int    // fields that find may have passed
+	sorted bool   // fields is sorted by name
 	buf    []byte // canonical values computed so far, each preceded by its length
 	key    []byte
 }
@@ -159,51 +178,56 @@ type messageField struct {
 	name     []byte
 	kind     byte
 	raw      []byte
-	from, to int // position in buf; to is 0 until the value is computed
+	alone    amqp.RawTable // a table with only this field
+	from, to int           // position in buf; to is 0 until the value is computed
+	hash     uint64        // stableHash of the canonical value; 0 until it is computed
 }
 
 func (s *headerScratch) reset() {
 	clear(s.fields)
-	s.split, s.fields, s.buf = false, s.fields[:0], s.buf[:0]
+	s.split, s.sorted, s.passed = false, false, 0
+	s.fields, s.buf = s.fields[:0], s.buf[:0]
 }
 
-// values returns the canonical values of the given fields of t, in the form that partOf produces. The result is false
-// if a field is missing. It is valid until the next call.
-func (s *headerScratch) values(t amqp.RawTable, fields []headerField) ([]byte, bool) {
-	if !s.split {
-		s.splitFields(t)
-	}
+// values returns the canonical values of a shape's fields in t, in the form that partOf produces. The result is false
+// if a field is missing, or if the values are too long for the shape's bindings. It is valid until the next call.
+func (s *headerScratch) values(t amqp.RawTable, shape *headerShape) ([]byte, bool) {
 	s.key = s.key[:0]
-	for i := range fields {
-		f := s.find(fields[i].name)
+	for _, wanted := range shape.fields {
+		f := s.find(t, wanted.name)
 		if f == nil {
 			return nil, false
 		}
-		if fields[i].presence {
+		if wanted.presence {
 			continue
 		}
-		s.key = append(s.key, s.canonical(t, f)...)
+		value := s.canonical(f)
+		if len(s.key)+len(value) > shape.longest {
+			return nil, false
+		}
+		s.key = append(s.key, value...)
 	}
 	return s.key, true
 }
 
-// value returns the canonical value of the field of t called name.
-func (s *headerScratch) value(t amqp.RawTable, name string) ([]byte, bool) {
-	if !s.split {
-		s.splitFields(t)
+// hash returns the stableHash of the canonical value of the field of t called name.
+func (s *headerScratch) hash(t amqp.RawTable, name string) (uint64, bool) {
+	f := s.find(t, name)
+	if f == nil {
+		return 0, false
 	}
-	if f := s.find(name); f != nil {
-		return s.canonical(t, f), true
+	if f.hash == 0 {
+		f.hash = stableHash(stableSeed, s.canonical(f))
 	}
-	return nil, false
+	return f.hash, true
 }
 
 // canonical returns the canonical value of f, preceded by its length.
-func (s *headerScratch) canonical(t amqp.RawTable, f *messageField) []byte {
+func (s *headerScratch) canonical(f *messageField) []byte {
 	if f.to == 0 {
 		f.from = len(s.buf)
 		s.buf = append(s.buf, 0, 0, 0, 0)
-		s.buf = appendCanonicalField(s.buf, t, f.name, f.kind, f.raw)
+		s.buf = appendCanonicalField(s.buf, f.alone, f.name, f.kind, f.raw)
 		f.to = len(s.buf)
 		binary.BigEndian.PutUint32(s.buf[f.from:], uint32(f.to-f.from-4))
 	}
@@ -212,19 +236,37 @@ func (s *headerScratch) canonical(t amqp.RawTable, f *messageField) []byte {
 
 func (s *headerScratch) splitFields(t amqp.RawTable) {
 	s.split = true
-	for rest := []byte(t); ; {
-		f := messageField{}
-		var ok bool
-		f.name, f.kind, f.raw, rest, ok = nextField(rest)
+	for {
+		name, kind, raw, rest, ok := nextField(t)
 		if !ok {
 			return
 		}
-		s.fields = append(s.fields, f)
+		s.fields = append(s.fields, messageField{name: name, kind: kind, raw: raw, alone: t[:len(t)-len(rest)]})
+		t = rest
 	}
 }
 
-// find returns the first field called name, as RabbitMQ does for duplicate names.
-func (s *headerScratch) find(name string) *messageField {
+// passesMax is how often find goes through all fields before it sorts them.
+const passesMax = 64
+
+// find returns the first field of t called name, as RabbitMQ does for duplicate names. The result is valid until the
+// next call.
+func (s *headerScratch) find(t amqp.RawTable, name string) *messageField {
+	if !s.split {
+		s.splitFields(t)
+	}
+	if !s.sorted && s.passed > passesMax*len(s.fields) {
+		slices.SortStableFunc(s.fields, func(a, b messageField) int { return bytes.Compare(a.name, b.name) })
+		s.sorted = true
+	}
+	if s.sorted {
+		at := sort.Search(len(s.fields), func(i int) bool { return string(s.fields[i].name) >= name })
+		if at < len(s.fields) && string(s.fields[at].name) == name {
+			return &s.fields[at]
+		}
+		return nil
+	}
+	s.passed += len(s.fields)
 	for i := range s.fields {
 		if string(s.fields[i].name) == name {
 			return &s.fields[i]

@@ -17,28 +17,38 @@ type pick struct {
 	hash uint64 // of key; the same on all nodes
 }
 
-// with adds n to the destination's number of bindings.
-func (l pickList) with(to destination, n int64) pickList {
-	key := to.key()
-	i, ok := slices.BinarySearchFunc(l, key, func(p pick, key string) int { return strings.Compare(p.key, key) })
-	if !ok {
-		if n <= 0 {
-			return l
+// with adds change to the number of bindings of each link's destination. It copies l only once.
+func (l pickList) with(list links, change func(*Binding) int64) pickList {
+	changes := make(pickList, len(list))
+	for i := range list {
+		to := list[i].item.to
+		key := to.key()
+		to.bindings = change(list[i].item.Binding)
+		changes[i] = pick{to, key, stableHash(stableSeed, key)}
+	}
+	byKey := func(a, b pick) int { return strings.Compare(a.key, b.key) }
+	slices.SortFunc(changes, byKey)
+	next := make(pickList, 0, len(l)+len(changes))
+	for len(changes) > 0 {
+		p := changes[0]
+		for changes = changes[1:]; len(changes) > 0 && changes[0].key == p.key; changes = changes[1:] {
+			p.bindings += changes[0].bindings
 		}
-		to.bindings = n
-		return inserted(l, i, pick{to, key, stableHash(stableSeed, key)})
+		at, found := slices.BinarySearchFunc(l, p, byKey)
+		next, l = append(next, l[:at]...), l[at:]
+		if found {
+			p.bindings += l[0].bindings
+			l = l[1:]
+		}
+		if p.bindings > 0 {
+			next = append(next, p)
+		}
 	}
-	if to.bindings = l[i].bindings + n; to.bindings <= 0 {
-		return removed(l, i)
-	}
-	return replaced(l, i, pick{to, key, l[i].hash})
+	return append(next, l...)
 }
 
 func (l pickList) withAll(list links, n int64) pickList {
-	for i := range list {
-		l = l.with(list[i].item.to, n)
-	}
-	return l
+	return l.with(list, func(*Binding) int64 { return n })
 }
 
 // A randomMatcher routes each message to one destination at random. It implements x-random, and x-local-random too:

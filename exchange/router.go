@@ -1,6 +1,9 @@
 package exchange
 
-import "github.com/warrenmq/warren/amqp"
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/selector"
+)
 
 // A Msg is the input for routing: the relevant parts of a message. The Router keeps no reference to it after Route
 // returns.
@@ -40,16 +43,25 @@ type Router struct {
 	// History lists the x-recent-history exchanges that have to store the message of the last Route: see
 	// Exchange.HistoryLength. It is valid until the next Route.
 	History []*Exchange
+	// GivenUp is an exchange at which a selector has used up its steps in the last Route, and so has passed the message
+	// untested; nil if there is none. The caller reports that.
+	GivenUp *Exchange
 
 	table   *Table
 	message *amqp.Message // Msg.Message
 	found   []*Queue
 	work    []*Exchange // exchanges reached so far; those before the current one are done
 
+	visiting    *Exchange // the current one
+	sharedSteps int       // left for selectors, see sendSelected
+
 	// A queue or exchange was found in this Route if its entry equals mark. The indexes are Queue.ID and Exchange.id.
 	mark      uint32
 	queues    []uint32
 	exchanges []uint32
+
+	manyKeys bool                   // the message has ExtraKeys
+	sent     map[*destinations]bool // results of sendOnce; nil until it needs them
 
 	topic   topicScratch
 	headers headerScratch
@@ -63,6 +75,7 @@ func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 	r.reach(x)
 	for i := 0; i < len(r.work); i++ {
 		x := r.work[i]
+		r.visiting = x
 		if !x.kind.keyOnly {
 			r.KeyOnly = false
 		}
@@ -74,7 +87,8 @@ func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 		}
 	}
 	dst = r.found
-	r.table, r.message, r.found = nil, nil, nil
+	r.table, r.message, r.found, r.visiting = nil, nil, nil, nil
+	r.sent = nil
 	clear(r.work)
 	r.headers.reset() // drops the references to the message
 	return dst
@@ -84,6 +98,8 @@ func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 func (r *Router) begin(t *Table, m *Msg, dst []*Queue) {
 	r.KeyOnly = true
 	r.History = r.History[:0]
+	r.manyKeys, r.sent = len(m.ExtraKeys) > 0, nil
+	r.GivenUp, r.sharedSteps = nil, selector.MaxSteps
 	r.table, r.message, r.found = t, m.Message, dst
 	r.headers.reset()
 	if r.mark++; r.mark == 0 { // wrapped: old entries could equal new marks
@@ -143,4 +159,21 @@ func (r *Router) sendAll(d *destinations) bool {
 	}
 	selected := d.selected != nil && r.sendSelected(d.selected)
 	return selected || len(d.few) > 0 || d.many.size > 0
+}
+
+// sendOnce is sendAll for a set that several keys of the message may lead to. Otherwise the cost of a message would be
+// the number of its keys times that of the bindings.
+func (r *Router) sendOnce(d *destinations) bool {
+	if !r.manyKeys || d.many.size == 0 && d.selected == nil {
+		return r.sendAll(d)
+	}
+	matched, known := r.sent[d]
+	if known {
+		return matched
+	}
+	if r.sent == nil {
+		r.sent = make(map[*destinations]bool)
+	}
+	r.sent[d] = r.sendAll(d)
+	return r.sent[d]
 }

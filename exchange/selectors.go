@@ -1,6 +1,8 @@
 package exchange
 
 import (
+	"cmp"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/selector"
 )
@@ -26,7 +28,7 @@ func (x *Exchange) Selector(b *Binding) (*selector.Selector, error) {
 		}
 		name, parse, v, ok = jmsSelectorArg, selector.ParseTerm, term, true
 	}
-	if !ok {
+	if _, headers := x.matcher.(headersMatcher); !ok || headers && comparesSelector(b.Args) {
 		return nil, nil
 	}
 	text, ok := v.(string)
@@ -50,18 +52,19 @@ func errSelector(arg, why string) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for binding: %s", arg, why)
 }
 
-// CheckSelector returns the error of Exchange.Selector for a binding that t does not have yet. Call it for every
-// binding that a user asks for. Bind and BindAll ignore a wrong selector instead, because they also restore bindings
-// that were stored when the argument had no meaning.
-func (t *Table) CheckSelector(b *Binding) error {
-	if len(b.Args) == 0 {
-		return nil
-	}
+// CheckBinding returns an error for a binding that t does not have yet: that of Exchange.Selector, that of
+// amqp.Table.CheckArguments, or PRECONDITION_FAILED for a pattern beyond the limit on long ones. Call it for every
+// binding that a user asks for. Bind and BindAll ignore these faults instead, because they also restore bindings that
+// earlier versions have accepted.
+func (t *Table) CheckBinding(b *Binding) error {
 	x, ok := t.Exchange(b.Source)
 	if !ok {
 		return nil // Bind reports that
 	}
 	_, err := x.Selector(b)
+	if err == nil {
+		err = cmp.Or(b.Args.CheckArguments(), t.checkPattern(x, b))
+	}
 	if err != nil {
 		if _, there := x.from.at(b.identity()); there {
 			return nil
@@ -99,6 +102,9 @@ func withSelections(old *hamt[*selection], list links, n int64) *hamt[*selection
 }
 
 // sendSelected adds the destinations whose selectors the message meets, and reports whether there were any.
+//
+// All selectors on a message's way share selector.MaxSteps. A selector that is given up passes the message, but does
+// not count as a match. So neither its destinations nor an alternate exchange miss a message that was meant for them.
 func (r *Router) sendSelected(all *hamt[*selection]) (matched bool) {
 	r.KeyOnly = false
 	var m selector.Message
@@ -106,8 +112,14 @@ func (r *Router) sendSelected(all *hamt[*selection]) (matched bool) {
 		m.Address, m.Header = r.message.Address, r.message.Header
 	}
 	all.each(func(s *selection) bool {
-		if s.selector.Match(&m) {
+		result, steps := s.selector.Evaluate(&m, selector.FreeSteps+r.sharedSteps)
+		r.sharedSteps -= max(steps-selector.FreeSteps, 0)
+		switch result {
+		case selector.Selected:
 			matched = r.sendAll(&s.to)
+		case selector.GivenUp:
+			r.GivenUp = r.visiting
+			r.sendAll(&s.to)
 		}
 		return true
 	})

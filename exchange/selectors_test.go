@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
@@ -49,7 +50,7 @@ func TestSelectors(t *testing.T) {
 		tab = mustBind(t, tab, Binding{Source: "amq.fanout", Destination: "q2"})
 		tab = mustBind(t, tab, Binding{Source: "amq.match", Destination: "q1"})
 		toQueue := Binding{Source: "x", Destination: "q0", Key: tt.key, Args: tt.args}
-		if err := tab.CheckSelector(&toQueue); err != nil {
+		if err := tab.CheckBinding(&toQueue); err != nil {
 			t.Fatal(err)
 		}
 		toExchange := Binding{Source: "x", Destination: "amq.match", ToExchange: true, Key: tt.key, Args: tt.args}
@@ -141,7 +142,7 @@ func TestSelectorsByChance(t *testing.T) {
 	}
 }
 
-func TestCheckSelector(t *testing.T) {
+func TestCheckBinding(t *testing.T) {
 	const invalid = "PRECONDITION_FAILED - invalid arg 'x-selector' for binding: "
 	const wrongType = invalid + "only direct, topic, fanout, headers and x-jms-topic exchanges take selectors"
 	for _, tt := range []struct {
@@ -164,14 +165,14 @@ func TestCheckSelector(t *testing.T) {
 	} {
 		tab := declaredAs(t, queues(1), tt.typ, tt.with)
 		b := Binding{Source: "x", Destination: "q0", Args: tt.args}
-		if got := text(t, tab.CheckSelector(&b)); got != tt.want {
+		if got := text(t, tab.CheckBinding(&b)); got != tt.want {
 			t.Errorf("%s with %v: got %q, want %q", tt.typ, tt.args, got, tt.want)
 		}
 
 		// An earlier version may have stored the binding. It works as it did then, and may be declared again.
 		tab = mustBind(t, tab, b)
 		x, _ := tab.Exchange("x")
-		if got, err := routed(new(Router), tab, x, &Msg{}), tab.CheckSelector(&b); len(got) != 1 || err != nil {
+		if got, err := routed(new(Router), tab, x, &Msg{}), tab.CheckBinding(&b); len(got) != 1 || err != nil {
 			t.Errorf("%s with %v, once stored: routed to %v, error %v", tt.typ, tt.args, got, err)
 		}
 	}
@@ -185,4 +186,31 @@ func BenchmarkSelectors(b *testing.B) {
 		t = mustBind(b, t, Binding{Source: "amq.fanout", Destination: fmt.Sprint("q", i), Args: selector})
 	}
 	benchRoute(b, t, "amq.fanout", 1, withHeaders("", "", "amount", int64(12), "region", "eu", "tag", "t7"))
+}
+
+// Costly selectors share one budget. They pass the message when it is spent, and change nothing for ordinary ones.
+func TestSelectorsShareTheirSteps(t *testing.T) {
+	tab := declaredAs(t, queues(53), "fanout", args(alternateArg, "amq.fanout"))
+	bind := func(source string, q int, selector string) {
+		b := Binding{Source: source, Destination: fmt.Sprint("q", q), Args: args(SelectorArg, selector)}
+		tab = mustBind(t, tab, b)
+	}
+	for q := range 50 {
+		bind("x", q, fmt.Sprintf("text LIKE '%%a_%d%%'", q)) // each alone is within the budget
+	}
+	bind("x", 50, "n = 1")
+	bind("x", 51, "n = 2")
+	bind("amq.fanout", 52, "")
+	x, _ := tab.Exchange("x")
+	var r Router
+	for n, want := range []string{"q52", "q50", "q51"} {
+		got := routed(&r, tab, x, withHeaders("x", "", "n", int64(n), "text", strings.Repeat("a", 50_000)))
+		ordinary := slices.DeleteFunc(slices.Clone(got), func(q string) bool { return len(q) < 3 || q < "q50" })
+		if len(got) != 50 || !slices.Equal(ordinary, []string{want}) || r.GivenUp != x {
+			t.Errorf("n = %d: routed to %v, given up at %v", n, got, r.GivenUp)
+		}
+	}
+	if got := routed(&r, tab, x, withHeaders("x", "", "text", "a")); len(got) != 1 || r.GivenUp != nil {
+		t.Errorf("a short text is routed to %v", got)
+	}
 }

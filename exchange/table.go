@@ -14,6 +14,7 @@ type Queue struct {
 	Stream       bool // it can be a partition of a super stream
 	Subscription bool // it takes no messages, and so no bindings
 	Value        any  // the broker's own data
+	Footprint    int  // approximate bytes of memory that the empty queue needs
 }
 
 // A Table is one version of a vhost's exchanges, queues and bindings. It never changes. The methods that make changes
@@ -23,6 +24,8 @@ type Table struct {
 	exchanges hamt[*Exchange] // by name; "" is the default exchange
 	queues    hamt[*target]   // by name
 	ids       ids             // unused values of Exchange.id
+	footprint int             // see Footprint
+	longWords int             // of all bindings, see longWordsMax
 	traced    bool            // see Traced
 	value     any             // see Value
 }
@@ -160,7 +163,11 @@ func eachBinding(m hamt[*Binding], yield func(Binding) bool) bool {
 type Policy struct {
 	Alternate    string // name of the alternate exchange
 	SuperRouting string // see SuperRoutingArg
+	Value        any    // the broker's own data, which must be comparable
 }
+
+// Policy returns the value set by Table.SetPolicy.
+func (x *Exchange) Policy() Policy { return x.policy }
 
 // SetPolicy sets the policy of an exchange. A missing exchange changes nothing.
 func (t *Table) SetPolicy(exchange string, p Policy) *Table {

@@ -1,6 +1,10 @@
 package exchange
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+)
 
 // A topicMatcher routes a message to the bindings whose pattern matches one of its keys. Keys and patterns consist of
 // words separated by dots. An empty word counts as a word, but an empty key has none. In a pattern '*' stands for one
@@ -30,6 +34,40 @@ func (t topicMatcher) with(list links, n int64) matcher {
 		root = &topicNode{}
 	}
 	return topicMatcher{root}
+}
+
+// Each word after a pattern's first '#' may add a node that every further word of a key has to visit. So a vhost has a
+// limit on these words, which bounds the cost of a key by the number of bindings. Ordinary patterns do not count.
+const (
+	freeWords    = 8       // of each pattern
+	longWordsMax = 1 << 14 // beyond these, of all patterns of a Table
+)
+
+// longWords returns the words of the key of b, a binding from x, that count against longWordsMax.
+func (x *Exchange) longWords(b *Binding) int {
+	for word, rest, more := "", b.Key, x.kind.patterns; more; {
+		word, rest, more = cutWord(rest)
+		if word == "#" && more {
+			return max(strings.Count(rest, ".")+1-freeWords, 0)
+		}
+	}
+	return 0
+}
+
+// LongPattern reports whether b counts against the limit on long patterns. CheckBinding knows only the bindings that t
+// has, so such bindings must be checked and added one by one.
+func (t *Table) LongPattern(b *Binding) bool {
+	x, ok := t.Exchange(b.Source)
+	return ok && x.longWords(b) > 0
+}
+
+func (t *Table) checkPattern(x *Exchange, b *Binding) error {
+	if n := x.longWords(b); n == 0 || t.longWords+n <= longWordsMax {
+		return nil
+	}
+	return amqp.Errorf(amqp.PreconditionFailed,
+		"binding key has more than %d words after '#', and the vhost has reached its limit of %d such words",
+		freeWords, longWordsMax)
 }
 
 // cutWord splits the first word off a key or pattern that is not empty. more reports whether others follow.
@@ -111,10 +149,10 @@ func (s *topicScratch) match(r *Router, root *topicNode, key string) (matched bo
 		s.now, s.next = s.next, s.now
 	}
 	for _, n := range s.now {
-		matched = r.sendAll(&n.here) || matched
+		matched = r.sendOnce(&n.here) || matched
 	}
 	for _, n := range s.stay {
-		matched = r.sendAll(&n.here) || matched
+		matched = r.sendOnce(&n.here) || matched
 	}
 	s.forget()
 	return matched

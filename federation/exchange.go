@@ -64,9 +64,9 @@ func (f *Federation) exchangeJob(v *broker.VHost, x *exchange.Exchange, u upstre
 		VHost: v.Name, Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Args: x.Args,
 		Cluster: f.opt.Broker.ClusterName(), Former: former, Policy: policy, Up: u,
 	}
-	l := &exchangeLink{exchangeConfig: c, broker: f.opt.Broker, dial: f.opt.Dial}
+	l := &exchangeLink{exchangeConfig: c, broker: f.opt.Broker, dial: f.opt.Dial.For(u.Author)}
 	return link.Job{Key: key(v.Name, "exchange", x.Name, u.Name, u.Exchange), Config: &c, Delay: u.Delay, Run: l.run,
-		About: fmt.Sprintf("exchange '%s' in vhost '%s' from upstream '%s'", x.Name, v.Name, u.Name)}
+		Budget: &v.Links, About: fmt.Sprintf("exchange '%s' in vhost '%s' from upstream '%s'", x.Name, v.Name, u.Name)}
 }
 
 func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
@@ -78,7 +78,8 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 		return link.At(atUpstream, err)
 	}
 	defer far.Close()
-	near, err := x.dial.OpenHere(ctx, x.VHost, name)
+	openHere := func(ctx context.Context) (*link.Conn, error) { return x.dial.OpenHere(ctx, x.VHost, name) }
+	near, err := openHere(ctx)
 	if err != nil {
 		return link.At(here, err)
 	}
@@ -92,44 +93,55 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return err
 	}
-	pump := link.Pump{Ack: x.Up.Ack, Moved: &l.Moved, Make: x.bring(far), Sieve: far.Sieve(sel)}
-	if pump.From, pump.To, err = openChannels(far, near); err != nil {
+	pump := link.Pump{Ack: x.Up.Ack, Link: l, Moved: &l.Moved, Make: x.bring(far), Sieve: far.Sieve(sel)}
+	if pump.From, pump.To, err = openChannels(far, near, openHere); err != nil {
 		return err
 	}
+	defer pump.To.Close()
 	t := &topology{exchangeLink: x, far: far}
+	if far.URI.Host != "" { // far is not read while the link has no room, and new bindings must not wait for that
+		if t.far, err = x.dial.OpenBeside(ctx, far, name); err != nil {
+			return link.At(atUpstream, err)
+		}
+		defer t.far.Close()
+	}
 	if t.queue, err = x.findQueue(far); err != nil {
 		return link.At(atUpstream, err)
 	}
-	if t.commands, err = far.Channel(); err != nil {
+	if t.commands, err = t.far.Channel(); err != nil {
 		return link.At(atUpstream, err)
 	}
 	during, cancel := link.Until(ctx, atUpstream, pump.From, t.commands)
 	defer cancel(nil)
-	during, cancel = link.Until(during, here, pump.To)
-	defer cancel(nil)
 	if err := t.setUp(sel); err != nil {
 		return link.At(atUpstream, err)
 	}
-	if err := pump.Start(x.Up.Prefetch); err != nil {
-		return err
-	}
-	in, err := pump.From.Consume(t.queue, "", false, false, false, false, nil)
-	if err != nil {
-		return link.At(atUpstream, err)
-	}
-	l.Up(far, near)
 	tending.Go(func() { // ends with during
 		if err := t.tend(during, l); err != nil {
 			cancel(link.At(atUpstream, err))
 		}
 	})
-	err = pump.Run(during, in)
+	err = x.consume(during, &pump, far, t.queue)
 	cancel(err)
 	tending.Wait()
 	if x.leaves(context.Cause(ctx), far) {
 		t.remove()
 	}
 	return err
+}
+
+// consume moves the messages of the link's queue at the upstream, until an error occurs.
+func (x *exchangeLink) consume(ctx context.Context, pump *link.Pump, far *link.Conn, queue string) error {
+	pump.FromConn, pump.Queue = far, queue
+	if err := pump.Start(ctx, x.Up.Prefetch); err != nil {
+		return err
+	}
+	in, err := pump.From.Consume(queue, "", false, false, false, false, nil)
+	if err != nil {
+		return link.At(atUpstream, err)
+	}
+	pump.Link.Up(far, pump.To.Conn)
+	return pump.Run(ctx, in)
 }
 
 // takenMax is the number of attempts after which a queue of an earlier cluster name that is still in use counts as
@@ -183,7 +195,7 @@ func (x *exchangeLink) leaves(why error, far *link.Conn) bool {
 	}
 	if c, ok := why.(*link.Changed); ok {
 		next := c.Config.(*exchangeConfig)
-		return !next.Up.has(far.URI.Safe, x.VHost) && !x.sameBroker(next, far)
+		return !next.Up.has(far.URI, x.VHost) && !x.sameBroker(next, far)
 	}
 	return why == link.ErrRemoved
 }
@@ -196,7 +208,8 @@ const findTime = 5 * time.Second
 func (x *exchangeLink) sameBroker(next *exchangeConfig, far *link.Conn) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), findTime)
 	defer cancel()
-	c, err := x.dial.Open(ctx, next.Up.URIs, x.VHost, connectionName(next.Up.Name, next.Policy))
+	dial := x.dial.For(next.Up.Author)
+	c, err := dial.Open(ctx, next.Up.URIs, x.VHost, connectionName(next.Up.Name, next.Policy))
 	if err != nil {
 		return true
 	}

@@ -54,12 +54,13 @@ func (f *Federation) jobs() (out []link.Job) {
 		if !federated(v) {
 			continue
 		}
+		known := make(patterns)
 		for x := range v.Table().Exchanges() {
 			if x.Name == "" || x.Internal {
 				continue
 			}
 			e := v.EffectiveExchange(x.Name)
-			for _, u := range upstreams(v, e.Definition, x.Name) {
+			for _, u := range upstreams(v, e.Definition, x.Name, known) {
 				out = append(out, orMissing(f.exchangeJob(v, x, u, e.User.Name, former()), &u))
 			}
 		}
@@ -69,7 +70,7 @@ func (f *Federation) jobs() (out []link.Job) {
 				continue
 			}
 			e := q.Effective()
-			for _, u := range upstreams(v, e.Definition, t.Name) {
+			for _, u := range upstreams(v, e.Definition, t.Name, known) {
 				out = append(out, orMissing(f.queueJob(v, q, u, e.User.Name), &u))
 			}
 		}
@@ -156,12 +157,15 @@ const (
 	here       = "this broker"
 )
 
-// openChannels opens the channels of a link's pump, at the upstream and here.
-func openChannels(far, near *link.Conn) (from, to *client.Channel, err error) {
+// openChannels opens the channels of a link's pump, at the upstream and here. reopen replaces near after a failure. The
+// caller closes the destination.
+func openChannels(far, near *link.Conn, reopen func(context.Context) (*link.Conn, error)) (
+	from *client.Channel, to *link.Destination, err error) {
 	if from, err = far.Channel(); err != nil {
 		return nil, nil, link.At(atUpstream, err)
 	}
-	to, err = near.Channel()
+	to = &link.Destination{End: here, Conn: near, Dial: reopen}
+	to.Channel, err = near.Channel()
 	return from, to, link.At(here, err)
 }
 
@@ -204,6 +208,7 @@ func status(l *link.Link) link.Status {
 		add("status", "error")
 		add("error", s.Error)
 	}
+	s.Facts = append(s.Facts, s.BlockedFacts()...)
 	if s.From == "" && len(u.URIs) > 0 {
 		if p, err := link.ParseURI(u.URIs[0], s.VHost); err == nil {
 			s.From = p.Safe

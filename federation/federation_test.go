@@ -131,7 +131,7 @@ func TestExchange(t *testing.T) {
 
 	// The message of a committed transaction does not wait for another commit downstream.
 	ch := down.Channel()
-	up.PutWith("x", "a.b", amqp.Table{"x-transaction-id": "A"})
+	up.PutWith("x", "a.b", amqp.Table{"x-transaction-id": "A", "x-transaction": "prepare"})
 	up.PutWith("", "amq.transactions", amqp.Table{"x-transaction-id": "A", "x-transaction": "commit"})
 	down.Eventually("the committed message arrives", func() bool {
 		d, ok, err := ch.Get("here", true)

@@ -51,10 +51,11 @@ func (f *Federation) queueJob(v *broker.VHost, q *broker.Queue, u upstream, poli
 		VHost: v.Name, Name: cfg.Name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete, Args: cfg.Args,
 		Policy: policy, Up: u,
 	}
-	l := &queueLink{queueConfig: c, broker: f.opt.Broker, dial: f.opt.Dial, look: make(chan struct{}, 1)}
+	l := &queueLink{queueConfig: c, broker: f.opt.Broker, dial: f.opt.Dial.For(u.Author), look: make(chan struct{}, 1)}
 	return link.Job{
 		Key: key(v.Name, "queue", cfg.Name, u.Name, u.Queue), Config: &c, Delay: u.Delay, Own: true, Run: l.run,
-		About: fmt.Sprintf("queue '%s' in vhost '%s' from upstream '%s'", cfg.Name, v.Name, u.Name),
+		Budget: &v.Links,
+		About:  fmt.Sprintf("queue '%s' in vhost '%s' from upstream '%s'", cfg.Name, v.Name, u.Name),
 	}
 }
 
@@ -72,7 +73,8 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	near, err := q.dial.OpenHere(ctx, q.VHost, name)
+	openHere := func(ctx context.Context) (*link.Conn, error) { return q.dial.OpenHere(ctx, q.VHost, name) }
+	near, err := openHere(ctx)
 	if err != nil {
 		return link.At(here, err)
 	}
@@ -90,21 +92,23 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	pump := link.Pump{Ack: q.Up.Ack, Moved: &l.Moved, Make: q.bring(far)}
-	if pump.From, pump.To, err = openChannels(far, near); err != nil {
+	pump := link.Pump{Ack: q.Up.Ack, Link: l, Moved: &l.Moved, Make: q.bring(far), FromConn: far, Queue: q.Up.Queue}
+	if pump.From, pump.To, err = openChannels(far, near, openHere); err != nil {
 		return err
 	}
+	defer pump.To.Close()
 	ctx, cancel := link.Until(ctx, atUpstream, pump.From)
 	defer cancel(nil)
-	ctx, cancel = link.Until(ctx, here, pump.To)
-	defer cancel(nil)
-	if err := pump.Start(q.Up.Prefetch); err != nil {
+	if err := pump.Start(ctx, q.Up.Prefetch); err != nil {
 		return err
 	}
-	l.Up(far, near)
+	l.Up(far, pump.To.Conn)
 	for {
 		if err := q.wait(ctx, false); err != nil {
 			return err
+		}
+		if pump.To.Channel.IsClosed() { // while idle: begin anew, before there are deliveries to keep
+			return link.At(here, errors.New("the connection was closed"))
 		}
 		if err := q.pull(ctx, &pump, args); err != nil {
 			return err

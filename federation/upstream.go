@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/pattern"
 	"github.com/warrenmq/warren/internal/link"
 )
@@ -27,7 +28,8 @@ const leastDelay = 100 * time.Millisecond
 type upstream struct {
 	Name            string
 	URIs            []string
-	Exchange, Queue string // names at the upstream
+	Author          parameter.Author // of the URIs
+	Exchange, Queue string           // names at the upstream
 	ConsumerTag     string
 	Selector        string // as it is written; "": none
 	Prefetch        int
@@ -40,18 +42,51 @@ type upstream struct {
 	QueueType       string
 	KeepAll         bool // keep the objects there when the link is removed
 
-	Missing string // error text if a policy names an upstream that does not exist, else ""
+	Missing string // error text if a policy names an upstream that does not exist or may not be used, else ""
+}
+
+// patternSteps is the budget of an upstream pattern for one name. The links of all vhosts wait for it.
+const patternSteps = 50_000
+
+// patterns holds the results of a vhost's upstream patterns while its links are listed, so that a pattern is not
+// matched again for each queue and exchange.
+type patterns map[string][]patternMatch
+
+// A patternMatch is an upstream that a pattern has not ruled out.
+type patternMatch struct {
+	name    string
+	givenUp bool
+}
+
+func (known patterns) matching(v *broker.VHost, source string) []patternMatch {
+	found, ok := known[source]
+	if ok {
+		return found
+	}
+	re, err := pattern.Compile(source)
+	for _, p := range v.Parameters(componentUpstream) {
+		budget := pattern.NewBudget(patternSteps)
+		if err == nil && re.MatchWithin(p.Name, budget) || budget.Spent() {
+			found = append(found, patternMatch{p.Name, budget.Spent()})
+		}
+	}
+	known[source] = found
+	return found
 }
 
 // upstreams returns the upstreams that a policy's definition names for the exchange or queue called name, including
 // those that do not exist.
-func upstreams(v *broker.VHost, definition map[string]any, name string) (out []upstream) {
+func upstreams(v *broker.VHost, definition map[string]any, name string, known patterns) (out []upstream) {
+	var setAuthor parameter.Author
 	add := func(own map[string]any, upstream string) {
 		p, ok := v.Parameter(componentUpstream, upstream)
 		shared, _ := p.Value.(map[string]any)
 		u := newUpstream(upstream, name, own, shared)
+		u.Author = p.Author
 		if !ok {
 			u.Missing = missing(componentUpstream, upstream)
+		} else if err := setAuthor.CheckOverride(own, shared, p.Author); err != nil {
+			u.Missing = err.Error() // the upstream has changed since the API has checked the set
 		}
 		out = append(out, u)
 	}
@@ -60,10 +95,10 @@ func upstreams(v *broker.VHost, definition map[string]any, name string) (out []u
 		return out
 	}
 	if s, ok := definition[keyPattern].(string); ok {
-		re, err := pattern.Compile(s)
-		for _, p := range v.Parameters(componentUpstream) {
-			if err == nil && re.Match(p.Name) {
-				add(nil, p.Name)
+		for _, m := range known.matching(v, s) {
+			add(nil, m.name)
+			if m.givenUp {
+				out[len(out)-1].Missing = keyPattern + " takes too many steps for the name of this upstream"
 			}
 		}
 		return out
@@ -84,6 +119,7 @@ func upstreams(v *broker.VHost, definition map[string]any, name string) (out []u
 		u.Missing = missing(componentSet, set)
 		return []upstream{u}
 	}
+	setAuthor = p.Author
 	members, _ := p.Value.([]any)
 	for _, m := range members {
 		own, _ := m.(map[string]any)
@@ -154,10 +190,11 @@ func uris(v any) (out []string) {
 	return out
 }
 
-// has reports whether one of the upstream's URIs equals safe, ignoring credentials.
-func (u *upstream) has(safe, vhost string) bool {
+// has reports whether one of the upstream's URIs equals uri, ignoring credentials.
+func (u *upstream) has(uri *link.URI, vhost string) bool {
 	for _, s := range u.URIs {
-		if p, err := link.ParseURI(s, vhost); err == nil && p.Safe == safe {
+		p, err := link.ParseURI(s, vhost)
+		if err == nil && p.Safe == uri.Safe && p.Host == uri.Host && p.Port == uri.Port {
 			return true
 		}
 	}

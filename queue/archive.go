@@ -81,11 +81,6 @@ func (s *state) openArchive(now int64) *archive {
 		}
 	}
 	sh.archive, sh.hidden, sh.journal = a, new(bitset), &journal{log: sh.log, subject: a}
-	if x := s.strays; x != nil {
-		for _, one := range slices.Concat(x.round, x.failed) {
-			sh.leaves(one.seq)
-		}
-	}
 	return a
 }
 

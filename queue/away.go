@@ -256,7 +256,12 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 			from, to := n.Outcome()
 			for k := max(from, a.sent.first+1); k <= min(to, a.sent.last()); k++ {
 				if p := a.sent.at(k); n.Consumer != 0 && p.msg != nil {
-					out.refuseFor(&Event{from: p.from, seq: p.seq}, Refusal(n.Consumer))
+					ev, why := &Event{from: p.from, seq: p.seq}, Refusal(n.Consumer)
+					if why == Full || why == Unroutable {
+						out.refuseLetter(ev, why)
+					} else {
+						out.refuseFor(ev, why)
+					}
 					p.from = nil
 				}
 				a.resolve(k, n.Has(note.Accepted), out)
@@ -465,7 +470,7 @@ func (p *publishes) trim() {
 
 // publish forwards a borrowed message, and keeps it until it is answered.
 func (a *away) publish(ev *Event, out *effects) {
-	if a.down && (!a.patient() || ev.role == lettered) || a.q.state.halted {
+	if a.down && (!a.patient() || ev.role.isLetter()) || a.q.state.halted {
 		out.refuse(ev)
 		return
 	}
@@ -483,6 +488,10 @@ func (a *away) put(number uint64, p *publish) {
 	switch p.role {
 	case lettered:
 		n.Flags |= note.Letter
+	case retained:
+		n.Flags |= note.Letter | note.Stays
+	case unkept:
+		n.Flags |= note.Unkept
 	case carried:
 		n.Flags |= note.Stays
 	case enveloped:

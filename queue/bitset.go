@@ -35,6 +35,9 @@ const (
 	noNumber   = lastNumber + 1
 )
 
+// noMembers stands for a nil bitset, and is never changed.
+var noMembers bitset
+
 func (b *bitset) empty() bool { return len(b.stretches) == 0 }
 
 // find returns the index of the first stretch that ends at a page or later, and whether it includes the page.
@@ -132,7 +135,11 @@ func (b *bitset) fill(first, last uint64, full bool) {
 }
 
 // next returns the lowest number from n on that is a member, or that is none; noNumber if there is no such number.
+// b may be nil.
 func (b *bitset) next(n uint64, member bool) uint64 {
+	if b == nil {
+		b = &noMembers
+	}
 	for i, _ := b.find(n / pageBits); i < len(b.stretches); i++ {
 		s := &b.stretches[i]
 		if n < s.first*pageBits && !member {

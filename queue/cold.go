@@ -2,6 +2,7 @@ package queue
 
 import (
 	"math"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -18,13 +19,15 @@ const itemOverhead = 192 // approximate bytes that a waiting message needs besid
 
 // A depot is the part of a Storage that a queue keeps.
 type depot struct {
-	open  func() Log // nil if there is nothing to open
-	cache *Cache
-	mode  func() Mode               // may be nil
-	claim func(upTo uint64) uint64  // may be nil
-	sync  func(uint64, func(error)) // likewise
+	open    func() Log // nil if there is nothing to open
+	cache   *Cache
+	account *Account
+	mode    func() Mode               // may be nil
+	claim   func(upTo uint64) uint64  // may be nil
+	sync    func(uint64, func(error)) // likewise
 
-	onDisk bool // see Storage.OnDisk
+	memory Memory // of account
+	onDisk bool   // see Storage.OnDisk
 }
 
 // nowhere is the depot of queues without a Storage. A depot is replaced, never changed.
@@ -34,6 +37,11 @@ var nowhere depot
 type disk struct {
 	counted int64 // bytes of item overhead charged to the cache
 	amount        // of all cold parts together
+
+	messagesCharged int64 // bytes charged to Memory.Messages
+	timersCharged   int64 // bytes charged to Memory.Timers
+	pressure        pressure
+	spill           amqp.Arena // for the messages that one batch writes because of the pressure
 
 	committed bool          // the current mode is Committed
 	gets      bool          // clients use basic.get
@@ -71,6 +79,9 @@ func (s *state) freezes(m *amqp.Message, level uint8) bool {
 	}
 	// Leaving a message on disk is free if it is in the log anyway; others would have to be written.
 	keeps, full := s.keeps(m) || s.disk.committed, s.depot.cache.Full()
+	if s.disk.pressure.spills {
+		return true
+	}
 	if full && (keeps && len(s.consumers.all) == 0 || int64(m.Footprint()) > hotMin) {
 		return true
 	}
@@ -172,7 +183,7 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 // isCold reports whether message seq is ready in a cold part. The log must have got all settlements.
 func (s *state) isCold(seq uint64) bool {
 	level, covered := s.coldLevel(seq)
-	if !covered || s.shelf.hidden.has(seq) {
+	if !covered || s.shelf.hides(seq) {
 		return false
 	}
 	_, detached := s.ready.levels[level].cold.detached[seq]
@@ -187,6 +198,8 @@ func (s *state) freeze(now int64, m *amqp.Message, it item) {
 		m.Retain(1)
 		m.Charge(d.cache)
 		s.record(m, &it, 0)
+	} else if s.disk.pressure.spills { // in the queue's arena, a waiting message would keep this copy in memory
+		s.record(s.disk.spill.Adopt(m, d.cache), &it, 0)
 	} else {
 		s.record(s.adopt(m), &it, 0)
 	}
@@ -243,6 +256,9 @@ func (s *state) submit(now int64, out *effects) (slow <-chan struct{}) {
 		s.depot.cache.Add(items - d.counted)
 		d.counted = items
 	}
+	d.spill.Shrink()
+	s.chargeMessages()
+	s.chargeTimers(s.timers())
 	sh := s.shelf
 	if sh == nil {
 		return nil
@@ -293,6 +309,7 @@ func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *effects)
 // resolve implements durable, apart from deduplication.
 func (s *state) resolve(now int64, upTo uint64, ok bool, out *effects) {
 	s.takeIn(now, upTo, ok, out)
+	s.strays.written(upTo, ok)
 	sh := s.shelf
 	if !ok {
 		if sh.archive != nil {
@@ -339,8 +356,12 @@ func (s *state) wake() {
 // that can take a message now.
 func (s *state) refill(q *Queue) {
 	before, load, wanted := int64(0), loadBytes, len(s.consumers.all) > 0
-	if s.depot.cache.Full() {
+	full := s.depot.cache.Full()
+	if full {
 		load, wanted = min(load, int(hotMin)), s.consumers.open(s.cfg.SingleActive)
+	}
+	if p := &s.disk.pressure; p.exhausted || p.spills && !wanted {
+		load = min(load, exhaustedLoad)
 	}
 	for l := s.ready.top(); l >= 0; l = s.ready.below(l) {
 		level := &s.ready.levels[l]
@@ -351,17 +372,32 @@ func (s *state) refill(q *Queue) {
 		if c == nil {
 			continue
 		}
-		if c.reading == nil && (wanted || s.disk.loaded != nil || before == 0 && (c.expires || s.over())) {
+		needed := wanted || s.disk.loaded != nil || before == 0 && (c.expires || s.over())
+		if full && !wanted && s.disk.loaded == nil && s.over() { // messages beyond the excess would stay in memory
+			load = int(min(int64(load), max(s.excess(c), exhaustedLoad)))
+		}
+		if c.reading == nil && needed && s.mayRead(c, wanted) {
 			s.read(uint8(l), &read{}, load, q)
 		}
 		return
 	}
 }
 
+// excess returns the approximate size of the records of c that a length limit has to drop, in bytes.
+func (s *state) excess(c *cold) (bytes int64) {
+	if s.set.MaxLength >= 0 {
+		bytes = (int64(s.total()) - s.set.MaxLength) * (c.averageSize() + headerOverhead)
+	}
+	if s.set.MaxBytes >= 0 {
+		bytes = max(bytes, s.totalBytes()-s.set.MaxBytes)
+	}
+	return bytes
+}
+
 // read starts an asynchronous read from the cold part of a level.
 func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	c, sh := s.ready.levels[level].cold, s.shelf
-	c.reading = r
+	c.reading, r.memory = r, c.memoryOfRead(r, maxBytes)
 	sh.flushSettled() // or settled messages would be read
 	done := func(list []store.Message, next uint64, err error) {
 		if err != nil {
@@ -509,7 +545,18 @@ func (s *state) recover() (unread int) {
 	sh.pending.safe = last
 	found := sh.log.Recovered()
 	s.loadLedger(s.lastUsed, &found)
+	if d := s.dedup; d != nil && s.set.Dedup.Queued { // earlier versions made a window of x-cache-size
+		d.windows = slices.DeleteFunc(d.windows, func(w *window) bool { return w.scope == ownScope })
+	}
 	s.loadArchive(s.lastUsed, &found)
+	if d := s.dedup; d != nil {
+		s.restoreStrays(d.strays, last)
+		d.strays = nil
+	}
+	if x := s.strays; x != nil {
+		found.Messages -= x.stats.Waiting
+		found.Bytes -= x.stats.Bytes
+	}
 	if found.Messages == 0 {
 		return 0
 	}
@@ -528,7 +575,7 @@ func (s *state) recover() (unread int) {
 	} else {
 		sh.log.Priorities(func(seq uint64, priority uint8, bytes int64) {
 			level := s.ready.level(priority)
-			if !s.dedup.isRecord(seq) && !sh.hidden.has(seq) && sh.levels.put(seq, level) {
+			if !s.dedup.isRecord(seq) && !sh.hides(seq) && sh.levels.put(seq, level) {
 				add(level, 1, bytes)
 			}
 		})

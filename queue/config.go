@@ -40,10 +40,13 @@ type Settings struct {
 	MaxBytes  int64         // of ready messages' bodies; negative: no limit
 	Overflow  Overflow
 
-	DeadLetter    bool // DLX is set; it may be "", the default exchange
-	DLX           string
-	DLKey         string // replaces the routing keys if HasDLKey
-	HasDLKey      bool
+	DeadLetter bool // DLX is set; it may be "", the default exchange
+	DLX        string
+	DLKey      string // replaces the routing keys if HasDLKey
+	HasDLKey   bool
+	// AtLeastOnce keeps a dead letter until all its destinations have confirmed it, and there is at least one.
+	// Otherwise a letter is kept only if its message is in the log and a destination is Unavailable.
+	AtLeastOnce   bool
 	Flush         store.Flush // when a message counts as being on disk
 	DeliveryLimit int64       // redeliveries of one message; negative: no limit
 	Retry         Retry
@@ -61,6 +64,8 @@ type Settings struct {
 	MaxAge       time.Duration // of the messages in a stream; 0: no limit
 	SegmentBytes int64         // how far below MaxBytes a stream is cut at most; 0: an eighth of it
 	HoldBytes    int64         // size up to which a stream keeps the messages that subscriptions need; 0: it does not
+
+	SharedTracking bool // the users of a stream trust each other with its marks, see Tracker
 }
 
 // NoSettings returns the settings of a queue without arguments and policies.

@@ -171,6 +171,11 @@ func (s *state) nextConsumer(out *effects) *Consumer {
 
 // hasRoom reports whether c, which has left its group's list, can take a message now. If not, c is starved.
 func (s *state) hasRoom(c *Consumer, out *effects) bool {
+	if !c.NoAck && s.overBudget(c.unacked) {
+		s.waitForBudget()
+		s.consumers.starve(c)
+		return false
+	}
 	if c.room <= 0 {
 		out.flushConsumer(c)
 		c.room = c.Session.Room(c)
@@ -255,6 +260,11 @@ func (s *state) cancel(now int64, c *Consumer) (last bool) {
 // leave ends a session: it removes the session's consumers and requeues its unsettled deliveries. last reports whether
 // that removed the last consumer.
 func (s *state) leave(now int64, sess Session, out *effects) (last bool) {
+	return s.leaveAs(now, sess, failed, out)
+}
+
+// leaveAs is leave with the verdict for the deliveries.
+func (s *state) leaveAs(now int64, sess Session, v verdict, out *effects) (last bool) {
 	m := s.members[sess]
 	if m == nil {
 		return false
@@ -267,7 +277,7 @@ func (s *state) leave(now int64, sess Session, out *effects) (last bool) {
 		}
 	}
 	for _, h := range s.unacked.handles(m) {
-		s.settle(now, h, failed, out)
+		s.settle(now, h, v, out)
 	}
 	delete(s.members, sess)
 	return last

@@ -79,13 +79,13 @@ func Inspect(log Records, l Layout) *Contents {
 }
 
 // ListsMessages reports whether records refer to messages by their numbers: to acknowledged ones that are kept, or to
-// those that some queues lack. A queue must not open such a log if the numbers have changed. It waits for the disk.
+// those that wait to be passed on. A queue must not open such a log if the numbers have changed. It waits for the disk.
 func (c *Contents) ListsMessages() bool {
 	d := &dedup{producers: map[digest]*producer{}}
 	for _, seq := range c.ledger {
 		c.visit(seq, func(rec *store.Message) { d.replay(0, rec.Body) })
 	}
-	return c.archive || len(d.owed) > 0
+	return c.archive || len(d.owed) > 0 || len(d.strays) > 0
 }
 
 // records returns the number of live records that have messages.
@@ -187,6 +187,17 @@ type DecodedRecord struct {
 // routing key for a stream's messages that have none.
 func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 	list, err := c.read(from, math.MaxUint64)
+	weight := 0
+	for i := range list { // compressed batches may be far larger than their records
+		if weight > partBytes {
+			release(list[i:])
+			list = list[:i]
+			break
+		}
+		if head, isChunk := headOf(&list[i]); isChunk && head.Format == chunk.Stream {
+			weight += chunk.Weight(list[i].Body)
+		}
+	}
 	out := make([]DecodedRecord, len(list))
 	for i := range list {
 		rec, r := &list[i], &out[i]

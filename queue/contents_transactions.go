@@ -24,7 +24,7 @@ func (c *Contents) Decisions() (*Decisions, error) {
 		}
 		for _, r := range records {
 			for _, m := range r.Messages {
-				switch key, kind := transactionKey(m), stampOf(m).kind; kind {
+				switch key, kind := nameOf(m).key(), recordStamp(m).kind; kind {
 				case committed: // as in transactions.recover, the later record counts
 					halves[key]++
 					delete(d.last, key)
@@ -47,11 +47,6 @@ func (c *Contents) Decisions() (*Decisions, error) {
 	return d, nil
 }
 
-func transactionKey(m *amqp.Message) digest {
-	key, _ := headerDigest(amqp.Headers(m.Header), amqp.TransactionHeader)
-	return key
-}
-
 // A TransactionRecord is the meaning of a record in the log of a queue of transactions.
 type TransactionRecord uint8
 
@@ -66,10 +61,10 @@ const (
 
 // Of returns the meaning of record seq, whose message is m.
 func (d *Decisions) Of(seq uint64, m *amqp.Message) TransactionRecord {
-	switch last := d.last[transactionKey(m)]; {
+	switch last := d.last[nameOf(m).key()]; {
 	case last.seq == seq:
 		return DecisionRecord
-	case stampOf(m).kind != committed || last.verdict == rollsBack:
+	case recordStamp(m).kind != committed || last.verdict == rollsBack:
 		return ObsoleteRecord
 	case last.verdict == commits:
 		return CommittedMessage

@@ -14,13 +14,13 @@ import (
 type Dropped struct {
 	Message  *amqp.Message // borrowed
 	Reason   Reason
-	Settings *Settings     // of the queue at the time: DLX and DLKey
+	Settings *Settings     // of the queue at the time; DeadLetter is false if it has lost its DLX since
 	From     *store.Origin // the message's record on disk; nil if it has none
 	Attempt  *Attempt      // nil if the queue does not keep the message
 
-	// Arrived may be called by any goroutine: with true when the letter is safe in all its destination queues, or has
-	// none; with false if one of them could not store it. In that case the letter is sent again later. Arrived is nil
-	// if the outcome is not needed.
+	// Arrived may be called by any goroutine: with true when the letter is safe in all its destination queues, or the
+	// owner has dropped it; with false if the letter is to be sent again later. Arrived is nil if the outcome is not
+	// needed.
 	Arrived func(ok bool)
 }
 
@@ -157,6 +157,21 @@ func (l *Letter) Cycles(name string) bool {
 		}
 	}
 	return false
+}
+
+// diedIn reports whether the x-death header of m has an entry for the queue called name.
+func diedIn(m *amqp.Message, name string) bool {
+	p, err := amqp.ParseProperties(m.Header)
+	if err != nil {
+		return false
+	}
+	v, _ := p.Headers.Lookup("x-death")
+	deaths, _ := v.(amqp.Array)
+	return slices.ContainsFunc(deaths, func(d any) bool {
+		t, _ := d.(amqp.Table)
+		queue, _ := t.Lookup("queue")
+		return queue == name
+	})
 }
 
 // Keys returns the routing keys in the header called name, CC or BCC: the strings in its array, or nil if it is not an

@@ -16,34 +16,39 @@ type dedup struct {
 	producers map[digest]*producer
 	latest    *producer // the one that was heard last; it spares most messages the map
 	weight    int       // of producers
-	queued    window    // ids that count while their messages are in the queue; they expire with these
-	clock     uint64    // counts additions
-	sweepAt   int64     // when to forget expired ids, Unix milliseconds; 0: none will expire
+	named     producerName
+	queued    window // ids that count while their messages are in the queue; they expire with these
+	clock     uint64 // counts additions
+	sweepAt   int64  // when to forget expired ids, Unix milliseconds; 0: none will expire
 
-	owed map[uint64]string // Attempt.Owed, by the number of the message; nil if there is none
+	owed   map[uint64]string // Attempt.Owed, by the number of the message; nil if there is none
+	strays []storedStrays    // from loadLedger until the queue restores them
 
 	unsafe  []identified // messages whose outcome the log has not reported, in order
 	repeats []repeat     // in order of after
 	held    int          // bytes of the messages in repeats
 	ledger  ledger
 	preview preview
+
+	account *Account
+	charged int64 // bytes
 }
 
 const (
 	ownScope = 0 // of the ids in x-deduplication-header
 	txScope  = 1 // of the stamps of transactions
 
-	windowsMax       = 64       // beyond it the exchange that was heard longest ago is forgotten
-	producerBytesMax = 16 << 20 // bytes; beyond it the producers that were heard longest ago are forgotten
-	repeatsMax       = 16 << 20 // bytes of repeated messages that are kept in case the first copy fails
-	sweepDelay       = 10_000   // milliseconds for which an expired id may still take memory
+	windowsMax = 64       // beyond it the exchange that was heard longest ago is forgotten
+	repeatsMax = 16 << 20 // bytes of repeated messages that are kept in case the first copy fails
+	sweepDelay = 10_000   // milliseconds for which an expired id may still take memory
 )
 
 // An identity is the ids of one message. It is a duplicate if the queue knows any of them.
 type identity struct {
 	has      identifiers
 	header   knownID
-	producer digest
+	producer digest // see producerName
+	unowned  digest // of x-producer-id alone: earlier versions have stored the producers of all users under it
 	sequence uint64
 	stamp    stamp
 }
@@ -84,15 +89,11 @@ func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 		id.has, id.header.id = byQueued, id.stamp.id
 		return
 	}
-	var ok bool
 	if m.Features&amqp.Sequenced != 0 {
-		n, valid := headers.Count(amqp.SequenceHeader)
-		if id.producer, ok = headerDigest(headers, amqp.ProducerHeader); ok && valid {
-			id.has, id.sequence = id.has|bySequence, uint64(n)
-		}
+		s.readSequence(m, headers, id)
 	}
 	if rule := &s.set.Dedup; m.Features&amqp.Deduplicated != 0 && *rule != (Deduplication{}) {
-		switch ok = id.readHeader(headers); {
+		switch ok := id.readHeader(headers); {
 		case ok && rule.Queued:
 			id.has, id.header.expires = id.has|byQueued, s.expiry(now, m)
 		case ok:
@@ -103,6 +104,18 @@ func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 	// shovel or a client. It is no publisher's repeat.
 	if m.Features&amqp.Died != 0 {
 		id.has &^= byWindow | bySequence
+	}
+}
+
+// readSequence adds the sequence number of m to id. A message without a user has none, because its numbers could use up
+// those of any user.
+func (s *state) readSequence(m *amqp.Message, headers amqp.RawTable, id *identity) {
+	n, numbered := headers.Count(amqp.SequenceHeader)
+	name, named := headerDigest(headers, amqp.ProducerHeader)
+	user := m.User()
+	if numbered && named && user != "" {
+		id.has, id.sequence = id.has|bySequence, uint64(n)
+		id.producer, id.unowned = s.openDedup().named.key(user, name), name
 	}
 }
 
@@ -158,6 +171,9 @@ func (rule *Deduplication) expiry(now int64, headers amqp.RawTable) int64 {
 			return 0
 		}
 	}
+	if rule.Keeps { // ids leave in order, so a longer time would keep the window full
+		ttl = min(ttl, rule.TTL)
+	}
 	return now + min(ttl, amqp.MaxExpiration)
 }
 
@@ -170,6 +186,7 @@ func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
 	s.identify(now, ev.msg, &s.id)
 	d := s.dedup
 	if d == nil || !d.knows(now, &s.id) {
+		s.admitIDs(now)
 		return false
 	}
 	if len(d.unsafe) == 0 {
@@ -201,10 +218,16 @@ func (s *state) leaveOut(ev *Event, out *effects) {
 }
 
 func (d *dedup) knows(now int64, id *identity) bool {
-	return id.has&bySequence != 0 && d.producer(id.producer).has(id.sequence) ||
+	return id.has&bySequence != 0 && d.knowsSequence(id) ||
 		id.has&byWindow != 0 && d.window(ownScope).has(now, id.header.id) ||
 		id.has&byQueued != 0 && d.queued.has(now, id.header.id) ||
 		id.has&byStamp != 0 && d.window(id.stamp.scope).has(now, id.stamp.id)
+}
+
+// knowsSequence reports whether the queue has the sequence number from the same user, or from before producers had
+// users. No publish adds to the numbers of the second kind.
+func (d *dedup) knowsSequence(id *identity) bool {
+	return d.producer(id.producer).has(id.sequence) || d.producers[id.unowned].has(id.sequence)
 }
 
 // producer returns the producer with the given id; nil if there is none.
@@ -227,7 +250,7 @@ func (d *dedup) window(scope uint64) *window {
 
 func (s *state) openDedup() *dedup {
 	if s.dedup == nil {
-		s.dedup = &dedup{producers: map[digest]*producer{}, queued: window{size: WindowMax}}
+		s.dedup = &dedup{producers: map[digest]*producer{}, queued: window{size: WindowMax}, account: s.depot.account}
 	}
 	return s.dedup
 }
@@ -255,10 +278,10 @@ func (s *state) learn(now int64, id *identity, seq uint64) {
 		d.queued.add(now, id.header, seq)
 	}
 	if id.has&byWindow != 0 {
-		d.remember(now, ownScope, s.set.Dedup.Size, id.header, 0, stored)
+		d.remember(now, ownScope, s.affordable(ownScope, s.set.Dedup.Size), id.header, 0, stored)
 	}
 	if st := &id.stamp; id.has&byStamp != 0 {
-		d.remember(now, st.scope, st.size, knownID{st.id, st.expires}, 0, stored)
+		d.remember(now, st.scope, s.affordable(st.scope, st.size), knownID{st.id, st.expires}, 0, stored)
 	}
 	if id.has&bySequence != 0 {
 		if d.hear(id.producer, span{id.sequence, id.sequence}, true); stored {
@@ -307,13 +330,7 @@ func (d *dedup) hear(id digest, numbers span, has bool) {
 	}
 	d.clock++
 	p.used, d.latest = d.clock, p
-	if d.weight += p.weight(); d.weight <= producerBytesMax {
-		return
-	}
-	for _, id := range d.producersByAge()[:len(d.producers)/8] {
-		d.weight -= d.producers[id].weight()
-		delete(d.producers, id)
-	}
+	d.weight += p.weight()
 }
 
 // producersByAge returns the producers' ids, in the order in which they were last heard.
@@ -454,9 +471,12 @@ func (s *state) sweep(now int64) {
 		})
 	}
 	d.queued.shrink()
+	d.charge(d.footprint())
 	known := len(d.windows) + len(d.producers) + d.queued.ids + len(d.owed)
-	if known+len(d.unsafe)+len(d.ledger.flying)+len(s.members) == 0 {
+	letters := s.strays != nil || s.firstAttempts != nil
+	if known+len(d.unsafe)+len(d.ledger.flying)+len(s.members) == 0 && !letters {
 		s.settleLedger(len(d.ledger.records))
+		d.charge(0)
 		s.dedup = nil
 	}
 }

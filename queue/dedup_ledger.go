@@ -81,6 +81,7 @@ const (
 	entrySeen                // a producer's digest, a sequence number, and the count of further ones
 	entryRefused             // the same
 	entryOwed                // the number of a message, and its Attempt.Owed with the length in front
+	entryStrays              // the result of state.draftStrays with the length in front
 )
 
 // LedgerTime is the Expires of a ledger's records, by which store.Found lists them.
@@ -161,6 +162,7 @@ func (s *state) appendLedger() {
 	snapshot := len(l.records) == 0 || l.due || l.wrong || l.since > max(snapshotMin, 2*l.whole)
 	if l.since += len(l.draft) + recordOverhead; snapshot {
 		d.draftSnapshot()
+		l.addStrays(s.draftStrays(true))
 		l.whole, l.since, l.due, l.wrong = len(l.draft), 0, false, false
 	}
 	buf, body := s.arena.Take(len(l.draft), s.depot.cache)
@@ -335,7 +337,7 @@ func (d *dedup) replay(now int64, body []byte) {
 	for r := (amqp.Cursor{Rest: body}); len(r.Rest) > 0; {
 		switch kind := r.Octet(); kind {
 		case entrySnapshot:
-			d.windows, d.owed = nil, nil
+			d.windows, d.owed, d.strays = nil, nil, nil
 			clear(d.producers)
 			d.weight, d.latest = 0, nil
 		case entryScope:
@@ -353,6 +355,8 @@ func (d *dedup) replay(now int64, body []byte) {
 			if seq, queues := r.Uvarint(), r.Take(r.Uvarint()); !r.Bad {
 				d.setOwed(seq, string(queues))
 			}
+		case entryStrays:
+			d.strays = parseStrays(d.strays, r.Take(r.Uvarint()))
 		default:
 			return
 		}
@@ -366,7 +370,7 @@ func (d *dedup) replay(now int64, body []byte) {
 func (s *state) loadQueued(now int64) {
 	s.scan(1, func(rec *store.Message, m *amqp.Message) {
 		var id identity
-		if s.identify(now, m, &id); id.has&byQueued != 0 && !s.shelf.hidden.has(rec.Seq) {
+		if s.identify(now, m, &id); id.has&byQueued != 0 && !s.shelf.hides(rec.Seq) {
 			s.openDedup().queued.add(now, knownID{id.header.id, rec.Expires}, rec.Seq)
 		}
 	})

@@ -1,12 +1,33 @@
 package queue
 
 import (
+	"crypto/sha256"
 	"slices"
 	"sort"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
-// A producer holds the sequence numbers that a queue has from one x-producer-id. The highest one would not do: after
-// a refusal the producer repeats a number that later ones have passed.
+// A producerName computes the keys of producers. Each user has producer ids of its own, so no user can make a queue
+// drop the messages of another as duplicates. The last key is cached, because most messages repeat it.
+type producerName struct {
+	user       string // see amqp.Message.User
+	id, hashed digest
+}
+
+// key returns the key for the digest of a user's x-producer-id. It is stored. The hash is cryptographic because a user
+// who could construct a collision would reach another's producer.
+func (n *producerName) key(user string, id digest) digest {
+	if n.id != id || n.user != user {
+		var scratch [64]byte
+		sum := sha256.Sum256(append(id.append(scratch[:0]), user...))
+		*n = producerName{user, id, readDigest(&amqp.Cursor{Rest: sum[:]})}
+	}
+	return n.hashed
+}
+
+// A producer holds the sequence numbers that a queue has from one x-producer-id of one user. The highest one would not
+// do: after a refusal the producer repeats a number that later ones have passed.
 type producer struct {
 	id      digest
 	seen    spanSet
@@ -18,7 +39,23 @@ type producer struct {
 func (p *producer) has(n uint64) bool { return p != nil && p.seen.has(n) && !p.refused.has(n) }
 
 // weight returns the approximate memory of p, in bytes.
-func (p *producer) weight() int { return 128 + 16*(len(p.seen)+len(p.refused)) }
+func (p *producer) weight() int { return producerBytes + spanBytes*(len(p.seen)+len(p.refused)) }
+
+const (
+	producerBytes = 128
+	spanBytes     = 16
+)
+
+// growth returns the most bytes by which p grows with a sequence number. p may be nil.
+func (p *producer) growth(n uint64) int {
+	switch {
+	case p == nil:
+		return producerBytes + spanBytes
+	case len(p.seen) == spansMax, len(p.seen) > 0 && p.seen[len(p.seen)-1].to+1 == n, p.refused.has(n):
+		return 0
+	}
+	return spanBytes
+}
 
 // A spanSet is a set of numbers, as ascending ranges with gaps between them. It has at most spansMax, so its lowest
 // gaps close in time.

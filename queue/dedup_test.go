@@ -16,7 +16,7 @@ import (
 )
 
 // withID returns a persistent message of 1000 bytes. Its name is a sequence number, or else its id. Options may follow
-// after commas: ttl (x-cache-ttl), expiration and priority with a value, and died.
+// after commas: ttl (x-cache-ttl), expiration, priority and user with a value, and died.
 func withID(spec string) *amqp.Message {
 	options := strings.Split(spec, ",")
 	name := options[0]
@@ -25,8 +25,11 @@ func withID(spec string) *amqp.Message {
 	if n, err := strconv.ParseInt(name, 10, 64); err == nil {
 		p.Headers = amqp.Table{{Name: amqp.ProducerHeader, Value: "p"}, {Name: amqp.SequenceHeader, Value: n}}
 	}
+	user := "ann"
 	for _, o := range options[1:] {
 		switch key, value, _ := strings.Cut(o, "="); key {
+		case "user":
+			user = value
 		case "ttl":
 			p.Headers = p.Headers.With(TTLHeader, value)
 		case "expiration":
@@ -37,7 +40,11 @@ func withID(spec string) *amqp.Message {
 			p.Headers = p.Headers.With("x-death", amqp.Array{})
 		}
 	}
-	return amqp.Compose("", "q", &p, []byte(name+strings.Repeat(".", 1000-len(name))))
+	m := amqp.Compose("", "q", &p, []byte(name+strings.Repeat(".", 1000-len(name))))
+	if m.Features&amqp.Sequenced != 0 && user != "" {
+		m.SetUser(amqp.NewUserID(user))
+	}
+	return m
 }
 
 // sendIDs publishes the messages of withID in one batch.

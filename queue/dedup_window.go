@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"math/rand/v2"
 	"sort"
+	"unsafe"
 )
 
 // Deduplication defines how long the id in a message's x-deduplication-header counts. With the zero value it is
@@ -13,6 +14,7 @@ type Deduplication struct {
 	Queued bool  // while the message is in the queue; the other fields are 0
 	Size   int   // for as many later ids, at most WindowMax
 	TTL    int64 // and at most that many milliseconds; 0: no limit
+	Keeps  bool  // a full window takes no new ids, rather than forget old ones; it needs a TTL
 }
 
 // WindowMax is the most ids that a queue or an exchange remembers.
@@ -156,12 +158,26 @@ func (w *window) trim(now int64) {
 // resize moves the ids to a ring that they fill to three quarters at most, without the struck entries.
 func (w *window) resize() {
 	old := *w
-	n := max(ringMin, 1<<bits.Len(uint(w.ids+w.ids/3)))
+	n := ringFor(w.ids)
 	w.ring, w.chains, w.first, w.entries = make([]windowEntry, n), make([]chain, 2*n), 1, 0
 	for e := range old.all() {
 		w.push(e.knownID, e.seq)
 	}
 }
+
+// ringFor returns the length of a new ring for some ids.
+func ringFor(ids int) int { return max(ringMin, 1<<bits.Len(uint(ids+ids/3))) }
+
+// growth returns the bytes by which w grows with another id, unless that pushes an old one out. w may be nil.
+func (w *window) growth() int64 {
+	if w == nil || w.entries < len(w.ring) {
+		return 0
+	}
+	return int64(max(0, ringFor(w.ids+1)-len(w.ring))) * slotBytes
+}
+
+// slotBytes is the memory for an element of a ring, with its two chains.
+const slotBytes = int64(unsafe.Sizeof(windowEntry{}) + 2*unsafe.Sizeof(chain(0)))
 
 const (
 	ringMin  = 8

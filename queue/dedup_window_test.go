@@ -103,7 +103,7 @@ func TestWindowsLimit(t *testing.T) {
 	}
 }
 
-func newTestDedup() *dedup { return (&state{live: new(live)}).openDedup() }
+func newTestDedup() *dedup { return (&state{live: new(live), depot: &nowhere}).openDedup() }
 
 // FuzzLedger reads any bytes as a record of a ledger, and as a stamp. A snapshot of the result has the same ids, and so
 // has a copy of the stamp.

@@ -145,16 +145,7 @@ func (h *delayed) haveLanded() {
 // while the queue is paused. The caller is the runner, between two batches.
 func (h *delayed) catchUp(now int64) {
 	q := h.q
-	var events []Event
-	q.mu.Lock()
-	q.work.inbox = slices.DeleteFunc(q.work.inbox, func(ev Event) bool {
-		is := ev.kind >= kindDurable && ev.kind <= kindStrayed
-		if is {
-			events = append(events, ev)
-		}
-		return is
-	})
-	q.mu.Unlock()
+	events := q.takeEvents(kindDurable, kindStrayed)
 	for i := range events {
 		h.receive(now, &events[i], &q.work.out)
 	}
@@ -169,7 +160,7 @@ func (h *delayed) step(now int64, events []Event, out *effects) {
 		switch {
 		case s.closed():
 			refuse(events[i:i+1], s.final)
-		case ev.kind == kindPublish && s.halted:
+		case ev.kind == kindPublish && (s.halted || !s.roomForTimer("further delayed messages are refused")):
 			out.refuse(ev)
 		case ev.kind == kindPublish:
 			h.take(now, ev, out)
@@ -415,8 +406,10 @@ func (h *delayed) submit(now int64) (slow <-chan struct{}) {
 	return sh.log.Submit()
 }
 
-// count updates the overhead charged to the cache for near. The messages' buffers are charged separately.
+// count updates the charge for the timeline, and the overhead charged to the cache for near. The messages' buffers are
+// charged separately.
 func (h *delayed) count() {
+	h.q.state.chargeTimers(h.line.n)
 	if items := int64(len(h.near)) * itemOverhead; items != h.counted {
 		h.q.state.depot.cache.Add(items - h.counted)
 		h.counted = items

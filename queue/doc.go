@@ -3,13 +3,18 @@
 // A Queue is an actor without a goroutine of its own. Events (publishes, settlements, calls) are submitted to it. A
 // goroutine that submits to an idle queue becomes the queue's runner until no events are left; all other goroutines
 // just leave their events in the inbox. So an idle queue costs no stack, a busy one costs no wake-up, and the state
-// needs no lock, because at most one goroutine uses it at a time. The runner does no I/O and never blocks. It collects
-// the effects of a batch of events and hands them over once per batch: deliveries to the consumers' sessions, confirms
-// to the publishers, and dead letters and requests for deletion to the broker.
+// needs no lock, because at most one goroutine uses it at a time. The runner collects the effects of a batch of
+// events and hands them over once per batch: deliveries to the consumers' sessions, confirms to the publishers, and
+// dead letters and requests for deletion to the broker.
+//
+// While it serves clients the runner waits neither for the disk nor for the network. It passes appends and reads to the
+// log, and their results come back as events. Other waits, such as a scan of the log, get a goroutine that posts the
+// result; ARCHITECTURE.md lists these. Recovery is the exception: when a queue is opened or takes over from another
+// node, its runner reads the log and waits for each read.
 //
 // A stream (stream.go) has the same actor, but keeps its messages and consumers in its own way.
 //
-// The rules are methods of state and are pure: they take the time as an argument, start nothing and do no I/O.
+// The rules are methods of state. They take the time as an argument, so tests can run them without a clock.
 //
 // internal/broker creates queues and manages their names; internal/server submits events for its channels and
 // implements Session. This package depends on neither exchanges nor connections.

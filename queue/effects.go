@@ -71,13 +71,24 @@ func (out *effects) refuse(ev *Event) {
 	}
 }
 
+// refuseLetter answers a dead letter that is refused as Full or Unroutable. Only a LetterSource, and the node that
+// forwards for one, learn that. For other publishers of letters a refusal means that the letter has to be sent again.
+func (out *effects) refuseLetter(ev *Event, why Refusal) {
+	switch ev.from.(type) {
+	case LetterSource, *memory:
+		out.refuseFor(ev, why)
+	default:
+		out.answer(ev)
+	}
+}
+
 type deadLetter struct {
 	msg      *amqp.Message // with a reference, which flushDead releases
 	reason   Reason
 	settings Settings // of the queue when the message died
 	logged   bool     // message seq stays in the log until the letter is safe at its destination
 	seq      uint64
-	again    bool // the letter was sent before, see strays
+	group    *strayGroup // nil unless the letter was sent before
 
 	// for a letter from another queue that this queue has refused
 	from    *store.Origin // the message that it replaces on disk
@@ -160,13 +171,7 @@ func (out *effects) flush(q *Queue) {
 func (out *effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
-		from, arrived := d.from, d.arrived
-		var a *Attempt
-		if d.logged {
-			a = q.state.attempt(d.seq, d.again)
-			from, arrived = q.state.shelf.origin(d.seq), q.arrived(d, a)
-		}
-		q.owner.DeadLetter(q, &Dropped{d.msg, d.reason, &d.settings, from, a, arrived})
+		q.owner.DeadLetter(q, q.dropped(d))
 		d.msg.Release(1)
 		*d = deadLetter{}
 	}

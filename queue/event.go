@@ -9,17 +9,16 @@ import (
 type Event struct {
 	kind    kind
 	verdict verdict
-	why     uint8  // reason for a dead letter, as Reason.Index
 	term    uint32 // state.term when the reported operation began
 	handle  Handle
 
 	msg  *amqp.Message
 	from Publisher // gets the answer for seq; may be nil
 	seq  uint64    // in a settlement: the number of further ones, see Absorb
-	call *call     // with kindStrayed it records the Attempt
+	call *call     // with kindArrived or kindStrayed it records the outcome of an Attempt
 
 	role    role
-	again   bool // the message may be a duplicate after a failover; or the dead letter was sent before
+	again   bool // the message may be a duplicate after a failover
 	mayWait bool // see MayWait
 }
 
@@ -33,7 +32,9 @@ type role uint8
 const (
 	plain     role = iota // confirmed as if consumed if the queue is deleted before the message arrives
 	needed                // refused in that case
-	lettered              // a dead letter: confirmed if it is safe or a limit refuses it; refused only if it is lost
+	lettered              // a dead letter: refused only if it is lost; for a length limit see effects.refuseLetter
+	retained              // a dead letter with ResendsAlways; like needed
+	unkept                // a dead letter with ResendsNever; like plain
 	carried               // moved by an operator; like needed. The source keeps it if the queue refuses it
 	enveloped             // a command of the stream protocol, see Enveloper; like needed
 )
@@ -47,14 +48,25 @@ const (
 	kindTick
 	kindDurable // messages up to seq are on disk
 	kindFailed  // messages up to seq could not be written
-	kindArrived // the dead letter of message seq is safe at its destination
-	kindStrayed // the destination could not store that letter, or a released delayed message
+	kindArrived // the attempt of a dead letter has ended, or the delayed message seq is safe at its destinations
+	kindStrayed // a destination could not store the delayed message seq
 	kindLent    // the end of a loan
 	kindCall
 )
 
 // mustKnow reports whether the publish is refused if the queue is deleted before the message arrives.
-func (r role) mustKnow() bool { return r == needed || r == carried || r == enveloped }
+func (r role) mustKnow() bool { return r != plain && r != lettered && r != unkept }
+
+// isLetter reports whether the publish is that of a dead letter which its source can send again.
+func (r role) isLetter() bool { return r == lettered || r == retained }
+
+// letterRole returns the role of a dead letter. from may be nil.
+func letterRole(from Mover) role {
+	if source, ok := from.(LetterSource); ok {
+		return [...]role{ResendsNever: unkept, ResendsUnlessFull: lettered, ResendsAlways: retained}[source.Resends()]
+	}
+	return lettered
+}
 
 // Publish returns the event for a published message. m is borrowed until Submit returns. If from is not nil, it
 // receives the outcome under the number seq.
@@ -69,9 +81,9 @@ func PublishNeeded(m *amqp.Message, from Publisher, seq uint64) Event {
 }
 
 // PublishLetter returns the event for a dead letter. It is refused only if the queue should have stored the message and
-// could not. from may be nil.
+// could not, unless from is a LetterSource. from may be nil.
 func PublishLetter(m *amqp.Message, from Mover) Event {
-	return Event{kind: kindPublish, msg: m, from: from, role: lettered}
+	return Event{kind: kindPublish, msg: m, from: from, role: letterRole(from)}
 }
 
 // PublishMoved returns the event for a message that an operator moves from another queue. It is like PublishNeeded,
@@ -84,7 +96,7 @@ func PublishMoved(m *amqp.Message, from Carrier, seq uint64) Event {
 // origin returns the record on disk that the event's message replaces; nil if there is none.
 func (ev *Event) origin() *store.Origin {
 	switch ev.role {
-	case lettered:
+	case lettered, retained:
 		if m, ok := ev.from.(Mover); ok {
 			return m.Origin()
 		}

@@ -69,11 +69,15 @@ func (s *state) deadline() int64 {
 			sooner(o.absences[i].until)
 		}
 	}
+	sooner(s.disk.pressure.retryAt)
 	if s.dedup != nil {
 		sooner(s.dedup.sweepAt)
 	}
 	if s.strays != nil {
 		sooner(s.strays.at)
+	}
+	if s.firstAttempts != nil {
+		sooner(s.firstAttempts.storeAt)
 	}
 	if sh := s.shelf; sh != nil && sh.journal != nil {
 		if sooner(sh.journal.dueAt); sh.archive != nil {
@@ -100,7 +104,8 @@ func (s *state) tick(now int64, out *effects) {
 // may become stale: an entry is ignored if its message is not ready when it is due, and a requeued message gets a new
 // one. When most entries are stale the timeline is rebuilt.
 func (s *state) willExpire(now int64, it *item) {
-	if it.expires == 0 || !s.set.ExpireAnywhere {
+	if it.expires == 0 || !s.set.ExpireAnywhere ||
+		!s.roomForTimer("further messages expire only at the head of their queue") {
 		return
 	}
 	if s.times == nil {

@@ -126,6 +126,13 @@ func (f *fifo) shrink() {
 	}
 }
 
+// fit is like shrink, for a time when memory is short: it also reduces a small ring.
+func (f *fifo) fit() {
+	if len(f.ring) > fifoFirst && f.n < len(f.ring)/4 {
+		f.resize(max(fifoFirst, 2<<bits.Len(uint(f.n))))
+	}
+}
+
 // each calls g with every item, in no order.
 func (f *fifo) each(g func(*item)) {
 	for i := range f.back {

@@ -230,7 +230,7 @@ func (a *away) settle(h Handle, v verdict) {
 	c := d.consumer
 	switch {
 	case d.seq != 0:
-		a.send(note.Note{Kind: verdictKinds[v], Number: d.seq})
+		a.send(note.Note{Kind: verdictKinds[v], Flags: note.Released.If(v == released), Number: d.seq})
 	case a.open && c != nil && !c.gone: // the delivery is from an earlier conversation
 		a.send(note.Note{Kind: note.Free, Consumer: c.far.number})
 	}
@@ -243,7 +243,9 @@ func (a *away) settle(h Handle, v verdict) {
 	s.forget(d.member)
 }
 
-var verdictKinds = [...]note.Kind{acked: note.Ack, rejected: note.Reject, failed: note.Fail, returned: note.Return}
+var verdictKinds = [...]note.Kind{
+	acked: note.Ack, rejected: note.Reject, failed: note.Fail, returned: note.Return, released: note.Return,
+}
 
 // drop removes a consumer that will get no more deliveries, and notifies its session.
 func (a *away) drop(now int64, c *Consumer, out *effects) {
@@ -292,6 +294,7 @@ func (a *away) ask(w *question) {
 	}
 	if w.kind == note.Query {
 		n.Consumer, n.More = uint32(w.mark.Kind), &note.More{Name: []byte(w.mark.Reference)}
+		n.More.User = []byte(w.mark.Owner)
 	}
 	a.send(n)
 }
@@ -372,6 +375,8 @@ func (a *away) withdraw(now int64, w *question) (notified bool) {
 	why := failed
 	if w.kind == note.Return {
 		why = returned
+	} else if w.flags&note.Released != 0 {
+		why = released
 	}
 	for _, h := range s.unacked.handles(m) {
 		a.settle(h, why)

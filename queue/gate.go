@@ -34,6 +34,7 @@ type passage struct {
 
 	left    int // destinations that have not answered
 	refused bool
+	dropped Refusal // why a destination did not get a delayed message; 0: all did
 	repeats []Event // later publishes of the id, with copies of their messages
 }
 
@@ -76,7 +77,7 @@ func (g *gate) take(now int64, ev *Event, out *effects) {
 	rule := g.rule()
 	p := g.admit(ev, s.own(ev.msg))
 	p.entry, p.hasID = knownID{id, rule.expiry(now, headers)}, true
-	d.remember(now, ownScope, rule.Size, p.entry, g.ended+uint64(len(g.passages)), false)
+	d.remember(now, ownScope, s.affordable(ownScope, rule.Size), p.entry, g.ended+uint64(len(g.passages)), false)
 	st := stamp{relayed, id, g.scope, min(rule.Size, stampWindow), p.entry.expires}
 	if stampOf(ev.msg).kind == committed {
 		st.kind = committed
@@ -210,6 +211,7 @@ func (g *gate) send(now int64, out *effects) {
 	p := g.passage(number)
 	g.found = g.owner.Route(p.msg, g.found[:0])
 	if p.left = len(g.found); p.left == 0 {
+		p.dropped = Unroutable
 		g.end(now, number, false, out)
 	}
 	for _, to := range g.found {
@@ -220,9 +222,30 @@ func (g *gate) send(now int64, out *effects) {
 			}
 			g.couriers[to] = c
 		}
-		c.add(p.msg, number, p.role == lettered)
+		c.add(p.msg, number, p.role.isLetter())
+		if p.role.isLetter() {
+			c.batch[len(c.batch)-1].from = gateCourier{letterCourier{c}, g}
+		}
 	}
 	clear(g.found)
+}
+
+// A gateCourier is the LetterSource for the delayed messages that pass a gate, so that their exchange learns of those
+// that a full queue refuses.
+type gateCourier struct {
+	letterCourier
+	gate *gate
+}
+
+// Resends implements LetterSource.
+func (gateCourier) Resends() Resends { return ResendsUnlessFull }
+
+// Refused implements Appellant.
+func (c gateCourier) Refused(number uint64, why Refusal) {
+	c.onRunner(1, func(now int64) {
+		c.gate.passage(number).dropped = why
+		c.answered(now, []uint64{number}, true)
+	})
 }
 
 func (g *gate) answered(now int64, numbers []uint64, ok bool) {
@@ -238,9 +261,12 @@ func (g *gate) answered(now int64, numbers []uint64, ok bool) {
 // end answers the publisher of a passage. Its id counts if the message has arrived; otherwise a repeat takes its place.
 func (g *gate) end(now int64, number uint64, arrived bool, out *effects) {
 	s, p := &g.q.state, g.passage(number)
-	if p.refused {
+	switch {
+	case p.refused:
 		out.refuse(&p.Event)
-	} else {
+	case p.dropped != 0 && p.role.isLetter():
+		out.refuseLetter(&p.Event, p.dropped)
+	default:
 		out.answer(&p.Event)
 	}
 	g.letGo(p.msg)

@@ -261,7 +261,11 @@ func (g *Guest) obey(now int64, n *note.Note) {
 	case note.Fail:
 		s.settle(now, handleOf(n.Number), failed, out)
 	case note.Return:
-		s.settle(now, handleOf(n.Number), returned, out)
+		v := returned
+		if n.Has(note.Released) {
+			v = released
+		}
+		s.settle(now, handleOf(n.Number), v, out)
 	case note.Bounce:
 		g.bounced(now, handleOf(n.Number))
 	case note.Consume:
@@ -328,8 +332,12 @@ func (g *Guest) put(now int64, n *note.Note) {
 	m.fates = append(m.fates, waits)
 	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(note.Again)}
 	switch {
+	case n.Has(note.Letter | note.Stays):
+		ev.role = retained
 	case n.Has(note.Letter):
 		ev.role = lettered
+	case n.Has(note.Unkept):
+		ev.role = unkept
 	case n.Has(note.Stays):
 		ev.role = carried
 	case n.Has(note.Envelope):
@@ -485,6 +493,10 @@ func (g *Guest) reply(call uint64, amount int, err error) {
 
 // get answers a Get, now or when the queue's head is read.
 func (g *Guest) get(now int64, call uint64, noAck bool) {
+	if err := g.q.state.mayGet(g, noAck); err != nil {
+		g.reply(call, 0, err)
+		return
+	}
 	g.getting = call
 	got, later := g.q.state.get(now, g, noAck, g.q, &g.q.work.out)
 	switch {

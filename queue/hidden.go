@@ -35,3 +35,15 @@ func unpackKeys(packed []byte) (address []byte, keys []string) {
 	}
 	return address, keys
 }
+
+// KeysFit reports whether the log can store all of a message's hidden keys, besides its address, trace name and stamp.
+func KeysFit(keys []string) bool {
+	size := 0
+	for _, k := range keys {
+		size += 1 + len(k)
+	}
+	return size <= KeysMax
+}
+
+// KeysMax is the limit of KeysFit, in bytes.
+const KeysMax = 62 << 10

@@ -169,7 +169,8 @@ func (q *Queue) cease(now int64) {
 	s.unanswered(a, out)
 	s.incoming.drop()
 	s.dropRetries()
-	s.strays = nil
+	s.dropStrays()
+	s.firstAttempts = nil
 	guests := s.guests
 	s.leaveLog()
 	s.unacked.void()
@@ -216,9 +217,9 @@ func (s *state) unanswered(a *away, out *effects) {
 	add := func(m *amqp.Message, seq uint64, to Publisher, pub uint64) {
 		m.Retain(1)
 		r := plain
-		switch to.(type) {
+		switch to := to.(type) {
 		case Mover:
-			r = lettered
+			r = letterRole(to)
 		case Carrier:
 			r = carried
 		}

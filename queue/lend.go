@@ -72,7 +72,7 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 		if _, detached := c.detached[seq]; detached || !c.holds(seq) || loans[i].Handle != (Handle{}) {
 			continue
 		}
-		if n, _ := s.shelf.log.Count(seq, seq); n == 0 || s.shelf.hidden.has(seq) {
+		if n, _ := s.shelf.log.Count(seq, seq); n == 0 || s.shelf.hides(seq) {
 			continue
 		}
 		f.Message.Retain(1)

@@ -24,8 +24,11 @@ type live struct {
 	from     *store.Origin // record on disk that the current message replaces, if it came from another queue
 	id       identity      // of the current message
 
+	firstAttempts *firstAttempts // nil if there are none
+
 	consumers  consumers
 	selections selections
+	steps      stepBudget
 	members    map[Session]*member
 
 	dirty   bool // deliveries may have become possible: call pump
@@ -67,11 +70,12 @@ func (s *state) end() bool {
 	l := s.live
 	if l == nothing || len(l.members) > 0 || len(l.consumers.all)+len(l.consumers.starved) > 0 ||
 		l.ready.n > 0 || l.disk.n > 0 || l.disk.counted != 0 || l.unacked.n > 0 || l.incoming.len() > 0 ||
-		l.incoming.opening != nil ||
-		l.retries != nil || l.strays != nil || l.dedup != nil || !l.arena.Empty() ||
+		l.retries != nil || l.strays != nil || l.firstAttempts != nil || l.dedup != nil || !l.arena.Empty() ||
+		l.incoming.opening != nil || l.disk.messagesCharged != 0 ||
 		l.order != nil && (len(l.order.keys) > 0 || l.order.until != 0) {
 		return false
 	}
+	s.chargeTimers(0)
 	s.gen, s.live = l.unacked.gen, nothing
 	ring, slots := l.one[0].ring, l.unacked.slots // kept for the next queue's first messages
 	*l = live{}

@@ -51,6 +51,12 @@ type Log interface {
 	Drop()
 }
 
+// A TenantLog is a Log that shares a disk with the logs of other vhosts.
+type TenantLog interface {
+	// SetTenant is store.Queue.SetTenant.
+	SetTenant(*store.Tenant)
+}
+
 // Flags of a message in the log.
 const (
 	flagHidden = 1 // the result of Message.Hidden is appended to the address

@@ -59,7 +59,8 @@ type Stats struct {
 	ReadyBytes, UnackedBytes  int64 // of bodies
 	Waiting                   int   // part of Unacked: messages that wait for a Retry, mostly on disk
 	WaitingBytes              int64
-	InMemory                  int // part of Ready; the others are on disk only
+	Letters                   LetterStats // not part of Ready or Unacked
+	InMemory                  int         // part of Ready; the others are on disk only
 	InMemoryBytes             int64
 	Persistent                int // part of Ready and Unacked that survives a restart
 	PersistentBytes           int64
@@ -102,6 +103,10 @@ func (s *state) glance(g *glance) {
 		g.Waiting, g.WaitingBytes = r.n, r.bytes
 	}
 	g.Unacked, g.UnackedBytes = s.unacked.n-s.unacked.bare+g.Waiting, s.unacked.bytes+g.WaitingBytes
+	g.Letters = LetterStats{}
+	if s.strays != nil {
+		g.Letters = s.strays.stats
+	}
 	g.Persistent, g.PersistentBytes = 0, 0
 	if s.cfg.Durable {
 		g.Persistent = s.ready.persistent.n + s.disk.persistent.n + s.unacked.persistent.n

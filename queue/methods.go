@@ -82,13 +82,19 @@ func (q *Queue) Cancel(c *Consumer) (last bool) {
 
 // Leave ends a session's use of the queue: it removes the session's consumers and requeues its unsettled deliveries.
 // last reports whether that removed the queue's last consumer.
-func (q *Queue) Leave(sess Session) (last bool) {
+func (q *Queue) Leave(sess Session) (last bool) { return q.leaveAs(sess, failed) }
+
+// Release is Leave for a session whose end says nothing about its messages, such as one that the node's shutdown ends.
+// Its deliveries count neither for the delivery limit nor for the delay of retries.
+func (q *Queue) Release(sess Session) (last bool) { return q.leaveAs(sess, released) }
+
+func (q *Queue) leaveAs(sess Session, v verdict) (last bool) {
 	if st := q.stream(); st != nil {
 		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.of(sess) }) })
 		return false
 	}
-	w := question{kind: note.Close, session: sess}
-	q.ask(&w, func(now int64) { w.last = q.state.leave(now, sess, &q.work.out) })
+	w := question{kind: note.Close, session: sess, flags: note.Released.If(v == released)}
+	q.ask(&w, func(now int64) { w.last = q.state.leaveAs(now, sess, v, &q.work.out) })
 	return w.last
 }
 
@@ -119,7 +125,13 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	for {
 		var later <-chan struct{}
 		w := question{kind: note.Get, session: sess, flags: note.NoAck.If(noAck)}
-		if q.ask(&w, func(now int64) { w.got, later = q.state.get(now, sess, noAck, q, &q.work.out) }) == callGone {
+		get := func(now int64) {
+			w.err = q.state.mayGet(sess, noAck)
+			if w.err == nil {
+				w.got, later = q.state.get(now, sess, noAck, q, &q.work.out)
+			}
+		}
+		if q.ask(&w, get) == callGone {
 			return false, q.errGone()
 		}
 		if later == nil {
@@ -228,7 +240,8 @@ func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
 func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	s, out := &q.state, &q.work.out
 	used := len(s.consumers.all) > 0
-	empty := s.total()+s.waiting()+s.incoming.len() == 0 && s.strays == nil // all these are or will be confirmed
+	// All these are or will be confirmed.
+	empty := s.total()+s.waiting()+s.incoming.len() == 0 && s.strays == nil && s.firstAttempts == nil
 	if st := q.stream(); st != nil {
 		used, empty = st.consumers() > 0, st.empty()
 	}

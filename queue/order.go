@@ -320,11 +320,14 @@ func (s *state) takeFirst(k *key, it *item) {
 // a read, a claim or the grace.
 func (s *state) choose(now int64, owned bool, it *item, out *effects) (k *key, waits bool) {
 	o := s.order
-	for o.until == 0 {
+	for o.until == 0 && !s.pausesSubscription() {
 		k = o.best(owned)
 		above := -1
 		if k != nil {
 			above = int(k.first.Level)
+		}
+		if k == nil && !s.mayLookFurther() {
+			return nil, false
 		}
 		switch s.advance(above) {
 		case present:

@@ -13,9 +13,35 @@ type Attempt struct {
 	// Owed names the queues that lack the message while other queues have it, in a format that the owner defines. The
 	// message goes to these queues only. Owed is empty while no queue has the message, which is then routed.
 	Owed string
+
+	// Cause is why the attempt has failed, and Failed names the queues that have refused the message, in the format of
+	// Owed. The owner sets both for a dead letter. They do not carry over to the next try.
+	Cause  Cause
+	Failed string
 }
 
-// attempt returns the next Attempt for message seq.
+// A Cause is the reason why a dead letter or a delayed message has not reached its destinations.
+type Cause uint8
+
+// The causes. The values are stored.
+const (
+	Unavailable Cause = iota // a destination has no leader or cannot write, or this node does not know the routes
+	NoExchange               // the exchange does not exist
+	NoRoute                  // the exchange has no queue for the message
+	TargetFull               // a destination is at its length limit
+	Cycle                    // all destinations are left out, see Letter.Cycles
+	Invalid                  // the message cannot be published, for instance because its headers have grown too large
+
+	Causes = iota // number of causes
+)
+
+// String returns the name that the log, the management API and the metrics use.
+func (c Cause) String() string {
+	return [Causes]string{"target_unavailable", "no_exchange", "no_route", "target_full", "cycle", "invalid"}[c]
+}
+
+// attempt returns the next Attempt for message seq. A dead letter has names in owed only if an earlier version has
+// stored them: now they are part of its strayGroup.
 func (s *state) attempt(seq uint64, again bool) *Attempt {
 	a := &Attempt{Again: again}
 	if v := s.view(); v != nil {
@@ -26,7 +52,7 @@ func (s *state) attempt(seq uint64, again bool) *Attempt {
 	return a
 }
 
-// outcome returns the event that reports the end of an attempt for message seq. Any goroutine may call it.
+// outcome returns the event that ends an attempt for the delayed message seq. Any goroutine may call it.
 func (a *Attempt) outcome(q *Queue, term uint32, seq uint64, ok bool) Event {
 	if ok {
 		return Event{kind: kindArrived, term: term, seq: seq}
@@ -34,13 +60,9 @@ func (a *Attempt) outcome(q *Queue, term uint32, seq uint64, ok bool) Event {
 	return Event{kind: kindStrayed, term: term, seq: seq, call: &call{f: func(int64) { q.state.owe(seq, a.Owed) }}}
 }
 
-// owe records the queues that lack message seq. The ledger stores them, so that they are known after a restart and to
-// the next node that serves the queue. A subscription has no ledger, and stores them with its progress.
+// owe records the queues that lack the delayed message seq. The ledger stores them, so that they are known after a
+// restart and to the next node that serves the queue.
 func (s *state) owe(seq uint64, queues string) {
-	if v := s.view(); v != nil {
-		v.owe(seq, queues)
-		return
-	}
 	if queues == "" || s.dedup != nil && s.dedup.owed[seq] == queues {
 		return
 	}
@@ -56,15 +78,6 @@ func (s *state) view() (v *view) {
 		v, _ = s.shelf.log.(*view)
 	}
 	return v
-}
-
-// owe is state.owe for a subscription. Its record does not wait, because a crash before it repeats the letter.
-func (v *view) owe(seq uint64, queues string) {
-	if queues != "" && v.owed[seq] != queues {
-		v.setOwed(seq, queues)
-		v.newlyOwed = append(v.newlyOwed, seq)
-		v.journal.hurry(nil)
-	}
 }
 
 func (v *view) setOwed(seq uint64, queues string) {

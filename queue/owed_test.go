@@ -34,89 +34,68 @@ func TestDelayedMessageIsOwed(t *testing.T) {
 	}
 }
 
-// So does a dead letter. Its message is ready again after a restart, and may die again.
+// So does a dead letter. The names end with the message: after a rewind its dead letter is routed anew.
 func TestDeadLetterIsOwed(t *testing.T) {
-	set := NoSettings()
-	set.DeadLetter, set.DLX = true, "dlx"
-	onStage(t, set, func(s *stage) {
-		reject := func() {
-			s.settleDown()
-			s.settle(func(h Handle) Event { return Reject(h, false) })
-			s.settleDown()
-		}
-		s.publish("m1", "m2")
-		s.log.commit()
-		s.consume(0)
-		reject()
-		s.attempt.Owed = "strict"
-		s.arrived[0](false)
-		s.ready()
-		s.log.commit()
-		time.Sleep(strayFirst * time.Millisecond)
-		s.settleDown()
-		s.want("the repeat is for", s.attempt.Owed, "strict")
-
-		s.log.prompt = true
-		s.restart(s.q.cfg)
-		s.sess.all = nil
-		s.consume(0)
-		reject()
-		s.want("after a restart m1 is for", s.attempt.Owed, "strict")
-		s.arrived[2](true)
-		reject()
-		s.want("m2 is for", s.attempt.Owed, "")
-		if d := s.q.state.dedup; d != nil && d.owed != nil {
-			t.Errorf("still owed: %v", d.owed)
-		}
-	})
-}
-
-// A subscription keeps the message, and the names of the queues that lack its dead letter, through restarts. The names
-// end with the message: after a rewind its dead letter is routed anew.
-func TestDeadLetterOfSubscriptionIsOwed(t *testing.T) {
-	for _, purge := range []bool{false, true} {
+	for _, subscribed := range []*Subscribed{nil, {Stream: "s"}} {
 		withStream(t, func(stream *streamRig) {
 			r := &letterRig{streamRig: stream}
-			cfg := Config{Name: "sub", Durable: true, Subscribed: &Subscribed{Stream: "s"}}
+			cfg := Config{Name: "q", Durable: true, Subscribed: subscribed}
 			q := r.open(cfg)
-			reject := func(what, owed string) {
-				t.Helper()
-				apply(q, Reject(r.get(q), false))
-				r.want(what, r.attempt.Owed, owed)
-			}
 			answer := func(ok bool) {
 				r.arrived[len(r.arrived)-1](ok)
 				time.Sleep(2 * journalEvery * time.Millisecond)
 				synctest.Wait()
 			}
-			restart := func() {
-				r.restart()
-				q = r.open(cfg)
+			m := letter{body: "m", persistent: true}.message()
+			defer m.Release(1)
+			if subscribed == nil {
+				apply(q, Publish(m, r, 0), Publish(m, r, 1))
+			} else {
+				r.publish(1, 2, 20)
 			}
-			r.publish(1, 2, 20)
-			reject("at first", "")
+			apply(q, Reject(r.get(q), false))
 			answer(true) // the first record is a snapshot, so the names get into a record of changes
-			reject("at first", "")
+			apply(q, Reject(r.get(q), false))
+			r.want("at first the letter is for", r.attempt.Owed, "")
 			r.attempt.Owed = "strict"
 			answer(false)
-			for range 2 {
-				restart()
-				r.want("after a restart", r.place(q), "1 ready from 1, 0 skipped")
-				reject("after a restart the letter is for", "strict")
-				answer(false)
+			for _, ok := range []bool{false, false, true} {
+				r.restart()
+				q, r.attempt = r.open(cfg), new(Attempt)
+				q.Start()
+				r.want("ready after a restart", q.Look().Ready, "0")
+				time.Sleep(strayFirst * time.Millisecond)
+				synctest.Wait()
+				r.want("after a restart the letter is for", r.attempt.Owed, "strict")
+				answer(ok)
 			}
-			if restart(); purge {
-				q.Purge()
-			} else {
-				reject("at last", "strict")
-				answer(true)
+			if subscribed == nil {
+				return
 			}
 			if _, err := q.Rewind(t.Context(), Target{Offset: 1}, false); err != nil {
 				t.Fatal(err)
 			}
-			restart()
-			reject("after a rewind the letter is for", "")
+			r.restart()
+			q = r.open(cfg)
+			apply(q, Reject(r.get(q), false))
+			r.want("after a rewind the letter is for", r.attempt.Owed, "")
 			answer(true)
 		})
 	}
+}
+
+// An earlier version has stored only the names, and its message is ready again. They apply when the message dies again.
+func TestDeadLetterIsOwedByEarlierVersion(t *testing.T) {
+	onStage(t, lettering(0), func(s *stage) {
+		s.log.prompt = true
+		s.publish("m1")
+		s.q.do(inTurn, func(int64) { s.q.state.owe(1, "strict") })
+		synctest.Wait()
+		s.log.commit()
+		synctest.Wait()
+		s.restart(s.q.cfg)
+		s.consume(0)
+		s.settle(func(h Handle) Event { return Reject(h, false) })
+		s.want("the letter is for", s.attempt.Owed, "strict")
+	})
 }

@@ -109,8 +109,11 @@ func (s *state) extract(it *item) {
 // from r.from on. No other read of that part may be in progress.
 func (s *state) readPicks(level uint8, r *read, q *Queue) {
 	load, most := loadBytes, hotMax
-	if s.depot.cache.Full() {
+	if s.depot.cache.Full() || s.disk.pressure.spills {
 		load, most = min(load, int(hotMin)), hotMin
+	}
+	if s.disk.pressure.exhausted {
+		load, most = min(load, exhaustedLoad), exhaustedLoad
 	}
 	if c := s.ready.levels[level].cold; c.picks.bytes > most {
 		c.picks.clear()

@@ -81,7 +81,7 @@ type work struct {
 
 	// guarded by the queue's mu
 	inbox   []Event
-	bytes   int               // size of the messages in inbox
+	bytes   int               // memory of the messages in inbox
 	aside   []func(now int64) // functions that the runner calls before the next batch
 	drained chan struct{}     // made by a waiting publisher, closed when the runner takes the inbox
 	spare   []Event           // empty slice for the next inbox
@@ -92,6 +92,10 @@ var works = sync.Pool{New: func() any { return new(work) }}
 
 // DefaultInboxMax is the default size limit of an inbox, in bytes of messages. Beyond it publishers wait.
 const DefaultInboxMax = 16 << 20
+
+// eventOverhead is the approximate memory that a message in an inbox needs besides its data, in bytes. It includes the
+// effects of its batch. Without it an inbox would take a million empty messages.
+const eventOverhead = 512
 
 // New creates a queue. A durable queue keeps its persistent messages in st, and starts with those that st already has.
 // Any queue uses st for messages that do not fit in the cache. st may be the zero Storage.
@@ -124,13 +128,21 @@ func (q *Queue) use(st Storage) {
 	q.mu.Unlock()
 	open := st.Open // so that the closure does not retain all of st
 	q.state.depot = &depot{cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, claim: st.Claim, sync: st.Sync}
+	q.state.depot.account = q.account()
+	if a := q.state.depot.account; a != nil {
+		q.state.depot.memory = a.memory
+	}
 	q.state.depot.open = func() Log {
 		log := open()
+		q.account().addLog(log)
 		log.Handle(q.handler(), q.state.set.Flush)
 		return log
 	}
 	if st.Recovered {
 		q.rules.recover()
+		if d := q.state.dedup; d != nil {
+			d.charge(d.footprint())
+		}
 	}
 }
 
@@ -214,14 +226,30 @@ func (q *Queue) mayGoOn() bool {
 func (q *Queue) Wake() { q.post(atOnce, func(int64) {}, nil) }
 
 // Hold prepares the queue for being served by another node. It returns when the current batch is finished; later
-// batches depend on Storage.Mode. A delayed queue also waits until the messages that it has released are safe at their
-// destinations.
+// batches depend on Storage.Mode. Hold also waits for dead letters in flight, for a limited time. A delayed queue waits
+// until the messages that it has released are safe at their destinations.
 func (q *Queue) Hold() {
 	q.do(atOnce, func(now int64) {
 		q.state.takeBackTries(now)
 		q.state.flushJournal(now)
 	})
+	q.drainLetters()
 	q.rules.land()
+}
+
+// takeEvents removes the events of the kinds from first to last from the inbox, and returns these events. The kinds
+// have no messages. The caller is the runner, between two batches.
+func (q *Queue) takeEvents(first, last kind) (events []Event) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.work.inbox = slices.DeleteFunc(q.work.inbox, func(ev Event) bool {
+		taken := ev.kind >= first && ev.kind <= last
+		if taken {
+			events = append(events, ev)
+		}
+		return taken
+	})
+	return events
 }
 
 // Post submits one event without running the queue and without waiting. It is for callers that run another queue.
@@ -276,7 +304,7 @@ func (q *Queue) leave(events []Event) (publishes bool) {
 	for i := range events {
 		if m := events[i].msg; m != nil {
 			m.Retain(1)
-			q.work.bytes += m.Footprint()
+			q.work.bytes += m.Footprint() + eventOverhead
 			publishes = true
 		}
 	}
@@ -334,7 +362,7 @@ func (q *Queue) runFor(rounds int) {
 }
 
 // run processes the inbox until it is empty or the queue pauses. The caller is the runner, and no longer is when run
-// returns. After the given number of rounds a new goroutine takes over.
+// returns. After the given number of rounds, or when selectors are costly, a new goroutine takes over.
 func (q *Queue) run(f *Flusher, rounds int) {
 	w := q.work
 	var used []Event
@@ -375,7 +403,7 @@ func (q *Queue) run(f *Flusher, rounds int) {
 			q.mu.Unlock()
 			return
 		}
-		if round >= rounds {
+		if round >= rounds || q.state.steps.overran && rounds != math.MaxInt {
 			q.mu.Unlock()
 			go q.runFor(math.MaxInt) // ends when the inbox is empty
 			return
@@ -433,16 +461,6 @@ func (q *Queue) diskBehind(events []Event) <-chan struct{} {
 	slow := q.slow
 	q.slow = nil
 	return slow
-}
-
-// arrived returns the callback that reports the outcome of a dead letter whose message is in the log.
-func (q *Queue) arrived(d *deadLetter, a *Attempt) func(ok bool) {
-	term, seq, why, again := q.state.term, d.seq, uint8(d.reason.Index()), d.again
-	return func(ok bool) {
-		ev := a.outcome(q, term, seq, ok)
-		ev.why, ev.again = why, again
-		q.Post(ev)
-	}
 }
 
 // passedOn returns the callback for a dead letter that this queue has refused and dead-lettered again. It reports to

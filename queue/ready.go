@@ -14,6 +14,7 @@ type ready struct {
 	n      int
 	bytes  int64 // of bodies
 	memory int64 // bytes of messages
+	slack  int64 // see amqp.Message.Slack
 
 	persistent share
 }
@@ -75,6 +76,7 @@ func (r *ready) added(it *item) {
 	r.n++
 	r.bytes += int64(it.msg.Size)
 	r.memory += size
+	r.slack += int64(it.msg.Slack())
 	r.persistent.add(it.msg, 1)
 }
 
@@ -132,6 +134,7 @@ func (r *ready) removed(it *item) {
 	r.n--
 	r.bytes -= int64(it.msg.Size)
 	r.memory -= size
+	r.slack -= int64(it.msg.Slack())
 	r.persistent.add(it.msg, -1)
 	l := &r.levels[it.level]
 	if l.memory -= size; l.len() == 0 {

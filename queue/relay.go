@@ -152,10 +152,15 @@ func (c *courier) flush() {
 // Confirmed implements Publisher.
 func (c *courier) Confirmed(numbers []uint64, ok bool) {
 	numbers = slices.Clone(numbers)
+	c.onRunner(len(numbers), func(now int64) { c.answered(now, numbers, ok) })
+}
+
+// onRunner ends n publishes and calls f, on the relay's runner. It does neither if the relay has ceased meanwhile.
+func (c *courier) onRunner(n int, f func(now int64)) {
 	c.from.post(inTurn, func(now int64) {
 		if q := c.from; q.away == nil && q.state.term == c.term {
-			c.flying -= len(numbers)
-			c.answered(now, numbers, ok)
+			c.flying -= n
+			f(now)
 		}
 	}, nil)
 }

@@ -43,6 +43,7 @@ type retries struct {
 	persistent share // part of n and bytes
 	times      timeline
 	kept       map[uint64]item // messages that are not in the log, by number
+	memory     int64           // of kept, see memoryOf
 	asked      []uint64        // numbers of the messages being read
 	full       bool            // there is no room in memory for the due messages
 }
@@ -71,6 +72,7 @@ func (s *state) putOff(now int64, it item, wait int64) {
 		r.kept = make(map[uint64]item)
 	}
 	r.kept[it.seq] = it
+	r.memory += memoryOf(it.msg)
 }
 
 // retry makes the due messages ready, or starts reading them. It reports whether any message became ready.
@@ -91,6 +93,7 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 		r.times.pop()
 		if kept {
 			delete(r.kept, d.seq)
+			r.memory -= memoryOf(it.msg)
 			s.again(now, it)
 			s.order.undelay(d.seq)
 			some = true

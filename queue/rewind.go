@@ -217,7 +217,8 @@ func countSelected(ctx context.Context, stream *Queue, set *bitset, sel *selecto
 		next := set.next(r.Offset+1, true)
 		if next == r.Offset+1 {
 			header = amqp.AppendHeaderWith(header[:0], r.Message.Header, offsetHeader, int64(r.Offset))
-			if sel.Match(&selector.Message{Address: r.Message.Address, Header: header}) {
+			result, _ := sel.Evaluate(&selector.Message{Address: r.Message.Address, Header: header}, selector.MaxSteps)
+			if result != selector.Rejected {
 				n++
 			}
 		}

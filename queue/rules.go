@@ -57,6 +57,7 @@ func newClassic(q *Queue) rules { return classic{q} }
 func (c classic) step(now int64, events []Event, out *effects) {
 	q, s := c.q, &c.q.state
 	last := s.newest()
+	s.checkBudget()
 	for i := range events {
 		ev := &events[i]
 		if s.closed() {
@@ -84,9 +85,9 @@ func (c classic) step(now int64, events []Event, out *effects) {
 			if ev.term == s.term {
 				s.durable(now, ev.seq, ev.kind == kindDurable, q, out)
 			}
-		case kindArrived, kindStrayed:
+		case kindArrived:
 			if ev.term == s.term {
-				s.landed(now, ev)
+				ev.call.f(now)
 			}
 		case kindCall:
 			if s.putsOff(ev.call) {
@@ -97,6 +98,7 @@ func (c classic) step(now int64, events []Event, out *effects) {
 		}
 	}
 	s.finish(now, q, out)
+	s.storeStrays(now)
 	if s.dedup != nil {
 		s.flushLedger()
 		s.sweep(now)
@@ -122,7 +124,7 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 	if ev.role != plain {
 		s.from = ev.origin()
 	}
-	s.redone, s.stays, s.mayWait = ev.again, ev.role == carried, ev.mayWait
+	s.redone, s.stays, s.mayWait = ev.again, ev.role == carried || ev.role == retained, ev.mayWait
 	var result outcome
 	if s.id.stamp.kind == abandoned {
 		out.traceStep(ev.msg, trace.Undecided)
@@ -141,8 +143,11 @@ func (c classic) take(now int64, ev *Event, out *effects) {
 		s.incoming.answer(ev.from, ev.seq)
 	case result == pending:
 		s.shelf.pending.add(s.seq, ev.from, ev.seq)
+	case result == refused && (ev.role.isLetter() || ev.role == unkept) && s.id.stamp.kind != abandoned:
+		out.refuseLetter(ev, Full)
 	default:
-		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, result == accepted || ev.role == lettered})
+		ok := result == accepted || ev.role == lettered || ev.role == unkept
+		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, ok})
 	}
 	if identified {
 		s.id, s.firm = identity{}, false

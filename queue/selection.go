@@ -43,9 +43,10 @@ type selections struct {
 	idle  []*selection // wait for a consumer to come back, oldest first
 	plain *selection   // for the clients without a selector; nil unless order by key needs it
 
-	round uint64      // counts the pumps
-	spent int         // messages that were looked at in this batch
-	aside []*Consumer // scratch: consumers that have left their lists for a moment
+	round   uint64      // counts the pumps
+	matches int         // of all selections together, as of the last batch
+	spent   int         // messages that were looked at in this batch
+	aside   []*Consumer // scratch: consumers that have left their lists for a moment
 }
 
 const (
@@ -139,15 +140,19 @@ func (s *state) selects(sel *selection, it *item) bool {
 	if sel == nil || sel.selector == nil {
 		return true
 	}
-	if l := &sel.last; l.seq != it.seq || l.deliveries != it.deliveries || l.redeliver != it.redeliver {
+	if l := &sel.last; !sel.knows(it) {
 		l.seq, l.deliveries, l.redeliver = it.seq, it.deliveries, it.redeliver
-		sel.matched = sel.selector.Match(&selector.Message{
-			Address: it.msg.Address, Header: it.msg.Header, Redelivered: it.redeliver, Deliveries: it.deliveries,
-		})
+		sel.matched = s.steps.evaluate(sel.selector, it.selectable(), false)
 		sel.examined++
 		s.count().Examined++
 	}
 	return sel.matched
+}
+
+// knows reports whether matched is the result for a message.
+func (sel *selection) knows(it *item) bool {
+	l := &sel.last
+	return l.seq == it.seq && l.deliveries == it.deliveries && l.redeliver == it.redeliver
 }
 
 // consumerFor is like nextConsumer, for the consumers that select a message.
@@ -160,7 +165,7 @@ func (s *state) consumerFor(it *item, out *effects) *Consumer {
 		switch c := s.consumers.turn(s.cfg.SingleActive); {
 		case c == nil:
 			return nil
-		case !s.selects(c.selection, it):
+		case s.defers(c.selection, it) || !s.selects(c.selection, it):
 			s.selections.aside = append(s.selections.aside, c)
 		case s.hasRoom(c, out):
 			return c
@@ -223,7 +228,7 @@ func (s *state) nextFor(now int64, sel *selection, it *item, out *effects) prese
 
 // first is nextFor for the head of the queue.
 func (s *state) first(now int64, it *item, out *effects) presence {
-	for p := s.ready.peek(); p != nil; p = s.ready.peek() {
+	for p := s.ready.peek(); p != nil && !s.pausesSubscription(); p = s.ready.peek() {
 		if why := s.spoilt(now, p); why != "" {
 			s.ready.pop(it)
 			s.drop(*it, why, out)
@@ -244,7 +249,7 @@ func (s *state) first(now int64, it *item, out *effects) presence {
 // nextIn is nextFor for one level.
 func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *effects) presence {
 	v := &sel.sieves[level]
-	for {
+	for !s.pausesSubscription() {
 		if v.matches.len() == 0 {
 			if found := s.sift(sel, level); found != present {
 				return found
@@ -264,6 +269,7 @@ func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *ef
 		}
 		v.matches.pop()
 	}
+	return unread
 }
 
 // sift moves a selection's cursor past the next match in memory.
@@ -273,7 +279,7 @@ func (s *state) sift(sel *selection, level uint8) presence {
 	}
 	v, l := &sel.sieves[level], &s.ready.levels[level]
 	for it := l.seek(v.cursor); it != nil; it = l.seek(v.cursor) {
-		if s.selections.spent >= examineMax {
+		if s.selections.spent >= examineMax || s.defers(sel, it) {
 			return unread
 		}
 		if v.cursor = it.seq + 1; s.selects(sel, it) {
@@ -304,11 +310,14 @@ func (s *state) takeSelected(sel *selection, it *item) keyID {
 // siftCold lets the selections that have seen all ready messages of a level look at a borrowed one that is about to
 // join its cold part. That saves reading it back.
 func (s *state) siftCold(m *amqp.Message, it item) (selected bool) {
+	if s.disk.pressure.spills {
+		return false // a selection looks at the message when a consumer has room, and needs no memory until then
+	}
 	l := &s.ready.levels[it.level]
 	it.msg = m
 	for _, sel := range s.selections.used {
 		v := &sel.sieves[it.level]
-		if l.cold != nil && l.cold.last >= v.cursor || l.seek(v.cursor) != nil {
+		if l.cold != nil && l.cold.last >= v.cursor || l.seek(v.cursor) != nil || s.defers(sel, &it) {
 			continue
 		}
 		if v.cursor = it.seq + 1; s.selects(sel, &it) {
@@ -339,10 +348,12 @@ func (s *state) tendSelections(q *Queue) {
 	if all.spent >= examineMax {
 		q.post(inTurn, func(int64) { s.dirty = true }, nil)
 	}
-	all.spent = 0
+	all.spent, all.matches = 0, 0
 	var next *selection // the one that has waited longest for a read
 	tend := func(sel *selection) {
-		if sel.waiting() > 2*s.total()+1024 { // most of its matches have gone to other consumers
+		waiting := sel.waiting()
+		all.matches += waiting
+		if waiting > 2*s.total()+1024 { // most of its matches have gone to other consumers
 			clear(sel.sieves)
 			s.reconsider()
 			q.post(inTurn, func(int64) { s.wake() }, nil) // the batch is over, and the others have to ask again
@@ -414,12 +425,18 @@ func (s *state) sifted(level uint8, c *cold, r *read, list []store.Message, next
 		}
 	}
 	s.picked(c, r, list, q, func(it *item) (selected bool) {
-		for _, sel := range there {
-			if v := &sel.sieves[level]; it.seq >= v.cursor && s.selects(sel, it) {
+		there = slices.DeleteFunc(there, func(sel *selection) (stops bool) {
+			switch v := &sel.sieves[level]; {
+			case it.seq < v.cursor:
+			case s.defers(sel, it):
+				v.cursor = it.seq // a later read begins here
+				return true
+			case s.selects(sel, it):
 				v.matches.add(it.seq)
 				selected = true
 			}
-		}
+			return false
+		})
 		return selected
 	})
 	for _, sel := range there {

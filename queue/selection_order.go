@@ -10,7 +10,7 @@ const parkedMax = 1 << 20
 // passOver leaves the first message of a free key to the consumers that select it, and reports whether it did.
 func (s *state) passOver(k *key, it *item) bool {
 	o, all := s.order, &s.selections
-	if o.parked >= parkedMax || all.spent >= examineMax {
+	if o.parked >= parkedMax || all.spent >= examineMax || s.steps.exhausted() {
 		return false
 	}
 	all.spent++

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -345,6 +346,9 @@ func (s *pickSim) publish() {
 		}
 		msg := amqp.Compose("", "q", &p, strconv.AppendInt(nil, int64(n), 10))
 		defer msg.Release(1)
+		if s.ledger {
+			msg.SetUser(amqp.NewUserID("ann"))
+		}
 		events = append(events, Publish(msg, nil, 0))
 		s.messages = append(s.messages, m)
 		if s.cfg.MaxPriority > 0 || s.rnd.IntN(8) == 0 { // a batch with priorities has no order that the model knows
@@ -369,7 +373,11 @@ func (s *pickSim) consume() {
 	c.Priority = int32(s.rnd.IntN(2))
 	if s.rnd.IntN(5) > 0 {
 		c.colours = []int{s.rnd.IntN(5), s.rnd.IntN(5)}
-		c.Args = c.Args.With(selectorArgument, fmt.Sprintf("colour = %d OR colour = %d", c.colours[0], c.colours[1]))
+		text := fmt.Sprintf("colour = %d OR colour = %d", c.colours[0], c.colours[1])
+		if c.colours[0] == 0 { // a costly one, which has to wait for later batches
+			text = strings.Repeat("x = 1 OR ", 150) + text
+		}
+		c.Args = c.Args.With(selectorArgument, text)
 	}
 	if err := s.q.Consume(&c.Consumer, func() {}); err != nil {
 		s.t.Fatal(err)
@@ -609,6 +617,8 @@ func newPickSim(t *testing.T, seed uint64) *pickSim {
 
 func TestSelectionSim(t *testing.T) {
 	tiny(t)
+	defer func(was int32) { batchSteps = was }(batchSteps)
+	batchSteps = 1000
 	first, end := 0, *orderSeeds
 	if *orderSeed >= 0 {
 		first, end = *orderSeed, *orderSeed+1

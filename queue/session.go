@@ -41,6 +41,33 @@ type Mover interface {
 	Origin() *store.Origin
 }
 
+// A LetterSource is a Mover of dead letters that wants to know if a length limit refuses one. It gets the Refusal Full.
+type LetterSource interface {
+	Mover
+	Appellant
+	// Resends returns after which refusals the source sends a letter again.
+	Resends() Resends
+}
+
+// Resends selects the refusals after which a LetterSource sends a letter again.
+type Resends uint8
+
+const (
+	// ResendsNever is for a source that has given up the message. The queue treats the letter like any publish.
+	ResendsNever Resends = iota
+	// ResendsUnlessFull is for a source that drops the letter if a length limit refuses it.
+	ResendsUnlessFull
+	// ResendsAlways is for Settings.AtLeastOnce. The queue does not dead-letter a letter that it refuses
+	// (RejectPublishDLX), and refuses the letter if the queue is deleted before the letter arrives.
+	ResendsAlways
+)
+
+// Refusals of dead letters and delayed messages. The values are sent to other nodes.
+const (
+	Full       Refusal = 64 // by a length limit
+	Unroutable Refusal = 65 // by the gate of an exchange that has no queue for the message
+)
+
 // A Carrier is the Publisher of messages that an operator moves.
 type Carrier interface {
 	Publisher
@@ -74,6 +101,9 @@ type Consumer struct {
 	Prefetch  int   // limit on unacknowledged deliveries; 0: none
 	Priority  int32 // x-priority: higher ones are served first
 	Args      amqp.Table
+	// Tracker returns on whose behalf a stream stores the offset of the consumer's group. Consume calls it, if the
+	// consumer is in a group. nil means the zero Tracker.
+	Tracker func() Tracker
 	// Data is for the session's own use.
 	Data any
 

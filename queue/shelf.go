@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -21,13 +22,16 @@ type shelf struct {
 	out, outLogged uint64 // highest number delivered after a wait, and the highest passed to the log
 	seen           uint64 // highest number that may have been delivered before a restart
 
+	strays   *bitset          // strays.all, which are hidden like the numbers in hidden; nil if there are none
+	inFlight *lettersInFlight // nil until the first dead letter
+
 	// These are set if the log keeps settled messages, so that the queue can be rewound.
 
 	hidden  *bitset // numbers that the log may have, but that are no messages of the queue
 	journal *journal
 	archive *archive            // nil in a subscription
 	changed bool                // the journal's subject has changed in this batch
-	letters map[uint64]struct{} // messages whose dead letters are not safe yet
+	letters map[uint64]struct{} // messages whose dead letters are on their first attempt
 }
 
 // leaves records that a message stays in the log until its dead letter is safe.
@@ -41,23 +45,53 @@ func (sh *shelf) leaves(seq uint64) {
 	sh.letters[seq] = struct{}{}
 }
 
-// shown calls yield for each run of numbers within [from, to] that are not hidden.
+// hides reports whether a number is hidden, or that of a stray.
+func (sh *shelf) hides(seq uint64) bool { return sh.hidden.has(seq) || sh.strays.has(seq) }
+
+// hidesAny reports whether hides may be true for any number.
+func (sh *shelf) hidesAny() bool { return sh.hidden != nil || sh.strays != nil }
+
+// nextShown returns the first run of numbers from n on for which hides is false. first is noNumber if there is none.
+func (sh *shelf) nextShown(n uint64) (first, last uint64) {
+	for {
+		first = sh.hidden.next(n, false)
+		n = sh.strays.next(first, false)
+		if n == first {
+			return first, min(sh.hidden.next(n, true), sh.strays.next(n, true)) - 1
+		}
+	}
+}
+
+// shownRuns yields each run of numbers within [from, to] for which hides is false. The loop's body may hide the numbers
+// that it gets.
+func (sh *shelf) shownRuns(from, to uint64) iter.Seq2[uint64, uint64] {
+	return func(yield func(from, to uint64) bool) {
+		to := min(to, lastNumber)
+		for first, last := sh.nextShown(from); first <= to; first, last = sh.nextShown(last + 1) {
+			if !yield(first, min(last, to)) {
+				return
+			}
+		}
+	}
+}
+
+// shown calls yield for each of the shownRuns.
 func (sh *shelf) shown(from, to uint64, yield func(from, to uint64)) {
-	if sh.hidden == nil {
+	if !sh.hidesAny() {
 		yield(from, to)
 		return
 	}
-	for from, to := range sh.hidden.runs(from, to, false) {
+	for from, to := range sh.shownRuns(from, to) {
 		yield(from, to)
 	}
 }
 
 // unhidden returns those of seqs that are not hidden.
 func (sh *shelf) unhidden(seqs []uint64) []uint64 {
-	if sh.hidden == nil {
+	if !sh.hidesAny() {
 		return seqs
 	}
-	return slices.DeleteFunc(slices.Clone(seqs), sh.hidden.has)
+	return slices.DeleteFunc(slices.Clone(seqs), sh.hides)
 }
 
 // done settles message seq. Consecutive numbers are collected and passed to the log as one range, see flushSettled.
@@ -136,6 +170,7 @@ type read struct {
 	purpose purpose
 	seqs    []uint64 // of the messages, ascending; nil: all from the number from on, or from the beginning
 	from    uint64
+	memory  int64 // estimate for the result, in bytes
 }
 
 type purpose uint8
@@ -284,17 +319,18 @@ func (sh *shelf) read(level uint8, c *cold, from, to uint64, maxBytes int,
 		}
 		done(list, to+1, err)
 	}
-	most, runs := fetchMax, func(yield func(from, to uint64) bool) { sh.hidden.runs(from, to, false)(yield) }
+	most, runs := fetchMax, func(yield func(from, to uint64) bool) { sh.shownRuns(from, to)(yield) }
 	switch {
 	case sh.levels != nil:
 		most = min(most, 16+int(int64(maxBytes)*int64(c.n)/max(c.bytes, 1))) // about as many as fit in maxBytes
 		runs = func(yield func(from, to uint64) bool) { sh.levels.runs(level, from, to, yield) }
-	case sh.hidden == nil:
+	case !sh.hidesAny():
 		sh.log.Read(from, to, maxBytes, answer)
 		return
 	default:
-		from = sh.hidden.next(from, false)
-		if end := min(to, sh.hidden.next(from, true)-1); from <= to && (end == to || end-from >= fetchMax) {
+		var last uint64
+		from, last = sh.nextShown(from)
+		if end := min(to, last); from <= to && (end == to || end-from >= fetchMax) {
 			to = end
 			sh.log.Read(from, to, maxBytes, answer)
 			return

@@ -3,6 +3,7 @@ package queue
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
@@ -83,9 +84,28 @@ func (st stamp) put(m *amqp.Message, by *amqp.Stamper) {
 
 const stampMax = 48 // bytes, before base64
 
+// ownerMark separates a stamp from the name of the user who owns the message's transaction. It is no digit of base64.
+const ownerMark = ":"
+
+// putOwned is like put, for a message about a transaction of a user. owner is "" for a transaction without an owner.
+func (st stamp) putOwned(m *amqp.Message, owner string) {
+	st.put(m, nil)
+	if owner != "" {
+		text := base64.RawStdEncoding.AppendEncode([]byte(m.Stamp()+ownerMark), []byte(owner)) // a stamp is UTF-8
+		(*amqp.Stamper)(nil).Stamp(m, text)
+	}
+}
+
+// ownerOf returns the name that putOwned has stored in m.
+func ownerOf(m *amqp.Message) string {
+	_, text, _ := strings.Cut(m.Stamp(), ownerMark)
+	owner, _ := base64.RawStdEncoding.DecodeString(text)
+	return string(owner)
+}
+
 // stampOf returns m's stamp; the zero value if it has none.
 func stampOf(m *amqp.Message) (st stamp) {
-	text := m.Stamp()
+	text, _, _ := strings.Cut(m.Stamp(), ownerMark)
 	if text == "" {
 		return st
 	}

@@ -90,7 +90,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 	}
 	out.traceStep(m, trace.Queued)
 	result := accepted
-	if key := keyID(0); s.total() == 0 && (s.order == nil || s.order.admits(m, &key)) {
+	if key := keyID(0); s.total() == 0 && !s.disk.pressure.overdrawn && (s.order == nil || s.order.admits(m, &key)) {
 		if c := s.consumerFor(&it, out); c != nil {
 			kept := c.NoAck && s.archives()
 			if !c.NoAck || kept {
@@ -199,6 +199,9 @@ func (s *state) pump(now int64, out *effects) {
 	}
 	var it item
 	for p := s.ready.peek(); p != nil; p = s.ready.peek() {
+		if s.pausesSubscription() {
+			return
+		}
 		if why := s.spoilt(now, p); why == unselected && !s.consumers.open(s.cfg.SingleActive) {
 			return // the next consumer may come with another selector
 		} else if why != "" {
@@ -244,14 +247,21 @@ func (s *state) spoilt(now int64, it *item) Reason {
 		return DeliveryLimits
 	case s.set.Selector != nil && s.excludes(it):
 		return unselected
+	case len(it.msg.Hidden()) > 0 && stampOf(it.msg).kind == abandoned: // a stray whose record in the ledger is lost
+		return Undecided
 	}
 	return ""
 }
 
 // overflows reports whether adding m would exceed a length limit.
 func (s *state) overflows(m *amqp.Message) bool {
-	return s.set.MaxLength >= 0 && int64(s.total()+s.incoming.len())+1 > s.set.MaxLength ||
-		s.set.MaxBytes >= 0 && s.totalBytes()+s.incoming.bytes+int64(m.Size) > s.set.MaxBytes
+	return s.exceeds(1, int64(m.Size)) || s.lettersOverflow(m)
+}
+
+// exceeds reports whether n further messages, whose bodies have the given bytes, would exceed a length limit.
+func (s *state) exceeds(n int, bytes int64) bool {
+	return s.set.MaxLength >= 0 && int64(s.total()+s.incoming.len()+n) > s.set.MaxLength ||
+		s.set.MaxBytes >= 0 && s.totalBytes()+s.incoming.bytes+bytes > s.set.MaxBytes
 }
 
 // over reports whether the queue exceeds a length limit and has to drop messages from its head.
@@ -306,6 +316,7 @@ const (
 	rejected
 	failed   // requeue: a consumer failed to process it
 	returned // requeue, without an indication of failure
+	released // requeue, and the delivery does not count: see Queue.Release
 	moved    // lent, and now in another queue, see Loan
 	unmoved  // lent and put back; no client has had it
 	void     // no effect: the delivery is from before this node served the queue
@@ -335,6 +346,8 @@ func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
 		}
 		out.traceStep(d.msg, trace.Requeued)
 		s.giveBack(now, d.item, v)
+	case released:
+		s.release(now, d.item)
 	case moved:
 		d.msg.Release(1)
 		s.done(&d.item)
@@ -342,7 +355,7 @@ func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
 		s.restore(now, d.item)
 	}
 	if d.key != 0 {
-		s.letGo(d.key, v == failed || v == returned)
+		s.letGo(d.key, v == failed || v == returned || v == released)
 	}
 	if c := d.consumer; c != nil {
 		c.unacked--
@@ -407,6 +420,18 @@ func (s *state) giveBack(now int64, it item, why verdict) {
 	s.restore(now, it)
 }
 
+// release requeues an item at its old position, with the count of deliveries that it had.
+func (s *state) release(now int64, it item) {
+	it.redeliver = true
+	if s.set.DeliveryLimit >= 0 {
+		s.setDeliveries(&it, it.deliveries) // undoes try
+	}
+	if it.logged && s.ready.levels[it.level].cold.holds(it.seq) {
+		s.shelf.seen = max(s.shelf.seen, it.seq) // it leaves memory, and no count marks it as redelivered
+	}
+	s.restore(now, it)
+}
+
 // restore makes an item ready at its old position, which may be in the cold part.
 func (s *state) restore(now int64, it item) {
 	if o := s.order; o != nil && it.seq < o.cursors[it.level] {
@@ -439,11 +464,15 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 	if s.halted {
 		return
 	}
+	if s.disk.pressure.retryAt != 0 {
+		s.retryBudget()
+	}
 	for s.dirty || s.retry(now, q) {
 		s.pump(now, out)
 		s.expire(now, out)
 		// A burst reaches a subscription at once, so its consumers get their share first, if need be after a claim.
-		if s.cfg.Subscribed != nil && !(s.disk.barred && s.consumers.open(s.cfg.SingleActive)) {
+		later := s.disk.barred || s.steps.exhausted()
+		if s.cfg.Subscribed != nil && !(later && s.consumers.open(s.cfg.SingleActive)) {
 			s.trim(out)
 		}
 	}
@@ -457,10 +486,17 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 	if s.selecting() || s.selections.idle != nil {
 		s.tendSelections(q)
 	}
+	s.steps.renew(q)
+	if s.steps.overran {
+		q.post(inTurn, func(int64) { s.dirty = true }, nil)
+	}
 	if s.order != nil {
 		if s.readWanted(q); s.total() == 0 {
 			s.order.tidy()
 		}
+	}
+	if s.disk.pressure.spills {
+		s.dropSpareSlots()
 	}
 	if s.ready.n == 0 && s.unacked.n == 0 {
 		s.arena.Shrink()
@@ -583,11 +619,13 @@ func (s *state) leaveLog() {
 // clear detaches the queue from its log, which has been dropped or handed over.
 func (s *state) clear() {
 	s.depot.cache.Add(-s.disk.counted)
+	s.discharge()
 	s.wake()
 	s.incoming.open()
 	if s.shelf != nil {
 		s.shelf.journal.end(ErrCeased)
 	}
+	s.dedup.charge(0)
 	s.disk, s.depot, s.shelf, s.dedup = disk{}, &nowhere, nil, nil
 }
 
@@ -595,7 +633,8 @@ func (s *state) clear() {
 // queue takes no longer.
 func (s *state) close() []*Consumer {
 	s.dropRetries()
-	s.strays = nil
+	s.dropStrays()
+	s.firstAttempts = nil
 	s.leaveLog()
 	if s.shelf != nil {
 		s.shelf.log.Drop()

@@ -3,134 +3,292 @@ package queue
 import (
 	"slices"
 
-	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/amqp"
 )
 
-// strays are dead messages whose letters a destination could not store, usually because no node served that queue for a
-// while. The letters are sent again in rounds, in the order in which they failed: a round sends all of them, and after
-// a pause the next round sends those that failed again. The messages are in the log; only their numbers are here.
+// strays are dead messages whose letters have not reached all their destinations, and wait to be sent again. The
+// messages are in the log, hidden from the cold parts. Only their numbers are in memory, at about two bits each.
 //
-// After a restart of the node, or a change of the serving node, they are ready messages again. If they die again,
-// their letters go only to the queues that lack them: see state.owe.
+// The ledger, or the journal of a subscription, stores the numbers from the first failure of a letter on
+// (strays_store.go). A crash before that makes the message ready again, but see firstAttempts.
 type strays struct {
-	failed []stray // to be sent in the next round
-	round  []stray // to be sent in this one
-	flying int     // entries at the head of round that are being read; after the read, letters in flight
-	at     int64   // start of the next round, Unix milliseconds; 0: not scheduled until this one is over
-	pause  int64   // milliseconds before the next round
+	all    bitset
+	stats  LetterStats
+	groups []*strayGroup // in order of creation; empty groups are removed between two rounds
+	byKey  map[strayKey]*strayGroup
+
+	writing  []strayWrite             // ascending
+	inMemory map[uint64]*amqp.Message // messages that the log could not store, with a reference each
+	changed  []*strayGroup            // groups with unstored numbers
+
+	round round
+	at    int64 // start of the next round, Unix milliseconds; 0: not scheduled until this round is over
+	pause int64 // milliseconds before the next round
 }
 
-type stray struct {
-	seq uint64
-	why uint8 // reason, as Reason.Index
+// A strayGroup is the strays whose last attempts have failed in the same way. They will probably fail or succeed
+// together, so a round need not try all of them.
+type strayGroup struct {
+	strayKey
+	seqs     bitset
+	unstored bitset // numbers that have joined since the last record
+	sweep    uint64 // number at which the next round continues its sweep, see round
 }
 
-const (
-	strayFirst = 1_000 // milliseconds before the first round; each later pause doubles, up to strayLast
-	strayLast  = 32_000
-)
-
-// landed handles the outcome of a dead letter whose message is in the log.
-func (s *state) landed(now int64, ev *Event) {
-	if ev.again {
-		s.strays.flying--
-	}
-	if ev.kind == kindArrived {
-		s.doneWith(ev.seq)
-		return
-	}
-	if ev.call.f(now); s.strays == nil {
-		s.strays = &strays{pause: strayFirst}
-	}
-	s.strays.failed = append(s.strays.failed, stray{ev.seq, ev.why})
-	s.shelf.leaves(ev.seq) // the archive may have begun while the letter was in flight
+// A strayKey is the reason of a death, and the outcome of the letter's last attempt.
+type strayKey struct {
+	reason uint8 // as Reason.Index
+	cause  Cause
+	failed string // Attempt.Failed
+	owed   string // Attempt.Owed
 }
 
-// resend starts sending the next strays again, if they are due and none is in flight. The second condition limits how
-// many are in memory at once.
-func (s *state) resend(now int64, q *Queue) {
+// A strayWrite is a message that was in memory only when its letter failed, and that the log is writing now.
+type strayWrite struct {
+	seq   uint64
+	msg   *amqp.Message // with a reference
+	group *strayGroup
+	done  func(ok bool) // deadLetter.arrived; may be nil
+}
+
+// LetterStats describe the dead letters that a queue keeps because an attempt to pass them on has failed.
+type LetterStats struct {
+	Waiting int
+	Bytes   int64       // of bodies
+	ByCause [Causes]int // parts of Waiting, by the outcome of the last attempt
+}
+
+// openStrays returns the strays, and creates them if necessary.
+func (s *state) openStrays() *strays {
+	if s.strays == nil {
+		s.strays = &strays{byKey: map[strayKey]*strayGroup{}, pause: strayFirst}
+		if s.depot.open != nil {
+			s.openShelf().strays = &s.strays.all
+		}
+	}
+	return s.strays
+}
+
+// dropStrays forgets the strays, and releases their messages in memory. The messages in the log stay there.
+func (s *state) dropStrays() {
 	x := s.strays
-	if x == nil || x.flying > 0 {
+	if x == nil {
 		return
 	}
-	if len(x.round) == 0 {
-		if len(x.failed) == 0 {
-			s.strays = nil
-			return
+	for _, w := range x.writing {
+		w.msg.Release(1)
+		if w.done != nil {
+			w.done(false)
 		}
-		if x.at == 0 {
-			x.at = now + x.pause
-			x.pause = min(2*x.pause, strayLast)
-		}
-		if now < x.at {
-			return
-		}
-		x.round, x.failed, x.at = x.failed, nil, 0
 	}
-	x.flying = min(len(x.round), fetchMax)
-	seqs := make([]uint64, x.flying)
-	for i := range seqs {
-		seqs[i] = x.round[i].seq
+	for _, m := range x.inMemory {
+		m.Release(1)
 	}
-	s.readBack(seqs, q, func(_ int64, list []store.Message) bool {
-		if s.strays != x || s.halted {
-			return false
-		}
-		s.resendRead(list, q)
-		return true
-	})
+	s.strays = nil
+	if s.shelf != nil {
+		s.shelf.strays = nil
+	}
 }
 
-// readBack starts reading messages that are in the log but not ready. It sorts seqs. use is called on the runner; it
-// takes over the messages' references, or returns false if they are no longer needed.
-func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []store.Message) bool) {
-	slices.Sort(seqs)
-	s.shelf.flushSettled() // or settled messages would be read
-	s.shelf.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
-		if err != nil {
-			return // the node stops
-		}
-		q.post(inTurn, func(now int64) {
-			if !use(now, list) {
-				release(list)
-			}
-			store.Recycle(list)
-		}, func() { release(list) })
-	})
+// group returns the group for a key, and creates the group if necessary.
+func (x *strays) group(key strayKey) *strayGroup {
+	g := x.byKey[key]
+	if g == nil {
+		g = &strayGroup{strayKey: key}
+		x.byKey[key] = g
+		x.groups = append(x.groups, g)
+	}
+	return g
 }
 
-// resendRead sends the dead letters of the messages that were read. A requested number that is missing before the end
-// of list belongs to a message that could not be written.
-func (s *state) resendRead(list []store.Message, q *Queue) {
-	x, out, lost := s.strays, &q.work.out, 0
-	asked := x.round[:x.flying]
-	x.flying = 0
-	var later []stray // those that did not fit in this read
-	for _, one := range asked {
-		i, ok := find(list, one.seq)
+// add adds message seq, whose body has size bytes, to the group for a key.
+func (x *strays) add(key strayKey, seq uint64, size int) *strayGroup {
+	g := x.group(key)
+	if g.unstored.empty() {
+		x.changed = append(x.changed, g)
+	}
+	g.seqs.add(seq, seq)
+	g.unstored.add(seq, seq)
+	x.all.add(seq, seq)
+	x.count(g, 1, int64(size))
+	return g
+}
+
+// remove is the reverse of add. A message in inMemory stays there.
+func (x *strays) remove(g *strayGroup, seq uint64, size int) {
+	g.seqs.remove(seq, seq)
+	x.all.remove(seq, seq)
+	x.count(g, -1, -int64(size))
+}
+
+func (x *strays) count(g *strayGroup, n int, bytes int64) {
+	x.stats.Waiting += n
+	x.stats.ByCause[g.cause] += n
+	x.stats.Bytes = max(x.stats.Bytes+bytes, 0) // some sizes are estimates
+}
+
+// dropped returns the letter d for the owner.
+func (q *Queue) dropped(d *deadLetter) *Dropped {
+	s := &q.state
+	out := &Dropped{Message: d.msg, Reason: d.reason, Settings: &d.settings, From: d.from, Arrived: d.arrived}
+	if d.logged {
+		out.From = s.shelf.origin(d.seq)
+	}
+	switch {
+	case d.group != nil:
+		out.Attempt = &Attempt{Again: true, Owed: d.group.owed}
+	case d.logged:
+		out.Attempt = s.attempt(d.seq, false)
+	case d.settings.AtLeastOnce:
+		out.Attempt = new(Attempt)
+	default:
+		return out
+	}
+	l := &letterInFlight{q: q, term: s.term, seq: d.seq, size: d.msg.Size, reason: uint8(d.reason.Index()),
+		attempt: out.Attempt, group: d.group, counted: d.group == nil && d.settings.AtLeastOnce}
+	if !d.logged && d.group == nil {
+		d.msg.Retain(1)
+		l.msg, l.done = d.msg, d.arrived
+	}
+	if d.logged {
+		l.inFlight = s.shelf.beginLetter()
+	}
+	if l.counted {
+		s.beginFirstAttempt(l)
+	}
+	out.Arrived = l.report
+	return out
+}
+
+// A letterInFlight is a dead letter whose message the queue keeps until the attempt has ended. It is immutable.
+type letterInFlight struct {
+	q       *Queue
+	term    uint32
+	seq     uint64
+	size    int
+	reason  uint8 // as Reason.Index
+	attempt *Attempt
+	group   *strayGroup // nil for the first attempt
+	counted bool        // in live.firstAttempts
+
+	inFlight *lettersInFlight // nil if the message is not in the log
+
+	// These are set for the first attempt of a message that is not in the log.
+	msg  *amqp.Message // with a reference
+	done func(ok bool) // deadLetter.arrived; may be nil
+}
+
+// report implements Dropped.Arrived.
+func (l *letterInFlight) report(ok bool) {
+	q := l.q
+	if l.msg == nil {
+		q.Post(Event{kind: kindArrived, term: l.term, call: &call{f: func(int64) { q.state.landed(l, ok) }}})
+		l.inFlight.end()
+		return
+	}
+	end := func() {
+		l.msg.Release(1)
+		if l.done != nil {
+			l.done(ok)
+		}
+	}
+	q.post(inTurn, func(int64) {
+		s := &q.state
+		if q.away != nil || s.term != l.term {
+			end()
+			return
+		}
+		s.endFirstAttempt(l)
+		if ok {
+			end()
+		} else {
+			s.writeStray(l)
+		}
+	}, end)
+}
+
+// key returns the group for a letter whose attempt has failed.
+func (l *letterInFlight) key() strayKey {
+	return strayKey{l.reason, l.attempt.Cause, l.attempt.Failed, l.attempt.Owed}
+}
+
+// landed handles the outcome of a dead letter whose message has a number in the log.
+func (s *state) landed(l *letterInFlight, ok bool) {
+	if l.counted {
+		s.endFirstAttempt(l)
+	}
+	switch {
+	case l.group != nil:
+		s.landedAgain(l, ok)
+	case ok:
+		s.doneWith(l.seq)
+	default:
+		s.openStrays().add(l.key(), l.seq, l.size)
+		level, _ := s.coldLevel(l.seq) // the message is hidden now, and so no longer detached
+		s.ready.levels[level].cold.settled(l.seq)
+		s.shelf.levels.clear(l.seq, l.seq)
+		delete(s.shelf.letters, l.seq)
+	}
+}
+
+// writeStray appends the message of a failed letter to the log under a new number, so that it leaves memory.
+func (s *state) writeStray(l *letterInFlight) {
+	x := s.openStrays()
+	s.seq++
+	w := strayWrite{s.seq, l.msg, x.add(l.key(), s.seq, l.size), l.done}
+	if s.depot.open == nil {
+		x.keepInMemory(w)
+		return
+	}
+	w.msg.Retain(1)
+	s.record(w.msg, &item{seq: w.seq}, 0)
+	x.writing = append(x.writing, w)
+}
+
+// keepInMemory handles a stray that the log cannot store. If another queue still has the message, that queue keeps it.
+func (x *strays) keepInMemory(w strayWrite) {
+	if w.done != nil {
+		x.remove(w.group, w.seq, w.msg.Size)
+		w.msg.Release(1)
+		w.done(false)
+		return
+	}
+	if x.inMemory == nil {
+		x.inMemory = map[uint64]*amqp.Message{}
+	}
+	x.inMemory[w.seq] = w.msg
+}
+
+// written applies the outcome of the log's records up to upTo. x may be nil.
+func (x *strays) written(upTo uint64, ok bool) {
+	if x == nil {
+		return
+	}
+	n := 0
+	for ; n < len(x.writing) && x.writing[n].seq <= upTo; n++ {
+		w := x.writing[n]
 		if !ok {
-			if i == len(list) && i > 0 {
-				later = append(later, one)
-			}
+			x.keepInMemory(w)
 			continue
 		}
-		var it item
-		if !s.itemOf(&list[i], &it) {
-			s.doneWith(one.seq)
-			lost++
-			continue
+		w.msg.Release(1)
+		if w.done != nil {
+			w.done(true)
 		}
-		if !s.set.DeadLetter { // the dead-letter exchange was removed meanwhile
-			it.msg.Release(1)
-			s.doneWith(it.seq)
-			continue
-		}
-		x.flying++
-		out.dead = append(out.dead, deadLetter{
-			msg: it.msg, reason: reasons[one.why], settings: *s.set, seq: one.seq, logged: true, again: true,
-		})
 	}
-	x.round = x.round[len(asked)-len(later):]
-	copy(x.round, later)
-	q.lost(lost)
+	x.writing = slices.Delete(x.writing, 0, n)
+	if len(x.writing) == 0 {
+		x.writing = nil
+	}
+}
+
+// lettersOverflow reports whether m exceeds a length limit together with the waiting dead letters. These count only
+// with RejectPublish: the other modes make room by further dead letters.
+//
+// A message that has died in this queue before is exempt. Otherwise two queues that dead-letter to each other could
+// both be full of letters for the other queue, for ever.
+func (s *state) lettersOverflow(m *amqp.Message) bool {
+	x := s.strays
+	return x != nil && s.set.AtLeastOnce && s.set.Overflow == RejectPublish &&
+		s.exceeds(x.stats.Waiting+1, x.stats.Bytes+int64(m.Size)) && !diedIn(m, s.cfg.Name)
 }

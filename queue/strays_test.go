@@ -37,6 +37,7 @@ func TestDeadLetterIsSentAgain(t *testing.T) {
 		s.want("at first", sent(0, "m1 m2 m4"), "m1:rejected m2:rejected m3:rejected m4:rejected")
 		s.want("before the pause is over", sent(strayFirst-1, ""), "")
 		s.want("in the first round", sent(1, "m2 m4"), "m1:rejected m2:rejected m4:rejected")
+		s.want("after a round with progress", sent(strayFirst, "m2 m4"), "m2:rejected m4:rejected")
 		s.want("before the next pause is over", sent(2*strayFirst-1, ""), "")
 		if _, err := s.q.Purge(); err != nil { // they are not of the queue any more
 			s.Error(err)
@@ -44,11 +45,13 @@ func TestDeadLetterIsSentAgain(t *testing.T) {
 		if _, err := s.q.Delete(false, true); err == nil {
 			s.Error("the queue is empty for who deletes it")
 		}
-		s.want("in the log", s.log.bodies(), "m2 m4 m5")
 		s.want("in the next round", sent(1, ""), "m2:rejected m4:rejected")
 		s.want("when all are safe", sent(100*strayLast, ""), "")
-		s.want("in the log", s.log.bodies(), "m5")
 		s.settle(Ack)
+		s.log.commit()
+		s.q.Leave(s.sess)
+		synctest.Wait() // the ledger ends after the answer
+		s.want("in the log", s.log.bodies(), "")
 		if s.q.state.strays != nil {
 			t.Error("the queue still has something to send")
 		}

@@ -21,10 +21,12 @@ import (
 // only before it changes the log.
 type stream struct {
 	// immutable
-	q     *Queue
-	owner StreamOwner
-	front uint64 // identifies this node's publishes to the stream, whichever node serves it
+	q       *Queue
+	owner   StreamOwner
+	account *Account
+	front   uint64 // identifies this node's publishes to the stream, whichever node serves it
 
+	deleted  atomic.Bool   // set before any client hears of the deletion
 	watching atomic.Bool   // this node has consumers
 	next     atomic.Uint64 // offset after the last committed message, as far as this node knows
 
@@ -135,7 +137,9 @@ const (
 )
 
 func newStream(q *Queue) rules {
-	return &stream{q: q, owner: q.owner.(StreamOwner), front: rand.Uint64() | 1}
+	st := &stream{q: q, owner: q.owner.(StreamOwner), account: q.account(), front: rand.Uint64() | 1}
+	st.writer.marks.usage.account, st.cache.account = st.account, st.account
+	return st
 }
 
 // stream returns the rules of a stream, nil for any other queue.
@@ -294,7 +298,8 @@ func (st *stream) heardGuest(g *Guest, n *note.Note) {
 	case n.Kind != note.Query:
 		st.heardMember(g, n)
 	case n.More != nil:
-		value, ok := st.writer.marks.lookup(chunk.Key{Kind: chunk.Kind(n.Consumer), Reference: string(n.More.Name)})
+		t := Tracker{User: string(n.More.User)}
+		value, ok := st.lookup(t.Key(chunk.Kind(n.Consumer), string(n.More.Name)))
 		g.send(note.Note{Kind: note.Answer, Number: n.Number, Amount: value, Flags: note.Accepted.If(ok)})
 	}
 }
@@ -440,12 +445,13 @@ func (st *stream) purge(done func(error)) int {
 // land has nothing to do: a stream passes no messages on.
 func (*stream) land() {}
 
-// drop has nothing to do: state drops the log, and the next step closes the stream.
-func (*stream) drop() {}
+// drop only takes note: state drops the log, and the next step closes the stream.
+func (st *stream) drop() { st.deleted.Store(true) }
 
 // close releases the memory of a stream that is deleted or stopped.
 func (st *stream) close(out *effects) {
 	gone := st.q.state.final == deleted
+	st.deleted.Store(gone) // for a deletion by another node
 	st.writer.each(func(d *draft) {
 		for i := range d.runs {
 			if r := &d.runs[i]; gone {

@@ -30,6 +30,7 @@ type writer struct {
 
 	hold      hold
 	marks     marks
+	allowance allowance
 	producers producers
 	numbered  uint64 // highest number of a publish by this node's clients
 
@@ -56,6 +57,8 @@ type draft struct {
 	load  Load
 	bytes int   // its share of writer.bytes
 	runs  []run // publishes, in order
+
+	published bool // some run is of messages, even if all are duplicates. Other drafts only have readers' marks
 
 	hashes  []uint32      // of the entries' filter values, in Format Stream
 	marks   []chunk.Mark  // changes
@@ -162,14 +165,17 @@ func (w *writer) reset() {
 	if w.room != nil {
 		close(w.room)
 	}
+	account := w.marks.usage.account
+	account.track(-w.marks.usage.memory)
 	*w = writer{}
+	w.marks.usage.account = account
 }
 
 func (st *stream) take(now int64, ev *Event, out *effects) {
 	s, w := &st.q.state, &st.writer
 	r := run{from: ev.from, pub: ev.seq, n: 1, role: ev.role}
 	// Dead letters cannot be slowed down, but their source sends them again.
-	if s.halted || s.depot.open == nil || ev.role == lettered && w.bytes > 2*incomingMax {
+	if s.halted || s.depot.open == nil || ev.role.isLetter() && w.bytes > 2*incomingMax {
 		r.answer(false, out)
 		return
 	}
@@ -205,7 +211,7 @@ func (st *stream) add(now int64, m *amqp.Message, r *run, out *effects) {
 	had := len(d.data)
 	d.data = chunk.AppendEntry(d.data, m)
 	d.Count++
-	d.load.bytes = len(d.data)
+	d.load.bytes, d.published = len(d.data), true
 	w.charge(d, len(d.data)-had)
 	d.addRun(r)
 }
@@ -270,6 +276,7 @@ func (st *stream) write(now int64) {
 			st.mend(mode)
 		}
 		st.retain(now)
+		st.saveEdits(now)
 		// The first cut goes first: on a full disk an append ends the leadership. A node that stops cannot wait.
 		if len(w.flying) == 0 && (w.begun || !w.cutting) || s.halted {
 			st.append(now)
@@ -305,7 +312,7 @@ func (st *stream) hurry(now int64, out *effects) {
 		w.refuseAt = 0
 		w.each(func(d *draft) {
 			for i := range d.runs {
-				if r := &d.runs[i]; r.role == lettered && r.producer == st.front {
+				if r := &d.runs[i]; r.role.isLetter() && r.producer == st.front {
 					r.answer(false, out)
 					r.from = nil
 				}
@@ -358,7 +365,7 @@ func (st *stream) append(now int64) {
 		if d.Count > 0 { // so the last chunk has the time of the last message
 			d.Time = max(now, d.Time)
 		}
-		if len(d.runs) > 0 { // also without messages, or offsets and duplicates could fill the disk
+		if d.published { // also without messages, or duplicates could fill the disk; for offsets see allowance
 			d.Size = uint64(len(d.data) + chunkOverhead)
 		}
 		if d.Format == chunk.Stream {
@@ -371,6 +378,7 @@ func (st *stream) append(now int64) {
 		head := chunk.AppendHead(make([]byte, 0, chunkOverhead), &d.Head, w.producers.list)
 		d.trailer = w.marks.trailer(d)
 		tail := chunk.AppendTrailer(head[len(head):], head, &d.trailer)
+		w.allowance.spend(now, chunkOverhead+len(tail), d.Size)
 		d.buf.Retain(1)
 		sh.log.Message(&store.Message{
 			Seq: d.seq, Flags: flags, Address: slices.Clip(head), Props: tail, Body: d.data, Memory: d.buf,
@@ -387,15 +395,20 @@ func (st *stream) append(now int64) {
 func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 	w, n := &st.writer, 0
 	var fresh, fed []cached
-	near := ok && st.feed.near()
+	near, room := ok && st.feed.near(), 4*partBytes // the subscriptions read the rest from the log
 	if !ok && len(w.marks.pending) > 0 && len(w.flying) > 0 && w.flying[0].seq <= upTo {
 		defer st.refuseWaiting(out)
 	}
 	for ; n < len(w.flying) && w.flying[n].seq <= upTo; n++ {
 		d, keep := w.flying[n], ok && st.readers.n > 0
+		c := cached{label: d.label, buf: d.buf, data: d.data}
+		if near {
+			room -= c.weight()
+			near = room >= 0 && !c.large()
+		}
 		if near {
 			d.buf.Retain(1)
-			fed = append(fed, cached{label: d.label, buf: d.buf, data: d.data})
+			fed = append(fed, c)
 		}
 		if st.resolve(d, ok, keep, out); keep {
 			fresh = append(fresh, cached{label: d.label, trailer: d.trailer, buf: d.buf, data: d.data})
@@ -414,7 +427,9 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 	}
 	w.flying = slices.Delete(w.flying, 0, n)
 	if fed != nil {
-		st.feed.take(&block{from: fed[0].seq, to: fed[len(fed)-1].seq, chunks: fed}, st.feed.extent().epoch).release()
+		b := &block{from: fed[0].seq, to: fed[len(fed)-1].seq, chunks: fed}
+		p, _ := st.feed.take(b, 0, math.MaxInt, st.feed.extent().epoch)
+		p.release()
 	}
 	if fresh != nil {
 		b := &block{from: fresh[0].seq, to: fresh[len(fresh)-1].seq, chunks: fresh}

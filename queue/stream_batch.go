@@ -3,6 +3,7 @@ package queue
 import (
 	"encoding/binary"
 	"slices"
+	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue/chunk"
@@ -17,11 +18,15 @@ type Batch struct {
 	// Reference is the publisher's name, at most 255 bytes. If there is one, an item is confirmed and dropped unless
 	// its id is higher than all that the stream has of this name.
 	Reference string
+	Tracker   Tracker // whose name it is
 	// If Follows is set, the publisher has submitted earlier batches, with ids up to After. The batch is refused if the
 	// stream lacks that id: once it had higher ones, it would take a repeat of the missing ones for duplicates.
 	Follows bool
 	After   uint64
 }
+
+// NoRoomForName is the Refusal of a Batch whose Reference is new to a stream that may keep no further names.
+const NoRoomForName Refusal = 100
 
 // A Load is the share of a chunk that some entries take. The zero Load is that of none.
 type Load struct{ count, bytes int }
@@ -65,10 +70,12 @@ const (
 	opStore                          // no Batch: the envelope's number is an offset to store
 	opBarrier                        // no Batch: answered when the earlier publishes are
 	opBegin                          // no Batch: sets the mark chunk.Begun
+	opShares                         // Tracker.Shares
 )
 
 // Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep it until the
-// event is submitted. from gets the answer under the number seq; a deleted stream refuses the batch.
+// event is submitted. from gets the answer under the number seq; a deleted stream refuses the batch. If
+// the stream has no room for a new Reference, an Appellant is told NoRoomForName.
 func (e *Enveloper) Publish(buf *amqp.Buffer, b *Batch, from Publisher, seq uint64) Event {
 	var op operation
 	if b.Filtered {
@@ -77,25 +84,32 @@ func (e *Enveloper) Publish(buf *amqp.Buffer, b *Batch, from Publisher, seq uint
 	if b.Follows {
 		op |= opFollows
 	}
-	return Event{msg: e.wrap(buf, op, b.After, b.Reference, b.Items), from: from, seq: seq, role: enveloped}
+	return Event{msg: e.wrap(buf, op, b.After, b.Tracker, b.Reference, b.Items), from: from, seq: seq, role: enveloped}
 }
 
 // StoreOffset returns the event that stores an offset under a reference of at most 255 bytes. buf is as for Publish.
-func (e *Enveloper) StoreOffset(buf *amqp.Buffer, reference string, offset uint64) Event {
-	return Event{msg: e.wrap(buf, opStore, offset, reference, nil), role: enveloped}
+// A stream that has no room for a new reference only reports that to its Account.
+func (e *Enveloper) StoreOffset(buf *amqp.Buffer, t Tracker, reference string, offset uint64) Event {
+	return Event{msg: e.wrap(buf, opStore, offset, t, reference, nil), role: enveloped}
 }
 
 const (
-	envelopeMax = 320     // bytes of an envelope's address and header
-	slabBytes   = 2 << 10 // shared by the envelopes that an Enveloper makes in a row
+	envelopeMax = 320 + ownerMax // bytes of an envelope's address and header
+	slabBytes   = 2 << 10        // shared by the envelopes that an Enveloper makes in a row
 )
 
-func (e *Enveloper) wrap(buf *amqp.Buffer, op operation, number uint64, reference string, items []byte) *amqp.Message {
+func (e *Enveloper) wrap(
+	buf *amqp.Buffer, op operation, number uint64, t Tracker, reference string, items []byte,
+) *amqp.Message {
+	if t.Shares {
+		op |= opShares
+	}
 	if cap(e.slab) < envelopeMax {
 		e.slab = make([]byte, 0, slabBytes)
 	}
 	m := amqp.NewMessage(buf)
-	b := binary.BigEndian.AppendUint64(append(e.slab, 1+8, byte(op)), number)
+	b := binary.BigEndian.AppendUint64(append(e.slab, byte(1+8+len(t.User)), byte(op)), number)
+	b = append(b, t.User...)
 	m.Address = append(append(b, byte(len(reference))), reference...)
 	m.Header = amqp.AppendHeader(m.Address[len(m.Address):], &amqp.Properties{}, uint64(len(items)))
 	m.Body, m.Size, e.slab = items, len(items), m.Header[len(m.Header):]
@@ -105,23 +119,39 @@ func (e *Enveloper) wrap(buf *amqp.Buffer, op operation, number uint64, referenc
 // addEnvelope carries out a borrowed envelope.
 func (st *stream) addEnvelope(m *amqp.Message, r *run, out *effects) {
 	w := &st.writer
-	fields, reference := amqp.SplitAddress(m.Address)
-	op, number := operation(fields[0]), binary.BigEndian.Uint64(fields[1:])
+	fields, name := amqp.SplitAddress(m.Address)
+	op, number := operation(fields[0])&^opShares, binary.BigEndian.Uint64(fields[1:])
+	t, reference := Tracker{borrow(fields[1+8:]), operation(fields[0])&opShares != 0}, borrow(name)
 	var d *draft
 	switch {
-	case op == opStore:
+	case op == opStore || op == opBegin:
+		key := t.changes(chunk.Offset, reference)
+		if op == opBegin {
+			key.Kind, number = chunk.Begun, 0
+		}
+		if !st.admitMark(t, key) {
+			r.answer(false, out)
+			return
+		}
+		if st.account.lowOnDisk() || w.allowance.spent() && w.marks.has(key) { // consumers must not fill the disk
+			w.marks.edit(key, number)
+			r.answer(true, out)
+			return
+		}
 		d = w.anyDraft()
-		w.setMark(d, chunk.Offset, reference, number)
-	case op == opBegin:
-		d = w.anyDraft()
-		w.setMark(d, chunk.Begun, reference, 0)
+		w.setMark(d, key, number)
 	case op != opBarrier:
-		highest, known := w.marks.latest(chunk.Sequence, reference)
+		if reference != "" && !st.admitMark(t, t.changes(chunk.Sequence, reference)) {
+			out.refuseFor(&Event{from: r.from, seq: r.pub}, NoRoomForName)
+			return
+		}
+		highest, known := w.marks.highest(t.Key(chunk.Sequence, reference))
 		if op&opFollows != 0 && (!known || highest < number) {
 			r.answer(false, out)
 			return
 		}
-		d = st.addItems(m.Body, op&opFiltered != 0, reference)
+		d = st.addItems(m.Body, op&opFiltered != 0, t, reference)
+		d.published = true
 	case !w.idle():
 		d = w.lastDraft()
 	case st.mode() == Paused: // another node may have taken over, and know more
@@ -137,8 +167,11 @@ func (st *stream) addEnvelope(m *amqp.Message, r *run, out *effects) {
 	d.addRun(r)
 }
 
+// borrow returns b as a string that is valid as long as b.
+func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
 // addItems adds the items that are not duplicates to a draft, and returns it.
-func (st *stream) addItems(items []byte, filtered bool, reference []byte) *draft {
+func (st *stream) addItems(items []byte, filtered bool, t Tracker, reference string) *draft {
 	w := &st.writer
 	var it chunk.Item
 	var load Load
@@ -146,7 +179,7 @@ func (st *stream) addItems(items []byte, filtered bool, reference []byte) *draft
 		load.Add(LoadOf(&it))
 	}
 	d := w.draftFor(chunk.Stream, len(items), load, st.q.state.set.chunkLimit())
-	highest, known := w.marks.latest(chunk.Sequence, reference)
+	highest, known := w.marks.highest(t.Key(chunk.Sequence, reference))
 	had, count, named := len(d.data), d.Count, len(reference) > 0
 	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
 		if named && known && it.ID <= highest {
@@ -161,7 +194,7 @@ func (st *stream) addItems(items []byte, filtered bool, reference []byte) *draft
 		}
 	}
 	if named && d.Count > count {
-		w.setMark(d, chunk.Sequence, reference, highest)
+		w.setMark(d, t.changes(chunk.Sequence, reference), highest)
 	}
 	w.charge(d, len(d.data)-had)
 	st.q.state.count().Published += uint64(d.Count - count)

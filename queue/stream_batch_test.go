@@ -56,7 +56,7 @@ func (c *batchClient) batch(ids ...uint64) {
 func storeOffset(q *Queue, reference string, offset uint64) {
 	buf := amqp.NewBuffer(0)
 	defer buf.Release(1)
-	q.Submit([]Event{new(Enveloper).StoreOffset(buf, reference, offset)})
+	q.Submit([]Event{new(Enveloper).StoreOffset(buf, Tracker{}, reference, offset)})
 }
 
 // markOf returns a mark as text: its value, "none", or an error.
@@ -253,24 +253,6 @@ func TestStreamSurvivesADamagedSnapshot(t *testing.T) {
 		r.flip(1, 100_000)
 		r.start()
 		r.want("offset", markOf(r.q, chunk.Offset, fmt.Sprintf("%020d", 57)), "57")
-	})
-}
-
-func TestStreamForgetsTheOldestMarks(t *testing.T) {
-	withStream(t, func(r *streamRig) {
-		name := func(i int) string { return fmt.Sprintf("%0255d", i) }
-		const n = marksBytesMax/(255+markOverhead) + 100
-		for i := range n {
-			if storeOffset(r.q, name(i), 1); i == n/2 {
-				synctest.Wait()
-				storeOffset(r.q, name(0), 2)
-			}
-		}
-		got := []string{
-			markOf(r.q, chunk.Offset, name(0)), markOf(r.q, chunk.Offset, name(1)),
-			markOf(r.q, chunk.Offset, name(n-1)),
-		}
-		r.want("used again, oldest, newest", got, "[2 none 1]")
 	})
 }
 

@@ -34,9 +34,12 @@ type cached struct {
 
 	otherBuf *amqp.Buffer // holds other, with a reference; nil until a reader needs it
 	other    []byte       // entries in the other format
+	// In a large chunk other has only the messages with these indexes, see convertPart. Otherwise both are 0.
+	partFirst, partEnd uint32
 }
 
-// entries returns the entries of c in a format. stream is the name of the stream.
+// entries returns the entries of c in a format. stream is the name of the stream. In Format AMQP091 a large chunk needs
+// convertPart first.
 func (c *cached) entries(format chunk.Format, stream string) (*amqp.Buffer, []byte) {
 	if c.Format == format || c.Count == 0 {
 		return c.buf, c.data
@@ -64,7 +67,7 @@ func (c *cached) entries(format chunk.Format, stream string) (*amqp.Buffer, []by
 func (c *cached) forgetOther() {
 	if c.otherBuf != nil {
 		c.otherBuf.Release(1)
-		c.otherBuf, c.other = nil, nil
+		c.otherBuf, c.other, c.partFirst, c.partEnd = nil, nil, 0, 0
 	}
 }
 
@@ -135,9 +138,10 @@ func (b *block) release() {
 // blocks is the cache that a stream's consumers on one node share. A consumer holds no block: any may be dropped
 // between two batches, so consumers that have stopped reading cost no memory.
 type blocks struct {
-	list   []*block
-	bytes  int64
-	budget *Cache // charged for bytes
+	list    []*block
+	bytes   int64
+	budget  *Cache   // charged for bytes
+	account *Account // likewise
 
 	reads   []*blockRead // in order of request
 	running int          // reads that have been started
@@ -149,6 +153,8 @@ type blocks struct {
 type blockRead struct {
 	from    uint64
 	lend    bool
+	part    bool   // see requestPart
+	offset  uint64 // at which the part begins
 	waiting []*reader
 	started bool
 }
@@ -177,7 +183,7 @@ func (c *blocks) add(now int64, b *block, budget *Cache) {
 	bytes := 4 << 10 // the smallest buffer
 	for i := range b.chunks {
 		k := &b.chunks[i]
-		bytes += len(k.data) + len(k.trailer.Filter) + len(k.trailer.Marks) + cachedOverhead
+		bytes += len(k.data) + len(k.other) + len(k.trailer.Filter) + len(k.trailer.Marks) + cachedOverhead
 	}
 	b.used, c.list = now, append(c.list, b)
 	c.charge(b, int64(bytes))
@@ -190,6 +196,7 @@ func (c *blocks) charge(b *block, n int64) {
 		b.bytes += n
 		c.bytes += n
 		c.budget.Add(n)
+		c.account.cache(n)
 	}
 }
 
@@ -207,8 +214,7 @@ func (c *blocks) drop(unwanted func(*block) bool) {
 		if !unwanted(b) {
 			return false
 		}
-		c.bytes -= b.bytes
-		c.budget.Add(-b.bytes)
+		c.charge(b, -b.bytes)
 		b.release()
 		return true
 	})
@@ -217,7 +223,8 @@ func (c *blocks) drop(unwanted func(*block) bool) {
 	}
 }
 
-// trim applies the limits. While the cache of all queues is full, each of the consumers may keep one block.
+// trim applies the limits. While the cache of all queues is full, each of the consumers may keep one block, as far
+// as the node's budget allows.
 func (c *blocks) trim(now int64, consumers int) {
 	if c.sweepAt != 0 && now >= c.sweepAt {
 		c.sweepAt = now + blockLife
@@ -225,7 +232,7 @@ func (c *blocks) trim(now int64, consumers int) {
 	}
 	// One block stays whatever its size, or a large message would be read again for each consumer.
 	for len(c.list) > blocksMax || c.bytes > blocksBytesMax && len(c.list) > 1 ||
-		len(c.list) > consumers && c.budget.Full() {
+		len(c.list) > consumers && c.budget.Full() || !c.account.mayCache(c.bytes) {
 		oldest := slices.MinFunc(c.list, func(a, b *block) int { return cmp.Compare(a.used, b.used) })
 		c.drop(func(b *block) bool { return b == oldest })
 	}
@@ -234,7 +241,7 @@ func (c *blocks) trim(now int64, consumers int) {
 // clear drops all blocks, and discards the results of running reads.
 func (c *blocks) clear() {
 	c.drop(func(*block) bool { return true })
-	*c = blocks{}
+	*c = blocks{account: c.account}
 }
 
 func (c *blocks) deadline() int64 { return sooner(c.sweepAt, c.retryAt) }
@@ -242,7 +249,7 @@ func (c *blocks) deadline() int64 { return sooner(c.sweepAt, c.retryAt) }
 // request makes r wait for the block that begins at its chunk.
 func (c *blocks) request(r *reader) {
 	for _, read := range c.reads {
-		if read.from == r.seq && (!read.lend || r.borrows()) {
+		if read.from == r.seq && !read.part && (!read.lend || r.borrows()) {
 			read.waiting = append(read.waiting, r)
 			return
 		}
@@ -272,9 +279,20 @@ func (st *stream) startReads(now int64) {
 				to = min(to, b.from-1)
 			}
 		}
+		if read.part {
+			to = from
+		}
 		st.readFunc(read.lend)(from, to, blockBytes, func(list []store.Message, err error) {
 			b := blockOf(from, to, list)
-			q.post(inTurn, func(now int64) { st.haveRead(now, read, b, err) }, b.release)
+			hand := func() { q.post(inTurn, func(now int64) { st.haveRead(now, read, b, err) }, b.release) }
+			if !read.part || len(b.chunks) == 0 {
+				hand()
+				return
+			}
+			go func() { // ends with the conversion, which must not hold up the store's reader
+				b.chunks[0].convertPart(read.offset, q.cfg.Name, st.account)
+				hand()
+			}()
 		})
 	}
 }

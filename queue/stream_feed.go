@@ -66,7 +66,7 @@ func (q *Queue) follow(subscription *Queue) *follower {
 	f, st := &follower{q: subscription, stream: q}, q.stream()
 	q.post(inTurn, func(int64) {
 		if st.feed == nil {
-			st.feed = &feed{stream: q, budget: st.budget()}
+			st.feed = &feed{stream: q, budget: st.budget(), pages: pages{account: st.account}}
 		}
 		f.feed, st.feed.followers = st.feed, append(st.feed.followers, f)
 		st.watching.Store(true)

@@ -12,7 +12,7 @@ import (
 // stream protocol it is no part of the message, so only the chunk is known to have it.
 type filter struct {
 	values     map[string]bool
-	hashes     []uint32 // of values, see chunk.Hash
+	hashes     []uint32 // of values, sorted; see chunk.Hash
 	unfiltered bool     // messages without a value match too
 }
 
@@ -25,6 +25,7 @@ func newFilter(values []string, unfiltered bool) *filter {
 	if f.unfiltered {
 		f.hashes = append(f.hashes, chunk.Unfiltered)
 	}
+	slices.Sort(f.hashes)
 	return f
 }
 
@@ -45,7 +46,7 @@ func (f *filter) matchesChunk(c *cached) bool {
 		return true
 	}
 	if c.Format == chunk.Stream {
-		return slices.ContainsFunc(f.hashes, c.trailer.Filter.Has)
+		return c.trailer.Filter.HasAny(f.hashes)
 	}
 	var e chunk.Entry
 	for rest, ok := e.Parse(c.data); ok; rest, ok = e.Parse(rest) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue/chunk"
@@ -14,17 +15,23 @@ import (
 // marks holds the publishing ids and the stored offsets of a stream that this node serves. A change goes into the same
 // chunk as the messages that caused it, so both survive or neither does. Now and then a chunk is a snapshot, with all
 // marks: a start reads the chunks from there on, and retention keeps the last one.
+//
+// No mark is ever evicted: see stream_owners.go for whose marks they are, and for the limits on new ones.
 type marks struct {
 	committed map[chunk.Key]marked
 	pending   map[chunk.Key]change // newest change of each mark that has uncommitted ones
-	bytes     int                  // approximate size of a snapshot
-	clock     uint64               // counts the committed changes
-	flying    int                  // changes in the writer's flying drafts
+	newest    map[chunk.Key]string // for a key without Owner: the owner whose mark of that name has changed last
+	usage     usage
+	clock     uint64 // counts the committed changes
+	flying    int    // changes in the writer's flying drafts
 
 	snapshot uint64 // last snapshot that was appended; 0: none yet
 	due      bool   // the next chunk that can be a snapshot must be one
 	since    int    // bytes of the chunks after it
 	safe     uint64 // last snapshot that was committed
+
+	// Edits change committed without a draft, and reach the log with the next snapshot.
+	edits, drafted, saved uint64 // their number: now, at the last appended snapshot, and at the last committed one
 }
 
 type marked struct{ value, changedAt uint64 }
@@ -36,47 +43,112 @@ type change struct {
 }
 
 const (
-	markOverhead  = 16      // bytes of a mark besides its reference
-	marksBytesMax = 4 << 20 // in one stream; beyond it those that were changed longest ago are forgotten
-	changesMax    = 1024    // in one chunk
-	snapshotShare = 16      // snapshots take about this fraction of a stream, at most
-	snapshotEvery = 4096    // most chunks from one snapshot to the next, unless a commit has more
+	changesMax    = 1024 // in one chunk
+	snapshotShare = 16   // snapshots take about this fraction of a stream, at most
+	snapshotEvery = 4096 // most chunks from one snapshot to the next, unless a commit has more
 )
 
 // latest returns the value of a mark, with uncommitted changes.
-func (m *marks) latest(kind chunk.Kind, reference []byte) (value uint64, ok bool) {
-	if c, ok := m.pending[chunk.Key{Kind: kind, Reference: string(reference)}]; ok {
+func (m *marks) latest(key chunk.Key) (value uint64, ok bool) {
+	if c, ok := m.pending[key]; ok {
 		return c.in.marks[c.at].Value, true
 	}
-	v, ok := m.committed[chunk.Key{Kind: kind, Reference: string(reference)}]
+	v, ok := m.committed[key]
 	return v.value, ok
 }
 
+// has reports whether a mark exists, committed or not. These are the marks that usage counts.
+func (m *marks) has(key chunk.Key) bool {
+	_, ok := m.latest(key)
+	return ok
+}
+
 // setMark changes a mark with the waiting draft d.
-func (w *writer) setMark(d *draft, kind chunk.Kind, reference []byte, value uint64) {
+func (w *writer) setMark(d *draft, key chunk.Key, value uint64) {
 	m := &w.marks
-	if c := m.pending[chunk.Key{Kind: kind, Reference: string(reference)}]; c.in == d {
+	if c := m.pending[key]; c.in == d {
 		d.marks[c.at].Value = value
 		return
 	}
 	if m.pending == nil {
 		m.pending = map[chunk.Key]change{}
 	}
-	key := chunk.Key{Kind: kind, Reference: string(reference)}
+	key = m.keep(key)
 	m.pending[key] = change{d, len(d.marks)}
 	d.marks = append(d.marks, chunk.Mark{Key: key, Value: value})
-	w.charge(d, len(reference)+itemOverhead)
+	w.charge(d, len(key.Reference)+len(key.Owner)+itemOverhead)
+}
+
+// keep returns a copy of a borrowed key for one of the maps, and counts it if it is new.
+func (m *marks) keep(key chunk.Key) chunk.Key {
+	key.Reference, key.Owner = strings.Clone(key.Reference), strings.Clone(key.Owner)
+	if !m.has(key) {
+		m.usage.add(key, 1)
+	}
+	return key
+}
+
+// edit changes a mark in memory only.
+func (m *marks) edit(key chunk.Key, value uint64) {
+	if c, ok := m.pending[key]; ok {
+		c.in.marks[c.at].Value = value // or its commit would bring the older value back
+	}
+	m.commit(chunk.Mark{Key: m.keep(key), Value: value})
+	m.edits++
+}
+
+// An allowance limits the bytes that a stream writes for marks. It is a token bucket.
+//
+// A chunk that has only stored offsets does not count for the stream's size limit, or a user who may only read could
+// push the messages out. So retention does not bound such chunks. While the allowance is spent, the offsets under
+// known names are edits, and many of them share one snapshot.
+type allowance struct {
+	used int64 // bytes
+	at   int64 // of the last refill, Unix milliseconds
+}
+
+const (
+	allowanceBurst  = 16 << 20 // bytes
+	allowanceRate   = 1        // bytes per millisecond
+	allowanceFactor = 4        // bytes that each byte of messages adds; retention removes both together
+)
+
+func (a *allowance) spent() bool { return a.used >= allowanceBurst }
+
+func (a *allowance) refill(now int64) {
+	a.used, a.at = max(0, a.used-max(0, now-a.at)*allowanceRate), now
+}
+
+// spend counts a chunk that has the given bytes besides its entries, and the given Size.
+func (a *allowance) spend(now int64, bytes int, size uint64) {
+	a.refill(now)
+	a.used = max(0, a.used+int64(bytes)-allowanceFactor*int64(size))
+}
+
+// saveEdits plans a snapshot for the edits, if there are any. It waits for the end of a disk alarm and for the
+// allowance, unless the node stops.
+func (st *stream) saveEdits(now int64) {
+	w, m := &st.writer, &st.writer.marks
+	w.allowance.refill(now)
+	switch {
+	case m.saved == m.edits:
+	case (st.account.lowOnDisk() || w.allowance.spent()) && !st.q.state.halted:
+		w.cutAt = sooner(w.cutAt, now+retry)
+	default:
+		m.due = m.due || m.drafted != m.edits
+		w.appendEmpty(now)
+	}
 }
 
 // trailer returns the Trailer of d, which is about to be appended.
 func (m *marks) trailer(d *draft) (t chunk.Trailer) {
 	m.since += int(d.Size)
-	m.due = m.due || m.snapshot == 0 || m.since >= snapshotShare*m.bytes || d.seq-m.snapshot >= snapshotEvery
+	m.due = m.due || m.snapshot == 0 || m.since >= snapshotShare*m.usage.encoded() || d.seq-m.snapshot >= snapshotEvery
 	if m.due && m.flying == 0 {
 		for _, key := range m.byAge() {
 			t.Marks = chunk.AppendMark(t.Marks, chunk.Mark{Key: key, Value: m.committed[key].value})
 		}
-		m.snapshot, m.since, m.due = d.seq, 0, false
+		m.snapshot, m.since, m.due, m.drafted = d.seq, 0, false, m.edits
 	}
 	for _, mark := range d.marks {
 		t.Marks = chunk.AppendMark(t.Marks, mark)
@@ -99,11 +171,15 @@ func (m *marks) byAge() []chunk.Key {
 // resolve commits the changes of d if ok, and otherwise takes them back.
 func (m *marks) resolve(d *draft, ok bool) {
 	for _, mark := range d.marks {
-		if m.pending[mark.Key].in == d {
-			delete(m.pending, mark.Key)
-		}
 		if ok {
 			m.commit(mark)
+		}
+		if m.pending[mark.Key].in != d {
+			continue
+		}
+		delete(m.pending, mark.Key)
+		if !m.has(mark.Key) {
+			m.usage.add(mark.Key, -1)
 		}
 	}
 	if d.seq == 0 { // it was not appended
@@ -112,33 +188,39 @@ func (m *marks) resolve(d *draft, ok bool) {
 	switch m.flying -= len(d.marks); {
 	case d.trailer.Back > 0:
 	case ok:
-		m.safe = d.seq
+		m.safe, m.saved = d.seq, m.drafted
 	default:
 		m.due = true
 	}
 }
 
+// commit sets the committed value of a mark that usage counts.
 func (m *marks) commit(mark chunk.Mark) {
 	if m.committed == nil {
 		m.committed = map[chunk.Key]marked{}
 	}
-	if _, ok := m.committed[mark.Key]; !ok {
-		m.bytes += len(mark.Reference) + markOverhead
-	}
 	m.clock++
 	m.committed[mark.Key] = marked{mark.Value, m.clock}
-	if m.bytes <= marksBytesMax {
+	m.index(mark.Key)
+}
+
+// index records that the mark with a key is the newest of its name.
+func (m *marks) index(key chunk.Key) {
+	if key.Owner == "" {
 		return
 	}
-	for _, key := range m.byAge()[:len(m.committed)/8] {
-		m.bytes -= len(key.Reference) + markOverhead
-		delete(m.committed, key)
+	if m.newest == nil {
+		m.newest = map[chunk.Key]string{}
 	}
+	m.newest[shared(key)] = key.Owner
 }
 
 // apply commits the encoded marks of a chunk.
 func (m *marks) apply(b []byte) {
 	for mark, rest, ok := chunk.ParseMark(b); ok; mark, rest, ok = chunk.ParseMark(rest) {
+		if !m.has(mark.Key) {
+			m.usage.add(mark.Key, 1)
+		}
 		m.commit(mark)
 	}
 }
@@ -165,53 +247,102 @@ func (m *marks) load(f finder, oldest uint64, c found) {
 	}
 }
 
-// Mark returns a publisher's highest id or a consumer's stored offset; ok is false if the stream has none. The answer
-// covers everything that was submitted before, so Mark waits until that is committed, or until ctx ends. If the serving
-// node fails after that, Mark waits like any call. q must be a stream, served by any node. The error is that of ctx, or
-// one for the client.
+// Mark returns a publisher's highest id or a consumer's stored offset, as the user key.Owner sees it (see Tracker); ok
+// is false if the stream has none. The answer covers everything that was submitted before, so Mark waits until that is
+// committed, or until ctx ends. If the serving node fails after that, Mark waits like any call. q must be a stream,
+// served by any node. The error is that of ctx, or one for the client.
 func (q *Queue) Mark(ctx context.Context, key chunk.Key) (value uint64, ok bool, err error) {
-	buf, passed := amqp.TightBuffer(0), make(barrier)
-	f := NewFlusher()
-	f.Stop = ctx.Done()
-	e := Enveloper{slab: make([]byte, 0, envelopeMax)}
-	f.Submit(q, []Event{{msg: e.wrap(buf, opBarrier, 0, "", nil), from: passed, role: enveloped}})
-	f.Close()
-	buf.Release(1)
-	select {
-	case <-passed:
-	case <-ctx.Done():
-		return 0, false, ctx.Err()
+	if _, err := q.awaitCommit(ctx); err != nil {
+		return 0, false, err
 	}
 	w := question{kind: note.Query, mark: key}
-	if q.ask(&w, func(int64) { w.value, w.got = q.stream().writer.marks.lookup(key) }) == callGone {
+	if q.ask(&w, func(int64) { w.value, w.got = q.stream().lookup(key) }) == callGone {
 		return 0, false, q.errGone()
 	}
 	return w.value, w.got, w.err
 }
 
-// Marks returns the committed marks of a stream, by kind and reference. served is false if this node does not serve it.
-// Marks waits for the events that were submitted before, but not for their commit.
-func (q *Queue) Marks() (all map[chunk.Kind]map[string]uint64, served bool) {
-	var committed map[chunk.Key]marked
-	q.do(inTurn, func(int64) { committed, served = maps.Clone(q.stream().writer.marks.committed), q.away == nil })
-	all = map[chunk.Kind]map[string]uint64{}
-	for key, m := range committed {
-		if all[key.Kind] == nil {
-			all[key.Kind] = map[string]uint64{}
-		}
-		all[key.Kind][key.Reference] = m.value
+// awaitCommit waits until everything that was submitted to a stream has an outcome, and reports whether the last chunk
+// was stored. The error is that of ctx.
+func (q *Queue) awaitCommit(ctx context.Context) (stored bool, err error) {
+	buf, passed := amqp.TightBuffer(0), make(barrier, 1)
+	f := NewFlusher()
+	f.Stop = ctx.Done()
+	e := Enveloper{slab: make([]byte, 0, envelopeMax)}
+	f.Submit(q, []Event{{msg: e.wrap(buf, opBarrier, 0, Tracker{}, "", nil), from: passed, role: enveloped}})
+	f.Close()
+	buf.Release(1)
+	select {
+	case stored = <-passed:
+		return stored, nil
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+}
+
+// Marks returns the committed marks of a stream, in the order of their last changes. served is false if this node does
+// not serve the stream. Marks waits for the events that were submitted before, but not for their commit.
+func (q *Queue) Marks() (all []chunk.Mark, served bool) {
+	var m marks
+	q.do(inTurn, func(int64) { m.committed, served = maps.Clone(q.stream().writer.marks.committed), q.away == nil })
+	for _, key := range m.byAge() {
+		all = append(all, chunk.Mark{Key: key, Value: m.committed[key].value})
 	}
 	return all, served
 }
 
-// lookup returns the committed value of a mark.
-func (m *marks) lookup(key chunk.Key) (value uint64, ok bool) {
-	v, ok := m.committed[key]
-	return v.value, ok
+// ForgetMarks deletes the marks that satisfy which, except for the keep of them that have changed last, and returns
+// their number. It waits until that is committed, or until ctx ends. q must be a stream that this node serves. The
+// runner calls which. The error is that of ctx, or one for the client.
+func (q *Queue) ForgetMarks(ctx context.Context, which func(chunk.Key) bool, keep int) (n int, err error) {
+	st, term := q.stream(), uint32(0)
+	if err := q.here(func(int64) {
+		n, term = st.writer.marks.forget(which, keep), q.state.term
+		if n > 0 {
+			st.writer.anyDraft()
+		}
+	}); err != nil || n == 0 {
+		return 0, err
+	}
+	stored, err := q.awaitCommit(ctx)
+	if err == nil {
+		err = q.here(func(int64) { stored = stored && q.state.term == term })
+	}
+	if err == nil && !stored {
+		err = amqp.Errorf(amqp.InternalError, "%s has not stored the deletion: ask again", &q.cfg)
+	}
+	return n, err
 }
 
-// A barrier is closed when its publish is answered.
-type barrier chan struct{}
+// forget implements ForgetMarks in memory. The next chunk is a snapshot.
+func (m *marks) forget(which func(chunk.Key) bool, keep int) (n int) {
+	all := m.byAge()
+	doomed := slices.DeleteFunc(slices.Clone(all), func(key chunk.Key) bool { return !which(key) })
+	doomed = doomed[:max(0, len(doomed)-keep)]
+	if len(doomed) == 0 {
+		return 0
+	}
+	for _, key := range doomed {
+		delete(m.committed, key)
+		if !m.has(key) {
+			m.usage.add(key, -1)
+		}
+	}
+	rest := make(map[chunk.Key]marked, len(m.committed)) // a map never shrinks
+	m.newest = nil
+	for _, key := range all {
+		if v, ok := m.committed[key]; ok {
+			rest[key] = v
+			m.index(key)
+		}
+	}
+	m.committed, m.due = rest, true
+	m.edits++
+	return len(doomed)
+}
+
+// A barrier gets the answer to its publish. Its capacity is 1.
+type barrier chan bool
 
 // Confirmed implements Publisher.
-func (b barrier) Confirmed([]uint64, bool) { close(b) }
+func (b barrier) Confirmed(_ []uint64, ok bool) { b <- ok }

@@ -35,21 +35,30 @@ func newPage(first, end uint64) *page {
 	return p
 }
 
-// pageOf decodes chunks with consecutive numbers. The caller must release the result.
-func pageOf(chunks []cached, stream string, budget *Cache) *page {
-	p := newPage(chunks[0].Offset, chunks[0].Offset)
+// pageOf decodes the first of some chunks with consecutive numbers, up to a weight of maxBytes, and returns the number
+// of those that it has decoded to their ends. A large chunk has a page to itself, with the part that begins at offset;
+// pageOf waits for its turn then. The caller must release the result.
+func (f *feed) pageOf(chunks []cached, offset uint64, maxBytes int) (p *page, whole int) {
+	p = newPage(chunks[0].Offset, chunks[0].Offset)
+	stream, budget := f.stream.cfg.Name, f.budget
 	var arena amqp.Arena
 	defer arena.Shrink()
 	var header []byte
-	for i := range chunks {
-		c := chunks[i] // a copy, because the stream's cache may have the original
-		if c.Offset != p.end {
+	for _, c := range chunks { // a copy, because the stream's cache may have the original
+		maxBytes -= c.weight()
+		large, end := c.large(), c.End()
+		if c.Offset != p.end || len(p.entries) > 0 && (maxBytes < 0 || large) {
 			break
 		}
 		c.otherBuf = nil
+		if large {
+			c.convertPart(offset, stream, f.pages.account)
+			p.first, end = c.Offset+uint64(c.partFirst), c.Offset+uint64(c.partEnd)
+			p.end = p.first
+		}
 		_, data := c.entries(chunk.AMQP091, stream)
-		p.entries = slices.Grow(p.entries, int(c.Count))
-		for ; p.end < c.End(); p.end++ {
+		p.entries = slices.Grow(p.entries, int(end-p.end))
+		for ; p.end < end; p.end++ {
 			var e chunk.Entry
 			var m *amqp.Message
 			var ok bool
@@ -62,8 +71,11 @@ func pageOf(chunks []cached, stream string, budget *Cache) *page {
 			p.bodies += int64(len(e.Body))
 		}
 		c.forgetOther()
+		if end == c.End() {
+			whole++
+		}
 	}
-	return p
+	return p, whole
 }
 
 // copyEntry returns a message with copies of its parts, and one reference; nil if the header is malformed.
@@ -102,6 +114,8 @@ func (p *page) release() {
 
 // pages is the cache of a feed. Its limits are those of the consumers' blocks.
 type pages struct {
+	account *Account // charged for bytes; immutable
+
 	list    []*page // by first; they may overlap
 	bytes   int64
 	sweepAt int64 // when unused pages are dropped; 0: there are none
@@ -138,19 +152,25 @@ func (f *feed) cached(offset uint64) *page {
 	return nil
 }
 
-// take takes over a block with chunks, puts their page into the cache, and returns it. The caller must release it.
-// epoch is that from before the read. Any goroutine may call take.
-func (f *feed) take(b *block, epoch uint32) *page {
-	p := pageOf(b.chunks, f.stream.cfg.Name, f.budget)
-	if p.end == b.chunks[len(b.chunks)-1].End() && f.add(p, b.first(), b.to, epoch) {
+// take takes over a block with chunks, puts the page of the first ones into the cache, and returns it. The caller must
+// release it. offset and maxBytes are as for pageOf, and epoch is that from before the read. next is the first chunk
+// that the page does not have to its end. Any goroutine may call take, but a runner must not pass a large chunk.
+func (f *feed) take(b *block, offset uint64, maxBytes int, epoch uint32) (p *page, next uint64) {
+	p, whole := f.pageOf(b.chunks, offset, maxBytes)
+	from := cursor{b.first(), b.chunks[0].Offset}
+	end := cursor{from.seq + uint64(whole), from.offset}
+	if whole > 0 {
+		end.offset = b.chunks[whole-1].End()
+	}
+	if f.add(p, from, end, epoch) {
 		f.stream.Post(Event{kind: kindTick}) // for the timer of the sweep
 	}
 	b.release()
-	return p
+	return p, end.seq
 }
 
-// add implements take. from and to are the numbers of the chunks. first reports whether the cache was empty.
-func (f *feed) add(p *page, from, to uint64, epoch uint32) (first bool) {
+// add implements take. from and end are places at which chunks begin. first reports whether the cache was empty.
+func (f *feed) add(p *page, from, end cursor, epoch uint32) (first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := &f.pages
@@ -161,13 +181,15 @@ func (f *feed) add(p *page, from, to uint64, epoch uint32) (first bool) {
 	p.used = clock.Millis()
 	i := sort.Search(len(c.list), func(i int) bool { return c.list[i].first > p.first })
 	c.list, c.bytes, c.sampled = slices.Insert(c.list, i, p), c.bytes+p.bytes, true
+	c.account.cache(p.bytes)
 	f.now.average = p.bodies / int64(len(p.entries))
-	for len(c.list) > pagesMax || len(c.list) > 1 && (c.bytes > blocksBytesMax || f.budget.Full()) {
+	for len(c.list) > pagesMax || len(c.list) > 1 && (c.bytes > blocksBytesMax || f.budget.Full()) ||
+		!c.account.mayCache(c.bytes) {
 		oldest := slices.MinFunc(c.list, func(a, b *page) int { return cmp.Compare(a.used, b.used) })
 		c.drop(func(p *page) bool { return p == oldest })
 	}
-	c.note(cursor{from, p.first})
-	c.note(cursor{to + 1, p.end})
+	c.note(from)
+	c.note(end)
 	first = c.sweepAt == 0
 	c.sweepAt = cmp.Or(c.sweepAt, p.used+blockLife)
 	return first
@@ -193,6 +215,7 @@ func (c *pages) drop(unwanted func(*page) bool) {
 			return false
 		}
 		c.bytes -= p.bytes
+		c.account.cache(-p.bytes)
 		p.release()
 		return true
 	})
@@ -288,7 +311,9 @@ func (f *feed) load(offset uint64) (*page, error) {
 		if from.seq = b.to + 1; len(b.chunks) == 0 {
 			continue
 		}
-		p := f.take(b, epoch)
+		first := b.first()
+		p, next := f.take(b, offset, partBytes, epoch)
+		from.seq = max(next, first+1)
 		if p.covers(offset) {
 			return p, nil
 		}

@@ -22,9 +22,10 @@ const (
 // store an offset, so the stream does both for it: the group's stored offset is the last one before the oldest
 // unsettled delivery.
 type progress struct {
-	member Member
-	start  Start       // if the group has no stored offset
-	shown  atomic.Bool // reading, for other goroutines
+	member  Member
+	tracker Tracker
+	start   Start       // if the group has no stored offset
+	shown   atomic.Bool // reading, for other goroutines
 
 	turn      uint64      // counts the times that it has stopped reading
 	reading   bool        // it is active, and its place is known
@@ -65,6 +66,9 @@ func (st *stream) parseGroup(r *reader, start Start) (*progress, error) {
 		return nil, nil
 	}
 	p := &progress{start: start, member: Member{Group: group, Partition: -1, reads: true}}
+	if r.c.Tracker != nil {
+		p.tracker = r.c.Tracker()
+	}
 	if super != "" {
 		p.member.Partition = st.owner.PartitionIndex(super, q.cfg.Name)
 	}
@@ -97,11 +101,11 @@ func (st *stream) locate(r *reader, turn uint64) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience*time.Millisecond)
 	defer cancel()
 	start := p.start
-	stored, found, err := q.Mark(ctx, chunk.Key{Kind: chunk.Offset, Reference: p.member.Group})
+	stored, found, err := q.Mark(ctx, p.tracker.Key(chunk.Offset, p.member.Group))
 	if found {
 		start = AtOffset(max(stored, stored+1))
 	} else if err == nil {
-		if _, found, err = q.Mark(ctx, chunk.Key{Kind: chunk.Begun, Reference: p.member.Group}); found {
+		if _, found, err = q.Mark(ctx, p.tracker.Key(chunk.Begun, p.member.Group)); found {
 			start = AtOffset(0)
 		}
 	}
@@ -220,7 +224,7 @@ func (st *stream) storeNext(now int64, p *progress) {
 	}
 	buf := amqp.TightBuffer(0)
 	defer buf.Release(1)
-	ev := Event{msg: new(Enveloper).wrap(buf, op, offset, p.member.Group, nil), role: enveloped}
+	ev := Event{msg: new(Enveloper).wrap(buf, op, offset, p.tracker, p.member.Group, nil), role: enveloped}
 	if out := &st.q.work.out; st.q.away != nil {
 		st.q.away.publish(&ev, out)
 	} else {

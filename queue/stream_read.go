@@ -34,7 +34,8 @@ type reader struct {
 
 	cursor
 	at      int    // bytes of chunk seq that it has passed
-	passed  uint32 // messages in those bytes
+	passed  uint32 // messages before them
+	part    uint32 // cached.partFirst of the entries in which at counts
 	block   *block // last one used; it may have left the cache
 	damaged bool   // it has passed unreadable chunks since its last message
 
@@ -291,6 +292,7 @@ func (st *stream) deliver(now int64, out *effects) {
 	}
 	if len(rs.ready) > 0 {
 		v, moved := allViews.Get().(*views), false
+		v.converted = 0
 		for _, r := range rs.ready {
 			if before := r.block; r.waits == forTurn {
 				r.waits = st.serve(now, r, v, out)
@@ -299,15 +301,30 @@ func (st *stream) deliver(now int64, out *effects) {
 				moved = moved || r.block != before || !before.covers(r.seq)
 			}
 		}
+		st.resumeLater(v.yielded)
+		v.yielded = false
 		allViews.Put(v)
-		clear(rs.ready)
-		if rs.ready = rs.ready[:0]; moved {
+		rs.ready = slices.DeleteFunc(rs.ready, func(r *reader) bool { return r.waits != forTurn })
+		if len(rs.ready) > 0 { // they have left conversions for the next batch, in which another goes first
+			first := rs.ready[0]
+			rs.ready = append(slices.Delete(rs.ready, 0, 1), first)
+			st.q.Post(Event{kind: kindTick})
+		}
+		if moved {
 			slowest := rs.slowest()
 			c.drop(func(b *block) bool { return b.to < slowest })
 		}
 	}
 	c.trim(now, rs.n)
 	st.startReads(now)
+}
+
+// resumeLater ends the batch for selectors. It gives readers that have yielded a turn in the next batch.
+func (st *stream) resumeLater(yielded bool) {
+	st.q.state.steps.renew(st.q)
+	if yielded {
+		st.q.post(inTurn, func(int64) { st.readers.resume() }, nil)
+	}
 }
 
 // slowest returns the lowest chunk that a reader needs; math.MaxUint64 if there is no reader.
@@ -328,6 +345,10 @@ type views struct {
 	headers  []byte
 	chunk    Chunk // for a subscription
 	room     int   // bytes that may be delivered without asking the session
+	missed   int   // messages that the reader's selector has rejected in this turn
+	yielded  bool  // a reader has ended its turn for the sake of others. It is in readers.starved
+
+	converted int // weight of the chunks that this batch has converted
 }
 
 var allViews = sync.Pool{New: func() any { return new(views) }}
@@ -348,7 +369,7 @@ func (st *stream) flush(r *reader, v *views, out *effects) {
 // serve delivers to r until it has to wait, and returns the reason.
 func (st *stream) serve(now int64, r *reader, v *views, out *effects) readerWait {
 	rs := &st.readers
-	v.room, r.room = r.room, 0
+	v.room, r.room, v.missed = r.room, 0, 0
 	if p := r.progress; p != nil && !p.reading {
 		return forElection
 	} else if p != nil && (r.filter != nil || r.c.selector != nil) {
@@ -365,24 +386,53 @@ func (st *stream) serve(now int64, r *reader, v *views, out *effects) readerWait
 		}
 		if !r.block.covers(r.seq) {
 			if r.block = st.cache.find(r); r.block == nil {
-				if r.starved && len(v.batch) == 0 { // the session's room may be gone by the end of each read
-					r.room = r.askRoom()
-				}
+				r.keepRoom(v)
 				st.cache.request(r)
 				return forBlock
 			}
 		}
 		r.block.used = now
-		feed := st.feedMessages
-		if r.sub != nil {
-			feed = st.feedChunk
+		c, feed := st.enter(r), st.feedChunk
+		if c == nil {
+			continue
 		}
-		if c := st.enter(r); c != nil && !feed(c, r, v, out) {
+		if r.sub == nil {
+			feed = st.feedMessages
+		}
+		if r.sub == nil && c.Format == chunk.Stream {
+			switch {
+			case c.End() <= r.offset || !r.filter.matchesChunk(c):
+				r.seq, r.at, r.passed, r.offset = r.seq+1, 0, 0, max(r.offset, c.End())
+				continue
+			case c.converted(r.offset):
+			case c.large():
+				r.block = st.cache.findPart(r)
+				if r.block != nil {
+					continue
+				}
+				r.keepRoom(v)
+				st.cache.requestPart(r)
+				return forBlock
+			case v.converted >= partBytes:
+				r.keepRoom(v)
+				return forTurn
+			default:
+				v.converted += c.weight()
+			}
+		}
+		if !feed(c, r, v, out) {
 			rs.starved = append(rs.starved, r)
 			return forRoom
 		}
 	}
 	return forCredit
+}
+
+// keepRoom is called before r waits for a read. The room of a starved session may be gone by the end of each one.
+func (r *reader) keepRoom(v *views) {
+	if r.starved && len(v.batch) == 0 {
+		r.room = r.askRoom()
+	}
 }
 
 // enter moves r to the next chunk that exists in its block, and returns it; nil if there is none.
@@ -420,31 +470,40 @@ func (st *stream) skipped(from, to uint64) {
 	}
 }
 
-// feedMessages delivers the messages of c while r has credit. It returns false if r's session has no room.
+// feedMessages delivers the messages of c, or of its part, while r has credit. It returns false if r's session has no
+// room, or if r yields.
 func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) bool {
 	rs, filter := &st.readers, r.filter
 	if c.Format == chunk.Stream {
-		if !filter.matchesChunk(c) {
-			r.seq, r.offset = r.seq+1, max(r.offset, c.End())
-			return true
-		}
-		if filter = nil; c.otherBuf == nil && r.block.bytes > blocksBytesMax { // unpacked batches can be huge
+		filter = nil // serve has applied it to the whole chunk
+		if c.otherBuf == nil && r.block.bytes > int64(partBytes) {
 			st.flush(r, v, out)
 			st.cache.forgetOthers(r.block)
 		}
 	}
 	buf, data := st.entries(r.block, c, chunk.AMQP091)
+	if r.at == 0 || r.part != c.partFirst {
+		r.at, r.passed, r.part = 0, c.partFirst, c.partFirst
+	}
 	var e chunk.Entry
 	for r.credit > 0 {
 		rest, ok := e.Parse(data[r.at:])
 		if !ok {
-			r.seq, r.at, r.passed = r.seq+1, 0, 0
+			r.leaveEntries(c)
 			return true
 		}
-		offset := c.Offset + uint64(r.passed)
+		offset, selected := c.Offset+uint64(r.passed), false
 		if offset >= r.offset && e.Absent() {
 			st.tally.Skipped++
-		} else if offset >= r.offset && filter.matches(e.Header) && st.selects(r.c, &e, offset, v) {
+		} else if offset >= r.offset && filter.matches(e.Header) {
+			var yields bool
+			selected, yields = st.selects(r.c, &e, offset, v)
+			if yields {
+				v.yielded = true
+				return false
+			}
+		}
+		if selected {
 			if v.room <= 0 || len(v.batch) == len(v.messages) {
 				st.flush(r, v, out)
 				if v.room = r.c.Session.Room(r.c); v.room <= 0 {
@@ -461,22 +520,40 @@ func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) boo
 		r.at, r.passed, r.offset = len(data)-len(rest), r.passed+1, max(r.offset, offset+1)
 	}
 	if r.at == len(data) {
-		r.seq, r.at, r.passed = r.seq+1, 0, 0
+		r.leaveEntries(c)
 	}
 	return true
 }
 
-// selects reports whether the selector of c, if any, selects the message at an offset. It sees the message as the
-// consumer would, with the header x-stream-offset.
-func (st *stream) selects(c *Consumer, e *chunk.Entry, offset uint64, v *views) bool {
-	if c.selector == nil {
-		return true
+// leaveEntries moves r to the next part of c, or to the next chunk.
+func (r *reader) leaveEntries(c *cached) {
+	r.at, r.passed = 0, 0
+	if c.partEnd == 0 || c.partEnd >= c.Count {
+		r.seq++
+	} else {
+		r.offset = max(r.offset, c.Offset+uint64(c.partEnd))
 	}
-	st.tally.Examined++
+}
+
+// selects reports whether the selector of c, if any, selects the message at an offset. It sees the message as the
+// consumer would, with the header x-stream-offset. If yields is set, the answer has to wait for the next batch.
+func (st *stream) selects(c *Consumer, e *chunk.Entry, offset uint64, v *views) (selected, yields bool) {
+	if c.selector == nil {
+		return true, false
+	}
 	m, from := selector.Message{Address: e.Address, Header: e.Header}, len(v.headers)
 	if c.reader.asksOffset {
 		v.headers = amqp.AppendHeaderWith(v.headers, e.Header, offsetHeader, int64(offset))
 		m.Header, v.headers = v.headers[from:], v.headers[:from]
 	}
-	return c.selector.Match(&m)
+	steps := &st.q.state.steps
+	if v.missed >= examineMax || steps.defers(c.selector, &m) {
+		return false, true
+	}
+	st.tally.Examined++
+	selected = steps.evaluate(c.selector, &m, true)
+	if !selected {
+		v.missed++
+	}
+	return selected, false
 }

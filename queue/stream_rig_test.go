@@ -19,6 +19,7 @@ import (
 // publisher. A message's body is its number, padded with blanks.
 type streamRig struct {
 	nobody
+	testNode
 	t     *testing.T
 	disk  *storetest.Disk
 	store *store.Store
@@ -42,6 +43,7 @@ var streamConfig = Config{VHost: "/", Name: "s", Durable: true, Type: Stream}
 func withStream(t *testing.T, f func(r *streamRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &streamRig{t: t, disk: storetest.New(1), set: NoSettings(), cache: Cache{Limit: 64 << 20}}
+		r.testNode.open()
 		r.start()
 		defer r.stop()
 		f(r)
@@ -92,6 +94,9 @@ func (r *streamRig) stop() {
 	}
 	if synctest.Wait(); r.cache.Used() != 0 {
 		r.t.Errorf("%d bytes of the cache are still in use", r.cache.Used())
+	}
+	if b := r.account; b != nil && b.memory.Tracking.Used()|b.node.reading.Load() != 0 {
+		r.t.Errorf("%d and %d bytes of the node's budget are in use", b.memory.Tracking.Used(), b.node.reading.Load())
 	}
 }
 

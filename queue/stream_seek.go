@@ -329,7 +329,7 @@ func (q *Queue) Scan(ctx context.Context, s Start, yield func(*Record) bool) err
 		if err != nil {
 			return q.errUnreadable(err)
 		}
-		more, at.seq = b.scan(at.offset, q.cfg.Name, yield), b.to+1
+		more, at.seq = b.scan(at.offset, q.stream(), yield), b.to+1
 		b.release()
 	}
 	if !q.do(inTurn, func(int64) {}) {
@@ -338,22 +338,31 @@ func (q *Queue) Scan(ctx context.Context, s Start, yield func(*Record) bool) err
 	return nil
 }
 
-// scan calls yield for the messages from an offset on, and returns false as soon as yield does. stream is the name of
-// the stream.
-func (b *block) scan(from uint64, stream string, yield func(*Record) bool) bool {
+// scan calls yield for the messages from an offset on, and returns false as soon as yield does. b is a block of st that
+// is not in its cache.
+func (b *block) scan(from uint64, st *stream, yield func(*Record) bool) bool {
 	var r Record
 	for i := range b.chunks {
 		c := &b.chunks[i]
-		r.Offset, r.Time = c.Offset, c.Time
-		buf, data := c.entries(chunk.AMQP091, stream)
-		var e chunk.Entry
-		for rest, ok := e.Parse(data); ok; rest, ok = e.Parse(rest) {
-			if r.Message.View(buf, e.Address, e.Header, e.Body); r.Offset >= from && !e.Absent() && !yield(&r) {
-				return false
+		for next := max(from, c.Offset); next < c.End(); {
+			end := c.End()
+			if c.large() {
+				c.convertPart(next, st.q.cfg.Name, st.account)
+				end = c.Offset + uint64(c.partEnd)
 			}
-			r.Offset++
+			r.Offset, r.Time = c.Offset+uint64(c.partFirst), c.Time
+			buf, data := c.entries(chunk.AMQP091, st.q.cfg.Name)
+			var e chunk.Entry
+			for rest, ok := e.Parse(data); ok; rest, ok = e.Parse(rest) {
+				r.Message.View(buf, e.Address, e.Header, e.Body)
+				if r.Offset >= from && !e.Absent() && !yield(&r) {
+					return false
+				}
+				r.Offset++
+			}
+			c.forgetOther()
+			next = end
 		}
-		c.forgetOther()
 	}
 	return true
 }

@@ -156,6 +156,9 @@ type Watcher interface {
 	Gone()
 }
 
+// StreamDeleted reports whether the stream q is deleted. It is true before a Watcher is told. It does not wait.
+func (q *Queue) StreamDeleted() bool { return q.stream().deleted.Load() }
+
 // Watch adds w to the watchers of a stream, and returns false if it is deleted.
 func (q *Queue) Watch(w Watcher) bool {
 	return q.do(inTurn, func(int64) {

@@ -76,6 +76,8 @@ func (sub *subscription) recover() {
 	sh := s.openShelf()
 	sh.journal, sh.hidden = &v.journal, &v.settled
 	v.load()
+	s.restoreStrays(v.strays, lastNumber)
+	v.strays = nil
 	s.incoming.opening = make(chan struct{})
 	sub.attach()
 }
@@ -132,6 +134,10 @@ func (sub *subscription) begin(now int64, sure bool) {
 			v.journal.anew, s.shelf.changed = true, true
 		}
 	}
+	if s.shelf.strays != nil && s.shelf.strays.next(e.next+1, true) != noNumber {
+		s.cutStrays(e.next)
+		v.journal.anew, s.shelf.changed = true, true
+	}
 	if sure { // claims reach beyond the end
 		v.delivered = min(v.delivered, e.next)
 	}
@@ -141,6 +147,7 @@ func (sub *subscription) begin(now int64, sure bool) {
 		s.suspend(now)
 	}
 	sub.catchUp(now)
+	s.recountStrays() // the average size is known now
 }
 
 // detach ends the use of the stream and of the storage.
@@ -219,7 +226,9 @@ func (sub *subscription) grow(now int64, last uint64, bytes int64) {
 	if last <= s.seq {
 		return
 	}
-	if n := int(last-s.seq) - sub.view.settled.count(s.seq+1, last); n > 0 {
+	n := 0
+	s.shelf.shown(s.seq+1, last, func(from, to uint64) { n += int(to - from + 1) })
+	if n > 0 {
 		c := s.coldFrom(0, s.seq+1)
 		c.last, c.n, c.bytes, c.expires = last, c.n+n, c.bytes+bytes, c.expires || s.set.TTL >= 0
 		s.tally(0)
@@ -279,7 +288,8 @@ func (sub *subscription) restart(now int64, kept uint64) {
 	s.shelf.flushSettled()
 	s.dropRetries()
 	s.term++ // dead letters in flight must not settle the new messages
-	s.strays, s.shelf.letters, v.owed = nil, nil, nil
+	s.shelf.letters, v.owed, s.firstAttempts = nil, nil, nil
+	s.cutStrays(kept)
 	v.Handle(sub.q.handler(), s.set.Flush)
 	s.leaveLog()
 	s.unacked.void()
@@ -297,7 +307,7 @@ func (sub *subscription) restart(now int64, kept uint64) {
 // of deliveries.
 func (s *state) excludes(it *item) bool {
 	sel := s.set.Selector
-	return sel != nil && !sel.Match(&selector.Message{Address: it.msg.Address, Header: it.msg.Header})
+	return sel != nil && !s.steps.evaluate(sel, &selector.Message{Address: it.msg.Address, Header: it.msg.Header}, true)
 }
 
 func (sub *subscription) deadline() int64 {

@@ -21,7 +21,8 @@ type view struct {
 	// The progress.
 	settled   bitset
 	counts    map[uint64]uint32 // delivery counts of unsettled messages
-	owed      map[uint64]string // Attempt.Owed of unsettled messages
+	owed      map[uint64]string // Attempt.Owed of unsettled messages, see state.attempt
+	strays    []storedStrays    // from load until the subscription restores them
 	delivered uint64            // messages up to this number may have been delivered
 	skipped   uint64            // see SubscriptionStats
 
@@ -29,7 +30,6 @@ type view struct {
 	last      uint64   // number of the last record
 	recent    bitset   // settled since that record
 	recounted []uint64 // messages whose counts have changed since then
-	newlyOwed []uint64 // the same for owed
 	stored    uint64   // see SubscriptionStats
 	claimed   uint64   // highest number in a claim
 	granted   uint64   // highest number whose claim is committed
@@ -65,6 +65,7 @@ var errMissing = errors.New("queue: the stream does not have the message")
 
 func newView(q *Queue, st Storage) *view {
 	v := &view{q: q, own: st.Open(), recovered: st.Recovered}
+	q.account().addLog(v.own)
 	v.journal = journal{log: v.own, subject: v}
 	return v
 }
@@ -93,8 +94,10 @@ func (v *view) claim(upTo uint64) (granted uint64) {
 
 // draft implements journaled, like the next three. A record has settled, delivered, skipped, and then counts.
 // After a 0, with which no count begins, follow the watermarks (not from earlier versions) and the entries of owed.
+// The strays are last, in the form of an entry of owed for noNumber.
 func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
-	settled, counted, owed := &v.recent, v.recounted, v.newlyOwed
+	var owed []uint64
+	settled, counted := &v.recent, v.recounted
 	if snapshot {
 		settled, counted, owed = &v.settled, slices.Collect(maps.Keys(v.counts)), slices.Sorted(maps.Keys(v.owed))
 	}
@@ -110,11 +113,12 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 	}
 	b = v.appendWatermarks(append(b, 0))
 	for _, seq := range owed {
-		if queues, ok := v.owed[seq]; ok {
-			b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(queues))), queues...)
-		}
+		b = append(binary.AppendUvarint(binary.AppendUvarint(b, seq), uint64(len(v.owed[seq]))), v.owed[seq]...)
 	}
-	v.recent, v.recounted, v.newlyOwed = bitset{}, nil, nil
+	if data := v.q.state.draftStrays(snapshot); len(data) > 0 {
+		b = append(binary.AppendUvarint(binary.AppendUvarint(b, noNumber), uint64(len(data))), data...)
+	}
+	v.recent, v.recounted = bitset{}, nil
 	claimed, offset, rewinds := v.claimed, v.offset(), v.rewinds
 	v.journal.waiters = append(v.journal.waiters, func(err error) {
 		if err != nil {
@@ -129,7 +133,7 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 
 func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 	if snapshot {
-		v.settled, v.counts, v.owed = bitset{}, nil, nil
+		v.settled, v.counts, v.owed, v.strays = bitset{}, nil, nil, nil
 	}
 	var settled bitset
 	settled.read(r)
@@ -146,10 +150,15 @@ func (v *view) replay(r *amqp.Cursor, snapshot bool) {
 		v.count(seq, uint32(r.Uvarint()))
 	}
 	for len(r.Rest) > 0 && !r.Bad {
-		if seq, queues := r.Uvarint(), r.Take(r.Uvarint()); seq == 0 {
-			v.readWatermarks(queues)
-		} else if !r.Bad {
-			v.setOwed(seq, string(queues))
+		seq, data := r.Uvarint(), r.Take(r.Uvarint())
+		switch {
+		case r.Bad:
+		case seq == 0:
+			v.readWatermarks(data)
+		case seq == noNumber:
+			v.strays = parseStrays(v.strays, data)
+		default:
+			v.setOwed(seq, string(data))
 		}
 	}
 }

@@ -69,6 +69,7 @@ func (sub *subscription) takeBack(list []store.Message) {
 		m, _ := list[i].Memory.(*amqp.Message)
 		// A message whose dead letter has only just arrived is about to be settled.
 		_, leaving := q.state.shelf.letters[h.seq]
+		leaving = leaving || q.state.shelf.strays.has(h.seq)
 		cut := h.seq <= v.first // the feed may still have had its page
 		if m == nil || leaving || cut || bodyHash(m) != h.body || q.state.excludes(&item{msg: m}) {
 			q.work.out.confirms = append(q.work.out.confirms, h.to)

@@ -222,7 +222,8 @@ func TestUncheckedWatermarksAreLimited(t *testing.T) {
 }
 
 func TestJournalHasWatermarks(t *testing.T) {
-	v := &view{newest: watermark{9, 2000}, unchecked: []watermark{{5, 1000}, {7, 1500}}}
+	v := &view{q: New(Config{}, NoSettings(), nobody{}, 0, Storage{}), newest: watermark{9, 2000}}
+	v.unchecked = []watermark{{5, 1000}, {7, 1500}}
 	v.setOwed(3, "q")
 	got := new(view)
 	got.replay(&amqp.Cursor{Rest: v.draft(nil, 0, true)}, true)

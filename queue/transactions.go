@@ -10,7 +10,7 @@ import (
 // transactions implements the rules of the queue that holds all transactional messages of a vhost until they are
 // decided. Messages and decisions are records of its one log, so a decision holds for all messages before it, or is not
 // made at all. The messages of a committed transaction are then routed, and stay in the log until their queues have
-// them: see outbound. The record of a decision stays for as long as the decision is remembered.
+// them: see lanes and outbound. The record of a decision stays for as long as the decision is remembered.
 //
 // In the log, Expires is a message's time of arrival, and the time until which a decision is remembered. The delivery
 // count of a transaction's first message is the number of its checks. After the decision it may be a fingerprint.
@@ -21,15 +21,24 @@ type transactions struct {
 
 	open      map[digest]*transaction
 	undecided list.List // of the open ones with a stored message and no stored decision, by age
-	decided   map[digest]stampKind
+	decided   map[digest]remembered
 	times     timeline          // next checks by the number of the first message, and the ends of decisions by theirs
 	timed     map[uint64]digest // the transactions for these numbers
 
 	inherited  []uint64    // sorted halves of the ids in the stamps that recover has found
 	objections []objection // in order of after
 	used       bool        // there have been transactions since forget
+	lanes
 	outbound
 	checkpoints
+	limited
+}
+
+// remembered is a decision that is stored.
+type remembered struct {
+	verdict stampKind // 0 if there is no such decision
+	account *account
+	decider string
 }
 
 // An objection is a publish that contradicts a decision which is not stored yet. Its refusal waits, because its reason
@@ -47,8 +56,14 @@ type TransactionOwner interface {
 	// RouteAbandoned is like Route, for a message that is given up. It finds the queues that dead-letter it, without
 	// delays and side effects.
 	RouteAbandoned(m *amqp.Message, list []*Queue) []*Queue
-	// GaveUp reports that a transaction with n messages is given up after its checks.
-	GaveUp(id string, n, checks int)
+	// GaveUp reports that a transaction is given up. The calls are limited: others is the number of further
+	// transactions for which there is no call.
+	GaveUp(t Transaction, others int)
+	// NoMemory is like GaveUp, for a message of t that is refused with TooMany.
+	NoMemory(t Transaction, others int)
+	// Ownerless reports that the log has n undecided transactions without an owner. They are given up at deadline, in
+	// Unix milliseconds.
+	Ownerless(n int, deadline int64)
 }
 
 const (
@@ -59,14 +74,14 @@ const (
 	objectionsMax = 4096 // further ones are refused at once, without a reason
 )
 
-// transactionsMax limits the messages and decisions in a queue of transactions together. Tests make it small.
-var transactionsMax = 1 << 22
-
 // Transact returns the task of holding messages until their transactions are decided. The queue takes the messages of
 // NewHalf and NewDecision, and those for CheckOwner.Checked. It needs a Storage, and a durable Config.
-func Transact(owner TransactionOwner) Task {
+func Transact(owner TransactionOwner, limits *TransactionLimits) Task {
 	return Task{owner, func(q *Queue) rules {
 		h := &transactions{relaying: relaying{q: q, owner: owner}, owner: owner}
+		h.limits = limits
+		h.gaveUp = throttle{report: owner.GaveUp, most: gaveUpReports}
+		h.noMemory = throttle{report: owner.NoMemory, most: 1}
 		h.forget()
 		return h
 	}}
@@ -75,49 +90,89 @@ func Transact(owner TransactionOwner) Task {
 // forget drops everything that is in memory, except for the counters.
 func (h *transactions) forget() {
 	h.outbound.forget()
-	h.open, h.decided, h.timed = map[digest]*transaction{}, map[digest]stampKind{}, map[uint64]digest{}
+	h.closeAccounts()
+	h.open, h.decided, h.timed = map[digest]*transaction{}, map[digest]remembered{}, map[uint64]digest{}
 	h.undecided.Init()
 	h.times, h.UndecidedMessages, h.Releasing = timeline{}, 0, 0
-	h.inherited, h.used, h.checkpoints = nil, false, checkpoints{}
+	h.inherited, h.used, h.lanes, h.checkpoints = nil, false, lanes{}, checkpoints{}
 }
 
 func (h *transactions) cease(int64, *away) { h.drop() }
 
 func (h *transactions) drop() {
 	h.answerAll(&h.q.work.out)
+	h.gaveUp.flush(math.MaxInt64)
+	h.noMemory.flush(math.MaxInt64)
 	h.forget()
 }
 
 // answerAll answers the publishes that wait for anything but their own record, because this node stops serving.
 func (h *transactions) answerAll(out *effects) {
 	h.answerObjections(math.MaxUint64, out)
-	for _, t := range h.line {
-		out.confirms, t.waiting = append(out.confirms, t.waiting...), nil
+	for _, step := range h.allSteps() {
+		out.confirms, step.waiting = append(out.confirms, step.waiting...), nil
 	}
 }
 
-// transactionOf returns the open transaction of a message or notice. If there is none it opens one: see close.
+func (h *transactions) isDecided(key digest) bool { return h.decided[key].verdict != 0 }
+
+// knows reports whether a transaction is open, or its decision is remembered.
+func (h *transactions) knows(name TransactionName) bool {
+	key := name.key()
+	return h.open[key] != nil || h.isDecided(key)
+}
+
+// transactionOf returns the open transaction of a record. If there is none it opens one: see close.
 func (h *transactions) transactionOf(m *amqp.Message) *transaction {
-	headers := amqp.Headers(m.Header)
-	key, _ := headerDigest(headers, amqp.TransactionHeader)
-	t := h.open[key]
-	if t == nil {
-		t = &transaction{key: key, verdict: h.decided[key]}
-		t.terms, _ = termsOf(headers) // they were valid when it was published
-		h.open[key], h.used = t, true
+	return h.transaction(nameOf(m), m)
+}
+
+// transaction is like transactionOf, for a name that may differ from m's. m has the terms of a new transaction.
+func (h *transactions) transaction(name TransactionName, m *amqp.Message) *transaction {
+	key := name.key()
+	if t := h.open[key]; t != nil {
+		return t
 	}
+	terms, _ := termsOf(amqp.Headers(m.Header)) // they were valid when it was published
+	return h.begin(key, name.Owner, terms)
+}
+
+// begin opens a transaction that is not open.
+func (h *transactions) begin(key digest, owner string, terms terms) *transaction {
+	t := &transaction{terms: terms, key: key, account: h.account(owner)}
+	if o := h.decided[key]; o.verdict != 0 {
+		t.verdict, t.decider = o.verdict, o.decider
+	}
+	h.chargeFor(t, transactionCost+int64(len(t.id)+len(t.decider)))
+	h.open[key], h.used = t, true
 	return t
 }
 
 // close forgets t if it has nothing in the log or on its way there, apart from its decision.
 func (h *transactions) close(t *transaction) {
-	if t.left+t.unstored+t.deciding == 0 {
+	if t.left+t.unstored+t.deciding == 0 && h.open[t.key] == t {
 		delete(h.open, t.key)
+		h.chargeFor(t, -t.cost)
 	}
 }
 
+// addressee returns the transaction that a publish concerns. That is one without an owner, if only that has the id.
+func (h *transactions) addressee(m *amqp.Message) *transaction {
+	name := nameOf(m)
+	if ownerless := (TransactionName{ID: name.ID}); h.accounts[""] != nil && h.knows(ownerless) && !h.knows(name) {
+		name = ownerless
+	}
+	return h.transaction(name, m)
+}
+
+// mayDecide reports whether the publisher of a decision may decide t.
+func (t *transaction) mayDecide(decision *amqp.Message) bool {
+	by := deciderOf(decision)
+	return by == "" || by == t.decider || t.account.owner == ""
+}
+
 func (h *transactions) take(now int64, ev *Event, out *effects) {
-	t, st := h.transactionOf(ev.msg), stampOf(ev.msg)
+	t, st := h.addressee(ev.msg), stampOf(ev.msg)
 	defer h.close(t)
 	switch kind := st.kind; {
 	case kind == received:
@@ -127,27 +182,53 @@ func (h *transactions) take(now int64, ev *Event, out *effects) {
 		out.answer(ev)
 	case kind == committed && ev.again && t.verdict == commits: // it was either late, or has left the log already
 		out.refuse(ev)
+	case kind != committed && t.left+t.unstored == 0 && t.verdict == 0:
+		out.refuseFor(ev, Unknown)
+	case kind != committed && !t.mayDecide(ev.msg):
+		out.refuseFor(ev, NotDecider)
 	case t.verdict != 0 && kind != t.verdict:
 		h.object(t, ev, out)
-	case kind == committed && h.UndecidedMessages+h.Releasing+len(h.decided) >= transactionsMax:
+	case kind == committed && !h.admits(t.account):
+		h.Refused++
+		h.limits.Memory.Count()
+		h.noMemory.add(now, h.describe(t))
 		out.refuseFor(ev, TooMany)
 	case kind == committed:
-		t.unstored++
-		h.append(ev, now)
-	case h.decided[t.key] != 0 && t.routed == len(t.halves):
+		h.appendHalf(now, t, ev)
+	case h.isDecided(t.key) && t.routed == len(t.halves):
 		out.answer(ev)
-	case t.left+t.unstored == 0 && t.verdict == 0:
-		out.refuseFor(ev, Unknown)
 	default: // a repeated decision is appended too, because the first may still fail
-		t.verdict = kind
-		t.deciding++
-		h.append(ev, now+max(rememberMin, min(t.after*(int64(t.limit)+1), amqp.MaxExpiration)))
+		h.appendVerdict(now, t, kind, ev)
 	}
+}
+
+// appendHalf appends a message of t.
+func (h *transactions) appendHalf(now int64, t *transaction, ev *Event) {
+	t.unstored++
+	h.chargeFor(t, halfCost)
+	if t.account.owner != "" {
+		h.append(ev, now)
+		return
+	}
+	m := h.q.state.own(ev.msg) // its record must not name its publisher as the owner
+	stampOf(m).put(m, nil)
+	h.append(&Event{msg: m, from: ev.from, seq: ev.seq}, now)
+	m.Release(1)
+}
+
+// appendVerdict appends a decision on t. Only the publisher of ev is used, which may be nil.
+func (h *transactions) appendVerdict(now int64, t *transaction, verdict stampKind, ev *Event) {
+	t.verdict = verdict
+	t.deciding++
+	m := verdictOn(t.name(), verdict, t.decider)
+	remember := max(rememberMin, min(t.after*(int64(t.limit)+1), h.rememberMax()))
+	h.append(&Event{msg: m, from: ev.from, seq: ev.seq}, now+remember)
+	m.Release(1)
 }
 
 // object refuses a publish that contradicts the decision on t.
 func (h *transactions) object(t *transaction, ev *Event, out *effects) {
-	if h.decided[t.key] == 0 && len(h.objections) < objectionsMax {
+	if !h.isDecided(t.key) && len(h.objections) < objectionsMax {
 		h.objections = append(h.objections, objection{ev.from, ev.seq, t.key, h.q.state.seq})
 	} else {
 		h.overrule(t.key, ev, out)
@@ -156,7 +237,7 @@ func (h *transactions) object(t *transaction, ev *Event, out *effects) {
 
 // overrule refuses a publish. The reason is the stored decision on its transaction, if there is one.
 func (h *transactions) overrule(key digest, ev *Event, out *effects) {
-	if verdict := h.decided[key]; verdict != 0 {
+	if verdict := h.decided[key].verdict; verdict != 0 {
 		out.refuseFor(ev, WasCommitted+Refusal(verdict-commits))
 	} else {
 		out.refuse(ev)
@@ -207,11 +288,12 @@ func (h *transactions) recordStored(now int64, c *arriving, kind stampKind, ok b
 			t.spoilt = s.seq
 		}
 	} else if t.deciding--; !ok && t.deciding == 0 {
-		t.verdict = h.decided[t.key]
+		t.verdict = h.decided[t.key].verdict
 		h.schedule(now, t, t.due) // its time may have passed meanwhile
+		h.pausedUntil = now + retry
 	}
 	if ok && kind == givesUp && t.place != nil {
-		h.owner.GaveUp(t.id, len(t.halves), int(t.checks))
+		h.gaveUp.add(now, h.describe(t))
 	}
 	if ok {
 		h.apply(now, t, &c.item, kind)
@@ -234,7 +316,7 @@ func (h *transactions) recordStored(now int64, c *arriving, kind stampKind, ok b
 // apply applies a record that is stored, at a start too. Its message is borrowed.
 func (h *transactions) apply(now int64, t *transaction, it *item, kind stampKind) {
 	switch {
-	case h.decided[t.key] != 0:
+	case h.isDecided(t.key):
 		h.q.state.shelf.done(it.seq)
 	case kind == committed:
 		h.addHalf(now, t, it)
@@ -251,6 +333,7 @@ func (h *transactions) addHalf(now int64, t *transaction, it *item) {
 	h.UndecidedMessages++
 	if t.place == nil {
 		t.place, t.began, t.checks = h.undecided.PushBack(t), it.expires, it.deliveries
+		t.ownPlace = t.account.undecided.PushBack(t)
 		if t.due = t.began + t.after + 1; t.checks > 0 { // rounded up: the millisecond of arrival is not over
 			t.due = now + t.after
 		}
@@ -258,19 +341,23 @@ func (h *transactions) addHalf(now int64, t *transaction, it *item) {
 	if t.replyTo == "" && it.msg.Flags&amqp.FlagReplyTo != 0 {
 		f, _ := amqp.ParseFacts(it.msg.Header)
 		t.replyTo = string(f.ReplyTo)
+		h.chargeFor(t, int64(len(t.replyTo)))
 		h.schedule(now, t, t.due)
 	}
 }
 
 func (h *transactions) decide(now int64, t *transaction, it *item, verdict stampKind) {
-	t.verdict, h.decided[t.key], h.timed[it.seq] = verdict, verdict, t.key
-	t.decision = it.seq
-	h.times.add(now, due{it.expires, it.seq})
+	o := remembered{verdict, t.account, t.decider}
+	t.verdict, t.decision = verdict, it.seq
+	h.decided[t.key], h.timed[it.seq] = o, t.key
+	h.charge(t.account, o.cost())
+	h.times.add(now, due{min(it.expires, now+h.rememberMax()), it.seq}) // the record may be from a longer timeout
 	if t.place == nil {
 		return // its messages have failed, or had left before the start
 	}
 	h.undecided.Remove(t.place)
-	t.place = nil
+	t.account.undecided.Remove(t.ownPlace)
+	t.place, t.ownPlace = nil, nil
 	delete(h.timed, t.halves[0])
 	h.UndecidedMessages -= len(t.halves)
 	h.Releasing += len(t.halves)
@@ -281,18 +368,18 @@ func (h *transactions) decide(now int64, t *transaction, it *item, verdict stamp
 		h.GivenUp++
 	case rollsBack:
 		h.RolledBack++
-		for _, seq := range t.halves {
-			h.settle(t, seq)
-		}
+		h.rolledBack = append(h.rolledBack, t)
 		t.routed = len(t.halves)
 		return
 	}
-	h.line = append(h.line, t)
+	h.lineUp(t)
 }
 
-// schedule sets the time of t's next check. Without reply_to nobody can be asked, so it waits for its decision forever.
+// schedule sets the time of t's next check. Without reply_to nobody can be asked. A check after the timeout is left
+// out, because its entry in times would outlast the transaction and its charge.
 func (h *transactions) schedule(now int64, t *transaction, at int64) {
-	if t.due = at; t.place != nil && t.replyTo != "" {
+	t.due = at
+	if t.place != nil && t.replyTo != "" && at <= max(now+h.limits.Timeout, h.timeoutOf(t)) {
 		h.timed[t.halves[0]] = t.key
 		h.times.add(now, due{at, t.halves[0]})
 	}
@@ -321,13 +408,15 @@ func (h *transactions) tick(now int64, out *effects) {
 		key, ok := h.timed[d.seq]
 		switch t := h.open[key]; {
 		case !ok:
-		case h.decided[key] == 0:
+		case !h.isDecided(key):
 			if d.at == t.due && t.verdict == 0 {
 				h.ask(now, t, out)
 			}
 		case t != nil: // without the decision its messages would be undecided after a restart
 			h.times.add(now, due{now + rememberMin, d.seq})
 		default:
+			o := h.decided[key]
+			h.charge(o.account, -o.cost())
 			delete(h.timed, d.seq)
 			delete(h.decided, key)
 			h.q.state.shelf.done(d.seq)
@@ -342,13 +431,14 @@ func (h *transactions) ask(now int64, t *transaction, out *effects) {
 	t.resends = uint8(min(int(t.resends)+1, math.MaxUint8))
 	h.schedule(now, t, now+wait)
 	if t.checks >= t.limit {
-		m := notice(givesUp, "", t.id)
-		h.take(now, &Event{msg: m}, out)
-		m.Release(1)
+		h.appendVerdict(now, t, givesUp, &Event{})
 		return
 	}
-	m := notice(check, t.replyTo, t.id,
-		amqp.Field{Name: CheckCountHeader, Value: int64(t.checks) + 1}, amqp.Field{Name: ReleasedHeader, Value: t.id})
+	headers := amqp.Table{{Name: CheckCountHeader, Value: int64(t.checks) + 1}, {Name: ReleasedHeader, Value: t.id}}
+	if t.account.owner != "" {
+		headers = append(headers, amqp.Field{Name: OwnerHeader, Value: t.account.owner})
+	}
+	m := notice(check, t.replyTo, t.name(), headers...)
 	for _, to := range h.owner.Route(m, nil) {
 		if to.cfg.Type != Stream { // it would keep all copies, and report no delivery
 			to.Post(Publish(m, nil, 0))
@@ -364,8 +454,13 @@ func (h *transactions) proceed(now int64, out *effects) {
 		return
 	}
 	h.tick(now, out)
+	h.timeOut(now)
+	h.gaveUp.flush(now)
+	h.noMemory.flush(now)
+	h.settleRolledBack()
 	h.pass(now, out)
 	h.takeCheckpoint(now)
+	h.compact()
 	if len(h.open) == 0 {
 		s.arena.Shrink()
 		if len(h.decided) == 0 && h.used {
@@ -387,7 +482,7 @@ func (h *transactions) deadline() int64 {
 		return 0
 	}
 	at := h.times.next()
-	for _, other := range [...]int64{h.retryAt, h.dueAt} {
+	for _, other := range [...]int64{h.retryAt, h.dueAt, h.nextTimeout(), h.gaveUp.due(), h.noMemory.due()} {
 		if other != 0 && (at == 0 || other < at) {
 			at = other
 		}

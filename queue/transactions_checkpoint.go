@@ -13,8 +13,6 @@ import (
 // deliver it to them again. Sending pauses if the stored checkpoint falls so far behind that the stamps would not cover
 // the rest. Its record also makes the earlier settlements durable.
 type checkpoints struct {
-	front position // of the last message that was routed
-
 	passed   uint64 // counts the messages that have left the fronts of the destinations
 	covering uint64 // passed when the last checkpoint was appended
 	covered  uint64 // the same for the last one that is stored
@@ -22,17 +20,31 @@ type checkpoints struct {
 
 	live, flying uint64 // numbers of the stored record, and of the one that waits for the log; 0: none
 
-	former checkpoint        // found by recover
+	former storedCheckpoint  // found by recover
 	routes map[uint64]uint32 // found by recover: the fingerprints of the messages that are not routed yet
 }
 
-// A checkpoint states that the queues have all messages up to front, except for those in behind.
+// A storedCheckpoint is the contents of a checkpoint's record. It leaves out the owners whose routed messages are all
+// settled.
+type storedCheckpoint struct {
+	byOwner map[string]checkpoint
+	all     checkpoint // in the record of an earlier version, which routed all messages in the order of the decisions
+}
+
+func (c *storedCheckpoint) of(a *account) checkpoint {
+	if c.byOwner == nil {
+		return c.all
+	}
+	return c.byOwner[a.owner]
+}
+
+// A checkpoint states that the queues have all messages of an owner up to front, except for those in behind.
 type checkpoint struct {
 	front  position
 	behind map[uint64]position // the first message that a queue lacks, by its nameDigest
 }
 
-// A position is the place of a message in the order of release. It is the same on all nodes.
+// A position is the place of a message in its owner's order of release. It is the same on all nodes.
 type position struct{ decision, half uint64 }
 
 func (p position) before(o position) bool {
@@ -45,16 +57,37 @@ func (p position) append(b []byte) []byte {
 
 func readPosition(r *amqp.Cursor) position { return position{r.Uvarint(), r.Uvarint()} }
 
-func parseCheckpoint(body []byte) checkpoint {
+// byOwners is the first byte of a checkpoint's record. In earlier versions that was the number of a decision, never 0.
+const byOwners = 0
+
+// parseCheckpoint returns the zero value for a body that is not valid.
+func parseCheckpoint(body []byte) (c storedCheckpoint) {
 	r := amqp.Cursor{Rest: body}
+	if len(body) > 0 && body[0] == byOwners {
+		r.Octet()
+		c.byOwner = map[string]checkpoint{}
+		for len(r.Rest) > 0 && !r.Bad {
+			owner := string(r.Take(r.Uvarint()))
+			c.byOwner[owner] = readCheckpoint(&r, r.Take(r.Uvarint()))
+		}
+	} else {
+		c.all = readCheckpoint(&r, body)
+	}
+	if r.Bad {
+		return storedCheckpoint{}
+	}
+	return c
+}
+
+// readCheckpoint parses a part of a record. It sets record.Bad if the part is not valid.
+func readCheckpoint(record *amqp.Cursor, part []byte) checkpoint {
+	r := amqp.Cursor{Rest: part}
 	c := checkpoint{readPosition(&r), map[uint64]position{}}
 	for len(r.Rest) > 0 && !r.Bad {
 		name := r.Uvarint()
 		c.behind[name] = readPosition(&r)
 	}
-	if r.Bad {
-		return checkpoint{}
-	}
+	record.Bad = record.Bad || r.Bad
 	return c
 }
 
@@ -93,16 +126,17 @@ func fingerprint(decision uint64, to []*Queue) uint32 {
 }
 
 // owed removes the queues that have a message already from its destinations, and stores its fingerprint.
-func (h *transactions) owed(at position, to []*Queue) []*Queue {
-	h.front = at
+func (h *transactions) owed(a *account, at position, to []*Queue) []*Queue {
+	a.front = at
+	former := h.former.of(a)
 	was, is := h.routes[at.half], fingerprint(at.decision, to)
 	if delete(h.routes, at.half); len(h.routes) == 0 {
 		h.routes = nil
 	}
 	if is != 0 && is == was {
-		return slices.DeleteFunc(to, func(q *Queue) bool { return h.former.has(q, at) })
+		return slices.DeleteFunc(to, func(q *Queue) bool { return former.has(q, at) })
 	}
-	if !h.former.front.before(at) {
+	if !former.front.before(at) {
 		is = 0 // that checkpoint may outlive the next start, and is wrong about the new destinations
 	}
 	if is != was {
@@ -129,7 +163,7 @@ func (h *transactions) takeCheckpoint(now int64) {
 	}
 	switch {
 	case h.passed-h.covering < relayMax && (!late || h.Releasing == 0 && h.covered == h.covering):
-	case h.flying != 0 || len(h.line) > 0 && h.front.before(h.former.front): // the former one still knows more
+	case h.flying != 0 || h.replaying > 0: // the former one still knows more
 		h.soon(now)
 	default:
 		h.appendCheckpoint(now)
@@ -137,10 +171,22 @@ func (h *transactions) takeCheckpoint(now int64) {
 }
 
 func (h *transactions) appendCheckpoint(now int64) {
-	body := h.front.append(nil)
+	parts := map[*account][]byte{}
 	for to, d := range h.destinations {
-		first := position{h.parcels[d.seqs[0]].of.decision, d.seqs[0]}
-		body = first.append(binary.AppendUvarint(body, nameDigest(to)))
+		name := nameDigest(to)
+		for a, numbers := range d.byOwner {
+			if parts[a] == nil {
+				parts[a] = a.front.append(nil)
+			}
+			seq := d.seqs[numbers[0]-d.first]
+			first := position{h.parcels[seq].of.decision, seq}
+			parts[a] = first.append(binary.AppendUvarint(parts[a], name))
+		}
+	}
+	body := []byte{byOwners}
+	for a, part := range parts {
+		body = append(binary.AppendUvarint(body, uint64(len(a.owner))), a.owner...)
+		body = append(binary.AppendUvarint(body, uint64(len(part))), part...)
 	}
 	m := amqp.Compose("", "", &amqp.Properties{}, body)
 	stamp{kind: checkpointed}.put(m, nil)

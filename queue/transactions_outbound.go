@@ -8,11 +8,12 @@ import (
 )
 
 // outbound is the part of transactions that brings the messages of decided transactions to their queues. Each queue
-// gets them in the order of the decisions. A queue that is down or slow holds up its own messages only, which wait in
-// the log. After a restart all unsettled messages are routed again. They skip the queues that had them at the last
+// gets them in the order of routing. A queue that is down or slow holds up its own messages only, which wait in the
+// log, as long as the vhost has memory to list them: see mayRoute.
+//
+// After a restart all unsettled messages are routed again. They skip the queues that had them at the last
 // checkpoint, and the others recognise a repeat by its stamp.
 type outbound struct {
-	line         []*transaction // decided, and not completely routed
 	parcels      map[uint64]*parcel
 	destinations map[*Queue]*destination
 	retryAt      int64 // when the first stalled destination is tried again, Unix milliseconds; 0: none is stalled
@@ -20,6 +21,7 @@ type outbound struct {
 	kept    map[uint64]*amqp.Message // messages in memory, by number; nil for one that is lost
 	memory  int64                    // bytes of kept
 	reading *[]uint64                // numbers of the messages being read; nil if there is no read
+	reads   int                      // counts the reads, so that those who need one take turns
 }
 
 // A parcel is a routed message.
@@ -36,6 +38,9 @@ type destination struct {
 	next    int      // index of the next one to send, at most relayMax
 	bytes   int64    // of the messages sent since none was in flight
 	retryAt int64    // 0 unless the queue has refused one
+
+	// byOwner has the numbers of the publishes of each owner, from the first that has not arrived.
+	byOwner map[*account][]uint64
 }
 
 // keptMax is the size of the messages that a queue of transactions keeps in memory, in bytes. It also limits those in
@@ -54,7 +59,11 @@ func (r *outbound) dropKept() {
 	r.kept = nil
 }
 
-func (h *transactions) hasRoom() bool { return h.memory < keptMax && !h.q.state.depot.cache.Full() }
+// hasRoom reports whether another message may stay in memory. The cache alone would not do, because it may be larger
+// than the node's watermark.
+func (h *transactions) hasRoom() bool {
+	return h.memory < min(keptMax, h.limits.Memory.Limit()/4) && !h.q.state.depot.cache.Full()
+}
 
 // keep takes over a reference to message seq. m is nil if the message is lost.
 func (r *outbound) keep(seq uint64, m *amqp.Message) {
@@ -84,13 +93,14 @@ func (h *transactions) settle(t *transaction, seq uint64) {
 	t.left--
 }
 
-// pass routes and sends all that it can, and starts reading the next messages that are not in memory.
+// pass routes a slice of each lane, sends all that it can, and starts reading the next messages that are not in memory.
 func (h *transactions) pass(now int64, out *effects) {
-	missing := h.route(out)
 	h.retryAt = 0
+	missing := h.route(now, out)
+	var unsent []uint64
 	for to, d := range h.destinations {
 		if more := h.send(now, d); more != nil {
-			missing = more
+			unsent = more
 		}
 		d.flush()
 		if len(d.seqs) == 0 {
@@ -99,38 +109,17 @@ func (h *transactions) pass(now int64, out *effects) {
 			h.retryAt = d.retryAt
 		}
 	}
+	if unsent != nil {
+		missing = append(missing, unsent)
+	}
 	if missing != nil && h.reading == nil {
-		h.read(missing)
+		h.reads++
+		h.read(missing[h.reads%len(missing)])
 	}
 }
 
-// route gives the messages of the line to their destinations. If it has to stop at one that is not in memory, it
-// returns the numbers of that one and of some that follow.
-func (h *transactions) route(out *effects) (missing []uint64) {
-	for len(h.line) > 0 {
-		t := h.line[0]
-		for ; t.routed < len(t.halves); t.routed++ {
-			m, ok := h.kept[t.halves[t.routed]]
-			if ok {
-				h.address(t, t.halves[t.routed], m)
-				continue
-			}
-			for _, t := range h.line[:min(len(h.line), relayMax)] {
-				rest := t.halves[t.routed:]
-				missing = append(missing, rest[:min(len(rest), relayMax-len(missing))]...)
-			}
-			return missing
-		}
-		out.confirms, t.waiting = append(out.confirms, t.waiting...), nil
-		h.line[0] = nil
-		h.line = h.line[1:]
-		h.close(t)
-	}
-	return nil
-}
-
-// address finds the destinations of a message. m is nil if it is lost.
-func (h *transactions) address(t *transaction, seq uint64, m *amqp.Message) {
+// address finds the destinations of a message, and returns their number. m is nil if the message is lost.
+func (h *transactions) address(t *transaction, seq uint64, m *amqp.Message) int {
 	switch {
 	case m == nil:
 		h.found = h.found[:0]
@@ -139,26 +128,33 @@ func (h *transactions) address(t *transaction, seq uint64, m *amqp.Message) {
 	default:
 		h.found = h.owner.Route(m, h.found[:0])
 	}
-	if h.found = h.owed(position{t.decision, seq}, h.found); len(h.found) == 0 {
+	n := len(h.found)
+	h.found = h.owed(t.account, position{t.decision, seq}, h.found)
+	if len(h.found) == 0 {
 		h.settle(t, seq)
-		return
+		return n
 	}
 	h.parcels[seq] = &parcel{t, len(h.found)}
+	t.account.owing += len(h.found)
+	h.chargeFor(t, destinationCost*int64(len(h.found)))
 	for _, to := range h.found {
 		d := h.destinations[to]
 		if d == nil {
-			d = new(destination)
+			d = &destination{byOwner: map[*account][]uint64{}}
 			d.courier = newCourier(h.q, to, func(now int64, numbers []uint64, ok bool) {
 				h.answered(now, d, numbers, ok)
 			})
 			h.destinations[to] = d
 		}
+		d.byOwner[t.account] = append(d.byOwner[t.account], d.first+uint64(len(d.seqs)))
 		d.seqs = append(d.seqs, seq)
 	}
 	clear(h.found)
+	return n
 }
 
-// send sends the next messages to d. Its result is that of route.
+// send sends the next messages to d. If it has to stop at one that is not in memory, it returns the numbers of that one
+// and of some that follow.
 func (h *transactions) send(now int64, d *destination) (missing []uint64) {
 	if d.retryAt != 0 {
 		if d.flying > 0 || now < d.retryAt {
@@ -195,6 +191,19 @@ func (d *destination) addNext(m *amqp.Message, letter bool) {
 	d.bytes += int64(m.Footprint())
 }
 
+// advance removes the publishes that have arrived from the front of an owner's list.
+func (d *destination) advance(a *account) {
+	rest := d.byOwner[a]
+	for len(rest) > 0 && d.seqs[rest[0]-d.first] == 0 {
+		rest = rest[1:]
+	}
+	if len(rest) == 0 {
+		delete(d.byOwner, a)
+	} else {
+		d.byOwner[a] = rest
+	}
+}
+
 // trim removes the messages that have arrived from the front of d.
 func (h *transactions) trim(d *destination) {
 	for len(d.seqs) > 0 && d.seqs[0] == 0 {
@@ -219,6 +228,9 @@ func (h *transactions) arrived(now int64, d *destination, i int) {
 	seq := d.seqs[i]
 	d.seqs[i] = 0
 	p := h.parcels[seq]
+	d.advance(p.of.account)
+	p.of.account.owing--
+	h.chargeFor(p.of, -destinationCost)
 	if p.left--; p.left > 0 {
 		h.soon(now)
 		return

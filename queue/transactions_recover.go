@@ -12,6 +12,8 @@ import (
 // A foundDecision is the record of a decision at a start.
 type foundDecision struct {
 	key     digest
+	owner   string
+	terms   terms
 	verdict stampKind
 	seq     uint64
 	expires int64
@@ -27,7 +29,7 @@ func (h *transactions) recover() {
 	found := map[digest]foundDecision{}
 	h.routes = map[uint64]uint32{}
 	damaged := s.scan(1, func(rec *store.Message, m *amqp.Message) {
-		st := stampOf(m)
+		st := recordStamp(m)
 		if st.kind == checkpointed {
 			h.replaceCheckpoint(rec.Seq)
 			h.former = parseCheckpoint(m.AppendBody(nil))
@@ -44,7 +46,7 @@ func (h *transactions) recover() {
 			delete(found, t.key)
 		}
 		if st.kind != committed {
-			found[t.key] = foundDecision{t.key, st.kind, rec.Seq, rec.Expires}
+			found[t.key] = foundDecision{t.key, t.account.owner, t.terms, st.kind, rec.Seq, rec.Expires}
 			return
 		}
 		h.inherited = append(h.inherited, st.id.lo)
@@ -52,20 +54,34 @@ func (h *transactions) recover() {
 		if it.deliveries&fingerprinted != 0 {
 			h.routes[it.seq], it.deliveries = it.deliveries, 0
 		}
+		h.chargeFor(t, halfCost) // it is confirmed, so it stays even beyond the limit
 		h.addHalf(s.lastUsed, t, &it)
 	})
 	slices.Sort(h.inherited)
 	counters := h.TransactionStats
 	bySeq := func(a, b foundDecision) int { return cmp.Compare(a.seq, b.seq) }
 	for _, d := range slices.SortedFunc(maps.Values(found), bySeq) {
-		t := cmp.Or(h.open[d.key], &transaction{key: d.key})
+		t := h.open[d.key]
+		if t == nil {
+			t = h.begin(d.key, d.owner, d.terms)
+		}
 		h.apply(s.lastUsed, t, &item{seq: d.seq, expires: d.expires}, d.verdict)
 	}
 	h.Committed, h.RolledBack, h.GivenUp = counters.Committed, counters.RolledBack, counters.GivenUp
+	h.lineUpRecovered()
+	h.grantGrace(s.lastUsed)
 	for _, seq := range damaged {
 		s.shelf.done(seq)
 	}
 	h.q.lost(len(damaged))
+}
+
+// recordStamp is stampOf for a record that is read from the log. A record without a stamp is a message: earlier
+// versions took messages whose hidden keys left no room for the stamp.
+func recordStamp(m *amqp.Message) stamp {
+	st := stampOf(m)
+	st.kind = cmp.Or(st.kind, committed)
+	return st
 }
 
 // inherits reports whether the message with this stamp was in the log when this node began to serve the queue.

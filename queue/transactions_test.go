@@ -3,7 +3,6 @@ package queue
 import (
 	"fmt"
 	"io"
-	"reflect"
 	"runtime"
 	"slices"
 	"strconv"
@@ -27,19 +26,24 @@ type txRig struct {
 	log      *fakeLog // of tx
 	toLog    *fakeLog
 	messages map[string]*amqp.Message // by body, so that one can be sent again
+	limits   TransactionLimits
+	user     string // who publishes; "" stands for an earlier version
 
 	mu    sync.Mutex // guards heard
 	heard []string
 }
 
+const day = 86_400_000 // milliseconds
+
 func newTxRig(t *testing.T) *txRig {
 	r := &txRig{t: t, log: newFakeLog(t), toLog: newFakeLog(t), messages: map[string]*amqp.Message{}}
+	r.user, r.limits.Timeout, r.limits.Memory = "ann", 3*day, soleAccount(1<<30)
 	r.log.prompt, r.toLog.prompt = true, true
 	set := NoSettings()
 	set.DeadLetter = true
 	r.to = New(Config{Name: "to", Durable: true}, set, r, DefaultInboxMax, r.toLog.storage())
 	r.ask = New(Config{Name: "ask"}, NoSettings(), r, DefaultInboxMax, Storage{})
-	r.tx = NewUnlistedAway(Config{Durable: true}, Transact(r), DefaultInboxMax)
+	r.tx = NewUnlistedAway(Config{Durable: true}, Transact(r, &r.limits), DefaultInboxMax)
 	r.tx.Serve(r.log.again())
 	return r
 }
@@ -58,9 +62,18 @@ func (r *txRig) Route(m *amqp.Message, list []*Queue) []*Queue {
 }
 
 func (r *txRig) RouteAbandoned(m *amqp.Message, list []*Queue) []*Queue { return r.Route(m, list) }
-func (r *txRig) GaveUp(id string, _, _ int)                             { r.hear("gave-up:", id) }
+func (r *txRig) GaveUp(t Transaction, others int)                       { r.report("gave-up:", t, others) }
+func (r *txRig) NoMemory(t Transaction, others int)                     { r.report("no-memory:", t, others) }
+func (r *txRig) Ownerless(n int, _ int64)                               { r.hear("ownerless:", n) }
 func (r *txRig) Checked(receipt *amqp.Message)                          { r.tx.Post(Publish(receipt, nil, 0)) }
 func (r *txRig) Lost(_ *Queue, n int)                                   { r.hear("lost:", n) }
+
+func (r *txRig) report(what string, t Transaction, others int) {
+	if others > 0 {
+		t.ID += fmt.Sprint("+", others)
+	}
+	r.hear(what, t.ID)
+}
 
 func (r *txRig) DeadLetter(_ *Queue, d *Dropped) {
 	r.hear(string(d.Reason), ":", string(d.Message.Body))
@@ -78,7 +91,8 @@ func (a *txAnswer) Confirmed(_ []uint64, ok bool) {
 }
 
 func (a *txAnswer) Refused(_ uint64, why Refusal) {
-	a.r.hear("-", a.name, ":", []string{"", "unknown", "committed", "rolled-back", "given-up", "too-many"}[why])
+	names := []string{"", "unknown", "committed", "rolled-back", "given-up", "too-many", "not-decider"}
+	a.r.hear("-", a.name, ":", names[why])
 }
 
 // A txSession reports the bodies of messages, and the numbers of checks.
@@ -96,7 +110,8 @@ func (s *txSession) Got(d Delivery, _ bool, _ int) {
 	}
 }
 
-// half returns the message with a body, whose first letter is its transaction. Those of Q name a queue for checks.
+// half returns the message with a body, whose first letter is its transaction. Those of Q name a queue for checks,
+// and those of D name bob as the decider.
 func (r *txRig) half(body string) *amqp.Message {
 	if r.messages[body] == nil {
 		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{
@@ -106,8 +121,11 @@ func (r *txRig) half(body string) *amqp.Message {
 		if body[0] == 'Q' {
 			p.Flags, p.ReplyTo = p.Flags|amqp.FlagReplyTo, "ask"
 		}
+		if body[0] == 'D' {
+			p.Headers = p.Headers.With(DeciderHeader, "bob")
+		}
 		m := amqp.Compose("", "to", &p, []byte(body))
-		r.messages[body] = NewHalf(m)
+		r.messages[body] = NewHalf(m, r.user)
 		m.Release(1)
 	}
 	return r.messages[body]
@@ -120,8 +138,14 @@ func (r *txRig) do(word string) {
 		ev := Publish(r.half(arg), &txAnswer{r, arg}, 1)
 		ev.again = verb == "again"
 		r.tx.Submit([]Event{ev})
-	case "commit", "rollback":
-		m := NewDecision(arg, verb == "commit")
+	case "as":
+		r.user = arg
+	case "commit", "rollback": // of an id, or of id@owner
+		d := Decision{TransactionName{r.user, arg}, verb == "commit", ""}
+		if id, owner, other := strings.Cut(arg, "@"); other {
+			d.TransactionName, d.By = TransactionName{owner, id}, r.user
+		}
+		m := NewDecision(d)
 		r.tx.Submit([]Event{Publish(m, &txAnswer{r, verb}, 1)})
 		m.Release(1)
 	case "sync":
@@ -187,6 +211,9 @@ func (r *txRig) end() {
 	for _, m := range r.messages {
 		m.Release(1)
 	}
+	if used := r.limits.Memory.Used(); used != 0 {
+		r.t.Errorf("%d bytes are still charged", used)
+	}
 }
 
 // Each step of a script is some actions, and behind ">" all that clients observe because of them.
@@ -251,8 +278,27 @@ func TestTransactions(t *testing.T) {
 		"giving up counts only when it is durable": `
 			half:Q1 sync wait:1001 answer wait:1000 answer > +Q1 check:Q1 check:Q2 | wait:1000 fail > |
 			commit:Q sync sync-queue get > +commit Q1`,
-		"without reply_to nothing is given up": `
-			half:A1 sync > +A1 | wait:86400000 sync commit:A sync sync-queue get > +commit A1`,
+		"without reply_to a transaction is given up at the timeout": `
+			half:A1 sync wait:1 half:B1 sync > +A1 +B1 | wait:259199998 sync > | wait:1 sync > gave-up:A undecided:A1 |
+			commit:B sync sync-queue get commit:A > +commit B1 -commit:given-up`,
+		"and so is one whose checks nobody gets": `
+			half:Q1 sync > +Q1 | wait:259200000 sync > gave-up:Q undecided:Q1`,
+		"a timeout that is not stored is repeated a second later": `
+			half:A1 sync > +A1 | wait:259200000 fail wait:999 sync > | wait:1 sync > gave-up:A undecided:A1`,
+		"nothing times out in the ten minutes after a start": `
+			half:A1 sync > +A1 | wait:259199999 restart wait:599999 sync > | wait:1 sync > gave-up:A undecided:A1`,
+		"another user's transaction with the same id is another one": `
+			as:bob half:A0 as:ann half:A1 as:bob rollback:A sync > +A0 +A1 +rollback |
+			restart as:cat commit:A as:ann half:A2 commit:A sync sync-queue get > -commit:unknown +A2 +commit A1 A2`,
+		"only the decider decides for the owner, and may repeat that after a restart": `
+			half:A1 half:D1 sync > +A1 +D1 | as:cat commit:D@ann > -commit:not-decider |
+			as:bob commit:A@ann rollback:D@ann sync > -commit:not-decider +rollback |
+			restart rollback:D@ann commit:D@ann as:cat rollback:D@ann >
+			+rollback -commit:rolled-back -rollback:not-decider`,
+		"a transaction of an earlier version is open to all, and gets the whole timeout": `
+			as: half:A1 half:B1 sync > +A1 +B1 | wait:259199999 restart > ownerless:2 | wait:259199999 sync > |
+			as:ann half:A2 sync restart > +A2 ownerless:2 | as:bob commit:A sync sync-queue get > +commit A1 A2 |
+			restart as:ann rollback:A > ownerless:1 -rollback:committed`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -344,26 +390,193 @@ func TestCheckpointsLimitSending(t *testing.T) {
 	})
 }
 
-// The number of messages and decisions is limited, and their memory is returned when all are forgotten.
-func TestTransactionsAreBounded(t *testing.T) {
-	defer func(was int) { transactionsMax = was }(transactionsMax)
-	transactionsMax = 2
+// prepare stores n messages of the transaction id.
+func (r *txRig) prepare(id string, n int) {
+	var events []Event
+	for i := range n {
+		events = append(events, Publish(r.half(fmt.Sprint(id, i)), nil, 0))
+	}
+	r.tx.Submit(events)
+	synctest.Wait()
+	r.do("sync")
+}
+
+// Another user's commit waits for one slice of a large commit. Each message arrives once, although the leader changes
+// while another queue is down.
+func TestLargeCommitTakesTurns(t *testing.T) {
+	const large = 3 * sliceCost / routeCost
+	for _, then := range []string{"", "restart", "wait:1000 sync forget-stamps restart"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTxRig(t)
+			defer r.end()
+			r.do("down:far")
+			r.prepare("A", large)
+			script := "as:bob half:B0 sync as:ann commit:A as:bob commit:B sync sync-queue sync-queue sync-queue " +
+				then + " sync-queue up wait:1000 sync sync-queue"
+			for word := range strings.FieldsSeq(script) {
+				r.do(word)
+			}
+			for _, get := range []string{"get", "get-other"} {
+				r.heard = nil
+				r.do(get)
+				got := slices.DeleteFunc(r.heard, func(body string) bool { return body == "other" })
+				at := slices.Index(got, "B0")
+				if len(got) != large+1 || at < 0 || get == "get" && at > sliceCost/routeCost {
+					t.Errorf("%q, %s: %d messages, and the small commit is at %d", then, get, len(got), at)
+				}
+			}
+		})
+	}
+}
+
+// A commit that waits for memory, because one of its queues is down, holds up no commit of another user. After a
+// restart the checkpoint covers both.
+func TestStalledCommitHoldsUpNoOtherUser(t *testing.T) {
+	defer func(was int) { owingMin = was }(owingMin)
+	owingMin = 10
+	synctest.Test(t, func(t *testing.T) {
+		const messages = 40
+		r := newTxRig(t)
+		defer r.end()
+		r.limits.Memory = soleAccount(20_000)
+		for i := range 50 {
+			r.do(fmt.Sprint("down:", i))
+		}
+		r.prepare("A", messages)
+		for word := range strings.FieldsSeq("as:bob half:B0 sync as:ann commit:A sync as:bob commit:B sync") {
+			r.do(word)
+		}
+		if got := strings.Join(r.heard, " "); got != "+B0 +commit" {
+			t.Errorf("got %s, want the confirms of the small transaction alone", got)
+		}
+		for word := range strings.FieldsSeq("sync-queue sync-queue wait:1000 sync forget-stamps restart") {
+			r.do(word)
+		}
+		for _, q := range r.others {
+			q.Serve(Storage{})
+		}
+		for range messages {
+			for word := range strings.FieldsSeq("wait:1000 sync sync-queue") {
+				r.do(word)
+			}
+		}
+		if near, far := r.to.Look().Ready, r.others[0].Look().Ready; near != messages+2 || far != messages+1 {
+			t.Errorf("the queues have %d and %d messages", near, far)
+		}
+	})
+}
+
+func TestLargeRollbackLeavesTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTxRig(t)
 		defer r.end()
-		for _, word := range strings.Fields("half:A1 half:B1 sync half:A2 rollback:A rollback:B sync") {
+		r.prepare("A", sliceCost+1)
+		for word := range strings.FieldsSeq("rollback:A sync log") {
 			r.do(word)
 		}
-		if got := strings.Join(r.heard, " "); got != "+A1 +B1 -A2:too-many +rollback +rollback" {
+		if got := strings.Join(r.heard, " "); got != "+rollback log:1" {
 			t.Error(got)
 		}
-		decided := func() (m reflect.Value) {
-			r.tx.do(inTurn, func(int64) { m = reflect.ValueOf(r.tx.rules.(*transactions).decided) })
-			return m
+	})
+}
+
+// The checkpoint of an earlier version holds for all owners.
+func TestCheckpointWithoutOwners(t *testing.T) {
+	body := position{7, 3}.append(append(position{9, 4}.append(nil), 5))
+	stored := parseCheckpoint(body)
+	if got := fmt.Sprint(stored.of(&account{owner: "ann"})); got != "{{9 4} map[5:{7 3}]}" {
+		t.Error(got)
+	}
+}
+
+// flood publishes a message for each of n transactions of the rig's user, and returns the number that is taken.
+func (r *txRig) flood(n int) (taken int) {
+	synctest.Wait() // or the messages may wait in the inbox until after the sync
+	before := r.tx.Look().Transactions.Undecided
+	for i := range n {
+		id := amqp.Table{{Name: amqp.TransactionHeader, Value: int64(i)}}
+		m := amqp.Compose("", "to", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: id}, []byte("m"))
+		half := NewHalf(m, r.user)
+		r.tx.Submit([]Event{Publish(half, nil, 0)})
+		m.Release(1)
+		half.Release(1)
+	}
+	r.do("sync")
+	return r.tx.Look().Transactions.Undecided - before
+}
+
+// Users and vhosts share the memory for transactions, and get it back. Refusals and timeouts are reported in few lines.
+func TestTransactionsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 90 * (transactionCost + halfCost)
+		r, other := newTxRig(t), newTxRig(t)
+		defer r.end()
+		defer other.end()
+		r.limits.Memory = soleAccount(limit)
+		other.tx.Remove()
+		other.tx = NewUnlistedAway(Config{Durable: true}, Transact(other, &r.limits), DefaultInboxMax)
+		other.tx.Serve(other.log.again())
+		got := []int{r.flood(100), 0, 0}
+		r.do("as:bob")
+		got[1], got[2] = r.flood(100), other.flood(100)
+		if want := []int{29, 10, 16}; !slices.Equal(got, want) { // a third of what is left, less the vhost's use
+			t.Errorf("the users have %v transactions, want %v", got, want)
 		}
-		grown := decided()
-		if r.do("wait:60001"); decided().Pointer() == grown.Pointer() || len(r.log.live) > 0 {
-			t.Error("the decisions still take memory")
+		r.do("restart")
+		if want := "no-memory:29 no-memory:99+159"; strings.Join(r.heard, " ") != want {
+			t.Errorf("got %v, want %s", r.heard, want)
+		}
+		if n := r.flood(100); n != 0 {
+			t.Errorf("%d more are taken after a restart", n)
+		}
+		r.do("wait:259200000")
+		r.heard = nil
+		r.do("sync")
+		r.do("wait:60000")
+		reports := slices.DeleteFunc(r.heard, func(s string) bool { return !strings.HasPrefix(s, "gave-up") })
+		if len(reports) != gaveUpReports+1 || !strings.HasSuffix(reports[gaveUpReports], "+18") {
+			t.Errorf("got %v", reports)
+		}
+		r.do("wait:60000")
+		if st := r.tx.Look().Transactions; st.Charged != 0 || st.GivenUp != 39 {
+			t.Errorf("in the end: %+v", st)
+		}
+	})
+}
+
+// Committed messages for many queues are routed only as far as the vhost's memory goes, and all arrive in the end.
+func TestRoutingIsBounded(t *testing.T) {
+	defer func(was int) { owingMin = was }(owingMin)
+	owingMin = 10
+	synctest.Test(t, func(t *testing.T) {
+		const limit, messages, queues = 20_000, 40, 50
+		r := newTxRig(t)
+		defer r.end()
+		r.limits.Memory = soleAccount(limit)
+		for i := range queues {
+			r.do(fmt.Sprint("down:", i))
+		}
+		for i := range messages {
+			r.do(fmt.Sprint("half:A", i))
+		}
+		for _, word := range strings.Fields("sync commit:A sync sync-queue") {
+			r.do(word)
+		}
+		if got := r.tx.Look().Transactions.Charged; got > limit/2+(queues+1)*destinationCost {
+			t.Errorf("%d bytes are charged", got)
+		}
+		for _, q := range r.others {
+			q.Serve(Storage{})
+		}
+		for range messages {
+			for _, word := range strings.Fields("wait:1000 sync sync-queue") {
+				r.do(word)
+			}
+		}
+		for _, q := range append(r.others, r.to) {
+			if got := q.Look().Ready; got != messages {
+				t.Errorf("queue %s has %d messages", q.cfg.Name, got)
+			}
 		}
 	})
 }
@@ -380,8 +593,8 @@ func TestTransactionalMessagesAreSmall(t *testing.T) {
 	before := heap()
 	var all []*amqp.Message
 	for range 1000 {
-		m := NewDecision("A", true)
-		all = append(all, m, NewHalf(m))
+		m := NewDecision(Decision{TransactionName: TransactionName{"ann", "A"}})
+		all = append(all, m, NewHalf(m, "ann"))
 	}
 	if each := (heap() - before) / int64(len(all)); each > 1024 {
 		t.Errorf("each takes %d bytes", each)

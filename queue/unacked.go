@@ -11,6 +11,7 @@ type unacked struct {
 	bare  int // part of n without a message: another node has it, or the delivery is void
 	bytes int64
 
+	memory     int64 // of the messages, see memoryOf
 	persistent share
 }
 
@@ -57,6 +58,7 @@ func (u *unacked) add(it *item, m *member, c *Consumer) Handle {
 	u.n++
 	if it.msg != nil {
 		u.bytes += int64(it.msg.Size)
+		u.memory += memoryOf(it.msg)
 		u.persistent.add(it.msg, 1)
 	} else {
 		u.bare++
@@ -102,6 +104,7 @@ func (u *unacked) take(h Handle) (d delivery, ok bool) {
 	u.n--
 	if d.msg != nil {
 		u.bytes -= int64(d.msg.Size)
+		u.memory -= memoryOf(d.msg)
 		u.persistent.add(d.msg, -1)
 	} else {
 		u.bare--
@@ -140,5 +143,5 @@ func (u *unacked) void() {
 		}
 		d.item = item{}
 	}
-	u.bytes, u.persistent = 0, share{}
+	u.bytes, u.memory, u.persistent = 0, 0, share{}
 }

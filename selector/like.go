@@ -41,29 +41,32 @@ func newPattern(s string, escape rune) *pattern {
 	return p
 }
 
-func (p *pattern) matches(s []byte) bool {
-	s, ok := cutPart(s, p.parts[0])
+func (p *pattern) matches(s []byte, left *meter) bool {
+	s, ok := cutPart(s, p.parts[0], left)
 	if !ok || len(p.parts) == 1 {
 		return ok && len(s) == 0
 	}
 	last := len(p.parts) - 1
 	for _, part := range p.parts[1:last] {
-		if s, ok = findPart(s, part); !ok {
+		s, ok = findPart(s, part, left)
+		if !ok {
 			return false
 		}
 	}
+	left.spend(p.lastSize)
 	start := len(s)
 	for range p.lastSize {
 		_, size := utf8.DecodeLastRune(s[:start])
 		start -= size
 	}
-	s, ok = cutPart(s[start:], p.parts[last])
+	s, ok = cutPart(s[start:], p.parts[last], left)
 	return ok && len(s) == 0
 }
 
 // cutPart returns the rest of s if it begins with part. A byte that is not UTF-8 counts as a character.
-func cutPart(s, part []byte) (rest []byte, ok bool) {
+func cutPart(s, part []byte, left *meter) (rest []byte, ok bool) {
 	for _, c := range part {
+		left.spend(1)
 		size := 1
 		switch {
 		case len(s) == 0:
@@ -78,18 +81,35 @@ func cutPart(s, part []byte) (rest []byte, ok bool) {
 	return s, true
 }
 
+// needleMax is the most bytes that findPart searches for at once. For more, bytes.Index may take quadratic time.
+const needleMax = 32
+
 // findPart returns the rest of s after the first occurrence of part.
-func findPart(s, part []byte) (rest []byte, ok bool) {
-	if bytes.IndexByte(part, anyOne) < 0 {
-		_, rest, ok = bytes.Cut(s, part)
-		return rest, ok
+func findPart(s, part []byte, left *meter) (rest []byte, ok bool) {
+	skipped := 0
+	for skipped < len(part) && part[skipped] == anyOne { // %_ is the same as _%
+		skipped++
 	}
-	for len(s) >= len(part) {
-		if rest, ok = cutPart(s, part); ok {
+	s, ok = cutPart(s, part[:skipped], left)
+	part = part[skipped:]
+	if !ok || len(part) == 0 {
+		return s, ok
+	}
+	needle, _, _ := bytes.Cut(part[:min(len(part), needleMax)], []byte{anyOne})
+	for !left.empty() {
+		// A search ends where the budget does.
+		searched := s[:min(len(s), (int(*left)+1)*bytesPerStep)]
+		at := bytes.Index(searched, needle)
+		if at < 0 {
+			left.spendOn(searched)
+			break
+		}
+		left.spendOn(s[:at])
+		rest, ok = cutPart(s[at:], part, left)
+		if ok {
 			return rest, true
 		}
-		_, size := utf8.DecodeRune(s)
-		s = s[size:]
+		s = s[at+1:]
 	}
 	return nil, false
 }

@@ -1,5 +1,7 @@
 package selector
 
+import "math"
+
 // A truth is a value of SQL's logic. In this order AND is the minimum of its operands, and OR the maximum.
 type truth int8
 
@@ -16,14 +18,26 @@ func truthOf(b bool) truth {
 	return no
 }
 
+// A meter holds the steps that are left. Once it is empty, results are meaningless, and all loops end.
+type meter int
+
+func (m *meter) spend(steps int)     { *m -= meter(steps) }
+func (m *meter) spendOn(text []byte) { m.spend(len(text) / bytesPerStep) }
+func (m meter) empty() bool          { return m < 0 }
+
 // An evaluation applies one selector to one message.
 type evaluation struct {
 	m       *Message
 	convert bool
+	left    meter
 }
 
 // test evaluates a condition.
-func (e evaluation) test(n *node) truth {
+func (e *evaluation) test(n *node) truth {
+	e.left.spend(1)
+	if e.left.empty() {
+		return unknown
+	}
 	switch n.op {
 	case opOr:
 		t := no
@@ -40,22 +54,24 @@ func (e evaluation) test(n *node) truth {
 	case opNot:
 		return -e.test(n.args[0])
 	case opIsNull:
-		return truthOf((e.m.lookup(n.args[0]).kind == null) != n.negated)
+		return truthOf((e.lookup(n.args[0]).kind == null) != n.negated)
 	case opIn, opLike:
-		switch letter, b := e.m.field(n.args[0]); {
+		switch letter, b := e.field(n.args[0]); {
 		case letter == 'S' && n.op == opIn:
+			e.left.spendOn(b)
 			return truthOf(n.list.has(b) != n.negated)
 		case letter == 'S':
-			return truthOf(n.pattern.matches(b) != n.negated)
-		case e.m.lookup(n.args[0]).isKnown():
+			return truthOf(n.pattern.matches(b, &e.left) != n.negated)
+		case e.lookup(n.args[0]).isKnown():
 			return truthOf(n.negated)
 		}
 		return unknown
 	case opEqual, opUnequal:
 		// A name and a string are the usual case: it is worth saving the conversion to values.
 		if name, literal := n.args[0], &n.args[1].literal; name.op == opName && literal.kind == text {
-			switch letter, b := e.m.field(name); {
+			switch letter, b := e.field(name); {
 			case letter == 'S':
+				e.left.spendOn(literal.text)
 				return truthOf((string(b) == string(literal.text)) == (n.op == opEqual))
 			case letter == 0 && name.property == 0:
 				return unknown
@@ -83,16 +99,25 @@ func (e evaluation) test(n *node) truth {
 }
 
 // value evaluates an operand.
-func (e evaluation) value(n *node) value {
+func (e *evaluation) value(n *node) value {
+	e.left.spend(1)
 	switch {
+	case e.left.empty():
+		return value{}
 	case n.op == opName:
-		return e.m.lookup(n)
+		v := e.lookup(n)
+		e.left.spendOn(v.text) // for the comparison or conversion that follows
+		return v
 	case n.op == opLiteral:
 		return n.literal
 	case n.op >= opPlus:
 		return sign(n.op, e.converted(n.args[0]))
 	case n.op >= opAdd:
-		return calculate(n.op, e.converted(n.args[0]), e.converted(n.args[1]))
+		a, b := e.converted(n.args[0]), e.converted(n.args[1])
+		if n.op == opRemainder {
+			e.left.spend(remainderSteps(a, b))
+		}
+		return calculate(n.op, a, b)
 	}
 	if t := e.test(n); t != unknown {
 		return booleanValue(t == yes)
@@ -100,8 +125,18 @@ func (e evaluation) value(n *node) value {
 	return value{}
 }
 
+// remainderSteps returns the cost of a % b. For fractions math.Mod takes a round for each bit of the quotient.
+func remainderSteps(a, b value) int {
+	if !a.isNumber() || !b.isNumber() || a.kind == whole && b.kind == whole {
+		return 0
+	}
+	_, high := math.Frexp(a.float())
+	_, low := math.Frexp(b.float())
+	return 2 * max(high-low, 0)
+}
+
 // converted evaluates an operand in a place where a string is of no use.
-func (e evaluation) converted(n *node) value {
+func (e *evaluation) converted(n *node) value {
 	if e.convert {
 		return e.value(n).converted()
 	}

@@ -42,19 +42,19 @@ var (
 )
 
 // lookup returns the value of a name.
-func (m *Message) lookup(n *node) value {
-	letter, b := m.field(n)
+func (e *evaluation) lookup(n *node) value {
+	letter, b := e.field(n)
 	if letter == 0 && n.property == deliveryCount {
-		return wholeValue(int64(m.Deliveries) + 1)
+		return wholeValue(int64(e.m.Deliveries) + 1)
 	}
 	return fieldValue(letter, b)
 }
 
 // field returns the value of a name in the form of amqp.RawTable.Lookup, or the letter 0. A header comes first, because
 // rabbitmq-jms writes JMSPriority and the others into the headers.
-func (m *Message) field(n *node) (letter byte, b []byte) {
-	table, _ := findProperty(m.Header, amqp.FlagHeaders)
-	if letter, b, ok := amqp.RawTable(table).Lookup(n.name); ok {
+func (e *evaluation) field(n *node) (letter byte, b []byte) {
+	m := e.m
+	if letter, b := e.header(n.name); letter != 0 {
 		return letter, b
 	}
 	switch n.property {
@@ -91,6 +91,21 @@ func (m *Message) field(n *node) (letter byte, b []byte) {
 	default:
 		return 'S', b
 	}
+}
+
+// header is amqp.RawTable.Lookup for the message's headers, at a step for each header that it looks at.
+func (e *evaluation) header(name string) (letter byte, b []byte) {
+	rest, _ := findProperty(e.m.Header, amqp.FlagHeaders)
+	for len(rest) > 0 && int(rest[0]) < len(rest) && !e.left.empty() {
+		e.left.spend(1)
+		end := 1 + int(rest[0])
+		found := string(rest[1:end]) == name
+		letter, b, rest = amqp.CutValue(rest[end:])
+		if found {
+			return letter, b
+		}
+	}
+	return 0, nil
 }
 
 // findProperty returns the bytes of the property with the given flag, without their length. It decodes nothing after

@@ -3,7 +3,7 @@
 // tools all use it.
 //
 // Parse reads the SQL, and ParseTerm the Erlang term into which rabbitmq-jms translates it. Both build the same tree,
-// and find every mistake: an accepted selector cannot fail. Match walks the tree over the bytes of a content header.
+// and find every mistake. Evaluate walks the tree over the bytes of a content header, within a budget of steps.
 //
 // The package keeps no state. It does not look at bodies, and does not know where a selector is used.
 //
@@ -32,7 +32,7 @@ type Selector struct {
 	history bool
 }
 
-// A Message is the part of a message that a Selector can ask about. Match keeps no reference to it.
+// A Message is the part of a message that a Selector can ask about. Evaluate keeps no reference to it.
 type Message struct {
 	Address     []byte // as amqp.Message.Address: exchange and routing key
 	Header      []byte // as amqp.Message.Header: the payload of the content header
@@ -40,15 +40,42 @@ type Message struct {
 	Deliveries  uint32 // so far; JMSXDeliveryCount is one more
 }
 
-// Match reports whether the condition is true for m, rather than false or unknown. It does not allocate. At worst its
-// time is proportional to the length of the selector times that of the header. Fields after a malformed part of the
-// header count as missing.
-func (s *Selector) Match(m *Message) bool {
+// Budgets for Evaluate. A step takes a few nanoseconds: it is one operator, one header that is passed on the way to
+// another, one character that LIKE compares, or bytesPerStep bytes that are searched or compared at once.
+const (
+	// MaxSteps is the budget for one message, about a millisecond.
+	MaxSteps = 1 << 18
+	// FreeSteps is enough for an ordinary selector and message. A caller that shares MaxSteps between several selectors
+	// grants each of them FreeSteps in addition, so that costly selectors cannot change the results of ordinary ones.
+	FreeSteps = 1 << 9
+
+	bytesPerStep = 16
+)
+
+// A Result is the answer of a selector for one message.
+type Result uint8
+
+// The results. The caller must not drop a message because of GivenUp.
+const (
+	Rejected Result = iota // the condition is false or unknown
+	Selected
+	GivenUp // the budget was used up
+)
+
+// Evaluate applies s to m, and returns the steps that it took, at most budget. The same input always takes the same
+// steps. Evaluate does not allocate. Fields after a malformed part of the header count as missing.
+func (s *Selector) Evaluate(m *Message, budget int) (_ Result, steps int) {
 	if s == nil {
-		return true
+		return Selected, 0
 	}
-	e := evaluation{m: m, convert: s.convert}
-	return e.test(s.root) == yes
+	e := evaluation{m: m, convert: s.convert, left: meter(budget)}
+	switch t := e.test(s.root); {
+	case e.left.empty():
+		return GivenUp, budget
+	case t == yes:
+		return Selected, budget - int(e.left)
+	}
+	return Rejected, budget - int(e.left)
 }
 
 // String returns the canonical text, which Parse reads as the same selector; "" for nil. Spacing, the case of keywords,

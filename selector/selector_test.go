@@ -154,17 +154,17 @@ func outcome(t *testing.T, expression string, m *Message) string {
 		return "refused"
 	}
 	checkAccepted(t, s, m)
-	if n := testing.AllocsPerRun(1, func() { onStack := *m; s.Match(&onStack) }); n > 0 {
+	if n := testing.AllocsPerRun(1, func() { onStack := *m; s.Evaluate(&onStack, MaxSteps) }); n > 0 {
 		t.Errorf("%s allocates", s)
 	}
-	if s.Match(m) {
+	if s.selects(m) {
 		return "true"
 	}
 	rest, convert := strings.CutPrefix(expression, convertPrefix)
 	if rest = "NOT (" + rest + ")"; convert {
 		rest = convertPrefix + rest
 	}
-	if mustParse(t, rest).Match(m) {
+	if mustParse(t, rest).selects(m) {
 		return "false"
 	}
 	return "unknown"
@@ -183,7 +183,7 @@ func mustParse(t testing.TB, text string) *Selector {
 func checkAccepted(t *testing.T, s *Selector, m *Message) {
 	t.Helper()
 	again := mustParse(t, s.String())
-	if again.String() != s.String() || again.Match(m) != s.Match(m) || again.AsksHistory() != s.AsksHistory() {
+	if again.String() != s.String() || again.selects(m) != s.selects(m) || again.AsksHistory() != s.AsksHistory() {
 		t.Errorf("%s is read back as %s, or with another meaning", s, again)
 	}
 }
@@ -278,13 +278,15 @@ func TestLike(t *testing.T) {
 		p := newPattern(like, noEscape)
 		re := regexp.MustCompile("^" + strings.NewReplacer("%", ".*", "_", ".").Replace(like) + "$")
 		for _, s := range texts {
-			if got := p.matches([]byte(s)); got != re.MatchString(s) {
+			if got := p.matches([]byte(s), new(meter(MaxSteps))); got != re.MatchString(s) {
 				t.Fatalf("%q LIKE %q is %v", s, like, got)
 			}
 		}
 	}
 	// With backtracking this would not end.
-	if newPattern(strings.Repeat("%a_", 200)+"%b%", noEscape).matches([]byte(strings.Repeat("a", 5000))) {
+	left := meter(MaxSteps)
+	p := newPattern(strings.Repeat("%a_", 200)+"%b%", noEscape)
+	if p.matches([]byte(strings.Repeat("a", 5000)), &left) || left.empty() {
 		t.Error("a string without b matches")
 	}
 }
@@ -322,7 +324,7 @@ func BenchmarkMatch(b *testing.B) {
 		s := mustParse(b, c[1])
 		b.Run(c[0], func(b *testing.B) {
 			for b.Loop() {
-				if !s.Match(m) {
+				if !s.selects(m) {
 					b.Fatal("no match")
 				}
 			}

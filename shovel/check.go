@@ -13,7 +13,7 @@ import (
 // Nothing stays changed at either end.
 func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.Step {
 	var t link.Trial
-	s := &shovel{config: config{Definition: value}}
+	s := &shovel{config: config{Definition: value}, dial: *dial}
 	d := s.Definition
 	if err := s.foreign(); err != nil {
 		t.Try("choose the protocol", err)

@@ -8,6 +8,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/term"
@@ -156,4 +157,9 @@ func ParseStatic(name, text string) (Static, error) {
 		all["src-queue"] = ""
 	}
 	return Static{name, all}, parameter.Check(component, name, rest)
+}
+
+// Warnings returns the keys of s that promise something and have no effect.
+func (s Static) Warnings() []ignored.Warning {
+	return ignored.LinkWarnings(map[string]any(s.definition))
 }

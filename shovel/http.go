@@ -59,6 +59,9 @@ type endpoint struct {
 func (s *shovel) endpoint(u *url.URL, requests int) *endpoint {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.IdleConnTimeout, t.MaxIdleConnsPerHost, t.MaxResponseHeaderBytes = idleTime, requests, answerMax
+	if s.dial.Restricted() { // a proxy would connect to addresses that the dialer refuses, with the node's credentials
+		t.DialContext, t.Proxy = s.dial.TCP().DialContext, nil
+	}
 	timeout := defaultTimeout
 	if n := s.Definition.number(0, "dest-timeout"); n > 0 {
 		timeout = time.Duration(min(n, math.MaxInt32) * float64(time.Second))
@@ -104,25 +107,29 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	if requests <= 0 || requests > requestsMax {
 		requests = requestsMax
 	}
-	if err := ch.Qos(requests, 0, false); err != nil {
-		return link.At(atSource, err)
-	}
-	sieve := from.Sieve(selected.own)
-	in, err := ch.Consume(queue, "", false, false, false, false, selected.args(s.Definition.table("src-consumer-args")))
-	if err != nil {
-		return link.At(atSource, err)
-	}
+	requests = int(max(1, min(int64(requests), left.Load()))) // what is left over at the end goes back to its queue
 	p := poster{
-		link: l, from: ch, in: in, sieve: sieve, to: s.endpoint(to, requests),
-		change: s.change(from.URI.Safe, safeURL(to)),
+		link: l, from: ch, sieve: from.Sieve(selected.own), to: s.endpoint(to, requests),
+		change:      s.change(from.URI.Safe, safeURL(to)),
+		deadLetters: func() bool { return s.deadLetters(from, queue) },
 	}
 	defer p.to.client.CloseIdleConnections()
-	p.runs = func() { l.Runs(from.URI.Safe, safeURL(to), "") }
-	p.runs()
+	if err := p.probe(during); err != nil {
+		return err
+	}
+	if p.source, err = l.Source(during, from, queue); err != nil {
+		return err
+	}
+	if err := ch.Qos(p.source.Prefetch(requests), 0, false); err != nil {
+		return link.At(atSource, err)
+	}
+	args := selected.args(s.Definition.table("src-consumer-args"))
+	if p.in, err = ch.Consume(queue, "", false, false, false, false, args); err != nil {
+		return link.At(atSource, err)
+	}
+	l.Runs(from.URI.Safe, safeURL(to), "")
 	if selected.consumer == nil { // otherwise the length of the queue is no lag
-		if look, err := from.Channel(); err == nil {
-			tasks.Go(func() { new(link.Lag).Watch(during, l, look, queue) }) // ends with during
-		}
+		tasks.Go(func() { new(link.Lag).Watch(during, l, from, queue) }) // ends with during and from
 	}
 	var posting sync.WaitGroup
 	for range requests {
@@ -142,13 +149,30 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	return s.finish(from)
 }
 
+// deadLetters reports whether a queue at the source dead-letters the messages that are returned too often. That is
+// known only for the queues of this broker.
+func (s *shovel) deadLetters(from *link.Conn, queue string) bool {
+	if from.URI.Host != "" {
+		return false
+	}
+	v, err := s.broker.VHost(from.URI.VHost)
+	if err != nil {
+		return false
+	}
+	q, err := v.Queue(queue, nil)
+	return err == nil && q.DeadLettersReturns()
+}
+
 // A poster moves messages from a consumer to an endpoint. Several goroutines use one poster.
 type poster struct {
 	link   *link.Link
 	from   *client.Channel
+	source *link.Source
 	to     *endpoint
 	change func(*client.Delivery, *link.Message) bool
-	runs   func() // sets the link's state to running
+	// deadLetters reports whether returning a message leads to the source's dead letter exchange in the end.
+	deadLetters func() bool
+	failing     atomic.Int32 // number of messages that are kept after a failed request
 
 	taking sync.Mutex // guards in and sieve, so that the sieve sees the deliveries in order; held while waiting
 	in     <-chan client.Delivery
@@ -173,18 +197,34 @@ func (p *poster) take(ctx context.Context) (d client.Delivery, err error) {
 			}
 			return d, link.ErrNoConsumer
 		}
+		if err := p.source.Check(&d); err != nil {
+			return d, err
+		}
 		if passes, err := p.sieve.Passes(&d); passes || err != nil {
 			return d, err
 		}
+		p.source.Settled(d.DeliveryTag, false)
 		if err := p.from.Ack(d.DeliveryTag, false); err != nil {
 			return d, link.At(atSource, err)
 		}
 	}
 }
 
-// move returns when one message has been delivered. A message that the endpoint refuses goes back to its queue, which
-// limits the number of deliveries. While the endpoint fails for other reasons the message is kept and posted again, so
-// that these attempts do not count as deliveries.
+// probe posts the message of link.Link.Probe, if there is one, until the endpoint has taken or rejected it.
+func (p *poster) probe(ctx context.Context) error {
+	m := p.link.Probe()
+	if m == nil {
+		return nil
+	}
+	pause := postPause
+	_, err := p.deliver(ctx, m, &pause)
+	if err == nil {
+		p.link.SetProbe(nil)
+	}
+	return err
+}
+
+// move returns when one message has been delivered.
 func (p *poster) move(ctx context.Context) error {
 	pause := postPause
 	for {
@@ -194,41 +234,63 @@ func (p *poster) move(ctx context.Context) error {
 		}
 		m := link.MessageOf(&d)
 		p.change(&d, &m)
-		for refused := false; !refused; {
-			var err error
-			if refused, err = p.to.post(ctx, &m); err == nil {
-				if err := p.from.Ack(d.DeliveryTag, false); err != nil {
-					return link.At(atSource, err)
-				}
+		taken, err := p.deliver(ctx, &m, &pause)
+		if err != nil {
+			p.link.SetProbe(&m)
+			return err
+		}
+		p.source.Settled(d.DeliveryTag, false)
+		if taken {
+			err = p.from.Ack(d.DeliveryTag, false)
+			if err == nil {
 				p.link.Moved.Add(1)
-				if p.link.State().Phase == link.Failed {
-					p.runs()
-				}
-				return nil
 			}
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			p.link.Fails(link.At(atDestination, errors.New(safeURL(p.to.url)+": "+link.Reason(err))))
-			select {
-			case <-time.After(pause/2 + rand.N(pause/2)):
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-			pause = min(2*pause, postPauseMax)
+			return link.At(atSource, err)
 		}
 		if err := p.from.Nack(d.DeliveryTag, false, true); err != nil {
 			return link.At(atSource, err)
 		}
-		p.runs() // otherwise the state stays failed if no other message arrives
 	}
+}
+
+// deliver posts m until the endpoint has taken it, so that the attempts do not count as deliveries at the source. It
+// gives up only if the endpoint rejects this particular message and the source would dead-letter it. pause is the next
+// pause between attempts, which deliver doubles.
+func (p *poster) deliver(ctx context.Context, m *link.Message, pause *time.Duration) (taken bool, err error) {
+	rejected, err := p.to.post(ctx, m)
+	if err == nil {
+		return true, nil
+	}
+	if ctx.Err() != nil {
+		return false, context.Cause(ctx)
+	}
+	p.failing.Add(1)
+	for err != nil && ctx.Err() == nil {
+		p.link.Fails(link.At(atDestination, errors.New(safeURL(p.to.url)+": "+link.Reason(err))))
+		select {
+		case <-time.After(*pause/2 + rand.N(*pause/2)):
+		case <-ctx.Done():
+		}
+		*pause = min(2**pause, postPauseMax)
+		if rejected && p.deadLetters() {
+			break
+		}
+		rejected, err = p.to.post(ctx, m)
+	}
+	if err != nil && ctx.Err() != nil {
+		return false, context.Cause(ctx)
+	}
+	if p.failing.Add(-1) == 0 {
+		p.link.Flows()
+	}
+	return err == nil, nil
 }
 
 // elsewhere lists the 4xx codes that concern the URL, the password or the load, and not the message.
 var elsewhere = []int{401, 403, 404, 405, 407, 408, 410, 421, 425, 426, 429}
 
-// post sends a message once. refused means that the server rejected this particular message; others may succeed.
-func (e *endpoint) post(ctx context.Context, m *link.Message) (refused bool, err error) {
+// post sends a message once. rejected means that the server rejected this particular message; others may succeed.
+func (e *endpoint) post(ctx context.Context, m *link.Message) (rejected bool, err error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.url.String(), bytes.NewReader(m.Body))
 	if err != nil {
 		return false, err

@@ -113,13 +113,16 @@ func TestHTTPRefused(t *testing.T) {
 	_, err := ch.QueueDeclare("q", true, false, false, false, args)
 	s.Must(err)
 	s.Must(ch.Publish("", "q", false, false, amqp.Publishing{Body: []byte("bad")}))
-	s.Put("", "q", 0, 50)
+	s.Eventually("it is the first message", func() bool { return s.Ready("q") == 1 })
+	s.Put("", "q", 0, 49)
 	shovel(s, "s", object{
 		"src-uri": "amqp://", "src-queue": "q", "dest-uri": server.URL,
 		"src-prefetch-count": 10, "src-delete-after": 50,
 	})
-	s.Eventually("the others have come", h.has(50))
+	s.Eventually("the others have come", h.has(49))
 	s.Arrived("dead", 1)
+	s.Put("", "q", 49, 1) // only now, or the shovel could be done before the refused message has had its second attempt
+	s.Eventually("the last has come", h.has(50))
 	s.Eventually("the shovel is done", func() bool { return status(s, "s") == nil })
 }
 
@@ -128,7 +131,8 @@ func TestHTTPRecovers(t *testing.T) {
 	s := linktest.Start(t, "here")
 	server := httptest.NewServer(new(hook))
 	t.Cleanup(server.Close)
-	_, err := s.Channel().QueueDeclare("q", true, false, false, false, amqp.Table{"x-delivery-limit": 1})
+	args := amqp.Table{"x-delivery-limit": 1, "x-dead-letter-exchange": "amq.fanout"}
+	_, err := s.Channel().QueueDeclare("q", true, false, false, false, args)
 	s.Must(err)
 	s.Must(s.Channel().Publish("", "q", false, false, amqp.Publishing{Body: []byte("bad")}))
 	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": server.URL})

@@ -67,9 +67,13 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	}
 	pump := link.Pump{
 		Ack: s.Definition.ack(), Moved: &l.Moved, Make: s.change(from.URI.Safe, to.URI.Safe),
-		Sieve: from.Sieve(selected.own),
+		Sieve: from.Sieve(selected.own), Link: l, FromConn: from,
+		To: &link.Destination{
+			End: atDestination, Conn: to, Dial: s.dialDestination, Declare: s.destination, Adapt: s.adapt,
+		},
 	}
-	if pump.To, err = s.destination(to); err != nil {
+	defer pump.To.Close()
+	if pump.To.Channel, err = s.destination(to); err != nil {
 		return link.At(atDestination, err)
 	}
 	s.checkPosition(from)
@@ -78,6 +82,7 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	if pump.From, queue, err = s.source(from, selected.own); err != nil {
 		return link.At(atSource, err)
 	}
+	pump.Queue = queue
 	if name, _ := s.Definition.text("dest-queue"); name == queue {
 		if err := link.Distinct(from, to, "the destination is the source"); err != nil {
 			return err
@@ -93,33 +98,47 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	}
 	during, cancel := link.Until(ctx, atSource, pump.From)
 	defer cancel(nil)
-	during, cancel = link.Until(during, atDestination, pump.To)
-	defer cancel(nil)
-	if err := pump.Start(int(s.Definition.number(1000, "src-prefetch-count", "prefetch-count"))); err != nil {
+	prefetch := int(s.Definition.number(1000, "src-prefetch-count", "prefetch-count"))
+	if err := pump.Start(during, prefetch); err != nil {
 		return err
 	}
 	in, err := pump.From.Consume(queue, "", false, false, false, false, selected.args(s.consumerArgs()))
 	if err != nil {
 		return link.At(atSource, err)
 	}
-	l.Up(from, to)
+	l.Up(from, pump.To.Conn)
 	if s.position == nil && selected.consumer == nil { // otherwise the length of the queue is no lag
-		if look, err := from.Channel(); err == nil {
-			tasks.Go(func() { new(link.Lag).Watch(during, l, look, queue) }) // ends with during
-		}
+		tasks.Go(func() { new(link.Lag).Watch(during, l, from, queue) }) // ends with during and from
 	}
 	err = pump.Run(during, in)
 	if errors.Is(err, link.ErrNoConsumer) {
 		s.position = nil // the stream is deleted, and the next one begins at offset 0
 	}
-	if link.Code(err) == client.PreconditionFailed && strings.Contains(link.Reason(err), "user_id") && !s.anonymous {
-		s.anonymous = true
-		return link.Again
-	}
 	if err != nil {
 		return err
 	}
 	return s.finish(from)
+}
+
+// dialDestination opens a connection to the destination.
+func (s *shovel) dialDestination(ctx context.Context) (*link.Conn, error) {
+	return s.dial.Open(ctx, s.Definition.uris("dest-uri"), defaultVHost, "Shovel "+s.Name)
+}
+
+// adapt is link.Destination.Adapt. Once the destination has refused a user_id, messages go without their own.
+func (s *shovel) adapt(cause error) func(*link.Message) {
+	if s.anonymous || link.Code(cause) != client.PreconditionFailed ||
+		!strings.Contains(link.Reason(cause), "user_id") {
+		return nil
+	}
+	s.anonymous = true
+	properties := s.Definition.properties()
+	return func(m *link.Message) {
+		m.UserId = ""
+		for _, set := range properties {
+			set(&m.Publishing)
+		}
+	}
 }
 
 // checkPosition keeps the position in a source that is a stream, unless the stream is gone. Only x-stream-offset in the

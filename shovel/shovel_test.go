@@ -105,7 +105,7 @@ func TestWays(t *testing.T) {
 func TestCommitted(t *testing.T) {
 	s := linktest.Start(t, "here")
 	s.Queue("from")
-	s.PutWith("", "from", amqp.Table{"x-transaction-id": int32(1)})
+	s.PutWith("", "from", amqp.Table{"x-transaction-id": int32(1), "x-transaction": "prepare"})
 	s.PutWith("", "amq.transactions", amqp.Table{"x-transaction-id": "1", "x-transaction": "commit"})
 	shovel(s, "s", object{"src-uri": "amqp://", "src-queue": "from", "dest-uri": "amqp://", "dest-queue": "to"})
 	s.Arrived("to", 1)
@@ -417,8 +417,9 @@ func TestRabbitMQ(t *testing.T) {
 	if len(theirs) != 2 || len(ours) != 2 {
 		t.Fatalf("there are shovels %v and %v", theirs, ours)
 	}
+	ofVersion4 := []string{"pending", "remaining", "remaining_unacked"}
 	for member := range theirs[0] {
-		if _, ok := ours[0][member]; !ok {
+		if _, ok := ours[0][member]; !ok && !slices.Contains(ofVersion4, member) {
 			t.Errorf("a shovel's status has no %s, which RabbitMQ's has: %v", member, theirs[0])
 		}
 	}
@@ -451,4 +452,18 @@ func TestCluster(t *testing.T) {
 		}
 		s.Eventually("they run again", run(s))
 	}
+}
+
+// A shovel has one login for the messages of all users, so their sequence numbers do not count at its destination. Even
+// equal messages may come from different users.
+func TestSequenceNumbersOfSeveralUsers(t *testing.T) {
+	s := linktest.Start(t, "here")
+	s.Queue("all")
+	sources := []string{"ann", "bob"}
+	for _, source := range sources {
+		s.Queue(source)
+		s.PutWith("", source, amqp.Table{"x-producer-id": "p", "x-producer-sequence": int64(1)})
+		shovel(s, source, object{"src-uri": "amqp://", "src-queue": source, "dest-uri": "amqp://", "dest-queue": "all"})
+	}
+	s.Eventually("both messages arrive", func() bool { return s.Ready("all") == len(sources) })
 }

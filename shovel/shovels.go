@@ -7,6 +7,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/link"
 )
 
@@ -21,13 +23,14 @@ type Options struct {
 
 // Shovels runs all defined shovels, until it is closed.
 type Shovels struct {
-	opt  Options
-	crew *link.Crew
+	opt    Options
+	crew   *link.Crew
+	static *budget.Links // for the shovels of the settings, which have no vhost
 }
 
 // New creates Shovels and starts them.
 func New(opt Options) *Shovels {
-	s := &Shovels{opt: opt}
+	s := &Shovels{opt: opt, static: opt.Broker.NewLinkBudget("settings")}
 	log := opt.Log.With("category", "shovel")
 	s.crew = link.NewCrew(link.Options{Log: log, Jobs: s.jobs, Mine: opt.Mine, Changed: s.tell})
 	return s
@@ -41,12 +44,12 @@ func (s *Shovels) Close() { s.crew.Close() }
 
 func (s *Shovels) jobs() (out []link.Job) {
 	for _, st := range s.opt.Static {
-		out = append(out, s.job(config{Name: st.Name, Static: true, Definition: st.definition}))
+		out = append(out, s.job(config{Name: st.Name, Static: true, Definition: st.definition}, s.static))
 	}
 	for _, v := range s.opt.Broker.VHosts() {
 		for _, p := range v.Parameters(component) {
 			m, _ := p.Value.(map[string]any)
-			out = append(out, s.job(config{VHost: v.Name, Name: p.Name, Definition: m}))
+			out = append(out, s.job(config{VHost: v.Name, Name: p.Name, Definition: m, Author: p.Author}, &v.Links))
 		}
 	}
 	return out
@@ -58,16 +61,19 @@ type config struct {
 	Static      bool
 	Cluster     string // name of this cluster
 	Definition  definition
+	Author      parameter.Author
 }
 
-func (s *Shovels) job(c config) link.Job {
+func (s *Shovels) job(c config, memory *budget.Links) link.Job {
 	c.Cluster = s.opt.Broker.ClusterName()
-	sh := &shovel{config: c, broker: s.opt.Broker, dial: s.opt.Dial}
+	sh := &shovel{config: c, broker: s.opt.Broker, dial: s.opt.Dial.For(c.Author)}
 	about := fmt.Sprintf("shovel '%s' in vhost '%s'", c.Name, c.VHost)
 	if c.Static {
 		about = fmt.Sprintf("shovel '%s' of the settings", c.Name)
 	}
-	j := link.Job{Key: key(c.VHost, c.Name), About: about, Config: &c, Delay: c.Definition.delay(), Run: sh.run}
+	j := link.Job{
+		Key: key(c.VHost, c.Name), About: about, Config: &c, Delay: c.Definition.delay(), Budget: memory, Run: sh.run,
+	}
 	if sh.foreign() != nil {
 		j.Delay = 0 // another attempt would not help
 	}
@@ -104,11 +110,6 @@ func status(l *link.Link) link.Status {
 		add("state", "starting")
 	case link.Running:
 		add("state", "running")
-		if s.Blocked {
-			add("blocked_status", "blocked")
-		} else {
-			add("blocked_status", "running")
-		}
 	default:
 		s.Down = true
 		add("state", "terminated")
@@ -118,6 +119,7 @@ func status(l *link.Link) link.Status {
 			add("reason", s.Error)
 		}
 	}
+	s.Facts = append(s.Facts, s.BlockedFacts()...)
 	for _, end := range []struct {
 		prefix, uri string
 		members     []string

@@ -28,7 +28,7 @@ func TestStreams(t *testing.T) {
 		"src-consumer-args": object{"x-stream-offset": "first"}, "dest-uri": "amqp://", "dest-queue": "out",
 	})
 	s.Eventually("the destination refuses a message", func() bool {
-		reason, _ := status(s, "out")["reason"].(string)
+		reason, _ := status(s, "out")["blocked_reason"].(string)
 		return strings.Contains(reason, "full")
 	})
 	for body, times := range s.Arrived("out", 10) {

@@ -45,6 +45,7 @@ func (c *call) show(where string, k kind, args []string, single bool) error {
 	if err != nil {
 		return err
 	}
+	maskValues(objects)
 	return c.display(objects, columns, strings.Fields(k.json))
 }
 

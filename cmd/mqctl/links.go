@@ -75,23 +75,23 @@ const checkMore = "The definition has the format of set_parameter, or is the nam
 
 // checkLink makes the node try a parameter, and fails if one of the steps does.
 func (c *call) checkLink(component string) error {
-	var value any
+	body := object{}
 	if strings.HasPrefix(strings.TrimSpace(c.args[0]), "{") {
 		v, err := asJSON(c.args[0])
 		if err != nil {
 			return err
 		}
-		value = v
+		body["value"] = v
 	} else {
 		p, err := get[object](c, path("parameters", component, c.vhost, c.args[0]))
 		if err != nil {
 			return parameter(err)
 		}
-		value = p["value"]
+		body["name"], body["value"] = c.args[0], p["value"]
 	}
 	var steps []object
 	check := path("warren", "check", component, c.vhost)
-	if err := c.inVHost(c.api.Post(c, check, object{"value": value}, &steps)); err != nil {
+	if err := c.inVHost(c.api.Post(c, check, body, &steps)); err != nil {
 		return err
 	}
 	if c.format == "json" {
@@ -124,10 +124,10 @@ func (c *call) ofShovel(err error) error {
 
 // linkColumns are the last columns of both shovels and federation links.
 var linkColumns = append([]column{{"last_changed", lastChanged}},
-	members("forwarded messages_behind seconds_behind last_error last_error_at")...)
+	members("blocked_status blocked_reason forwarded messages_behind seconds_behind last_error last_error_at")...)
 
 const shovelUsual = "name vhost type state source_protocol source destination_protocol destination " +
-	"termination_reason last_changed"
+	"blocked_status termination_reason last_changed"
 
 var shovelColumns = slices.Concat(members("name vhost type state"), []column{
 	{"source_protocol", called("src_protocol")},
@@ -141,11 +141,10 @@ var shovelColumns = slices.Concat(members("name vhost type state"), []column{
 	{"destination_queue", called("dest_queue")},
 	{"destination_exchange", called("dest_exchange")},
 	{"destination_exchange_key", called("dest_exchange_key")},
-	{"blocked_status", nil},
 	{"termination_reason", called("reason")},
 }, linkColumns)
 
-const federationUsual = "id type vhost exchange queue upstream status uri error last_changed"
+const federationUsual = "id type vhost exchange queue upstream status blocked_status uri error last_changed"
 
 var federationColumns = slices.Concat(members("id type vhost"), []column{
 	{"exchange", called("exchange")},

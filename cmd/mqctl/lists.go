@@ -20,6 +20,7 @@ var listVerbs = []verb{
 Only streams have segments, offsets, retained_bytes, and retained_seconds, the age of the oldest message.
 Only queues with order by key have message_group, keys_in_use and messages_held_back.
 Only subscriptions have stream, offset, lag, skipped and selector; a stream has their number in subscriptions.
+messages_dlx are the dead letters that wait for their destinations; messages_dlx_causes says why.
 Only queues with keep-acked have messages_kept and message_bytes_kept.
 
     $ mqctl list_queues name messages_ready consumers --vhost shop`,
@@ -90,7 +91,9 @@ var queueColumns = append(members(`
 	message_bytes_unacknowledged message_bytes_ram message_bytes_persistent head_message_timestamp
 	consumers consumer_utilisation consumer_capacity exclusive_consumer_tag memory leader members online waits_for
 	keys_in_use messages_held_back deduplication_ids deduplication_producers
-	messages_kept message_bytes_kept selector_evaluations subscriptions`),
+	messages_kept message_bytes_kept selector_evaluations subscriptions
+	messages_dlx message_bytes_dlx dead_letters_dropped`),
+	column{"messages_dlx_causes", table("messages_dlx_causes")},
 	column{"arguments", table("arguments")},
 	column{"pid", func(o object) any { return pid(o, "queue", text(o, "vhost")+"\x00"+text(o, "name"), 0) }},
 	column{"owner_pid", func(o object) any { return connectionPID(o, text(o, "owner_pid_details.name")) }},
@@ -115,7 +118,7 @@ var queueColumns = append(members(`
 )
 
 var exchangeColumns = append(members(`
-	name type durable auto_delete internal policy messages_delayed deduplication_ids duplicates`),
+	name type durable auto_delete internal policy messages_delayed delayed_dropped deduplication_ids duplicates`),
 	column{"arguments", table("arguments")})
 
 var bindingColumns = []column{
@@ -266,5 +269,5 @@ var queueMembers = map[string]string{
 	"retained_bytes": "stream", "retained_seconds": "stream",
 	"message_group": "message_group.key", "duplicates": "message_stats.duplicates",
 	"stream": "subscription", "offset": "subscription", "lag": "subscription", "skipped": "subscription",
-	"selector": "subscription",
+	"selector": "subscription", "messages_dlx_causes": "messages_dlx_causes",
 }

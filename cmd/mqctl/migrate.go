@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/migrate"
 )
@@ -21,6 +22,8 @@ var migrationVerbs = []verb{
 		about: "Copies definitions and moves messages from a running RabbitMQ to this broker",
 		flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "dry-run", Usage: "list the changes and unsupported definitions, and change nothing"},
+			&cli.StringSliceFlag{Name: "old-config",
+				Usage: "with --dry-run: name the settings in RabbitMQ's `FILE` that have no effect here; repeatable"},
 			&cli.BoolFlag{Name: "definitions-only", Usage: "create missing definitions, and move no messages"},
 			&cli.BoolFlag{Name: "links",
 				Usage: "also create shovels and federation upstreams, which start immediately"},
@@ -28,8 +31,8 @@ var migrationVerbs = []verb{
 		more: `
 The URI is that of RabbitMQ's management API, with an administrator's name; without a password the command prompts for
 it. A message leaves the old broker only after this one has confirmed it. After Ctrl-C, run the same command again to
-continue. Existing definitions are not changed. The messages of streams are copied, and get new offsets. See
-docs/migrating.md.
+continue. Existing definitions are not changed. The messages of streams are copied, and get new offsets. The exit status
+is 0 only if all messages have arrived, also after --follow. See docs/migrating.md.
 
     $ mqctl migrate from http://admin@old.example.com:15672 --dry-run
     $ mqctl migrate from http://admin@old.example.com:15672`,
@@ -38,6 +41,7 @@ docs/migrating.md.
 				m.Links = c.flags.Bool("links")
 				switch {
 				case c.flags.Bool("dry-run"):
+					saySettings(m, c.flags.StringSlice("old-config"))
 					return m.Try(ctx)
 				case c.flags.Bool("definitions-only"):
 					return m.Define(ctx)
@@ -55,6 +59,23 @@ not transferred.
 		run: func(c *call) error {
 			return c.migrate(func(ctx context.Context, m *migrate.Migration) error { return m.Back(ctx) })
 		}},
+}
+
+// saySettings names the settings in the old broker's files that Warren refuses, or ignores with a warning.
+func saySettings(m *migrate.Migration, files []string) {
+	if len(files) == 0 {
+		m.Say("settings: not checked, because RabbitMQ's API does not show them; name its files with --old-config")
+		return
+	}
+	_, warnings, err := config.Sources{Files: files}.Load()
+	for _, w := range warnings {
+		if !w.Known {
+			m.Say("%s: warning: %s", w.Where, w.Text)
+		}
+	}
+	if err != nil {
+		m.Say("%v", err)
+	}
 }
 
 var migrationFlags = []cli.Flag{
@@ -125,8 +146,6 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 	switch {
 	case errors.Is(err, migrate.ErrLeft):
 		return &failure{code: exitUnavailable, text: err.Error()}
-	case errors.Is(err, context.Canceled) && m.Follow:
-		return nil
 	case errors.Is(err, context.Canceled):
 		return &failure{code: exitLater, text: "Stopped. Nothing is lost; the same command goes on."}
 	}

@@ -166,7 +166,7 @@ var parameterVerbs = []verb{
 		more:  `    $ mqctl set_parameter federation-upstream hq '{"uri": "amqp://hq.example.com"}'`,
 		run: func(c *call) error {
 			c.say(`Setting runtime parameter "%s" for component "%s" to "%s" in vhost "%s" ...`,
-				c.args[1], c.args[0], c.args[2], c.vhost)
+				c.args[1], c.args[0], maskedJSON(c.args[2]), c.vhost)
 			v, err := asJSON(c.args[2])
 			if err != nil {
 				return err
@@ -183,12 +183,12 @@ var parameterVerbs = []verb{
 		about: "Lists the runtime parameters of a virtual host",
 		run: func(c *call) error {
 			c.say(`Listing runtime parameters for vhost "%s" ...`, c.vhost)
-			return c.listInVHost("/parameters", append(members("component name"), column{"value", inJSON("value")}))
+			return c.listInVHost("/parameters", append(members("component name"), column{"value", maskedValue}))
 		}},
 	{name: "set_global_parameter", tools: ctl, group: "Parameters", args: "<name> <value>",
 		about: "Sets a runtime parameter that belongs to no virtual host",
 		run: func(c *call) error {
-			c.say(`Setting global runtime parameter "%s" to "%s" ...`, c.args[0], c.args[1])
+			c.say(`Setting global runtime parameter "%s" to "%s" ...`, c.args[0], maskedJSON(c.args[1]))
 			v, err := asJSON(c.args[1])
 			if err != nil {
 				return err
@@ -209,7 +209,7 @@ var parameterVerbs = []verb{
 			if err != nil {
 				return err
 			}
-			return c.list([]column{{"name", nil}, {"value", inJSON("value")}}, all)
+			return c.list([]column{{"name", nil}, {"value", maskedValue}}, all)
 		}},
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -63,6 +64,21 @@ A consumer of AMQP 0-9-1 has its tag as subscription_id.
 			&cli.BoolFlag{Name: "writer", Usage: "only publishing ids"},
 		},
 		run: ruled(listTracking)},
+	{name: "delete_tracking", tools: streamTools, group: "Queues", args: "<queue>",
+		about: "Deletes stored offsets and publishing ids of a stream, or producers that another queue deduplicates",
+		more: `
+This frees room when the log says that a limit is reached. A consumer without its offset begins anew, and the repeats of
+a publisher without its id are stored again. A queue that is no stream takes only --keep.
+
+    $ mqctl delete_tracking events --owner reports
+    $ mqctl delete_tracking events --type offset --keep 1000`,
+		flags: []cli.Flag{
+			&cli.StringFlag{Name: "type", Usage: "only this `TYPE`: offset or writer"},
+			&cli.StringFlag{Name: "name", Usage: "only those with this `NAME`"},
+			&cli.StringFlag{Name: "owner", Usage: "only the own ones of this `USER`"},
+			&cli.StringFlag{Name: "keep", Usage: "spare the `N` of them that were used last; 0 spares none"},
+		},
+		run: deleteTracking},
 }
 
 const (
@@ -207,4 +223,29 @@ func listTracking(c *call) error {
 		}
 	}
 	return c.rows([]string{"type", "name", "tracking_value"}, rows)
+}
+
+func deleteTracking(c *call) error {
+	query := url.Values{}
+	for flag, parameter := range map[string]string{"type": "type", "name": "name", "owner": "user", "keep": "keep"} {
+		if c.flags.IsSet(flag) {
+			query.Set(parameter, c.flags.String(flag))
+		}
+	}
+	if !query.Has("name") && !query.Has("user") && !query.Has("keep") {
+		return c.badArguments(exitUsage, "Specify --name, --owner or --keep; --keep 0 deletes all.")
+	}
+	c.say("Deleting tracking information of queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
+	var did object
+	target := path("queues", c.vhost, c.args[0], "tracking") + "?" + query.Encode()
+	err := c.api.Do(c, client.Request{Method: http.MethodDelete, Path: target, Out: &did})
+	switch status := client.Refused(err); {
+	case status == http.StatusNotFound:
+		return failed(exitData, "no queue '%s' in vhost '%s'", c.args[0], c.vhost)
+	case status == http.StatusBadRequest:
+		return failed(exitData, "%v", err)
+	case err != nil:
+		return err
+	}
+	return c.answer(counted(number(did["deleted"]), "name")+" deleted", did)
 }

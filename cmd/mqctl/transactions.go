@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"net/url"
 
 	"github.com/urfave/cli/v2"
 
@@ -27,27 +28,49 @@ most messages held back come first.
 		}},
 	{name: "list_transactions", tools: ctl | diagnostics, group: "Queues", args: "[<column>] ...",
 		about: "Lists the undecided transactions of a virtual host, oldest first",
-		columns: append(members("id messages message_bytes reply_to checks check_limit check_after node"),
+		columns: append(members("id owner decider messages message_bytes reply_to checks check_limit check_after node"),
 			column{"age_seconds", func(o object) any { return number(o["age"]) / 1000 }}),
-		usual: "id age_seconds messages checks reply_to",
-		more:  "These are messages with the header x-transaction-id, not those of channels in tx.select.",
-		flags: []cli.Flag{countFlag("transactions")},
+		usual: "id owner age_seconds messages checks reply_to",
+		more:  "These are messages with the header x-transaction: prepare, not those of channels in tx.select.",
+		flags: []cli.Flag{countFlag("transactions"), ownerFlag("only those of `USER`")},
 		run: func(c *call) error {
-			return c.listFirst("Listing undecided transactions in vhost '"+c.vhost+"' ...",
-				path("transactions", c.vhost))
+			return c.listExisting("Listing undecided transactions in vhost '"+c.vhost+"' ...",
+				fmt.Sprint(c.ofOwner(path("transactions", c.vhost)), "&count=", c.flags.Int("count")))
 		}},
 	{name: "commit_transaction", tools: ctl, group: "Queues", args: "<id>",
 		about: "Commits an undecided transaction, so that its messages are delivered",
-		more:  decisionHelp, run: decide("commit", "Committing")},
+		more:  decisionHelp, flags: []cli.Flag{ownerFlag(whoseID)}, run: decide("commit", "Committing")},
 	{name: "rollback_transaction", tools: ctl, group: "Queues", args: "<id>",
 		about: "Rolls back an undecided transaction, so that its messages are deleted",
-		more:  decisionHelp, run: decide("rollback", "Rolling back")},
+		more:  decisionHelp, flags: []cli.Flag{ownerFlag(whoseID)}, run: decide("rollback", "Rolling back")},
+	{name: "commit_all_transactions", tools: ctl, group: "Queues",
+		about: "Commits all undecided transactions of a virtual host, so that their messages are delivered",
+		more:  bulkHelp, flags: bulkFlags(), run: decideAll("commit", "Committing")},
+	{name: "rollback_all_transactions", tools: ctl, group: "Queues",
+		about: "Rolls back all undecided transactions of a virtual host, so that their messages are deleted",
+		more:  bulkHelp, flags: bulkFlags(), run: decideAll("rollback", "Rolling back")},
 }
 
 const (
 	heldKeyUsual = "key consumer_tag messages_unacknowledged messages_delayed messages_held_back"
 	decisionHelp = "Repeating a decision does no harm. The opposite decision, or an unknown id, is an error."
+	bulkHelp     = "An administrator decides the transactions of all users. Other users decide only their own."
+	whoseID      = "the transaction of `USER`, if several users have the id"
 )
+
+func ownerFlag(usage string) cli.Flag { return &cli.StringFlag{Name: "owner", Usage: usage} }
+
+func bulkFlags() []cli.Flag {
+	return []cli.Flag{
+		ownerFlag("only those of `USER`"),
+		&cli.DurationFlag{Name: "older-than", Usage: "only those that have waited for `TIME`, such as 10m"},
+	}
+}
+
+// ofOwner returns a path with a query for --owner.
+func (c *call) ofOwner(path string) string {
+	return path + "?owner=" + url.QueryEscape(c.flags.String("owner"))
+}
 
 func countFlag(what string) cli.Flag {
 	return &cli.IntFlag{Name: "count", Value: 1000, Usage: "list at most `N` " + what + ", up to 10000"}
@@ -75,10 +98,27 @@ func (c *call) listExisting(title, where string) error {
 func decide(decision, doing string) func(*call) error {
 	return func(c *call) error {
 		c.say("%s transaction '%s' in vhost '%s' ...", doing, c.args[0], c.vhost)
-		err := c.api.Post(c, path("transactions", c.vhost, c.args[0]), object{"decision": decision}, nil)
+		err := c.api.Post(c, c.ofOwner(path("transactions", c.vhost, c.args[0])), object{"decision": decision}, nil)
 		if status := client.Refused(err); status == http.StatusNotFound || status == http.StatusConflict {
 			return failed(exitData, "%v", err)
 		}
 		return err
+	}
+}
+
+func decideAll(decision, doing string) func(*call) error {
+	return func(c *call) error {
+		if c.flags.IsSet("owner") && c.flags.String("owner") == "" { // as from an unset variable of a shell
+			return failed(exitUsage, "--owner needs a user's name")
+		}
+		c.say("%s undecided transactions in vhost '%s' ...", doing, c.vhost)
+		where := fmt.Sprint(c.ofOwner(path("transactions", c.vhost)),
+			"&older_than=", c.flags.Duration("older-than").Milliseconds())
+		var answer struct{ Transactions int }
+		if err := c.api.Post(c, where, object{"decision": decision}, &answer); err != nil {
+			return notFound(err)
+		}
+		c.say("Transactions decided: %d", answer.Transactions)
+		return nil
 	}
 }

@@ -95,7 +95,7 @@ func traffic(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	undecided := client.Publishing{Headers: client.Table{"x-transaction-id": "open"}}
+	undecided := client.Publishing{Headers: client.Table{"x-transaction-id": "open", "x-transaction": "prepare"}}
 	if err := ch.Publish("", "waiting", false, false, undecided); err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ func deduplication(ch *amqp.Channel) {
 	}
 	fmt.Println("by sequence number:", take(consume(ch, "patterns.till", nil), 3))
 
-	defer declare(ch, "patterns.mail", amqp.Table{"x-message-deduplication": true, "x-cache-ttl": 3_600_000})()
+	defer declare(ch, "patterns.mail", amqp.Table{"x-deduplication-window-ttl": 3_600_000})()
 	for _, id := range []string{"welcome", "welcome", "invoice"} {
 		publish(ch, "patterns.mail", id, amqp.Table{"x-deduplication-header": id})
 	}

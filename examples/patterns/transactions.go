@@ -19,7 +19,7 @@ func transactions(ch *amqp.Channel) {
 		send(ch, "", "patterns.shipping", amqp.Publishing{
 			Body:    []byte(order),
 			ReplyTo: "patterns.checks",
-			Headers: amqp.Table{"x-transaction-id": id, "x-check-after": 300},
+			Headers: amqp.Table{"x-transaction-id": id, "x-transaction": "prepare", "x-check-after": 300},
 		})
 		return id
 	}

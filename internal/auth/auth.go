@@ -33,6 +33,7 @@ type Store struct {
 	certLogin  config.CertLogin
 	agree      Agree // see Share
 	backends   backends
+	throttle   *throttle
 
 	credentials atomic.Pointer[config.Credentials]
 
@@ -67,6 +68,7 @@ func New(c *config.Config) *Store {
 	s := &Store{
 		mechanisms: slices.Clone(c.Mechanisms),
 		certLogin:  c.CertLogin,
+		throttle:   newThrottle(),
 	}
 	s.agree = s.Apply
 	own, b := source{ownUsers{s}, &tally{name: config.BackendInternal}}, &s.backends

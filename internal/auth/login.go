@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/config"
@@ -18,6 +19,14 @@ import (
 type Peer struct {
 	Addr netip.Addr           // the client's address; an invalid one is not loopback
 	TLS  *tls.ConnectionState // after the handshake; nil without TLS
+
+	// Software is the protocol, and what the client says about its library. It is the same for each connection of an
+	// application. It grants nothing, but tells the application from most attackers behind the same proxy.
+	Software string
+
+	// Wait delays the check of a password. It returns false at once when the client's connection ends, and the password
+	// is then not checked. If Wait is nil, the Store sleeps.
+	Wait func(time.Duration) bool
 }
 
 // cert returns the client's certificate if it is signed by an authority that the listener trusts, else nil.
@@ -37,6 +46,12 @@ type LoginError struct {
 	Outage    bool // a back end has failed, which might have accepted the credentials
 	Undecided bool // all back ends have failed, so the refusal says nothing about the credentials
 	Remote    bool // the credentials are right, but the user may connect only from loopback
+
+	// Throttled: there were too many failures. The password may not have been checked.
+	Throttled bool
+	// Delay is the time for which the caller must hold the refusal back, up to 20 seconds. The caller does the waiting
+	// because it knows when the client's socket is closed.
+	Delay time.Duration
 }
 
 // Error returns the reason for the log.
@@ -77,7 +92,8 @@ func (s *Store) offers(mechanism string, p Peer) bool {
 const plain, external = "PLAIN", "EXTERNAL"
 
 // Login processes a connection.start-ok from the client p. response is in the mechanism's format. The error is a
-// *LoginError. Login may wait for back ends, for 30 seconds each at most. It does not log a refusal.
+// *LoginError. Login may wait for back ends, for 30 seconds each at most, and for 3 seconds after many wrong passwords.
+// It does not log a refusal.
 func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, error) {
 	if !s.offers(mechanism, p) {
 		reason := fmt.Sprintf("unknown authentication mechanism '%s'", mechanism)
@@ -96,38 +112,60 @@ func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, erro
 	if err != nil {
 		return nil, err
 	}
-	return s.admit(s.backends.chain, mechanism, c, p.Addr)
+	return s.admit(s.backends.chain, mechanism, c, p)
 }
 
 // Admit is like Login, for a client at addr that does not use SASL.
 func (s *Store) Admit(c Credentials, addr netip.Addr) (*Session, error) {
-	return s.admit(s.backends.chain, plain, c, addr)
+	return s.AdmitPeer(c, Peer{Addr: addr})
+}
+
+// AdmitPeer is like Admit, for a client with a socket.
+func (s *Store) AdmitPeer(c Credentials, p Peer) (*Session, error) {
+	return s.admit(s.backends.chain, plain, c, p)
 }
 
 // AdmitToken is like Admit, but asks only the back ends for tokens, so that no other one gets to see it.
 func (s *Store) AdmitToken(token string, addr netip.Addr) (*Session, error) {
-	return s.admit(forTokens(s.backends.chain), plain, Credentials{Password: token}, addr)
+	return s.admit(forTokens(s.backends.chain), plain, Credentials{Password: token}, Peer{Addr: addr})
 }
 
 // Resume is like Admit, for credentials that were admitted before and come again with each request of a browser. The
-// answers of back ends may be 10 seconds old. A token has no name.
+// answers of back ends may be 10 seconds old. A token has no name. Resume is not throttled, because a client cannot
+// choose these credentials.
 func (s *Store) Resume(c Credentials, addr netip.Addr) (*Session, error) {
+	chain := s.backends.recent
 	if c.Name == "" {
-		return s.admit(forTokens(s.backends.recent), plain, c, addr)
+		chain = forTokens(chain)
 	}
-	return s.admit(s.backends.recent, plain, c, addr)
+	id, err := s.identify(chain, plain, c, addr)
+	if err != nil {
+		return nil, err
+	}
+	return s.newSession(id, plain, addr), nil
 }
 
 func forTokens(chain []link) []link {
 	return slices.DeleteFunc(slices.Clone(chain), func(l link) bool { return l.authn.name != config.BackendOAuth })
 }
 
-func (s *Store) admit(chain []link, mechanism string, c Credentials, addr netip.Addr) (*Session, error) {
+func (s *Store) admit(chain []link, mechanism string, c Credentials, p Peer) (*Session, error) {
+	id, err := s.throttled(mechanism, c, p, func() (*identity, *LoginError) {
+		return s.identify(chain, mechanism, c, p.Addr)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return s.newSession(id, mechanism, p.Addr), nil
+}
+
+// identify asks the chain, and checks that the user may log in from addr.
+func (s *Store) identify(chain []link, mechanism string, c Credentials, addr netip.Addr) (*identity, *LoginError) {
 	id, steps := s.backends.login(chain, c)
 	if id == nil {
 		err := refuse(mechanism, Shown(c.Name), cmp.Or(Said(steps), "no back end takes tokens"))
 		err.Outage = slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Failed })
-		err.Undecided = !slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Denied })
+		err.Undecided = undecided(steps)
 		return nil, err
 	}
 	if slices.Contains(s.LoopbackUsers(), id.name) && !addr.Unmap().IsLoopback() {
@@ -135,7 +173,12 @@ func (s *Store) admit(chain []link, mechanism string, c Credentials, addr netip.
 		err.Remote = true
 		return nil, err
 	}
-	return s.newSession(id, mechanism, addr), nil
+	return id, nil
+}
+
+// undecided reports whether no back end has refused the credentials of a failed login.
+func undecided(steps []Step) bool {
+	return !slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Denied })
 }
 
 // Shown returns a name that a client has sent, as it may appear in the log. Some clients send their token as the name

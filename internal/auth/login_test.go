@@ -280,6 +280,7 @@ func FuzzLogin(f *testing.F) {
 	f.Add("AMQPLAIN", []byte(amqplain(amqp.Field{Name: "LOGIN", Value: "u"}, amqp.Field{Name: "PASSWORD", Value: "p"})))
 	s := newStore(f)
 	f.Fuzz(func(t *testing.T, mechanism string, response []byte) {
+		s.throttle = newThrottle() // or all inputs would wait for their check
 		session, err := s.Login(mechanism, response, there)
 		if (session == nil) == (err == nil) || session != nil && session.UserName != "u" {
 			t.Errorf("%s %q: %v, %v", mechanism, response, session, err)

@@ -57,6 +57,15 @@ func (s *Session) Mechanism() string { return s.mechanism }
 // HasTag reports whether the tag is among Tags.
 func (s *Session) HasTag(tag string) bool { return slices.Contains(s.Tags, tag) }
 
+// StillHasTag is like HasTag, but false if the tag has since been taken from one of the broker's own users.
+func (s *Session) StillHasTag(tag string) bool {
+	if s.Backends().Authz != config.BackendInternal {
+		return s.HasTag(tag)
+	}
+	u, _ := s.store.User(s.UserName)
+	return s.HasTag(tag) && slices.Contains(u.Tags, tag)
+}
+
 // Backends returns the names of the back ends that have accepted the login, both "" for Root. Any goroutine may call
 // it.
 func (s *Session) Backends() config.Link {
@@ -190,10 +199,13 @@ func (s *Session) refusal(q Question, v Verdict) error {
 	return amqp.Errorf(code, "%s refused for user '%s'%s", q.String(), s.UserName, end)
 }
 
+// OpenDelayMax bounds LoginError.Delay on an open connection, whose consumers go on while its reader waits.
+const OpenDelayMax = 3 * time.Second
+
 // Renew takes the secret of a connection.update-secret, on a connection to vhost. A token's scopes, tags and expiry
 // replace the old ones; it must be for the same user, and open the vhost. Passwords do not expire, so as in RabbitMQ
 // any secret is accepted for them, unless the user was one of the broker's own and is deleted. The error is a
-// *LoginError.
+// *LoginError. Wrong secrets are slowed down like wrong passwords; Renew does the waiting itself.
 func (s *Session) Renew(secret, vhost string) error {
 	old := s.id.Load()
 	if old == nil {
@@ -205,9 +217,17 @@ func (s *Session) Renew(secret, vhost string) error {
 		}
 		return nil
 	}
-	id, steps := s.store.backends.ask(old.link, Credentials{Name: s.UserName, Password: secret})
-	if id == nil {
-		return s.notRenewed(Said(steps))
+	c := Credentials{Name: s.UserName, Password: secret}
+	id, refused := s.store.throttled(s.mechanism, c, Peer{Addr: s.addr}, func() (*identity, *LoginError) {
+		id, steps := s.store.backends.ask(old.link, c)
+		if id == nil {
+			return nil, &LoginError{Reason: Said(steps), Undecided: undecided(steps)}
+		}
+		return id, nil
+	})
+	if refused != nil {
+		s.store.wait(min(refused.Delay, OpenDelayMax))
+		return s.notRenewed(refused.Reason)
 	}
 	return s.replace(id, vhost)
 }
@@ -219,8 +239,8 @@ func (s *Session) replace(id *identity, vhost string) error {
 	if id.name != s.UserName {
 		return s.notRenewed("the new secret is for user '" + id.name + "'")
 	}
-	// Consumers are not checked again, so a token without any rights would keep them going. And another link has
-	// never been asked about the vhost, which may be all that it guards.
+	// A token must open the vhost, as at the login. And another link has never been asked about the vhost, which may be
+	// all that it guards.
 	if id.account.Fixed || id.link != s.id.Load().link {
 		q := Question{Kind: Vhost, Vhost: vhost, Tags: strings.Join(id.tags, " ")}
 		if id.account.ByAddress {

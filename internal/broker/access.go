@@ -44,6 +44,14 @@ func (a Access) MayRead(kind auth.Kind, name string) error {
 
 // MayPublish returns an error if the user may not publish to x with the given routing key.
 func (a Access) MayPublish(x *exchange.Exchange, key []byte) error {
+	if err := a.mayPublishTo(x); err != nil {
+		return err
+	}
+	return a.mayTopic(auth.Write, x, key)
+}
+
+// mayPublishTo is the part of MayPublish that does not depend on the key.
+func (a Access) mayPublishTo(x *exchange.Exchange) error {
 	if err := a.MayWrite(auth.Exchange, x.Name); err != nil {
 		return err
 	}
@@ -51,7 +59,17 @@ func (a Access) MayPublish(x *exchange.Exchange, key []byte) error {
 		return amqp.Errorf(amqp.AccessRefused, "cannot publish to internal exchange '%s' in vhost '%s'",
 			x.Name, a.VHost.Name)
 	}
-	return a.mayTopic(auth.Write, x, key)
+	return nil
+}
+
+// mayUseExtraKeys returns an error if the user may not publish to x with one of the keys from the headers CC and BCC.
+func (a Access) mayUseExtraKeys(x *exchange.Exchange, msg *exchange.Msg) error {
+	for _, key := range msg.ExtraKeys {
+		if err := a.mayTopic(auth.Write, x, []byte(key)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) error {

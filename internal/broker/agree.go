@@ -55,6 +55,8 @@ type changeEnv struct {
 	node  mirror.NodeID // node of that client
 	place Placement     // nil for the changes of a single node
 	asked *request      // nil unless a caller in this process waits for the change
+
+	budgeted bool // the change is refused if the patterns of policies take too many steps; false for earlier versions
 }
 
 // A request is a proposal of this process that is pending.
@@ -223,6 +225,9 @@ func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
 			s.mu.Unlock()
 		}
 	}
+	for _, o := range list[:len(done)] {
+		b.warnOfIgnored(o)
+	}
 	return done, cmp.Or(asError(err), unfit)
 }
 
@@ -267,7 +272,7 @@ func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
 		}
 		return lost
 	}
-	env := changeEnv{by: elsewhere{node: by}, node: by, place: p}
+	env := changeEnv{by: elsewhere{node: by}, node: by, place: p, budgeted: op[0] > unbudgeted}
 	own := by == b.opt.Cluster.Self()
 	if own {
 		if env.asked = b.shared.pending(token); env.asked != nil {
@@ -275,7 +280,12 @@ func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
 		}
 	}
 	defer b.applied()
-	err = o.do(b, env)
+	if env.budgeted {
+		err = checkChange(o, leeway)
+	}
+	if err == nil {
+		err = o.do(b, env)
+	}
 	if env.asked != nil {
 		b.shared.mu.Lock()
 		env.asked.next = b.shared.next.Load()

@@ -20,6 +20,8 @@ type Alarms struct {
 	log   *slog.Logger
 	node  string
 	event func(name string, fields func() amqp.Table) // Broker.Event; nil: no events
+	// follow is called with mu held, after each change of the memory limit or of an alarm; nil: not called.
+	follow func(Resources)
 
 	blocked atomic.Bool
 
@@ -31,6 +33,7 @@ type Alarms struct {
 	low     struct{ memory, disk bool } // result of the last checks
 	looked  bool                        // the disk has been checked
 	changed chan struct{}               // closed at the next change of an alarm
+	preauth func() int64                // see SetPreauthMemory; nil: there is none
 	watch   []func(reason string)
 }
 
@@ -77,8 +80,28 @@ func (a *Alarms) SetMemoryLimit(l Limit) {
 	a.mu.Lock()
 	a.limits.memory = l
 	a.r.MemoryLimit = l.of(a.r.MemoryTotal)
+	a.resourcesChanged()
 	a.mu.Unlock()
 	a.CheckMemory()
+}
+
+// SetPreauthMemory sets the function that returns the bytes of the sockets that have not logged in. These bytes have a
+// budget of their own. They do not count for the memory alarm, or anybody who reaches a port could block publishers.
+func (a *Alarms) SetPreauthMemory(bytes func() int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.preauth = bytes
+}
+
+// alarmLevel returns the bytes in use above which the memory alarm is raised; 0: there is no limit.
+func (a *Alarms) alarmLevel() int64 {
+	a.mu.Lock()
+	limit, preauth := a.r.MemoryLimit, a.preauth
+	a.mu.Unlock()
+	if preauth == nil {
+		return limit
+	}
+	return limit + min(preauth(), limit/4) // the least budget is large beside a tiny limit
 }
 
 // SetDiskLimit changes the limit for free disk space, and applies it at once.
@@ -102,6 +125,12 @@ func (a *Alarms) SetTotalMemory(bytes int64) {
 	a.r.MemoryTotal = bytes
 	a.r.MemoryLimit = a.limits.memory.of(bytes)
 	a.r.DiskLimit = a.limits.disk.of(bytes)
+}
+
+func (a *Alarms) resourcesChanged() {
+	if a.follow != nil {
+		a.follow(a.r)
+	}
 }
 
 // Watch calls f after each change of an alarm, with the reason for blocking publishers, or "". It also calls f when
@@ -152,6 +181,7 @@ func (a *Alarms) set(resource string, which *bool, on bool) {
 	}
 	*which = on
 	a.blocked.Store(a.reason() != "")
+	a.resourcesChanged()
 	a.mu.Unlock()
 	if a.log != nil {
 		// The text is RabbitMQ's, because alerts search for it.
@@ -189,7 +219,7 @@ func (a *Alarms) retry() {
 func (a *Alarms) CheckMemory() {
 	a.checking.Lock()
 	defer a.checking.Unlock()
-	limit := a.Resources().MemoryLimit
+	limit := a.alarmLevel()
 	used := memoryInUse()
 	if limit > 0 && used > limit {
 		runtime.GC()

@@ -14,16 +14,32 @@ import (
 
 // An arrival waits until a dead letter or a delayed message is safe in all of its destinations.
 type arrival struct {
-	done    func(ok bool)  // may be nil; ok is false if one of the queues could not store the message
+	done    func(ok bool)  // ok is false if the message is to be sent again; nil if its source cannot do that
 	from    *store.Origin  // see queue.Mover
 	attempt *queue.Attempt // may be nil
+	source  provenance
 
-	published bool // it is no letter but a delayed message, see exchange.Msg.Deduplicate
+	published   bool // it is no letter but a delayed message, see exchange.Msg.Deduplicate
+	atLeastOnce bool // see queue.Settings; done and attempt are set
 
-	mu      sync.Mutex // guards the fields below
-	left    int        // answers to wait for, including the sender's own
-	taken   bool       // a queue has the message
-	lacking []string   // queues that could not store the message, as by owedName
+	mu      sync.Mutex  // guards the fields below
+	left    int         // answers to wait for, including the sender's own
+	taken   bool        // a queue has the message, or has refused it for good
+	failed  bool        // the message is to be sent again
+	cause   queue.Cause // of failed
+	lacking []string    // queues that have caused failed, as by owedName
+	dropped bool        // the message is lost for a destination, or has none
+}
+
+// resends returns after which refusals the message is sent again.
+func (a *arrival) resends() queue.Resends {
+	switch {
+	case a.atLeastOnce:
+		return queue.ResendsAlways
+	case a.done != nil:
+		return queue.ResendsUnlessFull
+	}
+	return queue.ResendsNever
 }
 
 // owed returns the queues that lack a message which other queues have; "" if there are none. a may be nil.
@@ -62,29 +78,30 @@ func (a *arrival) sendFailingFirst(m *amqp.Message, queues []*exchange.Queue) bo
 	}
 	m.Retain(1)
 	a.expect()
-	first := &arrival{left: 1, done: func(ok bool) {
+	first := &arrival{left: 1, source: a.source, done: func(ok bool) {
 		if ok {
 			a.post(m, others)
 		}
 		m.Release(1)
-		a.answered(failing[0].Value.(*Queue), ok)
+		a.mu.Lock()
+		a.failed = a.failed || !ok
+		a.mu.Unlock()
+		a.answered()
 	}}
 	first.post(m, failing)
-	first.answered(nil, true)
+	first.answered()
 	return true
 }
 
 func (a *arrival) post(m *amqp.Message, queues []*exchange.Queue) {
 	for _, q := range queues {
-		switch to := q.Value.(*Queue); {
-		case a != nil && a.done != nil:
-			a.expect()
-			to.Post(queue.PublishLetter(m, &destination{a, to}))
-		case a != nil && m.Features != 0 && to.Config().Type != queue.Stream:
-			to.Post(queue.PublishLetter(m, nil)) // it must not be taken for a duplicate of its original
-		default:
+		to := q.Value.(*Queue)
+		if a == nil {
 			to.Post(queue.Publish(m, nil, 0))
+			continue
 		}
+		a.expect()
+		to.Post(queue.PublishLetter(m, &destination{a, to}))
 	}
 }
 
@@ -94,24 +111,51 @@ func (a *arrival) expect() {
 	a.mu.Unlock()
 }
 
-// answered records the answer of a queue. With a nil queue it records that the message has been sent to all.
-func (a *arrival) answered(q *Queue, ok bool) {
-	a.mu.Lock()
-	if !ok {
-		a.lacking = append(a.lacking, owedName(q))
+// fail records that the message has not reached the queue to. to is nil if the message has no destination. The message
+// is sent again if its source does so for this cause, and is dropped otherwise. a may be nil.
+func (a *arrival) fail(cause queue.Cause, to *Queue) {
+	if a == nil {
+		return
 	}
-	a.taken = a.taken || ok && q != nil
+	again := a.atLeastOnce || a.done != nil && cause == queue.Unavailable
+	a.mu.Lock()
+	firstDrop := !again && !a.dropped
+	if again {
+		if to != nil {
+			a.lacking = append(a.lacking, owedName(to))
+		}
+		if !a.failed || cause < a.cause { // the same cause in whatever order the queues answer
+			a.cause = cause
+		}
+		a.failed = true
+	} else {
+		a.dropped, a.taken = true, true
+	}
+	a.mu.Unlock()
+	if again {
+		a.source.reportWaiting(cause, to)
+	} else if firstDrop {
+		a.source.reportDropped(cause, to)
+	}
+}
+
+// answered records the answer of a queue, or that the message has been sent to all.
+func (a *arrival) answered() {
+	a.mu.Lock()
 	a.left--
 	last := a.left == 0
 	a.mu.Unlock()
 	if !last || a.done == nil {
 		return
 	}
-	if a.attempt != nil && a.taken {
+	if a.attempt != nil {
 		slices.Sort(a.lacking)
-		a.attempt.Owed = strings.Join(a.lacking, "")
+		a.attempt.Cause, a.attempt.Failed = a.cause, strings.Join(a.lacking, "")
+		if a.taken {
+			a.attempt.Owed = a.attempt.Failed
+		}
 	}
-	a.done(len(a.lacking) == 0)
+	a.done(!a.failed)
 }
 
 // A destination receives the answer of one queue for an arrival.
@@ -126,8 +170,32 @@ func (d *destination) Origin() *store.Origin { return d.of.from }
 // Confirmed implements queue.Publisher.
 func (d *destination) Confirmed(_ []uint64, ok bool) {
 	d.queue.letterFailed.Store(!ok)
-	d.of.answered(d.queue, ok)
+	if ok {
+		d.of.mu.Lock()
+		d.of.taken = true
+		d.of.mu.Unlock()
+	} else {
+		d.of.fail(queue.Unavailable, d.queue)
+	}
+	d.of.answered()
 }
+
+// Refused implements queue.Appellant.
+func (d *destination) Refused(_ uint64, why queue.Refusal) {
+	cause := queue.Unavailable
+	switch why {
+	case queue.Full:
+		cause = queue.TargetFull
+	case queue.Unroutable:
+		cause = queue.NoRoute
+	}
+	d.queue.letterFailed.Store(cause == queue.Unavailable)
+	d.of.fail(cause, d.queue)
+	d.of.answered()
+}
+
+// Resends implements queue.LetterSource.
+func (d *destination) Resends() queue.Resends { return d.of.resends() }
 
 // Kinds of names in queue.Attempt.Owed. The values are stored.
 const (

@@ -3,6 +3,8 @@ package broker
 import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
 // A Batch collects changes that a client pipelines, so that all of them share one entry of the log, and one sync.
@@ -11,11 +13,24 @@ import (
 // returns false, and the caller makes the change separately, after the batch, with the method of Access that has the
 // same name. The zero value is an empty batch.
 type Batch struct {
-	by   Access // of the last change
-	list []change
+	by    Access // of the last change
+	list  []change
+	steps *policy.Budget // for the patterns of policies, shared by all new names; nil before the first change
+
+	// memory is charged for the new objects until they are in the table, so that a batch cannot exceed the budget.
+	memory budget.Reservation
 }
 
-func (x *Batch) add(a Access, o change) bool {
+// add appends a change. bytes is the approximate memory of what it creates.
+func (x *Batch) add(a Access, o change, bytes int) bool {
+	if len(x.list) == 0 {
+		x.steps = policy.NewBudget(nameSteps)
+	}
+	if checkNames(o, x.steps) != nil {
+		return false
+	}
+	x.memory.Account = a.VHost.definitions
+	x.memory.Resize(x.memory.Bytes() + int64(bytes))
 	x.by = a
 	x.list = append(x.list, o)
 	return true
@@ -33,7 +48,7 @@ func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
 	may := a.mayMakeQueue(s)
 	s.Args = v.typed(&s)
 	o, err := v.wantQueue(s, may, len(x.list))
-	return err == nil && x.add(a, o)
+	return err == nil && x.add(a, o, queueFootprint(&o.cfg))
 }
 
 // DeclareExchange adds the declaration of a new exchange.
@@ -45,7 +60,7 @@ func (x *Batch) DeclareExchange(a Access, s exchange.Spec) bool {
 		return false
 	}
 	o, err := a.VHost.wantExchange(s, a.mayMakeExchange(s), len(x.list))
-	return err == nil && x.add(a, o)
+	return err == nil && x.add(a, o, s.Footprint())
 }
 
 // DeleteQueue deletes a durable queue with its messages at once, and adds the removal of its definition. It returns the
@@ -63,17 +78,19 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) (read
 		return 0, false
 	}
 	ready, err = q.Delete(ifUnused, ifEmpty)
-	return ready, err == nil && x.add(a, &removeQueue{v: v, queue: q})
+	return ready, err == nil && x.add(a, &removeQueue{v: v, queue: q}, 0)
 }
 
 // Bind adds a binding from an exchange that exists.
 func (x *Batch) Bind(a Access, b exchange.Binding) bool {
-	return x.mayBind(a, b) && a.VHost.Table().CheckSelector(&b) == nil && x.add(a, &bind{a.VHost, b})
+	t := a.VHost.Table()
+	return x.mayBind(a, b) && t.CheckBinding(&b) == nil && !t.LongPattern(&b) && a.VHost.roomForBinding(&b) == nil &&
+		x.add(a, &bind{a.VHost, b}, b.Footprint())
 }
 
 // Unbind adds the removal of a binding from an exchange that exists.
 func (x *Batch) Unbind(a Access, b exchange.Binding) bool {
-	return x.mayBind(a, b) && x.add(a, &unbind{a.VHost, b})
+	return x.mayBind(a, b) && x.add(a, &unbind{a.VHost, b}, 0)
 }
 
 func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
@@ -84,8 +101,9 @@ func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 // Agree proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
 // that failed. err is the client's error for that one; if it is nil, the caller retries the change separately.
 func (x *Batch) Agree() (done int, err error) {
-	by, list := x.by, x.list
+	by, list, memory := x.by, x.list, x.memory
 	*x = Batch{}
+	defer memory.Resize(0)
 	b := by.VHost.broker
 	results, err := b.ask(by.actor(), list...)
 	for _, o := range list[len(results):] {

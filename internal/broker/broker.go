@@ -16,14 +16,13 @@ import (
 
 // Options are the parameters of New.
 type Options struct {
-	ClusterName    string
-	Version        string // of the compatible RabbitMQ, for exported definitions
-	Node           string // this node's name
-	NoTransactions bool   // x-transaction-id is an ordinary header
-	InboxMax       int    // bytes of messages in a queue's inbox at which publishers wait
-	Log            *slog.Logger
-	Users          *auth.Store // nil: there are none
-	Messages       *Messages   // nil: messages are kept in memory only, and transactional ones are refused
+	ClusterName string
+	Version     string // of the compatible RabbitMQ, for exported definitions
+	Node        string // this node's name
+	InboxMax    int    // bytes of messages in a queue's inbox at which publishers wait
+	Log         *slog.Logger
+	Users       *auth.Store // nil: there are none
+	Messages    *Messages   // nil: messages are kept in memory only, and transactional ones are refused
 	// Incidents gets the messages that queues give up; nil: a recorder that only logs and counts.
 	Incidents *integrity.Recorder
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
@@ -37,6 +36,8 @@ type Options struct {
 	LogExchange bool   // the same vhost has LogExchange too
 	// DefaultQueueType applies to vhosts without a default type of their own; "" means classic.
 	DefaultQueueType string
+	// TransactionTimeout is the time after which an undecided transaction is given up; 0: the setting's default.
+	TransactionTimeout time.Duration
 	// Changed is called when definitions may have changed. It must not block or call the broker; nil: not called.
 	Changed func()
 }
@@ -48,11 +49,15 @@ type Broker struct {
 	Alarms  Alarms
 	replies replies
 	clients clients
+	reviews remoteReviews
+	budgets budgets
 	numbers numbers
 	maxima  atomic.Pointer[Maxima]
 	letters sync.WaitGroup // dead letters that have not reached their destinations yet
 	events  atomic.Pointer[VHost]
 	outage  outage
+
+	transactionLimits queue.TransactionLimits
 
 	shared  *shared
 	solo    Solo // opt.Cluster on a single node, otherwise nil
@@ -95,6 +100,9 @@ func New(opt Options) *Broker {
 	b.global.Store(&map[string]any{})
 	b.SetMaxima(Maxima{Connections: config.Unlimited})
 	b.Alarms.log, b.Alarms.node, b.Alarms.event = opt.Log, opt.Node, b.Event
+	b.budgets.init(b)
+	b.limitTransactions()
+	b.Alarms.follow = b.budgets.follow
 	b.numbers.init(opt.SyncTimes)
 	return b
 }

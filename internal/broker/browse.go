@@ -122,7 +122,8 @@ func (c *Cursor) search(
 			c.At = list[i].Place.Next()
 			c.Position++
 			m := list[i].Message
-			if !only.Match(&selector.Message{Address: m.Address, Header: m.Header}) || !filter.picks(&list[i]) {
+			result, _ := only.Evaluate(&selector.Message{Address: m.Address, Header: m.Header}, selector.MaxSteps)
+			if result == selector.Rejected || !filter.picks(q, &list[i]) {
 				continue
 			}
 			if !filter.all() && !m.Fills() {
@@ -152,11 +153,17 @@ type Filter struct {
 	Reason   queue.Reason       // reason for that; "": any or none
 }
 
-func (f *Filter) picks(found *queue.Found) bool {
+// picks reports whether f selects a message of q. A selector that is given up does not, because the caller may delete
+// the message.
+func (f *Filter) picks(q *Queue, found *queue.Found) bool {
 	m := found.Message
-	if f.Selector != nil && !f.Selector.Match(&selector.Message{
+	result, _ := f.Selector.Evaluate(&selector.Message{
 		Address: m.Address, Header: m.Header, Redelivered: found.Redelivered, Deliveries: found.Deliveries,
-	}) {
+	}, selector.MaxSteps)
+	if result == selector.GivenUp {
+		q.vhost.SelectorGivenUp(q.Queue, false)
+	}
+	if result != selector.Selected {
 		return false
 	}
 	if f.Key != "" && !matchesTopic(f.Key, view(m.RoutingKey())) {

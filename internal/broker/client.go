@@ -26,6 +26,10 @@ type Client interface {
 	Channels() []ChannelInfo // sorted by number
 	// Close sends connection.close 320 "CONNECTION_FORCED - reason", without waiting for the reply.
 	Close(reason string)
+	// ExclusiveQueues returns the queues that belong to the connection. Some may be deleted.
+	ExclusiveQueues() []*Queue
+	// Revoke ends the consumers and publishers that r lists, and tells the client. r.Connection is nil.
+	Revoke(r Revocation)
 }
 
 // A Protocol is a client's protocol as RabbitMQ writes it.
@@ -223,13 +227,18 @@ func less(m map[string]int, key string, n int) {
 
 // Clients returns all connections, sorted by name.
 func (b *Broker) Clients() []Client {
+	all := b.unsortedClients()
+	slices.SortFunc(all, func(x, y Client) int { return cmp.Compare(x.Name(), y.Name()) })
+	return all
+}
+
+func (b *Broker) unsortedClients() []Client {
 	b.clients.mu.Lock()
+	defer b.clients.mu.Unlock()
 	all := make([]Client, 0, len(b.clients.open))
 	for c := range b.clients.open {
 		all = append(all, c)
 	}
-	b.clients.mu.Unlock()
-	slices.SortFunc(all, func(x, y Client) int { return cmp.Compare(x.Name(), y.Name()) })
 	return all
 }
 

@@ -81,8 +81,11 @@ func TestOperationFormat(t *testing.T) {
 		s.Each(func([]string) (out []string) {
 			for _, o := range samples(v) {
 				op := encode(o, 300)
-				if s.Title == "version 1" {
+				switch s.Title {
+				case "version 1":
 					op = asUnnumbered(op)
+				case "version 2": // version 3 differs only in its first byte
+					op[0] = unbudgeted
 				}
 				if _, _, _, err := decode(op, b.find); err != nil {
 					t.Errorf("%T cannot be read: %v", o, err)
@@ -252,7 +255,10 @@ func TestUnsupportedChange(t *testing.T) {
 
 // Nodes of one version must know the same kinds of changes, exchanges and queues.
 func TestVersionBetweenNodes(t *testing.T) {
-	known := map[int][4]int{3: {2, 21, 13, 3}, 4: {2, 21, 13, 3}, 5: {2, 21, 13, 3}, 6: {2, 21, 13, 3}}
+	known := map[int][4]int{
+		3: {2, 21, 13, 3}, 4: {2, 21, 13, 3}, 5: {2, 21, 13, 3}, 6: {2, 21, 13, 3},
+		7: {3, 21, 13, 3},
+	}
 	got := [4]int{version, len(changeKinds), len(exchange.Types()), int(queue.Types)}
 	if want := known[cluster.Version]; got != want {
 		t.Errorf("format, kinds of change, types of exchange and types of queue are %v, and version %d has %v: "+

@@ -26,6 +26,7 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	case v.broker.KnowsRoutes():
 		v.deadLetter(q, d)
 	case d.Arrived != nil:
+		provenance{v, q, d.Settings.DLX}.reportWaiting(queue.Unavailable, nil)
 		d.Arrived(false)
 	default:
 		settings := *d.Settings
@@ -38,7 +39,8 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
-	w := &arrival{left: 1, from: d.From, attempt: d.Attempt}
+	w := &arrival{left: 1, from: d.From, attempt: d.Attempt, source: provenance{v, q, d.Settings.DLX}}
+	w.atLeastOnce = d.Settings.AtLeastOnce && d.Attempt != nil
 	if arrived := d.Arrived; arrived != nil {
 		v.broker.letters.Add(1)
 		w.done = func(ok bool) {
@@ -46,13 +48,14 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 			v.broker.letters.Done()
 		}
 	}
-	defer w.answered(nil, true)
-	if _, ok := v.Table().Exchange(d.Settings.DLX); !ok && w.owed() == "" {
+	defer w.answered()
+	if _, ok := v.Table().Exchange(d.Settings.DLX); !d.Settings.DeadLetter || !ok && w.owed() == "" {
+		w.fail(queue.NoExchange, nil)
 		return
 	}
 	l, err := queue.NewLetter(d.Message, q.Config().Name, d.Settings, d.Reason, time.Now())
 	if err != nil {
-		v.broker.opt.Log.Error("message not dead-lettered", "queue", q.Config().Name, "vhost", v.Name, "error", err)
+		w.fail(queue.Invalid, nil)
 		return
 	}
 	// A message in a stream is in its subscriptions too, so a cycle may lead through one of them.
@@ -74,6 +77,7 @@ func (v *VHost) post(
 	}
 	x, ok := t.Exchange(name)
 	if !ok {
+		w.fail(queue.NoExchange, nil)
 		return false
 	}
 	f, err := amqp.ParseFacts(m.Header)
@@ -81,8 +85,11 @@ func (v *VHost) post(
 		err = checkHeader(m)
 	}
 	if err != nil {
-		v.broker.opt.Log.Error("message dropped on its way to an exchange",
-			"exchange", name, "vhost", v.Name, "error", err)
+		if w == nil {
+			v.broker.opt.Log.Error("message dropped on its way to an exchange",
+				"exchange", name, "vhost", v.Name, "error", err)
+		}
+		w.fail(queue.Invalid, nil)
 		return false
 	}
 	r := routers.Get().(*exchange.Router)
@@ -91,11 +98,16 @@ func (v *VHost) post(
 	// A deduplicating exchange would repeat a message without an id to all its queues when one of them fails.
 	msg.Deduplicate = w != nil && w.published && m.Features&amqp.Deduplicated != 0
 	found := r.Route(t, x, msg, nil)
-	if skip != nil {
+	cause := queue.NoRoute
+	if skip != nil && len(found) > 0 {
+		cause = queue.Cycle
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(q.Value.(*Queue)) })
 	}
 	if w == nil || w.attempt == nil || !w.attempt.Again {
 		v.passedOn(r, x, m, found)
+	}
+	if len(found) == 0 {
+		w.fail(cause, nil)
 	}
 	w.send(m, found)
 	return len(found) > 0
@@ -103,6 +115,7 @@ func (v *VHost) post(
 
 // passedOn updates histories and traces after r has routed a message that no client is publishing.
 func (v *VHost) passedOn(r *exchange.Router, x *exchange.Exchange, m *amqp.Message, found []*exchange.Queue) {
+	v.warnOfRoute(r)
 	if len(r.History) > 0 {
 		v.history.store(r.History, m)
 	}

@@ -3,37 +3,71 @@ package broker
 import (
 	"cmp"
 	"math/rand/v2"
-	"strconv"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/queue"
 )
 
-// cacheSizeElse is the number of ids that a queue with x-cache-ttl remembers, unless it has x-cache-size too.
-const cacheSizeElse = 1_000_000
+// Arguments of queue.declare for deduplication. The first is that of the plugin rabbitmq-message-deduplication, and the
+// others are Warren's own.
+const (
+	deduplicationArg = "x-message-deduplication"
+	windowSizeArg    = "x-deduplication-window-size" // ids
+	windowTTLArg     = "x-deduplication-window-ttl"  // milliseconds
+)
 
-// deduplication returns the rule for the ids of a queue's messages. Without a size and a time an id counts while its
-// message is in the queue, as with the plugin rabbitmq-message-deduplication.
-//
-// As there, a policy overrides the argument, and its x-cache-size and x-cache-ttl are for exchanges only.
+// defaultWindowSize is the most ids in a queue's window that has no windowSizeArg.
+const defaultWindowSize = 1_000_000
+
+// deduplication returns the rule for the ids of a queue's messages. Without a window an id counts while its message is
+// in the queue, as with the plugin. As there, a policy overrides the argument, and x-cache-size and x-cache-ttl are for
+// exchanges only.
 func deduplication(args amqp.Table, rules map[string]any) queue.Deduplication {
-	on, ok := rules[deduplicationArg]
-	if !ok {
-		on, _ = args.Lookup(deduplicationArg)
+	size, _ := intArg(args, windowSizeArg)
+	ttl, _ := intArg(args, windowTTLArg)
+	hasWindow := size > 0 || ttl > 0
+	on, given := rules[deduplicationArg]
+	if !given {
+		on, given = args.Lookup(deduplicationArg)
 	}
-	if on != true && on != "true" {
+	if !given {
+		on = hasWindow
+	}
+	switch {
+	case on != true && on != "true":
 		return queue.Deduplication{}
-	}
-	size, ttl := exchange.CacheArgs(args)
-	if size == 0 && ttl == 0 {
+	case !hasWindow:
 		return queue.Deduplication{Queued: true}
 	}
-	return cacheRule(cmp.Or(size, cacheSizeElse), ttl)
+	rule := cacheRule(cmp.Or(max(size, 0), defaultWindowSize), max(ttl, 0))
+	rule.Keeps = size <= 0 // only a time was asked for, which a flood of other ids must not shorten
+	return rule
 }
 
-const deduplicationArg = "x-message-deduplication"
+// identifyProducer tells the queues whose sequence number m has. A link has one login for the messages of many users.
+// Their numbers must not count, because even two equal messages may come from two users.
+func (s *Sender) identifyProducer(m *amqp.Message) {
+	if s.Forwards {
+		return
+	}
+	if s.userID == nil {
+		s.userID = amqp.NewUserID(s.access.User.UserName)
+	}
+	m.SetUser(s.userID)
+}
+
+// warnOfCacheArgs warns of a deduplicating queue with the arguments of an exchange. Its owner may expect a window,
+// which they gave in earlier versions.
+func (v *VHost) warnOfCacheArgs(cfg *queue.Config, rule queue.Deduplication) {
+	if !rule.Queued {
+		return
+	}
+	if size, ttl := exchange.CacheArgs(cfg.Args); size > 0 || ttl > 0 {
+		v.broker.opt.Log.Warn("x-cache-size and x-cache-ttl have no effect on a queue: an id ends with its message",
+			"queue", cfg.Name, "vhost", v.Name, "for_a_window", windowSizeArg+" or "+windowTTLArg)
+	}
+}
 
 // checkSwitch accepts a boolean, also as a string: the plugin takes any type, and a string is the default of the
 // management UI's forms.
@@ -44,34 +78,8 @@ func checkSwitch(v any, args amqp.Table) string {
 	return checkBool(v, args)
 }
 
-// orDigits extends the check of a number to strings of digits, which the plugin takes too.
-func orDigits(check func(any, amqp.Table) string) func(any, amqp.Table) string {
-	return func(v any, args amqp.Table) string {
-		if s, ok := v.(string); ok {
-			if n, err := strconv.ParseUint(s, 10, 63); err == nil {
-				v = int64(n)
-			}
-		}
-		return check(v, args)
-	}
-}
-
 func cacheRule(size, ttl int64) queue.Deduplication {
 	return queue.Deduplication{Size: int(min(size, queue.WindowMax)), TTL: ttl}
-}
-
-// checkSequence returns an error unless the headers of a message with a sequence number identify it.
-func checkSequence(headers amqp.RawTable) error {
-	if _, ok := headers.Count(amqp.SequenceHeader); !ok {
-		return amqp.Errorf(amqp.PreconditionFailed, "invalid header '%s': expected a whole number of at least 0",
-			amqp.SequenceHeader)
-	}
-	var scratch [amqp.TextMax]byte
-	if len(headers.Text(amqp.ProducerHeader, scratch[:0])) == 0 {
-		return amqp.Errorf(amqp.PreconditionFailed, "header '%s' needs a text or number in '%s'",
-			amqp.SequenceHeader, amqp.ProducerHeader)
-	}
-	return nil
 }
 
 // gateOwner is the owner of the queue of an x-message-deduplication exchange.
@@ -83,7 +91,7 @@ func (o gateOwner) task(s *exchange.Spec, number uint64) queue.Task {
 	var rule queue.Deduplication
 	current := func() queue.Deduplication {
 		if r := o.vhost.rules.Load(); r != obeyed {
-			keys := r.effective(o.exchange, policy.Exchange).Definition
+			keys := o.vhost.EffectiveExchange(o.exchange).Definition
 			size, _ := keys["x-cache-size"].(int64)
 			ttl, _ := keys["x-cache-ttl"].(int64)
 			ownSize, ownTTL := exchange.CacheArgs(s.Args)

@@ -47,15 +47,18 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 		return
 	}
 	_, _, died := amqp.Headers(m.Header).Lookup("x-death")
-	w := &arrival{left: 1, done: done, from: from, attempt: a, published: !died}
-	defer w.answered(nil, true)
+	w := &arrival{left: 1, done: done, from: from, attempt: a, published: !died,
+		source: provenance{vhost: o.vhost, exchange: o.exchange}}
+	defer w.answered()
 	p, err := amqp.ParseProperties(m.Header)
 	if err != nil {
-		return // cannot happen: it was valid when it was published
+		w.fail(queue.Invalid, nil) // cannot happen: it was valid when it was published
+		return
 	}
 	p.Headers = passed(p.Headers)
 	due, err := m.Derive(m.Address, amqp.AppendHeader(nil, &p, uint64(m.Size)))
 	if err != nil {
+		w.fail(queue.Invalid, nil)
 		return
 	}
 	due.Hide(m.Hidden())

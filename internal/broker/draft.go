@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -67,9 +68,25 @@ func (d *draft) parameter(r parameterRecord) error {
 	if err != nil {
 		return err
 	}
+	if err := d.checkPolicy(r); err != nil {
+		return err
+	}
 	d.rules, d.ruled = next, true
 	d.plan.add(func(x *snapshot) { x.parameters = append(x.parameters, r) })
 	return nil
+}
+
+// checkPolicy returns an error if r is a policy of a plan that takes too many steps for the vhost's existing objects.
+// Each policy has a budget of its own, as if it were set alone.
+func (d *draft) checkPolicy(r parameterRecord) error {
+	if d.plan == nil || r.Component != componentPolicy && r.Component != componentOperator {
+		return nil
+	}
+	alone, err := d.v.rules.Load().put(r)
+	if err != nil {
+		return err
+	}
+	return d.v.checkRules(alone, policy.NewBudget(d.v.changeSteps()))
 }
 
 // exchange adds an exchange. at identifies the storage of its own queue.
@@ -81,6 +98,9 @@ func (d *draft) exchange(s exchange.Spec, at kept) error {
 	}
 	if d.plan != nil {
 		next, err = d.table.Declare(s)
+		if err == nil && next != d.table {
+			err = d.rules.checkExchange(&s, policy.NewBudget(nameSteps))
+		}
 	} else {
 		next, err = d.v.declare(d.table, s, at)
 	}
@@ -105,6 +125,9 @@ func (d *draft) queue(s QueueSpec, number uint64, owner Owner) error {
 	}
 	if err == nil {
 		err = d.fits(func(c *codec) { c.queueSpec(&s) })
+	}
+	if err == nil && d.plan != nil {
+		err = d.rules.checkQueue(s.Name, kind(&cfg), policy.NewBudget(nameSteps))
 	}
 	if err != nil {
 		return err
@@ -167,10 +190,10 @@ func (d *draft) publish(by Owner) {
 	}
 	table := d.table
 	if d.ruled || d.fresh || d.restored {
-		table = v.ruled(table)
+		table = d.rules.traced(d.rules.matcher(nil).exchanges(table))
 	} else {
 		for _, name := range d.added {
-			table = table.SetPolicy(name, v.exchangePolicy(name))
+			table = v.withPolicy(table, name)
 		}
 	}
 	v.table.Store(table)
@@ -256,6 +279,9 @@ func (b *Broker) Begin() {
 	b.shared.mu.Unlock()
 	b.each((*Queue).warnOfMinimum)
 	b.eachHeld((*Queue).warnOfMinimum)
+	for _, v := range b.VHosts() {
+		v.warnOfStored()
+	}
 	if len(b.Quarantined()) > 0 {
 		for _, q := range b.withLogs() {
 			b.returnMessages(q)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,8 +15,10 @@ import (
 // fields. The range has a fixed size, so that Agreed.Assign can write it in place.
 const (
 	// version is the first byte. A new one needs a new cluster.Version, and so does a new kind of change.
-	version = 2
-	// unnumbered is the version before it. It has no range: each node counted the queues itself.
+	version = 3
+	// unbudgeted is the version before it, with the same fields. Its changes are applied however many steps they take.
+	unbudgeted = 2
+	// unnumbered is the first version. It has no range: each node counted the queues itself.
 	unnumbered = 1
 
 	firstAt  = 2           // offset of numberRange.first
@@ -29,7 +32,7 @@ type numberRange struct{ first, count uint64 }
 
 // rangeOf returns the range of an encoded change.
 func rangeOf(op []byte) numberRange {
-	if len(op) < headSize || op[0] != version {
+	if len(op) < headSize || op[0] != version && op[0] != unbudgeted {
 		return numberRange{}
 	}
 	return numberRange{binary.BigEndian.Uint64(op[firstAt:]), uint64(binary.BigEndian.Uint32(op[countAt:]))}
@@ -70,7 +73,7 @@ func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost
 		return nil, 0, nil, errDamaged
 	case op[0] == unnumbered:
 		c = decoder(op[2:])
-	case op[0] == version && len(op) >= headSize:
+	case (op[0] == version || op[0] == unbudgeted) && len(op) >= headSize:
 		c = decoder(op[headSize:])
 	default:
 		return nil, 0, nil, errDamaged
@@ -113,7 +116,7 @@ func (b *Broker) checkProposal(o change, op []byte) error {
 	if err != nil {
 		return amqp.Errorf(amqp.PreconditionFailed, "the definition cannot be stored: its arguments are malformed")
 	}
-	return checkTypes(decoded)
+	return cmp.Or(checkTypes(decoded), checkChange(o, 1))
 }
 
 // decodeAgreed is decode for a change from the log. The error wraps errors.ErrUnsupported if other nodes may have

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/queue"
 )
 
 // headerMax is the maximum length of a content header in bytes. It is the limit of the message log, see store.Message,
@@ -35,6 +36,10 @@ func (a Access) accept(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg, replyT
 	if asks && replyTo == "" {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "fast reply consumer does not exist")
 	}
+	if !queue.KeysFit(bcc) && routedLater(a.VHost, m) {
+		return nil, amqp.Errorf(amqp.PreconditionFailed,
+			"invalid header 'BCC': a message that is routed later may have %d bytes of keys", queue.KeysMax)
+	}
 	if !asks && bcc == nil {
 		return m, nil
 	}
@@ -56,6 +61,14 @@ func (a Access) accept(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg, replyT
 	return out, nil
 }
 
+// routedLater reports whether m is routed from the log, because it waits for a decision or for its delay.
+func routedLater(v *VHost, m *amqp.Message) bool {
+	headers := amqp.Headers(m.Header)
+	waits, _ := queue.IsHalf(headers)
+	ms, _ := headers.Delay()
+	return waits || ms > 0 && delays(v, m)
+}
+
 // examine validates the properties of m that the broker acts on, and copies those that routing needs to msg, whose Key,
 // Headers and timestamp are already set. If m has a BCC header, bcc contains its keys. Messages whose Facts are Plain
 // need not be examined.
@@ -74,11 +87,6 @@ func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc 
 	}
 	if err := checkHeader(m); err != nil {
 		return nil, err
-	}
-	if f.Features&amqp.Sequenced != 0 {
-		if err := checkSequence(f.Headers); err != nil {
-			return nil, err
-		}
 	}
 	if _, ok := f.Headers.Delay(); !ok && delays(a.VHost, m) {
 		v, _ := f.Headers.Value(amqp.DelayHeader)

@@ -44,7 +44,13 @@ func (v *VHost) wantExchange(s exchange.Spec, may func() error, more int) (*newE
 		err = may()
 	}
 	if err == nil {
+		err = s.Args.CheckArguments()
+	}
+	if err == nil {
 		err = v.broker.roomForExchange(s.Name, v.Name, more)
+	}
+	if err == nil {
+		err = v.roomFor(s.Footprint(), "exchange")
 	}
 	return &newExchange{v: v, spec: s}, err
 }
@@ -75,7 +81,7 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 	if s.Type == exchange.TransactionsType { // it has no bindings to wait for
 		v.reclaimHeld(made)
 	}
-	v.table.Store(next.SetPolicy(s.Name, v.exchangePolicy(s.Name)))
+	v.table.Store(v.withPolicy(next, s.Name))
 	if q := heldBy(made); q != nil {
 		env.placed(q)
 	}
@@ -130,7 +136,10 @@ func (v *VHost) Bind(b exchange.Binding, o Owner) error {
 	if err := v.access(b, o); err != nil {
 		return err
 	}
-	if err := v.Table().CheckSelector(&b); err != nil {
+	if err := v.Table().CheckBinding(&b); err != nil {
+		return err
+	}
+	if err := v.roomForBinding(&b); err != nil {
 		return err
 	}
 	_, err := agree(v.broker, &bind{v, b}, o)

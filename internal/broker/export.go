@@ -101,7 +101,7 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 	}
 	for _, p := range v.Parameters("") {
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: p.Component, Name: p.Name,
-			Value: definitions.Value{Any: p.Value}})
+			Value: definitions.Value{Any: p.Value}, Author: p.Author})
 	}
 	for _, p := range r.policies.All() {
 		doc.Policies = append(doc.Policies, definitions.Policy{

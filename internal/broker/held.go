@@ -66,7 +66,7 @@ func (q *Queue) task() queue.Task {
 	case exchange.DeduplicationType:
 		return gateOwner{o}.task(s, q.number)
 	case exchange.TransactionsType:
-		return queue.Transact(transactionOwner{o})
+		return queue.Transact(transactionOwner{o}, &q.vhost.broker.transactionLimits)
 	default:
 		return queue.Delay(delayOwner{o})
 	}

@@ -5,14 +5,28 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/queue"
 )
 
 // history stores the last messages of a vhost's x-recent-history exchanges, for new bindings.
 type history struct {
-	mu   sync.Mutex                 // guards kept
-	kept map[string][]*amqp.Message // by exchange, the oldest first, with a reference to each
+	mu     sync.Mutex                 // guards the fields below
+	kept   map[string][]*amqp.Message // by exchange, the oldest first, with a reference to each
+	memory budget.Reservation         // for kept
 }
+
+// keptSize returns the approximate memory of a message in a history, in bytes. Its buffer is at least half full.
+func keptSize(m *amqp.Message) int64 { return 2*int64(m.Footprint()) + 256 }
+
+// drop releases a message that leaves the history. h.mu is held.
+func (h *history) drop(m *amqp.Message) {
+	h.memory.Shrink(keptSize(m))
+	m.Release(1)
+}
+
+// crowded reports whether the histories need more than the room that they leave to the vhost's queues. h.mu is held.
+func (h *history) crowded() bool { return h.memory.Bytes() > h.memory.Account.Room() }
 
 // store adds m to the messages of each exchange. It takes its own references.
 func (h *history) store(exchanges []*exchange.Exchange, m *amqp.Message) {
@@ -22,11 +36,15 @@ func (h *history) store(exchanges []*exchange.Exchange, m *amqp.Message) {
 		h.kept = make(map[string][]*amqp.Message)
 	}
 	for _, x := range exchanges {
-		buf := amqp.NewBuffer(m.Footprint())
+		buf := amqp.TightBuffer(m.Footprint())
 		list := append(h.kept[x.Name], m.CopyTo(buf, buf.Bytes()))
-		for len(list) > x.HistoryLength() {
-			list[0].Release(1)
-			list = list[1:]
+		h.memory.Resize(h.memory.Bytes() + keptSize(m))
+		for len(list) > x.HistoryLength() || len(list) > 0 && h.crowded() {
+			if len(list) <= x.HistoryLength() {
+				h.memory.Account.Report("an exchange keeps a shorter history", "exchange", x.Name)
+			}
+			h.drop(list[0])
+			list[0], list = nil, list[1:]
 		}
 		h.kept[x.Name] = list
 	}
@@ -41,7 +59,7 @@ func (h *history) forget(exchanges []string) {
 	defer h.mu.Unlock()
 	for _, name := range exchanges {
 		for _, m := range h.kept[name] {
-			m.Release(1)
+			h.drop(m)
 		}
 		delete(h.kept, name)
 	}

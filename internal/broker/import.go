@@ -116,8 +116,11 @@ func (m *merger) run(f func(*merger) error) error {
 	if err != nil {
 		return err
 	}
+	b.rightsChanged(m.users.Entries())
 	for _, d := range m.drafts {
-		d.v.applyPolicies(m.env.by)
+		if r := d.v.rules.Load(); r != d.v.obeyed {
+			d.v.applyPolicies(r.matcher(nil).queues(d.v.Table()), m.env.by)
+		}
 	}
 	m.place()
 	return nil
@@ -390,7 +393,7 @@ func (m *merger) about(in *definitions.VHost) error {
 	if len(in.Limits) == 0 {
 		return nil
 	}
-	limit, err := checkedParameter(in.Name, componentLimits, limitsName, map[string]any(in.Limits))
+	limit, err := checkedParameter(in.Name, componentLimits, limitsName, map[string]any(in.Limits), parameter.Author{})
 	if err == nil {
 		err = d.parameter(limit)
 	}
@@ -538,7 +541,7 @@ func (m *merger) binding(x *definitions.Binding) (*draft, *exchange.Binding, err
 		Source: x.Source, Destination: x.Destination, ToExchange: x.DestinationType == "exchange",
 		Key: x.RoutingKey, Args: args,
 	}
-	if err := d.table.CheckSelector(b); err != nil {
+	if err := d.table.CheckBinding(b); err != nil {
 		return d, nil, err
 	}
 	return d, b, nil
@@ -570,7 +573,7 @@ func (m *merger) in(vhost string, f func(*draft) error) error {
 
 func (m *merger) parameter(p *definitions.Parameter) error {
 	err := m.in(p.VHost, func(d *draft) error {
-		r, err := checkedParameter(p.VHost, p.Component, p.Name, p.Value.Any)
+		r, err := checkedParameter(p.VHost, p.Component, p.Name, p.Value.Any, p.Author)
 		if err != nil {
 			return err
 		}

@@ -98,10 +98,7 @@ func (q *Queue) mirrors(named func(string) mirror.NodeID) *mirror.Policy {
 // warnOfMinimum logs a warning if q has a min-in-sync that cannot apply, because q is not a mirrored queue. It does so
 // for one queue of each policy, and not while the start applies old changes again.
 func (q *Queue) warnOfMinimum() {
-	b, by, cfg := q.vhost.broker, q.Effective(), q.Config()
-	if q.IsUnlisted() { // it keeps no Effective
-		by = q.vhost.rules.Load().effective(cfg.Name, kind(cfg))
-	}
+	b, by, cfg := q.vhost.broker, q.currentPolicies(), q.Config()
 	least, _ := by.Definition["min-in-sync"].(int64)
 	if least < 2 || cfg.Exclusive || by.warned.Load() {
 		return
@@ -122,11 +119,17 @@ func (q *Queue) warnOfMinimum() {
 	}
 }
 
-// rules returns the policy definition that applies to q. For the queue of an exchange that is the one for a classic
-// queue with the exchange's name.
-func (q *Queue) rules() map[string]any {
-	cfg := q.Config()
-	return q.vhost.rules.Load().effective(cfg.Name, kind(cfg)).Definition
+// rules returns the policy definition that applies to q.
+func (q *Queue) rules() map[string]any { return q.currentPolicies().Definition }
+
+// currentPolicies is like Effective, also for the queue of an exchange: that has the policies of a classic queue with
+// the exchange's name.
+func (q *Queue) currentPolicies() *Effective {
+	cfg, was := q.Config(), q.Effective()
+	if q.IsUnlisted() {
+		was = q.vhost.exchangeMatch(cfg.Name).queue
+	}
+	return q.vhost.rules.Load().matcher(nil).match(was, cfg.Name, kind(cfg))
 }
 
 // leader returns the node that should lead a new queue declared by a client of node near. 0 means the node with the

@@ -17,6 +17,13 @@ import (
 type Parameter struct {
 	VHost, Component, Name string
 	Value                  any
+	Author                 parameter.Author // of a link or a set of upstreams; zero for any other parameter
+}
+
+// parameterOf returns a stored parameter of v.
+func (v *VHost) parameterOf(id parameterID, stored any) Parameter {
+	value, author := parameter.CutAuthor(stored)
+	return Parameter{v.Name, id.component, id.name, value, author}
 }
 
 func compareParameters(a, b Parameter) int {
@@ -29,7 +36,7 @@ func (v *VHost) Parameters(component string) []Parameter {
 	var out []Parameter
 	for id, value := range v.rules.Load().parameters {
 		if component == "" || id.component == component {
-			out = append(out, Parameter{v.Name, id.component, id.name, value})
+			out = append(out, v.parameterOf(id, value))
 		}
 	}
 	slices.SortFunc(out, compareParameters)
@@ -38,14 +45,15 @@ func (v *VHost) Parameters(component string) []Parameter {
 
 // Parameter returns one parameter.
 func (v *VHost) Parameter(component, name string) (Parameter, bool) {
-	value, ok := v.rules.Load().parameters[parameterID{component, name}]
-	return Parameter{v.Name, component, name, value}, ok
+	id := parameterID{component, name}
+	value, ok := v.rules.Load().parameters[id]
+	return v.parameterOf(id, value), ok
 }
 
 // SetParameter adds or replaces a parameter, and returns when the change is safe. The error for an invalid value is a
-// *parameter.Error. It can set limits and operator policies too.
-func (v *VHost) SetParameter(component, name string, value any) error {
-	r, err := checkedParameter(v.Name, component, name, value)
+// *parameter.Error. It can set limits and operator policies too. See parameter.HasAuthor for author.
+func (v *VHost) SetParameter(component, name string, value any, author parameter.Author) error {
+	r, err := checkedParameter(v.Name, component, name, value, author)
 	if err != nil {
 		return err
 	}
@@ -53,7 +61,7 @@ func (v *VHost) SetParameter(component, name string, value any) error {
 }
 
 // checkedParameter validates a parameter and converts it to its stored form.
-func checkedParameter(vhost, component, name string, value any) (parameterRecord, error) {
+func checkedParameter(vhost, component, name string, value any, author parameter.Author) (parameterRecord, error) {
 	switch component {
 	case componentOperator:
 		p, err := policy.FromParameter(vhost, name, value, true)
@@ -66,7 +74,11 @@ func checkedParameter(vhost, component, name string, value any) (parameterRecord
 		numbers, err := limitsFrom(limits)
 		return limitsRecord(vhost, numbers), err
 	}
-	r := parameterRecord{VHost: vhost, Component: component, Name: name, Value: term.JSON(value)}
+	stored := value
+	if parameter.HasAuthor(component) {
+		stored = parameter.WithAuthor(value, author)
+	}
+	r := parameterRecord{VHost: vhost, Component: component, Name: name, Value: term.JSON(stored)}
 	return r, parameter.Check(component, name, value)
 }
 

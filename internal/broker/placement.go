@@ -51,6 +51,7 @@ func (env changeEnv) forget(q *Queue) {
 // removed ends a queue on all nodes. Its leader has checked the conditions of the deletion before, and has ended it.
 func (env changeEnv) removed(q *Queue) {
 	env.forget(q)
+	q.unlisted()
 	if env.place != nil {
 		q.vhost.broker.shared.background(q.Remove) // ends with the queue's current batch
 	}

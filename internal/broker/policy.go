@@ -58,22 +58,25 @@ func (q *Queue) Effective() *Effective { return q.policy.Load() }
 
 // EffectiveExchange returns the policies that apply to the exchange called name.
 func (v *VHost) EffectiveExchange(name string) *Effective {
-	return v.rules.Load().effective(name, policy.Exchange)
+	return v.rules.Load().matcher(nil).match(v.exchangeMatch(name).own, name, policy.Exchange)
 }
 
-// applyPolicies applies the current rules, changed by by, to all queues. In a cluster it does not wait for the queues,
-// since one may have to wait for other nodes.
-func (v *VHost) applyPolicies(by Owner) {
-	r := v.rules.Load()
-	if v.obeyed == r {
-		return
+// exchangeMatch returns the policies that were last found for an exchange. It is zero if there is no such exchange.
+func (v *VHost) exchangeMatch(name string) (found exchangeMatch) {
+	if x, ok := v.Table().Exchange(name); ok {
+		found, _ = x.Policy().Value.(exchangeMatch)
 	}
-	v.obeyed = r
-	v.recorder.Keep(r.traces)
+	return found
+}
+
+// applyPolicies applies the current rules, changed by by, to queues. In a cluster it does not wait for the queues,
+// since one may have to wait for other nodes.
+func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
+	v.obeyed = v.rules.Load()
+	v.recorder.Keep(v.obeyed.traces)
 	defer v.broker.opt.Changed()
-	for t := range v.Table().Queues() {
-		q := t.Value.(*Queue)
-		now := r.effective(q.Config().Name, kind(q.Config()))
+	for _, m := range queues {
+		q, now := m.queue, m.now
 		if was := q.policy.Swap(now); was.User != now.User || was.Operator != now.Operator {
 			switch set := settings(q.Config(), now.Definition); {
 			case v.broker.serving:
@@ -90,40 +93,43 @@ func (v *VHost) applyPolicies(by Owner) {
 	}
 }
 
-// ruled returns t with the settings that depend on v's rules: policies of exchanges, tracing, and traces.
-func (v *VHost) ruled(t *exchange.Table) *exchange.Table {
-	r := v.rules.Load()
-	next := t.SetTraced(r.about.Tracing)
+// traced returns t with r's tracing and traces.
+func (r *rules) traced(t *exchange.Table) *exchange.Table {
+	t = t.SetTraced(r.about.Tracing)
 	if r.traces == nil {
-		next = next.SetValue(nil)
-	} else {
-		next = next.SetValue(r.traces)
+		return t.SetValue(nil)
 	}
-	for x := range t.Exchanges() {
-		next = next.SetPolicy(x.Name, v.exchangePolicy(x.Name))
-	}
-	return next
+	return t.SetValue(r.traces)
 }
 
-func (v *VHost) exchangePolicy(name string) (p exchange.Policy) {
-	if name == "" {
-		return p // policies do not apply to the default exchange
-	}
-	keys := v.EffectiveExchange(name).Definition
-	p.Alternate, _ = keys["alternate-exchange"].(string)
-	p.SuperRouting, _ = keys["super-stream-routing"].(string)
-	return p
+// withPolicy returns t with the policy for its exchange called name.
+func (v *VHost) withPolicy(t *exchange.Table, name string) *exchange.Table {
+	x, _ := t.Exchange(name)
+	return t.SetPolicy(name, v.rules.Load().matcher(nil).exchange(x))
 }
 
 // setParameter stores and applies a valid parameter, and waits until the change is safe.
 func (v *VHost) setParameter(r parameterRecord) error {
-	_, err := agree(v.broker, &setParameter{v, r}, nil)
-	return err
+	if growth := v.rules.Load().growth(&r); growth > 0 {
+		if err := v.roomFor(growth, r.Component); err != nil {
+			return err
+		}
+	}
+	o := &setParameter{v, r}
+	return v.proposeRules(r.Component, o.edit, func() error {
+		_, err := agree(v.broker, o, nil)
+		return err
+	})
 }
 
 func (v *VHost) deleteParameter(id parameterID) (found bool, err error) {
-	o, err := agree(v.broker, &dropParameter{v: v, id: id}, nil)
-	return o.found, err
+	o := &dropParameter{v: v, id: id}
+	err = v.proposeRules(id.component, o.edit, func() error {
+		done, err := agree(v.broker, o, nil)
+		found = err == nil && done.found
+		return err
+	})
+	return found, err
 }
 
 // setParameter is the change that adds or replaces a parameter. The value is valid.
@@ -140,9 +146,8 @@ func (o *setParameter) code(c *codec) {
 	}
 }
 
-func (o *setParameter) do(_ *Broker, env changeEnv) error {
-	return o.v.changeRules(env, func(now *rules) (*rules, error) { return now.put(o.r) })
-}
+func (o *setParameter) do(_ *Broker, env changeEnv) error { return o.v.changeRules(env, o.edit) }
+func (o *setParameter) edit(now *rules) (*rules, error)   { return now.put(o.r) }
 
 // dropParameter is the change that deletes a parameter, if it exists.
 type dropParameter struct {
@@ -156,13 +161,14 @@ func (o *dropParameter) code(c *codec) {
 	c.strings(&o.id.component, &o.id.name)
 }
 
-func (o *dropParameter) do(_ *Broker, env changeEnv) error {
-	return o.v.changeRules(env, func(now *rules) (*rules, error) {
-		if o.found = now.has(o.id); !o.found {
-			return nil, nil
-		}
-		return now.drop(o.id), nil
-	})
+func (o *dropParameter) do(_ *Broker, env changeEnv) error { return o.v.changeRules(env, o.edit) }
+
+func (o *dropParameter) edit(now *rules) (*rules, error) {
+	o.found = now.has(o.id)
+	if !o.found {
+		return nil, nil
+	}
+	return now.drop(o.id), nil
 }
 
 func (r *rules) has(id parameterID) bool {

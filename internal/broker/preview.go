@@ -16,8 +16,11 @@ type Reach struct {
 	Now      string // name of the policy that applies at present, "" if none does
 }
 
+// previewFactor multiplies the budget of a change for its preview, which matches all policies, on its own goroutine.
+const previewFactor = 10
+
 // Preview returns the objects that p would match, sorted by name. The definition of p matters only for streams. It
-// returns an error if the pattern is invalid, or if ctx ends.
+// returns an error if the pattern is invalid or takes too many steps, or if ctx ends.
 func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (out []Reach, err error) {
 	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
 	now := *v.rules.Load().set(component(operator))
@@ -29,15 +32,16 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 	if err != nil {
 		return nil, err
 	}
+	budget := policy.NewBudget(previewFactor * v.changeSteps())
 	look := func(name string, k policy.Kind) {
-		if ctx.Err() != nil || alone.Find(name, k) == nil {
+		if ctx.Err() != nil || alone.Match(name, k, budget).Applying == nil {
 			return
 		}
 		r := Reach{Name: name, Exchange: k == policy.Exchange}
-		if won := next.Find(name, k); won != nil {
+		if won := next.Match(name, k, budget).Applying; won != nil {
 			r.Holds = won.Name == p.Name
 		}
-		if was := now.Find(name, k); was != nil {
+		if was := now.Match(name, k, budget).Applying; was != nil {
 			r.Now = was.Name
 		}
 		out = append(out, r)
@@ -50,6 +54,9 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 		if x.Name != "" { // policies do not apply to the default exchange
 			look(x.Name, policy.Exchange)
 		}
+	}
+	if budget.Spent() {
+		return nil, errCostlyPolicies(budget)
 	}
 	slices.SortFunc(out, func(a, b Reach) int { return cmp.Compare(a.Name, b.Name) })
 	return out, ctx.Err()

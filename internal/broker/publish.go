@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
@@ -80,14 +81,23 @@ func (s *Sender) Route(p *Publishing) error {
 			s.made = append(s.made, m)
 			p.Message = m
 		}
-		if m.Features&amqp.Transactional != 0 && s.vhost.transacts(x, key) {
+		if err := s.access.mayUseExtraKeys(r.exchange, &s.msg); err != nil {
+			return err
+		}
+		if err := checkRelayedKeys(m, r.exchange, s.msg.ExtraKeys); err != nil {
+			return err
+		}
+		if m.Features&(amqp.Sequenced|amqp.Died) == amqp.Sequenced {
+			s.identifyProducer(m)
+		}
+		if m.Features&amqp.Transactional != 0 {
 			if held, err := s.routeTransactional(p, r); held || err != nil {
 				return err
 			}
 		}
 	}
 	if len(x) == 0 && string(key) == Transactions {
-		return s.vhost.broker.errDecision()
+		return amqp.Errorf(amqp.PreconditionFailed, "a decision needs the header '%s'", amqp.TransactionHeader)
 	}
 	p.Queues, p.keys = s.find(r, m), s.msg.ExtraKeys
 	s.counted(r, m, p.Queues)
@@ -95,10 +105,25 @@ func (s *Sender) Route(p *Publishing) error {
 	return nil
 }
 
-// transacts reports whether the header x-transaction-id has a meaning at an address. When transactional messages are
-// off, those that were stored before can still be decided.
-func (v *VHost) transacts(x, key []byte) bool {
-	return !v.broker.opt.NoTransactions || len(x) == 0 && string(key) == Transactions && v.transactions() != nil
+// relayedWordsMax limits the words in the keys of CC and BCC, for a message that an unlisted queue will route. Each
+// word costs a step through the patterns of topic exchanges, and the messages of other users wait for that.
+const relayedWordsMax = 1024
+
+// checkRelayedKeys returns the client's error if m, published to x, has too many words in keys.
+func checkRelayedKeys(m *amqp.Message, x *exchange.Exchange, keys []string) error {
+	if len(keys) == 0 || m.Features&amqp.Transactional == 0 && x.OwnQueue() == nil {
+		return nil
+	}
+	words := 0
+	for _, key := range keys {
+		words += 1 + strings.Count(key, ".")
+	}
+	if words <= relayedWordsMax {
+		return nil
+	}
+	return amqp.Errorf(amqp.PreconditionFailed,
+		"the keys in CC and BCC have %d words; in a transaction, and at a delayed or deduplicating exchange, "+
+			"the limit is %d", words, relayedWordsMax)
 }
 
 // Send collects p for the queues that Route has found, and delivers it to clients as a direct reply.

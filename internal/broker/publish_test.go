@@ -38,11 +38,13 @@ func TestLongHeaders(t *testing.T) {
 	}
 	for _, size := range []int{1, headerMax/2 + 1} {
 		must(t, publish(size))
-		got, err := a.Take(q, 1, 1, Rejected, "")
-		if err != nil || len(got) != 1 {
-			t.Fatalf("took %d messages: %v", len(got), err)
+		taken, err := a.Take(q, 1, 1, "")
+		must(t, err)
+		if len(taken.Messages) != 1 {
+			t.Fatalf("took %d messages", len(taken.Messages))
 		}
-		got[0].Message.Release(1)
+		taken.Settle(Rejected)
+		taken.Close()
 		q.Stats() // the message is rejected
 		q.Stats() // and what follows from that is done
 		if st, _ := dead.Stats(); st.Ready != 1 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -87,6 +88,9 @@ func (v *VHost) wantQueue(s QueueSpec, may func() error, more int) (*newQueue, e
 			return nil, err
 		}
 	}
+	if err := s.Args.CheckArguments(); err != nil {
+		return nil, err
+	}
 	if err := v.subscribe(&s, v.Table()); err != nil {
 		return nil, err
 	}
@@ -96,6 +100,9 @@ func (v *VHost) wantQueue(s QueueSpec, may func() error, more int) (*newQueue, e
 	}
 	if err == nil {
 		err = v.broker.roomForQueue(cfg.Name, more)
+	}
+	if err == nil {
+		err = v.roomFor(queueFootprint(&cfg), "queue")
 	}
 	return &newQueue{v: v, cfg: cfg}, err
 }
@@ -207,7 +214,7 @@ func (v *VHost) place(cfg *queue.Config, owner Owner, number uint64) *Queue {
 	q := &Queue{owner: owner, vhost: v, number: number}
 	q.target = exchange.Queue{
 		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream,
-		Subscription: cfg.Subscribed != nil, Value: q,
+		Subscription: cfg.Subscribed != nil, Value: q, Footprint: queueFootprint(cfg),
 	}
 	return q
 }
@@ -226,9 +233,10 @@ func subscribedStream(cfg *queue.Config, table *exchange.Table) *Queue {
 // open starts q, with the current policies. table has the stream of a subscription.
 func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 	v := q.vhost
-	by := v.rules.Load().effective(cfg.Name, kind(cfg))
+	by := v.rules.Load().matcher(nil).match(q.policy.Load(), cfg.Name, kind(cfg))
 	q.policy.Store(by)
 	set, most := settings(cfg, by.Definition), v.broker.opt.InboxMax
+	v.warnOfCacheArgs(cfg, set.Dedup)
 	if cfg.Durable && v.broker.serving {
 		v.broker.opt.Messages.reclaim(q, subscribedStream(cfg, table))
 	}
@@ -325,6 +333,7 @@ func (q *Queue) Consume(c *queue.Consumer, started func()) error {
 			return err
 		}
 	}
+	q.vhost.warnOfArguments(ignored.Consumer, c.Args, "queue", q.target.Name)
 	return q.Queue.Consume(c, started)
 }
 

@@ -144,9 +144,13 @@ func (s *shipment) route(p *parcel, x, key string, msg *exchange.Msg) error {
 	if err := s.MayPublish(to, []byte(key)); err != nil {
 		return err
 	}
+	if err := s.mayUseExtraKeys(to, msg); err != nil {
+		return err
+	}
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
 	p.to = r.Route(t, to, msg, nil)
+	s.VHost.warnOfRoute(r)
 	if s.t.Dry {
 		return nil
 	}

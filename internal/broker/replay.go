@@ -118,7 +118,7 @@ func (c *Cursor) scan(
 		c.missed += int(place.Seq - c.At.Seq)
 		c.At = place.Next()
 		c.Position++
-		if filter.picks(&queue.Found{Message: &r.Message}) {
+		if filter.picks(q, &queue.Found{Message: &r.Message}) {
 			m := r.Copy()
 			more = f(&hit{queue.Found{Message: m, Place: place}, r.Time})
 			m.Release(1)

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/term"
 )
 
@@ -182,7 +183,7 @@ func members(from, to map[string]any) (out []Member) {
 	maps.Copy(all, b)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if !reflect.DeepEqual(a[name], b[name]) {
-			m := Member{name, a[name], b[name]}
+			m := Member{name, parameter.Masked(a[name]), parameter.Masked(b[name])}
 			if name == "password" {
 				m.From, m.To = nil, nil
 			}

@@ -45,7 +45,7 @@ func TestNoRoutingWithoutLease(t *testing.T) {
 			}
 		}
 		delayOwner{heldOwner{v, "amq.fanout"}}.Due(m, nil, new(queue.Attempt), arrived)
-		letter := queue.Dropped{Message: m, Reason: queue.Rejected, Settings: new(queue.Settings)}
+		letter := queue.Dropped{Message: m, Reason: queue.Rejected, Settings: &queue.Settings{DeadLetter: true}}
 		v.DeadLetter(source.Queue, &letter) // the queue has no record from which to send it again
 		letter.Arrived = arrived
 		v.DeadLetter(source.Queue, &letter)

@@ -22,8 +22,10 @@ type rules struct {
 	policies   *policy.Set
 	operator   *policy.Set
 	traces     *trace.Set
+	sizes      map[parameterID]int // of all parameters, see parameterRecord.footprint
+	bytes      int                 // the sum of sizes
 
-	merged *sync.Map // cache: [4]*policy.Policy → *Effective, see effective
+	merged *sync.Map // cache: [2]policy.Match → *Effective. It is replaced whenever policies or operator is
 }
 
 type parameterID struct{ component, name string }
@@ -50,9 +52,10 @@ func (r *rules) put(p parameterRecord) (*rules, error) {
 		return nil, err
 	}
 	next := *r
-	next.merged = new(sync.Map)
+	next.resize(parameterID{p.Component, p.Name}, p.footprint())
 	switch p.Component {
 	case componentPolicy, componentOperator:
+		next.merged = new(sync.Map)
 		var to policy.Policy
 		if to, err = policy.FromStored(p.VHost, p.Name, value); err == nil {
 			set := next.set(p.Component)
@@ -75,6 +78,27 @@ func (r *rules) put(p parameterRecord) (*rules, error) {
 	return &next, err
 }
 
+// resize records the footprint of a parameter in a copy that is not shared yet. 0 removes the parameter.
+func (r *rules) resize(id parameterID, bytes int) {
+	sizes := make(map[parameterID]int, len(r.sizes)+1)
+	maps.Copy(sizes, r.sizes)
+	r.bytes += bytes - sizes[id]
+	sizes[id] = bytes
+	if bytes == 0 {
+		delete(sizes, id)
+	}
+	r.sizes = sizes
+}
+
+// growth returns how much room a new value of a parameter needs, in bytes. Limits and operator policies need none,
+// because they are the operator's means against a vhost that is too large.
+func (r *rules) growth(p *parameterRecord) int {
+	if p.Component == componentLimits || p.Component == componentOperator {
+		return 0
+	}
+	return p.footprint() - r.sizes[parameterID{p.Component, p.Name}]
+}
+
 // same reports whether r already contains the parameter with this value.
 func (r *rules) same(p parameterRecord) bool {
 	switch p.Component {
@@ -94,9 +118,10 @@ func (r *rules) same(p parameterRecord) bool {
 // drop returns a copy of r without a parameter.
 func (r *rules) drop(id parameterID) *rules {
 	next := *r
-	next.merged = new(sync.Map)
+	next.resize(id, 0)
 	switch id.component {
 	case componentPolicy, componentOperator:
+		next.merged = new(sync.Map)
 		set := next.set(id.component)
 		*set = (*set).Without(id.name)
 	case componentLimits:
@@ -162,25 +187,17 @@ func limitsFrom(value any) (map[string]int64, error) {
 // An Effective contains the policies that apply to a queue or exchange. The policies never change.
 type Effective struct {
 	User, Operator *policy.Policy // nil: none
-	Definition     map[string]any // both merged; for a stream with the keys that place it, see policy.Set.Placing
+	Definition     map[string]any // both merged; for a stream with the keys that place it, see policy.Match
 
-	user, operator *policy.Policy // the two sides of Definition
-	warned         atomic.Bool    // see Queue.warnOfMinimum
+	user, operator *policy.Policy  // the two sides of Definition
+	sets           [2]*policy.Set  // the policies and operator policies that were searched
+	found          [2]policy.Match // in each of sets
+	warned         atomic.Bool     // see Queue.warnOfMinimum
 }
 
 // effective returns the policies that apply to the queue or exchange called name.
 func (r *rules) effective(name string, k policy.Kind) *Effective {
-	found := [4]*policy.Policy{
-		r.policies.Find(name, k), r.operator.Find(name, k), r.policies.Placing(name, k), r.operator.Placing(name, k),
-	}
-	if e, ok := r.merged.Load(found); ok {
-		return e.(*Effective)
-	}
-	user, operator := policy.Placed(found[0], found[2]), policy.Placed(found[1], found[3])
-	e, _ := r.merged.LoadOrStore(found, &Effective{
-		User: found[0], Operator: found[1], Definition: policy.Merge(user, operator), user: user, operator: operator,
-	})
-	return e.(*Effective)
+	return r.matcher(nil).match(nil, name, k)
 }
 
 // changeRules replaces v's rules by the result of edit, unless that is nil, and applies them to queues and exchanges.
@@ -189,9 +206,18 @@ func (v *VHost) changeRules(env changeEnv, edit func(*rules) (*rules, error)) er
 	if err != nil || next == nil {
 		return err
 	}
+	var budget *policy.Budget
+	if env.budgeted {
+		budget = policy.NewBudget(leeway * v.changeSteps())
+	}
+	m := next.matcher(budget)
+	table, queues := m.exchanges(v.Table()), m.queues(v.Table())
+	if budget.Spent() {
+		return errCostlyPolicies(budget)
+	}
 	v.rules.Store(next)
-	v.table.Store(v.ruled(v.Table()))
-	v.applyPolicies(env.by)
+	v.table.Store(next.traced(table))
+	v.applyPolicies(queues, env.by)
 	v.broker.relocate(env.place, v)
 	return nil
 }

@@ -3,6 +3,8 @@ package broker
 import (
 	"bytes"
 	"hash/maphash"
+	"slices"
+	"sync"
 	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
@@ -18,6 +20,8 @@ import (
 type Sender struct {
 	// Stop, if it is not nil, keeps Flush from waiting once it is closed. The caller must then stop publishing.
 	Stop <-chan struct{}
+	// Forwards is true if the client is a link, which publishes the messages of other users.
+	Forwards bool
 
 	access  Access
 	vhost   *VHost // access.VHost
@@ -27,6 +31,7 @@ type Sender struct {
 	found   []*exchange.Queue
 	msg     exchange.Msg    // of the message at hand: scratch
 	made    []*amqp.Message // replacements for messages since the last Flush, which releases them
+	userID  amqp.UserID     // nil until the first message with a sequence number
 
 	routes  []route         // by hash of the address; nil until the first publish
 	table   *exchange.Table // the last one that was published by
@@ -45,8 +50,11 @@ type Sender struct {
 
 type slot struct {
 	queue  *queue.Queue
-	events []queue.Event
+	events *[]queue.Event // from eventLists; nil while the slot is unused
 }
+
+// eventLists has the lists of unused slots. If the slots kept them, an idle connection could have megabytes.
+var eventLists = sync.Pool{New: func() any { return new([]queue.Event) }}
 
 // A route caches the destinations of an address, which is an exchange and a routing key. It is valid as long as the
 // vhost's table is the same. It does not refer to that table: a connection would retain as many old tables as it has
@@ -64,8 +72,9 @@ type route struct {
 const (
 	routesKept = 64 // a power of two
 	slotsKept  = 64
-	slotsScan  = 8    // beyond so many slots a map finds them
-	manyEvents = 1024 // collecting and submitting more may take milliseconds
+	slotsScan  = 8       // beyond so many slots a map finds them
+	manyEvents = 1024    // collecting and submitting more may take milliseconds
+	fullEvents = 1 << 16 // see Full
 )
 
 var seed = maphash.MakeSeed()
@@ -117,6 +126,7 @@ func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 	}
 	msg.Message = m
 	s.found = s.router.Route(s.table, r.exchange, msg, s.found[:0])
+	s.vhost.warnOfRoute(&s.router)
 	traced := s.table.Traced()
 	if traced {
 		s.vhost.TraceIn(s.tapped.Tap(), m, msg, s.found)
@@ -139,11 +149,11 @@ func (s *Sender) Add(q *queue.Queue, ev queue.Event) {
 	if s.last >= s.used || s.slots[s.last].queue != q {
 		s.last = s.slot(q)
 	}
-	sl := &s.slots[s.last]
-	if n := len(sl.events); n > 0 && sl.events[n-1].Absorb(&ev) {
+	events := s.slots[s.last].events
+	if n := len(*events); n > 0 && (*events)[n-1].Absorb(&ev) {
 		return
 	}
-	sl.events = append(sl.events, ev)
+	*events = append(*events, ev)
 	if s.waiting++; s.waiting == manyEvents {
 		socket.WakeMonitor() // a few bytes of input can cause many more: a wide fanout, a nack of many deliveries
 	}
@@ -163,7 +173,7 @@ func (s *Sender) slot(q *queue.Queue) int {
 		s.slots = append(s.slots, slot{})
 	}
 	i := s.used
-	s.slots[i].queue = q
+	s.slots[i] = slot{q, eventLists.Get().(*[]queue.Event)}
 	s.used++
 	if s.used > slotsScan {
 		if s.byName == nil {
@@ -178,6 +188,10 @@ func (s *Sender) slot(q *queue.Queue) int {
 	}
 	return i
 }
+
+// Full reports whether the Sender has megabytes of events, and the caller should Flush before the next publish. With a
+// wide fanout, the publishes of a single read can make millions of events.
+func (s *Sender) Full() bool { return s.waiting >= fullEvents }
 
 // Flush submits all events. It may run the queues, and it waits where a queue's inbox is full. It must be called
 // before further publishes are read from the client.
@@ -207,20 +221,20 @@ func (s *Sender) submit() {
 	defer f.Close()
 	f.Stop = s.Stop
 	for i := range s.used {
-		sl := &s.slots[i]
-		f.Submit(sl.queue, sl.events)
-		sl.queue = nil
-		if cap(sl.events) > 1<<13 {
-			sl.events = nil
+		sl := s.slots[i]
+		f.Submit(sl.queue, *sl.events)
+		s.slots[i] = slot{}
+		if cap(*sl.events) <= 1<<13 {
+			clear(*sl.events)
+			*sl.events = (*sl.events)[:0]
+			eventLists.Put(sl.events)
 		}
-		clear(sl.events) // or an idle connection would hold the memory of its last messages
-		sl.events = sl.events[:0]
 	}
 	if s.used > slotsScan {
 		clear(s.byName)
 	}
 	if len(s.slots) > slotsKept {
-		s.slots = s.slots[:slotsKept:slotsKept]
+		s.slots = slices.Clone(s.slots[:slotsKept])
 		s.byName = nil
 	}
 	s.used, s.waiting, s.last = 0, 0, 0

@@ -130,7 +130,15 @@ func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
 		set.Overflow = queue.RejectPublishDLX
 	}
 	set.DLX, set.DeadLetter = from.value("dead-letter-exchange").(string)
+	if cfg.Type == queue.Classic && cfg.Subscribed == nil && !set.DeadLetter {
+		// RabbitMQ's classic queues ignore a policy's delivery-limit, so a policy for all queues must not discard their
+		// messages.
+		if _, asked := intArg(cfg.Args, "x-delivery-limit"); !asked {
+			set.DeliveryLimit = -1
+		}
+	}
 	set.DLKey, set.HasDLKey = from.value("dead-letter-routing-key").(string)
+	set.AtLeastOnce = set.DeadLetter && from.value("dead-letter-strategy") == "at-least-once"
 	set.ExpireAnywhere, _ = from.value("expire-anywhere").(bool)
 	switch from.value("flush") {
 	case "interval":
@@ -142,6 +150,7 @@ func settings(cfg *queue.Config, rules map[string]any) queue.Settings {
 		set.KeepAcked, _ = queue.ParseAge(age)
 	}
 	set.HoldBytes, _ = from.number("subscription-hold-bytes")
+	set.SharedTracking = sharesTracking(rules)
 	if cfg.Subscribed != nil {
 		if set.Overflow != queue.DropHead { // the policy's limits are not meant to lose messages
 			set.MaxLength, set.MaxBytes, set.Overflow = -1, -1, queue.DropHead
@@ -159,6 +168,12 @@ func (q *Queue) DeadLetters() (exchange, key string, ok bool) {
 	exchange, ok = from.value("dead-letter-exchange").(string)
 	key, _ = from.value("dead-letter-routing-key").(string)
 	return exchange, key, ok
+}
+
+// DeadLettersReturns reports whether q has a delivery limit, and a dead-letter exchange for the messages that reach it.
+func (q *Queue) DeadLettersReturns() bool {
+	set := settings(q.Config(), q.Effective().Definition)
+	return set.DeliveryLimit >= 0 && set.DeadLetter
 }
 
 // segmentBytes is RabbitMQ's default size of a stream's segments.

@@ -151,7 +151,8 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 		if next, err = next.Declare(x.Spec); err != nil {
 			return err
 		}
-		if next = next.SetPolicy(x.Name, v.exchangePolicy(x.Name)); x.OwnQueue() != nil {
+		next = next.SetPolicy(x.Name, x.Policy())
+		if x.OwnQueue() != nil {
 			next = next.SetOwnQueue(x.Name, x.OwnQueue())
 		}
 	}

@@ -24,7 +24,7 @@ const (
 
 // notOfSubscriptions are the arguments that need messages of the queue's own.
 var notOfSubscriptions = []string{
-	"x-max-priority", "x-expire-anywhere", "x-keep-acked", deduplicationArg, "x-cache-size", "x-cache-ttl",
+	"x-max-priority", "x-expire-anywhere", "x-keep-acked", deduplicationArg, windowSizeArg, windowTTLArg,
 }
 
 // streamArg returns the name of the stream in the arguments of a subscription; ok is false for other arguments.

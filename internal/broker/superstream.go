@@ -150,7 +150,8 @@ func (o *newSuperStream) check() error {
 	if n := len(amqp.AppendTable(nil, s.Args)); n > maxPartitionArgs {
 		return s.invalid("its arguments have more than %d bytes", maxPartitionArgs)
 	}
-	return nil
+	binding := exchange.Binding{Source: s.Name, Destination: last.Name}
+	return v.roomFor(len(s.Partitions)*(queueFootprint(&wanted.cfg)+binding.Footprint()), "super stream")
 }
 
 // maxPartitionArgs is the size limit of the arguments of a super stream's partitions, in bytes.

@@ -17,37 +17,65 @@ const (
 
 // A Fetched is a message returned by Take, Browse or Peek.
 type Fetched struct {
-	Message     *amqp.Message // the caller must release it
+	Message     *amqp.Message // the caller of Browse or Peek must release it
 	Redelivered bool
 	Left        int // number of ready messages behind it
 }
 
-// Take gets up to n messages and settles them. If they exceed the number of bytes in most it returns fewer, but at
-// least one. name is the client's name in the firehose.
-func (a Access) Take(q *Queue, n int, most int64, fate Fate, name string) ([]Fetched, error) {
+// Taken is the result of Take: messages that are unacknowledged until Settle or Close.
+type Taken struct {
+	Messages []Fetched // valid until Close
+
+	queue *Queue
+	taker *taker
+}
+
+// Take gets up to n messages. If they exceed the number of bytes in most it returns fewer, but at least one. If the
+// queue fails after the first message, Take returns those that it has, and no error. name is the client's name in the
+// firehose. The caller must Close the result.
+func (a Access) Take(q *Queue, n int, most int64, name string) (*Taken, error) {
 	if err := a.MayBrowse(q); err != nil {
 		return nil, err
 	}
-	t := taker{tap: Tap{Connection: name, User: a.User.UserName}, vhost: a.VHost}
-	defer q.Leave(&t)
+	t := &taker{tap: Tap{Connection: name, User: a.User.UserName}, vhost: a.VHost}
 	var bytes int64
 	for len(t.got) < n && (bytes < most || len(t.got) == 0) {
-		if got, err := q.Get(&t, fate == Acked); err != nil {
-			t.release()
+		got, err := q.Get(t, false)
+		if err != nil && len(t.got) == 0 {
+			q.Leave(t)
 			return nil, err
-		} else if !got {
+		}
+		if err != nil || !got {
 			break
 		}
 		bytes += int64(t.got[len(t.got)-1].Message.Footprint())
 	}
-	if fate != Acked {
-		events := make([]queue.Event, len(t.handles))
-		for i, h := range t.handles {
+	return &Taken{Messages: t.got, queue: q, taker: t}, nil
+}
+
+// Settle gives all messages the same fate. It may be called once.
+func (t *Taken) Settle(fate Fate) {
+	events := make([]queue.Event, len(t.taker.handles))
+	for i, h := range t.taker.handles {
+		if fate == Acked {
+			events[i] = queue.Ack(h)
+		} else {
 			events[i] = queue.Reject(h, fate == Requeued)
 		}
-		q.Submit(events)
 	}
-	return t.got, nil
+	t.queue.Submit(events)
+	t.taker.handles = nil
+}
+
+// Close requeues the messages unless they are settled, and releases them.
+func (t *Taken) Close() {
+	if len(t.taker.handles) > 0 {
+		t.Settle(Requeued)
+	}
+	t.queue.Leave(t.taker)
+	for _, f := range t.Messages {
+		f.Message.Release(1)
+	}
 }
 
 // A taker implements queue.Session for one call of Take. Get calls Got synchronously, so no lock is necessary.
@@ -61,17 +89,9 @@ type taker struct {
 func (t *taker) Got(d queue.Delivery, noAck bool, ready int) {
 	d.Message.Retain(1)
 	t.got = append(t.got, Fetched{Message: d.Message, Redelivered: d.Redelivered, Left: ready})
-	if !noAck {
-		t.handles = append(t.handles, d.Handle)
-	}
+	t.handles = append(t.handles, d.Handle)
 	if t.vhost.Watched() {
 		t.vhost.Seen(t.tap, &d, "", noAck)
-	}
-}
-
-func (t *taker) release() {
-	for _, g := range t.got {
-		g.Message.Release(1)
 	}
 }
 

@@ -1,11 +1,17 @@
 package broker
 
 import (
+	"cmp"
+	"context"
 	"strings"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -14,6 +20,12 @@ import (
 
 // Transactions is the routing key for decisions in the default exchange, and the name of that internal exchange.
 const Transactions = "amq.transactions"
+
+// limitTransactions sets the limits that the transactions of all vhosts share. Their memory follows the watermark.
+func (b *Broker) limitTransactions() {
+	b.transactionLimits.Timeout = cmp.Or(b.opt.TransactionTimeout, config.DefaultTransactionTimeout).Milliseconds()
+	b.transactionLimits.Memory = b.budgets.transactions.NewAccount("node", b.opt.Node)
+}
 
 // transactions returns the vhost's queue of transactions; nil if it has never had any.
 func (v *VHost) transactions() *Queue {
@@ -56,12 +68,14 @@ func IsDecision(address []byte) bool {
 	return len(x) == 0 && string(key) == Transactions
 }
 
-// errDecision returns the error for a message that is addressed like a decision but is not taken as one.
-func (b *Broker) errDecision() error {
-	if b.opt.NoTransactions {
-		return amqp.Errorf(amqp.PreconditionFailed, "transactional messages are off: see warren.transactional_messages")
-	}
-	return amqp.Errorf(amqp.PreconditionFailed, "a decision needs the header '%s'", amqp.TransactionHeader)
+// DecisionMax is the most bytes that the properties and the body of a decision may have. Decisions pass alarms, so
+// they must be small.
+const DecisionMax = 16 << 10
+
+// ErrLargeDecision returns the error for a decision of more than DecisionMax bytes.
+func ErrLargeDecision(bytes int) *amqp.Error {
+	return amqp.Errorf(amqp.PreconditionFailed,
+		"a decision of %d bytes is larger than the maximum of %d: it needs no body", bytes, DecisionMax)
 }
 
 // routeTransactional routes p to the queue of transactions and reports true, if it is a decision or has to wait for
@@ -70,7 +84,10 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	m := p.Message
 	headers, part := amqp.Headers(m.Header), decision
 	if IsDecision(m.Address) {
-		if _, _, err := queue.ParseDecision(headers); err != nil {
+		if bytes := len(m.Header) + m.Size; bytes > DecisionMax {
+			return false, ErrLargeDecision(bytes)
+		}
+		if _, err := queue.ParseDecision(headers); err != nil {
 			return false, err
 		}
 	} else if waits, err := queue.IsHalf(headers); !waits {
@@ -116,15 +133,55 @@ func (s *Sender) toSubscription(r *route) bool {
 // sendTransactional implements Send for a publish that has a part in a transaction.
 func (s *Sender) sendTransactional(p *Publishing) {
 	var m *amqp.Message
+	a := &appeal{back: p.Back, from: p.From}
 	if p.part == half {
-		m = queue.NewHalf(p.Message)
+		m, a.m = queue.NewHalf(p.Message, s.access.OwnerName()), p.Message
+		p.Message.Retain(1)
 	} else {
-		id, commit, _ := queue.ParseDecision(amqp.Headers(p.Message.Header))
-		m = queue.NewDecision(id, commit)
+		d, _ := queue.ParseDecision(amqp.Headers(p.Message.Header))
+		m, a.m = queue.NewDecision(s.access.sign(d)), returnable(p.Message, d)
 	}
 	s.made = append(s.made, m)
-	p.Message.Retain(1)
-	s.Add(p.Queues[0].Value.(*Queue).Queue, queue.PublishNeeded(m, &appeal{p.Message, p.Back, p.From}, p.Number))
+	s.Add(p.Queues[0].Value.(*Queue).Queue, queue.PublishNeeded(m, a, p.Number))
+}
+
+// OwnerName returns the owner of the transactions that the user begins.
+func (a Access) OwnerName() string { return queue.OwnerName(a.User.UserName) }
+
+// DecidesAll reports whether the user may decide the transactions of all users.
+func (a Access) DecidesAll() bool { return a.User.StillHasTag("administrator") }
+
+// sign completes a client's decision with what the queue of transactions has to know of the user.
+func (a Access) sign(d queue.Decision) queue.Decision {
+	d.Owner = cmp.Or(queue.OwnerName(d.Owner), a.OwnerName())
+	if d.Owner != a.OwnerName() && !a.DecidesAll() {
+		d.By = a.User.UserName
+	}
+	return d
+}
+
+// returnable returns the message to return if the decision d in m is refused, with one reference. It waits outside the
+// limits of the queue's inbox, during an alarm too. So it shares no buffer with m, and of a large m it has only d.
+func returnable(m *amqp.Message, d queue.Decision) *amqp.Message {
+	if m.Footprint() > 1<<10 {
+		m = amqp.Compose("", Transactions, propertiesOf(d), nil)
+		defer m.Release(1)
+	}
+	b := amqp.TightBuffer(m.Footprint())
+	return m.CopyTo(b, b.Bytes())
+}
+
+// propertiesOf returns the properties with which a client publishes d.
+func propertiesOf(d queue.Decision) *amqp.Properties {
+	verdict := "rollback"
+	if d.Commit {
+		verdict = "commit"
+	}
+	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: d.ID}, {Name: queue.PhaseHeader, Value: verdict}}
+	if d.Owner != "" {
+		headers = append(headers, amqp.Field{Name: queue.OwnerHeader, Value: queue.OwnerName(d.Owner)})
+	}
+	return &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}
 }
 
 // A Returner takes back messages that are refused for a reason.
@@ -156,28 +213,82 @@ func (a *appeal) Refused(seq uint64, why queue.Refusal) {
 	a.Confirmed([]uint64{seq}, false)
 }
 
-// Decide commits or rolls back a transaction as a client would, and waits until that is durable.
-func (a Access) Decide(id string, commit bool, name string) error {
-	verdict := "rollback"
-	if commit {
-		verdict = "commit"
-	}
-	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: id}, {Name: queue.DecisionHeader, Value: verdict}}
-	_, err := a.Publish("", Transactions, &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, nil, name)
+// Decide commits or rolls back a transaction as a client would, and waits until that is durable. Without an Owner the
+// transaction is the user's own. client is the client's name in the firehose.
+func (a Access) Decide(name queue.TransactionName, commit bool, client string) error {
+	p := propertiesOf(queue.Decision{TransactionName: name, Commit: commit})
+	_, err := a.Publish("", Transactions, p, nil, client)
 	if err == ErrQueueFull {
-		return amqp.Errorf(amqp.ResourceError, "the decision on transaction '%s' was not confirmed; repeat it", id)
+		return amqp.Errorf(amqp.ResourceError, "the decision on transaction '%s' was not confirmed; repeat it", name.ID)
 	}
 	return err
 }
 
-// Undecided returns at most n of the vhost's undecided transactions, oldest first; if id is not "", only that one. The
-// result is empty on all nodes but the one that serves them.
-func (v *VHost) Undecided(id string, n int) ([]queue.Transaction, error) {
+// DecideAll commits or rolls back the undecided transactions of an owner that have waited for at least age, and waits
+// until that is durable. Without an owner it takes the user's own, or everybody's if DecidesAll. It returns the number
+// of decisions, with an error too. This node must serve the vhost's transactions.
+func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, commit bool) (n int, err error) {
+	const batch = 2048
+	if err := a.MayWrite(auth.Exchange, ""); err != nil {
+		return 0, err
+	}
+	f := queue.TransactionFilter{Owner: queue.OwnerName(owner), Until: max(1, clock.Millis()-age.Milliseconds())}
+	if !a.DecidesAll() {
+		if f.Owner != "" && f.Owner != a.OwnerName() {
+			return 0, amqp.Errorf(amqp.AccessRefused,
+				"only an administrator may decide all transactions of another user")
+		}
+		f.Owner = a.OwnerName()
+	}
+	q := a.VHost.transactions()
+	if q == nil {
+		return 0, nil
+	}
+	for {
+		list, err := q.Undecided(f, batch)
+		if len(list) == 0 {
+			return n, err
+		}
+		decided, err := q.decideEach(ctx, list, commit)
+		n += decided
+		if err != nil {
+			return n, err
+		}
+	}
+}
+
+// decideEach decides transactions in q, and returns the number of its decisions that hold. Another decision may have
+// come first. Without an error none of the transactions is undecided any more.
+func (q *Queue) decideEach(ctx context.Context, list []queue.Transaction, commit bool) (n int, err error) {
+	items := make([]parcel, len(list))
+	d := &reasonedDispatch{newDispatch(items), make([]queue.Refusal, len(items))}
+	for i, t := range list {
+		m := queue.NewDecision(queue.Decision{TransactionName: t.TransactionName, Commit: commit})
+		defer m.Release(1)
+		d.addEvent(q.Queue, i, queue.PublishNeeded(m, d, uint64(i)))
+	}
+	d.run(ctx)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i, p := range items {
+		switch {
+		case p.unconfirmed || p.refused && d.reasons[i] == 0:
+			err = amqp.Errorf(amqp.ResourceError, "not all decisions were confirmed; repeat the request")
+		case !p.refused:
+			n++
+		}
+	}
+	return n, err
+}
+
+// Undecided returns at most n of the vhost's undecided transactions, oldest first; if owner is not "", only that
+// user's. The result is empty on all nodes but the one that serves them.
+func (v *VHost) Undecided(owner string, n int) ([]queue.Transaction, error) {
 	q := v.transactions()
 	if q == nil || q.Look().Away {
 		return nil, nil
 	}
-	return q.Undecided(id, n)
+	return q.Undecided(queue.TransactionFilter{Owner: queue.OwnerName(owner)}, n)
 }
 
 // TransactionStats returns this node's statistics of the vhost's transactions. Those of all nodes add up.
@@ -228,8 +339,32 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	return list
 }
 
-// GaveUp implements queue.TransactionOwner.
-func (o transactionOwner) GaveUp(id string, n, checks int) {
-	o.vhost.broker.opt.Log.Warn("transaction given up",
-		"transaction", id, "vhost", o.vhost.Name, "messages", n, "checks", checks)
+// GaveUp implements queue.TransactionOwner, like the next two.
+func (o transactionOwner) GaveUp(t queue.Transaction, others int) {
+	reason := "no decision within warren.transaction_timeout"
+	if t.Checks >= t.CheckLimit {
+		reason = "no decision after the last check"
+	}
+	o.warn("transaction given up", t, others, "messages", t.Messages, "checks", t.Checks, "reason", reason)
+}
+
+func (o transactionOwner) NoMemory(t queue.Transaction, others int) {
+	o.warn("transactional message refused", t, others,
+		"reason", "the user's transactions have used up their share of warren.budget.transactions")
+}
+
+func (o transactionOwner) Ownerless(n int, deadline int64) {
+	o.vhost.broker.opt.Log.Warn("transactions of an earlier version wait for a decision: see mqctl list_transactions",
+		"vhost", o.vhost.Name, "transactions", n,
+		"given_up_in", (time.Duration(deadline-clock.Millis()) * time.Millisecond).Round(time.Second))
+}
+
+// warn logs an event of t. others is the number of such events that have no line of their own.
+func (o transactionOwner) warn(text string, t queue.Transaction, others int, more ...any) {
+	args := []any{"transaction", logging.Clean(t.ID), "user", logging.Clean(t.Owner), "vhost", o.vhost.Name}
+	args = append(args, more...)
+	if others > 0 {
+		args = append(args, "similar_skipped", others)
+	}
+	o.vhost.broker.opt.Log.Warn(text, args...)
 }

@@ -160,7 +160,10 @@ func (a Access) mayTransfer(t *Transfer) error {
 	if !ok {
 		return a.VHost.errNoExchange(x)
 	}
-	return a.MayPublish(to, []byte(t.To.Queue))
+	if t.To.Key != nil {
+		return a.MayPublish(to, []byte(*t.To.Key))
+	}
+	return a.mayPublishTo(to) // shipment.route checks the keys of each message
 }
 
 // A shipment is a batch of messages on the way to their destinations.

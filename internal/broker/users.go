@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/auth"
 )
@@ -46,6 +47,7 @@ func (o *setUsers) do(b *Broker, _ changeEnv) error {
 			b.closeUser(u.Name)
 		}
 	}
+	b.rightsChanged(slices.Concat(o.put, o.gone))
 	return nil
 }
 

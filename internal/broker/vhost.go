@@ -10,6 +10,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/lograte"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
@@ -26,8 +28,17 @@ type VHost struct {
 	history  history
 	traffics traffics
 	patience patience
+	warnings lograte.Limiter[string] // by text
 	recorder trace.Recorder
 	numbers  *stats.Member
+
+	proposing   chan struct{} // full while a change of policies is checked and agreed; only such changes wait for it
+	account     *queue.Account
+	shortages   lograte.Limiter[shortageKey]
+	definitions *budget.Account // see Broker.chargeDefinitions
+	Links       budget.Links    // for the messages that links have from the vhost, and its links from elsewhere
+
+	undelivered undelivered // of queues and exchanges that are deleted
 
 	// Owned by the goroutine that applies changes:
 	obeyed *rules   // rules that the queues use
@@ -37,6 +48,8 @@ type VHost struct {
 
 func newVHost(b *Broker, about vhostRecord) *VHost {
 	v := &VHost{Name: about.Name, broker: b, numbers: stats.NewMember(pastOfNode, nil)}
+	v.proposing = make(chan struct{}, 1)
+	v.openAccounts()
 	v.table.tell, v.rules.tell = b.opt.Changed, b.opt.Changed
 	v.table.Store(exchange.NewTable(v.Name))
 	v.rules.Store(newRules(about))
@@ -76,6 +89,8 @@ type Queue struct {
 
 	redeclared    atomic.Pointer[queue.Config] // set once a subscription has got another selector
 	subscriptions atomic.Pointer[[]*Queue]     // of a stream
+	undelivered   atomic.Pointer[undelivered]  // nil until one of its dead letters or delayed messages has failed
+	removal       atomic.Pointer[removal]      // nil unless a client waits for it
 
 	Publishers   atomic.Int32 // of the stream protocol, on this node
 	letterFailed atomic.Bool  // it could not store the last dead letter or delayed message

@@ -157,6 +157,7 @@ func (v *VHost) end(env changeEnv) {
 	}
 	v.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Remove) })
 	for x := range v.Table().Exchanges() {
+		v.history.forget([]string{x.Name})
 		v.tellExchangesGone([]string{x.Name}, consequence(env.by))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/preauth"
 )
 
 // A Handler receives everything that arrives over the links. Calls for one node come one at a time and in order, from
@@ -39,6 +41,7 @@ type Options struct {
 	Listen  string // host:port, TCP and UDP
 	Handler Handler
 	Log     *slog.Logger
+	Preauth *preauth.Pool // limits connections until their greeting ends; nil: a Pool of the Net's own
 
 	// Admit may refuse nodes that know the secret, because they were removed from the cluster; nil accepts all.
 	Admit func(Identity) error
@@ -60,8 +63,8 @@ type Options struct {
 
 const (
 	defaultWaiting = 32 << 20
-	maxGreetings   = 256 // connections that are not authenticated yet
-	maxRefusals    = 100 // different refusals logged as warnings within sayAgain
+	maxGreeting    = 64 << 10 // bytes that the dialing end may send for it, with TLS and certificates
+	maxRefusals    = 100      // different refusals logged as warnings within sayAgain
 	sayAgain       = time.Minute
 )
 
@@ -71,6 +74,7 @@ type Net struct {
 	greeter   atomic.Pointer[greeter]
 	keyring   *memberlist.Keyring // for gossip
 	listener  net.Listener
+	greetings *preauth.Port  // connections that are not authenticated yet
 	packets   net.PacketConn // for gossip, on the same port
 	consensus inlet
 	gossip    inlet
@@ -96,10 +100,14 @@ func Listen(o Options) (*Net, error) {
 	if o.Waiting == 0 {
 		o.Waiting = defaultWaiting
 	}
+	if o.Preauth == nil {
+		o.Preauth = preauth.NewPool(o.Log)
+	}
 	n := &Net{
 		options: o, self: o.Self, peers: map[ID]*peer{}, refusals: map[string]time.Time{},
 		consensus: newInlet(), gossip: newInlet(), requests: newInlet(), broken: make(chan struct{}, 1),
 		keyring: new(memberlist.Keyring), released: make(chan struct{}),
+		greetings: o.Preauth.NewPort("cluster", maxGreeting),
 	}
 	if !o.Held {
 		close(n.released)
@@ -163,7 +171,6 @@ func (n *Net) Close() error {
 
 // accept ends when the listener is closed.
 func (n *Net) accept() {
-	greetings := make(chan struct{}, maxGreetings)
 	for {
 		conn, err := n.listener.Accept()
 		if err != nil {
@@ -177,23 +184,21 @@ func (n *Net) accept() {
 			}
 			continue
 		}
-		select {
-		case greetings <- struct{}{}:
-		default:
-			conn.Close()
-			continue
+		pending := n.greetings.Add(conn, n.greeter.Load().tls != nil, n.ctx.Done())
+		if pending == nil {
+			return
 		}
-		n.tasks.Go(func() { // ends after the greeting, or with the link
-			n.answer(conn, func() { <-greetings })
-		})
+		n.tasks.Go(func() { n.answer(pending) }) // ends after the greeting, or with the link
 	}
 }
 
-// answer performs the greeting on an accepted connection, and passes it on according to its purpose. greeted is called
-// after the greeting.
-func (n *Net) answer(conn net.Conn, greeted func()) {
+// answer performs the greeting on an accepted connection, and passes it on according to its purpose.
+func (n *Net) answer(conn *preauth.Conn) {
 	c, what, from, err := n.greeter.Load().accept(n.ctx, conn, n.admit)
-	greeted()
+	conn.Release()
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		n.greetings.Warn("closed before the login: the greeting has not come in time", conn.RemoteAddr())
+	}
 	if err != nil {
 		level := slog.LevelDebug
 		if (errors.As(err, new(Refused)) || err == errDowngrade) && n.news(err.Error()) {
@@ -205,6 +210,12 @@ func (n *Net) answer(conn net.Conn, greeted func()) {
 			n.options.OtherCluster()
 		}
 		return
+	}
+	// Links need the TCP socket itself, for its options and for vectored writes.
+	if below := carrierOf(c); below != nil {
+		below.Conn = conn.Conn
+	} else {
+		c = conn.Conn
 	}
 	switch what {
 	case forLink:

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
 )
@@ -169,7 +170,8 @@ func TestSecurity(t *testing.T) {
 		return c
 	}
 	certs := "../../testdata/tls/"
-	files, err := FileTLS(certs+"server_cert.pem", certs+"server_key.pem", certs+"ca_cert.pem")
+	files, err := FileTLS(config.TLS{CertFile: certs + "server_cert.pem", CAFile: certs + "ca_cert.pem",
+		KeyFile: "../config/keyfile/testdata/aes-SHA256.pem", Password: "secret"})
 	if err != nil {
 		t.Fatal(err)
 	}

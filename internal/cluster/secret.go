@@ -97,13 +97,13 @@ func SecretTLS() (*tls.Config, error) {
 }
 
 // FileTLS returns the configuration for mutual TLS with certificates from files. Both ends must present a certificate
-// signed by an authority in authorities. Names in certificates are ignored, since nodes are identified by their ID.
-func FileTLS(certificate, private, authorities string) (*tls.Config, error) {
-	own, err := tls.LoadX509KeyPair(certificate, private)
+// signed by an authority in t.CAFile. Names in certificates are ignored, since nodes are identified by their ID.
+func FileTLS(t config.TLS) (*tls.Config, error) {
+	own, err := t.Certificate()
 	if err != nil {
 		return nil, fmt.Errorf("read the certificate for TLS between nodes: %w", err)
 	}
-	roots, err := config.ReadAuthorities(authorities)
+	roots, err := config.ReadAuthorities(t.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("read the authorities for TLS between nodes: %w", err)
 	}

@@ -11,7 +11,7 @@ import (
 
 // Version is the version of the protocol between nodes, and of the log that they share. It must be raised whenever a
 // node of the previous version would misread a frame or apply a change differently.
-const Version = 6
+const Version = 7
 
 const oldestVersion = Version // oldest supported version
 
@@ -60,6 +60,9 @@ func CheckVersions(ctx context.Context, k Keys, listen string, addresses []strin
 		}
 	}
 }
+
+// maxGreetings is the number of connections that answerHails serves at a time.
+const maxGreetings = 256
 
 // answerHails answers each hail with own, and closes the connection. A node that wants more takes that for a lost
 // connection.

@@ -182,6 +182,7 @@ func (l *loader) checkBackends() {
 	if b.Uses(BackendLDAP) {
 		l.checkLDAP()
 	}
+	l.checkProviderURLs()
 	if b.Uses(BackendOAuth) {
 		l.checkOAuth()
 	}

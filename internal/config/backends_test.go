@@ -53,6 +53,8 @@ func TestChain(t *testing.T) {
 		{ldap + "auth_backends.1 = ldap\nauth_ldap.queries.tags = [{a, {in_group_nested, \"cn=a\"}}]", "", "",
 			"in_group_nested needs auth_ldap.group_lookup_base"},
 		{"auth_oauth2.jwks_url = http://a", "", "", "must be a URL that begins with https://"},
+		{"auth_oauth2.oauth_providers.p.issuer = HTTP://a", "", "", "oauth_providers.p.issuer: it must be a URL"},
+		{"auth_oauth2.jwks_url = http://a\nwarren.oauth_allow_http = true", "", "[{internal internal}]", ""},
 		{"management.oauth_enabled = true", "", "[{internal internal}]",
 			"single sign-on is off, because it needs oauth2"},
 	} {

@@ -70,13 +70,15 @@ type Config struct {
 	DefaultLimits   []DefaultLimits
 	Definitions     Definitions
 
-	TotalMemory                 int64   // bytes that the node may use; 0: detected
+	TotalMemory                 int64 // bytes that the node may use; 0: detected
+	Budgets                     Budgets
 	MemoryHighWatermark         float64 // share of the machine's memory above which publishers are blocked
 	MemoryHighWatermarkAbsolute int64   // the same in bytes; 0: use MemoryHighWatermark
 	DiskFreeLimit               int64   // free bytes on the data folder's disk below which publishers are blocked
 	DiskFreeLimitRelative       float64 // the same as a multiple of the machine's memory; 0: use DiskFreeLimit
 
 	Shovels []Shovel // shovels that belong to no vhost
+	Links   Links
 
 	EventVhost       string // vhost of amq.rabbitmq.event; "": DefaultVhost
 	DefaultQueueType string // for vhosts without a default of their own; "": classic
@@ -85,14 +87,15 @@ type Config struct {
 	Log              Log
 	Cluster          Cluster
 
-	DataDir               string // folder of all data of the node
-	PIDFile               string // contains the process's ID while the node runs; "": none
-	CacheBytes            int64  // messages kept in memory, in all queues together
-	TransactionalMessages bool
-	InboxBytes            int64 // message bodies in one queue's inbox; above it publishers wait
+	DataDir    string // folder of all data of the node
+	PIDFile    string // contains the process's ID while the node runs; "": none
+	CacheBytes int64  // messages kept in memory, in all queues together
+	InboxBytes int64  // message bodies in one queue's inbox; above it publishers wait
 	// Message bodies waiting to be written to one connection; above it consumers without prefetch wait.
 	OutboxBytes int64
 	CommitDelay int // milliseconds that a write of messages may wait for more; 0: none
+
+	TransactionTimeout time.Duration // after which an undecided transaction is given up
 
 	ScrubInterval   time.Duration // 0: no scrub in the background
 	ScrubCPUPercent float64       // of one core
@@ -226,3 +229,6 @@ func Default() *Config {
 	}
 	return c
 }
+
+// Budgets are the sizes of the memory budgets, as fractions of the memory watermark. 0 means no limit.
+type Budgets struct{ Definitions, Connections, Buffers, Messages, Timers, Tracking, Transactions float64 }

@@ -376,6 +376,8 @@ func TestLoadWarns(t *testing.T) {
 		{"loopback_users.guest = none",
 			`warren.conf:1: loopback_users.guest is ignored: "none" is neither true nor false`},
 		{"log.file.level = !=info", `warren.conf:1: log.file.level is ignored: "!=info" is not a level`},
+		{"warren.transactional_messages = false",
+			"warren.conf:1: warren.transactional_messages has no effect in Warren: " + noSwitch},
 		{"hearbeat = 3", "warren.conf:1: unknown setting hearbeat is ignored; did you mean heartbeat?"},
 		{"listener.tcp.mine = 3",
 			"warren.conf:1: unknown setting listener.tcp.mine is ignored; did you mean listeners.tcp.mine?"},

@@ -10,12 +10,13 @@ import (
 
 //go:generate go test -count=1 -run ^TestDocsAreFresh$ . -rewrite
 
-var rewrite = flag.Bool("rewrite", false, "write docs/config.md and docs/warren.conf.sample")
+var rewrite = flag.Bool("rewrite", false, "write the pages that come from the tables")
 
 // TestDocsAreFresh checks that the pages generated from the table are up to date.
 func TestDocsAreFresh(t *testing.T) {
 	for _, page := range []struct{ file, want string }{
 		{"../../docs/config.md", reference(t)},
+		{"../../docs/differences.md", differences(t)},
 		{"../../docs/warren.conf.sample", sample()},
 	} {
 		if *rewrite {
@@ -71,12 +72,29 @@ func reference(t *testing.T) string {
 	}
 	b.WriteString("\n## Accepted without effect\n\n" +
 		"Warren accepts these keys of a `rabbitmq.conf` and ignores them. " +
-		"The log mentions each one that is set.\n\n" +
+		"The log mentions each one that is set. Those that promise safety, security or a limit cause a warning, " +
+		"and are listed in [differences.md](differences.md#accepted-without-effect).\n\n" +
 		"| keys | have no effect because |\n|---|---|\n")
-	for _, a := range accepted {
+	return b.String() + rows(accepted)
+}
+
+func rows(list []ignoredKeys) string {
+	var b strings.Builder
+	for _, a := range list {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.Join(strings.Fields(a.keys), "`, `"), a.why)
 	}
 	return b.String()
+}
+
+// differences returns the content of docs/differences.md, which ends with the settings that cause a warning.
+func differences(t *testing.T) string {
+	page, err := os.ReadFile("../../docs/differences.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const head = "| settings and variables | no effect, because |\n|---|---|\n"
+	before, _, _ := strings.Cut(string(page), head)
+	return before + head + rows(warned) + rows(warnedVariables)
 }
 
 // sample returns the content of docs/warren.conf.sample: "# " begins an explanation, "#" alone a setting that can be

@@ -70,6 +70,9 @@ func (l *loader) readEnv(env []string) {
 	l.readRabbit(vars)
 	for _, e := range env {
 		name, value, _ := strings.Cut(e, "=")
+		if reason, _ := longest(warnedVariables, name); reason != "" && value != "" {
+			l.warn(name, noEffect{reason}.Error(), false)
+		}
 		key, ok := strings.CutPrefix(name, "WARREN_")
 		if !ok || name == fileVariable || name == filesVariable {
 			continue

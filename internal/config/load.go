@@ -166,8 +166,8 @@ func (l *loader) assign(a Assignment) {
 	case s == nil && strings.HasPrefix(a.Key, "auth_ldap.queries."): // the query's default would allow everything
 		l.fault(a.Where, fmt.Errorf("unknown query %s%s", a.Key, l.proposal(a.Key)))
 	case s == nil:
-		if why := why(a.Key); why != "" {
-			l.ignore(a.Where, a.Key, why)
+		if reason, harmless := why(a.Key); reason != "" {
+			l.ignore(a.Where, a.Key, reason, harmless)
 			return
 		}
 		l.warn(a.Where, fmt.Sprintf("unknown setting %s is ignored%s", a.Key, l.proposal(a.Key)), false)
@@ -292,9 +292,9 @@ func (l *loader) warn(where, text string, known bool) {
 	l.warnings = append(l.warnings, Warning{where, text, known})
 }
 
-// ignore reports a key of the list accepted.
-func (l *loader) ignore(where, key, why string) {
-	l.warn(where, key+" "+noEffect{why}.Error(), why != noProtocol && why != noTrustStore && why != noDiscovery)
+// ignore reports a key of the list accepted or warned.
+func (l *loader) ignore(where, key, why string, harmless bool) {
+	l.warn(where, key+" "+noEffect{why}.Error(), harmless)
 }
 
 func (l *loader) fault(where string, err error) {

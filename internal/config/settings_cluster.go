@@ -165,7 +165,7 @@ func setDiscovery(c *Config, _, backend string) error {
 	case "k8s", "kubernetes":
 		c.Cluster.kind = byPods
 	default:
-		return noEffect{"nodes are found by classic_config, dns or k8s"}
+		return unknown{errors.New(noDiscovery)}
 	}
 	return nil
 }

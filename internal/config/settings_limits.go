@@ -1,9 +1,13 @@
 package config
 
 import (
+	"fmt"
 	"math"
 	"time"
 )
+
+// DefaultTransactionTimeout is the default of warren.transaction_timeout.
+const DefaultTransactionTimeout = 24 * time.Hour
 
 func protocolLimits() []Setting {
 	return []Setting{
@@ -31,14 +35,13 @@ func protocolLimits() []Setting {
 				"`infinity` disables the timeout.",
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &c.ConsumerTimeout }))},
 		{Key: "warren.inbox_bytes", Default: "16MiB",
-			Doc: "Size of a queue's inbox in bytes of message bodies. " +
+			Doc: "Size of a queue's inbox in bytes of messages, plus 512 for each. " +
 				"While it is full, publishers to the queue are slowed down by TCP.",
 			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.InboxBytes })},
-		{Key: "warren.transactional_messages", Default: "true",
-			Doc: "Whether a message with the header `x-transaction-id` waits for a decision. " +
-				"Turn it off on all nodes if applications use that header for something else. " +
-				"Messages that already wait can still be decided.",
-			Set: boolean(func(c *Config) *bool { return &c.TransactionalMessages })},
+		{Key: "warren.transaction_timeout", Default: fmt.Sprint(DefaultTransactionTimeout.Hours(), "h"),
+			Doc: "Time after which an undecided transaction of transactional messages is given up: " +
+				"seconds, or a duration such as `2h`. It is also the longest time for which a decision is remembered.",
+			Set: transactionTimeout},
 		{Key: "warren.cache_bytes", Default: "64MiB",
 			Doc: "Bytes of memory for the waiting messages of all queues. " +
 				"When it is full, queues keep only some messages at their head in memory, and the rest on disk.",
@@ -87,6 +90,13 @@ func nodeLimits() []Setting {
 	}
 }
 
+// budget returns the setting for the size of a memory budget.
+func budget(name, share, what string, field func(*Config) *float64) Setting {
+	return Setting{Key: "warren.budget." + name, Default: share, Live: true,
+		Doc: "Memory for " + what + ", as a fraction of the watermark; 0: no limit. See [limits](limits.md).",
+		Set: ratio(0, 1, field)}
+}
+
 func resources() []Setting {
 	return []Setting{
 		{Key: "vm_memory_high_watermark.relative", Default: "0.4", Live: true,
@@ -96,6 +106,20 @@ func resources() []Setting {
 		{Key: "vm_memory_high_watermark.absolute", Live: true,
 			Doc: "The same in bytes, such as `2GB`. Overrides the fraction.",
 			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.MemoryHighWatermarkAbsolute })},
+		budget("definitions", "0.2", "queues, exchanges, bindings, policies and parameters",
+			func(c *Config) *float64 { return &c.Budgets.Definitions }),
+		budget("connections", "0.25", "connections, channels, consumers and open AMQP transactions",
+			func(c *Config) *float64 { return &c.Budgets.Connections }),
+		budget("buffers", "0.15", "incomplete messages from clients and unwritten output to them",
+			func(c *Config) *float64 { return &c.Budgets.Buffers }),
+		budget("messages", "0.3", "unacknowledged messages, on top of `warren.cache_bytes`",
+			func(c *Config) *float64 { return &c.Budgets.Messages }),
+		budget("timers", "0.1", "the due times of delayed, expiring and retried messages",
+			func(c *Config) *float64 { return &c.Budgets.Timers }),
+		budget("tracking", "0.25", "stored offsets, publishing ids and deduplication ids",
+			func(c *Config) *float64 { return &c.Budgets.Tracking }),
+		budget("transactions", "0.25", "undecided transactions and remembered decisions",
+			func(c *Config) *float64 { return &c.Budgets.Transactions }),
 		{Key: "total_memory_available_override_value", Live: true,
 			Doc: "Available memory in bytes, if it differs from what the system reports.",
 			Set: ifKnown(bytes(1, math.MaxInt64, func(c *Config) *int64 { return &c.TotalMemory }))},
@@ -113,6 +137,15 @@ func resources() []Setting {
 			Doc: "Percent of one core that the scrubber may use in the background. Its waits for the disk count too.",
 			Set: ratio(0.01, 100, func(c *Config) *float64 { return &c.ScrubCPUPercent })},
 	}
+}
+
+// transactionTimeout refuses 0, which elsewhere means that there is no limit.
+func transactionTimeout(c *Config, _, value string) error {
+	err := duration(time.Second, func(c *Config) *time.Duration { return &c.TransactionTimeout })(c, "", value)
+	if c.TransactionTimeout < time.Millisecond {
+		return fmt.Errorf("%q is not a time of at least a millisecond", value)
+	}
+	return err
 }
 
 // frameMax accepts 0, or at least the protocol's frame-min-size. Spec: 4.2.3.

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ type API struct {
 	MaxBody      int64         // bytes of a request's body
 	SessionTime  time.Duration // duration of a login to the web pages
 	SignOn       SignOn
+	Headers      map[string]string // added to every answer, by name
 
 	NoPasswords           bool // the API takes tokens only, except at the operator's Unix socket
 	FixedOperatorPolicies bool // operator policies can be changed only through the operator's Unix socket
@@ -49,6 +51,11 @@ func managementAPI() []Setting {
 		{Key: "management.cors.max_age", Default: "1800",
 			Doc: "Seconds for which browsers may cache this permission.",
 			Set: duration(time.Second, func(c *Config) *time.Duration { return &c.API.OriginMaxAge })},
+		header("management.hsts.policy", "Strict-Transport-Security", ""),
+		header("management.csp.policy", "Content-Security-Policy", " The web pages' own policy applies as well."),
+		header("management.headers.content_type_options", "X-Content-Type-Options", ""),
+		header("management.headers.frame_options", "X-Frame-Options", " The web pages always have `DENY`."),
+		header("management.headers.xss_protection", "X-XSS-Protection", ""),
 		{Key: "management.rates_mode", Default: "basic",
 			Doc: "`none` omits message rates from the management API; `detailed` is the same as `basic`.",
 			Set: oneOf(func(c *Config, v string) { c.API.RatesMode = v }, "basic", "detailed", "none")},
@@ -68,6 +75,21 @@ func managementAPI() []Setting {
 			Doc: "Maximum size of a request in bytes, such as definitions to import.",
 			Set: bytes(1024, math.MaxInt32, func(c *Config) *int64 { return &c.API.MaxBody })},
 	}
+}
+
+// header returns the setting for a header of the management API's answers. more continues its description.
+func header(key, name, more string) Setting {
+	return Setting{Key: key, Doc: "Value of the header `" + name + "` in all answers of the management port." + more,
+		Set: func(c *Config, _, value string) error {
+			if value == "" {
+				return nil
+			}
+			headers := map[string]string{} // a new map, because copies of a Config share the old one
+			maps.Copy(headers, c.API.Headers)
+			headers[name] = value
+			c.API.Headers = headers
+			return nil
+		}}
 }
 
 func appended(field func(*Config) *[]string) setter {

@@ -13,6 +13,7 @@ import (
 type OAuth struct {
 	RequireExpiry bool // tokens without exp are refused
 	VerifyIssuer  bool // iss must name the provider's Issuer, if that is set
+	AllowHTTP     bool // the addresses of providers may be http:// URLs
 
 	// By the variable word of their keys; "" is for the keys directly below auth_oauth2.
 	servers   map[string]*serverLines
@@ -48,6 +49,26 @@ type Provider struct {
 
 	// For the web pages; "": the issuer names it.
 	AuthorizationURL, TokenURL, EndSessionURL string
+}
+
+// keyWithoutTLS returns the key of a setting of p that is an http:// URL, "" if there is none.
+func (p *Provider) keyWithoutTLS() string {
+	prefix := "auth_oauth2."
+	if p.Name != "" {
+		prefix += "oauth_providers." + p.Name + "."
+	}
+	for _, s := range []struct{ key, url string }{
+		{"issuer", p.Issuer},
+		{"jwks_url", p.KeysURL},
+		{"authorization_endpoint", p.AuthorizationURL},
+		{"token_endpoint", p.TokenURL},
+		{"end_session_endpoint", p.EndSessionURL},
+	} {
+		if strings.HasPrefix(strings.ToLower(s.url), "http:") {
+			return prefix + s.key
+		}
+	}
+	return ""
 }
 
 // serverLines are the values of the keys that define a ResourceServer.
@@ -129,6 +150,10 @@ func oauthBackend() []Setting {
 			{Key: "warren.oauth_verify_iss", Default: "true",
 				Doc: "Refuse tokens whose `iss` is not their provider's `issuer`, if that is set. RabbitMQ takes them.",
 				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.VerifyIssuer })},
+			{Key: "warren.oauth_allow_http", Default: "false",
+				Doc: "Allow `http://` in the addresses of providers and their keys. " +
+					"Whoever can change that traffic can log in as anybody, so use it only inside a private network.",
+				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.AllowHTTP })},
 			{Key: root + "default_oauth_provider", Set: providerOf,
 				Doc: "Provider for the resource servers that name none. Unset, that of the settings above."},
 			{Key: servers + "id", Set: id, Doc: "A further audience. Unset, $name."},
@@ -192,13 +217,13 @@ func resourceServerSettings(prefix string, of func(c *Config, name string) *serv
 }
 
 func providerSettings(prefix string, of func(c *Config, name string) *Provider) []Setting {
-	secure := func(field func(*Provider) *string) setter {
-		return address(func(c *Config, name string) *string { return field(of(c, name)) }, "https")
+	web := func(field func(*Provider) *string) setter {
+		return address(func(c *Config, name string) *string { return field(of(c, name)) }, "https", "http")
 	}
-	keys := secure(func(p *Provider) *string { return &p.KeysURL })
+	keys := web(func(p *Provider) *string { return &p.KeysURL })
 	tls := func(c *Config, name string) *ClientTLS { return &of(c, name).TLS }
 	out := []Setting{
-		{Key: prefix + "issuer", Set: secure(func(p *Provider) *string { return &p.Issuer }),
+		{Key: prefix + "issuer", Set: web(func(p *Provider) *string { return &p.Issuer }),
 			Doc: "URL of the OpenID provider, below which `/.well-known/openid-configuration` describes it."},
 		{Key: prefix + "jwks_url", Set: keys, Doc: "URL of its key set. Unset, the issuer names it."},
 		{Key: prefix + "jwks_uri", Set: keys, Doc: "The same, by RabbitMQ 4's name."},
@@ -212,16 +237,27 @@ func providerSettings(prefix string, of func(c *Config, name string) *Provider) 
 		{Key: prefix + "algorithms.$n",
 			Doc: "Accepted algorithms of signatures, such as `RS256`. Unset, all that fit the key.",
 			Set: entryOf(func(c *Config, name, n, v string) { put(&of(c, name).Algorithms, n, v) })},
-		{Key: prefix + "authorization_endpoint", Set: secure(func(p *Provider) *string { return &p.AuthorizationURL }),
+		{Key: prefix + "authorization_endpoint", Set: web(func(p *Provider) *string { return &p.AuthorizationURL }),
 			Doc: "URL at which users of the web pages log in. Unset, the issuer names it."},
-		{Key: prefix + "token_endpoint", Set: secure(func(p *Provider) *string { return &p.TokenURL }),
+		{Key: prefix + "token_endpoint", Set: web(func(p *Provider) *string { return &p.TokenURL }),
 			Doc: "URL at which the broker gets their tokens. Unset, the issuer names it."},
-		{Key: prefix + "end_session_endpoint", Set: secure(func(p *Provider) *string { return &p.EndSessionURL }),
+		{Key: prefix + "end_session_endpoint", Set: web(func(p *Provider) *string { return &p.EndSessionURL }),
 			Doc: "URL at which they log out. Unset, the issuer names it."},
 		{Key: prefix + "https.peer_verification", Set: verification(tls),
 			Doc: "Older name of `auth_oauth2.https.verify`."},
 	}
 	return append(out, serverTrust(prefix+"https", "the provider", tls)...)
+}
+
+// checkProviderURLs refuses addresses without TLS, unless they are allowed. A setter cannot do that, because the
+// permission may stand in a later line.
+func (l *loader) checkProviderURLs() {
+	o := &l.c.Backends.OAuth
+	for _, name := range slices.Sorted(maps.Keys(o.providers)) {
+		if key := o.providers[name].keyWithoutTLS(); key != "" && !o.AllowHTTP {
+			l.fault(key, errors.New("it must be a URL that begins with https://, without warren.oauth_allow_http"))
+		}
+	}
 }
 
 func (l *loader) checkOAuth() {

@@ -187,11 +187,13 @@ func (l *loader) readTermsText(path, text string) {
 // readArguments reads the settings among the arguments for Erlang, such as -rabbit heartbeat 20. They take precedence
 // over files. The text is split into words as a shell would do.
 func (l *loader) readArguments(env []string) {
-	for _, name := range []string{"RABBITMQ_SERVER_ERL_ARGS", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"} {
+	for _, name := range []string{
+		"RABBITMQ_SERVER_ERL_ARGS", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS",
+	} {
 		text, _ := variable(env, name)
 		for _, a := range arguments(text) {
 			if !strings.HasPrefix(a[0], "-rabbit") || len(a) < 3 {
-				l.warn(name, strings.Join(a, " ")+" has no effect in Warren", true)
+				l.ignoreArgument(name, a)
 				continue
 			}
 			path, term := a[0][1:]+"."+a[1], strings.Join(a[2:], " ")
@@ -205,6 +207,21 @@ func (l *loader) readArguments(env []string) {
 			}
 			l.readTerm(name, path, value)
 		}
+	}
+}
+
+// ignoreArgument reports an argument for the Erlang runtime. Those that protect the traffic between nodes cause a
+// warning, without their values, which may be secret.
+func (l *loader) ignoreArgument(where string, a []string) {
+	switch {
+	case a[0] == "-setcookie":
+		l.ignore(where, a[0], "the secret of a cluster is warren.cluster_secret", false)
+	case a[0] == "-proto_dist" || strings.HasPrefix(a[0], "-ssl_dist_opt"):
+		l.ignore(where, a[0], "TLS between nodes is warren.cluster_tls", false)
+	case slices.Contains(a, "inet_dist_use_interface"):
+		l.ignore(where, "inet_dist_use_interface", otherPort, false)
+	default:
+		l.warn(where, strings.Join(a, " ")+" has no effect in Warren", true)
 	}
 }
 
@@ -235,8 +252,8 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 	covers := func(s Setting) bool { return within(s.Key) || strings.HasPrefix(key, s.Key+".") }
 	if !slices.ContainsFunc(l.table, covers) {
 		if s, _ := l.find(key); s == nil {
-			if why := why(key); why != "" {
-				l.ignore(where, path, why)
+			if reason, harmless := why(key); reason != "" {
+				l.ignore(where, path, reason, harmless)
 			} else if strings.HasPrefix(key, "auth_ldap.") && strings.Contains(key, "quer") {
 				l.fault(where, fmt.Errorf("unknown query %s", path)) // the query's default would allow everything
 			} else {
@@ -250,8 +267,8 @@ func (l *loader) readTerm(where, path string, value erlang.Term) {
 	t.add(path, value)
 	l.given = append(l.given, t.out...)
 	for _, path := range t.strange {
-		if why := why(confKey(path)); why != "" {
-			l.ignore(where, path, why)
+		if reason, harmless := why(confKey(path)); reason != "" {
+			l.ignore(where, path, reason, harmless)
 		} else {
 			l.warn(where, path+" is ignored: its value has no such form here", false)
 		}

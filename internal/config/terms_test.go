@@ -141,6 +141,19 @@ func TestTermsWarn(t *testing.T) {
 	}
 }
 
+// A variable that promises something is named, without its value.
+func TestVariablesWithoutEffectAreWarnings(t *testing.T) {
+	for _, variable := range []string{
+		"RABBITMQ_SSL_VERIFY=hush", "RABBITMQ_DEFAULT_PASS_FILE=hush", "RABBITMQ_VM_MEMORY_HIGH_WATERMARK=hush",
+		"RABBITMQ_SERVER_START_ARGS=-ssl_dist_opt server_password hush",
+	} {
+		_, warnings, err := Sources{Env: []string{variable}}.Load()
+		if err != nil || len(warnings) != 1 || warnings[0].Known || strings.Contains(warnings[0].String(), "hush") {
+			t.Errorf("%s: got %#v, %v", variable, warnings, err)
+		}
+	}
+}
+
 // TestArguments checks that arguments for Erlang take precedence over the files.
 func TestArguments(t *testing.T) {
 	const name, where = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=", "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: "
@@ -148,7 +161,7 @@ func TestArguments(t *testing.T) {
 		name+`+S 2:2 -rabbit heartbeat 20 -rabbit loopback_users [] `+
 			`-rabbitmq_management load_definitions "/d.json" -setcookie abc -rabbit hearbeat 7`)
 	if err != nil || warnings != where+strings.Join([]string{"+S 2:2 has no effect in Warren",
-		"-setcookie abc has no effect in Warren",
+		"-setcookie has no effect in Warren: the secret of a cluster is warren.cluster_secret",
 		"unknown setting rabbit.hearbeat is ignored"}, "\n"+where) {
 		t.Fatal(err, warnings)
 	}
@@ -228,6 +241,13 @@ func TestMissingFeaturesAreWarnings(t *testing.T) {
 		{"rabbitmq.conf", "trust_store.directory = certificates", false},
 		{"rabbitmq.conf", "cluster_formation.consul.host = consul", false},
 		{"rabbitmq.conf", "cluster_formation.classic_config.nodes.1 = rabbit@other", false}, // without a secret
+		{"rabbitmq.conf", "cluster_formation.peer_discovery_backend = consul", false},
+		{"rabbitmq.conf", "cluster_formation.node_cleanup.interval = 10", true},
+		{"rabbitmq.conf", "runtime_parameters.limits.shovel = 1", false},
+		{"rabbitmq.conf", "quorum_queue.initial_cluster_size = 5", false},
+		{"rabbitmq.conf", "quorum_queue.compute_checksums = true", true},
+		{"rabbitmq.conf", "auth_ldap.ssl_options.cacerts.1 = text", false},
+		{"advanced.config", "[{kernel, [{inet_dist_use_interface, {127,0,0,1}}]}].", false},
 		{"advanced.config", "[{rabbitmq_stomp, [{tcp_listeners, [61613]}]}].", false},
 	} {
 		t.Chdir(t.TempDir())

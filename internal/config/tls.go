@@ -2,14 +2,12 @@ package config
 
 import (
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
 	"strings"
 
-	"github.com/youmark/pkcs8"
+	"github.com/warrenmq/warren/internal/config/keyfile"
 )
 
 // TLS holds the options named ssl_options.
@@ -30,7 +28,7 @@ type TLS struct {
 
 // Open reads the files and returns the configuration for a TLS listener.
 func (t TLS) Open() (*tls.Config, error) {
-	cert, err := t.certificate()
+	cert, err := t.Certificate()
 	if err != nil {
 		return nil, fmt.Errorf("load the server's certificate: %w", err)
 	}
@@ -64,8 +62,8 @@ func (t TLS) Open() (*tls.Config, error) {
 	return c, nil
 }
 
-// certificate reads the server's certificate and key, and decrypts the key if necessary.
-func (t TLS) certificate() (tls.Certificate, error) {
+// Certificate reads CertFile and KeyFile, and decrypts the key if necessary.
+func (t TLS) Certificate() (tls.Certificate, error) {
 	cert, err := os.ReadFile(t.CertFile)
 	if err != nil {
 		return tls.Certificate{}, err
@@ -74,34 +72,11 @@ func (t TLS) certificate() (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	if t.Password != "" {
-		if key, err = decrypt(key, t.Password); err != nil {
-			return tls.Certificate{}, fmt.Errorf("%s: %w", t.KeyFile, err)
-		}
+	pair, err := keyfile.Pair(cert, key, t.Password)
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("%s: %w", t.KeyFile, err)
 	}
-	return tls.X509KeyPair(cert, key)
-}
-
-// decrypt decrypts a private key in PKCS #8, OpenSSL's present format, or with the PEM headers of OpenSSL before
-// version 1. An unencrypted key is returned unchanged.
-func decrypt(text []byte, password string) ([]byte, error) {
-	block, _ := pem.Decode(text)
-	switch {
-	case block == nil:
-		return nil, errors.New("no PEM data")
-	case block.Type == "ENCRYPTED PRIVATE KEY":
-		key, err := pkcs8.ParsePKCS8PrivateKey(block.Bytes, []byte(password))
-		if err != nil {
-			return nil, err
-		}
-		der, err := x509.MarshalPKCS8PrivateKey(key)
-		return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), err
-	case block.Headers["DEK-Info"] != "":
-		//lint:ignore SA1019 the format is weak, but keys that have it are to be read
-		der, err := x509.DecryptPEMBlock(block, []byte(password))
-		return pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: der}), err
-	}
-	return text, nil
+	return pair, nil
 }
 
 // tlsVersion extends the range of versions to include value.

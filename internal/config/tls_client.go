@@ -30,7 +30,7 @@ func (t ClientTLS) Open() (*tls.Config, error) {
 		}
 	}
 	if t.CertFile != "" {
-		cert, err := t.certificate()
+		cert, err := t.Certificate()
 		if err != nil {
 			return nil, fmt.Errorf("load the client certificate: %w", err)
 		}

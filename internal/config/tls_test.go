@@ -1,17 +1,10 @@
 package config
 
 import (
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/youmark/pkcs8"
 )
 
 //go:generate go run ../../testdata/tls/generate.go -dir ../../testdata/tls
@@ -86,43 +79,13 @@ func TestTLSOpen(t *testing.T) {
 	}
 }
 
-// TestEncryptedKey checks that keys encrypted by OpenSSL, in its new and in its old format, can be decrypted with their
-// password only.
+// TestEncryptedKey checks that the password reaches package keyfile, which tests the formats.
 func TestEncryptedKey(t *testing.T) {
-	text, err := os.ReadFile(certs + "server_key.pem")
-	if err != nil {
-		t.Fatal(err)
+	s := TLS{CertFile: certs + "server_cert.pem", KeyFile: "keyfile/testdata/aes-SHA512.pem", Password: "secret"}
+	if _, err := s.Open(); err != nil {
+		t.Error(err)
 	}
-	block, _ := pem.Decode(text)
-	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := pkcs8.MarshalPrivateKey(key, []byte("secret"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	//lint:ignore SA1019 a key of the old kind is what is tested
-	old, err := x509.EncryptPEMBlock(rand.Reader, "PRIVATE KEY", block.Bytes, []byte("secret"), x509.PEMCipherAES128)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, b := range map[string]*pem.Block{
-		"new":   {Type: "ENCRYPTED PRIVATE KEY", Bytes: der},
-		"old":   old,
-		"plain": block,
-	} {
-		key := filepath.Join(t.TempDir(), "key.pem")
-		s := TLS{CertFile: certs + "server_cert.pem", KeyFile: key, Password: "secret"}
-		if err := os.WriteFile(s.KeyFile, pem.EncodeToMemory(b), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := s.Open(); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-		s.Password = "wrong"
-		if _, err := s.Open(); (err == nil) != (name == "plain") {
-			t.Errorf("%s with a wrong password: %v", name, err)
-		}
+	if _, err := (ClientTLS{TLS: s}).Open(); err != nil {
+		t.Errorf("as a client: %v", err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/term"
 )
 
@@ -130,6 +131,8 @@ type Parameter struct {
 	VHost     string `json:"vhost,omitempty"`
 	Component string `json:"component"`
 	Name      string `json:"name"`
+	// Author is Warren's own. It is not part of Value, where RabbitMQ would refuse it.
+	Author parameter.Author `json:"defined_by,omitzero"`
 }
 
 // A GlobalParameter belongs to no vhost.

@@ -1,13 +1,12 @@
 package front
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/socket"
 )
 
@@ -40,6 +40,10 @@ type Conn struct {
 	In    amqp.Reader // input that has been read
 	Out   Outbox      // output that waits to be written
 	ready bool        // the handshake is over
+	input input
+
+	pending *preauth.Conn // limits the socket until Ready; nil after it, and for a socket without limits
+	waited  time.Duration // for the node, during the handshake
 
 	// atomics
 	readBytes atomic.Int64
@@ -58,10 +62,10 @@ type Conn struct {
 	}
 }
 
-// newConn makes the Conn of an accepted socket. secure is nil unless the client uses TLS.
-func newConn(f *Front, nc net.Conn, secure *tls.Config, inside bool) *Conn {
+// newConn makes the Conn of an accepted socket. secure is from paced, or nil without TLS. pending may be nil.
+func newConn(f *Front, nc net.Conn, secure *tls.Config, pending *preauth.Conn) *Conn {
 	c := &Conn{
-		front: f, nc: nc, sock: socket.New(nc), inside: inside,
+		front: f, nc: nc, sock: socket.New(nc), pending: pending,
 		ID: f.accepted.Add(1), Since: time.Now(), Remote: nc.RemoteAddr(), Local: nc.LocalAddr(),
 	}
 	if c.sock != nil {
@@ -69,12 +73,26 @@ func newConn(f *Front, nc net.Conn, secure *tls.Config, inside bool) *Conn {
 		c.sock.SetWait(false) // only a writer goroutine may wait, and so only it can keep TLS locked
 	}
 	if secure != nil {
-		c.nc = tls.Server(c.nc, secure)
+		c.nc = tls.Server(&pacedConn{countedConn: countedConn{c.nc, pending}}, secure)
 	}
 	c.Out.conn = c
 	c.writeFunc = func() { c.write(true) }
 	c.Heard()
 	return c
+}
+
+// A countedConn is the socket below TLS. It reports to pending, which may be nil, so that the limits before the login
+// include the TLS handshake.
+type countedConn struct {
+	net.Conn
+	pending *preauth.Conn
+}
+
+func (c countedConn) Read(b []byte) (int, error) { return c.pending.Count(c.Conn.Read(b)) }
+
+func (c countedConn) Write(b []byte) (int, error) {
+	c.pending.Touch()
+	return c.Conn.Write(b)
 }
 
 // plain reports whether c is a socket without TLS.
@@ -94,10 +112,7 @@ func (c *Conn) serve() {
 // Begin reads the PROXY header, if one is expected, and performs the TLS handshake. After an error the caller must End
 // the connection. From Begin until Ready, reads fail with os.ErrDeadlineExceeded once HandshakeTimeout has passed.
 func (c *Conn) Begin() error {
-	o := &c.front.opt
-	if o.HandshakeTimeout > 0 {
-		c.ReadFor(o.HandshakeTimeout)
-	}
+	c.extendHandshake(0)
 	if c.inside || c.sock == nil {
 		return nil
 	}
@@ -107,33 +122,77 @@ func (c *Conn) Begin() error {
 	}
 	c.sock.SetWait(true)
 	defer c.sock.SetWait(false)
-	ctx := context.Background()
-	if o.TLSHandshakeTimeout > 0 {
-		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, o.TLSHandshakeTimeout)
-		defer cancel()
-	}
-	if err := t.HandshakeContext(ctx); err != nil {
-		return fmt.Errorf("TLS handshake failed: %w", err)
-	}
-	return nil
+	return c.handshakeTLS(t)
 }
 
 // Login is auth.Store.Login for this client. The time that back ends take does not count against HandshakeTimeout.
-func (c *Conn) Login(users *auth.Store, mechanism string, response []byte) (*auth.Session, error) {
+// Login also waits for the Delay of a refusal. software is for auth.Peer.
+func (c *Conn) Login(users *auth.Store, software, mechanism string, response []byte) (*auth.Session, error) {
 	socket.WakeMonitor() // verifying a token takes a while
 	began := time.Now()
-	user, err := users.Login(mechanism, response, c.Peer())
-	if limit := c.front.opt.HandshakeTimeout; limit > 0 && !c.ready && time.Since(began) > limit/100 {
-		c.ReadFor(limit - began.Sub(c.Since))
+	c.SetBusy(true)
+	peer := c.Peer()
+	peer.Software = software
+	peer.Wait = func(d time.Duration) bool { return c.delay(preauth.Admission, d) }
+	user, err := users.Login(mechanism, response, peer)
+	c.SetBusy(false)
+	if err == nil {
+		c.pending.Restart()
+	}
+	var refused *auth.LoginError
+	if errors.As(err, &refused) && refused.Delay > 0 {
+		c.delay(preauth.Refusal, refused.Delay)
+	}
+	if took := time.Since(began); !c.ready && took > c.front.opt.HandshakeTimeout/100 {
+		c.extendHandshake(took)
 	}
 	return user, err
+}
+
+// extendHandshake sets the read deadline for HandshakeTimeout, after the client has waited for the node for d more.
+func (c *Conn) extendHandshake(d time.Duration) {
+	c.waited += d
+	if limit := c.front.opt.HandshakeTimeout; limit > 0 {
+		c.ReadFor(limit + c.waited - time.Since(c.Since))
+	}
+}
+
+// SetBusy says whether the handshake is waiting for the node instead of the client, so that the socket does not count
+// as stalled.
+func (c *Conn) SetBusy(busy bool) { c.pending.SetBusy(busy) }
+
+// delayedLoginsMax limits the open connections that log in again and wait for the check of a password. The preauth.Pool
+// does not count them, and each of them is a guess. A client that is refused can still get in by a new connection.
+const delayedLoginsMax = 32
+
+// delay waits for d. It returns false at once when the connection is to end.
+func (c *Conn) delay(why preauth.Delay, d time.Duration) bool {
+	switch {
+	case c.ready && why == preauth.Refusal:
+		d = min(d, auth.OpenDelayMax)
+	case c.ready:
+		delayed := c.front.delayedLogins.Add(1)
+		defer c.front.delayedLogins.Add(-1)
+		if delayed > delayedLoginsMax {
+			return false
+		}
+	}
+	end := c.pending.Delay(why)
+	defer end()
+	select {
+	case <-time.After(d):
+		return true
+	case <-c.pending.Closed():
+	case <-c.dismissed:
+	}
+	return false
 }
 
 // Ready ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected after twice
 // that time without input, and beat is written to it after half that time without other output.
 func (c *Conn) Ready(heartbeat time.Duration, beat string) {
-	c.ready = true
+	c.pending.Release()
+	c.ready, c.pending = true, nil
 	c.Out.beats = beat // the sweeper reads it once there is a heartbeat
 	c.heartbeat.Store(int64(heartbeat))
 	c.pokes.Lock()
@@ -175,6 +234,9 @@ func (c *Conn) Read() (int, error) {
 
 // readAs sets c.reader to state, and reads once.
 func (c *Conn) readAs(state int32) (int, error) {
+	if !c.awaitInputBudget() {
+		return 0, os.ErrDeadlineExceeded
+	}
 	c.reader.Store(state)
 	n, err := c.read()
 	if n > 0 {
@@ -188,14 +250,33 @@ func (c *Conn) readAs(state int32) (int, error) {
 
 // read reads once. Without TLS the connection holds no buffer while it waits, unless part of a frame has arrived.
 func (c *Conn) read() (int, error) {
+	if c.pending != nil {
+		if err := c.beforePendingRead(); err != nil {
+			return 0, err
+		}
+	}
 	if c.plain() {
-		return c.sock.ReadInto(&c.In)
+		return c.pending.Count(c.sock.ReadInto(&c.In))
 	}
 	n, err := c.nc.Read(c.In.Space())
 	if n == 0 && err == nil {
 		err = io.ErrNoProgress
 	}
 	return n, err
+}
+
+// beforePendingRead prepares a read before Ready. The header of a frame is enough to make In take a large buffer, so
+// that buffer is charged.
+func (c *Conn) beforePendingRead() error {
+	if c.ReadBytes() > 0 {
+		c.pending.Touch() // the client's time begins now
+	}
+	if c.In.Peek(1) == nil {
+		c.In.Shrink()
+		return nil
+	}
+	c.In.Space()
+	return c.pending.SetBuffer(len(c.In.Buffer().Bytes()))
 }
 
 // Gone reports whether an error from Begin or Read means that the client closed the socket. If the client had sent
@@ -211,6 +292,16 @@ func (c *Conn) Poke(f func()) {
 	}
 	c.pokes.Unlock()
 	c.wake()
+}
+
+// PokeWithin is like Poke, for a function that the client must not be able to put off by keeping the reader waiting.
+// If f has not begun after d, the socket is closed.
+func (c *Conn) PokeWithin(d time.Duration, f func()) {
+	late := time.AfterFunc(d, func() { c.CloseIn(0) })
+	c.Poke(func() {
+		late.Stop()
+		f()
+	})
 }
 
 // longAgo is a deadline that interrupts a read.
@@ -268,6 +359,7 @@ func (c *Conn) End(flush bool) {
 	c.pokes.over = true
 	c.pokes.Unlock()
 	c.In.Close()
+	c.input.resize(0)
 	switch writing := c.Out.end(flush); {
 	case !writing:
 		c.nc.Close()
@@ -290,6 +382,20 @@ func (c *Conn) abort() {
 // Dismissed returns a channel that is closed after Handler.Shutdown was called. A reader must then stop waiting for a
 // full queue, which may never have room again.
 func (c *Conn) Dismissed() <-chan struct{} { return c.dismissed }
+
+// InProcess reports whether the client is this process, see Front.Admit.
+func (c *Conn) InProcess() bool { return c.inside }
+
+// Blameless reports whether the connection's end says nothing about its unacknowledged messages: the node is closing
+// all connections, or the client is one of the node's own links, which no message can crash.
+func (c *Conn) Blameless() bool {
+	select {
+	case <-c.dismissed:
+		return true
+	default:
+		return c.inside
+	}
+}
 
 // Stopped returns a channel that is closed when the node no longer waits for its clients. A reader that is waiting for
 // anything other than its socket must then give up.

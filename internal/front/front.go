@@ -7,12 +7,14 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/socket"
 )
 
@@ -41,6 +43,7 @@ type Handler interface {
 type Options struct {
 	Log     *slog.Logger
 	Proxies Proxies
+	Preauth *preauth.Port // limits sockets until Conn.Ready; nil: no limits
 
 	HandshakeTimeout    time.Duration // until Conn.Ready; 0: none
 	TLSHandshakeTimeout time.Duration // part of HandshakeTimeout; 0: no separate limit
@@ -50,19 +53,21 @@ type Options struct {
 
 // A Front accepts clients until it is closed.
 type Front struct {
-	opt       Options
-	log       *slog.Logger  // category "connection"
-	clock     atomic.Int64  // Unix nanoseconds, set every second
-	began     time.Time     // immutable
-	swept     atomic.Int64  // time.Duration from began to the last sweep
-	missed    atomic.Int64  // total time.Duration by which sweeps were late: see awake
-	stop      chan struct{} // closed when Close no longer waits for clients
-	floods    floods
-	accepted  atomic.Uint64 // connections so far
-	socketMax atomic.Int64
-	watcher   atomic.Pointer[socket.Watcher] // set by the first Serve; nil if the system has none
-	tasks     sync.WaitGroup                 // accept loops, connections, writers, the sweeper and the watcher
-	gone      chan struct{}                  // closed when the front is closing and no connection is left
+	opt           Options
+	log           *slog.Logger  // category "connection"
+	clock         atomic.Int64  // Unix nanoseconds, set every second
+	began         time.Time     // immutable
+	swept         atomic.Int64  // time.Duration from began to the last sweep
+	missed        atomic.Int64  // total time.Duration by which sweeps were late: see awake
+	stop          chan struct{} // closed when Close no longer waits for clients
+	handshakes    chan struct{} // has a value for each TLS handshake that has its turn: see pacedConn
+	floods        floods
+	accepted      atomic.Uint64 // connections so far
+	socketMax     atomic.Int64
+	delayedLogins atomic.Int64                   // see delayedLoginsMax
+	watcher       atomic.Pointer[socket.Watcher] // set by the first Serve; nil if the system has none
+	tasks         sync.WaitGroup                 // accept loops, connections, writers, the sweeper and the watcher
+	gone          chan struct{}                  // closed when the front is closing and no connection is left
 
 	mu        sync.Mutex       // guards the fields below
 	conns     map[uint64]*Conn // by ID
@@ -87,7 +92,8 @@ func newFront(opt Options) *Front {
 		stop:  make(chan struct{}),
 		gone:  make(chan struct{}),
 
-		dismissed: make(chan struct{}),
+		dismissed:  make(chan struct{}),
+		handshakes: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 	f.log = opt.Log.With("category", "connection")
 	f.clock.Store(clock.Now().UnixNano())
@@ -105,6 +111,9 @@ func (f *Front) Serve(l net.Listener, secure *tls.Config, p Protocol) {
 	if f.closing {
 		l.Close()
 		return
+	}
+	if secure != nil {
+		secure = paced(secure)
 	}
 	f.listeners = append(f.listeners, l)
 	f.watch()
@@ -140,22 +149,34 @@ func (f *Front) accept(l net.Listener, secure *tls.Config, p Protocol) {
 			}
 			continue
 		}
-		f.admit(nc, secure, p, false)
+		if secure != nil {
+			f.awaitHandshakes()
+		}
+		var pending *preauth.Conn
+		if f.opt.Preauth != nil {
+			pending = f.opt.Preauth.Add(nc, secure != nil, f.gone)
+			if pending == nil {
+				return
+			}
+		}
+		f.admit(newConn(f, nc, secure, pending), p)
 	}
 }
 
-// admit starts the reader of a new connection, unless too many are open. inside is true if the client is this process.
-func (f *Front) admit(nc net.Conn, secure *tls.Config, p Protocol, inside bool) {
-	c := newConn(f, nc, secure, inside)
+// admit starts the reader of a new connection, unless too many are open.
+func (f *Front) admit(c *Conn, p Protocol) {
 	c.handler = p.Open(c)
+	// Idle sockets that never log in must not use up SocketMax.
+	replaces := c.pending != nil && int64(f.Connections()) >= f.socketMax.Load() && f.opt.Preauth.CloseStalled()
 	f.mu.Lock()
-	full := int64(len(f.conns)) >= f.socketMax.Load()
+	full := int64(len(f.conns)) >= f.socketMax.Load() && !replaces
 	if f.closing || full {
 		f.mu.Unlock()
-		nc.Close()
+		c.abort()
+		c.pending.Release()
 		const why = "connection refused: ranch_connection_max is reached"
 		if full && c.WorthSaying(why) {
-			f.log.Warn(why, "peer", nc.RemoteAddr().String())
+			f.log.Warn(why, "peer", c.Remote.String())
 		}
 		return
 	}
@@ -170,6 +191,7 @@ func (f *Front) admit(nc net.Conn, secure *tls.Config, p Protocol, inside bool) 
 }
 
 func (f *Front) drop(c *Conn) {
+	c.pending.Release()
 	f.mu.Lock()
 	delete(f.conns, c.ID)
 	if f.closing && len(f.conns) == 0 {

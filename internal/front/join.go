@@ -35,7 +35,11 @@ func (f *Front) Join(p Protocol) (net.Conn, error) {
 }
 
 // Admit serves a connection whose client is this process, so neither a PROXY header nor TLS is expected.
-func (f *Front) Admit(nc net.Conn, p Protocol) { f.admit(nc, nil, p, true) }
+func (f *Front) Admit(nc net.Conn, p Protocol) {
+	c := newConn(f, nc, nil, nil)
+	c.inside = true
+	f.admit(c, p)
+}
 
 // fileConn turns a file descriptor into a connection. It takes ownership of fd.
 func fileConn(fd int) (net.Conn, error) {

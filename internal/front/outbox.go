@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
@@ -37,6 +38,7 @@ type Outbox struct {
 	last    bool          // the reader has ended: the writer closes the socket when everything is written
 	line    Line          // queues that wait for room; a unit is RoomStep bytes
 	drained chan struct{} // created by the reader when it waits for room
+	memory  budget.Reservation
 
 	wire      sync.Mutex // held, without the outbox's lock, to write to the socket
 	beating   bool       // beatAhead runs
@@ -89,8 +91,15 @@ func (o *Outbox) Size() int { return len(o.Buf) + o.spliced + o.flying }
 // Empty reports whether the socket has taken all output.
 func (o *Outbox) Empty() bool { return o.Size() == 0 && !o.backlog }
 
-// Limit returns the Size at which consumers have to wait. o need not be locked.
+// Limit returns the Size at which consumers have to wait, unless the user's budget is low. o need not be locked.
 func (o *Outbox) Limit() int { return o.conn.front.opt.OutboxMax }
+
+// exceeds reports whether more than factor times Limit is pending. For a user whose budget is overdrawn the bound is a
+// few kilobytes.
+func (o *Outbox) exceeds(factor int) bool {
+	size := o.Size()
+	return size > factor*o.Limit() || size > outboxMin && o.memory.Account.Overdrawn()
+}
 
 // Dead reports whether nothing can be written any more: the client is gone.
 func (o *Outbox) Dead() bool { return o.dead }
@@ -106,6 +115,7 @@ func (o *Outbox) Ready() {
 
 // Wake starts a writer goroutine, unless there is a writer, or a holder that will write.
 func (o *Outbox) Wake() {
+	o.charge()
 	if !(o.held && o.small()) && o.claim() {
 		go o.conn.writeFunc() // ends when the outbox is empty
 	}
@@ -140,6 +150,7 @@ func (o *Outbox) Hold() bool {
 func (o *Outbox) Flush() {
 	o.Lock()
 	o.held = false
+	o.charge()
 	writer := o.claim()
 	o.Unlock()
 	if writer {
@@ -298,6 +309,7 @@ func (c *Conn) write(wait bool) {
 		o.flying, o.backlog = 0, backlog
 		o.spare, o.spareSplices = buf, splices
 		o.dead = o.dead || err != nil
+		o.charge()
 		roomy := o.dead || o.Size() <= o.Limit()/2
 		if roomy && o.drained != nil {
 			close(o.drained)
@@ -394,6 +406,7 @@ func (o *Outbox) shrink() {
 		}
 	}
 	o.Buf, o.spare, o.iov = nil, nil, nil
+	o.memory.Resize(0)
 }
 
 // writeOut writes buf with the splices inserted at their offsets. Without wait it reports whether the socket is left
@@ -473,7 +486,7 @@ const streamRoom = 4 * RoomStep
 
 // free returns the bytes of room for q that are neither used nor reserved.
 func (o *Outbox) free(q *queue.Queue) int {
-	limit := o.Limit()
+	limit := o.budgetedLimit()
 	if q != nil && q.Config().Type == queue.Stream {
 		limit = min(limit, streamRoom)
 	}
@@ -492,7 +505,7 @@ func (o *Outbox) next() (t Turn, ok bool) {
 // locked.
 func (o *Outbox) WaitRoom() {
 	o.Lock()
-	if o.Size() <= 2*o.Limit() || o.dead {
+	if !o.exceeds(2) || o.dead {
 		o.Unlock()
 		return
 	}

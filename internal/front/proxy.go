@@ -51,7 +51,7 @@ func (c *Conn) applyProxyHeader(tcp net.Conn) error {
 	if !c.front.opt.Proxies.expect(c.Remote) {
 		return nil
 	}
-	b, err := takeProxyHeader(tcp)
+	b, err := c.takeProxyHeader(tcp)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (c *Conn) applyProxyHeader(tcp net.Conn) error {
 
 // takeProxyHeader reads a header from tcp, and no byte beyond it. It returns nil if the connection does not begin with
 // one.
-func takeProxyHeader(tcp net.Conn) ([]byte, error) {
+func (c *Conn) takeProxyHeader(tcp net.Conn) ([]byte, error) {
 	sc, ok := tcp.(syscall.Conn)
 	if !ok {
 		return nil, nil // a pipe in a test
@@ -99,14 +99,7 @@ func takeProxyHeader(tcp net.Conn) ([]byte, error) {
 			}
 			more := false
 			size, more, fault = proxyHeaderSize(buf[:n])
-			if size > len(buf) {
-				buf = make([]byte, size)
-				continue
-			}
-			if more || size > n {
-				return false // wait for more input
-			}
-			return true
+			return !more // else wait for more input
 		}
 	})
 	if err != nil {
@@ -115,8 +108,12 @@ func takeProxyHeader(tcp net.Conn) ([]byte, error) {
 	if fault != nil || size == 0 {
 		return nil, fault
 	}
-	_, err = io.ReadFull(tcp, buf[:size])
-	return buf[:size], err
+	if err := c.pending.SetBuffer(size); err != nil {
+		return nil, err
+	}
+	header := make([]byte, size)
+	_, err = io.ReadFull(countedConn{tcp, c.pending}, header)
+	return header, err
 }
 
 // proxySignature begins a header of version 2, proxyWord one of version 1.

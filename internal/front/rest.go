@@ -57,6 +57,7 @@ func (c *Conn) tire() {
 // sweep tries again.
 func (c *Conn) rest() bool {
 	c.In.Shrink()
+	c.input.resize(c.In.Footprint() + c.input.retained)
 	c.pokes.Lock()
 	defer c.pokes.Unlock()
 	if len(c.pokes.list) == 0 {

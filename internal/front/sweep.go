@@ -35,6 +35,7 @@ func (f *Front) look(now time.Time) {
 		if !c.sweep(now) {
 			return
 		}
+		c.Out.retryBudget()
 		c.handler.Sweep(now)
 		if f.awake(now)-time.Duration(c.heardAt.Load()) >= restAfter {
 			c.tire()
@@ -51,6 +52,11 @@ func (c *Conn) sweep(now time.Time) bool {
 			return true
 		}
 		c.abort() // the client did not close in time
+		return false
+	}
+	if c.stallsTurn() {
+		c.input.memory.Account.Report("a connection is closed that has stopped in the middle of a message")
+		c.abort()
 		return false
 	}
 	heartbeat := time.Duration(c.heartbeat.Load())

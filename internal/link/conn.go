@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -18,13 +19,22 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/config/keyfile"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
 // A Dialer opens a link's connections to brokers.
 type Dialer struct {
 	// Near returns the client's end of a connection to this node, and the connection's name in the node. The connection
-	// is authenticated as user, or with "" as the node itself, with all permissions.
-	Near func(*URI) (nc net.Conn, name string, err error)
+	// is authenticated as the URI's user. Without one it belongs to the author, or else to the node itself, with all
+	// permissions.
+	Near   func(*URI, parameter.Author) (nc net.Conn, name string, err error)
+	Exempt Exemptions
+	// BodyMax is the size in bytes of the largest message that a link with an author takes from another broker, which
+	// may be a program of that author. 0 means no limit.
+	BodyMax uint64
+
+	author parameter.Author // see For
 }
 
 // A Conn is a connection to a broker.
@@ -34,7 +44,7 @@ type Conn struct {
 	Name string // in this node's management API; "" for a connection to another broker
 
 	wire    *wire
-	blocked atomic.Bool // the broker blocks publishers, for lack of memory or disk space
+	blocked atomic.Bool // see Blocked
 }
 
 const (
@@ -63,27 +73,46 @@ func (d *Dialer) Open(ctx context.Context, uris []string, vhost, name string) (*
 	return nil, errors.New(strings.Join(all, "; "))
 }
 
-// OpenHere connects to a vhost of this node, with all permissions.
+// OpenHere connects to a vhost of this node, with all permissions, whoever the author is.
 func (d *Dialer) OpenHere(ctx context.Context, vhost, name string) (*Conn, error) {
-	return d.Open(ctx, []string{"amqp://"}, vhost, name)
+	own := d.For(parameter.Author{})
+	return own.Open(ctx, []string{"amqp://"}, vhost, name)
 }
 
+// OpenBeside opens another connection with the URI of c.
+func (d *Dialer) OpenBeside(ctx context.Context, c *Conn, name string) (*Conn, error) {
+	return d.open(ctx, c.URI, name)
+}
+
+// open is connect with an error that may be shown. The original error may name the host or the vhost.
 func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
+	c, err := d.connect(ctx, u, name)
+	if err != nil && u.Ambiguous {
+		return nil, errors.New("no connection, and the reason may show a password: " +
+			"write what is special in a password, a vhost or an option as %XX")
+	}
+	return c, err
+}
+
+func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, u.Timeout)
 	defer cancel()
 	c := &Conn{URI: u}
 	var nc net.Conn
 	var err error
 	if u.Host == "" {
-		nc, c.Name, err = d.Near(u)
+		nc, c.Name, err = d.Near(u, d.author)
 	} else {
-		nc, err = u.dial(ctx)
+		nc, err = d.dial(ctx, u)
 	}
 	if err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { nc.Close() })()
 	c.wire = newWire(nc)
+	if u.Host != "" && d.Restricted() {
+		c.wire.in.bodyMax = d.BodyMax
+	}
 	cfg := client.Config{
 		SASL:       u.logins(),
 		Vhost:      u.VHost,
@@ -91,7 +120,7 @@ func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
 		FrameSize:  frameMax,
 		ChannelMax: u.ChannelMax,
 		Locale:     "en_US",
-		Properties: client.Table{"product": "Warren", "connection_name": name},
+		Properties: client.Table{"product": "Warren", "connection_name": name}, // Warren recognises links by product
 	}
 	if c.Connection, err = client.Open(c.wire, cfg); err != nil {
 		nc.Close()
@@ -103,15 +132,23 @@ func (d *Dialer) open(ctx context.Context, u *URI, name string) (*Conn, error) {
 	return c, nil
 }
 
-// heedBlocked keeps c.blocked up to date until the connection ends.
-func (c *Conn) heedBlocked() {
+// WatchBlocked keeps Blocked up to date until the connection ends. Call it before publishing. Another goroutine calls
+// onBlocked, if it is not nil, whenever the broker begins to block.
+func (c *Conn) WatchBlocked(onBlocked func()) {
 	news := c.NotifyBlocked(make(chan client.Blocking, 1))
-	go func() {
+	go func() { // ends with the connection
 		for b := range news {
 			c.blocked.Store(b.Active)
+			if b.Active && onBlocked != nil {
+				onBlocked()
+			}
 		}
+		c.blocked.Store(false)
 	}()
 }
+
+// Blocked reports whether the broker blocks publishers, for lack of memory or disk space.
+func (c *Conn) Blocked() bool { return c.blocked.Load() }
 
 func (u *URI) logins() (out []client.Authentication) {
 	for _, m := range u.Mechanisms {
@@ -129,9 +166,13 @@ func (u *URI) logins() (out []client.Authentication) {
 }
 
 // dial opens the TCP or TLS connection.
-func (u *URI) dial(ctx context.Context) (net.Conn, error) {
-	var dialer net.Dialer
-	nc, err := dialer.DialContext(ctx, "tcp", u.addr())
+func (d *Dialer) dial(ctx context.Context, u *URI) (net.Conn, error) {
+	if d.Restricted() {
+		if err := d.Exempt.CheckFiles(u); err != nil {
+			return nil, err
+		}
+	}
+	nc, err := d.TCP().DialContext(ctx, "tcp", u.addr())
 	if err != nil || !u.Secure {
 		return nc, err
 	}
@@ -170,7 +211,7 @@ func (u *URI) tls() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		pair, err := tls.X509KeyPair(cert, key)
+		pair, err := keyfile.Pair(cert, key, u.KeyPassword)
 		if err != nil {
 			return nil, err
 		}
@@ -210,7 +251,15 @@ func readPEM(name string) ([]byte, error) {
 }
 
 // Close closes the connection, and waits a limited time for the broker's reply.
-func (c *Conn) Close() { c.CloseDeadline(time.Now().Add(closeTimeout)) }
+func (c *Conn) Close() {
+	// A deadline would not do: the library renews it with each heartbeat of a broker that has stopped reading.
+	late := time.AfterFunc(closeTimeout, func() { c.wire.Close() })
+	defer late.Stop()
+	in := c.wire.in.intake.Load()
+	in.end()
+	c.Connection.Close()
+	in.settle(math.MaxUint64, true)
+}
 
 // ClusterName returns the name of the broker's cluster, "" if the broker does not send it.
 func (c *Conn) ClusterName() string {
@@ -325,6 +374,24 @@ func Code(err error) int {
 		return e.Code
 	}
 	return 0
+}
+
+// Unreadable reports whether err is how a connection ends that a message cannot be delivered on: the broker fails to
+// convert the message to AMQP 0-9-1, or the client library cannot parse it.
+func Unreadable(err error) bool {
+	var e *client.Error
+	if !errors.As(err, &e) {
+		return false
+	}
+	// The library has one code for all errors of reading, those of the network too.
+	return e.Server && e.Code == client.InternalError ||
+		e.Reason == client.ErrSyntax.Error() || e.Reason == client.ErrFrameTooLarge.Error()
+}
+
+// tooLarge reports whether err is how a connection ends at a message above Dialer.BodyMax.
+func tooLarge(err error) bool {
+	var e *client.Error
+	return errors.As(err, &e) && e.Reason == errTooLarge.Error()
 }
 
 // An endError adds the end of the link at which an error occurred.

@@ -21,6 +21,8 @@ func TestFilesOfURIs(t *testing.T) {
 		{"cacertfile=/dev/zero", false},
 		{"cacertfile=" + certs, false},
 		{"cacertfile=conn.go", false},
+		{"cacertfile=" + certs + "ca_cert.pem&certfile=" + certs + "server_cert.pem&password=secret&keyfile=" +
+			"../config/keyfile/testdata/aes-SHA256.pem", true},
 		{"certfile=/dev/zero&keyfile=/dev/zero", false},
 		{"certfile=" + certs + "client_cert.pem", false},
 	} {
@@ -71,20 +73,20 @@ func TestClientCertificate(t *testing.T) {
 // refusing is a connection that the peer has closed with a reason.
 type refusing struct{ net.Conn }
 
-var errEnded = errors.New("certificate required")
+var errRefusal = errors.New("certificate required")
 
-func (refusing) Read([]byte) (int, error) { return 0, errEnded }
+func (refusing) Read([]byte) (int, error) { return 0, errRefusal }
 
 // TestWhyClosed checks that writes to a closed connection fail with the reason for which the peer closed it.
 func TestWhyClosed(t *testing.T) {
 	here, there := net.Pipe()
 	defer there.Close()
 	w := newWire(refusing{here})
-	if _, err := w.Read(make([]byte, 1)); err != errEnded {
+	if _, err := w.Read(make([]byte, 1)); err != errRefusal {
 		t.Fatal(err)
 	}
 	w.Close()
-	if _, err := w.Write([]byte("AMQP")); err != errEnded {
-		t.Errorf("a write fails with %v, want %v", err, errEnded)
+	if _, err := w.Write([]byte("AMQP")); err != errRefusal {
+		t.Errorf("a write fails with %v, want %v", err, errRefusal)
 	}
 }

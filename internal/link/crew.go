@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/warrenmq/warren/internal/budget"
 )
 
 // A Job is the definition of a link.
@@ -20,6 +22,8 @@ type Job struct {
 	Config any
 	Delay  time.Duration // pause between attempts, approximately; 0: only one attempt
 	Own    bool          // always run the link on this node, without calling Options.Mine
+	// Budget is charged for the deliveries from another broker, and for the message of Link.Probe.
+	Budget *budget.Links
 	// Run makes one attempt. It calls Up once messages can flow, and returns nil only when the link has finished its
 	// work for good. When ctx ends, context.Cause returns the reason: ErrRemoved, a *Changed, or another error, for
 	// which everything must be left as it is.
@@ -161,8 +165,10 @@ func (c *Crew) start(j Job, before *Link) *Link {
 	c.tasks.Go(func() { // ends with ctx
 		if before != nil {
 			<-before.gone
+			l.returnedTo.Store(before.returnedTo.Load())
 		}
 		l.work(ctx)
+		l.SetProbe(nil)
 		close(l.gone)
 		c.mu.Lock()
 		defer c.mu.Unlock()

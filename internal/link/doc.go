@@ -3,8 +3,10 @@
 //
 // federation and shovel define the links and how each message is changed. A Crew runs one goroutine for each link,
 // which calls the link's Run again after each failure. Run opens a Conn at each end and transfers messages with a Pump.
-// It returns after any error, and closes both connections. A link has no state to preserve over a restart, or for
-// another node: messages in transit are still in the source's queue, unacknowledged.
+// While the destination refuses messages or is down, the Pump keeps its deliveries and tries again: a source may drop
+// messages that are returned too often. After other errors Run returns, and closes both connections. A link has no
+// state to preserve over a restart, or for another node: messages in transit are still in the source's queue,
+// unacknowledged. A Source bounds their memory, and how often failures return them.
 //
 // The package does not depend on vhosts, policies or parameters. Both ends use the client library amqp091-go.
 package link

@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"sync"
@@ -28,7 +29,7 @@ type State struct {
 	Since    time.Time // start of the phase
 	From, To string    // URIs without credentials; "" if not known yet
 	Near     string    // name of the link's publishing connection to this node; "": none
-	Blocked  bool      // the destination blocks publishers, for lack of memory or disk space
+	Blocked  string    // why the destination does not take the messages that the link has; "": it does
 	Error    string    // last error, even if the link is running again; "": none
 	FailedAt time.Time
 
@@ -42,6 +43,11 @@ type Link struct {
 	Job
 	Moved atomic.Uint64 // number of messages moved
 
+	// What one attempt leaves to the next:
+	probe      atomic.Pointer[Message] // see Probe
+	returnedTo atomic.Pointer[string]  // queue that has delivered an OftenReturned message; nil: none
+	awaited    atomic.Int64            // cost of the message for which an empty intake has found no room; 0: none
+
 	crew  *Crew
 	end   context.CancelCauseFunc
 	gone  chan struct{}
@@ -52,7 +58,7 @@ type Link struct {
 	state   State
 	to      *Conn // connection of the latest attempt; nil if the far end is not a broker
 	attempt context.CancelCauseFunc
-	warned  warning // by Fails
+	warned  warning // by Fails and refused
 }
 
 // A warning is the error that was logged last.
@@ -79,38 +85,73 @@ func (l *Link) State() State {
 	defer l.mu.Unlock()
 	s := l.state
 	s.Moved = l.Moved.Load()
-	s.Blocked = s.Phase == Running && l.to != nil && l.to.blocked.Load()
+	if l.to != nil && l.to.Blocked() {
+		s.Blocked = "the destination is low on memory or disk space"
+	}
 	return s
 }
 
 // Up sets the phase to Running. from and to are the link's connections.
-func (l *Link) Up(from, to *Conn) {
-	to.heedBlocked()
-	l.mu.Lock()
-	l.to = to
-	l.mu.Unlock()
-	l.Runs(from.URI.Safe, to.URI.Safe, to.Name)
-}
+func (l *Link) Up(from, to *Conn) { l.Runs(from.URI.Safe, to.URI.Safe, to.Name) }
 
 // Runs does the same as Up for a link whose far end is not a broker. near is State.Near.
 func (l *Link) Runs(from, to, near string) {
-	again := l.State().Phase == Failed
 	l.set(func(s *State) { s.Phase, s.From, s.To, s.Near = Running, from, to, near })
-	if !again { // not after Fails, which limits its own messages
-		l.crew.opt.Log.Info("link running", "link", l.About, "from", from, "to", to)
+	l.crew.opt.Log.Info("link running", "link", l.About, "from", from, "to", to)
+}
+
+// publishesOn records a new connection to the destination.
+func (l *Link) publishesOn(to *Conn) {
+	to.WatchBlocked(nil)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.to = to
+	if l.state.Phase != Starting {
+		l.state.To, l.state.Near = to.URI.Safe, to.Name
 	}
 }
 
-// Fails sets the phase to Failed while the attempt continues, because no messages get through for now. Call Runs when
-// they do again.
+// resumes sets the phase to Running, unless it is already.
+func (l *Link) resumes() {
+	if l.State().Phase != Running {
+		l.set(func(s *State) { s.Phase = Running })
+	}
+}
+
+// Fails sets the phase to Failed while the attempt continues: the link keeps its messages, which do not get through
+// for now. Call Flows when they do again.
 func (l *Link) Fails(err error) {
 	text, now := Reason(err), time.Now()
-	l.set(func(s *State) { s.Phase, s.Error, s.FailedAt = Failed, text, now })
+	l.set(func(s *State) { s.Phase, s.Blocked, s.Error, s.FailedAt = Failed, text, text, now })
+	l.warn("link not running", text)
+}
+
+// refused shows that the link runs, but is blocked by a refusal. That causes no event, because a queue that is nearly
+// full refuses many times a second.
+func (l *Link) refused() {
+	text := ErrRefused.Error()
 	l.mu.Lock()
-	say := l.warned.renew(text)
+	l.state.Blocked, l.state.Error, l.state.FailedAt = text, text, time.Now()
+	l.mu.Unlock()
+	l.resumes()
+	l.warn("link blocked", text)
+}
+
+// Flows shows that the link runs, and is not blocked.
+func (l *Link) Flows() {
+	l.mu.Lock()
+	l.state.Blocked = ""
+	l.mu.Unlock()
+	l.resumes()
+}
+
+// warn logs a warning, unless it has recently logged the same reason.
+func (l *Link) warn(message, reason string) {
+	l.mu.Lock()
+	say := l.warned.renew(reason)
 	l.mu.Unlock()
 	if say {
-		l.crew.opt.Log.Warn("link not running", "link", l.About, "error", text)
+		l.crew.opt.Log.Warn(message, "link", l.About, "error", reason)
 	}
 }
 
@@ -140,15 +181,24 @@ const (
 	soon       = time.Second
 	pauseMax   = 30 * time.Second // maximum between attempts, unless Delay is longer
 	sayAgain   = 10 * time.Minute // interval for logging the same error again
+	// Each attempt that an Unreadable message ends returns that message and its neighbours. From this number of such
+	// attempts on, the pause begins at unreadablePause and doubles without limit: 20 returns then take months.
+	unreadableMax   = 3
+	unreadablePause = time.Minute
 )
 
 // work repeats attempts until ctx ends.
 func (l *Link) work(ctx context.Context) {
-	failures := 0
+	failures, unreadable := 0, 0
 	var warned warning
+	restarted := func() {
+		unreadable = 0
+		l.SetProbe(nil) // the operator may have removed that message
+	}
 	for ctx.Err() == nil {
 		select {
 		case <-l.again:
+			restarted()
 		default:
 		}
 		err := l.try(ctx)
@@ -163,26 +213,38 @@ func (l *Link) work(ctx context.Context) {
 			<-ctx.Done()
 			continue
 		}
-		text, lasted := Reason(err), time.Duration(0)
-		l.set(func(s *State) {
-			if s.Phase == Running {
-				lasted = time.Since(s.Since)
+		text, before := Reason(err), l.State()
+		sound := before.Phase == Running && time.Since(before.Since) >= soundAfter
+		if sound {
+			unreadable = 0
+		}
+		var long time.Duration
+		if Unreadable(err) {
+			unreadable++
+			if unreadable >= unreadableMax {
+				long = unreadablePause << min(unreadable-unreadableMax, 20)
+				text += fmt.Sprintf(". A message may be unreadable: the link pauses for %v, or until a restart", long)
 			}
+		}
+		l.set(func(s *State) {
 			s.Phase, s.Error, s.FailedAt, s.Near, s.Waiting, s.Behind = Failed, text, time.Now(), "", -1, 0
+			s.Blocked = ""
 		})
 		if warned.renew(text) {
 			l.crew.opt.Log.Warn("link not running", "link", l.About, "error", text)
 		}
-		if failures++; lasted >= soundAfter {
+		failures++
+		if sound {
 			failures = 0
 		}
 		var next <-chan time.Time
-		if l.Delay > 0 {
-			next = time.After(pause(l.Delay, failures))
+		if l.Delay > 0 && !tooLarge(err) { // each attempt would return that message
+			next = time.After(max(long, pause(l.Delay, failures)))
 		}
 		select {
 		case <-next:
 		case <-l.again:
+			restarted()
 		case <-ctx.Done():
 		}
 	}
@@ -210,6 +272,6 @@ func (l *Link) try(ctx context.Context) error {
 	l.mu.Lock()
 	l.attempt = cancel
 	l.mu.Unlock()
-	l.set(func(s *State) { s.Phase = Starting })
+	l.set(func(s *State) { s.Phase, s.Blocked = Starting, "" })
 	return l.Run(ctx, l)
 }

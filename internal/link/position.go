@@ -14,10 +14,9 @@ const OffsetKey = "x-stream-offset"
 // next consumer has to say where it goes on. Offsets are taken from the deliveries, because RabbitMQ's have gaps. The
 // zero Position is unknown. Any goroutine may call its methods.
 type Position struct {
-	mu        sync.Mutex // guards the fields below
-	unsettled []int64    // offsets of the present consumer's deliveries that are not acknowledged, in order
-	next      int64
-	known     bool
+	mu    sync.Mutex // guards the fields below
+	next  int64
+	known bool
 }
 
 // PositionAt returns a Position before the message with the given offset.
@@ -36,25 +35,17 @@ func Offset(d *client.Delivery) int64 {
 	return offset
 }
 
-// restart forgets the deliveries of the former consumer.
-func (p *Position) restart() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.unsettled = nil
-}
-
+// arrived makes an unknown p the position before the given offset.
 func (p *Position) arrived(offset int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.known {
 		p.next, p.known = offset, true
 	}
-	p.unsettled = append(p.unsettled, offset)
 }
 
-// settled moves p behind the next n deliveries.
-func (p *Position) settled(n int64) {
+func (p *Position) set(next int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.next, p.unsettled = p.unsettled[n-1]+1, p.unsettled[n:]
+	p.next = next
 }

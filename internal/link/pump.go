@@ -3,7 +3,7 @@ package link
 import (
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -17,317 +17,307 @@ type AckMode string
 const (
 	OnConfirm AckMode = "on-confirm" // when the destination has confirmed it: no message is lost
 	OnPublish AckMode = "on-publish" // when it has been published
-	// When it arrives here. RabbitMQ's links consume without acknowledgements instead; then nothing would limit the
-	// number of messages waiting here.
+	// Like OnPublish. RabbitMQ's links consume without acknowledgements instead; then nothing would limit the number of
+	// messages waiting here.
 	NoAck AckMode = "no-ack"
 )
 
 // A Message is a delivery prepared for publishing at the destination.
 type Message struct {
 	Exchange, Key string
-	Mandatory     bool // if no queue takes the message, the Pump fails and the message stays at the source
+	Mandatory     bool // if no queue takes the message, the destination has failed
 	client.Publishing
 }
 
-// A Pump moves messages from a consumer on one channel to another channel, in order. Each message arrives at least
-// once: those that are unsettled when the Pump ends are ready again at the source as soon as its channel is closed.
+// A Pump moves messages from a consumer to a Destination. Each message arrives at least once: those that are unsettled
+// when the Pump ends are ready again at the source as soon as its channel is closed.
+//
+// A Pump never requeues a message, because the source may count that against a delivery limit, and then drop the
+// message. It keeps each message until the confirm, and publishes it again if the destination refuses it or fails.
+// Messages arrive in order, except that those in transit may overtake the first message that is refused.
+//
+// One goroutine uses a Pump.
 type Pump struct {
 	From  *client.Channel // channel of the consumer
-	To    *client.Channel // used by nothing else
+	To    *Destination
 	Ack   AckMode
 	Make  func(*client.Delivery, *Message) bool // prepares a message; may change its headers; false: drop it
 	Moved *atomic.Uint64                        // settled messages
 	Limit int64                                 // number of messages to move; 0: no limit
 	// Sieve, if not nil, excludes messages. They are acknowledged, and count neither as Moved nor for the Limit.
 	Sieve *Sieve
-	// Fail if the destination refuses a message. Otherwise it is requeued and tried again, after others.
-	Ordered bool
-	// Position, if not nil, follows the acknowledgements. It is for a source that is a stream, and implies Ordered.
+	// Position, if not nil, follows the confirms. It is for a source that is a stream.
 	Position *Position
+	// Link, if not nil, shows whether the Pump is blocked. Without a Link, Run fails when the destination does.
+	Link *Link
+	// FromConn is the connection of From, and Queue is the queue to consume from. A Pump without a Link needs neither.
+	FromConn *Conn
+	Queue    string
+	// Timeout is how long the destination may refuse a message before Run returns ErrRefused; 0: for ever.
+	Timeout time.Duration
 
-	left     atomic.Int64  // with a Limit: messages that may still be published
-	more     chan struct{} // capacity 1: left has grown
-	returned chan client.Return
-	ended    chan struct{} // closed when settle has returned
-	quit     chan struct{} // closed to make settle give up waiting
+	// All delivery tags in sent are lower than those in waiting, and both lists are in the order of their tags. So an
+	// acknowledgement with the flag multiple for sent[0] covers no message that is still to be published.
+	sent    []transfer // published, and not settled
+	waiting []transfer // to be published, mostly for another time
+	space   []transfer // the whole array of sent
+
+	source *Source // nil without a Link
+
+	window     int   // number of messages that sent may have; less than 1 means 1
+	largest    int   // size in bytes of the largest body that was published
+	taken      int64 // messages that count for the Limit
+	acks       acks
+	nextOffset int64 // in a stream, after the latest delivery
+
+	// Since the destination has last accepted a message:
+	refusals     int
+	refusedSince time.Time // time of the first refusal
+	failures     int       // attempts to open the destination again
+
+	// The arguments of Make are here, because as local variables they would be allocated for each message.
+	delivery client.Delivery
+	message  Message
 }
 
 const (
-	prefetchMax  = 65535
-	unsettledMax = 4096            // maximum number of publishes waiting for their confirms
+	prefetchMax = 65535
+	windowMax   = 4096 // maximum number of publishes waiting for their confirms
+	// After a refusal this many messages are published one by one. So none overtakes another while a queue is nearly
+	// full.
+	singles      = 100
+	acksMax      = 64              // number of messages at which an acknowledgement no longer waits for more
 	settleWait   = 3 * time.Second // maximum wait for confirms at the end
-	refusedPause = 100 * time.Millisecond
+	refusedPause = 10 * time.Millisecond
 	refusedMax   = 5 * time.Second
 )
 
-// ErrNoConsumer is returned by Run if the source has cancelled the consumer but the channel is still open.
-var ErrNoConsumer = errors.New("consumer cancelled by the source: its queue is gone")
+// Results of Run after which it may be called again.
+var (
+	// ErrNoConsumer means that the source has cancelled the consumer but the channel is still open.
+	ErrNoConsumer = errors.New("consumer cancelled by the source: its queue is gone")
+	// ErrRefused means that the destination has refused a message for the time of Pump.Timeout. The Pump keeps it.
+	ErrRefused = errors.New("the destination refuses a message: a queue there is full or unavailable")
+)
 
-// A sent message waits for its confirm.
-type sent struct {
-	tag      uint64                       // delivery tag at the source
-	excluded bool                         // by the Sieve
+// A transfer is a delivery that is not settled at the source.
+type transfer struct {
+	tag      uint64 // delivery tag at the source; 0 for the message of Link.Probe, which has no delivery
+	offset   int64  // in a stream
+	excluded bool   // by the Sieve
+	message  Message
 	confirm  *client.DeferredConfirmation // nil: no confirm is expected
 }
 
-func (s *sent) accepted() bool { return s.confirm == nil || s.confirm.Acked() }
-
-// Start prepares the channels. Call it before consuming, and then Run.
-func (p *Pump) Start(prefetch int) error {
-	if p.Position != nil {
-		p.Ordered = true
-		p.Position.restart()
+// Start prepares the channels. Call it before consuming, and then Run. If the link's previous attempt has ended with a
+// message that the destination did not take, Start blocks until the destination takes it (see Link.Probe). It also
+// blocks as Link.Source does.
+func (p *Pump) Start(ctx context.Context, prefetch int) error {
+	p.window = windowMax
+	if err := p.To.prepare(p.Ack); err != nil {
+		return err
 	}
-	p.left.Store(p.Limit)
-	p.more = make(chan struct{}, 1)
-	p.returned = p.To.NotifyReturn(make(chan client.Return, 1))
-	if p.Ack == OnConfirm {
-		if err := p.To.Confirm(false); err != nil {
+	if p.Link != nil {
+		p.Link.publishesOn(p.To.Conn)
+		if err := p.probe(ctx); err != nil {
+			return err
+		}
+		var err error
+		if p.source, err = p.Link.Source(ctx, p.FromConn, p.Queue); err != nil {
 			return err
 		}
 	}
 	if prefetch <= 0 || prefetch > prefetchMax {
 		prefetch = prefetchMax // RabbitMQ uses 0 for no limit
 	}
-	return p.From.Qos(prefetch, 0, false)
+	if p.Limit > 0 {
+		prefetch = int(min(int64(prefetch), p.Limit)) // what is left over at the Limit goes back to its queue
+	}
+	return p.From.Qos(p.source.Prefetch(prefetch), 0, false)
 }
 
-// Run moves messages until the Limit is reached or an error occurs. It returns nil at the Limit, and ErrNoConsumer if
-// in was closed and all messages from it are settled: then it may be called again, with another consumer. ctx must end,
-// with the reason as its cause, when one of the channels is closed (see Until).
-func (p *Pump) Run(ctx context.Context, in <-chan client.Delivery) error {
-	sents := make(chan sent, unsettledMax)
-	p.ended, p.quit = make(chan struct{}), make(chan struct{})
-	var late error // result of settle
-	go func() {    // ends when sents is closed and everything in it settled, or with quit
-		defer close(p.ended)
-		late = p.settle(sents)
-	}()
-	err := p.forward(ctx, in, sents)
-	close(sents)
-	if err == ErrNoConsumer {
-		select {
-		case <-p.ended:
-		case <-ctx.Done():
-			err = context.Cause(ctx)
-		}
-	}
-	if err != ErrNoConsumer {
-		defer p.dropReturned()
-	}
-	select {
-	case <-p.ended:
-	case <-time.After(settleWait):
-		close(p.quit)
-		<-p.ended
-	}
-	if err == nil || late != nil && !errors.Is(late, client.ErrClosed) {
-		err = late
-	}
-	switch {
-	case errors.Is(err, errDone):
+// probe publishes the message of Link.Probe, if there is one, until the destination has taken it.
+func (p *Pump) probe(ctx context.Context) error {
+	m := p.Link.Probe()
+	if m == nil {
 		return nil
-	case errors.Is(err, client.ErrClosed):
+	}
+	p.waiting = []transfer{{message: *m}}
+	p.Link.resumes()
+	if err := p.Run(ctx, nil); err != ErrNoConsumer {
+		return err
+	}
+	return nil
+}
+
+// Keeps returns the number of messages that the Pump has taken and not settled.
+func (p *Pump) Keeps() int { return len(p.sent) + len(p.waiting) }
+
+// Run moves messages until the Limit is reached or an error occurs. It returns nil at the Limit, and ErrNoConsumer if
+// in was closed, or is nil, and all messages are settled. ctx must end, with the reason as its cause, when From is
+// closed (see Until).
+func (p *Pump) Run(ctx context.Context, in <-chan client.Delivery) error {
+	defer p.To.abortAfter(ctx, 2*settleWait)()
+	err := p.move(ctx, in)
+	if err == nil || err == ErrNoConsumer || err == ErrRefused {
+		return err
+	}
+	p.source.end()
+	last, cancel := context.WithTimeout(context.Background(), settleWait)
+	defer cancel()
+	p.collect(last) // the first error is the one to report
+	if p.Link != nil && p.Position == nil && len(p.waiting) > 0 {
+		m := p.waiting[0].message
+		p.Link.SetProbe(&m)
+	}
+	if err == client.ErrClosed {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
 	return err
 }
 
-var (
-	errDone    = errors.New("the limit is reached")
-	errRefused = errors.New("the destination refuses a message: the queue there is full")
-)
+// move does the work of Run. It returns client.ErrClosed if From is closed.
+func (p *Pump) move(ctx context.Context, in <-chan client.Delivery) error {
+	for ctx.Err() == nil {
+		refused := p.settleAccepted()
+		room := len(p.sent) < max(p.window, 1) && (len(p.waiting) == 0 || p.mayFollow(&p.waiting[0].message))
+		var err error
+		switch {
+		case p.acks.due >= acksMax:
+			err = p.acknowledge()
+		case p.To.fault != nil:
+			err = p.reconnect(ctx)
+		case refused:
+			err = p.backOff(ctx)
+		case room && len(p.waiting) > 0:
+			t := p.waiting[0]
+			p.waiting[0] = transfer{}
+			p.waiting = p.waiting[1:]
+			p.publish(t)
+		case p.Limit > 0 && p.acks.done+p.acks.moved >= p.Limit:
+			return p.acknowledge()
+		case in == nil && p.Keeps() == 0:
+			return p.noMore()
+		case !room || p.Limit > 0 && p.taken >= p.Limit:
+			_, err = p.await(ctx, nil)
+		default:
+			in, err = p.await(ctx, in)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
 
-// forward publishes the messages from in. It returns nil if settle has ended.
-func (p *Pump) forward(ctx context.Context, in <-chan client.Delivery, sents chan<- sent) error {
-	for {
-		from := in
-		if p.Limit > 0 && p.left.Load() == 0 {
-			from = nil // wait: if a message is refused, another one is needed
+// await waits for a delivery, which it publishes, or for an answer of the destination. It returns in, or nil if in is
+// closed. Acknowledgements are sent only before it has to wait, so that each covers many messages.
+func (p *Pump) await(ctx context.Context, in <-chan client.Delivery) (<-chan client.Delivery, error) {
+	var d client.Delivery
+	var ok bool
+	select {
+	case d, ok = <-in:
+	default:
+		if err := p.acknowledge(); err != nil {
+			return in, err
+		}
+		var confirmed <-chan struct{}
+		if len(p.sent) > 0 {
+			confirmed = p.sent[0].confirm.Done()
 		}
 		select {
-		case d, ok := <-from:
-			if !ok {
-				return p.noMore()
-			}
-			if err := p.publish(&d, sents); err != nil {
-				return err
-			}
-		case <-p.more:
-		case <-p.ended:
-			return nil
+		case d, ok = <-in:
+		case <-confirmed:
+			return in, nil
+		case r, open := <-p.To.returns:
+			p.To.onReturn(r, open)
+			return in, nil
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return in, nil
 		}
 	}
+	if !ok {
+		return nil, nil
+	}
+	return in, p.take(d)
 }
 
-// publish prepares and publishes d, and passes it on to settle.
-func (p *Pump) publish(d *client.Delivery, sents chan<- sent) error {
-	if p.Position != nil {
-		p.Position.arrived(Offset(d))
-	}
-	if passes, err := p.Sieve.Passes(d); err != nil {
+// take prepares and publishes d.
+func (p *Pump) take(d client.Delivery) error {
+	p.delivery, p.message = d, MessageOf(&d)
+	if err := p.source.Check(&p.delivery); err != nil {
 		return err
-	} else if !passes {
-		p.hand(sents, sent{tag: d.DeliveryTag, excluded: true})
-		return nil
 	}
-	if p.Limit > 0 {
-		p.left.Add(-1)
+	t := transfer{tag: d.DeliveryTag}
+	if p.Position != nil {
+		t.offset = Offset(&d)
+		p.nextOffset = t.offset + 1
+		p.Position.arrived(t.offset)
 	}
-	m := MessageOf(d)
-	goes := p.Make(d, &m)
-	if !goes || p.Ack == NoAck {
-		p.hand(sents, sent{tag: d.DeliveryTag})
+	passes, err := p.Sieve.Passes(&p.delivery)
+	if err != nil {
+		return err
 	}
-	if !goes {
-		return nil
+	t.excluded = !passes
+	if passes {
+		p.taken++
 	}
-	confirm, err := p.To.PublishWithDeferredConfirm(m.Exchange, m.Key, m.Mandatory, false, m.Publishing)
-	if err == nil && p.Ack != NoAck {
-		p.hand(sents, sent{tag: d.DeliveryTag, confirm: confirm})
+	if passes && p.Make(&p.delivery, &p.message) {
+		t.message = p.message
+		p.publish(t)
+	} else {
+		p.push(t)
 	}
-	return err
+	p.delivery, p.message = client.Delivery{}, Message{}
+	return nil
 }
 
-// hand sends s to settle, unless settle has ended.
-func (p *Pump) hand(sents chan<- sent, s sent) {
-	select {
-	case sents <- s:
-	case <-p.ended:
+// mayFollow reports whether m may be published behind the messages in sent. A message that is larger than all before
+// may be too large. The destination would then close the channel, and the messages that it has taken but not confirmed
+// yet would be published twice.
+func (p *Pump) mayFollow(m *Message) bool { return len(p.sent) == 0 || len(m.Body) <= p.largest }
+
+// publish publishes t, which precedes all of waiting. If that is not possible yet, t waits.
+func (p *Pump) publish(t transfer) {
+	m := &t.message
+	if !p.mayFollow(m) {
+		p.waiting = slices.Insert(p.waiting, 0, t)
+		return
 	}
+	p.largest = max(p.largest, len(m.Body))
+	var err error
+	t.confirm, err = p.To.Channel.PublishWithDeferredConfirm(m.Exchange, m.Key, m.Mandatory, false, m.Publishing)
+	if err != nil {
+		p.To.fail(err)
+		p.waiting = slices.Insert(p.waiting, 0, t)
+		return
+	}
+	p.push(t)
 }
 
-// noMore returns the reason why in was closed.
+// push appends t to sent. It uses the array again that settled messages have left.
+func (p *Pump) push(t transfer) {
+	if len(p.sent) == cap(p.sent) {
+		if 2*len(p.sent) >= len(p.space) {
+			p.space = make([]transfer, 2*len(p.sent)+1)
+		}
+		n := copy(p.space, p.sent)
+		clear(p.sent)
+		p.sent = p.space[:n]
+	}
+	p.sent = append(p.sent, t)
+}
+
+// noMore returns the reason why the deliveries have ended.
 func (p *Pump) noMore() error {
+	if err := p.acknowledge(); err != nil {
+		return err
+	}
 	if p.From.IsClosed() {
 		return client.ErrClosed
 	}
 	return ErrNoConsumer
-}
-
-// settle acknowledges messages at the source, in order, when the destination has confirmed them. It collects accepted
-// messages for as long as it does not have to wait, so that one acknowledgement covers many.
-func (p *Pump) settle(sents <-chan sent) error {
-	var acks acks
-	pause := refusedPause
-	for s := range sents {
-		if !s.accepted() {
-			if err := p.acknowledge(&acks); err != nil {
-				return err
-			}
-			select {
-			case <-s.confirm.Done():
-			case r, ok := <-p.returned:
-				return homeless(r, ok)
-			case <-p.quit:
-				return nil
-			}
-		}
-		if !s.accepted() {
-			if err := p.refused(s.tag, pause); err != nil {
-				return err
-			}
-			pause = min(2*pause, refusedMax)
-			continue
-		}
-		acks.last = s.tag
-		acks.due++
-		if !s.excluded {
-			pause = refusedPause
-			acks.moved++
-		}
-		if len(sents) == 0 {
-			if err := p.acknowledge(&acks); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// acks counts the messages that the destination has accepted.
-type acks struct {
-	last  uint64 // delivery tag of the latest one
-	due   int64  // not yet acknowledged at the source
-	moved int64  // part of due that was not excluded
-	done  int64  // moved and acknowledged
-}
-
-// acknowledge sends one acknowledgement for all messages that are due. It returns errDone at the Limit.
-func (p *Pump) acknowledge(a *acks) error {
-	if a.due == 0 {
-		return nil
-	}
-	if err := p.unroutable(); err != nil {
-		return err
-	}
-	if err := p.From.Ack(a.last, true); err != nil {
-		return err
-	}
-	if p.Position != nil {
-		p.Position.settled(a.due)
-	}
-	p.Moved.Add(uint64(a.moved))
-	a.due, a.moved, a.done = 0, 0, a.done+a.moved
-	if p.Limit > 0 && a.done >= p.Limit {
-		return errDone
-	}
-	return nil
-}
-
-// refused requeues a message that the destination has refused, unless the Pump is Ordered. It pauses before, so that a
-// full queue is not tried all the time.
-func (p *Pump) refused(tag uint64, pause time.Duration) error {
-	if p.To.IsClosed() {
-		return client.ErrClosed // the reason why there was no confirm
-	}
-	if p.Ordered {
-		return errRefused
-	}
-	select {
-	case <-time.After(pause):
-	case <-p.quit:
-	}
-	if err := p.From.Nack(tag, false, true); err != nil {
-		return err
-	}
-	if p.Limit > 0 {
-		p.left.Add(1)
-		select {
-		case p.more <- struct{}{}:
-		default:
-		}
-	}
-	return nil
-}
-
-// unroutable returns an error if a message was returned. The return of a message arrives before its confirm.
-func (p *Pump) unroutable() error {
-	select {
-	case r, ok := <-p.returned:
-		return homeless(r, ok)
-	default:
-		return nil
-	}
-}
-
-func homeless(r client.Return, ok bool) error {
-	if !ok {
-		return client.ErrClosed
-	}
-	return fmt.Errorf("no queue at the destination takes messages for exchange '%s' with routing key '%s'",
-		r.Exchange, r.RoutingKey)
-}
-
-// dropReturned discards further returned messages. The library would block if nothing received them.
-func (p *Pump) dropReturned() {
-	go func() { // ends when the channel is closed
-		for range p.returned {
-		}
-	}()
 }
 
 // MessageOf returns a Message with the contents of a delivery and no destination.

@@ -73,8 +73,8 @@ func (s *Sieve) add(header []byte) {
 
 var errOutOfStep = errors.New("a delivery has come without its content header")
 
-// Passes reports whether d matches the selector; all deliveries pass a nil Sieve. It must be called once for each
-// delivery, in their order.
+// Passes reports whether d matches the selector; all deliveries pass a nil Sieve, and so does one for which the
+// selector is given up. It must be called once for each delivery, in their order.
 func (s *Sieve) Passes(d *client.Delivery) (bool, error) {
 	if s == nil {
 		return true, nil
@@ -89,5 +89,6 @@ func (s *Sieve) Passes(d *client.Delivery) (bool, error) {
 		return false, errOutOfStep
 	}
 	s.address = amqp.AppendAddress(s.address[:0], d.Exchange, d.RoutingKey)
-	return s.selector.Match(&selector.Message{Address: s.address, Header: header}), nil
+	result, _ := s.selector.Evaluate(&selector.Message{Address: s.address, Header: header}, selector.MaxSteps)
+	return result != selector.Rejected, nil
 }

@@ -27,6 +27,17 @@ type Status struct {
 	State
 }
 
+// BlockedFacts returns the members of Facts that say whether the link is blocked, and why.
+func (s *State) BlockedFacts() amqp.Table {
+	switch {
+	case s.Blocked != "":
+		return amqp.Table{{Name: "blocked_status", Value: "blocked"}, {Name: "blocked_reason", Value: s.Blocked}}
+	case s.Phase == Running:
+		return amqp.Table{{Name: "blocked_status", Value: "running"}}
+	}
+	return nil
+}
+
 // Timestamp formats a time as RabbitMQ does for links.
 func Timestamp(t time.Time) string {
 	t = t.Local()

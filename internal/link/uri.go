@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
 // A URI contains a broker's address and the login, in the format of RabbitMQ's clients.
@@ -25,11 +27,15 @@ type URI struct {
 	ChannelMax uint16
 
 	CAFile, CertFile, KeyFile string
+	KeyPassword               string // of KeyFile, if that is encrypted
 	Verify                    bool   // verify the server's certificate
 	ServerName                string // expected name in the certificate; "": Host
 	AnyName                   bool   // accept any name in the certificate
 
 	Safe string // URI for display, without user, password and options
+	// Ambiguous means that Host, Port and VHost may be parts of a password, and must not be shown. See
+	// parameter.MaskAmbiguous.
+	Ambiguous bool
 }
 
 const connectTimeout = 30 * time.Second
@@ -46,18 +52,19 @@ func ParseURI(s, vhost string) (*URI, error) {
 	}
 	q := u.Query()
 	out := &URI{
-		Host:       u.Hostname(),
-		Port:       u.Port(),
-		Secure:     u.Scheme == "amqps",
-		VHost:      vhost,
-		Timeout:    connectTimeout,
-		Heartbeat:  10 * time.Second,
-		CAFile:     q.Get("cacertfile"),
-		CertFile:   q.Get("certfile"),
-		KeyFile:    q.Get("keyfile"),
-		Verify:     q.Get("verify") != "verify_none",
-		ServerName: q.Get("server_name_indication"),
-		Mechanisms: q["auth_mechanism"],
+		Host:        u.Hostname(),
+		Port:        u.Port(),
+		Secure:      u.Scheme == "amqps",
+		VHost:       vhost,
+		Timeout:     connectTimeout,
+		Heartbeat:   10 * time.Second,
+		CAFile:      q.Get("cacertfile"),
+		CertFile:    q.Get("certfile"),
+		KeyFile:     q.Get("keyfile"),
+		KeyPassword: q.Get("password"),
+		Verify:      q.Get("verify") != "verify_none",
+		ServerName:  q.Get("server_name_indication"),
+		Mechanisms:  q["auth_mechanism"],
 	}
 	if out.ServerName == "disable" {
 		out.ServerName, out.AnyName = "", true
@@ -81,6 +88,9 @@ func ParseURI(s, vhost string) (*URI, error) {
 		}
 	}
 	out.Safe = u.Scheme + "://" + u.Host + u.EscapedPath()
+	if masked := parameter.MaskAmbiguous(s); masked != "" {
+		out.Safe, out.Ambiguous = masked, true
+	}
 	return out, out.options(q)
 }
 

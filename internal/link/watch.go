@@ -17,16 +17,20 @@ func Until(ctx context.Context, end string, channels ...*client.Channel) (contex
 		go func() { // ends when the channel is closed, or with ctx
 			select {
 			case e := <-closed:
-				if e == nil {
-					cancel(At(end, errors.New("the connection was closed")))
-				} else {
-					cancel(At(end, e))
-				}
+				cancel(At(end, closeReason(e)))
 			case <-ctx.Done():
 			}
 		}()
 	}
 	return ctx, cancel
+}
+
+// closeReason returns the error for a notification that a channel is closed. e is nil if this end has closed it.
+func closeReason(e *client.Error) error {
+	if e == nil {
+		return errors.New("the connection was closed")
+	}
+	return e
 }
 
 // LagEvery is the interval at which a link asks for the number of messages at its source.
@@ -46,8 +50,12 @@ type mark struct {
 
 const marksMax = 256
 
-// Watch calls Look at intervals until ctx ends or the channel fails.
-func (g *Lag) Watch(ctx context.Context, l *Link, ch *client.Channel, queue string) {
+// Watch opens a channel on c, and calls Look at intervals until ctx ends or the channel fails.
+func (g *Lag) Watch(ctx context.Context, l *Link, c *Conn, queue string) {
+	ch, err := c.Channel()
+	if err != nil {
+		return
+	}
 	t := time.NewTicker(LagEvery)
 	defer t.Stop()
 	for g.Look(l, ch, queue) == nil {

@@ -3,6 +3,7 @@ package link
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,7 +12,8 @@ import (
 // time.
 type wire struct {
 	net.Conn
-	in *letters // reads from Conn
+	in          *letters     // reads from Conn
+	readTimeout atomic.Int64 // nanoseconds from the latest SetReadDeadline to its deadline; 0: no deadline
 
 	mu      sync.Mutex // guards the fields below
 	room    sync.Cond  // uses mu; signals that pending has shrunk, or an error
@@ -29,6 +31,7 @@ const (
 
 func newWire(nc net.Conn) *wire {
 	w := &wire{Conn: nc, in: newLetters(nc)}
+	w.in.resume = w.renewReadDeadline
 	w.room.L = &w.mu
 	return w
 }
@@ -97,8 +100,22 @@ func (w *wire) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// SetReadDeadline implements net.Conn. The client library calls it after each frame, to detect missed heartbeats.
+func (w *wire) SetReadDeadline(t time.Time) error {
+	w.readTimeout.Store(int64(max(time.Until(t), 0)))
+	return w.Conn.SetReadDeadline(t)
+}
+
+// renewReadDeadline starts the time for the next frame anew. The broker was not silent while nothing was read.
+func (w *wire) renewReadDeadline() {
+	if timeout := time.Duration(w.readTimeout.Load()); timeout > 0 {
+		w.Conn.SetReadDeadline(time.Now().Add(timeout))
+	}
+}
+
 // Close implements net.Conn. Pending data are still written, within a time limit.
 func (w *wire) Close() error {
+	w.in.intake.Load().end()
 	w.mu.Lock()
 	writing := w.writing
 	w.closed = true

@@ -199,7 +199,7 @@ var groups = []group{
 		{own: true, name: "queue_messages_dead_total", kind: counter,
 			help: "Messages that died in queues, whether they were dead-lettered or dropped.",
 			node: fields(dead...), each: each(dead...)},
-	}, keyAndIDFamilies, progressFamilies)},
+	}, deadLetterFamilies(), keyAndIDFamilies, progressFamilies)},
 	{"warren_stream_metrics", queues, streamFamilies},
 	{"warren_stream_consumer_metrics", readers, readerFamilies},
 	{"exchange_metrics", exchanges, []family{

@@ -57,6 +57,9 @@ var exchangeFamilies = []family{
 		help: "Ids that an x-message-deduplication exchange knows.", each: knownIDs},
 	{own: true, name: "exchange_duplicates_total", kind: counter, noTotal: true,
 		help: "Messages that an x-message-deduplication exchange left out as duplicates.", each: duplicates},
+	{own: true, name: "exchange_delayed_dropped_total", kind: counter,
+		help:  "Due messages of delayed exchanges that had no destination, or that a destination did not get.",
+		field: stats.DelayedDropped, each: droppedOnTheWay},
 }
 
 // transactions writes the metrics of transactional messages. In a cluster the values of all nodes add up.
@@ -89,8 +92,13 @@ func transactions(p *page, vhosts []*broker.VHost) {
 		func(f *figures) float64 { return float64(f.Committed) })
 	write("rolled_back_total", counter, "Transactions that were rolled back.",
 		func(f *figures) float64 { return float64(f.RolledBack) })
-	write("given_up_total", counter, "Transactions that were given up after their last check.",
+	write("given_up_total", counter, "Transactions that were given up, after their last check or their timeout.",
 		func(f *figures) float64 { return float64(f.GivenUp) })
+	write("messages_refused_total", counter,
+		"Messages that were refused because their user's share of memory was used up.",
+		func(f *figures) float64 { return float64(f.Refused) })
+	write("memory_bytes", gauge, "Memory that is charged for transactions and remembered decisions.",
+		func(f *figures) float64 { return float64(f.Charged) })
 	write("checks_total", counter, "Checks of undecided transactions that have reached a consumer.",
 		func(f *figures) float64 { return float64(f.Checks) })
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/store"
 )
@@ -39,11 +41,31 @@ type Handler struct {
 	opt     Options
 	path    string
 	process *prometheus.Registry
+	scrapes chan struct{} // has an element for each scrape that is being answered
+}
+
+// A scrape needs no login, and holds the numbers of all objects until its client has read them. So only a few run at a
+// time, and a client that does not read loses its place.
+const (
+	scrapesMax   = 4
+	writeTimeout = 5 * time.Second // for each pageBuffer
+)
+
+// A timedWriter gives each write writeTimeout, and all of them together the time until end.
+type timedWriter struct {
+	http.ResponseWriter
+	end time.Time
+}
+
+func (w timedWriter) Write(b []byte) (int, error) {
+	http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(min(writeTimeout, time.Until(w.end))))
+	return w.ResponseWriter.Write(b)
 }
 
 // New makes a Handler.
 func New(opt Options) *Handler {
 	h := &Handler{opt: opt, path: "/" + strings.Trim(opt.Path, "/"), process: prometheus.NewRegistry()}
+	h.scrapes = make(chan struct{}, scrapesMax)
 	if h.path == "/" {
 		h.path = "/metrics"
 	}
@@ -61,7 +83,16 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "Metrics can only be read.", http.StatusMethodNotAllowed)
 		return
 	}
-	p := &page{w: w}
+	select {
+	case h.scrapes <- struct{}{}:
+		defer func() { <-h.scrapes }()
+	case <-r.Context().Done():
+		return
+	case <-preauth.FromRequest(r).Closed():
+		return
+	}
+	preauth.FromRequest(r).SetBusy(true) // until the first write
+	p := &page{w: timedWriter{w, time.Now().Add(time.Minute)}}
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	switch strings.TrimSuffix(r.URL.Path, "/") {
 	case h.path:

@@ -12,6 +12,8 @@ var linkFamilies = []struct {
 }{
 	{"link_messages_total", counter, "Messages moved since the link was started.",
 		func(s *link.Status) float64 { return float64(s.Moved) }, false},
+	{"link_blocked", gauge, "1 for each link whose destination does not take its messages.",
+		func(s *link.Status) float64 { return truth(s.Blocked != "") }, false},
 	{"link_messages_behind", gauge, "Messages that wait at the source, as of a few seconds ago.",
 		func(s *link.Status) float64 { return float64(max(0, s.Waiting)) }, false},
 	{"link_seconds_behind", gauge, "How long the messages have been waiting that are moved now, about.",

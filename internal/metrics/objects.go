@@ -24,6 +24,7 @@ type row struct {
 	missed   broker.Missed
 	position broker.Position // of a stream's consumer
 
+	letters deadLetters
 	uses
 	progress
 }
@@ -158,7 +159,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 					r.stream, r.segments, r.missed = st.Stream, q.Segments(&st), broker.MissedOf(&st)
 				} else {
 					r.persistent, r.persistentBytes = q.Persistent()
-					r.uses = usesOf(q, &st)
+					r.uses, r.letters = usesOf(q, &st), deadLettersOf(q, &st)
 				}
 				r.progress = progressOf(q, &st)
 				if st.Consumers > 0 {
@@ -176,6 +177,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 				m.label("vhost", v.Name)
 				m.label("exchange", x.Name)
 				*r = row{Values: v.ExchangeNumbers(x.Name).Values}
+				r.letters.dropped, r.letters.shown = v.DelayedDropped(x.Name)
 				if ids, dropped, ok := v.Deduplicated(x.Name); ok {
 					r.deduplicates, r.ids, r.Values[stats.Duplicates] = true, ids, int64(dropped)
 				}

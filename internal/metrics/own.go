@@ -3,6 +3,7 @@ package metrics
 import (
 	"time"
 
+	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/stats"
 )
@@ -29,6 +30,7 @@ func (h *Handler) own(p *page, l *look) {
 		p.family("warren_"+f.name, f.kind, f.help)
 		p.sample("", f.value)
 	}
+	h.budgets(p)
 	p.family("warren_disk_sync_seconds", "histogram", "Time that each sync of the message log takes.")
 	p.histogram("", h.opt.Broker.SyncTimes().Histogram, 1e6)
 	p.family("warren_confirm_seconds", "histogram", "Time from a publish until its confirm, of a sample of all.")
@@ -64,4 +66,23 @@ func age(since int64) float64 {
 		return 0
 	}
 	return max(0, clock.Since(time.UnixMilli(since)).Seconds())
+}
+
+// budgets writes the use of the memory budgets.
+func (h *Handler) budgets(p *page) {
+	all := h.opt.Broker.Budgets()
+	for _, f := range []struct {
+		name, kind, help string
+		value            func(budget.Usage) int64
+	}{
+		{"used_bytes", gauge, "Memory that is charged to a budget.", func(u budget.Usage) int64 { return u.Used }},
+		{"limit_bytes", gauge, "Size of a budget; 0: no limit.", func(u budget.Usage) int64 { return u.Limit }},
+		{"reached_total", counter, "Times that a vhost or a user was refused or slowed down by a budget.",
+			func(u budget.Usage) int64 { return u.Reached }},
+	} {
+		p.family("warren_budget_"+f.name, f.kind, f.help)
+		for _, u := range all {
+			p.sample(`budget="`+u.Name+`"`, float64(f.value(u)))
+		}
+	}
 }

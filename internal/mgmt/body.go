@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -16,6 +15,13 @@ import (
 // maxBody is the maximum size in bytes of a request that describes one object.
 const maxBody = 1 << 20
 
+// maxValues is the maximum number of JSON values in a request, except for definitions. A decoded value takes up to 250
+// bytes, however short its text is.
+const maxValues = 50_000
+
+var errTooManyValues = &fault{http.StatusRequestEntityTooLarge, "bad_request",
+	fmt.Sprintf("the request's body has more than %d JSON values", maxValues)}
+
 // A body is the JSON object in a request. Each method returns a member as the type in its name, or otherwise if it is
 // missing. The first invalid member is recorded in err, which must be checked before anything is changed.
 type body struct {
@@ -25,8 +31,10 @@ type body struct {
 
 // read returns the request's body, up to a limit in bytes.
 func (r *request) read(limit int64) ([]byte, error) {
-	raw, err := io.ReadAll(http.MaxBytesReader(r.out, r.Body, limit))
-	return raw, unread(err)
+	var raw bytes.Buffer
+	raw.Grow(int(min(max(r.ContentLength, 0), limit)) + bytes.MinRead) // growing in steps would take twice the memory
+	_, err := raw.ReadFrom(http.MaxBytesReader(r.out, r.Body, limit))
+	return raw.Bytes(), unread(err)
 }
 
 // unread converts an error from reading a body, nil if there was none.
@@ -58,12 +66,31 @@ func parseBody(raw []byte) (*body, error) {
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return &body{}, nil
 	}
+	if countValues(raw) > maxValues {
+		return nil, errTooManyValues
+	}
 	v, err := term.Parse(raw)
 	members, ok := v.(map[string]any)
 	if err != nil || !ok {
 		return nil, errNotJSON
 	}
 	return &body{members: members}, nil
+}
+
+// countValues returns the number of values in a JSON text without decoding it. An empty object or array counts twice.
+func countValues(text []byte) int {
+	values, quoted := 1, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			quoted = !quoted
+		case quoted && c == '\\':
+			i++
+		case !quoted && (c == ',' || c == '[' || c == '{'):
+			values++
+		}
+	}
+	return values
 }
 
 func (b *body) fail(format string, args ...any) {

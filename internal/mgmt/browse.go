@@ -120,7 +120,7 @@ func (r *request) browse(q *broker.Queue) error {
 	}
 	ctx, done := r.whileWanted()
 	defer done()
-	list, end, err := r.access().Browse(ctx, q, c, filter, int(count), maxGet)
+	list, end, err := r.access().Browse(ctx, q, c, filter, int(count), r.messageBytesMax())
 	if err != nil {
 		return err
 	}

@@ -97,8 +97,9 @@ func (r *request) putConnection(e *view.Encoder, client broker.Client) {
 	}
 	e.String("type", kind)
 	e.String("user", c.User)
-	if v, _ := c.Properties.Lookup("connection_name"); v != nil {
-		e.Value("user_provided_name", v)
+	switch name, _ := c.Properties.Lookup("connection_name"); name.(type) {
+	case string, []byte: // clients of the API expect a string; any other value is in client_properties only
+		e.Value("user_provided_name", name)
 	}
 	e.String("user_who_performed_action", c.User)
 	e.String("vhost", c.VHost)

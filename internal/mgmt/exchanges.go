@@ -47,7 +47,9 @@ func (r *request) exchanges() error {
 }
 
 // exchangeNumbers are the columns of an exchange that each node counts separately.
-var exchangeNumbers = []string{"message_stats", "messages_delayed", "deduplication_ids", "duplicates"}
+var exchangeNumbers = []string{
+	"message_stats", "messages_delayed", "delayed_dropped", "deduplication_ids", "duplicates",
+}
 
 func (r *request) putExchangeFields(e *view.Encoder, x placed, more sums) {
 	e.Table("arguments", x.Args)
@@ -63,6 +65,9 @@ func (r *request) putExchangeFields(e *view.Encoder, x placed, more sums) {
 	putSummed(e, more[key(x.vhost.Name, x.Name)], func(e *view.Encoder) {
 		if n, ok := x.vhost.Delayed(x.Name); ok {
 			e.Int("messages_delayed", int64(n))
+		}
+		if n, ok := x.vhost.DelayedDropped(x.Name); ok {
+			e.Int("delayed_dropped", n)
 		}
 		if ids, dropped, ok := x.vhost.Deduplicated(x.Name); ok {
 			e.Int("deduplication_ids", int64(ids))

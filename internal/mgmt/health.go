@@ -232,15 +232,14 @@ func (r *request) checkAlive() error {
 	if _, err := a.Publish("", aliveQueue, &amqp.Properties{}, []byte(body), r.peer()); err != nil {
 		return err
 	}
-	got, err := a.Take(q, 1, 1, broker.Acked, r.peer())
+	taken, err := a.Take(q, 1, 1, r.peer())
 	if err != nil {
 		return err
 	}
-	for _, t := range got {
-		t.Message.Release(1)
-	}
+	defer taken.Close()
+	taken.Settle(broker.Acked)
 	// Another test may have taken this message, but then its own would have been here.
-	if len(got) == 0 {
+	if len(taken.Messages) == 0 {
 		return r.unhealthy("a message did not arrive", nil)
 	}
 	return r.healthy(nil)

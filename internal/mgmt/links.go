@@ -1,13 +1,13 @@
 package mgmt
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"fmt"
-	"io"
+	"reflect"
 	"slices"
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -21,7 +21,7 @@ type Linker interface {
 	RestartShovel(vhost, name string) (found bool)
 	// CheckLink checks whether a parameter of component shovel or federation-upstream would work. It takes until the
 	// other brokers have answered, or until ctx ends.
-	CheckLink(ctx context.Context, vhost, component string, value map[string]any) []link.Step
+	CheckLink(ctx context.Context, p broker.Parameter) []link.Step
 }
 
 // shovels lists the shovels. Those of the settings belong to no vhost, and are visible to administrators only.
@@ -99,7 +99,7 @@ func (r *request) oneShovel() error {
 	if !ok {
 		return errNotFound
 	}
-	return r.object(func(e *view.Encoder) { putParameter(e, p) })
+	return r.object(func(e *view.Encoder) { r.writeParameter(e, p) })
 }
 
 func (r *request) deleteShovel() error { return r.forgetParameter(shovelComponent) }
@@ -114,26 +114,35 @@ func (r *request) restartShovel() error {
 // checkTime is the time limit for a check, shorter than the time-outs of clients.
 const checkTime = 20 * time.Second
 
-// checkLink checks the parameter in the body before it is set.
+// checkLink checks the parameter in the body before it is set. The member name may say which parameter it is to
+// replace. If the value is unchanged, that parameter is checked as it runs, with the rights of its author.
 func (r *request) checkLink() error {
 	component := r.arg("component")
-	if component != shovelComponent && component != "federation-upstream" {
+	if !parameter.IsLink(component) {
 		return errNotFound
 	}
-	value, err := r.value()
-	if err == nil {
-		err = parameter.Check(component, "check", value)
-	}
-	if err == nil {
-		err = r.mayLink(value)
-	}
+	b, err := r.body(maxBody)
 	if err != nil {
+		return err
+	}
+	b.need("value")
+	name := b.string("name", "")
+	if b.err != nil {
+		return b.err
+	}
+	stored, exists := r.vhost.Parameter(component, name)
+	p := broker.Parameter{VHost: r.vhost.Name, Component: component, Author: r.author()}
+	if p.Value, err = r.unmasked(b.members["value"], stored.Value); err != nil {
+		return err
+	}
+	if exists && reflect.DeepEqual(p.Value, stored.Value) {
+		p = stored
+	} else if err := cmp.Or(parameter.Check(component, "check", p.Value), r.mayLink(p.Value)); err != nil {
 		return err
 	}
 	ctx, stop := context.WithTimeout(r.Context(), checkTime)
 	defer stop()
-	members, _ := value.(map[string]any)
-	steps := r.srv.opt.Host.CheckLink(ctx, r.vhost.Name, component, members)
+	steps := r.srv.opt.Host.CheckLink(ctx, p)
 	return list(r, view.Source[link.Step]{Items: steps, Put: func(e *view.Encoder, s link.Step) {
 		e.String("step", s.What)
 		e.Bool("ok", s.Err == nil)
@@ -141,49 +150,4 @@ func (r *request) checkLink() error {
 			e.String("reason", link.Reason(s.Err))
 		}
 	}})
-}
-
-// mayLink returns an error if a URI in a link's parameter leads to a vhost of this node that the user may not open.
-// Otherwise the link would work there with the permissions of the node itself.
-func (r *request) mayLink(value any) error {
-	members, _ := value.(map[string]any)
-	var faults []string
-	for _, key := range []string{"uri", "src-uri", "dest-uri"} {
-		list, ok := members[key].([]any)
-		if !ok {
-			list = []any{members[key]}
-		}
-		for _, v := range list {
-			s, _ := v.(string)
-			vhost := "/"
-			if key == "uri" {
-				vhost = r.vhost.Name
-			}
-			u, err := link.ParseURI(s, vhost)
-			if err != nil || u.Host != "" {
-				continue // invalid URIs are refused elsewhere
-			}
-			if _, err := r.srv.opt.Broker.VHost(u.VHost); err != nil || !r.user.MayOpen(u.VHost) {
-				text := fmt.Sprintf(`user "%s" may not connect to vhost "%s"`, r.user.UserName, u.VHost)
-				faults = append(faults, text)
-			}
-		}
-	}
-	return parameter.Invalid(faults...)
-}
-
-// askFirst asks the user's back end about the vhosts in a parameter before it calls change, which may hold a lock that
-// other users need. The session remembers the answers for mayLink.
-func askFirst(change func(*request) error) func(*request) error {
-	return func(r *request) error {
-		raw, err := r.read(maxBody)
-		if err != nil {
-			return err
-		}
-		if b, err := parseBody(raw); err == nil {
-			r.mayLink(b.members["value"]) // change reports the faults, in its own order
-		}
-		r.Body = io.NopCloser(bytes.NewReader(raw))
-		return change(r)
-	}
 }

@@ -9,13 +9,16 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/stats"
 )
 
 // operator is the user name for requests on the node's Unix socket, the same as for RabbitMQ's command line.
 const operator = "rmq-cli"
+
+// maxForm is the maximum size in bytes of a form with credentials. A token fits.
+const maxForm = preauth.HeaderMax
 
 var errTooManyFailures = &fault{http.StatusTooManyRequests, "not_authorized", "Too many failed logins: try again later"}
 
@@ -46,7 +49,7 @@ func (r *request) bearer() (token string, ok bool) {
 // Therefore links to definitions in older RabbitMQs have both in the query, and login is a form.
 func (r *request) credentials() (name, password string, ok bool) {
 	if r.path.segments[0] == "login" {
-		r.Body = http.MaxBytesReader(r.out, r.Body, maxBody)
+		r.Body = http.MaxBytesReader(r.out, r.Body, maxForm)
 		return r.PostFormValue("username"), r.PostFormValue("password"), true
 	}
 	in := r.URL.Query().Get("auth")
@@ -64,6 +67,9 @@ func (r *request) login() error {
 	}
 	var err error
 	name, password, byPassword := r.credentials()
+	socket := preauth.FromRequest(r.Request)
+	socket.SetBusy(true) // a back end may be asked
+	defer socket.SetBusy(false)
 	switch token, byToken := r.bearer(); {
 	case byToken:
 		err = r.loginByToken(token)
@@ -87,43 +93,53 @@ func (r *request) login() error {
 	return err
 }
 
-// loginByToken needs no guard: tokens cannot be guessed.
 func (r *request) loginByToken(token string) error {
 	user, err := r.srv.opt.Users.AdmitToken(token, r.address())
 	return r.admitted(user, auth.Credentials{Password: token}, err)
 }
 
 func (r *request) loginByPassword(name, password string) error {
-	who, with := newSuspect(r.address(), name), auth.Credentials{Name: name, Password: password}
-	if wait := r.srv.guard.wait(who); wait > 0 {
-		r.out.Header().Set("Retry-After", strconv.Itoa(int(wait/time.Second)+1))
+	with := auth.Credentials{Name: name, Password: password}
+	wait := func(d time.Duration) bool { return r.delay(preauth.Admission, d) }
+	peer := auth.Peer{Addr: r.address(), Software: "http " + r.UserAgent(), Wait: wait}
+	user, err := r.srv.opt.Users.AdmitPeer(with, peer)
+	answer := r.admitted(user, with, err)
+	var refused *auth.LoginError
+	if errors.As(err, &refused) && refused.Throttled {
+		r.out.Header().Set("Retry-After", strconv.Itoa(int(refused.Delay/time.Second)+1))
+		r.out.Header().Set("Connection", "close") // an idle socket would keep its place for seconds
 		return errTooManyFailures
 	}
-	user, err := r.srv.opt.Users.Admit(with, who.addr)
-	if refused := (*auth.LoginError)(nil); errors.As(err, &refused) && !refused.Undecided {
-		r.srv.guard.failed(who, name)
-	} else if err == nil && r.provesPassword(user, name) {
-		r.srv.guard.acquit(who, name)
-	}
-	return r.admitted(user, with, err)
+	return answer
 }
 
-// provesPassword reports whether a login shows that the client knows the password that goes with name. A token is
-// accepted under any name, and another back end may have a namesake of one of the broker's own users.
-func (r *request) provesPassword(user *auth.Session, name string) bool {
-	_, own := r.srv.opt.Users.User(name)
-	by := user.Backends().Authn
-	return by == config.BackendInternal || by != config.BackendOAuth && !own
-}
-
-// admitted records the outcome of a login with credentials.
+// admitted records the outcome of a login with credentials, and waits for the Delay of a refusal.
 func (r *request) admitted(user *auth.Session, with auth.Credentials, err error) error {
 	r.srv.opt.Broker.Count(stats.HTTPLogins, 1)
 	if err != nil {
 		r.srv.opt.Broker.Count(stats.HTTPRefused, 1)
 		r.srv.opt.Log.Warn("HTTP access denied: "+logging.Clean(err.Error()), "peer", r.RemoteAddr)
+		var refused *auth.LoginError
+		if errors.As(err, &refused) && refused.Delay > 0 {
+			r.delay(preauth.Refusal, refused.Delay)
+		}
 		return errRefused
 	}
 	r.user, r.proof = user, with
 	return nil
+}
+
+// delay waits for d. It returns false at once when nobody waits for the answer any more.
+func (r *request) delay(why preauth.Delay, d time.Duration) bool {
+	socket := preauth.FromRequest(r.Request)
+	end := socket.Delay(why)
+	defer end()
+	select {
+	case <-time.After(d):
+		return true
+	case <-socket.Closed():
+	case <-r.Context().Done():
+	case <-r.srv.life.Done():
+	}
+	return false
 }

@@ -12,9 +12,6 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-// maxGet is the limit for the messages in an answer, in bytes. A single larger message is returned nevertheless.
-const maxGet = 32 << 20
-
 // publish publishes one message to an exchange.
 func (r *request) publish() error {
 	exchange := r.exchangeArg("exchange")
@@ -118,7 +115,8 @@ var fates = map[string]broker.Fate{
 	"reject_requeue_false": broker.Rejected, "reject_requeue_true": broker.Requeued,
 }
 
-// get returns the first messages of a queue, and settles them as specified by ackmode.
+// get returns the first messages of a queue, and settles them as specified by ackmode. If the answer cannot be
+// written, the messages return to the queue.
 func (r *request) get() error {
 	q, err := r.queue()
 	if err != nil {
@@ -146,21 +144,30 @@ func (r *request) get() error {
 	if count < 0 {
 		count = math.MaxInt32 // all, as in RabbitMQ
 	}
-	got, err := r.access().Take(q, int(min(count, math.MaxInt32)), maxGet, fate, r.peer())
+	taken, err := r.access().Take(q, int(min(count, math.MaxInt32)), r.messageBytesMax(), r.peer())
 	if e, ok := err.(*amqp.Error); ok && e.Code == amqp.NotImplemented {
 		return badRequest("%d %s", e.Code, e.Text)
 	}
 	if err != nil {
 		return err
 	}
-	defer func() {
-		for _, t := range got {
-			t.Message.Release(1)
-		}
-	}()
-	return list(r, view.Source[broker.Fetched]{Items: got, Put: func(e *view.Encoder, t broker.Fetched) {
+	defer taken.Close()
+	if fate == broker.Requeued { // consumers need not wait for this client
+		taken.Settle(fate)
+	}
+	err = list(r, view.Source[broker.Fetched]{Items: taken.Messages, Put: func(e *view.Encoder, t broker.Fetched) {
 		putMessage(e, t, encoding == "base64", cut)
 	}})
+	// The client sees the end of the answer only after this function has returned, and so after the settlement.
+	if err == nil && fate != broker.Requeued && r.sent() {
+		taken.Settle(fate)
+	}
+	return err
+}
+
+// sent flushes the answer, and reports whether all of it was written to a client that is still there.
+func (r *request) sent() bool {
+	return http.NewResponseController(r.out).Flush() == nil && r.Context().Err() == nil
 }
 
 func putMessage(e *view.Encoder, t broker.Fetched, encode bool, cut int64) {

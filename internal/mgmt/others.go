@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -216,28 +217,56 @@ func onNode(do func(*request) error) func(*request) error {
 	}
 }
 
-// anywhere sends the request to the other nodes if this node does not have the object.
+// anywhere sends the request to the other nodes if this node does not have the object. The object counts as missing
+// only if all of them say so.
 func anywhere(do func(*request) error) func(*request) error {
 	return func(r *request) error {
 		err := do(r)
 		if err != errNotFound {
 			return err
 		}
-		for _, a := range r.ask(r.peers(), r.same()) {
+		peers := r.peers()
+		replies := r.ask(peers, r.same())
+		for _, a := range replies {
 			if a.status != http.StatusNotFound {
 				return r.pass(a.status, a.header, bytes.NewReader(a.body))
 			}
 		}
-		return err
+		return cmp.Or(silence(peers, replies), err)
 	}
 }
 
-// everywhere executes the request on all nodes.
+// everywhere executes the request on all running nodes, and succeeds only if all of them do. A failure of one node does
+// not keep the others from acting.
 func everywhere(do func(*request) error) func(*request) error {
 	return func(r *request) error {
-		r.ask(r.peers(), r.same())
-		return do(r)
+		peers := r.peers()
+		replies := r.ask(peers, r.same())
+		refused := slices.IndexFunc(replies, func(a reply) bool { return a.status >= http.StatusBadRequest })
+		if refused < 0 && len(replies) == len(peers) {
+			return do(r)
+		}
+		here := *r
+		here.out = new(paper) // this node's success is not the answer
+		if err := do(&here); err != nil {
+			return err
+		}
+		if refused < 0 {
+			return silence(peers, replies)
+		}
+		a := replies[refused]
+		return r.pass(a.status, a.header, bytes.NewReader(a.body))
 	}
+}
+
+// silence returns an error that names the first of the nodes without a reply; nil if all have replied.
+func silence(nodes []string, replies []reply) error {
+	for _, node := range nodes {
+		if !slices.ContainsFunc(replies, func(a reply) bool { return a.node == node }) {
+			return &fault{http.StatusServiceUnavailable, "unavailable", "node " + node + " does not answer"}
+		}
+	}
+	return nil
 }
 
 // list parses a list, which may be a page. filtered and total are the numbers of objects that are not included, with

@@ -2,8 +2,10 @@ package mgmt
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
@@ -22,7 +24,7 @@ func (r *request) parameters() error {
 	for _, v := range r.vhostsInView() {
 		all = append(all, parametersOf(v, component)...)
 	}
-	return list(r, view.Source[broker.Parameter]{Items: all, Put: putParameter})
+	return list(r, view.Source[broker.Parameter]{Items: all, Put: r.writeParameter})
 }
 
 // parametersOf returns a vhost's parameters, for one component or for all.
@@ -41,11 +43,18 @@ func parametersOf(v *broker.VHost, component string) []broker.Parameter {
 	return all
 }
 
-func putParameter(e *view.Encoder, p broker.Parameter) {
+// writeParameter writes p. Only administrators see the secrets in its URIs.
+func (r *request) writeParameter(e *view.Encoder, p broker.Parameter) {
+	if parameter.IsLink(p.Component) && !r.user.HasTag("administrator") {
+		p.Value = parameter.Masked(p.Value)
+	}
 	putValue(e, p.Value)
 	e.String("vhost", p.VHost)
 	e.String("component", p.Component)
 	e.String("name", p.Name)
+	if !p.Author.IsZero() {
+		e.Map("defined_by", map[string]any{"user": p.Author.User, "authn": p.Author.Authn, "authz": p.Author.Authz})
+	}
 }
 
 func putValue(e *view.Encoder, v any) {
@@ -62,7 +71,7 @@ func (r *request) oneParameter() error {
 	if at < 0 {
 		return errNotFound
 	}
-	return r.object(func(e *view.Encoder) { putParameter(e, all[at]) })
+	return r.object(func(e *view.Encoder) { r.writeParameter(e, all[at]) })
 }
 
 // value returns the required member called value.
@@ -80,22 +89,53 @@ func (r *request) putParameter() error {
 	if component == "policy" || component == operatorComponent {
 		return badRequest("policies may not be set using this method")
 	}
+	if err := r.mayChange(component); err != nil {
+		return err
+	}
 	value, err := r.value()
 	if err != nil {
+		return err
+	}
+	name := r.arg("name")
+	stored, exists := r.vhost.Parameter(component, name)
+	if value, err = r.unmasked(value, stored.Value); err != nil {
 		return err
 	}
 	if err := r.mayLink(value); err != nil {
 		return err
 	}
-	_, exists := r.vhost.Parameter(component, r.arg("name"))
-	if err := r.vhost.SetParameter(component, r.arg("name"), value); err != nil {
+	if err := r.vhost.SetParameter(component, name, value, r.author()); err != nil {
 		return err
 	}
-	r.tell("parameter.set", "vhost", r.vhost.Name, "component", component, "name", r.arg("name"), "value", value)
+	r.tell("parameter.set", "vhost", r.vhost.Name, "component", component, "name", name,
+		"value", parameter.Masked(value))
 	return r.put(!exists)
 }
 
+// mayChange returns an error if the user, a policymaker, may not change the parameters of a component. The limits of a
+// vhost exist to restrain its users.
+func (r *request) mayChange(component string) error {
+	if component == limitsComponent {
+		return r.allowed(admin)
+	}
+	return nil
+}
+
+// mayChangeGlobal returns an error if the user, a policymaker, may not change the path's global parameter, because it
+// steers the whole cluster, its federation links or a migration.
+func (r *request) mayChangeGlobal() error {
+	for _, prefix := range []string{"cluster_", "internal", "migration", "mqtt_"} {
+		if strings.HasPrefix(r.arg("name"), prefix) {
+			return r.allowed(admin)
+		}
+	}
+	return nil
+}
+
 func (r *request) deleteParameter() error {
+	if err := r.mayChange(r.arg("component")); err != nil {
+		return err
+	}
 	switch component := r.arg("component"); component {
 	case "policy", operatorComponent, "trace": // these have their own paths, some of which require more rights
 		return errNotFound
@@ -130,6 +170,9 @@ func (r *request) oneGlobalParameter() error {
 }
 
 func (r *request) putGlobalParameter() error {
+	if err := r.mayChangeGlobal(); err != nil {
+		return err
+	}
 	value, err := r.value()
 	if err != nil {
 		return err
@@ -138,11 +181,14 @@ func (r *request) putGlobalParameter() error {
 	if err := r.srv.opt.Broker.SetGlobalParameter(r.arg("name"), value); err != nil {
 		return err
 	}
-	r.tell("parameter.set", "component", "global", "name", r.arg("name"), "value", value)
+	r.tell("parameter.set", "component", "global", "name", r.arg("name"), "value", parameter.Masked(value))
 	return r.put(!exists)
 }
 
 func (r *request) deleteGlobalParameter() error {
+	if err := r.mayChangeGlobal(); err != nil {
+		return err
+	}
 	if err := gone(r.srv.opt.Broker.DeleteGlobalParameter(r.arg("name"))); err != nil {
 		return err
 	}

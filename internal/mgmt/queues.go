@@ -169,10 +169,7 @@ func putMirrors(e *view.Encoder, kind queue.Type, at Copies) {
 		e.Strings("waits_for", at.Awaited) // Warren's own: the only nodes that have all messages
 	}
 	switch {
-	case kind == queue.Stream: // has only members and online
-	case kind == queue.Quorum:
-		e.Int("messages_dlx", 0) // messages on the way to a dead-letter exchange are not counted
-		e.Int("message_bytes_dlx", 0)
+	case kind == queue.Stream, kind == queue.Quorum: // these have only members and online
 	case len(at.Mirrors) == 0:
 		e.Null("recoverable_slaves")
 	default:
@@ -195,6 +192,7 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 		r.putStream(e, q, &st)
 	} else {
 		putBacklog(e, q, &st, &l)
+		putDeadLetters(e, q, &st.Letters)
 		putKeysAndIDs(e, q, &st)
 		putKept(e, q, &st)
 	}
@@ -238,6 +236,28 @@ func putBacklog(e *view.Encoder, q *broker.Queue, st *queue.Stats, l *stats.Look
 	capacity := broker.Capacity(l, st)
 	e.Float("consumer_capacity", capacity)
 	e.Float("consumer_utilisation", capacity)
+}
+
+// putDeadLetters writes the columns about dead letters that have not reached their destinations. RabbitMQ has the first
+// two, for quorum queues.
+func putDeadLetters(e *view.Encoder, q *broker.Queue, letters *queue.LetterStats) {
+	shown := q.ShowsDeadLetters(letters)
+	if !shown && q.Config().Type != queue.Quorum {
+		return
+	}
+	e.Int("messages_dlx", int64(letters.Waiting))
+	e.Int("message_bytes_dlx", letters.Bytes)
+	if shown {
+		e.Int("dead_letters_dropped", q.DeadLettersDropped())
+	}
+	if letters.Waiting > 0 && e.Object("messages_dlx_causes") {
+		for cause, n := range letters.ByCause {
+			if n > 0 {
+				e.Int(queue.Cause(cause).String(), int64(n))
+			}
+		}
+		e.End()
+	}
 }
 
 // putCommon writes the columns that lists are usually sorted and filtered by. It is a fast path for lists of ten

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -87,7 +86,11 @@ func (r *request) serve(escaped string) error {
 		if err := r.login(); err != nil {
 			return err
 		}
-		http.NewResponseController(r.out).SetReadDeadline(time.Time{}) // see Server.ServeHTTP
+		done, err := r.admit(rt)
+		if err != nil {
+			return err
+		}
+		defer done()
 	}
 	err := r.execute(rt)
 	if rt.audited() && !r.near {

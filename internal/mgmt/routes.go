@@ -193,6 +193,7 @@ var routes = []route{
 	{"GET", "queues/{vhost}/{queue}/keys", worker, atLeader((*request).heldKeys)},
 	{"GET", "queues/{vhost}/{queue}/selectors", reader, atLeader((*request).selectors)},
 	{"GET", "queues/{vhost}/{queue}/subscriptions", reader, (*request).subscriptions},
+	{"DELETE", "queues/{vhost}/{queue}/tracking", worker, atLeader((*request).deleteTracking)},
 	{"POST", "queues/{vhost}/{queue}/rewind", worker, atLeader((*request).rewind)},
 	{"POST", "queues/{vhost}/{queue}/move", worker, atLeader(transfer(false))},
 	{"POST", "queues/{vhost}/{queue}/copy", worker, atLeader(transfer(true))},
@@ -212,6 +213,7 @@ var routes = []route{
 
 	{"GET", "transactions", member, (*request).transactions},
 	{"GET", "transactions/{vhost}", reader, atTransactions((*request).transactions)},
+	{"POST", "transactions/{vhost}", worker, atTransactions((*request).decideAll)},
 	{"GET", "transactions/{vhost}/{id}", reader, atTransactions((*request).oneTransaction)},
 	{"POST", "transactions/{vhost}/{id}", worker, atTransactions((*request).decide)},
 

@@ -245,6 +245,10 @@ func (in *inspection) backends() {
 				"resource server '%s' accepts tokens that are meant for other services", s.ID)
 		}
 	}
+	if b.OAuth.AllowHTTP {
+		in.add(warning, "oauth2", "use https for the providers, and remove warren.oauth_allow_http",
+			"keys may be downloaded without TLS: whoever can change that traffic can log in as anybody")
+	}
 	if !b.OAuth.RequireExpiry {
 		in.add(notice, "oauth2", "set warren.oauth_require_exp = true", "tokens without exp are valid for ever")
 	}

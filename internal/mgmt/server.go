@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth/oauth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/scrub"
 )
 
@@ -38,13 +39,15 @@ type Server struct {
 	opt    Options
 	prefix string // precedes /api; "" or "/something"
 	routes router
-	http   *httpServer
-	guard  guard
+	http   *httpServer // for clients
+	nodes  *httpServer // for other nodes, which have proved who they are
 	audit  *slog.Logger
 	mqctl  program
 
 	ownKey        func() []byte                   // loaded on first use, so that a node without logins writes no key
 	attemptsReset atomic.Pointer[[]broker.Logins] // at their last reset, if any
+
+	admission admission
 
 	changing sync.Mutex // held during changes that require a certain version of an object, see unchanged
 
@@ -59,6 +62,7 @@ type Server struct {
 const (
 	headerTimeout = 10 * time.Second
 	bodyTimeout   = 5 * time.Second // for the body of an unauthenticated request
+	answerTimeout = 5 * time.Minute // for the answer to an unauthenticated request, which may be mqctl's program
 	idleTimeout   = 60 * time.Second
 )
 
@@ -66,7 +70,8 @@ const (
 func New(opt Options) *Server {
 	s := &Server{opt: opt, prefix: opt.API.PathPrefix, routes: newRouter(slices.Concat(routes, operations, clustering))}
 	s.life, s.end = context.WithCancel(context.Background())
-	s.http = newHTTP(s, opt.Log)
+	s.http, s.nodes = newHTTP(s, opt.Log), newHTTP(s, opt.Log)
+	preauth.LimitServer(&s.http.server)
 	s.ownKey, s.audit = sync.OnceValue(s.loadKey), auditLog(opt.Log)
 	return s
 }
@@ -118,20 +123,23 @@ func markLocal(ctx context.Context, c net.Conn) context.Context {
 }
 
 // Serve serves requests on l until Close. It returns at once. On a Unix socket, users without a name are
-// administrators: the listener only accepts trusted clients.
-func (s *Server) Serve(l net.Listener) {
-	s.http.serve(l, func(err error) {
+// administrators: the listener only accepts trusted clients. Any other listener should be from a preauth.Port.
+func (s *Server) Serve(l net.Listener) { s.serve(s.http, l) }
+
+// ServeNodes serves requests of other nodes, and trusts the user names in them. l must not accept anybody else.
+func (s *Server) ServeNodes(l net.Listener) { s.serve(s.nodes, nearListener{l}) }
+
+func (s *Server) serve(h *httpServer, l net.Listener) {
+	h.serve(l, func(err error) {
 		s.opt.Log.Error("management API listener failed", "address", l.Addr().String(), "error", err)
 	})
 }
-
-// ServeNodes serves requests of other nodes, and trusts the user names in them. l must not accept anybody else.
-func (s *Server) ServeNodes(l net.Listener) { s.Serve(nearListener{l}) }
 
 // Close stops accepting requests and waits for the running ones, which are aborted when ctx ends.
 func (s *Server) Close(ctx context.Context) {
 	s.end()
 	s.http.close(ctx)
+	s.nodes.close(ctx)
 	left := make(chan struct{})
 	go func() { // ends with the last request
 		s.inside.Lock()
@@ -162,13 +170,30 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 		return
 	}
 	r := &request{Request: h, srv: s, out: w, below: path, near: near}
-	w.Header().Set("Vary", "accept, accept-encoding, origin")
-	// Limit the time for the body, because the library reads the rest of a refused one. serve removes the limit for
-	// authenticated users.
-	if h.ContentLength != 0 {
-		http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
+	for name, value := range s.opt.API.Headers {
+		w.Header().Set(name, value)
 	}
+	w.Header().Set("Vary", "accept, accept-encoding, origin")
+	r.limitTime()
 	if err := r.serve(path); err != nil {
 		r.refuse(err)
 	}
+}
+
+// limitTime limits the time for the body and the answer, until liftLimits. The library reads the rest of a refused
+// body.
+func (r *request) limitTime() {
+	control := http.NewResponseController(r.out)
+	control.SetWriteDeadline(time.Now().Add(answerTimeout))
+	if r.ContentLength != 0 {
+		control.SetReadDeadline(time.Now().Add(bodyTimeout))
+	}
+}
+
+// liftLimits ends the limits for requests without a login.
+func (r *request) liftLimits() {
+	control := http.NewResponseController(r.out)
+	control.SetReadDeadline(time.Time{})
+	control.SetWriteDeadline(time.Time{})
+	preauth.FromRequest(r.Request).Release()
 }

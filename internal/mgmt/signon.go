@@ -182,7 +182,7 @@ func (r *request) takePostedToken() error {
 	if !slices.ContainsFunc(r.srv.opt.SignOn, func(c *oauth.Client) bool { return c.ByProvider }) {
 		return r.signOnFailed(faultAttempt, "a token was posted, but oauth_initiated_logon_type is not idp_initiated")
 	}
-	r.Body = http.MaxBytesReader(r.out, r.Body, maxBody)
+	r.Body = http.MaxBytesReader(r.out, r.Body, maxForm)
 	return r.openByToken(r.PostFormValue("access_token"), signedOn{})
 }
 

@@ -1,14 +1,8 @@
 package mgmt
 
 import (
-	"maps"
-	"net/http"
-	"slices"
-	"strconv"
-
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/queue/chunk"
 )
 
 // This file has the calls of RabbitMQ's plugin rabbitmq_stream_management that describe clients of the stream protocol.
@@ -115,37 +109,6 @@ func (r *request) putPeer(e *view.Encoder, p *broker.Peer) {
 		e.String("peer_host", p.PeerHost)
 		e.Int("peer_port", int64(p.PeerPort))
 		e.String("user", p.User)
-		e.End()
-	}
-}
-
-var errNoStreamLeader = &fault{http.StatusServiceUnavailable, "service_unavailable",
-	"The stream leader is not available"}
-
-// tracking answers with a stream's stored offsets, and the highest ids of its named publishers.
-func (r *request) tracking() error {
-	q, err := r.queue()
-	if err != nil || !q.IsStream() {
-		return errNotFound
-	}
-	marks, served := q.Marks()
-	if served {
-		return r.object(func(e *view.Encoder) {
-			putMarks(e, "offsets", marks[chunk.Offset])
-			putMarks(e, "writers", marks[chunk.Sequence])
-		})
-	}
-	if leader := r.copies(q).Leader; !r.near && slices.Contains(r.peers(), leader) {
-		return r.relay(leader)
-	}
-	return errNoStreamLeader
-}
-
-func putMarks(e *view.Encoder, name string, marks map[string]uint64) {
-	if e.Object(name) {
-		for _, reference := range slices.Sorted(maps.Keys(marks)) {
-			e.Raw(reference, strconv.AppendUint(nil, marks[reference], 10))
-		}
 		e.End()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
@@ -57,7 +58,7 @@ func (r *request) transactions() error {
 		all = all[:min(len(all), int(n))]
 	}
 	for _, v := range r.vhostsInView() {
-		some, err := v.Undecided("", int(n))
+		some, err := v.Undecided(r.URL.Query().Get("owner"), int(n))
 		if err != nil && r.vhost != nil {
 			return err
 		}
@@ -87,7 +88,8 @@ func (a *reply) undecided() (out []undecided) {
 			Timestamp int64
 		}
 		if json.Unmarshal(object, &t) == nil {
-			out = append(out, undecided{queue.Transaction{ID: t.ID, Began: t.Timestamp}, t.VHost, object})
+			known := queue.Transaction{TransactionName: queue.TransactionName{ID: t.ID}, Began: t.Timestamp}
+			out = append(out, undecided{known, t.VHost, object})
 		}
 	}
 	return out
@@ -100,9 +102,12 @@ func (r *request) putTransaction(e *view.Encoder, t undecided) {
 	}
 	e.String("id", t.ID)
 	e.String("vhost", t.vhost)
+	putTag(e, "owner", t.Owner)
+	putTag(e, "decider", t.Decider)
 	e.String("node", r.srv.opt.Node)
 	e.Int("timestamp", t.Began)
 	e.Int("age", since(t.Began))
+	e.Int("deadline", t.Deadline)
 	e.Int("messages", int64(t.Messages))
 	e.Int("message_bytes", t.Bytes)
 	putTag(e, "reply_to", t.ReplyTo)
@@ -119,42 +124,111 @@ func since(at int64) int64 {
 	return max(0, clock.Millis()-at)
 }
 
+// transactionName returns the transaction that the path and the query name. Without an owner in the query it is the
+// user's own. If search is true and the user has none with the id, it is the only one of any user.
+func (r *request) transactionName(q *broker.Queue, search bool) (queue.TransactionName, error) {
+	name := queue.TransactionName{Owner: queue.OwnerName(r.URL.Query().Get("owner")), ID: r.arg("id")}
+	if name.Owner != "" {
+		return name, nil
+	}
+	name.Owner = r.access().OwnerName()
+	if !search {
+		return name, nil
+	}
+	owners, err := q.TransactionOwners(name.ID)
+	switch {
+	case len(owners) == 0 || slices.Contains(owners, name.Owner):
+	case len(owners) == 1:
+		name.Owner = owners[0]
+	default:
+		err = &fault{http.StatusConflict, "conflict",
+			fmt.Sprintf("%d users have a transaction '%s': name its owner", len(owners), name.ID)}
+	}
+	return name, err
+}
+
 func (r *request) oneTransaction() error {
-	id := r.arg("id")
-	found, err := r.vhost.Undecided(id, 1)
+	missing := &fault{http.StatusNotFound, "not_found",
+		fmt.Sprintf("transaction '%s' is unknown or decided", r.arg("id"))}
+	q := r.vhost.TransactionQueue()
+	if q == nil {
+		return missing
+	}
+	name, err := r.transactionName(q, true)
 	if err != nil {
 		return err
 	}
-	if len(found) == 0 {
-		return &fault{http.StatusNotFound, "not_found", fmt.Sprintf("transaction '%s' is unknown or decided", id)}
+	found, ok, err := q.Transaction(name)
+	if err != nil {
+		return err
 	}
-	t := undecided{Transaction: found[0], vhost: r.vhost.Name}
+	if !ok {
+		return missing
+	}
+	t := undecided{Transaction: found, vhost: r.vhost.Name}
 	return r.object(func(e *view.Encoder) { r.putTransaction(e, t) })
 }
 
-// decide commits or rolls back a transaction, with the rights that a client needs for it. It works during an
-// alarm, which undecided messages may have caused.
+// decision returns the member decision: commit or rollback.
+func (b *body) decision() string {
+	decision := b.string("decision", "")
+	if decision != "commit" && decision != "rollback" {
+		b.fail("decision must be 'commit' or 'rollback'")
+	}
+	return decision
+}
+
+// decide commits or rolls back a transaction, with the rights that a client needs for it. It works during an alarm.
 func (r *request) decide() error {
 	b, err := r.body(maxBody)
 	if err != nil {
 		return err
 	}
-	id, decision := r.arg("id"), b.string("decision", "")
+	id, decision := r.arg("id"), b.decision()
+	b.only("decision") // an owner that is ignored here would decide another transaction
 	if b.err != nil {
 		return b.err
 	}
-	if decision != "commit" && decision != "rollback" {
-		return badRequest("decision must be 'commit' or 'rollback'")
-	}
-	if r.vhost.TransactionQueue() == nil { // a decision would create it
+	q := r.vhost.TransactionQueue()
+	if q == nil { // a decision would create it
 		return decisionFault(id, queue.Unknown.Err(id))
 	}
-	if err := r.access().Decide(id, decision == "commit", r.peer()); err != nil {
+	name, err := r.transactionName(q, r.access().DecidesAll())
+	if err != nil {
+		return err
+	}
+	if err := r.access().Decide(name, decision == "commit", r.peer()); err != nil {
 		return decisionFault(id, err)
 	}
 	r.srv.opt.Log.Info("transaction decided by hand", "transaction", logging.Clean(id), "vhost", r.vhost.Name,
-		"decision", decision, "user", r.user.UserName)
+		"owner", logging.Clean(name.Owner), "decision", decision, "user", r.user.UserName)
 	return r.done()
+}
+
+// decideAll is like decide, for all undecided transactions that the query selects.
+func (r *request) decideAll() error {
+	b, err := r.body(maxBody)
+	if err != nil {
+		return err
+	}
+	owner, decision := r.URL.Query().Get("owner"), b.decision()
+	b.only("decision") // a filter that is ignored here would decide too many
+	if b.err != nil {
+		return b.err
+	}
+	ms, err := r.number("older_than", 0, 0, amqp.MaxExpiration)
+	if err != nil {
+		return err
+	}
+	n, err := r.access().DecideAll(r.Context(), owner, time.Duration(ms)*time.Millisecond, decision == "commit")
+	if n > 0 {
+		r.srv.opt.Log.Info("transactions decided by hand", "transactions", n, "vhost", r.vhost.Name,
+			"owner", logging.Clean(owner), "decision", decision, "user", r.user.UserName)
+	}
+	if err != nil {
+		return err
+	}
+	return r.object(func(e *view.Encoder) { e.Int("transactions", int64(n)) })
 }
 
 // decisionFault gives the refusals of a decision their own statuses. To clients of AMQP they are all 406.
@@ -168,6 +242,8 @@ func decisionFault(id string, err error) error {
 		return &fault{http.StatusNotFound, "not_found", refused.Text}
 	case queue.WasCommitted.Err(id).Text, queue.WasRolledBack.Err(id).Text, queue.WasGivenUp.Err(id).Text:
 		return &fault{http.StatusConflict, "conflict", refused.Text}
+	case queue.NotDecider.Err(id).Text:
+		return notAuthorised(refused.Text)
 	}
 	return err
 }
@@ -186,5 +262,7 @@ func putTransactionStats(e *view.Encoder, v *broker.VHost) {
 	e.Int("rolled_back", int64(st.RolledBack))
 	e.Int("given_up", int64(st.GivenUp))
 	e.Int("checks", int64(st.Checks))
+	e.Int("messages_refused", int64(st.Refused))
+	e.Int("memory", st.Charged)
 	e.End()
 }

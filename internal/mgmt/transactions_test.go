@@ -8,6 +8,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
+// prepare is the beginning of the headers of a transactional message, up to the id.
+const prepare = `"x-transaction":"prepare","x-transaction-id":`
+
 // post publishes a message with the given headers, as JSON members, and waits for its confirm.
 func (h *host) post(exchange, key, headers string) {
 	h.t.Helper()
@@ -53,7 +56,7 @@ func losesUnlisted(t *testing.T, h [3]*host) {
 	h[0].must(201, "PUT", "/api/exchanges/%2F/x",
 		`{"type":"x-message-deduplication","durable":true,"arguments":{"x-cache-size":10}}`)
 	h[0].must(201, "PUT", "/api/queues/%2F/q", `{"durable":true}`)
-	h[2].post("%2F/amq.default", "q", `"x-transaction-id":"2"`)
+	h[2].post("%2F/amq.default", "q", prepare+`"2"`)
 	agree(t, h[:], map[string]string{"/api/transactions/%2F?columns=id,node": `[{"id":"2","node":"2@test"}]`})
 	h[2].node.Close()
 	h[0].must(503, "GET", "/api/transactions/%2F", "")
@@ -123,7 +126,7 @@ func decidesTransactions(t *testing.T, h [3]*host) {
 	h[0].must(404, "GET", "/api/exchanges/tx/amq.transactions", "")
 	agree(t, h[:], map[string]string{"/api/transactions/tx": `[]`})
 	for i, id := range []string{"z/1", "b", "z/1", "c"} {
-		h[i%3].post("tx/amq.default", "q", `"x-transaction-id":"`+id+`"`)
+		h[i%3].post("tx/amq.default", "q", prepare+`"`+id+`"`)
 	}
 	agree(t, h[:], map[string]string{
 		"/api/transactions/tx?columns=id":            `[{"id":"z/1"},{"id":"b"},{"id":"c"}]`,
@@ -156,7 +159,12 @@ func decidesTransactions(t *testing.T, h [3]*host) {
 		"/api/vhosts/tx?columns=transactions.undecided,transactions.committed,transactions.rolled_back": `{
 			"transactions":{"undecided":1,"committed":1,"rolled_back":1}}`,
 	})
-	h[0].must(204, "POST", "/api/transactions/tx/c", rollback)
+	h[0].post("tx/amq.default", "q", prepare+`"d"`)
+	for i, want := range []string{`{"transactions":2}`, `{"transactions":0}`, `{"transactions":0}`} {
+		if got := h[i].must(200, "POST", "/api/transactions/tx", rollback).body; strings.TrimSpace(got) != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
 }
 
 func tracesWaiting(t *testing.T, h [3]*host) {
@@ -169,14 +177,14 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 	h[2].post("traced/x", "", `"case":"first","x-deduplication-header":1`)
 	h[2].post("traced/x", "", `"case":"at-exchange","x-deduplication-header":1`)
 	h[2].post("traced/amq.default", "q", `"case":"at-queue","x-deduplication-header":1`)
-	h[2].post("traced/amq.default", "q", `"case":"committed","x-transaction-id":"1"`)
+	h[2].post("traced/amq.default", "q", prepare+`"1","case":"committed"`)
 	h[2].must(204, "POST", "/api/transactions/traced/1", `{"decision":"commit"}`)
 	ch := dial(t, h[2].amqp)
 	if _, err := ch.Consume("checks", "", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := ch.Publish("", "q", false, false, amqp.Publishing{ReplyTo: "checks", Headers: amqp.Table{
-		"case": "given-up", "x-transaction-id": "2", "x-check-after": 1, "x-check-limit": 1,
+		"case": "given-up", "x-transaction-id": "2", "x-transaction": "prepare", "x-check-after": 1, "x-check-limit": 1,
 	}}); err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +219,7 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 func TestRightsToKeysAndTransactions(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/q", `{}`)
-	h.post("%2F/amq.default", "q", `"x-transaction-id":"1"`)
+	h.post("%2F/amq.default", "q", prepare+`"1"`)
 	for _, tt := range []struct {
 		user, tag, may     string
 		keys, list, decide int
@@ -219,7 +227,8 @@ func TestRightsToKeysAndTransactions(t *testing.T) {
 		{"stranger", "monitoring", "", 401, 401, 401},
 		{"admin", "administrator", "", 401, 200, 401},
 		{"idle", "management", `{"configure":".*","write":"^q$","read":""}`, 401, 200, 401},
-		{"worker", "management", `{"configure":"","write":"^amq.default$","read":"^q$"}`, 200, 200, 204},
+		{"worker", "management", `{"configure":"","write":"^amq.default$","read":"^q$"}`, 200, 200, 404},
+		{"boss", "administrator", `{"configure":"","write":"^amq.default$","read":""}`, 401, 200, 204},
 	} {
 		h.must(201, "PUT", "/api/users/"+tt.user, fmt.Sprintf(`{"password":%q,"tags":%q}`, tt.user, tt.tag))
 		if tt.may != "" {
@@ -238,6 +247,48 @@ func TestRightsToKeysAndTransactions(t *testing.T) {
 	}
 }
 
+// TestOwnersOfTransactions checks whose transactions a request decides, if three users have the same ids.
+func TestOwnersOfTransactions(t *testing.T) {
+	const commit, rollback = `{"decision":"commit"}`, `{"decision":"rollback"}`
+	h := start(t, nil)
+	h.must(201, "PUT", "/api/queues/%2F/q", `{}`)
+	for _, user := range []string{"ann", "bob", "cat"} {
+		h.must(201, "PUT", "/api/users/"+user, fmt.Sprintf(`{"password":%q,"tags":"management"}`, user))
+		h.must(201, "PUT", "/api/permissions/%2F/"+user, `{"configure":"","write":".*","read":""}`)
+		for _, id := range []string{"1", "2", user} {
+			h.as(user, "POST", "/api/exchanges/%2F/amq.default/publish", fmt.Sprintf(
+				`{"routing_key":"q","payload":"","payload_encoding":"string","properties":{"headers":{%s%q}}}`,
+				prepare, id))
+		}
+	}
+	for _, tt := range []struct {
+		user, method, path, body string
+		status                   int
+		says                     string
+	}{
+		{"guest", "GET", "?owner=bob&columns=owner&count=1", "", 200, `[{"owner":"bob"}]`},
+		{"guest", "GET", "/1", "", 409, "3 users have"},
+		{"guest", "POST", "/1", commit, 409, "3 users have"},
+		{"guest", "POST", "/1?owner=ann", commit, 204, ""},
+		{"guest", "POST", "/ann", commit, 204, ""},
+		{"bob", "GET", "/1", "", 200, `"owner":"bob"`},
+		{"bob", "POST", "/cat", commit, 404, "is unknown"},
+		{"bob", "POST", "/cat?owner=cat", commit, 401, "is another user's"},
+		{"bob", "POST", "?owner=cat", rollback, 401, "only an administrator"},
+		{"bob", "POST", "", rollback, 200, `"transactions":3`},
+		{"guest", "POST", "", `{"decision":"rollback","owner":"ann"}`, 400, "there is no 'owner'"},
+		{"guest", "POST", "?older_than=86400000", rollback, 200, `"transactions":0`},
+		{"guest", "POST", "?owner=ann", commit, 200, `"transactions":1`},
+		{"guest", "POST", "", rollback, 200, `"transactions":3`},
+	} {
+		a := h.as(tt.user, tt.method, "/api/transactions/%2F"+tt.path, tt.body)
+		if a.status != tt.status || !strings.Contains(a.body, tt.says) {
+			t.Errorf("%v: %d %s", tt, a.status, a.body)
+		}
+	}
+	agree(t, []*host{h}, map[string]string{"/api/queues/%2F/q?columns=messages": `{"messages":3}`})
+}
+
 // TestExchangeOfTransactions checks that nothing done to amq.transactions harms transactions or definitions.
 func TestExchangeOfTransactions(t *testing.T) {
 	h := start(t, nil)
@@ -249,7 +300,7 @@ func TestExchangeOfTransactions(t *testing.T) {
 			fmt.Sprintf(`{"exchanges":[{"vhost":"/","name":%q,"type":%q,"durable":false}]}`, x[0], x[1]))
 		h.must(404, "GET", "/api/exchanges/%2F/"+x[0], "")
 	}
-	h.post("%2F/amq.default", "q", `"x-transaction-id":"1"`)
+	h.post("%2F/amq.default", "q", prepare+`"1"`)
 
 	h.must(401, "DELETE", "/api/exchanges/%2F/amq.transactions", "")
 	h.must(404, "DELETE", "/api/exchanges/%2F/amq.transactions/contents", "")

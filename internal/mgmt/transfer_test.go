@@ -293,6 +293,29 @@ func (s *shelf) drainBoth(what, from, to string) {
 	s.want(what+": to", s.drain("to"), to)
 }
 
+// TestMoveUnderTopicPermission checks that the key of each message counts, or the one that replaces it.
+func TestMoveUnderTopicPermission(t *testing.T) {
+	s := newShelf(t, "app.a", "other.a", "to")
+	s.must(201, "POST", "/api/bindings/%2F/e/amq.topic/q/to", `{"routing_key": "#"}`)
+	s.publish("", "app.a", "m", nil)
+	s.publish("", "other.a", "m", nil)
+	s.must(201, "PUT", "/api/topic-permissions/%2F/guest", `{"exchange": "amq.topic", "write": "^app", "read": ""}`)
+	for _, tt := range []struct {
+		from, key string
+		allowed   bool
+	}{
+		{"app.a", ``, true},
+		{"app.a", `, "routing_key": "other.b"`, false},
+		{"other.a", ``, false},
+		{"other.a", `, "routing_key": "app.b"`, true},
+	} {
+		a := s.do("POST", "/api/queues/%2F/"+tt.from+"/copy", `{"to": {"exchange": "amq.topic"`+tt.key+`}}`)
+		if copied := a.status == 200 && parse[struct{ Done int }](t, a.body).Done == 1; copied != tt.allowed {
+			t.Errorf("from %s%s: %d %s", tt.from, tt.key, a.status, a.body)
+		}
+	}
+}
+
 // TestMoveRefused checks that nothing is moved without read permission for the source and write permission for the
 // destination, or by an invalid request.
 func TestMoveRefused(t *testing.T) {

@@ -66,6 +66,10 @@ func (m *Migration) define(ctx context.Context, try bool) error {
 	if err != nil {
 		return err
 	}
+	m.sayIgnored(old)
+	if try {
+		m.sayIgnoredOfConsumers(ctx)
+	}
 	doc := object{"rabbit_version": old["rabbit_version"]}
 	for i := range sections {
 		s := &sections[i]

@@ -6,6 +6,9 @@
 // their messages, so they are copied (see stream.go). Warren stores the state between runs as global parameters: the
 // direction in which messages were moved last (see turn), and the offsets up to which streams are copied.
 //
+// A source may drop a message that is returned too often. So a migration takes only the messages that fit into the
+// destination (see room.go), keeps those that are refused all the same, and leaves a queue alone after it has failed.
+//
 // Shovels could move the messages too, but they change the routing key, and do not detect when a queue is empty.
 package migrate
 
@@ -17,6 +20,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
@@ -29,16 +33,18 @@ type Migration struct {
 	VHost  string         // the only vhost to migrate; "": all
 	Queues *regexp.Regexp // names of the queues whose messages are moved; nil: all
 	Links  bool           // also create shovels and federation upstreams, which start at once
-	Follow bool           // keep moving new messages until the context ends
+	Follow bool           // keep moving new messages until the context ends, and then compare the counts
 
+	// The calls of these functions do not overlap.
 	Say      func(format string, args ...any)      // called with each line of output
 	Progress func(what string, done, total uint64) // called frequently with the progress of a queue
 }
 
 type object = map[string]any
 
-// ErrLeft is returned if some messages could not be moved. Say was called with the reasons.
-var ErrLeft = errors.New("not all messages could be moved; the lines above say which and why. " +
+// ErrLeft is returned if some messages are still at the source, or missing at the destination. Say was called with the
+// reasons.
+var ErrLeft = errors.New("not all messages have arrived; the lines above say which and why. " +
 	"Run this again when that has changed")
 
 const passes = 3 // over all queues, before giving up on queues that keep receiving messages
@@ -81,7 +87,7 @@ func (m *Migration) Try(ctx context.Context) error {
 			m.Say("%s", text)
 		}
 	}
-	return nil
+	return m.sayLosses(ctx)
 }
 
 // Define creates missing definitions, without moving messages.
@@ -92,6 +98,9 @@ func (m *Migration) From(ctx context.Context) error {
 	if err := m.Define(ctx); err != nil {
 		return err
 	}
+	if err := m.sayLosses(ctx); err != nil {
+		return err
+	}
 	return m.messages(ctx, "from", m.Old, m.New)
 }
 
@@ -100,6 +109,7 @@ func (m *Migration) Back(ctx context.Context) error { return m.messages(ctx, "ba
 
 // messages moves all ready messages from one broker to the other.
 func (m *Migration) messages(ctx context.Context, way string, from, to *Broker) error {
+	m = m.serialized()
 	if err := m.alone(ctx); err != nil {
 		return err
 	}
@@ -112,32 +122,57 @@ func (m *Migration) messages(ctx context.Context, way string, from, to *Broker) 
 	if err := m.turn(ctx, way, from, to); err != nil {
 		return err
 	}
-	t := trip{Migration: m, from: from, to: to}
+	t := m.newTrip(from, to)
 	defer t.close()
-	for pass := 1; ; pass++ {
+	if m.Follow {
+		return t.follow(ctx)
+	}
+	for range passes {
 		moved, err := t.all(ctx, nil)
 		if err != nil {
 			return err
 		}
-		if m.Follow {
-			select {
-			case <-time.After(time.Second):
-				continue
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
 		if moved == 0 {
 			break
 		}
-		if pass == passes {
-			for at := range t.latest {
-				t.fault(at, "messages keep coming: clients still publish at "+from.Name)
-			}
-			break
+	}
+	for at := range t.latest {
+		if t.said[at] == "" {
+			t.fault(at, "messages keep coming: clients still publish at "+from.Name)
 		}
 	}
-	return t.left(ctx)
+	return t.conclude(ctx)
+}
+
+// follow makes passes until ctx ends.
+func (t *trip) follow(ctx context.Context) error {
+	for ctx.Err() == nil {
+		if _, err := t.all(ctx, nil); err != nil && ctx.Err() == nil {
+			return err
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+		}
+	}
+	return t.interrupted(ctx)
+}
+
+// serialized returns a copy of m whose Say and Progress any goroutine may call.
+func (m *Migration) serialized() *Migration {
+	var mu sync.Mutex // held during a call
+	c := *m
+	c.Say = func(format string, args ...any) {
+		mu.Lock()
+		defer mu.Unlock()
+		m.Say(format, args...)
+	}
+	c.Progress = func(what string, done, total uint64) {
+		mu.Lock()
+		defer mu.Unlock()
+		m.Progress(what, done, total)
+	}
+	return &c
 }
 
 // alone returns an error if another migration is running.
@@ -178,13 +213,14 @@ func (m *Migration) turn(ctx context.Context, way string, from, to *Broker) erro
 		}
 	}
 	if len(other) > 0 {
-		t := trip{Migration: m, from: to, to: from, turning: true}
+		t := m.newTrip(to, from)
+		t.turning = true
 		_, err = t.all(ctx, other)
 		t.close()
 		if err != nil {
 			return err
 		}
-		if t.failed {
+		if len(t.said) > 0 || t.missing > 0 {
 			return ErrLeft
 		}
 	}
@@ -242,7 +278,11 @@ type queue struct {
 	Messages   int64
 	Ready      int64 `json:"messages_ready"`
 	Unacked    int64 `json:"messages_unacknowledged"`
+	Letters    int64 `json:"messages_dlx"` // dead letters that wait; Warren does not count them in Messages
 	Consumers  int64
+	ReadyBytes int64 `json:"message_bytes_ready"`
+	Arguments  any   // an object, which RabbitMQ may write as an empty list
+	Policy     any   `json:"effective_policy_definition"` // the same
 
 	Subscription *struct{ Stream string } // nil for other queues
 }
@@ -257,7 +297,7 @@ func (m *Migration) queues(ctx context.Context, b *Broker) ([]queue, error) {
 	}
 	var all []queue
 	const columns = "vhost,name,type,exclusive,auto_delete,subscription," +
-		"messages,messages_ready,messages_unacknowledged,consumers"
+		"messages,messages_unacknowledged,messages_dlx,consumers," + limitColumns
 	err := b.API.Get(ctx, at+"?columns="+columns, &all)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", b.Name, err)

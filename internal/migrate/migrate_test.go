@@ -141,22 +141,30 @@ func TestIDs(t *testing.T) {
 // TestTransactions checks that messages with an x-transaction-id of their own are not held back, and that undecided
 // transactions are reported on the way back.
 func TestTransactions(t *testing.T) {
-	old, here := linktest.Start(t, "old", "warren.transactional_messages", "false"), linktest.Start(t, "here")
+	old, here := linktest.Start(t, "old"), linktest.Start(t, "here")
 	old.Queue("q")
 	ids := []any{"trace-1", int32(2), ""}
 	for _, id := range ids {
 		old.PutWith("", "q", amqp.Table{"x-transaction-id": id})
 	}
+	ids = append(ids, "B")
+	old.PutWith("", "q", amqp.Table{"x-transaction-id": "B", "x-transaction": "prepare"})
+	old.PutWith("", "amq.transactions", amqp.Table{"x-transaction-id": "B", "x-transaction": "commit"})
+	old.Eventually("the commit has its effect", func() bool { return old.Ready("q") == len(ids) })
 	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), "/"}.migration()
 	defer end()
 	if err := m.From(t.Context()); err != nil || here.Ready("q") != len(ids) {
 		t.Fatalf("%d messages have arrived: %v\n%s", here.Ready("q"), err, said)
 	}
-	here.PutWith("", "q", amqp.Table{"x-transaction-id": "A"})
+	here.PutWith("", "q", amqp.Table{"x-transaction-id": "A", "x-transaction": "prepare"})
 	if err := m.Back(t.Context()); err != migrate.ErrLeft || old.Ready("q") != len(ids) {
 		t.Errorf("%d messages are back: %v", old.Ready("q"), err)
 	}
 	says(t, said, "undecided transactions stay at this broker; the oldest is 'A' in vhost '/'")
+	old.PutWith("", "q", amqp.Table{"x-transaction-id": "C", "x-transaction": "prepare"})
+	if err := m.From(t.Context()); err != migrate.ErrLeft {
+		t.Errorf("with an undecided transaction at the old broker: %v", err)
+	}
 }
 
 // TestSubscriptions checks that a subscription is reported on the way back, and keeps its messages.
@@ -290,8 +298,10 @@ func (b *bench) fill(t *testing.T) (*amqp.Channel, amqp.Publishing) {
 	old.Parameter("shovel", "s", map[string]any{
 		"src-uri": "amqp://", "src-queue": "gone", "dest-uri": "amqp://", "dest-queue": "gone too",
 	})
-	old.Must(old.API.Put(t.Context(), linktest.Path("policies", old.VHost, "ha"),
-		map[string]any{"pattern": "^p", "definition": map[string]any{"ha-mode": "all"}}))
+	if !old.IsRabbitMQ4() { // which has no mirrored queues
+		old.Must(old.API.Put(t.Context(), linktest.Path("policies", old.VHost, "ha"),
+			map[string]any{"pattern": "^p", "definition": map[string]any{"ha-mode": "all"}}))
+	}
 	full := amqp.Publishing{
 		Headers:     amqp.Table{"s": "v", "n": int64(7), "t": amqp.Table{"b": true}, "CC": []any{"other"}},
 		ContentType: "text/x", ContentEncoding: "gzip", DeliveryMode: amqp.Persistent, Priority: 4,

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,47 +15,141 @@ import (
 
 const (
 	prefetch   = 1000
-	askFirst   = 10 * time.Millisecond // first interval for checking whether the queue is empty
+	batchBytes = 64 << 20              // of the messages in memory, by the sizes known so far
+	askFirst   = 10 * time.Millisecond // first interval for asking about a queue's length
 	askAtMost  = 500 * time.Millisecond
 	stuckAfter = 10 * time.Second // maximum time without a message while some are ready
-	countTime  = 5 * time.Second  // maximum wait until the destination shows the confirmed messages
+	countTime  = 5 * time.Second  // maximum wait until a broker's count shows confirmed or requeued messages
+
+	// encodedType is the type that RabbitMQ gives a message of AMQP 1.0 whose body is not plain bytes.
+	encodedType = "amqp-1.0"
 )
 
 // A job is the migration of one queue.
 type job struct {
 	*trip
-	queue   *queue
-	total   uint64 // messages that were ready at the start
-	source  *amqp.Channel
-	tasks   sync.WaitGroup // goroutines that use source and look
-	arrived atomic.Uint64  // messages received from source
-	moved   atomic.Uint64  // messages confirmed by the destination
-	again   uint64         // messages with the redelivered flag
-	stuck   atomic.Bool
+	*session
+	queue *queue
 
-	position *link.Position // in a stream; nil for other queues
+	source *amqp.Channel
+	pump   link.Pump
+	during context.Context // ends when source is closed, or with the migration
+	cancel context.CancelCauseFunc
+
+	// The numbers of the present pass:
+	total   uint64        // messages that were ready or kept at the start
+	arrived atomic.Uint64 // messages passed to the pump
+	moved   atomic.Uint64 // messages confirmed by the destination
+	bytes   int64         // of the bodies that have arrived
+	again   uint64        // messages with the redelivered flag
+	encoded uint64        // messages of encodedType
+
+	largest  int  // size in bytes of the largest body that has arrived
+	returned bool // the latest message was link.OftenReturned
+
+	batches int // number of consumers so far
 }
 
-// move moves the messages that are ready in a queue when it is called, in order, and some that arrive meanwhile. It
-// returns their number.
-func (t *trip) move(ctx context.Context, q *queue) (moved uint64, err error) {
-	n, err := t.ready(q.Name)
+// move moves the messages that are ready in a queue when it is called, in order, and returns their number.
+func (t *trip) move(ctx context.Context, q *queue) (uint64, error) {
+	// One message goes first. If the destination refuses that one, or it is unreadable, no other is returned with it.
+	moved, err := t.attempt(ctx, q, 1)
+	var broken *brokenBatch
+	if !errors.As(err, &broken) || broken.size == 1 || ctx.Err() != nil {
+		return moved, err
+	}
+	// Nothing of that batch was published. Its messages go one by one, up to the one that cannot be read.
+	s, err := t.reach(ctx, q.VHost)
+	if err != nil {
+		return moved, err
+	}
+	s.awaitReady(ctx, q.Name, broken.ready)
+	more, err := t.attempt(ctx, q, broken.size)
+	return moved + more, err
+}
+
+// attempt does the work of move, until the first error. The first singles messages go one by one.
+func (t *trip) attempt(ctx context.Context, q *queue, singles int) (moved uint64, err error) {
+	s, err := t.reach(ctx, q.VHost)
+	if err != nil {
+		return 0, err
+	}
+	j, resumed := t.blocked[q.place]
+	if !resumed {
+		j = &job{trip: t, session: s}
+	}
+	j.queue = q
+	n, err := s.ready(q.Name)
+	n += j.pump.Keeps()
 	if err != nil || n == 0 {
+		t.release(q.place)
 		return 0, unlessDeleted(err)
 	}
-	before, err := t.destination(q, n)
+	before, err := j.destination(n)
 	if err != nil || t.turning && before.Messages == 0 {
+		return 0, err
+	}
+	limits, err := j.limits(ctx)
+	if err != nil {
 		return 0, err
 	}
 	if t.turning {
 		t.Say("%s: went the other way last time. What is left there comes first, so that the order stays", q)
 	}
-	j := job{trip: t, queue: q, total: uint64(n)}
-	err = j.run(ctx, j.take, j.address)
-	if moved = j.moved.Load(); moved == 0 || ctx.Err() != nil && t.dst.IsClosed() {
-		return moved, err
+	j.total, j.bytes, j.again, j.encoded = uint64(n), 0, 0, 0
+	j.arrived.Store(0)
+	j.moved.Store(0)
+	j.pump.Timeout = t.timeout(before.Consumers)
+	if !resumed {
+		if err := j.open(ctx, j.address); err != nil {
+			return 0, err
+		}
 	}
-	return moved, errors.Join(err, j.verify(before.Messages))
+	err = j.bound(func() error { return j.moveBatches(limits, singles) })
+	moved = j.moved.Load()
+	delete(t.blocked, q.place)
+	switch {
+	case errors.Is(err, link.ErrRefused):
+		t.blocked[q.place] = j // closing its channel would return the messages that it keeps
+		err = blocked(t.to.Name + " refuses a message, because the queue there is full or unavailable")
+	case err == nil, errors.As(err, new(blocked)), err == errStuck:
+		j.close()
+	default:
+		j.close()
+		err = &returned{err}
+	}
+	if moved == 0 {
+		return 0, err
+	}
+	if uncounted := j.verify(before); err == nil {
+		err = uncounted
+	}
+	return moved, err
+}
+
+// A blocked error says why the destination takes no more messages for now.
+type blocked string
+
+func (b blocked) Error() string {
+	return "blocked: " + string(b) + "; the messages stay until there is room"
+}
+
+// A returned error has ended a job that may have had deliveries. They are back in their queue, where that may count
+// against a delivery limit.
+type returned struct{ error }
+
+func (r *returned) Unwrap() error { return r.error }
+
+// timeout returns how long a job waits for room in a queue with the given number of consumers. Meanwhile all other
+// queues wait too.
+func (t *trip) timeout(consumers int) time.Duration {
+	switch {
+	case consumers == 0:
+		return askFirst // nobody makes room
+	case t.Follow:
+		return askAtMost // the next pass comes soon
+	}
+	return stuckAfter
 }
 
 // unlessDeleted returns the error of a query at the source, or nil if the queue was deleted since the list was read.
@@ -68,56 +161,62 @@ func unlessDeleted(err error) error {
 	return err
 }
 
-// destination returns the numbers of q at the destination, before n messages go there.
-func (t *trip) destination(q *queue, n int) (amqp.Queue, error) {
-	there, err := t.count(q.Name)
+// destination returns the numbers of the queue at the destination, before n messages go there.
+func (j *job) destination(n int) (amqp.Queue, error) {
+	there, err := j.count(j.queue.Name)
 	if link.Code(err) == amqp.NotFound {
-		err = fmt.Errorf("it is not at %s; its %d messages stay", t.to.Name, n)
+		err = fmt.Errorf("it is not at %s; its %d messages stay", j.to.Name, n)
 	}
 	return there, err
 }
 
-// run moves the messages from the channel that take returns, until it is closed. prepare is link.Pump.Make.
-func (j *job) run(ctx context.Context, take func(context.Context) (<-chan amqp.Delivery, error),
-	prepare func(*amqp.Delivery, *link.Message) bool) error {
-	from, err := j.src.Channel()
-	if err != nil {
+// open opens the job's channels. prepare is link.Pump.Make.
+func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Message) bool) (err error) {
+	if j.source, err = j.src.Channel(); err != nil {
 		return err
 	}
-	defer from.Close() // requeues the messages that were not moved
 	to, err := j.dst.Channel()
 	if err != nil {
+		j.source.Close()
 		return err
 	}
-	defer to.Close()
-	if err := to.QueueBind(j.queue.Name, "", throughUs, false, nil); err != nil {
-		return err
+	j.during, j.cancel = link.Until(ctx, j.from.Name, j.source)
+	p := &j.pump
+	p.From, p.To = j.source, &link.Destination{End: j.to.Name, Conn: j.dst, Channel: to}
+	p.Ack, p.Make, p.Moved = link.OnConfirm, prepare, &j.moved
+	if err = p.Start(j.during, j.batchSize()); err != nil {
+		j.close()
 	}
-	defer j.dst.On(func(ch *amqp.Channel) error { return ch.QueueUnbind(j.queue.Name, "", throughUs, nil) })
-	defer j.tasks.Wait()
-	ctx, cancel := link.Until(ctx, j.from.Name, from)
-	defer cancel(nil)
-	ctx, cancelTo := link.Until(ctx, j.to.Name, to)
-	defer cancelTo(nil)
-	j.source = from
-	p := link.Pump{
-		From: from, To: to, Ack: link.OnConfirm, Ordered: true, Make: prepare, Moved: &j.moved, Position: j.position,
-	}
-	if err := p.Start(prefetch); err != nil {
-		return err
-	}
-	in, err := take(ctx)
+	return err
+}
+
+// close closes the job's channels, which requeues the messages that were not moved.
+func (j *job) close() {
+	j.cancel(nil)
+	j.source.Close()
+	j.pump.To.DropReturns()
+	j.pump.To.Channel.Close()
+}
+
+// bound calls publish while the queue at the destination is bound to throughUs.
+func (j *job) bound(publish func() error) error {
+	err := j.dst.On(func(ch *amqp.Channel) error { return ch.QueueBind(j.queue.Name, "", throughUs, false, nil) })
 	if err != nil {
 		return err
 	}
-	err = p.Run(ctx, in)
-	if err == link.ErrNoConsumer { // the source has no more messages, and all are confirmed
-		err = nil
-	}
-	if err == nil && j.stuck.Load() {
-		err = errStuck
+	err = publish()
+	if j.dst.On(func(ch *amqp.Channel) error { return ch.QueueUnbind(j.queue.Name, "", throughUs, nil) }) != nil {
+		j.dst.Close() // the next session declares the exchange anew, or this queue would get the next one's messages
 	}
 	return err
+}
+
+// forward moves the messages that the pump keeps, and then those from in until it is closed.
+func (j *job) forward(in <-chan amqp.Delivery) error {
+	if err := j.pump.Run(j.during, in); err != link.ErrNoConsumer {
+		return err
+	}
+	return nil
 }
 
 // address directs a message to the queue with the same name, preserving the routing key. A message that was published
@@ -128,12 +227,17 @@ func (j *job) address(d *amqp.Delivery, m *link.Message) bool {
 	if d.Redelivered {
 		j.again++
 	}
+	if d.Type == encodedType {
+		j.encoded++
+	}
+	j.bytes += int64(len(d.Body))
+	j.largest, j.returned = max(j.largest, len(d.Body)), link.OftenReturned(d)
 	m.Exchange, m.Key, m.Mandatory = throughUs, d.RoutingKey, true
 	if _, cc := d.Headers["CC"]; d.Exchange == "" && d.RoutingKey == j.queue.Name && !cc {
 		m.Exchange = ""
 	}
-	if id, ok := d.Headers["x-transaction-id"]; ok && j.to == j.New { // or Warren would wait for a commit
-		m.Headers["x-transaction-released"] = id
+	if id, ok := d.Headers["x-transaction-id"]; ok && d.Headers["x-transaction"] != nil && j.to == j.New {
+		m.Headers["x-transaction-released"] = id // or Warren might wait for a commit
 	}
 	if j.from == j.New && (d.Headers["x-deduplication-header"] != nil || d.Headers["x-producer-sequence"] != nil) {
 		m.Headers["x-deduplication-skip"] = true // the queue knows the id, and would drop the message if it returned
@@ -142,80 +246,19 @@ func (j *job) address(d *amqp.Delivery, m *link.Message) bool {
 	return true
 }
 
-// take returns a channel of messages, which is closed when the queue is empty, or when as many have arrived as
-// were ready at the start.
-func (j *job) take(ctx context.Context) (<-chan amqp.Delivery, error) {
-	if j.queue.AutoDelete { // consuming would delete it afterwards, including messages that have just arrived
-		out := make(chan amqp.Delivery)
-		j.tasks.Go(func() { j.get(ctx, out) }) // ends when the queue is empty, or with ctx
-		return out, nil
-	}
-	in, err := j.source.Consume(j.queue.Name, ourUser, false, false, false, false, nil)
-	if err == nil {
-		j.tasks.Go(func() { j.watch(ctx) }) // ends when the queue is empty, or with ctx
-	}
-	return in, err
-}
-
-func (j *job) get(ctx context.Context, out chan<- amqp.Delivery) {
-	defer close(out)
-	for range j.total {
-		d, ok, err := j.source.Get(j.queue.Name, false)
-		if err != nil || !ok {
-			return
-		}
-		select {
-		case out <- d:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// watch cancels the consumer when all messages have arrived, or none arrives any more.
-func (j *job) watch(ctx context.Context) {
-	defer j.source.Cancel(ourUser, false)
-	var last uint64
-	since := time.Now()
-	for wait := askFirst; ; wait = min(2*wait, askAtMost) {
-		left, err := j.ready(j.queue.Name)
-		arrived := j.arrived.Load()
-		if err != nil || left == 0 || arrived >= j.total {
-			return
-		}
-		if arrived != last || arrived != j.moved.Load() {
-			last, since = arrived, time.Now()
-		} else if time.Since(since) > stuckAfter {
-			j.stuck.Store(true)
-			return
-		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// count returns the numbers of a queue at the destination.
-func (t *trip) count(name string) (q amqp.Queue, err error) {
-	err = t.dst.On(func(ch *amqp.Channel) error {
-		q, err = ch.QueueDeclarePassive(name, false, false, false, false, nil)
-		return err
-	})
-	return q, err
-}
-
-// verify reports the number of messages moved, and whether the destination has them.
-func (j *job) verify(before int) error {
+// verify compares the number of messages at the destination with the number that was moved, and reports both.
+func (j *job) verify(before amqp.Queue) error {
 	moved := int(j.moved.Load())
 	var now amqp.Queue
+	consumed := before.Consumers > 0
 	for end := time.Now().Add(countTime); ; time.Sleep(askFirst) {
 		var err error
 		if now, err = j.count(j.queue.Name); err != nil {
-			return err
+			return fmt.Errorf("%d messages were moved, but cannot be counted at %s: %s",
+				moved, j.to.Name, link.Reason(err))
 		}
-		if now.Messages >= before+moved || now.Consumers > 0 || time.Now().After(end) {
+		consumed = consumed || now.Consumers > 0
+		if now.Messages >= before.Messages+moved || consumed || time.Now().After(end) {
 			break
 		}
 	}
@@ -224,15 +267,20 @@ func (j *job) verify(before int) error {
 		text += fmt.Sprintf("; %d were delivered before, and may be there twice if an earlier run was broken off",
 			j.again)
 	}
-	if missing := before + moved - now.Messages; missing > 0 && now.Consumers > 0 {
-		text += "; its consumers have taken the others"
-	} else if missing > 0 {
-		text += fmt.Sprintf(
-			"; %d are not: they have expired, were too many for the queue's limit, or a client took them", missing)
+	if j.encoded > 0 {
+		text += fmt.Sprintf("; %d have a body in the encoding of AMQP 1.0", j.encoded)
 	}
-	if j.Follow && j.touched[j.queue.place] { // avoids a line every second
+	missing := min(before.Messages+moved-now.Messages, moved)
+	switch {
+	case missing > 0 && !consumed:
+		j.missing += uint64(missing)
+		j.Say("%s; %d are missing: they have expired, were duplicates or too many for the queue's limit, "+
+			"or a client took them", text, missing)
+	case j.Follow && j.touched[j.queue.place]: // avoids a line every second
 		j.Progress(j.queue.String(), j.moved.Load(), j.total)
-	} else {
+	case missing > 0:
+		j.Say("%s; its consumers have taken the others", text)
+	default:
 		j.Say("%s", text)
 	}
 	return nil

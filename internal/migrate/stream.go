@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -33,32 +34,47 @@ type streamJob struct {
 	job
 	last    int64 // offset of the first message of the last chunk, at the start
 	savedAt time.Time
-	silent  bool // set by pass
+	passing sync.WaitGroup // the goroutine of pass
+	silent  bool           // set by pass
+}
+
+// openStream returns the job for a stream, with the position at which the copying goes on. It returns nil if the stream
+// is empty or gone.
+func (t *trip) openStream(ctx context.Context, q *queue) (*streamJob, error) {
+	s, err := t.reach(ctx, q.VHost)
+	if err != nil {
+		return nil, err
+	}
+	n, err := s.ready(q.Name)
+	if err != nil {
+		return nil, unlessDeleted(err)
+	}
+	j := &streamJob{job: job{trip: t, session: s, queue: q, total: uint64(n)}, savedAt: time.Now()}
+	var found bool
+	if j.last, found, err = j.lastChunk(ctx); !found {
+		return nil, err
+	}
+	_, own, err := j.offsets(ctx)
+	if err != nil {
+		return nil, err
+	}
+	saved, _ := own[q.Name].(json.Number)
+	next, _ := saved.Int64() // 0 if there is none
+	j.pump.Position, j.pump.Timeout = link.PositionAt(next), stuckAfter
+	return j, nil
 }
 
 // copyStream copies the messages that a stream has when it is called, in order, and returns their number. They stay at
 // the source.
 func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err error) {
-	n, err := t.ready(q.Name)
-	if err != nil {
-		return 0, unlessDeleted(err)
-	}
-	j := streamJob{job: job{trip: t, queue: q, total: uint64(n)}, savedAt: time.Now()}
-	var found bool
-	if j.last, found, err = j.lastChunk(ctx); !found {
+	j, err := t.openStream(ctx, q)
+	if j == nil {
 		return 0, err
 	}
-	if _, err := t.destination(q, n); err != nil {
+	if _, err := j.destination(int(j.total)); err != nil {
 		return 0, err
 	}
-	_, own, err := j.offsets(ctx)
-	if err != nil {
-		return 0, err
-	}
-	saved, _ := own[q.Name].(json.Number)
-	next, _ := saved.Int64() // 0 if there is none
-	j.position = link.PositionAt(next)
-	err = j.run(ctx, j.take, func(d *amqp.Delivery, m *link.Message) bool {
+	err = j.open(ctx, func(d *amqp.Delivery, m *link.Message) bool {
 		if time.Since(j.savedAt) > saveEvery {
 			j.save(ctx) // only shortens the repetition after a kill; the last call reports errors
 		}
@@ -66,6 +82,12 @@ func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err err
 		delete(m.Headers, link.OffsetKey)
 		return j.address(d, m)
 	})
+	if err != nil {
+		return 0, err
+	}
+	err = j.bound(j.copy)
+	j.close()
+	j.passing.Wait()
 	if err == nil && j.silent {
 		err = errSilent
 	}
@@ -94,6 +116,7 @@ func (j *streamJob) lastChunk(ctx context.Context) (offset int64, found bool, er
 		}
 		select {
 		case d, ok := <-in:
+			j.largest = len(d.Body)
 			if offset, found = link.Offset(&d), ok; !ok {
 				return link.ErrNoConsumer
 			}
@@ -107,16 +130,16 @@ func (j *streamJob) lastChunk(ctx context.Context) (offset int64, found bool, er
 	return offset, found, err
 }
 
-// take returns a channel of the messages from the position on, which is closed behind the last chunk.
-func (j *streamJob) take(ctx context.Context) (<-chan amqp.Delivery, error) {
-	next, _ := j.position.Next()
+// copy copies the messages from the position on, up to the end of the last chunk.
+func (j *streamJob) copy() error {
+	next, _ := j.pump.Position.Next()
 	in, err := j.source.Consume(j.queue.Name, ourUser, false, false, false, false, amqp.Table{link.OffsetKey: next})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	out := make(chan amqp.Delivery)
-	j.tasks.Go(func() { j.pass(ctx, in, out, next) }) // ends behind the last chunk, or with ctx
-	return out, nil
+	j.passing.Go(func() { j.pass(j.during, in, out, next) }) // ends behind the last chunk, or with the job
+	return j.forward(out)
 }
 
 // pass passes messages on, from the offset next, and closes out at the end. It gives up if the source falls silent
@@ -170,7 +193,7 @@ func (j *streamJob) save(ctx context.Context) error {
 	j.savedAt = time.Now()
 	all, own, err := j.offsets(ctx)
 	if err == nil {
-		own[j.queue.Name], _ = j.position.Next()
+		own[j.queue.Name], _ = j.pump.Position.Next()
 		err = j.New.API.Put(ctx, client.Path("global-parameters", offsets), object{"name": offsets, "value": all})
 	}
 	if err != nil {

@@ -201,7 +201,7 @@ func (m *member) listen(o replica.Options) error {
 		return err
 	}
 	m.net, err = cluster.Listen(cluster.Options{
-		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log,
+		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log, Preauth: m.node.preauth,
 		Admit: m.admit, Repair: m.serveRepair, OtherCluster: m.refusedOtherCluster, Held: true,
 	})
 	if err != nil {
@@ -221,13 +221,13 @@ func (m *member) listen(o replica.Options) error {
 
 // clusterKeys reads the certificates for TLS between nodes, or makes a new one.
 func clusterKeys(cfg *config.Config) (k cluster.Keys, err error) {
-	c, t := cfg.Cluster, cfg.TLS
+	c := cfg.Cluster
 	k = cluster.Keys{Secret: c.Secret, OtherSecret: c.OtherSecret, OrPlain: c.TLS == config.ClusterAutoTLS}
 	switch c.TLS {
 	case config.ClusterAutoTLS, config.ClusterSecretTLS:
 		k.TLS, err = cluster.SecretTLS()
 	case config.ClusterFileTLS:
-		k.TLS, err = cluster.FileTLS(t.CertFile, t.KeyFile, t.CAFile)
+		k.TLS, err = cluster.FileTLS(cfg.TLS)
 	}
 	return k, err
 }

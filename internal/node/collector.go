@@ -1,6 +1,7 @@
 package node
 
 import (
+	"math"
 	"os"
 	"runtime/debug"
 	"runtime/metrics"
@@ -42,3 +43,29 @@ func TuneCollector() {
 		debug.SetGCPercent(int(percent))
 	}
 }
+
+// softLimit returns the memory at which the collector runs whatever the growth, in bytes. Garbage must not take the
+// process far beyond the watermark. But a heap that is really larger needs some slack, or collections would never end.
+func softLimit(watermark, inUse int64) int64 {
+	if watermark == 0 {
+		return math.MaxInt64
+	}
+	return max(watermark, inUse+inUse/4+16<<20)
+}
+
+// limitHeap sets the runtime's memory limit for a watermark in bytes, unless the operator has set GOMEMLIMIT. Call it
+// periodically.
+func limitHeap(watermark int64) {
+	if os.Getenv("GOMEMLIMIT") != "" {
+		return
+	}
+	samples := [...]metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(samples[:])
+	limit := softLimit(watermark, int64(samples[0].Value.Uint64()+samples[1].Value.Uint64()))
+	if heapLimitSet.Swap(limit) != limit { // setting it stops the world briefly
+		debug.SetMemoryLimit(limit)
+	}
+}
+
+// heapLimitSet is the limit that limitHeap set last.
+var heapLimitSet atomic.Int64

@@ -1,6 +1,9 @@
 package node
 
-import "testing"
+import (
+	"math"
+	"testing"
+)
 
 func TestGrowth(t *testing.T) {
 	const mb = 1 << 20
@@ -19,6 +22,19 @@ func TestGrowth(t *testing.T) {
 	} {
 		if got := growth(tt.live*mb, tt.scannable*mb); got != tt.want {
 			t.Errorf("%s: %d%%, want %d%%", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestSoftLimit(t *testing.T) {
+	const mb = 1 << 20
+	for _, tt := range []struct{ watermark, inUse, want int64 }{
+		{0, 100 * mb, math.MaxInt64},
+		{1000 * mb, 100 * mb, 1000 * mb},
+		{1000 * mb, 1000 * mb, 1266 * mb}, // or the collector would never rest
+	} {
+		if got := softLimit(tt.watermark, tt.inUse); got != tt.want {
+			t.Errorf("%+v: got %d", tt, got)
 		}
 	}
 }

@@ -38,10 +38,21 @@ func permission(user, vhost string, p config.Permissions) definitions.Permission
 	return definitions.Permission{User: user, VHost: vhost, Configure: p.Configure, Write: p.Write, Read: p.Read}
 }
 
+// vhostFits reports whether the pattern of a default_ setting, which config has validated, matches a vhost's name.
+func (n *Node) vhostFits(source, name string) bool {
+	budget := pattern.NewBudget(pattern.MaxSteps)
+	fits := pattern.MustCompile(source).MatchWithin(name, budget)
+	if budget.Spent() {
+		n.log.Warn("pattern of a setting takes too many steps: the vhost does not get its defaults",
+			"pattern", source, "vhost", name)
+	}
+	return fits
+}
+
 // vhostDefaults returns the users, operator policies and limits that the settings give to a new vhost.
 func (n *Node) vhostDefaults(name string) *definitions.Document {
 	c, doc := n.Settings(), new(definitions.Document)
-	fits := func(vhosts string) bool { return pattern.MustCompile(vhosts).Match(name) } // validated by config
+	fits := func(vhosts string) bool { return n.vhostFits(vhosts, name) }
 	for _, u := range c.DefaultUsers {
 		if fits(u.VhostPattern) {
 			doc.Users = append(doc.Users, definitions.User{

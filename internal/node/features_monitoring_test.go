@@ -23,7 +23,7 @@ func TestMetricsOfKeysIDsAndTransactions(t *testing.T) {
 	if page := awaitMetrics(t, n, "/metrics", "warren_queue_keys 0"); strings.Contains(page, "\nwarren_transactions") {
 		t.Error("a vhost without transactions has series about them")
 	}
-	const id, tx = "x-deduplication-header", "x-transaction-id"
+	const id, tx, phase = "x-deduplication-header", "x-transaction-id", "x-transaction"
 	for _, m := range []struct {
 		times                  int
 		exchange, key, replyTo string
@@ -33,12 +33,12 @@ func TestMetricsOfKeysIDsAndTransactions(t *testing.T) {
 		{4, "", "q", "", client.Table{id: 1}},
 		{2, "", "q", "", client.Table{"x-producer-id": "p", "x-producer-sequence": 1}},
 		{6, "x", "", "", client.Table{id: 1}},
-		{2, "", "plain", "", client.Table{tx: "open"}},
-		{1, "", "plain", "", client.Table{tx: "yes"}},
-		{1, "", "amq.transactions", "", client.Table{tx: "yes", "x-transaction": "commit"}},
-		{1, "", "plain", "", client.Table{tx: "no"}},
-		{1, "", "amq.transactions", "", client.Table{tx: "no", "x-transaction": "rollback"}},
-		{1, "", "plain", "checks", client.Table{tx: "lost", "x-check-after": 1, "x-check-limit": 3}},
+		{2, "", "plain", "", client.Table{tx: "open", phase: "prepare"}},
+		{1, "", "plain", "", client.Table{tx: "yes", phase: "prepare"}},
+		{1, "", "amq.transactions", "", client.Table{tx: "yes", phase: "commit"}},
+		{1, "", "plain", "", client.Table{tx: "no", phase: "prepare"}},
+		{1, "", "amq.transactions", "", client.Table{tx: "no", phase: "rollback"}},
+		{1, "", "plain", "checks", client.Table{tx: "lost", phase: "prepare", "x-check-after": 1, "x-check-limit": 3}},
 	} {
 		for range m.times {
 			c, err := ch.PublishWithDeferredConfirm(m.exchange, m.key, false, false,

@@ -1,14 +1,18 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 
 	"github.com/warrenmq/warren/federation"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/shovel"
 )
@@ -22,7 +26,13 @@ type links struct {
 
 // startLinks is called once the node serves clients, because links are clients too.
 func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
-	dial := link.Dialer{Near: func(u *link.URI) (net.Conn, string, error) { return n.join(users, u) }}
+	near := func(u *link.URI, author parameter.Author) (net.Conn, string, error) {
+		if author.IsZero() {
+			return n.join(users, u)
+		}
+		return n.joinFor(author, users, u)
+	}
+	dial := link.Dialer{Near: near, Exempt: link.Exemptions(n.cfg.Links), BodyMax: uint64(n.cfg.MaxMessageSize)}
 	l := &links{
 		dial: dial,
 		federation: federation.New(federation.Options{
@@ -100,15 +110,17 @@ func (n *Node) RestartShovel(vhost, name string) (found bool) {
 }
 
 // CheckLink implements mgmt.Host.
-func (n *Node) CheckLink(ctx context.Context, vhost, component string, value map[string]any) []link.Step {
+func (n *Node) CheckLink(ctx context.Context, p broker.Parameter) []link.Step {
 	l := n.links.Load()
-	switch {
-	case l == nil:
+	if l == nil {
 		return nil
-	case component == "shovel":
-		return shovel.Check(ctx, &l.dial, value)
 	}
-	return federation.Check(ctx, &l.dial, vhost, n.broker.ClusterName(), value)
+	dial := l.dial.For(p.Author)
+	value, _ := p.Value.(map[string]any)
+	if p.Component == "shovel" {
+		return shovel.Check(ctx, &dial, value)
+	}
+	return federation.Check(ctx, &dial, p.VHost, n.broker.ClusterName(), value)
 }
 
 // staticShovels parses the shovels in the settings. As in RabbitMQ, an invalid one does not stop the broker.
@@ -118,6 +130,9 @@ func (n *Node) staticShovels() (out []shovel.Static) {
 		if err != nil {
 			n.log.Error("invalid shovel in the settings skipped", "shovel", s.Name, "error", err)
 			continue
+		}
+		for _, w := range st.Warnings() {
+			n.log.Warn(w.What(), "shovel", s.Name, "reason", w.Why)
 		}
 		out = append(out, st)
 	}
@@ -162,4 +177,41 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 		}
 	}
 	return n.server.Join(session)
+}
+
+// joinFor is like join, for a link that has an author. Without a password the link acts as the author. With one it logs
+// in like a client on another machine.
+func (n *Node) joinFor(author parameter.Author, users *auth.Store, u *link.URI) (net.Conn, string, error) {
+	name := cmp.Or(u.User, author.User)
+	var session *auth.Session
+	var err error
+	switch {
+	case u.Password != "":
+		// All links have the same address. One author's guesses must not pass as those of another's working link.
+		peer := auth.Peer{Addr: netip.IPv4Unspecified(), Software: "link " + author.User}
+		session, err = users.AdmitPeer(auth.Credentials{Name: name, Password: u.Password}, peer)
+	case name == author.User:
+		session, err = sessionOf(author, users)
+	default:
+		err = errors.New("the URI has no password")
+	}
+	if err != nil { // policymakers see the error, and are not told why a login fails
+		name = auth.Shown(name)
+		n.log.Warn("login of a link refused", "user", name, "defined_by", author.User, "reason", err)
+		return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
+	}
+	return n.server.Join(session)
+}
+
+// sessionOf returns a session for the author of a link, without a password.
+func sessionOf(author parameter.Author, users *auth.Store) (*auth.Session, error) {
+	backends := config.Link{Authn: author.Authn, Authz: author.Authz}
+	if session, ok := users.Trusted(author.User); ok && session.Backends() == backends {
+		return session, nil
+	}
+	session, err := users.Admit(auth.Credentials{Name: author.User, Verified: true}, netip.IPv4Unspecified())
+	if err == nil && session.Backends() != backends {
+		return nil, errors.New("another back end now has a user of that name")
+	}
+	return session, err
 }

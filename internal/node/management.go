@@ -42,6 +42,7 @@ func (n *Node) serveManagement(ports []net.Listener) {
 func (n *Node) openServices(
 	key string, cfg config.HTTP, cert *certificate, before []service, plain, secure string,
 ) (ports []net.Listener, err error) {
+	limits := n.preauth.NewHTTPPort(key)
 	for _, p := range []service{{protocol: plain}, {protocol: secure, secure: true}} {
 		addr, setting := cfg.Addr(), key+".tcp.port"
 		if p.secure {
@@ -63,10 +64,11 @@ func (n *Node) openServices(
 		p.addr = l.Addr()
 		n.services = append(n.services, p)
 		n.log.Info("accepting "+key+" requests", "address", p.addr.String(), "tls", p.secure)
+		var secure *tls.Config
 		if p.secure {
-			l = tls.NewListener(l, cert.config())
+			secure = cert.config()
 		}
-		ports = append(ports, l)
+		ports = append(ports, limits.Listener(l, secure))
 	}
 	return ports, nil
 }

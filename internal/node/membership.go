@@ -60,7 +60,7 @@ func (n *Node) dialOnly(cfg *config.Config, self cluster.Identity) (*cluster.Net
 		return nil, err
 	}
 	return cluster.Listen(cluster.Options{
-		Self: self, Keys: keys, Listen: ":0", Handler: mute{}, Log: n.log,
+		Self: self, Keys: keys, Listen: ":0", Handler: mute{}, Log: n.log, Preauth: n.preauth,
 	})
 }
 

@@ -20,13 +20,19 @@ func (n *Node) setLimits(cfg *config.Config) {
 	}
 	n.broker.SetMaxima(broker.Maxima{VHosts: cfg.VHostMax, Queues: cfg.QueueMax, Exchanges: cfg.ExchangeMax,
 		Connections: cfg.ConnectionMax})
+	b := cfg.Budgets
+	n.broker.SetShares(broker.Shares{Definitions: b.Definitions, Connections: b.Connections, Buffers: b.Buffers,
+		Messages: b.Messages, Timers: b.Timers, Tracking: b.Tracking, Transactions: b.Transactions,
+		CacheBytes: cfg.CacheBytes})
 	a := &n.broker.Alarms
 	a.SetTotalMemory(total)
 	memory := broker.Limit{Relative: cfg.MemoryHighWatermark}
 	if cfg.MemoryHighWatermarkAbsolute > 0 {
 		memory = broker.Limit{Absolute: cfg.MemoryHighWatermarkAbsolute}
 	}
+	a.SetPreauthMemory(n.preauth.Memory)
 	a.SetMemoryLimit(memory)
+	n.preauth.SetMemoryLimit(a.Resources().MemoryLimit)
 	disk := broker.Limit{Absolute: cfg.DiskFreeLimit}
 	if cfg.DiskFreeLimitRelative > 0 {
 		disk = broker.Limit{Relative: cfg.DiskFreeLimitRelative}

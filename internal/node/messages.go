@@ -79,7 +79,7 @@ func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {
 var smallFiles string
 
 func storeOptions() store.Options {
-	opt := store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}
+	opt := store.Options{NewBuffer: func(size int) store.Buffer { return amqp.TightBuffer(size) }}
 	if smallFiles != "" {
 		opt.SegmentSize, opt.LogMax = 1<<20, 4<<20
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/metrics"
 	"github.com/warrenmq/warren/internal/metrics/health"
+	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/stats"
 )
@@ -70,16 +71,18 @@ func (n *Node) openHealth(cfg config.HTTP) error {
 	}
 	n.healthAddr = l.Addr()
 	n.health = n.monitor(health.Handler(n.Unready))
-	go n.health.Serve(l) // ends when health is closed
+	go n.health.Serve(n.preauth.NewHTTPPort("health").Listener(l, nil)) // ends when health is closed
 	return nil
 }
 
-// monitor returns an HTTP server with timeouts, so that slow or silent clients cannot hold a connection forever.
+// monitor returns an HTTP server for the listeners of a preauth.Port. Its clients never log in.
 func (n *Node) monitor(h http.Handler) *http.Server {
-	return &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second,
+	s := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second,
 		ReadTimeout: time.Minute, WriteTimeout: time.Minute,
 		IdleTimeout: 2 * time.Minute, // longer than Prometheus waits between scrapes
 		ErrorLog:    slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
+	preauth.LimitServer(s)
+	return s
 }
 
 // Unready returns the reason why the node does not serve clients, "" if it does. It implements mgmt.Host.

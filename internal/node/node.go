@@ -28,6 +28,7 @@ import (
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/server"
@@ -47,6 +48,10 @@ const (
 	alarmEvery   = time.Second      // interval of the memory and disk checks
 )
 
+// handshakeBytes is what a client may send before its login besides its largest frame: the PROXY header, the TLS
+// handshake with certificates, and the other frames.
+const handshakeBytes = 64 << 10
+
 // A Node is a broker process. The application inside it can be stopped and started separately (application.go).
 type Node struct {
 	now        atomic.Pointer[config.Config]
@@ -56,6 +61,7 @@ type Node struct {
 	pidFile    string // "" if there is none
 	door       *mgmt.Door
 	incidents  *integrity.Recorder
+	preauth    *preauth.Pool                           // the sockets of all ports that have not logged in
 	change     sync.Mutex                              // held by Reload, StopApp and StartApp
 	closing    atomic.Bool                             // the application must not start again
 	waits      atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
@@ -176,6 +182,7 @@ func (n *Node) open(door bool) error {
 func newNode(cfg *config.Config, logs *logging.Log) *Node {
 	n := &Node{logs: logs, log: logs.Logger(), ended: make(chan struct{})}
 	n.end = sync.OnceFunc(func() { close(n.ended) })
+	n.preauth = preauth.NewPool(n.log.With("category", "connection"))
 	n.now.Store(cfg)
 	return n
 }
@@ -216,7 +223,7 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	n.front = front.New(front.Options{
-		Log: n.log, Proxies: proxies(cfg),
+		Log: n.log, Proxies: proxies(cfg), Preauth: n.preauth.NewPort("clients", cfg.InitialFrameMax+handshakeBytes),
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
 		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes),
 	})
@@ -302,7 +309,7 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 	}
 	opt := broker.Options{
 		ClusterName: cmp.Or(cfg.ClusterName, name), Version: CompatibleVersion, Node: name,
-		NoTransactions: !cfg.TransactionalMessages, Incidents: n.incidents,
+		TransactionTimeout: cfg.TransactionTimeout, Incidents: n.incidents,
 		InboxMax: int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
 		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
 		Defaults: n.vhostDefaults, DefaultQueueType: cfg.DefaultQueueType, Changed: n.definitionsChanged,
@@ -458,13 +465,16 @@ func (n *Node) watch() {
 	defer t.Stop()
 	turn := time.NewTimer(untilTurn(clock.Now()))
 	defer turn.Stop()
+	defer limitHeap(0)
 	for {
 		select {
 		case <-t.C:
 			n.broker.Alarms.CheckMemory()
+			n.preauth.SetMemoryLimit(n.broker.Alarms.Resources().MemoryLimit) // the operator may have changed it
 			n.checkDisk()
 			n.checkClock()
 			TuneCollector()
+			limitHeap(n.broker.Watermark())
 			n.shrink()
 			if m := n.member.Load(); m != nil {
 				m.reportLease()

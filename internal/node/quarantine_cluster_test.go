@@ -143,14 +143,18 @@ func TestSalvagedTransactions(t *testing.T) {
 		headers := amqp.Table{{Name: amqp.TransactionHeader, Value: body[:1]}}
 		m := amqp.Compose("", "orders", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, []byte(body))
 		defer m.Release(1)
-		return queue.NewHalf(m)
+		return queue.NewHalf(m, "guest")
+	}
+	decision := func(id string, commit bool) *amqp.Message {
+		name := queue.TransactionName{Owner: "guest", ID: id}
+		return queue.NewDecision(queue.Decision{TransactionName: name, Commit: commit})
 	}
 	n := nodes[1]
 	holds(t, n, "orders", "a1")
-	salvage(t, n, recordsOf(half("a2"), half("b2"), half("g2"), half("e"), half("f"), queue.NewDecision("f", false)))
+	salvage(t, n, recordsOf(half("a2"), half("b2"), half("g2"), half("e"), half("f"), decision("f", false)))
 	quarantines(t, n, "transactions amq.transactions 4")
 	must(t, restore(t, n, "transactions", ""))
-	salvage(t, n, recordsOf(queue.NewDecision("c", true), queue.NewDecision("d", false)))
+	salvage(t, n, recordsOf(decision("c", true), decision("d", false)))
 	must(t, restore(t, n, "transactions", ""))
 	quarantines(t, n)
 	c.decide("d", "commit", wasRolledBack)

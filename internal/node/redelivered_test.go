@@ -53,3 +53,22 @@ func (v *victim) channel(t *testing.T) *client.Channel {
 	must(t, err)
 	return ch
 }
+
+// The node's shutdown is no failed attempt at a message.
+func TestCleanShutdownUsesUpNoDelivery(t *testing.T) {
+	cfg := settings(t)
+	for round := range 3 {
+		n, stop := begin(t, cfg)
+		ch := dial(t, n)
+		if round == 0 {
+			_, err := ch.QueueDeclare("q", true, false, false, false, client.Table{"x-delivery-limit": int32(1)})
+			must(t, err)
+			must(t, ch.Publish("", "q", false, false, client.Publishing{DeliveryMode: client.Persistent}))
+		}
+		d, got, err := ch.Get("q", false)
+		if count, _ := d.Headers["x-delivery-count"].(int64); !got || count != 0 || d.Redelivered != (round > 0) {
+			t.Fatalf("after %d restarts: %v, %v, %+v", round, got, err, d)
+		}
+		stop()
+	}
+}

@@ -77,9 +77,9 @@ var selectorCases = map[string]func(c *txClient, op *mgmt.Client){
 	},
 	"transactional": func(c *txClient, _ *mgmt.Client) {
 		x, id := c.selectBig("fanout", nil), c.prefix+"T"
-		c.send("312 NO_ROUTE ack", x, "", true, numbered(1, "x-transaction-id", id))
-		c.send("ack", x, "", false, numbered(2, "x-transaction-id", id))
-		c.send("ack", x, "", true, numbered(9, "x-transaction-id", id))
+		c.send("312 NO_ROUTE ack", x, "", true, numbered(1, "x-transaction-id", id, "x-transaction", "prepare"))
+		c.send("ack", x, "", false, numbered(2, "x-transaction-id", id, "x-transaction", "prepare"))
+		c.send("ack", x, "", true, numbered(9, "x-transaction-id", id, "x-transaction", "prepare"))
 		c.send("ack", "", broker.Transactions, false, c.message("T", "x-transaction", "commit"))
 		c.gets("q", "9")
 	},

@@ -100,7 +100,9 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 		c.subscribe("other")
 		for n := range 3 {
 			c.fill("s", n)
-			c.gets("dead", fmt.Sprint(n))
+			for string(c.next("dead").Body) != fmt.Sprint(n) {
+				// Balancing may move the subscription's leader, and the next leader may repeat the last letter.
+			}
 		}
 		c.gets("other", "0", "1", "2")
 	},

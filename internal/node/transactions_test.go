@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A txClient is a channel with confirms, whose queues and transactions have names that begin with prefix.
@@ -26,6 +28,19 @@ type txClient struct {
 func newTxClient(t *testing.T, ch *client.Channel, prefix string) *txClient {
 	must(t, ch.Confirm(false))
 	return &txClient{ch, t, prefix, ch.NotifyReturn(make(chan client.Return, 16))}
+}
+
+// as returns a client of a user whose name begins with prefix too. It creates or replaces the user.
+func (c *txClient) as(n *Node, user, tags string) *txClient {
+	op, user := operator(c.t, n), c.prefix+user
+	must(c.t, op.Put(c.t.Context(), "/users/"+user, map[string]string{"password": "secret", "tags": tags}),
+		op.Put(c.t.Context(), "/permissions/%2F/"+user, map[string]string{"configure": "", "write": ".*", "read": ""}))
+	conn, err := client.Dial("amqp://" + user + ":secret@" + n.Addrs()[0].String() + "/")
+	must(c.t, err)
+	c.t.Cleanup(func() { conn.Close() })
+	ch, err := conn.Channel()
+	must(c.t, err)
+	return newTxClient(c.t, ch, c.prefix)
 }
 
 func (c *txClient) declare(name string, args client.Table) {
@@ -54,7 +69,9 @@ func (c *txClient) send(want, exchange, key string, mandatory bool, p client.Pub
 
 // message returns a message whose transaction is the first letter of its body. more are names and values of headers.
 func (c *txClient) message(body string, more ...any) client.Publishing {
-	p := client.Publishing{Body: []byte(body), Headers: client.Table{"x-transaction-id": c.prefix + body[:1]}}
+	p := client.Publishing{Body: []byte(body), Headers: client.Table{
+		"x-transaction-id": c.prefix + body[:1], "x-transaction": "prepare",
+	}}
 	for pair := range slices.Chunk(more, 2) {
 		p.Headers[pair[0].(string)] = pair[1]
 	}
@@ -102,7 +119,8 @@ const (
 	wasCommitted  = "406 is already committed nack"
 	wasRolledBack = "406 is already rolled back nack"
 	wasGivenUp    = "406 was given up, and its messages were dead-lettered nack"
-	isUnknown     = "406 is unknown: it has no messages, or was decided too long ago nack"
+	isUnknown     = "406 is unknown: it has no messages, is another user's, or was decided too long ago nack"
+	notDecider    = "406 is another user's, and its header x-transaction-decider does not name this user nack"
 )
 
 // txCases run with a queue q. The tests of package queue check times, with their own clock.
@@ -130,6 +148,43 @@ var txCases = map[string]func(c *txClient, n *Node){
 		eventually(c.t, "the end of the transaction", func() bool {
 			return n.broker.VHosts()[0].TransactionStats().Releasing == 0
 		})
+	},
+	"without prepare a message is ordinary": func(c *txClient, _ *Node) {
+		all := []client.Table{
+			{"x-transaction-id": "traced"},
+			{"x-transaction-id": "", "x-check-after": "never"},
+			{"x-transaction-id": "a", "x-transaction": "commit"},
+			{"x-transaction-id": "a", "x-transaction": "PREPARE"},
+			{"x-transaction-id": client.Table{}, "x-transaction": true},
+			{"x-transaction": "prepare"},
+		}
+		for _, headers := range all {
+			c.send("ack", "", c.prefix+"q", true, client.Publishing{Headers: headers, ReplyTo: "replies"})
+			if d := c.next("q"); !reflect.DeepEqual(d.Headers, headers) {
+				c.t.Errorf("%v has become %v", headers, d.Headers)
+			}
+		}
+	},
+	"each user has ids of their own": func(c *txClient, n *Node) {
+		ann, bob := c.as(n, "ann", ""), c.as(n, strings.Repeat("bob", 80), "")
+		bob.half("q", "A0", "x-check-after", 1, "x-check-limit", 1)
+		ann.half("q", "A1")
+		bob.decide("A", "rollback", "ack")
+		ann.half("q", "A2")
+		ann.half("q", "B1", "x-transaction-decider", c.prefix+"cat")
+		ann.half("q", "C1")
+		bob.decide("B", "rollback", isUnknown)
+		ann.decide("A", "commit", "ack")
+		cat := c.as(n, "cat", "administrator")
+		c.as(n, "cat", "") // the first connection loses the tag too
+		for _, tt := range []struct {
+			who      *txClient
+			id, want string
+		}{{bob, "B", notDecider}, {cat, "C", notDecider}, {cat, "B", "ack"}, {c, "C", "ack"}} {
+			tt.who.send(tt.want, "", broker.Transactions, false,
+				c.message(tt.id, "x-transaction", "commit", "x-transaction-owner", c.prefix+"ann"))
+		}
+		c.has("q", "A1 A2 B1 C1")
 	},
 	"repeated and contradicted": func(c *txClient, _ *Node) {
 		c.half("q", "A1")
@@ -301,7 +356,7 @@ var txCases = map[string]func(c *txClient, n *Node){
 				"properties": map[string]any{"headers": headers},
 			}, nil)
 		}
-		must(c.t, publish(c.prefix+"q", ""))
+		must(c.t, publish(c.prefix+"q", "prepare"))
 		c.has("q", "")
 		must(c.t, publish(broker.Transactions, "commit"))
 		if err := publish(broker.Transactions, "rollback"); !strings.Contains(fmt.Sprint(err), "already committed") {
@@ -325,39 +380,78 @@ func TestTransactionalMessages(t *testing.T) {
 }
 
 func TestTransactionHeadersRefused(t *testing.T) {
-	on := start(t, settings(t))
-	cfg := settings(t)
-	cfg.TransactionalMessages = false
-	off := start(t, cfg)
-	newTxClient(t, dial(t, on), "").declare("q", nil)
+	n := start(t, settings(t))
+	c := newTxClient(t, dial(t, n), "")
+	const decision = broker.Transactions
+	large := c.message("A"+strings.Repeat(".", broker.DecisionMax), "x-transaction", "commit")
 	for _, tt := range []struct {
-		n       *Node
-		key     string
-		headers client.Table
-		want    string
+		key  string
+		p    client.Publishing
+		want string
 	}{
-		{on, "q", client.Table{"x-transaction-id": ""}, "invalid header 'x-transaction-id'"},
-		{on, "q", client.Table{"x-transaction-id": strings.Repeat("x", 129)}, "1 to 128 bytes"},
-		{on, "q", client.Table{"x-transaction-id": 1, "x-check-after": 0}, "invalid header 'x-check-after'"},
-		{on, "q", client.Table{"x-transaction-id": 1, "x-check-limit": "x"}, "invalid header 'x-check-limit'"},
-		{on, broker.Transactions, client.Table{"x-transaction-id": 1}, "'commit' or 'rollback'"},
-		{on, broker.Transactions, client.Table{"x-transaction": "commit"}, "needs the header 'x-transaction-id'"},
-		{on, broker.Transactions, client.Table{"CC": []any{"q"}}, "needs the header"}, // it would evade alarms
-		{off, broker.Transactions, client.Table{"x-transaction-id": 1, "x-transaction": "commit"}, "are off"},
+		{"q", c.message("A", "x-transaction-id", ""), "invalid header 'x-transaction-id'"},
+		{"q", c.message("A", "x-transaction-id", strings.Repeat("x", 129)), "1 to 128 bytes"},
+		{"q", c.message("A", "x-check-after", 0), "invalid header 'x-check-after'"},
+		{"q", c.message("A", "x-check-limit", "x"), "invalid header 'x-check-limit'"},
+		{"q", c.message("A", "x-transaction-decider", ""), "invalid header 'x-transaction-decider'"},
+		{"q", c.message("A", "BCC", slices.Repeat([]any{strings.Repeat("k", 255)}, 256)), "invalid header 'BCC'"},
+		{decision, c.message("A"), "'commit' or 'rollback'"},
+		{decision, large, "it needs no body"},
+		{decision, client.Publishing{Headers: client.Table{"x-transaction": "commit"}}, "needs the header"},
+		{decision, client.Publishing{Headers: client.Table{"CC": []any{"q"}}}, "needs the header"}, // would pass alarms
 	} {
-		ch := dial(t, tt.n)
+		ch := dial(t, n)
 		closed := ch.NotifyClose(make(chan *client.Error, 1))
-		must(t, ch.Publish("", tt.key, false, false, client.Publishing{Headers: tt.headers}))
+		ch.Publish("", tt.key, false, false, tt.p) // the channel may be closed before the last frame
 		if e := <-closed; e.Code != 406 || !strings.Contains(e.Reason, tt.want) {
-			t.Errorf("%v: %v", tt.headers, e)
+			t.Errorf("want %q: %v", tt.want, e)
 		}
 	}
-	c := newTxClient(t, dial(t, off), "")
-	c.declare("q", nil)
-	c.half("q", "A1")
-	if d := c.next("q"); len(d.Headers) != 1 {
-		t.Errorf("an ordinary message has the headers %v", d.Headers)
+}
+
+// A decision in tx mode is blocked by an alarm, because it would stay in memory until tx.commit.
+func TestDecisionInTxModeIsBlocked(t *testing.T) {
+	n := start(t, settings(t))
+	conn, err := client.Dial("amqp://guest:guest@" + n.Addrs()[0].String() + "/")
+	must(t, err)
+	defer conn.Close()
+	blocked := conn.NotifyBlocked(make(chan client.Blocking, 2))
+	ch, err := conn.Channel()
+	must(t, err, ch.Tx())
+	n.broker.Alarms.SetMemory(true)
+	defer n.broker.Alarms.SetMemory(false)
+	headers := client.Table{"x-transaction-id": "A", "x-transaction": "commit"}
+	must(t, ch.Publish("", broker.Transactions, false, false, client.Publishing{Headers: headers}))
+	<-blocked
+}
+
+// A user who never decides is refused, while others go on. The transactions time out and are dead-lettered.
+func TestUndecidedTransactionsAreBounded(t *testing.T) {
+	cfg := settings(t)
+	cfg.MemoryHighWatermarkAbsolute, cfg.Budgets.Transactions = 8<<30, 0.00001
+	n, stop := begin(t, cfg)
+	c := newTxClient(t, dial(t, n), "")
+	c.declare("dead", nil)
+	c.declare("q", client.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	greedy := c.as(n, "greedy", "")
+	go func() { // ends with the channel
+		for range greedy.returns {
+		}
+	}()
+	for i := range 100 {
+		must(t, greedy.Publish("", "q", false, false, c.message("A", "x-transaction-id", i)))
 	}
+	stats := func() queue.TransactionStats { return n.broker.VHosts()[0].TransactionStats() }
+	eventually(t, "all are answered", func() bool { return stats().Undecided+int(stats().Refused) == 100 })
+	taken := stats().Undecided
+	if taken == 0 || taken > 50 {
+		t.Fatalf("%d transactions wait", taken)
+	}
+	c.has("q", "")
+	stop()
+	cfg.TransactionTimeout = time.Millisecond
+	n, _ = begin(t, cfg)
+	holds(t, n, "dead", slices.Repeat([]string{"A"}, taken)...)
 }
 
 // Messages and decisions survive a restart, an import of the exported definitions, and the founding of a cluster. They

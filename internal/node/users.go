@@ -6,7 +6,6 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
 // updateUsers applies changes of the configured users to the broker. It creates new users, and updates passwords, tags,
@@ -76,9 +75,8 @@ func (n *Node) permit(u config.DefaultUser, old *config.DefaultUser) error {
 	if old != nil && old.Permissions == u.Permissions && old.VhostPattern == u.VhostPattern {
 		return nil
 	}
-	fits := pattern.MustCompile(u.VhostPattern) // validated by config
 	for _, v := range n.broker.VHosts() {
-		if !fits.Match(v.Name) {
+		if !n.vhostFits(u.VhostPattern, v.Name) {
 			continue
 		}
 		p := auth.Permission{Configure: u.Permissions.Configure, Write: u.Permissions.Write, Read: u.Permissions.Read}

@@ -10,7 +10,7 @@ import (
 // During an alarm nothing is published, but everything else continues: the acknowledgements of a consumer get through
 // even if it shares its connection or channel with a publisher. So the connection is still read, and a publish and the
 // later frames of its channel are held until the alarm ends. RabbitMQ stops reading instead, which stops the consumers
-// too. Decisions on transactions are not held: undecided messages may be the cause of the alarm.
+// too. Decisions on transactions are not held, because they free resources: see channel.passesAlarms.
 //
 // Publishes are held in the same way while the node does not know the routes: see channel.awaitRoutes.
 

@@ -40,6 +40,7 @@ type channel struct {
 	tags      amqp.DeliveryTag // last tag assigned
 	unacked   unacked
 	shared    shared
+	copies    *copies              // nil unless the client is in this process and has consumed
 	consumers map[string]*consumer // by tag
 	timeouts  []time.Duration      // distinct timeouts that consumers have requested
 	reply     *consumer            // consumer of amq.rabbitmq.reply-to
@@ -258,6 +259,7 @@ func (ch *channel) forget() {
 	c.srv.opt.Broker.CloseChannels(c.user.UserName, 1)
 	c.Out.Lock()
 	delete(c.channels, ch.id)
+	c.memory.Shrink(channelOverhead)
 	c.closed.add(&ch.counts)
 	past := ch.numbers
 	c.Out.Unlock()
@@ -284,8 +286,14 @@ func (ch *channel) end() {
 	ch.conn.srv.opt.Broker.Count(stats.ChannelsClosed, 1)
 	consumers := ch.consumers
 	ch.consumers = nil
+	for _, c := range consumers {
+		ch.conn.memory.Shrink(c.footprint())
+	}
 	reply := ch.reply // ch.reply stays set for requests that are still in transit: see behind
 	ch.unacked = unacked{}
+	if ch.copies != nil {
+		ch.releaseCopies()
+	}
 	ch.shared.line = front.Line{}
 	ch.confirms = confirms{}
 	out.Unlock()
@@ -296,13 +304,17 @@ func (ch *channel) end() {
 		c.held.forget(c, ch.id)
 	}
 	if ch.tx != nil {
-		ch.tx.drop()
+		ch.dropTx()
 	}
 	for _, c := range consumers {
 		ch.tellConsumerGone(c, false)
 	}
+	leave := (*queue.Queue).Leave
+	if ch.conn.Blameless() {
+		leave = (*queue.Queue).Release
+	}
 	for q := range ch.joined.queues {
-		if last := q.Leave(ch); last {
+		if last := leave(q.Queue, ch); last {
 			ch.conn.vhost.Unused(q)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/front"
 	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/stats"
@@ -41,13 +42,13 @@ type conn struct {
 	sender        *broker.Sender // nil until ownSender is called
 	recent        *channel       // channel of the last frame
 	partial       []*channel     // channels with incomplete content
+	pinned        int            // bytes of memory for the content of partial, as of the last pin
 	unpin         []pinned       // messages to unpin after the next flush
 	publishers    []*channel     // channels that have published since the last flush
 	freed         []*channel     // channels with newly freed slots in the shared prefetch, and waiting queues
 	lively        bool           // the last read brought more than a heartbeat
 	monitored     bool           // a method of the last read has woken the runtime's monitor
-	exclusive     queueSet
-	batch         *batch // nil while no change waits
+	batch         *batch         // nil while no change waits
 	phase         phase
 	held          *held          // frames that wait for the end of an alarm; nil if there are none
 	behind        *behind        // handles input after the client's connection.close; nil before that
@@ -56,13 +57,16 @@ type conn struct {
 	introduced    bool           // the "accepting" line has been logged
 	lost          string         // why the connection was lost, for the log; "" if it was not
 
-	// Out guards the fields below. Only the reader changes channels, so it may read that field without the lock.
+	// Out guards the fields below. Only the reader changes the first two, so it may read them without the lock.
 
-	channels map[amqp.ChannelID]*channel
-	closed   counts     // counts of the channels that have closed
-	dirty    []*channel // channels with confirms that are due
-	cancels  []byte     // encoded basic.cancel methods, see holdCancels; nil if not holding
-	leaving  bool       // all channels are ending: messages that one requeues must not go to the next
+	channels  map[amqp.ChannelID]*channel
+	exclusive queueSet
+	closed    counts     // counts of the channels that have closed
+	dirty     []*channel // channels with confirms that are due
+	cancels   []byte     // encoded basic.cancel methods, see holdCancels; nil if not holding
+	leaving   bool       // all channels are ending: messages that one requeues must not go to the next
+
+	memory budget.Reservation // for the connection, its channels, their consumers and transactions
 
 	// atomics
 	reported  atomic.Bool // the collector has been notified that the numbers have changed
@@ -133,6 +137,11 @@ func (c *conn) run() (idle bool) {
 			c.active()
 		}
 		c.pin()
+		if err := c.checkPinned(); err != nil {
+			c.fail(err)
+			c.dropPartial()
+			c.pin()
+		}
 		c.Out.WaitRoom()
 		if c.full() {
 			c.waitUnblocked()
@@ -187,9 +196,14 @@ func (c *conn) flush() {
 
 // pin retains the buffers of incomplete content. It must be called before the read buffer is filled again.
 func (c *conn) pin() {
+	c.pinned = 0
 	for _, ch := range c.partial {
-		ch.content.held = ch.content.msg.Pin(ch.content.held)
+		ct := &ch.content
+		ct.pinned += ct.msg.Pinned(ct.held)
+		ct.held = ct.msg.Pin(ct.held)
+		c.pinned += ct.pinned + partOverhead*len(ct.msg.More())
 	}
+	c.Retains(c.pinned)
 }
 
 // fill reads once from the socket, or runs pending pokes. An error other than front.ErrIdle ends the connection.
@@ -286,7 +300,8 @@ func (c *conn) closeChannels() map[amqp.ChannelID]*channel {
 	}
 	c.Out.Lock()
 	ended := c.channels
-	c.channels = nil
+	exclusive := c.exclusive.queues
+	c.channels, c.exclusive = nil, queueSet{}
 	var past []*stats.Member
 	for _, ch := range ended {
 		c.closed.add(&ch.counts)
@@ -297,10 +312,9 @@ func (c *conn) closeChannels() map[amqp.ChannelID]*channel {
 		c.forgetNumbers(m)
 	}
 	c.recent = nil
-	if len(c.exclusive.queues) > 0 {
-		c.srv.opt.Broker.Abandon(slices.Collect(maps.Keys(c.exclusive.queues)))
+	if len(exclusive) > 0 {
+		c.srv.opt.Broker.Abandon(slices.Collect(maps.Keys(exclusive)))
 	}
-	c.exclusive = queueSet{}
 	return ended
 }
 
@@ -318,6 +332,9 @@ func (c *conn) end() {
 	}
 	c.closeChannels()
 	c.dropPartial()
+	c.Out.Lock()
+	c.memory.Resize(0)
+	c.Out.Unlock()
 	c.End(c.phase == parting) // the writer may still be writing connection.close-ok
 	c.srv.opt.Broker.CloseClient(c)
 	lost := c.behind.end(c)
@@ -347,8 +364,16 @@ func (c *conn) ownSender() *broker.Sender {
 	if c.sender == nil {
 		c.sender = broker.NewSender(c.access(), c)
 		c.sender.Stop = c.Dismissed()
+		c.sender.Forwards = isLink(c.properties)
 	}
 	return c.sender
+}
+
+// isLink reports whether the client is a shovel, a federation link or a migration of Warren. Any client may claim that,
+// and gains nothing by it.
+func isLink(client amqp.Table) bool {
+	product, _ := client.Lookup("product")
+	return product == "Warren"
 }
 
 // access returns the user's access to the connection's vhost.

@@ -14,6 +14,7 @@ type content struct {
 	msg       *amqp.Message
 	mandatory bool
 	held      int // references taken: the result of Message.Pin
+	pinned    int // bytes of the buffers that held refers to
 	got       int // body bytes received
 }
 
@@ -34,16 +35,21 @@ func (p part) missing() string {
 	return "expected content header for class 60, got non content header frame instead"
 }
 
-// isDecision reports whether a basic.publish decides a transaction. It passes alarms, because it may free resources.
-func isDecision(payload []byte) bool {
+// passingMax is the number of incomplete publishes on a connection from which decisions no longer pass an alarm. Each
+// incomplete publish retains a read buffer.
+const passingMax = 8
+
+// passesAlarms reports whether a basic.publish is handled during an alarm. Decisions on transactions are, because they
+// free resources. But in tx mode they would pile up until tx.commit.
+func (ch *channel) passesAlarms(payload []byte) bool {
 	p, ok := amqp.ParsePublish(payload)
-	return ok && broker.IsDecision(p.Address)
+	return ok && broker.IsDecision(p.Address) && ch.mode != transactional && len(ch.conn.partial) < passingMax
 }
 
 // publish begins a publish: its content follows.
 func (ch *channel) publish(payload []byte) error {
 	c := ch.conn
-	if c.srv.opt.Broker.Alarms.Blocked() && !isDecision(payload) && c.blocked() {
+	if c.srv.opt.Broker.Alarms.Blocked() && !ch.passesAlarms(payload) && c.blocked() {
 		return c.hold(ch, payload)
 	}
 	p, ok := amqp.ParsePublish(payload)
@@ -79,6 +85,10 @@ func (ch *channel) header(payload []byte) error {
 	if limit := ch.conn.srv.opt.MaxMessageSize; size > uint64(limit) {
 		return &amqp.Error{Code: amqp.PreconditionFailed, Method: amqp.IDBasicPublish,
 			Text: amqp.Errorf(0, "message size %d is larger than configured max size %d", size, limit).Text}
+	}
+	if bytes := len(payload) + int(size); bytes > broker.DecisionMax && broker.IsDecision(ct.msg.Address) {
+		e := broker.ErrLargeDecision(bytes) // before its body takes memory
+		return &amqp.Error{Code: e.Code, Method: amqp.IDBasicPublish, Text: e.Text}
 	}
 	ct.msg.SetHeader(payload, ch.conn.In.Buffer())
 	ct.msg.Size = int(size)
@@ -164,6 +174,9 @@ func (ch *channel) route(m *amqp.Message, mandatory bool) error {
 		if err := sender.Route(&p); err != nil {
 			return err
 		}
+		if err := ch.reserveTx(&p); err != nil {
+			return err
+		}
 		ch.tx.publish(p)
 		ch.transacted()
 		return nil
@@ -181,6 +194,9 @@ func (ch *channel) route(m *amqp.Message, mandatory bool) error {
 	if ch.mode == confirming {
 		ch.publishes++
 		ch.registers = append(ch.registers, uint32(len(p.Queues)))
+	}
+	if sender.Full() {
+		ch.conn.flush()
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"maps"
 	"strconv"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
@@ -83,6 +85,51 @@ func (r *repeater) bind(queue, exchange string, args client.Table) {
 	must(r, r.ch.QueueBind(declare(r, r.ch, queue, args), queue, exchange, false, nil))
 }
 
+// A user cannot use up the sequence numbers of another user, on any way to a queue.
+func TestProducersBelongToUsers(t *testing.T) {
+	delayed := client.Table{"x-delayed-type": "fanout"}
+	for name, way := range map[string]struct {
+		kind    string
+		args    client.Table
+		headers client.Table
+	}{
+		"directly":         {kind: "fanout"},
+		"with hidden keys": {"fanout", nil, client.Table{"BCC": []any{amqp.NewUserID("ann")[0], "k"}}},
+		"deduplicated":     {"x-message-deduplication", client.Table{"x-cache-size": 9}, nil},
+		"delayed":          {"x-delayed-message", delayed, client.Table{"x-delay": 1}},
+		"transactional":    {"fanout", nil, client.Table{"x-transaction": "prepare"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRepeater(t)
+			must(t, r.ch.ExchangeDeclare("x", way.kind, false, false, false, false, way.args))
+			r.bind("q", "x", nil)
+			got, err := r.h.channel().Consume("q", "", true, false, false, false, nil)
+			must(t, err)
+			for _, user := range []string{"bob", "ann"} {
+				r.h.user(user, auth.Permission{Write: ".*"})
+				r.ch = openOn(t, r.h.dial(user))
+				must(t, r.ch.Confirm(false))
+				for i, n := range []string{"1", "1", "2"} {
+					id := strconv.Itoa(i)
+					headers := client.Table{amqp.ProducerHeader: "p", amqp.SequenceHeader: n}
+					headers[amqp.TransactionHeader] = id
+					maps.Copy(headers, way.headers)
+					r.publish("x", "", user+n, headers)
+					if headers["x-transaction"] != nil {
+						commit := client.Table{amqp.TransactionHeader: id, "x-transaction": "commit"}
+						r.publish("", "amq.transactions", "", commit)
+					}
+				}
+				for _, want := range []string{user + "1", user + "2"} {
+					if d := next(t, want, got); string(d.Body) != want {
+						t.Fatalf("got %s, want %s", d.Body, want)
+					}
+				}
+			}
+		})
+	}
+}
+
 // Each case runs with a window at the queue, and with one at the exchange.
 func TestDeduplicationWindow(t *testing.T) {
 	for name, f := range map[string]func(r *repeater, atQueue bool){
@@ -115,11 +162,13 @@ func TestDeduplicationWindow(t *testing.T) {
 			must(r, r.ch.TxCommit())
 			r.want("q", "a 1 b c 2 3")
 		},
-		"and so does one with x-transaction-id": func(r *repeater, _ bool) {
+		"and so does one of transactional messages": func(r *repeater, _ bool) {
 			r.send("x", "", "a")
 			for _, tx := range [][2]string{{"rollback", "c"}, {"commit", "b a b c"}} {
 				for id := range strings.FieldsSeq(tx[1]) {
-					r.publish("x", "", id, client.Table{amqp.DeduplicationHeader: id, amqp.TransactionHeader: tx[0]})
+					r.publish("x", "", id, client.Table{
+						amqp.DeduplicationHeader: id, amqp.TransactionHeader: tx[0], "x-transaction": "prepare",
+					})
 				}
 				decision := client.Table{amqp.TransactionHeader: tx[0], "x-transaction": tx[0]}
 				r.publish("", "amq.transactions", "", decision)
@@ -173,7 +222,7 @@ func TestDeduplicationWindow(t *testing.T) {
 			r.send("x", "", "a 1")
 			_, err := r.ch.QueueDelete("q", false, false, false)
 			must(r, err)
-			r.bind("q", "x", client.Table{"x-message-deduplication": atQueue, "x-cache-size": 3})
+			r.bind("q", "x", client.Table{"x-message-deduplication": atQueue, "x-deduplication-window-size": 3})
 			r.send("x", "", "a 1")
 			r.want("q", map[bool]string{true: "a 1", false: "1"}[atQueue])
 		},
@@ -186,7 +235,7 @@ func TestDeduplicationWindow(t *testing.T) {
 				} else {
 					must(t, r.exchange("x", client.Table{"x-cache-size": 3}))
 				}
-				r.bind("q", "x", client.Table{"x-message-deduplication": atQueue, "x-cache-size": 3,
+				r.bind("q", "x", client.Table{"x-message-deduplication": atQueue, "x-deduplication-window-size": 3,
 					"x-dead-letter-exchange": "x"})
 				f(r, atQueue)
 			})
@@ -210,22 +259,62 @@ func TestDeduplicationRefusals(t *testing.T) {
 	} {
 		refusedWith(t, r.exchange("x", c.args), amqp.PreconditionFailed, "PRECONDITION_FAILED - "+c.text)
 	}
-	for _, args := range []client.Table{{"x-message-deduplication": "yes"}, {"x-cache-size": "0"}, {"x-cache-ttl": -1},
-		{"x-message-deduplication": true, "x-queue-type": "stream"}} {
+	for _, args := range []client.Table{{"x-message-deduplication": "yes"}, {"x-deduplication-window-size": 0},
+		{"x-deduplication-window-ttl": -1}, {"x-message-deduplication": true, "x-queue-type": "stream"}} {
 		if _, err := r.h.channel().QueueDeclare("q", true, false, false, false, args); err == nil {
 			t.Fatalf("a queue is declared with %v", args)
 		}
 	}
-	for text, headers := range map[string]client.Table{
-		"invalid header 'x-producer-sequence': expected a whole number of at least 0": {
-			amqp.ProducerHeader: "p", amqp.SequenceHeader: -1},
-		"header 'x-producer-sequence' needs a text or number in 'x-producer-id'": {amqp.SequenceHeader: 1},
+}
+
+// Each case publishes a message twice, takes all messages, and does both again.
+func TestOwnNamesSwallowNothing(t *testing.T) {
+	type table = client.Table
+	const on = "x-message-deduplication"
+	id := table{amqp.DeduplicationHeader: "a"}
+	r := newRepeater(t)
+	for name, c := range map[string]struct {
+		args, headers table
+		first, second string
+	}{
+		"the plugin's size":           {table{on: true, "x-cache-size": 100}, id, "m", "m"},
+		"the plugin's time":           {table{on: true, "x-cache-ttl": 60_000}, id, "m", "m"},
+		"these are not validated":     {table{"x-cache-size": "0", "x-cache-ttl": -1}, id, "m m", "m m"},
+		"a window's size":             {table{"x-deduplication-window-size": 100}, id, "m", ""},
+		"a window's time":             {table{"x-deduplication-window-ttl": 60_000}, id, "m", ""},
+		"a window that is off":        {table{on: false, "x-deduplication-window-size": 100}, id, "m m", "m m"},
+		"a producer alone":            {nil, table{amqp.ProducerHeader: "p"}, "m m", "m m"},
+		"a sequence alone":            {nil, table{amqp.SequenceHeader: 1}, "m m", "m m"},
+		"a sequence that is no count": {nil, table{amqp.ProducerHeader: "p", amqp.SequenceHeader: "a-1"}, "m m", "m m"},
+		"headers of other features": {nil, table{"x-delay": "soon", "x-cache-ttl": "x", "x-selector": "(",
+			"JMSXGroupID": 1, "x-stream-offset": "x", "x-check-after": "x", "x-delivery-count": "x"}, "m m", "m m"},
 	} {
-		ch := r.h.channel()
-		closed := ch.NotifyClose(make(chan *client.Error, 1))
-		must(t, ch.Publish("", "q", false, false, client.Publishing{Headers: headers}))
-		err := next(t, "the end of the channel", closed)
-		refusedWith(t, err, amqp.PreconditionFailed, "PRECONDITION_FAILED - "+text)
+		declare(t, r.ch, name, c.args)
+		for _, want := range []string{c.first, c.second} {
+			r.publish("", name, "m", c.headers)
+			r.publish("", name, "m", c.headers)
+			r.want(name, want)
+		}
+	}
+}
+
+func TestPolicysDeliveryLimitDiscardsNothingInClassicQueues(t *testing.T) {
+	r := newRepeater(t)
+	must(t, mustVHost(t, r.h).SetPolicy(policy.Policy{Name: "p", Pattern: ".",
+		Definition: map[string]any{"delivery-limit": int64(0)}}, false))
+	for name, c := range map[string]struct {
+		args client.Table
+		want string
+	}{
+		"classic":      {nil, "m"},
+		"dead letters": {client.Table{"x-dead-letter-exchange": "amq.fanout"}, ""},
+		"argument":     {client.Table{"x-delivery-limit": 5}, ""},
+	} {
+		r.publish("", declare(t, r.ch, name, c.args), "m", nil)
+		d, _, err := r.ch.Get(name, false)
+		must(t, err)
+		must(t, d.Reject(true))
+		r.want(name, c.want)
 	}
 }
 

@@ -43,6 +43,9 @@ func (ch *channel) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 			ch.unacked.add(unackedDelivery{
 				queue: d.Queue, handle: d.Handle, tag: ch.tags, at: now, exempt: cons.stream, timeout: cons.timeout,
 			})
+			if ch.copies != nil {
+				ch.chargeCopy(d.Message)
+			}
 		}
 		if d.Redelivered {
 			ch.counts.redeliver++
@@ -108,6 +111,13 @@ func (ch *channel) Room(qc *queue.Consumer) int {
 	if limited && !ch.shared.admits(qc.Queue()) {
 		return 0
 	}
+	if ch.copies != nil && !qc.NoAck {
+		room := ch.roomForCopies(qc.Queue())
+		if room == 0 {
+			return 0
+		}
+		return min(room, out.Room(qc.Queue()))
+	}
 	room := out.Room(qc.Queue())
 	if limited {
 		return min(room, 1) // the prefetch must be checked again for the next message
@@ -132,10 +142,12 @@ func (ch *channel) dropConsumer(qc *queue.Consumer) bool {
 	if ch.ended || out.Dead() {
 		return false
 	}
-	if cons := ch.consumers[qc.Tag]; cons == nil || &cons.Consumer != qc {
+	cons := ch.consumers[qc.Tag]
+	if cons == nil || &cons.Consumer != qc {
 		return false // the client has cancelled it meanwhile, and may have reused the tag
 	}
 	delete(ch.consumers, qc.Tag)
+	c.memory.Shrink(cons.footprint())
 	m := &amqp.BasicCancel{ConsumerTag: qc.Tag, NoWait: true}
 	switch {
 	case !c.canCancel:

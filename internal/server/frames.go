@@ -108,6 +108,11 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 		}
 		user, reason := logging.Clean(c.user.UserName), logging.Clean(m.Reason)
 		c.say(slog.LevelInfo, c.srv.log, "connection "+c.called()+": user '"+user+"' updated secret, reason: "+reason)
+		revoked := c.srv.opt.Broker.Revoked(c)
+		if revoked.Connection != nil {
+			return amqp.Errorf(amqp.ConnectionForced, "%s", revoked.Reason())
+		}
+		c.revoke(revoked)
 		c.send(0, &amqp.ConnectionUpdateSecretOk{})
 		return nil
 	case *amqp.ConnectionCloseOk:
@@ -140,8 +145,13 @@ func (c *conn) openChannel(f amqp.Frame) error {
 			"number of channels opened on node '%s' has reached the maximum allowed limit of (%d)",
 			s.opt.Broker.Node(), most)
 	}
+	if err := c.reserve(channelOverhead, amqp.NotAllowed, "channel"); err != nil {
+		s.channels.Add(-1)
+		return err
+	}
 	if err := s.opt.Broker.OpenChannel(c.user.UserName); err != nil {
 		s.channels.Add(-1)
+		c.unreserve(channelOverhead)
 		return err
 	}
 	ch := newChannel(c, f.Channel)

@@ -80,13 +80,24 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		Session: ch, Tag: tag, NoAck: m.NoAck, Exclusive: m.Exclusive, Priority: priority, Args: m.Arguments,
 	}}
 	cons.Data, cons.stream = cons, q.IsStream()
+	if cons.stream {
+		cons.Tracker = func() queue.Tracker { return ch.conn.access().Tracker(q) }
+	}
 	if !m.NoAck || cons.stream { // a stream refuses no-ack, but a missing prefetch comes first
 		cons.Prefetch, cons.timeout = ch.prefetch, ch.timeoutIndex(m.Arguments)
 	}
+	// The consumer is charged while it is in ch.consumers. Until then this reservation stands in for it.
+	bytes := cons.footprint()
+	if err := ch.conn.reserve(bytes, amqp.PreconditionFailed, "consumer"); err != nil {
+		return err
+	}
+	defer ch.conn.unreserve(bytes)
+	ch.countCopies()
 	ch.join(q)
-	return q.Consume(&cons.Consumer, func() {
+	err = q.Consume(&cons.Consumer, func() {
 		out := &ch.conn.Out
 		out.Lock()
+		ch.conn.memory.Resize(ch.conn.memory.Bytes() + bytes)
 		if ch.consumers == nil {
 			ch.consumers = make(map[string]*consumer)
 		}
@@ -95,6 +106,10 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		ch.tellConsumer(cons)
 		ch.answer(m.NoWait, &amqp.BasicConsumeOk{ConsumerTag: tag})
 	})
+	if err != nil {
+		return err
+	}
+	return ch.conn.access().MayRead(auth.Queue, name) // again: a review of rights meanwhile has not seen the consumer
 }
 
 // newTag returns the tag for a new consumer: the requested one, or a generated one if tag is "".
@@ -155,7 +170,10 @@ func (ch *channel) basicCancel(m *amqp.BasicCancel) error {
 	out := &ch.conn.Out
 	out.Lock()
 	cons := ch.consumers[m.ConsumerTag]
-	delete(ch.consumers, m.ConsumerTag)
+	if cons != nil {
+		delete(ch.consumers, m.ConsumerTag)
+		ch.conn.memory.Shrink(cons.footprint())
+	}
 	reply := ch.reply
 	if reply != nil && reply.Tag == m.ConsumerTag {
 		ch.reply = nil
@@ -185,6 +203,7 @@ func (ch *channel) basicGet(m *amqp.BasicGet) error {
 	if !m.NoAck {
 		ch.join(q)
 	}
+	ch.conn.AwaitOutputBudget()
 	got, err := q.Get(ch, m.NoAck)
 	if err == nil && !got {
 		ch.conn.Out.Lock()

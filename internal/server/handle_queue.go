@@ -36,7 +36,9 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 		return err
 	}
 	if m.Exclusive {
+		c.Out.Lock()
 		c.exclusive.add(c.vhost, c, q)
+		c.Out.Unlock()
 	}
 	ch.declared(spec.Name, m.NoWait, st)
 	return nil
@@ -121,7 +123,9 @@ func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
 	q, n, err := c.access().DeleteQueue(name, m.IfUnused, m.IfEmpty)
 	switch e, known := err.(*amqp.Error); {
 	case err == nil:
+		c.Out.Lock()
 		delete(c.exclusive.queues, q)
+		c.Out.Unlock()
 	case !known || e.Code != amqp.NotFound || q != nil: // deleting a missing queue is no error
 		return err
 	}

@@ -15,6 +15,7 @@ type tx struct {
 	arena     amqp.Arena // memory of the messages
 	publishes []broker.Publishing
 	settles   []txSettle
+	reserved  int64 // bytes of conn.memory for publishes
 }
 
 type txSettle struct {
@@ -77,8 +78,10 @@ func (ch *channel) transacted() {
 	ch.conn.Out.Unlock()
 }
 
-// drop releases the messages and empties the transaction.
-func (t *tx) drop() {
+// dropTx releases the messages and empties the transaction.
+func (ch *channel) dropTx() {
+	t := ch.tx
+	ch.conn.unreserve(t.reserved)
 	for _, p := range t.publishes {
 		p.Message.Release(1)
 	}
@@ -127,8 +130,10 @@ func (ch *channel) txCommit() error {
 		ch.routed(p, c.ownSender().Send(p))
 	}
 	if w.left == 0 {
-		ch.answerAhead(&amqp.TxCommitOk{}, ch.commitSettles)
-		ch.endTx()
+		ch.answerAhead(&amqp.TxCommitOk{}, func() {
+			ch.commitSettles()
+			ch.endTx()
+		})
 		return nil
 	}
 	ch.commitSettles()
@@ -164,7 +169,7 @@ func (ch *channel) commitSettles() {
 
 // endTx begins the next transaction.
 func (ch *channel) endTx() {
-	ch.tx.drop()
+	ch.dropTx()
 	ch.transacted()
 }
 

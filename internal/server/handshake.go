@@ -219,7 +219,7 @@ func (c *conn) negotiate() error {
 
 func (c *conn) login(start *amqp.ConnectionStartOk) (err error) {
 	c.srv.opt.Broker.Count(stats.AMQPLogins, 1)
-	c.user, err = c.Login(c.srv.opt.Users, start.Mechanism, []byte(start.Response))
+	c.user, err = c.Login(c.srv.opt.Users, c.software(), start.Mechanism, []byte(start.Response))
 	c.tellLogin(start.Mechanism, err)
 	if err != nil {
 		c.srv.opt.Broker.Count(stats.AMQPRefused, 1)
@@ -227,8 +227,17 @@ func (c *conn) login(start *amqp.ConnectionStartOk) (err error) {
 	return err
 }
 
+// software returns the client's auth.Peer.Software. It has no version, so that an upgrade does not change it.
+func (c *conn) software() string {
+	value, _ := c.properties.Lookup("product")
+	product, _ := value.(string)
+	return "amqp " + product
+}
+
 // enter opens the vhost.
 func (c *conn) enter(name string) *amqp.Error {
+	c.SetBusy(true) // a back end may be asked
+	defer c.SetBusy(false)
 	v, err := c.srv.opt.Broker.VHost(name)
 	if err != nil {
 		return err.(*amqp.Error)
@@ -236,14 +245,21 @@ func (c *conn) enter(name string) *amqp.Error {
 	if err := c.user.CheckVhost(name); err != nil {
 		return err.(*amqp.Error)
 	}
+	memory, buffers, err := c.srv.opt.Broker.ReserveConnection(c.user.UserName, c.Footprint(c.properties.Footprint()))
+	if err != nil {
+		return err.(*amqp.Error)
+	}
+	c.Charge(buffers)
 	c.vhost = v
 	c.Out.Lock() // from now on other goroutines may inspect c
+	c.memory = memory
 	c.numbers, err = c.srv.opt.Broker.OpenClient(c)
 	c.Out.Unlock()
 	if err != nil {
 		return err.(*amqp.Error)
 	}
 	c.srv.opt.Broker.TellConnection(c)
+	c.srv.opt.Broker.WatchRights(c.user)
 	c.user.OnExpiry(func() { c.Close(auth.Expired) })
 	return nil
 }

@@ -33,9 +33,9 @@ func (ch *channel) Reply(m *amqp.Message) {
 	out := &ch.conn.Out
 	out.Lock()
 	r := ch.reply
-	full := out.Size() > 4*out.Limit()
+	taken := r != nil && out.TakesReply(m.Size)
 	out.Unlock()
-	if r == nil || full { // replies are at most once: a client that does not read loses them
+	if !taken { // replies are at most once: a client that does not read loses them
 		return
 	}
 	if out.Hold() {

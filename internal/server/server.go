@@ -70,8 +70,8 @@ func (s *Server) open(fc *front.Conn) *conn {
 }
 
 // Join creates an in-process connection and returns the client's end and the connection's name. The client is logged in
-// as user, whatever credentials it sends. The connection needs no port, and is otherwise like any other. The caller
-// speaks AMQP on nc and must close it.
+// as user, whatever credentials it sends. The connection needs no port, and its unacknowledged deliveries are bounded
+// by their bytes (see copies). Otherwise it is like any other. The caller speaks AMQP on nc and must close it.
 func (s *Server) Join(user *auth.Session) (nc net.Conn, name string, err error) {
 	g := localClient{Server: s, user: user}
 	nc, err = s.opt.Front.Join(&g)

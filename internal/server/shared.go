@@ -42,8 +42,12 @@ func (s *shared) next() (t front.Turn, ok bool) {
 	return s.line.Call(max(1, (free+rand.IntN(n))/n)), true // round at random if the slots do not divide evenly
 }
 
-// release frees a delivery's slot in the shared prefetch. The caller is the reader, and conn.Out is locked.
+// release frees a delivery's slot in the shared prefetch, and the charge for its copy. The caller is the reader, and
+// conn.Out is locked.
 func (ch *channel) release(d *unackedDelivery) {
+	if ch.copies != nil {
+		ch.releaseCopy(d.tag)
+	}
 	if !d.exempt {
 		ch.shared.used--
 		ch.freed()

@@ -15,11 +15,11 @@ func TestTransactionPermissions(t *testing.T) {
 	h := start(t, nil)
 	h.user("u", auth.Permission{Write: "^amq\\.fanout$"})
 	conn := h.dial("u")
-	headers := client.Table{"x-transaction-id": "A", "x-transaction": "commit"}
-	for _, tt := range []struct{ exchange, key, replyTo string }{
-		{"amq.fanout", "", "other"},
-		{"", "amq.transactions", ""},
+	for _, tt := range []struct{ exchange, key, replyTo, phase string }{
+		{"amq.fanout", "", "other", "prepare"},
+		{"", "amq.transactions", "", "commit"},
 	} {
+		headers := client.Table{"x-transaction-id": "A", "x-transaction": tt.phase}
 		ch := openOn(t, conn)
 		closed := ch.NotifyClose(make(chan *client.Error, 1))
 		must(t, ch.Publish(tt.exchange, tt.key, false, false, client.Publishing{Headers: headers, ReplyTo: tt.replyTo}))
@@ -36,7 +36,8 @@ func TestTransactionPermissions(t *testing.T) {
 func TestTransactionWithoutLog(t *testing.T) {
 	ch := start(t, nil).channel()
 	closed := ch.NotifyClose(make(chan *client.Error, 1))
-	must(t, ch.Publish("", "q", false, false, client.Publishing{Headers: client.Table{"x-transaction-id": "A"}}))
+	headers := client.Table{"x-transaction-id": "A", "x-transaction": "prepare"}
+	must(t, ch.Publish("", "q", false, false, client.Publishing{Headers: headers}))
 	if e := next(t, "channel.close", closed); !strings.Contains(e.Reason, "need a message log") {
 		t.Error(e)
 	}

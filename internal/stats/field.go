@@ -54,6 +54,9 @@ const (
 	DroppedMaxLen
 	DroppedDeliveryLimit
 	DroppedUndecided
+	// Messages that were dropped on their way to another queue:
+	DeadLettersDropped
+	DelayedDropped
 
 	ReadBytes // from clients
 	WrittenBytes

@@ -1,6 +1,9 @@
 package store
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A commit is the data of all queues that is written and synced together. While one commit is in progress the next one
 // accumulates, so the busier the disk is, the more messages share a sync.
@@ -19,11 +22,16 @@ type commit struct {
 	drops   []uint64
 	bytes   int   // upper bound of the records' size
 	records int   // messages to be written
-	full    bool  // there is no room for more messages
+	before  int   // the part of records from before the current call of fill
+	full    bool  // the current call of fill has no room for more messages
 	sync    bool  // a message waits for the sync
 	soon    bool  // a sync is due within FlushInterval
 	awaited bool  // Queue.Sync was called
 	lost    error // error that kept the settlements from being written
+
+	// caughtUp is set if a short commit has all messages of the heavy tenants. Their backpressure then ends, even if
+	// the light tenants keep Store.pending high.
+	caughtUp bool
 
 	lookAt time.Time // when the queues need the next look; zero: not before they ask for it
 
@@ -62,6 +70,9 @@ func (s *Store) run() {
 			settleAt = time.Time{}
 			s.gather(now, plan.closing)
 			s.write(now)
+			if c := &s.commit; c.sync && s.failure == nil {
+				s.short.learn(c.bytes, time.Since(now), s.opt.CommitMax)
+			}
 		case taskSync:
 			s.lateSync()
 		case taskCool:
@@ -109,6 +120,9 @@ func (s *Store) gather(now time.Time, end bool) {
 	c.drops = append(c.drops[:0], s.drops...)
 	s.drops = s.drops[:0]
 	s.urgent, s.lookAt = false, time.Time{}
+	if s.light != nil {
+		s.shortFor, s.shortUntil, s.light = s.light, now.Add(recently), nil
+	}
 	s.mu.Unlock()
 	limit := s.opt.CommitMax
 	if f := s.active; f != nil {
@@ -119,22 +133,20 @@ func (s *Store) gather(now time.Time, end bool) {
 	}
 	c.batches = c.batches[:0]
 	c.bytes, c.records = recordHeader*len(c.drops), 0
-	c.full, c.sync, c.soon = false, false, len(c.drops) > 0
+	c.sync, c.soon = false, len(c.drops) > 0
 	c.awaited, c.lost, c.lookAt = false, nil, time.Time{}
-	kept := list[:0]
-	urgent := false
-	for i, q := range list {
-		if c.full || c.bytes >= limit {
-			kept = append(kept, list[i:]...)
-			urgent = true
-			break
-		}
-		held, more := c.take(q, limit, now, end)
-		urgent = urgent || more
-		if held || more {
-			kept = append(kept, q)
-		}
+	kept, rest := list[:0], list
+	pendingMax, lightLeft := s.opt.PendingMax, false
+	short := now.Before(s.shortUntil) && s.isLight(s.shortFor, now)
+	if short {
+		pendingMax = min(pendingMax, s.short.pendingMax())
+		n := s.lightFirst(list)
+		kept, lightLeft = c.fill(kept, list[:n], limit, now, end)
+		rest, limit = list[n:], c.bytes+min(s.short.next(), limit)
 	}
+	s.pendingMax.Store(pendingMax)
+	kept, left := c.fill(kept, rest, limit, now, end)
+	c.caughtUp = short && !left
 	if c.records > 0 && s.opt.CommitDelay > 0 && !end {
 		c.lookAt = earlier(c.lookAt, now.Add(s.opt.CommitDelay))
 	}
@@ -146,8 +158,36 @@ func (s *Store) gather(now time.Time, end bool) {
 		clear(list[len(kept):])
 		s.list = kept
 	}
-	s.urgent, s.lookAt = s.urgent || urgent, earlier(s.lookAt, c.lookAt)
+	s.urgent, s.lookAt = s.urgent || lightLeft || left, earlier(s.lookAt, c.lookAt)
 	s.mu.Unlock()
+}
+
+// fill takes from the queues in list until the commit has limit bytes. It takes at least one message if there is one,
+// so no list starves. It appends the queues that still have work to kept, which may end where list begins. The queues
+// that had no turn go first, so no queue starves. left reports that some messages did not fit.
+func (c *commit) fill(kept, list []*Queue, limit int, now time.Time, end bool) (_ []*Queue, left bool) {
+	c.full, c.before = false, c.records
+	start := len(kept)
+	for i, q := range list {
+		if c.full || c.bytes >= limit {
+			kept = append(kept, list[i:]...)
+			rotate(kept[start:], len(list)-i)
+			return kept, true
+		}
+		held, more := c.take(q, limit, now, end)
+		left = left || more
+		if held || more {
+			kept = append(kept, q)
+		}
+	}
+	return kept, left
+}
+
+// rotate moves the last n queues of list to its front.
+func rotate(list []*Queue, n int) {
+	slices.Reverse(list)
+	slices.Reverse(list[:n])
+	slices.Reverse(list[n:])
 }
 
 // earlier returns the earlier of two deadlines. Zero means none.
@@ -211,6 +251,9 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	}
 	c.takeSettles(t)
 	q.dirty = len(q.line.waiting()) > 0
+	if !q.dirty {
+		q.light.Store(false)
+	}
 	return held, q.dirty && !held
 }
 
@@ -241,7 +284,7 @@ func (c *commit) takes(o *op, f Flush, limit int) bool {
 		return true
 	}
 	size := padded(int(o.size))
-	if c.records > 0 && c.bytes+size > limit {
+	if c.records > c.before && c.bytes+size > limit {
 		c.full = true
 		return false
 	}
@@ -290,10 +333,11 @@ func (s *Store) complete() {
 	for i := range c.batches {
 		t := &c.batches[i]
 		q := t.q
+		before := bytes
 		q.mu.Lock()
 		for k := range t.ops {
 			o := &t.ops[k]
-			bytes += int64(o.size)
+			bytes += pendingBytes(o.size)
 			if o.state == opSettled {
 				elided++
 			}
@@ -321,6 +365,7 @@ func (s *Store) complete() {
 			}
 		}
 		q.inFlight = nil
+		q.load().pending.Add(before - bytes)
 		if t.err != nil && t.last != 0 {
 			q.broke(t.err)
 		}
@@ -349,6 +394,9 @@ func (s *Store) complete() {
 	}
 	if bytes > 0 {
 		s.unpend(bytes)
+	}
+	if c.caughtUp {
+		s.endPressure()
 	}
 	for i := range c.batches {
 		for _, done := range c.batches[i].syncs {

@@ -17,6 +17,12 @@ type op struct {
 	head uint32 // see slot.head
 }
 
+// opOverhead is the approximate memory of an op and of the amqp.Message that it refers to, in bytes.
+const opOverhead = 320
+
+// pendingBytes returns what a message whose record has size bytes adds to Store.pending.
+func pendingBytes(size uint32) int64 { return int64(size) + opOverhead }
+
 type opState uint8
 
 const (

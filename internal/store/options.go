@@ -7,7 +7,7 @@ type Options struct {
 	SegmentSize int64 // bytes of a segment; default 64 MiB. A larger message gets a segment of its own size
 	LogMax      int64 // bytes of segments before the oldest live messages are moved out; default 1 GiB
 	CommitMax   int   // approximate limit on the bytes of one commit; default 4 MiB
-	PendingMax  int64 // unwritten bytes above which Submit signals backpressure; default 32 MiB
+	PendingMax  int64 // bytes of memory for unwritten messages, above which Submit signals backpressure; default 32 MiB
 	Spares      int   // free files kept for reuse; default 2, and at least 1
 	IndexMax    int64 // bytes of memory for all indexes, above which parts spill to disk; default 32 MiB
 

@@ -34,7 +34,7 @@ type part struct {
 	bytes int64 // size of the records; an estimate once some are settled
 }
 
-// pageChunks is the number of chunks per page. Only tests change it.
+// pageChunks is the number of chunks of a whole page. Only tests change it.
 var pageChunks = 16
 
 // part returns the part that contains seq.

@@ -28,6 +28,7 @@ const (
 type request struct {
 	urgent bool      // look now, unless a look is planned by the time below
 	by     time.Time // look at this time at the latest; may be zero
+	light  *Tenant   // of the queue, if Queue.light is set
 }
 
 // request returns the request for q, which has waiting or elided messages. q.mu is held.
@@ -74,18 +75,19 @@ func (q *Queue) holds(now time.Time) bool {
 	return p.held
 }
 
-// shed drops the settled messages at the front of the line, and returns the total size of their records. q.mu is held.
+// shed drops the settled messages at the front of the line, and returns the sum of their pendingBytes. q.mu is held.
 func (q *Queue) shed() (bytes int64) {
 	n, waiting := 0, q.line.waiting()
 	for ; n < len(waiting) && waiting[n].state == opSettled; n++ {
 		o := &waiting[n]
-		bytes += int64(o.size)
+		bytes += pendingBytes(o.size)
 		q.elided = o.m.Seq
 		o.m.release()
 	}
 	if n > 0 {
 		q.s.counters.elided.Add(uint64(n))
 		q.line.drop(n)
+		q.load().pending.Add(-bytes)
 	}
 	return bytes
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -91,6 +92,9 @@ type Queue struct {
 	s  *Store
 	id uint64
 
+	tenant atomic.Pointer[Tenant] // nil before SetTenant
+	light  atomic.Bool            // at the last Submit of messages, the tenant was light and a publisher waited
+
 	// guarded by mu, which is held at most for the time it takes to copy a few messages
 	mu      sync.Mutex
 	handler Handler
@@ -129,8 +133,9 @@ type traffic struct {
 	syncs    []func(error)  // see Sync
 	parked   []*readRequest // reads that wait for the current commit
 	patience patience
-	listed   bool // the queue is in Store.warm
-	used     bool // active since the last call of cool
+	alone    Tenant // counts the queue's messages before SetTenant
+	listed   bool   // the queue is in Store.warm
+	used     bool   // active since the last call of cool
 }
 
 // still is the empty traffic that all idle queues share. It must never be modified.
@@ -213,8 +218,9 @@ func (q *Queue) Message(m *Message) {
 		q.staying = m.Seq
 	}
 	q.line.add(m, size, &q.s.ops)
+	q.load().pending.Add(pendingBytes(uint32(size)))
 	q.mu.Unlock()
-	q.s.pending.Add(int64(size))
+	q.s.pending.Add(pendingBytes(uint32(size)))
 }
 
 func (m *Message) release() {
@@ -326,10 +332,12 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 	waiting := q.line.waiting()
 	if i := opFrom(waiting, seq); i < len(waiting) && waiting[i].m.Seq == seq {
 		if o := &waiting[i]; o.state == opWaiting {
-			q.s.pending.Add(-int64(o.size))
 			o.m.Deliveries = deliveries
-			o.size = uint32(recordSize(&o.m))
-			q.s.pending.Add(int64(o.size))
+			size := uint32(recordSize(&o.m))
+			growth := int64(size) - int64(o.size)
+			o.size = size
+			q.s.pending.Add(growth)
+			q.load().pending.Add(growth)
 		}
 		return
 	}
@@ -388,7 +396,13 @@ func (q *Queue) Submit() (slow <-chan struct{}) {
 	q.mu.Lock()
 	var r request
 	if waiting := q.line.waiting(); len(waiting) > 0 || q.elided > 0 {
-		r = q.request(time.Now())
+		now := time.Now()
+		r = q.request(now)
+		light := q.s.weigh(q.load(), now) && len(waiting) > 0 && waiting[0].m.Seq <= q.awaited
+		q.light.Store(light)
+		if light {
+			r.light = q.load()
+		}
 	}
 	messages := r != request{}
 	add := !q.dirty && !q.dropped && (messages || len(q.settles) > 0 || len(q.recounts) > 0 || q.out > 0 && !q.outSaid)
@@ -397,7 +411,7 @@ func (q *Queue) Submit() (slow <-chan struct{}) {
 	if add || messages {
 		q.s.enqueue(q, add, r)
 	}
-	return q.s.Pressure()
+	return q.Pressure()
 }
 
 // Sync calls done, on another goroutine, once all earlier settlements would survive a crash of the machine. An error
@@ -507,6 +521,11 @@ func (q *Queue) Drop() {
 	q.line, q.settles, q.recounts, q.counts, q.elided = line{}, nil, nil, nil, 0
 	q.index = index{}
 	q.account()
+	var bytes int64
+	for i := range waiting {
+		bytes += pendingBytes(waiting[i].size)
+	}
+	q.load().pending.Add(-bytes)
 	parked, syncs := q.parked, q.syncs
 	q.parked, q.syncs = nil, nil
 	q.mu.Unlock()
@@ -514,8 +533,8 @@ func (q *Queue) Drop() {
 		go done(nil)
 	}
 	q.s.forget(q, chunks)
+	q.s.unpend(bytes)
 	for i := range waiting {
-		q.s.unpend(int64(waiting[i].size))
 		waiting[i].m.release()
 	}
 	q.s.requeue(parked)

@@ -230,14 +230,17 @@ func (r *readRequest) find(places []place) (_ []place, out []Message, paged *chu
 			q.parked = append(q.parked, r)
 			return places, nil, nil, true
 		}
+	}
+	for _, w := range r.wanted {
 		for o := range q.coming(w.From, w.To) {
 			if room <= 0 && len(out) > 0 {
-				return places, out, nil, false
+				break
 			}
-			out = append(out, q.s.copyOf(&o.m))
+			out = append(out, o.m)
 			room -= int(o.size)
 		}
 	}
+	q.s.copyParts(out)
 	return places, out, nil, false
 }
 
@@ -268,25 +271,33 @@ func (x *index) places(w Range, room *int, places []place, counts map[uint64]uin
 	return places, nil
 }
 
-// copyOf copies a message into a buffer of its own.
-func (s *Store) copyOf(m *Message) Message {
-	b := s.opt.NewBuffer(m.payload())
-	c := *m
-	c.Memory, c.More = b, nil
-	dst := b.Bytes()[:0]
-	part := func(ps ...[]byte) []byte {
-		at := len(dst)
-		for _, p := range ps {
-			dst = append(dst, p...)
+// copyParts gives the messages copies of their parts, with a reference each. Neighbours share a buffer, as in fetch: a
+// buffer for each small message would be mostly empty.
+func (s *Store) copyParts(list []Message) {
+	for len(list) > 0 {
+		n, size := 1, list[0].payload()
+		for ; n < len(list) && size+list[n].payload() <= spanMax; n++ {
+			size += list[n].payload()
 		}
-		return dst[at:len(dst):len(dst)]
+		b := s.opt.NewBuffer(size)
+		b.Retain(int32(n))
+		dst := b.Bytes()[:0]
+		join := func(first []byte, more ...[]byte) []byte {
+			at := len(dst)
+			dst = append(dst, first...)
+			for _, p := range more {
+				dst = append(dst, p...)
+			}
+			return dst[at:len(dst):len(dst)]
+		}
+		for i := range list[:n] {
+			m := &list[i]
+			m.Address, m.Props, m.Body = join(m.Address), join(m.Props), join(m.Body, m.More...)
+			m.Memory, m.More = b, nil
+		}
+		b.Release(1)
+		list = list[n:]
 	}
-	c.Address, c.Props = part(m.Address), part(m.Props)
-	at := len(dst)
-	part(m.Body)
-	part(m.More...)
-	c.Body = dst[at:len(dst):len(dst)]
-	return c
 }
 
 const (

@@ -48,10 +48,11 @@ var ErrMissing = errors.New("data is missing")
 func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 	begin := time.Now()
 	s := &Store{
-		fs: fs, dir: dir, opt: opt.withDefaults(), queues: map[uint64]*Queue{},
+		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
 		wake: make(chan struct{}, 1), janitor: make(chan struct{}, 1),
 		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
 	}
+	s.pendingMax.Store(s.opt.PendingMax)
 	s.reads.wake.L = &s.reads.mu
 	s.scratch = scratch{fs: fs, name: dir + "/scratch"}
 	s.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}

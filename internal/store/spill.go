@@ -12,14 +12,31 @@ const deepBytes = 64 + 16*chunkMax
 // loadsMax is the number of page loads after which a queue's whole index is checked for parts to spill again.
 const loadsMax = 64
 
-// crowded reports whether a part of q's index may be spilled: all indexes together exceed their limit, and q has at
-// least a page besides the two at its ends. Those stay in memory, because they are used next. q.mu is held.
-func (q *Queue) crowded() bool {
-	return q.index.deep >= 3*pageChunks && q.s.indexBytes.Load() > q.s.opt.IndexMax
+// A spillRule says which chunks of an index move to the disk.
+type spillRule struct {
+	kept  int // chunks at each end that stay in memory, because they are used next
+	least int // chunks of the smallest page
+}
+
+// spillRule returns the present rule. ok is false if nothing of q's index is to be spilled. q.mu is held.
+//
+// Above their limit the indexes give up whole pages, far from their ends. That frees nothing if thousands of queues
+// have a short backlog each. So if the indexes still grow, they give up small pages too, and keep only a chunk at
+// each end.
+func (q *Queue) spillRule() (rule spillRule, ok bool) {
+	used, limit := q.s.indexBytes.Load(), q.s.opt.IndexMax
+	rule = spillRule{kept: pageChunks, least: pageChunks}
+	if used > limit+limit/4 {
+		rule = spillRule{kept: 1, least: max(pageChunks/4, 1)}
+	}
+	return rule, used > limit && q.index.deep >= rule.kept+rule.least
 }
 
 // toSpill reports whether q has grown enough since its last spill to need another one. q.mu is held.
-func (q *Queue) toSpill() bool { return q.index.fresh >= 2*pageChunks && q.crowded() && !q.spilling }
+func (q *Queue) toSpill() bool {
+	rule, ok := q.spillRule()
+	return ok && q.index.fresh >= 2*rule.kept && !q.spilling
+}
 
 // account updates Store.indexBytes with the memory used by q's index. q.mu is held.
 func (q *Queue) account() {
@@ -29,17 +46,17 @@ func (q *Queue) account() {
 	}
 }
 
-// spill writes pages of q's index to disk for as long as q is crowded. It considers only the chunks after the last
-// page, unless all is set. Chunks that cannot be written stay in memory. It is called by readers, the janitor and
-// recovery.
+// spill writes pages of q's index to disk for as long as spillRule asks for that. It considers only the chunks after
+// the last page, unless all is set. Chunks that cannot be written stay in memory. It is called by readers, the janitor
+// and recovery.
 func (s *Store) spill(q *Queue, all bool) {
 	var buf []byte
 	for more := true; more; {
 		var p *page
 		var chunks []*chunk
 		q.mu.Lock()
-		if q.crowded() {
-			chunks = q.index.spillable(all)
+		if rule, ok := q.spillRule(); ok {
+			chunks = q.index.spillable(rule, all)
 		}
 		if chunks == nil {
 			q.index.fresh = 0
@@ -59,7 +76,7 @@ func (s *Store) spill(q *Queue, all bool) {
 		err := s.scratch.put(p, buf)
 
 		q.mu.Lock()
-		used := err == nil && !q.dropped && q.index.replace(p)
+		used := err == nil && !q.dropped && q.index.replace(p, len(chunks))
 		if !used && !q.dropped {
 			q.index.keep(p)
 		}
@@ -74,28 +91,33 @@ func (s *Store) spill(q *Queue, all bool) {
 }
 
 // spillable returns the first run of consecutive chunks that can form a page, or nil. The search starts after the last
-// page, or at the head if all is set. The chunks at both ends are excluded, because they are used next.
-func (x *index) spillable(all bool) []*chunk {
+// page, or at the head if all is set.
+func (x *index) spillable(rule spillRule, all bool) []*chunk {
 	if x.mixed {
 		return nil
 	}
-	i := x.head + pageChunks
+	i := x.head + rule.kept
 	if !all && x.paged > 0 {
 		i = max(i, x.seek(x.paged+1))
 	}
 	n := 0
-	for ; i < len(x.chunks)-pageChunks; i++ {
-		if c := x.chunks[i]; c == nil || c.page != nil { // already a page, or being spilled
+	for ; i < len(x.chunks)-rule.kept && n < pageChunks; i++ {
+		if c := x.chunks[i]; c != nil && c.page == nil { // neither a page, nor being spilled
+			n++
+		} else if n < rule.least {
 			n = 0
-		} else if n++; n == pageChunks {
-			return slices.Clone(x.chunks[i+1-n : i+1])
+		} else {
+			break
 		}
 	}
-	return nil
+	if n < rule.least {
+		return nil
+	}
+	return slices.Clone(x.chunks[i-n : i])
 }
 
-// replace replaces the chunks that p was built from with a placeholder. It returns false if they have changed.
-func (x *index) replace(p *page) bool {
+// replace replaces the n chunks that p was built from with a placeholder. It returns false if they have changed.
+func (x *index) replace(p *page, n int) bool {
 	if p.stale {
 		return false
 	}
@@ -103,15 +125,15 @@ func (x *index) replace(p *page) bool {
 	for x.chunks[i] == nil || x.chunks[i].page != p {
 		i--
 	}
-	i -= pageChunks - 1
+	i -= n - 1
 	base := x.chunks[i].base
-	for k := range pageChunks {
+	for k := range n {
 		x.free(x.chunks[i+k])
 		x.chunks[i+k] = nil
 	}
 	x.chunks[i] = &chunk{base: base, page: p}
-	x.holes += pageChunks - 1
-	x.fresh -= pageChunks
+	x.holes += n - 1
+	x.fresh -= n
 	x.paged = max(x.paged, p.last)
 	x.tidy()
 	return true

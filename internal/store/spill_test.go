@@ -109,3 +109,34 @@ func TestLostPlace(t *testing.T) {
 		}
 	})
 }
+
+// Many queues have a backlog that is too short for a whole page.
+func TestShortBacklogsSpill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const queues, count = 20, 4 * 64
+		r := newRig(t)
+		r.opt.SegmentSize, r.opt.LogMax = 4<<20, 16<<20
+		r.open()
+		defer r.close()
+		for id := uint64(1); id <= queues; id++ {
+			q := r.queue(id)
+			for seq := uint64(1); seq <= count; seq++ {
+				q.Message(&store.Message{Seq: seq, Body: []byte("small")})
+			}
+			q.Submit()
+			synctest.Wait()
+		}
+		if perQueue := r.st.Stats().IndexBytes / queues; perQueue > 2*64*17 {
+			t.Errorf("the index of %d messages has %d bytes in memory", count, perQueue)
+		}
+		read := make(chan []store.Message)
+		for next := uint64(1); next <= count; {
+			r.queue(1).Read(next, count, 1<<20, func(list []store.Message, _ error) { read <- list })
+			list := <-read
+			if len(list) == 0 || list[0].Seq != next || list[0].Err != nil {
+				t.Fatalf("a read from %d returns %v", next, list)
+			}
+			next += uint64(len(list))
+		}
+	})
+}

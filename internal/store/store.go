@@ -16,21 +16,24 @@ type Store struct {
 	dir string
 	opt Options
 
+	opened time.Time
+
 	dropped map[uint64]bool // see Dropped; constant after Open
 
-	ops       opPool
-	pending   atomic.Int64 // bytes appended whose commit is not complete
-	wake      chan struct{}
-	janitor   chan struct{} // wakes the janitor
-	checks    chan func()   // calls for the janitor, see onJanitor
-	done      chan struct{} // closed when the committer has ended
-	stop      chan struct{} // closed to end the janitor
-	others    sync.WaitGroup
-	alarms    alarms
-	counters  counters
-	closeOnce sync.Once
-	closeErr  error
-	checked   uint64 // see manifest.checked; immutable after Open
+	ops        opPool
+	pending    atomic.Int64 // bytes of memory for the messages whose commit is not complete
+	pendingMax atomic.Int64 // Options.PendingMax, or less while commits are short
+	wake       chan struct{}
+	janitor    chan struct{} // wakes the janitor
+	checks     chan func()   // calls for the janitor, see onJanitor
+	done       chan struct{} // closed when the committer has ended
+	stop       chan struct{} // closed to end the janitor
+	others     sync.WaitGroup
+	alarms     alarms
+	counters   counters
+	closeOnce  sync.Once
+	closeErr   error
+	checked    uint64 // see manifest.checked; immutable after Open
 
 	faults  []fault                       // owned by the caller of CheckFiles
 	leaving atomic.Pointer[chan struct{}] // see leaveFaulty
@@ -43,6 +46,7 @@ type Store struct {
 	list     []*Queue  // queues with work for the committer
 	urgent   bool      // a queue in list has messages that are due, or waits for a sync
 	lookAt   time.Time // next planned look at the queues in list; zero: none
+	light    *Tenant   // the last light tenant that has submitted messages since the last look; else nil
 	drops    []uint64  // dropped queues whose drop record is not written yet
 	dead     [][]*chunk
 	pages    []*page // obsolete pages, for the janitor to release
@@ -79,6 +83,11 @@ type Store struct {
 	coolAt   time.Time            // time of the next call of cool
 	listed   bound                // the active segment and its synced end at the last checkpoint
 	listedAt time.Time
+
+	short      shortLimit
+	shortFor   *Tenant // the light tenant for which commits are short
+	shortUntil time.Time
+	heavy      []*Queue // scratch of lightFirst
 
 	// owned by the janitor
 	manifest manifestFiles
@@ -139,15 +148,15 @@ func (s *Store) Queues() iter.Seq[uint64] {
 	return slices.Values(ids)
 }
 
-// Pressure returns nil, or, if the disk has fallen behind, a channel that is closed when it has caught up.
-func (s *Store) Pressure() <-chan struct{} {
-	if s.pending.Load() <= s.opt.PendingMax {
+// pressure is Queue.Pressure for a tenant that is not light.
+func (s *Store) pressure() <-chan struct{} {
+	if s.pending.Load() <= s.pendingMax.Load() {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.slow == nil {
-		if s.pending.Load() <= s.opt.PendingMax {
+		if s.pending.Load() <= s.pendingMax.Load() {
 			return nil
 		}
 		s.slow = make(chan struct{})
@@ -157,9 +166,14 @@ func (s *Store) Pressure() <-chan struct{} {
 
 // unpend subtracts n from the pending bytes, and ends the backpressure once they are down to half of the limit.
 func (s *Store) unpend(n int64) {
-	if left := s.pending.Add(-n); left > s.opt.PendingMax/2 {
-		return
+	left := s.pending.Add(-n)
+	if left <= s.pendingMax.Load()/2 {
+		s.endPressure()
 	}
+}
+
+// endPressure wakes the publishers that wait for the disk.
+func (s *Store) endPressure() {
 	s.mu.Lock()
 	if s.slow != nil {
 		close(s.slow)
@@ -174,6 +188,9 @@ func (s *Store) enqueue(q *Queue, add bool, r request) {
 	wake := len(s.list) == 0 && s.lookAt.IsZero() // for it to plan the settlements
 	if add {
 		s.list = append(s.list, q)
+	}
+	if r.light != nil {
+		s.light = r.light
 	}
 	switch {
 	case !s.lookAt.IsZero() && !s.lookAt.After(r.by): // the planned look is early enough

@@ -592,3 +592,36 @@ func TestPrioritiesWhileMoved(t *testing.T) {
 		t.Errorf("the messages are %v, want 1 to 5", seqs)
 	}
 }
+
+// A leader whose log has failed still settles earlier messages, for instance those of dead letters during its
+// hand-over. After a restart the log must end before the failed message, or that message would count as settled.
+func TestSettlementAfterFailureKeepsLast(t *testing.T) {
+	r := newRig(t)
+	r.open()
+	q := r.queue(1)
+	r.fill(q, 1, 20)
+	r.disk.Hook(func(op storetest.Op) error {
+		if op.Kind == "write" {
+			return syscall.EIO
+		}
+		return nil
+	})
+	q.Message(new(message(1, 21)))
+	q.Submit()
+	if _, err := r.events.fate(21); !errors.Is(err, syscall.EIO) {
+		t.Errorf("told of %v", err)
+	}
+	r.events.alarmed(store.AlarmFailed, true)
+	r.disk.Hook(nil)
+	r.events.alarmed(store.AlarmFailed, false)
+	q.Settle(19, 20)
+	q.Submit()
+	r.close()
+	r.open()
+	defer r.close()
+	q = r.queue(1)
+	r.want(q, numbers(1, 18))
+	if last := q.Last(); last != 20 {
+		t.Errorf("the log ends at %d, want 20", last)
+	}
+}

@@ -53,12 +53,23 @@ func (p *publisher) expect(ids []idRange, messages int) (number uint64) {
 // Outbox implements queue.Buffered.
 func (p *publisher) Outbox() queue.Outbox { return &p.c.Out }
 
-// Confirmed implements queue.Publisher. The client gets the answers in the order of its publishes.
+// Confirmed implements queue.Publisher.
 func (p *publisher) Confirmed(numbers []uint64, ok bool) {
-	c, code := p.c, wire.OK
-	if !ok {
-		code = wire.StreamNotAvailable
+	if ok {
+		p.resolve(numbers, wire.OK)
+	} else {
+		p.resolve(numbers, wire.StreamNotAvailable)
 	}
+}
+
+// Refused implements queue.Appellant. The only reason is that the stream has no room for the publisher's name.
+func (p *publisher) Refused(number uint64, _ queue.Refusal) {
+	p.resolve([]uint64{number}, wire.PreconditionFailed)
+}
+
+// resolve sets the answer to some batches. The client gets the answers in the order of its publishes.
+func (p *publisher) resolve(numbers []uint64, code wire.Code) {
+	c := p.c
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	for _, n := range numbers {
@@ -106,7 +117,7 @@ func (p *publisher) answer(ids []idRange, messages int64, code wire.Code) {
 	}
 	switch {
 	case p.removed:
-	case code != wire.OK && p.reference != "":
+	case code == wire.StreamNotAvailable && p.reference != "":
 		// The stream refuses its later batches too, see queue.Batch. After a PublishError a client would go on with
 		// higher ids; after a MetadataUpdate it declares the publisher again, and repeats the unconfirmed ones in
 		// order.

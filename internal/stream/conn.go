@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/front"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/socket"
@@ -47,7 +48,8 @@ type conn struct {
 	updates     map[uint32]update // unanswered ConsumerUpdates, by correlation id
 	correlation uint32            // of the next ConsumerUpdate
 	held        held
-	lost        string // why the connection ended, for the log; "" after an orderly close
+	memory      budget.Reservation // for the connection, its publishers and subscriptions
+	lost        string             // why the connection ended, for the log; "" after an orderly close
 
 	// Out guards the fields below. Only the reader changes the maps, so it may read them without the lock.
 
@@ -275,6 +277,7 @@ func (c *conn) end() {
 		c.user.OnExpiry(nil)
 	}
 	c.release()
+	c.memory.Resize(0)
 	c.Socket().SetWriteDeadline(time.Now().Add(closeTimeout))
 	c.End(true)
 	c.srv.opt.Broker.CloseClient(c)

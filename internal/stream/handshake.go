@@ -69,7 +69,8 @@ func (c *conn) mechanisms() []string { return strings.Fields(c.srv.opt.Users.Mec
 // login checks the credentials in a SaslAuthenticate. After a refusal it responds, closes the connection and returns
 // nil.
 func (c *conn) login(cmd *wire.Command) *auth.Session {
-	user, err := c.Login(c.srv.opt.Users, cmd.Text, cmd.Data)
+	product, _ := c.properties.Lookup("product")
+	user, err := c.Login(c.srv.opt.Users, "stream "+product, cmd.Text, cmd.Data)
 	c.tellLogin(cmd.Text, user, err)
 	var refused *auth.LoginError
 	if !errors.As(err, &refused) {
@@ -120,7 +121,15 @@ func (c *conn) reauthenticate(cmd *wire.Command) {
 			c.refuse(cmd, wire.VirtualHostAccessFailure, err.Error())
 			return
 		}
+		b := c.srv.opt.Broker
+		revoked := b.Revoked(c)
+		if revoked.Connection != nil {
+			c.refuse(cmd, wire.VirtualHostAccessFailure, revoked.Reason())
+			return
+		}
+		b.WatchRights(c.user)
 		c.respond(cmd, wire.OK)
+		c.revoke(revoked)
 	}
 }
 
@@ -152,6 +161,8 @@ func (c *conn) open(cmd *wire.Command) {
 
 // enter opens the vhost.
 func (c *conn) enter(name string) error {
+	c.SetBusy(true) // a back end may be asked
+	defer c.SetBusy(false)
 	b := c.srv.opt.Broker
 	v, err := b.VHost(name)
 	if err != nil {
@@ -160,12 +171,18 @@ func (c *conn) enter(name string) error {
 	if err := c.user.CheckVhost(name); err != nil {
 		return err
 	}
-	c.vhost = v
+	memory, buffers, err := b.ReserveConnection(c.user.UserName, c.Footprint(propertiesFootprint(c.properties)))
+	if err != nil {
+		return err
+	}
+	c.Charge(buffers)
+	c.vhost, c.memory = v, memory
 	c.Out.Lock() // from now on other goroutines may inspect c
 	c.numbers, err = b.OpenClient(c)
 	c.Out.Unlock()
 	if err == nil {
 		b.TellConnection(c)
+		b.WatchRights(c.user)
 		c.user.OnExpiry(func() { c.Close(auth.Expired) })
 	}
 	return err

@@ -56,10 +56,13 @@ func (c *conn) Connection() broker.ConnectionInfo {
 	return info
 }
 
+// tableOf converts properties. Of a repeated name it keeps the last value, as Properties.Lookup does.
 func tableOf(properties wire.Properties) (t amqp.Table) {
-	for _, p := range properties {
+	for _, p := range slices.Backward(properties) {
 		t = append(t, amqp.Field{Name: p.Name, Value: p.Value})
 	}
+	t = t.Unique()
+	slices.Reverse(t)
 	return t
 }
 

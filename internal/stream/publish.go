@@ -46,10 +46,14 @@ func (c *conn) addPublisher(q *broker.Queue, id uint8, reference string) wire.Co
 			return wire.PreconditionFailed
 		}
 	}
+	if !c.hasRoomFor(publisherOverhead) {
+		return wire.PreconditionFailed
+	}
 	u := c.use(q)
 	if u == nil {
 		return wire.StreamNotAvailable
 	}
+	c.memory.Resize(c.memory.Bytes() + publisherOverhead)
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	if c.publishers == nil {
@@ -73,6 +77,7 @@ func (c *conn) deletePublisher(cmd *wire.Command) {
 
 // removePublisher removes p. Its submitted messages are still stored.
 func (c *conn) removePublisher(p *publisher) {
+	c.memory.Shrink(publisherOverhead)
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	p.removed = true
@@ -149,6 +154,9 @@ func (p *publisher) addBatch(buf *amqp.Buffer, items []byte, filtered bool, load
 	b := queue.Batch{
 		Items: items, Filtered: filtered, Reference: p.reference,
 		Follows: p.follows && p.reference != "", After: p.highest,
+	}
+	if p.reference != "" {
+		b.Tracker = p.use.tracker()
 	}
 	for _, r := range c.ids {
 		p.follows, p.highest = true, max(p.highest, r.first+uint64(r.n)-1)

@@ -57,7 +57,7 @@ func (c *conn) consumerUpdated(cmd *wire.Command) {
 			at = s.offset
 		}
 		if s.start(at, nil) != nil {
-			s.use.evict()
+			s.use.Gone()
 		}
 	}
 }

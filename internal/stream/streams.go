@@ -184,8 +184,11 @@ func (c *conn) streamStats(cmd *wire.Command) {
 // storeOffset has no response, so the client hears of no fault.
 func (c *conn) storeOffset(cmd *wire.Command) {
 	q, _ := c.findFor(broker.Access.MayRead, cmd.Stream)
-	if q != nil && len(cmd.Reference) <= wire.ReferenceMax && c.use(q) != nil {
-		c.sender.Add(q.Queue, c.enveloper.StoreOffset(c.In.Buffer(), cmd.Reference, cmd.Offset.Value))
+	if q == nil || len(cmd.Reference) > wire.ReferenceMax {
+		return
+	}
+	if u := c.useForOffset(q); u != nil {
+		c.sender.Add(q.Queue, c.enveloper.StoreOffset(c.In.Buffer(), u.tracker(), cmd.Reference, cmd.Offset.Value))
 	}
 }
 
@@ -202,13 +205,14 @@ func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 	var value uint64
 	if q != nil {
 		if kind == chunk.Offset {
-			c.use(q)
+			c.useForOffset(q)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 		defer cancel()
 		var ok bool
 		var err error
-		value, ok, err = q.Mark(ctx, chunk.Key{Kind: kind, Reference: cmd.Reference})
+		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: queue.MarkOwner(c.user.UserName)}
+		value, ok, err = q.Mark(ctx, key)
 		if code = codeOf(err); code == wire.OK && !ok {
 			code = missing
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stream/wire"
 	"github.com/warrenmq/warren/queue"
@@ -37,6 +38,11 @@ func (c *conn) subscribe(cmd *wire.Command) {
 	}
 	if code != wire.OK {
 		c.respond(cmd, code)
+		return
+	}
+	// Again: a review of rights meanwhile has not seen the subscription.
+	if err := c.access().MayRead(auth.Queue, cmd.Stream); err != nil {
+		c.revoke(broker.Revocation{Read: map[string]error{cmd.Stream: err}})
 	}
 }
 
@@ -52,6 +58,9 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	case c.subscriptions[cmd.ID] != nil:
 		return wire.SubscriptionIDAlreadyExists
 	case cmd.Properties.Size() > propertiesMax, single == "true" && (!named || len(group) > wire.ReferenceMax):
+		return wire.PreconditionFailed
+	}
+	if !c.hasRoomFor(subscriptionFootprint(cmd.Properties)) {
 		return wire.PreconditionFailed
 	}
 	s := &subscription{
@@ -73,6 +82,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 		return codeOf(err)
 	}
 	s.tell(true)
+	c.memory.Resize(c.memory.Bytes() + subscriptionFootprint(s.properties))
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	if c.subscriptions == nil {
@@ -148,6 +158,7 @@ func (c *conn) removeSubscription(s *subscription) {
 		s.use.q.Quit(s.member)
 	}
 	s.tell(false)
+	c.memory.Shrink(subscriptionFootprint(s.properties))
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	delete(c.subscriptions, s.id)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A use is a connection's interest in a stream: it has a publisher or a subscription there, or has stored or queried an
@@ -18,6 +19,10 @@ type use struct {
 	// movedAt is when the stream got a new leader, while the connection still waits for confirms; else zero. The
 	// reader writes it with Out locked.
 	movedAt time.Time
+
+	// owned by the reader
+	known  queue.Tracker     // see tracker
+	policy *broker.Effective // for which known was found; nil at first
 }
 
 // moveTimeout is how long a MetadataUpdate waits for the confirms of earlier publishes.
@@ -38,8 +43,38 @@ func (c *conn) use(q *broker.Queue) *use {
 	return u
 }
 
-// Gone implements queue.Watcher.
-func (u *use) Gone() { u.c.poke(u.evict) }
+// usesMax is the number of a connection's uses beyond which a stored or queried offset begins no further one. Otherwise
+// each connection could hold memory for each stream.
+const usesMax = 1024
+
+// useForOffset is use for a command about an offset. At usesMax it returns a use that is not registered, so the client
+// gets no MetadataUpdate for that stream.
+func (c *conn) useForOffset(q *broker.Queue) *use {
+	if len(c.uses) >= usesMax && c.uses[q] == nil {
+		return &use{c: c, q: q}
+	}
+	return c.use(q)
+}
+
+// tracker returns on whose behalf the stream keeps the connection's offsets and publishing ids. The permission to share
+// them is checked each time. A refusal is remembered, because an external back end would be asked for each offset.
+func (u *use) tracker() queue.Tracker {
+	if policy := u.q.Effective(); u.known.Shares || policy != u.policy {
+		u.known, u.policy = u.c.access().Tracker(u.q), policy
+	}
+	return u.known
+}
+
+// Gone implements queue.Watcher. Clients ask for the stream's metadata as soon as they are told, so they hear of a
+// deletion only when the definition is gone.
+func (u *use) Gone() {
+	tell := func() { u.c.poke(u.evict) }
+	if u.q.StreamDeleted() {
+		u.q.AfterRemoval(tell)
+	} else {
+		tell()
+	}
+}
 
 // Moved implements queue.Watcher. Subscriptions do not depend on the leader. Publishers could go on too, but cost less
 // at the leader. A client sends unconfirmed messages again when it has reconnected, so these are answered first, and

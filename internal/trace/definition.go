@@ -119,7 +119,16 @@ func newTrace(d Definition) (*Trace, error) {
 func (t *Trace) Samples() bool { return t.Rate == 1 || rand.Float64() < t.Rate }
 
 // Wants reports whether the trace selects messages that reach the given queue. Call it only if AnyQueue returns false.
-func (t *Trace) Wants(queue string) bool { return t.queue == nil || t.queue.Match(queue) }
+func (t *Trace) Wants(queue string) bool { return selects(t.queue, queue) }
+
+// matchSteps is the budget for a trace's pattern, which publishers wait for.
+const matchSteps = 20_000
+
+// selects reports whether a pattern, which may be nil, matches a name. A pattern that is given up does not, because
+// a trace may keep payloads.
+func selects(p *pattern.Pattern, name string) bool {
+	return p == nil || p.MatchWithin(name, pattern.NewBudget(matchSteps))
+}
 
 // AnyQueue reports whether the trace selects messages regardless of their queues.
 func (t *Trace) AnyQueue() bool { return t.queue == nil }
@@ -161,7 +170,7 @@ func (s *Set) Of(id string) *Trace {
 // At returns the traces that select messages published to an exchange.
 func (s *Set) At(exchange string) (out []*Trace) {
 	for _, t := range s.All() {
-		if t.exchange == nil || t.exchange.Match(exchange) {
+		if selects(t.exchange, exchange) {
 			out = append(out, t)
 		}
 	}

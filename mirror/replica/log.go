@@ -36,6 +36,7 @@ type log struct {
 
 	// immutable
 	p     *part
+	disk  *store.Queue // nil on a RAM node
 	begun mirror.Index // last entry when the leadership began
 	given mirror.Index // last of these entries that may have been delivered
 
@@ -79,7 +80,7 @@ type waiting struct {
 }
 
 func newLog(p *part, begun, given mirror.Index, alone bool) *log {
-	l := &log{p: p, begun: begun, given: given}
+	l := &log{p: p, disk: p.local.disk, begun: begun, given: given}
 	l.shared.l = l
 	if l.appender = &l.shared; alone {
 		l.direct = &directLog{base: p.local.base, l: l}
@@ -98,6 +99,13 @@ func (l *log) serve() {
 	_, direct := l.appender.(*directLog)
 	st.Recovered = direct || l.begun > 0 // an empty log is opened for the first message
 	l.p.r.opt.Host.Serve(l.p.id, st)
+}
+
+// SetTenant implements queue.TenantLog.
+func (l *log) SetTenant(t *store.Tenant) {
+	if l.disk != nil {
+		l.disk.SetTenant(t)
+	}
 }
 
 // mode is the queue's Storage.Mode.

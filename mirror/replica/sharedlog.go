@@ -106,8 +106,8 @@ func (s *sharedLog) Delivered(uint64) {}
 // Submit hands over what was appended and settled.
 func (s *sharedLog) Submit() (slow <-chan struct{}) {
 	s.hand()
-	if st := s.l.p.r.opt.Store; st != nil {
-		return st.Pressure()
+	if disk := s.l.disk; disk != nil {
+		return disk.Pressure()
 	}
 	return nil
 }

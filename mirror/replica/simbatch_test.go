@@ -120,7 +120,7 @@ func (s *simStream) track(p *process, q *queue.Queue) {
 		m.sent = stored
 		c.mu.Unlock()
 		buf := amqp.TightBuffer(0)
-		q.Submit([]queue.Event{e.StoreOffset(buf, m.Reference, stored)})
+		q.Submit([]queue.Event{e.StoreOffset(buf, queue.Tracker{}, m.Reference, stored)})
 		buf.Release(1)
 		switch c.intn(4) {
 		case 0:

@@ -208,7 +208,11 @@ func (s *repeatSim) attempt(n int) *amqp.Message {
 	body := make([]byte, 12+c.intn(1500))
 	binary.BigEndian.PutUint64(body, uint64(n))
 	binary.BigEndian.PutUint32(body[8:], m.attempts)
-	return amqp.Compose("", "q", &p, body)
+	msg := amqp.Compose("", "q", &p, body)
+	if n%2 == 0 {
+		msg.SetUser(amqp.NewUserID("ann"))
+	}
+	return msg
 }
 
 func attemptOf(body []byte) (n uint64, attempt uint32) {

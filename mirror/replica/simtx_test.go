@@ -205,6 +205,9 @@ func (s *txSim) checkOrder() {
 	}
 }
 
+// owner returns one of three users.
+func (tx *simTx) owner() string { return fmt.Sprint("user", tx.id[len(tx.id)-1]%3) }
+
 func (tx *simTx) String() string {
 	return fmt.Sprintf("transaction %s (sent %03b, told %03b, checks %v of %d)",
 		tx.id, tx.sent, tx.told, tx.checks, tx.limit)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -30,12 +31,14 @@ func (s *txSim) open(f *front) {
 	for id := txLeft; id <= txChecks; id++ {
 		f.queues[id] = queue.NewAway(queue.Config{Name: fmt.Sprint(id), Durable: true}, set, x, queue.DefaultInboxMax)
 	}
-	f.queues[txQueue] = queue.NewUnlistedAway(queue.Config{Durable: true}, queue.Transact(x), queue.DefaultInboxMax)
+	memory := budget.NewPool("transactions", nil).NewAccount("node", "")
+	task := queue.Transact(x, &queue.TransactionLimits{Timeout: 86_400_000, Memory: memory})
+	f.queues[txQueue] = queue.NewUnlistedAway(queue.Config{Durable: true}, task, queue.DefaultInboxMax)
 	go x.publish()
 	go x.attend()
 }
 
-// Route implements queue.TransactionOwner, like the next two.
+// Route implements queue.TransactionOwner, like the next four.
 func (x *txProcess) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	for _, id := range txRoutes[string(m.RoutingKey())] {
 		list = append(list, x.queues[id])
@@ -47,7 +50,9 @@ func (x *txProcess) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queu
 	return x.Route(m, list)
 }
 
-func (*txProcess) GaveUp(string, int, int) {}
+func (*txProcess) GaveUp(queue.Transaction, int)   {}
+func (*txProcess) NoMemory(queue.Transaction, int) {}
+func (*txProcess) Ownerless(int, int64)            {}
 
 // Checked implements queue.CheckOwner.
 func (x *txProcess) Checked(receipt *amqp.Message) {
@@ -149,7 +154,7 @@ func (x *txProcess) publishHalf(tx *simTx, after int64, answers chan<- bool) {
 			{Name: queue.CheckAfterHeader, Value: after}, {Name: queue.CheckLimitHeader, Value: int64(tx.limit)},
 		}}, body)
 	defer m.Release(1)
-	x.send(tx, queue.NewHalf(m), func(ok bool, _ queue.Refusal) {
+	x.send(tx, queue.NewHalf(m, tx.owner()), func(ok bool, _ queue.Refusal) {
 		h.confirmed = ok
 		answers <- ok
 	})
@@ -165,7 +170,8 @@ func (x *txProcess) decide(tx *simTx, v verdict) {
 	tx.sent |= v
 	known := tx.halves[0].confirmed
 	x.c.mu.Unlock()
-	x.send(tx, queue.NewDecision(tx.id, v == commit), func(ok bool, why queue.Refusal) {
+	d := queue.Decision{TransactionName: queue.TransactionName{Owner: tx.owner(), ID: tx.id}, Commit: v == commit}
+	x.send(tx, queue.NewDecision(d), func(ok bool, why queue.Refusal) {
 		if why == queue.Unknown && known && time.Since(x.c.begun) < time.Minute {
 			x.c.fail("not decided together: %v is unknown", tx)
 		}

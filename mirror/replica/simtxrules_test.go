@@ -14,8 +14,8 @@ var txRules = []struct{ rule, file, old, new, complaint string }{
 		"size: stampWindow}", "size: 1}", "not once"},
 	{"a checkpoint names the queues that are behind", "transactions_checkpoint.go",
 		"at.before(first)", "at.before(first) || true", "not decided together"},
-	{"a new leader keeps the order of the commits", "transactions_recover.go",
-		"cmp.Compare(a.seq, b.seq)", "cmp.Compare(b.seq, a.seq)", "out of order"},
+	{"a new leader keeps the order of the commits", "transactions_lanes.go",
+		"cmp.Compare(a.decision, b.decision)", "cmp.Compare(b.decision, a.decision)", "out of order"},
 	{"a check counts when it is delivered", "transactions.go",
 		"m := notice(check,", "defer func() { t.checks++ }(); m := notice(check,", "given up unasked"},
 }

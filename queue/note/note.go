@@ -33,12 +33,12 @@ type Kind uint8
 const (
 	Open    Kind = iota + 1 // the conversation begins. Number: identifies the publishers; their publishes count from 1
 	Close                   // the conversation ends
-	Put                     // publish Number. Flags: Again, Letter, Stays, Envelope
+	Put                     // publish Number. Flags: Again, Letter, Stays, Envelope, Unkept
 	Known                   // the answers to publishes up to Number have arrived
 	Ack                     // acknowledge delivery Number, like the next four
 	Reject                  //
 	Fail                    // requeue: a consumer failed to process it
-	Return                  // requeue, without an indication of failure
+	Return                  // requeue, without an indication of failure. Flags: Released
 	Bounce                  // no client got the delivery: the session's shared prefetch was used up
 	Free                    // a delivery counted in More.Held is settled
 	Consume                 // Amount: prefetch. Flags: NoAck, Exclusive. Number: a call
@@ -87,10 +87,14 @@ type Flags uint8
 const (
 	Stays  Flags = 1 << 0 // the sender keeps the message if the queue refuses it
 	Again  Flags = 1 << 1 // another node may have the message already
-	Letter Flags = 1 << 2 // the message is a dead letter
+	Letter Flags = 1 << 2 // the message is a dead letter that the sender can send again
 
 	Envelope Flags = 1 << 3 // the message stands for a command of the stream protocol
+	Unkept   Flags = 1 << 4 // the message is a dead letter that the sender cannot send again
 )
+
+// Released is the flag of a Return whose delivery does not count for the delivery limit.
+const Released Flags = 1 << 0
 
 // Reads is the flag of a Join whose member counts as a consumer in Report even while it waits.
 const Reads Flags = 1 << 0
@@ -159,6 +163,7 @@ type More struct {
 	Selector []byte `json:",omitempty"` // its literals need not be UTF-8
 
 	Name      []byte `json:",omitempty"` // of a mark or a group; not a string, because it need not be UTF-8
+	User      []byte `json:",omitempty"` // who asks for the mark
 	Partition int    `json:",omitempty"` // see queue.Member
 
 	Code  amqp.Code `json:",omitempty"` // of an error for the client

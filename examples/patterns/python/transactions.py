@@ -12,7 +12,8 @@ database = set()
 
 def prepare(order):
     tx = str(uuid.uuid4())
-    publish("patterns.shipping", order, {"x-transaction-id": tx, "x-check-after": 300}, reply_to="patterns.checks")
+    headers = {"x-transaction-id": tx, "x-transaction": "prepare", "x-check-after": 300}
+    publish("patterns.shipping", order, headers, reply_to="patterns.checks")
     return tx
 
 

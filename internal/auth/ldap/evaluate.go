@@ -95,16 +95,32 @@ func (e *evaluation) evaluate(q *query.Query) (result, error) {
 		const none = "no case of the query's 'for' applies"
 		return result{reason: none}, denial{errors.New(none)}
 	}
-	all := q.Kind == query.And
+	return e.combine(q.Parts, q.Kind == query.And)
+}
+
+// combine evaluates an 'and' if all is set, else an 'or'. As in RabbitMQ an 'or' goes on after a part without a value,
+// such as a 'for' of which no case applies. If no other part is true, the 'or' has no value either, so that a 'not'
+// around it cannot allow anything.
+func (e *evaluation) combine(parts []*query.Query, all bool) (result, error) {
 	var reasons []string
-	for _, part := range q.Parts {
+	undecided := false
+	for _, part := range parts {
 		r, err := e.evaluate(part)
-		if err != nil || r.holds != all {
+		switch {
+		case !all && errors.As(err, new(denial)):
+			undecided = true
+			reasons = append(reasons, err.Error())
+		case err != nil || r.holds != all:
 			return r, err
+		default:
+			reasons = append(reasons, r.reason)
 		}
-		reasons = append(reasons, r.reason)
 	}
-	return result{all, cmp.Or(strings.Join(reasons, ", and "), "the query's list is empty")}, nil
+	r := result{all, cmp.Or(strings.Join(reasons, ", and "), "the query's list is empty")}
+	if undecided {
+		return r, denial{errors.New(r.reason)}
+	}
+	return r, nil
 }
 
 // aboutEntry evaluates exists, in_group and in_group_nested. An entry that is missing makes them false, whereas
@@ -201,13 +217,16 @@ func (e *evaluation) compare(q *query.Query) (result, error) {
 		equal := slices.ContainsFunc(lefts, func(l string) bool { return slices.Contains(rights, l) })
 		return fact(equal, left, "equals", "differs from", right), nil
 	}
-	matches := false
+	matches, budget := false, pattern.NewBudget(pattern.MaxSteps)
 	for _, source := range rights {
 		p, err := pattern.Compile(source)
 		if err != nil {
 			return result{}, denial{fmt.Errorf("%s is not a regular expression: %w", right, err)}
 		}
-		matches = matches || slices.ContainsFunc(lefts, p.Match)
+		matches = matches || slices.ContainsFunc(lefts, func(l string) bool { return p.MatchWithin(l, budget) })
+	}
+	if budget.Spent() { // not merely false, which a negation would turn into a permission
+		return result{}, denial{fmt.Errorf("%s takes too many steps to match %s", right, left)}
 	}
 	return fact(matches, left, "matches", "does not match", right), nil
 }

@@ -153,10 +153,17 @@ func TestQueries(t *testing.T) {
 		{`{match, "${name}", "^${username}-"}`, "ada", "ada-1", "allowed"},
 		{`{match, "${name}", "^${username}-"}`, "o, (a.b)*", "o, (a.b)*-1", "allowed"},
 		{`{match, "${name}", "^${username}-"}`, "o, (a.b)*", "o, -1", "denied"},
+		{`{'not', {match, "${name}", "^(a+)+$|secret"}}`, "ada", strings.Repeat("a", 40) + "-secret", "denied"},
 		{`{equals, "${name}", "ada"}`, "ada", "${username}", "denied"},
 		{`{for, [{permission, write, {constant, false}}, {vhost, <<"shop">>, {constant, true}}]}`, "eve", "q",
 			"allowed"},
 		{`{'not', {for, [{resource, exchange, {constant, true}}]}}`, "eve", "q", "denied: no case"},
+		{`{'or', [{for, []}, {for, [{resource, queue, {constant, true}}]}]}`, "eve", "q", "allowed"},
+		{`{'or', [{'and', [{for, []}]}, {'not', {for, []}}, {constant, true}]}`, "eve", "q", "allowed"},
+		{`{'or', [{for, []}, {constant, false}]}`, "eve", "q", "denied: no case"},
+		{`{'and', [{for, []}, {constant, true}]}`, "eve", "q", "denied: no case"},
+		{`{'not', {'or', [{for, []}, {constant, false}]}}`, "eve", "q", "denied: no case"},
+		{`{'not', {'or', [{in_group, "cn=baned,GROUPS"}, {constant, false}]}}`, "eve", "q", "denied: the group"},
 	} {
 		v := reads(t, account(t, open(t, d, "queries.resource_access = "+tt.query), tt.user), tt.queue)
 		if got := v.Outcome.String() + ": " + v.Reason; !strings.HasPrefix(got, places.Replace(tt.want)) {

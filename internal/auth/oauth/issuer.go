@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
@@ -35,17 +36,20 @@ const (
 // An issuer is a provider of tokens, with its keys. Any goroutine may use it.
 type issuer struct {
 	// Immutable:
-	cfg      *config.Provider
-	client   *http.Client
-	provider *auth.Provider // nil if there is nothing to download
-	own      keySet         // from the settings
-	accepted []string       // algorithms; nil: all
-	life     context.Context
-	end      context.CancelFunc
+	cfg         *config.Provider
+	client      *http.Client
+	provider    *auth.Provider // nil if there is nothing to download
+	own         keySet         // from the settings
+	accepted    []string       // algorithms; nil: all
+	allowHTTP   bool           // see config.OAuth
+	discoveries singleflight.Group
+	life        context.Context
+	end         context.CancelFunc
 
 	mu        sync.Mutex // guards the fields below
 	published keySet
-	name      string    // that the issuer gives itself
+	name      string    // that the issuer gives itself; "": not known yet
+	discovery discovery // the last one of discoverName
 	last      *download // that has begun; nil: none yet
 	next      *download // that logins wait for; nil: none
 	refresh   *time.Timer
@@ -59,12 +63,12 @@ type download struct {
 	done   chan struct{} // closed when ended and err are set
 }
 
-func newIssuer(c *config.Provider, providers *auth.Providers) (*issuer, error) {
+func newIssuer(c *config.Provider, allowHTTP bool, providers *auth.Providers) (*issuer, error) {
 	secure, err := c.TLS.Open()
 	if err != nil {
 		return nil, err
 	}
-	i := &issuer{cfg: c, own: keySet{}, accepted: c.Algorithms.List(), client: &http.Client{
+	i := &issuer{cfg: c, allowHTTP: allowHTTP, own: keySet{}, accepted: c.Algorithms.List(), client: &http.Client{
 		Timeout: requestTimeout,
 		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: secure,
 			DisableKeepAlives: true},
@@ -89,8 +93,9 @@ func newIssuer(c *config.Provider, providers *auth.Providers) (*issuer, error) {
 	return i, nil
 }
 
+// stayEncrypted refuses a redirection from an address with TLS to one without.
 func stayEncrypted(r *http.Request, before []*http.Request) error {
-	if r.URL.Scheme != "https" || len(before) > 5 {
+	if r.URL.Scheme != "https" && before[len(before)-1].URL.Scheme == "https" || len(before) > 5 {
 		return errors.New("too many redirections, or one without TLS")
 	}
 	return nil
@@ -103,14 +108,6 @@ func (i *issuer) close() {
 	if i.refresh != nil {
 		i.refresh.Stop()
 	}
-}
-
-// isCalled reports whether iss names this issuer, which it does if the settings have no name.
-func (i *issuer) isCalled(iss string) bool {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	return i.cfg.Issuer == "" || strings.TrimSuffix(iss, "/") == strings.TrimSuffix(i.cfg.Issuer, "/") ||
-		iss != "" && iss == i.name
 }
 
 // verify checks a token's signature.
@@ -230,8 +227,10 @@ func (i *issuer) download(ctx context.Context) (keySet, error) {
 		if err != nil {
 			return nil, err
 		}
-		if from = m.KeysURL; !strings.HasPrefix(from, "https://") {
-			return nil, fmt.Errorf("the issuer's jwks_uri is %s, not an https URL", quoted(from))
+		from = m.KeysURL
+		if !strings.HasPrefix(from, "https://") && !i.allowHTTP {
+			return nil, fmt.Errorf("the issuer's jwks_uri is %s, not an https URL: see warren.oauth_allow_http",
+				quoted(from))
 		}
 		i.mu.Lock()
 		i.name = m.Issuer

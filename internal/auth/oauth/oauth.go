@@ -42,7 +42,7 @@ func Open(c config.OAuth, providers *auth.Providers) (*Backend, error) {
 	b, issuers := &Backend{cfg: c}, map[*config.Provider]*issuer{}
 	for _, s := range c.ResourceServers() {
 		if issuers[s.Provider] == nil {
-			i, err := newIssuer(s.Provider, providers)
+			i, err := newIssuer(s.Provider, c.AllowHTTP, providers)
 			if err != nil {
 				return nil, err
 			}
@@ -72,7 +72,7 @@ func (b *Backend) Login(ctx context.Context, c auth.Credentials) (*auth.Account,
 		return nil, auth.Deny("%v", err)
 	}
 	name := token.userName(s.UsernameClaims)
-	expires, err := b.checkClaims(s, token)
+	expires, err := b.checkClaims(ctx, s, token)
 	if err == nil && c.Verified && name != c.Name {
 		err = fmt.Errorf("the token is not for user '%s'", c.Name)
 	}
@@ -134,7 +134,7 @@ func (b *Backend) audience(token claims) (*server, error) {
 }
 
 // checkClaims checks the times and the issuer of a token, and returns its end. RFC 7519, 4.1.
-func (b *Backend) checkClaims(s *server, token claims) (expires time.Time, err error) {
+func (b *Backend) checkClaims(ctx context.Context, s *server, token claims) (expires time.Time, err error) {
 	expires, err = token.time("exp")
 	begins, err2 := token.time("nbf")
 	issuer, _ := token["iss"].(string)
@@ -147,8 +147,8 @@ func (b *Backend) checkClaims(s *server, token claims) (expires time.Time, err e
 		err = fmt.Errorf("the token expired at %s", expires.UTC().Format(time.RFC3339))
 	case begins.After(now.Add(skew)):
 		err = fmt.Errorf("the token is not valid before %s", begins.UTC().Format(time.RFC3339))
-	case b.cfg.VerifyIssuer && !s.issuer.isCalled(issuer):
-		err = fmt.Errorf("the token's iss is %s, not '%s'", quoted(issuer), s.Provider.Issuer)
+	case b.cfg.VerifyIssuer:
+		err = s.issuer.checkName(ctx, issuer)
 	}
 	return expires, err
 }

@@ -1,6 +1,7 @@
 package oauth
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
@@ -9,11 +10,13 @@ import (
 	"encoding/pem"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,7 +46,14 @@ func open(t testing.TB, settings string) *Backend {
 		t.Fatal(err)
 	}
 	t.Cleanup(b.Close)
+	if strings.Contains(settings, ".test/") { // no test asks a name server
+		b.servers[0].issuer.client.Transport = &http.Transport{DialContext: unreachable}
+	}
 	return b
+}
+
+func unreachable(context.Context, string, string) (net.Conn, error) {
+	return nil, errors.New("unreachable")
 }
 
 // login returns "as NAME [TAGS]", or the outcome and the reason.
@@ -69,6 +79,7 @@ func TestTokens(t *testing.T) {
 	asPEM := "auth_oauth2.signing_keys.r = '''\n" +
 		string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})) + "'''"
 	const issuer = "auth_oauth2.issuer = https://id.test/"
+	const entra = "auth_oauth2.issuer = https://login.test/our-tenant/v2.0"
 	north := "auth_oauth2.resource_servers.1.id = north\nauth_oauth2.resource_servers.1.oauth_provider_id = two\n" +
 		"auth_oauth2.oauth_providers.two.signing_keys.k2 = " + jwk(k2.Public())
 	for _, tt := range []struct{ settings, token, want string }{
@@ -112,6 +123,10 @@ func TestTokens(t *testing.T) {
 		{issuer, sign(k1, with{"iss": "https://id.test/other"}), "the token's iss is 'https://id.test/other'"},
 		{issuer, sign(k1, nil), "the token's iss is missing"},
 		{issuer + "\nwarren.oauth_verify_iss = false", sign(k1, nil), "as app"},
+		{entra, sign(k1, with{"iss": "https://sts.windows.net/our-tenant/"}), "as app"},
+		{entra, sign(k1, with{"iss": "https://sts.windows.net/other-tenant/"}), "the token's iss is"},
+		{entra, sign(k1, with{"iss": "https://login.test/other-tenant/v2.0"}), "the token's iss is"},
+		{entra, sign(k1, with{"iss": "https://sts.test/our-tenant/"}), "the token's iss is"},
 
 		{"auth_oauth2.preferred_username_claims.10 = a\nauth_oauth2.preferred_username_claims.9 = b\n" +
 			"auth_oauth2.preferred_username_claims.1 = c", sign(k1, with{"a": "A", "b": "B", "c": 7}), "as B"},
@@ -310,6 +325,44 @@ func TestKeysNeedTLS(t *testing.T) {
 		b.servers[0].issuer.client.Timeout = 0
 		if got := login(t, b, providers.Sign(k2, nil)); !strings.Contains(got, want) {
 			t.Errorf("redirected to %s: %s, want %s", to, got, want)
+		}
+	}
+}
+
+// TestIssuerWithAnotherName has a provider that calls itself by another name than its address, and has no TLS.
+func TestIssuerWithAnotherName(t *testing.T) {
+	const name = "https://sso.example.org/realms/shop"
+	var discoveries atomic.Int32
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/keys" {
+			io.WriteString(w, `{"keys":[`+jwk(k2.Public())+"]}")
+			return
+		}
+		discoveries.Add(1)
+		json.NewEncoder(w).Encode(metadata{Issuer: name, KeysURL: "http://" + r.Host + "/keys"})
+	}))
+	defer provider.Close()
+	for _, tt := range []struct {
+		settings string
+		key      jose.JSONWebKey
+	}{
+		{"", k2},
+		{"auth_oauth2.jwks_url = " + provider.URL + "/keys", k2},
+		{"", k1}, // from signing_keys
+	} {
+		discoveries.Store(0)
+		began := time.Now()
+		b := open(t, "warren.oauth_allow_http = true\nauth_oauth2.issuer = "+provider.URL+"\n"+tt.settings)
+		b.servers[0].issuer.client.Timeout = 0
+		for iss, want := range map[string]string{name: "as app", "https://other": "denied", "": "denied"} {
+			for range 3 {
+				if got := login(t, b, providers.Sign(tt.key, with{"iss": iss})); !strings.HasPrefix(got, want) {
+					t.Errorf("%q, key %s, iss %q: %s, want %s", tt.settings, tt.key.KeyID, iss, got, want)
+				}
+			}
+		}
+		if n := discoveries.Load(); n > 3+2*int32(time.Since(began)/downloadGap) {
+			t.Errorf("%q: %d downloads of the metadata", tt.settings, n)
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package policy
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/warrenmq/warren/internal/definitions/pattern"
+)
 
 // A Verdict explains whether a policy applies to an object.
 type Verdict struct {
@@ -12,7 +16,7 @@ type Verdict struct {
 // Judge returns a verdict on each policy for the object called name, in order of precedence.
 func (s *Set) Judge(name string, k Kind) (out []Verdict) {
 	var winner *Policy
-	placing := s.Placing(name, k)
+	placing := s.Match(name, k, NewBudget(pattern.MaxSteps)).Placing
 	for _, c := range s.list {
 		v := Verdict{Policy: &c.Policy}
 		switch {

@@ -67,6 +67,7 @@ var keys = map[string]key{
 
 	"keep-acked":              {age, "is not a valid age, such as 24h", false},
 	"subscription-hold-bytes": {atLeast(0), "is not a valid size in bytes", false},
+	"shared-tracking":         {boolean, "is not true or false", false},
 
 	// those of the plugin rabbitmq-message-deduplication, which have a prefix
 	"x-message-deduplication": {boolean, "is not true or false", false},
@@ -176,8 +177,12 @@ func checkFederation(d map[string]any) string {
 			return fmt.Sprintf("%s is not a valid federation %s name", term.JSONErlang(v), what[name])
 		}
 		if name == "federation-upstream-pattern" {
-			if _, err := pattern.Compile(s); err != nil {
+			re, err := pattern.Compile(s)
+			if err != nil {
 				return fmt.Sprintf("could not compile pattern %s to a regular expression. Error: %v", s, err)
+			}
+			if !re.Countable() {
+				return name + " is too long for its steps to be counted: use an upstream set"
 			}
 		}
 	}

@@ -61,27 +61,24 @@ func (s *Set) With(p Policy) (*Set, error) {
 		return nil, err
 	}
 	next := s.Without(p.Name)
-	next.list = append(next.list, &compiled{p, re, p.foreignKey()})
-	slices.SortFunc(next.list, func(a, b *compiled) int {
-		return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
-	})
+	next.list = slices.Insert(next.list, next.place(&p), &compiled{p, re, p.foreignKey()})
 	return next, nil
+}
+
+// precedence orders policies: the one that wins comes first.
+func precedence(a, b *Policy) int {
+	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.Name, b.Name))
+}
+
+// place returns the number of policies in s that take precedence over p.
+func (s *Set) place(p *Policy) int {
+	at, _ := slices.BinarySearchFunc(s.list, p, func(c *compiled, p *Policy) int { return precedence(&c.Policy, p) })
+	return at
 }
 
 // Without returns a copy of the Set without the policy called name.
 func (s *Set) Without(name string) *Set {
 	return &Set{slices.DeleteFunc(slices.Clone(s.list), func(c *compiled) bool { return c.Name == name })}
-}
-
-// Find returns the policy that applies to the object called name, or nil. It is the one with the highest priority, and
-// for equal priorities the first by name. For a stream, policies with keys for other queues do not count.
-func (s *Set) Find(name string, k Kind) *Policy {
-	for _, c := range s.list {
-		if k.holds(c.ApplyTo) && (k != Stream || c.foreign == "") && c.re.Match(name) {
-			return &c.Policy
-		}
-	}
-	return nil
 }
 
 // Named returns the policy called name, or nil.

@@ -144,14 +144,15 @@ func TestFind(t *testing.T) {
 		{"c", Exchange, "exchange"},
 	} {
 		got := ""
-		if p := s.Find(tt.name, tt.kind); p != nil {
+		if p := s.Match(tt.name, tt.kind, nil).Applying; p != nil {
 			got = p.Name
 		}
 		if got != tt.want {
 			t.Errorf("for %s %s: %q, want %q", tt.kind, tt.name, got, tt.want)
 		}
 	}
-	if s = s.Without("a"); s.Find("x", Classic).Name != "b" || len(s.All()) != 6 || s.Named("a") != nil {
+	if s = s.Without("a"); s.Match("x", Classic, nil).Applying.Name != "b" ||
+		len(s.All()) != 6 || s.Named("a") != nil {
 		t.Errorf("without a: %v", s.All())
 	}
 }

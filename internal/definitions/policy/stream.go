@@ -16,7 +16,7 @@ var (
 	// streamKeys are the settings of streams for which a policy replaces the argument.
 	streamKeys = []string{
 		"max-length-bytes", "max-age", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
-		"initial-cluster-size", "queue-leader-locator", "subscription-hold-bytes",
+		"initial-cluster-size", "queue-leader-locator", "subscription-hold-bytes", "shared-tracking",
 	}
 	// placementKeys decide where the replicas of a stream are, and how many must have a message.
 	placementKeys = []string{"ha-mode", "ha-params", "min-in-sync", "ha-disk-sync"}
@@ -46,20 +46,6 @@ func (p *Policy) foreignKey() string {
 		}
 	}
 	return ""
-}
-
-// Placing returns the policy that places the replicas of the stream called name: the first one with ha-mode that
-// matches, whether it applies or not. It returns nil if there is none, and for other kinds.
-func (s *Set) Placing(name string, k Kind) *Policy {
-	if k != Stream {
-		return nil
-	}
-	for _, c := range s.list {
-		if k.holds(c.ApplyTo) && c.Definition["ha-mode"] != nil && c.re.Match(name) {
-			return &c.Policy
-		}
-	}
-	return nil
 }
 
 // Placed returns a policy for Merge: the definition of p, with the placement of placing. Either may be nil.

@@ -22,7 +22,7 @@ func setOf(t *testing.T, all ...Policy) *Set {
 func TestKeysOfStreams(t *testing.T) {
 	applies := func(key, to string) bool {
 		s := setOf(t, Policy{ApplyTo: to, Definition: map[string]any{"max-age": "1D", key: true}})
-		found := s.Find("s", Stream) != nil
+		found := s.Match("s", Stream, nil).Applying != nil
 		if v := s.Judge("s", Stream)[0]; v.Holds != found {
 			t.Errorf("%s for %s: found is %t, but %s", key, to, found, v.Why)
 		}
@@ -74,7 +74,8 @@ func TestPlaced(t *testing.T) {
 		{"other queues have one policy", []Policy{ha, age}, Classic, `{"max-age":"1D"}`},
 	} {
 		s := setOf(t, tt.set...)
-		if got := term.JSON(Placed(s.Find("s", tt.kind), s.Placing("s", tt.kind)).Definition); got != tt.want {
+		m := s.Match("s", tt.kind, nil)
+		if got := term.JSON(Placed(m.Applying, m.Placing).Definition); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.name, got, tt.want)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/term"
 )
 
+const tooLong = "pattern is too long for its steps to be counted: split it over several policies"
+
 // rules returns the rules for a policy in the form of a parameter. definition returns the faults of its definition.
 func rules(definition func(any) []string) []parameter.Rule {
 	return []parameter.Rule{
@@ -26,7 +28,11 @@ func (p *Policy) Check(operator bool) error {
 
 // FromParameter converts a parameter to a policy. The error is a *parameter.Error.
 func FromParameter(vhost, name string, value any, operator bool) (Policy, error) {
-	return convert(vhost, name, value, rules(func(v any) []string { return checkDefinition(v, operator) }))
+	p, err := convert(vhost, name, value, rules(func(v any) []string { return checkDefinition(v, operator) }))
+	if err == nil && !pattern.MustCompile(p.Pattern).Countable() {
+		err = parameter.Invalid(tooLong)
+	}
+	return p, err
 }
 
 // FromStored is like FromParameter for a policy that was accepted before. It does not check the keys and values of the

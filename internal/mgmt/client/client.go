@@ -197,6 +197,9 @@ func (c *Client) Do(ctx context.Context, r Request) error {
 		d := json.NewDecoder(answer.Body)
 		d.UseNumber()
 		err = d.Decode(out)
+		if err == nil {
+			io.Copy(io.Discard, answer.Body) // a get settles its messages before the end of the answer
+		}
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -237,6 +238,7 @@ func ask(t *testing.T, url, method, path, body string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	io.Copy(io.Discard, res.Body) // a get settles its messages before the end of the answer
 	res.Body.Close()
 	if res.StatusCode >= 300 {
 		t.Fatalf("%s %s: %s", method, path, res.Status)

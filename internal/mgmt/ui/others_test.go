@@ -1,12 +1,14 @@
 package ui_test
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	amqp "github.com/rabbitmq/amqp091-go"
 )
 
 // TestOthers checks the effects of other users: their concurrent changes are shown and not overwritten, their names and
@@ -59,6 +61,33 @@ func TestOthers(t *testing.T) {
 	}
 
 	useFewerRights(t, b)
+	b.quiet()
+}
+
+// TestValuesOfAnyType has a client send tables where the pages expect strings. JavaScript cannot convert this table.
+func TestValuesOfAnyType(t *testing.T) {
+	n, at := start(t, nil)
+	odd := amqp.Table{"toString": 1, "valueOf": 1}
+	c, err := amqp.DialConfig("amqp://guest:guest@"+n.Addrs()[0].String(),
+		amqp.Config{Properties: amqp.Table{"connection_name": odd, "product": odd}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	ch, _ := c.Channel()
+	_, declared := ch.QueueDeclare("q", true, false, false, false, amqp.Table{"odd": odd})
+	bound := ch.QueueBind("q", "", "amq.fanout", false, amqp.Table{"x-match": odd, "odd": odd})
+	death := amqp.Table{"queue": "q", "reason": odd, "time": odd}
+	sent := ch.Publish("", "q", false, false, amqp.Publishing{Headers: amqp.Table{"odd": odd, "x-death": []any{death}}})
+	if err := errors.Join(declared, bound, sent); err != nil {
+		t.Fatal(err)
+	}
+	b := open(t, at)
+	b.logIn("guest")
+	for _, page := range []string{"/connections", "/queues/%2F/q", "/exchanges/%2F/amq.fanout", "/topology"} {
+		b.visit(page)
+		b.sees("document.querySelector('h1') && document.querySelector('main tbody tr, main svg text')")
+	}
 	b.quiet()
 }
 

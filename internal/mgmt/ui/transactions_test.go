@@ -49,8 +49,9 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 	figure("Duplicates", "1")
 	figure("Known ids", "1")
 
-	post("amq.default", `"x-transaction-id": "a/1"`)
-	post("amq.default", `"x-transaction-id": "`+hostileInJSON+`"`)
+	const prepare = `"x-transaction": "prepare", "x-transaction-id": `
+	post("amq.default", prepare+`"a/1"`)
+	post("amq.default", prepare+`"`+hostileInJSON+`"`)
 	b.click("Transactions")
 	figure("Undecided", "2")
 	b.shows(hostileInJSON)
@@ -65,6 +66,14 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 	b.shows("No transaction waits for a decision.")
 	figure("Committed", "1")
 	figure("Rolled back", "1")
+	post("amq.default", prepare+"2")
+	post("amq.default", prepare+"3")
+	figure("Undecided", "2")
+	b.click("Roll back many")
+	b.fill("owner", "guest")
+	b.fill("confirm", "rollback")
+	b.click("Roll back")
+	figure("Rolled back", "3")
 
 	c, err := amqp.Dial("amqp://guest:guest@" + n.Addrs()[0].String())
 	if err != nil {

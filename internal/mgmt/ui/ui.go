@@ -79,7 +79,7 @@ func Serve(w http.ResponseWriter, r *http.Request, name string) bool {
 		return false
 	}
 	h := w.Header()
-	h.Set("Content-Security-Policy", rules)
+	h.Add("Content-Security-Policy", rules) // browsers obey the policy of the settings as well
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("X-Frame-Options", "DENY")
 	h.Set("Referrer-Policy", "no-referrer")

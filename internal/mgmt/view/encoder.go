@@ -8,6 +8,7 @@ package view
 
 import (
 	"bytes"
+	"io"
 	"math"
 	"strconv"
 	"unicode/utf8"
@@ -21,6 +22,9 @@ type Encoder struct {
 	buf    []byte
 	levels []level  // open objects and arrays, outermost first
 	key    *sortKey // if set, nothing is written, and the value of the single requested column is stored here
+
+	out io.Writer // if set, buf is written to it whenever it is large
+	err error     // of out; further output is dropped
 }
 
 type level struct {
@@ -102,6 +106,18 @@ func (e *Encoder) End() {
 		e.buf = append(e.buf, "}]"[btoi(e.levels[last].array)])
 	}
 	e.levels = e.levels[:last]
+	e.flush(flushAt)
+}
+
+// flush writes the buffer to e.out, if there is one and the buffer has at least the given number of bytes.
+func (e *Encoder) flush(least int) {
+	if e.out == nil || len(e.buf) < least {
+		return
+	}
+	if e.err == nil {
+		_, e.err = e.out.Write(e.buf)
+	}
+	e.buf = e.buf[:0]
 }
 
 // String writes a string. Bytes that are not valid UTF-8 become U+FFFD.
@@ -113,7 +129,18 @@ func (e *Encoder) String(name, v string) {
 		e.key.set(keyText, 0, v)
 		return
 	}
-	e.buf = appendString(e.buf, v)
+	e.buf = append(e.buf, '"')
+	for len(v) > flushAt && e.err == nil { // in parts, because escapes can make a payload six times as long
+		end := flushAt
+		for end < min(len(v), flushAt+utf8.UTFMax-1) && !utf8.RuneStart(v[end]) {
+			end++
+		}
+		e.buf, v = appendEscaped(e.buf, v[:end]), v[end:]
+		e.flush(flushAt)
+	}
+	if e.err == nil {
+		e.buf = append(appendEscaped(e.buf, v), '"')
+	}
 }
 
 // Int writes a whole number.
@@ -223,8 +250,8 @@ func (e *Encoder) Table(name string, t amqp.Table) {
 	if !e.Object(name) {
 		return
 	}
-	for i := range t {
-		e.inTable(t[i].Name, t[i].Value)
+	for _, f := range t.Unique() { // a parser of JSON would take the last value, but the broker obeys the first
+		e.inTable(f.Name, f.Value)
 	}
 	e.End()
 }
@@ -286,7 +313,11 @@ func (e *Encoder) Value(name string, v any) {
 const hexDigits = "0123456789abcdef"
 
 func appendString(b []byte, s string) []byte {
-	b = append(b, '"')
+	return append(appendEscaped(append(b, '"'), s), '"')
+}
+
+// appendEscaped appends a string without its quotes.
+func appendEscaped(b []byte, s string) []byte {
 	start := 0
 	for i := 0; i < len(s); {
 		c := s[i]
@@ -319,5 +350,5 @@ func appendString(b []byte, s string) []byte {
 		i++
 		start = i
 	}
-	return append(append(b, s[start:]...), '"')
+	return append(b, s[start:]...)
 }

@@ -96,10 +96,15 @@ func conditions(list string, something bool) (out []condition) {
 // Ahead returns the number of objects, from the first one, that are needed for the answer; 0 means all.
 func (q *Query) Ahead() int { return q.page * q.pageSize }
 
+// expressionMax limits a name filter, in bytes. Go's expressions do not backtrack, so their length bounds their time.
+const expressionMax = 1024
+
 // filter sets the name filter: names that contain text, or that match it as a regular expression. It ignores case.
 func (q *Query) filter(text string, expression bool) error {
 	switch {
 	case text == "":
+	case expression && len(text) > expressionMax:
+		return &Error{"bad_request", fmt.Sprintf("the name filter has more than %d bytes", expressionMax)}
 	case expression:
 		re, err := regexp.Compile("(?i)" + text)
 		if err != nil {
@@ -186,7 +191,7 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 	found := len(items)
 	items = ordered(q, items, &src)
 	filtered := found + src.Filtered
-	e := &Encoder{}
+	e := &Encoder{out: w}
 	if q.page > 0 {
 		from := (q.page - 1) * q.pageSize
 		if from > 0 && from >= filtered || from < 0 {
@@ -209,11 +214,8 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 		e.Object("")
 		src.Put(e, it)
 		e.End()
-		if len(e.buf) >= flushAt {
-			if _, err := w.Write(e.buf); err != nil {
-				return err
-			}
-			e.buf = e.buf[:0]
+		if e.err != nil {
+			return e.err
 		}
 	}
 	e.End()
@@ -224,8 +226,8 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 		e.Int("total_count", int64(total))
 		e.End()
 	}
-	_, err := w.Write(e.buf)
-	return err
+	e.flush(1)
+	return e.err
 }
 
 // values returns a function that returns the value at path of an item.
@@ -315,11 +317,11 @@ func ordered[T any](q *Query, items []T, src *Source[T]) []T {
 
 // WriteObject writes one object, reduced to the columns in q. put writes its members.
 func WriteObject(w io.Writer, q *Query, put func(*Encoder)) error {
-	e := &Encoder{}
+	e := &Encoder{out: w}
 	e.Object("")
 	e.levels[0].want = q.columns
 	put(e)
 	e.End()
-	_, err := w.Write(e.buf)
-	return err
+	e.flush(1)
+	return e.err
 }

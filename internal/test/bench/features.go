@@ -20,6 +20,7 @@ type feature struct {
 
 var (
 	deduplicate = amqp.Field{Name: "x-message-deduplication", Value: true}
+	windowSize  = amqp.Field{Name: "x-deduplication-window-size", Value: int64(100_000)}
 	cacheSize   = amqp.Field{Name: "x-cache-size", Value: int64(100_000)}
 )
 
@@ -39,7 +40,7 @@ var features = []feature{
 		without: withIDs, with: withArguments(deduplicate),
 	}, {
 		name: "dedup-window", about: "a queue that remembers 100,000 ids", limit: 1.2,
-		without: withIDs, with: withArguments(deduplicate, cacheSize),
+		without: withIDs, with: withArguments(deduplicate, windowSize),
 	}, {
 		name: "dedup-exchange", about: "an exchange that remembers 100,000 ids, against a fanout exchange", limit: 1.2,
 		without: func(c *perf.Config) { c.Exchange, c.Counter = "fanout", amqp.DeduplicationHeader },

@@ -18,8 +18,11 @@ import (
 // Version is the version of the RabbitMQ with which Warren is compared.
 const Version = "3.13.7"
 
+// Version4 is the version of the second RabbitMQ, which is only the other end of links and migrations.
+const Version4 = "4.2.5"
+
 // ErrAbsent means that RabbitMQ is not installed.
-var ErrAbsent = errors.New("there is no RabbitMQ " + Version + ": with micromamba, make fetch installs it in .cache")
+var ErrAbsent = errors.New("this RabbitMQ is not installed: with micromamba, make fetch installs it in .cache")
 
 const (
 	startTime = 10 * time.Minute // until a broker accepts connections
@@ -63,23 +66,29 @@ func startWarren(root, dir string, more ...string) (*Broker, error) {
 // test is skipped.
 func StartRabbitMQ(t testing.TB) *Broker {
 	t.Helper()
-	return startOracle(t, "")
+	return StartRabbitMQVersion(t, Version)
+}
+
+// StartRabbitMQVersion is StartRabbitMQ for Version or Version4.
+func StartRabbitMQVersion(t testing.TB, version string) *Broker {
+	t.Helper()
+	return startOracle(t, version, "")
 }
 
 // StartRabbitMQStreams is StartRabbitMQ with the plugins for the stream protocol.
 func StartRabbitMQStreams(t testing.TB) *Broker {
 	t.Helper()
-	return startOracle(t, freeport.Addr())
+	return startOracle(t, Version, freeport.Addr())
 }
 
-func startOracle(t testing.TB, stream string) *Broker {
+func startOracle(t testing.TB, version, stream string) *Broker {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts a RabbitMQ")
 	}
-	b, err := startRabbitMQ(t.TempDir(), stream)
+	b, err := startRabbitMQ(t.TempDir(), version, stream)
 	if errors.Is(err, ErrAbsent) {
-		t.Skip(err)
+		t.Skipf("%s: %v", version, err)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -94,8 +103,8 @@ func startOracle(t testing.TB, stream string) *Broker {
 
 // startRabbitMQ starts a RabbitMQ with its own name, ports, port mapper and folders, all under dir. stream is
 // its address for the stream protocol, or "".
-func startRabbitMQ(dir, stream string) (*Broker, error) {
-	home, err := findRabbitMQ()
+func startRabbitMQ(dir, version, stream string) (*Broker, error) {
+	home, err := findRabbitMQ(version)
 	if err != nil {
 		return nil, err
 	}
@@ -127,6 +136,9 @@ func startRabbitMQ(dir, stream string) (*Broker, error) {
 		"RABBITMQ_MNESIA_BASE="+filepath.Join(dir, "mnesia"),
 		"RABBITMQ_LOG_BASE="+filepath.Join(dir, "log"), "RABBITMQ_ENABLED_PLUGINS_FILE="+enabled,
 		"RABBITMQ_CONF_ENV_FILE="+filepath.Join(dir, "none"), "RABBITMQ_CONFIG_FILE="+config)
+	if version == Version4 { // migrations wait for the statistics of quorum queues, which come with each tick
+		cmd.Env = append(cmd.Env, "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=-rabbit quorum_tick_interval 1000")
+	}
 	b, err := start(cmd, addrs[0], func() {
 		// The port mapper keeps running after the node. It can only be stopped when no node is registered any more.
 		stop := exec.Command("env", "epmd", "-kill") // env searches this PATH
@@ -150,13 +162,13 @@ func (b *Broker) Ctl(args ...string) error {
 }
 
 // findRabbitMQ returns the folder of the RabbitMQ installed by "make fetch", with its Erlang.
-func findRabbitMQ() (string, error) {
+func findRabbitMQ(version string) (string, error) {
 	wd, err := os.Getwd() // the package's folder, which is below the module's
 	if err != nil {
 		return "", err
 	}
 	for dir := wd; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		fetched := filepath.Join(dir, ".cache", "rabbitmq-"+Version)
+		fetched := filepath.Join(dir, ".cache", "rabbitmq-"+version)
 		if _, err := os.Stat(filepath.Join(fetched, "complete")); err == nil {
 			return fetched, nil
 		}

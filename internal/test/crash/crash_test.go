@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/hosts"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // rounds returns how often the broker is killed.
@@ -21,7 +22,7 @@ func rounds(t *testing.T) int {
 		}
 		return n
 	}
-	if raceDetector() {
+	if program.Race() {
 		return 10 // the test is slow
 	}
 	return 20

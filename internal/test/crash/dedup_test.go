@@ -31,7 +31,7 @@ func (r *repeats) declare(p *process) {
 	defer c.Close()
 	ch := p.channel(c)
 	for _, name := range repeatQueues {
-		args := client.Table{"x-message-deduplication": name == "window", "x-cache-size": 1 << 20}
+		args := client.Table{"x-message-deduplication": name == "window", "x-deduplication-window-size": 1 << 20}
 		_, err := ch.QueueDeclare(name, true, false, false, false, args)
 		r.must(err)
 	}

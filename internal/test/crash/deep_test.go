@@ -7,6 +7,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 const (
@@ -18,7 +20,7 @@ const (
 
 // depth returns the number of messages for the tests of deep queues: few with the race detector, which is slow.
 func depth() int {
-	if raceDetector() {
+	if program.Race() {
 		return deep / 10
 	}
 	return deep
@@ -135,7 +137,7 @@ func TestDeep(t *testing.T) {
 	resident := func(when string) {
 		r := p.resident()
 		most = max(most, r)
-		if r > residentMax && !raceDetector() {
+		if r > residentMax && !program.Race() {
 			t.Errorf("%s: %d MiB of memory", when, r>>20)
 		}
 		t.Logf("%s: %d MiB of memory", when, r>>20)

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/hosts"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 const (
@@ -75,14 +75,7 @@ var build = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	bin := filepath.Join(dir, "warren")
-	args := []string{"build", "-o", bin}
-	if raceDetector() {
-		args = append(args, "-race", "-tags", "checked")
-	}
-	if out, err := exec.Command("go", append(args, "../../../cmd/warren")...).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build ./cmd/warren: %w\n%s", err, out)
-	}
-	return bin, nil
+	return bin, program.Build(bin, program.Warren)
 })
 
 func TestMain(m *testing.M) {
@@ -92,17 +85,6 @@ func TestMain(m *testing.M) {
 		os.RemoveAll(filepath.Dir(bin))
 	}
 	os.Exit(status)
-}
-
-// raceDetector reports whether this test was built with -race; then the broker is too.
-func raceDetector() bool {
-	info, _ := debug.ReadBuildInfo()
-	for _, s := range info.Settings {
-		if s.Key == "-race" {
-			return s.Value == "true"
-		}
-	}
-	return false
 }
 
 // newProcess returns a broker that is not started yet.

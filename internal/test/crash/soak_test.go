@@ -22,6 +22,8 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 var soakFor = flag.Duration("soak", 0, "how long the clients of TestSoak work; 0: each does a few things")
@@ -132,7 +134,7 @@ var slack = usage{memory: 48 << 20, files: 20, goroutines: 50, disk: 256 << 20}
 // within reports whether u is at most times o. The race detector needs memory of its own, so memory does not count with
 // it.
 func (u usage) within(o usage, times float64) bool {
-	if raceDetector() {
+	if program.Race() {
 		u.memory = 0
 	}
 	for _, v := range [][3]int64{{u.memory, o.memory, slack.memory}, {u.files, o.files, slack.files},

@@ -13,8 +13,8 @@ var soakFeatures = []client.Table{
 	nil,
 	{"x-message-group": true, "x-delayed-retry-min": int32(100)},
 	{"x-message-deduplication": true},
-	{"x-message-group": true, "x-group-in-flight": int32(3), "x-message-deduplication": true, "x-cache-size": 100},
-	{"x-message-deduplication": true, "x-cache-ttl": int32(5000)},
+	{"x-message-group": true, "x-group-in-flight": int32(3), "x-deduplication-window-size": 100},
+	{"x-message-deduplication": true, "x-deduplication-window-ttl": int32(5000)},
 	nil,
 }
 
@@ -70,7 +70,9 @@ func (s *soak) publishWithIDs(ch *client.Channel) error {
 func (s *soak) decide(ch *client.Channel) error {
 	id, asked := s.numbers.Add(1), s.ordinary()
 	for range rand.IntN(10) {
-		headers := client.Table{"x-transaction-id": id, "x-check-after": 500, "x-check-limit": 2}
+		headers := client.Table{
+			"x-transaction-id": id, "x-transaction": "prepare", "x-check-after": 500, "x-check-limit": 2,
+		}
 		if err := s.sendWithIDs(ch, headers, asked); err != nil {
 			return err
 		}

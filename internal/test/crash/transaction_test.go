@@ -112,7 +112,7 @@ func (c *transactor) send(id string, headers client.Table, keys ...string) (ok b
 }
 
 func (c *transactor) publish(id string, queues []string) bool {
-	return c.send(id, client.Table{}, queues...)
+	return c.send(id, client.Table{"x-transaction": "prepare"}, queues...)
 }
 
 // decide repeats a commit until it is confirmed. A rollback is sent once: its transaction may have no messages.

@@ -2,12 +2,10 @@ package interop
 
 import (
 	"bytes"
-	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"syscall"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 const (
@@ -67,16 +66,7 @@ var build = sync.OnceValue(func() (err error) {
 	if binFolder, err = os.MkdirTemp("", "interop-bin-"); err != nil {
 		return err
 	}
-	args := []string{"build", "-o", binFolder + "/"}
-	if raceDetector() {
-		args = append(args, "-race", "-tags", "checked")
-	}
-	cmd := exec.Command("go", append(args, "./cmd/warren", "./cmd/mqctl", "./examples/patterns")...)
-	cmd.Dir = root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return nil
+	return program.Build(binFolder+"/", program.Warren, program.Mqctl, program.Patterns)
 })
 
 // built returns the folder with these programs, which all tests share.
@@ -125,20 +115,6 @@ func serve(t *testing.T, cmd *exec.Cmd, addr string) (kill func()) {
 			status = nil
 		}
 	}
-}
-
-// raceDetector reports whether this test was built with -race; then the broker is too.
-func raceDetector() bool {
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return false
-	}
-	for _, s := range info.Settings {
-		if s.Key == "-race" {
-			return s.Value == "true"
-		}
-	}
-	return false
 }
 
 func waitUntilAccepting(t *testing.T, addr string, exited <-chan struct{}) {

@@ -4,6 +4,7 @@ package linktest
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -109,27 +110,55 @@ const (
 	rabbitAPI  = "WARREN_CONFORMANCE_RABBITMQ_API"
 )
 
+var rabbitVersion = flag.String("rabbitmq", conformance.Version, "version of the RabbitMQ at the other end")
+
 // RabbitMQ returns a RabbitMQ with the plugins for federation and shovels, and a new vhost for the test. It skips the
-// test if there is none.
+// test if there is none. The flag -rabbitmq chooses the version.
 func RabbitMQ(t testing.TB) *Site {
 	t.Helper()
-	vhost := fmt.Sprint(strings.ReplaceAll(t.Name(), "/", "-"), time.Now().UnixNano())
-	s := &Site{T: t, Addr: os.Getenv(rabbitAddr), VHost: vhost}
-	api := os.Getenv(rabbitAPI)
-	if s.Addr == "" || api == "" {
-		b := conformance.StartRabbitMQ(t)
-		s.Addr, api = b.Addr, b.Management
+	if addr, api := os.Getenv(rabbitAddr), os.Getenv(rabbitAPI); addr != "" && api != "" {
+		return rabbitAt(t, addr, api)
 	}
-	s.URI = "amqp://guest:guest@" + s.Addr
+	return RabbitMQVersion(t, *rabbitVersion)
+}
+
+// RabbitMQVersion is RabbitMQ for one of the versions in package conformance.
+func RabbitMQVersion(t testing.TB, version string) *Site {
+	t.Helper()
+	b := conformance.StartRabbitMQVersion(t, version)
+	return rabbitAt(t, b.Addr, b.Management)
+}
+
+func rabbitAt(t testing.TB, addr, api string) *Site {
+	t.Helper()
+	s := &Site{T: t, Addr: addr, URI: "amqp://guest:guest@" + addr}
 	s.connect("http://guest:guest@" + strings.TrimPrefix(api, "http://"))
 	s.Eventually("the management API answers", func() bool {
 		return s.API.Get(t.Context(), "/overview", new(map[string]any)) == nil
 	})
-	s.Must(s.API.Put(t.Context(), Path("vhosts", s.VHost), map[string]any{}))
-	t.Cleanup(func() { s.API.Delete(context.Background(), Path("vhosts", s.VHost)) })
+	return s.In(t, fmt.Sprint(strings.ReplaceAll(t.Name(), "/", "-"), time.Now().UnixNano()))
+}
+
+// In returns the same broker for another test, with a new vhost until the end of that test.
+func (s *Site) In(t testing.TB, vhost string) *Site {
+	t.Helper()
+	in := *s
+	in.T, in.VHost = t, vhost
+	in.Must(in.API.Put(t.Context(), Path("vhosts", vhost), map[string]any{}))
+	t.Cleanup(func() { in.API.Delete(context.Background(), Path("vhosts", vhost)) })
 	all := map[string]any{"configure": ".*", "write": ".*", "read": ".*"}
-	s.Must(s.API.Put(t.Context(), Path("permissions", s.VHost, "guest"), all))
-	return s
+	in.Must(in.API.Put(t.Context(), Path("permissions", vhost, "guest"), all))
+	return &in
+}
+
+// IsRabbitMQ4 reports whether the broker is a RabbitMQ 4.
+func (s *Site) IsRabbitMQ4() bool {
+	s.T.Helper()
+	var overview struct {
+		Version string `json:"rabbitmq_version"`
+	}
+	s.Must(s.API.Get(s.T.Context(), "/overview?columns=rabbitmq_version", &overview))
+	return strings.HasPrefix(overview.Version, "4.")
 }
 
 // Path returns a URL path in which each name follows a slash.
@@ -262,8 +291,11 @@ func (s *Site) Arrived(queue string, n int) map[string]int {
 // Ready returns the number of ready messages in a queue, -1 if the queue does not exist.
 func (s *Site) Ready(queue string) int {
 	s.T.Helper()
-	ch := s.Channel()
-	defer ch.Close()
+	c, err := amqp.DialConfig(s.URI, amqp.Config{Vhost: s.VHost})
+	s.Must(err)
+	defer c.Close()
+	ch, err := c.Channel()
+	s.Must(err)
 	q, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
 	if err != nil {
 		return -1

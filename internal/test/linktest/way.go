@@ -1,10 +1,13 @@
 package linktest
 
 import (
+	"encoding/binary"
 	"io"
 	"net"
 	"sync"
 	"testing"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A Way is a TCP proxy for a broker, which can break connections.
@@ -15,9 +18,10 @@ type Way struct {
 	l     net.Listener
 	tasks sync.WaitGroup
 
-	mu   sync.Mutex // guards the fields below
-	cut  bool
-	ends map[net.Conn]bool
+	mu         sync.Mutex // guards the fields below
+	cut        bool
+	unreadable string // see Unreadable
+	ends       map[net.Conn]bool
 }
 
 // To returns a Way to a TCP address. It is closed at the end of the test.
@@ -54,20 +58,57 @@ func (w *Way) accept() {
 			far.Close()
 		} else {
 			w.ends[near], w.ends[far] = true, true
-			w.tasks.Go(func() { w.carry(near, far) }) // both copies end when either connection is closed
-			w.tasks.Go(func() { w.carry(far, near) })
+			w.tasks.Go(func() { w.carry(near, far, io.Copy) }) // both copies end when either connection is closed
+			w.tasks.Go(func() { w.carry(far, near, w.copyFrames) })
 		}
 		w.mu.Unlock()
 	}
 }
 
-func (w *Way) carry(from, to net.Conn) {
-	io.Copy(to, from)
+func (w *Way) carry(from, to net.Conn, copy func(io.Writer, io.Reader) (int64, error)) {
+	copy(to, from)
 	from.Close()
 	to.Close()
 	w.mu.Lock()
 	delete(w.ends, from)
 	w.mu.Unlock()
+}
+
+// Unreadable makes the broker seem unable to deliver messages with the given body: new connections end with
+// INTERNAL_ERROR at such a message.
+func (w *Way) Unreadable(body string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unreadable = body
+}
+
+// copyFrames copies what the broker sends, up to an unreadable message.
+func (w *Way) copyFrames(to io.Writer, from io.Reader) (int64, error) {
+	w.mu.Lock()
+	unreadable := w.unreadable
+	w.mu.Unlock()
+	if unreadable == "" {
+		return io.Copy(to, from)
+	}
+	const head = 7 // bytes: type, channel, size
+	for {
+		frame := make([]byte, head)
+		if _, err := io.ReadFull(from, frame); err != nil {
+			return 0, err
+		}
+		frame = append(frame, make([]byte, binary.BigEndian.Uint32(frame[3:])+1)...)
+		if _, err := io.ReadFull(from, frame[head:]); err != nil {
+			return 0, err
+		}
+		if frame[0] == amqp.FrameBody && string(frame[head:len(frame)-1]) == unreadable {
+			end := &amqp.ConnectionClose{ReplyCode: uint16(amqp.InternalError), ReplyText: "INTERNAL_ERROR"}
+			to.Write(amqp.AppendMethod(nil, 0, end))
+			return io.Copy(io.Discard, from) // until the client hangs up
+		}
+		if _, err := to.Write(frame); err != nil {
+			return 0, err
+		}
+	}
 }
 
 // Cut breaks all connections, and every new one, until Mend.

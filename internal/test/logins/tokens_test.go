@@ -287,6 +287,7 @@ auth_oauth2.resource_server_id = warren
 auth_oauth2.jwks_url = https://id.test
 auth_oauth2.https.verify = verify_none
 auth_oauth2.verify_aud = false
+warren.oauth_allow_http = true
 `)
 	got := b.call(nil, guest, "GET warren/security?days=40000&columns=severity,finding")
 	b.want(got, "user 'guest' has a well-known password, and may log in from anywhere", "takes passwords without TLS",
@@ -294,9 +295,9 @@ auth_oauth2.verify_aud = false
 		"everybody in the directory may do everything", "from the HTTP service without TLS",
 		"passwords are in the URLs",
 		"auth_oauth2.https accepts any certificate", "tokens that are meant for other services",
-		"pages of every origin")
-	if n := strings.Count(got, `"warning"`); n != 11 {
-		t.Errorf("%d warnings, want 11: %s", n, got)
+		"pages of every origin", "keys may be downloaded without TLS")
+	if n := strings.Count(got, `"warning"`); n != 12 {
+		t.Errorf("%d warnings, want 12: %s", n, got)
 	}
 
 	split := start(t, `auth_backends.1.authn = internal

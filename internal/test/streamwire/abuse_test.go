@@ -159,7 +159,7 @@ func TestPublisherFloodsDuringAlarm(t *testing.T) {
 	s.serves()
 }
 
-// The references have 50 MB together. A stream forgets the oldest ones.
+// The references have 50 MB together. A stream refuses those beyond its limit.
 func TestReferencesWithoutEnd(t *testing.T) {
 	onlyFull(t)
 	s := newScene(t)

@@ -29,7 +29,7 @@ var queueKinds = map[string]client.Table{
 	"stream": {"x-queue-type": "stream"},
 	"all":    nil, // mirrored by a policy
 	"two":    nil,
-	"ids":    {"x-queue-type": "quorum", "x-message-deduplication": true, "x-cache-size": 1000},
+	"ids":    {"x-queue-type": "quorum", "x-message-deduplication": true, "x-deduplication-window-size": 1000},
 }
 
 // These quorum queues get their messages indirectly, or begin late.
@@ -175,7 +175,8 @@ func (c *cell) publish(at, batch int) {
 }
 
 func inTransaction(queue, id string) letter {
-	return letter{key: queue, body: id, headers: client.Table{"x-transaction-id": id, "x-check-after": longDelay}}
+	headers := client.Table{"x-transaction-id": id, "x-transaction": "prepare", "x-check-after": longDelay}
+	return letter{key: queue, body: id, headers: headers}
 }
 
 func commit(id string) letter {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -22,32 +21,26 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/hosts"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // The programs are built once for all tests.
 var (
-	warren = program("warren")
+	warren = builder("warren", program.Warren)
 	// smallWarren has segments of 1 MiB, and a log of 4 MiB. mqctl looks for warren in its own folder.
-	smallWarren = program("small/warren", "-ldflags=-X github.com/warrenmq/warren/internal/node.smallFiles=true")
-	mqctl       = program("small/mqctl")
+	smallWarren = builder("small/warren",
+		"-ldflags=-X github.com/warrenmq/warren/internal/node.smallFiles=true", program.Warren)
+	mqctl = builder("small/mqctl", program.Mqctl)
 )
 
 var binFolder string // set by TestMain
 
-// program returns a function that builds a command of cmd/, with the race detector if the tests have it, and returns
-// the program's path. name is that path within binFolder.
-func program(name string, flags ...string) func() (string, error) {
+// builder returns a function that builds a program once, and returns its path. name is that path within binFolder, and
+// args are for program.Build.
+func builder(name string, args ...string) func() (string, error) {
 	return sync.OnceValues(func() (string, error) {
-		bin, command := filepath.Join(binFolder, name), filepath.Base(name)
-		args := append([]string{"build", "-o", bin}, flags...)
-		info, _ := debug.ReadBuildInfo()
-		if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-			args = append(args, "-race", "-tags", "checked")
-		}
-		if out, err := exec.Command("go", append(args, "../../../cmd/"+command)...).CombinedOutput(); err != nil {
-			return "", fmt.Errorf("go build ./cmd/%s: %w\n%s", command, err, out)
-		}
-		return bin, nil
+		bin := filepath.Join(binFolder, name)
+		return bin, program.Build(bin, args...)
 	})
 }
 

@@ -4,5 +4,5 @@ import { h } from './lib/preact.js';
 import htm from './lib/htm.js';
 
 export { render } from './lib/preact.js';
-export { useState, useEffect, useLayoutEffect, useRef } from './lib/hooks.js';
+export { useErrorBoundary, useState, useEffect, useLayoutEffect, useRef } from './lib/hooks.js';
 export const html = htm.bind(h);

@@ -9,8 +9,8 @@ export const kinds = () => ({ binding: t('binding'), alternate: t('alternate exc
 
 // headersOf formats the arguments of a binding: those for a headers exchange as a=1 & b=2, a selector as [a > 1].
 export function headersOf({ 'x-match': match = 'all', 'x-selector': selector, ...rest }) {
-  const headers = Object.entries(rest).map(([k, v]) => (v === null ? k : `${k}=${value(v)}`)).join(String(match).startsWith('any') ? ' | ' : ' & ');
-  return [headers, selector && `[${selector}]`].filter(Boolean).join(' ');
+  const headers = Object.entries(rest).map(([k, v]) => (v === null ? k : `${k}=${value(v)}`)).join(value(match).startsWith('any') ? ' | ' : ' & ');
+  return [headers, selector && `[${value(selector)}]`].filter(Boolean).join(' ');
 }
 
 // keysOf returns the label of an edge: its keys and arguments.

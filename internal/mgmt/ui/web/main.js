@@ -1,6 +1,6 @@
 // The entry point: authentication, the current page, and the frame around all pages. menu.js contains the table of
 // pages.
-import { html, render, useEffect, useLayoutEffect, useRef, useState } from './dom.js';
+import { html, render, useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from './dom.js';
 import { call, usePoll } from './api.js';
 import { Dialog, ask } from './ask.js';
 import { Login } from './login.js';
@@ -47,6 +47,12 @@ function Menu({ here }) {
     </aside>`;
 }
 
+// Guarded keeps an error of one page from reaching the frame, so that the menu and the other pages go on working.
+function Guarded({ children }) {
+  const [error] = useErrorBoundary(error => failed({ error }));
+  return error ? null : children;
+}
+
 function App() {
   const { user, expired, online, fault, dialog, notes, language } = useShared();
   const here = useRoute(), main = useRef(), place = here.parts.join('/');
@@ -68,7 +74,7 @@ function App() {
         ${!online && html`<p class="bar bad">${t('The broker does not answer. Trying again …')}</p>`}
         ${fault && html`<p class="bar bad">${t('This page has made an error:')} <code>${fault}</code> <button type="button" onClick=${() => location.reload()}>${t('Load it again')}</button></p>`}
       </div>
-      <${Draw} key=${place + language} ...${args} />
+      <${Guarded} key=${place + language}><${Draw} ...${args} /><//>
     </main>
     ${dialog && html`<${Dialog} key=${dialog.key} ...${dialog} />`}
     ${expired && html`<${Login} again />`}

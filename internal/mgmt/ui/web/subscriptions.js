@@ -2,13 +2,13 @@
 import { html } from './dom.js';
 import { call, path, usePoll } from './api.js';
 import { ask, still } from './ask.js';
-import { count } from './format.js';
+import { count, value } from './format.js';
 import { Code, Facts, Name, Section, Table, Trouble } from './parts.js';
 import { to } from './route.js';
 import { bounds, rangeHint } from './streams.js';
 import { t } from './text.js';
 
-export const selectorOf = consumer => consumer.arguments?.['x-selector'];
+export const selectorOf = consumer => value(consumer.arguments?.['x-selector']);
 
 const Selector = ({ text }) => (text ? html`<${Code}>${text}<//>` : '–');
 

@@ -30,6 +30,7 @@ export function Exchange({ vhost, name }) {
       <${Figures} items=${[[t('In'), rate(now('publish_in')), { unit: t('/s') }], [t('Out'), rate(now('publish_out')), { unit: t('/s') }],
         [t('In, altogether'), count(x && (m?.publish_in ?? 0))], [t('Out, altogether'), count(x && (m?.publish_out ?? 0))],
         x?.messages_delayed != null && [t('Held back'), count(x.messages_delayed)],
+        x?.delayed_dropped > 0 && [t('Dropped when due'), count(x.delayed_dropped)],
         x?.deduplication_ids != null && [t('Known ids'), count(x.deduplication_ids)], x?.duplicates != null && [t('Duplicates'), count(x.duplicates)]]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one">

@@ -10,11 +10,14 @@ import { may } from '../state.js';
 import { t } from '../text.js';
 
 const state = s => (s === 'running' ? html`<${State} kind="good">${t('running')}<//>` : s === 'starting' ? html`<${State} kind="warn">${t('starting')}<//>` : html`<${State} kind="bad">${t('failed')}<//>`);
+const blocked = l => l.blocked_status === 'blocked' && html`<${State} kind="bad">${t('blocked')}<//>`;
+const why = l => html`<bdi class="soft few" title=${l.blocked_reason || l.last_error}>${l.blocked_reason || l.last_error}</bdi>`;
 const behind = l => (l.messages_behind == null ? '–' : count(l.messages_behind));
 
-// tried checks a definition before it is saved, and shows the steps that fail.
-async function tried(component, vhost, v) {
-  const steps = await call('POST', path`warren/check/${component}/${vhost}`, { value: v }, { quiet: true });
+// tried checks a definition before it is saved, and shows the steps that fail. name is that of the definition that it
+// replaces, if any, whose secrets the broker puts in place of the masks.
+async function tried(component, vhost, v, name) {
+  const steps = await call('POST', path`warren/check/${component}/${vhost}`, { value: v, name }, { quiet: true });
   const wrong = steps.filter(s => !s.ok).map(s => `${s.step}: ${s.reason}`);
   if (wrong.length) throw new Error(wrong.join('\n'));
 }
@@ -28,12 +31,12 @@ export function Shovels() {
       <${Trouble} error=${error?.status ? error : null} />
       <${Table} label=${t('Shovels')} rows=${data} id=${s => s.vhost + '\n' + s.name} empty=${t('There is no shovel. One moves messages from a queue or an exchange to another, on any broker.')} columns=${[
         { name: 'name', label: t('Name'), get: s => html`<bdi class="name" title=${s.name}>${s.name}</bdi>` },
-        { name: 'state', label: t('State'), width: 96, get: s => (s.blocked_status === 'blocked' ? html`<${State} kind="bad">${t('blocked')}<//>` : state(s.state)) },
+        { name: 'state', label: t('State'), width: 96, get: s => blocked(s) || state(s.state) },
         { name: 'from', label: t('From'), width: 120, narrow: false, get: s => html`<bdi class="name" title=${s.src_uri}>${s.src_queue || s.src_exchange || s.src_uri}</bdi>` },
         { name: 'to', label: t('To'), width: 120, narrow: false, get: s => html`<bdi class="name" title=${s.dest_uri}>${s.dest_queue || s.dest_exchange || s.dest_uri}</bdi>` },
         { name: 'moved', label: t('Moved'), num: true, width: 80, narrow: false, get: s => count(s.forwarded) },
         { name: 'behind', label: t('Behind'), num: true, width: 80, extra: true, get: behind },
-        { name: 'error', label: t('Why it failed last'), get: s => html`<bdi class="soft few" title=${s.last_error}>${s.last_error}</bdi>` },
+        { name: 'error', label: t('Why it failed last'), get: why },
         may.police && { name: 'act', label: '', width: 240, act: true, get: s => s.vhost && html`<${Button} onClick=${() => call('DELETE', path`shovels/vhost/${s.vhost}/${s.name}/restart`).catch(alarm)}>${t('Restart')}<//>
           <${Button} onClick=${() => edit('shovel', s)}>${t('Change')}<//>
           <${Button} danger onClick=${() => drop('shovel', s.vhost, s.name)}>${t('Delete')}<//>` },
@@ -53,7 +56,7 @@ const drop = (component, vhost, name) => ask({
 const edit = (component, { vhost, name }) => revise(path`parameters/${component}/${vhost}/${name}`, p => ({
   title: t('Change {name}', { name }), action: t('Save'), done: t('Saved.'), wide: true,
   fields: [{ name: 'value', label: t('Parameters'), type: 'json', value: JSON.stringify(p?.value || {}, null, 2) }, check()],
-  before: v => v.check && tried(component, vhost, v.value),
+  before: v => v.check && tried(component, vhost, v.value, name),
   save: v => [path`parameters/${component}/${vhost}/${name}`, { value: v.value }],
 }));
 
@@ -84,10 +87,10 @@ export function Federation() {
         <${Table} label=${t('Links')} rows=${links} id=${l => l.id + l.vhost + l.node} empty=${t('There is no link. Define an upstream, then a policy with federation-upstream-set.')} columns=${[
           { name: 'what', label: t('Exchange or queue'), get: l => html`<${Name} href=${to(l.type === 'queue' ? 'queues' : 'exchanges', l.vhost, l.queue || l.exchange)}>${l.queue || l.exchange}<//>` },
           { name: 'upstream', label: t('Upstream'), width: 140, narrow: false, get: l => html`<bdi class="name" title=${l.uri}>${l.upstream}</bdi>` },
-          { name: 'state', label: t('State'), width: 96, get: l => state(l.status) },
+          { name: 'state', label: t('State'), width: 96, get: l => blocked(l) || state(l.status) },
           { name: 'moved', label: t('Moved'), num: true, width: 90, narrow: false, get: l => count(l.forwarded) },
           { name: 'behind', label: t('Behind'), num: true, width: 80, extra: true, get: behind },
-          { name: 'error', label: t('Why it failed last'), get: l => html`<bdi class="soft few" title=${l.last_error}>${l.last_error}</bdi>` },
+          { name: 'error', label: t('Why it failed last'), get: why },
           may.police && { name: 'act', label: '', width: 96, act: true, get: l => html`<${Button} onClick=${() => call('DELETE', path`federation-links/vhost/${l.vhost}/${l.id}/${l.node}/restart`).catch(alarm)}>${t('Restart')}<//>` },
         ].filter(Boolean)} />
       <//>

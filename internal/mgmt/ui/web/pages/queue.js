@@ -23,6 +23,16 @@ const source = c => c.channel_details.name || c.channel_details.connection_name;
 
 const waits = c => c.activity_status === 'waiting';
 
+// causes returns the texts for the keys of messages_dlx_causes.
+const causes = () => ({
+  target_unavailable: t('A target queue is unavailable.'),
+  no_exchange: t('The dead-letter exchange does not exist.'),
+  no_route: t('The dead-letter exchange has no queue for them.'),
+  target_full: t('A target queue is full.'),
+  cycle: t('They would return to a queue in which they have died.'),
+  invalid: t('Their headers are too large or invalid.'),
+});
+
 export function Queue({ vhost, name }) {
   const { span } = useShared(), own = path`queues/${vhost}/${name}`;
   const { data: q, error } = usePoll(own + '?' + past(span, 'lengths', 'msg_rates'));
@@ -50,6 +60,7 @@ export function Queue({ vhost, name }) {
       ${q?.waits_for && html`<p class="trouble" role="alert">${t('It waits for {nodes}: no node that runs has all of its messages.', { nodes: q.waits_for.join(', ') })}</p>`}
       ${q?.stream?.skipped > 0 && html`<p class="trouble" role="alert">${t('Consumers have skipped {n} messages that no node can read. The log has their offsets.', { n: count(q.stream.skipped) })}</p>`}
       ${sub?.skipped > 0 && html`<p class="trouble" role="alert">${t('It has skipped {n} messages that its stream no longer had.', { n: count(sub.skipped) })}</p>`}
+      ${Object.entries(q?.messages_dlx_causes ?? {}).map(([cause, n]) => html`<p class="trouble" role="alert" key=${cause}>${t('Dead letters that wait: {n}.', { n: count(n) })} ${causes()[cause]}</p>`)}
       <${Figures} items=${[
         ...(stream ? extent(q) : [
           [t('Ready'), count(q?.messages_ready)],
@@ -58,6 +69,8 @@ export function Queue({ vhost, name }) {
           [t('Waits for'), q?.oldest_message_age == null ? '–' : length(q.oldest_message_age)],
         ]),
         ...(sub ? progress(sub) : []),
+        q?.messages_dlx > 0 && [t('Waiting dead letters'), count(q.messages_dlx)],
+        q?.dead_letters_dropped > 0 && [t('Dropped dead letters'), count(q.dead_letters_dropped)],
         keeps && [t('Kept'), count(q.messages_kept)],
         keeps && [t('Size of those kept'), bytes(q.message_bytes_kept)],
         !sub && [t('Published'), rate(now('publish')), { unit: t('/s') }],

@@ -121,8 +121,8 @@ function declare(vhosts, types) {
       if (v.flight) args['x-group-in-flight'] = Number(v.flight);
       if (v.retry) args['x-group-retry'] = v.retry;
       if (v.unique) args['x-message-deduplication'] = true;
-      if (v.ids) args['x-cache-size'] = Number(v.ids);
-      if (v.window) args['x-cache-ttl'] = Number(v.window);
+      if (v.ids) args['x-deduplication-window-size'] = Number(v.ids);
+      if (v.window) args['x-deduplication-window-ttl'] = Number(v.window);
       await call('PUT', path`queues/${v.vhost}/${v.name}`, { durable: v.durable ?? true, auto_delete: false, arguments: args });
     },
     leads: v => to('queues', v.vhost, v.name),

@@ -13,17 +13,20 @@ const most = 1000;
 export function Transactions() {
   const chosen = useRoute().query.get('vhost'), vhosts = usePoll('vhosts?columns=name,transactions').data;
   const sum = name => vhosts?.reduce((n, v) => n + (chosen && v.name !== chosen ? 0 : v.transactions?.[name] ?? 0), 0);
+  const waiting = vhosts?.filter(v => (!chosen || v.name === chosen) && v.transactions?.undecided).map(v => v.name);
   return html`
-    <${Page} title=${t('Transactions')}>
+    <${Page} title=${t('Transactions')} actions=${waiting?.length > 0 && html`<${Button} danger onClick=${() => rollBackAll(waiting)}>${t('Roll back many')}<//>`}>
       <${Figures} items=${[
         [t('Undecided'), count(sum('undecided'))], [t('Being released'), count(sum('messages_releasing'))],
         [t('Committed'), count(sum('committed'))], [t('Rolled back'), count(sum('rolled_back'))], [t('Given up'), count(sum('given_up'))],
+        [t('Refused messages'), count(sum('messages_refused'))], [t('Memory'), bytes(sum('memory'))],
       ]} />
       ${sum('undecided') > most && html`<p class="soft">${t('Only the oldest {n} are listed and searched.', { n: count(most) })}</p>`}
-      <${List} where=${vhost => (vhost ? path`transactions/${vhost}` : 'transactions')} id=${x => x.vhost + '\n' + x.id} label=${t('Transactions')}
+      <${List} where=${vhost => (vhost ? path`transactions/${vhost}` : 'transactions')} id=${x => [x.vhost, x.owner, x.id].join('\n')} label=${t('Transactions')}
         search=${t('Find transactions by id')} empty=${t('No transaction waits for a decision.')} columns=${[
           { name: 'id', label: t('Transaction'), sort: 'id', get: x => html`<bdi class="name" title=${x.id}>${x.id}</bdi>` },
           vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 110, narrow: false, get: x => html`<bdi class="name" title=${x.vhost}>${x.vhost}</bdi>` },
+          { name: 'owner', label: t('Owner'), sort: 'owner', width: 110, narrow: false, get: x => (x.owner ? html`<bdi class="name" title=${x.owner}>${x.owner}</bdi>` : '–') },
           { name: 'age', label: t('Waits for'), sort: 'age', num: true, width: 100, get: x => span(x.age) },
           { name: 'messages', label: t('Messages'), sort: 'messages', num: true, width: 94, narrow: false, get: x => count(x.messages) },
           { name: 'bytes', label: t('Size'), sort: 'message_bytes', num: true, width: 84, narrow: false, get: x => bytes(x.message_bytes) },
@@ -37,7 +40,7 @@ export function Transactions() {
     <//>`;
 }
 
-const decide = (x, decision) => call('POST', path`transactions/${x.vhost}/${x.id}`, { decision });
+const decide = (x, decision) => call('POST', path`transactions/${x.vhost}/${x.id}?owner=${x.owner ?? ''}`, { decision });
 
 function commit(x) {
   ask({
@@ -52,5 +55,22 @@ function rollBack(x) {
     title: t('Roll back {id}', x), danger: true, action: t('Roll back'), done: t('Rolled back.'),
     text: t('Deletes its {n} messages, for good. Its publisher can then no longer commit it.', { n: count(x.messages) }),
     fields: [confirmed(x.id)], run: () => decide(x, 'rollback'),
+  });
+}
+
+function rollBackAll(vhosts) {
+  ask({
+    title: t('Roll back many transactions'), danger: true, action: t('Roll back'),
+    text: t('Deletes the messages of all undecided transactions that match, for good. Only an administrator rolls back those of other users.'),
+    fields: [
+      { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts },
+      { name: 'owner', label: t('Owner'), half: true, hint: t('Empty: all users') },
+      { name: 'seconds', label: t('Waiting for at least, in seconds'), type: 'number', half: true, value: '0', required: true },
+      confirmed('rollback'),
+    ],
+    run: async v => {
+      const where = path`transactions/${v.vhost}?owner=${v.owner}&older_than=${Math.round(v.seconds * 1000)}`;
+      return t('{n} rolled back.', { n: count((await call('POST', where, { decision: 'rollback' })).transactions) });
+    },
   });
 }

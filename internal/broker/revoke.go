@@ -1,0 +1,171 @@
+package broker
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+)
+
+// Each publish is checked against the present permissions, but a consumer is checked only when it starts. So the broker
+// reviews what a client is doing whenever its permissions may have changed: after a change of the broker's own
+// permissions, on every node; after the renewal of a token; and periodically for a directory or a service.
+//
+// A review may miss a consumer that is just starting. Therefore a protocol checks the permission once more after it has
+// registered the consumer.
+
+// A Revocation lists the permissions that a client uses and no longer has. The errors are for the client and the log.
+type Revocation struct {
+	// Connection, if it is not nil, is the reason to close the whole connection. The maps are then empty.
+	Connection error
+	Read       map[string]error // by the name of a queue that the client consumes from
+	Write      map[string]error // by the name of a stream for which the client has a publisher
+}
+
+// Reason returns the text for Client.Close. r.Connection must not be nil.
+func (r Revocation) Reason() string {
+	if e, ok := errors.AsType[*amqp.Error](r.Connection); ok {
+		return e.Text
+	}
+	return r.Connection.Error()
+}
+
+// Revoked returns the permissions that c uses and no longer has. It may wait for the user's back end.
+func (b *Broker) Revoked(c Client) Revocation { return b.revoked(c, new(auth.Review)) }
+
+func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
+	login, v := c.Connection().Login, b.find(c.VHost())
+	if v == nil {
+		return Revocation{} // the deletion of the vhost closes c
+	}
+	refusal := func(q auth.Question) error {
+		q.Vhost = v.Name
+		return review.Refusal(login, q)
+	}
+	if login.HasRemoteRights() { // the vhost may be all that such a back end guards
+		if err := refusal(auth.Question{Kind: auth.Vhost}); err != nil {
+			return Revocation{Connection: err}
+		}
+	}
+	// Only c can have connected its exclusive queues to their sources. A mere cancellation would let c consume again.
+	for _, q := range c.ExclusiveQueues() {
+		for _, source := range v.sourcesOf(q) {
+			if err := refusal(source); err != nil {
+				return Revocation{Connection: err}
+			}
+		}
+	}
+	r := Revocation{Read: map[string]error{}, Write: map[string]error{}}
+	for _, cons := range ConsumersOf(c) {
+		if err := refusal(auth.Question{Kind: auth.Queue, Op: auth.Read, Name: cons.Queue}); err != nil {
+			r.Read[cons.Queue] = err
+		}
+	}
+	if s, ok := c.(StreamClient); ok {
+		for _, p := range s.Publishers() {
+			if err := refusal(auth.Question{Kind: auth.Queue, Op: auth.Write, Name: p.Stream}); err != nil {
+				r.Write[p.Stream] = err
+			}
+		}
+	}
+	return r
+}
+
+// sourcesOf returns the permissions to read that the bindings of q, or its stream, have required. A deleted queue has
+// none.
+func (v *VHost) sourcesOf(q *Queue) (sources []auth.Question) {
+	t, cfg := v.Table(), q.Config()
+	if now, ok := t.Queue(cfg.Name); !ok || now != &q.target {
+		return nil
+	}
+	if cfg.Subscribed != nil {
+		return []auth.Question{{Kind: auth.Queue, Op: auth.Read, Name: cfg.Subscribed.Stream}}
+	}
+	for b := range t.BindingsToQueue(cfg.Name) {
+		if b.Source == "" {
+			continue
+		}
+		sources = append(sources, auth.Question{Kind: auth.Exchange, Op: auth.Read, Name: b.Source})
+		if x, ok := t.Exchange(b.Source); ok && x.Type == "topic" {
+			sources = append(sources, auth.Question{Kind: auth.Topic, Op: auth.Read, Name: b.Source, Key: b.Key})
+		}
+	}
+	return sources
+}
+
+// reviewRights ends what c may no longer do.
+func (b *Broker) reviewRights(c Client, review *auth.Review) {
+	switch r := b.revoked(c, review); {
+	case r.Connection != nil:
+		c.Close(r.Reason())
+	case len(r.Read)+len(r.Write) > 0:
+		c.Revoke(r)
+	}
+}
+
+// rightsChanged reviews the clients of the users whose entries have just changed. It does not wait for the review.
+func (b *Broker) rightsChanged(entries []auth.Entry) {
+	users := map[string]bool{}
+	b.clients.mu.Lock()
+	for _, e := range entries {
+		if _, isUser := e.(auth.User); !isUser && b.clients.of[auth.UserOf(e)] > 0 {
+			users[auth.UserOf(e)] = true
+		}
+	}
+	b.clients.mu.Unlock()
+	if len(users) == 0 {
+		return
+	}
+	b.shared.background(func() { // ends when it is done; it waits for no back end
+		for _, c := range b.unsortedClients() {
+			if users[c.User()] && !c.Connection().Login.HasRemoteRights() {
+				b.reviewRights(c, new(auth.Review))
+			}
+		}
+	})
+}
+
+// Limits for the pause between two reviews of the clients with remote rights.
+const (
+	reviewPauseMin = 10 * time.Second
+	reviewPauseMax = 5 * time.Minute // a review is also slow when a back end is silent
+)
+
+// remoteReviews is the state of these periodic reviews, which run only while there are such clients.
+type remoteReviews struct {
+	scheduled atomic.Bool // the next review has a timer, or is running
+	wanted    atomic.Bool // there has been such a client since the last review began
+}
+
+// WatchRights makes sure that the client of a session is reviewed periodically, if it has remote rights. Call it after
+// OpenClient, and after each further login of the connection.
+func (b *Broker) WatchRights(login *auth.Session) {
+	if login.HasRemoteRights() {
+		b.reviews.wanted.Store(true)
+		b.scheduleReview(reviewPauseMin)
+	}
+}
+
+func (b *Broker) scheduleReview(after time.Duration) {
+	if b.reviews.wanted.Load() && b.reviews.scheduled.CompareAndSwap(false, true) {
+		time.AfterFunc(after, b.reviewRemoteRights) // ends with the last answer, or when the back ends are closed
+	}
+}
+
+// reviewRemoteRights asks one question at a time, and then pauses nine times as long as it has taken. That bounds the
+// load on a back end, however many clients there are.
+func (b *Broker) reviewRemoteRights() {
+	b.reviews.wanted.Store(false)
+	begun := time.Now()
+	var review auth.Review
+	for _, c := range b.unsortedClients() {
+		if c.Connection().Login.HasRemoteRights() {
+			b.reviews.wanted.Store(true)
+			b.reviewRights(c, &review)
+		}
+	}
+	b.reviews.scheduled.Store(false)
+	b.scheduleReview(min(max(reviewPauseMin, 9*time.Since(begun)), reviewPauseMax))
+}

@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Tracking is what queues remember for their clients: stored offsets, publishing ids, and ids for deduplication.
+
+// Tracker returns on whose behalf the stream q keeps the offsets and publishing ids of the user. A user who may
+// configure the stream could delete it with all its marks, and so is trusted with the shared ones.
+func (a Access) Tracker(q *Queue) queue.Tracker {
+	shares := sharesTracking(q.Effective().Definition) || a.MayConfigure(auth.Queue, q.Config().Name) == nil
+	return queue.Tracker{User: queue.MarkOwner(a.User.UserName), Shares: shares}
+}
+
+// sharesTracking reports whether the effective policy of a stream trusts all users with the shared marks.
+func sharesTracking(rules map[string]any) bool { return rules["shared-tracking"] == true }
+
+// nodeResources implements queue.Resources.
+type nodeResources struct{ b *Broker }
+
+func (r nodeResources) Blocked() bool   { return r.b.Alarms.Blocked() }
+func (r nodeResources) LowOnDisk() bool { return r.Blocked() && r.b.Alarms.Resources().DiskAlarm }
+
+// Account implements queue.AccountOwner.
+func (v *VHost) Account() *queue.Account { return v.account }
+
+// Account implements queue.AccountOwner.
+func (o heldOwner) Account() *queue.Account { return o.vhost.account }
+
+// A shortageKey tells which shortages of a vhost are alike, and share a log line.
+type shortageKey struct{ queue, effect, user string }
+
+// logShortage logs that a queue, or the queue of a deduplicating exchange, lacks an entry or the room for one.
+func (v *VHost) logShortage(cfg *queue.Config, s queue.Shortage) {
+	skipped, ok := v.shortages.Allow(shortageKey{cfg.Name, s.Effect, s.User})
+	if !ok {
+		return
+	}
+	text, attrs := s.Effect, []any{"queue", cfg.Name, "vhost", v.Name}
+	if s.Limit != "" {
+		text, attrs = "limit reached: "+text, append(attrs, "limit", s.Limit)
+	}
+	if cfg.Type == queue.Stream {
+		attrs = append(attrs, "user", logging.Clean(s.User), "name", logging.Clean(s.Name))
+	}
+	v.broker.opt.Log.Warn(text, append(attrs, skipped...)...)
+}

@@ -1,0 +1,32 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/queue"
+)
+
+// warnSeldom logs a warning, unless v has logged the same text within lograte.Interval. text must not depend on a
+// client's input.
+func (v *VHost) warnSeldom(text string, attrs ...any) {
+	if skipped, ok := v.warnings.Allow(text); ok {
+		v.broker.opt.Log.Warn(text, slices.Concat([]any{"vhost", v.Name}, attrs, skipped)...)
+	}
+}
+
+// warnOfRoute reports a selector that r has given up in its last Route, if any.
+func (v *VHost) warnOfRoute(r *exchange.Router) {
+	if r.GivenUp != nil {
+		v.warnSeldom("selector of a binding takes too many steps: the message passes", "exchange", r.GivenUp.Name)
+	}
+}
+
+// SelectorGivenUp implements queue.SelectorOwner.
+func (v *VHost) SelectorGivenUp(q *queue.Queue, passes bool) {
+	text := "selector takes too many steps: the message stays in its queue"
+	if passes {
+		text = "selector takes too many steps: the message passes"
+	}
+	v.warnSeldom(text, "queue", q.Config().Name)
+}

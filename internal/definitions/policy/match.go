@@ -1,0 +1,108 @@
+package policy
+
+import "github.com/warrenmq/warren/internal/definitions/pattern"
+
+// A Match holds the policies of a Set that count for an object. Either may be nil.
+type Match struct {
+	// Applying is the policy with the highest priority, and for equal priorities the first by name. For a stream,
+	// policies with keys for other queues do not count.
+	Applying *Policy
+	// Placing places the replicas of a stream: it is the first policy with ha-mode that matches, whether it applies or
+	// not. It is nil for other kinds.
+	Placing *Policy
+}
+
+// A Budget limits the steps for matching patterns. A nil Budget is no limit. After a Budget is spent, results are
+// meaningless.
+type Budget struct {
+	steps *pattern.Budget
+	// SpentBy is the policy whose pattern was given up, and SpentOn the object's name. SpentBy is nil while steps are
+	// left.
+	SpentBy *Policy
+	SpentOn string
+}
+
+// NewBudget returns a budget of so many steps, see pattern.Budget.
+func NewBudget(steps int64) *Budget { return &Budget{steps: pattern.NewBudget(steps)} }
+
+// Spent reports whether a pattern was given up.
+func (b *Budget) Spent() bool { return b != nil && b.SpentBy != nil }
+
+func (b *Budget) matches(c *compiled, name string) bool {
+	if b == nil {
+		return c.re.MatchWithin(name, nil)
+	}
+	matches := c.re.MatchWithin(name, b.steps)
+	if b.steps.Spent() && b.SpentBy == nil {
+		b.SpentBy, b.SpentOn = &c.Policy, name
+	}
+	return matches
+}
+
+// A role is a condition on the policies that may be a field of Match.
+type role func(c *compiled, k Kind) bool
+
+func applies(c *compiled, k Kind) bool { return k != Stream || c.foreign == "" }
+func places(c *compiled, _ Kind) bool  { return c.Definition["ha-mode"] != nil }
+
+func first(list []*compiled, fits role, name string, k Kind, b *Budget) *Policy {
+	for _, c := range list {
+		if b.Spent() {
+			break
+		}
+		if k.holds(c.ApplyTo) && fits(c, k) && b.matches(c, name) {
+			return &c.Policy
+		}
+	}
+	return nil
+}
+
+// Match returns the policies for the object called name.
+func (s *Set) Match(name string, k Kind, b *Budget) Match {
+	return (&Change{to: s, added: s}).Match(Match{}, name, k, b)
+}
+
+// A Change is the difference between two versions of a Set. With it a new policy costs one match for each object, not
+// one for each object and policy.
+type Change struct {
+	to, added *Set
+	removed   map[*Policy]bool
+}
+
+// Since returns the change from old to s.
+func (s *Set) Since(old *Set) *Change {
+	c := &Change{to: s, added: new(Set), removed: make(map[*Policy]bool, len(old.list))}
+	for _, p := range old.list {
+		c.removed[&p.Policy] = true
+	}
+	for _, p := range s.list {
+		if !c.removed[&p.Policy] {
+			c.added.list = append(c.added.list, p)
+		}
+		delete(c.removed, &p.Policy)
+	}
+	return c
+}
+
+// Match returns the result of Set.Match for the new version, given that for the old one.
+func (c *Change) Match(was Match, name string, k Kind, b *Budget) (m Match) {
+	m.Applying = c.first(was.Applying, applies, name, k, b)
+	if k == Stream {
+		m.Placing = c.first(was.Placing, places, name, k, b)
+	}
+	return m
+}
+
+// first relies on the fact that no old policy before was matches.
+func (c *Change) first(was *Policy, fits role, name string, k Kind, b *Budget) *Policy {
+	if was == nil {
+		return first(c.added.list, fits, name, k, b)
+	}
+	if p := first(c.added.list[:c.added.place(was)], fits, name, k, b); p != nil {
+		return p
+	}
+	if !c.removed[was] {
+		return was
+	}
+	return first(c.to.list[c.to.place(was):], fits, name, k, b)
+}

@@ -1,0 +1,173 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/warrenmq/warren/internal/budget"
+)
+
+// An intake bounds the unsettled deliveries from another broker by their bytes, which a prefetch count cannot do. It
+// charges each delivery before the client library reads it. Without room the connection is not read, and TCP holds the
+// broker back. Replies wait behind the deliveries meanwhile: so whoever settles deliveries must not wait for a reply on
+// that connection.
+//
+// The connection has one channel with deliveries, so the intake can count their tags. Any goroutine may call its
+// methods, and a nil intake does nothing. For deliveries from this node see internal/server/copies.go.
+type intake struct {
+	link    *Link
+	changed chan struct{} // capacity 1: bytes were released, or the intake has ended
+
+	mu       sync.Mutex // guards the fields below
+	charges  []charge   // of the unsettled deliveries, in the order of their tags
+	held     int64      // sum of charges
+	reserved int64      // bytes charged ahead for the first delivery
+	tag      uint64     // of the latest delivery
+	ended    bool
+}
+
+type charge struct {
+	tag   uint64
+	bytes int64
+}
+
+const (
+	headerFactor = 16               // bytes that a byte of a content header may take in the client library's tables
+	reserveTime  = 30 * time.Second // after which a reservation ends, because the source has no message
+	// The longest wait for room. Unread deliveries take memory at the source, and may hold up the user's other
+	// consumers there. The source's consumer timeout would take them back later in any case.
+	admitMax = 5 * time.Minute
+)
+
+var (
+	errEnded  = errors.New("the consumer has ended")
+	errNoRoom = errors.New("the link has had no memory for the next message for " + admitMax.String())
+)
+
+// cost returns the charge for a message whose content header and body have the given sizes, all in bytes.
+func cost(header, body int64) int64 {
+	return headerFactor*header + budget.CopyFactor*body + budget.CopyOverhead
+}
+
+// newIntake returns an intake as soon as l has room for a message.
+//
+// A broker may close a connection that is not read, and count that as a return. If that has happened to l while it had
+// no message, the intake reserves the room for the first one. Otherwise other links could take the room every time.
+func newIntake(ctx context.Context, l *Link) (*intake, error) {
+	for l.Budget.Room(0) <= 0 {
+		l.reportNoRoom()
+		sleep(ctx, budget.LinkRetry)
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+	}
+	in := &intake{link: l, changed: make(chan struct{}, 1), reserved: l.awaited.Swap(0)}
+	if in.reserved > 0 {
+		l.Budget.Add(in.reserved)
+		time.AfterFunc(reserveTime, func() {
+			in.mu.Lock()
+			defer in.mu.Unlock()
+			in.unreserve()
+		})
+	}
+	return in, nil
+}
+
+func (l *Link) reportNoRoom() {
+	l.Budget.Account.Report("links wait until other links have moved their messages", "link", l.About)
+}
+
+// unreserve ends the reservation. The caller holds mu.
+func (in *intake) unreserve() {
+	in.link.Budget.Add(-in.reserved)
+	in.reserved = 0
+}
+
+// admit charges the next delivery, and blocks until there is room for it. It returns errEnded after end, and
+// errNoRoom after admitMax. Only the connection's reader calls it.
+func (in *intake) admit(bytes int64) (waited bool, err error) {
+	var since time.Time
+	for {
+		in.mu.Lock()
+		ended, empty := in.ended, in.held == 0
+		admitted := !ended && (in.reserved > 0 || in.link.Budget.Room(in.held) > 0)
+		if admitted {
+			in.tag++
+			in.charges = append(in.charges, charge{in.tag, bytes})
+			in.held += bytes
+			in.link.Budget.Add(bytes)
+			in.unreserve()
+			in.link.awaited.Store(0)
+		} else if empty && !ended {
+			in.link.awaited.Store(bytes)
+		}
+		in.mu.Unlock()
+		switch {
+		case admitted:
+			return waited, nil
+		case ended:
+			return waited, errEnded
+		case !waited:
+			waited, since = true, time.Now()
+		case time.Since(since) >= admitMax:
+			return waited, errNoRoom
+		}
+		if empty {
+			in.link.reportNoRoom()
+		}
+		select {
+		case <-in.changed:
+		case <-time.After(budget.LinkRetry):
+		}
+	}
+}
+
+// settle releases the charge of a delivery. With multiple it releases those of all earlier deliveries too.
+func (in *intake) settle(tag uint64, multiple bool) {
+	if in == nil {
+		return
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	first, found := slices.BinarySearchFunc(in.charges, tag, func(c charge, tag uint64) int {
+		return cmp.Compare(c.tag, tag)
+	})
+	end := first
+	if found {
+		end++
+	}
+	if multiple {
+		first = 0
+	}
+	var bytes int64
+	for _, c := range in.charges[first:end] {
+		bytes += c.bytes
+	}
+	in.charges = slices.Delete(in.charges, first, end)
+	in.held -= bytes
+	in.link.Budget.Add(-bytes)
+	in.wake()
+}
+
+// end admits no more deliveries. The connection skips them, so that replies get through.
+func (in *intake) end() {
+	if in == nil {
+		return
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.ended = true
+	in.unreserve()
+	in.wake()
+}
+
+func (in *intake) wake() {
+	select {
+	case in.changed <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,66 @@
+package mgmt
+
+import (
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/config"
+)
+
+// A pairedHost is a node with one peer.
+type pairedHost struct {
+	Host
+	peer fixedPeer
+}
+
+func (h pairedHost) Cluster() Cluster { return h.peer }
+
+// A fixedPeer is a cluster whose other node answers each request with a status; with 0 it is silent.
+type fixedPeer struct {
+	Cluster
+	status int
+}
+
+func (fixedPeer) Nodes() []ClusterNode { return []ClusterNode{{Name: "other", Running: true}} }
+
+func (p fixedPeer) Request(string, *http.Request) (*http.Response, error) {
+	if p.status == 0 {
+		return nil, errors.New("no answer")
+	}
+	return &http.Response{StatusCode: p.status, Body: http.NoBody}, nil
+}
+
+// A silent node is taken neither for a success, nor for a node without the object.
+func TestSilentPeer(t *testing.T) {
+	users := auth.New(config.Default())
+	defer users.Close()
+	acted := false
+	onAll := everywhere(func(r *request) error {
+		acted = true
+		return r.done()
+	})
+	onAny := anywhere(func(*request) error {
+		acted = true
+		return errNotFound
+	})
+	for i, tt := range []struct {
+		do         func(*request) error
+		peer, want int
+	}{{onAll, 204, 204}, {onAll, 0, 503}, {onAll, 500, 500}, {onAny, 204, 204}, {onAny, 404, 404}, {onAny, 0, 503}} {
+		acted = false
+		out := httptest.NewRecorder()
+		opt := Options{Host: pairedHost{peer: fixedPeer{status: tt.peer}}, Log: slog.New(slog.DiscardHandler)}
+		r := &request{Request: httptest.NewRequest("DELETE", "/", nil), srv: &Server{opt: opt}, out: out,
+			user: users.Root("operator")}
+		if err := tt.do(r); err != nil {
+			out.Code = asFault(err).status
+		}
+		if out.Code != tt.want || !acted {
+			t.Errorf("case %d: status %d, want %d; this node has acted: %v", i, out.Code, tt.want, acted)
+		}
+	}
+}

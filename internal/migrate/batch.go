@@ -1,0 +1,146 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/link"
+)
+
+var errStuck = errors.New("its messages do not come: another consumer is its only active one. " +
+	"They can be moved when that is gone")
+
+// A brokenBatch error says that the connection to the source has ended during the delivery of a batch.
+type brokenBatch struct {
+	size  int // messages that were asked for
+	ready int // messages that were ready before
+	err   error
+}
+
+func (b *brokenBatch) Error() string {
+	if b.size == 1 && link.Unreadable(b.err) {
+		return fmt.Sprintf("a message cannot be read over AMQP 0-9-1 (%s); %d messages stay. Remove that message with "+
+			"the protocol of its publisher: each run returns it, which counts for a delivery limit",
+			link.Reason(b.err), b.ready)
+	}
+	return link.Reason(b.err)
+}
+
+// moveBatches moves the job's messages in batches that fit into the destination. The first singles batches have one
+// message. So have those after a message that was often returned: each broken batch returns its messages again.
+//
+// No message is published while deliveries are under way. A message that cannot be read ends the connection, and
+// acknowledgements that were in transit at that moment would be lost: the next run would copy those messages again.
+func (j *job) moveBatches(l *limits, singles int) error {
+	if err := j.forward(nil); err != nil {
+		return err
+	}
+	for ; j.moved.Load() < j.total; singles-- {
+		ready, err := j.ready(j.queue.Name)
+		if err != nil || ready == 0 {
+			return unlessDeleted(err)
+		}
+		room, err := j.awaitRoom(l)
+		if err != nil {
+			return err
+		}
+		size := min(ready, room, j.batchSize(), int(j.total-j.moved.Load()))
+		if singles > 0 || j.returned {
+			size = 1
+		}
+		batch, err := j.receive(size)
+		if err != nil && j.src.IsClosed() {
+			<-j.during.Done() // for the broker's reason
+			return &brokenBatch{size, ready, context.Cause(j.during)}
+		}
+		if err != nil || len(batch) == 0 {
+			return err
+		}
+		if err := j.forward(batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// batchSize returns how many messages the job may hold at a time. It is an estimate: a broker tells the size of a
+// message only by delivering it.
+func (j *job) batchSize() int {
+	size := max(int64(j.largest), j.queue.average(), 1)
+	return int(max(1, min(prefetch, batchBytes/size)))
+}
+
+// receive returns a closed channel with up to n deliveries. It has fewer if other consumers have emptied the queue.
+func (j *job) receive(n int) (<-chan amqp.Delivery, error) {
+	batch := make(chan amqp.Delivery, n)
+	defer close(batch)
+	if j.queue.AutoDelete { // consuming would delete it afterwards, including messages that have just arrived
+		return batch, j.get(batch)
+	}
+	if err := j.source.Qos(n, 0, false); err != nil {
+		return nil, err
+	}
+	j.batches++
+	tag := fmt.Sprint(ourUser, "-", j.batches)
+	in, err := j.source.Consume(j.queue.Name, tag, false, false, false, false, nil)
+	if err != nil {
+		return nil, err
+	}
+	waited := j.fill(batch, in)
+	if err := j.source.Cancel(tag, false); err != nil {
+		return nil, err
+	}
+	for d := range in { // the prefetch keeps their number within the capacity of batch
+		batch <- d
+	}
+	if j.source.IsClosed() { // the library has dropped the deliveries that it had
+		return nil, amqp.ErrClosed
+	}
+	if waited == errStuck && len(batch) > 0 {
+		return batch, nil
+	}
+	return batch, waited
+}
+
+// get fills batch by basic.get, until the queue is empty.
+func (j *job) get(batch chan<- amqp.Delivery) error {
+	for len(batch) < cap(batch) && j.during.Err() == nil {
+		d, ok, err := j.source.Get(j.queue.Name, false)
+		if err != nil || !ok {
+			return err
+		}
+		batch <- d
+	}
+	return context.Cause(j.during)
+}
+
+// fill fills batch from in, until the queue is empty or no message arrives any more.
+func (j *job) fill(batch chan<- amqp.Delivery, in <-chan amqp.Delivery) error {
+	look := time.NewTicker(askAtMost)
+	defer look.Stop()
+	since := time.Now()
+	for len(batch) < cap(batch) {
+		select {
+		case d, ok := <-in:
+			if !ok {
+				return nil
+			}
+			batch <- d
+			since = time.Now()
+		case <-look.C:
+			if left, err := j.ready(j.queue.Name); err != nil || left == 0 {
+				return unlessDeleted(err)
+			}
+			if time.Since(since) > stuckAfter {
+				return errStuck
+			}
+		case <-j.during.Done():
+			return context.Cause(j.during)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// What AMQP 0-9-1, over which all messages are read, does not carry.
+const (
+	lostOfAMQP10 = "messages that were published over AMQP 1.0 lose subject, to, group-sequence, reply-to-group-id, " +
+		"absolute-expiry-time, the footer, the milliseconds of times, and the types ulong and symbol. " +
+		"group-id becomes app_id, and a body that is not plain bytes stays encoded"
+	lostOfMQTT = "retained messages of MQTT stay, and its other messages lose the payload format. " +
+		"Its sessions come along as queues and bindings, but this broker does not speak MQTT"
+	lostOfStreams = "the offsets and publishing ids that clients have stored in streams stay. " +
+		"Messages of the stream protocol keep only the properties of AMQP 0-9-1"
+)
+
+// sayLosses reports what cannot be carried over from the protocols that the old broker speaks. A delivery does not show
+// by which protocol its message was published, so the report is about the broker and not about single messages.
+func (m *Migration) sayLosses(ctx context.Context) error {
+	var overview struct {
+		Version   string `json:"rabbitmq_version"`
+		Listeners []struct{ Protocol string }
+	}
+	if err := m.Old.API.Get(ctx, "/overview?columns=rabbitmq_version,listeners", &overview); err != nil {
+		return fmt.Errorf("%s: %w", m.Old.Name, err)
+	}
+	var nodes []struct {
+		Plugins []string `json:"enabled_plugins"`
+	}
+	// This call fails while a node has no statistics. That is no reason to stop: the plugin may then be there.
+	unknown := m.Old.API.Get(ctx, "/nodes?columns=enabled_plugins", &nodes) != nil
+	queues, err := m.queues(ctx, m.Old)
+	if err != nil {
+		return err
+	}
+	major, _, _ := strings.Cut(overview.Version, ".")
+	version, _ := strconv.Atoi(major)
+	amqp10 := unknown || version >= 4 // RabbitMQ 4 needs no plugin for it
+	for _, n := range nodes {
+		amqp10 = amqp10 || slices.Contains(n.Plugins, "rabbitmq_amqp1_0")
+	}
+	mqtt := slices.ContainsFunc(queues, func(q queue) bool { return strings.HasPrefix(q.Name, "mqtt-subscription-") })
+	for _, l := range overview.Listeners {
+		mqtt = mqtt || strings.Contains(l.Protocol, "mqtt")
+	}
+	if amqp10 {
+		m.Say("not carried over: %s", lostOfAMQP10)
+	}
+	if mqtt {
+		m.Say("not carried over: %s", lostOfMQTT)
+	}
+	if slices.ContainsFunc(queues, func(q queue) bool { return q.stream() }) {
+		m.Say("not carried over: %s", lostOfStreams)
+	}
+	return nil
+}

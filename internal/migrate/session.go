@@ -1,0 +1,176 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/link"
+)
+
+// A session is the pair of connections to a vhost at both ends.
+type session struct {
+	src, dst *link.Conn
+	look     *amqp.Channel // for queries at src
+	closed   chan struct{} // closed at the end of close
+}
+
+const (
+	// throughUs is a fanout exchange at the destination. It is bound to one queue at a time, so that messages keep
+	// their routing keys and reach only that queue.
+	throughUs = "migrated"
+	ourQueue  = "mqctl-migration" // exclusive queue at the Warren: excludes a second migration of the vhost
+
+	// After an interruption the destination has this long to answer. A broker with an alarm does not answer at all.
+	interruptTime = 10 * time.Second
+)
+
+// reach returns the session for a vhost. It connects if necessary, also after a connection has failed, and ends the
+// sessions of other vhosts unless they have blocked jobs.
+func (t *trip) reach(ctx context.Context, vhost string) (*session, error) {
+	s, again := t.sessions[vhost]
+	if again && !s.src.IsClosed() && !s.dst.IsClosed() {
+		return s, nil
+	}
+	if err := t.down[vhost]; err != nil {
+		return nil, err
+	}
+	needed := make(map[string]bool)
+	for at := range t.blocked {
+		needed[at.VHost] = at.VHost != vhost
+	}
+	for name := range t.sessions {
+		if !needed[name] {
+			t.leave(name)
+		}
+	}
+	s = &session{closed: make(chan struct{})}
+	if err := t.connect(ctx, s, vhost, again); err != nil {
+		s.close()
+		return nil, err
+	}
+	t.sessions[vhost] = s
+	return s, nil
+}
+
+// connect opens the connections of s. again means that the Warren may still know the former ones.
+func (t *trip) connect(ctx context.Context, s *session, vhost string, again bool) (err error) {
+	if s.src, err = t.from.open(ctx, vhost); err != nil {
+		return t.unreachable(t.from, vhost, err)
+	}
+	if s.dst, err = t.to.open(ctx, vhost); err != nil {
+		return t.unreachable(t.to, vhost, err)
+	}
+	s.dst.WatchBlocked(func() {
+		t.Say("blocked: %s is low on memory or disk space; the migration waits", t.to.Name)
+	})
+	go func() { // ends with s
+		select {
+		case <-ctx.Done():
+		case <-s.closed:
+			return
+		}
+		select {
+		case <-time.After(interruptTime):
+			s.dst.Close()
+		case <-s.closed:
+		}
+	}()
+	warren := s.dst
+	if t.from == t.New {
+		warren = s.src
+	}
+	for end := time.Now().Add(countTime); ; time.Sleep(askFirst) {
+		err = warren.On(func(ch *amqp.Channel) error {
+			_, err := ch.QueueDeclare(ourQueue, false, true, true, false, nil)
+			return err
+		})
+		if link.Code(err) != amqp.ResourceLocked {
+			break
+		}
+		if !again || time.Now().After(end) {
+			s.dst.Close() // or close would delete the exchange of the other migration
+			return fatal{fmt.Errorf("another migration moves messages of vhost '%s'", vhost)}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return s.dst.On(func(ch *amqp.Channel) error {
+		// Delete it first, as a run that was killed may have left it with a binding.
+		if err := ch.ExchangeDelete(throughUs, false, false); err != nil {
+			return err
+		}
+		return ch.ExchangeDeclare(throughUs, amqp.ExchangeFanout, false, false, false, false, nil)
+	})
+}
+
+// unreachable returns the error for a vhost that cannot be opened, and keeps it for the vhost's other queues.
+func (t *trip) unreachable(b *Broker, vhost string, cause error) error {
+	t.down[vhost] = fmt.Errorf("%s: %s", b.Name, link.Reason(cause))
+	return t.down[vhost]
+}
+
+// leave ends the session of a vhost, and its blocked jobs.
+func (t *trip) leave(vhost string) {
+	for at := range t.blocked {
+		if at.VHost == vhost {
+			t.release(at)
+		}
+	}
+	t.sessions[vhost].close()
+	delete(t.sessions, vhost)
+}
+
+// close ends all sessions.
+func (t *trip) close() {
+	for vhost := range t.sessions {
+		t.leave(vhost)
+	}
+}
+
+func (s *session) close() {
+	defer close(s.closed)
+	if s.dst != nil {
+		// If this fails, the next run deletes the exchange.
+		s.dst.On(func(ch *amqp.Channel) error { return ch.ExchangeDelete(throughUs, false, false) })
+		s.dst.Close()
+	}
+	if s.src != nil {
+		s.src.Close()
+	}
+}
+
+// ready returns the number of ready messages in a queue at the source.
+func (s *session) ready(name string) (int, error) {
+	if s.look == nil || s.look.IsClosed() {
+		ch, err := s.src.Channel()
+		if err != nil {
+			return 0, err
+		}
+		s.look = ch
+	}
+	q, err := s.look.QueueDeclarePassive(name, false, false, false, false, nil)
+	return q.Messages, err
+}
+
+// awaitReady waits a limited time until a queue at the source has n ready messages again. A broker requeues the
+// deliveries of a connection a moment after its end.
+func (s *session) awaitReady(ctx context.Context, name string, n int) {
+	for end := time.Now().Add(countTime); ctx.Err() == nil && time.Now().Before(end); time.Sleep(askFirst) {
+		if ready, err := s.ready(name); err != nil || ready >= n {
+			return
+		}
+	}
+}
+
+// count returns the numbers of a queue at the destination.
+func (s *session) count(name string) (q amqp.Queue, err error) {
+	err = s.dst.On(func(ch *amqp.Channel) error {
+		q, err = ch.QueueDeclarePassive(name, false, false, false, false, nil)
+		return err
+	})
+	return q, err
+}

@@ -1,0 +1,168 @@
+package queue
+
+import (
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// A NodeBudget bounds what the streams of a node cache and unpack. The limits of a single stream would not do, because
+// a client can make many streams. Any goroutine may use a NodeBudget.
+type NodeBudget struct {
+	resources Resources
+	reading   atomic.Int64  // bytes in the caches of streams: blocks and pages
+	unpacking chan struct{} // semaphore, see Account.unpack
+}
+
+// Resources tells a NodeBudget about its node. Any goroutine may call the methods, which must not block.
+type Resources interface {
+	// Blocked reports whether there is an alarm, and LowOnDisk whether there is one for the disk.
+	Blocked() bool
+	LowOnDisk() bool
+}
+
+// NewNodeBudget returns a budget of which nothing is used.
+func NewNodeBudget(r Resources) *NodeBudget {
+	return &NodeBudget{resources: r, unpacking: make(chan struct{}, 2)}
+}
+
+// Memory has a vhost's part of each memory budget that its queues charge.
+type Memory struct {
+	Messages *budget.Account // messages in memory, ready or delivered
+	Timers   *budget.Account // entries of timelines, for messages that wait for a time
+	Tracking *budget.Account // stored offsets, publishing ids, and ids for deduplication; not nil in an Account
+}
+
+// An Account has all that a vhost's queues are charged to. Any goroutine may use it. A nil Account counts nothing and
+// allows all.
+type Account struct {
+	node      *NodeBudget
+	report    func(*Config, Shortage)
+	memory    Memory
+	unpacking chan struct{}
+	writes    store.Tenant
+}
+
+// An AccountOwner is an Owner whose queues are charged to an Account.
+type AccountOwner interface {
+	Account() *Account
+}
+
+// NewAccount returns an empty Account. The runner of a queue calls report for each entry that finds no room, so report
+// must not block.
+func (b *NodeBudget) NewAccount(memory Memory, report func(*Config, Shortage)) *Account {
+	return &Account{node: b, memory: memory, report: report, unpacking: make(chan struct{}, 1)}
+}
+
+// A Shortage describes an entry for which a queue has no room. The fields are texts for the log.
+type Shortage struct {
+	Effect string
+	Limit  string // that was reached; "" for a mark that is missing because another user has stored it
+	User   string // "": not known
+	Name   string // of a stream's mark; else ""
+}
+
+// The values of Shortage.Limit.
+const (
+	limitOfQueue = "the queue's"
+	limitOfUser  = "the user's share of the stream's"
+	limitOfNode  = "the node's (warren.budget.tracking)"
+	limitOfAlarm = "a memory or disk alarm"
+)
+
+// account returns the Account of q; nil if it has none.
+func (q *Queue) account() *Account {
+	if o, ok := q.owner.(AccountOwner); ok {
+		return o.Account()
+	}
+	return nil
+}
+
+// addLog makes the writes of a log count for the vhost.
+func (a *Account) addLog(log Log) {
+	if shared, ok := log.(TenantLog); ok && a != nil {
+		shared.SetTenant(&a.writes)
+	}
+}
+
+// track counts n more bytes of marks or ids; n is negative when they are released.
+func (a *Account) track(n int64) {
+	if a != nil {
+		a.memory.Tracking.Add(n)
+	}
+}
+
+// smallTracking is the size in bytes up to which the marks or ids of a queue may use the reserve of the budget.
+const smallTracking = 64 << 10
+
+// mayTrack reports whether a queue that has held bytes of marks or ids may get more. The last quarter of the budget is
+// reserved for queues that hold little, and the last eighth for those in vhosts that hold little. So a flood in some
+// queues leaves room for the others, and a flood in all queues of a vhost leaves room for the other vhosts.
+func (a *Account) mayTrack(held, more int64) bool {
+	if a == nil {
+		return true
+	}
+	tracking := a.memory.Tracking
+	limit := tracking.Limit()
+	switch free := tracking.Free() - more; {
+	case free >= limit/4:
+		return true
+	case free < 0 || held+more > smallTracking:
+		return false
+	default:
+		return free >= limit/8 || tracking.Used() < limit/64
+	}
+}
+
+func (a *Account) blocked() bool   { return a != nil && a.node.resources.Blocked() }
+func (a *Account) lowOnDisk() bool { return a != nil && a.node.resources.LowOnDisk() }
+
+// lacks reports a Shortage in a queue.
+func (a *Account) lacks(cfg *Config, s Shortage) {
+	if a == nil {
+		return
+	}
+	if s.Limit == limitOfNode {
+		a.memory.Tracking.Count()
+	}
+	a.report(cfg, s)
+}
+
+// Limits of the caches of streams, in bytes. Up to readingMax on the node each cache has its own limits only. Up to
+// twice as much it may keep smallReading. Beyond that it keeps nothing, and its readers go to the log for each turn.
+const (
+	readingMax   = 64 << 20
+	smallReading = 1 << 20
+)
+
+// cache counts n more bytes in the cache of a stream; n is negative when they are released.
+func (a *Account) cache(n int64) {
+	if a != nil {
+		a.node.reading.Add(n)
+	}
+}
+
+// mayCache reports whether a stream's cache may keep the bytes that it holds.
+func (a *Account) mayCache(held int64) bool {
+	if a == nil || held == 0 {
+		return true
+	}
+	used := a.node.reading.Load()
+	return used <= readingMax || used <= 2*readingMax && held <= smallReading
+}
+
+// unpack calls f, which unpacks a part of a large chunk, when it is its turn. That bounds the memory and the cores that
+// such work takes. A vhost has one turn at a time, so its backlog does not delay the other vhosts. The caller must not
+// be a runner.
+func (a *Account) unpack(f func()) {
+	if a != nil {
+		a.unpacking <- struct{}{}
+		a.node.unpacking <- struct{}{}
+		defer func() {
+			<-a.node.unpacking
+			<-a.unpacking
+		}()
+	}
+	f()
+}

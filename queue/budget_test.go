@@ -1,0 +1,206 @@
+package queue
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/internal/budget"
+)
+
+// soleAccount returns the only account of a pool that has the given size, in bytes.
+func soleAccount(limit int64) *budget.Account {
+	p := budget.NewPool("test", slog.New(slog.DiscardHandler))
+	p.SetLimit(limit)
+	return p.NewAccount("vhost", "/")
+}
+
+// newAccount returns an account that has the given room, in bytes. It has used budget.Minimum already.
+func newAccount(room int64) *budget.Account {
+	a := soleAccount((budget.Minimum + room) / budget.Alpha * (budget.Alpha + 1))
+	a.Add(budget.Minimum)
+	return a
+}
+
+// onBudget is onStage for a queue whose vhost has room for about 20 messages. All charges must end with the queue.
+func onBudget(t *testing.T, set Settings, f func(s *stage, account *budget.Account)) {
+	t.Helper()
+	account := newAccount(24_000)
+	onStage(t, set, func(s *stage) {
+		s.q.state.depot.memory.Messages = account
+		f(s, account)
+	})
+	if left := account.Used() - budget.Minimum; left != 0 {
+		t.Errorf("%d bytes are still charged", left)
+	}
+}
+
+func TestConsumerWithoutPrefetchStopsAtTheBudget(t *testing.T) {
+	onBudget(t, NoSettings(), func(s *stage, account *budget.Account) {
+		all := names(100)
+		s.publish(all...)
+		s.log.commit()
+		s.consume(0)
+		s.settleDown()
+		if n := len(s.sess.all); n < 10 || n > 18 || account.Room() <= 0 {
+			s.Errorf("%d deliveries, which leave %d bytes to other queues", n, account.Room())
+		}
+		s.want("deliveries", s.drain(), strings.Join(all, " "))
+	})
+}
+
+func TestNewMessagesWaitForTheBudgetToo(t *testing.T) {
+	onBudget(t, NoSettings(), func(s *stage, _ *budget.Account) {
+		s.consume(0)
+		all := names(100)
+		s.publish(all...)
+		s.log.commit()
+		s.settleDown()
+		if n := len(s.sess.all); n > 18 {
+			s.Errorf("%d deliveries", n)
+		}
+		s.want("deliveries", s.drain(), strings.Join(all, " "))
+	})
+}
+
+// Nothing notifies a queue when another queue of its vhost releases memory.
+func TestConsumerContinuesWhenOtherQueuesReleaseMemory(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		others int64
+		want   string
+	}{
+		{"no room", 30_000, "m1"},
+		{"overdrawn", 1 << 20, ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			onBudget(t, NoSettings(), func(s *stage, account *budget.Account) {
+				account.Add(tt.others)
+				s.publish(names(5)...)
+				s.log.commit()
+				s.consume(0)
+				s.settleDown()
+				s.want("before", strings.Join(s.sess.got, " "), tt.want)
+				account.Add(-tt.others)
+				time.Sleep(time.Second)
+				s.settleDown()
+				s.want("after", strings.Join(s.sess.got, " "), "m1 m2 m3 m4 m5")
+			})
+		})
+	}
+}
+
+// The head of a queue without consumers is read only to learn its expiry. That waits, and is not forgotten.
+func TestExpiryWaitsForTheBudget(t *testing.T) {
+	set := NoSettings()
+	set.TTL = time.Minute
+	onBudget(t, set, func(s *stage, account *budget.Account) {
+		account.Add(30_000)
+		s.publish(names(5)...)
+		s.log.commit()
+		s.settleDown()
+		if used := account.Used() - budget.Minimum - 30_000; used != 0 {
+			s.Errorf("the queue has %d bytes in memory", used)
+		}
+		account.Add(-30_000)
+		time.Sleep(2 * time.Minute)
+		s.settleDown()
+		s.wantCounts(0)
+	})
+}
+
+func TestGetIsRefusedAtTheBudget(t *testing.T) {
+	onBudget(t, NoSettings(), func(s *stage, _ *budget.Account) {
+		s.log.eager, s.log.prompt = true, true
+		s.publish(names(50)...)
+		var err error
+		for got := true; got; {
+			got, err = s.q.Get(s.sess, false)
+		}
+		if err == nil || !strings.Contains(err.Error(), "warren.budget.messages") || len(s.sess.all) > 18 {
+			s.Errorf("%v after %d messages", err, len(s.sess.all))
+		}
+		if got, err := s.q.Get(s.sess, true); !got {
+			s.Errorf("a get without acknowledgement needs no room: %v", err)
+		}
+	})
+}
+
+// The cursor stops behind a held key, and no message is left behind.
+func TestOrderByKeyLooksNoFurtherThanTheBudget(t *testing.T) {
+	set := NoSettings()
+	set.Group = Grouping{RoutingKey: true, InFlight: 1}
+	onBudget(t, set, func(s *stage, _ *budget.Account) {
+		const n = lookAheadMin/numberOverhead + 500
+		hotMin, hotMax, loadBytes = 64<<10, 64<<10, 64<<10 // tiny restores them
+		s.log.eager, s.log.prompt = true, true
+		s.consume(0)
+		s.publish(names(n)...)
+		s.q.do(atOnce, func(int64) {
+			if waiting := s.q.state.order.waiting; waiting >= n-100 {
+				s.Errorf("the cursor has passed %d of %d messages", waiting, n)
+			}
+		})
+		s.wantCounts(n)
+	})
+}
+
+func TestDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, account := newWaitingRoom(t), newAccount(2*timerOverhead)
+		r.h.state.depot.memory.Timers = account
+		for _, body := range []string{"a", "b", "c"} {
+			r.publish(body, 100)
+			synctest.Wait()
+		}
+		r.want("confirms", strings.Join(r.fates, ", "), "1 true, 1 true, 1 false")
+		r.want("released", r.after(time.Second), "a@101 b@101")
+		if left := account.Used() - budget.Minimum; left != 0 {
+			t.Errorf("%d bytes are still charged", left)
+		}
+		r.h.Remove()
+	})
+}
+
+// The charge for a read must not wait for its result: all queues of a vhost may begin a read at the same time.
+func TestReadIsChargedFromItsStart(t *testing.T) {
+	for _, tt := range []struct {
+		name           string
+		n, size, limit int
+		seqs           []uint64
+		messages       int64 // that the read returns
+	}{
+		{"the whole backlog", 500, 20, 64 << 10, nil, 500},
+		{"as many as fit", 500, 20, 4000, nil, 40},
+		{"a message beyond the limit", 500, 1 << 20, 4000, nil, 1},
+		{"sizes that were overestimated", 500, -headerOverhead, 4000, nil, 4000 / headerOverhead},
+		{"chosen messages", 500, 20, 64 << 10, []uint64{1, 5}, 2},
+	} {
+		c := &cold{extent: extent{amount: amount{n: tt.n, bytes: int64(tt.n * tt.size)}}}
+		want := tt.messages * int64(max(tt.size, 0)+headerOverhead+itemOverhead)
+		if got := c.memoryOfRead(&read{seqs: tt.seqs}, tt.limit); got != want {
+			t.Errorf("%s: %d bytes, want %d", tt.name, got, want)
+		}
+	}
+}
+
+// A queue keeps the slots of a past backlog for the next one. They are charged, and freed when memory is short.
+func TestSpareSlotsAreCharged(t *testing.T) {
+	onStage(t, NoSettings(), func(s *stage) {
+		account := newAccount(4 << 20)
+		s.q.state.depot.memory.Messages = account
+		s.consume(0)
+		s.publish(names(1000)...)
+		s.log.commit()
+		s.drain()
+		spare := account.Used() - budget.Minimum
+		account.Add(3 << 20)
+		s.q.Resume()
+		s.settleDown()
+		if left := account.Used() - budget.Minimum - 3<<20; spare < 50_000 || left > 1000 {
+			s.Errorf("%d bytes are charged for the empty queue, and %d when memory is short", spare, left)
+		}
+	})
+}

@@ -1,0 +1,79 @@
+package queue
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// lettersInFlight counts the dead letters without an outcome whose messages are in the log. The next node that serves
+// the queue would dead-letter these messages again, so a planned hand-over waits for the outcomes.
+type lettersInFlight struct {
+	n    atomic.Int64
+	none chan struct{} // gets a signal when n falls to 0
+}
+
+// letterTimeout limits the wait for dead letters in a hand-over. A destination may have no leader, or may itself wait
+// for letters to this queue.
+const letterTimeout = time.Second
+
+// beginLetter counts a dead letter, and returns the counter on which to call end.
+func (sh *shelf) beginLetter() *lettersInFlight {
+	if sh.inFlight == nil {
+		sh.inFlight = &lettersInFlight{none: make(chan struct{}, 1)}
+	}
+	sh.inFlight.n.Add(1)
+	return sh.inFlight
+}
+
+// end is called when the outcome of a letter is in the queue's inbox. Any goroutine may call it. f may be nil.
+func (f *lettersInFlight) end() {
+	if f == nil || f.n.Add(-1) > 0 {
+		return
+	}
+	select {
+	case f.none <- struct{}{}:
+	default:
+	}
+}
+
+// wait returns when no letter is in flight, or after letterTimeout.
+func (f *lettersInFlight) wait() {
+	timeout := time.NewTimer(letterTimeout)
+	defer timeout.Stop()
+	for f.n.Load() > 0 {
+		select {
+		case <-f.none:
+		case <-timeout.C:
+			return
+		}
+	}
+}
+
+// drainLetters waits for the dead letters in flight, and settles the messages of those that have arrived. It also
+// works while the queue is paused, when the outcomes would stay in the inbox.
+func (q *Queue) drainLetters() {
+	var letters *lettersInFlight
+	q.do(atOnce, func(int64) {
+		if sh := q.state.shelf; sh != nil {
+			letters = sh.inFlight
+		}
+	})
+	if letters == nil {
+		return
+	}
+	letters.wait()
+	q.do(atOnce, func(now int64) {
+		s := &q.state
+		if s.closed() || s.shelf == nil {
+			return
+		}
+		for _, ev := range q.takeEvents(kindArrived, kindArrived) {
+			if ev.term == s.term {
+				ev.call.f(now)
+			}
+		}
+		s.shelf.flushSettled()
+		s.writeJournal(now, true)
+		s.shelf.log.Submit()
+	})
+}

@@ -1,0 +1,359 @@
+package queue
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A keepRig has a queue with Settings.AtLeastOnce on a real store. The bodies of its messages are numbers.
+type keepRig struct {
+	*streamRig
+	borrower
+	cfg      Config
+	settings Settings
+	source   *Queue
+	last     Delivery // of basic.get, without its message
+	number   int      // of last
+
+	letters  sync.Mutex      // guards the fields below
+	fails    func(int) Cause // Causes: the letter arrives
+	arrived  []int
+	attempts int
+	answer   func(ok bool) // Dropped.Arrived of the last letter with noAnswer
+}
+
+const (
+	keepSize = 500        // bytes of a body
+	noAnswer = Causes + 1 // a result of keepRig.fails
+)
+
+func withKeeper(t *testing.T, cfg Config, change func(*Settings), f func(*keepRig)) {
+	withStream(t, func(stream *streamRig) {
+		cfg.Name, cfg.Durable = "q", true
+		r := &keepRig{streamRig: stream, cfg: cfg, settings: lettering(0)}
+		r.settings.AtLeastOnce = true
+		change(&r.settings)
+		r.failWith(func(int) Cause { return NoExchange })
+		r.open()
+		f(r)
+	})
+}
+
+func (r *keepRig) open() {
+	open := func() Log { return r.store.Queue(2) }
+	st := Storage{Open: open, Recovered: true, OnDisk: true, Cache: &r.cache}
+	r.source = New(r.cfg, r.settings, r, DefaultInboxMax, st)
+	r.adopt(r.source)
+	if r.cfg.Subscribed != nil {
+		r.source.UseStream(r.q)
+	}
+	r.source.Start()
+	synctest.Wait()
+}
+
+func (r *keepRig) failWith(f func(int) Cause) {
+	r.letters.Lock()
+	defer r.letters.Unlock()
+	r.fails = f
+}
+
+func bodyNumber(m *amqp.Message) int {
+	n, _ := strconv.Atoi(strings.TrimRight(string(m.AppendBody(nil)), "."))
+	return n
+}
+
+func (r *keepRig) DeadLetter(_ *Queue, d *Dropped) {
+	r.letters.Lock()
+	defer r.letters.Unlock()
+	n := bodyNumber(d.Message)
+	r.attempts++
+	cause := r.fails(n)
+	if cause == noAnswer {
+		r.answer = d.Arrived
+		return
+	}
+	if cause == Causes {
+		r.arrived = append(r.arrived, n)
+	} else {
+		d.Attempt.Cause = cause
+	}
+	d.Arrived(cause == Causes)
+}
+
+func (r *keepRig) Got(d Delivery, _ bool, _ int) { r.last, r.number = d, bodyNumber(d.Message) }
+
+// send publishes the numbers from first to before end, to the stream if the queue is a subscription.
+func (r *keepRig) send(first, end int, l letter) {
+	to := r.source
+	if r.cfg.Subscribed != nil {
+		to = r.q
+	}
+	for n := first; n < end; n++ {
+		l.body, l.size = strconv.Itoa(n), keepSize
+		m := l.message()
+		to.Submit([]Event{Publish(m, r, uint64(n))})
+		m.Release(1)
+	}
+	synctest.Wait()
+}
+
+// wait lets some seconds pass, and returns the letters that have arrived so far and the number of attempts meanwhile.
+func (r *keepRig) wait(seconds int) (arrived []int, attempts int) {
+	r.letters.Lock()
+	r.attempts = 0
+	r.letters.Unlock()
+	time.Sleep(time.Duration(seconds) * time.Second)
+	synctest.Wait()
+	r.letters.Lock()
+	defer r.letters.Unlock()
+	return slices.Sorted(slices.Values(r.arrived)), r.attempts
+}
+
+// Whatever happens to a queue, a rejected message is never ready again, and its letter arrives once.
+func TestWaitingLettersAtRandom(t *testing.T) {
+	tiny(t)
+	for name, kind := range map[string]struct {
+		cfg       Config
+		keep      time.Duration
+		transient bool
+	}{
+		"classic":      {},
+		"priorities":   {cfg: Config{MaxPriority: 2}},
+		"keep-acked":   {keep: time.Hour},
+		"subscription": {cfg: Config{Subscribed: &Subscribed{Stream: "s"}}},
+		"transient":    {transient: true},
+	} {
+		for seed := range uint64(3) {
+			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
+				withKeeper(t, kind.cfg, func(set *Settings) { set.KeepAcked = kind.keep }, func(r *keepRig) {
+					r.atRandom(rand.New(rand.NewPCG(seed, 0)), kind.transient)
+				})
+			})
+		}
+	}
+}
+
+// atRandom restarts the queue too, unless some messages are transient.
+func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
+	ready, held := map[int]bool{}, map[int]Handle{}
+	var acked, dead []int
+	next := 0
+	check := func(step int) {
+		arrived, _ := r.wait(0)
+		st, _ := r.source.Stats()
+		waiting := len(dead) - len(arrived)
+		if st.Ready != len(ready) || st.Letters.Waiting != waiting ||
+			r.cfg.Subscribed == nil && st.Letters.Bytes != int64(waiting*keepSize) {
+			r.t.Fatalf("step %d: %d ready and %+v, want %d and %d", step, st.Ready, st.Letters, len(ready), waiting)
+		}
+	}
+	for step := range 250 {
+		switch op := random.IntN(100); {
+		case op < 20:
+			n := 1 + random.IntN(4)
+			r.send(next, next+n, letter{persistent: !transient || op%2 == 0, priority: uint8(op % 3)})
+			r.wait(2) // a subscription may rest
+			for range n {
+				ready[next] = true
+				next++
+			}
+		case op < 55 && len(ready) > 0:
+			if got, err := r.source.Get(r, false); !got || !ready[r.number] {
+				r.t.Fatalf("step %d: got message %d: %v, %v", step, r.number, got, err)
+			}
+			delete(ready, r.number)
+			held[r.number] = r.last.Handle
+		case op < 85 && len(held) > 0:
+			n := slices.Sorted(maps.Keys(held))[random.IntN(len(held))]
+			if op%4 == 0 {
+				apply(r.source, Ack(held[n]))
+				acked = append(acked, n)
+			} else {
+				apply(r.source, Reject(held[n], false))
+				dead = append(dead, n)
+			}
+			delete(held, n)
+		case op < 85:
+		case op < 90:
+			shift := random.IntN(100)
+			r.failWith(func(n int) Cause { return Cause((n + shift) % (Causes + 1)) })
+			r.wait(random.IntN(40))
+		case op < 92:
+			r.source.Purge()
+			clear(ready)
+		case op < 95 && r.settings.KeepAcked > 0:
+			r.source.Rewind(r.t.Context(), Target{}, false)
+			for _, n := range acked {
+				ready[n] = true
+			}
+			acked = nil
+		case !transient:
+			r.restart()
+			r.open()
+			for n := range held {
+				ready[n] = true
+			}
+			clear(held)
+		}
+		check(step)
+	}
+	r.failWith(func(int) Cause { return Causes })
+	slices.Sort(dead)
+	if arrived, _ := r.wait(2 * strayLast / 1000); !slices.Equal(arrived, dead) {
+		r.t.Errorf("the letters %v have arrived, want %v", arrived, dead)
+	}
+	check(-1)
+}
+
+// Waiting letters leave memory, even transient ones. Those that are stuck cost little, and block no others.
+func TestManyWaitingLetters(t *testing.T) {
+	const many = 3 * strayBatchMax
+	withKeeper(t, Config{}, func(set *Settings) { set.TTL = 0 }, func(r *keepRig) {
+		r.send(0, many, letter{})
+		r.wait(2 * strayLast / 1000)
+		if used := r.cache.Used(); used > many*keepSize/10 {
+			t.Errorf("%d bytes are in memory", used)
+		}
+		if _, attempts := r.wait(strayLast / 1000); attempts > strayBatchMin+strayBatchMax {
+			t.Errorf("%d attempts in one round", attempts)
+		}
+		r.failWith(func(int) Cause { return NoRoute })
+		r.wait(2 * strayLast / 1000)
+		r.want("without a route", r.source.Look().Letters.ByCause[NoRoute], fmt.Sprint(many))
+		r.failWith(func(n int) Cause {
+			if n == many-1 {
+				return Causes
+			}
+			return NoRoute
+		})
+		arrived, _ := r.wait(10)
+		r.want("behind stuck letters", arrived, fmt.Sprint([]int{many - 1}))
+		r.failWith(func(int) Cause { return Causes })
+		arrived, _ = r.wait(3)
+		r.want("in the end", len(arrived), fmt.Sprint(many))
+	})
+}
+
+// A policy of higher priority takes the dead-letter exchange away for a while.
+func TestWaitingLettersOutlastTheirPolicy(t *testing.T) {
+	withKeeper(t, Config{}, func(*Settings) {}, func(r *keepRig) {
+		r.send(0, 3, letter{persistent: true, expiration: "0"})
+		r.wait(1)
+		r.source.Set(NoSettings())
+		_, attempts := r.wait(100)
+		r.want("attempts and letters", []int{attempts, r.source.Look().Letters.Waiting}, "[0 3]")
+		r.failWith(func(int) Cause { return Causes })
+		r.source.Set(r.settings)
+		arrived, _ := r.wait(100)
+		r.want("with the policy again", arrived, "[0 1 2]")
+	})
+}
+
+func TestWaitingLettersCountForLimits(t *testing.T) {
+	for _, tt := range []struct {
+		name          string
+		overflow      Overflow
+		length, bytes int64
+		want          string // waiting letters, ready messages and refusals
+	}{
+		{"length", RejectPublish, 3, -1, "[2 1 3]"},
+		{"bytes", RejectPublish, -1, 3 * keepSize, "[2 1 3]"},
+		{"drop-head", DropHead, 3, -1, "[3 3 0]"},
+		{"reject-publish-dlx", RejectPublishDLX, 3, -1, "[3 3 1]"},
+	} {
+		limit := func(set *Settings) { set.Overflow, set.MaxLength, set.MaxBytes = tt.overflow, tt.length, tt.bytes }
+		withKeeper(t, Config{}, limit, func(r *keepRig) {
+			r.send(0, 2, letter{persistent: true, expiration: "0"})
+			r.send(2, 6, letter{persistent: true})
+			r.wait(1)
+			r.restart()
+			r.open()
+			st := r.source.Look()
+			r.want(tt.name, []int{st.Letters.Waiting, st.Ready, len(r.nacks)}, tt.want)
+		})
+	}
+}
+
+// Two queues that dead-letter to each other cannot block each other with their waiting letters.
+func TestReturningLetterPassesWaitingLetters(t *testing.T) {
+	limit := func(set *Settings) { set.Overflow, set.MaxLength = RejectPublish, 1 }
+	withKeeper(t, Config{}, limit, func(r *keepRig) {
+		r.send(0, 1, letter{expiration: "0"})
+		for ready, died := range []string{"other", "q"} {
+			deaths := amqp.Table{{Name: "x-death", Value: amqp.Array{amqp.Table{{Name: "queue", Value: died}}}}}
+			m := amqp.Compose("", "q", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: deaths}, nil)
+			apply(r.source, PublishLetter(m, nil))
+			m.Release(1)
+			r.want("ready after a letter from "+died, r.source.Look().Ready, fmt.Sprint(ready))
+		}
+	})
+}
+
+// The message of a given-up transaction is confirmed when the queue has stored it as a waiting letter.
+func TestUndecidedLetterWaits(t *testing.T) {
+	withKeeper(t, Config{}, asItIs, func(r *keepRig) {
+		m := letter{body: "7", persistent: true}.message()
+		Abandon(m)
+		apply(r.source, Event{msg: m, from: r, role: lettered})
+		m.Release(1)
+		r.wait(1)
+		r.want("confirms", len(r.confirmed), "1")
+		r.restart()
+		r.open()
+		r.failWith(func(int) Cause { return Causes })
+		arrived, _ := r.wait(2)
+		r.want("letters and ready messages", []any{arrived, r.source.Look().Ready}, "[[7] 0]")
+	})
+}
+
+// A letter whose destination does not answer remains a letter too, although no attempt has failed.
+func TestLetterInFlightSurvivesRestart(t *testing.T) {
+	for _, subscribed := range []*Subscribed{nil, {Stream: "s"}} {
+		withKeeper(t, Config{Subscribed: subscribed}, asItIs, func(r *keepRig) {
+			r.failWith(func(int) Cause { return noAnswer })
+			r.send(0, 1, letter{persistent: true})
+			r.source.Get(r, false)
+			apply(r.source, Reject(r.last.Handle, false))
+			r.wait(1)
+			r.restart()
+			r.open()
+			r.failWith(func(int) Cause { return Causes })
+			arrived, _ := r.wait(2)
+			r.want("letters and ready messages", []any{len(arrived), r.source.Look().Ready}, "[1 0]")
+		})
+	}
+}
+
+// A transient message stays in memory if the log cannot store it.
+func TestWaitingLetterSurvivesFailedWrite(t *testing.T) {
+	set := lettering(0)
+	set.AtLeastOnce, set.TTL = true, 0
+	onStage(t, set, func(s *stage) {
+		m := letter{body: "m"}.message()
+		apply(s.q, Publish(m, nil, 0))
+		m.Release(1)
+		if _, err := s.q.Delete(false, true); err == nil {
+			t.Fatal("a queue with a letter in flight counts as empty")
+		}
+		s.arrived[0](false)
+		synctest.Wait()
+		s.log.fail()
+		time.Sleep(2 * strayFirst * time.Millisecond)
+		s.settleDown()
+		s.want("letters", strings.Join(s.dead, " "), "m:expired m:expired")
+		s.arrived[1](true)
+		if st, _ := s.q.Stats(); st.Letters != (LetterStats{}) {
+			t.Errorf("in the end: %+v", st.Letters)
+		}
+	})
+}

@@ -1,0 +1,225 @@
+package queue
+
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/internal/store"
+)
+
+// A round sends strays again, one group after the other, in batches that begin with the group's oldest message. The
+// round stays with a group for as long as batches make progress. After the first batch without progress it *sweeps*:
+// it continues where the last round has given up. The next batch without progress ends the group's turn. So letters
+// that cannot be delivered cost two batches a round, however many they are, and the letters behind them get their turn.
+type round struct {
+	groups []*strayGroup // that have not had their turn; the first has it now
+	last   uint64        // later messages wait for the next round
+	hurry  bool          // the next round follows after the shortest pause
+
+	next     uint64 // lowest number for the next batch
+	size     int    // of the next batch
+	sweeping bool
+
+	sent     bool // a batch has begun, and its result is not evaluated yet
+	reading  bool
+	flying   int // letters of the batch without an outcome
+	progress int // letters of the batch that have arrived, or have failed for another cause than before
+}
+
+const (
+	strayFirst = 1_000 // milliseconds before the first round; each later pause doubles, up to strayLast
+	strayLast  = 32_000
+
+	strayBatchMin = 16 // letters
+	strayBatchMax = 1024
+)
+
+// resend starts sending the next batch of strays, if one is due and none is in flight. The second condition limits how
+// many are in memory at once.
+func (s *state) resend(now int64, q *Queue) {
+	x := s.strays
+	if x == nil || s.view() != nil && !s.view().attached {
+		return
+	}
+	for r := &x.round; !r.reading && r.flying == 0; {
+		if x.stats.Waiting == 0 {
+			s.dropStrays()
+			return
+		}
+		if r.sent {
+			r.evaluate()
+		}
+		if !s.set.DeadLetter { // another policy may have displaced the queue's by mistake, so the letters stay
+			x.at = 0
+			return
+		}
+		if len(r.groups) == 0 && !x.beginRound(now, s.seq) {
+			return
+		}
+		if seqs := r.batch(); len(seqs) > 0 {
+			s.readStrays(seqs, q)
+		} else {
+			r.endTurn(0)
+		}
+	}
+}
+
+// beginRound begins the next round and returns true if that round is due. Otherwise it makes sure that the round is
+// scheduled. newest is the highest number in use.
+func (x *strays) beginRound(now int64, newest uint64) bool {
+	if x.at == 0 {
+		if x.round.hurry {
+			x.pause = strayFirst
+		}
+		x.at = now + x.pause
+		x.pause = min(2*x.pause, strayLast)
+	}
+	if now < x.at {
+		return false
+	}
+	x.groups = slices.DeleteFunc(x.groups, func(g *strayGroup) bool {
+		if g.seqs.empty() {
+			delete(x.byKey, g.strayKey)
+		}
+		return g.seqs.empty()
+	})
+	if len(x.writing) > 0 {
+		newest = x.writing[0].seq - 1
+	}
+	x.round, x.at = round{groups: slices.Clone(x.groups), last: newest, size: strayBatchMin}, 0
+	return true
+}
+
+// batch returns the numbers for the next batch.
+func (r *round) batch() (seqs []uint64) {
+	for from, to := range r.groups[0].seqs.runs(r.next, r.last, true) {
+		for seq := from; seq <= to; seq++ {
+			seqs = append(seqs, seq)
+			if len(seqs) == r.size {
+				return seqs
+			}
+		}
+	}
+	return seqs
+}
+
+// evaluate decides how the round continues after a batch.
+func (r *round) evaluate() {
+	g := r.groups[0]
+	switch {
+	case r.progress > 0:
+		r.size = min(max(2*r.progress, strayBatchMin), strayBatchMax)
+	case !r.sweeping:
+		r.sweeping, r.next, r.size = true, max(r.next, g.sweep), strayBatchMax
+	case g.seqs.next(r.next, true) > r.last:
+		r.endTurn(0)
+	default:
+		// Routes depend on the message, so the batches say nothing about the rest of the group.
+		r.hurry = r.hurry || g.cause == NoRoute || g.cause == Cycle
+		r.endTurn(r.next)
+	}
+	r.sent, r.progress = false, 0
+}
+
+// endTurn ends the turn of the first group. The group's next sweep begins at the number sweep.
+func (r *round) endTurn(sweep uint64) {
+	r.groups[0].sweep = sweep
+	r.groups, r.next, r.size, r.sweeping = r.groups[1:], 0, strayBatchMin, false
+}
+
+// readStrays begins a batch with the messages seqs.
+func (s *state) readStrays(seqs []uint64, q *Queue) {
+	x := s.strays
+	x.round.sent = true
+	logged := slices.DeleteFunc(slices.Clone(seqs), func(seq uint64) bool { return x.inMemory[seq] != nil })
+	if len(logged) == 0 {
+		s.sendStrays(seqs, nil, q)
+		return
+	}
+	x.round.reading = true
+	s.readBack(logged, q, func(_ int64, list []store.Message) bool {
+		if s.strays != x || s.halted {
+			return false
+		}
+		x.round.reading = false
+		s.sendStrays(seqs, list, q)
+		return true
+	})
+}
+
+// readBack starts reading messages that are in the log but not ready. It sorts seqs. use is called on the runner; it
+// takes over the messages' references, or returns false if they are no longer needed.
+func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []store.Message) bool) {
+	slices.Sort(seqs)
+	s.shelf.flushSettled() // or settled messages would be read
+	s.shelf.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
+		if err != nil {
+			return // the node stops
+		}
+		q.post(inTurn, func(now int64) {
+			if !use(now, list) {
+				release(list)
+			}
+			store.Recycle(list)
+		}, func() { release(list) })
+	})
+}
+
+// sendStrays sends the dead letters of the messages seqs, as far as they have fitted in the read that returned list. A
+// number that is missing before the end of list belongs to a message that could not be written.
+func (s *state) sendStrays(seqs []uint64, list []store.Message, q *Queue) {
+	x, out := s.strays, &q.work.out
+	r, g := &x.round, x.round.groups[0]
+	lost := 0
+	for _, seq := range seqs {
+		d := deadLetter{msg: x.inMemory[seq], reason: reasons[g.reason], settings: *s.set, seq: seq, group: g}
+		i, found := find(list, seq)
+		if d.msg == nil && i == len(list) && i > 0 {
+			break
+		}
+		r.next = seq + 1
+		var it item
+		switch {
+		case d.msg != nil:
+			d.msg.Retain(1)
+		case found && s.itemOf(&list[i], &it):
+			d.msg, d.logged = it.msg, true
+		default:
+			x.remove(g, seq, int(x.stats.Bytes)/x.stats.Waiting) // its size is unknown
+			s.doneWith(seq)
+			r.progress++
+			if found {
+				lost++
+			}
+			continue
+		}
+		r.flying++
+		out.dead = append(out.dead, d)
+	}
+	q.lost(lost)
+}
+
+// landedAgain handles the outcome of a stray's letter.
+func (s *state) landedAgain(l *letterInFlight, ok bool) {
+	x := s.strays
+	r := &x.round
+	r.flying--
+	if !ok {
+		if key := l.key(); key != l.group.strayKey {
+			x.remove(l.group, l.seq, l.size)
+			x.add(key, l.seq, l.size)
+		}
+		if l.attempt.Cause != l.group.cause {
+			r.progress++
+		}
+		return
+	}
+	r.progress++
+	r.hurry = true
+	x.remove(l.group, l.seq, l.size)
+	if m := x.inMemory[l.seq]; m != nil {
+		m.Release(1)
+		delete(x.inMemory, l.seq)
+	} else {
+		s.doneWith(l.seq)
+	}
+}

@@ -1,0 +1,198 @@
+package queue
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/clock"
+)
+
+// Records list the numbers that have joined each group of strays. They do not list the numbers that have left: a later
+// entry for a number overrides an earlier one, and a settled message is no stray. If a record is lost, its messages are
+// ready again.
+
+// storedStrays is the entry of a record for one group.
+type storedStrays struct {
+	key  strayKey
+	seqs bitset
+}
+
+// firstAttempts are the dead letters with Settings.AtLeastOnce that are in flight and have not failed yet. A
+// destination without a leader takes many seconds to fail, so the records list slow letters as strays too. Most letters
+// arrive sooner, and cost no record.
+type firstAttempts struct {
+	n              int
+	seqs, unstored [Reasons]bitset // of the messages that are in the log, by Reason.Index
+	storeAt        int64           // when the next record is due, Unix milliseconds; 0: none is needed
+}
+
+// slowLetter is the time after which a record lists a first attempt, at the latest, in milliseconds.
+const slowLetter = 100
+
+func (s *state) beginFirstAttempt(l *letterInFlight) {
+	if s.firstAttempts == nil {
+		s.firstAttempts = new(firstAttempts)
+	}
+	f := s.firstAttempts
+	f.n++
+	if l.msg != nil {
+		return
+	}
+	f.seqs[l.reason].add(l.seq, l.seq)
+	f.unstored[l.reason].add(l.seq, l.seq)
+	if f.storeAt == 0 {
+		f.storeAt = clock.Millis() + slowLetter
+	}
+}
+
+func (s *state) endFirstAttempt(l *letterInFlight) {
+	f := s.firstAttempts
+	f.n--
+	if f.n == 0 {
+		s.firstAttempts = nil
+		return
+	}
+	f.seqs[l.reason].remove(l.seq, l.seq)
+	f.unstored[l.reason].remove(l.seq, l.seq)
+}
+
+// storeStrays passes the changes of a batch of events to the ledger, or to the journal of a subscription.
+func (s *state) storeStrays(now int64) {
+	x, f := s.strays, s.firstAttempts
+	slow := f != nil && f.storeAt != 0 && f.storeAt <= now
+	if slow {
+		f.storeAt = 0
+	}
+	if !slow && (x == nil || len(x.changed) == 0) {
+		return
+	}
+	if v := s.view(); v != nil {
+		v.journal.hurry(nil) // or a crash soon after the failure would make the messages ready again
+		return
+	}
+	l, data := &s.openDedup().ledger, s.draftStrays(false)
+	if s.keepsLedger() {
+		l.addStrays(data)
+	} else {
+		l.due = true // the queue may gain mirrors
+	}
+}
+
+// draftStrays returns the entries for the changes since the last call, or with snapshot for all strays.
+func (s *state) draftStrays(snapshot bool) (b []byte) {
+	if f := s.firstAttempts; f != nil {
+		seqs := &f.unstored
+		if snapshot {
+			seqs = &f.seqs
+		}
+		for reason := range seqs {
+			b = appendStrays(b, strayKey{reason: uint8(reason), cause: Unavailable}, &seqs[reason])
+		}
+		f.unstored = [Reasons]bitset{}
+	}
+	x := s.strays
+	if x == nil {
+		return b
+	}
+	for _, g := range x.changed {
+		if !snapshot {
+			b = appendStrays(b, g.strayKey, &g.unstored)
+		}
+		g.unstored = bitset{}
+	}
+	x.changed = nil
+	if snapshot {
+		for _, g := range x.groups {
+			b = appendStrays(b, g.strayKey, &g.seqs)
+		}
+	}
+	return b
+}
+
+// appendStrays appends an entry, unless seqs is empty.
+func appendStrays(b []byte, key strayKey, seqs *bitset) []byte {
+	if seqs.empty() {
+		return b
+	}
+	b = append(b, key.reason, byte(key.cause))
+	b = append(binary.AppendUvarint(b, uint64(len(key.failed))), key.failed...)
+	b = append(binary.AppendUvarint(b, uint64(len(key.owed))), key.owed...)
+	return seqs.append(b)
+}
+
+// addStrays adds the result of draftStrays to the next record.
+func (l *ledger) addStrays(data []byte) {
+	if len(data) > 0 {
+		l.draft = append(binary.AppendUvarint(append(l.draft, entryStrays), uint64(len(data))), data...)
+	}
+}
+
+// parseStrays appends the entries in a result of draftStrays to list.
+func parseStrays(list []storedStrays, data []byte) []storedStrays {
+	for r := (amqp.Cursor{Rest: data}); len(r.Rest) > 0; {
+		var e storedStrays
+		e.key.reason, e.key.cause = r.Octet(), Cause(r.Octet())
+		e.key.failed = string(r.Take(r.Uvarint()))
+		e.key.owed = string(r.Take(r.Uvarint()))
+		e.seqs.read(&r)
+		if r.Bad || e.key.reason >= Reasons || e.key.cause >= Causes {
+			break
+		}
+		list = append(list, e)
+	}
+	return list
+}
+
+// restoreStrays creates the strays from the entries of records, which are in the order of the log. It leaves out
+// settled messages and those after the number last. No cold part may exist yet.
+func (s *state) restoreStrays(list []storedStrays, last uint64) {
+	if len(list) == 0 {
+		return
+	}
+	x, sh := s.openStrays(), s.shelf
+	for _, e := range slices.Backward(list) {
+		for from, to := range e.seqs.runs(1, last, true) {
+			sh.shown(from, to, func(from, to uint64) { // not those of later entries, which are hidden by now
+				sh.stored(from, to, func(from, to uint64) {
+					g := x.group(e.key)
+					g.seqs.add(from, to)
+					x.all.add(from, to)
+					x.count(g, int(to-from+1), 0)
+				})
+			})
+		}
+	}
+	slices.Reverse(x.groups)
+	s.recountStrays()
+	if x.stats.Waiting == 0 {
+		s.dropStrays()
+	}
+}
+
+// recountStrays computes the bytes of strays that were restored.
+func (s *state) recountStrays() {
+	if x := s.strays; x != nil {
+		x.stats.Bytes = s.shelf.amountOf(&x.all).bytes
+	}
+}
+
+// stored calls yield for ranges that together have the numbers within [from, to] whose messages are in the log.
+func (sh *shelf) stored(from, to uint64, yield func(from, to uint64)) {
+	switch n, _ := sh.log.Count(from, to); {
+	case uint64(n) > to-from:
+		yield(from, to)
+	case n > 0:
+		middle := from + (to-from)/2
+		sh.stored(from, middle, yield)
+		sh.stored(middle+1, to, yield)
+	}
+}
+
+// cutStrays forgets the strays of a subscription after the number last, because the stream has lost these messages. It
+// also ends the round, so no outcome of an earlier attempt may be applied afterwards.
+func (s *state) cutStrays(last uint64) {
+	list := parseStrays(nil, s.draftStrays(true))
+	s.dropStrays()
+	s.restoreStrays(list, last)
+}
