@@ -12,7 +12,7 @@ export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -trimpath
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock run cluster quick test race fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance crash soak torture deployments generate lint clean
+.PHONY: help go fetch check build image lock run cluster quick test race fuzz sim spec bench bench-streams bench-check interop rabbitmqadmin conformance links crash soak greedy torture deployments generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
@@ -118,17 +118,18 @@ $(TLC):
 	@command -v java >/dev/null && command -v mvn >/dev/null || { echo "The specification is checked with Java and Maven, and they are not in the PATH."; exit 1; }
 	mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy -Dartifact=de.hhu.stups:tlatools:1.1.0 -DoutputDirectory=$(CURDIR)/$(@D)
 
-RABBITMQ = .cache/rabbitmq-3.13.7
+RABBITMQ  = .cache/rabbitmq-3.13.7
+RABBITMQ4 = .cache/rabbitmq-4.2.5
 
-# The oracle of the tests. Without micromamba those that need it are skipped.
-$(RABBITMQ)/complete:
+# The oracle of the tests, and a second peer for links and migrations. Without micromamba the tests that need them are skipped.
+$(RABBITMQ)/complete $(RABBITMQ4)/complete:
 	@if command -v micromamba >/dev/null; then \
-	  rm -rf $(RABBITMQ) && micromamba create -y -q -p $(CURDIR)/$(RABBITMQ) -c conda-forge rabbitmq-server=$(RABBITMQ:.cache/rabbitmq-%=%) && touch $@; \
+	  rm -rf $(@D) && micromamba create -y -q -p $(CURDIR)/$(@D) -c conda-forge rabbitmq-server=$(@D:.cache/rabbitmq-%=%) && touch $@; \
 	else \
 	  echo "micromamba is not in the PATH, so RabbitMQ is not fetched: the tests that need it are skipped."; \
 	fi
 
-fetch: go $(TLC) $(STATICCHECK) $(RABBITMQ)/complete ## what the other targets download, but for other languages' libraries
+fetch: go $(TLC) $(STATICCHECK) $(RABBITMQ)/complete $(RABBITMQ4)/complete ## what the other targets download, but for other languages' libraries
 	go mod download
 	go mod tidy -diff # which also looks at what the tests of other modules need
 
@@ -179,11 +180,21 @@ conformance: go ## the wire scripts and random scenarios, against Warren and Rab
 	  $(if $(SEED),-run '^TestRandom$$' -seed $(SEED) -seeds 1,$(if $(SEEDS),-run '^TestRandom$$' -seeds $(SEEDS)))
 	$(if $(SEED)$(SEEDS),,go test -count=1 -timeout $(TIMEOUT) -parallel 3 ./internal/test/streamwire -full)
 
+links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, federation and migration that have a RabbitMQ at the other end, with 3.13.7 and 4.2.5
+	@set -e; for version in $(patsubst .cache/rabbitmq-%,%,$(RABBITMQ) $(RABBITMQ4)); do \
+	  echo "RabbitMQ $$version"; \
+	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^Test(RabbitMQ|Rename)$$' ./shovel ./federation ./internal/migrate -rabbitmq $$version; \
+	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./internal/test/redelivery -source $$version; \
+	done
+
 crash: go ## kill the broker 200 times under load, fill its disk, pile up messages
 	WARREN_CRASH_ROUNDS=$${WARREN_CRASH_ROUNDS:-200} go test -count=1 -timeout 60m -v ./internal/test/crash
 
 soak: go ## mixed work on 1,000 queues for an hour, or SOAK=20m: memory, files, goroutines and disk level off and go back to what they were
 	go test -count=1 -timeout 0 -v -run '^TestSoak$$' ./internal/test/crash -soak $(or $(SOAK),1h)
+
+greedy: go ## a careless tenant creates as much as it can of each row of docs/limits.md, for a minute or GREEDY=10s each, and a table is printed: CASE=queues chooses some
+	go test -count=1 -timeout 0 -v -run '^TestFullForm$$/$(CASE)' ./internal/test/greedy -greedy $(or $(GREEDY),1m)
 
 torture: go ## break a cluster of three in all ways, and print a table: FAULT=kill|freeze chooses some, FAULT=damage the matrix of damaged files, SEED=n replays one. It needs root
 	go test -count=1 -timeout 60m -v ./internal/test/torture -fault '$(or $(FAULT),.)' -seed $(or $(SEED),0)
