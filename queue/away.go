@@ -289,6 +289,8 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 			if st := a.q.stream(); st != nil {
 				st.heardLeader(n, out)
 			}
+		case note.Ping:
+			a.send(note.Note{Kind: note.Pong})
 		case note.Ended:
 			a.passOn(out)
 			if c := a.consumers[n.Consumer]; c != nil {

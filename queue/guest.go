@@ -3,6 +3,7 @@ package queue
 import (
 	"encoding/json"
 	"math/rand/v2"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -24,9 +25,12 @@ type Guest struct {
 	getting      uint64        // number of the call that Got answers
 	used         bool          // it had consumers when its conversation ended
 	unflushed    bool          // notes were sent since the last flush
+	unpinged     bool          // notes were flushed since the last ping
 	asked        []*Consumer   // consumers for which note.Next arrived in this batch
 	holds        map[keyID]int // deliveries from earlier conversations that its clients have not settled, by key
 	one          [1]note.Note
+
+	pong atomic.Pointer[chan struct{}] // see ping; nil while no answer is awaited. Any goroutine may use it
 
 	readers   int    // consumers of a stream on the other node
 	told      uint64 // 1 + the last chunk that it was told of; 0: none
@@ -59,6 +63,7 @@ func NewGuest(q *Queue, r Remote) *Guest { return &Guest{q: q, remote: r} }
 // Receive applies notes from the other node. done is called when the notes and their messages are no longer
 // needed.
 func (g *Guest) Receive(conversation uint64, notes []note.Note, done func()) {
+	g.watchForPong(notes)
 	g.q.post(inTurn, func(now int64) {
 		g.receive(now, conversation, notes)
 		g.q.work.out.flushDeliveries() // messages that were delivered at once use memory that done releases
@@ -68,7 +73,10 @@ func (g *Guest) Receive(conversation uint64, notes []note.Note, done func()) {
 }
 
 // Unlinked reports that the link with the other node broke. Its clients' unacknowledged deliveries are requeued.
-func (g *Guest) Unlinked() { g.q.post(inTurn, g.leave, nil) }
+func (g *Guest) Unlinked() {
+	g.endPing()
+	g.q.post(inTurn, g.leave, nil)
+}
 
 // Interrupt ends the conversation because the other node is silent. Its clients' unacknowledged deliveries are
 // requeued. If the node continues, it opens a new conversation; an auto-delete queue waits for that, or for End.
@@ -126,7 +134,7 @@ func (g *Guest) flush() {
 		}
 	}
 	if g.unflushed {
-		g.unflushed = false
+		g.unflushed, g.unpinged = false, true
 		g.remote.Flush()
 	}
 }

@@ -36,43 +36,6 @@ func (q *Queue) Follow(r Remote) {
 	})
 }
 
-// Answer confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their messages
-// enter the queue only when it continues. Call it before another node takes over the queue: unanswered publishes are
-// sent to that node, and these would be duplicates there. Only a node with a valid lease may call it.
-func (q *Queue) Answer() {
-	q.do(atOnce, func(int64) {
-		if q.away != nil {
-			return
-		}
-		s, out := &q.state, effects{queue: q}
-		q.mu.Lock()
-		for i := range q.work.inbox {
-			if ev := &q.work.inbox[i]; (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term {
-				s.answer(ev.seq, ev.kind == kindDurable, &out)
-			}
-		}
-		q.mu.Unlock()
-		out.flush(q)
-		for _, g := range s.guests {
-			g.flush()
-		}
-	})
-}
-
-// answer confirms or refuses the publishes of messages up to upTo that have no answer yet.
-func (s *state) answer(upTo uint64, ok bool, out *effects) {
-	s.incoming.known = max(s.incoming.known, upTo)
-	s.incoming.each(func(c *arriving) {
-		if c.seq <= upTo && c.from != nil {
-			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
-			c.from = nil
-		}
-	})
-	if sh := s.shelf; sh != nil {
-		sh.pending.answer(upTo, ok, out)
-	}
-}
-
 // Remove ends the queue on this node because its definition is gone, no matter which node serves it. Consumers are
 // notified through their sessions.
 func (q *Queue) Remove() {

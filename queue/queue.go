@@ -225,18 +225,6 @@ func (q *Queue) mayGoOn() bool {
 // Wake makes the queue call Storage.Mode again, even if its inbox is empty.
 func (q *Queue) Wake() { q.post(atOnce, func(int64) {}, nil) }
 
-// Hold prepares the queue for being served by another node. It returns when the current batch is finished; later
-// batches depend on Storage.Mode. Hold also waits for dead letters in flight, for a limited time. A delayed queue waits
-// until the messages that it has released are safe at their destinations.
-func (q *Queue) Hold() {
-	q.do(atOnce, func(now int64) {
-		q.state.takeBackTries(now)
-		q.state.flushJournal(now)
-	})
-	q.drainLetters()
-	q.rules.land()
-}
-
 // takeEvents removes the events of the kinds from first to last from the inbox, and returns these events. The kinds
 // have no messages. The caller is the runner, between two batches.
 func (q *Queue) takeEvents(first, last kind) (events []Event) {

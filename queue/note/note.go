@@ -58,6 +58,7 @@ const (
 	Quit                    // the member has left its group; no call
 	Hold                    // Number: hash of the key of a delivery from an earlier conversation; no call
 	Release                 // that delivery is settled; no call
+	Pong                    // answer to Ping; no call
 	endOfFront
 )
 
@@ -77,6 +78,7 @@ const (
 	Elected                  // a member of a group is active if Accepted, and else has to yield
 	First                    // Number: a stream's first offset; only for a node whose Report has subscriptions
 	Newest                   // Number: when a stream's newest message was stored, Unix milliseconds; precedes each Tail
+	Ping                     // the other node answers with Pong when it has applied all earlier notes
 	endOfGuest
 )
 

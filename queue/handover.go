@@ -1,0 +1,118 @@
+package queue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/queue/note"
+)
+
+// A planned hand-over to another node repeats no message, because nothing is in flight when that node takes over:
+//
+//  1. The storage pauses the queue, and calls Hold. The queue completes its work on dead letters and due messages.
+//  2. The storage commits the queue's last entries, and waits until the mirrors have all settlements.
+//  3. The storage calls Answer. The publishers on all nodes get their confirms.
+
+// pingTimeout limits the wait for the other nodes in Answer. A node may have failed without closing its link.
+const pingTimeout = time.Second
+
+// Hold prepares the queue for being served by another node. It returns when the current batch is finished; later
+// batches depend on Storage.Mode. Hold also waits for dead letters in flight, for a limited time. A delayed queue waits
+// until the messages that it has released are safe at their destinations.
+func (q *Queue) Hold() {
+	q.do(atOnce, func(now int64) {
+		q.state.takeBackTries(now)
+		q.state.flushJournal(now)
+	})
+	q.drainLetters()
+	q.rules.land()
+}
+
+// Answer confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their messages
+// enter the queue only when it continues. Call it before another node takes over the queue: unanswered publishes are
+// sent to that node, and these would be duplicates there. Only a node with a valid lease may call it.
+//
+// Answer returns when the other nodes have applied all confirms and deliveries, or after pingTimeout. A node ignores
+// the notes of a former leader, and the news of the next leader could overtake them.
+func (q *Queue) Answer() {
+	var pongs []<-chan struct{}
+	q.do(atOnce, func(int64) {
+		if q.away != nil {
+			return
+		}
+		q.answerPaused()
+		for _, g := range q.state.guests {
+			g.flush()
+			if g.unpinged {
+				pongs = append(pongs, g.ping())
+			}
+		}
+	})
+	if len(pongs) == 0 {
+		return
+	}
+	timeout := time.NewTimer(pingTimeout)
+	defer timeout.Stop()
+	for _, pong := range pongs {
+		select {
+		case <-pong:
+		case <-timeout.C:
+			return
+		}
+	}
+}
+
+// answerPaused hands over the confirms that would wait for the queue's next batch. The caller is the runner.
+func (q *Queue) answerPaused() {
+	s := &q.state
+	out := effects{queue: q, confirms: q.work.out.confirms} // Hold may have left some
+	q.work.out.confirms = nil
+	q.mu.Lock()
+	for i := range q.work.inbox {
+		if ev := &q.work.inbox[i]; (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term {
+			s.answer(ev.seq, ev.kind == kindDurable, &out)
+		}
+	}
+	q.mu.Unlock()
+	out.flush(q)
+}
+
+// answer confirms or refuses the publishes of messages up to upTo that have no answer yet.
+func (s *state) answer(upTo uint64, ok bool, out *effects) {
+	s.incoming.known = max(s.incoming.known, upTo)
+	s.incoming.each(func(c *arriving) {
+		if c.seq <= upTo && c.from != nil {
+			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
+			c.from = nil
+		}
+	})
+	if sh := s.shelf; sh != nil {
+		sh.pending.answer(upTo, ok, out)
+	}
+}
+
+// ping returns a channel that is closed when the other node has applied all notes so far, or cannot get them any more.
+func (g *Guest) ping() <-chan struct{} {
+	pong := make(chan struct{})
+	g.pong.Store(&pong)
+	g.send(note.Note{Kind: note.Ping})
+	g.flush()
+	g.unpinged = false
+	return pong
+}
+
+// watchForPong ends a ping if notes answer it, or end the conversation. The runner cannot do that: the queue is paused,
+// and the notes stay in its inbox.
+func (g *Guest) watchForPong(notes []note.Note) {
+	answers := func(n note.Note) bool { return n.Kind == note.Pong || n.Kind == note.Close }
+	if g.pong.Load() != nil && slices.ContainsFunc(notes, answers) {
+		g.endPing()
+	}
+}
+
+// endPing closes the channel of a ping, if one is awaited. Any goroutine may call it.
+func (g *Guest) endPing() {
+	if pong := g.pong.Swap(nil); pong != nil {
+		close(*pong)
+	}
+}
