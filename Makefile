@@ -102,9 +102,10 @@ SIM_deduplication = ./mirror/replica TestSimDeduplication TestDeduplicationRules
 SIM_transactions  = ./mirror/replica TestSimTransactions TestTransactionRules 200
 SIM_selectors     = ./queue TestSelectionSim - 1000
 SIM_subscriptions = ./mirror/replica TestSimSubscriptions TestSubscriptionRules 200
+SIM_handover      = ./mirror/replica TestSimHandOver - 100
 OF ?= mirror
 
-sim: go ## failures by seed, OF=mirror, replica, damage, merge, order, deduplication, transactions, selectors or subscriptions: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
+sim: go ## failures by seed, OF=mirror, replica, damage, merge, order, deduplication, transactions, selectors, subscriptions or handover: SEEDS=n of them, SEED=n replays one, RULES=1 breaks each rule
 	$(if $(SIM_$(OF)),,$(error There is no simulation of $(OF)))
 	$(if $(and $(RULES),$(filter -,$(SIM_$(OF)))),$(error The simulation of $(OF) has no table of rules))
 	go run ./internal/test/replay .cache/replay

@@ -11,6 +11,7 @@
 //	message.go  messages between groups, and effects
 //	lead.go     events of a leader; ship.go: how it feeds its mirrors
 //	insync.go   changes of the in-sync set, and deadlines
+//	handover.go the transfer of the leadership to another node
 //	lag.go      members that are far slower than the others
 //	refuse.go   entries that are refused to their publishers
 //	follow.go   the mirror's side

@@ -96,6 +96,7 @@ func (g *Group) Received(now time.Duration, from Member, m *Message, log Log, ou
 	case Match, Heard, Ack, Again, Ahead:
 		if p := g.peer(from.Node); p != nil && m.Epoch == g.lead.epoch && m.Round == p.round {
 			g.answered(now, p, from.Boot, m, out)
+			g.drain(now, out)
 		}
 	}
 }
@@ -151,7 +152,7 @@ func (g *Group) Broken(now time.Duration, last Index, out *Effects) {
 	g.fail(now, last, out)
 	g.stored = last
 	g.commit(now, out)
-	g.HandOver(now, 0, out)
+	g.HandOver(0, out)
 }
 
 // Torn reports whether the leader's log has lost entries that the next leader may commit. Until the epoch ends, nothing

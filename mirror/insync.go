@@ -22,8 +22,8 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 	case g.changes():
 		want(l.quiet)
 	}
-	if l.handing {
-		want(max(l.handedAt, l.oldest) + g.opt.Retry)
+	if t, due := g.handOverDue(); due {
+		want(t)
 	}
 	if t, due := g.refusalDue(); due {
 		want(t)
@@ -36,7 +36,7 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 			want(max(p.since+g.opt.Patience, l.quiet))
 		}
 	}
-	if g.stored < g.last && !l.handing && g.others() {
+	if g.stored < g.last && l.handOver.stage == serving && g.others() {
 		want(l.since + 2*g.opt.Patience)
 	}
 	return at, ok
@@ -53,42 +53,13 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 		g.request(Request{InSync: l.asked}, out)
 	}
 	if g.stored < g.last && now-l.since >= 2*g.opt.Patience {
-		g.HandOver(now, 0, out) // the disk hangs; others have a better one
+		g.HandOver(0, out) // the disk hangs; others have a better one
 	}
-	if l.handing && now-max(l.handedAt, l.oldest) >= g.opt.Retry {
+	if t, due := g.handOverDue(); due && now >= t {
 		g.askToHandOver(now, out)
 	}
 	g.propose(now, out)
 	g.tendRefusal(now, out)
-}
-
-// HandOver asks for another leader: node to, if it can lead (0: any). The queue pauses first, until nothing waits to be
-// committed, so that clients notice a pause at most. If that takes too long the request is made anyway.
-func (g *Group) HandOver(now time.Duration, to NodeID, out *Effects) {
-	l := g.lead
-	if l == nil || l.handing || !g.others() {
-		return
-	}
-	if g.pause(to, out); g.committed == g.last {
-		g.askToHandOver(now, out)
-	}
-}
-
-// pause begins a hand-over, unless one has begun.
-func (g *Group) pause(to NodeID, out *Effects) {
-	if l := g.lead; !l.handing {
-		l.handing, l.to = true, to
-		out.add(Effect{Do: Pause})
-	}
-}
-
-func (g *Group) askToHandOver(now time.Duration, out *Effects) {
-	g.lead.handedAt = now
-	r := Request{HandOver: true, To: g.lead.to, Torn: g.lead.torn}
-	if heir := g.lead.heir; heir.Node != 0 {
-		r.Yield, r.InSync = true, []Member{heir}
-	}
-	g.request(r, out)
 }
 
 // others reports whether another member is in sync, and could lead.

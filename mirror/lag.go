@@ -213,7 +213,7 @@ func (g *Group) shunSlow(now time.Duration, out *Effects) {
 	if now >= g.lead.quiet && g.spares(set, g.self.Node) {
 		for _, m := range set {
 			if !lag.isSlow(m.Node) && (lag.OnDisk(m.Node) || !lag.OnDisk(g.self.Node)) {
-				g.HandOver(now, m.Node, out)
+				g.HandOver(m.Node, out)
 				return
 			}
 		}

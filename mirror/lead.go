@@ -29,15 +29,14 @@ type lead struct {
 
 	watch stopwatch // of the own log
 
-	live     int   // messages left in the queue; -1 if not known
-	merged   Index // the log is damaged, and a Merge has covered the entries from this one on; 0: none
-	merging  bool  // a Merge is running
-	syncing  bool  // sync_queue was requested
-	handing  bool  // the queue pauses so that another node can lead
-	torn     bool  // the log has lost the entries behind stored, and they wait for the next epoch
-	to       NodeID
-	heir     Member        // the mirror that the leader yields to; nothing is committed meanwhile
-	handedAt time.Duration // when the hand-over was requested; 0: not yet
+	live    int    // messages left in the queue; -1 if not known
+	merged  Index  // the log is damaged, and a Merge has covered the entries from this one on; 0: none
+	merging bool   // a Merge is running
+	syncing bool   // sync_queue was requested
+	torn    bool   // the log has lost the entries behind stored, and they wait for the next epoch
+	heir    Member // the mirror that the leader yields to; nothing is committed meanwhile
+
+	handOver handOver
 }
 
 // begin takes over the leadership.
@@ -55,8 +54,8 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	// A request names the version of the decision that it is based on, so it cannot be granted any more.
 	l.asked, l.refusalAsked = nil, false
-	if l.handedAt != 0 && !l.torn {
-		l.handing, l.handedAt = false, 0
+	if l.handOver.stage == requested && !l.torn {
+		l.handOver = handOver{}
 		out.add(Effect{Do: Resume})
 	}
 	if p := g.peer(l.heir.Node); p != nil {
@@ -187,9 +186,7 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 	if g.decision.Policy.Stream {
 		g.tellCurrent(Message{Kind: Settle}, out) // every message carries the commit, and this one needs no answer
 	}
-	if l.handing && l.handedAt == 0 && n == g.last {
-		g.askToHandOver(now, out)
-	}
+	g.drain(now, out)
 }
 
 // replicated returns the last entry that the whole in-sync set has; 0 while the leader may not commit. A member of a

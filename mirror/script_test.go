@@ -121,6 +121,8 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 			if !w.cut[[2]NodeID{min(id, e.To), max(id, e.To)}] {
 				w.flying = append(w.flying, scriptFlight{x.self, e.To, e.Message})
 			}
+		case Pause:
+			defer w.step(id, func(g *Group, out *Effects) { g.Paused(w.now, out) })
 		case Append:
 			appended = append(appended, e.Last)
 		case Merge:
@@ -332,7 +334,7 @@ func (w *scriptWorld) command(verb string, args []string) {
 		proof := Proof{Runs: m.g.history, Last: m.g.stored}
 		w.decide(w.table.Promote(1, m.self, proof.End(), 0))
 	case "hand-over":
-		w.step(leader, func(g *Group, out *Effects) { g.HandOver(w.now, node, out) })
+		w.step(leader, func(g *Group, out *Effects) { g.HandOver(node, out) })
 	case "sync", "cancel-sync":
 		w.step(leader, func(g *Group, out *Effects) { g.Synchronise(verb == "sync", out) })
 	case "advance":

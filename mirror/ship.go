@@ -7,7 +7,8 @@ type peer struct {
 	Member  // Boot is 0 until it has answered
 	mode    mode
 	rebuild rebuild
-	merged  bool // see Merges
+	merged  bool  // see Merges
+	claims  uint8 // messages of the kind Claim in this round that it has not answered, modulo 256
 	round   uint32
 	next    Index         // next entry to ship
 	acked   Index         // last entry of the leader's log that it has stored
@@ -37,7 +38,7 @@ const (
 func (g *Group) greet(p *peer, out *Effects) {
 	l := g.lead
 	l.rounds++
-	p.round, p.mode, p.flying = l.rounds, greeted, 0
+	p.round, p.mode, p.flying, p.claims = l.rounds, greeted, 0, 0
 	d := g.decision
 	lossy, doubt := d.Lossy, d.doubt(p.Node)
 	if p.merged && g.damage == nil && p.rebuild == ordered {
@@ -50,6 +51,9 @@ func (g *Group) greet(p *peer, out *Effects) {
 // tell sends m as a part of p's round. fresh is for a Ship: see Effect.
 func (g *Group) tell(p *peer, fresh bool, m Message, out *Effects) {
 	m.Epoch, m.Round, m.Committed, m.Claimed = g.lead.epoch, p.round, g.committed, g.claimed
+	if m.Kind == Claim {
+		p.claims++
+	}
 	out.add(Effect{Do: Send, Fresh: fresh, To: p.Node, Message: m})
 }
 
@@ -91,6 +95,7 @@ func (g *Group) answered(now time.Duration, p *peer, boot uint32, m *Message, ou
 			return
 		}
 	case Heard:
+		p.claims--
 		g.heardClaim(now, p, boot, m)
 		g.grant(out)
 		g.propose(now, out)

@@ -357,7 +357,7 @@ func (w *simWorld) grant() {
 		if n.ready {
 			n.do(func() {
 				p := n.parts[m.Group-1]
-				p.step(nil, func(now time.Duration, out *Effects) { p.g.HandOver(now, m.To, out) })
+				p.step(nil, func(_ time.Duration, out *Effects) { p.g.HandOver(m.To, out) })
 			})
 		}
 	}

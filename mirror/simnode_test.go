@@ -232,6 +232,13 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 	case Pause, Resume:
 		p.serve.paused = e.Do == Pause
 		p.serve.pump()
+		if serve := p.serve; e.Do == Pause {
+			p.n.later(time.Millisecond, func() {
+				if p.serve == serve {
+					p.step(nil, p.g.Paused)
+				}
+			})
+		}
 	case Follow:
 		p.serve = nil
 	case Commit:

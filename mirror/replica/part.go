@@ -96,6 +96,7 @@ const (
 	unsettled // they could not be stored
 	syncs     // log, number, done: the queue waits until its settlements are safe. No message has the number
 	shared    // log, number: the queue uses the sharedLog from now on, and has delivered messages up to number
+	paused    // log: the queue has handed over its last batch before a hand-over
 	ceased    // the queue is served no more. It had used the directLog
 	turn      // lane: its turn to read
 	fed       // lane, list: messages read for it
@@ -295,6 +296,11 @@ func (p *part) step(ev *event, w *work) {
 		if ev.log == p.log {
 			p.share(ev.number, w)
 		}
+	case paused:
+		if ev.log == p.log {
+			p.group.Paused(p.r.now(), &w.out)
+			p.carryOut(w)
+		}
 	case ceased:
 		p.takeBack(w)
 	case turn:
@@ -369,7 +375,7 @@ func (p *part) hear(ev *event, w *work) {
 	case unlinked:
 		p.group.Unlinked(now, ev.node)
 	case handOver:
-		p.group.HandOver(now, ev.node, &w.out)
+		p.group.HandOver(ev.node, &w.out)
 	case synchronise:
 		p.group.Synchronise(ev.on, &w.out)
 	case rebuild:
@@ -469,8 +475,8 @@ func (p *part) ask(r *mirror.Request, w *work) {
 	w.handOver = &q
 }
 
-// handOver asks for another leader when the queue has paused and answered its publishers. Publishes without an answer
-// are sent again to the next leader, and would be there twice.
+// handOver asks for another leader when the queue's publishers on all nodes have their answers. Publishes without an
+// answer are sent again to the next leader, and would be there twice.
 func (p *part) handOver(r *mirror.Request) {
 	p.host(func() {
 		if p.r.opt.Valid() {
@@ -488,7 +494,11 @@ func (p *part) do(e *mirror.Effect, w *work) {
 		p.lead(e.Last, e.Claimed)
 	case mirror.Pause:
 		p.log.phase.CompareAndSwap(serves, pauses)
-		p.host(func() { p.r.opt.Host.Pause(p.id, true) })
+		l := p.log
+		p.host(func() {
+			p.r.opt.Host.Pause(p.id, true)
+			p.post(event{kind: paused, log: l})
+		})
 	case mirror.Resume:
 		p.log.phase.CompareAndSwap(pauses, serves)
 		p.host(func() { p.r.opt.Host.Pause(p.id, false) })

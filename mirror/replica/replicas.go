@@ -60,7 +60,7 @@ type Host interface {
 	// Pause makes the queue ask again for its storage's mode. With on it returns when the present batch is over.
 	Pause(q mirror.GroupID, on bool)
 	// Answer makes a paused queue confirm the messages that its log has kept, because another node is about to serve
-	// it.
+	// it. Answer waits, for a limited time, until the other nodes have received these confirms.
 	Answer(q mirror.GroupID)
 }
 
