@@ -55,6 +55,7 @@ func (g *Group) drain(now time.Duration, out *Effects) {
 	if h.stage == committing && g.committed == g.last {
 		h.stage = flushing
 		// A mirror does not answer a Settle. Its answer to a Claim proves that it has received all earlier messages.
+		// A Claim can overtake only messages that wait behind a Ship, and the in-sync mirrors have acknowledged all.
 		g.tellCurrent(Message{Kind: Claim}, out)
 	}
 	if h.stage == flushing && g.Level() && !g.awaitsHeard() {

@@ -7,7 +7,8 @@ import (
 	"github.com/warrenmq/warren/queue/note"
 )
 
-// A planned hand-over to another node repeats no message, because nothing is in flight when that node takes over:
+// In a planned hand-over nothing is in flight when the next node takes over, unless a step has timed out. So that node
+// repeats only the deliveries that were unacknowledged at the pause. The steps are:
 //
 //  1. The storage pauses the queue, and calls Hold. The queue completes its work on dead letters and due messages.
 //  2. The storage commits the queue's last entries, and waits until the mirrors have all settlements.
@@ -91,7 +92,8 @@ func (s *state) answer(upTo uint64, ok bool, out *effects) {
 	}
 }
 
-// ping returns a channel that is closed when the other node has applied all notes so far, or cannot get them any more.
+// ping returns a channel that is closed when the other node has applied all notes so far. The channel is also
+// closed if the conversation ends after this call.
 func (g *Guest) ping() <-chan struct{} {
 	pong := make(chan struct{})
 	g.pong.Store(&pong)

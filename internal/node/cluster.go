@@ -431,6 +431,7 @@ func (m *member) retire() {
 		m.handDown(g)
 	}
 	if g != nil && g.Valid() {
+		m.moveLeadersBeforeStop()
 		m.broker.StoreProgress(progressTimeout)
 		ctx, stop := context.WithTimeout(m.ctx, retireTimeout)
 		defer stop()

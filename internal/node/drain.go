@@ -14,6 +14,11 @@ const (
 	moveTimeout = 30 * time.Second // for the next leader to move away from a draining node
 	moveEvery   = 50 * time.Millisecond
 	movesAtOnce = 256 // a queue pauses while it moves, and a larger entry would take longer to decide
+
+	// These apply to a node that stops.
+	stopDrainTimeout = time.Second     // for the cluster to bar the node from leading
+	stopMoveTimeout  = 3 * time.Second // for all its leaders to move
+	stopMoveEvery    = 10 * time.Millisecond
 )
 
 // drain bars the node from leading queues, or allows it again. It returns when all nodes that serve know that, and all
@@ -51,13 +56,51 @@ func (m *member) moveLeaders(ctx context.Context) (staying []string, err error) 
 			}
 			return nil, fmt.Errorf("the node is in maintenance mode, but still leads %s", listed(m.queueNames(stuck)))
 		}
-		for _, move := range moves[:min(len(moves), movesAtOnce)] {
-			m.replicas.HandOver(move.Group, move.To)
-		}
+		m.beginMoves(moves)
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-time.After(moveEvery):
 		}
 	}
+}
+
+// beginMoves begins the first movesAtOnce moves, unless they have begun.
+func (m *member) beginMoves(moves []mirror.Move) {
+	for _, move := range moves[:min(len(moves), movesAtOnce)] {
+		m.replicas.HandOver(move.Group, move.To)
+	}
+}
+
+// moveLeadersBeforeStop hands over the mirrored queues of a node that stops. The other nodes would also take them over
+// when the node returns its lease, but as after a crash: the messages in flight would be duplicated.
+func (m *member) moveLeadersBeforeStop() {
+	if !m.leadsMirroredQueue() {
+		return
+	}
+	// Otherwise balancing would move leaders back. The node's next start lifts the bar.
+	ctx, stop := context.WithTimeout(m.ctx, stopDrainTimeout)
+	defer stop()
+	m.group.Propose(ctx, consensus.Drain(m.Self(), true)) // it may take effect despite an error, if a node is silent
+	for late := time.Now().Add(stopMoveTimeout); m.valid(); time.Sleep(stopMoveEvery) {
+		moves, _ := m.group.Led(m.Self())
+		if len(moves) == 0 {
+			return
+		}
+		if time.Now().After(late) {
+			m.log.Warn("queue leaders not transferred in time: messages in flight may be duplicated",
+				"queues", len(moves))
+			return
+		}
+		m.beginMoves(moves)
+	}
+}
+
+// leadsMirroredQueue reports whether the node leads a queue that has a synchronised mirror.
+func (m *member) leadsMirroredQueue() bool {
+	moves, others := m.group.Led(m.Self())
+	return len(moves) > 0 || slices.ContainsFunc(others, func(id mirror.GroupID) bool {
+		d := m.group.Decision(id)
+		return d != nil && len(d.InSync) > 1
+	})
 }

@@ -33,7 +33,7 @@ func (m *member) Nodes() (out []mgmt.ClusterNode) {
 	for _, n := range m.group.Nodes() {
 		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.book.isLinked(n.Who.Node))
 		out = append(out, mgmt.ClusterNode{
-			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Draining,
+			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Up && n.Mirrors.Draining,
 			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies,
 			Plain: m.net.IsPlain(n.Who.Node), Slow: running && slices.Contains(slow, n.Number),
 			Skew: skews[n.Number].ahead,
