@@ -69,7 +69,7 @@ func three(t *testing.T) (hosts [3]*host) {
 }
 
 // until calls f until it returns "", and fails the test after a generous time.
-func until(t *testing.T, f func() string) {
+func until(t testing.TB, f func() string) {
 	t.Helper()
 	for late := time.Now().Add(5 * time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		wrong := f()

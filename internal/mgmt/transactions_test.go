@@ -2,6 +2,7 @@ package mgmt_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -16,6 +17,22 @@ func (h *host) post(exchange, key, headers string) {
 	h.t.Helper()
 	h.must(200, "POST", "/api/exchanges/"+exchange+"/publish", fmt.Sprintf(
 		`{"routing_key":%q,"payload":"body","payload_encoding":"string","properties":{"headers":{%s}}}`, key, headers))
+}
+
+// mustWhenServed is must for a request about transactions. It repeats the request after a 503, because balancing may
+// be moving the transactions to another node.
+func (h *host) mustWhenServed(status int, method, path, body string) (a answer) {
+	h.t.Helper()
+	until(h.t, func() string {
+		if a = h.do(method, path, body); a.status == http.StatusServiceUnavailable {
+			return a.body
+		}
+		return ""
+	})
+	if a.status != status {
+		h.t.Fatalf("%s %s %s: %d %s, want %d", method, path, body, a.status, a.body, status)
+	}
+	return a
 }
 
 // TestKeysIDsAndTransactions checks that each node shows order by key, deduplication and transactions, and decides. A
@@ -149,7 +166,7 @@ func decidesTransactions(t *testing.T, h [3]*host) {
 		{409, "POST", "b", commit, "already rolled back"},
 		{404, "GET", "b", "", "unknown or decided"},
 	} {
-		a := h[i%3].must(tt.status, tt.method, "/api/transactions/tx/"+tt.id, tt.body)
+		a := h[i%3].mustWhenServed(tt.status, tt.method, "/api/transactions/tx/"+tt.id, tt.body)
 		if !strings.Contains(a.body, tt.says) {
 			t.Errorf("%v: %s", tt, a.body)
 		}
@@ -161,7 +178,8 @@ func decidesTransactions(t *testing.T, h [3]*host) {
 	})
 	h[0].post("tx/amq.default", "q", prepare+`"d"`)
 	for i, want := range []string{`{"transactions":2}`, `{"transactions":0}`, `{"transactions":0}`} {
-		if got := h[i].must(200, "POST", "/api/transactions/tx", rollback).body; strings.TrimSpace(got) != want {
+		got := h[i].mustWhenServed(200, "POST", "/api/transactions/tx", rollback).body
+		if strings.TrimSpace(got) != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -178,7 +196,7 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 	h[2].post("traced/x", "", `"case":"at-exchange","x-deduplication-header":1`)
 	h[2].post("traced/amq.default", "q", `"case":"at-queue","x-deduplication-header":1`)
 	h[2].post("traced/amq.default", "q", prepare+`"1","case":"committed"`)
-	h[2].must(204, "POST", "/api/transactions/traced/1", `{"decision":"commit"}`)
+	h[2].mustWhenServed(204, "POST", "/api/transactions/traced/1", `{"decision":"commit"}`)
 	ch := dial(t, h[2].amqp)
 	if _, err := ch.Consume("checks", "", true, false, false, false, nil); err != nil {
 		t.Fatal(err)
@@ -212,7 +230,7 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 			return ""
 		})
 	}
-	h[0].must(409, "POST", "/api/transactions/traced/2", `{"decision":"commit"}`)
+	h[0].mustWhenServed(409, "POST", "/api/transactions/traced/2", `{"decision":"commit"}`)
 }
 
 // TestRightsToKeysAndTransactions checks the rights of users without permissions in the vhost, and with too few.

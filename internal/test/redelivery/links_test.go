@@ -238,12 +238,13 @@ func slowShovelLosesSource(e ends) {
 	// The backlog comes before these messages, in RabbitMQ not in its order. Then the shovel takes a whole prefetch.
 	e.source.Put("", "q", backlog, 4)
 	returns := make(map[string]any)
-	for body := ""; body != strconv.Itoa(backlog); {
+	for n := 0; n < backlog; { // the later messages are published together, and any of them may find room first
 		holds(e.here, "q", 1)
 		d, _, err := ch.Get("q", true)
 		e.here.Must(err)
-		body = string(d.Body)
-		returns[body] = d.Headers["x-delivery-count"]
+		returns[string(d.Body)] = d.Headers["x-delivery-count"]
+		n, err = strconv.Atoi(string(d.Body))
+		e.here.Must(err)
 	}
 	if last := returns[strconv.Itoa(backlog-1)]; len(returns) != backlog+1 || last != int64(fullReturns) {
 		e.Errorf("the returns are %v, want %d for the last message of the backlog", returns, fullReturns)
