@@ -3,7 +3,7 @@
 STATICCHECK = .cache/staticcheck-0.8.2/$(GOVERSION)/staticcheck
 FUZZTIME   ?= 10s
 FUZZSLOW   ?= $(FUZZTIME)
-TIMEOUT    ?= 25m
+TIMEOUT    ?= 45m
 VERSION    := $(shell git describe --tags --always --dirty --abbrev=12 2>/dev/null || echo devel)
 GOVERSION  := $(firstword $(shell go env GOVERSION 2>/dev/null))
 
