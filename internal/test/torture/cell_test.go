@@ -29,6 +29,7 @@ type cell struct {
 	snapshot string // folder with an earlier state of the victim's data
 	logStart int    // size of the victim's log at the damage
 	restarts int    // of the victim after it has ended by itself
+	spare    bool   // the damaged file was a spare, whose contents do not matter
 	verdict  []string
 }
 
@@ -161,6 +162,11 @@ func (c *cell) strike() {
 	}
 	c.logStart = len(c.log(c.victim))
 	c.frozen(func() error {
+		if c.file == sealedSegment {
+			// The node may have copied the batch to an extent. The freed segment then looks the same until its reuse.
+			_, err := logFile(extent, sealedBatch)(victim.dir)
+			c.spare = err == nil
+		}
 		targets, err := c.file.find(victim.dir)
 		for _, t := range targets {
 			name, _ := filepath.Rel(victim.dir, t.path)
@@ -330,7 +336,7 @@ func (c *cell) judgeLogs() {
 	// Nothing proves how far a killed node has written, so a shorter last segment looks like an interrupted write. So
 	// does a deleted one that is too new for the manifest.
 	torn := c.file == activeSegment && (c.damage == shortened || c.damage == deleted) && c.moment == allKilled
-	if c.file.vital && c.damage != older && c.moment != running && !torn {
+	if c.file.vital && c.damage != older && c.moment != running && !torn && !c.spare {
 		c.t.Error("the damaged node has not logged the damage")
 	}
 }

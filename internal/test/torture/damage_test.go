@@ -37,7 +37,7 @@ var (
 
 var fileKinds = []*fileKind{
 	activeSegment,
-	{name: "sealed segment", find: logFile(segment, sealedBatch), damages: anyDamage, vital: true, early: true},
+	sealedSegment,
 	{name: "extent", find: logFile(extent, extentBatch), damages: anyDamage[:5], vital: true},
 	{name: "one manifest", find: files("messages/manifest-a"), damages: plainDamage},
 	{name: "both manifests", find: files("messages/manifest-?"), damages: plainDamage, vital: true, early: true},
@@ -55,6 +55,9 @@ var fileKinds = []*fileKind{
 var (
 	activeSegment = &fileKind{
 		name: "active segment", find: logFile(segment, activeBatch), damages: anyDamage, vital: true,
+	}
+	sealedSegment = &fileKind{
+		name: "sealed segment", find: logFile(segment, sealedBatch), damages: anyDamage, vital: true, early: true,
 	}
 	wholeFolder = &fileKind{name: "data folder", find: folder("."), damages: folderDamage, folder: true}
 )
