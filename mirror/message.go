@@ -39,7 +39,7 @@ const (
 	Ship                    // leader: entries behind Prev up to Last, without settled ones. The engine adds them
 	Keep                    // leader: only Ranges are live up to Last. The engine adds Ranges and Tries
 	Settle                  // leader: Ranges are settled; Tries of other entries
-	Claim                   // leader: a higher Claimed; in a hand-over also the same
+	Claim                   // leader: a higher Claimed. A hand-over repeats the last Claimed, to get an answer
 	Heard                   // mirror: answer to Claim
 	Ack                     // mirror: a higher Stored
 	Again                   // mirror: something is missing; the leader has to greet again
@@ -70,7 +70,7 @@ type Action uint8
 const (
 	Send       Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
 	Lead                     // Last, Claimed: serve from the log. Entries up to Claimed may have been delivered
-	Pause                    // append and deliver nothing for now. Call Paused
+	Pause                    // append and deliver nothing until Resume. Call Paused
 	Resume                   // serve again
 	Follow                   // stop serving: another node leads
 	Commit                   // Last: confirm and deliver the entries up to it

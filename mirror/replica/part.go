@@ -96,7 +96,7 @@ const (
 	unsettled // they could not be stored
 	syncs     // log, number, done: the queue waits until its settlements are safe. No message has the number
 	shared    // log, number: the queue uses the sharedLog from now on, and has delivered messages up to number
-	paused    // log: the queue has handed over its last batch before a hand-over
+	paused    // log: the queue has paused for a hand-over, and has submitted its last batch
 	ceased    // the queue is served no more. It had used the directLog
 	turn      // lane: its turn to read
 	fed       // lane, list: messages read for it
