@@ -26,7 +26,8 @@ func (t RawTable) Delay() (ms int64, ok bool) {
 	case float64:
 		return floatDelay(v)
 	default:
-		if ms, ok = Int(v); !ok {
+		ms, ok = Int(v)
+		if !ok {
 			return 0, false
 		}
 	}

@@ -49,7 +49,8 @@ func (t RawTable) features() (f Features, err error) {
 		}
 		r.checkValue(0)
 	}
-	if f &^= skipped; f&(Deduplicated|Sequenced) == 0 {
+	f &^= skipped
+	if f&(Deduplicated|Sequenced) == 0 {
 		f &^= Died
 	}
 	return f, r.err
@@ -103,7 +104,8 @@ func (t RawTable) Count(name string) (n int64, ok bool) {
 	case 'S':
 		for _, c := range v {
 			digit := int64(c) - '0'
-			if ok = digit >= 0 && digit <= 9 && n <= (math.MaxInt64-digit)/10; !ok {
+			ok = digit >= 0 && digit <= 9 && n <= (math.MaxInt64-digit)/10
+			if !ok {
 				break
 			}
 			n = 10*n + digit

@@ -54,7 +54,8 @@ func appendHeaderWith(b, header []byte, name string, head, tail []byte) []byte {
 	for r := (reader{rest: table}); r.err == nil && len(r.rest) > 0; {
 		field := r.rest
 		keep := string(r.shortBytes()) != name
-		if r.rawValue(); keep {
+		r.rawValue()
+		if keep {
 			b = append(b, field[:len(field)-len(r.rest)]...)
 		}
 	}

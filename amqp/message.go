@@ -202,7 +202,8 @@ func (m *Message) Clone() *Message {
 
 // Hold keeps the bytes of m's body until the result is released. Unlike Retain it works for a view.
 func (m *Message) Hold() interface{ Release(n int32) } {
-	if m.Retain(1); m.spread == nil {
+	m.Retain(1)
+	if m.spread == nil {
 		return m.buf
 	}
 	return m
@@ -311,7 +312,8 @@ type Stamper struct {
 // Stamp sets the stamp of m to text, which is UTF-8 and not empty. Only m's maker may call it.
 func (st *Stamper) Stamp(m *Message, text []byte) {
 	const perBlock = 32
-	if m.Unstamp(); st == nil || len(m.hidden) > 0 {
+	m.Unstamp()
+	if st == nil || len(m.hidden) > 0 {
 		m.hidden = append(m.hidden, stamped+string(text))
 		return
 	}

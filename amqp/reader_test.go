@@ -320,7 +320,8 @@ func TestReaderRest(t *testing.T) {
 	arrive(t, &r, append(frame, 8), 9)
 	b := r.Buffer()
 	drain(t, &r)
-	if r.Shrink(); r.Buffer() != b {
+	r.Shrink()
+	if r.Buffer() != b {
 		t.Error("Shrink gave back a buffer with the beginning of a frame")
 	}
 	arrive(t, &r, frame[1:], len(frame))
@@ -328,7 +329,8 @@ func TestReaderRest(t *testing.T) {
 		t.Errorf("%d frames after Shrink, want 1", len(got))
 	}
 	b.Retain(1)
-	if r.Shrink(); r.Buffer() != nil {
+	r.Shrink()
+	if r.Buffer() != nil {
 		t.Error("Shrink keeps an empty buffer")
 	}
 	if n := b.refs.Load(); n != 1 {

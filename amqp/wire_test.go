@@ -212,7 +212,8 @@ func TestRecordedMeaning(t *testing.T) {
 		for _, s := range session {
 			if strings.HasSuffix(s.title, " header") {
 				var err error
-				if properties, err = ParseProperties(s.bytes[frameHead : len(s.bytes)-1]); err != nil {
+				properties, err = ParseProperties(s.bytes[frameHead : len(s.bytes)-1])
+				if err != nil {
 					t.Fatalf("%s: %v", s.at, err)
 				}
 				break

@@ -21,7 +21,8 @@ import (
 // build builds the broker once for all tests.
 var build = sync.OnceValues(func() (string, error) {
 	var err error
-	if binFolder, err = os.MkdirTemp("", "deployments-bin-"); err != nil {
+	binFolder, err = os.MkdirTemp("", "deployments-bin-")
+	if err != nil {
 		return "", err
 	}
 	bin := filepath.Join(binFolder, "warren")

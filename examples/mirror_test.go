@@ -62,7 +62,8 @@ func (l *lab) trade() {
 func (l *lab) active() (m *machine) {
 	l.until("somebody has the virtual address", func() error {
 		for _, name := range []string{"lb1", "lb2"} {
-			if m = l.machines[name]; m.Has(virtual) {
+			m = l.machines[name]
+			if m.Has(virtual) {
 				return nil
 			}
 		}
@@ -81,7 +82,8 @@ func (l *lab) balanced() error {
 	active, ready := 0, 0
 	for _, name := range []string{"lb1", "lb2"} {
 		log := l.machines[name].logs["keepalived"].String()
-		switch log = log[max(0, strings.LastIndex(log, "Entering ")):]; {
+		log = log[max(0, strings.LastIndex(log, "Entering ")):]
+		switch {
 		case strings.HasPrefix(log, "Entering MASTER"):
 			active++
 		case strings.HasPrefix(log, "Entering BACKUP"):
@@ -117,7 +119,8 @@ func (l *lab) server() *machine {
 		var p place
 		err := l.machines["mq3"].api("queues/%2F/orders", &p)
 		_, name, _ := strings.Cut(p.Node, "@")
-		if m = l.machines[name]; m == nil && err == nil {
+		m = l.machines[name]
+		if m == nil && err == nil {
 			err = fmt.Errorf("%+v", p)
 		}
 		return err

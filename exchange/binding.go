@@ -123,7 +123,8 @@ func (e *edit) atSources(list links, n int64) {
 			}
 			return b, true
 		})
-		if list, _ = split(list, isNew); len(list) > 0 {
+		list, _ = split(list, isNew)
+		if len(list) > 0 {
 			for i := range list {
 				list[i].item.selector, _ = x.Selector(list[i].item.Binding)
 				e.longWords += int(n) * x.longWords(list[i].item.Binding)
@@ -215,7 +216,8 @@ func (t *Table) Bind(b Binding) (_ *Table, added bool, err error) {
 func (t *Table) BindAll(list []Binding) (_ *Table, added []*Binding, at int, err error) {
 	all, each := make([]link, len(list)), make(links, len(list))
 	for i := range list {
-		if all[i], err = t.link(list[i]); err != nil {
+		all[i], err = t.link(list[i])
+		if err != nil {
 			return nil, nil, i, err
 		}
 		each[i].item = &all[i]
@@ -243,7 +245,8 @@ func (t *Table) link(b Binding) (l link, err error) {
 	if !ok {
 		return l, t.noExchange(b.Source)
 	}
-	if l.to, err = t.destination(&b); err == nil && x.kind.checkBinding != nil {
+	l.to, err = t.destination(&b)
+	if err == nil && x.kind.checkBinding != nil {
 		err = x.kind.checkBinding(&b)
 	}
 	if err != nil {

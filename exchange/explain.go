@@ -74,7 +74,8 @@ func Explain(t *Table, x *Exchange, m *Msg) *Way {
 			from = &perhaps
 		}
 		x, isSure := (*from)[0], from == &sure
-		if *from = (*from)[1:]; seen[x] {
+		*from = (*from)[1:]
+		if seen[x] {
 			continue
 		}
 		seen[x] = true
@@ -121,7 +122,8 @@ func (s *Step) ask() {
 	case modulusMatcher:
 		s.Picks, s.Of, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
 	case superMatcher:
-		if s.Matched = p.match(r, x, s.msg); p.hashes(x) {
+		s.Matched = p.match(r, x, s.msg)
+		if p.hashes(x) {
 			s.Picks, s.Of = PicksHash, len(p.partitions)
 		}
 	default:

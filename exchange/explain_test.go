@@ -33,7 +33,8 @@ func (md *model) checkWay(t *testing.T, w *Way, m *Msg, want map[string]bool) {
 			if b.Source != s.Exchange.Name || !md.matches(b, m) {
 				continue
 			}
-			if n++; !slices.ContainsFunc(got, func(g Binding) bool { return sameBinding(b, g) }) {
+			n++
+			if !slices.ContainsFunc(got, func(g Binding) bool { return sameBinding(b, g) }) {
 				t.Fatalf("Explain does not tell of %+v for %+v", b, m)
 			}
 		}
@@ -59,7 +60,8 @@ func TestExplain(t *testing.T) {
 		{Name: "far", Type: "x-federation-upstream", Args: amqp.Table{{Name: maxHopsArg, Value: int64(1)}}},
 	} {
 		var err error
-		if tab, err = tab.Declare(s); err != nil {
+		tab, err = tab.Declare(s)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

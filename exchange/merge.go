@@ -128,7 +128,8 @@ func (g *merging[V, E]) entry(e *hamtEntry[V], there bool, list []keyed[E]) bool
 		*e = hamtEntry[V]{hash: list[0].hash, key: list[0].key}
 	}
 	v, ok := g.change(e.value, there, list)
-	switch e.value = v; {
+	e.value = v
+	switch {
 	case ok && !there:
 		g.size++
 	case there && !ok:

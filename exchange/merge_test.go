@@ -37,7 +37,8 @@ func FuzzMerge(f *testing.F) {
 			}
 			// The last item of a key replaces the others; if it is divisible by three, the key is deleted.
 			for _, k := range list {
-				if next.want[k.key] = k.item; k.item%3 == 0 {
+				next.want[k.key] = k.item
+				if k.item%3 == 0 {
 					delete(next.want, k.key)
 				}
 			}

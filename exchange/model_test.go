@@ -223,7 +223,8 @@ func FuzzChanges(f *testing.F) {
 					delete(md.policies, s.Name)
 				}
 				var err error
-				if tab, err = tab.Declare(s); err != nil {
+				tab, err = tab.Declare(s)
+				if err != nil {
 					t.Fatal(err)
 				}
 			case op < 7:

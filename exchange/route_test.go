@@ -133,7 +133,8 @@ func FuzzHeaders(f *testing.F) {
 		if got := routed(&r, tab, x, &Msg{Headers: headers}); headers.Check() == nil && len(got) != 1 {
 			t.Errorf("headers %v do not match themselves", own)
 		}
-		if tab, _, _ = tab.RemoveQueue("q0"); len(slices.Collect(tab.Bindings())) != 0 {
+		tab, _, _ = tab.RemoveQueue("q0")
+		if len(slices.Collect(tab.Bindings())) != 0 {
 			t.Error("the binding outlived its queue")
 		}
 	})
@@ -158,7 +159,8 @@ func world(t *testing.T, lines ...string) *Table {
 			s.AutoDelete = s.AutoDelete || opt == "auto-delete"
 		}
 		var err error
-		if tab, err = tab.Declare(s); err != nil {
+		tab, err = tab.Declare(s)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -102,7 +102,8 @@ func (r *Router) begin(t *Table, m *Msg, dst []*Queue) {
 	r.GivenUp, r.sharedSteps = nil, selector.MaxSteps
 	r.table, r.message, r.found = t, m.Message, dst
 	r.headers.reset()
-	if r.mark++; r.mark == 0 { // wrapped: old entries could equal new marks
+	r.mark++
+	if r.mark == 0 { // wrapped: old entries could equal new marks
 		clear(r.queues)
 		clear(r.exchanges)
 		r.mark = 1

@@ -142,7 +142,8 @@ func nextField(t []byte) (name []byte, kind byte, raw, rest []byte, ok bool) {
 			return nil, 0, nil, nil, false
 		}
 		n := binary.BigEndian.Uint32(t)
-		if t = t[4:]; uint64(n) > uint64(len(t)) {
+		t = t[4:]
+		if uint64(n) > uint64(len(t)) {
 			return nil, 0, nil, nil, false
 		}
 		size = int(n)

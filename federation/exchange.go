@@ -94,21 +94,25 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 		return err
 	}
 	pump := link.Pump{Ack: x.Up.Ack, Link: l, Moved: &l.Moved, Make: x.bring(far), Sieve: far.Sieve(sel)}
-	if pump.From, pump.To, err = openChannels(far, near, openHere); err != nil {
+	pump.From, pump.To, err = openChannels(far, near, openHere)
+	if err != nil {
 		return err
 	}
 	defer pump.To.Close()
 	t := &topology{exchangeLink: x, far: far}
 	if far.URI.Host != "" { // far is not read while the link has no room, and new bindings must not wait for that
-		if t.far, err = x.dial.OpenBeside(ctx, far, name); err != nil {
+		t.far, err = x.dial.OpenBeside(ctx, far, name)
+		if err != nil {
 			return link.At(atUpstream, err)
 		}
 		defer t.far.Close()
 	}
-	if t.queue, err = x.findQueue(far); err != nil {
+	t.queue, err = x.findQueue(far)
+	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	if t.commands, err = t.far.Channel(); err != nil {
+	t.commands, err = t.far.Channel()
+	if err != nil {
 		return link.At(atUpstream, err)
 	}
 	during, cancel := link.Until(ctx, atUpstream, pump.From, t.commands)

@@ -161,7 +161,8 @@ const (
 // caller closes the destination.
 func openChannels(far, near *link.Conn, reopen func(context.Context) (*link.Conn, error)) (
 	from *client.Channel, to *link.Destination, err error) {
-	if from, err = far.Channel(); err != nil {
+	from, err = far.Channel()
+	if err != nil {
 		return nil, nil, link.At(atUpstream, err)
 	}
 	to = &link.Destination{End: here, Conn: near, Dial: reopen}

@@ -93,7 +93,8 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 		return link.At(atUpstream, err)
 	}
 	pump := link.Pump{Ack: q.Up.Ack, Link: l, Moved: &l.Moved, Make: q.bring(far), FromConn: far, Queue: q.Up.Queue}
-	if pump.From, pump.To, err = openChannels(far, near, openHere); err != nil {
+	pump.From, pump.To, err = openChannels(far, near, openHere)
+	if err != nil {
 		return err
 	}
 	defer pump.To.Close()
@@ -196,7 +197,8 @@ const (
 func (q *queueLink) bring(far *link.Conn) func(*client.Delivery, *link.Message) bool {
 	n := 0
 	return func(d *client.Delivery, m *link.Message) bool {
-		if n++; n%many == 0 {
+		n++
+		if n%many == 0 {
 			select {
 			case q.look <- struct{}{}:
 			default:

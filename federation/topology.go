@@ -156,7 +156,8 @@ func (t *topology) syncBindings() error {
 			continue
 		}
 		id := string(amqp.AppendTable([]byte(b.Key+"\x00"), args))
-		if want[id] = t.bound[id]; want[id] == nil {
+		want[id] = t.bound[id]
+		if want[id] == nil {
 			want[id] = &amqp.ExchangeBind{
 				Destination: t.internal(t.letter), Source: t.Up.Exchange, RoutingKey: b.Key,
 				NoWait: true, Arguments: args,

@@ -55,14 +55,16 @@ func (t *Table) Awaited(d *Decision) (nodes []NodeID) {
 		return nil
 	}
 	if all := d.complete(); len(all) > 0 {
-		if nodes = t.absent(d); t.most(d, len(all)-len(nodes)) {
+		nodes = t.absent(d)
+		if t.most(d, len(all)-len(nodes)) {
 			return nil
 		}
 		return nodes
 	}
 	var there, anywhere uint64 // last decision up to which a copy is complete
 	for _, c := range d.Partial {
-		if anywhere = max(anywhere, c.All); t.node(c.Node).Up {
+		anywhere = max(anywhere, c.All)
+		if t.node(c.Node).Up {
 			there = max(there, c.All)
 		}
 	}
@@ -125,7 +127,8 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best *Proof, awaited []NodeI
 			intact = append(intact, p)
 		}
 	}
-	if awaited = t.absent(d); len(awaited) > 0 && !t.most(d, len(intact)) && !d.Policy.PromoteStale {
+	awaited = t.absent(d)
+	if len(awaited) > 0 && !t.most(d, len(intact)) && !d.Policy.PromoteStale {
 		return nil, awaited
 	}
 	switch {

@@ -111,7 +111,8 @@ func (g *Group) obey(m *Message, out *Effects) {
 		if len(m.Ranges) > 0 {
 			oldest = m.Ranges[0].From
 		}
-		if g.history.trim(oldest); m.Last == g.last {
+		g.history.trim(oldest)
+		if m.Last == g.last {
 			out.add(Effect{Do: Level, Of: g.epoch})
 		}
 		g.match(out)

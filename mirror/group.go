@@ -166,7 +166,8 @@ func (g *Group) Firm() { g.firm = true }
 
 // Mended reports that the log can store again.
 func (g *Group) Mended(out *Effects) {
-	if g.broken = false; g.lead == nil && g.round != 0 {
+	g.broken = false
+	if g.lead == nil && g.round != 0 {
 		g.answer(Message{Kind: Again}, out)
 	}
 }

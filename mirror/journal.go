@@ -109,7 +109,8 @@ func (j *Journal) Reset() Mark {
 // Extend makes room for the entries behind the last one up to last, made in epoch e (0: as in Message.Of). If it
 // returns a mark, the mark must be appended to the log first. Settled entries among them leave their numbers unused.
 func (j *Journal) Extend(e Epoch, last Index) (mark Mark, needed bool) {
-	if mark, needed = j.Begin(cmp.Or(e, j.Epoch())); needed {
+	mark, needed = j.Begin(cmp.Or(e, j.Epoch()))
+	if needed {
 		j.last = last
 		j.next = j.Number(last) + 1
 		return mark, true

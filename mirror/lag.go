@@ -57,7 +57,8 @@ func (l *Lag) Observe(now time.Duration, n NodeID, took, usual time.Duration) {
 	l.mu.Lock()
 	r := l.nodes[n]
 	if r == nil {
-		if r = new(lagRecord); l.nodes == nil {
+		r = new(lagRecord)
+		if l.nodes == nil {
 			l.nodes = map[NodeID]*lagRecord{}
 		}
 		l.nodes[n] = r
@@ -87,13 +88,15 @@ func (r *lagRecord) account(now, took time.Duration, late bool) {
 	r.accounted = max(r.accounted, now)
 	switch {
 	case !late:
-		if r.debt = max(r.debt-span, 0); r.debt == 0 && r.slow {
+		r.debt = max(r.debt-span, 0)
+		if r.debt == 0 && r.slow {
 			r.slow, r.clearedAt = false, now
 		}
 	case r.slow:
 		r.debt = r.probation
 	default:
-		if r.debt += min(span, took); r.debt < slowAfter {
+		r.debt += min(span, took)
+		if r.debt < slowAfter {
 			return
 		}
 		if now-r.clearedAt > relapseTime {

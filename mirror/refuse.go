@@ -50,7 +50,8 @@ func withoutOpen(list []Refusal) []Refusal {
 // dropRefusals is called when a damaged log becomes the model for all others. Earlier refusals could hit its confirmed
 // entries, so this request and all later ones leave them out.
 func (g *Group) dropRefusals(out *Effects) {
-	if g.lead.renumbered = true; len(g.decision.Refused) > 0 {
+	g.lead.renumbered = true
+	if len(g.decision.Refused) > 0 {
 		g.request(Request{}, out)
 	}
 }

@@ -37,7 +37,8 @@ func (g *Group) Damage() (r Range, damaged bool) {
 // event, and after Damaged.
 func (g *Group) Inherit(oldest, committed, recent Index) {
 	g.recent = recent
-	if g.inherited = min(committed, g.last); g.damage == nil {
+	g.inherited = min(committed, g.last)
+	if g.damage == nil {
 		g.history.trim(oldest)
 	}
 }

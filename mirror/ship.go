@@ -84,7 +84,8 @@ func (g *Group) answered(now time.Duration, p *peer, boot uint32, m *Message, ou
 	case Match:
 		switch p.mode {
 		case greeted:
-			if p.Boot = boot; p.rebuild == ordered {
+			p.Boot = boot
+			if p.rebuild == ordered {
 				p.rebuild = kept
 			}
 			p.mode, p.next, p.acked, p.heard = behind, m.Last+1, m.Stored, min(m.Claimed, g.claimed)
@@ -101,7 +102,8 @@ func (g *Group) answered(now time.Duration, p *peer, boot uint32, m *Message, ou
 		g.propose(now, out)
 		return
 	case Ack:
-		if g.heardClaim(now, p, boot, m); m.Stored <= p.acked || p.mode == ahead {
+		g.heardClaim(now, p, boot, m)
+		if m.Stored <= p.acked || p.mode == ahead {
 			return
 		}
 		way := p.next - 1 - p.acked // entries that the bytes on the way belong to

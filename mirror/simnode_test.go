@@ -263,7 +263,8 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 			p.q.messages[id].final = false
 		}
 	case Salvage:
-		if p.n.w.counts.Diverged++; !p.q.mayDiverge {
+		p.n.w.counts.Diverged++
+		if !p.q.mayDiverge {
 			p.n.w.fail("%v has diverged from a leader that has lost nothing", p.n.member())
 		}
 		p.q.saved(p.live(e.Prev+1, e.Last))
@@ -601,7 +602,8 @@ func (s *simServe) answer(it *simItem) {
 	}
 	s.out--
 	it.out = false
-	if it.redelivered = s.p.n.w.rng.IntN(5) == 0; !it.redelivered {
+	it.redelivered = s.p.n.w.rng.IntN(5) == 0
+	if !it.redelivered {
 		s.p.q.acked(it.id)
 		s.done(it)
 	}

@@ -385,8 +385,10 @@ func (t *Table) Ask(id GroupID, r *Request) []Change {
 		d.Epoch++
 	case r.Yield:
 	case r.HandOver:
-		if t.elect(&d, r.To); d.Leader.Node == 0 {
-			if d.Leader = r.From; r.Torn {
+		t.elect(&d, r.To)
+		if d.Leader.Node == 0 {
+			d.Leader = r.From
+			if r.Torn {
 				d.Epoch++
 			}
 		}

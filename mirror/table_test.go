@@ -187,15 +187,18 @@ func TestNoRAMNodeAnyMore(t *testing.T) {
 	d := c.Decision(1)
 	c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version,
 		InSync: append(slices.Clone(d.InSync), Member{2, 2})})
-	if d = c.Decision(1); find(d.InSync, 2) < 0 {
+	d = c.Decision(1)
+	if find(d.InSync, 2) < 0 {
 		t.Fatalf("the RAM node is not in sync: %+v", d)
 	}
 	c.Boot(Member{2, 3}, Disk, Past{Clean: true})
-	if d = c.Decision(1); d.Trusts(2) {
+	d = c.Decision(1)
+	if d.Trusts(2) {
 		t.Errorf("the node counts as one that has all messages: %+v", d)
 	}
 	c.Boot(Member{3, 2}, Disk, Past{})
-	if d = c.Decision(1); !d.Trusts(3) {
+	d = c.Decision(1)
+	if !d.Trusts(3) {
 		t.Errorf("a disk node has lost its messages: %+v", d)
 	}
 }
@@ -445,7 +448,8 @@ func TestAwaited(t *testing.T) {
 			for _, m := range c.Candidates(d) {
 				up = m
 			}
-			if c.Promote(1, up, LogEnd{}, 0); (c.Decision(1).Leader.Node != 0) != (len(tt.want) == 0) {
+			c.Promote(1, up, LogEnd{}, 0)
+			if (c.Decision(1).Leader.Node != 0) != (len(tt.want) == 0) {
 				t.Errorf("node %v was to lead, and %v does", up, c.Decision(1).Leader)
 			}
 		})

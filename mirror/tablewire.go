@@ -48,7 +48,8 @@ func ParseTable(b []byte) (t *Table, rest []byte, err error) {
 		for _, p := range d.Partial {
 			c.check(t.node(p.Node) != nil)
 		}
-		if c.check(i == 0 || t.groups[i-1].id < e.id); c.in.Bad {
+		c.check(i == 0 || t.groups[i-1].id < e.id)
+		if c.in.Bad {
 			break
 		}
 		key := string(AppendPolicy(nil, d.Policy))

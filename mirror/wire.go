@@ -89,7 +89,8 @@ func (c *coder) settlement(m *Message) {
 	for i := range items(c, &m.Ranges, 2) {
 		r := &m.Ranges[i]
 		more := r.To - r.From
-		if numbers(c, &r.From, &more); c.reading {
+		numbers(c, &r.From, &more)
+		if c.reading {
 			r.To = r.From + more
 			c.check(r.To >= r.From)
 		}
@@ -172,7 +173,8 @@ func (d *Decision) code(c *coder) {
 	c.members(&d.Eligible)
 	copies, lossy := !c.reading, d.Lossy != 0 // older snapshots have neither
 	refusals, skipped := len(d.Refused) > 0, d.Skipped != Epochs{}
-	if c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals, &skipped); lossy {
+	c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals, &skipped)
+	if lossy {
 		numbers(c, &d.Lossy)
 	}
 	if copies {
@@ -287,8 +289,10 @@ func (c *coder) flags(list ...*bool) {
 // caller goes on with the items.
 func items[T any](c *coder, list *[]T, size int) []T {
 	n := uint64(len(*list))
-	if numbers(c, &n); c.reading {
-		if c.check(n <= uint64(len(c.in.Rest)/size)); c.in.Bad || n == 0 {
+	numbers(c, &n)
+	if c.reading {
+		c.check(n <= uint64(len(c.in.Rest)/size))
+		if c.in.Bad || n == 0 {
 			return nil
 		}
 		*list = make([]T, n)

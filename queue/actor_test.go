@@ -104,7 +104,8 @@ func (s *loadSession) settle() {
 		events := make([]Event, len(handles))
 		for i, h := range handles {
 			events[i] = Ack(h)
-			if n++; n%10 == 0 {
+			n++
+			if n%10 == 0 {
 				events[i] = Reject(h, true)
 			}
 		}
@@ -394,7 +395,8 @@ func TestDeadLetterToItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		left := 1000
 		q := full(&hook{func(q *Queue, m *amqp.Message) {
-			if left--; left > 0 {
+			left--
+			if left > 0 {
 				q.Post(Publish(m, nil, 0))
 			}
 		}}, 10)

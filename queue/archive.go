@@ -195,7 +195,8 @@ func (a *archive) file(now int64) {
 		}
 	} else {
 		p := &a.periods[n-1]
-		if p.messages.include(&a.recent, 0); a.fresh {
+		p.messages.include(&a.recent, 0)
+		if a.fresh {
 			p.ended = max(p.ended, now)
 		}
 	}
@@ -336,7 +337,8 @@ func (s *state) loadArchive(now int64, found *store.Found) {
 		}
 		sh.hidden.include(&a.periods[i].messages, 0)
 	}
-	if a.kept = sh.amountOf(sh.hidden); a.levels != nil {
+	a.kept = sh.amountOf(sh.hidden)
+	if a.levels != nil {
 		sh.log.Priorities(func(seq uint64, priority uint8, _ int64) {
 			if sh.hidden.has(seq) {
 				a.levels.put(seq, s.ready.level(priority))

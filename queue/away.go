@@ -184,7 +184,8 @@ func (a *away) send(n note.Note) {
 		return
 	}
 	w := a.q.work
-	if w.notes = append(w.notes, n); len(w.notes) == notesMax {
+	w.notes = append(w.notes, n)
+	if len(w.notes) == notesMax {
 		a.flushNotes()
 	}
 }

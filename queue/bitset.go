@@ -75,14 +75,16 @@ func (b *bitset) put(from, to uint64, member bool) {
 		case found && b.stretches[i].bits != nil:
 			p = b.stretches[i].bits
 		case found != member:
-			if p = new(bitPage); found {
+			p = new(bitPage)
+			if found {
 				p.put(0, pageBits-1, true)
 			}
 			i = b.cut(page, page)
 			b.stretches = slices.Insert(b.stretches, i, stretch{page, page, p})
 		}
 		if p != nil {
-			if p.put(from%pageBits, end%pageBits, member); p.n == 0 || p.n == pageBits {
+			p.put(from%pageBits, end%pageBits, member)
+			if p.n == 0 || p.n == pageBits {
 				b.fill(page, page, member)
 			}
 		}
@@ -95,7 +97,8 @@ func (p *bitPage) put(from, to uint64, member bool) {
 		w := &p.words[from/64]
 		mask := uint64(math.MaxUint64) << (from % 64) & (math.MaxUint64 >> (63 - min(to, from|63)%64))
 		p.n -= bits.OnesCount64(*w)
-		if *w &^= mask; member {
+		*w &^= mask
+		if member {
 			*w |= mask
 		}
 		p.n += bits.OnesCount64(*w)
@@ -145,7 +148,8 @@ func (b *bitset) next(n uint64, member bool) uint64 {
 		if n < s.first*pageBits && !member {
 			return n
 		}
-		if n = max(n, s.first*pageBits); s.bits == nil && member {
+		n = max(n, s.first*pageBits)
+		if s.bits == nil && member {
 			return n
 		}
 		end := (s.last + 1) * pageBits
@@ -154,7 +158,8 @@ func (b *bitset) next(n uint64, member bool) uint64 {
 			if !member {
 				w = ^w
 			}
-			if w >>= n % 64; w != 0 {
+			w >>= n % 64
+			if w != 0 {
 				return n + uint64(bits.TrailingZeros64(w))
 			}
 		}
@@ -214,7 +219,8 @@ func (b *bitset) read(r *amqp.Cursor) {
 	var at uint64
 	for n := r.Uvarint(); n != 0 && !r.Bad; n = r.Uvarint() {
 		gap := r.Uvarint()
-		if r.Bad = r.Bad || gap > lastNumber-at || n-1 > lastNumber-at-gap; r.Bad {
+		r.Bad = r.Bad || gap > lastNumber-at || n-1 > lastNumber-at-gap
+		if r.Bad {
 			return
 		}
 		b.add(at+gap, at+gap+n-1)

@@ -54,7 +54,8 @@ func TestBitsetMerges(t *testing.T) {
 	for _, n := range rand.Perm(3 * pageBits) {
 		b.add(uint64(n), uint64(n))
 	}
-	if b.add(3*pageBits, 1<<50-1); len(b.stretches) != 1 || b.stretches[0].bits != nil || b.next(0, false) != 1<<50 {
+	b.add(3*pageBits, 1<<50-1)
+	if len(b.stretches) != 1 || b.stretches[0].bits != nil || b.next(0, false) != 1<<50 {
 		t.Errorf("stretches: %v", b.stretches)
 	}
 }

@@ -73,7 +73,8 @@ func (s *state) putsOff(c *call) bool {
 	if w == nil || !w.kind.Waits() || w.later != nil {
 		return false
 	}
-	if w.later = s.incoming.look(); w.later != nil {
+	w.later = s.incoming.look()
+	if w.later != nil {
 		c.end(callPostponed)
 	}
 	return w.later != nil

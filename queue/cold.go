@@ -173,7 +173,8 @@ func (s *state) coldLevel(seq uint64) (level uint8, ok bool) {
 	case s.disk.n == 0:
 		return 0, false
 	case s.shelf.levels != nil:
-		if level, ok = s.shelf.levels.find(seq); !ok {
+		level, ok = s.shelf.levels.find(seq)
+		if !ok {
 			return 0, false
 		}
 	}
@@ -210,7 +211,8 @@ func (s *state) freeze(now int64, m *amqp.Message, it item) {
 func (s *state) leaveCold(now int64, m *amqp.Message, it *item) {
 	selected := s.selecting() && s.order == nil && s.siftCold(m, *it)
 	c := s.coldFrom(it.level, it.seq)
-	if c.last = it.seq; selected && (c.picks.bytes < hotMin || c.picks.bytes < hotMax && !s.depot.cache.Full()) {
+	c.last = it.seq
+	if selected && (c.picks.bytes < hotMin || c.picks.bytes < hotMax && !s.depot.cache.Full()) {
 		pick := *it
 		pick.msg = s.adopt(m)
 		c.picks.put(pick)
@@ -286,7 +288,8 @@ func (s *state) submit(now int64, out *effects) (slow <-chan struct{}) {
 // them.
 func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *effects) {
 	if s.shelf.journal != nil {
-		if s.resolveJournal(now, upTo, ok); s.cfg.Subscribed != nil { // the numbers are those of records alone
+		s.resolveJournal(now, upTo, ok)
+		if s.cfg.Subscribed != nil { // the numbers are those of records alone
 			s.learnGranted()
 			return
 		}
@@ -296,7 +299,8 @@ func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *effects)
 		s.resolve(now, upTo, ok, out)
 		return
 	}
-	if s.resolveLedger(upTo, ok); ok {
+	s.resolveLedger(upTo, ok)
+	if ok {
 		upTo = d.ledger.covered(upTo)
 	} else if stored := d.ledger.stored; stored > s.shelf.pending.safe { // they have waited for their ids only
 		s.resolve(now, stored, true, out)
@@ -365,7 +369,8 @@ func (s *state) refill(q *Queue) {
 	}
 	for l := s.ready.top(); l >= 0; l = s.ready.below(l) {
 		level := &s.ready.levels[l]
-		if before += level.hot(); before > int64(load) {
+		before += level.hot()
+		if before > int64(load) {
 			return
 		}
 		c := level.cold
@@ -500,7 +505,8 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	it.redeliver = s.shelf.wasOut(rec)
 	s.count().DiskReads++
 	var err error
-	if it.msg, err = restored(rec); err != nil {
+	it.msg, err = restored(rec)
+	if err != nil {
 		if rec.Memory != nil {
 			rec.Memory.Release(1)
 		}

@@ -50,7 +50,8 @@ func (cs *consumers) enter(c *Consumer) {
 // enterFirst returns c, which turn has removed, to the front of its group's list.
 func (cs *consumers) enterFirst(c *Consumer) {
 	g := c.group
-	if c.ready, c.next, g.first = true, g.first, c; g.last == nil {
+	c.ready, c.next, g.first = true, g.first, c
+	if g.last == nil {
 		g.last = c
 	}
 }

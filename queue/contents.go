@@ -68,7 +68,8 @@ func Inspect(log Records, l Layout) *Contents {
 	}
 	for i := range kept.periods {
 		for from, to := range kept.periods[i].messages.all() {
-			if c.archive = true; l.Numbers != nil {
+			c.archive = true
+			if l.Numbers != nil {
 				l.Numbers(from, to, c.others.add)
 			} else {
 				c.others.add(from, to)
@@ -149,7 +150,8 @@ func headOf(rec *store.Message) (h chunk.Head, isChunk bool) {
 func (c *Contents) visit(seq uint64, f func(*store.Message)) (readable bool) {
 	list, _ := c.read(seq, seq) // a log that is closed has nothing readable
 	for i := range list {
-		if readable = list[i].Err == nil; readable {
+		readable = list[i].Err == nil
+		if readable {
 			f(&list[i])
 		}
 		releaseRecord(&list[i])
@@ -210,7 +212,8 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, stream)
 		default:
 			m, err := restored(rec)
-			if r.Unreadable = err != nil; err == nil {
+			r.Unreadable = err != nil
+			if err == nil {
 				r.Messages = []*amqp.Message{m}
 				continue // the message has the record's reference
 			}

@@ -82,7 +82,8 @@ func mayHaveIDs(m *amqp.Message) bool { return m.Features != 0 || len(m.Hidden()
 // identify fills id for m. It is zero, except for the result of preview.
 func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 	headers := amqp.Headers(m.Header)
-	switch id.stamp = stampOf(m); id.stamp.kind {
+	id.stamp = stampOf(m)
+	switch id.stamp.kind {
 	case relayed, committed:
 		id.has |= byStamp
 	case check:
@@ -146,7 +147,8 @@ func (s *state) preview(events []Event, i int) {
 		p.first, p.end = i, min(i+len(p.ids), len(events))
 		ids := p.ids[:p.end-i]
 		for k := range ids {
-			if ids[k] = (digest{}); events[i+k].kind == kindPublish {
+			ids[k] = (digest{})
+			if events[i+k].kind == kindPublish {
 				if m := events[i+k].msg; m.Features&amqp.Deduplicated != 0 {
 					ids[k], _ = headerDigest(amqp.Headers(m.Header), amqp.DeduplicationHeader)
 				}
@@ -167,7 +169,8 @@ const TTLHeader = "x-cache-ttl"
 func (rule *Deduplication) expiry(now int64, headers amqp.RawTable) int64 {
 	ttl, ok := headers.Count(TTLHeader)
 	if !ok {
-		if ttl = rule.TTL; ttl == 0 {
+		ttl = rule.TTL
+		if ttl == 0 {
 			return 0
 		}
 	}
@@ -194,7 +197,8 @@ func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
 		return true
 	}
 	r := repeat{*ev, d.unsafe[len(d.unsafe)-1].seq}
-	if r.msg = nil; d.held < repeatsMax {
+	r.msg = nil
+	if d.held < repeatsMax {
 		r.msg = s.adopt(ev.msg)
 		d.held += r.msg.Footprint() + itemOverhead
 	}
@@ -210,7 +214,8 @@ func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
 func (s *state) leaveOut(ev *Event, out *effects) {
 	out.answer(ev)
 	if ev.msg != nil {
-		if out.traceStep(ev.msg, trace.Duplicate); stampOf(ev.msg).kind == check {
+		out.traceStep(ev.msg, trace.Duplicate)
+		if stampOf(ev.msg).kind == check {
 			return
 		}
 	}
@@ -258,7 +263,8 @@ func (s *state) openDedup() *dedup {
 // accept makes the ids of m count, which gets the next number afterwards.
 func (s *state) accept(now int64, m *amqp.Message) {
 	d, id := s.openDedup(), &s.id
-	if s.firm = id.has&lasting != 0 && s.keepsLedger(); s.firm {
+	s.firm = id.has&lasting != 0 && s.keepsLedger()
+	if s.firm {
 		s.openLedger()
 	}
 	seq := s.seq + 1
@@ -284,7 +290,8 @@ func (s *state) learn(now int64, id *identity, seq uint64) {
 		d.remember(now, st.scope, s.affordable(st.scope, st.size), knownID{st.id, st.expires}, 0, stored)
 	}
 	if id.has&bySequence != 0 {
-		if d.hear(id.producer, span{id.sequence, id.sequence}, true); stored {
+		d.hear(id.producer, span{id.sequence, id.sequence}, true)
+		if stored {
 			d.ledger.addSequence(id.producer, id.sequence)
 		}
 	}
@@ -350,7 +357,8 @@ func (s *state) turnDown() {
 	if p := d.producer(s.id.producer); p != nil && p.refused.has(n.from) {
 		return
 	}
-	if d.hear(s.id.producer, n, false); s.keepsLedger() {
+	d.hear(s.id.producer, n, false)
+	if s.keepsLedger() {
 		d.ledger.endRun()
 		d.ledger.addSpan(entryRefused, s.id.producer, n)
 	}
@@ -384,7 +392,8 @@ func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *effec
 			}
 		}
 	}
-	if d.unsafe = d.unsafe[:copy(d.unsafe, d.unsafe[n:])]; len(d.unsafe) == 0 {
+	d.unsafe = d.unsafe[:copy(d.unsafe, d.unsafe[n:])]
+	if len(d.unsafe) == 0 {
 		d.unsafe = trimmed(d.unsafe)
 	}
 	n = 0
@@ -411,7 +420,8 @@ func (d *dedup) takeRepeats(n int, f func(*Event)) {
 	}
 	n = min(n, len(d.repeats))
 	list := d.repeats[:n:n]
-	if d.repeats = d.repeats[n:]; len(d.repeats) == 0 {
+	d.repeats = d.repeats[n:]
+	if len(d.repeats) == 0 {
 		d.repeats = nil
 	}
 	for i := range list {
@@ -457,10 +467,12 @@ func (s *state) unqueuePurged() {
 func (s *state) sweep(now int64) {
 	d := s.dedup
 	d.preview.end = 0
-	if s.retryLedger(now); d.sweepAt != 0 && d.sweepAt <= now {
+	s.retryLedger(now)
+	if d.sweepAt != 0 && d.sweepAt <= now {
 		d.sweepAt = 0
 		d.windows = slices.DeleteFunc(d.windows, func(w *window) bool {
-			if w.trim(now); w.ids == 0 {
+			w.trim(now)
+			if w.ids == 0 {
 				return true
 			}
 			w.shrink()

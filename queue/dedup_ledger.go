@@ -160,7 +160,8 @@ func (s *state) appendLedger() {
 	l := &d.ledger
 	l.endRun()
 	snapshot := len(l.records) == 0 || l.due || l.wrong || l.since > max(snapshotMin, 2*l.whole)
-	if l.since += len(l.draft) + recordOverhead; snapshot {
+	l.since += len(l.draft) + recordOverhead
+	if snapshot {
 		d.draftSnapshot()
 		l.addStrays(s.draftStrays(true))
 		l.whole, l.since, l.due, l.wrong = len(l.draft), 0, false, false
@@ -174,7 +175,8 @@ func (s *state) appendLedger() {
 	l.add(s.seq, len(body))
 	s.detachRecords(s.seq)
 	l.flying = append(l.flying, covering{s.seq, l.first, snapshot})
-	if l.draft, l.first, l.scoped = l.draft[:0], 0, false; cap(l.draft) > snapshotMin {
+	l.draft, l.first, l.scoped = l.draft[:0], 0, false
+	if cap(l.draft) > snapshotMin {
 		l.draft = nil
 	}
 }
@@ -370,7 +372,8 @@ func (d *dedup) replay(now int64, body []byte) {
 func (s *state) loadQueued(now int64) {
 	s.scan(1, func(rec *store.Message, m *amqp.Message) {
 		var id identity
-		if s.identify(now, m, &id); id.has&byQueued != 0 && !s.shelf.hides(rec.Seq) {
+		s.identify(now, m, &id)
+		if id.has&byQueued != 0 && !s.shelf.hides(rec.Seq) {
 			s.openDedup().queued.add(now, knownID{id.header.id, rec.Expires}, rec.Seq)
 		}
 	})

@@ -88,7 +88,8 @@ func (s *idStage) get(noAck bool) string {
 		got, _ = s.q.Get(s.sess, noAck)
 	}
 	got := strings.ReplaceAll(strings.Join(s.sess.got, " "), "+", "")
-	if s.sess.got = nil; noAck {
+	s.sess.got = nil
+	if noAck {
 		s.sess.all = s.sess.all[:held]
 	}
 	return got
@@ -313,7 +314,8 @@ func TestLedgerTornWrite(t *testing.T) {
 			r := onDisk(t, after, nil)
 			sendIDs(r.q, r.stage, "0 "+early+" "+late)
 			got := strings.Fields((&idStage{stage: r.stage}).get(true))
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				t.Errorf("seed %d: %v", seed, got)
 			}
 			r.stop()

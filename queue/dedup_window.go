@@ -104,7 +104,8 @@ func (w *window) has(now int64, id digest) bool {
 func (w *window) add(now int64, id knownID, seq uint64) {
 	w.strike(w.find(id.id))
 	w.ids++ // the new id pushes out an old one first, so that a full ring need not grow
-	if w.trim(now); w.entries == len(w.ring) {
+	w.trim(now)
+	if w.entries == len(w.ring) {
 		w.resize()
 	}
 	w.push(id, seq)

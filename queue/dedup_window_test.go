@@ -146,7 +146,8 @@ func FuzzLedger(f *testing.F) {
 		defer m.Release(1)
 		new(amqp.Stamper).Stamp(m, data)
 		st := stampOf(m)
-		if st.put(m, new(amqp.Stamper)); stampOf(m) != st || st.size > stampWindow {
+		st.put(m, new(amqp.Stamper))
+		if stampOf(m) != st || st.size > stampWindow {
 			t.Errorf("stamp %+v has become %+v", st, stampOf(m))
 		}
 	})

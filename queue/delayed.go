@@ -197,7 +197,8 @@ func (h *delayed) receive(now int64, ev *Event, out *effects) {
 		h.settle(ev.seq, ev.seq)
 	case kindStrayed:
 		h.flying--
-		if ev.call.f(now); h.strays == nil {
+		ev.call.f(now)
+		if h.strays == nil {
 			h.strays = make(map[uint64]bool)
 		}
 		h.strays[ev.seq] = true
@@ -215,7 +216,8 @@ func (h *delayed) take(now int64, ev *Event, out *effects) {
 		it.expires += ms
 	}
 	it.msg = s.adopt(ev.msg)
-	if it.logged = s.cfg.Durable && s.depot.open != nil; !it.logged {
+	it.logged = s.cfg.Durable && s.depot.open != nil
+	if !it.logged {
 		h.enter(now, &it)
 		if ev.from != nil {
 			out.confirms = append(out.confirms, confirm{ev.from, ev.seq, true})
@@ -310,7 +312,8 @@ func (h *delayed) pass(seq uint64, m *amqp.Message) {
 		from = &o
 	}
 	term, a := s.term, s.attempt(seq, h.strays[seq])
-	if delete(h.strays, seq); len(h.strays) == 0 {
+	delete(h.strays, seq)
+	if len(h.strays) == 0 {
 		h.strays = nil
 	}
 	h.owner.Due(m, from, a, func(ok bool) {
@@ -391,7 +394,8 @@ func (h *delayed) submit(now int64) (slow <-chan struct{}) {
 		s.flushLedger()
 		s.sweep(now)
 	}
-	if h.count(); len(h.near) == 0 && s.incoming.len() == 0 {
+	h.count()
+	if len(h.near) == 0 && s.incoming.len() == 0 {
 		h.near = nil
 		s.arena.Shrink()
 	}
@@ -399,7 +403,8 @@ func (h *delayed) submit(now int64) (slow <-chan struct{}) {
 	if sh == nil {
 		return nil
 	}
-	if sh.flushSettled(); !sh.appended {
+	sh.flushSettled()
+	if !sh.appended {
 		return nil
 	}
 	sh.appended = false
@@ -419,7 +424,8 @@ func (h *delayed) count() {
 // settle settles messages in the log, if there is one.
 func (h *delayed) settle(from, to uint64) {
 	s := &h.q.state
-	if s.dedup.forgetOwed(from); s.shelf != nil && from <= to {
+	s.dedup.forgetOwed(from)
+	if s.shelf != nil && from <= to {
 		s.shelf.settle(from, to)
 	}
 }

@@ -173,11 +173,13 @@ func TestDelayedHalts(t *testing.T) {
 		r.want("one goes", r.after(200*time.Millisecond), "a@101")
 		rested := false
 		go func() { r.h.Halt(); rested = true }()
-		if synctest.Wait(); rested {
+		synctest.Wait()
+		if rested {
 			t.Error("it rests while a message is on its way")
 		}
 		r.done[0](true)
-		if synctest.Wait(); !rested {
+		synctest.Wait()
+		if !rested {
 			t.Error("it does not rest")
 		}
 		r.fates = nil
@@ -298,7 +300,8 @@ func TestDelayedHandedOver(t *testing.T) {
 		resting.Store(true)
 		held := false
 		go func() { r.h.Hold(); held = true }() // ends when the message has arrived
-		if r.want("none goes any more", r.after(time.Second), ""); held {
+		r.want("none goes any more", r.after(time.Second), "")
+		if held {
 			t.Error("another node may serve the queue while a message is on its way")
 		}
 		r.done[0](true)

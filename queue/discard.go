@@ -23,7 +23,8 @@ func (q *Queue) Discard(list []Found) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if err = <-safe; err == ErrCeased {
+	err = <-safe
+	if err == ErrCeased {
 		err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", &q.cfg)
 	}
 	return n, err

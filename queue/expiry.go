@@ -80,7 +80,8 @@ func (s *state) deadline() int64 {
 		sooner(s.firstAttempts.storeAt)
 	}
 	if sh := s.shelf; sh != nil && sh.journal != nil {
-		if sooner(sh.journal.dueAt); sh.archive != nil {
+		sooner(sh.journal.dueAt)
+		if sh.archive != nil {
 			sooner(sh.archive.deadline())
 		}
 	}
@@ -129,7 +130,8 @@ func (s *state) indexTimes(now int64, old *timeline) {
 	if old == nil || s.disk.n == 0 {
 		return
 	}
-	if s.shelf.flushSettled(); s.shelf.appended {
+	s.shelf.flushSettled()
+	if s.shelf.appended {
 		s.shelf.log.Submit() // or Count would include the messages that were just settled
 	}
 	var added bitset // a message that was requeued has several entries
@@ -175,7 +177,8 @@ func (s *state) fetch(now int64, q *Queue) {
 			break
 		}
 		if seqs == nil {
-			if level = l; s.ready.levels[l].cold.reading != nil {
+			level = l
+			if s.ready.levels[l].cold.reading != nil {
 				return
 			}
 		} else if l != level {

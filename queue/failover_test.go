@@ -127,7 +127,8 @@ func TestAutoDeleteWaitsForSilentNode(t *testing.T) {
 		l.sever(true)
 		for want, happens := range []func(){l.guest.Interrupt, l.guest.End} {
 			happens()
-			if synctest.Wait(); int(owner.expired.Load()) != want {
+			synctest.Wait()
+			if int(owner.expired.Load()) != want {
 				t.Errorf("the queue has expired %d times, want %d", owner.expired.Load(), want)
 			}
 		}
@@ -434,7 +435,8 @@ func (c *failoverClient) settle(n int, requeue bool) bool {
 	n = min(n, len(c.have))
 	events := make([]Event, n)
 	for i, h := range c.have[:n] {
-		if events[i] = Ack(h.Handle); requeue {
+		events[i] = Ack(h.Handle)
+		if requeue {
 			events[i] = Reject(h.Handle, true)
 		}
 		if h.c != nil {
@@ -500,7 +502,8 @@ func (c *failoverClient) Deliver(qc *Consumer, batch []Delivery) {
 	for i := range batch {
 		c.got(&batch[i], qc)
 	}
-	if c.held[qc] += len(batch); qc.Prefetch > 0 && c.held[qc] > qc.Prefetch {
+	c.held[qc] += len(batch)
+	if qc.Prefetch > 0 && c.held[qc] > qc.Prefetch {
 		c.f.t.Errorf("%d deliveries with a prefetch of %d", c.held[qc], qc.Prefetch)
 	}
 }
@@ -518,7 +521,8 @@ func (c *failoverClient) got(d *Delivery, qc *Consumer) {
 	id := uint64(from)<<32 | uint64(n)
 	f.seen[id] = true
 	if !d.Redelivered {
-		if f.unmarked[id]++; f.unmarked[id] > 1 {
+		f.unmarked[id]++
+		if f.unmarked[id] > 1 {
 			f.t.Errorf("message %d of publisher %d is delivered twice and not marked", n, from)
 		}
 		if n <= c.last[from] && !f.returns {

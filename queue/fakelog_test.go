@@ -169,7 +169,8 @@ func (l *fakeLog) read(wanted func(uint64) bool, maxBytes int, done func([]store
 			if !wanted(m.Seq) {
 				continue
 			}
-			if maxBytes -= size; len(out) > 0 && maxBytes < 0 {
+			maxBytes -= size
+			if len(out) > 0 && maxBytes < 0 {
 				break
 			}
 			if n, noted := l.counts[m.Seq]; noted {

@@ -42,7 +42,8 @@ func NewFlusher() *Flusher { return flushers.Get().(*Flusher) }
 
 // Submit is like q.Submit, but leaves the clients' output to Close.
 func (f *Flusher) Submit(q *Queue, events []Event) {
-	if f.events += len(events); f.events > holdEvents {
+	f.events += len(events)
+	if f.events > holdEvents {
 		f.end(Outbox.Release)
 	}
 	if wait := q.submit(events, f); wait != nil {

@@ -202,7 +202,8 @@ func (a *away) deliver(n *note.Note, out *effects) {
 	}
 	c.batch = append(c.batch, d)
 	if f.careful && !c.NoAck {
-		if f.next--; f.next == 0 {
+		f.next--
+		if f.next == 0 {
 			f.paused, f.short = true, false
 			a.next(c)
 		}
@@ -354,7 +355,8 @@ func (a *away) withdraw(now int64, w *question) (notified bool) {
 	s := &a.q.state
 	if w.kind == note.Cancel {
 		// The consumer stays until the other node has answered, so that deliveries in flight reach the client.
-		if notified = a.open && a.has(w.consumer); notified {
+		notified = a.open && a.has(w.consumer)
+		if notified {
 			a.send(note.Note{Kind: note.Cancel, Consumer: w.consumer.far.number})
 		}
 		return notified

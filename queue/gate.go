@@ -60,7 +60,8 @@ func (g *gate) take(now int64, ev *Event, out *effects) {
 	headers := amqp.Headers(ev.msg.Header)
 	hasID := ev.msg.Features&(amqp.Deduplicated|amqp.Died) == amqp.Deduplicated && s.id.readHeader(headers)
 	id := s.id.header.id
-	if s.id.header.id = (digest{}); !hasID {
+	s.id.header.id = (digest{})
+	if !hasID {
 		g.admit(ev, s.adopt(ev.msg))
 		return
 	}
@@ -210,14 +211,16 @@ func (g *gate) send(now int64, out *effects) {
 	number := g.ended + uint64(g.sent)
 	p := g.passage(number)
 	g.found = g.owner.Route(p.msg, g.found[:0])
-	if p.left = len(g.found); p.left == 0 {
+	p.left = len(g.found)
+	if p.left == 0 {
 		p.dropped = Unroutable
 		g.end(now, number, false, out)
 	}
 	for _, to := range g.found {
 		c := g.couriers[to]
 		if c == nil {
-			if c = newCourier(g.q, to, g.answered); g.couriers == nil {
+			c = newCourier(g.q, to, g.answered)
+			if g.couriers == nil {
 				g.couriers = make(map[*Queue]*courier)
 			}
 			g.couriers[to] = c
@@ -252,7 +255,8 @@ func (g *gate) answered(now int64, numbers []uint64, ok bool) {
 	for _, number := range numbers {
 		p := g.passage(number)
 		p.refused = p.refused || !ok
-		if p.left--; p.left == 0 {
+		p.left--
+		if p.left == 0 {
 			g.end(now, number, !p.refused, &g.q.work.out)
 		}
 	}

@@ -315,7 +315,8 @@ func (g *Guest) release(key keyID) bool {
 	if g.holds[key] == 0 {
 		return false
 	}
-	if g.holds[key]--; g.holds[key] == 0 {
+	g.holds[key]--
+	if g.holds[key] == 0 {
 		delete(g.holds, key)
 	}
 	g.q.state.letGo(key, false)
@@ -418,7 +419,8 @@ func (g *Guest) consume(n *note.Note) {
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
 	sel, err := g.q.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
-	if c.selector = sel; err == nil {
+	c.selector = sel
+	if err == nil {
 		err = g.q.state.consume(c)
 	}
 	if err == nil {

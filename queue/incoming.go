@@ -100,7 +100,8 @@ func (in *incoming) take(upTo uint64) (c arriving, ok bool) {
 	}
 	if may := in.looks[c.seq]; may != nil {
 		close(may)
-		if delete(in.looks, c.seq); len(in.looks) == 0 {
+		delete(in.looks, c.seq)
+		if len(in.looks) == 0 {
 			in.looks = nil
 		}
 	}

@@ -142,7 +142,8 @@ func TestPausedForLong(t *testing.T) {
 		synctest.Wait()
 		s.want("fates", strings.Join(s.fates, " "), "ack nack ack")
 		mode.Store(uint32(Paused))
-		if s.q.Purge(); time.Since(began) != patience*time.Millisecond {
+		s.q.Purge()
+		if time.Since(began) != patience*time.Millisecond {
 			t.Errorf("when the queue rests again, somebody waits for %v", time.Since(began))
 		}
 		mode.Store(uint32(Committed))

@@ -67,7 +67,8 @@ func (j *journal) changed(now int64) {
 // hurry makes the next record due at the end of the batch. done, if not nil, is called by the runner when that is
 // durable or has failed.
 func (j *journal) hurry(done func(error)) {
-	if j.dueAt = 1; done != nil {
+	j.dueAt = 1
+	if done != nil {
 		j.waiters = append(j.waiters, done)
 	}
 }
@@ -100,7 +101,8 @@ func (s *state) writeJournal(now int64, all bool) {
 		j.anew = true // only now, or the waiters would take the record for outdated
 		return
 	}
-	if j.since += len(body) + recordOverhead; snapshot {
+	j.since += len(body) + recordOverhead
+	if snapshot {
 		j.whole, j.since = len(body), 0
 	}
 	buf := amqp.TightBuffer(len(body))

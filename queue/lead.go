@@ -77,7 +77,8 @@ func (q *Queue) serve(now int64, st Storage) {
 		s.consumers.enter(c)
 	}
 	s.consumers.elect()
-	if s.regroup(); s.seq > 0 { // even if it is empty: a message that a client holds may have expired
+	s.regroup()
+	if s.seq > 0 { // even if it is empty: a message that a client holds may have expired
 		s.suspend(now)
 	}
 	for _, g := range a.guests {

@@ -84,7 +84,8 @@ func (s *state) lendOf(level uint8, list []Found, loans []Loan, m *member) {
 		c.detach(seq, it.msg.Size)
 		loans[i] = s.loan(it, m)
 	}
-	if s.tally(level); s.ready.levels[level].cold == nil {
+	s.tally(level)
+	if s.ready.levels[level].cold == nil {
 		s.wake()
 	}
 }

@@ -49,7 +49,8 @@ func (v levels) clear(from, to uint64) {
 			seq |= levelPageSize - 1 // on to the next page
 			continue
 		}
-		if p.there[i/64] &^= 1 << (i % 64); p.there == [levelPageSize / 64]uint64{} {
+		p.there[i/64] &^= 1 << (i % 64)
+		if p.there == [levelPageSize / 64]uint64{} {
 			delete(v, seq/levelPageSize)
 		}
 	}
@@ -72,7 +73,8 @@ func (v levels) runs(level uint8, from, to uint64, yield func(from, to uint64) b
 			if begun != 0 && !yield(begun, seq-1) {
 				return
 			}
-			if begun = 0; p == nil {
+			begun = 0
+			if p == nil {
 				seq = end
 			}
 		}

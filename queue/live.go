@@ -50,7 +50,8 @@ func newLive(maxPriority uint8) *live {
 	if l == nil {
 		l = new(live)
 	}
-	if l.ready.levels = l.one[:]; maxPriority > 0 {
+	l.ready.levels = l.one[:]
+	if maxPriority > 0 {
 		l.ready = newReady(maxPriority)
 	}
 	return l

@@ -553,7 +553,8 @@ func TestRestart(t *testing.T) {
 		s.q.Leave(s.sess) // m1 and m2 come back
 		s.sess.all, s.sess.got = nil, nil
 		s.restart(*s.q.Config())
-		if s.q.Touch(); s.q.Look().Oldest == 0 {
+		s.q.Touch()
+		if s.q.Look().Oldest == 0 {
 			t.Error("after a restart nothing waits")
 		}
 		if n := s.ready(); n != 4 {

@@ -27,7 +27,8 @@ func (q *Queue) Stats() (st Stats, ok bool) {
 // deleted. The error is for the client, and means that no node serves the queue.
 func (q *Queue) Touch() (st Stats, ok bool, err error) {
 	if q.cfg.Type == Stream { // its consumers declare it, and can read without a serving node
-		if st, _, err = q.survey(false); err != nil && !q.do(inTurn, func(int64) {}) {
+		st, _, err = q.survey(false)
+		if err != nil && !q.do(inTurn, func(int64) {}) {
 			return st, false, nil
 		}
 		return st, true, err
@@ -47,7 +48,8 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 // deliveries. The error is for the client.
 func (q *Queue) Consume(c *Consumer, started func()) error {
 	var err error
-	if c.selector, err = q.parseSelector(c.Args); err != nil {
+	c.selector, err = q.parseSelector(c.Args)
+	if err != nil {
 		return err
 	}
 	c.queue = q
@@ -59,7 +61,8 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	}
 	w := question{kind: note.Consume, consumer: c, started: started}
 	if q.ask(&w, func(int64) {
-		if w.err = q.state.consume(c); w.err == nil {
+		w.err = q.state.consume(c)
+		if w.err == nil {
 			started()
 		}
 	}) == callGone {
@@ -201,7 +204,8 @@ func (q *Queue) set(now int64, set Settings) {
 		s.shelf.log.Handle(q.handler(), set.Flush)
 	}
 	anywhere, group, unlimited := s.set.ExpireAnywhere, s.set.Group, s.set.MaxBytes < 0
-	if s.set = set.keep(); set.Group != group && q.away == nil {
+	s.set = set.keep()
+	if set.Group != group && q.away == nil {
 		s.regroup()
 	}
 	if set.ExpireAnywhere != anywhere {
@@ -216,7 +220,8 @@ func (q *Queue) set(now int64, set Settings) {
 		s.tendArchive(now) // it must not continue after messages that are not in the log
 	}
 	if c := s.ready.levels[0].cold; c != nil && q.subscription() != nil {
-		if c.expires = c.expires || set.TTL >= 0; unlimited {
+		c.expires = c.expires || set.TTL >= 0
+		if unlimited {
 			q.subscription().reweigh()
 		}
 	}

@@ -566,7 +566,8 @@ func (m *model) comeBacks() {
 		if msg.refused {
 			continue
 		}
-		switch seq++; {
+		seq++
+		switch {
 		case msg.where != putOff:
 		case !still[seq]:
 			m.comeBack(msg)

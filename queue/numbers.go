@@ -86,14 +86,16 @@ func (v *numbers) soon(n int, f func(seq uint64)) {
 // skip removes first. It does not write to gaps, so it can be used on a copy of v.
 func (v *numbers) skip() {
 	step := uint64(1)
-	switch v.n--; {
+	v.n--
+	switch {
 	case v.n == 0:
 	case v.leading > 0:
 		v.leading--
 	case v.at == len(v.gaps):
 		v.trailing--
 	default:
-		if step = v.next(); step == 0 {
+		step = v.next()
+		if step == 0 {
 			step, v.leading = 1, v.next()-1
 		}
 	}
@@ -132,7 +134,8 @@ func (h *lateHeap) pop() {
 		}
 		v[i], v[child] = v[child], v[i]
 	}
-	if *h = v; last == 0 {
+	*h = v
+	if last == 0 {
 		*h = nil
 	}
 }

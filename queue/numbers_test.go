@@ -23,7 +23,8 @@ func TestNumbers(t *testing.T) {
 			case k == 1:
 				var got []uint64
 				v.soon(len(want), func(seq uint64) { got = append(got, seq) })
-				if slices.Sort(got); !slices.Equal(got, want) {
+				slices.Sort(got)
+				if !slices.Equal(got, want) {
 					t.Fatalf("seed %d: %v come soon, want %v", seed, got, want)
 				}
 			case k < 6 || filling && k < 16:

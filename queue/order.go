@@ -57,7 +57,8 @@ func (s *state) regroup() {
 	}
 	s.order = o
 	s.selections.reset()
-	if s.wake(); o == nil {
+	s.wake()
+	if o == nil {
 		return
 	}
 	if old != nil {
@@ -105,7 +106,8 @@ func (o *order) key(id keyID) *key {
 	if k != nil {
 		return k
 	}
-	if k = o.unused; k != nil {
+	k = o.unused
+	if k != nil {
 		o.unused, k.next = k.next, nil
 		o.nUnused--
 	} else {
@@ -131,7 +133,8 @@ func (o *order) schedule(k *key) {
 		k.move(&o.free)
 	case c != nil && k.unsettled < o.InFlight:
 		had := len(c.keys)
-		if k.move(&c.keys); had == 0 {
+		k.move(&c.keys)
+		if had == 0 {
 			o.offer(c)
 		}
 	default:
@@ -190,7 +193,8 @@ func (s *state) letGo(id keyID, back bool) {
 	if k == nil {
 		return // the node has ceased to serve the queue
 	}
-	if k.unsettled--; k.unsettled == 0 || back {
+	k.unsettled--
+	if k.unsettled == 0 || back {
 		k.owner = nil
 	}
 	o.schedule(k)
@@ -217,7 +221,8 @@ func (s *state) lineUp(it *item) int {
 		}
 	}
 	n := l.len()
-	if o.schedule(k); k.id == 0 {
+	o.schedule(k)
+	if k.id == 0 {
 		return 1
 	}
 	return n
@@ -288,7 +293,8 @@ func (s *state) pumpByKey(now int64, out *effects) {
 			s.order.schedule(k)
 			continue
 		default:
-			if s.consumers.leave(c); !s.hasRoom(c, out) {
+			s.consumers.leave(c)
+			if !s.hasRoom(c, out) {
 				continue
 			}
 		}
@@ -487,7 +493,8 @@ func (q *Queue) HeldKeys(n int) (list []HeldKey, err error) {
 		for id, k := range o.keys {
 			h := HeldKey{Key: k.name, Unsettled: k.unsettled, Retrying: k.delayed, Waiting: k.waiting()}
 			if d := holders[id]; d != nil {
-				if h.Key = o.nameOf(d.msg); d.consumer != nil {
+				h.Key = o.nameOf(d.msg)
+				if d.consumer != nil {
 					h.Consumer = d.consumer.Tag
 				}
 			}

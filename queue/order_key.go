@@ -98,7 +98,8 @@ func (k *key) head() Place { return Place{k.backlogs[0].level, k.backlogs[0].pee
 
 // pop removes the first of the key's waiting messages.
 func (k *key) pop() {
-	if k.backlogs[0].pop(); k.backlogs[0].len() == 0 {
+	k.backlogs[0].pop()
+	if k.backlogs[0].len() == 0 {
 		k.backlogs = k.backlogs[1:]
 	}
 }

@@ -50,7 +50,8 @@ func (s *keySim) arrived(c *keyClient, qc *Consumer, d *Delivery, noAck bool) {
 	if g := s.set.Group; m.key != "" && g.InFlight > 0 {
 		s.checkKey(n, qc, g)
 	}
-	if m.seen, m.holder = true, qc; noAck {
+	m.seen, m.holder = true, qc
+	if noAck {
 		m.ended = true
 	} else {
 		s.held = append(s.held, &keyDelivery{keyMessage: m, handle: d.Handle, node: c.node, client: c, consumer: qc})
@@ -64,7 +65,8 @@ func (s *keySim) checkKey(n int, qc *Consumer, g Grouping) {
 		if h.key != m.key || h.lapsed {
 			continue
 		}
-		if unsettled++; h.consumer != qc || qc == nil || unsettled > g.InFlight {
+		unsettled++
+		if h.consumer != qc || qc == nil || unsettled > g.InFlight {
 			s.t.Errorf("shared: message %d is delivered while another client, or too much, holds key %s", n, m.key)
 		}
 	}
@@ -111,7 +113,8 @@ func (s *keySim) settle(node, n int, verdict func() int) {
 				ev = Reject(h.handle, v == 2)
 			}
 			s.say("settle %d: verdict %d", slices.Index(s.messages, h.keyMessage), ev.verdict)
-			if h.ended = h.ended || v >= 3; h.consumer != nil {
+			h.ended = h.ended || v >= 3
+			if h.consumer != nil {
 				h.client.placed--
 			}
 			events = append(events, ev)
@@ -201,7 +204,8 @@ func (c *keyClient) Room(*Consumer) (room int) {
 
 func (c *keyClient) Acquire(*Consumer) (ok bool) {
 	c.s.locked(func() {
-		if ok = c.shared == 0 || c.placed < c.shared; ok {
+		ok = c.shared == 0 || c.placed < c.shared
+		if ok {
 			c.placed++
 		}
 	})

@@ -562,7 +562,8 @@ func (s *keySim) end() {
 			for i := range s.nodes {
 				s.settle(i, 1000, func() int { return 9 })
 			}
-			if s.rest(); had+len(s.held) == 0 {
+			s.rest()
+			if had+len(s.held) == 0 {
 				break
 			}
 			quiet = 0

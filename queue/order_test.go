@@ -339,7 +339,8 @@ func TestKeyIsHeldElsewhere(t *testing.T) {
 				t.Errorf("%s: the key is held: %v", name, held)
 			}
 			p.far.settle(Ack)
-			if flow(); len(p.sess.got) != 1 {
+			flow()
+			if len(p.sess.got) != 1 {
 				t.Errorf("%s: %v are delivered in the end", name, p.sess.got)
 			}
 		})
@@ -367,7 +368,8 @@ func TestKeysWhileLinkFlaps(t *testing.T) {
 			c.before(p)
 			for i := range c.flaps {
 				p.line.sever(false)
-				if synctest.Wait(); i == 0 {
+				synctest.Wait()
+				if i == 0 {
 					publishKeys(p.q, 1, 0, always("y"))
 				}
 				time.Sleep(grace * time.Millisecond / 2)
@@ -392,7 +394,8 @@ func TestGetDuringGrace(t *testing.T) {
 		}()
 		synctest.Wait()
 		p.q.Set(NoSettings())
-		if synctest.Wait(); !got.Load() {
+		synctest.Wait()
+		if !got.Load() {
 			t.Error("the get still waits")
 		}
 		p.q.Remove()

@@ -67,7 +67,8 @@ func (s *state) owe(seq uint64, queues string) {
 		return
 	}
 	d := s.openDedup()
-	if d.setOwed(seq, queues); s.keepsLedger() {
+	d.setOwed(seq, queues)
+	if s.keepsLedger() {
 		d.ledger.addOwed(seq, queues)
 	}
 }
@@ -97,7 +98,8 @@ func (d *dedup) setOwed(seq uint64, queues string) {
 // forgetOwed is called when message seq is settled. d may be nil. The ledger need not record that: see loadLedger.
 func (d *dedup) forgetOwed(seq uint64) {
 	if d != nil && d.owed != nil {
-		if delete(d.owed, seq); len(d.owed) == 0 {
+		delete(d.owed, seq)
+		if len(d.owed) == 0 {
 			d.owed = nil
 		}
 	}

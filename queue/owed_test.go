@@ -21,7 +21,8 @@ func TestDelayedMessageIsOwed(t *testing.T) {
 			r.after(0)
 			r.restart()
 			r.want("after a restart", r.after(0), "a@1200 to strict")
-			if r.done[2](!purge); purge {
+			r.done[2](!purge)
+			if purge {
 				r.after(0)
 				r.h.Purge()
 			}

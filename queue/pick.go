@@ -80,7 +80,8 @@ func (s *state) locate(p Place, it *item) presence {
 		return absent
 	}
 	var known bool
-	switch *it, known = c.picks.items[p.Seq]; {
+	*it, known = c.picks.items[p.Seq]
+	switch {
 	case !known:
 		return unread
 	case it.msg == nil:

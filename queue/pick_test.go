@@ -34,7 +34,8 @@ func TestFifoWithHoles(t *testing.T) {
 				away, want = append(away, want[i]), slices.Delete(want, i, i+1)
 			case k < 4:
 				var it item
-				if f.pop(&it); it.seq != want[0] {
+				f.pop(&it)
+				if it.seq != want[0] {
 					t.Fatalf("seed %d: %d is first, want %d", seed, it.seq, want[0])
 				}
 				away, want = append(away, want[0]), want[1:]
@@ -72,14 +73,16 @@ func TestFifoStaysSmallBehindItsHead(t *testing.T) {
 	var f fifo
 	for seq := range uint64(10_000) {
 		it := entry(1+seq, 0, 0)
-		if f.push(&it); seq > 1 {
+		f.push(&it)
+		if seq > 1 {
 			f.remove(seq)
 		}
 	}
 	if len(f.ring) > 128 {
 		t.Errorf("a ring of %d for %d items", len(f.ring), f.len())
 	}
-	if f.remove(10_000); f.n != 1 {
+	f.remove(10_000)
+	if f.n != 1 {
 		t.Errorf("%d holes are left at the end", f.n-1)
 	}
 }
@@ -122,7 +125,8 @@ func TestPicks(t *testing.T) {
 		t.Errorf("%d bytes, want %d", p.bytes, want)
 	}
 	p.clear()
-	if it.msg.Release(1); p.bytes != 0 || len(p.items) > 0 || kept.leaked() > 0 {
+	it.msg.Release(1)
+	if p.bytes != 0 || len(p.items) > 0 || kept.leaked() > 0 {
 		t.Errorf("%+v and %d messages are left", p, kept.leaked())
 	}
 }

@@ -255,7 +255,8 @@ func (q *Queue) enter(events ...Event) (runner bool) {
 		refuse(events, p)
 		return false
 	}
-	if runner = q.phase == idle; runner {
+	runner = q.phase == idle
+	if runner {
 		q.begin()
 	}
 	q.leave(events)

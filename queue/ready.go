@@ -137,7 +137,8 @@ func (r *ready) removed(it *item) {
 	r.slack -= int64(it.msg.Slack())
 	r.persistent.add(it.msg, -1)
 	l := &r.levels[it.level]
-	if l.memory -= size; l.len() == 0 {
+	l.memory -= size
+	if l.len() == 0 {
 		r.mark(int(it.level))
 	}
 }

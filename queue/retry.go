@@ -87,7 +87,8 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 			break
 		}
 		it, kept := r.kept[d.seq]
-		if r.full = !kept && s.crowded() && !s.passes(); r.full {
+		r.full = !kept && s.crowded() && !s.passes()
+		if r.full {
 			break
 		}
 		r.times.pop()
@@ -101,7 +102,8 @@ func (s *state) retry(now int64, q *Queue) (some bool) {
 			r.asked = append(r.asked, d.seq)
 		}
 	}
-	if s.retried(); r.asked == nil {
+	s.retried()
+	if r.asked == nil {
 		return some
 	}
 	s.readBack(r.asked, q, func(now int64, list []store.Message) bool {

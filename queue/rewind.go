@@ -98,7 +98,8 @@ func (s *state) rewindArchive(now int64, to Target, dry bool, q *Queue) int {
 		}
 		for seq := from; seq <= to && a.levels != nil; seq++ {
 			if level, ok := a.levels.find(seq); ok {
-				if sh.levels.put(seq, level); first[level] == 0 {
+				sh.levels.put(seq, level)
+				if first[level] == 0 {
 					first[level] = seq
 				}
 			}
@@ -132,7 +133,8 @@ func (s *state) revive(level uint8, first uint64) {
 	for _, seq := range slices.Backward(later) {
 		it, _ := l.remove(seq)
 		s.ready.removed(&it)
-		if it.msg.Release(1); sh.levels != nil {
+		it.msg.Release(1)
+		if sh.levels != nil {
 			sh.levels.put(seq, level)
 		}
 	}
@@ -184,7 +186,8 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 		}
 		start = AtOffset(uint64(max(int64(next)+to.Offset, 0)))
 	}
-	if r.From, err = stream.Offset(start); err != nil {
+	r.From, err = stream.Offset(start)
+	if err != nil {
 		return r, err
 	}
 	var back bitset
@@ -196,7 +199,8 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 		}
 		s.shelf.flushSettled()
 		r.From, only = min(max(r.From, v.first), v.follower.feed.extent().next), s.set.Selector
-		if back.include(&v.settled, r.From+1); !dry {
+		back.include(&v.settled, r.From+1)
+		if !dry {
 			sub.unsettle(&back)
 		}
 		return nil
@@ -204,7 +208,8 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 	if to.Offset > 0 {
 		r.Gone = r.From - min(r.From, start.offset)
 	}
-	if r.Messages = back.count(0, lastNumber); err == nil && only != nil && r.Messages > 0 {
+	r.Messages = back.count(0, lastNumber)
+	if err == nil && only != nil && r.Messages > 0 {
 		r.Messages, err = countSelected(ctx, stream, &back, only)
 	}
 	return r, err

@@ -50,7 +50,8 @@ var otherwise = []string{
 
 func runScripts(t *testing.T, away bool) {
 	script.Run(t, "testdata/*.txt", func(s *script.Scenario) {
-		if s.AnyOrder = away; away && slices.Contains(otherwise, s.Title) {
+		s.AnyOrder = away
+		if away && slices.Contains(otherwise, s.Title) {
 			return
 		}
 		synctest.Test(t, func(*testing.T) {
@@ -267,7 +268,8 @@ func (w *world) publish(a *args) {
 	a.words = nil
 	for _, body := range bodies {
 		l := l
-		if l.body = body; keyed {
+		l.body = body
+		if keyed {
 			l.headers = append(slices.Clip(l.headers), amqp.Field{Name: "k", Value: keyValue(k, body)})
 		}
 		m := l.message()

@@ -112,10 +112,12 @@ func (s *state) openSelection(c *Consumer) {
 // closeSelection undoes openSelection.
 func (s *state) closeSelection(c *Consumer) {
 	all, sel := &s.selections, c.selection
-	if c.selection = nil; sel == nil {
+	c.selection = nil
+	if sel == nil {
 		return
 	}
-	if sel.consumers--; sel.consumers > 0 {
+	sel.consumers--
+	if sel.consumers > 0 {
 		return
 	}
 	all.used = slices.DeleteFunc(all.used, func(o *selection) bool { return o == sel })
@@ -282,7 +284,8 @@ func (s *state) sift(sel *selection, level uint8) presence {
 		if s.selections.spent >= examineMax || s.defers(sel, it) {
 			return unread
 		}
-		if v.cursor = it.seq + 1; s.selects(sel, it) {
+		v.cursor = it.seq + 1
+		if s.selects(sel, it) {
 			v.matches.add(it.seq)
 			return present
 		}
@@ -320,7 +323,8 @@ func (s *state) siftCold(m *amqp.Message, it item) (selected bool) {
 		if l.cold != nil && l.cold.last >= v.cursor || l.seek(v.cursor) != nil || s.defers(sel, &it) {
 			continue
 		}
-		if v.cursor = it.seq + 1; s.selects(sel, &it) {
+		v.cursor = it.seq + 1
+		if s.selects(sel, &it) {
 			v.matches.add(it.seq)
 			selected = true
 		}

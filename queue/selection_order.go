@@ -14,7 +14,8 @@ func (s *state) passOver(k *key, it *item) bool {
 		return false
 	}
 	all.spent++
-	if o.passed = true; all.plain == nil {
+	o.passed = true
+	if all.plain == nil {
 		all.plain = s.newSelection(nil)
 	}
 	all.plain.sieves[it.level].matches.add(it.seq)

@@ -159,7 +159,8 @@ func (s *pickSim) start() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if s.q = s.open(1, s.cfg, s.set); s.cfg.Subscribed != nil {
+	s.q = s.open(1, s.cfg, s.set)
+	if s.cfg.Subscribed != nil {
 		s.stream = s.open(2, streamConfig, NoSettings())
 		s.q.UseStream(s.stream)
 	}
@@ -174,7 +175,8 @@ func (s *pickSim) stop() {
 	s.rest()
 	s.land()
 	s.q.Halt()
-	if s.q.Stop(); s.stream != nil {
+	s.q.Stop()
+	if s.stream != nil {
 		s.stream.Halt()
 		s.stream.Stop()
 	}
@@ -185,7 +187,8 @@ func (s *pickSim) stop() {
 }
 
 func (s *pickSim) fail(format string, args ...any) {
-	if s.t.Helper(); s.t.Failed() {
+	s.t.Helper()
+	if s.t.Failed() {
 		return
 	}
 	s.t.Errorf("%s\n%+v, subscribed %v, priorities %d, ledger %v, after %q", fmt.Sprintf(format, args...),
@@ -248,7 +251,8 @@ func (s *pickSim) check() {
 		case m.delivered && !d.redelivered:
 			s.fail("message %d is not marked as redelivered", d.number)
 		}
-		if m.delivered, m.place, m.holder = true, isOut, d.to; d.noAck {
+		m.delivered, m.place, m.holder = true, isOut, d.to
+		if d.noAck {
 			m.place = s.settled(true)
 		} else {
 			d.to.unacked = append(d.to.unacked, d)
@@ -386,7 +390,8 @@ func (s *pickSim) consume() {
 }
 
 func (s *pickSim) requeued(d pickDelivery) {
-	if s.messages[d.number].place = isReady; s.set.Retry.Failed {
+	s.messages[d.number].place = isReady
+	if s.set.Retry.Failed {
 		s.messages[d.number].place = isRetrying
 	}
 }
@@ -600,7 +605,8 @@ func newPickSim(t *testing.T, seed uint64) *pickSim {
 		s.set.MaxBytes = 1 << 40
 	}
 	s.regroup()
-	if s.expiring = s.rnd.IntN(3) == 0; s.cfg.Subscribed == nil {
+	s.expiring = s.rnd.IntN(3) == 0
+	if s.cfg.Subscribed == nil {
 		s.set.ExpireAnywhere = s.rnd.IntN(2) == 0
 	}
 	if s.rnd.IntN(4) == 0 {
@@ -629,7 +635,8 @@ func TestSelectionSim(t *testing.T) {
 				s := newPickSim(t, uint64(seed))
 				s.start()
 				for range 200 {
-					if s.story = append(s.story, s.step()); !t.Failed() {
+					s.story = append(s.story, s.step())
+					if !t.Failed() {
 						s.check()
 					}
 					if t.Failed() {

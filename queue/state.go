@@ -130,7 +130,8 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 
 // turnAway dead-letters a borrowed message that does not enter the queue.
 func (s *state) turnAway(m *amqp.Message, why Reason, out *effects) outcome {
-	if s.died(why); !s.set.DeadLetter {
+	s.died(why)
+	if !s.set.DeadLetter {
 		return refused
 	}
 	out.dead = append(out.dead, deadLetter{msg: s.adopt(m), reason: why, settings: *s.set})
@@ -444,7 +445,8 @@ func (s *state) restore(now int64, it item) {
 		if v := s.shelf.levels; v != nil && v.put(it.seq, it.level) {
 			c.unread() // a rewind has put the cold part around it, so a read would miss it
 		}
-		if s.tally(it.level); s.overtaking() || c.reading != nil { // that read may miss the new delivery count
+		s.tally(it.level)
+		if s.overtaking() || c.reading != nil { // that read may miss the new delivery count
 			if c.reading == nil && c.picks.bytes > hotMax {
 				c.picks.clear()
 			}
@@ -491,7 +493,8 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 		q.post(inTurn, func(int64) { s.dirty = true }, nil)
 	}
 	if s.order != nil {
-		if s.readWanted(q); s.total() == 0 {
+		s.readWanted(q)
+		if s.total() == 0 {
 			s.order.tidy()
 		}
 	}

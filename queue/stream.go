@@ -222,7 +222,8 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		s.count().add(&st.tally)
 		st.tally = tally{}
 	}
-	if st.watchLeader(); st.feed != nil {
+	st.watchLeader()
+	if st.feed != nil {
 		st.runFeed(now)
 	}
 	out.flush(q)
@@ -275,7 +276,8 @@ func (st *stream) rewind(last, next uint64, out *effects) {
 	st.cancelAll(out)
 	st.last, st.tail, st.contact.told, st.contact.pendingAt = last, min(st.tail, next), 0, 0
 	st.contact.first, st.contact.next = 0, 0
-	if st.next.Store(next); st.feed != nil {
+	st.next.Store(next)
+	if st.feed != nil {
 		st.feed.rewind(last, next)
 	}
 }
@@ -415,7 +417,8 @@ func (st *stream) consumers() int {
 }
 
 func (st *stream) glance(g *glance) {
-	if g.Consumers = st.consumers(); st.q.away == nil {
+	g.Consumers = st.consumers()
+	if st.q.away == nil {
 		if st.groups != nil {
 			g.Consumers += st.groups.waiting
 		}

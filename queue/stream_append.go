@@ -271,7 +271,8 @@ func (st *stream) mode() Mode {
 func (st *stream) write(now int64) {
 	s, w := &st.q.state, &st.writer
 	mode := st.mode()
-	if w.cutAt = 0; mode != Paused {
+	w.cutAt = 0
+	if mode != Paused {
 		if w.failed && len(w.flying) == 0 {
 			st.mend(mode)
 		}
@@ -325,7 +326,8 @@ func (st *stream) hurry(now int64, out *effects) {
 // stream has got mirrors meanwhile, which may have them.
 func (st *stream) mend(mode Mode) {
 	w := &st.writer
-	if w.failed = false; mode == Direct {
+	w.failed = false
+	if mode == Direct {
 		w.end.Offset, w.end.Position = st.next.Load(), w.newest.Position+w.newest.Size
 	}
 	if log, ok := st.q.state.shelf.log.(chained); ok {
@@ -410,14 +412,16 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 			d.buf.Retain(1)
 			fed = append(fed, c)
 		}
-		if st.resolve(d, ok, keep, out); keep {
+		st.resolve(d, ok, keep, out)
+		if keep {
 			fresh = append(fresh, cached{label: d.label, trailer: d.trailer, buf: d.buf, data: d.data})
 		}
 		if !ok {
 			w.failed = true
 			continue
 		}
-		if w.newest = d.label; w.oldest.seq == 0 {
+		w.newest = d.label
+		if w.oldest.seq == 0 {
 			w.oldest = d.label
 		}
 		if d.Count > 0 {
@@ -534,7 +538,8 @@ func (st *stream) takeOver(now int64, a *away, out *effects) {
 	if s.seq < st.last {
 		st.rewind(s.seq, w.end.Offset, out)
 	}
-	if st.contact = (contact{}); st.copies != nil && (s.seq > 0 || a.memory != 0) { // else the stream is new
+	st.contact = (contact{})
+	if st.copies != nil && (s.seq > 0 || a.memory != 0) { // else the stream is new
 		st.electAt = now + electAfter
 	}
 	st.reseat()
@@ -565,7 +570,8 @@ func (st *stream) cease(_ int64, a *away) {
 			}
 			for i := uint64(0); i < uint64(r.n) && !r.repeat && r.role != enveloped; i++ {
 				var e chunk.Entry
-				if rest, _ = e.Parse(rest); r.producer != st.front {
+				rest, _ = e.Parse(rest)
+				if r.producer != st.front {
 					continue
 				}
 				var m amqp.Message

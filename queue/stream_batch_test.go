@@ -234,7 +234,8 @@ func TestStreamSnapshotsMarks(t *testing.T) {
 			t.Errorf("%d bytes in the log for %d of the stream", used, e.Bytes)
 		}
 		r.reads.Store(0)
-		if r.restart(); r.reads.Load() > 150 {
+		r.restart()
+		if r.reads.Load() > 150 {
 			t.Errorf("%d chunks were read at the start", r.reads.Load())
 		}
 		r.want("offset", markOf(r.q, chunk.Offset, fmt.Sprintf("%020d", 57)), "57")

@@ -94,11 +94,13 @@ func blockOf(from, to uint64, list []store.Message) *block {
 		head, rest, err := chunk.ParseHead(rec.Address)
 		trailer, terr := chunk.ParseTrailer(rec.Address, rec.Props)
 		good := rec.Err == nil && err == nil && terr == nil
-		if ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1); ended {
+		ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1)
+		if ended {
 			release(list[i : i+1])
 			continue
 		}
-		if b.to = rec.Seq; !good {
+		b.to = rec.Seq
+		if !good {
 			b.lost++
 			release(list[i : i+1])
 			continue
@@ -107,7 +109,8 @@ func blockOf(from, to uint64, list []store.Message) *block {
 			b.producers = rest
 		}
 		c := cached{label: label{rec.Seq, head}, trailer: trailer, data: rec.Body}
-		if c.loan, _ = rec.Memory.(*store.Loan); c.loan == nil {
+		c.loan, _ = rec.Memory.(*store.Loan)
+		if c.loan == nil {
 			c.buf = rec.Memory.(*amqp.Buffer)
 		}
 		b.chunks, b.lent = append(b.chunks, c), b.lent || c.loan != nil
@@ -126,7 +129,8 @@ func (b *block) first() uint64 { return b.to + 1 - uint64(len(b.chunks)) }
 func (b *block) release() {
 	for i := range b.chunks {
 		c := &b.chunks[i]
-		if c.forgetOther(); c.loan != nil {
+		c.forgetOther()
+		if c.loan != nil {
 			c.loan.Release(1)
 		} else {
 			c.buf.Release(1)

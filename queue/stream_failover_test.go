@@ -208,7 +208,8 @@ func TestStreamCountsMemoryOnAllNodes(t *testing.T) {
 	withStreamNodes(t, func(n *streamNodes) {
 		n.submit(n.nodes[0], 100, 1000)
 		synctest.Wait()
-		if n.consume(n.nodes[1], 1, offsetHeader, "first"); n.cache.Used() < 100_000 {
+		n.consume(n.nodes[1], 1, offsetHeader, "first")
+		if n.cache.Used() < 100_000 {
 			t.Errorf("%d bytes count against the cache", n.cache.Used())
 		}
 	})
@@ -245,10 +246,12 @@ func TestProducersAreBounded(t *testing.T) {
 	for id := range uint64(100) {
 		p.store(int64(id), &run{producer: id + 1, number: 1, n: 1})
 	}
-	if p.prune(100); len(p.list) != producersMax || !p.has(100, 1) {
+	p.prune(100)
+	if len(p.list) != producersMax || !p.has(100, 1) {
 		t.Errorf("left: %v", p.list)
 	}
-	if p.prune(98 + producerLife); len(p.list) != 1 || !p.has(100, 1) {
+	p.prune(98 + producerLife)
+	if len(p.list) != 1 || !p.has(100, 1) {
 		t.Errorf("left after an hour: %v", p.list)
 	}
 }

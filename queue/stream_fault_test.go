@@ -193,7 +193,8 @@ func TestProducerOutlastsLongWait(t *testing.T) {
 	p.admit(0, 1, 2)
 	p.prune(producerLife)
 	p.store(producerLife, &run{producer: 1, number: 1, n: 2})
-	if p.forget(1, 1); !p.has(1, 2) || p.admit(producerLife, 1, 2) {
+	p.forget(1, 1)
+	if !p.has(1, 2) || p.admit(producerLife, 1, 2) {
 		t.Errorf("left: %v %v", p.list, p.states)
 	}
 }

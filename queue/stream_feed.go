@@ -131,7 +131,8 @@ func (st *stream) closeFeed() {
 
 // await makes the next change of the feed wake the subscription, which has seen the given version.
 func (f *follower) await(version uint64) {
-	if f.waits.Store(true); f.feed.extent().version != version && f.waits.Swap(false) {
+	f.waits.Store(true)
+	if f.feed.extent().version != version && f.waits.Swap(false) {
 		f.q.Post(Event{kind: kindTick})
 	}
 }
@@ -152,7 +153,8 @@ func (st *stream) runFeed(now int64) {
 	} else {
 		// The serving node's word usually comes just before the chunks. Under load a newer one has come by then.
 		for _, end := range [...]cursor{f.told, {c.told, c.next}} {
-			if f.told = end; end.seq > st.last {
+			f.told = end
+			if end.seq > st.last {
 				break
 			}
 			e := Extent{First: min(c.first, end.offset), Next: end.offset, Newest: c.newest, LastChunk: end.seq}

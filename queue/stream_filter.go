@@ -75,7 +75,8 @@ func (q *Queue) parseFilter(args amqp.Table) (*filter, error) {
 	}
 	values := make([]string, len(array))
 	for i, v := range array {
-		if values[i], ok = v.(string); !ok {
+		values[i], ok = v.(string)
+		if !ok {
 			return nil, unacceptable(filterArgument, v)
 		}
 	}

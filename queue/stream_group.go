@@ -175,7 +175,8 @@ func (g *groups) remove(s *seat) {
 	g.waiting -= s.waits()
 	delete(g.seats, s.seatID)
 	list := slices.DeleteFunc(g.byName[s.group], func(o *seat) bool { return o == s })
-	if g.byName[s.group], g.changed[s.group] = list, true; len(list) == 0 {
+	g.byName[s.group], g.changed[s.group] = list, true
+	if len(list) == 0 {
 		delete(g.byName, s.group)
 		delete(g.changed, s.group)
 	}
@@ -297,7 +298,8 @@ func (st *stream) depose(list []*seat, except *seat) (vacant bool) {
 
 // notify changes the state of a seat, and tells its member.
 func (st *stream) notify(s *seat, to memberState) {
-	if st.groups.setState(s, to); s.guest == nil {
+	st.groups.setState(s, to)
+	if s.guest == nil {
 		st.heardElected(s.id, to == active)
 	} else {
 		s.guest.send(note.Note{Kind: note.Elected, Consumer: s.id, Flags: note.Accepted.If(to == active)})

@@ -185,7 +185,8 @@ func (m *marks) resolve(d *draft, ok bool) {
 	if d.seq == 0 { // it was not appended
 		return
 	}
-	switch m.flying -= len(d.marks); {
+	m.flying -= len(d.marks)
+	switch {
 	case d.trailer.Back > 0:
 	case ok:
 		m.safe, m.saved = d.seq, m.drafted

@@ -62,7 +62,8 @@ func (f *feed) pageOf(chunks []cached, offset uint64, maxBytes int) (p *page, wh
 			var e chunk.Entry
 			var m *amqp.Message
 			var ok bool
-			if data, ok = e.Parse(data); ok && !e.Absent() {
+			data, ok = e.Parse(data)
+			if ok && !e.Absent() {
 				header = amqp.AppendHeaderWith(header[:0], e.Header, offsetHeader, int64(p.end))
 				m = copyEntry(e.Address, header, e.Body, &arena, budget)
 			}
@@ -201,7 +202,8 @@ func (c *pages) note(start cursor) {
 	if i < len(c.starts) && c.starts[i].offset == start.offset {
 		return
 	}
-	if c.starts = slices.Insert(c.starts, i, start); len(c.starts) > startsMax {
+	c.starts = slices.Insert(c.starts, i, start)
+	if len(c.starts) > startsMax {
 		for i := range startsMax / 2 {
 			c.starts[i] = c.starts[2*i]
 		}
@@ -308,7 +310,8 @@ func (f *feed) load(offset uint64) (*page, error) {
 		if err != nil {
 			return nil, err
 		}
-		if from.seq = b.to + 1; len(b.chunks) == 0 {
+		from.seq = b.to + 1
+		if len(b.chunks) == 0 {
 			continue
 		}
 		first := b.first()
@@ -317,7 +320,8 @@ func (f *feed) load(offset uint64) (*page, error) {
 		if p.covers(offset) {
 			return p, nil
 		}
-		if p.release(); p.first > offset {
+		p.release()
+		if p.first > offset {
 			return f.missing(find, last, offset, p.first)
 		}
 	}

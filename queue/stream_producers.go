@@ -82,7 +82,8 @@ func (p *producers) store(now int64, r *run) {
 		one.Stored[n-1].To = to
 		return
 	}
-	if one.Stored = append(one.Stored, chunk.Range{From: r.number, To: to}); len(one.Stored) > rangesMax {
+	one.Stored = append(one.Stored, chunk.Range{From: r.number, To: to})
+	if len(one.Stored) > rangesMax {
 		one.Stored = one.Stored[1:]
 	}
 }

@@ -105,7 +105,8 @@ func (st *stream) locate(r *reader, turn uint64) {
 	if found {
 		start = AtOffset(max(stored, stored+1))
 	} else if err == nil {
-		if _, found, err = q.Mark(ctx, p.tracker.Key(chunk.Begun, p.member.Group)); found {
+		_, found, err = q.Mark(ctx, p.tracker.Key(chunk.Begun, p.member.Group))
+		if found {
 			start = AtOffset(0)
 		}
 	}
@@ -125,7 +126,8 @@ func (st *stream) locate(r *reader, turn uint64) {
 		default:
 			st.advance(e.LastChunk, e.Next)
 			r.cursor, r.at, r.passed, r.damaged = at, 0, 0, false
-			if p.reading, p.owns, p.stored = true, true, at.offset; !found {
+			p.reading, p.owns, p.stored = true, true, at.offset
+			if !found {
 				st.storeNext(now, p) // p.start may mean a later place for the next consumer
 			}
 			p.shown.Store(true)

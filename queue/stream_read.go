@@ -103,7 +103,8 @@ func (rs *readers) grown()  { rs.atEnd = rs.wakeAll(rs.atEnd) }
 // renew returns all of a consumer's credit. Its earlier deliveries can still be settled, without effect.
 func (rs *readers) renew(r *reader) {
 	rs.gen++
-	if r.handle.gen, r.credit = rs.gen, r.c.Prefetch; r.waits == forCredit {
+	r.handle.gen, r.credit = rs.gen, r.c.Prefetch
+	if r.waits == forCredit {
 		rs.wake(r)
 	}
 }
@@ -128,13 +129,15 @@ func (q *Queue) checkArguments(args amqp.Table) error {
 func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
 	if v, given := c.Args.Lookup(offsetHeader); given {
 		var ok bool
-		if start, ok = ParseStart(v, clock.Now()); !ok {
+		start, ok = ParseStart(v, clock.Now())
+		if !ok {
 			reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(v), term.Erlang(v))
 			return nil, start, q.errArgument(offsetHeader, reason)
 		}
 	}
 	r = &reader{c: c, credit: c.Prefetch, asksOffset: strings.Contains(c.selector.String(), offsetHeader)}
-	if r.filter, err = q.parseFilter(c.Args); err == nil {
+	r.filter, err = q.parseFilter(c.Args)
+	if err == nil {
 		err = q.checkArguments(c.Args)
 	}
 	switch {
@@ -153,11 +156,13 @@ func (st *stream) consume(c *Consumer, started func()) error {
 	if err != nil {
 		return err
 	}
-	if r.progress, err = st.parseGroup(r, start); err != nil {
+	r.progress, err = st.parseGroup(r, start)
+	if err != nil {
 		return err
 	}
 	return st.start(r, start, func() {
-		if c.reader = r; r.progress != nil {
+		c.reader = r
+		if r.progress != nil {
 			st.join(&r.progress.member)
 		}
 		started()
@@ -171,7 +176,8 @@ func (st *stream) start(r *reader, start Start, started func()) (err error) {
 	// basic.consume-ok finds the stream in use.
 	q.do(inTurn, func(int64) { st.joining++ })
 	var e Extent
-	if r.cursor, e, _, err = q.place(start, start.needsEnd()); err != nil {
+	r.cursor, e, _, err = q.place(start, start.needsEnd())
+	if err != nil {
 		q.do(inTurn, func(int64) { st.joining-- })
 		return err
 	}
@@ -243,7 +249,8 @@ func (st *stream) cancelAll(out *effects) {
 func (st *stream) recoverAll(now int64, sess Session) {
 	for _, r := range st.readers.slots {
 		if r != nil && r.of(sess) {
-			if st.readers.renew(r); r.progress != nil {
+			st.readers.renew(r)
+			if r.progress != nil {
 				st.recoverProgress(now, r)
 			}
 		}
@@ -260,7 +267,8 @@ func (st *stream) settle(now int64, h Handle, v verdict, n uint64) {
 		return
 	}
 	if r := rs.slots[h.slot]; r != nil && (r.handle == h || r.progress != nil && st.settleProgress(now, r, h, v)) {
-		if r.credit = int(min(uint64(r.credit)+n, creditLimit)); r.waits == forCredit {
+		r.credit = int(min(uint64(r.credit)+n, creditLimit))
+		if r.waits == forCredit {
 			rs.wake(r)
 		}
 	}
@@ -385,7 +393,8 @@ func (st *stream) serve(now int64, r *reader, v *views, out *effects) readerWait
 			return forChunk
 		}
 		if !r.block.covers(r.seq) {
-			if r.block = st.cache.find(r); r.block == nil {
+			r.block = st.cache.find(r)
+			if r.block == nil {
 				r.keepRoom(v)
 				st.cache.request(r)
 				return forBlock
@@ -506,7 +515,8 @@ func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) boo
 		if selected {
 			if v.room <= 0 || len(v.batch) == len(v.messages) {
 				st.flush(r, v, out)
-				if v.room = r.c.Session.Room(r.c); v.room <= 0 {
+				v.room = r.c.Session.Room(r.c)
+				if v.room <= 0 {
 					return false
 				}
 			}

@@ -92,7 +92,8 @@ func (r *streamRig) stop() {
 	if err := r.store.Close(); err != nil {
 		r.t.Error(err)
 	}
-	if synctest.Wait(); r.cache.Used() != 0 {
+	synctest.Wait()
+	if r.cache.Used() != 0 {
 		r.t.Errorf("%d bytes of the cache are still in use", r.cache.Used())
 	}
 	if b := r.account; b != nil && b.memory.Tracking.Used()|b.node.reading.Load() != 0 {
@@ -209,7 +210,8 @@ func spans(list []uint64) string {
 		for i+1 < len(list) && list[i+1] == list[i]+1 {
 			i++
 		}
-		if parts = append(parts, fmt.Sprint(from)); list[i] != from {
+		parts = append(parts, fmt.Sprint(from))
+		if list[i] != from {
 			parts[len(parts)-1] += fmt.Sprint("-", list[i])
 		}
 	}

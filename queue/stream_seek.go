@@ -141,7 +141,8 @@ func (f finder) first(from, to uint64) (c found, err error) {
 		if b.awaited && c.awaited == 0 {
 			c.awaited = b.to
 		}
-		if c.lost += b.lost; len(b.chunks) > 0 {
+		c.lost += b.lost
+		if len(b.chunks) > 0 {
 			t := &b.chunks[0].trailer
 			c.label, c.back, c.marks = b.chunks[0].label, t.Back, slices.Clone(t.Marks)
 			c.producers, _ = chunk.ParseProducers(b.producers) // without them repeats are stored twice
@@ -174,10 +175,12 @@ func (f finder) search(from, to uint64, reached func(*chunk.Head) bool) (before,
 
 // last returns the last readable chunk in [from, to].
 func (f finder) last(from, to uint64) (c found, err error) {
-	if from = max(from, 1); from > to {
+	from = max(from, 1)
+	if from > to {
 		return c, nil
 	}
-	if c, err = f.first(to, to); err == nil && c.seq == 0 {
+	c, err = f.first(to, to)
+	if err == nil && c.seq == 0 {
 		awaited := c.awaited
 		c, _, err = f.search(from, to, func(*chunk.Head) bool { return false })
 		c.awaited = awaited
@@ -187,7 +190,8 @@ func (f finder) last(from, to uint64) (c found, err error) {
 
 // ends returns the first and the last readable chunk up to last, and the offset of the last one with messages.
 func (f finder) ends(last uint64) (oldest, newest found, tail uint64, err error) {
-	if oldest, err = f.first(1, last); err != nil || oldest.seq == 0 {
+	oldest, err = f.first(1, last)
+	if err != nil || oldest.seq == 0 {
 		return oldest, found{awaited: oldest.awaited}, 0, err
 	}
 	newest, err = f.last(oldest.seq, last)

@@ -124,12 +124,14 @@ func (st *stream) feedChunk(c *cached, r *reader, v *views, out *effects) bool {
 	}
 	to, d := r.sub.Subscriber, &v.chunk
 	if v.room <= 0 {
-		if v.room = to.Room(); v.room <= 0 {
+		v.room = to.Room()
+		if v.room <= 0 {
 			return false
 		}
 	}
 	d.Buffer, d.Data = st.entries(r.block, c, chunk.Stream)
-	if d.Head, d.Committed = c.Head, max(st.tail, c.Offset); c.loan != nil {
+	d.Head, d.Committed = c.Head, max(st.tail, c.Offset)
+	if c.loan != nil {
 		d.Loans = append(d.Loans, c.loan)
 	}
 	for r.seq++; r.seq <= r.block.to; r.seq++ {

@@ -229,7 +229,8 @@ func TestStreamWithFailingDisk(t *testing.T) {
 		syncs := 0
 		r.disk.Hook(func(op storetest.Op) error {
 			if op.Kind == "sync" {
-				if syncs++; syncs > 1 {
+				syncs++
+				if syncs > 1 {
 					return storetest.ErrInjected
 				}
 			}
@@ -268,7 +269,8 @@ func TestStreamSkipsDamage(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			withStream(t, func(r *streamRig) {
 				r.publish(5, 10, 20)
-				if r.flip(tt.message, 20); tt.restart {
+				r.flip(tt.message, 20)
+				if tt.restart {
 					r.restart()
 				}
 				c := r.all()

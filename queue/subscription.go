@@ -100,7 +100,8 @@ func (sub *subscription) attach() {
 				if sub.view != v || v.follower != f {
 					return
 				}
-				if q.state.incoming.open(); err == nil { // calls wait for the first attempt only
+				q.state.incoming.open()
+				if err == nil { // calls wait for the first attempt only
 					sub.begin(now, sure)
 				}
 			}, func() { f.leave() })
@@ -130,7 +131,8 @@ func (sub *subscription) begin(now int64, sure bool) {
 	}
 	v.stored = min(v.stored, v.offset())
 	if n := len(v.owed); n > 0 { // likewise: the letter of a new message must be routed
-		if deleteRange(v.owed, e.next+1, lastNumber); len(v.owed) < n {
+		deleteRange(v.owed, e.next+1, lastNumber)
+		if len(v.owed) < n {
 			v.journal.anew, s.shelf.changed = true, true
 		}
 	}
@@ -175,7 +177,8 @@ func (sub *subscription) step(now int64, events []Event, out *effects) {
 	// Each commit of the stream wakes only the subscriptions that need it now.
 	consumed := len(s.consumers.all) > 0
 	v.follower.near.Store(consumed && s.disk.n < nearMessages)
-	if v.restUntil = 0; consumed && (s.disk.n == 0 || s.overtaking()) || waited(now, v.grownAt+restEvery, restEvery) {
+	v.restUntil = 0
+	if consumed && (s.disk.n == 0 || s.overtaking()) || waited(now, v.grownAt+restEvery, restEvery) {
 		v.follower.await(v.version)
 	} else {
 		v.restUntil = (v.grownAt/restEvery + 2) * restEvery

@@ -30,7 +30,8 @@ func (r *letterRig) Got(d Delivery, _ bool, _ int) { r.handles = append(r.handle
 func (r *letterRig) open(cfg Config) *Queue {
 	open := func() Log { return r.store.Queue(2) }
 	q := New(cfg, lettering(0), r, DefaultInboxMax, Storage{Open: open, Recovered: true, Cache: &r.cache})
-	if r.adopt(q); cfg.Subscribed != nil {
+	r.adopt(q)
+	if cfg.Subscribed != nil {
 		q.UseStream(r.q)
 	}
 	synctest.Wait()
@@ -113,10 +114,12 @@ func TestRewindPassesEarlierStrays(t *testing.T) {
 			defer m.Release(1)
 			apply(q, Publish(m, r, 0), Publish(m, r, 1))
 			first := r.get(q)
-			if apply(q, Reject(r.get(q), false)); failsFirst {
+			apply(q, Reject(r.get(q), false))
+			if failsFirst {
 				r.arrived[0](false)
 			}
-			if q.Set(lettering(time.Hour)); !failsFirst {
+			q.Set(lettering(time.Hour))
+			if !failsFirst {
 				r.arrived[0](false)
 			}
 			apply(q, Ack(first))
@@ -199,7 +202,8 @@ func TestByteLimitWeighsTheBacklog(t *testing.T) {
 				if rewound {
 					r.take(q, 1000)
 				}
-				if q.Set(set); rewound {
+				q.Set(set)
+				if rewound {
 					q.Rewind(t.Context(), Target{}, false)
 				}
 				time.Sleep(time.Minute)

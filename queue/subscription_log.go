@@ -124,7 +124,8 @@ func (v *view) draft(b []byte, _ int64, snapshot bool) []byte {
 		if err != nil {
 			return
 		}
-		if v.granted = claimed; v.rewinds == rewinds && !v.journal.anew {
+		v.granted = claimed
+		if v.rewinds == rewinds && !v.journal.anew {
 			v.stored = offset
 		}
 	})
@@ -258,7 +259,8 @@ func (v *view) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, 
 func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done func([]store.Message, error)) {
 	f, s := v.follower.feed, &v.q.state
 	if p == nil && n > 0 {
-		if p = f.cached(seq(0) - 1); p == nil {
+		p = f.cached(seq(0) - 1)
+		if p == nil {
 			f.fetch(seq(0)-1, func(p *page) {
 				if p == nil {
 					done(nil, store.ErrClosed)
@@ -277,7 +279,8 @@ func (v *view) read(n int, seq func(int) uint64, maxBytes int, p *page, done fun
 		number := seq(i)
 		if !p.covers(number - 1) {
 			p.release()
-			if p = f.cached(number - 1); p == nil {
+			p = f.cached(number - 1)
+			if p == nil {
 				break
 			}
 		}

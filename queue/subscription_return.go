@@ -75,7 +75,8 @@ func (sub *subscription) takeBack(list []store.Message) {
 			q.work.out.confirms = append(q.work.out.confirms, h.to)
 			continue
 		}
-		if accepted = append(accepted, h.to); v.settled.has(h.seq) {
+		accepted = append(accepted, h.to)
+		if v.settled.has(h.seq) {
 			back.add(h.seq, h.seq)
 		}
 	}

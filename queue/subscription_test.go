@@ -174,7 +174,8 @@ func TestRewindSubscription(t *testing.T) {
 			r.restart()
 			q = r.view(2, 5, asItIs)
 			offsets := r.take(q, 100)
-			if r.want(fmt.Sprint(tt.to), offsets, tt.want); err != nil || got.Messages != len(offsets) {
+			r.want(fmt.Sprint(tt.to), offsets, tt.want)
+			if err != nil || got.Messages != len(offsets) {
 				t.Errorf("%v: %d messages promised, error %v", tt.to, got.Messages, err)
 			}
 		}

@@ -39,7 +39,8 @@ func (sub *subscription) weigh(last uint64) {
 		q.post(inTurn, func(now int64) {
 			defer store.Recycle(list)
 			defer release(list)
-			if v.weighing = false; err != nil || sub.view != v {
+			v.weighing = false
+			if err != nil || sub.view != v {
 				return
 			}
 			switch {

@@ -114,7 +114,8 @@ func (t *timeline) open(level, i int) {
 	t.base = t.begins(level, i)
 	s := t.wide[level][i]
 	t.wide[level][i] = slot{}
-	if t.used[level] &^= 1 << i; t.used[level] == 0 {
+	t.used[level] &^= 1 << i
+	if t.used[level] == 0 {
 		t.wide[level] = nil
 	}
 	s.each(t.put)
@@ -167,7 +168,8 @@ func (t *timeline) pop() {
 		i = least
 	}
 	t.soon = h
-	if t.n--; t.n == 0 || last == 0 && cap(h) > 1024 {
+	t.n--
+	if t.n == 0 || last == 0 && cap(h) > 1024 {
 		t.soon = nil
 	}
 }

@@ -284,13 +284,17 @@ func (h *transactions) recordStored(now int64, c *arriving, kind stampKind, ok b
 		s.shelf.done(c.seq)
 	}
 	if kind == committed {
-		if t.unstored--; !ok {
+		t.unstored--
+		if !ok {
 			t.spoilt = s.seq
 		}
-	} else if t.deciding--; !ok && t.deciding == 0 {
-		t.verdict = h.decided[t.key].verdict
-		h.schedule(now, t, t.due) // its time may have passed meanwhile
-		h.pausedUntil = now + retry
+	} else {
+		t.deciding--
+		if !ok && t.deciding == 0 {
+			t.verdict = h.decided[t.key].verdict
+			h.schedule(now, t, t.due) // its time may have passed meanwhile
+			h.pausedUntil = now + retry
+		}
 	}
 	if ok && kind == givesUp && t.place != nil {
 		h.gaveUp.add(now, h.describe(t))
@@ -334,7 +338,8 @@ func (h *transactions) addHalf(now int64, t *transaction, it *item) {
 	if t.place == nil {
 		t.place, t.began, t.checks = h.undecided.PushBack(t), it.expires, it.deliveries
 		t.ownPlace = t.account.undecided.PushBack(t)
-		if t.due = t.began + t.after + 1; t.checks > 0 { // rounded up: the millisecond of arrival is not over
+		t.due = t.began + t.after + 1
+		if t.checks > 0 { // rounded up: the millisecond of arrival is not over
 			t.due = now + t.after
 		}
 	}

@@ -130,7 +130,8 @@ func (h *transactions) owed(a *account, at position, to []*Queue) []*Queue {
 	a.front = at
 	former := h.former.of(a)
 	was, is := h.routes[at.half], fingerprint(at.decision, to)
-	if delete(h.routes, at.half); len(h.routes) == 0 {
+	delete(h.routes, at.half)
+	if len(h.routes) == 0 {
 		h.routes = nil
 	}
 	if is != 0 && is == was {
@@ -198,7 +199,8 @@ func (h *transactions) appendCheckpoint(now int64) {
 // checkpointStored applies the outcome of a checkpoint's record.
 func (h *transactions) checkpointStored(now int64, seq uint64, ok bool) {
 	if seq == h.flying {
-		if h.flying = 0; ok {
+		h.flying = 0
+		if ok {
 			h.covered = h.covering
 		} else {
 			h.soon(now)

@@ -67,7 +67,8 @@ func (h *transactions) hasRoom() bool {
 
 // keep takes over a reference to message seq. m is nil if the message is lost.
 func (r *outbound) keep(seq uint64, m *amqp.Message) {
-	if r.unkeep(seq); r.kept == nil {
+	r.unkeep(seq)
+	if r.kept == nil {
 		r.kept = make(map[uint64]*amqp.Message)
 	}
 	r.kept[seq] = m
@@ -80,7 +81,8 @@ func (r *outbound) unkeep(seq uint64) {
 		return
 	}
 	delete(r.kept, seq)
-	if r.memory -= (&item{msg: m}).weight(); m != nil {
+	r.memory -= (&item{msg: m}).weight()
+	if m != nil {
 		m.Release(1)
 	}
 }
@@ -231,7 +233,8 @@ func (h *transactions) arrived(now int64, d *destination, i int) {
 	d.advance(p.of.account)
 	p.of.account.owing--
 	h.chargeFor(p.of, -destinationCost)
-	if p.left--; p.left > 0 {
+	p.left--
+	if p.left > 0 {
 		h.soon(now)
 		return
 	}

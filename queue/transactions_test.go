@@ -337,7 +337,8 @@ func TestLargeTransaction(t *testing.T) {
 			r.do("sync-queue")
 		}
 		r.heard = nil
-		if r.do("get"); !slices.Equal(r.heard, want) {
+		r.do("get")
+		if !slices.Equal(r.heard, want) {
 			t.Errorf("got %d messages, want %d in order", len(r.heard), len(want))
 		}
 	})
@@ -360,7 +361,8 @@ func TestCommittedBytesInFlight(t *testing.T) {
 			word string
 			want uint64
 		}{{"sync", 2}, {"sync-queue", 3}} {
-			if r.do(step.word); r.to.Look().Counters.Published != step.want {
+			r.do(step.word)
+			if r.to.Look().Counters.Published != step.want {
 				t.Errorf("after %s the queue has %d messages", step.word, r.to.Look().Counters.Published)
 			}
 		}

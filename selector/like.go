@@ -132,7 +132,8 @@ func (p *pattern) appendText(b []byte) []byte {
 			s = append(s, c)
 		}
 	}
-	if b = appendQuoted(b, string(s), "'"); escapes {
+	b = appendQuoted(b, string(s), "'")
+	if escapes {
 		b = append(b, " ESCAPE '!'"...)
 	}
 	return b

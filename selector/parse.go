@@ -54,7 +54,8 @@ func (p *parser) operator(first, last operator) (operator, bool) {
 
 // nested calls parse, and bounds the recursion. A level of the tree may take two steps: NOT and a parenthesis.
 func (p *parser) nested(parse func() *node) *node {
-	if p.nesting++; p.nesting > 2*maxDepth {
+	p.nesting++
+	if p.nesting > 2*maxDepth {
 		refuseDepth(p.token.at)
 	}
 	n := parse()

@@ -74,7 +74,8 @@ func scan(at int, rest string) (kind tokenKind, text string, size int) {
 		text, size = unquote(at, rest)
 		return tokenString, text, size
 	case rest[0] == '"':
-		if text, size = unquote(at, rest); isPlainName(text) {
+		text, size = unquote(at, rest)
+		if isPlainName(text) {
 			refuse(at, `a string has single quotes; double quotes are only for names that need them, such as "my-key"`)
 		}
 		return tokenName, text, size
@@ -82,7 +83,8 @@ func scan(at int, rest string) (kind tokenKind, text string, size int) {
 		size = numberSize(rest)
 		return tokenNumber, rest[:size], size
 	}
-	if size = nameSize(rest); size > 0 {
+	size = nameSize(rest)
+	if size > 0 {
 		if word := keyword(rest[:size]); word != "" {
 			return tokenWord, word, size
 		}
@@ -109,7 +111,8 @@ func unquote(at int, rest string) (text string, size int) {
 		if i < 0 {
 			refuse(at, "the closing quote is missing")
 		}
-		if size += i + 1; !strings.HasPrefix(rest[size:], quote) {
+		size += i + 1
+		if !strings.HasPrefix(rest[size:], quote) {
 			return strings.ReplaceAll(rest[1:size-1], quote+quote, quote), size
 		}
 	}
@@ -154,9 +157,12 @@ func numberSize(s string) int {
 	if isHex(s) {
 		i = 2
 		skip(digits+"abcdefABCDEF", len(s))
-	} else if skip(digits+".", len(s)); skip("eE", 1) {
-		skip("+-", 1)
-		skip(digits, len(s))
+	} else {
+		skip(digits+".", len(s))
+		if skip("eE", 1) {
+			skip("+-", 1)
+			skip(digits, len(s))
+		}
 	}
 	if keyword(s[i:i+nameSize(s[i:])]) == "" {
 		i += nameSize(s[i:]) // a suffix, or a mistake that parseNumber reports

@@ -128,7 +128,8 @@ func compile(text string, parse func(*Selector)) (s *Selector, err error) {
 	if s.convert {
 		b = append(b, convertPrefix...)
 	}
-	if b = s.root.appendText(b); len(b) > maxLength {
+	b = s.root.appendText(b)
+	if len(b) > maxLength {
 		return nil, fmt.Errorf("it has %d bytes in its canonical form, and the limit is %d", len(b), maxLength)
 	}
 	s.text, s.history = string(b), s.root.asksHistory()

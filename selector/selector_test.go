@@ -161,7 +161,8 @@ func outcome(t *testing.T, expression string, m *Message) string {
 		return "true"
 	}
 	rest, convert := strings.CutPrefix(expression, convertPrefix)
-	if rest = "NOT (" + rest + ")"; convert {
+	rest = "NOT (" + rest + ")"
+	if convert {
 		rest = convertPrefix + rest
 	}
 	if mustParse(t, rest).selects(m) {

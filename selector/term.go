@@ -15,7 +15,8 @@ func ParseTerm(text string) (*Selector, error) {
 	return compile(text, func(s *Selector) {
 		r := termReader{text: text}
 		s.root = r.term(0)
-		if r.expect("."); r.skip() < len(text) {
+		r.expect(".")
+		if r.skip() < len(text) {
 			refuse(r.at, "expected the end")
 		}
 	})
@@ -118,7 +119,8 @@ func (r *termReader) tuple(at, nesting int) *node {
 	case "like", "not_like":
 		r.expect(",")
 		pattern, escape := r.binary(), noEscape
-		if r.expect(","); !r.accept("'no_escape'") {
+		r.expect(",")
+		if !r.accept("'no_escape'") {
 			at := r.at
 			escape = escapeOf(at, r.binary())
 		}

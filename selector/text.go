@@ -72,7 +72,8 @@ func (v value) appendText(b []byte) []byte {
 		return strconv.AppendInt(b, v.n, 10)
 	case fraction:
 		start := len(b)
-		if b = strconv.AppendFloat(b, v.float(), 'G', -1, 64); !bytes.ContainsAny(b[start:], ".E") {
+		b = strconv.AppendFloat(b, v.float(), 'G', -1, 64)
+		if !bytes.ContainsAny(b[start:], ".E") {
 			b = append(b, ".0"...)
 		}
 		return b

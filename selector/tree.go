@@ -104,7 +104,8 @@ func newNode(at int, op operator, negated bool, args ...*node) *node {
 	switch op {
 	case opOr, opAnd:
 		for _, a := range args {
-			if needCondition(a); a.op == op {
+			needCondition(a)
+			if a.op == op {
 				n.args = append(n.args, a.args...)
 			} else {
 				n.args = append(n.args, a)
@@ -135,7 +136,8 @@ func newNode(at int, op operator, negated bool, args ...*node) *node {
 	for _, a := range args {
 		n.depth = max(n.depth, a.depth)
 	}
-	if n.depth++; n.depth > maxDepth {
+	n.depth++
+	if n.depth > maxDepth {
 		refuseDepth(at)
 	}
 	return n

@@ -117,14 +117,16 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	if err := p.probe(during); err != nil {
 		return err
 	}
-	if p.source, err = l.Source(during, from, queue); err != nil {
+	p.source, err = l.Source(during, from, queue)
+	if err != nil {
 		return err
 	}
 	if err := ch.Qos(p.source.Prefetch(requests), 0, false); err != nil {
 		return link.At(atSource, err)
 	}
 	args := selected.args(s.Definition.table("src-consumer-args"))
-	if p.in, err = ch.Consume(queue, "", false, false, false, false, args); err != nil {
+	p.in, err = ch.Consume(queue, "", false, false, false, false, args)
+	if err != nil {
 		return link.At(atSource, err)
 	}
 	l.Runs(from.URI.Safe, safeURL(to), "")

@@ -36,7 +36,8 @@ func (d definition) selection(c *link.Conn) (selection, error) {
 
 // args returns the consumer's arguments, given those of the definition, which it changes.
 func (s selection) args(args client.Table) client.Table {
-	if delete(args, link.SelectorArg); s.consumer != nil {
+	delete(args, link.SelectorArg)
+	if s.consumer != nil {
 		args[link.SelectorArg] = s.consumer.String()
 	}
 	return args

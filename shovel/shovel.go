@@ -73,13 +73,15 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 		},
 	}
 	defer pump.To.Close()
-	if pump.To.Channel, err = s.destination(to); err != nil {
+	pump.To.Channel, err = s.destination(to)
+	if err != nil {
 		return link.At(atDestination, err)
 	}
 	s.checkPosition(from)
 	pump.Position = s.position
 	var queue string
-	if pump.From, queue, err = s.source(from, selected.own); err != nil {
+	pump.From, queue, err = s.source(from, selected.own)
+	if err != nil {
 		return link.At(atSource, err)
 	}
 	pump.Queue = queue
@@ -92,7 +94,8 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 		return link.At(atSource, err)
 	}
 	if *s.total >= 0 {
-		if pump.Limit = *s.total - int64(l.Moved.Load()); pump.Limit <= 0 {
+		pump.Limit = *s.total - int64(l.Moved.Load())
+		if pump.Limit <= 0 {
 			return s.finish(from)
 		}
 	}

@@ -77,7 +77,8 @@ func (p *basic) parse(header []byte) {
 // cutField returns the first field of a table, and the fields after it. kind is 0 if it is malformed.
 func cutField(table []byte) (name []byte, kind byte, data, rest []byte) {
 	c := amqp.Cursor{Rest: table}
-	if name = c.Take(uint64(c.Octet())); c.Bad {
+	name = c.Take(uint64(c.Octet()))
+	if c.Bad {
 		return nil, 0, nil, nil
 	}
 	kind, data, rest = amqp.CutValue(c.Rest)

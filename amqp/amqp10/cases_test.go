@@ -96,7 +96,8 @@ func encoded(notation string) (b []byte) {
 			open = open[:len(open)-1]
 		default:
 			var err error
-			if b, err = hex.AppendDecode(b, []byte(word)); err != nil {
+			b, err = hex.AppendDecode(b, []byte(word))
+			if err != nil {
 				panic(word + ": " + err.Error())
 			}
 		}

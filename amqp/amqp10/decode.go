@@ -104,7 +104,8 @@ func cutSection(b []byte) (section uint64, v value, rest []byte) {
 		return 0, v, nil
 	}
 	descriptor, rest := cutAs(b[1], b[2:])
-	if v, rest = cut(rest); v.code == 0 {
+	v, rest = cut(rest)
+	if v.code == 0 {
 		return 0, v, nil
 	}
 	if descriptor.kind() == codeSymbol {

@@ -44,7 +44,8 @@ func (p *basic) appendHeader(b []byte) []byte {
 		b = append(b, codeNull)
 	}
 	var m amqp.Message
-	if m.SetFacts(&amqp.Facts{Expiration: p[expiration]}); m.Expiration >= 0 {
+	m.SetFacts(&amqp.Facts{Expiration: p[expiration]})
+	if m.Expiration >= 0 {
 		b = appendUint(b, uint32(min(m.Expiration, math.MaxUint32)))
 	} else {
 		b = append(b, codeNull)
@@ -63,7 +64,8 @@ func (p *basic) appendAnnotations(b, address []byte) []byte {
 	}
 	for table := p[headers]; len(table) > 0; {
 		name, kind, data, rest := cutField(table)
-		switch table = rest; {
+		table = rest
+		switch {
 		case !convertible(kind):
 		case string(name) == headerCC:
 			b, count = appendValue(appendText(b, codeSymbol, annotationCC), kind, data, 0), count+2

@@ -98,7 +98,8 @@ func cutAs(code byte, b []byte) (v value, rest []byte) {
 		size = 1 << (code>>4 - 4) >> 1 // 0, 1, 2, 4, 8 or 16
 	default:
 		var ok bool
-		if size, b, ok = cutSize(code, b); !ok {
+		size, b, ok = cutSize(code, b)
+		if !ok {
 			return value{}, nil
 		}
 	}
@@ -163,7 +164,8 @@ func (v value) elements() (s sequence) {
 		return s
 	}
 	s.left, s.rest, _ = cutSize(v.code, v.data)
-	if s.array = v.kind() == codeArray; s.array {
+	s.array = v.kind() == codeArray
+	if s.array {
 		s.code, s.rest = cutConstructor(s.rest)
 	}
 	return s
@@ -179,7 +181,8 @@ func (s *sequence) next() (v value) {
 	default:
 		v, s.rest = cut(s.rest)
 	}
-	if s.left--; v.code == 0 {
+	s.left--
+	if v.code == 0 {
 		s.left = 0
 	}
 	return v

@@ -93,7 +93,8 @@ func explainAccess(c *call) error {
 	name, vhost := c.args[0], c.args[1]
 	question := object{"username": name, "type": c.flags.String("type")}
 	if len(c.args) > 2 {
-		if question["name"] = c.args[2]; c.args[2] == "" {
+		question["name"] = c.args[2]
+		if c.args[2] == "" {
 			question["name"] = "amq.default"
 		}
 	}
@@ -103,7 +104,8 @@ func explainAccess(c *call) error {
 	if c.flags.Bool("ask") {
 		fmt.Fprint(c.err, "Password or token: ")
 		secret, err := readSecret(c.in)
-		if fmt.Fprintln(c.err); err != nil || secret == "" {
+		fmt.Fprintln(c.err)
+		if err != nil || secret == "" {
 			return failed(exitData, "There is no password or token on standard input")
 		}
 		question["password"] = secret

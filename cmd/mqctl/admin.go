@@ -61,7 +61,8 @@ func (a adminConfig) is(flag, key string) bool { return a.flags.Bool(flag) || a.
 // connectAdmin connects as rabbitmqadmin does. It returns the vhost, or "" if none was specified.
 func connectAdmin(f *cli.Context, env func(string) string) (api *client.Client, vhost string, err error) {
 	a := adminConfig{flags: f}
-	if a.file, err = readAdminConfig(f.String("config"), env("HOME"), f.String("node")); err != nil {
+	a.file, err = readAdminConfig(f.String("config"), env("HOME"), f.String("node"))
+	if err != nil {
 		return nil, "", err
 	}
 	opt := client.Options{
@@ -85,7 +86,8 @@ func connectAdmin(f *cli.Context, env func(string) string) (api *client.Client, 
 	if a.is("ssl-disable-hostname-verification", "ssl_disable_hostname_verification") {
 		secure.ServerName = config.AnyName
 	}
-	if opt.TLS, err = secure.Open(); err != nil {
+	opt.TLS, err = secure.Open()
+	if err != nil {
 		return nil, "", err
 	}
 	api, err = client.New(opt)

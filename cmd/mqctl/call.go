@@ -195,7 +195,8 @@ func (c *call) connect() (*client.Client, error) {
 		return nil, err
 	}
 	opt := client.Options{URL: flags.String("url"), User: flags.String("username"), Password: flags.String("password")}
-	if opt.Token = flags.String("token"); flags.String("token-file") != "" {
+	opt.Token = flags.String("token")
+	if flags.String("token-file") != "" {
 		token, err := os.ReadFile(flags.String("token-file"))
 		if err != nil {
 			return nil, err
@@ -207,7 +208,8 @@ func (c *call) connect() (*client.Client, error) {
 	}
 	if opt.URL != "" {
 		var err error
-		if opt.TLS, err = tlsConfig(flags.String("cacert"), flags.Bool("insecure")); err != nil {
+		opt.TLS, err = tlsConfig(flags.String("cacert"), flags.Bool("insecure"))
+		if err != nil {
 			return nil, err
 		}
 		return client.New(opt)

@@ -189,7 +189,8 @@ func (c *call) checkAlarms(all bool, which string) error {
 	nodes := []object{f.node}
 	var slow []string
 	if all {
-		if nodes, err = get[[]object](c, "/nodes"); err != nil {
+		nodes, err = get[[]object](c, "/nodes")
+		if err != nil {
 			return err
 		}
 		slow = slowMirrorLines(nodes)

@@ -215,7 +215,8 @@ func listQueues(c *call) error {
 	var node string
 	if c.flags.Bool("local") {
 		var err error
-		if node, err = c.node(); err != nil {
+		node, err = c.node()
+		if err != nil {
 			return err
 		}
 	}

@@ -106,7 +106,8 @@ func listDeadLetters(c *call) error {
 				known[k][name] = json.Number(fmt.Sprint(join(number(known[k][name]), number(o[name]))))
 			}
 		}
-		if next = text(a, "next"); next == "" {
+		next = text(a, "next")
+		if next == "" {
 			return c.list(columns, all)
 		}
 	}
@@ -215,7 +216,8 @@ func purgeQueue(c *call) error {
 		}
 		purged += number(a["purged"])
 		p.add(number(a["purged"]))
-		if query.Set("next", text(a, "next")); a["next"] == nil {
+		query.Set("next", text(a, "next"))
+		if a["next"] == nil {
 			p.end()
 			return c.print("Purged %d messages", purged)
 		}
@@ -244,7 +246,8 @@ func (c *call) transfer(where string, what object, done string) error {
 			c.print("%s %d messages", done, moved)
 			return failed(exitUnavailable, "%s", why)
 		}
-		if what["next"] = a["next"]; a["next"] == nil {
+		what["next"] = a["next"]
+		if a["next"] == nil {
 			break
 		}
 	}

@@ -137,7 +137,8 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 		m.VHost = c.vhost
 	}
 	if s := c.flags.String("queues"); s != "" {
-		if m.Queues, err = regexp.Compile(s); err != nil {
+		m.Queues, err = regexp.Compile(s)
+		if err != nil {
 			return c.badArguments(exitData, "--queues: %v", err)
 		}
 	}

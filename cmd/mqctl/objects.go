@@ -191,7 +191,8 @@ func (c *call) describe(k kind, args []string) (where string, out object, err er
 		}
 		out[name] = value
 		if slices.Contains(strings.Fields(k.json), name) {
-			if out[name], err = asJSON(value); err != nil {
+			out[name], err = asJSON(value)
+			if err != nil {
 				return "", nil, err
 			}
 		}
@@ -304,7 +305,8 @@ func getMessages(c *call) error {
 	if file != "" && len(messages) > 0 {
 		payload := []byte(text(messages[0], "payload"))
 		if messages[0]["payload_encoding"] == "base64" {
-			if payload, err = base64.StdEncoding.DecodeString(string(payload)); err != nil {
+			payload, err = base64.StdEncoding.DecodeString(string(payload))
+			if err != nil {
 				return fmt.Errorf("invalid payload: %w", err)
 			}
 		}

@@ -139,7 +139,8 @@ func (r *remains) print(w io.Writer) {
 		if q.Copy == "synchronised" {
 			continue
 		}
-		if named++; named > maxLacking {
+		named++
+		if named > maxLacking {
 			fmt.Fprintf(w, "  and %d more\n", len(r.Queues)-whole-maxLacking)
 			break
 		}
@@ -233,7 +234,8 @@ func (c *call) wake() (sleep func(), err error) {
 // findWarren returns the path of the broker's program: next to this one, or in the PATH.
 func findWarren() (string, error) {
 	if own, err := os.Executable(); err == nil {
-		if own, err = filepath.EvalSymlinks(own); err == nil {
+		own, err = filepath.EvalSymlinks(own)
+		if err == nil {
 			if beside := filepath.Join(filepath.Dir(own), "warren"); isFile(beside) {
 				return beside, nil
 			}

@@ -133,10 +133,12 @@ func browseStream(c *call) error {
 			o, _ := v.(object)
 			all = append(all, o)
 		}
-		if query.Set("next", text(a, "next")); a["next"] != nil && len(all) < f.Int("limit") {
+		query.Set("next", text(a, "next"))
+		if a["next"] != nil && len(all) < f.Int("limit") {
 			continue
 		}
-		if err = c.list(columns, all); a["rest"] != nil {
+		err = c.list(columns, all)
+		if a["rest"] != nil {
 			c.say("To continue: %s", rangeOptions(a["rest"]))
 			c.out.flush()
 		}
@@ -205,7 +207,8 @@ func (r *replay) run(where string, what object) error {
 	for r.Err() == nil {
 		var a object
 		if err := r.api.Post(ctx, where, what, &a); err != nil {
-			if r.unsure = client.Refused(err) == 0; r.unsure && r.latest == nil {
+			r.unsure = client.Refused(err) == 0
+			if r.unsure && r.latest == nil {
 				r.latest = object{}
 			}
 			return cmp.Or(r.Err(), err)
@@ -216,7 +219,8 @@ func (r *replay) run(where string, what object) error {
 		if why := text(a, "stopped"); why != "" {
 			return errors.New(why)
 		}
-		if what["next"] = a["next"]; a["next"] == nil {
+		what["next"] = a["next"]
+		if a["next"] == nil {
 			return nil
 		}
 	}
@@ -224,8 +228,10 @@ func (r *replay) run(where string, what object) error {
 }
 
 func (r *replay) add(a object) {
-	if r.latest = a; number(a["done"]) > 0 {
-		if r.last = a; r.first == nil {
+	r.latest = a
+	if number(a["done"]) > 0 {
+		r.last = a
+		if r.first == nil {
 			r.first = a
 		}
 	}

@@ -48,7 +48,8 @@ func (p *page) items(before string, items []string) {
 type facts struct{ overview, node object }
 
 func (c *call) facts() (f facts, err error) {
-	if f.overview, err = get[object](c, "/overview"); err != nil {
+	f.overview, err = get[object](c, "/overview")
+	if err != nil {
 		return f, err
 	}
 	f.node, err = get[object](c, path("nodes", text(f.overview, "node"))+"?memory=true")

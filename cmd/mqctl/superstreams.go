@@ -107,7 +107,8 @@ func superStreamOptions(f *cli.Context) (object, error) {
 			continue
 		}
 		var ok bool
-		if args[o.argument], ok = o.parse(f.String(o.flag)); !ok {
+		args[o.argument], ok = o.parse(f.String(o.flag))
+		if !ok {
 			return nil, usageError("Invalid value for --" + o.flag + ", " + o.hint)
 		}
 	}

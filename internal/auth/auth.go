@@ -155,7 +155,8 @@ func (s *Store) ClearLimit(user, limit string) error {
 // DeleteUser removes a user and all its permissions. It reports whether the user existed.
 func (s *Store) DeleteUser(name string) (found bool, err error) {
 	err = s.change(func(n *snapshot) (put, gone []Entry, err error) {
-		if _, found = n.users[name]; !found {
+		_, found = n.users[name]
+		if !found {
 			return nil, nil, nil
 		}
 		for at, g := range n.grants {

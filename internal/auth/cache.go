@@ -144,7 +144,8 @@ func (m *memo[K]) get(ctx context.Context, c *cache, key K, ask func() (*Account
 func (m *memo[K]) find(key K) (a *answer, isNew bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if a = m.answers[key]; a != nil {
+	a = m.answers[key]
+	if a != nil {
 		if a.timer == nil || time.Now().Before(a.until) {
 			return a, false
 		}
@@ -172,7 +173,8 @@ func (m *memo[K]) forget(key K, a *answer) {
 	if a.timer != nil {
 		a.timer.Stop()
 	}
-	if delete(m.answers, key); len(m.answers) == 0 {
+	delete(m.answers, key)
+	if len(m.answers) == 0 {
 		m.answers = nil // a map does not shrink
 	}
 }

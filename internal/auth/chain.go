@@ -109,7 +109,8 @@ type Step struct {
 func (b *backends) login(chain []link, c Credentials) (_ *identity, steps []Step) {
 	for _, l := range chain {
 		id, more := b.ask(l, c)
-		if steps = append(steps, more...); id != nil {
+		steps = append(steps, more...)
+		if id != nil {
 			return id, steps
 		}
 	}

@@ -223,7 +223,8 @@ func TestPermitsAge(t *testing.T) {
 		if publish(60) != 60 {
 			t.Error("an outage stops a publisher")
 		}
-		if time.Sleep(time.Hour); !s.mayWrite("/", "x") {
+		time.Sleep(time.Hour)
+		if !s.mayWrite("/", "x") {
 			t.Error("an outage stops a publisher that has paused")
 		}
 		const silent = "refused for user 'u', the HTTP service did not answer"
@@ -231,7 +232,8 @@ func TestPermitsAge(t *testing.T) {
 			t.Errorf("a new question during the outage: %v", err)
 		}
 		p.http.check.Store(uint32(Denied))
-		if publish(10); publish(1) != 0 {
+		publish(10)
+		if publish(1) != 0 {
 			t.Error("a permission outlives its withdrawal by more than ten seconds")
 		}
 		p.http.check.Store(uint32(Failed))
@@ -241,7 +243,8 @@ func TestPermitsAge(t *testing.T) {
 		p.http.check.Store(uint32(Allowed))
 		s.mayWrite("/", "x")
 		p.http.check.Store(uint32(Denied))
-		if time.Sleep(maxAge); s.mayWrite("/", "x") {
+		time.Sleep(maxAge)
+		if s.mayWrite("/", "x") {
 			t.Error("an idle client uses an old permission once more")
 		}
 	})
@@ -256,7 +259,8 @@ func TestPermitAfterOutage(t *testing.T) {
 		time.Sleep(maxAge)
 		s.mayWrite("/", "x")
 		p.http.check.Store(uint32(Denied))
-		if time.Sleep(maxAge); s.mayWrite("/", "x") {
+		time.Sleep(maxAge)
+		if s.mayWrite("/", "x") {
 			t.Error("an idle client uses a permission that was withdrawn after the outage")
 		}
 	})
@@ -268,7 +272,8 @@ func TestKeyIsWithdrawn(t *testing.T) {
 		s := p.session(t, "http")
 		must(t, s.CheckKey(Write, "/", "x", "k"))
 		p.http.check.Store(uint32(Denied))
-		if time.Sleep(maxAge); s.mayTopic(Write, "/", "x", "k") {
+		time.Sleep(maxAge)
+		if s.mayTopic(Write, "/", "x", "k") {
 			t.Error("the last key's permit does not age")
 		}
 	})

@@ -20,7 +20,8 @@ func otherNames(cert *x509.Certificate) (names []string) {
 		for rest := all.Bytes; len(rest) > 0; {
 			var name asn1.RawValue
 			var err error
-			if rest, err = asn1.Unmarshal(rest, &name); err != nil {
+			rest, err = asn1.Unmarshal(rest, &name)
+			if err != nil {
 				break
 			}
 			if name.Class == asn1.ClassContextSpecific && name.Tag == 0 {

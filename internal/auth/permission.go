@@ -83,7 +83,8 @@ func (p Permission) of(op Operation) string {
 
 func (p Permission) compile() (may [operations]pattern, err error) {
 	for op := range operations {
-		if may[op], err = compile(p.of(op)); err != nil {
+		may[op], err = compile(p.of(op))
+		if err != nil {
 			return may, err
 		}
 	}
@@ -94,7 +95,8 @@ func (p Permission) compile() (may [operations]pattern, err error) {
 func (p TopicPermission) compile() (may [operations]pattern, err error) {
 	for op, source := range map[Operation]string{Write: p.Write, Read: p.Read} {
 		expanded := expand(source, "u", "v")
-		if may[op], err = compile(expanded); err != nil {
+		may[op], err = compile(expanded)
+		if err != nil {
 			return may, &InvalidPatternError{source, err.(*InvalidPatternError).Reason}
 		}
 		if expanded != source {

@@ -119,7 +119,8 @@ func plainError(err error) error {
 func (p *Provider) admit() (silent, probe bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if silent = p.timeouts >= silentAfter; silent {
+	silent = p.timeouts >= silentAfter
+	if silent {
 		probe, p.probing = !p.probing, true
 	}
 	return silent, probe
@@ -133,7 +134,8 @@ func (p *Provider) record(took time.Duration, err error, probe bool) {
 	if err != nil {
 		f.Failed++
 	}
-	if p.timeouts++; !errors.Is(err, ErrTimeout) {
+	p.timeouts++
+	if !errors.Is(err, ErrTimeout) {
 		p.timeouts = 0
 	}
 	p.probing = p.probing && !probe

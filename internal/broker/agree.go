@@ -208,7 +208,8 @@ func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
 	var unfit error
 	for i, o := range list {
 		ops[i] = encode(o, token)
-		if unfit = b.checkProposal(o, ops[i]); unfit != nil {
+		unfit = b.checkProposal(o, ops[i])
+		if unfit != nil {
 			list, ops = list[:i], ops[:i]
 			break
 		}
@@ -275,7 +276,8 @@ func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
 	env := changeEnv{by: elsewhere{node: by}, node: by, place: p, budgeted: op[0] > unbudgeted}
 	own := by == b.opt.Cluster.Self()
 	if own {
-		if env.asked = b.shared.pending(token); env.asked != nil {
+		env.asked = b.shared.pending(token)
+		if env.asked != nil {
 			env.by = env.asked.by
 		}
 	}

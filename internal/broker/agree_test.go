@@ -121,7 +121,8 @@ func (m *member) apply(e *entryOf) {
 	var o outcome
 	for _, op := range e.ops {
 		v := m.b.Agreed().Apply(0, e.by, op, p)
-		if o.err, _ = v.(error); o.err != nil {
+		o.err, _ = v.(error)
+		if o.err != nil {
 			break
 		}
 		o.results = append(o.results, v)
@@ -235,7 +236,8 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 			Name: name("q"), Durable: r.IntN(2) == 0, AutoDelete: r.IntN(4) == 0,
 			Args: amqp.Table{{Name: "x-max-length", Value: int32(9)}},
 		}
-		if s.Exclusive = r.IntN(3) == 0; s.Exclusive {
+		s.Exclusive = r.IntN(3) == 0
+		if s.Exclusive {
 			s.Durable = false
 		}
 		_, _, err = v.DeclareQueue(s, o, nothing)
@@ -288,8 +290,11 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 	case 21:
 		if u := name("u"); r.IntN(3) == 0 {
 			_, err = m.b.Users().DeleteUser(u)
-		} else if err = m.b.Users().SetLimit(u, "max-channels", int64(r.IntN(5))); r.IntN(2) == 0 {
-			err = m.b.Users().ClearLimit(u, "max-channels")
+		} else {
+			err = m.b.Users().SetLimit(u, "max-channels", int64(r.IntN(5)))
+			if r.IntN(2) == 0 {
+				err = m.b.Users().ClearLimit(u, "max-channels")
+			}
 		}
 	case 22:
 		if v.Name != "/" {
@@ -308,7 +313,8 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 			"exchanges": [{"name": "%s", "vhost": "v2", "type": "fanout", "durable": true,
 				"auto_delete": false, "internal": false, "arguments": {}}],
 			"global_parameters": [{"name": "%s", "value": 1.5}]}`, name("u"), name("q"), name("x"), name("g"))))
-		if err = e; err == nil {
+		err = e
+		if err == nil {
 			_, err = m.b.Import(doc, "", true)
 		}
 	}

@@ -25,7 +25,8 @@ func (id ID) String() string { return fmt.Sprintf("%d-%d-%08x", id.Place.Level, 
 
 // ParseID parses the result of String.
 func ParseID(s string) (id ID, err error) {
-	if _, err = fmt.Sscanf(s, "%d-%d-%x", &id.Place.Level, &id.Place.Seq, &id.Sum); err != nil || id.String() != s {
+	_, err = fmt.Sscanf(s, "%d-%d-%x", &id.Place.Level, &id.Place.Seq, &id.Sum)
+	if err != nil || id.String() != s {
 		return id, fmt.Errorf("invalid message ID '%s'", s)
 	}
 	return id, nil
@@ -84,7 +85,8 @@ func NewCursor(q *Queue, position int) (*Cursor, error) {
 	c := &Cursor{Position: position, Left: math.MaxInt}
 	var ok bool
 	var err error
-	if c.At, c.Last, ok, err = q.At(position - 1); !ok {
+	c.At, c.Last, ok, err = q.At(position - 1)
+	if !ok {
 		c.At, c.Last = queue.Front, 0 // an empty range
 	}
 	return c, err
@@ -131,7 +133,8 @@ func (c *Cursor) search(
 				list[i].Message = m.Clone()
 				m.Release(1)
 			}
-			if h.Found = list[i]; !f(&h) {
+			h.Found = list[i]
+			if !f(&h) {
 				queue.Forget(list)
 				return false, nil
 			}

@@ -69,7 +69,8 @@ func (c *codec) binding(b *exchange.Binding) {
 func (c *codec) queueSpec(s *QueueSpec) {
 	c.string(&s.Name)
 	c.flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes)
-	if c.table(&s.Args); s.Subscribes {
+	c.table(&s.Args)
+	if s.Subscribes {
 		c.number(&s.Start)
 	}
 }

@@ -220,7 +220,8 @@ func (b *Broker) CloseChannels(user string, closed int) {
 }
 
 func less(m map[string]int, key string, n int) {
-	if m[key] -= n; m[key] == 0 {
+	m[key] -= n
+	if m[key] == 0 {
 		delete(m, key)
 	}
 }

@@ -103,7 +103,8 @@ func (c *codec) table(t *amqp.Table) {
 	}
 	if b := c.Take(uint64(n)); len(b) > 0 {
 		var err error
-		if *t, err = amqp.ParseTable(b); err != nil {
+		*t, err = amqp.ParseTable(b)
+		if err != nil {
 			c.Bad = true
 		}
 	}
@@ -163,7 +164,8 @@ func (c *codec) vhost(v **VHost) {
 	}
 	c.string(&name)
 	if c.reading && !c.Bad {
-		if *v = c.vhosts(name); *v == nil {
+		*v = c.vhosts(name)
+		if *v == nil {
 			c.lost = errVHostDeleted(name)
 		}
 	}

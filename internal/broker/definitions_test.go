@@ -340,7 +340,8 @@ func TestLateDeletionSparesSuccessor(t *testing.T) {
 		if now, _ := v.Queue("q", nil); err != nil || now != q {
 			t.Fatalf("the new queue is gone, %v", err)
 		}
-		if former = q; !durable {
+		former = q
+		if !durable {
 			v.DeleteQueue(q, false, false, nil)
 		}
 	}

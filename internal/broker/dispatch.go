@@ -74,7 +74,8 @@ func (d *dispatch) Confirmed(seqs []uint64, ok bool) {
 	for _, i := range seqs {
 		d.refused[i] = d.refused[i] || !ok
 		d.awaited[i]--
-		if d.left--; d.left == 0 {
+		d.left--
+		if d.left == 0 {
 			close(d.done)
 		}
 	}

@@ -31,7 +31,8 @@ func TestExplanationIsTrue(t *testing.T) {
 					want = n
 				}
 				r := Ruling{Key: "key", Argument: argument, Policy: user, Operator: operator}
-				if r.decide(policy.Classic, from.policy["key"]); r.Value != want {
+				r.decide(policy.Classic, from.policy["key"])
+				if r.Value != want {
 					t.Errorf("argument %v, policy %v, operator policy %v: %v because %s, but %v is in force",
 						argument, user, operator, r.Value, r.Why, want)
 				}

@@ -293,7 +293,8 @@ func (m *merger) user(doc *definitions.Document, u *definitions.User) error {
 		// RabbitMQ's default is password_hashing_module, which has no effect here. The hash's length gives the same.
 		algorithm := cmp.Or(doc.Hashing(u), auth.HashingOf(u.PasswordHash).String())
 		var err error
-		if out.Hashing, err = auth.ParseHashing(algorithm); err != nil {
+		out.Hashing, err = auth.ParseHashing(algorithm)
+		if err != nil {
 			return err
 		}
 	}

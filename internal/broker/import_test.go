@@ -443,7 +443,8 @@ func TestImportedQueues(t *testing.T) {
 			args, _ := json.Marshal(q.Arguments)
 			got = append(got, q.Name+" "+string(args))
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("there are %q\nwant %q", got, want)
 		}
 	}

@@ -215,7 +215,8 @@ func (v *VHost) LogsOf(name string) (logs []uint64) {
 	if x, ok := t.Exchange(name); ok && heldBy(x) != nil {
 		logs = append(logs, heldBy(x).Log(), heldBy(x).held.apart)
 	}
-	if logs = slices.DeleteFunc(logs, func(n uint64) bool { return n == 0 }); len(logs) == 0 {
+	logs = slices.DeleteFunc(logs, func(n uint64) bool { return n == 0 })
+	if len(logs) == 0 {
 		return nil
 	}
 	return logs

@@ -39,7 +39,8 @@ func TestUniteLongBacklog(t *testing.T) {
 	for moved := 1; moved > 0; s.Close() {
 		s = open()
 		var err error
-		if moved, _, err = NewMessages(s, 0).Unite(); err != nil {
+		moved, _, err = NewMessages(s, 0).Unite()
+		if err != nil {
 			t.Fatal(err)
 		}
 		if n := s.Queue(1).Len(); n > messages {

@@ -40,7 +40,8 @@ func mirrors(cfg *queue.Config, rules map[string]any, named func(string) mirror.
 	switch {
 	case cfg.Type == queue.Stream:
 		p.Stream = true
-		if p.Mode = mirror.All; !haMode(p, rules, named) {
+		p.Mode = mirror.All
+		if !haMode(p, rules, named) {
 			if n, _ := from.number("initial-cluster-size"); n > 0 {
 				p.Mode, p.Count = mirror.Exactly, int(min(n, 1<<16))
 			}

@@ -123,7 +123,8 @@ func (b *Broker) SetGlobalParameter(name string, value any) error {
 
 // DeleteGlobalParameter deletes a global parameter. It reports whether it existed.
 func (b *Broker) DeleteGlobalParameter(name string) (found bool, err error) {
-	if _, found = b.GlobalParameter(name); !found {
+	_, found = b.GlobalParameter(name)
+	if !found {
 		return false, nil
 	}
 	_, err = agree(b, &setGlobal{name: name, gone: true}, nil)
@@ -145,12 +146,14 @@ func (o *setGlobal) do(b *Broker, _ changeEnv) error {
 	var value any
 	if !o.gone {
 		var err error
-		if value, err = term.Parse([]byte(o.value)); err != nil {
+		value, err = term.Parse([]byte(o.value))
+		if err != nil {
 			return err
 		}
 	}
 	next := maps.Clone(*b.global.Load())
-	if next[o.name] = value; o.gone {
+	next[o.name] = value
+	if o.gone {
 		delete(next, o.name)
 	}
 	b.global.Store(&next)

@@ -24,7 +24,8 @@ const (
 func (x *snapshot) parts() []*snapshot {
 	large := len(x.queues) > partQueues || len(x.bindings) > partBindings
 	first, rest, last := *x, *x, snapshot{}
-	if first.parameters = nil; large {
+	first.parameters = nil
+	if large {
 		first.queues, first.bindings = nil, nil
 	} else {
 		rest.queues, rest.bindings = nil, nil

@@ -74,7 +74,8 @@ func (s *Sender) Route(p *Publishing) error {
 	s.msg.Key, s.msg.Headers, s.msg.Deduplicate = view(key), f.Headers, true
 	s.msg.Timestamp, s.msg.HasTimestamp = f.Timestamp, f.Flags&amqp.FlagTimestamp != 0
 	if !f.Plain() {
-		if m, err = s.access.accept(m, &f, &s.msg, p.ReplyTo); err != nil {
+		m, err = s.access.accept(m, &f, &s.msg, p.ReplyTo)
+		if err != nil {
 			return err
 		}
 		if m != p.Message {
@@ -207,7 +208,8 @@ func (w *confirmWaiter) Confirmed(_ []uint64, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refused = w.refused || !ok
-	if w.left--; w.left == 0 {
+	w.left--
+	if w.left == 0 {
 		close(w.done)
 	}
 }

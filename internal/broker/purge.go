@@ -25,7 +25,8 @@ func (a Access) Purge(ctx context.Context, q *Queue, c *Cursor, f *Filter) (n in
 	var failure error
 	flush := func() bool {
 		var some int
-		if some, failure = q.Discard(batch); failure == nil {
+		some, failure = q.Discard(batch)
+		if failure == nil {
 			n += some
 		}
 		queue.Forget(batch)

@@ -61,7 +61,8 @@ func newQuarantinedLog(log *store.Queue, layout queue.Layout, e catalogEntry) *q
 	}
 	if e.owner.kind == kindTransactions {
 		d, err := l.contents.Decisions()
-		if l.reusable = err == nil && d.Decided == 0; err == nil { // see transactionsRestore
+		l.reusable = err == nil && d.Decided == 0
+		if err == nil { // see transactionsRestore
 			l.messages = d.Undecided + d.Decided
 		}
 	}
@@ -224,7 +225,8 @@ func (m *Messages) hold(l *quarantinedLog) {
 func (m *Messages) release(l *quarantinedLog) {
 	delete(m.quarantine, l.log.ID())
 	rest := slices.DeleteFunc(m.byOwner[l.owner], func(o *quarantinedLog) bool { return o == l })
-	if m.byOwner[l.owner] = rest; len(rest) == 0 {
+	m.byOwner[l.owner] = rest
+	if len(rest) == 0 {
 		delete(m.byOwner, l.owner)
 	}
 }
@@ -456,7 +458,8 @@ func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (i
 		}
 		from = records[len(records)-1].Seq + 1
 		n, err := batch(records)
-		if moved += n; err != nil {
+		moved += n
+		if err != nil {
 			return moved, err
 		}
 		for _, r := range records {

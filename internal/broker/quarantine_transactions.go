@@ -62,14 +62,17 @@ func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vho
 	t := &transactionsRestore{log: l, owner: transactionOwner{heldOwner{v, Transactions}}}
 	var err error
 	if name != "" {
-		if t.named, err = b.durable(vhost, name, false); err != nil {
+		t.named, err = b.durable(vhost, name, false)
+		if err != nil {
 			return 0, err
 		}
 	}
-	if t.held, err = v.openTransactions(); err != nil {
+	t.held, err = v.openTransactions()
+	if err != nil {
 		return 0, err
 	}
-	if t.decisions, err = l.contents.Decisions(); err != nil {
+	t.decisions, err = l.contents.Decisions()
+	if err != nil {
 		return 0, err
 	}
 	moved, err := l.publish(b, func(records []queue.DecodedRecord) (int, error) { return t.publish(ctx, records) })

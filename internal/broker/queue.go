@@ -166,7 +166,8 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	}
 	var owner Owner
 	if cfg.Exclusive {
-		if owner = env.by; quiet(owner) {
+		owner = env.by
+		if quiet(owner) {
 			owner = elsewhere{env.node, o.client}
 		}
 	}

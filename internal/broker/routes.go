@@ -99,7 +99,8 @@ func (b *Broker) AwaitRoutes() error {
 // they have arrived by now.
 func (s *Sender) checkRoutes() error {
 	b := s.vhost.broker
-	if s.current = b.KnowsRoutes(); s.current {
+	s.current = b.KnowsRoutes()
+	if s.current {
 		return nil
 	}
 	b.noticeOutage(nil)

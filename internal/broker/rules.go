@@ -57,7 +57,8 @@ func (r *rules) put(p parameterRecord) (*rules, error) {
 	case componentPolicy, componentOperator:
 		next.merged = new(sync.Map)
 		var to policy.Policy
-		if to, err = policy.FromStored(p.VHost, p.Name, value); err == nil {
+		to, err = policy.FromStored(p.VHost, p.Name, value)
+		if err == nil {
 			set := next.set(p.Component)
 			*set, err = (*set).With(to)
 		}
@@ -65,7 +66,8 @@ func (r *rules) put(p parameterRecord) (*rules, error) {
 		next.limits, err = limitsFrom(value)
 	case componentTrace:
 		var d trace.Definition
-		if d, err = trace.FromParameter(p.VHost, p.Name, value); err == nil {
+		d, err = trace.FromParameter(p.VHost, p.Name, value)
+		if err == nil {
 			next.traces, err = r.traces.With(d)
 		}
 	default:

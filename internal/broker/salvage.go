@@ -121,7 +121,8 @@ func copyRecords(log *store.Queue, next func() ([]store.Message, error)) (marks 
 				rec.Memory.Release(1)
 			}
 		}
-		if log.Submit(); log.Last() == before {
+		log.Submit()
+		if log.Last() == before {
 			continue
 		}
 		if err := written.wait(log.Last()); err != nil {

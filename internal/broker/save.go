@@ -39,13 +39,15 @@ func (s *Save) Shared(q *Queue, records func(after uint64) func() ([]store.Messa
 	// The first mark supersedes the messages that the log has. So that a failure cannot lose them, a complete copy
 	// waits in quarantine meanwhile. It is in doubt, because the log may get the same messages.
 	if s.quarantined == 0 && !s.replacing && CountMessages(log) > 0 {
-		if s.quarantined, err = q.quarantine(stateInDoubt, records(0)); err != nil {
+		s.quarantined, err = q.quarantine(stateInDoubt, records(0))
+		if err != nil {
 			return err
 		}
 	}
 	s.replacing = true
 	unreadable := 0
-	if err = replaceRecords(log, countUnreadable(records(log.Last()), &unreadable)); err == nil {
+	err = replaceRecords(log, countUnreadable(records(log.Last()), &unreadable))
+	if err == nil {
 		s.finish(q, 0, unreadable)
 	}
 	return err

@@ -154,7 +154,8 @@ func (s *Sender) Add(q *queue.Queue, ev queue.Event) {
 		return
 	}
 	*events = append(*events, ev)
-	if s.waiting++; s.waiting == manyEvents {
+	s.waiting++
+	if s.waiting == manyEvents {
 		socket.WakeMonitor() // a few bytes of input can cause many more: a wide fanout, a nack of many deliveries
 	}
 }

@@ -178,7 +178,8 @@ func (a Agreed) Restore(_ uint64, from io.Reader) error {
 	for n := in.Uvarint(); n > 0; n = in.Uvarint() {
 		var x snapshot
 		c := decoder(in.Take(n))
-		if x.code(c); !c.complete() {
+		x.code(c)
+		if !c.complete() {
 			return errDamaged
 		}
 		all.append(&x)

@@ -148,7 +148,8 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 		if _, there := next.Exchange(x.Name); there || !x.Durable {
 			continue
 		}
-		if next, err = next.Declare(x.Spec); err != nil {
+		next, err = next.Declare(x.Spec)
+		if err != nil {
 			return err
 		}
 		next = next.SetPolicy(x.Name, x.Policy())

@@ -91,7 +91,8 @@ func streamOf(cfg *queue.Config, t *exchange.Table) (*exchange.Queue, error) {
 // subscribe makes s a subscription if its arguments say so, and finds its first offset. That becomes part of the
 // definition: "next" must not mean a later place after a failure. It may wait for the disk and for other nodes.
 func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
-	if _, s.Subscribes = streamArg(s.Args); !s.Subscribes {
+	_, s.Subscribes = streamArg(s.Args)
+	if !s.Subscribes {
 		return nil
 	}
 	cfg, err := v.configure(*s)
@@ -100,7 +101,8 @@ func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
 	}
 	var start queue.Start
 	if given, ok := s.Args.Lookup(startArg); ok {
-		if start, ok = queue.ParseStart(given, clock.Now()); !ok {
+		start, ok = queue.ParseStart(given, clock.Now())
+		if !ok {
 			reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(given), term.Erlang(given))
 			return errArgument(&cfg, startArg, reason)
 		}
@@ -242,7 +244,8 @@ func (o *setSelector) do(b *Broker, _ changeEnv) error {
 		return nil
 	}
 	cfg := *q.Config()
-	if cfg.Args = slices.Clone(cfg.Args).Without(selectorArg); o.text != "" {
+	cfg.Args = slices.Clone(cfg.Args).Without(selectorArg)
+	if o.text != "" {
 		cfg.Args = append(cfg.Args, amqp.Field{Name: selectorArg, Value: o.text})
 	}
 	q.redeclared.Store(&cfg)
@@ -284,7 +287,8 @@ func (a Access) Rewind(ctx context.Context, name string, to queue.Target, dry bo
 	if err := a.maySubscribe(q.Config().Args); err != nil {
 		return r, err
 	}
-	if r, err = q.Rewind(ctx, to, dry); err == nil && !dry {
+	r, err = q.Rewind(ctx, to, dry)
+	if err == nil && !dry {
 		a.VHost.broker.opt.Log.Info("queue rewound",
 			"queue", name, "vhost", a.VHost.Name, "user", a.User.UserName, "messages", r.Messages)
 	}

@@ -159,7 +159,8 @@ func TestPartitionIndex(t *testing.T) {
 	for _, name := range []string{"a-b-5", "a-b", "6", "loose-3"} {
 		s := QueueSpec{Name: name, Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: "stream"}}}
 		_, _, err := v.DeclareQueue(s, nil, nil)
-		if must(t, err); name != "loose-3" {
+		must(t, err)
+		if name != "loose-3" {
 			must(t, v.Bind(exchange.Binding{Source: "s", Destination: name}, nil))
 		}
 	}

@@ -82,8 +82,9 @@ func ErrLargeDecision(bytes int) *amqp.Error {
 // one.
 func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	m := p.Message
-	headers, part := amqp.Headers(m.Header), decision
+	headers, part := amqp.Headers(m.Header), half
 	if IsDecision(m.Address) {
+		part = decision
 		if bytes := len(m.Header) + m.Size; bytes > DecisionMax {
 			return false, ErrLargeDecision(bytes)
 		}
@@ -92,7 +93,7 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 		}
 	} else if waits, err := queue.IsHalf(headers); !waits {
 		return false, err
-	} else if part = half; p.Mandatory && !s.routable(r, m) {
+	} else if p.Mandatory && !s.routable(r, m) {
 		return false, nil // it is returned now, because the publisher may be gone at the commit
 	} else if s.toSubscription(r) {
 		return false, nil // it is refused now, like any publish
@@ -200,7 +201,8 @@ type appeal struct {
 
 // Confirmed implements queue.Publisher.
 func (a *appeal) Confirmed(seqs []uint64, ok bool) {
-	if a.m.Release(1); a.from != nil {
+	a.m.Release(1)
+	if a.from != nil {
 		a.from.Confirmed(seqs, ok)
 	}
 }

@@ -101,7 +101,8 @@ func (a Access) Transfer(ctx context.Context, q *Queue, t *Transfer, c *Cursor) 
 		flush()
 	}
 	o.Gone, c.missed = o.Gone+c.missed, 0
-	if err = cmp.Or(failure, err); err == nil || o.Found == 0 {
+	err = cmp.Or(failure, err)
+	if err == nil || o.Found == 0 {
 		return o, end && err == nil, err
 	}
 	o.Why = err.Error()
@@ -254,7 +255,8 @@ func (s *shipment) arrived(p *parcel) {
 		s.o.Nowhere++
 		return
 	}
-	if s.o.Last = p.found.mark(); s.o.Moved == 0 {
+	s.o.Last = p.found.mark()
+	if s.o.Moved == 0 {
 		s.o.First = s.o.Last
 	}
 	s.o.Moved++

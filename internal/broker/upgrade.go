@@ -46,7 +46,8 @@ var errRecord = errors.New("it cannot be read")
 func (x *snapshot) addRecord(key string, value []byte) error {
 	c := decoder(value)
 	var version uint64
-	if c.number(&version); version != 1 && version != 2 || key == "" {
+	c.number(&version)
+	if version != 1 && version != 2 || key == "" {
 		return errRecord
 	}
 	scope, rest := key[0], key[1:]
@@ -61,7 +62,8 @@ func (x *snapshot) addRecord(key string, value []byte) error {
 		c.string(&u.PasswordHash)
 		c.number(&hashing)
 		items(c, &u.Tags, (*codec).string)
-		if u.Hashing = auth.Hashing(hashing); version > 1 {
+		u.Hashing = auth.Hashing(hashing)
+		if version > 1 {
 			c.limits(&u.Limits)
 		}
 		x.users = append(x.users, u)
@@ -97,7 +99,8 @@ func (x *snapshot) addOfVHost(c *codec, vhost string, kind byte, version uint64,
 		r, numbered := exchangeItem{vhost: vhost, spec: exchange.Spec{Name: name(), Durable: true}}, false
 		c.flags(&r.spec.AutoDelete, &r.spec.Internal, &numbered)
 		c.string(&r.spec.Type)
-		if c.table(&r.spec.Args); numbered {
+		c.table(&r.spec.Args)
+		if numbered {
 			c.number(&r.at.number)
 		}
 		x.exchanges = append(x.exchanges, r)

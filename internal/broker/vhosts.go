@@ -50,7 +50,8 @@ func (b *Broker) AddVHost(name string) (*VHost, error) {
 func (b *Broker) PutVHost(name string, m *Metadata, user string) (created bool, err error) {
 	_, err = b.merge(user, true, func(g *merger) error {
 		var d *draft
-		if d, created, err = g.open(name); err != nil || m == nil {
+		d, created, err = g.open(name)
+		if err != nil || m == nil {
 			return err
 		}
 		r := m.record(name)
@@ -119,7 +120,8 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	var v *VHost
 	err := b.Users().Together(func(d *auth.Draft) error {
 		d.DeleteVhost(o.name)
-		if v, _ = b.VHost(o.name); v == nil {
+		v, _ = b.VHost(o.name)
+		if v == nil {
 			return nil
 		}
 		if v.Metadata().Protected {

@@ -15,7 +15,8 @@ type sink struct {
 }
 
 func (s *sink) Received(_ ID, _ Kind, body []byte, _ *amqp.Buffer) {
-	if s.rest -= len(body); s.rest == 0 {
+	s.rest -= len(body)
+	if s.rest == 0 {
 		close(s.all)
 	}
 }

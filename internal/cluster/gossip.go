@@ -67,7 +67,8 @@ func (g *gossipTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 		ip = net.ParseIP(host)
 	}
 	if ip.IsUnspecified() {
-		if ip, err = ownAddress(); err != nil {
+		ip, err = ownAddress()
+		if err != nil {
 			return nil, 0, err
 		}
 	}

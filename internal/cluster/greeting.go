@@ -155,7 +155,8 @@ func (g *greeter) hear(ctx context.Context, conn net.Conn) (c net.Conn, session 
 	c, rest := conn, other[1:]
 	if g.tls != nil && !(g.orPlain && other[0] == hailMagic[0]) {
 		whole := io.MultiReader(bytes.NewReader([]byte{other[0]}), conn)
-		if c, session, err = g.secure(ctx, &carrier{Conn: conn, in: whole}, false); err != nil {
+		c, session, err = g.secure(ctx, &carrier{Conn: conn, in: whole}, false)
+		if err != nil {
 			return nil, nil, other, err
 		}
 		rest = other[:]
@@ -184,7 +185,8 @@ func (g *greeter) connect(
 	}
 	err := attempt(false)
 	if g.orPlain && errors.As(err, new(noTLS)) && ctx.Err() == nil {
-		if err = attempt(true); err == errDowngrade {
+		err = attempt(true)
+		if err == errDowngrade {
 			return attempt(false)
 		}
 	}
@@ -197,7 +199,8 @@ func (g *greeter) call(
 ) (c net.Conn, session []byte, other hail, err error) {
 	c = conn
 	if g.tls != nil && !plain {
-		if c, session, err = g.secure(ctx, &carrier{Conn: conn, in: conn}, true); err != nil {
+		c, session, err = g.secure(ctx, &carrier{Conn: conn, in: conn}, true)
+		if err != nil {
 			return nil, nil, other, err
 		}
 	}
@@ -289,7 +292,8 @@ func (g *greeter) accept(
 	}
 	if proves(key) {
 		peer = parseIntroduction(who)
-		switch err = g.self().meets(peer); err {
+		err = g.self().meets(peer)
+		switch err {
 		case nil:
 			err = admit(what, peer)
 		case ErrSelf:

@@ -66,7 +66,8 @@ func OpenMembers(n *Net, facts Facts, advertise net.IP) (*Members, error) {
 	c.DeadNodeReclaimTime = time.Millisecond // a node may return with another address at once; 0 would mean never
 	c.Logger = log.New(libraryLog{n.options.Log.With("part", "memberlist"), "memberlist"}, "", 0)
 	var err error
-	if m.list, err = memberlist.Create(c); err != nil {
+	m.list, err = memberlist.Create(c)
+	if err != nil {
 		c.Transport.Shutdown()
 		return nil, fmt.Errorf("start the search for other nodes: %w", err)
 	}

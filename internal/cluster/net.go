@@ -117,7 +117,8 @@ func Listen(o Options) (*Net, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.listener, n.packets, err = listen(o.Listen); err != nil {
+	n.listener, n.packets, err = listen(o.Listen)
+	if err != nil {
 		return nil, fmt.Errorf("listen for other nodes: %w", err)
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())

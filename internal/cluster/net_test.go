@@ -101,7 +101,8 @@ func start(t *testing.T, change func(*Options)) node {
 		change(&o)
 	}
 	var err error
-	if n.Net, err = Listen(o); err != nil {
+	n.Net, err = Listen(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close() })

@@ -55,7 +55,8 @@ func (p *pacer) write(v net.Buffers) error {
 		p.piece = p.piece[:0]
 		for n > 0 {
 			part := v[0][:min(n, len(v[0]))]
-			if n -= len(part); len(part) < len(v[0]) {
+			n -= len(part)
+			if len(part) < len(v[0]) {
 				v[0] = v[0][len(part):]
 			} else {
 				v = v[1:]
@@ -90,7 +91,8 @@ func (p *pacer) writePiece() error {
 // enough for the other end not to miss heartbeats.
 func (p *pacer) room(size int) int {
 	size = min(size, pieceSize)
-	if p.unseen += size; p.limit == 0 && p.unseen < lookAfter {
+	p.unseen += size
+	if p.limit == 0 && p.unseen < lookAfter {
 		return size
 	}
 	p.unseen = 0
@@ -135,7 +137,8 @@ func (p *pacer) adjust(trip time.Duration, onWay func() int) {
 	default:
 		p.limit += p.limit/16 + 2<<10
 	}
-	if p.held = false; p.limit > mostOnWay {
+	p.held = false
+	if p.limit > mostOnWay {
 		p.limit = 0
 	}
 }

@@ -40,7 +40,8 @@ func (n *Net) SetKeys(k Keys) error {
 			break
 		}
 		var err error
-		if greeting[i], err = key(secret, "greeting"); err != nil {
+		greeting[i], err = key(secret, "greeting")
+		if err != nil {
 			return err
 		}
 		gossip[i], _ = key(secret, "gossip") // fails only as the first call does

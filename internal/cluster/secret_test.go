@@ -11,7 +11,8 @@ import (
 func withTLS(t *testing.T, orPlain bool) func(*Options) {
 	return func(o *Options) {
 		var err error
-		if o.Keys.TLS, err = SecretTLS(); err != nil {
+		o.Keys.TLS, err = SecretTLS()
+		if err != nil {
 			t.Fatal(err)
 		}
 		o.Keys.OrPlain = orPlain

@@ -35,7 +35,8 @@ type stateCopy struct {
 // readCopy reads and checks one copy. A copy without a checksum must have no fields but those of a T.
 func readCopy[T any](name string) stateCopy {
 	c := stateCopy{name: name}
-	if c.data, c.err = os.ReadFile(name); c.err != nil {
+	c.data, c.err = os.ReadFile(name)
+	if c.err != nil {
 		return c
 	}
 	if len(c.data) > checksumSize && bytes.Equal(c.data, withChecksum(c.data[checksumSize:])) {

@@ -80,7 +80,8 @@ func readLongValue(first string, lines *bufio.Scanner) (value string, n int, err
 	var text strings.Builder
 	for line := first; ; line, n = lines.Text(), n+1 {
 		inside, _, closed := strings.Cut(line, "'''")
-		if text.WriteString(inside + "\n"); closed {
+		text.WriteString(inside + "\n")
+		if closed {
 			return strings.TrimSpace(text.String()), n, nil
 		}
 		if !lines.Scan() {
@@ -127,7 +128,8 @@ func splitLine(line string) (key, value string, err error) {
 		}
 	}
 	value, _, _ = strings.Cut(value, "#")
-	if value = strings.TrimSpace(value); value == "" {
+	value = strings.TrimSpace(value)
+	if value == "" {
 		return "", "", fmt.Errorf("%s has no value", key)
 	}
 	return key, value, nil

@@ -90,7 +90,8 @@ func (d *decoder) key() (string, error) {
 		return "", fmt.Errorf("it is encrypted: %w", err)
 	}
 	line, _, _ := strings.Cut(string(text), "\n")
-	if line = strings.TrimSuffix(line, "\r"); line == "" {
+	line = strings.TrimSuffix(line, "\r")
+	if line == "" {
 		return "", fmt.Errorf("it is encrypted, and the first line of %s is empty", d.file)
 	}
 	return line, nil

@@ -175,7 +175,8 @@ func (c *Cluster) seeds() {
 	c.Seeds = c.nodes
 	switch c.kind {
 	case byDNS:
-		if c.Seeds = nil; c.dns != "" {
+		c.Seeds = nil
+		if c.dns != "" {
 			c.Seeds = []string{c.dns}
 		}
 	case byPods:

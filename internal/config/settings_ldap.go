@@ -45,7 +45,8 @@ func ldapBackend() []Setting {
 	of := func(c *Config) *LDAP { return &c.Backends.LDAP }
 	optional := func(field func(*LDAP) *string) setter {
 		return func(c *Config, _, value string) error {
-			if *field(of(c)) = value; value == "none" {
+			*field(of(c)) = value
+			if value == "none" {
 				*field(of(c)) = ""
 			}
 			return nil

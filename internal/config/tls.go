@@ -41,7 +41,8 @@ func (t TLS) Open() (*tls.Config, error) {
 	if !t.VerifyPeer {
 		return c, nil
 	}
-	if c.ClientCAs, err = ReadAuthorities(t.CAFile); err != nil {
+	c.ClientCAs, err = ReadAuthorities(t.CAFile)
+	if err != nil {
 		return nil, fmt.Errorf("load the clients' authorities: %w", err)
 	}
 	c.ClientAuth = tls.VerifyClientCertIfGiven

@@ -25,7 +25,8 @@ func (t ClientTLS) Open() (*tls.Config, error) {
 		MinVersion: t.MinVersion, MaxVersion: t.MaxVersion}
 	if t.CAFile != "" {
 		var err error
-		if c.RootCAs, err = ReadAuthorities(t.CAFile); err != nil {
+		c.RootCAs, err = ReadAuthorities(t.CAFile)
+		if err != nil {
 			return nil, fmt.Errorf("load the authorities: %w", err)
 		}
 	}
@@ -110,7 +111,8 @@ func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *C
 			Doc: "Name that the certificate must have; `disable`: any. Unset or `none`, the name by which " + whom +
 				" is reached.",
 			Set: func(c *Config, _, value string) error {
-				if of(c).ServerName = value; value == "none" { // RabbitMQ takes it as unset, and so checks the name
+				of(c).ServerName = value
+				if value == "none" { // RabbitMQ takes it as unset, and so checks the name
 					of(c).ServerName = ""
 				}
 				return nil

@@ -18,7 +18,8 @@ func Standard(text []byte) []byte {
 			for i++; i < len(text) && text[i] != c; i++ {
 				switch {
 				case text[i] == '\\' && i+1 < len(text):
-					if i++; text[i] != '\'' {
+					i++
+					if text[i] != '\'' {
 						out = append(out, '\\')
 					}
 				case text[i] == '"':

@@ -14,7 +14,8 @@ import (
 func splitTags(s string) []string {
 	words := []string{}
 	for w := range strings.SplitSeq(s, ",") {
-		if w = strings.TrimSpace(w); w != "" {
+		w = strings.TrimSpace(w)
+		if w != "" {
 			words = append(words, w)
 		}
 	}
@@ -156,7 +157,8 @@ func hasNameless(section string, f reflect.Value) bool {
 // and it may contain a password.
 func nameOf(e json.RawMessage) string {
 	var named struct{ Name string }
-	if json.Unmarshal(e, &named); named.Name == "" { // the other members may be invalid
+	json.Unmarshal(e, &named)
+	if named.Name == "" { // the other members may be invalid
 		return ""
 	}
 	return " '" + named.Name + "'"

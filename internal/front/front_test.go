@@ -37,7 +37,8 @@ type echoing struct {
 // Serve implements Handler.
 func (e *echoing) Serve() {
 	if !e.begun {
-		if e.begun = true; e.Begin() != nil {
+		e.begun = true
+		if e.Begin() != nil {
 			e.End(false)
 			return
 		}

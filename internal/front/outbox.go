@@ -432,9 +432,9 @@ func (c *Conn) writeOut(buf []byte, splices []splice, wait bool) (backlog bool, 
 	for _, s := range splices {
 		if l := s.loan; l == nil {
 			o.iov = append(o.iov, buf[from:s.at], s.data)
-		} else if err = c.writeVector(); err != nil {
+		} else if err := c.writeVector(); err != nil {
 			return false, err
-		} else if err = c.sock.SendFile(buf[from:s.at], l.File, l.Offset, l.Size); err != nil {
+		} else if err := c.sock.SendFile(buf[from:s.at], l.File, l.Offset, l.Size); err != nil {
 			return false, err
 		}
 		from = s.at

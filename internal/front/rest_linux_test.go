@@ -47,7 +47,8 @@ func unswept() *Front {
 func end(t *testing.T, f *Front) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if f.Close(ctx); f.Connections() > 0 {
+	f.Close(ctx)
+	if f.Connections() > 0 {
 		t.Errorf("%d connections are left", f.Connections())
 	}
 }
@@ -60,7 +61,8 @@ func newPair(t *testing.T, f *Front, secure *tls.Config, heartbeat time.Duration
 	defer l.Close()
 	f.Serve(l, secure, echo(heartbeat))
 	p := &pair{T: t, front: f}
-	if p.client, err = net.Dial("tcp", l.Addr().String()); err != nil {
+	p.client, err = net.Dial("tcp", l.Addr().String())
+	if err != nil {
 		t.Fatal(err)
 	}
 	if secure != nil {
@@ -153,7 +155,8 @@ func TestRest(t *testing.T) {
 			if p.conn.Silent() {
 				p.Error("the client is cut too early")
 			}
-			if p.sweep(now, 1); !p.conn.Silent() {
+			p.sweep(now, 1)
+			if !p.conn.Silent() {
 				p.Fatal("the client is not cut in time")
 			}
 			p.ended()

@@ -129,7 +129,8 @@ func (r *Recorder) Dismiss(which func(Subject) bool) {
 
 // changed has the entries saved. r.mu is held.
 func (r *Recorder) changed() {
-	if r.dirty = true; !r.saving {
+	r.dirty = true
+	if !r.saving {
 		r.saving = true
 		r.saver.Go(r.keepSaving) // ends when the entries are saved, or with Close
 	}
@@ -140,7 +141,8 @@ func (r *Recorder) keepSaving() {
 		wait := saveEvery
 		err := r.flush()
 		if err != nil {
-			if wait = retryEvery; !failed {
+			wait = retryEvery
+			if !failed {
 				r.log.Error("the record of damage and losses is not saved", "error", err)
 			}
 		}

@@ -48,7 +48,8 @@ func TestLossSurvivesRestarts(t *testing.T) {
 		var file []byte
 		failures := 2
 		save := func(b []byte) error {
-			if failures--; failures >= 0 {
+			failures--
+			if failures >= 0 {
 				return errors.New("disk full")
 			}
 			file = b

@@ -122,7 +122,8 @@ func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error
 		Locale:     "en_US",
 		Properties: client.Table{"product": "Warren", "connection_name": name}, // Warren recognises links by product
 	}
-	if c.Connection, err = client.Open(c.wire, cfg); err != nil {
+	c.Connection, err = client.Open(c.wire, cfg)
+	if err != nil {
 		nc.Close()
 		if ctx.Err() != nil {
 			err = errors.New("no answer in time")
@@ -179,7 +180,8 @@ func (d *Dialer) dial(ctx context.Context, u *URI) (net.Conn, error) {
 	cfg, err := u.tls()
 	if err == nil {
 		t := tls.Client(nc, cfg)
-		if err = t.HandshakeContext(ctx); err == nil {
+		err = t.HandshakeContext(ctx)
+		if err == nil {
 			return t, nil
 		}
 	}
@@ -350,7 +352,8 @@ func Same(a, b *Conn) (same bool, err error) {
 		if _, gone := ch.QueueDelete(q.Name, false, false, false); gone != nil {
 			return gone
 		}
-		if same = Code(err) == client.ResourceLocked; same || Code(err) == client.NotFound {
+		same = Code(err) == client.ResourceLocked
+		if same || Code(err) == client.NotFound {
 			return nil
 		}
 		return err

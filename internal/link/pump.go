@@ -123,7 +123,8 @@ func (p *Pump) Start(ctx context.Context, prefetch int) error {
 			return err
 		}
 		var err error
-		if p.source, err = p.Link.Source(ctx, p.FromConn, p.Queue); err != nil {
+		p.source, err = p.Link.Source(ctx, p.FromConn, p.Queue)
+		if err != nil {
 			return err
 		}
 	}

@@ -41,7 +41,8 @@ func (l *Link) Source(ctx context.Context, from *Conn, queue string) (*Source, e
 		return s, nil
 	}
 	var err error
-	if s.intake, err = newIntake(ctx, l); err != nil {
+	s.intake, err = newIntake(ctx, l)
+	if err != nil {
 		return nil, err
 	}
 	from.wire.in.intake.Store(s.intake)

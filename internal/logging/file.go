@@ -34,7 +34,8 @@ func openFile(path string, r config.Rotation) (*file, error) {
 	f := &file{path: path, rotation: r, now: time.Now}
 	if r.Date != "" {
 		var err error
-		if f.schedule, err = config.ParseSchedule(r.Date); err != nil {
+		f.schedule, err = config.ParseSchedule(r.Date)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -127,7 +128,8 @@ func pack(path string) (err error) {
 	}
 	z := gzip.NewWriter(out)
 	_, err = io.Copy(z, in)
-	if err = errors.Join(err, z.Close(), out.Close()); err != nil {
+	err = errors.Join(err, z.Close(), out.Close())
+	if err != nil {
 		os.Remove(path + ".gz")
 		return err
 	}

@@ -31,7 +31,8 @@ func listing(t *testing.T, dir string) string {
 		defer f.Close()
 		var r io.Reader = f
 		if strings.HasSuffix(name, ".gz") {
-			if r, err = gzip.NewReader(f); err != nil {
+			r, err = gzip.NewReader(f)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -186,7 +187,8 @@ type disk struct {
 
 func (d *disk) Write(b []byte) (int, error) {
 	n, _ := d.Builder.Write(b[:min(len(b), d.room)])
-	if d.room -= n; n < len(b) {
+	d.room -= n
+	if n < len(b) {
 		return n, io.ErrShortWrite
 	}
 	return n, nil

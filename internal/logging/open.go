@@ -69,7 +69,8 @@ func (l *Log) toFile(w io.Writer, format Format) func(Line) {
 	var lost int
 	var torn bool // the file ends within a line
 	write := func(text []byte) bool {
-		if buf = buf[:0]; torn {
+		buf = buf[:0]
+		if torn {
 			buf = append(buf, '\n')
 		}
 		buf = append(append(buf, text...), '\n')

@@ -17,7 +17,8 @@ func (r *request) authenticate() error {
 		return err
 	}
 	c := auth.Credentials{Name: b.string("username", ""), Password: b.string("password", "")}
-	if b.need("username", "password"); b.err != nil {
+	b.need("username", "password")
+	if b.err != nil {
 		return b.err
 	}
 	user, steps := r.srv.opt.Users.Authenticate(c)
@@ -71,14 +72,17 @@ func (r *request) explainAccess() error {
 	}
 	c := auth.Credentials{Name: b.string("username", ""), Password: b.string("password", "")}
 	questions := r.questions(b)
-	if b.need("username"); b.err != nil {
+	b.need("username")
+	if b.err != nil {
 		return b.err
 	}
 	var user *auth.Session
 	var steps []auth.Step
 	var connection string
-	if c.Verified = c.Password == ""; c.Verified {
-		if user, connection = r.connected(c.Name); user == nil && r.near {
+	c.Verified = c.Password == ""
+	if c.Verified {
+		user, connection = r.connected(c.Name)
+		if user == nil && r.near {
 			return errNotFound
 		}
 	}
@@ -95,7 +99,8 @@ func (r *request) explainAccess() error {
 		user, steps = r.srv.opt.Users.Authenticate(c)
 	}
 	return r.object(func(e *view.Encoder) {
-		if putLogin(e, user, steps); connection != "" {
+		putLogin(e, user, steps)
+		if connection != "" {
 			e.String("connection", connection)
 		}
 		if user != nil && e.Array("checks") {

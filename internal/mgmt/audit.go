@@ -66,7 +66,8 @@ func auditLog(log *slog.Logger) *slog.Logger { return log.With("category", "audi
 
 // writeAudit omits the text of an error, which may quote the body.
 func writeAudit(log *slog.Logger, action string, err error, attrs ...any) {
-	if attrs = append([]any{"action", action}, attrs...); err != nil {
+	attrs = append([]any{"action", action}, attrs...)
+	if err != nil {
 		log.Info("audit: refused", append(attrs, "status", asFault(err).status)...)
 	} else {
 		log.Info("audit: done", attrs...)

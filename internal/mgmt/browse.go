@@ -62,7 +62,8 @@ func (r *request) shown() (encode bool, cut int64, err error) {
 	if encoding != "" && encoding != "auto" && encoding != "base64" {
 		return false, 0, badRequest("Unsupported encoding. Please use auto or base64.")
 	}
-	if cut, err = r.number("truncate", math.MaxInt64, 0, math.MaxInt64); err != nil {
+	cut, err = r.number("truncate", math.MaxInt64, 0, math.MaxInt64)
+	if err != nil {
 		return false, 0, badRequest("truncate is a number of bytes")
 	}
 	return encoding == "base64", cut, nil
@@ -113,7 +114,8 @@ func (r *request) browse(q *broker.Queue) error {
 	whole := *c
 	id, one := broker.ID{}, r.URL.Query().Get("id")
 	if one != "" {
-		if id, err = broker.ParseID(one); err != nil {
+		id, err = broker.ParseID(one)
+		if err != nil {
 			return badRequest("%v", err)
 		}
 		c, count = id.Cursor(), 1

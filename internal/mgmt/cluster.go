@@ -102,7 +102,8 @@ func (r *request) leadQueue() error {
 	if err != nil {
 		return err
 	}
-	if b.need("node"); b.err != nil {
+	b.need("node")
+	if b.err != nil {
 		return b.err
 	}
 	q, err := r.queue()

@@ -75,7 +75,8 @@ func (r *request) without(
 func (r *request) running() (running, all int) {
 	running, all = 1, 1
 	for _, n := range r.otherNodes() {
-		if all++; n.Running {
+		all++
+		if n.Running {
 			running++
 		}
 	}
@@ -95,7 +96,8 @@ func (r *request) checkLeaders() error {
 	var names *pattern.Pattern
 	if at := r.path.arg("pattern"); at >= 0 {
 		var err error
-		if names, err = pattern.Compile(r.args[at]); err != nil {
+		names, err = pattern.Compile(r.args[at])
+		if err != nil {
 			return badRequest("%v", err)
 		}
 	}

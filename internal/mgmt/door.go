@@ -88,14 +88,16 @@ func (d *Door) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 		}
 	case "GET /api/warren/remains":
 		var left *Remains
-		if left, err = d.app.Remains(h.Context()); err == nil {
+		left, err = d.app.Remains(h.Context())
+		if err == nil {
 			writeJSON(w, left)
 			return
 		}
 		err = refusedByCluster(err)
 	case "POST /api/warren/recover":
 		var done *Recovery
-		if done, err = d.app.Recover(h.Context(), h.URL.Query().Get("lost")); err == nil {
+		done, err = d.app.Recover(h.Context(), h.URL.Query().Get("lost"))
+		if err == nil {
 			d.note(h, nil)
 			writeJSON(w, done)
 			return

@@ -111,7 +111,8 @@ func TestFixedOperatorPolicies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if res.Body.Close(); res.StatusCode != 201 {
+	res.Body.Close()
+	if res.StatusCode != 201 {
 		t.Errorf("the machine's own operator gets %s", res.Status)
 	}
 	h.must(405, "DELETE", path, "")

@@ -58,7 +58,8 @@ func (r *request) heldKeys(q *broker.Queue) error {
 	}
 	var keys []queue.HeldKey
 	if !q.IsStream() {
-		if keys, err = q.HeldKeys(int(n)); err != nil {
+		keys, err = q.HeldKeys(int(n))
+		if err != nil {
 			return err
 		}
 	}

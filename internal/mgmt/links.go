@@ -132,7 +132,8 @@ func (r *request) checkLink() error {
 	}
 	stored, exists := r.vhost.Parameter(component, name)
 	p := broker.Parameter{VHost: r.vhost.Name, Component: component, Author: r.author()}
-	if p.Value, err = r.unmasked(b.members["value"], stored.Value); err != nil {
+	p.Value, err = r.unmasked(b.members["value"], stored.Value)
+	if err != nil {
 		return err
 	}
 	if exists && reflect.DeepEqual(p.Value, stored.Value) {

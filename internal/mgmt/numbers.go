@@ -76,7 +76,8 @@ func (r *request) readRanges() (err error) {
 		{"data_rates", &r.past.data},
 		{"node_stats", &r.past.node},
 	} {
-		if *x.to, err = rangeOf(q, x.name); err != nil {
+		*x.to, err = rangeOf(q, x.name)
+		if err != nil {
 			return err
 		}
 	}

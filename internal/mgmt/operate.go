@@ -152,7 +152,8 @@ func (r *request) limit() (l broker.Limit, err error) {
 		return l, err
 	}
 	if s := b.string("absolute", ""); s != "" && b.err == nil {
-		if l.Absolute, err = config.ParseBytes(s); err != nil {
+		l.Absolute, err = config.ParseBytes(s)
+		if err != nil {
 			return l, badRequest("absolute: %v", err)
 		}
 		return l, nil
@@ -210,7 +211,8 @@ func (r *request) setLogLevel() error {
 	if err != nil {
 		return err
 	}
-	if b.need("level"); b.err != nil {
+	b.need("level")
+	if b.err != nil {
 		return b.err
 	}
 	level, err := logging.ParseLevel(b.string("level", ""))

@@ -98,7 +98,8 @@ func (r *request) putParameter() error {
 	}
 	name := r.arg("name")
 	stored, exists := r.vhost.Parameter(component, name)
-	if value, err = r.unmasked(value, stored.Value); err != nil {
+	value, err = r.unmasked(value, stored.Value)
+	if err != nil {
 		return err
 	}
 	if err := r.mayLink(value); err != nil {

@@ -69,7 +69,8 @@ func (r *request) purgeMatching(q *broker.Queue) error {
 		if err != nil {
 			return err
 		}
-		if total, next = total+p.Purged, p.Next; next == "" {
+		total, next = total+p.Purged, p.Next
+		if next == "" {
 			return r.object(func(e *view.Encoder) { e.Int("purged", int64(total)) })
 		}
 	}
@@ -95,7 +96,8 @@ func (r *request) purgeSome() error {
 		return err
 	}
 	return r.object(func(e *view.Encoder) {
-		if e.Int("purged", int64(p.Purged)); p.Next == "" {
+		e.Int("purged", int64(p.Purged))
+		if p.Next == "" {
 			e.Null("next")
 		} else {
 			e.String("next", p.Next)

@@ -113,7 +113,8 @@ func (r *request) putQueueFields(e *view.Encoder, q *broker.Queue) {
 		return
 	}
 	if e.Single() && r.withStats {
-		if r.putCommon(e, q); e.Found() {
+		r.putCommon(e, q)
+		if e.Found() {
 			return
 		}
 	}
@@ -285,7 +286,8 @@ func (r *request) putCommon(e *view.Encoder, q *broker.Queue) {
 	if !e.Found() && !st.Away && e.Object("message_stats") { // compute the statistics only if they are requested
 		e.End()
 		l := q.NumbersOf(&st)
-		if r.putMessageStats(e, &l, queueCame, deliveries, disk, duplicates); !e.Found() {
+		r.putMessageStats(e, &l, queueCame, deliveries, disk, duplicates)
+		if !e.Found() {
 			e.Int("message_stats", 0)
 		}
 	}

@@ -151,7 +151,8 @@ func TestReplayAfterRetention(t *testing.T) {
 	until(t, func() string { // retention has no deadline
 		before := s.page("").Messages
 		r := s.replay(`"from": 1, "to": {"queue": "to"}, "dry_run": true`)
-		if oldest = int(before[0].Offset); oldest < 10 || r.Gone != oldest-1 || r.Done != 20-oldest {
+		oldest = int(before[0].Offset)
+		if oldest < 10 || r.Gone != oldest-1 || r.Done != 20-oldest {
 			return fmt.Sprintf("%+v, and the oldest is %d", r, oldest)
 		}
 		return ""
@@ -194,7 +195,8 @@ func TestReplayRefused(t *testing.T) {
 		}
 		a := s.as(user, method, "/api/queues/%2F/"+path, what)
 		var got struct{ Reason string }
-		if json.Unmarshal([]byte(a.body), &got); a.status != status || !strings.Contains(got.Reason, reason) {
+		json.Unmarshal([]byte(a.body), &got)
+		if a.status != status || !strings.Contains(got.Reason, reason) {
 			t.Errorf("%s %s %s: %d %s, want %d %s", user, path, what, a.status, a.body, status, reason)
 		}
 	}

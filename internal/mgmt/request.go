@@ -66,7 +66,8 @@ func (r *request) serve(escaped string) error {
 	if !strings.HasPrefix(escaped, "/api/") {
 		return errNotFound
 	}
-	if r.path, r.args = r.srv.routes.find(strings.TrimPrefix(escaped, "/api")); r.path == nil {
+	r.path, r.args = r.srv.routes.find(strings.TrimPrefix(escaped, "/api"))
+	if r.path == nil {
 		return errNotFound
 	}
 	r.allowOrigin()
@@ -119,7 +120,8 @@ func (r *request) execute(rt *route) (err error) {
 	if r.near {
 		longest = math.MaxInt32
 	}
-	if r.query, err = view.ParseQuery(r.URL.Query(), longest); err != nil {
+	r.query, err = view.ParseQuery(r.URL.Query(), longest)
+	if err != nil {
 		return err
 	}
 	if err := r.readRanges(); err != nil {

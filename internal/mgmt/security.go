@@ -59,7 +59,8 @@ func (r *request) checkSecurity() error {
 	in.ciphers()
 	in.nodes(r.otherNodes())
 	in.backends()
-	if in.web(); !r.srv.audit.Enabled(r.Context(), slog.LevelInfo) {
+	in.web()
+	if !r.srv.audit.Enabled(r.Context(), slog.LevelInfo) {
 		in.add(notice, "audit", "set log.audit.level = info", "the log's level turns the audit log off")
 	}
 	answers := r.ask(r.peers(), r.same().whole(""))

@@ -41,7 +41,8 @@ func TestFindings(t *testing.T) {
 		{betweenNodes("missing.pem"), "the next start has no certificate"},
 	} {
 		in := &inspection{cfg: config.Default(), soon: 30 * day}
-		if tt.inspect(in); !strings.Contains(fmt.Sprint(in.findings), tt.want) {
+		tt.inspect(in)
+		if !strings.Contains(fmt.Sprint(in.findings), tt.want) {
 			t.Errorf("got %v, want %s", in.findings, tt.want)
 		}
 	}

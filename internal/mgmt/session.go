@@ -145,7 +145,8 @@ func (r *request) closeSession() error {
 		return errLogin
 	}
 	err := r.srv.opt.Broker.Logout(t.webLogin(), clock.Now().Add(r.srv.opt.API.SessionTime).Unix())
-	if writeAudit(r.srv.audit, "web logout", err, "user", t.User, "peer", r.RemoteAddr); err != nil {
+	writeAudit(r.srv.audit, "web logout", err, "user", t.User, "peer", r.RemoteAddr)
+	if err != nil {
 		return err
 	}
 	r.deleteCookie(sessionCookie)
@@ -194,7 +195,8 @@ func (r *request) setCookie(use, value string, end time.Time, site http.SameSite
 		if !full && len(r.CookiesNamed(c.Name)) == 0 {
 			return
 		}
-		if value, full = value[len(c.Value):], len(c.Value) == cookieMax; c.Value == "" {
+		value, full = value[len(c.Value):], len(c.Value) == cookieMax
+		if c.Value == "" {
 			c.Expires = time.Unix(1, 0)
 		}
 		http.SetCookie(r.out, c)

@@ -116,7 +116,8 @@ func fromPage(cookie string, more ...string) http.Header {
 func misuseCookie(t *testing.T, h *host, cookie string) {
 	name, token, _ := strings.Cut(cookie, "=")
 	changed := []byte(token)
-	if changed[30] = 'A'; token[30] == 'A' {
+	changed[30] = 'A'
+	if token[30] == 'A' {
 		changed[30] = 'B'
 	}
 	for _, tt := range []struct {

@@ -84,7 +84,8 @@ func (r *request) signOn(path string) bool {
 	case r.srv.opt.SignOn == nil || r.near:
 		return false
 	case step == "GET "+beginPath:
-		if err = r.beginSignOn(); err == nil {
+		err = r.beginSignOn()
+		if err == nil {
 			return true
 		}
 	case step == "GET "+callbackPath:
@@ -238,7 +239,8 @@ func (r *request) signOffURL(by signedOn) string {
 func (r *request) describeSignOn() error {
 	clients := r.srv.opt.SignOn
 	return r.object(func(e *view.Encoder) {
-		if e.Bool("oauth_enabled", clients != nil); clients == nil {
+		e.Bool("oauth_enabled", clients != nil)
+		if clients == nil {
 			return
 		}
 		if e.Object("oauth_resource_servers") {

@@ -51,7 +51,8 @@ func (r *request) subscriptions() error {
 func (r *request) selectors(q *broker.Queue) (err error) {
 	var all []queue.Selection
 	if !q.IsStream() {
-		if all, err = q.Selections(); err != nil {
+		all, err = q.Selections()
+		if err != nil {
 			return err
 		}
 	}
@@ -105,7 +106,8 @@ func (b *body) target(name string) (to queue.Target) {
 		to.Offset = v
 	case string:
 		var err error
-		if to, err = broker.ParseTarget(v, clock.Now()); err != nil {
+		to, err = broker.ParseTarget(v, clock.Now())
+		if err != nil {
 			b.fail("%s: %v", name, err)
 		}
 	default:

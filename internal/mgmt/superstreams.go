@@ -116,7 +116,8 @@ func (b *body) bindingKeys() (keys []string) {
 		}
 	case named:
 		for key := range strings.SplitSeq(b.string("binding-keys", ""), ",") {
-			if key = strings.TrimSpace(key); key != "" {
+			key = strings.TrimSpace(key)
+			if key != "" {
 				keys = append(keys, key)
 			}
 		}

@@ -38,7 +38,8 @@ func (r *request) topology() error {
 		if err != nil {
 			return err
 		}
-		if w, err = r.way(exchangeNamed(b.string("exchange", "")), b); err != nil {
+		w, err = r.way(exchangeNamed(b.string("exchange", "")), b)
+		if err != nil {
 			return err
 		}
 		for s := range w.Steps {
@@ -183,7 +184,8 @@ func (r *request) shovelEnd(facts map[string]any, end string) (o graph.Object, h
 		if u.Host == "" && u.VHost == r.vhost.Name {
 			return o, true
 		}
-		if at = u.VHost; u.Host != "" {
+		at = u.VHost
+		if u.Host != "" {
 			at = u.Host + "/" + strings.TrimPrefix(u.VHost, "/")
 		}
 	}

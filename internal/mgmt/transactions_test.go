@@ -24,7 +24,8 @@ func (h *host) post(exchange, key, headers string) {
 func (h *host) mustWhenServed(status int, method, path, body string) (a answer) {
 	h.t.Helper()
 	until(h.t, func() string {
-		if a = h.do(method, path, body); a.status == http.StatusServiceUnavailable {
+		a = h.do(method, path, body)
+		if a.status == http.StatusServiceUnavailable {
 			return a.body
 		}
 		return ""

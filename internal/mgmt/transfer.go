@@ -103,7 +103,8 @@ func (b *body) transfer() *broker.Transfer {
 	if t.IDs != nil && b.members["filter"] != nil {
 		b.fail("messages and filter exclude each other")
 	}
-	if t.Filter.Selector = b.selector(); t.IDs != nil && t.Filter.Selector != nil {
+	t.Filter.Selector = b.selector()
+	if t.IDs != nil && t.Filter.Selector != nil {
 		b.fail("messages and selector exclude each other")
 	}
 	if _, edited := b.members["payload"]; edited || b.members["properties"] != nil {
@@ -167,7 +168,8 @@ func (b *body) destination() (to broker.Destination) {
 	if named != 1 {
 		in.fail("to has not one of queue, exchange and origin")
 	}
-	if to.Queue = in.string("queue", ""); to.Queue == "" && in.members["queue"] != nil {
+	to.Queue = in.string("queue", "")
+	if to.Queue == "" && in.members["queue"] != nil {
 		in.fail("the queue has no name")
 	}
 	if in.members["exchange"] != nil {

@@ -107,7 +107,8 @@ func (s *shelf) browse(queue, query string) (all []seen) {
 			Next     string
 		}](s.t, s.must(200, "GET", "/api/queues/%2F/"+queue+"/messages?"+query+"&next="+next, "").body)
 		all = append(all, a.Messages...)
-		if next = a.Next; next == "" {
+		next = a.Next
+		if next == "" {
 			return all
 		}
 	}
@@ -135,7 +136,8 @@ func (s *shelf) transfer(path, what string) (all outcome) {
 		for name, n := range a.Queues {
 			all.Queues[name] += n
 		}
-		if all.Stopped = a.Stopped; a.Stopped != "" || a.Next == "" {
+		all.Stopped = a.Stopped
+		if a.Stopped != "" || a.Next == "" {
 			return all
 		}
 		next = a.Next

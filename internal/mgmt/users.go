@@ -71,7 +71,8 @@ func (r *request) putUser() error {
 	default: // the user has no password
 		u.PasswordHash = b.string("password_hash", "")
 		algorithm := b.string("hashing_algorithm", auth.HashingOf(u.PasswordHash).String())
-		if u.Hashing, err = auth.ParseHashing(algorithm); err != nil {
+		u.Hashing, err = auth.ParseHashing(algorithm)
+		if err != nil {
 			return badRequest("%v", err)
 		}
 	}
@@ -98,7 +99,8 @@ func (r *request) putUser() error {
 func (b *body) words(name string) []string {
 	out := []string{}
 	add := func(s string) {
-		if s = strings.TrimSpace(s); s != "" && !slices.Contains(out, s) {
+		s = strings.TrimSpace(s)
+		if s != "" && !slices.Contains(out, s) {
 			out = append(out, s)
 		}
 	}

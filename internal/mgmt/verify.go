@@ -26,7 +26,8 @@ const progressEvery = 200 * time.Millisecond
 func (r *request) verify() error {
 	var logs []uint64
 	if r.vhost != nil {
-		if logs = r.vhost.LogsOf(r.arg("queue")); logs == nil {
+		logs = r.vhost.LogsOf(r.arg("queue"))
+		if logs == nil {
 			return errNotFound
 		}
 	}
@@ -61,7 +62,8 @@ func (r *request) verify() error {
 			write(own)
 		}
 	})
-	if own.Report, own.Done = report, true; err != nil {
+	own.Report, own.Done = report, true
+	if err != nil {
 		own.Error = "the node stops"
 	}
 	write(own)
@@ -77,7 +79,8 @@ func (r *request) verifyOn(ctx context.Context, node string, write func(verifyLi
 			if lines.Decode(&l) != nil {
 				break
 			}
-			if write(l); l.Done {
+			write(l)
+			if l.Done {
 				return
 			}
 		}

@@ -34,7 +34,8 @@ func putMembers(e *view.Encoder, m map[string]any) {
 // only reports whether all columns are among names.
 func only(columns string, names []string) bool {
 	for c := range strings.SplitSeq(columns, ",") {
-		if c, _, _ = strings.Cut(c, "."); !slices.Contains(names, c) {
+		c, _, _ = strings.Cut(c, ".")
+		if !slices.Contains(names, c) {
 			return false
 		}
 	}
@@ -47,7 +48,8 @@ func wants(columns string, names ...string) bool {
 		return true
 	}
 	for c := range strings.SplitSeq(columns, ",") {
-		if c, _, _ = strings.Cut(c, "."); slices.Contains(names, c) {
+		c, _, _ = strings.Cut(c, ".")
+		if slices.Contains(names, c) {
 			return true
 		}
 	}

@@ -45,12 +45,16 @@ func (b *Broker) login(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		if b.at, err = url.Parse(b.AMQP); err != nil {
+		b.at, err = url.Parse(b.AMQP)
+		if err != nil {
 			return err
 		}
 		b.at.Path, b.at.RawPath = "", "" // set later for each vhost
-	} else if b.at, err = b.listener(ctx); err != nil {
-		return err
+	} else {
+		b.at, err = b.listener(ctx)
+		if err != nil {
+			return err
+		}
 	}
 	if b.at.User != nil {
 		return nil

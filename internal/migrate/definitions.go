@@ -123,7 +123,8 @@ func (m *Migration) define(ctx context.Context, try bool) error {
 }
 
 func document(ctx context.Context, b *Broker) (doc object, err error) {
-	if err = b.API.Get(ctx, "/definitions", &doc); err != nil {
+	err = b.API.Get(ctx, "/definitions", &doc)
+	if err != nil {
 		err = fmt.Errorf("%s: %w", b.Name, err)
 	}
 	return doc, err

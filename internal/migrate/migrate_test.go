@@ -43,7 +43,8 @@ func TestMain(m *testing.M) {
 			m, _, _ := e.migration()
 			moving := 0
 			m.Progress = func(string, uint64, uint64) {
-				if moving++; moving > 4500 {
+				moving++
+				if moving > 4500 {
 					select {} // leaves enough messages for the next process that is killed
 				}
 				fmt.Println("moving")

@@ -172,7 +172,8 @@ func (j *job) destination(n int) (amqp.Queue, error) {
 
 // open opens the job's channels. prepare is link.Pump.Make.
 func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Message) bool) (err error) {
-	if j.source, err = j.src.Channel(); err != nil {
+	j.source, err = j.src.Channel()
+	if err != nil {
 		return err
 	}
 	to, err := j.dst.Channel()
@@ -184,7 +185,8 @@ func (j *job) open(ctx context.Context, prepare func(*amqp.Delivery, *link.Messa
 	p := &j.pump
 	p.From, p.To = j.source, &link.Destination{End: j.to.Name, Conn: j.dst, Channel: to}
 	p.Ack, p.Make, p.Moved = link.OnConfirm, prepare, &j.moved
-	if err = p.Start(j.during, j.batchSize()); err != nil {
+	err = p.Start(j.during, j.batchSize())
+	if err != nil {
 		j.close()
 	}
 	return err
@@ -253,7 +255,8 @@ func (j *job) verify(before amqp.Queue) error {
 	consumed := before.Consumers > 0
 	for end := time.Now().Add(countTime); ; time.Sleep(askFirst) {
 		var err error
-		if now, err = j.count(j.queue.Name); err != nil {
+		now, err = j.count(j.queue.Name)
+		if err != nil {
 			return fmt.Errorf("%d messages were moved, but cannot be counted at %s: %s",
 				moved, j.to.Name, link.Reason(err))
 		}

@@ -101,7 +101,8 @@ func (t *trip) left(ctx context.Context) (int, error) {
 	var queues []queue
 	for began := time.Now(); ; {
 		var err error
-		if queues, err = t.queues(ctx, t.from); err != nil {
+		queues, err = t.queues(ctx, t.from)
+		if err != nil {
 			return 0, err
 		}
 		outdated := func(q queue) bool { return t.mayBeOutdated(&q, time.Since(began)) }

@@ -57,10 +57,12 @@ func (t *trip) reach(ctx context.Context, vhost string) (*session, error) {
 
 // connect opens the connections of s. again means that the Warren may still know the former ones.
 func (t *trip) connect(ctx context.Context, s *session, vhost string, again bool) (err error) {
-	if s.src, err = t.from.open(ctx, vhost); err != nil {
+	s.src, err = t.from.open(ctx, vhost)
+	if err != nil {
 		return t.unreachable(t.from, vhost, err)
 	}
-	if s.dst, err = t.to.open(ctx, vhost); err != nil {
+	s.dst, err = t.to.open(ctx, vhost)
+	if err != nil {
 		return t.unreachable(t.to, vhost, err)
 	}
 	s.dst.WatchBlocked(func() {

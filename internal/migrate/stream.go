@@ -51,7 +51,8 @@ func (t *trip) openStream(ctx context.Context, q *queue) (*streamJob, error) {
 	}
 	j := &streamJob{job: job{trip: t, session: s, queue: q, total: uint64(n)}, savedAt: time.Now()}
 	var found bool
-	if j.last, found, err = j.lastChunk(ctx); !found {
+	j.last, found, err = j.lastChunk(ctx)
+	if !found {
 		return nil, err
 	}
 	_, own, err := j.offsets(ctx)
@@ -91,7 +92,8 @@ func (t *trip) copyStream(ctx context.Context, q *queue) (copied uint64, err err
 	if err == nil && j.silent {
 		err = errSilent
 	}
-	if copied = j.moved.Load(); copied == 0 {
+	copied = j.moved.Load()
+	if copied == 0 {
 		return 0, err
 	}
 	if !t.Follow || !t.touched[q.place] { // avoids a line every second
@@ -117,7 +119,8 @@ func (j *streamJob) lastChunk(ctx context.Context) (offset int64, found bool, er
 		select {
 		case d, ok := <-in:
 			j.largest = len(d.Body)
-			if offset, found = link.Offset(&d), ok; !ok {
+			offset, found = link.Offset(&d), ok
+			if !ok {
 				return link.ErrNoConsumer
 			}
 			return nil
@@ -165,7 +168,8 @@ func (j *streamJob) pass(ctx context.Context, in <-chan amqp.Delivery, out chan<
 				return
 			}
 		case <-look.C:
-			if j.silent = idle; idle {
+			j.silent = idle
+			if idle {
 				return
 			}
 			idle = j.arrived.Load() == j.moved.Load() // otherwise the source may wait for acknowledgements

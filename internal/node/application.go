@@ -56,7 +56,8 @@ func (n *Node) launch(ctx context.Context) error {
 		n.log.Warn(err.Error())
 		n.release(false)
 		if leftBehind(err) {
-			if err = n.setAside(); err != nil {
+			err = n.setAside()
+			if err != nil {
 				return err
 			}
 		}

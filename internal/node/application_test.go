@@ -61,7 +61,8 @@ func TestStopAndStartApp(t *testing.T) {
 		t.Errorf("a stopped application's API says %v", err)
 	}
 	n.restart(errOutdated) // as if detected just before the stop
-	if n.restarts.Wait(); n.API() != nil {
+	n.restarts.Wait()
+	if n.API() != nil {
 		t.Error("an application that its operator has stopped runs again")
 	}
 	if _, err := Start(t.Context(), cfg, n.logs); err == nil {

@@ -36,7 +36,8 @@ func unnamed(dir string) *config.Config {
 func beChanger(dir string) {
 	n, err := Start(context.Background(), unnamed(dir), logging.New())
 	for i := 0; i < changes && err == nil; i++ {
-		if err = changeDefinitions(n.broker, i); err == nil {
+		err = changeDefinitions(n.broker, i)
+		if err == nil {
 			_, err = os.Stdout.WriteString(".")
 		}
 	}

@@ -44,7 +44,8 @@ func TestClocksDisagree(t *testing.T) {
 			r := readClocks()
 			return reading{r.steady, r.wall.Add(-time.Hour - time.Minute)}
 		})
-		if _, page = get(t, metrics); strings.Contains(page, `warren_clock_skew_seconds{peer="1@test"} 36`) {
+		_, page = get(t, metrics)
+		if strings.Contains(page, `warren_clock_skew_seconds{peer="1@test"} 36`) {
 			break
 		} else if time.Now().After(late) {
 			t.Fatal(page)

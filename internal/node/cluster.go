@@ -98,7 +98,8 @@ func (n *Node) newMember() (*member, error) {
 	if err != nil {
 		return m, err
 	}
-	if m.said, err = readMembership(m.dir); err == nil && n.leaving {
+	m.said, err = readMembership(m.dir)
+	if err == nil && n.leaving {
 		m.said.Role = n.admittedAs(m.said.Role)
 	}
 	return m, err
@@ -120,7 +121,8 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 		return err
 	}
 	facts := cluster.Facts{Name: m.node.Name(), Role: m.role()}
-	if m.gossip, err = cluster.OpenMembers(m.net, facts, advertise); err != nil {
+	m.gossip, err = cluster.OpenMembers(m.net, facts, advertise)
+	if err != nil {
 		return err
 	}
 	if m.superseded(m.ctx) {

@@ -203,7 +203,8 @@ func TestPauseBeforeResumption(t *testing.T) {
 	n.gate.Unlock()
 	first.Wait()
 	must(t, err)
-	if resume(); !ran {
+	resume()
+	if !ran {
 		t.Error("the application counts as stopped by its operator")
 	}
 }
@@ -277,7 +278,8 @@ func TestDirectReplyToAnotherNode(t *testing.T) {
 		must(t, server.Publish("", name, false, false, client.Publishing{Body: answer}))
 		select {
 		case a := <-replies:
-			if answered = true; !bytes.Equal(a.Body, answer) || a.RoutingKey != name {
+			answered = true
+			if !bytes.Equal(a.Body, answer) || a.RoutingKey != name {
 				t.Errorf("got %d bytes for %s", len(a.Body), a.RoutingKey)
 			}
 		case <-tick.C:

@@ -48,7 +48,8 @@ func (n *Node) damaged(d store.Damage) {
 	if b := n.owners.Load(); b != nil && d.Known && d.Messages > 0 {
 		in.Subject, in.Messages = b.OwnerOf(d.Queue), int64(d.Messages)
 	}
-	if in.File = cmp.Or(in.File, d.File); d.Inexact || !d.Known {
+	in.File = cmp.Or(in.File, d.File)
+	if d.Inexact || !d.Known {
 		in.Cause = "missing on disk"
 	}
 	n.incidents.Record(in)

@@ -83,7 +83,8 @@ func operateWith(t *testing.T, n *Node, method, path, body string) string {
 	r, w := httptest.NewRequest(method, path, strings.NewReader(body)), httptest.NewRecorder()
 	r.RemoteAddr = "127.0.0.1:1"
 	r.SetBasicAuth("guest", "guest")
-	if n.API().ServeHTTP(w, r); w.Code >= 300 {
+	n.API().ServeHTTP(w, r)
+	if w.Code >= 300 {
 		t.Fatalf("%s %s: %d %s", method, path, w.Code, w.Body)
 	}
 	return strings.TrimSpace(w.Body.String())

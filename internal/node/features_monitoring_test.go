@@ -43,7 +43,8 @@ func TestMetricsOfKeysIDsAndTransactions(t *testing.T) {
 		for range m.times {
 			c, err := ch.PublishWithDeferredConfirm(m.exchange, m.key, false, false,
 				client.Publishing{Headers: m.headers, ReplyTo: m.replyTo})
-			if must(t, err); !c.Wait() {
+			must(t, err)
+			if !c.Wait() {
 				t.Fatalf("not confirmed: %v", m)
 			}
 		}

@@ -33,8 +33,11 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 		if why == nil {
 			vain = 0
 			founds, join, why = m.look(ctx, p)
-		} else if vain++; m.settings.ByPods() && vain > m.settings.Patience {
-			return false, nil, why // continuing alone would create a second cluster
+		} else {
+			vain++
+			if m.settings.ByPods() && vain > m.settings.Patience {
+				return false, nil, why // continuing alone would create a second cluster
+			}
 		}
 		if founds || len(join) > 0 {
 			return founds, join, nil

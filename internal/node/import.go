@@ -32,7 +32,8 @@ func (n *Node) importDefinitions() error {
 		names, read = []string{u.Redacted()}, func(string) ([]byte, error) { return n.fetch(u) }
 	} else {
 		var err error
-		if names, err = definitionFiles(from.Path); err != nil {
+		names, err = definitionFiles(from.Path)
+		if err != nil {
 			return fmt.Errorf("import definitions: %w", err)
 		}
 	}
@@ -40,7 +41,8 @@ func (n *Node) importDefinitions() error {
 	files := make([][]byte, len(names))
 	for i, name := range names {
 		var err error
-		if files[i], err = read(name); err != nil {
+		files[i], err = read(name)
+		if err != nil {
 			return fmt.Errorf("import definitions: %w", err)
 		}
 		hash.Write(files[i])

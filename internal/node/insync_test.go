@@ -99,7 +99,8 @@ func TestDiskSyncOfOnlyReplica(t *testing.T) {
 	ruleOrders(t, ram, map[string]any{"ha-mode": "all", "ha-disk-sync": "required"})
 	awaitInSync(t, ram, 2)
 	c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, client.Publishing{Body: []byte("a")})
-	if must(t, err); !c.Wait() {
+	must(t, err)
+	if !c.Wait() {
 		t.Fatal("a message is refused although a disk node is in sync")
 	}
 	holds(t, ram, "orders", "a")

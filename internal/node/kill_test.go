@@ -160,7 +160,8 @@ func TestKill(t *testing.T) {
 		progress := func(n int) {
 			mu.Lock()
 			defer mu.Unlock()
-			if answered += n; answered >= killAt {
+			answered += n
+			if answered >= killAt {
 				v.cmd.Process.Signal(syscall.SIGKILL)
 			}
 		}

@@ -125,7 +125,8 @@ func (n *Node) mayJoin(ctx context.Context, cfg *config.Config, node, address st
 	if err != nil {
 		return err
 	}
-	if port, err = n.dialOnly(cfg, self); err != nil {
+	port, err = n.dialOnly(cfg, self)
+	if err != nil {
 		return err
 	}
 	defer port.Close()

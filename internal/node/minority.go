@@ -53,8 +53,11 @@ func (n *Node) watchMajority(m *member) {
 		if m.valid() {
 			missed = 0
 			n.unpause(m)
-		} else if missed++; !m.paused() && pauses(missed, m.group.ReachesMajority()) {
-			n.pauseMinority(m)
+		} else {
+			missed++
+			if !m.paused() && pauses(missed, m.group.ReachesMajority()) {
+				n.pauseMinority(m)
+			}
 		}
 	}
 }

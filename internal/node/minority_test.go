@@ -63,7 +63,8 @@ func block(t *testing.T, nodes []*Node) (wantClosed func()) {
 	}()
 	// A wrong guess on a busy machine only makes the test weaker.
 	for before := int64(0); before < 4 || before != sent.Load(); time.Sleep(200 * time.Millisecond) {
-		if before = sent.Load(); publisher.IsClosed() {
+		before = sent.Load()
+		if publisher.IsClosed() {
 			break
 		}
 	}
@@ -111,7 +112,8 @@ func TestPauseMinority(t *testing.T) {
 	}
 	block(t, nodes)()
 	n.Suspend()
-	if must(t, n.Resume()); accepts() {
+	must(t, n.Resume())
+	if accepts() {
 		t.Error("a client is accepted without a majority")
 	}
 	must(t, nodes[1].StartApp())

@@ -127,7 +127,8 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 	early := cfg.Cluster.Secret != "" // the operator may need access while the node waits for its cluster
 	err := n.open(early)
 	if err == nil {
-		if err = n.startApp(ctx); errors.Is(err, errGivenUp) {
+		err = n.startApp(ctx)
+		if errors.Is(err, errGivenUp) {
 			err = nil // the process keeps running for its operator
 		}
 	}
@@ -198,7 +199,8 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	useCertificates()
-	if n.users, err = openUsers(cfg, n.log.With("category", "connection")); err != nil {
+	n.users, err = openUsers(cfg, n.log.With("category", "connection"))
+	if err != nil {
 		return err
 	}
 	name, users := nodeName(cfg), n.users
@@ -362,7 +364,8 @@ func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 	if m.role() == config.RAMNode {
 		o.Store = nil
 		dir := filepath.Join(n.cfg.DataDir, overflowDir)
-		if o.RAM, err = ram.Open(store.OS, dir, n.cfg.CacheBytes, storeOptions()); err != nil {
+		o.RAM, err = ram.Open(store.OS, dir, n.cfg.CacheBytes, storeOptions())
+		if err != nil {
 			return fmt.Errorf("open the files for what memory has no room for: %w", err)
 		}
 		m.ram = o.RAM

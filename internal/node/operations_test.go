@@ -54,7 +54,8 @@ func TestSuspendAndDrain(t *testing.T) {
 		t.Error("a drained node accepts clients")
 	}
 	do("revive")
-	if dial(t, n); n.Draining() {
+	dial(t, n)
+	if n.Draining() {
 		t.Error("a revived node is in maintenance")
 	}
 }

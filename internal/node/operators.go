@@ -76,7 +76,8 @@ func (m *member) Forget(ctx context.Context, name string, force bool) error {
 		forget = m.group.ForceForget
 	}
 	var refusal *consensus.LastCopyError
-	if err = forget(ctx, n.Who.Node); errors.As(err, &refusal) {
+	err = forget(ctx, n.Who.Node)
+	if errors.As(err, &refusal) {
 		err = fmt.Errorf("%w: %s. Start that node, and mirror these queues on another one first. "+
 			"If its disk is gone for good, these messages may be gone too: "+
 			"'mqctl forget_cluster_node --force %s' accepts that",

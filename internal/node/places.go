@@ -29,7 +29,8 @@ type search struct {
 // found records the result of an attempt, and returns the number of consecutive attempts before it with the same
 // result.
 func (s *search) found(addresses []string) int {
-	if s.same++; !slices.Equal(addresses, s.last) {
+	s.same++
+	if !slices.Equal(addresses, s.last) {
 		s.last, s.same = addresses, 0
 	}
 	return s.same

@@ -28,7 +28,8 @@ func TestKillAfterPurge(t *testing.T) {
 	for name, args := range map[string]client.Table{"plain": nil, "priorities": {"x-max-priority": 2}, "again": nil} {
 		declare(name, args)
 		n, err := ch.QueuePurge(name, false)
-		if must(t, err); n != each {
+		must(t, err)
+		if n != each {
 			t.Errorf("%d messages are purged from %s, want %d", n, name, each)
 		}
 		v.kill()
@@ -36,7 +37,8 @@ func TestKillAfterPurge(t *testing.T) {
 		ch = v.channel(t)
 		must(t, ch.Confirm(false))
 		q, err := ch.QueueDeclarePassive(name, true, false, false, false, args)
-		if must(t, err); q.Messages != 0 {
+		must(t, err)
+		if q.Messages != 0 {
 			t.Errorf("%d purged messages are back in %s", q.Messages, name)
 		}
 	}

@@ -277,7 +277,8 @@ func withKeptMessage(t *testing.T, acked string) (nodes []*Node, doc string) {
 	ch := dial(t, nodes[0])
 	for range 4 {
 		d, _, err := ch.Get("orders", false)
-		if must(t, err); string(d.Body) == acked {
+		must(t, err)
+		if string(d.Body) == acked {
 			must(t, d.Ack(false))
 			break
 		}

@@ -98,7 +98,8 @@ func damagingMarks(damage func(record []byte, epoch uint32) bool) func(dir strin
 			}
 			if changed {
 				data[4096] ^= 1
-				if result = os.WriteFile(name, data, 0o600); result != nil {
+				result = os.WriteFile(name, data, 0o600)
+				if result != nil {
 					break
 				}
 			}

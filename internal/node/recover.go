@@ -65,7 +65,8 @@ func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error)
 		return nil, err
 	}
 	out := &mgmt.Recovery{Left: left, Starts: ran}
-	if out.Needed, err = n.mayRecover(left, lost); err != nil || len(out.Needed) > 0 {
+	out.Needed, err = n.mayRecover(left, lost)
+	if err != nil || len(out.Needed) > 0 {
 		return out, err
 	}
 	n.warnOfLoss(left)
@@ -75,7 +76,8 @@ func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error)
 // mayRecover returns neither an error nor needed nodes if the recovery is to happen now. lost is as for Recover.
 func (n *Node) mayRecover(left *mgmt.Remains, lost string) (needed []string, err error) {
 	if lost != "" {
-		if needed, err = n.lose(left, lost); err != nil || len(needed) > 0 {
+		needed, err = n.lose(left, lost)
+		if err != nil || len(needed) > 0 {
 			return needed, err
 		}
 	}
@@ -152,7 +154,8 @@ func (n *Node) warnOfLoss(left *mgmt.Remains) {
 		if q.Copy == mgmt.WholeCopy {
 			continue
 		}
-		if named++; named <= maxNamed {
+		named++
+		if named <= maxNamed {
 			n.log.Warn("queue recovered without messages that only other nodes had",
 				"queue", q.Name, "vhost", q.VHost, "copy", q.Copy, "messages", q.Messages)
 		}
@@ -301,7 +304,8 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 		return nil, err
 	}
 	out := &mgmt.Remains{Node: self.Name, Seen: lock.ModTime()}
-	if out.Others, err = n.others(ctx, nodes, self); err != nil {
+	out.Others, err = n.others(ctx, nodes, self)
+	if err != nil {
 		return nil, err
 	}
 	for _, v := range b.VHosts() {

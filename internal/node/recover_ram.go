@@ -71,7 +71,8 @@ func (m *member) recoverFromMemory(ctx context.Context, lost string) (*mgmt.Reco
 		return nil, err
 	}
 	out := &mgmt.Recovery{Left: left, Starts: true}
-	if out.Needed, err = n.mayRecover(left, lost); err != nil || len(out.Needed) > 0 {
+	out.Needed, err = n.mayRecover(left, lost)
+	if err != nil || len(out.Needed) > 0 {
 		return out, err
 	}
 	if err := m.save(); err != nil {

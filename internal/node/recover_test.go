@@ -72,7 +72,8 @@ func TestRecoverRAMNode(t *testing.T) {
 		"{/ orders 2 synchronised} {/ unmirrored 100 synchronised}]"
 	for range 2 { // a look changes nothing
 		left, err := last.Remains(t.Context())
-		if must(t, err); fmt.Sprint(left.Queues) != want || !left.InMemory {
+		must(t, err)
+		if fmt.Sprint(left.Queues) != want || !left.InMemory {
 			t.Fatalf("the node has %v, want %s", left, want)
 		}
 	}

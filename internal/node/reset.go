@@ -49,7 +49,8 @@ func (n *Node) reset(ctx context.Context, force bool) error {
 	var elsewhere map[mirror.GroupID]bool
 	if !force {
 		var err error
-		if elsewhere, err = n.leave(ctx); errors.As(err, new(*consensus.LastCopyError)) {
+		elsewhere, err = n.leave(ctx)
+		if errors.As(err, new(*consensus.LastCopyError)) {
 			return err
 		} else if err != nil {
 			return fmt.Errorf("%w ('mqctl force_reset' does not ask the other nodes, and sets the messages aside)", err)
@@ -131,7 +132,8 @@ func (n *Node) tryLeave(ctx context.Context) (elsewhere map[mirror.GroupID]bool,
 		return nil, err
 	}
 	m := n.member.Load()
-	if elsewhere, err = m.leave(ctx); err != nil {
+	elsewhere, err = m.leave(ctx)
+	if err != nil {
 		m.retire() // the node stays a member, and stops like one
 	}
 	n.broker.Stop()
@@ -163,7 +165,8 @@ func (m *member) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, 
 	}
 	_, elsewhere = m.group.LastCopies(m.Self())
 	var refusal *consensus.LastCopyError
-	if err = m.group.Leave(ctx, empty...); errors.As(err, &refusal) {
+	err = m.group.Leave(ctx, empty...)
+	if errors.As(err, &refusal) {
 		advice := "Run 'mqctl start_app', and then start their other nodes, " +
 			"mirror them with a policy (ha-mode) and 'mqctl sync_queue', or let consumers empty them"
 		if !slices.ContainsFunc(refusal.Queues, func(c mirror.LastCopy) bool { return !c.Copying }) {

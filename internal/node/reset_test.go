@@ -102,7 +102,8 @@ func TestResetAwaitsCopy(t *testing.T) {
 	usual := copyTimeout
 	copyTimeout = 0
 	err := goes.Reset(t.Context(), false)
-	if copyTimeout = usual; err != nil { // unless the copy was complete that soon
+	copyTimeout = usual
+	if err != nil { // unless the copy was complete that soon
 		says(t, err, "queue 'orders' in vhost '/'", "run the command again")
 		must(t, goes.Reset(t.Context(), false))
 	}
@@ -242,7 +243,8 @@ func TestAdviceToReset(t *testing.T) {
 	t.Run("without messages", func(t *testing.T) {
 		n := start(t, settings(t))
 		deposit(t, n, "orders", nil)
-		if must(t, n.StopApp(), n.Reset(t.Context(), false)); len(n.Former()) > 0 {
+		must(t, n.StopApp(), n.Reset(t.Context(), false))
+		if len(n.Former()) > 0 {
 			t.Error("a node without messages has kept its data")
 		}
 	})
@@ -275,7 +277,8 @@ func TestDrainMovesLeaders(t *testing.T) {
 	must(t, err)
 	for i := range 20 {
 		q, err := v.Queue(fmt.Sprint(i), nil)
-		if must(t, err); nodes[1].Cluster().Leader(q.Number()) != nodes[1].Name() {
+		must(t, err)
+		if nodes[1].Cluster().Leader(q.Number()) != nodes[1].Name() {
 			t.Errorf("queue %d has not moved", i)
 		}
 	}
@@ -296,7 +299,8 @@ func TestRemainsCountMessages(t *testing.T) {
 	ch := dial(t, n)
 	for _, queue := range []string{"kept", "subscription"} {
 		d, ok, err := ch.Get(queue, false)
-		if must(t, err); ok {
+		must(t, err)
+		if ok {
 			must(t, d.Ack(false))
 		}
 	}

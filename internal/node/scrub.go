@@ -127,7 +127,8 @@ func (s sharedLogs) Rebuild(ctx context.Context, log uint64, nodes []string, sou
 			break
 		}
 		one, nerr := m.named(name)
-		if err = nerr; err == nil && leader.Number == m.Self() {
+		err = nerr
+		if err == nil && leader.Number == m.Self() {
 			err = m.rebuild(ctx, group(log), one.Number)
 		} else if err == nil {
 			_, err = m.net.Call(ctx, leader.Who.Node, fmt.Appendf([]byte{askRebuild}, "%d %d", log, one.Number))

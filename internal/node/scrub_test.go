@@ -28,7 +28,8 @@ func storeOrders(t *testing.T, n *Node, args client.Table) {
 	for i := range 10 {
 		m := client.Publishing{DeliveryMode: client.Persistent, Body: fmt.Appendf(nil, "order number %d", i)}
 		c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
-		if must(t, err); !c.Wait() {
+		must(t, err)
+		if !c.Wait() {
 			t.Fatal("not confirmed")
 		}
 	}
@@ -81,7 +82,8 @@ func verifyAll(t *testing.T, n *Node, path string) (sum scrub.Report) {
 			Error string
 			scrub.Report
 		}
-		if must(t, json.Unmarshal([]byte(line), &l)); l.Error != "" {
+		must(t, json.Unmarshal([]byte(line), &l))
+		if l.Error != "" {
 			t.Fatal(line)
 		} else if l.Done {
 			sum.Compared += l.Compared

@@ -136,7 +136,8 @@ func (m *member) probe(slow, reported []mirror.NodeID) {
 			} else {
 				_, err = m.net.Call(ctx, n.Who.Node, question)
 			}
-			if mu.Lock(); err == nil {
+			mu.Lock()
+			if err == nil {
 				results = append(results, result{n.Number, time.Since(began)})
 			}
 			mu.Unlock()

@@ -101,7 +101,8 @@ func (d *directory) Locate(q *broker.Queue, c *front.Conn) (leader stream.Addres
 			all = append(all, at)
 		}
 	}
-	if add(decision.Leader.Node); all == nil {
+	add(decision.Leader.Node)
+	if all == nil {
 		add(me)
 	}
 	for _, one := range decision.InSync {

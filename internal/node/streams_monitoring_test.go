@@ -40,7 +40,8 @@ func fillStream(t *testing.T, ch *client.Channel, args client.Table, bodies ...s
 	must(t, err, ch.Confirm(false))
 	for _, body := range bodies {
 		c, err := ch.PublishWithDeferredConfirm("", "s", false, false, client.Publishing{Body: []byte(body)})
-		if must(t, err); !c.Wait() {
+		must(t, err)
+		if !c.Wait() {
 			t.Fatal("not confirmed")
 		}
 	}

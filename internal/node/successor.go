@@ -51,7 +51,8 @@ func (m *member) askForPlace(ctx context.Context, join []cluster.ID) (why error)
 		return err
 	}
 	_, host, _ := strings.Cut(m.node.Name(), "@")
-	if host, _, _ = strings.Cut(host, "."); host != pod.Name {
+	host, _, _ = strings.Cut(host, ".")
+	if host != pod.Name {
 		// Another name, such as one derived from the address, may belong to a pod that is down and will return with a
 		// different one.
 		return nil

@@ -45,7 +45,8 @@ func (c superClient) await(key wire.Key) []byte {
 		must(c.t, binary.Read(c, binary.BigEndian, &size))
 		frame := make([]byte, size)
 		_, err := io.ReadFull(c, frame)
-		if must(c.t, err); wire.Key(binary.BigEndian.Uint16(frame)) == key {
+		must(c.t, err)
+		if wire.Key(binary.BigEndian.Uint16(frame)) == key {
 			return frame[4:]
 		}
 	}
@@ -103,7 +104,8 @@ func TestSuperStreamInCluster(t *testing.T) {
 		b.wantStreams(streamRequest(wire.Route).Text(key).Text("s"), streams[i])
 		must(t, ch.Publish("s", key, false, false, client.Publishing{}))
 		got, err := ch.Consume(streams[i], "", false, false, false, false, client.Table{"x-stream-offset": "first"})
-		if must(t, err); (<-got).RoutingKey != key {
+		must(t, err)
+		if (<-got).RoutingKey != key {
 			t.Errorf("the first message of %s is not the one with the key %s", streams[i], key)
 		}
 	}
@@ -124,7 +126,8 @@ func TestSuperStreamInCluster(t *testing.T) {
 	a.ask(subscribe, wire.OK)
 	active := update(a)
 	b.ask(subscribe, wire.OK)
-	if active += update(a) + update(b); active != "true false true " {
+	active += update(a) + update(b)
+	if active != "true false true " {
 		t.Errorf("the first, the first again and the second member are active: %s", active)
 	}
 	b.await(wire.Deliver)

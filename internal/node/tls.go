@@ -37,7 +37,8 @@ func (c *certificates) read(cfg *config.Config) (use func(), err error) {
 	}
 	for i := range uses {
 		if u := &uses[i]; u.used {
-			if u.read, err = u.as.Open(); err != nil {
+			u.read, err = u.as.Open()
+			if err != nil {
 				return nil, fmt.Errorf("%s: %w", u.name, err)
 			}
 		}

@@ -62,7 +62,8 @@ func (c *txClient) send(want, exchange, key string, mandatory bool, p client.Pub
 			c.t.Errorf("%+v was returned for %+v", r, p)
 		}
 	}
-	if got = strings.Join(strings.Fields(got), " "); got != want || c.IsClosed() {
+	got = strings.Join(strings.Fields(got), " ")
+	if got != want || c.IsClosed() {
 		c.t.Fatalf("%s %v: got %q, want %q; closed: %v", key, p.Headers, got, want, c.IsClosed())
 	}
 }

@@ -125,7 +125,8 @@ func (c *conn) next() (kind byte, ch amqp.ChannelID, payload []byte, err error) 
 			if size > maxFrame {
 				return 0, 0, nil, errDamaged
 			}
-			if need += size; len(have) >= need {
+			need += size
+			if len(have) >= need {
 				if have[need-1] != frameEnd {
 					return 0, 0, nil, errDamaged
 				}
@@ -257,7 +258,8 @@ func Await(ctx context.Context, e Endpoint) (server string, err error) {
 		if err == nil {
 			product, _ := c.server.Lookup("product")
 			version, _ := c.server.Lookup("version")
-			if err = c.channel(1); err == nil {
+			err = c.channel(1)
+			if err == nil {
 				return fmt.Sprintf("%v %v", product, version), c.close()
 			}
 			c.drop()

@@ -72,7 +72,8 @@ func (b *fakeBroker) serve(nc net.Conn) {
 		}
 		if kind == amqp.FrameBody {
 			b.publish(key, payload)
-			if published++; confirms {
+			published++
+			if confirms {
 				b.send(nc, ch, &amqp.BasicAck{DeliveryTag: published})
 			}
 		}
@@ -140,7 +141,8 @@ func (b *fakeBroker) publish(queue string, body []byte) {
 	times := 1
 	if b.fault != nil {
 		var other string
-		if times, other = b.fault(b.n); other != "" {
+		times, other = b.fault(b.n)
+		if other != "" {
 			queue = other
 		}
 	}

@@ -66,7 +66,8 @@ func (h *Histogram) Quantile(q float64) int64 {
 	want = min(max(want, 1), h.n)
 	var sum int64
 	for i, c := range h.counts {
-		if sum += c; sum >= want && c > 0 {
+		sum += c
+		if sum >= want && c > 0 {
 			return min(top(i), h.max)
 		}
 	}

@@ -47,7 +47,8 @@ func (b *board) addTo(h *Histogram) {
 func (h *Histogram) since(past *Histogram) {
 	h.max = 0
 	for i := range h.counts {
-		if h.counts[i] -= past.counts[i]; h.counts[i] > 0 {
+		h.counts[i] -= past.counts[i]
+		if h.counts[i] > 0 {
 			h.max = top(i)
 		}
 	}

@@ -100,7 +100,8 @@ type usage struct {
 func use(pids []int) (u usage, err error) {
 	u.at = time.Now()
 	u.machine = machineCPU()
-	if u.broker, err = CPU(pids); err != nil {
+	u.broker, err = CPU(pids)
+	if err != nil {
 		return u, fmt.Errorf("broker's CPU time: %w", err)
 	}
 	u.written, u.read = transferred(pids, "write_bytes"), transferred(pids, "rchar")

@@ -88,8 +88,10 @@ func (p *producer) publish(begin int64) (err error) {
 	most, pos := p.most(), 0
 	var back int64 // time at which the last write returned
 	var timer *timer
-	if p.pace = newPace(&p.run.cfg, p.id, begin); p.pace.gap > 0 {
-		if timer, err = newTimer(); err != nil {
+	p.pace = newPace(&p.run.cfg, p.id, begin)
+	if p.pace.gap > 0 {
+		timer, err = newTimer()
+		if err != nil {
 			return err
 		}
 		defer timer.close()
@@ -131,7 +133,8 @@ func (p *producer) publish(begin int64) (err error) {
 		p.sent.Store(sent)
 		p.run.published.Add(int64(k))
 		p.run.writes.Add(1)
-		if pos += k; pos == p.batch.slots() {
+		pos += k
+		if pos == p.batch.slots() {
 			pos = 0
 		}
 	}

@@ -102,7 +102,8 @@ func (r *run) throughBroker(ctx context.Context) (res Result, err error) {
 	}
 	res = r.result(before, after)
 	if r.cfg.Consumers > 0 && !r.cfg.streams() {
-		if res.Left, err = r.left(ctl); err != nil {
+		res.Left, err = r.left(ctl)
+		if err != nil {
 			return res, err
 		}
 	}
@@ -271,8 +272,11 @@ func (r *run) settle(ctx context.Context, done func() bool) error {
 		}
 		if moved != last {
 			last, still = moved, 0
-		} else if still += look; still > r.cfg.Patience {
-			return nil
+		} else {
+			still += look
+			if still > r.cfg.Patience {
+				return nil
+			}
 		}
 	}
 	return nil

@@ -95,7 +95,8 @@ func (s *scanner) scan(b []byte) (used int, err error) {
 				sub.begun = true
 				s.stamp(sub, payload)
 			}
-			if sub.left -= size; sub.left <= 0 {
+			sub.left -= size
+			if sub.left <= 0 {
 				s.done(sub, ch)
 			}
 		}
@@ -123,7 +124,8 @@ func (s *scanner) done(sub *subscription, ch int) {
 	if s.ackEvery == 0 {
 		return
 	}
-	if sub.unacked++; sub.unacked == s.ackEvery {
+	sub.unacked++
+	if sub.unacked == s.ackEvery {
 		s.ack(sub, ch)
 	}
 }

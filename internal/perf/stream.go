@@ -120,7 +120,8 @@ func (r *streamRun) measure(ctx context.Context, cancel context.CancelCauseFunc)
 		return Result{}, err
 	}
 	after, err := use(r.cfg.PIDs)
-	if after.delivered = r.delivered.Load(); r.cfg.Publish {
+	after.delivered = r.delivered.Load()
+	if r.cfg.Publish {
 		after.published = r.cfg.Messages
 	}
 	res := after.since(before)
@@ -188,7 +189,8 @@ func (r *streamRun) addReader(readAll func() error) {
 			if err := readAll(); err != nil {
 				return fmt.Errorf("read: %w", err)
 			}
-			if r.delivered.Add(r.cfg.Messages); !time.Now().Before(end) {
+			r.delivered.Add(r.cfg.Messages)
+			if !time.Now().Before(end) {
 				return nil
 			}
 		}
@@ -217,7 +219,8 @@ func (r *streamRun) read(c *streamConn) error {
 		if got := int64(binary.BigEndian.Uint64(b[deliverOffset:])); got != next {
 			return fmt.Errorf("offset %d instead of %d", got, next)
 		}
-		if next += int64(binary.BigEndian.Uint32(b[deliverCount:])); next > r.cfg.Messages {
+		next += int64(binary.BigEndian.Uint32(b[deliverCount:]))
+		if next > r.cfg.Messages {
 			return fmt.Errorf("more than %d messages", r.cfg.Messages)
 		}
 		if err := c.skip(); err != nil {

@@ -103,7 +103,8 @@ func (c *streamConn) expect(key wire.Key, n int) ([]byte, error) {
 	if got := frameKey(b); got != key || c.left < streamHead+n {
 		return nil, fmt.Errorf("a frame of %d bytes with key %#x instead of %#x", c.left, got, key)
 	}
-	if b, err = c.in.Peek(streamHead + n); err != nil {
+	b, err = c.in.Peek(streamHead + n)
+	if err != nil {
 		return nil, err
 	}
 	return b[streamHead:], nil

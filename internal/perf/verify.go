@@ -55,7 +55,8 @@ func compare(came *bitmap, sent int64, belongs []bool) (missing, strays int64) {
 				missing++
 			}
 		}
-		if slot++; slot == len(belongs) {
+		slot++
+		if slot == len(belongs) {
 			slot = 0
 		}
 	}

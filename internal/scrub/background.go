@@ -47,7 +47,8 @@ func (s *Scrubber) Run() {
 	if json.Unmarshal(s.opt.Saved, &b.at) != nil {
 		b.at = position{} // a new pass is always safe
 	}
-	if b.saved = b.at; !b.at.Completed.IsZero() {
+	b.saved = b.at
+	if !b.at.Completed.IsZero() {
 		s.completed.Store(b.at.Completed.UnixMilli())
 	}
 	defer b.save()
@@ -105,11 +106,13 @@ func (b *background) scrub() {
 			b.at.Next = next
 			b.keepUp()
 		})
-		if b.keepUp(); b.ctx.Err() != nil {
+		b.keepUp()
+		if b.ctx.Err() != nil {
 			return
 		}
 	}
-	if p.checkFiles(true); b.ctx.Err() != nil {
+	p.checkFiles(true)
+	if b.ctx.Err() != nil {
 		return
 	}
 	b.at = position{Began: b.at.Began, Completed: time.Now()}
@@ -129,7 +132,8 @@ func (b *background) scrub() {
 
 // save stores the position if it has changed. After a failure the next call tries again.
 func (b *background) save() {
-	if b.savedAt = time.Now(); b.at == b.saved {
+	b.savedAt = time.Now()
+	if b.at == b.saved {
 		return
 	}
 	data, err := json.Marshal(b.at)

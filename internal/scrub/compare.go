@@ -105,7 +105,8 @@ func (p *pass) ask(node string, log, from, to uint64) (map[uint64]uint64, error)
 		}
 		ctx, cancel := context.WithTimeout(p.ctx, askTimeout)
 		answer, err := p.opt.Cluster.Ask(ctx, node, appendNumbers(nil, log, from, to, paced))
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return nil, err
 		}
 		c, begin := amqp.Cursor{Rest: answer}, time.Now()
@@ -119,7 +120,8 @@ func (p *pass) ask(node string, log, from, to uint64) (map[uint64]uint64, error)
 		if c.Bad || next != 0 && next <= from {
 			return nil, errMalformed
 		}
-		if from = next; p.paced {
+		from = next
+		if p.paced {
 			p.budget.charge(2 * time.Since(begin)) // the look-ups that follow cost about as much
 		}
 	}
@@ -224,7 +226,8 @@ func (c *comparison) conclude() {
 	}
 	total := full.undecided
 	in := integrity.Incident{Kind: integrity.Found, Subject: c.opt.Owner(log), Cause: "the copies differ"}
-	if in.Messages = full.undecided; in.Messages > 0 {
+	in.Messages = full.undecided
+	if in.Messages > 0 {
 		c.opt.Incidents.Record(in)
 	}
 	for in.Peer, in.Messages = range full.wrong {

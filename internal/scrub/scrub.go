@@ -298,9 +298,11 @@ func (p *pass) readBatch(r *replica, from, to uint64, digests bool) (b batch, ok
 	var h hasher
 	err := p.work(func() {
 		b.Verified = r.verify(from, to, stepBytes, func(m *store.Message) {
-			switch b.read++; {
+			b.read++
+			switch {
 			case m.Err != nil:
-				if b.damaged = append(b.damaged, m.Seq); b.err == nil {
+				b.damaged = append(b.damaged, m.Seq)
+				if b.err == nil {
 					b.err = m.Err
 				}
 			case digests:
@@ -341,7 +343,8 @@ func (p *pass) checkLog(log, from uint64, step func(next uint64)) {
 			}
 		}
 		p.report.Compared += c.add(b.digests)
-		if from = b.Next; from != 0 && p.ctx.Err() == nil {
+		from = b.Next
+		if from != 0 && p.ctx.Err() == nil {
 			step(from)
 		}
 	}

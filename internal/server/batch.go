@@ -59,7 +59,8 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 		var ready int
 		if name, err := ch.queueName(m.Queue); err == nil {
 			c.holdCancels()
-			if ready, ok = t.changes.DeleteQueue(a, name, m.IfUnused, m.IfEmpty); !ok && c.batch == nil {
+			ready, ok = t.changes.DeleteQueue(a, name, m.IfUnused, m.IfEmpty)
+			if !ok && c.batch == nil {
 				c.sendCancels()
 			}
 		}

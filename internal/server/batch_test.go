@@ -128,7 +128,8 @@ func TestBatch(t *testing.T) {
 				r.open(1)
 				r.open(2)
 				for _, s := range tt.send {
-					if r.send(s.ch, s.m); apart { // a heartbeat ends a batch
+					r.send(s.ch, s.m)
+					if apart { // a heartbeat ends a batch
 						r.out = amqp.AppendFrame(r.out, amqp.FrameHeartbeat, 0, nil)
 					}
 				}

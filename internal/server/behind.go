@@ -67,7 +67,8 @@ func (b *behind) answer(c *conn) {
 		pause = firstPause
 	}
 	b.gotPublish, b.looked, b.seen = false, true, n
-	if b.waits = pause > 0; b.waits {
+	b.waits = pause > 0
+	if b.waits {
 		time.AfterFunc(pause, func() {
 			c.Poke(func() {
 				b.waits = false

@@ -77,7 +77,8 @@ func TestNothingIsLost(t *testing.T) {
 		})
 	}
 	workers.Wait()
-	if mu.Lock(); len(acked) != publishers*each {
+	mu.Lock()
+	if len(acked) != publishers*each {
 		t.Errorf("%d of %d messages were acknowledged", len(acked), publishers*each)
 	}
 	mu.Unlock()
@@ -176,7 +177,8 @@ func TestChurn(t *testing.T) {
 			var ch *client.Channel
 			for range times {
 				if conn == nil || conn.IsClosed() {
-					if conn = h.tryDial(); conn == nil {
+					conn = h.tryDial()
+					if conn == nil {
 						t.Error("a client cannot connect")
 						return
 					}
@@ -224,7 +226,8 @@ func anything(rnd *rand.Rand, conn *client.Connection, ch *client.Channel) (err 
 		err = ch.ExchangeDelete(exchange, some(), false)
 	case 8, 9:
 		var deliveries <-chan client.Delivery
-		if deliveries, err = ch.Consume(queue, "", some(), false, false, false, nil); err == nil {
+		deliveries, err = ch.Consume(queue, "", some(), false, false, false, nil)
+		if err == nil {
 			go func() { // ends with the channel
 				for d := range deliveries {
 					if len(d.Body)%3 > 0 {

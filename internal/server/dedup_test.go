@@ -47,7 +47,8 @@ func (r *repeater) publish(exchange, key, body string, headers client.Table) {
 	r.Helper()
 	c, err := r.ch.PublishWithDeferredConfirm(exchange, key, false, false,
 		client.Publishing{Body: []byte(body), Headers: headers})
-	if must(r, err); c != nil && !c.Wait() {
+	must(r, err)
+	if c != nil && !c.Wait() {
 		r.Errorf("message %s is not confirmed", body)
 	}
 }

@@ -38,7 +38,8 @@ func (c *conn) frame(f amqp.Frame) error {
 	}
 	ch := c.recent
 	if ch == nil || ch.id != f.Channel {
-		if ch = c.channels[f.Channel]; ch == nil {
+		ch = c.channels[f.Channel]
+		if ch == nil {
 			return c.openChannel(f)
 		}
 		c.recent = ch

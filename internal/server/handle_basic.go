@@ -11,7 +11,8 @@ import (
 
 // queueName resolves the queue name in a method: an empty name means the last queue declared on the channel.
 func (ch *channel) queueName(name string) (string, error) {
-	if name = broker.StripName(name); name != "" {
+	name = broker.StripName(name)
+	if name != "" {
 		return name, nil
 	}
 	if ch.lastQueue == "" {

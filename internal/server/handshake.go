@@ -202,7 +202,8 @@ func (c *conn) negotiate() error {
 	if err := c.tune(); err != nil {
 		return err
 	}
-	if m, err = c.expect(); err != nil {
+	m, err = c.expect()
+	if err != nil {
 		return err
 	}
 	open, ok := m.(*amqp.ConnectionOpen)

@@ -114,7 +114,8 @@ func TestRequestsWithoutReading(t *testing.T) {
 				r.c.SetWriteDeadline(time.Now().Add(time.Second)) // the write is expected to block
 				var k int
 				k, err = r.c.Write(r.out)
-				if written += k; written > tt.flood {
+				written += k
+				if written > tt.flood {
 					t.Fatal("all that a client sends is read though it does not read itself")
 				}
 				if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {

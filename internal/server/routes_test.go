@@ -59,7 +59,8 @@ func TestPublishWaitsForRoutes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h, l, r := cutOff(t, tt.mode, tt.modeOk)
 			r.publish(1, "", "new", true, "first")
-			if r.publish(1, "", "new", false, "second"); tt.then != nil {
+			r.publish(1, "", "new", false, "second")
+			if tt.then != nil {
 				r.send(1, tt.then)
 			}
 			r.flush()

@@ -25,7 +25,8 @@ func (c *Conn) SendFile(prefix []byte, file syscall.Conn, offset int64, size int
 	from := func(to uintptr) func(uintptr) {
 		return func(fd uintptr) {
 			var n int
-			if n, failed = syscall.Sendfile(int(to), int(fd), &offset, size); n > 0 {
+			n, failed = syscall.Sendfile(int(to), int(fd), &offset, size)
+			if n > 0 {
 				size -= n
 			} else if failed == nil {
 				failed = io.ErrUnexpectedEOF

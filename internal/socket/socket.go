@@ -155,7 +155,8 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.backlog) == 0 {
-		if n, err = c.send(p); err != nil {
+		n, err = c.send(p)
+		if err != nil {
 			return n, err
 		}
 	}

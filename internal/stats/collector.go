@@ -89,7 +89,8 @@ func (c *Collector) Collect() {
 		m.visit.Unlock()
 		list[i] = nil
 	}
-	if c.spare = list; cap(list) > 1<<16 {
+	c.spare = list
+	if cap(list) > 1<<16 {
 		c.spare = nil
 	}
 }

@@ -58,7 +58,8 @@ type record struct {
 // each. Few records need the mask's second word, so the lowest bit of the ticks tells whether it is there.
 func (r *record) append(b []byte, before Tick) []byte {
 	b = binary.AppendUvarint(b, uint64(r.at-before)<<1|min(r.mask[1], 1))
-	if b = binary.AppendUvarint(b, r.mask[0]); r.mask[1] != 0 {
+	b = binary.AppendUvarint(b, r.mask[0])
+	if r.mask[1] != 0 {
 		b = binary.AppendUvarint(b, r.mask[1])
 	}
 	for _, v := range r.values {

@@ -35,7 +35,8 @@ func TestTimes(t *testing.T) {
 		t.Fatalf("%d spreads, want %d", len(got), len(want))
 	}
 	for i, s := range got {
-		if want[i].At = at.Add(-time.Duration(i) * Interval); s != want[i] {
+		want[i].At = at.Add(-time.Duration(i) * Interval)
+		if s != want[i] {
 			t.Errorf("%d: %+v, want %+v", i, s, want[i])
 		}
 	}

@@ -95,7 +95,8 @@ func (s *Store) checkFile(f *file, pace func(func()) error) (err error) {
 			return
 		}
 		defer s.unpin(f)
-		if found = inPlace(f.f, f.size); found == nil && pace != nil {
+		found = inPlace(f.f, f.size)
+		if found == nil && pace != nil {
 			found = f.readMetadata(!active && f.sealed)
 			if found != nil && active { // the committer may have sealed it during the read
 				found = f.readMetadata(false)
@@ -307,7 +308,8 @@ func (s *Store) reportFaults() (out []Fault) {
 		s.mu.Lock()
 		f.Healed = f.reopened && !s.stale || f.file != nil && !s.holds(f.file)
 		s.mu.Unlock()
-		if out = append(out, f.Fault); !f.Healed {
+		out = append(out, f.Fault)
+		if !f.Healed {
 			f.Fresh = false
 			kept = append(kept, f)
 		}

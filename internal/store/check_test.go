@@ -47,7 +47,8 @@ func (r *rig) checkFiles() (faults []store.Fault) {
 func verify(t *testing.T, q *store.Queue) (n int, damaged []uint64) {
 	for from := uint64(1); from != 0; {
 		from = q.Verify(from, q.Last(), 10<<10, func(m *store.Message) {
-			if n++; m.Err != nil {
+			n++
+			if m.Err != nil {
 				damaged = append(damaged, m.Seq)
 			} else if err := checkMessage(q.ID(), m); err != nil {
 				t.Errorf("message %d: %v", m.Seq, err)

@@ -224,7 +224,8 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 		return false, false
 	}
 	q.warm(now)
-	if held = !last && q.holds(now); held {
+	held = !last && q.holds(now)
+	if held {
 		c.lookAt = earlier(c.lookAt, q.patience.since.Add(q.s.opt.Patience))
 	} else if q.elided > 0 && !q.chained {
 		// More messages will probably be held back. If a look is planned already, they need not wake the committer.
@@ -280,7 +281,8 @@ func (c *commit) takeMessages(t *batch, limit int) {
 
 // takes reports whether o fits into the commit, and counts it if it has to be written.
 func (c *commit) takes(o *op, f Flush, limit int) bool {
-	if o.skip = o.state != opWaiting; o.skip {
+	o.skip = o.state != opWaiting
+	if o.skip {
 		return true
 	}
 	size := padded(int(o.size))

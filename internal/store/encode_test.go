@@ -17,7 +17,8 @@ type tape struct {
 var errTape = errors.New("torn tape")
 
 func (t *tape) WriteAt(p []byte, off int64) (int, error) {
-	if t.ends = append(t.ends, int(off)+len(p)); len(t.ends) == t.failAt || int(off) != len(t.data) {
+	t.ends = append(t.ends, int(off)+len(p))
+	if len(t.ends) == t.failAt || int(off) != len(t.data) {
 		return 0, errTape
 	}
 	t.data = append(t.data, p...)

@@ -51,7 +51,8 @@ func (s *Store) look(f *file) (extentState, error) {
 		}
 		at := uint64(e.off) / recordAlign
 		lives, was, count := q.status(e.seq, f)
-		if live.next(at, lives); lives {
+		live.next(at, lives)
+		if lives {
 			found++
 		}
 		out.next(at, was)

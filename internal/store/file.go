@@ -126,7 +126,8 @@ func (h *fileHead) parse(b []byte) (ok bool) {
 		h.bounds = append(h.bounds, bound{le.Uint64(b[headFixed+16*i:]), le.Uint64(b[headFixed+16*i+8:])})
 	}
 	link := b[headSize:][:linkSize]
-	if h.linked = le.Uint32(link) == crc32.Update(uint32(h.salt), castagnoli, link[4:]); h.linked {
+	h.linked = le.Uint32(link) == crc32.Update(uint32(h.salt), castagnoli, link[4:])
+	if h.linked {
 		h.prev = bound{le.Uint64(link[4:]), le.Uint64(link[12:])}
 	} else if !allZero(link) {
 		return false
@@ -261,7 +262,8 @@ func (s *Store) newFile(size int64) (*file, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make %s: %w", name, err)
 	}
-	if err = f.Allocate(size); err == nil {
+	err = f.Allocate(size)
+	if err == nil {
 		err = s.fs.SyncDir(s.dir)
 	}
 	if err != nil {

@@ -43,7 +43,8 @@ func (f osFile) control(name string, call func(fd int) error) error {
 	}
 	if cerr := c.Control(func(fd uintptr) {
 		for {
-			if err = call(int(fd)); err != syscall.EINTR {
+			err = call(int(fd))
+			if err != syscall.EINTR {
 				return
 			}
 		}

@@ -58,7 +58,8 @@ func (s *Store) maintain() error {
 			return errors.Join(err, perr, s.keepSpare())
 		}
 		// Recycle in each round: while the disk is busy there is always another one.
-		if err = errors.Join(err, s.recycle()); err != nil {
+		err = errors.Join(err, s.recycle())
+		if err != nil {
 			return errors.Join(err, s.keepSpare())
 		}
 	}

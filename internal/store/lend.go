@@ -61,7 +61,8 @@ func (r *readRequest) lend(p place, out []Message) (_ []Message, ok bool) {
 	out = append(out, Message{})
 	m := &out[len(out)-1]
 	h.message(rec[recordHeader:], m)
-	if m.Body = nil; !r.may(m) {
+	m.Body = nil
+	if !r.may(m) {
 		*m = Message{}
 		return out[:len(out)-1], false
 	}

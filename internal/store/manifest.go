@@ -98,9 +98,12 @@ func (m *manifest) decode(b []byte) error {
 	if len(b) < manifestHead || string(b[:8]) != manifestMagic {
 		return errManifest
 	}
-	if n := le.Uint32(b[12:]); uint64(n) > uint64(len(b)-manifestHead) {
+	size := le.Uint32(b[12:])
+	if uint64(size) > uint64(len(b)-manifestHead) {
 		return errManifest
-	} else if b = b[:manifestHead+int(n)]; crc32.Checksum(b[12:], castagnoli) != le.Uint32(b[8:]) {
+	}
+	b = b[:manifestHead+int(size)]
+	if crc32.Checksum(b[12:], castagnoli) != le.Uint32(b[8:]) {
 		return errManifest
 	}
 	m.gen = le.Uint64(b[16:])

@@ -234,7 +234,8 @@ func (r *recovery) restoreQueues() {
 	if r.report.ManifestLost || slices.ContainsFunc(r.absent, isExtent) {
 		r.faults++
 	}
-	if r.absent = slices.DeleteFunc(r.absent, isExtent); r.faults == 0 {
+	r.absent = slices.DeleteFunc(r.absent, isExtent)
+	if r.faults == 0 {
 		return
 	}
 	for _, q := range r.s.queues {
@@ -279,7 +280,8 @@ func (r *recovery) conclude(q *Queue) {
 	if q.tip.seq < q.last && q.tip.file == 0 {
 		q.tip.seq = q.last
 	}
-	if q.tracked = q.numbered || q.tip.file != 0 || missing > 0; q.tracked {
+	q.tracked = q.numbered || q.tip.file != 0 || missing > 0
+	if q.tracked {
 		r.s.tracked = append(r.s.tracked, q)
 	}
 }

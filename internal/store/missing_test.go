@@ -27,7 +27,8 @@ func fates(t *testing.T, q *store.Queue) map[uint64]bool {
 		}
 		for i := range list {
 			m := &list[i]
-			if all[m.Seq], from = m.Err == nil, m.Seq+1; m.Err != nil {
+			all[m.Seq], from = m.Err == nil, m.Seq+1
+			if m.Err != nil {
 				continue
 			}
 			if err := checkMessage(q.ID(), m); err != nil {
@@ -85,7 +86,8 @@ func damageStore(t *testing.T, seed uint64) {
 	}
 	after := r.disk.Crash(seed)
 	r.st.Sign(7)
-	if r.close(); rng.IntN(2) == 0 {
+	r.close()
+	if rng.IntN(2) == 0 {
 		after = r.disk.Crash(seed)
 	}
 	var faults []string

@@ -64,8 +64,10 @@ func (s *Store) copyLive(files []*file, hurry bool) (*file, error) {
 		return nil, err
 	}
 	s.claim(to, false)
-	if err = to.begin(kindExtent, nil); err == nil {
-		if err = s.copyMoves(to, moves, hurry); err == nil {
+	err = to.begin(kindExtent, nil)
+	if err == nil {
+		err = s.copyMoves(to, moves, hurry)
+		if err == nil {
 			err = to.seal()
 		}
 	}
@@ -112,7 +114,8 @@ func (s *Store) copyMoves(to *file, moves []move, hurry bool) error {
 		to.end += int64(len(out))
 		n := len(out)
 		out = out[:0]
-		if unsynced += n; unsynced >= 8*moveBlock { // keeps the committer's syncs from waiting behind a lot of data
+		unsynced += n
+		if unsynced >= 8*moveBlock { // keeps the committer's syncs from waiting behind a lot of data
 			unsynced = 0
 			if err := to.f.Sync(); err != nil {
 				return fmt.Errorf("sync %s: %w", to.name, err)

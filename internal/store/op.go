@@ -73,11 +73,13 @@ func (l *line) add(m *Message, size int, pool *opPool) {
 
 // take removes and returns the first n ops. If no others wait it hands over the array, so that an idle queue has none.
 func (l *line) take(n int, pool *opPool) (ops []op) {
-	if ops = l.waiting(); n == len(ops) {
+	ops = l.waiting()
+	if n == len(ops) {
 		*l = line{}
 		return ops
 	}
-	if ops = nil; n > 0 {
+	ops = nil
+	if n > 0 {
 		ops = append(pool.get(), l.waiting()[:n]...)
 		l.drop(n)
 	}
@@ -87,7 +89,8 @@ func (l *line) take(n int, pool *opPool) (ops []op) {
 // drop discards the first n ops.
 func (l *line) drop(n int) {
 	clear(l.waiting()[:n])
-	if l.head += n; l.head == len(l.ops) {
+	l.head += n
+	if l.head == len(l.ops) {
 		l.ops, l.head = l.ops[:0], 0
 	}
 }

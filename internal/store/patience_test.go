@@ -101,7 +101,8 @@ func TestPatienceWithMessagesThatStay(t *testing.T) {
 			q.Message(&m)
 			q.Submit()
 			if begin := time.Now(); m.Stays {
-				if r.events.durable(seq); time.Since(begin) > 0 {
+				r.events.durable(seq)
+				if time.Since(begin) > 0 {
 					t.Fatalf("message %d was held back", seq)
 				}
 			}

@@ -351,7 +351,8 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 	}
 	q.stir()
 	q.recounts = append(q.recounts, Range{seq, uint64(deliveries)})
-	if q.count(seq, deliveries); taken {
+	q.count(seq, deliveries)
+	if taken {
 		q.note(seq, deliveries) // even 0, or the commit would note the count that the record has
 	}
 }

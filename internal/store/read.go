@@ -93,7 +93,8 @@ func (q *Queue) ReadEach(seqs []uint64, maxBytes int, done func([]Message, error
 }
 
 func (q *Queue) read(r *readRequest) {
-	if r.q = q; !q.s.reads.add(r) {
+	r.q = q
+	if !q.s.reads.add(r) {
 		r.done(nil, ErrClosed)
 	}
 }
@@ -182,7 +183,8 @@ func (r *readRequest) fetchAll(places []place) []Message {
 	out := NewList(len(places))
 	for copied := 0; len(places) > 0 && (r.may == nil || copied < r.copyMax); {
 		n, lent := 1, false
-		if out, lent = r.lend(places[0], out); !lent {
+		out, lent = r.lend(places[0], out)
+		if !lent {
 			n = together(places)
 			copied += int(places[n-1].off + places[n-1].size - places[0].off)
 			out = r.q.s.fetch(r.q.id, places[:n], out)
@@ -215,7 +217,8 @@ func (r *readRequest) find(places []place) (_ []place, out []Message, paged *chu
 	defer q.mu.Unlock()
 	room := r.max
 	for _, w := range r.wanted {
-		if places, paged = q.index.places(w, &room, places, q.counts); paged != nil && len(places) == 0 {
+		places, paged = q.index.places(w, &room, places, q.counts)
+		if paged != nil && len(places) == 0 {
 			return places, nil, paged, false
 		}
 		if paged != nil || room <= 0 && len(places) > 0 {
@@ -260,7 +263,8 @@ func (x *index) places(w Range, room *int, places []place, counts map[uint64]uin
 		}
 		for m := c.live & c.mask(w.From, w.To); m != 0; m &= m - 1 {
 			s := c.slots[bits.TrailingZeros64(m)]
-			if *room -= int(s.size); *room < 0 && len(places) > 0 {
+			*room -= int(s.size)
+			if *room < 0 && len(places) > 0 {
 				return places, nil
 			}
 			c.file.pins.Add(1)

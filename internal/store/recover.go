@@ -175,11 +175,13 @@ func (r *recovery) openFiles() error {
 		}
 		s.lastName = max(s.lastName, n)
 		f := &file{name: s.dir + "/" + base}
-		if f.f, err = s.fs.Open(f.name); err != nil {
+		f.f, err = s.fs.Open(f.name)
+		if err != nil {
 			return err
 		}
 		r.all = append(r.all, f)
-		if f.size, err = f.f.Size(); err != nil {
+		f.size, err = f.f.Size()
+		if err != nil {
 			return err
 		}
 		h, ok, err := readHead(f.f)
@@ -288,7 +290,8 @@ func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
 		}
 		for e.typ == typeHole && len(damaged) > 0 {
 			d := &damaged[0]
-			if damaged = damaged[1:]; d.off == int64(e.off) {
+			damaged = damaged[1:]
+			if d.off == int64(e.off) {
 				yield(e, d)
 				return
 			}
@@ -583,7 +586,8 @@ func (p *replay) entry(e *entry, d *damage) {
 // queue returns the queue with an id, nil if it is dropped.
 func (p *replay) queue(id uint64) *Queue {
 	if p.q == nil || p.q.id != id {
-		if p.q = nil; !p.dropped[id] {
+		p.q = nil
+		if !p.dropped[id] {
 			p.q = p.s.queueLocked(id)
 		}
 	}

@@ -164,7 +164,8 @@ func (q *Queue) each(from uint64, yield func(Range) bool) {
 func (c *chunk) each(from uint64, yield func(Range) bool) bool {
 	if c.slots == nil {
 		for r := range c.page.live.runs() {
-			if r.From = max(r.From, from); r.From <= r.To && !yield(r) {
+			r.From = max(r.From, from)
+			if r.From <= r.To && !yield(r) {
 				return false
 			}
 		}

@@ -67,7 +67,8 @@ func TestWhole(t *testing.T) {
 			if op.Kind != "sync" || after != nil {
 				return nil
 			}
-			if cut--; cut == 0 {
+			cut--
+			if cut == 0 {
 				fates.mu.Lock()
 				promised = fates.durable
 				fates.mu.Unlock()

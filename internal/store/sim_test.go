@@ -453,7 +453,8 @@ func (s *sim) all(q *simQueue) iter.Seq[store.Message] {
 				if err := checkMessage(q.id, &m); err != nil && !s.faults {
 					s.fatalf("queue %d: message %d after the restart: %v", q.id, m.Seq, err)
 				}
-				if from = m.Seq + 1; !yield(m) {
+				from = m.Seq + 1
+				if !yield(m) {
 					return
 				}
 			}

@@ -588,7 +588,8 @@ func TestPrioritiesWhileMoved(t *testing.T) {
 		}
 	})
 	slices.Sort(seqs)
-	if seqs = slices.Compact(seqs); !slices.Equal(seqs, numbers(1, 5)) {
+	seqs = slices.Compact(seqs)
+	if !slices.Equal(seqs, numbers(1, 5)) {
 		t.Errorf("the messages are %v, want 1 to 5", seqs)
 	}
 }

@@ -82,7 +82,8 @@ func TestHeavyTenantDoesNotStarve(t *testing.T) {
 		large.Submit()
 		var q *store.Queue
 		next := func(last uint64) {
-			if commits = last; !arrived && last < most {
+			commits = last
+			if !arrived && last < most {
 				q.Message(&store.Message{Seq: last + 1})
 				q.Submit()
 			}

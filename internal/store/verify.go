@@ -107,7 +107,8 @@ func reread(rec []byte, queue uint64, p place, m *Message) (restored bool) {
 	err := read(direct{f})
 	if err != nil && read(f) == nil {
 		// No sync, which could take an error that is meant for the committer. The direct read flushes the pages.
-		if _, err = f.WriteAt(rec, int64(p.off)); err == nil {
+		_, err = f.WriteAt(rec, int64(p.off))
+		if err == nil {
 			err = read(direct{f})
 		}
 		restored = err == nil

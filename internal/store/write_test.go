@@ -13,7 +13,8 @@ func TestLateAlarm(t *testing.T) {
 	w.end()
 	w.begin()
 	w.fire() // of the first
-	if w.end(); slow {
+	w.end()
+	if slow {
 		t.Error("the disk is said to be slow for ever")
 	}
 }

@@ -148,7 +148,8 @@ func (c *conn) appendAnswers(publisher uint8, ids []idRange, code wire.Code) {
 			if r.n == 0 {
 				r, ids = ids[0], ids[1:]
 			}
-			if f = f.U64(r.first); code != wire.OK {
+			f = f.U64(r.first)
+			if code != wire.OK {
 				f = f.Code(code)
 			}
 			r.first, r.n = r.first+1, r.n-1

@@ -96,7 +96,8 @@ func (c *conn) refuse(cmd *wire.Command, code wire.Code, why string) {
 }
 
 func (c *conn) authenticate(cmd *wire.Command) {
-	if c.user = c.login(cmd); c.user == nil {
+	c.user = c.login(cmd)
+	if c.user == nil {
 		return
 	}
 	o := &c.srv.opt

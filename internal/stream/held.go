@@ -29,7 +29,8 @@ const (
 
 // hold holds the items of a Publish if there is an alarm, and reports whether it did.
 func (c *conn) hold(p *publisher, items []byte, filtered bool) bool {
-	if c.releaseHeld(); len(c.held.list) == 0 && !c.srv.opt.Broker.Alarms.Blocked() {
+	c.releaseHeld()
+	if len(c.held.list) == 0 && !c.srv.opt.Broker.Alarms.Blocked() {
 		return false
 	}
 	buf := amqp.TightBuffer(len(items))

@@ -106,7 +106,8 @@ func (s *subscription) info() broker.SubscriptionInfo {
 	s.c.Out.Lock()
 	defer s.c.Out.Unlock()
 	info.Credit, info.Delivered = s.credit, s.delivered
-	if info.Active = s.reading != nil; info.Active {
+	info.Active = s.reading != nil
+	if info.Active {
 		info.Position.Offset, info.Position.Lag = s.reading.Position()
 	}
 	return info

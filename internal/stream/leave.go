@@ -49,7 +49,8 @@ func (c *conn) hangUp(why string) {
 // linger ends the connection when the client has read everything. Clients go on sending, credit above all, and a socket
 // that is closed before that input is read resets the connection, which destroys the output on its way.
 func (c *conn) linger() {
-	if c.phase = leaving; !c.Closing() {
+	c.phase = leaving
+	if !c.Closing() {
 		c.CloseIn(closeTimeout)
 	}
 	c.Out.Lock()

@@ -89,7 +89,8 @@ func (c *conn) publish(cmd *wire.Command) {
 	filtered, n := cmd.Version == 2, uint32(0)
 	var it chunk.Item
 	for rest, ok := cmd.Data, true; len(rest) > 0; n++ {
-		if rest, ok = it.Parse(rest, filtered); !ok {
+		rest, ok = it.Parse(rest, filtered)
+		if !ok {
 			c.unknownFrame(cmd)
 			return
 		}
@@ -132,7 +133,8 @@ func (p *publisher) submit(buf *amqp.Buffer, items []byte, filtered bool) {
 		ok := c.srv.acceptable(&it.StreamEntry)
 		if !ok || !load.Add(queue.LoadOf(&it)) {
 			p.addBatch(buf, items[:len(items)-len(rest)], filtered, load)
-			if items, load = rest, (queue.Load{}); ok {
+			items, load = rest, (queue.Load{})
+			if ok {
 				continue
 			}
 			c.refuseItems(p.id, rest[:len(rest)-len(next)], filtered, wire.PreconditionFailed)

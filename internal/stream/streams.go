@@ -70,7 +70,8 @@ func queueArguments(ps wire.Properties) (args amqp.Table, ok bool) {
 		field := amqp.Field{Name: "x-" + name, Value: text}
 		if createArguments[name] {
 			var err error
-			if field.Value, err = strconv.ParseInt(text, 10, 64); err != nil {
+			field.Value, err = strconv.ParseInt(text, 10, 64)
+			if err != nil {
 				return nil, false
 			}
 		}
@@ -140,7 +141,8 @@ func (c *conn) metadata(cmd *wire.Command) {
 			continue
 		}
 		leader, ok, replicas := c.locate(q)
-		if p.code = wire.StreamNotAvailable; !ok {
+		p.code = wire.StreamNotAvailable
+		if !ok {
 			continue
 		}
 		p.code, p.leader = wire.OK, reference(leader)
@@ -213,7 +215,8 @@ func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 		var err error
 		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: queue.MarkOwner(c.user.UserName)}
 		value, ok, err = q.Mark(ctx, key)
-		if code = codeOf(err); code == wire.OK && !ok {
+		code = codeOf(err)
+		if code == wire.OK && !ok {
 			code = missing
 		}
 	}

@@ -154,7 +154,8 @@ func (c *conn) unsubscribe(cmd *wire.Command) {
 }
 
 func (c *conn) removeSubscription(s *subscription) {
-	if s.stop(); s.member != nil {
+	s.stop()
+	if s.member != nil {
 		s.use.q.Quit(s.member)
 	}
 	s.tell(false)

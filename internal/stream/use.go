@@ -32,7 +32,8 @@ const moveTimeout = 10 * time.Second
 func (c *conn) use(q *broker.Queue) *use {
 	u := c.uses[q]
 	if u == nil {
-		if u = (&use{c: c, q: q}); !q.Watch(u) {
+		u = (&use{c: c, q: q})
+		if !q.Watch(u) {
 			return nil
 		}
 		if c.uses == nil {

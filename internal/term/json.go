@@ -37,13 +37,15 @@ func numbers(v any) (_ any, err error) {
 		return v.Float64()
 	case []any:
 		for i := range v {
-			if v[i], err = numbers(v[i]); err != nil {
+			v[i], err = numbers(v[i])
+			if err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for k := range v {
-			if v[k], err = numbers(v[k]); err != nil {
+			v[k], err = numbers(v[k])
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -100,7 +102,8 @@ func field(v any, depth int) (any, error) {
 		a := make(amqp.Array, len(v))
 		for i := range v {
 			var err error
-			if a[i], err = field(v[i], depth+1); err != nil {
+			a[i], err = field(v[i], depth+1)
+			if err != nil {
 				return nil, err
 			}
 		}

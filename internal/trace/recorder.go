@@ -26,7 +26,8 @@ type log struct {
 
 // count adds n to the number of steps in a queue.
 func (l *log) count(queue string, n int) {
-	if l.steps[queue] += n; l.steps[queue] == 0 {
+	l.steps[queue] += n
+	if l.steps[queue] == 0 {
 		delete(l.steps, queue)
 	}
 }

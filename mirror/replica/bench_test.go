@@ -51,8 +51,9 @@ func newBench(t testing.TB, nodes int) *bench {
 			t.Fatal(err)
 		}
 		n.id = self.Node
-		if n.store, _, err = store.Open(store.OS, t.TempDir(),
-			store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}); err != nil {
+		n.store, _, err = store.Open(store.OS, t.TempDir(),
+			store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }})
+		if err != nil {
 			t.Fatal(err)
 		}
 		n.r = New(Options{Store: n.store, Cache: &queue.Cache{Limit: 64 << 20}, Net: n, Host: n,
@@ -63,9 +64,10 @@ func newBench(t testing.TB, nodes int) *bench {
 				b.commands <- func(t *mirror.Table) []mirror.Change { return t.Ask(q, &c) }
 			}})
 		b.nodes = append(b.nodes, n)
-		if n.net, err = cluster.Listen(cluster.Options{Self: self,
+		n.net, err = cluster.Listen(cluster.Options{Self: self,
 			Keys:   cluster.Keys{Secret: "a secret of the tests alone"},
-			Listen: "127.0.0.1:0", Handler: n, Log: slog.New(slog.DiscardHandler)}); err != nil {
+			Listen: "127.0.0.1:0", Handler: n, Log: slog.New(slog.DiscardHandler)})
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -269,7 +271,8 @@ func (c *client) consume(n int) {
 		c.mu.Lock()
 		acks, c.acks = c.acks, acks[:0]
 		c.mu.Unlock()
-		if n -= len(acks); len(acks) > 0 {
+		n -= len(acks)
+		if len(acks) > 0 {
 			c.q.Submit(acks)
 		}
 	}

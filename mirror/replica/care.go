@@ -184,7 +184,8 @@ func (s *feeds) take() func() {
 		}
 		f := ln.waiting[0]
 		s.lines = slices.Delete(s.lines, i, i+1)
-		if ln.waiting = ln.waiting[1:]; len(ln.waiting) > 0 {
+		ln.waiting = ln.waiting[1:]
+		if len(ln.waiting) > 0 {
 			s.lines = append(s.lines, ln)
 		}
 		s.busy++

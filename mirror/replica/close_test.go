@@ -18,7 +18,8 @@ func TestCloseWhileTelling(t *testing.T) {
 			p := &part{r: r}
 			telling.Go(func() {
 				for i := range 200 {
-					if p.host(func() {}); i == 20 {
+					p.host(func() {})
+					if i == 20 {
 						begun <- struct{}{}
 					}
 				}

@@ -33,7 +33,8 @@ type copies struct {
 func (r *Replicas) Copies(id mirror.GroupID) (_ queue.Copies, fresh bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if fresh = r.copies[id] == nil; fresh {
+	fresh = r.copies[id] == nil
+	if fresh {
 		r.copies[id] = &copies{r: r, id: id}
 	}
 	return r.copies[id], fresh
@@ -116,7 +117,8 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, req request, done func(excerpt)
 			source = queue.Lending(source)
 		}
 		have := func(list []store.Message, err error) {
-			if x.list = list; err != nil {
+			x.list = list
+			if err != nil {
 				x = excerpt{}
 			}
 			done(x)
@@ -127,7 +129,8 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, req request, done func(excerpt)
 			source.Read(from, to, req.maxBytes, have)
 			return
 		}
-		if x.last = min(to, uint64(p.group.Committed())); x.last < from {
+		x.last = min(to, uint64(p.group.Committed()))
+		if x.last < from {
 			done(excerpt{})
 			return
 		}
@@ -211,7 +214,8 @@ func (f *fetch) take(x excerpt) (ended bool) {
 	} else if len(list) > 0 {
 		hole = list[len(list)-1].Seq
 	}
-	if release(list); hole >= f.from {
+	release(list)
+	if hole >= f.from {
 		if f.hole == 0 || hole < f.hole {
 			f.hole = hole
 		}
@@ -243,7 +247,8 @@ func (c *copies) ask(f *fetch) {
 	for (len(nodes) > 0 || len(asked) > 0) && !r.closed.Load() {
 		if len(nodes) > 0 {
 			n := nodes[0]
-			if nodes = nodes[1:]; !r.isReady(n) || r.opt.Net.Send(n, [][]byte{request}) != nil {
+			nodes = nodes[1:]
+			if !r.isReady(n) || r.opt.Net.Send(n, [][]byte{request}) != nil {
 				continue
 			}
 			asked = append(asked, n)
@@ -254,7 +259,8 @@ func (c *copies) ask(f *fetch) {
 		}
 		select {
 		case x := <-answers:
-			if asked = slices.DeleteFunc(asked, func(n mirror.NodeID) bool { return n == x.node }); f.take(x) {
+			asked = slices.DeleteFunc(asked, func(n mirror.NodeID) bool { return n == x.node })
+			if f.take(x) {
 				return
 			}
 		case <-time.After(wait):
@@ -431,7 +437,8 @@ func (r *Replicas) fetched(from mirror.NodeID, b []byte) (err error) {
 	}
 	buf := amqp.TightBuffer(len(c.Rest)) // the link's buffer holds much else too, and a cache may keep the entries
 	defer buf.Release(1)
-	if x.list, err = parseEntries(nil, append(buf.Bytes()[:0], c.Rest...), 0, mirror.Index(x.last)); err != nil {
+	x.list, err = parseEntries(nil, append(buf.Bytes()[:0], c.Rest...), 0, mirror.Index(x.last))
+	if err != nil {
 		return err
 	}
 	for i := range x.list {

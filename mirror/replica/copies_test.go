@@ -118,11 +118,13 @@ func (s shelf) read(n mirror.NodeID, last uint64) (got []string) {
 		c.Read(from, last, 1<<20, func(list []store.Message, err error) {
 			defer close(done)
 			defer release(list)
-			if from = last + 1; err != nil {
+			from = last + 1
+			if err != nil {
 				got = append(got, err.Error())
 			}
 			for _, m := range list {
-				switch from = m.Seq + 1; {
+				from = m.Seq + 1
+				switch {
 				case m.Err != nil:
 					got = append(got, fmt.Sprint("-", m.Seq))
 				case bytes.HasSuffix(m.Body, chunkText(m.Seq)):
@@ -296,7 +298,8 @@ func FuzzFetchFrames(f *testing.F) {
 				t.Fatalf("the answer is %x", net.frames)
 			}
 		}
-		if net.frames = nil; r.serveDamaged(2, b) == nil && len(net.frames) != 1 {
+		net.frames = nil
+		if r.serveDamaged(2, b) == nil && len(net.frames) != 1 {
 			t.Fatalf("the answer about a damaged copy is %x", net.frames)
 		}
 		answers := make(chan excerpt, 1)

@@ -30,7 +30,8 @@ func (p *part) host(f func()) {
 	if begun {
 		return
 	}
-	if e.line = append(e.line, p); len(e.line) == 1 {
+	e.line = append(e.line, p)
+	if len(e.line) == 1 {
 		p.r.tasks.Go(p.serveHost) // ends when there is nothing to call
 	}
 }
@@ -39,7 +40,8 @@ func (p *part) host(f func()) {
 func (e *errands) started() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.line = e.line[1:]; len(e.line) == 0 {
+	e.line = e.line[1:]
+	if len(e.line) == 0 {
 		e.line = nil
 		return
 	}
@@ -55,8 +57,11 @@ func (p *part) serveHost() {
 		tasks := e.of[p]
 		if len(tasks) > 0 {
 			e.of[p] = nil
-		} else if delete(e.of, p); len(e.of) == 0 {
-			e.of = nil // the map may have been very large
+		} else {
+			delete(e.of, p)
+			if len(e.of) == 0 {
+				e.of = nil // the map may have been very large
+			}
 		}
 		e.mu.Unlock()
 		if len(tasks) == 0 {

@@ -169,7 +169,8 @@ func (p *part) append(e mirror.Epoch, last mirror.Index, entries []store.Message
 		release(entries)
 		return
 	}
-	if lo.chain(); lo.disk != nil {
+	lo.chain()
+	if lo.disk != nil {
 		lo.disk.Delivered(lo.journal.Number(min(p.group.Committed(), p.group.Safe())))
 	}
 	if mark, needed := lo.journal.Extend(e, last); needed {
@@ -196,7 +197,8 @@ func (lo *local) notice(m *store.Message) {
 		lo.ledger = true
 	}
 	if m.Flags&store.FlagTimed != 0 {
-		if lo.timed = true; m.Expires == queue.LedgerTime {
+		lo.timed = true
+		if m.Expires == queue.LedgerTime {
 			lo.ledger = true
 		}
 	}
@@ -333,7 +335,8 @@ func (lo *local) submit() {
 // stored is called when the base has stored all up to number.
 func (p *part) stored(number uint64, w *work) {
 	lo := &p.local
-	if lo.safe = max(lo.safe, number); lo.safe >= lo.after {
+	lo.safe = max(lo.safe, number)
+	if lo.safe >= lo.after {
 		lo.safe = max(lo.safe, lo.upTo)
 	}
 	number = lo.safe

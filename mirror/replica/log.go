@@ -82,7 +82,8 @@ type waiting struct {
 func newLog(p *part, begun, given mirror.Index, alone bool) *log {
 	l := &log{p: p, disk: p.local.disk, begun: begun, given: given}
 	l.shared.l = l
-	if l.appender = &l.shared; alone {
+	l.appender = &l.shared
+	if alone {
 		l.direct = &directLog{base: p.local.base, l: l}
 		l.appender = l.direct
 	}
@@ -297,7 +298,8 @@ func (l *log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 		list = list[:0]
 	}
 	l.p.local.base.Priorities(func(seq uint64, priority uint8, bytes int64) {
-		if list = append(list, message{seq, priority, bytes}); len(list) == cap(list) {
+		list = append(list, message{seq, priority, bytes})
+		if len(list) == cap(list) {
 			pass()
 		}
 	})

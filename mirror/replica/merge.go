@@ -58,7 +58,8 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 		// The own log is a source too: a lost mark makes its last entries before the next mark look truncated.
 		err := m.take(p.r.opt.Self().Node)
 		if err == nil && prev < damage.To {
-			if err = m.takeAll(0); err == nil {
+			err = m.takeAll(0)
+			if err == nil {
 				m.remember()
 			}
 		}
@@ -233,7 +234,8 @@ func (m *merge) take(n mirror.NodeID) (err error) {
 		return err
 	}
 	if m.own == nil {
-		if m.own, err = m.p.inventory(m.from); err != nil {
+		m.own, err = m.p.inventory(m.from)
+		if err != nil {
 			return err
 		}
 	}

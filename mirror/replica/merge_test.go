@@ -49,7 +49,8 @@ func newLogClusterOf(t testing.TB, seed uint64, policy *mirror.Policy) *logClust
 		var ids []int
 		for {
 			list, err := next()
-			if ids = append(ids, takeIDs(list)...); err != nil {
+			ids = append(ids, takeIDs(list)...)
+			if err != nil {
 				return err
 			}
 			if len(list) == 0 {
@@ -110,7 +111,8 @@ func (c *logCluster) publish(n, size int) {
 	log := c.leader()
 	for range n {
 		appendMessage(log, size)
-		if log.Submit(); log.Last()%10 == 0 {
+		log.Submit()
+		if log.Last()%10 == 0 {
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
@@ -664,7 +666,8 @@ func TestSimMerge(t *testing.T) {
 			c.handOver(mirror.NodeID(1 + rng.IntN(3)))
 			count := map[int]int{}
 			for _, id := range append(c.finish(), c.salvaged...) {
-				if count[id]++; count[id] > 1 {
+				count[id]++
+				if count[id] > 1 {
 					repeated++
 				}
 			}

@@ -215,7 +215,8 @@ func (p *part) run(borrowed bool) {
 		}
 		p.arm()
 		p.rest()
-		if used = batch; cap(used) > 1024 {
+		used = batch
+		if cap(used) > 1024 {
 			used = nil
 		}
 	}
@@ -316,7 +317,8 @@ func (p *part) step(ev *event, w *work) {
 			p.timer = nil
 		}
 		p.group.Tick(p.r.now(), &w.out)
-		if p.carryOut(w); p.group.Refusing() {
+		p.carryOut(w)
+		if p.group.Refusing() {
 			p.log.makeDo() // a node that is cut off gets no decision
 		}
 	case quarantined:
@@ -356,7 +358,8 @@ func (p *part) hear(ev *event, w *work) {
 		}
 		if ev.m.Kind == mirror.Ship {
 			var err error
-			if w.entries, err = parseEntries(w.entries[:0], ev.frame, ev.m.Prev, ev.m.Last); err != nil {
+			w.entries, err = parseEntries(w.entries[:0], ev.frame, ev.m.Prev, ev.m.Last)
+			if err != nil {
 				p.logError("malformed entries of a mirrored queue", "from", ev.from, "error", err)
 				p.mend(w) // the leader begins anew
 				return
@@ -402,7 +405,8 @@ func (p *part) decided(d *mirror.Decision, w *work) {
 		return
 	}
 	if v := d.Policy.Volatile; v != p.local.volatile {
-		if p.local.volatile = v; p.log == nil || p.log.direct == nil {
+		p.local.volatile = v
+		if p.log == nil || p.log.direct == nil {
 			p.local.handle(p)
 		}
 	}
@@ -639,7 +643,8 @@ func (p *part) finish(w *work) {
 	}
 	w.fates, w.granted = w.fates[:0], false
 	clear(w.entries)
-	if w.entries = w.entries[:0]; cap(w.entries) > 1024 {
+	w.entries = w.entries[:0]
+	if cap(w.entries) > 1024 {
 		w.entries = nil
 	}
 }

@@ -48,7 +48,8 @@ func (p *part) repair(entries []mirror.Index, also mirror.NodeID) (pending int) 
 	for rest := entries; len(rest) > 0; {
 		round := p.replace(rest, also)
 		release(round.good)
-		if pending += len(round.good) - round.written; !round.conclusive {
+		pending += len(round.good) - round.written
+		if !round.conclusive {
 			pending += round.asked - len(round.good)
 		}
 		rest = rest[round.asked:]
@@ -243,7 +244,8 @@ func (r *Replicas) collect(id mirror.GroupID, holders, keepers []mirror.NodeID, 
 		select {
 		case x := <-answers:
 			from := func(n mirror.NodeID) bool { return n == x.node }
-			if nodes = slices.DeleteFunc(nodes, from); x.last != 0 {
+			nodes = slices.DeleteFunc(nodes, from)
+			if x.last != 0 {
 				silent, last = slices.DeleteFunc(silent, from), min(last, x.last)
 			}
 			good = union(good, x.list, last)

@@ -206,7 +206,8 @@ func (r *Replicas) part(id mirror.GroupID) *part {
 	}
 	r.mu.Lock()
 	d := r.decisions[id]
-	if p = r.parts[id]; p != nil || d == nil && id <= r.top {
+	p = r.parts[id]
+	if p != nil || d == nil && id <= r.top {
 		r.mu.Unlock()
 		return p
 	}
@@ -260,7 +261,8 @@ func (r *Replicas) Copied(id mirror.GroupID) (n int, ok bool) {
 	}
 	p.call(func() {
 		var has mirror.Index
-		if has, ok = p.group.Copying(); ok {
+		has, ok = p.group.Copying()
+		if ok {
 			n, _ = p.local.count(1, uint64(has))
 		}
 	})

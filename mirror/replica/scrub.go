@@ -28,7 +28,8 @@ func (r *Replicas) withShared(id mirror.GroupID, f func(*part)) (shared bool) {
 	}
 	p.call(func() {
 		direct := p.holds || p.log != nil && p.log.direct != nil
-		if shared = p.decision != nil && p.decision.Shared && !direct; shared {
+		shared = p.decision != nil && p.decision.Shared && !direct
+		if shared {
 			f(p)
 		}
 	})
@@ -96,7 +97,8 @@ func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yiel
 	read := make(chan []store.Message, 1)
 	shared := r.withShared(id, func(p *part) {
 		lo := &p.local
-		if disk = lo.disk; disk == nil {
+		disk = lo.disk
+		if disk == nil {
 			lo.read(in, maxBytes, func(list []store.Message, _ error) { read <- list })
 			return
 		}

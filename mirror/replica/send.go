@@ -46,7 +46,8 @@ func (p *part) lane(to mirror.NodeID) *lane {
 // leave ends a lane.
 func (p *part) leave(ln *lane) {
 	ln.clear()
-	if p.lanes = slices.DeleteFunc(p.lanes, func(o *lane) bool { return o == ln }); len(p.lanes) == 0 {
+	p.lanes = slices.DeleteFunc(p.lanes, func(o *lane) bool { return o == ln })
+	if len(p.lanes) == 0 {
 		p.lanes = nil
 	}
 }
@@ -211,7 +212,8 @@ func (p *part) readStored(w *work) {
 
 // read asks for a turn to read the next entries of a lane.
 func (p *part) read(ln *lane, w *work) {
-	if ln.early = p.unsafe(ln.feed.Last); ln.early {
+	ln.early = p.unsafe(ln.feed.Last)
+	if ln.early {
 		return
 	}
 	if !p.local.Live(ln.feed.Prev+1, ln.feed.Last) {
@@ -288,7 +290,8 @@ func (p *part) ship(ln *lane, last mirror.Index, list []store.Message, w *work) 
 		return
 	}
 	ln.feeding = false
-	if p.flow(ln, w); !ln.feeding {
+	p.flow(ln, w)
+	if !ln.feeding {
 		p.leave(ln)
 	}
 }

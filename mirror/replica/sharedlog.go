@@ -83,7 +83,8 @@ func (s *sharedLog) Message(m *store.Message) {
 
 // Settle settles messages.
 func (s *sharedLog) Settle(from, to uint64) {
-	if from, to = max(from, 1), min(to, s.last); from > to {
+	from, to = max(from, 1), min(to, s.last)
+	if from > to {
 		return
 	}
 	b := s.next()

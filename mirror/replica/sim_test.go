@@ -234,7 +234,8 @@ func (c *crowd) policy(q *simQueue) *mirror.Policy {
 	}
 	switch c.intn(7) {
 	case 0, 1:
-		if p.Mode = mirror.Single; q.strict {
+		p.Mode = mirror.Single
+		if q.strict {
 			p.Min = 2
 		}
 		c.mu.Lock()

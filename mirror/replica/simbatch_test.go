@@ -70,7 +70,8 @@ func (s *simStream) submit(p *process, b queue.Batch, items []simItem, answered 
 	from := &answerFunc{func(ok bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		switch answers++; {
+		answers++
+		switch {
 		case p.dead.Load():
 		case answers > 1:
 			c.fail("the batch with message %d of stream %d is answered twice", items[0].messages.from, s.id)
@@ -130,7 +131,8 @@ func (s *simStream) track(p *process, q *queue.Queue) {
 			items := []simItem{s.newItem(p, m, 7), s.newItem(p, m, 7)} // without a name the ids mean nothing
 			c.mu.Unlock()
 			s.submit(p, queue.Batch{}, items, func(ok bool) {
-				if s.settle(items, ok); !c.diskFailed {
+				s.settle(items, ok)
+				if !c.diskFailed {
 					s.vouch(m, stored)
 				}
 			})
@@ -229,7 +231,8 @@ func (s *simStream) connect(p *process, m *simMark) {
 		}
 		if len(items) > 0 {
 			s.submit(p, b, items, func(ok bool) {
-				if refused = refused || !ok; ok {
+				refused = refused || !ok
+				if ok {
 					s.vouch(m, upTo) // it is confirmed only if the stream has all lower ids too
 				}
 			})

@@ -193,7 +193,8 @@ func (s *repeatSim) next() (list []*amqp.Message, ended bool) {
 // attempt returns another copy of message n. The crowd's mu is held.
 func (s *repeatSim) attempt(n int) *amqp.Message {
 	c, m := s.c, &s.messages[n]
-	if m.attempts++; m.attempts == 1 {
+	m.attempts++
+	if m.attempts == 1 {
 		c.counts.published++
 	} else {
 		c.counts.again++

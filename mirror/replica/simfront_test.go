@@ -94,7 +94,8 @@ func (f *front) decided(index uint64, changes []mirror.Change, all bool) {
 func (f *front) change(id mirror.GroupID, do func(*lead)) {
 	l := <-f.turns[id]
 	defer func() { f.turns[id] <- l }()
-	switch do(l); {
+	do(l)
+	switch {
 	case l.serves:
 	case l.node == f.n.id:
 		f.hub.Follow(uint64(id), cluster.ID{}, "")

@@ -30,7 +30,8 @@ func (s *simStream) attend(p *process, q *queue.Queue, group string, stay bool) 
 		c.mu.Lock()
 		s.members = append(s.members, m)
 		c.mu.Unlock()
-		if q.Join(&m.Member); stay || !p.pause(2000) {
+		q.Join(&m.Member)
+		if stay || !p.pause(2000) {
 			return
 		}
 		c.mu.Lock()
@@ -56,7 +57,8 @@ func (s *simStream) elected(m *simMember, q *queue.Queue, active bool) {
 	if active == m.active || active && m.reading {
 		c.fail("a member of stream %d on %v is elected out of turn: %v", s.id, m.p.self, active)
 	}
-	if m.active = active; !active {
+	m.active = active
+	if !active {
 		time.AfterFunc(time.Duration(1+c.intn(300))*time.Millisecond, func() {
 			c.mu.Lock()
 			m.reading = false

@@ -26,7 +26,8 @@ func (s *subSim) anyTarget(g *subGroup) (to queue.Target, p promise) {
 	}
 	from := s.messages[len(s.messages)-1-c.intn(min(len(s.messages), 250))]
 	byOffset := !g.keeps() && from.placed && c.intn(2) == 0
-	if to.Time = from.sent; byOffset {
+	to.Time = from.sent
+	if byOffset {
 		to = queue.Target{Offset: int64(from.offset)}
 	}
 	p = promise{}
@@ -65,7 +66,8 @@ func (cl *subClient) rewind() {
 			continue
 		}
 		c.logf("node %d has rewound %s to %+v: %+v", p.n.id, g.name, to, r)
-		if s.owe(g, promised); c.intn(4) == 0 && time.Since(c.begun) < troubled {
+		s.owe(g, promised)
+		if c.intn(4) == 0 && time.Since(c.begun) < troubled {
 			c.logf("node %d crashes", p.n.id)
 			p.n.stop(false)
 			time.AfterFunc(time.Duration(1+c.intn(1000))*time.Millisecond, p.n.startAgain)

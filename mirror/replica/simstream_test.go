@@ -85,7 +85,8 @@ func simulateStreams(t testing.TB, seed uint64) counts {
 		streams[id] = &simStream{c: c, id: id, set: queue.NoSettings(), messages: make([]streamMessage, 1),
 			at: map[uint64]uint64{}}
 	}
-	if streams[2].set.MaxBytes = retained; seed%5 == 0 {
+	streams[2].set.MaxBytes = retained
+	if seed%5 == 0 {
 		streams[2].set.MaxAge = time.Second
 	}
 	c.host = func(n *node) Host { return &front{keeper: &keeper{c, n}, streams: streams} }

@@ -122,7 +122,8 @@ func newSubSim(c *crowd, counts *subCounts) *subSim {
 	add("retried").set.Retry = retry
 	add("chosen").selectors = []string{"colour = 0", "colour > 0"}
 	ordered, kept := add("ordered"), add("kept")
-	if ordered.set.Group = (queue.Grouping{Header: "key", InFlight: 1}); c.intn(2) == 0 {
+	ordered.set.Group = (queue.Grouping{Header: "key", InFlight: 1})
+	if c.intn(2) == 0 {
 		ordered.set.Retry = retry
 	}
 	kept.set.KeepAcked, kept.top = time.Hour, uint8(c.intn(2)*2)
@@ -134,7 +135,8 @@ func newSubSim(c *crowd, counts *subCounts) *subSim {
 	}
 	c.queues[subStream].stream = true
 	for i, g := range s.groups {
-		if g.set.DeadLetter = g != ordered && c.intn(3) == 0; c.intn(3) == 0 {
+		g.set.DeadLetter = g != ordered && c.intn(3) == 0
+		if c.intn(3) == 0 {
 			g.set.DeliveryLimit = 1 << 20 // each delivery is counted in the log
 		}
 		g.id = subStream + 1 + mirror.GroupID((i+int(c.seed/2))%len(s.groups))
@@ -184,7 +186,8 @@ func (s *subSim) fill(f *front) {
 		if !g.keeps() {
 			cfg.Subscribed = &queue.Subscribed{Stream: "stream"}
 		}
-		if f.queues[g.id] = queue.NewAway(cfg, g.set, owner, queue.DefaultInboxMax); !g.keeps() {
+		f.queues[g.id] = queue.NewAway(cfg, g.set, owner, queue.DefaultInboxMax)
+		if !g.keeps() {
 			f.queues[g.id].UseStream(stream)
 		}
 	}
@@ -298,7 +301,8 @@ func (s *subSim) check() {
 	s.gaps = s.gaps || c.diskFailed && c.queues[subStream].loose
 	e := stats[subStream].Stream
 	for _, g := range s.groups {
-		if s.checkGroup(g, stats[g.id], e); g.set.Group.InFlight > 0 {
+		s.checkGroup(g, stats[g.id], e)
+		if g.set.Group.InFlight > 0 {
 			s.checkOrder(g, stats[g.id].Subscription.Skipped > 0)
 		}
 	}
@@ -340,7 +344,8 @@ func (s *subSim) checkGroup(g *subGroup, st queue.Stats, e queue.Extent) {
 			c.fail("%s has forgotten a rewind for message %s: %+v", g.name, m, *f)
 		}
 	}
-	if s.counts.skipped += int(missed); missed > sub.Skipped {
+	s.counts.skipped += int(missed)
+	if missed > sub.Skipped {
 		c.fail("%s has missed %d messages, and counts %d", g.name, missed, sub.Skipped)
 	}
 }

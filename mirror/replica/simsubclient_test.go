@@ -139,7 +139,8 @@ func (t *subTaker) see(m *subMessage, d *queue.Delivery) *subFate {
 	f := g.fate(m)
 	s.clock++
 	s.counts.delivered++
-	if f.deliveries++; f.came == 0 {
+	f.deliveries++
+	if f.came == 0 {
 		f.came = s.clock
 	}
 	if !d.Redelivered {
@@ -159,7 +160,8 @@ func (t *subTaker) settle(f *subFate, h queue.Handle, ack bool) {
 	s := t.s
 	s.c.mu.Lock()
 	gone := t.left || t.f.p.dead.Load()
-	if s.clock++; ack && !gone && f.acked == 0 {
+	s.clock++
+	if ack && !gone && f.acked == 0 {
 		f.acked = s.clock
 	}
 	requeue := ack || !t.g.set.DeadLetter || s.c.intn(2) == 0

@@ -123,7 +123,8 @@ func (s *txSim) await(what string, done func(queue.TransactionStats) bool) {
 		for _, n := range s.c.nodes {
 			for id := txQueue; id <= txChecks && n.run != nil; id++ {
 				if look := n.run.front.queues[id].Look(); !look.Away {
-					if served++; id == txQueue {
+					served++
+					if id == txQueue {
 						st = look.Transactions
 					}
 				}
@@ -143,7 +144,8 @@ func (s *txSim) checkOutcomes() {
 	for _, tx := range s.all {
 		outcome, stored := tx.told, false
 		for _, h := range tx.halves {
-			if stored = stored || h.confirmed; len(h.copies) > 0 {
+			stored = stored || h.confirmed
+			if len(h.copies) > 0 {
 				outcome |= commit
 			}
 			if len(h.letters) > 0 {
@@ -160,7 +162,8 @@ func (s *txSim) checkOutcomes() {
 		case rollback:
 			s.counts.rolledBack++
 		case giveUp:
-			if s.counts.givenUp++; len(tx.checks) < tx.limit {
+			s.counts.givenUp++
+			if len(tx.checks) < tx.limit {
 				s.c.fail("given up unasked: %v", tx)
 			}
 		default:

@@ -130,7 +130,8 @@ func (x *txProcess) transact() {
 		x.decide(tx, decision)
 		x.publishHalf(tx, after, make(chan bool, 1))
 	default:
-		if x.decide(tx, decision); c.intn(3) == 0 && x.p.pause(1000) {
+		x.decide(tx, decision)
+		if c.intn(3) == 0 && x.p.pause(1000) {
 			x.decide(tx, []verdict{decision, other}[c.intn(2)])
 		}
 	}
@@ -164,7 +165,8 @@ func (x *txProcess) publishHalf(tx *simTx, after int64, answers chan<- bool) {
 func (x *txProcess) decide(tx *simTx, v verdict) {
 	s := x.s
 	x.c.mu.Lock()
-	if s.clock++; v == commit && tx.sent&commit == 0 {
+	s.clock++
+	if v == commit && tx.sent&commit == 0 {
 		tx.asked = s.clock
 	}
 	tx.sent |= v
@@ -179,7 +181,8 @@ func (x *txProcess) decide(tx *simTx, v verdict) {
 			return
 		}
 		tx.told |= v
-		if s.clock++; v == commit && tx.confirmed == 0 {
+		s.clock++
+		if v == commit && tx.confirmed == 0 {
 			tx.confirmed = s.clock
 		}
 	})

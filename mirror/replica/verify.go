@@ -118,7 +118,8 @@ func (p *part) liveEntries() mirror.Range {
 // verifyOther is VerifyOther. more is as in askToVerify. The runner must not call it.
 func (p *part) verifyOther(ctx context.Context, patience time.Duration, more surplus) error {
 	var all mirror.Range
-	if p.call(func() { all = p.liveEntries() }); all == (mirror.Range{}) {
+	p.call(func() { all = p.liveEntries() })
+	if all == (mirror.Range{}) {
 		return nil
 	}
 	var other mirror.NodeID
@@ -209,7 +210,8 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 		last, bytes = mirror.Index(list[i].Seq), bytes+len(list[i].Body)
 	}
 	release(list)
-	if r.feeds.done(bytes); err != nil || more != (surplus{}) && p.mergeLonger(by, more) != nil {
+	r.feeds.done(bytes)
+	if err != nil || more != (surplus{}) && p.mergeLonger(by, more) != nil {
 		return 0
 	}
 	if len(bad) > 0 {

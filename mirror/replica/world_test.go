@@ -197,7 +197,8 @@ func (n *node) open() *process {
 		w.Fatal(err)
 	}
 	p.r, p.host = New(opt), opt.Host
-	if p.front, _ = p.host.(*front); p.front != nil {
+	p.front, _ = p.host.(*front)
+	if p.front != nil {
 		p.front.open(p)
 	}
 	w.mu.Lock()

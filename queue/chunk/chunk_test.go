@@ -31,7 +31,8 @@ func TestGolden(t *testing.T) {
 
 	m := amqp.Compose("x", "k", &amqp.Properties{}, []byte("hi"))
 	defer m.Release(1)
-	if b = AppendEntry(nil, m); hex.EncodeToString(b) != goldenEntry || len(b) > EntrySize(m) {
+	b = AppendEntry(nil, m)
+	if hex.EncodeToString(b) != goldenEntry || len(b) > EntrySize(m) {
 		t.Errorf("entry %x", b)
 	}
 	var e Entry

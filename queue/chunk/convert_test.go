@@ -30,7 +30,8 @@ func batch(e StreamEntry) []byte {
 func parseAll(t testing.TB, b []byte) (list []Entry) {
 	for ok := true; len(b) > 0; {
 		var e Entry
-		if b, ok = e.Parse(b); !ok {
+		b, ok = e.Parse(b)
+		if !ok {
 			t.Fatalf("entry %d is malformed", len(list))
 		}
 		list = append(list, e)
@@ -68,7 +69,8 @@ func TestPartsAddUpToTheWhole(t *testing.T) {
 		var joined []byte
 		for skip := range 5 {
 			var n int
-			if joined, n = PartToAMQP091(joined, entries, "s", skip, 1); n != 1 {
+			joined, n = PartToAMQP091(joined, entries, "s", skip, 1)
+			if n != 1 {
 				t.Errorf("%s: part %d has %d messages", name, skip, n)
 			}
 		}

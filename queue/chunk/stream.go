@@ -60,7 +60,8 @@ func (e *StreamEntry) Sound() bool {
 	var inner StreamEntry
 	n := 0
 	for rest, ok := e.Data, true; len(rest) > 0; n++ {
-		if rest, ok = inner.Parse(rest); !ok || inner.Batch {
+		rest, ok = inner.Parse(rest)
+		if !ok || inner.Batch {
 			return false
 		}
 	}
@@ -92,7 +93,8 @@ func (it *Item) Parse(b []byte, filtered bool) (rest []byte, ok bool) {
 			return nil, false
 		}
 	}
-	if rest, ok = it.StreamEntry.Parse(b); ok {
+	rest, ok = it.StreamEntry.Parse(b)
+	if ok {
 		it.Raw = b[:len(b)-len(rest)]
 	}
 	return rest, ok

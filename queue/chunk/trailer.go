@@ -79,7 +79,8 @@ func Hash(value []byte) uint32 {
 // NewFilter returns the Filter for the hashes of all messages of a chunk. It reorders hashes.
 func NewFilter(hashes []uint32) (f Filter) {
 	slices.Sort(hashes)
-	if hashes = slices.Compact(hashes); len(hashes) == 1 && hashes[0] == Unfiltered {
+	hashes = slices.Compact(hashes)
+	if len(hashes) == 1 && hashes[0] == Unfiltered {
 		return nil
 	}
 	for _, h := range hashes {

@@ -38,7 +38,8 @@ var unpackers = sync.Pool{New: func() any { return new(unpacker) }}
 // release returns u to the pool. One large batch must not leave its buffer to a steady flow of small ones.
 func (u *unpacker) release() {
 	const maxKept = 4 << 20 // bytes
-	if u.in.Reset(nil); cap(u.message) > maxKept {
+	u.in.Reset(nil)
+	if cap(u.message) > maxKept {
 		u.message = nil
 	}
 	unpackers.Put(u)

@@ -107,7 +107,8 @@ func (m *memory) Retain(n int32) {
 func (m *memory) Release(n int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.refs -= n; m.refs < 0 {
+	m.refs -= n
+	if m.refs < 0 {
 		panic("logtest: double release of memory")
 	}
 	if m.refs == 0 {
@@ -151,7 +152,8 @@ func (r *rig) add() uint64 {
 	r.kept[seq] = h
 	m := store.Message{Seq: seq, Expires: expires(seq), Flags: uint8(seq % 8), Memory: h}
 	m.Address, m.Props = all[:7], all[7:12]
-	if m.Body = all[12:]; len(body) > 100 {
+	m.Body = all[12:]
+	if len(body) > 100 {
 		m.Body, m.More = all[12:62], [][]byte{all[62:90], all[90:]}
 	}
 	r.log.Message(&m)

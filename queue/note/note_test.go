@@ -25,10 +25,12 @@ func parse(t *testing.T, all [][]byte) (s Conversation, notes []Note) {
 		copy(b.Bytes(), f)
 		var rest []byte
 		var err error
-		if s, rest, err = ParseConversation(b.Bytes()[:len(f)]); err != nil {
+		s, rest, err = ParseConversation(b.Bytes()[:len(f)])
+		if err != nil {
 			t.Fatal(err)
 		}
-		if notes, err = Parse(rest, b, notes); err != nil {
+		notes, err = Parse(rest, b, notes)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

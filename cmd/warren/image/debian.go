@@ -120,7 +120,8 @@ func (in *installer) register(control, sums map[string]string) error {
 	if control["conffiles"] != "" {
 		in.status.WriteString("Conffiles:\n")
 		for name := range strings.Lines(control["conffiles"]) {
-			if name = strings.TrimSpace(name); strings.HasPrefix(name, "/") {
+			name = strings.TrimSpace(name)
+			if strings.HasPrefix(name, "/") {
 				fmt.Fprintf(&in.status, " %s %s\n", name, sums[name])
 			}
 		}

@@ -96,7 +96,8 @@ func writeImage(out, cache, version, revision string, created time.Time) error {
 	if err := os.Rename(whole, out); err != nil {
 		return err
 	}
-	if out, err = filepath.Abs(out); err != nil {
+	out, err = filepath.Abs(out)
+	if err != nil {
 		return err
 	}
 	fmt.Println(out)
@@ -124,12 +125,13 @@ func build(work, arch string, packages []string, version, revision string, creat
 	}
 
 	img := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
-	if img, err = mutate.Append(img,
+	img, err = mutate.Append(img,
 		mutate.Addendum{Layer: system,
 			History: v1.History{Created: v1.Time{Time: created}, CreatedBy: "Debian's packages"}},
 		mutate.Addendum{Layer: own,
 			History: v1.History{Created: v1.Time{Time: created}, CreatedBy: "Warren " + version}},
-	); err != nil {
+	)
+	if err != nil {
 		return nil, err
 	}
 	config, err := img.ConfigFile()

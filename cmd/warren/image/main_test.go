@@ -82,12 +82,14 @@ func read(t *testing.T, path string) map[string]v1.Image {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if manifest, err = inner.IndexManifest(); err != nil {
+	manifest, err = inner.IndexManifest()
+	if err != nil {
 		t.Fatal(err)
 	}
 	images := map[string]v1.Image{}
 	for _, m := range manifest.Manifests {
-		if images[m.Platform.Architecture], err = inner.Image(m.Digest); err != nil {
+		images[m.Platform.Architecture], err = inner.Image(m.Digest)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

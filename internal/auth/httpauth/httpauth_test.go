@@ -86,7 +86,8 @@ func TestAnswers(t *testing.T) {
 				<-r.Context().Done()
 				return
 			}
-			if w.Header().Set("Location", "/elsewhere"); r.URL.Path != "/elsewhere" {
+			w.Header().Set("Location", "/elsewhere")
+			if r.URL.Path != "/elsewhere" {
 				w.WriteHeader(tt.status)
 			}
 			io.WriteString(w, tt.text)

@@ -150,20 +150,24 @@ func (b *Backend) identify(ctx context.Context, conn *conn, c auth.Credentials) 
 		if lookup && !cfg.LookupBind.AsUser() {
 			finder = cfg.LookupBind
 		}
-		if found, err = u.find(ctx, conn, finder); err == nil && !found {
+		found, err = u.find(ctx, conn, finder)
+		if err == nil && !found {
 			err = denial{errors.New("the directory has no such entry")}
 		}
 		u.name = c.Name // another back end, or a certificate, has spelt it
 	case lookup && !cfg.LookupBind.AsUser():
-		if found, err = u.find(ctx, conn, cfg.LookupBind); err == nil && !found {
+		found, err = u.find(ctx, conn, cfg.LookupBind)
+		if err == nil && !found {
 			err = denial{fmt.Errorf("no entry below '%s' has this %s", cfg.LookupBase, cfg.LookupAttribute)}
 		}
-		if own.DN = u.dn; err == nil {
+		own.DN = u.dn
+		if err == nil {
 			err = checkPassword()
 		}
 	default:
 		// The entry need not be found: Active Directory takes binds with names that are no DNs.
-		if err = checkPassword(); err == nil {
+		err = checkPassword()
+		if err == nil {
 			_, err = u.find(ctx, conn, own)
 		}
 	}

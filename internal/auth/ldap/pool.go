@@ -67,7 +67,8 @@ func (p *pool) use(ctx context.Context, f func(*conn) error) (err error) {
 		before = err.Error() + "; "
 	}
 	if c := p.takeIdle(); c != nil {
-		if err = p.try(ctx, c, f); !errors.As(err, new(lostError)) {
+		err = p.try(ctx, c, f)
+		if !errors.As(err, new(lostError)) {
 			return err
 		}
 		if errors.Is(err, auth.ErrTimeout) { // a new connection to this server would only double the wait
@@ -78,7 +79,8 @@ func (p *pool) use(ctx context.Context, f func(*conn) error) (err error) {
 	for ; tried < len(p.servers) && ctx.Err() == nil; tried++ {
 		at := (first + tried) % len(p.servers)
 		var c *conn
-		if c, err = p.dial(ctx, at); err == nil {
+		c, err = p.dial(ctx, at)
+		if err == nil {
 			err = p.try(ctx, c, f)
 		}
 		if !errors.As(err, new(lostError)) {

@@ -152,7 +152,8 @@ func (i *issuer) keys(ctx context.Context, kid string) ([]jose.JSONWebKey, error
 		}
 		d, running := i.last, i.last != nil && i.last.ended.IsZero()
 		if !running {
-			if d = i.schedule(); len(d.wanted) < missingMax && !slices.Contains(d.wanted, kid) {
+			d = i.schedule()
+			if len(d.wanted) < missingMax && !slices.Contains(d.wanted, kid) {
 				d.wanted = append(d.wanted, kid)
 			}
 		}

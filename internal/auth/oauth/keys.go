@@ -38,7 +38,8 @@ func readKey(value string) (key jose.JSONWebKey, err error) {
 		return key, err
 	}
 	var uaa struct{ Kty, Alg, Value string } // the form in which UAA shows its keys
-	switch json.Unmarshal([]byte(text), &uaa); {
+	json.Unmarshal([]byte(text), &uaa)
+	switch {
 	case uaa.Kty == "MAC":
 		key = jose.JSONWebKey{Key: []byte(uaa.Value), Algorithm: strings.Replace(uaa.Alg, "HMACSHA", "HS", 1)}
 	case strings.HasPrefix(uaa.Value, "-----"):

@@ -122,7 +122,8 @@ func (b *Backend) audience(token claims) (*server, error) {
 	}
 	var ids []string
 	for i, s := range b.servers {
-		if ids = append(ids, s.ID); found == nil && !s.VerifyAudience {
+		ids = append(ids, s.ID)
+		if found == nil && !s.VerifyAudience {
 			found = &b.servers[i]
 		}
 	}

@@ -247,7 +247,8 @@ func (p *publisher) RoundTrip(*http.Request) (*http.Response, error) {
 	time.Sleep(time.Second)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.downloads++; p.keys == nil {
+	p.downloads++
+	if p.keys == nil {
 		return nil, errors.New("down")
 	}
 	w := httptest.NewRecorder()

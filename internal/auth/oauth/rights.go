@@ -53,13 +53,15 @@ func newRights(s *config.ResourceServer, token claims) *rights {
 func parseScope(text string, token claims) (s scope, ok bool) {
 	op, target, _ := strings.Cut(text, ":")
 	parts := strings.Split(target, "/")
-	if s.op, ok = operations[op]; !ok || len(parts) < 2 || len(parts) > 3 {
+	s.op, ok = operations[op]
+	if !ok || len(parts) < 2 || len(parts) > 3 {
 		return s, false
 	}
 	var okName bool
 	s.vhost, ok = parseGlob(parts[0], nil)
 	s.name, okName = parseGlob(parts[1], nil)
-	if s.hasKey = len(parts) == 3; s.hasKey && ok {
+	s.hasKey = len(parts) == 3
+	if s.hasKey && ok {
 		s.key, ok = parseGlob(parts[2], token)
 	}
 	return s, ok && okName

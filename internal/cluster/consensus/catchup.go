@@ -246,7 +246,8 @@ func (c *catchUp) run(ctx context.Context, discover func(context.Context) []stri
 			if errors.Is(r.err, cluster.ErrRecovered) {
 				return r.err
 			}
-			if c.results[r.address] = r; r.err == nil {
+			c.results[r.address] = r
+			if r.err == nil {
 				c.reports[r.node], c.addresses[r.node] = r.report, r.address
 			} else { // a node that has stopped can neither be copied nor lead
 				maps.DeleteFunc(c.reports, func(id cluster.ID, _ *report) bool { return c.addresses[id] == r.address })

@@ -83,7 +83,8 @@ func (g *Group) lead() {
 			do = func() { c.end(m) }
 		}
 		former := c
-		if c = g.currentChair(c); c != former && former != nil {
+		c = g.currentChair(c)
+		if c != former && former != nil {
 			rejectAll(former.asking)
 			former.asking = nil
 		}
@@ -265,7 +266,8 @@ func (c *chair) renew(body []byte) reply {
 	}
 	c.g.store.history.noteStored(who.Node, min(applied, s.index))
 	t := now()
-	if c.called(n.Number, applied, has, missing, t); c.aside(n.Number, t) {
+	c.called(n.Number, applied, has, missing, t)
+	if c.aside(n.Number, t) {
 		return reply{err: errNoLeader}
 	}
 	if m, _ := s.table.Node(n.Number); !m.Up {

@@ -98,7 +98,8 @@ func TestAssign(t *testing.T) {
 	}
 	want := []string{"number 0", "number 1", "number 2", "number 3"}
 	for _, n := range w.nodes {
-		if w.propose(n); !slices.Equal(n.defs.all(), want) {
+		w.propose(n)
+		if !slices.Equal(n.defs.all(), want) {
 			t.Errorf("a member has %q", n.defs.all())
 		}
 	}
@@ -109,7 +110,8 @@ func TestAssign(t *testing.T) {
 	}
 	defer s.Close()
 	s.Propose(true, numbered, numbered)
-	if s, err = OpenSolo(killed(t, dir), replayed, quiet); err != nil {
+	s, err = OpenSolo(killed(t, dir), replayed, quiet)
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
@@ -355,7 +357,8 @@ func TestApart(t *testing.T) {
 		var aside *node
 		w.until(third, func() bool {
 			// On a slow machine b may lead the group by now, and the leader ranks first.
-			if aside = b; g.raft.CurrentTerm() != term && !g.Up(number(a)) {
+			aside = b
+			if g.raft.CurrentTerm() != term && !g.Up(number(a)) {
 				aside = a
 			}
 			return !g.Up(number(aside))

@@ -71,7 +71,8 @@ func (g *Group) collectProofs(ctx context.Context, up map[mirror.Member]cluster.
 		for err == nil && len(answer) > 0 {
 			var q mirror.GroupID
 			var proof mirror.Proof
-			if q, proof, answer, err = mirror.ParseProof(answer); err == nil && byID[q] != nil {
+			q, proof, answer, err = mirror.ParseProof(answer)
+			if err == nil && byID[q] != nil {
 				proof.Member = m
 				byID[q].proofs = append(byID[q].proofs, proof)
 			}
@@ -134,7 +135,8 @@ func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
 func (g *Group) proofs(question []byte) (answer []byte, err error) {
 	for len(question) > 0 {
 		var q uint64
-		if question, err = take(question, &q); err != nil {
+		question, err = take(question, &q)
+		if err != nil {
 			return nil, err
 		}
 		if p, ok := g.options.Queues.Proof(mirror.GroupID(q)); ok {

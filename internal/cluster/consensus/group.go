@@ -208,7 +208,8 @@ func MayJoin(dir string) error {
 
 func (g *Group) openRaft() (err error) {
 	g.store = g.options.Stored.store
-	if err = g.prepareLog(); err == nil {
+	err = g.prepareLog()
+	if err == nil {
 		err = g.ownCluster()
 	}
 	if err != nil {
@@ -222,7 +223,8 @@ func (g *Group) openRaft() (err error) {
 	c.Logger = cluster.LibraryLogger(g.log, "raft")
 	g.streams = g.net.Consensus()
 	g.transport = newTransport(g.ctx, g.streams, g.net, g.store)
-	if g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, g.store, g.transport); err != nil {
+	g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, g.store, g.transport)
+	if err != nil {
 		err = fmt.Errorf("start the consensus group: %w", err)
 		return errors.Join(err, g.streams.Close(), g.options.Stored.Close())
 	}

@@ -117,7 +117,8 @@ func (e *engine) Decided(_ uint64, changes []mirror.Change, all bool) {
 		e.queues = map[mirror.GroupID]*mirror.Decision{}
 	}
 	for _, c := range changes {
-		if e.queues[c.Group] = c.Decision; c.Decision == nil {
+		e.queues[c.Group] = c.Decision
+		if c.Decision == nil {
 			delete(e.queues, c.Group)
 		}
 	}
@@ -230,7 +231,8 @@ func (w *world) start(n *node) {
 		Admit: n.admit, Repair: n.serveRepair, Held: n.checks,
 		Log: log,
 	}
-	if n.net, err = cluster.Listen(link); err != nil {
+	n.net, err = cluster.Listen(link)
+	if err != nil {
 		w.t.Fatal(err)
 	}
 	o := Options{

@@ -49,7 +49,8 @@ func (s *state) checkDispensable(from cluster.ID, c []byte) (err error) {
 	empty := map[mirror.GroupID]bool{}
 	for len(c) > 0 {
 		var q uint64
-		if c, err = take(c, &q); err != nil {
+		c, err = take(c, &q)
+		if err != nil {
 			return err
 		}
 		empty[mirror.GroupID(q)] = true

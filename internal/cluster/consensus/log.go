@@ -215,7 +215,8 @@ func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.store
-	if l.store = nil; s == nil {
+	l.store = nil
+	if s == nil {
 		return nil
 	}
 	return s.Close()
@@ -293,7 +294,8 @@ func (l *Log) report(who cluster.Identity, q inquiry) (r *report, err error) {
 		_, leader := group.LeaderWithID()
 		r.Leader.UnmarshalText([]byte(leader)) // stays zero if there is none
 	}
-	if r.Last, err = s.lastPosition(); err == nil {
+	r.Last, err = s.lastPosition()
+	if err == nil {
 		r.Term, err = s.GetUint64(currentTerm)
 	}
 	if err == nil && q.Copy {
@@ -324,7 +326,8 @@ func (l *Log) ask(ctx context.Context, address string, q inquiry) (cluster.ID, *
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	r := new(report)
-	if err = gob.NewEncoder(idleLimited{conn}).Encode(q); err == nil {
+	err = gob.NewEncoder(idleLimited{conn}).Encode(q)
+	if err == nil {
 		err = gob.NewDecoder(idleLimited{conn}).Decode(r)
 	}
 	return who.Node, r, err
@@ -347,7 +350,8 @@ func (c idleLimited) Write(b []byte) (written int, err error) {
 	for part := range slices.Chunk(b, writeBytes) {
 		c.SetWriteDeadline(time.Now().Add(idleLimit))
 		n, err := c.Conn.Write(part)
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

@@ -116,7 +116,8 @@ func (g *Group) carry() {
 			}
 			break
 		}
-		if list = g.claim(list); len(list) == 0 {
+		list = g.claim(list)
+		if len(list) == 0 {
 			continue
 		}
 		o, err := g.bring(number, list)

@@ -50,7 +50,8 @@ func ReadPast(dir string, defs Definitions) (*Past, error) {
 
 // openPast opens the log of a node that is not running. The error is errNoPast if the node was never in a group.
 func openPast(dir string) (self cluster.Identity, s *logStore, err error) {
-	if self, err = cluster.ReadIdentity(dir); err == nil && !hasFormerLog(dir) {
+	self, err = cluster.ReadIdentity(dir)
+	if err == nil && !hasFormerLog(dir) {
 		_, err = os.Stat(filepath.Join(dir, Folder))
 	}
 	if err == nil {

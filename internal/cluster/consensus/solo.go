@@ -78,11 +78,13 @@ func OpenSolo(dir string, defs Definitions, log *slog.Logger) (*Solo, error) {
 	}
 	s := &Solo{store: store, log: log, turn: make(chan struct{}, 1), state: offline(defs)}
 	began := now()
-	if s.limit, s.bytes, err = s.state.replay(store); err != nil {
+	s.limit, s.bytes, err = s.state.replay(store)
+	if err != nil {
 		return nil, errors.Join(err, store.Close())
 	}
 	s.fresh, s.limit = s.state.index == 0, max(s.limit, snapshotBytes)
-	if s.written = s.bytes > 0; s.written {
+	s.written = s.bytes > 0
+	if s.written {
 		s.work = now() - began
 	}
 	return s, nil
@@ -103,7 +105,8 @@ func (s *state) replay(store *logStore) (snapshot, entries int, err error) {
 	}
 	for i := s.index + 1; i <= store.last.Load() && err == nil; i++ {
 		var l raft.Log
-		if err = store.GetLog(i, &l); err == nil && l.Type == raft.LogCommand {
+		err = store.GetLog(i, &l)
+		if err == nil && l.Type == raft.LogCommand {
 			s.Apply(&l)
 			entries, err = entries+len(l.Data), s.faulted()
 		} else if err != nil {
@@ -209,7 +212,8 @@ const maxPostponed = 64 << 10
 
 // postpone keeps an entry for the next write. After a gap the snapshot will contain it.
 func (s *Solo) postpone(entry *raft.Log) {
-	if s.postponed += len(entry.Data); !s.gap {
+	s.postponed += len(entry.Data)
+	if !s.gap {
 		s.unwritten = append(s.unwritten, entry)
 	}
 }

@@ -122,7 +122,8 @@ func TestSoloWithoutDisk(t *testing.T) {
 	if _, err := s.Propose(true, Define([]byte("durable"))); err == nil || s.Ready() == nil {
 		t.Error("a durable proposal succeeds")
 	}
-	if s.define(t, false, "lazy"); !slices.Equal(defs.all(), []string{"lazy"}) {
+	s.define(t, false, "lazy")
+	if !slices.Equal(defs.all(), []string{"lazy"}) {
 		t.Errorf("applied are %v", defs.all())
 	}
 }
@@ -131,7 +132,8 @@ func TestSoloWithoutDisk(t *testing.T) {
 func TestSoloIdleTurn(t *testing.T) {
 	s, _ := openSolo(t, t.TempDir())
 	s.postponed = maxPostponed
-	if s.commit(nil); s.store.last.Load() > s.state.index {
+	s.commit(nil)
+	if s.store.last.Load() > s.state.index {
 		t.Error("the log has an entry that was never applied")
 	}
 }

@@ -59,7 +59,8 @@ func (b *bundle) encode() []byte {
 }
 
 func parseBundle(data []byte) (b bundle, err error) {
-	if data, err = take(data, &b.number); err != nil {
+	data, err = take(data, &b.number)
+	if err != nil {
 		return b, err
 	}
 	items, err := unpack(data)
@@ -149,7 +150,8 @@ var ErrCannotApply = errors.New("this node cannot apply a change that its cluste
 func (s *state) haltOn(index uint64, err error) bool {
 	if s.faulted() == nil && errors.Is(err, errors.ErrUnsupported) {
 		err = fmt.Errorf("entry %d of the log of definitions: %w", index, err)
-		if s.fault.Store(&err); s.halted != nil {
+		s.fault.Store(&err)
+		if s.halted != nil {
 			s.halted(err)
 		}
 	}
@@ -270,7 +272,8 @@ func (s *state) decide(
 	var a, b, n uint64
 	switch kind {
 	case boot:
-		if c, err = take(c, &a, &b); err != nil || mirror.Role(a) > mirror.Witness {
+		c, err = take(c, &a, &b)
+		if err != nil || mirror.Role(a) > mirror.Witness {
 			return nil, nil, errDamaged
 		}
 		text, err := unpack(c)
@@ -317,7 +320,8 @@ func (s *state) decide(
 		s.reg.out(id)
 		return nil, nil, nil
 	case ask:
-		if c, err = take(c, &a); err != nil {
+		c, err = take(c, &a)
+		if err != nil {
 			return nil, nil, err
 		}
 		r, _, err := mirror.ParseRequest(c)
@@ -326,14 +330,16 @@ func (s *state) decide(
 		}
 		return s.table.Ask(mirror.GroupID(a), &r), nil, nil
 	case drain:
-		if _, err = take(c, &a, &b); err == nil {
+		_, err = take(c, &a, &b)
+		if err == nil {
 			s.table.Drain(mirror.NodeID(a), b == 1)
 		}
 		return nil, nil, err
 	case down, silent:
 		var nodes []mirror.NodeID
 		for len(c) > 0 {
-			if c, err = take(c, &a); err != nil {
+			c, err = take(c, &a)
+			if err != nil {
 				return nil, nil, err
 			}
 			nodes = append(nodes, mirror.NodeID(a))

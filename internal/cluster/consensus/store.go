@@ -111,7 +111,8 @@ func openLogStore(dir string, defs Definitions, log *slog.Logger) (*logStore, er
 	}
 	s := &logStore{db: db}
 	s.patient.Store(int64(leastPatience))
-	if err = s.upgradeMember(dir); err == nil {
+	err = s.upgradeMember(dir)
+	if err == nil {
 		err = s.findEnds()
 	}
 	if err != nil {
@@ -299,7 +300,8 @@ func (s *logStore) clustered() bool {
 
 // end returns the index of the last entry, and the newest term that the node has seen.
 func (s *logStore) end() (index, term uint64, err error) {
-	if term, err = s.GetUint64(currentTerm); err != nil && err != kv.ErrNotFound {
+	term, err = s.GetUint64(currentTerm)
+	if err != nil && err != kv.ErrNotFound {
 		return 0, 0, err
 	}
 	index = s.last.Load()

@@ -47,7 +47,8 @@ func (g *Group) supervise() {
 		g.state.mu.RUnlock()
 		if index != seen || next != 0 && now() >= next {
 			orphans, moves := g.adopt(ctx), g.move(ctx, maxMoves, false)
-			if seen, next = index, 0; orphans > 0 {
+			seen, next = index, 0
+			if orphans > 0 {
 				next = now()
 			} else if moves > 0 {
 				next = now() + superviseAgain

@@ -33,7 +33,8 @@ func (p *progress) reached(index, decided uint64, t time.Duration) {
 	if index < p.lacks {
 		return
 	}
-	if p.lacks, p.since = 0, t; index < decided {
+	p.lacks, p.since = 0, t
+	if index < decided {
 		p.lacks = decided
 	}
 }

@@ -60,12 +60,14 @@ func TestFormerLogBesideStore(t *testing.T) {
 				t.Fatal(err)
 			}
 			writeFormerLog(t, dir, tt.empty)
-			if s, err = openLogStore(dir, nil, nil); tt.refused != (err != nil) {
+			s, err = openLogStore(dir, nil, nil)
+			if tt.refused != (err != nil) {
 				t.Fatalf("opened with %v", err)
 			}
 			if tt.refused {
 				os.RemoveAll(filepath.Join(dir, FormerFolder))
-				if s, err = openLogStore(dir, nil, nil); err != nil {
+				s, err = openLogStore(dir, nil, nil)
+				if err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -210,7 +210,8 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 		return
 	}
 	t := newBatch()
-	if t.notes, err = note.Parse(rest, b, t.notes); err != nil || len(t.notes) == 0 {
+	t.notes, err = note.Parse(rest, b, t.notes)
+	if err != nil || len(t.notes) == 0 {
 		h.fault(from, err)
 		t.recycle()
 		return
@@ -280,7 +281,8 @@ func (h *Hub) knock(s note.Conversation, p *peer, notes []note.Note) {
 // unknock forgets the knock of p for a queue. h.mu is held, as for the next two.
 func (h *Hub) unknock(number uint64, p *peer) {
 	left := slices.DeleteFunc(h.knocks[number], func(k knock) bool { return k.peer == p })
-	if h.knocks[number] = left; len(left) == 0 {
+	h.knocks[number] = left
+	if len(left) == 0 {
 		delete(h.knocks, number)
 	}
 }

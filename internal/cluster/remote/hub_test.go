@@ -108,7 +108,8 @@ func (p *publisher) Confirmed(seqs []uint64, ok bool) {
 	if !ok {
 		p.t.Errorf("publishes %v are refused", seqs)
 	}
-	if p.left -= len(seqs); p.left == 0 {
+	p.left -= len(seqs)
+	if p.left == 0 {
 		close(p.done)
 	}
 }
@@ -155,7 +156,8 @@ func (c *client) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 			c.last = n
 		}
 		if !c.seen[n] {
-			if c.seen[n] = true; len(c.seen) == c.want {
+			c.seen[n] = true
+			if len(c.seen) == c.want {
 				close(c.done)
 			}
 		}

@@ -317,7 +317,8 @@ func (p *parser) character() (rune, error) {
 	switch {
 	case rest == "":
 	case strings.HasPrefix(rest, "x{"):
-		if size = strings.IndexByte(rest, '}') + 1; size > 0 {
+		size = strings.IndexByte(rest, '}') + 1
+		if size > 0 {
 			n, err = strconv.ParseInt(rest[2:size-1], 16, 32)
 		}
 	case rest[0] == 'x' && len(rest) > 2:

@@ -195,7 +195,8 @@ func (q *Query) fill(args []erlang.Term) (ok bool, err error) {
 func (q *Query) fillGroup(args []erlang.Term) bool {
 	q.DN, q.Attribute = args[0].Text, "member"
 	if len(args) > 1 {
-		if q.Attribute = args[1].Text; !isText(args[1]) {
+		q.Attribute = args[1].Text
+		if !isText(args[1]) {
 			return false
 		}
 	}

@@ -119,7 +119,8 @@ func Unmasked(value, stored any) (any, error) {
 		members, _ := stored.(map[string]any)
 		out := make(map[string]any, len(v))
 		for key := range v {
-			if out[key], err = Unmasked(v[key], members[key]); err != nil {
+			out[key], err = Unmasked(v[key], members[key])
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -110,7 +110,8 @@ func (c *caller) compile(source string, options uint32) (code uintptr, err error
 		if code != 0 {
 			return code, nil
 		}
-		if number = int32(binary.NativeEndian.Uint32(fault)); number != lib.DPCRE2_ERROR_UNKNOWN_ESCAPE {
+		number = int32(binary.NativeEndian.Uint32(fault))
+		if number != lib.DPCRE2_ERROR_UNKNOWN_ESCAPE {
 			break
 		}
 	}

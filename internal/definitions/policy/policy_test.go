@@ -151,7 +151,8 @@ func TestFind(t *testing.T) {
 			t.Errorf("for %s %s: %q, want %q", tt.kind, tt.name, got, tt.want)
 		}
 	}
-	if s = s.Without("a"); s.Match("x", Classic, nil).Applying.Name != "b" ||
+	s = s.Without("a")
+	if s.Match("x", Classic, nil).Applying.Name != "b" ||
 		len(s.All()) != 6 || s.Named("a") != nil {
 		t.Errorf("without a: %v", s.All())
 	}

@@ -11,7 +11,8 @@ func setOf(t *testing.T, all ...Policy) *Set {
 	s := new(Set)
 	for _, p := range all {
 		var err error
-		if s, err = s.With(p); err != nil {
+		s, err = s.With(p)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -22,7 +22,8 @@ const maxAddr = 100
 // short returns a path to the socket in dir that is short enough for an address. If necessary the path contains a file
 // descriptor of dir, which free closes.
 func short(dir string) (path string, free func(), err error) {
-	if path = filepath.Join(dir, fileName); len(path) <= maxAddr {
+	path = filepath.Join(dir, fileName)
+	if len(path) <= maxAddr {
 		return path, func() {}, nil
 	}
 	d, err := os.Open(dir)

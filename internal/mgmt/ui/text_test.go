@@ -90,7 +90,8 @@ func TestFiles(t *testing.T) {
 		total += w.Body.Len()
 		r.Header.Set("If-None-Match", w.Header().Get("ETag"))
 		w = httptest.NewRecorder()
-		if Serve(w, r, strings.TrimPrefix(name, "web/")); w.Code != 304 || w.Body.Len() > 0 {
+		Serve(w, r, strings.TrimPrefix(name, "web/"))
+		if w.Code != 304 || w.Body.Len() > 0 {
 			t.Errorf("%s is sent again: %d", name, w.Code)
 		}
 		return nil

@@ -54,7 +54,8 @@ func (e *Encoder) field(name string) (want *columns, ok bool) {
 	top := &e.levels[len(e.levels)-1]
 	want = top.want
 	if !top.array && want != nil {
-		if want, ok = want.child(name); !ok {
+		want, ok = want.child(name)
+		if !ok {
 			return nil, false
 		}
 	}

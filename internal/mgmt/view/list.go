@@ -64,14 +64,16 @@ func ParseQuery(v url.Values, longest int) (*Query, error) {
 		return q, nil
 	}
 	var err error
-	if q.page, err = strconv.Atoi(v.Get("page")); err != nil {
+	q.page, err = strconv.Atoi(v.Get("page"))
+	if err != nil {
 		return nil, errParameters
 	}
 	size := "undefined"
 	q.pageSize = defaultPageSize
 	if v.Has("page_size") {
 		size = v.Get("page_size")
-		if q.pageSize, err = strconv.Atoi(size); err != nil {
+		q.pageSize, err = strconv.Atoi(size)
+		if err != nil {
 			return nil, errParameters
 		}
 	}

@@ -35,7 +35,8 @@ func (l *Log) read(maxBytes int, done func([]store.Message, error), each iter.Se
 		if !e.live {
 			return true
 		}
-		if maxBytes -= int(e.content()); maxBytes < 0 && len(out) > 0 {
+		maxBytes -= int(e.content())
+		if maxBytes < 0 && len(out) > 0 {
 			return false
 		}
 		if r, ok := e.Memory.(retainer); ok {

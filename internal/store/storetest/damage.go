@@ -65,7 +65,8 @@ func (d *Disk) anyPlace(rng *rand.Rand) (chosen *file, at int) {
 	for _, name := range slices.Sorted(maps.Keys(d.files)) {
 		if f := d.files[name]; len(f.synced) > 0 {
 			weight := 1 + min(len(f.synced)/(4*block), 3)
-			if total += weight; rng.IntN(total) < weight {
+			total += weight
+			if rng.IntN(total) < weight {
 				chosen, at = f, rng.IntN(len(f.synced))
 			}
 		}

@@ -130,7 +130,8 @@ func (r *reader) properties() Properties {
 // offset reads an Offset whose type is at least least.
 func (r *reader) offset(least OffsetType) Offset {
 	o := Offset{Type: OffsetType(r.u16())}
-	if r.Bad = r.Bad || o.Type < least || o.Type > AtTimestamp; o.Type >= AtOffset {
+	r.Bad = r.Bad || o.Type < least || o.Type > AtTimestamp
+	if o.Type >= AtOffset {
 		o.Value = r.u64()
 	}
 	return o

@@ -207,7 +207,8 @@ func TestPeers(t *testing.T) {
 			used = append(used, n.addr, n.dir)
 		}
 	}
-	if slices.Sort(used); len(slices.Compact(slices.Clone(used))) != len(used) {
+	slices.Sort(used)
+	if len(slices.Compact(slices.Clone(used))) != len(used) {
 		t.Errorf("something is shared: %q", used)
 	}
 	for _, list := range []string{"old", "old=", "=true", "Warren=true", "relay=true", "a=true,a=true", "a=/none"} {

@@ -61,7 +61,8 @@ func judge(ratios []float64) (columns []string, ok bool) {
 	ratios = slices.Sorted(slices.Values(ratios))
 	at := func(i int) string { return fmt.Sprintf("%.3f", ratios[i]) }
 	middle, verdict := median(ratios), "worse"
-	if ok = middle <= tolerance; ok {
+	ok = middle <= tolerance
+	if ok {
 		verdict = "ok"
 	}
 	return []string{

@@ -96,7 +96,8 @@ func bench(ctx context.Context, args []string) error {
 	}
 	defer os.RemoveAll(dir)
 	t := &table{}
-	if t.brokers, err = newBrokers(ctx, *names, dir, *port, *binary); err != nil {
+	t.brokers, err = newBrokers(ctx, *names, dir, *port, *binary)
+	if err != nil {
 		return err
 	}
 	if *check && len(t.peers()) == 0 {

@@ -30,7 +30,8 @@ func answer(c net.Conn) {
 	defer c.Close()
 	f, err := os.Open(sendfileData)
 	for err == nil {
-		if _, err = c.Read(make([]byte, 1)); err == nil {
+		_, err = c.Read(make([]byte, 1))
+		if err == nil {
 			_, err = io.Copy(c, f) // from a file to a TCP socket, this is sendfile
 			f.Seek(0, io.SeekStart)
 		}

@@ -62,7 +62,8 @@ func replay(ctx context.Context, b *broker, opt options) ([]figure, error) {
 	read := func(consumers, first int64, apart bool) (perf.Result, error) {
 		cfg := streamLoad(perf.Config{Consumers: int(consumers), Messages: n - first, UseThere: true})
 		for i := range consumers {
-			if cfg.Offsets = append(cfg.Offsets, first); apart {
+			cfg.Offsets = append(cfg.Offsets, first)
+			if apart {
 				cfg.Offsets[i] += i * (n - first) / consumers
 			}
 		}

@@ -116,7 +116,8 @@ func parseCommand(line string) (*Command, error) {
 		return c, nil
 	case "http":
 		// Name in the transcript.
-		if c.Conn = c.Verb; c.Args[0] != strings.ToUpper(c.Args[0]) || c.Args[1][0] != '/' {
+		c.Conn = c.Verb
+		if c.Args[0] != strings.ToUpper(c.Args[0]) || c.Args[1][0] != '/' {
 			return nil, fmt.Errorf("http takes a method and a path, not %q", c.Args[:2])
 		}
 	case "until":

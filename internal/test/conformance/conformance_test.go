@@ -188,7 +188,8 @@ func TestRabbitMQ(t *testing.T) {
 	t.Parallel()
 	r, spares := rabbitMQ(t), oracleSpares
 	replace := func() {
-		if spares--; spares >= 0 {
+		spares--
+		if spares >= 0 {
 			r = rabbitMQ(t)
 		}
 	}
@@ -197,7 +198,8 @@ func TestRabbitMQ(t *testing.T) {
 			for _, sc := range s.Scenarios {
 				wrong := ""
 				for range oracleTries {
-					if wrong = confirm(&r, sc); wrong == "" {
+					wrong = confirm(&r, sc)
+					if wrong == "" {
 						break
 					}
 					replace()

@@ -58,7 +58,8 @@ func newPlay(r *Runner) *play {
 // or that the broker has ended.
 func (r *Runner) Run(sc *Scenario) (answers [][]string, err error) {
 	for range slowTries {
-		if answers, err = r.try(sc); !errors.Is(err, errSlow) {
+		answers, err = r.try(sc)
+		if !errors.Is(err, errSlow) {
 			break
 		}
 	}
@@ -132,7 +133,8 @@ func (p *play) run(c *Command) error {
 		d := settled
 		if len(args) > 0 {
 			var err error
-			if d, err = time.ParseDuration(args[0]); err != nil {
+			d, err = time.ParseDuration(args[0])
+			if err != nil {
 				return err
 			}
 		}
@@ -160,7 +162,8 @@ func (p *play) run(c *Command) error {
 		cn := p.conns[c.Conn]
 		if cn == nil {
 			var err error
-			if cn, err = p.greet(c.Conn); err != nil {
+			cn, err = p.greet(c.Conn)
+			if err != nil {
 				return err
 			}
 		}
@@ -256,7 +259,8 @@ func (p *play) publish(c *Command, cn *conn, args []string) error {
 		case strings.HasPrefix(a, "body="):
 			body = unquote(a[len("body="):])
 		case strings.HasPrefix(a, "props="):
-			if props, err = parseProperties(a[len("props="):]); err != nil {
+			props, err = parseProperties(a[len("props="):])
+			if err != nil {
 				return err
 			}
 		case strings.HasPrefix(a, "key="):
@@ -392,7 +396,8 @@ func frameBytes(ch amqp.ChannelID, args []string) ([]byte, error) {
 	}
 	payload := []byte(f.Payload)
 	if hexed, ok := bytes.CutPrefix(payload, []byte("x:")); ok {
-		if payload, err = hex.DecodeString(string(hexed)); err != nil {
+		payload, err = hex.DecodeString(string(hexed))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -416,7 +421,8 @@ func headerBytes(args []string) ([]byte, error) {
 	var err error
 	for _, a := range args {
 		if text, ok := strings.CutPrefix(a, "props="); ok {
-			if props, err = parseProperties(text); err != nil {
+			props, err = parseProperties(text)
+			if err != nil {
 				return nil, err
 			}
 			continue

@@ -187,7 +187,8 @@ func (p *play) ready(cmd *Command) (*conn, error) {
 	c := p.conns[cmd.Conn]
 	if c == nil || c.ended && !c.manual {
 		var err error
-		if c, err = p.greet(cmd.Conn); err != nil {
+		c, err = p.greet(cmd.Conn)
+		if err != nil {
 			return nil, err
 		}
 	}

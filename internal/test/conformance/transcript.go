@@ -131,7 +131,8 @@ func formatTags(tags []uint64) string {
 		if s != "" {
 			s += " "
 		}
-		if s += fmt.Sprint(tags[i]); j > i {
+		s += fmt.Sprint(tags[i])
+		if j > i {
 			s += fmt.Sprintf("..%d", tags[j])
 		}
 		i = j + 1

@@ -72,7 +72,8 @@ func flipBodies(p *process, within int, bodies ...[]byte) {
 				if n < 0 {
 					break
 				}
-				if at += n; data[at+len(want)] != want[len(want)-1] {
+				at += n
+				if data[at+len(want)] != want[len(want)-1] {
 					flipped[i] = true
 					if _, err := f.WriteAt([]byte{^want[100]}, int64(at+100)); err != nil {
 						return err

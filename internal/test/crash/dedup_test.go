@@ -110,7 +110,8 @@ func (r *repeats) check(p *process) {
 	ch := p.channel(c)
 	for _, name := range repeatQueues {
 		q, err := ch.QueueDeclarePassive(name, true, false, false, false, nil)
-		if r.must(err); q.Messages != r.sent {
+		r.must(err)
+		if q.Messages != r.sent {
 			r.t.Fatalf("queue %s has %d messages, want %d", name, q.Messages, r.sent)
 		}
 		list, err := ch.Consume(name, "", true, false, false, false, nil)

@@ -283,7 +283,8 @@ func TestPriorityOrderAfterRestart(t *testing.T) {
 		}
 		want[m.Priority] = append(want[m.Priority], uint64(i+1))
 		var err error
-		if last, err = ch.PublishWithDeferredConfirm("", "prio", false, false, m); err != nil {
+		last, err = ch.PublishWithDeferredConfirm("", "prio", false, false, m)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

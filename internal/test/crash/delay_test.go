@@ -81,7 +81,8 @@ func TestDelayed(t *testing.T) {
 	must(err)
 	wrong := 0
 	complain := func(format string, args ...any) {
-		if wrong++; wrong < 10 {
+		wrong++
+		if wrong < 10 {
 			t.Errorf(format, args...)
 		}
 	}

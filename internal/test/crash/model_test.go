@@ -184,7 +184,8 @@ func (p *topic) compare(t *testing.T, found []sight, end time.Time, clean bool) 
 			doubled++
 		}
 		if why != "" {
-			if wrong++; wrong <= 5 {
+			wrong++
+			if wrong <= 5 {
 				t.Errorf("%s: message %d %s", p.name, n, why)
 			}
 		}
@@ -199,7 +200,8 @@ func (p *topic) compare(t *testing.T, found []sight, end time.Time, clean bool) 
 			continue
 		}
 		if m.confirmed && !m.transient && m.acked.IsZero() && !m.settled {
-			if lost++; lost <= 5 {
+			lost++
+			if lost <= 5 {
 				t.Errorf("%s: message %d was confirmed and is not there", p.name, n)
 			}
 		}

@@ -64,7 +64,8 @@ func (b *orderBook) end(w *worker, order, step int, processed bool) bool {
 	if w.dead {
 		return false
 	}
-	switch b.holders[order] = nil; {
+	b.holders[order] = nil
+	switch {
 	case !processed:
 	case step == b.done[order]:
 		b.done[order]++

@@ -73,12 +73,14 @@ func (v streamVisit) produce() (err error) {
 	id, stream, reference, next := soakID(), v.stream(), "", uint64(0)
 	if rand.IntN(2) == 0 {
 		reference = soakReference()
-		if next, _, err = v.query(wire.QueryPublisherSequence, reference, stream); err != nil {
+		next, _, err = v.query(wire.QueryPublisherSequence, reference, stream)
+		if err != nil {
 			return err
 		}
 		next -= min(next, rand.Uint64N(5))
 	}
-	if _, _, err = v.ask(request(wire.DeclarePublisher).U8(id).Text(reference).Text(stream)); err != nil {
+	_, _, err = v.ask(request(wire.DeclarePublisher).U8(id).Text(reference).Text(stream))
+	if err != nil {
 		return err
 	}
 	for range 1 + rand.IntN(10) {

@@ -186,7 +186,8 @@ func TestStreamOnFullDisk(t *testing.T) {
 			}
 			t.Logf("%d messages of %d KiB confirmed, then %s", last, fillSize>>10, why)
 			for i, r := range readStream(p, h.name, 0, last) {
-				if h.see(t, r); r != (streamRecord{int64(i), uint64(i + 1)}) {
+				h.see(t, r)
+				if r != (streamRecord{int64(i), uint64(i + 1)}) {
 					t.Fatalf("record %d is %+v", i, r)
 				}
 			}

@@ -80,7 +80,8 @@ func (c *streamClient) read() (key wire.Key, fields []byte, err error) {
 	if _, err := io.ReadFull(c.in, c.frame); err != nil {
 		return 0, nil, err
 	}
-	switch key, fields = wire.Key(binary.BigEndian.Uint16(c.frame)), c.frame[4:]; {
+	key, fields = wire.Key(binary.BigEndian.Uint16(c.frame)), c.frame[4:]
+	switch {
 	case key == wire.Close:
 		err = fmt.Errorf("the broker closes the connection: %q", fields)
 	case key&wire.Response == 0:

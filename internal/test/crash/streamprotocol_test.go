@@ -68,7 +68,8 @@ func (l *ledger) publish(last, window uint64, then func()) error {
 			return errEvicted
 		}
 		for id := range slices.Chunk(fields[5:], 8) {
-			if l.confirmed++; key != wire.PublishConfirm || binary.BigEndian.Uint64(id) != l.confirmed {
+			l.confirmed++
+			if key != wire.PublishConfirm || binary.BigEndian.Uint64(id) != l.confirmed {
 				return fmt.Errorf("frame %d has %x in place of the confirm of %d", key, id, l.confirmed)
 			}
 		}
@@ -113,7 +114,8 @@ func (l *ledger) read(from, last uint64) (list []uint64) {
 			return fmt.Errorf("frame %d in place of a Deliver", key)
 		}
 		ch := c.take(fields)
-		if done = !ch.intact; done {
+		done = !ch.intact
+		if done {
 			return nil
 		}
 		for i, b := range ch.bodies() {

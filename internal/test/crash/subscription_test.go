@@ -82,7 +82,8 @@ func (p *process) checkRewound(queue string, announced int, confirmed map[string
 	p.t.Helper()
 	r := newRecordOf("", queue)
 	r.confirmed = confirmed
-	if r.drain(p); len(r.came) != announced || len(r.fresh) > 0 {
+	r.drain(p)
+	if len(r.came) != announced || len(r.fresh) > 0 {
 		p.t.Errorf("%d messages of %s were announced; %d have come, %d of them as if they were new",
 			announced, queue, len(r.came), len(r.fresh))
 	}

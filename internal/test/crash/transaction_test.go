@@ -74,7 +74,8 @@ func TestTransactionsInCluster(t *testing.T) {
 		for last := false; !last; {
 			select {
 			case d := <-list:
-				if last = string(d.Body) == "early"; !last {
+				last = string(d.Body) == "early"
+				if !last {
 					got[d.Body[0]-'0'] = append(got[d.Body[0]-'0'], string(d.Body))
 				}
 			case <-time.After(clusterTimeout):

@@ -50,7 +50,8 @@ func (t *tenant) queue(args amqp.Table, n, size int) connection {
 	c := t.connect()
 	c.declare("q", args)
 	for range n {
-		if c.publish("", "q", nil, size); len(c.out) > 256<<10 {
+		c.publish("", "q", nil, size)
+		if len(c.out) > 256<<10 {
 			c.flush()
 		}
 	}

@@ -75,7 +75,8 @@ func (s *socket) check(err error) (ok bool) {
 // flush writes the collected output.
 func (s *socket) flush() (ok bool) {
 	out := s.out
-	if s.out = out[:0]; cap(out) > 1<<20 || s.failed {
+	s.out = out[:0]
+	if cap(out) > 1<<20 || s.failed {
 		s.out = nil
 	}
 	if s.failed {

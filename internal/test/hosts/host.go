@@ -105,7 +105,8 @@ func (h *Host) Dial(ctx context.Context, network, addr string) (c net.Conn, err 
 	go func() { // ends with a connection or an error
 		defer close(done)
 		runtime.LockOSThread() // never unlocked: no other goroutine may get a thread in the host's network
-		if err = unix.Setns(int(h.net.Fd()), unix.CLONE_NEWNET); err == nil {
+		err = unix.Setns(int(h.net.Fd()), unix.CLONE_NEWNET)
+		if err == nil {
 			c, err = (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, addr)
 		}
 	}()

@@ -109,7 +109,8 @@ func TestSlowLine(t *testing.T) {
 		defer c.Close()
 		b := make([]byte, 1<<10)
 		for n := 0; err == nil; _, err = c.Write(b[:n]) {
-			if n, err = c.Read(b); err != nil {
+			n, err = c.Read(b)
+			if err != nil {
 				return
 			}
 		}
@@ -136,7 +137,8 @@ func TestSlowLine(t *testing.T) {
 		_, err = c.Read(make([]byte, 5))
 		must(t, err)
 		took := time.Since(began)
-		if t.Logf("%v: %v", lines, took); took < least {
+		t.Logf("%v: %v", lines, took)
+		if took < least {
 			t.Errorf("over %v an answer took %v", lines, took)
 		}
 	}

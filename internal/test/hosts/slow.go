@@ -163,7 +163,8 @@ func (f *far) pass(from, to netip.Addr, size int) (due time.Time, ok bool) {
 			*turn = due
 		}
 		if l.Rate > 0 {
-			if ok = ok && turn.Sub(due) <= longest; !ok {
+			ok = ok && turn.Sub(due) <= longest
+			if !ok {
 				return
 			}
 			*turn = turn.Add(time.Duration(size) * time.Second / time.Duration(l.Rate))

@@ -63,7 +63,8 @@ func TestMain(m *testing.M) {
 
 // build compiles warren, mqctl and patterns once for all tests, with the race detector if the tests have it.
 var build = sync.OnceValue(func() (err error) {
-	if binFolder, err = os.MkdirTemp("", "interop-bin-"); err != nil {
+	binFolder, err = os.MkdirTemp("", "interop-bin-")
+	if err != nil {
 		return err
 	}
 	return program.Build(binFolder+"/", program.Warren, program.Mqctl, program.Patterns)

@@ -182,7 +182,8 @@ func (m member) declare(t *testing.T, name string) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for late := time.After(startTimeout); ; {
-		if err = m.leads(name); err == nil {
+		err = m.leads(name)
+		if err == nil {
 			return
 		}
 		select {
@@ -204,7 +205,8 @@ func (m member) leads(name string) error {
 		Leader string
 		Online []string
 	}
-	if err = json.NewDecoder(response.Body).Decode(&got); err != nil || got.Leader != m.name || len(got.Online) < 3 {
+	err = json.NewDecoder(response.Body).Decode(&got)
+	if err != nil || got.Leader != m.name || len(got.Online) < 3 {
 		return fmt.Errorf("stream %s has %+v, want the leader %s and three copies; error: %v", name, got, m.name, err)
 	}
 	return nil

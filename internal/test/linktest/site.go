@@ -258,7 +258,8 @@ func (s *Site) PutWith(exchange, key string, headers amqp.Table) {
 	ch := s.Channel()
 	s.Must(ch.Confirm(false))
 	c, err := ch.PublishWithDeferredConfirm(exchange, key, false, false, amqp.Publishing{Headers: headers})
-	if s.Must(err); !c.Wait() {
+	s.Must(err)
+	if !c.Wait() {
 		s.T.Fatal("the message is not confirmed")
 	}
 }

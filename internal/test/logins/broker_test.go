@@ -82,7 +82,8 @@ warren.health.port = none
 func start(t *testing.T, settings string) *broker {
 	t.Helper()
 	b, run := prepare(t, settings)
-	if run(); t.Failed() {
+	run()
+	if t.Failed() {
 		t.FailNow()
 	}
 	return b
@@ -108,7 +109,8 @@ cluster_formation.classic_config.nodes.2 = %s
 	for _, run := range runs {
 		all.Go(run)
 	}
-	if all.Wait(); t.Failed() {
+	all.Wait()
+	if t.Failed() {
 		t.FailNow()
 	}
 	t.Cleanup(func() { // together, because one alone would wait for the other

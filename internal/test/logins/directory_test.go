@@ -123,7 +123,8 @@ func TestCrowd(t *testing.T) {
 	b.connect("ada", "adaada")
 	// For each user: a bind and the entry for the login, a bind and the group for the vhost.
 	binds, searches := d.Binds.Load(), d.Searches.Load()
-	if t.Logf("%d logins in %v: %d binds, %d searches", *crowd, took, binds, searches); binds > 4 || searches != 4 {
+	t.Logf("%d logins in %v: %d binds, %d searches", *crowd, took, binds, searches)
+	if binds > 4 || searches != 4 {
 		t.Error("want at most 4 binds, and 4 searches")
 	}
 }
@@ -205,7 +206,8 @@ func TestSilentServiceHoldsNoLock(t *testing.T) {
 			close(asked)
 			<-answer
 		}
-		if fmt.Fprint(w, "allow"); r.PostForm.Has("password") {
+		fmt.Fprint(w, "allow")
+		if r.PostForm.Has("password") {
 			fmt.Fprint(w, " policymaker")
 		}
 	}))

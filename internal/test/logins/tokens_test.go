@@ -130,7 +130,8 @@ func TestFollowedLogEnds(t *testing.T) {
 		b.must(err)
 		_, err = io.Copy(io.Discard, answer.Body)
 		answer.Body.Close()
-		if b.must(err); answer.StatusCode != http.StatusUnauthorized {
+		b.must(err)
+		if answer.StatusCode != http.StatusUnauthorized {
 			b.want(answer.Status, "200")
 			return
 		}
@@ -243,7 +244,8 @@ func TestRefreshRefused(t *testing.T) {
 		before := fmt.Sprint(c.Jar.Cookies(home))
 		i.SetUser(next, time.Hour)
 		b.call(c, page, "GET whoami")
-		if b.want(b.log("warren"), said); fmt.Sprint(c.Jar.Cookies(home)) != before {
+		b.want(b.log("warren"), said)
+		if fmt.Sprint(c.Jar.Cookies(home)) != before {
 			t.Errorf("%s: the cookie was replaced", said)
 		}
 	}

@@ -143,7 +143,8 @@ func (d *decoder) fields(name string) (items []string) {
 	case "query-sequence", "query-offset":
 		return []string{fmt.Sprint(d.u64())}
 	case "route", "partitions":
-		if items = d.each(d.word); name == "route" {
+		items = d.each(d.word)
+		if name == "route" {
 			slices.Sort(items)
 		}
 		return []string{"[" + strings.Join(items, ",") + "]"}
@@ -180,7 +181,8 @@ func (d *decoder) metadata() string {
 	nodes := map[uint16]string{0xffff: "none"}
 	d.each(func() string {
 		reference, host, port := d.u16(), d.string(), fmt.Sprint(d.u32())
-		if nodes[reference] = "elsewhere"; host == d.host && port == d.port {
+		nodes[reference] = "elsewhere"
+		if host == d.host && port == d.port {
 			nodes[reference] = "here"
 		}
 		return ""

@@ -45,7 +45,8 @@ func scriptFrames() (all [][]byte) {
 // small returns the frame of a command, or nil if it is large or no command.
 func small(command string) (b []byte) {
 	defer func() { recover() }()
-	if b = frames(command); len(b) > 1000 {
+	b = frames(command)
+	if len(b) > 1000 {
 		return nil
 	}
 	return b

@@ -222,7 +222,8 @@ func (p *play) take(limit time.Duration) bool {
 func (c *conn) record(f frame, ordered bool) {
 	switch f.key {
 	case 0:
-		if c.ended, c.open = true, false; c.closeID != 0 {
+		c.ended, c.open = true, false
+		if c.closeID != 0 {
 			return // whether the server's patience has ended yet depends on the machine's speed
 		}
 	case keyConfirm, keyPublishError:

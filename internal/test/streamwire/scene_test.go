@@ -84,7 +84,8 @@ func (s *scene) serves() {
 func (s *scene) bounded(limit int64) {
 	s.t.Helper()
 	grown := liveHeap() - s.heap
-	if s.t.Logf("the heap has grown by %d KiB", grown>>10); grown >= limit {
+	s.t.Logf("the heap has grown by %d KiB", grown>>10)
+	if grown >= limit {
 		s.t.Errorf("the limit is %d KiB", limit>>10)
 	}
 	s.serves()
@@ -215,7 +216,8 @@ func (p *peer) flood(b []byte, limit int) (times int) {
 	for rest := b; times*len(b) < limit; {
 		p.SetWriteDeadline(time.Now().Add(quiet))
 		n, err := p.Write(rest)
-		switch rest = rest[n:]; {
+		rest = rest[n:]
+		switch {
 		case err == nil:
 			rest, times = b, times+1
 		case !errors.Is(err, os.ErrDeadlineExceeded):

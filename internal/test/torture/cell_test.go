@@ -71,7 +71,8 @@ func (c *cell) until(what string, f func() error) {
 			c.t.Fatalf("not within %v: %s: %v", cellLimit, what, err)
 		}
 		if n := c.nodes[c.victim]; n.hasEnded() {
-			if c.restarts++; c.restarts > 1 || c.moment != running {
+			c.restarts++
+			if c.restarts > 1 || c.moment != running {
 				c.t.Fatalf("%s: the damaged node has ended: %v", what, n.cmd.ProcessState)
 			}
 			c.start(c.victim)

@@ -248,7 +248,8 @@ func (c *crowd) consume(ch *client.Channel, node int, queue string) {
 				continue
 			}
 			last = d.DeliveryTag
-			if open++; open < ackMany {
+			open++
+			if open < ackMany {
 				continue
 			}
 		case <-tick.C:
@@ -256,7 +257,8 @@ func (c *crowd) consume(ch *client.Channel, node int, queue string) {
 				continue
 			}
 		}
-		if open = 0; ch.Ack(last, true) != nil {
+		open = 0
+		if ch.Ack(last, true) != nil {
 			return
 		}
 	}

@@ -132,7 +132,8 @@ func (c *cell) post(at int, letters []letter) {
 				rest = append(rest, l)
 			}
 		}
-		if letters = rest; len(rest) > 0 {
+		letters = rest
+		if len(rest) > 0 {
 			return fmt.Errorf("%d are not, such as one for %q", len(rest), rest[0].exchange+rest[0].key)
 		}
 		return nil

@@ -87,7 +87,8 @@ func TestMain(m *testing.M) {
 		*seed = rand.Uint64N(1_000_000) + 1
 	}
 	var err error
-	if binFolder, err = os.MkdirTemp("", "torture-bin-"); err != nil {
+	binFolder, err = os.MkdirTemp("", "torture-bin-")
+	if err != nil {
 		log.Fatal(err)
 	}
 	status := m.Run()

@@ -98,7 +98,8 @@ func runCell(t *testing.T, name string, f *fileKind, d *damage, m moment, verdic
 	*verdict = "skipped"
 	c := &cell{scene: newHosts(t, name, *seed^own.Sum64()), file: f, damage: d, moment: m}
 	defer func() {
-		if *verdict = strings.Join(c.verdict, ", "); t.Failed() {
+		*verdict = strings.Join(c.verdict, ", ")
+		if t.Failed() {
 			*verdict = "**FAILED**"
 			t.Logf("seed %d; the damaged node's log ends with\n%s", *seed, c.logTail())
 		}

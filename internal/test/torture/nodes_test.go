@@ -78,7 +78,8 @@ func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 		t.Fatal(err)
 	}
 	var err error
-	if n.log, err = os.Create(filepath.Join(logs, fmt.Sprintf("node%d.log", i+1))); err != nil {
+	n.log, err = os.Create(filepath.Join(logs, fmt.Sprintf("node%d.log", i+1)))
+	if err != nil {
 		t.Fatal(err)
 	}
 	transport := &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}
@@ -154,7 +155,8 @@ func (n *node) dial() (*client.Connection, error) {
 	return client.DialConfig("amqp://guest:guest@"+amqpAddr+"/", client.Config{
 		Heartbeat: time.Minute, // so that the client outlasts a frozen node
 		Dial: func(network, addr string) (c net.Conn, err error) {
-			if c, err = n.host.Dial(context.Background(), network, addr); err == nil {
+			c, err = n.host.Dial(context.Background(), network, addr)
+			if err == nil {
 				err = c.SetDeadline(time.Now().Add(30 * time.Second)) // for the handshake; the library clears it
 			}
 			return c, err

@@ -118,7 +118,8 @@ func (r *record) answer(s, n int, ack bool, last time.Time) {
 		if r.excused[at.node] { // its clients would turn to another node
 			last = l.confirmedAt
 		}
-		if l.confirmedAt = now; now.Sub(last) > l.longest.Duration {
+		l.confirmedAt = now
+		if now.Sub(last) > l.longest.Duration {
 			l.longest = gap{now.Sub(last), now, at.node, at.queue}
 		}
 	} else if !r.excused[at.node] && ack && now.Sub(last) > r.longest.Duration {
@@ -162,7 +163,8 @@ func (r *record) arrived(node int, queue string, d *client.Delivery, newest map[
 	if d.Redelivered {
 		return
 	}
-	if m.fresh++; m.fresh > 1 {
+	m.fresh++
+	if m.fresh > 1 {
 		r.blame(doubled, "%s: %d of series %d (node %d), now at node %d", queue, n, s, r.series[s].node+1, node+1)
 	}
 	if last, ok := newest[s]; ok && n < last {

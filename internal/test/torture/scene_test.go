@@ -86,12 +86,14 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 			s.must(h.Do(func() error { return syscall.Mount("tmpfs", n.dir, "tmpfs", 0, "size="+f.disks[i]) }))
 		}
 		if f.power {
-			if n.disk, err = h.NewDisk(filepath.Join(t.TempDir(), "disk"), n.dir, diskSize); err != nil {
+			n.disk, err = h.NewDisk(filepath.Join(t.TempDir(), "disk"), n.dir, diskSize)
+			if err != nil {
 				t.Skipf("this machine has no disks whose power can be cut: %v", err)
 			}
 		}
 		if f.syncs {
-			if n.syncs, err = h.Syncs(); err != nil {
+			n.syncs, err = h.Syncs()
+			if err != nil {
 				t.Skipf("this machine has no slow disks: %v", err)
 			}
 		}

@@ -120,7 +120,8 @@ func (r *record) read(node int, stream string, offset int, d *client.Delivery) {
 	}
 	l.entries = append(l.entries, entry{s, n})
 	from := r.series[s]
-	if from.messages[n].came++; from.messages[n].came > 1 {
+	from.messages[n].came++
+	if from.messages[n].came > 1 {
 		r.blame(twice, "%s: %d of series %d (node %d), again at offset %d", stream, n, s, from.node+1, offset)
 	} else if n < from.stored {
 		r.blame(disorder, "%s: %d of series %d (node %d) after %d", stream, n, s, from.node+1, from.stored-1)

@@ -73,7 +73,8 @@ func (s *Store) fit(records []record) int {
 	// Badger adds a few entries and bytes of its own.
 	count, bytes := s.db.MaxBatchCount()*3/4, s.db.MaxBatchSize()*7/8
 	for i, r := range records {
-		if bytes -= int64(len(r.key) + len(r.value) + 32); i > 0 && (bytes < 0 || int64(i) >= count) {
+		bytes -= int64(len(r.key) + len(r.value) + 32)
+		if i > 0 && (bytes < 0 || int64(i) >= count) {
 			return i
 		}
 	}

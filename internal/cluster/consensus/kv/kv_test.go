@@ -97,7 +97,8 @@ func TestRestart(t *testing.T) {
 		puts, deletions = append(puts, put(key, value)), append(deletions, del(key))
 	}
 	commit(t, s, puts...)
-	if s = reopened(t, s); !maps.Equal(contents(t, s), want) {
+	s = reopened(t, s)
+	if !maps.Equal(contents(t, s), want) {
 		t.Error("the contents have changed")
 	}
 	commit(t, s, append(deletions, del("never there"))...)
@@ -113,7 +114,8 @@ func TestInterruptedValue(t *testing.T) {
 	empty := count(s)
 	records, _ := s.records([]Change{put("k", strings.Repeat("x", 3*partBytes))})
 	raw(t, s, records[:len(records)-1]...)
-	if s = reopened(t, s); len(contents(t, s)) > 0 || count(s) != empty {
+	s = reopened(t, s)
+	if len(contents(t, s)) > 0 || count(s) != empty {
 		t.Errorf("%d records are left", count(s))
 	}
 	closed(t, s)
@@ -149,7 +151,8 @@ func TestUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s = reopened(t, s); contents(t, s)["new"] != "n" || count(s) != empty+1 {
+	s = reopened(t, s)
+	if contents(t, s)["new"] != "n" || count(s) != empty+1 {
 		t.Errorf("it has %q, in %d records", contents(t, s), count(s))
 	}
 	closed(t, s)
@@ -196,7 +199,8 @@ func TestFailure(t *testing.T) {
 	if s.Write() != err || s.Ready(0) != err {
 		t.Error("a failed store continues")
 	}
-	if s = reopened(t, s); len(contents(t, s)) != 1 {
+	s = reopened(t, s)
+	if len(contents(t, s)) != 1 {
 		t.Errorf("left are %v", contents(t, s))
 	}
 	closed(t, s)

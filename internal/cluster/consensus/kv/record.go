@@ -224,7 +224,8 @@ func (s *Store) readSchema() (found uint32, err error) {
 		case err != nil || len(value) != 4:
 			return errors.New("the record of the schema cannot be read")
 		}
-		if found = binary.BigEndian.Uint32(value); found > schema {
+		found = binary.BigEndian.Uint32(value)
+		if found > schema {
 			return &NewerError{s.dir, found}
 		}
 		return nil

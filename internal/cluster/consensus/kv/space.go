@@ -65,7 +65,8 @@ func (s *Store) allocate(bytes int) {
 	if newest != "" && newest != l.name {
 		*l = logFile{name: newest}
 	}
-	if l.used += bytes; !l.allocated && newest != "" { // after an error the next write tries again
+	l.used += bytes
+	if !l.allocated && newest != "" { // after an error the next write tries again
 		l.allocated = allocate(filepath.Join(s.dir, newest), 2*memtableBytes) == nil
 	}
 }

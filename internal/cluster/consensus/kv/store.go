@@ -74,24 +74,29 @@ func Open(dir string, opt Options) (*Store, error) {
 
 // open opens and checks the store, and upgrades it if necessary.
 func (s *Store) open(upgrade func(*Former) ([]Change, error)) (err error) {
-	if err = checkTables(s.dir); err != nil {
+	err = checkTables(s.dir)
+	if err != nil {
 		return err
 	}
-	if s.db, err = badger.Open(badgerOptions(s.dir)); err != nil {
+	s.db, err = badger.Open(badgerOptions(s.dir))
+	if err != nil {
 		return err
 	}
-	if s.folder, err = os.Open(s.dir); err != nil {
+	s.folder, err = os.Open(s.dir)
+	if err != nil {
 		return err
 	}
 	found, err := s.readSchema()
 	if err != nil {
 		return err
 	}
-	if s.progress, err = s.checkWrites(); err != nil {
+	s.progress, err = s.checkWrites()
+	if err != nil {
 		return err
 	}
 	var seen uint64
-	if s.witness, seen, err = openWitness(s.dir, s.progress.at > 0); err != nil {
+	s.witness, seen, err = openWitness(s.dir, s.progress.at > 0)
+	if err != nil {
 		return err
 	}
 	if at := s.progress.at; seen > at {

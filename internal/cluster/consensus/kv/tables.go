@@ -51,7 +51,8 @@ func checkTable(name string) error {
 	}
 	rest := len(mf.Data)
 	for range 2 {
-		if rest -= 4; rest < 0 {
+		rest -= 4
+		if rest < 0 {
 			mf.Close(-1)
 			return errShort
 		}
