@@ -26,7 +26,7 @@ go:
 	@go env GOVERSION >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer; this is $$(GOTOOLCHAIN=local go version 2>/dev/null || echo unusable)."; exit 1; }
 
 check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod, a build for macOS
-	go test -count=1 .
+	go test -count=1 ./internal/test/tree
 	go test -count=1 -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
 	go mod tidy -diff
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build ./cmd/warren ./cmd/mqctl

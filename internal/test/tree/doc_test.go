@@ -1,4 +1,4 @@
-package warren_test
+package tree
 
 import (
 	"regexp"

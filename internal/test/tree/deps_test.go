@@ -1,7 +1,4 @@
-// Package warren_test holds the checks of the whole tree: who imports whom, that each package says what it is for, that
-// lines are not too long, and that the pages lead somewhere. The root of the repository has no code of its own;
-// `go test .` and `make check` run this.
-package warren_test
+package tree
 
 import (
 	"go/ast"
