@@ -1,6 +1,6 @@
 // Package amqp is the wire format: frames, methods, field tables, content properties, reply codes, and the memory that
-// messages travel in. It has no sockets, no goroutines and no notion of a broker. internal/server reads and writes with
-// it, exchange and queue inspect messages through it, and the test tools use it to talk to other brokers.
+// messages travel in. It has no sockets, no goroutines and no notion of a broker. internal/protocol/amqp091 reads and
+// writes with it, exchange and queue inspect messages through it, and the test tools use it to talk to other brokers.
 //
 // Three types do most of the work. A Buffer is a reference-counted block of memory that a connection reads into. A
 // Reader splits it into frames without copying. A Message consists of slices of Buffers, so that a body is copied once,

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // A Remote sends the notes about one queue to another node. Its methods are called by the queue's runner and never
@@ -16,7 +16,7 @@ type Remote interface {
 	Node() string
 	// Send sends notes of a conversation, at the next Flush at the latest. It retains or copies the parts of their
 	// messages that it needs.
-	Send(conversation uint64, notes []note.Note)
+	Send(conversation uint64, notes []rpc.Note)
 	Flush()
 }
 
@@ -33,10 +33,10 @@ type away struct {
 	conversation uint64 // number of the current conversation; 0: none
 	since        int64  // Unix milliseconds since when a client has been waiting for the queue; 0: none is
 
-	front     uint64 // identifies this node's publishers to the other node, see note.Open
-	memory    uint64 // number of the Guest's memory in the last open conversation, see note.Opened
+	front     uint64 // identifies this node's publishers to the other node, see rpc.Open
+	memory    uint64 // number of the Guest's memory in the last open conversation, see rpc.Opened
 	sent      publishes
-	acked     uint64 // highest publish whose answer is acknowledged to the other node (note.Known)
+	acked     uint64 // highest publish whose answer is acknowledged to the other node (rpc.Known)
 	full      chan struct{}
 	consumers map[uint32]*Consumer // by number; nil until there is one
 	calls     []*call              // unanswered calls
@@ -46,7 +46,7 @@ type away struct {
 
 	guests []*Guest // guests of nodes that assume that this node serves the queue
 
-	open   bool // the other node has answered note.Open
+	open   bool // the other node has answered rpc.Open
 	down   bool // patience has run out: new requests fail at once
 	unused bool // the last consumer may have left while no node could be notified
 }
@@ -90,7 +90,7 @@ func (q *Queue) Relinked(r Remote) {
 }
 
 // Receive applies notes from r's node. done is called when the notes and their messages are no longer needed.
-func (q *Queue) Receive(r Remote, conversation uint64, notes []note.Note, done func()) {
+func (q *Queue) Receive(r Remote, conversation uint64, notes []rpc.Note, done func()) {
 	q.post(inTurn, func(now int64) {
 		if a := q.away; a != nil && a.remote == r && a.conversation == conversation {
 			a.receive(now, notes, &q.work.out)
@@ -144,11 +144,11 @@ func (a *away) finish(now int64, out *effects) {
 	}
 	if a.conversation == 0 && a.remote != nil && (waits || a.unused || a.consumed() || a.holdsKeys()) {
 		a.conversation = conversations.Add(1)
-		a.send(note.Note{Kind: note.Open, Number: a.front})
+		a.send(rpc.Note{Kind: rpc.Open, Number: a.front})
 	}
 	if a.open && a.acked != a.sent.first {
 		a.acked = a.sent.first
-		a.send(note.Note{Kind: note.Known, Number: a.acked})
+		a.send(rpc.Note{Kind: rpc.Known, Number: a.acked})
 	}
 	a.flushNotes()
 	if a.remote != nil {
@@ -179,7 +179,7 @@ func (a *away) holdsKeys() bool { return a.q.state.unacked.n > 0 && a.q.state.se
 func (a *away) patient() bool { return a.q.cfg.Type == Stream && !a.q.state.halted }
 
 // send adds a note to those that are sent after the batch. Without a conversation it drops the note.
-func (a *away) send(n note.Note) {
+func (a *away) send(n rpc.Note) {
 	if a.conversation == 0 {
 		return
 	}
@@ -211,7 +211,7 @@ func (a *away) follow(now int64, r Remote) {
 		return
 	}
 	if a.conversation != 0 {
-		a.send(note.Note{Kind: note.Close})
+		a.send(rpc.Note{Kind: rpc.Close})
 		a.flushNotes()
 		a.remote.Flush()
 	}
@@ -238,21 +238,21 @@ func (a *away) lose(now int64) {
 }
 
 // receive applies notes from the other node.
-func (a *away) receive(now int64, notes []note.Note, out *effects) {
+func (a *away) receive(now int64, notes []rpc.Note, out *effects) {
 	for i := range notes {
 		n := &notes[i]
 		switch n.Kind {
-		case note.Opened:
+		case rpc.Opened:
 			a.opened(now, n.Number, out)
-		case note.Ceased:
+		case rpc.Ceased:
 			a.passOn(out)
 			a.lose(now)
 			return
-		case note.Gone:
+		case rpc.Gone:
 			a.end(out)
 			a.q.owner.Deleted(a.q)
 			return
-		case note.Outcome:
+		case rpc.Outcome:
 			a.flushNotes() // unsent notes may refer to the messages
 			from, to := n.Outcome()
 			for k := max(from, a.sent.first+1); k <= min(to, a.sent.last()); k++ {
@@ -265,34 +265,34 @@ func (a *away) receive(now int64, notes []note.Note, out *effects) {
 					}
 					p.from = nil
 				}
-				a.resolve(k, n.Has(note.Accepted), out)
+				a.resolve(k, n.Has(rpc.Accepted), out)
 			}
 			a.sent.trim()
 			a.drain()
-		case note.Deliver:
+		case rpc.Deliver:
 			a.deliver(n, out)
-		case note.Got, note.Answer:
+		case rpc.Got, rpc.Answer:
 			a.passOn(out)
 			a.answered(now, n)
-		case note.Active:
+		case rpc.Active:
 			a.activate(n.Consumer)
-		case note.Paused:
+		case rpc.Paused:
 			switch c := a.consumers[n.Consumer]; {
 			case c == nil:
-			case n.Has(note.Short):
+			case n.Has(rpc.Short):
 				c.far.short = true
 				c.vacate()
 			default:
 				c.far.paused = true
 				a.next(c)
 			}
-		case note.Tail, note.First, note.Newest, note.Elected:
+		case rpc.Tail, rpc.First, rpc.Newest, rpc.Elected:
 			if st := a.q.stream(); st != nil {
 				st.heardLeader(n, out)
 			}
-		case note.Ping:
-			a.send(note.Note{Kind: note.Pong})
-		case note.Ended:
+		case rpc.Ping:
+			a.send(rpc.Note{Kind: rpc.Pong})
+		case rpc.Ended:
 			a.passOn(out)
 			if c := a.consumers[n.Consumer]; c != nil {
 				a.drop(now, c, out)
@@ -309,7 +309,7 @@ func (a *away) opened(now int64, memory uint64, out *effects) {
 	a.open, a.since, a.down, a.memory = true, 0, false, memory
 	for i := range a.q.state.unacked.slots {
 		if key := a.q.state.unacked.slots[i].key; key != 0 {
-			a.send(note.Note{Kind: note.Hold, Number: uint64(key)})
+			a.send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})
 		}
 	}
 	for _, c := range slices.Clone(a.q.state.consumers.all) {
@@ -329,7 +329,7 @@ func (a *away) opened(now int64, memory uint64, out *effects) {
 	}
 	if a.unused {
 		a.unused = false
-		a.call(now, &call{question: &question{kind: note.Sync}, f: func(int64) {
+		a.call(now, &call{question: &question{kind: rpc.Sync}, f: func(int64) {
 			if len(a.q.state.consumers.all) == 0 {
 				a.q.owner.Expired(a.q)
 			}
@@ -419,7 +419,7 @@ type publish struct {
 	msg    *amqp.Message // with a reference; nil once it is answered
 	from   Publisher     // may be nil
 	seq    uint64        // from's number
-	memory uint64        // of the node that it was last sent to, see note.Opened; 0: not sent yet
+	memory uint64        // of the node that it was last sent to, see rpc.Opened; 0: not sent yet
 	again  bool          // another node may have it
 	role   role
 }
@@ -487,18 +487,18 @@ func (a *away) publish(ev *Event, out *effects) {
 func (a *away) put(number uint64, p *publish) {
 	p.again = p.again || p.memory != 0 && p.memory != a.memory
 	p.memory = a.memory
-	n := note.Note{Kind: note.Put, Number: number, Message: p.msg, Flags: note.Again.If(p.again)}
+	n := rpc.Note{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
 	switch p.role {
 	case lettered:
-		n.Flags |= note.Letter
+		n.Flags |= rpc.Letter
 	case retained:
-		n.Flags |= note.Letter | note.Stays
+		n.Flags |= rpc.Letter | rpc.Stays
 	case unkept:
-		n.Flags |= note.Unkept
+		n.Flags |= rpc.Unkept
 	case carried:
-		n.Flags |= note.Stays
+		n.Flags |= rpc.Stays
 	case enveloped:
-		n.Flags |= note.Envelope
+		n.Flags |= rpc.Envelope
 	}
 	a.send(n)
 }

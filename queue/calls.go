@@ -3,8 +3,8 @@ package queue
 import (
 	"math"
 
-	"github.com/warrenmq/warren/queue/chunk"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A call is a function for the queue's runner.
@@ -27,8 +27,8 @@ const (
 
 // A question is the remote form of a call: it is sent to the serving node instead of running the call's function.
 type question struct {
-	kind     note.Kind
-	flags    note.Flags
+	kind     rpc.Kind
+	flags    rpc.Flags
 	session  Session
 	consumer *Consumer
 	started  func()

@@ -16,6 +16,6 @@
 //
 // The rules are methods of state. They take the time as an argument, so tests can run them without a clock.
 //
-// internal/broker creates queues and manages their names; internal/server submits events for its channels and
+// internal/broker creates queues and manages their names; internal/protocol/amqp091 submits events for its channels and
 // implements Session. This package depends on neither exchanges nor connections.
 package queue

@@ -4,7 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // effects are the outputs of a batch of events: deliveries, confirms and dead letters. They are handed over at the end
@@ -157,7 +157,7 @@ func (out *effects) flush(q *Queue) {
 	}
 	out.gone = nil
 	for _, g := range out.deserted {
-		g.send(note.Note{Kind: note.Gone})
+		g.send(rpc.Note{Kind: rpc.Gone})
 		g.flush()
 	}
 	out.deserted = nil

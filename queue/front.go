@@ -3,14 +3,14 @@ package queue
 import (
 	"slices"
 
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // far is the additional state of a Consumer whose client and queue are on different nodes. Both nodes have one.
 type far struct {
 	number uint32 // identifies the consumer between the nodes
 
-	// Credit: bytes of deliveries allowed and transferred since the consumer's note.Consume in this conversation.
+	// Credit: bytes of deliveries allowed and transferred since the consumer's rpc.Consume in this conversation.
 	allowed, moved uint64
 
 	// At first the clients' node checks the session's shared prefetch only when a delivery arrives. If there is no free
@@ -19,7 +19,7 @@ type far struct {
 	// another node the same share of the places as local queues.
 	careful bool
 	refused bool   // on the clients' node: arriving deliveries are bounced
-	paused  bool   // no deliveries are sent until note.Next
+	paused  bool   // no deliveries are sent until rpc.Next
 	places  int    // on the clients' node: places reserved for expected deliveries
 	short   bool   // on the clients' node: the queue had fewer messages than requested
 	next    uint64 // requested deliveries that are still outstanding
@@ -65,13 +65,13 @@ func (a *away) begin(c *Consumer, number uint64) {
 	} else {
 		a.starve(c)
 	}
-	a.send(note.Note{
-		Kind:     note.Consume,
-		Flags:    note.NoAck.If(c.NoAck) | note.Exclusive.If(c.Exclusive),
+	a.send(rpc.Note{
+		Kind:     rpc.Consume,
+		Flags:    rpc.NoAck.If(c.NoAck) | rpc.Exclusive.If(c.Exclusive),
 		Consumer: f.number,
 		Number:   number,
 		Amount:   uint64(max(c.Prefetch, 0)),
-		More: &note.More{
+		More: &rpc.More{
 			Tag: c.Tag, Priority: c.Priority, Held: c.unacked, Credit: f.allowed,
 			Selector: []byte(selectorText(c.Args)),
 		},
@@ -141,7 +141,7 @@ func (a *away) invite(c *Consumer) {
 		return
 	}
 	f.allowed = f.moved + creditMax
-	a.send(note.Note{Kind: note.Credit, Consumer: f.number, Amount: f.allowed})
+	a.send(rpc.Note{Kind: rpc.Credit, Consumer: f.number, Amount: f.allowed})
 }
 
 // next reserves prefetch places for a consumer that gets deliveries only on request. Once the earlier request is
@@ -156,7 +156,7 @@ func (a *away) next(c *Consumer) {
 	}
 	if f.paused && f.places > 0 {
 		f.careful, f.refused, f.paused, f.short, f.next = true, false, false, false, uint64(f.places)
-		a.send(note.Note{Kind: note.Next, Consumer: f.number, Amount: f.next})
+		a.send(rpc.Note{Kind: rpc.Next, Consumer: f.number, Amount: f.next})
 	}
 }
 
@@ -169,17 +169,17 @@ func (c *Consumer) vacate() {
 }
 
 // deliver puts a delivery into its consumer's batch.
-func (a *away) deliver(n *note.Note, out *effects) {
+func (a *away) deliver(n *rpc.Note, out *effects) {
 	c := a.consumers[n.Consumer]
 	if c == nil {
 		if n.Number != 0 { // the consumer has left meanwhile
-			a.send(note.Note{Kind: note.Fail, Number: n.Number})
+			a.send(rpc.Note{Kind: rpc.Fail, Number: n.Number})
 		}
 		return
 	}
 	f := c.far
 	f.moved += charge(n.Message)
-	d := Delivery{Message: n.Message, Queue: a.q, Redelivered: n.Has(note.Redelivered)}
+	d := Delivery{Message: n.Message, Queue: a.q, Redelivered: n.Has(rpc.Redelivered)}
 	if !c.NoAck {
 		switch {
 		case f.refused:
@@ -190,7 +190,7 @@ func (a *away) deliver(n *note.Note, out *effects) {
 			a.starve(c)
 		}
 		if f.refused {
-			a.send(note.Note{Kind: note.Bounce, Number: n.Number})
+			a.send(rpc.Note{Kind: rpc.Bounce, Number: n.Number})
 			return
 		}
 		d.Handle = a.q.state.unacked.add(&item{seq: n.Number}, c.member, c)
@@ -231,12 +231,12 @@ func (a *away) settle(h Handle, v verdict) {
 	c := d.consumer
 	switch {
 	case d.seq != 0:
-		a.send(note.Note{Kind: verdictKinds[v], Flags: note.Released.If(v == released), Number: d.seq})
+		a.send(rpc.Note{Kind: verdictKinds[v], Flags: rpc.Released.If(v == released), Number: d.seq})
 	case a.open && c != nil && !c.gone: // the delivery is from an earlier conversation
-		a.send(note.Note{Kind: note.Free, Consumer: c.far.number})
+		a.send(rpc.Note{Kind: rpc.Free, Consumer: c.far.number})
 	}
 	if a.open && d.seq == 0 && d.key != 0 {
-		a.send(note.Note{Kind: note.Release, Number: uint64(d.key)})
+		a.send(rpc.Note{Kind: rpc.Release, Number: uint64(d.key)})
 	}
 	if c != nil {
 		c.unacked--
@@ -244,8 +244,8 @@ func (a *away) settle(h Handle, v verdict) {
 	s.forget(d.member)
 }
 
-var verdictKinds = [...]note.Kind{
-	acked: note.Ack, rejected: note.Reject, failed: note.Fail, returned: note.Return, released: note.Return,
+var verdictKinds = [...]rpc.Kind{
+	acked: rpc.Ack, rejected: rpc.Reject, failed: rpc.Fail, returned: rpc.Return, released: rpc.Return,
 }
 
 // drop removes a consumer that will get no more deliveries, and notifies its session.
@@ -275,7 +275,7 @@ func (a *away) call(now int64, c *call) {
 	a.called++
 	w.number = a.called
 	a.calls = append(a.calls, c)
-	if w.kind == note.Consume {
+	if w.kind == rpc.Consume {
 		a.name(w.consumer)
 	}
 	if a.open {
@@ -285,23 +285,23 @@ func (a *away) call(now int64, c *call) {
 
 // ask sends a question to the other node.
 func (a *away) ask(w *question) {
-	if w.kind == note.Consume {
+	if w.kind == rpc.Consume {
 		a.begin(w.consumer, w.number)
 		return
 	}
-	n := note.Note{Kind: w.kind, Flags: w.flags, Number: w.number}
+	n := rpc.Note{Kind: w.kind, Flags: w.flags, Number: w.number}
 	if w.withdraws() {
-		n.Kind = note.Sync
+		n.Kind = rpc.Sync
 	}
-	if w.kind == note.Query {
-		n.Consumer, n.More = uint32(w.mark.Kind), &note.More{Name: []byte(w.mark.Reference)}
+	if w.kind == rpc.Query {
+		n.Consumer, n.More = uint32(w.mark.Kind), &rpc.More{Name: []byte(w.mark.Reference)}
 		n.More.User = []byte(w.mark.Owner)
 	}
 	a.send(n)
 }
 
 // answered ends a call.
-func (a *away) answered(now int64, n *note.Note) {
+func (a *away) answered(now int64, n *rpc.Note) {
 	s := &a.q.state
 	i := slices.IndexFunc(a.calls, func(c *call) bool { return c.question.number == n.Number })
 	if i < 0 {
@@ -316,14 +316,14 @@ func (a *away) answered(now int64, n *note.Note) {
 	}
 	w.amount, w.err = int(n.Amount), n.Err()
 	switch {
-	case w.kind == note.Consume && w.err == nil:
+	case w.kind == rpc.Consume && w.err == nil:
 		a.enlist(w.consumer)
 		w.started()
 		a.invite(w.consumer) // its session may have resumed the queue while the answer was on its way
-	case w.kind == note.Get && n.Kind == note.Got:
-		d := Delivery{Message: n.Message, Queue: a.q, Redelivered: n.Has(note.Redelivered)}
+	case w.kind == rpc.Get && n.Kind == rpc.Got:
+		d := Delivery{Message: n.Message, Queue: a.q, Redelivered: n.Has(rpc.Redelivered)}
 		delivery, ready := n.Got()
-		noAck := w.flags&note.NoAck != 0
+		noAck := w.flags&rpc.NoAck != 0
 		if !noAck {
 			d.Handle = s.unacked.add(&item{seq: delivery}, s.member(w.session), nil)
 			s.unacked.at(d.Handle).key = s.set.Group.idOf(n.Message)
@@ -332,9 +332,9 @@ func (a *away) answered(now int64, n *note.Note) {
 		w.session.Got(d, noAck, ready)
 		a.q.reportCheck(w.session, d.Message)
 		w.got = true
-	case w.kind == note.Query:
-		w.value, w.got = n.Amount, n.Has(note.Accepted)
-	case w.kind == note.Sync && n.Has(note.Unused):
+	case w.kind == rpc.Query:
+		w.value, w.got = n.Amount, n.Has(rpc.Accepted)
+	case w.kind == rpc.Sync && n.Has(rpc.Unused):
 		a.q.owner.Expired(a.q) // an auto-delete queue that nobody uses any more
 	}
 	if n.More != nil && n.More.Stats != nil {
@@ -346,18 +346,18 @@ func (a *away) answered(now int64, n *note.Note) {
 // withdraws reports whether w cancels consumers or returns deliveries. These end with the conversation anyway, so such
 // a call never waits for a conversation.
 func (w *question) withdraws() bool {
-	return w != nil && (w.kind == note.Cancel || w.kind == note.Close || w.kind == note.Return)
+	return w != nil && (w.kind == rpc.Cancel || w.kind == rpc.Close || w.kind == rpc.Return)
 }
 
 // withdraw sends the cancellations and settlements of w to the other node, and reports whether the call has to wait for
 // that node's answer.
 func (a *away) withdraw(now int64, w *question) (notified bool) {
 	s := &a.q.state
-	if w.kind == note.Cancel {
+	if w.kind == rpc.Cancel {
 		// The consumer stays until the other node has answered, so that deliveries in flight reach the client.
 		notified = a.open && a.has(w.consumer)
 		if notified {
-			a.send(note.Note{Kind: note.Cancel, Consumer: w.consumer.far.number})
+			a.send(rpc.Note{Kind: rpc.Cancel, Consumer: w.consumer.far.number})
 		}
 		return notified
 	}
@@ -365,19 +365,19 @@ func (a *away) withdraw(now int64, w *question) (notified bool) {
 	if m == nil {
 		return false
 	}
-	if w.kind == note.Close && m.consumers > 0 {
+	if w.kind == rpc.Close && m.consumers > 0 {
 		w.last = true
 		for _, o := range slices.Clone(s.consumers.all) {
 			if o.member == m {
-				a.send(note.Note{Kind: note.Cancel, Consumer: o.far.number})
+				a.send(rpc.Note{Kind: rpc.Cancel, Consumer: o.far.number})
 				a.remove(now, o)
 			}
 		}
 	}
 	why := failed
-	if w.kind == note.Return {
+	if w.kind == rpc.Return {
 		why = returned
-	} else if w.flags&note.Released != 0 {
+	} else if w.flags&rpc.Released != 0 {
 		why = released
 	}
 	for _, h := range s.unacked.handles(m) {
@@ -388,14 +388,14 @@ func (a *away) withdraw(now int64, w *question) (notified bool) {
 }
 
 // withdrawn ends a call that withdraws. n is the answer; nil if there is none.
-func (a *away) withdrawn(now int64, c *call, n *note.Note) {
+func (a *away) withdrawn(now int64, c *call, n *rpc.Note) {
 	w := c.question
-	if w.kind == note.Cancel && a.has(w.consumer) {
+	if w.kind == rpc.Cancel && a.has(w.consumer) {
 		w.last = true
 		a.remove(now, w.consumer)
 	}
 	a.unused = a.unused || w.last && n == nil && a.q.cfg.AutoDelete
-	w.last = w.last && n != nil && n.Has(note.Unused)
+	w.last = w.last && n != nil && n.Has(rpc.Unused)
 	c.end(callAnswered)
 }
 

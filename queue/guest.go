@@ -7,7 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // A Guest represents all clients of another node at a queue that this node serves, or is assumed to serve. It acts as
@@ -17,8 +17,8 @@ type Guest struct {
 	remote Remote
 
 	conversation uint64 // 0: none
-	front        uint64 // identifies the source of the publishes, see note.Open
-	open         bool   // the queue is served here, and note.Opened was sent
+	front        uint64 // identifies the source of the publishes, see rpc.Open
+	open         bool   // the queue is served here, and rpc.Opened was sent
 	memory       *memory
 	consumers    map[uint32]*Consumer
 	active       uint32        // single active consumer last reported to the other node; 0: none of its own
@@ -26,16 +26,16 @@ type Guest struct {
 	used         bool          // it had consumers when its conversation ended
 	unflushed    bool          // notes were sent since the last flush
 	unpinged     bool          // notes were flushed since the last ping
-	asked        []*Consumer   // consumers for which note.Next arrived in this batch
+	asked        []*Consumer   // consumers for which rpc.Next arrived in this batch
 	holds        map[keyID]int // deliveries from earlier conversations that its clients have not settled, by key
-	one          [1]note.Note
+	one          [1]rpc.Note
 
 	pong atomic.Pointer[chan struct{}] // see ping; nil while no answer is awaited. Any goroutine may use it
 
 	readers   int    // consumers of a stream on the other node
 	told      uint64 // 1 + the last chunk that it was told of; 0: none
 	followed  bool   // some of them are subscriptions
-	toldFirst uint64 // see note.First
+	toldFirst uint64 // see rpc.First
 }
 
 // A memory is a Guest's record of its node's publishes. It ensures that a publish which is sent again after a broken
@@ -44,7 +44,7 @@ type memory struct {
 	guest  *Guest
 	front  uint64
 	term   uint32 // state.term when the memory was created
-	number uint64 // identifies the memory, see note.Opened
+	number uint64 // identifies the memory, see rpc.Opened
 	first  uint64 // publishes up to this one are answered, and the other node has the answers
 	fates  []fate // outcomes of the publishes after first
 }
@@ -62,7 +62,7 @@ func NewGuest(q *Queue, r Remote) *Guest { return &Guest{q: q, remote: r} }
 
 // Receive applies notes from the other node. done is called when the notes and their messages are no longer
 // needed.
-func (g *Guest) Receive(conversation uint64, notes []note.Note, done func()) {
+func (g *Guest) Receive(conversation uint64, notes []rpc.Note, done func()) {
 	g.watchForPong(notes)
 	g.q.post(inTurn, func(now int64) {
 		g.receive(now, conversation, notes)
@@ -84,7 +84,7 @@ func (g *Guest) Interrupt() { g.q.post(inTurn, g.interrupt, nil) }
 
 func (g *Guest) interrupt(now int64) {
 	if g.conversation != 0 {
-		g.send(note.Note{Kind: note.Ceased})
+		g.send(rpc.Note{Kind: rpc.Ceased})
 	}
 	g.leave(now)
 }
@@ -102,10 +102,10 @@ func (g *Guest) End() {
 }
 
 // send sends a note to the other node.
-func (g *Guest) send(n note.Note) {
+func (g *Guest) send(n rpc.Note) {
 	g.one[0] = n
 	g.remote.Send(g.conversation, g.one[:])
-	g.one[0] = note.Note{}
+	g.one[0] = rpc.Note{}
 	g.unflushed = true
 }
 
@@ -114,7 +114,7 @@ func (g *Guest) send(n note.Note) {
 func (g *Guest) reportShort() {
 	for i, c := range g.asked {
 		if f := c.far; g.open && f.next > 0 && !f.paused && !c.gone {
-			g.send(note.Note{Kind: note.Paused, Flags: note.Short, Consumer: f.number})
+			g.send(rpc.Note{Kind: rpc.Paused, Flags: rpc.Short, Consumer: f.number})
 		}
 		g.asked[i] = nil
 	}
@@ -130,7 +130,7 @@ func (g *Guest) flush() {
 		}
 		if now != g.active {
 			g.active = now
-			g.send(note.Note{Kind: note.Active, Consumer: now})
+			g.send(rpc.Note{Kind: rpc.Active, Consumer: now})
 		}
 	}
 	if g.unflushed {
@@ -149,7 +149,7 @@ func (g *Guest) admit(now int64) {
 	}
 	s.guests = append(s.guests, g)
 	s.awaitKeys(now, g, first)
-	g.send(note.Note{Kind: note.Opened, Number: g.memory.number})
+	g.send(rpc.Note{Kind: rpc.Opened, Number: g.memory.number})
 }
 
 // leave ends the conversation.
@@ -180,16 +180,16 @@ func (g *Guest) cease(now int64) {
 	if !g.open {
 		return
 	}
-	g.send(note.Note{Kind: note.Ceased})
+	g.send(rpc.Note{Kind: rpc.Ceased})
 	g.leave(now)
 }
 
 // receive applies notes from the other node.
-func (g *Guest) receive(now int64, conversation uint64, notes []note.Note) {
+func (g *Guest) receive(now int64, conversation uint64, notes []rpc.Note) {
 	q := g.q
 	for i := range notes {
 		n := &notes[i]
-		if n.Kind == note.Open {
+		if n.Kind == rpc.Open {
 			g.leave(now)
 			g.conversation = conversation
 			g.front = n.Number
@@ -200,7 +200,7 @@ func (g *Guest) receive(now int64, conversation uint64, notes []note.Note) {
 			}
 			continue
 		}
-		if conversation != g.conversation || n.Kind != note.Close && (!g.open || q.state.halted) {
+		if conversation != g.conversation || n.Kind != rpc.Close && (!g.open || q.state.halted) {
 			continue // the other node repeats it to the next serving node
 		}
 		if n.Kind.Waits() {
@@ -220,7 +220,7 @@ func (g *Guest) receive(now int64, conversation uint64, notes []note.Note) {
 }
 
 // answerLater answers a call once the earlier publishes are committed.
-func (g *Guest) answerLater(later <-chan struct{}, n note.Note) {
+func (g *Guest) answerLater(later <-chan struct{}, n rpc.Note) {
 	n.Message, n.More = nil, nil // they are borrowed; only calls of streams have a More, and those never wait
 	g.after(later, func(now int64) {
 		g.q.state.settled(now, g.q, &g.q.work.out)
@@ -249,59 +249,59 @@ func (g *Guest) inConversation(conversation uint64, f func(now int64)) {
 }
 
 // obey applies a note that needs no answer.
-func (g *Guest) obey(now int64, n *note.Note) {
+func (g *Guest) obey(now int64, n *rpc.Note) {
 	s, out := &g.q.state, &g.q.work.out
 	c := g.consumers[n.Consumer]
 	switch n.Kind {
-	case note.Close:
+	case rpc.Close:
 		g.leave(now)
-	case note.Put:
+	case rpc.Put:
 		g.put(now, n)
-	case note.Known:
+	case rpc.Known:
 		g.memory.forget(n.Number)
 		if st := g.q.stream(); st != nil {
 			st.writer.producers.forget(g.front, n.Number)
 		}
-	case note.Ack:
+	case rpc.Ack:
 		s.settle(now, handleOf(n.Number), acked, out)
-	case note.Reject:
+	case rpc.Reject:
 		s.settle(now, handleOf(n.Number), rejected, out)
-	case note.Fail:
+	case rpc.Fail:
 		s.settle(now, handleOf(n.Number), failed, out)
-	case note.Return:
+	case rpc.Return:
 		v := returned
-		if n.Has(note.Released) {
+		if n.Has(rpc.Released) {
 			v = released
 		}
 		s.settle(now, handleOf(n.Number), v, out)
-	case note.Bounce:
+	case rpc.Bounce:
 		g.bounced(now, handleOf(n.Number))
-	case note.Consume:
+	case rpc.Consume:
 		g.consume(n)
-	case note.Cancel:
+	case rpc.Cancel:
 		if c != nil {
 			delete(g.consumers, n.Consumer)
 			s.cancel(now, c)
 		}
-	case note.Free:
+	case rpc.Free:
 		if c != nil {
 			c.unacked--
 			s.unblock(c)
 		}
-	case note.Hold:
+	case rpc.Hold:
 		if g.holds == nil {
 			g.holds = map[keyID]int{}
 		}
 		g.holds[keyID(n.Number)]++
 		s.order.hold(keyID(n.Number), nil)
-	case note.Release:
+	case rpc.Release:
 		g.release(keyID(n.Number))
-	case note.Credit:
+	case rpc.Credit:
 		if c != nil {
 			c.far.allowed = n.Amount
 			s.feed(c)
 		}
-	case note.Next:
+	case rpc.Next:
 		if c != nil {
 			c.far.paused, c.far.next = false, n.Amount
 			g.asked = append(g.asked, c)
@@ -310,7 +310,7 @@ func (g *Guest) obey(now int64, n *note.Note) {
 	}
 }
 
-// release undoes one note.Hold of a key, and reports whether there was one.
+// release undoes one rpc.Hold of a key, and reports whether there was one.
 func (g *Guest) release(key keyID) bool {
 	if g.holds[key] == 0 {
 		return false
@@ -324,7 +324,7 @@ func (g *Guest) release(key keyID) bool {
 }
 
 // put handles a publish, unless it is a duplicate.
-func (g *Guest) put(now int64, n *note.Note) {
+func (g *Guest) put(now int64, n *rpc.Note) {
 	q, m := g.q, g.memory
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.fates)) {
 		if n.Number > m.first && m.fates[i] != waits {
@@ -339,17 +339,17 @@ func (g *Guest) put(now int64, n *note.Note) {
 		m.fates = append(m.fates, kept) // so are those in the gap
 	}
 	m.fates = append(m.fates, waits)
-	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(note.Again)}
+	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(rpc.Again)}
 	switch {
-	case n.Has(note.Letter | note.Stays):
+	case n.Has(rpc.Letter | rpc.Stays):
 		ev.role = retained
-	case n.Has(note.Letter):
+	case n.Has(rpc.Letter):
 		ev.role = lettered
-	case n.Has(note.Unkept):
+	case n.Has(rpc.Unkept):
 		ev.role = unkept
-	case n.Has(note.Stays):
+	case n.Has(rpc.Stays):
 		ev.role = carried
-	case n.Has(note.Envelope):
+	case n.Has(rpc.Envelope):
 		ev.role = enveloped
 	}
 	q.rules.take(now, &ev, &q.work.out)
@@ -402,19 +402,19 @@ func (*memory) Origin() *store.Origin { return nil }
 
 func (g *Guest) sendOutcome(from, to uint64, f fate) {
 	if g.open {
-		n := note.NewOutcome(from, to, note.Accepted.If(f == kept))
+		n := rpc.NewOutcome(from, to, rpc.Accepted.If(f == kept))
 		n.Consumer = uint32(max(f, lost) - lost)
 		g.send(n)
 	}
 }
 
-func (g *Guest) consume(n *note.Note) {
+func (g *Guest) consume(n *rpc.Note) {
 	more := n.More
 	if more == nil {
-		more = new(note.More)
+		more = new(rpc.More)
 	}
 	c := &Consumer{
-		Session: g, Tag: more.Tag, NoAck: n.Has(note.NoAck), Exclusive: n.Has(note.Exclusive), Prefetch: int(n.Amount),
+		Session: g, Tag: more.Tag, NoAck: n.Has(rpc.NoAck), Exclusive: n.Has(rpc.Exclusive), Prefetch: int(n.Amount),
 		Priority: more.Priority, queue: g.q, far: &far{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
@@ -433,7 +433,7 @@ func (g *Guest) consume(n *note.Note) {
 	case n.Number != 0:
 		g.reply(n.Number, 0, err)
 	case err != nil:
-		g.send(note.Note{Kind: note.Ended, Consumer: n.Consumer})
+		g.send(rpc.Note{Kind: rpc.Ended, Consumer: n.Consumer})
 	}
 }
 
@@ -449,7 +449,7 @@ func (g *Guest) bounced(now int64, h Handle) {
 	if c := d.consumer; c != nil {
 		if f := c.far; !f.paused {
 			f.careful, f.paused, f.next = true, true, 0
-			g.send(note.Note{Kind: note.Paused, Consumer: f.number})
+			g.send(rpc.Note{Kind: rpc.Paused, Consumer: f.number})
 		}
 		c.unacked--
 		s.unblock(c)
@@ -458,14 +458,14 @@ func (g *Guest) bounced(now int64, h Handle) {
 }
 
 // answer carries out a call and answers it.
-func (g *Guest) answer(now int64, n *note.Note) {
+func (g *Guest) answer(now int64, n *rpc.Note) {
 	q, s := g.q, &g.q.state
 	switch n.Kind {
-	case note.Sync:
-		g.send(note.Note{Kind: note.Answer, Number: n.Number, Flags: note.Unused.If(len(s.consumers.all) == 0)})
-	case note.Get:
-		g.get(now, n.Number, n.Has(note.NoAck))
-	case note.Purge:
+	case rpc.Sync:
+		g.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
+	case rpc.Get:
+		g.get(now, n.Number, n.Has(rpc.NoAck))
+	case rpc.Purge:
 		conversation, call, amount := g.conversation, n.Number, 0
 		amount = q.rules.purge(func(err error) {
 			if err == ErrCeased {
@@ -473,30 +473,30 @@ func (g *Guest) answer(now int64, n *note.Note) {
 			}
 			g.inConversation(conversation, func(int64) { g.reply(call, amount, err) })
 		})
-	case note.Delete:
-		ready, err := q.destroy(n.Has(note.IfUnused), n.Has(note.IfEmpty))
+	case rpc.Delete:
+		ready, err := q.destroy(n.Has(rpc.IfUnused), n.Has(rpc.IfEmpty))
 		g.reply(n.Number, ready, err)
 		if err == nil {
 			q.owner.Deleted(q)
 		}
-	case note.Report, note.Query, note.Join, note.Yield, note.Quit:
+	case rpc.Report, rpc.Query, rpc.Join, rpc.Yield, rpc.Quit:
 		if st := q.stream(); st != nil {
 			st.heardGuest(g, n)
 		}
-	case note.Look, note.Touch:
-		if n.Kind == note.Touch {
+	case rpc.Look, rpc.Touch:
+		if n.Kind == rpc.Touch {
 			s.lastUsed = now
 		}
 		data, _ := json.Marshal(q.stats()) // cannot fail: only numbers and strings
-		g.send(note.Note{Kind: note.Answer, Number: n.Number, More: &note.More{Stats: data}})
+		g.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
 	}
 }
 
 // reply answers a call with a number, or an error.
 func (g *Guest) reply(call uint64, amount int, err error) {
-	n := note.Note{Kind: note.Answer, Number: call, Amount: uint64(amount)}
+	n := rpc.Note{Kind: rpc.Answer, Number: call, Amount: uint64(amount)}
 	if e, ok := err.(*amqp.Error); ok {
-		n.More = &note.More{Code: e.Code, Text: e.Text}
+		n.More = &rpc.More{Code: e.Code, Text: e.Text}
 	}
 	g.send(n)
 }
@@ -513,7 +513,7 @@ func (g *Guest) get(now int64, call uint64, noAck bool) {
 	case later != nil:
 		g.after(later, func(now int64) { g.get(now, call, noAck) })
 	case !got:
-		g.send(note.Note{Kind: note.Answer, Number: call})
+		g.send(rpc.Note{Kind: rpc.Answer, Number: call})
 	}
 }
 
@@ -533,11 +533,11 @@ func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
 		batch = batch[len(some):]
 		for i := range some {
 			d := &some[i]
-			n := note.Note{Kind: note.Deliver, Consumer: c.far.number, Message: d.Message}
+			n := rpc.Note{Kind: rpc.Deliver, Consumer: c.far.number, Message: d.Message}
 			if !c.NoAck {
 				n.Number = d.Handle.number()
 			}
-			n.Flags = note.Redelivered.If(d.Redelivered)
+			n.Flags = rpc.Redelivered.If(d.Redelivered)
 			c.far.moved += charge(d.Message)
 			w.notes = append(w.notes, n)
 		}
@@ -554,7 +554,7 @@ func (g *Guest) Got(d Delivery, noAck bool, ready int) {
 	if !noAck {
 		delivery = d.Handle.number()
 	}
-	g.send(note.NewGot(g.getting, d.Message, delivery, ready, note.Redelivered.If(d.Redelivered)))
+	g.send(rpc.NewGot(g.getting, d.Message, delivery, ready, rpc.Redelivered.If(d.Redelivered)))
 }
 
 // Room implements Session.
@@ -575,5 +575,5 @@ func (g *Guest) Acquire(c *Consumer) bool {
 // Release implements Session. It does nothing: places are released on the clients' node.
 func (g *Guest) Release(*Consumer, int) {}
 
-// Cancelled implements Session. It does nothing: note.Gone notifies the other node of the deletion.
+// Cancelled implements Session. It does nothing: rpc.Gone notifies the other node of the deletion.
 func (g *Guest) Cancelled(*Consumer) {}

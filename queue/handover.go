@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // In a planned hand-over nothing is in flight when the next node takes over, unless a step has timed out. So that node
@@ -97,7 +97,7 @@ func (s *state) answer(upTo uint64, ok bool, out *effects) {
 func (g *Guest) ping() <-chan struct{} {
 	pong := make(chan struct{})
 	g.pong.Store(&pong)
-	g.send(note.Note{Kind: note.Ping})
+	g.send(rpc.Note{Kind: rpc.Ping})
 	g.flush()
 	g.unpinged = false
 	return pong
@@ -105,8 +105,8 @@ func (g *Guest) ping() <-chan struct{} {
 
 // watchForPong ends a ping if notes answer it, or end the conversation. The runner cannot do that: the queue is paused,
 // and the notes stay in its inbox.
-func (g *Guest) watchForPong(notes []note.Note) {
-	answers := func(n note.Note) bool { return n.Kind == note.Pong || n.Kind == note.Close }
+func (g *Guest) watchForPong(notes []rpc.Note) {
+	answers := func(n rpc.Note) bool { return n.Kind == rpc.Pong || n.Kind == rpc.Close }
 	if g.pong.Load() != nil && slices.ContainsFunc(notes, answers) {
 		g.endPing()
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // A line is the link between a queue on a node that does not serve it and its Guest on one that may. Notes are encoded
@@ -34,7 +34,7 @@ type end struct {
 	line *line
 	node string // name of the other one
 	back bool
-	w    note.Writer
+	w    rpc.Writer
 }
 
 // connect creates the line from front to served, and makes front follow it.
@@ -51,8 +51,8 @@ func connect(t *testing.T, front, served *Queue) *line {
 
 func (e *end) Node() string { return cmp.Or(e.node, "rabbit@other") }
 
-func (e *end) Send(conversation uint64, notes []note.Note) {
-	e.w.Write(note.Conversation{Queue: 1, Number: conversation, Back: e.back}, notes)
+func (e *end) Send(conversation uint64, notes []rpc.Note) {
+	e.w.Write(rpc.Conversation{Queue: 1, Number: conversation, Back: e.back}, notes)
 }
 
 func (e *end) Flush() { e.w.Flush() }
@@ -69,12 +69,12 @@ func (e *end) send(parts [][]byte, _ []*amqp.Buffer) {
 	for _, p := range parts {
 		at += copy(b.Bytes()[at:], p)
 	}
-	s, rest, err := note.ParseConversation(b.Bytes()[:size])
+	s, rest, err := rpc.ParseConversation(b.Bytes()[:size])
 	if err != nil {
 		l.t.Error(err)
 		return
 	}
-	notes, err := note.Parse(rest, b, nil)
+	notes, err := rpc.Parse(rest, b, nil)
 	if err != nil {
 		l.t.Error(err)
 		return

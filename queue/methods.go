@@ -5,7 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/trace"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // errGone returns the error for calls to a deleted queue.
@@ -15,7 +15,7 @@ func (q *Queue) errGone() error {
 
 // Stats waits for the events submitted before, and returns the queue's statistics. ok is false if it is deleted.
 func (q *Queue) Stats() (st Stats, ok bool) {
-	w := question{kind: note.Look}
+	w := question{kind: rpc.Look}
 	ok = q.ask(&w, func(int64) { st = q.stats() }) != callGone
 	if w.stats != nil {
 		st = *w.stats
@@ -33,7 +33,7 @@ func (q *Queue) Touch() (st Stats, ok bool, err error) {
 		}
 		return st, true, err
 	}
-	w := question{kind: note.Touch}
+	w := question{kind: rpc.Touch}
 	ok = q.ask(&w, func(now int64) {
 		q.state.lastUsed = now
 		st = q.stats()
@@ -59,7 +59,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	if err := q.checkArguments(c.Args); err != nil {
 		return err
 	}
-	w := question{kind: note.Consume, consumer: c, started: started}
+	w := question{kind: rpc.Consume, consumer: c, started: started}
 	if q.ask(&w, func(int64) {
 		w.err = q.state.consume(c)
 		if w.err == nil {
@@ -78,7 +78,7 @@ func (q *Queue) Cancel(c *Consumer) (last bool) {
 		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.c == c }) })
 		return false
 	}
-	w := question{kind: note.Cancel, consumer: c}
+	w := question{kind: rpc.Cancel, consumer: c}
 	q.ask(&w, func(now int64) { w.last = q.state.cancel(now, c) })
 	return w.last
 }
@@ -96,7 +96,7 @@ func (q *Queue) leaveAs(sess Session, v verdict) (last bool) {
 		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.of(sess) }) })
 		return false
 	}
-	w := question{kind: note.Close, session: sess, flags: note.Released.If(v == released)}
+	w := question{kind: rpc.Close, session: sess, flags: rpc.Released.If(v == released)}
 	q.ask(&w, func(now int64) { w.last = q.state.leaveAs(now, sess, v, &q.work.out) })
 	return w.last
 }
@@ -107,7 +107,7 @@ func (q *Queue) Recover(sess Session) {
 		q.do(inTurn, func(now int64) { st.recoverAll(now, sess) })
 		return
 	}
-	q.ask(&question{kind: note.Return, session: sess}, func(now int64) {
+	q.ask(&question{kind: rpc.Return, session: sess}, func(now int64) {
 		s := &q.state
 		m := s.members[sess]
 		if m == nil {
@@ -127,7 +127,7 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 	}
 	for {
 		var later <-chan struct{}
-		w := question{kind: note.Get, session: sess, flags: note.NoAck.If(noAck)}
+		w := question{kind: rpc.Get, session: sess, flags: rpc.NoAck.If(noAck)}
 		get := func(now int64) {
 			w.err = q.state.mayGet(sess, noAck)
 			if w.err == nil {
@@ -151,7 +151,7 @@ func (q *Queue) Purge() (n int, err error) {
 	}
 	for {
 		safe := make(chan error, 1)
-		w := question{kind: note.Purge}
+		w := question{kind: rpc.Purge}
 		switch q.ask(&w, func(int64) { n = max(n, q.rules.purge(func(err error) { safe <- err })) }) {
 		case callGone:
 			return 0, q.errGone()
@@ -234,7 +234,7 @@ func (q *Queue) Resume() { q.Submit([]Event{Resumed(nil, 0)}) }
 // Delete deletes the queue, and returns the number of dropped messages that no consumer had. Consumers are notified
 // through their sessions. If a condition is not met, nothing changes, and the error is for the client.
 func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
-	w := question{kind: note.Delete, flags: note.IfUnused.If(ifUnused) | note.IfEmpty.If(ifEmpty)}
+	w := question{kind: rpc.Delete, flags: rpc.IfUnused.If(ifUnused) | rpc.IfEmpty.If(ifEmpty)}
 	if q.ask(&w, func(int64) { w.amount, w.err = q.destroy(ifUnused, ifEmpty) }) == callGone {
 		return 0, q.errGone()
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/trace"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // Owner is a queue's interface to the broker. Its methods are called by the queue's runner and must not wait for a
@@ -77,7 +77,7 @@ const (
 type work struct {
 	// owned by the runner
 	out   effects
-	notes []note.Note // to be sent to another node
+	notes []rpc.Note // to be sent to another node
 
 	// guarded by the queue's mu
 	inbox   []Event

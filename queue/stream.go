@@ -7,8 +7,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/chunk"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // stream implements the rules of a stream: a log of chunks that consumers read without changing it. Each chunk is one
@@ -128,7 +128,7 @@ type contact struct {
 	pendingAt     int64 // when pending becomes stream.last; 0: never
 
 	first, next uint64 // offset of the serving node's oldest message, and after the chunk told
-	newest      int64  // see note.Newest
+	newest      int64  // see rpc.Newest
 }
 
 const (
@@ -287,41 +287,41 @@ func (st *stream) tell(g *Guest) {
 	st.tellFirst(g)
 	if g.readers > 0 && g.told != st.last+1 {
 		g.told = st.last + 1
-		g.send(note.Note{Kind: note.Newest, Number: uint64(st.writer.newest.Time)})
-		g.send(note.NewTail(st.last, st.tail, st.next.Load()))
+		g.send(rpc.Note{Kind: rpc.Newest, Number: uint64(st.writer.newest.Time)})
+		g.send(rpc.NewTail(st.last, st.tail, st.next.Load()))
 	}
 }
 
 // heardGuest handles the notes to the serving node that only streams have.
-func (st *stream) heardGuest(g *Guest, n *note.Note) {
+func (st *stream) heardGuest(g *Guest, n *rpc.Note) {
 	switch {
-	case n.Kind == note.Report:
+	case n.Kind == rpc.Report:
 		g.reported(n)
-	case n.Kind != note.Query:
+	case n.Kind != rpc.Query:
 		st.heardMember(g, n)
 	case n.More != nil:
 		t := Tracker{User: string(n.More.User)}
 		value, ok := st.lookup(t.Key(chunk.Kind(n.Consumer), string(n.More.Name)))
-		g.send(note.Note{Kind: note.Answer, Number: n.Number, Amount: value, Flags: note.Accepted.If(ok)})
+		g.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Amount: value, Flags: rpc.Accepted.If(ok)})
 	}
 }
 
 // heardLeader handles the notes from the serving node that only streams have.
-func (st *stream) heardLeader(n *note.Note, out *effects) {
+func (st *stream) heardLeader(n *rpc.Note, out *effects) {
 	switch n.Kind {
-	case note.Elected:
-		st.heardElected(n.Consumer, n.Has(note.Accepted))
-	case note.First:
+	case rpc.Elected:
+		st.heardElected(n.Consumer, n.Has(rpc.Accepted))
+	case rpc.First:
 		st.contact.first = n.Number
-	case note.Newest:
+	case rpc.Newest:
 		st.contact.newest = int64(n.Number)
-	case note.Tail:
+	case rpc.Tail:
 		st.heardTail(n, out)
 	}
 }
 
-// heardTail handles a note.Tail.
-func (st *stream) heardTail(n *note.Note, out *effects) {
+// heardTail handles a rpc.Tail.
+func (st *stream) heardTail(n *rpc.Note, out *effects) {
 	c := &st.contact
 	last, tail, next := n.Tail()
 	local, copied := st.committedHere()
@@ -379,12 +379,12 @@ func (st *stream) report(now int64) {
 	}
 	st.tally.Consumers, st.tally.Followers = n, st.followers()
 	data, _ := json.Marshal(&st.tally) // cannot fail: only numbers
-	a.send(note.Note{Kind: note.Report, More: &note.More{Stats: data}})
+	a.send(rpc.Note{Kind: rpc.Report, More: &rpc.More{Stats: data}})
 	c.consumers, c.followers, c.reportAt, st.tally = n, st.followers(), 0, tally{}
 }
 
-// reported handles a note.Report.
-func (g *Guest) reported(n *note.Note) {
+// reported handles a rpc.Report.
+func (g *Guest) reported(n *rpc.Note) {
 	var t tally
 	if n.More == nil || json.Unmarshal(n.More.Stats, &t) != nil {
 		return

@@ -6,7 +6,7 @@ import (
 	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A Batch is a run of items from one Publish of the stream protocol. It is one publish for the stream: it goes into one

@@ -11,7 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 func pass(milliseconds int) {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // A feed is a stream as the subscriptions that this node serves see it. It tells them of new messages, and has a cache
@@ -262,6 +262,6 @@ func (st *stream) tellFirst(g *Guest) {
 	}
 	if first := st.extent().First; first != g.toldFirst {
 		g.toldFirst = first
-		g.send(note.Note{Kind: note.First, Number: first})
+		g.send(rpc.Note{Kind: rpc.First, Number: first})
 	}
 }

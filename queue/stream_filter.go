@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A filter selects messages by their filter value. Over AMQP 0-9-1 that is the header x-stream-filter-value. Over the

@@ -6,7 +6,7 @@ import (
 	"sort"
 
 	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // Single active consumer of streams. The consumers of a group may be on different nodes, so the serving node elects the
@@ -92,20 +92,20 @@ func (st *stream) join(m *Member) {
 	st.named++
 	m.id, m.joined = st.named, clock.Now().UnixNano()
 	st.openGroups().members[m.id] = m
-	st.announce(note.Join, m)
+	st.announce(rpc.Join, m)
 }
 
 func (st *stream) yield(m *Member) {
 	if st.hasMember(m) && m.state == deposed {
 		m.state = standby
-		st.announce(note.Yield, m)
+		st.announce(rpc.Yield, m)
 	}
 }
 
 func (st *stream) quit(m *Member) {
 	if st.hasMember(m) {
 		delete(st.groups.members, m.id)
-		st.announce(note.Quit, m)
+		st.announce(rpc.Quit, m)
 	}
 }
 
@@ -122,11 +122,11 @@ func (st *stream) openGroups() *groups {
 }
 
 // announce tells the serving node of a change of m, unless it will hear of all members anyway.
-func (st *stream) announce(kind note.Kind, m *Member) {
-	n := note.Note{Kind: kind, Consumer: m.id}
-	if kind == note.Join {
-		n.Number, n.Amount, n.Flags = uint64(m.state), uint64(m.joined), note.Reads.If(m.reads)
-		n.More = &note.More{Name: []byte(m.Group), Partition: m.Partition}
+func (st *stream) announce(kind rpc.Kind, m *Member) {
+	n := rpc.Note{Kind: kind, Consumer: m.id}
+	if kind == rpc.Join {
+		n.Number, n.Amount, n.Flags = uint64(m.state), uint64(m.joined), rpc.Reads.If(m.reads)
+		n.More = &rpc.More{Name: []byte(m.Group), Partition: m.Partition}
 	}
 	if a := st.q.away; a == nil {
 		st.heardMember(nil, &n)
@@ -135,24 +135,24 @@ func (st *stream) announce(kind note.Kind, m *Member) {
 	}
 }
 
-// heardMember handles a note.Join, Yield or Quit on the serving node. from is nil for a member of this node.
-func (st *stream) heardMember(from *Guest, n *note.Note) {
+// heardMember handles a rpc.Join, Yield or Quit on the serving node. from is nil for a member of this node.
+func (st *stream) heardMember(from *Guest, n *rpc.Note) {
 	g, id := st.openGroups(), seatID{from, n.Consumer}
 	switch s := g.seats[id]; {
-	case n.Kind == note.Join && s == nil && n.More != nil:
+	case n.Kind == rpc.Join && s == nil && n.More != nil:
 		s = &seat{
 			seatID: id, group: string(n.More.Name), partition: n.More.Partition, joined: int64(n.Amount),
-			reads: n.Has(note.Reads), state: memberState(n.Number),
+			reads: n.Has(rpc.Reads), state: memberState(n.Number),
 		}
 		g.waiting += s.waits()
 		list := g.byName[s.group]
 		i := sort.Search(len(list), func(i int) bool { return list[i].joined > s.joined })
 		g.seats[id], g.byName[s.group], g.changed[s.group] = s, slices.Insert(list, i, s), true
 	case s == nil:
-	case n.Kind == note.Yield:
+	case n.Kind == rpc.Yield:
 		g.setState(s, standby)
 		g.changed[s.group] = true
-	case n.Kind == note.Quit:
+	case n.Kind == rpc.Quit:
 		g.remove(s)
 	}
 }
@@ -205,11 +205,11 @@ func (st *stream) reseat() {
 	clear(g.byName)
 	clear(g.changed)
 	for _, m := range g.members {
-		st.announce(note.Join, m)
+		st.announce(rpc.Join, m)
 	}
 }
 
-// heardElected handles a note.Elected.
+// heardElected handles a rpc.Elected.
 func (st *stream) heardElected(id uint32, on bool) {
 	if st.groups == nil {
 		return
@@ -302,7 +302,7 @@ func (st *stream) notify(s *seat, to memberState) {
 	if s.guest == nil {
 		st.heardElected(s.id, to == active)
 	} else {
-		s.guest.send(note.Note{Kind: note.Elected, Consumer: s.id, Flags: note.Accepted.If(to == active)})
+		s.guest.send(rpc.Note{Kind: rpc.Elected, Consumer: s.id, Flags: rpc.Accepted.If(to == active)})
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/chunk"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // marks holds the publishing ids and the stored offsets of a stream that this node serves. A change goes into the same
@@ -256,7 +256,7 @@ func (q *Queue) Mark(ctx context.Context, key chunk.Key) (value uint64, ok bool,
 	if _, err := q.awaitCommit(ctx); err != nil {
 		return 0, false, err
 	}
-	w := question{kind: note.Query, mark: key}
+	w := question{kind: rpc.Query, mark: key}
 	if q.ask(&w, func(int64) { w.value, w.got = q.stream().lookup(key) }) == callGone {
 		return 0, false, q.errGone()
 	}

@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A Tracker is the user on whose behalf a stream keeps publishing ids and stored offsets. The zero Tracker changes the

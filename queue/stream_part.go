@@ -2,7 +2,7 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A sub-entry batch of a kilobyte may unpack to 64 MiB. So a chunk that is large in Format AMQP091 is never converted

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // producers keeps a message from being stored twice when a node repeats it to a new leader. It lists the numbers that

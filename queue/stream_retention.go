@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // ageUnits are the units of x-max-age. As in RabbitMQ a month has 30 days, and a year 365.

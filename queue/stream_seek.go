@@ -10,8 +10,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/chunk"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // An Extent describes the messages that a stream retains. It has none if First equals Next.
@@ -254,7 +254,7 @@ func (q *Queue) survey(toEnd bool) (stats Stats, f finder, err error) {
 		defer timer.Stop()
 		late = timer.C
 	}
-	w := &question{kind: note.Look}
+	w := &question{kind: rpc.Look}
 	c := &call{question: w, done: make(chan ending, 1), f: func(int64) { w.stats = new(q.stats()) }}
 	q.Submit([]Event{{kind: kindCall, call: c}})
 	answered := false

@@ -5,7 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A Subscriber is a stream's interface to a client of the stream protocol. Its methods are called as those of a

@@ -17,7 +17,7 @@ import (
 // that connection.
 //
 // The connection has one channel with deliveries, so the intake can count their tags. Any goroutine may call its
-// methods, and a nil intake does nothing. For deliveries from this node see internal/server/copies.go.
+// methods, and a nil intake does nothing. For deliveries from this node see internal/protocol/amqp091/copies.go.
 type intake struct {
 	link    *Link
 	changed chan struct{} // capacity 1: bytes were released, or the intake has ended

@@ -10,5 +10,5 @@
 // source, and is printed between the brackets. context appears only in the JSON format, because the message contains it
 // already. The same is true of all other attributes given to With.
 //
-// The package does not limit the rate of messages: see the floods of internal/front for that.
+// The package does not limit the rate of messages: see the floods of internal/transport for that.
 package logging

@@ -12,7 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // Stored offsets and publishing ids of streams, and the producers that other queues know for deduplication.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/stream"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 )
 
 // This file decides which addresses stream clients are told; docs/stream-protocol.md has the rules for operators.
@@ -51,9 +51,9 @@ type advertiser struct {
 }
 
 // self returns this node's address for a client. only means that the client probably reaches no other node.
-func (a *advertiser) self(r route) (at stream.Address, only bool) {
+func (a *advertiser) self(r route) (at rabbitstream.Address, only bool) {
 	e, ip, single := a.entrance(r.secure), r.local.Addr(), !a.IP.IsValid()
-	at = stream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(r.local.Port()))}
+	at = rabbitstream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(r.local.Port()))}
 	switch {
 	case e.Host != "":
 		return e.fixed(), false
@@ -93,7 +93,7 @@ func (a *advertiser) translated(r route) bool {
 var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 // other returns another node's address for a client of this one. ok is false if the client might not reach it.
-func (a *advertiser) other(s *site, r route) (at stream.Address, ok bool) {
+func (a *advertiser) other(s *site, r route) (at rabbitstream.Address, ok bool) {
 	e, local := s.entrance(r.secure), r.local.Addr()
 	if e.Closed || len(e.Listeners) == 0 {
 		return at, false
@@ -112,15 +112,15 @@ func (a *advertiser) other(s *site, r route) (at stream.Address, ok bool) {
 			ip = s.IP
 		}
 		if sameMachine && (ip == local || ip.IsLoopback() && local.IsLoopback()) || sameNetwork && ip == s.IP {
-			return stream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(l.Port()))}, true
+			return rabbitstream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(l.Port()))}, true
 		}
 	}
 	return at, false
 }
 
 // fixed returns the address of an entrance that has a Host and a listener.
-func (e *entrance) fixed() stream.Address {
-	return stream.Address{Host: e.Host, Port: cmp.Or(e.Port, int(e.Listeners[0].Port()))}
+func (e *entrance) fixed() rabbitstream.Address {
+	return rabbitstream.Address{Host: e.Host, Port: cmp.Or(e.Port, int(e.Listeners[0].Port()))}
 }
 
 // hostText returns the text of ip. Both addresses of localhost get that name, since a client may connect to either.

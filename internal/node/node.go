@@ -24,18 +24,18 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
-	"github.com/warrenmq/warren/internal/front"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/preauth"
+	"github.com/warrenmq/warren/internal/protocol/amqp091"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/scrub"
-	"github.com/warrenmq/warren/internal/server"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/ram"
-	"github.com/warrenmq/warren/internal/stream"
+	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
@@ -99,9 +99,9 @@ type Node struct {
 	shrinker  shrinker // owned by watch
 	users     *auth.Store
 	broker    *broker.Broker
-	front     *front.Front
-	server    *server.Server
-	streams   *stream.Server
+	front     *transport.Front
+	server    *amqp091.Server
+	streams   *rabbitstream.Server
 	directory *directory
 	mgmt      *mgmt.Server // nil until the node is about to accept clients
 	services  []service    // HTTP listeners
@@ -224,12 +224,12 @@ func (n *Node) start(ctx context.Context) error {
 		closeAll(web)
 		return err
 	}
-	n.front = front.New(front.Options{
+	n.front = transport.New(transport.Options{
 		Log: n.log, Proxies: proxies(cfg), Preauth: n.preauth.NewPort("clients", cfg.InitialFrameMax+handshakeBytes),
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
 		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes),
 	})
-	n.server = server.New(server.Options{
+	n.server = amqp091.New(amqp091.Options{
 		Broker: n.broker, Users: users, Front: n.front, Log: n.log, Product: "RabbitMQ", Version: CompatibleVersion,
 		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
 		Limits: clientLimits(cfg), MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
@@ -493,16 +493,16 @@ func (n *Node) watch() {
 	}
 }
 
-func proxies(cfg *config.Config) front.Proxies {
-	p := front.Proxies{Always: cfg.ProxyProtocol}
+func proxies(cfg *config.Config) transport.Proxies {
+	p := transport.Proxies{Always: cfg.ProxyProtocol}
 	for _, n := range cfg.ProxyTrusted {
 		p.Trusted = append(p.Trusted, netip.MustParsePrefix(n)) // normalised by config
 	}
 	return p
 }
 
-func clientLimits(cfg *config.Config) server.Limits {
-	return server.Limits{
+func clientLimits(cfg *config.Config) amqp091.Limits {
+	return amqp091.Limits{
 		Channels:   cfg.ChannelMaxPerNode,
 		ChannelMax: cfg.ChannelMax,
 		Consumers:  cfg.ConsumerMaxPerChannel,

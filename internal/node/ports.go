@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/front"
+	"github.com/warrenmq/warren/internal/transport"
 )
 
 // A protocol is a client protocol with the ports that serve it.
@@ -19,8 +19,8 @@ type protocol struct {
 	name                string // name of its listeners in the management API
 	logName, tlsLogName string // RabbitMQ's words for them in the log
 	config.Ports
-	defaults []config.Listener     // without TLS; they take another port if theirs is in use
-	speak    func() front.Protocol // not called before the node serves clients
+	defaults []config.Listener         // without TLS; they take another port if theirs is in use
+	speak    func() transport.Protocol // not called before the node serves clients
 }
 
 // streamProtocol is the name of the stream protocol's listeners.
@@ -29,9 +29,9 @@ const streamProtocol = "stream"
 // protocols returns all client protocols of the node. AMQP is the first: see Addrs.
 func (n *Node) protocols() []protocol {
 	return []protocol{
-		{"amqp", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() front.Protocol { return n.server }},
+		{"amqp", "TCP", "TLS (SSL)", n.cfg.Ports, nil, func() transport.Protocol { return n.server }},
 		{streamProtocol, "Stream TCP", "Stream TLS", n.cfg.StreamPorts, n.cfg.DefaultStreamListeners(),
-			func() front.Protocol { return n.streams }},
+			func() transport.Protocol { return n.streams }},
 	}
 }
 

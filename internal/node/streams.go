@@ -9,8 +9,8 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/front"
-	"github.com/warrenmq/warren/internal/stream"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
+	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -18,7 +18,7 @@ import (
 func (n *Node) openStreams(users *auth.Store) {
 	cfg := &n.cfg.Stream
 	n.directory = &directory{member: n.member.Load()}
-	n.streams = stream.New(stream.Options{
+	n.streams = rabbitstream.New(rabbitstream.Options{
 		Broker: n.broker, Users: users, Log: n.log, Directory: n.directory, Product: "RabbitMQ",
 		Version: CompatibleVersion, FrameMax: cfg.FrameMax, Heartbeat: cfg.Heartbeat,
 		MaxMessageSize: n.cfg.MaxMessageSize, Credits: cfg.Credits, Unblock: min(cfg.Unblock, cfg.Credits),
@@ -48,7 +48,7 @@ func (n *Node) advertiser(ports []port) *advertiser {
 	return a
 }
 
-// A directory implements stream.Directory.
+// A directory implements rabbitstream.Directory.
 type directory struct {
 	member *member                    // nil on a single node
 	now    atomic.Pointer[advertiser] // set before the first client is accepted
@@ -69,15 +69,17 @@ func (d *directory) suspend() {
 	d.publish(&a)
 }
 
-// Self implements stream.Directory.
-func (d *directory) Self(c *front.Conn) stream.Address {
+// Self implements rabbitstream.Directory.
+func (d *directory) Self(c *transport.Conn) rabbitstream.Address {
 	at, _ := d.now.Load().self(routeOf(c))
 	return at
 }
 
-// Locate implements stream.Directory. This node stands in for a leader that it cannot name; if its own listeners are
-// suspended, a replica does.
-func (d *directory) Locate(q *broker.Queue, c *front.Conn) (leader stream.Address, ok bool, replicas []stream.Address) {
+// Locate implements rabbitstream.Directory. This node stands in for a leader that it cannot name; if its own listeners
+// are suspended, a replica does.
+func (d *directory) Locate(
+	q *broker.Queue, c *transport.Conn,
+) (leader rabbitstream.Address, ok bool, replicas []rabbitstream.Address) {
 	a, r, m := d.now.Load(), routeOf(c), d.member
 	self, only := a.self(r)
 	if m == nil {
@@ -91,7 +93,7 @@ func (d *directory) Locate(q *broker.Queue, c *front.Conn) (leader stream.Addres
 		return self, true, nil
 	}
 	open, me := !a.Plain.Closed, m.Self()
-	var all []stream.Address // the first is named as the leader
+	var all []rabbitstream.Address // the first is named as the leader
 	add := func(n mirror.NodeID) {
 		at, ok := self, n == me && open
 		if s := m.sites.of(m.book.id(n)); s != nil && m.group.Up(n) {
@@ -116,7 +118,7 @@ func (d *directory) Locate(q *broker.Queue, c *front.Conn) (leader stream.Addres
 	return all[0], true, all[1:]
 }
 
-func routeOf(c *front.Conn) route {
+func routeOf(c *transport.Conn) route {
 	r := route{local: addrPort(c.Local), remote: addrPort(c.Remote)}
 	r.proxied = r.remote != addrPort(c.Socket().RemoteAddr())
 	if t := c.TLS(); t != nil {

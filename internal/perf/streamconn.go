@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
 const (

@@ -1,7 +1,7 @@
 // Package preauth limits the sockets whose clients have not logged in: their number, their input and their memory.
-// internal/node has one Pool for all its ports; internal/front, internal/cluster and the HTTP servers (see LimitServer)
-// add each socket that they accept, and release it after the login. The package knows no protocol, and the ports keep
-// their own timeouts.
+// internal/node has one Pool for all its ports; internal/transport, internal/cluster and the HTTP servers (see
+// LimitServer) add each socket that they accept, and release it after the login. The package knows no protocol, and the
+// ports keep their own timeouts.
 //
 // There is no limit for each address, because thousands of honest clients may share a load balancer's. A full Pool does
 // not refuse new clients either: they wait in the system's backlog, while the Pool closes sockets that have stalled.

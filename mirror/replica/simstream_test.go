@@ -9,7 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // Streams run on the clusters of TestSim, with publishers and readers on all nodes, also on those without a copy. An

@@ -6,7 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // A log that has lost a mark also has the entries again that the mark had truncated. In a stream these are chunks whose

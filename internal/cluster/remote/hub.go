@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // A Net is the part of cluster.Net that a Hub uses.
@@ -53,7 +53,7 @@ type guest struct {
 type knock struct {
 	peer         *peer
 	conversation uint64
-	open         note.Note
+	open         rpc.Note
 }
 
 // New returns a Hub without queues.
@@ -71,7 +71,7 @@ func (h *Hub) Add(number uint64, q *queue.Queue) {
 	pl := &place{queue: q}
 	h.places[number] = pl
 	for _, k := range h.knocks[number] {
-		h.guest(number, pl, k.peer).Receive(k.conversation, []note.Note{k.open}, func() {})
+		h.guest(number, pl, k.peer).Receive(k.conversation, []rpc.Note{k.open}, func() {})
 	}
 	delete(h.knocks, number)
 }
@@ -204,13 +204,13 @@ func (h *Hub) relinked(p *peer) {
 
 // Received takes a frame of cluster.Queue from another node. body lies in b; the caller is b's maker.
 func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
-	s, rest, err := note.ParseConversation(body)
+	s, rest, err := rpc.ParseConversation(body)
 	if err != nil {
 		h.fault(from, err)
 		return
 	}
 	t := newBatch()
-	t.notes, err = note.Parse(rest, b, t.notes)
+	t.notes, err = rpc.Parse(rest, b, t.notes)
 	if err != nil || len(t.notes) == 0 {
 		h.fault(from, err)
 		t.recycle()
@@ -251,11 +251,11 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 // Reply sends m, a direct reply, to the node whose channel waits for it, without keeping it. It returns false if there
 // is no link with the node, or no room. It does not block.
 func (h *Hub) Reply(to cluster.ID, m *amqp.Message) (sent bool) {
-	w := writers.Get().(*note.Writer)
+	w := writers.Get().(*rpc.Writer)
 	w.Send = func(parts [][]byte, held []*amqp.Buffer) {
 		sent = h.opt.Net.Send(to, cluster.Queue, parts, held...) == nil
 	}
-	w.Write(note.Conversation{}, []note.Note{{Kind: note.Put, Message: m}})
+	w.Write(rpc.Conversation{}, []rpc.Note{{Kind: rpc.Put, Message: m}})
 	w.Flush()
 	writers.Put(w)
 	return sent
@@ -268,12 +268,12 @@ func (h *Hub) fault(from cluster.ID, err error) {
 }
 
 // knock remembers that a node wants to use a queue that is not known yet. h.mu is held.
-func (h *Hub) knock(s note.Conversation, p *peer, notes []note.Note) {
+func (h *Hub) knock(s rpc.Conversation, p *peer, notes []rpc.Note) {
 	switch first := notes[0]; first.Kind {
-	case note.Open:
+	case rpc.Open:
 		h.unknock(s.Queue, p)
 		h.knocks[s.Queue] = append(h.knocks[s.Queue], knock{p, s.Number, first})
-	case note.Close:
+	case rpc.Close:
 		h.unknock(s.Queue, p)
 	}
 }
@@ -312,7 +312,7 @@ func (h *Hub) guest(number uint64, pl *place, p *peer) *guest {
 
 // A batch is the notes of one frame, with the buffer that they lie in.
 type batch struct {
-	notes []note.Note
+	notes []rpc.Note
 	buf   *amqp.Buffer
 	done  func() // returns both to their pools
 }

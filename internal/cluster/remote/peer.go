@@ -8,7 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/queue/note"
+	"github.com/warrenmq/warren/queue/rpc"
 )
 
 // A route carries the notes about a queue to another node: a queue.Remote.
@@ -18,10 +18,10 @@ type route struct {
 	back   bool        // this node serves the queue
 	used   atomic.Bool // notes were sent
 
-	w *note.Writer // owned by the queue's runner; nil when all is sent
+	w *rpc.Writer // owned by the queue's runner; nil when all is sent
 }
 
-var writers = sync.Pool{New: func() any { return new(note.Writer) }}
+var writers = sync.Pool{New: func() any { return new(rpc.Writer) }}
 
 func newRoute(p *peer, number uint64, back bool) *route {
 	return &route{peer: p, number: number, back: back}
@@ -31,15 +31,15 @@ func newRoute(p *peer, number uint64, back bool) *route {
 func (r *route) Node() string { return *r.peer.name.Load() }
 
 // Send implements queue.Remote.
-func (r *route) Send(conversation uint64, notes []note.Note) {
+func (r *route) Send(conversation uint64, notes []rpc.Note) {
 	if !r.used.Load() {
 		r.used.Store(true)
 	}
 	if r.w == nil {
-		r.w = writers.Get().(*note.Writer)
+		r.w = writers.Get().(*rpc.Writer)
 		r.w.Send = r.peer.out
 	}
-	r.w.Write(note.Conversation{Queue: r.number, Number: conversation, Back: r.back}, notes)
+	r.w.Write(rpc.Conversation{Queue: r.number, Number: conversation, Back: r.back}, notes)
 }
 
 // Flush implements queue.Remote.
@@ -70,7 +70,7 @@ type frame struct {
 	held  []*amqp.Buffer // with a reference each
 }
 
-// send is note.Writer.Send. Without a link it drops the frame: all conversations begin anew with the next link.
+// send is rpc.Writer.Send. Without a link it drops the frame: all conversations begin anew with the next link.
 func (p *peer) send(parts [][]byte, held []*amqp.Buffer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
 // A streamVisit is the work of one connection of the stream protocol. Any response code is fine, because streams are

@@ -9,9 +9,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/freeport"
-	"github.com/warrenmq/warren/queue/chunk"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // listenForStreams gives a broker that is not started yet a port for the stream protocol.

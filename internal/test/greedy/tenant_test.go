@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
 // A tenant is the greedy user. It writes frames by hand, since no library pipelines so much, or stops halfway. It never

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	wire "github.com/warrenmq/warren/amqp"
-	streamwire "github.com/warrenmq/warren/internal/stream/wire"
+	streamwire "github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/stream/wire"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
 // Listen adds a listener for the stream protocol, on a free port. It becomes the last of node.Node.Addrs.

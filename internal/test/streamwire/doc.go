@@ -1,5 +1,5 @@
 // Package streamwire tests the stream protocol on the wire. It has only tests, and its own encoder and decoder, so that
-// a mistake in internal/stream/wire cannot hide itself.
+// a mistake in internal/protocol/rabbitstream/wire cannot hide itself.
 //
 // The scripts in testdata/stream-protocol, in the format of internal/test/script, are played to Warren, and with -full
 // also to a cluster and to RabbitMQ. Their results are RabbitMQ's. Where Warren differs on purpose, a line

@@ -12,133 +12,157 @@ import (
 	"testing"
 )
 
-const (
-	module = "github.com/warrenmq/warren/"
+const module = "github.com/warrenmq/warren/"
 
-	leaves = "amqp selector queue/note internal/store internal/config internal/stats internal/stats/process " +
-		"internal/term internal/definitions/pattern internal/definitions/parameter internal/definitions " +
-		"internal/link internal/trace internal/config/rabbitmq internal/pulse internal/socket internal/clock " +
-		"internal/integrity internal/budget internal/definitions/ignored internal/preauth internal/lograte"
-	parts = "exchange queue mirror internal/cluster " +
-		"internal/auth internal/definitions/policy internal/logging internal/scrub"
-	edges = "internal/server internal/stream internal/metrics internal/metrics/health internal/mgmt federation shovel"
-)
+// picture says who imports whom: each package, and after the colon what it may import of Warren. A name with a $ is a
+// group of packages. Arrows point down, to any level below; neighbours do not know each other. Code in _test.go files
+// is free, and so are packages that have only such files.
+const picture = `
+$leaves: amqp selector queue/rpc internal/store internal/config internal/stats internal/stats/process internal/term
+    internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
+    internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
+    internal/definitions/ignored internal/preauth internal/lograte
+$parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
+    internal/scrub
+$edges: internal/protocol/amqp091 internal/protocol/rabbitstream internal/metrics internal/metrics/health
+    internal/mgmt federation shovel
 
-// drawn is the picture of who imports whom: each package with what it may import of Warren. Arrows point down, to any
-// level below; neighbours do not know each other. Code in _test.go files is free, and so are packages that have none
-// else.
-var drawn = map[string]string{
-	"cmd/warren": "internal/node internal/config internal/logging internal/config/rabbitmq",
-	"cmd/mqctl": "amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client " +
-		"internal/config internal/config/secret internal/config/rabbitmq internal/definitions/parameter",
+cmd/warren: internal/node internal/config internal/logging internal/config/rabbitmq
+cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
+    internal/config/secret internal/config/rabbitmq internal/definitions/parameter
 
-	"internal/node": leaves + " " + parts + " internal/cluster/consensus internal/broker mirror/replica " +
-		"internal/store/ram internal/cluster/remote internal/front internal/mgmt/socket " + edges +
-		" internal/auth/ldap internal/auth/oauth internal/auth/httpauth",
+internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
+    internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
+    internal/auth/httpauth
 
-	"internal/server": leaves + " " + parts + " internal/broker internal/front",
-	"internal/stream": leaves + " " + parts +
-		" internal/broker internal/front internal/stream/wire queue/chunk",
-	"internal/stream/wire":    "amqp queue/chunk",
-	"internal/metrics/health": "",
-	"internal/metrics":        leaves + " " + parts + " internal/broker",
-	"internal/mgmt": leaves + " " + parts +
-		" internal/broker queue/chunk internal/mgmt/view internal/mgmt/graph internal/mgmt/ui internal/auth/oauth",
+internal/protocol/amqp091: $leaves $parts internal/broker internal/transport
+internal/protocol/rabbitstream: $leaves $parts internal/broker internal/transport
+    internal/protocol/rabbitstream/wire queue/stream/chunk
+internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
+internal/metrics/health:
+internal/metrics: $leaves $parts internal/broker
+internal/mgmt: $leaves $parts internal/broker queue/stream/chunk internal/mgmt/view internal/mgmt/graph
+    internal/mgmt/ui internal/auth/oauth
 
-	"federation": leaves + " " + parts + " internal/broker",
-	"shovel":     leaves + " " + parts + " internal/broker",
+federation: $leaves $parts internal/broker
+shovel: $leaves $parts internal/broker
 
-	"internal/mgmt/view":   "amqp",
-	"internal/mgmt/graph":  "amqp exchange",
-	"internal/mgmt/ui":     "",
-	"internal/mgmt/socket": "",
-	"internal/mgmt/client": "internal/mgmt/socket",
+internal/mgmt/view: amqp
+internal/mgmt/graph: amqp exchange
+internal/mgmt/ui:
+internal/mgmt/socket:
+internal/mgmt/client: internal/mgmt/socket
 
-	"internal/broker": leaves + " " + parts,
-	"internal/front": "amqp queue internal/auth internal/logging internal/pulse internal/socket " +
-		"internal/store internal/clock internal/budget internal/preauth",
-	"internal/cluster/consensus":    leaves + " mirror internal/cluster internal/cluster/consensus/kv",
-	"internal/cluster/consensus/kv": "amqp internal/store",
-	"internal/cluster/remote":       leaves + " queue internal/cluster",
+internal/broker: $leaves $parts
+internal/transport: amqp queue internal/auth internal/logging internal/pulse internal/socket internal/store
+    internal/clock internal/budget internal/preauth
+internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv
+internal/cluster/consensus/kv: amqp internal/store
+internal/cluster/remote: $leaves queue internal/cluster
 
-	"exchange":                    leaves,
-	"queue":                       leaves + " queue/chunk",
-	"mirror":                      leaves,
-	"internal/cluster":            leaves,
-	"internal/auth":               leaves,
-	"internal/scrub":              leaves,
-	"internal/logging":            leaves,
-	"internal/definitions/policy": leaves,
+exchange: $leaves
+queue: $leaves queue/stream/chunk
+mirror: $leaves
+internal/cluster: $leaves
+internal/auth: $leaves
+internal/scrub: $leaves
+internal/logging: $leaves
+internal/definitions/policy: $leaves
 
-	"internal/auth/ldap":     "internal/auth internal/config internal/config/query internal/definitions/pattern",
-	"internal/auth/oauth":    "internal/auth internal/config",
-	"internal/auth/httpauth": "internal/auth internal/config",
-	"internal/config/query":  "internal/config/erlang internal/definitions/pattern",
+internal/auth/ldap: internal/auth internal/config internal/config/query internal/definitions/pattern
+internal/auth/oauth: internal/auth internal/config
+internal/auth/httpauth: internal/auth internal/config
+internal/config/query: internal/config/erlang internal/definitions/pattern
 
-	"amqp":                     "",
-	"selector":                 "amqp",
-	"amqp/amqp10":              "amqp",
-	"internal/store":           "amqp",
-	"internal/store/storetest": "internal/store",
-	"internal/store/ram":       "internal/store",
-	"mirror/replica":           "amqp internal/store internal/store/ram mirror queue queue/chunk",
-	"queue/logtest":            "amqp internal/store internal/trace queue",
-	"queue/note":               "amqp",
-	"queue/chunk":              "amqp amqp/amqp10",
-	"internal/config": "internal/definitions/pattern internal/config/secret internal/config/erlang " +
-		"internal/config/query internal/config/keyfile",
-	"internal/config/keyfile":        "",
-	"internal/config/secret":         "internal/config/erlang",
-	"internal/config/erlang":         "",
-	"internal/definitions/parameter": "selector internal/term",
-	"internal/definitions":           "internal/term internal/definitions/parameter",
-	"internal/link": "amqp selector internal/definitions/parameter internal/config/keyfile " +
-		"internal/budget",
-	"internal/definitions/ignored": "",
-	"internal/definitions/pattern": "",
-	"internal/trace": "amqp internal/clock internal/definitions/parameter " +
-		"internal/definitions/pattern",
-	"internal/term":            "amqp",
-	"internal/stats":           "amqp",
-	"internal/socket":          "",
-	"internal/stats/process":   "",
-	"internal/clock":           "",
-	"internal/budget":          "internal/lograte",
-	"internal/lograte":         "",
-	"internal/integrity":       "",
-	"internal/preauth":         "internal/lograte",
-	"internal/pulse":           "",
-	"internal/config/rabbitmq": "internal/config/erlang",
+amqp:
+selector: amqp
+amqp/amqp10: amqp
+internal/store: amqp
+internal/store/storetest: internal/store
+internal/store/ram: internal/store
+mirror/replica: amqp internal/store internal/store/ram mirror queue queue/stream/chunk
+queue/logtest: amqp internal/store internal/trace queue
+queue/rpc: amqp
+queue/stream/chunk: amqp amqp/amqp10
+internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
+    internal/config/keyfile
+internal/config/keyfile:
+internal/config/secret: internal/config/erlang
+internal/config/erlang:
+internal/definitions/parameter: selector internal/term
+internal/definitions: internal/term internal/definitions/parameter
+internal/link: amqp selector internal/definitions/parameter internal/config/keyfile internal/budget
+internal/definitions/ignored:
+internal/definitions/pattern:
+internal/trace: amqp internal/clock internal/definitions/parameter internal/definitions/pattern
+internal/term: amqp
+internal/stats: amqp
+internal/socket:
+internal/stats/process:
+internal/clock:
+internal/budget: internal/lograte
+internal/lograte:
+internal/integrity:
+internal/preauth: internal/lograte
+internal/pulse:
+internal/config/rabbitmq: internal/config/erlang
 
-	"internal/test/streamclient": "internal/config internal/stream/wire",
+internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire
 
-	// Tools. They speak the protocol and know nothing of the broker.
-	"amqp/gen":                  "",
-	"examples/patterns":         "",
-	"internal/perf":             "amqp internal/stream/wire",
-	"internal/migrate":          "internal/definitions/ignored internal/link internal/mgmt/client",
-	"internal/test/bench":       "amqp internal/perf",
-	"internal/test/conformance": "amqp internal/test/freeport internal/term",
-	"internal/test/interop":     "amqp",
-	"internal/test/script":      "",
-	"internal/test/leak":        "",
-	"internal/test/redelivery":  "",
-	"internal/test/program":     "",
-	"internal/test/long":        "",
-	"internal/test/mutant":      "",
-	"internal/test/replay":      "",
-	"internal/test/freeport":    "",
-	"internal/cluster/kube":     "",
-	"internal/test/hosts":       "",
-	"cmd/warren/image":          "",
-	"internal/test/linktest": "amqp internal/config internal/test/conformance internal/test/freeport " +
-		"internal/test/leak internal/logging internal/mgmt/client internal/node",
-	"internal/test/crash":   "amqp",
-	"internal/test/greedy":  "",
-	"internal/test/torture": "",
+# Tools. They speak the protocol and know nothing of the broker.
+amqp/gen:
+examples/patterns:
+internal/perf: amqp internal/protocol/rabbitstream/wire
+internal/migrate: internal/definitions/ignored internal/link internal/mgmt/client
+internal/test/bench: amqp internal/perf
+internal/test/conformance: amqp internal/test/freeport internal/term
+internal/test/interop: amqp
+internal/test/script:
+internal/test/leak:
+internal/test/redelivery:
+internal/test/program:
+internal/test/long:
+internal/test/mutant:
+internal/test/replay:
+internal/test/freeport:
+internal/cluster/kube:
+internal/test/hosts:
+cmd/warren/image:
+internal/test/linktest: amqp internal/config internal/test/conformance internal/test/freeport internal/test/leak
+    internal/logging internal/mgmt/client internal/node
+internal/test/crash: amqp
+internal/test/greedy:
+internal/test/torture:
 
-	"internal/test/streamwire": "",
-	"internal/test/providers":  "internal/config internal/test/freeport",
+internal/test/streamwire:
+internal/test/providers: internal/config internal/test/freeport
+`
+
+// drawn has the packages that each package may import.
+var drawn = parsePicture()
+
+func parsePicture() map[string][]string {
+	rows, groups := map[string][]string{}, map[string][]string{}
+	for line := range strings.Lines(strings.ReplaceAll(picture, "\n    ", " ")) {
+		from, imports, ok := strings.Cut(line, ":")
+		if !ok || strings.HasPrefix(from, "#") {
+			continue
+		}
+		var allowed []string
+		for name := range strings.FieldsSeq(imports) {
+			if group, ok := groups[name]; ok {
+				allowed = append(allowed, group...)
+			} else {
+				allowed = append(allowed, name)
+			}
+		}
+		if strings.HasPrefix(from, "$") {
+			groups[from] = allowed
+		} else {
+			rows[from] = allowed
+		}
+	}
+	return rows
 }
 
 // Every import of one of Warren's packages by another is a line of the picture.
@@ -149,11 +173,11 @@ func TestImportsAreDrawn(t *testing.T) {
 		}
 		allowed, ok := drawn[p.dir]
 		if !ok {
-			t.Errorf("%s is not in the picture: add it to drawn in deps_test.go with what it may import", p.dir)
+			t.Errorf("%s is not in the picture: add it in deps_test.go, with what it may import", p.dir)
 			continue
 		}
 		for to, file := range p.imports {
-			if !slices.Contains(strings.Fields(allowed), to) {
+			if !slices.Contains(allowed, to) {
 				t.Errorf("no line is drawn from %s to %s (%s)", p.dir, to, file)
 			}
 		}
@@ -162,17 +186,22 @@ func TestImportsAreDrawn(t *testing.T) {
 
 // The picture's arrows point down: following them never leads back.
 func TestPictureHasNoCycle(t *testing.T) {
+	checked := map[string]bool{}
 	var below func(p string, seen []string)
 	below = func(p string, seen []string) {
+		if checked[p] {
+			return
+		}
 		if slices.Contains(seen, p) {
 			t.Fatalf("the picture leads back to %s: %s", p, strings.Join(seen, " → "))
 		}
-		for _, q := range strings.Fields(drawn[p]) {
+		for _, q := range drawn[p] {
 			if _, ok := drawn[q]; !ok {
 				t.Errorf("%s may import %s, which is not in the picture", p, q)
 			}
 			below(q, append(slices.Clip(seen), p))
 		}
+		checked[p] = true
 	}
 	for p := range drawn {
 		below(p, nil)

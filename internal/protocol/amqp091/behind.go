@@ -1,0 +1,178 @@
+package amqp091
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/stats"
+)
+
+// behind handles the input that arrives after a client's connection.close.
+//
+// A library with a buffer for each channel may send the close ahead of messages that its program published earlier, and
+// drops the unsent ones when the answer arrives. So the broker answers only after a pause in the input, and keeps
+// reading until the client closes the socket. It accepts publishes on channels that were open, without confirms or
+// returns, and ignores all other methods. If it closed the socket at once, the messages would be lost, and perhaps
+// connection.close-ok too, because closing a socket with unread input resets it. RabbitMQ also keeps reading, but drops
+// everything.
+type behind struct {
+	// channels that were open at the close; nil if the broker had closed the connection. A channel that is closing
+	// accepts no more publishes.
+	channels   map[amqp.ChannelID]*channel
+	limit      int64 // Conn.ReadBytes beyond which the client is disconnected
+	gotPublish bool  // a frame of a publish was accepted since answer last checked
+	looked     bool  // answer has checked at least once
+	seen       int64 // Conn.ReadBytes at the close, or when answer last checked
+	waits      bool  // a timer will call answer again
+	answered   bool
+	dropped    int           // number of ignored methods that would have had an effect
+	first      amqp.MethodID // first of those methods
+	cut        bool          // the client was still sending at behindTime or behindBytes
+}
+
+const (
+	behindPause = 500 * time.Millisecond // time without input after which the client has sent everything
+	firstPause  = 200 * time.Millisecond // wait for the first publish, if the client is known to send the close first
+	behindTime  = 30 * time.Second       // until the broker closes the socket itself, as RabbitMQ does
+	behindBytes = 256 << 20              // most bytes read after the close
+)
+
+// part begins the shutdown that the client has requested. From now on the client gets nothing but connection.close-ok.
+// For channels, see behind.
+func (c *conn) part(channels map[amqp.ChannelID]*channel) {
+	for _, ch := range channels {
+		ch.counts = counts{} // already added to the connection's counts
+		if ch.mode == transactional {
+			ch.stop()
+		}
+	}
+	n := c.ReadBytes()
+	c.behind = &behind{channels: channels, limit: n + behindBytes, seen: n}
+	c.phase = parting
+	c.CloseIn(behindTime)
+}
+
+// answer sends connection.close-ok. If more publishes may be on the way, it defers that until the input pauses.
+func (b *behind) answer(c *conn) {
+	if b == nil || b.answered || b.waits {
+		return
+	}
+	pause, n := time.Duration(0), c.ReadBytes()
+	switch {
+	case b.gotPublish || n != b.seen:
+		pause = behindPause
+	case !b.looked && len(b.channels) > 0 && overtakes(c.properties):
+		pause = firstPause
+	}
+	b.gotPublish, b.looked, b.seen = false, true, n
+	b.waits = pause > 0
+	if b.waits {
+		time.AfterFunc(pause, func() {
+			c.Poke(func() {
+				b.waits = false
+				b.answer(c)
+			})
+		})
+		return
+	}
+	b.answered = true
+	c.Socket().SetWriteDeadline(time.Now().Add(closeTimeout))
+	c.send(0, &amqp.ConnectionCloseOk{})
+}
+
+// overtakes reports whether the client's library is known to send connection.close ahead of publishes. Such a library
+// may write the close separately, so that no publish has arrived yet when the close is read.
+func overtakes(client amqp.Table) bool {
+	product, _ := client.Lookup("product")
+	return product == "amqplib"
+}
+
+// stop makes the channel ignore all further frames.
+func (ch *channel) stop() {
+	ch.closing = true
+	ch.dropContent()
+}
+
+// frame handles a frame that is not for channel 0.
+func (b *behind) frame(f amqp.Frame) {
+	if b.channels == nil {
+		return
+	}
+	var id amqp.MethodID // 0 for content
+	if f.Type == amqp.FrameMethod {
+		id = amqp.PeekMethod(f.Payload)
+	}
+	ch := b.channels[f.Channel]
+	takes := ch != nil && !ch.closing
+	switch id {
+	case 0, amqp.IDBasicPublish:
+		if takes {
+			b.gotPublish, ch.conn.recent = true, ch
+			if ch.frame(f) == nil {
+				return
+			}
+			ch.stop() // the error would have closed the channel
+			id = amqp.IDBasicPublish
+		}
+	case amqp.IDChannelClose, amqp.IDChannelOpen, amqp.IDTxSelect:
+		if takes {
+			ch.stop()
+		}
+	}
+	if hasEffect(id) {
+		if b.dropped == 0 {
+			b.first = id
+		}
+		b.dropped++
+	}
+}
+
+// hasEffect reports whether a method changes anything that outlasts the connection.
+func hasEffect(id amqp.MethodID) bool {
+	switch id {
+	case amqp.IDBasicPublish, amqp.IDBasicAck, amqp.IDBasicNack, amqp.IDBasicReject, amqp.IDTxCommit:
+		return true
+	}
+	return id.Class() == amqp.IDExchangeDeclare.Class() || id.Class() == amqp.IDQueueDeclare.Class()
+}
+
+// hurry gives the client only a second to close the socket, because the server is stopping.
+func (b *behind) hurry(c *conn) {
+	if b != nil {
+		c.CloseIn(time.Second)
+	}
+}
+
+// full reports whether the client has exceeded the limit on input after a close.
+func (b *behind) full(c *conn) bool {
+	if b != nil && c.ReadBytes() > b.limit {
+		b.cut = true
+	}
+	return b != nil && b.cut
+}
+
+// end counts the accepted publishes. It returns a log text about the input that was dropped, or "" if there was none.
+func (b *behind) end(c *conn) string {
+	if b == nil {
+		return ""
+	}
+	var n counts
+	for _, ch := range b.channels {
+		n.add(&ch.counts)
+	}
+	if v := n.published(); v != (stats.Values{}) {
+		c.vhost.Sum(&v)
+	}
+	var lost []string
+	if b.dropped > 0 {
+		lost = append(lost, fmt.Sprintf(
+			"connection.close came before %d methods that were not carried out, the first of them %s",
+			b.dropped, b.first))
+	}
+	if b.cut {
+		lost = append(lost, "connection dropped: client still sending long after connection.close")
+	}
+	return strings.Join(lost, "; ")
+}

@@ -1,0 +1,134 @@
+package amqp091
+
+import (
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/queue"
+)
+
+func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
+	c := ch.conn
+	name := broker.StripName(m.Queue)
+	if strings.HasPrefix(name, broker.ReplyQueue) {
+		return ch.declareReply(name, m.NoWait)
+	}
+	if m.Passive {
+		q, err := c.vhost.Queue(name, c)
+		if err != nil {
+			return err
+		}
+		st, ok, err := q.Touch() // it counts as use, as in RabbitMQ
+		if err != nil {
+			return err
+		}
+		if !ok {
+			return amqp.Errorf(amqp.NotFound, "no %s", q.Config())
+		}
+		ch.declared(name, m.NoWait, st)
+		return nil
+	}
+	spec := queueSpec(m)
+	q, st, err := c.access().DeclareQueue(spec)
+	if err != nil {
+		return err
+	}
+	if m.Exclusive {
+		c.Out.Lock()
+		c.exclusive.add(c.vhost, c, q)
+		c.Out.Unlock()
+	}
+	ch.declared(spec.Name, m.NoWait, st)
+	return nil
+}
+
+func queueSpec(m *amqp.QueueDeclare) broker.QueueSpec {
+	s := broker.QueueSpec{
+		Name: broker.StripName(m.Queue), Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
+		Args: m.Arguments,
+	}
+	if s.Name == "" {
+		s.Name, s.Generated = broker.GeneratedName("amq.gen-"), true
+	}
+	return s
+}
+
+func (ch *channel) declared(name string, noWait bool, st queue.Stats) {
+	ch.lastQueue = name
+	ch.answer(noWait, &amqp.QueueDeclareOk{
+		Queue: name, MessageCount: uint32(st.Ready), ConsumerCount: uint32(st.Consumers),
+	})
+}
+
+// declareReply answers queue.declare for a direct reply name, which has no real queue.
+func (ch *channel) declareReply(name string, noWait bool) error {
+	if name != broker.ReplyQueue {
+		if !ch.conn.srv.opt.Broker.HasReplier(name) {
+			return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.vhost.Name)
+		}
+	}
+	ch.declared(name, noWait, queue.Stats{Consumers: 1})
+	return nil
+}
+
+func (ch *channel) queueBind(m *amqp.QueueBind) error {
+	b, err := ch.queueBinding(m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
+	if err != nil {
+		return err
+	}
+	return ch.binding(b, m.NoWait, &amqp.QueueBindOk{}, ch.conn.access().Bind)
+}
+
+func (ch *channel) queueUnbind(m *amqp.QueueUnbind) error {
+	b, err := ch.queueBinding(m.Queue, m.Exchange, m.RoutingKey, m.Arguments)
+	if err != nil {
+		return err
+	}
+	return ch.binding(b, false, &amqp.QueueUnbindOk{}, ch.conn.access().Unbind)
+}
+
+// queueBinding returns the binding that a method describes. An empty queue name means the last queue declared; if the
+// key is empty too, it is that queue's name.
+func (ch *channel) queueBinding(q, x, key string, args amqp.Table) (exchange.Binding, error) {
+	name, err := ch.queueName(q)
+	if q == "" && key == "" {
+		key = name
+	}
+	return exchange.Binding{Source: broker.StripName(x), Destination: name, Key: key, Args: args}, err
+}
+
+func (ch *channel) queuePurge(m *amqp.QueuePurge) error {
+	q, err := ch.readable(m.Queue)
+	if err != nil {
+		return err
+	}
+	n, err := q.Purge()
+	if err == nil {
+		ch.conn.vhost.Audit(ch.conn, q.Config().Durable, "queue.purged", q.Config().Name)
+		ch.answer(m.NoWait, &amqp.QueuePurgeOk{MessageCount: uint32(n)})
+	}
+	return err
+}
+
+func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
+	c := ch.conn
+	name, err := ch.queueName(m.Queue)
+	if err != nil {
+		return err
+	}
+	c.holdCancels()
+	defer c.sendCancels()
+	q, n, err := c.access().DeleteQueue(name, m.IfUnused, m.IfEmpty)
+	switch e, known := err.(*amqp.Error); {
+	case err == nil:
+		c.Out.Lock()
+		delete(c.exclusive.queues, q)
+		c.Out.Unlock()
+	case !known || e.Code != amqp.NotFound || q != nil: // deleting a missing queue is no error
+		return err
+	}
+	ch.answer(m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})
+	return nil
+}

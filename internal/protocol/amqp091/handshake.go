@@ -1,0 +1,350 @@
+package amqp091
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/transport"
+)
+
+// silentCloseDelay is how long the socket stays open after a refused login, if the client does not support
+// connection.close at that point.
+const silentCloseDelay = 3 * time.Second
+
+// handshake takes the connection from accepted to open. It reports whether that succeeded.
+func (c *conn) handshake() bool {
+	growStack(0)
+	s := c.srv
+	if !c.begin() {
+		return false
+	}
+	if !c.protocolHeader() {
+		return false
+	}
+	c.In.MaxFrame = s.opt.InitialFrameMax
+	err := c.negotiate()
+	switch {
+	case err == nil:
+		c.phase, c.lively = open, true
+		c.Ready(c.heartbeat, heartbeat)
+		c.logOpened()
+		return true
+	case errors.Is(err, errHungUp):
+		return false
+	}
+	var fault *amqp.Error
+	if errors.As(err, &fault) && fault.Method == amqp.IDConnectionOpen { // this error is sent to the client
+		c.logRefused("opening", fault.Text)
+		c.refuse(fault)
+		return false
+	}
+	var login *auth.LoginError
+	if !errors.As(err, &login) || login.Reply.Code != amqp.AccessRefused {
+		// After other handshake errors RabbitMQ closes the socket without a reply, and clients expect that.
+		c.lost = err.Error()
+		if c.user != nil && fault != nil {
+			c.lost = "failed to negotiate connection parameters: " + fault.Text
+		}
+		return false
+	}
+	c.logRefused("starting", login.Mechanism+" login refused: "+login.Reason)
+	if !capable(c.properties, "authentication_failure_close") {
+		c.drain(silentCloseDelay)
+		return false
+	}
+	c.refuse(login.Reply)
+	return false
+}
+
+// growStack grows a new goroutine's stack to 8 KiB. The handshake needs that much, and would have it copied twice from
+// deep calls, which costs more for each frame. The parameter and the result keep the compiler from removing the array.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [5 << 10]byte
+	return frame[i]
+}
+
+// heartbeat is an encoded heartbeat frame.
+var heartbeat = string(amqp.AppendHeartbeat(nil))
+
+// begin performs the steps before AMQP: the PROXY header and TLS. It reports whether they succeeded.
+func (c *conn) begin() bool {
+	err := c.Begin()
+	if c.user != nil { // see Join
+		c.Remote = &net.UnixAddr{Name: c.srv.opt.Broker.Node(), Net: "unix"}
+		c.Local = c.Remote
+		return true
+	}
+	c.name = c.Remote.String() + " -> " + c.Local.String()
+	if err != nil && !transport.Gone(err) {
+		c.handshakeFailed(err)
+	}
+	return err == nil
+}
+
+// handshakeFailed records for the log why the handshake failed.
+func (c *conn) handshakeFailed(err error) {
+	switch {
+	case c.IsPoked():
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		c.lost = "{handshake_timeout,handshake}"
+	case transport.Gone(err):
+		c.lost = hungUp
+	default:
+		c.lost = err.Error()
+	}
+}
+
+// refuse sends connection.close and waits for the answer.
+func (c *conn) refuse(e *amqp.Error) {
+	c.fail(e)
+	c.ReadFor(closeTimeout)
+	for c.phase != closed {
+		if c.takeFrames() != nil || c.phase == closed {
+			return
+		}
+		n, _ := c.Read()
+		if n <= 0 {
+			return
+		}
+	}
+}
+
+// errHungUp means that the client disconnected or timed out.
+var errHungUp = errors.New("client disconnected during the handshake")
+
+// protocolHeader reads the client's first eight bytes. If they name no supported version, it answers with the broker's
+// own header and returns false. Spec: 4.2.2.
+func (c *conn) protocolHeader() bool {
+	for c.In.Peek(8) == nil {
+		n, err := c.Read()
+		if n <= 0 {
+			if !transport.Gone(err) || c.In.Peek(1) != nil {
+				c.handshakeFailed(err)
+			}
+			return false
+		}
+	}
+	switch string(c.In.Peek(8)) {
+	case amqp.ProtocolHeader, "AMQP\x01\x01\x00\x09", "AMQP\x01\x01\x08\x00", "AMQP\x01\x01\x09\x01":
+		c.In.Skip(8)
+		return true
+	}
+	c.lost = fmt.Sprintf("{bad_header,<<%q>>}", c.In.Peek(8))
+	c.Socket().SetWriteDeadline(time.Now().Add(closeTimeout))
+	c.Socket().Write([]byte(amqp.ProtocolHeader))
+	return false
+}
+
+// expect waits for the next method on channel 0.
+func (c *conn) expect() (amqp.Method, error) {
+	for {
+		f, ok, err := c.In.Next()
+		if err != nil {
+			return nil, err
+		}
+		if !ok {
+			n, err := c.Read()
+			if n <= 0 {
+				c.handshakeFailed(err)
+				return nil, errHungUp
+			}
+			continue
+		}
+		switch {
+		case f.Type == amqp.FrameHeartbeat && f.Channel == 0:
+		case f.Type == amqp.FrameMethod && f.Channel == 0:
+			return amqp.ParseMethod(f.Payload)
+		case f.Type == amqp.FrameMethod:
+			return nil, &amqp.Error{
+				Code: amqp.ChannelError, Text: "unexpected method on channel before the connection is open",
+				Method: amqp.PeekMethod(f.Payload),
+			}
+		default:
+			return nil, amqp.Errorf(amqp.UnexpectedFrame, "frame of type %d before the connection is open", f.Type)
+		}
+	}
+}
+
+// negotiate exchanges connection.start, connection.tune and connection.open. Spec: 2.2.4.
+func (c *conn) negotiate() error {
+	mechanisms := "PLAIN" // for a client that is already logged in; its response is not checked
+	if c.user == nil {
+		mechanisms = c.srv.opt.Users.Mechanisms(c.Peer())
+	}
+	c.send(0, &amqp.ConnectionStart{
+		VersionMajor: 0, VersionMinor: 9, ServerProperties: c.srv.properties(), Mechanisms: mechanisms,
+		Locales: "en_US",
+	})
+	m, err := c.expect()
+	if err != nil {
+		return err
+	}
+	start, ok := m.(*amqp.ConnectionStartOk)
+	if !ok {
+		return outOfOrder(m, "starting")
+	}
+	c.properties = start.ClientProperties
+	c.canCancel = capable(c.properties, "consumer_cancel_notify")
+	c.canBlock = capable(c.properties, "connection.blocked")
+	if c.user == nil {
+		if err := c.login(start); err != nil {
+			return err
+		}
+	}
+	if err := c.tune(); err != nil {
+		return err
+	}
+	m, err = c.expect()
+	if err != nil {
+		return err
+	}
+	open, ok := m.(*amqp.ConnectionOpen)
+	if !ok {
+		return outOfOrder(m, "opening")
+	}
+	if err := c.enter(open.VirtualHost); err != nil {
+		err.Method = amqp.IDConnectionOpen
+		return err
+	}
+	c.send(0, &amqp.ConnectionOpenOk{})
+	return nil
+}
+
+func (c *conn) login(start *amqp.ConnectionStartOk) (err error) {
+	c.srv.opt.Broker.Count(stats.AMQPLogins, 1)
+	c.user, err = c.Login(c.srv.opt.Users, c.software(), start.Mechanism, []byte(start.Response))
+	c.tellLogin(start.Mechanism, err)
+	if err != nil {
+		c.srv.opt.Broker.Count(stats.AMQPRefused, 1)
+	}
+	return err
+}
+
+// software returns the client's auth.Peer.Software. It has no version, so that an upgrade does not change it.
+func (c *conn) software() string {
+	value, _ := c.properties.Lookup("product")
+	product, _ := value.(string)
+	return "amqp " + product
+}
+
+// enter opens the vhost.
+func (c *conn) enter(name string) *amqp.Error {
+	c.SetBusy(true) // a back end may be asked
+	defer c.SetBusy(false)
+	v, err := c.srv.opt.Broker.VHost(name)
+	if err != nil {
+		return err.(*amqp.Error)
+	}
+	if err := c.user.CheckVhost(name); err != nil {
+		return err.(*amqp.Error)
+	}
+	memory, buffers, err := c.srv.opt.Broker.ReserveConnection(c.user.UserName, c.Footprint(c.properties.Footprint()))
+	if err != nil {
+		return err.(*amqp.Error)
+	}
+	c.Charge(buffers)
+	c.vhost = v
+	c.Out.Lock() // from now on other goroutines may inspect c
+	c.memory = memory
+	c.numbers, err = c.srv.opt.Broker.OpenClient(c)
+	c.Out.Unlock()
+	if err != nil {
+		return err.(*amqp.Error)
+	}
+	c.srv.opt.Broker.TellConnection(c)
+	c.srv.opt.Broker.WatchRights(c.user)
+	c.user.OnExpiry(func() { c.Close(auth.Expired) })
+	return nil
+}
+
+func outOfOrder(m amqp.Method, state string) error {
+	text := "unexpected method in connection state " + state
+	return &amqp.Error{Code: amqp.CommandInvalid, Text: text, Method: m.ID()}
+}
+
+// tune negotiates the limits. The client may lower the offered values.
+func (c *conn) tune() error {
+	o := &c.srv.opt
+	channelMax := c.srv.Limits().ChannelMax
+	c.send(0, &amqp.ConnectionTune{
+		ChannelMax: channelMax, FrameMax: o.FrameMax, Heartbeat: uint16(o.Heartbeat / time.Second),
+	})
+	m, err := c.expect()
+	if err != nil {
+		return err
+	}
+	ok, is := m.(*amqp.ConnectionTuneOk)
+	if !is {
+		return outOfOrder(m, "tuning")
+	}
+	if err := within("frame_max", ok.FrameMax, o.FrameMax, amqp.FrameMinSize); err != nil {
+		return err
+	}
+	if err := within("channel_max", uint32(ok.ChannelMax), uint32(channelMax), 1); err != nil {
+		return err
+	}
+	c.frameMax, c.channelMax = int(ok.FrameMax), int(ok.ChannelMax)
+	c.In.MaxFrame = c.frameMax
+	c.heartbeat = time.Duration(ok.Heartbeat) * time.Second
+	return nil
+}
+
+// within checks a negotiated value as RabbitMQ does: 0 means no limit, and is allowed only if 0 was offered.
+func within(field string, asked, offered, least uint32) error {
+	suffix := ""
+	if asked == 0 {
+		suffix = " (no limit)"
+	}
+	switch {
+	case asked != 0 && asked < least:
+		return &amqp.Error{Code: amqp.NotAllowed, Method: amqp.IDConnectionTuneOk, Text: amqp.Errorf(amqp.NotAllowed,
+			"negotiated %s = %d%s is lower than the minimum allowed value (%d)", field, asked, suffix, least).Text}
+	case offered != 0 && (asked == 0 || asked > offered):
+		return &amqp.Error{Code: amqp.NotAllowed, Method: amqp.IDConnectionTuneOk, Text: amqp.Errorf(amqp.NotAllowed,
+			"negotiated %s = %d%s is higher than the maximum allowed value (%d)", field, asked, suffix, offered).Text}
+	}
+	return nil
+}
+
+// capabilities is the table of that name in the server properties. It is never changed.
+var capabilities any = amqp.Table{
+	{Name: "publisher_confirms", Value: true},
+	{Name: "exchange_exchange_bindings", Value: true},
+	{Name: "basic.nack", Value: true},
+	{Name: "consumer_cancel_notify", Value: true},
+	{Name: "connection.blocked", Value: true},
+	{Name: "consumer_priorities", Value: true},
+	{Name: "authentication_failure_close", Value: true},
+	{Name: "per_consumer_qos", Value: true},
+	{Name: "direct_reply_to", Value: true},
+	{Name: "consumer_selectors", Value: true}, // Warren's own: RabbitMQ ignores x-selector without an error
+}
+
+// properties returns the server properties for connection.start.
+func (s *Server) properties() amqp.Table {
+	return amqp.Table{
+		{Name: "capabilities", Value: capabilities},
+		{Name: "cluster_name", Value: s.opt.Broker.ClusterName()},
+		{Name: "copyright", Value: "The Warren authors"},
+		{Name: "information", Value: "Licensed under the Apache License, Version 2.0"},
+		{Name: "platform", Value: "Go"},
+		{Name: "product", Value: s.opt.Product},
+		{Name: "version", Value: s.opt.Version},
+	}
+}
+
+// capable reports whether the client's properties announce a capability.
+func capable(properties amqp.Table, name string) bool {
+	caps, _ := properties.Lookup("capabilities")
+	t, _ := caps.(amqp.Table)
+	v, _ := t.Lookup(name)
+	return v == true
+}

@@ -1,0 +1,188 @@
+package rabbitstream
+
+import (
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
+)
+
+// A publisher publishes to one stream.
+type publisher struct {
+	// immutable
+	c         *conn
+	use       *use
+	id        uint8
+	reference string // "": no deduplication
+
+	// owned by the reader
+	follows bool   // it has submitted a batch
+	highest uint64 // of the ids in its batches
+
+	// guarded by c.Out
+	removed  bool      // the client gets no more answers
+	answered uint64    // number of batches before the first in batches
+	batches  []batch   // submitted, and not yet answered to the client
+	ids      []idRange // of these batches, in order
+	counts   counts
+}
+
+func (c *conn) declarePublisher(cmd *wire.Command) {
+	q, code := c.findFor(broker.Access.MayWrite, cmd.Stream)
+	if q != nil {
+		code = c.addPublisher(q, cmd.ID, cmd.Reference)
+	}
+	c.respond(cmd, code)
+}
+
+func (c *conn) addPublisher(q *broker.Queue, id uint8, reference string) wire.Code {
+	if len(reference) > wire.ReferenceMax || c.srv.opt.Broker.Alarms.Resources().DiskAlarm {
+		return wire.PreconditionFailed
+	}
+	for _, p := range c.publishers {
+		if p.id == id || reference != "" && p.reference == reference && p.use.q == q {
+			return wire.PreconditionFailed
+		}
+	}
+	if !c.hasRoomFor(publisherOverhead) {
+		return wire.PreconditionFailed
+	}
+	u := c.use(q)
+	if u == nil {
+		return wire.StreamNotAvailable
+	}
+	c.memory.Resize(c.memory.Bytes() + publisherOverhead)
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	if c.publishers == nil {
+		c.publishers = map[uint8]*publisher{}
+	}
+	c.publishers[id] = &publisher{c: c, use: u, id: id, reference: reference}
+	q.Publishers.Add(1)
+	return wire.OK
+}
+
+func (c *conn) deletePublisher(cmd *wire.Command) {
+	p := c.publishers[cmd.ID]
+	if p == nil {
+		c.respond(cmd, wire.PublisherDoesNotExist)
+		return
+	}
+	c.removePublisher(p)
+	p.use.dropIfIdle()
+	c.respond(cmd, wire.OK)
+}
+
+// removePublisher removes p. Its submitted messages are still stored.
+func (c *conn) removePublisher(p *publisher) {
+	c.memory.Shrink(publisherOverhead)
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	p.removed = true
+	delete(c.publishers, p.id)
+	p.use.q.Publishers.Add(-1)
+}
+
+func (c *conn) publish(cmd *wire.Command) {
+	filtered, n := cmd.Version == 2, uint32(0)
+	var it chunk.Item
+	for rest, ok := cmd.Data, true; len(rest) > 0; n++ {
+		rest, ok = it.Parse(rest, filtered)
+		if !ok {
+			c.unknownFrame(cmd)
+			return
+		}
+	}
+	switch p := c.publishers[cmd.ID]; {
+	case n != cmd.Count:
+		c.unknownFrame(cmd)
+	case n == 0:
+	case p == nil:
+		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.PublisherDoesNotExist)
+	case c.access().MayWrite(auth.Queue, p.use.q.Config().Name) != nil:
+		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.AccessRefused)
+	case !c.hold(p, cmd.Data, filtered):
+		p.submit(c.In.Buffer(), cmd.Data, filtered)
+	}
+}
+
+// unpackedMax is the largest sub-entry batch without compression, in bytes, as in RabbitMQ 4. The node unpacks it for
+// consumers of AMQP 0-9-1.
+const unpackedMax = 64 << 20
+
+// acceptable reports whether an entry is sound and within the limits.
+func (s *Server) acceptable(e *chunk.StreamEntry) bool {
+	if !e.Batch {
+		return int64(len(e.Data)) <= s.opt.MaxMessageSize
+	}
+	return e.Unpacked <= unpackedMax && int64(len(e.Data)) <= s.opt.MaxMessageSize && e.Sound()
+}
+
+// submit collects the well-formed items of a Publish for the stream, in batches that fit a chunk. They lie in buf.
+func (p *publisher) submit(buf *amqp.Buffer, items []byte, filtered bool) {
+	if !p.use.movedAt.IsZero() {
+		return // see use.Moved
+	}
+	c := p.c
+	var it chunk.Item
+	var load queue.Load
+	for rest := items; len(rest) > 0; {
+		next, _ := it.Parse(rest, filtered)
+		ok := c.srv.acceptable(&it.StreamEntry)
+		if !ok || !load.Add(queue.LoadOf(&it)) {
+			p.addBatch(buf, items[:len(items)-len(rest)], filtered, load)
+			items, load = rest, (queue.Load{})
+			if ok {
+				continue
+			}
+			c.refuseItems(p.id, rest[:len(rest)-len(next)], filtered, wire.PreconditionFailed)
+			items = next
+		} else {
+			c.ids = appendID(c.ids, it.ID)
+		}
+		rest = next
+	}
+	p.addBatch(buf, items, filtered, load)
+}
+
+// addBatch collects items whose ids are in c.ids, unless there are none.
+func (p *publisher) addBatch(buf *amqp.Buffer, items []byte, filtered bool, load queue.Load) {
+	c := p.c
+	if len(items) == 0 {
+		return
+	}
+	b := queue.Batch{
+		Items: items, Filtered: filtered, Reference: p.reference,
+		Follows: p.follows && p.reference != "", After: p.highest,
+	}
+	if p.reference != "" {
+		b.Tracker = p.use.tracker()
+	}
+	for _, r := range c.ids {
+		p.follows, p.highest = true, max(p.highest, r.first+uint64(r.n)-1)
+	}
+	number := p.expect(c.ids, load.Messages())
+	c.ids = c.ids[:0]
+	c.sender.Add(p.use.q.Queue, c.enveloper.Publish(buf, &b, p, number))
+}
+
+// refuseItems sends a PublishError for well-formed items.
+func (c *conn) refuseItems(publisher uint8, items []byte, filtered bool, code wire.Code) {
+	var it chunk.Item
+	var ids []idRange
+	var messages int64
+	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
+		ids, messages = appendID(ids, it.ID), messages+int64(it.Count)
+	}
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	if p := c.publishers[publisher]; p != nil {
+		c.counts.published += messages
+		c.counts.errored += messages
+		p.counts.published += messages
+		p.counts.errored += messages
+	}
+	c.appendAnswers(publisher, ids, code)
+}

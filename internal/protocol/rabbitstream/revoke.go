@@ -1,0 +1,35 @@
+package rabbitstream
+
+import (
+	"cmp"
+	"log/slog"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/logging"
+)
+
+// ExclusiveQueues implements broker.Client. The stream protocol has none.
+func (*conn) ExclusiveQueues() []*broker.Queue { return nil }
+
+// Revoke implements broker.Client.
+func (c *conn) Revoke(r broker.Revocation) {
+	c.PokeWithin(closeTimeout, func() { c.revoke(r) })
+	c.rouse()
+}
+
+// revoke ends the use of each stream for which a permission is lost. A MetadataUpdate concerns a whole stream, so the
+// client has to declare the publishers or subscriptions again that it may still have there.
+func (c *conn) revoke(r broker.Revocation) {
+	if c.phase != open {
+		return
+	}
+	for q, u := range c.uses {
+		name := q.Config().Name
+		if refusal := cmp.Or(r.Read[name], r.Write[name]); refusal != nil {
+			u.evict()
+			if c.WorthSaying(refusal.Error()) {
+				c.say(slog.LevelWarn, "publishers and subscriptions ended", "reason", logging.Clean(refusal.Error()))
+			}
+		}
+	}
+}

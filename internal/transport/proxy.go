@@ -1,0 +1,163 @@
+package transport
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"syscall"
+
+	"github.com/pires/go-proxyproto"
+)
+
+// Proxies describes the load balancers whose connections begin with a PROXY protocol header, which contains the
+// client's address.
+type Proxies struct {
+	Always  bool           // every connection must have a header
+	Trusted []netip.Prefix // connections from these networks may have a header
+}
+
+// expect reports whether a connection from peer may begin with a header.
+func (p Proxies) expect(peer net.Addr) bool {
+	if p.Always {
+		return true
+	}
+	if len(p.Trusted) == 0 {
+		return false
+	}
+	t, ok := peer.(*net.TCPAddr)
+	if !ok {
+		return false
+	}
+	addr := t.AddrPort().Addr().Unmap()
+	for _, n := range p.Trusted {
+		if n.Contains(addr) {
+			return true
+		}
+	}
+	return false
+}
+
+// maxProxyHeader is the longest header accepted, in bytes. The addresses need about 100; the rest is for the extensions
+// that proxies add.
+const maxProxyHeader = 16 << 10
+
+// applyProxyHeader reads the PROXY header, if one is expected, and sets the addresses from it. The header precedes TLS.
+func (c *Conn) applyProxyHeader(tcp net.Conn) error {
+	if !c.front.opt.Proxies.expect(c.Remote) {
+		return nil
+	}
+	b, err := c.takeProxyHeader(tcp)
+	if err != nil {
+		return err
+	}
+	if b == nil {
+		if c.front.opt.Proxies.Always {
+			return errors.New("missing PROXY protocol header, required by proxy_protocol")
+		}
+		return nil
+	}
+	remote, local, err := parseProxyHeader(b)
+	if err == nil && remote != nil {
+		c.Remote, c.Local = remote, local
+	}
+	return err
+}
+
+// takeProxyHeader reads a header from tcp, and no byte beyond it. It returns nil if the connection does not begin with
+// one.
+func (c *Conn) takeProxyHeader(tcp net.Conn) ([]byte, error) {
+	sc, ok := tcp.(syscall.Conn)
+	if !ok {
+		return nil, nil // a pipe in a test
+	}
+	raw, err := sc.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	buf := make([]byte, 256)
+	var size int
+	var fault error
+	err = raw.Read(func(fd uintptr) bool {
+		for {
+			n, _, err := syscall.Recvfrom(int(fd), buf, syscall.MSG_PEEK)
+			switch {
+			case err == syscall.EAGAIN:
+				return false
+			case err == syscall.EINTR:
+				continue
+			case err != nil:
+				fault = err
+				return true
+			case n == 0:
+				fault = io.EOF
+				return true
+			}
+			more := false
+			size, more, fault = proxyHeaderSize(buf[:n])
+			return !more // else wait for more input
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	if fault != nil || size == 0 {
+		return nil, fault
+	}
+	if err := c.pending.SetBuffer(size); err != nil {
+		return nil, err
+	}
+	header := make([]byte, size)
+	_, err = io.ReadFull(countedConn{tcp, c.pending}, header)
+	return header, err
+}
+
+// proxySignature begins a header of version 2, proxyWord one of version 1.
+const (
+	proxySignature = "\r\n\r\n\x00\r\nQUIT\n"
+	proxyWord      = "PROXY "
+)
+
+// proxyHeaderSize returns the length of the header at the start of b, or 0 if there is none. more is true if b is too
+// short to decide.
+func proxyHeaderSize(b []byte) (size int, more bool, err error) {
+	begins := func(with string) bool { return string(b[:min(len(b), len(with))]) == with[:min(len(b), len(with))] }
+	switch {
+	case begins(proxyWord):
+		if end := bytes.IndexByte(b[:min(len(b), 107)], '\n'); end >= 0 {
+			return end + 1, false, nil
+		}
+		if len(b) >= 107 {
+			return 0, false, errors.New("unterminated PROXY protocol header")
+		}
+		return 0, true, nil
+	case begins(proxySignature):
+		if len(b) < 16 {
+			return 0, true, nil
+		}
+		size = 16 + int(binary.BigEndian.Uint16(b[14:]))
+		if size > maxProxyHeader {
+			return 0, false, fmt.Errorf("PROXY protocol header too long: %d bytes, limit %d", size, maxProxyHeader)
+		}
+		return size, false, nil
+	}
+	return 0, false, nil
+}
+
+// parseProxyHeader returns the client's address and the address that it connected to. Both are nil if the connection is
+// the proxy's own, or if the header has no TCP addresses.
+func parseProxyHeader(b []byte) (remote, local net.Addr, err error) {
+	h, err := proxyproto.Read(bufio.NewReaderSize(bytes.NewReader(b), len(b)))
+	if err != nil {
+		return nil, nil, fmt.Errorf("malformed PROXY protocol header: %w", err)
+	}
+	from, to, ok := h.TCPAddrs()
+	if !ok || h.Command.IsLocal() {
+		return nil, nil, nil
+	}
+	return from, to, nil
+}

@@ -1,0 +1,110 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"time"
+)
+
+// A pacedConn makes a TLS handshake wait for its turn before it answers the client's first message. That answer takes
+// milliseconds of CPU. If thousands of handshakes shared the CPU, most of them would run into their timeout, and the
+// open connections would wait too. A handshake never has a turn while it waits for the client.
+type pacedConn struct {
+	countedConn
+
+	// These change only during the handshake.
+	await func() bool   // takes a turn, and reports whether it has
+	turns chan struct{} // from which this handshake has a turn; nil: it has none
+}
+
+// paced returns a copy of secure that takes a turn once the client's first message is complete. So a client that
+// sends this message byte by byte waits only once.
+func paced(secure *tls.Config) *tls.Config {
+	config := secure.Clone()
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		c := hello.Conn.(*pacedConn)
+		if !c.await() {
+			return nil, net.ErrClosed
+		}
+		if secure.GetConfigForClient == nil {
+			return nil, nil
+		}
+		return secure.GetConfigForClient(hello)
+	}
+	return config
+}
+
+func (c *pacedConn) Read(b []byte) (int, error) {
+	c.endTurn()
+	return c.countedConn.Read(b)
+}
+
+func (c *pacedConn) Write(b []byte) (int, error) {
+	c.endTurn()
+	return c.countedConn.Write(b)
+}
+
+// endTurn changes nothing without a turn, because other goroutines write once the handshake is complete.
+func (c *pacedConn) endTurn() {
+	if c.turns != nil {
+		<-c.turns
+		c.turns = nil
+	}
+}
+
+// handshakeTLS performs the handshake of t, which is c.nc. The wait for a turn counts against no timeout.
+func (c *Conn) handshakeTLS(t *tls.Conn) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	limit, began := c.front.opt.TLSHandshakeTimeout, time.Now()
+	timeout := time.AfterFunc(limit, func() {
+		if limit > 0 {
+			cancel()
+		}
+	})
+	defer timeout.Stop()
+	below := t.NetConn().(*pacedConn)
+	below.await = func() bool {
+		timeout.Stop()
+		if !c.awaitTurn() {
+			return false
+		}
+		below.turns = c.front.handshakes
+		timeout.Reset(limit + c.waited - time.Since(began))
+		return true
+	}
+	defer below.endTurn()
+	err := t.HandshakeContext(ctx)
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		err = context.DeadlineExceeded
+	}
+	return fmt.Errorf("TLS handshake failed: %w", err)
+}
+
+// awaitHandshakes returns when all handshakes that wait now have had their turn. Until then another socket would only
+// wait too, and might take the place of a slow client in the preauth.Pool.
+func (f *Front) awaitHandshakes() {
+	f.handshakes <- struct{}{}
+	<-f.handshakes
+}
+
+// awaitTurn adds a value to Front.handshakes. It returns false instead if the connection is to end.
+func (c *Conn) awaitTurn() bool {
+	began := time.Now()
+	c.SetBusy(true)
+	defer c.SetBusy(false)
+	select {
+	case c.front.handshakes <- struct{}{}:
+	case <-c.dismissed:
+		return false
+	}
+	waited := time.Since(began)
+	c.pending.Extend(waited)
+	c.extendHandshake(waited)
+	return true
+}

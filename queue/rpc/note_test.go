@@ -1,0 +1,159 @@
+package rpc
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"testing"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// frames writes notes and returns the frames, each with a buffer that has nothing else.
+func frames(s Conversation, notes []Note) (all [][]byte) {
+	w := Writer{Send: func(parts [][]byte, _ []*amqp.Buffer) { all = append(all, bytes.Join(parts, nil)) }}
+	w.Write(s, notes)
+	w.Flush()
+	return all
+}
+
+// parse reads frames as a link does: out of buffers.
+func parse(t *testing.T, all [][]byte) (s Conversation, notes []Note) {
+	t.Helper()
+	for _, f := range all {
+		b := amqp.NewBuffer(len(f))
+		copy(b.Bytes(), f)
+		var rest []byte
+		var err error
+		s, rest, err = ParseConversation(b.Bytes()[:len(f)])
+		if err != nil {
+			t.Fatal(err)
+		}
+		notes, err = Parse(rest, b, notes)
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s, notes
+}
+
+// plain splits a note into parts that can be compared.
+func plain(n Note) (Note, string) {
+	m := n.Message
+	n.Message = nil
+	if m == nil {
+		return n, ""
+	}
+	return n, fmt.Sprintf("%s|%s|%s|%s", m.Address, m.Header, m.AppendBody(nil), m.HiddenKeys())
+}
+
+func same(t *testing.T, got, want []Note) {
+	t.Helper()
+	if len(got) != len(want) {
+		t.Fatalf("%d notes, want %d", len(got), len(want))
+	}
+	for i := range got {
+		g, gm := plain(got[i])
+		w, wm := plain(want[i])
+		if !reflect.DeepEqual(g, w) || gm != wm {
+			t.Errorf("note %d: %+v %.100q, want %+v %.100q", i, g, gm, w, wm)
+		}
+	}
+}
+
+func message(size int, hidden ...string) *amqp.Message {
+	m := amqp.Compose("x", "key", &amqp.Properties{Flags: amqp.FlagContentType, ContentType: "text/plain"},
+		bytes.Repeat([]byte("b"), size))
+	m.Hide(hidden)
+	return m
+}
+
+func TestWhatIsWrittenIsRead(t *testing.T) {
+	notes := []Note{
+		{Kind: Open, Number: 1<<64 - 1},
+		{Kind: Put, Flags: Again | Letter, Number: 7, Message: message(0)},
+		{Kind: Put, Number: 8, Message: message(spliceFrom - 1)},
+		{Kind: Put, Number: 9, Message: message(spliceFrom, "k1", "k2")},
+		{Kind: Consume, Flags: NoAck, Consumer: 1<<32 - 1, Number: 3, Amount: 100,
+			More: &More{Tag: "c", Priority: -5, Held: 2, Credit: 9}},
+		{Kind: Credit, Consumer: 4, Amount: 1 << 63},
+		{Kind: Deliver, Flags: Redelivered, Consumer: 4, Number: 1 << 40, Message: message(3 * frameMax)},
+		{Kind: Answer, Number: 3, Amount: 5, More: &More{Code: amqp.NotFound, Text: "no"}},
+		{Kind: Answer, Number: 4},
+	}
+	for range 2000 {
+		notes = append(notes, Note{Kind: Ack, Number: 12345}, Note{Kind: Got, Number: 1, Message: message(200)})
+	}
+	s := Conversation{Queue: 5, Number: 6, Back: true}
+	all := frames(s, notes)
+	if len(all) < 3 {
+		t.Errorf("%d frames: they should be cut", len(all))
+	}
+	gotConversation, got := parse(t, all)
+	if gotConversation != s {
+		t.Errorf("conversation %+v, want %+v", gotConversation, s)
+	}
+	same(t, got, notes)
+}
+
+// Nodes of different versions must agree on where a kind has its fields.
+func TestLayout(t *testing.T) {
+	m := message(0)
+	for want, n := range map[string]Note{ // kind, flags, Number, Consumer, Amount
+		"43 01 0000000000000002 00 03": NewOutcome(2, 3, Accepted),
+		"45 80 0000000000000002 04 03": NewGot(2, m, 3, 4, Redelivered),
+		"03 07 0000000000000002 00 00": {Kind: Put, Flags: Stays | Again | Letter, Number: 2, Message: m},
+		"0b 18 0000000000000002 04 03": {Kind: Consume, Flags: NoAck | Exclusive, Number: 2, Consumer: 4, Amount: 3},
+		"12 60 0000000000000002 00 00": {Kind: Delete, Flags: IfUnused | IfEmpty, Number: 2},
+		"46 01 0000000000000000 04 00": {Kind: Paused, Flags: Short, Consumer: 4},
+		"49 01 0000000000000002 00 00": {Kind: Answer, Flags: Unused, Number: 2},
+	} {
+		b := frames(Conversation{}, []Note{n})[0][headSize:]
+		if got := fmt.Sprintf("% x %x % x", b[:2], b[2:10], b[10:12]); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+// A Writer makes a frame for each conversation, and sends nothing twice.
+func TestConversationsHaveTheirOwnFrames(t *testing.T) {
+	sent := 0
+	w := Writer{Send: func([][]byte, []*amqp.Buffer) { sent++ }}
+	w.Flush()
+	w.Write(Conversation{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
+	w.Write(Conversation{Queue: 1, Number: 1}, []Note{{Kind: Sync}})
+	w.Write(Conversation{Queue: 1, Number: 2}, []Note{{Kind: Sync}})
+	w.Flush()
+	w.Flush()
+	if sent != 2 {
+		t.Errorf("%d frames, want 2", sent)
+	}
+}
+
+// FuzzParse: no frame makes Parse panic, and a valid one is written and parsed the same again.
+func FuzzParse(f *testing.F) {
+	for _, notes := range [][]Note{
+		{{Kind: Open, Number: 3}, {Kind: Put, Number: 1, Message: message(10, "hidden")}},
+		{{Kind: Consume, Consumer: 1, More: &More{Tag: "c"}}, {Kind: Credit, Consumer: 1, Amount: 5}},
+		{{Kind: Got, Number: 3, Message: message(5)}, {Kind: Answer, Number: 4, More: &More{Stats: []byte("{}")}}},
+	} {
+		f.Add(frames(Conversation{Queue: 1, Number: 2}, notes)[0])
+	}
+	f.Fuzz(func(t *testing.T, frame []byte) {
+		b := amqp.NewBuffer(len(frame))
+		copy(b.Bytes(), frame)
+		s, rest, err := ParseConversation(b.Bytes()[:len(frame)])
+		if err != nil {
+			return
+		}
+		notes, err := Parse(rest, b, nil)
+		if err != nil || len(notes) == 0 {
+			return
+		}
+		again, got := parse(t, frames(s, notes))
+		if again != s {
+			t.Errorf("conversation %+v, want %+v", again, s)
+		}
+		same(t, got, notes)
+	})
+}

@@ -1,0 +1,242 @@
+package rpc
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// A Conversation identifies the notes about one queue in one direction.
+type Conversation struct {
+	Queue  uint64 // number of the queue; 0: the notes are direct replies (Puts) outside any conversation
+	Number uint64 // unique among the conversations of the node that opened it
+	Back   bool   // from the node that serves the queue
+}
+
+// A frame is a Conversation followed by notes. A note is its kind, its flags, Number in eight octets, and Consumer and
+// Amount as uvarints. A note with a message continues with the lengths of its address, header, body and hidden keys,
+// and then the address, header, hidden keys and body. A note that may have a More continues with its length, and More
+// as JSON.
+const (
+	headSize = 1 + 8 + 8
+	noteMax  = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of a note without its message's data, in bytes
+
+	frameMin   = 4 << 10   // size of a frame's first buffer, in bytes
+	frameMax   = 256 << 10 // size in bytes at which a frame is complete
+	spliceFrom = 4 << 10   // size in bytes from which a body is referenced instead of copied
+)
+
+// A Writer writes notes into frames. The zero Writer is ready for use. Between frames it holds no memory but a few
+// slices.
+type Writer struct {
+	// Send is called with each frame. The bytes of the parts no longer change. To keep them, Send must retain the
+	// buffers in held.
+	Send func(parts [][]byte, held []*amqp.Buffer)
+
+	conversation Conversation
+	buf          *amqp.Buffer // being filled; nil between frames
+	from         int          // offset in buf: the bytes before it are in parts
+	at           int          // offset in buf: the bytes before it are written
+	size         int          // approximate size of the frame, in bytes
+	parts        [][]byte
+	held         []*amqp.Buffer // buffers of parts; the Writer holds a reference to each
+}
+
+// Write adds notes to the frame. A frame of another conversation, or a complete one, is sent first.
+func (w *Writer) Write(s Conversation, notes []Note) {
+	for i := range notes {
+		if w.buf != nil && (w.conversation != s || w.size >= frameMax) {
+			w.Flush()
+		}
+		if w.buf == nil {
+			w.begin(s)
+		}
+		w.note(&notes[i])
+	}
+}
+
+// Flush sends the frame, if there is one.
+func (w *Writer) Flush() {
+	if w.buf == nil {
+		return
+	}
+	w.cut()
+	w.held = append(w.held, w.buf)
+	w.buf = nil
+	w.Send(w.parts, w.held)
+	for _, b := range w.held {
+		b.Release(1)
+	}
+	clear(w.held)
+	clear(w.parts)
+	w.held, w.parts = w.held[:0], w.parts[:0]
+}
+
+func (w *Writer) begin(s Conversation) {
+	w.conversation = s
+	w.buf = amqp.NewBuffer(frameMin)
+	w.from, w.at, w.size = 0, headSize, headSize
+	head := w.buf.Bytes()
+	head[0] = 0
+	if s.Back {
+		head[0] = 1
+	}
+	binary.BigEndian.PutUint64(head[1:], s.Queue)
+	binary.BigEndian.PutUint64(head[9:], s.Number)
+}
+
+// cut ends a part of the frame.
+func (w *Writer) cut() {
+	if w.at > w.from {
+		w.parts = append(w.parts, w.buf.Bytes()[w.from:w.at:w.at])
+		w.from = w.at
+	}
+}
+
+// room returns an empty slice with room for n bytes, at the offset at.
+func (w *Writer) room(n int) []byte {
+	if w.at+n > len(w.buf.Bytes()) {
+		w.cut()
+		w.held = append(w.held, w.buf)
+		w.buf = amqp.NewBuffer(max(n, min(8*len(w.buf.Bytes()), frameMax)))
+		w.from, w.at = 0, 0
+	}
+	return w.buf.Bytes()[w.at:][:0]
+}
+
+func (w *Writer) note(n *Note) {
+	b := w.room(noteMax)
+	b = append(b, byte(n.Kind), byte(n.Flags))
+	b = binary.BigEndian.AppendUint64(b, n.Number)
+	b = binary.AppendUvarint(b, uint64(n.Consumer))
+	b = binary.AppendUvarint(b, n.Amount)
+	switch message, more := n.Kind.content(); {
+	case message:
+		w.message(b, n.Message)
+	case more:
+		w.more(b, n.More)
+	default:
+		w.wrote(len(b))
+	}
+}
+
+func (w *Writer) wrote(n int) {
+	w.at += n
+	w.size += n
+}
+
+func (w *Writer) add(data []byte) {
+	w.wrote(copy(w.room(len(data))[:len(data)], data))
+}
+
+func (w *Writer) more(b []byte, m *More) {
+	var data []byte
+	if m != nil {
+		data, _ = json.Marshal(m) // cannot fail
+	}
+	b = binary.AppendUvarint(b, uint64(len(data)))
+	w.wrote(len(b))
+	w.add(data)
+}
+
+func (w *Writer) message(b []byte, m *amqp.Message) {
+	var hidden []byte
+	if keys := m.Hidden(); len(keys) > 0 {
+		hidden, _ = json.Marshal(keys)
+	}
+	for _, n := range [...]int{len(m.Address), len(m.Header), m.Size, len(hidden)} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	w.wrote(len(b))
+	w.add(m.Address)
+	w.add(m.Header)
+	w.add(hidden)
+	if m.Size < spliceFrom {
+		to := w.room(m.Size)
+		w.wrote(len(m.AppendBody(to)))
+		return
+	}
+	w.cut()
+	w.parts = append(append(w.parts, m.Body), m.More()...)
+	w.size += m.Size
+	had := len(w.held)
+	w.held = m.AppendBuffers(w.held)
+	for _, h := range w.held[had:] {
+		h.Retain(1)
+	}
+}
+
+// ParseConversation returns the conversation of a frame, and the rest of the frame for Parse.
+func ParseConversation(frame []byte) (s Conversation, rest []byte, err error) {
+	if len(frame) < headSize || frame[0] > 1 {
+		return s, nil, fmt.Errorf("malformed head %x", frame[:min(len(frame), headSize)])
+	}
+	s.Back = frame[0] == 1
+	s.Queue, s.Number = binary.BigEndian.Uint64(frame[1:]), binary.BigEndian.Uint64(frame[9:])
+	return s, frame[headSize:], nil
+}
+
+// Parse appends the notes in rest to list. rest is a slice of the caller's buffer b, and the notes' messages live as
+// long as b.
+func Parse(rest []byte, b *amqp.Buffer, list []Note) ([]Note, error) {
+	r := amqp.Cursor{Rest: rest}
+	for len(r.Rest) > 0 {
+		n := Note{Kind: Kind(r.Octet()), Flags: Flags(r.Octet())}
+		if b := r.Take(8); b != nil {
+			n.Number = binary.BigEndian.Uint64(b)
+		}
+		consumer := r.Uvarint()
+		n.Consumer, n.Amount = uint32(consumer), r.Uvarint()
+		if !n.Kind.valid() || consumer != uint64(n.Consumer) {
+			r.Bad = true
+		}
+		var err error
+		switch message, more := n.Kind.content(); {
+		case r.Bad:
+		case message:
+			n.Message, err = readMessage(&r, b)
+		case more:
+			if data := r.Take(r.Uvarint()); len(data) > 0 {
+				n.More = new(More)
+				err = json.Unmarshal(data, n.More)
+			}
+		}
+		if r.Bad {
+			return list, fmt.Errorf("malformed note of kind %d", n.Kind)
+		}
+		if err != nil {
+			return list, fmt.Errorf("malformed note of kind %d: %w", n.Kind, err)
+		}
+		list = append(list, n)
+	}
+	return list, nil
+}
+
+func readMessage(r *amqp.Cursor, b *amqp.Buffer) (*amqp.Message, error) {
+	address, header, size, hidden := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
+	where, head, keys, body := r.Take(address), r.Take(header), r.Take(hidden), r.Take(size)
+	if r.Bad {
+		return nil, nil
+	}
+	if _, announced, ok := amqp.BodySize(head); !ok || announced != size || !isAddress(where) {
+		r.Bad = true
+		return nil, nil
+	}
+	m, err := amqp.Restore(b, where, head, body)
+	if err == nil && len(keys) > 0 {
+		var list []string
+		err = json.Unmarshal(keys, &list)
+		m.Hide(list)
+	}
+	return m, err
+}
+
+// isAddress reports whether a is two short strings.
+func isAddress(a []byte) bool {
+	if len(a) < 2 || len(a) < 2+int(a[0]) {
+		return false
+	}
+	return len(a) == 2+int(a[0])+int(a[1+int(a[0])])
+}
