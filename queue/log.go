@@ -64,9 +64,6 @@ const (
 	flagFirm   = 4 // see live.firm
 )
 
-// MarkDelivered flags a message that is about to be appended to a log, so that it is read back as redelivered.
-func MarkDelivered(m *store.Message) { m.Flags |= flagOut }
-
 // IsFirm reports whether the next node that serves the queue may confirm a record that it finds in the log.
 func IsFirm(m *store.Message) bool { return m.Flags&flagFirm != 0 }
 

@@ -144,12 +144,12 @@ func (b *Broker) Stop() {
 			q.Halt()
 		}
 	})
-	b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Halt) })
+	b.eachHeld(func(q *Queue) { q.Halt() })
 	late.Stop()
 	b.each(func(q *Queue) { q.Halt() })
 	b.letters.Wait()
 	b.each(func(q *Queue) { q.Stop() })
-	b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Stop) })
+	b.eachHeld(func(q *Queue) { q.Stop() })
 }
 
 func (b *Broker) each(f func(*Queue)) {

@@ -37,7 +37,7 @@ func init() {
 		kindFor[setGlobal](),
 		kindFor[setUsers](),
 		kindFor[deleteVHost](),
-		kindFor[mirrorHeld](),
+		kindFor[mirrorDelayed](),
 		kindFor[useQueue](),
 		kindFor[dropTransient](),
 		kindFor[newSuperStream](),
@@ -50,13 +50,12 @@ func init() {
 
 // Fields that several changes have.
 
-// exchange codes an exchange. apart is true for a delayed exchange of an older version, whose messages each node kept
-// separately.
-func (c *codec) exchange(s *exchange.Spec, apart *bool) {
+// exchange codes an exchange. unmirrored is true for a delayed exchange of an early build: see mirrorDelayed.
+func (c *codec) exchange(s *exchange.Spec, unmirrored *bool) {
 	c.strings(&s.Name, &s.Type)
-	mirrored := s.Delays() && !*apart
+	mirrored := s.Delays() && !*unmirrored
 	c.flags(&s.Durable, &s.AutoDelete, &s.Internal, &mirrored)
-	*apart = s.Delays() && !mirrored
+	*unmirrored = s.Delays() && !mirrored
 	c.table(&s.Args)
 }
 

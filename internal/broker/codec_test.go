@@ -38,7 +38,7 @@ func samples(v *VHost) []change {
 			parameters: []parameterRecord{{VHost: "/", Component: "c", Name: "n", Value: "{}"}},
 			exchanges: []exchangeItem{{
 				vhost: "/", spec: exchange.Spec{Name: "x", Type: "topic", Internal: true, Args: args},
-				at: kept{number: 7},
+				number: 7,
 			}},
 			queues: []queueItem{{
 				vhost: "/", spec: QueueSpec{Name: "q", Exclusive: true, Args: args},
@@ -58,7 +58,7 @@ func samples(v *VHost) []change {
 		&setGlobal{name: "g", value: "1"},
 		&setUsers{put: []auth.Entry{user}, gone: []auth.Entry{permission}},
 		&deleteVHost{name: "/"},
-		&mirrorHeld{v: v, exchange: "x"},
+		&mirrorDelayed{v: v, exchange: "x"},
 		&useQueue{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}},
 		&dropTransient{},
 		&newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-0", "0"}, {"s-b", "b"}}, "hash", args}},

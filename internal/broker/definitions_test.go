@@ -3,17 +3,14 @@ package broker
 import (
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -283,44 +280,6 @@ func TestTransientCauseOfDurableEffect(t *testing.T) {
 	}
 	if _, err := restarted(t, store.killed(t)).find("v").Exchange("x"); err == nil {
 		t.Error("the exchange is back")
-	}
-}
-
-// Conversion never panics, whatever the records of an earlier version contain.
-func FuzzUpgrade(f *testing.F) {
-	f.Add("\x01u\x00\x01", []byte("\x01\x04hash\x02\x01\x03tag"))
-	f.Add("\x02v\x00\x01\x02q\x00\x01", []byte("\x02\x01\x07\x00\x00\x00\x00"))
-	f.Fuzz(func(_ *testing.T, key string, value []byte) {
-		Agreed{}.Upgrade(map[string][]byte{key: value}, 1, io.Discard)
-	})
-}
-
-// Records of version 1, which have fewer fields, can be read. Malformed ones are refused.
-func TestUpgradeOfRecords(t *testing.T) {
-	var x snapshot
-	err := errors.Join(x.addRecord("\x02v\x00\xff\x00\x01\x00", []byte{1}),
-		x.addRecord("\x01u\x00\x01", []byte("\x01\x04hash\x02\x01\x03tag")))
-	want := snapshot{
-		vhosts: []vhostRecord{{Name: "v\x00"}},
-		users:  []auth.Entry{auth.User{Name: "u", PasswordHash: "hash", Hashing: 2, Tags: []string{"tag"}}},
-	}
-	if err != nil || !reflect.DeepEqual(x, want) {
-		t.Errorf("%+v, %v", x, err)
-	}
-	orphan := map[string][]byte{"\x02v\x00\x01\x02q\x00\x01": []byte("\x02\x00\x07\x00\x00\x00\x00")}
-	if err := (Agreed{}).Upgrade(orphan, 8, io.Discard); err == nil || !strings.Contains(err.Error(), "no vhost 'v'") {
-		t.Errorf("a queue without its vhost is converted: %v", err)
-	}
-	for name, r := range map[string][2]string{
-		"newer version":  {"\x02v\x00\x01\x00", "\x03"},
-		"no version":     {"\x02v\x00\x01\x00", ""},
-		"trailing bytes": {"\x02v\x00\x01\x00", "\x01\x00"},
-		"unknown kind":   {"\x02v\x00\x01\x09", "\x02"},
-		"endless name":   {"\x03g", "\x02\x011"},
-	} {
-		if x.addRecord(r[0], []byte(r[1])) == nil {
-			t.Errorf("%s: accepted", name)
-		}
 	}
 }
 

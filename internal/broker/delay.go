@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
@@ -16,8 +15,7 @@ func (v *VHost) Delayed(name string) (n int, ok bool) {
 	if x == nil || !x.Delays() {
 		return 0, false
 	}
-	heldBy(x).parts(func(q *queue.Queue) { n += q.Look().Waiting })
-	return n, true
+	return heldBy(x).Look().Waiting, true
 }
 
 // PurgeDelayed deletes the messages that an x-delayed-message exchange is delaying, and returns their number.
@@ -30,11 +28,7 @@ func (v *VHost) PurgeDelayed(name string) (n int, err error) {
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' holds no messages back",
 			name, v.Name)
 	}
-	heldBy(x).parts(func(q *queue.Queue) {
-		k, failed := q.Purge()
-		n, err = n+k, cmp.Or(err, failed)
-	})
-	return n, err
+	return heldBy(x).Purge()
 }
 
 // delayOwner is the owner of a queue of delayed messages. It routes those that are due.

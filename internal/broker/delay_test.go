@@ -84,65 +84,35 @@ func TestDelayedIsMirrored(t *testing.T) {
 	}
 }
 
-// TestDelayedOfEarlierVersion checks an exchange of an earlier version, in which each node stored the messages
-// published to it. These are delivered when they are due, and new ones are mirrored, also after a restart.
-func TestDelayedOfEarlierVersion(t *testing.T) { synctest.Test(t, testDelayedOfEarlierVersion) }
-
-func testDelayedOfEarlierVersion(t *testing.T) {
+// A log may still have a delayed exchange of an early build, and the change that has mirrored its messages. Queues get
+// the same numbers from them as before, also after a restart from a snapshot.
+func TestLogWithUnmirroredDelayedExchange(t *testing.T) {
 	w := newWorld(t)
 	m := w.nodes[1]
-	if _, err := m.b.AddVHost("/"); err != nil {
+	v, err := m.b.AddVHost("/")
+	if err != nil {
 		t.Fatal(err)
 	}
-	v := m.b.find("/")
-	// The change as the earlier version encoded it.
+	next := m.b.shared.next.Load()
+	// The change as the early build encoded it.
 	op := "\x01\x03\x00\x01/\x05later\x11x-delayed-message\x01\x00\x00\x00\x1a\x0ex-delayed-typeS\x00\x00\x00\x06fanout"
 	if _, err := m.Agree([]byte(op)); err != nil {
 		t.Fatal(err)
 	}
-	if d := m.decided("later"); d != nil {
-		t.Errorf("what each node has for itself is mirrored: %+v", d)
+	if x, _ := v.Exchange("later"); m.decided("later") != nil || !heldBy(x).Look().Away {
+		t.Error("the exchange takes messages that it cannot store")
 	}
-	due, _, err := v.DeclareQueue(QueueSpec{Name: "due", Durable: true}, nil, func() error { return nil })
-	if err == nil {
-		err = v.Bind(exchange.Binding{Source: "later", Destination: "due"}, nil)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	publish := func(ms int64) {
-		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: amqp.DelayHeader, Value: ms}}}
-		msg := amqp.Compose("later", "", &p, nil)
-		v.post("later", msg, "", nil, nil, nil)
-		msg.Release(1)
-	}
-	waiting := func(want int) {
-		t.Helper()
-		synctest.Wait()
-		if n, _ := v.Delayed("later"); n != want {
-			t.Errorf("%d messages wait, want %d", n, want)
-		}
-	}
-	publish(3600_000)
-	publish(2000)
-	waiting(2)
-	if err := m.b.mirrorApart(); err != nil {
+	if _, err := m.Agree(asUnnumbered(encode(&mirrorDelayed{v: v, exchange: "later"}, 0))); err != nil {
 		t.Fatal(err)
 	}
 	if d := m.decided("later"); d == nil || d.Policy.Mode != mirror.Exactly {
 		t.Errorf("it is not mirrored: %+v", d)
 	}
-	publish(3600_000)
-	waiting(3)
-	time.Sleep(3 * time.Second)
-	waiting(2)
-	if n := due.Look().Ready; n != 1 {
-		t.Errorf("%d messages came, want 1", n)
-	}
 
 	w.end()
 	first, places := w.nodes[0].everything(t)
 	again := w.member(1)
+	defer again.b.Stop()
 	if err := again.b.Agreed().Restore(0, strings.NewReader(string(first))); err != nil {
 		t.Fatal(err)
 	}
@@ -150,11 +120,9 @@ func testDelayedOfEarlierVersion(t *testing.T) {
 	if now, at := again.everything(t); string(now) != string(first) || string(at) != string(places) {
 		t.Errorf("after a restart there is\n%q\n%s\nwant\n%q\n%s", now, at, first, places)
 	}
-	x, _ := again.b.find("/").Exchange("later")
-	if q := heldBy(x); q.held.former == nil || q.number == 0 {
-		t.Error("a restarted node does not look for what it had for itself")
+	if x, _ := again.b.find("/").Exchange("later"); heldBy(x).number != next+1 {
+		t.Errorf("its queue has the number %d, want %d", heldBy(x).number, next+1)
 	}
-	again.b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Stop) })
 }
 
 // A delayed message that is on its way to a stream without a leader does not keep the broker from stopping.

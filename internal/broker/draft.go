@@ -89,8 +89,8 @@ func (d *draft) checkPolicy(r parameterRecord) error {
 	return d.v.checkRules(alone, policy.NewBudget(d.v.changeSteps()))
 }
 
-// exchange adds an exchange. at identifies the storage of its own queue.
-func (d *draft) exchange(s exchange.Spec, at kept) error {
+// exchange adds an exchange. number is the Queue.Number of its own queue.
+func (d *draft) exchange(s exchange.Spec, number uint64) error {
 	var next *exchange.Table
 	err := d.fits(func(c *codec) { c.exchange(&s, new(bool)) })
 	if err != nil {
@@ -102,7 +102,7 @@ func (d *draft) exchange(s exchange.Spec, at kept) error {
 			err = d.rules.checkExchange(&s, policy.NewBudget(nameSteps))
 		}
 	} else {
-		next, err = d.v.declare(d.table, s, at)
+		next, err = d.v.declare(d.table, s, number)
 	}
 	if err == nil && next != d.table {
 		d.table, d.added = next, append(d.added, s.Name)
@@ -273,7 +273,7 @@ func (b *Broker) Begin() {
 	} else { // a queue starts when this node becomes its leader
 		b.sortUnclaimed()
 	}
-	b.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Start) })
+	b.eachHeld(func(q *Queue) { q.Start() })
 	b.shared.mu.Lock()
 	b.shared.begun = true
 	b.shared.mu.Unlock()
@@ -293,5 +293,4 @@ func (b *Broker) Begin() {
 		return
 	}
 	b.shared.background(b.declareOwnExchanges) // ends when it is done, or has failed
-	b.later(b.mirrorApart)
 }

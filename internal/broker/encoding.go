@@ -41,7 +41,7 @@ func rangeOf(op []byte) numberRange {
 // numbersFor returns an upper bound for the number of queues that o creates, including unlisted ones.
 func numbersFor(o change) int {
 	switch o := o.(type) {
-	case *newQueue, *mirrorHeld:
+	case *newQueue, *mirrorDelayed:
 		return 1
 	case *newExchange:
 		if o.spec.HasQueue() {

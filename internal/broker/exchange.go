@@ -57,20 +57,19 @@ func (v *VHost) wantExchange(s exchange.Spec, may func() error, more int) (*newE
 
 // newExchange is the change that creates an exchange.
 type newExchange struct {
-	v     *VHost
-	spec  exchange.Spec
-	apart bool // see codec.exchange
+	v          *VHost
+	spec       exchange.Spec
+	unmirrored bool // see codec.exchange
 }
 
 func (o *newExchange) code(c *codec) {
 	c.vhost(&o.v)
-	c.exchange(&o.spec, &o.apart)
+	c.exchange(&o.spec, &o.unmirrored)
 }
 
 func (o *newExchange) do(b *Broker, env changeEnv) error {
 	v, s := o.v, o.spec
-	at := v.keptFor(&s, env, o.apart)
-	next, err := v.declare(v.Table(), s, at)
+	next, err := v.declare(v.Table(), s, v.numberFor(&s, env, o.unmirrored))
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"cmp"
-
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/integrity"
@@ -16,44 +14,34 @@ import (
 // held is the additional data of an unlisted Queue.
 type held struct {
 	spec exchange.Spec // of its exchange
-
-	// Number of the log in which each node of a cluster stored its own delayed messages, before there were mirrored
-	// queues for them; 0: none. The messages that are left in it are routed when they are due.
-	apart  uint64
-	former *queue.Queue // queue on that log; nil while it is still in use, because there is no mirrored queue yet
 }
 
-// kept identifies the storage of an exchange's queue.
-type kept struct {
-	number uint64 // see Queue.Number
-	apart  uint64 // see held
-}
-
-// keptFor returns the storage for a new exchange. It is zero if the exchange has no queue, or if nothing needs to
-// be stored. apart is true for changes from before there were mirrored queues for delayed messages.
-func (v *VHost) keptFor(s *exchange.Spec, env changeEnv, apart bool) kept {
+// numberFor returns the Queue.Number for the queue of a new exchange. It is 0 if the exchange has no queue, or if
+// nothing needs to be stored. For unmirrored see codec.exchange.
+func (v *VHost) numberFor(s *exchange.Spec, env changeEnv, unmirrored bool) uint64 {
 	switch {
-	case !s.HasQueue() || !s.Durable && (env.place == nil || apart):
-		return kept{}
-	case apart:
-		return kept{apart: v.broker.number()}
+	case !s.HasQueue() || !s.Durable && (env.place == nil || unmirrored):
+		return 0
+	case unmirrored:
+		v.broker.number() // the build that wrote the change used one, and later queues must keep their numbers
+		return 0
 	}
-	return kept{number: v.broker.number()}
+	return v.broker.number()
 }
 
 // declare does the same as exchange.Table.Declare, and creates the exchange's queue, if it needs one.
-func (v *VHost) declare(t *exchange.Table, s exchange.Spec, at kept) (*exchange.Table, error) {
+func (v *VHost) declare(t *exchange.Table, s exchange.Spec, number uint64) (*exchange.Table, error) {
 	next, err := t.Declare(s)
 	if err != nil || next == t || !s.HasQueue() {
 		return next, err
 	}
-	return next.SetOwnQueue(s.Name, &v.hold(&s, at).target), nil
+	return next.SetOwnQueue(s.Name, &v.hold(&s, number).target), nil
 }
 
 // hold creates an exchange's queue.
-func (v *VHost) hold(s *exchange.Spec, at kept) *Queue {
-	q := &Queue{held: &held{spec: *s, apart: at.apart}, vhost: v, number: at.number}
-	cfg := queue.Config{VHost: v.Name, Name: s.Name, Durable: s.Durable || at.number != 0}
+func (v *VHost) hold(s *exchange.Spec, number uint64) *Queue {
+	q := &Queue{held: &held{spec: *s}, vhost: v, number: number}
+	cfg := queue.Config{VHost: v.Name, Name: s.Name, Durable: s.Durable || number != 0}
 	q.openHeld(cfg)
 	q.target = exchange.Queue{ID: v.newID(), Durable: cfg.Durable, Value: q}
 	return q
@@ -76,17 +64,10 @@ func (q *Queue) task() queue.Task {
 func (q *Queue) openHeld(cfg queue.Config) {
 	b := q.vhost.broker
 	b.opt.Messages.define(q)
-	task, most := q.task(), b.opt.InboxMax
-	here := func(number uint64) *queue.Queue {
-		return queue.NewUnlisted(cfg, task, most, b.opt.Messages.storage(number))
-	}
-	if b.serving || q.number == 0 {
-		q.Queue = here(cmp.Or(q.number, q.held.apart))
-		return
-	}
-	q.Queue = queue.NewUnlistedAway(cfg, task, most)
-	if q.held.apart != 0 {
-		q.held.former = here(q.held.apart)
+	if b.serving || q.number == 0 && b.solo != nil {
+		q.Queue = queue.NewUnlisted(cfg, q.task(), b.opt.InboxMax, b.opt.Messages.storage(q.number))
+	} else {
+		q.Queue = queue.NewUnlistedAway(cfg, q.task(), b.opt.InboxMax)
 	}
 }
 
@@ -96,14 +77,6 @@ func heldBy(x *exchange.Exchange) *Queue {
 		return q.Value.(*Queue)
 	}
 	return nil
-}
-
-// parts calls f for q, an unlisted queue, and for the node's former queue, if there is one.
-func (q *Queue) parts(f func(*queue.Queue)) {
-	f(q.Queue)
-	if q.held.former != nil {
-		f(q.held.former)
-	}
 }
 
 // eachHeld calls f for each unlisted queue.
@@ -132,46 +105,8 @@ func (v *VHost) letGo(t *exchange.Table, exchanges []string) {
 		}
 		q := heldBy(x)
 		v.ids = append(v.ids, q.target.ID)
-		v.broker.shared.background(func() { q.parts((*queue.Queue).Remove) }) // ends when the queue is idle
+		v.broker.shared.background(q.Remove) // ends when the queue is idle
 	}
-}
-
-// mirrorApart replaces the queues of delayed messages that each node stores separately, as in earlier versions, by
-// mirrored queues.
-func (b *Broker) mirrorApart() error {
-	var list []change
-	b.eachHeld(func(q *Queue) {
-		if q.number == 0 && q.held.spec.Delays() {
-			list = append(list, &mirrorHeld{v: q.vhost, exchange: q.Config().Name})
-		}
-	})
-	_, err := b.ask(nil, list...)
-	return err
-}
-
-// mirrorHeld creates the mirrored queue for an exchange's delayed messages, if there is none.
-type mirrorHeld struct {
-	v        *VHost
-	exchange string
-}
-
-func (o *mirrorHeld) code(c *codec) {
-	c.vhost(&o.v)
-	c.string(&o.exchange)
-}
-
-func (o *mirrorHeld) do(b *Broker, env changeEnv) error {
-	v := o.v
-	x, _ := v.Table().Exchange(o.exchange)
-	if x == nil || x.OwnQueue() == nil || heldBy(x).number != 0 {
-		return nil
-	}
-	old, q := heldBy(x), v.hold(&x.Spec, kept{number: b.number()})
-	*q.held = held{x.Spec, old.held.apart, old.Queue}
-	v.table.Store(v.Table().SetOwnQueue(x.Name, &q.target))
-	v.ids = append(v.ids, old.target.ID)
-	env.placed(q)
-	return nil
 }
 
 // heldOwner has the methods that the owners of all unlisted queues share.

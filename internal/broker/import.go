@@ -345,7 +345,7 @@ func (m *merger) open(name string) (d *draft, fresh bool, err error) {
 	d.fresh = true
 	d.about(d.rules.about)
 	for _, s := range m.b.ownExchanges(name) {
-		if err := d.exchange(s, kept{}); err != nil {
+		if err := d.exchange(s, 0); err != nil {
 			return nil, false, err
 		}
 	}
@@ -451,7 +451,7 @@ func (m *merger) contents(doc *definitions.Document) error {
 			if m.review != nil {
 				m.review.sameExchange(d, &s)
 			}
-			return d.exchange(s, kept{})
+			return d.exchange(s, 0)
 		})
 		if err := m.refuse(entry(err, "exchange '%s' in vhost '%s'", x.Name, x.VHost)); err != nil {
 			return err

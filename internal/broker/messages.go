@@ -82,66 +82,9 @@ func (m *Messages) storage(number uint64) queue.Storage {
 // spilled reports whether a log is that of a transient queue.
 func spilled(log uint64) bool { return log>>63 != 0 }
 
-// numberMask selects the queue's number from the id of a log: see levelled.
+// numberMask selects the queue's number from the id of a log. Early builds kept a priority in the higher bits, and the
+// store may still list such logs as dropped.
 const numberMask = 1<<48 - 1
-
-// levelled reports whether a log is for a priority above the lowest: its number is that of the queue, with the priority
-// above bit 48. Queue numbers count up from 1, and stay far below 1<<48.
-func levelled(log uint64) bool { return log>>48 != 0 && !spilled(log) }
-
-// uniteBytes is the number of bytes that Unite moves with one sync.
-const uniteBytes = 4 << 20
-
-// Unite moves the messages of each queue with priorities into one log: earlier builds used one for each priority. Call
-// it before anything else uses the store. It returns the numbers of messages that were moved, and that could not be
-// read. If either is not 0 the store must be closed and opened again. After that, after an error or after a crash, it
-// contains each message once.
-func (m *Messages) Unite() (moved, lost int, err error) {
-	for id := range m.store.Queues() {
-		from := m.store.Queue(id)
-		if !levelled(id) || from.Len() == 0 {
-			continue
-		}
-		to, written := m.store.Queue(id&numberMask), newWritten()
-		to.Handle(written, store.FlushSync)
-		last, delivered := to.Last(), from.Recovered().Delivered
-		for next := uint64(1); ; {
-			read := make(chan []store.Message, 1)
-			from.Read(next, 1<<64-1, uniteBytes, func(list []store.Message, _ error) { read <- list })
-			list := <-read
-			if len(list) == 0 {
-				break
-			}
-			before := last
-			for i := range list {
-				msg := &list[i]
-				next = msg.Seq + 1
-				if msg.Err != nil {
-					msg.Memory.Release(1)
-					lost++
-					continue
-				}
-				if msg.Seq <= delivered {
-					queue.MarkDelivered(msg)
-				}
-				last++
-				msg.Origin, msg.Seq = from.Origin(msg.Seq), last
-				to.Message(msg)
-			}
-			if last > before {
-				to.Submit()
-				if err := written.wait(last); err != nil {
-					return moved, lost, err
-				}
-				moved += int(last - before)
-			}
-			// An Origin settles its message only while the copy's segment is in the log, which a long backlog outlasts.
-			from.Settle(1, next-1)
-			from.Submit()
-		}
-	}
-	return moved, lost, nil
-}
 
 // written is a store.Handler to wait for.
 type written struct {
@@ -176,15 +119,11 @@ func (w *written) wait(upTo uint64) error {
 // OwnerOf returns the queue or exchange that owns the log with the given id. If no definition has that log, the
 // subject's File names it.
 func (b *Broker) OwnerOf(log uint64) integrity.Subject {
-	number := log
-	if levelled(log) {
-		number &= numberMask
-	}
-	q := b.QueueNumbered(mirror.GroupID(number))
-	if q == nil || q.Log() != number {
+	q := b.QueueNumbered(mirror.GroupID(log))
+	if q == nil || q.Log() != log {
 		q = nil
 		find := func(one *Queue) {
-			if one.Log() == number || one.held != nil && one.held.apart == number {
+			if one.Log() == log {
 				q = one
 			}
 		}
@@ -213,7 +152,7 @@ func (v *VHost) LogsOf(name string) (logs []uint64) {
 		logs = append(logs, q.Value.(*Queue).Log())
 	}
 	if x, ok := t.Exchange(name); ok && heldBy(x) != nil {
-		logs = append(logs, heldBy(x).Log(), heldBy(x).held.apart)
+		logs = append(logs, heldBy(x).Log())
 	}
 	logs = slices.DeleteFunc(logs, func(n uint64) bool { return n == 0 })
 	if len(logs) == 0 {

@@ -21,10 +21,10 @@ type snapshot struct {
 }
 
 type exchangeItem struct {
-	vhost string
-	spec  exchange.Spec
-	at    kept // zero: assigned if necessary
-	apart bool // see codec.exchange
+	vhost      string
+	spec       exchange.Spec
+	number     uint64 // of its queue; 0: assigned if necessary
+	unmirrored bool   // see codec.exchange
 }
 
 type queueItem struct {
@@ -71,11 +71,11 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 	for i := range x.exchanges {
 		r := &x.exchanges[i]
 		err := into(r.vhost, "exchange", r.spec.Name, func(d *draft) error {
-			at := r.at
-			if at == (kept{}) && !d.restored {
-				at = d.v.keptFor(&r.spec, d.env, r.apart)
+			number := r.number
+			if number == 0 && !d.restored {
+				number = d.v.numberFor(&r.spec, d.env, r.unmirrored)
 			}
-			return d.exchange(r.spec, at)
+			return d.exchange(r.spec, number)
 		})
 		if err != nil {
 			return err
@@ -113,7 +113,7 @@ func (x *snapshot) contents(in func(vhost string) (*draft, error)) error {
 			// Single nodes of earlier versions had no record of it, even if it was a destination.
 			for j, name := range [...]string{list[i].Source, list[i].Destination} {
 				if s, ok := ownExchange(name); ok && d.restored && (j == 0 || list[i].ToExchange) {
-					if err := d.exchange(s, kept{}); err != nil {
+					if err := d.exchange(s, 0); err != nil {
 						return err
 					}
 				}
@@ -138,14 +138,12 @@ func (x *snapshot) code(c *codec) {
 	})
 	items(c, &x.exchanges, func(c *codec, r *exchangeItem) {
 		c.string(&r.vhost)
-		c.exchange(&r.spec, &r.apart)
-		if r.apart {
-			c.number(&r.at.apart)
-			return
+		c.exchange(&r.spec, &r.unmirrored)
+		if !r.unmirrored {
+			c.number(&r.number)
 		}
-		c.number(&r.at.number)
 		if r.spec.Delays() {
-			c.number(&r.at.apart)
+			c.number(new(uint64)) // the log of an early build; a start quarantines what is left in it
 		}
 	})
 	items(c, &x.queues, func(c *codec, r *queueItem) {

@@ -113,7 +113,7 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 		if _, ok := always.Exchange(e.Name); !ok {
 			item := exchangeItem{vhost: name, spec: e.Spec}
 			if q := heldBy(e); q != nil {
-				item.at = kept{q.number, q.held.apart}
+				item.number = q.number
 			}
 			x.exchanges = append(x.exchanges, item)
 		}

@@ -183,7 +183,7 @@ func (o *newSuperStream) do(b *Broker, env changeEnv) error {
 	}
 	return (&merger{b: b, env: env}).run(func(m *merger) error {
 		d := m.draft(o.v)
-		if err := d.exchange(x, kept{}); err != nil {
+		if err := d.exchange(x, 0); err != nil {
 			return err
 		}
 		bindings := make([]exchange.Binding, len(s.Partitions))

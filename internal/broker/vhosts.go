@@ -7,7 +7,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/queue"
 )
 
 // Metadata describes a vhost.
@@ -157,7 +156,7 @@ func (v *VHost) end(env changeEnv) {
 		q.Remove()
 		v.tellQueueGone(q.Config(), consequence(env.by))
 	}
-	v.eachHeld(func(q *Queue) { q.parts((*queue.Queue).Remove) })
+	v.eachHeld(func(q *Queue) { q.Remove() })
 	for x := range v.Table().Exchanges() {
 		v.history.forget([]string{x.Name})
 		v.tellExchangesGone([]string{x.Name}, consequence(env.by))

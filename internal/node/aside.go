@@ -18,7 +18,7 @@ import (
 // contents are the files and directories in the data folder that hold the node's identity and state. Without them it is
 // a new node.
 var contents = []string{
-	consensus.Folder, "messages", consensus.FormerFolder, overflowDir,
+	consensus.Folder, "messages", overflowDir,
 	cluster.IdentityFile, membershipFile, cleanFile, founderFile,
 }
 

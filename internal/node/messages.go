@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -46,33 +45,6 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 
 // catalogFile returns the file that names the owners of the messages in a data folder.
 func catalogFile(dir string) string { return filepath.Join(dir, "messages", "catalog") }
-
-// uniteMessages converts a message log of an earlier build; see broker.Messages.Unite.
-func (n *Node) uniteMessages(m *broker.Messages) (*broker.Messages, error) {
-	for {
-		moved, lost, err := m.Unite()
-		if lost > 0 {
-			n.incidents.Record(integrity.Incident{
-				Kind: integrity.Lost, Subject: integrity.Subject{File: "(logs of queues with priorities)"},
-				Messages: int64(lost), Cause: "unreadable on disk",
-			})
-		}
-		if err != nil {
-			return nil, fmt.Errorf("move the messages of queues with priorities into one log: %w", err)
-		}
-		if moved+lost == 0 {
-			return m, nil
-		}
-		n.log.Info("messages of queues with priorities moved into one log for each queue", "messages", moved)
-		err = n.store.Close()
-		if err == nil {
-			m, _, err = n.openMessages()
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-}
 
 // smallFiles is empty, except in programs that tests build with the linker's flag -X. There a few megabytes of messages
 // fill segments and make extents.

@@ -303,9 +303,6 @@ func (n *Node) prepareFounding(name string) error {
 func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Options) error) error {
 	cfg := n.cfg
 	messages, damage, err := n.openMessages()
-	if err == nil {
-		messages, err = n.uniteMessages(messages)
-	}
 	if err != nil {
 		return err
 	}

@@ -27,8 +27,8 @@ const versionMark = "version-"
 const peerPatience = 30 * time.Second
 
 // claimFolder marks the data folder as used by this version. It must succeed before anything in the folder is
-// converted. It refuses the folder of a later version. It also refuses that of an earlier version while other nodes of
-// the cluster still run that version, so that the operator can go back to it.
+// converted. It refuses the folder of a later version, and a folder that is too old to be read. It also refuses that of
+// an earlier version while other nodes of the cluster still run that version, so that the operator can go back to it.
 func (n *Node) claimFolder(ctx context.Context) error {
 	dir := n.cfg.DataDir
 	last, err := folderVersion(dir)
@@ -37,7 +37,12 @@ func (n *Node) claimFolder(ctx context.Context) error {
 		return err
 	case last > cluster.Version:
 		return fmt.Errorf("the data folder %s was used by a later version of Warren: start that version", dir)
-	case n.cfg.Cluster.Secret != "" && (exists(dir, consensus.Folder) || exists(dir, consensus.FormerFolder)):
+	case last == 0: // all builds that leave a mark have the present format
+		if err := consensus.CheckFormat(dir); err != nil {
+			return err
+		}
+	}
+	if n.cfg.Cluster.Secret != "" && exists(dir, consensus.Folder) {
 		if err := n.checkPeers(ctx); errors.Is(err, cluster.ErrVersion) {
 			return fmt.Errorf("data folder not converted: %w", err)
 		} else if err != nil {
@@ -82,7 +87,7 @@ func (n *Node) checkPeers(ctx context.Context) error {
 	// The errors of both sources of addresses are ignored: the start reports them if they matter.
 	named, _ := cluster.Discover(ctx, net.DefaultResolver, slices.Concat(said.Join, settings.Seeds), config.ClusterPort)
 	err = cluster.CheckVersions(ctx, keys, settings.Listen, named, 0)
-	if err != nil || exists(dir, consensus.FormerFolder) { // reading that folder would convert it
+	if err != nil {
 		return err
 	}
 	members, _ := consensus.Places(dir)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -54,12 +55,12 @@ func TestOtherVersionConvertsNothing(t *testing.T) {
 			must(t, os.WriteFile(filepath.Join(cfg.DataDir, versionMark+"999"), nil, 0o600))
 		},
 	} {
-		old, err := zip.OpenReader("testdata/member.zip")
-		must(t, err)
 		cfg := local(t.TempDir())
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: "127.0.0.1:0",
-			Role: config.DiskNode, Size: 1}
-		must(t, os.CopyFS(cfg.DataDir, old), old.Close())
+			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Size: 1}
+		_, stop := begin(t, cfg)
+		stop()
+		must(t, os.Remove(filepath.Join(cfg.DataDir, versionMark+strconv.Itoa(cluster.Version))))
 		prepare(cfg)
 		before := filesIn(t, cfg.DataDir)
 		n, err := Start(t.Context(), cfg, logging.New())
@@ -80,5 +81,35 @@ func TestOtherVersionIsNoRemoval(t *testing.T) {
 	err := cluster.CheckVersions(t.Context(), cluster.Keys{}, "127.0.0.1:0", []string{oldNode(t)}, 0)
 	if !incompatible(err) {
 		t.Errorf("%v counts as a removal", err)
+	}
+}
+
+// A data folder in a format that is no longer read is refused with the name of the build that converts it, and stays as
+// it was.
+//
+// The folders in testdata are of early builds: a killed single node with a record for each definition, a cluster of one
+// with its log in bbolt, and a single node with a message log for each priority of a queue.
+func TestObsoleteFolderIsRefused(t *testing.T) {
+	for _, folder := range []string{"single", "member", "priorities"} {
+		old, err := zip.OpenReader("testdata/" + folder + ".zip")
+		must(t, err)
+		cfg := local(t.TempDir())
+		must(t, os.CopyFS(cfg.DataDir, old), old.Close())
+		before := filesIn(t, cfg.DataDir)
+		for _, member := range []config.Cluster{{}, {
+			Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Role: config.DiskNode, Size: 1,
+		}} {
+			cfg.Cluster = member
+			n, err := Start(t.Context(), cfg, logging.New())
+			if err == nil {
+				n.Close()
+			}
+			if err == nil || !strings.Contains(err.Error(), "start the Warren of commit b6d9b95d") {
+				t.Errorf("%s: the start ends with %v", folder, err)
+			}
+		}
+		if !maps.Equal(before, filesIn(t, cfg.DataDir)) {
+			t.Errorf("%s: the data folder has changed", folder)
+		}
 	}
 }

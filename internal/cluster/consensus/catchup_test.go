@@ -47,7 +47,7 @@ func TestRepairable(t *testing.T) {
 
 // storeWith returns a store whose entries have the given terms.
 func storeWith(t *testing.T, terms ...uint64) *logStore {
-	s, err := openLogStore(t.TempDir(), nil, nil)
+	s, err := openLogStore(t.TempDir(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

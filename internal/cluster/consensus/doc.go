@@ -16,7 +16,7 @@
 //	transport.go raft's network, and the pace of its heartbeats
 //	lease.go     this node's admission, and its lease to deliver and confirm
 //	calls.go     requests between nodes
-//	store.go     log, votes and snapshot on disk; upgrade.go: those of earlier versions
+//	store.go     log, votes and snapshot on disk; obsolete.go: formats that are refused
 //	log.go       a member's store, as other nodes ask for it; history.go: what the store proves about the nodes
 //	catchup.go   the comparison of the logs at a start; repair.go: copying a better log
 //	solo.go      the group of a single node

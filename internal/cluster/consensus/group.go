@@ -55,10 +55,6 @@ type Definitions interface {
 
 	// Restore replaces the whole state with a snapshot that was made after the entry at index.
 	Restore(index uint64, r io.Reader) error
-
-	// Upgrade converts the records of a single node of an earlier version (kv.Former) to a snapshot. It leaves the
-	// state unchanged.
-	Upgrade(records map[string][]byte, next uint64, to io.Writer) error
 }
 
 // A Placement decides which nodes have a queue, as part of the entry that is being applied; see mirror.Table. It is
@@ -192,10 +188,8 @@ var ErrOwnDefinitions = errors.New("this node has definitions of its own, which 
 
 // MayJoin returns ErrOwnDefinitions if a data folder has the log of a Solo. The folder's node must not be running.
 func MayJoin(dir string) error {
-	s, err := openLogStore(dir, nil, nil)
-	if err == kv.ErrFormer {
-		return ErrOwnDefinitions
-	} else if err != nil {
+	s, err := openLogStore(dir, nil)
+	if err != nil {
 		return err
 	}
 	defer s.Close()

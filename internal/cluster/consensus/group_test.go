@@ -79,8 +79,7 @@ func (l *list) Restarted(m mirror.Member, _ Placement) { l.fate("restarted " + m
 func (l *list) Silent(n mirror.NodeID)                 { l.fate(fmt.Sprint("silent ", n)) }
 func (l *list) Down(n mirror.NodeID, _ Placement)      { l.fate(fmt.Sprint("down ", n)) }
 
-func (*list) Founded(mirror.NodeID, Placement)                   {}
-func (*list) Upgrade(map[string][]byte, uint64, io.Writer) error { return nil }
+func (*list) Founded(mirror.NodeID, Placement) {}
 
 func (l *list) Recovered() { l.fate("recovered") }
 
@@ -247,7 +246,7 @@ func (w *world) start(n *node) {
 		}
 	}
 	o.Stored, err = OpenLog(LogOptions{
-		Dir: n.dir, Net: n.net, Definitions: n.defs, Log: log, Failed: func(err error) { w.t.Error(err) },
+		Dir: n.dir, Net: n.net, Log: log, Failed: func(err error) { w.t.Error(err) },
 	})
 	if err != nil {
 		w.t.Fatal(err)

@@ -43,10 +43,9 @@ func (s *logStore) markIncomplete() error { return s.Set(incomplete, []byte{1}) 
 
 // LogOptions are the parameters of OpenLog.
 type LogOptions struct {
-	Dir         string       // the data folder, which is locked
-	Net         *cluster.Net // its Options.Repair must forward to Serve
-	Definitions Definitions  // converts the files of earlier versions
-	Log         *slog.Logger
+	Dir string       // the data folder, which is locked
+	Net *cluster.Net // its Options.Repair must forward to Serve
+	Log *slog.Logger
 
 	// Failed is called, at most once, when the open log proves damaged. The error wraps ErrRepair. It must not block.
 	Failed func(error)
@@ -122,7 +121,7 @@ func inode(dir string) uint64 {
 
 // open opens the store and reads its history. The caller holds the mutex, or the Log is new.
 func (l *Log) open() error {
-	s, err := openLogStore(l.options.Dir, l.options.Definitions, l.options.Log)
+	s, err := openLogStore(l.options.Dir, l.options.Log)
 	if err != nil {
 		return err
 	}

@@ -51,14 +51,17 @@ func ReadPast(dir string, defs Definitions) (*Past, error) {
 // openPast opens the log of a node that is not running. The error is errNoPast if the node was never in a group.
 func openPast(dir string) (self cluster.Identity, s *logStore, err error) {
 	self, err = cluster.ReadIdentity(dir)
-	if err == nil && !hasFormerLog(dir) {
+	if err == nil {
+		err = checkNoBoltLog(dir)
+	}
+	if err == nil {
 		_, err = os.Stat(filepath.Join(dir, Folder))
 	}
 	if err == nil {
-		s, err = openLogStore(dir, nil, nil)
+		s, err = openLogStore(dir, nil)
 	}
 	switch {
-	case errors.Is(err, fs.ErrNotExist) || err == kv.ErrFormer:
+	case errors.Is(err, fs.ErrNotExist):
 		return self, nil, errNoPast
 	case err == nil && !s.clustered():
 		s.Close()

@@ -66,10 +66,7 @@ var ErrClustered = errors.New("this node belongs to a cluster")
 
 // OpenSolo opens the log in a data folder, which is locked, and applies it to defs, which must be empty.
 func OpenSolo(dir string, defs Definitions, log *slog.Logger) (*Solo, error) {
-	if hasFormerLog(dir) {
-		return nil, ErrClustered
-	}
-	store, err := openLogStore(dir, defs, log)
+	store, err := openLogStore(dir, log)
 	if err != nil {
 		return nil, err
 	}

@@ -95,27 +95,21 @@ func (s *logStore) written() {
 	s.patient.Store(int64(patience))
 }
 
-// openLogStore opens the store in a data folder, and takes over the files of earlier versions. Without defs it cannot
-// convert those of a single node, and returns kv.ErrFormer.
-func openLogStore(dir string, defs Definitions, log *slog.Logger) (*logStore, error) {
-	opt := kv.Options{Log: log}
-	if defs != nil && !hasFormerLog(dir) {
-		opt.Upgrade = func(f *kv.Former) ([]kv.Change, error) { return upgradeSingle(f, defs) }
+// openLogStore opens the store in a data folder.
+func openLogStore(dir string, log *slog.Logger) (*logStore, error) {
+	if err := checkNoBoltLog(dir); err != nil {
+		return nil, err
 	}
-	db, err := kv.Open(filepath.Join(dir, Folder), opt)
-	if err == kv.ErrFormer && hasFormerLog(dir) {
-		return nil, errHalfFounded
+	db, err := kv.Open(filepath.Join(dir, Folder), kv.Options{Log: log})
+	if err == kv.ErrObsolete {
+		return nil, errObsolete(dir)
 	}
 	if err != nil {
 		return nil, err
 	}
 	s := &logStore{db: db}
 	s.patient.Store(int64(leastPatience))
-	err = s.upgradeMember(dir)
-	if err == nil {
-		err = s.findEnds()
-	}
-	if err != nil {
+	if err := s.findEnds(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	return s, nil

@@ -35,7 +35,7 @@ func (s *Store) blame(err error) error {
 	var newer *NewerError
 	var errno syscall.Errno
 	switch {
-	case errors.As(err, &newer) || err == ErrFormer:
+	case errors.As(err, &newer) || err == ErrObsolete:
 		dropBefore(s.dir)
 		return err
 	case errors.As(err, &errno) && errno != syscall.EIO:

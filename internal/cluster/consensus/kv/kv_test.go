@@ -1,14 +1,11 @@
 package kv
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -121,41 +118,19 @@ func TestInterruptedValue(t *testing.T) {
 	closed(t, s)
 }
 
-// A store of schema 1 is converted once, with the change that its journal has decided. A conversion that fails leaves
-// it as it is.
-func TestUpgrade(t *testing.T) {
+// A store of schema 1 is recognised and refused, and is not taken for a damaged one.
+func TestObsoleteSchema(t *testing.T) {
 	s := open(t, t.TempDir())
-	empty := count(s)
-	added := sealed([]byte("\x02added"), []byte("a"))
-	chunk := slices.Concat([]byte("\x06\x02added\x01\x05"), added.value, []byte("\x05\x02gone\x00\x00"))
-	s.progress.ceiling = 77
-	raw(t, s, sealed(schemaKey, []byte{0, 0, 0, formerSchema}),
-		sealed([]byte("\x01kept"), []byte("k")), sealed([]byte("\x02gone"), []byte("g")),
-		sealed([]byte("\x00j\x00\x00\x00\x00"), chunk),
-		sealed([]byte("\x00k"), binary.BigEndian.AppendUint64(make([]byte, 8), 1)))
 	closed(t, s)
-	if _, err := Open(s.dir, Options{}); err != ErrFormer {
-		t.Errorf("without Upgrade: %v", err)
+	if IsObsolete(s.dir) || IsObsolete(s.dir+"-missing") {
+		t.Error("a current or a missing store counts as obsolete")
 	}
-	refuse := func(*Former) ([]Change, error) { return nil, errors.New("no") }
-	if _, err := Open(s.dir, Options{Upgrade: refuse}); err == nil {
-		t.Error("a failed conversion is ignored")
-	}
-	s, err := Open(s.dir, Options{Upgrade: func(f *Former) ([]Change, error) {
-		want := map[string][]byte{"\x01kept": []byte("k"), "\x02added": []byte("a")}
-		if !maps.EqualFunc(f.Records, want, bytes.Equal) || f.Next != 77 {
-			t.Errorf("it had %q, and the next number %d", f.Records, f.Next)
-		}
-		return []Change{put("new", "n")}, nil
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	s = reopened(t, s)
-	if contents(t, s)["new"] != "n" || count(s) != empty+1 {
-		t.Errorf("it has %q, in %d records", contents(t, s), count(s))
-	}
+	s = open(t, s.dir)
+	raw(t, s, sealed(schemaKey, []byte{0, 0, 0, obsoleteSchema}), sealed([]byte("\x01kept"), []byte("k")))
 	closed(t, s)
+	if _, err := Open(s.dir, Options{}); err != ErrObsolete || !IsObsolete(s.dir) {
+		t.Errorf("Open returns %v, and IsObsolete %v", err, IsObsolete(s.dir))
+	}
 }
 
 // After many restarts the tables are merged, and nothing is lost.

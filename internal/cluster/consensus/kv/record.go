@@ -228,6 +228,9 @@ func (s *Store) readSchema() (found uint32, err error) {
 		if found > schema {
 			return &NewerError{s.dir, found}
 		}
+		if found == obsoleteSchema {
+			return ErrObsolete
+		}
 		return nil
 	})
 	return found, err

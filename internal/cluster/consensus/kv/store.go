@@ -16,10 +16,6 @@ import (
 // Options are a Store's settings. The zero value is valid.
 type Options struct {
 	Log *slog.Logger // nil: nothing is logged
-
-	// Upgrade converts the contents of a store of schema 1. Its changes replace them, completely or not at all. If it
-	// is nil, Open returns ErrFormer for such a store.
-	Upgrade func(*Former) ([]Change, error)
 }
 
 // A Store is an open database. Its methods may be called from any goroutine.
@@ -58,7 +54,7 @@ func Open(dir string, opt Options) (*Store, error) {
 		err = keepBefore(s.dir)
 	}
 	if err == nil {
-		err = rescue(func() error { return s.open(opt.Upgrade) })
+		err = rescue(s.open)
 	}
 	if err != nil {
 		s.shut()
@@ -72,21 +68,26 @@ func Open(dir string, opt Options) (*Store, error) {
 	return s, nil
 }
 
-// open opens and checks the store, and upgrades it if necessary.
-func (s *Store) open(upgrade func(*Former) ([]Change, error)) (err error) {
+// openDatabase opens Badger, and returns the store's schema; 0 for a new store.
+func (s *Store) openDatabase() (found uint32, err error) {
 	err = checkTables(s.dir)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	s.db, err = badger.Open(badgerOptions(s.dir))
+	if err != nil {
+		return 0, err
+	}
+	return s.readSchema()
+}
+
+// open opens and checks the store.
+func (s *Store) open() error {
+	found, err := s.openDatabase()
 	if err != nil {
 		return err
 	}
 	s.folder, err = os.Open(s.dir)
-	if err != nil {
-		return err
-	}
-	found, err := s.readSchema()
 	if err != nil {
 		return err
 	}
@@ -106,13 +107,8 @@ func (s *Store) open(upgrade func(*Former) ([]Change, error)) (err error) {
 		return err
 	}
 	s.allocate(0)
-	switch found {
-	case 0:
+	if found == 0 {
 		return s.write([]record{schemaRecord()})
-	case formerSchema:
-		if err := s.upgrade(upgrade); err != nil {
-			return err
-		}
 	}
 	garbage, err := s.checkRecords()
 	if err != nil {

@@ -1,0 +1,30 @@
+package broker
+
+// Early builds did not mirror delayed messages: each node of a cluster stored those that were published to it. Later
+// builds gave each such exchange a mirrored queue. A log of definitions that has not been compacted since then still
+// has both changes, and must give the same queue numbers when it is applied again.
+
+// mirrorDelayed is the change that creates the mirrored queue of such an exchange. This version never proposes it.
+// Until the change is applied, the exchange's queue has no leader, and so confirms nothing.
+type mirrorDelayed struct {
+	v        *VHost
+	exchange string
+}
+
+func (o *mirrorDelayed) code(c *codec) {
+	c.vhost(&o.v)
+	c.string(&o.exchange)
+}
+
+func (o *mirrorDelayed) do(b *Broker, env changeEnv) error {
+	v, old := o.v, o.v.Table()
+	x, _ := old.Exchange(o.exchange)
+	if x == nil || x.OwnQueue() == nil || heldBy(x).number != 0 {
+		return nil
+	}
+	q := v.hold(&x.Spec, b.number())
+	v.table.Store(old.SetOwnQueue(x.Name, &q.target))
+	v.letGo(old, []string{x.Name})
+	env.placed(q)
+	return nil
+}
