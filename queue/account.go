@@ -65,10 +65,10 @@ type Shortage struct {
 
 // The values of Shortage.Limit.
 const (
-	limitOfQueue = "the queue's"
-	limitOfUser  = "the user's share of the stream's"
-	limitOfNode  = "the node's (warren.budget.tracking)"
-	limitOfAlarm = "a memory or disk alarm"
+	LimitOfQueue = "the queue's"
+	LimitOfUser  = "the user's share of the stream's"
+	LimitOfNode  = "the node's (warren.budget.tracking)"
+	LimitOfAlarm = "a memory or disk alarm"
 )
 
 // account returns the Account of q; nil if it has none.
@@ -86,8 +86,8 @@ func (a *Account) addLog(log Log) {
 	}
 }
 
-// track counts n more bytes of marks or ids; n is negative when they are released.
-func (a *Account) track(n int64) {
+// Track counts n more bytes of marks or ids; n is negative when they are released.
+func (a *Account) Track(n int64) {
 	if a != nil {
 		a.memory.Tracking.Add(n)
 	}
@@ -96,10 +96,10 @@ func (a *Account) track(n int64) {
 // smallTracking is the size in bytes up to which the marks or ids of a queue may use the reserve of the budget.
 const smallTracking = 64 << 10
 
-// mayTrack reports whether a queue that has held bytes of marks or ids may get more. The last quarter of the budget is
+// MayTrack reports whether a queue that has held bytes of marks or ids may get more. The last quarter of the budget is
 // reserved for queues that hold little, and the last eighth for those in vhosts that hold little. So a flood in some
 // queues leaves room for the others, and a flood in all queues of a vhost leaves room for the other vhosts.
-func (a *Account) mayTrack(held, more int64) bool {
+func (a *Account) MayTrack(held, more int64) bool {
 	if a == nil {
 		return true
 	}
@@ -115,15 +115,15 @@ func (a *Account) mayTrack(held, more int64) bool {
 	}
 }
 
-func (a *Account) blocked() bool   { return a != nil && a.node.resources.Blocked() }
-func (a *Account) lowOnDisk() bool { return a != nil && a.node.resources.LowOnDisk() }
+func (a *Account) Blocked() bool   { return a != nil && a.node.resources.Blocked() }
+func (a *Account) LowOnDisk() bool { return a != nil && a.node.resources.LowOnDisk() }
 
-// lacks reports a Shortage in a queue.
-func (a *Account) lacks(cfg *Config, s Shortage) {
+// Report reports a Shortage in a queue.
+func (a *Account) Report(cfg *Config, s Shortage) {
 	if a == nil {
 		return
 	}
-	if s.Limit == limitOfNode {
+	if s.Limit == LimitOfNode {
 		a.memory.Tracking.Count()
 	}
 	a.report(cfg, s)
@@ -136,15 +136,15 @@ const (
 	smallReading = 1 << 20
 )
 
-// cache counts n more bytes in the cache of a stream; n is negative when they are released.
-func (a *Account) cache(n int64) {
+// Cache counts n more bytes in the cache of a stream; n is negative when they are released.
+func (a *Account) Cache(n int64) {
 	if a != nil {
 		a.node.reading.Add(n)
 	}
 }
 
-// mayCache reports whether a stream's cache may keep the bytes that it holds.
-func (a *Account) mayCache(held int64) bool {
+// MayCache reports whether a stream's cache may keep the bytes that it holds.
+func (a *Account) MayCache(held int64) bool {
 	if a == nil || held == 0 {
 		return true
 	}
@@ -152,10 +152,10 @@ func (a *Account) mayCache(held int64) bool {
 	return used <= readingMax || used <= 2*readingMax && held <= smallReading
 }
 
-// unpack calls f, which unpacks a part of a large chunk, when it is its turn. That bounds the memory and the cores that
+// Unpack calls f, which unpacks a part of a large chunk, when it is its turn. That bounds the memory and the cores that
 // such work takes. A vhost has one turn at a time, so its backlog does not delay the other vhosts. The caller must not
 // be a runner.
-func (a *Account) unpack(f func()) {
+func (a *Account) Unpack(f func()) {
 	if a != nil {
 		a.unpacking <- struct{}{}
 		a.node.unpacking <- struct{}{}

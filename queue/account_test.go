@@ -51,8 +51,8 @@ func TestBudgetKeepsReserves(t *testing.T) {
 	n.open()
 	n.tracking.SetLimit(64 << 20)
 	fill := func(a *Account, held int64) int64 {
-		for a.mayTrack(held, 1<<10) {
-			a.track(1 << 10)
+		for a.MayTrack(held, 1<<10) {
+			a.Track(1 << 10)
 		}
 		return n.tracking.Usage().Used >> 20
 	}
@@ -67,7 +67,7 @@ func TestBudgetKeepsReserves(t *testing.T) {
 func storeOffsets(q *Queue, by Tracker, first, n int, offset uint64) {
 	buf := amqp.NewBuffer(0)
 	defer buf.Release(1)
-	var e Enveloper
+	var e CommandEncoder
 	var events []Event
 	for i := range n {
 		events = append(events, e.StoreOffset(buf, by, longName(first+i), offset))
@@ -80,7 +80,7 @@ func longName(n int) string { return fmt.Sprintf("%0250d", n) }
 
 // seenBy returns a mark as a user sees it, or "none".
 func seenBy(q *Queue, user string, kind chunk.Kind, name string) string {
-	value, ok, err := q.Mark(context.Background(), Tracker{User: user}.Key(kind, name))
+	value, ok, err := q.QueryTracking(context.Background(), Tracker{User: user}.Key(kind, name))
 	if !ok || err != nil {
 		return "none"
 	}
@@ -109,14 +109,14 @@ func TestFloodOfNamesErasesNothing(t *testing.T) {
 		r.restart()
 		r.want("old, new, first and last of the flood", offsets(0, 1, 10, flood), "[2 5 1 none]")
 		r.want("ids", markOf(r.q, chunk.Sequence, "till")+markOf(r.q, chunk.Sequence, "new"), "37")
-		r.want("reported", r.reached(limitOfUser), "true")
+		r.want("reported", r.reached(LimitOfUser), "true")
 
-		n, err := r.q.ForgetMarks(context.Background(), func(k chunk.Key) bool { return k.Owner == "reader" }, 1)
+		n, err := r.q.DeleteTracking(context.Background(), func(k chunk.Key) bool { return k.Owner == "reader" }, 1)
 		r.want("deletion", []any{n > flood/2, err}, "[true <nil>]")
 		storeOffsets(r.q, reader, flood, 1, 1)
 		r.restart()
 		r.want("after the deletion", offsets(0, 1, 10, flood), "[2 5 none 1]")
-		all, _ := r.q.Marks()
+		all, _ := r.q.TrackingRecords()
 		r.want("marks", len(all), "6")
 	})
 }
@@ -241,11 +241,11 @@ func TestFloodOfIDsErasesNothing(t *testing.T) {
 	}{
 		"producers": {Deduplication{}, func(n int) []any {
 			return []any{amqp.ProducerHeader, int64(n), amqp.SequenceHeader, int64(1)}
-		}, limitOfNode, "[true false]"},
-		"waiting messages": {Deduplication{Queued: true}, byID, limitOfNode, "[true false]"},
-		"a time":           {Deduplication{Size: 1000, TTL: 1e6, Keeps: true}, byID, limitOfNode, "[true false]"},
-		"a full time":      {Deduplication{Size: 10, TTL: 1e6, Keeps: true}, byID, limitOfQueue, "[true false]"},
-		"a size goes on":   {Deduplication{Size: 1000}, byID, limitOfNode, "[false true]"},
+		}, LimitOfNode, "[true false]"},
+		"waiting messages": {Deduplication{Queued: true}, byID, LimitOfNode, "[true false]"},
+		"a time":           {Deduplication{Size: 1000, TTL: 1e6, Keeps: true}, byID, LimitOfNode, "[true false]"},
+		"a full time":      {Deduplication{Size: 10, TTL: 1e6, Keeps: true}, byID, LimitOfQueue, "[true false]"},
+		"a size goes on":   {Deduplication{Size: 1000}, byID, LimitOfNode, "[false true]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withStream(t, func(r *streamRig) {
@@ -315,7 +315,7 @@ func (r *streamRig) publishPacked(n, size int) {
 	defer buf.Release(1)
 	b := be.AppendUint16(append(be.AppendUint64(buf.Bytes()[:0], r.sent), 0x80|byte(chunk.Zstd)<<4), uint16(n))
 	b = append(be.AppendUint32(be.AppendUint32(b, uint32(len(plain))), uint32(len(packed))), packed...)
-	r.q.Submit([]Event{new(Enveloper).Publish(buf, &Batch{Items: b}, nil, 0)})
+	r.q.Submit([]Event{new(CommandEncoder).Publish(buf, &Batch{Items: b}, nil, 0)})
 	synctest.Wait()
 }
 
@@ -333,7 +333,7 @@ func TestCompressedBatchesAreUnpackedInParts(t *testing.T) {
 	partBytes = 16 << 10
 	for name, start := range map[string]func(r *streamRig) (*Queue, *streamClient){
 		"consumer": func(r *streamRig) (*Queue, *streamClient) {
-			return r.q, r.consume(r.q, 1, offsetHeader, int64(5))
+			return r.q, r.consume(r.q, 1, OffsetHeader, int64(5))
 		},
 		"subscription": func(r *streamRig) (*Queue, *streamClient) {
 			q, c := r.view(9, 5, asItIs), new(subscriber)
@@ -348,8 +348,8 @@ func TestCompressedBatchesAreUnpackedInParts(t *testing.T) {
 		for _, othersUse := range []int64{0, 3 * readingMax} {
 			t.Run(fmt.Sprint(name, othersUse), func(t *testing.T) {
 				withDecoders(t, func(r *streamRig) {
-					r.account.cache(othersUse)
-					defer r.account.cache(-othersUse)
+					r.account.Cache(othersUse)
+					defer r.account.Cache(-othersUse)
 					for _, n := range []int{150, 2, 2, 2, 1, 40} {
 						r.publishPacked(n, 4000)
 					}
@@ -386,7 +386,7 @@ func TestCompressedBatchesAreUnpackedInParts(t *testing.T) {
 		})
 		r.want("browsed", browsed, "7-51")
 		r.want("at once", r.all().numbers, "0-51")
-		c := r.consume(r.q, 9, offsetHeader, "first", selectorArgument, `"x-stream-offset" = 45`)
+		c := r.consume(r.q, 9, OffsetHeader, "first", selectorArgument, `"x-stream-offset" = 45`)
 		r.want("selected", c.numbers, "45")
 	})
 }

@@ -51,7 +51,7 @@ func (q *Queue) At(n int) (p Place, last uint64, ok bool, err error) {
 // here runs f on the runner and waits for it. It returns an error unless this node serves the queue.
 func (q *Queue) here(f func(now int64)) (err error) {
 	if !q.do(inTurn, func(now int64) {
-		if q.away != nil {
+		if q.proxy != nil {
 			err = amqp.Errorf(amqp.InternalError, "another node serves %s now: ask again", &q.cfg)
 			return
 		}

@@ -251,7 +251,7 @@ func (s *state) tally(level uint8) {
 
 // submit submits the batch's changes to the log. If the disk is behind, it returns a channel for publishers to wait
 // for.
-func (s *state) submit(now int64, out *effects) (slow <-chan struct{}) {
+func (s *state) submit(now int64, out *Effects) (slow <-chan struct{}) {
 	s.claim()
 	d := &s.disk
 	if items := int64(s.ready.n) * itemOverhead; items != d.counted { // the messages' own memory is counted elsewhere
@@ -286,7 +286,7 @@ func (s *state) submit(now int64, out *effects) (slow <-chan struct{}) {
 
 // durable confirms the publishes up to upTo if ok, which means that their messages are on disk. Otherwise it refuses
 // them.
-func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *effects) {
+func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *Effects) {
 	if s.shelf.journal != nil {
 		s.resolveJournal(now, upTo, ok)
 		if s.cfg.Subscribed != nil { // the numbers are those of records alone
@@ -311,7 +311,7 @@ func (s *state) durable(now int64, upTo uint64, ok bool, q *Queue, out *effects)
 }
 
 // resolve implements durable, apart from deduplication.
-func (s *state) resolve(now int64, upTo uint64, ok bool, out *effects) {
+func (s *state) resolve(now int64, upTo uint64, ok bool, out *Effects) {
 	s.takeIn(now, upTo, ok, out)
 	s.strays.written(upTo, ok)
 	sh := s.shelf
@@ -332,7 +332,7 @@ func (s *state) resolve(now int64, upTo uint64, ok bool, out *effects) {
 }
 
 // gone confirms all publishes that wait for the disk. The queue is being deleted, so their messages count as consumed.
-func (s *state) gone(out *effects) {
+func (s *state) gone(out *Effects) {
 	if sh := s.shelf; sh != nil {
 		sh.pending.flush(out)
 		sh.pending.answer(math.MaxUint64, true, out)

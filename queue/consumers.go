@@ -161,7 +161,7 @@ func (cs *consumers) elect() {
 
 // nextConsumer returns a consumer that can take a message now; nil if there is none. If the consumer acknowledges, a
 // place in its session's prefetch has been reserved.
-func (s *state) nextConsumer(out *effects) *Consumer {
+func (s *state) nextConsumer(out *Effects) *Consumer {
 	for {
 		c := s.consumers.turn(s.cfg.SingleActive)
 		if c == nil || c.NoAck && c.room > 0 || s.hasRoom(c, out) { // the second only spares a call
@@ -171,7 +171,7 @@ func (s *state) nextConsumer(out *effects) *Consumer {
 }
 
 // hasRoom reports whether c, which has left its group's list, can take a message now. If not, c is starved.
-func (s *state) hasRoom(c *Consumer, out *effects) bool {
+func (s *state) hasRoom(c *Consumer, out *Effects) bool {
 	if !c.NoAck && s.overBudget(c.unacked) {
 		s.waitForBudget()
 		s.consumers.starve(c)
@@ -260,12 +260,12 @@ func (s *state) cancel(now int64, c *Consumer) (last bool) {
 
 // leave ends a session: it removes the session's consumers and requeues its unsettled deliveries. last reports whether
 // that removed the last consumer.
-func (s *state) leave(now int64, sess Session, out *effects) (last bool) {
+func (s *state) leave(now int64, sess Session, out *Effects) (last bool) {
 	return s.leaveAs(now, sess, failed, out)
 }
 
 // leaveAs is leave with the verdict for the deliveries.
-func (s *state) leaveAs(now int64, sess Session, v verdict, out *effects) (last bool) {
+func (s *state) leaveAs(now int64, sess Session, v Verdict, out *Effects) (last bool) {
 	m := s.members[sess]
 	if m == nil {
 		return false

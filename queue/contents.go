@@ -116,7 +116,7 @@ func (c *Contents) Len() int {
 }
 
 // edge returns the result of headOf for the first readable record in live or, with last, for the last one.
-func (c *Contents) edge(live []store.Range, last bool) (head chunk.Head, isChunk bool) {
+func (c *Contents) edge(live []store.Range, last bool) (head chunk.Header, isChunk bool) {
 	ranges := slices.All(live)
 	if last {
 		ranges = slices.Backward(live)
@@ -137,12 +137,12 @@ func (c *Contents) edge(live []store.Range, last bool) (head chunk.Head, isChunk
 
 // headOf returns the head of a record that is a chunk. Any other record with a message has a content header, which
 // begins with the class basic and ends its first twelve bytes with the size of the body.
-func headOf(rec *store.Message) (h chunk.Head, isChunk bool) {
+func headOf(rec *store.Message) (h chunk.Header, isChunk bool) {
 	if p := rec.Props; len(p) >= 12 && bytes.HasPrefix(p, []byte{0, 60}) &&
 		binary.BigEndian.Uint64(p[4:]) == uint64(len(rec.Body)) {
 		return h, false
 	}
-	h, _, err := chunk.ParseHead(rec.Address)
+	h, _, err := chunk.ParseHeader(rec.Address)
 	return h, err == nil
 }
 
@@ -224,7 +224,7 @@ func (c *Contents) Read(from uint64, stream string) ([]DecodedRecord, error) {
 }
 
 // unpackChunk returns copies of the messages in a chunk, or none if any of them is unreadable.
-func unpackChunk(head *chunk.Head, entries []byte, stream string) (list []*amqp.Message, unreadable bool) {
+func unpackChunk(head *chunk.Header, entries []byte, stream string) (list []*amqp.Message, unreadable bool) {
 	if head.Format == chunk.Stream {
 		entries = chunk.ToAMQP091(nil, entries, stream)
 	}

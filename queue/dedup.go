@@ -182,7 +182,7 @@ func (rule *Deduplication) expiry(now int64, headers amqp.RawTable) int64 {
 
 // screen identifies a new message, and reports whether it has dealt with it because it is a duplicate. Otherwise s.id
 // is set for publish. Moved messages always pass.
-func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
+func (s *state) screen(now int64, ev *Event, out *Effects) (duplicate bool) {
 	if ev.role == carried {
 		return false
 	}
@@ -211,7 +211,7 @@ func (s *state) screen(now int64, ev *Event, out *effects) (duplicate bool) {
 }
 
 // leaveOut confirms and counts a duplicate. Its message may be nil.
-func (s *state) leaveOut(ev *Event, out *effects) {
+func (s *state) leaveOut(ev *Event, out *Effects) {
 	out.answer(ev)
 	if ev.msg != nil {
 		out.traceStep(ev.msg, trace.Duplicate)
@@ -380,7 +380,7 @@ func (d *dedup) disown(id *identity, seq uint64) {
 
 // resolveIDs applies the outcome of the messages up to upTo to their ids and their repeats. If the messages have
 // failed, all waiting repeats are published again, because any of them may now be the first copy.
-func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *effects) {
+func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *Effects) {
 	d := s.dedup
 	n := 0
 	for ; n < len(d.unsafe) && d.unsafe[n].seq <= upTo; n++ {
@@ -405,7 +405,7 @@ func (s *state) resolveIDs(now int64, upTo uint64, ok bool, q *Queue, out *effec
 		case ok:
 			s.leaveOut(ev, out)
 		case ev.msg != nil && !s.halted:
-			q.rules.take(now, ev, out)
+			q.engine.take(now, ev, out)
 			out.flushDeliveries() // a message that was delivered at once is still borrowed
 		default:
 			out.refuse(ev)

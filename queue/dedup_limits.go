@@ -20,7 +20,7 @@ func (s *state) admitIDs(now int64) {
 	refuse := func(which identifiers, effect, limit string) {
 		if limit != "" {
 			id.has &^= which
-			d.account.lacks(s.cfg, Shortage{Effect: effect, Limit: limit})
+			d.account.Report(s.cfg, Shortage{Effect: effect, Limit: limit})
 		}
 	}
 	if id.has&bySequence != 0 {
@@ -46,9 +46,9 @@ func (d *dedup) limitForSequence(id *identity) string {
 	switch {
 	case more == 0:
 	case d.weight+more > most:
-		return limitOfQueue
+		return LimitOfQueue
 	case !d.mayGrow(int64(more)):
-		return limitOfNode
+		return LimitOfNode
 	}
 	return ""
 }
@@ -57,9 +57,9 @@ func (d *dedup) limitForSequence(id *identity) string {
 func (d *dedup) limitForID(w *window, size int) string {
 	switch {
 	case w.ids >= size:
-		return limitOfQueue
+		return LimitOfQueue
 	case !d.mayGrow(w.growth()):
-		return limitOfNode
+		return LimitOfNode
 	}
 	return ""
 }
@@ -72,7 +72,7 @@ func (s *state) affordable(scope uint64, size int) int {
 	if w == nil || w.ids >= size || scope == ownScope && s.set.Dedup.Keeps || d.mayGrow(w.growth()) {
 		return size
 	}
-	d.account.lacks(s.cfg, Shortage{Effect: "deduplication window stays below its size", Limit: limitOfNode})
+	d.account.Report(s.cfg, Shortage{Effect: "deduplication window stays below its size", Limit: LimitOfNode})
 	return max(w.ids, 1)
 }
 
@@ -82,7 +82,7 @@ func (d *dedup) mayGrow(more int64) bool {
 		return true
 	}
 	d.charge(d.footprint())
-	return d.account.mayTrack(d.charged, more)
+	return d.account.MayTrack(d.charged, more)
 }
 
 // footprint returns the approximate memory of all ids, in bytes.
@@ -97,7 +97,7 @@ func (d *dedup) footprint() int64 {
 // charge sets the bytes that d counts in its account. d may be nil.
 func (d *dedup) charge(bytes int64) {
 	if d != nil {
-		d.account.track(bytes - d.charged)
+		d.account.Track(bytes - d.charged)
 		d.charged = bytes
 	}
 }

@@ -104,7 +104,7 @@ func (h *delayed) forget() {
 	h.generation++
 }
 
-func (h *delayed) cease(now int64, _ *away) {
+func (h *delayed) cease(now int64, _ *Proxy) {
 	h.catchUp(now)
 	h.drop()
 }
@@ -153,7 +153,7 @@ func (h *delayed) catchUp(now int64) {
 	h.haveLanded()
 }
 
-func (h *delayed) step(now int64, events []Event, out *effects) {
+func (h *delayed) step(now int64, events []Event, out *Effects) {
 	s := &h.q.state
 	for i := range events {
 		ev := &events[i]
@@ -178,14 +178,14 @@ func (h *delayed) step(now int64, events []Event, out *effects) {
 		h.q.slowBy(s.incoming.slow())
 	}
 	out.flush(h.q)
-	for _, g := range s.guests {
+	for _, g := range s.peers {
 		g.flush()
 	}
 	h.haveLanded()
 }
 
 // receive applies an event from the log, or from a destination of a released message.
-func (h *delayed) receive(now int64, ev *Event, out *effects) {
+func (h *delayed) receive(now int64, ev *Event, out *Effects) {
 	if ev.term != h.q.state.term {
 		return
 	}
@@ -207,7 +207,7 @@ func (h *delayed) receive(now int64, ev *Event, out *effects) {
 }
 
 // take computes a message's due time. A message that must be durable enters the timeline only when it is committed.
-func (h *delayed) take(now int64, ev *Event, out *effects) {
+func (h *delayed) take(now int64, ev *Event, out *Effects) {
 	s := &h.q.state
 	s.seq++
 	it := item{seq: s.seq, expires: now + 1} // round up: the current millisecond is not over
@@ -233,7 +233,7 @@ func (h *delayed) take(now int64, ev *Event, out *effects) {
 }
 
 // committed adds the incoming messages up to upTo to the timeline and confirms them if ok. Otherwise it refuses them.
-func (h *delayed) committed(now int64, upTo uint64, ok bool, out *effects) {
+func (h *delayed) committed(now int64, upTo uint64, ok bool, out *Effects) {
 	s := &h.q.state
 	if s.dedup != nil {
 		s.resolveLedger(upTo, ok)

@@ -288,7 +288,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		}
 		r.h.Remove()
 		r.log.dropped = false
-		r.h = NewUnlistedAway(r.h.cfg, Delay(r), DefaultInboxMax)
+		r.h = NewUnlistedProxy(r.h.cfg, Delay(r), DefaultInboxMax)
 		r.publish("a", 100, "b", 300)
 		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.fates, " "), "")
 		r.h.Serve(mirrored())
@@ -328,7 +328,7 @@ func TestDelayedStartsWhileServed(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.h.Remove()
 		r.log.dropped = false
-		r.h = NewUnlistedAway(r.h.cfg, Delay(r), DefaultInboxMax)
+		r.h = NewUnlistedProxy(r.h.cfg, Delay(r), DefaultInboxMax)
 		r.h.Serve(r.log.again())
 		r.h.Start()
 		synctest.Wait()

@@ -7,29 +7,29 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// effects are the outputs of a batch of events: deliveries, confirms and dead letters. They are handed over at the end
+// Effects are the outputs of a batch of events: deliveries, confirms and dead letters. They are handed over at the end
 // of the batch.
-type effects struct {
+type Effects struct {
 	queue    *Queue      // their source
 	flusher  *Flusher    // holds the outboxes that they fill; nil between batches
 	touched  []*Consumer // consumers with deliveries in their batch
 	confirms []confirm
 	dead     []deadLetter
 	gone     []*Consumer // consumers to notify of their cancellation
-	deserted []*Guest    // guests to notify of the queue's deletion
+	deserted []*Peer     // peers to notify of the queue's deletion
 	expired  bool        // the queue has been unused for the time of x-expires
 	seqs     []uint64    // scratch
 }
 
 // traceStep reports a step of m to the owner, if m is one of the few traced messages.
-func (out *effects) traceStep(m *amqp.Message, what trace.What) {
+func (out *Effects) traceStep(m *amqp.Message, what trace.What) {
 	if len(m.Hidden()) > 0 {
 		out.traceHidden(m, what)
 	}
 }
 
 // traceHidden is the slow path of traceStep, for a message with hidden data.
-func (out *effects) traceHidden(m *amqp.Message, what trace.What) {
+func (out *Effects) traceHidden(m *amqp.Message, what trace.What) {
 	if m.Trace() != "" {
 		out.queue.owner.TraceStep(out.queue, m, what)
 	}
@@ -45,8 +45,8 @@ func (out *effects) traceHidden(m *amqp.Message, what trace.What) {
 //     A message whose ids go into the ledger is an exception: it waits as with mirrors.
 //   - With mirrors (Committed) the message itself waits in state.incoming until enough nodes have it: a client must not
 //     see a message that the next leader may lack. Then the queue accepts and confirms it in one step.
-//   - If another node serves the queue, the publish waits in away.sent, and is sent again if that node changes. On the
-//     serving node the Guest's memory receives the answer. It records the numbers of the publishes, so none is accepted
+//   - If another node serves the queue, the publish waits in Proxy.sent, and is sent again if that node changes. On the
+//     serving node the Peer's memory receives the answer. It records the numbers of the publishes, so none is accepted
 //     twice.
 //
 // When another node begins to serve the queue, unanswered publishes are sent to that node, marked as possible
@@ -58,14 +58,14 @@ type confirm struct {
 }
 
 // answer confirms an event to its sender.
-func (out *effects) answer(ev *Event) {
+func (out *Effects) answer(ev *Event) {
 	if ev.from != nil {
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, true})
 	}
 }
 
 // refuse refuses an event to its sender.
-func (out *effects) refuse(ev *Event) {
+func (out *Effects) refuse(ev *Event) {
 	if ev.from != nil {
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, false})
 	}
@@ -73,7 +73,7 @@ func (out *effects) refuse(ev *Event) {
 
 // refuseLetter answers a dead letter that is refused as Full or Unroutable. Only a LetterSource, and the node that
 // forwards for one, learn that. For other publishers of letters a refusal means that the letter has to be sent again.
-func (out *effects) refuseLetter(ev *Event, why Refusal) {
+func (out *Effects) refuseLetter(ev *Event, why Refusal) {
 	switch ev.from.(type) {
 	case LetterSource, *memory:
 		out.refuseFor(ev, why)
@@ -96,7 +96,7 @@ type deadLetter struct {
 }
 
 // flushConsumer hands c's batch to its session, and releases the messages.
-func (out *effects) flushConsumer(c *Consumer) {
+func (out *Effects) flushConsumer(c *Consumer) {
 	if len(c.batch) == 0 {
 		return
 	}
@@ -116,7 +116,7 @@ func (out *effects) flushConsumer(c *Consumer) {
 	}
 }
 
-func (out *effects) flushDeliveries() {
+func (out *Effects) flushDeliveries() {
 	for i, c := range out.touched {
 		out.flushConsumer(c)
 		c.room = 0 // the session's room may change before the next batch
@@ -135,9 +135,9 @@ func trimmed[T any](s []T) []T {
 }
 
 // empty reports whether there is nothing to flush. A paused queue may have effects left from giveUp.
-func (out *effects) empty() bool { return len(out.confirms)+len(out.dead)+len(out.gone) == 0 }
+func (out *Effects) empty() bool { return len(out.confirms)+len(out.dead)+len(out.gone) == 0 }
 
-func (out *effects) flush(q *Queue) {
+func (out *Effects) flush(q *Queue) {
 	out.flushDeliveries()
 	for i := 0; i < len(out.confirms); {
 		first := out.confirms[i]
@@ -168,7 +168,7 @@ func (out *effects) flush(q *Queue) {
 }
 
 // flushDead passes the dead letters to the owner.
-func (out *effects) flushDead(q *Queue) {
+func (out *Effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
 		q.owner.DeadLetter(q, q.dropped(d))

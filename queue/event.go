@@ -8,7 +8,7 @@ import (
 // An Event is an input to a queue, such as a publish or an acknowledgement. See Submit and Post.
 type Event struct {
 	kind    kind
-	verdict verdict
+	verdict Verdict
 	term    uint32 // state.term when the reported operation began
 	handle  Handle
 
@@ -30,13 +30,13 @@ func (ev *Event) MayWait() { ev.mayWait = true }
 type role uint8
 
 const (
-	plain     role = iota // confirmed as if consumed if the queue is deleted before the message arrives
-	needed                // refused in that case
-	lettered              // a dead letter: refused only if it is lost; for a length limit see effects.refuseLetter
-	retained              // a dead letter with ResendsAlways; like needed
-	unkept                // a dead letter with ResendsNever; like plain
-	carried               // moved by an operator; like needed. The source keeps it if the queue refuses it
-	enveloped             // a command of the stream protocol, see Enveloper; like needed
+	plain    role = iota // confirmed as if consumed if the queue is deleted before the message arrives
+	needed               // refused in that case
+	lettered             // a dead letter: refused only if it is lost; for a length limit see Effects.refuseLetter
+	retained             // a dead letter with ResendsAlways; like needed
+	unkept               // a dead letter with ResendsNever; like plain
+	carried              // moved by an operator; like needed. The source keeps it if the queue refuses it
+	command              // a command of the stream protocol, see Enveloper; like needed
 )
 
 type kind uint8

@@ -22,7 +22,7 @@ func (s *state) expiry(now int64, m *amqp.Message) int64 {
 }
 
 // expire drops expired messages: those at the head, and with Settings.ExpireAnywhere those at any position.
-func (s *state) expire(now int64, out *effects) {
+func (s *state) expire(now int64, out *Effects) {
 	for p := s.ready.peek(); p != nil && p.expires != 0 && p.expires <= now; p = s.ready.peek() {
 		var it item
 		s.ready.pop(&it)
@@ -92,7 +92,7 @@ func (s *state) deadline() int64 {
 }
 
 // tick ends the grace, drops expired messages, and checks whether the queue itself has expired.
-func (s *state) tick(now int64, out *effects) {
+func (s *state) tick(now int64, out *Effects) {
 	s.endGrace(now)
 	s.expire(now, out)
 	if s.set.Expires > 0 && len(s.consumers.all) == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {

@@ -52,7 +52,7 @@ func TestDeletedFromElsewhere(t *testing.T) {
 		m := new(mourner)
 		var nodes [3]*Queue
 		for i := range nodes {
-			nodes[i] = NewAway(Config{VHost: "/", Name: "q"}, NoSettings(), m, 0)
+			nodes[i] = NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), m, 0)
 			if i > 0 {
 				nodes[i].Follow(connect(t, nodes[i], nodes[0]).ends[0])
 			}
@@ -74,8 +74,8 @@ func TestDeletedFromElsewhere(t *testing.T) {
 func TestConsumerWithoutRoomStarts(t *testing.T) {
 	for _, takesOver := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			here := NewAway(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
-			there := NewAway(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
+			here := NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
+			there := NewProxy(Config{VHost: "/", Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
 			l := connect(t, here, there)
 			there.Serve(Storage{})
 			here.Follow(l.ends[0])
@@ -117,7 +117,7 @@ func (e *expirer) Expired(*Queue) { e.expired.Add(1) }
 func TestAutoDeleteWaitsForSilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, owner := Config{VHost: "/", Name: "q", AutoDelete: true}, new(expirer)
-		here, there := NewAway(cfg, NoSettings(), nobody{}, 0), NewAway(cfg, NoSettings(), owner, 0)
+		here, there := NewProxy(cfg, NoSettings(), nobody{}, 0), NewProxy(cfg, NoSettings(), owner, 0)
 		l := connect(t, here, there)
 		there.Serve(Storage{})
 		here.Follow(l.ends[0])
@@ -125,7 +125,7 @@ func TestAutoDeleteWaitsForSilentNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.sever(true)
-		for want, happens := range []func(){l.guest.Interrupt, l.guest.End} {
+		for want, happens := range []func(){l.peer.Interrupt, l.peer.End} {
 			happens()
 			synctest.Wait()
 			if int(owner.expired.Load()) != want {
@@ -143,7 +143,7 @@ type failover struct {
 	r       *rand.Rand
 	log     *fakeLog
 	nodes   [failoverNodes]*Queue
-	lines   [failoverNodes][failoverNodes]*line // from a front to a guest
+	lines   [failoverNodes][failoverNodes]*line // from a front to a peer
 	leader  int                                 // the node that should serve the queue
 	serves  bool
 	mode    Mode                // Direct or Committed
@@ -197,7 +197,7 @@ func newFailover(t *testing.T, seed uint64) *failover {
 	f.log.prompt = true
 	cfg := Config{VHost: "/", Name: "q", Durable: true}
 	for i := range f.nodes {
-		f.nodes[i] = NewAway(cfg, NoSettings(), f, 3000)
+		f.nodes[i] = NewProxy(cfg, NoSettings(), f, 3000)
 	}
 	for i := range f.nodes {
 		for j := range f.nodes {
@@ -357,7 +357,7 @@ func (f *failover) end() {
 	case <-done:
 	default:
 		for i, q := range f.nodes {
-			if a := q.away; a != nil {
+			if a := q.proxy; a != nil {
 				f.t.Logf("node %d: open=%v conversation=%d down=%v sent=%d/%dB first=%d calls=%d",
 					i, a.open, a.conversation, a.down, a.sent.n, a.sent.bytes, a.sent.first, len(a.calls))
 			}
@@ -572,7 +572,7 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var nodes [3]*Queue
 		for i := range nodes {
-			nodes[i] = NewAway(Config{VHost: "/", Name: "q", Durable: true}, NoSettings(), nobody{}, 1<<20)
+			nodes[i] = NewProxy(Config{VHost: "/", Name: "q", Durable: true}, NoSettings(), nobody{}, 1<<20)
 		}
 		log := newFakeLog(t)
 		log.eager, log.prompt = true, true

@@ -55,7 +55,7 @@ func (g *gate) recover() {
 	s.loadLedger(s.lastUsed, &found)
 }
 
-func (g *gate) take(now int64, ev *Event, out *effects) {
+func (g *gate) take(now int64, ev *Event, out *Effects) {
 	s := &g.q.state
 	headers := amqp.Headers(ev.msg.Header)
 	hasID := ev.msg.Features&(amqp.Deduplicated|amqp.Died) == amqp.Deduplicated && s.id.readHeader(headers)
@@ -123,13 +123,13 @@ func (g *gate) letGo(m *amqp.Message) {
 	m.Release(1)
 }
 
-func (g *gate) stored(_ int64, upTo uint64, ok bool, _ *effects) {
+func (g *gate) stored(_ int64, upTo uint64, ok bool, _ *Effects) {
 	if s := &g.q.state; s.dedup != nil {
 		s.resolveLedger(upTo, ok)
 	}
 }
 
-func (g *gate) proceed(now int64, out *effects) {
+func (g *gate) proceed(now int64, out *Effects) {
 	s := &g.q.state
 	for {
 		for len(g.passages) > 0 && g.passages[0].msg == nil {
@@ -206,7 +206,7 @@ func (g *gate) slowDown() {
 }
 
 // send passes on the next message.
-func (g *gate) send(now int64, out *effects) {
+func (g *gate) send(now int64, out *Effects) {
 	g.sent++
 	number := g.ended + uint64(g.sent)
 	p := g.passage(number)
@@ -263,7 +263,7 @@ func (g *gate) answered(now int64, numbers []uint64, ok bool) {
 }
 
 // end answers the publisher of a passage. Its id counts if the message has arrived; otherwise a repeat takes its place.
-func (g *gate) end(now int64, number uint64, arrived bool, out *effects) {
+func (g *gate) end(now int64, number uint64, arrived bool, out *Effects) {
 	s, p := &g.q.state, g.passage(number)
 	switch {
 	case p.refused:
@@ -314,8 +314,8 @@ func (g *gate) abandon(f func(*Event)) {
 	g.slowDown()
 }
 
-func (g *gate) cease(_ int64, a *away) { g.abandon(a.adopt) }
-func (g *gate) drop()                  { g.abandon(g.q.work.out.refuse) }
+func (g *gate) cease(_ int64, a *Proxy) { g.abandon(a.adopt) }
+func (g *gate) drop()                   { g.abandon(g.q.work.out.refuse) }
 
 func (g *gate) glance(v *glance) { v.Waiting = len(g.passages) }
 

@@ -26,7 +26,7 @@ func (q *Queue) Hold() {
 		q.state.flushJournal(now)
 	})
 	q.drainLetters()
-	q.rules.land()
+	q.engine.land()
 }
 
 // Answer confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their messages
@@ -38,11 +38,11 @@ func (q *Queue) Hold() {
 func (q *Queue) Answer() {
 	var pongs []<-chan struct{}
 	q.do(atOnce, func(int64) {
-		if q.away != nil {
+		if q.proxy != nil {
 			return
 		}
 		q.answerPaused()
-		for _, g := range q.state.guests {
+		for _, g := range q.state.peers {
 			g.flush()
 			if g.unpinged {
 				pongs = append(pongs, g.ping())
@@ -66,7 +66,7 @@ func (q *Queue) Answer() {
 // answerPaused hands over the confirms that would wait for the queue's next batch. The caller is the runner.
 func (q *Queue) answerPaused() {
 	s := &q.state
-	out := effects{queue: q, confirms: q.work.out.confirms} // Hold may have left some
+	out := Effects{queue: q, confirms: q.work.out.confirms} // Hold may have left some
 	q.work.out.confirms = nil
 	q.mu.Lock()
 	for i := range q.work.inbox {
@@ -79,7 +79,7 @@ func (q *Queue) answerPaused() {
 }
 
 // answer confirms or refuses the publishes of messages up to upTo that have no answer yet.
-func (s *state) answer(upTo uint64, ok bool, out *effects) {
+func (s *state) answer(upTo uint64, ok bool, out *Effects) {
 	s.incoming.known = max(s.incoming.known, upTo)
 	s.incoming.each(func(c *arriving) {
 		if c.seq <= upTo && c.from != nil {
@@ -94,27 +94,27 @@ func (s *state) answer(upTo uint64, ok bool, out *effects) {
 
 // ping returns a channel that is closed when the other node has applied all notes so far. The channel is also
 // closed if the conversation ends after this call.
-func (g *Guest) ping() <-chan struct{} {
+func (p *Peer) ping() <-chan struct{} {
 	pong := make(chan struct{})
-	g.pong.Store(&pong)
-	g.send(rpc.Note{Kind: rpc.Ping})
-	g.flush()
-	g.unpinged = false
+	p.pong.Store(&pong)
+	p.send(rpc.Note{Kind: rpc.Ping})
+	p.flush()
+	p.unpinged = false
 	return pong
 }
 
 // watchForPong ends a ping if notes answer it, or end the conversation. The runner cannot do that: the queue is paused,
 // and the notes stay in its inbox.
-func (g *Guest) watchForPong(notes []rpc.Note) {
+func (p *Peer) watchForPong(notes []rpc.Note) {
 	answers := func(n rpc.Note) bool { return n.Kind == rpc.Pong || n.Kind == rpc.Close }
-	if g.pong.Load() != nil && slices.ContainsFunc(notes, answers) {
-		g.endPing()
+	if p.pong.Load() != nil && slices.ContainsFunc(notes, answers) {
+		p.endPing()
 	}
 }
 
 // endPing closes the channel of a ping, if one is awaited. Any goroutine may call it.
-func (g *Guest) endPing() {
-	if pong := g.pong.Swap(nil); pong != nil {
+func (p *Peer) endPing() {
+	if pong := p.pong.Swap(nil); pong != nil {
 		close(*pong)
 	}
 }

@@ -150,7 +150,7 @@ func (s *state) receive(it item) {
 
 // takeIn accepts the incoming messages up to upTo if ok, which means that they are committed. Otherwise it refuses
 // them.
-func (s *state) takeIn(now int64, upTo uint64, ok bool, out *effects) {
+func (s *state) takeIn(now int64, upTo uint64, ok bool, out *Effects) {
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
 		if c.from != nil {
 			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
@@ -168,7 +168,7 @@ func (s *state) takeIn(now int64, upTo uint64, ok bool, out *effects) {
 }
 
 // enter adds a committed message to the queue.
-func (s *state) enter(now int64, it item, out *effects) {
+func (s *state) enter(now int64, it item, out *Effects) {
 	out.traceStep(it.msg, trace.Queued)
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for it

@@ -143,7 +143,7 @@ func TestPausedForLong(t *testing.T) {
 		s.want("fates", strings.Join(s.fates, " "), "ack nack ack")
 		mode.Store(uint32(Paused))
 		s.q.Purge()
-		if time.Since(began) != patience*time.Millisecond {
+		if time.Since(began) != LeaderTimeout*time.Millisecond {
 			t.Errorf("when the queue rests again, somebody waits for %v", time.Since(began))
 		}
 		mode.Store(uint32(Committed))
@@ -164,9 +164,9 @@ func TestPausedWhenServed(t *testing.T) {
 		s.q.inboxMax = DefaultInboxMax // nobody waits for room
 		s.q.Follow(nil)
 		s.publish("m1")
-		time.Sleep(2 * patience * time.Millisecond)
+		time.Sleep(2 * LeaderTimeout * time.Millisecond)
 		synctest.Wait()
-		if !s.q.away.down {
+		if !s.q.proxy.down {
 			t.Error("the queue is not down")
 		}
 		mode.Store(uint32(Paused))
@@ -207,7 +207,7 @@ func TestDiesWhilePaused(t *testing.T) {
 	withDying(t, func(s *stage, mode *atomic.Uint32) {
 		mode.Store(uint32(Paused))
 		s.q.Submit([]Event{Reject(s.sess.all[0].Handle, false)})
-		time.Sleep(2 * patience * time.Millisecond)
+		time.Sleep(2 * LeaderTimeout * time.Millisecond)
 		synctest.Wait()
 		if s.q.work == nil || len(s.dead) > 0 {
 			t.Errorf("a queue that rests has let go of what died: %q", s.dead)

@@ -15,10 +15,10 @@ func (q *Queue) Serve(st Storage) {
 		if q.state.closed() {
 			return
 		}
-		if q.away == nil {
-			q.cease(now)
+		if q.proxy == nil {
+			q.stepDown(now)
 		}
-		q.serve(now, st)
+		q.lead(now, st)
 	}, nil)
 }
 
@@ -29,10 +29,10 @@ func (q *Queue) Follow(r Remote) {
 		if q.state.closed() {
 			return
 		}
-		if q.away == nil {
-			q.cease(now)
+		if q.proxy == nil {
+			q.stepDown(now)
 		}
-		q.away.follow(now, r)
+		q.proxy.follow(now, r)
 	})
 }
 
@@ -42,22 +42,22 @@ func (q *Queue) Remove() {
 	q.do(atOnce, func(now int64) {
 		switch {
 		case q.state.closed():
-		case q.away == nil:
+		case q.proxy == nil:
 			q.destroy(false, false)
 		default:
-			q.away.follow(now, nil)
-			q.away.end(&q.work.out)
+			q.proxy.follow(now, nil)
+			q.proxy.end(&q.work.out)
 		}
 	})
 }
 
-// serve switches the queue from away to its rules. Earlier deliveries still count for their consumers' prefetch, but
+// lead switches the queue from away to its rules. Earlier deliveries still count for their consumers' prefetch, but
 // have no other effect. Requests that were waiting for a serving node go to the head of the inbox.
-func (q *Queue) serve(now int64, st Storage) {
-	s, out, a := &q.state, &q.work.out, q.away
+func (q *Queue) lead(now int64, st Storage) {
+	s, out, a := &q.state, &q.work.out, q.proxy
 	moved := a.memory != 0 && a.memory != servedHere
 	a.follow(now, nil)
-	q.away = nil
+	q.proxy = nil
 	s.term++
 	s.seq, s.lastUsed = 0, now
 	q.use(st)
@@ -81,7 +81,7 @@ func (q *Queue) serve(now int64, st Storage) {
 	if s.seq > 0 { // even if it is empty: a message that a client holds may have expired
 		s.suspend(now)
 	}
-	for _, g := range a.guests {
+	for _, g := range a.peers {
 		g.admit(now)
 		g.flush()
 	}
@@ -100,33 +100,33 @@ func (q *Queue) serve(now int64, st Storage) {
 }
 
 // waiting returns the unanswered publishes and calls as events, which take over the references to their messages.
-func (a *away) waiting() (events []Event) {
-	for _, p := range a.sent.list[a.sent.head:] {
+func (px *Proxy) waiting() (events []Event) {
+	for _, p := range px.sent.list[px.sent.head:] {
 		if p.msg != nil {
 			again := p.again || p.memory != 0
 			ev := Event{kind: kindPublish, msg: p.msg, from: p.from, seq: p.seq, role: p.role, again: again}
 			events = append(events, ev)
 		}
 	}
-	for _, c := range a.calls {
+	for _, c := range px.calls {
 		if consumer := c.question.consumer; consumer != nil {
-			consumer.far, consumer.starved, consumer.blocked = nil, false, false // see away.begin
+			consumer.far, consumer.starved, consumer.blocked = nil, false, false // see Proxy.begin
 		}
 		events = append(events, Event{kind: kindCall, call: c})
 	}
-	if a.full != nil {
-		close(a.full)
+	if px.full != nil {
+		close(px.full)
 	}
 	return events
 }
 
-// cease switches the queue from its rules to away. The messages stay in the log for the next serving node. Unanswered
-// publishes are kept, and sent to that node.
-func (q *Queue) cease(now int64) {
+// stepDown switches the queue from its rules to away. The messages stay in the log for the next serving node.
+// Unanswered publishes are kept, and sent to that node.
+func (q *Queue) stepDown(now int64) {
 	s, out := &q.state, &q.work.out
-	a := newAway(q)
+	a := newProxy(q)
 	a.memory = servedHere
-	q.rules.cease(now, a)
+	q.engine.cease(now, a)
 	out.flush(q) // dead letters still need the log
 	s.flushJournal(now)
 	s.submit(now, out) // records in the log what was delivered
@@ -135,7 +135,7 @@ func (q *Queue) cease(now int64) {
 	s.dropRetries()
 	s.dropStrays()
 	s.firstAttempts = nil
-	guests := s.guests
+	peers := s.peers
 	s.leaveLog()
 	s.unacked.void()
 	s.empty(func(*item) {})
@@ -145,8 +145,8 @@ func (q *Queue) cease(now int64) {
 	if s.history != nil {
 		s.history.arrivals = nil
 	}
-	for _, g := range slices.Clone(guests) {
-		g.cease(now)
+	for _, g := range slices.Clone(peers) {
+		g.stepDown(now)
 	}
 	if s.order != nil {
 		s.order.forgetBacklogs()
@@ -161,7 +161,7 @@ func (q *Queue) cease(now int64) {
 	}
 	a.activate(0)
 	s.trackOpen(now)
-	q.away = a
+	q.proxy = a
 	if st := q.stream(); st != nil {
 		st.reseat()
 	}
@@ -170,9 +170,9 @@ func (q *Queue) cease(now int64) {
 	q.mu.Unlock()
 }
 
-// unanswered moves this node's publishes that wait for the log to a.sent. A publish whose message is no longer in
+// unanswered moves this node's publishes that wait for the log to px.sent. A publish whose message is no longer in
 // memory is refused.
-func (s *state) unanswered(a *away, out *effects) {
+func (s *state) unanswered(a *Proxy, out *Effects) {
 	type late struct {
 		publish
 		seq uint64
@@ -190,7 +190,7 @@ func (s *state) unanswered(a *away, out *effects) {
 		all = append(all, late{publish{msg: m, from: to, seq: pub, memory: servedHere, role: r}, seq})
 	}
 	s.incoming.each(func(c *arriving) {
-		if _, guest := c.from.(*memory); !guest && c.seq > s.incoming.known { // a guest's node repeats it itself
+		if _, peer := c.from.(*memory); !peer && c.seq > s.incoming.known { // a peer's node repeats it itself
 			add(c.msg, c.seq, c.from, c.pub)
 		}
 	})
@@ -205,7 +205,7 @@ func (s *state) unanswered(a *away, out *effects) {
 			}
 		}
 		for _, p := range s.shelf.pending.list[s.shelf.pending.head:] {
-			if _, guest := p.to.(*memory); guest || p.to == nil { // nil: already settled and confirmed
+			if _, peer := p.to.(*memory); peer || p.to == nil { // nil: already settled and confirmed
 				continue
 			}
 			if m := messages[p.seq]; m != nil {
@@ -228,11 +228,11 @@ func (s *state) unanswered(a *away, out *effects) {
 	})
 }
 
-// adopt adds a publish that this node's queue has not answered to a.sent. Its message is borrowed.
-func (a *away) adopt(ev *Event) {
-	if _, guest := ev.from.(*memory); !guest { // a guest's node repeats it itself
+// adopt adds a publish that this node's queue has not answered to px.sent. Its message is borrowed.
+func (px *Proxy) adopt(ev *Event) {
+	if _, peer := ev.from.(*memory); !peer { // a peer's node repeats it itself
 		ev.msg.Retain(1)
-		a.sent.add(publish{msg: ev.msg, from: ev.from, seq: ev.seq, memory: servedHere, role: ev.role})
+		px.sent.add(publish{msg: ev.msg, from: ev.from, seq: ev.seq, memory: servedHere, role: ev.role})
 	}
 }
 
@@ -242,11 +242,11 @@ func (c *Consumer) endsWithLeader() bool {
 	return v == true
 }
 
-// dismiss forgets a guest.
-func (s *state) dismiss(g *Guest) {
-	s.guests = slices.DeleteFunc(s.guests, func(o *Guest) bool { return o == g })
+// dismiss forgets a peer.
+func (s *state) dismiss(g *Peer) {
+	s.peers = slices.DeleteFunc(s.peers, func(o *Peer) bool { return o == g })
 }
 
-func (a *away) dismiss(g *Guest) {
-	a.guests = slices.DeleteFunc(a.guests, func(o *Guest) bool { return o == g })
+func (px *Proxy) dismiss(g *Peer) {
+	px.peers = slices.DeleteFunc(px.peers, func(o *Peer) bool { return o == g })
 }

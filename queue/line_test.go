@@ -9,18 +9,18 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A line is the link between a queue on a node that does not serve it and its Guest on one that may. Notes are encoded
+// A line is the link between a queue on a node that does not serve it and its Peer on one that may. Notes are encoded
 // into frames, as between real nodes.
 type line struct {
 	t     *testing.T
 	front *Queue
-	guest *Guest
-	ends  [2]*end // the front's, the guest's
+	peer  *Peer
+	ends  [2]*end // the front's, the peer's
 
 	mu    sync.Mutex // guards the fields below
 	cut   bool
 	slow  bool        // frames wait until they are moved
-	flies [2][]flight // frames on their way to the guest, and to the front
+	flies [2][]flight // frames on their way to the peer, and to the front
 }
 
 // A flight is a frame that has not arrived yet.
@@ -45,7 +45,7 @@ func connect(t *testing.T, front, served *Queue) *line {
 		e.w.Send = e.send
 		l.ends[i] = e
 	}
-	l.guest = NewGuest(served, l.ends[1])
+	l.peer = NewPeer(served, l.ends[1])
 	return l
 }
 
@@ -84,7 +84,7 @@ func (e *end) send(parts [][]byte, _ []*amqp.Buffer) {
 		if s.Back {
 			l.front.Receive(l.ends[0], s.Number, notes, done)
 		} else {
-			l.guest.Receive(s.Number, notes, done)
+			l.peer.Receive(s.Number, notes, done)
 		}
 	}
 	l.mu.Lock()
@@ -133,6 +133,6 @@ func (l *line) sever(cut bool) {
 		l.flies[i] = nil
 	}
 	l.mu.Unlock()
-	l.guest.Unlinked()
+	l.peer.Unlinked()
 	l.front.Relinked(l.ends[0])
 }

@@ -192,9 +192,9 @@ func (q *Queue) Collect() Stats { return q.look(true) }
 // and q.mu is held.
 func (q *Queue) glance(g *glance) {
 	q.state.glance(g)
-	g.Away, g.Stream, g.Transactions = q.away != nil, Extent{}, TransactionStats{}
+	g.Away, g.Stream, g.Transactions = q.proxy != nil, Extent{}, TransactionStats{}
 	g.Subscription = SubscriptionStats{}
-	q.rules.glance(g)
+	q.engine.glance(g)
 }
 
 func (q *Queue) look(collect bool) Stats {

@@ -91,7 +91,7 @@ func (q *Queue) Leave(sess Session) (last bool) { return q.leaveAs(sess, failed)
 // Its deliveries count neither for the delivery limit nor for the delay of retries.
 func (q *Queue) Release(sess Session) (last bool) { return q.leaveAs(sess, released) }
 
-func (q *Queue) leaveAs(sess Session, v verdict) (last bool) {
+func (q *Queue) leaveAs(sess Session, v Verdict) (last bool) {
 	if st := q.stream(); st != nil {
 		q.do(inTurn, func(int64) { st.cancel(func(r *reader) bool { return r.of(sess) }) })
 		return false
@@ -152,7 +152,7 @@ func (q *Queue) Purge() (n int, err error) {
 	for {
 		safe := make(chan error, 1)
 		w := question{kind: rpc.Purge}
-		switch q.ask(&w, func(int64) { n = max(n, q.rules.purge(func(err error) { safe <- err })) }) {
+		switch q.ask(&w, func(int64) { n = max(n, q.engine.purge(func(err error) { safe <- err })) }) {
 		case callGone:
 			return 0, q.errGone()
 		case callAnswered:
@@ -205,7 +205,7 @@ func (q *Queue) set(now int64, set Settings) {
 	}
 	anywhere, group, unlimited := s.set.ExpireAnywhere, s.set.Group, s.set.MaxBytes < 0
 	s.set = set.keep()
-	if set.Group != group && q.away == nil {
+	if set.Group != group && q.proxy == nil {
 		s.regroup()
 	}
 	if set.ExpireAnywhere != anywhere {
@@ -259,8 +259,8 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 	n = s.total() + s.waiting()
 	out.flush(q) // dead letters still need the log
 	s.gone(out)
-	out.deserted, s.guests = s.guests, nil
-	q.rules.drop()
+	out.deserted, s.peers = s.peers, nil
+	q.engine.drop()
 	out.gone = s.close()
 	q.shut()
 	q.owner.TraceStep(q, nil, trace.Deleted)
@@ -290,7 +290,7 @@ func (q *Queue) Halt() {
 		q.state.halted = true
 	})
 	q.do(q.shutdownTurn(), func(int64) {}) // waits until the effects of earlier events are flushed
-	q.rules.land()
+	q.engine.land()
 }
 
 // Stop completes the shutdown: it ends the queue in memory and leaves its messages on disk. Nothing is delivered or
@@ -307,8 +307,8 @@ func (q *Queue) Stop() {
 			sub.detach()
 		}
 		q.state.dedup.takeRepeats(math.MaxInt, func(*Event) {})
-		if q.away != nil {
-			q.away.release()
+		if q.proxy != nil {
+			q.proxy.release()
 		}
 		q.shut()
 	})

@@ -156,7 +156,7 @@ func newModel(t *testing.T, ops []byte, away bool) *model {
 	m.q = New(cfg, m.set, m, 1<<20, st)
 	m.served = m.q
 	if away {
-		m.q = NewAway(cfg, m.set, m, 1<<20)
+		m.q = NewProxy(cfg, m.set, m, 1<<20)
 		m.q.Follow(connect(t, m.q, m.served).ends[0])
 	}
 	return m
@@ -244,7 +244,7 @@ func (m *model) step() {
 				_, ev := m.publish()
 				evs = append(evs, ev)
 			default:
-				if ev, ok := m.settle(verdict(m.pick(4))); ok {
+				if ev, ok := m.settle(Verdict(m.pick(4))); ok {
 					evs = append(evs, ev)
 				}
 			}
@@ -255,7 +255,7 @@ func (m *model) step() {
 		m.settleOne(acked)
 	case k < 16:
 		m.op = "requeue"
-		m.settleOne(failed + verdict(m.pick(2)))
+		m.settleOne(failed + Verdict(m.pick(2)))
 	case k < 17:
 		m.op = "reject"
 		m.settleOne(rejected)
@@ -418,7 +418,7 @@ func (m *model) publish() (*modelMessage, Event) {
 	return msg, Publish(am, m, uint64(msg.n))
 }
 
-func (m *model) settleOne(v verdict) {
+func (m *model) settleOne(v Verdict) {
 	if ev, ok := m.settle(v); ok {
 		m.submit(ev)
 		m.submit(ev) // a second time it means nothing
@@ -426,7 +426,7 @@ func (m *model) settleOne(v verdict) {
 }
 
 // settle returns the event of an unacknowledged delivery's settlement.
-func (m *model) settle(v verdict) (Event, bool) {
+func (m *model) settle(v Verdict) (Event, bool) {
 	if len(m.unacked) == 0 {
 		return Event{}, false
 	}
@@ -505,7 +505,7 @@ func (m *model) endLoan(msg *modelMessage, elsewhere bool) Event {
 	return Kept(msg.handle)
 }
 
-func (m *model) settled(msg *modelMessage, v verdict) {
+func (m *model) settled(msg *modelMessage, v Verdict) {
 	i := slices.Index(m.unacked, msg)
 	m.unacked = slices.Delete(m.unacked, i, i+1)
 	if msg.consumer != nil {
@@ -536,7 +536,7 @@ func (m *model) settled(msg *modelMessage, v verdict) {
 	}
 }
 
-func (m *model) giveBack(s *modelSession, v verdict) {
+func (m *model) giveBack(s *modelSession, v Verdict) {
 	for _, msg := range slices.Clone(m.unacked) {
 		if msg.session == s {
 			m.settled(msg, v)
@@ -748,7 +748,7 @@ func (m *model) end() {
 		m.settleDown()
 	}
 	for len(m.unacked) > 0 {
-		m.settleOne(verdict(m.pick(2)))
+		m.settleOne(Verdict(m.pick(2)))
 		m.settleDown()
 	}
 	m.check()

@@ -71,7 +71,7 @@ func (s *state) regroup() {
 		}
 		o.hold(d.key, nil)
 	}
-	for _, g := range s.guests {
+	for _, g := range s.peers {
 		for id, n := range g.holds {
 			for range n {
 				o.hold(id, nil)
@@ -277,7 +277,7 @@ func (o *order) forgetBacklogs() {
 }
 
 // pumpByKey is pump for a queue with order by key.
-func (s *state) pumpByKey(now int64, out *effects) {
+func (s *state) pumpByKey(now int64, out *Effects) {
 	var it item
 	for s.consumers.open(false) {
 		k, _ := s.choose(now, true, &it, out)
@@ -324,7 +324,7 @@ func (s *state) takeFirst(k *key, it *item) {
 // choose finds the message to deliver next, and returns its key. That is free, unless owned is true: then it may have
 // an owner with room. If there is no such message k is nil, and waits reports whether one may turn up by itself, after
 // a read, a claim or the grace.
-func (s *state) choose(now int64, owned bool, it *item, out *effects) (k *key, waits bool) {
+func (s *state) choose(now int64, owned bool, it *item, out *Effects) (k *key, waits bool) {
 	o := s.order
 	for o.until == 0 && !s.pausesSubscription() {
 		k = o.best(owned)

@@ -7,9 +7,9 @@ import "slices"
 // After a broken link it does, and only these keys wait.
 const grace = 1000
 
-// An absence holds the keys of a guest whose conversation has ended, until its node has had time to report them.
+// An absence holds the keys of a peer whose conversation has ended, until its node has had time to report them.
 type absence struct {
-	guest   *Guest
+	peer    *Peer
 	keys    []keyID // one for each hold
 	until   int64   // Unix milliseconds
 	renewed bool
@@ -23,7 +23,7 @@ func (s *state) suspend(now int64) {
 }
 
 // reserveKeys begins an absence of g, before its deliveries are requeued and its holds released.
-func (s *state) reserveKeys(now int64, g *Guest) {
+func (s *state) reserveKeys(now int64, g *Peer) {
 	o := s.order
 	if o == nil {
 		return
@@ -43,14 +43,14 @@ func (s *state) reserveKeys(now int64, g *Guest) {
 		o.hold(id, nil)
 	}
 	if keys != nil {
-		o.absences = append(o.absences, absence{guest: g, keys: keys, until: now + grace})
+		o.absences = append(o.absences, absence{peer: g, keys: keys, until: now + grace})
 	}
 }
 
-// awaitKeys starts the grace anew for a guest that has just been admitted, because its node could not report its keys
-// any earlier. Each wait is renewed only once for a guest, or a link that keeps breaking would stop deliveries for
+// awaitKeys starts the grace anew for a peer that has just been admitted, because its node could not report its keys
+// any earlier. Each wait is renewed only once for a peer, or a link that keeps breaking would stop deliveries for
 // good. first is true if g is new to this term.
-func (s *state) awaitKeys(now int64, g *Guest, first bool) {
+func (s *state) awaitKeys(now int64, g *Peer, first bool) {
 	o := s.order
 	if o == nil {
 		return
@@ -59,7 +59,7 @@ func (s *state) awaitKeys(now int64, g *Guest, first bool) {
 		o.until = now + grace
 	}
 	for i := range o.absences {
-		if a := &o.absences[i]; a.guest == g && !a.renewed {
+		if a := &o.absences[i]; a.peer == g && !a.renewed {
 			a.until, a.renewed = now+grace, true
 		}
 	}

@@ -64,7 +64,7 @@ type keySim struct {
 	calls    sync.WaitGroup
 
 	nodes  []*Queue
-	lines  [3][3]*line // from a front to a guest
+	lines  [3][3]*line // from a front to a peer
 	leader int
 	behind [3]bool // nodes that do not follow the leader yet
 	mode   Mode
@@ -168,7 +168,7 @@ func newKeySim(t *testing.T, seed uint64) *keySim {
 	} else {
 		s.mode = anyOf(s, Direct, Committed, Committed)
 		for range 3 {
-			s.nodes = append(s.nodes, NewAway(s.cfg, s.set, s, 1<<20))
+			s.nodes = append(s.nodes, NewProxy(s.cfg, s.set, s, 1<<20))
 		}
 		for i := range 9 {
 			s.lines[i/3][i%3] = connect(t, s.nodes[i/3], s.nodes[i%3])
@@ -427,7 +427,7 @@ func (s *keySim) change() {
 // lead restarts a single node, or makes any of three the leader.
 func (s *keySim) lead() {
 	old := s.nodes[s.leader]
-	if s.cluster() && old.away == nil || !s.cluster() {
+	if s.cluster() && old.proxy == nil || !s.cluster() {
 		s.pause(false)
 		s.commit()
 		old.Follow(nil)
@@ -500,7 +500,7 @@ func (s *keySim) audit() {
 		for _, d := range st.unacked.slots {
 			unsettled[d.key]++
 		}
-		for _, g := range st.guests {
+		for _, g := range st.peers {
 			for id, n := range g.holds {
 				unsettled[id] += n
 			}

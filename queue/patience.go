@@ -7,21 +7,22 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 )
 
-// patience is how long, in milliseconds, publishes and calls wait for a queue that is paused or has no known serving
-// node. Then they fail, so that clients get an answer and a node that is cut off from its cluster can be stopped.
-const patience = 10_000
+// LeaderTimeout is how long, in milliseconds, publishes and calls wait for a queue that is paused or has no known
+// serving node. Then they fail, so that clients get an answer and a node that is cut off from its cluster can be
+// stopped.
+const LeaderTimeout = 10_000
 
 // park pauses the queue, and leaves its inbox unprocessed. q.mu is held.
 func (q *Queue) park() {
 	q.phase = paused
-	q.wakeAt(clock.Millis() + patience)
+	q.wakeAt(clock.Millis() + LeaderTimeout)
 }
 
 // GiveUp ends the patience of a queue that is paused or has no serving node: requests that wait for it fail now. It
 // does not wait. Publishes to a stream keep waiting.
 func (q *Queue) GiveUp() {
 	q.post(atOnce, func(now int64) {
-		if a := q.away; a == nil {
+		if a := q.proxy; a == nil {
 			q.giveUp(now)
 		} else if a.deadline() != 0 {
 			a.tick(a.deadline(), &q.work.out)
@@ -32,14 +33,14 @@ func (q *Queue) GiveUp() {
 // giveUp fails waiting and future requests if the queue is still paused. Only settlements and calls that withdraw
 // something are carried out; no message is delivered or accepted. The caller is the runner, between two batches.
 func (q *Queue) giveUp(now int64) {
-	if q.away != nil || q.mayGoOn() {
+	if q.proxy != nil || q.mayGoOn() {
 		return
 	}
 	s, out := &q.state, &q.work.out
 	s.wake() // gets that wait for the log try again, and fail
 	s.incoming.letLook()
-	for _, g := range slices.Clone(s.guests) {
-		g.cease(now)
+	for _, g := range slices.Clone(s.peers) {
+		g.stepDown(now)
 	}
 	q.mu.Lock()
 	waits := q.work.inbox

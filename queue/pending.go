@@ -43,7 +43,7 @@ func (p *pendingConfirms) settled(from, to uint64) {
 }
 
 // flush moves the due confirms to out.
-func (p *pendingConfirms) flush(out *effects) {
+func (p *pendingConfirms) flush(out *Effects) {
 	if len(p.due) > 0 {
 		out.confirms = append(out.confirms, p.due...)
 		clear(p.due)
@@ -52,7 +52,7 @@ func (p *pendingConfirms) flush(out *effects) {
 }
 
 // answer confirms or refuses the publishes of messages up to upTo.
-func (p *pendingConfirms) answer(upTo uint64, ok bool, out *effects) {
+func (p *pendingConfirms) answer(upTo uint64, ok bool, out *Effects) {
 	p.safe = max(p.safe, upTo)
 	for p.head < len(p.list) && p.list[p.head].seq <= upTo {
 		if c := &p.list[p.head]; c.to != nil {

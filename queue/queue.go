@@ -49,10 +49,10 @@ type Queue struct {
 	timerAt  int64 // Unix milliseconds when timer fires, 0 if it is not armed
 
 	// owned by the runner
-	away  *away // replaces rules while another node serves the queue; else nil
-	rules rules // immutable
-	state state
-	work  *work // nil while the queue has no runner and is not paused; there is no inbox then
+	proxy  *Proxy // replaces rules while another node serves the queue; else nil
+	engine rules  // immutable
+	state  state
+	work   *work // nil while the queue has no runner and is not paused; there is no inbox then
 }
 
 // A phase determines whether a queue has a runner, and what happens to events.
@@ -76,7 +76,7 @@ const (
 // work is the memory that a queue needs only while it is running or paused.
 type work struct {
 	// owned by the runner
-	out   effects
+	out   Effects
 	notes []rpc.Note // to be sent to another node
 
 	// guarded by the queue's mu
@@ -101,7 +101,7 @@ const eventOverhead = 512
 // Any queue uses st for messages that do not fit in the cache. st may be the zero Storage.
 func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.rules = rulesOf(q)
+	q.engine = rulesOf(q)
 	q.state = fresh(&q.cfg, set)
 	q.state.begin()
 	q.use(st)
@@ -139,7 +139,7 @@ func (q *Queue) use(st Storage) {
 		return log
 	}
 	if st.Recovered {
-		q.rules.recover()
+		q.engine.recover()
 		if d := q.state.dedup; d != nil {
 			d.charge(d.footprint())
 		}
@@ -149,7 +149,7 @@ func (q *Queue) use(st Storage) {
 // Start checks the messages that the queue has recovered from disk: some may have expired, or exceed a limit. The owner
 // calls it once the exchanges and queues for their dead letters exist.
 func (q *Queue) Start() {
-	if q.rules.logged() {
+	if q.engine.logged() {
 		q.Resume()
 	}
 }
@@ -458,7 +458,7 @@ func (q *Queue) passedOn(to Publisher, seq uint64) func(ok bool) {
 	return func(ok bool) {
 		q.post(inTurn, func(int64) { q.work.out.confirms = append(q.work.out.confirms, confirm{to, seq, ok}) },
 			func() {
-				if _, guest := to.(*memory); !guest { // a guest's node is notified of the deletion anyway
+				if _, peer := to.(*memory); !peer { // a peer's node is notified of the deletion anyway
 					to.Confirmed([]uint64{seq}, ok)
 				}
 			})
@@ -467,7 +467,7 @@ func (q *Queue) passedOn(to Publisher, seq uint64) func(ok bool) {
 
 // settled completes the work of earlier events before a call runs. So when the caller gets its answer, earlier dead
 // letters have been passed to their destinations.
-func (s *state) settled(now int64, q *Queue, out *effects) {
+func (s *state) settled(now int64, q *Queue, out *Effects) {
 	s.finish(now, q, out)
 	out.flushDeliveries()
 	out.flushDead(q)

@@ -24,16 +24,16 @@ func NewUnlisted(cfg Config, t Task, inboxMax int, st Storage) *Queue {
 	return q
 }
 
-// NewUnlistedAway is like NewUnlisted, for a queue whose serving node is not known yet, see NewAway.
-func NewUnlistedAway(cfg Config, t Task, inboxMax int) *Queue {
+// NewUnlistedProxy is like NewUnlisted, for a queue whose serving node is not known yet, see NewProxy.
+func NewUnlistedProxy(cfg Config, t Task, inboxMax int) *Queue {
 	q := newUnlisted(cfg, t, inboxMax)
-	q.away = newAway(q)
+	q.proxy = newProxy(q)
 	return q
 }
 
 func newUnlisted(cfg Config, t Task, inboxMax int) *Queue {
 	q := &Queue{cfg: cfg, owner: t.owner, inboxMax: inboxMax, reported: true}
-	q.rules = t.rules(q)
+	q.engine = t.rules(q)
 	q.state = fresh(&q.cfg, noSettings)
 	return q
 }
@@ -53,9 +53,9 @@ const relayMax = 1024
 type relay interface {
 	rules
 	// stored applies the outcome of the log's records up to upTo.
-	stored(now int64, upTo uint64, ok bool, out *effects)
+	stored(now int64, upTo uint64, ok bool, out *Effects)
 	// proceed completes the work that the events of a batch have left.
-	proceed(now int64, out *effects)
+	proceed(now int64, out *Effects)
 }
 
 // relaying has the methods that all relays share.
@@ -74,8 +74,8 @@ func (*relaying) purge(done func(error)) int {
 	return 0
 }
 
-func (r *relaying) step(now int64, events []Event, out *effects) {
-	q, s, self := r.q, &r.q.state, r.q.rules.(relay)
+func (r *relaying) step(now int64, events []Event, out *Effects) {
+	q, s, self := r.q, &r.q.state, r.q.engine.(relay)
 	for i := range events {
 		switch ev := &events[i]; {
 		case s.closed():
@@ -99,7 +99,7 @@ func (r *relaying) step(now int64, events []Event, out *effects) {
 		q.slowBy(s.incoming.slow())
 	}
 	out.flush(q)
-	for _, g := range s.guests {
+	for _, g := range s.peers {
 		g.flush()
 	}
 }
@@ -158,7 +158,7 @@ func (c *courier) Confirmed(numbers []uint64, ok bool) {
 // onRunner ends n publishes and calls f, on the relay's runner. It does neither if the relay has ceased meanwhile.
 func (c *courier) onRunner(n int, f func(now int64)) {
 	c.from.post(inTurn, func(now int64) {
-		if q := c.from; q.away == nil && q.state.term == c.term {
+		if q := c.from; q.proxy == nil && q.state.term == c.term {
 			c.flying -= n
 			f(now)
 		}

@@ -15,7 +15,7 @@ func TestRepeatOutlastsPausedLeader(t *testing.T) {
 				for i := range nodes {
 					s := &stage{T: t, log: newFakeLog(t)}
 					s.sess = &stageSession{s: s}
-					s.q = NewAway(Config{VHost: "/", Name: "q", Durable: true}, NoSettings(), s, 1<<20)
+					s.q = NewProxy(Config{VHost: "/", Name: "q", Durable: true}, NoSettings(), s, 1<<20)
 					nodes[i] = s
 				}
 				first, own, next := nodes[0], nodes[1], nodes[last]

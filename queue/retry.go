@@ -18,7 +18,7 @@ type Retry struct {
 }
 
 // wait returns the delay, in milliseconds, of a message that was requeued n times.
-func (r *Retry) wait(n uint32, why verdict) int64 {
+func (r *Retry) wait(n uint32, why Verdict) int64 {
 	if why == failed && !r.Failed || why == returned && !r.Returned {
 		return 0
 	}

@@ -198,7 +198,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 			return sub.errUnattached()
 		}
 		s.shelf.flushSettled()
-		r.From, only = min(max(r.From, v.first), v.follower.feed.extent().next), s.set.Selector
+		r.From, only = min(max(r.From, v.first), v.follower.feed.extent().Next), s.set.Selector
 		back.include(&v.settled, r.From+1)
 		if !dry {
 			sub.unsettle(&back)
@@ -206,7 +206,7 @@ func (sub *subscription) rewind(ctx context.Context, to Target, dry bool) (r Rew
 		return nil
 	})
 	if to.Offset > 0 {
-		r.Gone = r.From - min(r.From, start.offset)
+		r.Gone = r.From - min(r.From, start.Offset)
 	}
 	r.Messages = back.count(0, lastNumber)
 	if err == nil && only != nil && r.Messages > 0 {
@@ -221,7 +221,7 @@ func countSelected(ctx context.Context, stream *Queue, set *bitset, sel *selecto
 	err = stream.Scan(ctx, AtOffset(set.next(0, true)-1), func(r *Record) bool {
 		next := set.next(r.Offset+1, true)
 		if next == r.Offset+1 {
-			header = amqp.AppendHeaderWith(header[:0], r.Message.Header, offsetHeader, int64(r.Offset))
+			header = amqp.AppendHeaderWith(header[:0], r.Message.Header, OffsetHeader, int64(r.Offset))
 			result, _ := sel.Evaluate(&selector.Message{Address: r.Message.Address, Header: header}, selector.MaxSteps)
 			if result != selector.Rejected {
 				n++

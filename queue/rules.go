@@ -13,7 +13,7 @@ type rules interface {
 
 	// take handles a publish, whose message is borrowed. The confirm is added to out, at once or when the message is
 	// safe.
-	take(now int64, ev *Event, out *effects)
+	take(now int64, ev *Event, out *Effects)
 	// recover loads the state of the messages that are already in the log.
 	recover()
 	// logged reports whether the log may have messages for Start to check. The caller is not the runner.
@@ -27,7 +27,7 @@ type rules interface {
 	// meanwhile. Any goroutine may call it.
 	land()
 	// cease releases memory and log, because another node serves the queue from now on. a will forward its publishes.
-	cease(now int64, a *away)
+	cease(now int64, a *Proxy)
 	// drop deletes the log, because the queue is deleted.
 	drop()
 }
@@ -35,17 +35,17 @@ type rules interface {
 // An actor processes a queue's events. It is the queue's rules, or away while another node serves the queue.
 type actor interface {
 	// step applies a batch of events and hands over its effects.
-	step(now int64, events []Event, out *effects)
+	step(now int64, events []Event, out *Effects)
 	// deadline returns the time of the next tick, in Unix milliseconds; 0: none is needed.
 	deadline() int64
 }
 
 // acting returns the actor for the next events. The caller is the runner.
 func (q *Queue) acting() actor {
-	if q.away != nil && q.cfg.Type != Stream {
-		return q.away
+	if q.proxy != nil && q.cfg.Type != Stream {
+		return q.proxy
 	}
-	return q.rules
+	return q.engine
 }
 
 // classic implements the rules of classic and quorum queues, which deliver messages to consumers. All its data is in
@@ -54,7 +54,7 @@ type classic struct{ q *Queue }
 
 func newClassic(q *Queue) rules { return classic{q} }
 
-func (c classic) step(now int64, events []Event, out *effects) {
+func (c classic) step(now int64, events []Event, out *Effects) {
 	q, s := c.q, &c.q.state
 	last := s.newest()
 	s.checkBudget()
@@ -73,7 +73,7 @@ func (c classic) step(now int64, events []Event, out *effects) {
 			if s.dedup != nil {
 				s.preview(events, i)
 			}
-			q.rules.take(now, ev, out) // not c.take: rules that embed classic may have their own
+			q.engine.take(now, ev, out) // not c.take: rules that embed classic may have their own
 		case kindSettle, kindLent:
 			s.settle(now, ev.handle, ev.verdict, out)
 		case kindResume:
@@ -108,13 +108,13 @@ func (c classic) step(now int64, events []Event, out *effects) {
 	q.slowBy(s.submit(now, out))
 	q.slowBy(s.incoming.slow())
 	out.flush(q)
-	for _, g := range s.guests {
+	for _, g := range s.peers {
 		g.reportShort()
 		g.flush()
 	}
 }
 
-func (c classic) take(now int64, ev *Event, out *effects) {
+func (c classic) take(now int64, ev *Event, out *Effects) {
 	q, s := c.q, &c.q.state
 	identified := mayHaveIDs(ev.msg)
 	if identified && s.screen(now, ev, out) {
@@ -170,6 +170,6 @@ func (c classic) purge(done func(error)) int {
 }
 
 // These have nothing to do: dead letters in flight stay in the log until they are safe, and state manages the log.
-func (classic) land()              {}
-func (classic) cease(int64, *away) {}
-func (classic) drop()              {}
+func (classic) land()               {}
+func (classic) cease(int64, *Proxy) {}
+func (classic) drop()               {}

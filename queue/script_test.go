@@ -98,7 +98,7 @@ func (w *world) command(verb string, a *args) {
 		q := New(cfg, set, &w.owner, 1<<20, Storage{})
 		if w.away {
 			w.served[name] = q
-			q = NewAway(cfg, set, &w.owner, 1<<20)
+			q = NewProxy(cfg, set, &w.owner, 1<<20)
 			q.Follow(connect(w.t, q, w.served[name]).ends[0])
 		}
 		w.mu.Lock()

@@ -158,7 +158,7 @@ func (sel *selection) knows(it *item) bool {
 }
 
 // consumerFor is like nextConsumer, for the consumers that select a message.
-func (s *state) consumerFor(it *item, out *effects) *Consumer {
+func (s *state) consumerFor(it *item, out *Effects) *Consumer {
 	if !s.selecting() {
 		return s.nextConsumer(out)
 	}
@@ -187,7 +187,7 @@ func (s *state) putBack() {
 
 // pumpSelected is pump for a queue with selecting consumers. Each consumer in turn gets the first message that it
 // selects.
-func (s *state) pumpSelected(now int64, out *effects) {
+func (s *state) pumpSelected(now int64, out *Effects) {
 	all := &s.selections
 	all.round++
 	var it item
@@ -205,7 +205,7 @@ func (s *state) pumpSelected(now int64, out *effects) {
 
 // nextFor finds the message to deliver next to a selection's consumers; sel is nil for those without a selector. If
 // it is present, *it is as for locate. unread means that one may turn up by itself, after a read or a claim.
-func (s *state) nextFor(now int64, sel *selection, it *item, out *effects) presence {
+func (s *state) nextFor(now int64, sel *selection, it *item, out *Effects) presence {
 	switch {
 	case sel == nil && s.order != nil:
 		return absent // no message has been passed over
@@ -229,7 +229,7 @@ func (s *state) nextFor(now int64, sel *selection, it *item, out *effects) prese
 }
 
 // first is nextFor for the head of the queue.
-func (s *state) first(now int64, it *item, out *effects) presence {
+func (s *state) first(now int64, it *item, out *Effects) presence {
 	for p := s.ready.peek(); p != nil && !s.pausesSubscription(); p = s.ready.peek() {
 		if why := s.spoilt(now, p); why != "" {
 			s.ready.pop(it)
@@ -249,7 +249,7 @@ func (s *state) first(now int64, it *item, out *effects) presence {
 }
 
 // nextIn is nextFor for one level.
-func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *effects) presence {
+func (s *state) nextIn(now int64, sel *selection, level uint8, it *item, out *Effects) presence {
 	v := &sel.sieves[level]
 	for !s.pausesSubscription() {
 		if v.matches.len() == 0 {

@@ -16,8 +16,8 @@ type state struct {
 	set     *Settings // replaced, never changed; shared by queues that have none
 	history *history  // nil until the queue is used
 	depot   *depot
-	shelf   *shelf   // nil until the queue has used its log
-	guests  []*Guest // other nodes that use the queue
+	shelf   *shelf  // nil until the queue has used its log
+	peers   []*Peer // other nodes that use the queue
 	*live
 
 	seq      uint64
@@ -56,11 +56,11 @@ const (
 	refused          // the queue is full
 	pending          // accepted; confirmed when the message is on disk
 	coming           // in the log; accepted and confirmed when it is committed
-	passed           // refused, and appended to effects.dead as a dead letter
+	passed           // refused, and appended to Effects.dead as a dead letter
 )
 
 // publish handles a new message. m is borrowed from the publisher.
-func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
+func (s *state) publish(now int64, m *amqp.Message, out *Effects) outcome {
 	s.count().Published++
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for m
@@ -129,7 +129,7 @@ func (s *state) publish(now int64, m *amqp.Message, out *effects) outcome {
 }
 
 // turnAway dead-letters a borrowed message that does not enter the queue.
-func (s *state) turnAway(m *amqp.Message, why Reason, out *effects) outcome {
+func (s *state) turnAway(m *amqp.Message, why Reason, out *Effects) outcome {
 	s.died(why)
 	if !s.set.DeadLetter {
 		return refused
@@ -145,13 +145,13 @@ func (s *state) enqueue(now int64, it *item) {
 
 // send delivers an item to c. held is true if the queue holds a reference to the message; a delivery that needs no
 // acknowledgement releases that reference, and the result is then nil.
-func (s *state) send(c *Consumer, it *item, held bool, out *effects) (unsettled *delivery) {
+func (s *state) send(c *Consumer, it *item, held bool, out *Effects) (unsettled *delivery) {
 	if len(c.batch) == 0 {
 		out.touched = append(out.touched, c)
 	}
 	c.batch = append(c.batch, Delivery{})
 	d := &c.batch[len(c.batch)-1]
-	c.room -= it.msg.Footprint() + deliverOverhead // deliver may release the message
+	c.room -= it.msg.Footprint() + DeliveryOverhead // deliver may release the message
 	size := it.msg.Size
 	s.deliver(d, it, c.queue, c.NoAck && held)
 	if c.NoAck {
@@ -189,11 +189,11 @@ func (s *state) deliver(d *Delivery, it *item, q *Queue, last bool) {
 	}
 }
 
-// deliverOverhead is the approximate size of a delivery's framing, in bytes.
-const deliverOverhead = 64
+// DeliveryOverhead is the approximate size of a delivery's framing, in bytes.
+const DeliveryOverhead = 64
 
 // pump delivers ready messages to consumers that can take them.
-func (s *state) pump(now int64, out *effects) {
+func (s *state) pump(now int64, out *Effects) {
 	s.dirty = false
 	if s.cfg.Subscribed == nil {
 		s.trim(out) // requeued messages over a limit are dropped even if a consumer waits, as in RabbitMQ
@@ -230,7 +230,7 @@ func (s *state) pump(now int64, out *effects) {
 }
 
 // pumpOvertaking is pump for a queue whose messages may overtake each other.
-func (s *state) pumpOvertaking(now int64, out *effects) {
+func (s *state) pumpOvertaking(now int64, out *Effects) {
 	if s.selecting() {
 		s.pumpSelected(now, out)
 	}
@@ -272,7 +272,7 @@ func (s *state) over() bool {
 }
 
 // trim drops messages from the head until the queue is within its limits, if its overflow mode is DropHead.
-func (s *state) trim(out *effects) {
+func (s *state) trim(out *Effects) {
 	for s.over() && s.ready.peek() != nil {
 		var it item
 		s.ready.pop(&it)
@@ -282,7 +282,7 @@ func (s *state) trim(out *effects) {
 
 // drop removes an item, and dead-letters it if the queue has a dead-letter exchange. In a halted queue the message
 // stays in the log.
-func (s *state) drop(it item, why Reason, out *effects) {
+func (s *state) drop(it item, why Reason, out *Effects) {
 	if s.halted {
 		it.msg.Release(1)
 		return
@@ -309,11 +309,11 @@ func (s *state) drop(it item, why Reason, out *effects) {
 	out.dead = append(out.dead, deadLetter{msg: it.msg, reason: why, settings: *s.set, seq: it.seq, logged: it.logged})
 }
 
-// A verdict is how a delivery is settled.
-type verdict uint8
+// A Verdict is how a delivery is settled.
+type Verdict uint8
 
 const (
-	acked verdict = iota
+	acked Verdict = iota
 	rejected
 	failed   // requeue: a consumer failed to process it
 	returned // requeue, without an indication of failure
@@ -324,7 +324,7 @@ const (
 )
 
 // settle ends a delivery. It does nothing if h was settled before.
-func (s *state) settle(now int64, h Handle, v verdict, out *effects) {
+func (s *state) settle(now int64, h Handle, v Verdict, out *Effects) {
 	d, ok := s.unacked.take(h)
 	if !ok {
 		return
@@ -410,7 +410,7 @@ func (s *state) setDeliveries(it *item, n uint32) {
 }
 
 // giveBack requeues an item at its old position, at once or after the retry delay.
-func (s *state) giveBack(now int64, it item, why verdict) {
+func (s *state) giveBack(now int64, it item, why Verdict) {
 	it.deliveries++
 	it.redeliver = true
 	s.setDeliveries(&it, it.deliveries)
@@ -462,7 +462,7 @@ func (s *state) restore(now int64, it item) {
 }
 
 // finish completes the work that the events of a batch have left. It is called after each batch.
-func (s *state) finish(now int64, q *Queue, out *effects) {
+func (s *state) finish(now int64, q *Queue, out *Effects) {
 	if s.halted {
 		return
 	}
@@ -518,7 +518,7 @@ func (s *state) finish(now int64, q *Queue, out *effects) {
 
 // get delivers the first message for basic.get. If that message has to be read or claimed first, get returns a channel
 // to wait for before trying again.
-func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects) (got bool, later <-chan struct{}) {
+func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *Effects) (got bool, later <-chan struct{}) {
 	s.lastUsed, s.disk.gets = now, true
 	s.pump(now, out)
 	s.expire(now, out)
@@ -562,7 +562,7 @@ func (s *state) get(now int64, sess Session, noAck bool, q *Queue, out *effects)
 
 // takeNext removes the message for a basic.get, and returns the ID of its key. If there is none, waits reports whether
 // one has to be read or claimed first.
-func (s *state) takeNext(now int64, it *item, out *effects) (key keyID, ok, waits bool) {
+func (s *state) takeNext(now int64, it *item, out *Effects) (key keyID, ok, waits bool) {
 	s.selections.round++
 	plain := s.selections.plain
 	found := s.nextFor(now, plain, it, out)

@@ -13,7 +13,7 @@ func TestStopDropsNotes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		served := New(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
 		defer served.Remove()
-		q := NewAway(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
+		q := NewProxy(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax)
 		q.Follow(connect(t, q, served).ends[0])
 		q.Stats() // opens the conversation
 		m := amqp.Compose("", "q", &amqp.Properties{}, nil)
@@ -35,7 +35,7 @@ func TestStopDropsNotes(t *testing.T) {
 // Serve does not wait. If it has not taken effect when the node stops, the queue may be paused a moment later.
 func TestStopWhileServeIsPending(t *testing.T) {
 	withStream(t, func(r *streamRig) {
-		q, busy := NewAway(Config{Name: "q", Durable: true}, NoSettings(), r, DefaultInboxMax), make(chan struct{})
+		q, busy := NewProxy(Config{Name: "q", Durable: true}, NoSettings(), r, DefaultInboxMax), make(chan struct{})
 		q.post(atOnce, func(int64) { <-busy }, nil)
 		open := func() Log { return r.store.Queue(2) }
 		q.Serve(Storage{Open: open, Cache: &r.cache, Mode: func() Mode { return Paused }})

@@ -194,7 +194,7 @@ func (l *letterInFlight) report(ok bool) {
 	}
 	q.post(inTurn, func(int64) {
 		s := &q.state
-		if q.away != nil || s.term != l.term {
+		if q.proxy != nil || s.term != l.term {
 			end()
 			return
 		}

@@ -21,10 +21,10 @@ import (
 // only before it changes the log.
 type stream struct {
 	// immutable
-	q       *Queue
-	owner   StreamOwner
-	account *Account
-	front   uint64 // identifies this node's publishes to the stream, whichever node serves it
+	q          *Queue
+	owner      StreamOwner
+	account    *Account
+	producerID uint64 // identifies this node's publishes to the stream, whichever node serves it
 
 	deleted  atomic.Bool   // set before any client hears of the deletion
 	watching atomic.Bool   // this node has consumers
@@ -116,7 +116,7 @@ type tally struct {
 
 // contact is the state of a stream that another node serves.
 type contact struct {
-	conversation uint64 // away.conversation in which the consumers were reported; 0: none
+	conversation uint64 // Proxy.conversation in which the consumers were reported; 0: none
 	consumers    int    // number that was reported
 	followers    int    // likewise
 	reportAt     int64  // when the tally is due; 0: it is empty
@@ -137,14 +137,14 @@ const (
 )
 
 func newStream(q *Queue) rules {
-	st := &stream{q: q, owner: q.owner.(StreamOwner), account: q.account(), front: rand.Uint64() | 1}
+	st := &stream{q: q, owner: q.owner.(StreamOwner), account: q.account(), producerID: rand.Uint64() | 1}
 	st.writer.marks.usage.account, st.cache.account = st.account, st.account
 	return st
 }
 
 // stream returns the rules of a stream, nil for any other queue.
 func (q *Queue) stream() *stream {
-	st, _ := q.rules.(*stream)
+	st, _ := q.engine.(*stream)
 	return st
 }
 
@@ -183,7 +183,7 @@ func (q *Queue) errUnsupported(operation string) error {
 	return amqp.Errorf(amqp.NotImplemented, "%s not supported by stream queues %s", operation, &q.cfg)
 }
 
-func (st *stream) step(now int64, events []Event, out *effects) {
+func (st *stream) step(now int64, events []Event, out *Effects) {
 	q, s := st.q, &st.q.state
 	for i := range events {
 		switch ev := &events[i]; {
@@ -194,8 +194,8 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		case ev.kind == kindResume:
 			st.readers.resume()
 			out.answer(ev)
-		case q.away != nil:
-			q.away.apply(now, events[i:i+1], out)
+		case q.proxy != nil:
+			q.proxy.apply(now, events[i:i+1], out)
 		case ev.kind == kindPublish:
 			st.take(now, ev, out)
 		case (ev.kind == kindDurable || ev.kind == kindFailed) && ev.term == s.term:
@@ -208,12 +208,12 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 	switch {
 	case s.closed():
 		st.close(out)
-	case q.away != nil:
+	case q.proxy != nil:
 		st.followTail(now)
 		st.deliver(now, out)
 		st.report(now)
 		st.runGroups(now)
-		q.away.finish(now, out)
+		q.proxy.finish(now, out)
 	default:
 		st.write(now)
 		st.hurry(now, out)
@@ -227,7 +227,7 @@ func (st *stream) step(now int64, events []Event, out *effects) {
 		st.runFeed(now)
 	}
 	out.flush(q)
-	for _, g := range s.guests {
+	for _, g := range s.peers {
 		st.tell(g)
 		g.flush()
 	}
@@ -237,7 +237,7 @@ func (st *stream) deadline() int64 {
 	at := sooner(st.cache.deadline(), sooner(st.writer.cutAt, st.writer.refuseAt))
 	at = sooner(at, sooner(st.groupsDeadline(), st.storeAt))
 	at = sooner(at, st.feed.deadline())
-	if a := st.q.away; a != nil {
+	if a := st.q.proxy; a != nil {
 		at = sooner(sooner(at, a.deadline()), sooner(st.contact.pendingAt, st.contact.reportAt))
 	}
 	return at
@@ -267,7 +267,7 @@ func (st *stream) advance(last, next uint64) {
 
 // rewind handles the loss of committed chunks, which happens only if all complete copies are gone. Their offsets will
 // be used again, so the consumers' positions mean nothing any more.
-func (st *stream) rewind(last, next uint64, out *effects) {
+func (st *stream) rewind(last, next uint64, out *Effects) {
 	for _, r := range st.readers.slots {
 		if r != nil && r.progress != nil {
 			r.progress.owns = false // its offset would make the group skip new messages
@@ -282,8 +282,8 @@ func (st *stream) rewind(last, next uint64, out *effects) {
 	}
 }
 
-// tell sends the end of the stream to a guest that has consumers, if it has changed.
-func (st *stream) tell(g *Guest) {
+// tell sends the end of the stream to a peer that has consumers, if it has changed.
+func (st *stream) tell(g *Peer) {
 	st.tellFirst(g)
 	if g.readers > 0 && g.told != st.last+1 {
 		g.told = st.last + 1
@@ -293,7 +293,7 @@ func (st *stream) tell(g *Guest) {
 }
 
 // heardGuest handles the notes to the serving node that only streams have.
-func (st *stream) heardGuest(g *Guest, n *rpc.Note) {
+func (st *stream) heardGuest(g *Peer, n *rpc.Note) {
 	switch {
 	case n.Kind == rpc.Report:
 		g.reported(n)
@@ -307,7 +307,7 @@ func (st *stream) heardGuest(g *Guest, n *rpc.Note) {
 }
 
 // heardLeader handles the notes from the serving node that only streams have.
-func (st *stream) heardLeader(n *rpc.Note, out *effects) {
+func (st *stream) heardLeader(n *rpc.Note, out *Effects) {
 	switch n.Kind {
 	case rpc.Elected:
 		st.heardElected(n.Consumer, n.Has(rpc.Accepted))
@@ -321,7 +321,7 @@ func (st *stream) heardLeader(n *rpc.Note, out *effects) {
 }
 
 // heardTail handles a rpc.Tail.
-func (st *stream) heardTail(n *rpc.Note, out *effects) {
+func (st *stream) heardTail(n *rpc.Note, out *Effects) {
 	c := &st.contact
 	last, tail, next := n.Tail()
 	local, copied := st.committedHere()
@@ -360,7 +360,7 @@ func (st *stream) followTail(now int64) {
 
 // report sends the tally to the serving node: at once if the number of consumers has changed, else now and then.
 func (st *stream) report(now int64) {
-	c, a, n := &st.contact, st.q.away, st.readers.n+st.joining+st.followers()
+	c, a, n := &st.contact, st.q.proxy, st.readers.n+st.joining+st.followers()
 	if !a.open {
 		c.reportAt = 0
 		return
@@ -384,16 +384,16 @@ func (st *stream) report(now int64) {
 }
 
 // reported handles a rpc.Report.
-func (g *Guest) reported(n *rpc.Note) {
+func (p *Peer) reported(n *rpc.Note) {
 	var t tally
 	if n.More == nil || json.Unmarshal(n.More.Stats, &t) != nil {
 		return
 	}
-	if g.readers == 0 {
-		g.told, g.toldFirst = 0, 0
+	if p.readers == 0 {
+		p.told, p.toldFirst = 0, 0
 	}
-	g.readers, g.followed = t.Consumers, t.Followers > 0
-	g.q.state.count().add(&t)
+	p.readers, p.followed = t.Consumers, t.Followers > 0
+	p.q.state.count().add(&t)
 }
 
 // add adds the counters of t.
@@ -410,7 +410,7 @@ func (c *Counters) add(t *tally) {
 // consumers returns the number of consumers on this node and, if it serves the stream, on all others.
 func (st *stream) consumers() int {
 	n := st.readers.n + st.followers()
-	for _, g := range st.q.state.guests {
+	for _, g := range st.q.state.peers {
 		n += g.readers
 	}
 	return n
@@ -418,7 +418,7 @@ func (st *stream) consumers() int {
 
 func (st *stream) glance(g *glance) {
 	g.Consumers = st.consumers()
-	if st.q.away == nil {
+	if st.q.proxy == nil {
 		if st.groups != nil {
 			g.Consumers += st.groups.waiting
 		}
@@ -452,7 +452,7 @@ func (*stream) land() {}
 func (st *stream) drop() { st.deleted.Store(true) }
 
 // close releases the memory of a stream that is deleted or stopped.
-func (st *stream) close(out *effects) {
+func (st *stream) close(out *Effects) {
 	gone := st.q.state.final == deleted
 	st.deleted.Store(gone) // for a deletion by another node
 	st.writer.each(func(d *draft) {

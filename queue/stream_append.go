@@ -23,10 +23,10 @@ type writer struct {
 	room    chan struct{} // made when bytes exceeds incomingMax, closed when it has fallen to half
 	size    int           // of the entries that were appended last: a guess at the next ones
 
-	oldest, newest label      // first and last committed chunk; zero if there is none
-	end            chunk.Head // empty chunk at the end of the log: the next Offset and Position, and the last Time
-	begun          bool       // this node has appended since it began to serve the stream
-	failed         bool       // a chunk was refused, and end still counts it
+	oldest, newest label        // first and last committed chunk; zero if there is none
+	end            chunk.Header // empty chunk at the end of the log: the next Offset and Position, and the last Time
+	begun          bool         // this node has appended since it began to serve the stream
+	failed         bool         // a chunk was refused, and end still counts it
 
 	hold      hold
 	marks     marks
@@ -46,7 +46,7 @@ type writer struct {
 // A label is a chunk without its entries and its trailer.
 type label struct {
 	seq uint64 // number of its record
-	chunk.Head
+	chunk.Header
 }
 
 // A draft is a chunk that is not committed yet.
@@ -60,9 +60,9 @@ type draft struct {
 
 	published bool // some run is of messages, even if all are duplicates. Other drafts only have readers' marks
 
-	hashes  []uint32      // of the entries' filter values, in Format Stream
-	marks   []chunk.Mark  // changes
-	trailer chunk.Trailer // once it is appended
+	hashes  []uint32               // of the entries' filter values, in Format Stream
+	marks   []chunk.TrackingRecord // changes
+	trailer chunk.Trailer          // once it is appended
 }
 
 // addRun adds a publish.
@@ -100,7 +100,7 @@ type run struct {
 }
 
 // answer confirms or refuses the publishes.
-func (r *run) answer(ok bool, out *effects) {
+func (r *run) answer(ok bool, out *Effects) {
 	if r.from == nil {
 		return
 	}
@@ -166,12 +166,12 @@ func (w *writer) reset() {
 		close(w.room)
 	}
 	account := w.marks.usage.account
-	account.track(-w.marks.usage.memory)
+	account.Track(-w.marks.usage.memory)
 	*w = writer{}
 	w.marks.usage.account = account
 }
 
-func (st *stream) take(now int64, ev *Event, out *effects) {
+func (st *stream) take(now int64, ev *Event, out *Effects) {
 	s, w := &st.q.state, &st.writer
 	r := run{from: ev.from, pub: ev.seq, n: 1, role: ev.role}
 	// Dead letters cannot be slowed down, but their source sends them again.
@@ -179,17 +179,17 @@ func (st *stream) take(now int64, ev *Event, out *effects) {
 		r.answer(false, out)
 		return
 	}
-	if guest, ok := ev.from.(*memory); ok {
-		r.producer, r.number = guest.front, ev.seq
+	if peer, ok := ev.from.(*memory); ok {
+		r.producer, r.number = peer.producerID, ev.seq
 	} else if s.depot.mode != nil {
 		w.numbered++
-		r.producer, r.number = st.front, w.numbered
+		r.producer, r.number = st.producerID, w.numbered
 	}
 	st.add(now, ev.msg, &r, out)
 }
 
 // add adds a borrowed message to the last draft, unless its number has been seen before.
-func (st *stream) add(now int64, m *amqp.Message, r *run, out *effects) {
+func (st *stream) add(now int64, m *amqp.Message, r *run, out *Effects) {
 	w := &st.writer
 	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) {
 		r.repeat = true
@@ -200,7 +200,7 @@ func (st *stream) add(now int64, m *amqp.Message, r *run, out *effects) {
 		}
 		return
 	}
-	if r.role == enveloped {
+	if r.role == command {
 		st.addEnvelope(m, r, out)
 		return
 	}
@@ -303,17 +303,17 @@ func (st *stream) write(now int64) {
 
 // hurry refuses this node's dead letters if they are not committed soon after Halt. The node waits for their answers
 // before it stops, and a stream may wait for a lease or for mirrors without a limit.
-func (st *stream) hurry(now int64, out *effects) {
+func (st *stream) hurry(now int64, out *Effects) {
 	switch w := &st.writer; {
 	case !st.q.state.halted || w.idle() || st.mode() == Direct:
 		w.refuseAt = 0
 	case w.refuseAt == 0:
-		w.refuseAt = now + haltPatience
+		w.refuseAt = now + HaltTimeout
 	case now >= w.refuseAt:
 		w.refuseAt = 0
 		w.each(func(d *draft) {
 			for i := range d.runs {
-				if r := &d.runs[i]; r.role.isLetter() && r.producer == st.front {
+				if r := &d.runs[i]; r.role.isLetter() && r.producer == st.producerID {
 					r.answer(false, out)
 					r.from = nil
 				}
@@ -373,11 +373,11 @@ func (st *stream) append(now int64) {
 		if d.Format == chunk.Stream {
 			d.CRC = crc32.ChecksumIEEE(d.data)
 		}
-		w.end = chunk.Head{Offset: d.End(), Position: d.Position + d.Size, Time: d.Time}
+		w.end = chunk.Header{Offset: d.End(), Position: d.Position + d.Size, Time: d.Time}
 		for k := range d.runs {
 			w.producers.store(now, &d.runs[k])
 		}
-		head := chunk.AppendHead(make([]byte, 0, chunkOverhead), &d.Head, w.producers.list)
+		head := chunk.AppendHeader(make([]byte, 0, chunkOverhead), &d.Header, w.producers.list)
 		d.trailer = w.marks.trailer(d)
 		tail := chunk.AppendTrailer(head[len(head):], head, &d.trailer)
 		w.allowance.spend(now, chunkOverhead+len(tail), d.Size)
@@ -394,7 +394,7 @@ func (st *stream) append(now int64) {
 }
 
 // stored answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
-func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
+func (st *stream) stored(now int64, upTo uint64, ok bool, out *Effects) {
 	w, n := &st.writer, 0
 	var fresh, fed []cached
 	near, room := ok && st.feed.near(), 4*partBytes // the subscriptions read the rest from the log
@@ -432,7 +432,7 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 	w.flying = slices.Delete(w.flying, 0, n)
 	if fed != nil {
 		b := &block{from: fed[0].seq, to: fed[len(fed)-1].seq, chunks: fed}
-		p, _ := st.feed.take(b, 0, math.MaxInt, st.feed.extent().epoch)
+		p, _ := st.feed.take(b, 0, math.MaxInt, st.feed.extent().Epoch)
 		p.release()
 	}
 	if fresh != nil {
@@ -442,7 +442,7 @@ func (st *stream) stored(now int64, upTo uint64, ok bool, out *effects) {
 }
 
 // resolve ends a draft, which is committed if ok. With cached the caller takes over its buffer.
-func (st *stream) resolve(d *draft, ok, cached bool, out *effects) {
+func (st *stream) resolve(d *draft, ok, cached bool, out *Effects) {
 	w := &st.writer
 	w.bytes -= d.bytes
 	w.marks.resolve(d, ok)
@@ -453,7 +453,7 @@ func (st *stream) resolve(d *draft, ok, cached bool, out *effects) {
 }
 
 // refuseWaiting refuses the drafts behind a refused chunk. They were checked for duplicates as if it had been stored.
-func (st *stream) refuseWaiting(out *effects) {
+func (st *stream) refuseWaiting(out *Effects) {
 	w := &st.writer
 	for _, d := range w.waiting {
 		st.resolve(d, false, false, out)
@@ -462,7 +462,7 @@ func (st *stream) refuseWaiting(out *effects) {
 }
 
 // answer answers a run whose chunk is committed if ok. A repeat is confirmed only if the stream has its message.
-func (st *stream) answer(r *run, ok bool, out *effects) {
+func (st *stream) answer(r *run, ok bool, out *Effects) {
 	p := &st.writer.producers
 	if r.repeat {
 		ok = p.has(r.producer, r.number)
@@ -470,7 +470,7 @@ func (st *stream) answer(r *run, ok bool, out *effects) {
 		p.unstore(r)
 	}
 	r.answer(ok, out)
-	if r.producer == st.front {
+	if r.producer == st.producerID {
 		p.forget(r.producer, r.number+uint64(r.n)-1)
 	}
 }
@@ -484,7 +484,7 @@ func (st *stream) recover() {
 	oldest, newest, tail, _ := f.ends(s.seq) // fails only if the log is gone
 	w.oldest, w.newest, st.tail = oldest.label, newest.label, tail
 	// An unreadable chunk at the end may have been confirmed, so all offsets that it can have used stay unused.
-	w.end = chunk.Head{
+	w.end = chunk.Header{
 		Offset:   newest.End() + (s.seq-newest.seq)*chunk.MaxCount,
 		Position: newest.Position + newest.Size,
 		Time:     newest.Time,
@@ -519,12 +519,12 @@ func (st *stream) recover() {
 // subscriptions do not take it for a cut one. next is the first readable chunk, if there is one. Until the awaited
 // chunk is read, its label has the lowest offset that it can have.
 func (w *writer) awaitOldest(next found) {
-	end := next.Head
+	end := next.Header
 	if next.seq == 0 {
-		end = chunk.Head{Offset: w.end.Offset, Time: clock.Millis()}
+		end = chunk.Header{Offset: w.end.Offset, Time: clock.Millis()}
 	}
 	count := min(end.Offset, next.lost*chunk.MaxCount, math.MaxUint32)
-	head := chunk.Head{Offset: end.Offset - count, Count: uint32(count), Time: end.Time, Position: end.Position}
+	head := chunk.Header{Offset: end.Offset - count, Count: uint32(count), Time: end.Time, Position: end.Position}
 	w.oldest = label{next.awaited, head}
 	if next.seq == 0 {
 		w.newest = w.oldest
@@ -533,7 +533,7 @@ func (w *writer) awaitOldest(next found) {
 
 // takeOver continues a stream that another node has served. The unanswered publishes in a keep their numbers, by which
 // those that the log has already are recognised.
-func (st *stream) takeOver(now int64, a *away, out *effects) {
+func (st *stream) takeOver(now int64, a *Proxy, out *Effects) {
 	s, w := &st.q.state, &st.writer
 	if s.seq < st.last {
 		st.rewind(s.seq, w.end.Offset, out)
@@ -543,11 +543,12 @@ func (st *stream) takeOver(now int64, a *away, out *effects) {
 		st.electAt = now + electAfter
 	}
 	st.reseat()
-	w.producers.forget(st.front, a.sent.first)
+	w.producers.forget(st.producerID, a.sent.first)
 	w.numbered = a.sent.last()
 	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
 		if p := a.sent.at(k); p.msg != nil {
-			st.add(now, p.msg, &run{from: p.from, pub: p.seq, producer: st.front, number: k, n: 1, role: p.role}, out)
+			r := run{from: p.from, pub: p.seq, producer: st.producerID, number: k, n: 1, role: p.role}
+			st.add(now, p.msg, &r, out)
 			a.resolve(k, false, nil)
 		}
 	}
@@ -555,12 +556,12 @@ func (st *stream) takeOver(now int64, a *away, out *effects) {
 }
 
 // cease leaves the unanswered publishes of this node's clients to a, with their numbers. Other nodes repeat their own.
-func (st *stream) cease(_ int64, a *away) {
+func (st *stream) cease(_ int64, a *Proxy) {
 	w := &st.writer
 	w.each(func(d *draft) {
 		rest := d.data
 		for _, r := range d.runs {
-			if r.repeat && r.producer == st.front { // from takeOver, so its message is committed or will never be
+			if r.repeat && r.producer == st.producerID { // from takeOver, so its message is committed or will never be
 				st.answer(&r, false, &st.q.work.out)
 			}
 			if m := r.envelope; m != nil {
@@ -568,10 +569,10 @@ func (st *stream) cease(_ int64, a *away) {
 				a.sent.skipTo(r.number - 1)
 				a.sent.add(publish{msg: m, from: r.from, seq: r.pub, memory: servedHere, role: r.role})
 			}
-			for i := uint64(0); i < uint64(r.n) && !r.repeat && r.role != enveloped; i++ {
+			for i := uint64(0); i < uint64(r.n) && !r.repeat && r.role != command; i++ {
 				var e chunk.Entry
 				rest, _ = e.Parse(rest)
-				if r.producer != st.front {
+				if r.producer != st.producerID {
 					continue
 				}
 				var m amqp.Message

@@ -54,10 +54,10 @@ func (l *Load) add(more Load, limit int) bool {
 	return true
 }
 
-// An Enveloper makes the events of the stream protocol. Each carries an envelope: a message whose body is the items and
-// whose address has the other fields. So it is forwarded to the serving node, repeated to the next one and recognised
-// there like any publish. The zero Enveloper is ready for use, by one goroutine.
-type Enveloper struct {
+// An CommandEncoder makes the events of the stream protocol. Each carries an envelope: a message whose body is the
+// items and whose address has the other fields. So it is forwarded to the serving node, repeated to the next one and
+// recognised there like any publish. The zero Enveloper is ready for use, by one goroutine.
+type CommandEncoder struct {
 	slab []byte // for addresses and headers
 }
 
@@ -76,7 +76,7 @@ const (
 // Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep it until the
 // event is submitted. from gets the answer under the number seq; a deleted stream refuses the batch. If
 // the stream has no room for a new Reference, an Appellant is told NoRoomForName.
-func (e *Enveloper) Publish(buf *amqp.Buffer, b *Batch, from Publisher, seq uint64) Event {
+func (e *CommandEncoder) Publish(buf *amqp.Buffer, b *Batch, from Publisher, seq uint64) Event {
 	var op operation
 	if b.Filtered {
 		op |= opFiltered
@@ -84,13 +84,13 @@ func (e *Enveloper) Publish(buf *amqp.Buffer, b *Batch, from Publisher, seq uint
 	if b.Follows {
 		op |= opFollows
 	}
-	return Event{msg: e.wrap(buf, op, b.After, b.Tracker, b.Reference, b.Items), from: from, seq: seq, role: enveloped}
+	return Event{msg: e.wrap(buf, op, b.After, b.Tracker, b.Reference, b.Items), from: from, seq: seq, role: command}
 }
 
 // StoreOffset returns the event that stores an offset under a reference of at most 255 bytes. buf is as for Publish.
 // A stream that has no room for a new reference only reports that to its Account.
-func (e *Enveloper) StoreOffset(buf *amqp.Buffer, t Tracker, reference string, offset uint64) Event {
-	return Event{msg: e.wrap(buf, opStore, offset, t, reference, nil), role: enveloped}
+func (e *CommandEncoder) StoreOffset(buf *amqp.Buffer, t Tracker, reference string, offset uint64) Event {
+	return Event{msg: e.wrap(buf, opStore, offset, t, reference, nil), role: command}
 }
 
 const (
@@ -98,7 +98,7 @@ const (
 	slabBytes   = 2 << 10        // shared by the envelopes that an Enveloper makes in a row
 )
 
-func (e *Enveloper) wrap(
+func (e *CommandEncoder) wrap(
 	buf *amqp.Buffer, op operation, number uint64, t Tracker, reference string, items []byte,
 ) *amqp.Message {
 	if t.Shares {
@@ -117,7 +117,7 @@ func (e *Enveloper) wrap(
 }
 
 // addEnvelope carries out a borrowed envelope.
-func (st *stream) addEnvelope(m *amqp.Message, r *run, out *effects) {
+func (st *stream) addEnvelope(m *amqp.Message, r *run, out *Effects) {
 	w := &st.writer
 	fields, name := amqp.SplitAddress(m.Address)
 	op, number := operation(fields[0])&^opShares, binary.BigEndian.Uint64(fields[1:])
@@ -133,7 +133,7 @@ func (st *stream) addEnvelope(m *amqp.Message, r *run, out *effects) {
 			r.answer(false, out)
 			return
 		}
-		if st.account.lowOnDisk() || w.allowance.spent() && w.marks.has(key) { // consumers must not fill the disk
+		if st.account.LowOnDisk() || w.allowance.spent() && w.marks.has(key) { // consumers must not fill the disk
 			w.marks.edit(key, number)
 			r.answer(true, out)
 			return
@@ -160,7 +160,7 @@ func (st *stream) addEnvelope(m *amqp.Message, r *run, out *effects) {
 		st.answer(r, true, out)
 		return
 	}
-	if r.producer == st.front { // cease needs it, and cannot rebuild it from the entries
+	if r.producer == st.producerID { // cease needs it, and cannot rebuild it from the entries
 		r.envelope = st.q.state.adopt(m)
 		w.charge(d, m.Footprint())
 	}

@@ -43,7 +43,7 @@ func (c *batchClient) send(ids ...uint64) {
 		b = fmt.Appendf(be.AppendUint32(b, uint32(c.size)), "%-*d", c.size, id)
 	}
 	c.Items = b
-	c.q.Submit([]Event{new(Enveloper).Publish(buf, &c.Batch, c.streamRig, ids[0])})
+	c.q.Submit([]Event{new(CommandEncoder).Publish(buf, &c.Batch, c.streamRig, ids[0])})
 	c.Follows, c.After = c.Reference != "", max(c.After, slices.Max(ids))
 }
 
@@ -56,14 +56,14 @@ func (c *batchClient) batch(ids ...uint64) {
 func storeOffset(q *Queue, reference string, offset uint64) {
 	buf := amqp.NewBuffer(0)
 	defer buf.Release(1)
-	q.Submit([]Event{new(Enveloper).StoreOffset(buf, Tracker{}, reference, offset)})
+	q.Submit([]Event{new(CommandEncoder).StoreOffset(buf, Tracker{}, reference, offset)})
 }
 
 // markOf returns a mark as text: its value, "none", or an error.
 func markOf(q *Queue, kind chunk.Kind, reference string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	switch value, ok, err := q.Mark(ctx, chunk.Key{Kind: kind, Reference: reference}); {
+	switch value, ok, err := q.QueryTracking(ctx, chunk.Key{Kind: kind, Reference: reference}); {
 	case err != nil:
 		return err.Error()
 	case ok:
@@ -113,7 +113,7 @@ func (c *chunkClient) Deliver(ch *Chunk) {
 		n++
 	}
 	if n == 0 || n != int(ch.Entries) || n != int(ch.Count) || ch.CRC != crc32.ChecksumIEEE(ch.Data) {
-		c.t.Errorf("chunk %+v has %d entries with CRC %d", ch.Head, n, crc32.ChecksumIEEE(ch.Data))
+		c.t.Errorf("chunk %+v has %d entries with CRC %d", ch.Header, n, crc32.ChecksumIEEE(ch.Data))
 	}
 	c.chunks, c.committed = c.chunks+1, ch.Committed
 }
@@ -310,7 +310,7 @@ func TestStreamOfBothFormats(t *testing.T) {
 			s := &ChunkSubscription{Start: AtFirst(), Credit: 9}
 			s.Filters, s.Unfiltered = strings.Fields(tt.values), tt.unfiltered
 			r.want("subscription with "+tt.values, r.subscribe(r.q, s).numbers, tt.chunks)
-			args := []any{offsetHeader, "first", unfilteredArgument, tt.unfiltered}
+			args := []any{OffsetHeader, "first", unfilteredArgument, tt.unfiltered}
 			var values amqp.Array
 			for _, v := range s.Filters {
 				values = append(values, v)

@@ -91,7 +91,7 @@ func blockOf(from, to uint64, list []store.Message) *block {
 	ended := false
 	for i := range list {
 		rec := &list[i]
-		head, rest, err := chunk.ParseHead(rec.Address)
+		head, rest, err := chunk.ParseHeader(rec.Address)
 		trailer, terr := chunk.ParseTrailer(rec.Address, rec.Props)
 		good := rec.Err == nil && err == nil && terr == nil
 		ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1)
@@ -187,7 +187,7 @@ func (c *blocks) add(now int64, b *block, budget *Cache) {
 	bytes := 4 << 10 // the smallest buffer
 	for i := range b.chunks {
 		k := &b.chunks[i]
-		bytes += len(k.data) + len(k.other) + len(k.trailer.Filter) + len(k.trailer.Marks) + cachedOverhead
+		bytes += len(k.data) + len(k.other) + len(k.trailer.Filter) + len(k.trailer.Tracking) + cachedOverhead
 	}
 	b.used, c.list = now, append(c.list, b)
 	c.charge(b, int64(bytes))
@@ -200,7 +200,7 @@ func (c *blocks) charge(b *block, n int64) {
 		b.bytes += n
 		c.bytes += n
 		c.budget.Add(n)
-		c.account.cache(n)
+		c.account.Cache(n)
 	}
 }
 
@@ -236,7 +236,7 @@ func (c *blocks) trim(now int64, consumers int) {
 	}
 	// One block stays whatever its size, or a large message would be read again for each consumer.
 	for len(c.list) > blocksMax || c.bytes > blocksBytesMax && len(c.list) > 1 ||
-		len(c.list) > consumers && c.budget.Full() || !c.account.mayCache(c.bytes) {
+		len(c.list) > consumers && c.budget.Full() || !c.account.MayCache(c.bytes) {
 		oldest := slices.MinFunc(c.list, func(a, b *block) int { return cmp.Compare(a.used, b.used) })
 		c.drop(func(b *block) bool { return b == oldest })
 	}

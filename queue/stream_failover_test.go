@@ -51,7 +51,7 @@ func withStreamNodes(t *testing.T, f func(n *streamNodes)) {
 		r.q.Stop()
 		n := &streamNodes{streamRig: r}
 		for i := range n.nodes {
-			n.nodes[i] = NewAway(streamConfig, r.set, r, DefaultInboxMax)
+			n.nodes[i] = NewProxy(streamConfig, r.set, r, DefaultInboxMax)
 			n.copies[i].rig = r
 			n.nodes[i].UseCopies(&n.copies[i])
 			defer n.nodes[i].Stop()
@@ -167,7 +167,7 @@ func TestStreamWaitsForLeader(t *testing.T) {
 		n.submit(n.nodes[0], 2, 20)
 		time.Sleep(time.Hour)
 		n.nodes[0].Halt()
-		time.Sleep(2 * haltPatience * time.Millisecond)
+		time.Sleep(2 * HaltTimeout * time.Millisecond)
 		synctest.Wait()
 		n.want("refused", n.nacks, "4-5")
 	})
@@ -208,7 +208,7 @@ func TestStreamCountsMemoryOnAllNodes(t *testing.T) {
 	withStreamNodes(t, func(n *streamNodes) {
 		n.submit(n.nodes[0], 100, 1000)
 		synctest.Wait()
-		n.consume(n.nodes[1], 1, offsetHeader, "first")
+		n.consume(n.nodes[1], 1, OffsetHeader, "first")
 		if n.cache.Used() < 100_000 {
 			t.Errorf("%d bytes count against the cache", n.cache.Used())
 		}

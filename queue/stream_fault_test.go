@@ -25,7 +25,7 @@ func TestStreamCeasesInLittleMemory(t *testing.T) {
 		n.paused.Store(true)
 		n.submit(n.nodes[0], 100, 20)
 		n.nodes[0].Follow(nil)
-		if sent := &n.nodes[0].away.sent; !sent.at(sent.last()).msg.Fills() {
+		if sent := &n.nodes[0].proxy.sent; !sent.at(sent.last()).msg.Fills() {
 			t.Error("a message keeps a buffer of more than twice its size")
 		}
 	})
@@ -40,7 +40,7 @@ func TestStreamReadsPastFailingReads(t *testing.T) {
 		for offset := range int64(blockReadsMax + 1) {
 			c := new(streamClient)
 			c.Session, c.Prefetch, c.full = c, 100, true
-			c.Args = c.Args.With(offsetHeader, offset)
+			c.Args = c.Args.With(OffsetHeader, offset)
 			n.nodes[1].Consume(&c.Consumer, func() {})
 			clients = append(clients, c)
 		}
@@ -66,8 +66,8 @@ func TestStreamKeepsOldestChunkWhileNoCopyAnswers(t *testing.T) {
 			n.publish(chunks, 10, 20)
 			n.copies[1].silent.Store(1)
 			n.lead(1)
-			pass(10 * patience)
-			c := n.consume(n.nodes[1], 100, offsetHeader, "first")
+			pass(10 * LeaderTimeout)
+			c := n.consume(n.nodes[1], 100, OffsetHeader, "first")
 			n.want("meanwhile", c.offsets, "")
 			n.copies[1].silent.Store(0)
 			pass(10 * rereadAfter)
@@ -83,13 +83,13 @@ func TestStreamAwaitsOldestChunkOfCutStream(t *testing.T) {
 		n.q = n.nodes[0]
 		n.limit(func(set *Settings) { set.MaxBytes = 2000 })
 		n.publish(100, 10, 20)
-		pass(patience)
+		pass(LeaderTimeout)
 		stats, _ := n.q.Stats()
 		n.copies[1].silent.Store(stats.Stream.FirstChunk)
 		n.lead(1)
 		n.confirmed = nil
 		n.submit(n.nodes[1], 1, 20)
-		pass(3 * patience)
+		pass(3 * LeaderTimeout)
 		n.want("confirmed", n.confirmed, "1000")
 		n.copies[1].silent.Store(0)
 	})
@@ -118,7 +118,7 @@ func TestStreamSkipsOnlyDamageOnLaggingCopy(t *testing.T) {
 		n.q = n.nodes[0]
 		n.publish(1, 10, 20)
 		n.copies[1].committed.Store(1)
-		c := n.consume(n.nodes[1], 10, offsetHeader, "first")
+		c := n.consume(n.nodes[1], 10, OffsetHeader, "first")
 		n.publish(2, 10, 20)
 		n.flip(13, 20)
 		n.copies[1].committed.Store(2)
@@ -135,7 +135,7 @@ func TestStreamOvertakesAfterDamage(t *testing.T) {
 		n.q = n.nodes[0]
 		n.publish(2, 10, 20)
 		n.flip(13, 20)
-		c := n.consume(n.nodes[1], 1000, offsetHeader, "first")
+		c := n.consume(n.nodes[1], 1000, OffsetHeader, "first")
 		n.copies[1].silent.Store(100)
 		n.limit(func(set *Settings) { set.MaxBytes = 2000 })
 		n.publish(10, 10, 20)
@@ -157,7 +157,7 @@ func TestStreamStartWithoutLeader(t *testing.T) {
 		for _, q := range n.nodes {
 			q.Follow(nil)
 		}
-		first, next := n.consume(n.nodes[1], 100, offsetHeader, "first"), n.consume(n.nodes[2], 100)
+		first, next := n.consume(n.nodes[1], 100, OffsetHeader, "first"), n.consume(n.nodes[2], 100)
 		n.want("from the beginning of a stale copy", first.offsets, "0-9")
 		time.AfterFunc(3*surveyPatience, func() { n.lead(0) })
 		late := new(streamClient)
@@ -210,10 +210,10 @@ func TestStreamRefusesLettersWhenItStops(t *testing.T) {
 		m := amqp.Compose("", "s", &amqp.Properties{}, nil)
 		defer m.Release(1)
 		n.nodes[0].Post(PublishLetter(m, streamMover{n.streamRig}))
-		pass(2 * patience)
+		pass(2 * LeaderTimeout)
 		n.want("refused before", n.nacks, "")
 		n.nodes[0].Halt()
-		pass(5 * haltPatience)
+		pass(5 * HaltTimeout)
 		n.want("refused", n.nacks, "0")
 	})
 }
@@ -267,11 +267,12 @@ func TestStreamBoundsUnpackedChunks(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		for range chunks {
 			buf := amqp.NewBuffer(len(item))
-			r.q.Submit([]Event{new(Enveloper).Publish(buf, &Batch{Items: append(buf.Bytes()[:0], item...)}, nil, 0)})
+			batch := &Batch{Items: append(buf.Bytes()[:0], item...)}
+			r.q.Submit([]Event{new(CommandEncoder).Publish(buf, batch, nil, 0)})
 			buf.Release(1)
 		}
 		synctest.Wait()
-		c := r.consume(r.q, chunks-1, offsetHeader, "first")
+		c := r.consume(r.q, chunks-1, OffsetHeader, "first")
 		r.want("delivered", c.offsets, "0-28")
 		if used := r.cache.Used(); used > blocksBytesMax+2*size {
 			t.Errorf("the cache has %d bytes", used)

@@ -22,7 +22,7 @@ type feed struct {
 	leader    leadership
 
 	mu     sync.Mutex // guards the fields below
-	now    feedExtent
+	now    TailState
 	source Source // nil while the stream has no log
 	last   uint64 // last chunk with messages below now.next, or a later one
 	closed bool   // it has no followers any more
@@ -35,16 +35,16 @@ type leadership struct {
 	conversation uint64 // with another node
 }
 
-// A feedExtent describes the messages that a feed has.
-type feedExtent struct {
-	first, next uint64    // offset of the oldest message, and after the newest
-	newest      int64     // no message was stored later, Unix milliseconds
-	average     int64     // size of recent bodies, in bytes
-	version     uint64    // changes with first, next and leaders
-	epoch       uint32    // changes when the stream has lost committed messages
-	kept        uint64    // offset of the first message that was lost then
-	leaders     uint32    // changes when the stream gets or loses a leader
-	former      watermark // end of the stream at that moment; the pages may have these messages
+// A TailState describes the messages that a feed has.
+type TailState struct {
+	First, Next   uint64    // offset of the oldest message, and after the newest
+	Newest        int64     // no message was stored later, Unix milliseconds
+	AverageSize   int64     // size of recent bodies, in bytes
+	Version       uint64    // changes with first, next and leaders
+	Epoch         uint32    // changes when the stream has lost committed messages
+	Kept          uint64    // offset of the first message that was lost then
+	LeaderChanges uint32    // changes when the stream gets or loses a leader
+	Former        Watermark // end of the stream at that moment; the pages may have these messages
 }
 
 // A follower connects a subscription to a feed.
@@ -132,12 +132,12 @@ func (st *stream) closeFeed() {
 // await makes the next change of the feed wake the subscription, which has seen the given version.
 func (f *follower) await(version uint64) {
 	f.waits.Store(true)
-	if f.feed.extent().version != version && f.waits.Swap(false) {
+	if f.feed.extent().Version != version && f.waits.Swap(false) {
 		f.q.Post(Event{kind: kindTick})
 	}
 }
 
-func (f *feed) extent() feedExtent {
+func (f *feed) extent() TailState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.now
@@ -147,8 +147,8 @@ func (f *feed) extent() feedExtent {
 // sent, so a client finds a confirmed message in a subscription on the same node.
 func (st *stream) runFeed(now int64) {
 	f, c := st.feed, &st.contact
-	f.ledBy(st.q.away, watermark{c.next, c.newest})
-	if st.q.away == nil {
+	f.ledBy(st.q.proxy, Watermark{c.next, c.newest})
+	if st.q.proxy == nil {
 		f.show(new(st.extent()), st.source())
 	} else {
 		// The serving node's word usually comes just before the chunks. Under load a newer one has come by then.
@@ -168,7 +168,7 @@ func (st *stream) runFeed(now int64) {
 
 // ledBy tells the followers if the stream's leader has changed. a is nil if this node serves the stream. told is the
 // last end that another node has announced: the feed may reach that end after the change.
-func (f *feed) ledBy(a *away, told watermark) {
+func (f *feed) ledBy(a *Proxy, told Watermark) {
 	leader := leadership{here: a == nil}
 	if a != nil && a.open {
 		leader.conversation = a.conversation
@@ -178,9 +178,9 @@ func (f *feed) ledBy(a *away, told watermark) {
 	}
 	f.leader = leader
 	f.mu.Lock()
-	f.now.former = watermark{max(f.now.next, told.next), max(f.now.newest, told.time)}
-	f.now.leaders++
-	f.now.version++
+	f.now.Former = Watermark{max(f.now.Next, told.Next), max(f.now.Newest, told.Time)}
+	f.now.LeaderChanges++
+	f.now.Version++
 	f.mu.Unlock()
 	f.wake()
 }
@@ -189,14 +189,14 @@ func (f *feed) ledBy(a *away, told watermark) {
 func (f *feed) show(e *Extent, source Source) {
 	f.mu.Lock()
 	n := &f.now
-	changed := e.First > n.first || e.Next > n.next
-	n.first, n.next, f.last, f.source = max(n.first, e.First), max(n.next, e.Next), max(f.last, e.LastChunk), source
-	n.newest = max(n.newest, e.Newest)
+	changed := e.First > n.First || e.Next > n.Next
+	n.First, n.Next, f.last, f.source = max(n.First, e.First), max(n.Next, e.Next), max(f.last, e.LastChunk), source
+	n.Newest = max(n.Newest, e.Newest)
 	if changed {
-		n.version++
+		n.Version++
 	}
 	if e.Bytes > 0 && !f.pages.sampled { // too high, because it includes the properties
-		n.average = e.Bytes / int64(e.Next-e.First)
+		n.AverageSize = e.Bytes / int64(e.Next-e.First)
 	}
 	f.mu.Unlock()
 	if changed {
@@ -229,9 +229,9 @@ const wakeTogether = 32
 func (f *feed) rewind(last, next uint64) {
 	f.mu.Lock()
 	n := &f.now
-	n.first, n.next, n.kept, f.last, f.told = min(n.first, next), next, next, last, cursor{}
-	n.epoch++
-	n.version++
+	n.First, n.Next, n.Kept, f.last, f.told = min(n.First, next), next, next, last, cursor{}
+	n.Epoch++
+	n.Version++
 	f.pages.clear()
 	f.mu.Unlock()
 	f.wake()
@@ -239,12 +239,12 @@ func (f *feed) rewind(last, next uint64) {
 
 // forget drops the pages, because a follower has found reused offsets. before is the feed as it was before the serving
 // node described the stream as e. The caller is the stream's runner.
-func (f *feed) forget(before *feedExtent, e *Extent) {
+func (f *feed) forget(before *TailState, e *Extent) {
 	f.mu.Lock()
-	f.now.newest = max(f.now.newest, e.Newest)
+	f.now.Newest = max(f.now.Newest, e.Newest)
 	f.pages.clear()
 	f.mu.Unlock()
-	if e.Next < before.next && f.extent().epoch == before.epoch {
+	if e.Next < before.Next && f.extent().Epoch == before.Epoch {
 		f.rewind(e.LastChunk, e.Next)
 	}
 }
@@ -254,9 +254,9 @@ func (f *feed) near() bool {
 	return f != nil && slices.ContainsFunc(f.followers, func(one *follower) bool { return one.near.Load() })
 }
 
-// tellFirst sends the offset of the oldest message to a guest that has subscriptions, if it has changed. They
+// tellFirst sends the offset of the oldest message to a peer that has subscriptions, if it has changed. They
 // settle all earlier messages for good. So a stopped stream says nothing: its extent is empty, but its log is not.
-func (st *stream) tellFirst(g *Guest) {
+func (st *stream) tellFirst(g *Peer) {
 	if !g.followed || st.q.state.closed() {
 		return
 	}

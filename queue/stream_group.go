@@ -50,14 +50,14 @@ type seat struct {
 }
 
 type seatID struct {
-	guest *Guest // nil: this node
-	id    uint32
+	peer *Peer // nil: this node
+	id   uint32
 }
 
 // groups is a stream's part in elections. A stream without members has none.
 type groups struct {
 	members      map[uint32]*Member // of this node
-	conversation uint64             // away.conversation in which the members have joined; 0: none
+	conversation uint64             // Proxy.conversation in which the members have joined; 0: none
 
 	// on the serving node
 	seats   map[seatID]*seat
@@ -128,7 +128,7 @@ func (st *stream) announce(kind rpc.Kind, m *Member) {
 		n.Number, n.Amount, n.Flags = uint64(m.state), uint64(m.joined), rpc.Reads.If(m.reads)
 		n.More = &rpc.More{Name: []byte(m.Group), Partition: m.Partition}
 	}
-	if a := st.q.away; a == nil {
+	if a := st.q.proxy; a == nil {
 		st.heardMember(nil, &n)
 	} else if a.open && st.groups.conversation == a.conversation {
 		a.send(n)
@@ -136,7 +136,7 @@ func (st *stream) announce(kind rpc.Kind, m *Member) {
 }
 
 // heardMember handles a rpc.Join, Yield or Quit on the serving node. from is nil for a member of this node.
-func (st *stream) heardMember(from *Guest, n *rpc.Note) {
+func (st *stream) heardMember(from *Peer, n *rpc.Note) {
 	g, id := st.openGroups(), seatID{from, n.Consumer}
 	switch s := g.seats[id]; {
 	case n.Kind == rpc.Join && s == nil && n.More != nil:
@@ -183,10 +183,10 @@ func (g *groups) remove(s *seat) {
 }
 
 // unseat removes the members of a node whose conversation has ended.
-func (st *stream) unseat(now int64, guest *Guest) {
+func (st *stream) unseat(now int64, peer *Peer) {
 	if g := st.groups; g != nil {
 		for _, s := range g.seats {
-			if s.guest == guest {
+			if s.peer == peer {
 				g.remove(s)
 				st.electAt = now + electAfter
 			}
@@ -227,7 +227,7 @@ func (st *stream) heardElected(id uint32, on bool) {
 
 // runGroups is called after each batch.
 func (st *stream) runGroups(now int64) {
-	g, a := st.groups, st.q.away
+	g, a := st.groups, st.q.proxy
 	if g == nil {
 		return
 	}
@@ -299,10 +299,10 @@ func (st *stream) depose(list []*seat, except *seat) (vacant bool) {
 // notify changes the state of a seat, and tells its member.
 func (st *stream) notify(s *seat, to memberState) {
 	st.groups.setState(s, to)
-	if s.guest == nil {
+	if s.peer == nil {
 		st.heardElected(s.id, to == active)
 	} else {
-		s.guest.send(rpc.Note{Kind: rpc.Elected, Consumer: s.id, Flags: rpc.Accepted.If(to == active)})
+		s.peer.send(rpc.Note{Kind: rpc.Elected, Consumer: s.id, Flags: rpc.Accepted.If(to == active)})
 	}
 }
 

@@ -75,7 +75,7 @@ func (w *writer) setMark(d *draft, key chunk.Key, value uint64) {
 	}
 	key = m.keep(key)
 	m.pending[key] = change{d, len(d.marks)}
-	d.marks = append(d.marks, chunk.Mark{Key: key, Value: value})
+	d.marks = append(d.marks, chunk.TrackingRecord{Key: key, Value: value})
 	w.charge(d, len(key.Reference)+len(key.Owner)+itemOverhead)
 }
 
@@ -93,7 +93,7 @@ func (m *marks) edit(key chunk.Key, value uint64) {
 	if c, ok := m.pending[key]; ok {
 		c.in.marks[c.at].Value = value // or its commit would bring the older value back
 	}
-	m.commit(chunk.Mark{Key: m.keep(key), Value: value})
+	m.commit(chunk.TrackingRecord{Key: m.keep(key), Value: value})
 	m.edits++
 }
 
@@ -132,7 +132,7 @@ func (st *stream) saveEdits(now int64) {
 	w.allowance.refill(now)
 	switch {
 	case m.saved == m.edits:
-	case (st.account.lowOnDisk() || w.allowance.spent()) && !st.q.state.halted:
+	case (st.account.LowOnDisk() || w.allowance.spent()) && !st.q.state.halted:
 		w.cutAt = sooner(w.cutAt, now+retry)
 	default:
 		m.due = m.due || m.drafted != m.edits
@@ -146,12 +146,12 @@ func (m *marks) trailer(d *draft) (t chunk.Trailer) {
 	m.due = m.due || m.snapshot == 0 || m.since >= snapshotShare*m.usage.encoded() || d.seq-m.snapshot >= snapshotEvery
 	if m.due && m.flying == 0 {
 		for _, key := range m.byAge() {
-			t.Marks = chunk.AppendMark(t.Marks, chunk.Mark{Key: key, Value: m.committed[key].value})
+			t.Tracking = chunk.AppendTracking(t.Tracking, chunk.TrackingRecord{Key: key, Value: m.committed[key].value})
 		}
 		m.snapshot, m.since, m.due, m.drafted = d.seq, 0, false, m.edits
 	}
 	for _, mark := range d.marks {
-		t.Marks = chunk.AppendMark(t.Marks, mark)
+		t.Tracking = chunk.AppendTracking(t.Tracking, mark)
 	}
 	m.flying += len(d.marks)
 	t.Back, t.Filter = d.seq-m.snapshot, chunk.NewFilter(d.hashes)
@@ -196,7 +196,7 @@ func (m *marks) resolve(d *draft, ok bool) {
 }
 
 // commit sets the committed value of a mark that usage counts.
-func (m *marks) commit(mark chunk.Mark) {
+func (m *marks) commit(mark chunk.TrackingRecord) {
 	if m.committed == nil {
 		m.committed = map[chunk.Key]marked{}
 	}
@@ -218,7 +218,7 @@ func (m *marks) index(key chunk.Key) {
 
 // apply commits the encoded marks of a chunk.
 func (m *marks) apply(b []byte) {
-	for mark, rest, ok := chunk.ParseMark(b); ok; mark, rest, ok = chunk.ParseMark(rest) {
+	for mark, rest, ok := chunk.ParseTracking(b); ok; mark, rest, ok = chunk.ParseTracking(rest) {
 		if !m.has(mark.Key) {
 			m.usage.add(mark.Key, 1)
 		}
@@ -241,18 +241,18 @@ func (m *marks) load(f finder, oldest uint64, c found) {
 			return
 		}
 		for i := range b.chunks {
-			m.apply(b.chunks[i].trailer.Marks)
+			m.apply(b.chunks[i].trailer.Tracking)
 		}
 		from = b.to + 1
 		b.release()
 	}
 }
 
-// Mark returns a publisher's highest id or a consumer's stored offset, as the user key.Owner sees it (see Tracker); ok
-// is false if the stream has none. The answer covers everything that was submitted before, so Mark waits until that is
-// committed, or until ctx ends. If the serving node fails after that, Mark waits like any call. q must be a stream,
-// served by any node. The error is that of ctx, or one for the client.
-func (q *Queue) Mark(ctx context.Context, key chunk.Key) (value uint64, ok bool, err error) {
+// QueryTracking returns a publisher's highest id or a consumer's stored offset, as the user key.Owner sees it (see
+// Tracker); ok is false if the stream has none. The answer covers everything that was submitted before, so Mark waits
+// until that is committed, or until ctx ends. If the serving node fails after that, Mark waits like any call. q must be
+// a stream, served by any node. The error is that of ctx, or one for the client.
+func (q *Queue) QueryTracking(ctx context.Context, key chunk.Key) (value uint64, ok bool, err error) {
 	if _, err := q.awaitCommit(ctx); err != nil {
 		return 0, false, err
 	}
@@ -269,8 +269,8 @@ func (q *Queue) awaitCommit(ctx context.Context) (stored bool, err error) {
 	buf, passed := amqp.TightBuffer(0), make(barrier, 1)
 	f := NewFlusher()
 	f.Stop = ctx.Done()
-	e := Enveloper{slab: make([]byte, 0, envelopeMax)}
-	f.Submit(q, []Event{{msg: e.wrap(buf, opBarrier, 0, Tracker{}, "", nil), from: passed, role: enveloped}})
+	e := CommandEncoder{slab: make([]byte, 0, envelopeMax)}
+	f.Submit(q, []Event{{msg: e.wrap(buf, opBarrier, 0, Tracker{}, "", nil), from: passed, role: command}})
 	f.Close()
 	buf.Release(1)
 	select {
@@ -281,21 +281,21 @@ func (q *Queue) awaitCommit(ctx context.Context) (stored bool, err error) {
 	}
 }
 
-// Marks returns the committed marks of a stream, in the order of their last changes. served is false if this node does
-// not serve the stream. Marks waits for the events that were submitted before, but not for their commit.
-func (q *Queue) Marks() (all []chunk.Mark, served bool) {
+// TrackingRecords returns the committed marks of a stream, in the order of their last changes. served is false if this
+// node does not serve the stream. Marks waits for the events that were submitted before, but not for their commit.
+func (q *Queue) TrackingRecords() (all []chunk.TrackingRecord, served bool) {
 	var m marks
-	q.do(inTurn, func(int64) { m.committed, served = maps.Clone(q.stream().writer.marks.committed), q.away == nil })
+	q.do(inTurn, func(int64) { m.committed, served = maps.Clone(q.stream().writer.marks.committed), q.proxy == nil })
 	for _, key := range m.byAge() {
-		all = append(all, chunk.Mark{Key: key, Value: m.committed[key].value})
+		all = append(all, chunk.TrackingRecord{Key: key, Value: m.committed[key].value})
 	}
 	return all, served
 }
 
-// ForgetMarks deletes the marks that satisfy which, except for the keep of them that have changed last, and returns
+// DeleteTracking deletes the marks that satisfy which, except for the keep of them that have changed last, and returns
 // their number. It waits until that is committed, or until ctx ends. q must be a stream that this node serves. The
 // runner calls which. The error is that of ctx, or one for the client.
-func (q *Queue) ForgetMarks(ctx context.Context, which func(chunk.Key) bool, keep int) (n int, err error) {
+func (q *Queue) DeleteTracking(ctx context.Context, which func(chunk.Key) bool, keep int) (n int, err error) {
 	st, term := q.stream(), uint32(0)
 	if err := q.here(func(int64) {
 		n, term = st.writer.marks.forget(which, keep), q.state.term

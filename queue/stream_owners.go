@@ -22,8 +22,8 @@ type Tracker struct {
 // ownerMax is the most bytes of a mark's owner. An envelope has room for that many.
 const ownerMax = 128
 
-// MarkOwner returns the Tracker.User for the name of a user: the name itself, unless that is very long.
-func MarkOwner(user string) string {
+// TrackingOwner returns the Tracker.User for the name of a user: the name itself, unless that is very long.
+func TrackingOwner(user string) string {
 	if len(user) <= ownerMax {
 		return user
 	}
@@ -91,7 +91,7 @@ func (st *stream) inherited(key chunk.Key) (value uint64, ok bool) {
 	if !st.q.state.set.SharedTracking {
 		const effect = "name is stored only by another user, whose value counts only with the policy shared-tracking"
 		user, name := strings.Clone(key.Owner), strings.Clone(key.Reference)
-		st.account.lacks(&st.q.cfg, Shortage{Effect: effect, User: user, Name: name})
+		st.account.Report(&st.q.cfg, Shortage{Effect: effect, User: user, Name: name})
 		return 0, false
 	}
 	key.Owner = owner
@@ -148,7 +148,7 @@ func (u *usage) add(key chunk.Key, sign int) {
 	}
 	memory := int64(sign * (size + markMemory))
 	u.memory += memory
-	u.account.track(memory)
+	u.account.Track(memory)
 }
 
 // limitFor returns the Shortage.Limit that keeps a new mark out; "" if there is room.
@@ -158,13 +158,13 @@ func (u *usage) limitFor(key chunk.Key) string {
 	held := int64(owners + owners/markOverhead*markMemory) // the most memory that the owner's marks can take
 	switch {
 	case p.bytes+size > marksBytesMax:
-		return limitOfQueue
+		return LimitOfQueue
 	case p.bytes+size > marksBytesMax-marksReserve && owners > ownerBytesLow:
-		return limitOfUser
-	case key.Kind != chunk.Sequence && owners > alarmBytesMax && u.account.blocked(): // publishers are blocked anyway
-		return limitOfAlarm
-	case !u.account.mayTrack(held, int64(size+markMemory)):
-		return limitOfNode
+		return LimitOfUser
+	case key.Kind != chunk.Sequence && owners > alarmBytesMax && u.account.Blocked(): // publishers are blocked anyway
+		return LimitOfAlarm
+	case !u.account.MayTrack(held, int64(size+markMemory)):
+		return LimitOfNode
 	}
 	return ""
 }
@@ -183,6 +183,6 @@ func (st *stream) admitMark(t Tracker, key chunk.Key) bool {
 	if key.Kind == chunk.Sequence {
 		effect = "messages of a publisher with a new name are refused"
 	}
-	st.account.lacks(&st.q.cfg, Shortage{effect, limit, strings.Clone(t.User), strings.Clone(key.Reference)})
+	st.account.Report(&st.q.cfg, Shortage{effect, limit, strings.Clone(t.User), strings.Clone(key.Reference)})
 	return false
 }

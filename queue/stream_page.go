@@ -64,7 +64,7 @@ func (f *feed) pageOf(chunks []cached, offset uint64, maxBytes int) (p *page, wh
 			var ok bool
 			data, ok = e.Parse(data)
 			if ok && !e.Absent() {
-				header = amqp.AppendHeaderWith(header[:0], e.Header, offsetHeader, int64(p.end))
+				header = amqp.AppendHeaderWith(header[:0], e.Header, OffsetHeader, int64(p.end))
 				m = copyEntry(e.Address, header, e.Body, &arena, budget)
 			}
 			p.entries = append(p.entries, pageEntry{m, c.Time})
@@ -175,17 +175,17 @@ func (f *feed) add(p *page, from, end cursor, epoch uint32) (first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := &f.pages
-	if f.closed || f.now.epoch != epoch || len(p.entries) == 0 {
+	if f.closed || f.now.Epoch != epoch || len(p.entries) == 0 {
 		return false
 	}
 	p.refs.Add(1)
 	p.used = clock.Millis()
 	i := sort.Search(len(c.list), func(i int) bool { return c.list[i].first > p.first })
 	c.list, c.bytes, c.sampled = slices.Insert(c.list, i, p), c.bytes+p.bytes, true
-	c.account.cache(p.bytes)
-	f.now.average = p.bodies / int64(len(p.entries))
+	c.account.Cache(p.bytes)
+	f.now.AverageSize = p.bodies / int64(len(p.entries))
 	for len(c.list) > pagesMax || len(c.list) > 1 && (c.bytes > blocksBytesMax || f.budget.Full()) ||
-		!c.account.mayCache(c.bytes) {
+		!c.account.MayCache(c.bytes) {
 		oldest := slices.MinFunc(c.list, func(a, b *page) int { return cmp.Compare(a.used, b.used) })
 		c.drop(func(p *page) bool { return p == oldest })
 	}
@@ -217,7 +217,7 @@ func (c *pages) drop(unwanted func(*page) bool) {
 			return false
 		}
 		c.bytes -= p.bytes
-		c.account.cache(-p.bytes)
+		c.account.Cache(-p.bytes)
 		p.release()
 		return true
 	})
@@ -282,8 +282,8 @@ func (f *feed) fetch(offset uint64, done func(*page)) {
 // load is one attempt of fetch. It waits for the disk or for other nodes.
 func (f *feed) load(offset uint64) (*page, error) {
 	f.mu.Lock()
-	find, epoch, last, closed := finder{source: f.source}, f.now.epoch, f.last, f.closed
-	from, end := cursor{seq: 1}, cursor{last + 1, max(f.now.next, offset+1)}
+	find, epoch, last, closed := finder{source: f.source}, f.now.Epoch, f.last, f.closed
+	from, end := cursor{seq: 1}, cursor{last + 1, max(f.now.Next, offset+1)}
 	starts := f.pages.starts
 	i := sort.Search(len(starts), func(i int) bool { return starts[i].offset > offset })
 	if i < len(starts) {
@@ -298,7 +298,7 @@ func (f *feed) load(offset uint64) (*page, error) {
 	}
 	for search := from.offset != offset; from.seq < end.seq; search = true {
 		if search {
-			_, c, err := find.search(from.seq, end.seq-1, func(h *chunk.Head) bool { return h.End() > offset })
+			_, c, err := find.search(from.seq, end.seq-1, func(h *chunk.Header) bool { return h.End() > offset })
 			if err != nil {
 				return nil, err
 			} else if c.seq == 0 {

@@ -35,7 +35,7 @@ func (c *cached) converted(offset uint64) bool {
 func (c *cached) convertPart(offset uint64, stream string, a *Account) {
 	c.forgetOther()
 	first := uint32(min(max(offset, c.Offset), c.End()-1) - c.Offset)
-	a.unpack(func() {
+	a.Unpack(func() {
 		data, count := chunk.PartToAMQP091(nil, c.data, stream, int(first), partBytes)
 		c.otherBuf = amqp.TightBuffer(len(data))
 		c.other = append(c.otherBuf.Bytes()[:0], data...)

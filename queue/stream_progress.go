@@ -14,7 +14,7 @@ import (
 
 // Arguments of basic.consume that make a consumer of a stream a member of a group. They are Warren's own.
 const (
-	groupArgument = "x-stream-group"
+	GroupArgument = "x-stream-group"
 	superArgument = "x-super-stream"
 )
 
@@ -47,7 +47,7 @@ const storeEvery = 1000
 // parseGroup returns the progress for the arguments of r's consumer; nil if it is in no group.
 func (st *stream) parseGroup(r *reader, start Start) (*progress, error) {
 	q, names := st.q, map[string]string{}
-	for _, arg := range []string{groupArgument, superArgument} {
+	for _, arg := range []string{GroupArgument, superArgument} {
 		v, _ := r.c.Args.Lookup(arg)
 		name, ok := v.(string)
 		switch {
@@ -59,9 +59,9 @@ func (st *stream) parseGroup(r *reader, start Start) (*progress, error) {
 		}
 		names[arg] = name
 	}
-	group, super := names[groupArgument], names[superArgument]
+	group, super := names[GroupArgument], names[superArgument]
 	if group == "" && super != "" {
-		return nil, q.errArgument(superArgument, "{missing,'"+groupArgument+"'}")
+		return nil, q.errArgument(superArgument, "{missing,'"+GroupArgument+"'}")
 	} else if group == "" {
 		return nil, nil
 	}
@@ -98,14 +98,14 @@ func (st *stream) restart(now int64, r *reader) {
 // locate finds the place after the group's stored offset, and lets r read from there if its turn still lasts.
 func (st *stream) locate(r *reader, turn uint64) {
 	q, p := st.q, r.progress
-	ctx, cancel := context.WithTimeout(context.Background(), patience*time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), LeaderTimeout*time.Millisecond)
 	defer cancel()
 	start := p.start
-	stored, found, err := q.Mark(ctx, p.tracker.Key(chunk.Offset, p.member.Group))
+	stored, found, err := q.QueryTracking(ctx, p.tracker.Key(chunk.Offset, p.member.Group))
 	if found {
 		start = AtOffset(max(stored, stored+1))
 	} else if err == nil {
-		_, found, err = q.Mark(ctx, p.tracker.Key(chunk.Begun, p.member.Group))
+		_, found, err = q.QueryTracking(ctx, p.tracker.Key(chunk.Begun, p.member.Group))
 		if found {
 			start = AtOffset(0)
 		}
@@ -159,7 +159,7 @@ func (rs *readers) handleFor(r *reader, offset uint64) Handle {
 
 // settleProgress settles a delivery to r, a consumer in a group, and reports whether that returns its credit. A stream
 // cannot put one message back, so a requeue goes back to the oldest unsettled one.
-func (st *stream) settleProgress(now int64, r *reader, h Handle, v verdict) bool {
+func (st *stream) settleProgress(now int64, r *reader, h Handle, v Verdict) bool {
 	p := r.progress
 	i, ok := slices.BinarySearchFunc(p.unsettled, h.gen, func(u unsettled, gen uint32) int {
 		return int(int32(u.gen - gen)) // the numbers wrap around
@@ -226,9 +226,9 @@ func (st *stream) storeNext(now int64, p *progress) {
 	}
 	buf := amqp.TightBuffer(0)
 	defer buf.Release(1)
-	ev := Event{msg: new(Enveloper).wrap(buf, op, offset, p.tracker, p.member.Group, nil), role: enveloped}
-	if out := &st.q.work.out; st.q.away != nil {
-		st.q.away.publish(&ev, out)
+	ev := Event{msg: new(CommandEncoder).wrap(buf, op, offset, p.tracker, p.member.Group, nil), role: command}
+	if out := &st.q.work.out; st.q.proxy != nil {
+		st.q.proxy.publish(&ev, out)
 	} else {
 		st.take(now, &ev, out)
 	}

@@ -27,9 +27,9 @@ func (c *streamClient) ackAt(i int) {
 func TestGroupConsumerContinuesAtTheOldestUnsettled(t *testing.T) {
 	withStreamNodes(t, func(n *streamNodes) {
 		n.submit(n.nodes[0], 10, 20)
-		a := n.consume(n.nodes[1], 3, groupArgument, "g", offsetHeader, int64(2))
+		a := n.consume(n.nodes[1], 3, GroupArgument, "g", OffsetHeader, int64(2))
 		rest()
-		b := n.consume(n.nodes[2], 100, groupArgument, "g", offsetHeader, "next")
+		b := n.consume(n.nodes[2], 100, GroupArgument, "g", OffsetHeader, "next")
 		a.ackAt(0)
 		a.ackAt(1) // offset 4, before 3
 		rest()
@@ -51,7 +51,7 @@ func TestGroupConsumerContinuesAtTheOldestUnsettled(t *testing.T) {
 func TestGroupConsumerHandsOverWhenItHasSettled(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(1, 4, 20)
-		args := []any{groupArgument, "g", superArgument, "1", offsetHeader, "first"}
+		args := []any{GroupArgument, "g", superArgument, "1", OffsetHeader, "first"}
 		a := r.consume(r.q, 3, args...)
 		rest()
 		b := r.consume(r.q, 10, args...)
@@ -79,7 +79,7 @@ func TestGroupConsumerHandsOverWhenItHasSettled(t *testing.T) {
 func TestGroupConsumerGetsRequeuedMessagesAgain(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(1, 6, 20)
-		c := r.consume(r.q, 3, groupArgument, "g", offsetHeader, "first")
+		c := r.consume(r.q, 3, GroupArgument, "g", OffsetHeader, "first")
 		c.settle(1, func(h Handle) Event { return Reject(h, false) })
 		c.settle(3, Return)
 		rest()
@@ -90,7 +90,7 @@ func TestGroupConsumerGetsRequeuedMessagesAgain(t *testing.T) {
 func TestGroupConsumerForgetsSettledDeliveries(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(1, 500, 20)
-		c := r.consume(r.q, 5, groupArgument, "g", offsetHeader, int64(1))
+		c := r.consume(r.q, 5, GroupArgument, "g", OffsetHeader, int64(1))
 		for c.unacked = c.unacked[1:]; c.settle(4, Ack) > 0; {
 		}
 		rest()
@@ -103,7 +103,7 @@ func TestGroupConsumerForgetsSettledDeliveries(t *testing.T) {
 func TestGroupConsumerArguments(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		for _, args := range []amqp.Table{
-			{{Name: groupArgument, Value: ""}}, {{Name: groupArgument, Value: true}},
+			{{Name: GroupArgument, Value: ""}}, {{Name: GroupArgument, Value: true}},
 			{{Name: superArgument, Value: "s"}},
 		} {
 			err := r.q.Consume(&Consumer{Prefetch: 1, Args: args}, nil)
@@ -117,13 +117,13 @@ func TestGroupConsumerArguments(t *testing.T) {
 // Offset 0 has none before it that could be stored, but x-stream-offset must not count a second time.
 func TestGroupRemembersThatItBeganAtZero(t *testing.T) {
 	withStream(t, func(r *streamRig) {
-		a := r.consume(r.q, 10, groupArgument, "g")
+		a := r.consume(r.q, 10, GroupArgument, "g")
 		r.publish(1, 3, 20)
 		r.q.Recover(a)
 		rest()
 		r.want("after basic.recover", a.offsets, "0-2 0-2")
 		r.restart()
-		r.want("the next consumer", r.consume(r.q, 10, groupArgument, "g").offsets, "0-2")
+		r.want("the next consumer", r.consume(r.q, 10, GroupArgument, "g").offsets, "0-2")
 		r.want("for clients of the stream protocol", markOf(r.q, chunk.Offset, "g"), "none")
 	})
 }
@@ -132,7 +132,7 @@ func TestGroupRemembersThatItBeganAtZero(t *testing.T) {
 func TestGroupStoresItsBeginningAtOnce(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(1, 3, 20)
-		r.consume(r.q, 10, groupArgument, "g")
+		r.consume(r.q, 10, GroupArgument, "g")
 		r.want("stored", markOf(r.q, chunk.Offset, "g"), "2")
 	})
 }
@@ -141,7 +141,7 @@ func TestGroupStoresItsBeginningAtOnce(t *testing.T) {
 func TestGroupStoresNoOffsetOfLostMessages(t *testing.T) {
 	for node := range 3 {
 		withStreamNodes(t, func(n *streamNodes) {
-			a := n.consume(n.nodes[node], 100, groupArgument, "g")
+			a := n.consume(n.nodes[node], 100, GroupArgument, "g")
 			rest()
 			n.submit(n.nodes[0], 5, 20)
 			synctest.Wait()
@@ -150,7 +150,7 @@ func TestGroupStoresNoOffsetOfLostMessages(t *testing.T) {
 			n.store.Queue(1).Drop()
 			n.lead(1)
 			n.submit(n.nodes[1], 3, 20)
-			b := n.consume(n.nodes[2], 100, groupArgument, "g", offsetHeader, "first")
+			b := n.consume(n.nodes[2], 100, GroupArgument, "g", OffsetHeader, "first")
 			rest()
 			n.want("the next consumer", b.offsets, "0-2")
 		})

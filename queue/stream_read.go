@@ -17,7 +17,7 @@ import (
 
 // Headers of messages in streams, and arguments of their consumers.
 const (
-	offsetHeader       = "x-stream-offset" // also the argument for the Start
+	OffsetHeader       = "x-stream-offset" // also the argument for the Start
 	filterHeader       = "x-stream-filter-value"
 	filterArgument     = "x-stream-filter"
 	unfilteredArgument = "x-stream-match-unfiltered"
@@ -127,15 +127,15 @@ func (q *Queue) checkArguments(args amqp.Table) error {
 
 // newReader validates a consumer of a stream, in RabbitMQ's order.
 func (q *Queue) newReader(c *Consumer) (r *reader, start Start, err error) {
-	if v, given := c.Args.Lookup(offsetHeader); given {
+	if v, given := c.Args.Lookup(OffsetHeader); given {
 		var ok bool
 		start, ok = ParseStart(v, clock.Now())
 		if !ok {
 			reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(v), term.Erlang(v))
-			return nil, start, q.errArgument(offsetHeader, reason)
+			return nil, start, q.errArgument(OffsetHeader, reason)
 		}
 	}
-	r = &reader{c: c, credit: c.Prefetch, asksOffset: strings.Contains(c.selector.String(), offsetHeader)}
+	r = &reader{c: c, credit: c.Prefetch, asksOffset: strings.Contains(c.selector.String(), OffsetHeader)}
 	r.filter, err = q.parseFilter(c.Args)
 	if err == nil {
 		err = q.checkArguments(c.Args)
@@ -233,7 +233,7 @@ func (st *stream) cancel(which func(*reader) bool) {
 }
 
 // cancelAll cancels all readers, and notifies the sessions and the watchers.
-func (st *stream) cancelAll(out *effects) {
+func (st *stream) cancelAll(out *Effects) {
 	st.cancel(func(r *reader) bool {
 		if r.c != nil {
 			out.gone = append(out.gone, r.c)
@@ -258,7 +258,7 @@ func (st *stream) recoverAll(now int64, sess Session) {
 }
 
 // settle returns the credit of n deliveries. Except in a group the verdict makes no difference.
-func (st *stream) settle(now int64, h Handle, v verdict, n uint64) {
+func (st *stream) settle(now int64, h Handle, v Verdict, n uint64) {
 	rs := &st.readers
 	if v == acked {
 		st.tally.Acked += n
@@ -292,7 +292,7 @@ func (r *reader) position(q *Queue) (offset, lag uint64) {
 }
 
 // deliver gives the ready readers their turns. It is called after each batch.
-func (st *stream) deliver(now int64, out *effects) {
+func (st *stream) deliver(now int64, out *Effects) {
 	rs, c := &st.readers, &st.cache
 	if st.q.state.halted {
 		c.clear()
@@ -362,7 +362,7 @@ type views struct {
 var allViews = sync.Pool{New: func() any { return new(views) }}
 
 // flush hands the batch to r's session.
-func (st *stream) flush(r *reader, v *views, out *effects) {
+func (st *stream) flush(r *reader, v *views, out *Effects) {
 	if len(v.batch) == 0 {
 		return
 	}
@@ -375,7 +375,7 @@ func (st *stream) flush(r *reader, v *views, out *effects) {
 }
 
 // serve delivers to r until it has to wait, and returns the reason.
-func (st *stream) serve(now int64, r *reader, v *views, out *effects) readerWait {
+func (st *stream) serve(now int64, r *reader, v *views, out *Effects) readerWait {
 	rs := &st.readers
 	v.room, r.room, v.missed = r.room, 0, 0
 	if p := r.progress; p != nil && !p.reading {
@@ -481,7 +481,7 @@ func (st *stream) skipped(from, to uint64) {
 
 // feedMessages delivers the messages of c, or of its part, while r has credit. It returns false if r's session has no
 // room, or if r yields.
-func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) bool {
+func (st *stream) feedMessages(c *cached, r *reader, v *views, out *Effects) bool {
 	rs, filter := &st.readers, r.filter
 	if c.Format == chunk.Stream {
 		filter = nil // serve has applied it to the whole chunk
@@ -521,10 +521,10 @@ func (st *stream) feedMessages(c *cached, r *reader, v *views, out *effects) boo
 				}
 			}
 			m, from := &v.messages[len(v.batch)], len(v.headers)
-			v.headers = amqp.AppendHeaderWith(v.headers, e.Header, offsetHeader, int64(offset))
+			v.headers = amqp.AppendHeaderWith(v.headers, e.Header, OffsetHeader, int64(offset))
 			m.View(buf, e.Address, v.headers[from:], e.Body)
 			v.batch = append(v.batch, Delivery{Message: m, Handle: rs.handleFor(r, offset), Queue: st.q})
-			v.room -= m.Footprint() + deliverOverhead
+			v.room -= m.Footprint() + DeliveryOverhead
 			r.credit--
 		}
 		r.at, r.passed, r.offset = len(data)-len(rest), r.passed+1, max(r.offset, offset+1)
@@ -553,7 +553,7 @@ func (st *stream) selects(c *Consumer, e *chunk.Entry, offset uint64, v *views) 
 	}
 	m, from := selector.Message{Address: e.Address, Header: e.Header}, len(v.headers)
 	if c.reader.asksOffset {
-		v.headers = amqp.AppendHeaderWith(v.headers, e.Header, offsetHeader, int64(offset))
+		v.headers = amqp.AppendHeaderWith(v.headers, e.Header, OffsetHeader, int64(offset))
 		m.Header, v.headers = v.headers[from:], v.headers[:from]
 	}
 	steps := &st.q.state.steps

@@ -72,7 +72,7 @@ func (st *stream) retain(now int64) {
 	switch {
 	case w.oldest.Offset == w.newest.End() && w.newest.seq-w.oldest.seq < emptyMax:
 	case several && (expired || w.oldest.Count == 0 || set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes):
-		if released := st.released(now); released.covers(&w.oldest.Head) || st.extent().Bytes > set.HoldBytes {
+		if released := st.released(now); released.Covers(&w.oldest.Header) || st.extent().Bytes > set.HoldBytes {
 			st.cut(now, released)
 		} else {
 			w.cutAt = sooner(w.cutAt, now+holdEvery)
@@ -114,7 +114,7 @@ func (st *stream) settleCut(now int64) {
 
 // cut looks for the first chunk to keep, on another goroutine, and then settles all before it. Messages that released
 // does not cover stay as far as Settings.HoldBytes allows.
-func (st *stream) cut(now int64, released watermark) {
+func (st *stream) cut(now int64, released Watermark) {
 	q, w, set := st.q, &st.writer, st.q.state.set
 	var position, held uint64
 	end, size := int64(w.newest.Position+w.newest.Size), st.extent().Bytes
@@ -131,16 +131,16 @@ func (st *stream) cut(now int64, released watermark) {
 	w.cutting = true
 	f, term, oldest, keep := finder{source: st.source()}, q.state.term, w.oldest, w.newest
 	go func() { // ends after some reads
-		_, first, err := f.search(oldest.seq+1, keep.seq-1, func(h *chunk.Head) bool {
+		_, first, err := f.search(oldest.seq+1, keep.seq-1, func(h *chunk.Header) bool {
 			retained := h.Position >= position && h.Time >= since
-			unsettled := h.End() > released.next || h.Time > released.time
+			unsettled := h.End() > released.Next || h.Time > released.Time
 			return (retained || h.Position >= held && unsettled) && h.End() > oldest.Offset
 		})
 		if first.seq != 0 {
 			keep = first.label
 		}
 		q.post(inTurn, func(int64) {
-			if q.away != nil || q.state.term != term {
+			if q.proxy != nil || q.state.term != term {
 				return
 			}
 			w.cutting = false
@@ -156,7 +156,7 @@ const holdEvery = 1000
 
 // A hold is the knowledge of a stream's serving node about the progress of its subscriptions.
 type hold struct {
-	released watermark // covers the messages that all of them have settled
+	released Watermark // covers the messages that all of them have settled
 	askedAt  int64     // when the question for released began, Unix milliseconds
 	asking   bool
 }
@@ -165,31 +165,31 @@ type hold struct {
 // while the stream is within Settings.HoldBytes. Without a recent answer from all subscriptions it covers nothing.
 //
 // An offset alone would not do: a subscription may not have noticed yet that the stream has reused offsets.
-func (st *stream) released(now int64) watermark {
+func (st *stream) released(now int64) Watermark {
 	q, h := st.q, &st.writer.hold
 	if q.state.set.HoldBytes == 0 {
-		return watermark{math.MaxUint64, math.MaxInt64}
+		return Watermark{math.MaxUint64, math.MaxInt64}
 	}
 	if !h.asking && waited(now, h.askedAt+holdEvery, holdEvery) {
 		h.asking = true
 		term := q.state.term
-		released := watermark{st.next.Load(), math.MaxInt64} // a new subscription may begin there
+		released := Watermark{st.next.Load(), math.MaxInt64} // a new subscription may begin there
 		go func() {                                          // ends when all have answered, or run out of patience
 			for _, sub := range st.owner.Subscriptions(q) {
 				if stats, ok := sub.Stats(); ok {
-					released.next = min(released.next, stats.Subscription.Stored)
-					released.time = min(released.time, stats.Subscription.Watermark)
+					released.Next = min(released.Next, stats.Subscription.Stored)
+					released.Time = min(released.Time, stats.Subscription.Watermark)
 				}
 			}
 			q.post(inTurn, func(int64) {
-				if q.away == nil && q.state.term == term {
+				if q.proxy == nil && q.state.term == term {
 					*h = hold{released: released, askedAt: now}
 				}
 			}, nil)
 		}()
 	}
 	if waited(now, h.askedAt+2*holdEvery, 2*holdEvery) {
-		return watermark{}
+		return Watermark{}
 	}
 	return h.released
 }

@@ -246,13 +246,13 @@ func (r *streamRig) consume(q *Queue, prefetch int, args ...any) *streamClient {
 }
 
 // all returns a consumer that has read the stream from the beginning.
-func (r *streamRig) all() *streamClient { return r.consume(r.q, 1<<30, offsetHeader, "first") }
+func (r *streamRig) all() *streamClient { return r.consume(r.q, 1<<30, OffsetHeader, "first") }
 
 func (c *streamClient) Deliver(_ *Consumer, batch []Delivery) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, d := range batch {
-		offset, _ := amqp.Headers(d.Message.Header).Value(offsetHeader)
+		offset, _ := amqp.Headers(d.Message.Header).Value(OffsetHeader)
 		number, _ := strconv.ParseUint(string(bytes.TrimSpace(d.Message.Body)), 10, 64)
 		c.offsets, c.numbers = append(c.offsets, uint64(offset.(int64))), append(c.numbers, number)
 		c.unacked = append(c.unacked, d.Handle)

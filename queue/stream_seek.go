@@ -35,47 +35,47 @@ func extentOf(oldest, newest label, last, tail, next uint64) Extent {
 
 // A Start is a place in a stream at which to begin reading. The zero Start is the next message to be published.
 type Start struct {
-	kind   startKind
-	offset uint64
-	time   int64 // Unix milliseconds
+	Kind   StartKind
+	Offset uint64
+	Time   int64 // Unix milliseconds
 }
 
-type startKind uint8
+type StartKind uint8
 
 const (
-	startNext startKind = iota
-	startFirst
-	startLast
-	startOffset
-	startTime
+	StartNext StartKind = iota
+	StartFirst
+	StartLast
+	StartOffset
+	StartTime
 )
 
 // needsEnd reports whether a copy that lacks the end of the stream may give too early a place for s.
-func (s Start) needsEnd() bool { return s.kind != startFirst && s.kind != startOffset }
+func (s Start) needsEnd() bool { return s.Kind != StartFirst && s.Kind != StartOffset }
 
 // AtFirst returns the Start at the oldest message.
-func AtFirst() Start { return Start{kind: startFirst} }
+func AtFirst() Start { return Start{Kind: StartFirst} }
 
 // AtLast returns the Start at the last chunk that has messages.
-func AtLast() Start { return Start{kind: startLast} }
+func AtLast() Start { return Start{Kind: StartLast} }
 
 // AtOffset returns the Start at an offset, or at the oldest message if that offset is not retained.
-func AtOffset(offset uint64) Start { return Start{kind: startOffset, offset: offset} }
+func AtOffset(offset uint64) Start { return Start{Kind: StartOffset, Offset: offset} }
 
 // AtTime returns the Start at the first message that was stored at t or later.
-func AtTime(t time.Time) Start { return Start{kind: startTime, time: t.UnixMilli()} }
+func AtTime(t time.Time) Start { return Start{Kind: StartTime, Time: t.UnixMilli()} }
 
 // ParseStart parses a value of x-stream-offset: "first", "last", "next", an integer, an amqp.Timestamp, or an age as
 // for ParseAge, which counts back from now.
 func ParseStart(v any, now time.Time) (s Start, ok bool) {
 	switch v := v.(type) {
 	case amqp.Timestamp:
-		return Start{kind: startTime, time: int64(min(v, math.MaxInt64/1000)) * 1000}, true
+		return Start{Kind: StartTime, Time: int64(min(v, math.MaxInt64/1000)) * 1000}, true
 	case []byte: // as RabbitMQ does for the three names
 		return ParseStart(string(v), now)
 	case string:
-		if kind, ok := map[string]startKind{"first": startFirst, "last": startLast, "next": startNext}[v]; ok {
-			return Start{kind: kind}, true
+		if kind, ok := map[string]StartKind{"first": StartFirst, "last": StartLast, "next": StartNext}[v]; ok {
+			return Start{Kind: kind}, true
 		}
 		age, ok := ParseAge(v)
 		return AtTime(now.Add(-age)), ok
@@ -92,7 +92,7 @@ type finder struct {
 
 // read returns the first chunks in [from, to]. While no copy can answer it tries again, for a limited time.
 func (f finder) read(from, to uint64, maxBytes int) (*block, error) {
-	for end := time.Now().Add(patience * time.Millisecond); ; time.Sleep(rereadAfter * time.Millisecond) {
+	for end := time.Now().Add(LeaderTimeout * time.Millisecond); ; time.Sleep(rereadAfter * time.Millisecond) {
 		var b *block
 		done := make(chan error, 1)
 		f.source.Read(from, to, maxBytes, func(list []store.Message, err error) {
@@ -144,7 +144,7 @@ func (f finder) first(from, to uint64) (c found, err error) {
 		c.lost += b.lost
 		if len(b.chunks) > 0 {
 			t := &b.chunks[0].trailer
-			c.label, c.back, c.marks = b.chunks[0].label, t.Back, slices.Clone(t.Marks)
+			c.label, c.back, c.marks = b.chunks[0].label, t.Back, slices.Clone(t.Tracking)
 			c.producers, _ = chunk.ParseProducers(b.producers) // without them repeats are stored twice
 		}
 		from = b.to + 1
@@ -155,7 +155,7 @@ func (f finder) first(from, to uint64) (c found, err error) {
 
 // search finds the place in [from, to] at which reached turns true, and returns the chunks before and after it. It
 // reads one chunk for each halving of the range, so a stream needs no index besides that of the log.
-func (f finder) search(from, to uint64, reached func(*chunk.Head) bool) (before, after found, err error) {
+func (f finder) search(from, to uint64, reached func(*chunk.Header) bool) (before, after found, err error) {
 	for from <= to {
 		mid := from + (to-from)/2
 		c, err := f.first(mid, to)
@@ -164,7 +164,7 @@ func (f finder) search(from, to uint64, reached func(*chunk.Head) bool) (before,
 			return found{}, found{}, err
 		case c.seq == 0:
 			to = mid - 1
-		case reached(&c.Head):
+		case reached(&c.Header):
 			after, to = c, mid-1
 		default:
 			before, from = c, c.seq+1
@@ -182,7 +182,7 @@ func (f finder) last(from, to uint64) (c found, err error) {
 	c, err = f.first(to, to)
 	if err == nil && c.seq == 0 {
 		awaited := c.awaited
-		c, _, err = f.search(from, to, func(*chunk.Head) bool { return false })
+		c, _, err = f.search(from, to, func(*chunk.Header) bool { return false })
 		c.awaited = awaited
 	}
 	return c, err
@@ -198,7 +198,7 @@ func (f finder) ends(last uint64) (oldest, newest found, tail uint64, err error)
 	if err != nil || newest.Count > 0 || oldest.Offset == newest.Offset {
 		return oldest, newest, newest.Offset, err
 	}
-	_, c, err := f.search(oldest.seq, newest.seq, func(h *chunk.Head) bool { return h.End() >= newest.Offset })
+	_, c, err := f.search(oldest.seq, newest.seq, func(h *chunk.Header) bool { return h.End() >= newest.Offset })
 	return oldest, newest, c.Offset, err
 }
 
@@ -208,23 +208,23 @@ type cursor struct{ seq, offset uint64 }
 // seek returns the place of s in a stream with the given extent.
 func (f finder) seek(e *Extent, s Start) (cursor, error) {
 	first, end := cursor{e.FirstChunk, e.First}, cursor{e.LastChunk + 1, e.Next}
-	reached := func(h *chunk.Head) bool { return h.End() > s.offset }
+	reached := func(h *chunk.Header) bool { return h.End() > s.Offset }
 	switch {
-	case s.kind == startOffset && s.offset >= e.Next:
-		return cursor{end.seq, s.offset}, nil
-	case s.kind == startNext || e.First == e.Next || s.kind == startTime && s.time > e.Newest:
+	case s.Kind == StartOffset && s.Offset >= e.Next:
+		return cursor{end.seq, s.Offset}, nil
+	case s.Kind == StartNext || e.First == e.Next || s.Kind == StartTime && s.Time > e.Newest:
 		return end, nil
-	case s.kind == startFirst, s.kind == startOffset && s.offset <= e.First, s.kind == startTime && s.time <= e.Oldest:
+	case s.Kind == StartFirst, s.Kind == StartOffset && s.Offset <= e.First, s.Kind == StartTime && s.Time <= e.Oldest:
 		return first, nil
-	case s.kind == startLast:
+	case s.Kind == StartLast:
 		return f.seek(e, AtOffset(e.Tail))
-	case s.kind == startTime:
-		reached = func(h *chunk.Head) bool { return h.Time >= s.time }
+	case s.Kind == StartTime:
+		reached = func(h *chunk.Header) bool { return h.Time >= s.Time }
 	}
 	before, after, err := f.search(first.seq, e.LastChunk, reached)
 	switch {
-	case s.kind == startOffset:
-		return cursor{max(first.seq, before.seq+1), s.offset}, err // so that it notices if the offset is unreadable
+	case s.Kind == StartOffset:
+		return cursor{max(first.seq, before.seq+1), s.Offset}, err // so that it notices if the offset is unreadable
 	case after.seq == 0:
 		return end, err
 	}
@@ -313,7 +313,7 @@ type Record struct {
 // Copy returns the message as a consumer gets it, with x-stream-offset. The caller must release it.
 func (r *Record) Copy() *amqp.Message {
 	m := r.Message
-	m.Header = amqp.AppendHeaderWith(nil, m.Header, offsetHeader, int64(r.Offset))
+	m.Header = amqp.AppendHeaderWith(nil, m.Header, OffsetHeader, int64(r.Offset))
 	return m.Clone()
 }
 

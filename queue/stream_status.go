@@ -5,7 +5,7 @@ package queue
 func (q *Queue) Readers() (here int, others map[string]int) {
 	q.do(atOnce, func(int64) {
 		here, others = q.stream().readers.n, map[string]int{}
-		for _, g := range q.state.guests {
+		for _, g := range q.state.peers {
 			if g.readers > 0 {
 				others[g.remote.Node()] += g.readers
 			}

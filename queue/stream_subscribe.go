@@ -36,7 +36,7 @@ type ChunkSubscription struct {
 
 // A Chunk is a chunk in Format Stream on its way to a Subscriber. Either Data or Loans have its entries.
 type Chunk struct {
-	chunk.Head
+	chunk.Header
 	Committed uint64 // offset of the stream's last chunk with messages, as far as this node knows
 
 	Data   []byte
@@ -108,7 +108,7 @@ func (r *reader) borrows() bool { return r.sub != nil && r.sub.Loans && r.checke
 // lendable reports whether a record is an undamaged chunk, as far as that shows without its entries, and needs no
 // conversion for a Subscriber.
 func lendable(rec *store.Message) bool {
-	head, _, err := chunk.ParseHead(rec.Address)
+	head, _, err := chunk.ParseHeader(rec.Address)
 	if err == nil {
 		_, err = chunk.ParseTrailer(rec.Address, rec.Props)
 	}
@@ -117,7 +117,7 @@ func lendable(rec *store.Message) bool {
 
 // feedChunk delivers c to a subscription, unless it has nothing for it, and perhaps the next chunks with it. It returns
 // false if there is no room.
-func (st *stream) feedChunk(c *cached, r *reader, v *views, out *effects) bool {
+func (st *stream) feedChunk(c *cached, r *reader, v *views, out *Effects) bool {
 	if c.End() <= r.offset || !r.filter.matchesChunk(c) {
 		r.seq, r.offset = r.seq+1, max(r.offset, c.End())
 		return true
@@ -130,7 +130,7 @@ func (st *stream) feedChunk(c *cached, r *reader, v *views, out *effects) bool {
 		}
 	}
 	d.Buffer, d.Data = st.entries(r.block, c, chunk.Stream)
-	d.Head, d.Committed = c.Head, max(st.tail, c.Offset)
+	d.Header, d.Committed = c.Header, max(st.tail, c.Offset)
 	if c.loan != nil {
 		d.Loans = append(d.Loans, c.loan)
 	}
@@ -180,7 +180,7 @@ func (q *Queue) Unwatch(w Watcher) {
 // watchLeader tells the watchers if the serving node has changed. It is called after each batch.
 func (st *stream) watchLeader() {
 	leader := servedByThisNode
-	if a := st.q.away; a != nil {
+	if a := st.q.proxy; a != nil {
 		if a.remote == nil {
 			return
 		}

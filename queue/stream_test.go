@@ -32,7 +32,7 @@ func TestStreamStart(t *testing.T) {
 		}
 		var clients []*streamClient
 		for _, tt := range cases {
-			clients = append(clients, r.consume(r.q, 1000, offsetHeader, tt.start))
+			clients = append(clients, r.consume(r.q, 1000, OffsetHeader, tt.start))
 		}
 		r.publish(1, 5, 20)
 		for i, tt := range cases {
@@ -64,7 +64,7 @@ func TestStreamSeeksWithoutReadingThrough(t *testing.T) {
 func TestStreamCredit(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(1, 100, 20)
-		c := r.consume(r.q, 10, offsetHeader, "first")
+		c := r.consume(r.q, 10, OffsetHeader, "first")
 		r.want("without acks", c.offsets, "0-9")
 		c.settle(1, Ack)
 		c.settle(2, Return)
@@ -83,7 +83,7 @@ func TestStreamCredit(t *testing.T) {
 		r.want("with room again", c.offsets, "0-35")
 
 		r.q.Cancel(&c.Consumer)
-		next := r.consume(r.q, 1, offsetHeader, "first")
+		next := r.consume(r.q, 1, OffsetHeader, "first")
 		c.settle(10, Ack)
 		r.want("after basic.cancel", c.offsets, "0-35")
 		r.want("the next consumer, after acks of the cancelled one", next.offsets, "0")
@@ -104,7 +104,7 @@ func TestStreamFilter(t *testing.T) {
 			{[]any{filterArgument, "blue", unfilteredArgument, false}, "1 5"},
 			{[]any{unfilteredArgument, true}, "0-7"},
 		} {
-			c := r.consume(r.q, 1, append(tt.args, offsetHeader, "first")...)
+			c := r.consume(r.q, 1, append(tt.args, OffsetHeader, "first")...)
 			c.drain()
 			r.want(fmt.Sprint(tt.args), c.offsets, tt.want)
 			_, lag, _ := c.Position()
@@ -174,7 +174,7 @@ func TestStreamRetainsAge(t *testing.T) {
 		r.want("when all have expired", retained(), "60 to 60")
 		r.want("records in the log", r.store.Queue(1).Len(), "1")
 		r.restart()
-		c := r.consume(r.q, 100, offsetHeader, "last")
+		c := r.consume(r.q, 100, OffsetHeader, "last")
 		r.publish(1, 3, 20)
 		r.want("offsets after a restart", c.offsets, "60-62")
 		r.want("age of the oldest", time.Since(time.UnixMilli(r.q.Look().Stream.Oldest)), "0s")
@@ -187,7 +187,7 @@ func TestStreamSharesReads(t *testing.T) {
 		r.publish(30, 100, 1000)
 		var clients []*streamClient
 		for range 10 {
-			clients = append(clients, r.consume(r.q, 70, offsetHeader, "first"))
+			clients = append(clients, r.consume(r.q, 70, OffsetHeader, "first"))
 		}
 		for busy := true; busy; {
 			busy = false
@@ -202,7 +202,7 @@ func TestStreamSharesReads(t *testing.T) {
 		r.publish(1, 10, 1000)
 		r.want("chunks read for consumers at the end", r.reads.Load(), "30")
 		r.want("cache when all have read all", r.cache.Used(), "0")
-		r.consume(r.q, 1, offsetHeader, "first")
+		r.consume(r.q, 1, OffsetHeader, "first")
 		time.Sleep(2 * blockLife * time.Millisecond)
 		synctest.Wait()
 		r.want("cache with a consumer that has stopped", r.cache.Used(), "0")
@@ -213,7 +213,7 @@ func TestStreamWithFullCache(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.cache.Limit = 0
 		r.publish(30, 100, 1000)
-		r.consume(r.q, 1, offsetHeader, "first") // stays behind
+		r.consume(r.q, 1, OffsetHeader, "first") // stays behind
 		r.want("offsets", r.all().offsets, "0-2999")
 		if used := r.cache.Used(); used > 3*blockBytes {
 			t.Errorf("two consumers keep %d bytes", used)
@@ -287,7 +287,7 @@ func TestStreamSkipsDamage(t *testing.T) {
 func TestStreamDelete(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(1, 10, 20)
-		c := r.consume(r.q, 1, offsetHeader, "first")
+		c := r.consume(r.q, 1, OffsetHeader, "first")
 		_, unused := r.q.Delete(true, false)
 		_, empty := r.q.Delete(false, true)
 		r.want("if-unused", unused, "PRECONDITION_FAILED - queue 's' in vhost '/' in use")
@@ -337,7 +337,7 @@ func TestStreamScan(t *testing.T) {
 		err := r.q.Scan(t.Context(), AtOffset(250), func(rec *Record) bool {
 			m := rec.Copy()
 			defer m.Release(1)
-			offset, _ := amqp.Headers(m.Header).Value(offsetHeader)
+			offset, _ := amqp.Headers(m.Header).Value(OffsetHeader)
 			offsets = append(offsets, uint64(offset.(int64)))
 			r.submit(r.q, 1, 20) // later messages are not part of it
 			return true

@@ -49,7 +49,7 @@ const restEvery = 1000
 
 // subscription returns the rules of a subscription, nil for any other queue.
 func (q *Queue) subscription() *subscription {
-	sub, _ := q.rules.(*subscription)
+	sub, _ := q.engine.(*subscription)
 	return sub
 }
 
@@ -117,31 +117,31 @@ func (sub *subscription) begin(now int64, sure bool) {
 	s, v := &sub.q.state, sub.view
 	e := v.follower.feed.extent()
 	if !v.attached {
-		v.attached, v.leaders = true, e.leaders
+		v.attached, v.leaders = true, e.LeaderChanges
 	}
-	v.epoch = e.epoch
-	if v.settled.next(v.newest.next+1, true) != noNumber { // the messages before its start need a stored watermark too
+	v.epoch = e.Epoch
+	if v.settled.next(v.newest.Next+1, true) != noNumber { // the messages before its start need a stored watermark too
 		v.journal.hurry(nil)
 	}
-	v.forgetFrom(e.next)
+	v.forgetFrom(e.Next)
 	v.doubt(v.newest)
-	if v.settled.next(e.next+1, true) != noNumber { // the stream has lost its end, and will use these offsets again
-		v.settled.remove(e.next+1, lastNumber)
+	if v.settled.next(e.Next+1, true) != noNumber { // the stream has lost its end, and will use these offsets again
+		v.settled.remove(e.Next+1, lastNumber)
 		v.journal.anew, s.shelf.changed = true, true
 	}
 	v.stored = min(v.stored, v.offset())
 	if n := len(v.owed); n > 0 { // likewise: the letter of a new message must be routed
-		deleteRange(v.owed, e.next+1, lastNumber)
+		deleteRange(v.owed, e.Next+1, lastNumber)
 		if len(v.owed) < n {
 			v.journal.anew, s.shelf.changed = true, true
 		}
 	}
-	if s.shelf.strays != nil && s.shelf.strays.next(e.next+1, true) != noNumber {
-		s.cutStrays(e.next)
+	if s.shelf.strays != nil && s.shelf.strays.next(e.Next+1, true) != noNumber {
+		s.cutStrays(e.Next)
 		v.journal.anew, s.shelf.changed = true, true
 	}
 	if sure { // claims reach beyond the end
-		v.delivered = min(v.delivered, e.next)
+		v.delivered = min(v.delivered, e.Next)
 	}
 	s.shelf.seen, s.seq = v.delivered, v.settled.next(1, false)-1
 	s.incoming.entered = s.seq
@@ -161,7 +161,7 @@ func (sub *subscription) detach() {
 	sub.view = nil
 }
 
-func (sub *subscription) step(now int64, events []Event, out *effects) {
+func (sub *subscription) step(now int64, events []Event, out *Effects) {
 	sub.catchUp(now)
 	sub.classic.step(now, events, out)
 	s, v := &sub.q.state, sub.view
@@ -192,31 +192,31 @@ func (sub *subscription) catchUp(now int64) {
 		return
 	}
 	e := v.follower.feed.extent()
-	if e.leaders != v.leaders {
-		v.leaders = e.leaders
+	if e.LeaderChanges != v.leaders {
+		v.leaders = e.LeaderChanges
 		v.doubt(v.newest)
-		v.doubt(e.former)
+		v.doubt(e.Former)
 	}
-	if e.epoch != v.epoch {
-		sub.restart(now, e.kept)
+	if e.Epoch != v.epoch {
+		sub.restart(now, e.Kept)
 		return
 	}
-	v.newest = watermark{e.next, max(v.newest.time, e.newest)}
-	if v.version != e.version {
-		v.version, v.grownAt = e.version, now
+	v.newest = Watermark{e.Next, max(v.newest.Time, e.Newest)}
+	if v.version != e.Version {
+		v.version, v.grownAt = e.Version, now
 	}
-	v.average = e.average
+	v.average = e.AverageSize
 	if s.set.MaxBytes < 0 {
-		sub.grow(now, e.next, 0)
+		sub.grow(now, e.Next, 0)
 	} else {
-		sub.grow(now, e.first, 0)
+		sub.grow(now, e.First, 0)
 	}
-	if v.first < e.first {
-		v.first = e.first
+	if v.first < e.First {
+		v.first = e.First
 		sub.skipGone()
 	}
 	if s.set.MaxBytes >= 0 {
-		sub.weigh(e.next)
+		sub.weigh(e.Next)
 	} else if c := s.ready.levels[0].cold; c != nil {
 		c.bytes = int64(c.n) * v.average
 		s.tally(0)
@@ -334,5 +334,5 @@ func (sub *subscription) glance(g *glance) {
 
 func (*subscription) logged() bool { return false } // UseStream starts it
 
-func (sub *subscription) cease(int64, *away) { sub.detach() }
-func (sub *subscription) drop()              { sub.detach() }
+func (sub *subscription) cease(int64, *Proxy) { sub.detach() }
+func (sub *subscription) drop()               { sub.detach() }

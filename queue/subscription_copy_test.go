@@ -66,7 +66,7 @@ func TestSubscriptionAheadOfCopy(t *testing.T) {
 			r.restart()
 			r.q.Stop() // only the store is needed
 
-			stream := NewAway(streamConfig, NoSettings(), r, DefaultInboxMax)
+			stream := NewProxy(streamConfig, NoSettings(), r, DefaultInboxMax)
 			defer stream.Stop()
 			stream.UseCopies(laggingCopy{r.store.Queue(1), cache, 2})
 			q, m := subscribe(stream)

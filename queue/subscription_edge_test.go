@@ -77,7 +77,7 @@ func TestSubscriptionTakesNothingBackAfterRetention(t *testing.T) {
 		r.publish(5, 1, 1)
 		r.take(q, 100)
 		r.limit(func(set *Settings) { set.MaxBytes = 1 })
-		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: offsetHeader, Value: int64(0)}}}
+		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: OffsetHeader, Value: int64(0)}}}
 		m := amqp.Compose("", "sub", &p, []byte("0"))
 		defer m.Release(1)
 		apply(q, PublishMoved(m, mover{r}, 100))

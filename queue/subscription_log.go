@@ -46,8 +46,8 @@ type view struct {
 	rewinds   uint32 // counts the times that settled messages became ready again
 
 	// Reused offsets, see subscription_reuse.go. The watermarks are part of the progress.
-	newest    watermark   // end of the stream
-	unchecked []watermark // earlier ends, which the present leader may lack
+	newest    Watermark   // end of the stream
+	unchecked []Watermark // earlier ends, which the present leader may lack
 	leaders   uint32      // as in feedExtent
 	checking  bool        // a check is in flight
 	checkedAt int64       // when the last one began, Unix milliseconds

@@ -28,9 +28,9 @@ func bodyHash(m *amqp.Message) uint64 {
 	return xxh3.Hash(m.AppendBody(nil))
 }
 
-func (sub *subscription) take(_ int64, ev *Event, out *effects) {
+func (sub *subscription) take(_ int64, ev *Event, out *Effects) {
 	v := sub.view
-	offset, ok := amqp.Headers(ev.msg.Header).Count(offsetHeader)
+	offset, ok := amqp.Headers(ev.msg.Header).Count(OffsetHeader)
 	if !ok || ev.role != carried || ev.from == nil || v == nil || !v.attached || uint64(offset) >= sub.q.state.seq {
 		out.refuse(ev)
 		return

@@ -14,16 +14,16 @@ import (
 // leader can lack messages, so the watermark is checked whenever the subscription starts or the leader changes.
 // The subscription does not wait for that: a late answer only repeats more messages.
 
-// A watermark says that the messages of a stream below an offset were stored at a time or earlier. The zero watermark
+// A Watermark says that the messages of a stream below an offset were stored at a time or earlier. The zero watermark
 // says nothing.
-type watermark struct {
-	next uint64
-	time int64 // as in chunk.Head
+type Watermark struct {
+	Next uint64
+	Time int64 // as in chunk.Head
 }
 
-// covers reports whether w is true of all messages of a chunk.
-func (w watermark) covers(h *chunk.Head) bool {
-	return h.End() <= w.next && (h.Time <= w.time || h.Count == 0)
+// Covers reports whether w is true of all messages of a chunk.
+func (w Watermark) Covers(h *chunk.Header) bool {
+	return h.End() <= w.Next && (h.Time <= w.Time || h.Count == 0)
 }
 
 // checkEvery is the least time between two checks of a subscription's watermarks, in milliseconds.
@@ -34,13 +34,13 @@ const uncheckedMax = 8
 
 // doubt asks for a check of a watermark. The watermark is kept until then, because the newest one follows the stream,
 // and so moves past the evidence.
-func (v *view) doubt(w watermark) {
+func (v *view) doubt(w Watermark) {
 	v.checkedAt = 0
-	if w.next == 0 || slices.Contains(v.unchecked, w) {
+	if w.Next == 0 || slices.Contains(v.unchecked, w) {
 		return
 	}
 	if u := v.unchecked; len(u) >= uncheckedMax { // a stricter watermark replaces two: it can only repeat messages
-		u[1] = watermark{max(u[0].next, u[1].next), min(u[0].time, u[1].time)}
+		u[1] = Watermark{max(u[0].Next, u[1].Next), min(u[0].Time, u[1].Time)}
 		v.unchecked = u[1:]
 	}
 	v.unchecked = append(v.unchecked, w)
@@ -48,18 +48,18 @@ func (v *view) doubt(w watermark) {
 
 // trustedTime returns the SubscriptionStats.Watermark.
 func (v *view) trustedTime() int64 {
-	at := v.newest.time
+	at := v.newest.Time
 	for _, w := range v.unchecked {
-		at = min(at, w.time)
+		at = min(at, w.Time)
 	}
 	return at
 }
 
 // forgetFrom limits the watermarks to the offsets below next, because the progress beyond is gone.
 func (v *view) forgetFrom(next uint64) {
-	v.newest.next = min(v.newest.next, next)
+	v.newest.Next = min(v.newest.Next, next)
 	for i := range v.unchecked {
-		v.unchecked[i].next = min(v.unchecked[i].next, next)
+		v.unchecked[i].Next = min(v.unchecked[i].Next, next)
 	}
 }
 
@@ -68,16 +68,16 @@ func (v *view) forgetFrom(next uint64) {
 func (v *view) appendWatermarks(b []byte) []byte {
 	var data []byte
 	for _, w := range append(slices.Clip(v.unchecked), v.newest) {
-		data = binary.AppendUvarint(binary.AppendUvarint(data, w.next), uint64(w.time))
+		data = binary.AppendUvarint(binary.AppendUvarint(data, w.Next), uint64(w.Time))
 	}
 	return append(binary.AppendUvarint(append(b, 0), uint64(len(data))), data...)
 }
 
 func (v *view) readWatermarks(data []byte) {
-	var all []watermark
+	var all []Watermark
 	r := amqp.Cursor{Rest: data}
 	for len(r.Rest) > 0 && !r.Bad {
-		all = append(all, watermark{r.Uvarint(), int64(r.Uvarint())})
+		all = append(all, Watermark{r.Uvarint(), int64(r.Uvarint())})
 	}
 	if last := len(all) - 1; last >= 0 && !r.Bad {
 		v.unchecked, v.newest = all[:last], all[last]
@@ -113,19 +113,19 @@ func (sub *subscription) check(now int64) {
 }
 
 // checked applies the result of a check of marks. before is the feed as it was at the beginning.
-func (sub *subscription) checked(now int64, marks []watermark, before *feedExtent, found *reuse) {
+func (sub *subscription) checked(now int64, marks []Watermark, before *TailState, found *reuse) {
 	v := sub.view
 	e := v.follower.feed.extent()
 	switch {
 	case found.reused:
 		sub.q.owner.(StreamOwner).Reused(sub.q, found.from)
 		kept := found.from
-		if e.epoch != v.epoch {
-			kept = min(kept, e.kept)
+		if e.Epoch != v.epoch {
+			kept = min(kept, e.Kept)
 		}
 		sub.restart(now, kept)
-	case found.sure && e.epoch == before.epoch && e.leaders == before.leaders:
-		v.unchecked = slices.DeleteFunc(v.unchecked, func(w watermark) bool { return slices.Contains(marks, w) })
+	case found.sure && e.Epoch == before.Epoch && e.LeaderChanges == before.LeaderChanges:
+		v.unchecked = slices.DeleteFunc(v.unchecked, func(w Watermark) bool { return slices.Contains(marks, w) })
 	}
 }
 
@@ -139,12 +139,12 @@ type reuse struct {
 
 // findReuse looks for a message of the stream q that is younger than a watermark allows. It waits for the disk and for
 // other nodes.
-func (q *Queue) findReuse(marks []watermark) (r reuse) {
+func (q *Queue) findReuse(marks []Watermark) (r reuse) {
 	var current bool // else this node's copy may still have the lost chunks
 	q.do(inTurn, func(int64) {
 		st := q.stream()
 		_, copied := st.committedHere()
-		current = q.away == nil || !copied || st.copies.Current()
+		current = q.proxy == nil || !copied || st.copies.Current()
 	})
 	stats, f, err := q.survey(true)
 	if err != nil || stats.Away {
@@ -152,16 +152,16 @@ func (q *Queue) findReuse(marks []watermark) (r reuse) {
 	}
 	r.end, r.sure = stats.Stream, current
 	for _, w := range marks {
-		if w.next > r.end.Next { // the offsets may still be reused
+		if w.Next > r.end.Next { // the offsets may still be reused
 			r.sure = false
 		}
-		if w.next <= r.end.First || w.time >= r.end.Newest {
+		if w.Next <= r.end.First || w.Time >= r.end.Newest {
 			continue
 		}
-		_, c, err := f.search(r.end.FirstChunk, r.end.LastChunk, func(h *chunk.Head) bool { return h.Time > w.time })
+		_, c, err := f.search(r.end.FirstChunk, r.end.LastChunk, func(h *chunk.Header) bool { return h.Time > w.Time })
 		if err != nil {
 			r.sure = false
-		} else if c.seq != 0 && c.Offset < w.next && (!r.reused || c.Offset < r.from) {
+		} else if c.seq != 0 && c.Offset < w.Next && (!r.reused || c.Offset < r.from) {
 			r.reused, r.from = true, c.Offset
 		}
 	}

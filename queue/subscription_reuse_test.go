@@ -214,16 +214,16 @@ func TestSubscriptionFindsNoReuseAfterFailovers(t *testing.T) {
 func TestUncheckedWatermarksAreLimited(t *testing.T) {
 	v := new(view)
 	for i := range uint64(uncheckedMax + 2) {
-		v.doubt(watermark{10 + i, int64(1000 + i)})
+		v.doubt(Watermark{10 + i, int64(1000 + i)})
 	}
-	if want := (watermark{12, 1000}); len(v.unchecked) != uncheckedMax || v.unchecked[0] != want {
+	if want := (Watermark{12, 1000}); len(v.unchecked) != uncheckedMax || v.unchecked[0] != want {
 		t.Errorf("the watermarks are %v, want %d that begin with %v", v.unchecked, uncheckedMax, want)
 	}
 }
 
 func TestJournalHasWatermarks(t *testing.T) {
-	v := &view{q: New(Config{}, NoSettings(), nobody{}, 0, Storage{}), newest: watermark{9, 2000}}
-	v.unchecked = []watermark{{5, 1000}, {7, 1500}}
+	v := &view{q: New(Config{}, NoSettings(), nobody{}, 0, Storage{}), newest: Watermark{9, 2000}}
+	v.unchecked = []Watermark{{5, 1000}, {7, 1500}}
 	v.setOwed(3, "q")
 	got := new(view)
 	got.replay(&amqp.Cursor{Rest: v.draft(nil, 0, true)}, true)
@@ -232,7 +232,7 @@ func TestJournalHasWatermarks(t *testing.T) {
 	}
 	got = new(view)
 	got.replay(&amqp.Cursor{Rest: append(new(bitset).append(nil), 7, 1)}, true) // of an earlier version
-	if got.delivered != 7 || got.newest != (watermark{}) {
+	if got.delivered != 7 || got.newest != (Watermark{}) {
 		t.Errorf("delivered %d, watermark %v", got.delivered, got.newest)
 	}
 }

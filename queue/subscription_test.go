@@ -200,7 +200,7 @@ func TestSubscriptionTakesBackOnlyItsOwn(t *testing.T) {
 			{int64(3), "3", true}, {int64(1), "1", true},
 			{int64(2), "2", false}, {int64(2), "other", true}, {int64(5), "5", true}, {nil, "2", true},
 		} {
-			p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: offsetHeader, Value: m.offset}}}
+			p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: OffsetHeader, Value: m.offset}}}
 			msg := amqp.Compose("", "sub", &p, []byte(m.body))
 			ev := Publish(msg, r, uint64(i))
 			if m.moved {
@@ -298,7 +298,7 @@ func (c *counter) Deliver(_ *Consumer, batch []Delivery) { c.n += len(batch) }
 func TestSelectingConsumerOfStream(t *testing.T) {
 	withStream(t, func(r *streamRig) {
 		r.publish(2, 6, 20, "a", "b", "c")
-		c := r.consume(r.q, 100, offsetHeader, "first",
+		c := r.consume(r.q, 100, OffsetHeader, "first",
 			selectorArgument, `"x-stream-filter-value" <> 'b' AND "x-stream-offset" > 2`)
 		r.want("offsets", c.offsets, "3 5-6 8-9 11")
 	})

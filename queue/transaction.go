@@ -217,7 +217,7 @@ func (q *Queue) reportCheck(to Session, m *amqp.Message) {
 
 // reportIfCheck is the slow path of reportCheck.
 func (q *Queue) reportIfCheck(to Session, m *amqp.Message) {
-	_, far := to.(*Guest)
+	_, far := to.(*Peer)
 	owner, ok := q.owner.(CheckOwner)
 	if far || !ok || m.Size > 0 || stampOf(m).kind != check {
 		return
@@ -267,7 +267,7 @@ type Appellant interface {
 }
 
 // refuseFor refuses a publish with a reason.
-func (out *effects) refuseFor(ev *Event, why Refusal) {
+func (out *Effects) refuseFor(ev *Event, why Refusal) {
 	if a, ok := ev.from.(Appellant); ok {
 		a.Refused(ev.seq, why)
 	} else {
@@ -342,7 +342,7 @@ type TransactionFilter struct {
 // Transact, and be served by this node. The same holds for the next two methods.
 func (q *Queue) Undecided(f TransactionFilter, n int) (found []Transaction, err error) {
 	err = q.here(func(int64) {
-		h := q.rules.(*transactions)
+		h := q.engine.(*transactions)
 		all := &h.undecided
 		if f.Owner != "" {
 			if h.accounts[f.Owner] == nil {
@@ -364,7 +364,7 @@ func (q *Queue) Undecided(f TransactionFilter, n int) (found []Transaction, err 
 // Transaction returns a transaction. ok is false if it is unknown or decided.
 func (q *Queue) Transaction(name TransactionName) (found Transaction, ok bool, err error) {
 	err = q.here(func(int64) {
-		h := q.rules.(*transactions)
+		h := q.engine.(*transactions)
 		if t := h.open[name.key()]; t != nil && t.place != nil {
 			found, ok = h.describe(t), true
 		}
@@ -375,7 +375,7 @@ func (q *Queue) Transaction(name TransactionName) (found Transaction, ok bool, e
 // TransactionOwners returns the owners of the transactions with an id, undecided or remembered, in no order.
 func (q *Queue) TransactionOwners(id string) (owners []string, err error) {
 	err = q.here(func(int64) {
-		h := q.rules.(*transactions)
+		h := q.engine.(*transactions)
 		for owner := range h.accounts {
 			if h.knows(TransactionName{owner, id}) {
 				owners = append(owners, owner)

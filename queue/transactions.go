@@ -97,7 +97,7 @@ func (h *transactions) forget() {
 	h.inherited, h.used, h.lanes, h.checkpoints = nil, false, lanes{}, checkpoints{}
 }
 
-func (h *transactions) cease(int64, *away) { h.drop() }
+func (h *transactions) cease(int64, *Proxy) { h.drop() }
 
 func (h *transactions) drop() {
 	h.answerAll(&h.q.work.out)
@@ -107,7 +107,7 @@ func (h *transactions) drop() {
 }
 
 // answerAll answers the publishes that wait for anything but their own record, because this node stops serving.
-func (h *transactions) answerAll(out *effects) {
+func (h *transactions) answerAll(out *Effects) {
 	h.answerObjections(math.MaxUint64, out)
 	for _, step := range h.allSteps() {
 		out.confirms, step.waiting = append(out.confirms, step.waiting...), nil
@@ -171,7 +171,7 @@ func (t *transaction) mayDecide(decision *amqp.Message) bool {
 	return by == "" || by == t.decider || t.account.owner == ""
 }
 
-func (h *transactions) take(now int64, ev *Event, out *effects) {
+func (h *transactions) take(now int64, ev *Event, out *Effects) {
 	t, st := h.addressee(ev.msg), stampOf(ev.msg)
 	defer h.close(t)
 	switch kind := st.kind; {
@@ -227,7 +227,7 @@ func (h *transactions) appendVerdict(now int64, t *transaction, verdict stampKin
 }
 
 // object refuses a publish that contradicts the decision on t.
-func (h *transactions) object(t *transaction, ev *Event, out *effects) {
+func (h *transactions) object(t *transaction, ev *Event, out *Effects) {
 	if !h.isDecided(t.key) && len(h.objections) < objectionsMax {
 		h.objections = append(h.objections, objection{ev.from, ev.seq, t.key, h.q.state.seq})
 	} else {
@@ -236,7 +236,7 @@ func (h *transactions) object(t *transaction, ev *Event, out *effects) {
 }
 
 // overrule refuses a publish. The reason is the stored decision on its transaction, if there is one.
-func (h *transactions) overrule(key digest, ev *Event, out *effects) {
+func (h *transactions) overrule(key digest, ev *Event, out *Effects) {
 	if verdict := h.decided[key].verdict; verdict != 0 {
 		out.refuseFor(ev, WasCommitted+Refusal(verdict-commits))
 	} else {
@@ -245,7 +245,7 @@ func (h *transactions) overrule(key digest, ev *Event, out *effects) {
 }
 
 // answerObjections refuses the objections to the decisions up to a record.
-func (h *transactions) answerObjections(upTo uint64, out *effects) {
+func (h *transactions) answerObjections(upTo uint64, out *Effects) {
 	for ; len(h.objections) > 0 && h.objections[0].after <= upTo; h.objections = h.objections[1:] {
 		o := &h.objections[0]
 		h.overrule(o.key, &Event{from: o.from, seq: o.pub}, out)
@@ -263,7 +263,7 @@ func (h *transactions) append(ev *Event, at int64) {
 	s.incoming.answer(ev.from, ev.seq)
 }
 
-func (h *transactions) stored(now int64, upTo uint64, ok bool, out *effects) {
+func (h *transactions) stored(now int64, upTo uint64, ok bool, out *Effects) {
 	s := &h.q.state
 	for c, more := s.incoming.take(upTo); more; c, more = s.incoming.take(upTo) {
 		if kind := stampOf(c.msg).kind; kind == checkpointed {
@@ -277,7 +277,7 @@ func (h *transactions) stored(now int64, upTo uint64, ok bool, out *effects) {
 }
 
 // recordStored applies the outcome of a message or decision, and takes over its reference.
-func (h *transactions) recordStored(now int64, c *arriving, kind stampKind, ok bool, out *effects) {
+func (h *transactions) recordStored(now int64, c *arriving, kind stampKind, ok bool, out *Effects) {
 	s, t := &h.q.state, h.transactionOf(c.msg)
 	if ok && kind == commits && c.seq <= t.spoilt && c.seq > s.incoming.known { // else it is confirmed already
 		ok = false
@@ -403,7 +403,7 @@ func (h *transactions) checked(now int64, t *transaction, receipt *amqp.Message)
 }
 
 // tick sends the checks that are due, and forgets old decisions.
-func (h *transactions) tick(now int64, out *effects) {
+func (h *transactions) tick(now int64, out *Effects) {
 	for range checksMax {
 		d, ok := h.times.peek(now)
 		if !ok {
@@ -431,7 +431,7 @@ func (h *transactions) tick(now int64, out *effects) {
 
 // ask sends the next check of t, or gives t up after the last one. A check is sent again until it has been delivered,
 // because its queue may have lost it; a queue that still has it drops the copy.
-func (h *transactions) ask(now int64, t *transaction, out *effects) {
+func (h *transactions) ask(now int64, t *transaction, out *Effects) {
 	wait := min(t.after<<min(t.resends, 16), max(t.after, resendMax))
 	t.resends = uint8(min(int(t.resends)+1, math.MaxUint8))
 	h.schedule(now, t, now+wait)
@@ -452,7 +452,7 @@ func (h *transactions) ask(now int64, t *transaction, out *effects) {
 	m.Release(1)
 }
 
-func (h *transactions) proceed(now int64, out *effects) {
+func (h *transactions) proceed(now int64, out *Effects) {
 	s := &h.q.state
 	if s.halted {
 		h.answerAll(out)

@@ -100,7 +100,7 @@ func (c *checkpoint) has(q *Queue, at position) bool {
 // nameDigest identifies a queue of the vhost on all nodes.
 func nameDigest(q *Queue) uint64 {
 	d := digestOf([]byte(q.cfg.Name))
-	switch q.rules.(type) {
+	switch q.engine.(type) {
 	case relay, *delayed: // it has the name of its exchange, which a queue may have too
 		return d.hi
 	}

@@ -80,7 +80,7 @@ func (h *transactions) allSteps() []routingStep {
 
 // route routes a slice of each lane, the earliest decision first. It returns a list for each lane that has stopped at
 // a message which is not in memory: the numbers of that message and of some that follow.
-func (h *transactions) route(now int64, out *effects) (missing [][]uint64) {
+func (h *transactions) route(now int64, out *Effects) (missing [][]uint64) {
 	ready := h.active
 	if len(h.recovered.steps) > 0 {
 		ready = []*lane{&h.recovered}
@@ -130,7 +130,7 @@ const (
 )
 
 // routeStep routes the first step of a lane, and removes it if it is complete.
-func (h *transactions) routeStep(l *lane, out *effects) stepOutcome {
+func (h *transactions) routeStep(l *lane, out *Effects) stepOutcome {
 	t, end := l.steps[0].transaction, l.steps[0].end
 	for ; t.routed < end; t.routed++ {
 		m, kept := h.kept[t.halves[t.routed]]

@@ -96,7 +96,7 @@ func (h *transactions) settle(t *transaction, seq uint64) {
 }
 
 // pass routes a slice of each lane, sends all that it can, and starts reading the next messages that are not in memory.
-func (h *transactions) pass(now int64, out *effects) {
+func (h *transactions) pass(now int64, out *Effects) {
 	h.retryAt = 0
 	missing := h.route(now, out)
 	var unsent []uint64

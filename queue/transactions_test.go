@@ -43,7 +43,7 @@ func newTxRig(t *testing.T) *txRig {
 	set.DeadLetter = true
 	r.to = New(Config{Name: "to", Durable: true}, set, r, DefaultInboxMax, r.toLog.storage())
 	r.ask = New(Config{Name: "ask"}, NoSettings(), r, DefaultInboxMax, Storage{})
-	r.tx = NewUnlistedAway(Config{Durable: true}, Transact(r, &r.limits), DefaultInboxMax)
+	r.tx = NewUnlistedProxy(Config{Durable: true}, Transact(r, &r.limits), DefaultInboxMax)
 	r.tx.Serve(r.log.again())
 	return r
 }
@@ -170,7 +170,7 @@ func (r *txRig) do(word string) {
 	case "fail-queue":
 		r.toLog.fail()
 	case "down": // all messages go to one more queue, which no node serves
-		r.others = append(r.others, NewAway(Config{Name: arg}, NoSettings(), r, DefaultInboxMax))
+		r.others = append(r.others, NewProxy(Config{Name: arg}, NoSettings(), r, DefaultInboxMax))
 	case "up":
 		r.others[0].Serve(Storage{})
 	case "rebind": // the messages go to another queue instead of the first of these
@@ -516,7 +516,7 @@ func TestTransactionsAreBounded(t *testing.T) {
 		defer other.end()
 		r.limits.Memory = soleAccount(limit)
 		other.tx.Remove()
-		other.tx = NewUnlistedAway(Config{Durable: true}, Transact(other, &r.limits), DefaultInboxMax)
+		other.tx = NewUnlistedProxy(Config{Durable: true}, Transact(other, &r.limits), DefaultInboxMax)
 		other.tx.Serve(other.log.again())
 		got := []int{r.flood(100), 0, 0}
 		r.do("as:bob")
@@ -609,7 +609,7 @@ func TestCheckLostBetweenNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTxRig(t)
 		defer r.end()
-		far := NewAway(Config{Name: "ask"}, NoSettings(), r, DefaultInboxMax)
+		far := NewProxy(Config{Name: "ask"}, NoSettings(), r, DefaultInboxMax)
 		defer far.Remove()
 		l := connect(t, far, r.ask)
 		far.Follow(l.ends[0])

@@ -27,7 +27,7 @@ var types = [Types]struct {
 }
 
 // ofStreams are the arguments of basic.consume that only streams take.
-var ofStreams = []string{offsetHeader, groupArgument}
+var ofStreams = []string{OffsetHeader, GroupArgument}
 
 // rulesOf returns the rules for a new queue.
 func rulesOf(q *Queue) rules {

@@ -67,7 +67,7 @@ func (q *Queue) openHeld(cfg queue.Config) {
 	if b.serving || q.number == 0 && b.solo != nil {
 		q.Queue = queue.NewUnlisted(cfg, q.task(), b.opt.InboxMax, b.opt.Messages.storage(q.number))
 	} else {
-		q.Queue = queue.NewUnlistedAway(cfg, q.task(), b.opt.InboxMax)
+		q.Queue = queue.NewUnlistedProxy(cfg, q.task(), b.opt.InboxMax)
 	}
 }
 

@@ -251,7 +251,7 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 		}
 		q.Queue = queue.New(*cfg, set, v, most, v.broker.opt.Messages.storage(log))
 	} else { // its leader is chosen later, see changeEnv.placed and beginAlone
-		q.Queue = queue.NewAway(*cfg, set, v, most)
+		q.Queue = queue.NewProxy(*cfg, set, v, most)
 	}
 	v.patience.learn(q)
 }

@@ -12,7 +12,7 @@ import (
 // configure the stream could delete it with all its marks, and so is trusted with the shared ones.
 func (a Access) Tracker(q *Queue) queue.Tracker {
 	shares := sharesTracking(q.Effective().Definition) || a.MayConfigure(auth.Queue, q.Config().Name) == nil
-	return queue.Tracker{User: queue.MarkOwner(a.User.UserName), Shares: shares}
+	return queue.Tracker{User: queue.TrackingOwner(a.User.UserName), Shares: shares}
 }
 
 // sharesTracking reports whether the effective policy of a stream trusts all users with the shared marks.

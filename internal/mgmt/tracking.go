@@ -35,11 +35,11 @@ func (r *request) tracking() error {
 	if err != nil || !q.IsStream() {
 		return errNotFound
 	}
-	marks, served := q.Marks()
+	marks, served := q.TrackingRecords()
 	if !served {
 		return r.toStreamLeader(q)
 	}
-	byUser := map[string][]chunk.Mark{}
+	byUser := map[string][]chunk.TrackingRecord{}
 	for _, m := range marks {
 		if m.Owner != "" {
 			byUser[m.Owner] = append(byUser[m.Owner], m)
@@ -61,7 +61,7 @@ func (r *request) tracking() error {
 }
 
 // putMarks writes the members offsets and writers. Of the marks with one name the last counts.
-func putMarks(e *view.Encoder, marks []chunk.Mark) {
+func putMarks(e *view.Encoder, marks []chunk.TrackingRecord) {
 	put := func(member string, kind chunk.Kind) {
 		if !e.Object(member) {
 			return
@@ -104,7 +104,7 @@ func (r *request) deleteTracking(q *broker.Queue) error {
 		defer done()
 		ctx, cancel := context.WithTimeout(wanted, deleteTrackingTimeout)
 		defer cancel()
-		n, err = q.ForgetMarks(ctx, which, keep)
+		n, err = q.DeleteTracking(ctx, which, keep)
 		if err != nil && ctx.Err() != nil {
 			return errNoStreamLeader
 		}
@@ -133,7 +133,7 @@ func (r *request) trackingFilter(q *broker.Queue) (which func(chunk.Key) bool, k
 			return nil, 0, badRequest("keep must be a whole number of at least 0")
 		}
 	}
-	kind, name, owner := query.Get("type"), query.Get("name"), queue.MarkOwner(query.Get("user"))
+	kind, name, owner := query.Get("type"), query.Get("name"), queue.TrackingOwner(query.Get("user"))
 	if query.Has("type") && kind != "offset" && kind != "writer" {
 		return nil, 0, badRequest("type must be offset or writer")
 	}

@@ -154,8 +154,8 @@ func TestQuarantineWithLostMark(t *testing.T) {
 func chunkWith(offset uint64, body string) store.Message {
 	m := amqp.Compose("", "events", &amqp.Properties{}, []byte(body))
 	defer m.Release(1)
-	h := chunk.Head{Format: chunk.AMQP091, Offset: offset, Count: 1, Time: time.Now().UnixMilli()}
-	head := chunk.AppendHead(nil, &h, nil)
+	h := chunk.Header{Format: chunk.AMQP091, Offset: offset, Count: 1, Time: time.Now().UnixMilli()}
+	head := chunk.AppendHeader(nil, &h, nil)
 	trailer := chunk.AppendTrailer(nil, head, new(chunk.Trailer))
 	entries := chunk.AppendEntry(nil, m)
 	buf := amqp.TightBuffer(len(entries))

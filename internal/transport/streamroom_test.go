@@ -12,7 +12,7 @@ type streamOwner struct{ queue.StreamOwner }
 func TestRoomForStreams(t *testing.T) {
 	const limit = 1 << 20
 	for typ, want := range map[queue.Type]int{queue.Classic: limit, queue.Stream: streamRoom} {
-		q := queue.NewAway(queue.Config{Type: typ}, queue.NoSettings(), streamOwner{}, 0)
+		q := queue.NewProxy(queue.Config{Type: typ}, queue.NoSettings(), streamOwner{}, 0)
 		o := Outbox{conn: &Conn{front: &Front{opt: Options{OutboxMax: limit}}}}
 		for room := o.Room(q); room > 0; room = o.Room(q) {
 			o.Buf = append(o.Buf, make([]byte, room)...)

@@ -119,7 +119,7 @@ func (s *handOverSim) fill(f *front) {
 	owner := &handOverOwner{subOwner{repeatOwner: repeatOwner{f.keeper, f}}}
 	add := func(id mirror.GroupID, cfg queue.Config, set queue.Settings) {
 		cfg.Name, cfg.Durable = fmt.Sprint(id), true
-		f.queues[id] = queue.NewAway(cfg, set, owner, queue.DefaultInboxMax)
+		f.queues[id] = queue.NewProxy(cfg, set, owner, queue.DefaultInboxMax)
 	}
 	full := queue.NoSettings()
 	full.MaxLength, full.DeadLetter = 0, true
@@ -129,7 +129,7 @@ func (s *handOverSim) fill(f *front) {
 	add(movedSubscription, queue.Config{Subscribed: &queue.Subscribed{Stream: fmt.Sprint(movedStream)}},
 		queue.NoSettings())
 	f.queues[movedSubscription].UseStream(f.queues[movedStream])
-	f.queues[movedDelayed] = queue.NewUnlistedAway(queue.Config{Name: "delayed", Durable: true}, queue.Delay(owner),
+	f.queues[movedDelayed] = queue.NewUnlistedProxy(queue.Config{Name: "delayed", Durable: true}, queue.Delay(owner),
 		queue.DefaultInboxMax)
 }
 

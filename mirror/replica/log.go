@@ -28,7 +28,7 @@ import (
 // A confirm waits in package queue for the log to say Durable: in pendingConfirms if the queue was direct when the
 // message came, in incoming if it was shared. Before step 3 Durable means that this node has the message on disk; the
 // store says so to the queue without the part. After it, Durable means that the message is committed, also for those
-// that came before. A publisher on another node waits for a third place, the fates in its queue.Guest: these depend on
+// that came before. A publisher on another node waits for a third place, the fates in its queue.Peer: these depend on
 // one of the first two.
 type log struct {
 	appender // *directLog or &shared; owned by the queue's runner

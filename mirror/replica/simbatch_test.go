@@ -82,7 +82,7 @@ func (s *simStream) submit(p *process, b queue.Batch, items []simItem, answered 
 			answered(ok)
 		}
 	}}
-	p.front.queues[s.id].Submit([]queue.Event{new(queue.Enveloper).Publish(buf, &b, from, 0)})
+	p.front.queues[s.id].Submit([]queue.Event{new(queue.CommandEncoder).Publish(buf, &b, from, 0)})
 }
 
 // settle records the answer for the messages of some items. c.mu is held.
@@ -115,7 +115,7 @@ func (s *simStream) vouch(m *simMark, value uint64) {
 // disk fails it is safe when a later batch is confirmed, and a later query on its node finds it.
 func (s *simStream) track(p *process, q *queue.Queue) {
 	c, m := s.c, s.newMark(chunk.Offset)
-	var e queue.Enveloper
+	var e queue.CommandEncoder
 	for stored := uint64(1); p.pause([]int{2, 300}[c.intn(2)]) && !c.isCalm(); stored++ {
 		c.mu.Lock()
 		m.sent = stored
@@ -148,7 +148,7 @@ func (s *simStream) query(p *process, m *simMark, own uint64) bool {
 	c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
 	defer cancel()
-	value, _, err := p.front.queues[s.id].Mark(ctx, m.Key)
+	value, _, err := p.front.queues[s.id].QueryTracking(ctx, m.Key)
 	if err != nil || p.dead.Load() {
 		return false
 	}

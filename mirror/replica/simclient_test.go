@@ -175,7 +175,7 @@ func (u *simSubscriber) Deliver(ch *queue.Chunk) {
 		offset++
 	}
 	if ch.Count == 0 || offset != ch.End() || ch.CRC != crc32.ChecksumIEEE(ch.Data) {
-		c.fail("the chunk %+v of stream %d has messages up to %d, or a wrong CRC", ch.Head, r.s.id, offset)
+		c.fail("the chunk %+v of stream %d has messages up to %d, or a wrong CRC", ch.Header, r.s.id, offset)
 	}
 	r.reply(u.Grant(1))
 }

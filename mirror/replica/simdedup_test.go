@@ -107,10 +107,10 @@ func (s *repeatSim) fill(f *front) {
 	owner, set := &repeatOwner{f.keeper, f}, queue.NoSettings()
 	for _, id := range []mirror.GroupID{firstQueue, secondQueue} {
 		cfg := queue.Config{Name: fmt.Sprint(id), Durable: true, MaxPriority: uint8(id - 1)}
-		f.queues[id] = queue.NewAway(cfg, set, owner, queue.DefaultInboxMax)
+		f.queues[id] = queue.NewProxy(cfg, set, owner, queue.DefaultInboxMax)
 	}
 	rule := func() queue.Deduplication { return queue.Deduplication{Size: 1 << 20} }
-	f.queues[gateQueue] = queue.NewUnlistedAway(queue.Config{Name: "x", Durable: true},
+	f.queues[gateQueue] = queue.NewUnlistedProxy(queue.Config{Name: "x", Durable: true},
 		queue.Deduplicate(owner, rule, 1), queue.DefaultInboxMax)
 	cl := &repeatClient{s: s, f: f}
 	go cl.publish() // ends with the process, like the consumers

@@ -44,7 +44,7 @@ func (f *front) open(p *process) {
 	f.down = map[mirror.NodeID]bool{}
 	for id, s := range f.streams {
 		cfg := queue.Config{Name: fmt.Sprint(id), Durable: true, Type: queue.Stream}
-		f.queues[id] = queue.NewAway(cfg, s.set, &streamOwner{f.keeper, s, p}, queue.DefaultInboxMax)
+		f.queues[id] = queue.NewProxy(cfg, s.set, &streamOwner{f.keeper, s, p}, queue.DefaultInboxMax)
 	}
 	if f.fill != nil {
 		f.fill(f)

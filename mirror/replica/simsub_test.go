@@ -179,14 +179,14 @@ func simulateSubscriptions(t testing.TB, seed uint64, counts *subCounts) {
 func (s *subSim) fill(f *front) {
 	owner := &subOwner{repeatOwner{f.keeper, f}, s}
 	cfg := queue.Config{Name: "stream", Durable: true, Type: queue.Stream}
-	stream := queue.NewAway(cfg, s.set, owner, queue.DefaultInboxMax)
+	stream := queue.NewProxy(cfg, s.set, owner, queue.DefaultInboxMax)
 	f.queues[subStream] = stream
 	for _, g := range s.groups {
 		cfg := queue.Config{Name: g.name, Durable: true, MaxPriority: g.top}
 		if !g.keeps() {
 			cfg.Subscribed = &queue.Subscribed{Stream: "stream"}
 		}
-		f.queues[g.id] = queue.NewAway(cfg, g.set, owner, queue.DefaultInboxMax)
+		f.queues[g.id] = queue.NewProxy(cfg, g.set, owner, queue.DefaultInboxMax)
 		if !g.keeps() {
 			f.queues[g.id].UseStream(stream)
 		}

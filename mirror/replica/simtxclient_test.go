@@ -29,11 +29,11 @@ func (s *txSim) open(f *front) {
 	set := queue.NoSettings()
 	set.DeadLetter = true
 	for id := txLeft; id <= txChecks; id++ {
-		f.queues[id] = queue.NewAway(queue.Config{Name: fmt.Sprint(id), Durable: true}, set, x, queue.DefaultInboxMax)
+		f.queues[id] = queue.NewProxy(queue.Config{Name: fmt.Sprint(id), Durable: true}, set, x, queue.DefaultInboxMax)
 	}
 	memory := budget.NewPool("transactions", nil).NewAccount("node", "")
 	task := queue.Transact(x, &queue.TransactionLimits{Timeout: 86_400_000, Memory: memory})
-	f.queues[txQueue] = queue.NewUnlistedAway(queue.Config{Durable: true}, task, queue.DefaultInboxMax)
+	f.queues[txQueue] = queue.NewUnlistedProxy(queue.Config{Durable: true}, task, queue.DefaultInboxMax)
 	go x.publish()
 	go x.attend()
 }

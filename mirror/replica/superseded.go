@@ -56,7 +56,7 @@ func (p *part) findSuperseded() (superseded, lacking []mirror.Index, err error) 
 			break
 		}
 		for i := range list {
-			head, _, err := chunk.ParseHead(list[i].Address)
+			head, _, err := chunk.ParseHeader(list[i].Address)
 			if list[i].Err != nil || err != nil {
 				continue
 			}

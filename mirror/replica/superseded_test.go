@@ -17,8 +17,8 @@ import (
 func chunks(n, base int) func(queue.Log) {
 	return func(log queue.Log) {
 		for range n {
-			head := chunk.Head{Format: chunk.AMQP091, Offset: log.Last() + 1, Count: 1}
-			appendWithID(log, store.Message{Address: chunk.AppendHead(nil, &head, nil)}, 16, base+int(head.Offset))
+			head := chunk.Header{Format: chunk.AMQP091, Offset: log.Last() + 1, Count: 1}
+			appendWithID(log, store.Message{Address: chunk.AppendHeader(nil, &head, nil)}, 16, base+int(head.Offset))
 		}
 		log.Submit()
 	}

@@ -91,8 +91,8 @@ const (
 	Again  Flags = 1 << 1 // another node may have the message already
 	Letter Flags = 1 << 2 // the message is a dead letter that the sender can send again
 
-	Envelope Flags = 1 << 3 // the message stands for a command of the stream protocol
-	Unkept   Flags = 1 << 4 // the message is a dead letter that the sender cannot send again
+	Command Flags = 1 << 3 // the message stands for a command of the stream protocol
+	Unkept  Flags = 1 << 4 // the message is a dead letter that the sender cannot send again
 )
 
 // Released is the flag of a Return whose delivery does not count for the delivery limit.

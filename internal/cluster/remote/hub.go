@@ -45,7 +45,7 @@ type place struct {
 
 // A guest is the process of another node that uses a queue, which this node may serve.
 type guest struct {
-	*queue.Guest
+	*queue.Peer
 	peer *peer
 }
 
@@ -305,7 +305,7 @@ func (h *Hub) guest(number uint64, pl *place, p *peer) *guest {
 			return g
 		}
 	}
-	g := &guest{Guest: queue.NewGuest(pl.queue, newRoute(p, number, true)), peer: p}
+	g := &guest{Peer: queue.NewPeer(pl.queue, newRoute(p, number, true)), peer: p}
 	pl.guests = append(pl.guests, g)
 	return g
 }

@@ -52,7 +52,7 @@ func nodes(t testing.TB, count int) []*node {
 			t.Fatal(err)
 		}
 		n.hub = New(Options{Net: n.Net, Log: slog.Default()})
-		n.queue = queue.NewAway(queue.Config{VHost: "/", Name: "q"}, queue.NoSettings(), owner{t},
+		n.queue = queue.NewProxy(queue.Config{VHost: "/", Name: "q"}, queue.NoSettings(), owner{t},
 			queue.DefaultInboxMax)
 		n.hub.Add(theQueue, n.queue)
 		close(n.made)
@@ -279,7 +279,7 @@ func TestKnocks(t *testing.T) {
 		}
 	}
 	add := func(n *node, number uint64) *queue.Queue {
-		q := queue.NewAway(queue.Config{VHost: "/", Name: "late"}, queue.NoSettings(), owner{t}, queue.DefaultInboxMax)
+		q := queue.NewProxy(queue.Config{VHost: "/", Name: "late"}, queue.NoSettings(), owner{t}, queue.DefaultInboxMax)
 		n.hub.Add(number, q)
 		t.Cleanup(q.Remove)
 		return q

@@ -42,7 +42,7 @@ type conn struct {
 	phase       phase
 	command     wire.Command // the one being handled
 	sender      *broker.Sender
-	enveloper   queue.Enveloper
+	enveloper   queue.CommandEncoder
 	ids         []idRange // scratch
 	uses        map[*broker.Queue]*use
 	updates     map[uint32]update // unanswered ConsumerUpdates, by correlation id

@@ -213,8 +213,8 @@ func (c *conn) query(cmd *wire.Command, kind chunk.Kind, missing wire.Code) {
 		defer cancel()
 		var ok bool
 		var err error
-		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: queue.MarkOwner(c.user.UserName)}
-		value, ok, err = q.Mark(ctx, key)
+		key := chunk.Key{Kind: kind, Reference: cmd.Reference, Owner: queue.TrackingOwner(c.user.UserName)}
+		value, ok, err = q.QueryTracking(ctx, key)
 		code = codeOf(err)
 		if code == wire.OK && !ok {
 			code = missing

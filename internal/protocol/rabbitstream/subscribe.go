@@ -204,7 +204,7 @@ func (s *subscription) Deliver(ch *queue.Chunk) {
 	s.credit--
 	s.delivered += int64(ch.Count)
 	o.Ready()
-	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, &ch.Head, ch.Len())
+	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, &ch.Header, ch.Len())
 	o.AppendEntries(ch)
 	o.Wake()
 }

@@ -1,8 +1,9 @@
 // Package chunk is the format in which a stream keeps its messages. A chunk is a run of messages with consecutive
-// offsets, and one record of the message log: its Head is the record's address, its Trailer takes the place of the
+// offsets, and one record of the message log: its Header is the record's address, its Trailer takes the place of the
 // properties, and its entries are the content.
 //
-// Package queue writes and reads chunks; this package knows neither logs nor consumers. docs/storage.md has the layout.
+// Package stream writes and reads chunks; this package knows neither logs nor consumers. docs/storage.md has the
+// layout.
 package chunk
 
 import (
@@ -31,12 +32,12 @@ const (
 	MaxCount = math.MaxUint16
 )
 
-// A Head describes a chunk. Offset, Time and Position never decrease from one chunk of a stream to the next, so a chunk
-// can be found by each of them with a binary search.
-type Head struct {
+// A Header describes a chunk. Offset, Time and Position never decrease from one chunk of a stream to the next, so a
+// chunk can be found by each of them with a binary search.
+type Header struct {
 	Format   Format
 	Offset   uint64 // of the first message
-	Count    uint32 // messages; 0 in a chunk that only has marks, or preserves Offset after all messages expired
+	Count    uint32 // messages; 0 if it only has tracking records, or preserves Offset after all messages expired
 	Time     int64  // when the chunk was appended, Unix milliseconds
 	Position uint64 // sum of Size over all earlier chunks
 	Size     uint64 // bytes that the chunk counts for retention
@@ -49,7 +50,7 @@ type Head struct {
 }
 
 // End returns the offset after the chunk's last message.
-func (h *Head) End() uint64 { return h.Offset + uint64(h.Count) }
+func (h *Header) End() uint64 { return h.Offset + uint64(h.Count) }
 
 // A Producer is a node whose clients publish to a stream. It numbers their messages, and repeats unanswered ones to the
 // next leader. The last chunk tells that leader which of them the stream has.
@@ -64,8 +65,8 @@ type Range struct{ From, To uint64 }
 // ErrMalformed is the error for bytes that are not a chunk of a known format.
 var ErrMalformed = errors.New("chunk: malformed")
 
-// AppendHead appends the encoding of h and producers.
-func AppendHead(b []byte, h *Head, producers []Producer) []byte {
+// AppendHeader appends the encoding of h and producers.
+func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 	b = append(b, byte(h.Format))
 	for _, n := range [...]uint64{h.Offset, uint64(h.Count), uint64(h.Time), h.Position, h.Size, uint64(h.Before)} {
 		b = binary.AppendUvarint(b, n)
@@ -82,8 +83,8 @@ func AppendHead(b []byte, h *Head, producers []Producer) []byte {
 	return b
 }
 
-// ParseHead decodes the Head in b without allocating. rest is for ParseProducers.
-func ParseHead(b []byte) (h Head, rest []byte, err error) {
+// ParseHeader decodes the Header in b without allocating. rest is for ParseProducers.
+func ParseHeader(b []byte) (h Header, rest []byte, err error) {
 	c := amqp.Cursor{Rest: b}
 	h.Format, h.Offset = Format(c.Octet()), c.Uvarint()
 	count := c.Uvarint()
@@ -93,12 +94,12 @@ func ParseHead(b []byte) (h Head, rest []byte, err error) {
 		h.Entries, h.CRC = uint16(c.Uvarint()), uint32(c.Uvarint())
 	}
 	if c.Bad || h.Format != AMQP091 && h.Format != Stream || count > MaxCount {
-		return Head{}, nil, ErrMalformed
+		return Header{}, nil, ErrMalformed
 	}
 	return h, c.Rest, nil
 }
 
-// ParseProducers decodes the bytes that ParseHead has left.
+// ParseProducers decodes the bytes that ParseHeader has left.
 func ParseProducers(b []byte) (list []Producer, err error) {
 	for c := (amqp.Cursor{Rest: b}); len(c.Rest) > 0; {
 		raw, from, more := c.Take(8), c.Uvarint(), c.Uvarint()

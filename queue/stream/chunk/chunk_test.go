@@ -11,19 +11,19 @@ import (
 
 // These bytes are on users' disks.
 const (
-	goldenHead = "01" + "e807" + "02" + "80d095ffbc31" + "b960" + "8001" + "03" +
+	goldenHeader = "01" + "e807" + "02" + "80d095ffbc31" + "b960" + "8001" + "03" +
 		"00000000000000070100" + "00000000000000070504"
 	goldenEntry = "040e02" + "0178016b" + "003c000000000000000000020000" + "6869"
 )
 
 func TestGolden(t *testing.T) {
-	h := Head{Format: AMQP091, Offset: 1000, Count: 2, Time: 1_700_000_000_000, Position: 12345, Size: 128, Before: 3}
+	h := Header{Format: AMQP091, Offset: 1000, Count: 2, Time: 1_700_000_000_000, Position: 12345, Size: 128, Before: 3}
 	producers := []Producer{{ID: 7, Stored: []Range{{1, 1}, {5, 9}}}}
-	b := AppendHead(nil, &h, append(producers, Producer{ID: 8}))
-	if hex.EncodeToString(b) != goldenHead {
-		t.Errorf("head %x", b)
+	b := AppendHeader(nil, &h, append(producers, Producer{ID: 8}))
+	if hex.EncodeToString(b) != goldenHeader {
+		t.Errorf("header %x", b)
 	}
-	got, rest, err := ParseHead(b)
+	got, rest, err := ParseHeader(b)
 	list, listErr := ParseProducers(rest)
 	if got != h || !reflect.DeepEqual(list, producers) || err != nil || listErr != nil {
 		t.Errorf("parsed as %+v, %v; %v, %v", got, err, list, listErr)
@@ -43,7 +43,7 @@ func TestGolden(t *testing.T) {
 
 // Any bytes are refused, or mean something that is written and read again without a change.
 func FuzzChunk(f *testing.F) {
-	for _, seed := range []string{goldenHead, goldenEntry + goldenEntry} {
+	for _, seed := range []string{goldenHeader, goldenEntry + goldenEntry} {
 		b, _ := hex.DecodeString(seed)
 		f.Add(b)
 	}
@@ -53,12 +53,12 @@ func FuzzChunk(f *testing.F) {
 		if ok && !bytes.HasSuffix(b, bytes.Join([][]byte{e.Address, e.Header, e.Body, rest}, nil)) {
 			t.Fatalf("entry %q", e)
 		}
-		h, rest, err := ParseHead(b)
+		h, rest, err := ParseHeader(b)
 		if err != nil {
 			return
 		}
 		list, _ := ParseProducers(rest)
-		again, rest, err := ParseHead(AppendHead(nil, &h, list))
+		again, rest, err := ParseHeader(AppendHeader(nil, &h, list))
 		if listAgain, _ := ParseProducers(rest); err != nil || again != h || !reflect.DeepEqual(listAgain, list) {
 			t.Fatalf("%+v, %v came back as %+v, %v: %v", h, list, again, listAgain, err)
 		}

@@ -12,39 +12,39 @@ import (
 // A Trailer is the part of a chunk that no client gets. The zero Trailer is stored as no bytes in Format AMQP091.
 type Trailer struct {
 	Filter Filter
-	// Back is the number of chunks back to the last snapshot: a chunk whose Marks are all that the stream has. If Back
-	// is 0 this chunk is one; otherwise its Marks are only the changed ones.
-	Back  uint64
-	Marks []byte // see ParseMark
+	// Back is the number of chunks back to the last snapshot: a chunk whose Tracking has all of the stream's records.
+	// If Back is 0 this chunk is one; otherwise its Tracking has only the changed records.
+	Back     uint64
+	Tracking []byte // see ParseTracking
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// AppendTrailer appends the encoding of t, for a chunk with the encoded head.
+// AppendTrailer appends the encoding of t, for a chunk with the encoded header.
 //
 // It has a checksum of both. The log's own covers the entries too, and so cannot be checked if they go from the file to
 // a socket without being read.
-func AppendTrailer(b, head []byte, t *Trailer) []byte {
-	if Format(head[0]) == AMQP091 && len(t.Filter)+len(t.Marks) == 0 && t.Back == 0 {
+func AppendTrailer(b, header []byte, t *Trailer) []byte {
+	if Format(header[0]) == AMQP091 && len(t.Filter)+len(t.Tracking) == 0 && t.Back == 0 {
 		return b
 	}
 	at := len(b)
 	b = append(binary.AppendUvarint(b, uint64(len(t.Filter))), t.Filter...)
-	b = append(binary.AppendUvarint(b, t.Back), t.Marks...)
-	return binary.BigEndian.AppendUint32(b, checksum(head, b[at:]))
+	b = append(binary.AppendUvarint(b, t.Back), t.Tracking...)
+	return binary.BigEndian.AppendUint32(b, checksum(header, b[at:]))
 }
 
-func checksum(head, trailer []byte) uint32 {
-	return crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, trailer)
+func checksum(header, trailer []byte) uint32 {
+	return crc32.Update(crc32.Checksum(header, castagnoli), castagnoli, trailer)
 }
 
-// ParseTrailer decodes and checks the Trailer in b, of a chunk with the encoded head. Its parts are slices of b.
-func ParseTrailer(head, b []byte) (t Trailer, err error) {
-	if len(b) == 0 && len(head) > 0 && Format(head[0]) == AMQP091 {
+// ParseTrailer decodes and checks the Trailer in b, of a chunk with the encoded header. Its parts are slices of b.
+func ParseTrailer(header, b []byte) (t Trailer, err error) {
+	if len(b) == 0 && len(header) > 0 && Format(header[0]) == AMQP091 {
 		return t, nil
 	}
 	end := len(b) - crc32.Size
-	if end < 0 || binary.BigEndian.Uint32(b[end:]) != checksum(head, b[:end]) {
+	if end < 0 || binary.BigEndian.Uint32(b[end:]) != checksum(header, b[:end]) {
 		return t, ErrMalformed
 	}
 	c := amqp.Cursor{Rest: b[:end]}
@@ -53,7 +53,7 @@ func ParseTrailer(head, b []byte) (t Trailer, err error) {
 	if c.Bad || len(t.Filter)%hashSize != 0 {
 		return Trailer{}, ErrMalformed
 	}
-	t.Marks = c.Rest
+	t.Tracking = c.Rest
 	return t, nil
 }
 
@@ -118,23 +118,24 @@ func (f Filter) HasAny(sorted []uint32) bool {
 	return false
 }
 
-// A Mark is a number that a stream keeps under a name that a client has chosen.
-type Mark struct {
+// A TrackingRecord is a stored offset or a publisher's sequence number. A stream keeps it under a name that a client
+// has chosen.
+type TrackingRecord struct {
 	Key
 	Value uint64
 }
 
-// A Key identifies a Mark.
+// A Key identifies a TrackingRecord.
 type Key struct {
 	Kind      Kind
 	Reference string // at most 255 bytes
-	Owner     string // user whose mark it is, at most 255 bytes; "": it is shared
+	Owner     string // user whose record it is, at most 255 bytes; "": it is shared
 }
 
-// A Kind is the meaning of a Mark.
+// A Kind is the meaning of a TrackingRecord.
 type Kind uint8
 
-// The kinds of marks.
+// The kinds of tracking records.
 const (
 	Sequence Kind = 1 // highest publishing id of a named publisher
 	Offset   Kind = 2 // offset that a consumer has stored
@@ -144,8 +145,8 @@ const (
 // owned is a bit in the encoding of a Kind: the Owner follows the Reference.
 const owned = 0x80
 
-// AppendMark appends the encoding of m.
-func AppendMark(b []byte, m Mark) []byte {
+// AppendTracking appends the encoding of m.
+func AppendTracking(b []byte, m TrackingRecord) []byte {
 	at := len(b)
 	b = append(append(b, byte(m.Kind), byte(len(m.Reference))), m.Reference...)
 	if m.Owner != "" {
@@ -155,8 +156,9 @@ func AppendMark(b []byte, m Mark) []byte {
 	return binary.AppendUvarint(b, m.Value)
 }
 
-// ParseMark decodes the first Mark in b, and returns the marks after it. ok is false if b is empty or malformed.
-func ParseMark(b []byte) (m Mark, rest []byte, ok bool) {
+// ParseTracking decodes the first TrackingRecord in b, and returns the tracking records after it. ok is false if b is
+// empty or malformed.
+func ParseTracking(b []byte) (m TrackingRecord, rest []byte, ok bool) {
 	c := amqp.Cursor{Rest: b}
 	kind := c.Octet()
 	m.Kind = Kind(kind &^ owned)

@@ -16,29 +16,30 @@ import (
 const goldenTrailer = "08" + "00000000e3069283" + "03" + "010170ac02" + "02016307" + "f57b15fe"
 
 func TestGoldenTrailer(t *testing.T) {
-	head := AppendHead(nil, &Head{Format: Stream, Offset: 5}, nil)
+	header := AppendHeader(nil, &Header{Format: Stream, Offset: 5}, nil)
+	sequence := AppendTracking(nil, TrackingRecord{Key{Sequence, "p", ""}, 300})
 	want := Trailer{
-		Filter: NewFilter([]uint32{Hash([]byte("123456789")), Hash(nil)}),
-		Back:   3,
-		Marks:  AppendMark(AppendMark(nil, Mark{Key{Sequence, "p", ""}, 300}), Mark{Key{Offset, "c", ""}, 7}),
+		Filter:   NewFilter([]uint32{Hash([]byte("123456789")), Hash(nil)}),
+		Back:     3,
+		Tracking: AppendTracking(sequence, TrackingRecord{Key{Offset, "c", ""}, 7}),
 	}
-	b := AppendTrailer([]byte("before"), head, &want)[len("before"):]
+	b := AppendTrailer([]byte("before"), header, &want)[len("before"):]
 	if hex.EncodeToString(b) != goldenTrailer {
 		t.Errorf("trailer %x", b)
 	}
-	if got, err := ParseTrailer(head, b); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := ParseTrailer(header, b); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("parsed as %+v: %v", got, err)
 	}
-	both := slices.Concat(head, b)
+	both := slices.Concat(header, b)
 	for i := range both {
 		both[i] ^= 0x10
-		if _, err := ParseTrailer(both[:len(head)], both[len(head):]); err == nil {
-			t.Errorf("damage to byte %d of head and trailer is not noticed", i)
+		if _, err := ParseTrailer(both[:len(header)], both[len(header):]); err == nil {
+			t.Errorf("damage to byte %d of header and trailer is not noticed", i)
 		}
 		both[i] ^= 0x10
 	}
 	for n := range b {
-		if _, err := ParseTrailer(head, b[:n]); err == nil {
+		if _, err := ParseTrailer(header, b[:n]); err == nil {
 			t.Errorf("the first %d bytes are accepted", n)
 		}
 	}
@@ -53,12 +54,12 @@ func TestEmptyTrailer(t *testing.T) {
 	}{
 		{AMQP091, Trailer{}, true},
 		{AMQP091, Trailer{Back: 1}, false},
-		{AMQP091, Trailer{Marks: AppendMark(nil, Mark{})}, false},
+		{AMQP091, Trailer{Tracking: AppendTracking(nil, TrackingRecord{})}, false},
 		{Stream, Trailer{}, false},
 	} {
-		head := AppendHead(nil, &Head{Format: tt.format}, nil)
-		b := AppendTrailer(nil, head, &tt.trailer)
-		if got, err := ParseTrailer(head, b); err != nil || len(b) == 0 != tt.empty ||
+		header := AppendHeader(nil, &Header{Format: tt.format}, nil)
+		b := AppendTrailer(nil, header, &tt.trailer)
+		if got, err := ParseTrailer(header, b); err != nil || len(b) == 0 != tt.empty ||
 			fmt.Sprint(got) != fmt.Sprint(tt.trailer) {
 			t.Errorf("%+v: %x, parsed as %+v: %v", tt, b, got, err)
 		}
@@ -90,17 +91,17 @@ func TestFilter(t *testing.T) {
 	}
 }
 
-func TestParseMark(t *testing.T) {
-	for _, want := range []Mark{
+func TestParseTracking(t *testing.T) {
+	for _, want := range []TrackingRecord{
 		{Key{Offset, "", ""}, 0}, {Key{Offset, "c", "user"}, 1},
 		{Key{Sequence, strings.Repeat("r", 255), ""}, math.MaxUint64},
 	} {
-		b := AppendMark(nil, want)
-		if got, rest, ok := ParseMark(append(b, "rest"...)); !ok || got != want || string(rest) != "rest" {
+		b := AppendTracking(nil, want)
+		if got, rest, ok := ParseTracking(append(b, "rest"...)); !ok || got != want || string(rest) != "rest" {
 			t.Errorf("%v came back as %v, rest %q, %t", want, got, rest, ok)
 		}
 		for n := range b {
-			if _, _, ok := ParseMark(b[:n]); ok {
+			if _, _, ok := ParseTracking(b[:n]); ok {
 				t.Errorf("the first %d bytes of %v are accepted", n, want)
 			}
 		}
@@ -112,19 +113,19 @@ func FuzzTrailer(f *testing.F) {
 	seed, _ := hex.DecodeString(goldenTrailer)
 	f.Add(seed[:len(seed)-4])
 	f.Add([]byte("\x03abc\x00"))
-	head := []byte{byte(Stream)}
+	header := []byte{byte(Stream)}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		got, err := ParseTrailer(head, binary.BigEndian.AppendUint32(bytes.Clone(b), checksum(head, b)))
+		got, err := ParseTrailer(header, binary.BigEndian.AppendUint32(bytes.Clone(b), checksum(header, b)))
 		if err != nil {
 			return
 		}
-		again, err := ParseTrailer(head, AppendTrailer(nil, head, &got))
+		again, err := ParseTrailer(header, AppendTrailer(nil, header, &got))
 		if err != nil || !reflect.DeepEqual(again, got) || len(got.Filter)%hashSize != 0 {
 			t.Fatalf("%+v came back as %+v: %v", got, again, err)
 		}
 		got.Filter.Has(1)
-		for m, rest, ok := ParseMark(got.Marks); ok; m, rest, ok = ParseMark(rest) {
-			if again, _, _ := ParseMark(AppendMark(nil, m)); again != m {
+		for m, rest, ok := ParseTracking(got.Tracking); ok; m, rest, ok = ParseTracking(rest) {
+			if again, _, _ := ParseTracking(AppendTracking(nil, m)); again != m {
 				t.Fatalf("%v came back as %v", m, again)
 			}
 		}

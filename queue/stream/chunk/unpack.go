@@ -65,7 +65,7 @@ func (p *part) addCompressed(e *StreamEntry) (sound bool) {
 		}
 		size := int64(binary.BigEndian.Uint32(header))
 		left -= simpleHeader + size
-		if size > math.MaxInt32 || left < 0 { // the highest bit marks a batch
+		if size > math.MaxInt32 || left < 0 { // the highest bit tracking records a batch
 			return false
 		}
 		if p.wants() {

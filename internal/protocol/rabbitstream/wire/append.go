@@ -75,7 +75,7 @@ func (f Frame) endWith(more int) []byte {
 
 // AppendDeliver appends a Deliver without its end: size bytes of entries, which the caller must send next. committed is
 // the offset of the stream's last chunk; version 1 does not have it.
-func AppendDeliver(b []byte, version uint16, subscription uint8, committed uint64, h *chunk.Head, size int) []byte {
+func AppendDeliver(b []byte, version uint16, subscription uint8, committed uint64, h *chunk.Header, size int) []byte {
 	const (
 		magic        = 0x50 // and version 0
 		userMessages = 0    // the only type of chunk that clients get

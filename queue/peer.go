@@ -10,14 +10,14 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A Guest represents all clients of another node at a queue that this node serves, or is assumed to serve. It acts as
+// A Peer represents all clients of another node at a queue that this node serves, or is assumed to serve. It acts as
 // their Session and their Publisher, and lives as long as the other node's process. The queue's runner owns it.
-type Guest struct {
+type Peer struct {
 	q      *Queue
 	remote Remote
 
 	conversation uint64 // 0: none
-	front        uint64 // identifies the source of the publishes, see rpc.Open
+	producerID   uint64 // identifies the source of the publishes, see rpc.Open
 	open         bool   // the queue is served here, and rpc.Opened was sent
 	memory       *memory
 	consumers    map[uint32]*Consumer
@@ -38,15 +38,15 @@ type Guest struct {
 	toldFirst uint64 // see rpc.First
 }
 
-// A memory is a Guest's record of its node's publishes. It ensures that a publish which is sent again after a broken
+// A memory is a Peer's record of its node's publishes. It ensures that a publish which is sent again after a broken
 // link is accepted only once. It is replaced if this node has not served the queue continuously.
 type memory struct {
-	guest  *Guest
-	front  uint64
-	term   uint32 // state.term when the memory was created
-	number uint64 // identifies the memory, see rpc.Opened
-	first  uint64 // publishes up to this one are answered, and the other node has the answers
-	fates  []fate // outcomes of the publishes after first
+	peer       *Peer
+	producerID uint64
+	term       uint32 // state.term when the memory was created
+	number     uint64 // identifies the memory, see rpc.Opened
+	first      uint64 // publishes up to this one are answered, and the other node has the answers
+	fates      []fate // outcomes of the publishes after first
 }
 
 type fate uint8
@@ -57,210 +57,210 @@ const (
 	lost // plus the Refusal, if there is one
 )
 
-// NewGuest creates the Guest for r's node.
-func NewGuest(q *Queue, r Remote) *Guest { return &Guest{q: q, remote: r} }
+// NewPeer creates the Peer for r's node.
+func NewPeer(q *Queue, r Remote) *Peer { return &Peer{q: q, remote: r} }
 
 // Receive applies notes from the other node. done is called when the notes and their messages are no longer
 // needed.
-func (g *Guest) Receive(conversation uint64, notes []rpc.Note, done func()) {
-	g.watchForPong(notes)
-	g.q.post(inTurn, func(now int64) {
-		g.receive(now, conversation, notes)
-		g.q.work.out.flushDeliveries() // messages that were delivered at once use memory that done releases
-		g.flush()
+func (p *Peer) Receive(conversation uint64, notes []rpc.Note, done func()) {
+	p.watchForPong(notes)
+	p.q.post(inTurn, func(now int64) {
+		p.receive(now, conversation, notes)
+		p.q.work.out.flushDeliveries() // messages that were delivered at once use memory that done releases
+		p.flush()
 		done()
 	}, done)
 }
 
 // Unlinked reports that the link with the other node broke. Its clients' unacknowledged deliveries are requeued.
-func (g *Guest) Unlinked() {
-	g.endPing()
-	g.q.post(inTurn, g.leave, nil)
+func (p *Peer) Unlinked() {
+	p.endPing()
+	p.q.post(inTurn, p.leave, nil)
 }
 
 // Interrupt ends the conversation because the other node is silent. Its clients' unacknowledged deliveries are
 // requeued. If the node continues, it opens a new conversation; an auto-delete queue waits for that, or for End.
-func (g *Guest) Interrupt() { g.q.post(inTurn, g.interrupt, nil) }
+func (p *Peer) Interrupt() { p.q.post(inTurn, p.interrupt, nil) }
 
-func (g *Guest) interrupt(now int64) {
-	if g.conversation != 0 {
-		g.send(rpc.Note{Kind: rpc.Ceased})
+func (p *Peer) interrupt(now int64) {
+	if p.conversation != 0 {
+		p.send(rpc.Note{Kind: rpc.Ceased})
 	}
-	g.leave(now)
+	p.leave(now)
 }
 
 // End reports that the other node's process has ended for good. An auto-delete queue is deleted if that node had its
 // last consumers.
-func (g *Guest) End() {
-	g.q.post(inTurn, func(now int64) {
-		g.interrupt(now) // the node may be alive after all
-		if q := g.q; g.used && q.away == nil && q.cfg.AutoDelete && len(q.state.consumers.all) == 0 {
+func (p *Peer) End() {
+	p.q.post(inTurn, func(now int64) {
+		p.interrupt(now) // the node may be alive after all
+		if q := p.q; p.used && q.proxy == nil && q.cfg.AutoDelete && len(q.state.consumers.all) == 0 {
 			q.owner.Expired(q)
 		}
-		g.used, g.memory = false, nil
+		p.used, p.memory = false, nil
 	}, nil)
 }
 
 // send sends a note to the other node.
-func (g *Guest) send(n rpc.Note) {
-	g.one[0] = n
-	g.remote.Send(g.conversation, g.one[:])
-	g.one[0] = rpc.Note{}
-	g.unflushed = true
+func (p *Peer) send(n rpc.Note) {
+	p.one[0] = n
+	p.remote.Send(p.conversation, p.one[:])
+	p.one[0] = rpc.Note{}
+	p.unflushed = true
 }
 
 // reportShort reports the consumers that got fewer messages than they requested, so that other queues can use their
 // prefetch places. It is called after the batch's deliveries.
-func (g *Guest) reportShort() {
-	for i, c := range g.asked {
-		if f := c.far; g.open && f.next > 0 && !f.paused && !c.gone {
-			g.send(rpc.Note{Kind: rpc.Paused, Flags: rpc.Short, Consumer: f.number})
+func (p *Peer) reportShort() {
+	for i, c := range p.asked {
+		if f := c.far; p.open && f.next > 0 && !f.paused && !c.gone {
+			p.send(rpc.Note{Kind: rpc.Paused, Flags: rpc.Short, Consumer: f.number})
 		}
-		g.asked[i] = nil
+		p.asked[i] = nil
 	}
-	g.asked = g.asked[:0]
+	p.asked = p.asked[:0]
 }
 
 // flush sends the notes of this batch, and the active consumer if it has changed.
-func (g *Guest) flush() {
-	if q := g.q; g.open && q.cfg.SingleActive {
+func (p *Peer) flush() {
+	if q := p.q; p.open && q.cfg.SingleActive {
 		now := uint32(0)
-		if c := q.state.consumers.active; c != nil && c.Session == g {
+		if c := q.state.consumers.active; c != nil && c.Session == p {
 			now = c.far.number
 		}
-		if now != g.active {
-			g.active = now
-			g.send(rpc.Note{Kind: rpc.Active, Consumer: now})
+		if now != p.active {
+			p.active = now
+			p.send(rpc.Note{Kind: rpc.Active, Consumer: now})
 		}
 	}
-	if g.unflushed {
-		g.unflushed, g.unpinged = false, true
-		g.remote.Flush()
+	if p.unflushed {
+		p.unflushed, p.unpinged = false, true
+		p.remote.Flush()
 	}
 }
 
 // admit opens the conversation: the queue is served here.
-func (g *Guest) admit(now int64) {
-	g.open = true
-	s, m := &g.q.state, g.memory
-	first := m == nil || m.front != g.front || m.term != s.term
+func (p *Peer) admit(now int64) {
+	p.open = true
+	s, m := &p.q.state, p.memory
+	first := m == nil || m.producerID != p.producerID || m.term != s.term
 	if first {
-		g.memory = &memory{guest: g, front: g.front, term: s.term, number: rand.Uint64() | 2}
+		p.memory = &memory{peer: p, producerID: p.producerID, term: s.term, number: rand.Uint64() | 2}
 	}
-	s.guests = append(s.guests, g)
-	s.awaitKeys(now, g, first)
-	g.send(rpc.Note{Kind: rpc.Opened, Number: g.memory.number})
+	s.peers = append(s.peers, p)
+	s.awaitKeys(now, p, first)
+	p.send(rpc.Note{Kind: rpc.Opened, Number: p.memory.number})
 }
 
 // leave ends the conversation.
-func (g *Guest) leave(now int64) {
-	q := g.q
-	q.state.dismiss(g)
-	if q.away != nil {
-		q.away.dismiss(g)
+func (p *Peer) leave(now int64) {
+	q := p.q
+	q.state.dismiss(p)
+	if q.proxy != nil {
+		q.proxy.dismiss(p)
 	}
-	if g.open {
-		g.used = len(g.consumers) > 0
-		q.state.reserveKeys(now, g)
-		q.state.leave(now, g, &q.work.out)
+	if p.open {
+		p.used = len(p.consumers) > 0
+		q.state.reserveKeys(now, p)
+		q.state.leave(now, p, &q.work.out)
 	}
-	for key := range g.holds {
-		for g.release(key) {
+	for key := range p.holds {
+		for p.release(key) {
 		}
 	}
 	if st := q.stream(); st != nil {
-		st.unseat(now, g)
+		st.unseat(now, p)
 	}
-	g.conversation, g.open, g.consumers, g.active, g.readers, g.followed = 0, false, nil, 0, 0, false
-	g.flush()
+	p.conversation, p.open, p.consumers, p.active, p.readers, p.followed = 0, false, nil, 0, 0, false
+	p.flush()
 }
 
-// cease ends the conversation because the queue is not served here any more. The messages are gone already.
-func (g *Guest) cease(now int64) {
-	if !g.open {
+// stepDown ends the conversation because the queue is not served here any more. The messages are gone already.
+func (p *Peer) stepDown(now int64) {
+	if !p.open {
 		return
 	}
-	g.send(rpc.Note{Kind: rpc.Ceased})
-	g.leave(now)
+	p.send(rpc.Note{Kind: rpc.Ceased})
+	p.leave(now)
 }
 
 // receive applies notes from the other node.
-func (g *Guest) receive(now int64, conversation uint64, notes []rpc.Note) {
-	q := g.q
+func (p *Peer) receive(now int64, conversation uint64, notes []rpc.Note) {
+	q := p.q
 	for i := range notes {
 		n := &notes[i]
 		if n.Kind == rpc.Open {
-			g.leave(now)
-			g.conversation = conversation
-			g.front = n.Number
-			if q.away != nil {
-				q.away.guests = append(q.away.guests, g)
+			p.leave(now)
+			p.conversation = conversation
+			p.producerID = n.Number
+			if q.proxy != nil {
+				q.proxy.peers = append(q.proxy.peers, p)
 			} else {
-				g.admit(now)
+				p.admit(now)
 			}
 			continue
 		}
-		if conversation != g.conversation || n.Kind != rpc.Close && (!g.open || q.state.halted) {
+		if conversation != p.conversation || n.Kind != rpc.Close && (!p.open || q.state.halted) {
 			continue // the other node repeats it to the next serving node
 		}
 		if n.Kind.Waits() {
 			if later := q.state.incoming.look(); later != nil {
-				g.answerLater(later, *n)
+				p.answerLater(later, *n)
 				continue
 			}
 			q.state.settled(now, q, &q.work.out)
-			g.answer(now, n)
+			p.answer(now, n)
 			if q.state.closed() {
 				return
 			}
 			continue
 		}
-		g.obey(now, n)
+		p.obey(now, n)
 	}
 }
 
 // answerLater answers a call once the earlier publishes are committed.
-func (g *Guest) answerLater(later <-chan struct{}, n rpc.Note) {
+func (p *Peer) answerLater(later <-chan struct{}, n rpc.Note) {
 	n.Message, n.More = nil, nil // they are borrowed; only calls of streams have a More, and those never wait
-	g.after(later, func(now int64) {
-		g.q.state.settled(now, g.q, &g.q.work.out)
-		g.answer(now, &n)
+	p.after(later, func(now int64) {
+		p.q.state.settled(now, p.q, &p.q.work.out)
+		p.answer(now, &n)
 	})
 }
 
 // after calls f on the runner once later is closed, unless the current conversation has ended by then.
-func (g *Guest) after(later <-chan struct{}, f func(now int64)) {
-	conversation := g.conversation
+func (p *Peer) after(later <-chan struct{}, f func(now int64)) {
+	conversation := p.conversation
 	go func() { // ends when later is closed, at the latest when the queue is no longer served here
 		<-later
-		g.inConversation(conversation, f)
+		p.inConversation(conversation, f)
 	}()
 }
 
 // inConversation posts f to the runner, and sends its notes. It skips f if the conversation has ended: the other node
 // then repeats its call. Any goroutine may call it.
-func (g *Guest) inConversation(conversation uint64, f func(now int64)) {
-	g.q.post(inTurn, func(now int64) {
-		if g.open && g.conversation == conversation {
+func (p *Peer) inConversation(conversation uint64, f func(now int64)) {
+	p.q.post(inTurn, func(now int64) {
+		if p.open && p.conversation == conversation {
 			f(now)
-			g.flush()
+			p.flush()
 		}
 	}, nil)
 }
 
 // obey applies a note that needs no answer.
-func (g *Guest) obey(now int64, n *rpc.Note) {
-	s, out := &g.q.state, &g.q.work.out
-	c := g.consumers[n.Consumer]
+func (p *Peer) obey(now int64, n *rpc.Note) {
+	s, out := &p.q.state, &p.q.work.out
+	c := p.consumers[n.Consumer]
 	switch n.Kind {
 	case rpc.Close:
-		g.leave(now)
+		p.leave(now)
 	case rpc.Put:
-		g.put(now, n)
+		p.put(now, n)
 	case rpc.Known:
-		g.memory.forget(n.Number)
-		if st := g.q.stream(); st != nil {
-			st.writer.producers.forget(g.front, n.Number)
+		p.memory.forget(n.Number)
+		if st := p.q.stream(); st != nil {
+			st.writer.producers.forget(p.producerID, n.Number)
 		}
 	case rpc.Ack:
 		s.settle(now, handleOf(n.Number), acked, out)
@@ -275,12 +275,12 @@ func (g *Guest) obey(now int64, n *rpc.Note) {
 		}
 		s.settle(now, handleOf(n.Number), v, out)
 	case rpc.Bounce:
-		g.bounced(now, handleOf(n.Number))
+		p.bounced(now, handleOf(n.Number))
 	case rpc.Consume:
-		g.consume(n)
+		p.consume(n)
 	case rpc.Cancel:
 		if c != nil {
-			delete(g.consumers, n.Consumer)
+			delete(p.consumers, n.Consumer)
 			s.cancel(now, c)
 		}
 	case rpc.Free:
@@ -289,13 +289,13 @@ func (g *Guest) obey(now int64, n *rpc.Note) {
 			s.unblock(c)
 		}
 	case rpc.Hold:
-		if g.holds == nil {
-			g.holds = map[keyID]int{}
+		if p.holds == nil {
+			p.holds = map[keyID]int{}
 		}
-		g.holds[keyID(n.Number)]++
+		p.holds[keyID(n.Number)]++
 		s.order.hold(keyID(n.Number), nil)
 	case rpc.Release:
-		g.release(keyID(n.Number))
+		p.release(keyID(n.Number))
 	case rpc.Credit:
 		if c != nil {
 			c.far.allowed = n.Amount
@@ -304,31 +304,31 @@ func (g *Guest) obey(now int64, n *rpc.Note) {
 	case rpc.Next:
 		if c != nil {
 			c.far.paused, c.far.next = false, n.Amount
-			g.asked = append(g.asked, c)
+			p.asked = append(p.asked, c)
 			s.feed(c)
 		}
 	}
 }
 
 // release undoes one rpc.Hold of a key, and reports whether there was one.
-func (g *Guest) release(key keyID) bool {
-	if g.holds[key] == 0 {
+func (p *Peer) release(key keyID) bool {
+	if p.holds[key] == 0 {
 		return false
 	}
-	g.holds[key]--
-	if g.holds[key] == 0 {
-		delete(g.holds, key)
+	p.holds[key]--
+	if p.holds[key] == 0 {
+		delete(p.holds, key)
 	}
-	g.q.state.letGo(key, false)
+	p.q.state.letGo(key, false)
 	return true
 }
 
 // put handles a publish, unless it is a duplicate.
-func (g *Guest) put(now int64, n *rpc.Note) {
-	q, m := g.q, g.memory
+func (p *Peer) put(now int64, n *rpc.Note) {
+	q, m := p.q, p.memory
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.fates)) {
 		if n.Number > m.first && m.fates[i] != waits {
-			g.sendOutcome(n.Number, n.Number, m.fates[i])
+			p.sendOutcome(n.Number, n.Number, m.fates[i])
 		}
 		return
 	}
@@ -349,10 +349,10 @@ func (g *Guest) put(now int64, n *rpc.Note) {
 		ev.role = unkept
 	case n.Has(rpc.Stays):
 		ev.role = carried
-	case n.Has(rpc.Envelope):
-		ev.role = enveloped
+	case n.Has(rpc.Command):
+		ev.role = command
 	}
-	q.rules.take(now, &ev, &q.work.out)
+	q.engine.take(now, &ev, &q.work.out)
 }
 
 // forget drops the fates of publishes up to number.
@@ -378,7 +378,7 @@ func (m *memory) Confirmed(seqs []uint64, ok bool) {
 func (m *memory) Refused(seq uint64, why Refusal) { m.answer([]uint64{seq}, lost+fate(why)) }
 
 func (m *memory) answer(seqs []uint64, f fate) {
-	g := m.guest
+	g := m.peer
 	if g.memory != m {
 		return
 	}
@@ -400,46 +400,46 @@ func (m *memory) answer(seqs []uint64, f fate) {
 // Origin implements Mover. It returns nil, because the original is on the other node.
 func (*memory) Origin() *store.Origin { return nil }
 
-func (g *Guest) sendOutcome(from, to uint64, f fate) {
-	if g.open {
+func (p *Peer) sendOutcome(from, to uint64, f fate) {
+	if p.open {
 		n := rpc.NewOutcome(from, to, rpc.Accepted.If(f == kept))
 		n.Consumer = uint32(max(f, lost) - lost)
-		g.send(n)
+		p.send(n)
 	}
 }
 
-func (g *Guest) consume(n *rpc.Note) {
+func (p *Peer) consume(n *rpc.Note) {
 	more := n.More
 	if more == nil {
 		more = new(rpc.More)
 	}
 	c := &Consumer{
-		Session: g, Tag: more.Tag, NoAck: n.Has(rpc.NoAck), Exclusive: n.Has(rpc.Exclusive), Prefetch: int(n.Amount),
-		Priority: more.Priority, queue: g.q, far: &far{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
+		Session: p, Tag: more.Tag, NoAck: n.Has(rpc.NoAck), Exclusive: n.Has(rpc.Exclusive), Prefetch: int(n.Amount),
+		Priority: more.Priority, queue: p.q, far: &far{number: n.Consumer, allowed: more.Credit}, unacked: more.Held,
 	}
 	c.blocked = c.Prefetch > 0 && c.unacked >= c.Prefetch
-	sel, err := g.q.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
+	sel, err := p.q.parseSelector(amqp.Table{{Name: selectorArgument, Value: string(more.Selector)}})
 	c.selector = sel
 	if err == nil {
-		err = g.q.state.consume(c)
+		err = p.q.state.consume(c)
 	}
 	if err == nil {
-		if g.consumers == nil {
-			g.consumers = map[uint32]*Consumer{}
+		if p.consumers == nil {
+			p.consumers = map[uint32]*Consumer{}
 		}
-		g.consumers[n.Consumer] = c
+		p.consumers[n.Consumer] = c
 	}
 	switch {
 	case n.Number != 0:
-		g.reply(n.Number, 0, err)
+		p.reply(n.Number, 0, err)
 	case err != nil:
-		g.send(rpc.Note{Kind: rpc.Ended, Consumer: n.Consumer})
+		p.send(rpc.Note{Kind: rpc.Ended, Consumer: n.Consumer})
 	}
 }
 
 // bounced restores a message that did not reach a client to its old position, and pauses its consumer.
-func (g *Guest) bounced(now int64, h Handle) {
-	s := &g.q.state
+func (p *Peer) bounced(now int64, h Handle) {
+	s := &p.q.state
 	d, ok := s.unacked.take(h)
 	if !ok {
 		return
@@ -449,7 +449,7 @@ func (g *Guest) bounced(now int64, h Handle) {
 	if c := d.consumer; c != nil {
 		if f := c.far; !f.paused {
 			f.careful, f.paused, f.next = true, true, 0
-			g.send(rpc.Note{Kind: rpc.Paused, Consumer: f.number})
+			p.send(rpc.Note{Kind: rpc.Paused, Consumer: f.number})
 		}
 		c.unacked--
 		s.unblock(c)
@@ -458,62 +458,62 @@ func (g *Guest) bounced(now int64, h Handle) {
 }
 
 // answer carries out a call and answers it.
-func (g *Guest) answer(now int64, n *rpc.Note) {
-	q, s := g.q, &g.q.state
+func (p *Peer) answer(now int64, n *rpc.Note) {
+	q, s := p.q, &p.q.state
 	switch n.Kind {
 	case rpc.Sync:
-		g.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
+		p.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, Flags: rpc.Unused.If(len(s.consumers.all) == 0)})
 	case rpc.Get:
-		g.get(now, n.Number, n.Has(rpc.NoAck))
+		p.get(now, n.Number, n.Has(rpc.NoAck))
 	case rpc.Purge:
-		conversation, call, amount := g.conversation, n.Number, 0
-		amount = q.rules.purge(func(err error) {
+		conversation, call, amount := p.conversation, n.Number, 0
+		amount = q.engine.purge(func(err error) {
 			if err == ErrCeased {
 				return // the other node repeats the call to the new serving node
 			}
-			g.inConversation(conversation, func(int64) { g.reply(call, amount, err) })
+			p.inConversation(conversation, func(int64) { p.reply(call, amount, err) })
 		})
 	case rpc.Delete:
 		ready, err := q.destroy(n.Has(rpc.IfUnused), n.Has(rpc.IfEmpty))
-		g.reply(n.Number, ready, err)
+		p.reply(n.Number, ready, err)
 		if err == nil {
 			q.owner.Deleted(q)
 		}
 	case rpc.Report, rpc.Query, rpc.Join, rpc.Yield, rpc.Quit:
 		if st := q.stream(); st != nil {
-			st.heardGuest(g, n)
+			st.heardGuest(p, n)
 		}
 	case rpc.Look, rpc.Touch:
 		if n.Kind == rpc.Touch {
 			s.lastUsed = now
 		}
 		data, _ := json.Marshal(q.stats()) // cannot fail: only numbers and strings
-		g.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
+		p.send(rpc.Note{Kind: rpc.Answer, Number: n.Number, More: &rpc.More{Stats: data}})
 	}
 }
 
 // reply answers a call with a number, or an error.
-func (g *Guest) reply(call uint64, amount int, err error) {
+func (p *Peer) reply(call uint64, amount int, err error) {
 	n := rpc.Note{Kind: rpc.Answer, Number: call, Amount: uint64(amount)}
 	if e, ok := err.(*amqp.Error); ok {
 		n.More = &rpc.More{Code: e.Code, Text: e.Text}
 	}
-	g.send(n)
+	p.send(n)
 }
 
 // get answers a Get, now or when the queue's head is read.
-func (g *Guest) get(now int64, call uint64, noAck bool) {
-	if err := g.q.state.mayGet(g, noAck); err != nil {
-		g.reply(call, 0, err)
+func (p *Peer) get(now int64, call uint64, noAck bool) {
+	if err := p.q.state.mayGet(p, noAck); err != nil {
+		p.reply(call, 0, err)
 		return
 	}
-	g.getting = call
-	got, later := g.q.state.get(now, g, noAck, g.q, &g.q.work.out)
+	p.getting = call
+	got, later := p.q.state.get(now, p, noAck, p.q, &p.q.work.out)
 	switch {
 	case later != nil:
-		g.after(later, func(now int64) { g.get(now, call, noAck) })
+		p.after(later, func(now int64) { p.get(now, call, noAck) })
 	case !got:
-		g.send(rpc.Note{Kind: rpc.Answer, Number: call})
+		p.send(rpc.Note{Kind: rpc.Answer, Number: call})
 	}
 }
 
@@ -523,11 +523,11 @@ func readStats(data []byte) (*Stats, error) {
 }
 
 // charge returns the credit that a delivery of m uses, in bytes.
-func charge(m *amqp.Message) uint64 { return uint64(m.Footprint() + deliverOverhead) }
+func charge(m *amqp.Message) uint64 { return uint64(m.Footprint() + DeliveryOverhead) }
 
 // Deliver implements Session.
-func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
-	w := g.q.work
+func (p *Peer) Deliver(c *Consumer, batch []Delivery) {
+	w := p.q.work
 	for len(batch) > 0 {
 		some := batch[:min(len(batch), notesMax)]
 		batch = batch[len(some):]
@@ -541,27 +541,27 @@ func (g *Guest) Deliver(c *Consumer, batch []Delivery) {
 			c.far.moved += charge(d.Message)
 			w.notes = append(w.notes, n)
 		}
-		g.remote.Send(g.conversation, w.notes)
+		p.remote.Send(p.conversation, w.notes)
 		clear(w.notes)
 		w.notes = w.notes[:0]
 	}
-	g.unflushed = true
+	p.unflushed = true
 }
 
 // Got implements Session.
-func (g *Guest) Got(d Delivery, noAck bool, ready int) {
+func (p *Peer) Got(d Delivery, noAck bool, ready int) {
 	var delivery uint64
 	if !noAck {
 		delivery = d.Handle.number()
 	}
-	g.send(rpc.NewGot(g.getting, d.Message, delivery, ready, rpc.Redelivered.If(d.Redelivered)))
+	p.send(rpc.NewGot(p.getting, d.Message, delivery, ready, rpc.Redelivered.If(d.Redelivered)))
 }
 
 // Room implements Session.
-func (g *Guest) Room(c *Consumer) int { return int(int64(c.far.allowed - c.far.moved)) }
+func (p *Peer) Room(c *Consumer) int { return int(int64(c.far.allowed - c.far.moved)) }
 
 // Acquire implements Session.
-func (g *Guest) Acquire(c *Consumer) bool {
+func (p *Peer) Acquire(c *Consumer) bool {
 	f := c.far
 	if f.careful {
 		if f.next == 0 {
@@ -573,7 +573,7 @@ func (g *Guest) Acquire(c *Consumer) bool {
 }
 
 // Release implements Session. It does nothing: places are released on the clients' node.
-func (g *Guest) Release(*Consumer, int) {}
+func (p *Peer) Release(*Consumer, int) {}
 
 // Cancelled implements Session. It does nothing: rpc.Gone notifies the other node of the deletion.
-func (g *Guest) Cancelled(*Consumer) {}
+func (p *Peer) Cancelled(*Consumer) {}

@@ -20,31 +20,31 @@ type Remote interface {
 	Flush()
 }
 
-// away replaces the queue's rules while another node, or no node, serves the queue. It forwards the requests of this
-// node's sessions and publishers to the serving node, where one Guest represents them all, and passes that node's notes
+// Proxy replaces the queue's rules while another node, or no node, serves the queue. It forwards the requests of this
+// node's sessions and publishers to the serving node, where one Peer represents them all, and passes that node's notes
 // back to them.
 //
 // Consumers and unacknowledged deliveries are kept in state, so they survive a change of the serving node. A delivery
 // keeps its Handle and counts for its consumer's prefetch until the client settles it, even if the settlement has no
 // other effect by then. Publishes are kept until they are answered, and are sent again to the next serving node.
-type away struct {
+type Proxy struct {
 	q            *Queue
 	remote       Remote // nil: no node is known to serve the queue
 	conversation uint64 // number of the current conversation; 0: none
 	since        int64  // Unix milliseconds since when a client has been waiting for the queue; 0: none is
 
-	front     uint64 // identifies this node's publishers to the other node, see rpc.Open
-	memory    uint64 // number of the Guest's memory in the last open conversation, see rpc.Opened
-	sent      publishes
-	acked     uint64 // highest publish whose answer is acknowledged to the other node (rpc.Known)
-	full      chan struct{}
-	consumers map[uint32]*Consumer // by number; nil until there is one
-	calls     []*call              // unanswered calls
-	called    uint64               // highest call number
-	named     uint32               // highest consumer number
-	active    uint32               // the single active consumer if it is on this node, else 0
+	producerID uint64 // identifies this node's publishers to the other node, see rpc.Open
+	memory     uint64 // number of the Peer's memory in the last open conversation, see rpc.Opened
+	sent       publishes
+	acked      uint64 // highest publish whose answer is acknowledged to the other node (rpc.Known)
+	full       chan struct{}
+	consumers  map[uint32]*Consumer // by number; nil until there is one
+	calls      []*call              // unanswered calls
+	called     uint64               // highest call number
+	named      uint32               // highest consumer number
+	active     uint32               // the single active consumer if it is on this node, else 0
 
-	guests []*Guest // guests of nodes that assume that this node serves the queue
+	peers []*Peer // peers of nodes that assume that this node serves the queue
 
 	open   bool // the other node has answered rpc.Open
 	down   bool // patience has run out: new requests fail at once
@@ -52,37 +52,37 @@ type away struct {
 }
 
 const (
-	haltPatience = 1_000     // milliseconds to wait for answers when this node stops
-	creditMax    = 128 << 10 // bytes that may be in flight to a consumer
-	nextMax      = 64        // deliveries that may be in flight to a consumer whose session has refused one
-	notesMax     = 512       // notes that are collected before they are passed to the Remote
-	servedHere   = uint64(1) // stands for a Guest's memory if this node served the queue itself
+	HaltTimeout = 1_000     // milliseconds to wait for answers when this node stops
+	creditMax   = 128 << 10 // bytes that may be in flight to a consumer
+	nextMax     = 64        // deliveries that may be in flight to a consumer whose session has refused one
+	notesMax    = 512       // notes that are collected before they are passed to the Remote
+	servedHere  = uint64(1) // stands for a Peer's memory if this node served the queue itself
 )
 
 // conversations numbers the conversations and the fronts of this process.
 var conversations atomic.Uint64
 
-// NewAway creates a queue whose serving node is not known yet. Until Serve or Follow is called, publishes and calls
+// NewProxy creates a queue whose serving node is not known yet. Until Serve or Follow is called, publishes and calls
 // wait for a limited time.
-func NewAway(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
+func NewProxy(cfg Config, set Settings, owner Owner, inboxMax int) *Queue {
 	q := &Queue{cfg: cfg, owner: owner, inboxMax: inboxMax}
-	q.rules = rulesOf(q)
+	q.engine = rulesOf(q)
 	q.state = fresh(&q.cfg, set)
-	q.away = newAway(q)
+	q.proxy = newProxy(q)
 	return q
 }
 
-func newAway(q *Queue) *away {
+func newProxy(q *Queue) *Proxy {
 	if st := q.stream(); st != nil {
-		return &away{q: q, front: st.front}
+		return &Proxy{q: q, producerID: st.producerID}
 	}
-	return &away{q: q, front: conversations.Add(1)}
+	return &Proxy{q: q, producerID: conversations.Add(1)}
 }
 
 // Relinked reports that there is a new link with r's node, or that the old one broke.
 func (q *Queue) Relinked(r Remote) {
 	q.post(inTurn, func(now int64) {
-		if a := q.away; a != nil && a.remote == r {
+		if a := q.proxy; a != nil && a.remote == r {
 			a.lose(now)
 			a.down, a.since = false, 0
 		}
@@ -92,40 +92,40 @@ func (q *Queue) Relinked(r Remote) {
 // Receive applies notes from r's node. done is called when the notes and their messages are no longer needed.
 func (q *Queue) Receive(r Remote, conversation uint64, notes []rpc.Note, done func()) {
 	q.post(inTurn, func(now int64) {
-		if a := q.away; a != nil && a.remote == r && a.conversation == conversation {
+		if a := q.proxy; a != nil && a.remote == r && a.conversation == conversation {
 			a.receive(now, notes, &q.work.out)
 		}
 		done()
 	}, done)
 }
 
-func (a *away) step(now int64, events []Event, out *effects) {
-	a.apply(now, events, out)
-	if !a.q.state.closed() {
-		a.finish(now, out)
+func (px *Proxy) step(now int64, events []Event, out *Effects) {
+	px.apply(now, events, out)
+	if !px.q.state.closed() {
+		px.finish(now, out)
 	}
-	out.flush(a.q)
+	out.flush(px.q)
 }
 
 // apply applies events.
-func (a *away) apply(now int64, events []Event, out *effects) {
-	q := a.q
+func (px *Proxy) apply(now int64, events []Event, out *Effects) {
+	q := px.q
 	for i := range events {
 		ev := &events[i]
 		switch {
 		case q.state.closed():
 			refuse(events[i:i+1], q.state.final)
 		case ev.kind == kindPublish:
-			a.publish(ev, out)
+			px.publish(ev, out)
 		case ev.kind == kindSettle || ev.kind == kindLent:
-			a.settle(ev.handle, ev.verdict)
+			px.settle(ev.handle, ev.verdict)
 		case ev.kind == kindResume:
-			a.resume()
+			px.resume()
 			out.answer(ev)
 		case ev.kind == kindTick:
-			a.tick(now, out)
+			px.tick(now, out)
 		case ev.kind == kindCall && ev.call.question != nil:
-			a.call(now, ev.call)
+			px.call(now, ev.call)
 		case ev.kind == kindCall:
 			ev.call.run(now)
 		}
@@ -133,130 +133,132 @@ func (a *away) apply(now int64, events []Event, out *effects) {
 }
 
 // finish is called after each batch, and sends the batch's notes to the other node.
-func (a *away) finish(now int64, out *effects) {
-	a.passOn(out)
-	waits := a.sent.n > 0 || len(a.calls) > 0
+func (px *Proxy) finish(now int64, out *Effects) {
+	px.passOn(out)
+	waits := px.sent.n > 0 || len(px.calls) > 0
 	switch {
 	case !waits:
-		a.since = 0
-	case a.hurried() && a.since == 0:
-		a.since = now
+		px.since = 0
+	case px.hurried() && px.since == 0:
+		px.since = now
 	}
-	if a.conversation == 0 && a.remote != nil && (waits || a.unused || a.consumed() || a.holdsKeys()) {
-		a.conversation = conversations.Add(1)
-		a.send(rpc.Note{Kind: rpc.Open, Number: a.front})
+	if px.conversation == 0 && px.remote != nil && (waits || px.unused || px.consumed() || px.holdsKeys()) {
+		px.conversation = conversations.Add(1)
+		px.send(rpc.Note{Kind: rpc.Open, Number: px.producerID})
 	}
-	if a.open && a.acked != a.sent.first {
-		a.acked = a.sent.first
-		a.send(rpc.Note{Kind: rpc.Known, Number: a.acked})
+	if px.open && px.acked != px.sent.first {
+		px.acked = px.sent.first
+		px.send(rpc.Note{Kind: rpc.Known, Number: px.acked})
 	}
-	a.flushNotes()
-	if a.remote != nil {
-		a.remote.Flush()
+	px.flushNotes()
+	if px.remote != nil {
+		px.remote.Flush()
 	}
-	if a.sent.n == 0 {
-		a.q.state.arena.Shrink()
+	if px.sent.n == 0 {
+		px.q.state.arena.Shrink()
 	}
-	if a.sent.bytes > a.q.inboxMax {
-		if a.full == nil {
-			a.full = make(chan struct{})
+	if px.sent.bytes > px.q.inboxMax {
+		if px.full == nil {
+			px.full = make(chan struct{})
 		}
-		a.q.slowBy(a.full)
+		px.q.slowBy(px.full)
 	}
 }
 
 // consumed reports whether the queue has consumers on this node.
-func (a *away) consumed() bool {
-	st := a.q.stream()
-	return len(a.q.state.consumers.all) > 0 || st != nil && (st.readers.n+st.followers() > 0 || st.groups != nil)
+func (px *Proxy) consumed() bool {
+	st := px.q.stream()
+	return len(px.q.state.consumers.all) > 0 || st != nil && (st.readers.n+st.followers() > 0 || st.groups != nil)
 }
 
 // holdsKeys reports whether clients of this node may have deliveries with keys.
-func (a *away) holdsKeys() bool { return a.q.state.unacked.n > 0 && a.q.state.set.Group.InFlight > 0 }
+func (px *Proxy) holdsKeys() bool {
+	return px.q.state.unacked.n > 0 && px.q.state.set.Group.InFlight > 0
+}
 
 // patient reports whether publishes wait without a limit. Those to a stream do, because the next leader recognises the
 // ones that it has. After a refusal the client could not know whether to publish them again.
-func (a *away) patient() bool { return a.q.cfg.Type == Stream && !a.q.state.halted }
+func (px *Proxy) patient() bool { return px.q.cfg.Type == Stream && !px.q.state.halted }
 
 // send adds a note to those that are sent after the batch. Without a conversation it drops the note.
-func (a *away) send(n rpc.Note) {
-	if a.conversation == 0 {
+func (px *Proxy) send(n rpc.Note) {
+	if px.conversation == 0 {
 		return
 	}
-	w := a.q.work
+	w := px.q.work
 	w.notes = append(w.notes, n)
 	if len(w.notes) == notesMax {
-		a.flushNotes()
+		px.flushNotes()
 	}
 }
 
-func (a *away) flushNotes() {
-	w := a.q.work
-	if len(w.notes) > 0 && a.conversation != 0 {
-		a.remote.Send(a.conversation, w.notes)
+func (px *Proxy) flushNotes() {
+	w := px.q.work
+	if len(w.notes) > 0 && px.conversation != 0 {
+		px.remote.Send(px.conversation, w.notes)
 	}
-	a.dropNotes()
+	px.dropNotes()
 }
 
 // dropNotes drops the notes that were to be sent.
-func (a *away) dropNotes() {
-	w := a.q.work
+func (px *Proxy) dropNotes() {
+	w := px.q.work
 	clear(w.notes)
 	w.notes = w.notes[:0]
 }
 
 // follow makes r's node the serving node; nil: there is none.
-func (a *away) follow(now int64, r Remote) {
-	if r != nil && r == a.remote {
+func (px *Proxy) follow(now int64, r Remote) {
+	if r != nil && r == px.remote {
 		return
 	}
-	if a.conversation != 0 {
-		a.send(rpc.Note{Kind: rpc.Close})
-		a.flushNotes()
-		a.remote.Flush()
+	if px.conversation != 0 {
+		px.send(rpc.Note{Kind: rpc.Close})
+		px.flushNotes()
+		px.remote.Flush()
 	}
-	a.lose(now)
-	a.remote, a.down, a.since = r, false, 0
+	px.lose(now)
+	px.remote, px.down, px.since = r, false, 0
 }
 
 // lose ends the conversation, and everything that depends on it.
-func (a *away) lose(now int64) {
-	a.dropNotes()
-	for _, c := range a.q.state.consumers.all {
+func (px *Proxy) lose(now int64) {
+	px.dropNotes()
+	for _, c := range px.q.state.consumers.all {
 		c.vacate()
 	}
-	a.conversation, a.open, a.acked = 0, false, 0
-	a.activate(0)
-	a.q.state.unacked.void()
-	a.calls = slices.DeleteFunc(a.calls, func(c *call) bool {
+	px.conversation, px.open, px.acked = 0, false, 0
+	px.activate(0)
+	px.q.state.unacked.void()
+	px.calls = slices.DeleteFunc(px.calls, func(c *call) bool {
 		if !c.question.withdraws() {
 			return false // it is sent again in the next conversation
 		}
-		a.withdrawn(now, c, nil)
+		px.withdrawn(now, c, nil)
 		return true
 	})
 }
 
 // receive applies notes from the other node.
-func (a *away) receive(now int64, notes []rpc.Note, out *effects) {
+func (px *Proxy) receive(now int64, notes []rpc.Note, out *Effects) {
 	for i := range notes {
 		n := &notes[i]
 		switch n.Kind {
 		case rpc.Opened:
-			a.opened(now, n.Number, out)
+			px.opened(now, n.Number, out)
 		case rpc.Ceased:
-			a.passOn(out)
-			a.lose(now)
+			px.passOn(out)
+			px.lose(now)
 			return
 		case rpc.Gone:
-			a.end(out)
-			a.q.owner.Deleted(a.q)
+			px.end(out)
+			px.q.owner.Deleted(px.q)
 			return
 		case rpc.Outcome:
-			a.flushNotes() // unsent notes may refer to the messages
+			px.flushNotes() // unsent notes may refer to the messages
 			from, to := n.Outcome()
-			for k := max(from, a.sent.first+1); k <= min(to, a.sent.last()); k++ {
-				if p := a.sent.at(k); n.Consumer != 0 && p.msg != nil {
+			for k := max(from, px.sent.first+1); k <= min(to, px.sent.last()); k++ {
+				if p := px.sent.at(k); n.Consumer != 0 && p.msg != nil {
 					ev, why := &Event{from: p.from, seq: p.seq}, Refusal(n.Consumer)
 					if why == Full || why == Unroutable {
 						out.refuseLetter(ev, why)
@@ -265,121 +267,121 @@ func (a *away) receive(now int64, notes []rpc.Note, out *effects) {
 					}
 					p.from = nil
 				}
-				a.resolve(k, n.Has(rpc.Accepted), out)
+				px.resolve(k, n.Has(rpc.Accepted), out)
 			}
-			a.sent.trim()
-			a.drain()
+			px.sent.trim()
+			px.drain()
 		case rpc.Deliver:
-			a.deliver(n, out)
+			px.deliver(n, out)
 		case rpc.Got, rpc.Answer:
-			a.passOn(out)
-			a.answered(now, n)
+			px.passOn(out)
+			px.answered(now, n)
 		case rpc.Active:
-			a.activate(n.Consumer)
+			px.activate(n.Consumer)
 		case rpc.Paused:
-			switch c := a.consumers[n.Consumer]; {
+			switch c := px.consumers[n.Consumer]; {
 			case c == nil:
 			case n.Has(rpc.Short):
 				c.far.short = true
 				c.vacate()
 			default:
 				c.far.paused = true
-				a.next(c)
+				px.next(c)
 			}
 		case rpc.Tail, rpc.First, rpc.Newest, rpc.Elected:
-			if st := a.q.stream(); st != nil {
+			if st := px.q.stream(); st != nil {
 				st.heardLeader(n, out)
 			}
 		case rpc.Ping:
-			a.send(rpc.Note{Kind: rpc.Pong})
+			px.send(rpc.Note{Kind: rpc.Pong})
 		case rpc.Ended:
-			a.passOn(out)
-			if c := a.consumers[n.Consumer]; c != nil {
-				a.drop(now, c, out)
+			px.passOn(out)
+			if c := px.consumers[n.Consumer]; c != nil {
+				px.drop(now, c, out)
 			}
 		}
 	}
-	a.passOn(out)
+	px.passOn(out)
 }
 
 // opened sends the current consumers, unanswered publishes and calls to a node that has accepted the conversation. If
 // memory is unchanged, that node received the earlier publishes and still has their outcomes.
-func (a *away) opened(now int64, memory uint64, out *effects) {
-	moved := a.memory != 0 && a.memory != memory
-	a.open, a.since, a.down, a.memory = true, 0, false, memory
-	for i := range a.q.state.unacked.slots {
-		if key := a.q.state.unacked.slots[i].key; key != 0 {
-			a.send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})
+func (px *Proxy) opened(now int64, memory uint64, out *Effects) {
+	moved := px.memory != 0 && px.memory != memory
+	px.open, px.since, px.down, px.memory = true, 0, false, memory
+	for i := range px.q.state.unacked.slots {
+		if key := px.q.state.unacked.slots[i].key; key != 0 {
+			px.send(rpc.Note{Kind: rpc.Hold, Number: uint64(key)})
 		}
 	}
-	for _, c := range slices.Clone(a.q.state.consumers.all) {
+	for _, c := range slices.Clone(px.q.state.consumers.all) {
 		if moved && c.endsWithLeader() {
-			a.drop(now, c, out)
+			px.drop(now, c, out)
 			continue
 		}
-		a.begin(c, 0)
+		px.begin(c, 0)
 	}
-	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
-		if p := a.sent.at(k); p.msg != nil {
-			a.put(k, p)
+	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
+		if p := px.sent.at(k); p.msg != nil {
+			px.put(k, p)
 		}
 	}
-	for _, c := range a.calls {
-		a.ask(c.question)
+	for _, c := range px.calls {
+		px.ask(c.question)
 	}
-	if a.unused {
-		a.unused = false
-		a.call(now, &call{question: &question{kind: rpc.Sync}, f: func(int64) {
-			if len(a.q.state.consumers.all) == 0 {
-				a.q.owner.Expired(a.q)
+	if px.unused {
+		px.unused = false
+		px.call(now, &call{question: &question{kind: rpc.Sync}, f: func(int64) {
+			if len(px.q.state.consumers.all) == 0 {
+				px.q.owner.Expired(px.q)
 			}
 		}})
 	}
 }
 
 // tick fails publishes and calls that have waited too long for a serving node.
-func (a *away) tick(now int64, out *effects) {
-	if at := a.deadline(); at == 0 || now < at {
+func (px *Proxy) tick(now int64, out *Effects) {
+	if at := px.deadline(); at == 0 || now < at {
 		return
 	}
-	a.down = true
-	for k := a.sent.first + 1; k <= a.sent.last() && !a.patient(); k++ {
-		a.resolve(k, false, out)
+	px.down = true
+	for k := px.sent.first + 1; k <= px.sent.last() && !px.patient(); k++ {
+		px.resolve(k, false, out)
 	}
-	a.sent.trim()
-	a.drain()
-	calls := a.calls
-	a.calls = nil
+	px.sent.trim()
+	px.drain()
+	calls := px.calls
+	px.calls = nil
 	for _, c := range calls {
-		c.fail(a.errDown())
+		c.fail(px.errDown())
 	}
 }
 
 // hurried reports whether requests wait for a limited time only: the conversation is not open, or this node stops.
-func (a *away) hurried() bool { return !a.open || a.q.state.halted }
+func (px *Proxy) hurried() bool { return !px.open || px.q.state.halted }
 
 // deadline returns when waiting requests time out; 0: never.
-func (a *away) deadline() int64 {
+func (px *Proxy) deadline() int64 {
 	switch {
-	case !a.hurried() || a.since == 0:
+	case !px.hurried() || px.since == 0:
 		return 0
-	case a.q.state.halted && (!a.down || a.sent.n > 0):
-		return a.since + haltPatience
-	case a.down:
+	case px.q.state.halted && (!px.down || px.sent.n > 0):
+		return px.since + HaltTimeout
+	case px.down:
 		return 0
 	}
-	return a.since + patience
+	return px.since + LeaderTimeout
 }
 
 // end closes the queue after its deletion.
-func (a *away) end(out *effects) {
-	a.passOn(out)
-	a.dropNotes()
-	q := a.q
-	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
-		a.resolve(k, !a.sent.at(k).role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
+func (px *Proxy) end(out *Effects) {
+	px.passOn(out)
+	px.dropNotes()
+	q := px.q
+	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
+		px.resolve(k, !px.sent.at(k).role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
 	}
-	a.release()
+	px.release()
 	for _, c := range q.state.consumers.all {
 		c.vacate()
 	}
@@ -388,30 +390,30 @@ func (a *away) end(out *effects) {
 }
 
 // release drops all waiting publishes and calls. The calls end as if the queue were deleted.
-func (a *away) release() {
-	a.dropNotes() // or the next queue that uses this runner's memory would send them
-	for k := a.sent.first + 1; k <= a.sent.last(); k++ {
-		a.resolve(k, false, nil)
+func (px *Proxy) release() {
+	px.dropNotes() // or the next queue that uses this runner's memory would send them
+	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
+		px.resolve(k, false, nil)
 	}
-	a.sent.trim()
-	a.drain()
-	for _, c := range a.calls {
+	px.sent.trim()
+	px.drain()
+	for _, c := range px.calls {
 		c.end(callGone)
 	}
-	a.calls, a.conversation, a.open, a.unused, a.remote = nil, 0, false, false, nil
-	a.q.state.arena.Shrink()
+	px.calls, px.conversation, px.open, px.unused, px.remote = nil, 0, false, false, nil
+	px.q.state.arena.Shrink()
 }
 
 // errDown returns the error for calls while no node serves the queue.
-func (a *away) errDown() *amqp.Error {
+func (px *Proxy) errDown() *amqp.Error {
 	node, durable := "home node", ""
-	if a.remote != nil {
-		node = fmt.Sprintf("home node '%s'", a.remote.Node())
+	if px.remote != nil {
+		node = fmt.Sprintf("home node '%s'", px.remote.Node())
 	}
-	if a.q.cfg.Durable {
+	if px.q.cfg.Durable {
 		durable = "durable "
 	}
-	return amqp.Errorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, &a.q.cfg)
+	return amqp.Errorf(amqp.NotFound, "%s of %s%s is down or inaccessible", node, durable, &px.q.cfg)
 }
 
 // A publish is a message that waits for the serving node's answer.
@@ -472,21 +474,21 @@ func (p *publishes) trim() {
 }
 
 // publish forwards a borrowed message, and keeps it until it is answered.
-func (a *away) publish(ev *Event, out *effects) {
-	if a.down && (!a.patient() || ev.role.isLetter()) || a.q.state.halted {
+func (px *Proxy) publish(ev *Event, out *Effects) {
+	if px.down && (!px.patient() || ev.role.isLetter()) || px.q.state.halted {
 		out.refuse(ev)
 		return
 	}
 	// The event is a repeat if this node began to serve the queue, and ceased before it took the message: see waiting.
-	k := a.sent.add(publish{msg: a.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
-	if a.open {
-		a.put(k, a.sent.at(k))
+	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
+	if px.open {
+		px.put(k, px.sent.at(k))
 	}
 }
 
-func (a *away) put(number uint64, p *publish) {
-	p.again = p.again || p.memory != 0 && p.memory != a.memory
-	p.memory = a.memory
+func (px *Proxy) put(number uint64, p *publish) {
+	p.again = p.again || p.memory != 0 && p.memory != px.memory
+	p.memory = px.memory
 	n := rpc.Note{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
 	switch p.role {
 	case lettered:
@@ -497,19 +499,19 @@ func (a *away) put(number uint64, p *publish) {
 		n.Flags |= rpc.Unkept
 	case carried:
 		n.Flags |= rpc.Stays
-	case enveloped:
-		n.Flags |= rpc.Envelope
+	case command:
+		n.Flags |= rpc.Command
 	}
-	a.send(n)
+	px.send(n)
 }
 
 // resolve ends a publish, unless it is answered already. The publisher is notified unless out is nil.
-func (a *away) resolve(number uint64, ok bool, out *effects) {
-	p := a.sent.at(number)
+func (px *Proxy) resolve(number uint64, ok bool, out *Effects) {
+	p := px.sent.at(number)
 	if p.msg == nil {
 		return
 	}
-	a.sent.bytes -= p.msg.Footprint()
+	px.sent.bytes -= p.msg.Footprint()
 	p.msg.Release(1)
 	if p.from != nil && out != nil {
 		out.confirms = append(out.confirms, confirm{p.from, p.seq, ok})
@@ -518,9 +520,9 @@ func (a *away) resolve(number uint64, ok bool, out *effects) {
 }
 
 // drain wakes the waiting publishers when there is room for their messages again.
-func (a *away) drain() {
-	if a.full != nil && a.sent.bytes <= a.q.inboxMax/2 {
-		close(a.full)
-		a.full = nil
+func (px *Proxy) drain() {
+	if px.full != nil && px.sent.bytes <= px.q.inboxMax/2 {
+		close(px.full)
+		px.full = nil
 	}
 }
