@@ -29,9 +29,9 @@ type Decision struct {
 
 	Refused []Refusal // the latest entries that were refused to their publishers
 
-	Open   bool // enough members are in sync: entries may be confirmed
-	OnDisk bool // a disk node is in sync
-	Manual bool // new mirrors are filled only on request (ha-sync-mode)
+	CanConfirm bool // enough members are in sync: entries may be confirmed
+	OnDisk     bool // a disk node is in sync
+	Manual     bool // new mirrors are filled only on request (ha-sync-mode)
 	// Shared means that the leader's queue confirms only committed entries, from now on. Either another node has had a
 	// part in the queue, or the queue has had a leader and was not Open. Other queues write to their log directly.
 	Shared bool
@@ -61,8 +61,10 @@ type Policy struct {
 	Stream bool
 }
 
-// says reports whether p and q have the same contents.
-func (p *Policy) says(q *Policy) bool { return bytes.Equal(AppendPolicy(nil, p), AppendPolicy(nil, q)) }
+// equal reports whether p and q have the same contents.
+func (p *Policy) equal(q *Policy) bool {
+	return bytes.Equal(AppendPolicy(nil, p), AppendPolicy(nil, q))
+}
 
 // A Mode is the rule by which nodes are chosen for a queue.
 type Mode uint8
@@ -79,11 +81,13 @@ func (d *Decision) Has(n NodeID) bool {
 	return d.Leader.Node == n && n != 0 || d.isMember(n) || d.partial(n) != Copy{}
 }
 
-// Trusts reports whether a node has all confirmed messages.
-func (d *Decision) Trusts(n NodeID) bool { return find(d.InSync, n) >= 0 || find(d.Eligible, n) >= 0 }
+// IsComplete reports whether a node has all confirmed messages.
+func (d *Decision) IsComplete(n NodeID) bool {
+	return find(d.InSync, n) >= 0 || find(d.Eligible, n) >= 0
+}
 
-// least returns the number of in-sync members that a confirm needs.
-func (d *Decision) least() int { return cmp.Or(d.Policy.Min, max((len(d.Targets)+1)/2, 1)) }
+// minInSync returns the number of in-sync members that a confirm needs.
+func (d *Decision) minInSync() int { return cmp.Or(d.Policy.Min, max((len(d.Targets)+1)/2, 1)) }
 
 // partial returns the incomplete copy on a node's disk, if there is one.
 func (d *Decision) partial(n NodeID) Copy {
@@ -93,17 +97,17 @@ func (d *Decision) partial(n NodeID) Copy {
 	return Copy{}
 }
 
-// keep records the incomplete copy on a node's disk. all is the last decision up to which it has all confirmed
+// addPartial records the incomplete copy on a node's disk. all is the last decision up to which it has all confirmed
 // messages, 0 if there is none. A queue that was never served, or need not outlive its nodes, has none.
-func (d *Decision) keep(n NodeID, all uint64) {
-	d.drop(func(c Copy) bool { return c.Node == n })
+func (d *Decision) addPartial(n NodeID, all uint64) {
+	d.dropPartial(func(c Copy) bool { return c.Node == n })
 	if d.Served > 0 && !d.Policy.Transient {
 		d.Partial = append(slices.Clone(d.Partial), Copy{n, all, d.Served})
 	}
 }
 
-// drop forgets partial copies.
-func (d *Decision) drop(which func(Copy) bool) {
+// dropPartial forgets partial copies.
+func (d *Decision) dropPartial(which func(Copy) bool) {
 	if slices.ContainsFunc(d.Partial, which) {
 		d.Partial = slices.DeleteFunc(slices.Clone(d.Partial), which) // former decisions share the list
 	}
@@ -123,10 +127,10 @@ func (d *Decision) members() []NodeID {
 }
 
 // isMember reports whether a node is one of the members.
-func (d *Decision) isMember(n NodeID) bool { return slices.Contains(d.Targets, n) || d.Trusts(n) }
+func (d *Decision) isMember(n NodeID) bool { return slices.Contains(d.Targets, n) || d.IsComplete(n) }
 
-// Holders returns the nodes that may have a copy, the most complete first.
-func (d *Decision) Holders() []NodeID {
+// PossibleCopies returns the nodes that may have a copy, the most complete first.
+func (d *Decision) PossibleCopies() []NodeID {
 	var nodes []NodeID
 	for _, m := range slices.Concat([]Member{d.Leader}, d.InSync, d.Eligible) {
 		nodes = append(nodes, m.Node)
@@ -139,8 +143,8 @@ func (d *Decision) Holders() []NodeID {
 	})
 }
 
-// Keepers returns the nodes that are known to have stored entries, whether they run or not.
-func (d *Decision) Keepers() (nodes []NodeID) {
+// KnownCopies returns the nodes that are known to have stored entries, whether they run or not.
+func (d *Decision) KnownCopies() (nodes []NodeID) {
 	for _, m := range d.complete() {
 		nodes = append(nodes, m.Node)
 	}

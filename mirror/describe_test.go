@@ -15,33 +15,33 @@ func describe(e *Effect) string {
 		return b.String()
 	case Append:
 		fmt.Fprintf(&b, "append %d-%d of=%d", e.Prev+1, e.Last, e.Of)
-	case Done:
-		fmt.Fprintf(&b, "done %v", e.Ranges)
+	case SettleRanges:
+		fmt.Fprintf(&b, "settle-ranges %v", e.Ranges)
 	case KeepOnly:
 		fmt.Fprintf(&b, "keep-only last=%d", e.Last)
 	case Merge:
 		fmt.Fprintf(&b, "merge behind %d", e.Prev)
 	case Salvage, Quarantine, Abandon:
 		fmt.Fprintf(&b, "%v %d-%d", e.Do, e.Prev+1, e.Last)
-	case Grant:
-		fmt.Fprintf(&b, "grant %d", e.Claimed)
+	case CommitWatermark:
+		fmt.Fprintf(&b, "commit-watermark %d", e.Watermark)
 	case Lead, Commit, Fail, Truncate:
 		fmt.Fprintf(&b, "%v %d", e.Do, e.Last)
-		if e.Claimed > 0 {
-			fmt.Fprintf(&b, " claimed=%d", e.Claimed)
+		if e.Watermark > 0 {
+			fmt.Fprintf(&b, " watermark=%d", e.Watermark)
 		}
 	default:
 		b.WriteString(e.Do.String())
 	}
-	if len(e.Tries) > 0 {
-		fmt.Fprintf(&b, " tries=%v", e.Tries)
+	if len(e.Counts) > 0 {
+		fmt.Fprintf(&b, " counts=%v", e.Counts)
 	}
 	return b.String()
 }
 
 func describeMessage(b *strings.Builder, m *Message, fresh bool) {
 	switch m.Kind {
-	case Greet:
+	case Handshake:
 		fmt.Fprintf(b, " epoch=%d log=%v last=%d", m.Epoch, m.Runs, m.Last)
 		if m.Damage != nil {
 			b.WriteString(" damaged")
@@ -58,17 +58,17 @@ func describeMessage(b *strings.Builder, m *Message, fresh bool) {
 		}
 	case Ack:
 		fmt.Fprintf(b, " %d", m.Stored)
-	case Refuse:
+	case Fenced:
 		fmt.Fprintf(b, " epoch=%d", m.Epoch)
 	case Settle:
 		fmt.Fprintf(b, " %v", m.Ranges)
 	case Keep, Ahead:
 		fmt.Fprintf(b, " last=%d", m.Last)
-	case Claim, Heard:
-		fmt.Fprintf(b, " %d", m.Claimed)
+	case Watermark, WatermarkAck:
+		fmt.Fprintf(b, " %d", m.Watermark)
 	}
-	if len(m.Tries) > 0 {
-		fmt.Fprintf(b, " tries=%v", m.Tries)
+	if len(m.Counts) > 0 {
+		fmt.Fprintf(b, " counts=%v", m.Counts)
 	}
 	if m.Committed > 0 {
 		fmt.Fprintf(b, " committed=%d", m.Committed)

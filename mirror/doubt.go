@@ -68,7 +68,7 @@ func (d *Decision) endDoubt(n NodeID) {
 // log was shorter, or of the same length.
 func (d *Decision) addDoubts(leader NodeID, end LogEnd) {
 	var list []Doubt
-	nodes := slices.Concat(d.Holders(), d.Keepers())
+	nodes := slices.Concat(d.PossibleCopies(), d.KnownCopies())
 	slices.Sort(nodes)
 	for _, n := range slices.Compact(nodes) {
 		x := Doubt{Node: n, Run: end.Run, Last: end.Last, Epoch: d.Epoch + 1, Sole: len(d.complete()) == 1}
@@ -105,9 +105,9 @@ func (t *Table) endDoubts(d *Decision) {
 
 // commonWith returns the last entry up to which the log is the same as that of the leader who greets it. A leader
 // forgets the runs that it has settled. So entries from before its first run are compared with the elected log.
-func (g *Group) commonWith(greeting *Message) Index {
-	same := common(g.history, g.last, greeting.Runs, greeting.Last)
-	if x := greeting.Doubt; x != nil && same < greeting.Runs[0].First && g.history.at(same) < x.Epoch {
+func (g *Group) commonWith(hs *Message) Index {
+	same := common(g.history, g.last, hs.Runs, hs.Last)
+	if x := hs.Doubt; x != nil && same < hs.Runs[0].First && g.history.at(same) < x.Epoch {
 		return common(g.history, same, history{x.Run}, x.Last)
 	}
 	return same
@@ -115,13 +115,13 @@ func (g *Group) commonWith(greeting *Message) Index {
 
 // doubts reports whether the entries behind same of an intact log are in doubt. They are not if the elected log had
 // entries of a later epoch in their place, and ended in no earlier epoch: an earlier leader has given them up.
-func (g *Group) doubts(same Index, greeting *Message, log Log) bool {
-	x := greeting.Doubt
+func (g *Group) doubts(same Index, hs *Message, log Log) bool {
+	x := hs.Doubt
 	if x == nil || same == g.last || !log.Live(same+1, g.last) {
 		return false
 	}
 	return same >= x.Last || g.history.at(g.last) > x.Run.Epoch ||
-		g.history.at(same+1) > history(greeting.Runs).at(same+1)
+		g.history.at(same+1) > history(hs.Runs).at(same+1)
 }
 
 // interrupted reports whether the entries behind same are the exception: a crash has probably prevented their commit.
@@ -130,11 +130,11 @@ func (g *Group) interrupted(same Index, x *Doubt) bool {
 }
 
 // firstInDoubt returns the first entry of a damaged log that is in doubt if the leader lacks it; 0 if there is none.
-func (g *Group) firstInDoubt(same Index, greeting *Message, log Log) Index {
-	if greeting.Doubt == nil {
+func (g *Group) firstInDoubt(same Index, hs *Message, log Log) Index {
+	if hs.Doubt == nil {
 		return 0
 	}
-	if history(greeting.Runs).mayLackEpoch(same, greeting.Epoch) { // this log may have that epoch without its mark
+	if history(hs.Runs).mayLackEpoch(same, hs.Epoch) { // this log may have that epoch without its mark
 		same = min(same, g.damage.From-1)
 	}
 	if same == g.last || !log.Live(same+1, g.last) {
@@ -147,6 +147,6 @@ func (g *Group) firstInDoubt(same Index, greeting *Message, log Log) Index {
 func (g *Group) Quarantined(e Epoch, out *Effects) {
 	if e == g.epoch && g.lead == nil && g.round != 0 {
 		g.quarantined = true
-		g.answer(Message{Kind: Again}, out)
+		g.respond(Message{Kind: Resync}, out)
 	}
 }

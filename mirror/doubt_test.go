@@ -24,10 +24,10 @@ func TestEntriesInDoubt(t *testing.T) {
 		runs := append(tt.elected, Run{9, 51}, Run{10, 61})
 		for settled := range runs {
 			g := NewGroup(Member{}, nil, tt.mirror, tt.last)
-			greeting := &Message{Runs: runs[settled:], Last: 70, Doubt: doubt}
-			same := g.commonWith(greeting)
-			if doubts := g.doubts(same, greeting, allLive{}); same != tt.same || doubts != tt.doubts {
-				t.Errorf("%s, leader's runs %v: same up to %d, in doubt: %v; want %d, %v", tt.name, greeting.Runs,
+			hs := &Message{Runs: runs[settled:], Last: 70, Doubt: doubt}
+			same := g.commonWith(hs)
+			if doubts := g.doubts(same, hs, allLive{}); same != tt.same || doubts != tt.doubts {
+				t.Errorf("%s, leader's runs %v: same up to %d, in doubt: %v; want %d, %v", tt.name, hs.Runs,
 					same, doubts, tt.same, tt.doubts)
 			}
 		}
@@ -46,11 +46,11 @@ func TestReplayOfElection(t *testing.T) {
 		c.Down(1, 2, 3)
 		set := []Member{{1, 2}, {2, 2}}
 		for _, m := range set {
-			c.Boot(m, Disk, Past{})
+			c.Boot(m, Disk, BootInfo{})
 		}
 		c.Promote(1, set[0], LogEnd{Run: Run{1, 1}, Last: 5, Damaged: tt.damaged, Legacy: tt.legacy}, 0)
 		d := c.Decision(1)
-		c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: set})
+		c.HandleRequest(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: set})
 		c.SetPolicy(1, &Policy{Mode: Nodes, Nodes: []NodeID{1, 2}})
 		partial := len(c.Decision(1).Partial)
 		c.Remove(3)

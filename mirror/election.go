@@ -14,8 +14,8 @@ import (
 // all confirmed entries. A copy that knows of its damage does not count towards the majority. If most copies are
 // damaged, one that is longer than the intact ones leads, and takes its missing entries from the others.
 
-// A Proof is what a node can show of its copy of a queue.
-type Proof struct {
+// A LogInfo is what a node can show of its copy of a queue.
+type LogInfo struct {
 	Member  Member
 	Runs    []Run // never empty; see Journal.Proof
 	Last    Index
@@ -25,15 +25,15 @@ type Proof struct {
 
 // compare returns 1 if p's log is longer than q's, -1 if it is shorter. A log that ends in a newer epoch counts as
 // longer, then one with more entries.
-func (p *Proof) compare(q *Proof) int {
+func (p *LogInfo) compare(q *LogInfo) int {
 	return cmp.Or(cmp.Compare(p.epoch(), q.epoch()), cmp.Compare(p.Last, q.Last))
 }
 
 // epoch returns the epoch in which the log ends.
-func (p *Proof) epoch() Epoch { return p.Runs[len(p.Runs)-1].Epoch }
+func (p *LogInfo) epoch() Epoch { return p.Runs[len(p.Runs)-1].Epoch }
 
 // extends reports whether p's log is longer than q's, and has all of its entries.
-func (p *Proof) extends(q *Proof) bool {
+func (p *LogInfo) extends(q *LogInfo) bool {
 	return p.compare(q) > 0 && common(q.Runs, q.Last, p.Runs, p.Last) == q.Last
 }
 
@@ -56,7 +56,7 @@ func (t *Table) Awaited(d *Decision) (nodes []NodeID) {
 	}
 	if all := d.complete(); len(all) > 0 {
 		nodes = t.absent(d)
-		if t.most(d, len(all)-len(nodes)) {
+		if t.isMajority(d, len(all)-len(nodes)) {
 			return nil
 		}
 		return nodes
@@ -86,11 +86,11 @@ func (t *Table) absent(d *Decision) (nodes []NodeID) {
 	return nodes
 }
 
-// most reports whether n copies are more than half of the complete copies on disk.
-func (t *Table) most(d *Decision, n int) bool {
+// isMajority reports whether n copies are more than half of the complete copies on disk.
+func (t *Table) isMajority(d *Decision, n int) bool {
 	disks := 0
 	for _, m := range d.complete() {
-		if t.node(m.Node).keeps() {
+		if t.node(m.Node).isDisk() {
 			disks++
 		}
 	}
@@ -110,16 +110,16 @@ func (t *Table) Candidates(d *Decision) (list []Member) {
 
 // Choose returns the proof of the member that should lead queue id, among the proofs of all its Candidates. If too many
 // of them are damaged, it returns nil and the nodes to wait for.
-func (t *Table) Choose(id GroupID, proofs []Proof) (best *Proof, awaited []NodeID) {
+func (t *Table) Choose(id GroupID, infos []LogInfo) (best *LogInfo, awaited []NodeID) {
 	d := t.Decision(id)
-	if d == nil || len(proofs) == 0 {
+	if d == nil || len(infos) == 0 {
 		return nil, nil
 	}
-	var intact, damaged, partial []*Proof
-	for i := range proofs {
-		p := &proofs[(i+int(id%GroupID(len(proofs))))%len(proofs)] // equal copies take turns in leading
+	var intact, damaged, partial []*LogInfo
+	for i := range infos {
+		p := &infos[(i+int(id%GroupID(len(infos))))%len(infos)] // equal copies take turns in leading
 		switch {
-		case !d.Trusts(p.Member.Node):
+		case !d.IsComplete(p.Member.Node):
 			partial = append(partial, p)
 		case p.Damaged:
 			damaged = append(damaged, p)
@@ -128,7 +128,7 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best *Proof, awaited []NodeI
 		}
 	}
 	awaited = t.absent(d)
-	if len(awaited) > 0 && !t.most(d, len(intact)) && !d.Policy.PromoteStale {
+	if len(awaited) > 0 && !t.isMajority(d, len(intact)) && !d.Policy.PromoteStale {
 		return nil, awaited
 	}
 	switch {
@@ -153,8 +153,8 @@ func (t *Table) Choose(id GroupID, proofs []Proof) (best *Proof, awaited []NodeI
 
 // longest returns the proof with the longest log, in which skipped epochs do not count. Of equal logs it prefers an
 // intact one, then the one that knows most settlements.
-func longest(proofs []*Proof, skipped Epochs) *Proof {
-	return slices.MaxFunc(proofs, func(p, q *Proof) int {
+func longest(infos []*LogInfo, skipped Epochs) *LogInfo {
+	return slices.MaxFunc(infos, func(p, q *LogInfo) int {
 		if c := p.ignoring(skipped).compare(q.ignoring(skipped)); c != 0 || p.Damaged == q.Damaged {
 			return cmp.Or(c, cmp.Compare(q.Live, p.Live))
 		}
@@ -167,9 +167,9 @@ func longest(proofs []*Proof, skipped Epochs) *Proof {
 
 // surpassing returns the longest of the damaged logs that have more entries than an intact one; nil if none has. A log
 // that has lost the marks of epochs ends in too old an epoch, and each lost mark adds one to its indexes.
-func surpassing(intact *Proof, damaged []*Proof, skipped Epochs) *Proof {
+func surpassing(intact *LogInfo, damaged []*LogInfo, skipped Epochs) *LogInfo {
 	p := intact.ignoring(skipped)
-	longer := slices.DeleteFunc(slices.Clone(damaged), func(other *Proof) bool {
+	longer := slices.DeleteFunc(slices.Clone(damaged), func(other *LogInfo) bool {
 		q := other.ignoring(skipped)
 		return q.compare(p) <= 0 && q.Last <= p.Last+Index(p.epoch()-q.epoch())
 	})
@@ -182,7 +182,7 @@ func surpassing(intact *Proof, damaged []*Proof, skipped Epochs) *Proof {
 // Unclean reports whether a Promote would give up confirmed messages that the new leader may lack.
 func (t *Table) Unclean(d *Decision) bool {
 	there := len(d.complete()) - len(t.absent(d))
-	return there == 0 || !t.most(d, there)
+	return there == 0 || !t.isMajority(d, there)
 }
 
 // A LogEnd is the part of a Proof that Promote records. The entries of earlier builds have the zero value.
@@ -195,7 +195,7 @@ type LogEnd struct {
 }
 
 // End returns the end of p's log.
-func (p *Proof) End() LogEnd {
+func (p *LogInfo) End() LogEnd {
 	return LogEnd{Run: p.Runs[len(p.Runs)-1], Last: p.Last, Damaged: p.Damaged}
 }
 
@@ -221,10 +221,10 @@ func (t *Table) Promote(id GroupID, m Member, end LogEnd, version uint64) []Chan
 	if end.Damaged {
 		d.Merged = d.Epoch + 1
 	}
-	if d.Lossy > d.Epoch || !d.Trusts(m.Node) {
+	if d.Lossy > d.Epoch || !d.IsComplete(m.Node) {
 		t.restrict(&d, m)
 	}
-	d.InSync, d.Eligible = reborn(d.InSync, m), reborn(d.Eligible, m)
+	d.InSync, d.Eligible = withIncarnation(d.InSync, m), withIncarnation(d.Eligible, m)
 	t.elect(&d, m.Node)
 	return t.publish(nil, e, d)
 }

@@ -2,11 +2,11 @@ package mirror
 
 import "slices"
 
-// greeted begins to follow a leader, or goes on with a new round. Entries that contradict the leader's log are
+// handleHandshake begins to follow a leader, or goes on with a new round. Entries that contradict the leader's log are
 // forgotten, unless they are committed or in doubt.
-func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
+func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) {
 	if m.Epoch < g.epoch {
-		g.refuse(from, out)
+		g.fence(from, out)
 		return
 	}
 	if m.Epoch == g.epoch && (g.lead != nil || m.Round <= g.round) {
@@ -15,15 +15,15 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	if g.lead != nil {
 		g.stepDown(out)
 	}
-	g.hear(m.Epoch)
-	g.leader, g.round, g.version, g.claimed = from, m.Round, max(g.version, m.Version), m.Claimed
+	g.observeEpoch(m.Epoch)
+	g.leader, g.round, g.version, g.watermark = from, m.Round, max(g.version, m.Version), m.Watermark
 	same := g.commonWith(m)
 	inDoubt := g.damage == nil && !g.quarantined && g.doubts(same, m, log)
 	switch {
 	case g.broken:
 		return // until the log is mended
 	case g.damage != nil && m.Damage != nil:
-		g.answer(Message{Kind: Match}, out) // this log cannot be the donor, and stays for the leader's merge
+		g.respond(Message{Kind: Match}, out) // this log cannot be the donor, and stays for the leader's merge
 		return
 	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
 		g.verify(same, m, log, out)
@@ -54,7 +54,7 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 	// From now on the leader decides which entries are the same. All before its history begins is settled, also entries
 	// that only this log has.
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {
-		out.add(Effect{Do: Done, Ranges: []Range{{1, min(first-1, g.last)}}})
+		out.add(Effect{Do: SettleRanges, Ranges: []Range{{1, min(first-1, g.last)}}})
 	}
 	switch {
 	case m.Damage != nil: // the leader may have lost the marks of epochs
@@ -68,60 +68,60 @@ func (g *Group) greeted(from NodeID, m *Message, log Log, out *Effects) {
 
 // match tells the leader that this log is the same as its own, up to the last entry here.
 func (g *Group) match(out *Effects) {
-	g.answer(Message{Kind: Match, Last: g.last, Stored: g.stored, Claimed: g.claimed}, out)
+	g.respond(Message{Kind: Match, Last: g.last, Stored: g.stored, Watermark: g.watermark}, out)
 }
 
 // stayAhead tells the leader that this log keeps entries behind same, which the leader may lack.
 func (g *Group) stayAhead(same Index, out *Effects) {
-	g.claimed = g.last
-	g.answer(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
+	g.watermark = g.last
+	g.respond(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 }
 
-// answer sends m to the leader as a part of its round.
-func (g *Group) answer(m Message, out *Effects) {
+// respond sends m to the leader as a part of its round.
+func (g *Group) respond(m Message, out *Effects) {
 	m.Epoch, m.Round = g.epoch, g.round
 	out.add(Effect{Do: Send, To: g.leader, Message: m})
 }
 
-// refuse tells a deposed leader that it is one.
-func (g *Group) refuse(leader NodeID, out *Effects) {
-	out.add(Effect{Do: Send, To: leader, Message: Message{Kind: Refuse, Epoch: g.epoch}})
+// fence tells a deposed leader that it is one.
+func (g *Group) fence(leader NodeID, out *Effects) {
+	out.add(Effect{Do: Send, To: leader, Message: Message{Kind: Fenced, Epoch: g.epoch}})
 }
 
 // follows reports whether m belongs to the round of this mirror's leader.
 func (g *Group) follows(from NodeID, m *Message, out *Effects) bool {
 	if m.Epoch < g.epoch {
-		g.refuse(from, out)
+		g.fence(from, out)
 		return false
 	}
 	if m.Epoch > g.epoch || g.lead != nil || m.Round != g.round || g.broken {
 		return false
 	}
 	g.committed = max(g.committed, min(m.Committed, g.last))
-	g.claimed = max(g.claimed, m.Claimed)
+	g.watermark = max(g.watermark, m.Watermark)
 	return true
 }
 
-// obey brings the log in line with the leader's.
-func (g *Group) obey(m *Message, out *Effects) {
+// applyToLog brings the log in line with the leader's.
+func (g *Group) applyToLog(m *Message, out *Effects) {
 	switch m.Kind {
 	case Keep:
-		out.add(Effect{Do: KeepOnly, Last: m.Last, Ranges: m.Ranges, Tries: m.Tries})
+		out.add(Effect{Do: KeepOnly, Last: m.Last, Ranges: m.Ranges, Counts: m.Counts})
 		oldest := m.Last
 		if len(m.Ranges) > 0 {
 			oldest = m.Ranges[0].From
 		}
 		g.history.trim(oldest)
 		if m.Last == g.last {
-			out.add(Effect{Do: Level, Of: g.epoch})
+			out.add(Effect{Do: CaughtUp, Of: g.epoch})
 		}
 		g.match(out)
 	case Settle:
-		out.add(Effect{Do: Done, Ranges: m.Ranges, Tries: m.Tries})
+		out.add(Effect{Do: SettleRanges, Ranges: m.Ranges, Counts: m.Counts})
 	case Ship:
 		switch {
 		case m.Prev > g.last:
-			g.answer(Message{Kind: Again}, out)
+			g.respond(Message{Kind: Resync}, out)
 			return
 		case m.Prev < g.last:
 			return // the log has them already

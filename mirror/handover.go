@@ -28,7 +28,7 @@ const (
 // HandOver asks for another leader: node to, if it can lead (0: any). The queue pauses and is drained first, so that
 // clients notice a pause at most.
 func (g *Group) HandOver(to NodeID, out *Effects) {
-	if g.lead != nil && g.others() {
+	if g.lead != nil && g.othersInSync() {
 		g.pause(to, out)
 	}
 }
@@ -56,17 +56,17 @@ func (g *Group) drain(now time.Duration, out *Effects) {
 		h.stage = flushing
 		// A mirror does not answer a Settle. Its answer to a Claim proves that it has received all earlier messages.
 		// A Claim can overtake only messages that wait behind a Ship, and the in-sync mirrors have acknowledged all.
-		g.tellCurrent(Message{Kind: Claim}, out)
+		g.broadcast(Message{Kind: Watermark}, out)
 	}
-	if h.stage == flushing && g.Level() && !g.awaitsHeard() {
+	if h.stage == flushing && g.CaughtUp() && !g.awaitsWatermarkAck() {
 		g.askToHandOver(now, out)
 	}
 }
 
-// awaitsHeard reports whether an in-sync mirror has yet to answer a Claim.
-func (g *Group) awaitsHeard() bool {
+// awaitsWatermarkAck reports whether an in-sync mirror has yet to answer a Claim.
+func (g *Group) awaitsWatermarkAck() bool {
 	for _, m := range g.decision.InSync {
-		if p := g.peer(m.Node); p != nil && p.claims != 0 {
+		if p := g.peer(m.Node); p != nil && p.watermarksInFlight != 0 {
 			return true
 		}
 	}
@@ -88,8 +88,8 @@ func (g *Group) askToHandOver(now time.Duration, out *Effects) {
 	l := g.lead
 	l.handOver.stage, l.handOver.since = requested, now
 	r := Request{HandOver: true, To: l.handOver.to, Torn: l.torn}
-	if l.heir.Node != 0 {
-		r.Yield, r.InSync = true, []Member{l.heir}
+	if l.successor.Node != 0 {
+		r.Yield, r.InSync = true, []Member{l.successor}
 	}
 	g.request(r, out)
 }

@@ -17,10 +17,10 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 		}
 	}
 	switch {
-	case l.asked != nil:
-		want(l.askedAt + g.opt.Retry)
+	case l.proposed != nil:
+		want(l.proposedAt + g.opt.Retry)
 	case g.changes():
-		want(l.quiet)
+		want(l.nextRequest)
 	}
 	if t, due := g.handOverDue(); due {
 		want(t)
@@ -28,16 +28,16 @@ func (g *Group) Deadline() (at time.Duration, ok bool) {
 	if t, due := g.refusalDue(); due {
 		want(t)
 	}
-	if g.committed == g.last && l.granted == g.claimed {
+	if g.committed == g.last && l.committedWatermark == g.watermark {
 		return at, ok
 	}
 	for _, m := range g.decision.InSync {
-		if p := g.peer(m.Node); p != nil && l.asked == nil && g.lacks(m) {
-			want(max(p.since+g.opt.Patience, l.quiet))
+		if p := g.peer(m.Node); p != nil && l.proposed == nil && g.lacks(m) {
+			want(max(p.since+g.opt.LagTimeout, l.nextRequest))
 		}
 	}
-	if g.stored < g.last && l.handOver.stage == serving && g.others() {
-		want(l.since + 2*g.opt.Patience)
+	if g.stored < g.last && l.handOver.stage == serving && g.othersInSync() {
+		want(l.since + 2*g.opt.LagTimeout)
 	}
 	return at, ok
 }
@@ -48,22 +48,22 @@ func (g *Group) Tick(now time.Duration, out *Effects) {
 	if l == nil {
 		return
 	}
-	if l.asked != nil && now-l.askedAt >= g.opt.Retry {
-		l.askedAt = now
-		g.request(Request{InSync: l.asked}, out)
+	if l.proposed != nil && now-l.proposedAt >= g.opt.Retry {
+		l.proposedAt = now
+		g.request(Request{InSync: l.proposed}, out)
 	}
-	if g.stored < g.last && now-l.since >= 2*g.opt.Patience {
+	if g.stored < g.last && now-l.since >= 2*g.opt.LagTimeout {
 		g.HandOver(0, out) // the disk hangs; others have a better one
 	}
 	if t, due := g.handOverDue(); due && now >= t {
 		g.askToHandOver(now, out)
 	}
 	g.propose(now, out)
-	g.tendRefusal(now, out)
+	g.tickRefusal(now, out)
 }
 
-// others reports whether another member is in sync, and could lead.
-func (g *Group) others() bool {
+// othersInSync reports whether another member is in sync, and could lead.
+func (g *Group) othersInSync() bool {
 	return slices.ContainsFunc(g.decision.InSync, func(m Member) bool { return m != g.self })
 }
 
@@ -72,9 +72,9 @@ func (g *Group) others() bool {
 func (g *Group) propose(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	leaves := func(m Member) bool {
-		return g.overdue(now, m) || m != g.self && g.spares(d.InSync, m.Node) && g.lacks(m)
+		return g.overdue(now, m) || m != g.self && g.canExclude(d.InSync, m.Node) && g.lacks(m)
 	}
-	if l.asked != nil || now < l.quiet || !g.changes() && !slices.ContainsFunc(d.InSync, leaves) {
+	if l.proposed != nil || now < l.nextRequest || !g.changes() && !slices.ContainsFunc(d.InSync, leaves) {
 		return
 	}
 	var set []Member
@@ -93,23 +93,24 @@ func (g *Group) propose(now time.Duration, out *Effects) {
 		}
 	}
 	for _, m := range set {
-		if m != g.self && g.spares(set, m.Node) {
+		if m != g.self && g.canExclude(set, m.Node) {
 			set = without(set, m.Node)
 		}
 	}
-	l.asked, l.askedAt = set, now
+	l.proposed, l.proposedAt = set, now
 	g.request(Request{InSync: set}, out)
 }
 
 // overdue reports whether entries wait for an in-sync mirror that makes no progress.
 func (g *Group) overdue(now time.Duration, m Member) bool {
 	p := g.peer(m.Node)
-	return p != nil && g.lacks(m) && now-p.since >= g.opt.Patience
+	return p != nil && g.lacks(m) && now-p.since >= g.opt.LagTimeout
 }
 
 // lacks reports whether entries wait for m before they can be committed or delivered.
 func (g *Group) lacks(m Member) bool {
-	return g.committed < g.last && g.has(m) < g.last || g.lead.granted < g.claimed && g.heard(m) < g.claimed
+	return g.committed < g.last && g.storedBy(m) < g.last ||
+		g.lead.committedWatermark < g.watermark && g.watermarkOf(m) < g.watermark
 }
 
 // changes reports whether the decision should change for another reason than a mirror's delay.
@@ -119,7 +120,8 @@ func (g *Group) changes() bool {
 	}
 	for i := range g.lead.peers {
 		p := &g.lead.peers[i]
-		if g.mayJoin(p) && !g.spares(g.decision.InSync, p.Node) || p.rebuild == wanted && g.decision.Trusts(p.Node) {
+		if g.mayJoin(p) && !g.canExclude(g.decision.InSync, p.Node) ||
+			p.rebuild == wanted && g.decision.IsComplete(p.Node) {
 			return true
 		}
 	}
@@ -137,14 +139,14 @@ func (g *Group) obsolete(m Member) bool {
 // this leader: its predecessor may have confirmed any that the epoch began with, which is where goal starts.
 func (g *Group) mayJoin(p *peer) bool {
 	d := g.decision
-	return p.mode == level && p.acked >= max(p.goal, g.committed) && p.heard >= g.lead.granted && p.rebuild == kept &&
-		!slices.ContainsFunc(d.InSync, p.within) && slices.Contains(d.Targets, p.Node)
+	return p.mode == caughtUp && p.acked >= max(p.goal, g.committed) && p.watermark >= g.lead.committedWatermark &&
+		p.rebuild == kept && !slices.ContainsFunc(d.InSync, p.within) && slices.Contains(d.Targets, p.Node)
 }
 
 func (g *Group) request(r Request, out *Effects) {
 	r.From, r.Epoch, r.Version = g.self, g.lead.epoch, g.decision.Version
 	for i := range g.lead.peers {
-		if p := &g.lead.peers[i]; p.rebuild == wanted && !r.HandOver && g.decision.Trusts(p.Node) {
+		if p := &g.lead.peers[i]; p.rebuild == wanted && !r.HandOver && g.decision.IsComplete(p.Node) {
 			r.To = p.Node
 		}
 	}

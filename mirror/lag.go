@@ -32,8 +32,8 @@ type Lag struct {
 	OnDisk  func(NodeID) bool
 	Changed func(n NodeID, slow bool)
 
-	suspects atomic.Int32 // nodes with a debt; while there are none, timely writes take no lock
-	slow     atomic.Int32 // nodes that are slow
+	lagging atomic.Int32 // nodes with a debt; while there are none, timely writes take no lock
+	slow    atomic.Int32 // nodes that are slow
 
 	mu    sync.Mutex // guards nodes
 	nodes map[NodeID]*lagRecord
@@ -51,7 +51,7 @@ type lagRecord struct {
 // groups.
 func (l *Lag) Observe(now time.Duration, n NodeID, took, usual time.Duration) {
 	late := isLate(took, usual)
-	if !late && l.suspects.Load() == 0 {
+	if !late && l.lagging.Load() == 0 {
 		return
 	}
 	l.mu.Lock()
@@ -66,7 +66,7 @@ func (l *Lag) Observe(now time.Duration, n NodeID, took, usual time.Duration) {
 	before := *r
 	r.account(now, took, late)
 	slow := r.slow
-	l.suspects.Add(count(r.debt > 0) - count(before.debt > 0))
+	l.lagging.Add(count(r.debt > 0) - count(before.debt > 0))
 	l.slow.Add(count(slow) - count(before.slow))
 	l.mu.Unlock()
 	if slow != before.slow {
@@ -146,7 +146,7 @@ func (g *Group) startStopwatches(now time.Duration) {
 		l.watch = stopwatch{entry: g.last, began: now}
 	}
 	for i := range l.peers {
-		if p := &l.peers[i]; p.watch.entry == 0 && p.mode == level {
+		if p := &l.peers[i]; p.watch.entry == 0 && p.mode == caughtUp {
 			p.watch = stopwatch{entry: g.last, began: now}
 		}
 	}
@@ -183,16 +183,16 @@ func (g *Group) read(now time.Duration, w *stopwatch, n NodeID, has Index) {
 func (g *Group) halfHave(i Index) bool {
 	all, have := int32(1), count(g.stored >= i)
 	for k := range g.lead.peers {
-		if p := &g.lead.peers[k]; p.mode == level {
+		if p := &g.lead.peers[k]; p.mode == caughtUp {
 			all, have = all+1, have+count(p.acked >= i)
 		}
 	}
 	return 2*have >= all
 }
 
-// spares reports whether n is slow, and the queue confirms messages with the other members of set. The last disk node
-// is never spared.
-func (g *Group) spares(set []Member, n NodeID) bool {
+// canExclude reports whether n is slow, and the queue confirms messages with the other members of set. The last disk
+// node is never spared.
+func (g *Group) canExclude(set []Member, n NodeID) bool {
 	lag, d := g.opt.Lag, g.decision
 	if !lag.isSlow(n) {
 		return false
@@ -203,17 +203,17 @@ func (g *Group) spares(set []Member, n NodeID) bool {
 			others, onDisk = others+1, onDisk || lag.OnDisk(m.Node)
 		}
 	}
-	return others >= d.least() && onDisk
+	return others >= d.minInSync() && onDisk
 }
 
-// shunSlow is called when entries are appended. It asks for a faster leader if this node is slow, and otherwise for an
+// avoidSlow is called when entries are appended. It asks for a faster leader if this node is slow, and otherwise for an
 // in-sync set without slow mirrors.
-func (g *Group) shunSlow(now time.Duration, out *Effects) {
+func (g *Group) avoidSlow(now time.Duration, out *Effects) {
 	lag, set := g.opt.Lag, g.decision.InSync
 	if !lag.any() {
 		return
 	}
-	if now >= g.lead.quiet && g.spares(set, g.self.Node) {
+	if now >= g.lead.nextRequest && g.canExclude(set, g.self.Node) {
 		for _, m := range set {
 			if !lag.isSlow(m.Node) && (lag.OnDisk(m.Node) || !lag.OnDisk(g.self.Node)) {
 				g.HandOver(m.Node, out)

@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// lead is the state that a group has only while its node leads.
-type lead struct {
-	epoch  Epoch
-	begun  Index // last entry when the epoch began: a former leader may have confirmed any up to it
-	peers  []peer
-	rounds uint32
+// leaderState is the state that a group has only while its node leads.
+type leaderState struct {
+	epoch      Epoch
+	epochStart Index // last entry when the epoch began: a former leader may have confirmed any up to it
+	peers      []peer
+	rounds     uint32
 
-	granted Index // last entry that may be delivered
+	committedWatermark Index // last entry that may be delivered
 
-	asked   []Member // requested in-sync set, which may be decided any moment; nil if there is no request
-	askedAt time.Duration
-	quiet   time.Duration // earliest time of the next request
+	proposed    []Member // requested in-sync set, which may be decided any moment; nil if there is no request
+	proposedAt  time.Duration
+	nextRequest time.Duration // earliest time of the next request
 
 	since  time.Duration // time of the own log's last progress, or when it last had stored everything
 	oldest time.Duration // when the first entry without an answer was appended, or the last progress
@@ -29,39 +29,39 @@ type lead struct {
 
 	watch stopwatch // of the own log
 
-	live    int    // messages left in the queue; -1 if not known
-	merged  Index  // the log is damaged, and a Merge has covered the entries from this one on; 0: none
-	merging bool   // a Merge is running
-	syncing bool   // sync_queue was requested
-	torn    bool   // the log has lost the entries behind stored, and they wait for the next epoch
-	heir    Member // the mirror that the leader yields to; nothing is committed meanwhile
+	live      int    // messages left in the queue; -1 if not known
+	merged    Index  // the log is damaged, and a Merge has covered the entries from this one on; 0: none
+	merging   bool   // a Merge is running
+	syncing   bool   // sync_queue was requested
+	torn      bool   // the log has lost the entries behind stored, and they wait for the next epoch
+	successor Member // the mirror that the leader yields to; nothing is committed meanwhile
 
 	handOver handOver
 }
 
-// begin takes over the leadership.
-func (g *Group) begin(now time.Duration, out *Effects) {
-	g.lead = &lead{epoch: g.epoch, begun: g.last, since: now, oldest: now, live: -1}
+// becomeLeader takes over the leadership.
+func (g *Group) becomeLeader(now time.Duration, out *Effects) {
+	g.lead = &leaderState{epoch: g.epoch, epochStart: g.last, since: now, oldest: now, live: -1}
 	g.lead.failed = g.refused()
 	g.recent = 0
-	out.add(Effect{Do: Lead, Last: g.last, Claimed: g.claimed})
-	g.withdraw(out)
-	g.redecided(now, out)
+	out.add(Effect{Do: Lead, Last: g.last, Watermark: g.watermark})
+	g.settleRefused(out)
+	g.reconcile(now, out)
 }
 
-// redecided brings the leader in line with a decision that leaves it in its place.
-func (g *Group) redecided(now time.Duration, out *Effects) {
+// reconcile brings the leader in line with a decision that leaves it in its place.
+func (g *Group) reconcile(now time.Duration, out *Effects) {
 	l, d := g.lead, g.decision
 	// A request names the version of the decision that it is based on, so it cannot be granted any more.
-	l.asked, l.refusalAsked = nil, false
+	l.proposed, l.refusalAsked = nil, false
 	if l.handOver.stage == requested && !l.torn {
 		l.handOver = handOver{}
 		out.add(Effect{Do: Resume})
 	}
-	if p := g.peer(l.heir.Node); p != nil {
-		g.greet(p, out) // the cluster has refused it: it is down or has restarted
+	if p := g.peer(l.successor.Node); p != nil {
+		g.beginRound(p, out) // the cluster has refused it: it is down or has restarted
 	}
-	l.heir = Member{}
+	l.successor = Member{}
 	members := d.members()
 	for _, c := range d.Partial {
 		if g.damage != nil || d.mayBeAhead(c.Node) {
@@ -71,16 +71,16 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 	l.peers = slices.DeleteFunc(l.peers, func(p peer) bool { return !slices.Contains(members, p.Node) })
 	for _, n := range members {
 		if n != g.self.Node && g.peer(n) == nil {
-			p := peer{Member: Member{Node: n}, since: now, goal: l.begun}
+			p := peer{Member: Member{Node: n}, since: now, goal: l.epochStart}
 			if x := d.doubt(n); x != nil && x.Rebuild && g.damage == nil {
 				p.rebuild = wanted
 			}
 			l.peers = append(l.peers, p)
-			g.greet(&l.peers[len(l.peers)-1], out)
+			g.beginRound(&l.peers[len(l.peers)-1], out)
 		}
 	}
 	g.rebuildAll(out)
-	g.feedAll(out) // the new policy may not hold mirrors back any more
+	g.backfillAll(out) // the new policy may not hold mirrors back any more
 	g.repair(now, out)
 	g.commit(now, out)
 	g.propose(now, out)
@@ -90,10 +90,10 @@ func (g *Group) redecided(now time.Duration, out *Effects) {
 
 // A Batch is a number of entries that the leader's queue has appended at once.
 type Batch struct {
-	Last    Index // last of them; the first follows the log's last entry
-	Of      Epoch // epoch of the Journal
-	Bytes   int   // size of the entries, about; 0: they have to be read from the log
-	Claimed Index // as in Claim
+	Last      Index // last of them; the first follows the log's last entry
+	Of        Epoch // epoch of the Journal
+	Bytes     int   // size of the entries, about; 0: they have to be read from the log
+	Watermark Index // as in Claim
 }
 
 // Appended reports that the queue has appended entries.
@@ -102,7 +102,7 @@ func (g *Group) Appended(now time.Duration, b Batch, out *Effects) {
 	if l == nil {
 		return
 	}
-	g.raiseClaim(now, min(b.Claimed, b.Last), g.committed, out)
+	g.announceWatermark(now, min(b.Watermark, b.Last), g.committed, out)
 	prev := g.last
 	g.history.add(b.Of, prev+1)
 	g.last = b.Last
@@ -120,24 +120,24 @@ func (g *Group) Appended(now time.Duration, b Batch, out *Effects) {
 		g.ship(p, prev, &b, out)
 	}
 	g.startStopwatches(now)
-	g.shunSlow(now, out)
+	g.avoidSlow(now, out)
 }
 
-// Claim reports that clients may be given entries up to upTo soon, or have been.
-func (g *Group) Claim(now time.Duration, upTo Index, out *Effects) {
+// RaiseWatermark reports that clients may be given entries up to upTo soon, or have been.
+func (g *Group) RaiseWatermark(now time.Duration, upTo Index, out *Effects) {
 	if g.lead != nil {
-		g.raiseClaim(now, min(upTo, g.last), g.last, out)
-		g.grant(out)
+		g.announceWatermark(now, min(upTo, g.last), g.last, out)
+		g.commitWatermark(out)
 	}
 }
 
 // Settled reports that the queue has settled committed entries, and has live messages left. tries belong to other
 // entries.
-func (g *Group) Settled(ranges []Range, tries []Tries, live int, out *Effects) {
+func (g *Group) Settled(ranges []Range, counts []DeliveryCount, live int, out *Effects) {
 	if g.lead != nil {
 		g.lead.live = live
-		g.settle(ranges, tries, out)
-		g.feedAll(out)
+		g.settle(ranges, counts, out)
+		g.backfillAll(out)
 	}
 }
 
@@ -145,7 +145,7 @@ func (g *Group) Settled(ranges []Range, tries []Tries, live int, out *Effects) {
 func (g *Group) Linked(now time.Duration, n NodeID, out *Effects) {
 	if p := g.peer(n); p != nil {
 		p.since, p.watch = now, stopwatch{}
-		g.greet(p, out)
+		g.beginRound(p, out)
 	}
 }
 
@@ -163,7 +163,7 @@ func (g *Group) Unlinked(now time.Duration, n NodeID) {
 func (g *Group) Synchronise(on bool, out *Effects) {
 	if g.lead != nil {
 		g.lead.syncing = on
-		g.feedAll(out)
+		g.backfillAll(out)
 	}
 }
 
@@ -171,20 +171,20 @@ func (g *Group) Synchronise(on bool, out *Effects) {
 func (g *Group) commit(now time.Duration, out *Effects) {
 	l := g.lead
 	g.readStopwatches(now)
-	g.grant(out)
+	g.commitWatermark(out)
 	n := g.replicated()
 	if l.refusalAsked || g.refusalOpen() {
 		n = min(n, g.answeredFor())
 	}
-	if n <= g.committed || n <= l.begun && g.skips(n) {
+	if n <= g.committed || n <= l.epochStart && g.skips(n) {
 		return
 	}
 	g.committed = n
 	l.oldest = now
 	out.add(Effect{Do: Commit, Last: n})
-	g.withdraw(out)
+	g.settleRefused(out)
 	if g.decision.Policy.Stream {
-		g.tellCurrent(Message{Kind: Settle}, out) // every message carries the commit, and this one needs no answer
+		g.broadcast(Message{Kind: Settle}, out) // every message carries the commit, and this one needs no answer
 	}
 	g.drain(now, out)
 }
@@ -194,21 +194,21 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 // the leader has learned of the decision.
 func (g *Group) replicated() Index {
 	l := g.lead
-	if !g.decision.Open || g.damage != nil || l.heir.Node != 0 {
+	if !g.decision.CanConfirm || g.damage != nil || l.successor.Node != 0 {
 		return 0
 	}
 	n := g.stored // the leader's own log counts like any other
 	for _, m := range g.decision.InSync {
-		n = min(n, g.has(m))
+		n = min(n, g.storedBy(m))
 	}
-	for _, m := range l.asked {
-		n = min(n, g.has(m))
+	for _, m := range l.proposed {
+		n = min(n, g.storedBy(m))
 	}
 	return n
 }
 
-// has returns the last entry of the leader's log that m, in this incarnation, has stored.
-func (g *Group) has(m Member) Index {
+// storedBy returns the last entry of the leader's log that m, in this incarnation, has stored.
+func (g *Group) storedBy(m Member) Index {
 	if m.Node == g.self.Node {
 		return g.last
 	}
@@ -222,19 +222,19 @@ func (g *Group) has(m Member) Index {
 // the reason to settle another one, that would be gone too. So a queue takes a message in only when it is committed.
 //
 // The tries of other entries go the same way. A mirror that is behind gets both with Keep.
-func (g *Group) settle(ranges []Range, tries []Tries, out *Effects) {
-	if len(ranges)+len(tries) == 0 {
+func (g *Group) settle(ranges []Range, counts []DeliveryCount, out *Effects) {
+	if len(ranges)+len(counts) == 0 {
 		return
 	}
-	out.add(Effect{Do: Done, Ranges: ranges, Tries: tries})
-	g.tellCurrent(Message{Kind: Settle, Ranges: ranges, Tries: tries}, out)
+	out.add(Effect{Do: SettleRanges, Ranges: ranges, Counts: counts})
+	g.broadcast(Message{Kind: Settle, Ranges: ranges, Counts: counts}, out)
 }
 
-// tellCurrent sends m to the mirrors that get everything as it happens.
-func (g *Group) tellCurrent(m Message, out *Effects) {
+// broadcast sends m to the mirrors that get everything as it happens.
+func (g *Group) broadcast(m Message, out *Effects) {
 	for i := range g.lead.peers {
 		if p := &g.lead.peers[i]; p.mode >= settling {
-			g.tell(p, false, m, out)
+			g.send(p, false, m, out)
 		}
 	}
 }

@@ -45,23 +45,23 @@ func (l *Lease) Valid(now time.Duration) bool { return now < l.until }
 // Until returns the end of the lease, for use by several goroutines.
 func (l *Lease) Until() time.Duration { return l.until }
 
-// Grants are the nodes' leases as the leader of the consensus group knows them.
-type Grants struct {
+// LeaseTable are the nodes' leases as the leader of the consensus group knows them.
+type LeaseTable struct {
 	since time.Duration
 	last  map[NodeID]time.Duration
 }
 
-// NewGrants begins to grant leases at now. A former leader may have renewed any of them just before.
-func NewGrants(now time.Duration) *Grants {
-	return &Grants{since: now, last: map[NodeID]time.Duration{}}
+// NewLeaseTable begins to grant leases at now. A former leader may have renewed any of them just before.
+func NewLeaseTable(now time.Duration) *LeaseTable {
+	return &LeaseTable{since: now, last: map[NodeID]time.Duration{}}
 }
 
 // Renew grants a node's request. It must be called after a majority has confirmed that this node still leads the
 // consensus group: a deposed leader would renew leases that its successor takes for ended.
-func (g *Grants) Renew(n NodeID, now time.Duration) { g.last[n] = now }
+func (g *LeaseTable) Renew(n NodeID, now time.Duration) { g.last[n] = now }
 
-// Over reports whether a node's lease has ended, so that others may serve its queues.
-func (g *Grants) Over(n NodeID, now time.Duration) bool { return now >= g.End(n) }
+// Expired reports whether a node's lease has ended, so that others may serve its queues.
+func (g *LeaseTable) Expired(n NodeID, now time.Duration) bool { return now >= g.End(n) }
 
 // End returns the time at which a node's lease ends unless it is renewed.
-func (g *Grants) End(n NodeID) time.Duration { return max(g.since, g.last[n]) + LeaseGiven }
+func (g *LeaseTable) End(n NodeID) time.Duration { return max(g.since, g.last[n]) + LeaseGiven }

@@ -19,13 +19,13 @@ func (t *Table) LastCopies(id NodeID) (list []LastCopy) {
 	}
 	replaces := func(other NodeID) bool {
 		n := t.node(other)
-		return other != id && n.Up && (n.keeps() || !self.keeps())
+		return other != id && n.Up && (n.isDisk() || !self.isDisk())
 	}
 	complete := func(m Member) bool { return replaces(m.Node) && t.runs(m) }
 	for _, e := range t.groups {
 		d := e.d
 		// Without any complete copy, a partial one may be the best.
-		needed := d.Trusts(id) || len(d.InSync)+len(d.Eligible) == 0 && d.partial(id) != Copy{}
+		needed := d.IsComplete(id) || len(d.InSync)+len(d.Eligible) == 0 && d.partial(id) != Copy{}
 		if needed && !d.Policy.Transient &&
 			!slices.ContainsFunc(d.InSync, complete) && !slices.ContainsFunc(d.Eligible, complete) {
 			list = append(list, LastCopy{e.id, !d.Manual && slices.ContainsFunc(d.Targets, replaces)})

@@ -29,8 +29,8 @@ func TestLastCopies(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := cluster(2, 0, nil)
-			c.Boot(Member{3, 1}, RAM, Past{Clean: true})
-			c.Boot(Member{4, 1}, Disk, Past{Clean: true})
+			c.Boot(Member{3, 1}, RAM, BootInfo{Clean: true})
+			c.Boot(Member{4, 1}, Disk, BootInfo{Clean: true})
 			c.Create(1, tt.first, 1)
 			if tt.now != nil {
 				c.SetPolicy(1, tt.now)

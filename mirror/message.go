@@ -23,10 +23,10 @@ type Message struct {
 	Prev, Last Index
 	Stored     Index // last entry that the mirror has stored
 	Committed  Index // last entry that the leader knows to be committed
-	Claimed    Index // last entry that may have been delivered, or may be soon
+	Watermark  Index // last entry that may have been delivered, or may be soon
 	Runs       []Run // epochs of the leader's log
 	Ranges     []Range
-	Tries      []Tries
+	Counts     []DeliveryCount
 }
 
 // A Kind is the type of a Message, as it is on the wire.
@@ -34,17 +34,17 @@ type Kind uint8
 
 // Kinds of messages.
 const (
-	Greet  Kind = iota + 32 // leader: a new round begins; Last and Runs describe the leader's log
-	Match                   // mirror: answer to Greet and Keep. The logs are the same up to Last
-	Ship                    // leader: entries behind Prev up to Last, without settled ones. The engine adds them
-	Keep                    // leader: only Ranges are live up to Last. The engine adds Ranges and Tries
-	Settle                  // leader: Ranges are settled; Tries of other entries
-	Claim                   // leader: a higher Claimed. A hand-over repeats the last Claimed, to get an answer
-	Heard                   // mirror: answer to Claim
-	Ack                     // mirror: a higher Stored
-	Again                   // mirror: something is missing; the leader has to greet again
-	Refuse                  // mirror: the leader is deposed, for Epoch is newer
-	Ahead                   // mirror: answer to Greet. It has committed entries behind Last that the leader lacks
+	Handshake    Kind = iota + 32 // leader: a new round begins; Last and Runs describe the leader's log
+	Match                         // mirror: answer to Greet and Keep. The logs are the same up to Last
+	Ship                          // leader: entries behind Prev up to Last, without settled ones. The engine adds them
+	Keep                          // leader: only Ranges are live up to Last. The engine adds Ranges and Tries
+	Settle                        // leader: Ranges are settled; Tries of other entries
+	Watermark                     // leader: a higher Claimed. A hand-over repeats the last Claimed, to get an answer
+	WatermarkAck                  // mirror: answer to Claim
+	Ack                           // mirror: a higher Stored
+	Resync                        // mirror: something is missing; the leader has to greet again
+	Fenced                        // mirror: the leader is deposed, for Epoch is newer
+	Ahead                         // mirror: answer to Greet. It has committed entries behind Last that the leader lacks
 )
 
 // An Effect is a task for the engine. It may keep the slices, which nobody changes.
@@ -54,10 +54,10 @@ type Effect struct {
 	Prefix     bool  // of Verify: the leader's log ends with Prev
 	Of         Epoch // epoch in which the entries were made
 	Prev, Last Index
-	Claimed    Index
+	Watermark  Index
 	InDoubt    Index // of Verify: entries from this one on are quarantined if the other copy lacks them; 0: none
 	Ranges     []Range
-	Tries      []Tries
+	Counts     []DeliveryCount
 
 	To      NodeID // of Send, like Message
 	Message Message
@@ -68,26 +68,26 @@ type Action uint8
 
 // Actions, with the fields that each has.
 const (
-	Send       Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
-	Lead                     // Last, Claimed: serve from the log. Entries up to Claimed may have been delivered
-	Pause                    // append and deliver nothing until Resume. Call Paused
-	Resume                   // serve again
-	Follow                   // stop serving: another node leads
-	Commit                   // Last: confirm and deliver the entries up to it
-	Grant                    // Claimed: committed entries up to it may go to clients
-	Fail                     // Last: refuse the entries up to it to their publishers
-	Append                   // Prev, Last, Of: append the entries of the Ship at hand
-	Truncate                 // Last: forget the entries behind it
-	Done                     // Ranges, Tries: settle Ranges in the log, and note Tries
-	KeepOnly                 // Last, Ranges, Tries: settle all entries up to Last but Ranges, and replace all Tries
-	Forget                   // delete the log: this node has no part in the queue any more, or is filled anew
-	Level                    // Of: the log has all that the leader of that epoch has. See Journal.Level
-	Lose                     // settle the missing entries: no other log has them
-	Salvage                  // Of, Prev, Last: copy the entries behind Prev to a safe place, and call Salvaged with Of
-	Verify                   // Prev, Last, Prefix, InDoubt: have another copy repaired from this log. Call Verified
-	Merge                    // Of, Prev: salvage what this log lacks behind Prev, report the rest as lost. Call Merged
-	Quarantine               // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined with Of
-	Abandon                  // Prev, Last: report that the entries behind Prev count as unconfirmed, before they go
+	Send            Action = iota // Message to To. All messages behind a Ship that has to be read wait for it
+	Lead                          // Last, Claimed: serve from the log. Entries up to Claimed may have been delivered
+	Pause                         // append and deliver nothing until Resume. Call Paused
+	Resume                        // serve again
+	StepDown                      // stop serving: another node leads
+	Commit                        // Last: confirm and deliver the entries up to it
+	CommitWatermark               // Claimed: committed entries up to it may go to clients
+	Fail                          // Last: refuse the entries up to it to their publishers
+	Append                        // Prev, Last, Of: append the entries of the Ship at hand
+	Truncate                      // Last: forget the entries behind it
+	SettleRanges                  // Ranges, Tries: settle Ranges in the log, and note Tries
+	KeepOnly                      // Last, Ranges, Counts: settle all up to Last except Ranges; replace all Counts
+	DeleteLog                     // delete the log: this node has no part in the queue any more, or is filled anew
+	CaughtUp                      // Of: the log has all that the leader of that epoch has. See Journal.Level
+	AcceptLoss                    // settle the missing entries: no other log has them
+	Salvage                       // Of, Prev, Last: copy the entries after Prev out of the log. Call Salvaged
+	Verify                        // Prev, Last, Prefix, InDoubt: repair another copy from this log. Call Verified
+	Merge                         // Of, Prev: salvage or give up what this log lacks after Prev. Call Merged
+	Quarantine                    // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined with Of
+	Abandon                       // Prev, Last: report that the entries after Prev are dropped as unconfirmed
 )
 
 // Effects are the results of one event. The engine carries out List in order and brings Requests to the consensus
@@ -108,11 +108,11 @@ func (e *Effects) add(f Effect) { e.List = append(e.List, f) }
 
 // Options are the settings of all groups of a node. Zero values stand for the defaults.
 type Options struct {
-	Patience time.Duration // time without progress after which a mirror leaves the in-sync set; default 1 s
-	Retry    time.Duration // time after which an unanswered request is repeated; default 1 s
-	Hold     time.Duration // longest wait of a publish for enough mirrors before it is refused; default 10 s
-	Batch    int           // entries read and shipped at once to a mirror that has fallen behind; default 4,096
-	Flight   int           // bytes on the way to one mirror of one queue before it is left behind; default 16 MiB
+	LagTimeout  time.Duration // time without progress after which a mirror leaves the in-sync set; default 1 s
+	Retry       time.Duration // time after which an unanswered request is repeated; default 1 s
+	RefuseAfter time.Duration // longest wait of a publish for enough mirrors before it is refused; default 10 s
+	Batch       int           // entries read and shipped at once to a mirror that has fallen behind; default 4,096
+	MaxInFlight int           // bytes on the way to one mirror of one queue before it is left behind; default 16 MiB
 
 	Lag *Lag // nil: no member counts as slow
 }
@@ -124,25 +124,25 @@ func (o Options) WithDefaults() Options {
 			*d = v
 		}
 	}
-	set(&o.Patience, time.Second)
+	set(&o.LagTimeout, time.Second)
 	set(&o.Retry, time.Second)
-	set(&o.Hold, 10*time.Second)
+	set(&o.RefuseAfter, 10*time.Second)
 	if o.Batch == 0 {
 		o.Batch = 4096
 	}
-	if o.Flight == 0 {
-		o.Flight = 16 << 20
+	if o.MaxInFlight == 0 {
+		o.MaxInFlight = 16 << 20
 	}
 	return o
 }
 
-var kindNames = [...]string{"greet", "match", "ship", "keep", "settle", "claim", "heard", "ack", "again", "refuse",
-	"ahead"}
+var kindNames = [...]string{"handshake", "match", "ship", "keep", "settle", "watermark", "watermark-ack", "ack",
+	"resync", "fenced", "ahead"}
 
-func (k Kind) String() string { return kindNames[k-Greet] }
+func (k Kind) String() string { return kindNames[k-Handshake] }
 
-var actionNames = [...]string{"send", "lead", "rest", "resume", "follow", "commit", "grant", "fail", "append",
-	"truncate", "done", "keep-only", "forget", "level", "lose", "salvage", "verify", "merge",
-	"quarantine", "abandon"}
+var actionNames = [...]string{"send", "lead", "pause", "resume", "step-down", "commit", "commit-watermark", "fail",
+	"append", "truncate", "settle-ranges", "keep-only", "delete-log", "caught-up", "accept-loss", "salvage", "verify",
+	"merge", "quarantine", "abandon"}
 
 func (a Action) String() string { return actionNames[a] }

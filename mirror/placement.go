@@ -46,9 +46,9 @@ func (t *Table) place(p *Policy, now []NodeID) []NodeID {
 	}
 	slices.SortFunc(able, order)
 	able = able[:want]
-	if !p.Transient && !slices.ContainsFunc(able, (*Node).keeps) {
+	if !p.Transient && !slices.ContainsFunc(able, (*Node).isDisk) {
 		slices.SortFunc(data, order)
-		if i := slices.IndexFunc(data, (*Node).keeps); i >= 0 {
+		if i := slices.IndexFunc(data, (*Node).isDisk); i >= 0 {
 			if p.Mode != Nodes {
 				able = able[:want-1]
 			}
@@ -62,20 +62,20 @@ func (t *Table) place(p *Policy, now []NodeID) []NodeID {
 	return nodes
 }
 
-// keeps reports whether a node's messages survive its restart.
-func (n *Node) keeps() bool { return n.Role == Disk }
+// isDisk reports whether a node's messages survive its restart.
+func (n *Node) isDisk() bool { return n.Role == Disk }
 
-// forgets reports whether all copies of a queue are on RAM nodes, though it should outlive a restart.
-func (t *Table) forgets(d *Decision) bool {
-	return !d.Policy.Transient && !slices.ContainsFunc(d.Targets, func(id NodeID) bool { return t.node(id).keeps() })
+// onlyInRAM reports whether all copies of a queue are on RAM nodes, though it should outlive a restart.
+func (t *Table) onlyInRAM(d *Decision) bool {
+	return !d.Policy.Transient && !slices.ContainsFunc(d.Targets, func(id NodeID) bool { return t.node(id).isDisk() })
 }
 
-// tidy removes members from the in-sync set of a queue with a leader if they are down or should not have the queue any
-// more. As many members stay as there should be copies.
+// pruneInSync removes members from the in-sync set of a queue with a leader if they are down or should not have the
+// queue any more. As many members stay as there should be copies.
 //
 // An unproven member stays until the leader asks otherwise. The leader may be dead as well, after a power cut, and then
 // the member's copy is needed for the election.
-func (t *Table) tidy(d *Decision) {
+func (t *Table) pruneInSync(d *Decision) {
 	if d.Leader.Node == 0 {
 		return
 	}

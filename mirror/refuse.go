@@ -24,8 +24,8 @@ type Refusal struct {
 	Range
 }
 
-// endless is the To of an open refusal.
-const endless = Index(math.MaxUint64)
+// openEnd is the To of an open refusal.
+const openEnd = Index(math.MaxUint64)
 
 // refusalsMax is the number of refusals that a decision keeps. A leader appends entries only when it has committed and
 // settled those that its predecessors have refused, so the oldest refusals are not needed.
@@ -38,13 +38,13 @@ func (g *Group) Refusing() bool { return g.lead != nil && g.lead.refusalAsked &&
 // confirmed them, so they are never refused.
 func (g *Group) Adopted() {
 	if g.lead != nil {
-		g.lead.begun = g.last
+		g.lead.epochStart = g.last
 	}
 }
 
 // withoutOpen returns list without its open refusals, for a node that may have missed their end.
 func withoutOpen(list []Refusal) []Refusal {
-	return slices.DeleteFunc(slices.Clone(list), func(r Refusal) bool { return r.To == endless })
+	return slices.DeleteFunc(slices.Clone(list), func(r Refusal) bool { return r.To == openEnd })
 }
 
 // dropRefusals is called when a damaged log becomes the model for all others. Earlier refusals could hit its confirmed
@@ -59,7 +59,7 @@ func (g *Group) dropRefusals(out *Effects) {
 // refusalOpen reports whether the decision has an open refusal of this leader.
 func (g *Group) refusalOpen() bool {
 	list := g.decision.Refused
-	return len(list) > 0 && list[len(list)-1].Epoch == g.lead.epoch && list[len(list)-1].To == endless
+	return len(list) > 0 && list[len(list)-1].Epoch == g.lead.epoch && list[len(list)-1].To == openEnd
 }
 
 // unanswered reports whether there are entries that the leader may have to refuse.
@@ -70,22 +70,22 @@ func (g *Group) refusalDue() (at time.Duration, ok bool) {
 	switch l, open := g.lead, g.refusalOpen(); {
 	case l.refusalAsked:
 		return l.refusalAskedAt + g.opt.Retry, true
-	case l.asked == nil && (open && g.decision.Open || !open && !g.decision.Open && g.unanswered()):
+	case l.proposed == nil && (open && g.decision.CanConfirm || !open && !g.decision.CanConfirm && g.unanswered()):
 		return 0, true // with l.asked the two requests would compete, and one would be lost
 	}
-	return g.lead.oldest + g.opt.Hold, g.unanswered()
+	return g.lead.oldest + g.opt.RefuseAfter, g.unanswered()
 }
 
-// tendRefusal refuses the entries that have waited too long, and requests the beginning or the end of an open refusal.
-func (g *Group) tendRefusal(now time.Duration, out *Effects) {
+// tickRefusal refuses the entries that have waited too long, and requests the beginning or the end of an open refusal.
+func (g *Group) tickRefusal(now time.Duration, out *Effects) {
 	l, open := g.lead, g.refusalOpen()
 	if at, due := g.refusalDue(); !due || now < at {
 		return
 	}
-	if open && !l.refusalAsked && now-l.oldest >= g.opt.Hold {
+	if open && !l.refusalAsked && now-l.oldest >= g.opt.RefuseAfter {
 		g.fail(now, g.last, out)
 	}
-	if !open || g.decision.Open {
+	if !open || g.decision.CanConfirm {
 		l.refusalAsked, l.refusalAskedAt = true, now
 		g.request(Request{}, out)
 	}
@@ -102,7 +102,7 @@ func (g *Group) refusals() []Refusal {
 	}
 	for _, r := range l.recent { // a mirror may have missed the settlement of those that are committed
 		switch n := len(list) - 1; {
-		case r.To <= l.begun:
+		case r.To <= l.epochStart:
 		case n >= 0 && list[n].Epoch == l.epoch && r.From <= list[n].To+1:
 			list[n].To = max(list[n].To, r.To)
 		default:
@@ -110,7 +110,7 @@ func (g *Group) refusals() []Refusal {
 		}
 	}
 	if open != l.refusalAsked {
-		list = append(list, Refusal{l.epoch, Range{g.answeredFor() + 1, endless}})
+		list = append(list, Refusal{l.epoch, Range{g.answeredFor() + 1, openEnd}})
 	}
 	return list[max(len(list)-refusalsMax, 0):]
 }
@@ -132,8 +132,8 @@ func (g *Group) refused() (list []Range) {
 	return list
 }
 
-// withdraw settles refused entries as soon as they are committed: see settle.
-func (g *Group) withdraw(out *Effects) {
+// settleRefused settles refused entries as soon as they are committed: see settle.
+func (g *Group) settleRefused(out *Effects) {
 	l := g.lead
 	var done []Range
 	for len(l.failed) > 0 && l.failed[0].From <= g.committed {
@@ -166,7 +166,7 @@ func (g *Group) fail(now time.Duration, last Index, out *Effects) {
 // answeredFor returns the last entry whose publisher has an answer, or will have one without waiting. Entries from
 // before the epoch are not this leader's to refuse: a former one may have confirmed them.
 func (g *Group) answeredFor() Index {
-	n := max(g.committed, g.lead.begun)
+	n := max(g.committed, g.lead.epochStart)
 	if k := len(g.lead.failed); k > 0 {
 		n = max(n, g.lead.failed[k-1].To)
 	}

@@ -8,20 +8,20 @@ import (
 // Refusals reach the consensus group's log and its snapshots.
 func TestRefusalsAreStored(t *testing.T) {
 	var table Table
-	self, want := Member{1, 1}, []Refusal{{1, Range{4, 9}}, {3, Range{12, endless}}}
-	table.Boot(self, Disk, Past{})
+	self, want := Member{1, 1}, []Refusal{{1, Range{4, 9}}, {3, Range{12, openEnd}}}
+	table.Boot(self, Disk, BootInfo{})
 	d := table.Create(1, &Policy{}, 1)[0].Decision
 	sent := Request{From: self, Epoch: d.Epoch, Version: d.Version, Refused: want}
 	r, _, err := ParseRequest(AppendRequest(nil, &sent))
 	if err != nil {
 		t.Fatal(err)
 	}
-	table.Ask(1, &r)
+	table.HandleRequest(1, &r)
 	restored, _, err := ParseTable(AppendTable(nil, &table))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := restored.Decision(1); !reflect.DeepEqual(got.Refused, want) || !got.Open {
+	if got := restored.Decision(1); !reflect.DeepEqual(got.Refused, want) || !got.CanConfirm {
 		t.Errorf("got %+v, want an open queue with the refusals %v", got, want)
 	}
 	// The survivor of a cluster may have confirmed entries from after the end of the open refusal.

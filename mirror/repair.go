@@ -66,14 +66,14 @@ func (g *Group) isNewer(same Index, leader history, log Log) bool {
 // provenWith returns the last entry up to which the log is certainly the same as that of a damaged leader. By their
 // epochs the logs are the same up to the entry same. But the leader may have lost the mark of a later epoch, and then
 // takes the entries of that epoch for those of the epoch before. This log may have uncommitted entries in their place.
-func (g *Group) provenWith(same Index, greeting *Message) Index {
-	leader := history(greeting.Runs)
+func (g *Group) provenWith(same Index, hs *Message) Index {
+	leader := history(hs.Runs)
 	k := leader.run(same)
-	if k < 0 || !leader.mayLackEpoch(same, greeting.Epoch) {
+	if k < 0 || !leader.mayLackEpoch(same, hs.Epoch) {
 		return same
 	}
-	proven := max(g.committed, g.inherited, leader[k].First-1, greeting.Damage.From-1)
-	if greeting.Damage.To <= proven { // no mark of a later epoch lies before these entries
+	proven := max(g.committed, g.inherited, leader[k].First-1, hs.Damage.From-1)
+	if hs.Damage.To <= proven { // no mark of a later epoch lies before these entries
 		return same
 	}
 	return min(same, proven)
@@ -83,23 +83,23 @@ func (g *Group) provenWith(same Index, greeting *Message) Index {
 func (g *Group) discard(out *Effects) {
 	g.history, g.damage = unshared, nil
 	g.last, g.stored, g.committed, g.inherited = 0, 0, 0, 0
-	out.add(Effect{Do: Forget})
+	out.add(Effect{Do: DeleteLog})
 }
 
 // verify has a mirror's log verified. A damaged log cannot tell whether the leader really lacks its committed entries
 // behind same, because its indexes may be wrong. The effect then has these entries as Prev and Last, and the other node
 // compares the contents.
-func (g *Group) verify(same Index, greeting *Message, log Log, out *Effects) {
+func (g *Group) verify(same Index, hs *Message, log Log, out *Effects) {
 	e := Effect{Do: Verify}
 	if g.damage == nil {
 		out.add(e)
 		return
 	}
-	e.InDoubt = g.firstInDoubt(same, greeting, log)
+	e.InDoubt = g.firstInDoubt(same, hs, log)
 	switch {
-	case g.protects(same, greeting.Lossy, log):
-		e.Prev, e.Last, e.Prefix = same, g.inherited, same == greeting.Last
-	case greeting.Last == 0 && greeting.Lossy == 0: // the leader may have lost all its files, and this log its commits
+	case g.protects(same, hs.Lossy, log):
+		e.Prev, e.Last, e.Prefix = same, g.inherited, same == hs.Last
+	case hs.Last == 0 && hs.Lossy == 0: // the leader may have lost all its files, and this log its commits
 		e.Last, e.Prefix = g.last, true
 	}
 	out.add(e)
@@ -109,23 +109,23 @@ func (g *Group) verify(same Index, greeting *Message, log Log, out *Effects) {
 // deleted. The next greeting decides on the log of a member.
 func (g *Group) Verified(out *Effects) {
 	switch {
-	case g.dismissed():
-		g.forget(out)
+	case g.removed():
+		g.deleteLog(out)
 	case g.lead == nil && g.round != 0:
 		g.verified = true
-		g.answer(Message{Kind: Again}, out)
+		g.respond(Message{Kind: Resync}, out)
 	}
 }
 
-// lags handles a mirror that has committed entries which the leader lacks. Both logs are the same up to the entry same.
-// If nothing behind that can have been confirmed by this log, the mirror has everything. Otherwise each log has
-// confirmed messages that the other lacks. The mirror is then rebuilt, and first salvages its entries.
-func (g *Group) lags(now time.Duration, p *peer, boot uint32, same Index, out *Effects) {
-	if p.mode != greeted {
+// handleAhead handles a mirror that has committed entries which the leader lacks. Both logs are the same up to the
+// entry same. If nothing behind that can have been confirmed by this log, the mirror has everything. Otherwise each log
+// has confirmed messages that the other lacks. The mirror is then rebuilt, and first salvages its entries.
+func (g *Group) handleAhead(now time.Duration, p *peer, boot uint32, same Index, out *Effects) {
+	if p.mode != handshaking {
 		return
 	}
 	p.Boot, p.mode, p.acked = boot, ahead, 0
-	if same >= max(g.lead.begun, g.committed) {
+	if same >= max(g.lead.epochStart, g.committed) {
 		g.yield(now, p, out)
 		return
 	}
@@ -136,14 +136,14 @@ func (g *Group) lags(now time.Duration, p *peer, boot uint32, same Index, out *E
 func (g *Group) Salvaged(e Epoch, out *Effects) {
 	if e == g.epoch && g.lead == nil && g.round != 0 {
 		g.committed, g.inherited, g.quarantined = 0, 0, true
-		g.answer(Message{Kind: Again}, out)
+		g.respond(Message{Kind: Resync}, out)
 	}
 }
 
 // yield asks the cluster to make p the leader, unless the leader has asked for another mirror.
 func (g *Group) yield(now time.Duration, p *peer, out *Effects) {
-	if l := g.lead; l.heir.Node == 0 {
-		l.heir = p.Member
+	if l := g.lead; l.successor.Node == 0 {
+		l.successor = p.Member
 		g.pause(p.Node, out)
 		g.askToHandOver(now, out)
 	}
@@ -158,31 +158,31 @@ func (g *Group) donor() (best *peer) {
 			best = p
 		}
 	}
-	if best != nil && best.matched < g.damage.To && g.awaits() {
+	if best != nil && best.matched < g.damage.To && g.awaitsHandshakes() {
 		return nil
 	}
 	return best
 }
 
-// awaits reports whether a damaged leader waits for the answer of a node that may have a copy. That includes a new
-// mirror: the decision does not say how far it was filled. The leader waits even if the policy prefers losing messages,
-// because its indexes may be wrong, and that node would later take them for its own.
-func (g *Group) awaits() bool {
-	return slices.ContainsFunc(g.lead.peers, func(p peer) bool { return p.mode <= greeted })
+// awaitsHandshakes reports whether a damaged leader waits for the answer of a node that may have a copy. That includes
+// a new mirror: the decision does not say how far it was filled. The leader waits even if the policy prefers losing
+// messages, because its indexes may be wrong, and that node would later take them for its own.
+func (g *Group) awaitsHandshakes() bool {
+	return slices.ContainsFunc(g.lead.peers, func(p peer) bool { return p.mode <= handshaking })
 }
 
 // repair takes a damaged leader's next step.
 func (g *Group) repair(now time.Duration, out *Effects) {
-	if g.damage == nil || g.lead.heir.Node != 0 {
+	if g.damage == nil || g.lead.successor.Node != 0 {
 		return
 	}
 	p := g.donor()
-	if p == nil && g.awaits() || !g.merge(p, out) {
+	if p == nil && g.awaitsHandshakes() || !g.merge(p, out) {
 		return
 	}
 	switch {
 	case p != nil && p.acked < g.last:
-		g.feed(p, out)
+		g.backfill(p, out)
 	case p != nil:
 		g.yield(now, p, out)
 	default:
@@ -194,13 +194,13 @@ func (g *Group) repair(now time.Duration, out *Effects) {
 // epochs may not show where their logs differ. The logs of the other mirrors are damaged, or are proven to be the same.
 func (g *Group) acceptLoss(out *Effects) {
 	g.damage = nil
-	out.add(Effect{Do: Lose})
+	out.add(Effect{Do: AcceptLoss})
 	g.dropRefusals(out)
 	for i := range g.lead.peers {
 		if p := &g.lead.peers[i]; p.mode == ahead {
 			p.rebuild = wanted
 		} else {
-			g.greet(p, out)
+			g.beginRound(p, out)
 		}
 	}
 	g.rebuildAll(out)
@@ -232,7 +232,7 @@ func (g *Group) Merges(n NodeID) bool {
 	return p != nil && p.merged
 }
 
-func (l *lead) hasMerged(prev Index) bool { return l.merged != 0 && l.merged <= prev+1 }
+func (l *leaderState) hasMerged(prev Index) bool { return l.merged != 0 && l.merged <= prev+1 }
 
 // Merged reports the end of a Merge, whose Of and Prev are e and prev.
 func (g *Group) Merged(now time.Duration, e Epoch, prev Index, out *Effects) {
@@ -255,7 +255,7 @@ const (
 
 // Rebuild makes a mirror discard its log, and fills it anew.
 func (g *Group) Rebuild(now time.Duration, n NodeID, out *Effects) {
-	if p := g.peer(n); p != nil && p.rebuild == kept && g.damage == nil && g.lead.heir.Node == 0 {
+	if p := g.peer(n); p != nil && p.rebuild == kept && g.damage == nil && g.lead.successor.Node == 0 {
 		p.rebuild = wanted
 		g.rebuildAll(out)
 		g.propose(now, out)
@@ -266,9 +266,9 @@ func (g *Group) Rebuild(now time.Duration, n NodeID, out *Effects) {
 func (g *Group) rebuildAll(out *Effects) {
 	for i := range g.lead.peers {
 		p := &g.lead.peers[i]
-		if p.rebuild == wanted && !g.decision.Trusts(p.Node) && find(g.lead.asked, p.Node) < 0 {
+		if p.rebuild == wanted && !g.decision.IsComplete(p.Node) && find(g.lead.proposed, p.Node) < 0 {
 			p.rebuild = ordered
-			g.greet(p, out)
+			g.beginRound(p, out)
 		}
 	}
 }

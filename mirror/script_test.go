@@ -22,11 +22,11 @@ import (
 //	rebuild 2; salvaged 2       the leader fills a mirror anew; the mirror has copied the entries that only it has
 //	unverified 2; verified 2    another node delays the verification of its own copy; completes it
 //	queue all|single|exactly=2|nodes=1,2 [min=2] [disk] [manual] [stale] [stream]    makes the queue, or sets its policy
-//	publish 3 [at=1] [claimed]  the leader appends as many entries, which clients wait for
-//	claim 5                     clients may want entries up to this one soon
-//	settle 1-2 4 [tries=5:1]    the leader is done with them; another one came back so often
+//	publish 3 [at=1] [watermark]    the leader appends as many entries, which clients wait for
+//	watermark 5                 clients may want entries up to this one soon
+//	settle 1-2 4 [counts=5:1]    the leader is done with them; another one came back so often
 //	full 2; empty 2             its disk stores nothing; stores again what it has
-//	broken 2; mended 2          its disk fails and forgets; works again
+//	broken 2; writable 2        its disk fails and forgets; works again
 //	cut 1 2; join 1 2           the connection between them
 //	deaf 2; hears 2             it does not learn of decisions for now
 //	down 1 2; promote 3         what the cluster does about a lost lease, and about a queue that nobody can lead
@@ -35,7 +35,7 @@ import (
 //	hand-over [2]; sync; cancel-sync
 //	advance 1s                  the leader gets the ticks that it asks for
 //	show                        what is decided, and what the nodes have
-//	level                       whether the mirrors in sync know what is settled
+//	caught-up                   whether the mirrors in sync know what is settled
 func TestScripts(t *testing.T) {
 	script.Run(t, "testdata/scripts/*.txt", func(s *script.Scenario) {
 		w := &scriptWorld{t: t, members: map[NodeID]*scriptMember{}, cut: map[[2]NodeID]bool{}}
@@ -113,7 +113,7 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 	f(x.g, &out)
 	var appended []Index
 	for _, e := range out.List {
-		if e.Do != Level { // it follows every keep-only
+		if e.Do != CaughtUp { // it follows every keep-only
 			w.say("%d: %s", id, describe(&e))
 		}
 		switch e.Do {
@@ -151,7 +151,7 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 		default:
 			w.say("%d: asks for %v in sync", id, r.InSync)
 		}
-		w.decide(w.table.Ask(1, &r))
+		w.decide(w.table.HandleRequest(1, &r))
 	}
 }
 
@@ -189,7 +189,7 @@ func (w *scriptWorld) decide(changes []Change) {
 }
 
 func showRefusals(list []Refusal) string {
-	return strings.ReplaceAll(fmt.Sprint(list), fmt.Sprint(endless), "endless")
+	return strings.ReplaceAll(fmt.Sprint(list), fmt.Sprint(openEnd), "endless")
 }
 
 func show(d *Decision) string {
@@ -203,7 +203,7 @@ func show(d *Decision) string {
 	if len(d.Refused) > 0 {
 		s += ", refused " + showRefusals(d.Refused)
 	}
-	if !d.Open {
+	if !d.CanConfirm {
 		s += ", closed"
 	}
 	return s
@@ -267,21 +267,21 @@ func (w *scriptWorld) command(verb string, args []string) {
 		g := w.members[leader].g
 		last := g.Last() + Index(number(args[0]))
 		b := Batch{Last: last, Bytes: 100, Of: g.Epoch()}
-		if slices.Contains(args, "claimed") {
-			b.Claimed = last
+		if slices.Contains(args, "watermark") {
+			b.Watermark = last
 		}
 		w.step(leader, func(g *Group, out *Effects) { g.Appended(w.now, b, out) })
 		if !w.members[leader].full {
 			w.stored(leader, last)
 		}
-	case "claim":
-		w.step(leader, func(g *Group, out *Effects) { g.Claim(w.now, Index(number(args[0])), out) })
+	case "watermark":
+		w.step(leader, func(g *Group, out *Effects) { g.RaiseWatermark(w.now, Index(number(args[0])), out) })
 	case "settle":
 		var ranges []Range
-		var tries []Tries
+		var counts []DeliveryCount
 		for _, a := range args {
-			if entry, count, ok := strings.Cut(strings.TrimPrefix(a, "tries="), ":"); ok {
-				tries = append(tries, Tries{Index(number(entry)), uint32(number(count))})
+			if entry, count, ok := strings.Cut(strings.TrimPrefix(a, "counts="), ":"); ok {
+				counts = append(counts, DeliveryCount{Index(number(entry)), uint32(number(count))})
 				continue
 			}
 			from, to, ok := strings.Cut(a, "-")
@@ -290,7 +290,7 @@ func (w *scriptWorld) command(verb string, args []string) {
 			}
 			ranges = append(ranges, Range{Index(number(from)), Index(number(to))})
 		}
-		w.step(leader, func(g *Group, out *Effects) { g.Settled(ranges, tries, 1000, out) })
+		w.step(leader, func(g *Group, out *Effects) { g.Settled(ranges, counts, 1000, out) })
 	case "lagging":
 		took, _ := time.ParseDuration(args[1])
 		w.lagging(number(args[0]), took, args[2:])
@@ -306,9 +306,9 @@ func (w *scriptWorld) command(verb string, args []string) {
 		w.members[node].full = false
 		w.stored(node, w.members[node].g.Last())
 	case "broken":
-		w.step(node, func(g *Group, out *Effects) { g.Broken(w.now, g.Last(), out) })
-	case "mended":
-		w.step(node, (*Group).Mended)
+		w.step(node, func(g *Group, out *Effects) { g.WriteFailed(w.now, g.Last(), out) })
+	case "writable":
+		w.step(node, (*Group).Writable)
 	case "cut", "join":
 		other := NodeID(number(args[1]))
 		w.cut[[2]NodeID{min(node, other), max(node, other)}] = verb == "cut"
@@ -331,7 +331,7 @@ func (w *scriptWorld) command(verb string, args []string) {
 		w.decide(w.table.Down(nodes...))
 	case "promote":
 		m := w.members[node]
-		proof := Proof{Runs: m.g.history, Last: m.g.stored}
+		proof := LogInfo{Runs: m.g.history, Last: m.g.stored}
 		w.decide(w.table.Promote(1, m.self, proof.End(), 0))
 	case "hand-over":
 		w.step(leader, func(g *Group, out *Effects) { g.HandOver(node, out) })
@@ -349,8 +349,8 @@ func (w *scriptWorld) command(verb string, args []string) {
 			g := w.members[id].g
 			w.say("%d: epoch %d, last %d, stored %d, committed %d", id, g.epoch, g.last, g.stored, g.committed)
 		}
-	case "level":
-		w.say("level: %v", w.members[leader].g.Level())
+	case "caught-up":
+		w.say("caught-up: %v", w.members[leader].g.CaughtUp())
 	default:
 		w.t.Fatalf("no command %q", verb)
 	}
@@ -393,15 +393,15 @@ func (t *Table) leader() NodeID {
 // elect does what the cluster does about a queue without a leader.
 func (w *scriptWorld) elect() {
 	d := w.table.Decision(1)
-	var proofs []Proof
+	var infos []LogInfo
 	for _, m := range w.table.Candidates(d) {
 		g := w.members[m.Node].g
-		proofs = append(proofs, Proof{Member: m, Runs: g.history, Last: g.last, Damaged: g.damage != nil})
+		infos = append(infos, LogInfo{Member: m, Runs: g.history, Last: g.last, Damaged: g.damage != nil})
 	}
-	var best *Proof
+	var best *LogInfo
 	awaited := w.table.Awaited(d)
 	if len(awaited) == 0 {
-		best, awaited = w.table.Choose(1, proofs)
+		best, awaited = w.table.Choose(1, infos)
 	}
 	if len(awaited) > 0 {
 		w.say("waits for %v", awaited)
@@ -423,13 +423,13 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 			runs, last, committed = old.g.history, old.g.stored, max(old.g.committed, old.g.inherited)
 		}
 	}
-	var past Past
+	var past BootInfo
 	var missing Range
 	for _, o := range options {
 		fmt.Sscanf(o, "last=%d", &last)
 		fmt.Sscanf(o, "missing=%d-%d", &missing.From, &missing.To)
 		if o == "clean" {
-			past = Past{Clean: true, ClosedBy: Member{id, x.self.Boot - 1}}
+			past = BootInfo{Clean: true, ClosedBy: Member{id, x.self.Boot - 1}}
 		}
 	}
 	runs.cut(last)

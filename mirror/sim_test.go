@@ -85,7 +85,7 @@ type simWorld struct {
 	// other, and nodes learn of the decisions later, in order.
 	table   Table
 	changes []Change
-	grants  *Grants
+	grants  *LeaseTable
 
 	queues []*simQueueState
 }
@@ -104,8 +104,9 @@ func (w *simWorld) fail(format string, args ...any) {
 
 func runSim(t testing.TB, seed uint64, say bool) simCounts {
 	w := &simWorld{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), say: say,
-		conns: map[[2]int]*simConn{}, links: map[[2]int]*simLink{}, grants: NewGrants(0)}
-	w.opt = Options{Batch: 1 + w.rng.IntN(20), Flight: 200 + w.rng.IntN(2000), Hold: 4 * time.Second}.WithDefaults()
+		conns: map[[2]int]*simConn{}, links: map[[2]int]*simLink{}, grants: NewLeaseTable(0)}
+	w.opt = Options{Batch: 1 + w.rng.IntN(20), MaxInFlight: 200 + w.rng.IntN(2000), RefuseAfter: 4 * time.Second}
+	w.opt = w.opt.WithDefaults()
 	nodes := 3 + w.rng.IntN(3)
 	rams := 0
 	if w.rng.IntN(2) == 0 {
@@ -194,7 +195,7 @@ func (n *simNode) register() {
 			return nil
 		}
 		n.loseOnlyCopies()
-		changes := t.Boot(m, n.role, Past{Clean: n.clean, ClosedBy: n.closedBy})
+		changes := t.Boot(m, n.role, BootInfo{Clean: n.clean, ClosedBy: n.closedBy})
 		n.w.schedule(w.delay(), func() {
 			if n.member() == m && n.up && !n.ready {
 				n.ready = true
@@ -312,7 +313,7 @@ func (n *simNode) renew() {
 			}
 		})
 		if known, ok := t.Node(n.id()); ok && !known.Up && n.ready {
-			return t.Boot(n.member(), n.role, Past{}) // it was only cut off
+			return t.Boot(n.member(), n.role, BootInfo{}) // it was only cut off
 		}
 		return nil
 	})
@@ -323,7 +324,7 @@ func (n *simNode) renew() {
 func (w *simWorld) grant() {
 	var over []NodeID
 	for _, n := range w.table.nodes {
-		if n.Up && w.grants.Over(n.Node, w.now) {
+		if n.Up && w.grants.Expired(n.Node, w.now) {
 			over = append(over, n.Node)
 		}
 	}
@@ -332,10 +333,10 @@ func (w *simWorld) grant() {
 		w.apply(func(t *Table) []Change { return t.Down(over...) })
 	}
 	if n := pick(w.rng, w.nodes); !n.up && w.rng.IntN(5) == 0 {
-		w.apply(func(t *Table) []Change { return t.GiveUp(n.id()) })
+		w.apply(func(t *Table) []Change { return t.MarkGone(n.id()) })
 	}
 	if w.rng.IntN(100) == 0 {
-		w.grants = NewGrants(w.now) // another one takes over
+		w.grants = NewLeaseTable(w.now) // another one takes over
 	}
 	// Queues that no node in sync can lead any more.
 	type orphan struct {
@@ -366,24 +367,24 @@ func (w *simWorld) grant() {
 
 // promote makes the best copy lead, once all nodes have shown their proofs.
 func (w *simWorld) promote(q *simQueueState, d *Decision) {
-	var proofs []Proof
+	var infos []LogInfo
 	for _, m := range w.table.Candidates(d) {
 		n := w.nodes[m.Node-1]
 		if !n.ready || !w.quorate(n) || n.member() != m {
 			return
 		}
 		p := n.part(q)
-		proof := p.j.Proof(p.g.stored)
+		proof := p.j.LogInfo(p.g.stored)
 		proof.Member, proof.Live, proof.Damaged = m, len(q.holds(n)), p.g.damage != nil
-		proofs = append(proofs, proof)
+		infos = append(infos, proof)
 	}
-	chosen, _ := w.table.Choose(q.id, proofs)
+	chosen, _ := w.table.Choose(q.id, infos)
 	if chosen == nil {
 		return
 	}
 	m := chosen.Member
 	best := w.nodes[m.Node-1]
-	w.logf("promote %v of %+v", m, proofs)
+	w.logf("promote %v of %+v", m, infos)
 	intact := func(m Member) bool { n := w.nodes[m.Node-1]; return n.role == Disk && !n.harmed(q, m) }
 	if unclean := w.table.Unclean(d); !unclean && slices.ContainsFunc(d.complete(), intact) {
 		w.counts.Compared++

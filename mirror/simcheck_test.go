@@ -153,12 +153,12 @@ func (q *simQueueState) leads(p *simPart, claimed Index) {
 	}
 	for _, id := range q.promised {
 		if x := &q.messages[id]; x.delivered > 0 && x.at > claimed && !q.done(id) {
-			q.w.fail("message %d at %d was delivered, and node %v, which leads, knows of claims up to %d", id, x.at,
+			q.w.fail("message %d at %d was delivered, and node %v, which leads, has the watermark %d", id, x.at,
 				p.n.member(), claimed)
 		}
 	}
 	if claimed > q.reach+simWindow {
-		q.w.fail("node %v takes entries up to %d for delivered, and nobody can have claimed more than %d",
+		q.w.fail("node %v takes entries up to %d for delivered, and no watermark was above %d",
 			p.n.member(), claimed, q.reach+simWindow)
 	}
 }
@@ -226,7 +226,7 @@ func (w *simWorld) committed(p *simPart) {
 		w.fail("%v commits against the policy %+v: %s", p.n.member(), *d.Policy, q.describe(d))
 	}
 	q.top = max(q.top, p.g.Committed())
-	if w.faulty != nil && p.g.committed <= p.g.lead.begun {
+	if w.faulty != nil && p.g.committed <= p.g.lead.epochStart {
 		q.beatsSnapshots(p)
 	}
 }
@@ -238,13 +238,13 @@ func (q *simQueueState) beatsSnapshots(leader *simPart) {
 	if g.decision.Lossy != 0 || q.mayDiverge || !g.decision.Shared {
 		return
 	}
-	mirror := &Proof{Runs: leader.j.Proof(g.committed).Runs, Last: g.committed}
+	mirror := &LogInfo{Runs: leader.j.LogInfo(g.committed).Runs, Last: g.committed}
 	(*history)(&mirror.Runs).cut(g.committed) // a mirror may not have stored the leader's epoch yet
 	for _, logs := range q.w.faulty.past {
 		j := logs[q.n].journal()
-		snapshot := j.Proof(j.Last())
+		snapshot := j.LogInfo(j.Last())
 		same := common(snapshot.Runs, snapshot.Last, mirror.Runs, mirror.Last)
-		wins := longest([]*Proof{mirror, &snapshot}, g.decision.Skipped) == &snapshot
+		wins := longest([]*LogInfo{mirror, &snapshot}, g.decision.Skipped) == &snapshot
 		needed := func(x simEntry) bool { return !q.done(x.id) }
 		if wins && len(logs[q.n].missing) == 0 && slices.ContainsFunc(leader.live(same+1, g.committed), needed) {
 			q.w.fail("%v has committed entries behind %d, and a snapshot without them would win: %v against %v",
@@ -352,7 +352,7 @@ func (q *simQueueState) holds(n *simNode) []int {
 	ids := q.held[:0]
 	defer func() { q.held = ids }()
 	l := n.logs[q.n]
-	var j *Journal
+	var j *IndexMap
 	if n.ready {
 		j = n.part(q).j
 	} else {
@@ -381,8 +381,8 @@ func (q *simQueueState) check() {
 		chosen := (m == d.Leader || d.Leader.Node == 0) && n.ready && n.part(q).g.epoch < d.Epoch
 		if d.Shared && n.boot == m.Boot && n.ready && !chosen {
 			for _, id := range q.promised {
-				if x, knows := &q.messages[id], n.part(q).g.claimed; x.delivered > 0 && x.at > knows {
-					q.w.fail("message %d at %d would not be flagged if %v leads, who knows of claims up to %d", id,
+				if x, knows := &q.messages[id], n.part(q).g.watermark; x.delivered > 0 && x.at > knows {
+					q.w.fail("message %d at %d would not be flagged if %v leads, who has the watermark %d", id,
 						x.at, m, knows)
 				}
 			}
@@ -413,7 +413,7 @@ func (q *simQueueState) describe(d *Decision) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "queue %d v%d epoch %d leader %v in sync %v eligible %v partial %v targets %v", q.id, d.Version,
 		d.Epoch, d.Leader, d.InSync, d.Eligible, d.Partial, d.Targets)
-	if !d.Open {
+	if !d.CanConfirm {
 		b.WriteString(" closed")
 	}
 	return b.String()
@@ -426,7 +426,7 @@ func (w *simWorld) finish() {
 	}
 	for _, q := range w.queues {
 		d := w.table.Decision(q.id)
-		if d.Leader.Node == 0 || !d.Open || len(d.InSync) != len(w.nodes) {
+		if d.Leader.Node == 0 || !d.CanConfirm || len(d.InSync) != len(w.nodes) {
 			w.fail("queue %d is not whole again: %s", q.id, q.describe(d))
 			return
 		}

@@ -123,7 +123,7 @@ func (l *simLog) lose(rng *rand.Rand) {
 }
 
 // journal returns the journal that a start makes of the log.
-func (l *simLog) journal() *Journal {
+func (l *simLog) journal() *IndexMap {
 	var marks []Mark
 	first := l.top + 1
 	for _, r := range l.recs {
@@ -137,5 +137,5 @@ func (l *simLog) journal() *Journal {
 	if len(l.missing) > 0 {
 		first = min(first, l.missing[0])
 	}
-	return OpenJournal(marks, first, l.top)
+	return OpenIndexMap(marks, first, l.top)
 }

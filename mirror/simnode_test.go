@@ -76,7 +76,7 @@ type simPart struct {
 	n     *simNode
 	q     *simQueueState
 	g     *Group
-	j     *Journal
+	j     *IndexMap
 	log   *simLog
 	sends map[NodeID]*simSends
 	serve *simServe // nil unless the node leads
@@ -153,7 +153,7 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 			} else {
 				p.q.joins(p, &r)
 			}
-			p.n.w.command(p.n, func(t *Table) []Change { return t.Ask(p.q.id, &r) })
+			p.n.w.command(p.n, func(t *Table) []Change { return t.HandleRequest(p.q.id, &r) })
 		}
 		out.Reset()
 	}
@@ -162,9 +162,9 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 }
 
 func (p *simPart) decided(d *Decision) {
-	if !d.Shared && !d.Open { // a real queue then writes to its log directly, and refuses nothing
+	if !d.Shared && !d.CanConfirm { // a real queue then writes to its log directly, and refuses nothing
 		open := *d
-		open.Open, d = true, &open
+		open.CanConfirm, d = true, &open
 	}
 	p.step(nil, func(now time.Duration, out *Effects) {
 		if d.Leader == p.n.member() && d.Shared && p.g.Leads() && !p.g.Torn() {
@@ -181,12 +181,12 @@ func (p *simPart) decided(d *Decision) {
 
 func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 	p.step(payload, func(now time.Duration, out *Effects) {
-		if m.Kind == Greet {
+		if m.Kind == Handshake {
 			p.q.dirty = true
 			p.informed = p.informed || m.Epoch >= p.g.epoch
 		}
 		p.g.Received(now, from, m, p, out)
-		if m.Kind == Greet && p.g.epoch == m.Epoch && p.g.round == m.Round {
+		if m.Kind == Handshake && p.g.epoch == m.Epoch && p.g.round == m.Round {
 			p.greeted, p.there = len(p.q.messages), slices.Clone(p.q.holds(p.n.w.nodes[from.Node-1]))
 		}
 	})
@@ -228,7 +228,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		if p.g.decision.Shared {
 			p.begin(p.g.decision.Epoch)
 		}
-		p.serve = newSimServe(p, e.Claimed)
+		p.serve = newSimServe(p, e.Watermark)
 	case Pause, Resume:
 		p.serve.paused = e.Do == Pause
 		p.serve.pump()
@@ -239,25 +239,25 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 				}
 			})
 		}
-	case Follow:
+	case StepDown:
 		p.serve = nil
 	case Commit:
 		p.n.w.committed(p)
 		p.serve.commit(e.Last)
-	case Grant:
-		p.serve.granted = e.Claimed
+	case CommitWatermark:
+		p.serve.granted = e.Watermark
 		p.serve.pump()
 	case Fail:
 		if p.q.stream {
 			p.n.w.fail("%v refuses entries of a stream", p.n.member())
 		}
 		p.serve.fail(e.Last)
-	case Level:
-		if mark, needed := p.j.Level(e.Of, p.log.top); needed {
+	case CaughtUp:
+		if mark, needed := p.j.CaughtUp(e.Of, p.log.top); needed {
 			p.log.append(simRec{number: mark.Number, mark: mark})
 			p.store()
 		}
-	case Lose:
+	case AcceptLoss:
 		p.log.missing = nil
 		for _, id := range p.q.holds(p.n) { // see Group.dropRefusals
 			p.q.messages[id].final = false
@@ -311,7 +311,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.n.w.counts.Truncated++
 		p.q.discards(p, e.Last)
 		p.j.Truncate(e.Last)
-	case Done:
+	case SettleRanges:
 		for _, r := range e.Ranges {
 			p.j.Numbers(r, p.log.settle)
 		}
@@ -323,10 +323,10 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 			}
 			next = r.To + 1
 		}
-	case Forget:
+	case DeleteLog:
 		p.n.w.counts.Forgotten++
 		p.n.logs[p.q.n] = &simLog{volatil: p.log.volatil}
-		p.log, p.j = p.n.logs[p.q.n], OpenJournal(nil, 0, 0)
+		p.log, p.j = p.n.logs[p.q.n], OpenIndexMap(nil, 0, 0)
 		p.storing = false
 	}
 }
@@ -335,7 +335,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 func (p *simPart) send(e *Effect, fresh []simEntry) {
 	to, m, self := e.To, e.Message, p.n.member()
 	s := p.sends[to]
-	if s == nil || m.Kind == Greet {
+	if s == nil || m.Kind == Handshake {
 		s = &simSends{}
 		p.sends[to] = s
 	}
@@ -427,10 +427,10 @@ func (p *simPart) fails() {
 	}
 	top := p.j.Last()
 	p.log.forget()
-	p.j.Lose()
-	p.step(nil, func(now time.Duration, out *Effects) { p.g.Broken(now, top, out) })
+	p.j.WriteFailed()
+	p.step(nil, func(now time.Duration, out *Effects) { p.g.WriteFailed(now, top, out) })
 	p.n.later(p.n.broken-p.n.w.now, func() {
-		p.step(nil, func(_ time.Duration, out *Effects) { p.g.Mended(out) })
+		p.step(nil, func(_ time.Duration, out *Effects) { p.g.Writable(out) })
 	})
 }
 
@@ -504,7 +504,7 @@ func (s *simServe) publish(id int) {
 	p.log.noteCommitted(p.j.Number(min(p.g.committed, p.g.stored)))
 	s.items = append(s.items, &simItem{simEntry: x, asked: true})
 	s.claimed = max(s.claimed, s.wants())
-	b := Batch{Last: x.i, Of: p.j.Epoch(), Bytes: 100, Claimed: s.claimed}
+	b := Batch{Last: x.i, Of: p.j.Epoch(), Bytes: 100, Watermark: s.claimed}
 	p.step([]simEntry{x}, func(now time.Duration, out *Effects) { p.g.Appended(now, b, out) })
 	p.store()
 }
@@ -575,7 +575,7 @@ func (s *simServe) pump() {
 	}
 	if c := s.wants(); c > s.claimed {
 		s.claimed = c
-		s.p.step(nil, func(now time.Duration, out *Effects) { s.p.g.Claim(now, c, out) })
+		s.p.step(nil, func(now time.Duration, out *Effects) { s.p.g.RaiseWatermark(now, c, out) })
 	}
 }
 

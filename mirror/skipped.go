@@ -25,14 +25,14 @@ func (g *Group) skips(i Index) bool {
 // false until all complete copies have the inherited entries.
 func (g *Group) skipped() (s Epochs, ok bool) {
 	l := g.lead
-	if g.committed >= l.begun || !g.skips(l.begun) || g.replicated() < l.begun {
+	if g.committed >= l.epochStart || !g.skips(l.epochStart) || g.replicated() < l.epochStart {
 		return Epochs{}, false
 	}
-	return Epochs{g.history.at(l.begun) + 1, l.epoch - 1}, true
+	return Epochs{g.history.at(l.epochStart) + 1, l.epoch - 1}, true
 }
 
 // ignoring returns the proof of p's log without the entries of skipped epochs at its end.
-func (p *Proof) ignoring(skipped Epochs) *Proof {
+func (p *LogInfo) ignoring(skipped Epochs) *LogInfo {
 	q := *p
 	for n := len(q.Runs) - 1; skipped.has(q.Runs[n].Epoch); n-- {
 		q.Last = min(q.Last, q.Runs[n].First-1)

@@ -81,10 +81,10 @@ func (t *Table) Behind() map[NodeID]int {
 	return out
 }
 
-// Only returns the number of durable queues whose confirmed messages are complete on no other disk node than this one.
-// RAM nodes do not count: they may restart before a disk node has a copy.
-func (t *Table) Only(id NodeID) int {
-	others := func(m Member) bool { return m.Node != id && t.node(m.Node).keeps() }
+// SoleDiskCopies returns the number of durable queues whose confirmed messages are complete on no other disk node than
+// this one. RAM nodes do not count: they may restart before a disk node has a copy.
+func (t *Table) SoleDiskCopies(id NodeID) int {
+	others := func(m Member) bool { return m.Node != id && t.node(m.Node).isDisk() }
 	lost := 0
 	for _, e := range t.groups {
 		if d := e.d; !d.Policy.Transient && d.Has(id) &&
@@ -95,9 +95,9 @@ func (t *Table) Only(id NodeID) int {
 	return lost
 }
 
-// Alone returns the number of queues that only one node has completely, while others that run should have them too and
-// are being filled. With away, others that do not run count as well.
-func (t *Table) Alone(id NodeID, away bool) int {
+// SoleCopies returns the number of queues that only one node has completely, while others that run should have them too
+// and are being filled. With away, others that do not run count as well.
+func (t *Table) SoleCopies(id NodeID, away bool) int {
 	others := func(to NodeID) bool { return to != id && (away || t.node(to).Up) }
 	n := 0
 	for _, e := range t.groups {
@@ -128,7 +128,7 @@ func (t *Table) Create(id GroupID, p *Policy, near NodeID) []Change {
 	if ok {
 		return nil
 	}
-	if t.newest != nil && t.newest.Policy.says(p) {
+	if t.newest != nil && t.newest.Policy.equal(p) {
 		p = t.newest.Policy
 	}
 	d := Decision{Policy: p, Targets: t.place(p, []NodeID{near}), Manual: p.Manual}
@@ -177,50 +177,50 @@ func (t *Table) SetPolicy(id GroupID, p *Policy) []Change {
 	return t.publish(nil, e, d)
 }
 
-// A Past is what a node that starts can say about its former process.
-type Past struct {
+// A BootInfo is what a node that starts can say about its former process.
+type BootInfo struct {
 	Clean bool // the process has stopped in order
 	// ClosedBy is the process that has closed the node's message log, if the log is provably as that process has left
 	// it. A folder from a snapshot names an earlier process than the last, or none.
 	ClosedBy Member
-	// Believed is for the starts that earlier builds have recorded. These took a node's word for its copies, and the
+	// Unchecked is for the starts that earlier builds have recorded. These took a node's word for its copies, and the
 	// later entries of the consensus group's log depend on that.
-	Believed bool
+	Unchecked bool
 }
 
 // Boot registers a node, or a new start of its process. Messages that the former process had only in memory do not
 // count any more. Its copies on disk are unproven, see Decision, unless the former process has closed them.
-func (t *Table) Boot(m Member, r Role, past Past) []Change {
+func (t *Table) Boot(m Member, r Role, past BootInfo) []Change {
 	i, known := slices.BinarySearchFunc(t.nodes, m.Node, func(n Node, id NodeID) int { return cmp.Compare(n.Node, id) })
 	if !known {
 		t.nodes = slices.Insert(t.nodes, i, Node{})
 	}
 	kept := t.nodes[i].Role == Disk && r == Disk // it may have been a RAM node until now
 	former := t.nodes[i].Member
-	closed := past.Believed || past.ClosedBy == former
-	t.nodes[i] = Node{Member: m, Role: r, Up: true, Strict: !past.Believed,
+	closed := past.Unchecked || past.ClosedBy == former
+	t.nodes[i] = Node{Member: m, Role: r, Up: true, Strict: !past.Unchecked,
 		Leads: t.nodes[i].Leads, Copies: t.nodes[i].Copies}
 	var out []Change
 	for _, e := range t.groups {
 		d := *e.d
-		if !known || t.forgets(&d) {
+		if !known || t.onlyInRAM(&d) {
 			d.Targets = t.place(d.Policy, d.Targets)
 		}
 		keeps := kept && (past.Clean || !d.Policy.Volatile) || !d.Shared // without other copies, this is all there is
 		switch {
 		case !kept:
-			d.drop(func(c Copy) bool { return c.Node == m.Node })
-		case !keeps && d.Trusts(m.Node):
-			d.keep(m.Node, max(d.Served, 1)-1) // without the last entries
+			d.dropPartial(func(c Copy) bool { return c.Node == m.Node })
+		case !keeps && d.IsComplete(m.Node):
+			d.addPartial(m.Node, max(d.Served, 1)-1) // without the last entries
 		}
 		rival := func(n Node) bool { return n.Node != m.Node && d.Has(n.Node) } // a node to compare the copy with
 		switch proven := !slices.ContainsFunc(t.nodes, rival) || closed && slices.Contains(d.complete(), former); {
 		case !keeps:
-			d.InSync, d.Eligible = outlived(d.InSync, m), outlived(d.Eligible, m)
+			d.InSync, d.Eligible = withoutFormer(d.InSync, m), withoutFormer(d.Eligible, m)
 		case proven:
-			d.InSync, d.Eligible = reborn(d.InSync, m), reborn(d.Eligible, m)
+			d.InSync, d.Eligible = withIncarnation(d.InSync, m), withIncarnation(d.Eligible, m)
 		}
-		d.Open = d.Open && len(d.InSync) == len(e.d.InSync)
+		d.CanConfirm = d.CanConfirm && len(d.InSync) == len(e.d.InSync)
 		t.setInSync(&d, d.InSync)
 		if d.Leader.Node == 0 || d.Leader.Node == m.Node && d.Leader != m {
 			t.elect(&d, 0)
@@ -230,8 +230,8 @@ func (t *Table) Boot(m Member, r Role, past Past) []Change {
 	return out
 }
 
-// reborn returns list with the new incarnation of a node in place of the old one.
-func reborn(list []Member, m Member) []Member {
+// withIncarnation returns list with the new incarnation of a node in place of the old one.
+func withIncarnation(list []Member, m Member) []Member {
 	i := find(list, m.Node)
 	if i < 0 || list[i] == m {
 		return list
@@ -241,8 +241,8 @@ func reborn(list []Member, m Member) []Member {
 	return list
 }
 
-// outlived returns list without the former incarnations of a node.
-func outlived(list []Member, m Member) []Member {
+// withoutFormer returns list without the former incarnations of a node.
+func withoutFormer(list []Member, m Member) []Member {
 	if i := find(list, m.Node); i < 0 || list[i] == m {
 		return list
 	}
@@ -259,8 +259,8 @@ func (t *Table) Down(nodes ...NodeID) []Change {
 	for _, e := range t.groups {
 		d := *e.d
 		for _, id := range nodes { // it may have been fed until now
-			if d.Leader.Node != 0 && slices.Contains(d.Targets, id) && !d.Trusts(id) && t.node(id).keeps() {
-				d.keep(id, d.partial(id).All)
+			if d.Leader.Node != 0 && slices.Contains(d.Targets, id) && !d.IsComplete(id) && t.node(id).isDisk() {
+				d.addPartial(id, d.partial(id).All)
 			}
 		}
 		if slices.Contains(nodes, d.Leader.Node) {
@@ -272,18 +272,18 @@ func (t *Table) Down(nodes ...NodeID) []Change {
 	return out
 }
 
-// GiveUp reports that a node has been away for so long that its mirrors should move elsewhere (ha-mode: exactly).
+// MarkGone reports that a node has been away for so long that its mirrors should move elsewhere (ha-mode: exactly).
 // Queues stop waiting for the copies of a RAM node, but wait for those on a disk until the node is removed.
-func (t *Table) GiveUp(id NodeID) []Change {
+func (t *Table) MarkGone(id NodeID) []Change {
 	n := t.node(id)
 	if n == nil || n.Up || n.Gone {
 		return nil
 	}
 	n.Gone = true
 	if n.Role == RAM {
-		return t.replace(id)
+		return t.placeAll(id)
 	}
-	return t.replace(0)
+	return t.placeAll(0)
 }
 
 // Wipe reports that a node has lost its disk with all messages on it.
@@ -291,7 +291,7 @@ func (t *Table) Wipe(id NodeID) []Change {
 	if t.node(id) == nil {
 		return nil
 	}
-	return t.replace(id)
+	return t.placeAll(id)
 }
 
 // Remove forgets a node for good. Messages that no other node has are lost; see Leaderless.
@@ -301,14 +301,14 @@ func (t *Table) Remove(id NodeID) []Change {
 		return nil
 	}
 	t.nodes[i].Up, t.nodes[i].Role = false, Witness
-	out := t.replace(id)
+	out := t.placeAll(id)
 	t.nodes = slices.Delete(t.nodes, i, i+1)
 	return out
 }
 
-// unheard is the distance between the last epoch known to the survivor of a cluster and the next one. A queue can have
-// had some leaders in between of which the survivor does not know.
-const unheard = 1 << 16
+// recoveryEpochGap is the distance between the last epoch known to the survivor of a cluster and the next one. A queue
+// can have had some leaders in between of which the survivor does not know.
+const recoveryEpochGap = 1 << 16
 
 // Recover makes one node go on alone, because the others are gone for good. Each queue is reduced to this node's copy.
 func (t *Table) Recover(id NodeID) []Change {
@@ -323,7 +323,7 @@ func (t *Table) Recover(id NodeID) []Change {
 	var out []Change
 	for _, e := range t.groups {
 		d := *e.d
-		d.Epoch += unheard
+		d.Epoch += recoveryEpochGap
 		d.Lossy, d.Skipped, d.Doubts = d.Epoch, Epochs{}, nil
 		d.Refused = withoutOpen(d.Refused)
 		d.Leader, d.Eligible = Member{}, nil // the node is elected when it starts
@@ -336,8 +336,8 @@ func (t *Table) Recover(id NodeID) []Change {
 	return out
 }
 
-// replace places all queues anew. Copies on the node lost do not count.
-func (t *Table) replace(lost NodeID) []Change {
+// placeAll places all queues anew. Copies on the node lost do not count.
+func (t *Table) placeAll(lost NodeID) []Change {
 	var out []Change
 	for _, e := range t.groups {
 		d := *e.d
@@ -345,8 +345,8 @@ func (t *Table) replace(lost NodeID) []Change {
 			d.Leader = Member{}
 		}
 		d.InSync, d.Eligible = without(d.InSync, lost), without(d.Eligible, lost)
-		d.drop(func(c Copy) bool { return c.Node == lost })
-		d.Open = d.Open && len(d.InSync) == len(e.d.InSync)
+		d.dropPartial(func(c Copy) bool { return c.Node == lost })
+		d.CanConfirm = d.CanConfirm && len(d.InSync) == len(e.d.InSync)
 		d.Targets = t.place(d.Policy, d.Targets)
 		t.setInSync(&d, d.InSync)
 		if d.Leader.Node == 0 {
@@ -364,9 +364,9 @@ func (t *Table) Drain(id NodeID, on bool) {
 	}
 }
 
-// Ask grants a leader's request if that is based on the newest decision. A refusal makes a new decision too, so that
-// the leader knows that the request cannot be granted later.
-func (t *Table) Ask(id GroupID, r *Request) []Change {
+// HandleRequest grants a leader's request if that is based on the newest decision. A refusal makes a new decision too,
+// so that the leader knows that the request cannot be granted later.
+func (t *Table) HandleRequest(id GroupID, r *Request) []Change {
 	i, ok := t.find(id)
 	if !ok {
 		return nil
@@ -402,7 +402,7 @@ func (t *Table) Ask(id GroupID, r *Request) []Change {
 			d.Eligible = without(d.Eligible, r.To)
 		}
 	}
-	t.tidy(&d)
+	t.pruneInSync(&d)
 	return t.decide(nil, e, d)
 }
 
@@ -416,7 +416,7 @@ func (t *Table) runs(m Member) bool {
 func (t *Table) restrict(d *Decision, m Member) {
 	d.Skipped = Epochs{}
 	t.setInSync(d, []Member{m})
-	t.leave(d, d.Eligible)
+	t.keepAsPartial(d, d.Eligible)
 	d.Eligible = nil
 }
 
@@ -433,33 +433,33 @@ func (t *Table) setInSync(d *Decision, set []Member) {
 	}
 	// An open queue stays open while more copies are made, unless its policy names a number.
 	leaves := func(m Member) bool { return find(set, m.Node) < 0 }
-	grows := d.Open && d.Policy.Min == 0 && !d.Policy.RequireDisk && !slices.ContainsFunc(d.InSync, leaves)
+	grows := d.CanConfirm && d.Policy.Min == 0 && !d.Policy.RequireDisk && !slices.ContainsFunc(d.InSync, leaves)
 	d.InSync = set
 	d.OnDisk = slices.ContainsFunc(set, func(m Member) bool { return t.node(m.Node).Role == Disk })
-	d.Open = t.enough(d, set) || grows && len(set) > 0
-	if d.Open {
-		t.leave(d, left)
+	d.CanConfirm = t.enough(d, set) || grows && len(set) > 0
+	if d.CanConfirm {
+		t.keepAsPartial(d, left)
 		left = nil
 	}
 	d.Eligible = left
 	whole := d.OnDisk && len(set) >= len(d.Targets) // there are as many complete copies as wanted
-	d.drop(func(c Copy) bool {
-		return d.Trusts(c.Node) || whole && !slices.Contains(d.Targets, c.Node) && !d.mayBeAhead(c.Node)
+	d.dropPartial(func(c Copy) bool {
+		return d.IsComplete(c.Node) || whole && !slices.Contains(d.Targets, c.Node) && !d.mayBeAhead(c.Node)
 	})
 }
 
-// leave notes the copies on disk of members that will not have all confirmed messages any more.
-func (t *Table) leave(d *Decision, list []Member) {
+// keepAsPartial notes the copies on disk of members that will not have all confirmed messages any more.
+func (t *Table) keepAsPartial(d *Decision, list []Member) {
 	for _, m := range list {
-		if t.node(m.Node).keeps() {
-			d.keep(m.Node, d.Served)
+		if t.node(m.Node).isDisk() {
+			d.addPartial(m.Node, d.Served)
 		}
 	}
 }
 
 // enough reports whether entries may be confirmed that all of set have.
 func (t *Table) enough(d *Decision, set []Member) bool {
-	return len(set) >= d.least() &&
+	return len(set) >= d.minInSync() &&
 		(!d.Policy.RequireDisk || slices.ContainsFunc(set, func(m Member) bool { return t.node(m.Node).Role == Disk }))
 }
 
@@ -506,7 +506,7 @@ func (t *Table) elect(d *Decision, to NodeID) {
 
 // publish makes d the decision about a queue, unless nothing has changed.
 func (t *Table) publish(out []Change, e *entry, d Decision) []Change {
-	t.tidy(&d)
+	t.pruneInSync(&d)
 	if same(e.d, &d) {
 		return out
 	}
@@ -523,7 +523,7 @@ func (t *Table) decide(out []Change, e *entry, d Decision) []Change {
 	}
 	// A queue that writes to its log directly cannot hold or refuse a message. Earlier builds let it confirm anyway,
 	// and their entries must lead to the same decisions as in their snapshots.
-	holds := !d.Open && d.Leader.Node != 0 && t.node(d.Leader.Node).Strict
+	holds := !d.CanConfirm && d.Leader.Node != 0 && t.node(d.Leader.Node).Strict
 	d.Shared = d.Shared || holds || len(d.members()) > 1
 	e.d = t.share(d)
 	return append(out, Change{e.id, e.d})
@@ -568,6 +568,6 @@ func (t *Table) count(d *Decision, k int) {
 
 func same(a, b *Decision) bool {
 	return a.Policy == b.Policy && a.Epoch == b.Epoch && a.Lossy == b.Lossy && a.Leader == b.Leader &&
-		a.Open == b.Open && a.OnDisk == b.OnDisk && slices.Equal(a.Targets, b.Targets) &&
+		a.CanConfirm == b.CanConfirm && a.OnDisk == b.OnDisk && slices.Equal(a.Targets, b.Targets) &&
 		slices.Equal(a.InSync, b.InSync) && slices.Equal(a.Eligible, b.Eligible) && slices.Equal(a.Partial, b.Partial)
 }

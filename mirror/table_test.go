@@ -13,7 +13,7 @@ import (
 func cluster(n, queues int, p *Policy) *Table {
 	t := &Table{}
 	for i := range n {
-		t.Boot(Member{NodeID(i + 1), 1}, Disk, Past{Clean: true})
+		t.Boot(Member{NodeID(i + 1), 1}, Disk, BootInfo{Clean: true})
 	}
 	for i := range queues {
 		t.Create(GroupID(i+1), p, 1)
@@ -82,8 +82,8 @@ func TestMoves(t *testing.T) {
 						t.Errorf("%+v with node %d drained", m, tt.drain)
 					}
 					d := c.Decision(m.Group)
-					c.Ask(m.Group, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, HandOver: true,
-						To: m.To})
+					c.HandleRequest(m.Group, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version,
+						HandOver: true, To: m.To})
 				}
 			}
 			if got := leads(c); !slices.Equal(got, tt.want) {
@@ -106,7 +106,8 @@ func TestDeclinedMoves(t *testing.T) {
 	for start := range uint32(24) {
 		for _, m := range c.Moves(12, start) {
 			if d := c.Decision(m.Group); !slices.Contains(inUse, m.Group) {
-				c.Ask(m.Group, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, HandOver: true, To: m.To})
+				c.HandleRequest(m.Group, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version,
+					HandOver: true, To: m.To})
 			}
 		}
 	}
@@ -126,11 +127,11 @@ func TestRecover(t *testing.T) {
 		t.Errorf("%d queues have a new decision, want 3", n)
 	}
 	self := Member{1, 2}
-	c.Boot(self, Disk, Past{})
+	c.Boot(self, Disk, BootInfo{})
 	for id, open := range map[GroupID]bool{1: true, 2: true, 3: false} {
 		d := c.Decision(id)
 		if d.Leader != self || !slices.Equal(d.Targets, []NodeID{1}) || !slices.Equal(d.InSync, []Member{self}) ||
-			len(d.Eligible)+len(d.Partial) > 0 || d.Open != open {
+			len(d.Eligible)+len(d.Partial) > 0 || d.CanConfirm != open {
 			t.Errorf("queue %d: %+v", id, d)
 		}
 	}
@@ -139,7 +140,7 @@ func TestRecover(t *testing.T) {
 	if !g.Leads() || g.Last() != 7 {
 		t.Errorf("the mirror does not lead with the entries that it has: %+v", g)
 	}
-	c.Boot(Member{4, 1}, Disk, Past{Clean: true})
+	c.Boot(Member{4, 1}, Disk, BootInfo{Clean: true})
 	if d := c.Decision(1); !slices.Equal(d.Targets, []NodeID{1, 4}) {
 		t.Errorf("a new node gets no mirror: %+v", d)
 	}
@@ -148,7 +149,7 @@ func TestRecover(t *testing.T) {
 // A restarted node leaves its queues to nodes that know the deliveries, though it leads fewer than they do.
 func TestRestartedLeader(t *testing.T) {
 	c := cluster(3, 12, &Policy{Mode: All})
-	c.Boot(Member{1, 2}, Disk, Past{})
+	c.Boot(Member{1, 2}, Disk, BootInfo{})
 	if got := leads(c); !slices.Equal(got, []int{0, 6, 6}) {
 		t.Errorf("the nodes lead %v queues after a restart of the first", got)
 	}
@@ -163,7 +164,7 @@ func TestGone(t *testing.T) {
 	if d := c.Decision(1); !slices.Contains(d.Targets, away) {
 		t.Errorf("a node is replaced as soon as it is down: %v", d.Targets)
 	}
-	c.GiveUp(away)
+	c.MarkGone(away)
 	if d := c.Decision(1); len(d.Targets) != 2 || slices.Contains(d.Targets, away) {
 		t.Errorf("a node that is gone is not replaced: %v", d.Targets)
 	}
@@ -183,22 +184,22 @@ func TestGone(t *testing.T) {
 // Messages that a node had only in memory are gone when it comes back as a disk node.
 func TestNoRAMNodeAnyMore(t *testing.T) {
 	c := cluster(3, 1, &Policy{Mode: All})
-	c.Boot(Member{2, 2}, RAM, Past{Clean: true})
+	c.Boot(Member{2, 2}, RAM, BootInfo{Clean: true})
 	d := c.Decision(1)
-	c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version,
+	c.HandleRequest(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version,
 		InSync: append(slices.Clone(d.InSync), Member{2, 2})})
 	d = c.Decision(1)
 	if find(d.InSync, 2) < 0 {
 		t.Fatalf("the RAM node is not in sync: %+v", d)
 	}
-	c.Boot(Member{2, 3}, Disk, Past{Clean: true})
+	c.Boot(Member{2, 3}, Disk, BootInfo{Clean: true})
 	d = c.Decision(1)
-	if d.Trusts(2) {
+	if d.IsComplete(2) {
 		t.Errorf("the node counts as one that has all messages: %+v", d)
 	}
-	c.Boot(Member{3, 2}, Disk, Past{})
+	c.Boot(Member{3, 2}, Disk, BootInfo{})
 	d = c.Decision(1)
-	if !d.Trusts(3) {
+	if !d.IsComplete(3) {
 		t.Errorf("a disk node has lost its messages: %+v", d)
 	}
 }
@@ -211,18 +212,18 @@ func TestMoreCopies(t *testing.T) {
 	open := func(when string, want ...bool) {
 		t.Helper()
 		for i, want := range want {
-			if d := c.Decision(GroupID(i + 1)); d.Open != want {
-				t.Errorf("%s queue %d confirms: %v, want %v", when, i+1, d.Open, want)
+			if d := c.Decision(GroupID(i + 1)); d.CanConfirm != want {
+				t.Errorf("%s queue %d confirms: %v, want %v", when, i+1, d.CanConfirm, want)
 			}
 		}
 	}
 	join := func(set ...Member) {
 		d := c.Decision(1)
-		c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: set})
+		c.HandleRequest(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: set})
 	}
 	open("while the first mirrors are filled", true, false)
-	c.Boot(Member{4, 1}, Disk, Past{Clean: true})
-	c.Boot(Member{3, 2}, Disk, Past{})
+	c.Boot(Member{4, 1}, Disk, BootInfo{Clean: true})
+	c.Boot(Member{3, 2}, Disk, BootInfo{})
 	open("after a node has come and one has started again", true, false)
 	join(Member{1, 1}, Member{2, 1})
 	open("with two of four", true)
@@ -256,9 +257,9 @@ func TestPlace(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := cluster(3, 0, nil)
 			for _, n := range tt.ram {
-				c.Boot(Member{n, 2}, RAM, Past{Clean: true})
+				c.Boot(Member{n, 2}, RAM, BootInfo{Clean: true})
 			}
-			c.Boot(Member{4, 1}, Witness, Past{Clean: true})
+			c.Boot(Member{4, 1}, Witness, BootInfo{Clean: true})
 			if got := c.place(&tt.policy, tt.now); !slices.Equal(got, tt.want) {
 				t.Errorf("place(%+v, %v) = %v, want %v", tt.policy, tt.now, got, tt.want)
 			}
@@ -269,15 +270,15 @@ func TestPlace(t *testing.T) {
 // A queue whose node is away when it is declared begins on another one, and is to be on its own when that is back.
 func TestCreateElsewhere(t *testing.T) {
 	c := cluster(1, 0, nil)
-	c.Boot(Member{2, 1}, RAM, Past{Clean: true})
+	c.Boot(Member{2, 1}, RAM, BootInfo{Clean: true})
 	c.Down(1)
 	c.Create(1, &Policy{}, 2)
-	if d := c.Decision(1); d.Leader.Node != 2 || !d.Open || !slices.Equal(d.Targets, []NodeID{1}) {
+	if d := c.Decision(1); d.Leader.Node != 2 || !d.CanConfirm || !slices.Equal(d.Targets, []NodeID{1}) {
 		t.Errorf("while the disk node is away: %+v", d)
 	}
-	c.Boot(Member{1, 2}, Disk, Past{Clean: true})
+	c.Boot(Member{1, 2}, Disk, BootInfo{Clean: true})
 	d := c.Decision(1)
-	c.Ask(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: []Member{{2, 1}, {1, 2}}})
+	c.HandleRequest(1, &Request{From: d.Leader, Epoch: d.Epoch, Version: d.Version, InSync: []Member{{2, 1}, {1, 2}}})
 	if m := c.Moves(9, 0); !slices.Equal(m, []Move{{1, 2, 1, true}}) {
 		t.Errorf("when it has the queue: %+v", m)
 	}
@@ -287,7 +288,7 @@ func TestCreateElsewhere(t *testing.T) {
 func TestBecomesRAMNode(t *testing.T) {
 	c := cluster(2, 1, &Policy{})
 	at := c.Decision(1).Leader.Node
-	c.Boot(Member{at, 2}, RAM, Past{Clean: true})
+	c.Boot(Member{at, 2}, RAM, BootInfo{Clean: true})
 	if d := c.Decision(1); !slices.Equal(d.Targets, []NodeID{3 - at}) {
 		t.Errorf("the queue of node %d is to be on %v", at, d.Targets)
 	}
@@ -312,10 +313,10 @@ func TestOnly(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := cluster(2, 0, nil)
-			c.Boot(Member{3, 1}, RAM, Past{Clean: true})
+			c.Boot(Member{3, 1}, RAM, BootInfo{Clean: true})
 			c.Create(1, &tt.policy, 1)
 			c.Down(tt.down...)
-			if n := c.Only(1); n != tt.want {
+			if n := c.SoleDiskCopies(1); n != tt.want {
 				t.Errorf("%d queues, want %d: %+v", n, tt.want, c.Decision(1))
 			}
 		})
@@ -337,21 +338,21 @@ func TestAlone(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := cluster(3, 1, &tt.policy)
-			if n := c.Alone(1, true); n != 0 {
+			if n := c.SoleCopies(1, true); n != 0 {
 				t.Errorf("%d queues while all are there", n)
 			}
 			c.Down(2, 3)
-			c.Ask(1, &Request{From: Member{1, 1}, Epoch: c.Decision(1).Epoch, Version: c.Decision(1).Version,
+			c.HandleRequest(1, &Request{From: Member{1, 1}, Epoch: c.Decision(1).Epoch, Version: c.Decision(1).Version,
 				InSync: []Member{{1, 1}}})
 			if tt.back {
-				c.Boot(Member{2, 2}, RAM, Past{})
-				c.Boot(Member{3, 2}, RAM, Past{})
+				c.Boot(Member{2, 2}, RAM, BootInfo{})
+				c.Boot(Member{3, 2}, RAM, BootInfo{})
 			}
-			if n := c.Alone(1, false); n != tt.want {
+			if n := c.SoleCopies(1, false); n != tt.want {
 				t.Errorf("%d queues, want %d: %+v", n, tt.want, c.Decision(1))
 			}
 			c.Down(2, 3)
-			if n, away := c.Alone(1, false), c.Alone(1, true); n != 0 || away != tt.want {
+			if n, away := c.SoleCopies(1, false), c.SoleCopies(1, true); n != 0 || away != tt.want {
 				t.Errorf("%d queues, and %d with others that do not run, want 0 and %d: %+v", n, away, tt.want,
 					c.Decision(1))
 			}
@@ -399,7 +400,7 @@ func TestAwaited(t *testing.T) {
 			boots := map[NodeID]uint32{}
 			boot := func(n NodeID) {
 				boots[n]++
-				c.Boot(Member{n, boots[n]}, map[byte]Role{'d': Disk, 'r': RAM}[tt.roles[n-1]], Past{})
+				c.Boot(Member{n, boots[n]}, map[byte]Role{'d': Disk, 'r': RAM}[tt.roles[n-1]], BootInfo{})
 			}
 			for i := range tt.roles {
 				boot(NodeID(i + 1))
@@ -427,7 +428,7 @@ func TestAwaited(t *testing.T) {
 				case "remove":
 					c.Remove(n)
 				case "give-up":
-					c.GiveUp(n)
+					c.MarkGone(n)
 				case "always":
 					p := tt.policy
 					p.PromoteStale = true
@@ -535,13 +536,13 @@ func TestStrayEntries(t *testing.T) {
 	type step func(*Group, *Effects)
 	leads := func(version uint64, e Epoch, m Member) step {
 		d := &Decision{Version: version, Epoch: e, Leader: m, Policy: &Policy{}, Targets: []NodeID{1, 2},
-			InSync: []Member{self}, Open: true}
+			InSync: []Member{self}, CanConfirm: true}
 		return func(g *Group, out *Effects) { g.Decided(time.Second, d, out) }
 	}
 	appends := func(g *Group, out *Effects) { g.Appended(time.Second, Batch{Last: 2, Of: 1}, out) }
-	breaks := func(g *Group, out *Effects) { g.Broken(time.Second, 2, out) }
+	breaks := func(g *Group, out *Effects) { g.WriteFailed(time.Second, 2, out) }
 	greeted := func(g *Group, out *Effects) {
-		g.Received(time.Second, Member{2, 1}, &Message{Kind: Greet, Epoch: 2, Round: 1, Last: 9,
+		g.Received(time.Second, Member{2, 1}, &Message{Kind: Handshake, Epoch: 2, Round: 1, Last: 9,
 			Runs: []Run{{2, 5}}}, allLive{}, out)
 	}
 	for _, tt := range []struct {
@@ -551,9 +552,10 @@ func TestStrayEntries(t *testing.T) {
 	}{
 		{"its disk fails, and it leads once more before it knows",
 			[]step{leads(1, 1, self), appends, leads(2, 1, Member{}), leads(3, 2, self), breaks},
-			"fail 2, commit 2, done [{1 2}]"},
+			"fail 2, commit 2, settle-ranges [{1 2}]"},
 		{"its leader has settled all that was there then",
-			[]step{leads(1, 1, self), appends, greeted}, "follow, done [{1 2}], -> 2 match last=2 stored=0"},
+			[]step{leads(1, 1, self), appends, greeted},
+			"step-down, settle-ranges [{1 2}], -> 2 match last=2 stored=0"},
 	} {
 		g, out := NewGroup(self, &opt, unshared, 0), Effects{}
 		for _, f := range tt.steps {
@@ -616,14 +618,14 @@ func TestSharedByPolicy(t *testing.T) {
 		{"no disk", Policy{Mode: All, RequireDisk: true}, RAM, false},
 	} {
 		c := &Table{}
-		c.Boot(Member{1, 1}, tt.role, Past{})
+		c.Boot(Member{1, 1}, tt.role, BootInfo{})
 		c.Create(1, &tt.policy, 1)
 		c.Create(2, &Policy{}, 1)
 		c.SetPolicy(2, &tt.policy)
 		c.Down(1)
-		c.Boot(Member{1, 2}, tt.role, Past{})
+		c.Boot(Member{1, 2}, tt.role, BootInfo{})
 		for _, change := range c.Decisions() {
-			if d := change.Decision; d.Shared == tt.open || d.Leader.Node != 0 && d.Open != tt.open {
+			if d := change.Decision; d.Shared == tt.open || d.Leader.Node != 0 && d.CanConfirm != tt.open {
 				t.Errorf("%s: queue %d has the decision %+v", tt.name, change.Group, d)
 			}
 		}
@@ -634,9 +636,9 @@ func TestSharedByPolicy(t *testing.T) {
 // policy holds from the leader's next start on.
 func TestSharedByPolicyAfterUpgrade(t *testing.T) {
 	c := &Table{}
-	c.Boot(Member{1, 1}, Disk, Past{Believed: true})
+	c.Boot(Member{1, 1}, Disk, BootInfo{Unchecked: true})
 	c.Create(1, &Policy{Mode: All, Min: 2, Volatile: true}, 1)
-	for boot, past := range []Past{{Believed: true}, {}} {
+	for boot, past := range []BootInfo{{Unchecked: true}, {}} {
 		self := Member{1, uint32(boot + 2)}
 		c.Boot(self, Disk, past)
 		again, _, err := ParseTable(AppendTable(nil, c))
@@ -645,7 +647,7 @@ func TestSharedByPolicyAfterUpgrade(t *testing.T) {
 		}
 		again.Create(2, &Policy{Mode: All, Min: 2}, 1)
 		for _, d := range []*Decision{c.Decision(1), again.Decision(2)} {
-			if d.Leader != self || d.Shared == past.Believed {
+			if d.Leader != self || d.Shared == past.Unchecked {
 				t.Errorf("after a start with %+v the decision is %+v", past, d)
 			}
 		}
@@ -657,7 +659,7 @@ func TestCreateWithoutMirrors(t *testing.T) {
 	c := cluster(3, 0, nil)
 	c.Down(2, 3)
 	c.Create(1, &Policy{Mode: Exactly, Count: 3}, 1)
-	if d := c.Decision(1); d.Leader.Node != 1 || d.Open || !d.Shared {
+	if d := c.Decision(1); d.Leader.Node != 1 || d.CanConfirm || !d.Shared {
 		t.Errorf("the decision is %+v", d)
 	}
 }

@@ -13,7 +13,7 @@ func AppendTable(b []byte, t *Table) []byte {
 		t.nodes[i].code(&c)
 	}
 	for i := range items(&c, &t.groups, 10) {
-		numbers(&c, &t.groups[i].id)
+		uvarints(&c, &t.groups[i].id)
 		t.groups[i].d.code(&c)
 	}
 	return c.out
@@ -21,7 +21,7 @@ func AppendTable(b []byte, t *Table) []byte {
 
 func (n *Node) code(c *coder) {
 	c.member(&n.Member)
-	numbers(c, &n.Role)
+	uvarints(c, &n.Role)
 	c.flags(&n.Up, &n.Draining, &n.Gone, &n.Strict)
 	c.check(n.Role <= Witness)
 }
@@ -40,7 +40,7 @@ func ParseTable(b []byte) (t *Table, rest []byte, err error) {
 	for i := range items(&c, &t.groups, 10) {
 		e, d := &entry{}, Decision{}
 		t.groups[i] = e
-		numbers(&c, &e.id)
+		uvarints(&c, &e.id)
 		d.code(&c)
 		for _, id := range d.members() {
 			c.check(t.node(id) != nil)

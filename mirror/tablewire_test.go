@@ -8,7 +8,7 @@ import (
 // A table that was read back is the same, and goes on to decide the same.
 func TestTableWire(t *testing.T) {
 	a := cluster(4, 20, &Policy{Mode: Exactly, Count: 2})
-	a.Boot(Member{5, 3}, Witness, Past{Clean: true})
+	a.Boot(Member{5, 3}, Witness, BootInfo{Clean: true})
 	a.Down(2)
 	a.Drain(3, true)
 	data := AppendTable(nil, a)
@@ -27,8 +27,8 @@ func TestTableWire(t *testing.T) {
 		}
 		a.Down(1)
 		b.Down(1)
-		a.Boot(Member{2, 2}, Disk, Past{})
-		b.Boot(Member{2, 2}, Disk, Past{})
+		a.Boot(Member{2, 2}, Disk, BootInfo{})
+		b.Boot(Member{2, 2}, Disk, BootInfo{})
 	}
 	for n := range data {
 		if _, _, err := ParseTable(data[:n]); err == nil {

@@ -29,8 +29,8 @@ type Index uint64
 // A Range is the entries from From to To, both included.
 type Range struct{ From, To Index }
 
-// Tries is the number of failed deliveries of an entry, as counted by the leader's queue.
-type Tries struct {
+// DeliveryCount is the number of failed deliveries of an entry, as counted by the leader's queue.
+type DeliveryCount struct {
 	Entry Index
 	Count uint32
 }

@@ -29,15 +29,15 @@ func ParseMessage(b []byte) (id GroupID, m Message, rest []byte, err error) {
 
 func (m *Message) code(c *coder, id *GroupID) {
 	c.octet((*byte)(&m.Kind))
-	numbers(c, id)
-	numbers(c, &m.Epoch)
-	numbers(c, &m.Round)
+	uvarints(c, id)
+	uvarints(c, &m.Epoch)
+	uvarints(c, &m.Round)
 	switch m.Kind {
-	case Greet:
-		numbers(c, &m.Committed, &m.Claimed)
-		numbers(c, &m.Version)
-		numbers(c, &m.Last)
-		numbers(c, &m.Lossy)
+	case Handshake:
+		uvarints(c, &m.Committed, &m.Watermark)
+		uvarints(c, &m.Version)
+		uvarints(c, &m.Last)
+		uvarints(c, &m.Lossy)
 		damaged, doubt := m.Damage != nil, m.Doubt != nil
 		c.flags(&damaged, &m.Rebuild, &doubt)
 		c.runs(&m.Runs)
@@ -45,7 +45,7 @@ func (m *Message) code(c *coder, id *GroupID) {
 			m.Damage = new(Range)
 		}
 		if damaged {
-			numbers(c, &m.Damage.From, &m.Damage.To)
+			uvarints(c, &m.Damage.From, &m.Damage.To)
 		}
 		if doubt && c.reading {
 			m.Doubt = new(Doubt)
@@ -54,24 +54,24 @@ func (m *Message) code(c *coder, id *GroupID) {
 			m.Doubt.code(c)
 		}
 	case Match:
-		numbers(c, &m.Last, &m.Stored, &m.Claimed)
+		uvarints(c, &m.Last, &m.Stored, &m.Watermark)
 	case Ship:
-		numbers(c, &m.Committed, &m.Claimed, &m.Prev, &m.Last)
-		numbers(c, &m.Of)
+		uvarints(c, &m.Committed, &m.Watermark, &m.Prev, &m.Last)
+		uvarints(c, &m.Of)
 		c.check(m.Last > m.Prev)
 	case Keep:
-		numbers(c, &m.Committed, &m.Claimed, &m.Last)
+		uvarints(c, &m.Committed, &m.Watermark, &m.Last)
 		c.settlement(m)
 	case Settle:
-		numbers(c, &m.Committed, &m.Claimed)
+		uvarints(c, &m.Committed, &m.Watermark)
 		c.settlement(m)
-	case Claim, Heard:
-		numbers(c, &m.Claimed)
+	case Watermark, WatermarkAck:
+		uvarints(c, &m.Watermark)
 	case Ack:
-		numbers(c, &m.Stored, &m.Claimed)
+		uvarints(c, &m.Stored, &m.Watermark)
 	case Ahead:
-		numbers(c, &m.Last)
-	case Again, Refuse:
+		uvarints(c, &m.Last)
+	case Resync, Fenced:
 	default:
 		c.check(false)
 	}
@@ -79,8 +79,8 @@ func (m *Message) code(c *coder, id *GroupID) {
 
 func (c *coder) runs(list *[]Run) {
 	for i := range items(c, list, 2) {
-		numbers(c, &(*list)[i].Epoch)
-		numbers(c, &(*list)[i].First)
+		uvarints(c, &(*list)[i].Epoch)
+		uvarints(c, &(*list)[i].First)
 	}
 	c.check(len(*list) > 0)
 }
@@ -89,15 +89,15 @@ func (c *coder) settlement(m *Message) {
 	for i := range items(c, &m.Ranges, 2) {
 		r := &m.Ranges[i]
 		more := r.To - r.From
-		numbers(c, &r.From, &more)
+		uvarints(c, &r.From, &more)
 		if c.reading {
 			r.To = r.From + more
 			c.check(r.To >= r.From)
 		}
 	}
-	for i := range items(c, &m.Tries, 2) {
-		numbers(c, &m.Tries[i].Entry)
-		numbers(c, &m.Tries[i].Count)
+	for i := range items(c, &m.Counts, 2) {
+		uvarints(c, &m.Counts[i].Entry)
+		uvarints(c, &m.Counts[i].Count)
 	}
 }
 
@@ -117,9 +117,9 @@ func ParseRequest(b []byte) (r Request, rest []byte, err error) {
 
 func (r *Request) code(c *coder) {
 	c.member(&r.From)
-	numbers(c, &r.Epoch)
-	numbers(c, &r.Version)
-	numbers(c, &r.To)
+	uvarints(c, &r.Epoch)
+	uvarints(c, &r.Version)
+	uvarints(c, &r.To)
 	refusals, skipped := len(r.Refused) > 0, r.Skipped != Epochs{}
 	compared := r.Compared != 0
 	c.flags(&r.HandOver, &r.Torn, &r.Yield, &refusals, &skipped, &compared)
@@ -128,32 +128,32 @@ func (r *Request) code(c *coder) {
 		c.refusals(&r.Refused)
 	}
 	if skipped {
-		numbers(c, &r.Skipped.From, &r.Skipped.To)
+		uvarints(c, &r.Skipped.From, &r.Skipped.To)
 	}
 	if compared {
-		numbers(c, &r.Compared)
+		uvarints(c, &r.Compared)
 	}
 	c.check(!r.Yield || len(r.InSync) == 1)
 }
 
-// AppendProof appends a node's proof of its copy of queue id, without the Member.
-func AppendProof(b []byte, id GroupID, p *Proof) []byte {
+// AppendLogInfo appends a node's proof of its copy of queue id, without the Member.
+func AppendLogInfo(b []byte, id GroupID, p *LogInfo) []byte {
 	c := coder{out: b}
 	p.code(&c, &id)
 	return c.out
 }
 
-// ParseProof takes a proof from the beginning of b, and returns the bytes that follow it.
-func ParseProof(b []byte) (id GroupID, p Proof, rest []byte, err error) {
+// ParseLogInfo takes a proof from the beginning of b, and returns the bytes that follow it.
+func ParseLogInfo(b []byte) (id GroupID, p LogInfo, rest []byte, err error) {
 	c := reader(b)
 	p.code(&c, &id)
 	return id, p, c.in.Rest, c.err()
 }
 
-func (p *Proof) code(c *coder, id *GroupID) {
-	numbers(c, id)
-	numbers(c, &p.Last)
-	numbers(c, &p.Live)
+func (p *LogInfo) code(c *coder, id *GroupID) {
+	uvarints(c, id)
+	uvarints(c, &p.Last)
+	uvarints(c, &p.Live)
 	c.flags(&p.Damaged)
 	c.runs(&p.Runs)
 }
@@ -165,23 +165,23 @@ func (d *Decision) append(b []byte) []byte {
 }
 
 func (d *Decision) code(c *coder) {
-	numbers(c, &d.Version)
-	numbers(c, &d.Epoch)
+	uvarints(c, &d.Version)
+	uvarints(c, &d.Epoch)
 	c.member(&d.Leader)
 	c.nodes(&d.Targets)
 	c.members(&d.InSync)
 	c.members(&d.Eligible)
 	copies, lossy := !c.reading, d.Lossy != 0 // older snapshots have neither
 	refusals, skipped := len(d.Refused) > 0, d.Skipped != Epochs{}
-	c.flags(&d.Open, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals, &skipped)
+	c.flags(&d.CanConfirm, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals, &skipped)
 	if lossy {
-		numbers(c, &d.Lossy)
+		uvarints(c, &d.Lossy)
 	}
 	if copies {
-		numbers(c, &d.Served)
+		uvarints(c, &d.Served)
 		for i := range items(c, &d.Partial, 3) {
-			numbers(c, &d.Partial[i].Node)
-			numbers(c, &d.Partial[i].All, &d.Partial[i].Some)
+			uvarints(c, &d.Partial[i].Node)
+			uvarints(c, &d.Partial[i].All, &d.Partial[i].Some)
 		}
 	} else {
 		d.Served = d.Version
@@ -190,10 +190,10 @@ func (d *Decision) code(c *coder) {
 		c.refusals(&d.Refused)
 	}
 	if skipped {
-		numbers(c, &d.Skipped.From, &d.Skipped.To)
+		uvarints(c, &d.Skipped.From, &d.Skipped.To)
 	}
 	if !c.unversioned {
-		numbers(c, &d.Merged)
+		uvarints(c, &d.Merged)
 		for i := range items(c, &d.Doubts, 4) {
 			d.Doubts[i].code(c)
 		}
@@ -205,9 +205,9 @@ func (d *Decision) code(c *coder) {
 }
 
 func (x *Doubt) code(c *coder) {
-	numbers(c, &x.Node)
-	numbers(c, &x.Run.First, &x.Last)
-	numbers(c, &x.Run.Epoch, &x.Epoch)
+	uvarints(c, &x.Node)
+	uvarints(c, &x.Run.First, &x.Last)
+	uvarints(c, &x.Run.Epoch, &x.Epoch)
 	c.flags(&x.Sole, &x.Rebuild, &x.Kept)
 }
 
@@ -219,8 +219,8 @@ func AppendPolicy(b []byte, p *Policy) []byte {
 }
 
 func (p *Policy) code(c *coder) {
-	numbers(c, &p.Mode)
-	numbers(c, &p.Count, &p.Min)
+	uvarints(c, &p.Mode)
+	uvarints(c, &p.Count, &p.Min)
 	c.nodes(&p.Nodes)
 	c.flags(&p.RequireDisk, &p.Manual, &p.Volatile, &p.PromoteStale, &p.Transient, &p.Stream)
 	c.check(p.Mode <= Nodes && p.Count >= 0 && p.Min >= 0)
@@ -255,7 +255,7 @@ func (c *coder) octet(x *byte) {
 	}
 }
 
-func numbers[T ~uint8 | ~uint32 | ~uint64 | ~int](c *coder, list ...*T) {
+func uvarints[T ~uint8 | ~uint32 | ~uint64 | ~int](c *coder, list ...*T) {
 	for _, x := range list {
 		if !c.reading {
 			c.out = binary.AppendUvarint(c.out, uint64(*x))
@@ -289,7 +289,7 @@ func (c *coder) flags(list ...*bool) {
 // caller goes on with the items.
 func items[T any](c *coder, list *[]T, size int) []T {
 	n := uint64(len(*list))
-	numbers(c, &n)
+	uvarints(c, &n)
 	if c.reading {
 		c.check(n <= uint64(len(c.in.Rest)/size))
 		if c.in.Bad || n == 0 {
@@ -301,8 +301,8 @@ func items[T any](c *coder, list *[]T, size int) []T {
 }
 
 func (c *coder) member(m *Member) {
-	numbers(c, &m.Node)
-	numbers(c, &m.Boot)
+	uvarints(c, &m.Node)
+	uvarints(c, &m.Boot)
 }
 
 func (c *coder) members(list *[]Member) {
@@ -314,14 +314,14 @@ func (c *coder) members(list *[]Member) {
 func (c *coder) refusals(list *[]Refusal) {
 	for i := range items(c, list, 3) {
 		r := &(*list)[i]
-		numbers(c, &r.Epoch)
-		numbers(c, &r.From, &r.To)
+		uvarints(c, &r.Epoch)
+		uvarints(c, &r.From, &r.To)
 	}
 	c.check(len(*list) > 0)
 }
 
 func (c *coder) nodes(list *[]NodeID) {
 	for i := range items(c, list, 1) {
-		numbers(c, &(*list)[i])
+		uvarints(c, &(*list)[i])
 	}
 }

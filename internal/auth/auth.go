@@ -31,7 +31,7 @@ type Store struct {
 	// Immutable:
 	mechanisms []string
 	certLogin  config.CertLogin
-	agree      Agree // see Share
+	propose    Proposer // see Share
 	backends   backends
 	throttle   *throttle
 
@@ -45,10 +45,10 @@ type Store struct {
 // A snapshot does not change once it is published.
 type snapshot struct {
 	users  map[string]*User
-	grants map[place]*grant
+	grants map[grantKey]*grant
 }
 
-type place struct{ user, vhost string }
+type grantKey struct{ user, vhost string }
 
 // A grant holds one user's permissions in one vhost.
 type grant struct {
@@ -70,14 +70,14 @@ func New(c *config.Config) *Store {
 		certLogin:  c.CertLogin,
 		throttle:   newThrottle(),
 	}
-	s.agree = s.Apply
-	own, b := source{ownUsers{s}, &tally{name: config.BackendInternal}}, &s.backends
+	s.propose = s.Apply
+	own, b := source{ownUsers{s}, &counters{name: config.BackendInternal}}, &s.backends
 	b.open, b.chain, b.log = map[string]source{own.name: own}, []link{{own, own}}, slog.New(slog.DiscardHandler)
 	b.recent = b.chain
 	b.life, b.end = context.WithCancel(context.Background())
 	s.SetLoopbackUsers(c.LoopbackUsers)
 	s.SetCredentials(c.Credentials)
-	s.snap.Store(&snapshot{users: map[string]*User{}, grants: map[place]*grant{}})
+	s.snap.Store(&snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}})
 	return s
 }
 
@@ -199,7 +199,7 @@ func (s *Store) edit(user, vhost string, edit func(*grant)) error {
 		if n.users[user] == nil {
 			return nil, nil, &NoUserError{user}
 		}
-		at := place{user, vhost}
+		at := grantKey{user, vhost}
 		var old, g grant
 		if now := n.grants[at]; now != nil {
 			old, g = *now, *now
@@ -268,7 +268,7 @@ type TopicPermissionEntry struct {
 func (s *Store) Permissions() []PermissionEntry {
 	n := s.snap.Load()
 	var out []PermissionEntry
-	for _, p := range n.places() {
+	for _, p := range n.grantKeys() {
 		if g := n.grants[p]; g.open {
 			out = append(out, PermissionEntry{p.user, p.vhost, g.as})
 		}
@@ -280,7 +280,7 @@ func (s *Store) Permissions() []PermissionEntry {
 func (s *Store) TopicPermissions() []TopicPermissionEntry {
 	n := s.snap.Load()
 	var out []TopicPermissionEntry
-	for _, p := range n.places() {
+	for _, p := range n.grantKeys() {
 		topics := n.grants[p].topics
 		for _, x := range slices.Sorted(maps.Keys(topics)) {
 			out = append(out, TopicPermissionEntry{p.user, p.vhost, x, topics[x].as})
@@ -289,9 +289,9 @@ func (s *Store) TopicPermissions() []TopicPermissionEntry {
 	return out
 }
 
-// places returns the keys of all grants, sorted.
-func (n *snapshot) places() []place {
-	return slices.SortedFunc(maps.Keys(n.grants), func(a, b place) int {
+// grantKeys returns the keys of all grants, sorted.
+func (n *snapshot) grantKeys() []grantKey {
+	return slices.SortedFunc(maps.Keys(n.grants), func(a, b grantKey) int {
 		return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.user, b.user))
 	})
 }

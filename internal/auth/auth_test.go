@@ -335,7 +335,7 @@ func BenchmarkMayWrite(b *testing.B) {
 }
 
 func deleteVhost(s *Store, vhost string) error {
-	return s.Together(func(d *Draft) error {
+	return s.Update(func(d *Draft) error {
 		d.DeleteVhost(vhost)
 		return nil
 	})

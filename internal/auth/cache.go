@@ -14,9 +14,9 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 )
 
-// memoMax is the number of logins, and that of permissions, that a cache remembers. Beyond it arbitrary ones are
+// answersMax is the number of logins, and that of permissions, that a cache remembers. Beyond it arbitrary ones are
 // forgotten.
-const memoMax = 100_000
+const answersMax = 100_000
 
 // A cache is the back end that remembers the answers of another one.
 type cache struct {
@@ -26,8 +26,8 @@ type cache struct {
 	counts   *cacheCounts
 	salt     string
 
-	logins memo[loginKey]
-	checks memo[checkKey]
+	logins answerCache[loginKey]
+	checks answerCache[checkKey]
 }
 
 type cacheCounts struct{ hits, misses atomic.Int64 }
@@ -51,7 +51,7 @@ func newCaches(ttl time.Duration, refusals bool, counts *cacheCounts) func(sourc
 		if made[s] == nil {
 			made[s] = &cache{Backend: s.Backend, ttl: ttl, refusals: refusals, counts: counts, salt: rand.Text()}
 		}
-		return source{made[s], s.tally}
+		return source{made[s], s.counters}
 	}
 }
 
@@ -89,9 +89,9 @@ func (q Question) clone() Question {
 	return q
 }
 
-// A memo holds answers by their questions. An answer that is still awaited is shared too: so a thousand connections of
-// one user that log in together cause one question.
-type memo[K comparable] struct {
+// A answerCache holds answers by their questions. An answer that is still awaited is shared too: so a thousand
+// connections of one user that log in together cause one question.
+type answerCache[K comparable] struct {
 	mu      sync.Mutex // guards answers
 	answers map[K]*answer
 }
@@ -105,7 +105,7 @@ type answer struct {
 }
 
 // get returns the answer for key, and calls ask if there is none.
-func (m *memo[K]) get(ctx context.Context, c *cache, key K, ask func() (*Account, Verdict)) (*Account, Verdict) {
+func (m *answerCache[K]) get(ctx context.Context, c *cache, key K, ask func() (*Account, Verdict)) (*Account, Verdict) {
 	a, isNew := m.find(key)
 	if !isNew {
 		c.counts.hits.Add(1)
@@ -141,7 +141,7 @@ func (m *memo[K]) get(ctx context.Context, c *cache, key K, ask func() (*Account
 }
 
 // find returns the answer for key. If it is new, the caller must complete it.
-func (m *memo[K]) find(key K) (a *answer, isNew bool) {
+func (m *answerCache[K]) find(key K) (a *answer, isNew bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	a = m.answers[key]
@@ -152,7 +152,7 @@ func (m *memo[K]) find(key K) (a *answer, isNew bool) {
 		m.forget(key, a)
 	}
 	for other, old := range m.answers {
-		if len(m.answers) < memoMax {
+		if len(m.answers) < answersMax {
 			break
 		}
 		m.forget(other, old)
@@ -166,7 +166,7 @@ func (m *memo[K]) find(key K) (a *answer, isNew bool) {
 }
 
 // forget removes a, unless another answer has replaced it. m.mu is held.
-func (m *memo[K]) forget(key K, a *answer) {
+func (m *answerCache[K]) forget(key K, a *answer) {
 	if m.answers[key] != a {
 		return
 	}

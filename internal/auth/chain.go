@@ -18,11 +18,11 @@ const askLimit = 30 * time.Second
 // A source is a back end in its place in the chain, possibly behind caches.
 type source struct {
 	Backend
-	*tally
+	*counters
 }
 
-// A tally counts the answers of one back end.
-type tally struct {
+// A counters counts the answers of one back end.
+type counters struct {
 	name           string
 	logins, checks [outcomes]atomic.Int64
 }
@@ -57,7 +57,7 @@ func (s *Store) OpenBackends(c *config.Backends, log *slog.Logger, open Opener) 
 			if err != nil {
 				return fmt.Errorf("back end %s: %w", name, err)
 			}
-			b.open[name] = source{backend, &tally{name: name}}
+			b.open[name] = source{backend, &counters{name: name}}
 		}
 	}
 	if c.Uses(config.BackendCache) {
@@ -172,8 +172,8 @@ func (b *backends) check(id *identity, q Question) Verdict {
 	return v
 }
 
-// Said returns the answers of a refused login in one line.
-func Said(steps []Step) string {
+// FormatSteps returns the answers of a refused login in one line.
+func FormatSteps(steps []Step) string {
 	if len(steps) == 1 && steps[0].Backend == config.BackendInternal {
 		return steps[0].Reason // as in RabbitMQ's log
 	}
@@ -203,7 +203,7 @@ type Stats struct {
 func (s *Store) Stats() (out Stats) {
 	b := &s.backends
 	for _, l := range b.chain {
-		for _, t := range []*tally{l.authn.tally, l.authz.tally} {
+		for _, t := range []*counters{l.authn.counters, l.authz.counters} {
 			if slices.ContainsFunc(out.Backends, func(o BackendStats) bool { return o.Name == t.name }) {
 				continue
 			}

@@ -353,7 +353,7 @@ func TestSilentProvider(t *testing.T) {
 			return time.Since(began), err
 		}
 		silent.Store(true)
-		for i, want := range []time.Duration{5 * time.Second, 5 * time.Second, 5 * time.Second, patience, 0, 0} {
+		for i, want := range []time.Duration{5 * time.Second, 5 * time.Second, 5 * time.Second, silentTimeout, 0, 0} {
 			if took, err := ask(); took != want || err == nil || strings.Contains(err.Error(), "secret") {
 				t.Errorf("request %d: %v after %v, want a failure after %v", i, err, took, want)
 			}

@@ -10,8 +10,8 @@ type Draft struct {
 	put    []Entry
 }
 
-// Together calls f with a Draft, and publishes the Draft if f returns nil.
-func (s *Store) Together(f func(*Draft) error) error {
+// Update calls f with a Draft, and publishes the Draft if f returns nil.
+func (s *Store) Update(f func(*Draft) error) error {
 	d := &Draft{next: *s.snap.Load()}
 	if err := f(d); err != nil {
 		return err
@@ -20,8 +20,8 @@ func (s *Store) Together(f func(*Draft) error) error {
 	return nil
 }
 
-// Try calls f with a Draft that is never published.
-func (s *Store) Try(f func(*Draft) error) error { return f(&Draft{next: *s.snap.Load()}) }
+// DryRun calls f with a Draft that is never published.
+func (s *Store) DryRun(f func(*Draft) error) error { return f(&Draft{next: *s.snap.Load()}) }
 
 // Entries returns the entries that were put.
 func (d *Draft) Entries() []Entry { return d.put }
@@ -54,7 +54,7 @@ func (d *Draft) Put(e Entry) error {
 func (d *Draft) Set(e Entry) error {
 	d.clone()
 	if _, ok := e.(User); !ok {
-		at := place{e.id().user, e.id().vhost}
+		at := grantKey{e.id().user, e.id().vhost}
 		if old := d.next.grants[at]; old != nil {
 			g := *old
 			g.topics = maps.Clone(g.topics)
@@ -79,9 +79,9 @@ func (d *Draft) delete(e Entry) {
 	d.clone()
 	id := e.id()
 	if id.kind == 'u' {
-		maps.DeleteFunc(d.next.grants, func(at place, _ *grant) bool { return at.user == id.user })
+		maps.DeleteFunc(d.next.grants, func(at grantKey, _ *grant) bool { return at.user == id.user })
 		delete(d.next.users, id.user)
-	} else if old := d.next.grants[place{id.user, id.vhost}]; old != nil {
+	} else if old := d.next.grants[grantKey{id.user, id.vhost}]; old != nil {
 		g := *old
 		if id.kind == 'p' {
 			g.open, g.as, g.may = false, Permission{}, [operations]pattern{}
@@ -89,9 +89,9 @@ func (d *Draft) delete(e Entry) {
 			g.topics = maps.Clone(g.topics)
 			delete(g.topics, id.exchange)
 		}
-		d.next.grants[place{id.user, id.vhost}] = &g
+		d.next.grants[grantKey{id.user, id.vhost}] = &g
 		if !g.open && len(g.topics) == 0 {
-			delete(d.next.grants, place{id.user, id.vhost})
+			delete(d.next.grants, grantKey{id.user, id.vhost})
 		}
 	}
 }
@@ -99,5 +99,5 @@ func (d *Draft) delete(e Entry) {
 // DeleteVhost removes all permissions in a vhost.
 func (d *Draft) DeleteVhost(vhost string) {
 	d.clone()
-	maps.DeleteFunc(d.next.grants, func(at place, _ *grant) bool { return at.vhost == vhost })
+	maps.DeleteFunc(d.next.grants, func(at grantKey, _ *grant) bool { return at.vhost == vhost })
 }

@@ -20,7 +20,7 @@ func (p PermissionEntry) id() entryID      { return entryID{'p', p.User, p.Vhost
 func (p TopicPermissionEntry) id() entryID { return entryID{'t', p.User, p.Vhost, p.Exchange} }
 
 // entries returns the entries that g consists of.
-func (g *grant) entries(at place) (out []Entry) {
+func (g *grant) entries(at grantKey) (out []Entry) {
 	if g.open {
 		out = append(out, PermissionEntry{at.user, at.vhost, g.as})
 	}
@@ -47,7 +47,7 @@ func difference(was, is []Entry) (put, gone []Entry) {
 
 // Restore fills a new Store with entries, users before their permissions. Call it once, before the first login.
 func (s *Store) Restore(entries ...Entry) error {
-	next := &snapshot{users: map[string]*User{}, grants: map[place]*grant{}}
+	next := &snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}}
 	for _, e := range entries {
 		if err := next.restore(e); err != nil {
 			return err
@@ -66,7 +66,7 @@ func (n *snapshot) restore(e Entry) error {
 		n.users[u.Name] = &u
 		return nil
 	}
-	at := place{e.id().user, e.id().vhost}
+	at := grantKey{e.id().user, e.id().vhost}
 	if n.users[at.user] == nil {
 		return &NoUserError{at.user}
 	}

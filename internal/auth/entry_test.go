@@ -35,7 +35,7 @@ func (m *memory) Keep(put, gone []Entry) error {
 }
 
 func (m *memory) deleteVhost(s *Store, vhost string) error {
-	return s.Together(func(d *Draft) error {
+	return s.Update(func(d *Draft) error {
 		d.DeleteVhost(vhost)
 		if m.refuse == nil {
 			maps.DeleteFunc(m.entries, func(id entryID, _ Entry) bool { return id.vhost == vhost })
@@ -53,7 +53,7 @@ func (m *memory) restored(t *testing.T) *Store {
 	if err := s.Restore(entries...); err != nil {
 		t.Fatal(err)
 	}
-	s.Share(func(was, put, gone []Entry) error {
+	s.SetProposer(func(was, put, gone []Entry) error {
 		if err := m.Keep(put, gone); err != nil {
 			return err
 		}

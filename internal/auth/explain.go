@@ -23,7 +23,7 @@ func (s *Session) Explain(q Question) Verdict {
 		return Allow("the broker itself may do everything")
 	}
 	if q.Kind == Vhost {
-		q = s.about(q.Vhost)
+		q = s.vhostQuestion(q.Vhost)
 	} else if q.Name == "" {
 		q.Name = defaultExchange
 	}

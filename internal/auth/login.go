@@ -163,7 +163,7 @@ func (s *Store) admit(chain []link, mechanism string, c Credentials, p Peer) (*S
 func (s *Store) identify(chain []link, mechanism string, c Credentials, addr netip.Addr) (*identity, *LoginError) {
 	id, steps := s.backends.login(chain, c)
 	if id == nil {
-		err := refuse(mechanism, Shown(c.Name), cmp.Or(Said(steps), "no back end takes tokens"))
+		err := refuse(mechanism, SafeName(c.Name), cmp.Or(FormatSteps(steps), "no back end takes tokens"))
 		err.Outage = slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Failed })
 		err.Undecided = undecided(steps)
 		return nil, err
@@ -181,9 +181,9 @@ func undecided(steps []Step) bool {
 	return !slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Denied })
 }
 
-// Shown returns a name that a client has sent, as it may appear in the log. Some clients send their token as the name
-// too. A long name is cut, because the cache keeps the reasons of refusals that anybody can cause.
-func Shown(name string) string {
+// SafeName returns a name that a client has sent, as it may appear in the log. Some clients send their token as the
+// name too. A long name is cut, because the cache keeps the reasons of refusals that anybody can cause.
+func SafeName(name string) string {
 	const most = 256 // bytes
 	if IsToken(name) {
 		return "(a token)"

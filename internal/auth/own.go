@@ -17,11 +17,11 @@ func (o ownUsers) Login(_ context.Context, c Credentials) (*Account, Verdict) {
 	}
 	switch right := c.Verified || user.HasPassword(c.Password); {
 	case c.Verified && !known:
-		return nil, Deny("user '%s' does not exist", Shown(c.Name))
+		return nil, Deny("user '%s' does not exist", SafeName(c.Name))
 	case !c.Verified && c.Password == "":
-		return nil, Deny("user '%s' attempted to log in with a blank password", Shown(c.Name))
+		return nil, Deny("user '%s' attempted to log in with a blank password", SafeName(c.Name))
 	case !known || !right:
-		return nil, Deny("user '%s' - invalid credentials", Shown(c.Name))
+		return nil, Deny("user '%s' - invalid credentials", SafeName(c.Name))
 	}
 	return &Account{Name: user.Name, Tags: user.Tags, Rights: ownRights{o.store, user.Name}},
 		Verdict{Allowed, "the user is one of the broker's own"}
@@ -35,7 +35,7 @@ type ownRights struct {
 }
 
 func (r ownRights) Check(_ context.Context, q Question) Verdict {
-	g := r.store.snap.Load().grants[place{r.user, q.Vhost}]
+	g := r.store.snap.Load().grants[grantKey{r.user, q.Vhost}]
 	if g == nil || !g.open {
 		return Deny("the user has no permissions in this vhost")
 	}
@@ -84,7 +84,7 @@ type ownQuestion struct {
 }
 
 func (c *ownCache) may(op Operation, vhost, name string) bool {
-	p := &c.look(vhost).may[op]
+	p := &c.grantIn(vhost).may[op]
 	if p.all {
 		return true
 	}
@@ -96,7 +96,7 @@ func (c *ownCache) may(op Operation, vhost, name string) bool {
 }
 
 func (c *ownCache) mayKey(op Operation, vhost, exchange, key string) bool {
-	t, limited := c.look(vhost).topics[exchange]
+	t, limited := c.grantIn(vhost).topics[exchange]
 	if !limited {
 		return true
 	}
@@ -124,13 +124,13 @@ func (c *ownCache) remember(q ownQuestion, answer bool) bool {
 	return answer
 }
 
-// look returns the user's grant in vhost. It empties the caches if they are for another vhost, or outdated.
-func (c *ownCache) look(vhost string) *grant {
+// grantIn returns the user's grant in vhost. It empties the caches if they are for another vhost, or outdated.
+func (c *ownCache) grantIn(vhost string) *grant {
 	if c.store == nil {
 		return c.grant
 	}
 	if now := c.store.snap.Load(); now != c.snap || vhost != c.vhost {
-		c.snap, c.vhost, c.grant, c.answers, c.topics = now, vhost, now.grants[place{c.user, vhost}], nil, nil
+		c.snap, c.vhost, c.grant, c.answers, c.topics = now, vhost, now.grants[grantKey{c.user, vhost}], nil, nil
 		if c.grant == nil {
 			c.grant = &noGrant
 		}

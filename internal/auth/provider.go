@@ -13,8 +13,8 @@ import (
 const (
 	// silentAfter is the number of timeouts in a row after which a provider counts as silent.
 	silentAfter = 3
-	// patience is how long a caller waits for a silent provider.
-	patience = 500 * time.Millisecond
+	// silentTimeout is how long a caller waits for a silent provider.
+	silentTimeout = 500 * time.Millisecond
 )
 
 // ErrTimeout means that a provider has not answered in time.
@@ -29,12 +29,12 @@ type Providers struct {
 }
 
 // New adds a provider. name is for logs and metrics.
-func (ps *Providers) New(name string) *Provider {
-	p := &Provider{name: name, log: ps.log}
+func (gc *Providers) New(name string) *Provider {
+	p := &Provider{name: name, log: gc.log}
 	if p.log == nil {
 		p.log = slog.New(slog.DiscardHandler)
 	}
-	ps.all = append(ps.all, p)
+	gc.all = append(gc.all, p)
 	return p
 }
 
@@ -48,7 +48,7 @@ type Provider struct {
 	mu       sync.Mutex // guards the fields below
 	timeouts int        // in a row
 	probing  bool       // the one request to a silent provider is running
-	figures  ProviderStats
+	counters ProviderStats
 }
 
 // ProviderStats describes the requests to one provider since the node's start. A request is all that one login or one
@@ -63,7 +63,7 @@ type ProviderStats struct {
 func (p *Provider) stats() ProviderStats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := p.figures
+	s := p.counters
 	s.Name = p.name
 	return s
 }
@@ -98,7 +98,7 @@ func Ask[T any](ctx context.Context, p *Provider, request func(context.Context) 
 		select {
 		case o := <-done:
 			return o.result, o.err
-		case <-time.After(patience):
+		case <-time.After(silentTimeout):
 		}
 	}
 	return result, errSilent
@@ -128,7 +128,7 @@ func (p *Provider) admit() (silent, probe bool) {
 
 func (p *Provider) record(took time.Duration, err error, probe bool) {
 	p.mu.Lock()
-	f := &p.figures
+	f := &p.counters
 	changed := f.Down != (err != nil)
 	f.Down, f.Requests, f.Time = err != nil, f.Requests+1, f.Time+took
 	if err != nil {

@@ -25,7 +25,7 @@ func (r *Review) Refusal(s *Session, q Question) error {
 		return nil
 	}
 	if q.Kind == Vhost {
-		q = s.about(q.Vhost)
+		q = s.vhostQuestion(q.Vhost)
 	}
 	q.Tags = strings.Join(id.tags, " ")
 	if r.outcome(s, id, q) != Denied {

@@ -26,8 +26,8 @@ type Session struct {
 	id atomic.Pointer[identity] // nil for Root
 
 	// One of these answers the checks: permits, unless it is nil.
-	permits *permits
-	own     ownCache
+	grants *grantCache
+	own    ownCache
 
 	vhosts  map[string]bool // see MayOpen
 	logged  *Question       // the last refusal in the log
@@ -38,15 +38,15 @@ type Session struct {
 func (s *Store) newSession(id *identity, mechanism string, addr netip.Addr) *Session {
 	session := &Session{UserName: id.name, store: s, mechanism: mechanism, addr: addr}
 	session.own.store, session.own.user = s, id.name
-	session.become(id)
+	session.setIdentity(id)
 	return session
 }
 
-func (s *Session) become(id *identity) {
+func (s *Session) setIdentity(id *identity) {
 	s.id.Store(id)
-	s.Tags, s.permits, s.vhosts = id.tags, nil, nil
+	s.Tags, s.grants, s.vhosts = id.tags, nil, nil
 	if _, own := id.account.Rights.(ownRights); !own {
-		s.permits = newPermits(&s.store.backends, id)
+		s.grants = newGrantCache(&s.store.backends, id)
 	}
 	s.OnExpiry(s.expired)
 }
@@ -106,11 +106,11 @@ func (s *Session) OnExpiry(f func()) {
 
 // CheckVhost returns nil if the user may open vhost, else an *amqp.Error that closes the connection.
 func (s *Session) CheckVhost(vhost string) error {
-	q := s.about(vhost)
-	if s.permits != nil {
-		return s.refusal(q, s.permits.ask(q))
+	q := s.vhostQuestion(vhost)
+	if s.grants != nil {
+		return s.refusal(q, s.grants.ask(q))
 	}
-	if s.own.look(vhost).open {
+	if s.own.grantIn(vhost).open {
 		return nil
 	}
 	return s.refusal(q, Verdict{})
@@ -119,23 +119,23 @@ func (s *Session) CheckVhost(vhost string) error {
 // MayOpen is like CheckVhost, for a request that filters lists by vhost: it asks a back end once for each vhost, and
 // logs nothing.
 func (s *Session) MayOpen(vhost string) bool {
-	if s.permits == nil {
-		return s.own.look(vhost).open
+	if s.grants == nil {
+		return s.own.grantIn(vhost).open
 	}
 	open, known := s.vhosts[vhost]
 	if !known {
 		if s.vhosts == nil {
 			s.vhosts = map[string]bool{}
 		}
-		q := s.about(vhost).clone()
-		open = s.permits.ask(q).Outcome == Allowed
+		q := s.vhostQuestion(vhost).clone()
+		open = s.grants.ask(q).Outcome == Allowed
 		s.vhosts[q.Vhost] = open
 	}
 	return open
 }
 
-// about returns the question for a vhost.
-func (s *Session) about(vhost string) Question {
+// vhostQuestion returns the question for a vhost.
+func (s *Session) vhostQuestion(vhost string) Question {
 	q := Question{Kind: Vhost, Vhost: vhost}
 	if id := s.id.Load(); id != nil && id.account.ByAddress {
 		q.Addr = s.addr
@@ -149,7 +149,7 @@ func (s *Session) Check(op Operation, kind Kind, vhost, name string) error {
 	if name == "" {
 		name = defaultExchange
 	}
-	if s.permits == nil && s.own.may(op, vhost, name) || s.permits != nil && s.permits.repeats(op, kind, vhost, name) {
+	if s.grants == nil && s.own.may(op, vhost, name) || s.grants != nil && s.grants.repeats(op, kind, vhost, name) {
 		return nil
 	}
 	return s.decide(Question{Kind: kind, Op: op, Vhost: vhost, Name: name})
@@ -158,8 +158,8 @@ func (s *Session) Check(op Operation, kind Kind, vhost, name string) error {
 // CheckKey does the same for publishing to (op Write) or binding to (op Read) a topic exchange with the given key. It
 // does not include Check. Other types of exchange have no such permissions.
 func (s *Session) CheckKey(op Operation, vhost, exchange, key string) error {
-	if ps := s.permits; ps == nil && s.own.mayKey(op, vhost, exchange, key) ||
-		ps != nil && (ps.id.account.AllKeys || ps.repeatsKey(op, vhost, exchange, key)) {
+	if gc := s.grants; gc == nil && s.own.mayKey(op, vhost, exchange, key) ||
+		gc != nil && (gc.id.account.AllKeys || gc.repeatsKey(op, vhost, exchange, key)) {
 		return nil
 	}
 	return s.decide(Question{Kind: Topic, Op: op, Vhost: vhost, Name: exchange, Key: key})
@@ -167,10 +167,10 @@ func (s *Session) CheckKey(op Operation, vhost, exchange, key string) error {
 
 // decide is the slow part of a check. For the broker's own permissions the answer is already known to be no.
 func (s *Session) decide(q Question) error {
-	if s.permits == nil {
+	if s.grants == nil {
 		return s.refusal(q, Verdict{})
 	}
-	return s.refusal(q, s.permits.check(q))
+	return s.refusal(q, s.grants.check(q))
 }
 
 // silence has the end of a refusal for each back end that may fail.
@@ -221,7 +221,7 @@ func (s *Session) Renew(secret, vhost string) error {
 	id, refused := s.store.throttled(s.mechanism, c, Peer{Addr: s.addr}, func() (*identity, *LoginError) {
 		id, steps := s.store.backends.ask(old.link, c)
 		if id == nil {
-			return nil, &LoginError{Reason: Said(steps), Undecided: undecided(steps)}
+			return nil, &LoginError{Reason: FormatSteps(steps), Undecided: undecided(steps)}
 		}
 		return id, nil
 	})
@@ -250,7 +250,7 @@ func (s *Session) replace(id *identity, vhost string) error {
 			return s.notRenewed(v.Reason)
 		}
 	}
-	s.become(id)
+	s.setIdentity(id)
 	return nil
 }
 

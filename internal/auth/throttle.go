@@ -319,7 +319,8 @@ func (s *Store) throttled(
 		t.leaveSlot(a, connected)
 	}
 	unchecked := func(why string) *LoginError {
-		return refuse(mechanism, Shown(c.Name), fmt.Sprintf("user '%s' - password not checked: %s", Shown(c.Name), why))
+		name := SafeName(c.Name)
+		return refuse(mechanism, name, fmt.Sprintf("user '%s' - password not checked: %s", name, why))
 	}
 	switch {
 	case a.rejected:
@@ -343,7 +344,7 @@ func (s *Store) throttled(
 		err.Throttled = a.rejected || a.delay+err.Delay > 0
 		if err.Throttled && t.worthLogging(now) {
 			s.backends.log.Warn("too many failed logins: further ones are slowed down",
-				"user", Shown(c.Name), "address", p.Addr.String())
+				"user", SafeName(c.Name), "address", p.Addr.String())
 		}
 	}
 	return id, err

@@ -100,7 +100,7 @@ const worldNodes = 3
 func (w *world) member(id mirror.NodeID) *member {
 	m := &member{w: w, id: id, table: new(mirror.Table)}
 	for n := range worldNodes {
-		m.table.Boot(mirror.Member{Node: mirror.NodeID(n + 1), Boot: 1}, mirror.Disk, mirror.Past{Clean: true})
+		m.table.Boot(mirror.Member{Node: mirror.NodeID(n + 1), Boot: 1}, mirror.Disk, mirror.BootInfo{Clean: true})
 	}
 	m.b = m.broker()
 	return m
@@ -351,7 +351,7 @@ func TestSameEverywhere(t *testing.T) {
 				func(a Agreed, t *mirror.Table, p Placement) { t.Down(2); a.Down(2, p) },
 				func(a Agreed, t *mirror.Table, p Placement) {
 					n := mirror.Member{Node: 2, Boot: 2}
-					t.Boot(n, mirror.Disk, mirror.Past{Clean: true})
+					t.Boot(n, mirror.Disk, mirror.BootInfo{Clean: true})
 					a.Restarted(n, p)
 				},
 			} {

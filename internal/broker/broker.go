@@ -95,7 +95,7 @@ func New(opt Options) *Broker {
 		b.opt.Cluster, b.serving = &forgetful{b: b}, true
 	}
 	b.solo, _ = b.opt.Cluster.(Solo)
-	b.opt.Users.Share(b.shareUsers)
+	b.opt.Users.SetProposer(b.shareUsers)
 	b.global.tell = opt.Changed
 	b.global.Store(&map[string]any{})
 	b.SetMaxima(Maxima{Connections: config.Unlimited})

@@ -18,7 +18,7 @@ import (
 // A disk is the log of a single node in a directory.
 type disk struct {
 	dir string
-	*consensus.Solo
+	*consensus.Standalone
 }
 
 func (*disk) Self() mirror.NodeID                        { return 0 }
@@ -50,11 +50,11 @@ func restartedWith(t testing.TB, d *disk, opt Options) *Broker {
 	t.Helper()
 	opt.Cluster = d
 	b := New(opt)
-	solo, err := consensus.OpenSolo(d.dir, b.Agreed(), b.opt.Log)
+	solo, err := consensus.OpenStandalone(d.dir, b.Agreed(), b.opt.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.Solo = solo
+	d.Standalone = solo
 	t.Cleanup(func() {
 		b.Stop()
 		solo.Close()

@@ -20,7 +20,7 @@ import (
 func (w *world) found(t *testing.T, d *disk) {
 	t.Helper()
 	for _, m := range w.nodes {
-		solo, err := consensus.OpenSolo(d.killed(t).dir, m.b.Agreed(), m.b.opt.Log)
+		solo, err := consensus.OpenStandalone(d.killed(t).dir, m.b.Agreed(), m.b.opt.Log)
 		if err != nil {
 			t.Fatal(err)
 		}

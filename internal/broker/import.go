@@ -86,7 +86,7 @@ func (b *Broker) merge(user string, strict bool, f func(*merger) error) ([]error
 // try calls f to prepare a plan, on any goroutine. The definitions may change before the plan is executed.
 func (m *merger) try(f func(*merger) error) error {
 	m.plan, m.drafts = new(snapshot), make(map[string]*draft)
-	return m.b.Users().Try(func(users *auth.Draft) error {
+	return m.b.Users().DryRun(func(users *auth.Draft) error {
 		m.users = users
 		err := f(m)
 		m.plan.users = users.Entries()
@@ -98,7 +98,7 @@ func (m *merger) try(f func(*merger) error) error {
 func (m *merger) run(f func(*merger) error) error {
 	b := m.b
 	m.drafts = make(map[string]*draft)
-	err := b.Users().Together(func(users *auth.Draft) error {
+	err := b.Users().Update(func(users *auth.Draft) error {
 		m.users = users
 		err := f(m)
 		if err == nil {

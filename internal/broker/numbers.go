@@ -54,7 +54,7 @@ func (n *numbers) init(syncTimes *stats.Histogram) {
 	n.syncTimes = stats.NewTimes(syncTimes, pastOfNode)
 	// The buckets are those of RabbitMQ.
 	n.messageSizes = stats.NewHistogram(100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
-	n.Turn(clock.Now())
+	n.Advance(clock.Now())
 }
 
 // A source is a function that records an object's numbers.
@@ -109,20 +109,22 @@ func (b *Broker) Turn(now time.Time, levels *stats.Values) {
 	n.Active(n.node)
 	n.Sample(n.confirmTimes)
 	n.Sample(n.syncTimes)
-	n.Collector.Turn(now)
+	n.Collector.Advance(now)
 }
 
 // ForgetPast deletes the history of all statistics, but not their present values.
 func (b *Broker) ForgetPast() { b.numbers.Forget() }
 
 // Numbers returns the node's totals since its start.
-func (b *Broker) Numbers() stats.Look {
+func (b *Broker) Numbers() stats.Snapshot {
 	b.numbers.Active(b.numbers.node)
 	return b.numbers.look(b.numbers.node)
 }
 
 // NumbersOfType returns the totals of all queues of a type.
-func (b *Broker) NumbersOfType(t queue.Type) stats.Look { return b.numbers.look(b.numbers.types[t]) }
+func (b *Broker) NumbersOfType(t queue.Type) stats.Snapshot {
+	return b.numbers.look(b.numbers.types[t])
+}
 
 // Missed counts the messages that consumers of streams have missed, see queue.Counters. They are rare, and have no
 // history.
@@ -152,13 +154,13 @@ func (b *Broker) Plain() Plain {
 }
 
 // look collects all changes and returns the numbers of m.
-func (n *numbers) look(m *stats.Member) stats.Look {
+func (n *numbers) look(m *stats.Member) stats.Snapshot {
 	n.Collect()
-	return m.Look(n.Now())
+	return m.Snapshot(n.Now())
 }
 
 // Numbers returns the vhost's totals since it was opened.
-func (v *VHost) Numbers() stats.Look { return v.broker.numbers.look(v.numbers) }
+func (v *VHost) Numbers() stats.Snapshot { return v.broker.numbers.look(v.numbers) }
 
 // Sum adds a change to the totals of the vhost and the node.
 func (v *VHost) Sum(change *stats.Values) { v.sum(change, &v.broker.numbers.amqp) }
@@ -285,16 +287,16 @@ func (q *Queue) record(st *queue.Stats) {
 }
 
 // Numbers returns the present numbers of the queue. It does not wait for the queue.
-func (q *Queue) Numbers() stats.Look {
+func (q *Queue) Numbers() stats.Snapshot {
 	st := q.Look()
 	return q.NumbersOf(&st)
 }
 
 // NumbersOf does the same as Numbers, for callers that have already called Look.
-func (q *Queue) NumbersOf(st *queue.Stats) stats.Look {
-	l := stats.Look{Now: q.vhost.broker.numbers.Now()}
+func (q *Queue) NumbersOf(st *queue.Stats) stats.Snapshot {
+	l := stats.Snapshot{Now: q.vhost.broker.numbers.Now()}
 	if m := q.numbers.Load(); m != nil {
-		l = m.Look(l.Now)
+		l = m.Snapshot(l.Now)
 	}
 	l.Values = QueueValues(st)
 	return l
@@ -302,7 +304,7 @@ func (q *Queue) NumbersOf(st *queue.Stats) stats.Look {
 
 // Capacity returns the share of the last interval in which a consumer could accept messages, RabbitMQ's
 // consumer_capacity. l and st must belong to the same queue.
-func Capacity(l *stats.Look, st *queue.Stats) float64 {
+func Capacity(l *stats.Snapshot, st *queue.Stats) float64 {
 	switch {
 	case st.Consumers == 0:
 		return 0

@@ -100,7 +100,7 @@ func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue
 		marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
 		list = append(list, store.Range{From: m.Seq, To: m.Seq})
 	}
-	j := mirror.OpenJournal(marks, 1, log.Last())
+	j := mirror.OpenIndexMap(marks, 1, log.Last())
 	doubtful := doubtfulIn(log, found)
 	for _, v := range j.Stored(math.MaxUint64, 0) {
 		outside(doubtful, v.From, v.To, func(from, to uint64) { list = append(list, store.Range{From: from, To: to}) })

@@ -71,15 +71,15 @@ func (t *traffic) collect() {
 }
 
 // ExchangeNumbers returns the statistics of the exchange called name.
-func (v *VHost) ExchangeNumbers(name string) stats.Look {
+func (v *VHost) ExchangeNumbers(name string) stats.Snapshot {
 	v.traffics.mu.Lock()
 	t := v.traffics.byName[name]
 	v.traffics.mu.Unlock()
 	now := v.broker.numbers.Now()
 	if t == nil {
-		return stats.Look{Now: now}
+		return stats.Snapshot{Now: now}
 	}
-	l := t.member.Look(now)
+	l := t.member.Snapshot(now)
 	l.Values = t.values()
 	return l
 }

@@ -117,7 +117,7 @@ func (o *deleteVHost) code(c *codec) { c.string(&o.name) }
 
 func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	var v *VHost
-	err := b.Users().Together(func(d *auth.Draft) error {
+	err := b.Users().Update(func(d *auth.Draft) error {
 		d.DeleteVhost(o.name)
 		v, _ = b.VHost(o.name)
 		if v == nil {

@@ -13,16 +13,16 @@ import (
 // The body of a call's frame consists of its type, a number chosen by the asking end, and the question, answer or
 // error.
 const (
-	question = iota
-	answer
-	failure // error returned by the other end's handler, as text
-	cancel  // the asking end no longer waits
+	callRequest = iota
+	callResponse
+	callFailure // error returned by the other end's handler, as text
+	callCancel  // the asking end no longer waits
 )
 
 const callHeader = 1 + 8
 
-// maxAsked is the maximum number of unanswered questions to a peer.
-const maxAsked = 4096
+// maxPending is the maximum number of unanswered questions to a peer.
+const maxPending = 4096
 
 // A callError is the error returned by the other node's handler.
 type callError string
@@ -62,7 +62,7 @@ func (l *link) ask(ctx context.Context, body []byte) ([]byte, error) {
 		c.mu.Unlock()
 		return nil, ErrNoLink
 	}
-	if len(c.asked) >= maxAsked {
+	if len(c.asked) >= maxPending {
 		c.mu.Unlock()
 		return nil, ErrBehind
 	}
@@ -72,7 +72,7 @@ func (l *link) ask(ctx context.Context, body []byte) ([]byte, error) {
 	c.mu.Unlock()
 
 	// Copy the body, because the caller may reuse it when ctx ends, perhaps before the frame is written.
-	frame := append(appendCall(make([]byte, 0, callHeader+len(body)), question, number), body...)
+	frame := append(appendCall(make([]byte, 0, callHeader+len(body)), callRequest, number), body...)
 	if err := l.sendCall(ctx, frame); err != nil {
 		c.mu.Lock()
 		delete(c.asked, number)
@@ -83,7 +83,7 @@ func (l *link) ask(ctx context.Context, body []byte) ([]byte, error) {
 	case r := <-got:
 		return r.body, r.err
 	case <-ctx.Done():
-		l.send(call, [][]byte{appendCall(nil, cancel, number)}, nil) // if this fails, the answer is ignored
+		l.send(call, [][]byte{appendCall(nil, callCancel, number)}, nil) // if this fails, the answer is ignored
 		return nil, ctx.Err()
 	}
 }
@@ -96,7 +96,7 @@ func (l *link) sendCall(ctx context.Context, frame []byte) error {
 			return err
 		}
 		select {
-		case <-l.roomy(call):
+		case <-l.awaitRoom(call):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -113,30 +113,30 @@ func (l *link) called(body []byte, b *amqp.Buffer) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch what {
-	case question:
+	case callRequest:
 		if c.answers[number] != nil {
 			return fmt.Errorf("duplicate call %d", number)
 		}
-		if len(c.answers) >= maxAsked {
-			return fmt.Errorf("more than %d concurrent calls", maxAsked)
+		if len(c.answers) >= maxPending {
+			return fmt.Errorf("more than %d concurrent calls", maxPending)
 		}
 		ctx, stop := context.WithCancel(context.Background())
 		c.answers[number] = stop
 		b.Retain(1)
 		c.served.Add(1)
 		go l.serve(ctx, number, rest, b) // ends when the handler returns; ctx ends with the link
-	case answer, failure:
+	case callResponse, callFailure:
 		got := c.asked[number]
 		if got == nil {
 			return nil // nobody waits any more
 		}
 		delete(c.asked, number)
-		if what == failure {
+		if what == callFailure {
 			got <- result{err: callError(rest)}
 		} else {
 			got <- result{body: append([]byte{}, rest...)}
 		}
-	case cancel:
+	case callCancel:
 		if stop := c.answers[number]; stop != nil {
 			stop()
 		}
@@ -152,9 +152,9 @@ func (l *link) serve(ctx context.Context, number uint64, body []byte, b *amqp.Bu
 	if err == nil && len(reply) > MaxFrame-callHeader {
 		err = fmt.Errorf("answer of %d bytes too large for a link between nodes", len(reply))
 	}
-	what := byte(answer)
+	what := byte(callResponse)
 	if err != nil {
-		what, reply = failure, []byte(err.Error())
+		what, reply = callFailure, []byte(err.Error())
 	}
 	frame := append(appendCall(make([]byte, 0, callHeader+len(reply)), what, number), reply...)
 	b.Release(1)

@@ -102,25 +102,25 @@ func (s *consensusStreams) Dial(address raft.ServerAddress, timeout time.Duratio
 	}
 	ctx, stop := context.WithTimeout(s.ctx, timeout)
 	defer stop()
-	conn, _, err := s.n.reach(ctx, id, forConsensus)
+	conn, _, err := s.n.dialNode(ctx, id, forConsensus)
 	return s.add(conn, err)
 }
 
-// An inlet is a net.Listener for greeted connections, for libraries that accept connections themselves.
-type inlet struct {
+// An connQueue is a net.Listener for greeted connections, for libraries that accept connections themselves.
+type connQueue struct {
 	conns chan net.Conn
 	done  chan struct{}
 	once  *sync.Once
 }
 
-func newInlet() inlet {
-	return inlet{make(chan net.Conn), make(chan struct{}), new(sync.Once)}
+func newConnQueue() connQueue {
+	return connQueue{make(chan net.Conn), make(chan struct{}), new(sync.Once)}
 }
 
 // put waits until the connection is accepted. It closes the connection after a time limit, because then the component
 // for it is not running.
-func (i inlet) put(c net.Conn) {
-	late := time.NewTimer(greetingTimeout)
+func (i connQueue) put(c net.Conn) {
+	late := time.NewTimer(handshakeTimeout)
 	defer late.Stop()
 	select {
 	case i.conns <- c:
@@ -131,7 +131,7 @@ func (i inlet) put(c net.Conn) {
 	}
 }
 
-func (i inlet) Accept() (net.Conn, error) {
+func (i connQueue) Accept() (net.Conn, error) {
 	select {
 	case c := <-i.conns:
 		return c, nil
@@ -140,7 +140,7 @@ func (i inlet) Accept() (net.Conn, error) {
 	}
 }
 
-func (i inlet) close() { i.once.Do(func() { close(i.done) }) }
+func (i connQueue) close() { i.once.Do(func() { close(i.done) }) }
 
 // LibraryLogger returns a logger for hashicorp's libraries that writes to Warren's log.
 func LibraryLogger(log *slog.Logger, name string) hclog.Logger {

@@ -12,7 +12,7 @@ import (
 type Kind uint8
 
 const (
-	beat      Kind = iota // heartbeat, without a body
+	heartbeat Kind = iota // heartbeat, without a body
 	Consensus             // between nodes and the consensus group's leader, in addition to the group's own connections
 	call                  // see calls.go
 	Queue                 // publishes, deliveries and acknowledgements for queues that another node leads

@@ -12,7 +12,7 @@ import (
 func FuzzFrames(f *testing.F) {
 	one := append(appendHeader(nil, Queue, 5), "hello"...)
 	f.Add(one)
-	f.Add(append(appendHeader(one, beat, 0), one...))
+	f.Add(append(appendHeader(one, heartbeat, 0), one...))
 	f.Add(one[:7])
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 1})
 	f.Add([]byte{0, 0, 0, 0, byte(kinds)})

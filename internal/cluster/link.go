@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	beatEvery = 250 * time.Millisecond // interval of heartbeats
-	silence   = time.Second            // time without any data after which the link is broken
+	heartbeatEvery = 250 * time.Millisecond // interval of heartbeats
+	readTimeout    = time.Second            // time without any data after which the link is broken
 
 	// spliceFrom is the size in bytes from which parts of a frame are written without being copied.
 	spliceFrom = 4 << 10
@@ -43,10 +43,10 @@ type link struct {
 	ctx    context.Context // ends when the link breaks
 	cancel context.CancelFunc
 
-	wake  chan struct{} // capacity 1: wakes the writer
-	done  chan struct{} // closed after Unlinked
-	calls calls
-	lane  atomic.Pointer[link] // nil if there is none at the moment; a lane itself has none
+	wake    chan struct{} // capacity 1: wakes the writer
+	done    chan struct{} // closed after Unlinked
+	calls   calls
+	control atomic.Pointer[link] // nil if there is none at the moment; a lane itself has none
 
 	mu      sync.Mutex    // guards the fields below; held for an append or a swap
 	why     error         // reason for the break; nil: not broken
@@ -155,8 +155,8 @@ func (b *batch) reset() {
 	}
 }
 
-// roomy returns a channel that is closed when it is worth trying again to send a frame of kind k.
-func (l *link) roomy(k Kind) <-chan struct{} {
+// awaitRoom returns a channel that is closed when it is worth trying again to send a frame of kind k.
+func (l *link) awaitRoom(k Kind) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.why != nil || l.waiting[k] == 0 {
@@ -172,7 +172,7 @@ var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c
 
 // write is the link's writer. It writes all buffered frames with one writev at a time, and ends when the link breaks.
 func (l *link) write() {
-	due := time.NewTimer(pulse.Until(beatEvery))
+	due := time.NewTimer(pulse.Until(heartbeatEvery))
 	defer due.Stop()
 	mine := new(batch)
 	ended := l.ctx.Done()
@@ -186,7 +186,7 @@ func (l *link) write() {
 		case <-l.wake:
 		case <-due.C:
 			beats = true
-			due.Reset(pulse.Until(beatEvery))
+			due.Reset(pulse.Until(heartbeatEvery))
 		}
 		l.mu.Lock()
 		if l.why != nil {
@@ -196,7 +196,7 @@ func (l *link) write() {
 		mine, l.out = l.out, mine
 		l.mu.Unlock()
 		if beats && len(mine.short) == 0 {
-			mine.short = appendHeader(mine.short, beat, 0)
+			mine.short = appendHeader(mine.short, heartbeat, 0)
 		}
 		vector = mine.vector(vector[:0])
 		err := pace.write(vector)
@@ -240,17 +240,17 @@ func (l *link) end(why error) {
 	if !first {
 		return
 	}
-	if below := carrierOf(l.conn); below != nil {
+	if below := rawConnOf(l.conn); below != nil {
 		below.Close() // a TLS connection would try to send a closing alert first, which may take seconds
 	}
 	l.conn.Close()
-	if lane := l.lane.Load(); lane != nil {
-		lane.end(why)
+	if control := l.control.Load(); control != nil {
+		control.end(why)
 	}
 }
 
 // run is the link's reader, and ends with the link. unlist is called when the link makes no more calls of the handler.
-func (l *link) run(unlist func()) {
+func (l *link) run(unregister func()) {
 	written := make(chan struct{})
 	go func() { // ends when the link breaks
 		defer close(written)
@@ -262,27 +262,27 @@ func (l *link) run(unlist func()) {
 	l.out.reset() // nothing is added after the end
 	l.calls.end()
 	l.handler.Unlinked(l.peer, l.why)
-	unlist()
+	unregister()
 	close(l.done)
 	l.calls.served.Wait()
 }
 
 func (l *link) read() error {
-	if below := carrierOf(l.conn); below != nil {
+	if below := rawConnOf(l.conn); below != nil {
 		below.readAhead()
 	}
-	frames := newFrameReader(patient{l.conn}, MaxFrame)
+	frames := newFrameReader(deadlineReader{l.conn}, MaxFrame)
 	defer frames.close()
 	for {
 		k, body, err := frames.next()
 		if err != nil {
 			if errors.Is(err, os.ErrDeadlineExceeded) {
-				return fmt.Errorf("other node silent for %v", silence)
+				return fmt.Errorf("other node silent for %v", readTimeout)
 			}
 			return fmt.Errorf("read from the other node: %w", err)
 		}
 		switch k {
-		case beat:
+		case heartbeat:
 		case call:
 			if err := l.called(body, frames.b); err != nil {
 				return err
@@ -293,13 +293,14 @@ func (l *link) read() error {
 	}
 }
 
-// A patient reads from a peer that must send something, at least a part of a frame, at regular intervals. It divides
-// the time limit into two reads: if this process was suspended, the first one may time out although data are there.
-type patient struct{ conn net.Conn }
+// A deadlineReader reads from a peer that must send something, at least a part of a frame, at regular intervals. It
+// divides the time limit into two reads: if this process was suspended, the first one may time out although data are
+// there.
+type deadlineReader struct{ conn net.Conn }
 
-func (p patient) Read(b []byte) (n int, err error) {
+func (p deadlineReader) Read(b []byte) (n int, err error) {
 	for range 2 {
-		if err := p.conn.SetReadDeadline(time.Now().Add(silence / 2)); err != nil {
+		if err := p.conn.SetReadDeadline(time.Now().Add(readTimeout / 2)); err != nil {
 			return 0, err
 		}
 		n, err = p.conn.Read(b)

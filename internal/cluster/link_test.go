@@ -105,7 +105,7 @@ func connect(t *testing.T, to node, self Identity) (net.Conn, error) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	g := greeter{key: proof, self: func() Identity { return self }, version: Version, oldest: oldestVersion}
+	g := handshaker{key: proof, self: func() Identity { return self }, version: Version, oldest: oldestVersion}
 	c, _, err := g.dial(t.Context(), conn, false, forLink, nil)
 	return c, err
 }
@@ -201,7 +201,7 @@ func TestHeartbeats(t *testing.T) {
 		l.run(func() {})
 		r.expect(t, "linked", ID{1})
 		e := r.expect(t, "unlinked", ID{1})
-		if time.Since(began) != silence || !strings.Contains(e.why.Error(), "silent") {
+		if time.Since(began) != readTimeout || !strings.Contains(e.why.Error(), "silent") {
 			t.Errorf("given up after %v: %v", time.Since(began), e.why)
 		}
 	})
@@ -226,7 +226,7 @@ func TestBehind(t *testing.T) {
 		if err := send(Consensus); err != nil {
 			t.Errorf("another kind is refused, too: %v", err)
 		}
-		room := l.roomy(Mirror)
+		room := l.awaitRoom(Mirror)
 		synctest.Wait()
 		select {
 		case <-room:

@@ -48,7 +48,7 @@ func (n *Net) Link(id ID, address string) {
 	if p.stop == nil && n.self.Node.less(id) {
 		ctx, stop := context.WithCancel(n.ctx)
 		p.stop = stop
-		n.tasks.Go(func() { n.keep(ctx, id, p) }) // ends with Unlink or Close
+		n.tasks.Go(func() { n.keepLinked(ctx, id, p) }) // ends with Unlink or Close
 	}
 }
 
@@ -115,7 +115,7 @@ func (n *Net) Room(to ID, k Kind) <-chan struct{} {
 	if l == nil {
 		return closed
 	}
-	return l.roomy(k)
+	return l.awaitRoom(k)
 }
 
 // Call sends a question to a node and waits for the answer. An error of the node's handler arrives as its text.
@@ -148,7 +148,7 @@ func (n *Net) Ended(ctx context.Context, who Identity) bool {
 	}
 	address := p.address
 	n.mu.Unlock()
-	now, err := n.Ask(ctx, address)
+	now, err := n.Identify(ctx, address)
 	return errors.Is(err, syscall.ECONNREFUSED) || err == nil && now.Node == who.Node && now.Start > who.Start
 }
 
@@ -171,8 +171,8 @@ func (n *Net) peer(id ID) *peer {
 	return p
 }
 
-// keep keeps a node linked by dialing it.
-func (n *Net) keep(ctx context.Context, id ID, p *peer) {
+// keepLinked keeps a node linked by dialing it.
+func (n *Net) keepLinked(ctx context.Context, id ID, p *peer) {
 	if n.awaitRelease(ctx) != nil {
 		return
 	}
@@ -182,8 +182,8 @@ func (n *Net) keep(ctx context.Context, id ID, p *peer) {
 		if err == nil {
 			pause, said = firstPause, ""
 			linked, stop := context.WithCancel(ctx)
-			n.tasks.Go(func() { n.keepLane(linked, l) }) // ends with the link
-			l.run(func() { n.unlist(l) })
+			n.tasks.Go(func() { n.keepControl(linked, l) }) // ends with the link
+			l.run(func() { n.unregister(l) })
 			stop()
 		} else if ctx.Err() == nil && err.Error() != said {
 			said = err.Error()
@@ -201,15 +201,15 @@ func (n *Net) keep(ctx context.Context, id ID, p *peer) {
 }
 
 func (n *Net) dial(ctx context.Context, id ID) (*link, error) {
-	conn, who, err := n.reach(ctx, id, forLink)
+	conn, who, err := n.dialNode(ctx, id, forLink)
 	if err != nil {
 		return nil, err
 	}
-	return n.take(ctx, who, conn)
+	return n.register(ctx, who, conn)
 }
 
-// reach opens a connection to a node. It fails if a different node answers at the address.
-func (n *Net) reach(ctx context.Context, id ID, what purpose) (net.Conn, Identity, error) {
+// dialNode opens a connection to a node. It fails if a different node answers at the address.
+func (n *Net) dialNode(ctx context.Context, id ID, what purpose) (net.Conn, Identity, error) {
 	address := n.Address(id)
 	if address == "" {
 		return nil, Identity{}, fmt.Errorf("address of node %s unknown", id)
@@ -222,10 +222,10 @@ func (n *Net) reach(ctx context.Context, id ID, what purpose) (net.Conn, Identit
 	})
 }
 
-// take makes a connection the link to a node. If there is a link already, the other node has abandoned it and this one
-// has not noticed yet; take ends it first, so that its last calls of the handler precede those of the new link. ctx
+// register makes a connection the link to a node. If there is a link already, the other node has abandoned it and this
+// one has not noticed yet; take ends it first, so that its last calls of the handler precede those of the new link. ctx
 // ends when no link to the node is wanted any more.
-func (n *Net) take(ctx context.Context, who Identity, conn net.Conn) (*link, error) {
+func (n *Net) register(ctx context.Context, who Identity, conn net.Conn) (*link, error) {
 	l := newLink(who, conn, n.options.Handler, n.options.Waiting)
 	for {
 		n.mu.Lock()
@@ -233,7 +233,7 @@ func (n *Net) take(ctx context.Context, who Identity, conn net.Conn) (*link, err
 		old := p.link
 		err := p.last.checkSuccessor(who, old != nil)
 		if err == nil {
-			err = n.self.meets(who) // SetCluster may have been called since the greeting
+			err = n.self.checkPeer(who) // SetCluster may have been called since the greeting
 		}
 		if err == nil {
 			err = ctx.Err()
@@ -254,8 +254,8 @@ func (n *Net) take(ctx context.Context, who Identity, conn net.Conn) (*link, err
 	}
 }
 
-// unlist removes a link that has ended and makes no more calls of the handler.
-func (n *Net) unlist(l *link) {
+// unregister removes a link that has ended and makes no more calls of the handler.
+func (n *Net) unregister(l *link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.peers[l.peer.Node]

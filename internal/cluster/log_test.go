@@ -15,7 +15,7 @@ func TestStrangersFillNoLog(t *testing.T) {
 	n := &Net{refusals: map[string]time.Time{}}
 	warned := 0
 	for i := range 10 * maxRefusals {
-		if n.news(fmt.Sprint("refusal ", i)) {
+		if n.shouldWarn(fmt.Sprint("refusal ", i)) {
 			warned++
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Facts are information that a node publishes about itself. They may be seconds old, so no decisions depend on them.
-type Facts struct {
+// Metadata are information that a node publishes about itself. They may be seconds old, so no decisions depend on them.
+type Metadata struct {
 	Name    string  `json:"n,omitempty"` // display name: rabbit@host
 	Role    string  `json:"r,omitempty"` // disk, ram or witness
 	Version string  `json:"v,omitempty"` // of Warren
@@ -29,7 +29,7 @@ type Facts struct {
 type Member struct {
 	ID      ID
 	Address string // of the node's Net
-	Facts
+	Metadata
 }
 
 // Members is the list of nodes that seem to be alive, maintained by memberlist's gossip. The Net keeps links to all of
@@ -39,9 +39,9 @@ type Members struct {
 	list    *memberlist.Memberlist
 	changed chan struct{} // capacity 1
 
-	mu    sync.Mutex    // guards the fields below
-	facts []byte        // encoded Facts of this node
-	alive map[ID]Member // copied from memberlist's notifications, because its own list may change while it is read
+	mu       sync.Mutex    // guards the fields below
+	metadata []byte        // encoded Facts of this node
+	alive    map[ID]Member // copied from memberlist's notifications, because its own list may change while it is read
 }
 
 // updateTimeout is the maximum time that SetFacts waits until another node has received the update.
@@ -49,9 +49,9 @@ const updateTimeout = 5 * time.Second
 
 // OpenMembers starts with this node only; see Join. advertise is the address for other nodes. If it is nil, the address
 // on which the Net listens is used, or the machine's first one.
-func OpenMembers(n *Net, facts Facts, advertise net.IP) (*Members, error) {
+func OpenMembers(n *Net, meta Metadata, advertise net.IP) (*Members, error) {
 	m := &Members{n: n, changed: make(chan struct{}, 1), alive: map[ID]Member{}}
-	if err := m.encode(facts); err != nil {
+	if err := m.encode(meta); err != nil {
 		return nil, err
 	}
 	c := memberlist.DefaultLANConfig()
@@ -81,7 +81,7 @@ func (m *Members) Join(ctx context.Context, addresses []string) error {
 	joined := false
 	for _, a := range addresses {
 		// Ask first, since only Ask returns the reason for a refusal.
-		if _, err := m.n.Ask(ctx, a); err != nil {
+		if _, err := m.n.Identify(ctx, a); err != nil {
 			if err != ErrSelf {
 				faults = append(faults, fmt.Errorf("%s: %w", a, err))
 			}
@@ -112,17 +112,17 @@ func (m *Members) All() []Member {
 	return slices.SortedFunc(maps.Values(m.alive), func(a, b Member) int { return slices.Compare(a.ID[:], b.ID[:]) })
 }
 
-// SetFacts publishes new facts. Call it after Net.SetCluster too.
-func (m *Members) SetFacts(facts Facts) error {
-	if err := m.encode(facts); err != nil {
+// SetMetadata publishes new facts. Call it after Net.SetCluster too.
+func (m *Members) SetMetadata(meta Metadata) error {
+	if err := m.encode(meta); err != nil {
 		return err
 	}
 	return m.list.UpdateNode(updateTimeout)
 }
 
-func (m *Members) encode(facts Facts) error {
-	facts.Cluster = m.n.Self().Cluster
-	b, err := json.Marshal(facts)
+func (m *Members) encode(meta Metadata) error {
+	meta.Cluster = m.n.Self().Cluster
+	b, err := json.Marshal(meta)
 	if err == nil && len(b) > memberlist.MetaMaxSize {
 		err = fmt.Errorf("the facts about this node take %d bytes, the limit is %d", len(b), memberlist.MetaMaxSize)
 	}
@@ -131,7 +131,7 @@ func (m *Members) encode(facts Facts) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.facts = b
+	m.metadata = b
 	return nil
 }
 
@@ -149,7 +149,7 @@ func member(n *memberlist.Node) (m Member, err error) {
 		return m, err
 	}
 	m.Address = n.Address()
-	return m, json.Unmarshal(n.Meta, &m.Facts)
+	return m, json.Unmarshal(n.Meta, &m.Metadata)
 }
 
 // gossip implements memberlist's callbacks. They run while memberlist holds its locks, so they must not call its
@@ -159,7 +159,7 @@ type gossip Members
 func (g *gossip) NodeMeta(int) []byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.facts
+	return g.metadata
 }
 
 func (g *gossip) NotifyJoin(n *memberlist.Node) {
@@ -201,7 +201,7 @@ func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 	if m.ID == self.Node {
 		return nil
 	}
-	return self.meets(Identity{Node: m.ID, Cluster: m.Cluster})
+	return self.checkPeer(Identity{Node: m.ID, Cluster: m.Cluster})
 }
 
 func (g *gossip) NotifyConflict(one, other *memberlist.Node) {

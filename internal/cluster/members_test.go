@@ -12,7 +12,7 @@ import (
 
 func open(t *testing.T, n node, name string) *Members {
 	t.Helper()
-	m, err := OpenMembers(n.Net, Facts{Name: name, Role: "disk"}, nil)
+	m, err := OpenMembers(n.Net, Metadata{Name: name, Role: "disk"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func TestMembers(t *testing.T) {
 			}
 		}
 	}
-	if err := members[2].SetFacts(Facts{Name: "rabbit@2", Role: "witness"}); err != nil {
+	if err := members[2].SetMetadata(Metadata{Name: "rabbit@2", Role: "witness"}); err != nil {
 		t.Fatal(err)
 	}
 	members[0].until(func(all []Member) bool {

@@ -62,26 +62,26 @@ type Options struct {
 }
 
 const (
-	defaultWaiting = 32 << 20
-	maxGreeting    = 64 << 10 // bytes that the dialing end may send for it, with TLS and certificates
-	maxRefusals    = 100      // different refusals logged as warnings within sayAgain
-	sayAgain       = time.Minute
+	defaultWaiting    = 32 << 20
+	maxHandshakeBytes = 64 << 10 // bytes that the dialing end may send for it, with TLS and certificates
+	maxRefusals       = 100      // different refusals logged as warnings within sayAgain
+	warnEvery         = time.Minute
 )
 
 // A Net is a node's port for other nodes, with the links to them.
 type Net struct {
-	options   Options
-	greeter   atomic.Pointer[greeter]
-	keyring   *memberlist.Keyring // for gossip
-	listener  net.Listener
-	greetings *preauth.Port  // connections that are not authenticated yet
-	packets   net.PacketConn // for gossip, on the same port
-	consensus inlet
-	gossip    inlet
-	requests  inlet
-	web       *http.Transport // for requests to other nodes
-	broken    chan struct{}   // capacity 1: see Broken
-	released  chan struct{}   // closed when links may be made
+	options    Options
+	handshaker atomic.Pointer[handshaker]
+	keyring    *memberlist.Keyring // for gossip
+	listener   net.Listener
+	handshakes *preauth.Port  // connections that are not authenticated yet
+	packets    net.PacketConn // for gossip, on the same port
+	consensus  connQueue
+	gossip     connQueue
+	requests   connQueue
+	web        *http.Transport // for requests to other nodes
+	broken     chan struct{}   // capacity 1: see Broken
+	released   chan struct{}   // closed when links may be made
 
 	ctx   context.Context // ends with Close
 	stop  context.CancelFunc
@@ -105,9 +105,9 @@ func Listen(o Options) (*Net, error) {
 	}
 	n := &Net{
 		options: o, self: o.Self, peers: map[ID]*peer{}, refusals: map[string]time.Time{},
-		consensus: newInlet(), gossip: newInlet(), requests: newInlet(), broken: make(chan struct{}, 1),
+		consensus: newConnQueue(), gossip: newConnQueue(), requests: newConnQueue(), broken: make(chan struct{}, 1),
 		keyring: new(memberlist.Keyring), released: make(chan struct{}),
-		greetings: o.Preauth.NewPort("cluster", maxGreeting),
+		handshakes: o.Preauth.NewPort("cluster", maxHandshakeBytes),
 	}
 	if !o.Held {
 		close(n.released)
@@ -185,7 +185,7 @@ func (n *Net) accept() {
 			}
 			continue
 		}
-		pending := n.greetings.Add(conn, n.greeter.Load().tls != nil, n.ctx.Done())
+		pending := n.handshakes.Add(conn, n.handshaker.Load().tls != nil, n.ctx.Done())
 		if pending == nil {
 			return
 		}
@@ -195,14 +195,14 @@ func (n *Net) accept() {
 
 // answer performs the greeting on an accepted connection, and passes it on according to its purpose.
 func (n *Net) answer(conn *preauth.Conn) {
-	c, what, from, err := n.greeter.Load().accept(n.ctx, conn, n.admit)
+	c, what, from, err := n.handshaker.Load().accept(n.ctx, conn, n.admit)
 	conn.Release()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		n.greetings.Warn("closed before the login: the greeting has not come in time", conn.RemoteAddr())
+		n.handshakes.Warn("closed before the login: the greeting has not come in time", conn.RemoteAddr())
 	}
 	if err != nil {
 		level := slog.LevelDebug
-		if (errors.As(err, new(Refused)) || err == errDowngrade) && n.news(err.Error()) {
+		if (errors.As(err, new(Refused)) || err == errDowngrade) && n.shouldWarn(err.Error()) {
 			level = slog.LevelWarn
 		}
 		n.options.Log.Log(n.ctx, level, "a connection of another node was refused",
@@ -213,21 +213,21 @@ func (n *Net) answer(conn *preauth.Conn) {
 		return
 	}
 	// Links need the TCP socket itself, for its options and for vectored writes.
-	if below := carrierOf(c); below != nil {
+	if below := rawConnOf(c); below != nil {
 		below.Conn = conn.Conn
 	} else {
 		c = conn.Conn
 	}
 	switch what {
 	case forLink:
-		if l, err := n.take(n.ctx, from, c); err == nil {
-			l.run(func() { n.unlist(l) })
+		if l, err := n.register(n.ctx, from, c); err == nil {
+			l.run(func() { n.unregister(l) })
 		}
-	case forCalls:
+	case forControl:
 		if l := n.linked(from.Node); l == nil || !l.peer.Is(from) {
 			c.Close() // the other end dials again
-		} else if _, err := c.Write(appendHeader(nil, beat, 0)); err == nil {
-			l.runLane(c)
+		} else if _, err := c.Write(appendHeader(nil, heartbeat, 0)); err == nil {
+			l.runControl(c)
 		}
 	case forConsensus:
 		n.consensus.put(c)
@@ -242,17 +242,17 @@ func (n *Net) answer(conn *preauth.Conn) {
 	}
 }
 
-// news reports whether a refusal should be logged as a warning. Refused nodes try again every second, so a repeated
-// refusal is not news for a while.
-func (n *Net) news(refusal string) bool {
+// shouldWarn reports whether a refusal should be logged as a warning. Refused nodes try again every second, so a
+// repeated refusal is not news for a while.
+func (n *Net) shouldWarn(refusal string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := time.Now()
-	if said, ok := n.refusals[refusal]; ok && now.Sub(said) < sayAgain {
+	if said, ok := n.refusals[refusal]; ok && now.Sub(said) < warnEvery {
 		return false
 	}
 	if len(n.refusals) >= maxRefusals {
-		maps.DeleteFunc(n.refusals, func(_ string, said time.Time) bool { return now.Sub(said) >= sayAgain })
+		maps.DeleteFunc(n.refusals, func(_ string, said time.Time) bool { return now.Sub(said) >= warnEvery })
 		if len(n.refusals) >= maxRefusals {
 			return false // an attacker could use a different text each time
 		}
@@ -267,7 +267,7 @@ func (n *Net) admit(what purpose, from Identity) error {
 	case forRepair:
 		return nil
 	case forLink: // the greeting must have the final number of starts
-		ctx, stop := context.WithTimeout(n.ctx, greetingTimeout)
+		ctx, stop := context.WithTimeout(n.ctx, handshakeTimeout)
 		defer stop()
 		if err := n.awaitRelease(ctx); err != nil {
 			return errors.New("the node is still checking its definitions")
@@ -296,7 +296,7 @@ func (n *Net) open(
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	defer context.AfterFunc(n.ctx, stop)()
-	g := n.greeter.Load()
+	g := n.handshaker.Load()
 	err = g.connect(ctx, address, func(ctx context.Context, conn net.Conn, plain bool) (err error) {
 		c, who, err = g.dial(ctx, conn, plain, what, fits)
 		return err
@@ -304,9 +304,10 @@ func (n *Net) open(
 	return c, who, err
 }
 
-// Ask returns the identity of the node at an address. The error explains why the two nodes cannot be in one cluster.
-func (n *Net) Ask(ctx context.Context, address string) (Identity, error) {
-	conn, who, err := n.open(ctx, address, forAsking, nil)
+// Identify returns the identity of the node at an address. The error explains why the two nodes cannot be in one
+// cluster.
+func (n *Net) Identify(ctx context.Context, address string) (Identity, error) {
+	conn, who, err := n.open(ctx, address, forIdentity, nil)
 	if err != nil {
 		return Identity{}, err
 	}

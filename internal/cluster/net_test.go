@@ -155,7 +155,7 @@ func TestSetCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.expect(t, "unlinked", b.Self().Node)
-	if _, err := b.Ask(t.Context(), a.Addr().String()); !errors.As(err, new(Refused)) {
+	if _, err := b.Identify(t.Context(), a.Addr().String()); !errors.As(err, new(Refused)) {
 		t.Errorf("nodes of two clusters: %v", err)
 	}
 }
@@ -203,7 +203,7 @@ func TestSecurity(t *testing.T) {
 		plain, secured := start(t, nil), start(t, func(o *Options) { o.Keys.TLS = made() })
 		certified := start(t, func(o *Options) { o.Keys.TLS = files })
 		for _, ends := range [][2]node{{plain, secured}, {secured, plain}, {secured, certified}, {certified, secured}} {
-			_, err := ends[0].Ask(t.Context(), ends[1].Addr().String())
+			_, err := ends[0].Identify(t.Context(), ends[1].Addr().String())
 			if err == nil || !strings.Contains(err.Error(), "TLS") {
 				t.Errorf("got %v, want a sentence about TLS", err)
 			}
@@ -228,7 +228,7 @@ func TestRefusals(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			other := start(t, tt.change)
 			for _, ends := range [][2]node{{first, other}, {other, first}} {
-				who, err := ends[0].Ask(t.Context(), ends[1].Addr().String())
+				who, err := ends[0].Identify(t.Context(), ends[1].Addr().String())
 				if tt.want == "" {
 					if err != nil || who.Node != ends[1].Self().Node {
 						t.Errorf("got %s, %v", who.Node, err)
@@ -244,13 +244,13 @@ func TestRefusals(t *testing.T) {
 		strict := start(t, func(o *Options) {
 			o.Admit = func(Identity) error { return Refused("this node was removed") }
 		})
-		_, err := first.Ask(t.Context(), strict.Addr().String())
+		_, err := first.Identify(t.Context(), strict.Addr().String())
 		if err == nil || err.Error() != "this node was removed" {
 			t.Errorf("got %v", err)
 		}
 	})
 	t.Run("itself", func(t *testing.T) {
-		if _, err := first.Ask(t.Context(), first.Addr().String()); err != ErrSelf {
+		if _, err := first.Identify(t.Context(), first.Addr().String()); err != ErrSelf {
 			t.Errorf("got %v, want %v", err, ErrSelf)
 		}
 	})
@@ -275,9 +275,10 @@ func TestVersions(t *testing.T) {
 		{"too old to answer", [2]uint16{3, 2}, [2]uint16{1, 1}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			greeter := func(v [2]uint16) *greeter {
+			greeter := func(v [2]uint16) *handshaker {
 				self := identity(t, t.TempDir())
-				return &greeter{key: []byte(secret), self: func() Identity { return self }, version: v[0], oldest: v[1]}
+				return &handshaker{key: []byte(secret), self: func() Identity { return self },
+					version: v[0], oldest: v[1]}
 			}
 			// created before the greeting's timeout begins, because they write to the disk
 			dials, accepts := greeter(tt.dialed), greeter(tt.accepted)
@@ -287,7 +288,7 @@ func TestVersions(t *testing.T) {
 				_, _, _, err := accepts.accept(t.Context(), there, func(purpose, Identity) error { return nil })
 				accepted <- err
 			}()
-			_, _, err := dials.dial(t.Context(), here, false, forAsking, nil)
+			_, _, err := dials.dial(t.Context(), here, false, forIdentity, nil)
 			for _, err := range []error{err, <-accepted} {
 				const tooOld = "start all of them with the same version"
 				if tt.fits != (err == nil) || err != nil && !strings.Contains(err.Error(), tooOld) {
@@ -305,8 +306,8 @@ func TestCheckVersions(t *testing.T) {
 	addresses := []string{freeport.Addr(), freeport.Addr()}
 	first := make(chan error, 1)
 	go func() { first <- CheckVersions(t.Context(), Keys{}, addresses[0], addresses, time.Hour) }() // ends with second
-	g := &greeter{version: Version, oldest: oldestVersion}
-	for answered, own := false, g.hail(forAsking); !answered; {
+	g := &handshaker{version: Version, oldest: oldestVersion}
+	for answered, own := false, g.hello(forIdentity); !answered; {
 		select {
 		case err := <-first:
 			t.Fatalf("a node that is alone does not wait: %v", err)
@@ -318,9 +319,9 @@ func TestCheckVersions(t *testing.T) {
 	if err := <-first; err != nil {
 		t.Errorf("beside the same version: %v", err)
 	}
-	old := *second.greeter.Load()
+	old := *second.handshaker.Load()
 	old.version, old.oldest = 2, 2
-	second.greeter.Store(&old)
+	second.handshaker.Store(&old)
 	if err := CheckVersions(t.Context(), Keys{}, addresses[0], addresses, 0); !errors.As(err, new(Refused)) {
 		t.Errorf("beside an earlier version: %v", err)
 	}
@@ -347,9 +348,9 @@ func TestSilentStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()
 		defer there.Close()
-		g := greeter{key: []byte(secret), version: Version, oldest: oldestVersion}
+		g := handshaker{key: []byte(secret), version: Version, oldest: oldestVersion}
 		began := time.Now()
-		if _, _, _, err := g.accept(t.Context(), here, nil); err == nil || time.Since(began) != greetingTimeout {
+		if _, _, _, err := g.accept(t.Context(), here, nil); err == nil || time.Since(began) != handshakeTimeout {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})

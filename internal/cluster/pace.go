@@ -12,24 +12,24 @@ import (
 // time. The rest waits in the link's own buffer.
 
 const (
-	// longestTrip is the round-trip time above which a link reduces its rate. The consensus group's leader steps down
+	// maxRTT is the round-trip time above which a link reduces its rate. The consensus group's leader steps down
 	// after 600 ms without an answer.
-	longestTrip = 300 * time.Millisecond
+	maxRTT = 300 * time.Millisecond
 
-	leastOnWay = 16 << 10 // lower bound for the limit in bytes, as others may be saturating the line
-	mostOnWay  = 8 << 20  // limit in bytes above which a link is unlimited again
+	minInFlight = 16 << 10 // lower bound for the limit in bytes, as others may be saturating the line
+	maxInFlight = 8 << 20  // limit in bytes above which a link is unlimited again
 
-	pieceSize = 128 << 10             // maximum size of a write, in bytes
-	sign      = 1 << 10               // bytes written in place of a heartbeat while the limit is reached
-	lookAfter = 32 << 10              // bytes between two looks at the clock, which small writes cannot afford
-	paceEvery = 50 * time.Millisecond // between two adjustments of the limit; at least a round trip
-	paceAgain = 5 * time.Millisecond  // between two checks whether the limit allows more data
+	pieceSize       = 128 << 10             // maximum size of a write, in bytes
+	keepAliveBytes  = 1 << 10               // bytes written in place of a heartbeat while the limit is reached
+	clockEveryBytes = 32 << 10              // bytes between two looks at the clock, which small writes cannot afford
+	paceEvery       = 50 * time.Millisecond // between two adjustments of the limit; at least a round trip
+	paceAgain       = 5 * time.Millisecond  // between two checks whether the limit allows more data
 )
 
 // A pacer writes to a connection no faster than its line can carry. It is used only by the link's writer.
 type pacer struct {
 	conn  net.Conn
-	line  line
+	tcp   tcpInfo
 	ended <-chan struct{} // closed before the connection
 
 	limit  int       // maximum of unacknowledged bytes; 0: as many as TCP sends
@@ -40,7 +40,7 @@ type pacer struct {
 }
 
 func newPacer(conn net.Conn, ended <-chan struct{}) *pacer {
-	return &pacer{conn: conn, line: lineOf(conn), ended: ended}
+	return &pacer{conn: conn, tcp: tcpInfoOf(conn), ended: ended}
 }
 
 // write writes all of v, and modifies v.
@@ -72,7 +72,7 @@ func (p *pacer) write(v net.Buffers) error {
 
 // writePiece writes p.piece with one system call, unless the socket's buffer is full.
 func (p *pacer) writePiece() error {
-	below := carrierOf(p.conn)
+	below := rawConnOf(p.conn)
 	if below == nil {
 		piece := p.piece // a copy, because WriteTo consumes it
 		_, err := piece.WriteTo(p.conn)
@@ -92,25 +92,25 @@ func (p *pacer) writePiece() error {
 func (p *pacer) room(size int) int {
 	size = min(size, pieceSize)
 	p.unseen += size
-	if p.limit == 0 && p.unseen < lookAfter {
+	if p.limit == 0 && p.unseen < clockEveryBytes {
 		return size
 	}
 	p.unseen = 0
 	began := time.Now()
 	for now := began; ; now = time.Now() {
 		if now.After(p.next) {
-			trip := p.line.trip()
-			p.adjust(trip, p.line.onWay)
-			p.next = now.Add(max(trip, paceEvery))
+			rtt := p.tcp.rtt()
+			p.adjust(rtt, p.tcp.inFlight)
+			p.next = now.Add(max(rtt, paceEvery))
 		}
 		if p.limit == 0 {
 			return size
 		}
-		if free := p.limit - p.line.onWay(); free >= min(size, p.limit/4) { // avoids a packet for every few bytes
+		if free := p.limit - p.tcp.inFlight(); free >= min(size, p.limit/4) { // avoids a packet for every few bytes
 			return min(size, free)
 		}
-		if now.Sub(began) > beatEvery {
-			return min(size, sign)
+		if now.Sub(began) > heartbeatEvery {
+			return min(size, keepAliveBytes)
 		}
 		p.held = true
 		select {
@@ -123,22 +123,22 @@ func (p *pacer) room(size int) int {
 
 // adjust updates the limit from the present round-trip time. If that is too long the limit falls in proportion, as the
 // queue on the line does. Otherwise it grows in steps, so that several links arrive at equal shares.
-func (p *pacer) adjust(trip time.Duration, onWay func() int) {
+func (p *pacer) adjust(rtt time.Duration, inFlight func() int) {
 	switch {
-	case trip > longestTrip:
+	case rtt > maxRTT:
 		if p.limit == 0 {
-			p.limit = onWay()
+			p.limit = inFlight()
 		}
-		p.limit = max(int(int64(p.limit)*int64(longestTrip)/int64(min(trip, 2*longestTrip))), leastOnWay)
+		p.limit = max(int(int64(p.limit)*int64(maxRTT)/int64(min(rtt, 2*maxRTT))), minInFlight)
 	case !p.held:
 		return
-	case trip < longestTrip/4:
+	case rtt < maxRTT/4:
 		p.limit *= 2
 	default:
 		p.limit += p.limit/16 + 2<<10
 	}
 	p.held = false
-	if p.limit > mostOnWay {
+	if p.limit > maxInFlight {
 		p.limit = 0
 	}
 }

@@ -20,39 +20,39 @@ func TestPace(t *testing.T) {
 		{"a good one", 100_000_000, 50 * time.Millisecond, 2},
 	} {
 		links := make([]pacer, tt.links)
-		onWay := make([]int, tt.links)
+		inFlight := make([]int, tt.links)
 		for i := range links {
-			onWay[i] = (i + 1) << 20 // sent to TCP before
+			inFlight[i] = (i + 1) << 20 // sent to TCP before
 		}
-		trip, longest, idle := time.Duration(0), time.Duration(0), 0
+		rtt, longest, idle := time.Duration(0), time.Duration(0), 0
 		for round := range 1000 {
 			sum := 0
 			for i := range links {
 				if links[i].limit > 0 {
-					onWay[i] = links[i].limit
+					inFlight[i] = links[i].limit
 				}
-				sum += onWay[i]
+				sum += inFlight[i]
 			}
-			trip = max(tt.empty, time.Duration(sum)*time.Second/time.Duration(tt.rate))
+			rtt = max(tt.empty, time.Duration(sum)*time.Second/time.Duration(tt.rate))
 			for i := range links {
 				links[i].held = true
-				links[i].adjust(trip, func() int { return onWay[i] })
+				links[i].adjust(rtt, func() int { return inFlight[i] })
 			}
 			if round >= 100 {
-				longest = max(longest, trip)
-				if trip == tt.empty {
+				longest = max(longest, rtt)
+				if rtt == tt.empty {
 					idle++
 				}
 			}
 		}
-		if longest > longestTrip*5/4 {
+		if longest > maxRTT*5/4 {
 			t.Errorf("%s: round trips of %v", tt.name, longest)
 		}
 		if idle > 0 && links[0].limit > 0 {
 			t.Errorf("%s: it was not full in %d rounds", tt.name, idle)
 		}
-		if n := tt.links - 1; onWay[n] > 2*onWay[0] && links[0].limit > 0 {
-			t.Errorf("%s: one link has %d bytes on the way, another one %d", tt.name, onWay[n], onWay[0])
+		if n := tt.links - 1; inFlight[n] > 2*inFlight[0] && links[0].limit > 0 {
+			t.Errorf("%s: one link has %d bytes on the way, another one %d", tt.name, inFlight[n], inFlight[0])
 		}
 	}
 }

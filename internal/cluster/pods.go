@@ -48,7 +48,7 @@ const (
 func (k *Kubernetes) Pods(ctx context.Context) ([]Pod, error) {
 	ctx, stop := context.WithTimeout(ctx, podsTimeout)
 	defer stop()
-	r, err := k.question(ctx)
+	r, err := k.request(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (k *Kubernetes) Pods(ctx context.Context) ([]Pod, error) {
 	return parsePods(body)
 }
 
-func (k *Kubernetes) question(ctx context.Context) (*http.Request, error) {
+func (k *Kubernetes) request(ctx context.Context) (*http.Request, error) {
 	token, err := os.ReadFile(k.Token)
 	if err != nil {
 		return nil, fmt.Errorf("read the service account's token (automountServiceAccountToken): %w", err)

@@ -41,8 +41,8 @@ const otherClusterAdvice = "Do not reset a node before you know which cluster is
 // ErrSelf means that a node has dialed itself. That happens if all nodes are given the same list of addresses.
 var ErrSelf = errors.New("this address is the node's own")
 
-// meets returns an error if two nodes must not connect at all. Both ends get the same result.
-func (i Identity) meets(other Identity) error {
+// checkPeer returns an error if two nodes must not connect at all. Both ends get the same result.
+func (i Identity) checkPeer(other Identity) error {
 	switch {
 	case i.Node == other.Node && i.process == other.process:
 		return ErrSelf

@@ -15,11 +15,11 @@ import (
 func (n *Net) Requests() net.Listener { return requestListener{n.requests, n} }
 
 type requestListener struct {
-	inlet
+	connQueue
 	n *Net
 }
 
-func (l requestListener) Close() error   { l.inlet.close(); return nil }
+func (l requestListener) Close() error   { l.connQueue.close(); return nil }
 func (l requestListener) Addr() net.Addr { return l.n.Addr() }
 
 // Request sends an HTTP request to the server of another node, as http.RoundTripper does. The host in the URL is
@@ -70,7 +70,7 @@ func (n *Net) transport() *http.Transport {
 			if err != nil {
 				return nil, err
 			}
-			conn, _, err := n.reach(ctx, id, forRequests)
+			conn, _, err := n.dialNode(ctx, id, forRequests)
 			return conn, err
 		},
 		DisableCompression:  true,

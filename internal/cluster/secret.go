@@ -34,19 +34,19 @@ type Keys struct {
 
 // SetKeys replaces the keys for new connections, and for gossip. After an error the old ones remain.
 func (n *Net) SetKeys(k Keys) error {
-	var greeting, gossip [2][]byte
+	var handshake, gossip [2][]byte
 	for i, secret := range []string{k.Secret, k.OtherSecret} {
 		if i > 0 && secret == "" {
 			break
 		}
 		var err error
-		greeting[i], err = key(secret, "greeting")
+		handshake[i], err = key(secret, "greeting")
 		if err != nil {
 			return err
 		}
 		gossip[i], _ = key(secret, "gossip") // fails only as the first call does
 	}
-	n.greeter.Store(&greeter{key: greeting[0], other: greeting[1], tls: k.TLS, orPlain: k.OrPlain,
+	n.handshaker.Store(&handshaker{key: handshake[0], other: handshake[1], tls: k.TLS, orPlain: k.OrPlain,
 		self: n.Self, version: Version, oldest: oldestVersion})
 	// The keyring refuses only keys of a wrong size, and the removal of the one in use.
 	n.keyring.AddKey(gossip[0])
@@ -65,7 +65,7 @@ func (n *Net) SetKeys(k Keys) error {
 // IsPlain reports whether there is a link to a node, and that has no TLS.
 func (n *Net) IsPlain(node ID) bool {
 	l := n.linked(node)
-	return l != nil && carrierOf(l.conn) == nil
+	return l != nil && rawConnOf(l.conn) == nil
 }
 
 // key derives the key for one use of the secret. Keys for different uses reveal nothing about each other.

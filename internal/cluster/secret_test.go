@@ -31,7 +31,7 @@ func TestOrPlain(t *testing.T) {
 		"with TLS only": {start(t, withTLS(t, false)), true},
 	} {
 		for _, ends := range [][2]node{{either, tt.other}, {tt.other, either}} {
-			conn, _, err := ends[0].open(t.Context(), ends[1].Addr().String(), forAsking, nil)
+			conn, _, err := ends[0].open(t.Context(), ends[1].Addr().String(), forIdentity, nil)
 			if err != nil {
 				t.Fatalf("a node %s: %v", name, err)
 			}
@@ -47,7 +47,7 @@ func TestOrPlain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = start(t, withTLS(t, true)).greeter.Load().dial(t.Context(), conn, true, forAsking, nil)
+	_, _, err = start(t, withTLS(t, true)).handshaker.Load().dial(t.Context(), conn, true, forIdentity, nil)
 	if err != errDowngrade {
 		t.Errorf("two nodes that have TLS meet without it: %v", err)
 	}
@@ -81,10 +81,10 @@ func lossy(t *testing.T, to node, lose func(int) bool) string {
 // A lost handshake is repeated. However many are lost, the node is not refused, which would end it.
 func TestLostHandshake(t *testing.T) {
 	a, b := start(t, withTLS(t, true)), start(t, withTLS(t, true))
-	if _, err := a.Ask(t.Context(), lossy(t, b, func(i int) bool { return i == 1 })); err != nil {
+	if _, err := a.Identify(t.Context(), lossy(t, b, func(i int) bool { return i == 1 })); err != nil {
 		t.Errorf("after one lost handshake: %v", err)
 	}
-	_, err := a.Ask(t.Context(), lossy(t, b, func(i int) bool { return i%2 == 1 }))
+	_, err := a.Identify(t.Context(), lossy(t, b, func(i int) bool { return i%2 == 1 }))
 	if err == nil || errors.As(err, new(Refused)) {
 		t.Errorf("when all handshakes are lost: %#v", err)
 	}
@@ -101,13 +101,13 @@ func TestNewSecret(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, ends := range [][2]node{{a, b}, {b, a}} {
-				if _, err := ends[0].Ask(t.Context(), ends[1].Addr().String()); err != nil {
+				if _, err := ends[0].Identify(t.Context(), ends[1].Addr().String()); err != nil {
 					t.Errorf("with %+v: %v", keys, err)
 				}
 			}
 		}
 	}
-	if _, err := left.Ask(t.Context(), a.Addr().String()); !errors.Is(err, ErrSecret) {
+	if _, err := left.Identify(t.Context(), a.Addr().String()); !errors.Is(err, ErrSecret) {
 		t.Errorf("a node with the old secret: %v", err)
 	}
 	want, _ := key(next, "gossip")

@@ -18,7 +18,7 @@ const oldestVersion = Version // oldest supported version
 // ErrVersion matches the refusals of a node of another version. Their texts name both versions, and end with this one.
 var ErrVersion = errors.New("stop all nodes of the cluster, and start all of them with the same version of Warren")
 
-func versionsMeet(own, other *hail) error {
+func checkVersions(own, other *hello) error {
 	if own.version() >= other.oldest() && other.version() >= own.oldest() {
 		return nil
 	}
@@ -34,18 +34,18 @@ const askVersionsEvery = 100 * time.Millisecond
 //
 // It is for a node that has not opened its data folder yet, so it needs no identity. Meanwhile it answers the same
 // question at the address listen, because the other nodes may be starting too. addresses may include that address.
-func CheckVersions(ctx context.Context, k Keys, listen string, addresses []string, patience time.Duration) error {
+func CheckVersions(ctx context.Context, k Keys, listen string, addresses []string, timeout time.Duration) error {
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
 		return fmt.Errorf("listen for other nodes: %w", err)
 	}
-	g := &greeter{tls: k.TLS, orPlain: k.OrPlain, version: Version, oldest: oldestVersion}
-	own := g.hail(forAsking)
+	g := &handshaker{tls: k.TLS, orPlain: k.OrPlain, version: Version, oldest: oldestVersion}
+	own := g.hello(forIdentity)
 	ctx, stop := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	defer func() { stop(); l.Close(); tasks.Wait() }()
-	tasks.Go(func() { g.answerHails(ctx, l, &own) }) // ends with l and ctx
-	for end := time.Now().Add(patience); ; {
+	tasks.Go(func() { g.answerHellos(ctx, l, &own) }) // ends with l and ctx
+	for end := time.Now().Add(timeout); ; {
 		answered, err := g.askVersions(ctx, addresses, &own)
 		if err != nil {
 			return err
@@ -61,25 +61,25 @@ func CheckVersions(ctx context.Context, k Keys, listen string, addresses []strin
 	}
 }
 
-// maxGreetings is the number of connections that answerHails serves at a time.
-const maxGreetings = 256
+// maxHandshakes is the number of connections that answerHails serves at a time.
+const maxHandshakes = 256
 
-// answerHails answers each hail with own, and closes the connection. A node that wants more takes that for a lost
+// answerHellos answers each hail with own, and closes the connection. A node that wants more takes that for a lost
 // connection.
-func (g *greeter) answerHails(ctx context.Context, l net.Listener, own *hail) {
+func (g *handshaker) answerHellos(ctx context.Context, l net.Listener, own *hello) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	greetings := make(chan struct{}, maxGreetings)
+	handshakes := make(chan struct{}, maxHandshakes)
 	for {
-		greetings <- struct{}{}
+		handshakes <- struct{}{}
 		conn, err := l.Accept()
 		if err != nil {
 			return
 		}
 		tasks.Go(func() { // ends with ctx, or after greetingTimeout
-			defer func() { conn.Close(); <-greetings }()
+			defer func() { conn.Close(); <-handshakes }()
 			defer g.limit(ctx, conn, new(error))()
-			if c, _, _, err := g.hear(ctx, conn); err == nil {
+			if c, _, _, err := g.readHello(ctx, conn); err == nil {
 				c.Write(own[:]) // after an error the other end asks again
 			}
 		})
@@ -88,7 +88,7 @@ func (g *greeter) answerHails(ctx context.Context, l net.Listener, own *hail) {
 
 // askVersions exchanges hails with all addresses at once, and reports whether another node has answered. This node
 // recognises its own answer by the nonce.
-func (g *greeter) askVersions(ctx context.Context, addresses []string, own *hail) (answered bool, refusal error) {
+func (g *handshaker) askVersions(ctx context.Context, addresses []string, own *hello) (answered bool, refusal error) {
 	errs := make([]error, len(addresses))
 	var asked sync.WaitGroup
 	for i, address := range addresses {
@@ -96,7 +96,7 @@ func (g *greeter) askVersions(ctx context.Context, addresses []string, own *hail
 			errs[i] = g.connect(ctx, address, func(ctx context.Context, conn net.Conn, plain bool) (err error) {
 				defer conn.Close()
 				defer g.limit(ctx, conn, &err)()
-				_, _, other, err := g.call(ctx, conn, plain, own)
+				_, _, other, err := g.exchangeHellos(ctx, conn, plain, own)
 				if other == *own {
 					return ErrSelf
 				}

@@ -12,10 +12,10 @@ import (
 
 // A look is the state of the node at the time of a scrape.
 type look struct {
-	node      stats.Look
+	node      stats.Snapshot
 	amqp      stats.Values // the part of node that is not traffic of the stream protocol
 	stream    stats.Values // the part that is
-	types     [queue.Types]stats.Look
+	types     [queue.Types]stats.Snapshot
 	missed    broker.Missed
 	plain     broker.Plain
 	resources broker.Resources

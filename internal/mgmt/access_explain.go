@@ -23,7 +23,7 @@ func (r *request) authenticate() error {
 	}
 	user, steps := r.srv.opt.Users.Authenticate(c)
 	if user == nil {
-		return &fault{http.StatusForbidden, "not_authorised", auth.Said(steps)}
+		return &fault{http.StatusForbidden, "not_authorised", auth.FormatSteps(steps)}
 	}
 	return r.object(func(e *view.Encoder) { putLogin(e, user, steps) })
 }

@@ -53,7 +53,7 @@ func (r *request) oneChannel() error {
 const idleFormat = "2006-01-02T15:04:05.000-07:00"
 
 // putIdle writes the time of the last activity of an idle object, and nothing for one in use.
-func putIdle(e *view.Encoder, l *stats.Look) {
+func putIdle(e *view.Encoder, l *stats.Snapshot) {
 	if t := l.Since(); !t.IsZero() && l.Change == (stats.Values{}) {
 		e.String("idle_since", t.UTC().Format(idleFormat))
 	}

@@ -99,7 +99,7 @@ func (r *request) readWishes() {
 }
 
 // putNumbers writes numbers with their details.
-func putNumbers(e *view.Encoder, l *stats.Look, past *stats.Range, list []number) {
+func putNumbers(e *view.Encoder, l *stats.Snapshot, past *stats.Range, list []number) {
 	var samples []stats.Sample
 	if past != nil {
 		samples = l.Samples(*past)
@@ -135,7 +135,7 @@ func putSamples(e *view.Encoder, samples []stats.Sample, f stats.Field) {
 }
 
 // putMessageStats writes the groups that contain a number other than 0. If there are none it writes nothing.
-func (r *request) putMessageStats(e *view.Encoder, l *stats.Look, groups ...[]number) {
+func (r *request) putMessageStats(e *view.Encoder, l *stats.Snapshot, groups ...[]number) {
 	if r.srv.opt.API.RatesMode == "none" {
 		return
 	}
@@ -164,16 +164,16 @@ func putTimes(e *view.Encoder, name string, t *stats.Times, now stats.Tick, past
 	if !e.Object(name) {
 		return
 	}
-	put := func(s stats.Spread) {
+	put := func(s stats.Distribution) {
 		e.Int("count", s.Count)
 		if s.Count > 0 {
 			e.Float("median", float64(s.Median)/1000)
 			e.Float("p99", float64(s.P99)/1000)
 		}
 	}
-	put(t.Lately(now))
+	put(t.LastInterval(now))
 	if past != nil && e.Array("samples") {
-		for _, s := range t.Spreads(now, *past) {
+		for _, s := range t.Distributions(now, *past) {
 			e.Object("")
 			put(s)
 			e.Int("timestamp", s.At.UnixMilli())

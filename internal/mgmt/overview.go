@@ -126,7 +126,7 @@ func putQueueTypes(e *view.Encoder) {
 func (r *request) putActivity(e *view.Encoder) {
 	l := r.srv.opt.Broker.Numbers()
 	if !r.monitors() {
-		own := stats.Look{Now: l.Now}
+		own := stats.Snapshot{Now: l.Now}
 		for _, v := range r.vhostsInView() {
 			n := v.Numbers()
 			own.Values.Add(&n.Values)

@@ -206,7 +206,7 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 }
 
 // putBacklog writes the columns about waiting messages and their consumers, which streams lack.
-func putBacklog(e *view.Encoder, q *broker.Queue, st *queue.Stats, l *stats.Look) {
+func putBacklog(e *view.Encoder, q *broker.Queue, st *queue.Stats, l *stats.Snapshot) {
 	putTag(e, "exclusive_consumer_tag", st.ExclusiveTag)
 	putTag(e, "single_active_consumer_tag", st.ActiveTag)
 	if st.Timestamp != 0 {

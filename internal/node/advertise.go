@@ -15,20 +15,20 @@ import (
 // gives itself on a connection to that address: a fixed host, or an IP address that it listens on. In case of doubt a
 // node names only itself, which is always correct because it serves all streams.
 
-// A site is what a node tells the others about its stream listeners.
-type site struct {
+// A streamEndpoints is what a node tells the others about its stream listeners.
+type streamEndpoints struct {
 	IP         netip.Addr // at which the other nodes reach it; zero on a single node
-	Plain, TLS entrance
+	Plain, TLS listenerSet
 }
 
-// An entrance is a node's stream listeners with TLS, or those without.
-type entrance struct {
+// An listenerSet is a node's stream listeners with TLS, or those without.
+type listenerSet struct {
 	config.Advertised // Host is fixed if it is set
 	Listeners         []netip.AddrPort
 	Closed            bool // the listeners are suspended
 }
 
-func (s *site) entrance(secure bool) *entrance {
+func (s *streamEndpoints) listenerSet(secure bool) *listenerSet {
 	if secure {
 		return &s.TLS
 	}
@@ -45,14 +45,14 @@ type route struct {
 
 // An advertiser chooses addresses for the clients of one node. It is immutable.
 type advertiser struct {
-	site
+	streamEndpoints
 	host      string     // from the node's name
 	container *container // nil if the node is not in one
 }
 
 // self returns this node's address for a client. only means that the client probably reaches no other node.
 func (a *advertiser) self(r route) (at rabbitstream.Address, only bool) {
-	e, ip, single := a.entrance(r.secure), r.local.Addr(), !a.IP.IsValid()
+	e, ip, single := a.listenerSet(r.secure), r.local.Addr(), !a.IP.IsValid()
 	at = rabbitstream.Address{Host: hostText(ip), Port: cmp.Or(e.Port, int(r.local.Port()))}
 	switch {
 	case e.Host != "":
@@ -72,7 +72,7 @@ func (a *advertiser) self(r route) (at rabbitstream.Address, only bool) {
 // published reports whether a client has come from the container's host, through a published port.
 func (a *advertiser) published(r route) bool {
 	from := r.remote.Addr()
-	if a.container == nil || !a.entrance(r.secure).Listeners[0].Addr().IsUnspecified() {
+	if a.container == nil || !a.listenerSet(r.secure).Listeners[0].Addr().IsUnspecified() {
 		return false
 	}
 	// Without root, Podman connects from the container's own address. So does a client inside the container, to which
@@ -93,8 +93,8 @@ func (a *advertiser) translated(r route) bool {
 var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 // other returns another node's address for a client of this one. ok is false if the client might not reach it.
-func (a *advertiser) other(s *site, r route) (at rabbitstream.Address, ok bool) {
-	e, local := s.entrance(r.secure), r.local.Addr()
+func (a *advertiser) other(s *streamEndpoints, r route) (at rabbitstream.Address, ok bool) {
+	e, local := s.listenerSet(r.secure), r.local.Addr()
 	if e.Closed || len(e.Listeners) == 0 {
 		return at, false
 	}
@@ -119,7 +119,7 @@ func (a *advertiser) other(s *site, r route) (at rabbitstream.Address, ok bool) 
 }
 
 // fixed returns the address of an entrance that has a Host and a listener.
-func (e *entrance) fixed() rabbitstream.Address {
+func (e *listenerSet) fixed() rabbitstream.Address {
 	return rabbitstream.Address{Host: e.Host, Port: cmp.Or(e.Port, int(e.Listeners[0].Port()))}
 }
 

@@ -11,8 +11,8 @@ import (
 )
 
 // siteAt returns a site with the given listeners without TLS. ip is "" for a single node.
-func siteAt(ip string, advertised config.Advertised, listeners string) site {
-	s := site{Plain: entrance{Advertised: advertised}}
+func siteAt(ip string, advertised config.Advertised, listeners string) streamEndpoints {
+	s := streamEndpoints{Plain: listenerSet{Advertised: advertised}}
 	s.IP, _ = netip.ParseAddr(ip)
 	for l := range strings.FieldsSeq(listeners) {
 		s.Plain.Listeners = append(s.Plain.Listeners, netip.MustParseAddrPort(l))
@@ -36,7 +36,7 @@ func TestOwnAddress(t *testing.T) {
 	unnamed.serverName = ""
 	for _, tt := range []struct {
 		name      string
-		site      site
+		site      streamEndpoints
 		container *container
 		route     route
 		want      string // host, port, and whether only this node is named
@@ -73,13 +73,13 @@ func TestOwnAddress(t *testing.T) {
 
 func TestOthersAddress(t *testing.T) {
 	var unset config.Advertised
-	a := &advertiser{site: siteAt("10.0.0.1", unset, "[::]:5552")}
+	a := &advertiser{streamEndpoints: siteAt("10.0.0.1", unset, "[::]:5552")}
 	lan, loopback := via("10.0.0.9", "10.0.0.1:5552"), via("127.0.0.1", "127.0.0.1:5552")
 	suspended := siteAt("10.0.0.2", config.Advertised{Host: "h"}, "[::]:5552")
 	suspended.Plain.Closed = true
 	for _, tt := range []struct {
 		name  string
-		other site
+		other streamEndpoints
 		route route
 		want  string
 	}{
@@ -106,7 +106,7 @@ func TestOthersAddress(t *testing.T) {
 				ip = netip.IPv6Loopback()
 			}
 			r := route{remote: tt.route.remote, local: netip.AddrPortFrom(ip, uint16(at.Port))}
-			if own, _ := (&advertiser{site: tt.other}).self(r); own != at {
+			if own, _ := (&advertiser{streamEndpoints: tt.other}).self(r); own != at {
 				t.Errorf("%s: it is named as %v, and names itself %v", tt.name, at, own)
 			}
 		}

@@ -34,29 +34,29 @@ func (n *Node) startApp(ctx context.Context) error {
 func (n *Node) launch(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	n.waits.Store(&stop)
-	defer n.waits.Store(nil)
+	n.starting.Store(&stop)
+	defer n.starting.Store(nil)
 	n.cfg, n.stop, n.resuming = n.now.Load(), make(chan struct{}), false
 	n.reserved = false // the start may delete the reserve
 	n.full.Store(false)
 	n.failed.Store(false)
 	n.slow.Store(false)
 	n.draining.Store(false)
-	n.gate.Lock()
+	n.listenMu.Lock()
 	n.suspended, n.paused = false, false
-	n.gate.Unlock()
+	n.listenMu.Unlock()
 	if n.closing.Load() {
 		return errClosing
 	}
-	err := n.finishRemoval()
+	err := n.finishFolderMove()
 	if err == nil {
 		err = n.start(ctx)
 	}
-	for needsRestart(err) || leftBehind(err) {
+	for needsRestart(err) || mustJoinAsNew(err) {
 		n.log.Warn(err.Error())
 		n.release(false)
-		if leftBehind(err) {
-			err = n.setAside()
+		if mustJoinAsNew(err) {
+			err = n.quarantineFolder()
 			if err != nil {
 				return err
 			}
@@ -74,7 +74,7 @@ func (n *Node) launch(ctx context.Context) error {
 // process keeps running and answers its operator. StopApp does nothing if the application is not running. After an
 // error the application is still stopping.
 func (n *Node) StopApp() error {
-	n.giveUp()
+	n.cancelStart()
 	return inTime(func() {
 		n.change.Lock()
 		defer n.change.Unlock()
@@ -109,7 +109,7 @@ func (n *Node) stopApp() {
 	}
 	n.alarms.Store(nil)
 	m := n.member.Load()
-	endHurry := m.hurry()
+	stopFailing := m.failPendingWithoutLease()
 	n.directory.suspend()
 	n.users.Close() // so that no client waits for a silent back end
 	n.stopLinks()
@@ -119,7 +119,7 @@ func (n *Node) stopApp() {
 	n.mgmt.Close(ctx)
 	n.metrics.Shutdown(ctx)
 	n.front.Close(ctx)
-	endHurry()
+	stopFailing()
 	n.stopScrubber()
 	n.tasks.Wait()
 	if m != nil {
@@ -135,8 +135,8 @@ func (n *Node) restart(why error) { n.background(func() { n.startAgain(why) }) }
 
 // background runs f, which starts the application, in a goroutine. It does nothing if the node is being closed.
 func (n *Node) background(f func()) {
-	n.gate.Lock()
-	defer n.gate.Unlock()
+	n.listenMu.Lock()
+	defer n.listenMu.Unlock()
 	if !n.closing.Load() {
 		n.restarts.Go(f) // ends when the application runs again, or the node is closed
 	}
@@ -155,8 +155,8 @@ func (n *Node) startAgain(why error) {
 	n.relaunch()
 }
 
-// goOn starts an application that pause has stopped, unless the operator has started or stopped it meanwhile.
-func (n *Node) goOn() {
+// resumeApp starts an application that pause has stopped, unless the operator has started or stopped it meanwhile.
+func (n *Node) resumeApp() {
 	n.change.Lock()
 	defer n.change.Unlock()
 	if n.resuming {
@@ -166,21 +166,21 @@ func (n *Node) goOn() {
 
 // relaunch is launch without a caller to return an error to: a failure ends the process. n.change is held.
 func (n *Node) relaunch() {
-	if err := n.launch(context.Background()); err != nil && err != errClosing && !errors.Is(err, errGivenUp) {
+	if err := n.launch(context.Background()); err != nil && err != errClosing && !errors.Is(err, errStartCancelled) {
 		n.log.Error("application restart failed", "error", err)
 		n.failure.Store(&err)
 		n.end()
 	}
 }
 
-// errGivenUp cancels the start of an application that waits for its cluster.
-var errGivenUp = errors.New("the wait for the cluster was given up")
+// errStartCancelled cancels the start of an application that waits for its cluster.
+var errStartCancelled = errors.New("the wait for the cluster was given up")
 
-// giveUp cancels a start of the application, and reports whether there was one.
-func (n *Node) giveUp() bool {
-	stop := n.waits.Load()
+// cancelStart cancels a start of the application, and reports whether there was one.
+func (n *Node) cancelStart() bool {
+	stop := n.starting.Load()
 	if stop != nil {
-		(*stop)(errGivenUp)
+		(*stop)(errStartCancelled)
 	}
 	return stop != nil
 }
@@ -218,20 +218,20 @@ func (n *Node) release(stopped bool) {
 		}
 		n.store = nil
 	}
-	if n.solo != nil {
-		if err := n.solo.Close(); err != nil {
+	if n.standalone != nil {
+		if err := n.standalone.Close(); err != nil {
 			n.log.Error("closing the definitions failed", "error", err)
 		}
-		n.solo = nil
+		n.standalone = nil
 	}
 }
 
-// openDoor opens the operator's socket in the data directory.
-func (n *Node) openDoor() error {
+// openControlSocket opens the operator's socket in the data directory.
+func (n *Node) openControlSocket() error {
 	l, err := socket.Listen(n.Settings().DataDir)
 	if err != nil {
 		return fmt.Errorf("open the operator's socket in the data directory: %w", err)
 	}
-	n.door = mgmt.OpenDoor(l, n, n.log)
+	n.control = mgmt.OpenDoor(l, n, n.log)
 	return nil
 }

@@ -101,12 +101,12 @@ func (m *member) watchClocks() {
 // compareClocks asks each linked node for its time, and compares that with the result of own.
 func (m *member) compareClocks(own func() reading) {
 	for _, n := range m.group.Registry() {
-		if !m.book.isLinked(n.Who.Node) {
+		if !m.nodes.isLinked(n.Who.Node) {
 			continue
 		}
-		ctx, stop := context.WithTimeout(m.ctx, askTimeout)
+		ctx, stop := context.WithTimeout(m.ctx, callTimeout)
 		began := time.Now()
-		answer, err := m.net.Call(ctx, n.Who.Node, []byte{askTime})
+		answer, err := m.net.Call(ctx, n.Who.Node, []byte{callTime})
 		stop()
 		theirs, ok := parseReading(answer)
 		if err != nil || !ok {

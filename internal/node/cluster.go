@@ -26,53 +26,53 @@ import (
 
 // Timeouts and limits of a node in a cluster.
 const (
-	agreeTimeout    = 30 * time.Second // for a change of definitions
-	askTimeout      = time.Second      // for the mirrors' requests, which they repeat
-	retireTimeout   = 3 * time.Second  // for the others to take over from a node that stops
-	handDownTimeout = time.Minute      // for the others to copy a stopping RAM node's unreplicated messages
-	comeTimeout     = 5 * time.Second  // for one of those nodes that is just starting, or has stalled
-	handDownEvery   = 20 * time.Millisecond
-	voteTimeout     = 2 * time.Second // for this node to become a voter
-	meetEvery       = 5 * time.Second // interval of the search for nodes that gossip has lost
-	foundedEvery    = 50 * time.Millisecond
-	maxAsks         = 1 << 16 // limit on pending requests of mirrors
+	proposeTimeout    = 30 * time.Second // for a change of definitions
+	callTimeout       = time.Second      // for the mirrors' requests, which they repeat
+	retireTimeout     = 3 * time.Second  // for the others to take over from a node that stops
+	ramCopyTimeout    = time.Minute      // for the others to copy a stopping RAM node's unreplicated messages
+	absentNodeTimeout = 5 * time.Second  // for one of those nodes that is just starting, or has stalled
+	ramCopyEvery      = 20 * time.Millisecond
+	voteTimeout       = 2 * time.Second // for this node to become a voter
+	gossipCheckEvery  = 5 * time.Second // interval of the search for nodes that gossip has lost
+	pollEvery         = 50 * time.Millisecond
+	maxRequests       = 1 << 16 // limit on pending requests of mirrors
 )
 
 // A member is the cluster part of a node. It connects the links to other nodes (cluster), the group's decisions
 // (consensus), mirrored queues (replica), and queues served by other nodes (remote). A single node has none.
 type member struct {
-	node     *Node
-	log      *slog.Logger
-	settings *config.Cluster
-	dir      string
-	said     membership
-	clean    bool // the previous process shut down cleanly
-	broker   *broker.Broker
+	node       *Node
+	log        *slog.Logger
+	settings   *config.Cluster
+	dir        string
+	membership membership
+	clean      bool // the previous process shut down cleanly
+	broker     *broker.Broker
 
-	made     chan struct{} // closed when everything that net's handler needs exists
-	net      *cluster.Net
-	replicas *replica.Replicas
-	hub      *remote.Hub
-	ram      *ram.Store            // of a RAM node
-	saved    bool                  // a recovery has written ram to disk; guarded by Node.change
-	saves    map[uint64]*queueSave // by the queues' numbers; guarded by Node.change
-	gossip   *cluster.Members
-	book     *book
-	sites    *sites
-	queues   leaderships
-	asks     chan consensus.Command
+	made      chan struct{} // closed when everything that net's handler needs exists
+	net       *cluster.Net
+	replicas  *replica.Replicas
+	hub       *remote.Hub
+	ram       *ram.Store            // of a RAM node
+	saved     bool                  // a recovery has written ram to disk; guarded by Node.change
+	saves     map[uint64]*queueSave // by the queues' numbers; guarded by Node.change
+	gossip    *cluster.Members
+	nodes     *nodeTable
+	endpoints *endpointTable
+	queues    leaderships
+	requests  chan consensus.Command
 
-	lag        mirror.Lag
-	lagChanged chan struct{} // capacity 1
-	reported   suspects
-	skews      skews
-	strangers  chan struct{} // capacity 1: a node of another cluster has connected
+	lag          mirror.Lag
+	lagChanged   chan struct{} // capacity 1
+	reported     slowReports
+	skews        skews
+	otherCluster chan struct{} // capacity 1: a node of another cluster has connected
 
-	cut    bool          // the loss of the lease has been logged; owned by Node.watch
-	opened chan struct{} // closed when group is set, or never will be
-	group  *consensus.Group
-	stored atomic.Pointer[consensus.Log] // nil until the log of definitions is open
-	uptime atomic.Pointer[uptime]
+	leaseLost bool          // the loss of the lease has been logged; owned by Node.watch
+	opened    chan struct{} // closed when group is set, or never will be
+	group     *consensus.Group
+	stored    atomic.Pointer[consensus.Log] // nil until the log of definitions is open
+	uptime    atomic.Pointer[uptime]
 
 	ctx   context.Context // ends with close, or with the reason for a restart
 	stop  context.CancelCauseFunc
@@ -87,20 +87,20 @@ var errOutdated = errors.New(
 func (n *Node) newMember() (*member, error) {
 	m := &member{
 		node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}),
-		opened: make(chan struct{}), book: newBook(), sites: newSites(),
-		asks: make(chan consensus.Command, maxAsks), strangers: make(chan struct{}, 1),
+		opened: make(chan struct{}), nodes: newNodeTable(), endpoints: newEndpointTable(),
+		requests: make(chan consensus.Command, maxRequests), otherCluster: make(chan struct{}, 1),
 	}
 	m.queues.m = m
-	m.lag.OnDisk, m.lag.Changed, m.lagChanged = m.book.onDisk, m.slowChanged, make(chan struct{}, 1)
+	m.lag.OnDisk, m.lag.Changed, m.lagChanged = m.nodes.onDisk, m.slowChanged, make(chan struct{}, 1)
 	m.ctx, m.stop = context.WithCancelCause(context.Background())
 	m.beginUptime()
 	err := m.repairFiles()
 	if err != nil {
 		return m, err
 	}
-	m.said, err = readMembership(m.dir)
+	m.membership, err = readMembership(m.dir)
 	if err == nil && n.leaving {
-		m.said.Role = n.admittedAs(m.said.Role)
+		m.membership.Role = n.admittedAs(m.membership.Role)
 	}
 	return m, err
 }
@@ -120,7 +120,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	if err != nil {
 		return err
 	}
-	facts := cluster.Facts{Name: m.node.Name(), Role: m.role()}
+	facts := cluster.Metadata{Name: m.node.Name(), Role: m.role()}
 	m.gossip, err = cluster.OpenMembers(m.net, facts, advertise)
 	if err != nil {
 		return err
@@ -156,7 +156,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	m.clean = cluster.RemoveFile(filepath.Join(m.dir, cleanFile)) == nil
 	g, err := consensus.Open(consensus.Options{
 		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
-		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: agreed{b.Agreed(), m}, Queues: &m.queues,
+		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{b.Agreed(), m}, Queues: &m.queues,
 		ClosedBy: m.node.closedBy, Stored: m.stored.Load(), Log: m.log, Halted: m.stop,
 	})
 	if err != nil {
@@ -165,8 +165,8 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	m.clean = false
 	m.group = g
 	close(m.opened)
-	m.tasks.Go(m.carryAsks) // all end with ctx
-	m.tasks.Go(m.meet)
+	m.tasks.Go(m.proposeRequests) // all end with ctx
+	m.tasks.Go(m.keepGossiping)
 	m.tasks.Go(m.watchSlow)
 	m.tasks.Go(m.watchClocks)
 	m.tasks.Go(func() { m.watchSplit(founds || len(join) > 0) })
@@ -176,7 +176,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	} else if err != nil {
 		return m.podRefusal(err)
 	}
-	if err := m.found(); err != nil {
+	if err := m.initCluster(); err != nil {
 		return err
 	}
 	if err := m.forgetLost(); err != nil {
@@ -185,7 +185,7 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	context.AfterFunc(m.ctx, func() {
 		// A restart applies the log again. If the same entry fails again, the process ends.
 		why := context.Cause(m.ctx)
-		if needsRestart(why) || leftBehind(why) || errors.Is(why, consensus.ErrCannotApply) {
+		if needsRestart(why) || mustJoinAsNew(why) || errors.Is(why, consensus.ErrCannotApply) {
 			m.node.restart(why)
 		}
 	})
@@ -210,7 +210,7 @@ func (m *member) listen(o replica.Options) error {
 		return fmt.Errorf("%w (warren.cluster_listen moves it)", err)
 	}
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
-	o.Self, o.Valid, o.Ask, o.Report = m.self, m.valid, m.ask, m.report
+	o.Self, o.Valid, o.Ask, o.Report = m.self, m.valid, m.queueRequest, m.report
 	o.Salvage, o.SyncReports = m.broker.Salvage, m.node.incidents.Sync
 	o.Describe = func(id group) []any { return m.broker.OwnerOf(uint64(id)).Attrs() }
 	o.Mirror.Lag = &m.lag
@@ -264,12 +264,12 @@ func (m *member) admit(who cluster.Identity) error {
 	return nil
 }
 
-func (m *member) role() string { return cmp.Or(m.said.Role, m.settings.Role) }
+func (m *member) role() string { return cmp.Or(m.membership.Role, m.settings.Role) }
 
 // started waits until the group has admitted the node, and logs warnings if that takes long.
 func (m *member) started() error {
 	for {
-		ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
+		ctx, stop := context.WithTimeout(m.ctx, proposeTimeout)
 		err := m.group.Started(ctx)
 		stop()
 		if cause := context.Cause(m.ctx); cause != nil {
@@ -282,9 +282,9 @@ func (m *member) started() error {
 	}
 }
 
-// found gives a new cluster the definitions of a new node, unless its founder has had some as a single node. The other
-// nodes wait for them.
-func (m *member) found() error {
+// initCluster gives a new cluster the definitions of a new node, unless its founder has had some as a single node. The
+// other nodes wait for them.
+func (m *member) initCluster() error {
 	known := func() bool {
 		_, ok := m.broker.GlobalParameter(clusterIDName)
 		return ok
@@ -302,7 +302,7 @@ func (m *member) found() error {
 		return err
 	}
 	m.broker.Begin()
-	if err := m.node.begin(!known() && len(m.broker.VHosts()) == 0); err != nil {
+	if err := m.node.initDefinitions(!known() && len(m.broker.VHosts()) == 0); err != nil {
 		return err
 	}
 	if founder { // otherwise each node would show its own name
@@ -325,7 +325,7 @@ func (m *member) await(done func() bool) error {
 		select {
 		case <-m.ctx.Done():
 			return context.Cause(m.ctx)
-		case <-time.After(foundedEvery):
+		case <-time.After(pollEvery):
 		}
 	}
 	return nil
@@ -364,10 +364,10 @@ func (m *member) address() string {
 	return m.net.Addr().String()
 }
 
-// meet keeps this node and the others in each other's gossip. That is needed when the node is new or has moved, and
-// when gossip has dropped a node after a long absence. While the node has no lease it also repeats the discovery,
-// because all other nodes may have moved.
-func (m *member) meet() {
+// keepGossiping keeps this node and the others in each other's gossip. That is needed when the node is new or has
+// moved, and when gossip has dropped a node after a long absence. While the node has no lease it also repeats the
+// discovery, because all other nodes may have moved.
+func (m *member) keepGossiping() {
 	for cut := false; ; cut = !m.valid() {
 		alive := map[cluster.ID]bool{}
 		for _, one := range m.gossip.All() {
@@ -384,19 +384,19 @@ func (m *member) meet() {
 			}
 		}
 		if !m.valid() {
-			m.seek()
+			m.rediscover()
 		}
 		select {
 		case <-m.ctx.Done():
 			return
-		case <-time.After(pulse.Until(meetEvery)):
+		case <-time.After(pulse.Until(gossipCheckEvery)):
 		}
 	}
 }
 
-// seek discovers nodes as the settings specify, and joins their gossip.
-func (m *member) seek() {
-	p, err := m.places(m.ctx, new(search))
+// rediscover discovers nodes as the settings specify, and joins their gossip.
+func (m *member) rediscover() {
+	p, err := m.findSeeds(m.ctx, new(seedSearch))
 	if err != nil {
 		return // retried in the next round
 	}
@@ -413,14 +413,14 @@ func (m *member) reportLease() {
 		os.Chtimes(m.node.lock.Name(), now, now) // a failure is retried a second later
 	}
 	switch {
-	case cut == m.cut:
+	case cut == m.leaseLost:
 		return
 	case cut:
 		m.log.Error("no quorum: nothing is confirmed, and only streams deliver, until a majority is reachable")
 	default:
 		m.log.Info("quorum regained")
 	}
-	m.cut = !m.cut
+	m.leaseLost = !m.leaseLost
 }
 
 // progressTimeout is how long a node that stops waits for mirrors to store the progress of its subscriptions.
@@ -430,7 +430,7 @@ const progressTimeout = time.Second
 func (m *member) retire() {
 	g := m.running()
 	if g != nil && m.role() == config.RAMNode && !m.saved {
-		m.handDown(g)
+		m.awaitRAMCopies(g)
 	}
 	if g != nil && g.Valid() {
 		m.moveLeadersBeforeStop()
@@ -443,16 +443,16 @@ func (m *member) retire() {
 	}
 }
 
-// handDown waits until other nodes have copied the messages that only this RAM node has.
-func (m *member) handDown(g *consensus.Group) {
+// awaitRAMCopies waits until other nodes have copied the messages that only this RAM node has.
+func (m *member) awaitRAMCopies(g *consensus.Group) {
 	began := time.Now()
-	for said := false; ; time.Sleep(handDownEvery) {
+	for said := false; ; time.Sleep(ramCopyEvery) {
 		waited := time.Since(began)
-		n := g.Alone(m.Self(), waited < comeTimeout)
+		n := g.SoleCopies(m.Self(), waited < absentNodeTimeout)
 		switch {
 		case n == 0 || m.ctx.Err() != nil: // or this node's state is too outdated to tell
 			return
-		case waited > handDownTimeout || waited > comeTimeout && !g.Valid(): // a minority cannot decide anything
+		case waited > ramCopyTimeout || waited > absentNodeTimeout && !g.Valid(): // a minority cannot decide anything
 			m.log.Error("in-memory messages lost: no other node had them", "queues", n)
 			return
 		case !said:
@@ -491,7 +491,7 @@ func (m *member) close() {
 		if err := m.net.Close(); err != nil {
 			m.log.Debug("closing the cluster listener failed", "error", err)
 		}
-		m.sites.tasks.Wait()
+		m.endpoints.tasks.Wait()
 	}
 	if m.ram != nil {
 		if err := m.ram.Close(); err != nil {

@@ -196,11 +196,11 @@ func TestPauseBeforeResumption(t *testing.T) {
 	_, resume, err := n.pause(t.Context())
 	for ; err != nil; _, resume, err = n.pause(t.Context()) { // until the lease has ended
 	}
-	n.gate.Lock() // holds goOn back
+	n.listenMu.Lock() // holds goOn back
 	var first sync.WaitGroup
 	first.Go(resume)
 	ran, resume, err := n.pause(t.Context())
-	n.gate.Unlock()
+	n.listenMu.Unlock()
 	first.Wait()
 	must(t, err)
 	resume()

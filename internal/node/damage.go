@@ -63,9 +63,9 @@ func (n *Node) damaged(d store.Damage) {
 	}
 }
 
-// giveUpMissing settles the missing messages of a single node, so that the next start does not count them again. A
+// settleMissing settles the missing messages of a single node, so that the next start does not count them again. A
 // quarantined log keeps them: it may be from a cluster, and then only they show that it may have lost a mark.
-func (n *Node) giveUpMissing(damage []store.Damage) {
+func (n *Node) settleMissing(damage []store.Damage) {
 	if n.member.Load() != nil {
 		return
 	}
@@ -88,7 +88,7 @@ func (m *member) hasOnlyCopies() bool {
 		if d == nil || d.Policy.Transient {
 			return false
 		}
-		return !d.Shared || slices.Equal(d.Keepers(), []mirror.NodeID{m.self().Node})
+		return !d.Shared || slices.Equal(d.KnownCopies(), []mirror.NodeID{m.self().Node})
 	})
 }
 

@@ -11,9 +11,9 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// begin imports the definitions that the settings name. If there are none, a fresh broker gets the default user and
-// vhost, in one step. They are never created again: if they are missing later, they were deleted on purpose.
-func (n *Node) begin(fresh bool) error {
+// initDefinitions imports the definitions that the settings name. If there are none, a fresh broker gets the default
+// user and vhost, in one step. They are never created again: if they are missing later, they were deleted on purpose.
+func (n *Node) initDefinitions(fresh bool) error {
 	if from := n.cfg.Definitions; from.Path != "" || from.Remote {
 		return n.importDefinitions()
 	}

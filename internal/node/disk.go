@@ -17,8 +17,8 @@ const reserveSize = 32 << 20
 
 func (n *Node) reserve() string { return filepath.Join(n.cfg.DataDir, "reserve") }
 
-// makeRoom deletes the reserve if the node starts on a full disk.
-func (n *Node) makeRoom() error {
+// releaseReserve deletes the reserve if the node starts on a full disk.
+func (n *Node) releaseReserve() error {
 	free, err := freeSpace(n.cfg.DataDir)
 	if err != nil || free >= 2*reserveSize {
 		return err

@@ -24,7 +24,7 @@ const (
 // drain bars the node from leading queues, or allows it again. It returns when all nodes that serve know that, and all
 // earlier decisions.
 func (m *member) drain(on bool) error {
-	ctx, stop := context.WithTimeout(m.ctx, agreeTimeout)
+	ctx, stop := context.WithTimeout(m.ctx, proposeTimeout)
 	defer stop()
 	_, err := m.group.Propose(ctx, consensus.Drain(m.Self(), on))
 	return err

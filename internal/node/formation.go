@@ -23,16 +23,16 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 	if m.net.Self().Cluster != (cluster.ID{}) {
 		return false, nil, nil
 	}
-	if len(m.said.Join) == 0 && !m.settings.Looks() {
+	if len(m.membership.Join) == 0 && !m.settings.Looks() {
 		return true, nil, nil
 	}
 	said, vain := "", 0
-	var s search
+	var s seedSearch
 	for {
-		p, why := m.places(ctx, &s)
+		p, why := m.findSeeds(ctx, &s)
 		if why == nil {
 			vain = 0
-			founds, join, why = m.look(ctx, p)
+			founds, join, why = m.findCluster(ctx, p)
 		} else {
 			vain++
 			if m.settings.ByPods() && vain > m.settings.Patience {
@@ -57,9 +57,9 @@ func (m *member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 	}
 }
 
-// look asks the nodes at p for their clusters. If none has one yet, the founder creates it and the others wait for
-// that, so there are never two. why describes what the node is waiting for.
-func (m *member) look(ctx context.Context, p places) (founds bool, join []cluster.ID, why error) {
+// findCluster asks the nodes at p for their clusters. If none has one yet, the founder creates it and the others wait
+// for that, so there are never two. why describes what the node is waiting for.
+func (m *member) findCluster(ctx context.Context, p seeds) (founds bool, join []cluster.ID, why error) {
 	there := 0
 	for _, a := range p.addresses {
 		who, err := m.identify(ctx, a)

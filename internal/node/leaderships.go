@@ -14,21 +14,21 @@ type group = mirror.GroupID
 // leaderships notify each queue of the node that serves it. They implement replica.Host, and consensus.Queues on behalf
 // of the mirrors.
 type leaderships struct {
-	m     *member
-	parts [leadershipParts]leaderPart
+	m      *member
+	shards [leadershipShards]leaderShard
 }
 
-// leadershipParts is the number of shards of the queues, each with its own lock: thousands of queues may change their
+// leadershipShards is the number of shards of the queues, each with its own lock: thousands of queues may change their
 // leader at the same moment.
-const leadershipParts = 64
+const leadershipShards = 64
 
-type leaderPart struct {
+type leaderShard struct {
 	mu     sync.Mutex // held while a queue is notified of its server, so that the newest notice comes last
 	serves map[group]served
 }
 
 // of returns the part that a queue belongs to.
-func (l *leaderships) of(q group) *leaderPart { return &l.parts[q%leadershipParts] }
+func (l *leaderships) of(q group) *leaderShard { return &l.shards[q%leadershipShards] }
 
 // served is a queue that this node serves. It stays reachable here after its definition is deleted.
 type served struct{ *queue.Queue }
@@ -40,7 +40,7 @@ func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
 		return // the node stops
 	}
 	if all {
-		l.m.learn()
+		l.m.updateNodes()
 	}
 	for _, c := range changes {
 		if one := l.m.broker.QueueNumbered(c.Group); one != nil {
@@ -62,8 +62,8 @@ func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
 	}
 }
 
-// Proof implements consensus.Queues.
-func (l *leaderships) Proof(q group) (mirror.Proof, bool) { return l.m.replicas.Proof(q) }
+// LogInfo implements consensus.Queues.
+func (l *leaderships) LogInfo(q group) (mirror.LogInfo, bool) { return l.m.replicas.LogInfo(q) }
 
 // HandOver implements consensus.Queues.
 func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) {
@@ -90,9 +90,9 @@ func (l *leaderships) follow(q group) {
 	}
 	id := cluster.ID{}
 	if leader != l.m.Self() { // otherwise Serve will be called
-		id = l.m.book.id(leader)
+		id = l.m.nodes.id(leader)
 	}
-	l.m.hub.Follow(uint64(q), id, l.m.book.name(leader))
+	l.m.hub.Follow(uint64(q), id, l.m.nodes.name(leader))
 }
 
 // Serve implements replica.Host.
@@ -110,8 +110,8 @@ func (l *leaderships) Serve(q group, st queue.Storage) {
 	}
 }
 
-// Cease implements replica.Host.
-func (l *leaderships) Cease(q group) {
+// StepDown implements replica.Host.
+func (l *leaderships) StepDown(q group) {
 	p := l.of(q)
 	p.mu.Lock()
 	one, here := p.serves[q]
@@ -148,8 +148,8 @@ func (l *leaderships) Pause(q group, on bool) {
 	}
 }
 
-// Answer implements replica.Host.
-func (l *leaderships) Answer(q group) {
+// FlushConfirms implements replica.Host.
+func (l *leaderships) FlushConfirms(q group) {
 	p := l.of(q)
 	p.mu.Lock()
 	one, here := p.serves[q]

@@ -171,8 +171,8 @@ func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 		session, steps = users.Authenticate(auth.Credentials{Name: u.User, Password: u.Password,
 			Verified: u.Password == ""})
 		if session == nil { // policymakers see the error, and are not told why a login fails
-			name := auth.Shown(u.User)
-			n.log.Warn("login of a link refused", "user", name, "reason", auth.Said(steps))
+			name := auth.SafeName(u.User)
+			n.log.Warn("login of a link refused", "user", name, "reason", auth.FormatSteps(steps))
 			return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
 		}
 	}
@@ -196,7 +196,7 @@ func (n *Node) joinFor(author parameter.Author, users *auth.Store, u *link.URI) 
 		err = errors.New("the URI has no password")
 	}
 	if err != nil { // policymakers see the error, and are not told why a login fails
-		name = auth.Shown(name)
+		name = auth.SafeName(name)
 		n.log.Warn("login of a link refused", "user", name, "defined_by", author.User, "reason", err)
 		return nil, "", fmt.Errorf("there is no user '%s', or its login was refused: the log has the reason", name)
 	}

@@ -53,7 +53,7 @@ func (n *Node) openServices(
 		}
 		for _, s := range before {
 			if s.protocol == p.protocol {
-				addr = again(addr, s.addr)
+				addr = stableAddr(addr, s.addr)
 			}
 		}
 		l, err := net.Listen("tcp", addr)

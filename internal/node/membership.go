@@ -46,7 +46,7 @@ var errRuns = errors.New("the application runs")
 // expelled reports whether the node at address refuses this node's identity, in which case the two are not in one
 // cluster. An error means that their secrets or versions differ.
 func expelled(ctx context.Context, port *cluster.Net, address string) (bool, error) {
-	_, err := port.Ask(ctx, address)
+	_, err := port.Identify(ctx, address)
 	if incompatible(err) {
 		return false, err
 	}
@@ -60,17 +60,17 @@ func (n *Node) dialOnly(cfg *config.Config, self cluster.Identity) (*cluster.Net
 		return nil, err
 	}
 	return cluster.Listen(cluster.Options{
-		Self: self, Keys: keys, Listen: ":0", Handler: mute{}, Log: n.log, Preauth: n.preauth,
+		Self: self, Keys: keys, Listen: ":0", Handler: noHandler{}, Log: n.log, Preauth: n.preauth,
 	})
 }
 
-// mute is a cluster.Handler that ignores all events and fails all calls.
-type mute struct{}
+// noHandler is a cluster.Handler that ignores all events and fails all calls.
+type noHandler struct{}
 
-func (mute) Linked(cluster.Identity)                                    {}
-func (mute) Unlinked(cluster.Identity, error)                           {}
-func (mute) Received(cluster.ID, cluster.Kind, []byte, *amqp.Buffer)    {}
-func (mute) Called(context.Context, cluster.ID, []byte) ([]byte, error) { return nil, errNotYet }
+func (noHandler) Linked(cluster.Identity)                                    {}
+func (noHandler) Unlinked(cluster.Identity, error)                           {}
+func (noHandler) Received(cluster.ID, cluster.Kind, []byte, *amqp.Buffer)    {}
+func (noHandler) Called(context.Context, cluster.ID, []byte) ([]byte, error) { return nil, errNotYet }
 
 var errNoSecret = errors.New("this node has no warren.cluster_secret: set that of the cluster, and restart the process")
 
@@ -108,7 +108,7 @@ func (n *Node) mayJoin(ctx context.Context, cfg *config.Config, node, address st
 		return err
 	}
 	defer port.Close()
-	who, err := port.Ask(ctx, address)
+	who, err := port.Identify(ctx, address)
 	if refused := cluster.Refused(""); errors.As(err, &refused) {
 		return refused
 	} else if err != nil {

@@ -54,18 +54,18 @@ func TestRest(t *testing.T) {
 		{30, 400, false},
 		{0, 400, true},
 	} {
-		if got := r.look(r.allocated+tt.allocated<<20, tt.live<<20); got != tt.want {
+		if got := r.observe(r.allocated+tt.allocated<<20, tt.live<<20); got != tt.want {
 			t.Errorf("look %d: gives back %v, want %v", i, got, tt.want)
 		}
 	}
-	r.look(r.allocated+20<<20, 5<<20)
+	r.observe(r.allocated+20<<20, 5<<20)
 	var given []int
 	for i := 1; i <= 1000; i++ { // what was left may have expired
-		if r.look(r.allocated, 400<<20) {
+		if r.observe(r.allocated, 400<<20) {
 			given = append(given, i)
 		}
 	}
-	if !slices.Equal(given, anyway) {
+	if !slices.Equal(given, shrinkAlwaysAt) {
 		t.Errorf("a node with nothing to do gives back after %v looks", given)
 	}
 }

@@ -64,24 +64,24 @@ func (n *Node) watchMajority(m *member) {
 
 func (n *Node) pauseMinority(m *member) {
 	n.log.Warn("paused by pause_minority: clients are disconnected and refused until a majority is reachable")
-	n.gate.Lock()
+	n.listenMu.Lock()
 	n.paused = true
 	n.suspend()
-	n.gate.Unlock()
+	n.listenMu.Unlock()
 	n.front.Dismiss()
-	m.giveUp()
+	m.failPending()
 }
 
-// giveUp fails the clients' requests that wait for a majority: a connection's reader sends connection.close only when
-// its request has ended.
-func (m *member) giveUp() {
+// failPending fails the clients' requests that wait for a majority: a connection's reader sends connection.close only
+// when its request has ended.
+func (m *member) failPending() {
 	m.uptime.Load().end(errPaused)
 	m.broker.GiveUp()
 }
 
-// hurry calls giveUp as soon as the node has no lease, until end is called. It is for a node that stops. m is nil on a
-// single node.
-func (m *member) hurry() (end func()) {
+// failPendingWithoutLease calls giveUp as soon as the node has no lease, until end is called. It is for a node that
+// stops. m is nil on a single node.
+func (m *member) failPendingWithoutLease() (end func()) {
 	if m == nil {
 		return func() {}
 	}
@@ -95,15 +95,15 @@ func (m *member) hurry() (end func()) {
 			case <-time.After(pulse.Until(mirror.LeaseRenew)):
 			}
 		}
-		m.giveUp()
+		m.failPending()
 	})
 	return func() { close(ended); task.Wait() }
 }
 
 // unpause accepts clients again if the node is paused, unless the operator has suspended its listeners.
 func (n *Node) unpause(m *member) {
-	n.gate.Lock()
-	defer n.gate.Unlock()
+	n.listenMu.Lock()
+	defer n.listenMu.Unlock()
 	if !n.paused {
 		return
 	}

@@ -104,8 +104,8 @@ func (n *Node) Unready() string {
 }
 
 func (n *Node) closedToClients() bool {
-	n.gate.Lock()
-	defer n.gate.Unlock()
+	n.listenMu.Lock()
+	defer n.listenMu.Unlock()
 	return n.suspended
 }
 

@@ -59,12 +59,12 @@ type Node struct {
 	log        *slog.Logger
 	lock       *os.File
 	pidFile    string // "" if there is none
-	door       *mgmt.Door
+	control    *mgmt.Door
 	incidents  *integrity.Recorder
 	preauth    *preauth.Pool                           // the sockets of all ports that have not logged in
 	change     sync.Mutex                              // held by Reload, StopApp and StartApp
 	closing    atomic.Bool                             // the application must not start again
-	waits      atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
+	starting   atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
 	resuming   bool                                    // pause has stopped the application; guarded by change
 	leaving    bool                                    // the node rejoins only to leave; guarded by change
 	restarts   sync.WaitGroup                          // see restart
@@ -80,17 +80,17 @@ type Node struct {
 
 	// The application. Each start creates all of it anew.
 
-	cfg      *config.Config         // settings at the time of the start
-	solo     *consensus.Solo        // nil in a cluster
-	member   atomic.Pointer[member] // nil on a single node
-	store    *store.Store
-	closedBy mirror.Member                 // the process that has closed the message log, if the log is as it was left
-	wiped    bool                          // there was no message log
-	syncs    *stats.Histogram              // durations of the message log's syncs, microseconds
-	full     atomic.Bool                   // the message log has reported that it is out of space
-	failed   atomic.Bool                   // the message log cannot be written
-	slow     atomic.Bool                   // writes to the message log are far too slow
-	owners   atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
+	cfg        *config.Config         // settings at the time of the start
+	standalone *consensus.Standalone  // nil in a cluster
+	member     atomic.Pointer[member] // nil on a single node
+	store      *store.Store
+	closedBy   mirror.Member                 // the process that closed the message log, if the log is unchanged since
+	wiped      bool                          // there was no message log
+	syncs      *stats.Histogram              // durations of the message log's syncs, microseconds
+	full       atomic.Bool                   // the message log has reported that it is out of space
+	failed     atomic.Bool                   // the message log cannot be written
+	slow       atomic.Bool                   // writes to the message log are far too slow
+	owners     atomic.Pointer[broker.Broker] // names the queues in the message log; nil until they are loaded
 
 	scrubber   atomic.Pointer[scrub.Scrubber] // nil while the application does not run
 	wasDamaged atomic.Bool                    // the message log has reported a fault that no scrubber knows of
@@ -113,7 +113,7 @@ type Node struct {
 	certificates certificates
 	tasks        sync.WaitGroup
 
-	gate      sync.Mutex // guards suspended and paused; also held while a restart is begun
+	listenMu  sync.Mutex // guards suspended and paused; also held while a restart is begun
 	suspended bool       // the operator has closed the ports for clients
 	paused    bool       // pause_minority has closed them
 	draining  atomic.Bool
@@ -128,12 +128,12 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 	err := n.open(early)
 	if err == nil {
 		err = n.startApp(ctx)
-		if errors.Is(err, errGivenUp) {
+		if errors.Is(err, errStartCancelled) {
 			err = nil // the process keeps running for its operator
 		}
 	}
 	if err == nil && !early {
-		err = n.openDoor()
+		err = n.openControlSocket()
 	}
 	if err != nil {
 		n.Close()
@@ -163,7 +163,7 @@ func StartStopped(_ context.Context, cfg *config.Config, logs *logging.Log) (*No
 }
 
 // open acquires the resources that the process holds whether or not its application runs.
-func (n *Node) open(door bool) error {
+func (n *Node) open(withControl bool) error {
 	err := n.lockData()
 	if err == nil {
 		err = n.openIncidents()
@@ -174,8 +174,8 @@ func (n *Node) open(door bool) error {
 	if err == nil {
 		err = n.openHealth(n.Settings().Health)
 	}
-	if err == nil && door {
-		err = n.openDoor()
+	if err == nil && withControl {
+		err = n.openControlSocket()
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func newNode(cfg *config.Config, logs *logging.Log) *Node {
 
 func (n *Node) start(ctx context.Context) error {
 	cfg := n.cfg
-	err := n.makeRoom()
+	err := n.releaseReserve()
 	if err != nil {
 		return err
 	}
@@ -238,15 +238,15 @@ func (n *Node) start(ctx context.Context) error {
 	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
-	n.broker.Turn(clock.Now(), n.levels())
+	n.broker.Turn(clock.Now(), n.gauges())
 	n.scrubber.Store(scrubber)
 	n.tasks.Go(scrubber.Run) // ends with stopScrubber
-	n.gate.Lock()            // so that Suspend finds all listeners
+	n.listenMu.Lock()        // so that Suspend finds all listeners
 	n.api.Store(n.mgmt)      // before any client is served, so that it can be listed and stopped
 	n.serveManagement(web)
 	n.alarms.Store(&n.broker.Alarms)
 	n.accept(ports)
-	n.gate.Unlock()
+	n.listenMu.Unlock()
 	n.publishLog()
 	n.tasks.Add(1)
 	go n.watch() // ends when stop is closed
@@ -262,16 +262,16 @@ const overflowDir = "overflow"
 
 // openBroker creates the broker with all its definitions and messages. In a cluster it waits for the node's admission.
 func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) error {
-	if err := n.claimFolder(ctx); err != nil {
+	if err := n.checkFolderVersion(ctx); err != nil {
 		return err
 	}
 	n.syncs, n.wiped = newSyncTimes(), false
 	if n.cfg.Cluster.Secret == "" {
 		return n.openBrokerAs(name, users, func(opt broker.Options) error {
-			if err := n.startAlone(opt); err != nil {
+			if err := n.startStandalone(opt); err != nil {
 				return err
 			}
-			return n.begin(n.solo.Fresh())
+			return n.initDefinitions(n.standalone.Fresh())
 		})
 	}
 	if err := n.prepareFounding(name); err != nil {
@@ -290,12 +290,12 @@ func (n *Node) prepareFounding(name string) error {
 	}
 	users := auth.New(n.cfg)
 	defer users.Close()
-	if err := n.openBrokerAs(name, users, n.startAlone); err != nil {
+	if err := n.openBrokerAs(name, users, n.startStandalone); err != nil {
 		return err
 	}
 	n.broker.Stop()
-	err := errors.Join(n.store.Close(), n.solo.Close())
-	n.store, n.solo = nil, nil
+	err := errors.Join(n.store.Close(), n.standalone.Close())
+	n.store, n.standalone = nil, nil
 	return err
 }
 
@@ -319,18 +319,18 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 		n.damaged(d)
 	}
 	if err == nil { // after a failed start any log may yet be quarantined
-		n.giveUpMissing(damage)
+		n.settleMissing(damage)
 	}
 	return err
 }
 
-// startAlone creates the broker of a single node.
-func (n *Node) startAlone(opt broker.Options) (err error) {
-	a := new(alone)
+// startStandalone creates the broker of a single node.
+func (n *Node) startStandalone(opt broker.Options) (err error) {
+	a := new(standalone)
 	opt.Cluster = a
 	n.broker = broker.New(opt)
 	n.setLimits(n.cfg)
-	a.solo, err = consensus.OpenSolo(n.cfg.DataDir, n.broker.Agreed(), n.log)
+	a.log, err = consensus.OpenStandalone(n.cfg.DataDir, n.broker.Agreed(), n.log)
 	if errors.Is(err, consensus.ErrClustered) {
 		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, and it starts with its messages. "+
 			"A former-… folder needs that setting too. Reset the node only if it is to start empty: "+
@@ -339,7 +339,7 @@ func (n *Node) startAlone(opt broker.Options) (err error) {
 	} else if err != nil {
 		return err
 	}
-	n.solo = a.solo
+	n.standalone = a.log
 	n.broker.Begin()
 	return nil
 }
@@ -381,12 +381,12 @@ func (n *Node) Addrs() (out []net.Addr) {
 // Close stops the application and unlocks the data directory. If the disk hangs it gives up after stopTimeout; the
 // process should then exit.
 func (n *Node) Close() {
-	n.gate.Lock()
+	n.listenMu.Lock()
 	n.closing.Store(true) // prevents further restarts
-	n.gate.Unlock()
-	n.giveUp()
-	if n.door != nil {
-		n.closeDoor()
+	n.listenMu.Unlock()
+	n.cancelStart()
+	if n.control != nil {
+		n.closeControlSocket()
 	}
 	err := inTime(func() {
 		n.change.Lock()
@@ -408,19 +408,19 @@ func (n *Node) Close() {
 		}
 		n.lock.Close() // releases the lock
 	}
-	if n.door != nil { // the node had started
+	if n.control != nil { // the node had started
 		n.log.Info("stopped")
 	}
 }
 
-// closeDoor closes the operator's socket, and waits for its requests.
-func (n *Node) closeDoor() {
+// closeControlSocket closes the operator's socket, and waits for its requests.
+func (n *Node) closeControlSocket() {
 	if m := n.member.Load(); n.api.Load() != nil { // a request may be waiting for a majority
-		defer m.hurry()()
+		defer m.failPendingWithoutLease()()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	n.door.Close(ctx)
+	n.control.Close(ctx)
 }
 
 // lockData creates the data directory if necessary, and locks it against other processes.
@@ -463,7 +463,7 @@ func (n *Node) watch() {
 	defer n.tasks.Done()
 	t := time.NewTimer(pulse.Until(alarmEvery))
 	defer t.Stop()
-	turn := time.NewTimer(untilTurn(clock.Now()))
+	turn := time.NewTimer(untilNextInterval(clock.Now()))
 	defer turn.Stop()
 	defer limitHeap(0)
 	for {
@@ -482,8 +482,8 @@ func (n *Node) watch() {
 			t.Reset(pulse.Until(alarmEvery))
 		case <-turn.C:
 			now := clock.Now()
-			n.broker.Turn(now, n.levels())
-			turn.Reset(untilTurn(now))
+			n.broker.Turn(now, n.gauges())
+			turn.Reset(untilNextInterval(now))
 		case <-n.stop:
 			return
 		}

@@ -30,8 +30,8 @@ func (n *Node) Logs() *logging.Log { return n.logs }
 
 // Suspend implements mgmt.Operations.
 func (n *Node) Suspend() {
-	n.gate.Lock()
-	defer n.gate.Unlock()
+	n.listenMu.Lock()
+	defer n.listenMu.Unlock()
 	if !n.suspended {
 		n.suspended = true
 		n.suspend()
@@ -41,8 +41,8 @@ func (n *Node) Suspend() {
 
 // Resume implements mgmt.Operations.
 func (n *Node) Resume() error {
-	n.gate.Lock()
-	defer n.gate.Unlock()
+	n.listenMu.Lock()
+	defer n.listenMu.Unlock()
 	if !n.suspended {
 		return nil
 	}

@@ -31,7 +31,7 @@ func (m *member) Nodes() (out []mgmt.ClusterNode) {
 	valid := m.valid() // without a lease, this node's view of the others may be outdated
 	slow, skews := m.lag.Slow(), m.skews.all()
 	for _, n := range m.group.Nodes() {
-		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.book.isLinked(n.Who.Node))
+		running := n.Mirrors.Up && (valid || n.Number == m.Self() || m.nodes.isLinked(n.Who.Node))
 		out = append(out, mgmt.ClusterNode{
 			Name: n.Name, Type: kindOf(n.Role), Running: running, Draining: n.Mirrors.Up && n.Mirrors.Draining,
 			Lease: valid && n.Mirrors.Up, Leads: n.Mirrors.Leads, Copies: n.Mirrors.Copies,
@@ -69,7 +69,7 @@ func (m *member) Forget(ctx context.Context, name string, force bool) error {
 	if n.Number == m.Self() {
 		return errors.New("a node cannot forget itself: stop it and have another one forget it, or reset it")
 	}
-	ctx, stop := context.WithTimeout(ctx, agreeTimeout)
+	ctx, stop := context.WithTimeout(ctx, proposeTimeout)
 	defer stop()
 	forget := m.group.Forget
 	if force {
@@ -91,7 +91,7 @@ func (m *member) Forget(ctx context.Context, name string, force bool) error {
 // Leader implements mgmt.Cluster.
 func (m *member) Leader(q uint64) string {
 	if d := m.group.Decision(mirror.GroupID(q)); d != nil {
-		return m.book.name(d.Leader.Node)
+		return m.nodes.name(d.Leader.Node)
 	}
 	return ""
 }
@@ -112,11 +112,11 @@ func (m *member) Copies(q uint64) (c mgmt.Copies) {
 		return c
 	}
 	add := func(to *[]string, n mirror.NodeID) {
-		if name := m.book.name(n); name != "" {
+		if name := m.nodes.name(n); name != "" {
 			*to = append(*to, name)
 		}
 	}
-	c.Leader, c.Epoch, c.Few = m.book.name(d.Leader.Node), uint64(d.Epoch), !d.Open || !m.valid()
+	c.Leader, c.Epoch, c.Few = m.nodes.name(d.Leader.Node), uint64(d.Epoch), !d.CanConfirm || !m.valid()
 	for _, n := range d.Targets {
 		if n != d.Leader.Node {
 			add(&c.Mirrors, n)
@@ -158,7 +158,7 @@ func (m *member) Reached(q uint64) map[string]uint64 {
 func byName[T any](m *member, of map[mirror.NodeID]T) map[string]T {
 	out := make(map[string]T, len(of))
 	for n, v := range of {
-		if name := m.book.name(n); name != "" {
+		if name := m.nodes.name(n); name != "" {
 			out[name] = v
 		}
 	}
@@ -188,13 +188,13 @@ func (m *member) Rebalance(ctx context.Context) { m.group.Rebalance(ctx) }
 
 // Requests between members other than those of the consensus group, identified by the first byte of a call.
 const (
-	askSync   = 'S' // start synchronising a queue that the receiver serves; followed by its number
-	askNoSync = 's' // stop synchronising it
-	askPlace  = 'p' // remove the node whose name the sender has taken over; followed by the name
-	askReply  = 'r' // check that a channel waits for direct replies; followed by its name for replies
-	askSite   = 'l' // return the stream listeners when they have changed; followed by the previous answer
-	askProbe  = 'w' // write and sync a block; followed by the nodes that the sender finds slow
-	askTime   = 't' // return a reading of the clocks
+	callSync           = 'S' // start synchronising a queue that the receiver serves; followed by its number
+	callNoSync         = 's' // stop synchronising it
+	callRemoveNamesake = 'p' // remove the node whose name the sender has taken over; followed by the name
+	callReplier        = 'r' // check that a channel waits for direct replies; followed by its name for replies
+	callEndpoints      = 'l' // return the stream listeners when they have changed; followed by the previous answer
+	callProbe          = 'w' // write and sync a block; followed by the nodes that the sender finds slow
+	callTime           = 't' // return a reading of the clocks
 )
 
 // Synchronise implements mgmt.Cluster.
@@ -207,25 +207,25 @@ func (m *member) Synchronise(ctx context.Context, q uint64, on bool) error {
 		m.replicas.Synchronise(mirror.GroupID(q), on)
 		return nil
 	}
-	what := byte(askNoSync)
+	what := byte(callNoSync)
 	if on {
-		what = askSync
+		what = callSync
 	}
-	_, err := m.net.Call(ctx, m.book.id(d.Leader.Node), fmt.Appendf([]byte{what}, "%d", q))
+	_, err := m.net.Call(ctx, m.nodes.id(d.Leader.Node), fmt.Appendf([]byte{what}, "%d", q))
 	return err
 }
 
 // answer handles a request from another member.
 func (m *member) answer(what byte, about string) error {
-	if what == askSync || what == askNoSync {
+	if what == callSync || what == callNoSync {
 		var q mirror.GroupID
 		if _, err := fmt.Sscan(about, &q); err != nil {
 			return err
 		}
-		m.replicas.Synchronise(q, what == askSync)
+		m.replicas.Synchronise(q, what == callSync)
 		return nil
 	}
-	if what == askReply {
+	if what == callReplier {
 		if _, ok := m.broker.Replier(about); !ok {
 			return errors.New("no client waits for replies")
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A book maps between node numbers, which the consensus group and mirrors use, and node IDs, which the network uses. It
-// also tracks the links that are not yet reported to replica because their nodes had no number.
-type book struct {
+// A nodeTable maps between node numbers, which the consensus group and mirrors use, and node IDs, which the network
+// uses. It also tracks the links that are not yet reported to replica because their nodes had no number.
+type nodeTable struct {
 	names atomic.Pointer[names]
 
 	mu       sync.Mutex                      // guards the fields below, and orders the calls about links
@@ -30,26 +30,26 @@ type names struct {
 	disks   map[mirror.NodeID]bool
 }
 
-func newBook() *book {
-	b := &book{linked: map[cluster.ID]cluster.Identity{}, reported: map[cluster.ID]mirror.Member{}}
-	b.learn(nil)
+func newNodeTable() *nodeTable {
+	b := &nodeTable{linked: map[cluster.ID]cluster.Identity{}, reported: map[cluster.ID]mirror.Member{}}
+	b.update(nil)
 	return b
 }
 
 // id returns a node's ID, zero if it is not known.
-func (b *book) id(n mirror.NodeID) cluster.ID { return b.names.Load().ids[n] }
+func (b *nodeTable) id(n mirror.NodeID) cluster.ID { return b.names.Load().ids[n] }
 
 // name returns a node's name, "" if it is not known.
-func (b *book) name(n mirror.NodeID) string { return b.names.Load().texts[n] }
+func (b *nodeTable) name(n mirror.NodeID) string { return b.names.Load().texts[n] }
 
 // onDisk reports whether a node keeps its messages on disk.
-func (b *book) onDisk(n mirror.NodeID) bool { return b.names.Load().disks[n] }
+func (b *nodeTable) onDisk(n mirror.NodeID) bool { return b.names.Load().disks[n] }
 
 // number returns a node's number, 0 if it has none yet.
-func (b *book) number(id cluster.ID) mirror.NodeID { return b.names.Load().numbers[id] }
+func (b *nodeTable) number(id cluster.ID) mirror.NodeID { return b.names.Load().numbers[id] }
 
-// learn replaces the names with those from the group's registry.
-func (b *book) learn(nodes []consensus.Node) {
+// update replaces the names with those from the group's registry.
+func (b *nodeTable) update(nodes []consensus.Node) {
 	n := &names{map[mirror.NodeID]cluster.ID{}, map[cluster.ID]mirror.NodeID{}, map[mirror.NodeID]string{},
 		map[mirror.NodeID]bool{}}
 	for _, one := range nodes {
@@ -60,15 +60,15 @@ func (b *book) learn(nodes []consensus.Node) {
 }
 
 // isLinked reports whether there is a link with a node.
-func (b *book) isLinked(id cluster.ID) bool {
+func (b *nodeTable) isLinked(id cluster.ID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	_, ok := b.linked[id]
 	return ok
 }
 
-// linking calls f once for each link, as soon as its node has a number.
-func (b *book) linking(f func(mirror.Member)) {
+// reportLinks calls f once for each link, as soon as its node has a number.
+func (b *nodeTable) reportLinks(f func(mirror.Member)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for id, who := range b.linked {
@@ -80,48 +80,49 @@ func (b *book) linking(f func(mirror.Member)) {
 	}
 }
 
-// learn updates the book from the group's registry, and reports to the mirrors the links whose nodes now have a number.
-func (m *member) learn() {
+// updateNodes updates the book from the group's registry, and reports to the mirrors the links whose nodes now have a
+// number.
+func (m *member) updateNodes() {
 	if g := m.running(); g != nil {
 		nodes := g.Registry()
-		m.book.learn(nodes)
+		m.nodes.update(nodes)
 		for _, n := range nodes {
 			m.hub.Name(n.Who.Node, n.Name)
 		}
-		m.book.linking(m.replicas.Linked)
+		m.nodes.reportLinks(m.replicas.Linked)
 	}
 }
 
 // Linked implements cluster.Handler.
 func (m *member) Linked(who cluster.Identity) {
 	<-m.made
-	m.book.mu.Lock()
-	m.book.linked[who.Node] = who
-	m.book.mu.Unlock()
+	m.nodes.mu.Lock()
+	m.nodes.linked[who.Node] = who
+	m.nodes.mu.Unlock()
 	m.hub.Linked(who)
-	m.sites.follow(m.net, who.Node)
-	m.book.linking(m.replicas.Linked)
+	m.endpoints.follow(m.net, who.Node)
+	m.nodes.reportLinks(m.replicas.Linked)
 }
 
 // Unlinked implements cluster.Handler.
 func (m *member) Unlinked(who cluster.Identity, why error) {
 	m.log.Debug("cluster link lost", "node", who.Node.String(), "reason", why)
 	m.hub.Unlinked(who)
-	m.sites.forget(who.Node)
-	m.book.mu.Lock()
-	defer m.book.mu.Unlock()
-	if n, reported := m.book.reported[who.Node]; reported {
+	m.endpoints.forget(who.Node)
+	m.nodes.mu.Lock()
+	defer m.nodes.mu.Unlock()
+	if n, reported := m.nodes.reported[who.Node]; reported {
 		m.replicas.Unlinked(n.Node)
 	}
-	delete(m.book.linked, who.Node)
-	delete(m.book.reported, who.Node)
+	delete(m.nodes.linked, who.Node)
+	delete(m.nodes.reported, who.Node)
 }
 
 // Received implements cluster.Handler.
 func (m *member) Received(from cluster.ID, k cluster.Kind, body []byte, b *amqp.Buffer) {
 	switch k {
 	case cluster.Mirror:
-		if n := m.book.number(from); n != 0 {
+		if n := m.nodes.number(from); n != 0 {
 			m.replicas.Received(n, body, b)
 		}
 	case cluster.Queue:
@@ -136,34 +137,34 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 	<-m.made
 	g := m.running()
 	switch {
-	case len(body) > 0 && body[0] == askSite:
-		return m.sites.answer(ctx, body[1:])
+	case len(body) > 0 && body[0] == callEndpoints:
+		return m.endpoints.answer(ctx, body[1:])
 	case g == nil || len(body) == 0:
 		return nil, errNotYet
-	case body[0] == consensus.Mark:
+	case body[0] == consensus.CallPrefix:
 		return g.Called(ctx, from, body)
-	case body[0] == askTime:
+	case body[0] == callTime:
 		return readClocks().encode(), nil
-	case body[0] == askProbe:
+	case body[0] == callProbe:
 		return nil, m.answerProbe(body[1:])
-	case body[0] == askDigests || body[0] == askRebuild:
+	case body[0] == callDigests || body[0] == callRebuild:
 		return m.answerScrubber(ctx, body[0], body[1:])
-	case body[0] == askPlace:
-		return nil, m.makeRoom(ctx, string(body[1:]), from)
+	case body[0] == callRemoveNamesake:
+		return nil, m.removeNamesake(ctx, string(body[1:]), from)
 	}
 	return nil, m.answer(body[0], string(body[1:]))
 }
 
 // PassReply implements broker.Repliers.
 func (m *member) PassReply(to mirror.NodeID, r *amqp.Message) bool {
-	return m.hub.Reply(m.book.id(to), r)
+	return m.hub.Reply(m.nodes.id(to), r)
 }
 
 // HasReplier implements broker.Repliers.
 func (m *member) HasReplier(at mirror.NodeID, name string) bool {
-	ctx, stop := context.WithTimeout(m.ctx, askTimeout)
+	ctx, stop := context.WithTimeout(m.ctx, callTimeout)
 	defer stop()
-	_, err := m.net.Call(ctx, m.book.id(at), append([]byte{askReply}, name...))
+	_, err := m.net.Call(ctx, m.nodes.id(at), append([]byte{callReplier}, name...))
 	return err == nil
 }
 
@@ -178,9 +179,9 @@ func (m *member) replied(r *amqp.Message) {
 type mirrorNet struct{ m *member }
 
 func (n mirrorNet) Send(to mirror.NodeID, parts [][]byte, held ...*amqp.Buffer) error {
-	return n.m.net.Send(n.m.book.id(to), cluster.Mirror, parts, held...)
+	return n.m.net.Send(n.m.nodes.id(to), cluster.Mirror, parts, held...)
 }
 
 func (n mirrorNet) Room(to mirror.NodeID) <-chan struct{} {
-	return n.m.net.Room(n.m.book.id(to), cluster.Mirror)
+	return n.m.net.Room(n.m.nodes.id(to), cluster.Mirror)
 }

@@ -20,7 +20,7 @@ type protocol struct {
 	logName, tlsLogName string // RabbitMQ's words for them in the log
 	config.Ports
 	defaults []config.Listener         // without TLS; they take another port if theirs is in use
-	speak    func() transport.Protocol // not called before the node serves clients
+	handler  func() transport.Protocol // not called before the node serves clients
 }
 
 // streamProtocol is the name of the stream protocol's listeners.
@@ -70,7 +70,7 @@ func (n *Node) listen() (out []port, err error) {
 		for i, l := range slices.Concat(configured, p.defaults) {
 			addr := l.Addr
 			if at := len(out); at < len(before) {
-				addr = again(addr, before[at].Addr())
+				addr = stableAddr(addr, before[at].Addr())
 			}
 			nl, err := listenTCP(addr, p.TCP)
 			if err != nil && i >= len(configured) {
@@ -131,7 +131,7 @@ func (n *Node) accept(ports []port) {
 			secure, kind = n.certificates.clients.config(), p.tlsLogName
 		}
 		n.log.Info("started " + kind + " listener on " + p.Addr().String())
-		n.front.Serve(p, secure, p.speak())
+		n.front.Serve(p, secure, p.handler())
 	}
 }
 
@@ -147,9 +147,9 @@ func closeAll[C io.Closer](list []C) {
 	}
 }
 
-// again returns the address to listen on. That is addr, unless its port is 0 and before is set: then it is before, so
-// that the port stays the same when the application restarts.
-func again(addr string, before net.Addr) string {
+// stableAddr returns the address to listen on. That is addr, unless its port is 0 and before is set: then it is before,
+// so that the port stays the same when the application restarts.
+func stableAddr(addr string, before net.Addr) string {
 	if before != nil && strings.HasSuffix(addr, ":0") {
 		return before.String()
 	}

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	knockTimeout = 2 * time.Second // for other nodes to show that they are alive
+	aliveTimeout = 2 * time.Second // for other nodes to show that they are alive
 	maxNamed     = 100             // limit on the queues that are logged individually
 )
 
@@ -33,7 +33,7 @@ func (n *Node) Remains(ctx context.Context) (*mgmt.Remains, error) {
 		defer n.change.Unlock()
 		left, err := m.remains(ctx)
 		if err == nil {
-			err = n.needless(left)
+			err = n.checkNoMajority(left)
 		}
 		return left, err
 	}
@@ -44,7 +44,7 @@ func (n *Node) Remains(ctx context.Context) (*mgmt.Remains, error) {
 	defer resume()
 	left, err := n.remains(ctx)
 	if err == nil {
-		err = n.needless(left)
+		err = n.checkNoMajority(left)
 	}
 	return left, err
 }
@@ -76,17 +76,17 @@ func (n *Node) Recover(ctx context.Context, lost string) (*mgmt.Recovery, error)
 // mayRecover returns neither an error nor needed nodes if the recovery is to happen now. lost is as for Recover.
 func (n *Node) mayRecover(left *mgmt.Remains, lost string) (needed []string, err error) {
 	if lost != "" {
-		needed, err = n.lose(left, lost)
+		needed, err = n.markLost(left, lost)
 		if err != nil || len(needed) > 0 {
 			return needed, err
 		}
 	}
-	return nil, n.needless(left)
+	return nil, n.checkNoMajority(left)
 }
 
-// lose records that another node is gone for good, and returns the other nodes that are not marked as lost. The lost
-// node is removed from the cluster when this one has rejoined it.
-func (n *Node) lose(left *mgmt.Remains, name string) (needed []string, err error) {
+// markLost records that another node is gone for good, and returns the other nodes that are not marked as lost. The
+// lost node is removed from the cluster when this one has rejoined it.
+func (n *Node) markLost(left *mgmt.Remains, name string) (needed []string, err error) {
 	dir := n.Settings().DataDir
 	said, err := readMembership(dir)
 	if err != nil {
@@ -96,7 +96,7 @@ func (n *Node) lose(left *mgmt.Remains, name string) (needed []string, err error
 	case i < 0:
 		return nil, fmt.Errorf("the cluster has no other node %s", name)
 	case left.Others[i].Answers:
-		return nil, n.unless(fmt.Errorf("node %s is running: it answers at %s", name, left.Others[i].Address))
+		return nil, n.withSecretHint(fmt.Errorf("node %s is running: it answers at %s", name, left.Others[i].Address))
 	}
 	if !slices.Contains(said.Lost, name) {
 		said.Lost = append(said.Lost, name)
@@ -114,19 +114,19 @@ const noticeTime = 15 * time.Second
 
 // forgetLost removes from the cluster the nodes that the operator declared lost before this one rejoined it.
 func (m *member) forgetLost() error {
-	if len(m.said.Lost) == 0 {
+	if len(m.membership.Lost) == 0 {
 		return nil
 	}
-	patience, stop := context.WithTimeout(m.ctx, noticeTime)
+	limited, stop := context.WithTimeout(m.ctx, noticeTime)
 	defer stop()
-	for _, name := range m.said.Lost {
+	for _, name := range m.membership.Lost {
 		if _, err := m.named(name); err != nil {
 			continue // already removed, or the cluster was recovered
 		}
 		err := m.Forget(m.ctx, name, false)
-		for err != nil && !errors.As(err, new(*consensus.LastCopyError)) && patience.Err() == nil {
+		for err != nil && !errors.As(err, new(*consensus.LastCopyError)) && limited.Err() == nil {
 			select {
-			case <-patience.Done():
+			case <-limited.Done():
 			case <-time.After(time.Second / 4):
 				err = m.Forget(m.ctx, name, false)
 			}
@@ -138,8 +138,8 @@ func (m *member) forgetLost() error {
 			m.log.Warn("lost node not removed from the cluster", "node", name, "reason", err)
 		}
 	}
-	m.said.Lost = nil
-	return m.said.write(m.dir)
+	m.membership.Lost = nil
+	return m.membership.write(m.dir)
 }
 
 // warnOfLoss logs the nodes and messages that a recovery loses.
@@ -185,11 +185,11 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 		}
 	}
 	for !n.change.TryLock() { // a start that waits for the cluster holds it
-		ran = n.giveUp() || ran
+		ran = n.cancelStart() || ran
 		select {
 		case <-ctx.Done():
 			return false, nil, ctx.Err()
-		case <-time.After(foundedEvery):
+		case <-time.After(pollEvery):
 		}
 	}
 	// A recovery pauses twice, and the second time may come before goOn has had its turn.
@@ -197,14 +197,14 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 	n.stopApp()
 	return n.resuming, func() {
 		n.change.Unlock()
-		n.background(n.goOn)
+		n.background(n.resumeApp)
 	}, nil
 }
 
 // keepsLease reports whether the node reaches a majority now. It watches the lease for a while, because a lease briefly
 // outlasts the loss of the majority.
 func (m *member) keepsLease(ctx context.Context) bool {
-	tick := time.NewTicker(foundedEvery)
+	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for late := time.After(2 * mirror.LeaseHeld); m.valid(); {
 		select {
@@ -237,7 +237,7 @@ func (n *Node) offlineBroker() *broker.Broker {
 	cfg := n.Settings()
 	return broker.New(broker.Options{
 		Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg), Defaults: n.vhostDefaults,
-		Cluster: nobody{}, EventVHost: cfg.EventVhost,
+		Cluster: noCluster{}, EventVHost: cfg.EventVhost,
 	})
 }
 
@@ -250,7 +250,7 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	}
 	b := n.offlineBroker()
 	defer b.Stop()
-	past, err := consensus.ReadPast(cfg.DataDir, b.Agreed())
+	past, err := consensus.ReadOffline(cfg.DataDir, b.Agreed())
 	if err != nil {
 		return nil, err
 	}
@@ -288,7 +288,7 @@ func copyOf(d *mirror.Decision, node mirror.NodeID) string {
 	switch {
 	case d == nil || !d.Has(node):
 		return mgmt.NoCopy
-	case d.Trusts(node):
+	case d.IsComplete(node):
 		return mgmt.WholeCopy
 	}
 	return mgmt.PartialCopy
@@ -334,12 +334,12 @@ func durableQueues(v *broker.VHost) []*broker.Queue {
 
 // others returns the other nodes of the cluster, and checks which of them are alive.
 func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensus.Node) ([]mgmt.LostNode, error) {
-	lives, err := n.knocker(self.Who.Cluster)
+	lives, err := n.newProber(self.Who.Cluster)
 	if err != nil {
 		return nil, err
 	}
 	defer lives.close()
-	ctx, stop := context.WithTimeout(ctx, knockTimeout)
+	ctx, stop := context.WithTimeout(ctx, aliveTimeout)
 	defer stop()
 	var out []mgmt.LostNode
 	var asked sync.WaitGroup
@@ -349,14 +349,14 @@ func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensu
 		}
 	}
 	for i := range out {
-		asked.Go(func() { out[i].Answers = lives.there(ctx, out[i].Address) })
+		asked.Go(func() { out[i].Answers = lives.isAlive(ctx, out[i].Address) })
 	}
 	asked.Wait()
 	return out, nil
 }
 
-// needless fails if this node and those that answer form a majority: then it only has to reach them.
-func (n *Node) needless(left *mgmt.Remains) error {
+// checkNoMajority fails if this node and those that answer form a majority: then it only has to reach them.
+func (n *Node) checkNoMajority(left *mgmt.Remains) error {
 	var there []string
 	for _, o := range left.Others {
 		if o.Answers {
@@ -366,27 +366,27 @@ func (n *Node) needless(left *mgmt.Remains) error {
 	if len(there)+1 <= (len(left.Others)+1)/2 {
 		return nil
 	}
-	return n.unless(fmt.Errorf("this node has a majority with those that answer, %s: "+
+	return n.withSecretHint(fmt.Errorf("this node has a majority with those that answer, %s: "+
 		"start it, and look at its log if it does not find them", strings.Join(there, ", ")))
 }
 
-// unless extends an error about nodes that answer. Without the secret these may be unrelated processes, so it adds
-// advice for that case.
-func (n *Node) unless(err error) error {
+// withSecretHint extends an error about nodes that answer. Without the secret these may be unrelated processes, so it
+// adds advice for that case.
+func (n *Node) withSecretHint(err error) error {
 	if n.Settings().Cluster.Secret != "" {
 		return err
 	}
 	return fmt.Errorf("%w. If something else answers there, set WARREN_CLUSTER_SECRET, so that it can be asked", err)
 }
 
-// A knocker checks whether nodes are alive. Without the cluster secret, any process at a node's address counts as that
+// A prober checks whether nodes are alive. Without the cluster secret, any process at a node's address counts as that
 // node.
-type knocker struct {
+type prober struct {
 	port    *cluster.Net // nil without a secret
 	cluster cluster.ID
 }
 
-func (n *Node) knocker(of cluster.ID) (k knocker, err error) {
+func (n *Node) newProber(of cluster.ID) (k prober, err error) {
 	k.cluster = of
 	if cfg := n.Settings(); cfg.Cluster.Secret != "" {
 		k.port, err = n.dialOnly(cfg, cluster.Identity{Node: cluster.NewID()})
@@ -394,9 +394,9 @@ func (n *Node) knocker(of cluster.ID) (k knocker, err error) {
 	return k, err
 }
 
-func (k knocker) there(ctx context.Context, address string) bool {
+func (k prober) isAlive(ctx context.Context, address string) bool {
 	if k.port != nil {
-		who, err := k.port.Ask(ctx, address)
+		who, err := k.port.Identify(ctx, address)
 		return err == nil && who.Cluster == k.cluster
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -406,31 +406,31 @@ func (k knocker) there(ctx context.Context, address string) bool {
 	return err == nil
 }
 
-func (k knocker) close() {
+func (k prober) close() {
 	if k.port != nil {
 		k.port.Close()
 	}
 }
 
-// nobody is the broker.Cluster of a broker that only shows definitions.
-type nobody struct{}
+// noCluster is the broker.Cluster of a broker that only shows definitions.
+type noCluster struct{}
 
-func (nobody) Agree(...[]byte) ([]any, error) { return nil, errCutOff }
-func (nobody) Self() mirror.NodeID            { return 0 }
-func (nobody) Ready() error                   { return errCutOff }
+func (noCluster) Agree(...[]byte) ([]any, error) { return nil, errCutOff }
+func (noCluster) Self() mirror.NodeID            { return 0 }
+func (noCluster) Ready() error                   { return errCutOff }
 
 // superseded reports whether any former peer answers that the cluster was recovered without this node.
 func (m *member) superseded(ctx context.Context) bool {
-	places, err := consensus.Places(m.dir)
+	places, err := consensus.PeerAddresses(m.dir)
 	if err != nil {
 		return false // opening the group will report the error
 	}
-	ctx, stop := context.WithTimeout(ctx, knockTimeout)
+	ctx, stop := context.WithTimeout(ctx, aliveTimeout)
 	defer stop()
 	said := make(chan error, len(places))
 	for _, address := range places {
 		go func() { // ends with ctx
-			_, err := m.net.Ask(ctx, address)
+			_, err := m.net.Identify(ctx, address)
 			said <- err
 		}()
 	}

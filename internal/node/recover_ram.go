@@ -30,7 +30,7 @@ func (n *Node) lockRAMNode() *member {
 		return nil // without the lock: a start that waits for the cluster holds it
 	}
 	// A restart may take the lock meanwhile, and then wait for the cluster.
-	for ; runs() == m; time.Sleep(foundedEvery) {
+	for ; runs() == m; time.Sleep(pollEvery) {
 		if n.change.TryLock() {
 			if runs() == m {
 				return m
@@ -46,12 +46,12 @@ func (m *member) remains(ctx context.Context) (*mgmt.Remains, error) {
 	if m.keepsLease(ctx) {
 		return nil, errHasMajority
 	}
-	self, err := m.named(m.book.name(m.Self()))
+	self, err := m.named(m.nodes.name(m.Self()))
 	if err != nil {
 		return nil, err
 	}
 	inspect := func(id mirror.GroupID) (state string, messages int) {
-		if copied := m.replicas.Memory(id); copied != nil {
+		if copied := m.replicas.MemoryCopy(id); copied != nil {
 			messages = copied.Messages()
 		}
 		return copyOf(m.group.Decision(id), self.Number), messages
@@ -82,7 +82,7 @@ func (m *member) recoverFromMemory(ctx context.Context, lost string) (*mgmt.Reco
 	n.warnOfLoss(left)
 	n.resuming = true
 	n.stopApp()
-	defer n.background(n.goOn)
+	defer n.background(n.resumeApp)
 	return out, consensus.Recover(m.dir)
 }
 
@@ -107,13 +107,13 @@ func (m *member) save() error {
 // A queueSave is the state of the attempts to write the copy of one queue to disk.
 type queueSave struct {
 	broker.Save
-	of *replica.Memory // the copy at the last attempt
+	of *replica.MemoryCopy // the copy at the last attempt
 }
 
 // saveQueue writes the copy of a queue to disk, unless an earlier attempt has done that. The copy changes if the
 // cluster has a majority between two attempts.
 func (m *member) saveQueue(q *broker.Queue) error {
-	copied := m.replicas.Memory(mirror.GroupID(q.Number()))
+	copied := m.replicas.MemoryCopy(mirror.GroupID(q.Number()))
 	if copied == nil {
 		return nil
 	}

@@ -59,13 +59,13 @@ func (m *member) openLog(join []cluster.ID) error {
 
 // discover returns the addresses that the gossip and the settings give for other nodes.
 func (m *member) discover(ctx context.Context) []string {
-	p, _ := m.places(ctx, new(search)) // the caller tries again
+	p, _ := m.findSeeds(ctx, new(seedSearch)) // the caller tries again
 	return slices.AppendSeq(p.addresses, maps.Values(m.net.Addresses()))
 }
 
 // identify is cluster.Net.Ask, but also for a node that refuses this one's old data folder, which openLog will repair.
 func (m *member) identify(ctx context.Context, address string) (cluster.Identity, error) {
-	who, err := m.net.Ask(ctx, address)
+	who, err := m.net.Identify(ctx, address)
 	if !errors.Is(err, cluster.Restored(m.net.Self().Node)) {
 		return who, err
 	}
@@ -95,10 +95,10 @@ func (n *Node) VerifyDefinitions() error {
 		return errNotVerified
 	}
 	defer n.change.Unlock()
-	if n.solo == nil {
+	if n.standalone == nil {
 		return errNotVerified
 	}
-	err := n.solo.Verify()
+	err := n.standalone.Verify()
 	if err != nil {
 		n.log.Error("definitions on disk not intact", "reason", err)
 	}

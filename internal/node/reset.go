@@ -43,7 +43,7 @@ func (n *Node) Reset(ctx context.Context, force bool) error {
 
 func (n *Node) reset(ctx context.Context, force bool) error {
 	dir := n.Settings().DataDir
-	if err := n.finishRemoval(); err != nil {
+	if err := n.finishFolderMove(); err != nil {
 		return err
 	}
 	var elsewhere map[mirror.GroupID]bool
@@ -57,7 +57,7 @@ func (n *Node) reset(ctx context.Context, force bool) error {
 		}
 	}
 	if mayHaveMessages(dir, elsewhere) {
-		return n.remove(membership{})
+		return n.moveFolder(membership{})
 	}
 	n.log.Warn("deleting all definitions and messages")
 	var faults []error
@@ -91,7 +91,7 @@ func mayHaveMessages(dir string, except map[mirror.GroupID]bool) bool {
 // others may have to copy its queues, and a cluster of two cannot decide anything while one node is stopped. elsewhere
 // are the queues that the cluster has without this node.
 func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, err error) {
-	others, err := consensus.Places(n.Settings().DataDir)
+	others, err := consensus.PeerAddresses(n.Settings().DataDir)
 	if err != nil || len(others) == 0 {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, er
 func (n *Node) admittedAs(otherwise string) string {
 	b := n.offlineBroker()
 	defer b.Stop()
-	past, err := consensus.ReadPast(n.cfg.DataDir, b.Agreed())
+	past, err := consensus.ReadOffline(n.cfg.DataDir, b.Agreed())
 	if err != nil {
 		return otherwise // opening the group will report the error
 	}
@@ -232,7 +232,7 @@ func (m *member) isEmpty(id mirror.GroupID) bool {
 	}
 	// The records may all be marks, or ids. Only a queue that this node serves can tell.
 	q, d := m.broker.QueueNumbered(id), m.group.Decision(id)
-	if q == nil || q.IsUnlisted() || d == nil || d.Leader.Node != m.Self() || !d.Open {
+	if q == nil || q.IsUnlisted() || d == nil || d.Leader.Node != m.Self() || !d.CanConfirm {
 		return false
 	}
 	st, exists, err := q.Touch()

@@ -25,8 +25,8 @@ const healTimeout = 30 * time.Second
 
 // Requests of the scrubber to other members, beside askSync and the others.
 const (
-	askDigests = 'D' // followed by a request for scrub.Scrubber.Answer
-	askRebuild = 'B' // fill a mirror anew; followed by the numbers of the queue and of the mirror's node
+	callDigests = 'D' // followed by a request for scrub.Scrubber.Answer
+	callRebuild = 'B' // fill a mirror anew; followed by the numbers of the queue and of the mirror's node
 )
 
 // newScrubber returns the application's scrubber, which does not run yet.
@@ -102,7 +102,7 @@ func (s sharedLogs) Mirrors(log uint64) (uint64, map[string]uint64) {
 	epoch, mirrors := s.m.replicas.Comparable(group(log))
 	named := make(map[string]uint64, len(mirrors))
 	for n, last := range mirrors {
-		named[s.m.book.name(n)] = uint64(last)
+		named[s.m.nodes.name(n)] = uint64(last)
 	}
 	return uint64(epoch), named
 }
@@ -112,7 +112,7 @@ func (s sharedLogs) Ask(ctx context.Context, node string, request []byte) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	return s.m.net.Call(ctx, n.Who.Node, append([]byte{askDigests}, request...))
+	return s.m.net.Call(ctx, n.Who.Node, append([]byte{callDigests}, request...))
 }
 
 // Rebuild takes one mirror at a time, so that the queue keeps enough of them to confirm messages.
@@ -131,7 +131,7 @@ func (s sharedLogs) Rebuild(ctx context.Context, log uint64, nodes []string, sou
 		if err == nil && leader.Number == m.Self() {
 			err = m.rebuild(ctx, group(log), one.Number)
 		} else if err == nil {
-			_, err = m.net.Call(ctx, leader.Who.Node, fmt.Appendf([]byte{askRebuild}, "%d %d", log, one.Number))
+			_, err = m.net.Call(ctx, leader.Who.Node, fmt.Appendf([]byte{callRebuild}, "%d %d", log, one.Number))
 		}
 	}
 	return err
@@ -143,7 +143,7 @@ func (m *member) answerScrubber(ctx context.Context, what byte, request []byte) 
 	if s == nil {
 		return nil, errNotYet
 	}
-	if what == askDigests {
+	if what == callDigests {
 		return s.Answer(ctx, request)
 	}
 	var q group
@@ -165,12 +165,12 @@ func (m *member) rebuild(ctx context.Context, q group, node mirror.NodeID) error
 				return ctx.Err()
 			case <-m.ctx.Done():
 				return errClosing
-			case <-time.After(foundedEvery):
+			case <-time.After(pollEvery):
 			}
 		}
 		return nil
 	}
-	soon, cancel := context.WithTimeout(ctx, agreeTimeout)
+	soon, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	if await(soon, func() bool { return d.Leader.Node == m.Self() && m.queues.here(q) }) != nil {
 		return errors.New("the leadership has not moved to a node with a right copy")

@@ -20,12 +20,12 @@ const (
 	worthBytes = 4 << 20 // least allocation since memory was last returned that is worth a collection
 )
 
-// anyway lists the looks, counted from the end of work, at which memory is returned in any case. The contents of a
-// sync.Pool survive one collection; and queued messages may expire, which frees memory without any allocation.
-var anyway = []int{3, 4, 60}
+// shrinkAlwaysAt lists the looks, counted from the end of work, at which memory is returned in any case. The contents
+// of a sync.Pool survive one collection; and queued messages may expire, which frees memory without any allocation.
+var shrinkAlwaysAt = []int{3, 4, 60}
 
-// look reports whether to return memory now. Call it once a second. live is the live heap after the last collection.
-func (s *shrinker) look(allocated, live uint64) (shrink bool) {
+// observe reports whether to return memory now. Call it once a second. live is the live heap after the last collection.
+func (s *shrinker) observe(allocated, live uint64) (shrink bool) {
 	quiet := allocated-s.allocated <= quietBytes
 	s.allocated = allocated
 	if !quiet {
@@ -33,7 +33,7 @@ func (s *shrinker) look(allocated, live uint64) (shrink bool) {
 		return false
 	}
 	s.idle++
-	if !slices.Contains(anyway, s.idle) && allocated-s.given < max(worthBytes, live/8) {
+	if !slices.Contains(shrinkAlwaysAt, s.idle) && allocated-s.given < max(worthBytes, live/8) {
 		return false
 	}
 	s.given = allocated
@@ -44,7 +44,7 @@ func (s *shrinker) look(allocated, live uint64) (shrink bool) {
 func (n *Node) shrink() {
 	samples := [...]metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples[:])
-	if n.shrinker.look(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
+	if n.shrinker.observe(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
 		debug.FreeOSMemory()
 	}
 }

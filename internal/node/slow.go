@@ -26,9 +26,9 @@ const (
 func (m *member) slowChanged(n mirror.NodeID, slow bool) {
 	if slow {
 		m.log.Warn("slow mirror alarm set: the node stores messages far more slowly than the others, "+
-			"and queues go on without it where they can; check its disk and its network", "node", m.book.name(n))
+			"and queues go on without it where they can; check its disk and its network", "node", m.nodes.name(n))
 	} else {
-		m.log.Warn("slow mirror alarm cleared: the node rejoins its queues", "node", m.book.name(n))
+		m.log.Warn("slow mirror alarm cleared: the node rejoins its queues", "node", m.nodes.name(n))
 	}
 	m.wakeWatchSlow()
 }
@@ -65,13 +65,13 @@ func (m *member) watchSlow() {
 	}
 }
 
-// suspects are the nodes that other nodes have reported as slow since this node's last probe.
-type suspects struct {
+// slowReports are the nodes that other nodes have reported as slow since this node's last probe.
+type slowReports struct {
 	mu    sync.Mutex // guards nodes
 	nodes []mirror.NodeID
 }
 
-func (s *suspects) add(n mirror.NodeID) {
+func (s *slowReports) add(n mirror.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !slices.Contains(s.nodes, n) {
@@ -79,13 +79,13 @@ func (s *suspects) add(n mirror.NodeID) {
 	}
 }
 
-func (s *suspects) any() bool {
+func (s *slowReports) any() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.nodes) > 0
 }
 
-func (s *suspects) take() (nodes []mirror.NodeID) {
+func (s *slowReports) take() (nodes []mirror.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	nodes, s.nodes = s.nodes, nil
@@ -103,13 +103,13 @@ func (m *member) answerProbe(slow []byte) error {
 
 // probe times a synced write on all nodes that have queues, and records the times of the slow and the reported nodes.
 func (m *member) probe(slow, reported []mirror.NodeID) {
-	question := []byte{askProbe}
+	req := []byte{callProbe}
 	for _, n := range slow {
-		question = binary.BigEndian.AppendUint32(question, uint32(n))
+		req = binary.BigEndian.AppendUint32(req, uint32(n))
 	}
 	watched := slices.Concat(slow, reported)
 	self := m.Self()
-	reached := func(n mirror.NodeID) bool { return n == self || m.book.isLinked(m.book.id(n)) }
+	reached := func(n mirror.NodeID) bool { return n == self || m.nodes.isLinked(m.nodes.id(n)) }
 	if !slices.ContainsFunc(watched, reached) {
 		return
 	}
@@ -134,7 +134,7 @@ func (m *member) probe(slow, reported []mirror.NodeID) {
 			if n.Number == self {
 				err = m.writeProbe()
 			} else {
-				_, err = m.net.Call(ctx, n.Who.Node, question)
+				_, err = m.net.Call(ctx, n.Who.Node, req)
 			}
 			mu.Lock()
 			if err == nil {

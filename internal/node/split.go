@@ -24,7 +24,7 @@ const splitPause = time.Second
 // refusedOtherCluster is cluster.Options.OtherCluster.
 func (m *member) refusedOtherCluster() {
 	select {
-	case m.strangers <- struct{}{}:
+	case m.otherCluster <- struct{}{}:
 	default:
 	}
 }
@@ -40,7 +40,7 @@ func (m *member) watchSplit(isNew bool) {
 		select {
 		case <-m.ctx.Done():
 			return
-		case <-m.strangers:
+		case <-m.otherCluster:
 		}
 		// A cluster that has had other nodes was not founded by accident. It may be a recovered one.
 		if m.checkConfigured(reported) && !drained && m.group.AlwaysAlone() {
@@ -58,13 +58,13 @@ func (m *member) watchSplit(isNew bool) {
 // checkConfigured logs the configured nodes that refuse this one, and reports whether any of them belongs to another
 // cluster. reported has the latest refusal from each address, which is not logged again.
 func (m *member) checkConfigured(reported map[string]cluster.Refused) (split bool) {
-	p, err := m.places(m.ctx, new(search))
+	p, err := m.findSeeds(m.ctx, new(seedSearch))
 	if err != nil {
 		return false // a member does not depend on discovery
 	}
 	for _, a := range p.addresses {
 		var refusal cluster.Refused
-		if _, err := m.net.Ask(m.ctx, a); !errors.As(err, &refusal) {
+		if _, err := m.net.Identify(m.ctx, a); !errors.As(err, &refusal) {
 			continue
 		}
 		other := errors.Is(refusal, cluster.ErrOtherCluster)

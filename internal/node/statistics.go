@@ -7,13 +7,13 @@ import (
 	"github.com/warrenmq/warren/internal/stats/process"
 )
 
-// untilTurn returns how long it is until the next interval of the statistics begins.
-func untilTurn(now time.Time) time.Duration {
+// untilNextInterval returns how long it is until the next interval of the statistics begins.
+func untilNextInterval(now time.Time) time.Duration {
 	return (stats.TickAt(now) + 1).Time().Sub(now)
 }
 
-// levels measures the node's use of the machine's resources.
-func (n *Node) levels() *stats.Values {
+// gauges measures the node's use of the machine's resources.
+func (n *Node) gauges() *stats.Values {
 	u := process.Read()
 	r := n.broker.Alarms.Resources()
 	v := &stats.Values{

@@ -32,7 +32,7 @@ func (n *Node) advertiser(ports []port) *advertiser {
 	a.Plain.Advertised, a.TLS.Advertised = n.cfg.Stream.Advertised, n.cfg.Stream.AdvertisedTLS
 	a.TLS.Host = cmp.Or(a.TLS.Host, a.Plain.Host)
 	for _, p := range ports {
-		if e := a.entrance(p.overTLS); p.name == streamProtocol {
+		if e := a.listenerSet(p.overTLS); p.name == streamProtocol {
 			e.Listeners = append(e.Listeners, addrPort(p.Addr()))
 		}
 	}
@@ -58,7 +58,7 @@ type directory struct {
 func (d *directory) publish(a *advertiser) {
 	d.now.Store(a)
 	if d.member != nil {
-		d.member.sites.publish(a.site)
+		d.member.endpoints.publish(a.streamEndpoints)
 	}
 }
 
@@ -96,7 +96,7 @@ func (d *directory) Locate(
 	var all []rabbitstream.Address // the first is named as the leader
 	add := func(n mirror.NodeID) {
 		at, ok := self, n == me && open
-		if s := m.sites.of(m.book.id(n)); s != nil && m.group.Up(n) {
+		if s := m.endpoints.of(m.nodes.id(n)); s != nil && m.group.Up(n) {
 			at, ok = a.other(s, r)
 		}
 		if ok && !slices.Contains(all, at) {

@@ -142,7 +142,7 @@ func TestStreamAddressesInCluster(t *testing.T) {
 	replica.Settings().Stream.Advertised = config.Advertised{Host: "moved", Port: 1}
 	must(t, replica.StartApp())
 	eventually(t, "the restarted node's address is known", func() bool {
-		s := leader.member.Load().sites.of(replica.member.Load().net.Self().Node)
+		s := leader.member.Load().endpoints.of(replica.member.Load().net.Self().Node)
 		return s != nil && s.Plain.Host == "moved"
 	})
 }

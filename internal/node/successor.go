@@ -29,15 +29,15 @@ func (m *member) podRefusal(err error) error {
 // pod's. Kubernetes never runs two pods of the same name, so that node is gone, and its disk with it. Outside
 // Kubernetes an operator has to remove it.
 func (m *member) replaceFormer(ctx context.Context, join []cluster.ID) {
-	patience, stop := context.WithTimeout(ctx, noticeTime)
+	limited, stop := context.WithTimeout(ctx, noticeTime)
 	defer stop()
 	for {
-		why := m.askForPlace(patience, join)
+		why := m.requestRemoval(limited, join)
 		if why == nil {
 			return
 		}
 		select {
-		case <-patience.Done():
+		case <-limited.Done():
 			m.log.Warn("former node of the same name not removed from the cluster", "reason", why)
 			return
 		case <-time.After(time.Second / 4):
@@ -45,7 +45,7 @@ func (m *member) replaceFormer(ctx context.Context, join []cluster.ID) {
 	}
 }
 
-func (m *member) askForPlace(ctx context.Context, join []cluster.ID) (why error) {
+func (m *member) requestRemoval(ctx context.Context, join []cluster.ID) (why error) {
 	pod, err := m.ownPod(ctx)
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (m *member) askForPlace(ctx context.Context, join []cluster.ID) (why error)
 			why = errors.Join(why, err)
 			continue
 		}
-		_, err := m.net.Call(ctx, id, append([]byte{askPlace}, m.node.Name()...))
+		_, err := m.net.Call(ctx, id, append([]byte{callRemoveNamesake}, m.node.Name()...))
 		if err == nil {
 			return nil
 		}
@@ -83,15 +83,15 @@ func (m *member) ownPod(ctx context.Context) (cluster.Pod, error) {
 		return cluster.Pod{}, err
 	}
 	for _, p := range pods {
-		if _, err := m.net.Ask(ctx, net.JoinHostPort(p.IP, port)); errors.Is(err, cluster.ErrSelf) {
+		if _, err := m.net.Identify(ctx, net.JoinHostPort(p.IP, port)); errors.Is(err, cluster.ErrSelf) {
 			return p, nil
 		}
 	}
 	return cluster.Pod{}, errors.New("this pod is not among those of the service yet")
 }
 
-// makeRoom removes the node with the given name from the cluster, unless it is the requester, who.
-func (m *member) makeRoom(ctx context.Context, name string, who cluster.ID) error {
+// removeNamesake removes the node with the given name from the cluster, unless it is the requester, who.
+func (m *member) removeNamesake(ctx context.Context, name string, who cluster.ID) error {
 	for _, n := range m.group.Registry() {
 		if n.Name != name || n.Who.Node == who {
 			continue

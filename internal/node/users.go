@@ -33,7 +33,7 @@ func (n *Node) updateUsers(was, is *config.Config) {
 		}
 		err := n.putUser(u, old)
 		if err == nil {
-			err = n.permit(u, old)
+			err = n.setPermissions(u, old)
 		}
 		if err != nil {
 			n.log.Error("configured user not updated", "user", u.Name, "error", err)
@@ -70,8 +70,8 @@ func (n *Node) putUser(u config.DefaultUser, old *config.DefaultUser) error {
 	})
 }
 
-// permit sets u's permissions in the matching vhosts, if they differ from old's.
-func (n *Node) permit(u config.DefaultUser, old *config.DefaultUser) error {
+// setPermissions sets u's permissions in the matching vhosts, if they differ from old's.
+func (n *Node) setPermissions(u config.DefaultUser, old *config.DefaultUser) error {
 	if old != nil && old.Permissions == u.Permissions && old.VhostPattern == u.VhostPattern {
 		return nil
 	}

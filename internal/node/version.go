@@ -22,14 +22,14 @@ import (
 // used the folder; versions before 3 left no such file. Without contents the file cannot be damaged.
 const versionMark = "version-"
 
-// peerPatience is how long a member waits for any other member before it converts its data folder. The wait costs
+// peerVersionTimeout is how long a member waits for any other member before it converts its data folder. The wait costs
 // nothing, because the member cannot serve alone. It is limited, because the other members may have new addresses.
-const peerPatience = 30 * time.Second
+const peerVersionTimeout = 30 * time.Second
 
-// claimFolder marks the data folder as used by this version. It must succeed before anything in the folder is
+// checkFolderVersion marks the data folder as used by this version. It must succeed before anything in the folder is
 // converted. It refuses the folder of a later version, and a folder that is too old to be read. It also refuses that of
 // an earlier version while other nodes of the cluster still run that version, so that the operator can go back to it.
-func (n *Node) claimFolder(ctx context.Context) error {
+func (n *Node) checkFolderVersion(ctx context.Context) error {
 	dir := n.cfg.DataDir
 	last, err := folderVersion(dir)
 	switch {
@@ -90,11 +90,11 @@ func (n *Node) checkPeers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	members, _ := consensus.Places(dir)
+	members, _ := consensus.PeerAddresses(dir)
 	if len(members) == 0 {
 		return nil
 	}
 	n.log.Info("asking the other nodes for their version before the data folder is converted")
 	addresses := slices.AppendSeq(named, maps.Values(members))
-	return cluster.CheckVersions(ctx, keys, settings.Listen, addresses, peerPatience)
+	return cluster.CheckVersions(ctx, keys, settings.Listen, addresses, peerVersionTimeout)
 }

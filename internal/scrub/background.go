@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// lookEvery is the interval of the quick check of the files. A deleted file can be healed only while the process
-	// runs, so that check cannot wait for the next pass. It shares its wake-up with other periodic tasks.
-	lookEvery  = 10 * time.Second
-	startDelay = time.Minute      // before the first read after a start, when the node has its clients to serve
-	saveEvery  = time.Minute      // of the progress; a crash repeats that much of a pass
-	retryEvery = 10 * time.Minute // of repairs that wait for another node
+	// quickCheckEvery is the interval of the quick check of the files. A deleted file can be healed only while the
+	// process runs, so that check cannot wait for the next pass. It shares its wake-up with other periodic tasks.
+	quickCheckEvery = 10 * time.Second
+	startDelay      = time.Minute      // before the first read after a start, when the node has its clients to serve
+	saveEvery       = time.Minute      // of the progress; a crash repeats that much of a pass
+	retryEvery      = 10 * time.Minute // of repairs that wait for another node
 )
 
 // A position is the progress of the background passes, as it is saved.
@@ -29,13 +29,13 @@ type position struct {
 // background is the state of Run.
 type background struct {
 	*Scrubber
-	ctx      context.Context
-	at       position
-	saved    position
-	savedAt  time.Time
-	lookedAt time.Time
-	retries  []uint64 // see pass.pending
-	retryAt  time.Time
+	ctx       context.Context
+	at        position
+	saved     position
+	savedAt   time.Time
+	checkedAt time.Time
+	retries   []uint64 // see pass.pending
+	retryAt   time.Time
 }
 
 // Run is the background scrubber. It returns after Close.
@@ -52,13 +52,13 @@ func (s *Scrubber) Run() {
 		s.completed.Store(b.at.Completed.UnixMilli())
 	}
 	defer b.save()
-	for sleep(ctx, pulse.Until(lookEvery)) == nil {
-		b.look()
+	for sleep(ctx, pulse.Until(quickCheckEvery)) == nil {
+		b.quickCheck()
 		// Began has no monotonic time after a restart. If the clock was set back, its age is negative.
 		age := time.Since(b.at.Began)
 		due := b.at.Next != 0 || age >= s.opt.Interval || age < 0
 		switch {
-		case b.suspect.Load(), due && s.opt.Interval > 0 && time.Since(start) >= startDelay:
+		case b.passDue.Load(), due && s.opt.Interval > 0 && time.Since(start) >= startDelay:
 			b.scrub()
 		case len(b.retries) > 0 && time.Now().After(b.retryAt):
 			p := b.newPass()
@@ -72,16 +72,16 @@ func (s *Scrubber) Run() {
 
 func (b *background) newPass() *pass { return &pass{Scrubber: b.Scrubber, ctx: b.ctx, paced: true} }
 
-// look is the quick check of the files.
-func (b *background) look() {
+// quickCheck is the quick check of the files.
+func (b *background) quickCheck() {
 	b.newPass().checkFiles(false)
-	b.lookedAt = time.Now()
+	b.checkedAt = time.Now()
 }
 
 // keepUp does the periodic work during a pass.
 func (b *background) keepUp() {
-	if time.Since(b.lookedAt) >= lookEvery {
-		b.look()
+	if time.Since(b.checkedAt) >= quickCheckEvery {
+		b.quickCheck()
 	}
 	if time.Since(b.savedAt) >= saveEvery {
 		b.save()
@@ -93,7 +93,7 @@ func (b *background) keepUp() {
 func (b *background) scrub() {
 	if b.at.Next == 0 {
 		b.at.Began, b.at.Log, b.at.Next = time.Now(), 0, 1
-		b.suspect.Store(false)
+		b.passDue.Store(false)
 	}
 	p := b.newPass()
 	for _, log := range b.logs() {

@@ -98,7 +98,7 @@ type Scrubber struct {
 	budget budget
 
 	read      atomic.Int64 // bytes, since the start
-	suspect   atomic.Bool  // a file had a fault, so that the next background pass does not wait
+	passDue   atomic.Bool  // a file had a fault, so that the next background pass does not wait
 	completed atomic.Int64 // end of the last complete background pass, in Unix milliseconds
 
 	files  chan struct{} // semaphore for store.Store.CheckFiles
@@ -115,7 +115,7 @@ func New(opt Options) *Scrubber {
 	s := &Scrubber{opt: opt, files: make(chan struct{}, 1), known: map[message]bool{}}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.budget.share = opt.Share
-	s.suspect.Store(opt.Damaged)
+	s.passDue.Store(opt.Damaged)
 	return s
 }
 
@@ -235,7 +235,7 @@ func (p *pass) checkFiles(thorough bool) {
 	for _, f := range faults {
 		file := integrity.Subject{File: f.File}
 		if f.Fresh {
-			p.suspect.Store(true)
+			p.passDue.Store(true)
 			p.opt.Incidents.Record(integrity.Incident{Kind: integrity.Found, Subject: file, Cause: f.Err.Error()})
 		}
 		if f.Healed || thorough {

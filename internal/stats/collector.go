@@ -29,7 +29,7 @@ type Collector struct {
 
 // A Member is an object whose numbers are collected.
 type Member struct {
-	Track
+	Series
 	keep time.Duration
 
 	// Guarded by Collector.mu:
@@ -95,18 +95,18 @@ func (c *Collector) Collect() {
 	}
 }
 
-// Turn ends an interval: it collects the remaining changes, and starts the interval that contains now.
-func (c *Collector) Turn(now time.Time) {
+// Advance ends an interval: it collects the remaining changes, and starts the interval that contains now.
+func (c *Collector) Advance(now time.Time) {
 	c.Collect()
 	if t := TickAt(now); t > c.Now() {
 		c.now.Store(uint32(t))
-		c.tidy(t)
+		c.compact(t)
 	}
 }
 
 // Set records m's present numbers, and returns the change.
 func (c *Collector) Set(m *Member, v *Values) (change Values) {
-	change, past := m.Track.Set(c.Now(), v)
+	change, past := m.Series.Set(c.Now(), v)
 	if past {
 		c.remember(m)
 	}
@@ -115,7 +115,7 @@ func (c *Collector) Set(m *Member, v *Values) (change Values) {
 
 // Add records a change of m's numbers.
 func (c *Collector) Add(m *Member, change *Values) {
-	if m.Track.Add(c.Now(), change) {
+	if m.Series.Add(c.Now(), change) {
 		c.remember(m)
 	}
 }
@@ -134,8 +134,8 @@ func (c *Collector) remember(m *Member) {
 // reduced in proportion.
 const pastMax = 10_000
 
-// tidy merges or deletes old records of some members. Each member's turn comes once a minute.
-func (c *Collector) tidy(now Tick) {
+// compact merges or deletes old records of some members. Each member's turn comes once a minute.
+func (c *Collector) compact(now Tick) {
 	c.mu.Lock()
 	n := len(c.past)/int(ticks(time.Minute)) + 1
 	share := min(1, pastMax/float64(len(c.past)+1))
@@ -150,7 +150,7 @@ func (c *Collector) tidy(now Tick) {
 		m := c.past[c.next]
 		gone := m.gone
 		c.mu.Unlock()
-		empty := gone || m.tidy(now, max(time.Duration(share*float64(m.keep)), time.Minute)) == 0
+		empty := gone || m.compact(now, max(time.Duration(share*float64(m.keep)), time.Minute)) == 0
 		c.mu.Lock()
 		if empty {
 			last := len(c.past) - 1
@@ -171,6 +171,6 @@ func (c *Collector) Forget() {
 	past := slices.Clone(c.past)
 	c.mu.Unlock()
 	for _, m := range past {
-		m.tidy(c.Now(), 0)
+		m.compact(c.Now(), 0)
 	}
 }

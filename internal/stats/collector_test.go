@@ -10,15 +10,15 @@ import (
 func TestForget(t *testing.T) {
 	var c Collector
 	at := time.Unix(1_000_000, 0)
-	c.Turn(at)
+	c.Advance(at)
 	m := NewMember(time.Hour, nil)
 	for range 20 {
 		c.Add(m, &Values{Publish: 10})
 		at = at.Add(Interval)
-		c.Turn(at)
+		c.Advance(at)
 	}
 	oldest := func() int64 {
-		l := m.Look(c.Now())
+		l := m.Snapshot(c.Now())
 		s := l.Samples(Range{Age: time.Minute, Incr: Interval})
 		return s[len(s)-1].Values[Publish]
 	}
@@ -26,7 +26,7 @@ func TestForget(t *testing.T) {
 		t.Errorf("a minute ago it was %d, want 80", n)
 	}
 	c.Forget()
-	if n, now := oldest(), m.Look(c.Now()); n < 190 || now.Values[Publish] != 200 {
+	if n, now := oldest(), m.Snapshot(c.Now()); n < 190 || now.Values[Publish] != 200 {
 		t.Errorf("after Forget it was %d a minute ago and is %d, want 190 or more and 200", n, now.Values[Publish])
 	}
 }

@@ -23,37 +23,37 @@ func (c *Collector) Sample(t *Times) {
 	c.Set(t.member, &v)
 }
 
-// A Spread describes the distribution of the values in the interval that ends at At. If Count is 0, so are Median and
-// P99. Their precision is that of the buckets.
-type Spread struct {
+// A Distribution describes the distribution of the values in the interval that ends at At. If Count is 0, so are Median
+// and P99. Their precision is that of the buckets.
+type Distribution struct {
 	At          time.Time
 	Count       int64
 	Median, P99 int64 // upper limits for half of the values and for 99 %
 }
 
-// Lately returns the spread of the last complete interval.
-func (t *Times) Lately(now Tick) Spread {
-	change := t.member.Lately(now)
-	return t.spread(now.Time(), &change)
+// LastInterval returns the spread of the last complete interval.
+func (t *Times) LastInterval(now Tick) Distribution {
+	change := t.member.LastInterval(now)
+	return t.distribution(now.Time(), &change)
 }
 
-// Spreads returns a spread for each r.Incr as far back as r.Age, the newest first. r has the same limits as in
+// Distributions returns a spread for each r.Incr as far back as r.Age, the newest first. r has the same limits as in
 // Track.Samples.
-func (t *Times) Spreads(now Tick, r Range) []Spread {
+func (t *Times) Distributions(now Tick, r Range) []Distribution {
 	samples := t.member.Samples(now, r)
-	out := make([]Spread, len(samples)-1)
+	out := make([]Distribution, len(samples)-1)
 	for i := range out {
 		change := samples[i].Values
 		for f, v := range samples[i+1].Values {
 			change[f] -= v
 		}
-		out[i] = t.spread(samples[i].At, &change)
+		out[i] = t.distribution(samples[i].At, &change)
 	}
 	return out
 }
 
-func (t *Times) spread(at time.Time, buckets *Values) Spread {
-	s := Spread{At: at}
+func (t *Times) distribution(at time.Time, buckets *Values) Distribution {
+	s := Distribution{At: at}
 	for _, n := range buckets {
 		s.Count += n
 	}

@@ -61,7 +61,7 @@ func newBench(t testing.TB, nodes int) *bench {
 			Self: func() mirror.Member { return n.self }, Valid: func() bool { return true },
 			Ask: func(q mirror.GroupID, r *mirror.Request) {
 				c := *r
-				b.commands <- func(t *mirror.Table) []mirror.Change { return t.Ask(q, &c) }
+				b.commands <- func(t *mirror.Table) []mirror.Change { return t.HandleRequest(q, &c) }
 			}})
 		b.nodes = append(b.nodes, n)
 		n.net, err = cluster.Listen(cluster.Options{Self: self,
@@ -102,7 +102,7 @@ func (b *bench) decide(done chan struct{}) {
 	defer close(done)
 	t := &mirror.Table{}
 	for _, n := range b.nodes {
-		t.Boot(n.self, mirror.Disk, mirror.Past{Clean: true})
+		t.Boot(n.self, mirror.Disk, mirror.BootInfo{Clean: true})
 	}
 	for _, n := range b.nodes {
 		n.r.Decided(0, nil, true)
@@ -151,7 +151,7 @@ func (n *benchNode) Serve(id mirror.GroupID, st queue.Storage) {
 	q.Start()
 	n.b.served <- q
 }
-func (n *benchNode) Cease(id mirror.GroupID) {
+func (n *benchNode) StepDown(id mirror.GroupID) {
 	n.mu.Lock()
 	q := n.queues[id]
 	delete(n.queues, id)
@@ -170,7 +170,7 @@ func (n *benchNode) Pause(id mirror.GroupID, on bool) {
 		q.Wake()
 	}
 }
-func (n *benchNode) Answer(mirror.GroupID) {}
+func (n *benchNode) FlushConfirms(mirror.GroupID) {}
 
 // DeadLetter implements queue.Owner, like the methods that follow.
 func (n *benchNode) DeadLetter(*queue.Queue, *queue.Dropped) {

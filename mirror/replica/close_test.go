@@ -15,10 +15,10 @@ func TestCloseWhileTelling(t *testing.T) {
 		begun := make(chan struct{}, 3)
 		var telling sync.WaitGroup
 		for range cap(begun) {
-			p := &part{r: r}
+			p := &replica{r: r}
 			telling.Go(func() {
 				for i := range 200 {
-					p.host(func() {})
+					p.callHost(func() {})
 					if i == 20 {
 						begun <- struct{}{}
 					}
@@ -39,7 +39,7 @@ func TestReadAfterClose(t *testing.T) {
 		synctest.Wait()
 		r := d.nodes[0].run.r
 		var l *log
-		r.part(1).call(func() { l = r.part(1).log })
+		r.findOrCreate(1).call(func() { l = r.findOrCreate(1).log })
 		r.closed.Store(true)
 		l.Read(1, 100, 1<<20, func(list []store.Message, err error) {
 			if len(list) > 0 || err == nil {

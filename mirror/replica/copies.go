@@ -50,7 +50,7 @@ func (c *copies) Watch(changed func()) { c.changed.Store(&changed) }
 func (c *copies) Cache() *queue.Cache { return c.r.opt.Cache }
 
 // announce shows a stream how far this node's log is committed.
-func (p *part) announce() {
+func (p *replica) announce() {
 	if p.decision == nil || !p.decision.Policy.Stream {
 		return
 	}
@@ -69,8 +69,8 @@ func (p *part) announce() {
 	}
 }
 
-// An excerpt is one node's answer to a read of committed entries.
-type excerpt struct {
+// An fetchResponse is one node's answer to a read of committed entries.
+type fetchResponse struct {
 	node mirror.NodeID
 	// The answer covers the entries from first to last: those before first were removed by retention, and the node does
 	// not know later ones to be committed. last is 0 if it knows nothing.
@@ -78,48 +78,48 @@ type excerpt struct {
 	list        []store.Message // live entries from first on, perhaps not all
 }
 
-// A request asks for committed entries, as the parameters of queue.Source.Read do.
-type request struct {
+// A fetchRequest asks for committed entries, as the parameters of queue.Source.Read do.
+type fetchRequest struct {
 	from, to uint64
 	maxBytes int
 	lend     bool // see queue.Lending
 }
 
-// excerpt reads committed entries from this node's log, and calls done on any goroutine.
-func (r *Replicas) excerpt(id mirror.GroupID, req request, done func(excerpt)) {
-	r.tryExcerpt(id, req, func(x excerpt) {
+// readCommitted reads committed entries from this node's log, and calls done on any goroutine.
+func (r *Replicas) readCommitted(id mirror.GroupID, req fetchRequest, done func(fetchResponse)) {
+	r.tryReadCommitted(id, req, func(x fetchResponse) {
 		if x.last == 0 || x.first > x.last || len(x.list) > 0 && x.list[0].Seq == x.first {
 			done(x)
 			return
 		}
 		// Entries that were removed during the read must not pass for a hole.
 		release(x.list)
-		r.tryExcerpt(id, req, done)
+		r.tryReadCommitted(id, req, done)
 	})
 }
 
-func (r *Replicas) tryExcerpt(id mirror.GroupID, req request, done func(excerpt)) {
+func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done func(fetchResponse)) {
 	from, to := req.from, req.to
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil {
-		done(excerpt{})
+		done(fetchResponse{})
 		return
 	}
 	p.post(event{kind: called, f: func() {
 		if r.closed.Load() || p.gone {
-			done(excerpt{})
+			done(fetchResponse{})
 			return
 		}
-		x, source := excerpt{first: from, last: to}, queue.Source(p.local.base)
+		x, source := fetchResponse{first: from, last: to}, queue.Source(p.local.base)
 		if req.lend {
 			source = queue.Lending(source)
 		}
 		have := func(list []store.Message, err error) {
 			x.list = list
 			if err != nil {
-				x = excerpt{}
+				x = fetchResponse{}
 			}
 			done(x)
 		}
@@ -131,18 +131,18 @@ func (r *Replicas) tryExcerpt(id mirror.GroupID, req request, done func(excerpt)
 		}
 		x.last = min(to, uint64(p.group.Committed()))
 		if x.last < from {
-			done(excerpt{})
+			done(fetchResponse{})
 			return
 		}
 		// Behind the stored entries an absent entry need not be settled: a write may have failed just now.
-		x.first = max(from, min(uint64(p.local.oldest()), uint64(p.group.Safe())+1, x.last+1))
+		x.first = max(from, min(uint64(p.local.oldest()), uint64(p.group.LastStored())+1, x.last+1))
 		p.local.readFrom(source, mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, req.maxBytes, have)
 	}})
 }
 
 // A fetch is a call of copies.Read.
 type fetch struct {
-	request
+	fetchRequest
 	done func([]store.Message, error)
 
 	hole    uint64          // last of the entries from from on that all answers lack; 0: no node has answered
@@ -158,15 +158,15 @@ var (
 )
 
 func (c *copies) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	c.fetch(&fetch{request: request{from, to, maxBytes, false}, done: done})
+	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, false}, done: done})
 }
 
 func (c *copies) Lend(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	c.fetch(&fetch{request: request{from, to, maxBytes, true}, done: done})
+	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, true}, done: done})
 }
 
 func (c *copies) fetch(f *fetch) {
-	c.r.excerpt(c.id, f.request, func(x excerpt) {
+	c.r.readCommitted(c.id, f.fetchRequest, func(x fetchResponse) {
 		f.unreadable = unreadable(x.list)
 		if len(f.unreadable) > 0 && !f.repaired && c.repairs.CompareAndSwap(false, true) {
 			c.repair(f.unreadable)
@@ -191,7 +191,7 @@ func (c *copies) repair(entries []mirror.Index) {
 }
 
 // take takes over an answer, and reports whether it has ended the fetch.
-func (f *fetch) take(x excerpt) (ended bool) {
+func (f *fetch) take(x fetchResponse) (ended bool) {
 	if x.last == 0 {
 		return false
 	}
@@ -225,8 +225,8 @@ func (f *fetch) take(x excerpt) (ended bool) {
 }
 
 const (
-	fetchPatience = time.Second      // after which the next node is asked too
-	fetchTimeout  = 10 * time.Second // after the last node was asked
+	fetchHedgeAfter = time.Second      // after which the next node is asked too
+	fetchTimeout    = 10 * time.Second // after the last node was asked
 )
 
 // ask asks the other nodes for entries that this one lacks, the leader first.
@@ -239,7 +239,7 @@ func (c *copies) ask(f *fetch) {
 		f.done(nil, store.ErrClosed) // the stream is deleted
 		return
 	}
-	nodes := slices.DeleteFunc(d.Holders(), func(n mirror.NodeID) bool { return n == self })
+	nodes := slices.DeleteFunc(d.PossibleCopies(), func(n mirror.NodeID) bool { return n == self })
 	number, answers := r.fetches.open(2 * len(nodes))
 	defer r.fetches.close(number)
 	request := appendNumbers([]byte{fetchFrame}, uint64(c.id), number, f.from, f.to, uint64(f.maxBytes))
@@ -253,7 +253,7 @@ func (c *copies) ask(f *fetch) {
 			}
 			asked = append(asked, n)
 		}
-		wait := fetchPatience
+		wait := fetchHedgeAfter
 		if len(nodes) == 0 {
 			wait = fetchTimeout
 		}
@@ -273,7 +273,7 @@ func (c *copies) ask(f *fetch) {
 	switch {
 	case r.closed.Load():
 		f.done(nil, store.ErrClosed)
-	case f.hole == 0 || slices.ContainsFunc(d.Keepers(), silent): // that node may have the entry
+	case f.hole == 0 || slices.ContainsFunc(d.KnownCopies(), silent): // that node may have the entry
 		f.done(nil, errUnavailable)
 	case len(f.unreadable) > 0 && !f.repaired: // a damaged copy may have it
 		r.Repair(c.id, f.unreadable, func(pending int) {
@@ -293,19 +293,19 @@ func (c *copies) ask(f *fetch) {
 type fetches struct {
 	mu      sync.Mutex // guards the fields below
 	last    uint64
-	waiting map[uint64]chan excerpt
+	waiting map[uint64]chan fetchResponse
 }
 
 // open returns the number of a new fetch, and a channel with room for n answers.
-func (s *fetches) open(n int) (uint64, <-chan excerpt) {
+func (s *fetches) open(n int) (uint64, <-chan fetchResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.waiting == nil {
 		// An answer to this node's former process must not pass for one to this one.
-		s.waiting, s.last = map[uint64]chan excerpt{}, uint64(time.Now().UnixNano())
+		s.waiting, s.last = map[uint64]chan fetchResponse{}, uint64(time.Now().UnixNano())
 	}
 	s.last++
-	s.waiting[s.last] = make(chan excerpt, n)
+	s.waiting[s.last] = make(chan fetchResponse, n)
 	return s.last, s.waiting[s.last]
 }
 
@@ -321,7 +321,7 @@ func (s *fetches) close(number uint64) {
 }
 
 // answer passes x to a fetch, or releases it.
-func (s *fetches) answer(number uint64, x excerpt) {
+func (s *fetches) answer(number uint64, x fetchResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -337,7 +337,7 @@ func (s *fetches) cancel(n mirror.NodeID) {
 	defer s.mu.Unlock()
 	for _, answers := range s.waiting {
 		select {
-		case answers <- excerpt{node: n}:
+		case answers <- fetchResponse{node: n}:
 		default:
 		}
 	}
@@ -346,36 +346,36 @@ func (s *fetches) cancel(n mirror.NodeID) {
 // askOne sends a frame about a queue to a node, and returns the answer; the zero excerpt if there is none within
 // patience, or before cancel is closed.
 func (r *Replicas) askOne(
-	cancel <-chan struct{}, n mirror.NodeID, patience time.Duration, frame byte, id mirror.GroupID, numbers ...uint64,
-) excerpt {
+	cancel <-chan struct{}, n mirror.NodeID, limit time.Duration, frame byte, id mirror.GroupID, numbers ...uint64,
+) fetchResponse {
 	number, answers := r.fetches.open(4) // with room for the news of other nodes that are gone
 	defer r.fetches.close(number)
-	question := appendNumbers(appendNumbers([]byte{frame}, uint64(id), number), numbers...)
-	if r.closed.Load() || !r.isReady(n) || r.opt.Net.Send(n, [][]byte{question}) != nil {
-		return excerpt{}
+	req := appendNumbers(appendNumbers([]byte{frame}, uint64(id), number), numbers...)
+	if r.closed.Load() || !r.isReady(n) || r.opt.Net.Send(n, [][]byte{req}) != nil {
+		return fetchResponse{}
 	}
-	for timeout := time.After(patience); !r.closed.Load(); {
+	for timeout := time.After(limit); !r.closed.Load(); {
 		select {
 		case x := <-answers:
 			if x.node == n {
 				return x
 			}
 		case <-timeout:
-			return excerpt{}
+			return fetchResponse{}
 		case <-cancel:
-			return excerpt{}
+			return fetchResponse{}
 		}
 	}
-	return excerpt{}
+	return fetchResponse{}
 }
 
 // First bytes of frames about fetches. Uvarints follow.
 const (
-	fetchFrame   = 3 // queue, number of the fetch, from, to, bytes
-	excerptFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
-	repairFrame  = 5 // queue, number of the fetch; then index and epoch of each entry
-	verifyFrame  = 6 // queue, number of the fetch, from, to, a certainty. The answer has no entries
-	damagedFrame = 7 // queue, number of the fetch, from, next, evenIntact: see part.readDamaged
+	fetchFrame    = 3 // queue, number of the fetch, from, to, bytes
+	responseFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
+	repairFrame   = 5 // queue, number of the fetch; then index and epoch of each entry
+	verifyFrame   = 6 // queue, number of the fetch, from, to, a certainty. The answer has no entries
+	damagedFrame  = 7 // queue, number of the fetch, from, next, evenIntact: see part.readDamaged
 )
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
@@ -400,26 +400,26 @@ func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 	if c.Bad || from == 0 {
 		return errEntries
 	}
-	req := request{from: from, to: last, maxBytes: int(min(maxBytes, fetchMax))}
-	r.excerpt(mirror.GroupID(id), req, func(x excerpt) {
+	req := fetchRequest{from: from, to: last, maxBytes: int(min(maxBytes, fetchMax))}
+	r.readCommitted(mirror.GroupID(id), req, func(x fetchResponse) {
 		defer release(x.list)
 		if i := slices.IndexFunc(x.list, func(m store.Message) bool { return m.Err != nil }); i >= 0 {
 			x.list, x.last = x.list[:i], x.list[i].Seq
 		}
-		r.sendExcerpt(to, number, x)
+		r.sendResponse(to, number, x)
 	})
 	return nil
 }
 
-// sendExcerpt answers the fetch with a number. The entries are borrowed.
-func (r *Replicas) sendExcerpt(to mirror.NodeID, number uint64, x excerpt) {
+// sendResponse answers the fetch with a number. The entries are borrowed.
+func (r *Replicas) sendResponse(to mirror.NodeID, number uint64, x fetchResponse) {
 	n := 0
 	for i := range x.list {
 		n += size(&x.list[i])
 	}
 	sent := encode(0, x.list, n)
 	defer sent.release()
-	head := appendNumbers([]byte{excerptFrame}, number, x.first, x.last)
+	head := appendNumbers([]byte{responseFrame}, number, x.first, x.last)
 	if err := r.opt.Net.Send(to, [][]byte{head, sent.b}, sent.buf); err != nil {
 		r.opt.Log.Debug("fetched entries not sent", "node", to, "error", err) // it asks again
 	}
@@ -431,7 +431,7 @@ const fetchMax = 248 << 10
 // fetched takes an excerptFrame, of which b is the rest.
 func (r *Replicas) fetched(from mirror.NodeID, b []byte) (err error) {
 	c := amqp.Cursor{Rest: b}
-	number, x := c.Uvarint(), excerpt{node: from, first: c.Uvarint(), last: c.Uvarint()}
+	number, x := c.Uvarint(), fetchResponse{node: from, first: c.Uvarint(), last: c.Uvarint()}
 	if c.Bad {
 		return errEntries
 	}

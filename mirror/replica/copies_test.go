@@ -74,7 +74,7 @@ func (s shelf) damage(seq uint64, nodes ...mirror.NodeID) {
 // remove takes chunks out of the logs of some nodes, as retention does, and the store with damaged records.
 func (s shelf) remove(from, to mirror.Index, nodes ...mirror.NodeID) {
 	for _, n := range nodes {
-		p := s.nodes[n-1].run.r.part(1)
+		p := s.nodes[n-1].run.r.findOrCreate(1)
 		p.call(func() { p.local.settle(mirror.Range{From: from, To: to}) })
 	}
 }
@@ -104,7 +104,7 @@ func (s shelf) powerCut(seq uint64) {
 		n.run.r.HandOver(1, 1)
 	}
 	time.Sleep(5 * time.Second)
-	if !s.nodes[0].run.r.part(1).leads.Load() {
+	if !s.nodes[0].run.r.findOrCreate(1).leads.Load() {
 		s.Error("node 1 does not lead")
 	}
 }
@@ -154,7 +154,7 @@ func TestReadWhileNewCopyFails(t *testing.T) {
 		})
 		s.apply(nil, func(t *mirror.Table) []mirror.Change { return t.SetPolicy(1, onNodes(1, 2, 3, 4)) })
 		time.Sleep(100 * time.Millisecond)
-		go n.run.r.part(1).call(func() { <-resume })
+		go n.run.r.findOrCreate(1).call(func() { <-resume })
 		synctest.Wait()
 		go func() { got <- s.read(4, 4) }()
 		synctest.Wait()
@@ -294,7 +294,7 @@ func FuzzFetchFrames(f *testing.F) {
 		var net sent
 		r := New(Options{Net: &net, Log: slog.New(slog.DiscardHandler)})
 		if r.serveFetch(2, b) == nil {
-			if len(net.frames) != 1 || net.frames[0][0] != excerptFrame || r.fetched(2, net.frames[0][1:]) != nil {
+			if len(net.frames) != 1 || net.frames[0][0] != responseFrame || r.fetched(2, net.frames[0][1:]) != nil {
 				t.Fatalf("the answer is %x", net.frames)
 			}
 		}
@@ -302,13 +302,13 @@ func FuzzFetchFrames(f *testing.F) {
 		if r.serveDamaged(2, b) == nil && len(net.frames) != 1 {
 			t.Fatalf("the answer about a damaged copy is %x", net.frames)
 		}
-		answers := make(chan excerpt, 1)
-		r.fetches.waiting = map[uint64]chan excerpt{1: answers}
+		answers := make(chan fetchResponse, 1)
+		r.fetches.waiting = map[uint64]chan fetchResponse{1: answers}
 		if err := r.fetched(2, b); err != nil || len(answers) == 0 {
 			return
 		}
 		x, calls := <-answers, 0
-		one := fetch{request: request{from: 3, to: 9}, done: func(list []store.Message, err error) {
+		one := fetch{fetchRequest: fetchRequest{from: 3, to: 9}, done: func(list []store.Message, err error) {
 			calls++
 			for i, m := range list {
 				if m.Seq != max(3, x.first)+uint64(i) || m.Seq > x.last {

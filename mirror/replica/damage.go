@@ -34,7 +34,7 @@ const (
 )
 
 // missing returns the numbers that faults of the disk may have taken from the log.
-func (lo *local) missing() []store.Range {
+func (lo *localLog) missing() []store.Range {
 	if lo.disk == nil {
 		return nil
 	}
@@ -42,14 +42,14 @@ func (lo *local) missing() []store.Range {
 }
 
 // entriesAt returns the entries at some missing numbers, at least one.
-func (lo *local) entriesAt(r store.Range) mirror.Range {
-	from := lo.journal.Index(r.From-1) + 1
-	return mirror.Range{From: from, To: max(from, lo.journal.Index(r.To))}
+func (lo *localLog) entriesAt(r store.Range) mirror.Range {
+	from := lo.indexMap.Index(r.From-1) + 1
+	return mirror.Range{From: from, To: max(from, lo.indexMap.Index(r.To))}
 }
 
 // findDamage tells a new group of the entries that the disk may have lost. A queue that is alone, without any other
 // copy, accepts the loss at once.
-func (p *part) findDamage(alone bool) {
+func (p *replica) findDamage(alone bool) {
 	missing := p.local.missing()
 	switch {
 	case len(missing) == 0:
@@ -57,7 +57,7 @@ func (p *part) findDamage(alone bool) {
 		p.reportMissing(0, 0)
 		go func() { // ends when the report is saved
 			p.r.opt.SyncReports()
-			p.call(p.local.giveUp)
+			p.call(p.local.settleMissing)
 		}()
 	default:
 		p.group.Damaged(p.local.entriesAt(store.Range{From: missing[0].From, To: missing[len(missing)-1].To}))
@@ -66,8 +66,8 @@ func (p *part) findDamage(alone bool) {
 
 // reportMissing reports the missing entries behind prev as lost, except filled of them that a merge has salvaged. The
 // report must be durable before giveUp, or a crash would leave no trace of the loss.
-func (p *part) reportMissing(prev mirror.Index, filled int) {
-	first, lost := p.local.journal.Number(prev)+1, -filled
+func (p *replica) reportMissing(prev mirror.Index, filled int) {
+	first, lost := p.local.indexMap.Number(prev)+1, -filled
 	for _, r := range p.local.missing() {
 		if from := max(r.From, first); from <= r.To {
 			lost += int(r.To - from + 1)
@@ -78,8 +78,8 @@ func (p *part) reportMissing(prev mirror.Index, filled int) {
 	}
 }
 
-// giveUp settles the missing numbers, so that the log counts as intact again.
-func (lo *local) giveUp() {
+// settleMissing settles the missing numbers, so that the log counts as intact again.
+func (lo *localLog) settleMissing() {
 	for _, r := range lo.missing() {
 		lo.base.Settle(r.From, r.To)
 	}
@@ -88,7 +88,7 @@ func (lo *local) giveUp() {
 
 // reportHoles reports entries that no node can read, and that a mirror is therefore fed without. The mirror takes them
 // for settled, so it would never report them as a leader. This leader's queue may still have them in memory.
-func (p *part) reportHoles(entries []mirror.Index) {
+func (p *replica) reportHoles(entries []mirror.Index) {
 	first, _ := slices.BinarySearch(entries, p.log.reported+1)
 	if fresh := entries[first:]; len(fresh) > 0 {
 		p.log.reported = fresh[len(fresh)-1]
@@ -97,7 +97,7 @@ func (p *part) reportHoles(entries []mirror.Index) {
 }
 
 // refilled is called when a mirror is level with its leader. If its log was damaged, that is the end of the repair.
-func (p *part) refilled() {
+func (p *replica) refilled() {
 	if p.refills {
 		p.refills = false
 		n, _ := p.local.count(1, uint64(p.group.Last()))
@@ -106,14 +106,14 @@ func (p *part) refilled() {
 }
 
 // reportAbandoned carries out mirror.Abandon. That is no incident, because it follows any power cut under load.
-func (p *part) reportAbandoned(r mirror.Range) {
+func (p *replica) reportAbandoned(r mirror.Range) {
 	n, _ := p.local.count(uint64(r.From), uint64(r.To))
 	p.r.opt.Log.Info("messages written just before a crash discarded as unconfirmed: the other replicas lack them",
 		append(p.r.opt.Describe(p.id), "messages", n)...)
 }
 
 // reportSalvage reports n entries that Options.Salvage has taken.
-func (p *part) reportSalvage(n int, inDoubt bool) {
+func (p *replica) reportSalvage(n int, inDoubt bool) {
 	kind := Diverged
 	if inDoubt {
 		kind = InDoubt
@@ -123,7 +123,7 @@ func (p *part) reportSalvage(n int, inDoubt bool) {
 
 // salvage carries out mirror.Salvage or, with inDoubt, mirror.Quarantine. It tries again until it succeeds: the log is
 // not discarded before.
-func (p *part) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
+func (p *replica) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
 	if p.salvages {
 		return // the end of the running one makes the leader greet again
 	}
@@ -154,12 +154,12 @@ func (p *part) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
 }
 
 // readNow reads the first live entries in r, and waits for them. The runner must not call it.
-func (p *part) readNow(r mirror.Range) ([]store.Message, error) {
+func (p *replica) readNow(r mirror.Range) ([]store.Message, error) {
 	return p.awaitRead(func(done func([]store.Message, error)) { p.local.read(r, frameMax, done) })
 }
 
 // readEachNow is like readNow, for the entries with the given indexes, which are ascending.
-func (p *part) readEachNow(entries []mirror.Index) ([]store.Message, error) {
+func (p *replica) readEachNow(entries []mirror.Index) ([]store.Message, error) {
 	indexes := make([]uint64, len(entries))
 	for k, i := range entries {
 		indexes[k] = uint64(i)
@@ -168,7 +168,7 @@ func (p *part) readEachNow(entries []mirror.Index) ([]store.Message, error) {
 }
 
 // awaitRead has the runner start a read, and waits for the result.
-func (p *part) awaitRead(start func(done func([]store.Message, error))) (list []store.Message, err error) {
+func (p *replica) awaitRead(start func(done func([]store.Message, error))) (list []store.Message, err error) {
 	done := make(chan struct{})
 	have := func(l []store.Message, e error) {
 		list, err = l, e

@@ -10,7 +10,7 @@ import (
 // A part goes by the newest decision that it was told of, also if an older one comes behind it.
 func TestOldDecisionComesLate(t *testing.T) {
 	self, leader := mirror.Member{Node: 1, Boot: 1}, mirror.Member{Node: 2, Boot: 1}
-	p := &part{r: New(Options{})}
+	p := &replica{r: New(Options{})}
 	p.group = *mirror.NewGroup(self, &p.r.opt.Mirror, []mirror.Run{{Epoch: 1, First: 1}}, 0)
 	for _, version := range []uint64{2, 1} {
 		d := &mirror.Decision{Version: version, Epoch: 1, Leader: leader, Policy: &mirror.Policy{},
@@ -24,9 +24,9 @@ func TestOldDecisionComesLate(t *testing.T) {
 
 // A node may have very many idle parts. The allocator rounds each up to 384 bytes.
 func TestIdlePartIsSmall(t *testing.T) {
-	p := &part{r: New(Options{}), gone: true}
+	p := &replica{r: New(Options{}), gone: true}
 	p.post(event{kind: ticked})
-	if size := unsafe.Sizeof(part{}); size > 384 || p.pending != nil {
+	if size := unsafe.Sizeof(replica{}); size > 384 || p.pending != nil {
 		t.Errorf("an idle part has %d bytes, and %v", size, p.pending)
 	}
 }

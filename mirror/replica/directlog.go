@@ -32,7 +32,7 @@ func (d *directLog) redirect() (safe uint64) {
 // Durable implements store.Handler.
 func (d *directLog) Durable(upTo uint64) {
 	if d.answers(upTo) {
-		d.l.tell(upTo, nil)
+		d.l.notifyQueue(upTo, nil)
 	} else {
 		d.l.p.Durable(upTo)
 	}
@@ -41,7 +41,7 @@ func (d *directLog) Durable(upTo uint64) {
 // Failed implements store.Handler.
 func (d *directLog) Failed(upTo uint64, err error) {
 	if d.answers(upTo) {
-		d.l.tell(upTo, err)
+		d.l.notifyQueue(upTo, err)
 	} else {
 		d.l.p.Failed(upTo, err)
 	}

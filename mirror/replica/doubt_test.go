@@ -165,7 +165,7 @@ func TestReplacedMirrorOfOnlyReplicaInSync(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				leader.start()
 				time.Sleep(10 * time.Second)
-				c.apply(nil, func(t *mirror.Table) []mirror.Change { return t.GiveUp(other.id) })
+				c.apply(nil, func(t *mirror.Table) []mirror.Change { return t.MarkGone(other.id) })
 				time.Sleep(10 * time.Second)
 				c.publish(tt.after, 16)
 				other.start()

@@ -208,9 +208,9 @@ func TestDeletedWhileCopied(t *testing.T) {
 		lead := d.nodes[0].run.r
 		lead.usedAt.Store(int64(lead.now() + time.Hour)) // the copy keeps to its rate
 		turns := func() (busy, waiting int) {
-			lead.feeds.mu.Lock()
-			defer lead.feeds.mu.Unlock()
-			return lead.feeds.busy, len(lead.feeds.lines)
+			lead.reads.mu.Lock()
+			defer lead.reads.mu.Unlock()
+			return lead.reads.busy, len(lead.reads.nodes)
 		}
 		d.until("the next part of the queue waits for its turn",
 			func() bool { _, waiting := turns(); return waiting > 0 })

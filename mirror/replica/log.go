@@ -35,27 +35,27 @@ type log struct {
 	shared   sharedLog
 
 	// immutable
-	p     *part
-	disk  *store.Queue // nil on a RAM node
-	begun mirror.Index // last entry when the leadership began
-	given mirror.Index // last of these entries that may have been delivered
+	p              *replica
+	disk           *store.Queue // nil on a RAM node
+	epochStart     mirror.Index // last entry when the leadership began
+	maybeDelivered mirror.Index // last of these entries that may have been delivered
 
-	phase   atomic.Uint32                 // serves, pauses or over
-	granted atomic.Uint64                 // last entry that may be delivered
-	queue   atomic.Pointer[store.Handler] // nil until the queue has opened the log
+	phase              atomic.Uint32                 // serves, pauses or over
+	committedWatermark atomic.Uint64                 // last entry that may be delivered
+	queue              atomic.Pointer[store.Handler] // nil until the queue has opened the log
 
 	// owned by the part's runner
 	direct   *directLog   // nil when the part has taken over
 	asked    bool         // the Host was told to serve the queue
-	waits    []waiting    // in the order of their entries
+	waiters  []syncWaiter // in the order of their entries
 	reported mirror.Index // last entry of reportHoles
 }
 
 // Phases of a log. The queue delivers and appends nothing unless it serves.
 const (
-	serves uint32 = iota
-	pauses        // so that another node can lead
-	over          // the leadership has ended
+	phaseServing uint32 = iota
+	phasePaused         // so that another node can lead
+	phaseEnded          // the leadership has ended
 )
 
 // An appender is the part of a queue.Log that only the queue's runner uses.
@@ -73,14 +73,14 @@ type appender interface {
 	Origin(seq uint64) store.Origin
 }
 
-// A waiting is a caller that waits until all settlements before an entry without a message are safe.
-type waiting struct {
+// A syncWaiter is a caller that waits until all settlements before an entry without a message are safe.
+type syncWaiter struct {
 	entry mirror.Index
 	done  func(error)
 }
 
-func newLog(p *part, begun, given mirror.Index, alone bool) *log {
-	l := &log{p: p, disk: p.local.disk, begun: begun, given: given}
+func newLog(p *replica, begun, delivered mirror.Index, alone bool) *log {
+	l := &log{p: p, disk: p.local.disk, epochStart: begun, maybeDelivered: delivered}
 	l.shared.l = l
 	l.appender = &l.shared
 	if alone {
@@ -92,13 +92,13 @@ func newLog(p *part, begun, given mirror.Index, alone bool) *log {
 
 // serve makes the Host serve the queue from the log. The Host's goroutine calls it.
 func (l *log) serve() {
-	if l.phase.Load() == over {
+	if l.phase.Load() == phaseEnded {
 		return
 	}
-	st := queue.Storage{Cache: l.p.r.opt.Cache, Mode: l.mode, Claim: l.claim, Sync: l.sync}
+	st := queue.Storage{Cache: l.p.r.opt.Cache, Mode: l.mode, Claim: l.raiseWatermark, Sync: l.sync}
 	st.Open = func() queue.Log { return l }
 	_, direct := l.appender.(*directLog)
-	st.Recovered = direct || l.begun > 0 // an empty log is opened for the first message
+	st.Recovered = direct || l.epochStart > 0 // an empty log is opened for the first message
 	l.p.r.opt.Host.Serve(l.p.id, st)
 }
 
@@ -111,7 +111,7 @@ func (l *log) SetTenant(t *store.Tenant) {
 
 // mode is the queue's Storage.Mode.
 func (l *log) mode() queue.Mode {
-	if l.phase.Load() != serves || !l.p.r.care.mayServe(l.p) {
+	if l.phase.Load() != phaseServing || !l.p.r.watchdog.mayServe(l.p) {
 		return queue.Paused
 	}
 	if d, ok := l.appender.(*directLog); ok {
@@ -125,23 +125,23 @@ func (l *log) mode() queue.Mode {
 	return queue.Committed
 }
 
-// claim is the queue's Storage.Claim.
-func (l *log) claim(upTo uint64) (granted uint64) {
+// raiseWatermark is the queue's Storage.Claim.
+func (l *log) raiseWatermark(upTo uint64) (granted uint64) {
 	if upTo > 0 {
-		l.shared.next().claimed = mirror.Index(upTo)
+		l.shared.next().watermark = mirror.Index(upTo)
 	}
-	return l.granted.Load()
+	return l.committedWatermark.Load()
 }
 
 // sync is the queue's Storage.Sync.
 func (l *log) sync(seq uint64, done func(error)) {
-	l.shared.hand()
+	l.shared.flush()
 	l.shared.last = seq
 	l.p.post(event{kind: syncs, log: l, number: seq, done: done})
 }
 
-// tell reports the outcome of messages to the queue: they are durable, or refused with an error.
-func (l *log) tell(upTo uint64, err error) {
+// notifyQueue reports the outcome of messages to the queue: they are durable, or refused with an error.
+func (l *log) notifyQueue(upTo uint64, err error) {
 	switch q := l.queue.Load(); {
 	case q == nil:
 	case err == nil:
@@ -153,41 +153,41 @@ func (l *log) tell(upTo uint64, err error) {
 
 var errRefused = errors.New("replica: the message is not on as many nodes as it should be")
 
-// answer reports the outcome of entries that went through the part. The caller is the part's runner, as for the next
-// three.
-func (l *log) answer(f fate) {
+// reportOutcome reports the outcome of entries that went through the part. The caller is the part's runner, as for the
+// next three.
+func (l *log) reportOutcome(f outcome) {
 	if f.ok {
-		l.tell(uint64(f.upTo), nil)
+		l.notifyQueue(uint64(f.upTo), nil)
 		return
 	}
-	l.makeDo()
-	l.tell(uint64(f.upTo), errRefused)
+	l.syncLocally()
+	l.notifyQueue(uint64(f.upTo), errRefused)
 }
 
-// answerWaiting answers the callers whose entries are committed, once the mirrors know all settlements before these.
-func (l *log) answerWaiting() {
+// releaseWaiters answers the callers whose entries are committed, once the mirrors know all settlements before these.
+func (l *log) releaseWaiters() {
 	g := &l.p.group
-	for len(l.waits) > 0 && l.waits[0].entry <= g.Committed() && g.Level() {
-		l.waits[0].done(nil)
-		l.waits = l.waits[1:]
+	for len(l.waiters) > 0 && l.waiters[0].entry <= g.Committed() && g.CaughtUp() {
+		l.waiters[0].done(nil)
+		l.waiters = l.waiters[1:]
 	}
 }
 
-// makeDo answers waiting callers as soon as this node's log is safe: nothing can be committed, and settlements stay as
-// they are.
-func (l *log) makeDo() {
-	for _, w := range l.waits {
+// syncLocally answers waiting callers as soon as this node's log is safe: nothing can be committed, and settlements
+// stay as they are.
+func (l *log) syncLocally() {
+	for _, w := range l.waiters {
 		l.p.local.base.Sync(w.done)
 	}
-	l.waits = nil
+	l.waiters = nil
 }
 
-// dismiss answers waiting callers with an error.
-func (l *log) dismiss(err error) {
-	for _, w := range l.waits {
+// failWaiters answers waiting callers with an error.
+func (l *log) failWaiters(err error) {
+	for _, w := range l.waiters {
 		w.done(err)
 	}
-	l.waits = nil
+	l.waiters = nil
 }
 
 // Handle implements queue.Log, like all methods that follow.
@@ -219,7 +219,7 @@ func (l *log) Sync(done func(error)) { l.p.local.base.Sync(done) }
 
 // Drop ends the log on this node. On the others the queue's end is a decision.
 func (l *log) Drop() {
-	l.shared.hand()
+	l.shared.flush()
 	l.p.post(event{kind: deleted})
 }
 
@@ -286,7 +286,7 @@ func (l *log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 		l.p.call(func() {
 			for _, m := range list {
 				if l.direct == nil {
-					i, ok := l.p.local.journal.Entry(m.seq)
+					i, ok := l.p.local.indexMap.Entry(m.seq)
 					if !ok {
 						continue
 					}

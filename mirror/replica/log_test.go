@@ -23,9 +23,9 @@ type served struct {
 }
 
 func (o opener) Serve(q mirror.GroupID, st queue.Storage) { o.served <- served{q, st} }
-func (o opener) Cease(mirror.GroupID)                     {}
+func (o opener) StepDown(mirror.GroupID)                  {}
 func (o opener) Pause(mirror.GroupID, bool)               {}
-func (o opener) Answer(mirror.GroupID)                    {}
+func (o opener) FlushConfirms(mirror.GroupID)             {}
 
 // The log passes the suite of every queue.Log, whether the queue is on one node or on several, on disk or in memory.
 func TestLog(t *testing.T) {
@@ -49,7 +49,7 @@ func place(t *testing.T, roles []mirror.Role) logtest.Place {
 	w := newWorld(t, 1, roles...)
 	// Time is not virtual here. On a busy machine a mirror would be left behind, a leader with a slow disk hand its
 	// queue over, and a node that takes long to restart lose it, which the suite knows nothing of.
-	w.opt, w.lenient = mirror.Options{Patience: time.Hour, Hold: time.Hour}, true
+	w.opt, w.lenient = mirror.Options{LagTimeout: time.Hour, RefuseAfter: time.Hour}, true
 	ready := opener{make(chan served, 100)}
 	w.host = func(*node) Host { return ready }
 	w.begin()

@@ -9,9 +9,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Memory is the copy of a queue on a RAM node, for writing it to disk. It is valid while no entries are appended,
+// A MemoryCopy is the copy of a queue on a RAM node, for writing it to disk. It is valid while no entries are appended,
 // that is while the cluster has no majority. Its methods wait for the overflow files.
-type Memory struct {
+type MemoryCopy struct {
 	// Shared is false if the queue's own runner has the log. Then the copy has no epochs.
 	Shared bool
 
@@ -27,17 +27,17 @@ type memoryRun struct {
 	store.Range
 }
 
-// Memory returns this RAM node's copy of a queue; nil if it has none, or one that has never had an entry.
-func (r *Replicas) Memory(id mirror.GroupID) *Memory {
+// MemoryCopy returns this RAM node's copy of a queue; nil if it has none, or one that has never had an entry.
+func (r *Replicas) MemoryCopy(id mirror.GroupID) *MemoryCopy {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
-	m := new(Memory)
+	m := new(MemoryCopy)
 	if p == nil || !p.call(func() { m.log, _ = p.local.base.(*ram.Log) }) || m.log == nil {
 		return nil
 	}
-	m.Shared = r.withShared(id, func(p *part) {
-		j := &p.local.journal
+	m.Shared = r.withShared(id, func(p *replica) {
+		j := &p.local.indexMap
 		runs := j.Runs()
 		m.end = mirror.Run{Epoch: j.Epoch(), First: j.Last() + 1}
 		for i, run := range runs {
@@ -61,13 +61,13 @@ func (r *Replicas) Memory(id mirror.GroupID) *Memory {
 }
 
 // Same reports whether the copy has the same records as at an earlier time. earlier may be nil.
-func (m *Memory) Same(earlier *Memory) bool {
+func (m *MemoryCopy) Same(earlier *MemoryCopy) bool {
 	return earlier != nil && m.log == earlier.log && m.end == earlier.end && m.live == earlier.live &&
 		slices.Equal(m.runs, earlier.runs)
 }
 
 // Messages returns the number of messages in the copy.
-func (m *Memory) Messages() int {
+func (m *MemoryCopy) Messages() int {
 	numbers := func(from, to uint64, yield func(from, to uint64)) {
 		for _, r := range m.runs {
 			first := uint64(r.First)
@@ -81,7 +81,7 @@ func (m *Memory) Messages() int {
 
 // Records returns a function like the argument of Options.Salvage. It returns the records with which a disk node's log
 // has this copy, numbered from behind after on. A shared copy has a mark for each run, and one that records its end.
-func (m *Memory) Records(after uint64) (next func() ([]store.Message, error)) {
+func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)) {
 	runs, ended := m.runs, !m.Shared
 	var from uint64 // the next number to read in runs[0]; 0: the run has not begun
 	mark := func(r mirror.Run) []store.Message {
@@ -116,7 +116,7 @@ func (m *Memory) Records(after uint64) (next func() ([]store.Message, error)) {
 	}
 }
 
-func (m *Memory) read(from, to uint64) (list []store.Message, err error) {
+func (m *MemoryCopy) read(from, to uint64) (list []store.Message, err error) {
 	if from > to {
 		return nil, nil
 	}

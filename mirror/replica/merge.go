@@ -33,7 +33,7 @@ type merged struct {
 
 // A merge is the state of a running merge.
 type merge struct {
-	p      *part
+	p      *replica
 	from   mirror.Index    // first entry of interest
 	intact []mirror.NodeID // see mirror.Group.Merges
 	// needs reports whether the lacking records of a copy are to be salvaged; nil: always.
@@ -47,10 +47,10 @@ type merge struct {
 }
 
 // mergeMissing carries out mirror.Merge. It tries again until it succeeds, or the leadership ends.
-func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
+func (p *replica) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 	l, stream := p.log, p.decision.Policy.Stream
 	damage, _ := p.group.Damage()
-	intact := slices.DeleteFunc(slices.Concat(p.decision.Holders(), p.decision.Keepers()),
+	intact := slices.DeleteFunc(slices.Concat(p.decision.PossibleCopies(), p.decision.KnownCopies()),
 		func(n mirror.NodeID) bool { return !p.group.Merges(n) })
 	m := merge{p: p, from: prev + 1, intact: intact} // all tries share it, so that nothing is salvaged twice
 	takeCopies := func() error {
@@ -85,7 +85,7 @@ func (p *part) mergeMissing(e mirror.Epoch, prev mirror.Index) {
 		return err
 	}
 	go func() { // ends with the merge, the leadership or the node
-		for warned := false; l.phase.Load() != over && !p.r.closed.Load(); time.Sleep(repairAgain) {
+		for warned := false; l.phase.Load() != phaseEnded && !p.r.closed.Load(); time.Sleep(repairAgain) {
 			err := try()
 			if err == nil {
 				p.post(event{kind: mergeDone, number: uint64(e), top: uint64(prev)})
@@ -131,7 +131,7 @@ func (m *merge) dropReferences() {
 
 // mergeUnreadable looks for entries that no node can supply by their indexes, which are ascending. also is as in
 // replace. The runner must not call it.
-func (p *part) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) error {
+func (p *replica) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) error {
 	defer p.r.lockMerges()()
 	covered := p.r.merged(p.id).unreadable
 	entries = slices.DeleteFunc(slices.Clone(entries), func(i mirror.Index) bool {
@@ -153,7 +153,7 @@ func (p *part) mergeUnreadable(entries []mirror.Index, also mirror.NodeID) error
 
 // mergeLonger salvages the end of a damaged copy, if the copy proves that this node's copy has lost its end.
 // Otherwise it quarantines the records that are in doubt. The runner must not call it.
-func (p *part) mergeLonger(holder mirror.Member, more surplus) error {
+func (p *replica) mergeLonger(holder mirror.Member, more surplus) error {
 	defer p.r.lockMerges()()
 	done := p.r.merged(p.id)
 	if slices.Contains(done.longer, holder) {
@@ -190,7 +190,7 @@ func (r *Replicas) merged(id mirror.GroupID) merged {
 func (r *Replicas) setMerged(id mirror.GroupID, m merged) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.parts[id] != nil {
+	if r.replicas[id] != nil {
 		r.merges[id] = m
 	}
 }
@@ -202,8 +202,8 @@ func (m *merge) takeAll(also mirror.NodeID) error {
 	if !m.p.call(func() { d = m.p.decision }) {
 		return errClosed
 	}
-	mayHave := slices.DeleteFunc(d.Holders(), func(n mirror.NodeID) bool { return !r.isReady(n) })
-	nodes := slices.Concat(d.Keepers(), mayHave, []mirror.NodeID{also})
+	mayHave := slices.DeleteFunc(d.PossibleCopies(), func(n mirror.NodeID) bool { return !r.isReady(n) })
+	nodes := slices.Concat(d.KnownCopies(), mayHave, []mirror.NodeID{also})
 	nodes = slices.DeleteFunc(nodes, func(n mirror.NodeID) bool { return n == 0 || n == r.opt.Self().Node })
 	if slices.ContainsFunc(nodes, func(n mirror.NodeID) bool { return !r.isReady(n) }) {
 		return errNotMerged
@@ -321,12 +321,12 @@ func (m *merge) salvage(c *damagedCopy, matches []match, inDoubt bool) error {
 }
 
 // inventory reads this node's copy, from the entry from on. The runner must not call it.
-func (p *part) inventory(from mirror.Index) (*inventory, error) {
+func (p *replica) inventory(from mirror.Index) (*inventory, error) {
 	inv := new(inventory)
 	p.call(func() {
 		sameEpoch := func(a, b mirror.Run) bool { return a.Epoch == b.Epoch }
-		inv.runs = slices.CompactFunc(slices.Clone(p.local.journal.Runs()), sameEpoch)
-		inv.last = p.local.journal.Last()
+		inv.runs = slices.CompactFunc(slices.Clone(p.local.indexMap.Runs()), sameEpoch)
+		inv.last = p.local.indexMap.Last()
 		for _, r := range p.local.missing() {
 			inv.missing = append(inv.missing, p.local.entriesAt(r))
 		}
@@ -387,7 +387,7 @@ func appendReferences(out []mirror.Index, list []store.Message) []mirror.Index {
 
 // A damagedCopy reads the records of a node's damaged copy, as part.readDamaged does.
 type damagedCopy struct {
-	p          *part
+	p          *replica
 	node       mirror.NodeID
 	from       mirror.Index
 	evenIntact bool // otherwise an intact copy has no records
@@ -427,13 +427,13 @@ func (c *damagedCopy) fetch(positions []int) (list []store.Message, err error) {
 	return list, nil
 }
 
-func (c *damagedCopy) read(next uint64) excerpt {
+func (c *damagedCopy) read(next uint64) fetchResponse {
 	r := c.p.r
 	if c.node != r.opt.Self().Node {
 		return r.askOne(nil, c.node, fetchTimeout, damagedFrame, c.p.id, uint64(c.from), next, bit(c.evenIntact))
 	}
-	answer := make(chan excerpt, 1)
-	c.p.readDamaged(c.from, next, c.evenIntact, func(x excerpt) { answer <- x })
+	answer := make(chan fetchResponse, 1)
+	c.p.readDamaged(c.from, next, c.evenIntact, func(x fetchResponse) { answer <- x })
 	return <-answer
 }
 
@@ -445,15 +445,15 @@ func (r *Replicas) serveDamaged(to mirror.NodeID, b []byte) error {
 	if c.Bad || from == 0 || next < from {
 		return errEntries
 	}
-	answer := func(x excerpt) {
-		r.sendExcerpt(to, number, x)
+	answer := func(x fetchResponse) {
+		r.sendResponse(to, number, x)
 		release(x.list)
 	}
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil {
-		answer(excerpt{last: math.MaxUint64})
+		answer(fetchResponse{last: math.MaxUint64})
 	} else {
 		p.readDamaged(mirror.Index(from), next, evenIntact, answer)
 	}
@@ -462,22 +462,22 @@ func (r *Replicas) serveDamaged(to mirror.NodeID, b []byte) error {
 
 // shift returns by how much an entry's number in the store exceeds its index. For an entry before the journal's first
 // run it returns the shift of that run.
-func (lo *local) shift(i mirror.Index) uint64 {
-	i = max(i, lo.journal.Runs()[0].First)
-	return lo.journal.Number(i) - uint64(i)
+func (lo *localLog) shift(i mirror.Index) uint64 {
+	i = max(i, lo.indexMap.Runs()[0].First)
+	return lo.indexMap.Number(i) - uint64(i)
 }
 
 // readDamaged reads live and readable records of a damaged copy, whether they count as entries or not, and calls done
 // on any goroutine. The records are numbered as in the store, but so that the entry from has its index. The excerpt
 // covers the records from next to its last, which is the highest uint64 at the end. Its first is the last record that
 // is known to be committed.
-func (p *part) readDamaged(from mirror.Index, next uint64, evenIntact bool, done func(excerpt)) {
+func (p *replica) readDamaged(from mirror.Index, next uint64, evenIntact bool, done func(fetchResponse)) {
 	p.post(event{kind: called, f: func() {
 		if p.r.closed.Load() || p.gone {
-			done(excerpt{})
+			done(fetchResponse{})
 			return
 		}
-		x, j := excerpt{last: math.MaxUint64}, &p.local.journal
+		x, j := fetchResponse{last: math.MaxUint64}, &p.local.indexMap
 		if _, damaged := p.group.Damage(); !damaged && !evenIntact {
 			done(x)
 			return
@@ -497,7 +497,7 @@ func (p *part) readDamaged(from mirror.Index, next uint64, evenIntact bool, done
 				}
 			}
 			if err != nil {
-				x = excerpt{}
+				x = fetchResponse{}
 			}
 			done(x)
 		})

@@ -78,9 +78,9 @@ func (c *logCluster) Serve(_ mirror.GroupID, st queue.Storage) {
 	c.storage, c.log = st, st.Open()
 }
 
-func (*logCluster) Cease(mirror.GroupID)       {}
-func (*logCluster) Pause(mirror.GroupID, bool) {}
-func (*logCluster) Answer(mirror.GroupID)      {}
+func (*logCluster) StepDown(mirror.GroupID)      {}
+func (*logCluster) Pause(mirror.GroupID, bool)   {}
+func (*logCluster) FlushConfirms(mirror.GroupID) {}
 
 func (c *logCluster) leader() queue.Log {
 	c.mu.Lock()
@@ -467,8 +467,8 @@ func TestOutdatedCopyIsNotMerged(t *testing.T) {
 		c.publish(10, 16)
 		c.handOver(2)
 		c.publish(5, 16)
-		leader := c.nodes[1].run.r.part(1)
-		leader.call(leader.local.journal.Lose) // the next entry gets a mark of the same epoch, on the leader alone
+		leader := c.nodes[1].run.r.findOrCreate(1)
+		leader.call(leader.local.indexMap.WriteFailed) // the next entry gets a mark of its epoch, on the leader only
 		c.publish(9, 16)
 		c.publish(1, 16)
 		time.Sleep(5 * time.Second)

@@ -15,9 +15,9 @@ type poison struct {
 	*deep
 	harm func(*poison, *poisonTaker) // effect of a delivery
 
-	mu    sync.Mutex // guards the fields below
-	tries int
-	died  []queue.Reason
+	mu     sync.Mutex // guards the fields below
+	counts int
+	died   []queue.Reason
 }
 
 // A poisoned is the Host of one process.
@@ -59,8 +59,8 @@ func (t *poisonTaker) leave() { t.at.Leave(t) }
 // Deliver implements queue.Session.
 func (t *poisonTaker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 	t.p.mu.Lock()
-	t.p.tries += len(batch)
-	enough := t.p.tries > 5 // than that it is tried for ever
+	t.p.counts += len(batch)
+	enough := t.p.counts > 5 // than that it is tried for ever
 	t.p.mu.Unlock()
 	if !enough {
 		go t.p.harm(t.p, t)
@@ -120,13 +120,13 @@ func TestDeliveryLimitAcrossLeaders(t *testing.T) {
 				p.until("the message is dead", func() bool {
 					p.mu.Lock()
 					defer p.mu.Unlock()
-					return len(p.died) > 0 || p.tries > 5
+					return len(p.died) > 0 || p.counts > 5
 				})
 				p.leader()
 				time.Sleep(time.Minute)
 				p.mu.Lock()
-				if p.tries != 3 || len(p.died) != 1 || p.died[0] != queue.DeliveryLimits {
-					t.Errorf("it was tried %d times, and died of %v, want 3 and a delivery limit", p.tries, p.died)
+				if p.counts != 3 || len(p.died) != 1 || p.died[0] != queue.DeliveryLimits {
+					t.Errorf("it was tried %d times, and died of %v, want 3 and a delivery limit", p.counts, p.died)
 				}
 				p.mu.Unlock()
 				p.end(true)

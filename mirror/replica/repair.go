@@ -34,7 +34,7 @@ func unreadable(list []store.Message) (indexes []mirror.Index) {
 // could not be written. The caller reports the damage as found.
 func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(pending int)) {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil {
 		go done(0) // the queue is gone
@@ -44,7 +44,7 @@ func (r *Replicas) Repair(id mirror.GroupID, entries []mirror.Index, done func(p
 }
 
 // repair is Repair, and waits for the outcome. also is as in replace.
-func (p *part) repair(entries []mirror.Index, also mirror.NodeID) (pending int) {
+func (p *replica) repair(entries []mirror.Index, also mirror.NodeID) (pending int) {
 	for rest := entries; len(rest) > 0; {
 		round := p.replace(rest, also)
 		release(round.good)
@@ -59,14 +59,14 @@ func (p *part) repair(entries []mirror.Index, also mirror.NodeID) (pending int) 
 
 // repairKnown repairs the entries that the store has found unreadable at its start. The runner calls it when the other
 // nodes are in reach. An entry that stays unreadable is left to the next read.
-func (p *part) repairKnown() {
+func (p *replica) repairKnown() {
 	lo := &p.local
 	if lo.disk == nil || p.decision == nil || !p.decision.Shared {
 		return
 	}
 	var entries []mirror.Index
 	for _, number := range lo.disk.Unreadable() {
-		if i, ok := lo.journal.Entry(number); ok {
+		if i, ok := lo.indexMap.Entry(number); ok {
 			entries = append(entries, i)
 		}
 	}
@@ -78,7 +78,7 @@ func (p *part) repairKnown() {
 // complete takes over entries that were read, and calls done with the first of them, at least one. Unreadable entries
 // are replaced. An entry keeps its error only if no node can read it. While a node that may have the first entry is
 // silent, complete waits, for as long as the entries are wanted.
-func (p *part) complete(list []store.Message, wanted func() bool, done func([]store.Message, error)) {
+func (p *replica) complete(list []store.Message, wanted func() bool, done func([]store.Message, error)) {
 	bad := unreadable(list)
 	if len(bad) == 0 {
 		done(list, nil)
@@ -113,7 +113,7 @@ func (l *log) eachUnlisted(f func(*store.Message)) {
 			return
 		}
 		for _, number := range p.local.disk.Unlisted() {
-			if i, ok := p.local.journal.Entry(number); ok {
+			if i, ok := p.local.indexMap.Entry(number); ok {
 				rest = append(rest, uint64(i))
 			}
 		}
@@ -121,7 +121,7 @@ func (l *log) eachUnlisted(f func(*store.Message)) {
 	for len(rest) > 0 {
 		result := make(chan []store.Message, 1)
 		l.read(func(list []store.Message, _ error) { result <- list },
-			func(lo *local, have func([]store.Message, error)) { lo.readEach(rest, fetchMax, have) })
+			func(lo *localLog, have func([]store.Message, error)) { lo.readEach(rest, fetchMax, have) })
 		list := <-result
 		if len(list) == 0 {
 			return
@@ -139,7 +139,7 @@ func (l *log) eachUnlisted(f func(*store.Message)) {
 
 // substitute moves the good entries of a round into list, whose unreadable entries are bad. It returns how many of the
 // list's first entries are final.
-func substitute(list []store.Message, bad []mirror.Index, round round) (final int) {
+func substitute(list []store.Message, bad []mirror.Index, round repairRound) (final int) {
 	good := round.good
 	defer func() { release(good) }()
 	for i := range list {
@@ -155,8 +155,8 @@ func substitute(list []store.Message, bad []mirror.Index, round round) (final in
 	return len(list)
 }
 
-// A round is the outcome of one question to the other nodes.
-type round struct {
+// A repairRound is the outcome of one question to the other nodes.
+type repairRound struct {
 	asked      int             // number of entries that the round covers: the first ones, at least one
 	good       []store.Message // those that a node has sent, in order, with a reference each
 	written    int             // those that are in this node's log again
@@ -165,7 +165,7 @@ type round struct {
 
 // replace asks the other nodes for the first of the entries, and writes those that they have to this node's log. also
 // is a node with a copy that the decision may not list, or 0.
-func (p *part) replace(entries []mirror.Index, also mirror.NodeID) round {
+func (p *replica) replace(entries []mirror.Index, also mirror.NodeID) repairRound {
 	entries = entries[:min(len(entries), repairMax)]
 	var d *mirror.Decision
 	var wanted []uint64
@@ -178,19 +178,19 @@ func (p *part) replace(entries []mirror.Index, also mirror.NodeID) round {
 		}
 	})
 	if d == nil {
-		return round{asked: len(entries)}
+		return repairRound{asked: len(entries)}
 	}
-	good, covered, conclusive := p.r.collect(p.id, d.Holders(), append(d.Keepers(), also), wanted)
+	good, covered, conclusive := p.r.collect(p.id, d.PossibleCopies(), append(d.KnownCopies(), also), wanted)
 	asked, _ := slices.BinarySearch(entries, covered+1)
-	x := round{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
+	x := repairRound{asked: max(asked, 1), good: good, written: p.rewrite(good), conclusive: conclusive}
 	if conclusive && merges && len(good) < x.asked {
-		p.lastResort(&x, entries[:x.asked], also)
+		p.searchDamaged(&x, entries[:x.asked], also)
 	}
 	return x
 }
 
-// lastResort looks in the damaged copies for the entries that a round has not found, and adds them to the round.
-func (p *part) lastResort(x *round, entries []mirror.Index, also mirror.NodeID) {
+// searchDamaged looks in the damaged copies for the entries that a round has not found, and adds them to the round.
+func (p *replica) searchDamaged(x *repairRound, entries []mirror.Index, also mirror.NodeID) {
 	rest := slices.DeleteFunc(slices.Clone(entries), func(i mirror.Index) bool {
 		_, found := slices.BinarySearchFunc(x.good, uint64(i), func(m store.Message, seq uint64) int {
 			return cmp.Compare(m.Seq, seq)
@@ -224,19 +224,19 @@ func (p *part) lastResort(x *round, entries []mirror.Index, also mirror.NodeID) 
 
 // collect asks other nodes for entries, which wanted lists by index and epoch. The outcome is conclusive if all keepers
 // have answered. Each answer is limited in size, so all of them cover only the entries up to covered.
-func (r *Replicas) collect(id mirror.GroupID, holders, keepers []mirror.NodeID, wanted []uint64) (
+func (r *Replicas) collect(id mirror.GroupID, possible, known []mirror.NodeID, wanted []uint64) (
 	good []store.Message, covered mirror.Index, conclusive bool,
 ) {
 	skip := func(n mirror.NodeID) bool { return n == 0 || n == r.opt.Self().Node }
-	silent := slices.DeleteFunc(keepers, skip)
-	nodes := slices.DeleteFunc(slices.Concat(holders, silent), skip)
+	silent := slices.DeleteFunc(known, skip)
+	nodes := slices.DeleteFunc(slices.Concat(possible, silent), skip)
 	slices.Sort(nodes)
 	nodes = slices.Compact(nodes)
 	number, answers := r.fetches.open(2 * len(nodes))
 	defer r.fetches.close(number)
-	question := appendNumbers(appendNumbers([]byte{repairFrame}, uint64(id), number), wanted...)
+	req := appendNumbers(appendNumbers([]byte{repairFrame}, uint64(id), number), wanted...)
 	nodes = slices.DeleteFunc(nodes, func(n mirror.NodeID) bool {
-		return !r.isReady(n) || r.opt.Net.Send(n, [][]byte{question}) != nil
+		return !r.isReady(n) || r.opt.Net.Send(n, [][]byte{req}) != nil
 	})
 	last, timeout := wanted[len(wanted)-2], time.After(fetchTimeout)
 	complete := func() bool { return len(good) > 0 && 2*len(good) <= len(wanted) && wanted[2*len(good)-2] == last }
@@ -272,7 +272,7 @@ func union(a, b []store.Message, last uint64) (all []store.Message) {
 
 // rewrite writes entries of other nodes over the damaged records of this node's log, and returns how many it has
 // written. The entries are borrowed.
-func (p *part) rewrite(entries []store.Message) (n int) {
+func (p *replica) rewrite(entries []store.Message) (n int) {
 	if len(entries) == 0 {
 		return 0
 	}
@@ -282,7 +282,7 @@ func (p *part) rewrite(entries []store.Message) (n int) {
 		disk = p.local.disk
 		for _, m := range entries {
 			if i := mirror.Index(m.Seq); p.local.Live(i, i) {
-				m.Seq = p.local.journal.Number(i)
+				m.Seq = p.local.indexMap.Number(i)
 				records = append(records, m)
 			}
 		}
@@ -317,18 +317,18 @@ func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
 		return errEntries
 	}
 	answer := func(list []store.Message, err error) {
-		x := excerpt{last: math.MaxUint64}
+		x := fetchResponse{last: math.MaxUint64}
 		if err != nil {
 			x.last = 0
 		} else if n := len(list); n > 0 {
 			x.last = list[n-1].Seq
 		}
 		x.list = slices.DeleteFunc(slices.Clone(list), func(m store.Message) bool { return m.Err != nil })
-		r.sendExcerpt(to, number, x)
+		r.sendResponse(to, number, x)
 		release(list)
 	}
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil {
 		answer(nil, nil)

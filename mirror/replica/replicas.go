@@ -54,14 +54,14 @@ type Net interface {
 type Host interface {
 	// Serve is called when this node leads: it serves the queue from now on, with the messages in st.
 	Serve(q mirror.GroupID, st queue.Storage)
-	// Cease is called when the leadership has ended, also if Serve was not called. After it the queue's runner must not
-	// use the storage.
-	Cease(q mirror.GroupID)
+	// StepDown is called when the leadership has ended, also if Serve was not called. After it the queue's runner must
+	// not use the storage.
+	StepDown(q mirror.GroupID)
 	// Pause makes the queue ask again for its storage's mode. With on it returns when the present batch is over.
 	Pause(q mirror.GroupID, on bool)
-	// Answer makes a paused queue confirm the messages that its log has kept, because another node is about to serve
-	// it. Answer waits, for a limited time, until the other nodes have received these confirms.
-	Answer(q mirror.GroupID)
+	// FlushConfirms makes a paused queue confirm the messages that its log has kept, because another node is about to
+	// serve it. Answer waits, for a limited time, until the other nodes have received these confirms.
+	FlushConfirms(q mirror.GroupID)
 }
 
 // A Replicas is a node's share in all replicated queues. Its methods may be called by any goroutine, but calls of
@@ -80,7 +80,7 @@ type Replicas struct {
 	mu        sync.RWMutex // guards the fields below; held for a few instructions
 	self      mirror.Member
 	started   bool // the decisions include this node's start
-	parts     map[mirror.GroupID]*part
+	replicas  map[mirror.GroupID]*replica
 	decisions map[mirror.GroupID]*mirror.Decision
 	top       mirror.GroupID          // highest group of any decision
 	known     map[mirror.GroupID]bool // logs that the store had at the start
@@ -88,10 +88,10 @@ type Replicas struct {
 	copies    map[mirror.GroupID]*copies // of streams
 	merges    map[mirror.GroupID]merged
 
-	care    care
-	feeds   feeds
-	errands errands
-	fetches fetches
+	watchdog  watchdog
+	reads     readScheduler
+	callbacks callbackQueue
+	fetches   fetches
 }
 
 // A peer is a linked node.
@@ -102,7 +102,7 @@ type peer struct {
 
 // New returns a Replicas that serves nothing before the first call of Decided.
 func New(o Options) *Replicas {
-	r := &Replicas{opt: o, begun: time.Now(), parts: map[mirror.GroupID]*part{}, known: map[mirror.GroupID]bool{},
+	r := &Replicas{opt: o, begun: time.Now(), replicas: map[mirror.GroupID]*replica{}, known: map[mirror.GroupID]bool{},
 		decisions: map[mirror.GroupID]*mirror.Decision{}, peers: map[mirror.NodeID]*peer{},
 		copies: map[mirror.GroupID]*copies{}, merges: map[mirror.GroupID]merged{}}
 	if o.Store != nil {
@@ -121,7 +121,7 @@ func New(o Options) *Replicas {
 		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }
 	}
 	r.verifying, r.merging = make(chan struct{}, verifyMax), make(chan struct{}, 1)
-	r.care.r, r.feeds.r = r, r
+	r.watchdog.r, r.reads.r = r, r
 	return r
 }
 
@@ -163,18 +163,18 @@ func (r *Replicas) Decided(_ uint64, changes []mirror.Change, all bool) {
 		}
 		r.mu.RUnlock()
 		for _, n := range peers {
-			r.greet(n, hello)
+			r.sendHello(n, hello)
 		}
 	}
 }
 
 func (r *Replicas) decided(c mirror.Change) {
 	r.mu.Lock()
-	p, d := r.parts[c.Group], c.Decision
+	p, d := r.replicas[c.Group], c.Decision
 	r.top = max(r.top, c.Group)
 	if d == nil {
 		delete(r.decisions, c.Group)
-		delete(r.parts, c.Group)
+		delete(r.replicas, c.Group)
 		delete(r.copies, c.Group)
 		delete(r.merges, c.Group)
 		r.mu.Unlock()
@@ -187,8 +187,8 @@ func (r *Replicas) decided(c mirror.Change) {
 	}
 	r.decisions[c.Group] = d
 	if p == nil && (d.Has(r.self.Node) || r.known[c.Group]) {
-		p = &part{r: r, id: c.Group}
-		r.parts[c.Group] = p
+		p = &replica{r: r, id: c.Group}
+		r.replicas[c.Group] = p
 	}
 	r.mu.Unlock()
 	if p != nil {
@@ -196,23 +196,23 @@ func (r *Replicas) decided(c mirror.Change) {
 	}
 }
 
-// part returns this node's part in a queue that another node has mentioned, nil if the queue is gone.
-func (r *Replicas) part(id mirror.GroupID) *part {
+// findOrCreate returns this node's part in a queue that another node has mentioned, nil if the queue is gone.
+func (r *Replicas) findOrCreate(id mirror.GroupID) *replica {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p != nil {
 		return p
 	}
 	r.mu.Lock()
 	d := r.decisions[id]
-	p = r.parts[id]
+	p = r.replicas[id]
 	if p != nil || d == nil && id <= r.top {
 		r.mu.Unlock()
 		return p
 	}
-	p = &part{r: r, id: id}
-	r.parts[id] = p
+	p = &replica{r: r, id: id}
+	r.replicas[id] = p
 	r.mu.Unlock()
 	if d != nil { // the group needs it to refuse former leaders
 		p.post(event{kind: decided, decision: d})
@@ -221,10 +221,10 @@ func (r *Replicas) part(id mirror.GroupID) *part {
 }
 
 // each calls f for all parts.
-func (r *Replicas) each(f func(*part)) {
+func (r *Replicas) each(f func(*replica)) {
 	r.mu.RLock()
-	all := make([]*part, 0, len(r.parts))
-	for _, p := range r.parts {
+	all := make([]*replica, 0, len(r.replicas))
+	for _, p := range r.replicas {
 		all = append(all, p)
 	}
 	r.mu.RUnlock()
@@ -233,28 +233,28 @@ func (r *Replicas) each(f func(*part)) {
 	}
 }
 
-// Proof returns what this node can show of its copy of a queue; false if it has no part in the queue.
-func (r *Replicas) Proof(id mirror.GroupID) (proof mirror.Proof, ok bool) {
+// LogInfo returns what this node can show of its copy of a queue; false if it has no part in the queue.
+func (r *Replicas) LogInfo(id mirror.GroupID) (info mirror.LogInfo, ok bool) {
 	r.mu.RLock()
-	p, self := r.parts[id], r.self
+	p, self := r.replicas[id], r.self
 	r.mu.RUnlock()
 	if p == nil {
-		return proof, false
+		return info, false
 	}
 	ok = p.call(func() {
-		proof = p.local.journal.Proof(p.group.Safe())
-		proof.Member = self
-		proof.Live, _ = p.local.count(1, uint64(proof.Last))
-		_, proof.Damaged = p.group.Damage()
+		info = p.local.indexMap.LogInfo(p.group.LastStored())
+		info.Member = self
+		info.Live, _ = p.local.count(1, uint64(info.Last))
+		_, info.Damaged = p.group.Damage()
 	})
-	return proof, ok
+	return info, ok
 }
 
 // Copied returns how many messages of a queue a mirror has that is being fed, the one with the fewest. ok is false if
 // there is none, or this node does not lead the queue.
 func (r *Replicas) Copied(id mirror.GroupID) (n int, ok bool) {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil || !p.leads.Load() {
 		return 0, false
@@ -272,7 +272,7 @@ func (r *Replicas) Copied(id mirror.GroupID) (n int, ok bool) {
 // Lacking returns for each mirror of a queue the number of messages that it has not acknowledged; nil if this node does
 // not lead the queue.
 func (r *Replicas) Lacking(id mirror.GroupID) map[mirror.NodeID]int {
-	return byMirror(r, id, func(p *part, has mirror.Index) (n int) {
+	return byMirror(r, id, func(p *replica, has mirror.Index) (n int) {
 		if last := p.group.Last(); has < last {
 			n, _ = p.local.count(uint64(has)+1, uint64(last))
 		}
@@ -282,20 +282,20 @@ func (r *Replicas) Lacking(id mirror.GroupID) map[mirror.NodeID]int {
 
 // Reached is like Lacking, but returns the last entry that each mirror has acknowledged.
 func (r *Replicas) Reached(id mirror.GroupID) map[mirror.NodeID]uint64 {
-	return byMirror(r, id, func(_ *part, has mirror.Index) uint64 { return uint64(has) })
+	return byMirror(r, id, func(_ *replica, has mirror.Index) uint64 { return uint64(has) })
 }
 
 // byMirror calls f on the runner of a queue's part, with the last entry of each mirror.
-func byMirror[T any](r *Replicas, id mirror.GroupID, f func(p *part, has mirror.Index) T) map[mirror.NodeID]T {
+func byMirror[T any](r *Replicas, id mirror.GroupID, f func(p *replica, has mirror.Index) T) map[mirror.NodeID]T {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil || !p.leads.Load() {
 		return nil
 	}
 	out := map[mirror.NodeID]T{}
 	p.call(func() {
-		for n, has := range p.group.Has {
+		for n, has := range p.group.MirrorProgress {
 			out[n] = f(p, has)
 		}
 	})
@@ -304,22 +304,22 @@ func byMirror[T any](r *Replicas, id mirror.GroupID, f func(p *part, has mirror.
 
 // HandOver makes another node lead a queue that is led here: to, if it can.
 func (r *Replicas) HandOver(id mirror.GroupID, to mirror.NodeID) {
-	r.tell(id, event{kind: handOver, node: to})
+	r.postTo(id, event{kind: handOver, node: to})
 }
 
 // Synchronise feeds mirrors of a queue that ha-sync-mode holds back, or stops that. This node must lead the queue.
 func (r *Replicas) Synchronise(id mirror.GroupID, on bool) {
-	r.tell(id, event{kind: synchronise, on: on})
+	r.postTo(id, event{kind: synchronise, on: on})
 }
 
 // Rebuild takes a mirror out of the in-sync set, and fills it anew. This node must lead the queue.
 func (r *Replicas) Rebuild(id mirror.GroupID, node mirror.NodeID) {
-	r.tell(id, event{kind: rebuild, node: node})
+	r.postTo(id, event{kind: rebuild, node: node})
 }
 
-func (r *Replicas) tell(id mirror.GroupID, ev event) {
+func (r *Replicas) postTo(id mirror.GroupID, ev event) {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p != nil {
 		p.post(ev)
@@ -328,8 +328,8 @@ func (r *Replicas) tell(id mirror.GroupID, ev event) {
 
 // Frames of one byte mean that the sender's start is decided. The answer to hello is welcome.
 const (
-	hello   = 1
-	welcome = 2
+	hello    = 1
+	helloAck = 2
 )
 
 // Linked reports a new link with a node.
@@ -339,12 +339,13 @@ func (r *Replicas) Linked(m mirror.Member) {
 	started := r.started
 	r.mu.Unlock()
 	if started {
-		r.greet(m.Node, hello)
+		r.sendHello(m.Node, hello)
 	}
 }
 
-// greet tells a node that this one has started. That cannot fail while the link lasts: nothing was sent on it before.
-func (r *Replicas) greet(n mirror.NodeID, what byte) {
+// sendHello tells a node that this one has started. That cannot fail while the link lasts: nothing was sent on it
+// before.
+func (r *Replicas) sendHello(n mirror.NodeID, what byte) {
 	if err := r.opt.Net.Send(n, [][]byte{{what}}); err != nil {
 		r.opt.Log.Debug("greeting of a node's mirrors failed", "node", n, "error", err)
 	}
@@ -360,7 +361,7 @@ func (r *Replicas) Unlinked(n mirror.NodeID) {
 }
 
 func (r *Replicas) toLeaders(ev event) {
-	r.each(func(p *part) {
+	r.each(func(p *replica) {
 		if p.leads.Load() {
 			p.post(ev)
 		}
@@ -393,7 +394,7 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 		return
 	case len(body) == 1:
 		if body[0] == hello {
-			r.greet(from, welcome)
+			r.sendHello(from, helloAck)
 		}
 		if news {
 			r.toLeaders(event{kind: linked, node: from})
@@ -410,7 +411,7 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 		err = r.serveVerify(who, body[1:])
 	case damagedFrame:
 		err = r.serveDamaged(from, body[1:])
-	case excerptFrame:
+	case responseFrame:
 		err = r.fetched(from, body[1:])
 	default:
 		err = r.pass(who, body, b)
@@ -426,7 +427,7 @@ func (r *Replicas) pass(from mirror.Member, body []byte, b *amqp.Buffer) error {
 	if err != nil {
 		return err
 	}
-	if p := r.part(id); p != nil {
+	if p := r.findOrCreate(id); p != nil {
 		b.Retain(1)
 		p.post(event{kind: received, from: from, m: m, frame: rest, buf: b})
 	}
@@ -435,22 +436,22 @@ func (r *Replicas) pass(from mirror.Member, body []byte, b *amqp.Buffer) error {
 
 // Close ends everything except the present calls of Host, for which it waits. The store must be closed after it.
 func (r *Replicas) Close() {
-	r.each(func(p *part) {
+	r.each(func(p *replica) {
 		if !p.leads.Load() {
 			return
 		}
 		p.post(event{kind: called, f: func() {
 			if p.log != nil {
-				p.log.phase.Store(over)
-				p.log.dismiss(errClosed)
+				p.log.phase.Store(phaseEnded)
+				p.log.failWaiters(errClosed)
 			}
 		}})
 	})
 	r.closed.Store(true)
 	r.fetches.cancel(0) // any answer makes them notice
-	r.care.stop()
-	r.errands.mu.Lock()
-	r.errands.closed = true // no call begins during Wait
-	r.errands.mu.Unlock()
+	r.watchdog.stop()
+	r.callbacks.mu.Lock()
+	r.callbacks.closed = true // no call begins during Wait
+	r.callbacks.mu.Unlock()
 	r.tasks.Wait()
 }

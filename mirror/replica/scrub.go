@@ -14,20 +14,20 @@ import (
 func (r *Replicas) Groups() []mirror.GroupID {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return slices.Collect(maps.Keys(r.parts))
+	return slices.Collect(maps.Keys(r.replicas))
 }
 
 // withShared calls f on the runner of a queue's part, and reports whether it did. It does not if the queue's own runner
 // has the log, or if no other node has ever had a part in it: then the numbers in the store are the indexes.
-func (r *Replicas) withShared(id mirror.GroupID, f func(*part)) (shared bool) {
+func (r *Replicas) withShared(id mirror.GroupID, f func(*replica)) (shared bool) {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil {
 		return false
 	}
 	p.call(func() {
-		direct := p.holds || p.log != nil && p.log.direct != nil
+		direct := p.deferring || p.log != nil && p.log.direct != nil
 		shared = p.decision != nil && p.decision.Shared && !direct
 		if shared {
 			f(p)
@@ -39,19 +39,19 @@ func (r *Replicas) withShared(id mirror.GroupID, f func(*part)) (shared bool) {
 // Last returns the last entry of this node's copy of a queue. shared is false if the copy has no entries of other
 // nodes, so that its store.Queue can be read as it is.
 func (r *Replicas) Last(id mirror.GroupID) (last mirror.Index, shared bool) {
-	shared = r.withShared(id, func(p *part) { last = p.local.journal.Last() })
+	shared = r.withShared(id, func(p *replica) { last = p.local.indexMap.Last() })
 	return last, shared
 }
 
 // Comparable returns the in-sync mirrors of a queue that this node leads, each with the last entry that is committed
 // and that the mirror has acknowledged. Up to there their entries must be the same as this node's.
 func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mirror.NodeID]mirror.Index) {
-	r.withShared(id, func(p *part) {
+	r.withShared(id, func(p *replica) {
 		if p.log == nil {
 			return
 		}
 		e, mirrors = p.decision.Epoch, map[mirror.NodeID]mirror.Index{}
-		has := maps.Collect(p.group.Has)
+		has := maps.Collect(p.group.MirrorProgress)
 		for _, m := range p.decision.InSync {
 			if m.Node != r.self.Node {
 				mirrors[m.Node] = min(has[m.Node], p.group.Committed())
@@ -66,7 +66,7 @@ func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mi
 func (r *Replicas) repairMarks(id mirror.GroupID) {
 	var disk *store.Queue
 	var marks []mirror.Mark
-	r.withShared(id, func(p *part) { disk, marks = p.local.disk, p.local.journal.Marks() })
+	r.withShared(id, func(p *replica) { disk, marks = p.local.disk, p.local.indexMap.Marks() })
 	if disk == nil {
 		return
 	}
@@ -95,15 +95,15 @@ func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yiel
 	var numbers store.Range // of the first run with entries in the range
 	var first mirror.Index
 	read := make(chan []store.Message, 1)
-	shared := r.withShared(id, func(p *part) {
+	shared := r.withShared(id, func(p *replica) {
 		lo := &p.local
 		disk = lo.disk
 		if disk == nil {
 			lo.read(in, maxBytes, func(list []store.Message, _ error) { read <- list })
 			return
 		}
-		lo.journal.Numbers(in, func(from, to uint64) {
-			if i, ok := lo.journal.Entry(from); ok && first == 0 {
+		lo.indexMap.Numbers(in, func(from, to uint64) {
+			if i, ok := lo.indexMap.Entry(from); ok && first == 0 {
 				numbers, first = store.Range{From: from, To: to}, i
 			}
 		})

@@ -234,10 +234,10 @@ func TestFedFromFailingLog(t *testing.T) {
 		leader.disk.Hook(nil)
 		time.Sleep(5 * time.Second)
 		for _, n := range w.nodes {
-			p := n.run.r.part(1)
+			p := n.run.r.findOrCreate(1)
 			p.call(func() {
-				if live, _ := p.local.count(1, 1); live != int(p.local.journal.Last()) {
-					t.Errorf("node %d has %d of %d entries", n.id, live, p.local.journal.Last())
+				if live, _ := p.local.count(1, 1); live != int(p.local.indexMap.Last()) {
+					t.Errorf("node %d has %d of %d entries", n.id, live, p.local.indexMap.Last())
 				}
 			})
 		}

@@ -18,11 +18,11 @@ type sharedLog struct {
 
 // A batch is the messages and settlements of a queue since the last one.
 type batch struct {
-	messages []store.Message
-	size     int // of messages as entries, at most
-	settled  []mirror.Range
-	tries    []mirror.Tries
-	claimed  mirror.Index // 0: no new claim
+	messages  []store.Message
+	size      int // of messages as entries, at most
+	settled   []mirror.Range
+	counts    []mirror.DeliveryCount
+	watermark mirror.Index // 0: no new claim
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
@@ -31,9 +31,9 @@ var batches = sync.Pool{New: func() any { return new(batch) }}
 func (b *batch) drop() {
 	release(b.messages)
 	clear(b.messages)
-	b.messages, b.settled, b.tries, b.size = b.messages[:0], b.settled[:0], b.tries[:0], 0
-	b.claimed = 0
-	if cap(b.messages) <= 4096 && cap(b.settled) <= 4096 && cap(b.tries) <= 4096 {
+	b.messages, b.settled, b.counts, b.size = b.messages[:0], b.settled[:0], b.counts[:0], 0
+	b.watermark = 0
+	if cap(b.messages) <= 4096 && cap(b.settled) <= 4096 && cap(b.counts) <= 4096 {
 		batches.Put(b)
 	}
 }
@@ -45,8 +45,8 @@ func (s *sharedLog) next() *batch {
 	return s.batch
 }
 
-// hand leaves the batch to the part.
-func (s *sharedLog) hand() {
+// flush leaves the batch to the part.
+func (s *sharedLog) flush() {
 	if b := s.batch; b != nil {
 		s.batch = nil
 		s.l.p.post(event{kind: appended, log: s.l, batch: b})
@@ -57,13 +57,13 @@ func (s *sharedLog) listen(store.Flush) {} // the part does
 
 // Last returns the last entry.
 func (s *sharedLog) Last() uint64 {
-	s.l.p.call(func() { s.last = max(s.last, uint64(s.l.p.local.journal.Last())) })
+	s.l.p.call(func() { s.last = max(s.last, uint64(s.l.p.local.indexMap.Last())) })
 	return s.last
 }
 
 // Recovered returns what the queue begins with.
 func (s *sharedLog) Recovered() (found store.Found) {
-	s.l.p.call(func() { found = s.l.p.local.recovered(s.l.given) })
+	s.l.p.call(func() { found = s.l.p.local.recovered(s.l.maybeDelivered) })
 	// Without its time, a record of a ledger or of a subscription would pass for a message.
 	found.Timed = s.l.withUnlisted(found.Timed, func(m *store.Message) bool { return m.Flags&store.FlagTimed != 0 })
 	return found
@@ -73,7 +73,7 @@ func (s *sharedLog) Recovered() (found store.Found) {
 func (s *sharedLog) Message(m *store.Message) {
 	b, n := s.next(), size(m)
 	if len(b.messages) > 0 && b.size+n > frameMax {
-		s.hand()
+		s.flush()
 		b = s.next()
 	}
 	b.messages = append(b.messages, *m)
@@ -98,7 +98,7 @@ func (s *sharedLog) Settle(from, to uint64) {
 // SetDeliveries sets how often a message has come back.
 func (s *sharedLog) SetDeliveries(seq uint64, deliveries uint32) {
 	b := s.next()
-	b.tries = append(b.tries, mirror.Tries{Entry: mirror.Index(seq), Count: deliveries})
+	b.counts = append(b.counts, mirror.DeliveryCount{Entry: mirror.Index(seq), Count: deliveries})
 }
 
 // Delivered does nothing: mirrors know the claims.
@@ -106,7 +106,7 @@ func (s *sharedLog) Delivered(uint64) {}
 
 // Submit hands over what was appended and settled.
 func (s *sharedLog) Submit() (slow <-chan struct{}) {
-	s.hand()
+	s.flush()
 	if disk := s.l.disk; disk != nil {
 		return disk.Pressure()
 	}
@@ -118,27 +118,27 @@ func (s *sharedLog) Origin(uint64) store.Origin { return store.Origin{} }
 
 // Read reads messages back.
 func (s *sharedLog) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	s.hand() // settled messages must not come back
-	s.l.read(done, func(lo *local, have func([]store.Message, error)) {
+	s.flush() // settled messages must not come back
+	s.l.read(done, func(lo *localLog, have func([]store.Message, error)) {
 		lo.read(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, maxBytes, have)
 	})
 }
 
 // ReadEach reads certain messages back.
 func (s *sharedLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
-	s.hand()
-	s.l.read(done, func(lo *local, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
+	s.flush()
+	s.l.read(done, func(lo *localLog, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
 }
 
 // read has the part's runner call f, which calls have in time. An unreadable message comes from another node instead:
 // the queue settles a message that it gets with an error, on all nodes.
-func (l *log) read(done func([]store.Message, error), f func(lo *local, have func([]store.Message, error))) {
+func (l *log) read(done func([]store.Message, error), f func(lo *localLog, have func([]store.Message, error))) {
 	have := func(list []store.Message, err error) {
 		if err != nil {
 			done(list, err)
 			return
 		}
-		l.p.complete(list, func() bool { return l.phase.Load() != over }, done)
+		l.p.complete(list, func() bool { return l.phase.Load() != phaseEnded }, done)
 	}
 	if !l.p.call(func() { f(&l.p.local, have) }) {
 		l.ended(done)

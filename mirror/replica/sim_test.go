@@ -178,7 +178,7 @@ func anyCrowd(t testing.TB, seed uint64) *crowd {
 	if *simSeed != 0 {
 		trace = c.show
 	}
-	c.opt = mirror.Options{Batch: 1 + c.intn(50), Flight: 2000 + c.intn(100_000), Hold: 3 * time.Second}
+	c.opt = mirror.Options{Batch: 1 + c.intn(50), MaxInFlight: 2000 + c.intn(100_000), RefuseAfter: 3 * time.Second}
 	return c
 }
 
@@ -202,7 +202,7 @@ func simulate(t testing.TB, seed uint64) counts {
 }
 
 // show prints an event of a part, or its effects.
-func (c *crowd) show(p *part, what any) {
+func (c *crowd) show(p *replica, what any) {
 	s := fmt.Sprintf("%9.4f    %v queue %d", time.Since(c.begun).Seconds(), p.r.self, p.id)
 	switch x := what.(type) {
 	case *event:
@@ -276,12 +276,12 @@ func (c *crowd) finish() {
 		}
 		c.mu.Unlock()
 		for _, n := range c.nodes {
-			p := n.run.r.part(id)
+			p := n.run.r.findOrCreate(id)
 			var live []mirror.Range
 			var at time.Duration
 			var waits bool
 			p.call(func() {
-				live = p.local.live(p.local.journal.Last())
+				live = p.local.live(p.local.indexMap.Last())
 				at, waits = p.group.Deadline()
 			})
 			if len(live) > 0 || waits {
@@ -316,10 +316,10 @@ func (c *crowd) compare(id mirror.GroupID) {
 		return
 	}
 	c.scrub(id)
-	want := c.nodes[d.Leader.Node-1].run.r.part(id).contents()
+	want := c.nodes[d.Leader.Node-1].run.r.findOrCreate(id).contents()
 	c.counts.compared += len(want)
 	for _, n := range c.nodes {
-		got := n.run.r.part(id).contents()
+		got := n.run.r.findOrCreate(id).contents()
 		for i, m := range want {
 			if other, ok := got[i]; ok && other != m {
 				c.fail("queue %d: node %d, which leads, and node %d have different messages: %+v and %+v", id,
@@ -345,7 +345,7 @@ type copied struct {
 }
 
 // contents returns a node's messages of a queue.
-func (p *part) contents() map[mirror.Index]copied {
+func (p *replica) contents() map[mirror.Index]copied {
 	all := map[mirror.Index]copied{}
 	p.each(func(m *store.Message) {
 		c := copied{err: m.Err}
@@ -359,7 +359,7 @@ func (p *part) contents() map[mirror.Index]copied {
 }
 
 // each lends each live entry of the node's log to f.
-func (p *part) each(f func(*store.Message)) {
+func (p *replica) each(f func(*store.Message)) {
 	for from := mirror.Index(1); ; {
 		list, _ := p.readNow(mirror.Range{From: from, To: math.MaxUint64})
 		if len(list) == 0 {

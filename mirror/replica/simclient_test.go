@@ -200,11 +200,11 @@ func (r *simReader) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 // reply submits events after a while. c.mu is held.
 func (r *simReader) reply(events ...queue.Event) {
 	c := r.s.c
-	patience := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
+	limit := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
 	if c.intn(40) == 0 && !c.calm {
-		patience *= 200 // so that retention overtakes it
+		limit *= 200 // so that retention overtakes it
 	}
-	time.AfterFunc(patience, func() { r.q.Submit(events) })
+	time.AfterFunc(limit, func() { r.q.Submit(events) })
 }
 
 func (r *simReader) Cancelled(*queue.Consumer) {

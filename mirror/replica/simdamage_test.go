@@ -84,7 +84,7 @@ func (c *crowd) breakDisk() {
 	}
 	c.report = func(p *process, i Incident) {
 		c.logf("node %v reports %+v", p.self, i)
-		if i.Kind == Lost && p.r.part(i.Queue).log.reported > 0 { // by reportHoles, on the runner: see mayLose
+		if i.Kind == Lost && p.r.findOrCreate(i.Queue).log.reported > 0 { // by reportHoles, on the runner: see mayLose
 			return
 		}
 		c.mu.Lock()
@@ -140,7 +140,7 @@ func (c *crowd) scrub(id mirror.GroupID) {
 	}
 	r := c.faulty.run.r
 	var bad []mirror.Index
-	r.part(id).each(func(m *store.Message) {
+	r.findOrCreate(id).each(func(m *store.Message) {
 		if m.Err != nil {
 			bad = append(bad, mirror.Index(m.Seq))
 		}

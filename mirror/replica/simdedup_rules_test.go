@@ -29,7 +29,7 @@ func TestDeduplicationRules(t *testing.T) {
 		{"the gate takes back the id of a refused message", "queue/gate.go",
 			"g.end(now, number, !p.refused,", "g.end(now, number, true,"},
 		{"a leader with a broken disk leaves its entries to the next", "mirror/group.go",
-			"g.firm &&", "false &&"},
+			"g.deduplicated &&", "false &&"},
 	} {
 		t.Run(r.rule, func(t *testing.T) {
 			breakRule(t, r.file, r.old, r.new, "^TestRepeatsAfterLeadersDiskFails$|^TestSimDeduplication$", "")

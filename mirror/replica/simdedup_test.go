@@ -272,8 +272,8 @@ func (t *repeatTaker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 		c.counts.delivered++
 		acks = append(acks, queue.Ack(d.Handle))
 	}
-	patience := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
-	time.AfterFunc(patience, func() { t.f.queues[t.id].Submit(acks) })
+	limit := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
+	time.AfterFunc(limit, func() { t.f.queues[t.id].Submit(acks) })
 }
 
 // check checks that a queue has delivered each of its messages, or has it once in each log, and counts them correctly.
@@ -288,7 +288,7 @@ func (s *repeatSim) check(id mirror.GroupID) {
 	}
 	c.scrub(id)
 	p := c.nodes[leader-1].run
-	copies, total := p.r.part(id).copiesByNumber(), 0
+	copies, total := p.r.findOrCreate(id).copiesByNumber(), 0
 	for _, n := range copies {
 		total += n
 	}
@@ -296,7 +296,7 @@ func (s *repeatSim) check(id mirror.GroupID) {
 		c.fail("queue %d counts %d messages, and its log has %d", id, ready, total)
 	}
 	for _, n := range c.nodes {
-		if has := n.run.r.part(id).copiesByNumber(); !maps.Equal(has, copies) {
+		if has := n.run.r.findOrCreate(id).copiesByNumber(); !maps.Equal(has, copies) {
 			c.fail("queue %d has %d messages on node %d, which leads, and %d on node %d", id, len(copies), leader,
 				len(has), n.id)
 		}
@@ -318,13 +318,13 @@ func (s *repeatSim) check(id mirror.GroupID) {
 }
 
 // copiesByNumber returns how often a node's log has each of the publishers' messages.
-func (p *part) copiesByNumber() map[uint64]int {
+func (p *replica) copiesByNumber() map[uint64]int {
 	all := map[uint64]int{}
 	for from := mirror.Index(1); ; {
 		got := make(chan []store.Message, 1)
 		p.call(func() {
 			done := func(list []store.Message, _ error) { got <- list }
-			p.local.read(mirror.Range{From: from, To: p.local.journal.Last()}, 1<<20, done)
+			p.local.read(mirror.Range{From: from, To: p.local.indexMap.Last()}, 1<<20, done)
 		})
 		list := <-got
 		if len(list) == 0 {

@@ -116,7 +116,7 @@ func (f *front) Serve(id mirror.GroupID, st queue.Storage) {
 	})
 }
 
-func (f *front) Cease(id mirror.GroupID) {
+func (f *front) StepDown(id mirror.GroupID) {
 	f.c.logf("node %d does not serve stream %d any more", f.n.id, id)
 	f.queues[id].Follow(nil)
 	f.change(id, func(l *lead) { l.serves = false })
@@ -130,7 +130,7 @@ func (f *front) Pause(id mirror.GroupID, on bool) {
 	}
 }
 
-func (f *front) Answer(id mirror.GroupID) { f.queues[id].Answer() }
+func (f *front) FlushConfirms(id mirror.GroupID) { f.queues[id].Answer() }
 
 // stop ends the streams with the process.
 func (f *front) stop() {

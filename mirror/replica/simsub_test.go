@@ -371,8 +371,8 @@ func (s *subSim) checkIdle() {
 	c := s.c
 	ends := func() (list []mirror.Index) {
 		for _, g := range s.groups {
-			p := s.leader(g.id).r.part(g.id)
-			p.call(func() { list = append(list, p.local.journal.Last()) })
+			p := s.leader(g.id).r.findOrCreate(g.id)
+			p.call(func() { list = append(list, p.local.indexMap.Last()) })
 		}
 		return list
 	}

@@ -110,15 +110,15 @@ func (t *subTaker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 	for _, d := range batch {
 		m := s.messages[binary.BigEndian.Uint64(d.Message.AppendBody(nil))]
 		f := t.see(m, &d)
-		patience := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
+		limit := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
 		if c.intn(100) == 0 && !c.calm {
-			patience *= 60
+			limit *= 60
 		}
-		if due := time.Now().Add(patience); due.After(f.touched) {
+		if due := time.Now().Add(limit); due.After(f.touched) {
 			f.touched = due
 		}
 		ack := c.calm || c.intn(10) > 0
-		time.AfterFunc(patience, func() { t.settle(f, d.Handle, ack) })
+		time.AfterFunc(limit, func() { t.settle(f, d.Handle, ack) })
 	}
 }
 

@@ -30,7 +30,7 @@ type simQueue struct {
 const simTop = 3
 
 type simMessage struct {
-	level                     uint8 // its priority, as far as the queue tells it apart
+	caughtUp                  uint8 // its priority, as far as the queue tells it apart
 	confirmed, refused, acked bool
 	light                     bool // confirmed by RAM nodes alone, which may forget it
 	delivered                 int
@@ -69,7 +69,7 @@ func (q *simQueue) publish() {
 		priorities := make([]uint8, n)
 		for i := range n {
 			priorities[i] = uint8(c.intn(simTop + 3))
-			q.messages = append(q.messages, simMessage{level: min(priorities[i], q.top())})
+			q.messages = append(q.messages, simMessage{caughtUp: min(priorities[i], q.top())})
 		}
 		c.counts.published += n
 		c.mu.Unlock()
@@ -123,7 +123,7 @@ func (q *simQueue) purge() *node {
 	c.logf("%d messages of queue %d are purged: %v", n, q.id, err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := err == nil && before.Version == after.Version && after.Open && after.OnDisk
+	known := err == nil && before.Version == after.Version && after.CanConfirm && after.OnDisk
 	for n := range q.messages {
 		m := &q.messages[n]
 		m.purged = m.purged || known && there[uint64(n)] && m.delivered == 0
@@ -185,8 +185,8 @@ func (k *keeper) Serve(id mirror.GroupID, st queue.Storage) {
 	}
 }
 
-// Cease implements Host.
-func (k *keeper) Cease(id mirror.GroupID) {
+// StepDown implements Host.
+func (k *keeper) StepDown(id mirror.GroupID) {
 	c := k.c
 	c.mu.Lock()
 	q := c.queues[id].serving[k]
@@ -201,7 +201,7 @@ func (k *keeper) Cease(id mirror.GroupID) {
 // stop ends all queues: the process does.
 func (k *keeper) stop() {
 	for id := range k.c.queues {
-		k.Cease(id)
+		k.StepDown(id)
 	}
 }
 
@@ -219,8 +219,8 @@ func (k *keeper) Pause(id mirror.GroupID, on bool) {
 	}
 }
 
-// Answer implements Host.
-func (k *keeper) Answer(id mirror.GroupID) {
+// FlushConfirms implements Host.
+func (k *keeper) FlushConfirms(id mirror.GroupID) {
 	k.c.mu.Lock()
 	q := k.c.queues[id].serving[k]
 	k.c.mu.Unlock()
@@ -263,22 +263,22 @@ func (t *taker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 			c.counts.again++
 		case m.delivered > 0 && !t.q.loose:
 			c.fail("message %d of queue %d comes again and is not marked", n, t.q.id)
-		case n <= t.q.newest[m.level]:
-			c.fail("message %d of queue %d comes after message %d", n, t.q.id, t.q.newest[m.level])
+		case n <= t.q.newest[m.caughtUp]:
+			c.fail("message %d of queue %d comes after message %d", n, t.q.id, t.q.newest[m.caughtUp])
 		default:
-			t.q.newest[m.level] = n
+			t.q.newest[m.caughtUp] = n
 		}
 		m.early = m.early || d.Redelivered && m.delivered == 0
 		m.delivered++
 		c.counts.delivered++
 		calm := c.calm
 		c.mu.Unlock()
-		patience := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
+		limit := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
 		if c.intn(20) == 0 && !calm {
-			patience *= 40
+			limit *= 40
 		}
 		h, ack := d.Handle, c.intn(8) > 0
-		time.AfterFunc(patience, func() { t.answer(n, h, ack) })
+		time.AfterFunc(limit, func() { t.answer(n, h, ack) })
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 // salvageSuperseded salvages and settles the superseded chunks of a stream's log. They are salvaged because the lost
 // mark may have begun a refill, and then they are confirmed too. The runner must not call it.
-func (p *part) salvageSuperseded(l *log) error {
+func (p *replica) salvageSuperseded(l *log) error {
 	defer p.r.lockMerges()()
 	superseded, lacking, err := p.findSuperseded()
 	if err != nil || len(superseded) == 0 {
@@ -41,7 +41,7 @@ func (p *part) salvageSuperseded(l *log) error {
 
 // findSuperseded returns the readable chunks that reach beyond the first offset of a later chunk. lacking has those of
 // them that do not occur again. Both lists are ascending.
-func (p *part) findSuperseded() (superseded, lacking []mirror.Index, err error) {
+func (p *replica) findSuperseded() (superseded, lacking []mirror.Index, err error) {
 	type placed struct {
 		fingerprint
 		end uint64 // offset after the chunk's last message
@@ -89,7 +89,7 @@ func (p *part) findSuperseded() (superseded, lacking []mirror.Index, err error) 
 
 // settleNow settles entries during the leadership l, and waits until that is durable. A crash could otherwise keep the
 // later settlement of the missing numbers alone, and nothing would show that the log needs a merge.
-func (p *part) settleNow(l *log, entries []mirror.Index) error {
+func (p *replica) settleNow(l *log, entries []mirror.Index) error {
 	synced := make(chan error, 1)
 	leads := false
 	p.call(func() {

@@ -17,12 +17,12 @@ func TestTruncatedStaysAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := storetest.New(1)
 		r, s := openMirror(t, disk)
-		p := r.part(1)
+		p := r.findOrCreate(1)
 		receive := func(m mirror.Message, sent payload) {
 			p.post(event{kind: received, from: mirror.Member{Node: 2, Boot: 1}, m: m, frame: sent.b, buf: sent.buf})
 		}
 		greet := func(e mirror.Epoch, last mirror.Index, runs ...mirror.Run) {
-			receive(mirror.Message{Kind: mirror.Greet, Epoch: e, Round: 1, Last: last, Runs: runs}, payload{})
+			receive(mirror.Message{Kind: mirror.Handshake, Epoch: e, Round: 1, Last: last, Runs: runs}, payload{})
 		}
 		ship := func(e mirror.Epoch, prev, last mirror.Index, numbers ...uint64) {
 			var list []store.Message
@@ -56,7 +56,7 @@ func TestTruncatedStaysAway(t *testing.T) {
 		fill(2)
 		for seed := range uint64(64) {
 			r, s := openMirror(t, disk.Crash(seed))
-			for i, m := range r.part(1).contents() {
+			for i, m := range r.findOrCreate(1).contents() {
 				if m.number != uint64(i) {
 					t.Errorf("seed %d: message %d is back, at %d", seed, m.number, i)
 				}
@@ -74,7 +74,7 @@ func TestTruncatedStaysAway(t *testing.T) {
 func TestLeaderWritesNothingBehindLostEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShelf(t)
-		disk, p := s.nodes[0].disk, s.nodes[0].run.r.part(1)
+		disk, p := s.nodes[0].disk, s.nodes[0].run.r.findOrCreate(1)
 		p.call(func() { p.r.opt.Ask = func(mirror.GroupID, *mirror.Request) {} }) // the hand-over takes a while
 		disk.Hook(func(storetest.Op) error { return storetest.ErrInjected })
 		s.publish(6)
@@ -87,7 +87,7 @@ func TestLeaderWritesNothingBehindLostEntries(t *testing.T) {
 		time.Sleep(5 * time.Second)
 
 		r, restarted := openMirror(t, disk.Crash(1))
-		p = r.part(1)
+		p = r.findOrCreate(1)
 		p.call(func() {
 			if last := p.group.Last(); last >= 6 && !p.local.Live(6, 6) {
 				t.Errorf("the log ends with entry %d, and takes entry 6 for settled", last)

@@ -27,14 +27,14 @@ var ErrNotVerified = errors.New("no other node has verified its copy")
 // VerifyOther makes another node read its complete copy of a queue, and repair it from this node's copy. When
 // VerifyOther returns nil, this node's copy has no entry that only this node can read. The error is ErrNotVerified
 // after patience without progress, or that of ctx.
-func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, patience time.Duration) error {
+func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, limit time.Duration) error {
 	r.mu.RLock()
-	p := r.parts[id]
+	p := r.replicas[id]
 	r.mu.RUnlock()
 	if p == nil {
 		return nil
 	}
-	return p.verifyOther(ctx, patience, surplus{})
+	return p.verifyOther(ctx, limit, surplus{})
 }
 
 // A surplus describes the entries of a damaged copy that the leader may lack. The zero value stands for none.
@@ -44,10 +44,10 @@ type surplus struct {
 }
 
 // surplus judges a mirror.Verify.
-func (lo *local) surplus(e *mirror.Effect) surplus {
+func (lo *localLog) surplus(e *mirror.Effect) surplus {
 	s := surplus{committed: lo.longer(e)}
 	if e.InDoubt != 0 {
-		s.inDoubt = mirror.Index(max(lo.journal.Number(e.InDoubt), lo.shift(1)+1) - lo.shift(1))
+		s.inDoubt = mirror.Index(max(lo.indexMap.Number(e.InDoubt), lo.shift(1)+1) - lo.shift(1))
 	}
 	return s
 }
@@ -62,7 +62,7 @@ const (
 )
 
 // longer judges the committed entries of a mirror.Verify.
-func (lo *local) longer(e *mirror.Effect) certainty {
+func (lo *localLog) longer(e *mirror.Effect) certainty {
 	switch {
 	case e.Last <= e.Prev:
 		return unlikely
@@ -77,10 +77,10 @@ func (lo *local) longer(e *mirror.Effect) certainty {
 }
 
 // isExact reports whether the index of an entry is right: no number is missing between it and the mark of its run.
-func (lo *local) isExact(i mirror.Index) bool {
-	for _, run := range slices.Backward(lo.journal.Runs()) {
+func (lo *localLog) isExact(i mirror.Index) bool {
+	for _, run := range slices.Backward(lo.indexMap.Runs()) {
 		if run.First <= i {
-			from, to := lo.journal.Number(run.First), lo.journal.Number(i)
+			from, to := lo.indexMap.Number(run.First), lo.indexMap.Number(i)
 			return !slices.ContainsFunc(lo.missing(), func(r store.Range) bool { return r.From <= to && r.To >= from })
 		}
 	}
@@ -88,7 +88,7 @@ func (lo *local) isExact(i mirror.Index) bool {
 }
 
 // verify carries out mirror.Verify. It tries until it succeeds: the log is not deleted before.
-func (p *part) verify(more surplus) {
+func (p *replica) verify(more surplus) {
 	switch {
 	case p.verifies: // the end of the running verification is the answer
 	case p.liveEntries() == mirror.Range{}:
@@ -104,7 +104,7 @@ func (p *part) verify(more surplus) {
 }
 
 // liveEntries returns a range with all live entries that another node may need; the zero Range if there are none.
-func (p *part) liveEntries() mirror.Range {
+func (p *replica) liveEntries() mirror.Range {
 	last := p.group.Last()
 	if p.decision == nil || !p.decision.Shared || !p.local.Live(1, last) {
 		return mirror.Range{}
@@ -116,7 +116,7 @@ func (p *part) liveEntries() mirror.Range {
 }
 
 // verifyOther is VerifyOther. more is as in askToVerify. The runner must not call it.
-func (p *part) verifyOther(ctx context.Context, patience time.Duration, more surplus) error {
+func (p *replica) verifyOther(ctx context.Context, limit time.Duration, more surplus) error {
 	var all mirror.Range
 	p.call(func() { all = p.liveEntries() })
 	if all == (mirror.Range{}) {
@@ -139,7 +139,7 @@ func (p *part) verifyOther(ctx context.Context, patience time.Duration, more sur
 			continue
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case waited > patience:
+		case waited > limit:
 			return ErrNotVerified
 		case waited > verifyTimeout && !warned:
 			warned = true
@@ -151,10 +151,10 @@ func (p *part) verifyOther(ctx context.Context, patience time.Duration, more sur
 }
 
 // verifier returns another node that runs and has a complete copy, or 0. It prefers the node former, then the leader.
-func (p *part) verifier(former mirror.NodeID) mirror.NodeID {
+func (p *replica) verifier(former mirror.NodeID) mirror.NodeID {
 	d := p.decision
-	for _, n := range slices.Insert(d.Holders(), 0, former) {
-		if d.Leader.Node != 0 && d.Trusts(n) && p.r.isReady(n) {
+	for _, n := range slices.Insert(d.PossibleCopies(), 0, former) {
+		if d.Leader.Node != 0 && d.IsComplete(n) && p.r.isReady(n) {
 			return n
 		}
 	}
@@ -183,9 +183,9 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 	if c.Bad || in.From == 0 {
 		return errEntries
 	}
-	r.feeds.ask(asker.Node, func() {
+	r.reads.ask(asker.Node, func() {
 		go func() { // ends with the read and its repair
-			r.sendExcerpt(asker.Node, number, excerpt{last: uint64(r.verifyStep(id, in, asker, more))})
+			r.sendResponse(asker.Node, number, fetchResponse{last: uint64(r.verifyStep(id, in, asker, more))})
 		}()
 	})
 	return nil
@@ -194,8 +194,8 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 // verifyStep reads and repairs the first entries in a range, and returns the last of them; 0 if this copy is not
 // complete, or the repair has to wait. It ends the caller's turn in feeds.
 func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member, more surplus) mirror.Index {
-	var p *part
-	r.withShared(id, func(own *part) {
+	var p *replica
+	r.withShared(id, func(own *replica) {
 		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)
 		if _, damaged := own.group.Damage(); proven && !damaged {
 			p = own
@@ -210,7 +210,7 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 		last, bytes = mirror.Index(list[i].Seq), bytes+len(list[i].Body)
 	}
 	release(list)
-	r.feeds.done(bytes)
+	r.reads.done(bytes)
 	if err != nil || more != (surplus{}) && p.mergeLonger(by, more) != nil {
 		return 0
 	}

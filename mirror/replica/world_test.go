@@ -42,7 +42,7 @@ type world struct {
 	mu      sync.Mutex // guards the fields below
 	table   *mirror.Table
 	changes []mirror.Change
-	grants  *mirror.Grants
+	grants  *mirror.LeaseTable
 	up      map[[2]mirror.NodeID]bool // links, the lower node first
 	cut     map[[2]mirror.NodeID]bool // directions without passage, from and to
 	ended   bool
@@ -79,7 +79,7 @@ type process struct {
 	host    Host
 	front   *front // the host, if clients use the node whichever one leads; else nil
 	begun   time.Time
-	past    mirror.Past
+	past    mirror.BootInfo
 	torn    bool // the store has found a torn write
 	dead    atomic.Bool
 	decided chan struct{} // there is news; capacity 1
@@ -94,7 +94,7 @@ type process struct {
 func newWorld(t testing.TB, seed uint64, roles ...mirror.Role) *world {
 	w := &world{TB: t, cache: 1 << 20, limit: 1 << 20, rng: rand.New(rand.NewPCG(seed, 7)), table: &mirror.Table{},
 		wires: map[[2]mirror.NodeID]*wire{},
-		up:    map[[2]mirror.NodeID]bool{}, cut: map[[2]mirror.NodeID]bool{}, grants: mirror.NewGrants(0)}
+		up:    map[[2]mirror.NodeID]bool{}, cut: map[[2]mirror.NodeID]bool{}, grants: mirror.NewLeaseTable(0)}
 	for i, role := range roles {
 		w.nodes = append(w.nodes, &node{w: w, id: mirror.NodeID(i + 1), role: role,
 			disk: storetest.New(seed + uint64(i))})
@@ -150,14 +150,14 @@ func (n *node) open() *process {
 	w.mu.Lock()
 	n.boot++
 	p := &process{n: n, self: mirror.Member{Node: n.id, Boot: n.boot}, disk: n.disk, begun: time.Now(), first: true,
-		past: mirror.Past{Clean: n.clean}, decided: make(chan struct{}, 1), done: make(chan struct{})}
+		past: mirror.BootInfo{Clean: n.clean}, decided: make(chan struct{}, 1), done: make(chan struct{})}
 	w.mu.Unlock()
 	opt := Options{
 		Cache: &queue.Cache{Limit: w.cache}, Net: sender{p}, Log: slog.New(slog.DiscardHandler), Mirror: w.opt,
 		Self: func() mirror.Member { return p.self }, Valid: p.valid, Host: w.host(n),
 		Ask: func(q mirror.GroupID, r *mirror.Request) {
 			c := *r
-			p.command(func(t *mirror.Table) []mirror.Change { return t.Ask(q, &c) })
+			p.command(func(t *mirror.Table) []mirror.Change { return t.HandleRequest(q, &c) })
 		},
 	}
 	opt.Salvage = func(q mirror.GroupID, inDoubt bool, _ func() ([]store.Message, error)) error {
@@ -354,7 +354,7 @@ func (w *world) renew() {
 				p.lease.Renewed(p.now(), index)
 				p.mu.Unlock()
 				p.news()
-			} else if ok && known.Up && !w.lenient && w.grants.Over(n.id, now) {
+			} else if ok && known.Up && !w.lenient && w.grants.Expired(n.id, now) {
 				over = append(over, n.id)
 			}
 		}
@@ -363,7 +363,7 @@ func (w *world) renew() {
 			w.apply(nil, func(t *mirror.Table) []mirror.Change { return t.Down(over...) })
 		}
 		for _, p := range back {
-			p.propose(func(t *mirror.Table) []mirror.Change { return t.Boot(p.self, p.n.role, mirror.Past{}) })
+			p.propose(func(t *mirror.Table) []mirror.Change { return t.Boot(p.self, p.n.role, mirror.BootInfo{}) })
 		}
 		time.Sleep(mirror.LeaseRenew)
 	}
@@ -399,10 +399,10 @@ func (w *world) adopt() {
 		})
 		w.mu.Unlock()
 		for _, o := range orphans {
-			var proofs []mirror.Proof
+			var proofs []mirror.LogInfo
 			for _, p := range o.candidates {
-				if proof, ok := p.r.Proof(o.id); ok {
-					proofs = append(proofs, proof)
+				if info, ok := p.r.LogInfo(o.id); ok {
+					proofs = append(proofs, info)
 				}
 			}
 			if len(proofs) == len(o.candidates) { // else a node has no proof yet

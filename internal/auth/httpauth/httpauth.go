@@ -62,7 +62,7 @@ func (b *Backend) Login(ctx context.Context, c auth.Credentials) (*auth.Account,
 		fields = append(fields, "password", c.Password)
 	}
 	words, err := b.ask(ctx, b.cfg.User, fields)
-	switch name := auth.Shown(c.Name); {
+	switch name := auth.SafeName(c.Name); {
 	case err != nil:
 		return nil, auth.Fail(fmt.Errorf("user '%s' - %w", name, err))
 	case words[0] == "deny":

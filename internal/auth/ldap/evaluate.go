@@ -69,7 +69,7 @@ func (u *user) evaluation(ctx context.Context, c *conn) *evaluation {
 
 // directory returns the connection, bound as the account that asks queries.
 func (e *evaluation) directory() (*conn, error) {
-	return e.conn, e.conn.become(e.ctx, e.user.reader)
+	return e.conn, e.conn.ensureBound(e.ctx, e.user.reader)
 }
 
 // evaluate returns the value of q. If q has none, the error is a denial.

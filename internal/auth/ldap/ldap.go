@@ -184,7 +184,7 @@ func (u *user) find(ctx context.Context, conn *conn, as config.Bind) (found bool
 	if cfg.LookupAttribute == "" && !strings.Contains(u.dn, "=") {
 		return false, nil
 	}
-	if err := conn.become(ctx, as); err != nil {
+	if err := conn.ensureBound(ctx, as); err != nil {
 		return false, err
 	}
 	if cfg.LookupAttribute == "" {

@@ -36,12 +36,12 @@ type pool struct {
 
 // A conn is a connection to one server.
 type conn struct {
-	pool   *pool
-	server int
-	socket net.Conn
-	ldap   *ldap.Conn
-	bound  *config.Bind // nil: unknown
-	rest   *time.Timer  // closes it while it is idle
+	pool      *pool
+	server    int
+	socket    net.Conn
+	ldap      *ldap.Conn
+	bound     *config.Bind // nil: unknown
+	idleTimer *time.Timer  // closes it while it is idle
 }
 
 // A lostError is the failure of a connection, as opposed to an error that the server has sent.
@@ -111,7 +111,7 @@ func (p *pool) try(ctx context.Context, c *conn, f func(*conn) error) error {
 	if keep {
 		p.idle = append(p.idle, c)
 		if p.cfg.IdleTimeout > 0 {
-			c.rest = time.AfterFunc(p.cfg.IdleTimeout, func() { p.dropIdle(c) })
+			c.idleTimer = time.AfterFunc(p.cfg.IdleTimeout, func() { p.dropIdle(c) })
 		}
 	}
 	p.mu.Unlock()
@@ -129,8 +129,8 @@ func (p *pool) takeIdle() *conn {
 	for c == nil && len(p.idle) > 0 {
 		c = p.idle[len(p.idle)-1]
 		p.idle = slices.Delete(p.idle, len(p.idle)-1, len(p.idle))
-		if c.rest != nil {
-			c.rest.Stop()
+		if c.idleTimer != nil {
+			c.idleTimer.Stop()
 		}
 		if c.server != int(p.first.Load()) || c.ldap.IsClosing() {
 			c, unfit = nil, append(unfit, c)
@@ -274,8 +274,8 @@ func describe(err error) string {
 	return text
 }
 
-// become binds as b unless the connection is bound so already.
-func (c *conn) become(ctx context.Context, b config.Bind) error {
+// ensureBound binds as b unless the connection is bound so already.
+func (c *conn) ensureBound(ctx context.Context, b config.Bind) error {
 	if c.bound != nil && *c.bound == b {
 		return nil
 	}

@@ -11,28 +11,29 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 )
 
-// Mark is the first byte of this package's calls between nodes. The node's cluster.Handler passes such calls to Called.
-const Mark = 'C'
+// CallPrefix is the first byte of this package's calls between nodes. The node's cluster.Handler passes such calls to
+// Called.
+const CallPrefix = 'C'
 
 // The kind of a request, in the byte after Mark.
 const (
-	isBundle   byte = iota + 1 // to the leader: commit a bundle
-	isRenewal                  // to the leader: renew the lease of this process
-	isOut                      // to the leader: is this node out of raft's configuration?
-	isProof                    // to any node: show its copies of queues
-	isHandOver                 // to any node: hand a queue over
-	isApplied                  // to any node: answer when the log is applied up to an index
-	isBalance                  // to any node: hand a queue over unless it is in use
+	callBundle   byte = iota + 1 // to the leader: commit a bundle
+	callRenewal                  // to the leader: renew the lease of this process
+	callRemoved                  // to the leader: is this node out of raft's configuration?
+	callLogInfo                  // to any node: show its copies of queues
+	callHandOver                 // to any node: hand a queue over
+	callApplied                  // to any node: answer when the log is applied up to an index
+	callBalance                  // to any node: hand a queue over unless it is in use
 
-	passedOn = 0x80 // flag: another node has forwarded this request to the leader
+	forwarded = 0x80 // flag: another node has forwarded this request to the leader
 )
 
 // The first byte of an answer.
 const (
-	isDone    byte = iota // followed by the result
-	isAgain               // there is no leader, or the leader has changed
-	isDown                // the lease has expired: the node must be admitted again
-	isRefused             // followed by the reason
+	statusDone    byte = iota // followed by the result
+	statusRetry               // there is no leader, or the leader has changed
+	statusDown                // the lease has expired: the node must be admitted again
+	statusRefused             // followed by the reason
 )
 
 var (
@@ -65,9 +66,9 @@ func (g *Group) askLeader(ctx context.Context, what byte, body []byte) (answer [
 	if leader == g.self.Node {
 		return g.answer(ctx, what, body)
 	}
-	question := append([]byte{Mark, what}, body...)
+	req := append([]byte{CallPrefix, what}, body...)
 	if leader != (cluster.ID{}) {
-		return g.ask(ctx, leader, question)
+		return g.ask(ctx, leader, req)
 	}
 	others := g.options.Join
 	if !g.joins() {
@@ -83,7 +84,7 @@ func (g *Group) askLeader(ctx context.Context, what byte, body []byte) (answer [
 		if id == g.self.Node {
 			continue
 		}
-		answer, err = g.ask(ctx, id, question)
+		answer, err = g.ask(ctx, id, req)
 		if err == nil || errors.Is(err, errDown) || errors.As(err, new(cluster.Refused)) {
 			break
 		}
@@ -91,8 +92,8 @@ func (g *Group) askLeader(ctx context.Context, what byte, body []byte) (answer [
 	return answer, err
 }
 
-func (g *Group) ask(ctx context.Context, to cluster.ID, question []byte) ([]byte, error) {
-	answer, err := g.net.Call(ctx, to, question)
+func (g *Group) ask(ctx context.Context, to cluster.ID, req []byte) ([]byte, error) {
+	answer, err := g.net.Call(ctx, to, req)
 	if err != nil {
 		return nil, err
 	}
@@ -100,11 +101,11 @@ func (g *Group) ask(ctx context.Context, to cluster.ID, question []byte) ([]byte
 		return nil, errDamaged
 	}
 	switch answer[0] {
-	case isDone:
+	case statusDone:
 		return answer[1:], nil
-	case isDown:
+	case statusDown:
 		return nil, errDown
-	case isRefused:
+	case statusRefused:
 		return nil, cluster.Refused(answer[1:])
 	}
 	return nil, errNoLeader
@@ -112,48 +113,48 @@ func (g *Group) ask(ctx context.Context, to cluster.ID, question []byte) ([]byte
 
 // Called answers calls from other nodes; see cluster.Handler.
 func (g *Group) Called(ctx context.Context, _ cluster.ID, body []byte) ([]byte, error) {
-	if len(body) < 2 || body[0] != Mark {
+	if len(body) < 2 || body[0] != CallPrefix {
 		return nil, errDamaged
 	}
 	what, body := body[1], bytes.Clone(body[2:]) // the log may keep it after the caller has returned
 	var answer []byte
 	var err error
 	switch leader := g.leader(); {
-	case what == isProof:
-		answer, err = g.proofs(body)
-	case what == isHandOver, what == isBalance:
-		err = g.handOver(body, what == isHandOver)
-	case what == isApplied:
-		err = g.reach(ctx, body)
-	case leader == g.self.Node && what&^passedOn == isBundle && !g.isReady():
+	case what == callLogInfo:
+		answer, err = g.logInfos(body)
+	case what == callHandOver, what == callBalance:
+		err = g.handOver(body, what == callHandOver)
+	case what == callApplied:
+		err = g.awaitApplied(ctx, body)
+	case leader == g.self.Node && what&^forwarded == callBundle && !g.isReady():
 		err = errNoLeader // the founder of a cluster must be admitted first
 	case leader == g.self.Node:
-		answer, err = g.answer(ctx, what&^passedOn, body)
-	case leader == cluster.ID{} || what&passedOn != 0:
+		answer, err = g.answer(ctx, what&^forwarded, body)
+	case leader == cluster.ID{} || what&forwarded != 0:
 		err = errNoLeader
 	default:
-		answer, err = g.ask(ctx, leader, append([]byte{Mark, what | passedOn}, body...))
+		answer, err = g.ask(ctx, leader, append([]byte{CallPrefix, what | forwarded}, body...))
 	}
 	refusal := cluster.Refused("")
 	switch {
 	case err == nil:
-		return append([]byte{isDone}, answer...), nil
+		return append([]byte{statusDone}, answer...), nil
 	case errors.Is(err, errDown):
-		return []byte{isDown}, nil
+		return []byte{statusDown}, nil
 	case errors.As(err, &refusal):
-		return append([]byte{isRefused}, refusal...), nil
+		return append([]byte{statusRefused}, refusal...), nil
 	}
-	return []byte{isAgain}, nil
+	return []byte{statusRetry}, nil
 }
 
 // answer handles a request to the leader, which is this node.
 func (g *Group) answer(ctx context.Context, what byte, body []byte) ([]byte, error) {
-	if what == isOut {
-		return nil, g.isOut(body)
+	if what == callRemoved {
+		return nil, g.checkRemoved(body)
 	}
 	r := &request{what: what, body: body, at: now(), done: make(chan reply, 1)}
 	requests := g.requests
-	if what == isRenewal {
+	if what == callRenewal {
 		requests = g.renewals
 	}
 	select {
@@ -183,7 +184,7 @@ func (g *Group) isReady() bool {
 	}
 }
 
-func (g *Group) isOut(body []byte) error {
+func (g *Group) checkRemoved(body []byte) error {
 	var who cluster.Identity
 	if err := who.UnmarshalText(body); err != nil {
 		return err

@@ -48,14 +48,14 @@ const (
 	remindEvery       = 30 * time.Second
 )
 
-// A census holds the newest report of each node that has answered, and this node's own.
-type census struct {
+// A reportSet holds the newest report of each node that has answered, and this node's own.
+type reportSet struct {
 	self    cluster.ID
 	reports map[cluster.ID]*report
 }
 
 // best returns the node with the greatest log. The leader is preferred, because its log continues as raft expects.
-func (c *census) best() cluster.ID {
+func (c *reportSet) best() cluster.ID {
 	best := c.self
 	for id, r := range c.reports {
 		if r.Last.compare(c.reports[best].Last) > 0 {
@@ -69,7 +69,7 @@ func (c *census) best() cluster.ID {
 }
 
 // term returns the newest term that any node has seen.
-func (c *census) term() (term uint64) {
+func (c *reportSet) term() (term uint64) {
 	for _, r := range c.reports {
 		term = max(term, r.Term)
 	}
@@ -77,7 +77,7 @@ func (c *census) term() (term uint64) {
 }
 
 // leader returns the node that says that it leads in the newest term.
-func (c *census) leader() (cluster.ID, bool) {
+func (c *reportSet) leader() (cluster.ID, bool) {
 	for id, r := range c.reports {
 		if r.Leader == id && r.Term == c.term() {
 			return id, true
@@ -87,7 +87,7 @@ func (c *census) leader() (cluster.ID, bool) {
 }
 
 // seen returns the highest number of starts, and the highest index, that other nodes have seen of this node.
-func (c *census) seen() (start uint32, stored uint64) {
+func (c *reportSet) seen() (start uint32, stored uint64) {
 	for id, r := range c.reports {
 		if id != c.self {
 			start, stored = max(start, r.Start), max(stored, r.Stored)
@@ -97,13 +97,13 @@ func (c *census) seen() (start uint32, stored uint64) {
 }
 
 // running reports whether another process with this node's identity has a link.
-func (c *census) running() bool {
+func (c *reportSet) running() bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(c.reports)), func(r *report) bool { return r.Running })
 }
 
 // lacksPeers reports whether the greatest log is shorter than the checkpoint demands, while one of the checkpoint's
 // nodes has not answered. The configuration in such a log may not list that node yet.
-func (c *census) lacksPeers(checkpoint cluster.Checkpoint) bool {
+func (c *reportSet) lacksPeers(checkpoint cluster.Checkpoint) bool {
 	for id := range checkpoint.Peers {
 		if c.reports[id] == nil {
 			return c.reports[c.best()].Last.Index < checkpoint.Applied
@@ -112,17 +112,17 @@ func (c *census) lacksPeers(checkpoint cluster.Checkpoint) bool {
 	return false
 }
 
-// A turnout counts the voters in the configuration of the greatest log.
-type turnout struct {
-	member   bool // this node is in the configuration
-	voters   int
-	answered int  // including this node
-	complete int  // those of answered whose logs are complete
-	leader   bool // a leader has answered
-	unheard  bool // a node names a leader that has not answered
+// A voterCount counts the voters in the configuration of the greatest log.
+type voterCount struct {
+	member       bool // this node is in the configuration
+	voters       int
+	answered     int  // including this node
+	complete     int  // those of answered whose logs are complete
+	leader       bool // a leader has answered
+	leaderSilent bool // a node names a leader that has not answered
 }
 
-func (c *census) turnout() (t turnout) {
+func (c *reportSet) countVoters() (t voterCount) {
 	for _, s := range c.reports[c.best()].Servers {
 		var id cluster.ID
 		if id.UnmarshalText([]byte(s.ID)) != nil {
@@ -142,19 +142,19 @@ func (c *census) turnout() (t turnout) {
 	}
 	_, t.leader = c.leader()
 	for _, r := range c.reports {
-		t.unheard = t.unheard || r.Leader != cluster.ID{} && c.reports[r.Leader] == nil
+		t.leaderSilent = t.leaderSilent || r.Leader != cluster.ID{} && c.reports[r.Leader] == nil
 	}
 	return t
 }
 
-func (t turnout) majority() bool { return 2*t.answered > t.voters }
-func (t turnout) all() bool      { return t.voters > 0 && t.answered == t.voters }
+func (t voterCount) majority() bool { return 2*t.answered > t.voters }
+func (t voterCount) all() bool      { return t.voters > 0 && t.answered == t.voters }
 
 // covered reports whether every majority of the voters includes a complete log that has answered.
-func (t turnout) covered() bool { return t.voters > 0 && 2*(t.voters-t.complete) <= t.voters }
+func (t voterCount) covered() bool { return t.voters > 0 && 2*(t.voters-t.complete) <= t.voters }
 
 // repairable is rule 2.
-func (t turnout) repairable() bool { return (t.covered() || t.all()) && !t.unheard }
+func (t voterCount) repairable() bool { return (t.covered() || t.all()) && !t.leaderSilent }
 
 // An inquiryResult is the report of the node at an address, or an error.
 type inquiryResult struct {
@@ -167,7 +167,7 @@ type inquiryResult struct {
 // A catchUp is the state of Log.CatchUp.
 type catchUp struct {
 	*Log
-	census
+	reportSet
 	identity cluster.Identity
 	known    []string // addresses of members, as opposed to discovered addresses
 
@@ -175,7 +175,7 @@ type catchUp struct {
 	addresses map[cluster.ID]string    // of the nodes that have answered
 	highest   uint32                   // number of starts that other nodes have seen
 
-	patience                       time.Duration // for absent voters
+	timeout                        time.Duration // for absent voters
 	began, majoritySince, reminded time.Duration
 }
 
@@ -189,18 +189,19 @@ func (l *Log) CatchUp(
 ) (repaired bool, err error) {
 	o := l.options
 	c := &catchUp{
-		Log: l, identity: o.Net.Self(), known: slices.Collect(maps.Values(l.places())), began: now(), reminded: now(),
+		Log: l, identity: o.Net.Self(), known: slices.Collect(maps.Values(l.peerAddresses())),
+		began: now(), reminded: now(),
 		results: map[string]inquiryResult{}, addresses: map[cluster.ID]string{},
 	}
-	c.census = census{self: c.identity.Node, reports: map[cluster.ID]*report{}}
+	c.reportSet = reportSet{self: c.identity.Node, reports: map[cluster.ID]*report{}}
 	for _, id := range join {
 		c.known = append(c.known, o.Net.Address(id))
 	}
-	c.patience = stragglerTimeout
+	c.timeout = stragglerTimeout
 	if was := l.checkpoint.Inode; was != 0 && was != inode(o.Dir) && l.fault == nil {
-		c.patience = restoredTimeout
+		c.timeout = restoredTimeout
 		o.Log.Warn("definitions were copied or restored: without a leader the node waits for all voters",
-			"limit", c.patience.String())
+			"limit", c.timeout.String())
 	}
 	own := l.store.ownCluster()
 	founds := c.identity.Cluster == cluster.ID{} && len(join) == 0 && !l.store.clustered()
@@ -299,13 +300,13 @@ func (c *catchUp) step(ctx context.Context, discovered bool) (done bool, err err
 	if err := c.checkAge(); err != nil {
 		return false, err
 	}
-	t := c.turnout()
+	t := c.countVoters()
 	if !t.majority() {
 		c.majoritySince = 0
 	} else if c.majoritySince == 0 {
 		c.majoritySince = now()
 	}
-	overdue := t.majority() && now()-c.majoritySince > c.patience
+	overdue := t.majority() && now()-c.majoritySince > c.timeout
 	// The only voter may have an old log too, from before the other nodes joined.
 	heard := t.all() && (t.voters > 1 || discovered && c.triedAll())
 	switch {
@@ -327,21 +328,21 @@ func (c *catchUp) checkAge() error {
 	start, stored := c.seen()
 	c.highest = max(c.highest, start)
 	switch last := c.reports[c.self].Last.Index; {
-	case !c.turnout().member:
+	case !c.countVoters().member:
 		return nil
 	case last == 0:
-		return c.suspect(errLogMissing)
+		return c.markOwnIncomplete(errLogMissing)
 	case start >= c.identity.Start:
-		return c.suspect(errRestored)
+		return c.markOwnIncomplete(errRestored)
 	case stored > last:
-		return c.suspect(shortened(last, stored))
+		return c.markOwnIncomplete(shortened(last, stored))
 	}
 	return nil
 }
 
-func (c *catchUp) suspect(fault error) error {
+func (c *catchUp) markOwnIncomplete(fault error) error {
 	c.reports[c.self].Incomplete = true
-	return c.distrust(fault)
+	return c.markIncomplete(fault)
 }
 
 // triedAll reports whether each address has answered or failed once.
@@ -386,10 +387,10 @@ func (c *catchUp) wait(discovered bool) error {
 
 // finish copies the greatest log if that is necessary, and makes the store ready for raft. It returns false if the
 // copy has to be tried again.
-func (c *catchUp) finish(ctx context.Context, t turnout) (done bool, err error) {
+func (c *catchUp) finish(ctx context.Context, t voterCount) (done bool, err error) {
 	best, own := c.best(), c.reports[c.self]
 	copies := c.reports[best].Last.compare(own.Last) > 0 && (c.fault != nil || !t.leader)
-	term, unproved := c.term(), c.fault == nil && !t.leader && !t.unheard && !t.all()
+	term, unproved := c.term(), c.fault == nil && !t.leader && !t.leaderSilent && !t.all()
 	if unproved {
 		term = unusedTerm(term, time.Now())
 	}

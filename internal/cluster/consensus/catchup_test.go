@@ -25,7 +25,7 @@ func TestRepairable(t *testing.T) {
 		{"caa", false}, {"cca", true},
 		{"ccaa", false}, {"ccca", true}, {"ccia", false}, {"ccii", true}, {"ccfa", false}, {"cafc", true},
 	} {
-		c := census{self: cluster.ID{1}, reports: map[cluster.ID]*report{}}
+		c := reportSet{self: cluster.ID{1}, reports: map[cluster.ID]*report{}}
 		var servers []raft.Server
 		for i := range len(tt.others) + 1 {
 			servers = append(servers, raft.Server{ID: raft.ServerID(cluster.ID{byte(i + 1)}.String())})
@@ -39,7 +39,7 @@ func TestRepairable(t *testing.T) {
 				c.reports[cluster.ID{byte(i + 1)}] = r
 			}
 		}
-		if got := c.turnout().repairable(); got != tt.want {
+		if got := c.countVoters().repairable(); got != tt.want {
 			t.Errorf("with the others %q: %v", tt.others, got)
 		}
 	}

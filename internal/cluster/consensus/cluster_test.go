@@ -104,13 +104,13 @@ func TestAssign(t *testing.T) {
 		}
 	}
 	dir, replayed := t.TempDir(), new(list)
-	s, err := OpenSolo(dir, new(list), quiet)
+	s, err := OpenStandalone(dir, new(list), quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
 	s.Propose(true, numbered, numbered)
-	s, err = OpenSolo(killed(t, dir), replayed, quiet)
+	s, err = OpenStandalone(killed(t, dir), replayed, quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +229,7 @@ func TestCopied(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer copied.Close()
-	_, err = copied.Ask(w.ctx, w.nodes[1].net.Addr().String())
+	_, err = copied.Identify(w.ctx, w.nodes[1].net.Addr().String())
 	if err == nil || !strings.Contains(err.Error(), "restored or copied") {
 		t.Errorf("the copy gets the answer %v", err)
 	}
@@ -292,10 +292,10 @@ func TestSilentNodeStops(t *testing.T) {
 	n := w.nodes[0]
 	g := n.group.Load()
 	g.changeLease(func(*mirror.Lease) { g.retired = true }) // it asks for no readmission
-	w.propose(n, numbers(silent, 1))
-	c := g.currentChair(nil)
+	w.propose(n, newCommand(silent, 1))
+	c := g.currentLeaderLoop(nil)
 	for _, want := range []string{"silent 1", "silent 1", "down 1"} {
-		c.look()
+		c.checkNodes()
 		n.defs.mu.Lock()
 		if got := n.defs.fates[len(n.defs.fates)-1]; got != want {
 			t.Errorf("definitions were told %q, want %q", got, want)
@@ -310,16 +310,16 @@ func TestReadmittedAtOnce(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
 	g := w.nodes[0].group.Load()
 	g.changeLease(func(*mirror.Lease) { g.retired = true }) // it asks for no readmission by itself
-	c := g.currentChair(nil)
-	c.look()
-	c.grants, c.looked = mirror.NewGrants(now()-mirror.LeaseGiven), now() // all leases are over
-	c.look()
+	c := g.currentLeaderLoop(nil)
+	c.checkNodes()
+	c.leases, c.checkedAt = mirror.NewLeaseTable(now()-mirror.LeaseGiven), now() // all leases are over
+	c.checkNodes()
 	if err := g.boot(w.ctx, unclean); err != nil {
 		t.Fatal(err)
 	}
 	began := now()
-	c.look()
-	if c.grants.Over(1, began) && g.Up(1) { // on a slow machine the group's own chair may end the new lease
+	c.checkNodes()
+	if c.leases.Expired(1, began) && g.Up(1) { // on a slow machine the group's own chair may end the new lease
 		t.Error("the lease from before the readmission still counts")
 	}
 }
@@ -396,7 +396,7 @@ func TestChangeOfRole(t *testing.T) {
 	boot := func(who cluster.Identity, role mirror.Role, name string) error {
 		n, err := r.boot(who, role, name, "", table)
 		if err == nil {
-			table.Boot(n.Member(), role, mirror.Past{Clean: true})
+			table.Boot(n.Member(), role, mirror.BootInfo{Clean: true})
 		}
 		return err
 	}

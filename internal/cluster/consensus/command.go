@@ -16,15 +16,15 @@ const (
 	define byte = iota + 1
 	boot
 	forget
-	out
+	removed
 	down
-	giveUp
+	markGone
 	drain
-	ask
+	queueRequest
 	promote
 	recovery
 	silent // like down, but the processes may continue
-	dispensable
+	removable
 )
 
 // The fate of the node's previous process, as given in a boot command.
@@ -38,17 +38,17 @@ const (
 	checked = 1 << 2
 )
 
-// parsePast decodes what a boot command says about the previous process. rest is the items behind name and address.
-func parsePast(was uint64, rest [][]byte) (past mirror.Past, err error) {
-	past.Clean, past.Believed = was&^checked == clean, was&checked == 0
-	if past.Believed {
+// parseBootInfo decodes what a boot command says about the previous process. rest is the items behind name and address.
+func parseBootInfo(was uint64, rest [][]byte) (past mirror.BootInfo, err error) {
+	past.Clean, past.Unchecked = was&^checked == clean, was&checked == 0
+	if past.Unchecked {
 		return past, nil
 	}
 	if len(rest) != 1 {
 		return past, errDamaged
 	}
 	var closedBy uint64
-	_, err = take(rest[0], &closedBy)
+	_, err = readUvarints(rest[0], &closedBy)
 	past.ClosedBy = mirror.MemberOf(closedBy)
 	return past, err
 }
@@ -57,18 +57,18 @@ func parsePast(was uint64, rest [][]byte) (past mirror.Past, err error) {
 // skipped.
 func Define(entry []byte) Command { return append(Command{define}, entry...) }
 
-// Ask returns a command with a request of a queue's leader. The only answer is a new decision; without one the leader
-// asks again.
-func Ask(q mirror.GroupID, r *mirror.Request) Command {
-	return mirror.AppendRequest(numbers(ask, uint64(q)), r)
+// QueueRequest returns a command with a request of a queue's leader. The only answer is a new decision; without one the
+// leader asks again.
+func QueueRequest(q mirror.GroupID, r *mirror.Request) Command {
+	return mirror.AppendRequest(newCommand(queueRequest, uint64(q)), r)
 }
 
 // Drain returns a command that bars a node from leading queues, or allows it again.
 func Drain(n mirror.NodeID, on bool) Command {
 	if on {
-		return numbers(drain, uint64(n), 1)
+		return newCommand(drain, uint64(n), 1)
 	}
-	return numbers(drain, uint64(n), 0)
+	return newCommand(drain, uint64(n), 0)
 }
 
 // The remaining commands are internal to the group.
@@ -76,16 +76,16 @@ func Drain(n mirror.NodeID, on bool) Command {
 // promoteRevision ends a promote command, unless the command is mirror.LogEnd.Legacy or older.
 const promoteRevision = 1
 
-func promoteTo(q mirror.GroupID, p *mirror.Proof, version uint64) Command {
+func promoteTo(q mirror.GroupID, p *mirror.LogInfo, version uint64) Command {
 	end, damaged := p.End(), uint64(0)
 	if end.Damaged {
 		damaged = 1
 	}
-	return numbers(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version,
+	return newCommand(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version,
 		uint64(end.Run.Epoch), uint64(end.Run.First), uint64(end.Last), damaged, promoteRevision)
 }
 
-func numbers(kind byte, list ...uint64) Command {
+func newCommand(kind byte, list ...uint64) Command {
 	c := Command{kind}
 	for _, n := range list {
 		c = binary.AppendUvarint(c, n)
@@ -95,8 +95,8 @@ func numbers(kind byte, list ...uint64) Command {
 
 var errDamaged = fmt.Errorf("malformed command, or one of a newer version: %w", errors.ErrUnsupported)
 
-// take reads one number from the start of b for each element of list.
-func take(b []byte, list ...*uint64) (rest []byte, err error) {
+// readUvarints reads one number from the start of b for each element of list.
+func readUvarints(b []byte, list ...*uint64) (rest []byte, err error) {
 	c := amqp.Cursor{Rest: b}
 	for _, n := range list {
 		*n = c.Uvarint()

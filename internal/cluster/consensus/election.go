@@ -9,21 +9,21 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// maxOrphans is the number of leaderless queues whose proofs are requested at once.
-const maxOrphans = 10_000
+// maxLeaderless is the number of leaderless queues whose proofs are requested at once.
+const maxLeaderless = 10_000
 
-// An orphan is a queue without a leader that waits for no node.
-type orphan struct {
+// An leaderless is a queue without a leader that waits for no node.
+type leaderless struct {
 	id         mirror.GroupID
 	decision   *mirror.Decision
 	candidates []mirror.Member
-	proofs     []mirror.Proof
+	infos      []mirror.LogInfo
 }
 
-// adopt elects leaders for the queues that have no proven copy on a running node, by comparing their copies: see
+// electLeaders elects leaders for the queues that have no proven copy on a running node, by comparing their copies: see
 // mirror.Table.Choose. It returns the number of such queues that are worth another attempt.
-func (g *Group) adopt(ctx context.Context) (again int) {
-	var orphans []orphan
+func (g *Group) electLeaders(ctx context.Context) (again int) {
+	var unled []leaderless
 	waiting := map[mirror.NodeID]int{}
 	s := g.state
 	s.mu.RLock()
@@ -35,15 +35,15 @@ func (g *Group) adopt(ctx context.Context) (again int) {
 			return true
 		}
 		if candidates := s.table.Candidates(d); len(candidates) > 0 {
-			orphans = append(orphans, orphan{id: q, decision: d, candidates: candidates})
+			unled = append(unled, leaderless{id: q, decision: d, candidates: candidates})
 		}
 		return true
 	})
 	up := g.upNodes(false)
 	s.mu.RUnlock()
-	for some := range slices.Chunk(orphans, maxOrphans) {
-		if !g.collectProofs(ctx, up, some) {
-			return len(orphans) // a silent node may have the best copy
+	for some := range slices.Chunk(unled, maxLeaderless) {
+		if !g.collectLogInfos(ctx, up, some) {
+			return len(unled) // a silent node may have the best copy
 		}
 		again += g.promote(ctx, some, waiting)
 	}
@@ -51,30 +51,30 @@ func (g *Group) adopt(ctx context.Context) (again int) {
 	return again
 }
 
-// collectProofs asks the nodes for their proofs, and reports whether all have answered.
-func (g *Group) collectProofs(ctx context.Context, up map[mirror.Member]cluster.ID, orphans []orphan) bool {
-	byID := make(map[mirror.GroupID]*orphan, len(orphans))
-	for i := range orphans {
-		byID[orphans[i].id] = &orphans[i]
+// collectLogInfos asks the nodes for their proofs, and reports whether all have answered.
+func (g *Group) collectLogInfos(ctx context.Context, up map[mirror.Member]cluster.ID, unled []leaderless) bool {
+	byID := make(map[mirror.GroupID]*leaderless, len(unled))
+	for i := range unled {
+		byID[unled[i].id] = &unled[i]
 	}
 	for m, id := range up {
-		var question []byte
-		for _, o := range orphans {
+		var req []byte
+		for _, o := range unled {
 			if slices.Contains(o.candidates, m) {
-				question = binary.AppendUvarint(question, uint64(o.id))
+				req = binary.AppendUvarint(req, uint64(o.id))
 			}
 		}
-		if len(question) == 0 {
+		if len(req) == 0 {
 			continue
 		}
-		answer, err := g.askNode(ctx, id, isProof, question)
+		answer, err := g.askNode(ctx, id, callLogInfo, req)
 		for err == nil && len(answer) > 0 {
 			var q mirror.GroupID
-			var proof mirror.Proof
-			q, proof, answer, err = mirror.ParseProof(answer)
+			var info mirror.LogInfo
+			q, info, answer, err = mirror.ParseLogInfo(answer)
 			if err == nil && byID[q] != nil {
-				proof.Member = m
-				byID[q].proofs = append(byID[q].proofs, proof)
+				info.Member = m
+				byID[q].infos = append(byID[q].infos, info)
 			}
 		}
 		if err != nil {
@@ -87,16 +87,16 @@ func (g *Group) collectProofs(ctx context.Context, up map[mirror.Member]cluster.
 
 // promote proposes leaders for the orphans that have all their proofs, and returns the number of those that lack any: a
 // candidate that has just started may have none yet. It counts the nodes that others wait for in waiting.
-func (g *Group) promote(ctx context.Context, orphans []orphan, waiting map[mirror.NodeID]int) (again int) {
+func (g *Group) promote(ctx context.Context, unled []leaderless, waiting map[mirror.NodeID]int) (again int) {
 	var commands []Command
 	s := g.state
 	s.mu.RLock()
-	for _, o := range orphans {
-		if len(o.proofs) < len(o.candidates) || s.table.Decision(o.id) != o.decision {
+	for _, o := range unled {
+		if len(o.infos) < len(o.candidates) || s.table.Decision(o.id) != o.decision {
 			again++
 			continue
 		}
-		best, awaited := s.table.Choose(o.id, o.proofs)
+		best, awaited := s.table.Choose(o.id, o.infos)
 		for _, n := range awaited {
 			waiting[n]++
 		}
@@ -115,7 +115,7 @@ func (g *Group) promote(ctx context.Context, orphans []orphan, waiting map[mirro
 	}
 	if _, err := g.Propose(ctx, commands...); err != nil {
 		g.log.Warn("queues remain without a leader", "error", err)
-		return len(orphans)
+		return len(unled)
 	}
 	return again
 }
@@ -131,16 +131,16 @@ func (g *Group) logWaiting(waiting map[mirror.NodeID]int) {
 	g.awaited = waiting
 }
 
-// proofs answers isProof.
-func (g *Group) proofs(question []byte) (answer []byte, err error) {
-	for len(question) > 0 {
+// logInfos answers isProof.
+func (g *Group) logInfos(req []byte) (answer []byte, err error) {
+	for len(req) > 0 {
 		var q uint64
-		question, err = take(question, &q)
+		req, err = readUvarints(req, &q)
 		if err != nil {
 			return nil, err
 		}
-		if p, ok := g.options.Queues.Proof(mirror.GroupID(q)); ok {
-			answer = mirror.AppendProof(answer, mirror.GroupID(q), &p)
+		if p, ok := g.options.Queues.LogInfo(mirror.GroupID(q)); ok {
+			answer = mirror.AppendLogInfo(answer, mirror.GroupID(q), &p)
 		}
 	}
 	return answer, nil

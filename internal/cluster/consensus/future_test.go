@@ -15,8 +15,8 @@ func TestCloseWithUnappliedEntry(t *testing.T) {
 	b := bundle{proposals: [][]byte{pack(nil, Define([]byte("a")))}}
 	entry := pack(nil, b.encode())
 	for name, task := range map[string]func(g *Group){
-		"command": func(g *Group) { (&chair{g: g}).apply(entry) },
-		"barrier": func(g *Group) { g.currentChair(nil) },
+		"command": func(g *Group) { (&leaderLoop{g: g}).apply(entry) },
+		"barrier": func(g *Group) { g.currentLeaderLoop(nil) },
 		"voters":  func(g *Group) { g.await(g.raft.AddNonvoter("other", "other", 0, 0)) },
 	} {
 		t.Run(name, func(t *testing.T) {

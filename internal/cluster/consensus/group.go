@@ -76,8 +76,8 @@ type Queues interface {
 	// and comes when this incarnation of the node is admitted. Nothing may be served before it.
 	Decided(index uint64, changes []mirror.Change, all bool)
 
-	// Proof returns what this node can show of its copy of a queue, or false if it has none.
-	Proof(mirror.GroupID) (mirror.Proof, bool)
+	// LogInfo returns what this node can show of its copy of a queue, or false if it has none.
+	LogInfo(mirror.GroupID) (mirror.LogInfo, bool)
 
 	// HandOver transfers the leadership of a queue from this node to another one. Unless must is set, the queue stays
 	// while it has unacknowledged deliveries, because they would be redelivered.
@@ -113,11 +113,11 @@ type Options struct {
 // Raft's timeouts for a silent leader. A node's lease takes longer to expire, so they do not determine the failover
 // time. A leader survives a stall of leaderSilent minus beatEvery.
 const (
-	leaderSilent = 600 * time.Millisecond
-	leaderLease  = leaderSilent // a leader steps down after this time without answers
+	electionTimeout = 600 * time.Millisecond
+	leaderLease     = electionTimeout // a leader steps down after this time without answers
 
 	// Followers learn of a commit from herald, with the next entry, or after once to twice this time.
-	commitHeard = 50 * time.Millisecond
+	commitTimeout = 50 * time.Millisecond
 )
 
 // A Group is this node's part in the consensus group.
@@ -149,8 +149,8 @@ type Group struct {
 
 	applied atomic.Pointer[applied] // the bundle that carry waits for
 
-	places map[cluster.ID]string // addresses of the other nodes; owned by lead, like gone
-	gone   map[cluster.ID]time.Duration
+	addresses map[cluster.ID]string // addresses of the other nodes; owned by lead, like gone
+	gone      map[cluster.ID]time.Duration
 
 	awaited map[mirror.NodeID]int // number of leaderless queues that wait for each node; owned by supervise
 
@@ -168,18 +168,18 @@ func Open(o Options) (*Group, error) {
 		ended: make(chan mirror.Member), ready: make(chan struct{}), gone: map[cluster.ID]time.Duration{},
 		elected: make(chan struct{}, 1), raftEnded: make(chan struct{}),
 	}
-	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}, has: g.decided, done: g.carried}
-	g.state.halted = g.halt
+	g.state = &state{self: g.self, defs: o.Definitions, table: &mirror.Table{}}
+	g.state.onEntry, g.state.onBundle, g.state.halted = g.decided, g.bundleApplied, g.halt
 	g.ctx, g.stop = context.WithCancel(context.Background())
 	if err := g.openRaft(); err != nil {
 		g.stop()
 		return nil, err
 	}
-	g.linkPlaces()
-	g.tasks.Go(g.carry) // all end with ctx
+	g.linkPeers()
+	g.tasks.Go(g.sendProposals) // all end with ctx
 	g.tasks.Go(g.lead)
 	g.tasks.Go(g.supervise)
-	g.tasks.Go(g.live)
+	g.tasks.Go(g.keepLease)
 	return g, nil
 }
 
@@ -211,8 +211,8 @@ func (g *Group) openRaft() (err error) {
 	}
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(g.self.Node.String())
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = leaderSilent, leaderSilent, leaderLease
-	c.CommitTimeout = commitHeard
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = electionTimeout, electionTimeout, leaderLease
+	c.CommitTimeout = commitTimeout
 	c.NoLegacyTelemetry = true
 	c.Logger = cluster.LibraryLogger(g.log, "raft")
 	g.streams = g.net.Consensus()
@@ -238,7 +238,7 @@ func (g *Group) prepareLog() error {
 	case g.self.Cluster != (cluster.ID{}):
 		return errLogMissing // CatchUp has repaired the log, or has failed
 	case g.options.Found:
-		return g.store.leadAlone(g.self.Node, pastIDs(cluster.NewID(), nil))
+		return g.store.leadAlone(g.self.Node, encodeIDs(cluster.NewID(), nil))
 	case index > 0:
 		return ErrOwnDefinitions
 	}
@@ -283,7 +283,7 @@ func (g *Group) Retire(ctx context.Context) error {
 	if number == 0 {
 		return nil
 	}
-	_, err := g.Propose(ctx, numbers(down, uint64(number)))
+	_, err := g.Propose(ctx, newCommand(down, uint64(number)))
 	return err
 }
 
@@ -421,12 +421,12 @@ func (g *Group) Behind() map[mirror.NodeID]int {
 	return g.state.table.Behind()
 }
 
-// Alone returns the number of queues that would lose messages if node n lost its copies now, and that are being copied
-// to other running nodes. With away, nodes that are down count as well.
-func (g *Group) Alone(n mirror.NodeID, away bool) int {
+// SoleCopies returns the number of queues that would lose messages if node n lost its copies now, and that are being
+// copied to other running nodes. With away, nodes that are down count as well.
+func (g *Group) SoleCopies(n mirror.NodeID, away bool) int {
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
-	return g.state.table.Alone(n, away)
+	return g.state.table.SoleCopies(n, away)
 }
 
 // Up reports whether a node serves.
@@ -450,7 +450,7 @@ func (g *Group) HandOver(ctx context.Context, q mirror.GroupID, to mirror.NodeID
 		}
 	}
 	g.state.mu.RUnlock()
-	_, err := g.askNode(ctx, leader, isHandOver, numbers(0, uint64(q), uint64(to))[1:])
+	_, err := g.askNode(ctx, leader, callHandOver, newCommand(0, uint64(q), uint64(to))[1:])
 	return err
 }
 
@@ -458,11 +458,11 @@ func (g *Group) HandOver(ctx context.Context, q mirror.GroupID, to mirror.NodeID
 // the Group may be closed. The error is a *LastCopyError if queues depend on the node, other than those in empty.
 func (g *Group) Leave(ctx context.Context, empty ...mirror.GroupID) error {
 	// The node may have been removed already without having learned of it.
-	if err := g.forget(ctx, g.self.Node, empty); err != nil && !errors.Is(err, cluster.Refused(errStranger.Error())) {
+	if err := g.forget(ctx, g.self.Node, empty); err != nil && !errors.Is(err, cluster.Refused(errNotMember.Error())) {
 		return err
 	}
 	for {
-		if _, err := g.askLeader(ctx, isOut, g.who()); err == nil {
+		if _, err := g.askLeader(ctx, callRemoved, g.who()); err == nil {
 			return nil
 		}
 		select {
@@ -470,7 +470,7 @@ func (g *Group) Leave(ctx context.Context, empty ...mirror.GroupID) error {
 			return ErrUnsure
 		case <-g.ctx.Done():
 			return ErrClosed
-		case <-time.After(again):
+		case <-time.After(retryPause):
 		}
 	}
 }

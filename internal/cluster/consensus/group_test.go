@@ -123,10 +123,10 @@ func (e *engine) Decided(_ uint64, changes []mirror.Change, all bool) {
 	}
 }
 
-func (e *engine) Proof(q mirror.GroupID) (mirror.Proof, bool) {
+func (e *engine) LogInfo(q mirror.GroupID) (mirror.LogInfo, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return mirror.Proof{Runs: []mirror.Run{{Epoch: 1, First: 1}}, Last: 10}, e.queues[q] != nil
+	return mirror.LogInfo{Runs: []mirror.Run{{Epoch: 1, First: 1}}, Last: 10}, e.queues[q] != nil
 }
 
 func (e *engine) HandOver(q mirror.GroupID, _ mirror.NodeID, _ bool) {

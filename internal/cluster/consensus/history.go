@@ -101,7 +101,7 @@ func (h *history) addStored(b []byte) {
 	for len(b) > len(cluster.ID{}) {
 		id := cluster.ID(b)
 		var index uint64
-		b, _ = take(b[len(id):], &index)
+		b, _ = readUvarints(b[len(id):], &index)
 		h.stored[id] = max(h.stored[id], index)
 	}
 }

@@ -17,15 +17,15 @@ import (
 // Valid reports whether this node may deliver and confirm messages now. It costs one reading of the clock.
 func (g *Group) Valid() bool { return now() < time.Duration(g.until.Load()) }
 
-// live gets this incarnation of the node admitted, and then keeps renewing its lease.
-func (g *Group) live() {
+// keepLease gets this incarnation of the node admitted, and then keeps renewing its lease.
+func (g *Group) keepLease() {
 	ctx, stop := context.WithCancelCause(g.ctx)
 	defer stop(nil)
-	addresses := slices.Collect(maps.Values(g.places)) // g.places does not change before the admission
+	addresses := slices.Collect(maps.Values(g.addresses)) // g.places does not change before the admission
 	for _, id := range g.options.Join {
 		addresses = append(addresses, g.net.Address(id))
 	}
-	g.tasks.Go(func() { g.inquire(ctx, addresses, stop) }) // ends with ctx
+	g.tasks.Go(func() { g.watchRefusals(ctx, addresses, stop) }) // ends with ctx
 	was := unclean
 	switch {
 	case g.options.Wiped:
@@ -43,7 +43,7 @@ func (g *Group) live() {
 	stop(nil)
 	switch {
 	case err == nil:
-		err = g.belong()
+		err = g.saveClusterID()
 		g.saveCheckpoint()
 	case errors.Is(err, cluster.Restored(g.self.Node)): // Log.CatchUp has not reached the nodes that could tell
 		err = cmp.Or(g.store.markIncomplete(), fmt.Errorf("%w: %s", ErrRepair, errRestored))
@@ -66,14 +66,14 @@ func (g *Group) live() {
 
 func (g *Group) boot(ctx context.Context, was uint64) error {
 	o := &g.options
-	closedBy := numbers(0, o.ClosedBy.Number())[1:]
-	command := pack(numbers(boot, uint64(o.Role), was|checked), []byte(o.Name), []byte(o.Address), closedBy)
+	closedBy := newCommand(0, o.ClosedBy.Number())[1:]
+	command := pack(newCommand(boot, uint64(o.Role), was|checked), []byte(o.Name), []byte(o.Address), closedBy)
 	_, err := g.propose(ctx, command)
 	return err
 }
 
-// belong records in the node's identity which cluster it has joined.
-func (g *Group) belong() error {
+// saveClusterID records in the node's identity which cluster it has joined.
+func (g *Group) saveClusterID() error {
 	g.state.mu.RLock()
 	id, former := g.state.reg.Cluster, slices.Clone(g.state.reg.Former)
 	g.state.mu.RUnlock()
@@ -90,7 +90,7 @@ func (g *Group) renew() {
 	ctx, stop := context.WithTimeout(g.ctx, mirror.LeaseHeld/2)
 	defer stop()
 	asked := now()
-	answer, err := g.askLeader(ctx, isRenewal, g.renewal())
+	answer, err := g.askLeader(ctx, callRenewal, g.renewal())
 	if errors.Is(err, errDown) && !g.isRetired() {
 		// The node was only disconnected. Its data is intact, but others may lead its queues by now.
 		ctx, stop := context.WithTimeout(g.ctx, mirror.LeaseGiven)
@@ -102,7 +102,7 @@ func (g *Group) renew() {
 	}
 	var index uint64
 	if err == nil {
-		_, err = take(answer, &index)
+		_, err = readUvarints(answer, &index)
 	}
 	if err == nil {
 		g.changeLease(func(l *mirror.Lease) { l.Renewed(asked, index) })

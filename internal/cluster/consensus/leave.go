@@ -34,7 +34,7 @@ func (g *Group) ForceForget(ctx context.Context, id cluster.ID) error {
 // forget is Forget, except that the queues in empty do not need the node. The check is part of the entry that removes
 // the node. Otherwise two nodes could leave at once, each relying on the other's copy.
 func (g *Group) forget(ctx context.Context, id cluster.ID, empty []mirror.GroupID) error {
-	check := append(Command{dispensable}, id[:]...)
+	check := append(Command{removable}, id[:]...)
 	for _, q := range empty {
 		check = binary.AppendUvarint(check, uint64(q))
 	}
@@ -42,14 +42,14 @@ func (g *Group) forget(ctx context.Context, id cluster.ID, empty []mirror.GroupI
 	return err
 }
 
-// checkDispensable applies the command dispensable, which changes nothing. The caller holds the mutex.
-func (s *state) checkDispensable(from cluster.ID, c []byte) (err error) {
+// checkRemovable applies the command dispensable, which changes nothing. The caller holds the mutex.
+func (s *state) checkRemovable(from cluster.ID, c []byte) (err error) {
 	var id cluster.ID
 	c = c[copy(id[:], c):]
 	empty := map[mirror.GroupID]bool{}
 	for len(c) > 0 {
 		var q uint64
-		c, err = take(c, &q)
+		c, err = readUvarints(c, &q)
 		if err != nil {
 			return err
 		}
@@ -90,9 +90,9 @@ func (g *Group) Led(n mirror.NodeID) (moves []mirror.Move, staying []mirror.Grou
 
 // IsNew reports whether the node with its data in dir has no log of any cluster. The node must not be running.
 func IsNew(dir string) bool {
-	_, s, err := openPast(dir)
+	_, s, err := openOffline(dir)
 	if err == nil {
 		s.Close()
 	}
-	return err == errNoPast
+	return err == errNoCluster
 }

@@ -84,11 +84,11 @@ func OpenLog(o LogOptions) (*Log, error) {
 	case member && l.predatesCluster():
 		err = l.replace(errors.New("the log of definitions is older than the node's cluster"))
 	case member && !l.store.clustered():
-		err = l.distrust(errLogMissing)
+		err = l.markIncomplete(errLogMissing)
 	case l.store.isIncomplete():
-		err = l.distrust(errUnfinished)
+		err = l.markIncomplete(errUnfinished)
 	case l.store.lastIndex() < checkpoint.Applied:
-		err = l.distrust(shortened(l.store.lastIndex(), checkpoint.Applied))
+		err = l.markIncomplete(shortened(l.store.lastIndex(), checkpoint.Applied))
 	}
 	if err == nil && l.store.lastIndex() >= checkpoint.Applied {
 		l.store.history.noteStored(o.Net.Self().Node, checkpoint.Applied)
@@ -170,11 +170,11 @@ func (l *Log) replace(fault error) error {
 		return fmt.Errorf("%v, and cannot be replaced: %w", fault, err)
 	}
 	l.fault = nil
-	return l.distrust(fmt.Errorf("%w; the files are kept in %s", fault, to))
+	return l.markIncomplete(fmt.Errorf("%w; the files are kept in %s", fault, to))
 }
 
-// distrust records on disk that the log is incomplete, and logs the first reason.
-func (l *Log) distrust(fault error) error {
+// markIncomplete records on disk that the log is incomplete, and logs the first reason.
+func (l *Log) markIncomplete(fault error) error {
 	if l.fault != nil {
 		return nil
 	}
@@ -221,9 +221,9 @@ func (l *Log) Close() error {
 	return s.Close()
 }
 
-// places returns the addresses of the other nodes: those in the store, or else those of the checkpoint.
-func (l *Log) places() (found map[cluster.ID]string) {
-	if data, err := l.store.Get(places); err == nil && json.Unmarshal(data, &found) == nil {
+// peerAddresses returns the addresses of the other nodes: those in the store, or else those of the checkpoint.
+func (l *Log) peerAddresses() (found map[cluster.ID]string) {
+	if data, err := l.store.Get(addressesKey); err == nil && json.Unmarshal(data, &found) == nil {
 		return found
 	}
 	return l.checkpoint.Peers

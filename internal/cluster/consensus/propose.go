@@ -19,22 +19,22 @@ var (
 )
 
 const (
-	again      = 20 * time.Millisecond // pause before the next attempt to reach the leader
+	retryPause = 20 * time.Millisecond // pause before the next attempt to reach the leader
 	maxBundle  = 4 << 20               // size in bytes at which a bundle takes no further proposals
 	maxCommand = cluster.MaxFrame / 2
 )
 
 // A proposal waits to be decided.
 type proposal struct {
-	ctx  context.Context
-	body []byte       // packed commands
-	fate atomic.Int32 // waiting, then claimed or dropped
-	done chan result  // capacity 1
+	ctx    context.Context
+	body   []byte       // packed commands
+	status atomic.Int32 // waiting, then claimed or dropped
+	done   chan result  // capacity 1
 }
 
 const (
 	waiting int32 = iota
-	claimed       // by claim: from now on it may be decided
+	taken         // by claim: from now on it may be decided
 	dropped       // by the proposer, which has stopped waiting
 )
 
@@ -67,7 +67,7 @@ func (g *Group) propose(ctx context.Context, commands ...Command) ([]any, error)
 	case <-ctx.Done():
 	case <-g.ctx.Done():
 	}
-	if p.fate.CompareAndSwap(waiting, dropped) {
+	if p.status.CompareAndSwap(waiting, dropped) {
 		return nil, ErrNoMajority
 	}
 	return nil, ErrUnsure
@@ -85,9 +85,9 @@ type outcome struct {
 	results []result
 }
 
-// carried is called by the state machine when a bundle of this process is applied. For a snapshot, number is the last
-// bundle that it includes.
-func (g *Group) carried(number, index uint64, results []result) {
+// bundleApplied is called by the state machine when a bundle of this process is applied. For a snapshot, number is the
+// last bundle that it includes.
+func (g *Group) bundleApplied(number, index uint64, results []result) {
 	if a := g.applied.Load(); a != nil && (a.number == number || results == nil && a.number < number) {
 		select {
 		case a.got <- outcome{index, results}:
@@ -96,8 +96,9 @@ func (g *Group) carried(number, index uint64, results []result) {
 	}
 }
 
-// carry sends this node's proposals to the group's leader, one bundle at a time, and waits until each is applied here.
-func (g *Group) carry() {
+// sendProposals sends this node's proposals to the group's leader, one bundle at a time, and waits until each is
+// applied here.
+func (g *Group) sendProposals() {
 	for number := uint64(1); ; number++ {
 		var list []*proposal
 		select {
@@ -116,11 +117,11 @@ func (g *Group) carry() {
 			}
 			break
 		}
-		list = g.claim(list)
+		list = g.takeWaiting(list)
 		if len(list) == 0 {
 			continue
 		}
-		o, err := g.bring(number, list)
+		o, err := g.commitBundle(number, list)
 		answer := func() {
 			for i, p := range list {
 				r := result{err: err}
@@ -132,7 +133,7 @@ func (g *Group) carry() {
 		}
 		if err == nil && slices.ContainsFunc(list, (*proposal).defines) {
 			g.tasks.Go(func() { // ends when the slowest node has lost its lease, at the latest
-				g.settle(o.index, list)
+				g.awaitAppliedEverywhere(o.index, list)
 				answer()
 			})
 		} else {
@@ -147,18 +148,18 @@ func (p *proposal) defines() bool {
 	return slices.ContainsFunc(commands, func(c []byte) bool { return c[0] == define })
 }
 
-// claim waits until the leader is reachable, and returns the proposals whose proposers still wait then.
-func (g *Group) claim(list []*proposal) []*proposal {
+// takeWaiting waits until the leader is reachable, and returns the proposals whose proposers still wait then.
+func (g *Group) takeWaiting(list []*proposal) []*proposal {
 	for !g.reachable() {
-		if !waited(list) || !g.pause() {
+		if !anyWaits(list) || !g.pause() {
 			return nil
 		}
 	}
-	return slices.DeleteFunc(list, func(p *proposal) bool { return !p.fate.CompareAndSwap(waiting, claimed) })
+	return slices.DeleteFunc(list, func(p *proposal) bool { return !p.status.CompareAndSwap(waiting, taken) })
 }
 
-// bring sends list as a bundle, and returns when it is applied here or no proposer waits any more.
-func (g *Group) bring(number uint64, list []*proposal) (o outcome, err error) {
+// commitBundle sends list as a bundle, and returns when it is applied here or no proposer waits any more.
+func (g *Group) commitBundle(number uint64, list []*proposal) (o outcome, err error) {
 	b := bundle{from: g.self, number: number}
 	for _, p := range list {
 		b.proposals = append(b.proposals, p.body)
@@ -183,16 +184,16 @@ func (g *Group) bring(number uint64, list []*proposal) (o outcome, err error) {
 			return o, nil
 		case <-g.ctx.Done():
 			return o, ErrClosed
-		case <-time.After(again):
+		case <-time.After(retryPause):
 		}
-		if !waited(list) {
+		if !anyWaits(list) {
 			return o, ErrUnsure
 		}
 	}
 }
 
-// unanswered is how long send still waits for a node's answer after the leader has changed.
-const unanswered = 500 * time.Millisecond
+// leaderChangeGrace is how long send still waits for a node's answer after the leader has changed.
+const leaderChangeGrace = 500 * time.Millisecond
 
 // send returns when the leader has committed a bundle, or will not commit it. A leader whose disk hangs may never
 // answer, so send also gives up after a change of leader.
@@ -201,9 +202,9 @@ func (g *Group) send(bundle []byte) error {
 	ctx, stop := context.WithCancel(g.ctx)
 	defer stop()
 	go func() { // ends with ctx
-		tick := time.NewTicker(lookAround)
+		tick := time.NewTicker(checkEvery)
 		defer tick.Stop()
-		for last := now(); now()-last < unanswered; {
+		for last := now(); now()-last < leaderChangeGrace; {
 			select {
 			case <-ctx.Done():
 				return
@@ -215,12 +216,12 @@ func (g *Group) send(bundle []byte) error {
 		}
 		stop()
 	}()
-	_, err := g.askLeader(ctx, isBundle, bundle)
+	_, err := g.askLeader(ctx, callBundle, bundle)
 	return err
 }
 
-// waited reports whether any of the proposers still waits.
-func waited(list []*proposal) bool {
+// anyWaits reports whether any of the proposers still waits.
+func anyWaits(list []*proposal) bool {
 	return slices.ContainsFunc(list, func(p *proposal) bool { return p.ctx.Err() == nil })
 }
 
@@ -229,7 +230,7 @@ func (g *Group) pause() bool {
 	select {
 	case <-g.ctx.Done():
 		return false
-	case <-time.After(again):
+	case <-time.After(retryPause):
 		return true
 	}
 }

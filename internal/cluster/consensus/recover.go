@@ -21,19 +21,19 @@ import (
 // and neither side changes the other's data. Such nodes detect that their cluster continued without them
 // (cluster.ErrRecovered), and join as new nodes.
 
-// A Past is the state that results from a node's whole log, including uncommitted entries.
-type Past struct {
+// A OfflineState is the state that results from a node's whole log, including uncommitted entries.
+type OfflineState struct {
 	Self  cluster.ID
 	Nodes []Node // by number
 	Table *mirror.Table
 }
 
-// errNoPast is the error for a node that has no record of being in a group.
-var errNoPast = errors.New("this node knows of no cluster: there is nothing to recover")
+// errNoCluster is the error for a node that has no record of being in a group.
+var errNoCluster = errors.New("this node knows of no cluster: there is nothing to recover")
 
-// ReadPast replays the log of a data folder into defs, which must be empty. The folder's node must not be running.
-func ReadPast(dir string, defs Definitions) (*Past, error) {
-	self, store, err := openPast(dir)
+// ReadOffline replays the log of a data folder into defs, which must be empty. The folder's node must not be running.
+func ReadOffline(dir string, defs Definitions) (*OfflineState, error) {
+	self, store, err := openOffline(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -43,13 +43,13 @@ func ReadPast(dir string, defs Definitions) (*Past, error) {
 		return nil, err
 	}
 	if s.reg.find(self.Node) == nil {
-		return nil, errNoPast
+		return nil, errNoCluster
 	}
-	return &Past{self.Node, s.reg.Nodes, s.table}, nil
+	return &OfflineState{self.Node, s.reg.Nodes, s.table}, nil
 }
 
-// openPast opens the log of a node that is not running. The error is errNoPast if the node was never in a group.
-func openPast(dir string) (self cluster.Identity, s *logStore, err error) {
+// openOffline opens the log of a node that is not running. The error is errNoPast if the node was never in a group.
+func openOffline(dir string) (self cluster.Identity, s *logStore, err error) {
 	self, err = cluster.ReadIdentity(dir)
 	if err == nil {
 		err = checkNoBoltLog(dir)
@@ -62,10 +62,10 @@ func openPast(dir string) (self cluster.Identity, s *logStore, err error) {
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return self, nil, errNoPast
+		return self, nil, errNoCluster
 	case err == nil && !s.clustered():
 		s.Close()
-		return self, nil, errNoPast
+		return self, nil, errNoCluster
 	}
 	return self, s, err
 }
@@ -74,17 +74,17 @@ func openPast(dir string) (self cluster.Identity, s *logStore, err error) {
 // start it elects itself, and its whole log counts as committed. Recover writes everything in one transaction, so it
 // can be called again after a crash.
 func Recover(dir string) error {
-	self, store, err := openPast(dir)
+	self, store, err := openOffline(dir)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
 	if index, _, err := store.end(); err != nil || index == 0 {
-		return cmp.Or(err, errNoPast)
+		return cmp.Or(err, errNoCluster)
 	}
 	ids, err := store.Get(ownID)
 	if err != nil && self.Cluster != (cluster.ID{}) {
-		ids = pastIDs(self.Cluster, self.Former)
+		ids = encodeIDs(self.Cluster, self.Former)
 	}
 	// The log is complete from now on, whatever it lacks.
 	if err := cluster.UpdateCheckpoint(dir, func(c *cluster.Checkpoint) { *c = cluster.Checkpoint{} }); err != nil {
@@ -104,10 +104,10 @@ func (s *logStore) leadAlone(node cluster.ID, ids []byte, entries ...[]byte) err
 	if err != nil {
 		return err
 	}
-	term = max(term, soloTerm) + 1
+	term = max(term, standaloneTerm) + 1
 	changes := []kv.Change{
-		putStable(currentTerm, binary.BigEndian.AppendUint64(nil, term)), putStable(places, nil), putStable(ownID, ids),
-		putStable(incomplete, nil),
+		putStable(currentTerm, binary.BigEndian.AppendUint64(nil, term)), putStable(addressesKey, nil),
+		putStable(ownID, ids), putStable(incomplete, nil),
 	}
 	add := func(kind raft.LogType, data []byte) {
 		index++
@@ -127,8 +127,9 @@ func InCluster(dir string) bool {
 	return err == nil && self.Cluster != (cluster.ID{})
 }
 
-// pastIDs and parseIDs encode and decode, for the store, a cluster's ID and the IDs that it had before its recoveries.
-func pastIDs(id cluster.ID, former []cluster.ID) []byte {
+// encodeIDs and parseIDs encode and decode, for the store, a cluster's ID and the IDs that it had before its
+// recoveries.
+func encodeIDs(id cluster.ID, former []cluster.ID) []byte {
 	b := bytes.Clone(id[:])
 	for _, f := range former {
 		b = append(b, f[:]...)

@@ -36,7 +36,7 @@ func testRecover(t *testing.T, compact bool) {
 		w.stop(n)
 	}
 	defs := &list{}
-	past, err := ReadPast(survivor.dir, defs)
+	past, err := ReadOffline(survivor.dir, defs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func testRecover(t *testing.T, compact bool) {
 	survivor.defs.mu.Unlock()
 	g := survivor.group.Load()
 	for q := mirror.GroupID(1); q <= 2; q++ {
-		if d := g.Decision(q); d.Leader.Node != 1 || len(d.Targets) != 1 || !d.Open {
+		if d := g.Decision(q); d.Leader.Node != 1 || len(d.Targets) != 1 || !d.CanConfirm {
 			t.Errorf("queue %d: %+v", q, d)
 		}
 	}
@@ -97,13 +97,13 @@ func testRecover(t *testing.T, compact bool) {
 // A node that was never in a cluster has nothing to recover.
 func TestRecoverNothing(t *testing.T) {
 	dir := t.TempDir()
-	if err := Recover(dir); err != errNoPast {
+	if err := Recover(dir); err != errNoCluster {
 		t.Errorf("error %v", err)
 	}
 	if _, err := cluster.OpenIdentity(dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ReadPast(dir, &list{}); err != errNoPast {
+	if _, err := ReadOffline(dir, &list{}); err != errNoCluster {
 		t.Errorf("error %v", err)
 	}
 }

@@ -74,13 +74,13 @@ func (r *registry) boot(who cluster.Identity, role mirror.Role, name, address st
 	case n != nil && (n.Role == mirror.Witness) != (role == mirror.Witness):
 		return nil, cluster.Refused("a witness cannot become a node with queues, nor the other way: " +
 			"reset the node and let it join again")
-	case n != nil && n.Role == mirror.Disk && role == mirror.RAM && t.Only(n.Number) > 0:
+	case n != nil && n.Role == mirror.Disk && role == mirror.RAM && t.SoleDiskCopies(n.Number) > 0:
 		return nil, &LastCopyError{cluster.Refused(fmt.Sprintf(
 			"no disk node but %s has the messages of some durable queues (%d), "+
 				"and as a RAM node it would forget them: start it as a disk node "+
 				"('mqctl change_cluster_node_type disc', after 'warren --stopped' if its process has ended), "+
 				"and mirror these queues on another one first",
-			name, t.Only(n.Number))), t.LastCopies(n.Number)}
+			name, t.SoleDiskCopies(n.Number))), t.LastCopies(n.Number)}
 	case slices.ContainsFunc(r.Nodes, func(o Node) bool { return o.Who.Node != who.Node && o.Name == name }):
 		return nil, cluster.Refused(fmt.Sprintf(
 			"the cluster has another node that is named %s: give this one a name of its own (warren.node_name), "+
@@ -148,7 +148,7 @@ func (r *registry) recover(id, own cluster.ID) (self mirror.NodeID, gone []mirro
 	}
 	n := r.find(id)
 	if n == nil {
-		return 0, nil, errStranger
+		return 0, nil, errNotMember
 	}
 	for _, o := range r.Nodes {
 		if o.Who.Node != id {
@@ -162,8 +162,8 @@ func (r *registry) recover(id, own cluster.ID) (self mirror.NodeID, gone []mirro
 	return n.Number, gone, nil
 }
 
-// out records that a removed node has lost its vote. From now on all nodes refuse it.
-func (r *registry) out(id cluster.ID) {
+// markRemoved records that a removed node has lost its vote. From now on all nodes refuse it.
+func (r *registry) markRemoved(id cluster.ID) {
 	if i := slices.Index(r.Leaving, id); i >= 0 {
 		r.Leaving = slices.Delete(r.Leaving, i, i+1)
 		r.Forgotten = append(r.Forgotten, id)

@@ -93,7 +93,7 @@ func (s *state) restore(from io.Reader) error {
 	s.mu.Unlock()
 	s.serves = false // so that all decisions are reported again, if this process is admitted
 	s.report(index, nil)
-	s.done(last, index, nil)
+	s.onBundle(last, index, nil)
 	return nil
 }
 

@@ -14,11 +14,11 @@ import (
 
 // A state is raft's state machine. It is the same on all nodes after the same entry.
 type state struct {
-	self cluster.Identity // immutable, like the next three
-	defs Definitions
-	has  func(index uint64, changes []mirror.Change, all bool) // called after each entry, in log order
-	// done is called when a bundle of this process was applied; results is nil if that was by a snapshot.
-	done func(number uint64, index uint64, results []result)
+	self    cluster.Identity // immutable, like the next three
+	defs    Definitions
+	onEntry func(index uint64, changes []mirror.Change, all bool) // called after each entry, in log order
+	// onBundle is called when a bundle of this process was applied; results is nil if that was by a snapshot.
+	onBundle func(number uint64, index uint64, results []result)
 	// halted is called once, when fault is set; it may be nil.
 	halted func(error)
 
@@ -42,8 +42,8 @@ type result struct {
 	err    error
 }
 
-// errStranger is the error for a node that is not admitted yet.
-var errStranger = errors.New("the node is not part of the cluster")
+// errNotMember is the error for a node that is not admitted yet.
+var errNotMember = errors.New("the node is not part of the cluster")
 
 // A bundle is the proposals that one process sends together. Its number ensures that it is applied only once, however
 // often it is sent.
@@ -55,11 +55,11 @@ type bundle struct {
 
 func (b *bundle) encode() []byte {
 	from, _ := b.from.MarshalText() // never fails
-	return pack(numbers(0, b.number), append([][]byte{from}, b.proposals...)...)[1:]
+	return pack(newCommand(0, b.number), append([][]byte{from}, b.proposals...)...)[1:]
 }
 
 func parseBundle(data []byte) (b bundle, err error) {
-	data, err = take(data, &b.number)
+	data, err = readUvarints(data, &b.number)
 	if err != nil {
 		return b, err
 	}
@@ -132,7 +132,7 @@ func (s *state) Apply(l *raft.Log) any {
 		}
 		refused[i] = err
 		if results != nil && b.from.Is(s.self) {
-			own = append(own, func() { s.done(b.number, l.Index, results) })
+			own = append(own, func() { s.onBundle(b.number, l.Index, results) })
 		}
 	}
 	s.report(l.Index, place.changes)
@@ -178,7 +178,7 @@ func (s *state) report(index uint64, changes []mirror.Change) {
 	}
 	s.mu.Unlock()
 	if s.serves {
-		s.has(index, changes, first)
+		s.onEntry(index, changes, first)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -239,7 +239,7 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 	}
 	n := s.reg.find(from.Node)
 	if c[0] != boot && from.Node != (cluster.ID{}) && (n == nil || !n.Who.Is(from)) {
-		return nil, errStranger
+		return nil, errNotMember
 	}
 	if c[0] == define {
 		var by mirror.NodeID
@@ -272,7 +272,7 @@ func (s *state) decide(
 	var a, b, n uint64
 	switch kind {
 	case boot:
-		c, err = take(c, &a, &b)
+		c, err = readUvarints(c, &a, &b)
 		if err != nil || mirror.Role(a) > mirror.Witness {
 			return nil, nil, errDamaged
 		}
@@ -280,7 +280,7 @@ func (s *state) decide(
 		if err != nil || len(text) < 2 {
 			return nil, nil, errDamaged
 		}
-		past, err := parsePast(b, text[2:])
+		past, err := parseBootInfo(b, text[2:])
 		if err != nil {
 			return nil, nil, err
 		}
@@ -310,17 +310,17 @@ func (s *state) decide(
 			return nil, nil, err
 		}
 		return s.table.Remove(number), func(p Placement) { s.defs.Restarted(mirror.Member{Node: number}, p) }, nil
-	case dispensable:
-		return nil, nil, s.checkDispensable(from.Node, c)
-	case out:
+	case removable:
+		return nil, nil, s.checkRemovable(from.Node, c)
+	case removed:
 		var id cluster.ID
 		if err := id.UnmarshalText(c); err != nil {
 			return nil, nil, err
 		}
-		s.reg.out(id)
+		s.reg.markRemoved(id)
 		return nil, nil, nil
-	case ask:
-		c, err = take(c, &a)
+	case queueRequest:
+		c, err = readUvarints(c, &a)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -328,9 +328,9 @@ func (s *state) decide(
 		if err != nil {
 			return nil, nil, fmt.Errorf("%v: %w", err, errDamaged)
 		}
-		return s.table.Ask(mirror.GroupID(a), &r), nil, nil
+		return s.table.HandleRequest(mirror.GroupID(a), &r), nil, nil
 	case drain:
-		_, err = take(c, &a, &b)
+		_, err = readUvarints(c, &a, &b)
 		if err == nil {
 			s.table.Drain(mirror.NodeID(a), b == 1)
 		}
@@ -338,7 +338,7 @@ func (s *state) decide(
 	case down, silent:
 		var nodes []mirror.NodeID
 		for len(c) > 0 {
-			c, err = take(c, &a)
+			c, err = readUvarints(c, &a)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -353,16 +353,16 @@ func (s *state) decide(
 				}
 			}
 		}, nil
-	case giveUp:
-		_, err = take(c, &a)
-		return s.table.GiveUp(mirror.NodeID(a)), nil, err
+	case markGone:
+		_, err = readUvarints(c, &a)
+		return s.table.MarkGone(mirror.NodeID(a)), nil, err
 	case promote:
 		var version, epoch, first, last, damaged, revision uint64
-		c, err = take(c, &a, &b, &n)
+		c, err = readUvarints(c, &a, &b, &n)
 		// Earlier builds have at most the version.
 		for _, x := range []*uint64{&version, &epoch, &first, &last, &damaged, &revision} {
 			if err == nil && len(c) > 0 {
-				c, err = take(c, x)
+				c, err = readUvarints(c, x)
 			}
 		}
 		if err != nil {
@@ -387,7 +387,7 @@ func (s *state) decide(
 			return nil, nil, err
 		}
 		if _, known := s.table.Node(self); !known {
-			changes = s.table.Boot(mirror.Member{Node: self}, mirror.Disk, mirror.Past{})
+			changes = s.table.Boot(mirror.Member{Node: self}, mirror.Disk, mirror.BootInfo{})
 		}
 		return append(changes, s.table.Recover(self)...), func(p Placement) {
 			for _, n := range gone {

@@ -46,9 +46,9 @@ type logStore struct {
 	first, last atomic.Uint64 // indexes of entries; 0 if there are none
 	deletions   atomic.Uint64 // grows before and after entries are deleted, so it is odd meanwhile
 
-	began   atomic.Int64 // start time of the running write of entries; 0 if there is none
-	patient atomic.Int64 // time that a leader is allowed for a write
-	hung    atomic.Bool  // the running write has exceeded that time
+	began        atomic.Int64 // start time of the running write of entries; 0 if there is none
+	writeTimeout atomic.Int64 // time that a leader is allowed for a write
+	hung         atomic.Bool  // the running write has exceeded that time
 
 	awaited atomic.Pointer[chan struct{}] // see nextWrite; nil if nobody has asked since the last write
 }
@@ -56,15 +56,15 @@ type logStore struct {
 // Bounds of the time that a leader is allowed for writing an entry. The allowance grows after each write that exceeds
 // it: otherwise no node could lead if all disks were slow.
 const (
-	leastPatience = 500 * time.Millisecond
-	mostPatience  = 10 * time.Second
+	minWriteTimeout = 500 * time.Millisecond
+	maxWriteTimeout = 10 * time.Second
 )
 
 // hangs reports whether the running write takes so long that another node should lead. It is called while this node
 // leads.
 func (s *logStore) hangs() bool {
 	began := s.began.Load()
-	if began == 0 || int64(now())-began < s.patient.Load() {
+	if began == 0 || int64(now())-began < s.writeTimeout.Load() {
 		return false
 	}
 	s.hung.Store(true)
@@ -86,13 +86,13 @@ func (s *logStore) written() {
 	if c := s.awaited.Swap(nil); c != nil {
 		close(*c)
 	}
-	patience := time.Duration(s.patient.Load())
+	timeout := time.Duration(s.writeTimeout.Load())
 	if s.hung.Swap(false) {
-		patience = min(2*patience, mostPatience)
+		timeout = min(2*timeout, maxWriteTimeout)
 	} else {
-		patience = max(patience-patience/100, leastPatience)
+		timeout = max(timeout-timeout/100, minWriteTimeout)
 	}
-	s.patient.Store(int64(patience))
+	s.writeTimeout.Store(int64(timeout))
 }
 
 // openLogStore opens the store in a data folder.
@@ -108,7 +108,7 @@ func openLogStore(dir string, log *slog.Logger) (*logStore, error) {
 		return nil, err
 	}
 	s := &logStore{db: db}
-	s.patient.Store(int64(leastPatience))
+	s.writeTimeout.Store(int64(minWriteTimeout))
 	if err := s.findEnds(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -213,7 +213,7 @@ func (s *logStore) write(changes ...kv.Change) error {
 	for _, c := range changes {
 		size += len(c.Value)
 	}
-	if err := s.db.Ready(size); err != nil && !(s.member && s.db.Spare(changes...)) {
+	if err := s.db.Ready(size); err != nil && !(s.member && s.db.FitsAllocated(changes...)) {
 		return err
 	}
 	return s.db.Write(changes...)
@@ -310,13 +310,13 @@ func (s *logStore) end() (index, term uint64, err error) {
 // the state (snapshot.go). Only the newest is kept.
 
 func putSnapshot(m *raft.SnapshotMeta, state []byte) kv.Change {
-	v := pack(numbers(0, m.Term, m.ConfigurationIndex)[1:], raft.EncodeConfiguration(m.Configuration))
+	v := pack(newCommand(0, m.Term, m.ConfigurationIndex)[1:], raft.EncodeConfiguration(m.Configuration))
 	return kv.Change{Key: key(snapshotKey, m.Index), Value: append(v, state...)}
 }
 
 // saveSnapshot replaces the snapshot, unless the stored one is as new.
 func (s *logStore) saveSnapshot(m *raft.SnapshotMeta, state []byte) error {
-	defer s.db.Tidy()
+	defer s.db.Compact()
 	older, err := s.indexes(snapshotKey)
 	if err != nil || len(older) > 0 && slices.Max(older) >= m.Index {
 		return err
@@ -341,7 +341,7 @@ func (s *logStore) snapshot() (m *raft.SnapshotMeta, state []byte, err error) {
 	v, err := s.get(key(snapshotKey, m.Index))
 	var n uint64
 	if err == nil {
-		v, err = take(v, &m.Term, &m.ConfigurationIndex, &n)
+		v, err = readUvarints(v, &m.Term, &m.ConfigurationIndex, &n)
 	}
 	if err == nil && n > uint64(len(v)) {
 		err = errDamaged

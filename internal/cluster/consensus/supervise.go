@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	giveUpAfter    = 10 * time.Minute // downtime after which a node's mirrors move to other nodes
+	goneAfter      = 10 * time.Minute // downtime after which a node's mirrors move to other nodes
 	maxMoves       = 100              // moves attempted in one round, including those of queues in use
 	superviseTime  = 2 * time.Second  // timeout for one round of requests
 	superviseAgain = time.Second      // pause between two rounds, if the first has changed nothing
@@ -33,11 +33,11 @@ func (g *Group) supervise() {
 			return
 		case <-g.elected:
 		case <-g.net.Broken():
-		case <-time.After(pulse.Until(lookAround)):
+		case <-time.After(pulse.Until(checkEvery)):
 		}
 		ctx, stop := context.WithTimeout(g.ctx, superviseTime)
 		if g.leader() != g.self.Node {
-			g.hastenElection(ctx)
+			g.triggerElection(ctx)
 			stop()
 			continue
 		}
@@ -46,9 +46,9 @@ func (g *Group) supervise() {
 		index := g.state.index
 		g.state.mu.RUnlock()
 		if index != seen || next != 0 && now() >= next {
-			orphans, moves := g.adopt(ctx), g.move(ctx, maxMoves, false)
+			unled, moves := g.electLeaders(ctx), g.move(ctx, maxMoves, false)
 			seen, next = index, 0
-			if orphans > 0 {
+			if unled > 0 {
 				next = now()
 			} else if moves > 0 {
 				next = now() + superviseAgain
@@ -76,10 +76,10 @@ func (g *Group) findEnded(ctx context.Context) {
 	}
 }
 
-// hastenElection starts an election if the process of the group's leader has ended. Raft would wait for one to three
+// triggerElection starts an election if the process of the group's leader has ended. Raft would wait for one to three
 // times leaderSilent, and the queues of that node with it. Two candidates at once would split the votes, so only the
 // second of the remaining voters acts, and it nominates the first. If that one cannot win, raft's own timeouts apply.
-func (g *Group) hastenElection(ctx context.Context) {
+func (g *Group) triggerElection(ctx context.Context) {
 	leader := g.leader()
 	if leader == (cluster.ID{}) || g.net.Reaches(leader) {
 		return
@@ -119,11 +119,11 @@ func (g *Group) move(ctx context.Context, limit int, all bool) int {
 	}
 	s.mu.RUnlock()
 	for _, m := range moves {
-		what := isBalance
+		what := callBalance
 		if m.Must || all {
-			what = isHandOver
+			what = callHandOver
 		}
-		if _, err := g.askNode(ctx, ids[m.From], what, numbers(0, uint64(m.Group), uint64(m.To))[1:]); err != nil {
+		if _, err := g.askNode(ctx, ids[m.From], what, newCommand(0, uint64(m.Group), uint64(m.To))[1:]); err != nil {
 			g.log.Debug("queue leader not transferred", "error", err)
 		}
 	}
@@ -134,16 +134,16 @@ func (g *Group) move(ctx context.Context, limit int, all bool) int {
 func (g *Group) askNode(ctx context.Context, id cluster.ID, what byte, body []byte) ([]byte, error) {
 	switch {
 	case id != g.self.Node:
-		return g.ask(ctx, id, append([]byte{Mark, what}, body...))
-	case what == isProof:
-		return g.proofs(body)
+		return g.ask(ctx, id, append([]byte{CallPrefix, what}, body...))
+	case what == callLogInfo:
+		return g.logInfos(body)
 	}
-	return nil, g.handOver(body, what == isHandOver)
+	return nil, g.handOver(body, what == callHandOver)
 }
 
 func (g *Group) handOver(body []byte, must bool) error {
 	var q, to uint64
-	if _, err := take(body, &q, &to); err != nil {
+	if _, err := readUvarints(body, &q, &to); err != nil {
 		return err
 	}
 	g.options.Queues.HandOver(mirror.GroupID(q), mirror.NodeID(to), must)

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	absent = time.Minute            // longest wait of one call for a link to a node
-	unwell = 100 * time.Millisecond // pause before retrying a node that cannot append to its log
+	linkTimeout      = time.Minute            // longest wait of one call for a link to a node
+	appendRetryPause = 100 * time.Millisecond // pause before retrying a node that cannot append to its log
 
-	beatEvery   = 250 * time.Millisecond // between heartbeats while the log does not grow
-	repeatEvery = time.Second            // between messages that repeat how far the log is committed
-	quickTrip   = 50 * time.Millisecond  // longest round trip after which these pauses are made
+	heartbeatEvery = 250 * time.Millisecond // between heartbeats while the log does not grow
+	repeatEvery    = time.Second            // between messages that repeat how far the log is committed
+	quickRTT       = 50 * time.Millisecond  // longest round trip after which these pauses are made
 )
 
 // A transport is raft's network. Raft doubles its backoff after each failure, up to 10 seconds, and a node that was
@@ -37,57 +37,57 @@ type transport struct {
 	store *logStore
 	ctx   context.Context // ends with the group
 
-	mu    sync.Mutex // guards beats
-	beats map[raft.ServerID]beats
+	mu         sync.Mutex // guards beats
+	heartbeats map[raft.ServerID]heartbeats
 }
 
 func newTransport(ctx context.Context, streams *raft.NetworkTransport, n *cluster.Net, s *logStore) *transport {
-	return &transport{NetworkTransport: streams, net: n, store: s, ctx: ctx, beats: map[raft.ServerID]beats{}}
+	return &transport{NetworkTransport: streams, net: n, store: s, ctx: ctx, heartbeats: map[raft.ServerID]heartbeats{}}
 }
 
-// beats describe the heartbeats that one node has accepted.
-type beats struct {
+// heartbeats describe the heartbeats that one node has accepted.
+type heartbeats struct {
 	due       time.Time     // time of the next one: the first pulse after the last
 	quick     bool          // the last one was answered within quickTrip
 	term      uint64        // newest term in which the node has accepted one
 	confirmed time.Duration // send time of the last one that it has accepted in term
 }
 
-func (t *transport) beatsTo(id raft.ServerID) beats {
+func (t *transport) heartbeatsTo(id raft.ServerID) heartbeats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.beats[id]
+	return t.heartbeats[id]
 }
 
 // confirmed returns a time at which a node still accepted this one as the leader of term, 0 if there is none.
 func (t *transport) confirmed(id raft.ServerID, term uint64) time.Duration {
-	if b := t.beatsTo(id); b.term == term {
+	if b := t.heartbeatsTo(id); b.term == term {
 		return b.confirmed
 	}
 	return 0
 }
 
-// beat sends a heartbeat without waiting for the pulse, and records the answer.
-func (t *transport) beat(
+// heartbeat sends a heartbeat without waiting for the pulse, and records the answer.
+func (t *transport) heartbeat(
 	id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
 ) error {
-	t.await()
+	t.awaitDisk()
 	sent, began := now(), time.Now()
-	due := began.Add(pulse.Until(beatEvery))
+	due := began.Add(pulse.Until(heartbeatEvery))
 	err := t.NetworkTransport.AppendEntries(id, to, r, a)
 	if err != nil || !a.Success || a.Term != r.Term {
 		return err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if b := t.beats[id]; r.Term > b.term || r.Term == b.term && sent > b.confirmed { // answers may overtake each other
-		t.beats[id] = beats{due: due, quick: time.Since(began) <= quickTrip, term: r.Term, confirmed: sent}
+	if b := t.heartbeats[id]; r.Term > b.term || r.Term == b.term && sent > b.confirmed { // answers may be reordered
+		t.heartbeats[id] = heartbeats{due: due, quick: time.Since(began) <= quickRTT, term: r.Term, confirmed: sent}
 	}
 	return nil
 }
 
-// rest waits for d, unless one of the channels or the group is closed before.
-func (t *transport) rest(d time.Duration, written, closed <-chan struct{}) {
+// sleep waits for d, unless one of the channels or the group is closed before.
+func (t *transport) sleep(d time.Duration, written, closed <-chan struct{}) {
 	if d <= 0 {
 		return
 	}
@@ -103,21 +103,21 @@ func (t *transport) AppendEntries(
 	id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
 ) error {
 	if len(r.Entries) == 0 && r.PrevLogEntry == 0 { // a heartbeat
-		if b := t.beatsTo(id); b.quick && b.term == r.Term {
-			t.rest(time.Until(b.due), t.store.nextWrite(), nil)
+		if b := t.heartbeatsTo(id); b.quick && b.term == r.Term {
+			t.sleep(time.Until(b.due), t.store.nextWrite(), nil)
 		}
-		return t.beat(id, to, r, a)
+		return t.heartbeat(id, to, r, a)
 	}
-	t.await()
+	t.awaitDisk()
 	var node cluster.ID
 	if err := node.UnmarshalText([]byte(id)); err != nil {
 		return err
 	}
-	for late := now() + absent; !t.net.Reaches(node) && now() < late && t.pause(again); {
+	for late := now() + linkTimeout; !t.net.Reaches(node) && now() < late && t.pause(retryPause); {
 	}
 	err := t.NetworkTransport.AppendEntries(id, to, r, a)
 	if err == nil && !a.Success && a.Term <= r.Term && !a.NoRetryBackoff {
-		t.pause(unwell)
+		t.pause(appendRetryPause)
 		a.NoRetryBackoff = true
 	}
 	return err
@@ -143,9 +143,9 @@ func (t *transport) InstallSnapshot(
 	return t.NetworkTransport.InstallSnapshot(id, to, r, a, data)
 }
 
-// await blocks while a write to this node's own log hangs.
-func (t *transport) await() {
-	for t.store.hangs() && t.pause(again) {
+// awaitDisk blocks while a write to this node's own log hangs.
+func (t *transport) awaitDisk() {
+	for t.store.hangs() && t.pause(retryPause) {
 	}
 }
 
@@ -183,12 +183,12 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 // block forever: the library could neither shut down nor stop replicating to a removed node.
 type pipeline struct {
 	raft.AppendPipeline
-	t       *transport
-	to      raft.ServerID
-	answers chan raft.AppendFuture
-	ctx     context.Context // ends with the pipeline
-	close   func()
-	told    uint64 // commit index in the last request; owned by the sender
+	t          *transport
+	to         raft.ServerID
+	answers    chan raft.AppendFuture
+	ctx        context.Context // ends with the pipeline
+	close      func()
+	sentCommit uint64 // commit index in the last request; owned by the sender
 }
 
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
@@ -203,11 +203,11 @@ func (p *pipeline) AppendEntries(
 ) (raft.AppendFuture, error) {
 	written := p.t.store.nextWrite() // first, so that no write is missed
 	last := p.t.store.last.Load()
-	if len(r.Entries) == 0 && r.PrevLogEntry == last && p.told == last && p.t.beatsTo(p.to).quick {
-		p.t.rest(pulse.Until(repeatEvery), written, p.ctx.Done())
+	if len(r.Entries) == 0 && r.PrevLogEntry == last && p.sentCommit == last && p.t.heartbeatsTo(p.to).quick {
+		p.t.sleep(pulse.Until(repeatEvery), written, p.ctx.Done())
 	}
-	p.told = r.LeaderCommitIndex
-	p.t.await()
+	p.sentCommit = r.LeaderCommitIndex
+	p.t.awaitDisk()
 	return p.AppendPipeline.AppendEntries(r, a)
 }
 

@@ -91,7 +91,7 @@ func looped(t *testing.T) *transport {
 			case r := <-streams.Consumer():
 				term := r.Command.(*raft.AppendEntriesRequest).Term
 				if term == slowTerm {
-					time.Sleep(2 * quickTrip)
+					time.Sleep(2 * quickRTT)
 				}
 				r.Respond(&raft.AppendEntriesResponse{Term: max(term, 2), Success: term >= 2}, nil)
 			case <-t.Context().Done():
@@ -131,14 +131,14 @@ func TestHeartbeatsWaitForThePulse(t *testing.T) {
 		if at := own.confirmed("a", 2); at < before || own.confirmed("a", 3)+own.confirmed("b", 2) != 0 {
 			t.Errorf("confirmed at %v, before it was sent at %v, or for another term or node", at, before)
 		}
-		takes(t, "the next one", beatEvery, beat(2))
-		time.Sleep(beatEvery + time.Millisecond)
+		takes(t, "the next one", heartbeatEvery, beat(2))
+		time.Sleep(heartbeatEvery + time.Millisecond)
 		takes(t, "one that has missed its pulse", 0, beat(2))
 		takes(t, "the first of a new term", 0, beat(3))
 		time.AfterFunc(time.Millisecond, own.store.written)
 		takes(t, "one before a write", time.Millisecond, beat(3))
-		takes(t, "a slow one", 2*quickTrip, beat(slowTerm))
-		takes(t, "the one after it", 2*quickTrip, beat(slowTerm))
+		takes(t, "a slow one", 2*quickRTT, beat(slowTerm))
+		takes(t, "the one after it", 2*quickRTT, beat(slowTerm))
 	})
 }
 
@@ -169,18 +169,18 @@ func TestOnlyRepetitionsWaitForThePulse(t *testing.T) {
 		own.store.last.Store(8)
 		takes(t, "one after a write", 0, send(7))
 		own.store.last.Store(7)
-		takes(t, "a slow heartbeat", 2*quickTrip, own.beating(slowTerm))
+		takes(t, "a slow heartbeat", 2*quickRTT, own.beating(slowTerm))
 		takes(t, "a repetition after it", 0, send(7))
 	})
 }
 
 func TestChairLooksWhenALeaseEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &chair{grants: mirror.NewGrants(0), up: map[mirror.NodeID]mirror.Member{1: {}}}
+		c := &leaderLoop{leases: mirror.NewLeaseTable(0), up: map[mirror.NodeID]mirror.Member{1: {}}}
 		for at, want := range map[time.Duration]time.Duration{
-			0: lookAround, mirror.LeaseGiven - time.Millisecond: time.Millisecond, mirror.LeaseGiven: lookAround,
+			0: checkEvery, mirror.LeaseGiven - time.Millisecond: time.Millisecond, mirror.LeaseGiven: checkEvery,
 		} {
-			if got := c.untilLook(at); got != want {
+			if got := c.untilCheck(at); got != want {
 				t.Errorf("at %v the next look is in %v, want %v", at, got, want)
 			}
 		}

@@ -30,14 +30,14 @@ type Options struct {
 type Hub struct {
 	opt Options
 
-	mu     sync.Mutex // guards the fields below, and places; held for no I/O
-	places map[uint64]*place
-	knocks map[uint64][]knock // of queues that other nodes know already, and this one does not
-	peers  map[cluster.ID]*peer
+	mu           sync.Mutex // guards the fields below, and places; held for no I/O
+	entries      map[uint64]*entry
+	pendingOpens map[uint64][]pendingOpen // of queues that other nodes know already, and this one does not
+	peers        map[cluster.ID]*peer
 }
 
-// A place is the Hub's record of a queue.
-type place struct {
+// A entry is the Hub's record of a queue.
+type entry struct {
 	queue  *queue.Queue
 	server *route // to the node that served it last
 	guests []*guest
@@ -49,8 +49,8 @@ type guest struct {
 	peer *peer
 }
 
-// A knock is the beginning of a conversation about a queue that is not known yet.
-type knock struct {
+// A pendingOpen is the beginning of a conversation about a queue that is not known yet.
+type pendingOpen struct {
 	peer         *peer
 	conversation uint64
 	open         rpc.Note
@@ -58,30 +58,32 @@ type knock struct {
 
 // New returns a Hub without queues.
 func New(o Options) *Hub {
-	return &Hub{opt: o, places: map[uint64]*place{}, knocks: map[uint64][]knock{}, peers: map[cluster.ID]*peer{}}
+	return &Hub{
+		opt: o, entries: map[uint64]*entry{}, pendingOpens: map[uint64][]pendingOpen{}, peers: map[cluster.ID]*peer{},
+	}
 }
 
 // Add makes a queue known by its number, which is the same on all nodes. It does nothing for a known one.
 func (h *Hub) Add(number uint64, q *queue.Queue) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.places[number] != nil {
+	if h.entries[number] != nil {
 		return
 	}
-	pl := &place{queue: q}
-	h.places[number] = pl
-	for _, k := range h.knocks[number] {
-		h.guest(number, pl, k.peer).Receive(k.conversation, []rpc.Note{k.open}, func() {})
+	e := &entry{queue: q}
+	h.entries[number] = e
+	for _, k := range h.pendingOpens[number] {
+		h.guest(number, e, k.peer).Receive(k.conversation, []rpc.Note{k.open}, func() {})
 	}
-	delete(h.knocks, number)
+	delete(h.pendingOpens, number)
 }
 
 // Remove forgets a deleted queue.
 func (h *Hub) Remove(number uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.places, number)
-	delete(h.knocks, number)
+	delete(h.entries, number)
+	delete(h.pendingOpens, number)
 }
 
 // Follow sets the other node that serves a queue from now on; the zero ID means that none is known. name is the node's
@@ -99,20 +101,20 @@ func (h *Hub) Follow(number uint64, server cluster.ID, name string) {
 func (h *Hub) lead(number uint64, server cluster.ID, name string) (*queue.Queue, *route) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	pl := h.places[number]
+	e := h.entries[number]
 	switch {
-	case pl == nil:
+	case e == nil:
 		return nil, nil
 	case server == cluster.ID{}:
-		pl.server = nil
+		e.server = nil
 	default:
 		p := h.peer(server)
 		p.rename(name)
-		if pl.server == nil || pl.server.peer != p {
-			pl.server = newRoute(p, number, false)
+		if e.server == nil || e.server.peer != p {
+			e.server = newRoute(p, number, false)
 		}
 	}
-	return pl.queue, pl.server
+	return e.queue, e.server
 }
 
 // Name sets a node's name, for texts and statistics. Follow does so only for nodes that serve a queue.
@@ -147,15 +149,15 @@ func (h *Hub) Unlinked(who cluster.Identity) {
 	defer h.mu.Unlock()
 	p := h.peer(who.Node)
 	p.forget()
-	for _, pl := range h.places {
-		for _, g := range pl.guests {
+	for _, e := range h.entries {
+		for _, g := range e.guests {
 			if g.peer == p {
 				g.Unlinked()
 			}
 		}
 	}
-	for number := range h.knocks {
-		h.unknock(number, p)
+	for number := range h.pendingOpens {
+		h.dropPendingOpen(number, p)
 	}
 	h.relinked(p)
 }
@@ -165,8 +167,8 @@ func (h *Hub) Silent(node cluster.ID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := h.peer(node)
-	for _, pl := range h.places {
-		for _, g := range pl.guests {
+	for _, e := range h.entries {
+		for _, g := range e.guests {
 			if g.peer == p {
 				g.Interrupt()
 			}
@@ -183,8 +185,8 @@ func (h *Hub) Gone(node cluster.ID) {
 
 // end ends the guests from p, except those of its present process. h.mu is held.
 func (h *Hub) end(p *peer) {
-	for _, pl := range h.places {
-		pl.guests = slices.DeleteFunc(pl.guests, func(g *guest) bool {
+	for _, e := range h.entries {
+		e.guests = slices.DeleteFunc(e.guests, func(g *guest) bool {
 			if g.peer == p {
 				g.End()
 			}
@@ -195,9 +197,9 @@ func (h *Hub) end(p *peer) {
 
 // relinked begins new conversations about the queues that p serves. h.mu is held.
 func (h *Hub) relinked(p *peer) {
-	for _, pl := range h.places {
-		if r := pl.server; r != nil && r.peer == p && r.used.Load() {
-			pl.queue.Relinked(r)
+	for _, e := range h.entries {
+		if r := e.server; r != nil && r.peer == p && r.used.Load() {
+			e.queue.Relinked(r)
 		}
 	}
 }
@@ -231,21 +233,21 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 	h.mu.Lock()
 	defer h.mu.Unlock() // held until the notes are in the queue's inbox, so that none overtakes them
 	p := h.peer(from)
-	pl := h.places[s.Queue]
+	e := h.entries[s.Queue]
 	if s.Back {
-		if pl == nil || pl.server == nil || pl.server.peer != p {
+		if e == nil || e.server == nil || e.server.peer != p {
 			t.done()
 			return
 		}
-		pl.queue.Receive(pl.server, s.Number, t.notes, t.done)
+		e.queue.Receive(e.server, s.Number, t.notes, t.done)
 		return
 	}
-	if pl == nil {
-		h.knock(s, p, t.notes)
+	if e == nil {
+		h.deferOpen(s, p, t.notes)
 		t.done()
 		return
 	}
-	h.guest(s.Queue, pl, p).Receive(s.Number, t.notes, t.done)
+	h.guest(s.Queue, e, p).Receive(s.Number, t.notes, t.done)
 }
 
 // Reply sends m, a direct reply, to the node whose channel waits for it, without keeping it. It returns false if there
@@ -267,23 +269,23 @@ func (h *Hub) fault(from cluster.ID, err error) {
 	}
 }
 
-// knock remembers that a node wants to use a queue that is not known yet. h.mu is held.
-func (h *Hub) knock(s rpc.Conversation, p *peer, notes []rpc.Note) {
+// deferOpen remembers that a node wants to use a queue that is not known yet. h.mu is held.
+func (h *Hub) deferOpen(s rpc.Conversation, p *peer, notes []rpc.Note) {
 	switch first := notes[0]; first.Kind {
 	case rpc.Open:
-		h.unknock(s.Queue, p)
-		h.knocks[s.Queue] = append(h.knocks[s.Queue], knock{p, s.Number, first})
+		h.dropPendingOpen(s.Queue, p)
+		h.pendingOpens[s.Queue] = append(h.pendingOpens[s.Queue], pendingOpen{p, s.Number, first})
 	case rpc.Close:
-		h.unknock(s.Queue, p)
+		h.dropPendingOpen(s.Queue, p)
 	}
 }
 
-// unknock forgets the knock of p for a queue. h.mu is held, as for the next two.
-func (h *Hub) unknock(number uint64, p *peer) {
-	left := slices.DeleteFunc(h.knocks[number], func(k knock) bool { return k.peer == p })
-	h.knocks[number] = left
+// dropPendingOpen forgets the knock of p for a queue. h.mu is held, as for the next two.
+func (h *Hub) dropPendingOpen(number uint64, p *peer) {
+	left := slices.DeleteFunc(h.pendingOpens[number], func(k pendingOpen) bool { return k.peer == p })
+	h.pendingOpens[number] = left
 	if len(left) == 0 {
-		delete(h.knocks, number)
+		delete(h.pendingOpens, number)
 	}
 }
 
@@ -299,14 +301,14 @@ func (h *Hub) peer(id cluster.ID) *peer {
 }
 
 // guest returns the queue's guest for p's present process.
-func (h *Hub) guest(number uint64, pl *place, p *peer) *guest {
-	for _, g := range pl.guests {
+func (h *Hub) guest(number uint64, e *entry, p *peer) *guest {
+	for _, g := range e.guests {
 		if g.peer == p {
 			return g
 		}
 	}
-	g := &guest{Peer: queue.NewPeer(pl.queue, newRoute(p, number, true)), peer: p}
-	pl.guests = append(pl.guests, g)
+	g := &guest{Peer: queue.NewPeer(e.queue, newRoute(p, number, true)), peer: p}
+	e.guests = append(e.guests, g)
 	return g
 }
 

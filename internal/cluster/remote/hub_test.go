@@ -275,7 +275,7 @@ func TestKnocks(t *testing.T) {
 		return func() bool {
 			serves.hub.mu.Lock()
 			defer serves.hub.mu.Unlock()
-			return len(serves.hub.knocks) == want
+			return len(serves.hub.pendingOpens) == want
 		}
 	}
 	add := func(n *node, number uint64) *queue.Queue {

@@ -65,7 +65,7 @@ func (s *single) agreed() int {
 // clustered makes a host that is a cluster.
 func clustered(t testing.TB) (*host, *single) {
 	s := &single{}
-	s.table.Boot(mirror.Member{Node: 1, Boot: 1}, mirror.Disk, mirror.Past{Clean: true})
+	s.table.Boot(mirror.Member{Node: 1, Boot: 1}, mirror.Disk, mirror.BootInfo{Clean: true})
 	return start(t, func(o *options) {
 		s.b = broker.New(broker.Options{Users: o.Users, Log: slog.New(slog.DiscardHandler), Cluster: s})
 		if _, err := s.b.AddVHost("/"); err != nil {

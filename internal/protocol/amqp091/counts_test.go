@@ -11,7 +11,7 @@ import (
 )
 
 // want checks some of an object's numbers, sums included.
-func want(t testing.TB, what string, l stats.Look, fields map[stats.Field]int64) {
+func want(t testing.TB, what string, l stats.Snapshot, fields map[stats.Field]int64) {
 	t.Helper()
 	for f, n := range fields {
 		if got := l.Get(f); got != n {
@@ -160,7 +160,8 @@ func TestRates(t *testing.T) {
 	must(t, err)
 	q, err := v.Queue("q", nil)
 	must(t, err)
-	for what, l := range map[string]stats.Look{"node": h.broker.Numbers(), "vhost": v.Numbers(), "queue": q.Numbers(),
+	for what, l := range map[string]stats.Snapshot{"node": h.broker.Numbers(), "vhost": v.Numbers(),
+		"queue":      q.Numbers(),
 		"channel":    h.broker.Clients()[0].Channels()[0].Numbers,
 		"connection": h.broker.Clients()[0].Connection().Numbers} {
 		if r := l.Rate(stats.Publish); r != 2 {

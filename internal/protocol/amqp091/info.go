@@ -38,7 +38,7 @@ func (c *conn) Connection() broker.ConnectionInfo {
 	defer c.Out.Unlock()
 	info.Channels = len(c.channels)
 	info.WaitingBytes = c.Out.Size()
-	info.Numbers = c.numbers.Look(c.srv.opt.Broker.Tick())
+	info.Numbers = c.numbers.Snapshot(c.srv.opt.Broker.Tick())
 	info.Numbers.Values = c.values()
 	return info
 }
@@ -96,7 +96,7 @@ func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*
 	info.UncommittedMessages, info.UncommittedAcks = ch.held.publishes, ch.held.settles
 	info.Numbers.Now = ch.conn.srv.opt.Broker.Tick()
 	if ch.numbers != nil {
-		info.Numbers = ch.numbers.Look(info.Numbers.Now)
+		info.Numbers = ch.numbers.Snapshot(info.Numbers.Now)
 	}
 	info.Numbers.Values = ch.counts.values()
 	for _, cons := range ch.consumers {

@@ -29,7 +29,7 @@ func (l *leased) Ready() error {
 // cutOff returns a host that has the stream "s" and no lease, and a client with channel 1 that has sent mode.
 func cutOff(t *testing.T, mode, answer amqp.Method) (*host, *leased, *raw) {
 	l := new(leased)
-	l.table.Boot(mirror.Member{Node: 1, Boot: 1}, mirror.Disk, mirror.Past{Clean: true})
+	l.table.Boot(mirror.Member{Node: 1, Boot: 1}, mirror.Disk, mirror.BootInfo{Clean: true})
 	h := startDeaf(t, func(o *options) {
 		l.b = broker.New(broker.Options{Users: o.Users, Log: slog.New(slog.DiscardHandler), Cluster: l})
 		_, err := l.b.AddVHost("/")

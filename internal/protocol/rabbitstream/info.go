@@ -51,7 +51,7 @@ func (c *conn) Connection() broker.ConnectionInfo {
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	info.WaitingBytes, info.Publishers, info.Subscriptions = c.Out.Size(), len(c.publishers), len(c.subscriptions)
-	info.Numbers = c.numbers.Look(c.srv.opt.Broker.Tick())
+	info.Numbers = c.numbers.Snapshot(c.srv.opt.Broker.Tick())
 	info.Numbers.Values = c.values()
 	return info
 }

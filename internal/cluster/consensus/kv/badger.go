@@ -33,7 +33,7 @@ func badgerOptions(dir string) badger.Options {
 
 	// Badger's compactors wake up twenty times a second even when idle. Instead, the caller uses Tidy.
 	o.NumCompactors = 0
-	o.NumLevelZeroTables = tidyTables
+	o.NumLevelZeroTables = compactTables
 	o.NumLevelZeroTablesStall = 1 << 20
 
 	// This leaves two levels, one of new tables and one of merged tables, so the remaining versions of a key have no
@@ -47,23 +47,23 @@ const (
 	blockBytes    = 4 << 10 // size of a table's blocks
 )
 
-// tidyTables is the number of unmerged tables above which Tidy merges them.
-const tidyTables = 5
+// compactTables is the number of unmerged tables above which Tidy merges them.
+const compactTables = 5
 
-// Tidy merges tables if there are many, which frees the space of deleted values. It takes a fraction of a second for
+// Compact merges tables if there are many, which frees the space of deleted values. It takes a fraction of a second for
 // each 20 MB written, and does not block other calls.
-func (s *Store) Tidy() {
-	s.tidying.Lock()
-	defer s.tidying.Unlock()
+func (s *Store) Compact() {
+	s.compacting.Lock()
+	defer s.compacting.Unlock()
 	var bytes int64
 	levels := s.db.Levels()
 	for _, l := range levels {
 		bytes += l.Size
 	}
-	if levels[0].NumTables <= tidyTables || s.room(roomToWrite+bytes) != nil {
+	if levels[0].NumTables <= compactTables || s.room(roomToWrite+bytes) != nil {
 		return
 	}
-	if err := rescue(func() error { return s.db.Flatten(1) }); err != nil {
+	if err := catchPanic(func() error { return s.db.Flatten(1) }); err != nil {
 		s.log.Error("tables of the definitions not merged", "directory", s.dir, "error", err)
 	}
 }

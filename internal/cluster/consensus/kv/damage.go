@@ -29,9 +29,9 @@ func (e *DamageError) Error() string {
 	return s
 }
 
-// blame turns an error of Open into a DamageError, unless it has another cause, such as a missing permission, a full
+// classify turns an error of Open into a DamageError, unless it has another cause, such as a missing permission, a full
 // disk or a newer format.
-func (s *Store) blame(err error) error {
+func (s *Store) classify(err error) error {
 	var newer *NewerError
 	var errno syscall.Errno
 	switch {
@@ -51,8 +51,8 @@ func oneLine(text string) string {
 	return strings.TrimRight(text, " .")
 }
 
-// rescue calls f and turns a panic into an error, because Badger panics on some kinds of damage.
-func rescue(f func() error) (err error) {
+// catchPanic calls f and turns a panic into an error, because Badger panics on some kinds of damage.
+func catchPanic(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%v", p)

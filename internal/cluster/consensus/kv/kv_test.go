@@ -136,11 +136,11 @@ func TestObsoleteSchema(t *testing.T) {
 // After many restarts the tables are merged, and nothing is lost.
 func TestTidy(t *testing.T) {
 	s := open(t, t.TempDir())
-	for i := range 3 * tidyTables {
+	for i := range 3 * compactTables {
 		commit(t, s, put(fmt.Sprint(i), "v"))
 		s = reopened(t, s)
 	}
-	if n := s.db.Levels()[0].NumTables; n > tidyTables || len(contents(t, s)) != 3*tidyTables {
+	if n := s.db.Levels()[0].NumTables; n > compactTables || len(contents(t, s)) != 3*compactTables {
 		t.Errorf("%d tables are unmerged, with %v", n, contents(t, s))
 	}
 	closed(t, s)
@@ -195,7 +195,7 @@ func TestSpare(t *testing.T) {
 			for i := range changes {
 				changes[i] = Change{Key: []byte{byte(n), byte(n >> 8), byte(i)}, Value: make([]byte, size)}
 			}
-			spare := s.Spare(changes...)
+			spare := s.FitsAllocated(changes...)
 			if err := s.Write(changes...); err != nil || spare && s.logFile.name != first {
 				t.Fatalf("values of %d bytes: a write into spare room has begun a file, %v", size, err)
 			}
@@ -203,7 +203,7 @@ func TestSpare(t *testing.T) {
 				spared++
 			}
 		}
-		if spared == 0 || !s.Spare() {
+		if spared == 0 || !s.FitsAllocated() {
 			t.Errorf("values of %d bytes: no spare room in a new file", size)
 		}
 	}

@@ -28,7 +28,7 @@ func IsObsolete(dir string) bool {
 		return false
 	}
 	defer probe.shut()
-	err := rescue(func() error {
+	err := catchPanic(func() error {
 		_, err := probe.openDatabase()
 		return err
 	})

@@ -152,7 +152,7 @@ func valueOf(item *badger.Item) ([]byte, error) {
 
 // view calls f with a transaction that reads. Badger's panic on a damaged table becomes an error.
 func (s *Store) view(f func(*badger.Txn) error) error {
-	return rescue(func() error { return s.db.View(f) })
+	return catchPanic(func() error { return s.db.View(f) })
 }
 
 // each calls f with every record whose key begins with prefix, in order.

@@ -71,9 +71,9 @@ func (s *Store) allocate(bytes int) {
 	}
 }
 
-// Spare reports whether changes can be written without free space, because they fit into the allocated log file. Some
-// of that is kept for votes.
-func (s *Store) Spare(changes ...Change) bool {
+// FitsAllocated reports whether changes can be written without free space, because they fit into the allocated log
+// file. Some of that is kept for votes.
+func (s *Store) FitsAllocated(changes ...Change) bool {
 	const votes = 64 << 10
 	s.mu.Lock()
 	defer s.mu.Unlock()

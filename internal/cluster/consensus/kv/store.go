@@ -29,7 +29,7 @@ type Store struct {
 
 	err atomic.Pointer[error] // prevents further writes; nil: none
 
-	tidying sync.Mutex // held to merge tables, and to verify them
+	compacting sync.Mutex // held to merge tables, and to verify them
 
 	mu       sync.Mutex // held to write; guards the fields below
 	progress progress
@@ -54,16 +54,16 @@ func Open(dir string, opt Options) (*Store, error) {
 		err = keepBefore(s.dir)
 	}
 	if err == nil {
-		err = rescue(s.open)
+		err = catchPanic(s.open)
 	}
 	if err != nil {
 		s.shut()
-		return nil, s.blame(err)
+		return nil, s.classify(err)
 	}
 	if err := dropBefore(s.dir); err != nil {
 		s.log.Warn("copy of the definitions not removed", "error", err)
 	}
-	s.Tidy()
+	s.Compact()
 	s.makeReserve()
 	return s, nil
 }
@@ -134,7 +134,7 @@ func (s *Store) Write(changes ...Change) error {
 	if err := s.err.Load(); err != nil {
 		return *err
 	}
-	err := rescue(func() error {
+	err := catchPanic(func() error {
 		records, err := s.records(changes)
 		if err != nil {
 			return err
@@ -222,7 +222,7 @@ func (s *Store) Close() error {
 func (s *Store) shut() error {
 	var err error
 	if s.db != nil {
-		err = rescue(s.db.Close)
+		err = catchPanic(s.db.Close)
 	}
 	if s.folder != nil {
 		err = errors.Join(err, s.folder.Close())

@@ -31,7 +31,7 @@ func checkTables(dir string) error {
 	}
 	for id := range m.Tables {
 		name := table.NewFilename(id, dir)
-		err := rescue(func() error { return checkTable(name) })
+		err := catchPanic(func() error { return checkTable(name) })
 		if errors.Is(err, fs.ErrNotExist) {
 			err = errors.New("it is missing")
 		}

@@ -17,11 +17,11 @@ var ErrDamaged = errors.New("the definitions are damaged")
 // Verify checks the files and the checksums of an open store, while other calls continue. It takes about as long as
 // Open. The newest records are checked in memory, because Badger reads their log file only when it opens the store.
 func (s *Store) Verify() error {
-	s.tidying.Lock()
-	defer s.tidying.Unlock()
+	s.compacting.Lock()
+	defer s.compacting.Unlock()
 	err := s.checkFiles()
 	if err == nil {
-		err = rescue(func() error { return checkTables(s.dir) })
+		err = catchPanic(func() error { return checkTables(s.dir) })
 	}
 	if err == nil {
 		_, err = s.checkRecords()

@@ -1,0 +1,135 @@
+package consensus
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// awaitAppliedEverywhere returns when every node that may serve clients has applied the log up to index, or when no
+// proposer in list waits any more. So a declaration is visible on all nodes by the time its client gets the answer. A
+// silent node is waited for until its lease expires, because it may still accept messages.
+func (g *Group) awaitAppliedEverywhere(index uint64, list []*proposal) {
+	g.state.mu.RLock()
+	up := g.upNodes(true)
+	g.state.mu.RUnlock()
+	var asked sync.WaitGroup
+	for m, id := range up {
+		if id == g.self.Node {
+			continue
+		}
+		asked.Go(func() {
+			req := newCommand(callApplied, index)
+			for anyWaits(list) && g.isUp(m) {
+				ctx, stop := context.WithTimeout(g.ctx, mirror.LeaseHeld)
+				_, err := g.ask(ctx, id, append([]byte{CallPrefix}, req...))
+				stop()
+				if err == nil || !g.pause() {
+					return
+				}
+			}
+		})
+	}
+	asked.Wait()
+}
+
+func (g *Group) isUp(m mirror.Member) bool {
+	g.state.mu.RLock()
+	defer g.state.mu.RUnlock()
+	n, _ := g.state.table.Node(m.Node)
+	return n.Up && n.Member == m
+}
+
+// awaitApplied returns when this node has applied the log up to the index in question.
+func (g *Group) awaitApplied(ctx context.Context, req []byte) error {
+	index, size := binary.Uvarint(req)
+	if size <= 0 {
+		return errDamaged
+	}
+	s := g.state
+	for {
+		s.mu.Lock()
+		if s.reported >= index {
+			s.mu.Unlock()
+			return nil
+		}
+		if s.moved == nil {
+			s.moved = make(chan struct{})
+		}
+		moved := s.moved
+		s.mu.Unlock()
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+const (
+	maxBroadcasts  = 2 // in flight to one node
+	broadcastTries = 5
+	broadcastPause = 2 * time.Millisecond
+)
+
+// broadcastCommit notifies the other nodes at once that the entry at index is committed. Raft would do so only with the
+// next entry or after an idle period, and a client that declares something waits for all nodes. The message is raft's
+// AppendEntries, without entries.
+func (c *leaderLoop) broadcastCommit(index uint64) {
+	g := c.g
+	g.state.mu.RLock()
+	up := g.upNodes(true)
+	g.state.mu.RUnlock()
+	self := []byte(g.self.Node.String())
+	message := raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self},
+		Term:      c.term, PrevLogEntry: index, PrevLogTerm: c.term, LeaderCommitIndex: index,
+	}
+	for _, id := range up {
+		if id == g.self.Node {
+			continue
+		}
+		under := c.broadcasts[id]
+		if under == nil {
+			under = make(chan struct{}, maxBroadcasts)
+			c.broadcasts[id] = under
+		}
+		select {
+		case under <- struct{}{}:
+		default:
+			continue
+		}
+		g.tasks.Go(func() { // ends with the answer, or with the transport
+			defer func() { <-under }()
+			name := id.String()
+			for range broadcastTries { // the entry itself may still be in flight
+				var answer raft.AppendEntriesResponse
+				err := g.streams.AppendEntries(raft.ServerID(name), raft.ServerAddress(name), &message, &answer)
+				if err == nil && answer.Success {
+					g.store.history.noteStored(id, index)
+				}
+				if err != nil || answer.Success || answer.Term > c.term || g.ctx.Err() != nil {
+					return
+				}
+				time.Sleep(broadcastPause)
+			}
+		})
+	}
+}
+
+// upNodes returns the nodes that are up. The caller holds the state's mutex.
+func (g *Group) upNodes(witnesses bool) map[mirror.Member]cluster.ID {
+	up := map[mirror.Member]cluster.ID{}
+	for _, n := range g.state.reg.Nodes {
+		if m, _ := g.state.table.Node(n.Number); m.Up && (witnesses || n.Role != mirror.Witness) {
+			up[n.Member()] = n.Who.Node
+		}
+	}
+	return up
+}

@@ -1,0 +1,138 @@
+package consensus
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// Two nodes may both reach the group's leader, but not each other. Queues led by one would then be unreachable for
+// clients of the other. A node that reaches the leader only through a third node would keep its lease without ever
+// receiving the decisions, and so would a node whose disk is full. Leases are therefore granted only to nodes that all
+// reach each other and keep up with the log.
+
+// A renewalState is the state that a node reported in its last renewal request.
+type renewalState struct {
+	at      time.Duration
+	missing []mirror.NodeID // nodes that it has no link with
+
+	applied, written progress
+}
+
+// A progress tracks whether a node keeps up with the log.
+type progress struct {
+	lacks uint64        // target: last decided entry at the time since; 0 if the node had reached it
+	since time.Duration // time at which the node reached its previous target
+}
+
+func (p *progress) reached(index, decided uint64, t time.Duration) {
+	if index < p.lacks {
+		return
+	}
+	p.lacks, p.since = 0, t
+	if index < decided {
+		p.lacks = decided
+	}
+}
+
+// late reports whether the node has failed to reach its target within limit.
+func (p *progress) late(t, limit time.Duration) bool { return p.lacks > 0 && t-p.since > limit }
+
+// Time limits for progress. A large change takes long to apply, and some nodes are faster than others. Writing it takes
+// long only if the disk hangs or is full.
+const (
+	appliesWithin = mirror.LeaseGiven
+	writesWithin  = 500 * time.Millisecond
+)
+
+// linkTime is how long a starting node has to establish its links before it reports any as missing.
+const linkTime = 2 * mirror.LeaseHeld
+
+// renewal encodes this node's request to renew its lease.
+func (g *Group) renewal() []byte {
+	var missing []uint64
+	ready := now()-g.opened > linkTime
+	g.state.mu.RLock()
+	applied := g.state.reported
+	for _, n := range g.state.reg.Nodes {
+		if ready && n.Who.Node != g.self.Node && !g.net.Reaches(n.Who.Node) {
+			missing = append(missing, uint64(n.Number))
+		}
+	}
+	g.state.mu.RUnlock()
+	return pack(nil, g.who(), newCommand(0, append([]uint64{applied, g.raft.LastIndex()}, missing...)...)[1:])
+}
+
+// parseRenewal decodes the output of renewal. applied and has are the last log indexes that the node has applied and
+// written.
+func parseRenewal(body []byte) (who cluster.Identity, applied, has uint64, missing []mirror.NodeID, err error) {
+	items, err := unpack(body)
+	if err != nil || len(items) != 2 {
+		return who, 0, 0, nil, errDamaged
+	}
+	list, err := readUvarints(items[1], &applied, &has)
+	for err == nil && len(list) > 0 {
+		var n uint64
+		list, err = readUvarints(list, &n)
+		missing = append(missing, mirror.NodeID(n))
+	}
+	return who, applied, has, missing, errors.Join(err, who.UnmarshalText(items[0]))
+}
+
+// recordRenewal records a node's renewal request. The caller holds the state's mutex.
+func (c *leaderLoop) recordRenewal(n mirror.NodeID, applied, has uint64, missing []mirror.NodeID, t time.Duration) {
+	one := c.lastRenewals[n]
+	one.at, one.missing = t, missing
+	one.applied.reached(applied, c.g.state.index, t)
+	one.written.reached(has, c.g.state.index, t)
+	c.lastRenewals[n] = one
+}
+
+// deniesLease reports whether a node is denied a lease, because it has lagged behind the log for too long or has no
+// link with a node that ranks before it. The order is the group's leader, nodes with queues, witnesses. The caller
+// holds the state's mutex.
+func (c *leaderLoop) deniesLease(n mirror.NodeID, t time.Duration) bool {
+	one := c.lastRenewals[n]
+	if one.applied.late(t, appliesWithin) || one.written.late(t, writesWithin) {
+		return true
+	}
+	if len(one.missing) == 0 {
+		return false
+	}
+	rank := func(n Node) int {
+		switch {
+		case n.Who.Node == c.g.self.Node:
+			return 0
+		case n.Role != mirror.Witness:
+			return 1
+		}
+		return 2
+	}
+	nodes := slices.Clone(c.g.state.reg.Nodes)
+	slices.SortStableFunc(nodes, func(a, b Node) int { return cmp.Compare(rank(a), rank(b)) })
+	var together []mirror.NodeID
+	for _, one := range nodes {
+		apart := slices.ContainsFunc(together, func(other mirror.NodeID) bool {
+			return c.partitioned(one.Number, other, t)
+		})
+		if one.Number == n {
+			return apart
+		}
+		if !apart {
+			together = append(together, one.Number)
+		}
+	}
+	return false
+}
+
+// partitioned reports whether two live nodes have no link with each other. Both must have reported it recently, which a
+// dead node cannot do.
+func (c *leaderLoop) partitioned(a, b mirror.NodeID, t time.Duration) bool {
+	x, y := c.lastRenewals[a], c.lastRenewals[b]
+	return t-x.at < mirror.LeaseHeld && t-y.at < mirror.LeaseHeld &&
+		slices.Contains(x.missing, b) && slices.Contains(y.missing, a)
+}

@@ -1,0 +1,345 @@
+package consensus
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/pulse"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// checkEvery is how often the leader checks the nodes and the voters. Failover does not wait for it: an election, a
+// broken link and the end of a lease each cause a check at once.
+const checkEvery = mirror.LeaseRenew
+
+// silentFor is how long a node without a lease keeps what belongs to its clients, such as their exclusive queues. A
+// longer time would keep clients that have turned to another node from declaring these queues again.
+const silentFor = 30 * time.Second
+
+// A request is a bundle or a lease renewal that waits for the leader's loop.
+type request struct {
+	what byte
+	body []byte
+	at   time.Duration // time of arrival
+	done chan reply    // capacity 1
+}
+
+type reply struct {
+	index uint64 // index of the last command in the log
+	err   error
+}
+
+// A leaderLoop is a node's state while it leads the group, for one term. It appends all commands of that term, one
+// entry at a time.
+type leaderLoop struct {
+	g               *Group
+	term            uint64
+	leases          *mirror.LeaseTable
+	up              map[mirror.NodeID]mirror.Member // incarnations whose leases are tracked
+	renewedAt       map[mirror.NodeID]time.Duration // time of each node's last successful renewal
+	lastRenewals    map[mirror.NodeID]renewalState  // each node's last renewal request, granted or not
+	downSince       map[mirror.NodeID]time.Duration // for nodes that are down
+	silent          map[mirror.NodeID]bool          // those of them that this chair has not reported as stopped
+	checkedAt       time.Duration                   // time of the last call of look
+	waitingRenewals []*request                      // renewals that wait until this node's leadership is confirmed
+	check           leadershipCheck
+
+	broadcasts map[cluster.ID]chan struct{}
+}
+
+// lead is the leader's loop. It serves requests while this node leads the group, and rejects them otherwise.
+func (g *Group) lead() {
+	tick := time.NewTimer(pulse.Until(checkEvery))
+	defer tick.Stop()
+	var c *leaderLoop
+	for {
+		var asked []*request
+		var do func() // called only if this node leads
+		var answers chan heartbeatResult
+		if c != nil {
+			answers = c.check.results
+		}
+		select {
+		case <-g.ctx.Done():
+			return
+		case <-tick.C:
+			tick.Reset(c.untilCheck(now()))
+			g.updateAddresses()
+			do = func() { c.checkNodes() }
+		case <-g.raft.LeaderCh():
+			do = func() { c.checkNodes() }
+		case r := <-g.requests:
+			asked = g.waiting(r)
+			do = func() { c.serve(asked) }
+		case r := <-g.renewals:
+			asked = []*request{r}
+			do = func() { c.handleRenewal(r) }
+		case p := <-answers:
+			asker := c
+			do = func() { asker.handleHeartbeat(p) }
+		case m := <-g.ended:
+			do = func() { c.failOver(m) }
+		}
+		former := c
+		c = g.currentLeaderLoop(c)
+		if c != former && former != nil {
+			rejectAll(former.waitingRenewals)
+			former.waitingRenewals = nil
+		}
+		if c == nil {
+			rejectAll(asked)
+			continue
+		}
+		do()
+	}
+}
+
+// waiting returns r and the other pending requests, up to a size limit.
+func (g *Group) waiting(r *request) []*request {
+	list := []*request{r}
+	for size := len(r.body); size < 4*maxBundle; {
+		select {
+		case r := <-g.requests:
+			list = append(list, r)
+			size += len(r.body)
+		default:
+			return list
+		}
+	}
+	return list
+}
+
+// currentLeaderLoop returns the chair of the current term, or nil if this node does not lead. A new chair starts once
+// all entries of earlier terms are applied here, and treats every lease as renewed at that moment.
+func (g *Group) currentLeaderLoop(c *leaderLoop) *leaderLoop {
+	if g.raft.State() != raft.Leader {
+		return nil
+	}
+	if g.state.faulted() != nil {
+		g.raft.LeadershipTransfer() // repeated with each check until it has succeeded
+		return nil
+	}
+	term := g.raft.CurrentTerm()
+	if c != nil && c.term == term {
+		return c
+	}
+	if g.await(g.raft.Barrier(0)) != nil || g.raft.CurrentTerm() != term || g.state.faulted() != nil {
+		return nil
+	}
+	select {
+	case g.elected <- struct{}{}:
+	default:
+	}
+	t := now()
+	return &leaderLoop{
+		g: g, term: term, leases: mirror.NewLeaseTable(t), checkedAt: t, up: map[mirror.NodeID]mirror.Member{},
+		renewedAt: map[mirror.NodeID]time.Duration{}, lastRenewals: map[mirror.NodeID]renewalState{},
+		downSince: map[mirror.NodeID]time.Duration{}, broadcasts: map[cluster.ID]chan struct{}{},
+		silent: map[mirror.NodeID]bool{}, check: newLeadershipCheck(),
+	}
+}
+
+// untilCheck returns the time from t to the next regular check, or to an earlier end of a lease. c may be nil.
+func (c *leaderLoop) untilCheck(t time.Duration) time.Duration {
+	wait := pulse.Until(checkEvery)
+	if c == nil {
+		return wait
+	}
+	for n := range c.up {
+		if left := c.leases.End(n) - t; left > 0 {
+			wait = min(wait, left)
+		}
+	}
+	return wait
+}
+
+// rejectAll answers requests with errNoLeader.
+func rejectAll(list []*request) {
+	for _, r := range list {
+		r.done <- reply{err: errNoLeader}
+	}
+}
+
+// serve commits bundles as one entry. Meanwhile it keeps renewing leases, as if the renewals had come before the entry:
+// otherwise nodes would lose their leases while they wait for a slow disk or network. This is safe because no proposal
+// of a node takes a queue from a leader that has not asked for that.
+func (c *leaderLoop) serve(list []*request) {
+	var bundles []*request
+	var entry []byte
+	for _, r := range list {
+		if c.precedesFounder(r.body) {
+			r.done <- reply{err: errNoLeader}
+			continue
+		}
+		bundles = append(bundles, r)
+		entry = pack(entry, r.body)
+	}
+	if len(bundles) == 0 {
+		return
+	}
+	type outcome struct {
+		refused []error
+		err     error
+	}
+	decided := make(chan outcome, 1)
+	go func() { // ends with the commit, or when this node loses the leadership
+		refused, err := c.apply(entry)
+		decided <- outcome{refused, err}
+	}()
+	for {
+		select {
+		case r := <-c.g.renewals:
+			c.handleRenewal(r)
+			continue
+		case a := <-c.check.results:
+			c.handleHeartbeat(a)
+			continue
+		case o := <-decided:
+			for i, r := range bundles {
+				a := reply{err: o.err}
+				if o.err == nil && o.refused[i] != nil {
+					a.err = cluster.Refused(o.refused[i].Error())
+				}
+				r.done <- a
+			}
+		}
+		return
+	}
+}
+
+// precedesFounder reports whether a bundle comes from a node that tries to join before the cluster's founder is
+// registered. The founder must be the first.
+func (c *leaderLoop) precedesFounder(body []byte) bool {
+	s := c.g.state
+	s.mu.RLock()
+	founded := len(s.reg.Nodes) > 0
+	s.mu.RUnlock()
+	if founded {
+		return false
+	}
+	b, err := parseBundle(body)
+	return err == nil && !b.from.Is(c.g.self)
+}
+
+// apply commits an entry, and returns when it is applied on this node.
+func (c *leaderLoop) apply(entry []byte) ([]error, error) {
+	c.g.state.assign(entry)
+	f := c.g.raft.ApplyLog(raft.Log{Data: entry, Extensions: c.g.store.history.encodeStored(c.g.Registry())}, 0)
+	if err := c.g.await(f); err != nil {
+		return nil, err
+	}
+	c.broadcastCommit(f.Index())
+	refused, applied := f.Response().([]error)
+	if !applied {
+		return nil, errNoLeader // the proposers turn to the next leader
+	}
+	return refused, nil
+}
+
+// propose commits the leader's own commands, and reports success.
+func (c *leaderLoop) propose(commands ...Command) bool {
+	b := bundle{proposals: [][]byte{pack(nil, commands...)}}
+	_, err := c.apply(pack(nil, b.encode()))
+	if err != nil {
+		c.g.log.Debug("consensus leadership lost", "error", err)
+	}
+	return err == nil
+}
+
+// renew grants a lease.
+func (c *leaderLoop) renew(body []byte) reply {
+	who, applied, has, missing, err := parseRenewal(body)
+	if err != nil {
+		return reply{err: cluster.Refused(err.Error())}
+	}
+	s := c.g.state
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if err := s.reg.admit(who); err != nil {
+		return reply{err: err}
+	}
+	n := s.reg.find(who.Node)
+	if n == nil || !n.Who.Is(who) {
+		return reply{err: errDown}
+	}
+	c.g.store.history.noteStored(who.Node, min(applied, s.index))
+	t := now()
+	c.recordRenewal(n.Number, applied, has, missing, t)
+	if c.deniesLease(n.Number, t) {
+		return reply{err: errNoLeader}
+	}
+	if m, _ := s.table.Node(n.Number); !m.Up {
+		return reply{err: errDown}
+	}
+	c.leases.Renew(n.Number, t)
+	c.renewedAt[n.Number] = t
+	return reply{index: s.index}
+}
+
+// failOver starts the failover from a node whose process has ended.
+func (c *leaderLoop) failOver(m mirror.Member) {
+	if c.g.isUp(m) {
+		c.g.log.Warn("node down: its queues fail over", "node", c.g.names([]uint64{uint64(m.Node)}))
+		c.propose(newCommand(down, uint64(m.Node)))
+	}
+}
+
+// checkNodes marks nodes with expired leases as down, and reports them as stopped after silentFor. It gives up on nodes
+// that have been down for so long that their mirrors should move. Then it updates the voters.
+func (c *leaderLoop) checkNodes() {
+	var over []uint64
+	var gone []Command
+	s, t := c.g.state, now()
+	if t-c.checkedAt > mirror.LeaseHeld { // this process or the machine was suspended, and perhaps all other nodes too
+		c.leases = mirror.NewLeaseTable(t)
+		for n := range c.silent {
+			c.downSince[n] += t - c.checkedAt
+		}
+	}
+	c.checkedAt = t
+	if len(c.waitingRenewals) > 0 {
+		c.checkLeadership()
+		c.grantLeases()
+	}
+	s.mu.RLock()
+	for n := range s.table.Nodes {
+		switch {
+		case !n.Up:
+			delete(c.up, n.Node)
+			if since, ok := c.downSince[n.Node]; !ok {
+				c.downSince[n.Node], c.silent[n.Node] = t, !n.Gone
+			} else if t-since > silentFor && c.silent[n.Node] {
+				delete(c.silent, n.Node)
+				gone = append(gone, newCommand(down, uint64(n.Node)))
+			} else if t-since > goneAfter && !n.Gone {
+				gone = append(gone, newCommand(markGone, uint64(n.Node)))
+			}
+		case c.up[n.Node] != n.Member: // just admitted: it has one lease period to request a renewal
+			c.up[n.Node] = n.Member
+			c.leases.Renew(n.Node, t)
+			delete(c.downSince, n.Node)
+			delete(c.silent, n.Node)
+		case c.leases.Expired(n.Node, t):
+			over = append(over, uint64(n.Node))
+		}
+	}
+	s.mu.RUnlock()
+	if len(over) > 0 {
+		for _, n := range over {
+			why := "node not responding: its queues fail over"
+			if t-c.lastRenewals[mirror.NodeID(n)].at < mirror.LeaseHeld {
+				why = "node cut off from another node or behind the consensus log: its queues fail over"
+			}
+			c.g.log.Warn(why, "node", c.g.names([]uint64{n}))
+		}
+		gone = append(gone, newCommand(silent, over...))
+	}
+	if len(gone) > 0 && c.propose(gone...) {
+		for _, n := range over { // it may be readmitted before the next check, and then needs a new lease period
+			delete(c.up, mirror.NodeID(n))
+		}
+	}
+	c.updateVoters()
+}

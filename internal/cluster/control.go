@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+)
+
+// Some calls between nodes must arrive in time, above all renewals of leases. On the link they would wait behind up to
+// 32 MiB of messages, or behind a single large one. Therefore each link has a lane: a second connection, for short
+// calls and their answers. The end that dials the link also dials the lane. The lane ends with the link, and is
+// invisible to the Handler. While there is no lane, calls use the link.
+
+// maxShort is the maximum size of a question on the lane, in bytes.
+const maxShort = 64 << 10
+
+// A controlHandler is the Handler of a lane. It passes on calls only.
+type controlHandler struct{ Handler }
+
+func (controlHandler) Linked(Identity)                         {}
+func (controlHandler) Unlinked(Identity, error)                {}
+func (controlHandler) Received(ID, Kind, []byte, *amqp.Buffer) {}
+
+// forCall returns the connection for a question: the lane or the link itself.
+func (l *link) forCall(body []byte) *link {
+	if control := l.control.Load(); control != nil && len(body) <= maxShort {
+		return control
+	}
+	return l
+}
+
+// runControl uses conn as the link's lane until one of them breaks.
+func (l *link) runControl(conn net.Conn) {
+	control := newLink(l.peer, conn, controlHandler{l.handler}, l.limit)
+	if old := l.control.Swap(control); old != nil {
+		old.end(errors.New("the other node has connected again"))
+	}
+	if l.ctx.Err() != nil { // link.end may have missed the new lane
+		control.end(l.why)
+	}
+	control.run(func() { l.control.CompareAndSwap(control, nil) })
+}
+
+// waitHeartbeat waits for a heartbeat, with which the other end reports that it has the link too.
+func waitHeartbeat(conn net.Conn) error {
+	conn.SetReadDeadline(time.Now().Add(handshakeTimeout))
+	_, err := io.ReadFull(conn, make([]byte, headerSize))
+	return err
+}
+
+// keepControl keeps a link's lane connected. ctx ends with the link.
+func (n *Net) keepControl(ctx context.Context, l *link) {
+	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, lastPause) {
+		conn, who, err := n.dialNode(ctx, l.peer.Node, forControl)
+		switch {
+		case err != nil:
+			n.options.Log.Debug("no side lane for a cluster link", "node", l.peer.Node.String(), "error", err)
+		case who.Is(l.peer) && waitHeartbeat(conn) == nil:
+			l.runControl(conn)
+		default:
+			conn.Close()
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package cluster
+
+import (
+	"bufio"
+	"crypto/tls"
+	"io"
+	"net"
+	"sync"
+)
+
+// A rawConn is the socket below TLS. crypto/tls makes a system call for each record of 16 KiB, which costs a busy link
+// more than the encryption does. A carrier can read and write many records at a time.
+type rawConn struct {
+	net.Conn
+	in io.Reader // the socket, after the bytes that were already taken from it
+
+	mu        sync.Mutex // guards the fields below: the reader writes too, for example alerts
+	gathering bool
+	out       []byte
+}
+
+// rawConnOf returns the carrier of conn, nil if that has no TLS.
+func rawConnOf(conn net.Conn) *rawConn {
+	if s, ok := conn.(*tls.Conn); ok {
+		return s.NetConn().(*rawConn)
+	}
+	return nil
+}
+
+// readAhead adds a buffer for reads. Only the connection's reader may call it.
+func (c *rawConn) readAhead() { c.in = bufio.NewReaderSize(c.in, pieceSize) }
+
+func (c *rawConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+func (c *rawConn) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.gathering {
+		return c.Conn.Write(b)
+	}
+	c.out = append(c.out, b...)
+	return len(b), nil
+}
+
+// gather holds back all writes until flush.
+func (c *rawConn) gather() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.gathering = true
+}
+
+func (c *rawConn) flush() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, err := c.Conn.Write(c.out)
+	c.gathering, c.out = false, c.out[:0]
+	return err
+}

@@ -1,0 +1,106 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/warrenmq/warren/internal/cluster"
+)
+
+// endpointsRetry is the interval of the questions to a node that gives no answer, such as one of an older version.
+const endpointsRetry = 5 * time.Second
+
+// endpointTable keeps the stream listeners of the nodes that this one has links with. It has a standing question to
+// each, which is answered when the listeners differ from those in the question. Gossip would take up to seconds for the
+// same.
+type endpointTable struct {
+	tasks sync.WaitGroup
+
+	mu      sync.RWMutex  // guards the fields below
+	own     []byte        // this node's site as JSON; nil until it listens
+	changed chan struct{} // closed and replaced when own changes
+	others  map[cluster.ID]*followed
+}
+
+// followed is another node's site, for the duration of one link.
+type followed struct {
+	endpoints *streamEndpoints // immutable; nil until the first answer
+	stop      context.CancelFunc
+}
+
+func newEndpointTable() *endpointTable {
+	return &endpointTable{changed: make(chan struct{}), others: map[cluster.ID]*followed{}}
+}
+
+// publish replaces this node's site.
+func (s *endpointTable) publish(own streamEndpoints) {
+	text, _ := json.Marshal(own) // cannot fail for this type
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	close(s.changed)
+	s.own, s.changed = text, make(chan struct{})
+}
+
+// answer returns this node's site as soon as it differs from known.
+func (s *endpointTable) answer(ctx context.Context, known []byte) ([]byte, error) {
+	for {
+		s.mu.RLock()
+		own, changed := s.own, s.changed
+		s.mu.RUnlock()
+		if !bytes.Equal(own, known) {
+			return own, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// follow keeps the site of a node up to date, until forget.
+func (s *endpointTable) follow(net *cluster.Net, id cluster.ID) {
+	ctx, stop := context.WithCancel(context.Background())
+	f := &followed{stop: stop}
+	s.mu.Lock()
+	s.others[id] = f
+	s.mu.Unlock()
+	s.tasks.Go(func() { // ends with the link
+		for known := []byte(nil); ctx.Err() == nil; {
+			next := new(streamEndpoints)
+			text, err := net.Call(ctx, id, append([]byte{callEndpoints}, known...))
+			if err != nil || json.Unmarshal(text, next) != nil {
+				select {
+				case <-ctx.Done():
+				case <-time.After(endpointsRetry):
+				}
+				continue
+			}
+			s.mu.Lock()
+			f.endpoints, known = next, text
+			s.mu.Unlock()
+		}
+	})
+}
+
+// forget drops the site of a node whose link has ended.
+func (s *endpointTable) forget(id cluster.ID) {
+	s.mu.Lock()
+	f := s.others[id]
+	delete(s.others, id)
+	s.mu.Unlock()
+	f.stop()
+}
+
+// of returns another node's site, nil if it is not known.
+func (s *endpointTable) of(id cluster.ID) *streamEndpoints {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if f := s.others[id]; f != nil {
+		return f.endpoints
+	}
+	return nil
+}

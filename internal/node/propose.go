@@ -1,0 +1,143 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/mirror"
+)
+
+// standalone implements broker.Solo. The broker proposes nothing until solo is set.
+type standalone struct{ log *consensus.Standalone }
+
+func (*standalone) Self() mirror.NodeID { return 0 }
+func (a *standalone) Ready() error      { return a.log.Ready() }
+func (a *standalone) Agree(ops ...[]byte) ([]any, error) {
+	return a.log.Propose(true, commands(ops)...)
+}
+func (a *standalone) AgreeLazily(ops ...[]byte) ([]any, error) {
+	return a.log.Propose(false, commands(ops)...)
+}
+
+func commands(ops [][]byte) []consensus.Command {
+	list := make([]consensus.Command, len(ops))
+	for i, op := range ops {
+		list[i] = consensus.Define(op)
+	}
+	return list
+}
+
+// Agree implements broker.Cluster.
+func (m *member) Agree(ops ...[]byte) ([]any, error) {
+	g := m.running()
+	if g == nil {
+		return nil, errCutOff
+	}
+	ctx, stop := context.WithTimeout(m.uptime.Load().ctx, proposeTimeout)
+	defer stop()
+	results, err := g.Propose(ctx, commands(ops)...)
+	if err != nil && m.paused() {
+		err = errPaused
+	}
+	return results, err
+}
+
+func (m *member) self() mirror.Member {
+	if g := m.running(); g != nil {
+		return g.Self()
+	}
+	return mirror.Member{}
+}
+
+// Self implements broker.Cluster.
+func (m *member) Self() mirror.NodeID { return m.self().Node }
+
+func (m *member) valid() bool {
+	g := m.running()
+	return g != nil && g.Valid()
+}
+
+var errCutOff = errors.New("no quorum: nothing can be changed until this node reaches a majority of the voters again")
+
+// Ready implements broker.Cluster.
+func (m *member) Ready() error {
+	switch {
+	case m.paused():
+		return errPaused
+	case !m.valid():
+		return errCutOff
+	}
+	return nil
+}
+
+// queueRequest is replica.Options.Ask.
+func (m *member) queueRequest(q mirror.GroupID, r *mirror.Request) {
+	select {
+	case m.requests <- consensus.QueueRequest(q, r):
+	default: // dropped: the queue's leader asks again
+	}
+}
+
+// proposeRequests proposes the mirrors' requests to the group, all pending ones together.
+func (m *member) proposeRequests() {
+	for {
+		var list []consensus.Command
+		select {
+		case <-m.ctx.Done():
+			return
+		case c := <-m.requests:
+			list = append(list, c)
+		}
+		for len(m.requests) > 0 {
+			list = append(list, <-m.requests)
+		}
+		ctx, stop := context.WithTimeout(m.ctx, callTimeout)
+		if _, err := m.group.Propose(ctx, list...); err != nil {
+			m.log.Debug("mirror requests not decided", "error", err)
+		}
+		stop()
+	}
+}
+
+// stateMachine implements consensus.Definitions. It wraps the broker's implementation, and also updates the member when
+// nodes restart or go down.
+type stateMachine struct {
+	broker.Agreed
+	m *member
+}
+
+func (d stateMachine) Restarted(who mirror.Member, p consensus.Placement) {
+	m := d.m
+	former := m.nodes.id(who.Node)
+	m.updateNodes()
+	d.Agreed.Restarted(who, p)
+	m.node.definitionsChanged() // links may have moved to this node
+	if former != (cluster.ID{}) {
+		m.hub.Gone(former)
+	}
+}
+
+func (d stateMachine) Silent(n mirror.NodeID) {
+	d.m.node.definitionsChanged()
+	d.m.hub.Silent(d.m.nodes.id(n))
+}
+
+func (d stateMachine) Down(n mirror.NodeID, p consensus.Placement) {
+	d.Agreed.Down(n, p)
+	d.m.node.definitionsChanged()
+	d.m.hub.Gone(d.m.nodes.id(n))
+}
+
+func (d stateMachine) Restore(index uint64, r io.Reader) error {
+	err := d.Agreed.Restore(index, r)
+	if errors.Is(err, broker.ErrNotEmpty) {
+		d.m.stop(errOutdated) // the snapshot is on disk, and is loaded at the next start
+	}
+	return err
+}
+
+var _ consensus.Definitions = stateMachine{}

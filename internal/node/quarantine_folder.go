@@ -1,0 +1,135 @@
+package node
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/consensus"
+)
+
+// contents are the files and directories in the data folder that hold the node's identity and state. Without them it is
+// a new node.
+var contents = []string{
+	consensus.Folder, "messages", overflowDir,
+	cluster.IdentityFile, membershipFile, cleanFile, founderFile,
+}
+
+// A folderMove moves the node's contents to a separate folder, on which a broker can be started, and turns the node
+// into a new one. It is recorded on disk until it is complete, because the process may be killed halfway.
+type folderMove struct {
+	To   string     `json:"to"`   // folder in the data folder
+	Then membership `json:"then"` // of the new node
+}
+
+const folderMoveFile = "removal.json"
+
+// errForeignMessages means that a new node has a message log from before. The queues of the cluster that it joins would
+// take those records for their own.
+var errForeignMessages = errors.New("the message log belongs to another broker than the cluster that this node joins")
+
+// mustJoinAsNew reports whether an error means that the cluster has continued without this node, which can only join it
+// as a new node.
+func mustJoinAsNew(why error) bool {
+	return errors.Is(why, cluster.ErrRecovered) || errors.Is(why, errForgotten) || errors.Is(why, errForeignMessages)
+}
+
+// quarantineFolder moves the data of a node that was left behind to a separate folder, and prepares the node to join
+// its cluster as a new one.
+func (n *Node) quarantineFolder() error {
+	dir := n.Settings().DataDir
+	said, err := readMembership(dir)
+	if err != nil {
+		return err
+	}
+	others, err := consensus.PeerAddresses(dir)
+	if err != nil {
+		return err
+	}
+	then := membership{Role: said.Role}
+	for _, address := range others {
+		then.Join = append(then.Join, address)
+	}
+	slices.Sort(then.Join)
+	then.Join = append(then.Join, said.Join...)
+	return n.moveFolder(then)
+}
+
+// formerPrefix begins the names of the folders with data that was set aside.
+const formerPrefix = "former-"
+
+// Former implements mgmt.Application.
+func (n *Node) Former() (folders []string) {
+	dir := n.Settings().DataDir
+	entries, _ := os.ReadDir(dir) // a folder that cannot be read has nothing to show
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), formerPrefix) {
+			folders = append(folders, filepath.Join(dir, e.Name()))
+		}
+	}
+	return folders
+}
+
+// moveFolder moves the node's contents to a new folder, and gives the new node a membership.
+func (n *Node) moveFolder(then membership) error {
+	dir, name := n.Settings().DataDir, formerPrefix+time.Now().UTC().Format("20060102-150405")
+	r := folderMove{To: name, Then: then}
+	for i := 2; slices.Contains(n.Former(), filepath.Join(dir, r.To)); i++ {
+		r.To = fmt.Sprint(name, "-", i)
+	}
+	data, err := json.Marshal(r)
+	if err == nil {
+		err = cluster.WriteFile(filepath.Join(dir, folderMoveFile), data)
+	}
+	if err == nil {
+		err = n.finishFolderMove()
+	}
+	if err != nil {
+		return fmt.Errorf("set the node's former data aside: %w", err)
+	}
+	return nil
+}
+
+// finishFolderMove completes the pending removal, if there is one.
+func (n *Node) finishFolderMove() error {
+	dir := n.Settings().DataDir
+	data, err := os.ReadFile(filepath.Join(dir, folderMoveFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var r folderMove
+	if err == nil {
+		err = json.Unmarshal(data, &r)
+	}
+	if err != nil {
+		return fmt.Errorf("read which data are to be set aside: %w", err)
+	}
+	to := filepath.Join(dir, r.To)
+	if err := os.MkdirAll(to, 0o700); err != nil {
+		return err
+	}
+	for _, name := range contents {
+		if _, err := os.Lstat(filepath.Join(to, name)); err == nil {
+			continue // already moved; a file of this name now belongs to the new node
+		}
+		err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if err := consensus.Recover(to); err != nil && InCluster(to) { // so that a broker can be started on it
+		n.log.Warn("former data not usable as a cluster of its own", "folder", to, "reason", err)
+	}
+	if err := r.Then.write(dir); err != nil {
+		return err
+	}
+	n.log.Warn("continuing as a new node, former data kept", "folder", to)
+	return cluster.RemoveFile(filepath.Join(dir, folderMoveFile))
+}

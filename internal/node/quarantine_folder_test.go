@@ -1,0 +1,47 @@
+package node
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/logging"
+)
+
+// A node that is killed while it sets its data aside resumes from any point, and keeps the new node's files.
+func TestSetAsideAgain(t *testing.T) {
+	for done := range len(contents) + 1 {
+		dir := t.TempDir()
+		n := newNode(local(dir), logging.New())
+		for _, name := range contents {
+			must(t, os.WriteFile(filepath.Join(dir, name), []byte("{}"), 0o600))
+		}
+		removal := []byte(`{"to":"former","then":{"join":["mq1:25672"]}}`)
+		must(t, cluster.WriteFile(filepath.Join(dir, folderMoveFile), removal),
+			os.Mkdir(filepath.Join(dir, "former"), 0o700))
+		for _, name := range contents[:done] {
+			must(t, os.Rename(filepath.Join(dir, name), filepath.Join(dir, "former", name)))
+		}
+		if done == len(contents) {
+			must(t, membership{Join: []string{"mq1:25672"}}.write(dir))
+		}
+		must(t, n.finishFolderMove(), n.finishFolderMove())
+		left, err := os.ReadDir(dir)
+		must(t, err)
+		if len(left) != 2 || left[0].Name() != "former" || left[1].Name() != membershipFile {
+			t.Errorf("after %d files the data folder has %v", done, left)
+		}
+		said, err := readMembership(dir)
+		must(t, err)
+		if !slices.Equal(said.Join, []string{"mq1:25672"}) {
+			t.Errorf("the new node joins %v", said.Join)
+		}
+		for _, name := range contents {
+			if b, err := os.ReadFile(filepath.Join(dir, "former", name)); string(b) != "{}" {
+				t.Errorf("after %d files %s is not kept: %q, %v", done, name, b, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/config"
+)
+
+// seeds are the result of discovery: the addresses at which the nodes of a cluster may be.
+type seeds struct {
+	addresses []string // without duplicates
+	founder   string   // address of the node that founds the cluster if there is none; "" if absent or unsure is set
+	unsure    error
+	least     int // number of nodes that must have found each other before a cluster is founded
+}
+
+// A seedSearch is the state of repeated discovery. It lasts until there is a cluster.
+type seedSearch struct {
+	last []string // addresses from the last attempt
+	same int      // number of consecutive attempts before it with the same result
+}
+
+// found records the result of an attempt, and returns the number of consecutive attempts before it with the same
+// result.
+func (s *seedSearch) found(addresses []string) int {
+	s.same++
+	if !slices.Equal(addresses, s.last) {
+		s.last, s.same = addresses, 0
+	}
+	return s.same
+}
+
+// findSeeds discovers the addresses of other nodes: those that the operator has named, and those from the settings.
+func (m *member) findSeeds(ctx context.Context, s *seedSearch) (seeds, error) {
+	if m.settings.ByPods() {
+		return m.pods(ctx, s)
+	}
+	entries := slices.Concat(m.membership.Join, m.settings.Seeds)
+	found, err := cluster.Discover(ctx, net.DefaultResolver, entries, config.ClusterPort)
+	if err != nil || len(found) == 0 {
+		return seeds{}, err
+	}
+	p, same := seeds{addresses: found, founder: found[0], least: m.settings.Size}, s.found(found)
+	if m.settings.ByDNS() && inPod() && m.net.Self().Cluster == (cluster.ID{}) {
+		founder, err := cluster.FirstOf(ctx, net.DefaultResolver, found, m.settings.Pods.First)
+		if err == nil || same < m.settings.Patience { // some networks never answer reverse lookups
+			p.founder, p.unsure = founder, err
+		}
+	}
+	return p, nil
+}
+
+// inPod reports whether the node runs in a pod: Kubernetes gives each pod the address of its API server.
+func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
+
+// pods asks Kubernetes for the addresses of the other nodes.
+//
+// More than half of the pods must be present before one of them founds a cluster. So a pod that has lost its disk finds
+// a member of the existing cluster, provided that this still has a majority.
+func (m *member) pods(ctx context.Context, s *seedSearch) (p seeds, err error) {
+	pods, err := m.kubernetes().Pods(ctx)
+	if err != nil {
+		return p, err
+	}
+	_, port, err := net.SplitHostPort(m.net.Addr().String()) // all pods have the same settings
+	if err != nil {
+		return p, err
+	}
+	for _, pod := range pods {
+		p.addresses = append(p.addresses, net.JoinHostPort(pod.IP, port))
+	}
+	if len(m.membership.Join) > 0 {
+		// The error is ignored: these nodes may have moved.
+		named, _ := cluster.Discover(ctx, net.DefaultResolver, m.membership.Join, config.ClusterPort)
+		p.addresses = append(p.addresses, named...)
+	} else if founder, ok := cluster.Founder(pods, m.settings.Pods.First); ok {
+		p.founder = net.JoinHostPort(founder.IP, port)
+	}
+	p.least = max(m.settings.Size, len(pods))/2 + 1
+	// The second pod may not be started until this one is ready.
+	if s.found(p.addresses) >= m.settings.Patience && len(pods) == 1 {
+		p.least = 1
+	}
+	return p, nil
+}
+
+func (m *member) kubernetes() *cluster.Kubernetes {
+	k := &m.settings.Pods
+	return &cluster.Kubernetes{URL: k.URL(), Service: k.Service, Token: k.Token, Namespace: k.Namespace,
+		CA: k.CA(), Cert: k.Cert, Key: k.Key, Insecure: k.Insecure}
+}
+
+// missing returns an error that describes the founder that the node is waiting for.
+func (p *seeds) missing() error {
+	if p.unsure != nil {
+		return fmt.Errorf("founding node not known yet: %w", p.unsure)
+	}
+	if p.founder == "" {
+		return errors.New("no pod that may found a cluster yet: the first of a StatefulSet, or the service's only one")
+	}
+	return fmt.Errorf("the node at %s has founded no cluster yet", p.founder)
+}

@@ -1,0 +1,267 @@
+package mirror
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+)
+
+// A IndexMap maps the entries of a queue to their places in the node's message log. The log's numbers rise and are
+// never used again, while a mirror may have to forget its last entries and take others with the same indexes. So
+// entries lie in the log in runs; within a run, number and index differ by a constant.
+//
+// Each run begins with a mark in the log, which has a number of its own and contains the epoch and index of the next
+// entry. A restart restores the runs from the marks. A queue that is not shared (see Decision.Shared) needs no marks:
+// there the number of an entry is its index, and its epoch is 1.
+type IndexMap struct {
+	runs []mappedRun
+	last Index  // last entry
+	next uint64 // lowest number that was never used
+	cut  bool   // the next entry begins a new run, even in the same epoch
+	dead []DeadRange
+}
+
+// A mappedRun is the beginning of a run in the log.
+type mappedRun struct {
+	Run
+	number uint64 // of the entry First
+}
+
+// A Mark is the record at the beginning of a run in the log.
+type Mark struct {
+	Number uint64
+	Run
+}
+
+// A DeadRange is a range of numbers without live entries: the entries were forgotten, or it is the mark of an empty
+// run.
+type DeadRange struct {
+	From, To uint64
+	after    uint64 // number to be stored before they are settled: until then a restart needs them
+}
+
+// OpenIndexMap returns the journal of a log with these marks, in order. first is the lowest number that is not settled,
+// and last the highest number ever used.
+func OpenIndexMap(marks []Mark, first, last uint64) *IndexMap {
+	j := &IndexMap{next: last + 1}
+	if len(marks) == 0 || first < marks[0].Number { // else the epochs before the first mark are unknown
+		j.runs = []mappedRun{{unshared[0], 1}}
+	}
+	for _, m := range marks {
+		j.last = j.Index(m.Number - 1)
+		j.begin(m)
+	}
+	j.last = j.Index(last)
+	return j
+}
+
+// Last returns the last entry.
+func (j *IndexMap) Last() Index { return j.last }
+
+// Epoch returns the epoch of the last run, to which new entries of the queue's own belong.
+func (j *IndexMap) Epoch() Epoch { return j.runs[len(j.runs)-1].Epoch }
+
+// Runs returns the epochs of the entries.
+func (j *IndexMap) Runs() []Run {
+	if len(j.runs) == 1 && j.runs[0].Run == unshared[0] {
+		return unshared
+	}
+	runs := make([]Run, len(j.runs))
+	for i, r := range j.runs {
+		runs[i] = r.Run
+	}
+	return runs
+}
+
+// Marks returns the marks of the runs. A log that has never been shared has a run without a mark.
+func (j *IndexMap) Marks() (marks []Mark) {
+	for _, r := range j.runs {
+		if r.number > 1 {
+			marks = append(marks, Mark{r.number - 1, r.Run})
+		}
+	}
+	return marks
+}
+
+// LogInfo returns the length and the epochs of the log's stored part, which ends with the entry stored. The last run is
+// empty if the log is level with the start of a later epoch than that of its last entry.
+func (j *IndexMap) LogInfo(stored Index) LogInfo {
+	runs := history(j.Runs())
+	runs.cut(stored + 1)
+	return LogInfo{Runs: runs, Last: stored}
+}
+
+// CaughtUp records that the log has all that the leader of epoch e has. top is the highest number in the log. If Level
+// returns a mark, the mark must be appended to the log.
+//
+// A restart then finds the epoch, and the log's length even if the last entries have no records.
+func (j *IndexMap) CaughtUp(e Epoch, top uint64) (mark Mark, needed bool) {
+	j.cut = j.cut || top < j.Number(j.last)
+	return j.Begin(e)
+}
+
+// Reset forgets all entries. The mark must be appended to the log.
+func (j *IndexMap) Reset() Mark {
+	j.last, j.cut = 0, true
+	mark, _ := j.Begin(unshared[0].Epoch)
+	return mark
+}
+
+// Extend makes room for the entries behind the last one up to last, made in epoch e (0: as in Message.Of). If it
+// returns a mark, the mark must be appended to the log first. Settled entries among them leave their numbers unused.
+func (j *IndexMap) Extend(e Epoch, last Index) (mark Mark, needed bool) {
+	mark, needed = j.Begin(cmp.Or(e, j.Epoch()))
+	if needed {
+		j.last = last
+		j.next = j.Number(last) + 1
+		return mark, true
+	}
+	j.next += uint64(last - j.last)
+	j.last = last
+	return Mark{}, false
+}
+
+// Begin begins a run of epoch e behind the last entry, unless the log is in one. The mark must be appended to the log.
+// The leader of a shared queue calls it before it appends anything.
+func (j *IndexMap) Begin(e Epoch) (mark Mark, needed bool) {
+	if !j.cut && j.Epoch() == e {
+		return Mark{}, false
+	}
+	mark = Mark{j.next, Run{e, j.last + 1}}
+	j.begin(mark)
+	return mark, true
+}
+
+func (j *IndexMap) begin(m Mark) {
+	// The end of the last run, from the new run's first index on, is void. If nothing is left of it, so is its mark.
+	for n := len(j.runs); n > 0; n = len(j.runs) {
+		r := &j.runs[n-1]
+		if r.First < m.First {
+			if from := r.number + uint64(m.First-r.First); from < m.Number {
+				j.dead = append(j.dead, DeadRange{from, m.Number - 1, m.Number})
+			}
+			break
+		}
+		if r.number > 1 && (n > 1 || m.First > 1) {
+			j.dead = append(j.dead, DeadRange{r.number - 1, m.Number - 1, m.Number})
+		} else if m.Number > 1 { // nothing is left
+			j.dead = append(j.dead, DeadRange{1, m.Number - 1, m.Number})
+		}
+		j.runs = j.runs[:n-1]
+	}
+	j.runs = append(j.runs, mappedRun{m.Run, m.Number + 1})
+	j.next, j.cut = max(j.next, m.Number+1), false
+}
+
+// Truncate forgets the entries behind last.
+func (j *IndexMap) Truncate(last Index) {
+	if last < j.last {
+		j.last, j.cut = last, true
+	}
+}
+
+// WriteFailed notes that the log has forgotten all that it had not stored, perhaps with a mark. The entries keep their
+// places.
+func (j *IndexMap) WriteFailed() { j.cut = true }
+
+// Number returns the place of entry i.
+func (j *IndexMap) Number(i Index) uint64 {
+	k := sort.Search(len(j.runs), func(k int) bool { return j.runs[k].First > i }) - 1
+	if k < 0 {
+		return 0 // settled long ago
+	}
+	return j.runs[k].number + uint64(i-j.runs[k].First)
+}
+
+// Index returns the last entry at number or before it.
+func (j *IndexMap) Index(number uint64) Index {
+	k := sort.Search(len(j.runs), func(k int) bool { return j.runs[k].number > number }) - 1
+	if k < 0 {
+		if len(j.runs) > 0 {
+			return j.runs[0].First - 1
+		}
+		return 0
+	}
+	i := j.runs[k].First + Index(number-j.runs[k].number)
+	if k+1 < len(j.runs) {
+		i = min(i, j.runs[k+1].First-1)
+	}
+	return i
+}
+
+// Entry returns the entry at number; ok is false if there is none, or none any more.
+func (j *IndexMap) Entry(number uint64) (i Index, ok bool) {
+	i, n := j.Span(number, number)
+	return i, n > 0
+}
+
+// Span returns the entry at number, and how many consecutive entries lie from there up to the number to: 0 if there
+// is no entry at number, or none any more.
+func (j *IndexMap) Span(number, to uint64) (i Index, n uint64) {
+	k := sort.Search(len(j.runs), func(k int) bool { return j.runs[k].number > number }) - 1
+	if k < 0 || number > j.end(k) {
+		return 0, 0
+	}
+	i = j.runs[k].First + Index(number-j.runs[k].number)
+	last := j.last
+	if k+1 < len(j.runs) {
+		last = min(last, j.runs[k+1].First-1)
+	}
+	if i > last {
+		return 0, 0
+	}
+	return i, min(uint64(last-i), min(to, j.end(k))-number) + 1
+}
+
+// end returns the last number of run k. Its entries may end before the next run's first index, if those between are
+// settled.
+func (j *IndexMap) end(k int) uint64 {
+	if k+1 < len(j.runs) {
+		return j.runs[k+1].number - 2 // before its mark
+	}
+	return j.next - 1
+}
+
+// Numbers calls yield for the places of the entries in r, which may be several ranges.
+func (j *IndexMap) Numbers(r Range, yield func(from, to uint64)) {
+	r.To = min(r.To, j.last)
+	for k, p := range j.runs {
+		from, to := max(r.From, p.First), r.To
+		if k+1 < len(j.runs) {
+			to = min(to, j.runs[k+1].First-1)
+		}
+		if from > to {
+			continue
+		}
+		a, b := p.number+uint64(from-p.First), min(p.number+uint64(to-p.First), j.end(k))
+		if a <= b {
+			yield(a, b)
+		}
+	}
+}
+
+// Plain reports whether Stored has nothing to do for any argument: the log is one run.
+func (j *IndexMap) Plain() bool { return len(j.runs) == 1 && len(j.dead) == 0 }
+
+// Stored returns the numbers that may be settled now that the log has stored all up to number. Marks before the run of
+// the oldest live entry are not needed any more.
+func (j *IndexMap) Stored(number uint64, oldest Index) []DeadRange {
+	k := sort.Search(len(j.runs), func(k int) bool { return j.runs[k].First > oldest }) - 1
+	for k = min(k, len(j.runs)-1); k > 0 && j.runs[k].number-1 > number; k-- {
+	}
+	var out []DeadRange
+	if k > 0 {
+		// One settlement for all: a crash may keep a later one and lose an earlier one, and without the marks a restart
+		// would restore truncated entries.
+		out = append(out, DeadRange{From: 1, To: j.runs[k].number - 2})
+		j.runs = slices.Delete(j.runs, 0, k)
+	}
+	j.dead = slices.DeleteFunc(j.dead, func(v DeadRange) bool {
+		if v.after <= number {
+			out = append(out, v)
+			return true
+		}
+		return false
+	})
+	return out
+}

@@ -1,0 +1,34 @@
+package replica
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+)
+
+// A call of the Host that waits delays no other part's, and each part's calls keep their order.
+func TestErrandsWaitForNoOtherPart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const parts = 1000
+		r := New(Options{})
+		var all sync.WaitGroup
+		all.Add(parts)
+		for range parts {
+			p, first := &replica{r: r}, false
+			p.callHost(func() {
+				all.Done()
+				all.Wait()
+				first = true
+			})
+			p.callHost(func() {
+				if !first {
+					t.Error("the second call came first")
+				}
+			})
+		}
+		r.tasks.Wait()
+		if e := &r.callbacks; e.of != nil || e.starting != nil {
+			t.Errorf("left over: %v, %v", e.of, e.starting)
+		}
+	})
+}

@@ -1,0 +1,522 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A base is the log of one queue on this node: a *store.Queue or a *ram.Log.
+type base interface {
+	queue.Log
+	Live() []store.Range
+	First(from uint64) (seq uint64, ok bool)
+	Deliveries(yield func(seq uint64, deliveries uint32))
+	Timed() []store.Timed
+}
+
+// A localLog is the entries of a queue in this node's log. The part's runner owns it. While the queue uses the
+// directLog, its runner has base, timed and ledger.
+type localLog struct {
+	base     base
+	disk     *store.Queue // the base, if it is on disk
+	indexMap mirror.IndexMap
+
+	top        uint64 // highest number that the base was given
+	safe       uint64 // last number with a known outcome
+	failedUpTo uint64 // last number that has failed, or will
+	after      uint64 // entries behind after up to upTo have no messages, and all settlements before them are stored
+	upTo       uint64
+
+	dirty        bool // the base has something to submit
+	emptyTail    bool // the last entries have no messages, so that the base reports nothing for them
+	volatile     bool
+	chained      bool
+	expires      bool // some messages may expire
+	timed        bool // some have store.FlagTimed
+	deduplicates bool // the queue has stored ids, see mirror.Group.Firm
+	found        *store.Found
+	arena        amqp.Arena // for nodes that keep the entries in memory
+}
+
+// open opens the log, and makes the part's group from it.
+func (p *replica) open(w *work) {
+	lo, r, alone := &p.local, p.r, false
+	var committed, recent mirror.Index
+	if r.opt.Store == nil {
+		lo.base, lo.indexMap = r.opt.RAM.Log(uint64(p.id)), *mirror.OpenIndexMap(nil, 0, 0)
+	} else {
+		q := r.opt.Store.Queue(uint64(p.id))
+		lo.base, lo.disk = q, q
+		var marks []mirror.Mark
+		for _, m := range q.Marks() {
+			run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
+			marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
+		}
+		first, _ := q.First(1)
+		if missing := q.Missing(); len(missing) > 0 {
+			first = min(first, missing[0].From)
+		}
+		last := q.Last()
+		lo.indexMap, lo.top, lo.safe = *mirror.OpenIndexMap(marks, first, last), last, last
+		r.mu.RLock()
+		d := r.decisions[p.id]
+		r.mu.RUnlock()
+		alone = d != nil && !d.Shared
+		if whole := q.Whole(); whole < last && !alone { // without mirrors there is no better copy
+			// The mark is written at once, because the janitor may soon remove the segment that shows the torn write.
+			lo.indexMap.Truncate(lo.indexMap.Index(whole))
+			runs := lo.indexMap.LogInfo(lo.indexMap.Last()).Runs
+			lo.begin(runs[len(runs)-1].Epoch)
+		}
+		found := q.Recovered()
+		committed = lo.indexMap.Index(found.Delivered) // see part.append
+		if found.Recent != 0 {
+			recent = lo.indexMap.Index(found.Recent-1) + 1
+		}
+		if found.Messages > 0 {
+			lo.expires, lo.timed = found.Expires, len(found.Timed) > 0
+			isRecord := func(t store.Timed) bool { return t.Expires == queue.LedgerTime }
+			lo.deduplicates = slices.ContainsFunc(found.Timed, isRecord)
+			if d == nil || !d.Shared { // a mirror has no use for it, and it may be large
+				lo.found = &found
+			}
+		}
+	}
+	lo.handle(p)
+	p.group, p.opened = *mirror.NewGroup(r.self, &r.opt.Mirror, lo.indexMap.Runs(), lo.indexMap.Last()), true
+	if alone && lo.found != nil {
+		p.group.Undelivered(mirror.Index(lo.found.Delivered))
+	}
+	p.findDamage(alone)
+	p.group.Inherit(lo.oldest(), committed, recent)
+}
+
+// handle makes the base report to h.
+func (lo *localLog) handle(h store.Handler) {
+	f := store.FlushSync
+	if lo.volatile {
+		f = store.FlushInterval
+	}
+	lo.base.Handle(h, f)
+}
+
+// chain makes the disk store nothing behind a gap. Only then the log knows up to where it is complete.
+func (lo *localLog) chain() {
+	if !lo.chained && lo.disk != nil {
+		lo.chained = true
+		lo.disk.Chain()
+	}
+}
+
+// begin begins a run of entries of epoch e, unless the log is in one.
+func (lo *localLog) begin(e mirror.Epoch) {
+	lo.chain()
+	if mark, needed := lo.indexMap.Begin(e); needed {
+		lo.mark(mark)
+	}
+}
+
+// caughtUp records that the log has all that the leader of epoch e has.
+func (lo *localLog) caughtUp(e mirror.Epoch) {
+	lo.chain()
+	if mark, needed := lo.indexMap.CaughtUp(e, lo.top); needed {
+		lo.mark(mark)
+	}
+}
+
+func (lo *localLog) mark(m mirror.Mark) {
+	if lo.disk == nil {
+		return // marks are for a restart
+	}
+	rec := markRecord(m)
+	lo.disk.Message(&rec)
+	lo.top, lo.dirty = m.Number, true
+}
+
+func markRecord(m mirror.Mark) store.Message {
+	return store.Message{Seq: m.Number, Flags: store.FlagMark, Expires: int64(m.First), Deliveries: uint32(m.Epoch)}
+}
+
+// hold takes a reference for each of entries, which lie in a link's buffer. That holds much else too, so entries that
+// stay in memory are copied out of it.
+func (lo *localLog) hold(entries []store.Message) {
+	for i := range entries {
+		m := &entries[i]
+		if lo.disk != nil {
+			m.Memory.(*amqp.Buffer).Retain(1)
+			continue
+		}
+		b, room := lo.arena.Take(len(m.Address)+len(m.Props)+len(m.Body), nil)
+		m.Memory = b
+		for _, part := range []*[]byte{&m.Address, &m.Props, &m.Body} {
+			n := copy(room, *part)
+			*part, room = room[:n:n], room[n:]
+		}
+	}
+}
+
+// append appends entries up to last of epoch e, whose numbers are indexes. It takes over one reference of each.
+//
+// The same commit records how far the log is committed, for mirror.Group.Inherit. A shared log uses the store's
+// delivery position for that: its deliveries are tracked by claims.
+func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Message) {
+	lo := &p.local
+	if p.group.Torn() {
+		release(entries)
+		return
+	}
+	lo.chain()
+	if lo.disk != nil {
+		lo.disk.Delivered(lo.indexMap.Number(min(p.group.Committed(), p.group.LastStored())))
+	}
+	if mark, needed := lo.indexMap.Extend(e, last); needed {
+		lo.mark(mark)
+	}
+	shift := lo.indexMap.Number(last) - uint64(last)
+	for i := range entries {
+		m := &entries[i]
+		m.Seq += shift
+		m.Origin = store.Origin{}       // it belongs to another node's log, which may restart alone
+		m.Flags &^= store.FlagTransient // a mirror keeps what its leader keeps
+		lo.expires = lo.expires || m.Expires != 0
+		lo.notice(m)
+		lo.base.Message(m)
+		lo.top = m.Seq
+	}
+	lo.dirty = true
+	lo.emptyTail = len(entries) == 0 || entries[len(entries)-1].Seq < lo.indexMap.Number(last)
+}
+
+// notice records the kind of a message that is appended.
+func (lo *localLog) notice(m *store.Message) {
+	if queue.IsFirm(m) { // the queue of transactions has no ledger, and acts on all records that it finds
+		lo.deduplicates = true
+	}
+	if m.Flags&store.FlagTimed != 0 {
+		lo.timed = true
+		if m.Expires == queue.LedgerTime {
+			lo.deduplicates = true
+		}
+	}
+}
+
+// settle settles the entries in r.
+func (lo *localLog) settle(r mirror.Range) {
+	lo.indexMap.Numbers(r, lo.base.Settle)
+	lo.dirty = true
+}
+
+// setCounts sets the tries of entries.
+func (lo *localLog) setCounts(list []mirror.DeliveryCount) {
+	for _, t := range list {
+		lo.indexMap.Numbers(mirror.Range{From: t.Entry, To: t.Entry}, func(number, _ uint64) {
+			lo.base.SetDeliveries(number, t.Count)
+			lo.dirty = true
+		})
+	}
+}
+
+// replaceCounts replaces the tries of all entries up to last: those that are not in list have none.
+func (lo *localLog) replaceCounts(last mirror.Index, list []mirror.DeliveryCount) {
+	had := map[mirror.Index]uint32{}
+	for _, t := range lo.counts(last) {
+		had[t.Entry] = t.Count
+	}
+	var news []mirror.DeliveryCount
+	for _, t := range list {
+		if had[t.Entry] != t.Count {
+			news = append(news, t)
+		}
+		delete(had, t.Entry)
+	}
+	for i := range had {
+		news = append(news, mirror.DeliveryCount{Entry: i})
+	}
+	lo.setCounts(news)
+}
+
+// counts returns the tries of the entries up to last.
+func (lo *localLog) counts(last mirror.Index) (out []mirror.DeliveryCount) {
+	lo.base.Deliveries(func(number uint64, n uint32) {
+		if i, ok := lo.indexMap.Entry(number); ok && i <= last && n > 0 {
+			out = append(out, mirror.DeliveryCount{Entry: i, Count: n})
+		}
+	})
+	return out
+}
+
+// keepOnly settles all entries up to last except ranges, which are in order.
+func (lo *localLog) keepOnly(last mirror.Index, ranges []mirror.Range) {
+	next := mirror.Index(1)
+	for _, r := range ranges {
+		if next < r.From {
+			lo.settle(mirror.Range{From: next, To: r.From - 1})
+		}
+		next = r.To + 1
+	}
+	if next <= last {
+		lo.settle(mirror.Range{From: next, To: last})
+	}
+}
+
+// live returns the live entries up to last.
+func (lo *localLog) live(last mirror.Index) (out []mirror.Range) {
+	for _, r := range lo.base.Live() {
+		for from := r.From; from <= r.To; {
+			i, n := lo.indexMap.Span(from, r.To)
+			if n > 0 && i <= last {
+				to := min(i+mirror.Index(n)-1, last)
+				if k := len(out); k > 0 && out[k-1].To+1 == i {
+					out[k-1].To = to
+				} else {
+					out = append(out, mirror.Range{From: i, To: to})
+				}
+			}
+			from += max(n, 1)
+		}
+	}
+	return out
+}
+
+// forget forgets all entries. A mark records that for a restart, because the messages are settled only when the mark is
+// stored.
+func (lo *localLog) forget() {
+	if lo.indexMap.Last() == 0 && len(lo.missing()) == 0 {
+		return
+	}
+	if lo.disk == nil {
+		lo.base.Settle(1, lo.top)
+	}
+	lo.chain()
+	lo.mark(lo.indexMap.Reset())
+	lo.dirty, lo.emptyTail = true, true
+}
+
+// adopt takes over the entries of a directLog, and returns the last one.
+func (lo *localLog) adopt() mirror.Index {
+	lo.top = lo.base.Last()
+	if last := mirror.Index(lo.top); last > lo.indexMap.Last() {
+		lo.indexMap.Extend(lo.indexMap.Epoch(), last)
+	}
+	lo.expires = true // perhaps
+	return lo.indexMap.Last()
+}
+
+// oldest returns the first entry that is not settled.
+func (lo *localLog) oldest() mirror.Index {
+	for from := uint64(1); ; from++ {
+		n, ok := lo.base.First(from)
+		if !ok {
+			return lo.indexMap.Last()
+		}
+		if i, ok := lo.indexMap.Entry(n); ok {
+			return i
+		}
+		from = n
+	}
+}
+
+func (lo *localLog) submit() {
+	if lo.dirty {
+		lo.dirty = false
+		lo.base.Submit()
+		if !lo.arena.Empty() {
+			if _, some := lo.base.First(1); !some {
+				lo.arena.Shrink()
+			}
+		}
+	}
+}
+
+// stored is called when the base has stored all up to number.
+func (p *replica) stored(number uint64, w *work) {
+	lo := &p.local
+	lo.safe = max(lo.safe, number)
+	if lo.safe >= lo.after {
+		lo.safe = max(lo.safe, lo.upTo)
+	}
+	number = lo.safe
+	last, oldest := lo.indexMap.Index(number), mirror.Index(0)
+	// In a damaged log the oldest entry may be a missing one, and a lost mark makes entries look truncated.
+	if _, damaged := p.group.Damage(); !damaged && !lo.indexMap.Plain() {
+		oldest = lo.oldest()
+		for _, v := range lo.indexMap.Stored(number, oldest) {
+			lo.base.Settle(v.From, v.To)
+			lo.dirty = true
+		}
+	}
+	p.group.Stored(p.r.now(), last, oldest, &w.out)
+	p.applyEffects(w)
+	p.readStored(w)
+}
+
+// awaitSettled asks for an event when the last entries are stored, if they have no messages: such entries stand for the
+// settlements before them.
+func (p *replica) awaitSettled() {
+	lo := &p.local
+	if !lo.emptyTail {
+		return
+	}
+	lo.emptyTail = false
+	top, last := lo.top, lo.indexMap.Number(lo.indexMap.Last())
+	lo.base.Sync(func(err error) {
+		kind := settled
+		if err != nil {
+			kind = unsettled
+		}
+		p.post(event{kind: kind, top: top, number: last})
+	})
+}
+
+func (p *replica) settled(top, last uint64, w *work) {
+	p.local.after, p.local.upTo = top, last
+	p.stored(p.local.safe, w)
+}
+
+// sync calls done when all settlements of a leader's queue are as safe as a committed message. An entry without a
+// message does that: a node that acknowledges it has stored all settlements before it.
+func (p *replica) sync(ev *event, w *work) {
+	switch l := p.log; {
+	case ev.log != l:
+		ev.done(queue.ErrCeased)
+	case l.phase.Load() == phaseEnded:
+		ev.done(errClosed)
+	case !p.decision.CanConfirm:
+		p.local.base.Sync(ev.done) // see log.makeDo
+	default:
+		last := mirror.Index(ev.number)
+		l.waiters = append(l.waiters, syncWaiter{last, ev.done})
+		p.group.Appended(p.r.now(), mirror.Batch{Last: last, Of: p.local.indexMap.Epoch()}, &w.out)
+		p.applyEffects(w)
+		p.append(p.local.indexMap.Epoch(), last, nil)
+	}
+}
+
+// failed is called when the base has forgotten all up to number that was not stored. Later entries share that fate.
+func (p *replica) failed(number uint64, w *work) {
+	if number > p.local.failedUpTo {
+		p.writeFailed(w)
+	}
+}
+
+func (p *replica) writeFailed(w *work) {
+	lo := &p.local
+	lo.failedUpTo, lo.safe = lo.top, max(lo.safe, lo.top)
+	lo.indexMap.WriteFailed()
+	if lo.disk != nil {
+		lo.disk.Mend()
+	}
+	if lo.deduplicates {
+		p.group.SetDeduplicated()
+	}
+	p.group.WriteFailed(p.r.now(), lo.indexMap.Last(), &w.out)
+	p.applyEffects(w)
+	p.readStored(w)
+	p.r.watchdog.awaitWritable(p)
+}
+
+// Durable implements store.Handler.
+func (p *replica) Durable(upTo uint64) { p.post(event{kind: stored, number: upTo}) }
+
+// Failed implements store.Handler.
+func (p *replica) Failed(upTo uint64, err error) {
+	p.r.opt.Log.Debug("mirrored queue: messages not stored", "queue", p.id, "error", err)
+	p.post(event{kind: failed, number: upTo})
+}
+
+// recovered returns the state with which a queue begins, if messages up to delivered may have been at clients.
+func (lo *localLog) recovered(delivered mirror.Index) (found store.Found) {
+	found.Delivered = uint64(delivered)
+	found.Messages, found.Bytes = lo.count(1, uint64(lo.indexMap.Last()))
+	if found.Messages > 0 {
+		found.Expires = lo.expires
+		if lo.timed {
+			found.Timed = lo.entries(lo.base.Timed())
+		}
+	}
+	return found
+}
+
+// count returns the number of live entries from from to to, and the bytes of their content.
+func (lo *localLog) count(from, to uint64) (n int, bytes int64) {
+	lo.indexMap.Numbers(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, func(from, to uint64) {
+		k, b := lo.base.Count(from, to)
+		n, bytes = n+k, bytes+b
+	})
+	return n, bytes
+}
+
+// entries returns the times that belong to entries, with indexes in place of numbers.
+func (lo *localLog) entries(times []store.Timed) []store.Timed {
+	out := times[:0]
+	for _, t := range times {
+		if i, ok := lo.indexMap.Entry(t.Seq); ok {
+			out = append(out, store.Timed{Seq: uint64(i), Expires: t.Expires})
+		}
+	}
+	return out
+}
+
+// read reads the live entries in r, lowest first, at least one if there is any. Their numbers are indexes.
+func (lo *localLog) read(r mirror.Range, maxBytes int, done func([]store.Message, error)) {
+	lo.readFrom(lo.base, r, maxBytes, done)
+}
+
+// readFrom is read through a source that stands for the base.
+func (lo *localLog) readFrom(source queue.Source, r mirror.Range, maxBytes int, done func([]store.Message, error)) {
+	type stretch struct {
+		from, to uint64
+		first    mirror.Index
+	}
+	var all []stretch
+	lo.indexMap.Numbers(r, func(from, to uint64) {
+		if _, some := lo.base.First(from); some {
+			i, _ := lo.indexMap.Entry(from)
+			all = append(all, stretch{from, to, i})
+		}
+	})
+	var next func()
+	next = func() {
+		if len(all) == 0 {
+			done(nil, nil)
+			return
+		}
+		s := all[0]
+		all = all[1:]
+		source.Read(s.from, s.to, maxBytes, func(list []store.Message, err error) {
+			if err == nil && len(list) == 0 {
+				next()
+				return
+			}
+			for i := range list {
+				list[i].Seq = uint64(s.first) + list[i].Seq - s.from
+			}
+			done(list, err)
+		})
+	}
+	next()
+}
+
+// readEach is like read, for the entries with the given indexes, which are ascending.
+func (lo *localLog) readEach(indexes []uint64, maxBytes int, done func([]store.Message, error)) {
+	var numbers, there []uint64
+	for _, i := range indexes {
+		lo.indexMap.Numbers(mirror.Range{From: mirror.Index(i), To: mirror.Index(i)}, func(number, _ uint64) {
+			numbers, there = append(numbers, number), append(there, i)
+		})
+	}
+	lo.base.ReadEach(numbers, maxBytes, func(list []store.Message, err error) {
+		k := 0
+		for i := range list {
+			for numbers[k] != list[i].Seq {
+				k++
+			}
+			list[i].Seq = there[k]
+		}
+		done(list, err)
+	})
+}
