@@ -29,6 +29,7 @@ check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod
 	go test -count=1 ./internal/test/tree
 	go test -count=1 -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
 	go mod tidy -diff
+	go mod tidy -C tools -diff
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build ./cmd/warren ./cmd/mqctl
 
 # It reads what this version of Go writes. As a program it needs no network, which 'go run' with a version asks each time.
@@ -40,6 +41,7 @@ lint: go $(STATICCHECK) ## gofmt, go vet and staticcheck
 	  [ -z "$$unformatted" ] || { echo "gofmt these files:"; echo "$$unformatted"; exit 1; }
 	go vet ./...
 	$(STATICCHECK) ./...
+	cd tools && go vet ./... && ../$(STATICCHECK) ./...
 
 build: go ## bin/warren, the broker, bin/mqctl, its command line, and links with RabbitMQ's names for them
 	@mkdir -p bin
@@ -52,10 +54,10 @@ image lock: export GOTOOLCHAIN = go$(shell awk '$$1 == "go" { print $$2 }' go.mo
 
 image: go ## bin/image, the container image that takes the place of RabbitMQ's, as an OCI layout; it needs apt
 	@mkdir -p bin
-	@go run ./cmd/warren/image -version $(VERSION) -revision "$$(git rev-parse HEAD)" -created "$$(git log -1 --format=%ct)"
+	@go run -C tools ./image -version $(VERSION) -revision "$$(git rev-parse HEAD)" -created "$$(git log -1 --format=%ct)"
 
 lock: go ## have the image made of Debian's present packages
-	go run ./cmd/warren/image -lock
+	go run -C tools ./image -lock
 
 run: build ## start the broker on port 5672 with its data in ./data
 	bin/warren --data ./data
@@ -77,6 +79,7 @@ test: export GORACE ?= atexit_sleep_ms=0
 test: go ## every test, real clients and conformance too, with the race detector
 	@command -v "$$(go env CC | cut -d ' ' -f 1)" >/dev/null || { echo "The race detector needs a C compiler ($$(go env CC)), and there is none in the PATH."; exit 1; }
 	CGO_ENABLED=1 go test -race -vet=off -tags checked -timeout $(TIMEOUT) $(PACKAGES:%=-p %) $(LONGEST) ./...
+	go test -C tools -vet=off -tags checked -timeout $(TIMEOUT) ./...
 
 race: test ## the same: tests always run with it
 
@@ -133,6 +136,8 @@ $(RABBITMQ)/complete $(RABBITMQ4)/complete:
 fetch: go $(TLC) $(STATICCHECK) $(RABBITMQ)/complete $(RABBITMQ4)/complete ## what the other targets download, but for other languages' libraries
 	go mod download
 	go mod tidy -diff # which also looks at what the tests of other modules need
+	go mod download -C tools
+	go mod tidy -C tools -diff
 
 spec: $(TLC) ## try all that can happen in the small models of docs/spec; MODEL=Mirror-ram: one of them
 	@set -e; cd docs/spec; for c in $(or $(MODEL:=.cfg),*.cfg); do \

@@ -15,7 +15,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -182,7 +181,5 @@ func (l *lab) say(format string, args ...any) {
 
 func TestMain(m *testing.M) {
 	long.SkipIfShort()
-	status := m.Run()
-	os.RemoveAll(binFolder)
-	os.Exit(status)
+	m.Run()
 }

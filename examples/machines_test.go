@@ -16,23 +16,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/hosts"
+	"github.com/warrenmq/warren/internal/test/program"
 )
-
-// build builds the broker once for all tests.
-var build = sync.OnceValues(func() (string, error) {
-	var err error
-	binFolder, err = os.MkdirTemp("", "deployments-bin-")
-	if err != nil {
-		return "", err
-	}
-	bin := filepath.Join(binFolder, "warren")
-	if out, err := exec.Command("go", "build", "-o", bin, "../cmd/warren").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build ./cmd/warren: %w\n%s", err, out)
-	}
-	return bin, nil
-})
-
-var binFolder string // set by build
 
 // A lab is the machines of one deployment, and its clients.
 type lab struct {
@@ -112,14 +97,14 @@ type machine struct {
 	*hosts.Host
 	lab      *lab
 	data     string // Warren's data directory
-	programs map[string]*program
+	programs map[string]*process
 	logs     map[string]*logged
 }
 
 func (l *lab) add(name, ip, names string) {
 	host, err := l.net.Add(name, ip)
 	l.must(err)
-	m := &machine{Host: host, lab: l, data: l.t.TempDir(), programs: map[string]*program{}, logs: map[string]*logged{}}
+	m := &machine{Host: host, lab: l, data: l.t.TempDir(), programs: map[string]*process{}, logs: map[string]*logged{}}
 	l.must(host.Own())
 	l.must(host.Do(func() error { return os.WriteFile("/etc/hosts", []byte(names), 0o644) }))
 	l.machines[name] = m
@@ -145,7 +130,7 @@ func (m *machine) install(files ...string) {
 
 func (m *machine) warren() {
 	m.lab.t.Helper()
-	bin, err := build()
+	bin, err := program.Warren.WithoutRace().Build()
 	m.lab.must(err)
 	m.start("warren", bin, "--config", "/etc/warren", "--data", m.data)
 }
@@ -156,7 +141,7 @@ func (m *machine) keepalived() {
 	m.start("keepalived", "keepalived", "--dont-fork", "--log-console", "--use-file", "/etc/keepalived/keepalived.conf")
 }
 
-type program struct {
+type process struct {
 	process *os.Process
 	ended   chan struct{}
 }
@@ -171,7 +156,7 @@ func (m *machine) start(name string, args ...string) {
 	cmd.Stdout, cmd.Stderr = m.logs[name], m.logs[name]
 	cmd.WaitDelay = time.Second
 	m.lab.must(m.Start(cmd))
-	p := &program{process: cmd.Process, ended: make(chan struct{})}
+	p := &process{process: cmd.Process, ended: make(chan struct{})}
 	go func() { // ends with the process
 		cmd.Wait()
 		close(p.ended)

@@ -9,21 +9,19 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // TestCluster checks that the script prints the addresses of three nodes with the same queues, and stops them when it
 // is interrupted.
 func TestCluster(t *testing.T) {
-	bin := filepath.Join(t.TempDir(), "warren")
-	if out, err := exec.Command("go", "build", "-o", bin, "../../cmd/warren").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	bin := program.Warren.WithoutRace().Path(t)
 	port := freePorts(t)
 	cmd := exec.CommandContext(t.Context(), "./cluster.sh", t.TempDir())
 	cmd.Env = append(os.Environ(), "WARREN="+bin, fmt.Sprint("PORT=", port))

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	rabbithole "github.com/michaelklishin/rabbit-hole/v2"
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
@@ -237,15 +236,7 @@ func actOnOthers(t *testing.T, hosts []*host, closed chan *amqp.Error) {
 	hosts[0].must(204, "DELETE", "/api/queues/%2F/q2/contents", "")
 	hosts[0].must(204, "DELETE", "/api/queues/%2F/q1", "")
 	hosts[0].must(204, "POST", "/api/queues/%2F/mirrored/actions", `{"action": "sync"}`)
-
-	// Client libraries can read the responses.
-	client, err := rabbithole.NewClient(hosts[0].url, "guest", "guest")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if q, err := client.GetQueue("/", "mirrored"); err != nil || q.Leader != "1@test" {
-		t.Errorf("rabbit-hole reads %+v, %v", q, err)
-	}
+	agree(t, hosts[:1], map[string]string{"/api/queues/%2F/mirrored?columns=leader": `{"leader": "1@test"}`})
 }
 
 // loseNodes stops two nodes, one after the other.

@@ -13,12 +13,15 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/program"
 	"github.com/warrenmq/warren/internal/test/script"
 )
 
-// links are RabbitMQ's names for the two programs.
-var links = map[string]string{
-	"rabbitmq-server": "warren", "rabbitmqctl": "mqctl", "rabbitmq-plugins": "mqctl", "rabbitmq-diagnostics": "mqctl",
+// links are the names of the two programs: their own, and RabbitMQ's.
+var links = map[string]program.Program{
+	"warren": program.Warren, "rabbitmq-server": program.Warren,
+	"mqctl": program.Mqctl, "rabbitmqctl": program.Mqctl, "rabbitmq-plugins": program.Mqctl,
+	"rabbitmq-diagnostics": program.Mqctl,
 }
 
 // TestPrograms plays the scenarios of testdata. Each is a shell session with the programs under RabbitMQ's names, in a
@@ -28,12 +31,8 @@ func TestPrograms(t *testing.T) {
 		t.Skip("builds and starts the programs")
 	}
 	bin := t.TempDir()
-	build := exec.Command("go", "build", "-o", bin+"/", "../../../cmd/warren", "../../../cmd/mqctl")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	for link, program := range links {
-		if err := os.Symlink(program, filepath.Join(bin, link)); err != nil {
+	for link, p := range links {
+		if err := os.Symlink(p.WithoutRace().Path(t), filepath.Join(bin, link)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // TestMain lets the test's program be the yardstick, as the bench's is.
@@ -22,7 +23,8 @@ func TestMain(m *testing.M) {
 // load is larger than the window and, with 1 KiB, has more chunks than a reader has credit.
 func TestProtocolCases(t *testing.T) {
 	dir := t.TempDir()
-	warren, err := newWarren(t.Context(), warrenName, filepath.Join(dir, "warren"), 0, "")
+	bin := program.Warren.WithoutRace().Path(t)
+	warren, err := newWarren(t.Context(), warrenName, filepath.Join(dir, "warren"), 0, bin)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // Version is the version of the RabbitMQ with which Warren is compared.
@@ -41,14 +42,11 @@ type Broker struct {
 	after  func() // called when the process has ended
 }
 
-// startWarren builds ./cmd/warren of the module at root, and starts it with its data in dir, which must exist. more are
-// additional flags.
-func startWarren(root, dir string, more ...string) (*Broker, error) {
-	binary := filepath.Join(dir, "warren")
-	build := exec.Command("go", "build", "-o", binary, "./cmd/warren")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("build ./cmd/warren: %w\n%s", err, out)
+// startWarren starts a Warren of this tree, with its data in dir, which must exist. more are additional flags.
+func startWarren(dir string, more ...string) (*Broker, error) {
+	binary, err := program.Warren.WithoutRace().Build()
+	if err != nil {
+		return nil, err
 	}
 	addr, management := freeport.Addr(), freeport.Addr()
 	ip, port, _ := net.SplitHostPort(management)

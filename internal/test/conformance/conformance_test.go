@@ -39,7 +39,7 @@ func warren(t *testing.T) Runner {
 	if addr := os.Getenv(warrenAddr); addr != "" {
 		return Runner{Addr: addr, Management: strings.TrimPrefix(os.Getenv(warrenAPI), "http://"), Record: *rewrite}
 	}
-	b, err := startWarren("../../..", t.TempDir())
+	b, err := startWarren(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func TestWarrenFromElsewhere(t *testing.T) {
 		if err := os.WriteFile(own+".conf", []byte(settings), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b, err := startWarren("../../..", dir, "--data", own, "--config", own+".conf")
+		b, err := startWarren(dir, "--data", own, "--config", own+".conf")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,34 +10,18 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/program"
 )
-
-// buildMqctl builds mqctl, in the same folder as the broker.
-var buildMqctl = sync.OnceValues(func() (string, error) {
-	warren, err := build()
-	if err != nil {
-		return "", err
-	}
-	bin := filepath.Join(filepath.Dir(warren), "mqctl")
-	if out, err := exec.Command("go", "build", "-o", bin, "../../../cmd/mqctl").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build ./cmd/mqctl: %w\n%s", err, out)
-	}
-	return bin, nil
-})
 
 // mqctl runs mqctl for the node, and returns its output.
 func (p *process) mqctl(args ...string) (string, error) {
-	bin, err := buildMqctl()
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	bin := program.Mqctl.Path(p.t)
 	cmd := exec.Command(bin, append([]string{"--quiet", "--data", p.dir}, args...)...)
 	cmd.Env = environment()
 	out, err := cmd.CombinedOutput()

@@ -1,11 +1,9 @@
 package crash
 
 import (
-	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -15,7 +13,6 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/warrenmq/warren/internal/cluster/kube"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -239,62 +236,26 @@ func TestPodsNamedByAddress(t *testing.T) {
 	})
 }
 
-// TestContainerCluster checks that the pods of docs/container.md form a cluster.
+// TestContainerCluster checks that the pods of docs/container.md form a cluster. A test of tools/image compares
+// statefulset.json with the YAML on that page.
 func TestContainerCluster(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/container.md")
+	text, err := os.ReadFile("testdata/statefulset.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(page), "### A cluster")
-	_, rest, _ = strings.Cut(rest, "```yaml\n")
-	text, _, _ := strings.Cut(rest, "```")
-	type object struct {
-		Kind     string
-		Metadata struct{ Name string }
-		Rules    []struct{ Resources, Verbs []string }
-		Data     map[string]string
-		Spec     struct {
-			ServiceName string `yaml:"serviceName"`
-			Replicas    int
-			Selector    map[string]any
-			Template    struct {
-				Metadata struct{ Labels map[string]any }
-				Spec     struct {
-					Account    string `yaml:"serviceAccountName"`
-					Containers []struct {
-						Env []struct{ Name, Value string }
-					}
-				}
-			}
-		}
+	var pods struct {
+		Name, Settings string
+		Replicas       int
+		Env            []string
 	}
-	all := map[string]object{}
-	for d := yaml.NewDecoder(strings.NewReader(text)); ; {
-		var o object
-		if err := d.Decode(&o); err == io.EOF {
-			break
-		} else if err != nil {
-			t.Fatal(err)
-		}
-		all[o.Kind] = o
+	if err := json.Unmarshal(text, &pods); err != nil {
+		t.Fatal(err)
 	}
-	pods, service := all["StatefulSet"], all["Service"]
-	template := pods.Spec.Template
-	if !slices.Equal(all["Role"].Rules[0].Resources, []string{"endpoints"}) ||
-		template.Spec.Account != all["ServiceAccount"].Metadata.Name ||
-		pods.Spec.ServiceName != service.Metadata.Name ||
-		!maps.Equal(service.Spec.Selector, template.Metadata.Labels) {
-		t.Error("the objects do not fit together")
-	}
-	set := newSet(t, pods.Metadata.Name, all["ConfigMap"].Data["rabbitmq.conf"], func(pod string) []string {
-		env := []string{"RABBITMQ_NODENAME=rabbit@" + pod} // made from the host's name
-		for _, v := range template.Spec.Containers[0].Env {
-			env = append(env, v.Name+"="+cmp.Or(v.Value, "a secret"))
-		}
-		return env
+	set := newSet(t, pods.Name, pods.Settings, func(pod string) []string {
+		return append([]string{"RABBITMQ_NODENAME=rabbit@" + pod}, pods.Env...) // the name is made from the host's
 	})
 	var nodes []*process
-	for n := pods.Spec.Replicas - 1; n >= 0; n-- { // the pods may appear in Kubernetes in any order
+	for n := pods.Replicas - 1; n >= 0; n-- { // the pods may appear in Kubernetes in any order
 		nodes = append(nodes, set.pod(n))
 		nodes[len(nodes)-1].exec()
 	}
@@ -302,7 +263,7 @@ func TestContainerCluster(t *testing.T) {
 		n.await()
 	}
 	within(t, "one cluster", func() error {
-		if _, _, running := nodes[0].clusterStatus(); len(running) != pods.Spec.Replicas {
+		if _, _, running := nodes[0].clusterStatus(); len(running) != pods.Replicas {
 			return fmt.Errorf("%v run together", running)
 		}
 		return nil

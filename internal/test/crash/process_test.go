@@ -68,32 +68,14 @@ func (o *output) String() string {
 	return o.buf.String()
 }
 
-// build builds the broker once for all tests, with the race detector if the tests have it.
-var build = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "crash-bin-")
-	if err != nil {
-		return "", err
-	}
-	bin := filepath.Join(dir, "warren")
-	return bin, program.Build(bin, program.Warren)
-})
-
 func TestMain(m *testing.M) {
 	long.SkipIfShort()
-	status := m.Run()
-	if bin, err := build(); err == nil {
-		os.RemoveAll(filepath.Dir(bin))
-	}
-	os.Exit(status)
+	m.Run()
 }
 
 // newProcess returns a broker that is not started yet.
 func newProcess(t *testing.T, dir, settings string) *process {
-	bin, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &process{t: t, bin: bin, dir: dir, addr: freeport.Addr(), settings: settings}
+	p := &process{t: t, bin: program.Warren.Path(t), dir: dir, addr: freeport.Addr(), settings: settings}
 	t.Cleanup(func() {
 		p.kill()
 		if t.Failed() {

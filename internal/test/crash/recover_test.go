@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // commands returns the commands in the shell blocks of a section of a page, each split into words.
@@ -42,10 +43,7 @@ func commands(t *testing.T, page, section string) (out [][]string) {
 // typed runs mqctl at a terminal and types answer.
 func (p *process) typed(answer string, args ...string) (string, error) {
 	p.t.Helper()
-	bin, err := buildMqctl()
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	bin := program.Mqctl.Path(p.t)
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		p.t.Fatal(err)

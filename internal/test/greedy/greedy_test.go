@@ -108,13 +108,12 @@ func TestShortForm(t *testing.T) {
 	if *duration > 0 {
 		t.Skip("the full form runs")
 	}
-	bin := build(t)
 	for _, c := range cases {
 		if c.logs == "" {
 			continue
 		}
 		t.Run(c.row, func(t *testing.T) {
-			n := startNode(t, bin, shortWatermark)
+			n := startNode(t, shortWatermark)
 			p99 := startBystander(t, n)
 			p99()
 			defer c.attack(n)()
@@ -133,11 +132,10 @@ func TestFullForm(t *testing.T) {
 	if *duration == 0 {
 		t.Skip("make greedy runs it")
 	}
-	bin := build(t)
 	table := "| case | peak memory / watermark | alarm | p99 idle, ms | p99, ms | ratio |\n|---|---|---|---|---|---|\n"
 	for i, c := range cases {
 		t.Run(c.row, func(t *testing.T) {
-			n := startNode(t, bin, fullWatermark)
+			n := startNode(t, fullWatermark)
 			p99 := startBystander(t, n)
 			p99()
 			time.Sleep(*duration / 6)

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -21,14 +20,6 @@ import (
 // patience is the limit of all waits. Only an event that never happens reaches it.
 const patience = 3 * time.Minute
 
-// build returns the path of a new build of the broker. The race detector would change the memory and the latency that
-// the tests observe.
-func build(t *testing.T) string {
-	bin := filepath.Join(t.TempDir(), "warren")
-	must(t, program.BuildWithoutRace(bin, program.Warren))
-	return bin
-}
-
 // A node is a broker in a process of its own. The users tenant and bystander have a vhost of their name each.
 type node struct {
 	amqp, stream, http string // addresses
@@ -36,8 +27,10 @@ type node struct {
 	logFile            string
 }
 
-// startNode starts the program bin with a memory watermark, in bytes. The node ends with the test.
-func startNode(t *testing.T, bin string, watermark int64) *node {
+// startNode starts a broker with a memory watermark, in bytes. The node ends with the test.
+func startNode(t *testing.T, watermark int64) *node {
+	// The race detector would change the memory and the latency that the tests observe.
+	bin := program.Warren.WithoutRace().Path(t)
 	dir := t.TempDir()
 	n := &node{amqp: freeport.Addr(), stream: freeport.Addr(), http: freeport.Addr(), logFile: dir + "/log"}
 	_, httpPort, _ := net.SplitHostPort(n.http)

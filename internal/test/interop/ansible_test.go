@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // unpackModules keeps the 0.4 MB of Ansible's package that belong to RabbitMQ's modules.
@@ -95,9 +96,10 @@ func transcript(stdout string) string {
 // find it.
 func startInstalled(t *testing.T, amqp, api string) (env []string) {
 	base, bin := t.TempDir(), t.TempDir()
-	for name, program := range map[string]string{"rabbitmq-server": "warren", "rabbitmqctl": "mqctl",
-		"rabbitmq-plugins": "mqctl", "rabbitmq-diagnostics": "mqctl", "rabbitmq-upgrade": "mqctl"} {
-		if err := os.Symlink(filepath.Join(built(t), program), filepath.Join(bin, name)); err != nil {
+	warren, mqctl := program.Warren.Path(t), program.Mqctl.Path(t)
+	for name, target := range map[string]string{"rabbitmq-server": warren, "rabbitmqctl": mqctl,
+		"rabbitmq-plugins": mqctl, "rabbitmq-diagnostics": mqctl, "rabbitmq-upgrade": mqctl} {
+		if err := os.Symlink(target, filepath.Join(bin, name)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -5,9 +5,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -33,49 +31,28 @@ func broker(t *testing.T) string {
 
 // startBroker starts a Warren with additional settings, given as environment variables.
 func startBroker(t *testing.T, settings ...string) (addr string) {
-	addr, _ = startBuilt(t, built(t), settings...)
+	addr, _ = startKillable(t, settings...)
 	return addr
 }
 
-// startBuilt is startBroker for a Warren that was built into the folder bin.
-func startBuilt(t *testing.T, bin string, settings ...string) (addr string, kill func()) {
+// startKillable is startBroker for a test that kills the broker.
+func startKillable(t *testing.T, settings ...string) (addr string, kill func()) {
 	addr = freeport.Addr()
-	return addr, startAt(t, bin, t.TempDir(), addr, settings...)
+	return addr, startAt(t, t.TempDir(), addr, settings...)
 }
 
-// startAt is startBuilt with a given data directory and address, which a former broker may have had.
-func startAt(t *testing.T, bin, data, addr string, settings ...string) (kill func()) {
-	cmd := exec.Command(filepath.Join(bin, "warren"), "--data", data, "--listen", addr)
+// startAt is startKillable with a given data directory and address, which a former broker may have had.
+func startAt(t *testing.T, data, addr string, settings ...string) (kill func()) {
+	cmd := exec.Command(program.Warren.Path(t), "--data", data, "--listen", addr)
 	cmd.Env = append(withoutBrokerSettings(os.Environ()),
 		"WARREN_PROMETHEUS__TCP__PORT=none", "WARREN_HEALTH__PORT=none")
 	cmd.Env = append(cmd.Env, settings...)
 	return serve(t, cmd, addr)
 }
 
-// binFolder has the programs of this tree while the tests run.
-var binFolder string
-
 func TestMain(m *testing.M) {
 	long.SkipIfShort()
 	m.Run()
-	os.RemoveAll(binFolder)
-}
-
-// build compiles warren, mqctl and patterns once for all tests, with the race detector if the tests have it.
-var build = sync.OnceValue(func() (err error) {
-	binFolder, err = os.MkdirTemp("", "interop-bin-")
-	if err != nil {
-		return err
-	}
-	return program.Build(binFolder+"/", program.Warren, program.Mqctl, program.Patterns)
-})
-
-// built returns the folder with these programs, which all tests share.
-func built(t *testing.T) string {
-	if err := build(); err != nil {
-		t.Fatal(err)
-	}
-	return binFolder
 }
 
 // serve starts a broker that accepts clients at addr. It runs until t ends, and must then stop with status 0, unless

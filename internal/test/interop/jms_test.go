@@ -17,12 +17,12 @@ func runJMS(t *testing.T) {
 	addr, restart := os.Getenv("WARREN_INTEROP_ADDR"), func() {}
 	if addr == "" {
 		const noAPI = "WARREN_MANAGEMENT__TCP__PORT=none"
-		bin, data := built(t), t.TempDir()
+		data := t.TempDir()
 		addr = freeport.Addr()
-		kill := startAt(t, bin, data, addr, noAPI)
+		kill := startAt(t, data, addr, noAPI)
 		restart = func() {
 			kill()
-			startAt(t, bin, data, addr, noAPI)
+			startAt(t, data, addr, noAPI)
 		}
 	}
 	startFailover(t, append(argv, amqpURL(addr), prefix(jms.name)), jms.checks, restart)(t)

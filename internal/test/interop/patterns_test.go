@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/program"
 )
 
 // shown matches an example in docs/patterns.md: a part of its Python code, its name and its output.
@@ -33,7 +34,7 @@ func TestPatterns(t *testing.T) {
 
 	api, data := freeport.Addr(), t.TempDir()
 	addr := freeport.Addr()
-	startAt(t, built(t), data, addr, "WARREN_MANAGEMENT__TCP__IP=127.0.0.1", "WARREN_MANAGEMENT__TCP__PORT="+port(api))
+	startAt(t, data, addr, "WARREN_MANAGEMENT__TCP__IP=127.0.0.1", "WARREN_MANAGEMENT__TCP__PORT="+port(api))
 	waitUntilAccepting(t, api, nil)
 	env := append([]string{"AMQP_URL=" + amqpURL(addr), "API_URL=http://guest:guest@" + api}, programEnv...)
 	output := func(t *testing.T, argv ...string) string {
@@ -50,7 +51,7 @@ func TestPatterns(t *testing.T) {
 			}
 		}
 		for _, list := range []string{"list_queues", "list_exchanges"} {
-			left := output(t, filepath.Join(built(t), "mqctl"), "--data", data, list, "name")
+			left := output(t, program.Mqctl.Path(t), "--data", data, list, "name")
 			if strings.Contains(left, "patterns.") {
 				t.Errorf("the examples have left some of these:\n%s", left)
 			}
@@ -58,7 +59,7 @@ func TestPatterns(t *testing.T) {
 	}
 
 	t.Run("Go", func(t *testing.T) {
-		runAll(t, func(name string) []string { return []string{filepath.Join(built(t), "patterns"), name} })
+		runAll(t, func(name string) []string { return []string{program.Patterns.Path(t), name} })
 	})
 	t.Run("Python", func(t *testing.T) {
 		pika := clients[slices.IndexFunc(clients, func(c client) bool { return c.name == "pika" })]

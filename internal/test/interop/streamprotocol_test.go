@@ -11,11 +11,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // protocolChecks are the checks of every client of the stream protocol.
@@ -45,14 +45,13 @@ var streamClients = []client{
 // runStreamProtocol runs the official clients of the stream protocol, side by side. Each publishes to a stream in a
 // cluster, whose leader is then killed. While they wait to reconnect, they make their other checks at a single node.
 func runStreamProtocol(t *testing.T) {
-	bin := built(t)
 	certificates := filepath.Join(root, "testdata", "tls")
 	plain, secure := freeport.Addr(), freeport.Addr()
-	addr, _ := startBuilt(t, bin, "WARREN_MANAGEMENT__TCP__PORT=none",
+	addr := startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none",
 		"WARREN_STREAM__LISTENERS__TCP__1="+plain, "WARREN_STREAM__LISTENERS__SSL__1="+secure,
 		"WARREN_SSL_OPTIONS__CERTFILE="+filepath.Join(certificates, "server_cert.pem"),
 		"WARREN_SSL_OPTIONS__KEYFILE="+filepath.Join(certificates, "server_key.pem"))
-	nodes := startCluster(t, bin)
+	nodes := startCluster(t)
 	for _, c := range streamClients {
 		for _, m := range nodes { // the other nodes get as many streams, or the cluster would move leaders to them
 			m.declare(t, c.name+"."+m.name)
@@ -131,7 +130,7 @@ type member struct {
 type cluster []member
 
 // startCluster starts three nodes, and returns when all of them serve clients.
-func startCluster(t *testing.T, bin string) (nodes cluster) {
+func startCluster(t *testing.T) (nodes cluster) {
 	peers := []string{freeport.Addr(), freeport.Addr(), freeport.Addr()}
 	settings := []string{"WARREN_CLUSTER_SECRET=a secret of tests only", "WARREN_MANAGEMENT__TCP__IP=127.0.0.1"}
 	for i, peer := range peers {
@@ -139,7 +138,7 @@ func startCluster(t *testing.T, bin string) (nodes cluster) {
 	}
 	for i, peer := range peers {
 		m := member{name: fmt.Sprintf("node%d@test", i+1), stream: freeport.Addr(), api: freeport.Addr()}
-		m.amqp, m.kill = startBuilt(t, bin, append(settings, "WARREN_CLUSTER_LISTEN="+peer,
+		m.amqp, m.kill = startKillable(t, append(settings, "WARREN_CLUSTER_LISTEN="+peer,
 			"WARREN_NODE_NAME="+m.name, "WARREN_STREAM__LISTENERS__TCP__1="+m.stream,
 			"WARREN_MANAGEMENT__TCP__PORT="+port(m.api))...)
 		nodes = append(nodes, m)
@@ -179,19 +178,7 @@ func (m member) declare(t *testing.T, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(startTimeout); ; {
-		err = m.leads(name)
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatal(err)
-		}
-	}
+	wait.UntilNil(t, "the stream's copies", func() error { return m.leads(name) })
 }
 
 // leads returns an error unless m leads a stream that has three copies.

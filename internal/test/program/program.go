@@ -1,42 +1,141 @@
 // Package program builds Warren's programs for the tests that run them as processes. It does not start them.
+//
+// All test packages share the results, which are in bin/test. The first package that needs a program links it, and for
+// the others go build finds the file up to date. A program gets the build tags and the race detector of the test that
+// asks for it, so that no package is compiled in a further variant.
 package program
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path"
+	"path/filepath"
 	"runtime/debug"
-	"slices"
+	"sync"
+	"syscall"
+	"testing"
 )
 
-// The import paths of the programs. They work from any folder of the module.
-const (
-	Warren   = module + "cmd/warren"
-	Mqctl    = module + "cmd/mqctl"
-	Patterns = module + "examples/patterns"
+// A Program is a command of this module, and the way to build it.
+type Program struct {
+	dir     string // of its package, below the module's root
+	noRace  bool
+	variant string // name of the subfolder, for a build with ldflags
+	ldflags string
+}
 
-	module = "github.com/warrenmq/warren/"
+// The programs. Those of the same variant are in the same folder, where mqctl looks for warren.
+var (
+	Warren   = Program{dir: "cmd/warren"}
+	Mqctl    = Program{dir: "cmd/mqctl"}
+	Patterns = Program{dir: "examples/patterns"}
 )
+
+// WithoutRace returns p for a test that depends on the usual speed and memory of a program.
+func (p Program) WithoutRace() Program {
+	p.noRace = true
+	return p
+}
+
+// Variant returns p with flags for the linker, in a folder of its own. A name must always have the same flags.
+func (p Program) Variant(name, ldflags string) Program {
+	p.variant, p.ldflags = name, ldflags
+	return p
+}
+
+// Path is Build for a test, which ends if the build fails.
+func (p Program) Path(t testing.TB) string {
+	t.Helper()
+	file, err := p.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+// builds maps each Program to a function that builds it once in this process.
+var builds sync.Map
+
+// Build brings the program up to date, and returns its absolute path. The caller must not change or remove the file.
+func (p Program) Build() (string, error) {
+	once, _ := builds.LoadOrStore(p, sync.OnceValues(p.build))
+	return once.(func() (string, error))()
+}
+
+func (p Program) build() (string, error) {
+	root, err := moduleRoot()
+	if err != nil {
+		return "", err
+	}
+	tags := setting("-tags")
+	folder := cmp.Or(tags, "plain")
+	args := []string{"build", "-buildvcs=false", "-tags=" + tags, "-ldflags=-w " + p.ldflags}
+	if Race() && !p.noRace {
+		folder += "-race"
+		args = append(args, "-race")
+	}
+	file := filepath.Join(root, "bin", "test", folder, p.variant, path.Base(p.dir))
+	lock, err := lockFile(file + ".lock")
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	cmd := exec.Command("go", append(args, "-o", file, "./"+p.dir)...)
+	cmd.Dir = root
+	if text, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%s: %w\n%s", cmd, err, text)
+	}
+	return file, nil
+}
+
+// lockFile waits until no other process holds the file. Closing the result releases the lock.
+func lockFile(name string) (*os.File, error) {
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+		return nil, err
+	}
+	f, err := os.Create(name)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err {
+		case nil:
+			return f, nil
+		case syscall.EINTR:
+		default:
+			f.Close()
+			return nil, fmt.Errorf("lock %s: %w", name, err)
+		}
+	}
+}
+
+// packageDir is the folder of the running test's package. It is read early, because a test may change the folder.
+var packageDir, _ = os.Getwd()
+
+// moduleRoot returns the root of the repository, also for the tests of the module in tools.
+func moduleRoot() (string, error) {
+	for dir := packageDir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, Warren.dir)); err == nil {
+			return dir, nil
+		}
+	}
+	return "", errors.New("the test does not run in Warren's repository")
+}
 
 // Race reports whether the running test was built with the race detector.
-func Race() bool {
-	info, ok := debug.ReadBuildInfo()
-	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-}
+func Race() bool { return setting("-race") == "true" }
 
-// Build runs go build with the given flags and packages. out is a file, or a folder if it ends with a slash. The
-// programs get the race detector and the tag checked if Race is true.
-func Build(out string, args ...string) error {
-	if Race() {
-		args = append([]string{"-race", "-tags", "checked"}, args...)
+// setting returns the value that a flag of go build had for the running test, or "".
+func setting(flag string) string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == flag {
+				return s.Value
+			}
+		}
 	}
-	return BuildWithoutRace(out, args...)
-}
-
-// BuildWithoutRace is Build for a test that depends on the usual speed and memory of a program.
-func BuildWithoutRace(out string, args ...string) error {
-	cmd := exec.Command("go", append([]string{"build", "-o", out}, args...)...)
-	if text, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", cmd, err, text)
-	}
-	return nil
+	return ""
 }

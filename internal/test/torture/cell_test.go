@@ -37,7 +37,7 @@ func (c *cell) run() {
 	c.victim = c.rng.IntN(3)
 	for i, h := range c.net.Hosts {
 		n := newNode(c.t, h, i, c.logs, c.settings)
-		n.build = smallWarren
+		n.bin = smallWarren
 		c.nodes = append(c.nodes, n)
 	}
 	for _, n := range c.nodes {
@@ -280,7 +280,7 @@ func (c *cell) verify() {
 }
 
 func (c *cell) mqctl(at int, args ...string) error {
-	bin, err := mqctl()
+	bin, err := smallMqctl.Build()
 	c.must(err)
 	var out strings.Builder
 	cmd := exec.Command(bin, append([]string{"--data", c.nodes[at].dir}, args...)...)

@@ -3,7 +3,6 @@ package torture
 import (
 	"flag"
 	"fmt"
-	"log"
 	"math/rand/v2"
 	"os"
 	"regexp"
@@ -86,12 +85,5 @@ func TestMain(m *testing.M) {
 	if *seed == 0 {
 		*seed = rand.Uint64N(1_000_000) + 1
 	}
-	var err error
-	binFolder, err = os.MkdirTemp("", "torture-bin-")
-	if err != nil {
-		log.Fatal(err)
-	}
-	status := m.Run()
-	os.RemoveAll(binFolder)
-	os.Exit(status)
+	m.Run()
 }

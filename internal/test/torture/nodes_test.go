@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -24,34 +23,23 @@ import (
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
-// The programs are built once for all tests.
+// smallFiles gives the broker segments of 1 MiB, and a log of 4 MiB.
+const smallFiles = "-X github.com/warrenmq/warren/internal/node.smallFiles=true"
+
+// The two are in one folder, where mqctl looks for warren.
 var (
-	warren = builder("warren", program.Warren)
-	// smallWarren has segments of 1 MiB, and a log of 4 MiB. mqctl looks for warren in its own folder.
-	smallWarren = builder("small/warren",
-		"-ldflags=-X github.com/warrenmq/warren/internal/node.smallFiles=true", program.Warren)
-	mqctl = builder("small/mqctl", program.Mqctl)
+	smallWarren = program.Warren.Variant("small", smallFiles)
+	smallMqctl  = program.Mqctl.Variant("small", smallFiles)
 )
-
-var binFolder string // set by TestMain
-
-// builder returns a function that builds a program once, and returns its path. name is that path within binFolder, and
-// args are for program.Build.
-func builder(name string, args ...string) func() (string, error) {
-	return sync.OnceValues(func() (string, error) {
-		bin := filepath.Join(binFolder, name)
-		return bin, program.Build(bin, args...)
-	})
-}
 
 // A node is a broker on a host. Its data outlive the process.
 type node struct {
 	host  *hosts.Host
 	name  string
-	build func() (string, error) // returns the program
-	dir   string                 // of the data
-	disk  *hosts.Disk            // that has the data, if its power can be cut
-	syncs *hosts.Syncs           // if they can be slowed down
+	bin   program.Program
+	dir   string       // of the data
+	disk  *hosts.Disk  // that has the data, if its power can be cut
+	syncs *hosts.Syncs // if they can be slowed down
 	conf  string
 	log   *os.File
 	web   http.Client
@@ -69,7 +57,7 @@ const (
 func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 	t.Helper()
 	n := &node{
-		host: h, name: fmt.Sprintf("node%d@torture", i+1), build: warren,
+		host: h, name: fmt.Sprintf("node%d@torture", i+1), bin: program.Warren,
 		dir: t.TempDir(), conf: filepath.Join(t.TempDir(), "warren.conf"),
 	}
 	settings := fmt.Sprintf("warren.node_name = %s\nwarren.cluster_listen = %s:25672\nlisteners.tcp.default = %s\n%s",
@@ -93,7 +81,7 @@ func newNode(t *testing.T, h *hosts.Host, i int, logs, more string) *node {
 
 // start starts the broker, and does not wait until it accepts clients.
 func (n *node) start() error {
-	bin, err := n.build()
+	bin, err := n.bin.Build()
 	if err != nil {
 		return err
 	}

@@ -115,7 +115,7 @@ examples/patterns:
 internal/perf: amqp internal/protocol/rabbitstream/wire
 internal/migrate: internal/definitions/ignored internal/link internal/mgmt/client
 internal/test/bench: amqp internal/perf
-internal/test/conformance: amqp internal/test/freeport internal/term
+internal/test/conformance: amqp internal/test/freeport internal/test/program internal/term
 internal/test/interop: amqp
 internal/test/script:
 internal/test/leak:
@@ -127,7 +127,7 @@ internal/test/replay:
 internal/test/freeport:
 internal/cluster/kube:
 internal/test/hosts:
-cmd/warren/image:
+internal/test/wait:
 internal/test/linktest: amqp internal/config internal/test/conformance internal/test/freeport internal/test/leak
     internal/logging internal/mgmt/client internal/node
 internal/test/crash: amqp
@@ -136,6 +136,10 @@ internal/test/torture:
 
 internal/test/streamwire:
 internal/test/providers: internal/config internal/test/freeport
+
+# The second module. Its tests run the programs, and do not link the broker.
+tools/image:
+tools/internal/testbroker: internal/test/freeport internal/test/program internal/test/wait
 `
 
 // drawn has the packages that each package may import.

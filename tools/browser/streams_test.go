@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"fmt"
@@ -8,11 +8,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/streamclient"
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestStreams declares a stream, browses it, and copies a range to a queue that fills up on the way.
 func TestStreams(t *testing.T) {
-	n, at := start(t, streamclient.Listen)
+	n := testbroker.Start(t)
+	at := n.URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	ask(t, at, "PUT", "queues/%2F/retry", `{"arguments": {"x-max-length": 20, "x-overflow": "reject-publish"}}`)
@@ -29,7 +31,7 @@ func TestStreams(t *testing.T) {
 	b.shows("Nobody reads this stream.")
 	b.shows("7D")
 	b.sees("!document.querySelector('.actions').innerText.includes('Purge')")
-	fillStream(t, n.Addrs()[0].String())
+	fillStream(t, n.Addr)
 	b.script(poll)
 	b.shows("Last offset\n119")
 	b.shows("20\t20\t100") // prefetch, offset and lag
@@ -70,7 +72,7 @@ func TestStreams(t *testing.T) {
 	b.click("Go")
 	b.shows("1 messages copied.")
 	checkBounds(b)
-	checkStreamClients(b, n.Addrs()[1].String())
+	checkStreamClients(b, n.StreamAddr)
 	b.quiet()
 }
 

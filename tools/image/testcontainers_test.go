@@ -46,7 +46,7 @@ exit # the shell stays until then, to take leave of what containers leave behind
 func testTestcontainers(t *testing.T, layout string, box *container) {
 	for _, program := range []string{"podman", "crun", "javac", "mvn"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("Testcontainers do not run here: that needs podman, crun, a Java compiler and Maven: %v", err)
+			t.Skipf("needs Podman and Java: apt-get install podman crun iptables default-jdk maven: %v", err)
 		}
 	}
 	dir := t.TempDir()
@@ -59,7 +59,7 @@ func testTestcontainers(t *testing.T, layout string, box *container) {
 		return string(out), err
 	}
 	if out, err := inside(`podman run --rm --rootfs "$1" true`, box.root); err != nil {
-		t.Skipf("Podman runs no containers here: %v\n%s", err, out)
+		t.Skipf("needs a machine on which Podman can run containers: %v\n%s", err, out)
 	}
 	client, err := filepath.Abs("testdata/clients/testcontainers")
 	if err != nil {

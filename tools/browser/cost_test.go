@@ -1,13 +1,11 @@
-package ui_test
+package browser
 
 import (
 	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -20,10 +18,10 @@ import (
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
-var warren = flag.String("warren", "", "measure what an open page costs a broker of this program")
+var cost = flag.Bool("cost", false, "measure what an open page costs the broker")
 
 // answered runs an action in the page, and returns the milliseconds until the table shows the broker's response.
 const answered = `new Promise(done => {
@@ -44,11 +42,12 @@ const answered = `new Promise(done => {
 // table of queues, the size of the first load, and the processor time used by the page and the broker. It asserts none
 // of them.
 func TestCost(t *testing.T) {
-	if *warren == "" {
-		t.Skip("measures with -warren=PROGRAM")
+	if !*cost {
+		t.Skip("measures with -cost")
 	}
 	const queues, busy, watched, rounds = 10_000, 1000, 20 * time.Second, 3
-	at, pid, url := external(t)
+	n := testbroker.Start(t)
+	at := n.URL
 	var defs struct {
 		Queues []map[string]any `json:"queues"`
 	}
@@ -58,9 +57,9 @@ func TestCost(t *testing.T) {
 	}
 	text, _ := json.Marshal(defs) // the maps contain only plain values
 	ask(t, at, "POST", "definitions", string(text))
-	traffic(t, url, busy)
+	traffic(t, "amqp://guest:guest@"+n.Addr, busy)
 
-	taken := func() float64 { return cpu(t, pid) }
+	taken := func() float64 { return cpu(t, n.PID()) }
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	do(b, chromedp.Func(func(ctx context.Context, p *chromedp.Target) error {
@@ -128,38 +127,6 @@ func measureSteps(t *testing.T, b *browser, taken func() float64) {
 		t.Logf("%s: %.0f ms, at most %.0f; of that a processor works %.0f ms for the page and %.0f ms for the broker",
 			step.what, took[len(took)/2], took[len(took)-1],
 			(b.work()-here)/n, (taken()-there)/n)
-	}
-}
-
-// external starts a broker in a process of its own. It returns the address of its pages, its process ID, and its URL
-// for clients.
-func external(t *testing.T) (at string, pid int, url string) {
-	t.Helper()
-	dir, client, pages := t.TempDir(), freeport.Addr(), freeport.Addr()
-	host, port, _ := net.SplitHostPort(pages)
-	settings := filepath.Join(dir, "warren.conf")
-	text := fmt.Sprintf("listeners.tcp.local = %s\nmanagement.tcp.ip = %s\nmanagement.tcp.port = %s\n"+
-		"prometheus.tcp.port = none\nwarren.health.port = none\n", client, host, port)
-	if err := os.WriteFile(settings, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	p := exec.Command(*warren, "--config", settings, "--data", filepath.Join(dir, "data"))
-	p.Stderr = os.Stderr
-	if err := p.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		p.Process.Signal(os.Interrupt)
-		p.Wait()
-	})
-	for late := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		if c, err := net.Dial("tcp", client); err == nil {
-			c.Close()
-			return "http://" + pages, p.Process.Pid, "amqp://guest:guest@" + client + "/"
-		}
-		if time.Now().After(late) {
-			t.Fatal("the broker does not start")
-		}
 	}
 }
 

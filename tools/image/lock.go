@@ -15,7 +15,7 @@ import (
 )
 
 // lockFile is the path of packages.lock from the root of the repository.
-const lockFile = "cmd/warren/image/packages.lock"
+const lockFile = "tools/image/packages.lock"
 
 // lock is the contents of packages.lock. The first line is the time at which these were Debian's current packages. Each
 // other line consists of an architecture, a package's SHA-256 sum, and its path.

@@ -1,16 +1,19 @@
-package ui_test
+package browser
 
 import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestKeysIDsAndTransactions declares a queue and an exchange with the forms, reads their figures, and decides
 // transactions.
 func TestKeysIDsAndTransactions(t *testing.T) {
-	n, at := start(t, nil)
+	n := testbroker.Start(t)
+	at := n.URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	b.logIn("guest")
@@ -75,7 +78,7 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 	b.click("Roll back")
 	figure("Rolled back", "3")
 
-	c, err := amqp.Dial("amqp://guest:guest@" + n.Addrs()[0].String())
+	c, err := amqp.Dial("amqp://guest:guest@" + n.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // TestImage builds the image once for all subtests, because the build takes longer than they do.
@@ -23,23 +25,28 @@ func TestImage(t *testing.T) {
 	}
 	for _, program := range []string{helper, "dpkg-deb"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("no image is built here: it is made of Debian's packages, which need %s", program)
+			t.Skipf("needs Debian or one of its derivatives, for %s", program)
 		}
 	}
-	t.Chdir("../../..")
+	t.Chdir("../..")
 	cache := filepath.Join(".cache", "image")
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := locked(cache); err != nil {
-		t.Skipf("no image is built here: Debian's packages cannot be fetched: %v", err)
+		t.Skipf("needs a network, to fetch Debian's packages: %v", err)
 	}
 
+	// The usual form builds for this machine only: another architecture means compiling everything again.
+	only, archs := runtime.GOARCH, []string{runtime.GOARCH}
+	if long.Enabled() {
+		only, archs = "", architectures
+	}
 	// The build uses go run, as make image does: with the race detector, packing would take minutes.
 	out := t.TempDir()
 	var first []byte
 	for _, name := range []string{"first", "second"} {
-		build := exec.Command("go", "run", "./cmd/warren/image", "-o", filepath.Join(out, name),
+		build := exec.Command("go", "run", "-C", "tools", "./image", "-o", filepath.Join(out, name), "-arch", only,
 			"-version", "v1.2.3", "-created", "1800000000")
 		if err := run(build); err != nil {
 			t.Fatal(err)
@@ -56,8 +63,8 @@ func TestImage(t *testing.T) {
 		}
 	}
 	images := read(t, filepath.Join(out, "first"))
-	if got := slices.Sorted(maps.Keys(images)); !slices.Equal(got, architectures) {
-		t.Fatalf("there are images for %v, want %v", got, architectures)
+	if got := slices.Sorted(maps.Keys(images)); !slices.Equal(got, archs) {
+		t.Fatalf("there are images for %v, want %v", got, archs)
 	}
 
 	box := newContainer(t, filepath.Join(out, "first"), images[runtime.GOARCH])
@@ -107,7 +114,7 @@ func newContainer(t *testing.T, layout string, img v1.Image) *container {
 	t.Helper()
 	try := exec.Command("unshare", "--mount", "--uts", "--pid", "--net", "--fork", "ip", "link", "set", "lo", "up")
 	if out, err := try.CombinedOutput(); err != nil {
-		t.Skipf("no container is started here: that needs root, and iproute2: %v %s", err, out)
+		t.Skipf("needs root and apt-get install iproute2: %v %s", err, out)
 	}
 	config, err := img.ConfigFile()
 	if err != nil {

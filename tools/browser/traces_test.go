@@ -1,14 +1,16 @@
-package ui_test
+package browser
 
 import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestFollowing creates a trace with the form, opens a traced message, and goes from there to its queue.
 func TestFollowing(t *testing.T) {
-	_, at := start(t, nil)
+	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	b.logIn("guest")

@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"fmt"
@@ -6,11 +6,14 @@ import (
 
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestSubscriptions declares a subscription with the form, reads its figures, rewinds it, and deletes its stream.
 func TestSubscriptions(t *testing.T) {
-	n, at := start(t, nil)
+	n := testbroker.Start(t)
+	at := n.URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	ask(t, at, "PUT", "queues/%2F/log", `{"durable": true, "arguments": {"x-queue-type": "stream"}}`)
@@ -34,7 +37,7 @@ func TestSubscriptions(t *testing.T) {
 	b.shows("Began at offset")
 	b.sees("![...document.querySelectorAll('main button')].some(e => /^(Publish|Bind)$/.test(e.innerText))")
 
-	c, err := amqp.Dial("amqp://guest:guest@" + n.Addrs()[0].String())
+	c, err := amqp.Dial("amqp://guest:guest@" + n.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"errors"
@@ -9,12 +9,14 @@ import (
 
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestOthers checks the effects of other users: their concurrent changes are shown and not overwritten, their names and
 // files may be hostile, and each user is offered only the actions that the user's tags allow.
 func TestOthers(t *testing.T) {
-	_, at := start(t, nil)
+	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	ask(t, at, "PUT", "policies/%2F/short", `{"pattern": "^q", "definition": {"max-length": 1}}`)
@@ -66,9 +68,10 @@ func TestOthers(t *testing.T) {
 
 // TestValuesOfAnyType has a client send tables where the pages expect strings. JavaScript cannot convert this table.
 func TestValuesOfAnyType(t *testing.T) {
-	n, at := start(t, nil)
+	n := testbroker.Start(t)
+	at := n.URL
 	odd := amqp.Table{"toString": 1, "valueOf": 1}
-	c, err := amqp.DialConfig("amqp://guest:guest@"+n.Addrs()[0].String(),
+	c, err := amqp.DialConfig("amqp://guest:guest@"+n.Addr,
 		amqp.Config{Properties: amqp.Table{"connection_name": odd, "product": odd}})
 	if err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"context"
@@ -15,10 +15,6 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
-
-	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/node"
 )
 
 var (
@@ -39,8 +35,8 @@ type browser struct {
 
 const soFar = "that was all so far"
 
-// patience is the limit for one step, on a busy machine.
-const patience = 3 * time.Minute
+// stepTimeout is the limit for one step, on a busy machine.
+const stepTimeout = 3 * time.Minute
 
 // open starts a Chromium, or skips the test if none is installed.
 func open(t *testing.T, url string) *browser {
@@ -52,11 +48,11 @@ func open(t *testing.T, url string) *browser {
 		}
 	}
 	if path == "" {
-		t.Skip("there is no Chromium here to look at the pages with")
+		t.Skip("needs Chromium: apt-get install chromium")
 	}
 	ctx, stop := chromedp.NewContext(context.Background(),
 		chromedp.WithAllocatorOptions(chromedp.ExecPath(path), chromedp.NoSandbox, chromedp.DisableGPU,
-			chromedp.StartTimeout(patience), chromedp.Flag("lang", "en"),
+			chromedp.StartTimeout(stepTimeout), chromedp.Flag("lang", "en"),
 			chromedp.Flag("ignore-certificate-errors", true))) // of the provider for single sign-on
 	t.Cleanup(stop)
 	b := &browser{t: t, ctx: ctx, url: url, far: make(chan struct{}, 1)}
@@ -83,7 +79,7 @@ func open(t *testing.T, url string) *browser {
 // do performs one action in the page and returns its result.
 func do[T any](b *browser, a chromedp.Action[T]) T {
 	b.t.Helper()
-	ctx, stop := context.WithTimeout(b.ctx, patience)
+	ctx, stop := context.WithTimeout(b.ctx, stepTimeout)
 	defer stop()
 	v, err := chromedp.Run(ctx, a)
 	if err != nil {
@@ -102,7 +98,7 @@ func (b *browser) script(text string) {
 // sees waits until a script's expression is true, even while the browser changes to another page.
 func (b *browser) sees(expression string) {
 	b.t.Helper()
-	ctx, stop := context.WithTimeout(b.ctx, patience)
+	ctx, stop := context.WithTimeout(b.ctx, stepTimeout)
 	defer stop()
 	for {
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
@@ -203,25 +199,6 @@ func (b *browser) quiet() {
 	for _, s := range b.heard() {
 		b.t.Errorf("the browser complains: %s", s)
 	}
-}
-
-// start starts a broker and returns the URL of its pages.
-func start(t *testing.T, change func(*config.Config)) (*node.Node, string) {
-	t.Helper()
-	cfg := config.Default()
-	cfg.DataDir = t.TempDir()
-	cfg.Listeners = []config.Listener{{Name: "test", Addr: "127.0.0.1:0"}}
-	cfg.Management.IP, cfg.Management.Port = "127.0.0.1", "0"
-	cfg.Prometheus.Port, cfg.Health.Port = "", ""
-	if change != nil {
-		change(cfg)
-	}
-	n, err := node.Start(context.Background(), cfg, logging.New())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(n.Close)
-	return n, "http://" + n.ManagementAddr().String() + cfg.API.PathPrefix
 }
 
 // ask sends a request to the API as guest.

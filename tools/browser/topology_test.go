@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"encoding/json"
@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestTopology checks that the graph of a vhost fits each screen, with any names, and that it can be moved, queried and
 // navigated.
 func TestTopology(t *testing.T) {
-	_, at := start(t, nil)
+	at := testbroker.Start(t).URL
 	defineGraphs(t, at)
 
 	b := open(t, at)

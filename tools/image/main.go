@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -24,6 +25,8 @@ import (
 var architectures = []string{"amd64", "arm64"}
 
 func main() {
+	root := flag.String("root", "..", "the `folder` of Warren's repository, where the other paths begin")
+	only := flag.String("arch", "", "build for this `architecture` only")
 	out := flag.String("o", "bin/image", "the image's `folder`, which is made anew")
 	version := flag.String("version", "devel", "the `version` that the broker shows")
 	revision := flag.String("revision", "", "the `commit` that it is built from")
@@ -32,13 +35,22 @@ func main() {
 	lock := flag.Bool("lock", false, "find Debian's present packages and write packages.lock, instead of an image")
 	flag.Parse()
 
-	err := os.MkdirAll(*cache, 0o755)
+	err := os.Chdir(*root)
+	if err == nil {
+		err = os.MkdirAll(*cache, 0o755)
+	}
+	archs := architectures
+	if *only != "" {
+		archs = []string{*only}
+	}
 	switch {
 	case err != nil:
 	case *lock:
 		err = writeLock(*cache)
+	case !slices.Contains(architectures, archs[0]):
+		err = fmt.Errorf("there is no image for %s, only for %v", archs[0], architectures)
 	default:
-		err = writeImage(*out, *cache, *version, *revision, time.Unix(*created, 0).UTC())
+		err = writeImage(*out, *cache, archs, *version, *revision, time.Unix(*created, 0).UTC())
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)
@@ -47,7 +59,7 @@ func main() {
 }
 
 // writeImage builds the image and prints its path.
-func writeImage(out, cache, version, revision string, created time.Time) error {
+func writeImage(out, cache string, archs []string, version, revision string, created time.Time) error {
 	packages, err := locked(cache)
 	if err != nil {
 		return err
@@ -58,9 +70,9 @@ func writeImage(out, cache, version, revision string, created time.Time) error {
 	}
 	defer os.RemoveAll(work)
 
-	images := make([]v1.Image, len(architectures))
+	images := make([]v1.Image, len(archs))
 	var builds errgroup.Group
-	for i, arch := range architectures {
+	for i, arch := range archs {
 		builds.Go(func() (err error) {
 			images[i], err = build(filepath.Join(work, arch), arch, packages[arch], version, revision, created)
 			return err
@@ -70,7 +82,7 @@ func writeImage(out, cache, version, revision string, created time.Time) error {
 		return err
 	}
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
-	for i, arch := range architectures {
+	for i, arch := range archs {
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
 			Add:        images[i],
 			Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}},

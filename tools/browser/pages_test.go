@@ -1,14 +1,12 @@
-package ui_test
+package browser
 
 import (
-	"net"
 	"net/url"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // hostile is a name that changes the page if it is inserted as HTML.
@@ -16,10 +14,8 @@ const hostile = `<img src=x onerror="document.title='taken'"> 🐇 "'&`
 
 // TestUse goes through a typical session, from the login to a restart of the broker, without an error or a warning.
 func TestUse(t *testing.T) {
-	dir := t.TempDir()
-	_, port, _ := net.SplitHostPort(freeport.Addr())
-	settings := func(c *config.Config) { c.DataDir, c.Management.Port = dir, port }
-	n, at := start(t, settings)
+	n := testbroker.Start(t)
+	at := n.URL
 	b := open(t, at)
 	ask(t, at, "PUT", "queues/%2F/"+url.PathEscape(hostile), `{"durable":true}`)
 
@@ -45,10 +41,10 @@ func TestUse(t *testing.T) {
 	visitAll(t, b)
 
 	// The broker restarts, and the page continues; then the session ends, and the page continues after a login.
-	n.Close()
+	n.Stop()
 	b.script(poll)
 	b.shows("消息代理没有响应，正在重试")
-	start(t, settings)
+	n.Start()
 	b.sees("!document.querySelector('.bar')")
 	b.heard() // discards the errors from while the broker was down
 	ask(t, at, "PUT", "users/guest", `{"password":"new","tags":"administrator"}`)

@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"context"
@@ -7,6 +7,8 @@ import (
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // hold delays the responses to requests that contain part, such as "PUT /api/queues". held[0]() delivers the first one;
@@ -26,7 +28,7 @@ const hold = `if (!window.held) {
 // TestLate delays responses or drops them while the user continues: later input must not be lost because of earlier
 // actions.
 func TestLate(t *testing.T) {
-	_, at := start(t, nil)
+	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	ask(t, at, "PUT", "policies/%2F/short", `{"pattern": "^q", "definition": {"max-length": 1}}`)

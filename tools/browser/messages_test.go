@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"encoding/json"
@@ -9,11 +9,14 @@ import (
 
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestMessages browses, moves and edits messages, and returns dead letters, with hostile names and contents.
 func TestMessages(t *testing.T) {
-	n, at := start(t, nil)
+	n := testbroker.Start(t)
+	at := n.URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
 	fillDead(t, at)
@@ -66,7 +69,7 @@ func TestMessages(t *testing.T) {
 
 	// The x-death header of a client may have any content.
 	ask(t, at, "PUT", "queues/%2F/odd", "{}")
-	publishOddDeath(t, n.Addrs()[0].String())
+	publishOddDeath(t, n.Addr)
 	b.visit("/queues/%2F/odd/messages")
 	b.sees("[...document.querySelectorAll('.table tbody a')].some(a => a.innerText === 'gone')")
 	ask(t, at, "DELETE", "queues/%2F/odd", "")

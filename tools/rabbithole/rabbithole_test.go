@@ -1,16 +1,20 @@
-package mgmt_test
+// Package rabbithole tests the management API with rabbit-hole, the Go client that RabbitMQ's cluster operator and its
+// Terraform provider use. It contains only tests, which run against the warren program.
+package rabbithole
 
 import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"reflect"
-	"strconv"
 	"strings"
 	"testing"
 
 	rabbithole "github.com/michaelklishin/rabbit-hole/v2"
+
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // A use is a call of a rabbit-hole method that must succeed, and a text that its printed result must contain.
@@ -22,27 +26,19 @@ type use struct {
 
 // TestRabbitHole calls each method of rabbit-hole, the Go client of RabbitMQ's management API.
 func TestRabbitHole(t *testing.T) {
-	h := start(t, nil)
-	c, err := rabbithole.NewClient(h.url, "guest", "guest")
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := testbroker.Start(t)
+	c := newClient(t, b)
 	c.SetTransport(http.DefaultTransport)
-	h.must(201, "PUT", "/api/vhosts/v%2F1", "")
-	traffic(t, dial(t, h.amqp+"v%2F1"))
+	const v = "v/1"
+	if res, err := c.PutVhost(v, rabbithole.VhostSettings{}); err != nil || res.StatusCode != 201 {
+		t.Fatalf("PutVhost: %v, %v", res, err)
+	}
+	traffic(t, dial(t, b, v))
 
-	port, err := strconv.ParseUint(h.amqp[strings.LastIndexByte(h.amqp, ':')+1:len(h.amqp)-1], 10, 16)
-	if err != nil {
-		t.Fatal(err)
-	}
-	name, v := h.node.Settings().NodeName, "v/1"
+	port := netip.MustParseAddrPort(b.Addr).Port()
 	overview, err := c.Overview()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if name == "" {
-		name = overview.Node
-	}
+	must(t, err)
+	name := overview.Node
 	connections, err := c.ListConnections()
 	if err != nil || len(connections) != 1 {
 		t.Fatalf("%v, %v", connections, err)

@@ -1,22 +1,22 @@
-package ui_test
+package browser
 
 import (
 	"os"
 	"path/filepath"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestLosses reads of a loss on the overview and on the queue's page, and dismisses it.
 func TestLosses(t *testing.T) {
-	_, at := start(t, func(c *config.Config) {
-		recorded := `[{"vhost": "/", "queue": "orders", "found": 3, "lost": 3},
-			{"file": "7.log", "unknown_loss": true}]`
-		if err := os.WriteFile(filepath.Join(c.DataDir, "damage.json"), []byte(recorded), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	})
+	n := testbroker.New(t, "")
+	recorded := `[{"vhost": "/", "queue": "orders", "found": 3, "lost": 3}, {"file": "7.log", "unknown_loss": true}]`
+	if err := os.WriteFile(filepath.Join(n.DataDir, "damage.json"), []byte(recorded), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.Start()
+	at := n.URL
 	ask(t, at, "PUT", "queues/%2F/orders", `{"durable": true}`)
 	b := open(t, at)
 	b.logIn("guest")

@@ -1,4 +1,4 @@
-package ui_test
+package browser
 
 import (
 	"strings"
@@ -7,17 +7,17 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/providers"
+	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestSignOn logs in at a provider on another site, which decides whether the browser sends the cookies.
 func TestSignOn(t *testing.T) {
 	i := providers.StartIssuer(t)
-	loaded, _ := providers.Load(t, i.Settings()+
+	n := testbroker.New(t, i.Settings()+
 		"auth_backends.1 = oauth2\nmanagement.oauth_enabled = true\nmanagement.oauth_client_id = ui\n")
-	_, url := start(t, func(c *config.Config) { c.Backends, c.API.SignOn = loaded.Backends, loaded.API.SignOn })
-	b := open(t, strings.Replace(url, "127.0.0.1", "localhost", 1))
+	n.Start()
+	b := open(t, strings.Replace(n.URL, "127.0.0.1", "localhost", 1))
 	do(b, chromedp.Navigate(b.url+"/#/queues"))
 	const button = "Log in with single sign-on"
 
