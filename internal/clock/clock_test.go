@@ -82,7 +82,9 @@ func TestInBubble(t *testing.T) {
 // The packages that have deadlines make no numbers of the wall clock.
 func TestNoWallClock(t *testing.T) {
 	wall := regexp.MustCompile(`time\.Now\(\)(\.Add\(.*\))?\.Unix|time\.(Since|Until)\(time\.Unix`)
-	for _, dir := range []string{"../../queue", "../front", "../server", "../stream", "../metrics"} {
+	for _, dir := range []string{
+		"../../queue", "../transport", "../protocol/amqp091", "../protocol/rabbitstream", "../metrics",
+	} {
 		files, _ := filepath.Glob(dir + "/*.go")
 		if len(files) == 0 {
 			t.Errorf("%s has no files", dir)

@@ -118,7 +118,7 @@ func (n *Node) stopApp() {
 	defer cancel()
 	n.mgmt.Close(ctx)
 	n.metrics.Shutdown(ctx)
-	n.front.Close(ctx)
+	n.transport.Close(ctx)
 	stopFailing()
 	n.stopScrubber()
 	n.tasks.Wait()

@@ -68,7 +68,7 @@ func (n *Node) pauseMinority(m *member) {
 	n.paused = true
 	n.suspend()
 	n.listenMu.Unlock()
-	n.front.Dismiss()
+	n.transport.ShutdownConns()
 	m.failPending()
 }
 

@@ -99,7 +99,7 @@ type Node struct {
 	shrinker  shrinker // owned by watch
 	users     *auth.Store
 	broker    *broker.Broker
-	front     *transport.Front
+	transport *transport.Server
 	server    *amqp091.Server
 	streams   *rabbitstream.Server
 	directory *directory
@@ -224,13 +224,14 @@ func (n *Node) start(ctx context.Context) error {
 		closeAll(web)
 		return err
 	}
-	n.front = transport.New(transport.Options{
+	n.transport = transport.New(transport.Options{
 		Log: n.log, Proxies: proxies(cfg), Preauth: n.preauth.NewPort("clients", cfg.InitialFrameMax+handshakeBytes),
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
 		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes),
 	})
 	n.server = amqp091.New(amqp091.Options{
-		Broker: n.broker, Users: users, Front: n.front, Log: n.log, Product: "RabbitMQ", Version: CompatibleVersion,
+		Broker: n.broker, Users: users, Transport: n.transport, Log: n.log,
+		Product: "RabbitMQ", Version: CompatibleVersion,
 		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
 		Limits: clientLimits(cfg), MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	})

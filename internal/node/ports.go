@@ -131,14 +131,14 @@ func (n *Node) accept(ports []port) {
 			secure, kind = n.certificates.clients.config(), p.tlsLogName
 		}
 		n.log.Info("started " + kind + " listener on " + p.Addr().String())
-		n.front.Serve(p, secure, p.handler())
+		n.transport.Serve(p, secure, p.handler())
 	}
 }
 
 // suspend closes the ports; existing connections stay open. n.gate is held.
 func (n *Node) suspend() {
 	n.directory.suspend()
-	n.front.Suspend()
+	n.transport.Suspend()
 }
 
 func closeAll[C io.Closer](list []C) {

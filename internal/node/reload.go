@@ -32,7 +32,7 @@ func (n *Node) Reload() error {
 	n.logs.Configure(next.Log)
 	if n.api.Load() != nil { // the application runs
 		n.setLimits(next)
-		n.front.SetSocketMax(next.SocketMax)
+		n.transport.SetSocketMax(next.SocketMax)
 		n.server.SetLimits(clientLimits(next))
 		n.updateUsers(was, next)
 	}

@@ -18,7 +18,7 @@ func (n *Node) gauges() *stats.Values {
 	r := n.broker.Alarms.Resources()
 	v := &stats.Values{
 		stats.MemoryUsed: r.MemoryUsed, stats.DiskFree: r.DiskFree, stats.FilesUsed: int64(u.Files),
-		stats.SocketsUsed: int64(n.front.Connections() + len(n.ports())), stats.Goroutines: int64(u.Goroutines),
+		stats.SocketsUsed: int64(n.transport.Connections() + len(n.ports())), stats.Goroutines: int64(u.Goroutines),
 		stats.Collections: u.Collections, stats.CollectedBytes: u.Collected, stats.ContextSwitches: u.ContextSwitches,
 	}
 	if n.store != nil {

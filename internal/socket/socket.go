@@ -1,5 +1,5 @@
-// Package socket reads and writes sockets at the lowest cost that Go allows. Package front uses it for clients.
-// It knows no protocol. A Watcher waits for idle sockets.
+// Package socket reads and writes sockets at the lowest cost that Go allows. Package transport uses it for clients.
+// The package knows no protocol. A Watcher waits for idle sockets.
 //
 // The first ordinary system call after a pause wakes the runtime's monitor thread, which at low message rates costs
 // more than the call itself. A call on a non-blocking socket never waits, so this package hides it from the runtime.

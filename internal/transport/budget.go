@@ -19,7 +19,7 @@ const (
 	outboxMin = 16 << 10
 	// chargeStep is the unit in which output is charged, in bytes. So a small message touches no shared counter.
 	chargeStep = 4 << 10
-	// budgetPoll is how often a waiting reader looks at the budget and at its pokes.
+	// budgetPoll is how often a waiting reader looks at the budget and at its interrupts.
 	budgetPoll = 50 * time.Millisecond
 	// turnTimeout is how long a client may be silent during its turn. Other connections of its user wait for it.
 	turnTimeout = 30 * time.Second
@@ -35,8 +35,8 @@ func (c *Conn) Footprint(properties int) int64 {
 	return overhead + int64(properties)
 }
 
-// Charge makes the connection charge its buffers to a user. The reader calls Charge once, after the login.
-func (c *Conn) Charge(to *budget.Buffers) {
+// SetBudget makes the connection charge its buffers to a user. The reader calls SetBudget once, after the login.
+func (c *Conn) SetBudget(to *budget.Buffers) {
 	c.input.memory.Account, c.input.turns = to.Input, to.Turn
 	c.Out.Lock()
 	defer c.Out.Unlock()
@@ -85,7 +85,7 @@ func (c *Conn) inputFootprint() int {
 }
 
 // awaitInputBudget charges the incomplete input, and waits until the connection may read more. It returns false if the
-// reader was poked meanwhile.
+// reader was interrupted meanwhile.
 //
 // Only further input can complete a message and free its memory. So the connections of a user without room take turns:
 // one of them reads until it has completed a message.
@@ -101,11 +101,11 @@ func (c *Conn) awaitInputBudget() bool {
 		in.memory.Account.Report("the user's connections take turns to send large messages")
 		select {
 		case in.turns <- struct{}{}:
-			c.Heard()
+			c.MarkAlive()
 			in.hasTurn.Store(true)
 		case <-time.After(budgetPoll):
 		}
-		if c.IsPoked() {
+		if c.Interrupted() {
 			return false
 		}
 	}
@@ -149,21 +149,21 @@ func (o *Outbox) TakesReply(size int) bool {
 	return !o.exceeds(4)
 }
 
-// retryBudget calls the queues that wait although the outbox is empty. Only the user's budget can have stopped them,
+// retryBudget resumes the queues that wait although the outbox is empty. Only the user's budget can have stopped them,
 // and nothing notifies an outbox when other connections release memory. o must not be locked.
 func (o *Outbox) retryBudget() {
 	o.Lock()
 	defer o.Unlock()
-	if len(o.line.Waiting) > 0 && o.Empty() && o.free(o.line.Waiting[0]) > 0 {
+	if len(o.waiters.Waiting) > 0 && o.Empty() && o.free(o.waiters.Waiting[0]) > 0 {
 		o.Wake()
 	}
 }
 
-// AwaitOutputBudget waits while the user's pending output overdraws its account, or until the reader is poked. Call it
-// before a request whose answer may be large.
+// AwaitOutputBudget waits while the user's pending output overdraws its account, or until the reader is interrupted.
+// Call it before a request whose answer may be large.
 func (c *Conn) AwaitOutputBudget() {
 	account := c.Out.memory.Account // only the reader changes the field
-	for account.Overdrawn() && !c.IsPoked() {
+	for account.Overdrawn() && !c.Interrupted() {
 		account.Report("the user's requests for messages wait until its clients have read earlier deliveries")
 		time.Sleep(budgetPoll)
 	}

@@ -22,51 +22,51 @@ import (
 // A Conn is a client's socket. Unless stated otherwise, only its reader may call its methods.
 type Conn struct {
 	// immutable
-	front     *Front
+	server    *Server
 	handler   Handler
 	nc        net.Conn     // sock, or TLS over it
 	sock      *socket.Conn // nil for a pipe in a test
-	inside    bool         // the client is this process
+	inProcess bool         // the client is this process
 	writeFunc func()
-	dismissed chan struct{} // shared with the other connections of the Front
+	shutdown  chan struct{} // shared with the other connections of the Server
 
-	ID    uint64    // serial number within the Front
+	ID    uint64    // serial number within the Server
 	Since time.Time // when it was accepted
 
 	// Set by Begin, immutable after.
 
 	Remote, Local net.Addr // from the PROXY header, if there is one
 
-	In    amqp.Reader // input that has been read
-	Out   Outbox      // output that waits to be written
-	ready bool        // the handshake is over
-	input input
+	In          amqp.Reader // input that has been read
+	Out         Outbox      // output that waits to be written
+	established bool        // the handshake is over
+	input       input
 
-	pending *preauth.Conn // limits the socket until Ready; nil after it, and for a socket without limits
+	pending *preauth.Conn // limits the socket until EndHandshake; nil after it, and for a socket without limits
 	waited  time.Duration // for the node, during the handshake
 
 	// atomics
-	readBytes atomic.Int64
-	reads     atomic.Int64
-	heartbeat atomic.Int64 // time.Duration; 0: none
-	heardAt   atomic.Int64 // Front.awake at the last input, or the last time that the reader was busy otherwise
-	closeBy   atomic.Int64 // deadline for the client to close the socket, Unix nanoseconds; 0: not closing
-	reader    atomic.Int32 // whether the reader waits for the socket: busy, reading or mayRest
-	silent    atomic.Bool  // closed because of missed heartbeats
+	readBytes        atomic.Int64
+	reads            atomic.Int64
+	heartbeat        atomic.Int64 // time.Duration; 0: none
+	aliveAt          atomic.Int64 // Server.uptime at the last input, or when the reader was last busy
+	closeBy          atomic.Int64 // deadline for the client to close the socket, Unix nanoseconds; 0: not closing
+	reader           atomic.Int32 // whether the reader waits for the socket: busy, reading or mayPark
+	missedHeartbeats atomic.Bool  // closed because of missed heartbeats
 
-	pokes struct {
+	interrupts struct {
 		sync.Mutex
-		list    []func()
-		resting bool // there is no reader: see rest
-		over    bool // End was called; the reader may read this without the lock
+		list   []func()
+		parked bool // there is no reader: see park
+		over   bool // End was called; the reader may read this without the lock
 	}
 }
 
 // newConn makes the Conn of an accepted socket. secure is from paced, or nil without TLS. pending may be nil.
-func newConn(f *Front, nc net.Conn, secure *tls.Config, pending *preauth.Conn) *Conn {
+func newConn(s *Server, nc net.Conn, secure *tls.Config, pending *preauth.Conn) *Conn {
 	c := &Conn{
-		front: f, nc: nc, sock: socket.New(nc), pending: pending,
-		ID: f.accepted.Add(1), Since: time.Now(), Remote: nc.RemoteAddr(), Local: nc.LocalAddr(),
+		server: s, nc: nc, sock: socket.New(nc), pending: pending,
+		ID: s.accepted.Add(1), Since: time.Now(), Remote: nc.RemoteAddr(), Local: nc.LocalAddr(),
 	}
 	if c.sock != nil {
 		c.nc = c.sock
@@ -77,7 +77,7 @@ func newConn(f *Front, nc net.Conn, secure *tls.Config, pending *preauth.Conn) *
 	}
 	c.Out.conn = c
 	c.writeFunc = func() { c.write(true) }
-	c.Heard()
+	c.MarkAlive()
 	return c
 }
 
@@ -98,22 +98,23 @@ func (c countedConn) Write(b []byte) (int, error) {
 // plain reports whether c is a socket without TLS.
 func (c *Conn) plain() bool { return c.nc == net.Conn(c.sock) }
 
-// serve is the reader, until the connection ends or rests.
+// serve is the reader, until the connection ends or parks.
 func (c *Conn) serve() {
-	for c.handler.Serve(); !c.pokes.over; c.handler.Serve() {
-		if c.rest() {
+	for c.handler.Serve(); !c.interrupts.over; c.handler.Serve() {
+		if c.park() {
 			return
 		}
 	}
-	c.front.drop(c)
-	c.front.tasks.Done()
+	c.server.drop(c)
+	c.server.tasks.Done()
 }
 
 // Begin reads the PROXY header, if one is expected, and performs the TLS handshake. After an error the caller must End
-// the connection. From Begin until Ready, reads fail with os.ErrDeadlineExceeded once HandshakeTimeout has passed.
+// the connection. From Begin until EndHandshake, reads fail with os.ErrDeadlineExceeded once HandshakeTimeout has
+// passed.
 func (c *Conn) Begin() error {
 	c.extendHandshake(0)
-	if c.inside || c.sock == nil {
+	if c.inProcess || c.sock == nil {
 		return nil
 	}
 	t, secure := c.nc.(*tls.Conn)
@@ -125,9 +126,9 @@ func (c *Conn) Begin() error {
 	return c.handshakeTLS(t)
 }
 
-// Login is auth.Store.Login for this client. The time that back ends take does not count against HandshakeTimeout.
-// Login also waits for the Delay of a refusal. software is for auth.Peer.
-func (c *Conn) Login(users *auth.Store, software, mechanism string, response []byte) (*auth.Session, error) {
+// Authenticate is auth.Store.Login for this client. The time that back ends take does not count against
+// HandshakeTimeout. Authenticate also waits for the Delay of a refusal. software is for auth.Peer.
+func (c *Conn) Authenticate(users *auth.Store, software, mechanism string, response []byte) (*auth.Session, error) {
 	socket.WakeMonitor() // verifying a token takes a while
 	began := time.Now()
 	c.SetBusy(true)
@@ -143,7 +144,7 @@ func (c *Conn) Login(users *auth.Store, software, mechanism string, response []b
 	if errors.As(err, &refused) && refused.Delay > 0 {
 		c.delay(preauth.Refusal, refused.Delay)
 	}
-	if took := time.Since(began); !c.ready && took > c.front.opt.HandshakeTimeout/100 {
+	if took := time.Since(began); !c.established && took > c.server.opt.HandshakeTimeout/100 {
 		c.extendHandshake(took)
 	}
 	return user, err
@@ -152,7 +153,7 @@ func (c *Conn) Login(users *auth.Store, software, mechanism string, response []b
 // extendHandshake sets the read deadline for HandshakeTimeout, after the client has waited for the node for d more.
 func (c *Conn) extendHandshake(d time.Duration) {
 	c.waited += d
-	if limit := c.front.opt.HandshakeTimeout; limit > 0 {
+	if limit := c.server.opt.HandshakeTimeout; limit > 0 {
 		c.ReadFor(limit + c.waited - time.Since(c.Since))
 	}
 }
@@ -168,11 +169,11 @@ const delayedLoginsMax = 32
 // delay waits for d. It returns false at once when the connection is to end.
 func (c *Conn) delay(why preauth.Delay, d time.Duration) bool {
 	switch {
-	case c.ready && why == preauth.Refusal:
+	case c.established && why == preauth.Refusal:
 		d = min(d, auth.OpenDelayMax)
-	case c.ready:
-		delayed := c.front.delayedLogins.Add(1)
-		defer c.front.delayedLogins.Add(-1)
+	case c.established:
+		delayed := c.server.delayedLogins.Add(1)
+		defer c.server.delayedLogins.Add(-1)
 		if delayed > delayedLoginsMax {
 			return false
 		}
@@ -183,21 +184,21 @@ func (c *Conn) delay(why preauth.Delay, d time.Duration) bool {
 	case <-time.After(d):
 		return true
 	case <-c.pending.Closed():
-	case <-c.dismissed:
+	case <-c.shutdown:
 	}
 	return false
 }
 
-// Ready ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected after twice
-// that time without input, and beat is written to it after half that time without other output.
-func (c *Conn) Ready(heartbeat time.Duration, beat string) {
+// EndHandshake ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected
+// after twice that time without input, and beat is written to it after half that time without other output.
+func (c *Conn) EndHandshake(heartbeat time.Duration, beat string) {
 	c.pending.Release()
-	c.ready, c.pending = true, nil
-	c.Out.beats = beat // the sweeper reads it once there is a heartbeat
+	c.established, c.pending = true, nil
+	c.Out.heartbeat = beat // the sweeper reads it once there is a heartbeat
 	c.heartbeat.Store(int64(heartbeat))
-	c.pokes.Lock()
-	defer c.pokes.Unlock()
-	if len(c.pokes.list) == 0 {
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	if len(c.interrupts.list) == 0 {
 		c.nc.SetReadDeadline(time.Time{})
 	}
 }
@@ -226,7 +227,7 @@ func (c *Conn) Peer() auth.Peer {
 	return p
 }
 
-// Read waits for input and reads into In once. It returns 0 and os.ErrDeadlineExceeded if the reader was poked.
+// Read waits for input and reads into In once. It returns 0 and os.ErrDeadlineExceeded if the reader was interrupted.
 func (c *Conn) Read() (int, error) {
 	defer c.reader.Store(busy)
 	return c.readAs(reading)
@@ -243,7 +244,7 @@ func (c *Conn) readAs(state int32) (int, error) {
 		c.In.Filled(n)
 		c.readBytes.Add(int64(n))
 		c.reads.Add(1)
-		c.Heard()
+		c.MarkAlive()
 	}
 	return n, err
 }
@@ -265,8 +266,8 @@ func (c *Conn) read() (int, error) {
 	return n, err
 }
 
-// beforePendingRead prepares a read before Ready. The header of a frame is enough to make In take a large buffer, so
-// that buffer is charged.
+// beforePendingRead prepares a read before EndHandshake. The header of a frame is enough to make In take a large
+// buffer, so that buffer is charged.
 func (c *Conn) beforePendingRead() error {
 	if c.ReadBytes() > 0 {
 		c.pending.Touch() // the client's time begins now
@@ -279,26 +280,29 @@ func (c *Conn) beforePendingRead() error {
 	return c.pending.SetBuffer(len(c.In.Buffer().Bytes()))
 }
 
-// Gone reports whether an error from Begin or Read means that the client closed the socket. If the client had sent
-// nothing, that is not a fault: load balancers check ports in this way.
-func Gone(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
-
-// Poke schedules f to run on the reader, and interrupts the reader's wait for the socket. Any goroutine may call it.
-func (c *Conn) Poke(f func()) {
-	c.pokes.Lock()
-	if !c.pokes.over {
-		c.pokes.list = append(c.pokes.list, f)
-		c.nc.SetReadDeadline(longAgo)
-	}
-	c.pokes.Unlock()
-	c.wake()
+// IsDisconnect reports whether an error from Begin or Read means that the client closed the socket. If the client had
+// sent nothing, that is not a fault: load balancers check ports in this way.
+func IsDisconnect(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// PokeWithin is like Poke, for a function that the client must not be able to put off by keeping the reader waiting.
-// If f has not begun after d, the socket is closed.
-func (c *Conn) PokeWithin(d time.Duration, f func()) {
+// Interrupt schedules f to run on the reader, and interrupts the reader's wait for the socket. Any goroutine may call
+// it.
+func (c *Conn) Interrupt(f func()) {
+	c.interrupts.Lock()
+	if !c.interrupts.over {
+		c.interrupts.list = append(c.interrupts.list, f)
+		c.nc.SetReadDeadline(longAgo)
+	}
+	c.interrupts.Unlock()
+	c.unpark()
+}
+
+// InterruptWithin is like Interrupt, for a function that the client must not be able to put off by keeping the reader
+// waiting. If f has not begun after d, the socket is closed.
+func (c *Conn) InterruptWithin(d time.Duration, f func()) {
 	late := time.AfterFunc(d, func() { c.CloseIn(0) })
-	c.Poke(func() {
+	c.Interrupt(func() {
 		late.Stop()
 		f()
 	})
@@ -307,30 +311,31 @@ func (c *Conn) PokeWithin(d time.Duration, f func()) {
 // longAgo is a deadline that interrupts a read.
 var longAgo = time.Unix(1, 0)
 
-// IsPoked reports whether functions passed to Poke are waiting to run.
-func (c *Conn) IsPoked() bool {
-	c.pokes.Lock()
-	defer c.pokes.Unlock()
-	return len(c.pokes.list) > 0
+// Interrupted reports whether functions passed to Interrupt are waiting to run.
+func (c *Conn) Interrupted() bool {
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	return len(c.interrupts.list) > 0
 }
 
-// Poked runs the functions passed to Poke, and removes the read deadline.
-func (c *Conn) Poked() {
-	c.pokes.Lock()
-	list := c.pokes.list
-	c.pokes.list = nil
+// RunInterrupts runs the functions passed to Interrupt, and removes the read deadline.
+func (c *Conn) RunInterrupts() {
+	c.interrupts.Lock()
+	list := c.interrupts.list
+	c.interrupts.list = nil
 	c.nc.SetReadDeadline(time.Time{})
-	c.pokes.Unlock()
+	c.interrupts.Unlock()
 	for _, f := range list {
 		f()
 	}
 }
 
-// ReadFor sets the read deadline to d from now, unless a poke is pending. A later poke still interrupts the read.
+// ReadFor sets the read deadline to d from now, unless an interrupt is pending. A later interrupt still interrupts the
+// read.
 func (c *Conn) ReadFor(d time.Duration) {
-	c.pokes.Lock()
-	defer c.pokes.Unlock()
-	if len(c.pokes.list) == 0 {
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	if len(c.interrupts.list) == 0 {
 		c.nc.SetReadDeadline(time.Now().Add(d))
 	}
 }
@@ -355,9 +360,9 @@ func (c *Conn) Closing() bool { return c.closeBy.Load() != 0 }
 
 // End closes the socket. With flush, a running writer finishes its output first. It is the reader's last call.
 func (c *Conn) End(flush bool) {
-	c.pokes.Lock()
-	c.pokes.over = true
-	c.pokes.Unlock()
+	c.interrupts.Lock()
+	c.interrupts.over = true
+	c.interrupts.Unlock()
 	c.In.Close()
 	c.input.resize(0)
 	switch writing := c.Out.end(flush); {
@@ -376,36 +381,36 @@ func (c *Conn) abort() {
 	} else {
 		c.nc.Close()
 	}
-	c.wake()
+	c.unpark()
 }
 
-// Dismissed returns a channel that is closed after Handler.Shutdown was called. A reader must then stop waiting for a
-// full queue, which may never have room again.
-func (c *Conn) Dismissed() <-chan struct{} { return c.dismissed }
+// ShuttingDown returns a channel that is closed after Handler.Shutdown was called. A reader must then stop waiting for
+// a full queue, which may never have room again.
+func (c *Conn) ShuttingDown() <-chan struct{} { return c.shutdown }
 
-// InProcess reports whether the client is this process, see Front.Admit.
-func (c *Conn) InProcess() bool { return c.inside }
+// InProcess reports whether the client is this process, see Server.ServeInProcess.
+func (c *Conn) InProcess() bool { return c.inProcess }
 
 // Blameless reports whether the connection's end says nothing about its unacknowledged messages: the node is closing
 // all connections, or the client is one of the node's own links, which no message can crash.
 func (c *Conn) Blameless() bool {
 	select {
-	case <-c.dismissed:
+	case <-c.shutdown:
 		return true
 	default:
-		return c.inside
+		return c.inProcess
 	}
 }
 
 // Stopped returns a channel that is closed when the node no longer waits for its clients. A reader that is waiting for
 // anything other than its socket must then give up.
-func (c *Conn) Stopped() <-chan struct{} { return c.front.stop }
+func (c *Conn) Stopped() <-chan struct{} { return c.server.stop }
 
-// WorthSaying reports whether the error why should be logged. It is false if the client's host has caused too many
+// ShouldLog reports whether the error why should be logged. It is false if the client's host has caused too many
 // recently.
-func (c *Conn) WorthSaying(why string) bool {
+func (c *Conn) ShouldLog(why string) bool {
 	host, _ := HostPort(c.Remote)
-	return c.front.floods.allow(host, why, c.front.clock.Load())
+	return c.server.logLimiter.allow(host, why, c.server.clock.Load())
 }
 
 // ReadBytes returns the number of bytes read from the client.

@@ -1,5 +1,5 @@
 // Package transport manages client sockets for all protocols. It accepts them, applies the limits, PROXY headers and
-// TLS that protocols share, and checks all connections once a second. internal/node creates one Front and gives it
+// TLS that protocols share, and checks all connections once a second. internal/node creates one Server and gives it
 // listeners, each with its Protocol.
 //
 // A protocol gets a Conn for each client and returns a Handler. The connection has one permanent goroutine, its reader,

@@ -13,39 +13,39 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// An Outbox holds encoded output that waits to be written to a client. To add output, lock it, call Ready, append to
+// An Outbox holds encoded output that waits to be written to a client. To add output, lock it, call Prepare, append to
 // Buf, and call Wake; or unlock it and call Flush. Any goroutine may do so, but none may block while it holds the lock.
 // The lock also guards state that has to change in the same order as the output, such as delivery tags. Unless stated
 // otherwise, methods require the lock.
 //
 // One goroutine at a time is the writer: a caller of Flush for one small write, or else a goroutine of the outbox. Only
-// heartbeats may bypass it: see beatAhead.
+// heartbeats may bypass it: see writeHeartbeat.
 //
 // Large bodies are not copied into Buf but spliced: see Splices.
 type Outbox struct {
 	sync.Mutex
 	Buf []byte
 
-	conn    *Conn // immutable
-	splices []splice
-	spliced int           // bytes in splices
-	flying  int           // bytes that the writer has taken and not yet written
-	writing bool          // a writer exists
-	backlog bool          // the socket has a backlog, which only a writer goroutine can wait for
-	dead    bool          // nothing can be written any more
-	held    bool          // small output is left to the holder: see Hold
-	corked  bool          // the writer takes no more output: see Cork
-	last    bool          // the reader has ended: the writer closes the socket when everything is written
-	line    Line          // queues that wait for room; a unit is RoomStep bytes
-	drained chan struct{} // created by the reader when it waits for room
-	memory  budget.Reservation
+	conn     *Conn // immutable
+	splices  []splice
+	spliced  int           // bytes in splices
+	inFlight int           // bytes that the writer has taken and not yet written
+	writing  bool          // a writer exists
+	backlog  bool          // the socket has a backlog, which only a writer goroutine can wait for
+	dead     bool          // nothing can be written any more
+	held     bool          // small output is left to the holder: see Hold
+	corked   bool          // the writer takes no more output: see Cork
+	last     bool          // the reader has ended: the writer closes the socket when everything is written
+	waiters  WaitList      // queues that wait for room; a unit is RoomStep bytes
+	drained  chan struct{} // created by the reader when it waits for room
+	memory   budget.Reservation
 
-	wire      sync.Mutex // held, without the outbox's lock, to write to the socket
-	beating   bool       // beatAhead runs
-	beats     string     // encoded heartbeat
-	lastWrote time.Time
-	bytes     int64 // written
-	writes    int64
+	socketMu         sync.Mutex // held, without the outbox's lock, to write to the socket
+	writingHeartbeat bool       // writeHeartbeat runs
+	heartbeat        string     // encoded heartbeat
+	lastWrote        time.Time
+	bytes            int64 // written
+	writes           int64
 
 	// owned by the writer
 	spare        []byte
@@ -55,10 +55,10 @@ type Outbox struct {
 
 // A splice is a body, or part of one, that is inserted into the output at an offset of Buf.
 type splice struct {
-	at   int
-	data []byte
-	loan *store.Loan                   // in place of data
-	held interface{ Release(n int32) } // released when data is written; nil if another part of the body follows
+	at    int
+	data  []byte
+	loan  *store.Loan                   // in place of data
+	owner interface{ Release(n int32) } // released when data is written; nil if another part of the body follows
 }
 
 const (
@@ -86,13 +86,13 @@ var (
 const outBufferMax = 4 << 20
 
 // Size returns the number of bytes not yet written.
-func (o *Outbox) Size() int { return len(o.Buf) + o.spliced + o.flying }
+func (o *Outbox) Size() int { return len(o.Buf) + o.spliced + o.inFlight }
 
 // Empty reports whether the socket has taken all output.
 func (o *Outbox) Empty() bool { return o.Size() == 0 && !o.backlog }
 
 // Limit returns the Size at which consumers have to wait, unless the user's budget is low. o need not be locked.
-func (o *Outbox) Limit() int { return o.conn.front.opt.OutboxMax }
+func (o *Outbox) Limit() int { return o.conn.server.opt.OutboxMax }
 
 // exceeds reports whether more than factor times Limit is pending. For a user whose budget is overdrawn the bound is a
 // few kilobytes.
@@ -104,8 +104,8 @@ func (o *Outbox) exceeds(factor int) bool {
 // Dead reports whether nothing can be written any more: the client is gone.
 func (o *Outbox) Dead() bool { return o.dead }
 
-// Ready makes sure that there is a buffer to append to.
-func (o *Outbox) Ready() {
+// Prepare makes sure that there is a buffer to append to.
+func (o *Outbox) Prepare() {
 	if o.Buf == nil {
 		box := outBuffers.Get().(*[]byte)
 		o.Buf, *box = *box, nil
@@ -130,7 +130,7 @@ func (o *Outbox) claim() bool {
 		return false
 	}
 	o.writing = true
-	o.conn.front.tasks.Add(1)
+	o.conn.server.tasks.Add(1)
 	return true
 }
 
@@ -198,7 +198,7 @@ func (o *Outbox) Splice(part []byte) {
 
 // Keep holds the body of m until it is written. Call it after all parts of the body have been spliced.
 func (o *Outbox) Keep(m *amqp.Message) {
-	o.splices[len(o.splices)-1].held = m.Hold()
+	o.splices[len(o.splices)-1].owner = m.Hold()
 }
 
 // AppendEntries adds the entries of c after the current contents of Buf. Unless they are few, it does not copy them.
@@ -207,7 +207,7 @@ func (o *Outbox) AppendEntries(c *queue.Chunk) {
 	case len(c.Loans) > 0:
 		for _, l := range c.Loans {
 			l.Retain(1)
-			o.splices = append(o.splices, splice{at: len(o.Buf), loan: l, held: l})
+			o.splices = append(o.splices, splice{at: len(o.Buf), loan: l, owner: l})
 			o.spliced += l.Size
 		}
 	case len(c.Data) < spliceMin || o.held && len(o.Buf)+len(c.Data) < flushMax:
@@ -215,25 +215,25 @@ func (o *Outbox) AppendEntries(c *queue.Chunk) {
 	default:
 		c.Buffer.Retain(1)
 		o.Splice(c.Data)
-		o.splices[len(o.splices)-1].held = c.Buffer
+		o.splices[len(o.splices)-1].owner = c.Buffer
 	}
 }
 
 // SendsFiles reports whether c's Outbox takes chunks that are lent.
 func (c *Conn) SendsFiles() bool { return socket.CanSendFile && c.plain() }
 
-// beat sends a heartbeat if nothing has been written for the time idle. o must not be locked.
-func (o *Outbox) beat(now time.Time, idle time.Duration) {
+// sendHeartbeat sends a heartbeat if nothing has been written for the time idle. o must not be locked.
+func (o *Outbox) sendHeartbeat(now time.Time, idle time.Duration) {
 	o.Lock()
-	due := o.flying == 0 && !o.beating && !o.dead && now.Sub(o.lastWrote) >= idle-SweepEvery/2
+	due := o.inFlight == 0 && !o.writingHeartbeat && !o.dead && now.Sub(o.lastWrote) >= idle-SweepEvery/2
 	stalled := o.corked || o.writing
 	switch {
 	case due && stalled:
-		o.beating = true
-		o.conn.front.tasks.Go(o.conn.beatAhead) // ends with the write, or with the connection
+		o.writingHeartbeat = true
+		o.conn.server.tasks.Go(o.conn.writeHeartbeat) // ends with the write, or with the connection
 	case due:
-		o.Ready()
-		o.Buf = append(o.Buf, o.beats...)
+		o.Prepare()
+		o.Buf = append(o.Buf, o.heartbeat...)
 	}
 	o.Unlock()
 	if due && !stalled {
@@ -241,14 +241,15 @@ func (o *Outbox) beat(now time.Time, idle time.Duration) {
 	}
 }
 
-// beatAhead writes a heartbeat ahead of output that depends on a queue: the outbox is corked, or its writer is running
-// a queue in shareRoom. Each write of an outbox ends with a complete frame, so a heartbeat fits between any two.
-func (c *Conn) beatAhead() {
+// writeHeartbeat writes a heartbeat ahead of output that depends on a queue: the outbox is corked, or its writer is
+// running a queue in grantRoom. Each write of an outbox ends with a complete frame, so a heartbeat fits between any
+// two.
+func (c *Conn) writeHeartbeat() {
 	o := &c.Out
-	_, err := c.writeOut([]byte(o.beats), nil, true)
+	_, err := c.writeOut([]byte(o.heartbeat), nil, true)
 	o.Lock()
-	o.beating, o.lastWrote = false, time.Now()
-	o.bytes += int64(len(o.beats))
+	o.writingHeartbeat, o.lastWrote = false, time.Now()
+	o.bytes += int64(len(o.heartbeat))
 	o.writes++
 	o.Unlock()
 	if err != nil {
@@ -262,7 +263,7 @@ func (c *Conn) write(wait bool) {
 	o := &c.Out
 	for first := true; ; first = false {
 		o.Lock()
-		c.handler.Due()
+		c.handler.AppendDeferred()
 		if !wait && o.needsGoroutine(first) {
 			o.Unlock()
 			go c.writeFunc() // ends when the outbox is empty
@@ -271,31 +272,31 @@ func (c *Conn) write(wait bool) {
 		if o.corked {
 			o.writing = false
 			o.Unlock()
-			c.front.tasks.Done()
+			c.server.tasks.Done()
 			return
 		}
 		if len(o.Buf) == 0 && !o.backlog || o.dead {
 			o.shrink()
 			o.writing = false
-			last, waits := o.last, len(o.line.Waiting) > 0
+			last, waits := o.last, len(o.waiters.Waiting) > 0
 			o.Unlock()
 			if last {
 				c.nc.Close()
 			}
 			if waits {
-				c.shareRoom()
+				c.grantRoom()
 			}
-			c.front.tasks.Done()
+			c.server.tasks.Done()
 			return
 		}
 		buf, splices := o.Buf, o.splices
 		o.Buf, o.splices = o.spare[:0], o.spareSplices[:0]
-		o.flying, o.spliced = len(buf)+o.spliced, 0
+		o.inFlight, o.spliced = len(buf)+o.spliced, 0
 		o.Unlock()
 
 		backlog, err := c.writeOut(buf, splices, wait)
 		for i := range splices {
-			if m := splices[i].held; m != nil {
+			if m := splices[i].owner; m != nil {
 				m.Release(1)
 			}
 			splices[i] = splice{}
@@ -303,10 +304,10 @@ func (c *Conn) write(wait bool) {
 
 		o.Lock()
 		o.lastWrote = time.Now()
-		n := o.flying
+		n := o.inFlight
 		o.bytes += int64(n)
 		o.writes++
-		o.flying, o.backlog = 0, backlog
+		o.inFlight, o.backlog = 0, backlog
 		o.spare, o.spareSplices = buf, splices
 		o.dead = o.dead || err != nil
 		o.charge()
@@ -321,7 +322,7 @@ func (c *Conn) write(wait bool) {
 			c.abort() // the reader notices
 		}
 		if roomy && wait {
-			c.shareRoom()
+			c.grantRoom()
 		}
 	}
 }
@@ -330,7 +331,7 @@ func (c *Conn) write(wait bool) {
 // nor run queues. first is false if that caller has written already.
 func (o *Outbox) needsGoroutine(first bool) bool {
 	switch {
-	case o.backlog || o.beating || len(o.line.Waiting) > 0:
+	case o.backlog || o.writingHeartbeat || len(o.waiters.Waiting) > 0:
 		return true
 	case len(o.Buf) == 0:
 		return false
@@ -353,38 +354,38 @@ func (o *Outbox) end(flush bool) (writing bool) {
 	return o.writing
 }
 
-// shareRoom calls the queues that wait for room, in order, for as long as there is room.
-func (c *Conn) shareRoom() {
+// grantRoom resumes the queues that wait for room, in order, for as long as there is room.
+func (c *Conn) grantRoom() {
 	for {
 		c.Out.Lock()
-		t, ok := c.Out.next()
+		g, ok := c.Out.grantNext()
 		c.Out.Unlock()
 		if !ok {
 			return
 		}
-		t.Queue.Submit([]queue.Event{queue.Resumed((*roomTurns)(c), t.Number)})
+		g.Queue.Submit([]queue.Event{queue.Resumed((*roomGrants)(c), g.Number)})
 	}
 }
 
-// roomTurns receives the answers of the queues that were called because the connection's outbox has room.
-type roomTurns Conn
+// roomGrants receives the answers of the queues that were resumed because the connection's outbox has room.
+type roomGrants Conn
 
-// Confirmed implements queue.Publisher: it ends the given turns. If no writer is running, it calls the next queues.
-func (r *roomTurns) Confirmed(turns []uint64, _ bool) {
+// Confirmed implements queue.Publisher: it ends the given grants. If no writer is running, it resumes the next queues.
+func (r *roomGrants) Confirmed(numbers []uint64, _ bool) {
 	o := &r.Out
-	var next []Turn
+	var next []Grant
 	o.Lock()
-	o.line.Answered(turns)
+	o.waiters.Complete(numbers)
 	for !o.writing {
-		t, ok := o.next()
+		g, ok := o.grantNext()
 		if !ok {
 			break
 		}
-		next = append(next, t)
+		next = append(next, g)
 	}
 	o.Unlock()
-	for _, t := range next {
-		t.Queue.Post(queue.Resumed(r, t.Number))
+	for _, g := range next {
+		g.Queue.Post(queue.Resumed(r, g.Number))
 	}
 }
 
@@ -392,7 +393,7 @@ func (r *roomTurns) Confirmed(turns []uint64, _ bool) {
 // if there is one.
 func (o *Outbox) shrink() {
 	for i := range o.splices {
-		if m := o.splices[i].held; m != nil {
+		if m := o.splices[i].owner; m != nil {
 			m.Release(1)
 		}
 	}
@@ -412,8 +413,8 @@ func (o *Outbox) shrink() {
 // writeOut writes buf with the splices inserted at their offsets. Without wait it reports whether the socket is left
 // with a backlog.
 func (c *Conn) writeOut(buf []byte, splices []splice, wait bool) (backlog bool, err error) {
-	c.Out.wire.Lock()
-	defer c.Out.wire.Unlock()
+	c.Out.socketMu.Lock()
+	defer c.Out.socketMu.Unlock()
 	if !wait {
 		_, err := c.nc.Write(buf)
 		return c.sock.Backlog() > 0, err
@@ -461,7 +462,7 @@ func (c *Conn) writeVector() error {
 	return err
 }
 
-// Room returns how many bytes q may deliver now. If the result is 0, q is called when its turn comes. A protocol
+// Room returns how many bytes q may deliver now. If the result is 0, q is resumed when there is room. A protocol
 // without limits of its own can return the result from queue.Session's Room.
 func (o *Outbox) Room(q *queue.Queue) int {
 	if o.dead {
@@ -470,13 +471,13 @@ func (o *Outbox) Room(q *queue.Queue) int {
 	if n := len(o.Buf); n >= RoomStep/2 && cap(o.Buf)-n < RoomStep {
 		o.Buf = slices.Grow(o.Buf, max(n, streamRoom)) // append's small steps would leave five times as much garbage
 	}
-	if o.line.Take(q) {
+	if o.waiters.Take(q) {
 		return RoomStep
 	}
-	if free := o.free(q); free > 0 && len(o.line.Waiting) == 0 {
+	if free := o.free(q); free > 0 && len(o.waiters.Waiting) == 0 {
 		return min(free, RoomStep)
 	}
-	o.line.Wait(q)
+	o.waiters.Wait(q)
 	return 0
 }
 
@@ -490,15 +491,15 @@ func (o *Outbox) free(q *queue.Queue) int {
 	if q != nil && q.Config().Type == queue.Stream {
 		limit = min(limit, streamRoom)
 	}
-	return limit - o.Size() - o.line.Reserved*RoomStep
+	return limit - o.Size() - o.waiters.Reserved*RoomStep
 }
 
-// next calls the first queue in the line, if there is room for it.
-func (o *Outbox) next() (t Turn, ok bool) {
-	if o.dead || len(o.line.Waiting) == 0 || o.free(o.line.Waiting[0]) <= 0 {
-		return Turn{}, false
+// grantNext makes a grant to the first waiting queue, if there is room for it.
+func (o *Outbox) grantNext() (g Grant, ok bool) {
+	if o.dead || len(o.waiters.Waiting) == 0 || o.free(o.waiters.Waiting[0]) <= 0 {
+		return Grant{}, false
 	}
-	return o.line.Call(1), true
+	return o.waiters.GrantNext(1), true
 }
 
 // WaitRoom blocks the reader if more than twice Limit is pending, until the client has read most of it. o must not be

@@ -35,7 +35,7 @@ func connect(t *testing.T, secure bool) (net.Conn, *Conn) {
 		client = tls.Client(client, &tls.Config{InsecureSkipVerify: true})
 	}
 	t.Cleanup(func() { client.Close() })
-	client.SetDeadline(time.Now().Add(patience))
+	client.SetDeadline(time.Now().Add(testTimeout))
 	f.Serve(l, config, echo(0))
 	if secure {
 		if err := client.(*tls.Conn).Handshake(); err != nil {
@@ -152,7 +152,7 @@ func TestFlushRunsNoQueue(t *testing.T) {
 	c.Out.Hold()
 	add(c, []byte("small"))
 	c.Out.Lock()
-	c.Out.line.Wait(q)
+	c.Out.waiters.Wait(q)
 	c.Out.Unlock()
 	c.Out.Flush()
 	close(flushed)
@@ -217,16 +217,16 @@ func (d *deadlines) SetWriteDeadline(t time.Time) error {
 func TestHeartbeatOvertakes(t *testing.T) {
 	bothKinds(t, func(t *testing.T, client net.Conn, c *Conn) {
 		o := &c.Out
-		o.beats = "beat"
+		o.heartbeat = "beat"
 		for name, stalled := range map[string]*bool{"corked": &o.corked, "the writer runs a queue": &o.writing} {
 			for writing, beating := true, true; writing || beating; runtime.Gosched() { // the previous round
 				o.Lock()
-				writing, beating = o.writing, o.beating
+				writing, beating = o.writing, o.writingHeartbeat
 				*stalled = *stalled || !writing && !beating
 				o.Unlock()
 			}
 			add(c, []byte(name))
-			o.beat(time.Now().Add(time.Hour), time.Second)
+			o.sendHeartbeat(time.Now().Add(time.Hour), time.Second)
 			receive(t, client, []byte("beat"))
 			o.Lock()
 			*stalled = false

@@ -11,37 +11,37 @@ import (
 const SweepEvery = time.Second
 
 // sweep is the timer of all connections. It is a single goroutine, so that an idle connection needs no timer.
-func (f *Front) sweep() {
-	defer f.tasks.Done()
+func (s *Server) sweep() {
+	defer s.tasks.Done()
 	t := time.NewTimer(pulse.Until(SweepEvery))
 	defer t.Stop()
 	for {
 		select {
 		case now := <-t.C:
-			f.look(now)
+			s.sweepAll(now)
 			t.Reset(pulse.Until(SweepEvery))
-		case <-f.stop:
+		case <-s.stop:
 			return
 		}
 	}
 }
 
-// look sweeps all connections once.
-func (f *Front) look(now time.Time) {
-	f.clock.Store(clock.At(now).UnixNano())
-	at := int64(now.Sub(f.began))
-	f.missed.Add(max(0, at-f.swept.Swap(at)-int64(SweepEvery)))
-	f.each(func(c *Conn) {
+// sweepAll sweeps all connections once.
+func (s *Server) sweepAll(now time.Time) {
+	s.clock.Store(clock.At(now).UnixNano())
+	at := int64(now.Sub(s.began))
+	s.suspended.Add(max(0, at-s.swept.Swap(at)-int64(SweepEvery)))
+	s.each(func(c *Conn) {
 		if !c.sweep(now) {
 			return
 		}
 		c.Out.retryBudget()
 		c.handler.Sweep(now)
-		if f.awake(now)-time.Duration(c.heardAt.Load()) >= restAfter {
-			c.tire()
+		if s.uptime(now)-time.Duration(c.aliveAt.Load()) >= parkAfter {
+			c.requestPark()
 		}
 	})
-	f.floods.sweep(f.clock.Load(), f.log)
+	s.logLimiter.sweep(s.clock.Load(), s.log)
 }
 
 // sweep sends a heartbeat if one is due, and disconnects a client that has missed its heartbeats or its deadline for
@@ -63,39 +63,39 @@ func (c *Conn) sweep(now time.Time) bool {
 	if heartbeat == 0 {
 		return true
 	}
-	c.Out.beat(now, heartbeat/2)
-	at := c.front.awake(now)
-	heard := time.Duration(c.heardAt.Load())
+	c.Out.sendHeartbeat(now, heartbeat/2)
+	at := c.server.uptime(now)
+	heard := time.Duration(c.aliveAt.Load())
 	switch {
 	case c.reader.Load() == busy, // the reader is busy, so the client's input may be waiting in the socket
 		heard > at+SweepEvery: // input arrived after a suspension that only this sweep has noticed
-		c.heardAt.Store(int64(at))
+		c.aliveAt.Store(int64(at))
 	case at-heard >= 2*heartbeat:
-		c.silent.Store(true)
+		c.missedHeartbeats.Store(true)
 		c.abort()
 		return false
 	}
 	return true
 }
 
-// awake returns the time from the Front's start to now, minus the time for which this process or its machine was
+// uptime returns the time from the Server's start to now, minus the time for which this process or its machine was
 // suspended. That time must not count as silence: input sent during it has not been read yet.
-func (f *Front) awake(now time.Time) time.Duration {
-	return now.Sub(f.began) - time.Duration(f.missed.Load())
+func (s *Server) uptime(now time.Time) time.Duration {
+	return now.Sub(s.began) - time.Duration(s.suspended.Load())
 }
 
 // Seconds returns the time of the last sweep in Unix seconds by package clock, which is cheaper than reading the
 // time. Any goroutine may call it.
-func (c *Conn) Seconds() uint32 { return uint32(c.front.clock.Load() / int64(time.Second)) }
+func (c *Conn) Seconds() uint32 { return uint32(c.server.clock.Load() / int64(time.Second)) }
 
-// Heard restarts the heartbeat timeout. Call it after input, and after the reader has waited for something other than
-// the client.
-func (c *Conn) Heard() { c.heardAt.Store(int64(c.front.awake(time.Now()))) }
+// MarkAlive restarts the heartbeat timeout. Call it after input, and after the reader has waited for something other
+// than the client.
+func (c *Conn) MarkAlive() { c.aliveAt.Store(int64(c.server.uptime(time.Now()))) }
 
-// Silence returns the time since the client last counted as alive: see Heard.
+// Silence returns the time since the client last counted as alive: see MarkAlive.
 func (c *Conn) Silence() time.Duration {
-	return c.front.awake(time.Now()) - time.Duration(c.heardAt.Load())
+	return c.server.uptime(time.Now()) - time.Duration(c.aliveAt.Load())
 }
 
-// Silent reports whether the client was disconnected because it missed its heartbeats.
-func (c *Conn) Silent() bool { return c.silent.Load() }
+// MissedHeartbeats reports whether the client was disconnected because it missed its heartbeats.
+func (c *Conn) MissedHeartbeats() bool { return c.missedHeartbeats.Load() }

@@ -58,7 +58,7 @@ func (c *pacedConn) endTurn() {
 func (c *Conn) handshakeTLS(t *tls.Conn) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	limit, began := c.front.opt.TLSHandshakeTimeout, time.Now()
+	limit, began := c.server.opt.TLSHandshakeTimeout, time.Now()
 	timeout := time.AfterFunc(limit, func() {
 		if limit > 0 {
 			cancel()
@@ -71,7 +71,7 @@ func (c *Conn) handshakeTLS(t *tls.Conn) error {
 		if !c.awaitTurn() {
 			return false
 		}
-		below.turns = c.front.handshakes
+		below.turns = c.server.handshakes
 		timeout.Reset(limit + c.waited - time.Since(began))
 		return true
 	}
@@ -88,19 +88,19 @@ func (c *Conn) handshakeTLS(t *tls.Conn) error {
 
 // awaitHandshakes returns when all handshakes that wait now have had their turn. Until then another socket would only
 // wait too, and might take the place of a slow client in the preauth.Pool.
-func (f *Front) awaitHandshakes() {
-	f.handshakes <- struct{}{}
-	<-f.handshakes
+func (s *Server) awaitHandshakes() {
+	s.handshakes <- struct{}{}
+	<-s.handshakes
 }
 
-// awaitTurn adds a value to Front.handshakes. It returns false instead if the connection is to end.
+// awaitTurn adds a value to Server.handshakes. It returns false instead if the connection is to end.
 func (c *Conn) awaitTurn() bool {
 	began := time.Now()
 	c.SetBusy(true)
 	defer c.SetBusy(false)
 	select {
-	case c.front.handshakes <- struct{}{}:
-	case <-c.dismissed:
+	case c.server.handshakes <- struct{}{}:
+	case <-c.shutdown:
 		return false
 	}
 	waited := time.Since(began)

@@ -37,7 +37,7 @@ func TestWaitForTurnIsNoTimeout(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFront(Options{
+				f := newServer(Options{
 					Log: slog.New(slog.DiscardHandler), HandshakeTimeout: 2 * timeout, TLSHandshakeTimeout: timeout,
 				})
 				f.handshakes = make(chan struct{}, 1)

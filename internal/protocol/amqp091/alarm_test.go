@@ -117,7 +117,7 @@ func TestBlockedClientCloses(t *testing.T) {
 			h.broker.Alarms.SetMemory(false)
 			must(t, conn.Close())
 		}
-		settled(t, "the connections are gone", func() bool { return h.front.Connections() == 0 })
+		settled(t, "the connections are gone", func() bool { return h.transport.Connections() == 0 })
 	}
 }
 
@@ -165,6 +165,6 @@ func TestChannelEndsWhileBlocked(t *testing.T) {
 // partials asks c's reader how many channels have incomplete content.
 func partials(c *conn) int {
 	n := make(chan int)
-	c.Poke(func() { n <- len(c.partial) })
+	c.Interrupt(func() { n <- len(c.partial) })
 	return <-n
 }

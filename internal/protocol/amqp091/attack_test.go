@@ -180,7 +180,7 @@ func TestAttacks(t *testing.T) {
 	if err := probe(h); err != nil { // also triggers one-time initialisation
 		t.Fatal(err)
 	}
-	settled(t, "the first prober is gone", func() bool { return h.front.Connections() == 0 })
+	settled(t, "the first prober is gone", func() bool { return h.transport.Connections() == 0 })
 	goroutines, heap := runtime.NumGoroutine(), heapBytes()
 
 	var attackers sync.WaitGroup
@@ -230,7 +230,7 @@ func TestAttacks(t *testing.T) {
 	}
 	t.Logf("%d clients were served during the attacks, half of them in %v, the slowest in %v",
 		len(took), median, took[len(took)-1])
-	settled(t, "all attackers' connections are gone", func() bool { return h.front.Connections() == 0 })
+	settled(t, "all attackers' connections are gone", func() bool { return h.transport.Connections() == 0 })
 	if !leak.Settles(goroutines) {
 		t.Errorf("%d goroutines run, before the attacks it were %d", runtime.NumGoroutine(), goroutines)
 	}
@@ -247,7 +247,7 @@ func strike(t *testing.T, h *host, a attack, rnd *rand.Rand) {
 		return
 	}
 	c := nc.(*net.TCPConn)
-	c.SetWriteDeadline(time.Now().Add(patience))
+	c.SetWriteDeadline(time.Now().Add(testTimeout))
 	a.do(rnd, c)
 	if a.name == "opened and dropped" || rnd.IntN(2) == 0 {
 		c.SetLinger(0) // this also spares the machine's ports

@@ -100,7 +100,7 @@ func (c *conn) commit(next *amqp.Frame) error {
 	t := c.batch
 	c.batch = nil
 	done, refusal := t.changes.Agree()
-	c.Heard()
+	c.MarkAlive()
 	if done > 0 {
 		c.sendEncoded(t.answers[:t.frames[done-1].answered])
 	}

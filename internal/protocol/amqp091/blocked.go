@@ -14,13 +14,13 @@ import (
 //
 // Publishes are held in the same way while the node does not know the routes: see channel.awaitRoutes.
 
-// held contains the frames that a connection holds back during an alarm.
-type held struct {
+// blockedPublishes contains the frames that a connection holds back during an alarm.
+type blockedPublishes struct {
 	frames   []byte // complete frames, in order
-	channels []heldChannel
+	channels []blockedChannel
 }
 
-type heldChannel struct {
+type blockedChannel struct {
 	id amqp.ChannelID
 	// strict: a method other than a publish is held, and acknowledgements must not overtake it.
 	strict bool
@@ -35,7 +35,7 @@ const (
 )
 
 // takes holds f if its channel already has held frames, unless f may overtake them. It reports whether f was held.
-func (h *held) takes(c *conn, f amqp.Frame) bool {
+func (h *blockedPublishes) takes(c *conn, f amqp.Frame) bool {
 	for i := range h.channels {
 		ch := &h.channels[i]
 		if ch.id != f.Channel {
@@ -58,7 +58,7 @@ func (h *held) takes(c *conn, f amqp.Frame) bool {
 	return false
 }
 
-func (h *held) add(c *conn, f amqp.Frame) {
+func (h *blockedPublishes) add(c *conn, f amqp.Frame) {
 	before := len(h.frames)
 	h.frames = amqp.AppendFrame(h.frames, f.Type, f.Channel, f.Payload)
 	c.srv.held.Add(int64(len(h.frames) - before))
@@ -85,12 +85,12 @@ func (c *conn) holdMessage(ch *channel, m *amqp.Message, mandatory bool) {
 }
 
 // holdChannel begins to hold the frames of ch.
-func (c *conn) holdChannel(ch *channel) *held {
+func (c *conn) holdChannel(ch *channel) *blockedPublishes {
 	if c.held == nil {
-		c.held = &held{}
+		c.held = &blockedPublishes{}
 		c.parked.Store(true)
 	}
-	c.held.channels = append(c.held.channels, heldChannel{id: ch.id})
+	c.held.channels = append(c.held.channels, blockedChannel{id: ch.id})
 	return c.held
 }
 
@@ -100,7 +100,7 @@ func (c *conn) blocked() bool {
 	if !alarms.Blocked() {
 		return false
 	}
-	c.published.Store(true) // before reading the reason: from now on a change of alarms pokes the reader
+	c.published.Store(true) // before reading the reason: from now on a change of alarms interrupts the reader
 	reason, _ := alarms.Reason()
 	if reason != "" {
 		c.notifyBlocked(reason)
@@ -109,7 +109,7 @@ func (c *conn) blocked() bool {
 }
 
 // forget drops the held frames of a channel that has ended.
-func (h *held) forget(c *conn, id amqp.ChannelID) {
+func (h *blockedPublishes) forget(c *conn, id amqp.ChannelID) {
 	for i, ch := range h.channels {
 		if ch.id != id {
 			continue
@@ -123,7 +123,7 @@ func (h *held) forget(c *conn, id amqp.ChannelID) {
 }
 
 // alarmChanged is called after an alarm has begun or ended, and when the routes may be known again. It reads the
-// current reason itself, because alarms may change faster than readers are poked.
+// current reason itself, because alarms may change faster than readers are interrupted.
 func (c *conn) alarmChanged() {
 	reason, _ := c.srv.opt.Broker.Alarms.Reason()
 	if c.phase != open {
@@ -165,7 +165,7 @@ func (c *conn) full() bool {
 }
 
 // waitUnblocked waits until the alarms change or the node stops, at most for transport.SweepEvery, and then runs
-// pending pokes.
+// pending interrupts.
 func (c *conn) waitUnblocked() {
 	_, changed := c.srv.opt.Broker.Alarms.Reason()
 	select {

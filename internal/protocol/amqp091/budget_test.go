@@ -35,7 +35,7 @@ func (h *host) awaitBudget(name string, meets func(budget.Usage) bool) {
 				return
 			}
 		}
-		if time.Since(began) > patience {
+		if time.Since(began) > testTimeout {
 			h.t.Fatalf("%s never met the condition: %+v", name, h.broker.Budgets())
 		}
 	}

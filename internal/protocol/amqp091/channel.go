@@ -289,12 +289,12 @@ func (ch *channel) end() {
 	for _, c := range consumers {
 		ch.conn.memory.Shrink(c.footprint())
 	}
-	reply := ch.reply // ch.reply stays set for requests that are still in transit: see behind
+	reply := ch.reply // ch.reply stays set for requests that are still in transit: see closingDrain
 	ch.unacked = unacked{}
 	if ch.copies != nil {
 		ch.releaseCopies()
 	}
-	ch.shared.line = transport.Line{}
+	ch.shared.line = transport.WaitList{}
 	ch.confirms = confirms{}
 	out.Unlock()
 	if reply != nil {

@@ -201,7 +201,7 @@ func TestChurn(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	settled(t, "all connections are gone", func() bool { return h.front.Connections() == 0 })
+	settled(t, "all connections are gone", func() bool { return h.transport.Connections() == 0 })
 	must(t, probe(h))
 }
 

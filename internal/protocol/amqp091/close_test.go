@@ -66,5 +66,5 @@ func TestCloseWhileMessagesHang(t *testing.T) {
 func (h *host) closeNow() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	h.closed.Do(func() { h.front.Close(ctx) })
+	h.closed.Do(func() { h.transport.Close(ctx) })
 }

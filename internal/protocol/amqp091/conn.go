@@ -50,12 +50,12 @@ type conn struct {
 	monitored     bool           // a method of the last read has woken the runtime's monitor
 	batch         *batch         // nil while no change waits
 	phase         phase
-	held          *held          // frames that wait for the end of an alarm; nil if there are none
-	behind        *behind        // handles input after the client's connection.close; nil before that
-	blockedReason string         // reason in the last connection.blocked; "" if unblocked
-	faulty        amqp.ChannelID // channel of the frame that ended the connection
-	introduced    bool           // the "accepting" line has been logged
-	lost          string         // why the connection was lost, for the log; "" if it was not
+	held          *blockedPublishes // frames that wait for the end of an alarm; nil if there are none
+	closingDrain  *closingDrain     // handles input after the client's connection.close; nil before that
+	blockedReason string            // reason in the last connection.blocked; "" if unblocked
+	faulty        amqp.ChannelID    // channel of the frame that ended the connection
+	introduced    bool              // the "accepting" line has been logged
+	lost          string            // why the connection was lost, for the log; "" if it was not
 
 	// Out guards the fields below. Only the reader changes the first two, so it may read them without the lock.
 
@@ -85,8 +85,8 @@ type phase uint8
 const (
 	opening phase = iota
 	open
-	closing // connection.close was sent; everything but the answer is ignored
-	parting // the client has sent connection.close: see behind
+	closing  // connection.close was sent; everything but the answer is ignored
+	draining // the client has sent connection.close: see closingDrain
 	closed
 )
 
@@ -100,8 +100,8 @@ func (c *conn) Serve() {
 	}
 }
 
-// resume starts the connection, or goes on after a rest, and returns as run does. A rest interrupts a read, so that
-// read comes first: run might wait for room in the outbox, and leave input and pokes unattended.
+// resume starts the connection, or goes on after parking, and returns as run does. A rest interrupts a read, so that
+// read comes first: run might wait for room in the outbox, and leave input and interrupts unattended.
 func (c *conn) resume() (idle bool) {
 	if c.phase == opening {
 		return c.handshake() && c.run()
@@ -120,17 +120,17 @@ func (c *conn) run() (idle bool) {
 		if err != nil {
 			c.fail(err)
 			if e := (*amqp.Error)(nil); errors.As(err, &e) && e.Code == amqp.FrameError {
-				c.drain(time.Second)
+				c.discardInput(time.Second)
 				return false
 			}
 			continue
 		}
-		c.behind.answer(c)
+		c.closingDrain.answer(c)
 		if c.phase == closed {
 			c.linger()
 			return false
 		}
-		if c.behind.full(c) {
+		if c.closingDrain.full(c) {
 			return false
 		}
 		if c.lively {
@@ -206,9 +206,10 @@ func (c *conn) pin() {
 	c.Retains(c.pinned)
 }
 
-// fill reads once from the socket, or runs pending pokes. An error other than transport.ErrIdle ends the connection.
+// fill reads once from the socket, or runs pending interrupts. An error other than transport.ErrIdle ends the
+// connection.
 func (c *conn) fill() error {
-	n, err := c.ReadOrRest()
+	n, err := c.ReadOrPark()
 	c.lively, c.monitored = lively(n), false
 	switch {
 	case n > 0:
@@ -220,22 +221,22 @@ func (c *conn) fill() error {
 	case c.phase == open:
 		socket.WakeMonitor() // requeuing its deliveries may take long
 		c.lost = hungUp
-	case c.phase == parting && errors.Is(err, net.ErrClosed):
-		c.behind.cut = c.Silence() < 2*transport.SweepEvery // it was still sending
+	case c.phase == draining && errors.Is(err, net.ErrClosed):
+		c.closingDrain.cutOff = c.Silence() < 2*transport.SweepEvery // it was still sending
 	}
 	return err
 }
 
-// poked runs pending pokes and submits their effects.
+// interrupted runs pending interrupts and submits their effects.
 func (c *conn) poked() {
-	c.Poked()
+	c.RunInterrupts()
 	c.flush()
 }
 
 // send sends a method. It does not block.
 func (c *conn) send(ch amqp.ChannelID, m amqp.Method) {
 	c.Out.Lock()
-	c.Out.Ready()
+	c.Out.Prepare()
 	c.Out.Buf = amqp.AppendMethod(c.Out.Buf, ch, m)
 	c.Out.Unlock()
 	c.Out.Flush()
@@ -268,12 +269,12 @@ func (c *conn) linger() {
 	c.Out.Unlock()
 	if written && c.published.Load() {
 		c.CloseWrite()
-		c.drain(closeTimeout)
+		c.discardInput(closeTimeout)
 	}
 }
 
-// drain discards input until the client closes the socket, for at most d.
-func (c *conn) drain(d time.Duration) {
+// discardInput discards input until the client closes the socket, for at most d.
+func (c *conn) discardInput(d time.Duration) {
 	c.ReadFor(d)
 	for {
 		c.In.Close()
@@ -335,11 +336,11 @@ func (c *conn) end() {
 	c.Out.Lock()
 	c.memory.Resize(0)
 	c.Out.Unlock()
-	c.End(c.phase == parting) // the writer may still be writing connection.close-ok
+	c.End(c.phase == draining) // the writer may still be writing connection.close-ok
 	c.srv.opt.Broker.CloseClient(c)
-	lost := c.behind.end(c)
+	lost := c.closingDrain.end(c)
 	switch {
-	case c.Silent():
+	case c.MissedHeartbeats():
 		why := fmt.Sprintf("missed heartbeats from client, timeout: %ds", c.heartbeat/time.Second)
 		c.logClosed(slog.LevelError, why)
 	case c.lost == hungUp:
@@ -363,7 +364,7 @@ func (c *conn) add(q *queue.Queue, ev queue.Event) { c.ownSender().Add(q, ev) }
 func (c *conn) ownSender() *broker.Sender {
 	if c.sender == nil {
 		c.sender = broker.NewSender(c.access(), c)
-		c.sender.Stop = c.Dismissed()
+		c.sender.Stop = c.ShuttingDown()
 		c.sender.Forwards = isLink(c.properties)
 	}
 	return c.sender

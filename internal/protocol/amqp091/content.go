@@ -250,7 +250,7 @@ func (ch *channel) returned(m *amqp.Message, code amqp.Code, text string) {
 	if ch.ended || out.Dead() {
 		return
 	}
-	out.Ready()
+	out.Prepare()
 	out.Buf = amqp.AppendReturn(out.Buf, ch.id, code, text, m.Address)
 	ch.conn.content(ch.id, m)
 	out.Wake()
@@ -307,8 +307,8 @@ func (ch *channel) confirmed() {
 	}
 }
 
-// Due implements front.Handler: it appends the confirms that are due.
-func (c *conn) Due() {
+// AppendDeferred implements transport.Handler: it appends the confirms that are due.
+func (c *conn) AppendDeferred() {
 	for i, ch := range c.dirty {
 		ch.appendConfirms()
 		c.dirty[i] = nil
@@ -323,7 +323,7 @@ func (ch *channel) appendConfirms() {
 		return
 	}
 	out := &ch.conn.Out
-	out.Ready()
+	out.Prepare()
 	ch.counts.confirm += int64(ch.confirms.first-ch.confirms.sent) - int64(len(ch.confirms.nacks))
 	out.Buf = ch.confirms.append(out.Buf, ch.id)
 	ch.watch.end(ch.confirms.sent, ch.conn.srv.opt.Broker.ConfirmTimes().Histogram)

@@ -68,7 +68,7 @@ func (c *conn) forgetNumbers(past *stats.Member) {
 	}
 }
 
-// Wrote implements front.Handler.
+// Wrote implements transport.Handler.
 func (c *conn) Wrote(n int) {
 	if lively(n) {
 		c.active()

@@ -92,7 +92,7 @@ func TestCounts(t *testing.T) {
 	_, err = openOn(t, conn).QueueDelete("q", false, false, false)
 	must(t, err)
 	must(t, conn.Close())
-	settled(t, "the connection is gone", func() bool { return h.front.Connections() == 0 })
+	settled(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
 	want(t, "vhost afterwards", v.Numbers(), also(map[stats.Field]int64{
 		stats.Unacked: 0, stats.Ready: 0, stats.Consumers: 0, stats.Publishers: 0,
 	}))

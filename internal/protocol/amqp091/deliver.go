@@ -29,7 +29,7 @@ func (ch *channel) Deliver(qc *queue.Consumer, batch []queue.Delivery) {
 	if cons.queue == nil && ch.reply != cons {
 		return // the client has cancelled the consumer, and accepts no more direct replies for it
 	}
-	out.Ready()
+	out.Prepare()
 	now := c.Seconds()
 	if qc.NoAck {
 		ch.counts.deliverNoAck += int64(len(batch))
@@ -68,7 +68,7 @@ func (ch *channel) Got(d queue.Delivery, noAck bool, ready int) {
 	if ch.ended || out.Dead() {
 		return
 	}
-	out.Ready()
+	out.Prepare()
 	ch.tags++
 	if noAck {
 		ch.counts.getNoAck++
@@ -154,7 +154,7 @@ func (ch *channel) dropConsumer(qc *queue.Consumer) bool {
 	case c.cancels != nil:
 		c.cancels = amqp.AppendMethod(c.cancels, ch.id, m)
 	default:
-		out.Ready()
+		out.Prepare()
 		out.Buf = amqp.AppendMethod(out.Buf, ch.id, m)
 		out.Wake()
 	}
@@ -186,7 +186,7 @@ func (c *conn) sendEncoded(methods []byte) {
 		return
 	}
 	c.Out.Lock()
-	c.Out.Ready()
+	c.Out.Prepare()
 	c.Out.Buf = append(c.Out.Buf, methods...)
 	c.Out.Unlock()
 	c.Out.Flush()

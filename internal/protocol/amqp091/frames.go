@@ -31,8 +31,8 @@ func (c *conn) frame(f amqp.Frame) error {
 		return c.connectionFrame(f)
 	}
 	if c.phase != open {
-		if c.phase == parting {
-			c.behind.frame(f)
+		if c.phase == draining {
+			c.closingDrain.frame(f)
 		}
 		return nil
 	}
@@ -75,7 +75,7 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 			case amqp.IDConnectionCloseOk:
 				c.phase = closed
 			case amqp.IDConnectionClose: // both sides at once
-				c.part(nil)
+				c.beginDrain(nil)
 			}
 		}
 		return nil
@@ -95,7 +95,7 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 		// Unregister before answering: a client that has the answer may reconnect at once, even if a limit allows only
 		// one connection.
 		c.srv.opt.Broker.CloseClient(c)
-		c.part(channels)
+		c.beginDrain(channels)
 		if aside != nil {
 			c.pin()
 			c.In.PutBack(aside.frames)

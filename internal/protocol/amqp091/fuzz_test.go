@@ -58,7 +58,7 @@ func FuzzConnection(f *testing.F) {
 		defer c.Close()
 		answered := make(chan error, 1)
 		go func() { // ends with the connection
-			c.SetReadDeadline(time.Now().Add(patience))
+			c.SetReadDeadline(time.Now().Add(testTimeout))
 			_, err := io.Copy(io.Discard, c)
 			answered <- err
 		}()

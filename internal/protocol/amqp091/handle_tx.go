@@ -123,7 +123,7 @@ func (ch *channel) txCommit() error {
 	for i := range t.publishes {
 		p := &t.publishes[i]
 		if c.ownSender().Unbounded(p) {
-			stop = c.Dismissed()
+			stop = c.ShuttingDown()
 		}
 		p.From = w
 		w.left += len(p.Queues)

@@ -32,7 +32,7 @@ func (c *conn) handshake() bool {
 	switch {
 	case err == nil:
 		c.phase, c.lively = open, true
-		c.Ready(c.heartbeat, heartbeat)
+		c.EndHandshake(c.heartbeat, heartbeat)
 		c.logOpened()
 		return true
 	case errors.Is(err, errHungUp):
@@ -55,7 +55,7 @@ func (c *conn) handshake() bool {
 	}
 	c.logRefused("starting", login.Mechanism+" login refused: "+login.Reason)
 	if !capable(c.properties, "authentication_failure_close") {
-		c.drain(silentCloseDelay)
+		c.discardInput(silentCloseDelay)
 		return false
 	}
 	c.refuse(login.Reply)
@@ -83,7 +83,7 @@ func (c *conn) begin() bool {
 		return true
 	}
 	c.name = c.Remote.String() + " -> " + c.Local.String()
-	if err != nil && !transport.Gone(err) {
+	if err != nil && !transport.IsDisconnect(err) {
 		c.handshakeFailed(err)
 	}
 	return err == nil
@@ -92,10 +92,10 @@ func (c *conn) begin() bool {
 // handshakeFailed records for the log why the handshake failed.
 func (c *conn) handshakeFailed(err error) {
 	switch {
-	case c.IsPoked():
+	case c.Interrupted():
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.lost = "{handshake_timeout,handshake}"
-	case transport.Gone(err):
+	case transport.IsDisconnect(err):
 		c.lost = hungUp
 	default:
 		c.lost = err.Error()
@@ -126,7 +126,7 @@ func (c *conn) protocolHeader() bool {
 	for c.In.Peek(8) == nil {
 		n, err := c.Read()
 		if n <= 0 {
-			if !transport.Gone(err) || c.In.Peek(1) != nil {
+			if !transport.IsDisconnect(err) || c.In.Peek(1) != nil {
 				c.handshakeFailed(err)
 			}
 			return false
@@ -220,7 +220,7 @@ func (c *conn) negotiate() error {
 
 func (c *conn) login(start *amqp.ConnectionStartOk) (err error) {
 	c.srv.opt.Broker.Count(stats.AMQPLogins, 1)
-	c.user, err = c.Login(c.srv.opt.Users, c.software(), start.Mechanism, []byte(start.Response))
+	c.user, err = c.Authenticate(c.srv.opt.Users, c.software(), start.Mechanism, []byte(start.Response))
 	c.tellLogin(start.Mechanism, err)
 	if err != nil {
 		c.srv.opt.Broker.Count(stats.AMQPRefused, 1)
@@ -250,7 +250,7 @@ func (c *conn) enter(name string) *amqp.Error {
 	if err != nil {
 		return err.(*amqp.Error)
 	}
-	c.Charge(buffers)
+	c.SetBudget(buffers)
 	c.vhost = v
 	c.Out.Lock() // from now on other goroutines may inspect c
 	c.memory = memory

@@ -17,7 +17,7 @@ func TestWriterDuringHandshake(t *testing.T) {
 	h := startDeaf(t, nil)
 	for range 300 {
 		ours, theirs := net.Pipe()
-		h.front.Admit(localPipe{ours}, h.server)
+		h.transport.ServeInProcess(localPipe{ours}, h.server)
 		_, err := shakeHands(theirs, amqp.ConnectionTuneOk{ChannelMax: 2047, FrameMax: 131072})
 		must(t, err, theirs.Close())
 	}

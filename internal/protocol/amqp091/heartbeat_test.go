@@ -67,7 +67,7 @@ func (h *host) pipe(heartbeat uint16) *raw {
 	user, err := h.users.Login("PLAIN", []byte("\x00guest\x00guest"), auth.Peer{Addr: netip.MustParseAddr("127.0.0.1")})
 	must(h.t, err)
 	ours, theirs := net.Pipe()
-	h.front.Admit(theirs, &localClient{Server: h.server, user: user})
+	h.transport.ServeInProcess(theirs, &localClient{Server: h.server, user: user})
 	r, err := shakeHands(ours, amqp.ConnectionTuneOk{ChannelMax: 10, FrameMax: 4096, Heartbeat: heartbeat})
 	must(h.t, err)
 	r.t = h.t

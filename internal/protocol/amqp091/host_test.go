@@ -18,18 +18,18 @@ import (
 	"github.com/warrenmq/warren/internal/transport"
 )
 
-// patience is the timeout for all waits in tests. Only an event that never happens reaches it.
-const patience = 3 * time.Minute
+// testTimeout is the timeout for all waits in tests. Only an event that never happens reaches it.
+const testTimeout = 3 * time.Minute
 
 // A host is a server with a broker of its own, the vhost / and the user guest, on a port of its own.
 type host struct {
-	t      testing.TB
-	broker *broker.Broker
-	users  *auth.Store
-	front  *transport.Front
-	server *Server
-	addr   string
-	closed sync.Once
+	t         testing.TB
+	broker    *broker.Broker
+	users     *auth.Store
+	transport *transport.Server
+	server    *Server
+	addr      string
+	closed    sync.Once
 }
 
 // options configure a host.
@@ -49,7 +49,7 @@ func start(t testing.TB, change func(*options)) *host {
 		t.Fatal(err)
 	}
 	h.addr = l.Addr().String()
-	h.front.Serve(l, nil, h.server)
+	h.transport.Serve(l, nil, h.server)
 	return h
 }
 
@@ -74,22 +74,22 @@ func startDeaf(t testing.TB, change func(*options)) *host {
 			Limits:         Limits{ChannelMax: cfg.ChannelMax},
 			MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 		},
-		sockets{HandshakeTimeout: patience, SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes)},
+		sockets{HandshakeTimeout: testTimeout, SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes)},
 	}
 	if change != nil {
 		change(&opt)
 	}
 	opt.sockets.Log = opt.Options.Log
-	opt.Front = transport.New(opt.sockets)
-	h := &host{t: t, broker: b, users: users, front: opt.Front, server: New(opt.Options)}
+	opt.Transport = transport.New(opt.sockets)
+	h := &host{t: t, broker: b, users: users, transport: opt.Transport, server: New(opt.Options)}
 	t.Cleanup(h.close)
 	return h
 }
 
 func (h *host) close() {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
-	h.closed.Do(func() { h.front.Close(ctx) })
+	h.closed.Do(func() { h.transport.Close(ctx) })
 }
 
 // user adds a user, whose password is its name, with permissions in /.
@@ -154,7 +154,7 @@ func next[T any](t testing.TB, what string, c <-chan T) T {
 			t.Fatalf("%s: the channel is closed", what)
 		}
 		return v
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("%s: nothing came", what)
 	}
 	panic("unreachable")

@@ -125,9 +125,9 @@ func (ch *channel) consumerInfo(c *consumer) broker.ConsumerInfo {
 
 // Close implements broker.Client.
 func (c *conn) Close(reason string) {
-	c.Poke(func() { c.fail(amqp.Errorf(amqp.ConnectionForced, "%s", reason)) })
+	c.Interrupt(func() { c.fail(amqp.Errorf(amqp.ConnectionForced, "%s", reason)) })
 	if !c.Closing() {
-		c.CloseIn(closeTimeout) // a reader that waits for a queue does not run the poke
+		c.CloseIn(closeTimeout) // a reader that waits for a queue does not run the interrupt
 	}
 }
 

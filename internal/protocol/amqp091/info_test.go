@@ -41,7 +41,7 @@ func TestClientInfo(t *testing.T) {
 	if c.Name != conn.LocalAddr().String()+" -> "+h.addr || c.User != "guest" || c.VHost != "/" ||
 		c.Mechanism != "PLAIN" || c.State != "running" || c.Channels != 2 || c.ChannelMax != 100 ||
 		c.FrameMax != 8192 || c.Heartbeat != 20*time.Second ||
-		name != "me" || c.PeerHost != "127.0.0.1" || c.PeerPort == 0 || time.Since(c.ConnectedAt) > patience {
+		name != "me" || c.PeerHost != "127.0.0.1" || c.PeerPort == 0 || time.Since(c.ConnectedAt) > testTimeout {
 		t.Errorf("%+v", c)
 	}
 	channels := all[0].Channels()

@@ -123,7 +123,7 @@ func TestConnectionLost(t *testing.T) {
 // settled waits until ok returns true.
 func settled(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); {
+	for deadline := time.Now().Add(testTimeout); !ok(); {
 		if time.Now().After(deadline) {
 			t.Fatalf("it never happens that %s", what)
 		}
@@ -192,7 +192,7 @@ func TestExclusiveQueuesAreForgotten(t *testing.T) {
 	}
 	h.server.each(func(c *conn) {
 		done := make(chan struct{})
-		c.Poke(func() {
+		c.Interrupt(func() {
 			defer close(done)
 			joined := 0
 			for _, ch := range c.channels {

@@ -40,7 +40,7 @@ func TestLimits(t *testing.T) {
 	ch.Consume(q.Name, "b", false, false, false, false, nil)
 	refusedWith(t, <-closed, 530, "NOT_ALLOWED - reached maximum (1) of consumers per channel")
 
-	settled(t, "the first is gone", func() bool { return h.front.Connections() == 0 })
+	settled(t, "the first is gone", func() bool { return h.transport.Connections() == 0 })
 	second := h.dial("guest")
 	one, err := second.Channel()
 	must(t, err)
@@ -64,7 +64,7 @@ func TestLimitsOfNone(t *testing.T) {
 	h.broker.SetMaxima(broker.Maxima{})
 	_, err := client.Dial("amqp://guest:guest@" + h.addr + "/")
 	refusedWith(t, err, 530, "NOT_ALLOWED - connection refused: node connection limit (0) is reached")
-	settled(t, "the refused one is gone", func() bool { return h.front.Connections() == 0 })
+	settled(t, "the refused one is gone", func() bool { return h.transport.Connections() == 0 })
 	h.broker.SetMaxima(broker.Maxima{Connections: 1})
 	c, err := client.DialConfig("amqp://guest:guest@"+h.addr+"/", client.Config{ChannelMax: math.MaxUint16})
 	must(t, err)
@@ -73,7 +73,7 @@ func TestLimitsOfNone(t *testing.T) {
 		t.Errorf("a client may have %d channels", c.Config.ChannelMax)
 	}
 	h.broker.SetMaxima(broker.Maxima{Connections: 2})
-	h.front.SetSocketMax(0)
+	h.transport.SetSocketMax(0)
 	if c, err := client.Dial("amqp://guest:guest@" + h.addr + "/"); err == nil {
 		c.Close()
 		t.Error("a socket is accepted though there may be none")

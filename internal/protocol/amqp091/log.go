@@ -101,7 +101,7 @@ func (c *conn) logOpened() {
 
 // logRefused logs why the client is refused.
 func (c *conn) logRefused(state, why string) {
-	if !c.WorthSaying(why) {
+	if !c.ShouldLog(why) {
 		return
 	}
 	c.logAccepted()
@@ -114,7 +114,7 @@ func (c *conn) logRefused(state, why string) {
 
 // logClosed logs the connection's last line. why is "" after an orderly close by either side.
 func (c *conn) logClosed(level slog.Level, why string) {
-	if !c.introduced && (why == "" || !c.WorthSaying(why)) {
+	if !c.introduced && (why == "" || !c.ShouldLog(why)) {
 		return
 	}
 	c.logAccepted()
@@ -127,7 +127,7 @@ func (c *conn) logClosed(level slog.Level, why string) {
 
 // logFault logs an error that ends the connection.
 func (c *conn) logFault(e *amqp.Error) {
-	if c.phase != open || !c.WorthSaying(e.Text) {
+	if c.phase != open || !c.ShouldLog(e.Text) {
 		return
 	}
 	c.say(slog.LevelError, c.srv.log, fmt.Sprintf("Error on AMQP connection %s, channel %d:\n"+
@@ -139,7 +139,7 @@ func (c *conn) logFault(e *amqp.Error) {
 // logFault logs an error that ends the channel.
 func (ch *channel) logFault(e *amqp.Error) {
 	c := ch.conn
-	if !c.WorthSaying(e.Text) {
+	if !c.ShouldLog(e.Text) {
 		return
 	}
 	c.say(slog.LevelError, c.srv.channelLog, fmt.Sprintf("Channel error on connection %s, channel %d:\n"+

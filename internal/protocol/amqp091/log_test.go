@@ -46,7 +46,7 @@ func newRecord() *record {
 // until returns the lines so far once one of them holds text, and forgets them.
 func (r *record) until(t *testing.T, text string) string {
 	t.Helper()
-	late := time.After(patience)
+	late := time.After(testTimeout)
 	for {
 		r.mu.Lock()
 		all := strings.Join(r.lines, "\n")

@@ -139,7 +139,7 @@ func TestLargeMessage(t *testing.T) {
 	heap := heapBytes()
 	peak := watchHeap()
 	r := h.raw()
-	r.c.SetDeadline(time.Now().Add(3 * patience))
+	r.c.SetDeadline(time.Now().Add(3 * testTimeout))
 	r.open(1)
 	r.call(1, &amqp.QueueDeclare{Queue: "q"}, &amqp.QueueDeclareOk{})
 	r.call(1, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
@@ -181,7 +181,7 @@ func TestLargeMessage(t *testing.T) {
 		t.Errorf("%d messages are left", ok.MessageCount)
 	}
 	r.c.Close()
-	settled(t, "the connection is gone", func() bool { return h.front.Connections() == 0 })
+	settled(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
 	if p := peak(); p > heap+150<<20 {
 		t.Errorf("the heap grew to %d MiB for a message of %d MiB", p>>20, size>>20)
 	}
@@ -240,7 +240,7 @@ func TestEndedConnectionsAreForgotten(t *testing.T) {
 	}
 	clear(known)
 	left := n
-	for began := time.Now(); left > 3 && time.Since(began) < patience; {
+	for began := time.Now(); left > 3 && time.Since(began) < testTimeout; {
 		runtime.GC()
 		left = 0
 		for _, p := range all {

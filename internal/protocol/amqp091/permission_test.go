@@ -248,10 +248,10 @@ func TestRefusedLoginIsNotWaitedFor(t *testing.T) {
 		sent := time.Now()
 		r.flush()
 		r.until(0, &amqp.ConnectionStart{})
-		if n := h.front.Connections(); n != 1 && time.Since(sent) < silentCloseDelay {
+		if n := h.transport.Connections(); n != 1 && time.Since(sent) < silentCloseDelay {
 			t.Errorf("%d connections", n)
 		}
 		leave(c)
-		settled(t, "the connection is gone", func() bool { return h.front.Connections() == 0 })
+		settled(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
 	}
 }

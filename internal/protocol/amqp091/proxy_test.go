@@ -100,7 +100,7 @@ func TestProxyProtocolWithTLS(t *testing.T) {
 	h := start(t, func(o *options) { o.Proxies.Always = true })
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	h.front.Serve(l, &tls.Config{Certificates: []tls.Certificate{cert}}, h.server)
+	h.transport.Serve(l, &tls.Config{Certificates: []tls.Certificate{cert}}, h.server)
 	h.addr = l.Addr().String()
 	h.user("app", auth.Permission{})
 	c, err := h.dialWith(proxied(2, "192.0.2.7:4711", "192.0.2.1:5671"), "app:app", true)

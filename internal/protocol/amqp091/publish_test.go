@@ -125,7 +125,7 @@ func TestDirectReplyTo(t *testing.T) {
 
 // A reply that is in transit when its consumer is cancelled does not arrive after basic.cancel-ok: some clients would
 // close the channel.
-func TestDirectReplyBehindCancel(t *testing.T) {
+func TestDirectReplyAfterCancel(t *testing.T) {
 	h := start(t, nil)
 	ch := h.channel()
 	replies, err := ch.Consume("amq.rabbitmq.reply-to", "t", true, false, false, false, nil)

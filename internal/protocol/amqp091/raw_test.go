@@ -41,7 +41,7 @@ func (h *host) connect(tune amqp.ConnectionTuneOk) (*raw, error) {
 
 // shakeHands is connect on an existing connection.
 func shakeHands(c net.Conn, tune amqp.ConnectionTuneOk) (*raw, error) {
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	r := &raw{c: c}
 	r.out = append(r.out, amqp.ProtocolHeader...)
 	r.send(0, &amqp.ConnectionStartOk{Mechanism: "PLAIN", Response: "\x00guest\x00guest", Locale: "en_US",
@@ -124,7 +124,7 @@ func (r *raw) tryMethod() (amqp.Method, error) {
 // frame returns the next frame.
 func (r *raw) frame() amqp.Frame {
 	r.t.Helper()
-	r.c.SetReadDeadline(time.Now().Add(patience))
+	r.c.SetReadDeadline(time.Now().Add(testTimeout))
 	f, err := r.tryFrame()
 	if err != nil {
 		r.t.Fatal(err)

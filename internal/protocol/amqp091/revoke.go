@@ -20,7 +20,7 @@ func (c *conn) ExclusiveQueues() []*broker.Queue {
 }
 
 // Revoke implements broker.Client.
-func (c *conn) Revoke(r broker.Revocation) { c.PokeWithin(closeTimeout, func() { c.revoke(r) }) }
+func (c *conn) Revoke(r broker.Revocation) { c.InterruptWithin(closeTimeout, func() { c.revoke(r) }) }
 
 // revoke cancels the consumers that may no longer read. A client that does not accept basic.cancel would not notice
 // that, so its channel is closed instead.
@@ -54,7 +54,7 @@ func (ch *channel) cancelRefused(cons *consumer, refusal *amqp.Error) {
 	if last {
 		c.vhost.Unused(cons.queue)
 	}
-	if c.WorthSaying(refusal.Text) {
+	if c.ShouldLog(refusal.Text) {
 		text := fmt.Sprintf("Consumer '%s' on connection %s, channel %d is cancelled: %s",
 			logging.Clean(cons.Tag), c.called(c.place()...), ch.id, logging.Clean(refusal.Text))
 		c.say(slog.LevelWarn, c.srv.channelLog, text)

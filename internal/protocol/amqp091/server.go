@@ -15,10 +15,10 @@ import (
 
 // Options configure a Server. Zero values are not defaults: internal/config has those.
 type Options struct {
-	Broker *broker.Broker
-	Users  *auth.Store
-	Front  *transport.Front // owns the clients' sockets
-	Log    *slog.Logger
+	Broker    *broker.Broker
+	Users     *auth.Store
+	Transport *transport.Server // owns the clients' sockets
+	Log       *slog.Logger
 
 	Product, Version string // as clients see them
 
@@ -38,7 +38,7 @@ type Limits struct {
 	Consumers  int    // per channel
 }
 
-// A Server implements AMQP 0-9-1 for the clients that a Front accepts.
+// A Server implements AMQP 0-9-1 for the clients that a transport.Server accepts.
 type Server struct {
 	opt             Options
 	log, channelLog *slog.Logger // categories "connection" and "channel"
@@ -74,7 +74,7 @@ func (s *Server) open(fc *transport.Conn) *conn {
 // by their bytes (see copies). Otherwise it is like any other. The caller speaks AMQP on nc and must close it.
 func (s *Server) Join(user *auth.Session) (nc net.Conn, name string, err error) {
 	g := localClient{Server: s, user: user}
-	nc, err = s.opt.Front.Join(&g)
+	nc, err = s.opt.Transport.ConnectInProcess(&g)
 	return nc, g.name, err
 }
 
@@ -95,7 +95,7 @@ func (g *localClient) Open(fc *transport.Conn) transport.Handler {
 
 // each calls do for every AMQP 0-9-1 connection.
 func (s *Server) each(do func(*conn)) {
-	s.opt.Front.Each(func(h transport.Handler) {
+	s.opt.Transport.Each(func(h transport.Handler) {
 		if c, ok := h.(*conn); ok {
 			do(c)
 		}
@@ -106,7 +106,7 @@ func (s *Server) each(do func(*conn)) {
 func (s *Server) alarm(string) {
 	s.each(func(c *conn) {
 		if c.published.Load() {
-			c.Poke(c.alarmChanged)
+			c.Interrupt(c.alarmChanged)
 		}
 	})
 }
@@ -118,8 +118,8 @@ func shutdown() *amqp.Error {
 
 // Shutdown implements transport.Handler.
 func (c *conn) Shutdown() {
-	c.Poke(func() {
+	c.Interrupt(func() {
 		c.fail(shutdown())
-		c.behind.hurry(c)
+		c.closingDrain.shorten(c)
 	})
 }

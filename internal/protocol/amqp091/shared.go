@@ -10,10 +10,10 @@ import (
 // shared is the prefetch that a channel's consumers share: basic.qos with global set. While it is used up, no-ack
 // consumers get nothing either, although they use no slots in it.
 type shared struct {
-	limit int            // 0: none
-	used  int            // unacknowledged deliveries; also counted without a limit, which may be set later
-	line  transport.Line // queues that wait for slots
-	freed bool           // the channel is in conn.freed
+	limit int                // 0: none
+	used  int                // unacknowledged deliveries; also counted without a limit, which may be set later
+	line  transport.WaitList // queues that wait for slots
+	freed bool               // the channel is in conn.freed
 }
 
 // admits reports whether q may deliver a message now; if not, q is called when its turn comes. conn.Out is locked, as
@@ -30,16 +30,16 @@ func (s *shared) admits(q *queue.Queue) bool {
 func (s *shared) free() int { return s.limit - s.used - s.line.Reserved }
 
 // next calls the first queue in the line and reserves its share of the free slots, if there are any.
-func (s *shared) next() (t transport.Turn, ok bool) {
+func (s *shared) next() (t transport.Grant, ok bool) {
 	n := len(s.line.Waiting)
 	free := s.free()
 	switch {
 	case n == 0 || s.limit > 0 && free <= 0:
-		return transport.Turn{}, false
+		return transport.Grant{}, false
 	case s.limit == 0:
-		return s.line.Call(0), true
+		return s.line.GrantNext(0), true
 	}
-	return s.line.Call(max(1, (free+rand.IntN(n))/n)), true // round at random if the slots do not divide evenly
+	return s.line.GrantNext(max(1, (free+rand.IntN(n))/n)), true // round at random if the slots do not divide evenly
 }
 
 // release frees a delivery's slot in the shared prefetch, and the charge for its copy. The caller is the reader, and
@@ -87,7 +87,7 @@ type placeTurns channel
 func (p *placeTurns) Confirmed(turns []uint64, _ bool) {
 	ch := (*channel)(p)
 	ch.conn.Out.Lock()
-	ch.shared.line.Answered(turns)
+	ch.shared.line.Complete(turns)
 	next := ch.callNext()
 	ch.conn.Out.Unlock()
 	ch.post(next)
@@ -115,7 +115,7 @@ func (ch *channel) Release(_ *queue.Consumer, places int) {
 }
 
 // callNext calls all queues for which there are slots. conn.Out is locked; post the turns after unlocking it.
-func (ch *channel) callNext() (turns []transport.Turn) {
+func (ch *channel) callNext() (turns []transport.Grant) {
 	for t, ok := ch.shared.next(); ok; t, ok = ch.shared.next() {
 		turns = append(turns, t)
 	}
@@ -123,7 +123,7 @@ func (ch *channel) callNext() (turns []transport.Turn) {
 }
 
 // post notifies queues of their turns. The caller may be a queue's runner.
-func (ch *channel) post(turns []transport.Turn) {
+func (ch *channel) post(turns []transport.Grant) {
 	for _, t := range turns {
 		t.Queue.Post(queue.Resumed((*placeTurns)(ch), t.Number))
 	}

@@ -176,10 +176,10 @@ type lateChannel struct {
 	limit time.Duration
 }
 
-// Sweep implements front.Handler: it closes channels whose deliveries have waited too long.
+// Sweep implements transport.Handler: it closes channels whose deliveries have waited too long.
 func (c *conn) Sweep(now time.Time) {
 	for _, ch := range c.overdue(clock.At(now), c.srv.opt.ConsumerTimeout) {
-		c.Poke(func() {
+		c.Interrupt(func() {
 			ch.fail(amqp.Errorf(amqp.PreconditionFailed,
 				"delivery acknowledgement on channel %d timed out. Timeout value used: "+
 					"%d ms. This timeout value can be configured, see consumers doc guide to learn more",

@@ -139,7 +139,7 @@ func (c *conn) appendAnswers(publisher uint8, ids []idRange, code wire.Code) {
 	if c.counted(code) != wire.OK {
 		key = wire.PublishError
 	}
-	c.Out.Ready()
+	c.Out.Prepare()
 	var r idRange
 	for left := countIDs(ids); left > 0; left -= perFrame {
 		n := min(left, perFrame)

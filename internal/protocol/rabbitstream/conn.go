@@ -121,19 +121,19 @@ func (c *conn) begin() {
 	}
 }
 
-// read reads once from the socket, or runs pending pokes.
+// read reads once from the socket, or runs pending interrupts.
 func (c *conn) read() error {
 	read := c.Read
 	if c.phase == open {
-		read = c.ReadOrRest
+		read = c.ReadOrPark
 	}
 	n, err := read()
 	switch {
 	case n > len(heartbeat):
 		c.active()
 	case n > 0 || err == transport.ErrIdle:
-	case errors.Is(err, os.ErrDeadlineExceeded) && c.IsPoked():
-		c.Poked()
+	case errors.Is(err, os.ErrDeadlineExceeded) && c.Interrupted():
+		c.RunInterrupts()
 	default:
 		c.lose(err)
 	}
@@ -144,11 +144,11 @@ func (c *conn) read() error {
 func (c *conn) lose(err error) {
 	switch {
 	case c.phase > open:
-	case c.Silent():
+	case c.MissedHeartbeats():
 		c.lost = fmt.Sprintf("missed heartbeats from client, timeout: %ds", c.heartbeat/time.Second)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.lost = "handshake timeout"
-	case !transport.Gone(err) && !errors.Is(err, net.ErrClosed): // the writer closes the socket if the client is gone
+	case !transport.IsDisconnect(err) && !errors.Is(err, net.ErrClosed): // closed by the writer: the client is gone
 		c.lost = err.Error()
 	case c.phase > peerProperties: // else it is a load balancer's check of the port
 		c.lost = hungUp
@@ -170,13 +170,13 @@ func (c *conn) paused() bool {
 func (c *conn) pause() {
 	c.timed.Store(true) // nothing else reports a dead outbox
 	<-c.wake
-	c.Poked()
-	c.Heard()
+	c.RunInterrupts()
+	c.MarkAlive()
 }
 
 // poke schedules f to run on the reader, unless the connection is ending by then. Any goroutine may call it.
 func (c *conn) poke(f func()) {
-	c.Poke(func() {
+	c.Interrupt(func() {
 		if c.phase <= open {
 			f()
 		}
@@ -255,7 +255,7 @@ func (c *conn) flush() {
 // send sends a frame that was begun in a nil buffer. It does not block.
 func (c *conn) send(f wire.Frame) {
 	c.Out.Lock()
-	c.Out.Ready()
+	c.Out.Prepare()
 	c.Out.Buf = append(c.Out.Buf, f.End()...)
 	c.Out.Unlock()
 	c.Out.Flush()
@@ -284,7 +284,7 @@ func (c *conn) end() {
 	switch {
 	case c.lost == "" && c.numbers != nil:
 		c.say(slog.LevelInfo, "stream connection closed")
-	case c.lost != "" && c.WorthSaying(c.lost):
+	case c.lost != "" && c.ShouldLog(c.lost):
 		c.say(slog.LevelWarn, "stream connection lost", "reason", logging.Clean(c.lost))
 	}
 }
@@ -307,8 +307,8 @@ func (c *conn) say(level slog.Level, msg string, args ...any) {
 // access returns the user's access to the connection's vhost.
 func (c *conn) access() broker.Access { return broker.Access{VHost: c.vhost, User: c.user, Owner: c} }
 
-// Due implements transport.Handler. No output is deferred.
-func (*conn) Due() {}
+// AppendDeferred implements transport.Handler. No output is deferred.
+func (*conn) AppendDeferred() {}
 
 // Sweep implements transport.Handler.
 func (c *conn) Sweep(now time.Time) {

@@ -70,7 +70,7 @@ func (c *conn) mechanisms() []string { return strings.Fields(c.srv.opt.Users.Mec
 // nil.
 func (c *conn) login(cmd *wire.Command) *auth.Session {
 	product, _ := c.properties.Lookup("product")
-	user, err := c.Login(c.srv.opt.Users, "stream "+product, cmd.Text, cmd.Data)
+	user, err := c.Authenticate(c.srv.opt.Users, "stream "+product, cmd.Text, cmd.Data)
 	c.tellLogin(cmd.Text, user, err)
 	var refused *auth.LoginError
 	if !errors.As(err, &refused) {
@@ -149,14 +149,14 @@ func (c *conn) open(cmd *wire.Command) {
 		return
 	}
 	c.sender = broker.NewSender(c.access(), nil)
-	c.sender.Stop = c.Dismissed()
+	c.sender.Stop = c.ShuttingDown()
 	c.phase = open
 	self := c.srv.opt.Directory.Self(c.Conn)
 	c.send(c.response(cmd, wire.OK).Properties(wire.Properties{
 		{Name: "advertised_host", Value: self.Host}, {Name: "advertised_port", Value: strconv.Itoa(self.Port)},
 	}))
-	// A client of this protocol may be silent for three times its value; the front allows twice.
-	c.Ready(c.heartbeat*3/2, heartbeat)
+	// A client of this protocol may be silent for three times its value; the transport allows twice.
+	c.EndHandshake(c.heartbeat*3/2, heartbeat)
 	c.say(slog.LevelInfo, "stream connection opened")
 }
 
@@ -176,7 +176,7 @@ func (c *conn) enter(name string) error {
 	if err != nil {
 		return err
 	}
-	c.Charge(buffers)
+	c.SetBudget(buffers)
 	c.vhost, c.memory = v, memory
 	c.Out.Lock() // from now on other goroutines may inspect c
 	c.numbers, err = b.OpenClient(c)

@@ -6,16 +6,16 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 )
 
-// Shutdown implements front.Handler.
+// Shutdown implements transport.Handler.
 func (c *conn) Shutdown() { c.Close("shutdown") }
 
 // Close implements broker.Client. As in RabbitMQ the client just loses its socket: after a Close it would not
 // reconnect.
 func (c *conn) Close(reason string) {
-	c.Poke(func() { c.leave(reason) })
+	c.Interrupt(func() { c.leave(reason) })
 	c.rouse()
 	if !c.Closing() {
-		c.CloseIn(closeTimeout) // a reader that waits for a stream does not run the poke
+		c.CloseIn(closeTimeout) // a reader that waits for a stream does not run the interrupt
 	}
 }
 
@@ -64,6 +64,6 @@ func (c *conn) linger() {
 func (c *conn) checkOwing() {
 	if c.owing && c.unconfirmed == 0 && c.Out.Empty() {
 		c.owing = false
-		c.Poke(c.CloseWrite)
+		c.Interrupt(c.CloseWrite)
 	}
 }

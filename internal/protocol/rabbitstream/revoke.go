@@ -13,7 +13,7 @@ func (*conn) ExclusiveQueues() []*broker.Queue { return nil }
 
 // Revoke implements broker.Client.
 func (c *conn) Revoke(r broker.Revocation) {
-	c.PokeWithin(closeTimeout, func() { c.revoke(r) })
+	c.InterruptWithin(closeTimeout, func() { c.revoke(r) })
 	c.rouse()
 }
 
@@ -27,7 +27,7 @@ func (c *conn) revoke(r broker.Revocation) {
 		name := q.Config().Name
 		if refusal := cmp.Or(r.Read[name], r.Write[name]); refusal != nil {
 			u.evict()
-			if c.WorthSaying(refusal.Error()) {
+			if c.ShouldLog(refusal.Error()) {
 				c.say(slog.LevelWarn, "publishers and subscriptions ended", "reason", logging.Clean(refusal.Error()))
 			}
 		}

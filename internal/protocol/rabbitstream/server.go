@@ -46,7 +46,7 @@ type Directory interface {
 	Locate(q *broker.Queue, c *transport.Conn) (leader Address, ok bool, replicas []Address)
 }
 
-// A Server implements the stream protocol for the clients that a Front accepts.
+// A Server implements the stream protocol for the clients that a transport.Server accepts.
 type Server struct {
 	opt  Options
 	log  *slog.Logger // category "connection"

@@ -98,7 +98,7 @@ func (c *conn) create(cmd *wire.Command) {
 
 // explain is codeOf, and also logs an error, because the protocol has no place for its text.
 func (c *conn) explain(msg string, err error) wire.Code {
-	if err != nil && c.WorthSaying(err.Error()) {
+	if err != nil && c.ShouldLog(err.Error()) {
 		c.say(slog.LevelWarn, msg, "error", logging.Clean(err.Error()))
 	}
 	return codeOf(err)

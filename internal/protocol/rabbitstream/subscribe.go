@@ -110,7 +110,7 @@ func (s *subscription) start(at wire.Offset, first []byte) error {
 		c.Out.Lock()
 		defer c.Out.Unlock()
 		s.reading = reading
-		c.Out.Ready()
+		c.Out.Prepare()
 		c.Out.Buf = append(c.Out.Buf, first...)
 		c.Out.Wake()
 	})
@@ -203,7 +203,7 @@ func (s *subscription) Deliver(ch *queue.Chunk) {
 	}
 	s.credit--
 	s.delivered += int64(ch.Count)
-	o.Ready()
+	o.Prepare()
 	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, &ch.Header, ch.Len())
 	o.AppendEntries(ch)
 	o.Wake()

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// Join creates an in-process connection with protocol p and returns the client's end, which the caller must close. It
-// needs no port.
-func (f *Front) Join(p Protocol) (net.Conn, error) {
+// ConnectInProcess creates an in-process connection with protocol p and returns the client's end, which the caller must
+// close. It needs no port.
+func (s *Server) ConnectInProcess(p Protocol) (net.Conn, error) {
 	syscall.ForkLock.RLock() // child processes must not inherit the sockets
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
@@ -30,15 +30,15 @@ func (f *Front) Join(p Protocol) (net.Conn, error) {
 		ours.Close()
 		return nil, fmt.Errorf("connect to this node: %w", err)
 	}
-	f.Admit(ours, p)
+	s.ServeInProcess(ours, p)
 	return theirs, nil
 }
 
-// Admit serves a connection whose client is this process, so neither a PROXY header nor TLS is expected.
-func (f *Front) Admit(nc net.Conn, p Protocol) {
-	c := newConn(f, nc, nil, nil)
-	c.inside = true
-	f.admit(c, p)
+// ServeInProcess serves a connection whose client is this process, so neither a PROXY header nor TLS is expected.
+func (s *Server) ServeInProcess(nc net.Conn, p Protocol) {
+	c := newConn(s, nc, nil, nil)
+	c.inProcess = true
+	s.admit(c, p)
 }
 
 // fileConn turns a file descriptor into a connection. It takes ownership of fd.

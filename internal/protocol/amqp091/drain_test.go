@@ -14,7 +14,7 @@ import (
 )
 
 // Publishes that connection.close has overtaken still arrive. Other methods are ignored, and nothing is answered.
-func TestPublishesBehindClose(t *testing.T) {
+func TestPublishesAfterClose(t *testing.T) {
 	publish := func(ch amqp.ChannelID, bodies ...string) func(*raw) {
 		return func(r *raw) {
 			for _, b := range bodies {
@@ -142,7 +142,7 @@ func TestCloseWhilePublishing(t *testing.T) {
 			if secure {
 				l = tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{cert}})
 			}
-			h.front.Serve(l, nil, h.server)
+			h.transport.Serve(l, nil, h.server)
 			c, err := net.Dial("tcp", l.Addr().String())
 			must(t, err)
 			if secure {
@@ -174,7 +174,7 @@ func TestCloseWhilePublishing(t *testing.T) {
 
 // A library may answer the broker's connection.close while another thread still publishes. A reset of the socket would
 // fail that thread first, and the application would not learn why the broker has closed the connection.
-func TestPublishesBehindCloseOk(t *testing.T) {
+func TestPublishesAfterCloseOk(t *testing.T) {
 	h := start(t, nil)
 	r := h.raw()
 	r.open(1)
@@ -209,13 +209,13 @@ func (r *raw) isOver() {
 func TestCloseIsAnsweredLast(t *testing.T) {
 	for _, tt := range []struct {
 		name, product string
-		behind        int           // messages that are written with the close
+		withClose     int           // messages that are written with the close
 		later         int           // those that come one by one after that
 		answered      time.Duration // after the last of them
 	}{
-		{"nothing behind the close", "", 0, 0, 0},
-		{"publishes behind the close", "", 1, 10, behindPause},
-		{"a client that writes the close by itself", "amqplib", 0, 10, behindPause},
+		{"nothing after the close", "", 0, 0, 0},
+		{"publishes after the close", "", 1, 10, drainPause},
+		{"a client that writes the close by itself", "amqplib", 0, 10, drainPause},
 		{"the same, without a publish", "amqplib", 0, 0, firstPause},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -226,7 +226,7 @@ func TestCloseIsAnsweredLast(t *testing.T) {
 				synctest.Wait()
 				h.server.each(func(c *conn) { c.properties = amqp.Table{{Name: "product", Value: tt.product}} })
 				r.send(0, &amqp.ConnectionClose{ReplyCode: 200})
-				for range tt.behind {
+				for range tt.withClose {
 					r.publish(1, "", "nowhere", false, "x")
 				}
 				r.flush()

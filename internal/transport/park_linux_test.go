@@ -16,51 +16,51 @@ import (
 // eventually waits until ok returns true.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !ok(); runtime.Gosched() {
+	for end := time.Now().Add(testTimeout); !ok(); runtime.Gosched() {
 		if time.Now().After(end) {
 			t.Fatalf("it never happens that %s", what)
 		}
 	}
 }
 
-func (c *Conn) rests() bool {
-	c.pokes.Lock()
-	defer c.pokes.Unlock()
-	return c.pokes.resting
+func (c *Conn) isParked() bool {
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	return c.interrupts.parked
 }
 
 // A pair is both ends of a connection with the protocol echo.
 type pair struct {
 	*testing.T
-	front  *Front
+	server *Server
 	conn   *Conn
 	client net.Conn
 	in     *bufio.Reader
 }
 
-// unswept returns a Front without a sweeper, so that only the test decides when connections rest.
-func unswept() *Front {
-	return newFront(Options{Log: slog.New(slog.DiscardHandler), SocketMax: 1000, OutboxMax: 1 << 20})
+// unswept returns a Server without a sweeper, so that only the test decides when connections park.
+func unswept() *Server {
+	return newServer(Options{Log: slog.New(slog.DiscardHandler), SocketMax: 1000, OutboxMax: 1 << 20})
 }
 
-// end closes f without waiting for its clients.
-func end(t *testing.T, f *Front) {
+// end closes s without waiting for its clients.
+func end(t *testing.T, s *Server) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	f.Close(ctx)
-	if f.Connections() > 0 {
-		t.Errorf("%d connections are left", f.Connections())
+	s.Close(ctx)
+	if s.Connections() > 0 {
+		t.Errorf("%d connections are left", s.Connections())
 	}
 }
 
-func newPair(t *testing.T, f *Front, secure *tls.Config, heartbeat time.Duration) *pair {
+func newPair(t *testing.T, s *Server, secure *tls.Config, heartbeat time.Duration) *pair {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	f.Serve(l, secure, echo(heartbeat))
-	p := &pair{T: t, front: f}
+	s.Serve(l, secure, echo(heartbeat))
+	p := &pair{T: t, server: s}
 	p.client, err = net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -69,12 +69,12 @@ func newPair(t *testing.T, f *Front, secure *tls.Config, heartbeat time.Duration
 		p.client = tls.Client(p.client, &tls.Config{InsecureSkipVerify: true})
 	}
 	t.Cleanup(func() { p.client.Close() })
-	p.client.SetDeadline(time.Now().Add(patience))
+	p.client.SetDeadline(time.Now().Add(testTimeout))
 	p.in = bufio.NewReader(p.client)
 	p.echo()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	p.conn = f.conns[f.accepted.Load()]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.conn = s.conns[s.accepted.Load()]
 	return p
 }
 
@@ -93,30 +93,30 @@ func (p *pair) echo() {
 
 // waits returns when the reader waits for the socket.
 func (p *pair) waits() {
-	eventually(p.T, "the reader waits", func() bool { return p.conn.reader.Load() == mayRest })
+	eventually(p.T, "the reader waits", func() bool { return p.conn.reader.Load() == mayPark })
 }
 
-func (p *pair) rest() {
+func (p *pair) park() {
 	p.waits()
-	p.conn.tire()
-	eventually(p.T, "the connection rests", p.conn.rests)
+	p.conn.requestPark()
+	eventually(p.T, "the connection parks", p.conn.isParked)
 }
 
 // sweep sweeps n times, a second apart, and returns the time of the last sweep.
 func (p *pair) sweep(from time.Time, n int) time.Time {
 	for range n {
 		from = from.Add(SweepEvery)
-		p.front.look(from)
+		p.server.sweepAll(from)
 	}
 	return from
 }
 
 func (p *pair) ended() {
-	eventually(p.T, "the connection ends", func() bool { return p.front.Connections() == 0 })
+	eventually(p.T, "the connection ends", func() bool { return p.server.Connections() == 0 })
 }
 
-// Everything that a waiting reader would notice wakes a resting connection.
-func TestRest(t *testing.T) {
+// Everything that a waiting reader would notice wakes a parked connection.
+func TestPark(t *testing.T) {
 	cert, err := tls.LoadX509KeyPair("../../testdata/tls/server_cert.pem", "../../testdata/tls/server_key.pem")
 	if err != nil {
 		t.Fatal(err)
@@ -125,13 +125,13 @@ func TestRest(t *testing.T) {
 		"input": func(p *pair) {
 			for range 3 {
 				p.echo()
-				p.rest()
+				p.park()
 			}
 		},
-		"poke": func(p *pair) {
-			p.conn.Poke(func() { p.conn.handler.(*echoing).write([]byte("poked\n")) })
-			p.expect("poked\n")
-			p.rest()
+		"interrupt": func(p *pair) {
+			p.conn.Interrupt(func() { p.conn.handler.(*echoing).write([]byte("interrupted\n")) })
+			p.expect("interrupted\n")
+			p.park()
 			p.echo()
 		},
 		"client hangs up": func(p *pair) {
@@ -149,14 +149,14 @@ func TestRest(t *testing.T) {
 			p.ended()
 		},
 		"heartbeats are missed": func(p *pair) {
-			p.conn.Out.beats = "" // or a failed write would end the connection too
-			p.conn.heardAt.Store(0)
-			now := p.sweep(p.front.began, 19)
-			if p.conn.Silent() {
+			p.conn.Out.heartbeat = "" // or a failed write would end the connection too
+			p.conn.aliveAt.Store(0)
+			now := p.sweep(p.server.began, 19)
+			if p.conn.MissedHeartbeats() {
 				p.Error("the client is cut too early")
 			}
 			p.sweep(now, 1)
-			if !p.conn.Silent() {
+			if !p.conn.MissedHeartbeats() {
 				p.Fatal("the client is not cut in time")
 			}
 			p.ended()
@@ -165,59 +165,59 @@ func TestRest(t *testing.T) {
 	} {
 		for kind, secure := range map[string]*tls.Config{"TCP": nil, "TLS": {Certificates: []tls.Certificate{cert}}} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				f := unswept()
-				defer end(t, f)
-				p := newPair(t, f, secure, 10*time.Second)
-				p.rest()
+				s := unswept()
+				defer end(t, s)
+				p := newPair(t, s, secure, 10*time.Second)
+				p.park()
 				event(p)
 			})
 		}
 	}
 }
 
-// A connection rests after restAfter without input, and not before.
-func TestRestAfterSilence(t *testing.T) {
-	f := unswept()
-	defer end(t, f)
-	p := newPair(t, f, nil, 0)
+// A connection parks after parkAfter without input, and not before.
+func TestParkAfterSilence(t *testing.T) {
+	s := unswept()
+	defer end(t, s)
+	p := newPair(t, s, nil, 0)
 	p.waits()
-	p.conn.heardAt.Store(0)
-	now := p.sweep(f.began, int(restAfter/SweepEvery)-1)
+	p.conn.aliveAt.Store(0)
+	now := p.sweep(s.began, int(parkAfter/SweepEvery)-1)
 	p.echo()
 	p.echo() // an interruption that the first one overtook would have shown by now
 	if n := p.conn.handler.(*echoing).idle.Load(); n > 0 {
-		t.Error("the connection has rested too early")
+		t.Error("the connection has parked too early")
 	}
 	p.waits()
-	p.conn.heardAt.Store(0)
+	p.conn.aliveAt.Store(0)
 	p.sweep(now, 1)
-	eventually(t, "the connection rests", p.conn.rests)
+	eventually(t, "the connection parks", p.conn.isParked)
 }
 
 // Of many new connections only the last ones keep their readers.
-func TestRestInAStorm(t *testing.T) {
-	f := unswept()
-	defer end(t, f)
-	first := newPair(t, f, nil, 0)
+func TestParkInAStorm(t *testing.T) {
+	s := unswept()
+	defer end(t, s)
+	first := newPair(t, s, nil, 0)
 	first.waits()
-	for range restBehind {
-		newPair(t, f, nil, 0)
+	for range parkDistance {
+		newPair(t, s, nil, 0)
 	}
-	eventually(t, "the first connection rests", first.conn.rests)
+	eventually(t, "the first connection parks", first.conn.isParked)
 }
 
-// No input and no poke is lost while a connection begins to rest.
-func TestRestRaces(t *testing.T) {
-	f := unswept()
-	defer end(t, f)
-	p := newPair(t, f, nil, 0)
+// No input and no interrupt is lost while a connection begins to park.
+func TestParkRaces(t *testing.T) {
+	s := unswept()
+	defer end(t, s)
+	p := newPair(t, s, nil, 0)
 	for range 2000 {
 		var both sync.WaitGroup
-		both.Go(p.conn.tire)
+		both.Go(p.conn.requestPark)
 		p.echo()
-		both.Go(p.conn.tire)
+		both.Go(p.conn.requestPark)
 		both.Add(1)
-		p.conn.Poke(both.Done)
+		p.conn.Interrupt(both.Done)
 		both.Wait()
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// patience is the timeout for all waits in tests. Only an event that never happens reaches it.
-const patience = 3 * time.Minute
+// testTimeout is the timeout for all waits in tests. Only an event that never happens reaches it.
+const testTimeout = 3 * time.Minute
 
 // An echo is a protocol that returns the client's input. Its heartbeat is the line "beat", at the given interval.
 type echo time.Duration
@@ -42,16 +42,16 @@ func (e *echoing) Serve() {
 			e.End(false)
 			return
 		}
-		e.Ready(e.heartbeat, "beat\n")
+		e.EndHandshake(e.heartbeat, "beat\n")
 	}
 	for !e.bye {
-		n, err := e.ReadOrRest()
+		n, err := e.ReadOrPark()
 		switch {
 		case n > 0:
 			e.write(e.In.Peek(n))
 			e.In.Skip(n)
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			e.Poked()
+			e.RunInterrupts()
 		case err == ErrIdle:
 			e.idle.Add(1)
 			return
@@ -66,28 +66,28 @@ func (e *echoing) Serve() {
 func (e *echoing) write(b []byte) {
 	e.Out.Lock()
 	defer e.Out.Unlock()
-	e.Out.Ready()
+	e.Out.Prepare()
 	e.Out.Buf = append(e.Out.Buf, b...)
 	e.Out.Wake()
 }
 
 // Shutdown implements Handler.
 func (e *echoing) Shutdown() {
-	e.Poke(func() {
+	e.Interrupt(func() {
 		e.write([]byte("bye\n"))
 		e.bye = true
 	})
 }
 
-func (e *echoing) Due()            {}
+func (e *echoing) AppendDeferred() {}
 func (e *echoing) Wrote(int)       {}
 func (e *echoing) Sweep(time.Time) {}
 
-// start makes a Front that takes one client at a time. It is closed with the test, or by the function returned.
-func start(t *testing.T) (*Front, func()) {
+// start makes a Server that takes one client at a time. It is closed with the test, or by the function returned.
+func start(t *testing.T) (*Server, func()) {
 	f := New(Options{Log: slog.New(slog.DiscardHandler), SocketMax: 1, OutboxMax: 1 << 20})
 	stop := sync.OnceFunc(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		f.Close(ctx)
 	})
@@ -110,7 +110,7 @@ func TestProtocol(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { c.Close() })
-		c.SetDeadline(time.Now().Add(patience))
+		c.SetDeadline(time.Now().Add(testTimeout))
 		return bufio.NewReadWriter(bufio.NewReader(c), bufio.NewWriter(c))
 	}
 	client := dial()
@@ -137,16 +137,16 @@ func TestHeartbeatsAfterAStop(t *testing.T) {
 		ours, theirs := net.Pipe()
 		defer ours.Close()
 		go io.Copy(io.Discard, ours) // ends with the connection
-		f.Admit(theirs, echo(time.Minute))
+		f.ServeInProcess(theirs, echo(time.Minute))
 		var client *Conn
 		f.each(func(c *Conn) { client = c })
 		synctest.Wait()
 		now := time.Now().Add(time.Hour)
-		f.look(now)
+		f.sweepAll(now)
 		sweeps := 0
-		for ; !client.Silent() && sweeps < 200; sweeps++ {
+		for ; !client.MissedHeartbeats() && sweeps < 200; sweeps++ {
 			now = now.Add(SweepEvery)
-			f.look(now)
+			f.sweepAll(now)
 		}
 		if sweeps != 119 { // one second of the suspension counts
 			t.Errorf("after an hour's stop a silent client is cut by sweep %d, want 119", sweeps)

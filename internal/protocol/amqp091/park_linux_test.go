@@ -15,27 +15,27 @@ import (
 // readerOf returns the number of the goroutine that reads c.
 func readerOf(c *conn) string {
 	id := make(chan string)
-	c.Poke(func() { id <- strings.Fields(string(debug.Stack()))[1] })
+	c.Interrupt(func() { id <- strings.Fields(string(debug.Stack()))[1] })
 	return <-id
 }
 
-// rest makes c rest, as the sweeper would, and returns when it has a new reader.
-func rest(t *testing.T, c *conn) {
+// park makes c park, as the sweeper would, and returns when it has a new reader.
+func park(t *testing.T, c *conn) {
 	t.Helper()
-	end := time.Now().Add(patience)
+	end := time.Now().Add(testTimeout)
 	for first := readerOf(c); readerOf(c) == first; {
 		if time.Now().After(end) {
-			t.Fatal("the connection does not rest")
+			t.Fatal("the connection does not park")
 		}
-		for range 1000 { // the next poke would keep the reader if it came first
+		for range 1000 { // the next interrupt would keep the reader if it came first
 			c.Socket().SetReadDeadline(time.Unix(1, 0))
 			runtime.Gosched()
 		}
 	}
 }
 
-// A connection goes on after a rest, even in the middle of a message or a frame.
-func TestRestWithinAMessage(t *testing.T) {
+// A connection goes on after parking, even in the middle of a message or a frame.
+func TestParkWithinAMessage(t *testing.T) {
 	h := start(t, nil)
 	r := h.raw()
 	r.open(1)
@@ -45,16 +45,16 @@ func TestRestWithinAMessage(t *testing.T) {
 	frames = amqp.AppendFrame(frames, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &amqp.Properties{}, 5))
 	frames = amqp.AppendFrame(frames, amqp.FrameBody, 1, []byte("hello"))
 	for part := range slices.Chunk(frames, 9) {
-		h.server.each(func(c *conn) { rest(t, c) })
+		h.server.each(func(c *conn) { park(t, c) })
 		_, err := r.c.Write(part)
 		must(t, err)
 	}
 	r.until(1, &amqp.BasicDeliver{})
 }
 
-// A poke reaches a resting connection whose client has stopped reading in a large message. Otherwise neither the
+// An interrupt reaches a parked connection whose client has stopped reading in a large message. Otherwise neither the
 // consumer timeout nor an operator could take the message from it.
-func TestRestWithAFullOutbox(t *testing.T) {
+func TestParkWithAFullOutbox(t *testing.T) {
 	h := start(t, nil)
 	stuck := h.raw()
 	stuck.open(1)
@@ -70,6 +70,6 @@ func TestRestWithAFullOutbox(t *testing.T) {
 	publish(t, h.channel(), "", "q", strings.Repeat("x", 12<<20)) // more than the sockets hold
 	stuck.until(1, &amqp.BasicDeliver{})
 	ran := make(chan struct{}, 1)
-	c.Poke(func() { ran <- struct{}{} })
-	next(t, "the poke", ran)
+	c.Interrupt(func() { ran <- struct{}{} })
+	next(t, "the interrupt", ran)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/stats"
 )
 
-// behind handles the input that arrives after a client's connection.close.
+// closingDrain handles the input that arrives after a client's connection.close.
 //
 // A library with a buffer for each channel may send the close ahead of messages that its program published earlier, and
 // drops the unsent ones when the answer arrives. So the broker answers only after a pause in the input, and keeps
@@ -17,31 +17,31 @@ import (
 // returns, and ignores all other methods. If it closed the socket at once, the messages would be lost, and perhaps
 // connection.close-ok too, because closing a socket with unread input resets it. RabbitMQ also keeps reading, but drops
 // everything.
-type behind struct {
+type closingDrain struct {
 	// channels that were open at the close; nil if the broker had closed the connection. A channel that is closing
 	// accepts no more publishes.
 	channels   map[amqp.ChannelID]*channel
 	limit      int64 // Conn.ReadBytes beyond which the client is disconnected
 	gotPublish bool  // a frame of a publish was accepted since answer last checked
-	looked     bool  // answer has checked at least once
+	checked    bool  // answer has checked at least once
 	seen       int64 // Conn.ReadBytes at the close, or when answer last checked
 	waits      bool  // a timer will call answer again
 	answered   bool
 	dropped    int           // number of ignored methods that would have had an effect
 	first      amqp.MethodID // first of those methods
-	cut        bool          // the client was still sending at behindTime or behindBytes
+	cutOff     bool          // the client was still sending at drainTimeout or drainBytesMax
 }
 
 const (
-	behindPause = 500 * time.Millisecond // time without input after which the client has sent everything
-	firstPause  = 200 * time.Millisecond // wait for the first publish, if the client is known to send the close first
-	behindTime  = 30 * time.Second       // until the broker closes the socket itself, as RabbitMQ does
-	behindBytes = 256 << 20              // most bytes read after the close
+	drainPause    = 500 * time.Millisecond // time without input after which the client has sent everything
+	firstPause    = 200 * time.Millisecond // wait for the first publish, if the client is known to send the close first
+	drainTimeout  = 30 * time.Second       // until the broker closes the socket itself, as RabbitMQ does
+	drainBytesMax = 256 << 20              // most bytes read after the close
 )
 
-// part begins the shutdown that the client has requested. From now on the client gets nothing but connection.close-ok.
-// For channels, see behind.
-func (c *conn) part(channels map[amqp.ChannelID]*channel) {
+// beginDrain begins the shutdown that the client has requested. From now on the client gets nothing but
+// connection.close-ok. For channels, see closingDrain.
+func (c *conn) beginDrain(channels map[amqp.ChannelID]*channel) {
 	for _, ch := range channels {
 		ch.counts = counts{} // already added to the connection's counts
 		if ch.mode == transactional {
@@ -49,28 +49,28 @@ func (c *conn) part(channels map[amqp.ChannelID]*channel) {
 		}
 	}
 	n := c.ReadBytes()
-	c.behind = &behind{channels: channels, limit: n + behindBytes, seen: n}
-	c.phase = parting
-	c.CloseIn(behindTime)
+	c.closingDrain = &closingDrain{channels: channels, limit: n + drainBytesMax, seen: n}
+	c.phase = draining
+	c.CloseIn(drainTimeout)
 }
 
 // answer sends connection.close-ok. If more publishes may be on the way, it defers that until the input pauses.
-func (b *behind) answer(c *conn) {
+func (b *closingDrain) answer(c *conn) {
 	if b == nil || b.answered || b.waits {
 		return
 	}
 	pause, n := time.Duration(0), c.ReadBytes()
 	switch {
 	case b.gotPublish || n != b.seen:
-		pause = behindPause
-	case !b.looked && len(b.channels) > 0 && overtakes(c.properties):
+		pause = drainPause
+	case !b.checked && len(b.channels) > 0 && overtakes(c.properties):
 		pause = firstPause
 	}
-	b.gotPublish, b.looked, b.seen = false, true, n
+	b.gotPublish, b.checked, b.seen = false, true, n
 	b.waits = pause > 0
 	if b.waits {
 		time.AfterFunc(pause, func() {
-			c.Poke(func() {
+			c.Interrupt(func() {
 				b.waits = false
 				b.answer(c)
 			})
@@ -96,7 +96,7 @@ func (ch *channel) stop() {
 }
 
 // frame handles a frame that is not for channel 0.
-func (b *behind) frame(f amqp.Frame) {
+func (b *closingDrain) frame(f amqp.Frame) {
 	if b.channels == nil {
 		return
 	}
@@ -138,23 +138,23 @@ func hasEffect(id amqp.MethodID) bool {
 	return id.Class() == amqp.IDExchangeDeclare.Class() || id.Class() == amqp.IDQueueDeclare.Class()
 }
 
-// hurry gives the client only a second to close the socket, because the server is stopping.
-func (b *behind) hurry(c *conn) {
+// shorten gives the client only a second to close the socket, because the server is stopping.
+func (b *closingDrain) shorten(c *conn) {
 	if b != nil {
 		c.CloseIn(time.Second)
 	}
 }
 
 // full reports whether the client has exceeded the limit on input after a close.
-func (b *behind) full(c *conn) bool {
+func (b *closingDrain) full(c *conn) bool {
 	if b != nil && c.ReadBytes() > b.limit {
-		b.cut = true
+		b.cutOff = true
 	}
-	return b != nil && b.cut
+	return b != nil && b.cutOff
 }
 
 // end counts the accepted publishes. It returns a log text about the input that was dropped, or "" if there was none.
-func (b *behind) end(c *conn) string {
+func (b *closingDrain) end(c *conn) string {
 	if b == nil {
 		return ""
 	}
@@ -171,7 +171,7 @@ func (b *behind) end(c *conn) string {
 			"connection.close came before %d methods that were not carried out, the first of them %s",
 			b.dropped, b.first))
 	}
-	if b.cut {
+	if b.cutOff {
 		lost = append(lost, "connection dropped: client still sending long after connection.close")
 	}
 	return strings.Join(lost, "; ")

@@ -1,0 +1,107 @@
+package transport
+
+import (
+	"errors"
+	"os"
+	"time"
+
+	"github.com/warrenmq/warren/internal/socket"
+)
+
+// A reader's goroutine and stack take more memory than everything else of an idle connection. So an idle connection
+// parks: its reader ends, and input, an interrupt or the closing of the socket starts a new one. Output needs no
+// reader.
+
+const (
+	// parkAfter is the time without input after which a connection parks. Parking and unparking cost several system
+	// calls, which a client that sends every second or two should not pay.
+	parkAfter = 5 * time.Second
+	// parkDistance is the number of later connections after which a new one parks at once, if it is waiting. When
+	// thousands of clients connect together, they thus reuse a few stacks.
+	parkDistance = 32
+)
+
+// ErrIdle is returned by ReadOrPark.
+var ErrIdle = errors.New("transport: the connection is idle")
+
+// The values of Conn.reader.
+const (
+	busy    = iota
+	reading // in Read
+	mayPark // in ReadOrPark, or parked after it
+)
+
+// ReadOrPark is like Read, but may also return ErrIdle. Handler.Serve must then return without calling End; it is
+// called again when Read would have returned, or sooner, and must read before it waits for anything else. No read
+// deadline may be set, see EndHandshake.
+func (c *Conn) ReadOrPark() (int, error) {
+	n, err := c.readAs(mayPark)
+	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && !c.Interrupted() {
+		return 0, ErrIdle // c.reader stays as it is, so that the heartbeat timeout goes on
+	}
+	c.reader.Store(busy)
+	return n, err
+}
+
+func (c *Conn) canPark() bool { return c.sock != nil && c.server.watcher.Load() != nil }
+
+// requestPark makes a waiting ReadOrPark return ErrIdle. If input comes first, the next call does. Any goroutine may
+// call it.
+func (c *Conn) requestPark() {
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	if c.reader.Load() == mayPark && !c.interrupts.parked && c.canPark() {
+		c.nc.SetReadDeadline(longAgo)
+	}
+}
+
+// park leaves the socket to the watcher. If it returns true, the caller is no longer the reader. Otherwise a later
+// sweep tries again.
+func (c *Conn) park() bool {
+	c.In.Shrink()
+	c.input.resize(c.In.Footprint() + c.input.retained)
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	if len(c.interrupts.list) == 0 {
+		c.nc.SetReadDeadline(time.Time{})
+		c.interrupts.parked = c.canPark() && c.server.watcher.Load().Add(c.sock, c.ID) == nil
+	}
+	if !c.interrupts.parked {
+		c.reader.Store(busy)
+	}
+	return c.interrupts.parked
+}
+
+// unpark starts a reader if the connection is parked. Any goroutine may call it.
+func (c *Conn) unpark() {
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	if c.interrupts.parked {
+		c.interrupts.parked = false
+		c.server.watcher.Load().Remove(c.sock)
+		c.reader.Store(busy)
+		go c.serve() // ends with the connection, or when it parks
+	}
+}
+
+// startWatcher starts the watcher of parked connections, unless it runs. Without one, connections keep their readers.
+// s.mu is held.
+func (s *Server) startWatcher() {
+	if s.watcher.Load() != nil {
+		return
+	}
+	if w, err := socket.NewWatcher(); err == nil {
+		s.watcher.Store(w)
+		s.tasks.Go(func() { w.Run(s.unpark) }) // ends with Close
+	}
+}
+
+// unpark unparks the connection with the given ID, if it still exists.
+func (s *Server) unpark(id uint64) {
+	s.mu.Lock()
+	c := s.conns[id]
+	s.mu.Unlock()
+	if c != nil {
+		c.unpark()
+	}
+}

@@ -1,0 +1,276 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/preauth"
+	"github.com/warrenmq/warren/internal/socket"
+)
+
+// A Protocol handles the connections that a listener accepts.
+type Protocol interface {
+	// Open returns the Handler of a connection that was just accepted, before anything is read from it.
+	Open(*Conn) Handler
+}
+
+// A Handler is a protocol's part of a connection. Only Serve may wait for the client.
+type Handler interface {
+	// Serve is the connection's reader and has its own goroutine. It calls Conn.Begin first and Conn.End last. If
+	// Conn.ReadOrPark returns ErrIdle, it returns in between and is called again.
+	Serve()
+	// AppendDeferred appends deferred output, such as confirms, to Conn.Out. The writer calls it with Out locked.
+	AppendDeferred()
+	// Wrote is called after each write, with the number of bytes. The Outbox is locked.
+	Wrote(n int)
+	// Sweep checks the protocol's own timeouts. It is called every SweepEvery.
+	Sweep(now time.Time)
+	// Shutdown asks the reader to notify the client that the node is stopping. It does not block.
+	Shutdown()
+}
+
+// Options configure a Server. Zero values are not defaults: internal/config has those.
+type Options struct {
+	Log     *slog.Logger
+	Proxies Proxies
+	Preauth *preauth.Port // limits sockets until Conn.EndHandshake; nil: no limits
+
+	HandshakeTimeout    time.Duration // until Conn.EndHandshake; 0: none
+	TLSHandshakeTimeout time.Duration // part of HandshakeTimeout; 0: no separate limit
+	SocketMax           int           // most sockets open at once, logged in or not
+	OutboxMax           int           // most unwritten bytes for one client before its consumers have to wait
+}
+
+// A Server accepts clients until it is closed.
+type Server struct {
+	opt           Options
+	log           *slog.Logger  // category "connection"
+	clock         atomic.Int64  // Unix nanoseconds, set every second
+	began         time.Time     // immutable
+	swept         atomic.Int64  // time.Duration from began to the last sweep
+	suspended     atomic.Int64  // total time.Duration by which sweeps were late: see uptime
+	stop          chan struct{} // closed when Close no longer waits for clients
+	handshakes    chan struct{} // has a value for each TLS handshake that has its turn: see pacedConn
+	logLimiter    logLimiter
+	accepted      atomic.Uint64 // connections so far
+	socketMax     atomic.Int64
+	delayedLogins atomic.Int64                   // see delayedLoginsMax
+	watcher       atomic.Pointer[socket.Watcher] // set by the first Serve; nil if the system has none
+	tasks         sync.WaitGroup                 // accept loops, connections, writers, the sweeper and the watcher
+	drained       chan struct{}                  // closed when the server is closing and no connection is left
+
+	mu        sync.Mutex       // guards the fields below
+	conns     map[uint64]*Conn // by ID
+	listeners []net.Listener
+	shutdown  chan struct{} // of the connections since the last ShutdownConns
+	closing   bool
+}
+
+// New creates a Server and starts its sweeper, which runs until Close.
+func New(opt Options) *Server {
+	s := newServer(opt)
+	s.tasks.Add(1)
+	go s.sweep() // ends when stop is closed
+	return s
+}
+
+func newServer(opt Options) *Server {
+	s := &Server{
+		opt:     opt,
+		began:   time.Now(),
+		conns:   make(map[uint64]*Conn),
+		stop:    make(chan struct{}),
+		drained: make(chan struct{}),
+
+		shutdown:   make(chan struct{}),
+		handshakes: make(chan struct{}, runtime.GOMAXPROCS(0)),
+	}
+	s.log = opt.Log.With("category", "connection")
+	s.clock.Store(clock.Now().UnixNano())
+	s.SetSocketMax(opt.SocketMax)
+	return s
+}
+
+// SetSocketMax changes the limit on open sockets. It affects only new connections.
+func (s *Server) SetSocketMax(most int) { s.socketMax.Store(int64(most)) }
+
+// Serve accepts clients of protocol p on l until Close. It does not block. secure is nil unless clients use TLS.
+func (s *Server) Serve(l net.Listener, secure *tls.Config, p Protocol) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closing {
+		l.Close()
+		return
+	}
+	if secure != nil {
+		secure = paced(secure)
+	}
+	s.listeners = append(s.listeners, l)
+	s.startWatcher()
+	s.tasks.Add(1)
+	go s.accept(l, secure, p) // ends when l is closed
+}
+
+// Suspend closes all listeners; existing connections stay open. Call Serve to accept clients again.
+func (s *Server) Suspend() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.listeners {
+		l.Close()
+	}
+	s.listeners = nil
+}
+
+func (s *Server) accept(l net.Listener, secure *tls.Config, p Protocol) {
+	defer s.tasks.Done()
+	for {
+		nc, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			if s.logLimiter.allow(l.Addr().String(), err.Error(), s.clock.Load()) {
+				s.log.Error("failed to accept a connection", "address", l.Addr().String(), "error", err)
+			}
+			select {
+			case <-time.After(100 * time.Millisecond): // probably out of file descriptors: do not spin
+			case <-s.stop:
+				return
+			}
+			continue
+		}
+		if secure != nil {
+			s.awaitHandshakes()
+		}
+		var pending *preauth.Conn
+		if s.opt.Preauth != nil {
+			pending = s.opt.Preauth.Add(nc, secure != nil, s.drained)
+			if pending == nil {
+				return
+			}
+		}
+		s.admit(newConn(s, nc, secure, pending), p)
+	}
+}
+
+// admit starts the reader of a new connection, unless too many are open.
+func (s *Server) admit(c *Conn, p Protocol) {
+	c.handler = p.Open(c)
+	// Idle sockets that never log in must not use up SocketMax.
+	replaces := c.pending != nil && int64(s.Connections()) >= s.socketMax.Load() && s.opt.Preauth.CloseStalled()
+	s.mu.Lock()
+	full := int64(len(s.conns)) >= s.socketMax.Load() && !replaces
+	if s.closing || full {
+		s.mu.Unlock()
+		c.abort()
+		c.pending.Release()
+		const why = "connection refused: ranch_connection_max is reached"
+		if full && c.ShouldLog(why) {
+			s.log.Warn(why, "peer", c.Remote.String())
+		}
+		return
+	}
+	s.conns[c.ID], c.shutdown = c, s.shutdown
+	earlier := s.conns[c.ID-parkDistance]
+	s.tasks.Add(1)
+	s.mu.Unlock()
+	go c.serve() // ends with the connection, or when it parks
+	if earlier != nil {
+		earlier.requestPark()
+	}
+}
+
+func (s *Server) drop(c *Conn) {
+	c.pending.Release()
+	s.mu.Lock()
+	delete(s.conns, c.ID)
+	if s.closing && len(s.conns) == 0 {
+		close(s.drained)
+	}
+	s.mu.Unlock()
+}
+
+// each calls do for every connection.
+func (s *Server) each(do func(*Conn)) {
+	s.mu.Lock()
+	conns := make([]*Conn, 0, len(s.conns))
+	for _, c := range s.conns {
+		conns = append(conns, c)
+	}
+	s.mu.Unlock()
+	for _, c := range conns {
+		do(c)
+	}
+}
+
+// Each calls do with the Handler of every connection.
+func (s *Server) Each(do func(Handler)) { s.each(func(c *Conn) { do(c.handler) }) }
+
+// ShutdownConns notifies every client that the node is closing its connection. It does not wait, and does not affect
+// later clients.
+func (s *Server) ShutdownConns() {
+	s.mu.Lock()
+	dismissed, conns := s.shutdown, slices.Collect(maps.Values(s.conns))
+	s.shutdown = make(chan struct{})
+	s.mu.Unlock()
+	for _, c := range conns {
+		c.handler.Shutdown()
+	}
+	close(dismissed)
+}
+
+// Connections returns the number of open connections.
+func (s *Server) Connections() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns)
+}
+
+// abortTimeout is how long connections may take to end after their sockets are closed. Only a connection that waits for
+// a hung disk takes longer.
+const abortTimeout = 10 * time.Second
+
+// Close stops accepting, notifies every client that the node is closing its connection, and waits for the clients to
+// disconnect. When ctx ends, it closes the remaining sockets. It returns at most abortTimeout later; connections that
+// still wait for the disk then end when the disk responds.
+func (s *Server) Close(ctx context.Context) {
+	s.mu.Lock()
+	s.closing = true
+	if len(s.conns) == 0 {
+		close(s.drained)
+	}
+	for _, l := range s.listeners {
+		l.Close()
+	}
+	s.mu.Unlock()
+	s.ShutdownConns()
+	select {
+	case <-s.drained:
+	case <-ctx.Done():
+		s.each((*Conn).abort)
+	}
+	if w := s.watcher.Load(); w != nil {
+		w.Close()
+	}
+	close(s.stop)
+	ended := make(chan struct{})
+	go func() { // ends with the last connection
+		s.tasks.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+	case <-time.After(abortTimeout):
+		s.log.Error("connections left behind: the disk hangs", "connections", s.Connections())
+	}
+}
