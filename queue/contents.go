@@ -29,7 +29,7 @@ type Records interface {
 
 // A Layout describes the records of a log.
 type Layout struct {
-	Timed []store.Timed // those with store.FlagTimed
+	Timed []store.Timed // see store.Found
 	Skip  []store.Range // those that are not the queue's
 	// Numbers calls yield for the numbers in the log of the messages that the queue has numbered from to to. Mirrors
 	// make the two differ. It may be nil if they do not.
@@ -49,10 +49,10 @@ func Inspect(log Records, l Layout) *Contents {
 		if isJournal(t) && !c.others.has(t.Seq) {
 			journal = append(journal, t.Seq)
 		}
-		if t.Expires == LedgerTime && !c.others.has(t.Seq) {
+		if t.Kind == store.KindDedup && !c.others.has(t.Seq) {
 			c.ledger = append(c.ledger, t.Seq)
 		}
-		if isJournal(t) || t.Expires == LedgerTime {
+		if t.Kind != store.KindMessage {
 			c.others.add(t.Seq, t.Seq)
 		}
 	}

@@ -84,9 +84,6 @@ const (
 	entryStrays              // the result of state.draftStrays with the length in front
 )
 
-// LedgerTime is the Expires of a ledger's records, by which store.Found lists them.
-const LedgerTime = 1
-
 const (
 	ledgerReach    = 4096 // most numbers from a message to the record with its ids
 	recordOverhead = 256  // approximate cost of a live record besides its entries, in bytes
@@ -169,7 +166,7 @@ func (s *state) appendLedger() {
 	buf, body := s.arena.Take(len(l.draft), s.depot.cache)
 	copy(body, l.draft)
 	s.seq++
-	s.rec = store.Message{Seq: s.seq, Expires: LedgerTime, Flags: store.FlagTimed, Stays: true, Body: body, Memory: buf}
+	s.rec = store.Message{Seq: s.seq, Kind: store.KindDedup, Stays: true, Body: body, Memory: buf}
 	sh.log.Message(&s.rec)
 	s.rec, sh.appended = store.Message{}, true
 	l.add(s.seq, len(body))
@@ -259,10 +256,10 @@ func (s *state) settleLedger(n int) {
 func (s *state) loadLedger(now int64, found *store.Found) {
 	var records []uint64
 	found.Timed = slices.DeleteFunc(found.Timed, func(t store.Timed) bool {
-		if t.Expires == LedgerTime {
+		if t.Kind == store.KindDedup {
 			records = append(records, t.Seq)
 		}
-		return t.Expires == LedgerTime
+		return t.Kind == store.KindDedup
 	})
 	if records == nil {
 		return
@@ -386,7 +383,7 @@ func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damage
 		last := readNow(func(done func([]store.Message, error)) {
 			s.shelf.log.Read(from, s.seq, loadBytes, done)
 		}, func(rec *store.Message) {
-			if rec.Expires == LedgerTime || rec.Expires == journalTime {
+			if rec.Kind != store.KindMessage {
 				return
 			}
 			if m, err := restored(rec); err == nil {

@@ -73,8 +73,8 @@ func (l *fakeLog) Recovered() (found store.Found) {
 		found.Messages++
 		found.Bytes += int64(len(m.Body))
 		found.Expires = found.Expires || m.Expires != 0
-		if m.Flags&store.FlagTimed != 0 {
-			found.Timed = append(found.Timed, store.Timed{Seq: m.Seq, Expires: m.Expires})
+		if t, listed := m.Timed(); listed {
+			found.Timed = append(found.Timed, t)
 		}
 	}
 	return found

@@ -46,7 +46,6 @@ type flyingRecord struct {
 }
 
 const (
-	journalTime  = 2    // the Expires of a journal's records, by which store.Found lists them
 	journalEvery = 250  // milliseconds between records; a multiple of it by the wall clock is their time
 	journalRetry = 1000 // milliseconds from a record that has failed to the next attempt
 )
@@ -106,7 +105,7 @@ func (s *state) writeJournal(now int64, all bool) {
 		j.whole, j.since = len(body), 0
 	}
 	buf := amqp.TightBuffer(len(body))
-	rec := store.Message{Seq: j.subject.number(), Expires: journalTime, Flags: store.FlagTimed, Stays: true,
+	rec := store.Message{Seq: j.subject.number(), Kind: store.KindProgress, Stays: true,
 		MayWait: !urgent, Body: append(buf.Bytes()[:0], body...), Memory: buf}
 	j.records = append(j.records, liveRecord{rec.Seq, len(body)})
 	j.flying = append(j.flying, flyingRecord{rec.Seq, snapshot, waiters})
@@ -195,8 +194,8 @@ func (j *journal) amount() (a share) {
 	return a
 }
 
-// isJournal reports whether a time in store.Found is that of a journal's record.
-func isJournal(t store.Timed) bool { return t.Expires == journalTime }
+// isJournal reports whether an element of store.Found.Timed is a journal's record.
+func isJournal(t store.Timed) bool { return t.Kind == store.KindProgress }
 
 // load replays the records that found lists, and removes them from that list. It waits for the disk.
 func (j *journal) load(found *store.Found) {

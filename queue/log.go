@@ -69,9 +69,7 @@ func IsFirm(m *store.Message) bool { return m.Flags&flagFirm != 0 }
 
 // MayListMessages reports whether a record is of a ledger or a journal. Such a record may refer to the messages of its
 // log by their numbers. A queue that lacks the record may repeat messages, and loses none.
-func MayListMessages(m *store.Message) bool {
-	return m.Flags&store.FlagTimed != 0 && (m.Expires == LedgerTime || m.Expires == journalTime)
-}
+func MayListMessages(m *store.Message) bool { return m.Kind != store.KindMessage }
 
 // Storage describes where a queue can store messages. With the zero value all messages stay in memory.
 type Storage struct {

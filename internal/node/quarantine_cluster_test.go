@@ -199,7 +199,7 @@ func TestSalvagedLedger(t *testing.T) {
 	headers := amqp.Table{{Name: amqp.DelayHeader, Value: int32(1)}}
 	m := amqp.Compose("later", "", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, []byte("a"))
 	salvage(t, n, append(recordsOf(m),
-		store.Message{Seq: 2, Expires: queue.LedgerTime, Flags: store.FlagTimed, Body: []byte{1}}))
+		store.Message{Seq: 2, Kind: store.KindDedup, Body: []byte{1}}))
 	quarantines(t, n, "delayed later 1")
 	must(t, restore(t, n, "delayed", ""))
 	holds(t, n, "orders", "a")

@@ -34,7 +34,7 @@ func (h *hasher) sum(m *store.Message) uint64 {
 	if h.state == nil {
 		h.state = xxh3.New()
 	}
-	h.head = appendNumbers(h.head[:0], uint64(m.Expires), uint64(m.Priority))
+	h.head = appendNumbers(h.head[:0], uint64(m.Kind), uint64(m.Expires), uint64(m.Priority))
 	h.head = appendNumbers(h.head, uint64(len(m.Address)), uint64(len(m.Props)))
 	h.state.Reset()
 	for _, part := range [...][]byte{h.head, m.Address, m.Props, m.Body} {

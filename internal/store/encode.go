@@ -55,7 +55,7 @@ func (w *encoder) message(queue uint64, o *op) {
 	var h header
 	h.describe(queue, m)
 	at := len(w.buf)
-	b := m.appendPrefix(append(w.buf, zeros[:]...))
+	b := h.appendPrefix(append(w.buf, zeros[:]...), m)
 	b = append(append(b, m.Address...), m.Props...)
 	o.off, o.head = uint32(w.f.off), uint32(len(b)-at-recordHeader)
 	large := len(m.Body) >= largePart
@@ -89,7 +89,8 @@ func (w *encoder) message(queue uint64, o *op) {
 
 	var e entry // filled field by field: a literal would be copied, which stalls the CPU
 	e.typ, e.queue, e.seq, e.head = typeMessage, queue, m.Seq, o.head
-	e.expires, e.priority, e.flags, e.deliveries = m.Expires, m.Priority, m.Flags, m.Deliveries
+	e.priority, e.deliveries = m.Priority, m.Deliveries
+	e.expires, e.flags = m.storedExpiry()
 	w.note(&e, h.size())
 	if m.Origin != (Origin{}) {
 		moved := m.Origin.settlement()

@@ -13,7 +13,7 @@ type entry struct {
 	queue, seq uint64
 	off, size  uint32 // offset in the file, and size without padding
 	head       uint32 // see slot.head; for messages only
-	expires    int64
+	expires    int64  // as stored, and so are flags: see entry.timed
 	priority   uint8
 	flags      uint8
 	deliveries uint32

@@ -17,8 +17,8 @@ func (s *Store) WasUsed() bool {
 	return len(s.queues)+len(s.dropped) > 0
 }
 
-// FoundTimed returns the messages with FlagTimed that recovery found, live or not, in order. Unlike Recovered it leaves
-// them for a later caller.
+// FoundTimed returns the changelog records and messages with FlagTimed that recovery found, live or not, in order.
+// Unlike Recovered it leaves them for a later caller.
 func (q *Queue) FoundTimed() []Timed {
 	q.mu.Lock()
 	defer q.mu.Unlock()

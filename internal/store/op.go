@@ -116,7 +116,7 @@ type opPool struct {
 }
 
 const (
-	opPoolMax = 1 << 15 // limit on held; an op has 160 bytes
+	opPoolMax = 1 << 15 // limit on held; an op has 184 bytes
 	opCapMax  = 1 << 13 // capacity of the largest slice that is kept
 )
 

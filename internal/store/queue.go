@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// A Message is a message as the store keeps it.
+// A Message is a record of a queue: a message, unless Kind says otherwise.
 type Message struct {
 	Seq        uint64
 	Expires    int64  // Unix milliseconds; 0: never
 	Deliveries uint32 // how often it was returned to the queue
 	Priority   uint8
+	Kind       Kind
 	Flags      uint8 // FlagTransient, FlagTimed, FlagFleeting; the other bits are the queue's own
 	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
 	MayWait bool
@@ -192,11 +193,14 @@ func (q *Queue) Handle(h Handler, f Flush) {
 	q.mu.Unlock()
 }
 
-// Message appends a message. It panics if the sequence number is not higher than all earlier ones, or if a part exceeds
-// the limit documented in type Message. The parts must not change until Memory is released.
+// Message appends a message. It panics if the sequence number is not higher than all earlier ones, if a part exceeds
+// the limit documented in type Message, or unless m.ValidKind. The parts must not change until Memory is released.
 func (q *Queue) Message(m *Message) {
 	if len(m.Address) > maxAddress || len(m.Props) > maxProps {
 		panic("store: a part of the message is too long")
+	}
+	if !m.ValidKind() {
+		panic("store: the record's fields do not suit its kind")
 	}
 	size := recordSize(m)
 	q.mu.Lock()
@@ -459,21 +463,16 @@ type Found struct {
 	Bytes     int64   // size of their content
 	Expires   bool    // some of them may expire
 	Delivered uint64  // messages up to this number may have been delivered
-	Timed     []Timed // messages with FlagTimed, in order
+	Timed     []Timed // changelog records and messages with FlagTimed, in order
 
 	// Recent is the first number that was written after the last checkpoint, so at most about checkpointEvery before a
 	// crash. It is 0 if there is none.
 	Recent uint64
 
-	// Torn lists the messages with FlagTimed, live or not, that lie behind a torn write, in order. They were never
-	// reported as durable, and earlier messages may be missing. A disk fault near the end of a file looks the same.
+	// Torn lists the changelog records and messages with FlagTimed, live or not, that lie behind a torn write, in
+	// order. They were never reported as durable, and earlier messages may be missing. A disk fault near the end of a
+	// file looks the same.
 	Torn []uint64
-}
-
-// Timed is the expiry time of a message, for a queue that needs it regardless of the message's position.
-type Timed struct {
-	Seq     uint64
-	Expires int64 // Unix milliseconds
 }
 
 // Recovered returns the state that a queue starts with after a restart.

@@ -133,33 +133,39 @@ func (h *header) message(body []byte, m *Message) {
 	}
 	m.Address, body = body[:h.address:h.address], body[h.address:]
 	m.Props, m.Body = body[:h.props:h.props], body[h.props:]
+	m.decodeKind(h.head())
 }
+
+// head returns how many bytes of a message's body precede its content.
+func (h *header) head() int { return h.prefix() + int(h.address) + int(h.props) }
 
 // describe fills a zero header for m's record, except for the checksum of its body.
 func (h *header) describe(queue uint64, m *Message) {
-	h.queue, h.seq, h.typ, h.priority, h.flags = queue, m.Seq, typeMessage, m.Priority, m.Flags
+	expires, flags := m.storedExpiry()
+	h.queue, h.seq, h.typ, h.priority, h.flags = queue, m.Seq, typeMessage, m.Priority, flags
 	h.address, h.props = uint16(len(m.Address)), uint32(len(m.Props))
-	if m.Expires != 0 {
+	if expires != 0 {
 		h.typ |= hasExpiry
 	}
 	if m.Deliveries != 0 {
 		h.typ |= hasDeliveries
 	}
-	if m.Origin != (Origin{}) {
+	if m.Origin != (Origin{}) || m.resemblesChangelog() {
 		h.typ |= hasOrigin
 	}
 	h.body = uint32(h.prefix() + m.payload())
 }
 
-// appendPrefix appends the optional fields that precede the address in the body of m's record.
-func (m *Message) appendPrefix(b []byte) []byte {
-	if m.Expires != 0 {
-		b = binary.LittleEndian.AppendUint64(b, uint64(m.Expires))
+// appendPrefix appends the optional fields of m that h announces. They precede the address in the record's body.
+func (h *header) appendPrefix(b []byte, m *Message) []byte {
+	if h.typ&hasExpiry != 0 {
+		expires, _ := m.storedExpiry()
+		b = binary.LittleEndian.AppendUint64(b, uint64(expires))
 	}
-	if m.Deliveries != 0 {
+	if h.typ&hasDeliveries != 0 {
 		b = binary.LittleEndian.AppendUint32(b, m.Deliveries)
 	}
-	if m.Origin != (Origin{}) {
+	if h.typ&hasOrigin != 0 {
 		b = binary.LittleEndian.AppendUint64(b, m.Origin.Queue)
 		b = binary.LittleEndian.AppendUint64(b, m.Origin.Seq)
 	}

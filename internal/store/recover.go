@@ -409,11 +409,11 @@ func (r *recovery) insert(q *Queue, f *file, e *entry) {
 		if e.deliveries != 0 {
 			q.count(e.seq, e.deliveries)
 		}
-		q.expires = q.expires || e.expires != 0
+		q.expires = q.expires || e.timed().Expires != 0
 	}
 	if e.flags&FlagTimed != 0 {
 		at := q.atStart()
-		at.timed = append(at.timed, Timed{e.seq, e.expires})
+		at.timed = append(at.timed, e.timed())
 	}
 	q.account()
 	if q.toSpill() {

@@ -179,8 +179,3 @@ func (c *chunk) each(from uint64, yield func(Range) bool) bool {
 	}
 	return true
 }
-
-// Timed returns the expiry times of the live messages with FlagTimed, in message order. It is as slow as Times.
-func (q *Queue) Timed() []Timed {
-	return q.times(func(flags uint8) bool { return flags&FlagTimed != 0 })
-}

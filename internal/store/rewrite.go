@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -81,23 +80,24 @@ func recordAt(queue uint64, m *Message, p place) ([]byte, error) {
 	plain.Deliveries, plain.Origin = 0, Origin{}
 	var h header
 	h.describe(queue, &plain)
-	rec := plain.appendPrefix(make([]byte, recordHeader, p.size))
-	spare := int(p.size) - h.size()
+	h.typ &^= hasOrigin
+	spare := int(p.size) - (recordHeader + h.prefix() + m.payload())
 	if spare == 4 || spare == 20 {
 		h.typ |= hasDeliveries
+		plain.Deliveries = p.deliveries
 		if m.Flags&FlagMark != 0 {
-			p.deliveries = m.Deliveries // see Mark
+			plain.Deliveries = m.Deliveries // see Mark
 		}
-		rec = binary.LittleEndian.AppendUint32(rec, p.deliveries)
 	}
 	if spare == 16 || spare == 20 {
 		h.typ |= hasOrigin
-		rec = append(rec, zeros[:16]...)
 	}
+	rec := h.appendPrefix(make([]byte, recordHeader, p.size), &plain)
 	for _, part := range slices.Concat([][]byte{m.Address, m.Props, m.Body}, m.More) {
 		rec = append(rec, part...)
 	}
-	if len(rec) != int(p.size) {
+	expires, _ := m.storedExpiry()
+	if len(rec) != int(p.size) || kindOf(h.flags, expires, h.head()) != m.Kind {
 		return nil, errOtherSize
 	}
 	h.body, h.bodyCRC = p.size-recordHeader, crc32.Checksum(rec[recordHeader:], castagnoli)

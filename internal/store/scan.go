@@ -50,7 +50,7 @@ func (d *damage) entry() entry {
 	}
 	return entry{
 		typ: typeMessage, queue: h.queue, seq: h.seq, off: uint32(d.off), size: uint32(h.size()),
-		head: uint32(h.prefix()) + uint32(h.address) + h.props, priority: h.priority, flags: h.flags,
+		head: uint32(h.head()), priority: h.priority, flags: h.flags,
 	}
 }
 
@@ -117,8 +117,8 @@ func (sc *scanner) run(yield func(*entry)) {
 			var m Message
 			h.message(rec[recordHeader:], &m)
 			origin = m.Origin
-			e.head = uint32(h.prefix()) + uint32(len(m.Address)+len(m.Props))
-			e.expires, e.priority, e.flags, e.deliveries = m.Expires, m.Priority, m.Flags, m.Deliveries
+			e.head, e.priority, e.deliveries = uint32(h.head()), m.Priority, m.Deliveries
+			e.expires, e.flags = m.storedExpiry()
 		case typeSettle, typeCounts:
 			ps = pairs(ps[:0], rec[recordHeader:])
 			e.pairs = ps

@@ -8,13 +8,20 @@ import (
 
 // Times returns the expiry times of the live messages that have one, in message order. It reads the files that hold
 // them, so it should be called rarely, and not by the queue's runner.
-func (q *Queue) Times() []Timed { return q.times(func(uint8) bool { return true }) }
+func (q *Queue) Times() []Timed {
+	return q.times(func(e *entry) bool { return e.timed().Kind == KindMessage })
+}
 
-// times is Times for the messages whose flags satisfy wanted.
-func (q *Queue) times(wanted func(flags uint8) bool) (out []Timed) {
+// Timed returns the live changelog records and messages with FlagTimed, in order. It is as slow as Times.
+func (q *Queue) Timed() []Timed {
+	return q.times(func(e *entry) bool { return e.flags&FlagTimed != 0 })
+}
+
+// times lists the wanted ones among the live records that have an expiry field, in order.
+func (q *Queue) times(wanted func(*entry) bool) (out []Timed) {
 	q.look(func(e *entry) {
-		if e.expires != 0 && wanted(e.flags) {
-			out = append(out, Timed{e.seq, e.expires})
+		if e.expires != 0 && wanted(e) {
+			out = append(out, e.timed())
 		}
 	})
 	slices.SortFunc(out, func(a, b Timed) int { return cmp.Compare(a.Seq, b.Seq) })
@@ -75,9 +82,10 @@ func (q *Queue) look(yield func(e *entry)) {
 		m := &o.m
 		var h header
 		h.describe(q.id, m)
+		expires, flags := m.storedExpiry()
 		waiting = append(waiting, entry{
-			typ: typeMessage, queue: q.id, seq: m.Seq, size: uint32(h.size()), expires: m.Expires, priority: m.Priority,
-			head: uint32(h.prefix() + len(m.Address) + len(m.Props)), flags: m.Flags,
+			typ: typeMessage, queue: q.id, seq: m.Seq, size: uint32(h.size()), expires: expires, priority: m.Priority,
+			head: uint32(h.head()), flags: flags,
 		})
 	}
 	for _, c := range q.index.chunks[q.index.head:] {

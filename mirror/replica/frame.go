@@ -10,11 +10,12 @@ import (
 )
 
 // A frame is a message of mirror.AppendMessage. The entries of a Ship follow, each with: distance of its index from the
-// one before, flags of optional parts, flags, priority, [expiry], [deliveries], lengths of address, properties and
-// content, and these. Numbers are uvarints.
+// one before, flags of optional parts with the kind, flags, priority, [expiry], [deliveries], lengths of address,
+// properties and content, and these. Numbers are uvarints.
 const (
 	hasExpiry     = 1
 	hasDeliveries = 2
+	kindShift     = 4                           // position of the store.Kind among these flags, in bits
 	entryHead     = 3 + 6*binary.MaxVarintLen64 // most bytes of an entry beside its data
 )
 
@@ -66,7 +67,7 @@ func encode(prev mirror.Index, list []store.Message, n int) payload {
 
 func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 	b = binary.AppendUvarint(b, m.Seq-prev)
-	shape := byte(0)
+	shape := byte(m.Kind) << kindShift
 	if m.Expires != 0 {
 		shape |= hasExpiry
 	}
@@ -106,7 +107,7 @@ func parseEntries(list []store.Message, b []byte, prev, last mirror.Index) ([]st
 			return list, errEntries
 		}
 		at += gap
-		m := store.Message{Seq: at, Flags: head[1], Priority: head[2]}
+		m := store.Message{Seq: at, Kind: store.Kind(head[0] >> kindShift), Flags: head[1], Priority: head[2]}
 		if head[0]&hasExpiry != 0 {
 			m.Expires = int64(c.Uvarint())
 		}
@@ -115,7 +116,7 @@ func parseEntries(list []store.Message, b []byte, prev, last mirror.Index) ([]st
 		}
 		address, props, content := c.Uvarint(), c.Uvarint(), c.Uvarint()
 		m.Address, m.Props, m.Body = c.Take(address), c.Take(props), c.Take(content)
-		if c.Bad {
+		if c.Bad || !m.ValidKind() {
 			return list, errEntries
 		}
 		list = append(list, m)

@@ -33,7 +33,7 @@ func FuzzEntries(f *testing.F) {
 			m, w := &again[i], &list[i]
 			if m.Seq != w.Seq || m.Flags != w.Flags&^localFlags || m.Priority != w.Priority || m.Expires != w.Expires ||
 				m.Deliveries != w.Deliveries || !bytes.Equal(m.Address, w.Address) || !bytes.Equal(m.Props, w.Props) ||
-				!bytes.Equal(m.Body, w.Body) {
+				!bytes.Equal(m.Body, w.Body) || m.Kind != w.Kind {
 				t.Errorf("%+v became %+v", w, m)
 			}
 		}

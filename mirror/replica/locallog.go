@@ -36,7 +36,7 @@ type localLog struct {
 	volatile     bool
 	chained      bool
 	expires      bool // some messages may expire
-	timed        bool // some have store.FlagTimed
+	timed        bool // some belong in store.Found.Timed
 	deduplicates bool // the queue has stored ids, see mirror.Group.Firm
 	found        *store.Found
 	arena        amqp.Arena // for nodes that keep the entries in memory
@@ -79,7 +79,7 @@ func (p *replica) open(w *work) {
 		}
 		if found.Messages > 0 {
 			lo.expires, lo.timed = found.Expires, len(found.Timed) > 0
-			isRecord := func(t store.Timed) bool { return t.Expires == queue.LedgerTime }
+			isRecord := func(t store.Timed) bool { return t.Kind == store.KindDedup }
 			lo.deduplicates = slices.ContainsFunc(found.Timed, isRecord)
 			if d == nil || !d.Shared { // a mirror has no use for it, and it may be large
 				lo.found = &found
@@ -196,9 +196,9 @@ func (lo *localLog) notice(m *store.Message) {
 	if queue.IsFirm(m) { // the queue of transactions has no ledger, and acts on all records that it finds
 		lo.deduplicates = true
 	}
-	if m.Flags&store.FlagTimed != 0 {
+	if _, listed := m.Timed(); listed {
 		lo.timed = true
-		if m.Expires == queue.LedgerTime {
+		if m.Kind == store.KindDedup {
 			lo.deduplicates = true
 		}
 	}
@@ -455,7 +455,8 @@ func (lo *localLog) entries(times []store.Timed) []store.Timed {
 	out := times[:0]
 	for _, t := range times {
 		if i, ok := lo.indexMap.Entry(t.Seq); ok {
-			out = append(out, store.Timed{Seq: uint64(i), Expires: t.Expires})
+			t.Seq = uint64(i)
+			out = append(out, t)
 		}
 	}
 	return out

@@ -247,17 +247,17 @@ func (l *log) Times() (out []store.Timed) {
 			out = l.p.local.entries(out)
 		}
 	})
-	return l.withUnlisted(out, func(*store.Message) bool { return true })
+	return l.withUnlisted(out, (*store.Message).Expiry)
 }
 
-// withUnlisted adds the times of the wanted entries that the store could not list.
-func (l *log) withUnlisted(times []store.Timed, wanted func(*store.Message) bool) []store.Timed {
+// withUnlisted adds the entries that the store could not list, if describe accepts them.
+func (l *log) withUnlisted(times []store.Timed, describe func(*store.Message) (store.Timed, bool)) []store.Timed {
 	l.eachUnlisted(func(m *store.Message) {
 		i, listed := slices.BinarySearchFunc(times, m.Seq, func(t store.Timed, seq uint64) int {
 			return cmp.Compare(t.Seq, seq)
 		})
-		if !listed && m.Expires != 0 && wanted(m) {
-			times = slices.Insert(times, i, store.Timed{Seq: m.Seq, Expires: m.Expires})
+		if t, wanted := describe(m); wanted && !listed {
+			times = slices.Insert(times, i, t)
 		}
 	})
 	return times

@@ -371,7 +371,7 @@ func appendFingerprints(out []fingerprint, list []store.Message) []fingerprint {
 }
 
 func fingerprintOf(m *store.Message) fingerprint {
-	digest := xxh3.HashSeed(m.Address, uint64(m.Expires))
+	digest := xxh3.HashSeed(m.Address, uint64(m.Expires)^uint64(m.Kind)<<56)
 	return fingerprint{mirror.Index(m.Seq), xxh3.HashSeed(m.Body, xxh3.HashSeed(m.Props, digest))}
 }
 

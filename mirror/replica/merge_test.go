@@ -133,7 +133,7 @@ func (c *logCluster) publishAtOnce(n int) {
 func (c *logCluster) publishReferences(n, size int) {
 	log := c.leader()
 	for range n {
-		appendRecord(log, store.Message{Expires: queue.LedgerTime, Flags: store.FlagTimed}, size)
+		appendRecord(log, store.Message{Kind: store.KindDedup}, size)
 		log.Submit()
 		time.Sleep(time.Second)
 	}

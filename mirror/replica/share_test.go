@@ -224,7 +224,7 @@ func TestFedFromFailingLog(t *testing.T) {
 		})
 		w.unlink(leader, fed)
 		synctest.Wait()
-		log.Message(&store.Message{Seq: 1, Expires: queue.LedgerTime, Flags: store.FlagTimed, Body: []byte("ids")})
+		log.Message(&store.Message{Seq: 1, Kind: store.KindDedup, Body: []byte("ids")})
 		log.Submit()
 		time.Sleep(storeDelay)
 		w.link(leader, fed)

@@ -64,8 +64,8 @@ func (s *sharedLog) Last() uint64 {
 // Recovered returns what the queue begins with.
 func (s *sharedLog) Recovered() (found store.Found) {
 	s.l.p.call(func() { found = s.l.p.local.recovered(s.l.maybeDelivered) })
-	// Without its time, a record of a ledger or of a subscription would pass for a message.
-	found.Timed = s.l.withUnlisted(found.Timed, func(m *store.Message) bool { return m.Flags&store.FlagTimed != 0 })
+	// A changelog record that is not listed would pass for a message.
+	found.Timed = s.l.withUnlisted(found.Timed, (*store.Message).Timed)
 	return found
 }
 

@@ -81,15 +81,18 @@ func (l *Log) Bytes() int64 {
 }
 
 // Times returns the expiry times of the live messages that have one, in message order.
-func (l *Log) Times() []store.Timed { return l.times(0, (*store.Queue).Times) }
+func (l *Log) Times() []store.Timed { return l.times((*store.Message).Expiry, (*store.Queue).Times) }
 
-// times returns the times of the messages that have all of flags. inFiles returns those that are in files.
-func (l *Log) times(flags uint8, inFiles func(*store.Queue) []store.Timed) (out []store.Timed) {
+// times lists the live records in memory that describe accepts, and then the result of inFiles.
+func (l *Log) times(
+	describe func(*store.Message) (store.Timed, bool), inFiles func(*store.Queue) []store.Timed,
+) (out []store.Timed) {
 	l.mu.Lock()
 	files := l.files
 	for i := l.head; i < len(l.list); i++ {
-		if e := &l.list[i]; e.live && e.Expires != 0 && e.Flags&flags == flags {
-			out = append(out, store.Timed{Seq: e.Seq, Expires: e.Expires})
+		e := &l.list[i]
+		if t, listed := describe(&e.Message); e.live && listed {
+			out = append(out, t)
 		}
 	}
 	l.mu.Unlock()
@@ -99,8 +102,8 @@ func (l *Log) times(flags uint8, inFiles func(*store.Queue) []store.Timed) (out 
 	return out
 }
 
-// Timed returns the expiry times of the messages with store.FlagTimed.
-func (l *Log) Timed() []store.Timed { return l.times(store.FlagTimed, (*store.Queue).Timed) }
+// Timed returns the live changelog records and messages with store.FlagTimed, in order.
+func (l *Log) Timed() []store.Timed { return l.times((*store.Message).Timed, (*store.Queue).Timed) }
 
 // Priorities calls yield for each live message, with the bytes of its content.
 func (l *Log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {

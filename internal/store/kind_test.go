@@ -1,0 +1,75 @@
+package store
+
+import (
+	"encoding/hex"
+	"reflect"
+	"testing"
+)
+
+const testSalt = 0x0102030405060708
+
+// encodeOne returns the record of m in queue 7, and a footer with that record.
+func encodeOne(m Message) (record, footer []byte) {
+	f := &file{salt: testSalt, off: dataStart}
+	w := encoder{f: f, at: dataStart}
+	w.message(7, &op{m: m})
+	return w.buf, f.footer.b
+}
+
+// decodeOne returns the message in a record, and what recovery learns from the record's footer.
+func decodeOne(t *testing.T, record, footer []byte) (m Message, listed Timed) {
+	t.Helper()
+	var h header
+	if !h.parse(record, testSalt) {
+		t.Fatalf("the header of %x is invalid", record)
+	}
+	h.message(record[recordHeader:h.size()], &m)
+	if err := eachFooter(footer, dataStart, func(e *entry) { listed = e.timed() }); err != nil {
+		t.Fatal(err)
+	}
+	return m, listed
+}
+
+// The bytes were written by a version whose records had no kind.
+func TestStoredKinds(t *testing.T) {
+	for kind, want := range map[Kind]struct{ record, footer string }{
+		KindDedup: {"080706057052a9e30c000000fae3497407000000000000000900000000000000" +
+			"11000000000000400100000000000000626f647900000000", "6107090801004034"},
+		KindProgress: {"08070605fc1b05800c000000aa9fdb2707000000000000000900000000000000" +
+			"11000000000000400200000000000000626f647900000000", "6107090802004034"},
+	} {
+		record, footer := encodeOne(Message{Seq: 9, Kind: kind, Body: []byte("body")})
+		if hex.EncodeToString(record) != want.record || hex.EncodeToString(footer) != want.footer {
+			t.Errorf("kind %d is stored as %x with the footer %x, want %v", kind, record, footer, want)
+		}
+		m, listed := decodeOne(t, record, footer)
+		if m.Kind != kind || m.Expires != 0 || m.Flags != 0 || listed != (Timed{Seq: 9, Kind: kind}) {
+			t.Errorf("kind %d is read as %+v, and listed as %+v", kind, m, listed)
+		}
+	}
+}
+
+// No expiry time makes a message a changelog record, and Rewrite keeps the kind.
+func TestKindIsNotExpiry(t *testing.T) {
+	list := []Message{{Kind: KindDedup}, {Kind: KindProgress, Deliveries: 3}}
+	for expires := range int64(kinds) + 2 {
+		list = append(list,
+			Message{Expires: expires},
+			Message{Expires: expires, Flags: FlagTimed},
+			Message{Expires: expires, Flags: FlagTimed, Deliveries: 3},
+			Message{Expires: expires, Flags: FlagTimed, Address: []byte{0, 0}})
+	}
+	for _, want := range list {
+		want.Seq, want.Body = 9, []byte("body")
+		want.Address, want.Props = append([]byte{}, want.Address...), []byte{}
+		record, footer := encodeOne(want)
+		got, listed := decodeOne(t, record, footer)
+		if !reflect.DeepEqual(got, want) || listed != (Timed{9, want.Expires, want.Kind}) {
+			t.Errorf("%+v is read as %+v, and listed as %+v", want, got, listed)
+		}
+		at := place{seq: 9, file: &file{salt: testSalt}, size: uint32(recordSize(&want)), deliveries: want.Deliveries}
+		if again, err := recordAt(7, &got, at); err != nil || string(again) != string(record[:at.size]) {
+			t.Errorf("%+v is rewritten as %x, %v, want %x", want, again, err, record)
+		}
+	}
+}
