@@ -12,7 +12,7 @@ func published(body []byte, held int) *Message {
 	n := copy(b.Bytes(), AppendAddress(nil, "x", "key"))
 	m.Address = b.Bytes()[:n]
 	m.SetHeader(AppendHeader(nil, &Properties{}, uint64(len(body))), b)
-	m.Size, m.Expiration, m.Priority, m.hidden = len(body), 7, 3, []string{"h"}
+	m.Size, m.Expiration, m.Priority, m.annotations = len(body), 7, 3, Annotations{}.WithBCC([]string{"h"})
 	if len(body) <= held-n {
 		m.AddBody(b.Bytes()[n:n+copy(b.Bytes()[n:], body)], b)
 		return m
@@ -69,7 +69,7 @@ func TestArena(t *testing.T) {
 			}
 			for i, m := range kept {
 				if string(m.RoutingKey()) != "key" || !bytes.Equal(m.AppendBody(nil), body) ||
-					m.Expiration != 7 || m.Priority != 3 || len(m.HiddenKeys()) != 1 {
+					m.Expiration != 7 || m.Priority != 3 || len(m.Annotations().BCC()) != 1 {
 					t.Errorf("message %d is damaged", i)
 				}
 				m.Release(1)

@@ -1,12 +1,8 @@
 package amqp
 
 import (
-	"crypto/sha256"
-	"encoding/base64"
 	"encoding/binary"
 	"math"
-	"slices"
-	"strings"
 )
 
 // A Message is a published message: address, content header and body, as slices of reference-counted Buffers. It does
@@ -25,7 +21,8 @@ type Message struct {
 
 	buf    *Buffer // contains Address, Header and, unless spread is set, Body
 	spread *spread // nil for all but large bodies
-	hidden []string
+
+	annotations Annotations
 }
 
 // A spread holds the rest of a body that arrived in several frames, or lies in other buffers than the message itself.
@@ -241,144 +238,6 @@ func (m *Message) AddBody(part []byte, b *Buffer) {
 	}
 }
 
-// Hide stores routing keys that consumers must not see: those of a BCC header, or everything that another message's
-// Hidden returned. Only m's maker may call it.
-func (m *Message) Hide(keys []string) { m.hidden = keys }
-
-// Hidden returns the data that accompanies m to disk and to other nodes but is not sent to clients: the trace name set
-// by SetTrace, if any, then the User, then the HiddenKeys, then the Stamp.
-func (m *Message) Hidden() []string {
-	m.check()
-	return m.hidden
-}
-
-// HiddenKeys returns the routing keys stored by Hide.
-func (m *Message) HiddenKeys() []string {
-	keys := m.unstamped()
-	if m.Trace() != "" {
-		keys = keys[1:]
-	}
-	if m.User() != "" {
-		keys = keys[1:]
-	}
-	return keys
-}
-
-// publishedBy is the prefix of the hidden key that holds a UserID.
-const publishedBy = "\x00user:"
-
-// A UserID identifies the user who has published a message, on all nodes. All messages of a publisher can share its
-// memory.
-type UserID []string // one hidden key
-
-// NewUserID returns the UserID for the name of a user. It is a cryptographic hash, so its length is fixed.
-func NewUserID(name string) UserID {
-	sum := sha256.Sum256([]byte(name))
-	return UserID{publishedBy + base64.RawStdEncoding.EncodeToString(sum[:16])}
-}
-
-// SetUser records who has published m, which must have no trace name yet. Only m's maker may call it.
-func (m *Message) SetUser(id UserID) {
-	m.hidden = append(slices.Clip(id), m.HiddenKeys()...)
-}
-
-// User returns the text of the UserID set by SetUser, "" if there is none.
-func (m *Message) User() string {
-	keys := m.hidden
-	if m.Trace() != "" {
-		keys = keys[1:]
-	}
-	if len(keys) == 0 || !strings.HasPrefix(keys[0], publishedBy) {
-		return ""
-	}
-	return keys[0][len(publishedBy):]
-}
-
-// stamped is the prefix of the hidden key that holds a message's stamp.
-const stamped = "\x00stamp:"
-
-// Reserved reports whether a routing key has the form of the broker's own hidden data, and must not be passed to Hide.
-func Reserved(key string) bool {
-	return strings.HasPrefix(key, stamped) || strings.HasPrefix(key, publishedBy) || traceIn(key) != ""
-}
-
-// A Stamper attaches stamps to messages: text from package queue for another queue. It takes their memory from blocks
-// that some dozens of stamps share. The zero value is ready for use; a nil Stamper allocates each stamp alone.
-type Stamper struct {
-	texts strings.Builder
-	lists []string // unused
-}
-
-// Stamp sets the stamp of m to text, which is UTF-8 and not empty. Only m's maker may call it.
-func (st *Stamper) Stamp(m *Message, text []byte) {
-	const perBlock = 32
-	m.Unstamp()
-	if st == nil || len(m.hidden) > 0 {
-		m.hidden = append(m.hidden, stamped+string(text))
-		return
-	}
-	size := len(stamped) + len(text)
-	if len(st.lists) == 0 || st.texts.Cap()-st.texts.Len() < size {
-		*st = Stamper{lists: make([]string, perBlock)}
-		st.texts.Grow(perBlock * size)
-	}
-	st.texts.WriteString(stamped)
-	st.texts.Write(text)
-	st.lists[0] = st.texts.String()[st.texts.Len()-size:]
-	m.hidden, st.lists = st.lists[:1:1], st.lists[1:]
-}
-
-// Unstamp removes the stamp of m, if it has one. Only m's maker may call it.
-func (m *Message) Unstamp() { m.hidden = slices.Clip(m.unstamped()) }
-
-// Stamp returns the text set by a Stamper, "" if there is none.
-func (m *Message) Stamp() string {
-	if n := len(m.unstamped()); n < len(m.hidden) {
-		return m.hidden[n][len(stamped):]
-	}
-	return ""
-}
-
-func (m *Message) unstamped() []string {
-	if last := len(m.hidden) - 1; last >= 0 && strings.HasPrefix(m.hidden[last], stamped) {
-		return m.hidden[:last]
-	}
-	return m.hidden
-}
-
-// followed is the prefix of the hidden key that holds a traced message's name. No binding has such a key.
-const followed = "\x00trace:"
-
-// SetTrace marks m as traced under the given name, by which its events are recorded. Only m's maker may call it; ""
-// changes nothing.
-func (m *Message) SetTrace(id string) {
-	if id == "" {
-		return
-	}
-	rest := m.hidden
-	if m.Trace() != "" {
-		rest = rest[1:]
-	}
-	m.hidden = append([]string{followed + id}, rest...)
-}
-
-// Trace returns the name set by SetTrace, "" if m is not traced. For nearly all messages that costs one comparison.
-func (m *Message) Trace() string {
-	m.check()
-	if len(m.hidden) == 0 {
-		return ""
-	}
-	return traceIn(m.hidden[0])
-}
-
-func traceIn(key string) string {
-	id, ok := strings.CutPrefix(key, followed)
-	if !ok {
-		return ""
-	}
-	return id
-}
-
 // Whole reports whether Body is the whole body.
 func (m *Message) Whole() bool {
 	m.check()
@@ -409,13 +268,13 @@ func (m *Message) CopyTo(b *Buffer, dst []byte) *Message {
 	c.Body = dst[:n:n]
 	c.Size = m.Size
 	c.Expiration, c.Flags, c.Persistent, c.Priority = m.Expiration, m.Flags, m.Persistent, m.Priority
-	c.Features, c.hidden = m.Features, m.hidden
+	c.Features, c.annotations = m.Features, m.annotations
 	return c
 }
 
 // Derive returns a new message with m's body and the given address and content header, in a buffer of its own, with one
 // reference for the caller. A small body is copied. A large one is shared: the new message then holds references to m's
-// buffers until its own last Release.
+// buffers until its own last Release. The new message has no annotations.
 func (m *Message) Derive(address, header []byte) (*Message, error) {
 	const shareFrom = 16 << 10
 	f, err := ParseFacts(header)

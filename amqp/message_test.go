@@ -186,14 +186,14 @@ func TestMessagePin(t *testing.T) {
 	}
 }
 
-func TestMessageHidden(t *testing.T) {
+func TestCopyKeepsAnnotations(t *testing.T) {
 	m := build(t, Properties{}, true, pattern(10, 1))
-	m.Hide([]string{"a", "b"})
+	m.SetAnnotations(Annotations{}.WithBCC([]string{"a", "b"}))
 	b := NewBuffer(m.Footprint())
 	c := m.CopyTo(b, b.data)
 	m.Release(1)
-	if got := c.HiddenKeys(); !reflect.DeepEqual(got, []string{"a", "b"}) {
-		t.Errorf("a copy's hidden keys are %v", got)
+	if got := c.Annotations().BCC(); !reflect.DeepEqual(got, []string{"a", "b"}) {
+		t.Errorf("a copy's keys of BCC are %v", got)
 	}
 	c.Release(1)
 }

@@ -57,19 +57,18 @@ func NewLetter(m *amqp.Message, name string, s *Settings, why Reason, now time.T
 		l.Key = s.DLKey
 		p.Headers = p.Headers.Without("CC")
 	} else {
-		l.Extra = append(cc, m.HiddenKeys()...)
+		l.Extra = append(cc, m.Annotations().BCC()...)
 	}
 	p.Flags = p.Flags&^amqp.FlagExpiration | amqp.FlagHeaders
 	l.Message, err = m.Derive(amqp.AppendAddress(nil, s.DLX, l.Key), amqp.AppendHeader(nil, &p, uint64(m.Size)))
 	if err != nil {
 		return nil, err
 	}
+	annotations := m.Annotations().Without(amqp.AnnotationIdempotencyKey)
 	if s.HasDLKey {
-		l.Message.SetTrace(m.Trace())
-	} else {
-		l.Message.Hide(m.Hidden())
-		l.Message.Unstamp()
+		annotations = annotations.Without(amqp.AnnotationBCC, amqp.AnnotationUser)
 	}
+	l.Message.SetAnnotations(annotations)
 	return l, nil
 }
 
@@ -213,7 +212,7 @@ func countDelivery(m *amqp.Message, n uint32) *amqp.Message {
 	if err != nil {
 		return nil
 	}
-	counted.Hide(m.Hidden())
+	counted.SetAnnotations(m.Annotations())
 	return counted
 }
 

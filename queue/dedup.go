@@ -77,7 +77,7 @@ type repeat struct {
 }
 
 // mayHaveIDs reports whether identify could find any. It is false for nearly all messages.
-func mayHaveIDs(m *amqp.Message) bool { return m.Features != 0 || len(m.Hidden()) > 0 }
+func mayHaveIDs(m *amqp.Message) bool { return m.Features != 0 || m.Annotated() }
 
 // identify fills id for m. It is zero, except for the result of preview.
 func (s *state) identify(now int64, m *amqp.Message, id *identity) {
@@ -113,8 +113,8 @@ func (s *state) identify(now int64, m *amqp.Message, id *identity) {
 func (s *state) readSequence(m *amqp.Message, headers amqp.RawTable, id *identity) {
 	n, numbered := headers.Count(amqp.SequenceHeader)
 	name, named := headerDigest(headers, amqp.ProducerHeader)
-	user := m.User()
-	if numbered && named && user != "" {
+	user, known := m.User()
+	if numbered && named && known {
 		id.has, id.sequence = id.has|bySequence, uint64(n)
 		id.producer, id.unowned = s.openDedup().named.key(user, name), name
 	}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"crypto/sha256"
+	"encoding/base64"
 	"slices"
 	"sort"
 
@@ -11,16 +12,17 @@ import (
 // A producerName computes the keys of producers. Each user has producer ids of its own, so no user can make a queue
 // drop the messages of another as duplicates. The last key is cached, because most messages repeat it.
 type producerName struct {
-	user       string // see amqp.Message.User
+	user       amqp.UserHash
 	id, hashed digest
 }
 
 // key returns the key for the digest of a user's x-producer-id. It is stored. The hash is cryptographic because a user
 // who could construct a collision would reach another's producer.
-func (n *producerName) key(user string, id digest) digest {
+func (n *producerName) key(user amqp.UserHash, id digest) digest {
 	if n.id != id || n.user != user {
 		var scratch [64]byte
-		sum := sha256.Sum256(append(id.append(scratch[:0]), user...))
+		// Stored keys were computed from the user's hash in base64, so that stays the input.
+		sum := sha256.Sum256(base64.RawStdEncoding.AppendEncode(id.append(scratch[:0]), user[:]))
 		*n = producerName{user, id, readDigest(&amqp.Cursor{Rest: sum[:]})}
 	}
 	return n.hashed

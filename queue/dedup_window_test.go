@@ -120,7 +120,7 @@ func FuzzLedger(f *testing.F) {
 	f.Add(slices.Concat([]byte{entrySeen}, make([]byte, 16), bytes.Repeat([]byte{0xff}, 9), []byte{1, 9}))
 	m := withID("a")
 	stamp{relayed, digest{1, 2}, math.MaxUint64, stampWindow, math.MaxInt64}.put(m, nil)
-	f.Add([]byte(m.Stamp()))
+	f.Add([]byte(m.Annotations().Get(amqp.AnnotationIdempotencyKey)))
 	m.Release(1)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		const now = 1000
@@ -144,9 +144,9 @@ func FuzzLedger(f *testing.F) {
 
 		m := amqp.Compose("", "q", &amqp.Properties{}, nil)
 		defer m.Release(1)
-		new(amqp.Stamper).Stamp(m, data)
+		new(amqp.Annotator).Set(m, amqp.AnnotationIdempotencyKey, data)
 		st := stampOf(m)
-		st.put(m, new(amqp.Stamper))
+		st.put(m, new(amqp.Annotator))
 		if stampOf(m) != st || st.size > stampWindow {
 			t.Errorf("stamp %+v has become %+v", st, stampOf(m))
 		}

@@ -23,14 +23,14 @@ type Effects struct {
 
 // traceStep reports a step of m to the owner, if m is one of the few traced messages.
 func (out *Effects) traceStep(m *amqp.Message, what trace.What) {
-	if len(m.Hidden()) > 0 {
-		out.traceHidden(m, what)
+	if m.Annotated() {
+		out.traceAnnotated(m, what)
 	}
 }
 
-// traceHidden is the slow path of traceStep, for a message with hidden data.
-func (out *Effects) traceHidden(m *amqp.Message, what trace.What) {
-	if m.Trace() != "" {
+// traceAnnotated is the slow path of traceStep.
+func (out *Effects) traceAnnotated(m *amqp.Message, what trace.What) {
+	if m.Annotations().Get(amqp.AnnotationTrace) != "" {
 		out.queue.owner.TraceStep(out.queue, m, what)
 	}
 }

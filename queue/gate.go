@@ -12,9 +12,9 @@ import (
 // passed on too, and the queues that have the first copy recognise its stamp.
 type gate struct {
 	relaying
-	rule    func() Deduplication
-	scope   uint64
-	stamper amqp.Stamper
+	rule      func() Deduplication
+	scope     uint64
+	annotator amqp.Annotator
 
 	passages []passage // in order of arrival, from the first that is not answered; a slice of space
 	space    []passage
@@ -83,7 +83,7 @@ func (g *gate) take(now int64, ev *Event, out *Effects) {
 	if stampOf(ev.msg).kind == committed {
 		st.kind = committed
 	}
-	st.put(p.msg, &g.stamper)
+	st.put(p.msg, &g.annotator)
 }
 
 // admit appends a passage for a publish, and takes over m, the copy of its message. Earlier passages may move.
@@ -167,7 +167,7 @@ func (g *gate) rest(now int64) {
 	case g.restAt == 0:
 		g.restAt = now + gateRest
 	case g.restAt <= now:
-		g.passages, g.space, g.couriers, g.stamper, g.restAt = nil, nil, nil, amqp.Stamper{}, 0
+		g.passages, g.space, g.couriers, g.annotator, g.restAt = nil, nil, nil, amqp.Annotator{}, 0
 		g.q.state.arena.Shrink()
 	}
 }

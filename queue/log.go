@@ -59,9 +59,10 @@ type TenantLog interface {
 
 // Flags of a message in the log.
 const (
-	flagHidden = 1 // the result of Message.Hidden is appended to the address
-	flagOut    = 2 // it was delivered on arrival, or another node may have delivered it
-	flagFirm   = 4 // see live.firm
+	flagLegacyAnnotations = 1 // like flagAnnotations, in the form that earlier versions wrote
+	flagOut               = 2 // it was delivered on arrival, or another node may have delivered it
+	flagFirm              = 4 // see live.firm
+	flagAnnotations       = 8 // the message's annotations follow its address
 )
 
 // IsFirm reports whether the next node that serves the queue may confirm a record that it finds in the log.
@@ -121,9 +122,8 @@ func find(list []store.Message, seq uint64) (i int, ok bool) {
 func recordOf(m *amqp.Message, seq uint64, expires int64) store.Message {
 	rec := store.Message{Seq: seq, Expires: expires, Priority: m.Priority, Address: m.Address, Props: m.Header,
 		Body: m.Body, More: m.More(), Memory: m}
-	if keys := m.Hidden(); len(keys) > 0 {
-		rec.Address = packKeys(m.Address, keys)
-		rec.Flags = flagHidden
+	if m.Annotated() {
+		rec.Address, rec.Flags = annotatedAddress(m), flagAnnotations
 	}
 	return rec
 }
@@ -137,13 +137,13 @@ func restored(rec *store.Message) (*amqp.Message, error) {
 	if m, ok := rec.Memory.(*amqp.Message); ok {
 		return m, nil // the log is in memory and has kept the message itself
 	}
-	address, keys := rec.Address, []string(nil)
-	if rec.Flags&flagHidden != 0 {
-		address, keys = unpackKeys(address)
+	address, annotations, err := splitAnnotations(rec)
+	if err != nil {
+		return nil, err
 	}
 	m, err := amqp.Restore(rec.Memory.(*amqp.Buffer), address, rec.Props, rec.Body)
-	if err == nil && keys != nil {
-		m.Hide(keys)
+	if err == nil {
+		m.SetAnnotations(annotations)
 	}
 	return m, err
 }

@@ -165,7 +165,7 @@ func (c *courier) onRunner(n int, f func(now int64)) {
 	}, nil)
 }
 
-// own returns a copy of the borrowed message m whose hidden data the caller may change, with one reference.
+// own returns a copy of the borrowed message m whose annotations the caller may change, with one reference.
 func (s *state) own(m *amqp.Message) *amqp.Message {
 	c := s.adopt(m)
 	if c != m {
@@ -173,6 +173,6 @@ func (s *state) own(m *amqp.Message) *amqp.Message {
 	}
 	defer m.Release(1)
 	c, _ = m.Derive(m.Address, m.Header) // cannot fail: the header is valid
-	c.Hide(m.Hidden())
+	c.SetAnnotations(m.Annotations())
 	return c
 }

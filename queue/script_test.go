@@ -247,7 +247,7 @@ func (w *world) publish(a *args) {
 		l.headers = append(l.headers, amqp.Field{Name: "CC", Value: KeyArray(strings.Split(cc, ","))})
 	}
 	if bcc := a.value("bcc", ""); bcc != "" {
-		l.hidden = strings.Split(bcc, ",")
+		l.bcc = strings.Split(bcc, ",")
 	}
 	if x := a.value("x-death", ""); x != "" {
 		l.headers = append(l.headers, amqp.Field{Name: "x-death", Value: mangled[x]})

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"encoding/base64"
 	"encoding/binary"
 	"strings"
 
@@ -38,9 +37,9 @@ func readDigest(r *amqp.Cursor) (d digest) {
 	return d
 }
 
-// A stamp is hidden data by which one queue instructs another about a message: see amqp.Message.Stamp. Clients cannot
-// set or see it. The queues that relay messages may have to send one again after a failure, and its stamp makes the
-// destination recognise it.
+// A stamp is the annotation amqp.AnnotationIdempotencyKey, by which one queue instructs another about a message.
+// Clients cannot set or see it. The queues that relay messages may have to send one again after a failure, and its
+// stamp makes the destination recognise it.
 type stamp struct {
 	kind    stampKind
 	id      digest
@@ -73,52 +72,50 @@ const (
 // relayMax, and those whose arrival the sender has not stored yet.
 const stampWindow = 4096
 
-// put stamps m. Only m's maker may call it. by may be nil.
-func (st stamp) put(m *amqp.Message, by *amqp.Stamper) {
-	var scratch [stampMax]byte
-	var text [stampMax * 4 / 3]byte
-	b := binary.AppendUvarint(st.id.append(append(scratch[:0], byte(st.kind))), st.scope)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(st.size)), uint64(st.expires))
-	by.Stamp(m, base64.RawStdEncoding.AppendEncode(text[:0], b))
+// stampMax is the most bytes of an encoded stamp. In the annotation, the name of a transaction's owner may follow.
+const stampMax = 48
+
+func (st stamp) append(b []byte) []byte {
+	b = binary.AppendUvarint(st.id.append(append(b, byte(st.kind))), st.scope)
+	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(st.size)), uint64(st.expires))
 }
 
-const stampMax = 48 // bytes, before base64
-
-// ownerMark separates a stamp from the name of the user who owns the message's transaction. It is no digit of base64.
-const ownerMark = ":"
+// put stamps m. Only m's creator may call it. by may be nil.
+func (st stamp) put(m *amqp.Message, by *amqp.Annotator) {
+	var scratch [stampMax]byte
+	by.Set(m, amqp.AnnotationIdempotencyKey, st.append(scratch[:0]))
+}
 
 // putOwned is like put, for a message about a transaction of a user. owner is "" for a transaction without an owner.
 func (st stamp) putOwned(m *amqp.Message, owner string) {
-	st.put(m, nil)
-	if owner != "" {
-		text := base64.RawStdEncoding.AppendEncode([]byte(m.Stamp()+ownerMark), []byte(owner)) // a stamp is UTF-8
-		(*amqp.Stamper)(nil).Stamp(m, text)
-	}
+	var scratch [stampMax]byte
+	m.SetAnnotations(m.Annotations().With(amqp.AnnotationIdempotencyKey, string(st.append(scratch[:0]))+owner))
 }
 
 // ownerOf returns the name that putOwned has stored in m.
 func ownerOf(m *amqp.Message) string {
-	_, text, _ := strings.Cut(m.Stamp(), ownerMark)
-	owner, _ := base64.RawStdEncoding.DecodeString(text)
-	return string(owner)
+	_, owner := parseStamp(m)
+	return strings.Clone(owner) // the name may be kept much longer than the other annotations
 }
 
 // stampOf returns m's stamp; the zero value if it has none.
-func stampOf(m *amqp.Message) (st stamp) {
-	text, _, _ := strings.Cut(m.Stamp(), ownerMark)
-	if text == "" {
-		return st
+func stampOf(m *amqp.Message) stamp {
+	st, _ := parseStamp(m)
+	return st
+}
+
+func parseStamp(m *amqp.Message) (st stamp, owner string) {
+	value := m.Annotations().Get(amqp.AnnotationIdempotencyKey)
+	if value == "" {
+		return st, ""
 	}
 	var scratch [stampMax]byte
-	if base64.RawStdEncoding.DecodedLen(len(text)) > len(scratch) {
-		return st
-	}
-	n, err := base64.RawStdEncoding.Decode(scratch[:], []byte(text))
+	n := copy(scratch[:], value)
 	r := amqp.Cursor{Rest: scratch[:n]}
 	st.kind, st.id, st.scope = stampKind(r.Octet()), readDigest(&r), r.Uvarint()
 	st.size, st.expires = int(min(r.Uvarint(), stampWindow)), int64(r.Uvarint())
-	if err != nil || r.Bad {
-		return stamp{}
+	if r.Bad {
+		return stamp{}, ""
 	}
-	return st
+	return st, value[n-len(r.Rest):]
 }

@@ -248,7 +248,7 @@ func (s *state) spoilt(now int64, it *item) Reason {
 		return DeliveryLimits
 	case s.set.Selector != nil && s.excludes(it):
 		return unselected
-	case len(it.msg.Hidden()) > 0 && stampOf(it.msg).kind == abandoned: // a stray whose record in the ledger is lost
+	case it.msg.Annotated() && stampOf(it.msg).kind == abandoned: // a stray whose record in the ledger is lost
 		return Undecided
 	}
 	return ""

@@ -129,7 +129,7 @@ func IsHalf(headers amqp.RawTable) (bool, error) {
 func NewHalf(m *amqp.Message, owner string) *amqp.Message {
 	id := amqp.Headers(m.Header).Text(amqp.TransactionHeader, nil)
 	half, _ := m.Derive(m.Address, amqp.AppendHeaderWithText(nil, m.Header, ReleasedHeader, id)) // the header is valid
-	half.Hide(m.Hidden())
+	half.SetAnnotations(m.Annotations())
 	st := stamp{kind: committed, id: digest{rand.Uint64(), rand.Uint64()}, scope: txScope, size: stampWindow}
 	st.putOwned(half, owner)
 	return tight(half)

@@ -77,7 +77,7 @@ func (h *transactions) recover() {
 }
 
 // recordStamp is stampOf for a record that is read from the log. A record without a stamp is a message: earlier
-// versions took messages whose hidden keys left no room for the stamp.
+// versions took messages whose keys of BCC left no room for the stamp.
 func recordStamp(m *amqp.Message) stamp {
 	st := stampOf(m)
 	st.kind = cmp.Or(st.kind, committed)

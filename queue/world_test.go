@@ -320,7 +320,7 @@ type letter struct {
 	expiration string
 	size       int // the body is filled up to so many bytes
 	headers    amqp.Table
-	hidden     []string
+	bcc        []string
 }
 
 // message makes a message in a buffer of its own, with one reference.
@@ -357,7 +357,7 @@ func (l letter) message() *amqp.Message {
 		panic(err)
 	}
 	m.SetFacts(&f)
-	m.Hide(l.hidden)
+	m.SetAnnotations(amqp.Annotations{}.WithBCC(l.bcc))
 	return m
 }
 

@@ -51,7 +51,7 @@ func (s *Sender) identifyProducer(m *amqp.Message) {
 	if s.Forwards {
 		return
 	}
-	if s.userID == nil {
+	if s.userID == (amqp.UserID{}) {
 		s.userID = amqp.NewUserID(s.access.User.UserName)
 	}
 	m.SetUser(s.userID)

@@ -55,8 +55,8 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 		w.fail(queue.Invalid, nil)
 		return
 	}
-	due.Hide(m.Hidden())
-	extra := append(queue.Keys(p.Headers, "CC"), m.HiddenKeys()...)
+	due.SetAnnotations(m.Annotations())
+	extra := append(queue.Keys(p.Headers, "CC"), m.Annotations().BCC()...)
 	o.vhost.post(o.exchange, due, string(m.RoutingKey()), extra, nil, w)
 	due.Release(1)
 }

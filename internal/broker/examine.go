@@ -3,7 +3,6 @@ package broker
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -57,7 +56,7 @@ func (a Access) accept(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg, replyT
 	if err != nil {
 		return nil, err
 	}
-	out.Hide(bcc)
+	out.SetAnnotations(m.Annotations().WithBCC(bcc))
 	return out, nil
 }
 
@@ -106,7 +105,7 @@ func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc 
 		}
 		msg.ExtraKeys = append(msg.ExtraKeys, keys...)
 		if name == "BCC" {
-			bcc = slices.DeleteFunc(append([]string{}, keys...), amqp.Reserved)
+			bcc = append([]string{}, keys...) // not nil, also without keys
 		}
 	}
 	return bcc, nil

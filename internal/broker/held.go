@@ -119,7 +119,7 @@ type heldOwner struct {
 func relayed(m *amqp.Message) exchange.Msg {
 	f, _ := amqp.ParseFacts(m.Header) // it was valid when it was published
 	msg := exchange.Msg{
-		Key: view(m.RoutingKey()), ExtraKeys: m.HiddenKeys(), Headers: f.Headers, Message: m,
+		Key: view(m.RoutingKey()), ExtraKeys: m.Annotations().BCC(), Headers: f.Headers, Message: m,
 		CorrelationID: view(f.Correlation), MessageID: view(f.MessageID),
 		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
 	}

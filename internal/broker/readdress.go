@@ -13,13 +13,13 @@ type label struct {
 	queue    string // the only destination; "": the exchange routes the message
 	exchange string
 	key      string
-	hidden   []string // see amqp.Message.Hide
+	bcc      []string
 }
 
 // label returns the new address of m, and brings the CC header in props, its properties, into line with it. ok is false
 // if m is to go back but is no dead letter.
 func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, ok bool) {
-	l = label{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), hidden: m.HiddenKeys()}
+	l = label{queue: d.Queue, exchange: string(m.Exchange()), key: string(m.RoutingKey()), bcc: m.Annotations().BCC()}
 	if d.Back != 0 {
 		death, ok := queue.LastDeath(props.Headers)
 		if !ok {
@@ -36,7 +36,7 @@ func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, o
 		l.exchange = *d.Exchange
 	}
 	if d.Key != nil {
-		l.key, l.hidden, props.Headers = *d.Key, nil, props.Headers.Without("CC")
+		l.key, l.bcc, props.Headers = *d.Key, nil, props.Headers.Without("CC")
 	}
 	return l, true
 }
@@ -99,9 +99,10 @@ func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (
 	if err != nil {
 		return nil, nil, err
 	}
-	m.Hide(l.hidden)
+	// The message is published anew, so no queue must take it for a repeat.
+	m.SetAnnotations(old.Annotations().Without(amqp.AnnotationUser, amqp.AnnotationIdempotencyKey).WithBCC(l.bcc))
 	f, err := amqp.ParseFacts(m.Header)
-	return m, routing(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.hidden...)), err
+	return m, routing(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.bcc...)), err
 }
 
 // rewrite creates the message that replaces an edited one, as published by the user.

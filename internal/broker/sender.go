@@ -31,7 +31,7 @@ type Sender struct {
 	found   []*exchange.Queue
 	msg     exchange.Msg    // of the message at hand: scratch
 	made    []*amqp.Message // replacements for messages since the last Flush, which releases them
-	userID  amqp.UserID     // nil until the first message with a sequence number
+	userID  amqp.UserID     // zero until the first message with a sequence number
 
 	routes  []route         // by hash of the address; nil until the first publish
 	table   *exchange.Table // the last one that was published by

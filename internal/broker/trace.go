@@ -64,7 +64,7 @@ func (v *VHost) trace(key string, who Tap, m *amqp.Message, keys []string, more 
 	}
 	if keys == nil {
 		keys = append([]string{string(m.RoutingKey())}, queue.Keys(p.Headers, "CC")...)
-		keys = append(keys, m.HiddenKeys()...)
+		keys = append(keys, m.Annotations().BCC()...)
 	}
 	routing := make(amqp.Array, len(keys))
 	for i, k := range keys {

@@ -169,8 +169,8 @@ func recordsOf(messages ...*amqp.Message) (records []store.Message) {
 		rec := store.Message{
 			Seq: uint64(i + 1), Address: slices.Clone(m.Address), Props: m.Header, Body: m.Body, Memory: m,
 		}
-		for _, key := range m.Hidden() {
-			rec.Address, rec.Flags = append(append(rec.Address, byte(len(key))), key...), 1
+		if m.Annotated() {
+			rec.Address, rec.Flags = m.Annotations().Append(rec.Address), 8
 		}
 		records = append(records, rec)
 	}

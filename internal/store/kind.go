@@ -9,7 +9,7 @@ type Kind uint8
 const (
 	KindMessage  Kind = iota // a message, a stream's chunk or a Mark
 	KindDedup                // changelog of deduplication ids
-	KindProgress             // changelog of a subscription's progress, or of the acknowledged messages that a queue retains
+	KindProgress             // changelog of a subscription's progress, or of a queue's retained messages
 	kinds
 )
 

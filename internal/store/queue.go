@@ -25,7 +25,7 @@ type Message struct {
 	// Recovery finds only the new message, even after a crash before the origin was settled.
 	Origin Origin
 
-	Address []byte   // at most 65,535 bytes
+	Address []byte   // at most AddressMax bytes
 	Props   []byte   // at most 16 MiB less one byte
 	Body    []byte   // after Read: the whole body
 	More    [][]byte // further parts of the body, only for Queue.Message
@@ -37,6 +37,9 @@ type Message struct {
 	// message stays live until it is settled: see Rewrite.
 	Err error
 }
+
+// AddressMax is the limit of Message.Address, in bytes.
+const AddressMax = 1<<16 - 1
 
 // Message flags that the store interprets.
 const (
@@ -196,7 +199,7 @@ func (q *Queue) Handle(h Handler, f Flush) {
 // Message appends a message. It panics if the sequence number is not higher than all earlier ones, if a part exceeds
 // the limit documented in type Message, or unless m.ValidKind. The parts must not change until Memory is released.
 func (q *Queue) Message(m *Message) {
-	if len(m.Address) > maxAddress || len(m.Props) > maxProps {
+	if len(m.Address) > AddressMax || len(m.Props) > maxProps {
 		panic("store: a part of the message is too long")
 	}
 	if !m.ValidKind() {

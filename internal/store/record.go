@@ -39,9 +39,8 @@ const (
 	hasOrigin     = 0x40
 	afterSync     = 0x80 // all earlier records of the segment were synced before this record was written
 
-	maxAddress = 1<<16 - 1
-	maxProps   = 1<<24 - 1
-	pairsMax   = 4096 // limit on the pairs in one record
+	maxProps = 1<<24 - 1
+	pairsMax = 4096 // limit on the pairs in one record
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -44,7 +44,7 @@ func plain(n Note) (Note, string) {
 	if m == nil {
 		return n, ""
 	}
-	return n, fmt.Sprintf("%s|%s|%s|%s", m.Address, m.Header, m.AppendBody(nil), m.HiddenKeys())
+	return n, fmt.Sprintf("%s|%s|%s|%s", m.Address, m.Header, m.AppendBody(nil), m.Annotations().BCC())
 }
 
 func same(t *testing.T, got, want []Note) {
@@ -61,10 +61,10 @@ func same(t *testing.T, got, want []Note) {
 	}
 }
 
-func message(size int, hidden ...string) *amqp.Message {
+func message(size int, bcc ...string) *amqp.Message {
 	m := amqp.Compose("x", "key", &amqp.Properties{Flags: amqp.FlagContentType, ContentType: "text/plain"},
 		bytes.Repeat([]byte("b"), size))
-	m.Hide(hidden)
+	m.SetAnnotations(amqp.Annotations{}.WithBCC(bcc))
 	return m
 }
 
@@ -133,7 +133,7 @@ func TestConversationsHaveTheirOwnFrames(t *testing.T) {
 // FuzzParse: no frame makes Parse panic, and a valid one is written and parsed the same again.
 func FuzzParse(f *testing.F) {
 	for _, notes := range [][]Note{
-		{{Kind: Open, Number: 3}, {Kind: Put, Number: 1, Message: message(10, "hidden")}},
+		{{Kind: Open, Number: 3}, {Kind: Put, Number: 1, Message: message(10, "bcc")}},
 		{{Kind: Consume, Consumer: 1, More: &More{Tag: "c"}}, {Kind: Credit, Consumer: 1, Amount: 5}},
 		{{Kind: Got, Number: 3, Message: message(5)}, {Kind: Answer, Number: 4, More: &More{Stats: []byte("{}")}}},
 	} {

@@ -16,8 +16,8 @@ type Conversation struct {
 }
 
 // A frame is a Conversation followed by notes. A note is its kind, its flags, Number in eight octets, and Consumer and
-// Amount as uvarints. A note with a message continues with the lengths of its address, header, body and hidden keys,
-// and then the address, header, hidden keys and body. A note that may have a More continues with its length, and More
+// Amount as uvarints. A note with a message continues with the lengths of its address, header, body and annotations,
+// and then the address, header, annotations and body. A note that may have a More continues with its length, and More
 // as JSON.
 const (
 	headSize = 1 + 8 + 8
@@ -142,17 +142,14 @@ func (w *Writer) more(b []byte, m *More) {
 }
 
 func (w *Writer) message(b []byte, m *amqp.Message) {
-	var hidden []byte
-	if keys := m.Hidden(); len(keys) > 0 {
-		hidden, _ = json.Marshal(keys)
-	}
-	for _, n := range [...]int{len(m.Address), len(m.Header), m.Size, len(hidden)} {
+	annotations := m.Annotations()
+	for _, n := range [...]int{len(m.Address), len(m.Header), m.Size, annotations.Size()} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	w.wrote(len(b))
 	w.add(m.Address)
 	w.add(m.Header)
-	w.add(hidden)
+	w.wrote(len(annotations.Append(w.room(annotations.Size()))))
 	if m.Size < spliceFrom {
 		to := w.room(m.Size)
 		w.wrote(len(m.AppendBody(to)))
@@ -215,8 +212,8 @@ func Parse(rest []byte, b *amqp.Buffer, list []Note) ([]Note, error) {
 }
 
 func readMessage(r *amqp.Cursor, b *amqp.Buffer) (*amqp.Message, error) {
-	address, header, size, hidden := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
-	where, head, keys, body := r.Take(address), r.Take(header), r.Take(hidden), r.Take(size)
+	address, header, size, annotations := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
+	where, head, encoded, body := r.Take(address), r.Take(header), r.Take(annotations), r.Take(size)
 	if r.Bad {
 		return nil, nil
 	}
@@ -225,10 +222,10 @@ func readMessage(r *amqp.Cursor, b *amqp.Buffer) (*amqp.Message, error) {
 		return nil, nil
 	}
 	m, err := amqp.Restore(b, where, head, body)
-	if err == nil && len(keys) > 0 {
-		var list []string
-		err = json.Unmarshal(keys, &list)
-		m.Hide(list)
+	if err == nil && len(encoded) > 0 {
+		var a amqp.Annotations
+		a, err = amqp.ParseAnnotations(encoded)
+		m.SetAnnotations(a)
 	}
 	return m, err
 }

@@ -88,17 +88,18 @@ func (r *repeater) bind(queue, exchange string, args client.Table) {
 
 // A user cannot use up the sequence numbers of another user, on any way to a queue.
 func TestProducersBelongToUsers(t *testing.T) {
+	const annAsStoredBefore = "\x00user:SZFeDX1LQC4wF9AQvBwOgw" // see amqp.ParseLegacyAnnotations
 	delayed := client.Table{"x-delayed-type": "fanout"}
 	for name, way := range map[string]struct {
 		kind    string
 		args    client.Table
 		headers client.Table
 	}{
-		"directly":         {kind: "fanout"},
-		"with hidden keys": {"fanout", nil, client.Table{"BCC": []any{amqp.NewUserID("ann")[0], "k"}}},
-		"deduplicated":     {"x-message-deduplication", client.Table{"x-cache-size": 9}, nil},
-		"delayed":          {"x-delayed-message", delayed, client.Table{"x-delay": 1}},
-		"transactional":    {"fanout", nil, client.Table{"x-transaction": "prepare"}},
+		"directly":      {kind: "fanout"},
+		"with BCC":      {"fanout", nil, client.Table{"BCC": []any{annAsStoredBefore, "k"}}},
+		"deduplicated":  {"x-message-deduplication", client.Table{"x-cache-size": 9}, nil},
+		"delayed":       {"x-delayed-message", delayed, client.Table{"x-delay": 1}},
+		"transactional": {"fanout", nil, client.Table{"x-transaction": "prepare"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRepeater(t)
