@@ -350,3 +350,18 @@ func TestRouteAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations a message, want 0", n)
 	}
 }
+
+func TestTopicPattern(t *testing.T) {
+	keys := []string{"", "a", "a.b", "a.b.c", "b.c", "a..c"}
+	for pattern, want := range map[string][]string{
+		"#": keys, "*": {"a"}, "a.*": {"a.b"}, "a.#": {"a", "a.b", "a.b.c", "a..c"}, "a.*.c": {"a.b.c", "a..c"},
+		"#.b.#": {"a.b", "a.b.c", "b.c"}, "c": nil,
+	} {
+		p := NewTopicPattern(pattern)
+		for _, key := range keys {
+			if got := p.Matches(key); got != slices.Contains(want, key) {
+				t.Errorf("%q matches %q: %v", pattern, key, got)
+			}
+		}
+	}
+}

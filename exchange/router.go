@@ -24,6 +24,15 @@ type Msg struct {
 	Deduplicate bool
 }
 
+// NewMsg returns the input for routing m, which has the properties f, by key and the keys in extra.
+func NewMsg(m *amqp.Message, f amqp.Facts, key string, extra []string) *Msg {
+	return &Msg{
+		Key: key, ExtraKeys: extra, Headers: f.Headers, Message: m,
+		CorrelationID: string(f.Correlation), MessageID: string(f.MessageID),
+		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
+	}
+}
+
 // keys returns the number of routing keys of m. key returns the i-th; the first is the message's own.
 func (m *Msg) keys() int { return 1 + len(m.ExtraKeys) }
 

@@ -120,6 +120,26 @@ func (t topicMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 	return matched
 }
 
+// A TopicPattern matches routing keys as a binding of a topic exchange does, outside any Table. It belongs to one
+// goroutine.
+type TopicPattern struct {
+	matcher matcher
+	router  Router
+}
+
+// NewTopicPattern compiles a binding key with the wildcards '*' and '#'.
+func NewTopicPattern(pattern string) *TopicPattern {
+	only := &link{Binding: &Binding{Key: pattern}, to: destination{queue: &Queue{}}}
+	return &TopicPattern{matcher: topicMatcher{}.with(links{{item: only}}, 1)}
+}
+
+// Matches reports whether a message with the routing key would pass the binding.
+func (p *TopicPattern) Matches(key string) bool {
+	m := Msg{Key: key}
+	p.router.begin(nil, &m, p.router.found[:0])
+	return p.matcher.match(&p.router, nil, &m)
+}
+
 // A topicScratch is the set of nodes during a walk, in two parts. Nodes after a '#' stay for the rest of the walk,
 // because '#' matches any further word; the others are there for one word. Only nodes that stay can be reached twice.
 type topicScratch struct {

@@ -65,7 +65,7 @@ func (f *Federation) jobs() (out []link.Job) {
 			}
 		}
 		for t := range v.Table().Queues() {
-			q := t.Value.(*broker.Queue)
+			q := broker.QueueOf(t)
 			if !federable(q.Config()) || !f.opt.Serves(q) {
 				continue
 			}

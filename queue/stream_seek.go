@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue/rpc"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
@@ -66,7 +67,7 @@ func AtOffset(offset uint64) Start { return Start{Kind: StartOffset, Offset: off
 func AtTime(t time.Time) Start { return Start{Kind: StartTime, Time: t.UnixMilli()} }
 
 // ParseStart parses a value of x-stream-offset: "first", "last", "next", an integer, an amqp.Timestamp, or an age as
-// for ParseAge, which counts back from now.
+// for term.ParseAge, which counts back from now.
 func ParseStart(v any, now time.Time) (s Start, ok bool) {
 	switch v := v.(type) {
 	case amqp.Timestamp:
@@ -77,7 +78,7 @@ func ParseStart(v any, now time.Time) (s Start, ok bool) {
 		if kind, ok := map[string]StartKind{"first": StartFirst, "last": StartLast, "next": StartNext}[v]; ok {
 			return Start{Kind: kind}, true
 		}
-		age, ok := ParseAge(v)
+		age, ok := term.ParseAge(v)
 		return AtTime(now.Add(-age)), ok
 	}
 	n, ok := amqp.Int(v)

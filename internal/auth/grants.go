@@ -41,24 +41,13 @@ func newGrantCache(b *backends, id *identity) *grantCache {
 	return &grantCache{backends: b, id: id, tags: strings.Join(id.tags, " ")}
 }
 
-// repeats reports whether the question is the last one, and its permit still counts.
-func (gc *grantCache) repeats(op Operation, kind Kind, vhost, name string) bool {
-	p := gc.last
+// covers reports whether p answers the question and still counts. p may be nil. key is "" unless kind is Topic.
+func (p *cachedGrant) covers(op Operation, kind Kind, vhost, name, key string) bool {
 	if p == nil {
 		return false
 	}
 	q := &p.question
-	return q.Op == op && q.Name == name && q.Kind == kind && q.Vhost == vhost && !p.due.Load()
-}
-
-// repeatsKey does the same for a key of a topic exchange.
-func (gc *grantCache) repeatsKey(op Operation, vhost, exchange, key string) bool {
-	p := gc.lastKey
-	if p == nil {
-		return false
-	}
-	q := &p.question
-	return q.Key == key && q.Op == op && q.Name == exchange && q.Vhost == vhost && !p.due.Load()
+	return q.Key == key && q.Op == op && q.Name == name && q.Kind == kind && q.Vhost == vhost && !p.due.Load()
 }
 
 // check answers q, and asks the back end if necessary. The reason is empty if a permit has answered.

@@ -149,7 +149,8 @@ func (s *Session) Check(op Operation, kind Kind, vhost, name string) error {
 	if name == "" {
 		name = defaultExchange
 	}
-	if s.grants == nil && s.own.may(op, vhost, name) || s.grants != nil && s.grants.repeats(op, kind, vhost, name) {
+	if gc := s.grants; gc == nil && s.own.may(op, vhost, name) ||
+		gc != nil && gc.last.covers(op, kind, vhost, name, "") {
 		return nil
 	}
 	return s.decide(Question{Kind: kind, Op: op, Vhost: vhost, Name: name})
@@ -159,7 +160,7 @@ func (s *Session) Check(op Operation, kind Kind, vhost, name string) error {
 // does not include Check. Other types of exchange have no such permissions.
 func (s *Session) CheckKey(op Operation, vhost, exchange, key string) error {
 	if gc := s.grants; gc == nil && s.own.mayKey(op, vhost, exchange, key) ||
-		gc != nil && (gc.id.account.AllKeys || gc.repeatsKey(op, vhost, exchange, key)) {
+		gc != nil && (gc.id.account.AllKeys || gc.lastKey.covers(op, Topic, vhost, exchange, key)) {
 		return nil
 	}
 	return s.decide(Question{Kind: Topic, Op: op, Vhost: vhost, Name: exchange, Key: key})

@@ -42,16 +42,25 @@ func (a Access) MayRead(kind auth.Kind, name string) error {
 	return a.User.Check(auth.Read, kind, a.VHost.Name, name)
 }
 
+// MayBrowse returns an error if the user may not read q.
+func (a Access) MayBrowse(q *Queue) error {
+	if err := a.MayRead(auth.Queue, q.Config().Name); err != nil {
+		return err
+	}
+	_, err := a.VHost.Queue(q.Config().Name, a.Owner)
+	return err
+}
+
 // MayPublish returns an error if the user may not publish to x with the given routing key.
 func (a Access) MayPublish(x *exchange.Exchange, key []byte) error {
-	if err := a.mayPublishTo(x); err != nil {
+	if err := a.MayPublishTo(x); err != nil {
 		return err
 	}
 	return a.mayTopic(auth.Write, x, key)
 }
 
-// mayPublishTo is the part of MayPublish that does not depend on the key.
-func (a Access) mayPublishTo(x *exchange.Exchange) error {
+// MayPublishTo is the part of MayPublish that does not depend on the key.
+func (a Access) MayPublishTo(x *exchange.Exchange) error {
 	if err := a.MayWrite(auth.Exchange, x.Name); err != nil {
 		return err
 	}

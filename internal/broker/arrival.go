@@ -67,7 +67,7 @@ func (a *arrival) send(m *amqp.Message, queues []*exchange.Queue) {
 func (a *arrival) sendFailingFirst(m *amqp.Message, queues []*exchange.Queue) bool {
 	var failing, others []*exchange.Queue
 	for _, q := range queues {
-		if q.Value.(*Queue).letterFailed.Load() {
+		if QueueOf(q).letterFailed.Load() {
 			failing = append(failing, q)
 		} else {
 			others = append(others, q)
@@ -95,7 +95,7 @@ func (a *arrival) sendFailingFirst(m *amqp.Message, queues []*exchange.Queue) bo
 
 func (a *arrival) post(m *amqp.Message, queues []*exchange.Queue) {
 	for _, q := range queues {
-		to := q.Value.(*Queue)
+		to := QueueOf(q)
 		if a == nil {
 			to.Post(queue.Publish(m, nil, 0))
 			continue

@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
@@ -38,7 +39,7 @@ func (x *Batch) add(a Access, o change, bytes int) bool {
 
 // DeclareQueue adds the declaration of a new queue that is not exclusive, and begins empty.
 func (x *Batch) DeclareQueue(a Access, s QueueSpec) bool {
-	if s.Exclusive || mayHaveBacklog(s.Args) || a.mayDeclareQueue(s) != nil {
+	if s.Exclusive || args.MayHaveBacklog(s.Args) || a.mayDeclareQueue(s) != nil {
 		return false
 	}
 	v := a.VHost

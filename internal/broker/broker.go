@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/integrity"
@@ -46,7 +47,7 @@ type Options struct {
 type Broker struct {
 	opt     Options
 	audit   *slog.Logger
-	Alarms  Alarms
+	Alarms  alarm.Monitor
 	replies replies
 	clients clients
 	reviews remoteReviews
@@ -99,10 +100,9 @@ func New(opt Options) *Broker {
 	b.global.tell = opt.Changed
 	b.global.Store(&map[string]any{})
 	b.SetMaxima(Maxima{Connections: config.Unlimited})
-	b.Alarms.log, b.Alarms.node, b.Alarms.event = opt.Log, opt.Node, b.Event
 	b.budgets.init(b)
 	b.limitTransactions()
-	b.Alarms.follow = b.budgets.follow
+	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Event, Changed: b.budgets.follow}
 	b.numbers.init(opt.SyncTimes)
 	return b
 }
@@ -157,7 +157,7 @@ func (b *Broker) each(f func(*Queue)) {
 	defer b.mu.RUnlock()
 	for _, v := range b.vhosts {
 		for q := range v.Table().Queues() {
-			f(q.Value.(*Queue))
+			f(QueueOf(q))
 		}
 	}
 }

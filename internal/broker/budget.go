@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/queue"
 )
@@ -74,7 +75,7 @@ func (b *Broker) SetShares(s Shares) {
 }
 
 // follow adapts the budgets to the watermark and the alarms.
-func (p *budgets) follow(r Resources) {
+func (p *budgets) follow(r alarm.Resources) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if r.MemoryLimit >= leastWatermark || r.MemoryLimit == 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
@@ -111,7 +112,7 @@ func TestVHostsShareTheDefinitionsBudget(t *testing.T) {
 	second, err := b.AddVHost("second")
 	must(t, err)
 	b.SetShares(Shares{Definitions: 1.0 / (1 << 15)})
-	b.Alarms.SetMemoryLimit(Limit{Absolute: 1 << 40}) // the budget has 32 MiB
+	b.Alarms.SetMemoryLimit(alarm.Limit{Absolute: 1 << 40}) // the budget has 32 MiB
 	b.Alarms.SetDisk(true)
 	for _, step := range []struct {
 		what string
@@ -135,7 +136,7 @@ func TestVHostsShareTheDefinitionsBudget(t *testing.T) {
 func TestTinyWatermarkLeavesTheBudgets(t *testing.T) {
 	b := newTestVHost().broker
 	for _, step := range [][2]int64{{1, leastWatermark}, {1 << 40, 1 << 40}, {0, 1 << 40}} {
-		b.Alarms.SetMemoryLimit(Limit{Absolute: step[0]})
+		b.Alarms.SetMemoryLimit(alarm.Limit{Absolute: step[0]})
 		if got := b.Watermark(); got != step[1] {
 			t.Errorf("with a watermark of %d the budgets follow %d, want %d", step[0], got, step[1])
 		}

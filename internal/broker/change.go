@@ -109,8 +109,8 @@ func (c *codec) existing(v **VHost, q **Queue) {
 	c.string(&name)
 	c.number(&number)
 	if c.reading && *v != nil {
-		if t, ok := (*v).Table().Queue(name); ok && t.Value.(*Queue).number == number {
-			*q = t.Value.(*Queue)
+		if t, ok := (*v).Table().Queue(name); ok && QueueOf(t).number == number {
+			*q = QueueOf(t)
 		}
 	}
 }

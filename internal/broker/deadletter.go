@@ -82,7 +82,7 @@ func (v *VHost) post(
 	}
 	f, err := amqp.ParseFacts(m.Header)
 	if err == nil {
-		err = checkHeader(m)
+		err = CheckHeader(m)
 	}
 	if err != nil {
 		if w == nil {
@@ -94,14 +94,14 @@ func (v *VHost) post(
 	}
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
-	msg := routing(m, f, key, extra)
+	msg := exchange.NewMsg(m, f, key, extra)
 	// A deduplicating exchange would repeat a message without an id to all its queues when one of them fails.
 	msg.Deduplicate = w != nil && w.published && m.Features&amqp.Deduplicated != 0
 	found := r.Route(t, x, msg, nil)
 	cause := queue.NoRoute
 	if skip != nil && len(found) > 0 {
 		cause = queue.Cycle
-		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(q.Value.(*Queue)) })
+		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(QueueOf(q)) })
 	}
 	if w == nil || w.attempt == nil || !w.attempt.Again {
 		v.passedOn(r, x, m, found)
@@ -120,7 +120,7 @@ func (v *VHost) passedOn(r *exchange.Router, x *exchange.Exchange, m *amqp.Messa
 		v.history.store(r.History, m)
 	}
 	if id := m.Trace(); id != "" {
-		v.record(id, m, routedTo(trace.Routed, x.Name, string(m.RoutingKey()), found))
+		v.RecordStep(id, m, routedTo(trace.Routed, x.Name, string(m.RoutingKey()), found))
 	}
 }
 
@@ -145,13 +145,4 @@ func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 // Lost implements queue.Owner.
 func (v *VHost) Lost(q *queue.Queue, n int) {
 	v.broker.unreadable(integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n)
-}
-
-// routing returns the input for routing m, which has the properties f.
-func routing(m *amqp.Message, f amqp.Facts, key string, extra []string) *exchange.Msg {
-	return &exchange.Msg{
-		Key: key, ExtraKeys: extra, Headers: f.Headers, Message: m,
-		CorrelationID: string(f.Correlation), MessageID: string(f.MessageID),
-		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
-	}
 }

@@ -6,44 +6,9 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/queue"
 )
-
-// Arguments of queue.declare for deduplication. The first is that of the plugin rabbitmq-message-deduplication, and the
-// others are Warren's own.
-const (
-	deduplicationArg = "x-message-deduplication"
-	windowSizeArg    = "x-deduplication-window-size" // ids
-	windowTTLArg     = "x-deduplication-window-ttl"  // milliseconds
-)
-
-// defaultWindowSize is the most ids in a queue's window that has no windowSizeArg.
-const defaultWindowSize = 1_000_000
-
-// deduplication returns the rule for the ids of a queue's messages. Without a window an id counts while its message is
-// in the queue, as with the plugin. As there, a policy overrides the argument, and x-cache-size and x-cache-ttl are for
-// exchanges only.
-func deduplication(args amqp.Table, rules map[string]any) queue.Deduplication {
-	size, _ := intArg(args, windowSizeArg)
-	ttl, _ := intArg(args, windowTTLArg)
-	hasWindow := size > 0 || ttl > 0
-	on, given := rules[deduplicationArg]
-	if !given {
-		on, given = args.Lookup(deduplicationArg)
-	}
-	if !given {
-		on = hasWindow
-	}
-	switch {
-	case on != true && on != "true":
-		return queue.Deduplication{}
-	case !hasWindow:
-		return queue.Deduplication{Queued: true}
-	}
-	rule := cacheRule(cmp.Or(max(size, 0), defaultWindowSize), max(ttl, 0))
-	rule.Keeps = size <= 0 // only a time was asked for, which a flood of other ids must not shorten
-	return rule
-}
 
 // identifyProducer tells the queues whose sequence number m has. A link has one login for the messages of many users.
 // Their numbers must not count, because even two equal messages may come from two users.
@@ -65,21 +30,8 @@ func (v *VHost) warnOfCacheArgs(cfg *queue.Config, rule queue.Deduplication) {
 	}
 	if size, ttl := exchange.CacheArgs(cfg.Args); size > 0 || ttl > 0 {
 		v.broker.opt.Log.Warn("x-cache-size and x-cache-ttl have no effect on a queue: an id ends with its message",
-			"queue", cfg.Name, "vhost", v.Name, "for_a_window", windowSizeArg+" or "+windowTTLArg)
+			"queue", cfg.Name, "vhost", v.Name, "for_a_window", args.WindowSize+" or "+args.WindowTTL)
 	}
-}
-
-// checkSwitch accepts a boolean, also as a string: the plugin takes any type, and a string is the default of the
-// management UI's forms.
-func checkSwitch(v any, args amqp.Table) string {
-	if v == "true" || v == "false" {
-		return ""
-	}
-	return checkBool(v, args)
-}
-
-func cacheRule(size, ttl int64) queue.Deduplication {
-	return queue.Deduplication{Size: int(min(size, queue.WindowMax)), TTL: ttl}
 }
 
 // gateOwner is the owner of the queue of an x-message-deduplication exchange.
@@ -95,7 +47,7 @@ func (o gateOwner) task(s *exchange.Spec, number uint64) queue.Task {
 			size, _ := keys["x-cache-size"].(int64)
 			ttl, _ := keys["x-cache-ttl"].(int64)
 			ownSize, ownTTL := exchange.CacheArgs(s.Args)
-			obeyed, rule = r, cacheRule(cmp.Or(size, ownSize), cmp.Or(ttl, ownTTL))
+			obeyed, rule = r, args.Window(cmp.Or(size, ownSize), cmp.Or(ttl, ownTTL))
 		}
 		return rule
 	}

@@ -73,7 +73,7 @@ func durable(v *VHost) string {
 		}
 	}
 	for q := range t.Queues() {
-		if bq := q.Value.(*Queue); q.Durable {
+		if bq := QueueOf(q); q.Durable {
 			c := bq.Config()
 			out = append(out,
 				fmt.Sprintf("queue %s number %d auto-delete %t args %v", c.Name, bq.Number(), c.AutoDelete, c.Args))
@@ -169,7 +169,7 @@ func TestRestartKeepsWhatIsDurable(t *testing.T) {
 		}
 		clear(numbers) // the queues have new addresses
 		for q := range again.Table().Queues() {
-			numbers[q.Value.(*Queue).Number()] = fmt.Sprintf("%p", q.Value.(*Queue))
+			numbers[QueueOf(q).Number()] = fmt.Sprintf("%p", QueueOf(q))
 		}
 	}
 	store.Close()

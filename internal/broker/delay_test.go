@@ -53,7 +53,7 @@ func TestDelayedIsMirrored(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	quorum := mirror.Policy{Mode: mirror.Exactly, Count: groupSize}
+	quorum := mirror.Policy{Mode: mirror.Exactly, Count: 3}
 	check := func(name string, want mirror.Policy) {
 		t.Helper()
 		if d := m.decided(name); d == nil || !samePolicy(d.Policy, &want) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 )
 
 // An encoded change consists of its version, its index in changeKinds, its numberRange, the proposer's token and its
@@ -94,11 +95,7 @@ func checkTypes(o change) error {
 	case *newExchange:
 		return exchange.CheckType(o.spec.Type)
 	case *newQueue:
-		if typ, ok := o.cfg.Args.Lookup("x-queue-type"); ok {
-			if reason := checkType(typ, o.cfg.Args); reason != "" {
-				return errArgument(&o.cfg, "x-queue-type", reason)
-			}
-		}
+		return args.CheckType(&o.cfg)
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ import (
 // minus space for headers that the broker may add. Only messages from HTTP, or without a limit on frames, can reach it.
 const headerMax = 1<<24 - 1<<10
 
-// checkHeader returns an error if the header of m is too long to be stored.
-func checkHeader(m *amqp.Message) error {
+// CheckHeader returns an error if the header of m is too long to be stored.
+func CheckHeader(m *amqp.Message) error {
 	if n := len(m.Header); n > headerMax {
 		return amqp.Errorf(amqp.PreconditionFailed, "message properties of %d bytes are larger than the maximum of %d",
 			n, headerMax)
@@ -84,7 +84,7 @@ func (a Access) examine(m *amqp.Message, f *amqp.Facts, msg *exchange.Msg) (bcc 
 	if f.Headers == nil {
 		return nil, nil
 	}
-	if err := checkHeader(m); err != nil {
+	if err := CheckHeader(m); err != nil {
 		return nil, err
 	}
 	if _, ok := f.Headers.Delay(); !ok && delays(a.VHost, m) {

@@ -111,8 +111,8 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 	}
 	queuesByName := func(a, b *exchange.Queue) int { return cmp.Compare(a.Name, b.Name) }
 	for _, q := range slices.SortedFunc(t.Queues(), queuesByName) {
-		if q.Value.(*Queue).owner == nil {
-			cfg := q.Value.(*Queue).Config()
+		if QueueOf(q).owner == nil {
+			cfg := QueueOf(q).Config()
 			out := definitions.Queue{
 				Name: cfg.Name, VHost: name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete,
 				Arguments: term.Object(cfg.Args),
@@ -138,7 +138,7 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 		kind := "exchange"
 		if !b.ToExchange {
 			kind = "queue"
-			if q, ok := t.Queue(b.Destination); !ok || q.Value.(*Queue).owner != nil {
+			if q, ok := t.Queue(b.Destination); !ok || QueueOf(q).owner != nil {
 				continue
 			}
 		}

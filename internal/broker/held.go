@@ -74,7 +74,7 @@ func (q *Queue) openHeld(cfg queue.Config) {
 // heldBy returns the queue of x, nil if it has none.
 func heldBy(x *exchange.Exchange) *Queue {
 	if q := x.OwnQueue(); q != nil {
-		return q.Value.(*Queue)
+		return QueueOf(q)
 	}
 	return nil
 }
@@ -143,7 +143,7 @@ func (o heldOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list [
 	v.passedOn(r, x, m, found)
 	for _, to := range found {
 		if !to.Subscription { // it would refuse the message, which would then be sent again for ever
-			list = append(list, to.Value.(*Queue).Queue)
+			list = append(list, QueueOf(to).Queue)
 		}
 	}
 	return list

@@ -59,7 +59,7 @@ func (v *VHost) warnOfStored() {
 		v.warnOfExchange(&x.Spec)
 	}
 	for q := range v.Table().Queues() {
-		v.warnOfArguments(ignored.Queue, q.Value.(*Queue).Config().Args, "queue", q.Name)
+		v.warnOfArguments(ignored.Queue, QueueOf(q).Config().Args, "queue", q.Name)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
@@ -587,7 +588,7 @@ func (m *merger) parameter(p *definitions.Parameter) error {
 func streamsFirst(list []definitions.Queue) []*definitions.Queue {
 	queues, subscriptions := make([]*definitions.Queue, 0, len(list)), []*definitions.Queue(nil)
 	for i := range list {
-		if _, subscribes := list[i].Arguments[subscribeArg]; subscribes {
+		if _, subscribes := list[i].Arguments[args.Subscribe]; subscribes {
 			subscriptions = append(subscriptions, &list[i])
 		} else {
 			queues = append(queues, &list[i])

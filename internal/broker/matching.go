@@ -124,7 +124,7 @@ type queueMatch struct {
 // queues returns the queues of t that have the policies of another version of the rules.
 func (m *matcher) queues(t *exchange.Table) (out []queueMatch) {
 	for target := range t.Queues() {
-		q := target.Value.(*Queue)
+		q := QueueOf(target)
 		was := q.policy.Load()
 		if now := m.match(was, target.Name, kind(q.Config())); now != was {
 			out = append(out, queueMatch{q, now})

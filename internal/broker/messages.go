@@ -149,7 +149,7 @@ func (b *Broker) OwnerOf(log uint64) integrity.Subject {
 func (v *VHost) LogsOf(name string) (logs []uint64) {
 	t := v.Table()
 	if q, ok := t.Queue(name); ok {
-		logs = append(logs, q.Value.(*Queue).Log())
+		logs = append(logs, QueueOf(q).Log())
 	}
 	if x, ok := t.Exchange(name); ok && heldBy(x) != nil {
 		logs = append(logs, heldBy(x).Log())

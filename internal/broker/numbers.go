@@ -206,8 +206,8 @@ func (b *Broker) Logins() []Logins {
 
 // Active implements queue.Owner.
 func (v *VHost) Active(q *queue.Queue) {
-	if t, ok := v.Table().Queue(q.Config().Name); ok && t.Value.(*Queue).Queue == q {
-		t.Value.(*Queue).active()
+	if listed := v.listed(q); listed != nil {
+		listed.active()
 	}
 }
 

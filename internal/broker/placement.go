@@ -3,6 +3,7 @@ package broker
 import (
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -25,7 +26,7 @@ func (env changeEnv) placed(q *Queue) {
 	q.vhost.broker.register(q)
 	if env.place != nil && q.number != 0 {
 		policy := q.mirrors(env.place.Named)
-		env.place.Create(mirror.GroupID(q.number), policy, leader(q.Config(), q.rules(), env.node))
+		env.place.Create(mirror.GroupID(q.number), policy, args.Resolve(q.Config(), q.rules()).Leader(env.node))
 	}
 	q.warnOfMinimum()
 	q.vhost.broker.returnMessages(q)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/queue"
 )
@@ -78,7 +79,7 @@ func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 	for _, m := range queues {
 		q, now := m.queue, m.now
 		if was := q.policy.Swap(now); was.User != now.User || was.Operator != now.Operator {
-			switch set := settings(q.Config(), now.Definition); {
+			switch set := args.Resolve(q.Config(), now.Definition).Settings(); {
 			case v.broker.serving:
 				q.Set(set)
 			case v.broker.solo == nil: // otherwise Begin opens the queue again

@@ -47,7 +47,7 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 		out = append(out, r)
 	}
 	for q := range v.Table().Queues() {
-		cfg := q.Value.(*Queue).Config()
+		cfg := QueueOf(q).Config()
 		look(cfg.Name, kind(cfg))
 	}
 	for x := range v.Table().Exchanges() {

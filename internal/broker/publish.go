@@ -33,7 +33,7 @@ type Publishing struct {
 
 // Unbounded reports whether the answer to p, which is routed, may never come, because it goes to a stream in a cluster.
 func (s *Sender) Unbounded(p *Publishing) bool {
-	return slices.ContainsFunc(p.Queues, s.vhost.broker.unbounded)
+	return slices.ContainsFunc(p.Queues, func(q *exchange.Queue) bool { return QueueOf(q).MayNeverConfirm() })
 }
 
 // Publish checks the permissions and properties of p, routes it, and collects it for its queues until the next Flush.
@@ -142,7 +142,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		ev.MayWait()
 	}
 	for _, q := range p.Queues {
-		s.Add(q.Value.(*Queue).Queue, ev)
+		s.Add(QueueOf(q).Queue, ev)
 	}
 	x, key := amqp.SplitAddress(m.Address)
 	return len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0
@@ -166,7 +166,7 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 	routed, err = s.Publish(&out)
 	w.left = len(out.Queues)
 	if s.Unbounded(&out) {
-		ctx, stop := a.VHost.broker.streamWait()
+		ctx, stop := a.VHost.broker.StreamContext()
 		defer stop()
 		s.Stop = ctx.Done()
 	}

@@ -8,7 +8,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -479,21 +481,19 @@ func (l *quarantinedLog) publish(b *Broker, batch func([]queue.DecodedRecord) (i
 func (l *quarantinedLog) publishBatch(
 	ctx context.Context, records []queue.DecodedRecord, to *Queue,
 ) (n int, err error) {
-	var items []parcel
+	var messages []*amqp.Message
 	for _, r := range records {
-		for _, m := range r.Messages {
-			items = append(items, parcel{m: m})
-			defer m.Release(1)
-		}
+		messages = append(messages, r.Messages...)
 	}
-	d := newDispatch(items)
-	for i := range items {
-		d.add(&to.target, i)
+	batch := dispatch.New(len(messages))
+	for i, m := range messages {
+		defer m.Release(1)
+		batch.AddMove(to.Queue, i, m, nil)
 	}
-	d.run(ctx)
+	results := batch.Run(ctx)
 	for _, r := range records {
-		own := cut(&items, len(r.Messages))
-		if slices.ContainsFunc(own, func(p parcel) bool { return p.refused || p.unconfirmed }) {
+		own := cut(&results, len(r.Messages))
+		if slices.ContainsFunc(own, dispatch.Result.Failed) {
 			err = cmp.Or(ctx.Err(), fmt.Errorf("%s is full, or cannot store messages now", to.ReadableName()))
 		} else if len(own) > 0 {
 			l.log.Settle(r.Seq, r.Seq)

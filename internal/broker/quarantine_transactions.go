@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
 )
@@ -86,38 +87,37 @@ func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vho
 // publish passes on a batch of records, and releases them. It settles the messages that have arrived, and returns their
 // number. Decisions stay until the log is dropped, because the next attempt needs them for the remaining messages.
 func (t *transactionsRestore) publish(ctx context.Context, records []queue.DecodedRecord) (moved int, err error) {
-	var items []parcel
+	var messages []*amqp.Message
 	var seqs []uint64
 	var meanings []queue.TransactionRecord
 	for _, r := range records {
 		for _, m := range r.Messages {
 			defer m.Release(1)
-			items, seqs = append(items, parcel{m: m}), append(seqs, r.Seq)
+			messages, seqs = append(messages, m), append(seqs, r.Seq)
 			meanings = append(meanings, t.decisions.Of(r.Seq, m))
 		}
 	}
 	if !t.owner.vhost.broker.KnowsRoutes() {
 		return 0, errors.New("this node cannot reach a majority of its cluster")
 	}
-	t.toTransactions(ctx, items, meanings)
-	d := newDispatch(items)
+	earlier := t.toTransactions(ctx, messages, meanings)
+	batch := dispatch.New(len(messages))
 	for i, meaning := range meanings {
 		if meaning != queue.CommittedMessage && meaning != queue.GivenUpMessage {
 			continue
 		}
-		found := t.route(items[i].m, meaning)
+		found := t.route(messages[i], meaning)
 		for _, q := range found {
-			d.addEvent(q, i, queue.PublishRecord(items[i].m, q, d, uint64(i)))
+			batch.Add(q, i, queue.PublishRecord(messages[i], q, batch, uint64(i)))
 		}
 		if len(found) == 0 {
 			t.unrouted++
 			meanings[i] = queue.ObsoleteRecord // for this attempt
 		}
 	}
-	d.run(ctx)
-	for i, p := range items {
+	for i, result := range batch.Run(ctx) {
 		switch {
-		case p.refused || p.unconfirmed:
+		case earlier[i].Failed() || result.Failed():
 			err = cmp.Or(ctx.Err(), errors.New("a queue cannot store messages now"))
 		case meanings[i] != queue.ObsoleteRecord && meanings[i] != queue.DecisionRecord:
 			t.log.log.Settle(seqs[i], seqs[i])
@@ -128,25 +128,26 @@ func (t *transactionsRestore) publish(ctx context.Context, records []queue.Decod
 	return moved, err
 }
 
-// toTransactions publishes the undecided messages and the decisions among items to the queue of transactions. If that
-// has a decision on a message, the decision changes the message's meaning.
-func (t *transactionsRestore) toTransactions(ctx context.Context, items []parcel, meanings []queue.TransactionRecord) {
-	d := &reasonedDispatch{newDispatch(items), make([]queue.Refusal, len(items))}
+// toTransactions publishes the undecided messages and the decisions among messages to the queue of transactions. If
+// that has a decision on a message, the decision changes the message's meaning. It returns a result for each message.
+func (t *transactionsRestore) toTransactions(
+	ctx context.Context, messages []*amqp.Message, meanings []queue.TransactionRecord,
+) []dispatch.Result {
+	batch := dispatch.New(len(messages))
 	for i, meaning := range meanings {
 		if meaning == queue.UndecidedMessage || meaning == queue.DecisionRecord {
-			d.addEvent(t.held.Queue, i, queue.PublishRecord(items[i].m, t.held.Queue, d, uint64(i)))
+			batch.Add(t.held.Queue, i, queue.PublishRecord(messages[i], t.held.Queue, batch.WithReasons(), uint64(i)))
 		}
 	}
-	d.run(ctx)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for i, why := range d.reasons {
+	results := batch.Run(ctx)
+	for i := range results {
+		why := results[i].Reason
 		switch isDecision := meanings[i] == queue.DecisionRecord; {
 		case why == 0 || why == queue.TooMany:
 			continue
 		case isDecision && why == queue.Unknown: // all its messages were in the quarantined log
 		case isDecision:
-			id := string(amqp.Headers(items[i].m.Header).Text(amqp.TransactionHeader, nil))
+			id := string(amqp.Headers(messages[i].Header).Text(amqp.TransactionHeader, nil))
 			t.owner.vhost.broker.opt.Log.Warn(
 				"quarantined decision contradicts a later one: each holds for its own messages",
 				"vhost", t.owner.vhost.Name, "reason", why.Err(id))
@@ -156,8 +157,9 @@ func (t *transactionsRestore) toTransactions(ctx context.Context, items []parcel
 			meanings[i] = queue.GivenUpMessage
 		default: // rolled back: it counts as restored
 		}
-		items[i].refused = false
+		results[i].Refused = false
 	}
+	return results
 }
 
 // route returns the queues for a message of a decided transaction.
@@ -170,18 +172,4 @@ func (t *transactionsRestore) route(m *amqp.Message, meaning queue.TransactionRe
 		return t.owner.RouteAbandoned(m, nil)
 	}
 	return t.owner.Route(m, nil)
-}
-
-// A reasonedDispatch is a dispatch that also collects the reasons for refusals.
-type reasonedDispatch struct {
-	*dispatch
-	reasons []queue.Refusal // by item; guarded by mu
-}
-
-// Refused implements queue.Appellant.
-func (d *reasonedDispatch) Refused(i uint64, why queue.Refusal) {
-	d.mu.Lock()
-	d.reasons[i] = why
-	d.mu.Unlock()
-	d.Confirmed([]uint64{i}, false)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/queue"
@@ -26,6 +27,28 @@ type QueueSpec struct {
 	Start      uint64 // see queue.Subscribed
 }
 
+// configOf returns the configuration for a declaration, without validating it.
+func configOf(vhost string, s QueueSpec) queue.Config {
+	cfg := queue.Config{
+		VHost: vhost, Name: s.Name, Durable: s.Durable, AutoDelete: s.AutoDelete, Exclusive: s.Exclusive, Args: s.Args,
+	}
+	args.Derive(&cfg)
+	if stream, _ := args.Stream(s.Args); s.Subscribes {
+		cfg.Subscribed = &queue.Subscribed{Stream: stream, Start: s.Start}
+	}
+	return cfg
+}
+
+// configure validates the declaration of a new queue, and returns the resulting configuration.
+func (v *VHost) configure(s QueueSpec) (queue.Config, error) {
+	cfg := configOf(v.Name, s)
+	if cfg.Type == queue.Stream && s.Generated {
+		return cfg, amqp.Errorf(amqp.PreconditionFailed, "Cannot declare a server-named queue for type %s",
+			cfg.Type.Module())
+	}
+	return cfg, args.Check(&cfg)
+}
+
 // DeclareQueue declares a queue, and returns it with its numbers. If the queue exists, the declaration must be
 // equivalent. may, if not nil, is called before a new queue is created, to check permissions.
 func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, queue.Stats, error) {
@@ -38,7 +61,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 	s.Args = v.typed(&s)
 	for {
 		if t, ok := v.Table().Queue(s.Name); ok {
-			q := t.Value.(*Queue)
+			q := QueueOf(t)
 			like := s
 			// The default type applies to new queues only. It may have changed since this one was declared.
 			if len(s.Args) > len(given.Args) {
@@ -72,7 +95,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 		}
 		if q, err := v.add(wanted, o); q != nil || err != nil {
 			var st queue.Stats
-			if err == nil && mayHaveBacklog(s.Args) {
+			if err == nil && args.MayHaveBacklog(s.Args) {
 				st, _, _ = q.Touch() // the queue exists, even if it cannot count now
 			}
 			return q, st, err
@@ -95,8 +118,8 @@ func (v *VHost) wantQueue(s QueueSpec, may func() error, more int) (*newQueue, e
 		return nil, err
 	}
 	cfg, err := v.configure(s)
-	if _, selects := s.Args.Lookup(selectorArg); err == nil && selects && !s.Subscribes {
-		err = errArgument(&cfg, selectorArg, "only a subscription has a selector; give it to a binding or a consumer")
+	if err == nil {
+		err = args.CheckSelectorAllowed(&cfg)
 	}
 	if err == nil {
 		err = v.broker.roomForQueue(cfg.Name, more)
@@ -196,18 +219,18 @@ func typed(s *QueueSpec, typ string) amqp.Table {
 	if _, has := s.Args.Lookup("x-queue-type"); typ == "" || has {
 		return s.Args
 	}
-	if _, subscribes := streamArg(s.Args); !s.Durable || s.AutoDelete || subscribes && typ == queue.Stream.String() {
+	if _, subscribes := args.Stream(s.Args); !s.Durable || s.AutoDelete || subscribes && typ == queue.Stream.String() {
 		typ = queue.Classic.String()
 	}
 	return append(slices.Clip(s.Args), amqp.Field{Name: "x-queue-type", Value: typ})
 }
 
-// sameType adds the type argument of q to args.
-func (q *Queue) sameType(args amqp.Table) amqp.Table {
+// sameType adds the type argument of q to table.
+func (q *Queue) sameType(table amqp.Table) amqp.Table {
 	if typ, has := q.Config().Args.Lookup("x-queue-type"); has {
-		return append(slices.Clip(args), amqp.Field{Name: "x-queue-type", Value: typ})
+		return append(slices.Clip(table), amqp.Field{Name: "x-queue-type", Value: typ})
 	}
-	return args
+	return table
 }
 
 // place creates a queue that is not in the table yet. It must not be used before open.
@@ -226,7 +249,7 @@ func subscribedStream(cfg *queue.Config, table *exchange.Table) *Queue {
 		return nil
 	}
 	if t, err := streamOf(cfg, table); err == nil {
-		return t.Value.(*Queue)
+		return QueueOf(t)
 	}
 	return nil
 }
@@ -236,7 +259,7 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 	v := q.vhost
 	by := v.rules.Load().matcher(nil).match(q.policy.Load(), cfg.Name, kind(cfg))
 	q.policy.Store(by)
-	set, most := settings(cfg, by.Definition), v.broker.opt.InboxMax
+	set, most := args.Resolve(cfg, by.Definition).Settings(), v.broker.opt.InboxMax
 	v.warnOfCacheArgs(cfg, set.Dedup)
 	if cfg.Durable && v.broker.serving {
 		v.broker.opt.Messages.reclaim(q, subscribedStream(cfg, table))
@@ -384,8 +407,8 @@ func code(err error) amqp.Code {
 
 // Expired implements queue.Owner.
 func (v *VHost) Expired(q *queue.Queue) {
-	if t, ok := v.Table().Queue(q.Config().Name); ok && t.Value.(*Queue).Queue == q {
-		go v.deleteUnused(t.Value.(*Queue)) // ends when the queue is deleted; stays if it has consumers again
+	if listed := v.listed(q); listed != nil {
+		go v.deleteUnused(listed) // ends when the queue is deleted; stays if it has consumers again
 	}
 }
 
@@ -403,21 +426,5 @@ func (q *Queue) equivalent(s QueueSpec, owner Owner) error {
 	if q.owner != owner {
 		return q.errLocked()
 	}
-	cfg := q.Config()
-	resource := cfg.String()
-	if err := sameField(resource, "durable", cfg.Durable, s.Durable); err != nil {
-		return err
-	}
-	if err := sameField(resource, "auto_delete", cfg.AutoDelete, s.AutoDelete); err != nil {
-		return err
-	}
-	for _, a := range queueArguments {
-		if !a.types.has(cfg.Type) {
-			continue // this type of queue ignores it
-		}
-		if err := sameArgument(resource, a.name, cfg.Args, s.Args); err != nil {
-			return err
-		}
-	}
-	return nil
+	return args.Equivalent(q.Config(), s.Durable, s.AutoDelete, s.Args)
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -86,15 +85,13 @@ func (b *Broker) GiveUp() {
 	b.each(func(q *Queue) { q.GiveUp() })
 }
 
-// unbounded reports whether a confirm from q may never come: in a cluster, a publish to a stream waits for a leader
-// without a time limit.
-func (b *Broker) unbounded(q *exchange.Queue) bool {
-	return b.solo == nil && q.Value.(*Queue).IsStream()
-}
+// MayNeverConfirm reports whether a publish to q may go unanswered: in a cluster, a publish to a stream waits for a
+// leader without a time limit.
+func (q *Queue) MayNeverConfirm() bool { return q.vhost.broker.solo == nil && q.IsStream() }
 
-// streamWait returns the context for a request that waits for the confirms of streams. It ends after streamPatience, or
-// with GiveUp.
-func (b *Broker) streamWait() (context.Context, context.CancelFunc) {
+// StreamContext returns the context for a request that waits for the confirms of streams. It ends after streamPatience,
+// or with GiveUp.
+func (b *Broker) StreamContext() (context.Context, context.CancelFunc) {
 	s := b.shared
 	s.mu.Lock()
 	if s.waits == nil {

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -98,34 +97,4 @@ func TestPublishToStreamWithoutLeader(t *testing.T) {
 			}
 		}
 	})
-}
-
-// A move or a copy into a stream without a leader stops. The messages stay, and the cursor is before them.
-func TestTransferToStreamWithoutLeader(t *testing.T) {
-	for _, stay := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			a := leaderless(t)
-			q, _, err := a.VHost.DeclareQueue(QueueSpec{Name: "q"}, nil, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for range 3 {
-				if _, err := a.Publish("", "q", new(amqp.Properties), nil, "test"); err != nil {
-					t.Fatal(err)
-				}
-			}
-			c, err := NewCursor(q, 1)
-			if err != nil {
-				t.Fatal(err)
-			}
-			o, end, err := a.Transfer(t.Context(), q, &Transfer{To: Destination{Queue: "s"}, Copy: stay}, c)
-			if err != nil || end || o.Moved != 0 || !strings.HasPrefix(o.Why, "3 messages not confirmed") {
-				t.Errorf("copy %v: %+v, end %v, %v", stay, o, end, err)
-			}
-			o, _, err = a.Transfer(t.Context(), q, &Transfer{To: Destination{Queue: "s"}, Dry: true}, c)
-			if err != nil || o.Found != 3 {
-				t.Errorf("copy %v: the rest is %+v, %v", stay, o, err)
-			}
-		})
-	}
 }

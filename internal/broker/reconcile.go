@@ -264,7 +264,7 @@ func (b *Broker) owner(vhost, name string, held bool) *Queue {
 		return heldBy(x)
 	}
 	if t, ok := v.Table().Queue(name); !held && ok {
-		return t.Value.(*Queue)
+		return QueueOf(t)
 	}
 	return nil
 }

@@ -148,7 +148,7 @@ func (r *Review) sameExchange(d *draft, s *exchange.Spec) {
 
 func (r *Review) sameQueue(d *draft, s *QueueSpec) {
 	if q, ok := d.v.Table().Queue(s.Name); ok {
-		old := q.Value.(*Queue)
+		old := QueueOf(q)
 		cfg := old.Config()
 		if _, has := s.Args.Lookup("x-queue-type"); !has && d.v.defaultType(d.rules) != "" {
 			s.Args = old.sameType(s.Args) // the type may come from the default

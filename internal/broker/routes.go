@@ -55,7 +55,7 @@ func (b *Broker) watchOutage() {
 	for began := time.Now(); !b.KnowsRoutes(); {
 		hopeless := time.Since(began) >= askPatience || code(b.opt.Cluster.Ready()) != 0
 		if hopeless && !o.overdue.Swap(true) {
-			b.Alarms.retry()
+			b.Alarms.Notify()
 		}
 		select {
 		case <-b.shared.stopped:
@@ -71,7 +71,7 @@ func (b *Broker) watchOutage() {
 	for _, post := range letters {
 		post()
 	}
-	b.Alarms.retry()
+	b.Alarms.Notify()
 }
 
 // AwaitRoutes waits until KnowsRoutes is true. It returns ErrRoutesUnknown after some seconds, at once if the outage is
@@ -81,7 +81,7 @@ func (b *Broker) AwaitRoutes() error {
 		return nil
 	}
 	b.noticeOutage(nil)
-	ctx, stop := b.streamWait()
+	ctx, stop := b.StreamContext()
 	defer stop()
 	for !b.outage.overdue.Load() && ctx.Err() == nil {
 		select {

@@ -25,18 +25,10 @@ func TestNoRoutingWithoutLease(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.Publish("", "source", new(amqp.Properties), nil, "test")
-		cursor, err := NewCursor(source, 1)
-		if err != nil {
-			t.Fatal(err)
-		}
 		u.off.Store(true)
 
 		if _, err := a.Publish("", "new", new(amqp.Properties), nil, "test"); err != ErrRoutesUnknown {
 			t.Errorf("publish: %v", err)
-		}
-		copied := &Transfer{To: Destination{Exchange: new("amq.fanout")}, Copy: true}
-		if o, _, err := a.Transfer(t.Context(), source, copied, cursor); err == nil && o.Why == "" {
-			t.Errorf("copy: %+v", o)
 		}
 		m := amqp.Compose("", "new", new(amqp.Properties), nil)
 		arrived := func(ok bool) {

@@ -229,7 +229,7 @@ func TestDeclareAndDeleteTogether(t *testing.T) {
 	workers.Wait()
 	ids := map[uint32]string{}
 	for x := range v.Table().Queues() {
-		q := x.Value.(*Queue)
+		q := QueueOf(x)
 		if other, taken := ids[x.ID]; taken {
 			t.Errorf("%s and %s share the number %d", x.Name, other, x.ID)
 		}
@@ -241,56 +241,5 @@ func TestDeclareAndDeleteTogether(t *testing.T) {
 	}
 	for b := range v.Table().Bindings() {
 		t.Errorf("%+v is left", b)
-	}
-}
-
-func TestAlarms(t *testing.T) {
-	var a Alarms
-	var told []string
-	a.Watch(func(reason string) { told = append(told, reason) })
-	reason, changed := a.Reason()
-	if reason != "" || a.Blocked() {
-		t.Errorf("blocked by %q from the start", reason)
-	}
-	a.SetMemory(true)
-	<-changed
-	a.SetMemory(true) // no change
-	_, changed = a.Reason()
-	a.SetDisk(true)
-	<-changed
-	a.SetMemory(false)
-	a.SetDisk(false)
-	want := []string{"low on memory", "low on memory & disk", "low on disk", ""}
-	if !slices.Equal(told, want) || a.Blocked() {
-		t.Errorf("told %q, want %q", told, want)
-	}
-}
-
-// A new limit has been heeded when it is set, whoever looks at the same time.
-func TestLimitsMeanwhile(t *testing.T) {
-	var a Alarms
-	a.CheckDisk(1000, "", false)
-	stop, stopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(stopped)
-		for {
-			select {
-			case <-stop:
-				return
-			default:
-				a.CheckDisk(1000, "", false)
-			}
-		}
-	}()
-	defer func() {
-		close(stop)
-		<-stopped
-	}()
-	for i := range 20_000 {
-		limit := int64(1 + 1000*(i%2))
-		a.SetDiskLimit(Limit{Absolute: limit})
-		if a.Blocked() != (limit > 1000) {
-			t.Fatalf("with 1000 bytes free and a limit of %d: blocked %v", limit, a.Blocked())
-		}
 	}
 }

@@ -4,32 +4,57 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/queue"
 )
 
-// This file describes order by key, deduplication and the queues of exchanges for operators.
+// This file describes queues for operators.
+
+// resolved returns the values in force for q.
+func (q *Queue) resolved() args.Resolved { return args.Resolve(q.Config(), q.Effective().Definition) }
+
+// DeadLetters returns the present dead-letter exchange of q and the routing key; "" means that messages keep their own.
+// ok is false if there is no dead-letter exchange.
+func (q *Queue) DeadLetters() (exchange, key string, ok bool) {
+	return q.resolved().DeadLetterTarget()
+}
+
+// DeadLettersReturns reports whether q has a delivery limit, and a dead-letter exchange for the messages that reach it.
+func (q *Queue) DeadLettersReturns() bool {
+	set := q.resolved().Settings()
+	return set.DeliveryLimit >= 0 && set.DeadLetter
+}
+
+// segmentBytes is RabbitMQ's default size of a stream's segments.
+const segmentBytes = 500_000_000
+
+// Segments returns the number of segments that the retained messages of a stream would fill, at least 1. A stream has
+// no files of its own; the figure is for tools that estimate its size from RabbitMQ's.
+func (q *Queue) Segments(st *queue.Stats) int64 {
+	size := q.resolved().Settings().SegmentBytes
+	if size <= 0 {
+		size = segmentBytes
+	}
+	return 1 + max(0, st.Stream.Bytes-1)/size
+}
 
 // Grouping returns the settings for order by key that are in force. ok is false if the messages of q have no keys.
 func (q *Queue) Grouping() (g queue.Grouping, ok bool) {
-	g = sourcesOf(q.Config(), q.Effective().Definition).groupingOf(q.Config())
+	g = q.resolved().Grouping()
 	return g, g != queue.Grouping{}
 }
 
 // Deduplicates reports whether q checks the header x-deduplication-header.
 func (q *Queue) Deduplicates() bool {
-	return deduplication(q.Config().Args, q.Effective().Definition) != queue.Deduplication{}
+	return q.resolved().Deduplication() != queue.Deduplication{}
 }
 
 // KeepsAcked reports whether q keeps acknowledged messages, see queue.Settings.KeepAcked.
-func (q *Queue) KeepsAcked() bool {
-	cfg := q.Config()
-	return cfg.Type != queue.Stream && cfg.Subscribed == nil &&
-		sourcesOf(cfg, q.Effective().Definition).value("keep-acked") != nil
-}
+func (q *Queue) KeepsAcked() bool { return q.resolved().KeepsAcked() }
 
 // SelectorText returns the selector of a subscription as it was declared; "" if there is none.
 func (q *Queue) SelectorText() string {
-	v, _ := q.Config().Args.Lookup(selectorArg)
+	v, _ := q.Config().Args.Lookup(args.Selector)
 	text, _ := v.(string)
 	return text
 }

@@ -119,7 +119,7 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 		}
 	}
 	for target := range t.Queues() {
-		q := target.Value.(*Queue)
+		q := QueueOf(target)
 		item := queueItem{vhost: name, number: q.number, spec: specOf(q.Config())}
 		item.spec.Used = q.used.Load()
 		switch o := q.owner.(type) {

@@ -133,7 +133,7 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 	var gone []string
 	for q := range old.Queues() {
 		if !q.Durable {
-			env.forget(q.Value.(*Queue))
+			env.forget(QueueOf(q))
 			next, removed, _ = next.RemoveQueue(q.Name)
 			unbound, v.ids = append(unbound, removed...), append(v.ids, q.ID)
 		}

@@ -60,7 +60,7 @@ func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found
 		m.SetTrace(id)
 		s := routedTo(trace.Published, string(m.Exchange()), string(m.RoutingKey()), found)
 		who.Tap().sign(&s)
-		v.record(id, m, s)
+		v.RecordStep(id, m, s)
 		return
 	}
 }
@@ -69,7 +69,7 @@ func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found
 func routedTo(what trace.What, x, key string, found []*exchange.Queue) trace.Step {
 	s := trace.Step{What: what, Exchange: x, Key: key}
 	for _, q := range found {
-		switch h := q.Value.(*Queue).held; {
+		switch h := QueueOf(q).held; {
 		case h == nil:
 			s.Queues = append(s.Queues, q.Name)
 		case h.spec.Delays():
@@ -87,8 +87,8 @@ func (t Tap) sign(s *trace.Step) {
 	s.Connection, s.Client, s.Channel, s.User = t.Connection, t.Client, int(t.Channel), t.User
 }
 
-// record records a step of the message called id, unless its trace has been deleted.
-func (v *VHost) record(id string, m *amqp.Message, s trace.Step) {
+// RecordStep records a step of the message called id, unless its trace has been deleted.
+func (v *VHost) RecordStep(id string, m *amqp.Message, s trace.Step) {
 	if t := v.rules.Load().traces.Of(id); t != nil {
 		s.Node = v.broker.opt.Node
 		v.recorder.Record(t, id, m, s)
@@ -99,7 +99,7 @@ func (v *VHost) record(id string, m *amqp.Message, s trace.Step) {
 func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
 	name := q.Config().Name
 	if m != nil {
-		v.record(m.Trace(), m, trace.Step{What: what, Queue: name})
+		v.RecordStep(m.Trace(), m, trace.Step{What: what, Queue: name})
 	} else if v.Table().Value() != nil {
 		v.recorder.Emptied(name, v.broker.opt.Node, what)
 	}
@@ -108,7 +108,7 @@ func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
 // TraceStep implements queue.Owner. Of the steps in an exchange's queue only the end of a duplicate is recorded.
 func (o gateOwner) TraceStep(_ *queue.Queue, m *amqp.Message, what trace.What) {
 	if what == trace.Duplicate {
-		o.vhost.record(m.Trace(), m, trace.Step{What: what, Exchange: o.exchange, Key: string(m.RoutingKey())})
+		o.vhost.RecordStep(m.Trace(), m, trace.Step{What: what, Exchange: o.exchange, Key: string(m.RoutingKey())})
 	}
 }
 
@@ -129,6 +129,6 @@ func (v *VHost) Seen(who Tapped, d *queue.Delivery, consumer string, noAck bool)
 			What: trace.Delivered, Queue: name, Consumer: consumer, NoAck: noAck, Redelivered: d.Redelivered,
 		}
 		who.Tap().sign(&s)
-		v.record(id, d.Message, s)
+		v.RecordStep(id, d.Message, s)
 	}
 }

@@ -12,16 +12,9 @@ type patience struct {
 	shortest atomic.Int64 // shortest consumer timeout that any queue has had from an argument or a policy; 0: none
 }
 
-// consumerTimeout returns the time for acknowledging deliveries that an argument or a policy of q sets; 0 means no
-// limit. As in RabbitMQ the argument may have any integer value.
-func (q *Queue) consumerTimeout() (t time.Duration, ok bool) {
-	ms, ok := sourcesOf(q.Config(), q.Effective().Definition).number("consumer-timeout")
-	return millis(max(ms, 0)), ok
-}
-
 // learn updates the shortest timeout with that of q.
 func (p *patience) learn(q *Queue) {
-	t, ok := q.consumerTimeout()
+	t, ok := q.resolved().ConsumerTimeout()
 	t = max(t, 1) // 0 means no limit, but still is a value of the queue's own
 	for ok {
 		if old := p.shortest.Load(); old != 0 && old <= int64(t) || p.shortest.CompareAndSwap(old, int64(t)) {
@@ -40,8 +33,8 @@ func (v *VHost) OwnConsumerTimeouts() (least time.Duration, ok bool) {
 // ConsumerTimeout returns the time for acknowledging deliveries from q; 0 means no limit. otherwise is the default for
 // queues without their own.
 func (v *VHost) ConsumerTimeout(q *queue.Queue, otherwise time.Duration) time.Duration {
-	if t, ok := v.Table().Queue(q.Config().Name); ok && t.Value.(*Queue).Queue == q {
-		if own, ok := t.Value.(*Queue).consumerTimeout(); ok {
+	if listed := v.listed(q); listed != nil {
+		if own, ok := listed.resolved().ConsumerTimeout(); ok {
 			return own
 		}
 	}

@@ -35,7 +35,7 @@ type Tapped interface{ Tap() Tap }
 func (v *VHost) TraceIn(who Tap, m *amqp.Message, msg *exchange.Msg, found []*exchange.Queue) {
 	queues := amqp.Array{}
 	for _, q := range found {
-		if q.Value.(*Queue).held == nil {
+		if QueueOf(q).held == nil {
 			queues = append(queues, q.Name)
 		}
 	}

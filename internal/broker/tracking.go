@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/queue"
 )
@@ -11,12 +12,9 @@ import (
 // Tracker returns on whose behalf the stream q keeps the offsets and publishing ids of the user. A user who may
 // configure the stream could delete it with all its marks, and so is trusted with the shared ones.
 func (a Access) Tracker(q *Queue) queue.Tracker {
-	shares := sharesTracking(q.Effective().Definition) || a.MayConfigure(auth.Queue, q.Config().Name) == nil
+	shares := args.SharesTracking(q.Effective().Definition) || a.MayConfigure(auth.Queue, q.Config().Name) == nil
 	return queue.Tracker{User: queue.TrackingOwner(a.User.UserName), Shares: shares}
 }
-
-// sharesTracking reports whether the effective policy of a stream trusts all users with the shared marks.
-func sharesTracking(rules map[string]any) bool { return rules["shared-tracking"] == true }
 
 // nodeResources implements queue.Resources.
 type nodeResources struct{ b *Broker }

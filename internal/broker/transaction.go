@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
@@ -143,7 +144,7 @@ func (s *Sender) sendTransactional(p *Publishing) {
 		m, a.m = queue.NewDecision(s.access.sign(d)), returnable(p.Message, d)
 	}
 	s.made = append(s.made, m)
-	s.Add(p.Queues[0].Value.(*Queue).Queue, queue.PublishNeeded(m, a, p.Number))
+	s.Add(QueueOf(p.Queues[0]).Queue, queue.PublishNeeded(m, a, p.Number))
 }
 
 // OwnerName returns the owner of the transactions that the user begins.
@@ -262,21 +263,17 @@ func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, 
 // decideEach decides transactions in q, and returns the number of its decisions that hold. Another decision may have
 // come first. Without an error none of the transactions is undecided any more.
 func (q *Queue) decideEach(ctx context.Context, list []queue.Transaction, commit bool) (n int, err error) {
-	items := make([]parcel, len(list))
-	d := &reasonedDispatch{newDispatch(items), make([]queue.Refusal, len(items))}
+	batch := dispatch.New(len(list))
 	for i, t := range list {
 		m := queue.NewDecision(queue.Decision{TransactionName: t.TransactionName, Commit: commit})
 		defer m.Release(1)
-		d.addEvent(q.Queue, i, queue.PublishNeeded(m, d, uint64(i)))
+		batch.Add(q.Queue, i, queue.PublishNeeded(m, batch.WithReasons(), uint64(i)))
 	}
-	d.run(ctx)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for i, p := range items {
+	for _, r := range batch.Run(ctx) {
 		switch {
-		case p.unconfirmed || p.refused && d.reasons[i] == 0:
+		case r.Unconfirmed || r.Refused && r.Reason == 0:
 			err = amqp.Errorf(amqp.ResourceError, "not all decisions were confirmed; repeat the request")
-		case !p.refused:
+		case !r.Refused:
 			n++
 		}
 	}
@@ -335,7 +332,7 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	defer routers.Put(r)
 	for _, to := range r.Route(t, x, &msg, nil) {
 		if !to.Stream && !to.Subscription { // a stream has no dead letters, and a subscription takes no messages
-			list = append(list, to.Value.(*Queue).Queue)
+			list = append(list, QueueOf(to).Queue)
 		}
 	}
 	return list

@@ -32,7 +32,7 @@ func (s provenance) undelivered() *undelivered {
 			q = heldBy(x)
 		}
 	} else if listed, ok := t.Queue(s.queue.Config().Name); ok {
-		q = listed.Value.(*Queue)
+		q = QueueOf(listed)
 	}
 	if q == nil {
 		return &s.vhost.undelivered

@@ -68,6 +68,9 @@ func (p *observed[T]) Store(to *T) {
 	p.tell()
 }
 
+// Broker returns the broker that has v.
+func (v *VHost) Broker() *Broker { return v.broker }
+
 // Table returns the current version of the vhost's exchanges, bindings and queues.
 func (v *VHost) Table() *exchange.Table { return v.table.Load() }
 
@@ -95,6 +98,23 @@ type Queue struct {
 	Publishers   atomic.Int32 // of the stream protocol, on this node
 	letterFailed atomic.Bool  // it could not store the last dead letter or delayed message
 }
+
+// QueueOf returns the queue behind an entry of a vhost's routing table.
+func QueueOf(entry *exchange.Queue) *Queue { return entry.Value.(*Queue) }
+
+// listed returns the Queue of q while q is in the vhost's table, else nil.
+func (v *VHost) listed(q *queue.Queue) *Queue {
+	if entry, ok := v.Table().Queue(q.Config().Name); ok && QueueOf(entry).Queue == q {
+		return QueueOf(entry)
+	}
+	return nil
+}
+
+// VHost returns the vhost of q.
+func (q *Queue) VHost() *VHost { return q.vhost }
+
+// IsStream reports whether q is a stream. Streams can be browsed and copied from on any node.
+func (q *Queue) IsStream() bool { return q.Config().Type == queue.Stream }
 
 // Connection returns the name of the connection that owns an exclusive queue, on any node, and the client's address.
 // For other queues the name is "".
@@ -146,7 +166,7 @@ func (v *VHost) Queue(name string, o Owner) (*Queue, error) {
 	if !ok {
 		return nil, v.errNoQueue(name)
 	}
-	q := t.Value.(*Queue)
+	q := QueueOf(t)
 	if q.owner != nil && q.owner != o {
 		return nil, q.errLocked()
 	}

@@ -152,7 +152,7 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 // end deletes the queues of a deleted vhost.
 func (v *VHost) end(env changeEnv) {
 	for q := range v.Table().Queues() {
-		q := q.Value.(*Queue)
+		q := QueueOf(q)
 		q.Remove()
 		v.tellQueueGone(q.Config(), consequence(env.by))
 	}

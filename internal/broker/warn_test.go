@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/lograte"
 	"github.com/warrenmq/warren/internal/store"
@@ -91,7 +92,7 @@ func TestSelectorIsGivenUp(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				v, log := loggingVHost(t)
-				subscription := QueueSpec{Name: "sub", Args: costly.With(subscribeArg, "s")}
+				subscription := QueueSpec{Name: "sub", Args: costly.With(args.Subscribe, "s")}
 				for _, s := range []QueueSpec{{Name: "q"}, stream, subscription} {
 					_, _, err := v.DeclareQueue(s, nil, nil)
 					must(t, err)

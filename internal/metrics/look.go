@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/stats/process"
 	"github.com/warrenmq/warren/internal/store"
@@ -18,7 +19,7 @@ type look struct {
 	types     [queue.Types]stats.Snapshot
 	missed    broker.Missed
 	plain     broker.Plain
-	resources broker.Resources
+	resources alarm.Resources
 	process   process.Usage
 	log       store.Stats
 	syncs     uint64

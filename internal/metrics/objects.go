@@ -146,7 +146,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 		m.types = []queue.Type{}
 		for _, v := range h.vhosts(in) {
 			for t := range v.Table().Queues() {
-				q := t.Value.(*broker.Queue)
+				q := broker.QueueOf(t)
 				st := q.Look()
 				m.read = m.read || st.Consumers > 0 && q.IsStream()
 				if st.Away {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/term"
@@ -79,7 +80,7 @@ func (r *request) peek(q *broker.Queue) error {
 	if err != nil {
 		return err
 	}
-	t, err := r.access().Peek(r.Context(), q, position)
+	t, err := inspect.Peek(r.Context(), r.access(), q, position)
 	switch {
 	case err != nil:
 		return err
@@ -112,9 +113,9 @@ func (r *request) browse(q *broker.Queue) error {
 		return err
 	}
 	whole := *c
-	id, one := broker.ID{}, r.URL.Query().Get("id")
+	id, one := inspect.ID{}, r.URL.Query().Get("id")
 	if one != "" {
-		id, err = broker.ParseID(one)
+		id, err = inspect.ParseID(one)
 		if err != nil {
 			return badRequest("%v", err)
 		}
@@ -122,7 +123,7 @@ func (r *request) browse(q *broker.Queue) error {
 	}
 	ctx, done := r.whileWanted()
 	defer done()
-	list, end, err := r.access().Browse(ctx, q, c, filter, int(count), r.messageBytesMax())
+	list, end, err := inspect.Browse(ctx, r.access(), q, c, filter, int(count), r.messageBytesMax())
 	if err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func (r *request) browse(q *broker.Queue) error {
 }
 
 // cursor returns the start: the position or range in the query, or the end of a previous answer.
-func (r *request) cursor(q *broker.Queue) (*broker.Cursor, error) {
+func (r *request) cursor(q *broker.Queue) (*inspect.Cursor, error) {
 	position, err := r.number("position", 1, 1, math.MaxInt32)
 	if err != nil {
 		return nil, err
@@ -180,36 +181,36 @@ type startingPoint struct {
 	position    int    // from 1
 }
 
-func (r *request) cursorAt(q *broker.Queue, s startingPoint) (*broker.Cursor, error) {
+func (r *request) cursorAt(q *broker.Queue, s startingPoint) (*inspect.Cursor, error) {
 	if err := r.access().MayBrowse(q); err != nil { // before the search for a time reads the stream
 		return nil, err
 	}
 	switch {
 	case s.next != "":
-		c, err := broker.ParseCursor(s.next)
+		c, err := inspect.ParseCursor(s.next)
 		if err != nil {
 			return nil, badRequest("%v", err)
 		}
 		return c, nil
 	case s.from == "" && s.until == "":
-		return broker.NewCursor(q, s.position)
+		return inspect.NewCursor(q, s.position)
 	case !q.IsStream():
 		return nil, badRequest("from and until are for streams, and %s is none", q.Config())
 	case s.position != 1:
 		return nil, badRequest("position excludes from and until")
 	}
 	now := clock.Now()
-	from, errFrom := broker.ParseBound(s.from, now)
-	until, errUntil := broker.ParseBound(s.until, now)
+	from, errFrom := inspect.ParseBound(s.from, now)
+	until, errUntil := inspect.ParseBound(s.until, now)
 	if err := cmp.Or(errFrom, errUntil); err != nil {
 		return nil, badRequest("%v", err)
 	}
-	return broker.Range{From: from, Until: until}.Cursor(q)
+	return inspect.Range{From: from, Until: until}.Cursor(q)
 }
 
 // putRanges writes the offsets of a stream that were left before a request, and those that are left after it.
-func putRanges(e *view.Encoder, before, after *broker.Cursor) {
-	put := func(name string, c *broker.Cursor) {
+func putRanges(e *view.Encoder, before, after *inspect.Cursor) {
+	put := func(name string, c *inspect.Cursor) {
 		if from, until, ok := c.Offsets(); !ok {
 			e.Null(name)
 		} else if e.Object(name) {
@@ -223,7 +224,7 @@ func putRanges(e *view.Encoder, before, after *broker.Cursor) {
 }
 
 // putNext writes the value for requesting the next messages, null if there are none.
-func putNext(e *view.Encoder, c *broker.Cursor, end bool) {
+func putNext(e *view.Encoder, c *inspect.Cursor, end bool) {
 	if end {
 		e.Null("next")
 		return
@@ -233,14 +234,14 @@ func putNext(e *view.Encoder, c *broker.Cursor, end bool) {
 }
 
 // filter parses the selector in the query, and the filter, which is JSON.
-func (r *request) filter() (*broker.Filter, error) {
+func (r *request) filter() (*inspect.Filter, error) {
 	sel, err := parseSelector(r.URL.Query().Get("selector"))
 	if err != nil {
 		return nil, err
 	}
 	text := r.URL.Query().Get("filter")
 	if text == "" {
-		return &broker.Filter{Selector: sel}, nil
+		return &inspect.Filter{Selector: sel}, nil
 	}
 	v, err := term.Parse([]byte(text))
 	if err != nil {
@@ -253,9 +254,9 @@ func (r *request) filter() (*broker.Filter, error) {
 }
 
 // filter parses the member called filter.
-func (b *body) filter() (f broker.Filter) {
+func (b *body) filter() (f inspect.Filter) {
 	in := b.object("filter", "routing_key", "headers", "queue", "reason")
-	f = broker.Filter{
+	f = inspect.Filter{
 		Key:    in.short("routing key", in.string("routing_key", "")),
 		Queue:  in.string("queue", ""),
 		Reason: queue.Reason(in.string("reason", "")),
@@ -290,7 +291,7 @@ func (r *request) deadLetters(q *broker.Queue) error {
 	}
 	ctx, done := r.whileWanted()
 	defer done()
-	list, others, end, err := r.access().Deaths(ctx, q, c, filter)
+	list, others, end, err := inspect.CountDeaths(ctx, r.access(), q, c, filter)
 	if err != nil {
 		return err
 	}

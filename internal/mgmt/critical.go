@@ -40,7 +40,7 @@ func (r *request) without(
 	for _, v := range vhosts {
 		all := v.Unlisted()
 		for x := range v.Table().Queues() {
-			all = append(all, x.Value.(*broker.Queue))
+			all = append(all, broker.QueueOf(x))
 		}
 		for _, q := range all {
 			if q.MirroredAs().Replicated() != t.Replicated() || names != nil && !names.Match(q.Config().Name) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
@@ -232,12 +233,12 @@ func (r *request) checkAlive() error {
 	if _, err := a.Publish("", aliveQueue, &amqp.Properties{}, []byte(body), r.peer()); err != nil {
 		return err
 	}
-	taken, err := a.Take(q, 1, 1, r.peer())
+	taken, err := inspect.Take(a, q, 1, 1, r.peer())
 	if err != nil {
 		return err
 	}
 	defer taken.Close()
-	taken.Settle(broker.Acked)
+	taken.Settle(inspect.Acked)
 	// Another test may have taken this message, but then its own would have been here.
 	if len(taken.Messages) == 0 {
 		return r.unhealthy("a message did not arrive", nil)

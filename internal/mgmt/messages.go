@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
@@ -110,9 +111,9 @@ func (b *body) between(name string, most int64) int64 {
 	return n
 }
 
-var fates = map[string]broker.Fate{
-	"ack_requeue_false": broker.Acked, "ack_requeue_true": broker.Requeued,
-	"reject_requeue_false": broker.Rejected, "reject_requeue_true": broker.Requeued,
+var fates = map[string]inspect.Fate{
+	"ack_requeue_false": inspect.Acked, "ack_requeue_true": inspect.Requeued,
+	"reject_requeue_false": inspect.Rejected, "reject_requeue_true": inspect.Requeued,
 }
 
 // get returns the first messages of a queue, and settles them as specified by ackmode. If the answer cannot be
@@ -144,7 +145,7 @@ func (r *request) get() error {
 	if count < 0 {
 		count = math.MaxInt32 // all, as in RabbitMQ
 	}
-	taken, err := r.access().Take(q, int(min(count, math.MaxInt32)), r.messageBytesMax(), r.peer())
+	taken, err := inspect.Take(r.access(), q, int(min(count, math.MaxInt32)), r.messageBytesMax(), r.peer())
 	if e, ok := err.(*amqp.Error); ok && e.Code == amqp.NotImplemented {
 		return badRequest("%d %s", e.Code, e.Text)
 	}
@@ -152,14 +153,14 @@ func (r *request) get() error {
 		return err
 	}
 	defer taken.Close()
-	if fate == broker.Requeued { // consumers need not wait for this client
+	if fate == inspect.Requeued { // consumers need not wait for this client
 		taken.Settle(fate)
 	}
-	err = list(r, view.Source[broker.Fetched]{Items: taken.Messages, Put: func(e *view.Encoder, t broker.Fetched) {
+	err = list(r, view.Source[inspect.Fetched]{Items: taken.Messages, Put: func(e *view.Encoder, t inspect.Fetched) {
 		putMessage(e, t, encoding == "base64", cut)
 	}})
 	// The client sees the end of the answer only after this function has returned, and so after the settlement.
-	if err == nil && fate != broker.Requeued && r.sent() {
+	if err == nil && fate != inspect.Requeued && r.sent() {
 		taken.Settle(fate)
 	}
 	return err
@@ -170,7 +171,7 @@ func (r *request) sent() bool {
 	return http.NewResponseController(r.out).Flush() == nil && r.Context().Err() == nil
 }
 
-func putMessage(e *view.Encoder, t broker.Fetched, encode bool, cut int64) {
+func putMessage(e *view.Encoder, t inspect.Fetched, encode bool, cut int64) {
 	m := t.Message
 	e.Int("payload_bytes", int64(m.Size))
 	e.Bool("redelivered", t.Redelivered)

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -146,7 +146,7 @@ func (r *request) unlessStopped(do func() error) error {
 }
 
 // limit parses {"relative": 0.4} or {"absolute": "2GB"}.
-func (r *request) limit() (l broker.Limit, err error) {
+func (r *request) limit() (l alarm.Limit, err error) {
 	b, err := r.body(maxBody)
 	if err != nil {
 		return l, err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
@@ -145,7 +146,7 @@ func (r *request) purgeHere(ctx context.Context, q *broker.Queue, next string) (
 		return purgeStep{}, err
 	}
 	start := *c
-	n, end, err := r.access().Purge(ctx, q, c, &broker.Filter{Selector: sel})
+	n, end, err := inspect.Purge(ctx, r.access(), q, c, &inspect.Filter{Selector: sel})
 	switch {
 	case end:
 		return purgeStep{n, ""}, nil

@@ -25,7 +25,7 @@ func (r *request) queues() error {
 	all := make([]*broker.Queue, 0, n)
 	for _, v := range vhosts {
 		for q := range v.Table().Queues() {
-			all = append(all, q.Value.(*broker.Queue))
+			all = append(all, broker.QueueOf(q))
 		}
 	}
 	return r.listQueues(all)
@@ -328,7 +328,7 @@ func (r *request) queue() (*broker.Queue, error) {
 	if !ok {
 		return nil, errNotFound
 	}
-	return q.Value.(*broker.Queue), nil
+	return broker.QueueOf(q), nil
 }
 
 func (r *request) oneQueue() error {

@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue"
@@ -106,7 +107,7 @@ func (b *body) target(name string) (to queue.Target) {
 		to.Offset = v
 	case string:
 		var err error
-		to, err = broker.ParseTarget(v, clock.Now())
+		to, err = inspect.ParseTarget(v, clock.Now())
 		if err != nil {
 			b.fail("%s: %v", name, err)
 		}

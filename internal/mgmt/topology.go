@@ -61,13 +61,13 @@ func (r *request) topology() error {
 }
 
 func deadLetters(q *exchange.Queue) (x, key string, ok bool) {
-	return q.Value.(*broker.Queue).DeadLetters()
+	return broker.QueueOf(q).DeadLetters()
 }
 
 // subscribed returns a lead to each subscription from its stream.
 func subscribed(t *exchange.Table) (out []graph.Lead) {
 	for to := range t.Queues() {
-		if q := to.Value.(*broker.Queue); to.Subscription {
+		if q := broker.QueueOf(to); to.Subscription {
 			out = append(out, graph.Lead{By: graph.Subscribed, Key: q.SelectorText(),
 				From: graph.Object{Kind: graph.Queue, Name: q.Config().Subscribed.Stream},
 				To:   graph.Object{Kind: graph.Queue, Name: to.Name}})

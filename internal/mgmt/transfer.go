@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/queue"
 )
@@ -45,7 +46,7 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 		whole := *c
 		ctx, done := r.whileWanted()
 		defer done()
-		o, end, err := r.access().Transfer(ctx, q, t, c)
+		o, end, err := t.Run(ctx, r.access(), q, c)
 		if err != nil {
 			return err
 		}
@@ -75,7 +76,7 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 }
 
 // putCopied describes the messages that were copied from a stream.
-func putCopied(e *view.Encoder, o *broker.Outcome) {
+func putCopied(e *view.Encoder, o *inspect.Outcome) {
 	e.Int("bytes", o.Bytes)
 	if o.Moved > 0 {
 		e.Int("first_offset", int64(o.First.Offset))
@@ -94,10 +95,10 @@ func (b *body) bound(name string) string {
 }
 
 // transfer parses the messages to move and their destination.
-func (b *body) transfer() *broker.Transfer {
+func (b *body) transfer() *inspect.Transfer {
 	b.only("messages", "filter", "selector", "count", "from", "until", "to", "forget_deaths",
 		"properties", "payload", "payload_encoding", "dry_run", "next")
-	t := &broker.Transfer{Filter: b.filter(), To: b.destination(), Dry: b.bool("dry_run", false)}
+	t := &inspect.Transfer{Filter: b.filter(), To: b.destination(), Dry: b.bool("dry_run", false)}
 	t.Fresh = b.bool("forget_deaths", t.To.Back != 0)
 	t.IDs = b.ids()
 	if t.IDs != nil && b.members["filter"] != nil {
@@ -112,7 +113,7 @@ func (b *body) transfer() *broker.Transfer {
 		if len(t.IDs) != 1 {
 			b.fail("payload and properties are for one message")
 		}
-		t.Edit = &broker.Edit{Properties: b.properties(), Body: b.payload()}
+		t.Edit = &inspect.Edit{Properties: b.properties(), Body: b.payload()}
 	}
 	return t
 }
@@ -135,7 +136,7 @@ func (b *body) payload() []byte {
 }
 
 // ids parses the list of messages, and sorts it by place. It returns nil if there is no list.
-func (b *body) ids() (ids []broker.ID) {
+func (b *body) ids() (ids []inspect.ID) {
 	list, ok := b.members["messages"].([]any)
 	if !ok {
 		if b.members["messages"] != nil {
@@ -143,21 +144,21 @@ func (b *body) ids() (ids []broker.ID) {
 		}
 		return nil
 	}
-	ids = []broker.ID{}
+	ids = []inspect.ID{}
 	for _, v := range list {
 		s, _ := v.(string)
-		id, err := broker.ParseID(s)
+		id, err := inspect.ParseID(s)
 		if err != nil {
 			b.fail("%v", err)
 		}
 		ids = append(ids, id)
 	}
-	slices.SortFunc(ids, func(x, y broker.ID) int { return x.Place.Compare(y.Place) })
+	slices.SortFunc(ids, func(x, y inspect.ID) int { return x.Place.Compare(y.Place) })
 	return slices.Compact(ids)
 }
 
 // destination parses the destination of messages.
-func (b *body) destination() (to broker.Destination) {
+func (b *body) destination() (to inspect.Destination) {
 	in := b.object("to", "queue", "exchange", "origin", "routing_key")
 	named := 0
 	for _, name := range []string{"queue", "exchange", "origin"} {
@@ -182,9 +183,9 @@ func (b *body) destination() (to broker.Destination) {
 	switch origin := in.string("origin", ""); origin {
 	case "":
 	case "queue":
-		to.Back = broker.ToQueue
+		to.Back = inspect.ToQueue
 	case "exchange":
-		to.Back = broker.ToExchange
+		to.Back = inspect.ToExchange
 	default:
 		in.fail("origin is neither queue nor exchange")
 	}

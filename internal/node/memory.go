@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/config"
 )
 
@@ -26,16 +27,16 @@ func (n *Node) setLimits(cfg *config.Config) {
 		CacheBytes: cfg.CacheBytes})
 	a := &n.broker.Alarms
 	a.SetTotalMemory(total)
-	memory := broker.Limit{Relative: cfg.MemoryHighWatermark}
+	memory := alarm.Limit{Relative: cfg.MemoryHighWatermark}
 	if cfg.MemoryHighWatermarkAbsolute > 0 {
-		memory = broker.Limit{Absolute: cfg.MemoryHighWatermarkAbsolute}
+		memory = alarm.Limit{Absolute: cfg.MemoryHighWatermarkAbsolute}
 	}
 	a.SetPreauthMemory(n.preauth.Memory)
 	a.SetMemoryLimit(memory)
 	n.preauth.SetMemoryLimit(a.Resources().MemoryLimit)
-	disk := broker.Limit{Absolute: cfg.DiskFreeLimit}
+	disk := alarm.Limit{Absolute: cfg.DiskFreeLimit}
 	if cfg.DiskFreeLimitRelative > 0 {
-		disk = broker.Limit{Relative: cfg.DiskFreeLimitRelative}
+		disk = alarm.Limit{Relative: cfg.DiskFreeLimitRelative}
 	}
 	a.SetDiskLimit(disk)
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
@@ -74,7 +75,7 @@ type Node struct {
 	api        atomic.Pointer[mgmt.Server] // nil while the application is stopped
 	health     *http.Server                // nil if it has no port
 	healthAddr net.Addr
-	alarms     atomic.Pointer[broker.Alarms] // nil while the application is stopped
+	alarms     atomic.Pointer[alarm.Monitor] // nil while the application is stopped
 
 	disk store.FS // of the message log; nil, except in tests: store.OS
 

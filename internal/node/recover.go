@@ -327,7 +327,7 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 func durableQueues(v *broker.VHost) []*broker.Queue {
 	queues := v.Unlisted()
 	for q := range v.Table().Queues() {
-		queues = append(queues, q.Value.(*broker.Queue))
+		queues = append(queues, broker.QueueOf(q))
 	}
 	return slices.DeleteFunc(queues, func(q *broker.Queue) bool { return !q.Config().Durable })
 }

@@ -154,7 +154,7 @@ func TestStreamWithPublishersIsInUse(t *testing.T) {
 	l.ask(request(wire.Create).Text("s").Count(0))
 	v, _ := n.broker.VHost("/")
 	target, _ := v.Table().Queue("s")
-	q := target.Value.(*broker.Queue)
+	q := broker.QueueOf(target)
 	for id := range uint8(2) {
 		l.ask(request(wire.DeclarePublisher).U8(id).Text("").Text("s"))
 	}

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/warrenmq/warren/internal/definitions/pattern"
 	"github.com/warrenmq/warren/internal/term"
@@ -83,12 +81,10 @@ func text(v any) bool {
 	return ok
 }
 
-// age accepts a positive number with a unit: years, months, days, hours, minutes or seconds.
 func age(v any) bool {
 	s, _ := v.(string)
-	digits := strings.TrimRight(s, "YMDhms")
-	n, err := strconv.ParseUint(digits, 10, 63)
-	return err == nil && n > 0 && len(digits) == len(s)-1
+	_, ok := term.ParseAge(s)
+	return ok
 }
 
 func boolean(v any) bool {

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/budget"
 )
 
@@ -21,7 +22,7 @@ func startWithBudgets(t *testing.T) *host {
 	h := start(t, nil)
 	const tiny = 1e-9
 	h.broker.SetShares(broker.Shares{Definitions: tiny, Connections: tiny, Buffers: tiny})
-	h.broker.Alarms.SetMemoryLimit(broker.Limit{Absolute: 1 << 40})
+	h.broker.Alarms.SetMemoryLimit(alarm.Limit{Absolute: 1 << 40})
 	h.user("other", auth.Permission{Configure: ".*", Write: ".*", Read: ".*"})
 	return h
 }

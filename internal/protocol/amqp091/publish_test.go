@@ -253,7 +253,7 @@ func TestPublishWhileQueueIsDeleted(t *testing.T) {
 	must(t, ch.ExchangeDeclare("careful", "fanout", false, false, false, false, args),
 		ch.QueueBind(q, "", "careful", false, nil), ch.Confirm(false))
 	there, _ := mustVHost(t, h).Table().Queue(q)
-	if _, err := there.Value.(*broker.Queue).Delete(false, true); err != nil {
+	if _, err := broker.QueueOf(there).Delete(false, true); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {

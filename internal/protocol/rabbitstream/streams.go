@@ -20,8 +20,8 @@ import (
 
 // find returns the stream with a name; nil if there is none, or if the queue has another type.
 func (c *conn) find(name string) *broker.Queue {
-	if t, ok := c.vhost.Table().Queue(name); ok && t.Value.(*broker.Queue).IsStream() {
-		return t.Value.(*broker.Queue)
+	if t, ok := c.vhost.Table().Queue(name); ok && broker.QueueOf(t).IsStream() {
+		return broker.QueueOf(t)
 	}
 	return nil
 }

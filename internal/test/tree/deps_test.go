@@ -33,16 +33,16 @@ cmd/mqctl: amqp selector internal/definitions internal/perf internal/migrate int
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
-    internal/auth/httpauth
+    internal/auth/httpauth internal/broker/alarm
 
 internal/protocol/amqp091: $leaves $parts internal/broker internal/transport
 internal/protocol/rabbitstream: $leaves $parts internal/broker internal/transport
     internal/protocol/rabbitstream/wire queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/metrics/health:
-internal/metrics: $leaves $parts internal/broker
+internal/metrics: $leaves $parts internal/broker internal/broker/alarm
 internal/mgmt: $leaves $parts internal/broker queue/stream/chunk internal/mgmt/view internal/mgmt/graph
-    internal/mgmt/ui internal/auth/oauth
+    internal/mgmt/ui internal/auth/oauth internal/broker/alarm internal/broker/inspect
 
 federation: $leaves $parts internal/broker
 shovel: $leaves $parts internal/broker
@@ -53,7 +53,12 @@ internal/mgmt/ui:
 internal/mgmt/socket:
 internal/mgmt/client: internal/mgmt/socket
 
-internal/broker: $leaves $parts
+internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
+    internal/broker/dispatch
+internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
+internal/broker/alarm: amqp
+internal/broker/args: amqp selector queue mirror internal/store internal/term internal/definitions/policy
+internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/logging internal/pulse internal/socket internal/store
     internal/clock internal/budget internal/preauth
 internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv

@@ -1,7 +1,8 @@
-package broker
+package inspect
 
 import (
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -26,18 +27,18 @@ type Fetched struct {
 type Taken struct {
 	Messages []Fetched // valid until Close
 
-	queue *Queue
+	queue *broker.Queue
 	taker *taker
 }
 
 // Take gets up to n messages. If they exceed the number of bytes in most it returns fewer, but at least one. If the
 // queue fails after the first message, Take returns those that it has, and no error. name is the client's name in the
 // firehose. The caller must Close the result.
-func (a Access) Take(q *Queue, n int, most int64, name string) (*Taken, error) {
+func Take(a broker.Access, q *broker.Queue, n int, most int64, name string) (*Taken, error) {
 	if err := a.MayBrowse(q); err != nil {
 		return nil, err
 	}
-	t := &taker{tap: Tap{Connection: name, User: a.User.UserName}, vhost: a.VHost}
+	t := &taker{tap: broker.Tap{Connection: name, User: a.User.UserName}, vhost: a.VHost}
 	var bytes int64
 	for len(t.got) < n && (bytes < most || len(t.got) == 0) {
 		got, err := q.Get(t, false)
@@ -80,8 +81,8 @@ func (t *Taken) Close() {
 
 // A taker implements queue.Session for one call of Take. Get calls Got synchronously, so no lock is necessary.
 type taker struct {
-	tap     Tap
-	vhost   *VHost
+	tap     broker.Tap
+	vhost   *broker.VHost
 	got     []Fetched
 	handles []queue.Handle
 }

@@ -1,4 +1,4 @@
-package broker
+package inspect
 
 import (
 	"context"
@@ -8,11 +8,10 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue"
 )
-
-// IsStream reports whether q is a stream. Streams can be browsed and copied from on any node.
-func (q *Queue) IsStream() bool { return q.Config().Type == queue.Stream }
 
 // Offset returns the offset of a stream's message at p. A message's sequence number is its offset plus one, so that a
 // Cursor or an ID means the same as in other queues.
@@ -35,7 +34,7 @@ func ParseBound(s string, now time.Time) (Bound, error) {
 	if t, err := time.Parse(time.RFC3339, s); err == nil {
 		return Bound{time: &t}, nil
 	}
-	if age, ok := queue.ParseAge(s); ok {
+	if age, ok := term.ParseAge(s); ok {
 		return Bound{time: new(now.Add(-age))}, nil
 	}
 	if s == "" {
@@ -58,7 +57,7 @@ func (r Range) reversed() bool {
 }
 
 // Cursor returns a cursor for the range of the stream q. It ends no later than the stream does now.
-func (r Range) Cursor(q *Queue) (*Cursor, error) {
+func (r Range) Cursor(q *broker.Queue) (*Cursor, error) {
 	if r.reversed() {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "the range ends before it begins")
 	}
@@ -102,7 +101,7 @@ func (c *Cursor) Offsets() (from, until uint64, ok bool) {
 
 // scan is search for a stream.
 func (c *Cursor) scan(
-	ctx context.Context, q *Queue, filter *Filter, late time.Time, f func(*hit) bool,
+	ctx context.Context, q *broker.Queue, filter *Filter, late time.Time, f func(*hit) bool,
 ) (end bool, err error) {
 	from, until, ok := c.Offsets()
 	if !ok {
@@ -138,7 +137,7 @@ func (c *Cursor) scan(
 }
 
 // skipRest ends a cursor whose remaining messages a scan has not found.
-func (c *Cursor) skipRest(q *Queue) (end bool, err error) {
+func (c *Cursor) skipRest(q *broker.Queue) (end bool, err error) {
 	next, err := q.Offset(queue.Start{})
 	if err != nil {
 		return false, err
@@ -159,3 +158,18 @@ type Mark struct {
 }
 
 func (h *hit) mark() Mark { return Mark{Offset(h.Place), h.stored} }
+
+// ParseTarget parses the place to which a queue is rewound: "first", or anything that ParseBound takes but "".
+func ParseTarget(s string, now time.Time) (to queue.Target, err error) {
+	if s == "first" {
+		return to, nil
+	}
+	switch b, err := ParseBound(s, now); {
+	case err == nil && b.time != nil && !b.time.IsZero():
+		return queue.Target{Time: *b.time}, nil
+	case err == nil && b.offset != nil:
+		return queue.Target{Offset: *b.offset}, nil
+	}
+	return to, fmt.Errorf("'%s' is not first, an offset, a time like 2026-12-25T14:00:00Z, "+
+		"or an age like 20m (units: s, m, h, D, M, Y)", s)
+}

@@ -1,10 +1,11 @@
-package broker
+package inspect
 
 import (
 	"cmp"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -64,7 +65,7 @@ func (s *shipment) address(p *parcel) error {
 		p.m, msg, err = s.relabel(old, &props, l)
 	}
 	if err == nil {
-		err = checkHeader(p.m)
+		err = broker.CheckHeader(p.m)
 	}
 	if err != nil {
 		return err
@@ -74,17 +75,18 @@ func (s *shipment) address(p *parcel) error {
 		p.to = s.straight(l.queue)
 		return nil
 	}
-	return s.route(p, l.exchange, l.key, msg)
+	p.to, err = s.Route(l.exchange, msg, cmp.Or(t.Name, "HTTP"), t.Dry)
+	return err
 }
 
 // straight returns the queue called name as the only destination; none if it does not exist, or is exclusive to another
 // connection.
-func (s *shipment) straight(name string) []*exchange.Queue {
+func (s *shipment) straight(name string) []*broker.Queue {
 	q, err := s.VHost.Queue(name, s.Owner)
 	if err != nil {
 		return nil
 	}
-	return []*exchange.Queue{&q.target}
+	return []*broker.Queue{q}
 }
 
 // relabel creates a message with the body of old, and with a new address and properties.
@@ -102,7 +104,7 @@ func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (
 	// The message is published anew, so no queue must take it for a repeat.
 	m.SetAnnotations(old.Annotations().Without(amqp.AnnotationUser, amqp.AnnotationIdempotencyKey).WithBCC(l.bcc))
 	f, err := amqp.ParseFacts(m.Header)
-	return m, routing(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.bcc...)), err
+	return m, exchange.NewMsg(m, f, l.key, append(queue.Keys(props.Headers, "CC"), l.bcc...)), err
 }
 
 // rewrite creates the message that replaces an edited one, as published by the user.
@@ -111,55 +113,5 @@ func (s *shipment) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) 
 	if s.t.Fresh {
 		props.Headers = queue.WithoutDeaths(props.Headers)
 	}
-	return s.compose(x, key, &props, s.t.Edit.Body)
-}
-
-// compose makes a message that the user may publish, with one reference, and what routing looks at in it.
-func (a Access) compose(x, key string, p *amqp.Properties, body []byte) (*amqp.Message, *exchange.Msg, error) {
-	given := amqp.Compose(x, key, p, body)
-	defer given.Release(1)
-	f, err := amqp.ParseFacts(given.Header)
-	if err != nil {
-		return nil, nil, err
-	}
-	msg := routing(given, f, key, nil)
-	m, err := a.accept(given, &f, msg, "")
-	if err != nil {
-		return nil, nil, err
-	}
-	if m == given {
-		m.Retain(1)
-		return m, msg, nil
-	}
-	f, err = amqp.ParseFacts(m.Header) // msg has parts of the other one
-	return m, routing(m, f, key, msg.ExtraKeys), err
-}
-
-// route determines the destinations of a message through exchange x.
-func (s *shipment) route(p *parcel, x, key string, msg *exchange.Msg) error {
-	t := s.VHost.Table()
-	to, ok := t.Exchange(x)
-	if !ok {
-		return nil
-	}
-	if err := s.MayPublish(to, []byte(key)); err != nil {
-		return err
-	}
-	if err := s.mayUseExtraKeys(to, msg); err != nil {
-		return err
-	}
-	r := routers.Get().(*exchange.Router)
-	defer routers.Put(r)
-	p.to = r.Route(t, to, msg, nil)
-	s.VHost.warnOfRoute(r)
-	if s.t.Dry {
-		return nil
-	}
-	if len(r.History) > 0 {
-		s.VHost.history.store(r.History, p.m)
-	}
-	if t.Traced() {
-		s.VHost.TraceIn(Tap{Connection: cmp.Or(s.t.Name, "HTTP"), User: s.User.UserName}, p.m, msg, p.to)
-	}
-	return nil
+	return s.Compose(x, key, &props, s.t.Edit.Body)
 }

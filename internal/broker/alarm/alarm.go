@@ -1,4 +1,8 @@
-package broker
+// Package alarm watches the node's memory and disk space, and raises RabbitMQ's resource alarms when either is low.
+//
+// The broker owns one Monitor. internal/node calls its Check methods about once a second, and sets its limits from the
+// configuration or for an operator. The package blocks nobody: each protocol asks Blocked before it publishes.
+package alarm
 
 import (
 	"fmt"
@@ -12,29 +16,31 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// Alarms monitor the node's memory and disk space. While a resource is low, connections that publish are not read.
-//
-// internal/node calls the Check methods about once a second. Limits are set by the configuration, and at run time by
-// operators.
-type Alarms struct {
-	log   *slog.Logger
-	node  string
-	event func(name string, fields func() amqp.Table) // Broker.Event; nil: no events
-	// follow is called with mu held, after each change of the memory limit or of an alarm; nil: not called.
-	follow func(Resources)
+// Options connect a Monitor with its node. Each field may be zero.
+type Options struct {
+	Log   *slog.Logger
+	Node  string                                      // the node's name, for log lines and events
+	Event func(name string, fields func() amqp.Table) // publishes alarm.set and alarm.cleared
+	// Changed is called after each change of the memory limit or of an alarm. It must not call the Monitor.
+	Changed func(Resources)
+}
+
+// A Monitor has the state of both alarms. Any goroutine may call its methods. The zero value has no limits.
+type Monitor struct {
+	Options Options // constant after the first call of a method
 
 	blocked atomic.Bool
 
 	checking sync.Mutex // held while a resource is checked, until its alarm is up to date; locked before mu
 
-	mu      sync.Mutex // guards the fields below
-	r       Resources
-	limits  struct{ memory, disk Limit }
-	low     struct{ memory, disk bool } // result of the last checks
-	looked  bool                        // the disk has been checked
-	changed chan struct{}               // closed at the next change of an alarm
-	preauth func() int64                // see SetPreauthMemory; nil: there is none
-	watch   []func(reason string)
+	mu          sync.Mutex // guards the fields below
+	r           Resources
+	limits      struct{ memory, disk Limit }
+	low         struct{ memory, disk bool } // result of the last checks
+	diskChecked bool
+	changed     chan struct{} // closed at the next change of an alarm
+	preauth     func() int64  // see SetPreauthMemory; nil: there is none
+	watch       []func(reason string)
 }
 
 // A Limit is a number of bytes or, if Relative is not 0, a multiple of the memory that the node may use.
@@ -65,7 +71,7 @@ type Resources struct {
 }
 
 // Resources returns the results of the last checks.
-func (a *Alarms) Resources() Resources {
+func (a *Monitor) Resources() Resources {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.r
@@ -73,7 +79,7 @@ func (a *Alarms) Resources() Resources {
 
 // SetMemoryLimit changes the memory limit, and checks the memory at once. As in RabbitMQ, a limit of 0 always blocks
 // publishers.
-func (a *Alarms) SetMemoryLimit(l Limit) {
+func (a *Monitor) SetMemoryLimit(l Limit) {
 	if l == (Limit{}) {
 		l.Absolute = 1
 	}
@@ -87,14 +93,14 @@ func (a *Alarms) SetMemoryLimit(l Limit) {
 
 // SetPreauthMemory sets the function that returns the bytes of the sockets that have not logged in. These bytes have a
 // budget of their own. They do not count for the memory alarm, or anybody who reaches a port could block publishers.
-func (a *Alarms) SetPreauthMemory(bytes func() int64) {
+func (a *Monitor) SetPreauthMemory(bytes func() int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.preauth = bytes
 }
 
 // alarmLevel returns the bytes in use above which the memory alarm is raised; 0: there is no limit.
-func (a *Alarms) alarmLevel() int64 {
+func (a *Monitor) alarmLevel() int64 {
 	a.mu.Lock()
 	limit, preauth := a.r.MemoryLimit, a.preauth
 	a.mu.Unlock()
@@ -105,21 +111,21 @@ func (a *Alarms) alarmLevel() int64 {
 }
 
 // SetDiskLimit changes the limit for free disk space, and applies it at once.
-func (a *Alarms) SetDiskLimit(l Limit) {
+func (a *Monitor) SetDiskLimit(l Limit) {
 	a.checking.Lock()
 	defer a.checking.Unlock()
 	a.mu.Lock()
 	a.limits.disk = l
 	a.r.DiskLimit = l.of(a.r.MemoryTotal)
-	looked, r := a.looked, a.r
+	diskChecked, r := a.diskChecked, a.r
 	a.mu.Unlock()
-	if looked {
+	if diskChecked {
 		a.checkDisk(r.DiskFree, r.DiskFault, r.DiskSlow)
 	}
 }
 
 // SetTotalMemory sets the memory that the node may use, to which limits may be relative.
-func (a *Alarms) SetTotalMemory(bytes int64) {
+func (a *Monitor) SetTotalMemory(bytes int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.r.MemoryTotal = bytes
@@ -127,26 +133,26 @@ func (a *Alarms) SetTotalMemory(bytes int64) {
 	a.r.DiskLimit = a.limits.disk.of(bytes)
 }
 
-func (a *Alarms) resourcesChanged() {
-	if a.follow != nil {
-		a.follow(a.r)
+func (a *Monitor) resourcesChanged() {
+	if a.Options.Changed != nil {
+		a.Options.Changed(a.r)
 	}
 }
 
-// Watch calls f after each change of an alarm, with the reason for blocking publishers, or "". It also calls f when
-// publishes that wait for the routes should be tried again. f must not block.
-func (a *Alarms) Watch(f func(reason string)) {
+// Watch calls f after each change of an alarm, with the reason for blocking publishers, or "". Notify calls f too.
+// f must not block.
+func (a *Monitor) Watch(f func(reason string)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.watch = append(a.watch, f)
 }
 
 // Blocked reports whether publishers are blocked.
-func (a *Alarms) Blocked() bool { return a.blocked.Load() }
+func (a *Monitor) Blocked() bool { return a.blocked.Load() }
 
 // Reason returns RabbitMQ's text for the resources that are low, or "". The channel is closed whenever the
 // functions of Watch are called.
-func (a *Alarms) Reason() (string, <-chan struct{}) {
+func (a *Monitor) Reason() (string, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.changed == nil {
@@ -155,7 +161,7 @@ func (a *Alarms) Reason() (string, <-chan struct{}) {
 	return a.reason(), a.changed
 }
 
-func (a *Alarms) reason() string {
+func (a *Monitor) reason() string {
 	switch {
 	case a.r.MemoryAlarm && a.r.DiskAlarm:
 		return "low on memory & disk"
@@ -168,12 +174,12 @@ func (a *Alarms) reason() string {
 }
 
 // SetMemory raises or clears the memory alarm. It stays until a result of CheckMemory differs from the one before.
-func (a *Alarms) SetMemory(on bool) { a.set("memory", &a.r.MemoryAlarm, on) }
+func (a *Monitor) SetMemory(on bool) { a.set("memory", &a.r.MemoryAlarm, on) }
 
 // SetDisk raises or clears the disk alarm. It stays until a result of CheckDisk differs from the one before.
-func (a *Alarms) SetDisk(on bool) { a.set("disk", &a.r.DiskAlarm, on) }
+func (a *Monitor) SetDisk(on bool) { a.set("disk", &a.r.DiskAlarm, on) }
 
-func (a *Alarms) set(resource string, which *bool, on bool) {
+func (a *Monitor) set(resource string, which *bool, on bool) {
 	a.mu.Lock()
 	if *which == on {
 		a.mu.Unlock()
@@ -183,25 +189,25 @@ func (a *Alarms) set(resource string, which *bool, on bool) {
 	a.blocked.Store(a.reason() != "")
 	a.resourcesChanged()
 	a.mu.Unlock()
-	if a.log != nil {
+	if a.Options.Log != nil {
 		// The text is RabbitMQ's, because alerts search for it.
 		if on {
-			a.log.Warn(fmt.Sprintf("%s resource limit alarm set on node '%s'.\n"+
-				"*** Publishers will be blocked until this alarm clears ***", resource, a.node))
+			a.Options.Log.Warn(fmt.Sprintf("%s resource limit alarm set on node '%s'.\n"+
+				"*** Publishers will be blocked until this alarm clears ***", resource, a.Options.Node))
 		} else {
-			a.log.Warn(fmt.Sprintf("%s resource limit alarm cleared on node '%s'", resource, a.node))
+			a.Options.Log.Warn(fmt.Sprintf("%s resource limit alarm cleared on node '%s'", resource, a.Options.Node))
 		}
 	}
-	if a.event != nil {
-		a.event(map[bool]string{true: "alarm.set", false: "alarm.cleared"}[on], func() amqp.Table {
-			return amqp.Table{{Name: "source", Value: resource}, {Name: "node", Value: a.node}}
+	if a.Options.Event != nil {
+		a.Options.Event(map[bool]string{true: "alarm.set", false: "alarm.cleared"}[on], func() amqp.Table {
+			return amqp.Table{{Name: "source", Value: resource}, {Name: "node", Value: a.Options.Node}}
 		})
 	}
-	a.retry()
+	a.Notify()
 }
 
-// retry notifies the connections that may have held publishes.
-func (a *Alarms) retry() {
+// Notify calls the watchers although no alarm may have changed, so that connections retry their blocked publishes.
+func (a *Monitor) Notify() {
 	a.mu.Lock()
 	if a.changed != nil {
 		close(a.changed)
@@ -216,7 +222,7 @@ func (a *Alarms) retry() {
 
 // CheckMemory compares the memory in use with the limit. If it is above the limit, a garbage collection comes first,
 // since garbage does not count. That happens in each check during an alarm.
-func (a *Alarms) CheckMemory() {
+func (a *Monitor) CheckMemory() {
 	a.checking.Lock()
 	defer a.checking.Unlock()
 	limit := a.alarmLevel()
@@ -228,48 +234,48 @@ func (a *Alarms) CheckMemory() {
 	low := limit > 0 && used > limit
 	a.mu.Lock()
 	a.r.MemoryUsed = used
-	turned := low != a.low.memory
+	flipped := low != a.low.memory
 	a.low.memory = low
 	a.mu.Unlock()
-	if !turned {
+	if !flipped {
 		return
 	}
-	if a.log != nil {
+	if a.Options.Log != nil {
 		state := "clear"
 		if low {
 			state = "set"
 		}
-		a.log.Info(fmt.Sprintf("vm_memory_high_watermark %s. Memory used:%d allowed:%d", state, used, limit))
+		a.Options.Log.Info(fmt.Sprintf("vm_memory_high_watermark %s. Memory used:%d allowed:%d", state, used, limit))
 	}
 	a.SetMemory(low)
 }
 
 // CheckDisk compares the free space with the limit. Publishers are blocked after a write error too, but not while the
 // disk is slow: then confirms are delayed.
-func (a *Alarms) CheckDisk(free int64, fault string, slow bool) {
+func (a *Monitor) CheckDisk(free int64, fault string, slow bool) {
 	a.checking.Lock()
 	defer a.checking.Unlock()
 	a.checkDisk(free, fault, slow)
 }
 
-func (a *Alarms) checkDisk(free int64, fault string, slow bool) {
+func (a *Monitor) checkDisk(free int64, fault string, slow bool) {
 	a.mu.Lock()
-	a.looked = true
+	a.diskChecked = true
 	limit := a.r.DiskLimit
 	low := free < limit || fault != ""
 	a.r.DiskFree, a.r.DiskFault, a.r.DiskSlow = free, fault, slow
-	turned := low != a.low.disk
+	flipped := low != a.low.disk
 	a.low.disk = low
 	a.mu.Unlock()
-	if !turned {
+	if !flipped {
 		return
 	}
-	if a.log != nil {
+	if a.Options.Log != nil {
 		state := "sufficient"
 		if free < limit {
 			state = "insufficient"
 		}
-		a.log.Info(fmt.Sprintf("Free disk space is %s. Free bytes: %d. Limit: %d", state, free, limit))
+		a.Options.Log.Info(fmt.Sprintf("Free disk space is %s. Free bytes: %d. Limit: %d", state, free, limit))
 	}
 	a.SetDisk(low)
 }

@@ -1,4 +1,4 @@
-package broker
+package args
 
 import (
 	"testing"
@@ -27,7 +27,7 @@ func TestGroupingSettings(t *testing.T) {
 		"single active": {queue.Config{Args: group("k"), SingleActive: true}, nil, queue.Grouping{}},
 		"a stream":      {queue.Config{Type: queue.Stream}, policy, queue.Grouping{}},
 	} {
-		if got := settings(&c.cfg, c.policy).Group; got != c.want {
+		if got := Resolve(&c.cfg, c.policy).Settings().Group; got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package broker
+package inspect
 
 import (
 	"cmp"
@@ -6,13 +6,16 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
 )
 
 // Purge drops the ready messages of q from c on that match f, in batches, and advances c. It returns when all is done,
 // when a time limit has passed, or when ctx ends; end reports that nothing is left to do. No crash brings back the n
 // messages, even if there is an error: then c is of no further use. The queue must be led by this node.
-func (a Access) Purge(ctx context.Context, q *Queue, c *Cursor, f *Filter) (n int, end bool, err error) {
+func Purge(
+	ctx context.Context, a broker.Access, q *broker.Queue, c *Cursor, f *Filter,
+) (n int, end bool, err error) {
 	if err := a.MayBrowse(q); err != nil {
 		return 0, false, err
 	}

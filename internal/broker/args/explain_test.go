@@ -1,10 +1,11 @@
-package broker
+package args
 
 import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/queue"
 )
 
 // TestExplanationIsTrue checks that the explained values are those that queues use.
@@ -24,13 +25,13 @@ func TestExplanationIsTrue(t *testing.T) {
 				if operator != nil {
 					byOperator = &policy.Policy{Definition: map[string]any{"key": operator}}
 				}
-				from := sources{args, policy.Merge(byUser, byOperator)}
+				from := Resolve(&queue.Config{Args: args}, policy.Merge(byUser, byOperator))
 				want := from.value("key")
 				_, isNumber := want.(int64)
 				if n, ok := from.number("key"); ok && isNumber {
 					want = n
 				}
-				r := Ruling{Key: "key", Argument: argument, Policy: user, Operator: operator}
+				r := Resolution{Key: "key", Argument: argument, Policy: user, Operator: operator}
 				r.decide(policy.Classic, from.policy["key"])
 				if r.Value != want {
 					t.Errorf("argument %v, policy %v, operator policy %v: %v because %s, but %v is in force",

@@ -1,4 +1,4 @@
-package broker
+package inspect
 
 import (
 	"math"
@@ -7,16 +7,17 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
 )
 
 // A queue is deleted while Take empties it. Each message is then either counted by the deletion or returned.
 func TestTakeFailsHalfway(t *testing.T) {
 	const messages = 5000
-	b := New(Options{})
+	b := broker.New(broker.Options{})
 	v, err := b.AddVHost("/")
 	must(t, err)
-	a := Access{VHost: v, User: b.Users().Root("operator")}
-	q, _, err := v.DeclareQueue(QueueSpec{Name: "q"}, nil, nil)
+	a := broker.Access{VHost: v, User: b.Users().Root("operator")}
+	q, _, err := v.DeclareQueue(broker.QueueSpec{Name: "q"}, nil, nil)
 	must(t, err)
 	for range messages {
 		_, err := a.Publish("", "q", &amqp.Properties{}, nil, "")
@@ -24,7 +25,7 @@ func TestTakeFailsHalfway(t *testing.T) {
 	}
 	var taken *Taken
 	var taking sync.WaitGroup
-	taking.Go(func() { taken, _ = a.Take(q, messages, math.MaxInt64, "") })
+	taking.Go(func() { taken, _ = Take(a, q, messages, math.MaxInt64, "") })
 	for st, _ := q.Stats(); st.Ready == messages; st, _ = q.Stats() {
 		runtime.Gosched()
 	}
@@ -35,5 +36,12 @@ func TestTakeFailsHalfway(t *testing.T) {
 	taken.Settle(Acked)
 	if got := taken.Messages; len(got)+deleted != messages {
 		t.Errorf("%d returned and %d deleted, of %d", len(got), deleted, messages)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -50,7 +50,7 @@ func (a Access) Explain(x, key string, p *amqp.Properties) (*Way, error) {
 		return nil, err
 	}
 	f.UserID = nil // examine would compare it with the user who asks
-	msg := routing(kept, f, key, nil)
+	msg := exchange.NewMsg(kept, f, key, nil)
 	if _, err := a.examine(m, &f, msg); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,92 @@
+package args
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/term"
+)
+
+// A Resolution explains one setting: the value from each source, nil if there is none, and the effective one.
+type Resolution struct {
+	Key                        string // without the prefix x-
+	Argument, Policy, Operator any
+	Value                      any
+	Why                        string // part of a sentence
+}
+
+// Explain returns a Resolution for each key that an object of kind k has in its arguments or its policies, sorted by
+// key. user and operator may be nil.
+func Explain(k policy.Kind, args amqp.Table, user, operator *policy.Policy) (keys []Resolution) {
+	byKey := map[string]*Resolution{}
+	at := func(key string) *Resolution {
+		if byKey[key] == nil {
+			byKey[key] = &Resolution{Key: key}
+		}
+		return byKey[key]
+	}
+	for name, value := range term.Object(args) {
+		at(strings.TrimPrefix(name, "x-")).Argument = value
+	}
+	if user != nil {
+		for key, value := range user.Definition {
+			at(key).Policy = value
+		}
+	}
+	if operator != nil {
+		for key, value := range operator.Definition {
+			at(key).Operator = value
+		}
+	}
+	merged := policy.Merge(user, operator)
+	for _, key := range slices.Sorted(maps.Keys(byKey)) {
+		byKey[key].decide(k, merged[key])
+		keys = append(keys, *byKey[key])
+	}
+	return keys
+}
+
+// ExplainSubscription removes the values from the result of Explain that a subscription ignores.
+func ExplainSubscription(keys []Resolution) {
+	refuses := slices.ContainsFunc(keys, func(r Resolution) bool {
+		return r.Key == "overflow" && r.Value != "drop-head"
+	})
+	for i := range keys {
+		switch r := &keys[i]; strings.TrimPrefix(r.Key, "x-") {
+		case "keep-acked", "expire-anywhere", "message-deduplication", "cache-size", "cache-ttl":
+			r.Value, r.Why = nil, "a subscription has no messages of its own"
+		case "overflow", "max-length", "max-length-bytes":
+			if refuses {
+				r.Value, r.Why = nil, "a subscription cannot refuse messages"
+			}
+		}
+	}
+}
+
+// decide sets the effective value, as Resolved does. merged is the combined value of both policies.
+func (r *Resolution) decide(k policy.Kind, merged any) {
+	arg, isNumber := r.Argument.(int64)
+	limit, limited := merged.(int64)
+	switch {
+	case r.Argument == nil && r.Operator == nil:
+		r.Value, r.Why = merged, "the policy says so"
+	case r.Argument == nil && r.Policy == nil:
+		r.Value, r.Why = merged, "the operator policy says so"
+	case r.Argument == nil && reflect.DeepEqual(merged, r.Policy):
+		r.Value, r.Why = merged, "the policy is within what the operator policy allows"
+	case r.Argument == nil:
+		r.Value, r.Why = merged, "the operator policy limits the policy"
+	case merged == nil:
+		r.Value, r.Why = r.Argument, "it was declared so"
+	case k.Overrides(r.Key):
+		r.Value, r.Why = merged, "for a stream a policy goes before an argument"
+	case isNumber && limited:
+		r.Value, r.Why = policy.Lower(arg, limit), "of a limit that is set twice the lower one counts"
+	default:
+		r.Value, r.Why = r.Argument, "an argument goes before a policy"
+	}
+}

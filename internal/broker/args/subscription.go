@@ -1,0 +1,91 @@
+package args
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/selector"
+)
+
+// Arguments of queue.declare for a subscription. They are Warren's own.
+const (
+	Subscribe = "x-subscribe"     // name of the stream
+	startArg  = "x-stream-offset" // as for a consumer of the stream; it counts only when the queue is created
+	Selector  = "x-selector"      // a redeclaration may change it
+)
+
+// notOfSubscriptions are the arguments that need messages of the queue's own.
+var notOfSubscriptions = []string{
+	"x-max-priority", "x-expire-anywhere", "x-keep-acked", deduplicationArg, WindowSize, WindowTTL,
+}
+
+// Stream returns the name of the stream in the arguments of a subscription; ok is false for other arguments.
+func Stream(args amqp.Table) (name string, ok bool) {
+	v, _ := args.Lookup(Subscribe)
+	name, ok = v.(string)
+	return name, ok
+}
+
+// MayHaveBacklog reports whether a new queue with these arguments can have messages from the start.
+func MayHaveBacklog(args amqp.Table) bool {
+	_, subscribes := Stream(args)
+	_, starts := args.Lookup(startArg)
+	return subscribes && starts
+}
+
+// ParseSelector returns the selector in the arguments of a subscription; nil if there is none.
+func ParseSelector(cfg *queue.Config, args amqp.Table) (*selector.Selector, error) {
+	v, ok := args.Lookup(Selector)
+	if !ok || v == nil {
+		return nil, nil
+	}
+	if reason := checkString(v, args); reason != "" {
+		return nil, Invalid(cfg, Selector, reason)
+	}
+	sel, err := selector.Parse(v.(string))
+	if err != nil {
+		return nil, Invalid(cfg, Selector, err.Error())
+	}
+	return sel, nil
+}
+
+// checkSubscription returns an error for an argument that a subscription cannot obey.
+func checkSubscription(cfg *queue.Config) error {
+	if cfg.Subscribed == nil {
+		return nil
+	}
+	for _, f := range cfg.Args {
+		if slices.Contains(notOfSubscriptions, f.Name) || f.Name == "x-overflow" && f.Value != "drop-head" {
+			return Invalid(cfg, f.Name, "a subscription has no messages of its own")
+		}
+	}
+	_, err := ParseSelector(cfg, cfg.Args)
+	return err
+}
+
+// CheckSelectorAllowed returns an error if a queue other than a subscription has a selector. It is not part of Check,
+// because stored and imported queues may have the argument, which they ignore.
+func CheckSelectorAllowed(cfg *queue.Config) error {
+	if _, selects := cfg.Args.Lookup(Selector); selects && cfg.Subscribed == nil {
+		return Invalid(cfg, Selector, "only a subscription has a selector; give it to a binding or a consumer")
+	}
+	return nil
+}
+
+// Start returns the place in its stream at which a new subscription begins. An age counts back from now.
+func Start(cfg *queue.Config, now time.Time) (start queue.Start, err error) {
+	given, ok := cfg.Args.Lookup(startArg)
+	if !ok {
+		return start, nil
+	}
+	start, ok = queue.ParseStart(given, now)
+	if !ok {
+		reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(given), term.Erlang(given))
+		return start, Invalid(cfg, startArg, reason)
+	}
+	return start, nil
+}

@@ -1,0 +1,15 @@
+// Package inspect lets an operator look at the messages in a queue, and change which messages are there: browse, peek,
+// count dead letters, get, purge by a filter, move and copy. The management API calls it.
+//
+// Every operation acts for a user, a broker.Access, and checks that user's permissions. Long operations work in
+// batches. They return after a time limit with a Cursor, from which the next request continues, so the package keeps no
+// state.
+//
+// Invariants:
+//
+//   - Browsing changes nothing. It neither consumes a message nor marks it as redelivered.
+//   - A moved message leaves its queue only after all of its destinations have confirmed it. Until then no consumer
+//     gets it. A failure can duplicate the message, and cannot lose it.
+//
+// The package does not forward requests to other nodes. Queues other than streams must be led by this node.
+package inspect

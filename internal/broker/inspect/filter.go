@@ -1,0 +1,78 @@
+package inspect
+
+import (
+	"fmt"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/selector"
+)
+
+// A Filter selects the messages that meet all of its fields. The zero Filter selects all. It belongs to one
+// goroutine, and must not change after its first use.
+type Filter struct {
+	Selector *selector.Selector // nil: any
+	Key      string             // pattern with the wildcards of topic exchanges; "": any
+	Headers  map[string]*string // values as text; nil: any value
+	Queue    string             // queue in which the message was last dead-lettered; "": any or none
+	Reason   queue.Reason       // reason for that; "": any or none
+
+	pattern *exchange.TopicPattern // compiled from Key; nil before the first use
+}
+
+func (f *Filter) all() bool {
+	return f.Selector == nil && f.Key == "" && len(f.Headers) == 0 && f.Queue == "" && f.Reason == ""
+}
+
+// picks reports whether f selects a message of q. A selector that is given up does not, because the caller may delete
+// the message.
+func (f *Filter) picks(q *broker.Queue, found *queue.Found) bool {
+	m := found.Message
+	result, _ := f.Selector.Evaluate(&selector.Message{
+		Address: m.Address, Header: m.Header, Redelivered: found.Redelivered, Deliveries: found.Deliveries,
+	}, selector.MaxSteps)
+	if result == selector.GivenUp {
+		q.VHost().SelectorGivenUp(q.Queue, false)
+	}
+	if result != selector.Selected {
+		return false
+	}
+	if f.Key != "" && !f.matchesKey(m.RoutingKey()) {
+		return false
+	}
+	if len(f.Headers) == 0 && f.Queue == "" && f.Reason == "" {
+		return true
+	}
+	facts, err := amqp.ParseFacts(m.Header)
+	if err != nil {
+		return false
+	}
+	for name, want := range f.Headers {
+		v, ok := facts.Headers.Value(name)
+		if !ok || want != nil && fmt.Sprint(v) != *want {
+			return false
+		}
+	}
+	if f.Queue == "" && f.Reason == "" {
+		return true
+	}
+	d, ok := lastDeath(&facts)
+	return ok && (f.Queue == "" || f.Queue == d.Queue) && (f.Reason == "" || f.Reason == d.Reason)
+}
+
+func (f *Filter) matchesKey(key []byte) bool {
+	if f.pattern == nil {
+		f.pattern = exchange.NewTopicPattern(f.Key)
+	}
+	return f.pattern.Matches(string(key))
+}
+
+func lastDeath(facts *amqp.Facts) (queue.Death, bool) {
+	v, ok := facts.Headers.Value("x-death")
+	if !ok {
+		return queue.Death{}, false
+	}
+	return queue.LastDeath(amqp.Table{{Name: "x-death", Value: v}})
+}

@@ -1,0 +1,237 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A shipment is a batch of messages on the way to their destinations.
+type shipment struct {
+	broker.Access
+	t     *Transfer
+	q     *broker.Queue
+	o     *Outcome
+	items []parcel
+	bytes int
+}
+
+type parcel struct {
+	found hit // retained
+	m     *amqp.Message
+	to    []*broker.Queue
+	loan  queue.Loan
+
+	refused     bool // a queue could not store it
+	unconfirmed bool // a stream has not answered in time, and may still store it
+}
+
+func (s *shipment) release() {
+	for _, p := range s.items {
+		p.found.Message.Release(1)
+		if p.m != nil {
+			p.m.Release(1)
+		}
+	}
+}
+
+func (s *shipment) add(f *hit) (room bool) {
+	f.Message.Retain(1)
+	s.items = append(s.items, parcel{found: *f})
+	s.bytes += f.Message.Footprint()
+	return len(s.items) < shipCount && s.bytes < shipBytes
+}
+
+// ship moves a batch. If some messages are refused, it sets c back to the first of them.
+func (s *shipment) ship(c *Cursor) error {
+	if len(s.items) == 0 {
+		return nil
+	}
+	if err := s.prepare(); err != nil {
+		c.At = s.items[0].found.Place
+		c.Left += len(s.items)
+		return err
+	}
+	s.o.Found += len(s.items)
+	if !s.t.Dry {
+		s.send()
+		return s.settle(c)
+	}
+	for i := range s.items {
+		s.arrived(&s.items[i])
+	}
+	return nil
+}
+
+// prepare determines the destinations of all messages, and lends the messages from the queue. After an error the queue
+// is unchanged.
+func (s *shipment) prepare() error {
+	if err := s.VHost.Broker().AwaitRoutes(); err != nil {
+		return err
+	}
+	for i := range s.items {
+		p := &s.items[i]
+		if err := s.address(p); err != nil {
+			return err
+		}
+		if s.t.Edit != nil && len(p.to) == 1 && p.to[0].Config().Subscribed != nil {
+			return amqp.Errorf(amqp.PreconditionFailed,
+				"queue '%s' is a subscription, which takes its messages back only as they were", p.to[0].Config().Name)
+		}
+	}
+	if err := mayTransfer(s.Access, s.t); err != nil || s.t.Dry { // again, because the destination may be gone by now
+		return err
+	}
+	if reason, _ := s.VHost.Broker().Alarms.Reason(); reason != "" {
+		return amqp.Errorf(amqp.InternalError, "publishers are blocked: the broker is %s", reason)
+	}
+	return s.lend()
+}
+
+// arrived counts a message that has reached its destinations, or in a dry run would reach them.
+func (s *shipment) arrived(p *parcel) {
+	if len(p.to) == 0 {
+		s.o.Nowhere++
+		return
+	}
+	s.o.Last = p.found.mark()
+	if s.o.Moved == 0 {
+		s.o.First = s.o.Last
+	}
+	s.o.Moved++
+	s.o.Bytes += int64(p.m.Size)
+	for _, to := range p.to {
+		name := to.Config().Name
+		if to.IsUnlisted() {
+			name = "(delayed)" // moved messages pass neither deduplication nor transactions
+		}
+		s.o.Queues[name]++
+	}
+}
+
+// lend takes the messages that have destinations out of the queue, unless they are copied.
+func (s *shipment) lend() error {
+	if s.t.Copy {
+		return nil
+	}
+	var found []queue.Found
+	for i := range s.items {
+		if p := &s.items[i]; len(p.to) > 0 {
+			found = append(found, p.found.Found)
+		}
+	}
+	loans, err := s.q.Lend(found)
+	for i := range s.items {
+		if p := &s.items[i]; err == nil && len(p.to) > 0 {
+			p.loan, loans = loans[0], loans[1:]
+		}
+	}
+	return err
+}
+
+// send publishes the messages and waits for their confirms. Only the wait for streams in a cluster is limited: another
+// queue may replace a message's record on disk, so the message cannot return to its place before that queue's answer.
+func (s *shipment) send() {
+	queues, streams := dispatch.New(len(s.items)), dispatch.New(len(s.items))
+	for i := range s.items {
+		p := &s.items[i]
+		if s.missing(p) {
+			continue // it has been consumed meanwhile
+		}
+		s.tell(p, trace.Moved)
+		var origin *store.Origin
+		if len(p.to) == 1 {
+			origin = p.loan.Origin
+		}
+		for _, to := range p.to {
+			if to.MayNeverConfirm() {
+				streams.AddMove(to.Queue, i, p.m, origin)
+			} else {
+				queues.AddMove(to.Queue, i, p.m, origin)
+			}
+		}
+	}
+	ofQueues := queues.Run(context.Background())
+	ctx, stop := s.VHost.Broker().StreamContext()
+	defer stop()
+	for i, ofStreams := range streams.Run(ctx) {
+		p := &s.items[i]
+		p.refused = ofQueues[i].Refused || ofStreams.Refused
+		p.unconfirmed = ofQueues[i].Unconfirmed || ofStreams.Unconfirmed
+	}
+}
+
+// tell records an event in the source queue if the message is traced.
+func (s *shipment) tell(p *parcel, what trace.What) {
+	if id := p.found.Message.Trace(); id != "" && !s.t.Copy && len(p.to) > 0 {
+		s.VHost.RecordStep(id, p.found.Message, trace.Step{What: what, Queue: s.q.Config().Name})
+	}
+}
+
+// missing reports whether a message could not be lent, because it was consumed before.
+func (s *shipment) missing(p *parcel) bool {
+	return !s.t.Copy && len(p.to) > 0 && p.loan.Handle == (queue.Handle{})
+}
+
+// settle deletes the messages that were moved from their queue, and returns the others to their places.
+func (s *shipment) settle(c *Cursor) error {
+	var events []queue.Event
+	refused, unconfirmed, ahead := 0, 0, 0
+	for i := range s.items {
+		p := &s.items[i]
+		switch {
+		case s.missing(p):
+			s.o.Found--
+			s.o.Gone++
+		case p.refused || p.unconfirmed:
+			if refused+unconfirmed == 0 {
+				c.At = p.found.Place
+			}
+			if p.unconfirmed {
+				unconfirmed++
+			} else {
+				refused++
+			}
+			c.Left++
+			s.tell(p, trace.Requeued)
+			events = append(events, queue.Kept(p.loan.Handle))
+		default:
+			if refused+unconfirmed > 0 && s.t.Copy && len(p.to) > 0 {
+				ahead++
+			}
+			s.arrived(p)
+			events = append(events, queue.Moved(p.loan.Handle)) // has no effect for messages that were not lent
+		}
+	}
+	if !s.t.Copy {
+		s.q.Submit(events)
+	}
+	if refused+unconfirmed == 0 {
+		return nil
+	}
+	if err := mayTransfer(s.Access, s.t); err != nil {
+		return err // the destination was deleted
+	}
+	var why []string
+	note := func(n int, what string) {
+		if n > 0 {
+			why = append(why, fmt.Sprintf("%d messages %s", n, what))
+		}
+	}
+	note(refused, "refused by their destination: a queue is full, or cannot store messages now")
+	if slices.ContainsFunc(s.items, func(p parcel) bool { return p.refused && p.to[0].Config().Subscribed != nil }) {
+		why = append(why, "a subscription takes back only its own messages, as long as its stream has them")
+	}
+	note(unconfirmed, "not confirmed by a stream in time, which may still store them")
+	note(ahead, "after the first of them were stored, and will be copied again")
+	return errors.New(strings.Join(why, "; "))
+}
