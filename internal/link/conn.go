@@ -11,8 +11,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"reflect"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,6 +45,9 @@ type Conn struct {
 
 	wire    *wire
 	blocked atomic.Bool // see Blocked
+
+	opening    sync.Mutex // held while a channel is opened, so that the latest channel.open-ok is that channel's
+	channelIDs sync.Map   // amqp.ChannelID by *client.Channel
 }
 
 const (
@@ -275,12 +278,32 @@ func (c *Conn) Can(capability string) bool {
 	return caps[capability] == true
 }
 
+// Channel opens a channel, and records its number for Send. The client library does not export the number.
+func (c *Conn) Channel() (*client.Channel, error) {
+	c.opening.Lock()
+	defer c.opening.Unlock()
+	ch, err := c.Connection.Channel()
+	if err != nil {
+		return nil, err
+	}
+	for old := range c.channelIDs.Range {
+		if old.(*client.Channel).IsClosed() {
+			c.channelIDs.Delete(old)
+		}
+	}
+	c.channelIDs.Store(ch, amqp.ChannelID(c.wire.in.opened.Load()))
+	return ch, nil
+}
+
 // Send sends a method that has no reply. It is for methods with a table whose order matters: the client library writes
 // tables in random order, but a binding is identified by the bytes of its arguments. Nothing may be published on the
 // connection at the same time, or the method could end up between the frames of a message.
 func (c *Conn) Send(ch *client.Channel, m amqp.Method) error {
-	id := reflect.ValueOf(ch).Elem().FieldByName("id").Uint() // not exported by the library
-	_, err := c.wire.Write(amqp.AppendMethod(nil, amqp.ChannelID(id), m))
+	id, open := c.channelIDs.Load(ch)
+	if !open {
+		return client.ErrClosed
+	}
+	_, err := c.wire.Write(amqp.AppendMethod(nil, id.(amqp.ChannelID), m))
 	return err
 }
 

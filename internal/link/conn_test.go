@@ -3,10 +3,17 @@ package link
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"testing"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
 // TestFilesOfURIs checks that the files named in a URI are refused unless they contain certificates.
@@ -60,11 +67,11 @@ func TestClientCertificate(t *testing.T) {
 		Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert, ClientCAs: others,
 	})
 	go func() { done <- server.Handshake() }() // ends with here
-	client := tls.Client(here, c)
-	if err := client.Handshake(); err != nil {
+	dialer := tls.Client(here, c)
+	if err := dialer.Handshake(); err != nil {
 		t.Fatal(err)
 	}
-	go client.Read(make([]byte, 1)) // reads the server's messages; ends with here
+	go dialer.Read(make([]byte, 1)) // reads the server's messages; ends with here
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
@@ -88,5 +95,57 @@ func TestWhyClosed(t *testing.T) {
 	w.Close()
 	if _, err := w.Write([]byte("AMQP")); err != errRefusal {
 		t.Errorf("a write fails with %v, want %v", err, errRefusal)
+	}
+}
+
+// TestSendKnowsChannels checks that Send writes the number that the client library has given to a channel.
+func TestSendKnowsChannels(t *testing.T) {
+	here, there := net.Pipe()
+	defer there.Close()
+	bound := make(chan amqp.ChannelID)
+	go answerHandshakes(there, bound) // ends with there
+	d := Dialer{Near: func(*URI, parameter.Author) (net.Conn, string, error) { return here, "", nil }}
+	c, err := d.OpenHere(t.Context(), "/", "test")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var channels [3]*client.Channel
+	for i := range channels {
+		channels[i], err = c.Channel()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, i := range []int{1, 2, 0} {
+		if err := c.Send(channels[i], &amqp.ExchangeBind{NoWait: true}); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-bound; int(got) != i+1 {
+			t.Errorf("a method for channel %d is sent on channel %d", i+1, got)
+		}
+	}
+}
+
+// answerHandshakes is a broker that opens a connection and its channels. It reports the channel of each exchange.bind.
+func answerHandshakes(nc net.Conn, bound chan<- amqp.ChannelID) {
+	io.ReadFull(nc, make([]byte, len(amqp.ProtocolHeader)))
+	nc.Write(amqp.AppendMethod(nil, 0, &amqp.ConnectionStart{VersionMinor: 9, Mechanisms: "PLAIN", Locales: "en_US"}))
+	answers := map[[2]byte]amqp.Method{ // by class and method
+		{10, 11}: &amqp.ConnectionTune{}, {10, 40}: &amqp.ConnectionOpenOk{}, {20, 10}: &amqp.ChannelOpenOk{},
+	}
+	for head := make([]byte, frameHead); ; {
+		if _, err := io.ReadFull(nc, head); err != nil {
+			return
+		}
+		rest := make([]byte, binary.BigEndian.Uint32(head[3:])+1)
+		if _, err := io.ReadFull(nc, rest); err != nil || head[0] != amqp.FrameMethod {
+			continue
+		}
+		channel, id := amqp.ChannelID(binary.BigEndian.Uint16(head[1:])), [2]byte{rest[1], rest[3]}
+		if answer := answers[id]; answer != nil {
+			nc.Write(amqp.AppendMethod(nil, channel, answer))
+		} else if id == [2]byte{40, 30} {
+			bound <- channel
+		}
 	}
 }

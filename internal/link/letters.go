@@ -19,8 +19,9 @@ import (
 type letters struct {
 	sieve   atomic.Pointer[Sieve]
 	intake  atomic.Pointer[intake]
-	bodyMax uint64 // see Dialer.BodyMax
-	resume  func() // called when the intake has kept the reader waiting
+	opened  atomic.Uint32 // channel of the latest channel.open-ok
+	bodyMax uint64        // see Dialer.BodyMax
+	resume  func()        // called when the intake has kept the reader waiting
 
 	in    *bufio.Reader
 	frame []byte // space for a frame's head, or for a whole frame
@@ -89,6 +90,8 @@ func (l *letters) next() error {
 	channel := amqp.ChannelID(binary.BigEndian.Uint16(l.frame[1:]))
 	size := int(binary.BigEndian.Uint32(l.frame[3:]))
 	switch l.frame[0] {
+	case amqp.FrameMethod:
+		return l.method(channel, size)
 	case amqp.FrameHeader:
 		return l.header(channel, size)
 	case amqp.FrameBody:
@@ -100,6 +103,22 @@ func (l *letters) next() error {
 
 // passOn passes the present frame on unchanged. size is that of its payload, which an end octet follows.
 func (l *letters) passOn(size int) { l.ready, l.pass = l.frame, size+1 }
+
+// channelOpenOK is how the payload of a channel.open-ok begins: class 20, method 11.
+const channelOpenOK = "\x00\x14\x00\x0b"
+
+// method handles a frame with a method, whose head has been read.
+func (l *letters) method(channel amqp.ChannelID, size int) error {
+	id, err := l.in.Peek(min(size, len(channelOpenOK)))
+	if err != nil {
+		return err
+	}
+	if string(id) == channelOpenOK {
+		l.opened.Store(uint32(channel))
+	}
+	l.passOn(size)
+	return nil
+}
 
 // header handles a frame with a content header, whose head has been read.
 func (l *letters) header(channel amqp.ChannelID, size int) error {
