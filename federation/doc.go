@@ -6,6 +6,6 @@
 // link consumes from the upstream's queue, with low priority, while the queue here is empty and has idle consumers.
 //
 // internal/node creates the Federation and reports changed definitions to it. The Federation derives the links from
-// policies, upstreams, exchanges and queues, and a link.Crew runs them. Links have no other state than these
+// policies, upstreams, exchanges and queues, and a link.Supervisor runs them. Links have no other state than these
 // definitions and the queue at the upstream, so another node can continue them.
 package federation

@@ -26,7 +26,7 @@ type exchangeConfig struct {
 	Up                  upstream
 }
 
-func (c *exchangeConfig) place() (string, *upstream) { return c.VHost, &c.Up }
+func (c *exchangeConfig) origin() (string, *upstream) { return c.VHost, &c.Up }
 
 func (c *exchangeConfig) identity() amqp.Table {
 	return amqp.Table{
@@ -54,8 +54,8 @@ type exchangeLink struct {
 	broker *broker.Broker
 	dial   link.Dialer
 
-	fanout bool // the upstream does not support x-federation-upstream; set for one attempt
-	taken  int  // attempts that found the queue of an earlier cluster name in use
+	fanout    bool // the upstream does not support x-federation-upstream; set for one attempt
+	conflicts int  // attempts that found the queue of an earlier cluster name in use
 }
 
 func (f *Federation) exchangeJob(v *broker.VHost, x *exchange.Exchange, u upstream, policy string,
@@ -66,26 +66,27 @@ func (f *Federation) exchangeJob(v *broker.VHost, x *exchange.Exchange, u upstre
 	}
 	l := &exchangeLink{exchangeConfig: c, broker: f.opt.Broker, dial: f.opt.Dial.For(u.Author)}
 	return link.Job{Key: key(v.Name, "exchange", x.Name, u.Name, u.Exchange), Config: &c, Delay: u.Delay, Run: l.run,
-		Budget: &v.Links, About: fmt.Sprintf("exchange '%s' in vhost '%s' from upstream '%s'", x.Name, v.Name, u.Name)}
+		Budget:  &v.Links,
+		LogName: fmt.Sprintf("exchange '%s' in vhost '%s' from upstream '%s'", x.Name, v.Name, u.Name)}
 }
 
 func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
-	var tending sync.WaitGroup
-	defer tending.Wait()
+	var maintaining sync.WaitGroup
+	defer maintaining.Wait()
 	name := connectionName(x.Up.Name, x.Policy)
-	far, err := x.dial.Open(ctx, x.Up.URIs, x.VHost, name)
+	remote, err := x.dial.Open(ctx, x.Up.URIs, x.VHost, name)
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	defer far.Close()
-	openHere := func(ctx context.Context) (*link.Conn, error) { return x.dial.OpenHere(ctx, x.VHost, name) }
-	near, err := openHere(ctx)
+	defer remote.Close()
+	openHere := func(ctx context.Context) (*link.Conn, error) { return x.dial.OpenLocal(ctx, x.VHost, name) }
+	local, err := openHere(ctx)
 	if err != nil {
 		return link.At(here, err)
 	}
-	defer near.Close()
+	defer local.Close()
 	if x.Up.Exchange == x.Name {
-		if err := link.Distinct(far, near, "the upstream is this exchange itself"); err != nil {
+		if err := link.Distinct(remote, local, "the upstream is this exchange itself"); err != nil {
 			return err
 		}
 	}
@@ -93,25 +94,25 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 	if err != nil {
 		return err
 	}
-	pump := link.Pump{Ack: x.Up.Ack, Link: l, Moved: &l.Moved, Make: x.bring(far), Sieve: far.Sieve(sel)}
-	pump.From, pump.To, err = openChannels(far, near, openHere)
+	pump := link.Pump{Ack: x.Up.Ack, Link: l, Moved: &l.Moved, Make: x.transform(remote), Filter: remote.Filter(sel)}
+	pump.From, pump.To, err = openChannels(remote, local, openHere)
 	if err != nil {
 		return err
 	}
 	defer pump.To.Close()
-	t := &topology{exchangeLink: x, far: far}
-	if far.URI.Host != "" { // far is not read while the link has no room, and new bindings must not wait for that
-		t.far, err = x.dial.OpenBeside(ctx, far, name)
+	t := &topology{exchangeLink: x, remote: remote}
+	if remote.URI.Host != "" { // remote is not read while the link has no room, and new bindings must not wait for that
+		t.remote, err = x.dial.OpenAnother(ctx, remote, name)
 		if err != nil {
 			return link.At(atUpstream, err)
 		}
-		defer t.far.Close()
+		defer t.remote.Close()
 	}
-	t.queue, err = x.findQueue(far)
+	t.queue, err = x.findQueue(remote)
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	t.commands, err = t.far.Channel()
+	t.commands, err = t.remote.Channel()
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
@@ -120,23 +121,23 @@ func (x *exchangeLink) run(ctx context.Context, l *link.Link) error {
 	if err := t.setUp(sel); err != nil {
 		return link.At(atUpstream, err)
 	}
-	tending.Go(func() { // ends with during
-		if err := t.tend(during, l); err != nil {
+	maintaining.Go(func() { // ends with during
+		if err := t.maintain(during, l); err != nil {
 			cancel(link.At(atUpstream, err))
 		}
 	})
-	err = x.consume(during, &pump, far, t.queue)
+	err = x.consume(during, &pump, remote, t.queue)
 	cancel(err)
-	tending.Wait()
-	if x.leaves(context.Cause(ctx), far) {
+	maintaining.Wait()
+	if x.needsCleanup(context.Cause(ctx), remote) {
 		t.remove()
 	}
 	return err
 }
 
 // consume moves the messages of the link's queue at the upstream, until an error occurs.
-func (x *exchangeLink) consume(ctx context.Context, pump *link.Pump, far *link.Conn, queue string) error {
-	pump.FromConn, pump.Queue = far, queue
+func (x *exchangeLink) consume(ctx context.Context, pump *link.Pump, remote *link.Conn, queue string) error {
+	pump.FromConn, pump.Queue = remote, queue
 	if err := pump.Start(ctx, x.Up.Prefetch); err != nil {
 		return err
 	}
@@ -144,23 +145,23 @@ func (x *exchangeLink) consume(ctx context.Context, pump *link.Pump, far *link.C
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	pump.Link.Up(far, pump.To.Conn)
+	pump.Link.Up(remote, pump.To.Conn)
 	return pump.Run(ctx, in)
 }
 
-// takenMax is the number of attempts after which a queue of an earlier cluster name that is still in use counts as
+// conflictsMax is the number of attempts after which a queue of an earlier cluster name that is still in use counts as
 // another cluster's. By then the upstream has noticed if an earlier connection of this cluster is dead.
-const takenMax = 20
+const conflictsMax = 20
 
 // findQueue returns the name of the link's queue at the upstream. After this cluster was renamed, that is still the
 // queue with its earlier name, which may contain messages. The exception is a queue that another cluster of that name
 // uses: such a conflict may be the reason for renaming.
-func (x *exchangeLink) findQueue(far *link.Conn) (string, error) {
-	vhost := far.URI.VHost
+func (x *exchangeLink) findQueue(remote *link.Conn) (string, error) {
+	vhost := remote.URI.VHost
 	present := x.queueName(x.Cluster, vhost)
 	for _, cluster := range append([]string{x.Cluster}, x.Former...) {
 		name, consumers := x.queueName(cluster, vhost), 0
-		err := far.On(func(ch *client.Channel) error {
+		err := remote.On(func(ch *client.Channel) error {
 			q, err := ch.QueueDeclarePassive(name, false, false, false, false, nil)
 			consumers = q.Consumers
 			return err
@@ -171,8 +172,8 @@ func (x *exchangeLink) findQueue(far *link.Conn) (string, error) {
 			return "", err
 		case name == present || consumers == 0:
 			return name, nil
-		case x.taken < takenMax:
-			x.taken++
+		case x.conflicts < conflictsMax:
+			x.conflicts++
 			return "", fmt.Errorf(
 				"queue '%s', which this cluster used under its former name, has another consumer", name)
 		}
@@ -192,14 +193,14 @@ func (x *exchangeLink) queueName(cluster, vhost string) string {
 	return name
 }
 
-// leaves reports whether the link's objects at the upstream must be deleted, given the reason why it ends.
-func (x *exchangeLink) leaves(why error, far *link.Conn) bool {
+// needsCleanup reports whether the link's objects at the upstream must be deleted, given the reason why it ends.
+func (x *exchangeLink) needsCleanup(why error, remote *link.Conn) bool {
 	if x.Up.KeepAll {
 		return false
 	}
 	if c, ok := why.(*link.Changed); ok {
 		next := c.Config.(*exchangeConfig)
-		return !next.Up.has(far.URI, x.VHost) && !x.sameBroker(next, far)
+		return !next.Up.has(remote.URI, x.VHost) && !x.sameBroker(next, remote)
 	}
 	return why == link.ErrRemoved
 }
@@ -209,7 +210,7 @@ const findTime = 5 * time.Second
 
 // sameBroker reports whether next leads to the same broker by another address, and so continues with this link's
 // objects there. It returns true if that cannot be determined, as the queue may contain messages.
-func (x *exchangeLink) sameBroker(next *exchangeConfig, far *link.Conn) bool {
+func (x *exchangeLink) sameBroker(next *exchangeConfig, remote *link.Conn) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), findTime)
 	defer cancel()
 	dial := x.dial.For(next.Up.Author)
@@ -218,21 +219,21 @@ func (x *exchangeLink) sameBroker(next *exchangeConfig, far *link.Conn) bool {
 		return true
 	}
 	defer c.Close()
-	same, err := link.Same(far, c)
+	same, err := link.Same(remote, c)
 	return same || err != nil
 }
 
-// bring returns the function that prepares a message for the exchange here, and refuses those that must not cross the
-// link.
-func (x *exchangeLink) bring(far *link.Conn) func(*client.Delivery, *link.Message) bool {
-	from, vhost := far.ClusterName(), far.URI.VHost
+// transform returns the function that prepares a message for the exchange here, and refuses those that must not cross
+// the link.
+func (x *exchangeLink) transform(remote *link.Conn) func(*client.Delivery, *link.Message) bool {
+	from, vhost := remote.ClusterName(), remote.URI.VHost
 	return func(d *client.Delivery, m *link.Message) bool {
 		been, _ := m.Headers[exchange.ReceivedFrom].([]any)
 		if int64(len(been)) >= x.Up.MaxHops || visited(been, x.Cluster, x.VHost) {
 			return false // an upstream without x-federation-upstream does not check this
 		}
 		stop := client.Table{
-			"uri": far.URI.Safe, "exchange": x.Up.Exchange, "redelivered": d.Redelivered, "vhost": vhost,
+			"uri": remote.URI.Safe, "exchange": x.Up.Exchange, "redelivered": d.Redelivered, "vhost": vhost,
 		}
 		if from != "" {
 			stop["cluster-name"] = from
@@ -250,8 +251,8 @@ func (x *exchangeLink) bring(far *link.Conn) func(*client.Delivery, *link.Messag
 }
 
 // visited does the same as exchange.Visited, for tables of the client library.
-func visited(way []any, cluster, vhost string) bool {
-	for _, stop := range way {
+func visited(proxy []any, cluster, vhost string) bool {
+	for _, stop := range proxy {
 		if t, ok := stop.(client.Table); ok && t["cluster-name"] == any(cluster) && t["vhost"] == any(vhost) {
 			return true
 		}
@@ -263,8 +264,8 @@ func visited(way []any, cluster, vhost string) bool {
 // deleted there.
 const checkEvery = 90 * time.Second
 
-// tend updates the upstream when bindings change here, until ctx ends.
-func (t *topology) tend(ctx context.Context, l *link.Link) error {
+// maintain updates the upstream when bindings change here, until ctx ends.
+func (t *topology) maintain(ctx context.Context, l *link.Link) error {
 	look, check := time.NewTicker(link.LagEvery), time.NewTicker(checkEvery)
 	defer look.Stop()
 	defer check.Stop()
@@ -272,10 +273,10 @@ func (t *topology) tend(ctx context.Context, l *link.Link) error {
 	for {
 		var err error
 		select {
-		case <-l.Poked():
+		case <-l.Reconciled():
 			err = t.syncBindings()
 		case <-look.C:
-			err = lag.Look(l, t.commands, t.queue)
+			err = lag.Update(l, t.commands, t.queue)
 		case <-check.C:
 			err = t.bindAgain()
 		case <-ctx.Done():

@@ -18,10 +18,10 @@ import (
 
 // Options are the parameters of New.
 type Options struct {
-	Broker *broker.Broker
-	Dial   link.Dialer
-	Log    *slog.Logger
-	Mine   func(key string) bool // see link.Options
+	Broker   *broker.Broker
+	Dial     link.Dialer
+	Log      *slog.Logger
+	RunsHere func(key string) bool // see link.Options
 	// Serves reports whether this node leads a queue: the queue's links run there. Call Changed when its result
 	// changes.
 	Serves func(*broker.Queue) bool
@@ -29,23 +29,25 @@ type Options struct {
 
 // A Federation runs the links that policies define, until it is closed.
 type Federation struct {
-	opt  Options
-	crew *link.Crew
+	opt        Options
+	supervisor *link.Supervisor
 }
 
 // New creates a Federation and starts its links.
 func New(opt Options) *Federation {
 	f := &Federation{opt: opt}
 	log := opt.Log.With("category", "federation")
-	f.crew = link.NewCrew(link.Options{Log: log, Jobs: f.jobs, Mine: opt.Mine, Changed: f.tell})
+	f.supervisor = link.NewSupervisor(link.Options{
+		Log: log, Jobs: f.jobs, RunsHere: opt.RunsHere, Changed: f.emitEvent,
+	})
 	return f
 }
 
 // Changed reports that definitions, or the distribution of links over the nodes, may have changed. It does not block.
-func (f *Federation) Changed() { f.crew.Changed() }
+func (f *Federation) Changed() { f.supervisor.Changed() }
 
 // Close ends all links. Their objects at the upstreams remain, and store messages until the next start.
-func (f *Federation) Close() { f.crew.Close() }
+func (f *Federation) Close() { f.supervisor.Close() }
 
 // jobs returns the links that policies define.
 func (f *Federation) jobs() (out []link.Job) {
@@ -157,41 +159,41 @@ const (
 	here       = "this broker"
 )
 
-// openChannels opens the channels of a link's pump, at the upstream and here. reopen replaces near after a failure. The
-// caller closes the destination.
-func openChannels(far, near *link.Conn, reopen func(context.Context) (*link.Conn, error)) (
+// openChannels opens the channels of a link's pump, at the upstream and here. reopen replaces local after a failure.
+// The caller closes the destination.
+func openChannels(remote, local *link.Conn, reopen func(context.Context) (*link.Conn, error)) (
 	from *client.Channel, to *link.Destination, err error) {
-	from, err = far.Channel()
+	from, err = remote.Channel()
 	if err != nil {
 		return nil, nil, link.At(atUpstream, err)
 	}
-	to = &link.Destination{End: here, Conn: near, Dial: reopen}
-	to.Channel, err = near.Channel()
+	to = &link.Destination{End: here, Conn: local, Dial: reopen}
+	to.Channel, err = local.Channel()
 	return from, to, link.At(here, err)
 }
 
 // Links returns the status of all links.
 func (f *Federation) Links() (out []link.Status) {
-	for _, l := range f.crew.Links() {
+	for _, l := range f.supervisor.Links() {
 		out = append(out, status(l))
 	}
 	return out
 }
 
 // Restart restarts the link with the given Status.ID. It reports whether there is one.
-func (f *Federation) Restart(id string) bool { return f.crew.Restart(id) }
+func (f *Federation) Restart(id string) bool { return f.supervisor.Restart(id) }
 
 // identified is implemented by the Config of each kind of link.
 type identified interface {
-	place() (vhost string, u *upstream)
+	origin() (vhost string, u *upstream)
 	identity() amqp.Table // in RabbitMQ's terms
 }
 
 func status(l *link.Link) link.Status {
 	c := l.Config.(identified)
-	s := link.Status{Kind: link.Federation, Name: l.About, ID: l.Key, State: l.State()}
+	s := link.Status{Kind: link.Federation, Name: l.LogName, ID: l.Key, State: l.State()}
 	var u *upstream
-	s.VHost, u = c.place()
+	s.VHost, u = c.origin()
 	s.Facts = append(c.identity(), amqp.Field{Name: "id", Value: l.Key})
 	add := func(name, value string) {
 		if value != "" {
@@ -201,7 +203,7 @@ func status(l *link.Link) link.Status {
 	switch s.Phase {
 	case link.Running:
 		add("status", "running")
-		add("local_connection", s.Near)
+		add("local_connection", s.LocalConn)
 	case link.Starting:
 		add("status", "starting")
 	default:
@@ -221,8 +223,8 @@ func status(l *link.Link) link.Status {
 	return s
 }
 
-// tell publishes an event about a link whose state has changed.
-func (f *Federation) tell(l *link.Link) {
+// emitEvent publishes an event about a link whose state has changed.
+func (f *Federation) emitEvent(l *link.Link) {
 	if l.State().Phase == link.Removed {
 		f.opt.Broker.Event("federation.link.removed", l.Config.(identified).identity)
 		return

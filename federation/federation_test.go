@@ -50,8 +50,8 @@ func separate(s *linktest.Site) {
 
 var all = object{"federation-upstream-set": "all"}
 
-// ways returns the keys of the bindings that links have made to the exchange x.
-func ways(s *linktest.Site) (keys []string) {
+// linkBindings returns the keys of the bindings that links have made to the exchange x.
+func linkBindings(s *linktest.Site) (keys []string) {
 	s.T.Helper()
 	var all []struct {
 		Key  string `json:"routing_key"`
@@ -69,7 +69,7 @@ func ways(s *linktest.Site) (keys []string) {
 // bound waits until a link has bound the exchange x with that key.
 func bound(s *linktest.Site, key string) {
 	s.T.Helper()
-	s.Eventually("a link binds x with "+key, func() bool { return slices.Contains(ways(s), key) })
+	s.Eventually("a link binds x with "+key, func() bool { return slices.Contains(linkBindings(s), key) })
 }
 
 // routes is bound for the only link of down, whose upstream may be a RabbitMQ. RabbitMQ lists a binding of a topic
@@ -92,7 +92,7 @@ func left(s *linktest.Site, queues int) {
 	s.Eventually("the links leave nothing behind", func() bool {
 		var all []any
 		s.Must(s.API.Get(s.T.Context(), linktest.Path("queues", s.VHost), &all))
-		return len(all) == queues && len(ways(s)) == 0
+		return len(all) == queues && len(linkBindings(s)) == 0
 	})
 }
 
@@ -107,18 +107,18 @@ func links(s *linktest.Site) (all []object) {
 // both brokers: no confirmed message is lost.
 func TestExchange(t *testing.T) {
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
-	way := linktest.To(t, up.Addr)
+	proxy := linktest.NewProxy(t, up.Addr)
 	queue(down, "here", "a.#")
-	upstream(down, "u", object{"uri": []string{"amqp://guest:guest@127.0.0.1:1", "amqp://guest:guest@" + way.Addr}})
+	upstream(down, "u", object{"uri": []string{"amqp://guest:guest@127.0.0.1:1", "amqp://guest:guest@" + proxy.Addr}})
 	federate(down, "^x$", all)
 	bound(up, "a.#")
 
 	const n = 300
 	up.Put("x", "a.b", 0, n)
 	up.Put("x", "other", -1, 1) // has no binding downstream
-	way.Cut()
+	proxy.Cut()
 	up.Put("x", "a.b", n, n)
-	way.Mend()
+	proxy.Restore()
 	up.Restart()
 	up.Put("x", "a.b", 2*n, n)
 	down.Kill()
@@ -167,11 +167,11 @@ func TestAddress(t *testing.T) {
 		l := links(down)
 		return len(l) == 1 && l[0]["status"] == "error"
 	})
-	way := linktest.To(t, up.Addr)
-	uri("amqp://guest:guest@" + way.Addr)
+	proxy := linktest.NewProxy(t, up.Addr)
+	uri("amqp://guest:guest@" + proxy.Addr)
 	down.Eventually("the link runs by another way", func() bool {
 		l := links(down)
-		return len(l) == 1 && l[0]["status"] == "running" && l[0]["uri"] == "amqp://"+way.Addr
+		return len(l) == 1 && l[0]["status"] == "running" && l[0]["uri"] == "amqp://"+proxy.Addr
 	})
 	uri(up.URI)
 	down.Arrived("here", n)
@@ -308,7 +308,7 @@ func TestLoop(t *testing.T) {
 			bound(s, fmt.Sprint("for.", (i+1)%3))
 			bound(s, fmt.Sprint("for.", (i+2)%3))
 			s.Eventually("links for both others bind x with all", func() bool {
-				return len(slices.DeleteFunc(ways(s), func(key string) bool { return key != "all" })) == 2
+				return len(slices.DeleteFunc(linkBindings(s), func(key string) bool { return key != "all" })) == 2
 			})
 		}
 		const n = 100
@@ -399,23 +399,23 @@ func TestQueueWithIDs(t *testing.T) {
 
 // TestCheck checks that an upstream can be tested before there are links.
 func TestCheck(t *testing.T) {
-	s, far, namesake := linktest.Start(t, "here"), linktest.Start(t, "far"), linktest.Start(t, "here")
+	s, remote, namesake := linktest.Start(t, "here"), linktest.Start(t, "far"), linktest.Start(t, "here")
 	for _, tt := range []struct {
 		value object
 		want  string
 	}{
-		{object{"uri": far.URI, "exchange": "amq.topic"}, ""},
-		{object{"uri": far.URI, "exchange": "none"}, ""},
+		{object{"uri": remote.URI, "exchange": "amq.topic"}, ""},
+		{object{"uri": remote.URI, "exchange": "none"}, ""},
 		{object{"uri": s.URI}, ""}, // allowed from another vhost
 		{object{"uri": namesake.URI}, "tell the upstream's cluster from this one by its name: both are called 'here'"},
-		{object{"uri": far.URI + "/none"}, "upstream: log in to amqp://" + far.Addr + "/none: NOT_ALLOWED"},
+		{object{"uri": remote.URI + "/none"}, "upstream: log in to amqp://" + remote.Addr + "/none: NOT_ALLOWED"},
 	} {
 		got := s.Check("federation-upstream", tt.value)
 		if !strings.HasPrefix(got, tt.want) || tt.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", tt.value, got, tt.want)
 		}
 	}
-	if far.Ready("federation: check -> here") != -1 {
+	if remote.Ready("federation: check -> here") != -1 {
 		t.Error("a check leaves something behind")
 	}
 }
@@ -552,38 +552,38 @@ func TestMissing(t *testing.T) {
 func TestRabbitMQ(t *testing.T) {
 	rabbit, warren := linktest.RabbitMQ(t), linktest.Start(t, "warren")
 	status := map[*linktest.Site]object{}
-	for _, way := range []struct{ up, down *linktest.Site }{{rabbit, warren}, {warren, rabbit}} {
-		queue(way.up, "unused", "unused")
-		queue(way.down, "here", "a.*")
-		road := linktest.To(t, way.up.Addr)
-		uri := "amqp://guest:guest@" + road.Addr + way.up.Path()
-		way.down.Parameter("federation-upstream", "u", object{"uri": uri, "reconnect-delay": 1})
-		federate(way.down, "^x$", all)
-		routes(way.up, way.down, "a.*")
+	for _, pair := range []struct{ up, down *linktest.Site }{{rabbit, warren}, {warren, rabbit}} {
+		queue(pair.up, "unused", "unused")
+		queue(pair.down, "here", "a.*")
+		proxy := linktest.NewProxy(t, pair.up.Addr)
+		uri := "amqp://guest:guest@" + proxy.Addr + pair.up.Path()
+		pair.down.Parameter("federation-upstream", "u", object{"uri": uri, "reconnect-delay": 1})
+		federate(pair.down, "^x$", all)
+		routes(pair.up, pair.down, "a.*")
 		const n = 500
-		way.up.Put("x", "a.b", 0, n)
-		for body, times := range way.down.Arrived("here", n) {
+		pair.up.Put("x", "a.b", 0, n)
+		for body, times := range pair.down.Arrived("here", n) {
 			if times != 1 {
 				t.Errorf("message %s came %d times", body, times)
 			}
 		}
-		status[way.down] = links(way.down)[0]
-		way.up.Put("x", "a.b", n, n) // some are on their way when the connection is cut
-		road.Cut()
-		way.up.Put("x", "a.b", 2*n, n)
-		road.Mend()
-		way.down.Arrived("here", 2*n)
+		status[pair.down] = links(pair.down)[0]
+		pair.up.Put("x", "a.b", n, n) // some are on their way when the connection is cut
+		proxy.Cut()
+		pair.up.Put("x", "a.b", 2*n, n)
+		proxy.Restore()
+		pair.down.Arrived("here", 2*n)
 
-		way.up.Queue("q")
-		way.down.Queue("q")
-		federate(way.down, "^q$", all)
-		way.up.Put("", "q", 0, n)
-		for body, times := range way.down.Arrived("q", n) {
+		pair.up.Queue("q")
+		pair.down.Queue("q")
+		federate(pair.down, "^q$", all)
+		pair.up.Put("", "q", 0, n)
+		for body, times := range pair.down.Arrived("q", n) {
 			if times != 1 {
 				t.Errorf("message %s came %d times from the queue", body, times)
 			}
 		}
-		separate(way.down)
+		separate(pair.down)
 	}
 	selecting(rabbit, warren) // RabbitMQ ignores selectors, and sends all that the keys match
 	for member := range status[rabbit] {

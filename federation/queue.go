@@ -24,7 +24,7 @@ type queueConfig struct {
 	Up                  upstream
 }
 
-func (c *queueConfig) place() (string, *upstream) { return c.VHost, &c.Up }
+func (c *queueConfig) origin() (string, *upstream) { return c.VHost, &c.Up }
 
 func (c *queueConfig) identity() amqp.Table {
 	return amqp.Table{
@@ -40,9 +40,9 @@ func (c *queueConfig) identity() amqp.Table {
 // A queueLink takes messages from a queue at an upstream while the queue here is empty and has idle consumers.
 type queueLink struct {
 	queueConfig
-	broker *broker.Broker
-	dial   link.Dialer
-	look   chan struct{} // capacity 1: wakes wait after many messages, to check whether the consumers have enough
+	broker  *broker.Broker
+	dial    link.Dialer
+	pollNow chan struct{} // capacity 1: wakes wait after pollAfter messages, to check whether the consumers have enough
 }
 
 func (f *Federation) queueJob(v *broker.VHost, q *broker.Queue, u upstream, policy string) link.Job {
@@ -51,36 +51,37 @@ func (f *Federation) queueJob(v *broker.VHost, q *broker.Queue, u upstream, poli
 		VHost: v.Name, Name: cfg.Name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete, Args: cfg.Args,
 		Policy: policy, Up: u,
 	}
-	l := &queueLink{queueConfig: c, broker: f.opt.Broker, dial: f.opt.Dial.For(u.Author), look: make(chan struct{}, 1)}
+	l := &queueLink{queueConfig: c, broker: f.opt.Broker, dial: f.opt.Dial.For(u.Author),
+		pollNow: make(chan struct{}, 1)}
 	return link.Job{
-		Key: key(v.Name, "queue", cfg.Name, u.Name, u.Queue), Config: &c, Delay: u.Delay, Own: true, Run: l.run,
-		Budget: &v.Links,
-		About:  fmt.Sprintf("queue '%s' in vhost '%s' from upstream '%s'", cfg.Name, v.Name, u.Name),
+		Key: key(v.Name, "queue", cfg.Name, u.Name, u.Queue), Config: &c, Delay: u.Delay, EveryNode: true, Run: l.run,
+		Budget:  &v.Links,
+		LogName: fmt.Sprintf("queue '%s' in vhost '%s' from upstream '%s'", cfg.Name, v.Name, u.Name),
 	}
 }
 
 func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	name := connectionName(q.Up.Name, q.Policy)
-	far, err := q.dial.Open(ctx, q.Up.URIs, q.VHost, name)
+	remote, err := q.dial.Open(ctx, q.Up.URIs, q.VHost, name)
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	defer far.Close()
-	if !far.Can("consumer_priorities") {
+	defer remote.Close()
+	if !remote.Can("consumer_priorities") {
 		return link.At(atUpstream, errors.New("it has no consumer priorities"))
 	}
-	args, err := q.consumerArgs(far)
+	args, err := q.consumerArgs(remote)
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	openHere := func(ctx context.Context) (*link.Conn, error) { return q.dial.OpenHere(ctx, q.VHost, name) }
-	near, err := openHere(ctx)
+	openHere := func(ctx context.Context) (*link.Conn, error) { return q.dial.OpenLocal(ctx, q.VHost, name) }
+	local, err := openHere(ctx)
 	if err != nil {
 		return link.At(here, err)
 	}
-	defer near.Close()
+	defer local.Close()
 	if q.Up.Queue == q.Name {
-		if err := link.Distinct(far, near, "the upstream is this queue itself"); err != nil {
+		if err := link.Distinct(remote, local, "the upstream is this queue itself"); err != nil {
 			return err
 		}
 	}
@@ -88,12 +89,13 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	declare := &amqp.QueueDeclare{
 		Queue: q.Up.Queue, Durable: q.Durable, AutoDelete: q.AutoDelete, NoWait: true, Arguments: q.Args,
 	}
-	err = far.Ensure(exists, far.Declare(declare, exists))
+	err = remote.Ensure(exists, remote.Declare(declare, exists))
 	if err != nil {
 		return link.At(atUpstream, err)
 	}
-	pump := link.Pump{Ack: q.Up.Ack, Link: l, Moved: &l.Moved, Make: q.bring(far), FromConn: far, Queue: q.Up.Queue}
-	pump.From, pump.To, err = openChannels(far, near, openHere)
+	pump := link.Pump{Ack: q.Up.Ack, Link: l, Moved: &l.Moved, Make: q.transform(remote),
+		FromConn: remote, Queue: q.Up.Queue}
+	pump.From, pump.To, err = openChannels(remote, local, openHere)
 	if err != nil {
 		return err
 	}
@@ -103,7 +105,7 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 	if err := pump.Start(ctx, q.Up.Prefetch); err != nil {
 		return err
 	}
-	l.Up(far, pump.To.Conn)
+	l.Up(remote, pump.To.Conn)
 	for {
 		if err := q.wait(ctx, false); err != nil {
 			return err
@@ -118,14 +120,14 @@ func (q *queueLink) run(ctx context.Context, l *link.Link) error {
 }
 
 // consumerArgs returns the arguments of the link's consumer, or an error if the upstream would ignore its selector.
-func (q *queueLink) consumerArgs(far *link.Conn) (client.Table, error) {
+func (q *queueLink) consumerArgs(remote *link.Conn) (client.Table, error) {
 	args := client.Table{"x-priority": int64(-1)}
 	sel, err := selector.Parse(q.Up.Selector)
 	if sel == nil {
 		return args, err
 	}
 	args[link.SelectorArg] = sel.String()
-	return args, far.CheckSelects()
+	return args, remote.CheckSelects()
 }
 
 // pull moves messages until the consumers here are busy.
@@ -151,34 +153,34 @@ func (q *queueLink) pull(ctx context.Context, pump *link.Pump, args client.Table
 	return err
 }
 
-// A queue link polls the queue here. The interval grows from lookOften to lookSeldom while nothing happens.
+// A queue link polls the queue here. The interval grows from pollMin to pollMax while nothing happens.
 const (
-	lookOften  = 20 * time.Millisecond
-	lookSeldom = 500 * time.Millisecond
-	many       = 100 // number of messages after which it polls at once
+	pollMin   = 20 * time.Millisecond
+	pollMax   = 500 * time.Millisecond
+	pollAfter = 100 // number of messages after which it polls at once
 )
 
 // wait returns when a consumer here is idle and the queue is empty. When pulling it returns when there are no consumers
 // any more, or when the queue holds more than half a prefetch of messages: a few of them may just be on their way to a
 // consumer.
 func (q *queueLink) wait(ctx context.Context, pulling bool) error {
-	for pause := lookOften; ; pause = min(pause*5/4, lookSeldom) {
+	for pause := pollMin; ; pause = min(pause*5/4, pollMax) {
 		v, err := q.broker.VHost(q.VHost)
 		if err != nil {
 			return err
 		}
-		near, err := v.Queue(q.Name, nil)
+		local, err := v.Queue(q.Name, nil)
 		if err != nil {
 			return err
 		}
-		st := near.Look()
+		st := local.Look()
 		if pulling && (!st.Local || st.Ready > max(q.Up.Prefetch/2, 1)) || !pulling && st.Hungry && st.Ready == 0 {
 			return nil
 		}
 		select {
 		case <-time.After(pause):
-		case <-q.look:
-			pause = lookOften
+		case <-q.pollNow:
+			pause = pollMin
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -192,15 +194,15 @@ const (
 	originalCC       = "x-original-cc"
 )
 
-// bring returns the function that prepares a message for the queue here. Unlike exchange links, queue links have no
+// transform returns the function that prepares a message for the queue here. Unlike exchange links, queue links have no
 // limit of hops: a message goes where consumers are.
-func (q *queueLink) bring(far *link.Conn) func(*client.Delivery, *link.Message) bool {
+func (q *queueLink) transform(remote *link.Conn) func(*client.Delivery, *link.Message) bool {
 	n := 0
 	return func(d *client.Delivery, m *link.Message) bool {
 		n++
-		if n%many == 0 {
+		if n%pollAfter == 0 {
 			select {
-			case q.look <- struct{}{}:
+			case q.pollNow <- struct{}{}:
 			default:
 			}
 		}
@@ -214,20 +216,20 @@ func (q *queueLink) bring(far *link.Conn) func(*client.Delivery, *link.Message) 
 			m.Headers[amqp.SkipHeader] = true // it may be on its way back to a queue that knows its id
 		}
 		visits := int64(1)
-		way := []any{nil}
+		proxy := []any{nil}
 		for _, stop := range been { // one entry per queue, which counts the visits
 			t, _ := stop.(client.Table)
-			if t["uri"] == any(far.URI.Safe) && t["queue"] == any(q.Up.Queue) {
+			if t["uri"] == any(remote.URI.Safe) && t["queue"] == any(q.Up.Queue) {
 				n, _ := t["visit-count"].(int64)
 				visits += n
 				continue
 			}
-			way = append(way, stop)
+			proxy = append(proxy, stop)
 		}
-		way[0] = client.Table{
-			"uri": far.URI.Safe, "queue": q.Up.Queue, "redelivered": d.Redelivered, "visit-count": visits,
+		proxy[0] = client.Table{
+			"uri": remote.URI.Safe, "queue": q.Up.Queue, "redelivered": d.Redelivered, "visit-count": visits,
 		}
-		m.Headers[exchange.ReceivedFrom] = way
+		m.Headers[exchange.ReceivedFrom] = proxy
 		if cc, ok := m.Headers["CC"]; ok {
 			m.Headers[originalCC] = cc
 			delete(m.Headers, "CC")

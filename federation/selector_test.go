@@ -42,8 +42,8 @@ func numbers(s *linktest.Site, queue string, want ...int) {
 // applies to the messages that wait there.
 func TestSelectedExchange(t *testing.T) {
 	up, down := linktest.Start(t, "up"), linktest.Start(t, "down")
-	way := linktest.To(t, up.Addr)
-	uri := "amqp://guest:guest@" + way.Addr
+	proxy := linktest.NewProxy(t, up.Addr)
+	uri := "amqp://guest:guest@" + proxy.Addr
 	queue(down, "here", "k")
 	upstream(down, "u", object{"uri": uri, "selector": "n % 2 = 1"})
 	federate(down, "^x$", all)
@@ -52,7 +52,7 @@ func TestSelectedExchange(t *testing.T) {
 	numbers(down, "here", 1, 3, 5)
 	up.Eventually("all are settled", func() bool { return fmt.Sprint(links(down)[0]["forwarded"]) == "3" })
 
-	way.Cut()
+	proxy.Cut()
 	const waiting = "federation: x -> down"
 	up.Eventually("the link is gone", func() bool {
 		q, err := up.Channel().QueueDeclarePassive(waiting, false, false, false, false, nil)
@@ -68,7 +68,7 @@ func TestSelectedExchange(t *testing.T) {
 		all := links(down)
 		return len(all) == 1 && all[0]["selector"] == "n > 1"
 	})
-	way.Mend()
+	proxy.Restore()
 	numbers(down, "here", 3, 5)
 }
 
@@ -89,7 +89,7 @@ func TestSelectedQueue(t *testing.T) {
 func selectFromRabbitMQ(warren, rabbit *linktest.Site) {
 	warren.T.Helper()
 	separate(warren)
-	rabbit.Eventually("earlier links are gone, with their queue", func() bool { return len(ways(rabbit)) == 0 })
+	rabbit.Eventually("earlier links are gone, with their queue", func() bool { return len(linkBindings(rabbit)) == 0 })
 	queue(warren, "odd", "odd")
 	uri := rabbit.URI + rabbit.Path()
 	upstream(warren, "picky", object{"uri": uri, "selector": "n % 2 = 1", "prefetch-count": 1})

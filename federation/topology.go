@@ -14,20 +14,20 @@ import (
 )
 
 // A topology is the set of objects that an exchange link has declared at its upstream. After setUp it belongs to the
-// goroutine that runs tend.
+// goroutine that runs maintain.
 type topology struct {
 	*exchangeLink
-	far      *link.Conn
+	remote   *link.Conn
 	commands *client.Channel // for making bindings
 	queue    string
-	letter   string                        // distinguishes the internal exchange, see letters
+	suffix   string                        // distinguishes the internal exchange, see suffixes
 	bound    map[string]*amqp.ExchangeBind // by routing key and arguments
 	seen     *exchange.Exchange            // the exchange version that bound reflects
 }
 
-// letters distinguish the internal exchanges of one link. RabbitMQ uses the first two; the others are needed only if a
+// suffixes distinguish the internal exchanges of one link. RabbitMQ uses the first two; the others are needed only if a
 // link was interrupted while it switched from one exchange to the next.
-var letters = [4]string{"A", "B", "C", "D"}
+var suffixes = [4]string{"A", "B", "C", "D"}
 
 func (t *topology) internal(letter string) string { return t.queue + " " + letter }
 
@@ -38,27 +38,27 @@ func (t *topology) setUp(sel *selector.Selector) error {
 		Exchange: t.Up.Exchange, Type: t.Type, Durable: t.Durable, AutoDelete: t.AutoDelete,
 		NoWait: true, Arguments: t.Args,
 	}
-	err := t.far.Ensure(exists, t.far.Declare(declare, exists))
+	err := t.remote.Ensure(exists, t.remote.Declare(declare, exists))
 	if err != nil {
 		return err
 	}
 	if err := t.declareQueue(); err != nil {
 		return err
 	}
-	if err := t.chooseLetter(); err != nil {
+	if err := t.chooseSuffix(); err != nil {
 		return err
 	}
 	if err := t.declareInternal(); err != nil {
 		return err
 	}
-	if err := t.far.BindOwn(t.queue, "", t.internal(t.letter), sel); err != nil {
+	if err := t.remote.BindOwn(t.queue, "", t.internal(t.suffix), sel); err != nil {
 		return err
 	}
 	if err := t.syncBindings(); err != nil {
 		return err
 	}
-	for _, letter := range letters {
-		if letter == t.letter {
+	for _, letter := range suffixes {
+		if letter == t.suffix {
 			continue
 		}
 		if err := t.commands.ExchangeDelete(t.internal(letter), false, false); err != nil {
@@ -82,22 +82,22 @@ func (t *topology) declareQueue() error {
 			args[name] = v
 		}
 	}
-	err := t.far.On(func(ch *client.Channel) error {
+	err := t.remote.On(func(ch *client.Channel) error {
 		_, err := ch.QueueDeclare(t.queue, true, false, false, false, args)
 		return err
 	})
 	if link.Code(err) == client.PreconditionFailed {
-		return t.far.On(link.QueueExists(t.queue))
+		return t.remote.On(link.QueueExists(t.queue))
 	}
 	return err
 }
 
-// chooseLetter finds an unused letter for the internal exchange.
-func (t *topology) chooseLetter() error {
-	for _, letter := range letters {
-		err := t.far.On(link.ExchangeExists(t.internal(letter)))
+// chooseSuffix finds an unused letter for the internal exchange.
+func (t *topology) chooseSuffix() error {
+	for _, letter := range suffixes {
+		err := t.remote.On(link.ExchangeExists(t.internal(letter)))
 		if link.Code(err) == client.NotFound {
-			t.letter = letter
+			t.suffix = letter
 			return nil
 		}
 		if err != nil {
@@ -106,7 +106,7 @@ func (t *topology) chooseLetter() error {
 	}
 	return fmt.Errorf(
 		"the upstream has all of the exchanges '%s' to '%s': delete all but the one with the most bindings",
-		t.internal(letters[0]), letters[len(letters)-1])
+		t.internal(suffixes[0]), suffixes[len(suffixes)-1])
 }
 
 func (t *topology) declareInternal() error {
@@ -117,8 +117,8 @@ func (t *topology) declareInternal() error {
 	if t.fanout {
 		kind, args = "fanout", client.Table{purposeArg: purpose}
 	}
-	err := t.far.On(func(ch *client.Channel) error {
-		return ch.ExchangeDeclare(t.internal(t.letter), kind, true, true, true, false, args)
+	err := t.remote.On(func(ch *client.Channel) error {
+		return ch.ExchangeDeclare(t.internal(t.suffix), kind, true, true, true, false, args)
 	})
 	if unknownType(err) && !t.fanout {
 		t.fanout = true
@@ -151,7 +151,7 @@ func (t *topology) syncBindings() error {
 	want := make(map[string]*amqp.ExchangeBind)
 	var methods []amqp.Method
 	for b := range bindings {
-		args, ok := t.carry(upstreamArgs(x, &b))
+		args, ok := t.propagatedArgs(upstreamArgs(x, &b))
 		if !ok {
 			continue
 		}
@@ -159,7 +159,7 @@ func (t *topology) syncBindings() error {
 		want[id] = t.bound[id]
 		if want[id] == nil {
 			want[id] = &amqp.ExchangeBind{
-				Destination: t.internal(t.letter), Source: t.Up.Exchange, RoutingKey: b.Key,
+				Destination: t.internal(t.suffix), Source: t.Up.Exchange, RoutingKey: b.Key,
 				NoWait: true, Arguments: args,
 			}
 			methods = append(methods, want[id])
@@ -190,7 +190,7 @@ func (t *topology) command(methods []amqp.Method) error {
 		return nil
 	}
 	for _, m := range methods {
-		if err := t.far.Send(t.commands, m); err != nil {
+		if err := t.remote.Send(t.commands, m); err != nil {
 			return err
 		}
 	}
@@ -212,36 +212,36 @@ func upstreamArgs(x *exchange.Exchange, b *exchange.Binding) amqp.Table {
 // boundFrom is the argument that lists the clusters a federated binding was made for, the latest first.
 const boundFrom = "x-bound-from"
 
-// carry returns the arguments that a binding gets at the upstream. ok is false if the binding must not be repeated
-// there, because its messages would have too many hops or would already have been at the upstream.
-func (t *topology) carry(args amqp.Table) (_ amqp.Table, ok bool) {
+// propagatedArgs returns the arguments that a binding gets at the upstream. ok is false if the binding must not be
+// repeated there, because its messages would have too many hops or would already have been at the upstream.
+func (t *topology) propagatedArgs(args amqp.Table) (_ amqp.Table, ok bool) {
 	hops := t.Up.MaxHops
 	v, _ := args.Lookup(boundFrom)
-	way, _ := v.(amqp.Array)
-	if len(way) > 0 {
-		last, _ := way[0].(amqp.Table)
+	proxy, _ := v.(amqp.Array)
+	if len(proxy) > 0 {
+		last, _ := proxy[0].(amqp.Table)
 		v, _ := last.Lookup("hops")
 		left, _ := amqp.Int(v)
 		hops = min(left-1, hops)
 	}
-	if hops <= 0 || exchange.Visited(way, t.far.ClusterName(), t.far.URI.VHost) {
+	if hops <= 0 || exchange.Visited(proxy, t.remote.ClusterName(), t.remote.URI.VHost) {
 		return nil, false
 	}
 	stop := amqp.Table{
 		{Name: "cluster-name", Value: t.Cluster},
 		{Name: "vhost", Value: t.VHost},
-		{Name: "exchange", Value: t.VHost + ":" + t.Name + " " + t.letter},
+		{Name: "exchange", Value: t.VHost + ":" + t.Name + " " + t.suffix},
 		{Name: "hops", Value: int16(min(hops, 32767))},
 	}
-	return args.With(boundFrom, append(amqp.Array{stop}, way...)), true
+	return args.With(boundFrom, append(amqp.Array{stop}, proxy...)), true
 }
 
 // remove deletes the link's objects at the upstream, including the messages in the queue.
 func (t *topology) remove() {
-	t.far.On(func(ch *client.Channel) error {
+	t.remote.On(func(ch *client.Channel) error {
 		if _, err := ch.QueueDelete(t.queue, false, false, false); err != nil {
 			return err
 		}
-		return ch.ExchangeDelete(t.internal(t.letter), false, false)
+		return ch.ExchangeDelete(t.internal(t.suffix), false, false)
 	})
 }

@@ -12,10 +12,10 @@ import (
 // Check tries, step by step, what a shovel with this parameter would do, except declaring queues and moving messages.
 // Nothing stays changed at either end.
 func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.Step {
-	var t link.Trial
+	var t link.DryRun
 	s := &shovel{config: config{Definition: value}, dial: *dial}
 	d := s.Definition
-	if err := s.foreign(); err != nil {
+	if err := s.checkSupported(); err != nil {
 		t.Try("choose the protocol", err)
 		return t.Steps
 	}
@@ -42,8 +42,8 @@ func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.
 			}))
 		}
 	}
-	if u := d.web(); u != nil {
-		t.Try(fmt.Sprintf("%s: reach %s", atDestination, safeURL(u)), s.endpoint(u, 1).reach(ctx))
+	if u := d.webhookURL(); u != nil {
+		t.Try(fmt.Sprintf("%s: reach %s", atDestination, safeURL(u)), s.endpoint(u, 1).ping(ctx))
 		return t.Steps
 	}
 	if to := t.Open(ctx, dial, atDestination, d.uris("dest-uri"), defaultVHost); to != nil {
@@ -69,7 +69,7 @@ func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.
 }
 
 // find checks whether a queue exists. A queue that the shovel would declare may be missing.
-func (s *shovel) find(t *link.Trial, c *link.Conn, end, name, prefix string) {
+func (s *shovel) find(t *link.DryRun, c *link.Conn, end, name, prefix string) {
 	err := c.On(link.QueueExists(name))
 	if link.Code(err) == client.NotFound && !s.Definition.on(prefix+"-predeclared") {
 		t.Try(fmt.Sprintf("%s: there is no queue '%s', the shovel will declare it", end, name), nil)

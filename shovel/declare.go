@@ -13,13 +13,13 @@ import (
 // has declared, if any.
 type declaration func(*client.Channel) (queue string, err error)
 
-// A maker creates a declaration from its members, which have AMQP's names.
-type maker struct {
+// A parser creates a declaration from its members, which have AMQP's names.
+type parser struct {
 	members []string
 	declare func(d definition) declaration
 }
 
-var makers = map[string]maker{
+var parsers = map[string]parser{
 	"exchange.declare": {
 		[]string{"exchange", "type", "durable", "auto_delete", "internal", "passive", "arguments"},
 		declareExchange,
@@ -91,9 +91,9 @@ func declarations(v any) (out []declaration, err error) {
 			return nil, errors.New(`not a list of objects such as {"queue.declare": {"queue": "q", "durable": true}}`)
 		}
 		for method, v := range one {
-			m, ok := makers[method]
+			m, ok := parsers[method]
 			if !ok {
-				known := slices.Sorted(maps.Keys(makers))
+				known := slices.Sorted(maps.Keys(parsers))
 				return nil, fmt.Errorf("there is no declaration '%s'; there are %v", method, known)
 			}
 			members, ok := v.(map[string]any)

@@ -36,8 +36,8 @@ const (
 	redirectRefused = "; redirects are not followed"
 )
 
-// web returns the URL to which messages are posted, nil if the destination is a broker.
-func (d definition) web() *url.URL {
+// webhookURL returns the URL to which messages are posted, nil if the destination is a broker.
+func (d definition) webhookURL() *url.URL {
 	uris := d.uris("dest-uri")
 	if len(uris) == 0 || !strings.HasPrefix(uris[0], "http") {
 		return nil
@@ -91,7 +91,7 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	}
 	ch, queue, err := s.source(from, selected.own)
 	if err == nil {
-		err = s.measure(from, queue)
+		err = s.setTotal(from, queue)
 	}
 	if err != nil {
 		return link.At(atSource, err)
@@ -109,8 +109,8 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	}
 	requests = int(max(1, min(int64(requests), left.Load()))) // what is left over at the end goes back to its queue
 	p := poster{
-		link: l, from: ch, sieve: from.Sieve(selected.own), to: s.endpoint(to, requests),
-		change:      s.change(from.URI.Safe, safeURL(to)),
+		link: l, from: ch, filter: from.Filter(selected.own), to: s.endpoint(to, requests),
+		change:      s.transform(from.URI.Safe, safeURL(to)),
 		deadLetters: func() bool { return s.deadLetters(from, queue) },
 	}
 	defer p.to.client.CloseIdleConnections()
@@ -129,7 +129,7 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	if err != nil {
 		return link.At(atSource, err)
 	}
-	l.Runs(from.URI.Safe, safeURL(to), "")
+	l.UpAt(from.URI.Safe, safeURL(to), "")
 	if selected.consumer == nil { // otherwise the length of the queue is no lag
 		tasks.Go(func() { new(link.Lag).Watch(during, l, from, queue) }) // ends with during and from
 	}
@@ -176,12 +176,12 @@ type poster struct {
 	deadLetters func() bool
 	failing     atomic.Int32 // number of messages that are kept after a failed request
 
-	taking sync.Mutex // guards in and sieve, so that the sieve sees the deliveries in order; held while waiting
+	taking sync.Mutex // guards in and filter, so that the filter sees the deliveries in order; held while waiting
 	in     <-chan client.Delivery
-	sieve  *link.Sieve
+	filter *link.Filter
 }
 
-// take waits for the next delivery that passes the sieve, and acknowledges the others.
+// take waits for the next delivery that passes the filter, and acknowledges the others.
 func (p *poster) take(ctx context.Context) (d client.Delivery, err error) {
 	p.taking.Lock()
 	defer p.taking.Unlock()
@@ -202,7 +202,7 @@ func (p *poster) take(ctx context.Context) (d client.Delivery, err error) {
 		if err := p.source.Check(&d); err != nil {
 			return d, err
 		}
-		if passes, err := p.sieve.Passes(&d); passes || err != nil {
+		if passes, err := p.filter.Passes(&d); passes || err != nil {
 			return d, err
 		}
 		p.source.Settled(d.DeliveryTag, false)
@@ -268,7 +268,7 @@ func (p *poster) deliver(ctx context.Context, m *link.Message, pause *time.Durat
 	}
 	p.failing.Add(1)
 	for err != nil && ctx.Err() == nil {
-		p.link.Fails(link.At(atDestination, errors.New(safeURL(p.to.url)+": "+link.Reason(err))))
+		p.link.ReportFailure(link.At(atDestination, errors.New(safeURL(p.to.url)+": "+link.Reason(err))))
 		select {
 		case <-time.After(*pause/2 + rand.N(*pause/2)):
 		case <-ctx.Done():
@@ -283,13 +283,13 @@ func (p *poster) deliver(ctx context.Context, m *link.Message, pause *time.Durat
 		return false, context.Cause(ctx)
 	}
 	if p.failing.Add(-1) == 0 {
-		p.link.Flows()
+		p.link.ReportProgress()
 	}
 	return err == nil, nil
 }
 
-// elsewhere lists the 4xx codes that concern the URL, the password or the load, and not the message.
-var elsewhere = []int{401, 403, 404, 405, 407, 408, 410, 421, 425, 426, 429}
+// retryableCodes lists the 4xx codes that concern the URL, the password or the load, and not the message.
+var retryableCodes = []int{401, 403, 404, 405, 407, 408, 410, 421, 425, 426, 429}
 
 // post sends a message once. rejected means that the server rejected this particular message; others may succeed.
 func (e *endpoint) post(ctx context.Context, m *link.Message) (rejected bool, err error) {
@@ -306,11 +306,11 @@ func (e *endpoint) post(ctx context.Context, m *link.Message) (rejected bool, er
 	case code/100 == 3:
 		return false, errors.New(answered(code) + redirectRefused)
 	}
-	return code == 500 || code/100 == 4 && !slices.Contains(elsewhere, code), errors.New(answered(code))
+	return code == 500 || code/100 == 4 && !slices.Contains(retryableCodes, code), errors.New(answered(code))
 }
 
-// reach checks whether the server answers, with any status code.
-func (e *endpoint) reach(ctx context.Context) error {
+// ping checks whether the server answers, with any status code.
+func (e *endpoint) ping(ctx context.Context) error {
 	defer e.client.CloseIdleConnections()
 	r, err := http.NewRequestWithContext(ctx, http.MethodHead, e.url.String(), nil)
 	if err == nil {

@@ -31,8 +31,8 @@ type shovel struct {
 	position *link.Position // in the source, if that is a stream; kept over restarts of the link
 }
 
-// foreign returns an error for definitions that this broker does not support. Trying again would not help.
-func (s *shovel) foreign() error {
+// checkSupported returns an error for definitions that this broker does not support. Trying again would not help.
+func (s *shovel) checkSupported() error {
 	for _, key := range []string{"src-protocol", "dest-protocol"} {
 		if p, ok := s.Definition.text(key); ok && p == "amqp10" {
 			return errors.New(key + ": this broker does not speak " + p)
@@ -47,17 +47,17 @@ const (
 )
 
 func (s *shovel) run(ctx context.Context, l *link.Link) error {
-	if err := s.foreign(); err != nil {
+	if err := s.checkSupported(); err != nil {
 		return err
 	}
-	if to := s.Definition.web(); to != nil {
+	if to := s.Definition.webhookURL(); to != nil {
 		return s.post(ctx, l, to)
 	}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	from, to, err := s.connect(ctx)
-	defer hangUp(from)
-	defer hangUp(to)
+	defer closeAll(from)
+	defer closeAll(to)
 	if err != nil {
 		return err
 	}
@@ -66,8 +66,8 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 		return link.At(atSource, err)
 	}
 	pump := link.Pump{
-		Ack: s.Definition.ack(), Moved: &l.Moved, Make: s.change(from.URI.Safe, to.URI.Safe),
-		Sieve: from.Sieve(selected.own), Link: l, FromConn: from,
+		Ack: s.Definition.ack(), Moved: &l.Moved, Make: s.transform(from.URI.Safe, to.URI.Safe),
+		Filter: from.Filter(selected.own), Link: l, FromConn: from,
 		To: &link.Destination{
 			End: atDestination, Conn: to, Dial: s.dialDestination, Declare: s.destination, Adapt: s.adapt,
 		},
@@ -90,7 +90,7 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 			return err
 		}
 	}
-	if err := s.measure(from, queue); err != nil {
+	if err := s.setTotal(from, queue); err != nil {
 		return link.At(atSource, err)
 	}
 	if *s.total >= 0 {
@@ -187,7 +187,7 @@ func (s *shovel) connect(ctx context.Context) (from, to *link.Conn, err error) {
 	return from, to, err
 }
 
-func hangUp(c *link.Conn) {
+func closeAll(c *link.Conn) {
 	if c != nil {
 		c.Close()
 	}
@@ -246,8 +246,8 @@ func (s *shovel) ensure(c *link.Conn, name, prefix string) error {
 	})
 }
 
-// measure determines the number of messages to move, once: the result is kept over restarts of the link.
-func (s *shovel) measure(c *link.Conn, queue string) error {
+// setTotal determines the number of messages to move, once: the result is kept over restarts of the link.
+func (s *shovel) setTotal(c *link.Conn, queue string) error {
 	if s.total != nil {
 		return nil
 	}
@@ -309,8 +309,8 @@ const (
 	shovelledAt = "x-shovelled-timestamp"
 )
 
-// change returns the function that prepares a message for the destination. from and to are the URIs of both ends.
-func (s *shovel) change(from, to string) func(*client.Delivery, *link.Message) bool {
+// transform returns the function that prepares a message for the destination. from and to are the URIs of both ends.
+func (s *shovel) transform(from, to string) func(*client.Delivery, *link.Message) bool {
 	d := s.Definition
 	queue, toQueue := d.text("dest-queue")
 	exchange, toExchange := d.text("dest-exchange")
@@ -318,7 +318,7 @@ func (s *shovel) change(from, to string) func(*client.Delivery, *link.Message) b
 	properties := d.properties()
 	forwarded := d.on("dest-add-forward-headers", "add-forward-headers")
 	timed := d.on("dest-add-timestamp-header", "add-timestamp-header")
-	stop := s.stop(from, to)
+	stop := s.hopEntry(from, to)
 	return func(in *client.Delivery, m *link.Message) bool {
 		m.Exchange, m.Key = in.Exchange, in.RoutingKey
 		if toExchange {
@@ -350,8 +350,8 @@ func (s *shovel) change(from, to string) func(*client.Delivery, *link.Message) b
 	}
 }
 
-// stop returns the entry that describes this shovel in a forwarded message's headers.
-func (s *shovel) stop(from, to string) client.Table {
+// hopEntry returns the entry that describes this shovel in a forwarded message's headers.
+func (s *shovel) hopEntry(from, to string) client.Table {
 	t := client.Table{
 		"shovelled-by": s.Cluster, "shovel-type": "dynamic", "shovel-name": s.Name,
 		"src-uri": from, "dest-uri": to,

@@ -69,13 +69,13 @@ func TestWays(t *testing.T) {
 		{"headers", object{
 			"src-queue": "i", "dest-queue": "j", "dest-add-forward-headers": true, "dest-add-timestamp-header": true,
 		}, "", "i", "j", func(d *amqp.Delivery) bool {
-			way, _ := d.Headers["x-shovelled"].([]any)
+			hops, _ := d.Headers["x-shovelled"].([]any)
 			at, _ := d.Headers["x-shovelled-timestamp"].(int64)
 			want := amqp.Table{
 				"shovelled-by": "here", "shovel-type": "dynamic", "shovel-name": "headers", "shovel-vhost": "/",
 				"src-uri": "amqp://", "dest-uri": "amqp://", "src-queue": "i", "dest-queue": "j",
 			}
-			return at > 1e9 && len(way) == 1 && fmt.Sprint(way[0]) == fmt.Sprint(want)
+			return at > 1e9 && len(hops) == 1 && fmt.Sprint(hops[0]) == fmt.Sprint(want)
 		}},
 		{"no acknowledgement", object{"src-queue": "k", "dest-queue": "l", "ack-mode": "no-ack"}, "", "k", "l", nil},
 		{"acknowledged when published", object{"src-queue": "m", "dest-queue": "n", "ack-mode": "on-publish"},
@@ -172,59 +172,59 @@ func TestDeleteAfter(t *testing.T) {
 
 // TestBreaks checks that no message is lost if either broker or the connection fails.
 func TestBreaks(t *testing.T) {
-	near, far := linktest.Start(t, "near"), linktest.Start(t, "far")
-	way := linktest.To(t, far.Addr)
-	near.Queue("q")
+	local, remote := linktest.Start(t, "near"), linktest.Start(t, "far")
+	way := linktest.NewProxy(t, remote.Addr)
+	local.Queue("q")
 	uris := []string{"amqp://guest:guest@127.0.0.1:1", "amqp://guest:guest@" + way.Addr}
-	shovel(near, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": uris, "dest-queue": "q"})
+	shovel(local, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": uris, "dest-queue": "q"})
 	const n = 500
-	near.Put("", "q", 0, n)
+	local.Put("", "q", 0, n)
 	way.Cut()
-	near.Put("", "q", n, n)
-	near.Eventually("one sees why the shovel does not run", func() bool {
-		reason, _ := status(near, "s")["reason"].(string)
+	local.Put("", "q", n, n)
+	local.Eventually("one sees why the shovel does not run", func() bool {
+		reason, _ := status(local, "s")["reason"].(string)
 		return strings.HasPrefix(reason, "destination: amqp://127.0.0.1:")
 	})
-	way.Mend()
-	far.Restart()
-	near.Put("", "q", 2*n, n)
-	near.Restart()
-	near.Put("", "q", 3*n, n)
-	far.Kill()
-	near.Put("", "q", 4*n, n)
-	far.Restart()
-	far.Arrived("q", 5*n)
-	near.Eventually("the source is empty", func() bool { return near.Ready("q") == 0 })
+	way.Restore()
+	remote.Restart()
+	local.Put("", "q", 2*n, n)
+	local.Restart()
+	local.Put("", "q", 3*n, n)
+	remote.Kill()
+	local.Put("", "q", 4*n, n)
+	remote.Restart()
+	remote.Arrived("q", 5*n)
+	local.Eventually("the source is empty", func() bool { return local.Ready("q") == 0 })
 }
 
 // TestRefusals checks that messages that the destination refuses at first are delivered later, and none is lost.
 func TestRefusals(t *testing.T) {
-	s, far := linktest.Start(t, "here"), linktest.Start(t, "far")
-	far.Must(far.API.Put(t.Context(), "/users/other", object{"password": "other", "tags": ""}))
+	s, remote := linktest.Start(t, "here"), linktest.Start(t, "far")
+	remote.Must(remote.API.Put(t.Context(), "/users/other", object{"password": "other", "tags": ""}))
 	all := object{"configure": ".*", "write": ".*", "read": ".*"}
-	far.Must(far.API.Put(t.Context(), "/permissions"+far.Path()+"/other", all))
+	remote.Must(remote.API.Put(t.Context(), "/permissions"+remote.Path()+"/other", all))
 	s.Queue("q")
-	ch := far.Channel()
+	ch := remote.Channel()
 	args := amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}
 	_, err := ch.QueueDeclare("q", true, false, false, false, args)
-	far.Must(err)
+	remote.Must(err)
 	shovel(s, "s", object{
-		"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://other:other@" + far.Addr, "dest-queue": "q",
+		"src-uri": "amqp://", "src-queue": "q", "dest-uri": "amqp://other:other@" + remote.Addr, "dest-queue": "q",
 	})
 
 	s.Put("", "q", 0, 5) // the queue has room for one message at a time
-	far.Arrived("q", 5)
+	remote.Arrived("q", 5)
 
 	_, err = ch.QueueDelete("q", false, false, false)
-	far.Must(err)
+	remote.Must(err)
 	s.Put("", "q", 5, 5)
-	far.Arrived("q", 5)
+	remote.Arrived("q", 5)
 
 	s.Must(s.Channel().Publish("", "q", false, false, amqp.Publishing{UserId: "guest", Body: []byte("guest's")}))
-	got := far.Channel()
-	far.Eventually("the message of a user whom they do not know there comes", func() bool {
+	got := remote.Channel()
+	remote.Eventually("the message of a user whom they do not know there comes", func() bool {
 		d, _, err := got.Get("q", true) // a duplicate of another message may be in front
-		far.Must(err)
+		remote.Must(err)
 		return string(d.Body) == "guest's"
 	})
 	s.Eventually("the source is empty", func() bool { return s.Ready("q") == 0 })
@@ -233,7 +233,7 @@ func TestRefusals(t *testing.T) {
 // TestTrouble checks that the status of a failing shovel has the reason, and that the shovel keeps trying without
 // affecting its queues.
 func TestTrouble(t *testing.T) {
-	s, far := linktest.Start(t, "here"), linktest.Start(t, "far")
+	s, remote := linktest.Start(t, "here"), linktest.Start(t, "far")
 	for _, tt := range []struct {
 		name    string
 		members object
@@ -242,12 +242,13 @@ func TestTrouble(t *testing.T) {
 		{"nobody listens", object{"src-uri": "amqp://127.0.0.1:1"},
 			"source: amqp://127.0.0.1:1: connect: connection refused"},
 		{"no such host", object{"src-uri": "amqp://host.invalid"}, "source: amqp://host.invalid: lookup host.invalid"},
-		{"wrong password", object{"dest-uri": "amqp://guest:wrong@" + far.Addr},
-			"destination: amqp://" + far.Addr + ": username or password not allowed"},
-		{"missing vhost", object{"dest-uri": far.URI + "/missing"},
-			"destination: amqp://" + far.Addr + "/missing: NOT_ALLOWED - vhost missing not found"},
+		{"wrong password", object{"dest-uri": "amqp://guest:wrong@" + remote.Addr},
+			"destination: amqp://" + remote.Addr + ": username or password not allowed"},
+		{"missing vhost", object{"dest-uri": remote.URI + "/missing"},
+			"destination: amqp://" + remote.Addr + "/missing: NOT_ALLOWED - vhost missing not found"},
 		{"no such user", object{"dest-uri": "amqp://nobody@"}, "destination: amqp://: there is no user 'nobody'"},
-		{"not TLS", object{"dest-uri": "amqps://guest:guest@" + far.Addr}, "destination: amqps://" + far.Addr + ": "},
+		{"not TLS", object{"dest-uri": "amqps://guest:guest@" + remote.Addr},
+			"destination: amqps://" + remote.Addr + ": "},
 		{"no web server", object{"dest-uri": "http://ann:s3cret@127.0.0.1:1/s3cret"},
 			"destination: http://127.0.0.1:1: connect: connection refused"},
 		{"missing exchange", object{"dest-exchange": "missing"},
@@ -286,7 +287,7 @@ func TestTrouble(t *testing.T) {
 
 // TestCheck checks that a shovel can be tested before it is defined.
 func TestCheck(t *testing.T) {
-	s, far := linktest.Start(t, "here"), linktest.Start(t, "far")
+	s, remote := linktest.Start(t, "here"), linktest.Start(t, "far")
 	s.Must(s.API.Put(t.Context(), "/users/reader", object{"password": "reader", "tags": ""}))
 	readOnly := object{"configure": "", "write": "", "read": ".*"}
 	s.Must(s.API.Put(t.Context(), "/permissions"+s.Path()+"/reader", readOnly))
@@ -296,16 +297,16 @@ func TestCheck(t *testing.T) {
 		src, dest object
 		want      string
 	}{
-		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": far.URI, "dest-queue": "q"}, ""},
+		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": remote.URI, "dest-queue": "q"}, ""},
 		{object{"src-uri": "amqp://", "src-exchange": "amq.topic"},
-			object{"dest-uri": far.URI, "dest-exchange": "amq.topic"}, ""},
+			object{"dest-uri": remote.URI, "dest-exchange": "amq.topic"}, ""},
 		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": "amqp://reader@", "dest-queue": "q"},
 			"destination: publish to exchange '': ACCESS_REFUSED"},
-		{object{"src-uri": "amqp://", "src-queue": "none", "src-predeclared": true}, object{"dest-uri": far.URI},
+		{object{"src-uri": "amqp://", "src-queue": "none", "src-predeclared": true}, object{"dest-uri": remote.URI},
 			"source: find queue 'none': NOT_FOUND"},
-		{object{"src-uri": []string{"amqp://", "amqp://127.0.0.1:1"}, "src-queue": "q"}, object{"dest-uri": far.URI},
+		{object{"src-uri": []string{"amqp://", "amqp://127.0.0.1:1"}, "src-queue": "q"}, object{"dest-uri": remote.URI},
 			"source: log in to amqp://127.0.0.1:1: connect: connection refused"},
-		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": far.URI, "dest-exchange": "none"},
+		{object{"src-uri": "amqp://", "src-queue": "q"}, object{"dest-uri": remote.URI, "dest-exchange": "none"},
 			"destination: publish to exchange 'none': NOT_FOUND"},
 	} {
 		maps.Copy(tt.src, tt.dest)
@@ -313,7 +314,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%v: %q, want %q", tt.src, got, tt.want)
 		}
 	}
-	if far.Ready("q") != -1 || s.Ready("q") != 1 {
+	if remote.Ready("q") != -1 || s.Ready("q") != 1 {
 		t.Error("a check has changed something")
 	}
 }
@@ -321,13 +322,13 @@ func TestCheck(t *testing.T) {
 // TestReasonOfClose checks that the reason for which a broker closed a channel is returned, even if it did so before
 // the next call.
 func TestReasonOfClose(t *testing.T) {
-	far := linktest.Start(t, "far")
-	c, err := new(link.Dialer).Open(t.Context(), []string{far.URI}, "/", "test")
-	far.Must(err)
+	remote := linktest.Start(t, "far")
+	c, err := new(link.Dialer).Open(t.Context(), []string{remote.URI}, "/", "test")
+	remote.Must(err)
 	defer c.Close()
 	err = c.On(func(ch *amqp.Channel) error {
 		closed := ch.NotifyClose(make(chan *amqp.Error, 1))
-		far.Must(ch.Publish("none", "", false, false, amqp.Publishing{}))
+		remote.Must(ch.Publish("none", "", false, false, amqp.Publishing{}))
 		<-closed
 		return ch.Tx()
 	})
@@ -338,9 +339,9 @@ func TestReasonOfClose(t *testing.T) {
 
 // TestStatic checks that a shovel configured in the settings declares its queues and exchanges.
 func TestStatic(t *testing.T) {
-	far := linktest.Start(t, "far")
+	remote := linktest.Start(t, "far")
 	s := linktest.Start(t, "here", "warren.shovel.s", `{
-		"src-uri": "amqp://", "dest-uri": "`+far.URI+`", "reconnect-delay": 0.1, "dest-add-forward-headers": true,
+		"src-uri": "amqp://", "dest-uri": "`+remote.URI+`", "reconnect-delay": 0.1, "dest-add-forward-headers": true,
 		"src-declarations": [
 			{"exchange.declare": {"exchange": "in", "type": "fanout", "durable": true}},
 			{"queue.declare": {"exclusive": true}},
@@ -356,8 +357,8 @@ func TestStatic(t *testing.T) {
 		return len(all) == 1 && all[0]["state"] == "running" && all[0]["type"] == "static"
 	})
 	s.Put("in", "k", 0, 1)
-	in, err := far.Channel().Consume("q", "", true, false, false, false, nil)
-	far.Must(err)
+	in, err := remote.Channel().Consume("q", "", true, false, false, false, nil)
+	remote.Must(err)
 	if d := <-in; d.RoutingKey != "k" || d.Exchange != "out" || d.Headers["x-shovelled"] == nil {
 		t.Errorf("there came %+v", d)
 	}
@@ -366,21 +367,21 @@ func TestStatic(t *testing.T) {
 // TestBlocked checks that the status shows that the destination has too little memory or disk space, and that the
 // messages arrive afterwards.
 func TestBlocked(t *testing.T) {
-	near, far := linktest.Start(t, "near"), linktest.Start(t, "far", "disk_free_limit.absolute", "1000TB")
-	near.Queue("q")
-	near.Put("", "q", 0, 10)
-	shovel(near, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": far.URI, "dest-queue": "q"})
+	local, remote := linktest.Start(t, "near"), linktest.Start(t, "far", "disk_free_limit.absolute", "1000TB")
+	local.Queue("q")
+	local.Put("", "q", 0, 10)
+	shovel(local, "s", object{"src-uri": "amqp://", "src-queue": "q", "dest-uri": remote.URI, "dest-queue": "q"})
 	is := func(want string) func() bool {
 		return func() bool {
 			var all []object
-			near.Must(near.API.Get(t.Context(), "/shovels", &all))
+			local.Must(local.API.Get(t.Context(), "/shovels", &all))
 			return len(all) == 1 && all[0]["blocked_status"] == want
 		}
 	}
-	near.Eventually("the shovel is blocked", is("blocked"))
-	far.Must(far.API.Put(t.Context(), "/warren/disk-free-limit", object{"absolute": "0"}))
-	far.Arrived("q", 10)
-	near.Eventually("the shovel is not blocked", is("running"))
+	local.Eventually("the shovel is blocked", is("blocked"))
+	remote.Must(remote.API.Put(t.Context(), "/warren/disk-free-limit", object{"absolute": "0"}))
+	remote.Arrived("q", 10)
+	local.Eventually("the shovel is not blocked", is("running"))
 }
 
 // TestRabbitMQ checks that Warren's shovels move messages between a RabbitMQ and a Warren, and that RabbitMQ's do.
@@ -392,7 +393,7 @@ func TestRabbitMQ(t *testing.T) {
 			name := fmt.Sprint("q", i, j)
 			way.from.Queue(name)
 			way.from.Put("", name, 0, n)
-			road := linktest.To(t, way.to.Addr)
+			road := linktest.NewProxy(t, way.to.Addr)
 			by.Parameter("shovel", name, object{
 				"src-uri": way.from.URI + way.from.Path(), "src-queue": name,
 				"dest-uri": "amqp://guest:guest@" + road.Addr + way.to.Path(), "dest-queue": name,
@@ -407,7 +408,7 @@ func TestRabbitMQ(t *testing.T) {
 			way.from.Put("", name, n, n) // some are on their way when the connection is cut
 			road.Cut()
 			way.from.Put("", name, 2*n, n)
-			road.Mend()
+			road.Restore()
 			way.to.Arrived(name, 2*n)
 		}
 	}

@@ -14,33 +14,35 @@ import (
 
 // Options are the parameters of New.
 type Options struct {
-	Broker *broker.Broker
-	Dial   link.Dialer
-	Log    *slog.Logger
-	Mine   func(key string) bool // see link.Options
-	Static []Static
+	Broker   *broker.Broker
+	Dial     link.Dialer
+	Log      *slog.Logger
+	RunsHere func(key string) bool // see link.Options
+	Static   []Static
 }
 
 // Shovels runs all defined shovels, until it is closed.
 type Shovels struct {
-	opt    Options
-	crew   *link.Crew
-	static *budget.Links // for the shovels of the settings, which have no vhost
+	opt        Options
+	supervisor *link.Supervisor
+	static     *budget.Links // for the shovels of the settings, which have no vhost
 }
 
 // New creates Shovels and starts them.
 func New(opt Options) *Shovels {
 	s := &Shovels{opt: opt, static: opt.Broker.NewLinkBudget("settings")}
 	log := opt.Log.With("category", "shovel")
-	s.crew = link.NewCrew(link.Options{Log: log, Jobs: s.jobs, Mine: opt.Mine, Changed: s.tell})
+	s.supervisor = link.NewSupervisor(link.Options{
+		Log: log, Jobs: s.jobs, RunsHere: opt.RunsHere, Changed: s.emitEvent,
+	})
 	return s
 }
 
 // Changed reports that definitions, or the distribution of shovels over the nodes, may have changed. It does not block.
-func (s *Shovels) Changed() { s.crew.Changed() }
+func (s *Shovels) Changed() { s.supervisor.Changed() }
 
 // Close ends all shovels. Unconfirmed messages remain at their sources.
-func (s *Shovels) Close() { s.crew.Close() }
+func (s *Shovels) Close() { s.supervisor.Close() }
 
 func (s *Shovels) jobs() (out []link.Job) {
 	for _, st := range s.opt.Static {
@@ -72,9 +74,9 @@ func (s *Shovels) job(c config, memory *budget.Links) link.Job {
 		about = fmt.Sprintf("shovel '%s' of the settings", c.Name)
 	}
 	j := link.Job{
-		Key: key(c.VHost, c.Name), About: about, Config: &c, Delay: c.Definition.delay(), Budget: memory, Run: sh.run,
+		Key: key(c.VHost, c.Name), LogName: about, Config: &c, Delay: c.Definition.delay(), Budget: memory, Run: sh.run,
 	}
-	if sh.foreign() != nil {
+	if sh.checkSupported() != nil {
 		j.Delay = 0 // another attempt would not help
 	}
 	return j
@@ -84,14 +86,14 @@ func key(vhost, name string) string { return vhost + "\x00" + name }
 
 // Links returns the status of all shovels.
 func (s *Shovels) Links() (out []link.Status) {
-	for _, l := range s.crew.Links() {
+	for _, l := range s.supervisor.Links() {
 		out = append(out, status(l))
 	}
 	return out
 }
 
 // Restart restarts a shovel. It reports whether there is one.
-func (s *Shovels) Restart(vhost, name string) bool { return s.crew.Restart(key(vhost, name)) }
+func (s *Shovels) Restart(vhost, name string) bool { return s.supervisor.Restart(key(vhost, name)) }
 
 func status(l *link.Link) link.Status {
 	c := l.Config.(*config)
@@ -126,7 +128,7 @@ func status(l *link.Link) link.Status {
 	}{{"src", s.From, sourceEnds}, {"dest", s.To, destinationEnds}} {
 		if end.uri == "" {
 			end.uri = safe(c.Definition.uris(end.prefix + "-uri"))
-			if u := c.Definition.web(); u != nil && end.prefix == "dest" {
+			if u := c.Definition.webhookURL(); u != nil && end.prefix == "dest" {
 				end.uri = safeURL(u)
 			}
 		}
@@ -135,7 +137,7 @@ func status(l *link.Link) link.Status {
 		if !ok {
 			protocol = "amqp091"
 		}
-		if end.prefix == "dest" && c.Definition.web() != nil {
+		if end.prefix == "dest" && c.Definition.webhookURL() != nil {
 			protocol = "http"
 		}
 		add(end.prefix+"_protocol", protocol)
@@ -163,8 +165,8 @@ func safe(uris []string) string {
 	return u.Safe
 }
 
-// tell publishes an event about a shovel whose state has changed.
-func (s *Shovels) tell(l *link.Link) {
+// emitEvent publishes an event about a shovel whose state has changed.
+func (s *Shovels) emitEvent(l *link.Link) {
 	if l.State().Phase == link.Removed {
 		c := l.Config.(*config)
 		s.opt.Broker.Event("shovel.worker.removed", func() amqp.Table {

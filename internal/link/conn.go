@@ -25,10 +25,10 @@ import (
 
 // A Dialer opens a link's connections to brokers.
 type Dialer struct {
-	// Near returns the client's end of a connection to this node, and the connection's name in the node. The connection
-	// is authenticated as the URI's user. Without one it belongs to the author, or else to the node itself, with all
-	// permissions.
-	Near   func(*URI, parameter.Author) (nc net.Conn, name string, err error)
+	// Local returns the client's end of a connection to this node, and the connection's name in the node. The
+	// connection is authenticated as the URI's user. Without one it belongs to the author, or else to the node itself,
+	// with all permissions.
+	Local  func(*URI, parameter.Author) (nc net.Conn, name string, err error)
 	Exempt Exemptions
 	// BodyMax is the size in bytes of the largest message that a link with an author takes from another broker, which
 	// may be a program of that author. 0 means no limit.
@@ -43,7 +43,7 @@ type Conn struct {
 	URI  *URI
 	Name string // in this node's management API; "" for a connection to another broker
 
-	wire    *wire
+	socket  *bufferedConn
 	blocked atomic.Bool // see Blocked
 
 	opening    sync.Mutex // held while a channel is opened, so that the latest channel.open-ok is that channel's
@@ -76,14 +76,14 @@ func (d *Dialer) Open(ctx context.Context, uris []string, vhost, name string) (*
 	return nil, errors.New(strings.Join(all, "; "))
 }
 
-// OpenHere connects to a vhost of this node, with all permissions, whoever the author is.
-func (d *Dialer) OpenHere(ctx context.Context, vhost, name string) (*Conn, error) {
+// OpenLocal connects to a vhost of this node, with all permissions, whoever the author is.
+func (d *Dialer) OpenLocal(ctx context.Context, vhost, name string) (*Conn, error) {
 	own := d.For(parameter.Author{})
 	return own.Open(ctx, []string{"amqp://"}, vhost, name)
 }
 
-// OpenBeside opens another connection with the URI of c.
-func (d *Dialer) OpenBeside(ctx context.Context, c *Conn, name string) (*Conn, error) {
+// OpenAnother opens another connection with the URI of c.
+func (d *Dialer) OpenAnother(ctx context.Context, c *Conn, name string) (*Conn, error) {
 	return d.open(ctx, c.URI, name)
 }
 
@@ -104,7 +104,7 @@ func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error
 	var nc net.Conn
 	var err error
 	if u.Host == "" {
-		nc, c.Name, err = d.Near(u, d.author)
+		nc, c.Name, err = d.Local(u, d.author)
 	} else {
 		nc, err = d.dial(ctx, u)
 	}
@@ -112,9 +112,9 @@ func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { nc.Close() })()
-	c.wire = newWire(nc)
+	c.socket = newBufferedConn(nc)
 	if u.Host != "" && d.Restricted() {
-		c.wire.in.bodyMax = d.BodyMax
+		c.socket.in.bodyMax = d.BodyMax
 	}
 	cfg := client.Config{
 		SASL:       u.logins(),
@@ -125,7 +125,7 @@ func (d *Dialer) connect(ctx context.Context, u *URI, name string) (*Conn, error
 		Locale:     "en_US",
 		Properties: client.Table{"product": "Warren", "connection_name": name}, // Warren recognises links by product
 	}
-	c.Connection, err = client.Open(c.wire, cfg)
+	c.Connection, err = client.Open(c.socket, cfg)
 	if err != nil {
 		nc.Close()
 		if ctx.Err() != nil {
@@ -258,9 +258,9 @@ func readPEM(name string) ([]byte, error) {
 // Close closes the connection, and waits a limited time for the broker's reply.
 func (c *Conn) Close() {
 	// A deadline would not do: the library renews it with each heartbeat of a broker that has stopped reading.
-	late := time.AfterFunc(closeTimeout, func() { c.wire.Close() })
+	late := time.AfterFunc(closeTimeout, func() { c.socket.Close() })
 	defer late.Stop()
-	in := c.wire.in.intake.Load()
+	in := c.socket.in.limiter.Load()
 	in.end()
 	c.Connection.Close()
 	in.settle(math.MaxUint64, true)
@@ -291,7 +291,7 @@ func (c *Conn) Channel() (*client.Channel, error) {
 			c.channelIDs.Delete(old)
 		}
 	}
-	c.channelIDs.Store(ch, amqp.ChannelID(c.wire.in.opened.Load()))
+	c.channelIDs.Store(ch, amqp.ChannelID(c.socket.in.opened.Load()))
 	return ch, nil
 }
 
@@ -303,7 +303,7 @@ func (c *Conn) Send(ch *client.Channel, m amqp.Method) error {
 	if !open {
 		return client.ErrClosed
 	}
-	_, err := c.wire.Write(amqp.AppendMethod(nil, id.(amqp.ChannelID), m))
+	_, err := c.socket.Write(amqp.AppendMethod(nil, id.(amqp.ChannelID), m))
 	return err
 }
 

@@ -88,7 +88,7 @@ func (refusing) Read([]byte) (int, error) { return 0, errRefusal }
 func TestWhyClosed(t *testing.T) {
 	here, there := net.Pipe()
 	defer there.Close()
-	w := newWire(refusing{here})
+	w := newBufferedConn(refusing{here})
 	if _, err := w.Read(make([]byte, 1)); err != errRefusal {
 		t.Fatal(err)
 	}
@@ -104,8 +104,8 @@ func TestSendKnowsChannels(t *testing.T) {
 	defer there.Close()
 	bound := make(chan amqp.ChannelID)
 	go answerHandshakes(there, bound) // ends with there
-	d := Dialer{Near: func(*URI, parameter.Author) (net.Conn, string, error) { return here, "", nil }}
-	c, err := d.OpenHere(t.Context(), "/", "test")
+	d := Dialer{Local: func(*URI, parameter.Author) (net.Conn, string, error) { return here, "", nil }}
+	c, err := d.OpenLocal(t.Context(), "/", "test")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ type Destination struct {
 	// failure, or nil. It needs a Pump with a Link.
 	Adapt func(cause error) func(*Message)
 
-	wire     atomic.Pointer[wire] // of Conn, for abortAfter
+	socket   atomic.Pointer[bufferedConn] // of Conn, for abortAfter
 	closed   chan *client.Error
 	returns  chan client.Return // closed with Channel
 	fault    error              // why Channel is of no use any more; nil: it works
@@ -33,7 +33,7 @@ type Destination struct {
 
 // prepare makes Channel ready for publishing.
 func (d *Destination) prepare(mode AckMode) error {
-	d.wire.Store(d.Conn.wire)
+	d.socket.Store(d.Conn.socket)
 	d.fault, d.returned = nil, false
 	d.closed = d.Channel.NotifyClose(make(chan *client.Error, 1))
 	d.returns = d.Channel.NotifyReturn(make(chan client.Return, 1))
@@ -142,7 +142,7 @@ func (d *Destination) abortAfter(ctx context.Context, grace time.Duration) (stop
 	forget := context.AfterFunc(ctx, func() { // ends after grace at the latest
 		select {
 		case <-time.After(grace):
-			d.wire.Load().Close()
+			d.socket.Load().Close()
 		case <-stopped:
 		}
 	})

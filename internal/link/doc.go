@@ -1,10 +1,10 @@
 // Package link is the common part of federation and shovels: connections to this node and to other brokers, the
 // transfer of messages without loss, and the restarting of broken links.
 //
-// federation and shovel define the links and how each message is changed. A Crew runs one goroutine for each link,
-// which calls the link's Run again after each failure. Run opens a Conn at each end and transfers messages with a Pump.
-// While the destination refuses messages or is down, the Pump keeps its deliveries and tries again: a source may drop
-// messages that are returned too often. After other errors Run returns, and closes both connections. A link has no
+// federation and shovel define the links and how each message is changed. A Supervisor runs one goroutine for each
+// link, which calls the link's Run again after each failure. Run opens a Conn at each end and transfers messages with a
+// Pump. While the destination refuses messages or is down, the Pump keeps its deliveries and tries again: a source may
+// drop messages that are returned too often. After other errors Run returns, and closes both connections. A link has no
 // state to preserve over a restart, or for another node: messages in transit are still in the source's queue,
 // unacknowledged. A Source bounds their memory, and how often failures return them.
 //

@@ -25,13 +25,13 @@ const (
 
 // A State describes a link at one moment.
 type State struct {
-	Phase    Phase
-	Since    time.Time // start of the phase
-	From, To string    // URIs without credentials; "" if not known yet
-	Near     string    // name of the link's publishing connection to this node; "": none
-	Blocked  string    // why the destination does not take the messages that the link has; "": it does
-	Error    string    // last error, even if the link is running again; "": none
-	FailedAt time.Time
+	Phase     Phase
+	Since     time.Time // start of the phase
+	From, To  string    // URIs without credentials; "" if not known yet
+	LocalConn string    // name of the link's publishing connection to this node; "": none
+	Blocked   string    // why the destination does not take the messages that the link has; "": it does
+	Error     string    // last error, even if the link is running again; "": none
+	FailedAt  time.Time
 
 	Moved   uint64        // number of messages since the link was started
 	Waiting int64         // number of messages at the source a few seconds ago; -1: unknown
@@ -46,19 +46,19 @@ type Link struct {
 	// What one attempt leaves to the next:
 	probe      atomic.Pointer[Message] // see Probe
 	returnedTo atomic.Pointer[string]  // queue that has delivered an OftenReturned message; nil: none
-	awaited    atomic.Int64            // cost of the message for which an empty intake has found no room; 0: none
+	awaited    atomic.Int64            // cost of the message for which an empty limiter has found no room; 0: none
 
-	crew  *Crew
-	end   context.CancelCauseFunc
-	gone  chan struct{}
-	again chan struct{} // capacity 1: start the next attempt now
-	poked chan struct{} // capacity 1
+	supervisor *Supervisor
+	cancel     context.CancelCauseFunc
+	done       chan struct{}
+	retry      chan struct{} // capacity 1: start the next attempt now
+	reconciled chan struct{} // capacity 1
 
-	mu      sync.Mutex // guards the fields below
-	state   State
-	to      *Conn // connection of the latest attempt; nil if the far end is not a broker
-	attempt context.CancelCauseFunc
-	warned  warning // by Fails and refused
+	mu            sync.Mutex // guards the fields below
+	state         State
+	to            *Conn // connection of the latest attempt; nil if the remote end is not a broker
+	cancelAttempt context.CancelCauseFunc
+	warned        warning // by ReportFailure and reportRefusal
 }
 
 // A warning is the error that was logged last.
@@ -67,17 +67,18 @@ type warning struct {
 	at   time.Time
 }
 
-// renew reports whether text should be logged, and records it if so. The same text is repeated only after sayAgain.
+// renew reports whether text should be logged, and records it if so. The same text is repeated only after
+// warningInterval.
 func (w *warning) renew(text string) bool {
-	if text == w.text && time.Since(w.at) <= sayAgain {
+	if text == w.text && time.Since(w.at) <= warningInterval {
 		return false
 	}
 	*w = warning{text, time.Now()}
 	return true
 }
 
-// Poked returns a channel that receives a value after Crew.Changed.
-func (l *Link) Poked() <-chan struct{} { return l.poked }
+// Reconciled returns a channel that receives a value after Supervisor.Changed.
+func (l *Link) Reconciled() <-chan struct{} { return l.reconciled }
 
 // State returns the link's present state.
 func (l *Link) State() State {
@@ -92,57 +93,57 @@ func (l *Link) State() State {
 }
 
 // Up sets the phase to Running. from and to are the link's connections.
-func (l *Link) Up(from, to *Conn) { l.Runs(from.URI.Safe, to.URI.Safe, to.Name) }
+func (l *Link) Up(from, to *Conn) { l.UpAt(from.URI.Safe, to.URI.Safe, to.Name) }
 
-// Runs does the same as Up for a link whose far end is not a broker. near is State.Near.
-func (l *Link) Runs(from, to, near string) {
-	l.set(func(s *State) { s.Phase, s.From, s.To, s.Near = Running, from, to, near })
-	l.crew.opt.Log.Info("link running", "link", l.About, "from", from, "to", to)
+// UpAt does the same as Up for a link whose remote end is not a broker. localConn is State.LocalConn.
+func (l *Link) UpAt(from, to, localConn string) {
+	l.set(func(s *State) { s.Phase, s.From, s.To, s.LocalConn = Running, from, to, localConn })
+	l.supervisor.opt.Log.Info("link running", "link", l.LogName, "from", from, "to", to)
 }
 
-// publishesOn records a new connection to the destination.
-func (l *Link) publishesOn(to *Conn) {
+// setDestination records a new connection to the destination.
+func (l *Link) setDestination(to *Conn) {
 	to.WatchBlocked(nil)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.to = to
 	if l.state.Phase != Starting {
-		l.state.To, l.state.Near = to.URI.Safe, to.Name
+		l.state.To, l.state.LocalConn = to.URI.Safe, to.Name
 	}
 }
 
-// resumes sets the phase to Running, unless it is already.
-func (l *Link) resumes() {
+// setRunning sets the phase to Running, unless it is already.
+func (l *Link) setRunning() {
 	if l.State().Phase != Running {
 		l.set(func(s *State) { s.Phase = Running })
 	}
 }
 
-// Fails sets the phase to Failed while the attempt continues: the link keeps its messages, which do not get through
-// for now. Call Flows when they do again.
-func (l *Link) Fails(err error) {
+// ReportFailure sets the phase to Failed while the attempt continues: the link keeps its messages, which do not get
+// through for now. Call ReportProgress when they do again.
+func (l *Link) ReportFailure(err error) {
 	text, now := Reason(err), time.Now()
 	l.set(func(s *State) { s.Phase, s.Blocked, s.Error, s.FailedAt = Failed, text, text, now })
 	l.warn("link not running", text)
 }
 
-// refused shows that the link runs, but is blocked by a refusal. That causes no event, because a queue that is nearly
-// full refuses many times a second.
-func (l *Link) refused() {
+// reportRefusal shows that the link runs, but is blocked by a refusal. That causes no event, because a queue that is
+// nearly full refuses many times a second.
+func (l *Link) reportRefusal() {
 	text := ErrRefused.Error()
 	l.mu.Lock()
 	l.state.Blocked, l.state.Error, l.state.FailedAt = text, text, time.Now()
 	l.mu.Unlock()
-	l.resumes()
+	l.setRunning()
 	l.warn("link blocked", text)
 }
 
-// Flows shows that the link runs, and is not blocked.
-func (l *Link) Flows() {
+// ReportProgress shows that the link runs, and is not blocked.
+func (l *Link) ReportProgress() {
 	l.mu.Lock()
 	l.state.Blocked = ""
 	l.mu.Unlock()
-	l.resumes()
+	l.setRunning()
 }
 
 // warn logs a warning, unless it has recently logged the same reason.
@@ -151,7 +152,7 @@ func (l *Link) warn(message, reason string) {
 	say := l.warned.renew(reason)
 	l.mu.Unlock()
 	if say {
-		l.crew.opt.Log.Warn(message, "link", l.About, "error", reason)
+		l.supervisor.opt.Log.Warn(message, "link", l.LogName, "error", reason)
 	}
 }
 
@@ -161,34 +162,34 @@ func (l *Link) set(edit func(*State)) {
 	edit(&l.state)
 	l.state.Since = time.Now()
 	l.mu.Unlock()
-	l.crew.opt.Changed(l)
+	l.supervisor.opt.Changed(l)
 }
 
 func (l *Link) restart() {
 	select {
-	case l.again <- struct{}{}:
+	case l.retry <- struct{}{}:
 	default:
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.attempt != nil {
-		l.attempt(errRestart)
+	if l.cancelAttempt != nil {
+		l.cancelAttempt(errRestart)
 	}
 }
 
 const (
-	soundAfter = 10 * time.Second // an attempt that ran for this long resets the number of failures
-	soon       = time.Second
-	pauseMax   = 30 * time.Second // maximum between attempts, unless Delay is longer
-	sayAgain   = 10 * time.Minute // interval for logging the same error again
+	stableAfter     = 10 * time.Second // an attempt that ran for this long resets the number of failures
+	firstPauseMax   = time.Second
+	pauseMax        = 30 * time.Second // maximum between attempts, unless Delay is longer
+	warningInterval = 10 * time.Minute // interval for logging the same error again
 	// Each attempt that an Unreadable message ends returns that message and its neighbours. From this number of such
 	// attempts on, the pause begins at unreadablePause and doubles without limit: 20 returns then take months.
 	unreadableMax   = 3
 	unreadablePause = time.Minute
 )
 
-// work repeats attempts until ctx ends.
-func (l *Link) work(ctx context.Context) {
+// retryLoop repeats attempts until ctx ends.
+func (l *Link) retryLoop(ctx context.Context) {
 	failures, unreadable := 0, 0
 	var warned warning
 	restarted := func() {
@@ -197,11 +198,11 @@ func (l *Link) work(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		select {
-		case <-l.again:
+		case <-l.retry:
 			restarted()
 		default:
 		}
-		err := l.try(ctx)
+		err := l.runAttempt(ctx)
 		switch {
 		case ctx.Err() != nil:
 			continue
@@ -209,13 +210,13 @@ func (l *Link) work(ctx context.Context) {
 			continue
 		case err == nil:
 			l.set(func(s *State) { s.Phase = Done })
-			l.crew.opt.Log.Info("link finished", "link", l.About, "messages", l.Moved.Load())
+			l.supervisor.opt.Log.Info("link finished", "link", l.LogName, "messages", l.Moved.Load())
 			<-ctx.Done()
 			continue
 		}
 		text, before := Reason(err), l.State()
-		sound := before.Phase == Running && time.Since(before.Since) >= soundAfter
-		if sound {
+		stable := before.Phase == Running && time.Since(before.Since) >= stableAfter
+		if stable {
 			unreadable = 0
 		}
 		var long time.Duration
@@ -227,14 +228,14 @@ func (l *Link) work(ctx context.Context) {
 			}
 		}
 		l.set(func(s *State) {
-			s.Phase, s.Error, s.FailedAt, s.Near, s.Waiting, s.Behind = Failed, text, time.Now(), "", -1, 0
+			s.Phase, s.Error, s.FailedAt, s.LocalConn, s.Waiting, s.Behind = Failed, text, time.Now(), "", -1, 0
 			s.Blocked = ""
 		})
 		if warned.renew(text) {
-			l.crew.opt.Log.Warn("link not running", "link", l.About, "error", text)
+			l.supervisor.opt.Log.Warn("link not running", "link", l.LogName, "error", text)
 		}
 		failures++
-		if sound {
+		if stable {
 			failures = 0
 		}
 		var next <-chan time.Time
@@ -243,7 +244,7 @@ func (l *Link) work(ctx context.Context) {
 		}
 		select {
 		case <-next:
-		case <-l.again:
+		case <-l.retry:
 			restarted()
 		case <-ctx.Done():
 		}
@@ -257,7 +258,7 @@ func (l *Link) work(ctx context.Context) {
 // do not reconnect together.
 func pause(delay time.Duration, failures int) time.Duration {
 	if failures == 0 {
-		return rand.N(min(delay, soon))
+		return rand.N(min(delay, firstPauseMax))
 	}
 	d := delay
 	for range min(failures, 10) - 1 {
@@ -266,11 +267,11 @@ func pause(delay time.Duration, failures int) time.Duration {
 	return d/2 + rand.N(d/2+1)
 }
 
-func (l *Link) try(ctx context.Context) error {
+func (l *Link) runAttempt(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	l.mu.Lock()
-	l.attempt = cancel
+	l.cancelAttempt = cancel
 	l.mu.Unlock()
 	l.set(func(s *State) { s.Phase, s.Blocked = Starting, "" })
 	return l.Run(ctx, l)

@@ -44,8 +44,8 @@ type Pump struct {
 	Make  func(*client.Delivery, *Message) bool // prepares a message; may change its headers; false: drop it
 	Moved *atomic.Uint64                        // settled messages
 	Limit int64                                 // number of messages to move; 0: no limit
-	// Sieve, if not nil, excludes messages. They are acknowledged, and count neither as Moved nor for the Limit.
-	Sieve *Sieve
+	// Filter, if not nil, excludes messages. They are acknowledged, and count neither as Moved nor for the Limit.
+	Filter *Filter
 	// Position, if not nil, follows the confirms. It is for a source that is a stream.
 	Position *Position
 	// Link, if not nil, shows whether the Pump is blocked. Without a Link, Run fails when the destination does.
@@ -104,7 +104,7 @@ var (
 type transfer struct {
 	tag      uint64 // delivery tag at the source; 0 for the message of Link.Probe, which has no delivery
 	offset   int64  // in a stream
-	excluded bool   // by the Sieve
+	excluded bool   // by the Filter
 	message  Message
 	confirm  *client.DeferredConfirmation // nil: no confirm is expected
 }
@@ -118,7 +118,7 @@ func (p *Pump) Start(ctx context.Context, prefetch int) error {
 		return err
 	}
 	if p.Link != nil {
-		p.Link.publishesOn(p.To.Conn)
+		p.Link.setDestination(p.To.Conn)
 		if err := p.probe(ctx); err != nil {
 			return err
 		}
@@ -144,15 +144,15 @@ func (p *Pump) probe(ctx context.Context) error {
 		return nil
 	}
 	p.waiting = []transfer{{message: *m}}
-	p.Link.resumes()
+	p.Link.setRunning()
 	if err := p.Run(ctx, nil); err != ErrNoConsumer {
 		return err
 	}
 	return nil
 }
 
-// Keeps returns the number of messages that the Pump has taken and not settled.
-func (p *Pump) Keeps() int { return len(p.sent) + len(p.waiting) }
+// Unsettled returns the number of messages that the Pump has taken and not settled.
+func (p *Pump) Unsettled() int { return len(p.sent) + len(p.waiting) }
 
 // Run moves messages until the Limit is reached or an error occurs. It returns nil at the Limit, and ErrNoConsumer if
 // in was closed, or is nil, and all messages are settled. ctx must end, with the reason as its cause, when From is
@@ -198,7 +198,7 @@ func (p *Pump) move(ctx context.Context, in <-chan client.Delivery) error {
 			p.publish(t)
 		case p.Limit > 0 && p.acks.done+p.acks.moved >= p.Limit:
 			return p.acknowledge()
-		case in == nil && p.Keeps() == 0:
+		case in == nil && p.Unsettled() == 0:
 			return p.noMore()
 		case !room || p.Limit > 0 && p.taken >= p.Limit:
 			_, err = p.await(ctx, nil)
@@ -256,7 +256,7 @@ func (p *Pump) take(d client.Delivery) error {
 		p.nextOffset = t.offset + 1
 		p.Position.arrived(t.offset)
 	}
-	passes, err := p.Sieve.Passes(&p.delivery)
+	passes, err := p.Filter.Passes(&p.delivery)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func (c *Conn) CheckSelects() error {
 }
 
 // BindOwn binds a link's own queue to an exchange. If the broker and the exchange take selectors, the binding gets sel,
-// which may be nil. That saves traffic, but does not replace a Sieve.
+// which may be nil. That saves traffic, but does not replace a Filter.
 func (c *Conn) BindOwn(queue, key, exchange string, sel *selector.Selector) error {
 	bind := func(args client.Table) error {
 		return c.On(func(ch *client.Channel) error { return ch.QueueBind(queue, key, exchange, false, args) })
@@ -42,10 +42,10 @@ func (c *Conn) BindOwn(queue, key, exchange string, sel *selector.Selector) erro
 	return bind(nil)
 }
 
-// A Sieve applies a selector to the deliveries from a link's own queue, as a binding would. It works on the content
+// A Filter applies a selector to the deliveries from a link's own queue, as a binding would. It works on the content
 // headers as they were sent, because the client library does not tell a missing property from an empty one, or a
 // missing priority from 0. The consumer's prefetch limits its memory.
-type Sieve struct {
+type Filter struct {
 	selector *selector.Selector
 	address  []byte // space for Passes
 
@@ -53,42 +53,42 @@ type Sieve struct {
 	headers [][]byte   // of the deliveries that Passes has not seen, in order
 }
 
-// Sieve returns the Sieve for the only consumer of c, nil if sel is nil. Call it before the consumer starts. No other
+// Filter returns the Filter for the only consumer of c, nil if sel is nil. Call it before the consumer starts. No other
 // messages may come through c: no returns, and no answers to basic.get.
-func (c *Conn) Sieve(sel *selector.Selector) *Sieve {
+func (c *Conn) Filter(sel *selector.Selector) *Filter {
 	if sel == nil {
 		return nil
 	}
-	s := &Sieve{selector: sel}
-	c.wire.in.sieve.Store(s)
-	return s
+	f := &Filter{selector: sel}
+	c.socket.in.filter.Store(f)
+	return f
 }
 
-func (s *Sieve) add(header []byte) {
+func (f *Filter) add(header []byte) {
 	header = append([]byte(nil), header...)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.headers = append(s.headers, header)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.headers = append(f.headers, header)
 }
 
 var errOutOfStep = errors.New("a delivery has come without its content header")
 
-// Passes reports whether d matches the selector; all deliveries pass a nil Sieve, and so does one for which the
+// Passes reports whether d matches the selector; all deliveries pass a nil Filter, and so does one for which the
 // selector is given up. It must be called once for each delivery, in their order.
-func (s *Sieve) Passes(d *client.Delivery) (bool, error) {
-	if s == nil {
+func (f *Filter) Passes(d *client.Delivery) (bool, error) {
+	if f == nil {
 		return true, nil
 	}
 	var header []byte
-	s.mu.Lock()
-	if len(s.headers) > 0 {
-		header, s.headers[0], s.headers = s.headers[0], nil, s.headers[1:]
+	f.mu.Lock()
+	if len(f.headers) > 0 {
+		header, f.headers[0], f.headers = f.headers[0], nil, f.headers[1:]
 	}
-	s.mu.Unlock()
+	f.mu.Unlock()
 	if _, size, ok := amqp.BodySize(header); !ok || size != uint64(len(d.Body)) {
 		return false, errOutOfStep
 	}
-	s.address = amqp.AppendAddress(s.address[:0], d.Exchange, d.RoutingKey)
-	result, _ := s.selector.Evaluate(&selector.Message{Address: s.address, Header: header}, selector.MaxSteps)
+	f.address = amqp.AppendAddress(f.address[:0], d.Exchange, d.RoutingKey)
+	result, _ := f.selector.Evaluate(&selector.Message{Address: f.address, Header: header}, selector.MaxSteps)
 	return result != selector.Rejected, nil
 }

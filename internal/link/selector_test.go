@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/selector"
 )
 
-// TestSieve checks that a Sieve sees what the client library hides, and headers that are larger than a frame.
-func TestSieve(t *testing.T) {
+// TestFilter checks that a Filter sees what the client library hides, and headers that are larger than a frame.
+func TestFilter(t *testing.T) {
 	sel, err := selector.Parse("JMSPriority = 0 OR JMSType = '' OR big LIKE 'x%' OR routing_key = 'yes'")
 	if err != nil {
 		t.Fatal(err)
@@ -35,9 +35,9 @@ func TestSieve(t *testing.T) {
 	for _, tt := range cases {
 		sent = amqp.AppendFrame(sent, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &tt.p, 0))
 	}
-	c := &Conn{wire: &wire{in: newLetters(bytes.NewReader(sent))}}
-	s := c.Sieve(sel)
-	if got, err := io.ReadAll(c.wire.in); err != nil || !bytes.Equal(got, sent) {
+	c := &Conn{socket: &bufferedConn{in: newFrameReader(bytes.NewReader(sent))}}
+	s := c.Filter(sel)
+	if got, err := io.ReadAll(c.socket.in); err != nil || !bytes.Equal(got, sent) {
 		t.Fatalf("%d bytes of %d are read, %v", len(got), len(sent), err)
 	}
 	for i, tt := range cases {

@@ -59,7 +59,7 @@ func (p *Pump) settleAccepted() (refused bool) {
 		if p.refusals > 0 || p.failures > 0 {
 			p.refusals, p.failures = 0, 0
 			if p.Link != nil {
-				p.Link.Flows()
+				p.Link.ReportProgress()
 			}
 		}
 	}
@@ -141,7 +141,7 @@ func (p *Pump) collect(ctx context.Context) error {
 // backOff handles a refusal: it keeps the refused messages for another try, and pauses.
 func (p *Pump) backOff(ctx context.Context) error {
 	if p.Link != nil {
-		p.Link.refused()
+		p.Link.reportRefusal()
 	}
 	p.window = -singles
 	if p.refusals == 0 {
@@ -180,7 +180,7 @@ func (p *Pump) reconnect(ctx context.Context) error {
 			if p.Link.Delay == 0 {
 				return err
 			}
-			p.Link.Fails(err)
+			p.Link.ReportFailure(err)
 			p.To.Close()
 			sleep(ctx, pause(p.Link.Delay, p.failures))
 			p.failures++
@@ -189,7 +189,7 @@ func (p *Pump) reconnect(ctx context.Context) error {
 		err = p.To.reopen(ctx, p.Ack)
 	}
 	if err == nil {
-		p.Link.publishesOn(p.To.Conn)
+		p.Link.setDestination(p.To.Conn)
 	}
 	return nil
 }

@@ -13,10 +13,10 @@ import (
 // same messages are returned each time, until the queue's delivery limit drops them. So once a link has seen a message
 // that is OftenReturned, its next attempt takes one message at a time, until other messages come.
 type Source struct {
-	link   *Link
-	queue  string
-	intake *intake // nil for a queue of this node
-	singly bool
+	link    *Link
+	queue   string
+	limiter *limiter // nil for a queue of this node
+	singly  bool
 }
 
 // returnsMax is the number of returns from which a message is OftenReturned.
@@ -41,11 +41,11 @@ func (l *Link) Source(ctx context.Context, from *Conn, queue string) (*Source, e
 		return s, nil
 	}
 	var err error
-	s.intake, err = newIntake(ctx, l)
+	s.limiter, err = newLimiter(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	from.wire.in.intake.Store(s.intake)
+	from.socket.in.limiter.Store(s.limiter)
 	return s, nil
 }
 
@@ -74,14 +74,14 @@ func (s *Source) Check(d *client.Delivery) error {
 // Settled must be called for each acknowledgement or rejection, with its arguments.
 func (s *Source) Settled(tag uint64, multiple bool) {
 	if s != nil {
-		s.intake.settle(tag, multiple)
+		s.limiter.settle(tag, multiple)
 	}
 }
 
 // end discards the deliveries that are still to come.
 func (s *Source) end() {
 	if s != nil {
-		s.intake.end()
+		s.limiter.end()
 	}
 }
 

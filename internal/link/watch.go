@@ -38,19 +38,19 @@ const LagEvery = 5 * time.Second
 
 // A Lag estimates how far a link is behind. One goroutine uses it.
 type Lag struct {
-	marks []mark // oldest first
-	level time.Time
+	samples  []sample // oldest first
+	caughtUp time.Time
 }
 
-// A mark records that at some time upTo messages, the moved and the waiting ones, had arrived at the source.
-type mark struct {
+// A sample records that at some time upTo messages, the moved and the waiting ones, had arrived at the source.
+type sample struct {
 	at   time.Time
 	upTo uint64
 }
 
-const marksMax = 256
+const samplesMax = 256
 
-// Watch opens a channel on c, and calls Look at intervals until ctx ends or the channel fails.
+// Watch opens a channel on c, and calls Update at intervals until ctx ends or the channel fails.
 func (g *Lag) Watch(ctx context.Context, l *Link, c *Conn, queue string) {
 	ch, err := c.Channel()
 	if err != nil {
@@ -58,7 +58,7 @@ func (g *Lag) Watch(ctx context.Context, l *Link, c *Conn, queue string) {
 	}
 	t := time.NewTicker(LagEvery)
 	defer t.Stop()
-	for g.Look(l, ch, queue) == nil {
+	for g.Update(l, ch, queue) == nil {
 		select {
 		case <-t.C:
 		case <-ctx.Done():
@@ -67,8 +67,8 @@ func (g *Lag) Watch(ctx context.Context, l *Link, c *Conn, queue string) {
 	}
 }
 
-// Look updates the number of messages in queue and the link's lag.
-func (g *Lag) Look(l *Link, ch *client.Channel, queue string) error {
+// Update updates the number of messages in queue and the link's lag.
+func (g *Lag) Update(l *Link, ch *client.Channel, queue string) error {
 	q, err := ch.QueueDeclarePassive(queue, false, false, false, false, nil)
 	if err != nil {
 		return err
@@ -83,22 +83,22 @@ func (g *Lag) Look(l *Link, ch *client.Channel, queue string) error {
 // behind records the present numbers, and returns the age of the messages that are being moved now.
 func (g *Lag) behind(now time.Time, moved uint64, waiting int) time.Duration {
 	if waiting == 0 {
-		g.marks, g.level = g.marks[:0], now
+		g.samples, g.caughtUp = g.samples[:0], now
 		return 0
 	}
-	for len(g.marks) > 0 && g.marks[0].upTo <= moved {
-		g.level = g.marks[0].at
-		g.marks = g.marks[1:]
+	for len(g.samples) > 0 && g.samples[0].upTo <= moved {
+		g.caughtUp = g.samples[0].at
+		g.samples = g.samples[1:]
 	}
-	if g.level.IsZero() {
-		g.level = now // a lower bound, as they may have waited longer
+	if g.caughtUp.IsZero() {
+		g.caughtUp = now // a lower bound, as they may have waited longer
 	}
-	if len(g.marks) == marksMax { // thin out the marks
-		for i := range marksMax / 2 {
-			g.marks[i] = g.marks[2*i+1]
+	if len(g.samples) == samplesMax { // thin out the samples
+		for i := range samplesMax / 2 {
+			g.samples[i] = g.samples[2*i+1]
 		}
-		g.marks = g.marks[:marksMax/2]
+		g.samples = g.samples[:samplesMax/2]
 	}
-	g.marks = append(g.marks, mark{now, moved + uint64(waiting)})
-	return now.Sub(g.level)
+	g.samples = append(g.samples, sample{now, moved + uint64(waiting)})
+	return now.Sub(g.caughtUp)
 }

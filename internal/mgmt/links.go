@@ -71,7 +71,7 @@ func (r *request) putLink(e *view.Encoder, s link.Status) {
 		e.Float("seconds_behind", s.Behind.Seconds())
 	}
 	if s.Kind == link.Federation {
-		r.putLocalChannel(e, s.Near)
+		r.putLocalChannel(e, s.LocalConn)
 	}
 	if s.Error != "" {
 		e.String("last_error", s.Error)

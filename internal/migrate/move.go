@@ -80,7 +80,7 @@ func (t *trip) attempt(ctx context.Context, q *queue, singles int) (moved uint64
 	}
 	j.queue = q
 	n, err := s.ready(q.Name)
-	n += j.pump.Keeps()
+	n += j.pump.Unsettled()
 	if err != nil || n == 0 {
 		t.release(q.place)
 		return 0, unlessDeleted(err)

@@ -32,14 +32,14 @@ func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 		}
 		return n.joinFor(author, users, u)
 	}
-	dial := link.Dialer{Near: near, Exempt: link.Exemptions(n.cfg.Links), BodyMax: uint64(n.cfg.MaxMessageSize)}
+	dial := link.Dialer{Local: near, Exempt: link.Exemptions(n.cfg.Links), BodyMax: uint64(n.cfg.MaxMessageSize)}
 	l := &links{
 		dial: dial,
 		federation: federation.New(federation.Options{
-			Broker: n.broker, Dial: dial, Log: n.log, Mine: n.runsLink, Serves: n.servesQueue,
+			Broker: n.broker, Dial: dial, Log: n.log, RunsHere: n.runsLink, Serves: n.servesQueue,
 		}),
 		shovels: shovel.New(shovel.Options{
-			Broker: n.broker, Dial: dial, Log: n.log, Mine: n.runsLink, Static: static,
+			Broker: n.broker, Dial: dial, Log: n.log, RunsHere: n.runsLink, Static: static,
 		}),
 	}
 	n.links.Store(l)

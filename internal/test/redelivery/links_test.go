@@ -85,14 +85,14 @@ func shovelToMissingExchange(e ends) {
 func shovelOverBrokenConnection(e ends) {
 	fill(e.source, "q", 5)
 	declare(e.here, "q", limited(0))
-	way := linktest.To(e, e.here.Addr)
+	way := linktest.NewProxy(e, e.here.Addr)
 	e.shovel(object{"dest-uri": "amqp://guest:guest@" + way.Addr + e.here.Path(), "dest-queue": "q"})
 	e.blocked("shovels", "full")
 	way.Cut()
 	e.blocked("shovels", "destination: amqp://"+way.Addr)
 	_, err := e.here.Channel().QueueDelete("q", false, false, false) // the shovel declares it again, without a limit
 	e.here.Must(err)
-	way.Mend()
+	way.Restore()
 	holds(e.here, "q", 5)
 	expect(e.here, "q", 0, 5, 0)
 }
@@ -164,12 +164,12 @@ func shovelToFailingServer(e ends) {
 }
 
 // loseSource breaks a blocked shovel's connection to its source several times, as a consumer timeout would.
-func (e ends) loseSource(way *linktest.Way, reason string) {
+func (e ends) loseSource(way *linktest.Proxy, reason string) {
 	for range 3 {
 		e.blocked("shovels", reason)
 		way.Cut()
 		e.shows("shovels", "reason", "source: ")
-		way.Mend()
+		way.Restore()
 	}
 	e.blocked("shovels", reason)
 	holds(e.source, "q", 2)
@@ -178,7 +178,7 @@ func (e ends) loseSource(way *linktest.Way, reason string) {
 func shovelLosesSource(e ends) {
 	fill(e.source, "q", 2)
 	declare(e.here, "q", limited(0))
-	way := linktest.To(e, e.source.Addr)
+	way := linktest.NewProxy(e, e.source.Addr)
 	e.shovel(object{"src-uri": "amqp://guest:guest@" + way.Addr + e.source.Path(), "dest-queue": "q"})
 	e.loseSource(way, "full")
 	_, err := e.here.Channel().QueueDelete("q", false, false, false)
@@ -191,7 +191,7 @@ func shovelLosesSource(e ends) {
 func webShovelLosesSource(e ends) {
 	fill(e.source, "q", 2)
 	s, url := e.serve(http.StatusServiceUnavailable)
-	way := linktest.To(e, e.source.Addr)
+	way := linktest.NewProxy(e, e.source.Addr)
 	e.shovel(object{"src-uri": "amqp://guest:guest@" + way.Addr + e.source.Path(), "dest-uri": url})
 	e.loseSource(way, "503")
 	s.answer(e, http.StatusOK)
@@ -221,7 +221,7 @@ func slowShovelLosesSource(e ends) {
 	fill(e.source, "q", backlog)
 	declare(e.here, "q", limited(1))
 	put(e.here, "q", "first")
-	way := linktest.To(e, e.source.Addr)
+	way := linktest.NewProxy(e, e.source.Addr)
 	e.shovel(object{"src-uri": "amqp://guest:guest@" + way.Addr + e.source.Path(), "dest-queue": "q"})
 	ch := e.here.Channel()
 	for i := range attempts {
@@ -229,7 +229,7 @@ func slowShovelLosesSource(e ends) {
 		way.Cut()
 		e.shows("shovels", "reason", "source: ")
 		holds(e.source, "q", backlog)
-		way.Mend()
+		way.Restore()
 		_, _, err := ch.Get("q", true) // makes room for the shovel's copy of the first message
 		e.here.Must(err)
 	}
@@ -294,7 +294,7 @@ func shovelOfFew(e ends) {
 
 func shovelOfUnreadable(e ends) {
 	fill(e.source, "q", 2)
-	way := linktest.To(e, e.source.Addr)
+	way := linktest.NewProxy(e, e.source.Addr)
 	way.Unreadable("0")
 	e.shovel(object{"src-uri": "amqp://guest:guest@" + way.Addr + e.source.Path(), "dest-queue": "q"})
 	e.shows("shovels", "reason", "may be unreadable")

@@ -125,7 +125,7 @@ func migrationBack(e ends) {
 func migrationOfUnreadable(e ends) {
 	fill(e.source, "a", 21)
 	fill(e.source, "b", 3)
-	way := linktest.To(e, e.source.Addr)
+	way := linktest.NewProxy(e, e.source.Addr)
 	way.Unreadable("20")
 	for range 2 {
 		m, out := e.migration(way.Addr)
@@ -196,7 +196,7 @@ func migrationToDroppingQueue(e ends) {
 func migrationOfUnreachable(e ends) {
 	fill(e.source, "a", 1)
 	fill(e.source, "b", 1)
-	way := linktest.To(e, e.source.Addr)
+	way := linktest.NewProxy(e, e.source.Addr)
 	way.Cut()
 	m, out := e.migration(way.Addr)
 	e.ended(m.From(e.Context()), migrate.ErrLeft, out, "2 queues at the old broker are not finished")

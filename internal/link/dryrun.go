@@ -11,27 +11,27 @@ type Step struct {
 	Err  error // nil: success
 }
 
-// A Trial checks whether a link would work.
-type Trial struct{ Steps []Step }
+// A DryRun checks whether a link would work.
+type DryRun struct{ Steps []Step }
 
 // Try records the result of a step, and reports whether it succeeded.
-func (t *Trial) Try(what string, err error) bool {
-	t.Steps = append(t.Steps, Step{what, err})
+func (r *DryRun) Try(what string, err error) bool {
+	r.Steps = append(r.Steps, Step{what, err})
 	return err == nil
 }
 
 // Open connects to each of uris, and records the results. It returns the first successful connection, nil if there is
 // none.
-func (t *Trial) Open(ctx context.Context, d *Dialer, end string, uris []string, vhost string) (first *Conn) {
+func (r *DryRun) Open(ctx context.Context, d *Dialer, end string, uris []string, vhost string) (first *Conn) {
 	for _, s := range uris {
 		u, err := ParseURI(s, vhost)
 		if err != nil {
-			t.Try(end+": read the URI", err)
+			r.Try(end+": read the URI", err)
 			continue
 		}
 		c, err := d.open(ctx, u, "check")
 		what := fmt.Sprintf("%s: log in to %s", end, u.Safe)
-		if !t.Try(what, err) {
+		if !r.Try(what, err) {
 			continue
 		}
 		if first == nil {

@@ -31,16 +31,16 @@ func budgeted() *Link {
 	return &Link{Job: Job{Budget: &budget.Links{Account: pool.NewAccount("vhost", "v")}}}
 }
 
-// receive starts an intake of l for a broker that sends the given frames. The channel gets all that the client library
+// receive starts a limiter of l for a broker that sends the given frames. The channel gets all that the client library
 // would read, once the broker has sent everything.
-func receive(t *testing.T, l *Link, frames []byte) (*intake, <-chan []byte) {
-	in, err := newIntake(t.Context(), l)
+func receive(t *testing.T, l *Link, frames []byte) (*limiter, <-chan []byte) {
+	in, err := newLimiter(t.Context(), l)
 	if err != nil {
 		t.Fatal(err)
 	}
 	here, there := net.Pipe()
-	w := newWire(here)
-	w.in.intake.Store(in)
+	w := newBufferedConn(here)
+	w.in.limiter.Store(in)
 	w.SetReadDeadline(time.Now().Add(time.Second))
 	go func() { // ends when all is read, or with w
 		there.Write(frames)
@@ -58,9 +58,9 @@ func receive(t *testing.T, l *Link, frames []byte) (*intake, <-chan []byte) {
 	return in, read
 }
 
-// TestIntake checks that a connection is read only as far as the budget allows, that the time without reading does not
+// TestLimiter checks that a connection is read only as far as the budget allows, that the time without reading does not
 // count as missed heartbeats, and that replies get through after the end.
-func TestIntake(t *testing.T) {
+func TestLimiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const messages = 100
 		message, reply := content(keptMax, keptMax), amqp.AppendMethod(nil, 0, &amqp.ConnectionCloseOk{})
@@ -104,7 +104,7 @@ func TestReservation(t *testing.T) {
 		other := &Link{Job: l.Job}
 		each := cost(emptyHeader, 1)
 		for _, want := range []error{errNoRoom, nil} {
-			in, err := newIntake(t.Context(), l)
+			in, err := newLimiter(t.Context(), l)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -138,7 +138,7 @@ func TestLargeMessages(t *testing.T) {
 		{1, 2, nil, errSurplus},
 	} {
 		frames := content(tt.announced, tt.sent)
-		l := newLetters(bytes.NewReader(frames))
+		l := newFrameReader(bytes.NewReader(frames))
 		l.bodyMax = most
 		got, err := io.ReadAll(l)
 		if err != tt.err || err == nil && !bytes.Equal(got, slices.Concat(frames, tt.added)) {

@@ -11,16 +11,16 @@ import (
 	"github.com/warrenmq/warren/internal/budget"
 )
 
-// An intake bounds the unsettled deliveries from another broker by their bytes, which a prefetch count cannot do. It
+// A limiter bounds the unsettled deliveries from another broker by their bytes, which a prefetch count cannot do. It
 // charges each delivery before the client library reads it. Without room the connection is not read, and TCP holds the
 // broker back. Replies wait behind the deliveries meanwhile: so whoever settles deliveries must not wait for a reply on
 // that connection.
 //
-// The connection has one channel with deliveries, so the intake can count their tags. Any goroutine may call its
-// methods, and a nil intake does nothing. For deliveries from this node see internal/protocol/amqp091/copies.go.
-type intake struct {
+// The connection has one channel with deliveries, so the limiter can count their tags. Any goroutine may call its
+// methods, and a nil limiter does nothing. For deliveries from this node see internal/protocol/amqp091/copies.go.
+type limiter struct {
 	link    *Link
-	changed chan struct{} // capacity 1: bytes were released, or the intake has ended
+	changed chan struct{} // capacity 1: bytes were released, or the limiter has ended
 
 	mu       sync.Mutex // guards the fields below
 	charges  []charge   // of the unsettled deliveries, in the order of their tags
@@ -53,11 +53,11 @@ func cost(header, body int64) int64 {
 	return headerFactor*header + budget.CopyFactor*body + budget.CopyOverhead
 }
 
-// newIntake returns an intake as soon as l has room for a message.
+// newLimiter returns a limiter as soon as l has room for a message.
 //
 // A broker may close a connection that is not read, and count that as a return. If that has happened to l while it had
-// no message, the intake reserves the room for the first one. Otherwise other links could take the room every time.
-func newIntake(ctx context.Context, l *Link) (*intake, error) {
+// no message, the limiter reserves the room for the first one. Otherwise other links could take the room every time.
+func newLimiter(ctx context.Context, l *Link) (*limiter, error) {
 	for l.Budget.Room(0) <= 0 {
 		l.reportNoRoom()
 		sleep(ctx, budget.LinkRetry)
@@ -65,47 +65,47 @@ func newIntake(ctx context.Context, l *Link) (*intake, error) {
 			return nil, context.Cause(ctx)
 		}
 	}
-	in := &intake{link: l, changed: make(chan struct{}, 1), reserved: l.awaited.Swap(0)}
-	if in.reserved > 0 {
-		l.Budget.Add(in.reserved)
+	lim := &limiter{link: l, changed: make(chan struct{}, 1), reserved: l.awaited.Swap(0)}
+	if lim.reserved > 0 {
+		l.Budget.Add(lim.reserved)
 		time.AfterFunc(reserveTime, func() {
-			in.mu.Lock()
-			defer in.mu.Unlock()
-			in.unreserve()
+			lim.mu.Lock()
+			defer lim.mu.Unlock()
+			lim.unreserve()
 		})
 	}
-	return in, nil
+	return lim, nil
 }
 
 func (l *Link) reportNoRoom() {
-	l.Budget.Account.Report("links wait until other links have moved their messages", "link", l.About)
+	l.Budget.Account.Report("links wait until other links have moved their messages", "link", l.LogName)
 }
 
 // unreserve ends the reservation. The caller holds mu.
-func (in *intake) unreserve() {
-	in.link.Budget.Add(-in.reserved)
-	in.reserved = 0
+func (lim *limiter) unreserve() {
+	lim.link.Budget.Add(-lim.reserved)
+	lim.reserved = 0
 }
 
 // admit charges the next delivery, and blocks until there is room for it. It returns errEnded after end, and
 // errNoRoom after admitMax. Only the connection's reader calls it.
-func (in *intake) admit(bytes int64) (waited bool, err error) {
+func (lim *limiter) admit(bytes int64) (waited bool, err error) {
 	var since time.Time
 	for {
-		in.mu.Lock()
-		ended, empty := in.ended, in.held == 0
-		admitted := !ended && (in.reserved > 0 || in.link.Budget.Room(in.held) > 0)
+		lim.mu.Lock()
+		ended, empty := lim.ended, lim.held == 0
+		admitted := !ended && (lim.reserved > 0 || lim.link.Budget.Room(lim.held) > 0)
 		if admitted {
-			in.tag++
-			in.charges = append(in.charges, charge{in.tag, bytes})
-			in.held += bytes
-			in.link.Budget.Add(bytes)
-			in.unreserve()
-			in.link.awaited.Store(0)
+			lim.tag++
+			lim.charges = append(lim.charges, charge{lim.tag, bytes})
+			lim.held += bytes
+			lim.link.Budget.Add(bytes)
+			lim.unreserve()
+			lim.link.awaited.Store(0)
 		} else if empty && !ended {
-			in.link.awaited.Store(bytes)
+			lim.link.awaited.Store(bytes)
 		}
-		in.mu.Unlock()
+		lim.mu.Unlock()
 		switch {
 		case admitted:
 			return waited, nil
@@ -117,23 +117,23 @@ func (in *intake) admit(bytes int64) (waited bool, err error) {
 			return waited, errNoRoom
 		}
 		if empty {
-			in.link.reportNoRoom()
+			lim.link.reportNoRoom()
 		}
 		select {
-		case <-in.changed:
+		case <-lim.changed:
 		case <-time.After(budget.LinkRetry):
 		}
 	}
 }
 
 // settle releases the charge of a delivery. With multiple it releases those of all earlier deliveries too.
-func (in *intake) settle(tag uint64, multiple bool) {
-	if in == nil {
+func (lim *limiter) settle(tag uint64, multiple bool) {
+	if lim == nil {
 		return
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	first, found := slices.BinarySearchFunc(in.charges, tag, func(c charge, tag uint64) int {
+	lim.mu.Lock()
+	defer lim.mu.Unlock()
+	first, found := slices.BinarySearchFunc(lim.charges, tag, func(c charge, tag uint64) int {
 		return cmp.Compare(c.tag, tag)
 	})
 	end := first
@@ -144,30 +144,30 @@ func (in *intake) settle(tag uint64, multiple bool) {
 		first = 0
 	}
 	var bytes int64
-	for _, c := range in.charges[first:end] {
+	for _, c := range lim.charges[first:end] {
 		bytes += c.bytes
 	}
-	in.charges = slices.Delete(in.charges, first, end)
-	in.held -= bytes
-	in.link.Budget.Add(-bytes)
-	in.wake()
+	lim.charges = slices.Delete(lim.charges, first, end)
+	lim.held -= bytes
+	lim.link.Budget.Add(-bytes)
+	lim.wake()
 }
 
 // end admits no more deliveries. The connection skips them, so that replies get through.
-func (in *intake) end() {
-	if in == nil {
+func (lim *limiter) end() {
+	if lim == nil {
 		return
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.ended = true
-	in.unreserve()
-	in.wake()
+	lim.mu.Lock()
+	defer lim.mu.Unlock()
+	lim.ended = true
+	lim.unreserve()
+	lim.wake()
 }
 
-func (in *intake) wake() {
+func (lim *limiter) wake() {
 	select {
-	case in.changed <- struct{}{}:
+	case lim.changed <- struct{}{}:
 	default:
 	}
 }

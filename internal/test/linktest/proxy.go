@@ -10,8 +10,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 )
 
-// A Way is a TCP proxy for a broker, which can break connections.
-type Way struct {
+// A Proxy is a TCP proxy for a broker, which can break connections.
+type Proxy struct {
 	Addr string // address of the proxy
 
 	to    string
@@ -24,69 +24,70 @@ type Way struct {
 	ends       map[net.Conn]bool
 }
 
-// To returns a Way to a TCP address. It is closed at the end of the test.
-func To(t testing.TB, addr string) *Way {
+// NewProxy returns a Proxy to a TCP address. It is closed at the end of the test.
+func NewProxy(t testing.TB, addr string) *Proxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &Way{Addr: l.Addr().String(), to: addr, l: l, ends: make(map[net.Conn]bool)}
-	w.tasks.Go(w.accept) // ends when l is closed
+	p := &Proxy{Addr: l.Addr().String(), to: addr, l: l, ends: make(map[net.Conn]bool)}
+	p.tasks.Go(p.accept) // ends when l is closed
 	t.Cleanup(func() {
 		l.Close()
-		w.Cut()
-		w.tasks.Wait()
+		p.Cut()
+		p.tasks.Wait()
 	})
-	return w
+	return p
 }
 
-func (w *Way) accept() {
+func (p *Proxy) accept() {
 	for {
-		near, err := w.l.Accept()
+		downstream, err := p.l.Accept()
 		if err != nil {
 			return
 		}
-		far, err := net.Dial("tcp", w.to)
+		upstream, err := net.Dial("tcp", p.to)
 		if err != nil {
-			near.Close()
+			downstream.Close()
 			continue
 		}
-		w.mu.Lock()
-		if w.cut {
-			near.Close()
-			far.Close()
+		p.mu.Lock()
+		if p.cut {
+			downstream.Close()
+			upstream.Close()
 		} else {
-			w.ends[near], w.ends[far] = true, true
-			w.tasks.Go(func() { w.carry(near, far, io.Copy) }) // both copies end when either connection is closed
-			w.tasks.Go(func() { w.carry(far, near, w.copyFrames) })
+			p.ends[downstream], p.ends[upstream] = true, true
+			// both copies end when either connection is closed
+			p.tasks.Go(func() { p.forward(downstream, upstream, io.Copy) })
+			p.tasks.Go(func() { p.forward(upstream, downstream, p.copyFrames) })
 		}
-		w.mu.Unlock()
+		p.mu.Unlock()
 	}
 }
 
-func (w *Way) carry(from, to net.Conn, copy func(io.Writer, io.Reader) (int64, error)) {
+func (p *Proxy) forward(from, to net.Conn, copy func(io.Writer, io.Reader) (int64, error)) {
 	copy(to, from)
 	from.Close()
 	to.Close()
-	w.mu.Lock()
-	delete(w.ends, from)
-	w.mu.Unlock()
+	p.mu.Lock()
+	delete(p.ends, from)
+	p.mu.Unlock()
 }
 
 // Unreadable makes the broker seem unable to deliver messages with the given body: new connections end with
 // INTERNAL_ERROR at such a message.
-func (w *Way) Unreadable(body string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.unreadable = body
+func (p *Proxy) Unreadable(body string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unreadable = body
 }
 
 // copyFrames copies what the broker sends, up to an unreadable message.
-func (w *Way) copyFrames(to io.Writer, from io.Reader) (int64, error) {
-	w.mu.Lock()
-	unreadable := w.unreadable
-	w.mu.Unlock()
+func (p *Proxy) copyFrames(to io.Writer, from io.Reader) (int64, error) {
+	p.mu.Lock()
+	unreadable := p.unreadable
+	p.mu.Unlock()
 	if unreadable == "" {
 		return io.Copy(to, from)
 	}
@@ -111,19 +112,19 @@ func (w *Way) copyFrames(to io.Writer, from io.Reader) (int64, error) {
 	}
 }
 
-// Cut breaks all connections, and every new one, until Mend.
-func (w *Way) Cut() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.cut = true
-	for c := range w.ends {
+// Cut breaks all connections, and every new one, until Restore.
+func (p *Proxy) Cut() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cut = true
+	for c := range p.ends {
 		c.Close()
 	}
 }
 
-// Mend makes new connections work again.
-func (w *Way) Mend() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.cut = false
+// Restore makes new connections work again.
+func (p *Proxy) Restore() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cut = false
 }
