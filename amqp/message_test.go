@@ -368,7 +368,7 @@ func checkContent(t *testing.T, what string, m *Message, frameMax int, body []by
 		b = arrive(t, &r, b, len(b))
 		frames = append(frames, drain(t, &r)...)
 	}
-	if r.buffered() != 0 || len(frames) == 0 || frames[0] != (kept{FrameHeader, 7, string(m.Header)}) {
+	if r.Len() != 0 || len(frames) == 0 || frames[0] != (kept{FrameHeader, 7, string(m.Header)}) {
 		t.Fatalf("%s: AppendContent begins with %.100v", what, frames)
 	}
 	r.Close()

@@ -88,8 +88,8 @@ func TestReaderCutAnywhere(t *testing.T) {
 		r.Shrink()
 		arrive(t, &r, all[cut:], len(all))
 		equalFrames(t, fmt.Sprintf("cut at %d", cut), append(got, drain(t, &r)...), want)
-		if r.buffered() != 0 {
-			t.Errorf("cut at %d: %d bytes are left", cut, r.buffered())
+		if r.Len() != 0 {
+			t.Errorf("cut at %d: %d bytes are left", cut, r.Len())
 		}
 		r.Close()
 	}
@@ -247,7 +247,7 @@ func TestReaderAnnouncement(t *testing.T) {
 	drain(t, &r)
 	piece := pattern(4096, 1)
 	for came := len(head); came < 4<<20; came += len(piece) {
-		if size := len(r.Space()) + r.buffered(); size > max(2*came, bufferSizes[len(bufferSizes)-1])+minSpace {
+		if size := len(r.Space()) + r.Len(); size > max(2*came, bufferSizes[len(bufferSizes)-1])+minSpace {
 			t.Fatalf("after %d bytes of an announced 2 GiB the buffer has %d", came, size)
 		}
 		if rest := arrive(t, &r, piece, len(piece)); len(rest) > 0 {
@@ -342,8 +342,8 @@ func TestReaderRest(t *testing.T) {
 	b.Retain(1)
 	r.Close()
 	r.Close()
-	if n := b.refs.Load(); n != 1 || r.Buffer() != nil || r.buffered() != 0 {
-		t.Errorf("after Close: %d references, %d bytes buffered", n, r.buffered())
+	if n := b.refs.Load(); n != 1 || r.Buffer() != nil || r.Len() != 0 {
+		t.Errorf("after Close: %d references, %d bytes buffered", n, r.Len())
 	}
 	b.Release(1)
 }

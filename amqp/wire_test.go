@@ -82,8 +82,8 @@ func TestRecordedSessions(t *testing.T) {
 			copy(r.Space()[:len(s.bytes)], s.bytes)
 			r.Filled(len(s.bytes))
 			f, ok, err := r.Next()
-			if !ok || err != nil || r.buffered() != 0 {
-				t.Errorf("%s: Next: %v, %v, %d bytes left", s.at, ok, err, r.buffered())
+			if !ok || err != nil || r.Len() != 0 {
+				t.Errorf("%s: Next: %v, %v, %d bytes left", s.at, ok, err, r.Len())
 				continue
 			}
 			title, again := rewrite(t, s, f)

@@ -154,7 +154,7 @@ func (o *Outbox) TakesReply(size int) bool {
 func (o *Outbox) retryBudget() {
 	o.Lock()
 	defer o.Unlock()
-	if len(o.waiters.Waiting) > 0 && o.Empty() && o.free(o.waiters.Waiting[0]) > 0 {
+	if o.Empty() && o.hasRoomForNext() {
 		o.Wake()
 	}
 }

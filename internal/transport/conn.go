@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"net/netip"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/socket"
@@ -23,7 +21,6 @@ import (
 type Conn struct {
 	// immutable
 	server    *Server
-	handler   Handler
 	nc        net.Conn     // sock, or TLS over it
 	sock      *socket.Conn // nil for a pipe in a test
 	inProcess bool         // the client is this process
@@ -33,13 +30,17 @@ type Conn struct {
 	ID    uint64    // serial number within the Server
 	Since time.Time // when it was accepted
 
-	// Set by Begin, immutable after.
+	// handler changes at most once, before the first output: see ByPrefix. The reader and the writer read the field
+	// directly; other goroutines call currentHandler.
+	handler Handler
+
+	// Set before Handler.Start, immutable after.
 
 	Remote, Local net.Addr // from the PROXY header, if there is one
 
-	In          amqp.Reader // input that has been read
-	Out         Outbox      // output that waits to be written
-	established bool        // the handshake is over
+	In          amqp.ReadBuffer // input that has been read
+	Out         Outbox          // output that waits to be written
+	established bool            // the handshake is over
 	input       input
 
 	pending *preauth.Conn // limits the socket until EndHandshake; nil after it, and for a socket without limits
@@ -56,9 +57,10 @@ type Conn struct {
 
 	interrupts struct {
 		sync.Mutex
-		list   []func()
-		parked bool // there is no reader: see park
-		over   bool // End was called; the reader may read this without the lock
+		list    []func()
+		arrived chan struct{} // closed by the next Interrupt; nil unless AwaitInterrupt has waited
+		parked  bool          // there is no reader: see park
+		over    bool          // End was called; the reader may read this without the lock
 	}
 }
 
@@ -100,8 +102,9 @@ func (c *Conn) plain() bool { return c.nc == net.Conn(c.sock) }
 
 // serve is the reader, until the connection ends or parks.
 func (c *Conn) serve() {
-	for c.handler.Serve(); !c.interrupts.over; c.handler.Serve() {
-		if c.park() {
+	for !c.interrupts.over {
+		c.handler.Serve()
+		if !c.interrupts.over && c.park() {
 			return
 		}
 	}
@@ -109,98 +112,11 @@ func (c *Conn) serve() {
 	c.server.tasks.Done()
 }
 
-// Begin reads the PROXY header, if one is expected, and performs the TLS handshake. After an error the caller must End
-// the connection. From Begin until EndHandshake, reads fail with os.ErrDeadlineExceeded once HandshakeTimeout has
-// passed.
-func (c *Conn) Begin() error {
-	c.extendHandshake(0)
-	if c.inProcess || c.sock == nil {
-		return nil
-	}
-	t, secure := c.nc.(*tls.Conn)
-	if err := c.applyProxyHeader(c.sock.Conn); err != nil || !secure {
-		return err
-	}
-	c.sock.SetWait(true)
-	defer c.sock.SetWait(false)
-	return c.handshakeTLS(t)
-}
-
-// Authenticate is auth.Store.Login for this client. The time that back ends take does not count against
-// HandshakeTimeout. Authenticate also waits for the Delay of a refusal. software is for auth.Peer.
-func (c *Conn) Authenticate(users *auth.Store, software, mechanism string, response []byte) (*auth.Session, error) {
-	socket.WakeMonitor() // verifying a token takes a while
-	began := time.Now()
-	c.SetBusy(true)
-	peer := c.Peer()
-	peer.Software = software
-	peer.Wait = func(d time.Duration) bool { return c.delay(preauth.Admission, d) }
-	user, err := users.Login(mechanism, response, peer)
-	c.SetBusy(false)
-	if err == nil {
-		c.pending.Restart()
-	}
-	var refused *auth.LoginError
-	if errors.As(err, &refused) && refused.Delay > 0 {
-		c.delay(preauth.Refusal, refused.Delay)
-	}
-	if took := time.Since(began); !c.established && took > c.server.opt.HandshakeTimeout/100 {
-		c.extendHandshake(took)
-	}
-	return user, err
-}
-
-// extendHandshake sets the read deadline for HandshakeTimeout, after the client has waited for the node for d more.
-func (c *Conn) extendHandshake(d time.Duration) {
-	c.waited += d
-	if limit := c.server.opt.HandshakeTimeout; limit > 0 {
-		c.ReadFor(limit + c.waited - time.Since(c.Since))
-	}
-}
-
-// SetBusy says whether the handshake is waiting for the node instead of the client, so that the socket does not count
-// as stalled.
-func (c *Conn) SetBusy(busy bool) { c.pending.SetBusy(busy) }
-
-// delayedLoginsMax limits the open connections that log in again and wait for the check of a password. The preauth.Pool
-// does not count them, and each of them is a guess. A client that is refused can still get in by a new connection.
-const delayedLoginsMax = 32
-
-// delay waits for d. It returns false at once when the connection is to end.
-func (c *Conn) delay(why preauth.Delay, d time.Duration) bool {
-	switch {
-	case c.established && why == preauth.Refusal:
-		d = min(d, auth.OpenDelayMax)
-	case c.established:
-		delayed := c.server.delayedLogins.Add(1)
-		defer c.server.delayedLogins.Add(-1)
-		if delayed > delayedLoginsMax {
-			return false
-		}
-	}
-	end := c.pending.Delay(why)
-	defer end()
-	select {
-	case <-time.After(d):
-		return true
-	case <-c.pending.Closed():
-	case <-c.shutdown:
-	}
-	return false
-}
-
-// EndHandshake ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected
-// after twice that time without input, and beat is written to it after half that time without other output.
-func (c *Conn) EndHandshake(heartbeat time.Duration, beat string) {
-	c.pending.Release()
-	c.established, c.pending = true, nil
-	c.Out.heartbeat = beat // the sweeper reads it once there is a heartbeat
-	c.heartbeat.Store(int64(heartbeat))
+// currentHandler returns the connection's Handler. Any goroutine may call it.
+func (c *Conn) currentHandler() Handler {
 	c.interrupts.Lock()
 	defer c.interrupts.Unlock()
-	if len(c.interrupts.list) == 0 {
-		c.nc.SetReadDeadline(time.Time{})
-	}
+	return c.handler
 }
 
 // Socket returns the accepted connection. Use it for the socket's own addresses, and to write a few bytes while the
@@ -215,16 +131,6 @@ func (c *Conn) TLS() *tls.ConnectionState {
 	}
 	state := t.ConnectionState()
 	return &state
-}
-
-// Peer describes the client for auth.Store.Login. Call it after Begin.
-func (c *Conn) Peer() auth.Peer {
-	p := auth.Peer{TLS: c.TLS()}
-	if a, ok := c.Remote.(*net.TCPAddr); ok {
-		p.Addr, _ = netip.AddrFromSlice(a.IP)
-		p.Addr = p.Addr.Unmap()
-	}
-	return p
 }
 
 // Read waits for input and reads into In once. It returns 0 and os.ErrDeadlineExceeded if the reader was interrupted.
@@ -280,64 +186,10 @@ func (c *Conn) beforePendingRead() error {
 	return c.pending.SetBuffer(len(c.In.Buffer().Bytes()))
 }
 
-// IsDisconnect reports whether an error from Begin or Read means that the client closed the socket. If the client had
-// sent nothing, that is not a fault: load balancers check ports in this way.
+// IsDisconnect reports whether an error of Handler.Start or Read means that the client closed the socket. If the client
+// had sent nothing, that is not a fault: load balancers check ports in this way.
 func IsDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
-}
-
-// Interrupt schedules f to run on the reader, and interrupts the reader's wait for the socket. Any goroutine may call
-// it.
-func (c *Conn) Interrupt(f func()) {
-	c.interrupts.Lock()
-	if !c.interrupts.over {
-		c.interrupts.list = append(c.interrupts.list, f)
-		c.nc.SetReadDeadline(longAgo)
-	}
-	c.interrupts.Unlock()
-	c.unpark()
-}
-
-// InterruptWithin is like Interrupt, for a function that the client must not be able to put off by keeping the reader
-// waiting. If f has not begun after d, the socket is closed.
-func (c *Conn) InterruptWithin(d time.Duration, f func()) {
-	late := time.AfterFunc(d, func() { c.CloseIn(0) })
-	c.Interrupt(func() {
-		late.Stop()
-		f()
-	})
-}
-
-// longAgo is a deadline that interrupts a read.
-var longAgo = time.Unix(1, 0)
-
-// Interrupted reports whether functions passed to Interrupt are waiting to run.
-func (c *Conn) Interrupted() bool {
-	c.interrupts.Lock()
-	defer c.interrupts.Unlock()
-	return len(c.interrupts.list) > 0
-}
-
-// RunInterrupts runs the functions passed to Interrupt, and removes the read deadline.
-func (c *Conn) RunInterrupts() {
-	c.interrupts.Lock()
-	list := c.interrupts.list
-	c.interrupts.list = nil
-	c.nc.SetReadDeadline(time.Time{})
-	c.interrupts.Unlock()
-	for _, f := range list {
-		f()
-	}
-}
-
-// ReadFor sets the read deadline to d from now, unless an interrupt is pending. A later interrupt still interrupts the
-// read.
-func (c *Conn) ReadFor(d time.Duration) {
-	c.interrupts.Lock()
-	defer c.interrupts.Unlock()
-	if len(c.interrupts.list) == 0 {
-		c.nc.SetReadDeadline(time.Now().Add(d))
-	}
 }
 
 // CloseIn schedules the socket to be closed after d, unless the client closes it first. Any goroutine may call it.
@@ -390,17 +242,6 @@ func (c *Conn) ShuttingDown() <-chan struct{} { return c.shutdown }
 
 // InProcess reports whether the client is this process, see Server.ServeInProcess.
 func (c *Conn) InProcess() bool { return c.inProcess }
-
-// Blameless reports whether the connection's end says nothing about its unacknowledged messages: the node is closing
-// all connections, or the client is one of the node's own links, which no message can crash.
-func (c *Conn) Blameless() bool {
-	select {
-	case <-c.shutdown:
-		return true
-	default:
-		return c.inProcess
-	}
-}
 
 // Stopped returns a channel that is closed when the node no longer waits for its clients. A reader that is waiting for
 // anything other than its socket must then give up.

@@ -1,10 +1,34 @@
-// Package transport manages client sockets for all protocols. It accepts them, applies the limits, PROXY headers and
-// TLS that protocols share, and checks all connections once a second. internal/node creates one Server and gives it
-// listeners, each with its Protocol.
+// Package transport manages the clients' sockets for all protocols. It accepts them, applies the limits, PROXY headers
+// and TLS, reads and writes them, and checks all connections once a second. It knows no protocol and no permission:
+// those belong to internal/protocol and the packages below it. internal/node creates one Server and gives it
+// listeners, each with a Protocol. ByPrefix lets several protocols share a listener.
 //
-// A protocol gets a Conn for each client and returns a Handler. The connection has one permanent goroutine, its reader,
-// which runs Handler.Serve. Any goroutine may append encoded output to the Conn's Outbox; a writer goroutine exists
-// while the Outbox is not empty. Only the reader and the writer wait for the client.
+// # Invariants
 //
-// The package handles neither requests nor permissions: the protocol does, with internal/broker and internal/auth.
+//   - A connection has at most one reader, the goroutine that runs Handler.Start and Handler.Serve. The reader owns
+//     Conn.In and the protocol's state. Other goroutines reach that state through Conn.Interrupt.
+//   - An idle connection is parked: it has no reader, no writer and no buffer. Input, an interrupt or the closing of
+//     the socket starts a new reader.
+//   - The Outbox's mutex guards the output, and all state that must change in the order of the output. Any goroutine
+//     may append. No goroutine blocks or calls a queue while it holds that mutex.
+//   - A connection has at most one writer. Each write ends with a complete frame, so a heartbeat fits between any two.
+//   - Only the reader and a writer goroutine wait for the client. A queue's runner and the sweeper never do.
+//   - Memory is bounded. Before Conn.EndHandshake a connection is charged to the preauth.Pool, and after
+//     Conn.SetBudget to its user. A full Outbox stops the queues that deliver to it, and then the reader.
+//   - Locks are taken in this order: the Outbox, the connection's interrupts. Server.mu is never held with either.
+//
+// # Goroutines
+//
+//	acceptor ──► PROXY header ──► TLS ──► ByPrefix ──► Handler.Start
+//	                                                         │
+//	socket ──► Conn.In ──► reader: Handler.Serve ◄───────────┘
+//	                         │   ▲        │ ErrIdle
+//	                         │   │        ▼
+//	                         │   └──── parked ◄── the watcher (input), Conn.Interrupt (any goroutine)
+//	                         ▼
+//	queues' runners ──►   Outbox ──► writer: Handler.AppendDeferred, write, Handler.Wrote ──► socket
+//	       ▲                 │
+//	       └─── WaitList ◄───┘ when there is room again
+//
+//	sweeper, once a second: heartbeats, closing deadlines, Handler.Sweep, requests to park
 package transport

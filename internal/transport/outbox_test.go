@@ -152,7 +152,7 @@ func TestFlushRunsNoQueue(t *testing.T) {
 	c.Out.Hold()
 	add(c, []byte("small"))
 	c.Out.Lock()
-	c.Out.waiters.Wait(q)
+	c.Out.waiters.wait(waiter{q, c.Out.Limit()})
 	c.Out.Unlock()
 	c.Out.Flush()
 	close(flushed)

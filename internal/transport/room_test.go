@@ -6,19 +6,17 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-type streamOwner struct{ queue.StreamOwner }
-
-// A stream fills only a part of an outbox, and other queues all of it.
-func TestRoomForStreams(t *testing.T) {
-	const limit = 1 << 20
-	for typ, want := range map[queue.Type]int{queue.Classic: limit, queue.Stream: streamRoom} {
-		q := queue.NewProxy(queue.Config{Type: typ}, queue.NoSettings(), streamOwner{}, 0)
-		o := Outbox{conn: &Conn{server: &Server{opt: Options{OutboxMax: limit}}}}
-		for room := o.Room(q); room > 0; room = o.Room(q) {
+// A queue fills an outbox up to its own limit or that of the outbox, whichever is lower.
+func TestRoomWithinLimit(t *testing.T) {
+	const outboxMax = 1 << 20
+	for limit, want := range map[int]int{2 * outboxMax: outboxMax, 4 * RoomStep: 4 * RoomStep} {
+		q := new(queue.Queue)
+		o := Outbox{conn: &Conn{server: &Server{opt: Options{OutboxMax: outboxMax}}}}
+		for room := o.Room(q, limit); room > 0; room = o.Room(q, limit) {
 			o.Buf = append(o.Buf, make([]byte, room)...)
 		}
-		if _, called := o.grantNext(); o.Size() != want || called {
-			t.Errorf("a %s queue stops at %d bytes, want %d; called again at once: %t", typ, o.Size(), want, called)
+		if _, resumed := o.grantNext(); o.Size() != want || resumed {
+			t.Errorf("limit %d: stops at %d bytes, want %d; resumed at once: %t", limit, o.Size(), want, resumed)
 		}
 	}
 }

@@ -20,14 +20,19 @@ import (
 
 // A Protocol handles the connections that a listener accepts.
 type Protocol interface {
-	// Open returns the Handler of a connection that was just accepted, before anything is read from it.
+	// Open returns the Handler of a new connection, whose input nobody has consumed. Open does not block.
 	Open(*Conn) Handler
 }
 
-// A Handler is a protocol's part of a connection. Only Serve may wait for the client.
+// A Handler is a protocol's part of a connection. Only Start and Serve, which run on the connection's reader, may wait
+// for the client.
 type Handler interface {
-	// Serve is the connection's reader and has its own goroutine. It calls Conn.Begin first and Conn.End last. If
-	// Conn.ReadOrPark returns ErrIdle, it returns in between and is called again.
+	// Start is the reader's first call, after the PROXY header and the TLS handshake. If one of those has failed, err
+	// is the reason, and Start must call Conn.End. Until Conn.EndHandshake, reads fail with os.ErrDeadlineExceeded
+	// once HandshakeTimeout has passed.
+	Start(err error)
+	// Serve reads and handles the client's input, and calls Conn.End last. If Conn.ReadOrPark returns ErrIdle, Serve
+	// returns without Conn.End and is called again.
 	Serve()
 	// AppendDeferred appends deferred output, such as confirms, to Conn.Out. The writer calls it with Out locked.
 	AppendDeferred()
@@ -184,7 +189,7 @@ func (s *Server) admit(c *Conn, p Protocol) {
 	earlier := s.conns[c.ID-parkDistance]
 	s.tasks.Add(1)
 	s.mu.Unlock()
-	go c.serve() // ends with the connection, or when it parks
+	go c.start() // ends with the connection, or when it parks
 	if earlier != nil {
 		earlier.requestPark()
 	}
@@ -214,7 +219,7 @@ func (s *Server) each(do func(*Conn)) {
 }
 
 // Each calls do with the Handler of every connection.
-func (s *Server) Each(do func(Handler)) { s.each(func(c *Conn) { do(c.handler) }) }
+func (s *Server) Each(do func(Handler)) { s.each(func(c *Conn) { do(c.currentHandler()) }) }
 
 // ShutdownConns notifies every client that the node is closing its connection. It does not wait, and does not affect
 // later clients.
@@ -224,7 +229,7 @@ func (s *Server) ShutdownConns() {
 	s.shutdown = make(chan struct{})
 	s.mu.Unlock()
 	for _, c := range conns {
-		c.handler.Shutdown()
+		c.currentHandler().Shutdown()
 	}
 	close(dismissed)
 }

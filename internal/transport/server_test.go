@@ -30,20 +30,20 @@ type echoing struct {
 	*Conn
 	heartbeat time.Duration
 	idle      atomic.Int32 // times that the reader got ErrIdle
-	begun     bool
-	bye       bool // the client was notified of the shutdown
+	bye       bool         // the client was notified of the shutdown
+}
+
+// Start implements Handler.
+func (e *echoing) Start(err error) {
+	if err != nil {
+		e.End(false)
+		return
+	}
+	e.EndHandshake(e.heartbeat, "beat\n")
 }
 
 // Serve implements Handler.
 func (e *echoing) Serve() {
-	if !e.begun {
-		e.begun = true
-		if e.Begin() != nil {
-			e.End(false)
-			return
-		}
-		e.EndHandshake(e.heartbeat, "beat\n")
-	}
 	for !e.bye {
 		n, err := e.ReadOrPark()
 		switch {

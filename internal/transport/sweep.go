@@ -36,7 +36,7 @@ func (s *Server) sweepAll(now time.Time) {
 			return
 		}
 		c.Out.retryBudget()
-		c.handler.Sweep(now)
+		c.currentHandler().Sweep(now)
 		if s.uptime(now)-time.Duration(c.aliveAt.Load()) >= parkAfter {
 			c.requestPark()
 		}

@@ -12,8 +12,8 @@ import (
 //
 // The Outbox's mutex guards a WaitList.
 type WaitList struct {
-	Waiting  []*queue.Queue
 	Reserved int // units reserved for all open grants
+	waiting  []waiter
 	open     []Grant
 	granted  uint64 // number of grants so far
 }
@@ -25,18 +25,28 @@ type Grant struct {
 	left   int // units that are still reserved
 }
 
+type waiter struct {
+	queue *queue.Queue
+	limit int // see Outbox.Room
+}
+
+// Len returns the number of queues that wait.
+func (l *WaitList) Len() int { return len(l.waiting) }
+
 // Wait appends q to the list, unless q is in the list.
-func (l *WaitList) Wait(q *queue.Queue) {
-	if !slices.Contains(l.Waiting, q) {
-		l.Waiting = append(l.Waiting, q)
+func (l *WaitList) Wait(q *queue.Queue) { l.wait(waiter{queue: q}) }
+
+func (l *WaitList) wait(w waiter) {
+	if !slices.ContainsFunc(l.waiting, func(other waiter) bool { return other.queue == w.queue }) {
+		l.waiting = append(l.waiting, w)
 	}
 }
 
 // GrantNext removes the first queue from the list and reserves units for it. The caller must resume that queue.
 func (l *WaitList) GrantNext(units int) Grant {
 	l.granted++
-	g := Grant{l.granted, l.Waiting[0], units}
-	l.Waiting = slices.Delete(l.Waiting, 0, 1)
+	g := Grant{l.granted, l.waiting[0].queue, units}
+	l.waiting = slices.Delete(l.waiting, 0, 1)
 	l.open = append(l.open, g)
 	l.Reserved += units
 	return g

@@ -310,7 +310,12 @@ func (ch *channel) end() {
 		ch.tellConsumerGone(c, false)
 	}
 	leave := (*queue.Queue).Leave
-	if ch.conn.Blameless() {
+	select {
+	case <-ch.conn.ShuttingDown():
+		leave = (*queue.Queue).Release
+	default:
+	}
+	if ch.conn.InProcess() {
 		leave = (*queue.Queue).Release
 	}
 	for q := range ch.joined.queues {

@@ -155,7 +155,7 @@ func (c *conn) run() (idle bool) {
 // takeFrames handles the frames that have arrived. An error ends the connection.
 func (c *conn) takeFrames() error {
 	for c.phase != closed {
-		f, ok, err := c.In.Next()
+		f, ok, err := amqp.NextFrame(&c.In, c.frameMax)
 		if !ok && c.batch != nil {
 			if err := c.commit(nil); err != nil {
 				return err

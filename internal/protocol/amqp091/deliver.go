@@ -2,6 +2,7 @@ package amqp091
 
 import (
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -107,6 +108,10 @@ func (ch *channel) Room(qc *queue.Consumer) int {
 	out := &ch.conn.Out
 	out.Lock()
 	defer out.Unlock()
+	limit := out.Limit()
+	if q := qc.Queue(); q != nil && q.Config().Type == queue.Stream {
+		limit = 4 * transport.RoomStep
+	}
 	limited := qc.NoAck && ch.shared.limit > 0
 	if limited && !ch.shared.admits(qc.Queue()) {
 		return 0
@@ -116,9 +121,9 @@ func (ch *channel) Room(qc *queue.Consumer) int {
 		if room == 0 {
 			return 0
 		}
-		return min(room, out.Room(qc.Queue()))
+		return min(room, out.Room(qc.Queue(), limit))
 	}
-	room := out.Room(qc.Queue())
+	room := out.Room(qc.Queue(), limit)
 	if limited {
 		return min(room, 1) // the prefetch must be checked again for the next message
 	}

@@ -19,15 +19,10 @@ const silentCloseDelay = 3 * time.Second
 
 // handshake takes the connection from accepted to open. It reports whether that succeeded.
 func (c *conn) handshake() bool {
-	growStack(0)
-	s := c.srv
-	if !c.begin() {
-		return false
-	}
 	if !c.protocolHeader() {
 		return false
 	}
-	c.In.MaxFrame = s.opt.InitialFrameMax
+	c.frameMax = c.srv.opt.InitialFrameMax
 	err := c.negotiate()
 	switch {
 	case err == nil:
@@ -62,31 +57,23 @@ func (c *conn) handshake() bool {
 	return false
 }
 
-// growStack grows a new goroutine's stack to 8 KiB. The handshake needs that much, and would have it copied twice from
-// deep calls, which costs more for each frame. The parameter and the result keep the compiler from removing the array.
-//
-//go:noinline
-func growStack(i int) byte {
-	var frame [5 << 10]byte
-	return frame[i]
-}
-
 // heartbeat is an encoded heartbeat frame.
 var heartbeat = string(amqp.AppendHeartbeat(nil))
 
-// begin performs the steps before AMQP: the PROXY header and TLS. It reports whether they succeeded.
-func (c *conn) begin() bool {
-	err := c.Begin()
+// Start implements transport.Handler.
+func (c *conn) Start(err error) {
 	if c.user != nil { // see Join
 		c.Remote = &net.UnixAddr{Name: c.srv.opt.Broker.Node(), Net: "unix"}
 		c.Local = c.Remote
-		return true
+		return
 	}
 	c.name = c.Remote.String() + " -> " + c.Local.String()
-	if err != nil && !transport.IsDisconnect(err) {
-		c.handshakeFailed(err)
+	if err != nil {
+		if !transport.IsDisconnect(err) {
+			c.handshakeFailed(err)
+		}
+		c.end()
 	}
-	return err == nil
 }
 
 // handshakeFailed records for the log why the handshake failed.
@@ -146,7 +133,7 @@ func (c *conn) protocolHeader() bool {
 // expect waits for the next method on channel 0.
 func (c *conn) expect() (amqp.Method, error) {
 	for {
-		f, ok, err := c.In.Next()
+		f, ok, err := amqp.NextFrame(&c.In, c.frameMax)
 		if err != nil {
 			return nil, err
 		}
@@ -292,7 +279,6 @@ func (c *conn) tune() error {
 		return err
 	}
 	c.frameMax, c.channelMax = int(ok.FrameMax), int(ok.ChannelMax)
-	c.In.MaxFrame = c.frameMax
 	c.heartbeat = time.Duration(ok.Heartbeat) * time.Second
 	return nil
 }

@@ -19,7 +19,7 @@ type shared struct {
 // admits reports whether q may deliver a message now; if not, q is called when its turn comes. conn.Out is locked, as
 // for next and freed.
 func (s *shared) admits(q *queue.Queue) bool {
-	if s.limit == 0 || s.used < s.limit && (s.line.Take(q) || s.free() > 0 && len(s.line.Waiting) == 0) {
+	if s.limit == 0 || s.used < s.limit && (s.line.Take(q) || s.free() > 0 && s.line.Len() == 0) {
 		return true
 	}
 	s.line.Wait(q)
@@ -31,7 +31,7 @@ func (s *shared) free() int { return s.limit - s.used - s.line.Reserved }
 
 // next calls the first queue in the line and reserves its share of the free slots, if there are any.
 func (s *shared) next() (t transport.Grant, ok bool) {
-	n := len(s.line.Waiting)
+	n := s.line.Len()
 	free := s.free()
 	switch {
 	case n == 0 || s.limit > 0 && free <= 0:
@@ -57,7 +57,7 @@ func (ch *channel) release(d *unackedDelivery) {
 // freed schedules the free slots to be distributed at the next flush, if queues wait for them. The caller is the
 // reader.
 func (ch *channel) freed() {
-	if s := &ch.shared; len(s.line.Waiting) > 0 && !s.freed {
+	if s := &ch.shared; s.line.Len() > 0 && !s.freed {
 		s.freed = true
 		ch.conn.freed = append(ch.conn.freed, ch)
 	}

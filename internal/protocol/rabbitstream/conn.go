@@ -94,9 +94,6 @@ const hungUp = "client unexpectedly closed TCP connection"
 
 // Serve implements transport.Handler.
 func (c *conn) Serve() {
-	if c.name == "" {
-		c.begin()
-	}
 	for c.phase != closed {
 		if c.paused() {
 			c.pause()
@@ -112,12 +109,12 @@ func (c *conn) Serve() {
 	c.end()
 }
 
-// begin performs the steps before the protocol: the PROXY header and TLS.
-func (c *conn) begin() {
-	err := c.Begin()
+// Start implements transport.Handler.
+func (c *conn) Start(err error) {
 	c.name, c.secure = c.Remote.String()+" -> "+c.Local.String(), c.TLS() != nil
 	if err != nil {
 		c.lose(err)
+		c.end()
 	}
 }
 

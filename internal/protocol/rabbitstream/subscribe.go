@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -190,7 +191,7 @@ func (s *subscription) Room() int {
 	o := &s.c.Out
 	o.Lock()
 	defer o.Unlock()
-	return o.Room(s.use.q.Queue)
+	return o.Room(s.use.q.Queue, 4*transport.RoomStep)
 }
 
 // Deliver implements queue.Subscriber.
@@ -205,6 +206,11 @@ func (s *subscription) Deliver(ch *queue.Chunk) {
 	s.delivered += int64(ch.Count)
 	o.Prepare()
 	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, &ch.Header, ch.Len())
-	o.AppendEntries(ch)
+	if len(ch.Loans) == 0 {
+		o.AppendShared(ch.Data, ch.Buffer)
+	}
+	for _, region := range ch.Loans {
+		o.AppendFile(region)
+	}
 	o.Wake()
 }

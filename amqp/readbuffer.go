@@ -1,0 +1,139 @@
+package amqp
+
+// A ReadBuffer holds the bytes that have arrived on a connection and are not consumed yet. It knows no protocol. Its
+// owner reads from the socket into Space, reports the number of bytes with Filled, and consumes them with Want and
+// Skip, or with NextFrame. One goroutine uses a ReadBuffer.
+//
+// The memory is a pooled Buffer: a small one at low load, a large one under load, and none while the connection is
+// idle.
+type ReadBuffer struct {
+	buf  *Buffer
+	r, w int // buf.data[r:w] has been read from the socket but not yet consumed
+	size int // size of the next buffer, bytes
+	want int // size of the frame that has arrived in part, bytes; 0: not known
+}
+
+// Space returns memory to read into; it is never empty. Frames and Messages that were consumed earlier remain valid
+// only if their Buffer was retained.
+func (r *ReadBuffer) Space() []byte {
+	if r.buf == nil {
+		r.size = max(r.size, bufferSizes[0])
+		r.buf = NewBuffer(r.size)
+		r.r, r.w = 0, 0
+	}
+	data := r.buf.Bytes()
+	switch {
+	case r.r == r.w && r.buf.sole():
+		r.r, r.w = 0, 0
+		r.buf.reset()
+	case len(data)-r.w < minSpace || r.r > 0 && r.want > len(data)-r.r:
+		r.move()
+	}
+	return r.buf.Bytes()[r.w:]
+}
+
+// minSpace is the least free space, in bytes, for which a read is worthwhile.
+const minSpace = 512
+
+// move copies the incomplete frame at the end of the buffer to a new buffer. For a frame larger than any pooled buffer
+// the space grows by doubling as the data arrives. So each byte is moved only a few times, and a header that announces
+// a huge frame allocates nothing by itself. The final buffer has minSpace to spare; without it the end of the frame
+// would be moved once more.
+func (r *ReadBuffer) move() {
+	partial := r.buf.Bytes()[r.r:r.w]
+	size := max(r.size, len(partial)+minSpace)
+	if needs := r.want + minSpace; needs > size {
+		size = min(needs, max(2*len(partial), bufferSizes[len(bufferSizes)-1]))
+	}
+	next := NewBuffer(size)
+	r.w = copy(next.Bytes(), partial)
+	r.r = 0
+	r.buf.Release(1)
+	r.buf = next
+}
+
+// Filled reports that n bytes were read into Space.
+func (r *ReadBuffer) Filled(n int) {
+	room := len(r.buf.Bytes()) - r.w
+	r.w += n
+	switch {
+	case n == room && r.size < bufferSizes[len(bufferSizes)-1]:
+		r.size = min(4*r.size, bufferSizes[len(bufferSizes)-1])
+	case n < bufferSizes[0]/2 && r.size > bufferSizes[0]:
+		r.size /= 2
+	}
+}
+
+// Buffer returns the buffer that contains the bytes that were consumed last.
+func (r *ReadBuffer) Buffer() *Buffer { return r.buf }
+
+// Len returns the number of bytes that were read but not yet consumed.
+func (r *ReadBuffer) Len() int { return r.w - r.r }
+
+// Peek returns the next n bytes, or nil if fewer have arrived.
+func (r *ReadBuffer) Peek(n int) []byte {
+	if r.w-r.r < n {
+		return nil
+	}
+	return r.buf.Bytes()[r.r : r.r+n]
+}
+
+// Want is like Peek, for a frame of known size: if fewer than n bytes have arrived, Space makes room for the others.
+func (r *ReadBuffer) Want(n int) []byte {
+	r.want = n
+	return r.Peek(n)
+}
+
+// Skip consumes n bytes that Peek or Want returned.
+func (r *ReadBuffer) Skip(n int) { r.r += n }
+
+// Shrink returns the buffer to the pool if everything in it was consumed. Call it before waiting for the socket.
+func (r *ReadBuffer) Shrink() {
+	if r.buf != nil && r.r == r.w {
+		r.buf.Release(1)
+		r.buf = nil
+	}
+}
+
+// Footprint returns the bytes of memory that the next read keeps allocated for an incomplete frame; 0 if there is none.
+func (r *ReadBuffer) Footprint() int {
+	if r.r == r.w {
+		return 0
+	}
+	return max(len(r.buf.data), min(r.want, bufferSizes[len(bufferSizes)-1]))
+}
+
+// NextSize returns the size of the buffer that Space uses if no frame is incomplete, in bytes.
+func (r *ReadBuffer) NextSize() int {
+	if r.buf != nil {
+		return len(r.buf.data)
+	}
+	return max(r.size, bufferSizes[0])
+}
+
+// Economize makes the next buffer as small as the frames allow, whatever the load.
+func (r *ReadBuffer) Economize() {
+	r.size = bufferSizes[0]
+	r.Shrink()
+}
+
+// Close returns the buffer to the pool.
+func (r *ReadBuffer) Close() {
+	if r.buf != nil {
+		r.buf.Release(1)
+		r.buf = nil
+	}
+	r.r, r.w, r.want = 0, 0, 0
+}
+
+// PutBack inserts complete frames in front of the unconsumed data, so that they are consumed next. It copies them.
+// Like Space, it may release the present Buffer.
+func (r *ReadBuffer) PutBack(frames []byte) {
+	next := NewBuffer(len(frames) + r.Len() + minSpace)
+	n := copy(next.Bytes(), frames)
+	if r.buf != nil {
+		n += copy(next.Bytes()[n:], r.buf.Bytes()[r.r:r.w])
+		r.buf.Release(1)
+	}
+	r.buf, r.r, r.w, r.want = next, 0, n, 0
+}

@@ -1,0 +1,135 @@
+package transport
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/preauth"
+	"github.com/warrenmq/warren/internal/socket"
+)
+
+// start is the first reader of a connection.
+func (c *Conn) start() {
+	growStack(0)
+	c.handler.Start(c.begin())
+	c.serve()
+}
+
+// growStack grows a new goroutine's stack to 8 KiB. A handshake needs that much, and would have the stack copied twice
+// from deep calls, which costs more for each frame. The parameter and the result keep the compiler from removing the
+// array.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [5 << 10]byte
+	return frame[i]
+}
+
+// begin reads the PROXY header, if one is expected, and performs the TLS handshake.
+func (c *Conn) begin() error {
+	c.extendHandshake(0)
+	if c.inProcess || c.sock == nil {
+		return nil
+	}
+	t, secure := c.nc.(*tls.Conn)
+	if err := c.applyProxyHeader(c.sock.Conn); err != nil || !secure {
+		return err
+	}
+	c.sock.SetWait(true)
+	defer c.sock.SetWait(false)
+	return c.handshakeTLS(t)
+}
+
+// Authenticate is auth.Store.Login for this client. The time that back ends take does not count against
+// HandshakeTimeout. Authenticate also waits for the Delay of a refusal. software is for auth.Peer.
+func (c *Conn) Authenticate(users *auth.Store, software, mechanism string, response []byte) (*auth.Session, error) {
+	socket.WakeMonitor() // verifying a token takes a while
+	began := time.Now()
+	c.SetBusy(true)
+	peer := c.Peer()
+	peer.Software = software
+	peer.Wait = func(d time.Duration) bool { return c.delay(preauth.Admission, d) }
+	user, err := users.Login(mechanism, response, peer)
+	c.SetBusy(false)
+	if err == nil {
+		c.pending.Restart()
+	}
+	var refused *auth.LoginError
+	if errors.As(err, &refused) && refused.Delay > 0 {
+		c.delay(preauth.Refusal, refused.Delay)
+	}
+	if took := time.Since(began); !c.established && took > c.server.opt.HandshakeTimeout/100 {
+		c.extendHandshake(took)
+	}
+	return user, err
+}
+
+// extendHandshake sets the read deadline for HandshakeTimeout, after the client has waited for the node for d more.
+func (c *Conn) extendHandshake(d time.Duration) {
+	c.waited += d
+	if limit := c.server.opt.HandshakeTimeout; limit > 0 {
+		c.ReadFor(limit + c.waited - time.Since(c.Since))
+	}
+}
+
+// SetBusy says whether the handshake is waiting for the node instead of the client, so that the socket does not count
+// as stalled.
+func (c *Conn) SetBusy(busy bool) { c.pending.SetBusy(busy) }
+
+// delayedLoginsMax limits the open connections that log in again and wait for the check of a password. The preauth.Pool
+// does not count them, and each of them is a guess. A client that is refused can still get in by a new connection.
+const delayedLoginsMax = 32
+
+// delay waits for d. It returns false at once when the connection is to end.
+func (c *Conn) delay(why preauth.Delay, d time.Duration) bool {
+	switch {
+	case c.established && why == preauth.Refusal:
+		d = min(d, auth.OpenDelayMax)
+	case c.established:
+		delayed := c.server.delayedLogins.Add(1)
+		defer c.server.delayedLogins.Add(-1)
+		if delayed > delayedLoginsMax {
+			return false
+		}
+	}
+	end := c.pending.Delay(why)
+	defer end()
+	select {
+	case <-time.After(d):
+		return true
+	case <-c.pending.Closed():
+	case <-c.shutdown:
+	}
+	return false
+}
+
+// EndHandshake ends the handshake and removes its read deadline. If heartbeat is not 0, the client is disconnected
+// after twice that time without input, and beat is written to it after half that time without other output.
+func (c *Conn) EndHandshake(heartbeat time.Duration, beat string) {
+	c.pending.Release()
+	c.established, c.pending = true, nil
+	c.Out.heartbeat = beat // the sweeper reads it once there is a heartbeat
+	c.heartbeat.Store(int64(heartbeat))
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	if len(c.interrupts.list) == 0 {
+		c.nc.SetReadDeadline(time.Time{})
+	}
+}
+
+// Established reports whether EndHandshake was called.
+func (c *Conn) Established() bool { return c.established }
+
+// Peer describes the client for auth.Store.Login. Call it after Handler.Start.
+func (c *Conn) Peer() auth.Peer {
+	p := auth.Peer{TLS: c.TLS()}
+	if a, ok := c.Remote.(*net.TCPAddr); ok {
+		p.Addr, _ = netip.AddrFromSlice(a.IP)
+		p.Addr = p.Addr.Unmap()
+	}
+	return p
+}
