@@ -18,7 +18,7 @@ func delayedKind(s *Spec) (*kind, error) {
 		return nil, err
 	}
 	k := *kinds[typ]
-	if (&Spec{Type: typ}).HasQueue() {
+	if (&Spec{Type: typ}).HasSystemQueue() {
 		return nil, amqp.Errorf(amqp.PreconditionFailed,
 			"Invalid argument, '%s' must be another exchange type", delayedTypeArg)
 	}

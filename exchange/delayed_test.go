@@ -19,7 +19,7 @@ func TestDelayed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tab = next.SetOwnQueue(s.Name, &Queue{Name: "holder of " + s.Name, ID: 9})
+		tab = next.SetSystemQueue(s.Name, &Queue{Name: "holder of " + s.Name, ID: 9})
 	}
 	tab = mustBind(t, tab, Binding{Source: "later", Destination: "q0", Key: "a.*"})
 	tab = mustBind(t, tab, Binding{Source: "first", Destination: "q1"})

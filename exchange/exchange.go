@@ -108,8 +108,8 @@ var kinds = map[string]*kind{
 		selects: true, check: checkFederationArgs, empty: newFederationMatcher},
 }
 
-// About describes in a few words where exchanges of a type send messages.
-func About(typ string) string { return kinds[typ].about }
+// Describe describes in a few words where exchanges of a type send messages.
+func Describe(typ string) string { return kinds[typ].about }
 
 // Types returns the names of all exchange types that clients can declare, sorted.
 func Types() []string {

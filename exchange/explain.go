@@ -6,38 +6,38 @@ import (
 	"strings"
 )
 
-// A Way is the result of Explain: the exchanges that a message would pass, and the queues it would reach. For an
-// x-random exchange it lists every destination that may be picked.
-type Way struct {
-	Steps  []*Step // one for each exchange, in the order in which the message may reach them
-	Queues []Goal  // sorted by name
+// A Explanation is the result of Explain: the exchanges that a message would pass, and the queues it would reach. For
+// an x-random exchange it lists every destination that may be picked.
+type Explanation struct {
+	Steps  []*Step        // one for each exchange, in the order in which the message may reach them
+	Queues []ReachedQueue // sorted by name
 	// Delayed exchanges that would hold the message back. The steps after the delay are not included.
-	Held []*Step
+	Delayed []*Step
 }
 
-// Doubt marks everything in w as uncertain, because the message may not reach the first exchange.
-func (w *Way) Doubt() {
+// MarkUncertain marks everything in w as uncertain, because the message may not reach the first exchange.
+func (w *Explanation) MarkUncertain() {
 	for _, s := range w.Steps {
-		s.Sure = false
+		s.Certain = false
 	}
 	for i := range w.Queues {
-		w.Queues[i].Sure = false
+		w.Queues[i].Certain = false
 	}
 }
 
-// A Goal is a queue that the message would reach.
-type Goal struct {
+// A ReachedQueue is a queue that the message would reach.
+type ReachedQueue struct {
 	*Queue
-	Sure bool // the message gets here whatever is picked at random
+	Certain bool // the message gets here whatever is picked at random
 }
 
 // A Step describes what one exchange does with the message.
 type Step struct {
-	Exchange *Exchange
-	Sure     bool // the message gets here whatever is picked at random
-	Matched  bool // a binding matches. The message may still be dropped: see x-federation-upstream
-	Picks    Pick
-	Of       int // number of destinations to pick from
+	Exchange   *Exchange
+	Certain    bool // the message gets here whatever is picked at random
+	Matched    bool // a binding matches. The message may still be dropped: see x-federation-upstream
+	Picks      Pick
+	Candidates int // number of destinations to pick from
 
 	// Destinations, sorted by name. If no binding matches, this is the alternate exchange, if there is one. For a
 	// random pick these are all candidates.
@@ -62,8 +62,8 @@ const (
 // Explain works out the way of m through t, beginning at x. It uses the matchers that Route uses, so both agree. It
 // allocates, and is meant for questions of operators, not for messages in transit. One goroutine uses the Way, and m
 // must not change as long as it does.
-func Explain(t *Table, x *Exchange, m *Msg) *Way {
-	w := &Way{}
+func Explain(t *Table, x *Exchange, m *Msg) *Explanation {
+	w := &Explanation{}
 	found := map[*Queue]bool{} // true: certain to be reached
 	seen := map[*Exchange]bool{}
 	r := &Router{}
@@ -79,14 +79,14 @@ func Explain(t *Table, x *Exchange, m *Msg) *Way {
 			continue
 		}
 		seen[x] = true
-		s := &Step{Exchange: x, Sure: isSure, table: t, msg: m, router: r}
+		s := &Step{Exchange: x, Certain: isSure, table: t, msg: m, router: r}
 		if d, ok := x.matcher.(delayedMatcher); ok && d.holds(x, m) {
-			w.Held = append(w.Held, s)
+			w.Delayed = append(w.Delayed, s)
 			continue
 		}
 		s.ask()
 		w.Steps = append(w.Steps, s)
-		goesOn := isSure && (s.Picks != PicksRandom || s.Of <= 1)
+		goesOn := isSure && (s.Picks != PicksRandom || s.Candidates <= 1)
 		for _, q := range s.Queues {
 			found[q] = found[q] || goesOn
 		}
@@ -97,9 +97,9 @@ func Explain(t *Table, x *Exchange, m *Msg) *Way {
 		}
 	}
 	for q, isSure := range found {
-		w.Queues = append(w.Queues, Goal{q, isSure})
+		w.Queues = append(w.Queues, ReachedQueue{q, isSure})
 	}
-	slices.SortFunc(w.Queues, func(a, b Goal) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(w.Queues, func(a, b ReachedQueue) int { return cmp.Compare(a.Name, b.Name) })
 	return w
 }
 
@@ -113,18 +113,18 @@ func (s *Step) ask() {
 	}
 	switch p := own.(type) {
 	case randomMatcher:
-		s.Picks, s.Of, s.Matched = PicksRandom, len(p.list), len(p.list) > 0
+		s.Picks, s.Candidates, s.Matched = PicksRandom, len(p.list), len(p.list) > 0
 		for i := range p.list {
 			r.send(&p.list[i].destination)
 		}
 	case consistentMatcher:
-		s.Picks, s.Of, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
+		s.Picks, s.Candidates, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
 	case modulusMatcher:
-		s.Picks, s.Of, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
+		s.Picks, s.Candidates, s.Matched = PicksHash, len(p.list), p.match(r, x, s.msg)
 	case superMatcher:
 		s.Matched = p.match(r, x, s.msg)
 		if p.hashes(x) {
-			s.Picks, s.Of = PicksHash, len(p.partitions)
+			s.Picks, s.Candidates = PicksHash, len(p.partitions)
 		}
 	default:
 		s.Matched = own.match(r, x, s.msg)

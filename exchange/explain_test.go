@@ -10,11 +10,11 @@ import (
 )
 
 // checkWay compares a Way with the model: the queues, and the bindings by which the message reaches them.
-func (md *model) checkWay(t *testing.T, w *Way, m *Msg, want map[string]bool) {
+func (md *model) checkWay(t *testing.T, w *Explanation, m *Msg, want map[string]bool) {
 	t.Helper()
 	for _, g := range w.Queues {
-		if !g.Sure || !want[g.Name] {
-			t.Fatalf("Explain finds %s (sure: %v), want %v", g.Name, g.Sure, want)
+		if !g.Certain || !want[g.Name] {
+			t.Fatalf("Explain finds %s (sure: %v), want %v", g.Name, g.Certain, want)
 		}
 	}
 	if len(w.Queues) != len(want) {
@@ -79,7 +79,7 @@ func TestExplain(t *testing.T) {
 		}
 		tab = next
 	}
-	tab = tab.SetOwnQueue("late", &Queue{ID: 9})
+	tab = tab.SetSystemQueue("late", &Queue{ID: 9})
 	for _, tt := range []struct {
 		name, exchange, key string
 		headers             amqp.Table
@@ -109,15 +109,15 @@ func TestExplain(t *testing.T) {
 			m := &Msg{Key: fmt.Sprint(i)}
 			w := Explain(tab, x, m)
 			got := routed(&r, tab, x, m)
-			if len(w.Queues) != 1 || !w.Queues[0].Sure || w.Queues[0].Name != got[0] ||
-				w.Steps[0].Picks != PicksHash || w.Steps[0].Of < 2 {
+			if len(w.Queues) != 1 || !w.Queues[0].Certain || w.Queues[0].Name != got[0] ||
+				w.Steps[0].Picks != PicksHash || w.Steps[0].Candidates < 2 {
 				t.Fatalf("%s, key %d: %s, but it goes to %v", name, i, describe(w), got)
 			}
 		}
 	}
 }
 
-func describe(w *Way) string {
+func describe(w *Explanation) string {
 	var words []string
 	mark := func(name string, sure bool) string {
 		if sure {
@@ -126,12 +126,12 @@ func describe(w *Way) string {
 		return name + "?"
 	}
 	for _, q := range w.Queues {
-		words = append(words, mark(q.Name, q.Sure))
+		words = append(words, mark(q.Name, q.Certain))
 	}
 	for _, s := range w.Steps {
-		about := mark(s.Exchange.Name, s.Sure)
+		about := mark(s.Exchange.Name, s.Certain)
 		if s.Picks != PicksNone {
-			about += fmt.Sprintf(": %s of %d", s.Picks, s.Of)
+			about += fmt.Sprintf(": %s of %d", s.Picks, s.Candidates)
 		}
 		if !s.Matched {
 			about += ", no match"
@@ -144,7 +144,7 @@ func describe(w *Way) string {
 			words = append(words, x.Name)
 		}
 	}
-	for _, s := range w.Held {
+	for _, s := range w.Delayed {
 		words = append(words, "| held by", s.Exchange.Name)
 	}
 	return strings.Join(strings.Fields(strings.Join(words, " ")), " ")

@@ -21,7 +21,7 @@ func (t *Table) Footprint() int { return t.footprint }
 // Footprint returns the approximate memory of an exchange without bindings, in bytes.
 func (s *Spec) Footprint() int {
 	bytes := exchangeOverhead + len(s.Name) + s.Args.Footprint()
-	if s.HasQueue() {
+	if s.HasSystemQueue() {
 		bytes += ownQueueOverhead
 	}
 	return bytes

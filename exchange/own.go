@@ -18,18 +18,18 @@ const (
 	TransactionsType = "x-transactions"
 )
 
-// HasQueue reports whether s declares an exchange that needs a queue of its own.
-func (s *Spec) HasQueue() bool {
+// HasSystemQueue reports whether s declares an exchange that needs a queue of its own.
+func (s *Spec) HasSystemQueue() bool {
 	return s.Type == DelayedType || s.Type == DeduplicationType || s.Type == TransactionsType
 }
 
-// OwnQueue returns the queue set by SetOwnQueue.
-func (x *Exchange) OwnQueue() *Queue { return x.ownQueue }
+// SystemQueue returns the queue set by SetOwnQueue.
+func (x *Exchange) SystemQueue() *Queue { return x.ownQueue }
 
-// SetOwnQueue sets the queue of an exchange for which Spec.HasQueue is true. That queue is not listed anywhere and has
-// no bindings. The caller routes its messages again: a delayed one when it is due, with an x-delay header that is not
-// positive, and a new one at an x-message-deduplication exchange without Msg.Deduplicate.
-func (t *Table) SetOwnQueue(exchange string, q *Queue) *Table {
+// SetSystemQueue sets the queue of an exchange for which Spec.HasQueue is true. That queue is not listed anywhere and
+// has no bindings. The caller routes its messages again: a delayed one when it is due, with an x-delay header that is
+// not positive, and a new one at an x-message-deduplication exchange without Msg.Deduplicate.
+func (t *Table) SetSystemQueue(exchange string, q *Queue) *Table {
 	e := edit{Table: *t}
 	e.changeExchange(exchange, func(x *Exchange) { x.ownQueue = q })
 	return &e.Table

@@ -52,9 +52,9 @@ type Router struct {
 	// History lists the x-recent-history exchanges that have to store the message of the last Route: see
 	// Exchange.HistoryLength. It is valid until the next Route.
 	History []*Exchange
-	// GivenUp is an exchange at which a selector has used up its steps in the last Route, and so has passed the message
-	// untested; nil if there is none. The caller reports that.
-	GivenUp *Exchange
+	// StepLimitAt is an exchange at which a selector has used up its steps in the last Route, and so has passed the
+	// message untested; nil if there is none. The caller reports that.
+	StepLimitAt *Exchange
 
 	table   *Table
 	message *amqp.Message // Msg.Message
@@ -108,7 +108,7 @@ func (r *Router) begin(t *Table, m *Msg, dst []*Queue) {
 	r.KeyOnly = true
 	r.History = r.History[:0]
 	r.manyKeys, r.sent = len(m.ExtraKeys) > 0, nil
-	r.GivenUp, r.sharedSteps = nil, selector.MaxSteps
+	r.StepLimitAt, r.sharedSteps = nil, selector.MaxSteps
 	r.table, r.message, r.found = t, m.Message, dst
 	r.headers.reset()
 	r.mark++

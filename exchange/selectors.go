@@ -118,7 +118,7 @@ func (r *Router) sendSelected(all *hamt[*selection]) (matched bool) {
 		case selector.Selected:
 			matched = r.sendAll(&s.to)
 		case selector.GivenUp:
-			r.GivenUp = r.visiting
+			r.StepLimitAt = r.visiting
 			r.sendAll(&s.to)
 		}
 		return true

@@ -206,11 +206,11 @@ func TestSelectorsShareTheirSteps(t *testing.T) {
 	for n, want := range []string{"q52", "q50", "q51"} {
 		got := routed(&r, tab, x, withHeaders("x", "", "n", int64(n), "text", strings.Repeat("a", 50_000)))
 		ordinary := slices.DeleteFunc(slices.Clone(got), func(q string) bool { return len(q) < 3 || q < "q50" })
-		if len(got) != 50 || !slices.Equal(ordinary, []string{want}) || r.GivenUp != x {
-			t.Errorf("n = %d: routed to %v, given up at %v", n, got, r.GivenUp)
+		if len(got) != 50 || !slices.Equal(ordinary, []string{want}) || r.StepLimitAt != x {
+			t.Errorf("n = %d: routed to %v, given up at %v", n, got, r.StepLimitAt)
 		}
 	}
-	if got := routed(&r, tab, x, withHeaders("x", "", "text", "a")); len(got) != 1 || r.GivenUp != nil {
+	if got := routed(&r, tab, x, withHeaders("x", "", "text", "a")); len(got) != 1 || r.StepLimitAt != nil {
 		t.Errorf("a short text is routed to %v", got)
 	}
 }

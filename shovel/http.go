@@ -162,7 +162,7 @@ func (s *shovel) deadLetters(from *link.Conn, queue string) bool {
 		return false
 	}
 	q, err := v.Queue(queue, nil)
-	return err == nil && q.DeadLettersReturns()
+	return err == nil && q.DeadLettersAtDeliveryLimit()
 }
 
 // A poster moves messages from a consumer to an endpoint. Several goroutines use one poster.

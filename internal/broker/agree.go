@@ -19,13 +19,13 @@ import (
 // The node that receives a request checks everything that only it knows (permissions, the connection, its settings) and
 // proposes the change. Every node then applies it, in the same order. A restart applies the log again.
 type Cluster interface {
-	// Agree applies encoded changes on all nodes, with no others between them. It returns when this node has applied
+	// Propose applies encoded changes on all nodes, with no others between them. It returns when this node has applied
 	// them and no client can reach a node that has not. It stops at the first change that fails: results belong to the
 	// ones before it, and err is that failure, or the reason why nothing was agreed.
-	Agree(ops ...[]byte) (results []any, err error)
+	Propose(ops ...[]byte) (results []any, err error)
 	// Self returns this node's number, 0 while it has none.
 	Self() mirror.NodeID
-	// Ready returns nil if Agree can be expected to work. An *amqp.Error goes to clients at once; after any other
+	// Ready returns nil if Propose can be expected to work. An *amqp.Error goes to clients at once; after any other
 	// error they wait a while for a quorum. In a cluster nil also means that the node has a lease: see KnowsRoutes.
 	Ready() error
 }
@@ -232,7 +232,7 @@ func (b *Broker) ask(by Owner, list ...change) (done []any, err error) {
 	return done, cmp.Or(asError(err), unfit)
 }
 
-// asError converts an error of Cluster.Agree to one for the client. The error of a change is passed on as it is.
+// asError converts an error of Cluster.Propose to one for the client. The error of a change is passed on as it is.
 func asError(err error) error {
 	if r, ok := err.(refused); ok {
 		return r.error
@@ -249,16 +249,16 @@ func (b *Broker) find(vhost string) *VHost {
 	return v
 }
 
-// Agreed is a broker's state machine: internal/cluster/consensus calls its methods, one at a time and in the same order
-// on all nodes.
-type Agreed struct{ b *Broker }
+// StateMachine is a broker's state machine: internal/cluster/consensus calls its methods, one at a time and in the same
+// order on all nodes.
+type StateMachine struct{ b *Broker }
 
-// Agreed returns b's state machine.
-func (b *Broker) Agreed() Agreed { return Agreed{b} }
+// StateMachine returns b's state machine.
+func (b *Broker) StateMachine() StateMachine { return StateMachine{b} }
 
 // Apply executes a change that node by has proposed. The result is an error, or the change with its results, for the
 // proposing broker. After an error that wraps errors.ErrUnsupported no further change may be applied.
-func (a Agreed) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (result any) {
+func (a StateMachine) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (result any) {
 	return a.b.shared.withNumbers(rangeOf(op), func() any { return a.b.apply(by, op, p) })
 }
 
@@ -308,18 +308,18 @@ func errVHostDeleted(name string) error {
 
 // Restarted handles the end of a node's former process or, if Boot is 0, the node's removal from the cluster. It
 // deletes the exclusive queues of that node's connections, and transient queues that only that node had.
-func (a Agreed) Restarted(m mirror.Member, p Placement) {
+func (a StateMachine) Restarted(m mirror.Member, p Placement) {
 	a.gone(m.Node, p)
 	a.b.relocate(p, nil) // a policy may name a node that is new
 }
 
 // Silent handles a node without a lease. Its queues stay, because its clients may still be connected.
-func (Agreed) Silent(mirror.NodeID) {}
+func (StateMachine) Silent(mirror.NodeID) {}
 
 // Down handles a node that has stopped, or has been silent for long. It deletes the same queues as Restarted, so that
 // clients can declare them again elsewhere. If the node's process continues after all, it closes the connections that
 // have lost exclusive queues: their clients would not notice the loss otherwise.
-func (a Agreed) Down(n mirror.NodeID, p Placement) { a.gone(n, p) }
+func (a StateMachine) Down(n mirror.NodeID, p Placement) { a.gone(n, p) }
 
 // unheard is an upper bound for the queues that may have been declared without the knowledge of a cluster's survivor.
 // The survivor may have messages of these queues.
@@ -327,9 +327,9 @@ const unheard = 1 << 20
 
 // Recovered handles the recovery of a cluster from one node. That node may have missed the latest queues, so their
 // numbers are skipped.
-func (a Agreed) Recovered() { a.b.shared.next.Add(unheard) }
+func (a StateMachine) Recovered() { a.b.shared.next.Add(unheard) }
 
-func (a Agreed) gone(n mirror.NodeID, p Placement) {
+func (a StateMachine) gone(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: elsewhere{node: n}, node: n, place: p}
 	lost := func(q *Queue) bool { return !q.target.Durable && (q.node() == n || onlyAt(p, q, n)) }
 	for _, q := range a.b.numbered(lost) {

@@ -38,7 +38,7 @@ type world struct {
 type entryOf struct {
 	by      mirror.NodeID
 	ops     [][]byte
-	happens func(Agreed, *mirror.Table, Placement)
+	happens func(StateMachine, *mirror.Table, Placement)
 	done    chan outcome // for who has asked
 }
 
@@ -59,7 +59,7 @@ type member struct {
 func (m *member) Self() mirror.NodeID { return m.id }
 func (m *member) Ready() error        { return nil }
 
-func (m *member) Agree(ops ...[]byte) ([]any, error) {
+func (m *member) Propose(ops ...[]byte) ([]any, error) {
 	done := make(chan outcome, 1)
 	m.w.append(entryOf{by: m.id, ops: ops, done: done})
 	o := <-done
@@ -115,12 +115,12 @@ func (m *member) broker() *Broker {
 func (m *member) apply(e *entryOf) {
 	p := placing{m.table, m.b}
 	if e.happens != nil {
-		e.happens(m.b.Agreed(), m.table, p)
+		e.happens(m.b.StateMachine(), m.table, p)
 		return
 	}
 	var o outcome
 	for _, op := range e.ops {
-		v := m.b.Agreed().Apply(0, e.by, op, p)
+		v := m.b.StateMachine().Apply(0, e.by, op, p)
 		o.err, _ = v.(error)
 		if o.err != nil {
 			break
@@ -191,7 +191,7 @@ func (w *world) end() {
 // everything is all that a member has agreed on, and where its queues are, as bytes.
 func (m *member) everything(t *testing.T) (definitions, places []byte) {
 	t.Helper()
-	write, err := m.b.Agreed().Snapshot()
+	write, err := m.b.StateMachine().Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -347,9 +347,9 @@ func TestSameEverywhere(t *testing.T) {
 				}
 			}
 			clients.Wait()
-			for _, happens := range []func(Agreed, *mirror.Table, Placement){
-				func(a Agreed, t *mirror.Table, p Placement) { t.Down(2); a.Down(2, p) },
-				func(a Agreed, t *mirror.Table, p Placement) {
+			for _, happens := range []func(StateMachine, *mirror.Table, Placement){
+				func(a StateMachine, t *mirror.Table, p Placement) { t.Down(2); a.Down(2, p) },
+				func(a StateMachine, t *mirror.Table, p Placement) {
 					n := mirror.Member{Node: 2, Boot: 2}
 					t.Boot(n, mirror.Disk, mirror.BootInfo{Clean: true})
 					a.Restarted(n, p)
@@ -388,7 +388,7 @@ func TestSameEverywhere(t *testing.T) {
 			late.b.Stop()
 			late.b = late.broker()
 			defer late.b.Stop()
-			if err := late.b.Agreed().Restore(0, bytes.NewReader(middle)); err != nil {
+			if err := late.b.StateMachine().Restore(0, bytes.NewReader(middle)); err != nil {
 				t.Fatal(err)
 			}
 			late.b.each(func(q *Queue) { q.Serve(queue.Storage{}) })
@@ -439,7 +439,7 @@ func TestExclusiveLostClosesConnection(t *testing.T) {
 	if _, _, err := v.DeclareQueue(QueueSpec{Name: "q", Exclusive: true}, owner, nil); err != nil {
 		t.Fatal(err)
 	}
-	w.append(entryOf{happens: func(a Agreed, t *mirror.Table, p Placement) { t.Down(1); a.Down(1, p) }})
+	w.append(entryOf{happens: func(a StateMachine, t *mirror.Table, p Placement) { t.Down(1); a.Down(1, p) }})
 	w.level()
 	if v.Table().QueueCount() != 0 || !owner.closed.Load() {
 		t.Errorf("%d queues are left; connection closed: %v", v.Table().QueueCount(), owner.closed.Load())
@@ -498,7 +498,7 @@ func TestAutoDeleteTakenOver(t *testing.T) {
 				}
 			}()
 		}
-		w.append(entryOf{happens: func(a Agreed, t *mirror.Table, p Placement) { t.Down(1); a.Down(1, p) }})
+		w.append(entryOf{happens: func(a StateMachine, t *mirror.Table, p Placement) { t.Down(1); a.Down(1, p) }})
 		time.Sleep(time.Minute)
 		w.level()
 	})

@@ -219,8 +219,8 @@ func namedQueues(t *exchange.Table, owed string) (queues []*exchange.Queue) {
 		if q, ok := t.Queue(name); ok && kind == listedQueue {
 			queues = append(queues, q)
 		}
-		if x, ok := t.Exchange(name); ok && kind == ownedByExchange && x.OwnQueue() != nil {
-			queues = append(queues, x.OwnQueue())
+		if x, ok := t.Exchange(name); ok && kind == ownedByExchange && x.SystemQueue() != nil {
+			queues = append(queues, x.SystemQueue())
 		}
 	}
 	return queues

@@ -99,9 +99,9 @@ func (x *Batch) mayBind(a Access, b exchange.Binding) bool {
 	return there && a.mayBind(b) == nil && a.VHost.access(b, a.actor()) == nil
 }
 
-// Agree proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
+// Propose proposes the changes, waits for them, and empties the batch. done is the number of changes before the first
 // that failed. err is the client's error for that one; if it is nil, the caller retries the change separately.
-func (x *Batch) Agree() (done int, err error) {
+func (x *Batch) Propose() (done int, err error) {
 	by, list, memory := x.by, x.list, x.memory
 	*x = Batch{}
 	defer memory.Resize(0)

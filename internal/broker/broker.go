@@ -53,7 +53,7 @@ type Broker struct {
 	reviews remoteReviews
 	budgets budgets
 	numbers numbers
-	maxima  atomic.Pointer[Maxima]
+	maxima  atomic.Pointer[NodeLimits]
 	letters sync.WaitGroup // dead letters that have not reached their destinations yet
 	events  atomic.Pointer[VHost]
 	outage  outage
@@ -61,8 +61,8 @@ type Broker struct {
 	transactionLimits queue.TransactionLimits
 
 	shared  *shared
-	solo    Solo // opt.Cluster on a single node, otherwise nil
-	serving bool // a single node has applied its log, and serves new queues at once; constant after Begin
+	solo    Standalone // opt.Cluster on a single node, otherwise nil
+	serving bool       // a single node has applied its log, and serves new queues at once; constant after Begin
 
 	mu     sync.RWMutex // guards vhosts
 	vhosts map[string]*VHost
@@ -70,7 +70,8 @@ type Broker struct {
 	global observed[map[string]any] // global parameters; replaced as a whole by the goroutine that applies changes
 }
 
-// New returns a broker without vhosts. If it has a Cluster, let that apply its log through Agreed, and then call Begin.
+// New returns a broker without vhosts. If it has a Cluster, let that apply its log through StateMachine, and then call
+// Begin.
 func New(opt Options) *Broker {
 	if opt.InboxMax == 0 {
 		opt.InboxMax = queue.DefaultInboxMax
@@ -95,11 +96,11 @@ func New(opt Options) *Broker {
 	if opt.Cluster == nil {
 		b.opt.Cluster, b.serving = &forgetful{b: b}, true
 	}
-	b.solo, _ = b.opt.Cluster.(Solo)
+	b.solo, _ = b.opt.Cluster.(Standalone)
 	b.opt.Users.SetProposer(b.shareUsers)
 	b.global.tell = opt.Changed
 	b.global.Store(&map[string]any{})
-	b.SetMaxima(Maxima{Connections: config.Unlimited})
+	b.SetNodeLimits(NodeLimits{Connections: config.Unlimited})
 	b.budgets.init(b)
 	b.limitTransactions()
 	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Event, Changed: b.budgets.follow}

@@ -57,7 +57,7 @@ type ConnectionInfo struct {
 	Publishers           int // of a StreamClient
 	Subscriptions        int // of a StreamClient
 	WaitingBytes         int // buffered for writing
-	Numbers              stats.Snapshot
+	Statistics           stats.Snapshot
 }
 
 // ChannelInfo describes a channel at one moment.
@@ -76,7 +76,7 @@ type ChannelInfo struct {
 	UncommittedMessages  int
 	UncommittedAcks      int
 	Consumers            []ConsumerInfo
-	Numbers              stats.Snapshot
+	Statistics           stats.Snapshot
 }
 
 // Name returns RabbitMQ's name for the channel: the connection's name with the channel number in parentheses.

@@ -101,7 +101,7 @@ func TestOperationFormat(t *testing.T) {
 func TestChangeOfAMissingVHost(t *testing.T) {
 	for _, name := range []string{"gone", ""} {
 		op := encode(&deleteExchange{v: &VHost{Name: name}, name: "x"}, 1)
-		got := New(Options{}).Agreed().Apply(1, 0, op, nil)
+		got := New(Options{}).StateMachine().Apply(1, 0, op, nil)
 		if e, ok := got.(*amqp.Error); !ok || e.Code != amqp.NotFound {
 			t.Errorf("vhost %q: %v, want NOT_FOUND", name, got)
 		}
@@ -202,7 +202,7 @@ func TestNumbersOfQueues(t *testing.T) {
 		op := encode(o, 1)
 		ops, former = append(ops, op), append(former, asUnnumbered(op))
 	}
-	New(Options{}).Agreed().Assign(ops)
+	New(Options{}).StateMachine().Assign(ops)
 	for _, tt := range []struct {
 		name string
 		ops  [][]byte
@@ -243,7 +243,7 @@ func TestUnsupportedChange(t *testing.T) {
 			t.Errorf("%T is proposed: %v", o, err)
 		}
 		unsupported := func(op []byte) bool {
-			err, _ := other.b.Agreed().Apply(0, 1, op, placing{other.table, other.b}).(error)
+			err, _ := other.b.StateMachine().Apply(0, 1, op, placing{other.table, other.b}).(error)
 			return errors.Is(err, errors.ErrUnsupported)
 		}
 		if op := encode(o, 1); !unsupported(op) || unsupported(asUnnumbered(op)) {

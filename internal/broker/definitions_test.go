@@ -21,16 +21,16 @@ type disk struct {
 	*consensus.Standalone
 }
 
-func (*disk) Self() mirror.NodeID                        { return 0 }
-func (d *disk) Agree(ops ...[]byte) ([]any, error)       { return d.propose(true, ops) }
-func (d *disk) AgreeLazily(ops ...[]byte) ([]any, error) { return d.propose(false, ops) }
+func (*disk) Self() mirror.NodeID                          { return 0 }
+func (d *disk) Propose(ops ...[]byte) ([]any, error)       { return d.propose(true, ops) }
+func (d *disk) ProposeLazily(ops ...[]byte) ([]any, error) { return d.propose(false, ops) }
 
 func (d *disk) propose(durable bool, ops [][]byte) ([]any, error) {
 	var commands []consensus.Command
 	for _, op := range ops {
 		commands = append(commands, consensus.Define(op))
 	}
-	return d.Propose(durable, commands...)
+	return d.Standalone.Propose(durable, commands...)
 }
 
 // killed returns a copy of d, as kill -9 would leave it.
@@ -50,7 +50,7 @@ func restartedWith(t testing.TB, d *disk, opt Options) *Broker {
 	t.Helper()
 	opt.Cluster = d
 	b := New(opt)
-	solo, err := consensus.OpenStandalone(d.dir, b.Agreed(), b.opt.Log)
+	solo, err := consensus.OpenStandalone(d.dir, b.StateMachine(), b.opt.Log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,24 +195,24 @@ func TestRestoreRefuses(t *testing.T) {
 
 // A full is a Solo whose disk can run out of space.
 type full struct {
-	Solo
+	Standalone
 	err error
 }
 
 func (f *full) Ready() error { return f.err }
 
-func (f *full) Agree(ops ...[]byte) ([]any, error) {
+func (f *full) Propose(ops ...[]byte) ([]any, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	return f.Solo.Agree(ops...)
+	return f.Standalone.Propose(ops...)
 }
 
 // TestChangesThatCannotBeKept checks that a change that cannot be written is refused before it has an effect, with an
 // error text for the client.
 func TestChangesThatCannotBeKept(t *testing.T) {
 	b := New(Options{})
-	store := &full{Solo: b.solo}
+	store := &full{Standalone: b.solo}
 	b.solo, b.opt.Cluster = store, store
 	v, err := b.AddVHost("v")
 	if err != nil {

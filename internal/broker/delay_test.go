@@ -96,13 +96,13 @@ func TestLogWithUnmirroredDelayedExchange(t *testing.T) {
 	next := m.b.shared.next.Load()
 	// The change as the early build encoded it.
 	op := "\x01\x03\x00\x01/\x05later\x11x-delayed-message\x01\x00\x00\x00\x1a\x0ex-delayed-typeS\x00\x00\x00\x06fanout"
-	if _, err := m.Agree([]byte(op)); err != nil {
+	if _, err := m.Propose([]byte(op)); err != nil {
 		t.Fatal(err)
 	}
 	if x, _ := v.Exchange("later"); m.decided("later") != nil || !heldBy(x).Look().Away {
 		t.Error("the exchange takes messages that it cannot store")
 	}
-	if _, err := m.Agree(asUnnumbered(encode(&mirrorDelayed{v: v, exchange: "later"}, 0))); err != nil {
+	if _, err := m.Propose(asUnnumbered(encode(&mirrorDelayed{v: v, exchange: "later"}, 0))); err != nil {
 		t.Fatal(err)
 	}
 	if d := m.decided("later"); d == nil || d.Policy.Mode != mirror.Exactly {
@@ -113,7 +113,7 @@ func TestLogWithUnmirroredDelayedExchange(t *testing.T) {
 	first, places := w.nodes[0].everything(t)
 	again := w.member(1)
 	defer again.b.Stop()
-	if err := again.b.Agreed().Restore(0, strings.NewReader(string(first))); err != nil {
+	if err := again.b.StateMachine().Restore(0, strings.NewReader(string(first))); err != nil {
 		t.Fatal(err)
 	}
 	again.table = w.nodes[0].table

@@ -8,7 +8,7 @@
 // recent addresses, and passes events to a queue many at a time.
 //
 // Every change of definitions is proposed to a Cluster, which may be a single node (Solo), and takes effect when that
-// applies it through Agreed. The methods that make changes return when they are safe.
+// applies it through StateMachine. The methods that make changes return when they are safe.
 //
 // Three words describe definitions on their way. A change is one step, such as a declaration: all nodes apply it, in
 // one order. A draft is the next version of a vhost while a start or an import builds it. A snapshot is many

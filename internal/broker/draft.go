@@ -211,7 +211,7 @@ func (d *draft) publish(by Owner) {
 			v.tellExchange(x, by)
 		}
 	}
-	if v.broker.Heard() {
+	if v.broker.HasEventBindings() {
 		for _, b := range d.bound {
 			v.tellBindings("binding.created", []exchange.Binding{*b}, by)
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // An encoded change consists of its version, its index in changeKinds, its numberRange, the proposer's token and its
-// fields. The range has a fixed size, so that Agreed.Assign can write it in place.
+// fields. The range has a fixed size, so that StateMachine.Assign can write it in place.
 const (
 	// version is the first byte. A new one needs a new cluster.Version, and so does a new kind of change.
 	version = 3
@@ -45,7 +45,7 @@ func numbersFor(o change) int {
 	case *newQueue, *mirrorDelayed:
 		return 1
 	case *newExchange:
-		if o.spec.HasQueue() {
+		if o.spec.HasSystemQueue() {
 			return 1
 		}
 	case *newSuperStream:
@@ -133,7 +133,7 @@ func (b *Broker) decodeAgreed(op []byte, clustered bool) (o change, token uint64
 
 // Assign writes the numbers for new queues into encoded changes. The node that appends the changes to the log calls it
 // just before, when it has applied all earlier ones. Any goroutine may call it.
-func (a Agreed) Assign(ops [][]byte) {
+func (a StateMachine) Assign(ops [][]byte) {
 	next := a.b.shared.next.Load()
 	for _, op := range ops {
 		if r := rangeOf(op); r.count > 0 {

@@ -59,8 +59,8 @@ func (b *Broker) dropOwnExchanges() {
 	}
 }
 
-// Heard reports whether EventExchange has any bindings.
-func (b *Broker) Heard() bool { return b.heard(EventExchange) != nil }
+// HasEventBindings reports whether EventExchange has any bindings.
+func (b *Broker) HasEventBindings() bool { return b.heard(EventExchange) != nil }
 
 // heard returns the vhost of one of the two exchanges if the exchange has any bindings, else nil.
 func (b *Broker) heard(name string) *VHost {
@@ -91,9 +91,9 @@ func (b *Broker) Event(name string, fields func() amqp.Table) {
 	}, nil)
 }
 
-// Logged publishes an entry of the node's log, if LogExchange has any bindings. The routing key is the level. It must
-// not be called from within a logging call, whose caller may hold locks.
-func (b *Broker) Logged(level, contentType string, at time.Time, text []byte) {
+// PublishLog publishes an entry of the node's log, if LogExchange has any bindings. The routing key is the level. It
+// must not be called from within a logging call, whose caller may hold locks.
+func (b *Broker) PublishLog(level, contentType string, at time.Time, text []byte) {
 	if v := b.heard(LogExchange); v != nil {
 		v.say(LogExchange, level, &amqp.Properties{
 			Flags:       amqp.FlagContentType | amqp.FlagHeaders | amqp.FlagTimestamp,

@@ -127,8 +127,8 @@ func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	return nil
 }
 
-// System reports whether name is reserved for exchanges and queues of the broker.
-func System(name string) bool { return strings.HasPrefix(name, "amq.") }
+// IsReservedName reports whether name is reserved for exchanges and queues of the broker.
+func IsReservedName(name string) bool { return strings.HasPrefix(name, "amq.") }
 
 // Bind adds a binding. The error is RESOURCE_LOCKED if the queue is exclusive to another connection than o.
 func (v *VHost) Bind(b exchange.Binding, o Owner) error {

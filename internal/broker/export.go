@@ -126,7 +126,7 @@ func (v *VHost) export(doc *definitions.Document, name string) {
 	}
 	exchangesByName := func(a, b *exchange.Exchange) int { return cmp.Compare(a.Name, b.Name) }
 	for _, x := range slices.SortedFunc(t.Exchanges(), exchangesByName) {
-		if x.Name != "" && !System(x.Name) {
+		if x.Name != "" && !IsReservedName(x.Name) {
 			doc.Exchanges = append(doc.Exchanges, definitions.Exchange{
 				Name: x.Name, VHost: name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete,
 				Internal: x.Internal, Arguments: term.Object(x.Args),

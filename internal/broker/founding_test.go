@@ -20,13 +20,13 @@ import (
 func (w *world) found(t *testing.T, d *disk) {
 	t.Helper()
 	for _, m := range w.nodes {
-		solo, err := consensus.OpenStandalone(d.killed(t).dir, m.b.Agreed(), m.b.opt.Log)
+		solo, err := consensus.OpenStandalone(d.killed(t).dir, m.b.StateMachine(), m.b.opt.Log)
 		if err != nil {
 			t.Fatal(err)
 		}
 		solo.Close()
 	}
-	w.append(entryOf{happens: func(a Agreed, _ *mirror.Table, p Placement) {
+	w.append(entryOf{happens: func(a StateMachine, _ *mirror.Table, p Placement) {
 		a.Founded(1, p)
 		a.Restarted(mirror.Member{Node: 1, Boot: 1}, p)
 	}})
@@ -132,11 +132,11 @@ func (u *unsteady) Ready() error {
 	return nil
 }
 
-func (u *unsteady) Agree(ops ...[]byte) ([]any, error) {
+func (u *unsteady) Propose(ops ...[]byte) ([]any, error) {
 	if u.down.Load() {
 		return nil, errors.New("there is no majority")
 	}
-	return u.member.Agree(ops...)
+	return u.member.Propose(ops...)
 }
 
 // TestAbandonedLater checks that exclusive queues are deleted with their connection, or as soon as the cluster can

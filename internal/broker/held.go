@@ -20,7 +20,7 @@ type held struct {
 // nothing needs to be stored. For unmirrored see codec.exchange.
 func (v *VHost) numberFor(s *exchange.Spec, env changeEnv, unmirrored bool) uint64 {
 	switch {
-	case !s.HasQueue() || !s.Durable && (env.place == nil || unmirrored):
+	case !s.HasSystemQueue() || !s.Durable && (env.place == nil || unmirrored):
 		return 0
 	case unmirrored:
 		v.broker.number() // the build that wrote the change used one, and later queues must keep their numbers
@@ -32,10 +32,10 @@ func (v *VHost) numberFor(s *exchange.Spec, env changeEnv, unmirrored bool) uint
 // declare does the same as exchange.Table.Declare, and creates the exchange's queue, if it needs one.
 func (v *VHost) declare(t *exchange.Table, s exchange.Spec, number uint64) (*exchange.Table, error) {
 	next, err := t.Declare(s)
-	if err != nil || next == t || !s.HasQueue() {
+	if err != nil || next == t || !s.HasSystemQueue() {
 		return next, err
 	}
-	return next.SetOwnQueue(s.Name, &v.hold(&s, number).target), nil
+	return next.SetSystemQueue(s.Name, &v.hold(&s, number).target), nil
 }
 
 // hold creates an exchange's queue.
@@ -73,7 +73,7 @@ func (q *Queue) openHeld(cfg queue.Config) {
 
 // heldBy returns the queue of x, nil if it has none.
 func heldBy(x *exchange.Exchange) *Queue {
-	if q := x.OwnQueue(); q != nil {
+	if q := x.SystemQueue(); q != nil {
 		return QueueOf(q)
 	}
 	return nil
@@ -100,7 +100,7 @@ func (v *VHost) eachHeld(f func(*Queue)) {
 func (v *VHost) letGo(t *exchange.Table, exchanges []string) {
 	for _, name := range exchanges {
 		x, _ := t.Exchange(name)
-		if x == nil || x.OwnQueue() == nil {
+		if x == nil || x.SystemQueue() == nil {
 			continue
 		}
 		q := heldBy(x)

@@ -136,7 +136,7 @@ func (m *merger) place() {
 			place = m.env.adopted
 		}
 		for _, name := range d.added {
-			if x, _ := d.table.Exchange(name); x.OwnQueue() != nil {
+			if x, _ := d.table.Exchange(name); x.SystemQueue() != nil {
 				place(heldBy(x))
 			}
 		}
@@ -531,7 +531,7 @@ func (m *merger) binding(x *definitions.Binding) (*draft, *exchange.Binding, err
 	switch x.DestinationType {
 	case "exchange":
 	case "queue":
-		if System(x.Destination) {
+		if IsReservedName(x.Destination) {
 			if _, there := d.table.Queue(x.Destination); !there {
 				return d, nil, nil // the queue was deleted with its connection; some versions export its bindings
 			}
@@ -609,7 +609,7 @@ func (m *merger) queue(d *draft, q *definitions.Queue) error {
 		}
 		return nil
 	}
-	if System(q.Name) && (!q.Durable || q.AutoDelete) {
+	if IsReservedName(q.Name) && (!q.Durable || q.AutoDelete) {
 		// The queue belonged to a client that did not choose its name: nobody would ever consume from it.
 		return nil
 	}

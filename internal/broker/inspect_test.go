@@ -75,10 +75,10 @@ func TestTransferToStreamWithoutLeader(t *testing.T) {
 			}
 			move := inspect.Transfer{To: inspect.Destination{Queue: "s"}, Copy: stay}
 			o, end, err := move.Run(t.Context(), a, q, c)
-			if err != nil || end || o.Moved != 0 || !strings.HasPrefix(o.Why, "3 messages not confirmed") {
+			if err != nil || end || o.Moved != 0 || !strings.HasPrefix(o.Stopped, "3 messages not confirmed") {
 				t.Errorf("copy %v: %+v, end %v, %v", stay, o, end, err)
 			}
-			move = inspect.Transfer{To: inspect.Destination{Queue: "s"}, Dry: true}
+			move = inspect.Transfer{To: inspect.Destination{Queue: "s"}, DryRun: true}
 			o, _, err = move.Run(t.Context(), a, q, c)
 			if err != nil || o.Found != 3 {
 				t.Errorf("copy %v: the rest is %+v, %v", stay, o, err)
@@ -100,7 +100,7 @@ func TestNoTransferWithoutLease(t *testing.T) {
 		leaseLost.Store(true)
 		defer leaseLost.Store(false)
 		copied := inspect.Transfer{To: inspect.Destination{Exchange: new("amq.fanout")}, Copy: true}
-		if o, _, err := copied.Run(t.Context(), a, source, cursor); err == nil && o.Why == "" {
+		if o, _, err := copied.Run(t.Context(), a, source, cursor); err == nil && o.Stopped == "" {
 			t.Errorf("copy: %+v", o)
 		}
 	})

@@ -19,11 +19,11 @@ func (o *mirrorDelayed) code(c *codec) {
 func (o *mirrorDelayed) do(b *Broker, env changeEnv) error {
 	v, old := o.v, o.v.Table()
 	x, _ := old.Exchange(o.exchange)
-	if x == nil || x.OwnQueue() == nil || heldBy(x).number != 0 {
+	if x == nil || x.SystemQueue() == nil || heldBy(x).number != 0 {
 		return nil
 	}
 	q := v.hold(&x.Spec, b.number())
-	v.table.Store(old.SetOwnQueue(x.Name, &q.target))
+	v.table.Store(old.SetSystemQueue(x.Name, &q.target))
 	v.letGo(old, []string{x.Name})
 	env.placed(q)
 	return nil

@@ -97,7 +97,7 @@ func (m *matcher) exchange(x *exchange.Exchange) (p exchange.Policy) {
 	}
 	found, _ := x.Policy().Value.(exchangeMatch)
 	found.own = m.match(found.own, x.Name, policy.Exchange)
-	if x.HasQueue() {
+	if x.HasSystemQueue() {
 		found.queue = m.match(found.queue, x.Name, policy.Classic)
 	}
 	p.Alternate, _ = found.own.Definition["alternate-exchange"].(string)

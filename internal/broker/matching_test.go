@@ -50,7 +50,7 @@ func TestCostlyNameIsRefused(t *testing.T) {
 	if batch.DeclareQueue(root(v), QueueSpec{Name: costlyName}) || !batch.DeclareQueue(root(v), QueueSpec{Name: "b"}) {
 		t.Error("a batch takes the queue, or refuses the next one")
 	}
-	_, err = batch.Agree()
+	_, err = batch.Propose()
 	must(t, err)
 	doc := parse(t, `{"queues": [{"vhost": "/", "durable": true, "name": "`+costlyName+`"}]}`)
 	_, err = v.broker.Import(doc, "", true)
@@ -87,15 +87,15 @@ func TestStepsAreCountedWhenApplied(t *testing.T) {
 	cfg := configOf("/", QueueSpec{Name: costlyName})
 	op := encode(&newQueue{v: v, cfg: cfg}, 0)
 	must(t, v.SetPolicy(limiting("p", backtracks, 0), false))
-	wantTooMany(t, "a queue that a policy has overtaken", v.broker.Agreed().Apply(0, 0, op, nil))
+	wantTooMany(t, "a queue that a policy has overtaken", v.broker.StateMachine().Apply(0, 0, op, nil))
 	op[0] = unbudgeted
-	if err, refused := v.broker.Agreed().Apply(0, 0, op, nil).(error); refused {
+	if err, refused := v.broker.StateMachine().Apply(0, 0, op, nil).(error); refused {
 		t.Fatalf("a queue of an earlier version: %v", err)
 	}
 	r, err := policyParameter(limiting("q", backtracks, 0), false)
 	must(t, err)
 	op = encode(&setParameter{v, r}, 0)
-	wantTooMany(t, "a policy that a queue has overtaken", v.broker.Agreed().Apply(0, 0, op, nil))
+	wantTooMany(t, "a policy that a queue has overtaken", v.broker.StateMachine().Apply(0, 0, op, nil))
 }
 
 // A new policy costs one match for each object, however many policies there are.

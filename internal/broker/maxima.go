@@ -2,15 +2,15 @@ package broker
 
 import "github.com/warrenmq/warren/amqp"
 
-// Maxima are limits for the number of objects in all vhosts together; 0 means no limit, except for Connections. An
+// NodeLimits are limits for the number of objects in all vhosts together; 0 means no limit, except for Connections. An
 // import may exceed those for queues and exchanges, and so may clients that declare at the same moment.
-type Maxima struct {
+type NodeLimits struct {
 	VHosts, Queues, Exchanges int
 	Connections               int // of clients, on this node; 0 allows none
 }
 
-// SetMaxima changes the limits. Existing objects are not affected.
-func (b *Broker) SetMaxima(m Maxima) { b.maxima.Store(&m) }
+// SetNodeLimits changes the limits. Existing objects are not affected.
+func (b *Broker) SetNodeLimits(m NodeLimits) { b.maxima.Store(&m) }
 
 // roomForVHost returns an error with RabbitMQ's text if another vhost would exceed the limit. more is the number of
 // other vhosts about to be created.

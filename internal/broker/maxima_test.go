@@ -15,7 +15,7 @@ func TestMaxima(t *testing.T) {
 	must(t, err)
 	w, err := b.AddVHost("b")
 	must(t, err)
-	b.SetMaxima(Maxima{VHosts: 2, Queues: 2, Exchanges: 15})
+	b.SetNodeLimits(NodeLimits{VHosts: 2, Queues: 2, Exchanges: 15})
 	wants := func(err error, want string) {
 		t.Helper()
 		if err == nil || err.Error() != want {

@@ -45,7 +45,7 @@ func (q *Queue) rules() map[string]any { return q.currentPolicies().Definition }
 // the exchange's name.
 func (q *Queue) currentPolicies() *Effective {
 	cfg, was := q.Config(), q.Effective()
-	if q.IsUnlisted() {
+	if q.IsSystem() {
 		was = q.vhost.exchangeMatch(cfg.Name).queue
 	}
 	return q.vhost.rules.Load().matcher(nil).match(was, cfg.Name, kind(cfg))

@@ -94,9 +94,9 @@ func (b *Broker) SyncTimes() *stats.Times { return b.numbers.syncTimes }
 // MessageSizes returns the sizes of published bodies, in bytes.
 func (b *Broker) MessageSizes() *stats.Histogram { return b.numbers.messageSizes }
 
-// Turn ends an interval of the statistics. internal/node calls it every stats.Interval, with its measurements of the
-// process.
-func (b *Broker) Turn(now time.Time, levels *stats.Values) {
+// AdvanceStatistics ends an interval of the statistics. internal/node calls it every stats.Interval, with its
+// measurements of the process.
+func (b *Broker) AdvanceStatistics(now time.Time, levels *stats.Values) {
 	n := &b.numbers
 	n.mu.Lock()
 	change := *levels
@@ -112,17 +112,17 @@ func (b *Broker) Turn(now time.Time, levels *stats.Values) {
 	n.Collector.Advance(now)
 }
 
-// ForgetPast deletes the history of all statistics, but not their present values.
-func (b *Broker) ForgetPast() { b.numbers.Forget() }
+// ResetHistory deletes the history of all statistics, but not their present values.
+func (b *Broker) ResetHistory() { b.numbers.Forget() }
 
-// Numbers returns the node's totals since its start.
-func (b *Broker) Numbers() stats.Snapshot {
+// Statistics returns the node's totals since its start.
+func (b *Broker) Statistics() stats.Snapshot {
 	b.numbers.Active(b.numbers.node)
 	return b.numbers.look(b.numbers.node)
 }
 
-// NumbersOfType returns the totals of all queues of a type.
-func (b *Broker) NumbersOfType(t queue.Type) stats.Snapshot {
+// StatisticsOfType returns the totals of all queues of a type.
+func (b *Broker) StatisticsOfType(t queue.Type) stats.Snapshot {
 	return b.numbers.look(b.numbers.types[t])
 }
 
@@ -140,17 +140,17 @@ func (b *Broker) Missed() Missed {
 	return Missed{n.overtaken.Load(), n.skipped.Load()}
 }
 
-// Plain are further counters without a history.
-type Plain struct {
+// QueueCounters are further counters without a history.
+type QueueCounters struct {
 	Skipped  uint64 // messages that subscriptions have missed
 	Examined uint64 // evaluations of consumers' selectors
 }
 
-// Plain returns the totals since the node's start, of the queues that it has led.
-func (b *Broker) Plain() Plain {
+// QueueCounters returns the totals since the node's start, of the queues that it has led.
+func (b *Broker) QueueCounters() QueueCounters {
 	n := &b.numbers
 	n.Collect()
-	return Plain{n.passed.Load(), n.examined.Load()}
+	return QueueCounters{n.passed.Load(), n.examined.Load()}
 }
 
 // look collects all changes and returns the numbers of m.
@@ -159,8 +159,8 @@ func (n *numbers) look(m *stats.Member) stats.Snapshot {
 	return m.Snapshot(n.Now())
 }
 
-// Numbers returns the vhost's totals since it was opened.
-func (v *VHost) Numbers() stats.Snapshot { return v.broker.numbers.look(v.numbers) }
+// Statistics returns the vhost's totals since it was opened.
+func (v *VHost) Statistics() stats.Snapshot { return v.broker.numbers.look(v.numbers) }
 
 // Sum adds a change to the totals of the vhost and the node.
 func (v *VHost) Sum(change *stats.Values) { v.sum(change, &v.broker.numbers.amqp) }
@@ -195,7 +195,7 @@ type Logins struct {
 
 // Logins returns the attempts since the node's start, with the protocols in a fixed order.
 func (b *Broker) Logins() []Logins {
-	v, s := b.Numbers().Values, b.StreamCounts()
+	v, s := b.Statistics().Values, b.StreamCounts()
 	refused := s.Refused.Load() // first, so that it does not exceed All
 	return []Logins{
 		{"http", v[stats.HTTPLogins], v[stats.HTTPRefused]},
@@ -286,14 +286,14 @@ func (q *Queue) record(st *queue.Stats) {
 	q.vhost.Sum(&change)
 }
 
-// Numbers returns the present numbers of the queue. It does not wait for the queue.
-func (q *Queue) Numbers() stats.Snapshot {
+// Statistics returns the present numbers of the queue. It does not wait for the queue.
+func (q *Queue) Statistics() stats.Snapshot {
 	st := q.Look()
-	return q.NumbersOf(&st)
+	return q.StatisticsFrom(&st)
 }
 
-// NumbersOf does the same as Numbers, for callers that have already called Look.
-func (q *Queue) NumbersOf(st *queue.Stats) stats.Snapshot {
+// StatisticsFrom does the same as Numbers, for callers that have already called Look.
+func (q *Queue) StatisticsFrom(st *queue.Stats) stats.Snapshot {
 	l := stats.Snapshot{Now: q.vhost.broker.numbers.Now()}
 	if m := q.numbers.Load(); m != nil {
 		l = m.Snapshot(l.Now)

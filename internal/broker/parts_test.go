@@ -19,13 +19,13 @@ type tired struct {
 	between func() // called before each
 }
 
-func (c *tired) Agree(ops ...[]byte) ([]any, error) {
+func (c *tired) Propose(ops ...[]byte) ([]any, error) {
 	if c.left == 0 {
 		return nil, errors.New("there is no majority")
 	}
 	c.left--
 	c.between()
-	return c.member.Agree(ops...)
+	return c.member.Propose(ops...)
 }
 
 // A large import is agreed on in parts, and what others declare comes in between. If it ends in the middle, its error

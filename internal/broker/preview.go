@@ -8,12 +8,12 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
-// A Reach is a queue or an exchange that a policy matches.
-type Reach struct {
+// A PolicyMatch is a queue or an exchange that a policy matches.
+type PolicyMatch struct {
 	Name     string
 	Exchange bool
-	Holds    bool   // no other policy takes precedence
-	Now      string // name of the policy that applies at present, "" if none does
+	Applies  bool   // no other policy takes precedence
+	Current  string // name of the policy that applies at present, "" if none does
 }
 
 // previewFactor multiplies the budget of a change for its preview, which matches all policies, on its own goroutine.
@@ -21,7 +21,7 @@ const previewFactor = 10
 
 // Preview returns the objects that p would match, sorted by name. The definition of p matters only for streams. It
 // returns an error if the pattern is invalid or takes too many steps, or if ctx ends.
-func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (out []Reach, err error) {
+func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (out []PolicyMatch, err error) {
 	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
 	now := *v.rules.Load().set(component(operator))
 	alone, err := new(policy.Set).With(p)
@@ -37,12 +37,12 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 		if ctx.Err() != nil || alone.Match(name, k, budget).Applying == nil {
 			return
 		}
-		r := Reach{Name: name, Exchange: k == policy.Exchange}
+		r := PolicyMatch{Name: name, Exchange: k == policy.Exchange}
 		if won := next.Match(name, k, budget).Applying; won != nil {
-			r.Holds = won.Name == p.Name
+			r.Applies = won.Name == p.Name
 		}
 		if was := now.Match(name, k, budget).Applying; was != nil {
-			r.Now = was.Name
+			r.Current = was.Name
 		}
 		out = append(out, r)
 	}
@@ -58,6 +58,6 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 	if budget.Spent() {
 		return nil, errCostlyPolicies(budget)
 	}
-	slices.SortFunc(out, func(a, b Reach) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b PolicyMatch) int { return cmp.Compare(a.Name, b.Name) })
 	return out, ctx.Err()
 }

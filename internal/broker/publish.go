@@ -112,7 +112,7 @@ const relayedWordsMax = 1024
 
 // checkRelayedKeys returns the client's error if m, published to x, has too many words in keys.
 func checkRelayedKeys(m *amqp.Message, x *exchange.Exchange, keys []string) error {
-	if len(keys) == 0 || m.Features&amqp.Transactional == 0 && x.OwnQueue() == nil {
+	if len(keys) == 0 || m.Features&amqp.Transactional == 0 && x.SystemQueue() == nil {
 		return nil
 	}
 	words := 0

@@ -33,7 +33,7 @@ func (b *Broker) readyBy(end time.Time) error {
 	}
 }
 
-// agreeInCluster waits for a quorum, and calls Cluster.Agree. first is the change in ops[0], which gets the error if
+// agreeInCluster waits for a quorum, and calls Cluster.Propose. first is the change in ops[0], which gets the error if
 // there is no quorum.
 func (b *Broker) agreeInCluster(first change, ops [][]byte) ([]any, error) {
 	if o, ok := first.(*newQueue); ok && o.cfg.Type == queue.Stream {
@@ -42,7 +42,7 @@ func (b *Broker) agreeInCluster(first change, ops [][]byte) ([]any, error) {
 	if err := b.ready(); err != nil {
 		return nil, err
 	}
-	return b.opt.Cluster.Agree(ops...)
+	return b.opt.Cluster.Propose(ops...)
 }
 
 // agreeOnStream is agreeInCluster for the declaration of a stream. Its refusal closes only the channel, because the
@@ -56,9 +56,9 @@ func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 	}
 	var results []any
 	done := make(chan error, 1)
-	go func() { // ends with the time limit of Agree at the latest
+	go func() { // ends with the time limit of Propose at the latest
 		var err error
-		results, err = b.opt.Cluster.Agree(ops...)
+		results, err = b.opt.Cluster.Propose(ops...)
 		done <- err
 	}()
 	// The quorum may have been lost already: a node notices that only when its lease ends.
@@ -72,8 +72,8 @@ func (b *Broker) agreeOnStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 	return nil, errNoQuorum("%s may or may not be declared: this node has lost the majority of its cluster", cfg)
 }
 
-// GiveUp fails the requests that wait for queues, because this node has no quorum and closes its clients.
-func (b *Broker) GiveUp() {
+// FailPending fails the requests that wait for queues, because this node has no quorum and closes its clients.
+func (b *Broker) FailPending() {
 	s := b.shared
 	s.mu.Lock()
 	end := s.endWaits

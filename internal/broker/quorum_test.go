@@ -24,12 +24,12 @@ func (l *late) Ready() error {
 	return l.why
 }
 
-func (l *late) Agree(ops ...[]byte) ([]any, error) {
+func (l *late) Propose(ops ...[]byte) ([]any, error) {
 	time.Sleep(l.takes)
 	if err := l.Ready(); err != nil {
 		return nil, err
 	}
-	return l.member.Agree(ops...)
+	return l.member.Propose(ops...)
 }
 
 func TestDeclareWithoutQuorum(t *testing.T) {
@@ -63,7 +63,7 @@ func TestDeclareWithoutQuorum(t *testing.T) {
 			} else if err != nil && err.(*amqp.Error).Soft != (tt.want == amqp.ResourceError) {
 				t.Errorf("%s: %#v", tt.name, err)
 			}
-			time.Sleep(timeout) // for Agree to end
+			time.Sleep(timeout) // for Propose to end
 		})
 	}
 }
@@ -88,7 +88,7 @@ func leaderless(t *testing.T) Access {
 func TestPublishToStreamWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := leaderless(t)
-		time.AfterFunc(time.Second, a.VHost.broker.GiveUp)
+		time.AfterFunc(time.Second, a.VHost.broker.FailPending)
 		for _, want := range []time.Duration{time.Second, streamPatience} {
 			began := time.Now()
 			_, err := a.Publish("", "s", new(amqp.Properties), nil, "test")

@@ -7,7 +7,7 @@ import "testing"
 func TestNumbersAfterRecovery(t *testing.T) {
 	m := new(world).member(1)
 	heard := m.b.shared.next.Load()
-	m.b.Agreed().Recovered()
+	m.b.StateMachine().Recovered()
 	if n := m.b.number(); n < heard+1000 {
 		t.Errorf("the next queue gets number %d; the last that is known had %d", n, heard-1)
 	}

@@ -74,7 +74,7 @@ func (b *Broker) review(user string, f func(*merger) error) (*Review, error) {
 	}
 	r.parameters(b, m.plan.parameters)
 	for i := range m.plan.exchanges {
-		if x := &m.plan.exchanges[i]; !System(x.spec.Name) {
+		if x := &m.plan.exchanges[i]; !IsReservedName(x.spec.Name) {
 			r.add("exchange", x.vhost, x.spec.Name, nil, aboutExchange(&x.spec))
 		}
 	}

@@ -8,17 +8,17 @@ import (
 	"github.com/warrenmq/warren/exchange"
 )
 
-// A Way is the result of Explain. It includes the routing after the delay by x-delayed-message exchanges. As each of
-// them routes a message separately, a queue may get it more than once.
-type Way struct {
-	*exchange.Way
+// A RouteExplanation is the result of Explain. It includes the routing after the delay by x-delayed-message exchanges.
+// As each of them routes a message separately, a queue may get it more than once.
+type RouteExplanation struct {
+	*exchange.Explanation
 	Delay time.Duration
-	Later []*exchange.Way // routing after Delay, one for each of Way.Held
+	Later []*exchange.Explanation // routing after Delay, one for each of Way.Held
 }
 
 // Steps iterates over all steps, each with the delay of the message before it.
-func (w *Way) Steps(yield func(*exchange.Step, time.Duration) bool) {
-	for _, s := range w.Way.Steps {
+func (w *RouteExplanation) Steps(yield func(*exchange.Step, time.Duration) bool) {
+	for _, s := range w.Explanation.Steps {
 		if !yield(s, 0) {
 			return
 		}
@@ -32,10 +32,10 @@ func (w *Way) Steps(yield func(*exchange.Step, time.Duration) bool) {
 	}
 }
 
-// Explain returns the way that a message with this routing key and these properties would take if it were published to
-// x now. It publishes nothing. Invalid messages are refused as they would be when published, except that user-id may be
-// that of any user.
-func (a Access) Explain(x, key string, p *amqp.Properties) (*Way, error) {
+// ExplainRoute returns the way that a message with this routing key and these properties would take if it were
+// published to x now. It publishes nothing. Invalid messages are refused as they would be when published, except that
+// user-id may be that of any user.
+func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanation, error) {
 	t := a.VHost.Table()
 	from, ok := t.Exchange(x)
 	if !ok {
@@ -54,8 +54,8 @@ func (a Access) Explain(x, key string, p *amqp.Properties) (*Way, error) {
 	if _, err := a.examine(m, &f, msg); err != nil {
 		return nil, err
 	}
-	w := &Way{Way: exchange.Explain(t, from, msg)}
-	if len(w.Held) == 0 {
+	w := &RouteExplanation{Explanation: exchange.Explain(t, from, msg)}
+	if len(w.Delayed) == 0 {
 		return w, nil
 	}
 	ms, _ := f.Headers.Delay()
@@ -64,10 +64,10 @@ func (a Access) Explain(x, key string, p *amqp.Properties) (*Way, error) {
 	then.Headers = passed(p.Headers)
 	due.Message = &amqp.Message{Address: kept.Address, Header: amqp.AppendHeader(nil, &then, 0)}
 	due.Headers = amqp.Headers(due.Message.Header)
-	for _, held := range w.Held {
+	for _, held := range w.Delayed {
 		later := exchange.Explain(t, held.Exchange, &due)
-		if !held.Sure {
-			later.Doubt()
+		if !held.Certain {
+			later.MarkUncertain()
 		}
 		w.Later = append(w.Later, later)
 	}

@@ -18,10 +18,10 @@ func (s *Save) Complete(q *Queue) bool {
 	return s.complete && (s.quarantined == 0 || m.quarantine[s.quarantined] != nil)
 }
 
-// Unshared quarantines the copy of a queue that has no marks, in place of that of an earlier attempt. The next start
+// Unmirrored quarantines the copy of a queue that has no marks, in place of that of an earlier attempt. The next start
 // returns the messages. The queue's log cannot take them: it would need the queue's own numbers, which a failed attempt
 // uses up. next is as for Salvage.
-func (s *Save) Unshared(q *Queue, next func() ([]store.Message, error)) error {
+func (s *Save) Unmirrored(q *Queue, next func() ([]store.Message, error)) error {
 	s.complete = false
 	unreadable := 0
 	id, err := q.quarantine(stateQuarantined, countUnreadable(next, &unreadable))
@@ -31,9 +31,9 @@ func (s *Save) Unshared(q *Queue, next func() ([]store.Message, error)) error {
 	return err
 }
 
-// Shared replaces the log of a queue with a copy that has marks. records returns a function like the argument of
+// Mirrored replaces the log of a queue with a copy that has marks. records returns a function like the argument of
 // Salvage, whose records are numbered from behind after on.
-func (s *Save) Shared(q *Queue, records func(after uint64) func() ([]store.Message, error)) (err error) {
+func (s *Save) Mirrored(q *Queue, records func(after uint64) func() ([]store.Message, error)) (err error) {
 	s.complete = false
 	log := q.vhost.broker.opt.Messages.store.Queue(q.number)
 	// The first mark supersedes the messages that the log has. So that a failure cannot lose them, a complete copy

@@ -28,7 +28,7 @@ func TestWrongSelectorOfEarlierVersion(t *testing.T) {
 
 	b = restarted(t, d.killed(t))
 	v = b.find("/")
-	if w, err := root(v).Explain("amq.fanout", "", &amqp.Properties{}); err != nil || len(w.Queues) != 1 {
+	if w, err := root(v).ExplainRoute("amq.fanout", "", &amqp.Properties{}); err != nil || len(w.Queues) != 1 {
 		t.Errorf("the binding does not route: %+v, %v", w, err)
 	}
 	must(t, v.Bind(old, nil))

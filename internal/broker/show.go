@@ -13,14 +13,15 @@ import (
 // resolved returns the values in force for q.
 func (q *Queue) resolved() args.Resolved { return args.Resolve(q.Config(), q.Effective().Definition) }
 
-// DeadLetters returns the present dead-letter exchange of q and the routing key; "" means that messages keep their own.
-// ok is false if there is no dead-letter exchange.
-func (q *Queue) DeadLetters() (exchange, key string, ok bool) {
+// DeadLetterTarget returns the present dead-letter exchange of q and the routing key; "" means that messages keep their
+// own. ok is false if there is no dead-letter exchange.
+func (q *Queue) DeadLetterTarget() (exchange, key string, ok bool) {
 	return q.resolved().DeadLetterTarget()
 }
 
-// DeadLettersReturns reports whether q has a delivery limit, and a dead-letter exchange for the messages that reach it.
-func (q *Queue) DeadLettersReturns() bool {
+// DeadLettersAtDeliveryLimit reports whether q has a delivery limit, and a dead-letter exchange for the messages that
+// reach it.
+func (q *Queue) DeadLettersAtDeliveryLimit() bool {
 	set := q.resolved().Settings()
 	return set.DeliveryLimit >= 0 && set.DeadLetter
 }
@@ -62,8 +63,8 @@ func (q *Queue) SelectorText() string {
 // TransactionQueue returns the vhost's queue of transactions; nil if it has never had any.
 func (v *VHost) TransactionQueue() *Queue { return v.transactions() }
 
-// Unlisted returns the queues of the vhost's exchanges that a cluster places on its nodes, in no particular order.
-func (v *VHost) Unlisted() (list []*Queue) {
+// SystemQueues returns the queues of the vhost's exchanges that a cluster places on its nodes, in no particular order.
+func (v *VHost) SystemQueues() (list []*Queue) {
 	v.eachHeld(func(q *Queue) {
 		if q.number != 0 {
 			list = append(list, q)
@@ -72,8 +73,8 @@ func (v *VHost) Unlisted() (list []*Queue) {
 	return list
 }
 
-// IsUnlisted reports whether q is the queue of an exchange.
-func (q *Queue) IsUnlisted() bool { return q.held != nil }
+// IsSystem reports whether q is the queue of an exchange.
+func (q *Queue) IsSystem() bool { return q.held != nil }
 
 // Delays reports whether q is the unlisted queue with the delayed messages of an exchange.
 func (q *Queue) Delays() bool { return q.held != nil && q.held.spec.Delays() }

@@ -155,16 +155,16 @@ func compareBindings(a, b *exchange.Binding) int {
 	return n
 }
 
-// ErrNotEmpty is returned by Agreed.Restore if the broker has definitions already: the application must restart.
+// ErrNotEmpty is returned by StateMachine.Restore if the broker has definitions already: the application must restart.
 var ErrNotEmpty = errors.New("the node has definitions already")
 
 // Snapshot returns a function that writes the current definitions. It may run while changes are applied.
-func (a Agreed) Snapshot() (write func(io.Writer) error, err error) {
+func (a StateMachine) Snapshot() (write func(io.Writer) error, err error) {
 	return a.b.snapshotWriter().write, nil
 }
 
 // Restore loads the output of Snapshot into a new broker.
-func (a Agreed) Restore(_ uint64, from io.Reader) error {
+func (a StateMachine) Restore(_ uint64, from io.Reader) error {
 	b := a.b
 	if len(b.VHosts())+len(b.Users().Users())+len(b.GlobalParameters()) > 0 {
 		return ErrNotEmpty

@@ -8,12 +8,12 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A Solo is the Cluster of a single node. It applies changes without a Placement, and the node serves all queues.
-type Solo interface {
+// A Standalone is the Cluster of a single node. It applies changes without a Placement, and the node serves all queues.
+type Standalone interface {
 	Cluster
-	// AgreeLazily is like Agree, but does not wait for the disk, and works if that is full. A crash may undo the
-	// changes, until a later Agree has returned.
-	AgreeLazily(ops ...[]byte) (results []any, err error)
+	// ProposeLazily is like Propose, but does not wait for the disk, and works if that is full. A crash may undo the
+	// changes, until a later Propose has returned.
+	ProposeLazily(ops ...[]byte) (results []any, err error)
 }
 
 // forgetful is a Solo without a disk.
@@ -22,16 +22,16 @@ type forgetful struct {
 	mu sync.Mutex // held to apply changes
 }
 
-func (*forgetful) Self() mirror.NodeID                        { return 0 }
-func (*forgetful) Ready() error                               { return nil }
-func (f *forgetful) AgreeLazily(ops ...[]byte) ([]any, error) { return f.Agree(ops...) }
+func (*forgetful) Self() mirror.NodeID                          { return 0 }
+func (*forgetful) Ready() error                                 { return nil }
+func (f *forgetful) ProposeLazily(ops ...[]byte) ([]any, error) { return f.Propose(ops...) }
 
-func (f *forgetful) Agree(ops ...[]byte) (results []any, err error) {
+func (f *forgetful) Propose(ops ...[]byte) (results []any, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.b.Agreed().Assign(ops)
+	f.b.StateMachine().Assign(ops)
 	for _, op := range ops {
-		result := f.b.Agreed().Apply(0, 0, op, nil)
+		result := f.b.StateMachine().Apply(0, 0, op, nil)
 		if err, failed := result.(error); failed {
 			return results, err
 		}
@@ -68,11 +68,11 @@ func changesDurable(o change) bool {
 // agreeAlone has a single node apply changes. It waits for the disk only if they have a durable effect.
 func (b *Broker) agreeAlone(r *request, list []change, ops [][]byte) ([]any, error) {
 	if slices.ContainsFunc(list, changesDurable) {
-		return b.solo.Agree(ops...)
+		return b.solo.Propose(ops...)
 	}
-	results, err := b.solo.AgreeLazily(ops...)
+	results, err := b.solo.ProposeLazily(ops...)
 	if r.durable {
-		if _, err := b.solo.Agree(); err != nil { // the changes have taken effect, so the client gets no error
+		if _, err := b.solo.Propose(); err != nil { // the changes have taken effect, so the client gets no error
 			b.opt.Log.Error("change of definitions not saved: a restart may undo it", "error", err)
 		}
 	}
@@ -153,8 +153,8 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 			return err
 		}
 		next = next.SetPolicy(x.Name, x.Policy())
-		if x.OwnQueue() != nil {
-			next = next.SetOwnQueue(x.Name, x.OwnQueue())
+		if x.SystemQueue() != nil {
+			next = next.SetSystemQueue(x.Name, x.SystemQueue())
 		}
 	}
 	transient := func(b exchange.Binding) bool { return !lasting(old, &b) }
@@ -167,7 +167,7 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 
 // Founded handles the founding of a cluster by node n, which may have been a single node before. Its queues are placed
 // on it alone, because it has their messages. Restarted then adds their mirrors, which synchronise first.
-func (a Agreed) Founded(n mirror.NodeID, p Placement) {
+func (a StateMachine) Founded(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: elsewhere{node: n}, node: n, place: p}
 	if err := new(dropTransient).do(a.b, env); err != nil {
 		a.b.opt.Log.Error("transient queues of a former single node not deleted", "error", err)

@@ -81,7 +81,7 @@ func (s *SuperStreamSpec) invalid(format string, args ...any) error {
 func (s *SuperStreamSpec) checkNames() error {
 	const most = 255 // bytes of a name or a key in AMQP 0-9-1
 	valid := func(name string) bool {
-		return name != "" && len(name) <= most && !System(name) && name == StripName(name)
+		return name != "" && len(name) <= most && !IsReservedName(name) && name == StripName(name)
 	}
 	if !valid(s.Name) {
 		return s.invalid("the name is not allowed")
@@ -202,7 +202,7 @@ func (o *newSuperStream) do(b *Broker, env changeEnv) error {
 // DeleteSuperStream deletes the exchange called name and the streams that are bound to it, all at once. As in RabbitMQ
 // that may be any exchange. The error is NOT_FOUND if it does not exist.
 func (a Access) DeleteSuperStream(name string) error {
-	if name == "" || System(name) {
+	if name == "" || IsReservedName(name) {
 		return amqp.Errorf(amqp.PreconditionFailed, "cannot delete super stream '%s': the name is not allowed", name)
 	}
 	for {

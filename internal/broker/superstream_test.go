@@ -51,7 +51,7 @@ func TestSuperStreamRefusalsLeaveNothing(t *testing.T) {
 		declare(t, v, "q")
 		must(t, root(v).DeclareExchange(exchange.Spec{Name: "x", Type: "fanout"}))
 		must(t, v.SetLimit("max-queues", int64(4)))
-		v.broker.SetMaxima(Maxima{Queues: 5})
+		v.broker.SetNodeLimits(NodeLimits{Queues: 5})
 		s, before := numberedSpec("s", 3), v.Table()
 		change(&s)
 		if err := root(v).CreateSuperStream(s); err == nil || !strings.Contains(err.Error(), want) {

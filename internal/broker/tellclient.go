@@ -11,8 +11,8 @@ import (
 
 // Events about clients: see tell.go.
 
-// TellConnection publishes the event for an opened connection.
-func (b *Broker) TellConnection(c Client) {
+// EmitConnectionCreated publishes the event for an opened connection.
+func (b *Broker) EmitConnectionCreated(c Client) {
 	b.Event("connection.created", func() amqp.Table {
 		i := c.Connection()
 		s := i.Security()
@@ -86,8 +86,8 @@ func eventAddress(ip string) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// TellChannel publishes the event for an opened or closed channel of c.
-func (b *Broker) TellChannel(c Client, number int, open bool) {
+// EmitChannel publishes the event for an opened or closed channel of c.
+func (b *Broker) EmitChannel(c Client, number int, open bool) {
 	if !open {
 		b.Event("channel.closed", func() amqp.Table {
 			return amqp.Table{{Name: "pid", Value: channelName(c.Name(), number)}, by(c)}
@@ -108,8 +108,8 @@ func (b *Broker) TellChannel(c Client, number int, open bool) {
 	})
 }
 
-// TellConsumer publishes the event for a new consumer on connection c.
-func (b *Broker) TellConsumer(c Client, i *ConsumerInfo) {
+// EmitConsumerCreated publishes the event for a new consumer on connection c.
+func (b *Broker) EmitConsumerCreated(c Client, i *ConsumerInfo) {
 	b.Event("consumer.created", func() amqp.Table {
 		return append(consumerFields(c, i), amqp.Table{
 			{Name: "ack_required", Value: i.AckRequired},
@@ -120,8 +120,8 @@ func (b *Broker) TellConsumer(c Client, i *ConsumerInfo) {
 	})
 }
 
-// TellConsumerGone publishes the event for a cancelled consumer. c is nil if the client has not cancelled it.
-func (b *Broker) TellConsumerGone(c Client, i *ConsumerInfo) {
+// EmitConsumerDeleted publishes the event for a cancelled consumer. c is nil if the client has not cancelled it.
+func (b *Broker) EmitConsumerDeleted(c Client, i *ConsumerInfo) {
 	b.Event("consumer.deleted", func() amqp.Table { return consumerFields(c, i) })
 }
 
@@ -147,8 +147,8 @@ type Login struct {
 	Refused        string // reason for the log; "" if it succeeded
 }
 
-// TellLogin publishes the event for an attempt to log in.
-func (b *Broker) TellLogin(l *Login) {
+// EmitLogin publishes the event for an attempt to log in.
+func (b *Broker) EmitLogin(l *Login) {
 	event := "user.authentication.success"
 	if l.Refused != "" {
 		event = "user.authentication.failure"

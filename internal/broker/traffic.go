@@ -70,8 +70,8 @@ func (t *traffic) collect() {
 	t.vhost.Sum(&change)
 }
 
-// ExchangeNumbers returns the statistics of the exchange called name.
-func (v *VHost) ExchangeNumbers(name string) stats.Snapshot {
+// ExchangeStatistics returns the statistics of the exchange called name.
+func (v *VHost) ExchangeStatistics(name string) stats.Snapshot {
 	v.traffics.mu.Lock()
 	t := v.traffics.byName[name]
 	v.traffics.mu.Unlock()

@@ -149,7 +149,7 @@ func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 		if ok && x.Durable {
 			env.durable()
 		}
-		if ok && x.OwnQueue() != nil {
+		if ok && x.SystemQueue() != nil {
 			env.forget(heldBy(x))
 		}
 	}

@@ -17,8 +17,8 @@ func (v *VHost) warnSeldom(text string, attrs ...any) {
 
 // warnOfRoute reports a selector that r has given up in its last Route, if any.
 func (v *VHost) warnOfRoute(r *exchange.Router) {
-	if r.GivenUp != nil {
-		v.warnSeldom("selector of a binding takes too many steps: the message passes", "exchange", r.GivenUp.Name)
+	if r.StepLimitAt != nil {
+		v.warnSeldom("selector of a binding takes too many steps: the message passes", "exchange", r.StepLimitAt.Name)
 	}
 }
 

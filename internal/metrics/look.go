@@ -18,7 +18,7 @@ type look struct {
 	stream    stats.Values // the part that is
 	types     [queue.Types]stats.Snapshot
 	missed    broker.Missed
-	plain     broker.Plain
+	plain     broker.QueueCounters
 	resources alarm.Resources
 	process   process.Usage
 	log       store.Stats
@@ -31,10 +31,10 @@ type look struct {
 
 func (h *Handler) look() *look {
 	b := h.opt.Broker
-	l := &look{node: b.Numbers(), missed: b.Missed(), plain: b.Plain(), resources: b.Alarms.Resources(),
+	l := &look{node: b.Statistics(), missed: b.Missed(), plain: b.QueueCounters(), resources: b.Alarms.Resources(),
 		process: process.Read(), uptime: time.Since(process.Started)}
 	for t := range l.types {
-		l.types[t] = b.NumbersOfType(queue.Type(t))
+		l.types[t] = b.StatisticsOfType(queue.Type(t))
 	}
 	l.amqp, l.stream = b.ByProtocol()
 	l.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // they are in l.stream

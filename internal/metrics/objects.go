@@ -163,7 +163,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 				}
 				r.progress = progressOf(q, &st)
 				if st.Consumers > 0 {
-					l := q.NumbersOf(&st)
+					l := q.StatisticsFrom(&st)
 					r.capacity = broker.Capacity(&l, &st)
 				}
 				m.add(r)
@@ -176,7 +176,7 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 			for x := range v.Table().Exchanges() {
 				m.label("vhost", v.Name)
 				m.label("exchange", x.Name)
-				*r = row{Values: v.ExchangeNumbers(x.Name).Values}
+				*r = row{Values: v.ExchangeStatistics(x.Name).Values}
 				r.letters.dropped, r.letters.shown = v.DelayedDropped(x.Name)
 				if ids, dropped, ok := v.Deduplicated(x.Name); ok {
 					r.deduplicates, r.ids, r.Values[stats.Duplicates] = true, ids, int64(dropped)
@@ -189,13 +189,13 @@ func (h *Handler) objects(of object, families []*family, in filter) *matrix {
 			info := c.Connection()
 			m.label("channel", info.Name) // RabbitMQ's label for connections too
 			m.label("connection", info.Name)
-			*r = row{Values: info.Numbers.Values, channels: info.Channels}
+			*r = row{Values: info.Statistics.Values, channels: info.Channels}
 			m.add(r)
 		}
 	case channels:
 		for _, c := range h.clients(in) {
 			for _, info := range c.Channels() {
-				*r = row{Values: info.Numbers.Values, prefetch: info.Prefetch, sharedPrefetch: info.GlobalPrefetch}
+				*r = row{Values: info.Statistics.Values, prefetch: info.Prefetch, sharedPrefetch: info.GlobalPrefetch}
 				r.Values[stats.Consumers], r.Values[stats.Unacked] = int64(len(info.Consumers)), int64(info.Unacked)
 				r.Values[stats.Unconfirmed] = int64(info.Unconfirmed)
 				r.Values[stats.Uncommitted] = int64(info.UncommittedMessages)

@@ -47,7 +47,7 @@ func (h *Handler) own(p *page, l *look) {
 	} {
 		p.family("warren_vhost_"+f.name, f.kind, f.help)
 		for _, v := range vhosts {
-			n := v.Numbers()
+			n := v.Statistics()
 			p.labelled(float64(n.Get(f.field)), "vhost", v.Name)
 		}
 	}

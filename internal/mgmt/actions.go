@@ -36,7 +36,7 @@ func (r *request) queueAction() error {
 
 // forgetPast deletes the history of all statistics.
 func (r *request) forgetPast() error {
-	r.srv.opt.Broker.ForgetPast()
+	r.srv.opt.Broker.ResetHistory()
 	return r.done()
 }
 

@@ -145,8 +145,8 @@ func (r *request) browse(q *broker.Queue) error {
 				}
 				e.Object("")
 				if q.IsStream() {
-					e.Int("offset", int64(s.Mark.Offset))
-					e.Int("timestamp", s.Mark.Time)
+					e.Int("offset", int64(s.Stream.Offset))
+					e.Int("timestamp", s.Stream.Time)
 				} else if one == "" {
 					e.Int("position", int64(s.Position))
 				}

@@ -70,8 +70,8 @@ func (r *request) putChannel(e *view.Encoder, c *broker.ChannelInfo) {
 	}
 	e.Int("consumer_count", int64(len(c.Consumers)))
 	e.Int("global_prefetch_count", int64(c.GlobalPrefetch))
-	putIdle(e, &c.Numbers)
-	r.putMessageStats(e, &c.Numbers, publishes, deliveries)
+	putIdle(e, &c.Statistics)
+	r.putMessageStats(e, &c.Statistics, publishes, deliveries)
 	e.Int("messages_unacknowledged", int64(c.Unacked))
 	e.Int("messages_uncommitted", int64(c.UncommittedMessages))
 	e.Int("messages_unconfirmed", int64(c.Unconfirmed))

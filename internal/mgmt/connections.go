@@ -80,9 +80,9 @@ func (r *request) putConnection(e *view.Encoder, client broker.Client) {
 		e.Int("publishers", int64(c.Publishers))
 		e.Int("subscriptions", int64(c.Subscriptions))
 	}
-	e.Int("recv_cnt", c.Numbers.Values[stats.Reads])
-	e.Int("send_cnt", c.Numbers.Values[stats.Writes])
-	putNumbers(e, &c.Numbers, r.past.data, traffic)
+	e.Int("recv_cnt", c.Statistics.Values[stats.Reads])
+	e.Int("send_cnt", c.Statistics.Values[stats.Writes])
+	putNumbers(e, &c.Statistics, r.past.data, traffic)
 	e.Int("send_pend", int64(c.WaitingBytes))
 	e.Bool("ssl", c.TLS != nil)
 	putText(e, "ssl_cipher", tls.Cipher)

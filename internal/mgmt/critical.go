@@ -38,7 +38,7 @@ func (r *request) without(
 ) error {
 	var found []*broker.Queue
 	for _, v := range vhosts {
-		all := v.Unlisted()
+		all := v.SystemQueues()
 		for x := range v.Table().Queues() {
 			all = append(all, broker.QueueOf(x))
 		}

@@ -73,7 +73,7 @@ func (r *request) putExchangeFields(e *view.Encoder, x placed, more sums) {
 			e.Int("deduplication_ids", int64(ids))
 			e.Int("duplicates", int64(dropped))
 		}
-		l := x.vhost.ExchangeNumbers(x.Name)
+		l := x.vhost.ExchangeStatistics(x.Name)
 		r.putMessageStats(e, &l, exchangeFlow)
 	})
 }

@@ -22,11 +22,11 @@ func (r *request) explainExchange() error {
 	return r.explain(r.vhost.ExplainExchange(x.Name, x.Args))
 }
 
-func (r *request) explain(x broker.Explanation) error {
+func (r *request) explain(x broker.SettingsExplanation) error {
 	return r.object(func(e *view.Encoder) {
 		for _, list := range []struct {
 			name string
-			of   []policy.Verdict
+			of   []policy.Evaluation
 		}{{"policies", x.Policies}, {"operator_policies", x.Operator}} {
 			if !e.Array(list.name) {
 				continue
@@ -36,8 +36,8 @@ func (r *request) explain(x broker.Explanation) error {
 				e.String("name", v.Policy.Name)
 				e.String("pattern", v.Policy.Pattern)
 				e.Int("priority", v.Policy.Priority)
-				e.Bool("holds", v.Holds)
-				e.String("why", v.Why)
+				e.Bool("holds", v.Applies)
+				e.String("why", v.Reason)
 				e.End()
 			}
 			e.End()
@@ -50,7 +50,7 @@ func (r *request) explain(x broker.Explanation) error {
 				e.Value("argument", k.Argument)
 				e.Value("policy", k.Policy)
 				e.Value("operator_policy", k.Operator)
-				e.String("why", k.Why)
+				e.String("why", k.Reason)
 				e.End()
 			}
 			e.End()

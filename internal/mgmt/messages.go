@@ -111,7 +111,7 @@ func (b *body) between(name string, most int64) int64 {
 	return n
 }
 
-var fates = map[string]inspect.Fate{
+var fates = map[string]inspect.AckMode{
 	"ack_requeue_false": inspect.Acked, "ack_requeue_true": inspect.Requeued,
 	"reject_requeue_false": inspect.Rejected, "reject_requeue_true": inspect.Requeued,
 }

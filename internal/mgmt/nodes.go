@@ -164,7 +164,7 @@ func (r *request) putNode(e *view.Encoder) {
 	e.Bool("running", true)
 	e.Bool("being_drained", r.srv.opt.Host.Draining())
 	e.String("name", r.srv.opt.Node)
-	l := b.Numbers()
+	l := b.Statistics()
 	putNumbers(e, &l, r.past.node, levels)
 	putNumbers(e, &l, r.past.node, work)
 	putNumbers(e, &l, r.past.node, churn)

@@ -99,7 +99,7 @@ func putExchangeTypes(e *view.Encoder) {
 	for _, name := range exchange.Types() {
 		e.Object("")
 		e.String("name", name)
-		e.String("description", exchange.About(name))
+		e.String("description", exchange.Describe(name))
 		e.Bool("enabled", true)
 		if name == "x-federation-upstream" {
 			e.String("internal_purpose", "federation")
@@ -124,11 +124,11 @@ func putQueueTypes(e *view.Encoder) {
 
 // putActivity writes the node's totals. Users without the tag monitoring get those of the vhosts that they may open.
 func (r *request) putActivity(e *view.Encoder) {
-	l := r.srv.opt.Broker.Numbers()
+	l := r.srv.opt.Broker.Statistics()
 	if !r.monitors() {
 		own := stats.Snapshot{Now: l.Now}
 		for _, v := range r.vhostsInView() {
-			n := v.Numbers()
+			n := v.Statistics()
 			own.Values.Add(&n.Values)
 			own.Change.Add(&n.Change)
 		}
@@ -171,7 +171,7 @@ func (r *request) putTotals(e *view.Encoder) {
 	e.Int("channels", channels)
 	e.Int("connections", connections)
 	if r.monitors() {
-		e.Int("consumers", r.srv.opt.Broker.Numbers().Values[stats.Consumers])
+		e.Int("consumers", r.srv.opt.Broker.Statistics().Values[stats.Consumers])
 	}
 	e.Int("exchanges", exchanges)
 	e.Int("queues", queues)

@@ -31,7 +31,7 @@ func previewPolicy(operator bool) func(*request) error {
 		return r.object(func(e *view.Encoder) {
 			holds := 0
 			for _, x := range all {
-				if x.Holds {
+				if x.Applies {
 					holds++
 				}
 			}
@@ -44,8 +44,8 @@ func previewPolicy(operator bool) func(*request) error {
 				e.Object("")
 				e.String("name", x.Name)
 				e.String("kind", kindOf(x.Exchange))
-				e.Bool("holds", x.Holds)
-				putText(e, "now", x.Now)
+				e.Bool("holds", x.Applies)
+				putText(e, "now", x.Current)
 				e.End()
 			}
 			e.End()

@@ -188,7 +188,7 @@ func (r *request) putQueueStats(e *view.Encoder, q *broker.Queue) {
 	}
 	e.Int("consumers", int64(st.Consumers))
 	e.Int("message_bytes_disk", st.DiskBytes) // Warren's own: including headers, and messages that are in memory too
-	l := q.NumbersOf(&st)
+	l := q.StatisticsFrom(&st)
 	if q.IsStream() {
 		r.putStream(e, q, &st)
 	} else {
@@ -285,7 +285,7 @@ func (r *request) putCommon(e *view.Encoder, q *broker.Queue) {
 	}
 	if !e.Found() && !st.Away && e.Object("message_stats") { // compute the statistics only if they are requested
 		e.End()
-		l := q.NumbersOf(&st)
+		l := q.StatisticsFrom(&st)
 		r.putMessageStats(e, &l, queueCame, deliveries, disk, duplicates)
 		if !e.Found() {
 			e.Int("message_stats", 0)

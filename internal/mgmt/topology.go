@@ -31,7 +31,7 @@ func (r *request) topology() error {
 			return errNotFound
 		}
 	}
-	var w *broker.Way
+	var w *broker.RouteExplanation
 	var steps []*exchange.Step
 	if q.Has("message") {
 		b, err := parseBody([]byte(q.Get("message")))
@@ -61,7 +61,7 @@ func (r *request) topology() error {
 }
 
 func deadLetters(q *exchange.Queue) (x, key string, ok bool) {
-	return broker.QueueOf(q).DeadLetters()
+	return broker.QueueOf(q).DeadLetterTarget()
 }
 
 // subscribed returns a lead to each subscription from its stream.

@@ -22,7 +22,7 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 			return err
 		}
 		t := b.transfer()
-		t.Copy, t.Name = stay, r.peer()
+		t.Copy, t.Client = stay, r.peer()
 		count := b.int("count", math.MaxInt)
 		at := startingPoint{b.string("next", ""), b.bound("from"), b.bound("until"), 1}
 		switch {
@@ -53,7 +53,7 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 		return r.object(func(e *view.Encoder) {
 			e.Int("found", int64(o.Found))
 			e.Int("done", int64(o.Moved))
-			e.Int("nowhere", int64(o.Nowhere))
+			e.Int("nowhere", int64(o.Unroutable))
 			e.Int("gone", int64(o.Gone))
 			if e.Object("queues") {
 				for _, name := range slices.Sorted(maps.Keys(o.Queues)) {
@@ -67,8 +67,8 @@ func transfer(stay bool) func(*request, *broker.Queue) error {
 			if q.IsStream() && t.IDs == nil {
 				putRanges(e, &whole, c)
 			}
-			if o.Why != "" {
-				e.String("stopped", o.Why)
+			if o.Stopped != "" {
+				e.String("stopped", o.Stopped)
 			}
 			putNext(e, c, end)
 		})
@@ -98,8 +98,8 @@ func (b *body) bound(name string) string {
 func (b *body) transfer() *inspect.Transfer {
 	b.only("messages", "filter", "selector", "count", "from", "until", "to", "forget_deaths",
 		"properties", "payload", "payload_encoding", "dry_run", "next")
-	t := &inspect.Transfer{Filter: b.filter(), To: b.destination(), Dry: b.bool("dry_run", false)}
-	t.Fresh = b.bool("forget_deaths", t.To.Back != 0)
+	t := &inspect.Transfer{Filter: b.filter(), To: b.destination(), DryRun: b.bool("dry_run", false)}
+	t.ResetDeaths = b.bool("forget_deaths", t.To.Back != 0)
 	t.IDs = b.ids()
 	if t.IDs != nil && b.members["filter"] != nil {
 		b.fail("messages and filter exclude each other")

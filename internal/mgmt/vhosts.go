@@ -80,7 +80,7 @@ func (r *request) putVHostFields(e *view.Encoder, v *broker.VHost, more sums) {
 		e.End()
 	}
 	putSummed(e, more[key("", v.Name)], func(e *view.Encoder) {
-		l := v.Numbers()
+		l := v.Statistics()
 		putNumbers(e, &l, r.past.data, traffic)
 		putNumbers(e, &l, r.past.lengths, lengths)
 		r.putMessageStats(e, &l, publishes, deliveries, duplicates)

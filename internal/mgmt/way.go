@@ -26,7 +26,7 @@ func (r *request) route() error {
 }
 
 // way determines the way of the message described by b.
-func (r *request) way(x string, b *body) (*broker.Way, error) {
+func (r *request) way(x string, b *body) (*broker.RouteExplanation, error) {
 	key, p := b.short("routing key", b.string("routing_key", "")), &amqp.Properties{}
 	if b.members["properties"] != nil {
 		p = b.properties()
@@ -34,7 +34,7 @@ func (r *request) way(x string, b *body) (*broker.Way, error) {
 	if b.err != nil {
 		return nil, b.err
 	}
-	w, err := r.access().Explain(x, key, p)
+	w, err := r.access().ExplainRoute(x, key, p)
 	var refused *amqp.Error
 	if errors.As(err, &refused) && refused.Code != amqp.NotFound {
 		return nil, badRequest("%d %s", refused.Code, refused.ReplyText()) // the same text as in publish
@@ -42,7 +42,7 @@ func (r *request) way(x string, b *body) (*broker.Way, error) {
 	return w, err
 }
 
-func putWay(e *view.Encoder, w *broker.Way) {
+func putWay(e *view.Encoder, w *broker.RouteExplanation) {
 	queues := len(w.Queues)
 	for _, later := range w.Later {
 		queues += len(later.Queues)
@@ -51,11 +51,11 @@ func putWay(e *view.Encoder, w *broker.Way) {
 	e.Int("queue_count", int64(queues))
 	if e.Array("queues") {
 		left := wayMost
-		put := func(all []exchange.Goal, delay int64) {
+		put := func(all []exchange.ReachedQueue, delay int64) {
 			for _, q := range all[:min(len(all), left)] {
 				e.Object("")
 				e.String("name", q.Name)
-				e.Bool("certain", q.Sure)
+				e.Bool("certain", q.Certain)
 				e.Int("delay", delay)
 				e.End()
 				left--
@@ -74,14 +74,14 @@ func putWay(e *view.Encoder, w *broker.Way) {
 		e.Object("")
 		e.String("exchange", s.Exchange.Name)
 		e.String("type", s.Exchange.Type)
-		e.Bool("certain", s.Sure)
+		e.Bool("certain", s.Certain)
 		e.Int("delay", delay.Milliseconds())
 		e.String("outcome", outcome(s))
 		putText(e, "alternate_exchange", s.Exchange.Alternate())
 		putText(e, "picks", string(s.Picks))
 		e.Int("destination_count", int64(len(s.Queues)+len(s.Exchanges)))
 		if s.Picks != exchange.PicksNone {
-			e.Int("picks_from", int64(s.Of))
+			e.Int("picks_from", int64(s.Candidates))
 		}
 		if e.Array("bindings") {
 			putMatched(e, s)

@@ -156,7 +156,8 @@ func (m *member) start(ctx context.Context, b *broker.Broker, o replica.Options)
 	m.clean = cluster.RemoveFile(filepath.Join(m.dir, cleanFile)) == nil
 	g, err := consensus.Open(consensus.Options{
 		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
-		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{b.Agreed(), m}, Queues: &m.queues,
+		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{b.StateMachine(), m},
+		Queues:   &m.queues,
 		ClosedBy: m.node.closedBy, Stored: m.stored.Load(), Log: m.log, Halted: m.stop,
 	})
 	if err != nil {

@@ -98,7 +98,7 @@ func TestUnknownChangeEndsNode(t *testing.T) {
 	cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: "127.0.0.1:0",
 		Role: config.DiskNode, Size: 1}
 	n, _ := begin(t, cfg)
-	if _, err := n.member.Load().Agree([]byte("of a later version")); err == nil {
+	if _, err := n.member.Load().Propose([]byte("of a later version")); err == nil {
 		t.Error("the change is applied")
 	}
 	<-n.Ended()

@@ -47,7 +47,7 @@ func (n *Node) publishLog() {
 		for {
 			select {
 			case e := <-waiting:
-				b.Logged(e.level, contentType, e.at, e.text)
+				b.PublishLog(e.level, contentType, e.at, e.text)
 				if e.missing > 0 {
 					n.log.Warn("log entries not published to amq.rabbitmq.log", "missing", e.missing)
 				}

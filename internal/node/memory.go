@@ -19,7 +19,7 @@ func (n *Node) setLimits(cfg *config.Config) {
 	if total == 0 {
 		total = availableMemory(os.DirFS("/"), machineMemory())
 	}
-	n.broker.SetMaxima(broker.Maxima{VHosts: cfg.VHostMax, Queues: cfg.QueueMax, Exchanges: cfg.ExchangeMax,
+	n.broker.SetNodeLimits(broker.NodeLimits{VHosts: cfg.VHostMax, Queues: cfg.QueueMax, Exchanges: cfg.ExchangeMax,
 		Connections: cfg.ConnectionMax})
 	b := cfg.Budgets
 	n.broker.SetShares(broker.Shares{Definitions: b.Definitions, Connections: b.Connections, Buffers: b.Buffers,

@@ -76,7 +76,7 @@ func (n *Node) pauseMinority(m *member) {
 // when its request has ended.
 func (m *member) failPending() {
 	m.uptime.Load().end(errPaused)
-	m.broker.GiveUp()
+	m.broker.FailPending()
 }
 
 // failPendingWithoutLease calls giveUp as soon as the node has no lease, until end is called. It is for a node that

@@ -240,7 +240,7 @@ func (n *Node) start(ctx context.Context) error {
 	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
-	n.broker.Turn(clock.Now(), n.gauges())
+	n.broker.AdvanceStatistics(clock.Now(), n.gauges())
 	n.scrubber.Store(scrubber)
 	n.tasks.Go(scrubber.Run) // ends with stopScrubber
 	n.listenMu.Lock()        // so that Suspend finds all listeners
@@ -332,7 +332,7 @@ func (n *Node) startStandalone(opt broker.Options) (err error) {
 	opt.Cluster = a
 	n.broker = broker.New(opt)
 	n.setLimits(n.cfg)
-	a.log, err = consensus.OpenStandalone(n.cfg.DataDir, n.broker.Agreed(), n.log)
+	a.log, err = consensus.OpenStandalone(n.cfg.DataDir, n.broker.StateMachine(), n.log)
 	if errors.Is(err, consensus.ErrClustered) {
 		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, and it starts with its messages. "+
 			"A former-… folder needs that setting too. Reset the node only if it is to start empty: "+
@@ -484,7 +484,7 @@ func (n *Node) watch() {
 			t.Reset(pulse.Until(alarmEvery))
 		case <-turn.C:
 			now := clock.Now()
-			n.broker.Turn(now, n.gauges())
+			n.broker.AdvanceStatistics(now, n.gauges())
 			turn.Reset(untilNextInterval(now))
 		case <-n.stop:
 			return

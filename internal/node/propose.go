@@ -16,10 +16,10 @@ type standalone struct{ log *consensus.Standalone }
 
 func (*standalone) Self() mirror.NodeID { return 0 }
 func (a *standalone) Ready() error      { return a.log.Ready() }
-func (a *standalone) Agree(ops ...[]byte) ([]any, error) {
+func (a *standalone) Propose(ops ...[]byte) ([]any, error) {
 	return a.log.Propose(true, commands(ops)...)
 }
-func (a *standalone) AgreeLazily(ops ...[]byte) ([]any, error) {
+func (a *standalone) ProposeLazily(ops ...[]byte) ([]any, error) {
 	return a.log.Propose(false, commands(ops)...)
 }
 
@@ -31,8 +31,8 @@ func commands(ops [][]byte) []consensus.Command {
 	return list
 }
 
-// Agree implements broker.Cluster.
-func (m *member) Agree(ops ...[]byte) ([]any, error) {
+// Propose implements broker.Cluster.
+func (m *member) Propose(ops ...[]byte) ([]any, error) {
 	g := m.running()
 	if g == nil {
 		return nil, errCutOff
@@ -106,7 +106,7 @@ func (m *member) proposeRequests() {
 // stateMachine implements consensus.Definitions. It wraps the broker's implementation, and also updates the member when
 // nodes restart or go down.
 type stateMachine struct {
-	broker.Agreed
+	broker.StateMachine
 	m *member
 }
 
@@ -114,7 +114,7 @@ func (d stateMachine) Restarted(who mirror.Member, p consensus.Placement) {
 	m := d.m
 	former := m.nodes.id(who.Node)
 	m.updateNodes()
-	d.Agreed.Restarted(who, p)
+	d.StateMachine.Restarted(who, p)
 	m.node.definitionsChanged() // links may have moved to this node
 	if former != (cluster.ID{}) {
 		m.hub.Gone(former)
@@ -127,13 +127,13 @@ func (d stateMachine) Silent(n mirror.NodeID) {
 }
 
 func (d stateMachine) Down(n mirror.NodeID, p consensus.Placement) {
-	d.Agreed.Down(n, p)
+	d.StateMachine.Down(n, p)
 	d.m.node.definitionsChanged()
 	d.m.hub.Gone(d.m.nodes.id(n))
 }
 
 func (d stateMachine) Restore(index uint64, r io.Reader) error {
-	err := d.Agreed.Restore(index, r)
+	err := d.StateMachine.Restore(index, r)
 	if errors.Is(err, broker.ErrNotEmpty) {
 		d.m.stop(errOutdated) // the snapshot is on disk, and is loaded at the next start
 	}

@@ -181,7 +181,7 @@ func recordsOf(messages ...*amqp.Message) (records []store.Message) {
 func salvage(t *testing.T, n *Node, records []store.Message) {
 	v, err := n.broker.VHost("/")
 	must(t, err)
-	number := mirror.GroupID(v.Unlisted()[0].Number())
+	number := mirror.GroupID(v.SystemQueues()[0].Number())
 	must(t, n.broker.Salvage(number, false, once(records)))
 }
 

@@ -49,14 +49,14 @@ func TestUnreadableRecordIsReportedBySalvage(t *testing.T) {
 // The same holds for the overflow files of a RAM node. A message counts once, although it may be copied twice.
 func TestUnreadableRecordIsReportedBySave(t *testing.T) {
 	n := start(t, settings(t))
-	must(t, new(broker.Save).Unshared(declared(t, n, "unshared"), once(withUnreadable())))
+	must(t, new(broker.Save).Unmirrored(declared(t, n, "unshared"), once(withUnreadable())))
 	logSays(t, n, `\[error\].* messages lost.* queue=unshared vhost=/ messages=1`)
 
 	q := declared(t, n, "shared")
 	var s broker.Save
 	for range 2 { // the second save finds messages in the log
 		before := n.incidents.Totals().Lost
-		must(t, s.Shared(q, func(after uint64) func() ([]store.Message, error) {
+		must(t, s.Mirrored(q, func(after uint64) func() ([]store.Message, error) {
 			records := append([]store.Message{firstMark(1)}, withUnreadable()...)
 			for i := range records {
 				records[i].Seq = after + 1 + uint64(i)
@@ -128,7 +128,7 @@ func TestQuarantineWithLostMark(t *testing.T) {
 					records[i].Seq = uint64(i + 1)
 				}
 				s := newRestartable(t)
-				must(t, new(broker.Save).Shared(declared(t, s.Node, "orders"),
+				must(t, new(broker.Save).Mirrored(declared(t, s.Node, "orders"),
 					func(uint64) func() ([]store.Message, error) { return once(records) }))
 				s.stop()
 				must(t, damagingMarks(func(r []byte, epoch uint32) bool {
@@ -173,7 +173,7 @@ func saveTruncatedStream(t *testing.T, stream *broker.Queue) {
 	for i := range records {
 		records[i].Seq = uint64(i + 1)
 	}
-	must(t, new(broker.Save).Shared(stream, func(uint64) func() ([]store.Message, error) { return once(records) }))
+	must(t, new(broker.Save).Mirrored(stream, func(uint64) func() ([]store.Message, error) { return once(records) }))
 }
 
 var clearingSecondMark = damagingMarks(func(r []byte, epoch uint32) bool {

@@ -197,7 +197,7 @@ func TestQuarantineEndsByName(t *testing.T) {
 		t.Helper()
 		waitFor(t, "the delayed message waits", func() bool {
 			v, _ := s.broker.VHost("/")
-			return len(v.Unlisted()) == 1 && v.Unlisted()[0].Look().Waiting == 1
+			return len(v.SystemQueues()) == 1 && v.SystemQueues()[0].Look().Waiting == 1
 		})
 	}
 

@@ -250,7 +250,7 @@ func (n *Node) remains(ctx context.Context) (*mgmt.Remains, error) {
 	}
 	b := n.offlineBroker()
 	defer b.Stop()
-	past, err := consensus.ReadOffline(cfg.DataDir, b.Agreed())
+	past, err := consensus.ReadOffline(cfg.DataDir, b.StateMachine())
 	if err != nil {
 		return nil, err
 	}
@@ -310,7 +310,7 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 	}
 	for _, v := range b.VHosts() {
 		for _, q := range durableQueues(v) {
-			if !q.IsUnlisted() || q.Delays() {
+			if !q.IsSystem() || q.Delays() {
 				one := mgmt.RemainingQueue{VHost: v.Name, Name: q.Config().Name}
 				one.Copy, one.Messages = inspect(mirror.GroupID(q.Number()))
 				out.Queues = append(out.Queues, one)
@@ -325,7 +325,7 @@ func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []co
 
 // durableQueues returns the queues of a vhost that survive the restart of a recovery, including the unlisted ones.
 func durableQueues(v *broker.VHost) []*broker.Queue {
-	queues := v.Unlisted()
+	queues := v.SystemQueues()
 	for q := range v.Table().Queues() {
 		queues = append(queues, broker.QueueOf(q))
 	}
@@ -415,9 +415,9 @@ func (k prober) close() {
 // noCluster is the broker.Cluster of a broker that only shows definitions.
 type noCluster struct{}
 
-func (noCluster) Agree(...[]byte) ([]any, error) { return nil, errCutOff }
-func (noCluster) Self() mirror.NodeID            { return 0 }
-func (noCluster) Ready() error                   { return errCutOff }
+func (noCluster) Propose(...[]byte) ([]any, error) { return nil, errCutOff }
+func (noCluster) Self() mirror.NodeID              { return 0 }
+func (noCluster) Ready() error                     { return errCutOff }
 
 // superseded reports whether any former peer answers that the cluster was recovered without this node.
 func (m *member) superseded(ctx context.Context) bool {

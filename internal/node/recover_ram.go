@@ -126,7 +126,7 @@ func (m *member) saveQueue(q *broker.Queue) error {
 	}
 	m.saves[q.Number()], s.of = s, copied
 	if copied.Shared {
-		return s.Shared(q, copied.Records)
+		return s.Mirrored(q, copied.Records)
 	}
-	return s.Unshared(q, copied.Records(0))
+	return s.Unmirrored(q, copied.Records(0))
 }

@@ -227,7 +227,7 @@ func TestRepeatedSaveWithoutMarks(t *testing.T) {
 	n := start(t, settings(t))
 	q := declared(t, n, "orders")
 	var s broker.Save
-	must(t, s.Unshared(q, once(recordsWith("a"))), s.Unshared(q, once(recordsWith("a", "b"))))
+	must(t, s.Unmirrored(q, once(recordsWith("a"))), s.Unmirrored(q, once(recordsWith("a", "b"))))
 	quarantines(t, n, "queue orders 2")
 	if !s.Complete(q) {
 		t.Error("the save is not complete")

@@ -115,7 +115,7 @@ func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, er
 func (n *Node) admittedAs(otherwise string) string {
 	b := n.offlineBroker()
 	defer b.Stop()
-	past, err := consensus.ReadOffline(n.cfg.DataDir, b.Agreed())
+	past, err := consensus.ReadOffline(n.cfg.DataDir, b.StateMachine())
 	if err != nil {
 		return otherwise // opening the group will report the error
 	}
@@ -232,7 +232,7 @@ func (m *member) isEmpty(id mirror.GroupID) bool {
 	}
 	// The records may all be marks, or ids. Only a queue that this node serves can tell.
 	q, d := m.broker.QueueNumbered(id), m.group.Decision(id)
-	if q == nil || q.IsUnlisted() || d == nil || d.Leader.Node != m.Self() || !d.CanConfirm {
+	if q == nil || q.IsSystem() || d == nil || d.Leader.Node != m.Self() || !d.CanConfirm {
 		return false
 	}
 	st, exists, err := q.Touch()

@@ -16,7 +16,7 @@ type Resolution struct {
 	Key                        string // without the prefix x-
 	Argument, Policy, Operator any
 	Value                      any
-	Why                        string // part of a sentence
+	Reason                     string // part of a sentence
 }
 
 // Explain returns a Resolution for each key that an object of kind k has in its arguments or its policies, sorted by
@@ -58,10 +58,10 @@ func ExplainSubscription(keys []Resolution) {
 	for i := range keys {
 		switch r := &keys[i]; strings.TrimPrefix(r.Key, "x-") {
 		case "keep-acked", "expire-anywhere", "message-deduplication", "cache-size", "cache-ttl":
-			r.Value, r.Why = nil, "a subscription has no messages of its own"
+			r.Value, r.Reason = nil, "a subscription has no messages of its own"
 		case "overflow", "max-length", "max-length-bytes":
 			if refuses {
-				r.Value, r.Why = nil, "a subscription cannot refuse messages"
+				r.Value, r.Reason = nil, "a subscription cannot refuse messages"
 			}
 		}
 	}
@@ -73,20 +73,20 @@ func (r *Resolution) decide(k policy.Kind, merged any) {
 	limit, limited := merged.(int64)
 	switch {
 	case r.Argument == nil && r.Operator == nil:
-		r.Value, r.Why = merged, "the policy says so"
+		r.Value, r.Reason = merged, "the policy says so"
 	case r.Argument == nil && r.Policy == nil:
-		r.Value, r.Why = merged, "the operator policy says so"
+		r.Value, r.Reason = merged, "the operator policy says so"
 	case r.Argument == nil && reflect.DeepEqual(merged, r.Policy):
-		r.Value, r.Why = merged, "the policy is within what the operator policy allows"
+		r.Value, r.Reason = merged, "the policy is within what the operator policy allows"
 	case r.Argument == nil:
-		r.Value, r.Why = merged, "the operator policy limits the policy"
+		r.Value, r.Reason = merged, "the operator policy limits the policy"
 	case merged == nil:
-		r.Value, r.Why = r.Argument, "it was declared so"
+		r.Value, r.Reason = r.Argument, "it was declared so"
 	case k.Overrides(r.Key):
-		r.Value, r.Why = merged, "for a stream a policy goes before an argument"
+		r.Value, r.Reason = merged, "for a stream a policy goes before an argument"
 	case isNumber && limited:
-		r.Value, r.Why = policy.Lower(arg, limit), "of a limit that is set twice the lower one counts"
+		r.Value, r.Reason = policy.Lower(arg, limit), "of a limit that is set twice the lower one counts"
 	default:
-		r.Value, r.Why = r.Argument, "an argument goes before a policy"
+		r.Value, r.Reason = r.Argument, "an argument goes before a policy"
 	}
 }

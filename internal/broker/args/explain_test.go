@@ -35,7 +35,7 @@ func TestExplanationIsTrue(t *testing.T) {
 				r.decide(policy.Classic, from.policy["key"])
 				if r.Value != want {
 					t.Errorf("argument %v, policy %v, operator policy %v: %v because %s, but %v is in force",
-						argument, user, operator, r.Value, r.Why, want)
+						argument, user, operator, r.Value, r.Reason, want)
 				}
 			}
 		}

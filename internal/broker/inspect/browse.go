@@ -9,12 +9,12 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Seen is a message returned by Browse.
-type Seen struct {
+// A Browsed is a message returned by Browse.
+type Browsed struct {
 	Fetched
 	ID       ID
-	Position int  // from 1
-	Mark     Mark // in a stream
+	Position int            // from 1
+	Stream   StreamPosition // in a stream
 }
 
 // Browse returns up to n ready messages that match f, without consuming them. It begins at c, and advances c. If the
@@ -22,7 +22,7 @@ type Seen struct {
 // Queues other than streams must be browsed on the node that leads them.
 func Browse(
 	ctx context.Context, a broker.Access, q *broker.Queue, c *Cursor, f *Filter, n int, most int64,
-) (list []Seen, end bool, err error) {
+) (list []Browsed, end bool, err error) {
 	if err := a.MayBrowse(q); err != nil {
 		return nil, false, err
 	}
@@ -32,7 +32,7 @@ func Browse(
 	}
 	end, err = c.search(ctx, q, f, together, time.Now().Add(searchTime), func(m *hit) bool {
 		shown := Fetched{Message: q.Shown(&m.Found), Redelivered: m.Redelivered}
-		list = append(list, Seen{shown, idOf(m), c.Position - 1, m.mark()})
+		list = append(list, Browsed{shown, idOf(m), c.Position - 1, m.mark()})
 		most -= int64(m.Message.Footprint())
 		return len(list) < n && most > 0
 	})

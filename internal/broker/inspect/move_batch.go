@@ -62,7 +62,7 @@ func (s *shipment) ship(c *Cursor) error {
 		return err
 	}
 	s.o.Found += len(s.items)
-	if !s.t.Dry {
+	if !s.t.DryRun {
 		s.send()
 		return s.settle(c)
 	}
@@ -88,7 +88,7 @@ func (s *shipment) prepare() error {
 				"queue '%s' is a subscription, which takes its messages back only as they were", p.to[0].Config().Name)
 		}
 	}
-	if err := mayTransfer(s.Access, s.t); err != nil || s.t.Dry { // again, because the destination may be gone by now
+	if err := mayTransfer(s.Access, s.t); err != nil || s.t.DryRun { // the destination may be gone by now
 		return err
 	}
 	if reason, _ := s.VHost.Broker().Alarms.Reason(); reason != "" {
@@ -100,7 +100,7 @@ func (s *shipment) prepare() error {
 // arrived counts a message that has reached its destinations, or in a dry run would reach them.
 func (s *shipment) arrived(p *parcel) {
 	if len(p.to) == 0 {
-		s.o.Nowhere++
+		s.o.Unroutable++
 		return
 	}
 	s.o.Last = p.found.mark()
@@ -111,7 +111,7 @@ func (s *shipment) arrived(p *parcel) {
 	s.o.Bytes += int64(p.m.Size)
 	for _, to := range p.to {
 		name := to.Config().Name
-		if to.IsUnlisted() {
+		if to.IsSystem() {
 			name = "(delayed)" // moved messages pass neither deduplication nor transactions
 		}
 		s.o.Queues[name]++

@@ -45,7 +45,7 @@ func (d *Destination) label(m *amqp.Message, props *amqp.Properties) (l label, o
 // address determines the destinations of a message, and creates the message to publish.
 func (s *shipment) address(p *parcel) error {
 	t, old := s.t, p.found.Message
-	if t.To.Queue != "" && t.To.Key == nil && !t.Fresh && t.Edit == nil { // the message stays as it is
+	if t.To.Queue != "" && t.To.Key == nil && !t.ResetDeaths && t.Edit == nil { // the message stays as it is
 		old.Retain(1)
 		p.m, p.to = old, s.straight(t.To.Queue)
 		return nil
@@ -75,7 +75,7 @@ func (s *shipment) address(p *parcel) error {
 		p.to = s.straight(l.queue)
 		return nil
 	}
-	p.to, err = s.Route(l.exchange, msg, cmp.Or(t.Name, "HTTP"), t.Dry)
+	p.to, err = s.Route(l.exchange, msg, cmp.Or(t.Client, "HTTP"), t.DryRun)
 	return err
 }
 
@@ -91,7 +91,7 @@ func (s *shipment) straight(name string) []*broker.Queue {
 
 // relabel creates a message with the body of old, and with a new address and properties.
 func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (*amqp.Message, *exchange.Msg, error) {
-	if s.t.Fresh {
+	if s.t.ResetDeaths {
 		props.Headers = queue.WithoutDeaths(props.Headers)
 	}
 	if len(props.Headers) == 0 {
@@ -110,7 +110,7 @@ func (s *shipment) relabel(old *amqp.Message, props *amqp.Properties, l label) (
 // rewrite creates the message that replaces an edited one, as published by the user.
 func (s *shipment) rewrite(x, key string) (*amqp.Message, *exchange.Msg, error) {
 	props := *s.t.Edit.Properties
-	if s.t.Fresh {
+	if s.t.ResetDeaths {
 		props.Headers = queue.WithoutDeaths(props.Headers)
 	}
 	return s.Compose(x, key, &props, s.t.Edit.Body)

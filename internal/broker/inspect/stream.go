@@ -151,13 +151,13 @@ func (c *Cursor) skipRest(q *broker.Queue) (end bool, err error) {
 	return true, nil
 }
 
-// A Mark identifies a message of a stream.
-type Mark struct {
+// A StreamPosition identifies a message of a stream.
+type StreamPosition struct {
 	Offset uint64
 	Time   int64 // when it was stored, Unix milliseconds
 }
 
-func (h *hit) mark() Mark { return Mark{Offset(h.Place), h.stored} }
+func (h *hit) mark() StreamPosition { return StreamPosition{Offset(h.Place), h.stored} }
 
 // ParseTarget parses the place to which a queue is rewound: "first", or anything that ParseBound takes but "".
 func ParseTarget(s string, now time.Time) (to queue.Target, err error) {

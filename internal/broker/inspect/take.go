@@ -6,14 +6,14 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Fate determines what happens to messages returned by Take.
-type Fate uint8
+// A AckMode determines what happens to messages returned by Take.
+type AckMode uint8
 
 // The values of Fate.
 const (
-	Acked    Fate = iota // deleted
-	Requeued             // returned to their places, marked as redelivered
-	Rejected             // dead-lettered, or deleted if the queue has no dead-letter exchange
+	Acked    AckMode = iota // deleted
+	Requeued                // returned to their places, marked as redelivered
+	Rejected                // dead-lettered, or deleted if the queue has no dead-letter exchange
 )
 
 // A Fetched is a message returned by Take, Browse or Peek.
@@ -55,7 +55,7 @@ func Take(a broker.Access, q *broker.Queue, n int, most int64, name string) (*Ta
 }
 
 // Settle gives all messages the same fate. It may be called once.
-func (t *Taken) Settle(fate Fate) {
+func (t *Taken) Settle(fate AckMode) {
 	events := make([]queue.Event, len(t.taker.handles))
 	for i, h := range t.taker.handles {
 		if fate == Acked {

@@ -11,14 +11,14 @@ import (
 
 // A Transfer defines which messages of a queue to move or copy, and where to.
 type Transfer struct {
-	IDs    []ID // the messages; nil: those that match Filter
-	Filter Filter
-	To     Destination
-	Copy   bool   // copy instead of moving
-	Fresh  bool   // remove x-death, so that they count as new
-	Edit   *Edit  // new contents for the only message in IDs; nil: unchanged
-	Dry    bool   // only determine the result
-	Name   string // client's name in the firehose
+	IDs         []ID // the messages; nil: those that match Filter
+	Filter      Filter
+	To          Destination
+	Copy        bool   // copy instead of moving
+	ResetDeaths bool   // remove x-death, so that they count as new
+	Edit        *Edit  // new contents for the only message in IDs; nil: unchanged
+	DryRun      bool   // only determine the result
+	Client      string // client's name in the firehose
 }
 
 // An Edit contains the new properties and body of a message.
@@ -45,15 +45,15 @@ const (
 
 // An Outcome is the result of a Transfer, or of a part of it.
 type Outcome struct {
-	Found   int            // selected messages
-	Moved   int            // messages that reached their destinations; in a dry run, that would reach them
-	Nowhere int            // messages without a destination, which were not moved
-	Gone    int            // selected messages that no longer existed
-	Bytes   int64          // size of the bodies of those in Moved
-	Queues  map[string]int // number of messages by destination
-	Why     string         // reason for an early end; messages not counted in Moved are unchanged
+	Found      int            // selected messages
+	Moved      int            // messages that reached their destinations; in a dry run, that would reach them
+	Unroutable int            // messages without a destination, which were not moved
+	Gone       int            // selected messages that no longer existed
+	Bytes      int64          // size of the bodies of those in Moved
+	Queues     map[string]int // number of messages by destination
+	Stopped    string         // reason for an early end; messages not counted in Moved are unchanged
 
-	First, Last Mark // from a stream: the first and the last message in Moved
+	First, Last StreamPosition // from a stream: the first and the last message in Moved
 }
 
 const (
@@ -101,7 +101,7 @@ func (t *Transfer) Run(
 	if err == nil || o.Found == 0 {
 		return o, end && err == nil, err
 	}
-	o.Why = err.Error()
+	o.Stopped = err.Error()
 	return o, false, nil
 }
 

@@ -24,8 +24,8 @@ func TestKeysOfStreams(t *testing.T) {
 	applies := func(key, to string) bool {
 		s := setOf(t, Policy{ApplyTo: to, Definition: map[string]any{"max-age": "1D", key: true}})
 		found := s.Match("s", Stream, nil).Applying != nil
-		if v := s.Judge("s", Stream)[0]; v.Holds != found {
-			t.Errorf("%s for %s: found is %t, but %s", key, to, found, v.Why)
+		if v := s.Evaluate("s", Stream)[0]; v.Applies != found {
+			t.Errorf("%s for %s: found is %t, but %s", key, to, found, v.Reason)
 		}
 		return found
 	}

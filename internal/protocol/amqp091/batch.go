@@ -99,7 +99,7 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 func (c *conn) commit(next *amqp.Frame) error {
 	t := c.batch
 	c.batch = nil
-	done, refusal := t.changes.Agree()
+	done, refusal := t.changes.Propose()
 	c.MarkAlive()
 	if done > 0 {
 		c.sendEncoded(t.answers[:t.frames[done-1].answered])

@@ -38,7 +38,7 @@ func (s *single) Create(q mirror.GroupID, p *mirror.Policy, near mirror.NodeID) 
 	s.b.QueueNumbered(q).Serve(queue.Storage{})
 }
 
-func (s *single) Agree(ops ...[]byte) (results []any, err error) {
+func (s *single) Propose(ops ...[]byte) (results []any, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rounds++
@@ -47,7 +47,7 @@ func (s *single) Agree(ops ...[]byte) (results []any, err error) {
 		p = s
 	}
 	for _, op := range ops {
-		v := s.b.Agreed().Apply(0, 1, op, p)
+		v := s.b.StateMachine().Apply(0, 1, op, p)
 		if err, ok := v.(error); ok {
 			return results, err
 		}

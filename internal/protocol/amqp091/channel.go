@@ -324,7 +324,7 @@ func (ch *channel) end() {
 		}
 	}
 	ch.joined = queueSet{}
-	ch.conn.srv.opt.Broker.TellChannel(ch.conn, int(ch.id), false)
+	ch.conn.srv.opt.Broker.EmitChannel(ch.conn, int(ch.id), false)
 }
 
 // join records that the channel has to leave q when it ends.

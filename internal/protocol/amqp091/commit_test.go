@@ -18,14 +18,14 @@ type gate struct {
 	commits chan error // gets its outcome
 }
 
-func (g *gate) AgreeLazily(ops ...[]byte) ([]any, error) { return g.single.Agree(ops...) }
+func (g *gate) ProposeLazily(ops ...[]byte) ([]any, error) { return g.single.Propose(ops...) }
 
-func (g *gate) Agree(ops ...[]byte) ([]any, error) {
+func (g *gate) Propose(ops ...[]byte) ([]any, error) {
 	g.waits <- len(ops)
 	if err := <-g.commits; err != nil {
 		return nil, err
 	}
-	return g.single.Agree(ops...)
+	return g.single.Propose(ops...)
 }
 
 // commit waits for the next commit, ends it with err, and returns its number of changes.

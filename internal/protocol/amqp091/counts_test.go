@@ -54,17 +54,19 @@ func TestCounts(t *testing.T) {
 	q, err := v.Queue("q", nil)
 	must(t, err)
 	settled(t, "the acks and confirms have arrived", func() bool {
-		return q.Numbers().Values[stats.Ack] == 3 && h.broker.Numbers().Values[stats.Confirm] == 7
+		return q.Statistics().Values[stats.Ack] == 3 && h.broker.Statistics().Values[stats.Confirm] == 7
 	})
-	want(t, "queue", q.Numbers(), map[stats.Field]int64{
+	want(t, "queue", q.Statistics(), map[stats.Field]int64{
 		stats.Publish: 5, stats.Deliver: 5, stats.DeliverGet: 5, stats.Unacked: 2, stats.Messages: 2,
 		stats.Consumers: 1, stats.Redeliver: 0,
 	})
-	want(t, "exchange", v.ExchangeNumbers("amq.topic"), map[stats.Field]int64{stats.PublishIn: 6, stats.PublishOut: 5})
-	want(t, "default exchange", v.ExchangeNumbers(""), map[stats.Field]int64{stats.PublishIn: 1, stats.PublishOut: 0})
-	want(t, "another exchange", v.ExchangeNumbers("amq.fanout"), map[stats.Field]int64{stats.PublishIn: 0})
+	want(t, "exchange", v.ExchangeStatistics("amq.topic"),
+		map[stats.Field]int64{stats.PublishIn: 6, stats.PublishOut: 5})
+	want(t, "default exchange", v.ExchangeStatistics(""),
+		map[stats.Field]int64{stats.PublishIn: 1, stats.PublishOut: 0})
+	want(t, "another exchange", v.ExchangeStatistics("amq.fanout"), map[stats.Field]int64{stats.PublishIn: 0})
 	channel := h.broker.Clients()[0].Channels()[0]
-	want(t, "channel", channel.Numbers, map[stats.Field]int64{
+	want(t, "channel", channel.Statistics, map[stats.Field]int64{
 		stats.Publish: 7, stats.Confirm: 7, stats.DropUnroutable: 1, stats.ReturnUnroutable: 1, stats.Deliver: 5,
 		stats.Ack: 3, stats.GetEmpty: 1,
 	})
@@ -78,12 +80,12 @@ func TestCounts(t *testing.T) {
 		}
 		return more
 	}
-	want(t, "vhost", v.Numbers(), also(map[stats.Field]int64{
+	want(t, "vhost", v.Statistics(), also(map[stats.Field]int64{
 		stats.Unacked: 2, stats.Consumers: 1, stats.Publishers: 1,
 	}))
 	// Bytes are counted a moment after they were written.
 	settled(t, "the vhost has read and written as many bytes as its connection", func() bool {
-		c, vh := h.broker.Clients()[0].Connection().Numbers.Values, v.Numbers().Values
+		c, vh := h.broker.Clients()[0].Connection().Statistics.Values, v.Statistics().Values
 		return vh[stats.ReadBytes] == c[stats.ReadBytes] && c[stats.ReadBytes] >= 500 &&
 			vh[stats.WrittenBytes] == c[stats.WrittenBytes] && c[stats.WrittenBytes] >= 500
 	})
@@ -93,10 +95,10 @@ func TestCounts(t *testing.T) {
 	must(t, err)
 	must(t, conn.Close())
 	settled(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
-	want(t, "vhost afterwards", v.Numbers(), also(map[stats.Field]int64{
+	want(t, "vhost afterwards", v.Statistics(), also(map[stats.Field]int64{
 		stats.Unacked: 0, stats.Ready: 0, stats.Consumers: 0, stats.Publishers: 0,
 	}))
-	want(t, "node", h.broker.Numbers(), also(map[stats.Field]int64{
+	want(t, "node", h.broker.Statistics(), also(map[stats.Field]int64{
 		stats.ConnectionsCreated: 1, stats.ConnectionsClosed: 1, stats.ChannelsCreated: 2, stats.ChannelsClosed: 2,
 		stats.QueuesDeclared: 3, stats.QueuesCreated: 2, stats.QueuesDeleted: 1,
 	}))
@@ -117,7 +119,7 @@ func TestCountsOfTransactions(t *testing.T) {
 	publish(t, ch, "", "q", "gone")
 	settled(t, "the publish is in the transaction", func() bool {
 		return h.broker.Clients()[0].Channels()[0].UncommittedMessages == 1 &&
-			h.broker.Numbers().Values[stats.Uncommitted] == 1
+			h.broker.Statistics().Values[stats.Uncommitted] == 1
 	})
 	must(t, ch.TxRollback())
 	publish(t, ch, "", "q", "m")
@@ -128,13 +130,13 @@ func TestCountsOfTransactions(t *testing.T) {
 		t.Fatal("the queue is empty")
 	}
 	must(t, d.Ack(false), ch.TxCommit())
-	v := h.broker.Numbers().Values
+	v := h.broker.Statistics().Values
 	if v[stats.Uncommitted] != 0 || v[stats.UncommittedAcks] != 0 ||
 		v[stats.AMQPLogins] != 1 || v[stats.AMQPRefused] != 0 {
 		t.Errorf("%d messages and %d acks are still uncommitted; %d logins",
 			v[stats.Uncommitted], v[stats.UncommittedAcks], v[stats.AMQPLogins])
 	}
-	want(t, "channel", h.broker.Clients()[0].Channels()[0].Numbers, map[stats.Field]int64{
+	want(t, "channel", h.broker.Clients()[0].Channels()[0].Statistics, map[stats.Field]int64{
 		stats.Publish: 1, stats.Get: 1, stats.Ack: 1,
 	})
 }
@@ -146,7 +148,7 @@ func TestRates(t *testing.T) {
 	declare(t, ch, "q", nil)
 	now := time.Now().Add(stats.Interval)
 	turn := func() {
-		h.broker.Turn(now, new(stats.Values))
+		h.broker.AdvanceStatistics(now, new(stats.Values))
 		now = now.Add(stats.Interval)
 	}
 	turn()
@@ -154,16 +156,16 @@ func TestRates(t *testing.T) {
 		publish(t, ch, "", "q", "m")
 	}
 	declare(t, ch, "q", nil) // by now they are in the queue
-	settled(t, "the publishes are counted", func() bool { return h.broker.Numbers().Values[stats.Publish] == 10 })
+	settled(t, "the publishes are counted", func() bool { return h.broker.Statistics().Values[stats.Publish] == 10 })
 	turn()
 	v, err := h.broker.VHost("/")
 	must(t, err)
 	q, err := v.Queue("q", nil)
 	must(t, err)
-	for what, l := range map[string]stats.Snapshot{"node": h.broker.Numbers(), "vhost": v.Numbers(),
-		"queue":      q.Numbers(),
-		"channel":    h.broker.Clients()[0].Channels()[0].Numbers,
-		"connection": h.broker.Clients()[0].Connection().Numbers} {
+	for what, l := range map[string]stats.Snapshot{"node": h.broker.Statistics(), "vhost": v.Statistics(),
+		"queue":      q.Statistics(),
+		"channel":    h.broker.Clients()[0].Channels()[0].Statistics,
+		"connection": h.broker.Clients()[0].Connection().Statistics} {
 		if r := l.Rate(stats.Publish); r != 2 {
 			t.Errorf("%s: %v publishes a second, want 2", what, r)
 		}
@@ -172,12 +174,12 @@ func TestRates(t *testing.T) {
 			t.Errorf("%s: %s", what, s)
 		}
 	}
-	x := v.ExchangeNumbers("")
+	x := v.ExchangeStatistics("")
 	if in, out := x.Rate(stats.PublishIn), x.Rate(stats.PublishOut); in != 2 || out != 2 {
 		t.Errorf("exchange: %v in, %v out", in, out)
 	}
 	turn()
-	l := q.Numbers()
+	l := q.Statistics()
 	if since := stats.TickAt(now.Add(-3 * stats.Interval)).Time(); !l.Since().Equal(since) {
 		t.Errorf("the queue was active at %v, want %v", l.Since(), since)
 	}

@@ -160,7 +160,7 @@ func (c *conn) openChannel(f amqp.Frame) error {
 	c.channels[f.Channel] = ch
 	c.Out.Unlock()
 	c.srv.opt.Broker.Count(stats.ChannelsCreated, 1)
-	c.srv.opt.Broker.TellChannel(c, int(ch.id), true)
+	c.srv.opt.Broker.EmitChannel(c, int(ch.id), true)
 	c.send(f.Channel, &amqp.ChannelOpenOk{})
 	return nil
 }

@@ -246,7 +246,7 @@ func (c *conn) enter(name string) *amqp.Error {
 	if err != nil {
 		return err.(*amqp.Error)
 	}
-	c.srv.opt.Broker.TellConnection(c)
+	c.srv.opt.Broker.EmitConnectionCreated(c)
 	c.srv.opt.Broker.WatchRights(c.user)
 	c.user.OnExpiry(func() { c.Close(auth.Expired) })
 	return nil

@@ -38,8 +38,8 @@ func (c *conn) Connection() broker.ConnectionInfo {
 	defer c.Out.Unlock()
 	info.Channels = len(c.channels)
 	info.WaitingBytes = c.Out.Size()
-	info.Numbers = c.numbers.Snapshot(c.srv.opt.Broker.Tick())
-	info.Numbers.Values = c.values()
+	info.Statistics = c.numbers.Snapshot(c.srv.opt.Broker.Tick())
+	info.Statistics.Values = c.values()
 	return info
 }
 
@@ -94,11 +94,11 @@ func (ch *channel) describe(info *broker.ChannelInfo, consumers []*consumer) []*
 	info.Prefetch, info.GlobalPrefetch = ch.prefetch, ch.shared.limit
 	info.Unacked, info.Unconfirmed = ch.unacked.left, ch.confirms.n
 	info.UncommittedMessages, info.UncommittedAcks = ch.held.publishes, ch.held.settles
-	info.Numbers.Now = ch.conn.srv.opt.Broker.Tick()
+	info.Statistics.Now = ch.conn.srv.opt.Broker.Tick()
 	if ch.numbers != nil {
-		info.Numbers = ch.numbers.Snapshot(info.Numbers.Now)
+		info.Statistics = ch.numbers.Snapshot(info.Statistics.Now)
 	}
-	info.Numbers.Values = ch.counts.values()
+	info.Statistics.Values = ch.counts.values()
 	for _, cons := range ch.consumers {
 		i := ch.consumerInfo(cons)
 		i.PeerHost, i.PeerPort = info.PeerHost, info.PeerPort

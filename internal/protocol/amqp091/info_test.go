@@ -138,13 +138,13 @@ func TestCapacity(t *testing.T) {
 	now := time.Now()
 	capacity := func() float64 {
 		now = now.Add(stats.Interval)
-		h.broker.Turn(now, new(stats.Values))
+		h.broker.AdvanceStatistics(now, new(stats.Values))
 		v, err := h.broker.VHost("/")
 		must(t, err)
 		q, err := v.Queue("q", nil)
 		must(t, err)
 		st := q.Look()
-		l := q.NumbersOf(&st)
+		l := q.StatisticsFrom(&st)
 		return broker.Capacity(&l, &st)
 	}
 	if c := capacity(); c != 0 {

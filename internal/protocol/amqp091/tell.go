@@ -11,33 +11,33 @@ import (
 // This file publishes events about a connection to the event exchange.
 
 func (ch *channel) tellConsumer(c *consumer) {
-	if !ch.conn.srv.opt.Broker.Heard() {
+	if !ch.conn.srv.opt.Broker.HasEventBindings() {
 		return
 	}
 	i := ch.consumerInfo(c)
-	ch.conn.srv.opt.Broker.TellConsumer(ch.conn, &i)
+	ch.conn.srv.opt.Broker.EmitConsumerCreated(ch.conn, &i)
 }
 
 // tellConsumerGone publishes the end of a consumer. cancelled is true if the client cancelled it, and false if its
 // channel or its queue ended.
 func (ch *channel) tellConsumerGone(c *consumer, cancelled bool) {
 	b := ch.conn.srv.opt.Broker
-	if !b.Heard() {
+	if !b.HasEventBindings() {
 		return
 	}
 	ch.conn.Out.Lock() // the caller may be a queue's runner
 	i := ch.consumerInfo(c)
 	ch.conn.Out.Unlock()
 	if cancelled {
-		b.TellConsumerGone(ch.conn, &i)
+		b.EmitConsumerDeleted(ch.conn, &i)
 	} else {
-		b.TellConsumerGone(nil, &i)
+		b.EmitConsumerDeleted(nil, &i)
 	}
 }
 
 // tellLogin publishes the outcome of a login. err is the error from Login.
 func (c *conn) tellLogin(mechanism string, err error) {
-	if !c.srv.opt.Broker.Heard() {
+	if !c.srv.opt.Broker.HasEventBindings() {
 		return
 	}
 	l := broker.Login{Protocol: protocol, Connection: c.name, Mechanism: mechanism}
@@ -50,5 +50,5 @@ func (c *conn) tellLogin(mechanism string, err error) {
 	} else {
 		l.User = c.user.UserName
 	}
-	c.srv.opt.Broker.TellLogin(&l)
+	c.srv.opt.Broker.EmitLogin(&l)
 }

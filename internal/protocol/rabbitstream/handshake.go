@@ -182,7 +182,7 @@ func (c *conn) enter(name string) error {
 	c.numbers, err = b.OpenClient(c)
 	c.Out.Unlock()
 	if err == nil {
-		b.TellConnection(c)
+		b.EmitConnectionCreated(c)
 		b.WatchRights(c.user)
 		c.user.OnExpiry(func() { c.Close(auth.Expired) })
 	}

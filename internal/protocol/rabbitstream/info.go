@@ -51,8 +51,8 @@ func (c *conn) Connection() broker.ConnectionInfo {
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	info.WaitingBytes, info.Publishers, info.Subscriptions = c.Out.Size(), len(c.publishers), len(c.subscriptions)
-	info.Numbers = c.numbers.Snapshot(c.srv.opt.Broker.Tick())
-	info.Numbers.Values = c.values()
+	info.Statistics = c.numbers.Snapshot(c.srv.opt.Broker.Tick())
+	info.Statistics.Values = c.values()
 	return info
 }
 
@@ -126,10 +126,10 @@ func (s *subscription) tell(added bool) {
 	b, info := s.c.srv.opt.Broker, s.consumer()
 	if added {
 		b.StreamCounts().Subscriptions.Add(1)
-		b.TellConsumer(s.c, &info)
+		b.EmitConsumerCreated(s.c, &info)
 	} else {
 		b.StreamCounts().Subscriptions.Add(-1)
-		b.TellConsumerGone(s.c, &info)
+		b.EmitConsumerDeleted(s.c, &info)
 	}
 }
 
@@ -190,5 +190,5 @@ func (c *conn) tellLogin(mechanism string, user *auth.Session, err error) {
 	} else {
 		l.User = user.UserName
 	}
-	c.srv.opt.Broker.TellLogin(&l)
+	c.srv.opt.Broker.EmitLogin(&l)
 }
